@@ -10,11 +10,15 @@ import (
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 )
 
-// A copy that was made from a dump does not follow when its source gets a longer varchar or loses a required column,
-// because the sink alters only the columns that it has created. This file names the statement for such a row.
+// The sink alters only the columns that it has created. Say a replica's table was made from a dump with name
+// varchar(2), and the source later widens the column: the target then rejects the value "long". The database's error
+// does not say how to continue, so this file adds the ALTER TABLE statement that the user should run. It does the same
+// with GRANT if the sink may not create a table. The sink never runs these statements itself.
 
-// withAlterations adds to the error of a rejected row the statements that make its table hold it, if any are known.
+// withAlterations extends the error of a rejected row with the statements that would make the row fit its table, if any
+// are known.
 func (s *sink) withAlterations(c *change, cause error) error {
+	// A statement can quote a value, such as a new enum label. SQLite has no statement that alters a column.
 	if !s.replica || s.hidesValues || s.target.Dialect == database.SQLite {
 		return cause
 	}
@@ -27,7 +31,8 @@ func (s *sink) withAlterations(c *change, cause error) error {
 			continue
 		}
 		statements = append(statements, ddl+";")
-		// The same rename would fail in the target, because the sink has added a column with the new name.
+		// The record lacks this column, so the source has dropped or renamed it. Do not advise repeating that in the
+		// target: a rename would fail, because the sink has already added a column with the new name.
 		if !slices.ContainsFunc(c.shape.fields, func(f field) bool { return f.column == column }) {
 			advice = fmt.Sprintf("the source may have dropped or renamed column %q; in the target, run", column.Name)
 		}
@@ -49,7 +54,7 @@ func (s *sink) alterationFor(c *change, column *database.Column, cause error) st
 	case a.field == nil:
 		inserts := c.statement.Op == database.Upsert || c.statement.Op == database.Insert
 		a.nullable = inserts && column.NotNull && !column.HasDefault && !column.Generated
-	case bound < 0:
+	case bound < 0: // the statement leaves this column unchanged
 	case c.values[bound] == nil:
 		a.nullable = column.NotNull
 	case database.LacksLabel(cause, column.FullType, database.Text(c.values[bound])):
@@ -64,15 +69,17 @@ func (s *sink) alterationFor(c *change, column *database.Column, cause error) st
 	if err != nil {
 		return ""
 	}
-	ddl = strings.TrimSuffix(ddl, mysqlMark) // the column stays the user's
+	// Without the comment that marks the sink's own columns, the column stays under the user's control.
+	ddl = strings.TrimSuffix(ddl, mysqlMark)
+	// MySQL's MODIFY drops each attribute that it does not repeat.
 	if column.AutoIncrement {
 		ddl += s.pick("", " AUTO_INCREMENT", "")
 	}
 	return ddl
 }
 
-// widerFor returns a type for all values of a field if this value is too large for its column, or "". The value decides,
-// because a record's schema seldom has the source's length.
+// widerFor returns a type for all values of a field if the given value is too large for its column, or "". It goes by
+// the value, because a record's schema seldom has the source's length.
 func (s *sink) widerFor(f *field, value string, isKey bool) string {
 	d := s.target.Dialect
 	whole, _, _ := strings.Cut(strings.TrimLeft(value, "-0"), ".")
@@ -89,7 +96,7 @@ func (s *sink) widerFor(f *field, value string, isKey bool) string {
 	return ""
 }
 
-// withGrant returns the error for a user who may not create a table, with the statement that allows it.
+// withGrant returns the error for a user who may not create a table, with the GRANT statement that allows it.
 func (s *sink) withGrant(ctx context.Context, id database.TableID, cause error) error {
 	id, err := s.conn.Qualify(ctx, id)
 	var user string

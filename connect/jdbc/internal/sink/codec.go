@@ -13,13 +13,15 @@ import (
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 )
 
-// codec converts the values of a field for a column.
+// A codec converts the values of one field into parameters for one column. The conversion depends on both: true is
+// bound as 1 for a tinyint and as "true" for a text column, and an array becomes an array literal for PostgreSQL's
+// int[] but JSON elsewhere. The sink chooses the codec once per record schema and table, instead of for each value.
 type codec struct {
 	encode encoder
-	expr   string // as in database.Binding
+	expr   string // the SQL around the parameter, such as "?::uuid"
 }
 
-// encoder converts a value that is not nil to one that can be bound.
+// An encoder converts a non-nil value of a record to a value that the driver can bind.
 type encoder func(any) (any, error)
 
 // typed returns an encoder for values of one Go type.
@@ -60,12 +62,15 @@ func (s *sink) codec(schema *connect.Schema, column *database.Column) (c codec, 
 		c.expr = "?::numeric"
 	case d == database.Postgres:
 		c.expr = "?::" + column.FullType
-	case d != database.MySQL:
-	case isDecimal && (column.Type == "decimal" || column.Type == "bigint"): // or else keys are compared as doubles
+	case d != database.MySQL: // SQLite needs no cast
+	// Decimals are bound as text, which MySQL would compare with a number as doubles. Two long keys could then match
+	// the same row.
+	case isDecimal && (column.Type == "decimal" || column.Type == "bigint"):
 		var precision, scale int
 		_, _ = fmt.Sscanf(column.FullType, "decimal(%d,%d)", &precision, &scale) // the scale of a bigint stays 0
 		c.expr = fmt.Sprintf("CAST(? AS DECIMAL(65,%d))", scale)
 	case column.Type == "timestamp" && s.semantic(schema) == "time.ZonedTimestamp":
+		// The value is encoded in UTC, but MySQL reads a timestamp in the session's time zone.
 		c.expr = "CONVERT_TZ(?, '+00:00', @@session.time_zone)"
 	case column.Type == "vector" && schema.Type == connect.TypeArray:
 		c.expr = "STRING_TO_VECTOR(?)"
@@ -73,7 +78,7 @@ func (s *sink) codec(schema *connect.Schema, column *database.Column) (c codec, 
 	return c, nil
 }
 
-// encoder returns nil if the type cannot be written to the column.
+// encoder returns the encoder for a field and a column, or nil if the field's type cannot be written to the column.
 func (s *sink) encoder(schema *connect.Schema, column *database.Column) encoder {
 	if e := s.temporalEncoder(schema, column); e != nil {
 		return e
@@ -126,7 +131,8 @@ func (s *sink) primitiveEncoder(column *database.Column) encoder {
 				return int64(1), nil
 			}
 			return int64(0), nil
-		case float32: // by its shortest decimal form, so that 0.1 stays 0.1 in a wider column
+		// Convert through the shortest decimal form, so that 0.1 stays 0.1 in a wider column.
+		case float32:
 			f, _ := strconv.ParseFloat(strconv.FormatFloat(float64(x), 'g', -1, 32), 64)
 			if column.Type == "float" && d == database.MySQL {
 				f = float64(x)
@@ -166,6 +172,7 @@ func integer(v any) (int64, bool) {
 	return 0, false
 }
 
+// semanticEncoder returns the encoder for a named type of Debezium other than a time, or nil if none applies.
 func (s *sink) semanticEncoder(schema *connect.Schema, column *database.Column) encoder {
 	switch name := s.semantic(schema); {
 	case name == "data.VariableScaleDecimal":
@@ -185,6 +192,8 @@ func (s *sink) semanticEncoder(schema *connect.Schema, column *database.Column) 
 			if s.target.Dialect != database.Postgres {
 				return b, nil
 			}
+			// PostgreSQL takes binary digits, exactly n of them for a bit(n). The leading zero byte keeps the number
+			// positive.
 			digits := connect.DecimalFromBytes(append([]byte{0}, b...), 0).Unscaled.Text(2)
 			if column.Type == "bit" && length <= 1<<20 {
 				digits = strings.Repeat("0", max(0, length-len(digits))) + digits
@@ -201,6 +210,7 @@ func (s *sink) semanticEncoder(schema *connect.Schema, column *database.Column) 
 
 // arrayEncoder returns an encoder of PostgreSQL's array literals.
 func (s *sink) arrayEncoder(schema *connect.Schema, column *database.Column) encoder {
+	// Derive the column type of an element. PostgreSQL's catalog calls an array of int4 "_int4".
 	element := *column
 	element.Type = strings.TrimSuffix(strings.TrimPrefix(column.Type, "_"), "[]")
 	if schema.Value.Type != connect.TypeArray {
@@ -211,6 +221,7 @@ func (s *sink) arrayEncoder(schema *connect.Schema, column *database.Column) enc
 	if encode == nil {
 		return nil
 	}
+	// These types have commas in their own text, so PostgreSQL separates their elements differently.
 	delimiter := cmp.Or(map[string]byte{"box": ';', "geometry": ':', "geography": ':'}[element.Type], ',')
 	return typed(func(items []any) (any, error) {
 		b := []byte{'{'}

@@ -11,15 +11,17 @@ import (
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 )
 
-// This file compares the type of a column with the type that the sink would create for a field.
+// Schema evolution must widen a column without losing what it already holds. If a column is decimal(8,2) and its field
+// becomes decimal(6,4), neither type holds all values of the other, and the column needs decimal(10,4). This file
+// parses the column's type and the type that the sink would create for the field, and computes such a union.
 
-// typeFit is the result of a comparison.
+// A typeFit is the result of comparing a column's type with a field's type.
 type typeFit int8
 
 const (
 	fits         typeFit = iota // the column holds every value of the field
 	widens                      // another type holds every value of both
-	incompatible                // no such type is known, so each value decides
+	incompatible                // no such type is known, so the database accepts or rejects each value
 )
 
 // family is a group of types that differ only in their size.
@@ -54,14 +56,14 @@ const (
 // sqlType is a parsed type of PostgreSQL or MySQL.
 type sqlType struct {
 	sql    string // without the brackets of an array
-	array  string // those brackets
+	array  string // "[]" for an array, or else empty
 	family family
 	// size is the digits of a number before the point, the length of a string, or the digits of a
 	// second's fraction.
 	size     int
 	scale    int
 	unsigned bool
-	padded   bool
+	padded   bool     // char(n), which pads its values with spaces
 	labels   []string // of an enum or set, as they are written in its definition
 }
 
@@ -86,7 +88,8 @@ func parseType(d database.Dialect, text string) sqlType {
 	case t.family == enums || t.family == sets:
 		t.labels = splitLabels(arguments)
 		t.size = labelsLength(t.family, t.labels)
-	case t.family == integers && t.unsigned: // its argument is only a display width
+	// An unsigned integer ranks above the signed type. An integer's argument is only a display width, and is ignored.
+	case t.family == integers && t.unsigned:
 		t.size++
 	case t.family == decimals && arguments == "":
 		t.scale = unlimited
@@ -109,6 +112,7 @@ func typeFamily(d database.Dialect, name string) (family, int) {
 	bit := otherFamily // PostgreSQL cannot assign bit(m) to bit(n)
 	if d == database.MySQL {
 		fraction = 0
+		// MySQL limits text in bytes, and size counts characters.
 		text = math.MaxUint16 / maxCharacterBytes
 		bit = bitStrings
 	}
@@ -175,9 +179,9 @@ func labelsLength(f family, labels []string) (length int) {
 	return length
 }
 
-// compare decides whether a column holds the values of a field, for which the sink would create the
-// type field. With the typeFit widens it returns the type that the column needs. That type also
-// holds what the column holds, so records of an older schema never change it back.
+// compare decides whether a column holds the values of a field, for which the sink would create the type field. If the
+// result is widens, it also returns the type that the column needs. That type holds the column's current values too, so
+// records of an older schema never change it back.
 func compare(d database.Dialect, column, field string, isKey bool) (typeFit, string) {
 	if d == database.SQLite { // its types have no size
 		return fits, ""
@@ -218,6 +222,7 @@ func union(d database.Dialect, have, want sqlType) string {
 	case have.isExact() && want.family == floats && d == database.Postgres:
 		return "numeric"
 	case have.isExact() && want.family == characters && !want.padded:
+		// A number can become text only if the text is long enough for all its digits.
 		if want.size == unlimited || want.size-signAndPoint-have.scale >= have.size {
 			return want.sql
 		}
@@ -249,15 +254,16 @@ func numberUnion(d database.Dialect, have, want sqlType) string {
 		}
 		return want.sql
 	}
-	// An integer type lacks some of the numbers with its number of digits.
+	// An integer type holds a decimal only if that has fewer digits: smallint has 5 digits, but does not hold 99999.
 	if have.family == integers && !have.unsigned && want.scale <= 0 && want.size < have.size {
 		return have.sql
 	}
 	size := max(have.size, want.size)
 	scale := max(have.scale, want.scale)
 	if d == database.MySQL && size+scale > mysqlPrecision {
-		// The digits of an unknown precision give way to the scale. The strict mode fails the statement if
-		// a stored value needs them.
+		// The union exceeds MySQL's limit. A type with all 65 digits stands for an unknown precision, and may give up
+		// digits before the point; strict mode fails the ALTER if a stored value needs them. A type with a known
+		// precision must keep its digits.
 		size = mysqlPrecision - scale
 		for _, t := range []sqlType{have, want} {
 			if t.size > size && t.size+t.scale < mysqlPrecision {
@@ -274,10 +280,12 @@ func numberUnion(d database.Dialect, have, want sqlType) string {
 	return fmt.Sprintf("decimal(%d,%d)", size+scale, scale)
 }
 
-// labelUnion appends the new labels, which keeps the numbers of the old ones. The column becomes
-// text if its labels cannot be restated, or if a new one differs from an old one only in case.
+// labelUnion returns an enum or set with the labels of both types. New labels are appended, which keeps the numbers of
+// the existing labels. The column becomes text if its labels cannot be restated, or if a new label differs from an
+// existing label only in case.
 func labelUnion(have, want sqlType) string {
 	labels := slices.Clone(have.labels)
+	// A question mark or a backslash may mean that the catalog does not print a label as it is stored.
 	restatable := !strings.ContainsAny(have.sql, `?\`)
 	for _, label := range want.labels {
 		if slices.Contains(have.labels, label) || slices.Contains(have.labels, catalogLabel(label)) {
@@ -298,7 +306,7 @@ func labelUnion(have, want sqlType) string {
 	return name + "(" + strings.Join(labels, ",") + ")"
 }
 
-// catalogLabel returns a label as MySQL's catalog prints it, which lacks the characters of four bytes.
+// catalogLabel returns a label as MySQL's catalog prints it, with "?" for each character of four bytes.
 func catalogLabel(label string) string {
 	return strings.Map(func(r rune) rune {
 		if r > math.MaxUint16 {

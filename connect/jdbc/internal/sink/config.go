@@ -11,6 +11,10 @@ import (
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 )
 
+// One implementation serves as both Confluent's and Debezium's JDBC sink, so that configs for either keep working. The
+// two spell their properties differently: Confluent's pk.mode is Debezium's primary.key.mode. This file defines both
+// sets of properties, and parses each into the same settings.
+
 // timeout is how long a connection may be silent unless the URL sets socketTimeout.
 const timeout = 2 * time.Minute
 
@@ -34,12 +38,12 @@ type settings struct {
 	names    propertyNames
 	target   *database.Target
 
-	op                       database.Op
+	op                       database.Op // the statement for a row, from insert.mode
 	keyMode                  string
 	keyFields                []string
 	includes                 func(topic, field string) bool
 	tableFormat              string
-	foldCase                 bool // as PostgreSQL does with unquoted names
+	foldCase                 bool // names are converted to lower case, as PostgreSQL does with unquoted names
 	deletes, truncates       bool
 	create, evolve           bool
 	checkTables              bool
@@ -58,9 +62,11 @@ type settings struct {
 	stringRow                *connect.Schema // the row for a value that is a string; nil if that is an error
 }
 
-// propertyNames are the names that messages use for what the two connectors spell differently.
+// propertyNames has the spelling of the properties that differ between the two connectors, so that an error message
+// names a property that the user's connector has.
 type propertyNames struct{ keyMode, keyFields, tableFormat, create, evolve string }
 
+// The groups of the properties in the documentation.
 const (
 	connection = "Connection"
 	writes     = "Writes"
@@ -357,6 +363,7 @@ func DebeziumProperties() connect.ConfigDef {
 		Group: connection,
 		Doc:   "Hibernate's time zone. If it is set, it must equal `use.time.zone`.",
 	})
+	// These properties would change where or how the sink connects, so ignoring them silently is not safe.
 	for _, override := range []struct{ name, replacement string }{
 		{"hibernate.connection.url", "connection.url"},
 		{"hibernate.connection.username", "connection.username"},
@@ -371,6 +378,8 @@ func DebeziumProperties() connect.ConfigDef {
 			Doc:         "A setting of Hibernate that changes the connection.",
 		})
 	}
+
+	// These properties do not affect the rows, and are accepted so that existing configs remain valid.
 	for _, p := range []connect.Property{
 		{Name: "connection.provider"},
 		{Name: "connection.pool.min_size", Type: connect.PropertyInt},
@@ -392,6 +401,7 @@ func DebeziumProperties() connect.ConfigDef {
 	return def
 }
 
+// defaultStrategy rejects custom naming strategies, which are Java classes that the sink cannot run.
 func defaultStrategy(class string) error {
 	if !strings.HasPrefix(class, "io.debezium.") || !strings.Contains(class, ".naming.Default") {
 		return errors.New(
@@ -495,7 +505,8 @@ func debeziumSettings(cfg connect.Config) (*settings, []connect.Problem) {
 	return s, problems
 }
 
-// finish reads the properties in s.names, and checks the combinations.
+// finish reads the properties in s.names, and checks the combinations of settings. urlErr is the error of parsing the
+// connection URL, or nil.
 func (s *settings) finish(cfg connect.Config, urlErr error) (problems []connect.Problem) {
 	s.keyMode = cfg.String(s.names.keyMode)
 	s.keyFields = cfg.List(s.names.keyFields)
@@ -520,6 +531,8 @@ func (s *settings) finish(cfg connect.Config, urlErr error) (problems []connect.
 			"insert.mode="+cfg.String("insert.mode")+" needs a primary key; set it to record_key or record_value",
 		)
 	}
+	// Confluent's sink deletes only for tombstones, which have no value. Debezium's delete events have the old row, so
+	// their key can also come from the value.
 	if s.deletes && (s.keyMode == keyNone || s.keyMode == keyKafka || !s.debezium && s.keyMode != keyKey) {
 		add(s.names.keyMode, "delete.enabled=true needs the key of the deleted row; set it to record_key")
 	}

@@ -12,8 +12,9 @@ import (
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 )
 
-// A captured table without rows has no record from which the sink could create its copy. This file creates the copy
-// from the source's description instead.
+// The sink normally creates a table from its first record. A captured table without rows produces no record, so its
+// copy would be missing. When the copy of a database is set up, this file creates such tables from the source's
+// description instead. It also warns of target tables that already have rows, before anything is overwritten.
 
 // tableCreator returns connect.Connector.CreateTables.
 func tableCreator(
@@ -32,6 +33,7 @@ func tableCreator(
 		s.catalog = newCatalog()
 		results := make([]error, len(tables))
 		for i, t := range tables {
+			// Each table has its own result. Only an outage ends the whole call.
 			if results[i] = s.prepareTable(ctx, t); results[i] != nil && database.IsTransient(results[i]) {
 				return nil, results[i]
 			}
@@ -40,8 +42,8 @@ func tableCreator(
 	}
 }
 
-// prepareTable checks an existing table, or creates the copy of an empty table. It leaves any other table to its first
-// record, which may have older columns than the description.
+// prepareTable checks an existing table, or creates the copy of an empty source table. A source table with rows is left
+// to its first record, which may have older columns than the description.
 func (s *sink) prepareTable(ctx context.Context, t connect.CapturedTable) error {
 	format, err := expandSource(s.tableFormat, sourceBlock(t))
 	if err != nil {
@@ -60,6 +62,8 @@ func (s *sink) prepareTable(ctx context.Context, t connect.CapturedTable) error 
 	case !t.Empty && s.create:
 		return connect.Problem{Warning: true, Property: "table", Message: "the table does not exist"}
 	}
+
+	// Binding the schemas to the table creates it, exactly as a record would. A MongoDB collection has no row schema.
 	row := cmp.Or(t.Row, s.documentRow)
 	s.histories[t.Topic] = &history{current: row}
 	_, err = s.shape(ctx, shapeID{topic: t.Topic, format: format, op: s.op, key: t.Key, value: row})
@@ -75,7 +79,8 @@ func sourceBlock(t connect.CapturedTable) *connect.Struct {
 	return &connect.Struct{Schema: schema, Values: []any{t.Database, t.Schema, t.Table, t.Table}}
 }
 
-// checkExisting returns a warning for a table with rows. A dump's row that the source has since deleted has no event.
+// checkExisting returns a warning if a target table has rows. If they are from a dump, and the source has deleted one
+// of them since, no event will delete it in the target.
 func (s *sink) checkExisting(ctx context.Context, table *database.Table, t connect.CapturedTable) error {
 	if err := s.checkReplica(ctx, table); err != nil {
 		return err

@@ -13,21 +13,27 @@ import (
 	rowchange "ottla.dev/ottla/internal/data/change"
 )
 
+// A record becomes a write in two steps. sink.event decides what the record means: a plain struct is a row, a tombstone
+// is a delete, and a Debezium envelope has its operation in the field op. sink.change then finds the shape, which maps
+// the record's fields to the columns of its table, and encodes the values as the parameters of a statement. A record
+// that cannot be converted yields a badRecord error before any row is written, so that it can be rejected on its own.
+
 // event is what a record means for a table.
 type event struct {
 	op      database.Op
 	row     *connect.Struct // nil for a tombstone
-	source  *connect.Struct // of an envelope
-	created bool            // it is known not to be an update
-	read    bool            // it is a row of a snapshot
-	partial bool            // it is an update of MongoDB without the document
+	source  *connect.Struct // the source block of an envelope, or nil
+	created bool            // the event is known to add a row, and not to update it
+	read    bool            // the row is from a snapshot
+	partial bool            // the event is a MongoDB update without the document
 }
 
-// event interprets a record. It reports false for one that is skipped.
+// event interprets a record. It reports false if the record is to be skipped.
 func (s *sink) event(r *connect.SinkRecord) (e event, ok bool, err error) {
 	value, isStruct := r.Value.(*connect.Struct)
 	switch {
 	case r.Value == nil && s.debezium:
+		// Debezium's sink skips a tombstone that it cannot apply, whereas Confluent's rejects it.
 		return event{op: database.Delete}, s.deletes && s.keyMode == keyKey, nil
 	case r.Value == nil && !s.deletes:
 		return e, false, badRecordf(
@@ -47,7 +53,7 @@ func (s *sink) event(r *connect.SinkRecord) (e event, ok bool, err error) {
 	}
 	name := value.Schema.Name
 	switch {
-	case !s.debezium:
+	case !s.debezium: // Confluent's sink treats every struct as a row
 	case strings.Contains(name, "SchemaChangeValue"):
 		s.warn("schema change events in topic " + r.Topic + " are skipped; remove the topic from the subscription")
 		return e, false, nil
@@ -59,13 +65,15 @@ func (s *sink) event(r *connect.SinkRecord) (e event, ok bool, err error) {
 	return event{op: s.op, row: value, created: slices.ContainsFunc(r.Headers, marksNewKey)}, true, nil
 }
 
-// marksNewKey reports whether a header shows that the row has had another key, also without its envelope.
+// marksNewKey reports whether a header marks the create event of a row whose key has changed. The header remains when a
+// transform unwraps the envelope.
 func marksNewKey(h connect.Header) bool { return h.Name == rowchange.OldKeyHeader }
 
 // leavesKey reports whether a delete is the first half of a change of a row's key.
 func leavesKey(r *connect.SinkRecord) bool { return headerIndex(r, rowchange.NewKeyHeader) >= 0 }
 
-// isString reports whether the value is a string that becomes one column. It has no field for a key.
+// isString reports whether the value is a string that becomes one column. That is not possible if the key must come
+// from the value, because a string has no fields.
 func (s *sink) isString(r *connect.SinkRecord) bool {
 	isString := r.ValueSchema != nil && r.ValueSchema.Type == connect.TypeString
 	return isString && s.stringRow != nil && s.keyMode != keyValue
@@ -84,6 +92,8 @@ func (s *sink) envelope(value *connect.Struct) (e event, ok bool, err error) {
 		e.row, _ = value.Get("before").(*connect.Struct)
 		return e, s.deletes, nil
 	default:
+		// A relational source has a struct in after. MongoDB has the document as a string, or null for a partial
+		// update.
 		after := value.Get("after")
 		origin := rowchange.Source{}
 		if e.row, ok = after.(*connect.Struct); !ok {
@@ -135,7 +145,7 @@ func (s *sink) key(r *connect.SinkRecord, e event) (*connect.Schema, []any, erro
 	return r.KeySchema, []any{r.Key}, nil
 }
 
-// headerKey returns the headers as a struct, whose schema is reused while it is the same.
+// headerKey returns the schema and the values of a key that consists of the record's headers.
 func (s *sink) headerKey(r *connect.SinkRecord) (*connect.Schema, []any, error) {
 	schema := &connect.Schema{Type: connect.TypeStruct}
 	values := []any(nil)
@@ -150,6 +160,7 @@ func (s *sink) headerKey(r *connect.SinkRecord) (*connect.Schema, []any, error) 
 		schema.Fields = append(schema.Fields, connect.Field{Name: h.Name, Schema: h.Schema})
 		values = append(values, h.Value)
 	}
+	// Shapes are cached by the address of the schema, so keep the previous schema while it is equal.
 	if !schema.Equal(s.headerSchema) {
 		s.headerSchema = schema
 	}
@@ -174,7 +185,8 @@ func (s *sink) change(ctx context.Context, r *connect.SinkRecord) (change, error
 	id := shapeID{topic: r.Topic, op: e.op}
 	from := s.routeOf(r, e)
 	if s.namesBySource() {
-		if r.Value == nil { // the delete event before the tombstone has named the table
+		// A tombstone has no source block to name its table. The delete event before it has already deleted the row.
+		if r.Value == nil {
 			return change{}, nil
 		}
 		if from.err != nil {
@@ -186,6 +198,7 @@ func (s *sink) change(ctx context.Context, r *connect.SinkRecord) (change, error
 	if id.key, key, err = s.key(r, e); err != nil {
 		return change{}, err
 	}
+	// Deletes and truncations write no columns of the value.
 	if e.op == s.op {
 		id.value = e.row.Schema
 		row = e.row.Values
@@ -208,7 +221,8 @@ func (s *sink) change(ctx context.Context, r *connect.SinkRecord) (change, error
 	return c, err
 }
 
-// checkTruncate returns an error unless a truncate event may empty its table.
+// checkTruncate returns an error unless a truncate event may empty its table. With several partitions, rows from after
+// the truncation may already have been written.
 func (s *sink) checkTruncate(ctx context.Context, r *connect.SinkRecord) error {
 	if isUnordered, err := badrecord.IsUnordered(ctx, s.task, r); !isUnordered {
 		return err
@@ -217,7 +231,8 @@ func (s *sink) checkTruncate(ctx context.Context, r *connect.SinkRecord) error {
 		"later rows of the others; use a topic with one partition, or set truncate.enabled=false")
 }
 
-// skip reports an event that leaves the table different from its source, unless the config chooses that.
+// skip reports a skipped event that leaves the table different from its source. It is silent only if the user has
+// explicitly turned deletes or truncations off.
 func (s *sink) skip(r *connect.SinkRecord, e event) error {
 	switch {
 	case e.partial:
@@ -243,6 +258,7 @@ func (s *sink) encodeChange(r *connect.SinkRecord, e event, sh *shape, key, row 
 		if i < sh.keys {
 			from = key
 		} else if f.isPlaceholder != nil && f.isPlaceholder(row[f.index]) {
+			// The source has left out an unchanged large value, so the column must keep its stored value.
 			unavailable = append(unavailable, i)
 			continue
 		}
@@ -256,6 +272,8 @@ func (s *sink) encodeChange(r *connect.SinkRecord, e event, sh *shape, key, row 
 		if err != nil {
 			return change{}, err
 		}
+
+		// Reject keys that would not identify their own row in the table.
 		if v == nil && i < sh.keys && e.op != database.Insert {
 			return change{}, badRecordf("the key field %q is null", f.name)
 		}
@@ -313,8 +331,9 @@ func (s *sink) encode(f *field, v any) (_ any, err error) {
 	return v, nil
 }
 
-// identify returns a key as text, and whether its change is movable. Collations and rounding make
-// different values equal, so only integers and plain ASCII qualify.
+// identify returns a key as text, and whether plan may reorder the change relative to other keys. That is safe only if
+// different texts are different rows. Collations and rounding make different values equal, so only integers and plain
+// ASCII qualify; plan itself allows for differences in case.
 func (sh *shape) identify(key []any) (text string, movable bool) {
 	b := make([]byte, 0, 64)
 	movable = sh.independent
@@ -330,12 +349,14 @@ func (sh *shape) identify(key []any) (text string, movable bool) {
 		default:
 			movable = false
 		}
+		// The length keeps the columns of the key apart, even if a value contains a zero byte.
 		b = append(strconv.AppendInt(append(b, 0), int64(len(b)-start), 10), 0)
 	}
 	return string(b), movable
 }
 
-// openQuote returns the mark of the quote within which the start of a qualified name ends, or "".
+// openQuote returns the quote character that is still open at the end of start, the first part of a qualified name, or
+// "".
 func openQuote(start string) string {
 	if _, isClosed := splitName(start, debeziumQuotes); isClosed {
 		return ""
@@ -366,6 +387,7 @@ func expandSource(format string, source *connect.Struct) (string, error) {
 				name,
 			)
 		}
+		// Within quotes, escape the quote character, so that the source's name cannot end them.
 		if mark := openQuote(b.String()); mark != "" {
 			value = strings.ReplaceAll(value, mark, mark+mark)
 		}

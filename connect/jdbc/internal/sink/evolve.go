@@ -12,9 +12,12 @@ import (
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 )
 
-// This file makes the columns that the sink created follow the schema of the records.
+// When a source column changes from int to bigint or becomes nullable, the target would reject the new values. With
+// schema evolution, the sink therefore widens the column or drops NOT NULL before it writes records of the new schema.
+// It alters only managed columns, which it has created and marked with a comment, and never narrows a column, so
+// records of an older schema still fit.
 
-// alteration is a change of a column that a shape needs.
+// An alteration is a change of a column that the records of a shape (one combination of schemas) need.
 type alteration struct {
 	column   *database.Column
 	field    *field // nil if the records lack the column
@@ -51,6 +54,7 @@ func (s *sink) nextAlteration(table *database.Table, sh *shape, op database.Op) 
 			getsNull = a.field.schema.Optional
 			_, a.wider = compare(d, column.SizedType, s.columnType(a.field.schema, isKey), isKey)
 		}
+		// Nulls are not equal in a unique index, so a column of such an index keeps NOT NULL.
 		identifies := slices.ContainsFunc(table.Unique, func(index []string) bool {
 			return slices.Contains(index, column.Name)
 		})
@@ -69,7 +73,9 @@ func (s *sink) nextAlteration(table *database.Table, sh *shape, op database.Op) 
 
 // widen alters the table until it fits the shape as far as it can, and returns it.
 func (s *sink) widen(ctx context.Context, table *database.Table, sh *shape, op database.Op) (*database.Table, error) {
-	if s.replica && op == database.Delete { // its key lacks the types of propagateKeyTypes
+	// In a replica, key columns have the source's types, which only a row's schema carries (see propagateKeyTypes). A
+	// delete has no row, and would widen a varchar(3) key to text.
+	if s.replica && op == database.Delete {
 		return table, nil
 	}
 	// A column needs at most two statements. The limit guards against a change that the catalog does not show.
@@ -94,7 +100,9 @@ func (s *sink) widen(ctx context.Context, table *database.Table, sh *shape, op d
 		case database.IsTransient(err) || ctx.Err() != nil:
 			err = errors.Join(err, ctx.Err())
 			return nil, fmt.Errorf("cannot alter column %q of table %v: %w", a.column.Name, id, err)
-		case err != nil: // the values that fit the old column can still be written
+		// The database rejects the change, for example because a view uses the column. Continue with a warning, because
+		// the values that fit the old column can still be written.
+		case err != nil:
 			s.failed[a.id(id)] = true
 			s.warn(fmt.Sprintf("table %v: cannot widen column %q: %v; alter it yourself, "+
 				"or remove the cause and restart the task", id, a.column.Name, s.explain(err)))
@@ -107,6 +115,7 @@ func (s *sink) widen(ctx context.Context, table *database.Table, sh *shape, op d
 			return nil, s.noTable(id)
 		}
 		s.tables[id] = table
+		// The cached shapes refer to the old definition of the column.
 		clear(s.shapes)
 	}
 	return table, nil
@@ -178,6 +187,7 @@ func (s *sink) checkUnfilled(ctx context.Context) {
 		}
 		found, err := s.anyRow(ctx, c.table, s.conn.Quote(c.name)+" IS NULL")
 		s.unfilled[c] = time.Now().Add(restFactor * time.Since(start))
+		// If the query fails, nulls may remain, so the warning stays.
 		if found || err != nil {
 			s.warnOfLoss(lossUnfilled, c.warning())
 		} else if s.forgetWarning(ctx, c.warning()) == nil {

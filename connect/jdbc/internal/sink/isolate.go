@@ -11,8 +11,13 @@ import (
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 )
 
-// try runs write within a savepoint. If write fails, try undoes it and returns the cause. After an err, the transaction
-// cannot go on.
+// If one of 3,000 rows violates a constraint, the database fails the whole statement and does not say which record is
+// at fault. Put then starts again and calls isolate, which bisects the changes with savepoints: each half that succeeds
+// stays in the transaction, and each half that fails is rolled back and split. The single bad record can then be
+// rejected, and the other rows are written with few statements.
+
+// try runs write within a savepoint. If write fails, try rolls back to the savepoint and returns the failure as cause;
+// the transaction can then continue. If err is not nil, the transaction cannot continue.
 func (s *sink) try(ctx context.Context, write func() error) (cause, err error) {
 	s.savepoints++ // in MySQL, a savepoint replaces an outer savepoint of the same name
 	defer func() { s.savepoints-- }()
@@ -34,8 +39,8 @@ func (s *sink) try(ctx context.Context, write func() error) (cause, err error) {
 // errNeedsOrder ends a batched attempt that has a change which must be written by itself.
 var errNeedsOrder = errors.New("the changes must be written in order")
 
-// isolate writes the changes in order. It halves them until it has found the changes that need stateTable, the bad
-// rows, or the topic of another error.
+// isolate writes the changes in order. It halves them until it has singled out each bad row and each change that needs
+// the sink's stored state, or has found the topic that causes an error of a whole table.
 func (s *sink) isolate(ctx context.Context, changes []change) error {
 	if len(changes) == 1 {
 		return s.writeOne(ctx, &changes[0])
@@ -45,6 +50,7 @@ func (s *sink) isolate(ctx context.Context, changes []change) error {
 		if err != nil || cause == nil {
 			return err
 		}
+		// An error such as a missing privilege affects every row, so splitting is useful only until one topic remains.
 		first := changes[0].record
 		isOfOtherTopic := func(c change) bool { return c.record.Origin.Topic != first.Origin.Topic }
 		if !concernsARow(cause) && !slices.ContainsFunc(changes, isOfOtherTopic) {
@@ -57,6 +63,7 @@ func (s *sink) isolate(ctx context.Context, changes []change) error {
 	return s.isolate(ctx, changes[len(changes)/2:])
 }
 
+// writeOne writes a single change, and decides what a failure means for its record.
 func (s *sink) writeOne(ctx context.Context, c *change) error {
 	cause, err := s.try(ctx, func() error {
 		if err := s.complete(ctx, c); err != nil {
@@ -68,6 +75,7 @@ func (s *sink) writeOne(ctx context.Context, c *change) error {
 	case err != nil:
 		return err
 	case cause == nil:
+		// This change has replaced any earlier row of its key that was waiting for a conflict to end.
 		delete(s.waiting.keys[c.shape.target], digest(c.key))
 		return nil
 	case s.isImpossibleDelete(c, cause):
@@ -78,13 +86,14 @@ func (s *sink) writeOne(ctx context.Context, c *change) error {
 		s.skipMissing(*c)
 		return nil
 	case database.IsConflict(cause) && s.mayWait(c):
+		// Another row has the same unique value, which a later record may resolve; see waiting.go.
 		return s.storeWaiting(ctx, c, cause)
 	}
 	return s.reject(ctx, c.record, s.withAlterations(c, cause))
 }
 
-// topicError marks an error of a record's table, so that the worker can go on with the other topics. An outage
-// concerns all topics.
+// topicError marks an error as concerning only a record's topic, so that the worker can continue with the other topics.
+// It does not mark an outage, which concerns all topics.
 func topicError(r *connect.SinkRecord, err error) error {
 	if database.IsTransient(err) {
 		return err

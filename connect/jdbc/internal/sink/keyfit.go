@@ -8,8 +8,10 @@ import (
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 )
 
-// A topic has keys of two forms once its source table has got another primary key. This file decides whether the key
-// of a record is the key of its replica, for the sink and for the verification.
+// If the primary key of a source table changes from id to (id, name), or from int to uuid, its topic has keys of both
+// forms. Applied to a table with the other key, a delete could remove the wrong rows or fail. This file decides whether
+// a record's key is the key of its replica, a table that is declared a copy with ottla.replica=true. Both the sink (see
+// rekey.go) and the verification use it.
 
 // A keyKind groups the types whose keys can be equal, such as int and bigint.
 type keyKind int8
@@ -39,8 +41,8 @@ func kindOfKey(t sqlType) keyKind {
 	return unknownKey
 }
 
-// followsKeys reports whether the sink's tables have the primary keys of their sources. A repair is exempt, because it
-// takes keys from the table itself, as text.
+// followsKeys reports whether the sink's tables have the primary keys of their sources. The sink of `ottla connect
+// verify --repair` is exempt, because it takes keys from the table itself, as text.
 func (s *sink) followsKeys() bool {
 	return s.replica && s.op == database.Upsert && s.keyMode == keyKey && len(s.keyFields) == 0 && !s.isRepair()
 }
@@ -58,14 +60,17 @@ func (s *sink) hasOtherKey(table *database.Table, sh *shape, op database.Op) boo
 		}
 		names = append(names, column.Name)
 	}
+
+	// Any unique index on exactly these columns will do, in any order.
 	slices.Sort(names)
 	return !slices.ContainsFunc(table.Unique, func(index []string) bool {
 		return slices.Equal(slices.Sorted(slices.Values(index)), names)
 	})
 }
 
-// hasOtherKind reports whether a column is for other values than a field has. That is certain only for a row and a
-// column that the sink has created: a delete lacks the source's types, and a user may have chosen another type.
+// hasOtherKind reports whether a column is for another kind of value than a field has. A difference of types proves
+// that only for an upsert into a column that the sink has created: a delete lacks the source's types, and a user may
+// have chosen another type on purpose. In the other cases, only clear mismatches count.
 func (s *sink) hasOtherKind(column *database.Column, f field, op database.Op) bool {
 	d := s.target.Dialect
 	stored := parseType(d, cmp.Or(column.SizedType, column.Type))

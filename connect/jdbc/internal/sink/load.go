@@ -8,8 +8,10 @@ import (
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 )
 
-// The rows of a first snapshot are new to their table, and PostgreSQL's COPY adds rows several times as fast as an
-// upsert. The sink cannot know that they are new, so it tries, and uses upserts if the database objects.
+// The rows of a first snapshot are new to their table, and a bulk load (COPY in PostgreSQL, plain inserts elsewhere) is
+// cheaper than upserts; COPY is several times as fast. The sink cannot know that the rows are new, since a snapshot can
+// be repeated. So it tries the load within a savepoint, and falls back to upserts if the database reports an error such
+// as a duplicate key.
 
 const (
 	// minLoadRows is the number of rows from which a load saves more than its round trips cost.
@@ -18,18 +20,21 @@ const (
 	maxLoadPause = 64
 )
 
-// A loadPause counts the batches of a table that are not loaded. It doubles with each failure, because a second
-// snapshot has only duplicates, whereas the duplicates after a restart soon end.
+// A loadPause is the number of batches for which a table does not try another load after a failure. It doubles with
+// each failure, because a second snapshot has only duplicates, whereas the duplicates after a restart soon end.
 type loadPause struct{ length, left int }
 
 // loadStatement returns the insert that has the effect of a shape's statement on new keys, or nil if there is none.
 func (s *sink) loadStatement(sh *shape, op database.Op) *statement {
+	// A load runs ahead of the other tables' changes, which is not safe if triggers or foreign keys connect the tables.
 	if (op != database.Upsert && op != database.Insert) || sh.table.View || s.isRelated(sh.table) || s.batchSize == 1 {
 		return nil
 	}
 	fields := slices.Clone(sh.fields)
 	for i := range fields {
-		fields[i].exact = "" // the unique index rejects a key that it considers equal
+		// An insert needs no guard against keys that the collation considers equal, because the unique index rejects
+		// them.
+		fields[i].exact = ""
 	}
 	return s.statement(database.Insert, sh.table, fields, sh.keys, false)
 }
@@ -41,6 +46,7 @@ func (s *sink) load(ctx context.Context, changes []change) (rest []change, _ err
 	}
 	passed := map[database.TableID]bool{} // the tables with a change in rest, which no later change may overtake
 	for len(changes) > 0 {
+		// Take the next run of changes with the same statement.
 		first := &changes[0]
 		n := 1
 		for n < len(changes) && changes[n].statement == first.statement && changes[n].loadable == first.loadable {
@@ -62,7 +68,7 @@ func (s *sink) load(ctx context.Context, changes []change) (rest []change, _ err
 	return rest, nil
 }
 
-// tryLoad writes all the changes, which have one statement, or none.
+// tryLoad loads changes that share one statement. It writes all of them or none, and reports which.
 func (s *sink) tryLoad(ctx context.Context, changes []change) (loaded bool, _ error) {
 	batch := database.Batch{Statement: &changes[0].shape.load.Statement, Rows: make([][]any, len(changes))}
 	pause := s.loadPauses[batch.Table]

@@ -10,16 +10,19 @@ import (
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 )
 
-// When a row with a large value gets another key, PostgreSQL's events are a delete, and a create with a placeholder for
-// the value. So the sink saves the row before the delete, and the create takes the value from there.
+// When an update changes a row's key from 1 to 2, PostgreSQL's change events are a delete of 1 and a create of 2 (a
+// "move"). If the row has an unchanged large (TOAST) value, the create has only a placeholder for it, and the delete
+// would destroy the only copy. So the sink saves the row in its own table, stateTable, before the delete, and the
+// create takes the value from there.
 //
-// The saved row is found by the position of the update in the source's log, and outlives the create. If the sink or
-// the source repeats the events after a crash, the old key may have another row by then, whose value would be wrong.
+// The saved row is found by the position of the update in the source's log, and is kept after the create. If the sink
+// or the source repeats the events after a crash, key 1 may belong to another row by then, whose value would be wrong.
 
 const (
 	// movedLifetime is how long the events of a changed key can be repeated with the same result.
 	movedLifetime = 7 * 24 * time.Hour
-	// pruneInterval is also the time that a new task has for repeated events before it deletes old entries.
+	// pruneInterval is the time between deletions of old saved rows. A new task also waits this long before the first
+	// deletion, so that it can finish the repeated events.
 	pruneInterval = time.Hour
 )
 
@@ -35,9 +38,11 @@ func moveID(r *connect.SinkRecord, e event, from *route) string {
 	return digest(fmt.Sprint(from.owner, position, e.source.Get("txId")))
 }
 
-// dropWholeMoves unmarks the changed keys whose create event has all values, as most have.
+// dropWholeMoves clears change.move in both events of a changed key if the create has all values, as most creates do.
+// Such changes need no saved row, and can be written in batches.
 func dropWholeMoves(changes []change) {
 	whole := map[string]bool{}
+	// Go backward, to see each create before its delete.
 	for i := len(changes) - 1; i >= 0; i-- {
 		c := &changes[i]
 		if c.move != "" && (whole[c.move] || (c.statement.Op != database.Delete && c.unavailable == nil)) {
@@ -47,9 +52,11 @@ func dropWholeMoves(changes []change) {
 	}
 }
 
-// saveMoved saves the row that a delete is about to remove. waiting has the values that are newer than the table's.
+// saveMoved saves the row that a delete is about to remove. If a newer version of the row was waiting for a conflict to
+// end (see waiting.go), waiting has its values, which take precedence over the table's.
 func (s *sink) saveMoved(ctx context.Context, c *change, waiting []savedCell) error {
 	earlier, err := s.readEntries(ctx, kindMoved, c.shape.target, "", c.move)
+	// If the delete is repeated, keep the row that was saved the first time.
 	if err != nil || len(earlier) > 0 {
 		return err
 	}
@@ -79,6 +86,7 @@ func (s *sink) fillMoved(ctx context.Context, c *change) error {
 		return nil
 	}
 	row := saveChange(c).over(known)
+	// The row is complete, so it can be written as an upsert instead of an update.
 	row.Unchanged = ""
 	c.unavailable = nil
 	c.statement, c.values, err = s.restore(c.shape.table, row)

@@ -14,6 +14,10 @@ import (
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 )
 
+// Drivers bind only scalar values, so these encoders turn structs, maps, arrays and geometries into the text or bytes
+// that a column expects. The map {"a": "1"}, for example, becomes JSON for a json column, and "a"=>"1" for PostgreSQL's
+// hstore.
+
 func encodeJSON(v any) (any, error) {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
@@ -44,6 +48,7 @@ func plainJSON(v any) any {
 		}
 		return array
 	case connect.Decimal:
+		// json.Number keeps all digits, which a float64 would not.
 		return json.Number(v.String())
 	}
 	return v
@@ -76,7 +81,8 @@ func jsonToHstore(text string) (any, error) {
 	return encodeHstore(m)
 }
 
-// encodeGeometry converts one of Debezium's geometry structs.
+// encodeGeometry converts one of Debezium's geometry structs. Most have the geometry in the field wkb, in the
+// well-known binary format (WKB); points, circles and lines have fields for their coordinates.
 func encodeGeometry(v *connect.Struct, d database.Dialect, columnType string) (any, error) {
 	wkb, _ := v.Get("wkb").([]byte)
 	srid, _ := v.Get("srid").(int32)
@@ -90,7 +96,7 @@ func encodeGeometry(v *connect.Struct, d database.Dialect, columnType string) (a
 		return fmt.Sprintf("{%v,%v,%v}", v.Get("a"), v.Get("b"), v.Get("c")), nil
 	case wkb == nil:
 		return nil, errors.New("the geometry has no field wkb")
-	case d == database.MySQL: // its internal format
+	case d == database.MySQL: // MySQL's internal format is the SRID followed by the WKB
 		return append(binary.LittleEndian.AppendUint32(nil, uint32(srid)), wkb...), nil
 	case d == database.SQLite || columnType == "bytea":
 		return wkb, nil
@@ -104,12 +110,16 @@ func encodeGeometry(v *connect.Struct, d database.Dialect, columnType string) (a
 	return hex.EncodeToString(wkb), nil
 }
 
-// outline returns a line string, or a polygon with one ring, as one of PostgreSQL's own types.
+// outline converts the WKB of a line string, or of a polygon with one ring, to the text of PostgreSQL's built-in box,
+// lseg, path or polygon.
 func outline(wkb []byte, columnType string, closed bool) (any, error) {
 	const (
 		lineString = 2
 		polygon    = 3
 	)
+
+	// WKB has one byte for the byte order, four for the type, four for the number of points, and then two doubles (16
+	// bytes) per point.
 	var order binary.ByteOrder = binary.LittleEndian
 	if len(wkb) > 0 && wkb[0] == 0 {
 		order = binary.BigEndian
@@ -132,10 +142,13 @@ func outline(wkb []byte, columnType string, closed bool) (any, error) {
 	}
 	switch n := len(points); {
 	case columnType == "box" && n >= 3:
+		// A box is given by two opposite corners.
 		return points[0] + "," + points[2], nil
 	case isPolygon && n > 1 && points[0] == points[n-1]:
+		// A WKB ring repeats its first point at the end, and PostgreSQL's polygon does not.
 		points = points[:n-1]
 	case !isPolygon && !closed:
+		// Square brackets denote an open path.
 		return "[" + strings.Join(points, ",") + "]", nil
 	}
 	return "(" + strings.Join(points, ",") + ")", nil

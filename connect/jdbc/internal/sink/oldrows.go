@@ -14,28 +14,32 @@ import (
 	rowchange "ottla.dev/ottla/internal/data/change"
 )
 
-// A database writes no events for the old rows when a table gets a column. This file gives them their values in
-// the column that the sink adds, or warns that it cannot.
+// After ADD COLUMN level DEFAULT 1, the existing rows of the source table have level=1, but the database writes no
+// events for them. The default in the next record's schema is no reliable substitute, because it may have become 2 by
+// then. So the source connector announces the old rows' value in a record header, and the sink adds the column with
+// that value as its default. If the value is unknown or arrives too late, the sink warns.
 
 // A history is what the records of a topic have shown about the columns of a captured table.
 type history struct {
-	captured          bool
+	captured          bool            // the records come from change capture
 	previous, current *connect.Schema // of the rows; previous is nil until the columns change
 	announced         *connect.Struct // the last cdc.OldValuesHeader, or nil
-	repairing         bool            // the last row had the change.RepairHeader, so all old rows follow
-	autoRepairs       bool            // it had the change.AutoRepairHeader
-	// unchecked has the added fields of the last announcement whose old rows do not have the field's default.
+	repairing         bool            // the last row had rowchange.RepairHeader: the source is sending all rows again
+	autoRepairs       bool            // the last row had rowchange.AutoRepairHeader: the source resends rows if needed
+	// unchecked has the added fields whose old rows should not have the field's default, according to the last
+	// announcement. checkOldRows looks at the fields whose columns were added without that knowledge.
 	unchecked map[string]bool
 }
 
-// follow adds a record to the history of its topic.
+// updateHistory adds a record to the history of its topic.
 func (s *sink) updateHistory(r *connect.SinkRecord, e event) {
 	h := s.histories[r.Topic]
 	if h == nil {
 		h = &history{unchecked: map[string]bool{}}
 		s.histories[r.Topic] = h
 	}
-	// A repair deletes a row with the schema of its last record, which may be old.
+	// Deletes are ignored. When the source repairs a topic, it deletes a row with the schema of the row's last record,
+	// which may be old.
 	hasColumns := e.row != nil && e.op != database.Delete
 	if hasColumns && e.row.Schema != h.current {
 		if h.current != nil && !h.current.Equal(e.row.Schema) {
@@ -61,8 +65,8 @@ func (s *sink) updateHistory(r *connect.SinkRecord, e event) {
 	hasOtherTasks := cmp.Or(s.env.Config.Original()["tasks.max"], "1") != "1"
 	for _, f := range h.current.Fields {
 		old := cdc.OldValueOf(h.announced, f.Name)
-		// A source also announces columns that it has had for long. A task that has not seen the change conflicts one
-		// only if another task may have added it, and its value is known.
+		// A source also announces columns that it has had for a long time. If this task has not seen the schema change,
+		// it treats a column as new only if another task may have added it, and the old rows' value is known.
 		isAdded := old.Announced && h.previous != nil && h.previous.Index(f.Name) < 0
 		if h.previous == nil {
 			isAdded = old.Known && hasOtherTasks
@@ -77,8 +81,9 @@ func headerIndex(r *connect.SinkRecord, name string) int {
 	return slices.IndexFunc(r.Headers, func(h connect.Header) bool { return h.Name == name })
 }
 
-// checkOldRows warns of the columns that existed before their announcement, if rows have the field's default in them.
-// Only one record has the header, and those of other partitions may overtake it, in this task or in another.
+// checkOldRows warns of columns that were added before their announcement arrived, if rows have the field's default in
+// them. Only one record has the header, and records of other partitions may overtake it, in this task or in another
+// task.
 func (s *sink) checkOldRows(ctx context.Context, sh *shape) error {
 	h := s.histories[sh.topic]
 	if len(h.unchecked) == 0 {
@@ -92,7 +97,8 @@ func (s *sink) checkOldRows(ctx context.Context, sh *shape) error {
 		if database.IsTransient(err) {
 			return err
 		}
-		if found || err != nil { // not every type can be compared
+		// The query fails for a type that cannot be compared. The rows may then be wrong too.
+		if found || err != nil {
 			s.warnOfOldRows(sh.statement.Table, f.name, "they got the column's default before their value was known")
 		}
 	}
@@ -132,6 +138,7 @@ func (s *sink) withOldValue(table *database.Table, sh *shape, f field) field {
 		}
 		delete(h.unchecked, f.name)
 	}
+	// Events show a rename as a dropped and an added column.
 	if former := s.vanishedColumn(table, h); former != "" && !h.autoRepairs {
 		warn(fmt.Sprintf("it may be the renamed column %q, from which you can copy them", former))
 	}
@@ -139,7 +146,8 @@ func (s *sink) withOldValue(table *database.Table, sh *shape, f field) field {
 	switch {
 	case !old.Announced:
 	case !old.Known && h.autoRepairs:
-		// Such a source writes the old rows again if they have got any value, so the others have null.
+		// Such a source sends the old rows again if they have received any value, so the rows that it does not send
+		// have null.
 		f.schema = f.schema.Clone()
 		f.schema.Default = nil
 		delete(h.unchecked, f.name)
@@ -154,8 +162,8 @@ func (s *sink) withOldValue(table *database.Table, sh *shape, f field) field {
 	return f
 }
 
-// vanishedColumn returns a column of the table that the topic's rows no longer have, or "". A task that has not
-// seen their previous columns cannot know whether that is recent.
+// vanishedColumn returns a column of the table that the topic's rows no longer have, or "". A task that has not seen
+// the previous schema cannot know when the column was dropped, and may return a column that is long gone.
 func (s *sink) vanishedColumn(table *database.Table, h *history) string {
 	has := func(row *connect.Schema, column *database.Column) bool {
 		return slices.ContainsFunc(row.Fields, func(f connect.Field) bool {
@@ -164,6 +172,8 @@ func (s *sink) vanishedColumn(table *database.Table, h *history) string {
 	}
 	for i := range table.Columns {
 		column := &table.Columns[i]
+		// Without the previous schema, assume that a column is from the source unless the user has created it and it
+		// gets its values by itself.
 		fillsItself := column.Generated || column.AutoIncrement || column.HasDefault
 		wasCaptured := column.Managed || !fillsItself
 		if h.previous != nil {

@@ -12,9 +12,14 @@ import (
 	rowchange "ottla.dev/ottla/internal/data/change"
 )
 
-// This file applies the rule of rowchange.Writers to a target with several sources. Each row that is written from then
-// on has an entry with its owner. A row without an entry is from the time when the first source was alone.
+// Several source tables, such as the table docs of the shards shop and branch, can share one target table. A TRUNCATE
+// in branch must then not delete the rows of shop, and if both have a row with key 1, the user must learn that one has
+// overwritten the other. rowchange.Writers has these rules.
+//
+// As soon as a target has a second source, the sink stores the owner of each row that it writes, which is the row's
+// source table, as an entry in stateTable. A row without an entry is from the time when the first source was alone.
 
+// tracksOwners reports whether sources can overwrite each other's rows against the user's intention.
 func (s *sink) tracksOwners() bool {
 	return s.op == database.Upsert && s.keyMode != keyKafka && !s.mergesKeys
 }
@@ -25,6 +30,9 @@ func (s *sink) applyShared(ctx context.Context, changes []change, mode mode) (ap
 		return c.statement.Op == database.Truncate && c.route.hasSource() &&
 			s.sources[c.shape.target].Truncation(c.route.source.TableID()) == rowchange.OwnRows
 	}
+
+	// A truncation of one source splits the changes: apply the changes before it, then the truncation, and continue
+	// after it.
 	for {
 		end := slices.IndexFunc(changes, isPartial)
 		if end < 0 {
@@ -48,8 +56,8 @@ func (s *sink) applyShared(ctx context.Context, changes []change, mode mode) (ap
 	}
 }
 
-// claim records the owners of the rows that the changes write to shared targets. It returns the changes without the
-// deletes of another source's rows.
+// claim records the owners of the rows that the changes write to shared targets. It returns the changes, except for
+// deletes of rows that belong to another source.
 func (s *sink) claim(ctx context.Context, changes []change) ([]change, error) {
 	if !s.tracksOwners() {
 		return changes, nil
@@ -75,7 +83,7 @@ func (s *sink) claim(ctx context.Context, changes []change) ([]change, error) {
 	return slices.DeleteFunc(changes, func(c change) bool { return c.statement == nil }), nil
 }
 
-// A ownerConflict groups the changes of a source whose keys may have rows of another source.
+// An ownerConflict groups the changes of the source writer whose keys may have rows of the source owner.
 type ownerConflict struct {
 	shape         *shape
 	owner, writer string
@@ -101,7 +109,8 @@ func (s *sink) claimRows(ctx context.Context, target string, changes []*change) 
 			owner = stored[ids[i]]
 		}
 		isDelete := c.statement.Op == database.Delete
-		// An update or a delete shows that its source has the row. A row without an envelope may be either kind.
+		// A key without an entry may have a row of the first source. That matters only for an insert: an update or a
+		// delete shows that its own source has the row. A row without an envelope may be either kind.
 		mayBeNew := c.creates || (c.route.block == nil && !isDelete && !t.Preloaded)
 		if owner == "" && !isRecent && mayBeNew {
 			owner = first
@@ -118,6 +127,7 @@ func (s *sink) claimRows(ctx context.Context, target string, changes []*change) 
 		case isForeign && isRecent:
 			s.reportClaim(c, owner)
 		case isForeign:
+			// The row may not exist at all, so ask the table before warning.
 			r := ownerConflict{shape: c.shape, owner: owner, writer: c.route.owner}
 			conflicts[r] = append(conflicts[r], c)
 		}
@@ -126,6 +136,8 @@ func (s *sink) claimRows(ctx context.Context, target string, changes []*change) 
 	if err := s.checkConflicts(ctx, conflicts); err != nil {
 		return err
 	}
+
+	// Store the owners that have changed. An empty owner deletes the entry.
 	var entries []entry
 	for id, owner := range latest {
 		if owner != stored[id] {
@@ -135,7 +147,7 @@ func (s *sink) claimRows(ctx context.Context, target string, changes []*change) 
 	return s.writeEntries(ctx, kindOwner, entries...)
 }
 
-// checkConflicts reports each group for one of whose keys the table has a row.
+// checkConflicts warns of each group of changes in which at least one key has a row in the table.
 func (s *sink) checkConflicts(ctx context.Context, conflicts map[ownerConflict][]*change) error {
 	for r, changes := range conflicts {
 		batch := database.Batch{Statement: &r.shape.statement.Statement}
@@ -153,7 +165,8 @@ func (s *sink) checkConflicts(ctx context.Context, conflicts map[ownerConflict][
 	return nil
 }
 
-// hasAnyKey ignores the keys that the database cannot look up, because their writes fail too, and report the cause.
+// hasAnyKey reports whether the table has a row for any key of a batch. It bisects the batch to ignore the keys that
+// the database rejects, because their writes fail too, and report the cause.
 func (s *sink) hasAnyKey(ctx context.Context, b database.Batch) (bool, error) {
 	var row []any
 	cause, err := s.try(ctx, func() (err error) {
@@ -182,8 +195,8 @@ func parseOwner(text string) (id rowchange.TableID) {
 	return id
 }
 
-// reportClaim warns that a change replaces a row of another source. The next task would find the new owner, and not
-// warn again, so the warning is a lasting one.
+// reportClaim warns that a change replaces a row of another source. The warning is stored with the offsets, because the
+// next task would find the new owner and not warn again.
 func (s *sink) reportClaim(c *change, owner string) {
 	code := rowchange.Updated
 	if c.creates && !c.read {
@@ -196,15 +209,18 @@ func (s *sink) reportClaim(c *change, owner string) {
 }
 
 func (s *sink) reportForeignDelete(c *change, owner string) {
-	if !c.truncates { // a truncation also tries the keys that its source has given up long ago
+	// A truncation tries all keys that its source has ever had, so it is no surprise if another source has one of them
+	// by now.
+	if !c.truncates {
 		s.losses.Report(c.record, lossShared, fmt.Sprintf("table %s: a delete of %s was skipped, because the row "+
 			"with its key is from %s; give each source table its own target, or set %s=true",
 			c.shape.target, c.route.source.TableID(), parseOwner(owner), mergeKeysProperty))
 	}
 }
 
-// truncateOwn applies a truncation to a shared target: it deletes the keys of the source's earlier records, which it
-// reads again. It rejects the event if the topic no longer has all of them.
+// truncateOwn applies a truncation to a shared target. The entries have only digests of keys, so it reads the source's
+// earlier records from the topic again, and deletes their keys. It rejects the event if the topic no longer has all of
+// these records.
 func (s *sink) truncateOwn(ctx context.Context, truncation *change) error {
 	r := truncation.record
 	unapplied := fmt.Errorf("table %s: %w",
@@ -223,11 +239,13 @@ func (s *sink) truncateOwn(ctx context.Context, truncation *change) error {
 	return err
 }
 
+// deleteEarlier deletes, in batches, the rows that the source of a truncation has written before it.
 func (s *sink) deleteEarlier(ctx context.Context, worker connect.Rereader, truncation *change) error {
 	var deletes []change
 	flush := func() error {
 		own, err := s.claim(ctx, deletes)
 		deletes = nil
+		// A row that waits for a conflict to end must not be written after the truncation.
 		for i := 0; i < len(own) && err == nil; i++ {
 			_, err = s.takeWaiting(ctx, &own[i])
 		}

@@ -11,6 +11,11 @@ import (
 	rowchange "ottla.dev/ottla/internal/data/change"
 )
 
+// PostgreSQL leaves an unchanged large (TOAST) value out of an update, and the change event has a placeholder such as
+// __debezium_unavailable_value instead. Writing that text would destroy the real value. So the sink leaves such a
+// column out of the statement, and the stored row keeps its value. If there is no stored row, the value is unknown, and
+// the task's status warns until a later record replaces or deletes the row.
+
 // placeholderTest returns a function that recognizes the value with which change capture replaces
 // an unchanged TOAST value of this type, or nil if there is none.
 func placeholderTest(schema *connect.Schema, text string) func(any) bool {
@@ -28,8 +33,8 @@ func placeholderTest(schema *connect.Schema, text string) func(any) bool {
 	}
 }
 
-// errMissingRow is the failure of a statement that needs the stored row of each of its changes. Like the error of a bad
-// row, it makes the sink isolate the change.
+// errMissingRow means that an update without some of its values has matched no row. Like the error of a bad row, it
+// makes the sink split the batch until it has found the change.
 var errMissingRow = errors.New("a row to update does not exist")
 
 // leaveOut makes a change write its row without the fields for which its record has a placeholder.
@@ -39,7 +44,8 @@ func (s *sink) leaveOut(c *change, unavailable []int) {
 	for _, i := range unavailable {
 		column := c.shape.fields[i].column
 		c.unavailable = append(c.unavailable, column.Name)
-		// Unless fillMoved knows the value, the insert would fail for good, and block the snapshot that has the value.
+		// The row has a new key, and cannot be inserted without this column. Unless fillMoved finds the value, the
+		// insert would fail for good, and block the later snapshot that has the value. An update only causes a warning.
 		if hasNewKey && column.NotNull && !column.HasDefault {
 			inserts = false
 		}
@@ -48,7 +54,7 @@ func (s *sink) leaveOut(c *change, unavailable []int) {
 }
 
 // partial returns the statement for a row without its unavailable fields. Unless the event creates the row, an upsert
-// becomes an update, because it would add a missing row with nulls.
+// becomes an update, because an upsert would silently add a missing row with nulls.
 func (s *sink) partial(sh *shape, unavailable []int, created bool) *statement {
 	var fields []field
 	for i, f := range sh.fields {
@@ -67,15 +73,16 @@ func (s *sink) partial(sh *shape, unavailable []int, created bool) *statement {
 	return st
 }
 
-// skipMissing warns of an update whose row the table lacks. That is no bad record, because after a restart an update
-// can be repeated for a row that a later record has deleted. That record then ends the warning.
+// skipMissing warns of an update whose row the table lacks. The record is not rejected, because after a restart an
+// update can be repeated for a row that a later record has deleted. That later record then ends the warning.
 func (s *sink) skipMissing(c change) {
 	s.losses.Outdate(c.record, lossUnchanged, fmt.Sprintf("table %v: an update of a missing row was skipped, because "+
 		"it leaves out an unchanged large value; unless a later record deletes the row, %s",
 		c.statement.Table, readAgain))
 }
 
-// noteCommitted starts and ends the warnings about rows that lack a change.
+// noteCommitted updates the warnings about outdated rows after a commit. A complete change ends the warning for its
+// key, and a new row without some of its values starts a warning.
 func (s *sink) noteCommitted(changes []change) {
 	for i := range changes {
 		switch c := &changes[i]; {

@@ -8,27 +8,31 @@ import (
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 )
 
-// change is one row of a statement.
+// A statement for many rows is much faster than a statement per row, but has only one operation. The changes "upsert 1,
+// delete 2, upsert 3, delete 4" take four statements in their order, and two when they are regrouped. plan does that
+// regrouping, while it keeps the order of the changes of each key.
+
+// A change is a record, converted to one row of a statement.
 type change struct {
 	record    *connect.SinkRecord
 	shape     *shape
 	statement *statement
 	values    []any
 	key       string // the key's values; empty if there is no key
-	// movable means that the change affects only the row with its key, and that no key which the
-	// database considers equal differs from it by more than case.
+	// movable means that the change may be reordered relative to other keys. It affects only the row with its key, and
+	// any key that the database considers equal differs from that key at most in case.
 	movable  bool
-	loadable bool // it is a whole row of a snapshot, and its shape has a load statement
+	loadable bool // the change is a whole row of a snapshot, and can be part of a bulk load
 
 	route       *route   // nil for a tombstone that is the task's first record of its topic
 	unavailable []string // the columns for which the record has only a placeholder
-	move        string   // see moveID
+	move        string   // pairs the delete and the create of a changed key; see moveID
 	creates     bool     // the record is a change event of a new row
 	read        bool     // the record is from a snapshot
 	truncates   bool     // the change is one of the deletes that replace a truncation
 }
 
-// statement is a database.Statement of which equal ones have one address.
+// A statement is an interned database.Statement: equal statements have the same address.
 type statement struct {
 	database.Statement
 	mustExist bool // an upsert that had to become an update
@@ -46,6 +50,7 @@ func plan(changes []change, limit int, reorder bool) (batches []database.Batch, 
 		last  map[string]int // the batch with the latest change of each key
 	}
 	tables := map[database.TableID]*tableState{}
+	// open has, for each statement, the ascending indexes of its batches that are not full.
 	open := map[*statement][]int{}
 	for _, c := range changes {
 		t := tables[c.statement.Table]
@@ -53,6 +58,7 @@ func plan(changes []change, limit int, reorder bool) (batches []database.Batch, 
 			t = &tableState{last: map[string]int{}}
 			tables[c.statement.Table] = t
 		}
+		// The database's collation may ignore case, so "a" and "A" keep their order too.
 		key := strings.ToLower(c.key)
 		earliest := t.floor
 		if previous, ok := t.last[key]; ok && key != "" {
@@ -66,6 +72,8 @@ func plan(changes []change, limit int, reorder bool) (batches []database.Batch, 
 		if !movable {
 			earliest = max(earliest, len(batches)-1)
 		}
+
+		// Join the first open batch from earliest on, or start a new batch.
 		candidates := open[c.statement]
 		i, _ := slices.BinarySearch(candidates, earliest)
 		if i == len(candidates) {
@@ -96,6 +104,8 @@ func reduce(changes []change) []change {
 	kept := make([]change, 0, len(changes))
 	for _, c := range slices.Backward(changes) {
 		id := rowID{c.statement.Table, c.key}
+		// A later change with another statement may write fewer columns, so only the same statement or a delete
+		// replaces this change.
 		if later := next[id]; c.key == "" || later == nil || later != c.statement && later.Op != database.Delete {
 			next[id] = c.statement
 			kept = append(kept, c)

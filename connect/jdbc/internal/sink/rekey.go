@@ -11,14 +11,17 @@ import (
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 )
 
-// When a source table gets another primary key, its topic gets rows with the new key, deletes with the old key, and all
-// rows again. A replica follows by being emptied and taking the new key, after which it skips the old key's deletes.
+// When the primary key of a source table changes, say from id to (id, name), its topic gets rows with the new key,
+// deletes with the old key, and all rows again. A replica (ottla.replica=true) that kept the old key would merge
+// distinct rows. So the sink empties the table and gives it the new key, after which it skips the deletes of the old
+// key.
 //
-// A row whose key is not the table's can also be older than the table, as after a crash or for a new sink. And a source
-// may be set not to read its table again. So the sink looks at the rest of the partition before it decides.
+// Emptying a table is safe only if its rows follow. But a source may be configured not to read its table again. And a
+// record whose key differs from the table's can also be older than the table, as after a crash or for a new sink. So
+// the sink reads ahead to the end of the partition before it decides.
 
-// An keyScan is what a partition has from a row whose key is not its table's. The sink keeps it, so that the retries of
-// a held topic read only the new records.
+// A keyScan summarizes the records of a partition, starting at a row whose key differs from its table's. While the
+// worker retries that row, the sink keeps the scan, so that each retry reads only the new records.
 type keyScan struct {
 	from, to int64   // the offsets that it covers
 	latest   shapeID // of the last row
@@ -26,7 +29,7 @@ type keyScan struct {
 	lastRead int64   // the offset of the last sign that the source has read its table with that row's key, or -1
 }
 
-// lookAhead returns the keyScan from a record to the end of its partition.
+// lookAhead scans from a record to the end of its partition, and continues an earlier scan if that covers the record.
 func (s *sink) lookAhead(ctx context.Context, r *connect.SinkRecord, id shapeID) (*keyScan, error) {
 	at := r.Origin
 	o := s.keyScans[at.TopicPartition]
@@ -53,11 +56,13 @@ func (o *keyScan) add(r *connect.SinkRecord, e event) {
 		o.latest.key = r.KeySchema
 		o.latest.value = e.row.Schema
 		o.lastRow = r.Origin.Offset
+		// The key has changed again, so a snapshot with the previous key no longer counts.
 		if isOtherKey {
 			o.lastRead = -1
 		}
 	}
-	// The reading of an empty table shows only in the deletes of the former keys.
+	// A row of a snapshot shows that the source is reading its table. If the table is empty, only the deletes of the
+	// former keys show it.
 	if e.read || (e.op == database.Delete && isOtherKey) {
 		o.lastRead = r.Origin.Offset
 	}
@@ -67,6 +72,7 @@ func (o *keyScan) add(r *connect.SinkRecord, e event) {
 // no statement if later records replace the row.
 func (s *sink) followKey(ctx context.Context, r *connect.SinkRecord, id shapeID, sh *shape) (*shape, error) {
 	at := r.Origin
+	// An earlier scan has already found that this row is outdated.
 	if sh.outdated.TopicPartition == at.TopicPartition && at.Offset < sh.outdated.Offset {
 		return sh, nil
 	}
@@ -78,6 +84,9 @@ func (s *sink) followKey(ctx context.Context, r *connect.SinkRecord, id shapeID,
 	if err := s.selectFields(o.latest, latest); err != nil {
 		return nil, err
 	}
+
+	// If the partition's last row has the table's key, this record is from before the change of the key. It can be
+	// skipped if a snapshot follows.
 	isOutdated := !s.hasOtherKey(sh.table, latest, id.op)
 	rowsFollow := o.lastRead >= at.Offset
 	if isOutdated && rowsFollow {
@@ -88,6 +97,7 @@ func (s *sink) followKey(ctx context.Context, r *connect.SinkRecord, id shapeID,
 		return nil, fmt.Errorf("the primary key of table %v differs from the records' key (%s) in its columns or "+
 			"their types: %w", sh.table.ID, s.quotedColumns(sh.fields[:sh.keys]), err)
 	}
+	// This tells sink.changes to drop the changes that this Put has already converted for the old key.
 	s.emptied = sh.target
 	s.forgetTable(sh.table.ID)
 	if sh, err = s.shape(ctx, id); err == nil && sh.otherKey {
@@ -96,7 +106,8 @@ func (s *sink) followKey(ctx context.Context, r *connect.SinkRecord, id shapeID,
 	return sh, err
 }
 
-// changeKey empties a table and gives it the key of a shape, or returns why the sink may not, with the remedy.
+// changeKey empties a table and gives it the key of a shape. If the sink may not do that, the error has the reason and
+// the remedy.
 func (s *sink) changeKey(ctx context.Context, r *connect.SinkRecord, sh *shape, rowsFollow bool) error {
 	if err := s.checkReplaceable(ctx, r, sh, rowsFollow); err != nil {
 		return err
@@ -111,7 +122,8 @@ func (s *sink) changeKey(ctx context.Context, r *connect.SinkRecord, sh *shape, 
 		return fmt.Errorf("the sink changes only the keys of tables that are wholly its own; to empty the table for "+
 			"the source's rows, which follow, and to replace its key and drop the foreign keys to it, run: %s;", script)
 	}
-	if s.target.Dialect == database.Postgres { // one transaction
+	// PostgreSQL runs the statements of one query in one transaction, so a failure leaves the table as it was.
+	if s.target.Dialect == database.Postgres {
 		statements = []string{script}
 	}
 	for _, statement := range statements {
@@ -129,6 +141,7 @@ func (s *sink) checkReplaceable(ctx context.Context, r *connect.SinkRecord, sh *
 		return err
 	}
 	hasRows, err := s.anyRow(ctx, sh.table.ID, "1 = 1")
+	// The rows of the current Put count too, although they are not in the table yet.
 	isUnwrittenRow := func(c change) bool {
 		return c.statement != nil && c.statement.Op == database.Upsert && c.shape.target == sh.target
 	}

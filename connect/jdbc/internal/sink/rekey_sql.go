@@ -8,11 +8,16 @@ import (
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 )
 
+// When a source table gets another primary key, the sink empties its copy and replaces the key (see rekey.go). This
+// file builds the SQL, which the sink either runs or shows to the user. If the key id has become rid, PostgreSQL gets
+// TRUNCATE, DROP CONSTRAINT, RENAME id TO rid and ADD PRIMARY KEY (rid).
+
 // rekeySQL returns the statements that empty a table and give it the key of a shape. They alter the table where the
 // database can, so that it keeps its grants and its other indexes.
 func (s *sink) rekeySQL(ctx context.Context, sh *shape) (statements []string, _ error) {
 	table := s.conn.QuoteTable(sh.table.ID)
-	if s.state.ready { // a waiting row has the old key
+	// Rows that wait in stateTable for a conflict to end have the old key, and must not be written afterwards.
+	if s.state.ready {
 		waiting := false
 		scope := among("scope", digest(sh.target))
 		err := s.queryState(ctx, "target, id", kindWaiting, scope, func(_, _ string) { waiting = true })
@@ -23,6 +28,7 @@ func (s *sink) rekeySQL(ctx context.Context, sh *shape) (statements []string, _ 
 			statements = append(statements, "DELETE FROM "+s.conn.QuoteTable(s.stateID())+" WHERE "+scope)
 		}
 	}
+	// SQLite cannot alter a primary key. The next row creates the table again.
 	if s.target.Dialect == database.SQLite {
 		return append(statements, "DROP TABLE "+table), nil
 	}
@@ -46,9 +52,11 @@ func (s *sink) rekeySQL(ctx context.Context, sh *shape) (statements []string, _ 
 	if old.Name != "" {
 		clauses = slices.Insert(clauses, 0, "DROP CONSTRAINT "+s.conn.Quote(old.Name))
 	}
+	// Tables that inherit from this table have their own topics, and keep their rows.
 	if sh.table.Inherited {
 		table = "ONLY " + table
 	}
+	// Each clause gets its own statement, because PostgreSQL cannot combine RENAME with other clauses.
 	return append(statements, "TRUNCATE "+table,
 		alter+strings.Join(clauses, "; "+alter)+s.markColumns(sh.table.ID, marked...)), nil
 }
@@ -63,6 +71,8 @@ func (s *sink) keyClauses(ctx context.Context, sh *shape, oldKey []string) (clau
 			return nil, nil, err
 		}
 	}
+
+	// Find the columns of the old key that the records no longer have. Each is renamed to a new key column, or dropped.
 	vanished := slices.DeleteFunc(slices.Clone(oldKey), func(name string) bool {
 		return slices.ContainsFunc(sh.fields, func(f field) bool {
 			return sh.table.Column(d, s.columnName(f)) == sh.table.Column(d, name)
@@ -103,6 +113,7 @@ func (s *sink) keyClauses(ctx context.Context, sh *shape, oldKey []string) (clau
 
 // needsDefinition reports whether the column of a field, which may be nil, must change with the table's key.
 func (s *sink) needsDefinition(column *database.Column, f field, role columnRole) bool {
+	// Normal schema evolution adds a missing column that is not in the key.
 	if column == nil {
 		return role == keyColumn
 	}
@@ -123,8 +134,10 @@ func (s *sink) postgresRedefinition(column *database.Column, f field) (clauses [
 	if result, _ := compare(database.Postgres, column.SizedType, sqlType, true); result == fits {
 		return clauses
 	}
+	// An identity or a default of the old type could prevent the change of type.
 	if column.HasDefault {
 		clauses = append(clauses, "ALTER "+name+" DROP IDENTITY IF EXISTS", "ALTER "+name+" DROP DEFAULT")
 	}
+	// The table is empty, so USING NULL loses nothing, and works between types that have no cast.
 	return append(clauses, "ALTER "+name+" TYPE "+sqlType+" USING NULL")
 }

@@ -11,12 +11,13 @@ import (
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 )
 
-// If a user drops a target table, the next row would create it again with only that row. So a replica first gets the
-// earlier records of its topic, through a second sink that creates and alters the table as the first did. Any other
-// copy gets a warning, because its user may have dropped the rows on purpose.
+// If a user drops a target table, the next record would create it again with a single row, and the copy would look
+// healthy. So for a replica (ottla.replica=true), the sink first writes the earlier records of the partition again. It
+// uses a second sink for that, which creates and alters the table just as the original writes did. Any other copy of a
+// captured table only gets a warning, because its user may have dropped the rows on purpose.
 //
-// The warning is stored before the table is created, and removed when all rows are loaded. A task that finds it starts
-// the load again.
+// The warning is stored in the database before the table is created, and removed when all rows are loaded. If the task
+// crashes in between, the next task finds the warning and starts the load again.
 
 // errStopReading ends a Reread that has found what it was looking for.
 var errStopReading = errors.New("no more records are needed")
@@ -61,7 +62,8 @@ func (s *sink) forgetTable(id database.TableID) {
 	clear(s.shapes)
 }
 
-// restoreTable accounts for the earlier rows of a table that the row r is about to create.
+// restoreTable runs before the row r can create its table. If the table is missing although the partition has earlier
+// rows, it loads these rows or warns of them.
 func (s *sink) restoreTable(ctx context.Context, r *connect.SinkRecord, id shapeID) error {
 	_, isReloading := s.task.(*reloader)
 	isCopy := s.replica || s.routes[r.Origin.Topic].hasSource()
@@ -74,6 +76,7 @@ func (s *sink) restoreTable(ctx context.Context, r *connect.SinkRecord, id shape
 	}
 	l := &reloader{sink: s, table: table, first: r, id: id}
 	exists, err := s.conn.Exists(ctx, table)
+	// An existing table needs a load only if an earlier load was interrupted.
 	if err != nil || (exists && (!s.replica || !s.warnings.has(l.unloadedWarning()))) {
 		return err
 	}
@@ -82,7 +85,7 @@ func (s *sink) restoreTable(ctx context.Context, r *connect.SinkRecord, id shape
 	return l.run(ctx)
 }
 
-// A reloader is the task of the sink that loads a missing table.
+// A reloader loads one missing table. It is also the connect.SinkTask of the second sink.
 type reloader struct {
 	sink  *sink // of the running task
 	table database.TableID
@@ -93,7 +96,7 @@ type reloader struct {
 	rejected bool
 }
 
-// Reject leaves out a record that the user has probably skipped before.
+// Reject skips a record instead of failing the load, because the user has probably skipped it the first time too.
 func (l *reloader) Reject(_ context.Context, r *connect.SinkRecord, cause error) error {
 	if !l.rejected {
 		l.sink.env.Log.Warn("cannot load a record again", "record", r.Origin, "error", cause)
@@ -128,7 +131,7 @@ func (l *reloader) store(ctx context.Context, warning string) error {
 
 func (l *reloader) run(ctx context.Context) error {
 	s := l.sink
-	if err := s.loadWarnings(ctx); err != nil { // they may have been dropped too
+	if err := s.loadWarnings(ctx); err != nil { // the table with the warnings may have been dropped too
 		return err
 	}
 	known, err := s.storedSources(ctx, l.table)
@@ -142,6 +145,7 @@ func (l *reloader) run(ctx context.Context) error {
 	logStart, err := l.load(ctx)
 	switch {
 	case errors.Is(err, errStopReading):
+		// The table is no replica, so the warning stays.
 		return nil
 	case err != nil:
 		return fmt.Errorf("cannot load the missing table %v again: %w", l.table, err)
@@ -166,6 +170,8 @@ func (l *reloader) load(ctx context.Context) (logStart int64, err error) {
 	var batch []*connect.SinkRecord
 	end := l.first.Origin.Offset
 	logStart, err = s.rereadTable(ctx, l.first, l.id, 0, end, func(r *connect.SinkRecord, e event) error {
+		// Deletes before the first row have no effect. The first row proves that rows were lost, so store the warning
+		// then.
 		if !l.hasRows {
 			if l.hasRows = e.op == database.Upsert; !l.hasRows {
 				return nil
@@ -183,6 +189,7 @@ func (l *reloader) load(ctx context.Context) (logStart int64, err error) {
 	if err == nil && len(batch) > 0 {
 		err = writer.Put(ctx, batch)
 	}
+	// The running sink takes over the checks of added columns that still have nulls.
 	maps.Copy(s.unfilled, writer.unfilled)
 	return logStart, err
 }

@@ -8,8 +8,13 @@ import (
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 )
 
-// A target that was made from a dump has its source's foreign keys and triggers. The source has already checked the
-// keys and run the triggers, and the sink reads the topics in any order, so both must be off for the copy to be equal.
+// A target that was made from a dump has its source's foreign keys and triggers. The sink reads its topics in any
+// order, so an order can arrive before its customer and violate a foreign key. And a trigger that has already run in
+// the source would change the row a second time.
+//
+// With ottla.replica=true, the user declares the tables to be copies, and the connection turns foreign keys and, in
+// PostgreSQL, triggers off. The checks here report the cases in which that is not possible, or in which the property is
+// probably missing.
 
 const (
 	replicaProperty = "ottla.replica"
@@ -26,6 +31,7 @@ func (s *sink) checkReplica(ctx context.Context, t *database.Table) error {
 		return fmt.Errorf("view %v is written by a trigger or a rule, which %s=true turns off; "+
 			"write to a table, or remove the property", t.ID, replicaProperty)
 	case isPostgres && !s.conn.IsReplica() && (len(t.Triggers) > 0 || t.Refers || t.Referenced):
+		// The user lacks the right to set session_replication_role, which matters only for such a table.
 		var user string
 		err := s.conn.Query(ctx, "SELECT quote_ident(current_user)", nil, func(row []any) error {
 			user = database.Text(row[0])
@@ -54,10 +60,12 @@ func (s *sink) checkReplica(ctx context.Context, t *database.Table) error {
 // foreign key.
 func (s *sink) isRelated(t *database.Table) bool { return t.Related && !s.conn.IsReplica() }
 
-// checkCascade reports a delete or a truncation that a foreign key of the target would extend to other rows. Their
-// topic may be ahead, so these rows can be newer than the event, and no record would write them again.
+// checkCascade reports a delete or a truncation that a foreign key of the target would extend to the rows of another
+// table. The topic of that table may be ahead, so its rows can be newer than the event, and no record would write them
+// again.
 func (s *sink) checkCascade(c *change) error {
 	t := c.shape.table
+	// An explicit ottla.replica=false means that the user wants the cascade.
 	if !t.Cascades || s.conn.IsReplica() || s.env.Config.IsSet(replicaProperty) {
 		return nil
 	}
@@ -70,6 +78,8 @@ func (s *sink) checkCascade(c *change) error {
 			beReplica,
 		)
 	case leavesKey(c.record):
+		// The source has only updated the key, and still has the dependent rows. This is a likely loss, so its warning
+		// outlasts the task.
 		s.losses.Report(c.record, lossCascade, fmt.Sprintf("table %v: a row was deleted to change its key, so the "+
 			"ON DELETE action of a foreign key may have removed rows that the source has; %s", t.ID, remedy))
 	default:

@@ -17,14 +17,18 @@ import (
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 )
 
-// This file finds the values that a database rounds or cuts without an error. Each is a bad record, unless the config
-// accepts it or the sink has chosen the column's type. A key has a property of its own for that, because several keys
-// could then share a row.
+// Databases change some values without an error: 0.0049 becomes 0.00 in a numeric(8,2), and a timestamp loses its time
+// in a date column. The copy would then silently differ from its topic. This file builds a test for each field and
+// column that recognizes such values before they are written.
+//
+// Such a value makes its record a bad record, unless the config accepts it, or the sink has chosen the column's type
+// and only warns. A rounded key is governed by mergeKeysProperty, because several keys could then share a row.
 
 // postgresFractionDigits is the precision of a time or timestamp without a size.
 const postgresFractionDigits = 6
 
-// An exactnessCheck reports a record's value, which is given with its encoded form, if its column does not keep it.
+// An exactnessCheck returns an error, or reports a warning, if a column would not keep a value of a record. It gets the
+// value both before and after encoding.
 type exactnessCheck func(r *connect.SinkRecord, value, encoded any) error
 
 // roundingID identifies a warning about a column.
@@ -33,7 +37,8 @@ type roundingID struct {
 	message   string
 }
 
-// exactnessCheck returns nil if the column of a field keeps all values, or may change them.
+// exactnessCheck returns the check for a field. It returns nil if the column keeps all values, or if the config allows
+// it to change them.
 func (s *sink) exactnessCheck(table database.TableID, f field, isKey bool) exactnessCheck {
 	isChanged := s.changeTest(&f)
 	if isChanged == nil || s.acceptsInexact || (isKey && s.mergesKeys) {
@@ -43,8 +48,8 @@ func (s *sink) exactnessCheck(table database.TableID, f field, isKey bool) exact
 		"give the column a type that holds it, or set %s",
 		table, f.column.Name, cmp.Or(f.column.SizedType, f.column.FullType), f.name, badrecord.AcceptInexact)
 
-	// A table that the sink has created must not stop it, although a database may have no type for nanoseconds or for
-	// a number of any length.
+	// A column that the sink has created and cannot widen must not stop the task. The database may simply have no type
+	// for nanoseconds, or for a number of any length.
 	_, wider := compare(s.target.Dialect, f.column.SizedType, s.columnType(f.schema, isKey), isKey)
 	onlyWarns := f.column.Managed && wider == "" && !isKey && !s.env.Config.IsSet(badrecord.InexactProperty)
 
@@ -52,7 +57,9 @@ func (s *sink) exactnessCheck(table database.TableID, f field, isKey bool) exact
 		id := roundingID{r.Origin.TopicPartition, message}
 		switch {
 		case (onlyWarns && s.rounded[id]) || !isChanged(value, encoded):
-		case !onlyWarns, s.stale: // the user may have widened the column, so Put first reads the catalog again
+		// With a cached catalog, the user may have widened the column meanwhile. The error makes Put read the catalog
+		// again before the sink warns.
+		case !onlyWarns, s.stale:
 			return badRecord{errors.New(message)}
 		default:
 			s.rounded[id] = true
@@ -62,7 +69,7 @@ func (s *sink) exactnessCheck(table database.TableID, f field, isKey bool) exact
 	}
 }
 
-// changeTest returns a function that reports whether a value is stored as another one, or nil if none is.
+// changeTest returns a function that reports whether the encoder or the column changes a value, or nil if neither can.
 func (s *sink) changeTest(f *field) func(value, encoded any) bool {
 	cuts := s.encodingLossTest(f)
 	rounds := s.lossTest(f)
@@ -77,7 +84,7 @@ func (s *sink) changeTest(f *field) func(value, encoded any) bool {
 }
 
 // infinityTest returns a function that reports whether an infinite date or timestamp has been encoded as a finite
-// one, or nil if none can be.
+// value, or nil if that cannot happen. Only PostgreSQL stores infinity.
 func (s *sink) infinityTest(f *field) func(value, encoded any) bool {
 	name := cmp.Or(s.semantic(f.schema), f.schema.Name)
 	isDate := name == connect.DateName || name == "time.Date" || name == "time.IsoDate"
@@ -116,6 +123,7 @@ func (s *sink) lossTest(f *field) func(any) bool {
 	column := *f.column
 	size, sized := lastSize(column.SizedType)
 	var isArray bool
+	// PostgreSQL names an array type after its element, with a leading underscore.
 	column.Type, isArray = strings.CutPrefix(column.Type, "_")
 	switch {
 	case isArray && f.schema.Type == connect.TypeArray:
@@ -157,8 +165,8 @@ func (s *sink) encodingLossTest(f *field) func(any) bool {
 	return nil
 }
 
-// sqliteRounds returns the test for a declared type, from which SQLite derives the column's affinity.
-// A column with a numeric one stores a number as an integer of 64 bits or as a double.
+// sqliteRounds returns the test for a declared type, from which SQLite derives the column's affinity. A column with a
+// numeric affinity stores a number as a 64-bit integer or as a double. For a text or blob affinity, the result is nil.
 func sqliteRounds(declared string) func(any) bool {
 	has := func(parts ...string) bool {
 		return slices.ContainsFunc(parts, func(part string) bool { return strings.Contains(declared, part) })
@@ -257,7 +265,8 @@ func fractionDigits(text string) int {
 
 // exactNumber returns the number that an encoded value has in decimal notation, or nil.
 func exactNumber(v any) *big.Rat {
-	parsed, err := connect.ParseDecimal(database.Text(v)) // which bounds the exponent
+	// ParseDecimal bounds the exponent, so that a huge exponent cannot make big.Rat allocate a huge number.
+	parsed, err := connect.ParseDecimal(database.Text(v))
 	if err != nil {
 		return nil
 	}
@@ -269,6 +278,7 @@ func exactNumber(v any) *big.Rat {
 func roundsNumber(scale int) func(any) bool {
 	factor, _ := new(big.Rat).SetString("1e" + strconv.Itoa(scale))
 	return func(v any) bool {
+		// The usual cases need no arithmetic with big numbers.
 		if _, whole := v.(int64); whole && scale >= 0 {
 			return false
 		}
@@ -280,7 +290,8 @@ func roundsNumber(scale int) func(any) bool {
 	}
 }
 
-// roundsFloat returns the test for a floating-point column. A value is kept if it is printed as it came.
+// roundsFloat returns the test for a floating-point column. A value such as 0.1 counts as kept, although it has no
+// exact binary form, because it is printed with the same digits.
 func roundsFloat(bits int) func(any) bool {
 	return func(v any) bool {
 		if _, isDouble := v.(float64); bits == 64 && (isDouble || isShortNumber(v)) {
@@ -310,7 +321,8 @@ func roundsToDate() func(any) bool {
 	}
 }
 
-// hasDate reports whether a time of day starts with a date. That of a Time in Kafka Connect is the epoch.
+// hasDate reports whether a value for a time column starts with a date, which the column would drop. 1970-01-01 does
+// not count, because Kafka Connect's Time always has that date.
 func hasDate(text string) bool {
 	date, _, _ := strings.Cut(text, ":")
 	return strings.Count(date, "-") >= 2 && !strings.HasPrefix(date, "1970-01-01")

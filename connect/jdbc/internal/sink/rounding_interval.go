@@ -10,8 +10,9 @@ import (
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 )
 
-// roundsInterval returns the test for one of PostgreSQL's interval types, such as interval(2) or interval day to
-// minute, which drops the fields after its last one.
+// roundsInterval returns a function that reports whether a PostgreSQL interval column would silently change a value, so
+// that the sink can reject the record. An interval(2) rounds to two digits of a second, and a type with a range of
+// fields drops all finer fields: 61 seconds become one minute in an "interval day to minute".
 func roundsInterval(sizedType string) func(any) bool {
 	digits, sized := lastSize(sizedType)
 	if !sized {
@@ -22,6 +23,7 @@ func roundsInterval(sizedType string) func(any) bool {
 	if last < 0 {
 		last = len(fields) - 1
 	}
+	// The six groups of an ISO 8601 duration correspond to fields.
 	iso := regexp.MustCompile(
 		`^P(?:(-?\d+)Y)?(?:(-?\d+)M)?(?:(-?\d+)D)?(?:T(?:(-?\d+)H)?(?:(-?\d+)M)?(?:([-.\d]+)S)?)?$`,
 	)
@@ -34,11 +36,13 @@ func roundsInterval(sizedType string) func(any) bool {
 		if parts := iso.FindStringSubmatch(text); parts != nil {
 			return slices.ContainsFunc(parts[1:][last+1:], isNonzero)
 		}
-		return last < len(fields)-1 // only the server knows the fields of other forms
+		// Only the server can parse other forms, so assume a loss if the column drops any field.
+		return last < len(fields)-1
 	}
 }
 
-// microsecondsAsISO rewrites the encoded form of a duration. It returns other text as it is.
+// microsecondsAsISO converts "N microseconds", as the sink encodes a duration, to ISO 8601 without the sign. It returns
+// other text as it is.
 func microsecondsAsISO(text string) string {
 	const (
 		second = 1_000_000

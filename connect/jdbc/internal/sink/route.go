@@ -9,19 +9,22 @@ import (
 	rowchange "ottla.dev/ottla/internal/data/change"
 )
 
-// A route is what the sink derives from the names in the source block of a change event. Consecutive events of a topic
-// nearly always have the same names, so a route is derived once for all of them.
+// A route is what the sink derives from the source block of a Debezium change event: the identity of the source table,
+// and the name of the target if the configured format has a variable such as ${source.table}. Parsing the block for
+// each record would be wasteful, because consecutive events of a topic nearly always have the same names. So the sink
+// keeps the last route of each topic, and only compares the names.
 type route struct {
 	block  *connect.Struct // of the first of these events; nil for records that have none
 	names  []int           // the fields of block on which the route depends
-	format string          // as in shapeID
+	format string          // the table name format with its ${source.*} variables replaced; empty if it has none
 	err    error           // why there is no format
 
 	source rowchange.Source // of the first event
 	owner  string           // the source's table as in ownerText; empty unless the records are from change capture
 }
 
-// routeOf returns the route of a record. A tombstone has the route of the record before it, if there was one.
+// routeOf returns the route of a record. A tombstone has no source block, and gets the route of the topic's previous
+// record, or nil.
 func (s *sink) routeOf(record *connect.SinkRecord, e event) *route {
 	r := s.routes[record.Origin.Topic]
 	if record.Value == nil || r.fits(e.source) {
@@ -54,6 +57,7 @@ func (s *sink) newRoute(record *connect.SinkRecord, e event) *route {
 	if block == nil {
 		return r
 	}
+	// Fields such as the log position change with every event, and must not invalidate the route.
 	for i, f := range block.Schema.Fields {
 		if slices.Contains([]string{"name", "db", "schema", "table", "collection"}, f.Name) ||
 			strings.Contains(s.tableFormat, "${source."+f.Name+"}") {
@@ -67,7 +71,7 @@ func (s *sink) namesBySource() bool { return strings.Contains(s.tableFormat, "${
 
 func (r *route) hasSource() bool { return r != nil && r.owner != "" }
 
-// fits reports whether an event with this source block has the route, which may be nil.
+// fits reports whether r, which may be nil, is also the route of an event with this source block.
 func (r *route) fits(block *connect.Struct) bool {
 	switch {
 	case r == nil:

@@ -10,11 +10,14 @@ import (
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 )
 
-// A savedRow is a change in the form in which stateTable holds it, and which needs neither its record nor its schema.
+// A savedRow is a row that the sink keeps as JSON in its own table, stateTable, to use it later: a row that conflicts
+// in a unique index (see waiting.go), or the old values of a row whose key is changing (see moved.go). By then the
+// offsets have passed the record, and another task may be running. So a savedRow has column names and encoded values,
+// and needs neither the record nor its schema.
 type savedRow struct {
 	Schema string      `json:"schema,omitempty"`
 	Table  string      `json:"table"`
-	Keys   int         `json:"keys"`
+	Keys   int         `json:"keys"`  // the number of key columns
 	Cells  []savedCell `json:"cells"` // the key first
 	// Unchanged is set if the change only updates a stored row. It names a column for which there is no value.
 	Unchanged string `json:"unchanged,omitempty"`
@@ -91,7 +94,7 @@ func (r savedRow) has(column string) bool {
 	return slices.ContainsFunc(r.Cells, func(c savedCell) bool { return c.Column == column })
 }
 
-// over returns the row with the older values of the columns that it lacks.
+// over returns a copy of r that also has the cells of older for the columns that r lacks.
 func (r savedRow) over(older []savedCell) savedRow {
 	r.Cells = slices.Clone(r.Cells)
 	for _, c := range older {
@@ -111,6 +114,7 @@ func (s *sink) restore(table *database.Table, row savedRow) (_ *statement, value
 		case f.column == nil && i < row.Keys:
 			return nil, nil, fmt.Errorf("table %v no longer has the key column %q", table.ID, c.Column)
 		case f.column == nil:
+			// The column was dropped after the row was saved.
 			continue
 		}
 		f.expr = s.pick("?::"+f.column.FullType, "?", "?")
@@ -120,6 +124,7 @@ func (s *sink) restore(table *database.Table, row savedRow) (_ *statement, value
 		if isConversion(c.Exact) {
 			f.exact = c.Exact
 		}
+		// MySQL's upsert matches rows through any unique index, so guard against overwriting the row of another key.
 		if i < row.Keys && s.target.Dialect == database.MySQL && !s.mergesKeys {
 			f.bypassed = true
 			f.prefixed = slices.Contains(table.Prefixed, c.Column)
@@ -135,8 +140,8 @@ func (s *sink) restore(table *database.Table, row savedRow) (_ *statement, value
 	return st, values, nil
 }
 
-// isConversion reports whether stored SQL is an expression of codec or guardKeys. The sink runs no other stored SQL,
-// because other users may be able to write stateTable.
+// isConversion reports whether stored SQL is one of the expressions that sink.codec and guardKeys produce. The sink
+// runs no other stored SQL, because other database users may be able to write stateTable.
 func isConversion(expr string) bool {
 	const decimal = "CAST(? AS DECIMAL(65,%d))"
 	var scale int

@@ -13,15 +13,23 @@ import (
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 )
 
-// catalog is what the sink has derived from the database's catalog. It is dropped as a whole.
+// To write a record, the sink must find its table, perhaps create or alter it, match fields with columns, choose their
+// encoders and build a statement. That takes queries, and has the same result for all records with the same topic,
+// operation and schemas. The result is a shape, which is cached: a topic with upserts and deletes typically has two
+// shapes, however many records it has.
+
+// catalog caches everything that the sink has derived from the database's catalog. Users can alter tables at any time,
+// so it is dropped as a whole after an error and after catalogLifetime.
 type catalog struct {
 	loaded     time.Time
 	tables     map[database.TableID]*database.Table
 	shapes     map[shapeID]*shape
 	statements map[string]*statement
 	state      stateAccess
-	absent     bool // a shape skips deletes because their table does not exist yet, or has another key
-	stale      bool // it was loaded before this attempt
+	// absent is set if a shape skips deletes because their table does not exist yet, or has another key. Another task
+	// may change that, so the next attempt does not reuse the cache.
+	absent bool
+	stale  bool // the cache was filled before the current attempt
 }
 
 func newCatalog() catalog {
@@ -45,9 +53,9 @@ type shapeID struct {
 type shape struct {
 	topic     string
 	table     *database.Table
-	target    string  // the qualified name of table, by which stateTable knows it
-	fields    []field // those of the key first
-	keys      int
+	target    string     // the qualified name of table, by which stateTable knows it
+	fields    []field    // the key's fields come first
+	keys      int        // the number of key fields
 	keyOrder  []int      // of the key's fields by column name, which is the same for all shapes of a table
 	statement *statement // nil if there is nothing to write
 	load      *statement // for rows that are probably new; may be nil
@@ -56,7 +64,7 @@ type shape struct {
 	err         error // a badRecord
 
 	otherKey bool           // the table has another key, so the shape has no statement
-	outdated connect.Origin // later records replace such rows before this position
+	outdated connect.Origin // with otherKey: rows before this position are skipped, because later records replace them
 }
 
 // field is a field of a record, with its column.
@@ -68,15 +76,16 @@ type field struct {
 	codec
 	shortcut      func(any) any  // may be nil
 	checkExact    exactnessCheck // may be nil
-	isPlaceholder func(any) bool // nil if it cannot be one
-	isRounded     func(any) bool // nil unless it is in the key, and its column can round
+	isPlaceholder func(any) bool // nil if the field cannot have a placeholder for an unchanged value
+	isRounded     func(any) bool // nil unless the field is in the key, and its column can round
 	exact         string         // as in database.Binding
 	prefixed      bool           // a unique index has only the start of this key column
 	bypassed      bool           // MySQL's upsert can match a row through a unique index without this key column
 	losesZero     bool           // MySQL's upsert would replace 0 in this key column
 }
 
-// shapeOf is shape for a record of a Put, whose table may have been dropped or may need another key.
+// shapeOf returns the shape for a record of a Put. Unlike sink.shape, it also handles a table that was dropped or that
+// needs another primary key.
 func (s *sink) shapeOf(ctx context.Context, r *connect.SinkRecord, id shapeID) (*shape, error) {
 	if id.op != database.Upsert {
 		return s.shape(ctx, id)
@@ -97,12 +106,14 @@ func (s *sink) shapeOf(ctx context.Context, r *connect.SinkRecord, id shapeID) (
 	return sh, sh.err
 }
 
+// shape returns the cached shape for id, or builds it.
 func (s *sink) shape(ctx context.Context, id shapeID) (*shape, error) {
 	if sh := s.shapes[id]; sh != nil {
 		return sh, sh.err
 	}
 	sh := &shape{topic: id.topic}
 	sh.err = s.bind(ctx, id, sh)
+	// A bad record is cached too, because all records of the shape fail alike. Other errors may be temporary.
 	if _, bad := errors.AsType[badRecord](sh.err); bad || sh.err == nil {
 		s.shapes[id] = sh
 	}
@@ -150,12 +161,14 @@ func (s *sink) bindColumns(id shapeID, sh *shape) (err error) {
 				table.ID,
 			)
 		}
+		// The database computes a generated column. In the key, it is still needed to find the row.
 		if f.column.Generated && i >= sh.keys {
 			continue
 		}
 		if f.codec, err = s.codec(f.schema, f.column); err != nil {
 			return badRecord{fmt.Errorf("field %q: %w", f.name, err)}
 		}
+		// An insert has no stored row whose value it could keep.
 		if id.op != database.Insert {
 			f.isPlaceholder = placeholderTest(f.schema, s.placeholder)
 		}
@@ -174,7 +187,8 @@ func (s *sink) bindColumns(id shapeID, sh *shape) (err error) {
 	s.guardKeys(table, sh, id.op)
 	for i, f := range sh.fields {
 		sh.fields[i].checkExact = s.exactnessCheck(table.ID, f, i < sh.keys)
-		// A key must have the same text in all records.
+		// A key must have the same text in all records, and a shortcut may encode differently from the codec. So among
+		// the key fields, only integers get a shortcut.
 		if i >= sh.keys || (isInteger(f.column.Type) && !f.losesZero) {
 			sh.fields[i].shortcut = s.shortcut(&f)
 		}
@@ -215,6 +229,8 @@ func (s *sink) selectFields(id shapeID, sh *shape) (err error) {
 		return badRecordf("insert.mode=update has nothing to update, because all fields are in the key; set %s",
 			s.names.keyFields)
 	}
+
+	// The fields in timestamp.fields.list get a named schema, which selects a timestamp column and encoder.
 	for i, f := range sh.fields {
 		if slices.Contains(s.timestampFields, f.name) &&
 			(f.schema.Type == connect.TypeInt64 || f.schema.Type == connect.TypeString) &&
@@ -274,6 +290,7 @@ func (s *sink) checkIndexes(table *database.Table, sh *shape, op database.Op) er
 			})
 		}
 	}
+	// With a second unique index, order matters across keys: a delete of row 1 may free a value that row 2 then takes.
 	sh.independent = !table.View && !s.isRelated(table) && len(table.Unique) == 1 &&
 		len(table.Unique[0]) == sh.keys && within(sh.fields[:sh.keys])(table.Unique[0])
 	if op != database.Upsert || table.View || slices.ContainsFunc(table.Unique, within(sh.fields)) {
@@ -283,8 +300,9 @@ func (s *sink) checkIndexes(table *database.Table, sh *shape, op database.Op) er
 		table.ID, s.conn.QuoteTable(table.ID), s.quotedColumns(sh.fields[:sh.keys]))
 }
 
-// guardKeys marks the key columns in which the database could take one key for another. An insert
-// needs no guard, because the unique index rejects it.
+// guardKeys marks the key columns in which the database could take one key for another, so that the write detects that.
+// With a collation that ignores case, an upsert of "A" would otherwise overwrite the row of "a". An insert needs no
+// guard, because the unique index rejects it.
 func (s *sink) guardKeys(table *database.Table, sh *shape, op database.Op) {
 	keys := sh.fields[:sh.keys]
 	isKey := func(index []string) bool {
@@ -320,7 +338,8 @@ func (s *sink) guardKeys(table *database.Table, sh *shape, op database.Op) {
 	}
 }
 
-// statement returns the one statement with these attributes, or nil for an update of no column.
+// statement returns the statement with these attributes, or nil for an update of no column. Equal statements share one
+// address, by which plan groups changes into batches.
 func (s *sink) statement(op database.Op, table *database.Table, fields []field, keys int, mustExist bool) *statement {
 	if op == database.Update && len(fields) == keys && !mustExist {
 		return nil

@@ -10,12 +10,16 @@ import (
 	"ottla.dev/ottla/internal/data/exact"
 )
 
-// shortcut returns a cheaper way than a field's codec and its checks to encode the usual values of a common type, or
-// nil. The function returns nil for a value that needs the codec.
+// shortcut returns a fast path for encoding a field, or nil if it has none. Normally each value passes through the
+// field's codec and through checks for rounding. For an integer in an integer column, or 123.45 in a numeric(8,2), that
+// work is unnecessary, and adds up in a snapshot of millions of rows.
+//
+// A fast path skips the checks, so it must accept only values that the column cannot round. It returns nil for any
+// other value, which then takes the normal path.
 func (s *sink) shortcut(f *field) func(any) any {
 	digits, isSized := lastSize(f.column.SizedType)
 	switch name := f.column.Type; {
-	case s.target.Dialect == database.SQLite:
+	case s.target.Dialect == database.SQLite: // SQLite stores numbers by affinity, whatever their declared size
 	case f.schema.Name == "" && isInteger(name):
 		return integerShortcut
 	case f.schema.Name == connect.DecimalName && (name == "numeric" || name == "decimal"):
@@ -24,6 +28,7 @@ func (s *sink) shortcut(f *field) func(any) any {
 			if !ok || !d.Unscaled.IsInt64() || d.Scale < 0 || (isSized && d.Scale > digits) {
 				return nil
 			}
+			// Local buffers avoid allocations other than the result.
 			var unscaled, text [32]byte
 			return string(exact.AppendScaled(
 				text[:0], strconv.AppendInt(unscaled[:0], d.Unscaled.Int64(), 10), d.Scale,
@@ -46,8 +51,8 @@ func integerShortcut(v any) any {
 	return nil
 }
 
-// instantShortcut passes an instant in UTC with at most microseconds to PostgreSQL, which reads ISO 8601 except for its
-// years before 1.
+// instantShortcut passes an ISO 8601 instant in UTC with at most microseconds to PostgreSQL unchanged. Years that start
+// with a sign or a zero are left to the codec, because PostgreSQL writes the years before 1 differently.
 func instantShortcut(v any) any {
 	text, _ := v.(string)
 	if len(text) <= len(time.DateTime) || len(text) > len("2006-01-02T15:04:05.999999Z") ||

@@ -1,10 +1,14 @@
 // Package sink writes records to database tables, for both Confluent's and Debezium's JDBC sink.
-// Each Put is one transaction. A record becomes a change through the shape of its schemas, which
-// binds fields to the columns of a table; plan then groups the changes into statements of many
-// rows. A sink has one connection, and is used by one goroutine at a time.
 //
-// If that fails, or a change needs what the sink has stored in its own table (state.go), isolate writes the changes in
-// their order instead, and treats each troublesome change by itself.
+// Each Put is one transaction, so a failure leaves no part of its records in the tables. A record is first converted to
+// a change, one row of a statement. The conversion uses a cached shape, which maps the fields of the record's schemas
+// to the columns of a table. plan then groups the changes into statements of many rows.
+//
+// If one of 3,000 rows is invalid, such a statement fails without showing which. Put then rolls back and calls isolate,
+// which writes the changes in their order and splits them until it can handle each problem on its own. The same happens
+// if a change needs data from the sink's own table in the target database (see state.go).
+//
+// A sink has one connection, and is used by one goroutine at a time.
 package sink
 
 import (
@@ -65,6 +69,7 @@ func connector(def connect.ConfigDef, parse func(connect.Config) (*settings, []c
 	}
 }
 
+// A sink is the state of one task.
 type sink struct {
 	*settings
 	env    connect.Env
@@ -78,14 +83,14 @@ type sink struct {
 	rejected  map[*connect.SinkRecord]bool // in this Put, so that a retry rejects no record twice
 	warnings  warnings
 	histories map[string]*history          // by topic
-	failed    map[alterationID]bool        // they are not tried again, because each attempt locks the table
+	failed    map[alterationID]bool        // rejected alterations; repeating each would lock the table again
 	unfilled  map[unfilledColumn]time.Time // when each may be checked again
-	rounded   map[roundingID]bool          // the warnings that have been reported
+	rounded   map[roundingID]bool          // the warnings about rounded values that have been reported
 
 	routes        map[string]*route   // of the last record with a value, by the topic in Kafka
 	sources       map[string]*sources // by target, as last read
 	waiting       waitingRows
-	pruned        time.Time // by pruneMoved
+	pruned        time.Time // when pruneMoved last ran
 	failedResetAt time.Time // when failed was last emptied
 
 	keyScans map[connect.TopicPartition]*keyScan
@@ -146,8 +151,9 @@ func (s *sink) Close() error {
 	return nil
 }
 
-// Put retries transient errors on a new connection. After any other error it reads the catalog
-// again, because the table may have been altered, and makes one more attempt, which isolates bad rows.
+// Put writes records in one transaction. It retries transient errors on a new connection. After any other error it
+// reads the catalog again, because the table may have been altered, and makes one more attempt, which isolates bad
+// rows.
 func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) error {
 	s.rejected = map[*connect.SinkRecord]bool{}
 	defer func() { // an idle task keeps no records
@@ -172,12 +178,15 @@ func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) error {
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case final:
-			if time.Since(s.failedResetAt) > catalogLifetime { // the worker retries the record, which may need a wider column
+			// The worker does not tolerate a bad record, and will retry it. The record may need a wider column, so from
+			// time to time allow the rejected alterations again.
+			if time.Since(s.failedResetAt) > catalogLifetime {
 				s.failedResetAt = time.Now()
 				clear(s.failed)
 			}
 			return err
-		case transient && reused: // the server may have closed an idle connection
+		// The server may have closed an idle connection. Reconnect at once, without counting a failure.
+		case transient && reused:
 		case transient && failures < s.retries:
 			failures++
 			s.env.Log.Warn("cannot write to the database; retrying", "attempt", failures, "error", err)
@@ -188,6 +197,7 @@ func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) error {
 		case !transient && mode == batched:
 			mode = isolating
 		case mode == isolating && atCommit && database.IsBadRow(err) && s.target.Dialect == database.Postgres:
+			// A deferred constraint fails only at COMMIT, where no savepoint can single out the row.
 			mode = isolatingDeferred
 		default:
 			return err
@@ -197,6 +207,7 @@ func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) error {
 
 // reset undoes a failed attempt. It keeps the connection only if the cause is a record.
 func (s *sink) reset(ctx context.Context, cause error) {
+	// A badRecord comes from converting the records, before the transaction has begun.
 	_, beforeBegin := errors.AsType[badRecord](cause)
 	s.catalog = (catalog{})
 	if s.conn == nil || !beforeBegin && (!concernsARow(cause) || s.conn.Exec(ctx, "ROLLBACK") != nil) {
@@ -204,6 +215,7 @@ func (s *sink) reset(ctx context.Context, cause error) {
 	}
 }
 
+// concernsARow reports whether an error is caused by individual changes, which isolate can find.
 func concernsARow(err error) bool {
 	return database.IsBadRow(err) || errors.Is(err, errMissingRow) || errors.Is(err, errNeedsOrder)
 }
@@ -217,7 +229,7 @@ const (
 	isolatingDeferred      // the same, and deferred constraints are checked after each statement
 )
 
-// rejection is the error of SinkTask.Reject, which ends the task.
+// A rejection is the error of SinkTask.Reject for a record that the worker does not tolerate. It ends the Put.
 type rejection struct{ error }
 
 func (r rejection) Unwrap() error { return r.error }
@@ -234,6 +246,8 @@ func (s *sink) attempt(ctx context.Context, records []*connect.SinkRecord, mode 
 			return err
 		}
 	}
+
+	// Tables and columns are created, and warnings about them stored, before the transaction begins.
 	changes, err := s.changes(ctx, records, mode)
 	if err == nil {
 		err = s.syncWarnings(ctx, records)
@@ -249,10 +263,12 @@ func (s *sink) attempt(ctx context.Context, records []*connect.SinkRecord, mode 
 	}
 	s.noteCommitted(changes)
 	s.checkUnfilled(ctx)
-	// An error must not repeat the committed records. The next attempt stores what is left.
+	// The records are committed, so returning an error would write them twice. The next attempt stores the remaining
+	// warnings.
 	if s.syncWarnings(ctx, records) != nil || s.pruneMoved(ctx) != nil {
 		_ = s.Close()
 	}
+	// These changes may have resolved the unique conflicts for which rows are waiting.
 	if s.waiting.pending && (s.isRepair() || !time.Now().Before(s.waiting.due)) {
 		s.retryWaiting(ctx)
 	}
@@ -264,7 +280,8 @@ func (s *sink) transact(ctx context.Context, changes []change, mode mode) ([]cha
 	var writing map[string][]*change
 	if s.op == database.Upsert || s.truncates {
 		writing = firstOfEachSource(changes)
-		// A sink that is not meant to create tables creates its own only if it could otherwise lose rows or be stuck.
+		// A sink that is not meant to create tables creates stateTable only if it could otherwise lose rows or be
+		// stuck.
 		create := (len(writing) > 0 || s.replica) && (s.create || s.replica || s.truncates || mode != batched)
 		if err := s.openState(ctx, create); err != nil {
 			return nil, err
@@ -307,8 +324,9 @@ func (s *sink) apply(ctx context.Context, changes []change, mode mode) error {
 	return s.writeAll(ctx, changes)
 }
 
-// changes converts the records, and creates the tables and columns that they need. In the first
-// attempt a bad record fails the attempt, because the cause may be an outdated catalog.
+// changes converts the records, and creates the tables and columns that they need. If the first attempt uses a cached
+// catalog, a bad record fails the attempt instead of being rejected, because the cause may be an outdated description
+// of its table.
 func (s *sink) changes(ctx context.Context, records []*connect.SinkRecord, mode mode) ([]change, error) {
 	s.stale = len(s.tables)+len(s.shapes) > 0
 	if !s.stale || s.absent || time.Since(s.loaded) > catalogLifetime || len(s.shapes)+len(s.statements) > maxShapes {
@@ -321,7 +339,9 @@ func (s *sink) changes(ctx context.Context, records []*connect.SinkRecord, mode 
 			continue
 		}
 		c, err := s.change(ctx, r)
-		if s.emptied != "" { // its earlier changes have the old key
+		// This record has given its table a new primary key. The table's earlier changes have the old key, and are
+		// dropped.
+		if s.emptied != "" {
 			changes = slices.DeleteFunc(changes, func(c change) bool { return c.shape.target == s.emptied })
 			s.emptied = ""
 		}
@@ -409,6 +429,7 @@ func (s *sink) explain(err error) error {
 func (s *sink) validate(ctx context.Context) (problems []connect.Problem) {
 	var err error
 	if s.target.Dialect == database.SQLite {
+		// Validation must not create the database file, so a missing file is left to the task.
 		if _, exists, err := s.target.File(s.env.Host); err != nil {
 			return []connect.Problem{{Property: "connection.url", Message: err.Error()}}
 		} else if !exists {

@@ -13,11 +13,14 @@ import (
 	rowchange "ottla.dev/ottla/internal/data/change"
 )
 
-// The table "docs" of two databases can go to one target, even through two connectors. This file records the sources
-// of each target, so that owners.go can keep them apart as soon as there is a second.
+// The tables "docs" of two databases can go to one target table, even through two connectors that know nothing of each
+// other. A truncation of either would then delete the rows of both. So the sink records the source tables of each
+// target in an entry of its own table, stateTable. As soon as there is a second source, owners.go tracks which source
+// owns each row.
 //
-// Each transaction locks the entries of its targets: shared while a target has one known source, and otherwise
-// exclusively. A new source therefore sees all rows that were written without an owner.
+// Each transaction locks the entries of its targets: shared while a target has one known source, so that tasks write in
+// parallel, and otherwise exclusively. A new source therefore waits for the running transactions, and sees all rows
+// that were written without an owner.
 
 // sources is the content of an entry of kindSources.
 type sources struct {
@@ -38,7 +41,7 @@ func (s *sink) isShared(c *change) bool {
 	return t != nil && c.route.hasSource() && t.HasOthers(c.route.source.TableID())
 }
 
-// firstOfEachSource returns one change of each source, by the scope of its target.
+// firstOfEachSource returns the first change of each source, grouped by scope, the digest of the target's name.
 func firstOfEachSource(changes []change) map[string][]*change {
 	first := map[string][]*change{}
 	seen := map[[2]string]bool{}
@@ -56,18 +59,23 @@ func firstOfEachSource(changes []change) map[string][]*change {
 	return first
 }
 
-// lockSources brings s.sources up to date for the result of firstOfEachSource, and reports whether a target is shared.
+// lockSources locks the entries of the targets in writing, the result of firstOfEachSource, and registers new sources.
+// It reports whether any target has several sources.
 func (s *sink) lockSources(ctx context.Context, writing map[string][]*change) (anyShared bool, _ error) {
 	if s.sources == nil {
 		s.sources = map[string]*sources{}
 	}
+
+	// First take shared locks where the cached entry has only this source. The read may reveal another source, so
+	// isSettled is evaluated again below.
 	isSettled := func(scope string) bool { return s.sources[writing[scope][0].shape.target].hasOnly(writing[scope]) }
 	scopes := slices.Sorted(maps.Keys(writing))
 	settled := slices.DeleteFunc(slices.Clone(scopes), func(scope string) bool { return !isSettled(scope) })
 	if err := s.readSources(ctx, writing, settled, s.pick(" FOR SHARE", " LOCK IN SHARE MODE", "")); err != nil {
 		return false, err
 	}
-	// All locks precede the first plain read, which in MySQL decides what the transaction sees.
+	// Lock the other entries exclusively. All locks must precede the first plain read, which in MySQL fixes the
+	// snapshot that the transaction sees.
 	scopes = slices.DeleteFunc(scopes, isSettled)
 	if err := s.ensureSources(ctx, scopes); err != nil {
 		return false, err
@@ -90,6 +98,7 @@ func (s *sink) readSources(ctx context.Context, writing map[string][]*change, sc
 		return nil
 	}
 	contents := map[string]string{}
+	// ORDER BY makes all tasks lock these rows in the same order.
 	rest := among("scope", scopes...) + " AND id = '' ORDER BY scope" + lock
 	err := s.queryState(ctx, "scope, content", kindSources, rest, func(scope, text string) { contents[scope] = text })
 	if err != nil {
@@ -164,7 +173,7 @@ func (s *sink) addSources(ctx context.Context, changes []*change) (err error) {
 	return s.writeEntries(ctx, kindSources, entry{target: sh.target, content: string(content)})
 }
 
-// add reports whether the target has gained a source.
+// add registers the sources of the changes, and reports whether any of them is new.
 func (t *sources) add(changes []*change) (gained bool) {
 	for _, c := range changes {
 		gained = t.Add(&c.route.source) || gained

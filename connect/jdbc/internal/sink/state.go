@@ -14,8 +14,12 @@ import (
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 )
 
-// What the sink must remember about a table is in the target database, so that it commits with the table's rows, and
-// all tasks and connectors see it.
+// Some facts must outlast a task, such as a row that could not be written yet although the offsets have passed its
+// record. The sink keeps them in a table of its own in the target database. They thus commit atomically with the rows
+// that they describe, and all tasks and connectors see them.
+//
+// The primary key of an entry is its kind, its scope (a digest of the target table's name) and an ID. Most records need
+// no state, so the sink also runs if it may not create or write this table.
 
 // stateTable is in users' databases, so its name, its columns, its kinds and their contents must not change.
 const stateTable = database.StateTable
@@ -33,8 +37,8 @@ const stateBatch = 1000
 
 // An entry is a row of stateTable.
 type entry struct {
-	target  string // the qualified name of the table that it concerns
-	id      string // a digest
+	target  string // the qualified name of the target table
+	id      string // a digest of a row's key or of a key change; empty for kindSources
 	content string
 }
 
@@ -68,7 +72,7 @@ func (s *sink) stateDDL() string {
 		"PRIMARY KEY (kind, scope, id))" + s.pick("", " CHARACTER SET utf8mb4 COLLATE utf8mb4_bin", "")
 }
 
-// stateRemedy says how a sink that has no stateTable gets it.
+// stateRemedy returns the advice for a user whose sink cannot use stateTable.
 func (s *sink) stateRemedy() string {
 	return "let the user read and write the table " + stateTable + ", which this creates: " + s.stateDDL()
 }
@@ -84,7 +88,8 @@ func (s *sink) openState(ctx context.Context, create bool) error {
 		return err
 	}
 	var createErr error
-	if !exists { // if another task is faster, the test still succeeds
+	// The error matters only if testState fails too, because another task may have created the table first.
+	if !exists {
 		createErr = s.conn.Exec(ctx, s.stateDDL())
 	}
 	err = s.testState(ctx)
@@ -111,6 +116,7 @@ func (s *sink) testState(ctx context.Context) error {
 	for _, format := range []string{
 		"INSERT INTO %[1]s SELECT * FROM %[1]s", "UPDATE %s SET written = 0", "DELETE FROM %s",
 	} {
+		// The database checks the privileges even if the statement affects no row.
 		if err := s.conn.Exec(ctx, fmt.Sprintf(format, s.conn.QuoteTable(s.stateID()))+" WHERE 1 = 0"); err != nil {
 			return err
 		}
@@ -167,6 +173,7 @@ func (s *sink) writeEntries(ctx context.Context, kind string, entries ...entry) 
 			b = &batches[1]
 		}
 		row := []any{kind, digest(e.target), e.id, e.target, s.env.Connector, e.content, now}
+		// The delete statement binds only the three key columns.
 		b.Rows = append(b.Rows, row[:len(b.Columns)])
 	}
 	batches = slices.DeleteFunc(batches, func(b database.Batch) bool { return len(b.Rows) == 0 })

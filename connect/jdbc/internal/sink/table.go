@@ -10,6 +10,11 @@ import (
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 )
 
+// This file finds the table of a topic, and creates the table or its missing columns if the config allows that. Names
+// follow the Java connectors, so that an existing config reaches the same tables: Debezium's sink writes the topic
+// shop.orders to the table shop_orders, and Confluent's to the table orders in the schema shop. Several tasks can try
+// to create the same table at once, so the sink judges DDL by its result, and not by its error.
+
 // identifier returns a name as the database stores it. PostgreSQL keeps 63 bytes, and converts only
 // ASCII letters to lower case.
 func (s *sink) identifier(name string) string {
@@ -24,6 +29,7 @@ func (s *sink) identifier(name string) string {
 			return r
 		}, name)
 	}
+	// The limit may fall inside a character, whose remaining bytes are dropped.
 	return strings.ToValidUTF8(name[:min(len(name), 63)], "")
 }
 
@@ -54,6 +60,7 @@ func (s *sink) tableID(format, topic string) (database.TableID, error) {
 		return database.TableID{}, fmt.Errorf("invalid table name %q: a quote must enclose a whole name; correct %s",
 			name, s.names.tableFormat)
 	}
+	// PostgreSQL accepts DATABASE.SCHEMA.TABLE for the current database.
 	if len(parts) == 3 && d == database.Postgres && parts[0] == s.target.Database {
 		parts = parts[1:]
 	}
@@ -90,8 +97,8 @@ func (s *sink) quoteMarks() string {
 	return "`"
 }
 
-// splitName splits a qualified name at its dots. A part in quotes may contain dots, and its own mark
-// if that is doubled. It reports false if a quote is not closed at the end of its part.
+// splitName splits a qualified name at its dots. marks has the quote characters. A part in quotes may contain dots, and
+// its quote character if that is doubled. splitName reports false if a quote is not closed at the end of its part.
 func splitName(name, marks string) (parts []string, ok bool) {
 	for {
 		part, rest, more := strings.Cut(name, ".")
@@ -137,7 +144,7 @@ func (s *sink) missingTables(ctx context.Context) (missing []error, err error) {
 	properties := s.env.Config.Original()
 	if strings.Contains(s.tableFormat, "${source.") ||
 		strings.Contains(s.tableFormat, "${topic}") && properties["transforms"] != "" {
-		return nil, nil // the records decide
+		return nil, nil // the names of the tables depend on the records
 	}
 	for topic := range strings.FieldsFuncSeq(properties["topics"], func(r rune) bool { return r == ',' || r == ' ' }) {
 		id, err := s.tableID(s.tableFormat, topic)
@@ -153,8 +160,8 @@ func (s *sink) missingTables(ctx context.Context) (missing []error, err error) {
 	return missing, nil
 }
 
-// ensureTable returns a table that has a column for each field, as wide as the sink may make it. It
-// returns nil if there is nothing to delete, because the table is yet to be created.
+// ensureTable returns the table for a shape, after it has created it, added missing columns and widened columns, as far
+// as the config allows. For a delete or a truncation whose table is yet to be created, it returns nil.
 func (s *sink) ensureTable(
 	ctx context.Context, id database.TableID, sh *shape, op database.Op,
 ) (table *database.Table, err error) {
@@ -162,7 +169,8 @@ func (s *sink) ensureTable(
 		if table, err = s.conn.Describe(ctx, id); err != nil {
 			return nil, fmt.Errorf("cannot describe table %v: %w", id, err)
 		}
-		if table != nil && s.absent { // another task may have just created it
+		// Another task may have just created the table, so forget the shapes that skip deletes for lack of a table.
+		if table != nil && s.absent {
 			clear(s.shapes)
 		}
 	}
@@ -180,7 +188,9 @@ func (s *sink) ensureTable(
 	}
 	s.tables[id] = table
 	if sh.otherKey = s.hasOtherKey(table, sh, op); sh.otherKey {
-		if s.stale { // the user may have altered the table, so Put reads the catalog again
+		// The description is cached, and the user may have altered the table. This error makes Put read the catalog
+		// again.
+		if s.stale {
 			return nil, badRecordf("table %v has another key than the record", id)
 		}
 		s.absent = true
@@ -193,8 +203,8 @@ func (s *sink) ensureTable(
 	return s.widen(ctx, table, sh, op)
 }
 
-// addColumns returns the table with a column for each field. That of a required field without a
-// default is nullable, because the existing rows have no value for it.
+// addColumns returns the table with a column for each field. The column of a required field without a default is
+// nullable, because the existing rows have no value for it.
 func (s *sink) addColumns(ctx context.Context, table *database.Table, sh *shape) (*database.Table, error) {
 	id := table.ID
 	for i, f := range sh.fields {
@@ -224,9 +234,12 @@ func (s *sink) addColumns(ctx context.Context, table *database.Table, sh *shape)
 			return nil, err
 		}
 		h := s.histories[sh.topic]
+		// If this task has added the column, withOldValue has taken care of the old rows.
 		if ran {
 			delete(h.unchecked, f.name)
 		}
+		// The old rows have null in a required field. Warn until they are filled, unless the source is already sending
+		// them again.
 		if !f.schema.Optional && f.schema.Default == nil && !h.repairing {
 			s.unfilled[unfilledColumn{id, name}] = time.Time{}
 		}
@@ -242,6 +255,7 @@ func (s *sink) createTable(ctx context.Context, id database.TableID, sh *shape) 
 		}
 	}
 	var collation string
+	// MySQL's default collations ignore case and accents, and would merge different text keys.
 	if s.target.Dialect == database.MySQL {
 		if collation, err = s.conn.ExactCollation(ctx); err != nil {
 			return nil, fmt.Errorf("cannot list the collations: %w", err)
@@ -268,7 +282,7 @@ func (s *sink) createTable(ctx context.Context, id database.TableID, sh *shape) 
 	}
 	ddl := "CREATE TABLE " + s.conn.QuoteTable(id) + " (" + strings.Join(parts, ", ") + ")"
 	table, ran, err := s.alter(ctx, id, "", ddl+s.markColumns(id, sh.fields...))
-	if ran { // it has no old rows
+	if ran { // a new table has no old rows
 		clear(s.histories[sh.topic].unchecked)
 	}
 	return table, err
@@ -285,7 +299,7 @@ func (s *sink) alter(
 		if ddlErr == nil {
 			s.env.Log.Info("changed the database's schema", "statement", ddl)
 		}
-		// Deletes that found no table now have one.
+		// Drop the cached shapes, which may skip deletes because there was no table.
 		s.tables[id] = table
 		s.shapes = map[shapeID]*shape{}
 		return table, ddlErr == nil, nil

@@ -11,15 +11,20 @@ import (
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 )
 
-// Change capture represents PostgreSQL's infinity by these numbers, or by larger ones.
+// Records have dates and times in three forms: Kafka Connect's logical types, Debezium's integers, whose unit is in the
+// schema's name, and Debezium's ISO 8601 strings. These encoders convert them to the text that the target database
+// reads. For example, the MicroTime 3723000004 becomes "01:02:03.000004". The handling of time zones follows the Java
+// connector that the config names, so that existing tables keep getting the same values.
+
+// Change capture represents PostgreSQL's infinite timestamps and dates by numbers of at least these magnitudes.
 const (
 	infiniteCount = 9223372036825200000
 	infiniteDays  = 2146033979
 	secondsPerDay = 24 * 3600
 )
 
-// temporalEncoder returns nil unless the schema is a date, a time or a duration. Debezium's types
-// are written unchanged to a numeric column.
+// temporalEncoder returns the encoder for a date, a time or a duration, and nil for any other schema. It also returns
+// nil for Debezium's integers in an integer column, which are written unchanged.
 func (s *sink) temporalEncoder(schema *connect.Schema, column *database.Column) encoder {
 	name := cmp.Or(s.semantic(schema), schema.Name)
 	e := s.logicalEncoder(name)
@@ -50,6 +55,7 @@ func (s *sink) temporalEncoder(schema *connect.Schema, column *database.Column) 
 			if n >= infiniteCount || n <= -infiniteCount {
 				return s.infinity(n < 0, true), nil
 			}
+			// These types are wall-clock times without a zone, so the configured zone must not shift them.
 			return s.timestamp(fromCount(n, unit), time.UTC), nil
 		})
 	case "time.MicroDuration", "time.NanoDuration":
@@ -65,7 +71,7 @@ func (s *sink) temporalEncoder(schema *connect.Schema, column *database.Column) 
 // logicalEncoder returns the encoder of one of Kafka Connect's own types, or nil.
 func (s *sink) logicalEncoder(name string) encoder {
 	zone := s.zone
-	if s.debezium { // it writes these as local times
+	if s.debezium { // Debezium's sink writes these types without converting them to a zone
 		zone = time.UTC
 	}
 	// SQLite's Java driver stores milliseconds.
@@ -89,7 +95,8 @@ func (s *sink) logicalEncoder(name string) encoder {
 		return instant(func(t time.Time) any { return s.date(t) })
 	case connect.TimeName:
 		return instant(func(t time.Time) any {
-			if zone == time.UTC { // keeps 24:00:00
+			// Formatting the time as a duration keeps 24:00:00, which Format would turn into 00:00:00.
+			if zone == time.UTC {
 				return formatClock(t.Sub(time.Unix(0, 0)))
 			}
 			return t.In(zone).Format("15:04:05.999")
@@ -113,6 +120,7 @@ func (s *sink) isoEncoder(name string, column *database.Column) encoder {
 	switch name {
 	case "time.ZonedTimestamp", "time.IsoTimestamp", "time.IsoDate":
 		zone := s.zone
+		// For MySQL's timestamp type, the statement itself converts from UTC; see sink.codec.
 		if name != "time.ZonedTimestamp" || s.target.Dialect == database.MySQL && column.Type == "timestamp" {
 			zone = time.UTC
 		}
@@ -148,6 +156,7 @@ func fromCount(n int64, unit time.Duration) time.Time {
 	return time.Unix(n/perSecond, n%perSecond*int64(unit))
 }
 
+// calendar applies date.calendar.system=LEGACY, in which old dates are in the Julian calendar, as in Java.
 func (s *sink) calendar(t time.Time) time.Time {
 	if s.julian {
 		return database.ToJulian(t)
@@ -162,8 +171,8 @@ func (s *sink) date(t time.Time) string {
 	return database.FormatTime(s.calendar(t.In(s.dateZone)), database.DateLayout)
 }
 
-// timestamp formats an instant in a zone. PostgreSQL also gets the offset, which it uses for a
-// column with a time zone and ignores for one without.
+// timestamp formats an instant in a zone. PostgreSQL also gets the offset, which it uses for a column with a time zone
+// and ignores otherwise.
 func (s *sink) timestamp(t time.Time, zone *time.Location) string {
 	layout := s.pick(database.ZonedLayout, "2006-01-02 15:04:05.999999", "2006-01-02 15:04:05.000")
 	if s.target.Dialect == database.SQLite && t.Nanosecond()%1e6 != 0 {
@@ -187,7 +196,7 @@ func (s *sink) infinity(negative, withTime bool) string {
 	return "9999-12-31"
 }
 
-// formatClock formats a time of day, or one of MySQL's times, which may be negative or longer.
+// formatClock formats a time of day, or a value of MySQL's time type, which may be negative or exceed 24 hours.
 func formatClock(d time.Duration) string {
 	sign := ""
 	if d < 0 {

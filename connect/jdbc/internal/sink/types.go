@@ -13,6 +13,11 @@ import (
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 )
 
+// This file chooses the SQL types of the columns that the sink creates. Confluent's sink goes by the Connect type
+// alone, so a UUID becomes text. Debezium's sink also knows Debezium's named ("semantic") types and the source's column
+// types, so in PostgreSQL the same field becomes a uuid. Each new column gets a comment that marks it as the sink's
+// own, and schema evolution later alters only marked columns.
+
 // listedTimestamp names the schema of a field in timestamp.fields.list.
 const listedTimestamp = "timestamp.fields.list"
 
@@ -62,6 +67,7 @@ func (s *sink) columnDefinition(f field, role columnRole, keyCollation string) (
 	if role == keyColumn {
 		return definition + s.pick("", mysqlKeyCollation(sqlType, keyCollation), "") + " NOT NULL" + mark, nil
 	}
+	// Existing rows have no value for an added column, so it can be NOT NULL only with a default.
 	if !f.schema.Optional && (role == valueColumn || f.schema.Default != nil) {
 		definition += " NOT NULL"
 	}
@@ -69,7 +75,8 @@ func (s *sink) columnDefinition(f field, role columnRole, keyCollation string) (
 	return definition + clause + mark, err
 }
 
-// markColumns returns the statements that follow the DDL of new columns, in its transaction.
+// markColumns returns the COMMENT statements that mark new columns as the sink's own in PostgreSQL. They are appended
+// to the DDL, and so run in its transaction. The other databases have the mark in the column's definition.
 func (s *sink) markColumns(id database.TableID, fields ...field) string {
 	if s.target.Dialect != database.Postgres {
 		return ""
@@ -110,8 +117,8 @@ func (s *sink) defaultClause(f field, sqlType string) (string, error) {
 	return " DEFAULT " + literal, nil
 }
 
-// mysqlKeyCollation returns the attributes with which different keys of a type are not equal. MySQL's
-// default collations ignore case and accents.
+// mysqlKeyCollation returns the attributes that make a key column distinguish all different keys. MySQL's default
+// collations ignore case and accents.
 func mysqlKeyCollation(sqlType, collation string) string {
 	switch base, _, _ := strings.Cut(sqlType, "("); base {
 	case "varchar":
@@ -123,6 +130,7 @@ func mysqlKeyCollation(sqlType, collation string) string {
 }
 
 func (s *sink) unsupported(schema *connect.Schema) error {
+	// Debezium gives this name to the structs before and after in an envelope.
 	if strings.HasSuffix(schema.Name, ".Value") && !s.debezium {
 		return errors.New(
 			"the record seems to be a change event; use the transform io.debezium.transforms.ExtractNewRecordState, " +
@@ -135,12 +143,12 @@ func (s *sink) unsupported(schema *connect.Schema) error {
 	)
 }
 
-// pick returns the type for the dialect.
+// pick returns the argument for the target's dialect.
 func (s *sink) pick(postgres, mysql, sqlite string) string {
 	return [...]string{database.Postgres: postgres, database.MySQL: mysql, database.SQLite: sqlite}[s.target.Dialect]
 }
 
-// confluentType returns the type of a new column, or "" if there is none.
+// confluentType returns the column type for a schema in Confluent's sink, or "" if there is none.
 func (s *sink) confluentType(schema *connect.Schema, isKey bool) string {
 	switch schema.Name {
 	case connect.DecimalName:
@@ -202,7 +210,7 @@ func propagateKeyTypes(key []field, row *connect.Schema) {
 		}
 		key[i].schema = f.schema.Clone()
 		for _, p := range row.Fields[j].Schema.Parameters {
-			// A delete has no row, and must find the column by the same name.
+			// The source's column name is not copied: a delete has no row, and must find the column by the same name.
 			if name, is := strings.CutPrefix(p.Name, "__debezium.source.column."); is && name != "name" {
 				key[i].schema.Parameters = append(key[i].schema.Parameters, p)
 			}
@@ -210,9 +218,10 @@ func propagateKeyTypes(key []field, row *connect.Schema) {
 	}
 }
 
-// debeziumType returns the type of a new column, or "" if there is none.
+// debeziumType returns the column type for a schema in Debezium's sink, or "" if there is none.
 func (s *sink) debeziumType(schema *connect.Schema, isKey bool) string {
 	source, _, _ := sourceColumn(schema)
+	// The specific mappings come first. Each returns "" if it does not apply or the dialect lacks the type.
 	if t := cmp.Or(s.temporalType(schema), s.semanticType(schema), s.propagatedType(schema, isKey)); t != "" {
 		return t
 	}
@@ -220,6 +229,7 @@ func (s *sink) debeziumType(schema *connect.Schema, isKey bool) string {
 	case schema.Name == connect.DecimalName:
 		scale, _ := strconv.Atoi(schema.Parameter("scale"))
 		precision, _ := strconv.Atoi(schema.Parameter("connect.decimal.precision"))
+		// Without a precision that is valid in MySQL too, use the widest decimal.
 		if precision <= 0 || scale < 0 || scale > precision || precision > 65 || scale > 30 {
 			return s.confluentType(schema, isKey)
 		}
@@ -240,6 +250,7 @@ func (s *sink) debeziumType(schema *connect.Schema, isKey bool) string {
 		return s.pick("json", "json", "TEXT")
 	case schema.Type == connect.TypeArray:
 		items := schema.Value
+		// The source's type of an array, such as "_inet", also names the type of its elements.
 		name, ok := strings.CutPrefix(source, "_")
 		if ok && (name == "jsonb" || items.Name == "" && items.Type == connect.TypeString) {
 			items = items.Clone()
@@ -258,6 +269,7 @@ func (s *sink) debeziumType(schema *connect.Schema, isKey bool) string {
 
 func (s *sink) temporalType(schema *connect.Schema) string {
 	_, length, scale := sourceColumn(schema)
+	// Sources report the digits of a second as either the scale or the length. Six is the databases' maximum.
 	digits := cmp.Or(scale, length)
 	if digits <= 0 || digits > 6 {
 		digits = 6
@@ -304,6 +316,7 @@ func (s *sink) semanticType(schema *connect.Schema) string {
 		return s.pick("tsvector", "", "")
 	case "data.Enum", "data.EnumSet":
 		var labels []string
+		// Commas separate the labels, and a comma within a label is escaped.
 		for label := range strings.SplitSeq(strings.ReplaceAll(schema.Parameter("allowed"), `\,`, "\x00"), ",") {
 			labels = append(labels, database.MySQL.Literal(strings.ReplaceAll(label, "\x00", ",")))
 		}
@@ -356,6 +369,7 @@ func (s *sink) propagatedType(schema *connect.Schema, isKey bool) string {
 	case isString && length > 0 && length <= 255 && is("char,character,bpchar,nchar"):
 		return "char" + size
 	case isString && length > 0 && is("varchar,varchar2,character varying,nvarchar,nvarchar2"):
+		// These are the limits of a varchar in PostgreSQL, and in MySQL with four bytes per character.
 		if length > 10<<20 {
 			return ""
 		} else if length > 16383 || isKey && length > 255 {

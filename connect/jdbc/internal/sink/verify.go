@@ -16,7 +16,13 @@ import (
 	"ottla.dev/ottla/internal/text/human"
 )
 
-// This file compares the tables of a sink with its topics, on a connection of its own.
+// `ottla connect verify` finds rows of a target table that are missing, extra or different, for example after a manual
+// UPDATE. It replays the topics into a history with the expected row of each key, scans the table on a connection of
+// its own, and compares digests of both.
+//
+// The task keeps writing meanwhile. So the verification notes the committed offsets first, and reads the topics again
+// after the scan: a key with later records may be in any of its recent states, and is not reported as wrong. A "limit"
+// in a result is a reason why the comparison is not conclusive.
 
 // verifier returns the connect.Connector.Verify for one of the two sinks.
 func verifier(
@@ -62,18 +68,18 @@ type verification struct {
 	otherWriters map[*tableCopy][]string // nil until a table needs a repair
 }
 
-// A tableCopy is a table with what its topics say about it.
+// A tableCopy is a target table together with the rows that it should have according to its topics.
 type tableCopy struct {
 	id       database.TableID
 	table    *database.Table // nil if it does not exist
-	format   string          // the table name format, and a topic, that name it
+	format   string          // a table name format that names the table, together with topic
 	topic    string
 	history  *verify.History
 	former   *verify.History // see addFormer; nil until a record has another key than the table
 	comparer *verify.Comparer
 
 	keys     []string // the names of the key's columns, sorted
-	mixed    bool     // other records have other keys
+	mixed    bool     // the records do not all have the same key fields
 	columns  []*database.Column
 	scanned  int // how many of columns were read from the table
 	bindings map[bindingID]*binding
@@ -91,7 +97,7 @@ type recordLayout struct {
 	fields []field
 	err    error // a badRecord
 
-	otherKey bool // as in shape
+	otherKey bool // the records' key is not the table's primary key
 }
 
 func (v *verification) compareAll(ctx context.Context) (results []connect.Comparison, err error) {
@@ -106,6 +112,8 @@ func (v *verification) compareAll(ctx context.Context) (results []connect.Compar
 	if err := v.addEmptyTopics(ctx); err != nil {
 		return nil, err
 	}
+
+	// Tables that first appear in later records are not scanned, and so are not compared.
 	scanned := slices.Clone(v.copies)
 	for _, c := range scanned {
 		if err := v.scan(ctx, c); err != nil {
@@ -114,6 +122,8 @@ func (v *verification) compareAll(ctx context.Context) (results []connect.Compar
 			}
 		}
 	}
+
+	// Read the records that the task may have written during the scans.
 	if err := v.run.Finish(ctx, v.worker.Topics, v.adder(ctx)); err != nil {
 		return nil, err
 	}
@@ -137,6 +147,8 @@ func (v *verification) compareAll(ctx context.Context) (results []connect.Compar
 		}
 		results = append(results, result)
 	}
+
+	// Report the topics without a table too, so that the result does not look complete without them.
 	for _, topic := range v.worker.Topics {
 		isCompared := func(r connect.Comparison) bool { return slices.Contains(r.Topics, topic) }
 		if !slices.ContainsFunc(results, isCompared) {
@@ -159,15 +171,17 @@ func (v *verification) adder(ctx context.Context) func(*connect.SinkRecord) erro
 	}
 }
 
-// meaning is sink.event, except that it keeps the deletes and truncations that the sink skips by default. Those leave
-// the table with rows that its source lacks, which is only right if the config says so.
+// expectedEvent is like sink.event, but keeps the deletes and truncations that the sink skips by default. Skipping them
+// leaves rows that the source lacks, which counts as correct only if the config explicitly asks for it.
 func (v *verification) expectedEvent(r *connect.SinkRecord) (_ event, ok bool, _ error) {
 	if r.Value == nil {
 		return event{op: database.Delete}, v.keyMode == keyKey && r.Key != nil && !v.keepsDeleted(), nil
 	}
 	e, ok, err := v.event(r)
 	switch {
-	case e.partial: // like a tombstone, it only has a key
+	// A MongoDB update without its document has only a key, so its fields are selected as for a delete. operationOf
+	// tells the two apart.
+	case e.partial:
 		e.op = database.Delete
 		ok = true
 	case e.op == database.Delete:
@@ -250,6 +264,7 @@ func valuesOf(fields []field, values []any) verify.Row {
 	return row
 }
 
+// layout returns the table and the fields for the records of a shape, and registers the columns that scan must read.
 func (v *verification) layout(ctx context.Context, id shapeID) (*recordLayout, error) {
 	if l := v.layouts.Entries[id]; l != nil {
 		return l, l.err
@@ -267,6 +282,7 @@ func (v *verification) layout(ctx context.Context, id shapeID) (*recordLayout, e
 	}
 	l.key = sh.fields[:sh.keys]
 	l.fields = sh.fields[sh.keys:]
+	// Sort the key's fields, so that records that list them in different orders have equal keys.
 	slices.SortFunc(l.key, func(a, b field) int { return cmp.Compare(v.columnName(a), v.columnName(b)) })
 	if l.otherKey = v.hasOtherKey(l.copy.table, sh, id.op); l.otherKey {
 		if l.copy.former == nil {
@@ -292,6 +308,7 @@ func (v *verification) layout(ctx context.Context, id shapeID) (*recordLayout, e
 
 func (v *verification) copyOf(ctx context.Context, format, topic string) (*tableCopy, error) {
 	id, invalid := v.tableID(format, topic)
+	// An invalid name is reported under its topic, and does not stop the other tables.
 	if invalid != nil {
 		id.Name = topic
 	}
@@ -335,6 +352,7 @@ func (v *verification) scan(ctx context.Context, c *tableCopy) error {
 		return v.countRows(ctx, c)
 	}
 	keys := v.keyColumns(c)
+	// The rows cannot be matched by key, which compare reports.
 	if keys == nil || c.mixed {
 		return nil
 	}
@@ -350,6 +368,8 @@ func (v *verification) scan(ctx context.Context, c *tableCopy) error {
 	if err := v.conn.BeginRead(ctx, ""); err != nil {
 		return err
 	}
+
+	// Each row is reduced to its key and a digest of its non-null values.
 	var key []byte
 	var digest verify.Digest
 	id := make(verify.Row, len(keys))
@@ -395,6 +415,7 @@ func (v *verification) compare(ctx context.Context, c *tableCopy) (connect.Compa
 		return result, nil
 	}
 
+	// If retention has deleted records, a row without a record is not necessarily an extra row.
 	c.comparer.Partial = v.run.ExpiredTopics(result.Topics)
 	batch := &versionBatch{verification: v, copy: c}
 	err := c.history.Versions(ctx, "summing up the records of "+result.Table, func(version *verify.Version) error {

@@ -11,7 +11,10 @@ import (
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 )
 
-// This file accounts for the tables that cannot be compared by key: no record shows a row, or the database fails.
+// `ottla connect verify` learns a table's name and key from its records. The topic of an empty source table has no
+// records, so stale rows in its copy would go unnoticed. For such a topic, this file derives the table from the topic's
+// name, and counts its rows instead of comparing them. It also handles a table that cannot be read, so that the other
+// tables are still compared.
 
 // addEmptyTopics adds the tables of the topics that have had no row, such as the topic of an empty table.
 func (v *verification) addEmptyTopics(ctx context.Context) error {
@@ -21,6 +24,7 @@ func (v *verification) addEmptyTopics(ctx context.Context) error {
 			hasTable[topic] = true
 		}
 	}
+	// A topic whose records could not be read is not known to be empty.
 	empty := slices.DeleteFunc(slices.Clone(v.worker.Topics), func(topic string) bool {
 		return hasTable[topic] || v.run.Unread(topic) != nil
 	})
@@ -38,8 +42,9 @@ func (v *verification) addEmptyTopics(ctx context.Context) error {
 	return nil
 }
 
-// formatForTopic is expandSource without a record. Change capture names a topic PREFIX.SCHEMA.TABLE, or
-// PREFIX.DATABASE.TABLE where there are no schemas.
+// formatForTopic replaces the ${source.*} variables of a table name format with the parts of a topic's name, and
+// reports whether that resolves all of them. Change capture names a topic PREFIX.SCHEMA.TABLE, or PREFIX.DATABASE.TABLE
+// where there are no schemas.
 func formatForTopic(format, topic string) (_ string, isKnown bool) {
 	if parts := strings.Split(topic, "."); len(parts) >= 3 {
 		table := parts[len(parts)-1]
@@ -78,7 +83,8 @@ func (v *verification) countRows(ctx context.Context, c *tableCopy) error {
 	})
 }
 
-// compareCounted returns the result for a table of countRows, which is equal if it is empty or does not exist.
+// compareCounted returns the result for a table whose rows were only counted. The table equals its topics if it is
+// empty or does not exist.
 func (v *verification) compareCounted(c *tableCopy) connect.Comparison {
 	result := connect.Comparison{Table: c.id.String(), Topics: c.topics()}
 	for _, topic := range result.Topics {
@@ -89,6 +95,7 @@ func (v *verification) compareCounted(c *tableCopy) connect.Comparison {
 		result.Limits = append(result.Limits, expired)
 	case c.rows == 0:
 	case c.keys != nil, c.history.IsTruncating():
+		// The first records have arrived since the count, or a truncation is under way.
 		result.Changing = c.rows
 	default:
 		// A topic that was created again is empty too, and a repair must not empty its table.
@@ -99,8 +106,8 @@ func (v *verification) compareCounted(c *tableCopy) connect.Comparison {
 	return result
 }
 
-// giveUp ends the comparison of one table after an error, such as a missing right. It returns an error that concerns
-// the other tables too.
+// giveUp ends the comparison of one table after an error, such as a missing privilege, and reconnects. It returns an
+// error only if the other tables cannot be compared either.
 func (v *verification) giveUp(ctx context.Context, c *tableCopy, cause error) (err error) {
 	if ctx.Err() != nil {
 		return cause

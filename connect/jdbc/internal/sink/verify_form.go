@@ -13,20 +13,22 @@ import (
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 )
 
-// A database prints a value differently from how the sink has bound it: 1.50 for 1.5, or JSON in another order. This
-// file gives both one text. It never rounds, so that a value that its column has rounded or cut differs.
+// `ottla connect verify` compares the values that the sink would bind with the values that the table returns. But a
+// database prints a value differently from how it was bound: 1.50 for 1.5, or the members of JSON in another order.
+// This file normalizes both sides to the same text. It never rounds, so a value that its column has rounded or cut
+// still shows as a difference.
 
-// A form is the common text of the values of one column.
+// A form normalizes the values of one column.
 type form struct {
 	dialect database.Dialect
 	// normalize returns the common form of a text.
 	normalize func(string) string
 	// needsCast is set if only the database knows how it prints a bound value.
 	needsCast bool
-	isBit     bool // MySQL's, which is bound as a number or as bytes
+	isBit     bool // the column is a MySQL bit, which is bound as a number or as bytes
 }
 
-// ofStored returns the form of a value from a result.
+// ofStored returns the normalized text of a value that a query has returned.
 func (f form) ofStored(value any) string {
 	switch v := value.(type) {
 	case []byte:
@@ -39,7 +41,8 @@ func (f form) ofStored(value any) string {
 	return f.normalize(database.Text(value))
 }
 
-// ofBound returns the form of a value that an encoder has returned, unless that needsCast.
+// ofBound returns the normalized text of a value that an encoder has returned. It does not apply if the value needs a
+// cast.
 func (f form) ofBound(value any) string {
 	if text, isText := value.(string); isText {
 		return f.normalize(text)
@@ -55,7 +58,8 @@ func (f form) ofBound(value any) string {
 func (s *sink) selection(column *database.Column) string {
 	name := s.conn.Quote(column.Name)
 	switch {
-	case s.target.Dialect == database.SQLite: // its driver parses the text of a column whose declared type is a date
+	// SQLite's driver parses the text of a column whose declared type is a date. An expression has no declared type.
+	case s.target.Dialect == database.SQLite:
 		return "+" + name
 	case s.target.Dialect == database.MySQL && column.Type == "tinyint": // its driver may return a boolean
 		return name + " + 0"
@@ -77,7 +81,7 @@ func (s *sink) formOf(column *database.Column) form {
 	f := form{dialect: d, normalize: func(text string) string { return text }}
 	switch name := column.Type; {
 	case d == database.SQLite:
-		if sqliteRounds(name) != nil { // the column stores text that looks like a number as one
+		if sqliteRounds(name) != nil { // the column converts text that looks like a number to a number
 			f.normalize = plainNumber
 		}
 	case isNumber(name):
@@ -85,6 +89,7 @@ func (s *sink) formOf(column *database.Column) form {
 	case name == "float4", name == "float":
 		f.normalize = plainFloat32
 	case name == "bpchar", name == "char" && d == database.MySQL:
+		// char(n) pads with spaces, as binary(n) below pads with zero bytes.
 		f.normalize = func(text string) string { return strings.TrimRight(text, " ") }
 	case name == "uuid":
 		f.normalize = plainUUID
@@ -102,6 +107,7 @@ func (s *sink) formOf(column *database.Column) form {
 		f.normalize = plainNumbers
 		f.needsCast = true
 	case d == database.Postgres, name == "json":
+		// For all remaining types of PostgreSQL, and for JSON, the database itself normalizes the bound value.
 		f.needsCast = true
 	case name == "binary":
 		f.normalize = func(text string) string { return strings.TrimRight(text, "\x00") }
@@ -138,6 +144,7 @@ func plainUUID(text string) string {
 
 // skipDigits returns the text after the digits at its start.
 func skipDigits(text string) string {
+	// The subtraction wraps around for bytes below '0'.
 	for text != "" && text[0]-'0' <= 9 {
 		text = text[1:]
 	}
@@ -204,6 +211,7 @@ func isPlainTime(text string) bool {
 		return false
 	}
 	for i := range len(text) {
+		// A separator must match exactly, and a digit must not exceed its limit.
 		if c, limit := text[i], highest[i]; c != limit && (c < '0' || c > limit || limit > '9') {
 			return false
 		}
@@ -231,7 +239,8 @@ func plainClock(text string) string {
 	return text
 }
 
-// storedKey returns the value of a key column from a result, as a value of a record that the sink would bind to it.
+// storedKey converts a key column's value from a query result to a record value, with which a repair can delete the
+// row.
 func (s *sink) storedKey(column *database.Column, value any) any {
 	text := database.Text(value)
 	switch _, isBytes := value.([]byte); {
@@ -241,7 +250,7 @@ func (s *sink) storedKey(column *database.Column, value any) any {
 		return []byte(text)
 	case s.target.Dialect == database.SQLite:
 		return value
-	case s.target.Dialect == database.MySQL && isNumber(column.Type): // it would compare text as a double
+	case s.target.Dialect == database.MySQL && isNumber(column.Type): // MySQL would compare text as a double
 		if number, err := connect.ParseDecimal(text); err == nil {
 			return number
 		}
@@ -249,7 +258,7 @@ func (s *sink) storedKey(column *database.Column, value any) any {
 	return text
 }
 
-// appendKeyPart appends the form of one of the columns of a key.
+// appendKeyPart appends the normalized text of one key column. The length prefix keeps the columns apart.
 func appendKeyPart(key []byte, text string, isNull bool) []byte {
 	if isNull {
 		return append(key, '-')
@@ -257,8 +266,8 @@ func appendKeyPart(key []byte, text string, isNull bool) []byte {
 	return append(append(strconv.AppendInt(key, int64(len(text)), 10), ':'), text...)
 }
 
-// castSQL returns the SQL that makes the database print a bound value as it would a stored one, or "" if the form of
-// the bound value suffices. The cast has no size, so it does not round as the column does.
+// castSQL returns the SQL that makes the database print a bound value as it would print a stored value, or "" if
+// form.ofBound suffices. The cast has no size, so it does not round as the column does.
 func (s *sink) castSQL(f form, column *database.Column, expr string) string {
 	switch {
 	case s.target.Dialect == database.MySQL && column.Type == "json":

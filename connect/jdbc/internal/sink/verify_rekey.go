@@ -8,15 +8,20 @@ import (
 	rowchange "ottla.dev/ottla/internal/data/change"
 )
 
-// After a change of the source's primary key, a topic has rows whose key is not their replica's. They have a history of
-// their own, and the table can be compared once the source has deleted all of them.
+// After the source's primary key has changed from id to (id, name), the topic still has records with the old key, which
+// `ottla connect verify` cannot match with the rows of the copy. Ignoring them could hide rows that the source has not
+// yet sent with the new key. So they go into a separate history, tableCopy.former, and the table is compared only once
+// the source has deleted all old keys.
 
-// addFormer adds a change to that history if it is such a row, or may remove one.
+// addFormer adds a change to the history of former keys if it writes a row with such a key, or may remove such a row.
+// Every delete is added, because a delete's schema does not always show which key it has.
 func (v *verification) addFormer(l *recordLayout, c verify.Change) error {
 	if l.copy.former == nil || (c.Op == rowchange.Upsert && !l.otherKey) {
 		return nil
 	}
 	l.copy.addTopic(c.Record.Origin.Topic)
+	// Only the existence of the rows matters. Their keys include the field names, because there can be several former
+	// keys.
 	c.Key = nil
 	c.Row = nil
 	for _, f := range c.ID {

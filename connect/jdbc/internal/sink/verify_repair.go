@@ -14,25 +14,27 @@ import (
 	"ottla.dev/ottla/internal/text/human"
 )
 
-// This file writes the rows of a topic to the keys of a table that differ, with a second sink.
+// `ottla connect verify --repair` corrects the keys of a table that differ from its topics. It makes a record from each
+// key's latest version, or a tombstone for an extra row, and writes these records with a second sink.
 //
-// The running task may write a later version of a row just before the repair overwrites it. So after each batch the
-// repair reads the topics to their ends, and writes the rows again that have changed, until none has.
+// The task keeps running meanwhile. Say the repair reads version 1 of a row, the task writes version 2, and the repair
+// then overwrites it with version 1. To undo that, the repair reads the topics to their ends after each batch, and
+// writes the rows that have changed again, until no row has changed.
 
 const (
 	repairBatchKeys = 500
-	// maxRepairRounds bounds that for a row that keeps changing, which the task then keeps writing.
+	// maxRepairRounds ends the repetition for a row that keeps changing, which the task then keeps writing anyway.
 	maxRepairRounds = 10
 )
 
 // A repairedKey is a key that differs.
 type repairedKey struct {
 	key     []byte
-	id      verify.Row // nil if the table has no row
-	written *verify.Version
+	id      verify.Row      // nil if the table has no row
+	written *verify.Version // the version that the repair has last written, or nil
 }
 
-// A repairer implements connect.SinkTask for its sink.
+// A repairer repairs one table. It is also the connect.SinkTask of the second sink.
 type repairer struct {
 	*verification
 	copy     *tableCopy
@@ -42,7 +44,7 @@ type repairer struct {
 	cause    error // of the first rejected row
 }
 
-// Reject leaves a row as it is.
+// Reject counts a row that cannot be written, and lets the repair continue.
 func (r *repairer) Reject(_ context.Context, _ *connect.SinkRecord, cause error) error {
 	if r.rejected == 0 {
 		r.cause = cause
@@ -53,7 +55,8 @@ func (r *repairer) Reject(_ context.Context, _ *connect.SinkRecord, cause error)
 
 func (v *verification) repair(ctx context.Context, c *tableCopy, result *connect.Comparison) error {
 	r := &repairer{verification: v, copy: c}
-	// The sink gets rows whose fields have been selected and whose key is complete.
+	// The repair's records already have the selected fields and the complete key, so turn off the settings that would
+	// select or convert fields again.
 	cfg := *v.settings
 	cfg.keyMode = keyKey
 	cfg.keyFields = nil
@@ -61,7 +64,8 @@ func (v *verification) repair(ctx context.Context, c *tableCopy, result *connect
 	cfg.timestampFields = nil
 	cfg.tableFormat = c.format
 	cfg.deletes = true
-	cfg.evolve = false // the keys of the table's own rows are text, whatever their columns are
+	// The keys of extra rows are read from the table as text, and must not make the sink alter their columns.
+	cfg.evolve = false
 	cfg.checkTables = false
 	r.writer = &sink{
 		settings:  &cfg,
@@ -98,6 +102,7 @@ func (v *verification) repair(ctx context.Context, c *tableCopy, result *connect
 	return err
 }
 
+// repairBatch writes the latest versions of some keys, and repeats that for the keys that get new records meanwhile.
 func (r *repairer) repairBatch(ctx context.Context, keys []*repairedKey) error {
 	for range maxRepairRounds {
 		if err := r.run.CatchUp(ctx, r.worker.Topics, r.adder(ctx)); err != nil {
@@ -132,15 +137,17 @@ func (r *repairer) repairBatch(ctx context.Context, keys []*repairedKey) error {
 func (r *repairer) recordsFor(k *repairedKey) []*connect.SinkRecord {
 	record := connect.Record{Topic: r.copy.topic}
 	id := k.written.ID
-	if k.written.Op == rowchange.Patch { // the topic does not have the row
+	if k.written.Op == rowchange.Patch { // a partial update of MongoDB; the topic does not have the whole row
 		return nil
 	}
 	if k.written.Op == rowchange.Upsert {
+		// Leave out values that the topic does not show, so that their columns stay as they are.
 		known := slices.DeleteFunc(slices.Clone(k.written.Row), func(f verify.Field) bool { return f.Unknown })
 		row := r.structOf(slices.Concat(id, known))
 		record.Value = row
 		record.ValueSchema = row.Schema
 	} else if len(id) == 0 {
+		// No record has this key, so delete the row by the key that was read from the table.
 		id = k.id
 	}
 	if len(id) == 0 || (record.Value == nil && r.keepsDeleted()) {
@@ -157,6 +164,7 @@ func (r *repairer) structOf(row verify.Row) *connect.Struct {
 	// With a name, a row whose columns are op and after is not taken for an envelope.
 	s := &connect.Struct{Schema: &connect.Schema{Type: connect.TypeStruct, Name: "row"}}
 	for _, f := range row {
+		// A key that was read from the table has no schema, and the sink needs a schema for every field.
 		if _, isDecimal := f.Value.(connect.Decimal); isDecimal && f.Schema == nil {
 			f.Schema = connect.DecimalSchema(0)
 		} else if f.Schema == nil {

@@ -12,7 +12,11 @@ import (
 	rowchange "ottla.dev/ottla/internal/data/change"
 )
 
-// This file converts the rows of a topic as the sink would for its table, into the forms of verify_form.go.
+// `ottla connect verify` must know what each record should look like in its table. This file encodes the expected rows
+// as the sink would, and normalizes each value to the text that the scan of the table yields (see verify_form.go).
+//
+// For some types only the database knows that text: jsonb prints {"b":1,"a":2} as {"a": 2, "b": 1}. Such values are
+// sent through a cast in a SELECT, many per query, because a round trip for each value would be too slow.
 
 // A batch of versions is converted when it reaches any of these limits.
 const (
@@ -28,13 +32,14 @@ type bindingID struct {
 	schema *connect.Schema
 }
 
-// A binding is a field with its column. It has no column if the table lacks one, and no encoder if the column cannot
-// hold the field's type.
+// A binding is a field with its column. column is nil if the table lacks the column, and encode is nil if the column
+// cannot hold the field's type.
 type binding struct {
 	field
 	form form
 	cast string // see castSQL
-	// cuts and rounds recognize the values that the encoder or the cast would change, and so hide. Both may be nil.
+	// cuts and rounds recognize values that the encoder or the cast would change just as the write did, which would
+	// hide the difference. Both may be nil.
 	cuts, rounds func(any) bool
 }
 
@@ -69,11 +74,11 @@ func (v *verification) binding(c *tableCopy, name string, schema *connect.Schema
 	return b
 }
 
-// A cell is a value of a row on its way to the form of its column.
+// A cell is one value of an expected row during its conversion.
 type cell struct {
 	*binding
-	bound any // nil for null
-	text  string
+	bound any    // nil for null
+	text  string // the normalized value; castAll sets it if a cast is needed
 	// unfit is set if the column cannot hold the value.
 	unfit bool
 }
@@ -149,11 +154,12 @@ func (v *verification) castQuery(cells []*cell) (query string, args []any) {
 
 func (v *verification) cast(ctx context.Context, cells []*cell) error {
 	query, args := v.castQuery(cells)
-	// The transaction has the same settings for output as that of the table's scan.
+	// The transaction has the same output settings as the transaction that scans the table.
 	if err := v.conn.BeginRead(ctx, ""); err != nil {
 		return err
 	}
 	err := v.conn.Query(ctx, query, args, func(values []any) error {
+		// PostgreSQL returns a row for each cell, and MySQL one row with all cells.
 		for i, value := range values {
 			cells[i].text = cells[i].form.ofStored(value)
 		}
@@ -174,7 +180,7 @@ func (v *verification) cast(ctx context.Context, cells []*cell) error {
 	return err
 }
 
-// keyOf returns the key that the table has for a record's key.
+// keyOf returns a record's key in the normalized form that scan produces for the table's rows.
 func (v *verification) keyOf(ctx context.Context, c *tableCopy, id verify.Row) (key []byte, _ error) {
 	for _, f := range id {
 		part := v.convert(v.binding(c, f.Name, f.Schema), f)
@@ -193,7 +199,8 @@ func (v *verification) keyOf(ctx context.Context, c *tableCopy, id verify.Row) (
 	return key, nil
 }
 
-// castKey costs a round trip for each record, unless the column has few values, as an enum does.
+// castKey normalizes one column of a key through the database. That costs a round trip for each record, unless the
+// column has few values, as an enum does, and the cache has them.
 func (v *verification) castKey(ctx context.Context, part *cell) error {
 	id := part.cast + "\x00" + database.Text(part.bound)
 	if text, known := v.casts.Entries[id]; known {
@@ -210,7 +217,8 @@ func (v *verification) castKey(ctx context.Context, part *cell) error {
 	return nil
 }
 
-// A versionBatch passes the versions of a table to its comparer, with one query for the casts of many.
+// A versionBatch collects expected rows (the versions of a table's keys), casts their values together, and passes their
+// digests to the table's comparer.
 type versionBatch struct {
 	*verification
 	copy *tableCopy
@@ -219,7 +227,7 @@ type versionBatch struct {
 
 	versions []*verify.Version
 	cells    []cell     // of all versions
-	bindings []*binding // of the latest row, which the next one usually shares
+	bindings []*binding // of the latest row; the next row usually has the same fields
 	bytes    int
 	digest   verify.Digest
 }
@@ -281,7 +289,7 @@ func (b *versionBatch) fillDigest(fields verify.Row, row []cell) {
 	for i, c := range row {
 		name := c.name
 		if c.column != nil {
-			if !slices.Contains(scanned, c.column) { // it is generated, or newer than the scan
+			if !slices.Contains(scanned, c.column) { // the column is generated, or first appeared after the scan
 				continue
 			}
 			name = c.column.Name
@@ -299,7 +307,8 @@ func (b *versionBatch) fillDigest(fields verify.Row, row []cell) {
 			b.digest.AddText(name, c.text)
 		}
 	}
-	// An upsert leaves the columns alone that its record lacks, such as those that the source has dropped.
+	// An upsert does not touch the columns that its record lacks, such as columns that the source has dropped, so they
+	// may have any value.
 	for i := 0; i < len(scanned) && compared < len(scanned); i++ {
 		if !slices.ContainsFunc(row, func(c cell) bool { return c.column == scanned[i] }) {
 			b.digest.AddIgnored(scanned[i].Name)

@@ -11,10 +11,12 @@ import (
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 )
 
-// This file keeps a repair from a table that several connectors write. A row does not show who has written it, so the
-// rows of the others would count as extra, and be deleted.
+// If the connectors A and B write the same table, `ottla connect verify A --repair` would see the rows of B as extra,
+// and delete them. So before a repair, the verification asks the worker which other connectors write its tables, and
+// leaves a shared table alone. This file has both sides: findOtherWriters asks, and writeChecker answers for another
+// JDBC sink.
 
-// unknownWriters is an error that prevents the repair of every table.
+// unknownWriters means that the other writers could not be determined. No table is then safe to repair.
 type unknownWriters struct{ error }
 
 func (v *verification) repairUnlessShared(ctx context.Context, c *tableCopy, result *connect.Comparison) error {
@@ -25,7 +27,9 @@ func (v *verification) repairUnlessShared(ctx context.Context, c *tableCopy, res
 	}
 	others := v.otherWriters[c]
 	if len(others) == 0 {
-		if err := v.repair(ctx, c, result); err != nil { // advice, unlike a limit, outlasts the next comparison
+		// The failure is reported as advice, which, unlike result.Limits, outlasts the comparison that follows the
+		// repair.
+		if err := v.repair(ctx, c, result); err != nil {
 			result.Advice = append(result.Advice, fmt.Sprintf("the repair has failed: %v", err))
 		}
 		return ctx.Err()
@@ -80,13 +84,14 @@ func writeChecker(
 	}
 }
 
-// writtenOf returns those of the tables that the sink writes. It needs its database only if a name matches, so that a
-// connector whose database is down does not prevent the repair of unrelated tables.
+// writtenOf returns the subset of tables that the sink writes. An unreachable database is an error only if a table's
+// name matches, so that a connector whose database is down does not prevent the repair of unrelated tables.
 func (s *sink) writtenOf(
 	ctx context.Context, worker *connect.Verification, tables []connect.TableRef,
 ) (written []connect.TableRef, _ error) {
 	identity, unreachable := s.identify(ctx)
 	candidates := slices.DeleteFunc(slices.Clone(tables), func(t connect.TableRef) bool {
+		// Without a connection, any database of the same dialect may be this sink's.
 		if unreachable != nil {
 			return !strings.HasPrefix(t.Database, s.target.Dialect.IdentityPrefix())
 		}
@@ -146,6 +151,7 @@ func (s *sink) ownTables(ctx context.Context, worker *connect.Verification) ([]d
 		return slices.Collect(maps.Keys(own)), err
 	}
 
+	// The names depend on the source blocks of the events, so all records must be read.
 	ranges, err := worker.Partitions(ctx, worker.Topics...)
 	if err != nil {
 		return nil, err

@@ -10,19 +10,20 @@ import (
 )
 
 // User 1 signs up and is deleted, and user 2 takes the email address. If these events are repeated after a crash, the
-// first conflicts with user 2 in the unique index, and the event that resolves the conflict comes later. The same
-// happens in a compacted topic, and in a second snapshot.
+// insert of user 1 conflicts with user 2 in the unique index. Failing would block the topic for good, because the event
+// that resolves the conflict comes later. The same happens in a compacted topic, and in a second snapshot.
 //
-// So a row that conflicts waits in stateTable while the sink goes on. A later change of its key replaces it, and
-// otherwise waiting_retry.go writes it when the conflict has ended. The sink never removes the other row, which may be
-// an application's, or may conflict only in an index that the source lacks.
+// So a row that conflicts waits in the sink's own table, stateTable, while the sink continues. A later change of its
+// key replaces it, and otherwise waiting_retry.go writes it when the conflict has ended. The sink never removes the
+// other row, which may be an application's, or may conflict only in an index that the source lacks.
 
 // maxWaiting limits the waiting rows of a table. A further conflict is a bad record.
 const maxWaiting = 10_000
 
 // waitingRows is what a task knows about the rows that wait.
 type waitingRows struct {
-	// keys has their IDs by target. Each attempt reads them again, because another task may have had the partition.
+	// keys has the digests of the rows' keys, by target table. Each attempt reads them again, because another task may
+	// have had the partition.
 	keys     map[string]map[string]bool
 	pending  bool      // some rows may be waiting
 	due      time.Time // of the next retry
@@ -37,7 +38,7 @@ func (w *waitingRows) add(target, id string) {
 	w.pending = true
 }
 
-// concern reports whether a change replaces or removes a waiting row.
+// affectedBy reports whether a change replaces or removes a waiting row.
 func (w *waitingRows) affectedBy(c *change) bool {
 	keys := w.keys[c.shape.target]
 	return len(keys) > 0 && (c.statement.Op == database.Truncate || keys[digest(c.key)])
@@ -60,7 +61,8 @@ func (s *sink) loadWaiting(ctx context.Context, changes []change) error {
 	return s.queryState(ctx, "target, id", kindWaiting, among("scope", scopes...), s.waiting.add)
 }
 
-// needsState reports whether one of the changes must pass through complete.
+// needsState reports whether any change depends on stateTable, and so must be written by itself after a call of
+// complete.
 func (s *sink) needsState(changes []change) bool {
 	for i := range changes {
 		if c := &changes[i]; c.move != "" || s.waiting.affectedBy(c) {
@@ -80,6 +82,7 @@ func (s *sink) complete(ctx context.Context, c *change) error {
 	case err != nil:
 		return err
 	case c.move != "" && c.statement.Op == database.Delete:
+		// move is set for the delete and the create of a changed key; see moved.go.
 		return s.saveMoved(ctx, c, waiting.Cells)
 	case c.move != "":
 		err = s.fillMoved(ctx, c)
@@ -87,6 +90,9 @@ func (s *sink) complete(ctx context.Context, c *change) error {
 	if err != nil || waiting.Cells == nil || c.statement.Op == database.Delete {
 		return err
 	}
+
+	// The waiting row is newer than the table's row, so it supplies the columns that this change leaves out. If the
+	// waiting row was complete, the result can be inserted too.
 	row := saveChange(c).over(waiting.Cells)
 	if waiting.Unchanged == "" {
 		row.Unchanged = ""
@@ -95,7 +101,8 @@ func (s *sink) complete(ctx context.Context, c *change) error {
 	return err
 }
 
-// takeWaiting deletes and returns the waiting row of a change's key. For a truncation, it deletes all of the table.
+// takeWaiting deletes and returns the waiting row of a change's key. For a truncation, it deletes all waiting rows of
+// the table.
 func (s *sink) takeWaiting(ctx context.Context, c *change) (savedRow, error) {
 	target := c.shape.target
 	if !s.waiting.affectedBy(c) {
@@ -116,8 +123,9 @@ func (s *sink) takeWaiting(ctx context.Context, c *change) (savedRow, error) {
 	return parseRow(found[id])
 }
 
-// mayWait reports whether a change is part of a copy, whose conflicts later records resolve. A user who has a
-// dead-letter topic expects the conflicts there.
+// mayWait reports whether a conflicting change may wait instead of being rejected. That makes sense only in a copy of a
+// table, where later records resolve conflicts. Unless the table is declared a replica, a user who has a dead-letter
+// topic expects the conflicts there.
 func (s *sink) mayWait(c *change) bool {
 	isCaptured := c.route.hasSource() || (s.debezium && s.isRepair())
 	return s.op == database.Upsert && s.keyMode != keyKafka &&

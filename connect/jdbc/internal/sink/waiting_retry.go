@@ -12,7 +12,12 @@ import (
 	"ottla.dev/ottla/internal/text/human"
 )
 
-// This file writes the waiting rows whose conflicts have ended, and warns of the others.
+// A row that conflicts with another row in a unique index waits in the sink's own table (see waiting.go). This file
+// writes such rows once their conflicts have ended, and warns of the remaining rows.
+//
+// Retrying one by one is not always enough. If users 1 and 2 have swapped their email addresses, each new row conflicts
+// with the stored row of the other, for ever. exchange resolves such cycles by deleting and inserting the rows in one
+// transaction.
 
 // maxRetryRounds limits the passes over a table's waiting rows in each step of a retry.
 const maxRetryRounds = 8
@@ -27,7 +32,8 @@ type waitingRow struct {
 // retryWaiting retries all waiting rows of the connector, with one transaction for each table. After an error the
 // connection is closed, and the rows stay pending.
 func (s *sink) retryWaiting(ctx context.Context) {
-	const restFactor = 10 // rows that wait for good take only a small share of the time
+	// Pausing for a multiple of the retry's duration keeps rows that wait for good from slowing down the task.
+	const restFactor = 10
 	start := time.Now()
 	warnings, err := s.retryTables(ctx)
 	s.waiting.due = time.Now().Add(min(restFactor*time.Since(start), time.Minute))
@@ -79,11 +85,13 @@ func (s *sink) waitingWarning(target string, rows []waitingRow) string {
 		rows[0].cause, human.Count(int64(len(rows)), "row waits", "rows wait"), stateTable, kindWaiting, digest(target))
 }
 
-// retryTable returns the rows that still wait.
+// retryTable retries the rows of one table in a transaction, and returns the rows that still wait.
 func (s *sink) retryTable(ctx context.Context, target string, ids []string) ([]waitingRow, error) {
+	// Deferred constraints must be checked after each row, or a single conflict would fail the commit.
 	if err := s.begin(ctx, s.target.Dialect == database.Postgres); err != nil {
 		return nil, err
 	}
+	// Read the rows under a lock, because another task may be replacing them with later changes.
 	contents, err := s.readEntries(ctx, kindWaiting, target, s.forUpdate(), ids...)
 	if err != nil {
 		return nil, err
@@ -99,6 +107,8 @@ func (s *sink) retryTable(ctx context.Context, target string, ids []string) ([]w
 	if rows, err = s.retryRows(ctx, rows); err != nil {
 		return nil, err
 	}
+
+	// Delete the entries of the rows that no longer wait.
 	for _, row := range rows {
 		delete(contents, row.id)
 	}
@@ -119,9 +129,11 @@ func (s *sink) retryRows(ctx context.Context, rows []waitingRow) ([]waitingRow, 
 	}
 	id := database.TableID{Schema: rows[0].Schema, Name: rows[0].Table}
 	table, err := s.conn.Describe(ctx, id)
-	if err != nil || table == nil { // the rows of a dropped table go with it
+	if err != nil || table == nil { // the waiting rows of a dropped table are discarded
 		return nil, err
 	}
+
+	// Writing one row can free the value that another row needs, so repeat while there is progress.
 	for range maxRetryRounds {
 		count := len(rows)
 		if rows, err = s.writeEach(ctx, table, rows); err != nil || len(rows) == 0 {
@@ -131,7 +143,7 @@ func (s *sink) retryRows(ctx context.Context, rows []waitingRow) ([]waitingRow, 
 			break
 		}
 	}
-	// A delete must not fire a trigger, or remove the rows that refer to its row.
+	// exchange deletes rows temporarily. That must not fire a trigger, or cascade to the rows that refer to them.
 	hasTriggers := len(table.Triggers) > 0 && (!s.conn.IsReplica() || s.target.Dialect != database.Postgres)
 	if !table.View && !hasTriggers && (!table.Cascades || s.conn.IsReplica()) {
 		rows, err = s.exchange(ctx, table, rows)

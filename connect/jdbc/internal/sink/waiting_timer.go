@@ -15,10 +15,12 @@ const (
 	maxRetryPause = 10 * time.Second
 )
 
-// A retryingSink also retries the waiting rows while no records arrive, because a user or another task can end their
-// conflicts. It has no timer while no row waits.
+// A retryingSink wraps a sink to retry its waiting rows while no records arrive. A row waits if another row has its
+// unique value (see waiting.go), and the sink itself retries only in Put. If a user deletes the other row while the
+// topic is idle, the waiting row would otherwise stay unwritten until the next record. No timer runs while no row
+// waits.
 type retryingSink struct {
-	mu sync.Mutex
+	mu sync.Mutex // serializes the timer's goroutine with Put and Close, which use the same connection
 	*sink
 	timer *time.Timer
 	pause time.Duration
@@ -28,13 +30,15 @@ type retryingSink struct {
 
 func newRetryingSink(ctx context.Context, s *sink) *retryingSink {
 	if s.op == database.Upsert {
-		s.retryWaiting(ctx) // the rows of earlier tasks
+		s.retryWaiting(ctx) // earlier tasks may have left waiting rows
 	}
 	r := &retryingSink{sink: s}
+	// The retries outlive the context of this call, and end with Close.
 	ctx, r.stop = context.WithCancel(context.WithoutCancel(ctx))
 	r.retry = func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
+		// A timer that fired just before Close must not open a new connection.
 		if ctx.Err() == nil {
 			r.retryWaiting(ctx)
 			r.schedule(min(2*r.pause, maxRetryPause))
@@ -65,6 +69,7 @@ func (r *retryingSink) Put(ctx context.Context, records []*connect.SinkRecord) e
 }
 
 func (r *retryingSink) Close() error {
+	// Cancel before locking, to interrupt a retry that holds the lock.
 	r.stop()
 	r.mu.Lock()
 	defer r.mu.Unlock()

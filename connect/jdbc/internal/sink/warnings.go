@@ -14,11 +14,14 @@ import (
 	"ottla.dev/ottla/internal/text/warnlist"
 )
 
-// A warning about a condition, such as a column that cannot be widened, ends with the task, because the next task
-// meets the condition again. A loss shows in no later record, so its warning is stored. That of a skipped record goes
-// with the record's offset. That of an added column's old rows goes into the target database, because the column is
-// added only once: after a crash before the next offset commit, the repeated record would not raise it again. Only
-// if the database does not take it, it goes with an offset too.
+// The task's status has two kinds of warnings. A condition, such as a column that cannot be widened, is kept only in
+// memory, because the next task meets it again. A loss, such as a skipped delete, shows in no later record, so its
+// warning must be stored, or a restart would make the table look correct.
+//
+// The worker stores the warning for a skipped record with the record's offset. That is not enough for the old rows of
+// an added column: the column is added only once, so after a crash before the next offset commit, the repeated record
+// would not raise the warning again. Such a warning goes into a table of the target database, and is stored with an
+// offset only if the sink cannot write that table.
 
 // The kinds of the warnings that are stored with an offset.
 const (
@@ -45,12 +48,12 @@ const (
 type warnings struct {
 	conditions []string
 	stored     []string     // the losses in warningsTable
-	pending    []columnLoss // those that are yet to be stored
-	reported   []columnLoss // those that the database has not taken, and the worker has
+	pending    []columnLoss // the losses that are yet to be stored
+	reported   []columnLoss // the losses that the worker stores, because warningsTable could not be written
 	loaded     time.Time
 }
 
-// A columnLoss is the warning about the old rows of an added column.
+// A columnLoss is a warning for warningsTable, about the old rows of an added column or of a dropped table.
 type columnLoss struct {
 	kind, message string
 	partition     connect.TopicPartition // with whose offset the worker stores it
@@ -88,6 +91,7 @@ func (s *sink) warnOfLoss(kind, message string) {
 	}
 }
 
+// report publishes the task's status, with all warnings.
 func (s *sink) report(activity string) {
 	all := slices.Concat(s.waiting.warnings, s.warnings.conditions)
 	for _, l := range s.warnings.pending {
@@ -97,7 +101,8 @@ func (s *sink) report(activity string) {
 		all = append(all, message+"; then delete this warning from the table "+warningsTable)
 	}
 	progress := connect.Progress{Activity: activity, Warnings: warnlist.Limit(all, maxWarnings, warnlist.InLog)}
-	if n := len(s.waiting.warnings); n > 0 { // the offsets have passed these rows, so the lag does not show them
+	// The offsets have passed the rows that wait for a unique conflict to end, so the consumer lag does not show them.
+	if n := len(s.waiting.warnings); n > 0 {
 		progress.Gauges = map[string]float64{"tables_with_waiting_rows": float64(n)}
 	}
 	s.env.Host.Report(progress)
@@ -110,8 +115,9 @@ func (s *sink) warningsID() database.TableID {
 	return database.TableID{Name: warningsTable}
 }
 
-// syncWarnings stores the new losses, and from time to time sees what the user and other tasks have changed. It must
-// not be called in a transaction. The records are those of the current Put, whose partitions the task owns.
+// syncWarnings stores the new losses, and from time to time reads the table again, because users delete warnings and
+// other tasks add them. It must not be called in a transaction. records must be from the current Put; they supply a
+// partition that the task owns, with whose offset a warning can be stored instead.
 func (s *sink) syncWarnings(ctx context.Context, records []*connect.SinkRecord) error {
 	w := &s.warnings
 	if len(w.pending) == 0 && time.Since(w.loaded) < catalogLifetime {
@@ -142,7 +148,7 @@ func (s *sink) storeWarning(ctx context.Context, message string) error {
 		return err
 	}
 	var createErr error
-	// A user who has not let the sink change the schema can create the table.
+	// The sink creates the table only if it may change the schema. Otherwise the user can create it.
 	if table == nil && (s.create || s.evolve) {
 		ddl := "CREATE TABLE " + s.conn.QuoteTable(id) + " (id char(64) PRIMARY KEY, connector text, message text)"
 		// If another task has been faster, the insert still succeeds.
@@ -169,14 +175,16 @@ func (s *sink) warningID(message string) string {
 	return fmt.Sprintf("%x", sha256.Sum256([]byte(s.env.Connector+"\x00"+message)))
 }
 
-// loadWarnings reads the connector's stored losses. A user who may not read the table has not written it either.
+// loadWarnings reads the connector's stored losses. It ignores errors other than an outage, because a database user who
+// may not read the table has not written it either.
 func (s *sink) loadWarnings(ctx context.Context) error {
 	var stored []string
 	table, err := s.conn.Describe(ctx, s.warningsID())
 	if table != nil {
 		query := "SELECT id, message FROM " + s.conn.QuoteTable(table.ID) + " ORDER BY message"
 		err = s.conn.Query(ctx, query, nil, func(row []any) error {
-			// The ID tells connectors apart whose names the collation does not.
+			// Filter by the ID, a hash that includes the connector's name. The column connector may have a collation
+			// that considers different names equal.
 			if message := database.Text(row[1]); database.Text(row[0]) == s.warningID(message) {
 				stored = append(stored, message)
 			}
@@ -196,7 +204,7 @@ func (s *sink) loadWarnings(ctx context.Context) error {
 	return nil
 }
 
-// forgetWarning ends the warning of a loss that has been made good.
+// forgetWarning removes the warning of a loss that has been repaired, wherever it is stored.
 func (s *sink) forgetWarning(ctx context.Context, message string) error {
 	w := &s.warnings
 	if slices.Contains(w.stored, message) {
@@ -212,7 +220,8 @@ func (s *sink) forgetWarning(ctx context.Context, message string) error {
 		ended := w.reported[i]
 		s.losses.Retract(ended.partition, ended.kind)
 		w.reported = slices.Delete(w.reported, i, i+1)
-		for _, other := range w.reported { // the worker has one warning for all columns of a kind
+		// The worker keeps one warning for all columns of a kind, so report the remaining columns again.
+		for _, other := range w.reported {
 			if other.kind == ended.kind {
 				s.losses.ReportIn(other.partition, other.kind, other.message)
 			}
