@@ -13,8 +13,13 @@ import (
 	"ottla.dev/ottla/internal/text/secret"
 )
 
-// LeftOut begins the text that replaces a connector's secret. The rest is random, so that a restored
-// connector that checks its own clients does not accept an empty or a well-known secret.
+// Kafka Connect stores connector configs, such as database.password=hunter2, as plain records of its config topic. A
+// backup that copied them unchanged would reveal the password to every reader of the bucket. So the backup passes each
+// batch of that topic through a Redactor, which replaces the secrets and keeps all offsets. If the cluster has
+// ottla.backup.key, the backup also stores the original batches in encrypted form.
+
+// LeftOut starts the text that replaces a connector's secret. The rest is random, so that a restored connector which
+// authenticates its own clients does not accept an empty or a well-known secret.
 const LeftOut = "left-out-of-backup-"
 
 // Redactor removes the secrets from Connect's config topic. A broker knows neither that topic's name nor
@@ -23,7 +28,7 @@ const LeftOut = "left-out-of-backup-"
 type Redactor struct {
 	codecs *batch.Codecs
 
-	within *regexp.Regexp // a secret in a URL or a JAAS config; it is the only group that matches
+	within *regexp.Regexp // finds a secret inside a URL or a JAAS config, and captures only the secret
 	header *regexp.Regexp // the same for a list of HTTP headers
 	// reference matches references to config providers, which are no secrets. A user name, or the name of a
 	// header and a scheme, may precede each.
@@ -41,7 +46,8 @@ func NewRedactor(codecs *batch.Codecs) *Redactor {
 	}
 }
 
-// Redact returns a batch without secrets, and their names. If there are none, it returns b itself.
+// Redact returns a batch without secrets, and the names of the removed secrets. If the batch has no secret, Redact
+// returns b itself.
 func (r *Redactor) Redact(b batch.Batch) (_ batch.Batch, names []string, _ error) {
 	if b.Control() {
 		return b, nil, nil
@@ -59,6 +65,8 @@ func (r *Redactor) Redact(b batch.Batch) (_ batch.Batch, names []string, _ error
 	if len(values) == 0 {
 		return b, nil, nil
 	}
+
+	// Rebuild the batch with the new values. It keeps its range of offsets even if records are removed.
 	builder := r.codecs.NewBuilder(batch.Like(b))
 	for rec, err := range r.codecs.Records(b, 0) {
 		if err != nil {
@@ -81,7 +89,8 @@ func (r *Redactor) Redact(b batch.Batch) (_ batch.Batch, names []string, _ error
 	return redacted, slices.Compact(names), err
 }
 
-// record returns a record's value without secrets, and their names. The value is nil if nothing remains.
+// record returns a record's value without secrets, and the names of the secrets. If there are names and the value is
+// nil, the whole record is to be removed.
 func (r *Redactor) record(key, value []byte) (redacted []byte, names []string) {
 	if string(key) == connecttopic.KeySession && bytes.Contains(value, []byte(`"creation-timestamp"`)) {
 		return nil, []string{"Java workers: " + connecttopic.KeySession}
@@ -97,6 +106,7 @@ func (r *Redactor) record(key, value []byte) (redacted []byte, names []string) {
 	}
 	decoder := json.NewDecoder(bytes.NewReader(value))
 	decoder.DisallowUnknownFields()
+	// A value of any other form belongs to a user's topic that merely has similar keys, and must not be changed.
 	if decoder.Decode(&config) != nil || isConnector && config.Properties["connector.class"] == nil {
 		return nil, nil
 	}
@@ -121,11 +131,14 @@ func (r *Redactor) property(name, value string) string {
 	switch {
 	case isWholeSecret || r.reference.MatchString(value):
 		return r.replacement(value)
-	case strings.HasSuffix(name, "query"): // SQL compares columns with such names
+	// In SQL, text such as "token = 'x'" compares a column, and replacing it would break the query.
+	case strings.HasSuffix(name, "query"):
 		return value
 	case strings.HasSuffix(name, "headers"):
 		pattern = r.header
 	}
+
+	// Replace only the captured secrets, and keep the rest of the value.
 	var text strings.Builder
 	done := 0
 	for _, match := range pattern.FindAllStringSubmatchIndex(value, -1) {
@@ -142,7 +155,8 @@ func (r *Redactor) property(name, value string) string {
 	return text.String() + value[done:]
 }
 
-// replacement returns the text that takes the place of what may be a secret.
+// replacement returns the text that takes the place of a possible secret. Empty values, booleans and references to
+// config providers reveal nothing, and are kept.
 func (r *Redactor) replacement(value string) string {
 	if value == "" || value == "true" || value == "false" || r.reference.MatchString(value) {
 		return value

@@ -13,17 +13,23 @@ import (
 	"ottla.dev/ottla/internal/sys/objstore"
 )
 
-// diagnose calls read, and returns the cause if its object is damaged. Any other failure is an error.
-//
-// Damage has to show twice, since a transfer can corrupt intact bytes. The manifest has to exist both times, since all
-// objects seem to be missing from a directory that is not mounted, and from a point that has expired.
+// This file reads the table of contents of a restore point, even if some objects are damaged: the cluster's metadata,
+// and the parts, in which each broker has listed the partitions that it led. If one of three parts is corrupt, the
+// metadata still shows which partitions existed. The partitions that no intact part lists are returned empty and
+// reported as lost, and all other partitions can be restored.
+
+// diagnose calls read, and returns the cause if the object that it reads is damaged. Any other failure, such as an
+// outage of the store, is returned as an error, so that a restore never skips intact records.
 func (r *Reader) diagnose(ctx context.Context, read func() error) (cause string, _ error) {
 	manifest := ManifestKey(r.Point.Cluster, r.Point.ID)
+	// Damage has to show twice, since a transfer can corrupt intact bytes.
 	for range 2 {
 		err := read()
 		if cause = causeOf(err); cause == "" {
 			return "", err
 		}
+		// All objects seem to be missing from a directory that is not mounted, and from a point that has expired. The
+		// manifest is then missing too.
 		_, err = r.store.Stat(ctx, manifest)
 		if errors.Is(err, objstore.ErrNotFound) {
 			return "", fmt.Errorf("the manifest %s has disappeared: the restore point has expired, "+
@@ -63,6 +69,7 @@ func (r *Reader) Image(ctx context.Context, secrets bool) (img *image.Image, _ e
 	cause, err := r.diagnose(ctx, func() error {
 		damage = Damage{Lost: LostMetadata, Object: r.Point.Metadata.Object.Key(r.Point.Cluster)}
 		records, err := reader.Metadata(ctx)
+		// The only other object that Metadata reads has the encrypted secrets.
 		if e, ok := errors.AsType[*objectError](err); ok && e.key != damage.Object {
 			damage = Damage{Lost: LostSecrets, Object: e.key}
 		}
@@ -78,9 +85,11 @@ func (r *Reader) Image(ctx context.Context, secrets bool) (img *image.Image, _ e
 	return img, err
 }
 
-// Contents returns the partitions of the wanted topics, by name and index. One whose records the point leaves out is
-// empty. So is one whose part is damaged, and damage has a LostPartition for it, and a LostNothing for the part if it
-// has no wanted partition. If img is nil, the partitions of damaged parts are unknown and left out.
+// Contents returns the partitions of the wanted topics, sorted by topic name and index. A partition is empty if its
+// topic is excluded from backups, or if its part is damaged.
+//
+// damage has a LostPartition for each wanted partition that is lost. If no such partition is lost, damage has a
+// LostNothing for each damaged part. If img is nil, the partitions of damaged parts are unknown and left out.
 func (r *Reader) Contents(
 	ctx context.Context, img *image.Image, wanted func(topic string) bool,
 ) (all []Partition, damage []Damage, _ error) {
@@ -108,6 +117,7 @@ func (r *Reader) Contents(
 	return all, damage, nil
 }
 
+// readPart returns the partitions that one part lists, or the cause if the part is damaged.
 func (r *Reader) readPart(ctx context.Context, part Extent) (listed []Partition, cause string, err error) {
 	only := *r.Point
 	only.Parts = []Extent{part}
@@ -124,19 +134,22 @@ func (r *Reader) readPart(ctx context.Context, part Extent) (listed []Partition,
 	return listed, cause, err
 }
 
-// blame returns the object and the cause for a partition that no intact part lists.
+// causeOfUnlisted returns the object and the cause to report for a partition that no intact part lists. parts has the
+// damaged parts.
 func (r *Reader) causeOfUnlisted(parts []Damage) Damage {
 	if len(parts) == 0 {
 		return Damage{Object: ManifestKey(r.Point.Cluster, r.Point.ID), Cause: "names no part with this partition"}
 	}
-	causes := []string{parts[0].Cause} // only the parts themselves said which had the partition
+	// Any of the damaged parts may have listed the partition, so all are named.
+	causes := []string{parts[0].Cause}
 	for _, other := range parts[1:] {
 		causes = append(causes, other.Object+" "+other.Cause)
 	}
 	return Damage{Object: parts[0].Object, Cause: strings.Join(causes, ", and ")}
 }
 
-// complete returns the wanted partitions of an image, each as it is listed or else empty.
+// complete returns all wanted partitions of an image. A partition that is not in listed is returned empty, and also
+// reported as lost if the point should have listed it.
 func (r *Reader) complete(
 	listed []Partition, img *image.Image, wanted func(topic string) bool, unlisted Damage,
 ) (all []Partition, lost []Damage) {
@@ -163,6 +176,6 @@ func (r *Reader) complete(
 	return all, lost
 }
 
-// Covers reports whether points list the partitions of a topic. They do not list those of the topic that
-// stores the chains, since each partition has its own chain.
+// Covers reports whether restore points list the partitions of a topic. The only exception is __ottla_tier, which
+// stores the lists of remote segments: a point stores that list with each tiered partition instead.
 func Covers(topic string) bool { return topic != model.TierTopic }

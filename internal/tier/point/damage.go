@@ -12,7 +12,11 @@ import (
 	"ottla.dev/ottla/internal/tier/segment"
 )
 
-// Loss is what a restore lacks because of a missing or corrupt object.
+// One corrupt object should not make a whole backup useless, but the user must know exactly what a restore would lack.
+// This file has the types that describe such a loss, as in "orders-3, offsets 100 to 199: KEY is corrupt". The reader
+// of a restore point produces them, and `ottla restore` prints them and continues only with --skip-damaged.
+
+// Loss is the kind of data that a restore lacks because of a missing or corrupt object.
 type Loss string
 
 const (
@@ -23,7 +27,7 @@ const (
 	LostTransaction Loss = "transaction"
 	// LostPartition is all records of a partition. Its offsets are unknown too.
 	LostPartition Loss = "partition"
-	// LostSecrets is the secrets in the records from Start to End, or without a topic, those in the metadata.
+	// LostSecrets is the secrets in the records from Start to End. Without a topic, it is the secrets in the metadata.
 	LostSecrets Loss = "secrets"
 	// LostMetadata is the cluster's metadata, or with a topic, the configs of that topic.
 	LostMetadata Loss = "metadata"
@@ -52,7 +56,8 @@ type Damage struct {
 type Transaction struct {
 	ProducerID int64  `json:"producer_id"`
 	ID         string `json:"transactional_id"` // "" if it is unknown
-	// Outcome is "unknown". It keeps the value of producer 0 from being the zero value, which JSON omits.
+	// Outcome is always "unknown". Without it, the Transaction of producer ID 0 could be the zero value, which JSON
+	// omits.
 	Outcome string `json:"outcome"`
 }
 
@@ -66,6 +71,7 @@ func (d Damage) IsLoss() bool { return d.Lost != LostNothing }
 
 func (d Damage) String() string { return fmt.Sprintf("%s: %s %s", d.subject(), d.Object, d.Cause) }
 
+// subject describes the lost data for a message.
 func (d Damage) subject() string {
 	offsets := fmt.Sprintf("%s, offsets %d to %d", d.Name(), d.Start, d.End-1)
 	switch {
@@ -93,11 +99,13 @@ func (d Damage) subject() string {
 	return "no loss"
 }
 
-// SortDamage returns a list by partition and offset, without duplicates. It joins adjacent ranges of one cause.
+// SortDamage returns the list sorted by partition and offset, without duplicates. It joins adjacent ranges that have
+// the same object and cause.
 func SortDamage(list []Damage) (sorted []Damage) {
 	for _, d := range slices.SortedStableFunc(slices.Values(list), compareDamage) {
 		if len(sorted) > 0 {
 			last := &sorted[len(sorted)-1]
+			// Compare all fields except the offsets.
 			extended := d
 			extended.Start = last.Start
 			extended.End = last.End
@@ -151,7 +159,7 @@ func (e *objectError) Error() string {
 }
 func (e *objectError) Unwrap() error { return ErrCorrupt }
 
-// causeOf returns the damage that the error of a read proves, or "". A failed or denied request proves none.
+// causeOf returns the Damage.Cause that the error of a read proves, or "". A failed or denied request proves no damage.
 func causeOf(err error) string {
 	if e, ok := errors.AsType[*objectError](err); ok {
 		return e.cause

@@ -10,14 +10,19 @@ import (
 	"ottla.dev/ottla/internal/sys/objstore"
 )
 
-// Histories with the same cluster ID share a prefix and its sequence numbers, so that earlier releases can take part
-// in their backups and read their points.
+// A cluster ID does not identify a cluster's data. If all nodes lose their disks and are formatted again with the same
+// ID, the empty cluster writes backups under the same prefix, and its retention must not delete the backups of the lost
+// cluster. So each format or restore starts a new history (package history), and every restore point belongs to one
+// history. This file names the small objects that record the owners of points and the state of histories.
+//
+// Histories with the same cluster ID share a prefix and its sequence numbers, so that earlier releases can take part in
+// their backups and read their points.
 
 func ownerPrefix(cluster model.ClusterID) string { return string(cluster) + "/backup/owners/" }
 
 // OwnerKey returns the key of the object that assigns all objects with a point's ID to a history. The manifest cannot
-// do that alone: a failed backup has none, and the data of a point outlives it. A history whose ID is the cluster ID
-// needs no such object.
+// do that alone: a failed backup has no manifest, and data that later points share outlives its manifest. A history
+// whose ID is the cluster ID needs no such object.
 func OwnerKey(cluster model.ClusterID, id ID, owner history.ID) string {
 	return fmt.Sprintf("%s%s.%s", ownerPrefix(cluster), id, owner)
 }
@@ -39,14 +44,14 @@ func Owners(ctx context.Context, store objstore.Store, cluster model.ClusterID) 
 // RestorePrefix, followed by the ID of a new cluster and a slash, starts the notes of a restore of a cluster's point.
 func RestorePrefix(source model.ClusterID) string { return string(source) + "/restore/" }
 
-// SurvivedName returns the name of the note by which a history says that it still ran after the restore of another
-// cluster had started, so that this cluster has not replaced it.
+// SurvivedName returns the name of the Note which records that the history survivor still ran after the restore of the
+// cluster restored had started. The restored cluster is then not taken for the survivor's replacement.
 func SurvivedName(cluster model.ClusterID, survivor history.ID, restored model.ClusterID) string {
 	return fmt.Sprintf("%s/backup/survived/%s.%s", cluster, survivor, restored)
 }
 
-// RetiredName returns the name of the note by which a user has given up the history that ends with a point. A later
-// point brings the history back.
+// RetiredName returns the name of the Note which records that a user has given up the history whose newest point is
+// last. If the history writes a later point, the note no longer applies.
 func RetiredName(cluster model.ClusterID, last ID) string {
 	return fmt.Sprintf("%s/backup/retired/%s", cluster, last)
 }

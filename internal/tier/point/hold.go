@@ -9,12 +9,16 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// Hold keeps a point from expiring while it is being restored. Unlike a Pin, it lapses. It is a Note, and is renewed
-// under a new name.
+// Hold keeps a restore point from expiring while it is being restored. A restore may take hours, and if the cluster
+// that wrote the point still runs, its backup retention could delete the objects halfway through.
+//
+// Unlike a Pin, a hold lapses after its lease, so a killed restore does not keep the point for ever. A hold is a small
+// object (a Note) with all fields in its name, so a listing is enough to read it. Each renewal has a new name, which
+// also works in a bucket that forbids overwriting.
 type Hold struct {
 	Point ID
 	By    string        // identifies the restore
-	Lease time.Duration // counts from the time at which the store says that the note was written
+	Lease time.Duration // counts from the note's modification time in the store
 }
 
 // HoldsPrefix returns the common prefix of the holds on a cluster's points.

@@ -8,8 +8,16 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// ID identifies a point within its cluster: a sequence number, a hyphen and a random part. The sequence
-// numbers order the points without a clock.
+// This file names restore points and their main objects in the store:
+//
+//	CLUSTER/backup/begun/ID        a marker, while the point is being written
+//	CLUSTER/backup/data/ID/FILE    records, lists of partitions, and metadata
+//	CLUSTER/backup/points/ID.json  the manifest, which is written last
+//
+// The manifests have a prefix of their own, so that listing the points does not list all their data.
+
+// ID identifies a point within its cluster, as in 000012-9f3a61c2. The sequence number orders the points without a
+// clock. The random part keeps the objects apart if two backups choose the same number.
 type ID string
 
 // NewID returns the ID with a sequence number.
@@ -40,13 +48,13 @@ func (o Object) Point() ID {
 // Key returns the object's key in the store.
 func (o Object) Key(cluster model.ClusterID) string { return DataPrefix(cluster) + string(o) }
 
-// clustersPrefix, followed by a cluster ID, is the key of an object that says that the cluster has
-// written backups. It spares List a listing of the whole store.
+// clustersPrefix, followed by a cluster ID, is the key of an object which records that the cluster has written backups.
+// With these objects, List finds all clusters without listing the whole store.
 const clustersPrefix = "_clusters/"
 
 const manifestSuffix = ".json"
 
-// DataPrefix returns the common prefix of a cluster's pieces, parts and metadata.
+// DataPrefix returns the common prefix of the data objects of all points of a cluster.
 func DataPrefix(cluster model.ClusterID) string { return string(cluster) + "/backup/data/" }
 
 // BegunPrefix, followed by an ID, is the key of the marker that exists while that point is being written.

@@ -14,6 +14,10 @@ import (
 	"ottla.dev/ottla/internal/sys/objstore"
 )
 
+// A backup consists of many objects, and a store has no transactions. So a restore point's manifest, the small JSON
+// object that leads to all other objects, is written last. A backup that crashes halfway has no manifest and is never
+// offered for a restore. This file writes, reads and lists manifests.
+
 // envelope is the stored form of a Point. CRC covers the bytes of Point.
 type envelope struct {
 	Version int             `json:"version"`
@@ -31,7 +35,8 @@ func Commit(ctx context.Context, store objstore.Store, p *Point) error {
 	if err != nil {
 		return err
 	}
-	// The bucket may forbid overwriting, or keep each version.
+	// Register the cluster first, so that List can find the manifest. That object is written only once, because the
+	// bucket may forbid overwriting, or keep each version.
 	clusterKey := clustersPrefix + string(p.Cluster)
 	listed, err := exists(ctx, store, clusterKey)
 	if err == nil && !listed {
@@ -62,16 +67,18 @@ func Load(ctx context.Context, store objstore.Store, cluster model.ClusterID, id
 	if Checksum(stored.Point) != stored.CRC || json.Unmarshal(stored.Point, p) != nil {
 		return nil, fmt.Errorf("%w: %s has the wrong checksum", ErrCorrupt, key)
 	}
+	// A manifest that was copied to another key has a valid checksum too.
 	if p.Cluster != cluster || p.ID != id {
 		return nil, fmt.Errorf("%w: %s describes point %s of cluster %s", ErrCorrupt, key, p.ID, p.Cluster)
 	}
+	// Earlier releases do not record which incarnation (history) of the cluster has written the point.
 	if p.History.ID == "" {
 		p.History = history.Unrecorded(cluster)
 	}
 	return p, nil
 }
 
-// Unreadable reports whether an error of Load is the manifest's fault, so that trying again is useless.
+// Unreadable reports whether an error of Load is caused by the manifest's content, so that a retry is useless.
 func Unreadable(err error) bool { return errors.Is(err, ErrCorrupt) || errors.Is(err, ErrVersion) }
 
 // IDs returns the IDs of a cluster's points, oldest first. It reads no manifest.
@@ -103,9 +110,9 @@ func Clusters(ctx context.Context, store objstore.Store) (clusters []model.Clust
 	return clusters, nil
 }
 
-// List returns the points of the given clusters, or of all clusters in the store if none is given. The
-// points of a cluster are adjacent, newest first. If some manifests are unreadable, List returns the
-// others together with an error for which Unreadable is true.
+// List returns the points of the given clusters, or of all clusters in the store if no cluster is given. The points of
+// a cluster are adjacent, newest first. If some manifests are unreadable, List returns the readable points together
+// with an error for which Unreadable is true.
 func List(ctx context.Context, store objstore.Store, clusters ...model.ClusterID) (points []*Point, err error) {
 	if len(clusters) == 0 {
 		if clusters, err = Clusters(ctx, store); err != nil {

@@ -13,8 +13,13 @@ import (
 	"ottla.dev/ottla/internal/metadata/trash"
 )
 
-// EncodeMetadata encodes the records of an image in two lists: those that anybody with access to the store
-// may read, and the secret ones, which the caller must seal or discard. found describes the latter.
+// A restore point includes the cluster's metadata: topics, configs, ACLs and users. Some of it, such as SCRAM
+// credentials or a broker's ssl.key.password, must not be readable with mere access to the bucket. This file therefore
+// encodes the metadata as two lists of length-prefixed records, so that the secrets can be encrypted or left out while
+// the rest can be restored without a key.
+
+// EncodeMetadata encodes the records of an image in two lists. public may be stored as it is. The caller must encrypt
+// or discard secret. found counts and names the secrets.
 func EncodeMetadata(img *image.Image) (public, secret []byte, found Secrets) {
 	level := img.Feature(feature.MetadataVersion)
 	for r := range img.Records() {
@@ -32,8 +37,9 @@ func EncodeMetadata(img *image.Image) (public, secret []byte, found Secrets) {
 	return public, secret, found
 }
 
-// leftOut reports whether no restore has a use for a record: it keeps a deleted topic, whose records a point lacks, or
-// it defines a standby. The passwords of that are safest if they are not stored at all.
+// leftOut reports whether a record is useless for a restore. That is true of the configs that keep a deleted topic for
+// undeletion, because a point lacks that topic's records. It is also true of the definition of a standby (a link that
+// copies another cluster), whose passwords are safest if they are not stored at all.
 func leftOut(r record.Metadata) bool {
 	c, ok := r.(*record.ConfigRecord)
 	if !ok {
@@ -67,8 +73,7 @@ func (s *Secrets) note(r record.Metadata) bool {
 	return false
 }
 
-// secretConfig reports whether a broker's config may hold a secret. Like Kafka, it assumes so of an
-// unknown one.
+// secretConfig reports whether a broker's config may hold a secret. Like Kafka, it treats an unknown config as secret.
 func secretConfig(name string) bool {
 	if p, ok := config.Lookup(name); ok {
 		return p.Sensitive()

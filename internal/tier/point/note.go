@@ -15,14 +15,17 @@ const (
 	againSuffix = ".again"
 )
 
-// A Note is a small object whose existence means something: a marker, a pin, a hold or a claim. Notes also come and go
-// in a bucket that forbids overwriting and deleting, where a tombstone ends one that cannot be deleted.
+// A Note is a small object whose existence is a signal, such as "a backup is running" or "a restore needs this point".
+//
+// Ending a note normally deletes it. But a bucket with a retention lock forbids deleting and overwriting, and a note
+// that could not end would block expiry. In such a bucket the note K is ended by writing the tombstone K.ended. If the
+// note is needed again, it is written as K.again, which K.again.ended ends, and so on.
 type Note struct {
 	objstore.Object
 	Name string // the key that was passed to PutNote
 }
 
-// PutNote stores a note. If it exists, it may keep its content.
+// PutNote stores a note. A note that already exists may keep its old content.
 func PutNote(ctx context.Context, store objstore.Store, name string, data []byte) error {
 	key, err := noteKey(ctx, store, name)
 	if err != nil {
@@ -40,7 +43,7 @@ func HasNote(ctx context.Context, store objstore.Store, name string) (bool, erro
 	return exists(ctx, store, key)
 }
 
-// RemoveNotes ends notes. A missing one is no error.
+// RemoveNotes ends notes, with a tombstone if the deletion fails. A missing note is not an error.
 func RemoveNotes(ctx context.Context, store objstore.Store, names ...string) error {
 	for _, name := range names {
 		key, err := noteKey(ctx, store, name)
@@ -57,8 +60,7 @@ func RemoveNotes(ctx context.Context, store objstore.Store, names ...string) err
 	return nil
 }
 
-// Notes lists the notes under a prefix. obsolete has the objects of ended notes that can be deleted next: a tombstone
-// only once the object that it ends is deleted.
+// Notes lists the notes under a prefix. obsolete has the objects of ended notes that can safely be deleted now.
 func Notes(ctx context.Context, store objstore.Store, prefix string) (live, obsolete []Note, _ error) {
 	var all []Note
 	listed := make(map[string]bool)
@@ -76,6 +78,8 @@ func Notes(ctx context.Context, store objstore.Store, prefix string) (live, obso
 	for _, n := range all {
 		ended, isTombstone := strings.CutSuffix(n.Key, endedSuffix)
 		switch {
+		// This tombstone must stay. Without it, the ended object would count again, or noteKey would stop before the
+		// note's next key.
 		case isTombstone && (listed[ended] || listed[ended+againSuffix]):
 		case isTombstone || listed[n.Key+endedSuffix]:
 			obsolete = append(obsolete, n)
@@ -101,7 +105,8 @@ func putOnce(ctx context.Context, store objstore.Store, key string, data []byte)
 	if err == nil {
 		return nil
 	}
-	if found, _ := exists(ctx, store, key); found { // otherwise the error of the write says more
+	// The error of this check is ignored, because the error of the write is more useful.
+	if found, _ := exists(ctx, store, key); found {
 		return nil
 	}
 	return err

@@ -13,6 +13,11 @@ import (
 	"ottla.dev/ottla/internal/sys/objstore"
 )
 
+// A part is the object in which one broker lists its partitions for a restore point: their offsets, and the location of
+// their records. The manifest names only the parts, so it stays small even with 100,000 partitions. This file encodes
+// and decodes parts. Both directions validate each partition, so a backup with a gap fails when it is written, and not
+// only when it is needed.
+
 // line is the stored form of a Partition, with the topic ID as text.
 type line struct {
 	Partition
@@ -88,9 +93,10 @@ func decodeLine(decoder *json.Decoder) (Partition, error) {
 	return l.Partition, l.Check()
 }
 
-// Check returns an error unless the chain and the pieces cover the offsets from Start to End.
+// Check returns an error unless the remote segments (Chain) and the copied runs of batches (Pieces) together cover the
+// offsets from Start to End.
 func (p Partition) Check() error {
-	// A restore makes a directory of the name.
+	// A restore uses the name for a directory, so a name such as "../x" must not pass.
 	if err := model.CheckTopicName(p.Topic); err != nil {
 		return err
 	}
@@ -107,6 +113,7 @@ func (p Partition) Check() error {
 	}
 	next := p.CopyStart()
 	for i, piece := range p.Pieces {
+		// The first piece may come from an earlier point, when the log still started at a lower offset.
 		continues := piece.Start == next || i == 0 && piece.Start < next
 		if !continues || piece.End <= next {
 			return fmt.Errorf("%s: no piece continues at offset %d", p.Name(), next)

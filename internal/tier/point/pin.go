@@ -9,7 +9,11 @@ import (
 	"ottla.dev/ottla/internal/sys/objstore"
 )
 
-// Pin keeps a point from expiring, because a restored cluster reads the remote segments that it names.
+// Pin keeps a restore point from expiring, because a restored cluster reads the remote segments that the point names.
+//
+// A restore does not have to copy tiered records: the new cluster B can go on reading the objects of the old cluster A.
+// If A still runs, its retention would delete them. But A deletes no segment that one of its points names, so B pins
+// the point. A pin never lapses; `ottla restore --release` removes it.
 type Pin struct {
 	Cluster model.ClusterID // that wrote the point
 	Point   ID
@@ -18,7 +22,8 @@ type Pin struct {
 
 func pinPrefix(cluster model.ClusterID) string { return string(cluster) + "/backup/pins/" }
 
-// Key returns the name of the Note that is the pin.
+// Key returns the name of the Note (a small object) that stores the pin. The name has all fields, so a listing is
+// enough to read the pins.
 func (p Pin) Key() string { return pinPrefix(p.Cluster) + string(p.Point) + "/" + string(p.By) }
 
 // Pins returns the pins on the points of a cluster.

@@ -1,10 +1,11 @@
 // Package point is the format of a restore point: the state that a cluster had at one instant, kept in
 // an object store. docs/formats/backup.md describes the objects.
 //
-// A [Point] is a small manifest, which is written last, so a point is complete or it does not exist. It
-// names the cluster's metadata and some parts. A part lists [Partition]s, and a partition lists the
-// [Piece]s that hold its record batches. Later points share the pieces of earlier ones. Objects never
-// change, and every reference carries a checksum.
+// A [Point] is a small manifest, which is written last, so a point is complete or it does not exist. The manifest names
+// the cluster's metadata and one "part" for each broker. A part lists [Partition]s, and a partition lists the [Piece]s
+// that hold its record batches. Backups are incremental: if a log has grown from 1,000 to 1,200 records, the next point
+// refers to the earlier pieces and adds a piece with 200 records. Objects never change, and every reference carries a
+// checksum.
 //
 //	points, err := point.List(ctx, store)
 //	r, err := point.NewReader(store, points[0], passphrase)
@@ -42,11 +43,12 @@ var (
 type Point struct {
 	Cluster model.ClusterID `json:"cluster"`
 	ID      ID              `json:"id"`
-	// History is that of the cluster. Load fills it in for a point of an earlier release.
+	// History identifies the incarnation of the cluster, which changes with each format or restore. Load fills it in
+	// for a point of an earlier release.
 	History history.History `json:"history,omitzero"`
-	// Base is the point whose pieces this one may share, or "".
+	// Base is the earlier point whose pieces this point may share, or "".
 	Base ID `json:"base,omitempty"`
-	// Time is the instant of the cut.
+	// Time is the instant of the cut, at which all brokers noted their log end offsets.
 	Time time.Time `json:"time"`
 
 	Totals
@@ -61,7 +63,7 @@ type Point struct {
 	Secrets        Secrets      `json:"secrets"`
 }
 
-// Totals sums up partitions.
+// Totals has the counts and sizes of a set of partitions. A chain is a tiered partition's list of remote segments.
 type Totals struct {
 	Partitions       int   `json:"partitions"`
 	TieredPartitions int   `json:"tiered_partitions"` // the partitions whose chain has entries
@@ -102,8 +104,8 @@ type Secrets struct {
 // Count returns the number of secrets.
 func (s Secrets) Count() int { return s.Credentials + s.Tokens + len(s.Configs) + len(s.Connectors) }
 
-// Partition is one partition at the cut. It has the records in [Start, End): those of Chain, followed by
-// those of Pieces. Transactions may be open at End.
+// Partition is one partition at the cut. It has the records in [Start, End): first the remote segments of Chain, which
+// the backup does not copy, and then Pieces. Transactions may be open at End.
 type Partition struct {
 	Topic   string       `json:"topic"`
 	TopicID model.UUID   `json:"-"`

@@ -13,7 +13,12 @@ import (
 	"ottla.dev/ottla/internal/sys/objstore"
 )
 
-// Reader reads the content of a point. It is safe for concurrent use.
+// Reader reads the content of a restore point, and verifies the checksums of the bytes that it reads. It is safe for
+// concurrent use.
+//
+// Only the secrets of a point are encrypted ("sealed"). A user who has lost ottla.backup.key can therefore still read
+// all topics and the other metadata. A wrong key, in contrast, is an error, so that a typo does not silently restore a
+// cluster without its credentials.
 type Reader struct {
 	Point *Point
 
@@ -63,9 +68,10 @@ func (r *Reader) Partitions(ctx context.Context) iter.Seq2[Partition, error] {
 	return Partitions(ctx, r.store, r.Point)
 }
 
-// Batches yields the batches of a partition's pieces in offset order, with verified checksums. The first
-// batch contains p.CopyStart() or follows it. The caller may keep and modify the batches. An error ends the
-// sequence; it is a *DamageError at the first loss. A Scanner is faster, and continues after damage.
+// Batches yields the batches that the backup has copied of a partition, in offset order and with verified checksums.
+// Remote segments are not included: the first batch contains p.CopyStart() or follows it. The caller may keep and
+// modify the batches. An error ends the sequence, and at the first loss the error is a *DamageError. A Scanner is
+// faster, and continues after damage.
 func (r *Reader) Batches(ctx context.Context, p Partition) iter.Seq2[batch.Batch, error] {
 	return func(yield func(batch.Batch, error) bool) {
 		for c, err := range r.NewScanner(0, Content).Chunks(ctx, p, p.CopyStart()) {
@@ -77,6 +83,7 @@ func (r *Reader) Batches(ctx context.Context, p Partition) iter.Seq2[batch.Batch
 				return
 			}
 			for _, b := range c.Batches {
+				// The scanner reuses its buffers.
 				if !yield(slices.Clone(b), nil) {
 					return
 				}
@@ -134,6 +141,7 @@ func Read(ctx context.Context, store objstore.Store, cluster model.ClusterID, e 
 	if err := e.check(cluster); err != nil {
 		return nil, err
 	}
+	// An empty extent has no object.
 	if e.Size == 0 {
 		return nil, nil
 	}

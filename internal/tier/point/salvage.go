@@ -8,10 +8,17 @@ import (
 	"ottla.dev/ottla/internal/storage/scan"
 )
 
+// A backup has one checksum for a run of batches (a section) of up to 8 MiB. If one bit flips, discarding the section
+// would lose thousands of intact records. Each batch also has its own CRC, so this file recovers the batches that are
+// still valid, and reports only the offsets between them as lost.
+//
+// A batch's CRC covers neither its base offset nor its leader epoch. A batch is therefore kept only if a neighbor or
+// the restore point confirms both, so that no record is restored at a wrong offset.
+
 // markerBytes is the size of a transaction marker: a batch with one control record.
 const markerBytes = batch.HeaderSize + 17
 
-// A located batch has a valid checksum of its own.
+// located is a batch with a valid CRC, and its byte position in the section.
 type located struct {
 	batch.Batch
 	position int
@@ -19,8 +26,9 @@ type located struct {
 
 func (l located) end() int { return l.position + len(l.Batch) }
 
-// salvage divides a section whose checksum is wrong or unknown into runs of intact batches and lost ranges, which
-// get copies of damage. data may be shorter than the section. lastEpoch is that of the partition's last record.
+// salvage divides a section whose checksum is wrong or unknown into runs of intact batches and lost ranges. Each lost
+// range gets a copy of damage with its offsets. data may be shorter than the section. lastEpoch is a leader epoch that
+// the restore point confirms, normally the epoch of the partition's last record.
 func salvage(data []byte, s section, lastEpoch model.Epoch, damage Damage) (chunks []Chunk) {
 	kept := confirmHeaders(locate(data, s.size), s, lastEpoch)
 	size := 0
@@ -28,12 +36,13 @@ func salvage(data []byte, s section, lastEpoch model.Epoch, damage Damage) (chun
 		size += len(b.Batch)
 	}
 	if s.hasCRC && size == len(data) {
-		// No flaw explains the wrong checksum, so these may be the batches of another object.
+		// Every batch looks intact, yet the section's checksum is wrong. These may be the batches of another object.
 		kept = nil
 	}
 
 	position := 0
 	next := s.start
+	// lose reports the bytes between the last kept batch and the position until, if there are any.
 	lose := func(until int, end model.Offset) {
 		if position == until {
 			return
@@ -41,6 +50,7 @@ func salvage(data []byte, s section, lastEpoch model.Epoch, damage Damage) (chun
 		lost := damage
 		lost.Start = next
 		lost.End = end
+		// If the lost bytes may have held a transaction marker, the outcomes of the open transactions are unknown.
 		onlyRecords := until <= len(data) && isOneDataBatch(data[position:until])
 		chunks = append(chunks, Chunk{End: end, Damage: &lost, MayHideMarker: !onlyRecords})
 	}
@@ -70,8 +80,8 @@ func locate(data []byte, size int) (found []located) {
 	s := scan.New(scan.File{
 		Reader:      bytes.NewReader(data),
 		Size:        int64(len(data)),
-		Unordered:   true,        // confirmHeaders demands more than the scanner does
-		Boundary:    int64(size), // truncated data never reaches it, as the end of such data proves nothing
+		Unordered:   true,        // confirmHeaders checks the offsets more strictly
+		Boundary:    int64(size), // not len(data): the end of truncated data need not be the end of a batch
 		HeadersOnly: true,
 	})
 	for r, err := range s.Ranges() {
@@ -108,4 +118,5 @@ func confirmHeaders(found []located, s section, lastEpoch model.Epoch) (kept []l
 	return kept
 }
 
+// follows reports whether b continues a without a gap in either bytes or offsets.
 func follows(a, b located) bool { return a.end() == b.position && a.NextOffset() == b.BaseOffset() }

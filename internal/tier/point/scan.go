@@ -15,9 +15,16 @@ import (
 	"ottla.dev/ottla/internal/sys/objstore"
 )
 
+// A restore that read one object after another would mostly wait for the store, and a restore that requested all at
+// once would run out of memory. The Scanner downloads a few spans (ranges of about 8 MiB; see span.go) in parallel, and
+// yields their batches in offset order. All partitions that use one Scanner share its memory slots.
+//
+// A missing or corrupt object does not end the scan. It becomes a Chunk that describes the lost offsets, so one pass
+// restores all intact records and lists all damage.
+
 const (
-	// A Scanner has between minSlots and maxSlots large spans in memory. An interruption wastes them, so together
-	// they are at most one part in totalPerWindow of all that is read.
+	// A Scanner has between minSlots and maxSlots large spans in memory. An interrupted restore has to download these
+	// spans again, so within that range they are limited to 1/totalPerWindow of the total size.
 	minSlots       = 2
 	maxSlots       = 8
 	totalPerWindow = 16
@@ -48,7 +55,7 @@ func (c Chunk) Size() (size int64) {
 	return size
 }
 
-// Depth says what a Scanner checks of remote segments.
+// Depth specifies how thoroughly a Scanner checks the remote segments of tiered topics.
 type Depth int
 
 const (
@@ -61,8 +68,8 @@ const (
 )
 
 // A Scanner reads partitions with parallel requests and bounded memory, and continues after damage. It is safe for
-// concurrent use, but a loop over Chunks must not start another one on the same Scanner: it holds memory that the
-// other would wait for.
+// concurrent use, but loops over Chunks of the same Scanner must not be nested: the outer loop holds slots that the
+// inner loop would wait for.
 type Scanner struct {
 	reader  *Reader
 	depth   Depth
@@ -76,12 +83,13 @@ func (r *Reader) NewScanner(total int64, depth Depth) *Scanner {
 	return &Scanner{reader: r, depth: depth, slots: make(chan struct{}, slots)}
 }
 
-// Chunks yields a partition from an offset on, which is at least p.Start. Remote segments are included if it is below
-// p.CopyStart(). The first batch may start earlier. An error, which is never damage, ends the sequence.
+// Chunks yields a partition from the offset from, which is at least p.Start. Remote segments are included if from is
+// below p.CopyStart(). The first batch may start before from. An error ends the sequence; damage is not an error.
 func (s *Scanner) Chunks(ctx context.Context, p Partition, from model.Offset) iter.Seq2[Chunk, error] {
 	return func(yield func(Chunk, error) bool) {
 		ctx, cancel := context.WithCancel(ctx)
 		st := &stream{Scanner: s, partition: p, next: from, yield: yield}
+		// cancel runs first, so that discard does not wait for whole downloads.
 		defer st.discard()
 		defer cancel()
 		if err := st.run(ctx); err != nil && !errors.Is(err, errStopped) {
@@ -110,6 +118,7 @@ type download struct {
 	err    error
 }
 
+// run starts the download of each span as memory allows, and then delivers the downloads that are still queued.
 func (st *stream) run(ctx context.Context) error {
 	for next, err := range st.reader.spans(ctx, st.partition, st.next, st.depth) {
 		if err != nil {
@@ -133,8 +142,7 @@ func (st *stream) run(ctx context.Context) error {
 	return nil
 }
 
-// admit delivers earlier downloads until there is memory for another. A stream waits for a slot only while it holds
-// none, so streams cannot block each other.
+// admit delivers earlier downloads until there is memory for d.
 func (st *stream) admit(ctx context.Context, d *download) error {
 	for len(st.queue) > 0 {
 		if len(st.queue) < cap(st.slots) && (!d.hasSlot || st.tryAcquire()) {
@@ -147,6 +155,7 @@ func (st *stream) admit(ctx context.Context, d *download) error {
 	if !d.hasSlot {
 		return nil
 	}
+	// A stream waits for a slot only here, when it holds no slot itself, so streams cannot deadlock.
 	select {
 	case st.slots <- struct{}{}:
 		return nil
@@ -164,6 +173,7 @@ func (s *Scanner) tryAcquire() bool {
 	}
 }
 
+// buffer returns the memory for a download. Small spans and oversized batches do not use the pool.
 func (s *Scanner) buffer(d *download) []byte {
 	size := d.size()
 	if !d.hasSlot || size > spanBytes {
@@ -205,7 +215,7 @@ func (st *stream) deliver(ctx context.Context) error {
 	for _, c := range d.chunks {
 		c = d.clip(c, st.next)
 		if c.Damage != nil && c.Damage.IsLoss() && c.Damage.End <= st.next {
-			continue // it precedes the start of this scan
+			continue // the loss precedes the start of this scan
 		}
 		st.next = c.End
 		if !st.yield(c, nil) {
@@ -225,6 +235,7 @@ func (s span) clip(c Chunk, from model.Offset) Chunk {
 	if d := c.Damage; d != nil {
 		d.Start = max(d.Start, s.start)
 		d.End = min(d.End, s.end)
+		// The damage is in a part of the object that the point does not use.
 		if d.Start >= d.End {
 			d.Lost = LostNothing
 			d.Start = 0
@@ -245,6 +256,8 @@ func (r *Reader) readSpan(ctx context.Context, p Partition, s span, buffer []byt
 	case len(buffer) == 0:
 		return []Chunk{{End: s.end}}, nil
 	}
+	// diagnose reads a damaged span a second time, in case the transfer was at fault. Its cause is not needed, because
+	// the chunks describe the damage.
 	_, err := r.diagnose(ctx, func() error {
 		data, err := r.readAvailable(ctx, s, buffer)
 		if err != nil && causeOf(err) == "" {
@@ -287,7 +300,8 @@ func (r *Reader) readAvailable(ctx context.Context, s span, buffer []byte) ([]by
 	return data, objstore.ErrRange
 }
 
-// readSealedSpan reads a piece with its secrets, or without them if that variant is damaged.
+// readSealedSpan reads the encrypted copy of batches that contain secrets. If that copy is damaged, it reports the
+// secrets as lost and reads the redacted copy instead.
 func (r *Reader) readSealedSpan(ctx context.Context, p Partition, s span, buffer []byte) ([]Chunk, error) {
 	var batches []batch.Batch
 	cause, err := r.diagnose(ctx, func() error {
@@ -311,7 +325,8 @@ func (r *Reader) readSealedSpan(ctx context.Context, p Partition, s span, buffer
 	return append([]Chunk{{Damage: &damage}}, redacted...), err
 }
 
-// parse returns the chunks in the bytes of a span, which may be too few. Lost ranges get copies of damage.
+// parse returns the chunks in the bytes of a span. data is too short if the object is truncated. Each lost range gets a
+// copy of damage.
 func (s span) parse(data []byte, lastEpoch model.Epoch, damage Damage) (chunks []Chunk) {
 	for _, part := range s.sections {
 		own := data[:min(part.size, len(data))]
@@ -331,8 +346,8 @@ func (s span) parse(data []byte, lastEpoch model.Epoch, damage Damage) (chunks [
 	return chunks
 }
 
-// split returns the batches of a section. It skips their checksums, which were verified before the section's own was
-// computed.
+// split returns the batches of a section. It skips the batches' own checksums, because the writer verified them before
+// it computed the checksum of the section.
 func (s section) split(data []byte) (batches []batch.Batch, _ error) {
 	next := model.Offset(0)
 	at := 0

@@ -12,21 +12,25 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
+// This file encrypts ("seals") the secrets in a restore point, such as SCRAM credentials and connector passwords, so
+// that access to the bucket does not reveal them. The cipher is AES-256-GCM. The key comes from the passphrase
+// ottla.backup.key through PBKDF2, which makes guessing slow. Ordinary records are not encrypted.
+
 const (
 	// KeyIterations is the cost of deriving a key from a passphrase, as OWASP recommends for PBKDF2 with
 	// SHA-256.
 	KeyIterations = 600_000
-	// maxIterations keeps a corrupt manifest from blocking a restore.
+	// maxIterations keeps a corrupt count in a manifest from making the derivation run for hours.
 	maxIterations = 100 * KeyIterations
 
 	keySize   = 32 // AES-256
 	checkSize = 8
 )
 
-// KeyInfo is what a point reveals about its key.
+// KeyInfo is the public description of a key, which the manifest stores.
 type KeyInfo struct {
 	Iterations int `json:"iterations"`
-	// Check tells keys apart.
+	// Check is derived together with the key. It lets a reader distinguish a wrong passphrase from corrupt data.
 	Check string `json:"check"`
 }
 
@@ -36,8 +40,8 @@ type Key struct {
 	aead cipher.AEAD
 }
 
-// NewKey derives a key from the value of ottla.backup.key. The salt is the cluster's ID, so that all
-// brokers derive the same key, and points can share sealed pieces.
+// NewKey derives a key from the value of ottla.backup.key. The salt is the cluster's ID instead of a random value, so
+// that all brokers derive the same key, and a later point can reuse the encrypted objects of an earlier point.
 func NewKey(passphrase string, cluster model.ClusterID, iterations int) (*Key, error) {
 	if iterations < 1 || iterations > maxIterations {
 		return nil, fmt.Errorf("%w: its key has %d iterations", ErrCorrupt, iterations)
@@ -46,6 +50,7 @@ func NewKey(passphrase string, cluster model.ClusterID, iterations int) (*Key, e
 	if err != nil {
 		return nil, fmt.Errorf("deriving a key from ottla.backup.key: %w", err)
 	}
+	// One slow derivation yields both the AES key and the check value.
 	derived, err := hkdf.Expand(sha256.New, master, "secrets", keySize+checkSize)
 	if err != nil {
 		return nil, fmt.Errorf("deriving a key from ottla.backup.key: %w", err)

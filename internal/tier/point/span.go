@@ -14,6 +14,13 @@ import (
 	"ottla.dev/ottla/internal/tier/segment"
 )
 
+// A restore point has a partition's records in two forms: remote segments of tiered storage, which can have a gigabyte
+// each, and pieces, the runs of up to 8 MiB that the backup has copied. This file turns both into one sequence of
+// spans, each small enough for one request and one buffer. The Scanner (scan.go) downloads them.
+//
+// A segment is divided along the blocks in its .meta object. If only the .meta is lost, the records are still intact,
+// so the planner finds the boundaries by reading the batch headers itself.
+
 // spanBytes is the size of a full piece, and the most that one request reads of a remote segment.
 const spanBytes = 8 << 20
 
@@ -22,7 +29,7 @@ type span struct {
 	key      string
 	position int64
 	sections []section
-	sealed   *Extent // the variant with secrets, if it is to be read instead
+	sealed   *Extent // the encrypted copy with secrets, if it is to be read instead
 
 	// start and end bound the offsets for which the point uses the object.
 	start, end model.Offset
@@ -75,6 +82,7 @@ func (pl *planner) emit(s span) error {
 	return nil
 }
 
+// all emits the spans of the remote segments, and then one span for each piece.
 func (pl *planner) all(ctx context.Context) error {
 	p := pl.partition
 	if p.Chain != nil {
@@ -128,7 +136,7 @@ func (pl *planner) spanOf(e chain.Entry, suffix string) span {
 	return span{key: e.Key + suffix, start: max(e.Start, pl.partition.Start), end: e.End}
 }
 
-// unreadable reports an object of an entry.
+// unreadable emits a span that reports a damaged object of an entry.
 func (pl *planner) unreadable(e chain.Entry, suffix string, lost Loss, cause string) error {
 	s := pl.spanOf(e, suffix)
 	s.damage = new(pl.partition.damage(lost, s.key, cause))
@@ -143,6 +151,8 @@ func (p Partition) damage(lost Loss, key, cause string) Damage {
 	return Damage{Lost: lost, Topic: p.Topic, Partition: p.Index, Object: key, Cause: cause}
 }
 
+// index emits the spans of the segments that an index object lists. If the index is damaged, the keys of these segments
+// are unknown, and their whole range is lost.
 func (pl *planner) index(ctx context.Context, e chain.Entry) error {
 	var below []chain.Entry
 	cause, err := pl.diagnose(ctx, func() (err error) {
@@ -158,6 +168,7 @@ func (pl *planner) index(ctx context.Context, e chain.Entry) error {
 	return pl.entries(ctx, below)
 }
 
+// segment emits the spans of one remote segment.
 func (pl *planner) segment(ctx context.Context, e chain.Entry) error {
 	var meta *segment.Meta
 	cause, err := pl.diagnose(ctx, func() (err error) {
@@ -180,6 +191,8 @@ func (pl *planner) segment(ctx context.Context, e chain.Entry) error {
 		case err != nil:
 			return err
 		case pl.depth == Sizes && complete:
+			// A span without sections advances the scan without a download. An object that is too short is read even at
+			// this depth, to find the lost offsets.
 			return pl.emit(pl.spanOf(e, segment.LogSuffix))
 		case cause == causeAppended:
 			if err := pl.unreadable(e, segment.LogSuffix, LostNothing, cause); err != nil {
@@ -202,7 +215,8 @@ func blocksOf(meta *segment.Meta) []section {
 	return blocks
 }
 
-// group emits those of a segment's sections that are needed, several in each span.
+// group skips the sections of a segment that are outside the wanted offsets, and emits the rest in spans of up to
+// spanBytes.
 func (pl *planner) group(e chain.Entry, sections []section) error {
 	s := pl.spanOf(e, segment.LogSuffix)
 	for _, next := range sections {
@@ -246,8 +260,7 @@ func (pl *planner) segmentWithoutMeta(ctx context.Context, e chain.Entry) error 
 	return pl.group(e, sections)
 }
 
-// divide returns sections that cover a segment up to the end of its entry. They are cut only where two headers agree
-// on the offset. Each has one leader epoch, so that the entry confirms the epoch of a batch without a neighbor.
+// divide returns sections that cover a segment up to the end of its entry, from the batch headers alone.
 func divide(body *bufio.Reader, e chain.Entry) (sections []section, _ error) {
 	current := section{start: e.Start, end: e.End, epoch: epochAt(e, e.Start)}
 	next := model.NoOffset
@@ -263,7 +276,9 @@ func divide(body *bufio.Reader, e chain.Entry) (sections []section, _ error) {
 			break
 		}
 		b := batch.Batch(header)
+		// No checksum covers a base offset, so a section ends only where two consecutive headers agree on the offset.
 		isBoundary := b.BaseOffset() == next && current.start <= next && next < e.End
+		// Each section has one leader epoch, so that the entry can confirm the epoch of a batch without a neighbor.
 		startsEpoch := slices.ContainsFunc(e.Epochs, func(s chain.EpochStart) bool { return s.Start == next })
 		if isBoundary && (current.size >= spanBytes/2 || next == e.Start || startsEpoch) {
 			current.end = next

@@ -9,6 +9,10 @@ import (
 	"ottla.dev/ottla/internal/sys/objstore"
 )
 
+// A backup that has decayed in the store should be noticed before it is needed. This file checks a whole restore point
+// without restoring it. It uses the same Scanner as a restore, and so finds the same lost records. It also reports
+// changes that lose nothing, such as bytes appended to an object, since they show that something modifies the store.
+
 // Verify reads everything that a restore needs, remote segments included, and checks all checksums and sizes. Sealed
 // objects are decrypted only if the reader has the key. progress, which may be nil, receives the number
 // of bytes checked so far, of about Point.Bytes + Point.TieredBytes.
@@ -36,6 +40,7 @@ func (r *Reader) Inspect(ctx context.Context, visit func(Partition, Chunk) error
 		scanner: r.NewScanner(r.Point.Bytes+r.Point.TieredBytes, ContentAndSizes),
 		sized:   map[Object]bool{},
 	}
+	// Damaged metadata does not end the check, because the brokers' lists of partitions can be read without it.
 	img, err := r.Image(ctx, false)
 	if damaged, ok := errors.AsType[*DamageError](err); ok {
 		v.damage = damaged.Damage
@@ -58,6 +63,7 @@ func (r *Reader) Inspect(ctx context.Context, visit func(Partition, Chunk) error
 	return SortDamage(append(v.damage, v.unexplainedSizes()...)), nil
 }
 
+// A verifier collects the damage of one call of Inspect.
 type verifier struct {
 	*Reader
 	scanner    *Scanner
@@ -73,7 +79,8 @@ func (v *verifier) manifest(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if !bytes.HasSuffix(text, []byte("}")) { // JSON allows white space there
+	// Appended white space is valid JSON and outside the checksum, so Load does not notice it.
+	if !bytes.HasSuffix(text, []byte("}")) {
 		v.damage = append(v.damage, Damage{Lost: LostNothing, Object: key, Cause: causeAppended})
 	}
 	if sealed := v.Point.Secrets.Metadata; sealed != nil {
@@ -108,7 +115,8 @@ func (v *verifier) partition(ctx context.Context, p Partition, visit func(Partit
 	return nil
 }
 
-// piece checks the sizes of a piece's objects, and if it has secrets, the variant that the scanner has not read.
+// piece checks the sizes of the objects of a piece (a run of copied batches). A piece with secrets is stored twice,
+// redacted and encrypted, so piece also reads the copy that the scanner has not read.
 func (v *verifier) piece(ctx context.Context, p Partition, piece Piece) error {
 	if piece.Sealed == nil {
 		return v.sizes(ctx, piece.Extent)
@@ -127,7 +135,7 @@ func (v *verifier) piece(ctx context.Context, p Partition, piece Piece) error {
 	return v.sizes(ctx, piece.Extent, *piece.Sealed)
 }
 
-// extent reads an extent. If it is damaged, it completes and notes damage.
+// extent reads an extent. If the extent is damaged, it records damage with the object and the cause filled in.
 func (v *verifier) extent(
 	ctx context.Context, e Extent, read func(context.Context, Extent) ([]byte, error), damage Damage,
 ) (err error) {
@@ -164,7 +172,8 @@ func (v *verifier) sizes(ctx context.Context, extents ...Extent) error {
 	return nil
 }
 
-// unexplainedSizes returns the wrong sizes of the objects that no other damage names.
+// unexplainedSizes returns the wrong sizes of the objects that no other damage names, so that a truncated object is not
+// reported twice.
 func (v *verifier) unexplainedSizes() []Damage {
 	named := map[string]bool{}
 	for _, d := range v.damage {
