@@ -18,6 +18,14 @@ import (
 	"ottla.dev/ottla/internal/tier/point"
 )
 
+// If each broker copied its logs at its own time, a backup could have a consumer's output without the input that caused
+// it. So all brokers note their log end offsets at one logical instant, the cut: every broker pauses its
+// acknowledgements (freeze), and no broker resumes them (thaw) until all have paused. The slow copy comes afterwards,
+// while clients go on.
+//
+// This file is the coordinator's side of one attempt at that; session.go is each broker's side. If a leader changes
+// meanwhile, the attempt fails with a retriable error, and write.go starts another.
+
 const (
 	firstPoll = 5 * time.Millisecond
 	lastPoll  = 250 * time.Millisecond
@@ -46,9 +54,10 @@ func (a *attempt) run(ctx context.Context) error {
 	if err := a.checkLeaders(a.cfg.Broker.Image()); err != nil {
 		return err
 	}
-	// Brokers that this does not reach end their sessions by themselves.
+	// A broker that misses this request ends its session when its lease expires, so the error does not matter.
 	defer func() { _ = a.broadcast(ctx, endStep, callTimeout) }()
 
+	// All slow preparation precedes the freeze, so that producers wait only for the next two rounds of requests.
 	if err := a.await(ctx, prepareStep, prepareTimeout, func(s state) bool { return s.Ready }); err != nil {
 		return err
 	}
@@ -65,7 +74,7 @@ func (a *attempt) run(ctx context.Context) error {
 	return a.await(ctx, copyStep, copyTimeout, func(s state) bool { return s.Part != nil })
 }
 
-// broadcast runs a step on all brokers at once.
+// broadcast runs a step on all brokers at once, and stores their responses in a.states.
 func (a *attempt) broadcast(ctx context.Context, name string, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -76,9 +85,11 @@ func (a *attempt) broadcast(ctx context.Context, name string, timeout time.Durat
 		calls.Go(func() { states[i], errs[i] = a.call(ctx, node, name) })
 	}
 	calls.Wait()
+	// The responses to endStep are empty, and the manifest still needs the results of the copy.
 	if name != endStep {
 		a.states = states
 	}
+	// A permanent error takes precedence, because it makes another attempt pointless.
 	var first error
 	for _, err := range errs {
 		if err != nil && !errors.As(err, new(retriable)) {
@@ -91,6 +102,7 @@ func (a *attempt) broadcast(ctx context.Context, name string, timeout time.Durat
 	return first
 }
 
+// call runs a step on one broker, and marks the errors as retriable that another attempt may avoid.
 func (a *attempt) call(ctx context.Context, node model.NodeID, name string) (state, error) {
 	s, err := operation.Call[state](ctx, a.cfg.Broker.Peer(node), name, a.step)
 	switch {
@@ -108,7 +120,8 @@ func (a *attempt) call(ctx context.Context, node model.NodeID, name string) (sta
 	return s, nil
 }
 
-// await repeats a step until it is done on all brokers.
+// await repeats a step until it is done on all brokers. The timeout restarts whenever any broker makes progress, so it
+// does not limit the size of a backup.
 func (a *attempt) await(ctx context.Context, name string, timeout time.Duration, done func(state) bool) error {
 	var last backupop.Progress
 	changed := time.Now()
@@ -150,7 +163,8 @@ func (a *attempt) progress() (sum backupop.Progress) {
 	return sum
 }
 
-// excluded reports whether a topic has opted out. Restoring other topics needs the internal ones.
+// excluded reports whether a topic has opted out with ottla.backup.enable=false. Internal topics cannot opt out,
+// because restoring the other topics needs them.
 func (s *Service) excluded(img *image.Image, topic string) bool {
 	overrides := img.Config(image.ConfigResource{Type: image.TopicConfig, Name: topic})
 	return len(overrides) > 0 && !model.InternalTopic(topic) && !s.cfg.Broker.Settings().Topic(overrides).Backup
@@ -181,7 +195,8 @@ func (a *attempt) checkLeaders(img *image.Image) error {
 	return retryf("partition %s and %d more have no leader; %s", first, count-1, remedy)
 }
 
-// checkCut takes the metadata of the point, and returns an error unless the brokers have frozen exactly its partitions.
+// checkCut sets a.image to the metadata of the point. It returns an error unless the brokers have frozen exactly the
+// partitions in that metadata; a partition whose leader was changing could otherwise be missing or be listed twice.
 func (a *attempt) checkCut(ctx context.Context) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()

@@ -3,17 +3,21 @@
 // Every broker with an object store has a Service. The unfenced broker with the lowest ID coordinates: it
 // keeps the schedule, and leads all brokers through the steps of a point.
 //
-//  1. It stores a marker. While a marker exists, no broker deletes objects.
-//  2. Prepare: each broker pins the partitions that it leads, and reads the chains of the tiered ones.
-//  3. Freeze and thaw (package cut): the brokers note the log ends of one instant. They are a state that a
-//     power failure could have left.
-//  4. Copy: each broker stores the records that the previous point lacks, and a part that lists them.
-//  5. The coordinator stores the metadata and the manifest, and removes the marker.
+//  1. The coordinator stores a marker object. While a marker has no manifest, no broker deletes objects, because the
+//     unfinished point may refer to them.
+//  2. Prepare: each broker pins the partitions that it leads, which suspends their retention and compaction, and reads
+//     the chains (the lists of remote segments) of the tiered partitions.
+//  3. Freeze and thaw (package cut): the brokers briefly pause their acknowledgements and note their log end offsets.
+//     These offsets, the cut, are a state that a power failure could have left.
+//  4. Copy: each broker stores the records that the previous point lacks, and a list of its partitions (a part).
+//  5. The coordinator stores the metadata and then the manifest, which makes the point exist. The next pass of expiry
+//     removes the marker.
 //
 // If a leader changes or a lease runs out, steps 2 to 4 are repeated. The store holds all lasting state,
 // and two coordinators at once write two valid points or none.
 //
-// Several histories (package history) can have the same cluster ID. Each builds on and deletes only its own points.
+// A cluster that is formatted again with the same cluster ID is a new history (package history). Each history builds on
+// and deletes only its own points, so an empty cluster cannot expire the backups of a lost cluster.
 package backup
 
 import (
@@ -58,7 +62,8 @@ type Config struct {
 // Service is a broker's part of backups.
 type Service struct {
 	cfg Config
-	// key returns nil without ottla.backup.key. The derivation is slow by design, so it waits for a backup.
+	// key returns the key for the secrets, or nil without ottla.backup.key. The derivation is slow by design, so it is
+	// put off until the first backup.
 	key func() (*point.Key, error)
 	// unreadable is the problem that watchStore has found, or nil.
 	unreadable atomic.Pointer[string]
@@ -123,7 +128,7 @@ func (s *Service) registerMetrics() {
 	})
 }
 
-// brokers returns those that take part in a point. The first is the coordinator.
+// brokers returns the brokers that take part in a backup. The first is the coordinator.
 func (s *Service) brokers() []model.NodeID { return cut.Brokers(s.cfg.Broker.Image()) }
 
 // coordinatorID returns the broker that coordinates backups, or model.NoNode.

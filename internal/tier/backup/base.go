@@ -13,19 +13,27 @@ import (
 	"ottla.dev/ottla/internal/tier/point"
 )
 
+// Backups are incremental. If the previous restore point (the base) has the offsets 0 to 999 of a partition and the log
+// ends at 1,200, the new point refers to the stored runs of batches (pieces), and copies only 200 records.
+//
+// This file loads the base and decides which pieces to reuse. Reusing all of them for ever would go wrong: a quiet
+// partition would collect one tiny piece for each backup, a compacted topic would keep every overwritten value, and an
+// object that was deleted by mistake would be missing from all later points.
+
 const (
 	// mergeCount is the number of small pieces at the end of a partition that are copied again as one.
 	mergeCount = 8
-	// mergeRatio is how much larger than all later pieces a piece may be to join a merge. So a record is
-	// copied a logarithmic number of times.
+	// mergeRatio is how many times larger than all later pieces together a piece may be to join a merge. With this
+	// limit, a record is copied only a logarithmic number of times.
 	mergeRatio = 2
 	// garbageRatio is how much larger than a compacted log its pieces may be before they are replaced.
 	garbageRatio = 2
-	// sparseRatio is how much larger than its used pieces an object may be before these are moved.
+	// sparseRatio is how many times larger than its used pieces a shared object may be before the pieces are moved to a
+	// new object.
 	sparseRatio = 4
 )
 
-// base is what earlier backups have stored of the partitions that a broker leads.
+// base describes the pieces that earlier backups have stored for the partitions that a broker leads.
 type base struct {
 	partitions map[model.TopicIDPartition]point.Partition
 	// sizes has the size of each object that these partitions name, or 0 if it is missing.
@@ -46,7 +54,8 @@ func extents(pieces []point.Piece) iter.Seq[*point.Extent] {
 	}
 }
 
-// loadBase reads the base of the members. stored is what earlier attempts have copied.
+// loadBase reads the base of the members, the partitions that this broker backs up. stored has the partitions that
+// earlier attempts at the same point have copied, which take precedence over the previous point.
 func (s *session) loadBase(
 	ctx context.Context, members []*member, stored map[model.TopicIDPartition]point.Partition,
 ) (*base, error) {
@@ -71,7 +80,7 @@ func (s *session) loadBase(
 	if len(b.sizes) == 0 {
 		return b, nil
 	}
-	// Without this listing, an object that was deleted by mistake would be missing from all later points.
+	// Find out which of the named objects still exist. The sizes of missing objects stay 0.
 	root := point.DataPrefix(cfg.ClusterID)
 	for object, err := range cfg.Store.List(ctx, root) {
 		if err != nil {
@@ -85,6 +94,7 @@ func (s *session) loadBase(
 	return b, nil
 }
 
+// readBasePoint adds the members' partitions in the previous point to b, and counts the used bytes of shared objects.
 func (s *session) readBasePoint(ctx context.Context, members []*member, b *base) error {
 	if s.step.Base == "" {
 		return nil
@@ -111,6 +121,8 @@ func (s *session) readBasePoint(ctx context.Context, members []*member, b *base)
 			}
 		}
 		hasSecrets := slices.ContainsFunc(p.Pieces, func(x point.Piece) bool { return len(x.Redacted) > 0 })
+		// After a change of ottla.backup.key, a partition with secrets is copied again, to encrypt them with the new
+		// key.
 		if led[p.ID()] && (!hasSecrets || key == s.step.Key) {
 			p.Chain = nil
 			b.partitions[p.ID()] = p
@@ -119,7 +131,7 @@ func (s *session) readBasePoint(ctx context.Context, members []*member, b *base)
 	return nil
 }
 
-// intact returns the pieces before the first one whose object is missing or has the wrong size.
+// intact returns the pieces before the first piece whose object is missing or has the wrong size.
 func (b *base) intact(pieces []point.Piece) []point.Piece {
 	for i := range pieces {
 		for e := range extents(pieces[i : i+1]) {
@@ -132,13 +144,13 @@ func (b *base) intact(pieces []point.Piece) []point.Piece {
 	return pieces
 }
 
-// sparse reports whether a piece keeps an object alive of which little is used.
+// sparse reports whether a piece is in a shared object that is mostly unused, and so prevents its deletion.
 func (b *base) sparse(p point.Piece) bool {
 	used, shared := b.used[p.Object]
 	return shared && p.Sealed == nil && used*sparseRatio < p.ObjectSize
 }
 
-// logState is what reusable needs to know of a log.
+// logState describes a log for reusable.
 type logState struct {
 	start, end model.Offset // the range to copy
 	compacted  bool
@@ -146,8 +158,8 @@ type logState struct {
 	size       int64
 }
 
-// reusable returns the pieces of an earlier point that the next point takes over. They begin at or before
-// the start of the range. The rest of the range is to be copied from the log.
+// reusable returns the pieces of an earlier point that the next point takes over. They start at or before log.start.
+// The rest of the range is to be copied from the log.
 func reusable(pieces []point.Piece, log logState) []point.Piece {
 	for len(pieces) > 0 && pieces[0].End <= log.start {
 		pieces = pieces[1:]
@@ -158,10 +170,14 @@ func reusable(pieces []point.Piece, log logState) []point.Piece {
 	if log.compacted && (point.Partition{Pieces: pieces}).Bytes() > garbageRatio*log.size {
 		return nil
 	}
+	// A partition without new records costs no upload, not even for a merge.
 	if pieces[len(pieces)-1].End == log.end {
 		return pieces
 	}
-	first := len(pieces) // of those to merge
+	// Find the run of small pieces at the end, pieces[first:]. Leaving them out makes the caller copy their records
+	// again as one piece. The run excludes offsets that compaction has cleaned, since a gap there would force a full
+	// copy.
+	first := len(pieces)
 	for sum := int64(0); first > 0; first-- {
 		p := pieces[first-1]
 		tooLarge := sum+p.Size > pieceBytes || sum > 0 && p.Size > mergeRatio*sum

@@ -14,8 +14,16 @@ import (
 	"ottla.dev/ottla/internal/tier/point"
 )
 
+// This file is the copy step of a backup on one broker. The end offset of each partition (the cut) is already fixed.
+// For each partition that the broker leads (a member), the copier reuses the stored runs of batches (pieces) of the
+// previous restore point, and uploads the rest of the log. It then stores the part, which lists all its partitions.
+//
+// Reuse is not always safe. Suppose that the previous point has k=1, and that a tombstone for k was written and
+// compacted away since. The old pieces with the rest of the log would bring k back. So if any offset after the reused
+// pieces is missing, the whole partition is copied again.
+
 const (
-	// maxMoves bounds the requests that one backup spends on moving pieces out of sparse objects.
+	// maxMoves bounds the requests that one backup spends on moving pieces out of mostly unused objects.
 	maxMoves = 500
 	// urgentInterval is the time between two searches for partitions for which DeleteRecords waits.
 	urgentInterval = 50 * time.Millisecond
@@ -53,6 +61,7 @@ func (s *session) copy(ctx context.Context, key *point.Key) error {
 	}
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
+	// With the broker and the attempt in each name, no key is written twice.
 	prefix := fmt.Sprintf("%s/%d-%d.", s.step.Point, cfg.Broker.NodeID(), s.step.Attempt)
 	c := &copier{session: s, key: key, base: base, redactor: point.NewRedactor(cfg.Codecs), packer: &packer{
 		store:   cfg.Store,
@@ -66,14 +75,16 @@ func (s *session) copy(ctx context.Context, key *point.Key) error {
 	if err != nil {
 		fail(err)
 	}
+	// finish waits for the uploads, and returns the first error that was passed to fail.
 	if err := cmp.Or(c.packer.finish(ctx), gone); err != nil {
 		return err
 	}
 	return c.storePart(ctx, point.Object(prefix+"part"), members)
 }
 
-// copyAll copies the members. If one is gone, the attempt has failed, but the others are still copied for
-// the next one. Otherwise a long backup might never end in a cluster that often deletes topics.
+// copyAll copies the members. If a member's log has disappeared, the attempt has failed and gone is set, but the other
+// members are still copied for the next attempt to reuse. Otherwise a long backup might never end in a cluster that
+// often deletes topics.
 func (c *copier) copyAll(ctx context.Context, members []*member) (gone, _ error) {
 	var searched time.Time
 	for i := range members {
@@ -83,6 +94,7 @@ func (c *copier) copyAll(ctx context.Context, members []*member) (gone, _ error)
 		}
 		m := members[i]
 		err := c.copyMember(ctx, m)
+		// Retention and compaction may resume as soon as this partition has been read.
 		m.release()
 		if errors.Is(err, errGone) {
 			gone = err
@@ -102,7 +114,7 @@ func (c *copier) copyAll(ctx context.Context, members []*member) (gone, _ error)
 	return gone, nil
 }
 
-// moveUrgentFirst reorders members so that those come first whose pin delays a request.
+// moveUrgentFirst moves the members to the front for whose copy a DeleteRecords request is waiting.
 func moveUrgentFirst(members []*member) {
 	urgent := 0
 	for i, m := range members {
@@ -133,6 +145,7 @@ func (c *copier) copyMember(ctx context.Context, m *member) error {
 	switch {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
+	// The replica may have become a follower and truncated its log during the copy, even if all reads have succeeded.
 	case !m.continues(m.End, m.LastEpoch), errors.Is(err, storage.ErrClosed), errors.As(err, new(*storage.RangeError)):
 		return retryf("%s %w", m.Name(), errGone)
 	case err != nil:
@@ -149,9 +162,11 @@ func (m *member) continues(end model.Offset, epoch model.Epoch) bool {
 	return end <= log.EndOffset() && found == epoch
 }
 
-// takeOver returns the pieces of the base that the member keeps.
+// takeOver returns the pieces of the previous point that the member reuses. It moves pieces out of mostly unused
+// objects, so that these objects can expire.
 func (c *copier) takeOver(ctx context.Context, m *member) ([]point.Piece, error) {
 	old, ok := c.base.partitions[m.ID()]
+	// After an unclean election, the log may have other records at the stored offsets.
 	if !ok || old.End > m.End || !m.continues(old.End, old.LastEpoch) {
 		return nil, nil
 	}
@@ -164,7 +179,8 @@ func (c *copier) takeOver(ctx context.Context, m *member) ([]point.Piece, error)
 		size:      log.Size(),
 	}))
 	for i, p := range pieces {
-		if p.Sealed != nil { // storePart changes it
+		// storePart modifies the extent, so it must not be shared with the base.
+		if p.Sealed != nil {
 			pieces[i].Sealed = new(*p.Sealed)
 		}
 		if c.moves == maxMoves || !c.base.sparse(p) {
@@ -173,6 +189,7 @@ func (c *copier) takeOver(ctx context.Context, m *member) ([]point.Piece, error)
 		c.moves++
 		data, err := point.Read(ctx, c.packer.store, c.packer.cluster, p.Extent)
 		if errors.Is(err, point.ErrCorrupt) {
+			// The caller copies this piece and the later pieces from the log instead.
 			return pieces[:i], nil
 		}
 		if err != nil {
@@ -183,8 +200,8 @@ func (c *copier) takeOver(ctx context.Context, m *member) ([]point.Piece, error)
 	return pieces, nil
 }
 
-// copyRest adds the pieces from the end of the member's last piece to the cut. If it has a piece, the log
-// must have every offset from there on, or the error is errGap.
+// copyRest adds the pieces from the end of the member's last piece to the cut. If the member already has a piece, the
+// log must have every offset from there on, or the error is errGap.
 func (c *copier) copyRest(ctx context.Context, m *member) error {
 	r := logReader{replica: m.replica, next: m.CopyStart(), end: m.End}
 	if len(m.Pieces) > 0 {
@@ -211,7 +228,8 @@ func (c *copier) copyRest(ctx context.Context, m *member) error {
 	return nil
 }
 
-// mayConfigureConnect reports whether a member has the form that Connect requires of its config topic.
+// mayConfigureConnect reports whether a member could be Connect's config topic, which contains passwords. A broker does
+// not know that topic's name, only that it is compacted and has one partition.
 func (c *copier) mayConfigureConnect(m *member) bool {
 	if m.Index > 0 || !m.replica.Topic.Settings().Compact || model.InternalTopic(m.Topic) {
 		return false
@@ -220,7 +238,7 @@ func (c *copier) mayConfigureConnect(m *member) bool {
 	return !ok || t.NumPartitions() == 1
 }
 
-// protect returns the batches of a piece without secrets. With a key, it stores the originals sealed.
+// protect returns the batches of a piece without secrets. With a key, it also stores the original batches encrypted.
 func (c *copier) protect(ctx context.Context, piece *point.Piece, data []byte) ([]byte, error) {
 	public := make([]byte, 0, len(data))
 	for b, err := range point.Split(data) {
@@ -250,7 +268,8 @@ func (c *copier) storePart(ctx context.Context, name point.Object, members []*me
 	totals.Partitions = len(members)
 	var secrets []string
 	partitions := make([]point.Partition, 0, len(members))
-	// The session shares the pieces with the next attempt, so they change only under its lock.
+	// The sizes of shared objects are known only at this stage. The session passes the pieces on to the next attempt,
+	// so they change only under its lock.
 	c.update(func() {
 		for _, m := range members {
 			for e := range extents(m.Pieces) {

@@ -11,18 +11,27 @@ import (
 	"ottla.dev/ottla/internal/tier/point"
 )
 
+// This file applies ottla.backup.retention.ms. Backups are incremental, so point 9 may still use objects that point 1
+// has written, and deleting everything under an expired point's prefix would break it. Expiry therefore has two steps:
+// expire deletes the old manifests, and collect deletes the data that no remaining manifest leads to. The newest point
+// never expires.
+//
+// A marker is the object that announces a running backup; it blocks the deletion of data. A history is one incarnation
+// of a cluster ID, from a format or a restore on, and the coordinator deletes only the objects of its own history.
+
 const (
-	// markerGrace is how long the coordinator leaves the marker of another run alone. That run is dead, or
-	// stops as soon as its broker learns that it does not coordinate; and it stores no manifest without its
-	// marker.
+	// markerGrace is how long the coordinator leaves the marker of an unfinished backup alone. Removing it afterwards
+	// is safe: that backup is dead, or stops as soon as its broker learns that it does not coordinate, and a backup
+	// checks its marker before it stores a manifest.
 	markerGrace = 10 * time.Minute
 	// uploadGrace is the age at which an unfinished upload is taken to be abandoned.
 	uploadGrace   = 24 * time.Hour
 	keysPerDelete = 1000
 )
 
-// tidy deletes this history's dead markers, its expired points, and then its objects that no point names. newest is its
-// newest readable point, or nil. A bucket may lock objects for some time, so a refused deletion stops no other step.
+// tidy deletes this history's dead markers, its expired points, and then its objects that no point names. newest is the
+// history's newest readable point, or nil. A bucket may lock objects for some time, so a rejected deletion of a
+// manifest does not stop the collection of data.
 func (c *coordinator) tidy(ctx context.Context, found listing, newest *point.Point) error {
 	if err := c.cfg.Store.Delete(ctx, found.obsolete[:min(len(found.obsolete), keysPerDelete)]...); err != nil {
 		c.cfg.Log.Debug("cannot delete the markers and holds that have ended", "error", err)
@@ -31,6 +40,7 @@ func (c *coordinator) tidy(ctx context.Context, found listing, newest *point.Poi
 		return err
 	}
 	refused := c.expire(ctx, found, newest.ID)
+	// collect lists all data, so it is skipped if no point was added or has expired since its last run.
 	if c.collected == newest.ID {
 		return refused
 	}
@@ -59,7 +69,8 @@ func (s *Service) markerKey(id point.ID) string {
 	return point.BegunPrefix(s.cfg.ClusterID) + string(id)
 }
 
-// expire deletes the manifests that are past their retention, oldest first, unless they are pinned or held.
+// expire deletes the manifests that are past their retention, oldest first. It keeps the points that a running restore
+// holds or a restored cluster has pinned.
 func (c *coordinator) expire(ctx context.Context, found listing, newest point.ID) error {
 	expired, err := c.pastRetention(ctx, found.points[:slices.Index(found.points, newest)])
 	if err != nil || len(expired) == 0 {
@@ -73,7 +84,7 @@ func (c *coordinator) expire(ctx context.Context, found listing, newest point.ID
 		if found.held[id] || point.PinnedBy(pins, c.cfg.ClusterID, id) != nil {
 			continue
 		}
-		// The locks of later points end later, so the first refusal ends the pass.
+		// A bucket's retention locks on later points end later, so the first rejection ends the pass.
 		if err := c.cfg.Store.Delete(ctx, point.ManifestKey(c.cfg.ClusterID, id)); err != nil {
 			return err
 		}
@@ -82,7 +93,7 @@ func (c *coordinator) expire(ctx context.Context, found listing, newest point.ID
 	return nil
 }
 
-// pastRetention returns those of the points, which are oldest first, that are older than ottla.backup.retention.ms.
+// pastRetention returns the points that are older than ottla.backup.retention.ms. ids must be oldest first.
 func (c *coordinator) pastRetention(ctx context.Context, ids []point.ID) ([]point.ID, error) {
 	retention := c.cfg.Broker.Settings().Long(config.OttlaBackupRetentionMs)
 	if retention < 0 {
@@ -98,7 +109,7 @@ func (c *coordinator) pastRetention(ctx context.Context, ids []point.ID) ([]poin
 			older = append(older, id)
 		case err != nil:
 			return nil, err
-		case p.history.ID != self: // the object that names its owner is lost
+		case p.history.ID != self: // another history's point, whose owner object is lost
 		case now.Sub(p.Time).Milliseconds() <= retention:
 			return expired, nil
 		default:
@@ -111,7 +122,7 @@ func (c *coordinator) pastRetention(ctx context.Context, ids []point.ID) ([]poin
 
 // collect deletes the data objects of this history's expired and failed points that no retained point shares.
 func (c *coordinator) collect(ctx context.Context, newest point.ID) error {
-	// A restore may have taken hold of a point since expire's listing.
+	// List again, because a restore may have placed a hold on a point just before expire deleted its manifest.
 	found, err := c.history.list(ctx)
 	if err != nil || found.blocksDeletion() {
 		return err
@@ -120,7 +131,7 @@ func (c *coordinator) collect(ctx context.Context, newest point.ID) error {
 	if err != nil {
 		return err
 	}
-	// A backup that began after the listing has at least the newest point's sequence number.
+	// A backup that started after the listing has at least the newest point's sequence number, so its data is safe.
 	isOver := func(id point.ID) bool {
 		return found.owns(id) && id.Sequence() < newest.Sequence() && !found.stored[id]
 	}
@@ -133,7 +144,8 @@ func (c *coordinator) collect(ctx context.Context, newest point.ID) error {
 		return err
 	}
 
-	// The owner of an ID stays until a later pass finds nothing else, in case an upload was still under way.
+	// The object that assigns an ID to this history stays until a later pass finds no data with that ID. An upload that
+	// was still under way would otherwise leave an object that this history may not delete.
 	var owners []string
 	for id, owner := range found.owners {
 		if isOver(id) && !hadData[id] && !found.marked[id] {
@@ -149,8 +161,7 @@ func (c *coordinator) collect(ctx context.Context, newest point.ID) error {
 	return c.cfg.Store.AbortUploads(ctx, point.DataPrefix(c.cfg.ClusterID), abandoned)
 }
 
-// sharedObjects returns the objects that stored points have taken over from expired ones. A point names only its own
-// objects and some that its base names, so a point with a stored base adds nothing.
+// sharedObjects returns the objects of expired points that stored points still use.
 //
 // The points of other histories count too, because an earlier release takes any point as its base.
 func (c *coordinator) sharedObjects(ctx context.Context, found listing) (map[point.Object]bool, error) {
@@ -161,6 +172,8 @@ func (c *coordinator) sharedObjects(ctx context.Context, found listing) (map[poi
 		if errors.Is(err, point.ErrCorrupt) { // it cannot be restored
 			continue
 		}
+		// A point names only its own objects and some objects that its base, the previous point, names. So a point
+		// whose base was already covered adds nothing, and its partitions need not be read.
 		if err == nil && s.base != "" && !readable[s.base] {
 			err = c.addShared(ctx, id, found, shared)
 		}

@@ -9,6 +9,11 @@ import (
 	"ottla.dev/ottla/internal/kafka/config"
 )
 
+// Backups that have silently stopped are noticed only when a restore is needed. This file reports them in the broker's
+// health, as conditions (problems with a fix) and as a part (a component with a state). Reporting the last error would
+// not be enough: a backup that hangs returns no error, and if the coordinating broker lacks ottla.backup.interval.ms,
+// no backup even starts. Both cases are detected here, from state in memory.
+
 const (
 	partName = "backups"
 	// shortestOverdue is the least time by which a scheduled restore point must be late to be reported.
@@ -25,8 +30,8 @@ func (s *Service) Conditions() (found []condition.Condition) {
 	return append(found, s.coordinator.emptyStarts()...)
 }
 
-// Parts returns the state of the schedule, if there is one and this broker knows it. Its problems are among the
-// Conditions. It does not block.
+// Parts returns the state of the backup schedule, if an interval is set and this broker knows the state. Conditions
+// reports the same problems. Parts does not block.
 func (s *Service) Parts() []condition.Part {
 	status := s.coordinator.status()
 	if status.IntervalMs == 0 {
@@ -38,6 +43,7 @@ func (s *Service) Parts() []condition.Part {
 	if cause := cmp.Or(s.lossProblem(), s.keyProblem()); cause != "" {
 		return []condition.Part{ProblemPart(condition.Degraded, cause)}
 	}
+	// Only the coordinator knows that backups succeed.
 	if !s.coordinates() {
 		return nil
 	}
@@ -53,7 +59,7 @@ func (s *Service) Parts() []condition.Part {
 	return []condition.Part{p}
 }
 
-// ProblemPart returns the schedule as a part whose problem a condition of the kind BackupFailing reports.
+// ProblemPart returns the part for a schedule with a problem that is also reported as a BackupFailing condition.
 func ProblemPart(state condition.State, cause string) condition.Part {
 	return condition.Part{
 		Kind:         condition.BackupSchedule,
@@ -74,6 +80,7 @@ func (s *Service) failure() string {
 	return problem
 }
 
+// lossProblem describes the remote segments that the newest point names but the store has lost, or returns "".
 func (s *Service) lossProblem() string {
 	if last := s.coordinator.status().Last; last != nil {
 		return last.Loss()
@@ -81,6 +88,7 @@ func (s *Service) lossProblem() string {
 	return ""
 }
 
+// keyProblem describes an unusable ottla.backup.key, or returns "".
 func (s *Service) keyProblem() string {
 	if _, err := s.cfg.Broker.Settings().BackupKey(); err != nil {
 		return "restore points leave out the secrets: " + err.Error()
@@ -102,7 +110,8 @@ func (s *Service) scheduleProblem() string {
 	switch late := s.coordinator.lateness(interval); {
 	case status.Error != "":
 		what = "scheduled backups are failing: " + status.Error
-	case late > max(interval, shortestOverdue): // it hangs, or takes longer than the interval
+	// The running backup hangs, or takes longer than the interval.
+	case late > max(interval, shortestOverdue):
 		what = fmt.Sprintf("scheduled backups are overdue: the next restore point was due %v ago",
 			late.Round(time.Second))
 	default:
@@ -126,8 +135,8 @@ func (s *Service) coordinatorProblem() string {
 		s.coordinatorID(), config.OttlaTierURL, config.OttlaBackupIntervalMs)
 }
 
-// noteSchedule starts the time in which this broker answers for the schedule, so that the first backup after a start
-// or after setting the interval is not late at once.
+// noteSchedule records since when this broker has coordinated with an interval. Lateness counts from that time, so the
+// first backup after a start or after setting the interval is not overdue at once.
 func (c *coordinator) noteSchedule() {
 	unscheduled := c.intervalMs() == 0
 	c.mu.Lock()

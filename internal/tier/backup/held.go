@@ -14,8 +14,13 @@ import (
 	"ottla.dev/ottla/internal/tier/segment"
 )
 
-// holds caches which chain entries the retained points name. It has only the top level of each chain, so
-// its size does not grow with the number of remote segments.
+// A restore point does not copy the remote segments of a tiered topic; it only stores the chain, the list of these
+// segments. If the topic keeps records for one day and backups are kept for seven, the topic's retention would delete
+// objects that the backups need. So tiered storage calls Held before every deletion, and keeps the objects that any
+// point names.
+
+// holds caches which chain entries the retained points name. It has only the top level of each chain, without the
+// entries inside index objects, so it stays small however many remote segments there are.
 type holds struct {
 	lock chan struct{} // a lock that may be held across calls to the store
 
@@ -25,13 +30,15 @@ type holds struct {
 	entries map[string]map[string]hold
 }
 
+// A hold is a chain entry that at least one point names.
 type hold struct {
 	entry    chain.Entry // with the union of the ranges that the points use
 	sequence int64       // of the newest point that names it
 }
 
-// Held returns which of the given keys of remote segments and index objects a restore point needs. A key
-// is that of an object or of a chain entry. The keys must have left their chains before the call.
+// Held returns which of the given keys of remote segments and index objects a restore point needs. A key may have its
+// object's suffix or not. The keys must have left their chains before the call, so that no backup which starts later
+// can name them.
 func (s *Service) Held(ctx context.Context, keys []string) (map[string]bool, error) {
 	select {
 	case s.holds.lock <- struct{}{}:
@@ -44,6 +51,8 @@ func (s *Service) Held(ctx context.Context, keys []string) (map[string]bool, err
 		return nil, err
 	}
 	held := make(map[string]bool)
+	// A running backup, or the restore of a point that has just expired, has no manifest that shows which objects it
+	// needs. So all are kept.
 	if found.blocksDeletion() {
 		for _, key := range keys {
 			held[key] = true
@@ -56,6 +65,8 @@ func (s *Service) Held(ctx context.Context, keys []string) (map[string]bool, err
 	if err := s.refreshHolds(ctx, found); err != nil {
 		return nil, err
 	}
+
+	// Group the keys by directory, so that only the index objects of the affected partitions are read.
 	byDirectory := make(map[string]map[string][]string)
 	for _, key := range keys {
 		entry, ok := segment.EntryKey(key)
@@ -81,8 +92,8 @@ func (s *Service) Held(ctx context.Context, keys []string) (map[string]bool, err
 	return held, nil
 }
 
-// checkPins returns an error if a pinned point has lost its manifest. It cannot be restored again, but a restored
-// cluster still reads its segments, and nothing else names them.
+// checkPins returns an error if a point that a restored cluster has pinned has lost its manifest. The restored cluster
+// still reads the point's segments, and without the manifest any segment may be among them.
 func (s *Service) checkPins(ctx context.Context, found listing) error {
 	pins, err := point.Pins(ctx, s.cfg.Store, s.history.cluster)
 	if err != nil {
@@ -122,8 +133,8 @@ func (s *Service) walkHolds(ctx context.Context, directory string, visit func(ch
 
 // refreshHolds reads the points that are new, and forgets the entries that only expired points name.
 //
-// The points of other histories count too. Their topics normally have other IDs, and so other keys, but nothing is
-// deleted on that assumption.
+// The points of other histories (other incarnations of this cluster ID) count too. Their topics normally have other
+// IDs, and so other keys, but nothing is deleted on that assumption.
 func (s *Service) refreshHolds(ctx context.Context, found listing) error {
 	ids := found.all
 	h := &s.holds
@@ -152,8 +163,8 @@ func (s *Service) refreshHolds(ctx context.Context, found listing) error {
 	return nil
 }
 
-// hasGap reports whether a point has expired while an older one remains, as a pinned one does. The entries
-// know only their newest point, so all must then be read again.
+// hasGap reports whether a point has expired while an older point remains, for example because it is pinned. A hold
+// records only its newest point, and not whether the older point needs it too, so all points must then be read again.
 func (h *holds) hasGap(ids []point.ID) bool {
 	for id := range h.read {
 		if id.Sequence() >= ids[0].Sequence() && !slices.Contains(ids, id) {

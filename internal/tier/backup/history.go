@@ -14,17 +14,22 @@ import (
 	"ottla.dev/ottla/internal/tier/point"
 )
 
-// archive reads the points that have the cluster's ID. It caches their summaries, since manifests never change.
+// archive reads the restore points that the store has under the cluster's ID. Expiry and the list of backups need the
+// time and size of every point, which with hourly backups for a week would be 168 requests each time. Manifests never
+// change, so the archive caches a summary of each, and only the list of IDs is read again.
+//
+// The points can belong to several histories: a cluster that is formatted again with the same ID starts a new history.
 type archive struct {
 	store   objstore.Store
 	cluster model.ClusterID
-	self    func() history.History // is valid once the broker has its metadata
+	self    func() history.History // the running cluster's history; valid once the broker has its metadata
 	now     func() time.Time
 
 	mu    sync.Mutex
 	known map[point.ID]summary
 }
 
+// A summary has the fields of a manifest that clients and expiry need.
 type summary struct {
 	backupop.Point
 	base    point.ID
@@ -58,7 +63,7 @@ func summarize(p *point.Point) summary {
 	}}
 }
 
-// ids lists the points of all histories, oldest first, and forgets the expired ones.
+// ids lists the points of all histories, oldest first, and removes the expired points from the cache.
 func (h *archive) ids(ctx context.Context) ([]point.ID, error) {
 	ids, err := point.IDs(ctx, h.store, h.cluster)
 	if err != nil {
@@ -99,7 +104,8 @@ func (h *archive) load(ctx context.Context, id point.ID) (*point.Point, error) {
 	return point.Load(ctx, h.store, h.cluster, id)
 }
 
-// newest returns the newest of the points whose manifest is readable, or nil.
+// newest returns the newest of the points whose manifest is readable, or nil. It skips a corrupt manifest, so that
+// backups can go on from an older point, but it returns the error of a store that is down.
 func (h *archive) newest(ctx context.Context, ids []point.ID) (*point.Point, error) {
 	for _, id := range slices.Backward(ids) {
 		if p, err := h.load(ctx, id); !point.Unreadable(err) && !errors.Is(err, objstore.ErrNotFound) {

@@ -14,14 +14,27 @@ import (
 	"ottla.dev/ottla/internal/tier/point"
 )
 
-// listing is what the store has under the cluster ID, from the view of one history. Lists of IDs are oldest first.
+// Before anything is deleted from the store, the broker must know who may still need it. This file lists four kinds of
+// objects for that:
+//
+//   - Markers, which announce running backups.
+//   - Manifests, which are the complete restore points.
+//   - Owners, which assign a point's ID to a history. A cluster that is formatted again with the same ID starts a new
+//     history, and must not delete its predecessor's backups.
+//   - Holds, with which running restores protect their points.
+//
+// The four listings are not atomic, so their order matters. If manifests were listed before markers, a backup could
+// store its manifest and lose its marker in between, and its data would look unused.
+
+// listing describes the backups under the cluster ID, as seen by the history self. Points without an owner belong to
+// the history unrecorded, which stands for clusters created by earlier releases. Lists of IDs are oldest first.
 type listing struct {
 	self, unrecorded history.ID
 	owners           map[point.ID]history.ID
 
 	all    []point.ID // the points of all histories
 	stored map[point.ID]bool
-	points []point.ID // those of this history
+	points []point.ID // the points of this history
 
 	begun    []point.ID        // this history's markers that have no manifest
 	marked   map[point.ID]bool // the IDs that still have an object of a marker or a hold
@@ -29,8 +42,7 @@ type listing struct {
 	obsolete []string          // keys of this history's markers and holds that no longer mean anything
 }
 
-// list reads the markers before the manifests: a backup whose marker is gone by then has already stored its manifest.
-// Owners are written before both and holds before a restore checks its manifest, so they are read last.
+// list returns the current listing.
 func (h *archive) list(ctx context.Context) (l listing, err error) {
 	l = listing{
 		self:       h.self().ID,
@@ -39,6 +51,7 @@ func (h *archive) list(ctx context.Context) (l listing, err error) {
 		marked:     make(map[point.ID]bool),
 		held:       make(map[point.ID]bool),
 	}
+	// Markers come first: a successful backup whose marker is already deleted has stored its manifest.
 	markers, ended, err := point.Notes(ctx, h.store, point.BegunPrefix(h.cluster))
 	if err != nil {
 		return l, fmt.Errorf("listing restore points: %w", err)
@@ -46,6 +59,7 @@ func (h *archive) list(ctx context.Context) (l listing, err error) {
 	if l.all, err = h.ids(ctx); err != nil {
 		return l, err
 	}
+	// An owner is written before the marker and the manifest, so this finds the owner of every ID listed above.
 	if l.owners, err = h.owners(ctx, l.all); err != nil {
 		return l, err
 	}
@@ -66,11 +80,13 @@ func (h *archive) list(ctx context.Context) (l listing, err error) {
 			l.begun = append(l.begun, id)
 		}
 	}
+	// Holds come last. A restore writes its hold and then checks its manifest, so if a manifest was missing above,
+	// either the hold is listed here or the restore gives up.
 	err = h.listHolds(ctx, &l)
 	return l, err
 }
 
-// owners returns the histories of point IDs. Those that it leaves out belong to the unrecorded history.
+// owners returns the history of each point ID. An ID that is not in the result belongs to the unrecorded history.
 func (h *archive) owners(ctx context.Context, ids []point.ID) (map[point.ID]history.ID, error) {
 	owners, err := point.Owners(ctx, h.store, h.cluster)
 	if err != nil {
@@ -84,7 +100,7 @@ func (h *archive) owners(ctx context.Context, ids []point.ID) (map[point.ID]hist
 		if _, known := owners[id]; known {
 			continue
 		}
-		// The object that names the owner may have been lost.
+		// The object that names the owner may have been lost, but the manifest has the history too.
 		switch s, err := h.summary(ctx, id); {
 		case point.Unreadable(err) || errors.Is(err, objstore.ErrNotFound):
 		case err != nil:
@@ -128,17 +144,17 @@ func (l listing) owner(id point.ID) history.ID {
 	return l.unrecorded
 }
 
-// owns reports whether the objects with an ID belong to this history, which deletes no others.
+// owns reports whether the objects with an ID belong to this history. A history deletes only objects that it owns.
 func (l listing) owns(id point.ID) bool { return id.Sequence() > 0 && l.owner(id) == l.self }
 
-// excuses reports whether deletions go on although a point cannot be read. That of another history may never expire,
-// and would stop them for ever.
+// mayIgnore reports whether deletions go on although reading a point has failed with err. An unreadable point of
+// another history may never expire, and would otherwise stop deletions for ever.
 func (l listing) mayIgnore(id point.ID, err error) bool {
 	return !l.owns(id) && (point.Unreadable(err) || errors.Is(err, objstore.ErrNotFound))
 }
 
-// unsettled reports whether objects may be needed that no manifest names: a backup may be running, or a point has
-// expired just as a restore took hold of it.
+// blocksDeletion reports whether objects may be needed that no manifest names: a backup may be running, or a point has
+// expired just as a restore placed its hold.
 func (l listing) blocksDeletion() bool {
 	for id := range l.held {
 		if !l.stored[id] {

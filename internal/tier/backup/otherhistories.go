@@ -16,11 +16,19 @@ import (
 	"ottla.dev/ottla/internal/tier/point"
 )
 
-// This file relates the cluster to the other histories in its store.
+// A store can have the backups of several related clusters. Each format or restore starts a new history (package
+// history), and this file handles three cases in which one history could be mistaken for another:
+//
+//   - All nodes lose their disks and are formatted again with the same cluster ID. The empty cluster looks healthy, so
+//     it reports that the store has its predecessor's data, and how to restore it.
+//   - A backup is restored while the original cluster goes on running. The original records that, so that a later
+//     restore does not take the copy for its successor.
+//   - A cluster that was restored with --rehearsal writes no backups, and shows that in its health.
 
 func (s *Service) isRehearsal() bool { return history.IsRehearsal(s.cfg.Broker.Image()) }
 
-// RehearsalPart returns the schedule of a rehearsal. It is a warning, in case the cluster has come into real use.
+// RehearsalPart returns the health of the backup schedule in a rehearsal. It is a warning, in case the cluster has come
+// into real use.
 func RehearsalPart() condition.Part {
 	return condition.Part{
 		Kind:  condition.BackupSchedule,
@@ -31,14 +39,14 @@ func RehearsalPart() condition.Part {
 	}
 }
 
-// emptyStarts returns the conditions of a cluster that has started empty in the place of others.
+// emptyStarts returns one condition for each earlier history in whose place this cluster has started empty.
 func (c *coordinator) emptyStarts() []condition.Condition {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.Clone(c.displaced)
 }
 
-// checkEmptyStart reports the earlier histories with this cluster's ID, unless a user has retired them.
+// checkEmptyStart reports the earlier histories with this cluster's ID, unless a user has given them up with --retire.
 func (c *coordinator) checkEmptyStart(ctx context.Context, found listing) error {
 	self := c.history.self()
 	if !self.StartedEmpty() {
@@ -46,6 +54,7 @@ func (c *coordinator) checkEmptyStart(ctx context.Context, found listing) error 
 	}
 	var displaced []condition.Condition
 	seen := map[history.ID]bool{self.ID: true}
+	// Visit the newest readable point of each other history.
 	for _, id := range slices.Backward(found.all) {
 		if seen[found.owner(id)] {
 			continue
@@ -62,12 +71,14 @@ func (c *coordinator) checkEmptyStart(ctx context.Context, found listing) error 
 		if err != nil {
 			return err
 		}
-		// A later history reports this one instead. The clocks decide only once both have points.
+		// Of two histories, only the later reports the other. Their creation times are compared only once both have
+		// points.
 		isLater := len(found.points) > 0 && last.history.Created.After(self.Created)
 		if !retired && !isLater {
 			displaced = append(displaced, c.emptyStart(last))
 		}
 	}
+	// The check is repeated often, so it logs only when it finds more than before.
 	if len(displaced) > len(c.emptyStarts()) {
 		for _, problem := range displaced {
 			c.cfg.Log.Warn(problem.What, "fix", problem.Fix)
@@ -77,7 +88,7 @@ func (c *coordinator) checkEmptyStart(ctx context.Context, found listing) error 
 	return nil
 }
 
-// emptyStart describes the history that ends with a point.
+// emptyStart returns the condition for the history whose newest point is last.
 func (c *coordinator) emptyStart(last summary) condition.Condition {
 	problem := condition.New(condition.BackupFailing, fmt.Sprintf(
 		"this cluster started empty, but the store has restore points of another one with its cluster ID: "+
@@ -89,8 +100,8 @@ func (c *coordinator) emptyStart(last summary) condition.Condition {
 	return problem
 }
 
-// noteSurvival records that this cluster still runs beside those that were restored under its ID. A later restore
-// then does not take one of them for its successor.
+// noteSurvival records in the store, for each cluster that was restored from a point with this cluster's ID, that this
+// cluster still runs.
 func (c *coordinator) noteSurvival(ctx context.Context, self history.ID) error {
 	prefix := point.RestorePrefix(c.cfg.ClusterID)
 	notes, _, err := point.Notes(ctx, c.cfg.Store, prefix)

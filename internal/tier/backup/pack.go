@@ -11,7 +11,8 @@ import (
 )
 
 const (
-	// pieceBytes is the size at which a piece ends. A broker has at most uploads+1 pieces in memory.
+	// pieceBytes is the size at which a piece ends. With the limit on concurrent uploads, a broker has at most
+	// uploads+1 pieces in memory.
 	pieceBytes = 8 << 20
 	uploads    = 4
 	// Pieces below smallBytes share objects of about packBytes, so that many quiet partitions need few
@@ -20,7 +21,10 @@ const (
 	packBytes  = 4 << 20
 )
 
-// packer stores pieces in the background. It is for one goroutine.
+// packer uploads the pieces of a backup, which are runs of batches from one partition each. With an object for each
+// piece, 10,000 quiet partitions with 1 KiB of new records would cost 10,000 requests. The packer concatenates small
+// pieces into shared objects, in that case three. Uploads run in the background while the caller reads the next piece.
+// A packer is not safe for concurrent use.
 type packer struct {
 	store   objstore.Store
 	cluster model.ClusterID
@@ -28,15 +32,16 @@ type packer struct {
 	// fail cancels the context of the copy.
 	fail context.CancelCauseFunc
 
-	count   int
-	pack    []byte
-	packAs  point.Object
+	count   int                    // of the objects named so far
+	pack    []byte                 // the shared object that is being filled
+	packAs  point.Object           // the name of pack
 	sizes   map[point.Object]int64 // of the objects whose upload has begun
 	slots   chan struct{}
 	pending sync.WaitGroup
 }
 
-// add stores data, which the caller must not modify afterwards. The extent lacks the object's size.
+// add queues data for upload and returns where it will be stored. The caller must not modify data afterwards. The
+// extent lacks ObjectSize, because a shared object may still grow. Errors are returned by finish.
 func (p *packer) add(ctx context.Context, data []byte) point.Extent {
 	if len(data) == 0 {
 		return point.Extent{}
@@ -76,7 +81,7 @@ func (p *packer) upload(ctx context.Context, name point.Object, data []byte) {
 	select {
 	case p.slots <- struct{}{}:
 	case <-ctx.Done():
-		return
+		return // finish returns the cause
 	}
 	p.sizes[name] = int64(len(data))
 	p.pending.Go(func() {

@@ -10,11 +10,14 @@ import (
 	"ottla.dev/ottla/internal/tier/point"
 )
 
-// logReader reads a range of a replica's log, one piece at a time.
+// logReader reads a range of a replica's log for a backup, in pieces of up to pieceBytes. It verifies every batch:
+// otherwise a batch that is corrupt on the disk would be stored under a fresh, valid checksum, and all later
+// incremental backups would reuse it.
 type logReader struct {
 	replica   *broker.Partition
 	next, end model.Offset
-	// dense makes a missing offset an error, errGap.
+	// dense makes a missing offset an error, errGap. It is set when the range continues an earlier backup, because the
+	// record that compaction has removed may be the tombstone of a key in that backup.
 	dense bool
 }
 
@@ -46,6 +49,7 @@ func (r *logReader) read() (data []byte, _ error) {
 // appendChunk appends batches from one segment. full means that the next batch does not fit into the piece.
 func (r *logReader) appendChunk(data []byte) (_ []byte, full bool, _ error) {
 	log := r.replica.Log()
+	// The first batch of a piece is read even if it is larger than pieceBytes.
 	chunk, err := log.Read(r.next, r.end, int64(pieceBytes-len(data)), len(data) == 0)
 	if err != nil {
 		return nil, false, err
@@ -55,7 +59,7 @@ func (r *logReader) appendChunk(data []byte) (_ []byte, full bool, _ error) {
 	if size == 0 {
 		return data, chunk.More(), nil
 	}
-	// Unlike the checksums, this finds corrupt offsets too, and has the replica repaired.
+	// Unlike the batches' checksums, VerifyChunk also finds corrupt base offsets, and it triggers the replica's repair.
 	if err := log.VerifyChunk(&chunk, r.next); err != nil {
 		return nil, false, err
 	}
@@ -76,6 +80,7 @@ func (r *logReader) check(data []byte) error {
 		if b.NextOffset() <= r.next || b.NextOffset() > r.end {
 			return fmt.Errorf("%w: a batch at offset %d follows offset %d", batch.ErrCorrupt, b.BaseOffset(), r.next-1)
 		}
+		// Compaction removes whole batches, and also single records within a batch.
 		if r.dense && (b.BaseOffset() != r.next || b.Count() != b.LastOffsetDelta()+1) {
 			return errGap
 		}

@@ -19,6 +19,11 @@ import (
 	"ottla.dev/ottla/internal/tier/point"
 )
 
+// This file decides when backups and their expiry run. Every broker runs the loop, but only the unfenced broker with
+// the lowest ID acts as the coordinator. The schedule has no stored state of its own: a new coordinator reads the time
+// of the newest restore point from the store. With hourly backups and a point that is 40 minutes old, it waits 20
+// minutes, so restarts neither skip backups nor cause extra ones.
+
 const (
 	// tickInterval is how soon a broker notices a due backup, a changed interval, or its new role.
 	tickInterval = time.Second
@@ -28,8 +33,8 @@ const (
 	tidyInterval = 5 * time.Minute
 	// tidyWarnInterval is the time between two warnings that expiry fails, as it always does in some buckets.
 	tidyWarnInterval = time.Hour
-	// restShare divides the interval into the least time between the end of a scheduled backup and the next
-	// one. Tiered storage can delete objects only then.
+	// Scheduled backups pause for at least 1/restShare of the interval, even if a backup takes longer than the
+	// interval. Tiered storage can delete objects only while no backup runs.
 	restShare = 4
 	// jobsKept is the number of backups whose results clients can poll.
 	jobsKept = 64
@@ -44,11 +49,11 @@ type coordinator struct {
 	wake         chan struct{}
 	done, failed atomic.Int64
 
-	// These belong to the goroutine of run.
+	// These fields belong to the goroutine of run.
 	ended     time.Time // of the last backup
 	nextTidy  time.Time
 	nextCheck time.Time
-	// markerSeen has, for each marker of another run, the time when it was first listed.
+	// markerSeen has the time when the marker object of each unfinished backup was first listed.
 	markerSeen map[point.ID]time.Time
 	collected  point.ID  // garbage was last collected when this was the newest point; "" after an expiry
 	survived   []string  // the notes that noteSurvival has stored
@@ -58,13 +63,14 @@ type coordinator struct {
 	jobs    []*job     // oldest first
 	pending *job       // requested, but not started
 	running bool
-	loaded  bool
+	loaded  bool // the newest point has been looked up in the store
 	last    *backupop.Point
-	lastAt  time.Time // the cut of last, on the monotonic clock
+	lastAt  time.Time // the time of last, on the monotonic clock
 	err     error
-	// displaced has a condition for each history in whose place this cluster has started empty.
+	// displaced has a condition for each earlier cluster with this ID whose backups this cluster has found after
+	// starting empty.
 	displaced []condition.Condition
-	// unscheduled is set if this broker has an interval, and the coordinator has none.
+	// unscheduled is set if this broker has a backup interval, and the coordinating broker does not.
 	unscheduled bool
 	// scheduledSince is since when this broker has coordinated with an interval; zero if it does not coordinate.
 	scheduledSince time.Time
@@ -76,7 +82,7 @@ type job struct {
 	progress backupop.Progress
 }
 
-// request queues a backup. Requests share one that has not started, since its cut follows them all.
+// request queues a backup, and returns the ticket with which a client polls it.
 func (c *coordinator) request() (backupop.Ticket, error) {
 	if c.isRehearsal() {
 		return backupop.Ticket{}, operation.Errorf(kerr.PolicyViolation, "%v", backupop.ErrRehearsal)
@@ -88,6 +94,8 @@ func (c *coordinator) request() (backupop.Ticket, error) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	// Requests share a backup that has not started. They cannot share a running backup, which may lack records that
+	// were written before the request.
 	if c.pending == nil {
 		c.pending = &job{token: fmt.Sprintf("%016x", c.cfg.Rand.Uint64())}
 		c.pending.progress.Queued = c.running
@@ -163,6 +171,7 @@ func (c *coordinator) run(ctx context.Context) {
 		c.noteSchedule()
 		if j := c.nextJob(); j != nil {
 			c.runJob(ctx, j)
+			// Run expiry right away. It also removes the marker of the finished backup.
 			c.nextTidy = time.Time{}
 		}
 		if !time.Now().Before(c.nextTidy) {
@@ -171,7 +180,7 @@ func (c *coordinator) run(ctx context.Context) {
 	}
 }
 
-// resign forgets what another coordinator may change.
+// resign fails the queued request, and forgets the state that another coordinator may change.
 func (c *coordinator) resign() {
 	c.nextTidy = time.Time{}
 	c.ended = time.Time{}
@@ -189,8 +198,8 @@ func (c *coordinator) resign() {
 	c.scheduledSince = time.Time{}
 }
 
-// checkSchedule finds out whether the coordinator lacks the interval that this broker has. No backup would
-// fail then, because none would start.
+// checkSchedule finds out whether the coordinator lacks the interval that this broker has. That mistake causes no error
+// by itself, because no backup ever starts.
 func (c *coordinator) checkSchedule(ctx context.Context) {
 	if time.Now().Before(c.nextCheck) {
 		return
@@ -235,6 +244,7 @@ func (c *coordinator) dueLocked() bool {
 	return c.last == nil || time.Since(c.lastAt) >= interval && time.Since(c.ended) >= interval/restShare
 }
 
+// runJob writes one restore point, and publishes the result to clients, metrics and the log.
 func (c *coordinator) runJob(ctx context.Context, j *job) {
 	p, err := c.write(ctx, func(change func(*backupop.Progress)) {
 		c.update(func() { change(&j.progress) })
@@ -284,7 +294,8 @@ func (c *coordinator) runTidy(ctx context.Context) {
 		newest, err = c.history.newest(ctx, found.points)
 	}
 	c.update(func() {
-		if !c.loaded { // the schedule waits for this listing, so its failure is that of the backups
+		// No scheduled backup starts before the first listing, so a failure of that listing counts as a failed backup.
+		if !c.loaded {
 			c.err = err
 		}
 		if err == nil {

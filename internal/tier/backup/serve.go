@@ -15,6 +15,10 @@ import (
 	"ottla.dev/ottla/internal/tier/point"
 )
 
+// This file has the handlers behind `ottla backup`. A backup can take longer than any request timeout, so Start returns
+// a ticket at once, and the client polls with it. A client may contact any broker. Start and Describe are forwarded to
+// the broker that coordinates backups, and List is served directly from the store.
+
 const (
 	// callTimeout bounds a call to another broker. All handlers between brokers return at once.
 	callTimeout = 5 * time.Second
@@ -25,7 +29,7 @@ const (
 )
 
 // NeedsStore reports whether an operation starts or lists backups, so that a broker without a store fails a user's
-// command. The other operations are only polled, or follow one of these.
+// command. The other operations are only polled, or follow an operation of this list.
 func NeedsStore(name string) bool {
 	return slices.Contains([]string{backupop.Start, backupop.Start + forward.Suffix, backupop.List, prepareStep}, name)
 }
@@ -34,6 +38,7 @@ func NeedsStore(name string) bool {
 func (s *Service) handleClients() {
 	c := &s.coordinator
 	current := func(struct{}) model.NodeID { return s.coordinatorID() }
+	// A poll goes to the broker that issued the ticket, even if it no longer coordinates: only it knows the result.
 	issuer := func(t backupop.Ticket) model.NodeID { return model.NodeID(t.Coordinator) }
 	route := forward.Route{Table: s.cfg.Operations, Peer: s.cfg.Broker.Peer, Timeout: callTimeout, Work: "the backup"}
 	forward.Handle(route, backupop.Start, acl.Alter, current,
@@ -45,7 +50,7 @@ func (s *Service) handleClients() {
 	operation.Handle(s.cfg.Operations, backupop.List, acl.Describe, s.list)
 }
 
-// list is the handler of backupop.List.
+// list is the handler of backupop.List. It returns a page of the cluster's restore points, newest first.
 func (s *Service) list(
 	ctx context.Context, _ operation.Caller, req backupop.ListRequest,
 ) (page backupop.ListResponse, _ error) {
@@ -57,7 +62,8 @@ func (s *Service) list(
 	}
 	ids := found.points
 	if req.Before != "" {
-		ids = ids[:max(0, slices.Index(ids, point.ID(req.Before)))] // older points expire first
+		// If the point Before has expired since the previous page, the list ends, because older points expire first.
+		ids = ids[:max(0, slices.Index(ids, point.ID(req.Before)))]
 	}
 	if len(ids) > pointsPerPage {
 		ids = ids[len(ids)-pointsPerPage:]

@@ -16,6 +16,17 @@ import (
 	"ottla.dev/ottla/internal/tier/point"
 )
 
+// A backup must have all partitions as of one instant (the cut), but copying them can take hours. This file is one
+// broker's side of an attempt at a backup, which the coordinator leads through these phases:
+//
+//  1. Prepare: pin the partitions that the broker leads, so that retention and compaction remove nothing before it is
+//     copied, and read the chains (the lists of remote segments) of tiered partitions.
+//  2. Freeze: pause acknowledgements, and note each log end offset.
+//  3. Thaw: resume, once all brokers have frozen.
+//  4. Copy the records below the noted offsets (copy.go).
+//
+// If the coordinator dies, leases end the freeze and the pins, so producers and retention are never blocked for long.
+
 // session is a broker's part of one attempt.
 type session struct {
 	worker  *worker
@@ -29,8 +40,8 @@ type session struct {
 	state   state
 	members []*member
 	frozen  *cut.Freeze
-	// stored has the partitions that this attempt and earlier ones of the same point have copied. Their
-	// objects may not all have been stored.
+	// stored has the partitions that this attempt and earlier attempts at the same point have copied. Some of their
+	// uploads may have failed, so the next attempt checks that the objects exist.
 	stored map[model.TopicIDPartition]point.Partition
 }
 
@@ -50,10 +61,12 @@ type member struct {
 	replica *broker.Partition
 	pin     *broker.Pin // nil if the topic has opted out
 	tiered  bool
-	// Partition is what the point will have. The freeze sets its offsets, and the copy its pieces.
+	// Partition is the entry for the restore point. The freeze sets its offsets, and the copy its pieces.
 	point.Partition
 }
 
+// run does the slow work of the session in the background: the preparation and the copy. The freeze and the thaw run in
+// their request handlers.
 func (s *session) run(ctx context.Context) error {
 	key, err := s.checkSetup(ctx)
 	if err != nil {
@@ -101,11 +114,14 @@ func (s *session) checkSetup(ctx context.Context) (*point.Key, error) {
 		return nil, errors.New("its ottla.backup.key differs from the coordinator's; all brokers need the same key")
 	}
 	const remedy = "ottla.tier.url must name the same store on all brokers, and a directory must be shared"
+	// The coordinator has just stored this marker, so a broker that does not see it has another store.
 	_, err = s.worker.cfg.Store.Stat(ctx, s.worker.markerKey(s.step.Point))
 	if errors.Is(err, objstore.ErrNotFound) {
 		return nil, errors.New("it does not see what the coordinator has stored; " + remedy)
 	}
-	if err != nil && s.step.Attempt > 1 { // an outage of some seconds should not undo a long copy
+	// In the first attempt, an error fails the backup as a likely misconfiguration. Later it is retried, because an
+	// outage of some seconds should not undo a long copy.
+	if err != nil && s.step.Attempt > 1 {
 		return nil, retryf("the object store failed: %w", err)
 	}
 	if err != nil {
@@ -149,8 +165,9 @@ func newMember(p *broker.Partition) *member {
 	return m
 }
 
-// loadChains reads the chains of the tiered members. Read before the cut, they end below its last stable
-// offset; read after the pin, they reach the local log.
+// loadChains reads the chains of the tiered members. It must run after the pin, so that local retention cannot open a
+// gap between a chain and the local log. It must run before the cut, so that no chain extends beyond the last stable
+// offset at the cut.
 func (s *session) loadChains(ctx context.Context, members []*member) error {
 	var ids []model.TopicIDPartition
 	for _, m := range members {
@@ -170,6 +187,7 @@ func (s *session) loadChains(ctx context.Context, members []*member) error {
 	return nil
 }
 
+// setChain records a member's remote segments. Version 0 means that the partition has no chain.
 func (m *member) setChain(c chain.Chain) error {
 	if c.Version == 0 {
 		return nil
@@ -180,7 +198,9 @@ func (m *member) setChain(c chain.Chain) error {
 	m.Start = c.Start
 	if len(c.Entries) > 0 {
 		c.Dropped = nil
-		c.Closed = !m.replica.TieringEnabled() // or else the restored leader would keep only its local records
+		// If tiering is being switched off, mark the chain as closed, which fixes its start offset. Otherwise the
+		// restored leader would keep only its local records.
+		c.Closed = !m.replica.TieringEnabled()
 		m.Chain = &c
 	}
 	return nil
@@ -189,6 +209,7 @@ func (m *member) setChain(c chain.Chain) error {
 // freeze is the handler of freezeStep.
 func (s *session) freeze() state {
 	return s.advance(ready, frozen, func() error {
+		// The callback runs if the thaw does not arrive within the freeze's lease.
 		s.frozen = cut.Start(func() {
 			s.advance(frozen, stopped, func() error { return retriable{cut.ErrExpired} })
 		})
@@ -202,12 +223,13 @@ func (s *session) freeze() state {
 	})
 }
 
-// addLateMembers adds the partitions that this broker has come to lead since it prepared, so that a cluster
-// whose topics change all the time gets a point too. A tiered one needs its chain, unless nothing has left
-// its disk.
+// addLateMembers adds the partitions that this broker has come to lead since it prepared, so that a cluster whose
+// topics change all the time gets a point too.
 func (s *session) addLateMembers() {
 	known := s.replicas()
 	for p := range s.led {
+		// There is no time to load a chain during the freeze, so a tiered partition can join only if its whole log is
+		// local.
 		if !known[p] && (!p.Tiered() || p.Log().StartOffset() == 0) {
 			s.members = append(s.members, newMember(p))
 		}
@@ -223,6 +245,8 @@ func (s *session) replicas() map[*broker.Partition]bool {
 	return replicas
 }
 
+// freeze adds the partition to the freeze, and records its offsets. An excluded topic is not paused, and is recorded as
+// empty at its end offset.
 func (m *member) freeze(f *cut.Freeze) error {
 	if m.Excluded {
 		f.Exempt(m.replica)
@@ -250,7 +274,7 @@ func (m *member) freeze(f *cut.Freeze) error {
 	return nil
 }
 
-// thaw is the handler of thawStep.
+// thaw is the handler of thawStep. It reports the frozen partitions, which the coordinator compares with the metadata.
 func (s *session) thaw() state {
 	var cuts []led
 	result := s.advance(frozen, thawed, func() error {
@@ -269,6 +293,7 @@ func (s *session) thaw() state {
 
 // startCopy is the handler of copyStep.
 func (s *session) startCopy() state {
+	// The coordinator repeats this step to poll the progress, so an error about the phase is ignored.
 	s.advance(thawed, copying, func() error {
 		close(s.copying)
 		return nil
@@ -276,7 +301,8 @@ func (s *session) startCopy() state {
 	return s.snapshot()
 }
 
-// advance runs do with mu held if the session is in the phase from. If do fails, the session stops.
+// advance runs do with mu held if the session is in the phase from, and then enters the phase to. If do fails, the
+// session stops.
 func (s *session) advance(from, to phase, do func() error) state {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -318,7 +344,7 @@ func (m *member) release() {
 	}
 }
 
-// storedFor returns what the session has copied, if it belongs to the given point.
+// storedFor returns the partitions that the session has copied, or nil if the session belongs to another point.
 func (s *session) storedFor(id point.ID) map[model.TopicIDPartition]point.Partition {
 	s.mu.Lock()
 	defer s.mu.Unlock()

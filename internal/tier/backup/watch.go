@@ -13,16 +13,20 @@ import (
 	"ottla.dev/ottla/internal/tier/point"
 )
 
+// With daily backups, a store that is unmounted, emptied or no longer accessible would go unnoticed for up to a day,
+// while health reported a recent restore point. So every broker reads the newest point's manifest every few seconds,
+// and reports a health condition if it cannot.
+
 const (
 	// watchInterval is the time between two reads of the newest manifest.
 	watchInterval = 10 * time.Second
-	// lastingFailures is the number of failed reads in a row that are reported. One may be that of a point which has
-	// just expired.
+	// lastingFailures is the number of consecutive failed reads from which the problem is reported. A single failure
+	// may be the read of a point that has just expired.
 	lastingFailures = 2
 )
 
-// watchStore reads the newest manifest until ctx ends, so that a store that is unmounted, emptied or no longer
-// accessible shows long before the next backup fails. Each broker does it, since each has its own mount and keys.
+// watchStore reads the newest manifest periodically until ctx ends. It runs on every broker and not only on the
+// coordinator, since each broker has its own mount and credentials.
 func (s *Service) watchStore(ctx context.Context) {
 	var newest *backupop.Point
 	failures := 0
@@ -31,7 +35,8 @@ func (s *Service) watchStore(ctx context.Context) {
 		if err != nil {
 			continue
 		}
-		// The coordinator forgets a point that has vanished, but only a later one makes up for it.
+		// If the newest point vanishes, the coordinator falls back to an older point or to nil. Keep watching the
+		// vanished point, so that the problem is reported until a later backup has succeeded.
 		if last := status.Last; last != nil && (newest == nil || supersedes(last, newest)) {
 			newest = last
 		}
@@ -50,7 +55,8 @@ func (s *Service) watchStore(ctx context.Context) {
 	}
 }
 
-// supersedes compares both orders, since sequence numbers restart in an emptied store, and clocks can be set back.
+// supersedes reports whether p is later than old, by time or by sequence number. Neither is enough alone: sequence
+// numbers restart in an emptied store, and clocks can be set back.
 func supersedes(p, old *backupop.Point) bool {
 	return p.Time.After(old.Time) || point.ID(p.ID).Sequence() > point.ID(old.ID).Sequence()
 }
@@ -69,7 +75,8 @@ func (s *Service) readManifest(ctx context.Context, p *backupop.Point) error {
 	ctx, cancel := context.WithTimeout(ctx, watchInterval)
 	defer cancel()
 	_, err := s.history.load(ctx, point.ID(p.ID))
-	if errors.Is(err, point.ErrVersion) { // the coordinator was upgraded first
+	// During a rolling upgrade, the coordinator may write a newer format. The store itself works.
+	if errors.Is(err, point.ErrVersion) {
 		return nil
 	}
 	return err

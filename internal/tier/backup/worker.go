@@ -13,8 +13,14 @@ import (
 	"ottla.dev/ottla/internal/tier/point"
 )
 
-// The operations with which the coordinator leads a broker through an attempt. Each takes a step, and
-// returns a state at once. prepareStep and copyStep are repeated until their work is done.
+// This file is the protocol between the coordinator of a backup and the brokers, and its receiving side. The first
+// request of an attempt creates a session (session.go), which pins the broker's partitions against retention and
+// compaction. If the coordinator then died, the pins would stay and the disks would fill. So a session has a lease,
+// which each request extends. A request for a new attempt replaces the session, and inherits the work that is done.
+
+// The operations with which the coordinator leads a broker through an attempt. Each has a step as its request, and
+// responds at once with a state. prepareStep and copyStep are repeated until their work is done. Between freezeStep and
+// thawStep the brokers pause their acknowledgements, so that their log end offsets belong to one instant.
 const (
 	prepareStep = "backup.prepare"
 	freezeStep  = "backup.freeze"
@@ -49,19 +55,20 @@ type state struct {
 	Copied     int   `json:"copied"`
 	Bytes      int64 `json:"bytes"`
 
-	// These are set once everything is stored.
+	// These fields are set once everything is stored. Part locates the broker's list of partitions in the store.
 	Part    *point.Extent `json:"part,omitempty"`
 	Totals  point.Totals  `json:"totals"`
 	Secrets []string      `json:"secrets,omitempty"`
 }
 
-// led says that a broker led a partition throughout its freeze.
+// led reports that a broker led a partition throughout its freeze.
 type led struct {
 	ID          model.TopicIDPartition `json:"id"`
 	LeaderEpoch model.Epoch            `json:"leader_epoch"`
 	Excluded    bool                   `json:"excluded,omitempty"`
 }
 
+// failure returns the response for an error, including whether the coordinator should make another attempt.
 func failure(err error) state {
 	return state{Error: err.Error(), Retry: errors.As(err, new(retriable))}
 }
@@ -74,7 +81,7 @@ type worker struct {
 	tasks  sync.WaitGroup
 
 	mu      sync.Mutex
-	current *session // it stays after its end, for the next attempt to take over what it has stored
+	current *session // kept after its end, so that the next attempt can reuse its uploads
 	closed  bool
 }
 
@@ -102,7 +109,8 @@ func (s *Service) handleSteps() {
 
 var errEnded = retriable{errors.New("its part of the backup has ended")}
 
-// session returns the session of an attempt, and extends its lease. With start, it replaces another one.
+// session returns the session of an attempt, and extends its lease. If the attempt is new and start is set, it stops
+// the current session and starts a new session.
 func (w *worker) session(req step, start bool) (*session, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -115,9 +123,11 @@ func (w *worker) session(req step, start bool) (*session, error) {
 		return old, nil
 	case !start:
 		return nil, retryf("it has restarted, or works for another coordinator")
+	// The ID becomes a part of object keys.
 	case req.Point.Sequence() == 0:
 		return nil, errors.New("malformed ID of a restore point")
 	}
+	// The session outlives the request that starts it.
 	ctx, cancel := context.WithCancel(context.Background())
 	s := &session{worker: w, step: req, cancel: cancel, copying: make(chan struct{})}
 	if old != nil {

@@ -13,8 +13,16 @@ import (
 	"ottla.dev/ottla/internal/tier/point"
 )
 
+// This file is the coordinator's procedure for one restore point: store a marker, have the brokers copy their
+// partitions (attempt.go), store the metadata, and store the manifest, which makes the point exist.
+//
+// Until then, no manifest shows which objects the backup relies on, and retention could delete a remote segment that it
+// is about to name. The marker prevents that: no broker deletes data while a marker has no manifest. A failure at any
+// step thus leaves either a complete point or no point.
+
 const (
-	// The waits between the attempts add up to more than the time after which a dead broker is fenced.
+	// The waits between the attempts add up to more than the time after which a dead broker is fenced, so a backup
+	// survives the failure of a broker.
 	maxAttempts  = 8
 	firstBackoff = 250 * time.Millisecond
 	lastBackoff  = 5 * time.Second
@@ -46,13 +54,15 @@ func (c *coordinator) write(ctx context.Context, report reporter) (*point.Point,
 		return nil, err
 	}
 	if err := point.Commit(ctx, c.cfg.Store, p); err != nil {
-		// The manifest may still appear, so the marker goes on protecting its objects.
+		// A write that has timed out may still take effect. So nothing is discarded, and the marker goes on protecting
+		// the point's objects.
 		return nil, fmt.Errorf("the object store failed: storing the manifest of %s: %w", p.ID, err)
 	}
-	return p, nil // the next pass of expiry deletes the marker, which no longer holds anything
+	// The next pass of expiry deletes the marker, which has no effect once the manifest exists.
+	return p, nil
 }
 
-// begin stores the marker of a new point, and chooses its base.
+// begin stores the marker of a new point, and chooses its base: the previous point, whose data it can reuse.
 func (c *coordinator) begin(ctx context.Context) (*point.Point, error) {
 	found, err := c.history.list(ctx)
 	if err != nil {
@@ -60,6 +70,8 @@ func (c *coordinator) begin(ctx context.Context) (*point.Point, error) {
 	}
 	p := &point.Point{Cluster: c.cfg.ClusterID, History: c.history.self()}
 	c.update(func() { p.ID = point.NewID(found.nextSequence(), c.cfg.Rand.Uint32()) })
+	// Several incarnations (histories) of a cluster can share the prefix, and each deletes only its own objects. So the
+	// owner of the ID is recorded before any other object has that ID.
 	if !found.owns(p.ID) {
 		owner := point.OwnerKey(p.Cluster, p.ID, found.self)
 		if err := objstore.PutBytes(ctx, c.cfg.Store, owner, []byte(found.self)); err != nil {
@@ -80,7 +92,8 @@ func (c *coordinator) begin(ctx context.Context) (*point.Point, error) {
 	return p, nil
 }
 
-// checkMarker returns an error unless the marker has protected the point's objects until now.
+// checkMarker returns an error unless the marker still exists. If another coordinator has removed it as abandoned,
+// objects of the point may have been deleted.
 func (c *coordinator) checkMarker(ctx context.Context, id point.ID) error {
 	marked, err := point.HasNote(ctx, c.cfg.Store, c.markerKey(id))
 	if err == nil && !marked {
@@ -89,7 +102,7 @@ func (c *coordinator) checkMarker(ctx context.Context, id point.ID) error {
 	return err
 }
 
-// discard removes what a failed backup has stored. Whatever remains is left to expiry.
+// discard removes the marker and the data of a failed backup. If that fails, expiry removes them later.
 func (c *coordinator) discard(ctx context.Context, id point.ID) {
 	ctx, cancel := context.WithTimeout(ctx, cleanupTimeout)
 	defer cancel()
@@ -102,7 +115,8 @@ func (c *coordinator) discard(ctx context.Context, id point.ID) {
 	}
 }
 
-// fill stores all that the manifest names, and completes p.
+// fill stores all objects that the manifest names, and completes p. It makes another attempt after a retriable error,
+// such as a change of leader.
 func (c *coordinator) fill(ctx context.Context, p *point.Point, key *point.Key, report reporter) error {
 	backoff := retry.Backoff{First: firstBackoff, Max: lastBackoff, Exact: true}
 	for number := 1; ; number++ {
@@ -155,6 +169,7 @@ func (a *attempt) complete(ctx context.Context, p *point.Point, key *point.Key) 
 		}
 		return e, nil
 	}
+	// Without a key, the secrets are left out of the point.
 	if p.Metadata, err = write("metadata", public); err != nil || key == nil {
 		return err
 	}
