@@ -10,6 +10,12 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
+// When a transaction ends, the coordinator writes a marker to each of its partitions. If a producer could write to
+// orders-3 without the coordinator's knowledge, that partition would get no marker, and its read_committed consumers
+// would wait for ever. So AddPartitionsToTxn stores each partition in the transaction before the first write. Older
+// clients send the request themselves, and the partition's leader only verifies it. With transaction.version 2, the
+// leader adds the partition (KIP-890).
+
 // addition is the version-independent form of an AddPartitionsToTxn request for one transaction.
 type addition struct {
 	id      string
@@ -23,6 +29,7 @@ type addition struct {
 // clients, batching several transactions (KIP-890).
 const addPartitionsByBrokers = 4
 
+// partsOf converts a request of any version to an addition.
 func partsOf(req *kmsg.AddPartitionsToTxnRequest) (a addition) {
 	if req.Version < addPartitionsByBrokers {
 		a = addition{id: req.TransactionalID, by: model.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}}
@@ -59,6 +66,7 @@ func (m *Machine) add(env coord.Env, req *kmsg.AddPartitionsToTxnRequest) coord.
 	code := m.mayAdd(t, a)
 	switch {
 	case code != 0 && req.Version < 2 && code == kerr.ProducerFenced.Code:
+		// Clients know PRODUCER_FENCED only from version 2.
 		code = fenced(false)
 	case code != 0:
 	case a.verify:
@@ -76,14 +84,14 @@ func (m *Machine) add(env coord.Env, req *kmsg.AddPartitionsToTxnRequest) coord.
 	return op.Result
 }
 
-// mayAdd returns the error code if the producer may not add partitions, or 0. While markers are
-// being written, the producer may already be using its next epoch or producer ID, so every producer
-// gets CONCURRENT_TRANSACTIONS and retries.
+// mayAdd returns the error code if the producer may not add partitions, or 0.
 func (m *Machine) mayAdd(t *transaction, a addition) int16 {
 	switch {
 	case a.id == "":
 		return kerr.InvalidRequest.Code
 	case t != nil && t.state.prepared() && !a.verify:
+		// While markers are being written, the producer may already be using its next epoch or producer ID. So this
+		// case precedes the checks of both, and the producer retries instead of being fenced.
 		return kerr.ConcurrentTransactions.Code
 	case t == nil || t.producer != a.by.ID:
 		return kerr.InvalidProducerIDMapping.Code
@@ -95,7 +103,9 @@ func (m *Machine) mayAdd(t *transaction, a addition) int16 {
 	return 0
 }
 
+// addTo adds partitions to the open transaction, and begins a transaction if there is none.
 func (op *operation) addTo(t *transaction, a addition) {
+	// A request that adds nothing new, such as a retry, needs no record.
 	if t.state == ongoing &&
 		!slices.ContainsFunc(a.parts, func(p model.TopicPartition) bool { return !has(t.parts, p) }) {
 		return
@@ -104,7 +114,8 @@ func (op *operation) addTo(t *transaction, a addition) {
 	to.parts = sorted(slices.Concat(t.parts, a.parts))
 	if t.state != ongoing {
 		to.started = op.now()
-		t.began = op.Now // replay carries it over
+		// The record has no monotonic time, so it is set on the old state, from which replay copies it.
+		t.began = op.Now
 	}
 	to.state = ongoing
 	to.updated = op.now()

@@ -10,6 +10,10 @@ import (
 	"ottla.dev/ottla/internal/coord"
 )
 
+// This file has the read-only requests with which an operator finds a hanging transaction (KIP-664). They are served
+// from memory and write no record. A Machine has only the transactional IDs of one partition of __transaction_state, so
+// the broker splits the requests and merges the responses.
+
 // describe handles DescribeTransactions for one transactional ID.
 func (m *Machine) describe(req *kmsg.DescribeTransactionsRequest) coord.Result {
 	id := req.TransactionalIDs[0]
@@ -28,6 +32,7 @@ func (m *Machine) describe(req *kmsg.DescribeTransactionsRequest) coord.Result {
 		out.ProducerID = t.producer
 		out.ProducerEpoch = t.epoch
 		parts := t.parts
+		// Once the outcome is decided, only the partitions that still await their marker are shown.
 		if t.state.prepared() {
 			parts = t.left
 		}
@@ -49,6 +54,7 @@ func (m *Machine) list(env coord.Env, req *List) coord.Result {
 	r := kmsg.NewPtrListTransactionsResponse()
 	for _, id := range slices.Sorted(maps.Keys(m.all)) {
 		t := m.all[id]
+		// Each empty case is a filter that excludes the ID.
 		switch {
 		case len(req.ProducerIDFilters) > 0 && !slices.Contains(req.ProducerIDFilters, t.producer):
 		case len(req.StateFilters) > 0 && !slices.Contains(req.StateFilters, t.state.String()):

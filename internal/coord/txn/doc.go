@@ -10,15 +10,15 @@
 //	  │                     └──────────────── AddPartitions ─────────────────┘ │
 //	  └──────────────────────────────── Init ──────────────────────────────────┘
 //
-// One record holds the complete state of a transactional ID, and every state transition writes a
-// new one. PrepareX (PrepareCommit or PrepareAbort) is the commit point: once it is in the log the
-// outcome is final, and the markers are derived from it, also after a failover. The client
-// therefore gets its response at PrepareX. The markers are written as an effect, whose result comes
-// back as a MarkersWritten request.
+// One record holds the complete state of a transactional ID, and every state transition writes a new record. PrepareX
+// (PrepareCommit or PrepareAbort) is the commit point: once it is in the log the outcome is final. If the coordinator
+// crashes after one of three markers, its successor finds PrepareX and writes the markers again. The client therefore
+// gets its response at PrepareX. The state machine does no I/O itself: it returns an effect that asks the broker to
+// write the markers, and the result comes back as a MarkersWritten request.
 //
 // INV-TXN-1: a producer ID and epoch pair returned to one client is never returned to another.
 // INV-TXN-2: the epoch of a producer ID never decreases. INV-TXN-3: every transaction in PrepareX
 // either has a Markers effect in progress or has markers on all its partitions.
 //
-// A Machine is not safe for concurrent use; its Shard owns it.
+// A Machine is not safe for concurrent use. It belongs to the coord.Shard that runs its partition.
 package txn

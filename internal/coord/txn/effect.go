@@ -6,9 +6,12 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// This file defines the messages between the state machine and the broker's request handlers and
-// marker writer. They are never sent over the network, and implement the request and response
-// interfaces only so that a Shard accepts them.
+// The transaction coordinator is a state machine without I/O, so it can neither write a marker nor get a producer ID
+// from the controller. This file defines the messages with which it has the broker do that. An effect is work that the
+// broker starts once the state machine's records are committed.
+//
+// The messages are never sent over the network. They implement the request and response interfaces only so that a
+// coord.Shard, which runs the state machine of one partition, accepts them.
 
 // Markers is an effect that asks the broker to write the markers of a prepared transaction and then
 // send MarkersWritten to the same Shard. Loaded emits it again for every transaction that is

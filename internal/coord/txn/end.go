@@ -10,6 +10,14 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
+// A transaction ends in two steps. The coordinator first stores the outcome in a PrepareCommit or PrepareAbort record,
+// and responds. The broker then writes a marker to each partition, and the last marker leads to the Complete record. If
+// the coordinator fails after one of three markers, its successor finds the Prepare record and writes the markers
+// again, so the partitions cannot end up with different outcomes.
+//
+// Most cases in this file distinguish a client's retry after a lost response, which must succeed again, from the
+// request of a fenced producer.
+
 // endBumps is the first EndTxn version that implies transaction.version 2.
 const endBumps = 5
 
@@ -78,7 +86,8 @@ func (op *operation) endPlain(req *End, t *transaction) int16 {
 func (op *operation) endBumping(req *End, t *transaction, r *kmsg.EndTxnResponse) int16 {
 	prepared, complete := outcome(req.Commit)
 	current := req.ProducerEpoch == t.epoch
-	rolled := t.ended() && t.previous == req.ProducerID && t.epoch == 0 && req.ProducerEpoch == maxEpoch-1 // a retry after the producer ID rolled over
+	// rolled is a retry of the request that used up the last epoch, after which the producer ID has changed.
+	rolled := t.ended() && t.previous == req.ProducerID && t.epoch == 0 && req.ProducerEpoch == maxEpoch-1
 	retry := rolled || t.ended() && req.ProducerEpoch == t.last && t.last < t.epoch
 	switch {
 	case t.state.prepared():
@@ -92,11 +101,15 @@ func (op *operation) endBumping(req *End, t *transaction, r *kmsg.EndTxnResponse
 		r.ProducerEpoch = t.epoch
 		return 0
 	case retry || t.state != ongoing && req.Commit:
+		// The retry has the opposite outcome, or there is no transaction to commit.
 		return kerr.InvalidTxnState.Code
 	case exhausted(t.epoch) && req.Fresh == none:
 		op.Response = &NeedProducerID{}
 		return 0
 	}
+
+	// The markers still use the old producer ID, with the reserved maximum epoch. If the epochs are exhausted, the new
+	// ID takes effect when the transaction completes.
 	next := int64(none)
 	if exhausted(t.epoch) {
 		next = req.Fresh
@@ -129,6 +142,8 @@ func (op *operation) fence(t *transaction, fresh int64) {
 		op.prepare(t, prepareAbort, bumps, next)
 		return
 	}
+	// Before transaction.version 2, prepare does not bump the epoch, so it is bumped here. Clearing last keeps the old
+	// producer's next request from passing as a retry.
 	from := *t
 	if from.epoch < maxEpoch {
 		from.epoch++
@@ -137,8 +152,9 @@ func (op *operation) fence(t *transaction, fresh int64) {
 	op.prepare(&from, prepareAbort, 0, none)
 }
 
-// prepare writes the transaction's PrepareCommit or PrepareAbort record and emits its markers. It
-// returns the state that the transaction will have once they are written.
+// prepare writes the transaction's PrepareCommit or PrepareAbort record and emits its markers. next is the producer ID
+// to switch to afterwards, or none. prepare returns the state that the transaction will have once the markers are
+// written.
 func (op *operation) prepare(t *transaction, as state, version int16, next int64) transaction {
 	to := *t
 	if t.state != ongoing { // aborting an empty transaction
@@ -183,6 +199,8 @@ func (m *Machine) markersWritten(env coord.Env, req *MarkersWritten) coord.Resul
 	op := m.begin(env, req.TransactionalID)
 	op.Response = kmsg.NewPtrWriteTxnMarkersResponse()
 	t := m.all[req.TransactionalID]
+	// Ignore a report about an earlier transaction, or from before a reload. After a reload the markers are being
+	// written again, and completing early would let such a marker end the producer's next transaction.
 	if t == nil || !t.state.prepared() || t.by() != req.Producer || req.Generation != m.cfg.Generation {
 		return op.Result
 	}

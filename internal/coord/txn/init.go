@@ -7,10 +7,15 @@ import (
 	"ottla.dev/ottla/internal/coord"
 )
 
-// init handles InitProducerId. The caller becomes the producer of the transactional ID, and a
-// higher epoch fences the previous one. A request that includes a producer ID and epoch is
-// recovering from an error (KIP-360); it must come from the current producer or be a retry after a
-// lost response.
+// An application that restarts calls InitProducerId with its transactional ID, while its old instance may still be
+// running. If the old instance has epoch 4, the new instance gets a higher epoch, and requests with epoch 4 are
+// rejected from then on. A transaction that the old instance has left open is aborted first.
+//
+// The state machine cannot allocate producer IDs. When it needs one, it responds with NeedProducerID, and the broker
+// repeats the request with an unused ID in Fresh.
+
+// init handles InitProducerId. A request that includes a producer ID and epoch is recovering from an error (KIP-360);
+// it must come from the current producer or be a retry after a lost response.
 func (m *Machine) init(env coord.Env, req *Init) coord.Result {
 	id := *req.TransactionalID
 	r := kmsg.NewPtrInitProducerIDResponse()
@@ -25,8 +30,10 @@ func (m *Machine) init(env coord.Env, req *Init) coord.Result {
 		r.ErrorCode = kerr.InvalidTransactionTimeout.Code
 	case t == nil:
 		op.initNew(req)
-	case t.state.prepared(): // applies to any producer, since the current one may already be using its next producer ID
+	// This case precedes the check of the producer ID, since the current producer may already be using its next ID.
+	case t.state.prepared():
 		r.ErrorCode = kerr.ConcurrentTransactions.Code
+	// The previous producer ID is accepted only with an exhausted epoch, as in a retry of the request that replaced it.
 	case known && req.ProducerID != t.producer && (req.ProducerID != t.previous || !exhausted(req.ProducerEpoch)):
 		r.ErrorCode = fenced(req.Version >= 4)
 	case t.state == ongoing && exhausted(t.epoch) && op.serverVersion() >= bumps && req.Fresh == none:
@@ -40,6 +47,7 @@ func (m *Machine) init(env coord.Env, req *Init) coord.Result {
 	return op.Result
 }
 
+// initNew gives an unknown transactional ID its first producer ID, with epoch 0.
 func (op *operation) initNew(req *Init) {
 	if req.Fresh == none {
 		op.Response = &NeedProducerID{}
@@ -64,9 +72,11 @@ func (op *operation) initAgain(req *Init, t *transaction, known bool) {
 			to.last = req.ProducerEpoch
 		}
 	case !known:
+		// A new instance takes over. Clearing last keeps the old instance from passing as a retry.
 		to.epoch = t.epoch + 1
 		to.last = none
 	case req.ProducerEpoch == t.epoch:
+		// The current producer bumps its own epoch. Remember the old epoch, to recognize a retry.
 		to.epoch = t.epoch + 1
 		to.last = t.epoch
 	case req.ProducerEpoch == t.last && t.epoch < maxEpoch:

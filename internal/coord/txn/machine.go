@@ -27,7 +27,12 @@ type Config struct {
 	Generation uint64
 }
 
-// Machine is the state of one partition of __transaction_state.
+// Machine is the transaction coordinator for the transactional IDs of one partition of __transaction_state. This file
+// has the entry points through which package coord runs it.
+//
+// A handler does not change the stored state directly. For a commit, Handle returns a PrepareCommit record, and the
+// state changes when that record is passed to Replay. A new leader loads the partition through the same Replay, so it
+// arrives at the same state, and Loaded then resumes the unfinished work.
 type Machine struct {
 	cfg Config
 	all map[string]*transaction // by transactional id
@@ -36,12 +41,12 @@ type Machine struct {
 	// produced.
 	live bool
 
-	// Whether the abort and expiry timers are set (soft state). Each runs only while it has
-	// transactions to check, so an idle partition costs nothing.
+	// aborts and expires are set while the abort timer and the expiry timer are scheduled. Each timer runs only while
+	// it has transactions to check, so an idle partition costs nothing.
 	aborts, expires bool
 
-	// next is the offset after the last record. gaps counts the places before it where records are missing, as
-	// after compaction. No history reaches across one.
+	// next is the offset after the last record. gaps counts the places before it where records are missing, as after
+	// compaction. The history of a producer's outcomes (history.go) starts over after each gap.
 	next model.Offset
 	gaps uint32
 }
@@ -59,6 +64,7 @@ func (m *Machine) Handle(env coord.Env, _ coord.Token, req kmsg.Request, _ coord
 	case *End:
 		return rejectable(m.end(env, req))
 	case *MarkersWritten:
+		// This is not rejectable: the report comes from the broker, and not from a client that would retry it.
 		return m.markersWritten(env, req)
 	case *Resolve:
 		return rejectable(m.resolve(env, req))

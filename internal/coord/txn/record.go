@@ -6,7 +6,8 @@ import (
 	"ottla.dev/ottla/internal/kafka/record"
 )
 
-// Records of __transaction_state, one per transactional ID:
+// This file encodes and replays the records of __transaction_state. They match Apache Kafka's byte for byte. Each
+// record has the complete state of one transactional ID, so compaction needs to keep only the latest:
 //
 //	key    │ int16 0 │ transactional id: string │
 //	value  │ int16 version: 0 or 1 │ producer id: int64 │ epoch: int16 │ timeout, ms: int32 │ state: int8 │
@@ -46,6 +47,7 @@ func appendValue(t *transaction, serverVersion int16) []byte {
 
 // byTopic groups a sorted list of partitions by topic.
 func byTopic(parts []model.TopicPartition) []record.TransactionPartitions {
+	// The slice is not nil, because nil is encoded as the null list of the Empty state.
 	topics := []record.TransactionPartitions{}
 	for _, p := range parts {
 		if n := len(topics); n == 0 || topics[n-1].Topic != p.Topic {
@@ -93,7 +95,8 @@ func parseValue(id string, b []byte) (t transaction, ok bool) {
 	return t, true
 }
 
-// replay applies a record.
+// replay applies a record, both during a load and after this state machine has produced it. It skips a record that it
+// cannot decode, which a newer version may have written.
 func (m *Machine) replay(r coord.Record) {
 	id, ok := parseKey(r.Key)
 	if !ok {
@@ -111,6 +114,9 @@ func (m *Machine) replay(r coord.Record) {
 		delete(m.all, id)
 		return
 	}
+
+	// Derive the fields that the record does not store. Among them is last, the previous epoch, by which a client's
+	// retry is recognized.
 	have := m.all[id]
 	t.history = m.historyAfter(have, &t)
 	if have != nil {
@@ -126,6 +132,7 @@ func (m *Machine) replay(r coord.Record) {
 		t.last = t.before()
 	}
 	t.carried = t.last
+	// Progress on markers is not stored, so all partitions count as lacking their marker.
 	if t.state.prepared() {
 		t.left = t.parts
 	}

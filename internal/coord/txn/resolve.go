@@ -9,8 +9,14 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// An Outcome is what the coordinator can prove about records that may have lost their marker. Brokers send the
-// values to each other.
+// After an unclean election, a partition's leader may have a transaction's records without the marker. The coordinator
+// has already completed that transaction, and will not write the marker again. Leaving the transaction open would block
+// read_committed consumers for ever, and aborting it blindly could drop committed records. So the leader sends the
+// producer ID and epoch of the records, and this file responds with the outcome, as far as the history of that producer
+// (history.go) proves it.
+
+// An Outcome is the coordinator's knowledge about records that may have lost their marker. Brokers send the values to
+// each other, so they must not change.
 type Outcome string
 
 // The outcomes.
@@ -19,13 +25,14 @@ const (
 	Aborted   Outcome = "aborted"
 	// Ongoing means that the transaction is still open, so its marker will come.
 	Ongoing Outcome = "ongoing"
-	// CommittedOrOngoing means that the records belong to the open transaction or to a committed one of the same epoch.
+	// CommittedOrOngoing means that the records belong to the open transaction or to a committed transaction of the
+	// same epoch. Before transaction.version 2, several transactions can share an epoch.
 	CommittedOrOngoing Outcome = "committed-or-ongoing"
 	// Unknown means that the records may have been aborted.
 	Unknown Outcome = "unknown"
 )
 
-// A Doubt identifies records that may have lost their marker.
+// Unresolved identifies a transaction whose records in a partition may have lost their marker.
 type Unresolved struct {
 	Partition  model.TopicPartition `json:"partition"`
 	ProducerID int64                `json:"producerId"`
@@ -48,6 +55,7 @@ type Resolved struct {
 	Outcomes map[Unresolved]Outcome
 }
 
+// resolve handles Resolve. Records have no transactional ID, so it searches all IDs for the requested producers.
 func (m *Machine) resolve(env coord.Env, req *Resolve) coord.Result {
 	byProducer := make(map[int64][]Unresolved)
 	for _, d := range req.Txns {
@@ -63,6 +71,7 @@ func (m *Machine) resolve(env coord.Env, req *Resolve) coord.Result {
 	resp := &Resolved{Outcomes: make(map[Unresolved]Outcome)}
 	op := m.begin(env, "")
 	op.Response = resp
+	// The records of different transactional IDs are independent, and need not share a batch.
 	op.Divisible = true
 	for _, id := range ids {
 		t := m.all[id]
@@ -71,7 +80,7 @@ func (m *Machine) resolve(env coord.Env, req *Resolve) coord.Result {
 	return op.Result
 }
 
-// resolve adds the outcomes of one producer's txns to found. It writes at most one change of the transaction.
+// resolve adds the outcomes of one producer's unresolved transactions to found. It writes at most one change of t.
 func (op *operation) resolve(t *transaction, txns []Unresolved, found map[Unresolved]Outcome) {
 	var mustAbort, mustConfirm bool
 	for _, d := range txns {
@@ -83,16 +92,20 @@ func (op *operation) resolve(t *transaction, txns []Unresolved, found map[Unreso
 	}
 	switch {
 	case mustAbort:
-		// A partition will abort records that may belong to the open transaction, so that must not commit.
+		// A partition will abort records that may belong to the open transaction. That transaction must not commit on
+		// its other partitions, so abort it and fence the producer.
 		op.fence(t, none)
 	case mustConfirm:
-		// A newer coordinator may know more about this epoch, and a Prepare record may not be committed yet. The
-		// response waits for this record, which rules out both.
+		// This coordinator may have been replaced by another that knows more about the epoch, or its Prepare record may
+		// not be committed yet. Writing the unchanged state rules out both, because the response waits until that
+		// record is committed.
 		same := *t
 		op.write(t.previous, &same)
 	}
 }
 
+// outcomeOf combines the ways in which an epoch's transactions have ended with whether the records may belong to the
+// open transaction.
 func outcomeOf(ended endings, mayBeOpen bool) Outcome {
 	switch {
 	case ended == 0 && mayBeOpen:

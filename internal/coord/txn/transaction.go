@@ -11,6 +11,11 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
+// This file has the two types that all handlers of the coordinator use: transaction, the state of one transactional ID,
+// and operation, which collects the records and the response of one request. A handler changes a copy of the
+// transaction and passes it to operation.write. The stored state changes only when that record is replayed, so a
+// request that is rejected because too few replicas are in sync needs no rollback.
+
 // state is the state of a transactional ID. The values are those stored in records.
 type state int8
 
@@ -72,9 +77,10 @@ type transaction struct {
 
 	// The remaining fields are soft state, which the log does not store.
 
-	// last is the previous producer epoch, which identifies a retried request, or -1. carried is
-	// the new value for last, which takes effect only when the next record is replayed. An
-	// operation that is rejected before its record is written therefore changes nothing.
+	// last is the previous producer epoch, or -1. If a commit in epoch 4 has bumped the epoch to 5 and its response was
+	// lost, last identifies the repeated request with epoch 4 as a retry. carried is the new value for last, which
+	// takes effect only when the next record is replayed. An operation that is rejected before its record is written
+	// therefore changes nothing.
 	last, carried int16
 	// left lists the partitions that have no marker yet, sorted. It is valid in the Prepare states.
 	left []model.TopicPartition
@@ -106,11 +112,11 @@ func (t *transaction) before() int16 {
 	return t.epoch - 1
 }
 
-// timedOut reports whether an open transaction has exceeded its timeout. Only for a transaction that
-// an earlier coordinator began does the stored start time matter. If that is in the future, because
-// a clock was wrong, the timeout counts from this coordinator's first check.
+// timedOut reports whether an open transaction has exceeded its timeout.
 func (t *transaction) timedOut(env coord.Env) bool {
 	if t.began.IsZero() {
+		// The transaction was loaded from the log, so only its stored start time is known. If that time is in the
+		// future because a clock was wrong, the timeout counts from this first check.
 		age := max(env.Expiry().Sub(time.UnixMilli(t.started)), 0)
 		t.began = env.Now.Add(-age)
 	}
@@ -157,6 +163,7 @@ type operation struct {
 	m *Machine
 }
 
+// begin starts an operation on the transactional ID id, which is "" if the operation may concern several IDs.
 func (m *Machine) begin(env coord.Env, id string) *operation {
 	return &operation{Env: env, m: m, Result: coord.Result{About: id}}
 }
@@ -167,6 +174,7 @@ func (op *operation) now() int64 { return op.Stamp().UnixMilli() }
 // write adds a record with the transaction's new state. was is the producer ID before the change.
 func (op *operation) write(was int64, t *transaction) {
 	t.previous = was
+	// The record has no field for last, so it reaches replay through the current state.
 	if have := op.m.all[t.id]; have != nil {
 		have.carried = t.last
 	}

@@ -18,19 +18,23 @@ import (
 	"ottla.dev/ottla/internal/tier/point"
 )
 
-// Each node of a restore writes two notes (point.Note), under the prefix of the old cluster:
+// A cluster is restored by running a command on each node, and the nodes do not communicate. If node 1 took the newest
+// restore point at 10:00 and node 2 a newer point at 10:05, their replicas would differ. So the first node stores all
+// its choices as an Agreement, and the later nodes adopt it.
+//
+// Each node writes two small objects (point.Note), under the prefix of the old cluster:
 //
 //	OLD/restore/NEW/NODE.claim   the Agreement, before the node writes to its disks
 //	OLD/restore/NEW/NODE.done    the same, when they are complete
 //
-// Stores do not reliably support conditional writes. So a node writes its claim and then lists the claims,
-// and withdraws if a rival restore has appeared. Of two rivals, at least the later one sees the other.
+// Stores do not reliably support conditional writes. So a node writes its claim, then lists the claims, and withdraws
+// if a competing restore has appeared. Of two nodes that start at once, at least the later sees the other's claim.
 const (
 	claimSuffix = ".claim"
 	doneSuffix  = ".done"
 
-	// agreementVersion is the version that this release writes, and the highest that it reads. A release that knows
-	// only a lower one would give its node other metadata.
+	// agreementVersion is the version that this release writes, and the highest that it reads. A release must reject a
+	// higher version, because it would derive other metadata for its node than the other nodes have.
 	agreementVersion = 3
 
 	// joinWindow is how long after its last activity an unfinished restore is continued by other nodes.
@@ -47,14 +51,15 @@ type Agreement struct {
 	Created time.Time       `json:"created"`
 	Layout
 
-	// Parent is the history of the point. It is empty before version 3.
+	// Parent is the history (the incarnation of the old cluster) that wrote the point. It is empty before version 3.
 	Parent history.ID `json:"parent,omitempty"`
 	// Rehearsal is set if the new cluster runs no connector and writes no point.
 	Rehearsal bool `json:"rehearsal,omitempty"`
-	// Elsewhere is set if no controller has the address of an old one, so that the old cluster may still run.
+	// Elsewhere is set if no new controller has the address of an old controller, so that the old cluster may still
+	// run.
 	Elsewhere bool `json:"elsewhere,omitempty"`
 
-	// Topics limits the restore to these topics and the internal ones, unless it is empty.
+	// Topics limits the restore to these topics and the internal topics, unless it is empty.
 	Topics []string `json:"topics,omitempty"`
 	// Secrets is set if the point's encrypted secrets are restored.
 	Secrets bool `json:"secrets"`
@@ -68,7 +73,8 @@ type Agreement struct {
 	Tiering bool `json:"tiering"`
 	// Store is the cluster-wide store of the new cluster, or nil.
 	Store *config.Store `json:"store,omitempty"`
-	// Leap is nil if offsets are reused.
+	// Leap has the offsets, epochs and IDs at which the new cluster continues, beyond all that the old cluster can have
+	// used. It is nil if offsets are reused.
 	Leap *gap.Leap `json:"leap,omitempty"`
 
 	// These properties apply only if the number of brokers changes.
@@ -134,6 +140,7 @@ func listAttempts(ctx context.Context, store objstore.Store, source model.Cluste
 		if !known {
 			t = &attempt{Agreement: Agreement{Cluster: model.ClusterID(cluster), Source: source}}
 		}
+		// All notes of a restore have the same Agreement, so one readable note is enough.
 		if !known || t.unreadable != nil {
 			text, err := objstore.GetBytes(ctx, store, note.Key)
 			if errors.Is(err, objstore.ErrNotFound) { // the claim was just withdrawn
@@ -175,13 +182,15 @@ func (t *attempt) decode(key string, text []byte) error {
 	return nil
 }
 
-// mayBeOpen reports whether an attempt that cannot be read may await further nodes. A single node writes no claim.
+// mayBeOpen reports whether an attempt that cannot be read may await further nodes. An attempt without claims does not:
+// it is the restore of a single node, which writes only the done note.
 func (t *attempt) mayBeOpen(now time.Time) bool {
 	hasClaim := len(t.keys) > len(t.done)
 	return t.unreadable != nil && hasClaim && now.Sub(t.active) < joinWindow
 }
 
-// checkNoHiddenRestore returns an error if a new restore could split the nodes from those of one that cannot be read.
+// checkNoHiddenRestore returns an error if a recent restore of several nodes cannot be read. That restore may have
+// prepared some of the nodes, and a new restore would put the remaining nodes into another cluster.
 func (p *Plan) checkNoHiddenRestore() error {
 	for _, t := range p.found.attempts {
 		if len(p.Nodes()) > 1 && t.mayBeOpen(time.Now()) {

@@ -14,24 +14,28 @@ import (
 	"ottla.dev/ottla/internal/tier/point"
 )
 
-// An appender appends batches that already have their offsets to a log, many in one write.
+// An appender writes restored batches, which already have their offsets, to a log of a stopped node. It appends them as
+// a follower would, many in one write, so the log builds its own indexes and producer state.
+//
+// The batches need not be contiguous. If the backup has the offsets 0 to 9 and 20 to 29, the appender can cover 10 to
+// 19 with an empty batch (a placeholder), so that the broker does not take the log for corrupt.
 type appender struct {
 	log *storage.Log
-	// dense fills gaps with empty batches, because a gap means corruption in a log that is not compacted.
-	// A topic has gaps if its cleanup.policy was changed.
+	// dense fills gaps with empty batches, because a gap means corruption in a log that is not compacted. Such a topic
+	// has gaps if it was once compacted, or if the backup has lost records.
 	dense bool
 
-	begun   bool
-	next    model.Offset
-	epoch   model.Epoch // of the last batch
-	pending [][]byte    // each is one or more batches
+	begun   bool         // the start offset of the log is set
+	next    model.Offset // the log end offset, including the pending batches
+	epoch   model.Epoch  // of the last batch
+	pending [][]byte     // each is one or more batches
 }
 
 func newAppender(log *storage.Log, c storage.LogConfig) *appender {
 	return &appender{log: log, dense: !c.Compact, epoch: model.NoEpoch}
 }
 
-// continueAt truncates a log that has batches below an offset, and continues there.
+// continueAt truncates the log of an interrupted restore to the offset end, and continues there.
 func (a *appender) continueAt(end model.Offset) error {
 	if err := a.log.TruncateTo(end); err != nil {
 		return err
@@ -62,6 +66,7 @@ func (a *appender) begin(start model.Offset) error {
 
 // add queues a batch, which must stay valid until the next flush.
 func (a *appender) add(b batch.Batch) {
+	// A placeholder gets the leader epoch of the batch before it. At the start of the log, it gets the epoch of b.
 	if a.epoch == model.NoEpoch {
 		a.epoch = b.LeaderEpoch()
 	}
@@ -73,14 +78,14 @@ func (a *appender) add(b batch.Batch) {
 	a.epoch = b.LeaderEpoch()
 }
 
-// addNext appends a new batch at the end of the log.
+// addNext queues a batch that the restore has created, such as a transaction marker, and gives it the next offset.
 func (a *appender) addNext(b batch.Batch, epoch model.Epoch) {
 	b.SetBaseOffset(a.next)
 	b.SetLeaderEpoch(epoch)
 	a.add(b)
 }
 
-// skipTo advances the end of the log to an offset.
+// skipTo queues placeholders that advance the end of the log to an offset.
 func (a *appender) skipTo(offset model.Offset) {
 	if offset > a.next {
 		a.pending = append(a.pending, storage.AppendPlaceholders(nil, a.next, offset, a.epoch))
@@ -88,6 +93,7 @@ func (a *appender) skipTo(offset model.Offset) {
 	}
 }
 
+// flush appends the pending batches, waits until they are written, and returns the first error.
 func (a *appender) flush() error {
 	var written sync.WaitGroup
 	var appends []*storage.Append

@@ -13,28 +13,34 @@ import (
 	"ottla.dev/ottla/internal/tier/point"
 )
 
+// A restore turns Kafka back in time, but not the systems at the other end of its connectors. A restored sink may write
+// records to a production database a second time. So the plan lists the connectors that the new cluster will have, and
+// the user can check them before starting it. This file finds them by replaying Connect's config topics from the
+// restore point.
+
 const (
 	// maxConfigBytes is far above the size of a config topic. It keeps the plan from reading users' large topics.
 	maxConfigBytes = 256 << 20
-	// maxForeignRecords is how many records without a key of Connect show that a topic is not its config topic.
+	// maxForeignRecords is the number of consecutive records without a key of Connect after which a topic is taken for
+	// a user's topic, and not read further.
 	maxForeignRecords = 100
 )
 
 var errNoConfigTopic = errors.New("not a config topic of Connect")
 
-// Connector is a connector that the new cluster has. The system at its other end is not turned back.
+// Connector describes a connector that the new cluster has.
 type Connector struct {
 	Name  string `json:"name"`
 	Class string `json:"class"`
 	Sink  bool   `json:"sink"`
 }
 
-// Connectors returns the connectors in the point, by name. After an error, it returns those that it could read.
-//
-// Like a backup, it recognizes Connect's config topics by their form: the workers may be any number of groups,
-// and only they know their topics' names.
+// Connectors returns the connectors in the point, sorted by name. With an error, it also returns the connectors that it
+// could read.
 func (p *Plan) Connectors(ctx context.Context) (all []Connector, failed error) {
 	for _, part := range p.Partitions {
+		// Only the Connect workers know the names of their config topics, and there may be several groups of workers.
+		// So, as in a backup, every compacted topic with one partition is a candidate.
 		topic, _ := p.New.TopicByID(part.TopicID)
 		_, hasMore := topic.Partition(1)
 		if hasMore || model.InternalTopic(part.Topic) || part.Bytes() > maxConfigBytes {
@@ -85,6 +91,7 @@ func (c *connectorConfigs) replay(r batch.Record) error {
 	if kind != connecttopic.KeyConnector {
 		return nil
 	}
+	// The last record of a connector counts. A tombstone has no class, and so leaves the connector deleted.
 	delete(c.byName, name)
 	config := connecttopic.ParseConfig(r.Value)
 	if class := config["connector.class"]; class != "" {

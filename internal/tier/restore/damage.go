@@ -12,6 +12,11 @@ import (
 	"ottla.dev/ottla/internal/tier/point"
 )
 
+// A restore never loses data silently: if objects of the backup are missing or corrupt, it fails with a list of the
+// losses, unless the user accepts them with --skip-damaged. This file has that rule, and two indirect kinds of loss.
+// Intact records are lost if the damage hides whether their transaction was committed. And if the manifest of the 11:00
+// restore point is corrupt, falling back to the point of 10:00 loses an hour.
+
 // LossError means that a restore has losses, and SkipDamaged is not set. It wraps a *point.DamageError.
 type LossError struct{ point.DamageError }
 
@@ -33,7 +38,8 @@ func checkLosses(damage []point.Damage, accepted bool) error {
 // KnownDamage returns the damage that was found before any records were read.
 func (p *Plan) KnownDamage() []point.Damage { return slices.Concat(p.Skipped, p.source.lost) }
 
-// doubt returns the loss of a producer's records in [start, end), whose outcome other damage hides.
+// lostTransaction returns the loss of a producer's records in [start, end). The records are intact, but the damage
+// cause hides the outcome of their transaction.
 func lostTransaction(tp model.TopicPartition, producerID int64, start, end model.Offset, cause point.Damage) point.Damage {
 	return point.Damage{
 		Lost:        point.LostTransaction,
@@ -47,7 +53,7 @@ func lostTransaction(tp model.TopicPartition, producerID int64, start, end model
 	}
 }
 
-// inDoubt reports whether a batch belongs to a transaction that the damage lists.
+// inLostTransaction reports whether a batch belongs to a transaction that the damage lists as lost.
 func inLostTransaction(damage []point.Damage, b batch.Batch) bool {
 	return b.Transactional() && slices.ContainsFunc(damage, func(d point.Damage) bool {
 		return d.Lost == point.LostTransaction && d.Transaction.ProducerID == b.Producer().ID &&
@@ -55,8 +61,8 @@ func inLostTransaction(damage []point.Damage, b batch.Batch) bool {
 	})
 }
 
-// excuseTransactionState marks the damage of __transaction_state as harmless, for a restore of single topics. It
-// affects them only through their open transactions, which are listed separately.
+// ignoreTxnStateDamage marks the damage of __transaction_state as harmless, for a restore of single topics. That damage
+// affects the topics only through their open transactions, which are listed separately.
 func ignoreTxnStateDamage(damage []point.Damage) {
 	for i, d := range damage {
 		if d.Topic == model.TxnTopic {
@@ -69,6 +75,7 @@ func ignoreTxnStateDamage(damage []point.Damage) {
 func SkippedPoints(
 	ctx context.Context, store objstore.Store, chosen *point.Point, sel Selector,
 ) (skipped []point.Damage, _ error) {
+	// The user has named the time of this very point.
 	if sel.At.Truncate(time.Second).Equal(chosen.Time.Truncate(time.Second)) {
 		return nil, nil
 	}
@@ -82,7 +89,8 @@ func SkippedPoints(
 	}
 	for _, id := range ids {
 		owner, known := owners[id]
-		ofOtherHistory := known && owner != chosen.History.ID // Choose has ruled that one out
+		// A point of another history (another incarnation of the cluster) is no loss, because Choose has ruled it out.
+		ofOtherHistory := known && owner != chosen.History.ID
 		if id.Sequence() <= chosen.ID.Sequence() || ofOtherHistory {
 			continue
 		}
@@ -97,7 +105,9 @@ func SkippedPoints(
 			damage.Cause = "needs a later release"
 		case errors.Is(err, point.ErrCorrupt):
 			damage.Cause = "is corrupt"
-		default: // the selector has passed over a readable point, so it means no later one
+		// The store has failed, or this point is readable. If the selector has passed over a readable point, it cannot
+		// mean an even later point.
+		default:
 			return skipped, err
 		}
 		skipped = append(skipped, damage)

@@ -15,6 +15,13 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
+// This file protects a node's directories during a restore, against two mistakes. A node that started after an
+// interrupted restore would serve half of its logs as if they were complete. And a restore that was pointed at the
+// directories of a live node would destroy its data.
+//
+// So a restore first puts a marker file into each directory, which must be empty, and removes the markers last. A node
+// does not start while a marker exists, and a restore deletes data only in a directory that has a marker.
+
 // MarkerName is the file that is in each directory of a node until its restore is complete. It holds the
 // ID of the new cluster. Package storage ignores it, like other hidden files.
 const MarkerName = ".restore-incomplete"
@@ -42,16 +49,17 @@ func samePath(a, b string) bool { return filepath.Clean(a) == filepath.Clean(b) 
 type disks struct {
 	fs    vfs.FS
 	paths []string
-	// marked is the new cluster of an interrupted restore, or "".
+	// marked is the cluster ID in the markers of an interrupted restore, or "".
 	marked model.ClusterID
 	// complete is set if that restore was interrupted while it removed its markers.
 	complete bool
 	// interrupted describes that restore if it can be continued, or is nil.
 	interrupted *nodeState
-	// occupied describes a directory that has data, or is nil.
+	// occupied is the error for a directory that has data and no marker, or nil.
 	occupied error
 }
 
+// inspectDisks reads the state of a node's directories. It changes nothing.
 func inspectDisks(fsys vfs.FS, s *config.Config) (*disks, error) {
 	d := &disks{fs: fsys, paths: directoriesOf(s)}
 	var unmarked []string
@@ -75,6 +83,7 @@ func inspectDisks(fsys vfs.FS, s *config.Config) (*disks, error) {
 			continue
 		}
 		meta, err := format.PeekMeta(fsys, dir)
+		// An unmarked directory of the same new cluster means that the restore was already removing its markers.
 		if err == nil && d.marked != "" && meta.ClusterID == d.marked {
 			d.complete = true
 			continue
@@ -105,7 +114,8 @@ func contents(fsys vfs.FS, dir string) ([]string, error) {
 	return names, err
 }
 
-// mark marks all directories for a restore, and removes what it cannot use of an interrupted one.
+// mark puts the marker into all directories. It removes the files of an interrupted restore, unless this restore
+// continues it.
 func (d *disks) mark(cluster model.ClusterID) error {
 	resumes := d.interrupted != nil && d.marked == cluster
 	for _, dir := range d.paths {
@@ -130,12 +140,14 @@ func (d *disks) markOne(dir string, cluster model.ClusterID, resumes bool) error
 		return err
 	}
 	marker := filepath.Join(dir, MarkerName)
+	// Check again under the lock, before anything is deleted.
 	if _, err := d.fs.Stat(marker); err != nil && len(names) > 0 {
 		return errors.New("the directory was filled after the restore had been planned")
 	}
 	obsolete := append([]string{stateName, journalName}, names...)
 	if resumes {
-		obsolete = []string{model.TopicPartition{Topic: model.MetadataTopic}.String()} // it is written in one step
+		// The partitions can be continued. The metadata log is written in one step, so it starts over.
+		obsolete = []string{model.TopicPartition{Topic: model.MetadataTopic}.String()}
 	}
 	for _, name := range obsolete {
 		if err := d.fs.RemoveAll(filepath.Join(dir, name)); err != nil {
@@ -145,7 +157,8 @@ func (d *disks) markOne(dir string, cluster model.ClusterID, resumes bool) error
 	return vfs.WriteFileSync(d.fs, marker, []byte(cluster+"\n"), 0o644)
 }
 
-// unmark lets the node start.
+// unmark removes the markers, which lets the node start. The progress files go last, because a run that is interrupted
+// between two markers still needs them.
 func (d *disks) unmark() error {
 	for _, dir := range d.paths {
 		if err := d.fs.Remove(filepath.Join(dir, MarkerName)); err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -8,13 +8,13 @@
 //
 //	NewPlan ──▶ Plan.Execute: agree ─▶ mark directories ─▶ partitions ─▶ metadata ─▶ remove marks
 //
-// The prepared directories look as if the cluster had been shut down cleanly. A point is a state
-// that the old cluster had at one instant, so it only has to be settled:
+// The prepared directories look as if the cluster had been shut down cleanly. A point is a state that the old cluster
+// had at one instant, with transactions and clients still active. The restore "settles" it:
 //
 //   - Open transactions get their markers: commit if the coordinator had decided so, else abort.
 //   - Transactional IDs get new producer IDs, and groups lose their members. This fences the old clients.
-//   - Leader epochs, offsets, producer IDs and schema IDs leap past those that the old cluster can have used
-//     after the point; see gap.Leap.
+//   - Leader epochs, offsets, producer IDs and schema IDs jump past the values that the old cluster can have used after
+//     the point, because clients and other systems may remember these values; see gap.Leap.
 //
 // Settling only appends to a log, so records keep their offsets. A directory holds MarkerName until
 // the node is complete. A node does not start on such a directory, and only such a directory is

@@ -18,10 +18,16 @@ import (
 	"ottla.dev/ottla/internal/tier/point"
 )
 
+// This file carries out the restore of one stopped node. Claim makes sure that all nodes follow the same plan, through
+// objects in the store (agreement.go). Execute then marks the directories as incomplete, writes the replicas and the
+// metadata, reports in the store that the node is done, and removes the marks. If the command is killed at 90 %, the
+// marks keep the node from starting with partial logs, and the next run continues from its journal.
+
 const (
 	parallelCopies = 8
 
-	// A node that meets a rival restore withdraws, waits for a random time and plans again.
+	// A node that finds a competing restore withdraws its claim, waits for a random time and plans again. It then
+	// normally joins the other restore.
 	claimRounds  = 8
 	claimBackoff = 800 * time.Millisecond
 )
@@ -37,8 +43,8 @@ type Result struct {
 	Replicas int
 	// Committed and Aborted count the markers that ended the transactions that were open at the point.
 	Committed, Aborted int64
-	// Damage is what the node has found in its own replicas, and in what all nodes read. The restore is complete
-	// unless one of them is a loss.
+	// Damage is the damage that the node has found in its own replicas, and in the objects that all nodes read. The
+	// restore is complete unless an entry is a loss.
 	Damage []point.Damage
 }
 
@@ -71,7 +77,8 @@ func Claim(ctx context.Context, req *Request) (*Plan, error) {
 	}
 }
 
-// checkSkipped keeps a new restore from passing over a later point unnoticed.
+// checkSkipped returns a *LossError if a new restore passes over a later point whose manifest is unreadable, unless the
+// user has accepted losses.
 func (p *Plan) checkSkipped(ctx context.Context) (err error) {
 	if p.Joins {
 		return nil
@@ -82,6 +89,7 @@ func (p *Plan) checkSkipped(ctx context.Context) (err error) {
 	return checkLosses(p.Skipped, p.req.SkipDamaged)
 }
 
+// claim stores the node's claim, and returns errRival if another restore of the same nodes is under way.
 func (p *Plan) claim(ctx context.Context) error {
 	if len(p.Nodes()) == 1 || p.disks.marked == p.Cluster {
 		return nil // there is no other node to agree with, or the claim has already succeeded
@@ -90,6 +98,7 @@ func (p *Plan) claim(ctx context.Context) error {
 	if err := p.put(ctx, store, p.Node, claimSuffix); err != nil {
 		return err
 	}
+	// The listing follows the write, so of two nodes that claim at once, at least the later sees the other.
 	found, err := NewInventory(ctx, store, p.Source)
 	if err != nil {
 		return err
@@ -108,6 +117,7 @@ func (p *Plan) claim(ctx context.Context) error {
 //
 // Execute copies all that is intact before it returns a *LossError, so the error lists all damage.
 func (p *Plan) Execute(ctx context.Context, progress Progress) (Result, error) {
+	// An earlier run has written everything, and was interrupted while it removed the marks.
 	if p.disks.complete {
 		result := Result{Replicas: len(p.local())}
 		if p.disks.interrupted != nil {
@@ -123,6 +133,7 @@ func (p *Plan) Execute(ctx context.Context, progress Progress) (Result, error) {
 	return result, err
 }
 
+// execute is Execute while the point is protected from expiry.
 func (p *Plan) execute(ctx context.Context, progress Progress) (Result, error) {
 	if err := p.pin(ctx); err != nil {
 		return Result{}, err
@@ -136,6 +147,7 @@ func (p *Plan) execute(ctx context.Context, progress Progress) (Result, error) {
 	result, err := p.fill(ctx, progress)
 	result.Damage = slices.Concat(p.Skipped, result.Damage)
 	if err == nil {
+		// Save the damage, so that a run which only removes the remaining marks can still report it.
 		err = p.saveState(result.Damage)
 	}
 	if err == nil {
@@ -167,7 +179,8 @@ func (p *Plan) fill(ctx context.Context, progress Progress) (result Result, err 
 	s := p.req.Settings
 	var logDirs []*storage.LogDir
 	for _, path := range p.disks.paths {
-		// The directory gets its own ID while it is opened. Later IDs name deleted logs, and must differ.
+		// OpenLogDir takes the directory's ID from newID. For the metadata log directory, that must be the ID which all
+		// controllers derive for this voter. Later calls name deleted logs, and must return distinct IDs.
 		opened := false
 		newID := func() model.UUID {
 			if !opened && path == s.MetadataLogDir() {
@@ -188,6 +201,7 @@ func (p *Plan) fill(ctx context.Context, progress Progress) (result Result, err 
 		}
 		opened = true
 		defer func() { err = cmp.Or(err, dir.Close(restoredBrokerEpoch)) }()
+		// A separate metadata.log.dir gets no partitions.
 		if slices.ContainsFunc(s.LogDirs(), func(logDir string) bool { return samePath(logDir, path) }) {
 			logDirs = append(logDirs, dir)
 		}
@@ -225,8 +239,8 @@ type replica struct {
 	damage []point.Damage
 }
 
-// spread assigns the node's partitions to its log directories, each to the one with the fewest bytes. It
-// returns them largest first.
+// spread assigns each of the node's partitions to the log directory with the fewest bytes so far, and returns the
+// replicas, largest first. It fails before the copy starts if a directory lacks the space.
 func (w *writer) spread(dirs []*storage.LogDir) ([]*replica, error) {
 	const emptyLogBytes = 16 << 10 // the blocks of a partition's directory and files
 	parts := w.local()
@@ -236,6 +250,7 @@ func (w *writer) spread(dirs []*storage.LogDir) ([]*replica, error) {
 	needed := make([]int64, len(dirs))
 	for _, part := range parts {
 		i := slices.Index(assigned, slices.Min(assigned))
+		// A log that an interrupted run has started stays in its directory.
 		if begun := slices.IndexFunc(dirs, func(d *storage.LogDir) bool { return d.Has(part.Name()) }); begun >= 0 {
 			i = begun
 		}
@@ -253,6 +268,8 @@ func (w *writer) spread(dirs []*storage.LogDir) ([]*replica, error) {
 	return replicas, nil
 }
 
+// writePartitions writes all replicas of a broker, and then checks that their losses are accepted and match the losses
+// that the other brokers have found.
 func (p *Plan) writePartitions(ctx context.Context, dirs []*storage.LogDir, progress Progress) (_ Result, err error) {
 	j, err := openJournal(p.req.FS, p.disks.file(journalName))
 	if err != nil {
@@ -271,7 +288,7 @@ func (p *Plan) writePartitions(ctx context.Context, dirs []*storage.LogDir, prog
 		return Result{}, err
 	}
 	for _, dir := range dirs {
-		// Without this, consumers would see no records until the followers have joined the ISR.
+		// Without stored high watermarks, consumers would see no records until the followers have joined the ISR.
 		highWatermarks := map[model.TopicPartition]model.Offset{}
 		for _, r := range replicas {
 			if r.dir == dir {
@@ -320,7 +337,8 @@ type meter struct {
 	report      Progress
 }
 
-// expect counts the work on a partition, which goes up to an offset.
+// expect adds a partition's bytes up to the offset end to the total, and counts the bytes before the checkpoint as
+// done.
 func (m *meter) expect(p point.Partition, at checkpoint, end model.Offset) {
 	m.total += bytesBetween(p, at.From, end)
 	m.done += bytesBetween(p, at.From, at.Next)
@@ -332,6 +350,7 @@ func (m *meter) add(size int64) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	// The total is an estimate, and some ranges are read twice.
 	m.done = min(m.done+size, m.total)
 	m.report(m.done, m.total)
 }

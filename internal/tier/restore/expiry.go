@@ -16,19 +16,27 @@ import (
 	"ottla.dev/ottla/internal/tier/segment"
 )
 
+// Restored records keep their timestamps. If a backup from ten days ago is restored into a topic with a retention of
+// seven days, the broker deletes the records within minutes of its start. This file predicts such deletions, so that
+// the plan can warn of them, and selects the topics that get unlimited retention if the user sets Request.NoExpiry.
+
 const (
-	// expiryHorizon is the time that an operator needs at least, to start the cluster and its consumers.
+	// expiryHorizon is how far ahead the prediction looks: an operator needs at least that long to start the cluster
+	// and its consumers.
 	expiryHorizon = time.Hour
-	// peekBytes of a piece hold the header of its first batch with records, also after some placeholders.
+	// peekBytes is how much is read of a stored run of batches to find the header of its first batch with records,
+	// which may follow some empty batches.
 	peekBytes = 4 << 10
 )
 
-// sqlReportsTopic has the periodic reports of the SQL runners, of which only the last matter.
+// sqlReportsTopic has the periodic reports of the SQL runners. Only the latest reports matter, so their expiry is no
+// loss.
 const sqlReportsTopic = "_ottla_sql_status"
 
 // keepsForEver reports whether the restore gives a topic retention.ms=-1.
 func (a *Agreement) keepsForEver(topic string) bool {
-	// An earlier release, which records no parent, has made no exception on the nodes that it has prepared.
+	// An Agreement without a Parent comes from an earlier release, which does not exempt that topic. All nodes must get
+	// the same metadata, so this node does not exempt it either.
 	exempt := topic == sqlReportsTopic && a.Parent != ""
 	return a.NoExpiry && a.restores(topic) && !model.InternalTopic(topic) && !exempt
 }
@@ -58,7 +66,8 @@ func (t *Topic) Expiries(ctx context.Context, settings config.Topic) ([]Expiry, 
 	return t.source.expiries(ctx, t.Partitions, func(string) config.Topic { return settings })
 }
 
-// expiries needs only the start of each partition, because retention deletes nothing after a record that it keeps.
+// expiries returns the imminent deletions in the given partitions, by topic. It reads only the start of each partition,
+// because retention deletes nothing after a record that it keeps.
 func (s *source) expiries(
 	ctx context.Context, parts []point.Partition, settingsOf func(topic string) config.Topic,
 ) ([]Expiry, error) {
@@ -108,7 +117,8 @@ func (e Expiry) merged(other Expiry) Expiry {
 	return e
 }
 
-// excessBytes is 0 for less than a segment, because retention deletes whole segments.
+// excessBytes returns by how much a partition exceeds retention.bytes. An excess of less than a segment counts as 0,
+// because retention deletes whole segments.
 func excessBytes(p point.Partition, settings config.Topic) int64 {
 	excess := p.Bytes() + p.TieredBytes() - settings.RetentionBytes
 	if settings.RetentionBytes < 0 || excess < int64(settings.SegmentBytes) {
@@ -148,6 +158,7 @@ func (s *source) oldestTimestamp(ctx context.Context, p point.Partition) (_ int6
 // firstTimestamp returns the largest timestamp of the first batch with records whose header is in data.
 func firstTimestamp(data []byte) (_ int64, found bool) {
 	for b, err := range batch.All(data) {
+		// data may end within a batch, but the header is enough.
 		hasHeader := err == nil || (errors.Is(err, batch.ErrShort) && len(b) >= batch.HeaderSize)
 		if hasHeader && b.Count() > 0 && !b.Control() {
 			return b.MaxTimestamp(), true

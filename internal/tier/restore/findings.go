@@ -14,11 +14,12 @@ import (
 	"ottla.dev/ottla/internal/tier/point"
 )
 
-// findings has all that a node's logs depend on besides the Agreement and the point: a description of the damage, for
-// each subject that the node has read.
+// findings describes the losses that one broker has found in a restore point, by subject, such as a partition's name.
+// Apart from the point and the options that all nodes share, the restored logs depend only on these losses.
 //
-// An object can be damaged or repaired between the runs of two nodes. Their replicas would then differ for ever, since
-// replication compares only offsets and epochs. So each broker stores its findings, and compares them with the others'.
+// Suppose that node 1 is restored, an object is then corrupted, and node 2 is restored with --skip-damaged. Node 2 has
+// a gap where node 1 has records, and replication never notices, since it compares only offsets and epochs. So each
+// broker stores its findings in the object store, and fails if they contradict the findings of another broker.
 type findings map[string]string
 
 const noLoss = "no loss"
@@ -28,7 +29,7 @@ func (w *writer) findings(replicas []*replica) findings {
 	for _, r := range replicas {
 		f[r.Name().String()] = describeLosses(r.damage)
 	}
-	// A lost part also changes the metadata and __ottla_tier.
+	// A lost list of partitions also changes the metadata and __ottla_tier.
 	f["the list of partitions"] = describeLosses(w.source.lost)
 	for tp, end := range w.remoteEnds {
 		f["the remote segments of "+tp.String()] = fmt.Sprintf("no damage before offset %d", end)
@@ -36,7 +37,8 @@ func (w *writer) findings(replicas []*replica) findings {
 	return f
 }
 
-// describeLosses leaves out the objects and causes, which do not change a log.
+// describeLosses returns a comparable text for the losses. It leaves out the objects and causes, which do not change a
+// log.
 func describeLosses(damage []point.Damage) string {
 	var losses []string
 	for _, d := range point.SortDamage(damage) {
@@ -54,12 +56,12 @@ func (a *Agreement) findingsPrefix() string {
 	return fmt.Sprintf("%s/findings/%s/", a.Source, a.Cluster)
 }
 
-// agreeOn stores the node's findings, and returns an error if those of another node contradict them.
+// agreeOn stores the node's findings, and returns an error if the findings of another node contradict them.
 func (p *Plan) agreeOn(ctx context.Context, own findings) error {
 	if len(p.Brokers) == 1 {
 		return nil
 	}
-	// Findings that are rejected are not stored, so the node can try again after a repair.
+	// Compare before storing, so that a rejected node leaves nothing behind and can try again after a repair.
 	stored, err := p.compareFindings(ctx, own)
 	if err != nil || stored {
 		return err
@@ -71,12 +73,13 @@ func (p *Plan) agreeOn(ctx context.Context, own findings) error {
 	if err := objstore.PutBytes(ctx, p.req.Store, fmt.Sprint(p.findingsPrefix(), p.Node), text); err != nil {
 		return err
 	}
-	// Of two nodes that finish together, at least the later one sees the other.
+	// Compare again after storing: of two nodes that finish together, at least the later then sees the other.
 	_, err = p.compareFindings(ctx, own)
 	return err
 }
 
-// compareFindings also reports whether an earlier run on this node has stored its findings.
+// compareFindings returns ErrDiverged if any stored findings differ from own on a subject that both have. It also
+// reports whether an earlier run on this node has stored its findings.
 func (p *Plan) compareFindings(ctx context.Context, own findings) (stored bool, _ error) {
 	for object, err := range p.req.Store.List(ctx, p.findingsPrefix()) {
 		if err != nil {

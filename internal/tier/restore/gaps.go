@@ -17,11 +17,20 @@ import (
 	"ottla.dev/ottla/internal/tier/point"
 )
 
+// Suppose that a backup ends at offset 100, and the cluster reached 150 before it was lost. A sink that has stored
+// "done up to 150" in its database would skip the first 50 new records if the restored partition continued at 100.
+// Leader epochs, producer IDs and schema IDs can get a second meaning in the same way.
+//
+// So a restore makes all these counters jump beyond any value that the old cluster can have reached. Package gap
+// computes the new values (a Leap) from known values and their times (Readings). This file collects the readings,
+// applies the Leap, and records the skipped offsets (gaps) in the metadata, so that they do not count as lag.
+
 // planGaps chooses the Leap of a new restore, and adds the gaps to the metadata of the new cluster.
 func (p *Plan) planGaps(ctx context.Context) (err error) {
 	if p.Leap != nil && p.req.ReuseOffsets {
 		return p.contradicted("it does not reuse offsets")
 	}
+	// A node that joins a restore uses the Leap that the first node has chosen.
 	if !p.Joins && !p.req.ReuseOffsets {
 		p.Leap = new(gap.LeapBeyond(append(p.found.readings(), p.readingAtPoint(ctx)), p.Created))
 	}
@@ -33,6 +42,7 @@ func (p *Plan) planGaps(ctx context.Context) (err error) {
 	return err
 }
 
+// raiseEpochs raises the leader epochs to the Leap's epoch, both in the metadata records and in the plan.
 func (p *Plan) raiseEpochs(records []record.Metadata) {
 	for _, r := range records {
 		if part, ok := r.(*record.PartitionRecord); ok {
@@ -44,7 +54,8 @@ func (p *Plan) raiseEpochs(records []record.Metadata) {
 	}
 }
 
-// readings returns where the restores that the store records have started.
+// readings returns the values at which earlier restores have started their clusters. The new cluster must pass the
+// values of these clusters too.
 func (s *Inventory) readings() (all []gap.Reading) {
 	for _, t := range s.attempts {
 		if t.Leap != nil {
@@ -54,6 +65,7 @@ func (s *Inventory) readings() (all []gap.Reading) {
 	return all
 }
 
+// readingAtPoint returns the highest value of each counter in the restore point.
 func (p *Plan) readingAtPoint(ctx context.Context) gap.Reading {
 	r := gap.Reading{At: p.Manifest.Time}
 	r.ProducerID = p.Old.NextProducerID()
@@ -68,8 +80,9 @@ func (p *Plan) readingAtPoint(ctx context.Context) gap.Reading {
 	return r
 }
 
-// highestSchemaID reads the ID topic of a registry (docs/formats/registry.md), in which imported schemas may have IDs
-// that are ahead of the clock. Corruption must not stop the plan: the copy of the partition reports it.
+// highestSchemaID reads the highest ID from the ID topic of a schema registry (docs/formats/registry.md). Imported
+// schemas may have higher IDs than the estimate from the elapsed time. Errors are ignored, because corruption must not
+// stop the plan: the copy of the partition reports it.
 func (p *Plan) highestSchemaID(ctx context.Context, part point.Partition) (highest int64) {
 	note := func(r batch.Record) error {
 		var value struct {
@@ -88,10 +101,12 @@ func (p *Plan) highestSchemaID(ctx context.Context, part point.Partition) (highe
 	return highest
 }
 
-// gapRecords returns the metadata of this restore's gaps, and of those that the old cluster had.
+// gapRecords returns the metadata records for the new gaps, the gaps that the old cluster already had, and the next
+// producer and schema IDs.
 func (p *Plan) gapRecords() (records []record.Metadata) {
 	for _, part := range p.Partitions {
-		gaps := gap.OfPartition(p.Old, part.Name()).Below(int64(part.End)) // a mirror may not have reached all
+		// A mirror of another cluster's topic may list gaps that its log has not reached yet.
+		gaps := gap.OfPartition(p.Old, part.Name()).Below(int64(part.End))
 		if next := p.NextOffset(part); next > part.End {
 			gaps = append(gaps, gap.Range{First: int64(part.End), End: int64(next)})
 		}
@@ -119,7 +134,8 @@ func (p *Plan) NextOffset(part Partition) model.Offset {
 	return model.Offset(p.Leap.Offset)
 }
 
-// firstFenceID returns the first of the producer IDs that are reserved for a number of transactional IDs.
+// firstFenceID returns the first of count producer IDs that are reserved for the restored transactional IDs, whose old
+// producers they fence.
 func (p *Plan) firstFenceID(count int) int64 {
 	if p.Leap == nil {
 		return p.Old.NextProducerID() + producerIDLeap
@@ -127,8 +143,8 @@ func (p *Plan) firstFenceID(count int) int64 {
 	return p.Leap.ProducerID - int64(count)
 }
 
-// leaveGap moves the end of a settled log to NextOffset. The gap has the new leader epoch, so a consumer that has read
-// lost records finds that the log was truncated (KIP-320).
+// leaveGap moves the end of a completely restored log to NextOffset. The gap has the new leader epoch, so a consumer
+// that has read lost records finds that the log was truncated (KIP-320).
 func (p *Plan) leaveGap(a *appender, part Partition) error {
 	a.epoch = part.Epoch
 	a.skipTo(p.NextOffset(part))

@@ -26,16 +26,21 @@ const (
 	streamsCurrentKey  = 22
 )
 
-// groupSettler computes the records that remove all members from the groups in one partition of
-// __consumer_offsets. Otherwise new members would wait for the old sessions to expire, and a consumer
-// that outlived the old cluster could commit offsets that the new one has not reached.
+// groupSettler computes the records that a restore appends to one partition of __consumer_offsets, to remove all
+// members from its groups. The backup has the members that were active at its time. If they stayed, new members would
+// wait for the old sessions to expire, and a consumer that outlived the old cluster could commit offset 150 for a
+// partition that was restored only up to 100.
+//
+// Committed offsets stay, except for the topics that are not restored. The caller passes every record of the partition
+// to replay, and then appends the result of changes.
 type groupSettler struct {
 	restored func(topic string) bool
 	now      int64
 	pending  map[string][]byte // values to write, by key; nil for a tombstone
 }
 
-// replay takes note of a record of __consumer_offsets. Like the coordinator, it skips what it cannot decode.
+// replay updates the pending records for one record of __consumer_offsets. Like the group coordinator, it skips a
+// record that it cannot decode.
 func (g *groupSettler) replay(r batch.Record) error {
 	if len(r.Key) < versionSize {
 		return nil
@@ -43,18 +48,21 @@ func (g *groupSettler) replay(r batch.Record) error {
 	key := string(r.Key)
 	switch versionOf(r.Key) {
 	case offsetKeyV0, offsetKeyV1:
-		// A tombstone does not cancel an earlier entry here, because its transaction may be open.
+		// Delete the offsets of the topics that are not restored. A tombstone in the log does not cancel the pending
+		// deletion, because the tombstone's transaction may be open.
 		var offset kmsg.OffsetCommitKey
 		if offset.ReadFrom(r.Key) == nil && r.Value != nil && !g.restored(offset.Topic) {
 			g.pending[key] = nil
 		}
 	case classicGroupKey:
+		// A classic group has all its members in one record, of which the latest counts.
 		delete(g.pending, key)
 		if emptied := withoutMembers(r.Value, g.now); emptied != nil {
 			g.pending[key] = emptied
 		}
 	case consumerMemberKey, consumerTargetKey, consumerCurrentKey, shareMemberKey, shareTargetKey, shareCurrentKey,
 		streamsMemberKey, streamsTargetKey, streamsCurrentKey:
+		// The newer protocols have separate records for each member, and each live record needs a tombstone.
 		delete(g.pending, key)
 		if r.Value != nil {
 			g.pending[key] = nil
@@ -63,8 +71,8 @@ func (g *groupSettler) replay(r batch.Record) error {
 	return nil
 }
 
-// withoutMembers returns the next generation of a classic group, without members, or nil if the group
-// has none.
+// withoutMembers returns the next generation of a classic group, without members. It returns nil if the group is
+// already empty, deleted or undecodable.
 func withoutMembers(value []byte, now int64) []byte {
 	group := kmsg.NewGroupMetadataValue()
 	if value == nil || group.ReadFrom(value) != nil || len(group.Members) == 0 {

@@ -18,10 +18,18 @@ import (
 	"ottla.dev/ottla/internal/tier/point"
 )
 
+// This file chooses the point to restore. The newest point in the store can be the wrong choice: after a disaster, the
+// nodes may have come up on empty disks and backed up an empty cluster, or a trial restore may have written backups of
+// its own.
+//
+// So points are grouped by history, one incarnation of a cluster from its format or restore on. Choose decides by
+// itself only if one history clearly is the current one, because each other history was replaced through a restore, or
+// retired (given up) by the user. Otherwise it lists the histories, and the user must name one.
+
 // ErrAmbiguous means that a Selector could mean more than one history.
 var ErrAmbiguous = errors.New("the store has restore points of several histories")
 
-// Selector chooses a restore point. The zero value chooses the newest, if the store leaves no doubt about the history.
+// Selector chooses a restore point. The zero value chooses the newest point, if the history is unambiguous.
 type Selector struct {
 	Cluster model.ClusterID // "" for any
 	History history.ID      // "" for any
@@ -33,10 +41,10 @@ func (sel Selector) Covers(p *point.Point) bool {
 	return (sel.Cluster == "" || p.Cluster == sel.Cluster) && (sel.History == "" || p.History.ID == sel.History)
 }
 
-// tips has the newest point of each history.
+// newestPoints has the newest point of each history.
 type newestPoints map[history.ID]*point.Point
 
-// tipsOf goes by sequence numbers, since a clock may be wrong.
+// newestOf returns the newest point of each history. It compares sequence numbers, since a clock may be wrong.
 func newestOf(points []*point.Point) newestPoints {
 	last := newestPoints{}
 	for _, p := range points {
@@ -56,7 +64,8 @@ func clustersOf(points []*point.Point) (clusters []model.ClusterID) {
 	return slices.Compact(clusters)
 }
 
-// readFates finds out which histories are retired, and which have survived a restore.
+// readHistoryNotes finds out which histories are retired, and which went on running after one of their points was
+// restored.
 func (s *Inventory) readHistoryNotes(ctx context.Context, store objstore.Store) (err error) {
 	s.retired = make(map[history.ID]bool)
 	last := newestOf(s.Points)
@@ -67,7 +76,7 @@ func (s *Inventory) readHistoryNotes(ctx context.Context, store objstore.Store) 
 	}
 	for _, t := range s.attempts {
 		if last[history.ID(t.Cluster)] == nil {
-			continue // without points, it cannot be chosen
+			continue // the restored cluster has no points, so it cannot be chosen
 		}
 		name := point.SurvivedName(t.Source, t.parent(), t.Cluster)
 		if t.parentSurvived, err = point.HasNote(ctx, store, name); err != nil {
@@ -77,7 +86,8 @@ func (s *Inventory) readHistoryNotes(ctx context.Context, store objstore.Store) 
 	return nil
 }
 
-// findHidden finds the histories that lack a readable point, by the objects that name the owners of the points.
+// findHidden finds the histories whose manifests are all unreadable, from the separate objects that name the owner of
+// each point. Choose must not pass over such a history silently.
 func (s *Inventory) findHidden(ctx context.Context, store objstore.Store, clusters []model.ClusterID) error {
 	s.hidden = make(map[history.ID]model.ClusterID)
 	readable := newestOf(s.Points)
@@ -109,12 +119,14 @@ func (s *Inventory) findHidden(ctx context.Context, store objstore.Store, cluste
 	return nil
 }
 
-// describeHidden describes, like describe, the hidden histories that a selector may mean instead of a chosen one.
+// describeHidden describes, in the format of describe, the histories without a readable point that a selector may mean
+// instead of the chosen history.
 func (s *Inventory) describeHidden(sel Selector, chosen history.History) string {
 	if sel.History != "" {
 		return ""
 	}
 	rivals := maps.Clone(s.hidden)
+	// The histories from which the chosen history descends through restores do not compete with it.
 	ancestor := chosen.Parent
 	delete(rivals, ancestor)
 	for _, t := range slices.Backward(s.attempts) {
@@ -132,13 +144,13 @@ func (s *Inventory) describeHidden(sel Selector, chosen history.History) string 
 	return text.String()
 }
 
-// Choose returns the point that a selector names. It does not simply take the newest point of all histories: that may
-// be one of a rehearsal, or of nodes that were started on empty disks.
+// Choose returns the point that a selector names, or ErrAmbiguous if the selector could mean several histories.
 func (s *Inventory) Choose(sel Selector) (*point.Point, error) {
 	points := slices.DeleteFunc(slices.Clone(s.Points), func(p *point.Point) bool { return !sel.Covers(p) })
 	if len(points) == 0 {
 		return nil, fmt.Errorf("the store has no restore point of %s; it has:%s", sel.name(), s.Histories())
 	}
+	// Retired histories count only if the selector matches nothing else.
 	isRetired := func(p *point.Point) bool { return s.retired[p.History.ID] }
 	if wanted := slices.DeleteFunc(slices.Clone(points), isRetired); len(wanted) > 0 {
 		points = wanted
@@ -151,6 +163,8 @@ func (s *Inventory) Choose(sel Selector) (*point.Point, error) {
 		return nil, fmt.Errorf("no restore point is as old as %s; the oldest is from %s",
 			timeText(sel.At), timeText(points[0].Time))
 	}
+
+	// Each history has one candidate. Drop the histories that a restore has replaced; exactly one must remain.
 	var current []*point.Point
 	for _, p := range candidates {
 		if !s.superseded(p, candidates) {
@@ -182,8 +196,9 @@ func (sel Selector) name() string {
 	return strings.Join(names, " of ")
 }
 
-// ranBeside reports whether a history existed at a point, and is no candidate only because its points of that time
-// have expired. The stale point of a rehearsal must not take their place.
+// ranBeside reports whether another history existed at the time of the chosen point, but has no candidate, for example
+// because its points of that time have expired. The chosen point may then be the leftover of a trial restore, and must
+// not be taken without asking.
 func ranBeside(chosen *point.Point, all, candidates newestPoints) bool {
 	for id, p := range all {
 		created := p.History.Created
@@ -195,7 +210,8 @@ func ranBeside(chosen *point.Point, all, candidates newestPoints) bool {
 	return false
 }
 
-// superseded reports whether another candidate has taken the place of the history that ends with a point.
+// superseded reports whether the history that ends with the point last was replaced: all topics of that point were
+// restored, nothing suggests a trial, and the restored cluster has a candidate of its own.
 func (s *Inventory) superseded(last *point.Point, candidates newestPoints) bool {
 	return slices.ContainsFunc(s.attempts, func(t *attempt) bool {
 		continues := t.Source == last.Cluster && t.Point == last.ID && len(t.Topics) == 0
@@ -238,8 +254,8 @@ func DescribeHistory(h history.History) string {
 	return fmt.Sprintf("%s, started by an earlier release", h.ID)
 }
 
-// Retire gives up the history that ends with a point. Restores then prefer the others, and a cluster that has started
-// empty in its place no longer reports it. Its points stay.
+// Retire gives up the history whose newest point is last. Restores then prefer other histories, and a cluster that has
+// started empty in its place no longer reports it. The history's points stay in the store.
 func Retire(ctx context.Context, store objstore.Store, last *point.Point) error {
 	return point.PutNote(ctx, store, point.RetiredName(last.Cluster, last.ID), []byte(last.History.ID))
 }
@@ -265,7 +281,7 @@ func (a *Agreement) historyRecords() []record.Metadata {
 	return []record.Metadata{h.Record()}
 }
 
-// sharesAddress reports whether a controller has the address of one in another layout.
+// sharesAddress reports whether the two layouts have a controller address in common.
 func (l Layout) sharesAddress(other Layout) bool {
 	for _, c := range l.Controllers {
 		sameAddress := func(o Controller) bool { return o.Host == c.Host && o.Port == c.Port }

@@ -13,6 +13,11 @@ import (
 	"ottla.dev/ottla/internal/tier/point"
 )
 
+// The cluster that wrote a restore point may still be running, as when a single topic is restored. If the point has ten
+// minutes of retention left and the restore takes an hour, the cluster would delete the objects during the copy. So the
+// restore stores a hold, a small object that the cluster's expiry respects, and renews it every few minutes. A hold has
+// a lease, so the hold of a killed restore lapses by itself.
+
 const (
 	// holdLease is how long a point stays after its restore was interrupted. It leaves time to run the command again.
 	holdLease = time.Hour
@@ -25,7 +30,7 @@ const (
 // ErrExpired means that the cluster that wrote a point has deleted it since it was chosen.
 var ErrExpired = errors.New("the restore point has expired; choose another one, which --list shows")
 
-// A holder keeps a point from expiring, in case the cluster that wrote it still runs.
+// A holder stores, renews and releases one hold.
 type holder struct {
 	point.Hold
 	store   objstore.Store
@@ -38,8 +43,8 @@ func newHolder(store objstore.Store, p *point.Point) *holder {
 	return &holder{Hold: hold, store: store, cluster: p.Cluster}
 }
 
-// Hold keeps a point from expiring until release is called. It is for the time of the plan, which reads the point too.
-// The copy has a hold of its own, and reports a store that rejects it.
+// Hold keeps a point from expiring until release is called. It is meant for the planning, which reads the point too.
+// Hold ignores a store that rejects the hold, because the copy places its own hold and warns then.
 func Hold(ctx context.Context, store objstore.Store, p *point.Point) (release func()) {
 	h := newHolder(store, p)
 	stop := h.startRenewing(ctx, h.renew(ctx))
@@ -58,7 +63,7 @@ func (a *Agreement) holder(req *Request) *holder {
 	return &holder{Hold: hold, store: req.Store, cluster: a.Source, warn: req.Warn}
 }
 
-// whileHeld runs a node's part of the restore. The last node releases the point.
+// whileHeld holds the point while it runs a node's part of the restore. Only the last node releases the hold.
 func (p *Plan) whileHeld(ctx context.Context, work func() error) error {
 	h := p.holder(p.req)
 	err := h.during(ctx, work)
@@ -68,7 +73,7 @@ func (p *Plan) whileHeld(ctx context.Context, work func() error) error {
 	return err
 }
 
-// whileHeld runs the copy of a topic.
+// whileHeld holds the point while it runs the copy of a topic. After an error the hold stays, for the next run.
 func (t *Topic) whileHeld(ctx context.Context, work func() error) error {
 	h := newHolder(t.source.store, t.source.Point)
 	h.warn = t.Warn
@@ -87,8 +92,8 @@ func (h *holder) during(ctx context.Context, work func() error) error {
 		h.warn(fmt.Errorf("cannot hold the restore point, so it can expire meanwhile if its cluster still runs: %w",
 			refused))
 	}
-	// The cluster lists the holds again after it has deleted a manifest. So either it sees this hold and keeps all
-	// data, or the manifest is missing here.
+	// The manifest is checked after the hold is stored, and the cluster lists the holds again after it has deleted a
+	// manifest. So either the cluster sees this hold and keeps all data, or the manifest is missing here.
 	if h.expired(ctx) {
 		h.release(ctx)
 		return ErrExpired
@@ -96,6 +101,7 @@ func (h *holder) during(ctx context.Context, work func() error) error {
 	stop := h.startRenewing(ctx, refused)
 	err := work()
 	stop()
+	// If the point has expired after all, that is the likely cause of the failure.
 	if err != nil && !errors.Is(err, ErrExpired) && h.expired(ctx) {
 		return errors.Join(err, ErrExpired)
 	}
@@ -127,7 +133,8 @@ func (h *holder) keep(ctx context.Context, last error) {
 	}
 }
 
-// renew leaves the previous note to lapse: a listing that runs meanwhile could miss both if that were deleted.
+// renew stores the hold under a new name. It leaves the previous object to lapse, because a concurrent listing could
+// miss both objects if the previous object were deleted.
 func (h *holder) renew(ctx context.Context) error {
 	return objstore.PutBytes(ctx, h.store, h.Name(h.cluster, randomUint64()), []byte(h.By))
 }
@@ -137,7 +144,8 @@ func (h *holder) expired(ctx context.Context) bool {
 	return errors.Is(err, objstore.ErrNotFound)
 }
 
-// release removes the notes of all nodes. Those that remain after an error lapse.
+// release removes the hold's objects, including the renewals of other nodes. Errors are ignored, because a hold that
+// remains lapses.
 func (h *holder) release(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, releaseTimeout)
 	defer cancel()

@@ -17,12 +17,20 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
+// When one topic is restored into a running cluster, its records must keep their offsets. Produce cannot do that: if
+// the backup has the offsets 5 and 9, the broker would assign 0 and 1. So brokers have an import operation that appends
+// batches at the offsets that they carry, with empty batches for the gaps. This file is its client.
+//
+// An interrupted copy continues at the partition's end. If the partition is longer than the journal records, either the
+// last request has succeeded unnoticed, or a producer has written to the topic. The importer distinguishes the two by
+// the checksum of the last batch, and fails in the second case instead of skipping restored records.
+
 const (
 	// ImportOperation appends batches to a partition at the offsets that they carry. Its request is an
 	// Import, and its response is empty.
 	ImportOperation = "restore.import"
-	// PositionOperation takes an Import without batches, and returns a Position. A broker that has it also accepts the
-	// batches of an Import as an attachment.
+	// PositionOperation takes an Import without batches, and returns a Position. A broker that supports this operation
+	// also accepts the batches of an Import as a binary attachment instead of inside the JSON.
 	PositionOperation = "restore.position"
 )
 
@@ -54,12 +62,12 @@ const (
 	maxImportPause   = time.Second
 	importTimeout    = 2 * time.Minute // for one request, with its retries
 
-	// The sizes of requests with an attachment, and with batches in their JSON. Each costs the broker a sync.
-	attachedBytes = 4<<20 + 512<<10 // two hold a piece, even with large batches
+	// The sizes of requests with an attachment, and with batches in their JSON. Each request costs the broker a sync.
+	attachedBytes = 4<<20 + 512<<10 // two requests hold a stored run of 8 MiB, even with large batches
 	inlineBytes   = 512 << 10
 )
 
-// An importer sends batches to the leader of a partition. It skips those that an earlier run has sent.
+// An importer sends batches to the leader of a partition. It skips the batches that an earlier run has sent.
 type importer struct {
 	to        Target
 	partition int32
@@ -68,7 +76,8 @@ type importer struct {
 	position *Position      // as the leader has reported it; nil for a leader of an earlier release
 
 	next model.Offset // the end of the partition, with the pending batches
-	// unconfirmed is the checksum of the partition's last batch, until add has shown it to be a restored one.
+	// unconfirmed is the checksum of the partition's last batch, until add has found the same batch in the backup.
+	// Nothing is queued while it is set.
 	unconfirmed *uint32
 	pending     [][]byte
 	size        int  // of pending
@@ -77,6 +86,7 @@ type importer struct {
 
 // open finds the end of the partition. acknowledged is the end as an earlier run last knew it.
 func (im *importer) open(ctx context.Context, acknowledged model.Offset) error {
+	// Connecting to the leader sets im.position.
 	if err := im.withLeader(ctx, func(bool) error { return nil }); err != nil {
 		return err
 	}
@@ -111,7 +121,7 @@ func (im *importer) add(ctx context.Context, b batch.Batch) error {
 	return nil
 }
 
-// skipTo queues a gap up to an offset.
+// skipTo queues empty batches up to an offset. It fails if the partition has records that are not from the backup.
 func (im *importer) skipTo(offset model.Offset) error {
 	if im.unconfirmed != nil || offset < im.next {
 		return fmt.Errorf("partition %d of %s does not end where the restored records continue: a producer has "+
@@ -162,7 +172,8 @@ func (im *importer) flush(ctx context.Context) error {
 	return err
 }
 
-// withLeader repeats a call while the partition's leadership moves.
+// withLeader runs call with a connection to the leader. After a network error or a retriable error it finds the leader
+// again and repeats the call, for up to importTimeout.
 func (im *importer) withLeader(ctx context.Context, call func(repeated bool) error) error {
 	deadline := time.Now().Add(importTimeout)
 	backoff := retry.Backoff{First: firstImportPause, Max: maxImportPause}
@@ -183,7 +194,8 @@ func (im *importer) withLeader(ctx context.Context, call func(repeated bool) err
 	}
 }
 
-// connect requests the position from each new leader, since they may run different releases.
+// connect connects to the partition's leader if necessary. It requests the position from each new leader, since brokers
+// may run different releases.
 func (im *importer) connect(ctx context.Context) (err error) {
 	if im.leader != nil {
 		return nil

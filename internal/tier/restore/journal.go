@@ -17,24 +17,27 @@ import (
 	"ottla.dev/ottla/internal/tier/point"
 )
 
-// A checkpoint says how far the copy or the check of a partition has come.
+// A restore of a terabyte that is killed at 90 % should not start over. The journal is an append-only file that records
+// how far each partition has been copied, so that the next run continues there. It also records the damage that was
+// found in the backup, because the next run does not read the copied range again but must still report its losses.
+
+// A checkpoint records how far the copy or the check of a partition has come.
 type checkpoint struct {
 	Name string `json:"name"`
-	// From is the offset at which the work started, and Next the one from which the point is still to be read.
+	// From is the offset at which the work started, and Next is the first offset that is still to be read from the
+	// restore point.
 	From model.Offset `json:"from"`
 	Next model.Offset `json:"next"`
 	// End is the end of the written log. It is below Next if the last offsets have no batches.
 	End model.Offset `json:"end"`
-	// Damage is all that was found so far. A line of the journal has only what is new.
+	// Damage is all damage that was found so far. A line of the file has only the entries that are new.
 	Damage []point.Damage `json:"damage,omitempty"`
 	// Reset, in a line of the journal, discards the damage of the earlier lines.
 	Reset bool `json:"reset,omitempty"`
 }
 
-// A journal keeps checkpoints in a file, as lines of JSON. It is safe for concurrent use.
-//
-// A crash may leave a checkpoint behind or ahead of its log, and the work continues at the lower of the two. So only
-// the lines that change the damage have to be synced at once.
+// A journal keeps checkpoints in a file, as lines of JSON. The last line with a name counts. A journal is safe for
+// concurrent use.
 type journal struct {
 	file vfs.File // nil if the checkpoints are only kept in memory
 
@@ -76,7 +79,8 @@ func (j *journal) load() error {
 	}
 }
 
-// get returns the checkpoint of work that starts at an offset.
+// get returns the checkpoint of the named work, which starts at the offset from. If an earlier run has started at
+// another offset, the work starts over.
 func (j *journal) get(name string, from model.Offset) checkpoint {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -84,11 +88,12 @@ func (j *journal) get(name string, from model.Offset) checkpoint {
 	if !ok || c.From != from {
 		return checkpoint{Name: name, From: from, Next: from}
 	}
+	// The caller appends to the slice, and must not write into the journal's array.
 	c.Damage = slices.Clip(c.Damage)
 	return c
 }
 
-// put stores a checkpoint. Its damage must extend that of the previous one, or be empty.
+// put stores a checkpoint. Its Damage must extend the Damage of the previous checkpoint, or be empty.
 func (j *journal) put(c checkpoint) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -111,6 +116,8 @@ func (j *journal) put(c checkpoint) error {
 		return err
 	}
 	j.size += int64(n)
+	// Plain progress needs no sync: a crash may leave a checkpoint behind or ahead of its log, and the work continues
+	// at the lower of the two. A change of the damage or a step back must be durable before the log changes.
 	if line.Reset || len(line.Damage) > 0 || c.Next < previous.Next {
 		return j.file.Sync()
 	}

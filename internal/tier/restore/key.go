@@ -10,12 +10,18 @@ import (
 // documentedReference is the value of ottla.backup.key in the manual.
 const documentedReference = "${env:BACKUP_KEY}"
 
-// Key returns the passphrase with which to open a point, or "". Earlier releases took the text of a reference to an
-// undeclared config provider as the key. If such a text opens the point, Key returns it, and exposed is set.
+// Key returns the passphrase that decrypts the secrets of a restore point, or "". Normally that is the value of
+// ottla.backup.key.
+//
+// But with ottla.backup.key=${env:BACKUP_KEY} and no declared config provider, earlier releases encrypted with the
+// literal text of the reference. Such points must stay restorable, also after the user has corrected the config. So Key
+// first tries the texts of references. If one of them opens the point, Key returns it and sets exposed, because that
+// key is easy to guess.
 func (r *Request) Key(p *point.Point) (key string, exposed bool) {
 	candidates := []string{r.WrittenKey, r.Settings.String(config.OttlaBackupKey), documentedReference}
 	slices.Sort(candidates)
-	for _, text := range slices.Compact(candidates) { // each attempt is slow by design
+	// Duplicates are skipped, because each key derivation is slow by design.
+	for _, text := range slices.Compact(candidates) {
 		if !config.IsUnresolvedKey(text) {
 			continue
 		}

@@ -13,6 +13,11 @@ import (
 	"ottla.dev/ottla/internal/text/human"
 )
 
+// A restore assigns all replicas and writes the quorum's voters before any node runs, so the first node must already
+// know all nodes of the new cluster. Its properties file names at most the controllers. This file derives the rest from
+// the flags and from the old cluster. For example, if the voters are 1, 2 and 3 as before, the old brokers 4, 5 and 6
+// are assumed too. Where nothing shows the nodes, the error asks for --brokers or --controllers.
+
 // Controller is a voter of the new cluster's quorum.
 type Controller struct {
 	ID   model.NodeID `json:"id"`
@@ -44,7 +49,7 @@ func sortedSet(ids []model.NodeID) []model.NodeID {
 	return slices.Compact(slices.Sorted(slices.Values(ids)))
 }
 
-// admit returns an error unless the layout gives a node the roles in its properties.
+// admit returns an error unless the layout has the node with exactly the roles of its process.roles.
 func (l Layout) admit(s *config.Config) error {
 	id := s.NodeID()
 	if s.IsBroker() != slices.Contains(l.Brokers, id) {
@@ -82,9 +87,7 @@ func layoutOf(img *image.Image) Layout {
 	return l
 }
 
-// chooseLayout returns the nodes of the new cluster. A properties file does not list the brokers, so
-// unless the request does, they are the old cluster's if the controllers are too, and otherwise the
-// controllers themselves.
+// chooseLayout returns the nodes of the new cluster.
 func chooseLayout(req *Request, old Layout) (Layout, error) {
 	s := req.Settings
 	controllers, err := chooseControllers(req, old)
@@ -95,10 +98,11 @@ func chooseLayout(req *Request, old Layout) (Layout, error) {
 	slices.SortStableFunc(l.Controllers, func(a, b Controller) int { return int(a.ID - b.ID) })
 	sameQuorum := !standsAlone(s) && slices.Equal(l.ControllerIDs(), old.ControllerIDs()) && old.admit(s) == nil
 	switch {
-	case len(l.Brokers) > 0:
+	case len(l.Brokers) > 0: // --brokers takes precedence
 	case sameQuorum:
 		l.Brokers = old.Brokers
 	case s.IsBroker() && s.IsController():
+		// The quorum is new and this node has both roles, so assume that all nodes have both.
 		l.Brokers = l.ControllerIDs()
 	default:
 		return l, errors.New("the properties do not list the brokers of the new cluster; " +
@@ -107,7 +111,7 @@ func chooseLayout(req *Request, old Layout) (Layout, error) {
 	return l, l.admit(s)
 }
 
-// standsAlone reports whether a node's properties name no controller, so that it is the only one.
+// standsAlone reports whether a node's properties name no controller, so that the node itself is the only controller.
 func standsAlone(s *config.Config) bool {
 	return len(s.Voters()) == 0 && len(s.BootstrapServers()) == 0
 }
@@ -120,6 +124,7 @@ func staticControllers(s *config.Config) []Controller {
 	return all
 }
 
+// chooseControllers returns the voters of the new cluster.
 func chooseControllers(req *Request, old Layout) ([]Controller, error) {
 	s := req.Settings
 	static := staticControllers(s)
@@ -131,6 +136,9 @@ func chooseControllers(req *Request, old Layout) ([]Controller, error) {
 	case len(req.Controllers) > 0:
 		return req.Controllers, nil
 	}
+
+	// A dynamic quorum has only addresses in its properties, and no node IDs. The IDs are known if all addresses are
+	// this node's own, or if all belong to controllers of the old cluster.
 	if s.IsController() {
 		advertised := s.AdvertisedControllers()[0]
 		self := []Controller{{ID: s.NodeID(), Host: advertised.Host, Port: uint16(advertised.Port)}}

@@ -18,8 +18,14 @@ const syncBytes = 4 << 20
 // errRewound means that a copy has truncated its log, and has to read the point again from there.
 var errRewound = errors.New("the copy was rewound")
 
-// A logCopy copies the records of a partition into a log. The log's bytes depend only on the point and its damage,
-// and not on where earlier runs were interrupted.
+// A logCopy copies the records of a partition from a restore point into the log of one replica. Each node restores its
+// replica separately, so the log's bytes must depend only on the point and its damage, and not on where earlier runs
+// were interrupted. A run therefore first truncates the log to its checkpoint in the journal, and starts over if the
+// known damage has changed.
+//
+// Damage can also affect records that are already written. Suppose that a producer writes offset 1, its abort marker at
+// offset 3 is lost, and it then commits another transaction. That commit would make offset 1 visible. So the copy goes
+// back to offset 1, and replaces the batches of the open transaction by empty batches.
 type logCopy struct {
 	*appender
 	w       *writer
@@ -31,7 +37,8 @@ type logCopy struct {
 	syncing  chan error // has the result of the last background sync, unless one is running
 }
 
-// open opens the log, and truncates it to the checkpoint. That also removes what settled it in an earlier run.
+// open opens the log, and truncates it to the checkpoint. That also removes the markers and other records that an
+// earlier run has appended after the copied records.
 func (c *logCopy) open(ctx context.Context) error {
 	r := c.replica
 	log, err := r.dir.Open(r.Name(), r.TopicID, c.options)
@@ -43,7 +50,9 @@ func (c *logCopy) open(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	partLost := c.at.Next > r.End // since the earlier run
+	// The checkpoint is beyond the partition's end if the object that lists the partition was lost since the earlier
+	// run.
+	partLost := c.at.Next > r.End
 	if !same || partLost || log.Loss() != nil {
 		c.at = checkpoint{Name: c.at.Name, From: c.at.From, Next: c.at.From}
 	}
@@ -58,6 +67,7 @@ func (c *logCopy) open(ctx context.Context) error {
 func (c *logCopy) sameDamage(ctx context.Context) (bool, error) {
 	var found []point.Damage
 	for _, d := range c.at.Damage {
+		// A lost transaction only follows from other damage, and the previous scan may already have confirmed d.
 		if !d.IsLoss() || d.Lost == point.LostTransaction || slices.Contains(found, d) {
 			continue
 		}
@@ -87,6 +97,8 @@ func (c *logCopy) truncate() error {
 	if c.at.End > c.at.From {
 		return c.continueAt(c.at.End)
 	}
+
+	// Nothing is kept, so start with a new log unless this log is still unused.
 	if c.log.EndOffset() == 0 && c.log.Loss() == nil {
 		return nil
 	}
@@ -110,6 +122,9 @@ func (c *logCopy) run(ctx context.Context) error {
 	if err := cmp.Or(err, c.awaitSync()); err != nil {
 		return err
 	}
+
+	// The partition may have no batches at all, or no batches at its last offsets. The log must still start and end at
+	// the point's offsets.
 	if err := c.begin(c.at.From); err != nil {
 		return err
 	}
@@ -121,6 +136,7 @@ func (c *logCopy) run(ctx context.Context) error {
 	return c.log.AdvanceStart(c.at.From) // the first batch may have started earlier
 }
 
+// copyChunks copies from the checkpoint to the end of the partition, or until it returns errRewound.
 func (c *logCopy) copyChunks(ctx context.Context) error {
 	for chunk, err := range c.w.scanner.Chunks(ctx, c.replica.Partition.Partition, c.at.Next) {
 		if err != nil {
@@ -144,9 +160,10 @@ func (c *logCopy) copyChunks(ctx context.Context) error {
 	return nil
 }
 
-// saveProgress stores the checkpoint. That may be ahead of what is synced, since the next run finds out what a power
-// failure has lost. In a compacted log it cannot: a segment that was lost in the middle looks like compaction.
+// saveProgress stores the checkpoint.
 func (c *logCopy) saveProgress(ctx context.Context, written int64) error {
+	// Normally the checkpoint may be ahead of the synced data, since the next run detects the records that a power
+	// failure has lost. In a compacted log it cannot: a segment that was lost in the middle looks like compaction.
 	if c.options.Config.Compact {
 		if err := c.log.Sync(ctx); err != nil {
 			return err
@@ -168,8 +185,8 @@ func (c *logCopy) write(batches []batch.Batch) error {
 	return c.flush()
 }
 
-// skip notes damage. If it may hide the abort of an open transaction, the producer's next commit would make the aborted
-// records visible. So the copy goes back, and leaves out the transactions that are open here.
+// skip records the damage of a chunk. If the damage may hide a marker, skip also records the open transactions as lost,
+// truncates the log to the start of the earliest, and returns errRewound.
 func (c *logCopy) skip(chunk point.Chunk) error {
 	c.at.note(*chunk.Damage)
 	if !chunk.MayHideMarker {
@@ -188,13 +205,15 @@ func (c *logCopy) skip(chunk point.Chunk) error {
 	return cmp.Or(c.awaitSync(), c.truncate(), errRewound)
 }
 
+// awaitSync waits for the background sync, and returns its error.
 func (c *logCopy) awaitSync() error {
 	err := <-c.syncing
 	c.syncing <- nil
 	return err
 }
 
-// syncInBackground counts written bytes, and returns the error of the previous sync.
+// syncInBackground starts a sync once syncBytes are written, unless a sync is running. It returns the error of the
+// previous sync.
 func (c *logCopy) syncInBackground(ctx context.Context, written int64) error {
 	c.unsynced += written
 	if c.unsynced < syncBytes {

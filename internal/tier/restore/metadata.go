@@ -15,13 +15,20 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
+// The metadata in a backup cannot be used as it is. It may place a partition on the brokers 4, 5 and 6, with a leader
+// and a reassignment in progress, while the new cluster has only the brokers 1 and 2. This file converts it: topics,
+// configs, ACLs and users stay, the brokers are replaced, and replicas are assigned to the new brokers. Every node runs
+// the conversion by itself, so the result depends only on the old metadata and on the Agreement, the options that all
+// nodes of a restore share.
+
 const (
-	// epochLeap is added to the leader epochs. Clients ignore metadata with an epoch lower than one that
-	// they have seen, and the old cluster may have had elections after the point.
+	// epochLeap is added to the leader epochs. Clients ignore metadata with a lower epoch than they have seen, and the
+	// old cluster may have had elections after the point.
 	epochLeap = 10_000
 
-	// producerIDLeap is added to the next producer ID twice: once to pass the IDs that the old cluster
-	// can have assigned after the point, and once to reserve IDs for the transactional IDs. A Leap goes further.
+	// producerIDLeap is added to the next producer ID twice: once to pass the IDs that the old cluster can have
+	// assigned after the point, and once to reserve IDs for the transactional IDs. Unless offsets are reused, planGaps
+	// replaces the result by a higher ID.
 	producerIDLeap = 1 << 32
 
 	// restoredBrokerEpoch is the epoch with which the brokers seem to have shut down. A broker that was
@@ -36,7 +43,7 @@ const (
 	throttledSuffix = ".replication.throttled.replicas"
 )
 
-// restores reports whether the new cluster has a topic of the old one.
+// restores reports whether a topic of the old cluster is restored.
 func (a *Agreement) restores(topic string) bool {
 	if topic == model.StandbyTopic { // see standby.go
 		return false
@@ -44,19 +51,20 @@ func (a *Agreement) restores(topic string) bool {
 	return len(a.Topics) == 0 || model.InternalTopic(topic) || slices.Contains(a.Topics, topic)
 }
 
-// directoryID returns the ID of a controller's metadata log directory, which identifies it as a voter.
+// directoryID returns the ID of a controller's metadata log directory, which identifies it as a voter. The ID is
+// derived instead of random, because each controller must know the IDs of all voters.
 func (a *Agreement) directoryID(node model.NodeID) model.UUID {
 	seed := sha256.Sum256(fmt.Appendf(nil, "%s/%d", a.Cluster, node))
 	return model.RandomUUID(rand.NewChaCha8(seed).Uint64)
 }
 
-// A converter derives the metadata of the new cluster from that of the old one.
+// A converter derives the metadata of the new cluster from the metadata of the old cluster.
 type converter struct {
 	*Agreement
 	old        *image.Image
 	oldBrokers []model.NodeID
-	// features are those of an old broker. Without them, a broker that has not started yet would be
-	// taken for one of Apache Kafka.
+	// features has the supported features of an old broker. Without them, a new broker that has not started yet would
+	// be taken for an Apache Kafka broker.
 	features []record.BrokerFeature
 	placed   int // partitions that were spread over the brokers so far
 }
@@ -70,6 +78,7 @@ func convert(a *Agreement, old *image.Image) (*image.Image, error) {
 			records = append(records, converted)
 		}
 	}
+	// Register the new brokers as if they had been shut down cleanly.
 	for _, id := range a.Brokers {
 		broker := record.NewRegisterBrokerRecord()
 		broker.BrokerID = int32(id)
@@ -124,7 +133,8 @@ func (c *converter) record(r record.Metadata) record.Metadata {
 	return r
 }
 
-// partition returns a partition without a leader whose replicas are all in sync.
+// partition returns the new record of a partition. It has no leader yet, and all replicas are in sync, because all get
+// the same records.
 func (c *converter) partition(topic string, old *record.PartitionRecord) *record.PartitionRecord {
 	p := record.NewPartitionRecord()
 	p.TopicID = old.TopicID
@@ -132,6 +142,7 @@ func (c *converter) partition(topic string, old *record.PartitionRecord) *record
 	p.Leader = int32(model.NoNode)
 	p.LeaderEpoch = old.LeaderEpoch + epochLeap
 	p.PartitionEpoch = old.PartitionEpoch + epochLeap
+	// A reassignment in progress counts as complete.
 	target := slices.DeleteFunc(slices.Clone(old.Replicas), func(id int32) bool {
 		return slices.Contains(old.RemovingReplicas, id)
 	})
@@ -158,6 +169,7 @@ func (c *converter) replicas(topic string, old []int32) (replicas []int32) {
 			return replicas
 		}
 	}
+	// Otherwise assign the replicas round-robin.
 	replicas = make([]int32, c.replicationFactor(topic, len(old)))
 	for i := range replicas {
 		replicas[i] = int32(c.Brokers[(c.placed+i)%len(c.Brokers)])
@@ -166,9 +178,11 @@ func (c *converter) replicas(topic string, old []int32) (replicas []int32) {
 	return replicas
 }
 
-// replicationFactor returns the number of replicas of a partition that had the given number.
+// replicationFactor returns the new replication factor of a partition that had the given factor.
 func (c *converter) replicationFactor(topic string, factor int) int {
-	if factor >= len(c.oldBrokers) { // the size of the old cluster was the limit
+	// A partition that was on all old brokers may have been limited by their number, so it grows to the configured
+	// default.
+	if factor >= len(c.oldBrokers) {
 		wanted := c.ReplicationFactor
 		if model.InternalTopic(topic) {
 			wanted = c.InternalReplicationFactor
@@ -178,11 +192,13 @@ func (c *converter) replicationFactor(topic string, factor int) int {
 	return min(factor, len(c.Brokers))
 }
 
-// config leaves out the configs that refer to the old brokers, to their replica moves or to their store.
+// config returns the new form of a config. It returns nil for the configs that refer to the old brokers, to their
+// replica moves or to their store. An empty case keeps the config.
 func (c *converter) config(r *record.ConfigRecord) record.Metadata {
 	_, isPin := balance.PinnedTopic(image.ConfigResource{Type: r.ResourceType, Name: r.ResourceName})
 	switch {
-	case balance.IsTracking(r), isPin && !c.resized(): // a cluster of the same size keeps the assignments
+	// A pin excludes a topic from balancing. It stays only in a cluster of the same size, which keeps the assignments.
+	case balance.IsTracking(r), isPin && !c.resized():
 	case strings.HasSuffix(r.Name, throttledSuffix), r.Name == balance.TaskKey:
 		return nil
 	case r.ResourceType == image.TopicConfig:
@@ -197,6 +213,7 @@ func (c *converter) config(r *record.ConfigRecord) record.Metadata {
 	case config.IsStoreKey(r.Name):
 		return nil
 	case r.ResourceName != "":
+		// The config is for a single broker. In another set of brokers, its ID may mean another machine.
 		if !slices.Equal(c.Brokers, c.oldBrokers) {
 			return nil
 		}

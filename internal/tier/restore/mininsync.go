@@ -10,19 +10,23 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
-// A cluster of another size has other replication factors, and min.insync.replicas must suit them.
+// A restore onto fewer brokers lowers the replication factors, and min.insync.replicas must follow. A topic with three
+// replicas and min.insync.replicas=2 tolerates the loss of a broker. Restored onto two brokers with the same value, it
+// would reject acks=all writes during every restart. This file lowers the value, here to 1, and lists the affected
+// topics for the plan.
 
 const minInsyncKey = "min.insync.replicas"
 
-// fitMinInsync returns min.insync.replicas for a topic whose replication factor changes. A topic that
-// accepted writes with one replica down still does, unless it has only one.
+// fitMinInsync returns min.insync.replicas for a topic whose replication factor changes.
 func fitMinInsync(minInsync, oldFactor, newFactor int) int {
 	if newFactor >= oldFactor {
 		return minInsync
 	}
 	if minInsync < oldFactor {
+		// The topic accepted writes with one replica down. It still does, unless it has a single replica.
 		return max(1, min(minInsync, newFactor-1))
 	}
+	// The topic required all its replicas, and still does.
 	return newFactor
 }
 
@@ -35,15 +39,17 @@ func (c *converter) topicMinInsync(r *record.ConfigRecord) *record.ConfigRecord 
 	}
 	oldFactor := len(first.Replicas) - len(first.Removing)
 	newFactor := c.replicationFactor(topic.Name, oldFactor)
-	if topic.Name == model.TierTopic { // as when a broker creates it
+	// __ottla_tier gets the same value as when a broker creates it.
+	if topic.Name == model.TierTopic {
 		return withValue(r, (newFactor+1)/2)
 	}
 	return withValue(r, fitMinInsync(parseMinInsync(*r.Value), oldFactor, newFactor))
 }
 
-// clusterMinInsync converts the cluster-wide min.insync.replicas for a cluster of another size. The
-// controller copies it from the properties when a cluster is created, and it then overrides them. The
-// properties may be those of the old cluster.
+// clusterMinInsync converts the cluster-wide min.insync.replicas for a cluster of another size. The controller copies
+// that config from the properties when a cluster is created, and the copy then overrides the properties. So the new
+// value starts from the new node's properties. It is still fitted, because the user may have reused the old cluster's
+// properties file.
 func (c *converter) clusterMinInsync(r *record.ConfigRecord) *record.ConfigRecord {
 	return withValue(r, fitMinInsync(int(c.MinInsync), len(c.oldBrokers), len(c.Brokers)))
 }
@@ -54,7 +60,7 @@ func withValue(r *record.ConfigRecord, value int) *record.ConfigRecord {
 	return &changed
 }
 
-// parseMinInsync parses a value that the controller has validated. It returns 1 for an empty one.
+// parseMinInsync parses a value that the controller has validated. It returns 1 for an empty value.
 func parseMinInsync(value string) int {
 	n, _ := strconv.Atoi(strings.TrimSpace(value))
 	return max(1, n)

@@ -13,6 +13,10 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
+// A restore can run for hours, and should not fail because the object store is unreachable for two minutes. This file
+// wraps the store so that each call waits out such an outage, and a broken download continues at the same byte.
+// Permanent errors, such as a missing object or denied access, are returned at once.
+
 const (
 	// DefaultStoreTimeout is how long a restore waits for a store that is unavailable.
 	DefaultStoreTimeout = 30 * time.Minute
@@ -46,10 +50,12 @@ type retryingStore struct {
 	gaveUp atomic.Bool
 }
 
+// do repeats a call with back-off until it succeeds, fails permanently, or has failed for the timeout.
 func (s *retryingStore) do(ctx context.Context, call func() error) error {
 	began := time.Now()
 	backoff := retry.Backoff{First: firstStorePause, Max: maxStorePause}
 	for {
+		// A call that hangs has no error yet, but the user should see why nothing advances.
 		notice := time.AfterFunc(silenceNotice, func() { s.waiting(errSilent) })
 		err := call()
 		notice.Stop()
@@ -87,7 +93,8 @@ func (s *retryingStore) Stat(ctx context.Context, key string) (object objstore.O
 	return object, err
 }
 
-// List yields nothing until a listing is complete. A restore lists only manifests and notes, which are few.
+// List yields nothing until a listing is complete, so that a retry yields no object twice. The buffer is small, because
+// a restore lists only manifests and its own coordination objects.
 func (s *retryingStore) List(ctx context.Context, prefix string) iter.Seq2[objstore.Object, error] {
 	return func(yield func(objstore.Object, error) bool) {
 		var objects []objstore.Object
@@ -149,6 +156,7 @@ func (b *retryingBody) Read(p []byte) (n int, err error) {
 		if err == nil || ended {
 			return nil
 		}
+		// Discard the partial read. The next attempt opens the object again at b.offset.
 		n = 0
 		return errors.Join(err, b.Close())
 	})

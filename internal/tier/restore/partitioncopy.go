@@ -12,21 +12,26 @@ import (
 	"ottla.dev/ottla/internal/tier/point"
 )
 
-// A partitionCopy sends the committed records of one partition to its new leader.
+// A partitionCopy sends the committed records of one partition from a restore point to a topic in a running cluster.
+// The copy has no producer IDs and no transactions, because the cluster may still be using these IDs. So the outcome of
+// each transactional batch must be known before the batch is sent: if offset 10 is aborted by a marker at offset 500,
+// it must be left out.
 //
-// A marker may be any distance after its records, but is usually in the same chunk or the next. So the batches from
-// the first undecided one on are held for one chunk. Only if that is not enough, a second reader goes ahead.
+// The point is read in chunks of some megabytes. A marker is usually in the same chunk as its records or in the next,
+// so the batches from the first undecided batch on are held back for one chunk. If that is not enough, a second reader
+// searches ahead for the marker, which keeps the memory bounded.
 type partitionCopy struct {
 	*topicCopy
 	from point.Partition
 	out  importer
 	at   checkpoint
-	// blocked is set after a loss that is not accepted. Nothing is sent after it, so that a repair can still fill it.
-	// The copy only goes on to list all damage.
+	// blocked is set after a loss that the user has not accepted. Nothing more is sent, so that a run after the repair
+	// of the object can still append the missing offsets. The copy goes on reading only to list all damage.
 	blocked bool
 
-	held []batch.Batch
-	// markers and holes are what ends transactions, from the held batches up to the offset scanned.
+	held []batch.Batch // from the previous chunk, starting with its first undecided batch
+	// markers and holes have the possible ends of transactions, from the held batches up to the offset scanned. A hole
+	// is a lost range that may have had a marker.
 	markers map[int64][]marker // by producer ID, ascending
 	holes   []point.Damage     // ascending
 	scanned model.Offset
@@ -42,7 +47,8 @@ func (c *partitionCopy) run(ctx context.Context) error {
 	if err := c.out.open(ctx, c.at.End); err != nil {
 		return err
 	}
-	if c.out.next < c.at.End { // an unclean election has lost records
+	// The target is shorter than the journal records, as after an unclean election. Continue at its actual end.
+	if c.out.next < c.at.End {
 		c.at.Next = max(c.out.next, c.from.Start)
 		c.at.End = c.out.next
 	}
@@ -54,6 +60,8 @@ func (c *partitionCopy) run(ctx context.Context) error {
 			return err
 		}
 	}
+
+	// No further marker can follow, so the held batches can be decided.
 	c.scanned = c.from.End
 	if err := c.send(ctx, c.held); err != nil || c.blocked {
 		return err
@@ -64,6 +72,7 @@ func (c *partitionCopy) run(ctx context.Context) error {
 	return c.advance(ctx, c.from.End)
 }
 
+// copyChunk sends the held batches and the decided start of a chunk, and holds back the rest.
 func (c *partitionCopy) copyChunk(ctx context.Context, chunk point.Chunk) error {
 	c.meter.add(chunk.Size())
 	c.scan(chunk)
@@ -82,9 +91,11 @@ func (c *partitionCopy) copyChunk(ctx context.Context, chunk point.Chunk) error 
 		}
 	}
 	c.held = nil
+	// The scanner reuses the chunk's memory.
 	for _, b := range chunk.Batches[len(decided):] {
 		c.held = append(c.held, slices.Clone(b))
 	}
+	// Forget the markers that no unsent batch can need.
 	for producerID := range c.markers {
 		c.markers[producerID] = c.markersFrom(producerID, next)
 		if len(c.markers[producerID]) == 0 {
@@ -94,7 +105,8 @@ func (c *partitionCopy) copyChunk(ctx context.Context, chunk point.Chunk) error 
 	return c.advance(ctx, next)
 }
 
-// advance sends what is pending, and stores that the point has been copied up to an offset.
+// advance sends the pending batches, and records in the journal that the point has been copied up to an offset. It
+// records nothing while the copy is blocked, or while the target's last batch may be from another producer.
 func (c *partitionCopy) advance(ctx context.Context, next model.Offset) error {
 	if err := c.out.flush(ctx); err != nil || c.blocked || c.out.unconfirmed != nil {
 		return err
@@ -104,7 +116,8 @@ func (c *partitionCopy) advance(ctx context.Context, next model.Offset) error {
 	return c.journal.put(c.at)
 }
 
-// note stores damage before any later record is sent. A resumed copy could not find it in the topic.
+// note records damage in the journal before any later record is sent. A resumed copy could not infer the damage from
+// the target topic.
 func (c *partitionCopy) note(d point.Damage) error {
 	c.at.note(d)
 	c.blocked = c.blocked || (d.IsLoss() && !c.SkipDamaged)
@@ -114,6 +127,7 @@ func (c *partitionCopy) note(d point.Damage) error {
 	return c.journal.put(c.at)
 }
 
+// send queues the committed batches for the leader. Markers and aborted batches become gaps.
 func (c *partitionCopy) send(ctx context.Context, batches []batch.Batch) error {
 	for _, b := range batches {
 		if b.Control() || b.Count() == 0 {
@@ -131,7 +145,7 @@ func (c *partitionCopy) send(ctx context.Context, batches []batch.Batch) error {
 	return nil
 }
 
-// scan takes note of what ends transactions in a chunk.
+// scan records the markers and holes of a chunk, unless the other reader has already passed them.
 func (c *partitionCopy) scan(chunk point.Chunk) {
 	if chunk.MayHideMarker && chunk.End > c.scanned {
 		c.holes = append(c.holes, *chunk.Damage)
@@ -153,8 +167,8 @@ func (c *partitionCopy) markersFrom(producerID int64, offset model.Offset) []mar
 	return own[sort.Search(len(own), func(i int) bool { return own[i].offset >= offset }):]
 }
 
-// ending returns what first follows a transactional batch: its marker, or a hole that may hide it. Both are nil if
-// neither has been scanned.
+// ending returns the marker of a transactional batch, or a hole that may hide the marker, whichever comes first. Both
+// results are nil if neither has been scanned.
 func (c *partitionCopy) ending(b batch.Batch) (*marker, *point.Damage) {
 	markers := c.markersFrom(b.Producer().ID, b.BaseOffset())
 	holes := c.holes[sort.Search(len(c.holes), func(i int) bool { return c.holes[i].Start > b.BaseOffset() }):]
@@ -212,6 +226,8 @@ func (c *partitionCopy) committed(ctx context.Context, b batch.Batch) (bool, err
 	if hole != nil {
 		return false, c.note(lostTransaction(c.from.Name(), producerID, first, hole.Start, *hole))
 	}
+
+	// The transaction was open at the point. It counts as committed only if its coordinator had decided so.
 	state, err := c.transactions()
 	if err != nil {
 		return false, err

@@ -11,16 +11,21 @@ import (
 	"ottla.dev/ottla/internal/tier/point"
 )
 
+// A restore can leave the records of tiered topics in the object store, so that the new cluster reads the old cluster's
+// objects. If the old cluster still runs, its retention would delete them. But a cluster keeps every segment that one
+// of its restore points names. So the restore stores a pin, a small object that keeps the point from expiring until the
+// user releases it.
+
 // SharesObjects reports whether the new cluster will read remote segments that another cluster wrote.
 func (p *Plan) SharesObjects() bool {
 	return !p.Download && slices.ContainsFunc(p.Partitions, func(part Partition) bool { return part.Chain != nil })
 }
 
-// pin keeps the clusters that wrote the new cluster's remote segments from deleting them, should they
-// still run. If the old cluster was itself restored, the new one also takes over its pins.
+// pin stores the pins that the new cluster needs.
 func (p *Plan) pin(ctx context.Context) error {
 	store := p.req.Store
-	// A single node that starts over makes a new cluster, and that of the interrupted run will never start.
+	// A single node that starts over gets a new cluster ID. The cluster of the interrupted run will never start, so its
+	// pins are released.
 	shared := slices.ContainsFunc(p.found.attempts, func(t *attempt) bool { return t.Cluster == p.disks.marked })
 	if p.disks.marked != "" && p.disks.marked != p.Cluster && len(p.Nodes()) == 1 && !shared {
 		if err := p.found.Release(ctx, store, p.disks.marked); err != nil {
@@ -30,6 +35,8 @@ func (p *Plan) pin(ctx context.Context) error {
 	if !p.SharesObjects() {
 		return nil
 	}
+	// If the old cluster was itself restored, it may read the objects of an even older cluster. The new cluster then
+	// needs the same pins.
 	for _, pin := range append(p.found.PinsBy(p.Source), point.Pin{Cluster: p.Source, Point: p.Point}) {
 		pin.By = p.Cluster
 		if err := point.PutNote(ctx, store, pin.Key(), []byte(p.Cluster)); err != nil {
@@ -46,7 +53,7 @@ func (p *Plan) checkPinned(ctx context.Context) error {
 	}
 	_, err := p.req.Store.Stat(ctx, point.ManifestKey(p.Source, p.Point))
 	if errors.Is(err, objstore.ErrNotFound) {
-		// A pin without its point would keep that cluster from deleting any remote segment.
+		// A pin without its point would keep the old cluster from deleting any remote segment, so remove it.
 		pin := point.Pin{Cluster: p.Source, Point: p.Point, By: p.Cluster}
 		return errors.Join(ErrExpired, point.RemoveNotes(ctx, p.req.Store, pin.Key()))
 	}

@@ -19,6 +19,14 @@ import (
 	"ottla.dev/ottla/internal/tier/point"
 )
 
+// This file plans the restore of one node: the restore point, the nodes of the new cluster, its metadata, and the
+// replicas of this node. Planning changes nothing, so the user can review the plan before execute.go carries it out.
+//
+// The command runs separately on each node, and all nodes must arrive at the same cluster. The first node makes the
+// choices (start), which are then stored as an Agreement. A later node adopts them (join), even if a newer point has
+// appeared since. If its options contradict them, as with --topic when the first node has restored all topics, it
+// fails.
+
 // Request asks for the restore of one node. Store, FS and Settings are required. If another node has
 // started the restore, the other fields must be empty or agree with it.
 type Request struct {
@@ -28,24 +36,26 @@ type Request struct {
 	// WrittenKey is ottla.backup.key as it was before its references were resolved.
 	WrittenKey string
 	Selector
-	// Rehearsal gives a cluster that runs no connector and writes no point. All nodes must set it, or none.
+	// Rehearsal makes the restore a trial: the new cluster runs no connector and writes no point. It must be the same
+	// on all nodes.
 	Rehearsal bool
 	// Warn receives the problems that do not stop the restore. It may be nil.
 	Warn func(error)
-	// Chosen gets the point before a plan reads it, so that the caller can Hold it. It may be nil.
+	// Chosen is called with the point before the plan reads it, so that the caller can Hold it. It may be nil.
 	Chosen func(*point.Point)
 
 	Topics      []string       // empty for all
 	Brokers     []model.NodeID // empty to derive them
 	Controllers []Controller   // for a quorum without controller.quorum.voters; empty to derive them
 
-	// Location is that of Store. A new cluster gets it as its cluster-wide store if the old one had such a store.
+	// Location is the address of Store. It becomes the new cluster's cluster-wide store if the old cluster had such a
+	// store.
 	Location objstore.Location
 	// NoStore leaves the new cluster without a cluster-wide store.
 	NoStore bool
 	// SameStore is set if Store is the node's ottla.tier.url, so that tiered records can stay in it.
 	SameStore bool
-	// Download copies tiered records to the disks even so.
+	// Download copies tiered records to the disks even if they could stay in the store.
 	Download bool
 	// WithoutSecrets accepts that encrypted secrets are not restored.
 	WithoutSecrets bool
@@ -55,7 +65,8 @@ type Request struct {
 	SkipDamaged bool
 	// TrustTiered checks only the indexes and sizes of the remote segments that stay in the store.
 	TrustTiered bool
-	// ReuseOffsets continues each partition at its end, and the schema IDs at the highest one in the point.
+	// ReuseOffsets continues each partition at its end, and the schema IDs at the highest ID in the point. By default,
+	// both jump past the values that the old cluster can have used since.
 	ReuseOffsets bool
 }
 
@@ -69,13 +80,13 @@ type Plan struct {
 	Remaining []model.NodeID
 	// Obstacle is the reason why Execute will fail on this node, or nil.
 	Obstacle error
-	// ExposedKey is set if the key of the point is the text of a reference.
+	// ExposedKey is set if the point was encrypted with the literal text of a config reference; see Request.Key.
 	ExposedKey bool
 
 	Manifest *point.Point
-	// Newer counts the later points of the same history.
+	// Newer counts the later points of the same history (the same incarnation of the old cluster).
 	Newer int
-	// Unreadable is as in Survey.
+	// Unreadable describes the points in the store whose manifests cannot be read, or is nil.
 	Unreadable error
 
 	Old *image.Image // the metadata in the point
@@ -109,6 +120,7 @@ func NewPlan(ctx context.Context, req *Request) (*Plan, error) {
 	if p.disks, err = inspectDisks(req.FS, req.Settings); err != nil {
 		return nil, err
 	}
+	// Directories with data are not an error yet, so that the plan can still be shown.
 	p.Obstacle = p.disks.occupied
 	if started := p.findStarted(found); started != nil {
 		err = p.join(ctx, found, started)
@@ -128,6 +140,8 @@ func NewPlan(ctx context.Context, req *Request) (*Plan, error) {
 			p.Newer++
 		}
 	}
+
+	// Derive the new cluster from the Agreement and the point.
 	if p.New, err = convert(&p.Agreement, p.Old); err != nil {
 		return nil, fmt.Errorf("converting the metadata of the restore point: %w", err)
 	}
@@ -137,8 +151,8 @@ func NewPlan(ctx context.Context, req *Request) (*Plan, error) {
 	return p, p.planGaps(ctx)
 }
 
-// findStarted returns the restore that the node belongs to: the one that was interrupted on its disks,
-// or the oldest one that awaits further nodes.
+// findStarted returns the restore that the node belongs to, or nil. A restore that was interrupted on the node's disks
+// comes first, and then the oldest restore that awaits further nodes.
 func (p *Plan) findStarted(found *Inventory) *attempt {
 	for _, t := range found.attempts {
 		if t.unreadable == nil && t.Cluster == p.disks.marked && (len(t.Nodes()) > 1 || p.disks.complete) {
@@ -160,6 +174,7 @@ func (r *Request) concerns(t *attempt) bool {
 	if standsAlone(s) {
 		controllers = []model.NodeID{s.NodeID()}
 	}
+	// The properties of a dynamic quorum have no controller IDs, so they match any restore of several nodes.
 	return len(t.Nodes()) > 1 && (len(controllers) == 0 || slices.Equal(controllers, t.ControllerIDs()))
 }
 
@@ -196,6 +211,7 @@ func (p *Plan) start(ctx context.Context, found *Inventory) (err error) {
 			"restored; run the command on a broker first")
 	}
 	p.chooseStore()
+	// Tiered records can stay in the store only if the new cluster will tier to that same store.
 	p.Download = req.Download || !p.keepsStore() || !p.Tiering
 	for _, topic := range p.Topics {
 		if _, ok := p.Old.Topic(topic); !ok {
@@ -239,7 +255,7 @@ func (p *Plan) join(ctx context.Context, found *Inventory, started *attempt) err
 	return p.open(ctx)
 }
 
-// checkAgreed returns an error if the request asks for something else than the Agreement.
+// checkAgreed returns an error if the request contradicts the Agreement. Most options may be omitted on later nodes.
 func (p *Plan) checkAgreed(found *Inventory) error {
 	req := p.req
 	switch {
@@ -311,6 +327,7 @@ func (p *Plan) open(ctx context.Context) (err error) {
 	return err
 }
 
+// listPartitions sets p.Partitions from the point's partitions and their replicas in the new metadata.
 func (p *Plan) listPartitions(ctx context.Context) error {
 	saved, err := p.source.partitions(ctx, p.Old, p.restores)
 	if err != nil {

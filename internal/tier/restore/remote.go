@@ -11,10 +11,13 @@ import (
 	"ottla.dev/ottla/internal/tier/segment"
 )
 
-// A remoteLog is the part of a tiered partition that stays in the store.
+// A remoteLog is the part of a tiered partition that a restore leaves in the object store. The new cluster gets only
+// the chain, the list of the remote segments, as a record in __ottla_tier.
 //
-// A consumer cannot pass a damaged remote segment. So the chain is cut before the first one, and all that follows is
-// copied to the disks, where lost offsets are only a gap. So are the transactions that are open at the cut.
+// A consumer cannot pass a damaged remote segment: if the third of ten segments is corrupt, it never reaches the other
+// seven. So the restore checks the segments, and truncates the chain before the first damaged segment. All later
+// records are copied to the disks, where lost offsets are only a gap. The transactions that are open at the end of the
+// chain are copied to the disks too.
 type remoteLog struct {
 	Partition
 	shard int32        // the partition of __ottla_tier that gets the chain
@@ -38,6 +41,8 @@ func (p *Plan) remoteLogs() (all []*remoteLog, _ error) {
 		}
 		shard := chain.ShardOf(part.ID(), catalog.NumPartitions())
 		placed, _ := catalog.Partition(shard)
+		// The replicas of __ottla_tier store the truncated chain, so they must find the same end as the partition's
+		// replicas.
 		if slices.Contains(part.Replicas, p.Node) || slices.Contains(placed.Replicas, p.Node) {
 			all = append(all, &remoteLog{Partition: part, shard: shard})
 		}
@@ -70,6 +75,8 @@ func (w *writer) checkRemote(ctx context.Context, logs []*remoteLog) error {
 	return nil
 }
 
+// findEnd sets r.end to the start of the first damaged object, or to the end of the chain. It records its progress in
+// the journal.
 func (w *writer) findEnd(ctx context.Context, scanner *point.Scanner, r *remoteLog) error {
 	remote := r.Partition.Partition
 	remote.Pieces = nil
@@ -81,7 +88,8 @@ func (w *writer) findEnd(ctx context.Context, scanner *point.Scanner, r *remoteL
 		}
 		if chunk.Damage != nil {
 			r.end = chunk.ObjectStart
-			// A later run has to meet this damage again, even if it lies after the segment's last offset.
+			// Move the checkpoint back, so that a later run finds this damage again, even if it lies after the
+			// segment's last offset.
 			at.Next = r.end
 			return w.journal.put(at)
 		}
@@ -98,8 +106,9 @@ func (w *writer) findEnd(ctx context.Context, scanner *point.Scanner, r *remoteL
 }
 
 // excludeOpenTransactions moves the end of a remote log before the transactions that are open there. Their markers may
-// be lost, and only the copy notices that. Records without a marker would seem committed while they are read from the
-// store, and a later restore that downloads them would drop them or add them to the producer's next transaction.
+// be lost, which only the copy to the disks can handle. Records without a marker would seem committed while they are
+// read from the store, and a later restore that downloads them would drop them or add them to the producer's next
+// transaction.
 func (w *writer) excludeOpenTransactions(ctx context.Context, r *remoteLog) error {
 	if w.Parent == "" {
 		return nil // an earlier release has prepared other nodes, and all must get the same logs
@@ -113,7 +122,9 @@ func (w *writer) excludeOpenTransactions(ctx context.Context, r *remoteLog) erro
 		if err != nil {
 			return fmt.Errorf("checking the remote segments of %s: %w", r.Name(), err)
 		}
-		if meta.End != end { // it has only the producers at the end of its object
+		// A segment stores the producer state only for its own end. If the chain ends elsewhere, the open transactions
+		// are unknown, so the whole segment is copied and the previous segment is examined.
+		if meta.End != end {
 			end = max(last.Start, r.Start)
 			r.end = end
 			continue

@@ -16,12 +16,18 @@ import (
 	"ottla.dev/ottla/internal/tier/point"
 )
 
+// When an interrupted restore is run again, it should keep the data that it has copied. But that is only right for the
+// same restore: logs from Monday's point must not be continued from Tuesday's point, or with other options. This file
+// stores which restore was under way, for a node (nodeState) and for the copy of a single topic (TopicState), and
+// decides whether a node may continue. The progress of each partition is in the journal (journal.go).
+
 // Until the restore of a node is complete, its metadata log directory has a nodeState and a journal.
 const (
 	stateName   = ".restore-state"
 	journalName = ".restore-journal"
 
-	// stateVersion is that of a nodeState, a TopicState, and their journals. A run ignores any other, and starts over.
+	// stateVersion is the format version of a nodeState, a TopicState, and their journals. A run ignores a state with
+	// another version, and starts over.
 	stateVersion = 1
 )
 
@@ -82,13 +88,15 @@ func (p *Plan) saveState(damage []point.Damage) error {
 	})
 }
 
-// resumable returns the interrupted restore of a single node, or nil. Several nodes find theirs in the store.
+// resumable returns the interrupted restore of a single-node cluster if it may be continued, or nil. A restore of
+// several nodes is found in the store instead.
 func (p *Plan) resumable() *nodeState {
 	state := p.disks.interrupted
 	if state == nil || len(state.Agreement.Nodes()) > 1 {
 		return nil
 	}
-	// The Leap must stay ahead of all other clusters. A later restore has passed it, and a running cluster will.
+	// The interrupted restore has chosen its first offsets and IDs (its Leap) to be ahead of all other clusters. That
+	// no longer holds if a later restore has passed them, or if the old cluster has gone on running for long.
 	overtaken := slices.ContainsFunc(p.found.attempts, func(t *attempt) bool {
 		return t.Created.After(state.Agreement.Created)
 	})
@@ -101,8 +109,9 @@ func (p *Plan) resumable() *nodeState {
 	return state
 }
 
-// preferInterrupted returns the point of the interrupted restore if the chosen one has only appeared since. Otherwise a
-// restore that takes longer than the interval between backups could never be resumed.
+// preferInterrupted returns the point of the interrupted restore if both runs ask for the newest point, and the chosen
+// point has only appeared since. Otherwise a restore that takes longer than the interval between backups could never be
+// resumed.
 func (p *Plan) preferInterrupted(chosen *point.Point) *point.Point {
 	state := p.resumable()
 	if state == nil || !state.Newest || !p.req.At.IsZero() || !chosen.Time.After(state.Agreement.Created) {
@@ -116,7 +125,7 @@ func (p *Plan) preferInterrupted(chosen *point.Point) *point.Point {
 	return chosen
 }
 
-// resumeInterrupted adopts the Agreement of the interrupted restore, if it differs from the new one only in the
+// resumeInterrupted adopts the Agreement of the interrupted restore, if it differs from the new Agreement only in the
 // values that each run generates.
 func (p *Plan) resumeInterrupted() {
 	state := p.resumable()
@@ -129,6 +138,7 @@ func (p *Plan) resumeInterrupted() {
 	}
 }
 
+// optionsOf returns an Agreement without the values that each run generates.
 func optionsOf(a Agreement) Agreement {
 	a.Version = 0
 	a.Cluster = ""
@@ -183,6 +193,7 @@ func (d StateDir) Remove(topic model.UUID) error {
 	return errors.Join(d.FS.RemoveAll(d.file(topic, stateName)), d.FS.RemoveAll(d.file(topic, journalName)))
 }
 
+// openJournal opens the journal of the copy into a topic. The zero StateDir keeps the journal only in memory.
 func (d StateDir) openJournal(topic model.UUID) (*journal, error) {
 	if d.FS == nil {
 		return newJournal(), nil

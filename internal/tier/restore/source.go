@@ -12,7 +12,10 @@ import (
 	"ottla.dev/ottla/internal/tier/point"
 )
 
-// A source reads a restore point, and the remote segments that it names.
+// A source reads a restore point for the restore of a cluster or of a single topic. It wraps point.Reader with the
+// restore's handling of damage. A lost list of partitions is collected in lost and the work goes on, so that the user
+// gets one report of all losses. Lost metadata stops the restore of a cluster, with an error that names the
+// alternatives.
 type source struct {
 	*point.Reader
 	store  objstore.Store
@@ -40,8 +43,8 @@ func (s *source) image(ctx context.Context) (*image.Image, error) {
 		"cluster with --topic and --as", err)
 }
 
-// partitions returns all partitions of the wanted topics, by name and index. One whose records the point
-// leaves out or has lost is empty.
+// partitions returns all partitions of the wanted topics, sorted by topic name and index. A partition is empty if the
+// point excludes its records or has lost them.
 func (s *source) partitions(
 	ctx context.Context, img *image.Image, wanted func(topic string) bool,
 ) ([]point.Partition, error) {
@@ -66,7 +69,8 @@ func (s *source) eachRecord(b batch.Batch, visit func(batch.Record) error) error
 	return nil
 }
 
-// transactions reads __transaction_state.
+// transactions replays the partitions of __transaction_state among parts. The result shows how to end the transactions
+// that were open at the point. Damage is recorded in the result, and is not an error.
 func (s *source) transactions(ctx context.Context, parts []point.Partition) (*transactions, error) {
 	ts := &transactions{}
 	ts.losePartitions(s.lost)

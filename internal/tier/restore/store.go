@@ -7,9 +7,13 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
-// chooseStore gives the new cluster a cluster-wide store if the old one had one. That is the store which the restore
-// reads, and never the one that the point names: the point may have been copied from a store that is lost, or that a
-// rehearsal must not touch.
+// A cluster can have its object store in a cluster-wide dynamic config instead of in each node's properties. That
+// config cannot simply be restored. If the backups were copied from bucket A to bucket B and are restored from B, the
+// metadata still names A, which may be lost, or may be the production bucket that a trial restore must not touch. So
+// the new cluster gets the store from which it is restored.
+
+// chooseStore sets the new cluster's cluster-wide store, if the old cluster had such a store, the user has not declined
+// it, and the node's properties name no store of their own.
 func (p *Plan) chooseStore() {
 	if controller.ClusterStore(p.Old).URL == "" {
 		return
@@ -20,7 +24,8 @@ func (p *Plan) chooseStore() {
 	p.Store = new(config.Store(p.req.Location))
 	if old := controller.ClusterStore(p.Old); old.URL == p.Store.URL && old.Endpoint == p.Store.Endpoint &&
 		p.Store.SSEAlgorithm == "" {
-		// A forgotten flag must not end the encryption of the backups.
+		// The store is the same as before, so keep its server-side encryption: a forgotten flag must not end the
+		// encryption of the backups.
 		p.Store.SSEAlgorithm = old.SSEAlgorithm
 		p.Store.SSEKMSKeyID = old.SSEKMSKeyID
 	}

@@ -19,21 +19,23 @@ import (
 	"ottla.dev/ottla/internal/tier/point"
 )
 
-// Topic is one topic of a restore point, to be copied into a running cluster.
+// Topic is one topic of a restore point, to be copied into a running cluster. If a bad deployment has filled "orders"
+// with garbage, for example, yesterday's state can be restored as "orders-old" while all other topics stay in use. The
+// caller gets the topic's description from OpenTopic, creates the target topic, and calls CopyTo.
 //
-// The copy has the committed records at their old offsets. It has no transactions and no producers, whose
-// IDs the cluster may still be using: aborted records and markers become gaps.
+// The copy has the committed records at their old offsets. It has no transactions and no producers, whose IDs the
+// cluster may still be using: aborted records and markers become gaps.
 type Topic struct {
 	Name              string
 	Partitions        []point.Partition // by index
 	ReplicationFactor int
 	Configs           map[string]string
-	// Warn is as in Request.
+	// Warn receives the problems that do not stop the copy. It may be nil.
 	Warn       func(error)
-	Gaps       gap.Topic    // Configs has them too
+	Gaps       gap.Topic    // the offsets that restores have skipped; also encoded in Configs
 	NextOffset model.Offset // after LeaveGap, the end of every partition
 
-	// SkipDamaged is as in Request.
+	// SkipDamaged accepts the loss of records that are missing or corrupt in the store.
 	SkipDamaged bool
 	// Skipped may be set to the result of SkippedPoints.
 	Skipped []point.Damage
@@ -58,6 +60,7 @@ func OpenTopic(ctx context.Context, store objstore.Store, p *point.Point, key, n
 	}
 	t := &Topic{Name: name, Configs: map[string]string{}, source: s}
 	img, err := s.Image(ctx, false)
+	// Unlike a whole cluster, a topic can be restored without the metadata. Only its settings are lost.
 	if damaged, ok := errors.AsType[*point.DamageError](err); ok {
 		return t, t.openWithoutMetadata(ctx, damaged.Damage[0])
 	}
@@ -71,11 +74,13 @@ func OpenTopic(ctx context.Context, store objstore.Store, p *point.Point, key, n
 	first, _ := old.Partition(0)
 	t.ReplicationFactor = len(first.Replicas) - len(first.Removing)
 	maps.Copy(t.Configs, img.Config(image.ConfigResource{Type: image.TopicConfig, Name: name}))
+	// Replication throttles name the replicas of the old topic.
 	maps.DeleteFunc(t.Configs, func(name, _ string) bool { return strings.HasSuffix(name, throttledSuffix) })
 	gaps := gap.OfTopic(img, old.ID)
 	for _, part := range t.Partitions {
 		if list, found := gaps[part.Index]; found {
-			gaps[part.Index] = list.Below(int64(part.End)) // a mirror may not have reached all
+			// A mirror of another cluster's topic may list gaps that its log has not reached yet.
+			gaps[part.Index] = list.Below(int64(part.End))
 		}
 	}
 	t.setGaps(gaps)
@@ -97,14 +102,15 @@ func (t *Topic) Bytes() (size int64) {
 	return size
 }
 
-// Target is a topic in a running cluster, with as many partitions as the restored one. It is empty, or an
-// interrupted copy of the same topic and point has written to it.
+// Target is a topic in a running cluster, with as many partitions as the restored topic. It is empty, or an interrupted
+// copy of the same topic and point has written to it.
 type Target struct {
 	Name string
 	ID   model.UUID
 	// Leader returns a connection to the current leader of a partition. It is called again after errors.
 	Leader func(ctx context.Context, partition int32) (kmsg.Requestor, error)
-	// State gets the journal. Without it, a later run reads the point from the start, and sends only what is missing.
+	// State is the directory for the journal of the copy's progress. Without it, a later run reads the point from the
+	// start, and sends only the missing records.
 	State StateDir
 }
 
@@ -118,12 +124,13 @@ func (t *Topic) CopyTo(ctx context.Context, to Target, progress Progress) error 
 	return t.whileHeld(ctx, func() error { return t.copyTo(ctx, to, progress) })
 }
 
-// topicCopy is what the copies of a topic's partitions share.
+// topicCopy is the state that the copies of a topic's partitions share.
 type topicCopy struct {
 	*Topic
 	meter   *meter
 	journal *journal
-	// The scout searches for the end of a long transaction, while a chunk of the scanner waits.
+	// aheadScanner searches for the marker of a long transaction while a chunk of scanner waits. One Scanner cannot do
+	// both, because the search would wait for the memory that the chunk holds.
 	scanner, aheadScanner *point.Scanner
 	// transactions reads __transaction_state, which only open and lost transactions need.
 	transactions func() (*transactions, error)
@@ -165,7 +172,7 @@ func (t *Topic) copyTo(ctx context.Context, to Target, progress Progress) (err e
 	return shared.report(copies)
 }
 
-// report adds what the copies have found to Damage, and returns a *LossError unless its losses are accepted.
+// report sets Damage to the damage that all copies have found, and returns a *LossError unless the losses are accepted.
 func (t *topicCopy) report(copies []*partitionCopy) error {
 	all := t.KnownDamage()
 	for _, c := range copies {
@@ -192,8 +199,8 @@ func (t *Topic) KnownDamage() []point.Damage {
 // Check returns a *LossError for the losses that are known before the copy, unless they are accepted.
 func (t *Topic) Check() error { return checkLosses(t.KnownDamage(), t.SkipDamaged) }
 
-// openWithoutMetadata describes a topic by the parts alone. Only if all of them are intact, they show how many
-// partitions it has.
+// openWithoutMetadata describes a topic from the point's parts alone, in which the brokers have listed their
+// partitions. All parts must be intact, or the number of partitions would be unknown.
 func (t *Topic) openWithoutMetadata(ctx context.Context, damage point.Damage) error {
 	if err := t.listPartitions(ctx, nil); err != nil {
 		return err
@@ -234,7 +241,8 @@ func (t *Topic) listPartitions(ctx context.Context, img *image.Image) error {
 	return nil
 }
 
-// Redacted reports whether secrets in the records, which are then Connect's configs, will be missing.
+// Redacted reports whether the topic is a config topic of Connect whose secrets will be missing from the copy, because
+// they were left out of the backup or the key was not given.
 func (t *Topic) Redacted() bool {
 	for _, p := range t.Partitions {
 		for _, piece := range p.Pieces {

@@ -14,6 +14,12 @@ import (
 	"ottla.dev/ottla/internal/tier/point"
 )
 
+// A backup can catch a transaction halfway through its commit: partition A has the marker, and partition B does not
+// have it yet. Aborting everything that is open would restore half of that transaction. The same backup has
+// __transaction_state as of the same instant, so this file replays that topic. An open transaction is committed if its
+// coordinator had decided so, and aborted otherwise. The file also builds the records that fence the old cluster's
+// transactional producers.
+
 // txnEmpty is the state of a transactional ID without a transaction, as __transaction_state stores it.
 const txnEmpty = 0
 
@@ -22,7 +28,7 @@ const (
 	none        = -1 // no producer ID, or no time
 )
 
-// A change is a record that settles a partition of an internal topic. A nil value is a tombstone.
+// A change is a record that the restore appends to a partition of an internal topic. A nil value is a tombstone.
 type change struct{ key, value []byte }
 
 // transactions is the content of __transaction_state at the restore point.
@@ -33,7 +39,7 @@ type transactions struct {
 	damage []point.Damage
 }
 
-// losePartitions takes note of the partitions of __transaction_state that are lost as a whole.
+// losePartitions records the partitions of __transaction_state that are lost as a whole.
 func (ts *transactions) losePartitions(damage []point.Damage) {
 	for _, d := range damage {
 		if d.Lost == point.LostPartition && d.Topic == model.TxnTopic {
@@ -75,7 +81,8 @@ func versionOf(b []byte) int16 { return int16(binary.BigEndian.Uint16(b)) }
 func (ts *transactions) outcome(producerID int64, tp model.TopicPartition) (commits bool, hiddenBy *point.Damage) {
 	t, known := ts.byID[ts.owners[producerID]]
 	for _, d := range ts.damage {
-		// A decision before lost records may be that of an earlier transaction.
+		// The records of an unknown producer may be in any lost range. For a known producer, a loss matters only after
+		// its last intact record, whose decision may then belong to an earlier transaction.
 		if !known || (d.Partition == t.Shard && d.Start > t.Offset) {
 			return false, &d
 		}
@@ -97,6 +104,7 @@ func (ts *transactions) name(damage []point.Damage) {
 // have reached that epoch after the restore point.
 func (ts *transactions) fences(firstID, now int64) map[int32][]change {
 	byShard := map[int32][]change{}
+	// The IDs are sorted, because every replica must assign the same producer IDs.
 	for i, id := range slices.Sorted(maps.Keys(ts.byID)) {
 		old := ts.byID[id]
 		value := record.NewTransactionLogValue()

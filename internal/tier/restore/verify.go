@@ -8,6 +8,11 @@ import (
 	"ottla.dev/ottla/internal/tier/point"
 )
 
+// This file reports the losses that a restore of a point would have, without restoring it. Checksums alone understate
+// them: if a corrupt range may have held a transaction's marker, a restore also drops that transaction's intact
+// records, because they may have been aborted. So the check tracks the open transactions of each partition while it
+// reads, and applies the same rules as the restore.
+
 // Verify reads a whole point, and returns its damage. Unlike point.Reader.Verify, it adds the transactions whose
 // outcome the damage hides. progress may be nil.
 func Verify(ctx context.Context, r *point.Reader, progress Progress) ([]point.Damage, error) {
@@ -20,6 +25,8 @@ func Verify(ctx context.Context, r *point.Reader, progress Progress) ([]point.Da
 	if err != nil {
 		return nil, err
 	}
+
+	// The transactions that are still open depend on __transaction_state, which is completely read only at this stage.
 	v.state.losePartitions(damage)
 	for tp, open := range v.open {
 		for producerID, txn := range open {
@@ -34,6 +41,7 @@ func Verify(ctx context.Context, r *point.Reader, progress Progress) ([]point.Da
 
 type offsetRange struct{ start, end model.Offset }
 
+// A verification is the state of one call of Verify.
 type verification struct {
 	source *source
 	meter  *meter
@@ -43,6 +51,7 @@ type verification struct {
 	lostTxns []point.Damage
 }
 
+// visit processes the next chunk of a partition, which has either intact batches or damage.
 func (v *verification) visit(p point.Partition, chunk point.Chunk) error {
 	v.meter.add(chunk.Size())
 	if p.Topic == model.TxnTopic {
@@ -53,6 +62,7 @@ func (v *verification) visit(p point.Partition, chunk point.Chunk) error {
 		open = map[int64]offsetRange{}
 		v.open[p.Name()] = open
 	}
+	// Any transaction that is open here may have ended in the lost range.
 	if chunk.MayHideMarker {
 		for producerID, txn := range open {
 			v.lostTxns = append(v.lostTxns, lostTransaction(p.Name(), producerID, txn.start, chunk.Damage.Start, *chunk.Damage))

@@ -14,8 +14,14 @@ import (
 	"ottla.dev/ottla/internal/tier/point"
 )
 
-// A writer writes the logs of a node. All replicas of a partition must get the same batches, so it takes
-// the time from the Agreement and iterates over no map.
+// A writer writes the logs of one node in the restore of a cluster. For each replica it copies the records from the
+// restore point, and then "settles" the log: it ends the open transactions, and appends the records that fence old
+// producers, empty the groups and list the remote segments. Finally it skips the offsets that the old cluster may have
+// used after the point.
+//
+// Each node does this by itself, and replication never compares the content of replicas. If two nodes wrote their
+// markers in different orders, the replicas would differ for ever. So the writer takes the time from the Agreement that
+// all nodes share, and never depends on the order of a map.
 type writer struct {
 	*Plan
 	meter   *meter
@@ -31,6 +37,8 @@ type writer struct {
 	committed, aborted atomic.Int64
 }
 
+// newWriter reads the inputs that several logs depend on: the outcomes of transactions, and how much of each tiered
+// partition is intact in the store.
 func newWriter(ctx context.Context, p *Plan, j *journal, progress Progress) (*writer, error) {
 	var saved []point.Partition
 	for _, part := range p.Partitions {
@@ -58,12 +66,13 @@ func newWriter(ctx context.Context, p *Plan, j *journal, progress Progress) (*wr
 	if err := w.checkRemote(ctx, remote); err != nil {
 		return nil, err
 	}
-	w.measure(remote) // damaged remote logs add to the copy
+	// Measure again, because the records after a damaged remote segment have to be copied too.
+	w.measure(remote)
 	w.scanner = p.source.NewScanner(w.meter.total, point.Content)
 	return w, nil
 }
 
-// measure sets the meter to what the node has to read, and to what it has read so far.
+// measure sets the progress meter to the bytes that the node has to read, and the bytes that it has read so far.
 func (w *writer) measure(remote []*remoteLog) {
 	w.meter.done = 0
 	w.meter.total = 0
@@ -132,6 +141,7 @@ func (w *writer) writeLog(ctx context.Context, r *replica) error {
 	}
 	r.damage = slices.Clone(c.at.Damage)
 
+	// The journal does not cover the following steps. A resumed run truncates their records and repeats them.
 	a := c.appender
 	changes, err := w.changes(r, a)
 	if err != nil {
@@ -147,7 +157,7 @@ func (w *writer) writeLog(ctx context.Context, r *replica) error {
 	return a.log.Sync(ctx)
 }
 
-// changes returns the records that must follow the copied ones.
+// changes returns the records to append to a partition of an internal topic, after the copied records.
 func (w *writer) changes(r *replica, a *appender) ([]change, error) {
 	switch r.Topic {
 	case model.TxnTopic:
@@ -167,6 +177,7 @@ func (w *writer) changes(r *replica, a *appender) ([]change, error) {
 func (w *writer) settle(r *replica, a *appender, changes []change) error {
 	for _, producer := range a.openTransactions() {
 		commits, hiddenBy := w.state.outcome(producer.Producer.ID, r.Name())
+		// Damage hides the coordinator's decision, so the transaction is aborted and reported as lost.
 		if hiddenBy != nil {
 			first := max(producer.TxnStart, r.Start)
 			r.damage = append(r.damage, lostTransaction(r.Name(), producer.Producer.ID, first, r.End, *hiddenBy))
@@ -176,7 +187,7 @@ func (w *writer) settle(r *replica, a *appender, changes []change) error {
 		} else {
 			w.aborted.Add(1)
 		}
-		// The point's time, unlike the present, does not extend the retention of the last segment.
+		// The marker has the point's time, because the current time would extend the retention of the last segment.
 		marker := endMarker(producer, commits, w.Manifest.Time.UnixMilli())
 		a.addNext(marker, r.Epoch)
 	}
@@ -193,7 +204,7 @@ func (w *writer) settle(r *replica, a *appender, changes []change) error {
 	return a.flush()
 }
 
-// damage returns all that the node has found.
+// damage returns all damage that the node has found, sorted.
 func (w *writer) damage(replicas []*replica) []point.Damage {
 	all := slices.Concat(w.source.lost, w.state.damage)
 	for _, r := range replicas {
