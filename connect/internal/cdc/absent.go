@@ -8,11 +8,15 @@ import (
 	"ottla.dev/ottla/internal/client/repair"
 )
 
-// Absent implements repair.Source. Say a captured table is renamed: the database no longer lists it, but its topic
-// remains and is out of date. Only its warning and the include list still show that the user wants it.
+// Absent implements repair.Source. It returns the tables that the user expects to be captured but that are not, each
+// with a reason.
+//
+// Say a captured table is renamed. The database no longer lists it, so a verification of all tables would pass over its
+// outdated topic and report success. Only the table's warning and the include list still show that the user wants it.
 func (s verifySource) Absent(captured []repair.Table) map[string]string {
 	settings := s.r.emitter.settings
 	properties := settings.cfg.Original()
+	// Signaling tables may be in the include list, but are not verified.
 	accounted := strings.Split(strings.ReplaceAll(properties["signal.data.collection"], " ", ""), ",")
 	for _, table := range captured {
 		accounted = append(accounted, table.String())
@@ -35,6 +39,7 @@ func (s verifySource) Absent(captured []repair.Table) map[string]string {
 			if err != nil || slices.ContainsFunc(accounted, pattern.MatchString) {
 				continue
 			}
+			// A pattern such as public.log_.* may legitimately match nothing, so only plain names are reported.
 			if name, isName := spelledName(parsed); isName {
 				add(name, property+" names it, but the connector captures no such table; "+
 					"if it was dropped or renamed, remove it from the list")
@@ -44,8 +49,8 @@ func (s verifySource) Absent(captured []repair.Table) map[string]string {
 	return absent
 }
 
-// spelledName returns the name of a pattern that stands for one table. Users seldom escape the dot in public.orders,
-// so a single wildcard counts as a dot.
+// spelledName returns the table name that a pattern spells out, if the pattern is a plain name. Users seldom escape the
+// dot in public.orders, so a single wildcard counts as a dot.
 func spelledName(re *syntax.Regexp) (name string, isName bool) {
 	switch re.Op {
 	case syntax.OpLiteral:

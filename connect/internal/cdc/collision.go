@@ -9,24 +9,27 @@ import (
 	"strings"
 )
 
-// This file handles tables whose topics collide. Two names can give the same topic, which only the task
-// can see. Or they give topics that differ only in dots and underscores, of which Kafka accepts one.
-// The worker reports that, because it depends on the transforms and on which topic came first.
+// Topic names allow few characters, so the tables "a b" and "a_b" both map to the topic p.s.a_b. A row of one table
+// would then replace or delete the other table's row with the same key.
 //
-// A table that has the topic first keeps it, and a strict connector gives each other one a topic with a suffix.
-// The offset has those tables, and the owners, so that a restart chooses alike. It needs no owner whose topic spells
-// out its name: only one table can have such a name, and it claims its topic before the others do.
+// The table that uses a topic first owns it. A strict connector (see Repairs.IsStrict) gives each later table a topic
+// with a hash suffix, such as p.s.a_b-077de8c3. The offset stores the owners and the suffixed tables, so that a restart
+// makes the same choice. An owner whose name appears unchanged in the topic, such as a_b, need not be stored: there is
+// only one such table, and it claims its topic first.
+//
+// Kafka also rejects a new topic that differs from an existing topic only in dots and underscores. That depends on the
+// transforms and on which topic came first, so the worker detects it, and loseTopic handles it.
 
 // maxStoredTables bounds the owners, and the tables with a suffix, because they are part of each offset.
 const maxStoredTables = 1000
 
-// storedTable is a TableID as an offset has it.
+// storedTable is the form of a TableID in an offset.
 type storedTable struct {
 	Namespace string `json:"namespace"`
 	Name      string `json:"table"`
 }
 
-// spellsOut reports whether the name of a table can be read from that of its topic.
+// spellsOut reports whether a table's name appears unchanged and unambiguously in its topic's name.
 func (s *Settings) spellsOut(id TableID) bool {
 	whole := strings.Join([]string{s.Prefix, id.Namespace, id.Name}, s.delimiter)
 	return s.Topic(id.Namespace, id.Name) == whole && !strings.Contains(id.Namespace, s.delimiter)
@@ -41,7 +44,8 @@ func (e *Emitter) restoreTopics(state repairState) {
 	}
 }
 
-// addSuffix gives a table a topic of its own. Users' topics have these names, so the suffix cannot change.
+// addSuffix gives a table a topic of its own. Existing topics have these names, so the suffix must stay the same across
+// releases.
 func (e *Emitter) addSuffix(id TableID) {
 	suffix := fmt.Sprintf("-%08x", crc32.ChecksumIEEE([]byte(id.Namespace+"\x00"+id.Name)))
 	topic := e.settings.Topic(id.Namespace, id.Name)
@@ -50,13 +54,13 @@ func (e *Emitter) addSuffix(id TableID) {
 	delete(e.Repairs.routes, id)
 }
 
-// topicOf returns the topic of a table before the transforms, given the one that its name has.
+// topicOf returns a table's topic before the transforms: its suffixed topic if it has one, and otherwise usual.
 func (e *Emitter) topicOf(id TableID, usual string) string {
 	return cmp.Or(e.topics.suffixed[id], usual)
 }
 
-// ClaimTopics applies the policy to those of the captured tables that have the same topic. A source calls it at its
-// start, after Repairs.Restore, so that a table without changes counts as well.
+// ClaimTopics assigns topics to all captured tables and handles their collisions. A source calls it at its start, after
+// Repairs.Restore, so that an idle table does not lose its topic to a table that changes first.
 func (e *Emitter) ClaimTopics(tables []TableID) error {
 	e.Repairs.forgetDisplaced(tables)
 	clear(e.topics.candidates)
@@ -68,6 +72,8 @@ func (e *Emitter) ClaimTopics(tables []TableID) error {
 			return err
 		}
 	}
+
+	// Collect all candidates for each topic before assigning any, so that the order of tables does not matter.
 	for _, id := range others {
 		if topic := e.settings.Topic(id.Namespace, id.Name); !slices.Contains(e.topics.candidates[topic], id) {
 			e.topics.candidates[topic] = append(e.topics.candidates[topic], id)
@@ -81,7 +87,8 @@ func (e *Emitter) ClaimTopics(tables []TableID) error {
 	return nil
 }
 
-// claimTopic precedes each record of a table. It applies the policy if another table has the topic, or contests it.
+// claimTopic is called before each record of a table. If the table cannot own its topic, it gets a suffix, or else the
+// policy for faults applies.
 func (e *Emitter) claimTopic(id TableID) error {
 	other, seen := e.topics.claimed[id]
 	if !seen {
@@ -108,14 +115,14 @@ func (e *Emitter) claimTopic(id TableID) error {
 	return nil
 }
 
-// assignTopic makes a table the owner of its topic and returns it, or else returns a table that prevents that.
+// assignTopic returns id if the table owns or can take its topic, and otherwise the table that it collides with.
 func (e *Emitter) assignTopic(id TableID) TableID {
 	topic := e.settings.Topic(id.Namespace, id.Name)
 	if owner, taken := e.topics.owners[topic]; taken {
 		return owner
 	}
-	// None of several tables that start together gets the topic. After a reset of the offsets, nothing shows whose
-	// rows it has.
+	// If several tables compete for a topic at the start, all get a suffix. The offsets may have been reset, and then
+	// it is unknown whose rows the topic already has.
 	if candidates := e.topics.candidates[topic]; len(candidates) > 1 && e.Repairs.IsStrict(StaleRows) {
 		return candidates[slices.IndexFunc(candidates, func(candidate TableID) bool { return candidate != id })]
 	}
@@ -143,7 +150,8 @@ func sharedTopic(topic string, a, b TableID) Warning {
 	}
 }
 
-// loseTopic applies the policy to a table whose topic Kafka does not create.
+// loseTopic handles a table whose topic Kafka refuses to create. Depending on the policy, it warns, suspends the table
+// or fails.
 func (e *Emitter) loseTopic(id TableID, rejection error) error {
 	message := fmt.Sprintf("the records of %s are skipped: %v; rename it, exclude it, "+
 		"or give it another topic with a transform", id, rejection)
@@ -154,7 +162,8 @@ func (e *Emitter) loseTopic(id TableID, rejection error) error {
 	return err
 }
 
-// displace suspends a table that has no topic of its own. No change to its columns resumes it.
+// displace suspends a table that has no topic of its own. Unlike other suspensions, this one does not end when the
+// table's columns change.
 func (r *Repairs) displace(id TableID, cause error) error {
 	if err := r.stopTable(id, cause); err != nil || r.Skipped(id) {
 		return err

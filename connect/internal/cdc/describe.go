@@ -9,7 +9,11 @@ import (
 	"ottla.dev/ottla/connect"
 )
 
-// offsetHost is the worker's connect.Host during Describe, if the connector exists.
+// Connector.Describe lists the captured tables and their topics without running a task. A topic does not always follow
+// from the table's name: if two names map to one topic, the task has given a table a suffix and stored that choice in
+// its offset. This file reads the offset and runs the task's own logic, so that both arrive at the same topics.
+
+// offsetHost is implemented by the worker's connect.Host during Describe, if the connector exists.
 type offsetHost interface {
 	SourceOffsets(ctx context.Context) ([]json.RawMessage, error)
 }
@@ -48,6 +52,7 @@ func (s *Settings) AssignTopics(
 	// This emitter has no task, and its state is not stored.
 	env.Log = slog.New(slog.DiscardHandler)
 	e := NewEmitter(s, "", env, nil)
+	// A connector without offsets will start as strict. Otherwise Restore takes the flag from the offset.
 	e.Repairs.state.Strict = len(offsets) == 0
 	if err := e.Repairs.Restore(stored.Repairs, true); err != nil {
 		return err

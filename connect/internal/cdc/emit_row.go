@@ -8,22 +8,25 @@ import (
 	"ottla.dev/ottla/internal/client/repair"
 )
 
-// This file emits the records of a table, and stops the table if the worker cannot write one.
+// One task captures many tables. If a single 2 MB row that exceeds its topic's size limit failed the task, all tables
+// would stop, and every restart would fail at the same row. So this file passes callbacks with each record, through
+// which the worker reports that it cannot write the record. The emitter then suspends only that table: its changes are
+// dropped until it is read again.
 
-// topicUse is what a task has seen of its topics.
+// topicUse holds the assignment of tables to topics (see collision.go), and the callbacks for rejected records.
 type topicUse struct {
 	owners     map[string]TableID   // by topic
 	claimed    map[TableID]TableID  // for each table that was seen, the result of assignTopic
-	candidates map[string][]TableID // by topic, the tables at the start whose names it does not spell out
-	suffixed   map[TableID]string   // the topics of the tables whose names give that of another
+	candidates map[string][]TableID // by topic: the tables at the start that map to it with a changed name
+	suffixed   map[TableID]string   // the topics of the tables that were given a suffix
 
-	// needsTopic is the SourceRecord.NeedsTopic of all rows, so that a row allocates no closure. It
-	// sets rejection. It is nil if the task must fail instead.
+	// needsTopic is the SourceRecord.NeedsTopic callback, shared by all rows to avoid allocating a closure for each. It
+	// stores its argument in rejection. It is nil if the task must fail instead.
 	needsTopic func(error)
 	rejection  error
 
-	// unwritable is the SourceRecord.Rejected of the rows whose table is suspended if one cannot be written. It
-	// sets failure. It is nil if the task must fail instead, or errors.tolerance decides.
+	// unwritable is the shared SourceRecord.Rejected callback. It stores its argument in failure. It is nil if the task
+	// must fail instead, or if errors.tolerance decides.
 	unwritable func(error)
 	failure    error
 }
@@ -38,20 +41,21 @@ func (e *Emitter) trackTopics() {
 	if !e.settings.FailsAt(MissingRows) {
 		e.topics.needsTopic = func(cause error) {
 			e.topics.rejection = cause
-			e.record.Position = connect.Position{} // it must not be stored without the warning
+			// This position lacks the warning. If it were stored, a restart could skip the record without a trace.
+			e.record.Position = connect.Position{}
 		}
 	}
 	// Without a stream, nothing would resume a suspended table.
 	if e.settings.streams() && !e.settings.FailsAt(StaleRows) && !e.settings.cfg.IsSet("errors.tolerance") {
 		e.topics.unwritable = func(cause error) {
 			e.topics.failure = cause
-			e.record.Position = connect.Position{} // it must not be stored without the suspension
+			e.record.Position = connect.Position{} // likewise, this position lacks the suspension
 		}
 	}
 }
 
-// withoutPosition returns the cause of the worker's error about a record. That error quotes the record's offset, so
-// it must not become part of one.
+// withoutPosition unwraps the worker's error about a record. The outer error quotes the record's offset, and a
+// suspension's reason is itself stored in offsets.
 func withoutPosition(rejection error) error {
 	if cause := errors.Unwrap(rejection); cause != nil {
 		return cause
@@ -72,6 +76,7 @@ func (e *Emitter) emitRecord(ctx context.Context, id TableID, position func() co
 		return err
 	}
 	if e.Repairs.Suspended(id) {
+		// Drop the record, but advance the position so that the database can discard its log.
 		e.Repairs.SkipRow()
 		e.task.Advance(position())
 		return nil
@@ -79,7 +84,7 @@ func (e *Emitter) emitRecord(ctx context.Context, id TableID, position func() co
 	e.record.Topic = e.topicOf(id, e.record.Topic)
 	e.record.Position = position()
 	e.record.NeedsTopic = e.topics.needsTopic
-	// Only a table with a key can be read again.
+	// Allow a suspension only if an automatic repair can recover the dropped changes, which requires a key.
 	if e.Repairs.automatic && e.record.Key != nil && !e.Repairs.IsOutbox(id) {
 		e.record.Rejected = e.topics.unwritable
 	}
@@ -90,7 +95,8 @@ func (e *Emitter) emitRecord(ctx context.Context, id TableID, position func() co
 	case err != nil:
 		return err
 	case e.topics.failure != nil:
-		// Before the stream starts, any other failure than that of a row's size shows a wrong set-up.
+		// During the initial snapshot, a failure other than an oversized row points to a wrong set-up, so fail the
+		// task.
 		if !e.Repairs.streaming && !errors.Is(e.topics.failure, repair.ErrTooLarge) {
 			return e.topics.failure
 		}
@@ -104,6 +110,7 @@ func (e *Emitter) emitRecord(ctx context.Context, id TableID, position func() co
 	default:
 		return nil
 	}
+	// Take the position again, so that it includes the new warning or suspension.
 	e.task.Advance(position())
 	return nil
 }

@@ -14,6 +14,11 @@ import (
 	"ottla.dev/ottla/internal/data/change"
 )
 
+// This file turns a decoded database change into Debezium's records. One change can produce up to three. UPDATE t SET
+// id = 2 WHERE id = 1 produces a delete event and a tombstone for key 1 and a create event for key 2, because a plain
+// update would leave key 1 in a compacted topic. A task can stop between these records, so each has a Step that the
+// source stores in its offset.
+
 // Op is the operation of a change event.
 type Op byte
 
@@ -48,8 +53,8 @@ type Change struct {
 	Source        *connect.Struct
 	TransactionID string // needed only if Emitter.Transactions is set
 
-	// Done is the last step that an earlier run has written. Those records are counted in the
-	// transaction, but not emitted again.
+	// Done is the last step that an earlier run has written. The records up to that step are counted in the transaction
+	// metadata, but not emitted again.
 	Done Step
 	// Position returns where the source resumes after the record of a step.
 	Position func(Step) connect.Position
@@ -59,11 +64,11 @@ type Change struct {
 type Emitter struct {
 	// Transactions is the value of provide.transaction.metadata.
 	Transactions bool
-	// Warnings are the task's lasting warnings.
+	// Warnings are the warnings that are stored in the task's offset.
 	Warnings *Warnings
-	// Repairs reads the tables again that have a warning.
+	// Repairs reads a table again if a warning shows that its topic may be wrong.
 	Repairs *Repairs
-	// WithoutTruncate is the setting that turns truncate events off, for a warning to name.
+	// WithoutTruncate is the setting that turns truncate events off. Warnings suggest it to the user.
 	WithoutTruncate string
 
 	settings                  *Settings
@@ -91,6 +96,7 @@ func NewEmitter(s *Settings, connector string, env connect.Env, task connect.Sou
 	if s.cfg.Bool("extended.headers.enabled") {
 		var id [16]byte
 		_, _ = rand.Read(id[:]) // never fails
+		// Set the version and variant bits of a random UUID.
 		id[6] = id[6]&0x0f | 0x40
 		id[8] = id[8]&0x3f | 0x80
 		for _, h := range [][2]string{
@@ -102,6 +108,7 @@ func NewEmitter(s *Settings, connector string, env connect.Env, task connect.Sou
 			header := connect.Header{Name: "__debezium.context." + h[0], Schema: e.text, Value: h[1]}
 			e.headers = append(e.headers, header)
 		}
+		// All records share this slice, so an append must copy it.
 		e.headers = slices.Clip(e.headers)
 	}
 	return e
@@ -112,14 +119,15 @@ func FormatUUID(id [16]byte) string {
 	return fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:])
 }
 
-// Change emits the records of a change: none, one event, a delete event with its tombstone, or for
-// a key change those two and a create event.
+// Change emits the records of a change. A delete produces an event and a tombstone, and an update of the key produces
+// both and then a create event. Other changes produce one event. The configuration can suppress any of them.
 func (e *Emitter) Change(ctx context.Context, c *Change) error {
 	t := c.Table
+	// If the key lacks a column, different rows can overwrite each other in the topic.
 	warning := Warning{Fault: StaleRows, Table: t.ID, Message: t.WrongKey, Incurable: true}
 	switch {
 	case t.WrongKey == "", c.Op == Truncate:
-	case t.Key == nil: // as in any table without a key, no record replaces that of another row
+	case t.Key == nil: // without any key nothing is overwritten, so a warning is enough
 		e.Warnings.Add(warning)
 	default:
 		if err := e.Diverge(warning); err != nil {
@@ -157,6 +165,7 @@ func (e *Emitter) withKey(name string, t *Table, key any) []connect.Header {
 func (e *Emitter) delete(ctx context.Context, c *Change, key, before any, headers []connect.Header, more bool) error {
 	event := StepDelete
 	tombstone := StepTombstone
+	// Whichever record ends the change must have StepLast, so that its offset marks the change as complete.
 	if !more || e.settings.Skips(Create) {
 		tombstone = StepLast
 		if !e.tombstones {
@@ -180,6 +189,7 @@ func (e *Emitter) event(
 	if e.settings.Skips(op) {
 		return nil
 	}
+	// Count an event even if it is already written, so that later events keep their numbers after a restart.
 	var block any
 	if e.Transactions && op != Read {
 		block = e.Count(c.Table.name, c.TransactionID, c.Table.Envelope.Fields[3].Schema)
@@ -187,6 +197,8 @@ func (e *Emitter) event(
 	if step <= c.Done {
 		return nil
 	}
+	// The header with the values of added columns is sent once. A row that is read for a verification may never be
+	// written, so it must not use the header up.
 	if announcement := c.Table.oldValues; announcement != nil && after != nil && !e.Repairs.chunk.row.Visited {
 		headers = append(slices.Clip(headers), *announcement)
 		if e.Repairs.Automatic() {

@@ -9,11 +9,14 @@ import (
 	"ottla.dev/ottla/internal/text/java"
 )
 
+// This file implements include and exclude lists, such as table.include.list. As in Debezium, their entries are Java
+// regular expressions that must match the whole name: public.order does not select public.orders.
+
 // Patterns are regular expressions that match whole names, ignoring case.
 type Patterns []*regexp.Regexp
 
-// ParsePatterns parses a comma-separated list. A comma that is escaped or in brackets of any kind
-// belongs to its expression.
+// ParsePatterns parses a comma-separated list. A comma that is escaped or inside brackets, as in t_\d{1,3}, is part of
+// its expression.
 func ParsePatterns(list string) (patterns Patterns, err error) {
 	var expressions []string
 	depth := 0

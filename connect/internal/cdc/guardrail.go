@@ -6,6 +6,9 @@ import (
 	"ottla.dev/ottla/connect"
 )
 
+// A filter that is too wide can select thousands of tables by accident, each of which gets a topic. Debezium's
+// guardrail properties let the user limit that number. By default there is no limit, and exceeding a limit only warns.
+
 const (
 	guardrailLimit  = "guardrail.collections.max"
 	guardrailAction = "guardrail.collections.limit.action"

@@ -8,6 +8,8 @@ import (
 	"ottla.dev/ottla/connect"
 )
 
+// heartbeat writes a record to the heartbeat topic every heartbeat.interval.ms, so that a consumer can tell an idle
+// database from a stopped connector. Offsets advance without heartbeats, so they are off by default.
 type heartbeat struct {
 	topic      string
 	key, value *connect.Schema
@@ -26,9 +28,9 @@ func newHeartbeat(s *Settings) heartbeat {
 	}
 }
 
-// Heartbeat emits a heartbeat record if one is due. It reports whether it did, so that the source
-// can run heartbeat.action.query. p is the source's current position: with exactly-once delivery, a
-// record without one delays the commit of the records before it.
+// Heartbeat emits a heartbeat record if one is due. It reports whether it did, so that the source can run
+// heartbeat.action.query. p must be the source's current position: with exactly-once delivery, a record without a
+// position delays the commit of the records before it.
 func (e *Emitter) Heartbeat(ctx context.Context, p connect.Position) (bool, error) {
 	h := &e.heartbeat
 	if h.interval == 0 || time.Since(h.last) < h.interval {

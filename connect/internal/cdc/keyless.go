@@ -8,12 +8,17 @@ import (
 	"ottla.dev/ottla/connect"
 )
 
-// emitRow emits a record of a row. One without a key is a fault of its table if the topic is compacted,
-// unless the table cannot be expected to have keys: for such a table, compaction is an error in the set-up.
+// A compacted topic rejects records without a key. Change capture produces two kinds: truncate events, and rows that no
+// unique index identifies, such as a row with NULL in its unique column. One TRUNCATE must not stop all tables of the
+// connector, so this file catches the rejection and records that the topic differs from its table.
+
+// emitRow emits a record of a row. If a compacted topic rejects it for lacking a key, only its table is affected. But
+// if the table cannot be expected to have keys at all, compaction is an error in the set-up, and the worker's usual
+// error handling applies.
 func (e *Emitter) emitRow(ctx context.Context, c *Change, r connect.Record, step Step) error {
 	id := c.Table.ID
 	position := func() connect.Position { return c.Position(step) }
-	// A table that has lost its key has a warning about its earlier records.
+	// Keys are expected if the table has a unique index. A table that has lost its key has a StaleRows warning instead.
 	lacksKey := r.Key == nil && (c.Table.HasUniqueIndex || e.Warnings.hasStaleRows(id))
 	e.record = connect.SourceRecord{Record: r, NeedsHistory: c.NeedsHistory}
 	if !lacksKey || e.settings.FailsAt(MissingRows) {
@@ -22,7 +27,7 @@ func (e *Emitter) emitRow(ctx context.Context, c *Change, r connect.Record, step
 	rejected := false
 	e.record.NeedsKey = func(error) {
 		rejected = true
-		e.record.Position = connect.Position{} // it must not be stored without the warning
+		e.record.Position = connect.Position{} // a position past this row must include the warning
 	}
 	if err := e.emitRecord(ctx, id, position); err != nil || !rejected {
 		return err
@@ -51,7 +56,8 @@ func (e *Emitter) EmitTruncate(
 		return nil
 	}
 	r.Topic = e.topicOf(id, r.Topic)
-	e.Repairs.IsOutbox(id) // a warning needs the result, and Rejected cannot call the worker for it
+	// Fill the cache of routes. Adding a warning needs the route, and the Rejected callback cannot call the worker.
+	e.Repairs.IsOutbox(id)
 	rejected := false
 	var lost atomic.Bool // Done also runs on a goroutine of the worker
 	record := &connect.SourceRecord{
@@ -80,18 +86,21 @@ func (e *Emitter) EmitTruncate(
 	switch {
 	case rejected:
 	case !lost.Load():
+		// The event was written, so consumers discard the table's earlier records, and its warnings end.
 		e.Repairs.noteTruncate(id)
 		if e.Warnings.truncated(id) {
 			e.task.Advance(position())
 		}
 	case e.Repairs.automatic && e.Repairs.writesDeletes(id):
+		// A transform drops truncate events but passes deletes, so a repair can delete the rows one by one.
 		e.loseTruncate(id, "dropped by a transform")
 		e.task.Advance(position())
 	}
 	return nil
 }
 
-// loseTruncate warns of a truncate event that was not written, unless it was only a repair's attempt.
+// loseTruncate warns about a truncate event that was not written. If a repair issued the event, the repair reports the
+// outcome itself.
 func (e *Emitter) loseTruncate(id TableID, how string) {
 	if e.Repairs.truncating {
 		return

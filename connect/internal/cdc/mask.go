@@ -19,6 +19,11 @@ import (
 	"ottla.dev/ottla/connect"
 )
 
+// Masks keep sensitive or long values out of topics. A mask's parameters are part of its property's name:
+// column.mask.with.8.chars=public.users.password replaces that column with eight asterisks. Other masks hash or
+// truncate values. The results match Debezium's byte for byte, so that hashes written before and after a migration can
+// still be joined.
+
 // maxMaskLength bounds the value that column.mask.with.N.chars creates.
 const maxMaskLength = 1 << 20
 
@@ -32,7 +37,7 @@ type mask struct {
 	serialized bool // the hash covers Java's serialization of the string, not its UTF-8
 }
 
-// parseMask reports whether a property's name defines a mask.
+// parseMask parses a property's name. ok reports whether the name is that of a mask, even an invalid mask.
 func parseMask(name string) (m mask, ok bool, err error) {
 	if rest, ok := strings.CutPrefix(name, "column.mask.hash."); ok {
 		rest, v2 := strings.CutPrefix(rest, "v2.")
@@ -76,6 +81,7 @@ func hashByName(name string) func() hash.Hash {
 // apply marks the schema of a column and returns the function that changes its values, or nil.
 func (m mask) apply(c Column, schema *connect.Schema) func(any) any {
 	if m.truncate {
+		// The column's declared length already guarantees the limit.
 		if c.Length >= 0 && c.Length <= m.length {
 			return nil
 		}
@@ -105,6 +111,7 @@ func (m mask) apply(c Column, schema *connect.Schema) func(any) any {
 		h := m.newHash()
 		h.Write(data)
 		text = hex.EncodeToString(h.Sum(nil))
+		// Shorten the hash so that it fits a column of the same length.
 		if c.Length > 0 {
 			return text[:min(len(text), c.Length)]
 		}
@@ -112,7 +119,8 @@ func (m mask) apply(c Column, schema *connect.Schema) func(any) any {
 	}
 }
 
-// truncate cuts bytes, or a string to UTF-16 code units. Java writes half of a pair as "?".
+// truncate shortens bytes to a length in bytes, and a string to a length in UTF-16 code units. As in Java, a split
+// surrogate pair becomes "?".
 func truncate(v any, length int) any {
 	switch v := v.(type) {
 	case []byte:
@@ -143,6 +151,7 @@ func appendSerialized(dst []byte, text string) []byte {
 			data = append(data, 0xe0|byte(u>>12), 0x80|byte(u>>6&0x3f), 0x80|byte(u&0x3f))
 		}
 	}
+	// The stream's magic number and version precede TC_STRING (0x74) or TC_LONGSTRING (0x7c).
 	dst = append(dst, 0xac, 0xed, 0, 5)
 	if len(data) > math.MaxUint16 {
 		return append(binary.BigEndian.AppendUint64(append(dst, 0x7c), uint64(len(data))), data...)

@@ -6,6 +6,10 @@ import (
 	"unicode/utf16"
 )
 
+// Databases allow characters in names that Kafka and Avro do not. This file derives topic, schema and field names by
+// Debezium's rules: with the prefix shop, the table "order items" in the schema public gets the topic
+// shop.public.order_items.
+
 // maxTopicLength is Kafka's limit.
 const maxTopicLength = 249
 
@@ -22,6 +26,7 @@ func isTopicRune(r rune) bool { return isLetter(r) || isDigit(r) || r == '.' || 
 // Topic returns the name of the topic that has these parts after the prefix.
 func (s *Settings) Topic(parts ...string) string {
 	var name []byte
+	// Java works on UTF-16 code units, so a character such as an emoji becomes two underscores.
 	for _, unit := range utf16.Encode([]rune(s.Prefix + s.delimiter + strings.Join(parts, s.delimiter))) {
 		if !isTopicRune(rune(unit)) {
 			unit = '_'
@@ -42,11 +47,12 @@ func adjust(mode, name string, dots bool) string {
 	var out strings.Builder
 	for i, unit := range utf16.Encode([]rune(name)) {
 		switch r := rune(unit); {
+		// In the mode avro_unicode, the underscore starts an escape, and so must be escaped itself.
 		case isLetter(r), r == '_' && mode == "avro", i > 0 && (isDigit(r) || r == '.' && dots):
 			out.WriteRune(r)
 		case mode == "avro_unicode":
 			fmt.Fprintf(&out, "_u%04x", unit)
-		case isDigit(r):
+		case isDigit(r): // a name must not start with a digit
 			out.WriteString("_" + string(r))
 		default:
 			out.WriteByte('_')

@@ -12,13 +12,14 @@ import (
 	"ottla.dev/ottla/internal/data/change"
 )
 
-// OldValuesHeader is on the first row that a source streams for a version of a table, if columns may have
-// been added to it. The database writes no events for the rows that it had before, and a schema's default
-// need not be their value.
+// OldValuesHeader tells sinks the value that existing rows have in an added column. ADD COLUMN n int DEFAULT 5 produces
+// no events for these rows. The default in the record's schema is no substitute, because it may have changed since. A
+// source puts the header on the first streamed row of a table version whose columns may have been added.
 //
-// The header is a struct with those columns. Each has the value of the older rows, or null if that is
-// unknown. A column in which they have null is not a field, but a parameter of the struct's schema. The struct is
-// encoded as by JsonConverter with schemas, and then in base64, because header converters do not keep types.
+// The header is a struct with a field for each such column. The field holds the value of the older rows, or null if
+// that value is unknown. If the older rows are known to have null, the column is a parameter of the struct's schema
+// instead of a field. The struct is encoded as by JsonConverter with schemas, and then in base64, because header
+// converters do not preserve types.
 const OldValuesHeader = change.OldValuesHeader
 
 // OldNull stands for null in SetOldValues, where nil is an unknown value.
@@ -26,10 +27,10 @@ type OldNull struct{}
 
 const nullParameter = "null"
 
-// OldValue is what an OldValuesHeader says about the older rows in one column.
+// OldValue is the entry of an OldValuesHeader for one column.
 type OldValue struct {
 	Announced bool            // the header has the column
-	Known     bool            // they all have Value, which may be null
+	Known     bool            // all older rows have Value, which may be null
 	Schema    *connect.Schema // of a Value that is not null
 	Value     any
 }
@@ -50,8 +51,8 @@ func OldValueOf(announced *connect.Struct, column string) OldValue {
 	return OldValue{Announced: true, Known: value != nil, Schema: announced.Schema.Fields[i].Schema, Value: value}
 }
 
-// SetOldValues gives the table's next row the OldValuesHeader. values has them by the positions of
-// their columns in a row.
+// SetOldValues prepares the OldValuesHeader for the table's next row. values maps a column's position in a row to its
+// value in the older rows.
 func (t *Table) SetOldValues(values map[int]any) error {
 	announced := &connect.Struct{Schema: &connect.Schema{Type: connect.TypeStruct}}
 	for i, column := range t.values {
@@ -64,11 +65,13 @@ func (t *Table) SetOldValues(values map[int]any) error {
 			announced.Schema.Parameters = append(announced.Schema.Parameters, parameter)
 			continue
 		}
+		// The header must not reveal a masked value.
 		if value != nil && t.masks[i] != nil {
 			value = t.masks[i](value)
 		}
 		field := t.Value.Fields[i]
 		field.Schema = field.Schema.Clone()
+		// Null means unknown here, so it must be allowed, and the converter must not replace it with a default.
 		field.Schema.Optional = true
 		field.Schema.Default = nil
 		announced.Schema.Fields = append(announced.Schema.Fields, field)

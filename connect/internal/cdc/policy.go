@@ -8,6 +8,14 @@ import (
 	"ottla.dev/ottla/internal/client/repair"
 )
 
+// Sometimes a source cannot keep a topic equal to its table: a decimal column holds NaN, or a delete arrives without
+// its key. Such a difference is called a fault. Failing the task would stop all other tables, and continuing silently
+// would hide wrong data.
+//
+// This file makes the choice for all sources. The user can configure a failure, a warning or silence. Without such a
+// setting the task warns, except that a strict connector (see IsStrict) suspends the table if reading it again could
+// not correct the fault.
+
 // The properties that decide what a source does if a topic would differ from its table.
 const (
 	convertingProperty = "event.converting.failure.handling.mode"
@@ -19,7 +27,7 @@ const (
 // Fault is a way in which a topic differs from its table. The values are stored in offsets.
 type Fault string
 
-// The faults, by what repairs them.
+// The faults differ in how they are repaired.
 const (
 	// ChangedValues means that records have null or an approximation in place of a column's value.
 	// Reading the table again repairs that, unless the value is still there.
@@ -29,7 +37,8 @@ const (
 	// OutdatedRows means that values have changed without events, and keys have not. Reading the table again
 	// repairs that.
 	OutdatedRows Fault = "outdated"
-	// StaleRows means that the topic has records that no later one replaces. A sweep or a truncate event removes them.
+	// StaleRows means that the topic has records that no later record replaces. A repair's deletes or a truncate event
+	// remove them.
 	StaleRows Fault = "stale"
 )
 
@@ -42,8 +51,8 @@ const (
 	reactIgnore
 )
 
-// reactionTo is the policy of all sources. One task captures many tables, so the fault of one table
-// stops it only if the configuration asks for that.
+// reactionTo returns the configured reaction to a fault. The default is a warning, because one task captures many
+// tables.
 func reactionTo(f Fault, cfg connect.Config) reaction {
 	property, silent := f.property()
 	switch cfg.String(property) {
@@ -66,7 +75,7 @@ func (f Fault) property() (name, silent string) {
 // FailsAt reports whether the configuration asks the task to fail at a fault.
 func (s *Settings) FailsAt(f Fault) bool { return reactionTo(f, s.cfg) == reactFail }
 
-// Stop adds the way to continue to the error with which a task fails at a fault.
+// Stop returns the error with which a task fails at a fault. Its text names the setting that lets the task continue.
 func (f Fault) Stop(cause error) error { return stopError{f.withRemedy(cause)} }
 
 func (f Fault) withRemedy(cause error) error {
@@ -78,7 +87,7 @@ type stopError struct{ error }
 
 func (e stopError) Unwrap() error { return e.error }
 
-// IsStop reports whether an error is from Stop, and so one that the configuration has asked for.
+// IsStop reports whether an error comes from Stop, which means that the user has configured the failure.
 func IsStop(err error) bool { return errors.As(err, new(stopError)) }
 
 // TableError is an error that concerns one table, and that another attempt would not cure. It suspends that table.
@@ -91,15 +100,16 @@ func (e TableError) Unwrap() error { return e.Err }
 // IsTableError reports whether an error wraps a TableError.
 func IsTableError(err error) bool { return errors.As(err, new(TableError)) }
 
-// IsStrict reports whether a table stops at a fault that no repair would cure. A connector that Debezium or an earlier
-// release has started goes on with a warning, as it did there, and so does one whose configuration chooses a mode.
+// IsStrict reports whether a fault that no repair would cure suspends its table. That is the default for new
+// connectors. A connector that Debezium or an earlier release started keeps continuing with a warning, and an
+// explicitly configured mode always takes precedence.
 func (r *Repairs) IsStrict(f Fault) bool {
 	property, _ := f.property()
 	return r.state.Strict && !r.emitter.settings.cfg.IsSet(property)
 }
 
-// stopsTableAt is IsStrict for a fault whose record could be written. Debezium writes an interval of a month as an
-// approximation and NaN as null, so a config that was written for it must go on at such values.
+// stopsTableAt is IsStrict with an exception for changed values. Debezium approximates an interval of one month and
+// writes NaN as null, so a configuration that was written for Debezium must continue at such values.
 func (r *Repairs) stopsTableAt(f Fault) bool {
 	cfg := r.emitter.settings.cfg
 	switch {
@@ -129,7 +139,7 @@ func (w *Warnings) Accept(warning Warning, cause error) error {
 	case w.repairs.stopsTableAt(warning.Fault):
 		return TableError{Err: warning.Fault.withRemedy(cause)}
 	default:
-		warning.Incurable = warning.Fault != ChangedValues // which is incurable by its kind
+		warning.Incurable = warning.Fault != ChangedValues // ChangedValues is incurable without this flag
 		w.Add(warning)
 	}
 	return nil
@@ -145,8 +155,8 @@ func (e *Emitter) Diverge(warning Warning) error {
 	return err
 }
 
-// RejectRow suspends the table of a row that has a value which the records cannot hold. A reading that is only for a
-// verification changes no state, and ends with a doubt.
+// RejectRow suspends the table of a row with a value that the records cannot hold. If the row was read only for a
+// verification, the table continues, and the verification learns that a row was skipped.
 func (r *Repairs) RejectRow(id TableID, cause error) error {
 	r.SkipRow()
 	if r.chunk.row.Visited {

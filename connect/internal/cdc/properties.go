@@ -1,7 +1,7 @@
-// Package cdc holds what the change-capture sources share with Debezium and with each other: the
-// common properties, topic and schema names, filters, column masks, semantic types, the envelope,
-// transaction metadata and heartbeats. It also decides whether a task goes on when a topic would differ
-// from its table, and keeps the lasting [Warnings] about such topics, and makes their [Repairs].
+// Package cdc holds the parts of change data capture that do not depend on the database: Debezium's common properties,
+// topic and schema names, filters, column masks, semantic types, the envelope, transaction metadata and heartbeats. It
+// also decides whether a task continues when a topic would differ from its table, stores [Warnings] about such topics
+// in the offset, and runs their [Repairs].
 //
 // A source describes each version of a table once, with [Settings.NewTable], and passes its
 // decoded rows to an [Emitter]. Reading the database, the source block and offsets are its own.
@@ -15,7 +15,9 @@ import (
 	"ottla.dev/ottla/connect"
 )
 
-// Properties returns the properties that all of Debezium's relational connectors have.
+// Properties returns the properties that all of Debezium's relational connectors have. An existing configuration should
+// work unchanged, so properties that only tune Debezium's internals are accepted and ignored. Properties whose effect
+// the user would miss, such as custom converters, are rejected with an explanation.
 func Properties() connect.ConfigDef {
 	return slices.Concat(
 		Group("Topics and records", slices.Concat(recordProperties(), policyProperties(), repairProperties())),

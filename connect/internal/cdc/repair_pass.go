@@ -11,7 +11,15 @@ import (
 	"ottla.dev/ottla/internal/client/repair"
 )
 
-// This file takes a job through its states: waiting, reading, removing, and back or out.
+// This file is the state machine of a repair. Say a topic has the keys 1, 2 and 3, and its table has lost row 2 without
+// an event. The table's job goes through three states, which together are one pass:
+//
+//  1. Waiting. When the job is due, the worker notes the topic's end offsets, the "mark".
+//  2. Reading. The source reads the table while its stream continues, so the keys 1 and 3 get records after the mark.
+//  3. Removing. The worker scans the topic and deletes key 2, which has no record after the mark. This is the "sweep".
+//
+// If deletes cannot remove the old records, for example because they have no key, the job writes a truncate event and
+// reads the table again. A job that cannot proceed becomes blocked or failed, with the reason in the status.
 
 const (
 	// pollInterval is the least time between two polls that do anything, unless a step has just ended.
@@ -51,6 +59,7 @@ func (r *Repairs) Poll(ctx context.Context, db Database) error {
 	}
 	for _, j := range slices.Clone(r.state.Jobs) {
 		waits := j.State == connectstatus.TableWaiting || j.State == connectstatus.TableBlocked
+		// Only one table is read at a time.
 		if waits && r.Reading().ID == 0 && j.due(r.paces[j.id()], now) {
 			if err := r.start(ctx, db, j); err != nil {
 				return err
@@ -60,6 +69,7 @@ func (r *Repairs) Poll(ctx context.Context, db Database) error {
 	if err := r.markStaleTopics(ctx, db); err != nil {
 		return err
 	}
+	// Store a changed state even if no record follows that would carry it.
 	if r.unsaved {
 		r.unsaved = false
 		r.emitter.task.Advance(db.Position())
@@ -73,7 +83,7 @@ func (r *Repairs) commit(ctx context.Context, db Database) error {
 	return r.emitter.task.Commit(ctx)
 }
 
-// obstacle returns why a table cannot be read for a need, or "".
+// obstacle returns the reason why a table cannot be read again, or "".
 func (r *Repairs) obstacle(id TableID, facts TableFacts, n need) string {
 	s := r.emitter.settings
 	limit := s.cfg.Int(MaxRowsProperty)
@@ -84,6 +94,7 @@ func (r *Repairs) obstacle(id TableID, facts TableFacts, n need) string {
 		return facts.Obstacle
 	case s.SelectOverride(id) != "":
 		return "it has a statement in snapshot.select.statement.overrides, which only the initial snapshot runs"
+	// The remaining limits apply only to automatic repairs.
 	case n.Requested:
 		return ""
 	case !r.repairsWithoutRequest(n.Customary):
@@ -122,11 +133,12 @@ func (r *Repairs) start(ctx context.Context, db Database, j *job) error {
 	return nil
 }
 
-// beginPass makes all that is wanted the need of a job's pass.
+// beginPass moves the job's pending reasons into its pass. A fault that occurs later collects in Wanted again, and
+// causes another pass.
 func (r *Repairs) beginPass(j *job) {
 	if j.Pass.Need == (need{}) {
 		j.started = r.now()
-	} else if j.Wanted.Stale || j.Wanted.Requested { // what the pass has removed so far does not cover that
+	} else if j.Wanted.Stale || j.Wanted.Requested { // the pass's earlier sweep does not cover the new reason
 		j.Pass.Reshaped = false
 		j.Pass.Swept = false
 	}
@@ -137,7 +149,7 @@ func (r *Repairs) beginPass(j *job) {
 	r.log.Info("reading a table again", "table", j.id().String())
 }
 
-// endReload follows the snapshot of TableFacts.Reload.
+// endReload ends a pass after the snapshot that TableFacts.Reload scheduled.
 func (r *Repairs) endReload(j *job) {
 	if j.Pass.Truncated {
 		r.endPass(j)
@@ -147,16 +159,18 @@ func (r *Repairs) endReload(j *job) {
 	r.stop(j, connectstatus.TableFailed, "it has no key, and no truncate event could be written before its rows")
 }
 
+// startReading takes the mark, writes a truncate event if necessary, and makes the job the current reading.
 func (r *Repairs) startReading(ctx context.Context, db Database, j *job, facts TableFacts) error {
 	id := j.id()
-	// A table that has had no record yet needs its topic before the mark.
+	// Assign the topic before taking the mark, because a table without records may still get a suffix.
 	if !facts.Dropped {
 		if err := r.emitter.claimTopic(id); err != nil || r.Suspended(id) {
 			return err
 		}
 	}
 	mark, err := r.mark(ctx, id)
-	// A topic without deletes is meant to keep the rows that are gone.
+	// A sweep cannot find keys whose records have expired, although consumers may still have them. That does not matter
+	// if the connector writes no deletes, because its topic is meant to keep deleted rows.
 	keysUnknown := r.worker == nil || mark.Expired && r.writesDeletes(id)
 	if err == nil && keysUnknown && j.need().Stale && !j.Pass.Truncated {
 		if err := r.noteUnknownKeys(ctx, db, j); err != nil {
@@ -167,6 +181,7 @@ func (r *Repairs) startReading(ctx context.Context, db Database, j *job, facts T
 		if err := r.truncate(ctx, db, j); err != nil {
 			return err
 		}
+		// The mark must come after the truncate event.
 		mark, err = r.mark(ctx, id)
 	}
 	if err != nil {
@@ -183,14 +198,15 @@ func (r *Repairs) startReading(ctx context.Context, db Database, j *job, facts T
 	j.total = facts.Rows
 	r.moveTo(j, connectstatus.TableReading, "")
 	r.reading = j
-	if facts.Dropped {
+	if facts.Dropped { // a dropped table counts as empty
 		r.endReading(j)
 	}
 	return nil
 }
 
-// noteUnknownKeys asks for a truncate event before the reading. If other tables may write to the topic, a consumer
-// would lose their rows too, so the sweep decides: it sees their records.
+// noteUnknownKeys handles a topic with keys that a sweep cannot find, by scheduling a truncate event before the
+// reading. If other tables may share the topic, that event would also discard their rows. The decision then waits for
+// the sweep, which sees whose records the topic has.
 func (r *Repairs) noteUnknownKeys(ctx context.Context, db Database, j *job) error {
 	j.Pass.Unremoved = cmp.Or(j.Pass.Unremoved, "its topic has expired records, whose keys are unknown")
 	if r.worker == nil {
@@ -202,7 +218,8 @@ func (r *Repairs) noteUnknownKeys(ctx context.Context, db Database, j *job) erro
 	return err
 }
 
-// block notes an obstacle. It is checked again if the repair could then start by itself.
+// block records why a job cannot start. A job for a fault is checked again periodically. A job that was only requested
+// fails.
 func (r *Repairs) block(j *job, obstacle string) {
 	j.retryAt = r.now().Add(blockedRetry)
 	switch {
@@ -226,7 +243,7 @@ func (r *Repairs) retry(j *job, state string, cause error) {
 }
 
 func (r *Repairs) newID() int64 {
-	r.lastID = max(r.lastID+1, r.now().UnixMicro()) // the time keeps it apart from those of earlier runs
+	r.lastID = max(r.lastID+1, r.now().UnixMicro()) // using the time avoids the IDs of earlier runs
 	return r.lastID
 }
 
@@ -237,12 +254,12 @@ func (r *Repairs) mark(ctx context.Context, id TableID) (repair.Mark, error) {
 	return r.worker.Mark(ctx, r.route(id).Topic)
 }
 
-// truncate writes a truncate event for what no delete can remove.
+// truncate tries to write a truncate event, to remove the records that deletes cannot remove.
 func (r *Repairs) truncate(ctx context.Context, db Database, j *job) error {
 	id := j.id()
 	r.truncated = false
 	if !r.emitter.settings.Skips(Truncate) {
-		// After a crash, the topic must not be empty without a job.
+		// Commit the job first. After a crash, an emptied topic must still have a job that fills it again.
 		j.Wanted.Faulty = true
 		r.changed()
 		if err := r.commit(ctx, db); err != nil {
@@ -264,14 +281,16 @@ func (r *Repairs) truncate(ctx context.Context, db Database, j *job) error {
 	return nil
 }
 
-// endReading follows the last row of a job's reading.
+// endReading chooses the job's next state after the table's last row.
 func (r *Repairs) endReading(j *job) {
 	p := &j.Pass
 	j.failures = 0
 	r.polled = time.Time{}
-	// A topic may keep rows on purpose, as with skipped truncate events, so only a reason removes any.
+	// A topic may keep rows on purpose, as when truncate events are skipped. So sweep only if stale rows are suspected
+	// or the user has requested it.
 	sweeps := (p.Need.Stale || p.Need.Requested) && !p.Swept && r.worker != nil && !r.IsOutbox(j.id())
 	switch {
+	// A sweep would delete the key of a row that exists but could not be written.
 	case p.Skipped:
 		r.stop(j, connectstatus.TableFailed, skippedRows)
 	case !sweeps:
@@ -291,7 +310,8 @@ const (
 	anonymousRows = "its topic may be shared, and has records that do not name their table"
 )
 
-// endPass ends a pass that has done all it can.
+// endPass ends a pass. The job fails if stale records remain, waits again if new reasons arose during the pass, and is
+// otherwise complete.
 func (r *Repairs) endPass(j *job) {
 	id := j.id()
 	r.notePace(j)
@@ -311,7 +331,7 @@ func (r *Repairs) endPass(j *job) {
 	r.moveTo(j, connectstatus.TableWaiting, "")
 }
 
-// continueSweeps takes the result of a sweep, and starts the next. One runs at a time.
+// continueSweeps collects the result of a finished sweep, and starts the next sweep. Only one sweep runs at a time.
 func (r *Repairs) continueSweeps(ctx context.Context, db Database) error {
 	if err := r.awaitSweep(ctx, db, 0); err != nil || r.sweep.job != nil {
 		return err
@@ -369,6 +389,7 @@ func (r *Repairs) awaitSweep(ctx context.Context, db Database, timeout time.Dura
 	return nil
 }
 
+// endSweep chooses the job's next state from the result of its sweep.
 func (r *Repairs) endSweep(j *job, swept repair.Swept) {
 	p := &j.Pass
 	if swept.Deleted > 0 {
@@ -379,9 +400,11 @@ func (r *Repairs) endSweep(j *job, swept repair.Swept) {
 		r.stop(j, connectstatus.TableFailed, readOnly+swept.Err.Error())
 	case swept.Err != nil:
 		r.retry(j, connectstatus.TableRemoving, fmt.Errorf("%s%w", readOnly, swept.Err))
-	case swept.Outdated:
+	case swept.Outdated: // the mark is not valid for the topic any more
 		r.moveTo(j, connectstatus.TableWaiting, "")
 	case p.Reshaped:
+		// The sweep has deleted keys of an earlier form, such as 1 where the key is "1" today. A consumer may take them
+		// for the current keys, so the rows must be written once more.
 		p.Swept = true
 		r.moveTo(j, connectstatus.TableWaiting, "")
 	case swept.Unknown > 0:
@@ -391,7 +414,7 @@ func (r *Repairs) endSweep(j *job, swept repair.Swept) {
 	}
 }
 
-// followSweep deals with the keys that a complete sweep has left.
+// followSweep handles the keys that a successful sweep has left in the topic.
 func (r *Repairs) followSweep(j *job, swept repair.Swept) {
 	p := &j.Pass
 	if swept.Unremovable > 0 {
@@ -400,15 +423,17 @@ func (r *Repairs) followSweep(j *job, swept repair.Swept) {
 	if p.Unremoved != "" && swept.Shared {
 		p.Unremoved += ", and other tables share that topic"
 	}
-	// Without a row, only a truncate event shows readers that the rest of an expired topic is complete.
+	// Normally a header on the last rows tells readers that a topic with expired records is complete again. An empty
+	// table has no such rows, so it needs a truncate event.
 	wantsTruncate := p.Unremoved != "" || p.Mark.Expired && p.Rows == 0
 	switch {
 	case wantsTruncate && !swept.Shared && !p.Truncated && !r.emitter.settings.Skips(Truncate):
 		p.Truncate = true
 		r.moveTo(j, connectstatus.TableWaiting, "")
 	case swept.Reshaped > 0 && swept.Unremovable == 0:
+		// Sweep again, this time with permission to delete the keys of an earlier form.
 		p.Reshaped = true
-		p.Need.Faulty = true // the deletes may take rows from consumers
+		p.Need.Faulty = true // consumers may lack rows until the table is read again
 		r.moveTo(j, connectstatus.TableRemoving, "")
 	default:
 		r.endPass(j)

@@ -11,7 +11,12 @@ import (
 	"ottla.dev/ottla/internal/data/change"
 )
 
-// This file has what a source calls while it reads a table, and what repairs do to records.
+// Repairs does not query the database itself. Reading names the table that a repair or a verification needs, and the
+// source reads it in chunks, calling BeginChunk and EndChunk around the rows of each.
+//
+// These calls let Repairs tell the rows from streamed changes, and notice a row that was not written. That matters
+// because a repair ends with a sweep, which deletes every key that got no new record: a row that was merely too large
+// to write would be deleted from the topic.
 
 // Reading is a table that the source must read whole, in chunks that agree with its stream. The first chunk's query
 // must follow the poll that started it, and see all changes that were emitted before.
@@ -41,8 +46,8 @@ func (r *Repairs) Reading() Reading {
 // IsVerifying reports whether the current reading is for a verification.
 func (r *Repairs) IsVerifying() bool { return r.visited() != nil }
 
-// BeginChunk makes the records until EndChunk rows of a reading. final is set for the table's last chunk, which may
-// be empty. Both do nothing for another ID than the current one, such as 0.
+// BeginChunk declares that the records up to EndChunk are rows of the reading with the given ID. final is set for the
+// table's last chunk, which may be empty. Both calls do nothing if the ID is 0 or no longer current.
 func (r *Repairs) BeginChunk(reading int64, final bool) {
 	r.chunk = chunk{}
 	if reading == 0 || reading != r.Reading().ID {
@@ -55,6 +60,8 @@ func (r *Repairs) BeginChunk(reading int64, final bool) {
 		return
 	}
 	r.chunk.pass = &r.reading.Pass
+	// The rows of the last chunk get a header with the offsets at which the reading began. It tells readers that the
+	// topic is complete from there on, even if earlier records expire.
 	if p := r.chunk.pass; final && !p.Skipped && len(p.Mark.Ends) > 0 {
 		starts := map[int32]int64{}
 		for partition, end := range p.Mark.Ends {
@@ -65,8 +72,8 @@ func (r *Repairs) BeginChunk(reading int64, final bool) {
 	}
 }
 
-// SkipRow notes that a row of the current chunk gets no record. A sweep would take it for one that is gone. It
-// reports whether there is such a chunk.
+// SkipRow records that a row of the current chunk was not written, which rules out the sweep. It reports whether a
+// chunk is being emitted.
 func (r *Repairs) SkipRow() bool {
 	if p := r.chunk.pass; p != nil && !p.Skipped {
 		p.Skipped = true
@@ -76,7 +83,7 @@ func (r *Repairs) SkipRow() bool {
 	return r.chunk.pass != nil
 }
 
-// EndChunk follows the last row of a chunk, and precedes the position after that chunk.
+// EndChunk must be called after a chunk's last row, and before the source takes its next position.
 func (r *Repairs) EndChunk() {
 	c := r.chunk
 	r.chunk = chunk{}
@@ -85,7 +92,7 @@ func (r *Repairs) EndChunk() {
 	case c.row.Visited && c.final:
 		r.visits[0].ended = true
 		r.polled = time.Time{}
-	case c.row.Visited, r.reading == nil: // in the second case, the table was suspended
+	case c.row.Visited, r.reading == nil: // reading is nil if the table was suspended during the chunk
 	case c.final:
 		r.endReading(r.reading)
 	default:
@@ -108,6 +115,7 @@ func (r *Repairs) Abandon(reading int64, cause error) {
 
 // emit emits a record of a table.
 func (r *Repairs) emit(ctx context.Context, id TableID, record *connect.SourceRecord) error {
+	// Tell sinks that the topic may differ from its table until a repair has ended.
 	if len(r.jobs) > 0 {
 		if j := r.jobs[id]; j != nil && j.underWay() && j.need().Faulty {
 			pending := connect.Header{Name: change.RepairHeader, Schema: r.emitter.text, Value: "pending"}
@@ -122,17 +130,19 @@ func (r *Repairs) emit(ctx context.Context, id TableID, record *connect.SourceRe
 	if r.worker == nil {
 		return r.emitter.task.Emit(ctx, record)
 	}
-	// A row that the stream never had to write must not stop the other tables.
+	// A row that cannot be written fails only this reading. The stream never had to write the row, so it must not stop
+	// the task.
 	record.Rejected = func(cause error) {
 		if !p.Skipped {
 			r.log.Warn("skipped a row of a table that is read again",
 				"table", id.String(), "error", withoutPosition(cause))
 		}
 		r.SkipRow()
-		record.Position = connect.Position{} // it must not be stored without that
+		record.Position = connect.Position{} // a position past this row must record the skip
 	}
 	record.NeedsTopic = nil
 	topic, err := r.worker.EmitRow(ctx, record, r.chunk.row)
+	// A transform has routed the row to another topic, so a sweep of the expected topic would be wrong.
 	if topic != "" && topic != p.Mark.Topic && !p.Scattered {
 		p.Scattered = true
 		r.changed()

@@ -13,9 +13,15 @@ import (
 	"ottla.dev/ottla/internal/text/human"
 )
 
-// This file has what the worker requests of a source, and what the source reports.
+// This file connects repairs with their users. It handles two kinds of requests that arrive through the worker, and
+// produces the texts of the status.
+//
+// `ottla connect snapshot` requests a repair. The request's ID is stored in the offset before the status confirms it,
+// so a restart neither loses an accepted request nor runs it twice. A verification requests a "visit": the table is
+// read as for a repair, but the rows go to the verification, and nothing is stored.
 
-// maxRequests is how many requests an offset remembers. It is more than a worker lets wait at once.
+// maxRequests is how many requests an offset remembers. It exceeds the number that can be waiting in a worker, so a
+// waiting request is never taken for a new one.
 const maxRequests = 8
 
 // takeRequests accepts or rejects the new requests for snapshots. The status shows that only after a commit.
@@ -35,7 +41,7 @@ func (r *Repairs) takeRequests(ctx context.Context, db Database) error {
 			return err
 		}
 		known = slices.DeleteFunc(known, r.Skipped)
-		// A dropped table loses all its keys, so only a request that names it covers it.
+		// Repairing a dropped table deletes all keys of its topic, so that is done only if the request names the table.
 		if len(request.Tables) > 0 {
 			known = r.withWarnedTables(append(known, r.SkippedTables()...))
 		}
@@ -51,7 +57,7 @@ func (r *Repairs) takeRequests(ctx context.Context, db Database) error {
 	return nil
 }
 
-// withWarnedTables adds the tables that are dropped but still have a warning or a repair.
+// withWarnedTables appends the tables that have a warning or a repair but are not in known, such as dropped tables.
 func (r *Repairs) withWarnedTables(known []TableID) []TableID {
 	var warned []TableID
 	for _, w := range r.emitter.Warnings.list {
@@ -68,9 +74,11 @@ func (r *Repairs) withWarnedTables(known []TableID) []TableID {
 	return known
 }
 
+// accept schedules the repairs of a request, either all or none, and returns the response.
 func (r *Repairs) accept(request repair.Request, known []TableID) connectstatus.Request {
 	answer := connectstatus.Request{ID: request.ID}
 	tables, err := resolve(request.Tables, known)
+	// Reading an outbox table sends its messages again, so a request for all tables leaves it out.
 	if err == nil && len(request.Tables) == 0 {
 		if tables = slices.DeleteFunc(tables, r.IsOutbox); len(tables) == 0 {
 			err = errors.New("the connector captures only outbox tables; to repeat the messages in one, name it")
@@ -96,7 +104,7 @@ func (r *Repairs) accept(request repair.Request, known []TableID) connectstatus.
 	return answer
 }
 
-// resolve returns the tables that have these names, with or without their namespaces. No name stands for all.
+// resolve returns the tables with the given names, which may omit the namespace. An empty list selects all tables.
 func resolve(names []string, known []TableID) (tables []TableID, _ error) {
 	if len(known) == 0 {
 		return nil, errors.New("the connector captures no tables")
@@ -133,7 +141,7 @@ func someOf(tables []TableID) string {
 	return strings.Join(names, ", ")
 }
 
-// visitable is the repair.Source of a poll.
+// verifySource implements repair.Source for the duration of one Poll.
 type verifySource struct {
 	r  *Repairs
 	db Database
@@ -168,18 +176,20 @@ func (r *Repairs) visited() *visit {
 	return r.visits[0]
 }
 
-// continueVisits ends a visit, and starts the next. It precedes the jobs that wait, because a user is waiting.
+// continueVisits ends a finished visit, and starts the next. Visits go ahead of waiting repairs, because a user is
+// waiting for the result.
 func (r *Repairs) continueVisits(ctx context.Context, db Database) error {
 	for len(r.visits) > 0 {
 		v := r.visits[0]
 		switch {
 		case v.ended, v.Canceled():
+			// Visit.End promises that all earlier records are committed.
 			if err := r.commit(ctx, db); err != nil {
 				return err
 			}
 			r.visits = r.visits[1:]
 			v.end()
-		case v.pass.Reading != 0, r.reading != nil:
+		case v.pass.Reading != 0, r.reading != nil: // a reading in progress is not interrupted
 			return nil
 		default:
 			if err := r.startVisit(ctx, db, v); err != nil || v.pass.Reading == 0 {
@@ -263,7 +273,7 @@ func (r *Repairs) command(tables ...TableID) string {
 	return "`" + strings.Join(words, " ") + "`"
 }
 
-// remedy returns what a warning about a table says of its repair: what keeps it from one, and what ends the warning.
+// remedy returns two parts of a warning's text: why the table is not being repaired, and how the warning ends.
 func (r *Repairs) remedy(w storedWarning) (obstacle, end string) {
 	id := w.id()
 	j := r.jobs[id]
@@ -282,7 +292,7 @@ func (r *Repairs) remedy(w storedWarning) (obstacle, end string) {
 	return obstacle, end
 }
 
-// unlisted returns the warnings about the faulty tables that have none, because there are too many.
+// unlisted returns one summary warning for the tables that need a repair but did not fit into the list of warnings.
 func (r *Repairs) unlisted(listed []storedWarning) []string {
 	var tables []TableID
 	for _, j := range r.state.Jobs {

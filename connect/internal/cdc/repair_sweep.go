@@ -10,13 +10,18 @@ import (
 	"ottla.dev/ottla/internal/data/change"
 )
 
-// This file has what a sweep must know about the records of a table: where they are, how to tell them from others,
-// and what their deletes look like.
+// The last step of a repair is the sweep: the worker scans the table's topic and deletes the keys that the table no
+// longer has. Transforms complicate that. If a RegexRouter sends the tables a and b to one topic, the sweep of a must
+// leave the keys of b alone. If ExtractNewRecordState unwraps the events, the deletes must be unwrapped too.
+//
+// This file gives the worker three things: the topic after the transforms (route), a test for whose record it is
+// looking at (owner), and a way to turn a row into its delete event (makeDelete).
 
 // originHeader has the topic prefix of a record's connector.
 const originHeader = "__debezium.context.connectorLogicalName"
 
-// route returns what the transforms make of a table's records.
+// route returns a table's topic after the transforms, and which records of a delete survive them. It finds out by
+// passing a sample delete through the transforms, and caches the result.
 func (r *Repairs) route(id TableID) repair.Route {
 	route, known := r.routes[id]
 	if known {
@@ -34,8 +39,9 @@ func (r *Repairs) route(id TableID) repair.Route {
 	return route
 }
 
-// IsOutbox reports whether a transform turns the rows of a table into messages. Such a table is read again only for
-// rows that have had none, or if a request names it, and it is never suspended. See repair.Outbox.
+// IsOutbox reports whether a transform turns a table's inserted rows into messages. Reading such a table again repeats
+// messages, so that is done only for missing rows or if a request names the table. Suspending it would lose messages,
+// so it is never suspended. See repair.Outbox.
 func (r *Repairs) IsOutbox(id TableID) bool { return r.hasOutbox && r.route(id).Outbox }
 
 // writesDeletes reports whether a sweep can remove the keys of a table.
@@ -49,7 +55,7 @@ func (s *Settings) sampleDelete(id TableID) connect.Record {
 		Required("name", connect.TypeString), Required("db", connect.TypeString), Required("table", connect.TypeString))
 	columns := []Column{{Name: "id", Schema: &connect.Schema{Type: connect.TypeString}}}
 	plain := Settings{Prefix: s.Prefix, delimiter: s.delimiter, schemaAdjustment: s.schemaAdjustment}
-	t, _ := plain.NewTable(id, columns, []string{"id"}, source) // fails only for other columns
+	t, _ := plain.NewTable(id, columns, []string{"id"}, source) // cannot fail for this column
 	row := []any{"1"}
 	envelope := connect.NewStruct(t.Envelope).
 		Set("before", t.value(row)).
@@ -58,7 +64,7 @@ func (s *Settings) sampleDelete(id TableID) connect.Record {
 	return connect.Record{Topic: t.Topic, KeySchema: t.Key, Key: t.key(row), ValueSchema: t.Envelope, Value: envelope}
 }
 
-// planSweep returns the sweep of a table, without a mark.
+// planSweep returns the parameters of a table's sweep. The caller sets Mark.
 func (r *Repairs) planSweep(ctx context.Context, db Database, id TableID) (repair.Sweep, error) {
 	o, err := r.ownerOf(ctx, db, id)
 	return repair.Sweep{Route: r.route(id), Judge: o.classify, Delete: makeDelete, Shared: o.shared}, err
@@ -79,10 +85,11 @@ func (r *Repairs) ownerOf(ctx context.Context, db Database, id TableID) (owner, 
 type owner struct {
 	prefix string
 	table  TableID
-	routed bool // a transform gives them another topic, which other connectors may use too
+	routed bool // a transform changes the topic, so other connectors may write to it too
 	shared bool // another table of this connector has that topic
 }
 
+// classify implements repair.Sweep.Judge.
 func (o owner) classify(value any, header func(name string) []byte) repair.Verdict {
 	var values Values
 	fields := change.Scan(values, values.Items(value))
@@ -109,7 +116,8 @@ func (o owner) classify(value any, header func(name string) []byte) repair.Verdi
 	return repair.Upsert
 }
 
-// owns reports whether a record is the table's, by its source block or else its originHeader. Either may be missing.
+// owns reports whether a record belongs to the table, judging by its source block or else its originHeader. Transforms
+// may have removed both. known is false if the record could be another table's.
 func (o owner) owns(source change.Source, origin []byte) (own, known bool) {
 	if source.Server != "" && source.Table != "" {
 		namespace := source.Schema
@@ -129,7 +137,8 @@ func (o owner) owns(source change.Source, origin []byte) (own, known bool) {
 	return true, true
 }
 
-// makeDelete turns an envelope, or an unwrapped row with a mark of its operation, into its delete event.
+// makeDelete turns a record's value into its delete event, in place. The value is an envelope, or an unwrapped row with
+// the field __op or __deleted. It returns false if the value cannot express a delete.
 func makeDelete(value any) bool {
 	var values Values
 	fields := change.Scan(values, values.Items(value))
@@ -145,7 +154,8 @@ func makeDelete(value any) bool {
 	replace(value, "op", "d")
 	replace(value, "transaction", nil)
 	replace(value, "updateDescription", nil)
-	// The event is not from the log, so its position must not order it.
+	// The source block still has the log position of the old record. Mark the event as part of a snapshot, so that
+	// consumers do not order it by that position.
 	source := member(value, "source")
 	if _, isText := member(source, "snapshot").(string); isText {
 		replace(source, "snapshot", "incremental")
@@ -192,7 +202,8 @@ func replace(object any, name string, value any) bool {
 	return false
 }
 
-// withSchema returns a value for a field whose schema equals its own. A struct must have the very schema of its field.
+// withSchema adapts a value to an equal schema at a different address. A struct must point to the same Schema as its
+// field, and a decoded envelope may have separate copies for before and after.
 func withSchema(schema *connect.Schema, value any) any {
 	switch v := value.(type) {
 	case *connect.Struct:

@@ -13,14 +13,19 @@ import (
 	"ottla.dev/ottla/internal/client/repair"
 )
 
-// This file has the state of repairs and what starts one. Package repair has the method.
+// A topic can come to differ from its table, for example when a partition is dropped and the database logs no deletes.
+// A repair corrects the topic while the stream continues. It notes the topic's end offsets (the mark), writes all rows
+// again (the reading), and deletes the keys that got no new record (the sweep). See package repair.
+//
+// This file holds the state: one job for each table that needs a repair or is suspended. The jobs are stored in the
+// offset, so a restart continues them. repair_pass.go moves a job through its states.
 
 const (
 	// MaxRowsProperty limits the size of a table that is repaired without a request.
 	MaxRowsProperty = repair.MaxRowsProperty
 	// maxJobs bounds the tables under repair, because they are part of each offset.
 	maxJobs = 2000
-	// maxDetail bounds the characters of the reason why one is stuck.
+	// maxDetail bounds the length of job.Detail, in characters.
 	maxDetail = 500
 )
 
@@ -44,7 +49,7 @@ func repairProperties() connect.ConfigDef {
 	}
 }
 
-// Database is what repairs need from a source. An error fails the task.
+// Database is the interface through which repairs use a source. Any error fails the task.
 type Database interface {
 	// Tables returns the captured tables.
 	Tables(ctx context.Context) ([]TableID, error)
@@ -68,14 +73,14 @@ type TableFacts struct {
 	// Later is set if the source is not ready, as while its stream has not reached the statement that caused the
 	// fault. The next poll inspects the table again.
 	Later bool
-	// Unread is set while the source owes the topic a snapshot that is no repair.
+	// Unread is set while the source has its own snapshot of the table pending, independently of repairs.
 	Unread bool
 	// Reload is set for a table that cannot be read in chunks, but whose rows the source can replace by its own means,
 	// with a truncate event and a snapshot. It schedules that in the source's offset. Later is set until it is done.
 	Reload func()
 }
 
-// need is why a table is read again. The zero value is no reason.
+// need holds the reasons for reading a table again. The zero value means that there is none.
 type need struct {
 	Faulty    bool `json:"faulty,omitempty"` // the topic may differ from the table
 	Stale     bool `json:"stale,omitempty"`  // it may even have keys that the table lacks
@@ -98,7 +103,8 @@ type job struct {
 	Table     string `json:"table"`
 	State     string `json:"state"` // as in the status
 	Detail    string `json:"detail,omitempty"`
-	// Wanted is what has come up since the current pass started, so that it takes another.
+	// Wanted holds the reasons that arose since the current pass started. They require another pass, because the
+	// current pass may already have read the affected rows.
 	Wanted need `json:"wanted,omitzero"`
 	Pass   pass `json:"pass,omitzero"`
 	// Displaced is set if the table was suspended because it has no topic of its own.
@@ -112,7 +118,8 @@ type job struct {
 	total      int64 // an estimate of the rows
 }
 
-// A pass is a reading and its sweep. In rare cases it reads the table twice.
+// A pass is one run of a repair: a reading and its sweep. It reads the table a second time if the sweep leads to a
+// truncate event or deletes keys of an earlier form.
 type pass struct {
 	Need    need        `json:"need"`
 	Reading int64       `json:"reading,omitempty"` // the ID
@@ -122,7 +129,7 @@ type pass struct {
 	// Truncate is set if the next reading needs a truncate event, and Truncated once one has been attempted.
 	Truncate  bool `json:"truncate,omitempty"`
 	Truncated bool `json:"truncated,omitempty"`
-	// Reshaped is set from before the deletes of reshaped keys, and Swept from after them. See repair.Swept.
+	// Reshaped is set before a sweep deletes keys of an earlier form, and Swept after it has. See repair.Swept.
 	Reshaped bool `json:"reshaped,omitempty"`
 	Swept    bool `json:"swept,omitempty"`
 
@@ -130,12 +137,12 @@ type pass struct {
 
 	Skipped   bool   `json:"skipped,omitempty"`   // a row has no record
 	Scattered bool   `json:"scattered,omitempty"` // a row's record has another topic than the mark
-	Unremoved string `json:"flaw,omitempty"`      // why even a complete pass leaves the topic in doubt
+	Unremoved string `json:"flaw,omitempty"`      // why consumers may keep stale rows after the pass
 }
 
 func (j *job) id() TableID { return TableID{Namespace: j.Namespace, Name: j.Table} }
 
-// need returns all reasons that are not settled.
+// need returns the reasons of the current pass together with the pending reasons.
 func (j *job) need() need { return j.Wanted.and(j.Pass.Need) }
 
 // underWay reports whether the job goes on without an operator.
@@ -145,25 +152,26 @@ func (j *job) underWay() bool { return !connectstatus.Table{State: j.State}.Stuc
 type repairState struct {
 	// New is set if the connector's first start found no offset.
 	New bool `json:"new,omitempty"`
-	// Strict is New for the releases that have IsStrict.
+	// Strict is set if that first start was with a release that has IsStrict.
 	Strict bool `json:"strict,omitempty"`
 	// Converts exempts values from Strict; see stopsTableAt.
 	Converts bool           `json:"converts,omitempty"`
 	Jobs     []*job         `json:"tables,omitempty"`
 	Skipped  []skippedTable `json:"skipped,omitempty"`
-	// Owners are the tables that have a topic which other names give too, and Suffixed those that came later.
+	// Owners are the tables that own a topic to which other names could map too. Suffixed are the tables that were
+	// given a different topic after a collision.
 	Owners   []storedTable `json:"owners,omitempty"`
 	Suffixed []storedTable `json:"suffixed,omitempty"`
-	// Requests are the last ones that the task has accepted or rejected, so that it acts on none twice.
+	// Requests are the latest requests that the task has accepted or rejected, so that it acts on none twice.
 	Requests []connectstatus.Request `json:"requests,omitempty"`
 }
 
-// Repairs reads the tables again whose topics may differ from them, and suspends those that cannot be captured.
-// It belongs to the task's goroutine.
+// Repairs reads a table again if its topic may differ from it, and suspends a table that cannot be captured. It belongs
+// to the task's goroutine.
 //
 // A source calls Restore at its start, and puts Stored into each offset, as the member ottla_repairs. Between
-// transactions it calls Poll, and then reads the table of Reading in chunks. Each warning that a reading can
-// cure leads to one, so a source needs no rule for what a statement does to its rows.
+// transactions it calls Poll, and then reads the table that Reading names. With automatic repairs, every curable
+// warning leads to a repair, so a source only has to detect a problem and need not work out which rows it affects.
 type Repairs struct {
 	emitter   *Emitter
 	worker    repair.Worker[*connect.SourceRecord] // nil in a test without a worker
@@ -176,7 +184,7 @@ type Repairs struct {
 	jobs      map[TableID]*job
 	skipped   map[TableID]string // the reasons for state.Skipped
 	stored    string
-	outdated  bool // stored is
+	outdated  bool // stored must be encoded again
 	unsaved   bool // no position has the state yet
 	automatic bool
 	streaming bool // the source has polled
@@ -187,13 +195,13 @@ type Repairs struct {
 	lastID   int64
 	reading  *job
 	sweep    runningSweep
-	visits   []*visit // the first may be being read
+	visits   []*visit // the readings for verifications; only the first can be in progress
 	chunk    chunk
 	marks    staleMarks
 	answered []connectstatus.Request // the requests in the committed offset
 
-	truncating bool // a truncate event is a pass's own
-	truncated  bool // it was written
+	truncating bool // a repair is emitting its own truncate event
+	truncated  bool // that event was written
 }
 
 func newRepairs(e *Emitter, env connect.Env) *Repairs {
@@ -212,7 +220,7 @@ func newRepairs(e *Emitter, env connect.Env) *Repairs {
 	return r
 }
 
-// Restore takes over the state of an offset. It follows Warnings.Restore, also if there is no offset.
+// Restore loads the state from an offset. It must be called after Warnings.Restore, even if there is no offset.
 func (r *Repairs) Restore(stored string, hadOffset bool) error {
 	if stored != "" {
 		err := json.Unmarshal([]byte(stored), &r.state)
@@ -228,6 +236,7 @@ func (r *Repairs) Restore(stored string, hadOffset bool) error {
 	}
 	mode := cfg.String(repair.ModeProperty)
 	ignores := reactionTo(StaleRows, cfg) == reactIgnore
+	// Only a new connector repairs automatically by default, so that an upgrade does not start reading tables.
 	r.automatic = !ignores && (mode == "auto" || mode == "" && r.state.New)
 	r.answered = r.state.Requests
 	r.emitter.restoreTopics(r.state)
@@ -245,6 +254,7 @@ func (r *Repairs) Restore(stored string, hadOffset bool) error {
 		}
 	}
 	r.restoreSelection()
+	// Schedule repairs for the warnings that have no job, as after a switch from manual to automatic repairs.
 	for _, w := range r.emitter.Warnings.list {
 		if id := w.id(); w.curable() && r.jobs[id] == nil {
 			r.noteFault(Warning{Table: id, Fault: w.Fault})
@@ -281,7 +291,8 @@ func (r *Repairs) FollowsRewind(ctx context.Context, partition connect.SourcePar
 	return r.worker.Rewound(ctx, string(partition))
 }
 
-// repairsWithoutRequest is Automatic for a fault that may be customary.
+// repairsWithoutRequest reports whether a fault is repaired automatically. A fault with Warning.Customary is repaired
+// by older connectors too, unless the configuration turns that off.
 func (r *Repairs) repairsWithoutRequest(customary bool) bool {
 	cfg := r.emitter.settings.cfg
 	return r.automatic ||
@@ -316,6 +327,7 @@ func (r *Repairs) want(id TableID, n need) *job {
 	}
 	before := j.Wanted
 	j.Wanted = j.Wanted.and(n)
+	// Any new reason retries a failed job. Only a request also retries a blocked or suspended job.
 	if j.State == connectstatus.TableFailed || n.Requested && !j.underWay() {
 		r.queue(j)
 	} else if j.Wanted != before {
@@ -331,7 +343,7 @@ func (r *Repairs) add(id TableID) *job {
 	return j
 }
 
-// queue makes a job that was stuck wait for its turn.
+// queue puts a blocked, failed or suspended job back into the waiting state.
 func (r *Repairs) queue(j *job) {
 	j.retryAt = time.Time{}
 	j.failures = 0
@@ -369,13 +381,14 @@ func (r *Repairs) stop(j *job, state, detail string) {
 		r.log.Warn("change capture needs attention", "table", j.id().String(), "repair", state, "reason", detail)
 	}
 	r.notePace(j)
+	// Keep the faults for a later attempt. The request is finished, and its sender sees the failure.
 	j.Wanted = j.need()
 	j.Wanted.Requested = false
 	j.Pass = pass{}
 	r.moveTo(j, state, detail)
 }
 
-// changed follows each change of the state.
+// changed must be called after each change of the state.
 func (r *Repairs) changed() {
 	r.outdated = true
 	r.unsaved = true
@@ -401,7 +414,7 @@ func (r *Repairs) Suspend(id TableID, cause error) error {
 	}
 	j.Wanted = j.Wanted.and(need{Faulty: true, Stale: true})
 	r.stop(j, connectstatus.TableSuspended, cause.Error())
-	// An earlier release shows this warning, and knows nothing of the suspension.
+	// Also store a warning. After a downgrade, a release that does not know suspensions still shows it.
 	r.emitter.Warnings.record(Warning{
 		Fault:   StaleRows,
 		Table:   id,
@@ -427,7 +440,8 @@ func (r *Repairs) Resume(id TableID) {
 	}
 }
 
-// noteTruncate follows a truncate event that was written, after which the topic equals its empty table.
+// noteTruncate is called after a truncate event was written. The topic then equals its empty table, so a stuck repair
+// is no longer needed.
 func (r *Repairs) noteTruncate(id TableID) {
 	r.truncated = true
 	switch j := r.jobs[id]; {
@@ -440,7 +454,8 @@ func (r *Repairs) noteTruncate(id TableID) {
 	}
 }
 
-// noteRead follows a reading of all rows that was not a repair, and has ended warnings.
+// noteRead is called when an ordinary snapshot of a table has ended some of its warnings. It removes a stuck job that
+// has nothing left to do. A snapshot deletes no keys, so a job for stale rows stays.
 func (r *Repairs) noteRead(id TableID) {
 	isCurable := func(w storedWarning) bool { return w.concerns(id) && w.curable() }
 	j := r.jobs[id]

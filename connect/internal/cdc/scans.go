@@ -8,8 +8,9 @@ import (
 	"sync"
 )
 
-// This file reads several tables of a snapshot at the same time. Each connection has a goroutine that receives rows
-// and converts their values. Only the task's goroutine emits them, so offsets and warnings keep their single writer.
+// With snapshot.max.threads=4, a snapshot reads four tables at once. If each reader emitted its own rows, they would
+// race on the task's offset and warnings. So each connection has a goroutine that only receives and decodes rows, and
+// sends them in batches to the task's goroutine, which emits them.
 
 // A batch of rows ends at either limit. Each connection has at most two batches in memory.
 const (
@@ -24,7 +25,7 @@ type Scan[R any] struct {
 	Read func(ctx context.Context, yield func(row R, size int) error) error
 	// Add receives the rows in their order.
 	Add func(row R) error
-	// End receives the error of Read or Add, or nil after the last row. Its own error ends all scans.
+	// End receives the error of Read or Add, or nil after the last row. If End returns an error, all scans stop.
 	End func(err error) error
 }
 
@@ -33,7 +34,7 @@ func (s *Scan[R]) Run(ctx context.Context) error {
 	return s.End(s.Read(ctx, func(row R, _ int) error { return s.Add(row) }))
 }
 
-// SnapshotThreads returns how many of some tables a snapshot may read at the same time.
+// SnapshotThreads returns the number of connections for a snapshot of that many tables.
 func (s *Settings) SnapshotThreads(tables int) int {
 	return int(max(1, min(s.cfg.Int("snapshot.max.threads"), int64(tables))))
 }
@@ -41,6 +42,7 @@ func (s *Settings) SnapshotThreads(tables int) int {
 // RunScans reads tables on several connections. For each table in turn it waits until a connection is free, and calls
 // start, which returns the table's scan, or nil to leave the table out. No connection is in use when RunScans returns.
 func RunScans[C, T, R any](ctx context.Context, conns []C, tables []T, start func(C, T) (*Scan[R], error)) error {
+	// The deferred calls run in reverse order: the readers are canceled, and then awaited.
 	var readers sync.WaitGroup
 	defer readers.Wait()
 	ctx, cancel := context.WithCancel(ctx)
@@ -50,6 +52,7 @@ func RunScans[C, T, R any](ctx context.Context, conns []C, tables []T, start fun
 	busy := map[*Scan[R]]C{}
 	free := append([]C{}, conns...)
 	for len(tables) > 0 || len(busy) > 0 {
+		// No further scan can start, so emit rows until a scan ends and frees its connection.
 		if len(tables) == 0 || len(free) == 0 {
 			ended, err := addUntilEnd(ctx, batches)
 			if err != nil {
@@ -122,12 +125,14 @@ func addUntilEnd[R any](ctx context.Context, batches <-chan rowBatch[R]) (*Scan[
 		case batch = <-batches:
 		case <-ctx.Done():
 		}
-		// Once ctx has ended, a reader may have dropped a batch, so no later one may be used.
+		// Once ctx has ended, a reader may have dropped a batch. Emitting a later batch would move the offset past the
+		// lost rows.
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
 		for _, row := range batch.rows {
 			if err := batch.scan.Add(row); err != nil {
+				// The scan's reader is still running, so stop everything even if End accepts the error.
 				return nil, cmp.Or(batch.scan.End(err), err)
 			}
 		}

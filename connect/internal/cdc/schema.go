@@ -6,6 +6,9 @@ import (
 	"ottla.dev/ottla/connect"
 )
 
+// This file has the helpers with which sources build Debezium's schemas. Consumers and schema registries depend on the
+// exact names, versions and field order, so all sources take them from here.
+
 // Version is the value of source.version: the release of Debezium whose formats these are.
 const Version = "3.7.1.Final"
 
@@ -19,7 +22,8 @@ const (
 	SnapshotFalse        = "false"
 )
 
-// SnapshotMark returns source.snapshot for a row that is the first or last of all or of its table.
+// SnapshotMark returns source.snapshot for a row, given whether it is the first or last row of the snapshot or of its
+// table. A row has only one marker, and "last" takes precedence, so that even a snapshot of one row shows its end.
 func SnapshotMark(first, firstInTable, lastInTable, last bool) any {
 	switch {
 	case last:

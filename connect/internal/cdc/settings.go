@@ -9,12 +9,13 @@ import (
 	"ottla.dev/ottla/connect"
 )
 
-// Settings are the parsed common properties.
+// Settings holds the parsed properties that all change-capture sources share, such as filters, masks and key overrides.
+// Validation and tasks both call NewSettings, so they accept the same configurations.
 type Settings struct {
 	Prefix         string
 	Tables         Filter
 	SnapshotTables Filter
-	Removed        Patterns // ExcludeProperty, which Tables applies too
+	Removed        Patterns // the tables of ExcludeProperty; Tables excludes them too
 	SkipsUnfit     bool     // SkipProperty
 
 	cfg                               connect.Config
@@ -24,7 +25,7 @@ type Settings struct {
 	keys                              Patterns // of qualified columns, in the order of the key
 	masks                             []mask
 	propagateColumns, propagateTypes  Patterns
-	skipped                           string
+	skipped                           string // the letters of skipped.operations
 	onlySnapshot                      bool
 }
 
@@ -45,6 +46,7 @@ func NewSettings(cfg connect.Config) (*Settings, []connect.Problem) {
 	}
 	var problems, more []connect.Problem
 	s.Tables, problems = NewFilter(cfg, "table")
+	// Unlike table.exclude.list, this list can be combined with an include list, so it is added after NewFilter.
 	s.Removed = checked(cfg.String(ExcludeProperty))
 	s.Tables.Exclude = append(s.Tables.Exclude, s.Removed...)
 	s.SkipsUnfit = cfg.Bool(SkipProperty)
@@ -59,6 +61,8 @@ func NewSettings(cfg connect.Config) (*Settings, []connect.Problem) {
 	}
 	original := cfg.Original()
 	s.onlySnapshot = strings.EqualFold(strings.TrimSpace(original["snapshot.mode"]), "initial_only")
+	// A mask's parameters are in its property's name. The first matching mask applies to a column, and sorting puts
+	// column.mask before column.truncate.
 	for _, name := range slices.Sorted(maps.Keys(original)) {
 		if m, ok, err := parseMask(name); err != nil {
 			problems = append(problems, connect.Problem{Property: name, Message: err.Error()})
@@ -94,6 +98,7 @@ func (s *Settings) SelectOverride(id TableID) string {
 	return ""
 }
 
+// parseKeyColumns turns message.key.columns, such as "public.a:id,region", into one pattern for each qualified column.
 func parseKeyColumns(text string) (keys Patterns, err error) {
 	for entry := range strings.SplitSeq(text, ";") {
 		if entry = strings.TrimSpace(entry); entry == "" {

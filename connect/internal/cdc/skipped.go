@@ -9,9 +9,9 @@ import (
 	"ottla.dev/ottla/internal/client/connectstatus"
 )
 
-// A pattern such as public.* also selects the log table that has no key. With SkipProperty, a source leaves such a
-// table out instead of failing. The source decides which tables are unfit, and reads a table once it is fit. This file
-// keeps the list for the offset and the status.
+// A pattern such as public.* may select a log table that has no key. With SkipProperty, a source leaves such a table
+// out instead of failing. The source decides which tables it cannot capture, and reads a table once the user has fixed
+// it. This file keeps the list of skipped tables for the offset and the status.
 
 // The properties with which a connector captures a whole database.
 const (
@@ -19,8 +19,8 @@ const (
 	ExcludeProperty = "ottla.table.exclude.list"
 )
 
-// sinkTables matches the JDBC sink's own tables, which a database has if it is a copy itself. In a further copy,
-// their rows would replace the state of the sink that writes it.
+// sinkTables matches the tables in which the JDBC sink keeps its state. If database A is copied to B and B to C,
+// capturing these tables in B would overwrite the state of the sink that writes C.
 const sinkTables = `.+[.]ottla_sink_(state|warnings)`
 
 func selectionProperties() connect.ConfigDef {
@@ -45,7 +45,7 @@ func selectionProperties() connect.ConfigDef {
 // each offset, and the source finds them again after a restart.
 type skippedTable struct {
 	storedTable
-	// Outdated is set if the table was captured before, so that its topic has rows that no longer follow it.
+	// Outdated is set if the table was captured before, so its topic has rows that are no longer updated.
 	Outdated bool `json:"outdated,omitempty"`
 }
 
@@ -65,7 +65,7 @@ func (r *Repairs) Skip(id TableID, reason string, wasCaptured bool) {
 	r.changed()
 }
 
-// Unskip ends Skip, because the table can be captured or no longer exists.
+// Unskip removes a table from the skipped tables, because it can be captured or no longer exists.
 func (r *Repairs) Unskip(id TableID) {
 	delete(r.skipped, id)
 	r.state.Skipped = slices.DeleteFunc(r.state.Skipped, func(t skippedTable) bool {
@@ -111,8 +111,8 @@ func (r *Repairs) outdatedTopics() []string {
 		"apply the remedy in the table's status, or add it to %s", someOf(ids), ExcludeProperty)}
 }
 
-// restoreSelection takes over the skipped tables of an offset, and forgets the troubles of the tables that the user
-// has removed. A repair of such a table would stay blocked, and the task would count as unhealthy.
+// restoreSelection loads the skipped tables from the offset, and drops the warnings and repairs of the tables in
+// ExcludeProperty. A repair of such a table would stay blocked, and the task would count as unhealthy.
 func (r *Repairs) restoreSelection() {
 	for _, id := range r.SkippedTables() {
 		r.skipped[id] = ""

@@ -13,20 +13,23 @@ import (
 	"ottla.dev/ottla/internal/metadata/stale"
 )
 
-// The topic of a suspended table looks like the topic of a table that does not change. This file marks such a topic
-// for SQL (see package stale), from when the table is suspended, skipped or removed until its repair has ended. The
-// marks are not in the offset: a task takes them over from the cluster, also from a connector that was deleted.
+// To a consumer, the topic of a suspended table looks like the topic of a table that does not change, so a SQL query
+// would silently return old rows. This file sets a "stale mark" on such a topic in the cluster's metadata (see package
+// stale). The mark lasts from when the table is suspended, skipped or excluded until its repair has ended.
+//
+// The marks are not in the offset. A task loads them from the cluster, so it also takes over the marks of a deleted
+// connector that it replaces.
 
 const (
 	// markInterval is how often the marks are reviewed while the state of the repairs does not change.
 	markInterval = 2 * time.Second
-	// markRecheck replaces it while a mark is about to end.
+	// markRecheck is the shorter interval that applies while a mark is about to be removed.
 	markRecheck = 200 * time.Millisecond
-	// markBackoff follows a failed request. The capture of the other tables must go on without marks.
+	// markBackoff is the pause after a failed request. Such a failure does not stop the capture.
 	markBackoff = 15 * time.Second
 )
 
-// staleMarks is what a task knows of the marks of its topics.
+// staleMarks is the task's cache of the marks on its topics.
 type staleMarks struct {
 	stored  stale.Marks // nil until they have been read
 	removed []TableID   // the tables of ExcludeProperty that have topics
@@ -34,10 +37,12 @@ type staleMarks struct {
 	failing bool
 }
 
-// markStaleTopics brings the marks up to date. An error is from the database or a commit.
+// markStaleTopics brings the marks up to date. It returns only errors of the database or of a commit; a failed request
+// for the marks is retried later.
 func (r *Repairs) markStaleTopics(ctx context.Context, db Database) error {
 	m := &r.marks
 	readers, ok := r.worker.(repair.Readers)
+	// A change of the repairs' state triggers an update at once, except during the backoff.
 	if !ok || r.now().Before(m.due) && (m.failing || !r.unsaved) {
 		return nil
 	}
@@ -49,7 +54,7 @@ func (r *Repairs) markStaleTopics(ctx context.Context, db Database) error {
 	if err != nil || len(changes) == 0 {
 		return err
 	}
-	// A reader that finds no mark must find all records of the repair.
+	// Commit first, so that a reader that finds no mark also finds all records of the repair.
 	if err := r.commit(ctx, db); err != nil {
 		return err
 	}
@@ -57,12 +62,12 @@ func (r *Repairs) markStaleTopics(ctx context.Context, db Database) error {
 		maps.Copy(m.stored, changes)
 		maps.DeleteFunc(m.stored, func(_ string, mark stale.Mark) bool { return mark == stale.Mark{} })
 	} else {
-		m.stored = nil // the change may have been applied
+		m.stored = nil // the request may have been applied, so reload the marks
 	}
 	return nil
 }
 
-// noteMarking reports whether a request has succeeded.
+// noteMarking reports whether a request for the marks succeeded, and starts the backoff if it did not.
 func (r *Repairs) noteMarking(err error) bool {
 	r.marks.failing = err != nil
 	if err == nil {
@@ -87,13 +92,14 @@ func (r *Repairs) loadMarks(ctx context.Context, readers repair.Readers) error {
 	}
 	r.marks.stored = stale.Marks{}
 	for topic, mark := range all {
-		// A connector that replaces another takes over its marks, but not in a topic that transforms let them share.
+		// Adopt another connector's mark only on the table's default topic. A topic that transforms chose may be shared
+		// with a connector that is still running.
 		isOwn := mark.Connector == r.connector || topic == s.Topic(mark.Namespace, mark.Table)
 		if isOwn && r.route(markedTable(mark)).Topic == topic {
 			r.marks.stored[topic] = mark
 		}
 	}
-	// A source does not list the tables that it leaves out, so the names of the topics stand in for them.
+	// A source does not list excluded tables, so derive their names from the existing topics.
 	r.marks.removed = nil
 	for _, topic := range topics {
 		qualified, isOwn := strings.CutPrefix(topic, s.Prefix+s.delimiter)
@@ -113,7 +119,7 @@ func (r *Repairs) uncaptured() stale.Marks {
 	marks := stale.Marks{}
 	add := func(id TableID, cause string) {
 		mark := stale.Mark{Connector: r.connector, Namespace: id.Namespace, Table: id.Name, Cause: cause}
-		// The topic that a displaced table would have belongs to another table.
+		// Mark only a topic that is a copy of this table. A displaced table's topic belongs to another table.
 		if route := r.route(id); !route.Scattered && !route.Outbox && !r.isDisplaced(id) {
 			marks[route.Topic] = mark
 		}
@@ -134,7 +140,7 @@ func (r *Repairs) uncaptured() stale.Marks {
 	return marks
 }
 
-// markChanges returns the next request of stale.ChangeOperation.
+// markChanges returns the marks to change, up to the limit of one request. A zero Mark removes a topic's mark.
 func (r *Repairs) markChanges(ctx context.Context, db Database) (changes stale.Marks, err error) {
 	wanted := r.uncaptured()
 	for topic, mark := range r.marks.stored {
@@ -154,7 +160,8 @@ func (r *Repairs) markChanges(ctx context.Context, db Database) (changes stale.M
 	return changes, nil
 }
 
-// nextMark returns what follows a mark whose cause has ended. That is the zero Mark once the topic is repaired.
+// nextMark returns the new value of a stored mark that uncaptured no longer lists. It returns the zero Mark once the
+// topic is up to date.
 func (r *Repairs) nextMark(ctx context.Context, db Database, mark stale.Mark) (stale.Mark, error) {
 	id := markedTable(mark)
 	isCurable := func(w storedWarning) bool { return w.concerns(id) && w.curable() }
@@ -172,7 +179,8 @@ func (r *Repairs) nextMark(ctx context.Context, db Database, mark stale.Mark) (s
 	case mark.Cause == stale.Unrepaired && mark.Connector == r.connector:
 		return stale.Mark{}, nil
 	}
-	// Without a repair, the table has been dropped or is another connector's, or a snapshot replaces its rows.
+	// No repair accounts for the mark. Keep it if the table was dropped or belongs to another connector. Otherwise the
+	// source's own snapshot replaces the rows, and the mark ends with that snapshot.
 	captured, err := db.Tables(ctx)
 	if err != nil || !slices.Contains(captured, id) {
 		return mark, err

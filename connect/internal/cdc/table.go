@@ -9,8 +9,12 @@ import (
 	"ottla.dev/ottla/connect"
 )
 
-// ComputedDefaultParameter marks an optional field without a default whose column has one. A sink must not assume that
-// the rows from before such a column have null in it.
+// This file builds the key, value and envelope schemas of a table, and projects rows onto them. Filters and masks are
+// matched once for each version of a table, and not for each row. They apply only to the value: if an excluded column
+// were also removed from the key, different rows could get the same key.
+
+// ComputedDefaultParameter marks an optional field whose column has a computed default, such as now(), that the schema
+// cannot express. If such a column is added, a sink must not assume that the older rows have null in it.
 const ComputedDefaultParameter = "__ottla.computed.default"
 
 // Column describes a column of a table.
@@ -20,7 +24,8 @@ type Column struct {
 	Schema *connect.Schema
 	// Absent is set if the database does not send the column, so that no key can have it.
 	Absent bool
-	// ComputedDefault is set if the database computes the default for each row, so that the schema's is a stand-in.
+	// ComputedDefault is set if the database computes the default for each row. The schema's default is then only a
+	// placeholder.
 	ComputedDefault bool
 
 	TypeName      string // in the database
@@ -39,9 +44,10 @@ type Table struct {
 
 	// KeyColumns are the positions of the key's fields in a row.
 	KeyColumns []int
-	// SparseKey is set for a unique index that allows several rows with a null. Those have no key.
+	// SparseKey is set if the key is a unique index that allows several rows with a null. Such rows get no key.
 	SparseKey bool
-	// HasUniqueIndex is set if the table has one, even if that gives no key, as a partial index does.
+	// HasUniqueIndex is set if the table has a unique index, even an index that cannot be the key, such as a partial
+	// index.
 	HasUniqueIndex bool
 	// WrongKey is the warning that each row causes if the key lacks a column; otherwise it is empty.
 	WrongKey string
@@ -49,9 +55,9 @@ type Table struct {
 	name   string
 	values []int           // the positions of the value's fields in a row
 	masks  []func(any) any // for each of values; may be nil
-	whole  bool            // a row is the value as it is
+	whole  bool            // no column is omitted or masked, so a row needs no copy
 
-	oldValues *connect.Header // until a row has had it
+	oldValues *connect.Header // the OldValuesHeader for the next row, or nil
 }
 
 // NewTable returns a table with these columns. source is the schema of the envelope's source block.
@@ -79,6 +85,7 @@ func (s *Settings) NewTable(id TableID, columns []Column, primaryKey []string, s
 	if t.KeyColumns = s.keyColumns(id, columns, primaryKey); len(t.KeyColumns) > 0 {
 		t.Key = &connect.Schema{Type: connect.TypeStruct, Name: s.SchemaName(t.Topic + ".Key")}
 		for _, i := range t.KeyColumns {
+			// A value can omit a column of an unsupported type, but a key cannot.
 			if columns[i].Schema == nil {
 				return nil, fmt.Errorf(
 					"unsupported type %s of key column %s.%s; set include.unknown.datatypes=true or message.key.columns",
@@ -129,7 +136,7 @@ func (s *Settings) keyColumns(id TableID, columns []Column, primaryKey []string)
 	return key
 }
 
-// KeyOverride returns those of a table's columns that message.key.columns makes its key, or nil.
+// KeyOverride returns the columns that message.key.columns selects as a table's key, in key order, or nil.
 func (s *Settings) KeyOverride(id TableID, columns []string) (key []string) {
 	for _, pattern := range s.keys {
 		for _, name := range columns {
@@ -144,8 +151,9 @@ func (s *Settings) KeyOverride(id TableID, columns []string) (key []string) {
 // valueField returns the field of a column and the function that masks its values, if any.
 func (s *Settings) valueField(table string, c Column) (connect.Field, func(any) any) {
 	field := connect.Field{Name: adjust(s.fieldAdjustment, c.Name, false), Schema: c.Schema.Clone()}
-	// A reader would put the stand-in in place of NULL. A required field keeps it, because a registry accepts a new
-	// one only with a default. So does a key, whose bytes must not change.
+	// Remove a placeholder default, because a consumer would substitute it for a real NULL. A required field keeps it,
+	// because a schema registry accepts a new required field only with a default. The key's schema keeps it too,
+	// because the key's bytes must not change.
 	if c.ComputedDefault && field.Schema.Optional && field.Schema.Default != nil {
 		field.Schema.Default = nil
 		mark := connect.Parameter{Name: ComputedDefaultParameter, Value: "true"}

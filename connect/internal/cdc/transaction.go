@@ -9,6 +9,10 @@ import (
 	"ottla.dev/ottla/internal/text/java"
 )
 
+// The changes of one database transaction are spread over the topics of its tables, so a consumer cannot tell when it
+// has them all. With provide.transaction.metadata, a separate topic gets a BEGIN record and an END record with the
+// number of events for each table. Each event also carries the transaction's ID and its own sequence numbers.
+
 // Count is the number of events of a table in a transaction.
 type Count struct {
 	Table  string
@@ -93,6 +97,7 @@ func (e *Emitter) Begin(ctx context.Context, id string, at time.Time, done bool,
 // End emits the END record of a transaction. It is called only if Transactions is set.
 func (e *Emitter) End(ctx context.Context, id string, at time.Time, p connect.Position) error {
 	tx := &e.transaction
+	// Debezium lists the tables in the iteration order of a Java HashMap.
 	java.HashOrder(tx.counts, java.DefaultCapacity, func(c Count) int32 { return java.HashCode(c.Table) })
 	collections := []any{}
 	for _, c := range tx.counts {

@@ -5,7 +5,9 @@ import (
 	"ottla.dev/ottla/internal/data/change"
 )
 
-// Values lets package change read the values of records.
+// Values adapts Connect's in-memory values to change.Values. Package change interprets change events independently of
+// their representation, and this adapter lets it walk a struct, a map or an array in place. Structs and maps both count
+// as objects, because JSON without a schema decodes to a map.
 type Values struct{}
 
 // A Cursor is a position in a struct, a map or an array.
@@ -47,7 +49,7 @@ func (Values) Scalar(value any) change.Scalar {
 	return s
 }
 
-// Items implements change.Values. Any other value than those with items has none.
+// Items implements change.Values. The cursor starts before the first item. A scalar has no items.
 func (Values) Items(value any) Cursor { return Cursor{parent: value} }
 
 // Next implements change.Values.

@@ -9,6 +9,14 @@ import (
 	"ottla.dev/ottla/connect"
 )
 
+// If a source skips a row, the topic stays wrong until it is repaired. A log line or a warning in memory would be gone
+// after the next restart, and the task would look healthy. So warnings about a topic's content are stored in the
+// offset, and last until the topic is correct again.
+//
+// A fault can recur while the table is being read again, in a row that the reading has passed. So the start of a
+// reading flags the table's warnings, a recurrence clears the flag, and the end removes only the warnings that are
+// still flagged.
+
 // maxWarnings bounds the warnings that name a table, because they are part of each offset.
 const maxWarnings = 50
 
@@ -24,12 +32,13 @@ type Warning struct {
 	Incurable bool
 	// Customary is set if earlier releases repaired the fault too, so that an existing connector goes on doing so.
 	Customary bool
-	// HasAllInserts is set if the topic has had every inserted row, as it has with OutdatedRows. That is all that
-	// matters for an outbox.
+	// HasAllInserts is set if no insert is missing from the topic, which OutdatedRows implies. Such a fault is harmless
+	// for an outbox table, whose inserts are its messages.
 	HasAllInserts bool
 }
 
-// storedWarning is a Warning as an offset has it. One without a table stands for those beyond maxWarnings.
+// storedWarning is the form of a Warning in an offset. An entry without a table summarizes the warnings beyond
+// maxWarnings.
 type storedWarning struct {
 	Fault     Fault  `json:"fault"`
 	Namespace string `json:"namespace,omitempty"`
@@ -39,8 +48,8 @@ type storedWarning struct {
 	Incurable bool   `json:"incurable,omitempty"`
 	// Rereading is set if a reading of the whole table has started since the fault last occurred.
 	Rereading bool `json:"rereading,omitempty"`
-	// Repairing is that for a repair. An earlier release continues its reading but removes no keys, and would end a
-	// warning that has Rereading.
+	// Repairing is like Rereading, for a repair. It is separate because of downgrades: an earlier release finishes the
+	// reading without deleting stale keys, and would wrongly end a warning that has Rereading.
 	Repairing bool `json:"repairing,omitempty"`
 }
 
@@ -53,7 +62,8 @@ func (s storedWarning) curable() bool {
 	return !s.Incurable && s.Fault != ChangedValues && s.Table != ""
 }
 
-// sameAs reports whether both report one thing. A column has one warning, whatever the causes are.
+// sameAs reports whether two warnings are duplicates. A column gets only one warning for each kind of fault, even if
+// the messages differ.
 func (s storedWarning) sameAs(other storedWarning) bool {
 	samePlace := s.Namespace == other.Namespace && s.Table == other.Table && s.Column == other.Column
 	return s.Fault == other.Fault && samePlace && (s.Column != "" || s.Message == other.Message)
@@ -82,8 +92,8 @@ func newWarnings(s *Settings, log *slog.Logger) *Warnings {
 	return &Warnings{cfg: s.cfg, log: log, unlisted: map[TableID]bool{}, hidesRows: map[TableID]bool{}}
 }
 
-// Restore takes over the warnings of an offset. If the configuration dismisses some, it reports that,
-// and the source must store its offset again.
+// Restore loads the warnings from an offset, and drops the warnings whose fault the configuration ignores. If it
+// dropped any, dismissed is true, and the source must store its offset again.
 func (w *Warnings) Restore(stored string) (dismissed bool, err error) {
 	if stored == "" {
 		return false, nil
@@ -119,15 +129,15 @@ func (w *Warnings) Tolerate(warning Warning) bool {
 	return true
 }
 
-// Add records a fault at which the task goes on, unless the configuration ignores it. If the fault is curable and
-// repairs are automatic, it also schedules one.
+// Add records a fault at which the task continues, unless the configuration ignores it. If the fault is curable and
+// repairs are automatic, it also schedules a repair.
 func (w *Warnings) Add(warning Warning) {
 	if !w.isHarmlessForOutbox(warning) && !w.repairs.Skipped(warning.Table) {
 		w.record(warning, warning.stored().curable() && w.repairs.noteFault(warning))
 	}
 }
 
-// isHarmlessForOutbox reports whether a fault is that of an outbox, and loses none of its messages.
+// isHarmlessForOutbox reports whether a fault concerns an outbox table and loses none of its messages.
 func (w *Warnings) isHarmlessForOutbox(warning Warning) bool {
 	hasAllInserts := warning.HasAllInserts || warning.Fault == OutdatedRows
 	return hasAllInserts && w.repairs.IsOutbox(warning.Table)
@@ -144,14 +154,15 @@ func (w Warning) stored() storedWarning {
 	}
 }
 
-// record is Add without a repair. hasJob is set if Repairs remembers the table, also if the list has no room for it.
+// record stores a warning without scheduling a repair. hasJob is set if the table has a repair job, which keeps it in
+// the status even if the list of warnings is full.
 func (w *Warnings) record(warning Warning, hasJob bool) {
 	if reactionTo(warning.Fault, w.cfg) == reactIgnore {
 		return
 	}
 	added := warning.stored()
 	if i := slices.IndexFunc(w.list, added.sameAs); i >= 0 {
-		// A reading may have passed the row already.
+		// The fault has recurred. Clear the flags, because a reading in progress may already have passed the row.
 		if w.list[i].Rereading || w.list[i].Repairing || w.list[i].Incurable != added.Incurable {
 			w.list[i] = added
 			w.encode()
@@ -160,6 +171,7 @@ func (w *Warnings) record(warning Warning, hasJob bool) {
 	}
 
 	full := len(w.list) >= maxWarnings
+	// A warning that is not stored cannot be recognized as a duplicate, so log it only once for each table.
 	if !full || !w.unlisted[warning.Table] {
 		w.log.Warn("change capture needs attention", "table", warning.Table.String(), "reason", warning.Message)
 	}
@@ -192,6 +204,7 @@ func (w *Warnings) SetHidesRows(id TableID, hides bool) {
 // BeginRead notes that a snapshot starts to read all rows of a table, from the first.
 func (w *Warnings) BeginRead(id TableID) {
 	for i, s := range w.list {
+		// A snapshot deletes no keys, so it cannot end a StaleRows warning.
 		if s.concerns(id) && s.Fault != StaleRows && !s.Rereading && !w.hidesRows[id] {
 			w.list[i].Rereading = true
 			w.encode()
@@ -199,9 +212,9 @@ func (w *Warnings) BeginRead(id TableID) {
 	}
 }
 
-// EndRead ends the warnings whose faults have not occurred again since BeginRead, which an earlier run
-// may have called. The source must call it before it takes the next position, and after that of every
-// row but the table's last.
+// EndRead ends the warnings whose faults have not recurred since BeginRead, which an earlier run may have called. The
+// source must call it before it takes the next position, and only when at most the table's last row remains to be
+// emitted.
 func (w *Warnings) EndRead(id TableID) {
 	if w.remove(func(s storedWarning) bool { return s.concerns(id) && s.Rereading }) {
 		w.repairs.noteRead(id)

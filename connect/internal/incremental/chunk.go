@@ -5,22 +5,26 @@ import (
 	"strings"
 )
 
-// maxChunkBytes ends a chunk early. It holds at least one row.
+// maxChunkBytes ends a chunk before its Limit if the rows are large. A chunk always accepts its first row.
 const maxChunkBytes = 4 << 20
 
-// Chunk is a range of a table's rows, with values of the type V.
+// Chunk is a range of a table's rows in key order, with values of the type V. The next chunk starts after its last key.
+//
+// A source holds a chunk in memory until its change stream has caught up with the chunk's query. If row 7 is updated or
+// deleted meanwhile, emitting the row as it was read would undo that change in the topic. So the chunk is indexed by
+// key, and the source applies such changes with Find and Delete.
 type Chunk[V any] struct {
 	Progress Requests // before its first row
 	Key      []string // the columns of the sort key
 	Rows     []Row[V]
-	// Limit is the most rows that it takes. Its query must select one more, because the next chunk
-	// would skip a row that has the same key as the last.
+	// Limit is the maximum number of rows. The query must select one more row, which shows whether the table continues,
+	// and whether the last key has a duplicate that the next chunk would skip.
 	Limit int
 
 	index    map[string]int // the positions in Rows, by identity
 	bytes    int
 	more     bool // Add has declined a row
-	repeated bool // because it had that key already
+	repeated bool // the declined row had a duplicate key
 }
 
 // Row is a row of a chunk.
@@ -41,6 +45,7 @@ func (c *Chunk[V]) Add(identity string, row Row[V], bytes int) bool {
 		return false
 	}
 	if c.index == nil {
+		// Limit is configurable, so preallocate no more than the byte limit is likely to allow.
 		expected := min(c.Limit, maxChunkBytes/max(bytes, 256))
 		c.index = make(map[string]int, expected)
 		c.Rows = make([]Row[V], 0, expected)
@@ -51,7 +56,7 @@ func (c *Chunk[V]) Add(identity string, row Row[V], bytes int) bool {
 	return true
 }
 
-// Err returns an error if the rows that were added show that chunks would miss some.
+// Err returns an error if Add saw a duplicate key. Reading by a key that is not unique can miss rows.
 func (c *Chunk[V]) Err() error {
 	if !c.repeated {
 		return nil
@@ -63,8 +68,8 @@ func (c *Chunk[V]) Err() error {
 // Final reports whether the chunk is the table's last.
 func (c *Chunk[V]) Final() bool { return !c.more }
 
-// NextLimit returns the Limit of the next chunk, up to the configured size. The rest of a result that
-// is too large is transferred in vain, so the next one is smaller.
+// NextLimit returns the Limit for the next chunk, at most size. If this chunk reached maxChunkBytes, the rest of its
+// result was transferred in vain, so the limit shrinks to the rows that fit. Otherwise it doubles.
 func (c *Chunk[V]) NextLimit(size int) int {
 	if c.bytes >= maxChunkBytes {
 		return len(c.Rows)
@@ -87,7 +92,7 @@ func (c *Chunk[V]) Delete(identity string) {
 	}
 }
 
-// After returns the requests for the offset of the row at a position in Rows.
+// After returns the progress to store in the offset of Rows[i].
 func (c *Chunk[V]) After(i int) *Requests {
 	q := c.Progress
 	q.After = c.Rows[i].Key

@@ -6,6 +6,9 @@ import (
 	"strings"
 )
 
+// A user may move a connector from Debezium, or back, while incremental snapshots are pending. This file reads and
+// writes Debezium's list of pending tables in the offset, so that the snapshots are not forgotten.
+
 // collection is a request in Debezium's member incremental_snapshot_collections of an offset.
 //
 // Debezium stores its progress in two more members, as serialized Java objects. They are neither read nor
@@ -23,7 +26,7 @@ func ParseCollections(text string) (*Requests, error) {
 	}
 	var collections []collection
 	if err := json.Unmarshal([]byte(text), &collections); err != nil {
-		// In earlier releases it was a list of names.
+		// Earlier Debezium releases stored comma-separated names instead of a JSON array.
 		if strings.HasPrefix(text, "[") {
 			return nil, fmt.Errorf("invalid member incremental_snapshot_collections: %w", err)
 		}

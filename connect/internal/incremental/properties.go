@@ -6,14 +6,17 @@ import (
 	"ottla.dev/ottla/connect"
 )
 
+// This file defines the properties of signals and incremental snapshots, and derives the size of each chunk from them.
+
 const chunkSize = "incremental.snapshot.chunk.size"
 
-// SetLimit sets the chunk's Limit, and returns the size for NextLimit. proposed is the previous chunk's NextLimit, or
-// 0. The queries of the catalog that precede a chunk cost more than a thousand rows do, so the chunks of a
-// verification, for which a user waits, may grow. A table's first chunk does not, because its rows may be large.
+// SetLimit sets the chunk's Limit, and returns the upper bound to pass to NextLimit. proposed is the previous chunk's
+// NextLimit, or 0.
 func (c *Chunk[V]) SetLimit(cfg connect.Config, proposed int, verifying bool) (size int) {
 	size = int(cfg.Int(chunkSize))
 	c.Limit = cmp.Or(proposed, size)
+	// The catalog queries before each chunk cost more than reading a thousand rows. A user waits for a verification, so
+	// its chunks may grow beyond the default. A table's first chunk does not, because the size of its rows is unknown.
 	if verifying && !cfg.IsSet(chunkSize) && c.Progress.After != nil {
 		size *= 16
 	}

@@ -25,8 +25,8 @@ import (
 // maxRequestBytes bounds the waiting requests, which are part of each offset.
 const maxRequestBytes = 256 << 10
 
-// Requests are the incremental snapshots that are not complete. A value is part of offsets, so it never
-// changes: the methods return a new one. A nil pointer stands for none.
+// Requests is the queue of unfinished incremental snapshots, with the progress in the first table. Offsets that are not
+// committed yet share the value, so it is immutable: the methods return a copy. A nil pointer is an empty queue.
 type Requests struct {
 	Tables []Request `json:"tables"` // the first is being read
 	Paused bool      `json:"paused,omitempty"`
@@ -43,9 +43,9 @@ type Request struct {
 	Table  string `json:"table"`
 	Filter string `json:"filter,omitempty"` // an SQL condition
 	Key    string `json:"key,omitempty"`    // a column that stands in for a missing primary key
-	// Required is set if the source requested it, because the topic lacks the table's rows.
+	// Required is set if the source itself made the request, because the topic lacks the table's rows.
 	Required bool `json:"required,omitempty"`
-	// Repair is the ID of the cdc.Reading that it stands for, or 0. Follow adds and removes such requests.
+	// Repair is the ID of the cdc.Reading that the request serves, or 0. Follow adds and removes such requests.
 	Repair int64 `json:"repair,omitempty"`
 }
 
@@ -66,8 +66,8 @@ func ParseRequests(text string) (q *Requests, err error) {
 // Active reports whether a table is due to be read.
 func (q *Requests) Active() bool { return q != nil && !q.Paused }
 
-// Add appends the requests that are not waiting yet. The table that is being read is appended again,
-// because some of its rows have been read already.
+// Add appends the requests that are not already waiting. A request for the table that is being read is not a duplicate,
+// because some of that table's rows were read before the request.
 func (q *Requests) Add(requests ...Request) (*Requests, error) {
 	tables := slices.Clone(q.orEmpty().Tables)
 	firstWaiting := min(1, len(tables))
@@ -82,8 +82,8 @@ func (q *Requests) Add(requests ...Request) (*Requests, error) {
 	return q.WithTables(tables), nil
 }
 
-// Follow returns the requests with the current reading of the repairs, and without an earlier one. If they have
-// changed, the source must drop the chunk that it holds.
+// Follow updates the queue to match repairs.Reading: it adds a request for the current reading, and removes the request
+// of any earlier reading. If changed is true, the source must drop the chunk that it holds.
 func (q *Requests) Follow(repairs *cdc.Repairs) (_ *Requests, changed bool) {
 	reading := repairs.Reading()
 	tables := q.orEmpty().Tables
@@ -128,7 +128,8 @@ func (q *Requests) orEmpty() Requests {
 	return *q
 }
 
-// BeginRead tells the warnings if the next chunk is the first of all rows of a table.
+// BeginRead calls w.BeginRead before the first chunk of a table, so that the snapshot can end the table's warnings. A
+// filtered snapshot does not read all rows, and a repair ends warnings by itself.
 func (q *Requests) BeginRead(w *cdc.Warnings) {
 	if r := q.Tables[0]; r.Filter == "" && r.Repair == 0 && q.After == nil {
 		w.BeginRead(r.ID())
@@ -142,8 +143,8 @@ func (q *Requests) EndRead(w *cdc.Warnings) {
 	}
 }
 
-// Describe returns the state of the requests as the end of a task's activity. waiting is appended
-// unless they are paused.
+// Describe returns the progress as a suffix for the task's activity in the status. waiting is appended unless the
+// snapshots are paused.
 func (q *Requests) Describe(waiting string) string {
 	if q == nil {
 		return ""

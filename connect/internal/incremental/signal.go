@@ -13,13 +13,19 @@ import (
 	"ottla.dev/ottla/internal/text/java"
 )
 
+// This file interprets Debezium's signals. To have a table read again without stopping the stream, a user runs:
+//
+//	INSERT INTO signals VALUES ('1', 'execute-snapshot', '{"data-collections": ["public.orders"]}')
+//
+// The source finds the row in its change stream, and passes it to Receive.
+
 // WatermarkPrefix starts the types of the rows that a connector writes into a signaling table for itself.
 const WatermarkPrefix = "snapshot-window-"
 
 // signalColumns is the number of columns of a signaling table: an ID, a type and data.
 const signalColumns = 3
 
-// signalData is the column data of a signal.
+// signalData is the JSON in a signal's column "data".
 type signalData struct {
 	Type        string   `json:"type"`
 	Collections []string `json:"data-collections"`
@@ -41,9 +47,9 @@ type Receiver struct {
 	Log  *slog.Logger
 }
 
-// Receive returns the requests after a new row of a signaling table, and whether the row was a valid
-// signal. An invalid one is a warning, because failing would stop the capture for good. The only errors
-// are those of Captured.
+// Receive applies a new row of a signaling table to q. It returns the new requests, and whether the row was a valid
+// signal. An invalid signal is only a warning: the row stays in the database's log, so a failure would recur at every
+// restart. Receive returns an error only if Captured fails.
 func (r Receiver) Receive(q *Requests, table cdc.TableID, row []string) (_ *Requests, valid bool, err error) {
 	if len(row) != signalColumns {
 		r.Warn(fmt.Sprintf("signals are ignored, because %s has %d columns; it must have id, type and data",
@@ -52,6 +58,7 @@ func (r Receiver) Receive(q *Requests, table cdc.TableID, row []string) (_ *Requ
 	}
 	id := row[0]
 	kind := row[1]
+	// Watermarks are a connector's own bookkeeping, and deserve no warning.
 	if strings.HasPrefix(kind, WatermarkPrefix) {
 		return q, false, nil
 	}
@@ -140,7 +147,8 @@ func (q *Requests) stop(data signalData) *Requests {
 	return q.WithTables(tables)
 }
 
-// matcher returns whether an entry of a signal, a regular expression or a name with quotes, selects a table.
+// matcher returns a function that reports whether an entry of a signal selects a table. The entry is a regular
+// expression or a name, which may be quoted. An invalid expression can still match as a name.
 func matcher(flags, entry string) func(cdc.TableID) bool {
 	entry = strings.TrimSpace(entry)
 	unquoted := strings.NewReplacer(`"`, "", "`", "").Replace(entry)

@@ -12,6 +12,10 @@ import (
 	"ottla.dev/ottla/connect/convert"
 )
 
+// A topic and its table can hold the same value in different forms. After a column is widened, an old record has the
+// decimal 1.5 or a timestamp in milliseconds, while the table yields 1.50 or microseconds. This file encodes values in
+// a canonical form before they are hashed, so that such rows compare as equal.
+
 const (
 	milliDigits = 3
 	microDigits = 6
@@ -20,7 +24,8 @@ const (
 	maxLabel = 200
 )
 
-// appendCanonical appends bytes that are equal for equal values, also if one is from before its column was widened.
+// appendCanonical appends the canonical form of a value. Numbers become decimal text without trailing zeros, and times
+// become seconds.
 func appendCanonical(dst []byte, schema *connect.Schema, value any) []byte {
 	if n, isInteger := integerOf(value); isInteger {
 		return appendCount(dst, schema, n)
@@ -37,6 +42,7 @@ func appendCanonical(dst []byte, schema *connect.Schema, value any) []byte {
 	case bool:
 		return strconv.AppendBool(dst, v)
 	case connect.Decimal:
+		// This fast path gives the same text without formatting a big.Int.
 		if v.Unscaled.IsInt64() && v.Scale >= 0 {
 			return appendScaled(dst, v.Unscaled.Int64(), v.Scale)
 		}
@@ -78,14 +84,15 @@ func appendScaled(dst []byte, n int64, scale int) []byte {
 	if scale == 0 {
 		return dst
 	}
+	// Pad with zeros, so that 5 with scale 2 becomes 0.05.
 	if zeros := scale + 1 - len(dst[firstDigit:]); zeros > 0 {
 		dst = slices.Insert(dst, firstDigit, bytes.Repeat([]byte{'0'}, zeros)...)
 	}
 	return slices.Insert(dst, len(dst)-scale, '.')
 }
 
-// appendCount appends an integer. One of Debezium's times becomes seconds, because its unit follows the column's
-// precision.
+// appendCount appends an integer. If the schema is one of Debezium's time types, the value is converted to seconds,
+// because its unit depends on the column's precision.
 func appendCount(dst []byte, schema *connect.Schema, n int64) []byte {
 	var name string
 	if schema != nil {
@@ -114,7 +121,8 @@ func variableScaleDecimal(v *connect.Struct) (_ connect.Decimal, ok bool) {
 	return connect.DecimalFromBytes(unscaled, int(scale)), true
 }
 
-// appendItem appends a value that other values follow, and that may be null.
+// appendItem appends an element with a length prefix, so that ["ab", "c"] differs from ["a", "bc"]. Null has the length
+// -1.
 func appendItem(dst []byte, schema *connect.Schema, value any) []byte {
 	if value == nil {
 		return appendInt(dst, -1)
@@ -147,7 +155,7 @@ func appendEntries(dst []byte, fields Row) []byte {
 	return dst
 }
 
-// label returns a key for people, such as "id=7, region=eu".
+// label returns a human-readable key, such as "id=7, region=eu".
 func label(id Row) string {
 	parts := make([][]byte, len(id))
 	for i, f := range id {

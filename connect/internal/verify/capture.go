@@ -11,7 +11,14 @@ import (
 	"ottla.dev/ottla/internal/data/change"
 )
 
-// Capture is the connect.Connector.Verify of change capture, which compares each captured table with its topic.
+// This file checks that the topics of a change-capture connector equal their tables. The running task reads each table
+// and produces records as for a snapshot, but passes them here instead of writing them. Both sides have thus been
+// through the same masks and transforms. The topic is then replayed to the latest row of each key, and compared.
+//
+// The application keeps writing meanwhile. Records after the end offsets from before the table's read are "recent": the
+// table's row may be from before or after such a change, and both count as equal.
+
+// Capture implements connect.Connector.Verify for change-capture connectors.
 func Capture(ctx context.Context, env connect.Env, worker *connect.Verification) ([]connect.Comparison, error) {
 	run, err := Start(env, worker)
 	if err != nil {
@@ -28,6 +35,7 @@ func Capture(ctx context.Context, env connect.Env, worker *connect.Verification)
 		return nil, err
 	}
 	for _, t := range c.topics {
+		// The keys of the table that could not be read would all be reported as extra.
 		if t.unread {
 			results = append(results, t.skipped()...)
 			continue
@@ -56,7 +64,7 @@ type capture struct {
 type capturedTopic struct {
 	name   string
 	tables []string // that have been read
-	unread bool     // the read of another one has failed
+	unread bool     // reading one of the topic's tables has failed
 	// ends has the end offsets from before the read, at which the recent records start.
 	ends     map[connect.TopicPartition]int64
 	history  *History
@@ -71,8 +79,9 @@ func (t *capturedTopic) skipped() (results []connect.Comparison) {
 	return results
 }
 
-// addedFields returns the names that the transforms of a connector give to fields that are not columns. Two
-// underscores do not show that: Mongoose has the field __v.
+// addedFields returns the names of the fields that the connector's transforms add to rows, such as __op. They describe
+// the event, and must not be compared. The names come from the configuration, because real data can start with two
+// underscores too, as Mongoose's __v does.
 func addedFields(properties map[string]string) []string {
 	const defaultPrefix = "__"
 	names := []string{change.DeletedField, "_cdc"}
@@ -99,6 +108,7 @@ func addedFields(properties map[string]string) []string {
 	return names
 }
 
+// topic returns the state of a topic. The first call records the topic's end offsets.
 func (c *capture) topic(ctx context.Context, name string) (*capturedTopic, error) {
 	if t := c.byName[name]; t != nil {
 		return t, nil
@@ -143,7 +153,7 @@ func (c *capture) parse(r *connect.SinkRecord) (Change, error) {
 	if text, isText := r.Value.(string); isText && strings.HasPrefix(text, "Struct{") {
 		return parsed, errors.New("its value.converter writes text that cannot be read back as a row")
 	}
-	// Only the connector shows whether a row without a schema is a document.
+	// An unwrapped row without a schema does not show whether it is a MongoDB document, so use the configuration.
 	parsed.Relational = c.properties["mongodb.connection.string"] == ""
 	parsed.Row = slices.DeleteFunc(parsed.Row, func(f Field) bool { return slices.Contains(c.added, f.Name) })
 	return parsed, nil
@@ -155,7 +165,7 @@ func (c *capture) digestOf(row Row) *Digest {
 		if c.isMySQL {
 			f.Value = mySQLJSON(f)
 		}
-		if f.Unknown { // a copy that is made from the topic lacks the value
+		if f.Unknown { // the topic has lost the value, which counts as a difference
 			c.digest.AddWrong(f.Name)
 		} else if f.Value != nil {
 			c.buffer = appendCanonical(c.buffer[:0], f.Schema, f.Value)
@@ -165,7 +175,8 @@ func (c *capture) digestOf(row Row) *Digest {
 	return &c.digest
 }
 
-// readTables adds the rows of tables to the comparers of their topics. It returns the results for those that it cannot.
+// readTables adds the rows of tables to the comparers of their topics. It returns a result for each table that could
+// not be read.
 func (c *capture) readTables(ctx context.Context, tables []string) (unread []connect.Comparison) {
 	reads := make([]connect.TableRead, len(tables))
 	topics := make([][]*capturedTopic, len(tables))
@@ -188,7 +199,8 @@ func (c *capture) readTables(ctx context.Context, tables []string) (unread []con
 	return unread
 }
 
-// read returns a read that writes nothing, and collects the topics of the table's rows.
+// read returns the request to read a table without writing records. The request appends the topics of the table's rows
+// to topics.
 func (c *capture) read(ctx context.Context, table string, topics *[]*capturedTopic) connect.TableRead {
 	use := func(name string) (*capturedTopic, error) {
 		t, err := c.topic(ctx, name)
@@ -228,6 +240,8 @@ func (c *capture) addRow(ctx context.Context, t *capturedTopic, r *connect.SinkR
 	return c.run.Step(ctx)
 }
 
+// compare replays a topic and compares it with the rows that were read. If the user asked for a repair, it also repairs
+// the differences.
 func (c *capture) compare(ctx context.Context, t *capturedTopic) (result connect.Comparison, err error) {
 	tables := strings.Join(t.tables, ", ")
 	topics := []string{t.name}
@@ -240,7 +254,7 @@ func (c *capture) compare(ctx context.Context, t *capturedTopic) (result connect
 		case err != nil: // a tombstone without a key deletes nothing
 			return nil
 		case parsed.source.Server != "" && parsed.source.Server != strings.TrimSpace(c.properties["topic.prefix"]):
-			return nil // of another connector, such as that of another shard
+			return nil // another connector, as for another shard, wrote the record
 		}
 		parsed.Recent = r.Origin.Offset >= t.ends[r.Origin.TopicPartition]
 		return t.history.Add(&parsed)
@@ -267,8 +281,8 @@ func (c *capture) compare(ctx context.Context, t *capturedTopic) (result connect
 	return result, ctx.Err()
 }
 
-// repair reads the tables again, and writes the rows that differ. Only the task can do that without overtaking a later
-// change of the row.
+// repair has the task read the tables again and write the rows that differ. Writing the rows from here could overwrite
+// a newer change that the task has streamed since.
 func (c *capture) repair(ctx context.Context, t *capturedTopic, result *connect.Comparison) {
 	for _, table := range t.tables {
 		read := connect.TableRead{

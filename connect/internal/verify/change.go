@@ -10,6 +10,10 @@ import (
 	"ottla.dev/ottla/internal/data/change"
 )
 
+// A topic can express a delete as a Debezium envelope with op "d", as an unwrapped row with __deleted, or as a
+// tombstone, with or without schemas. This file reduces all forms of change records to one type, Change, so that the
+// rest of the package need not know them.
+
 // A Field is a column of a row.
 type Field struct {
 	Name   string
@@ -28,7 +32,7 @@ const wholeValue = "value"
 // RowOf returns the fields of a struct or an object. Any other value is one field.
 func RowOf(schema *connect.Schema, value any) Row { return rowIn(nil, schema, value) }
 
-// rowIn is RowOf, and may overwrite a row that is no longer needed.
+// rowIn is like RowOf, but may reuse the memory of space.
 func rowIn(space Row, schema *connect.Schema, value any) Row {
 	switch v := value.(type) {
 	case nil:
@@ -63,15 +67,15 @@ func (r Row) find(name string, hint int) *Field {
 	return nil
 }
 
-// A Change is what a record does to a copy of a table.
+// A Change is the effect of one record on a copy of the table.
 type Change struct {
 	Record *connect.SinkRecord
 	Op     change.Op
-	// Key identifies the row, and ID is the same for people.
+	// Key is the encoded key that identifies the row. ID has the key's fields, for reports.
 	Key []byte
 	ID  Row
 	Row Row // of an upsert
-	// Recent is set if the table may have been read before it had the change.
+	// Recent is set if the change was concurrent with the read of the table, so the read may or may not reflect it.
 	Recent bool
 	// Relational is set if the row has all columns that its table had at the time.
 	Relational bool
@@ -82,13 +86,14 @@ type Change struct {
 	mayOmit  bool  // a placeholder stands for an unchanged value
 }
 
-// Parse interprets a record. The caller sets Key, ID and Recent, and corrects what its sink reads differently.
+// Parse interprets a record. The caller sets Key, ID and Recent, and adjusts the result if its sink interprets records
+// differently.
 func Parse(r *connect.SinkRecord) (Change, error) { return new(parser).parse(r) }
 
-// Parse is faster than the function Parse for many records. The change's Row is valid until the next call.
+// Parse is like the function Parse, but reuses memory. The change's Row is valid only until the next call.
 func (r *Run) Parse(record *connect.SinkRecord) (Change, error) { return r.parser.parse(record) }
 
-// A parser keeps the event of the latest row of a snapshot, because the next row usually has the same source block.
+// A parser caches the parsed source block of the latest snapshot row, because consecutive rows usually share it.
 type parser struct {
 	source *connect.Struct
 	event  change.Event
@@ -112,7 +117,7 @@ func (p *parser) readEnvelope(value any, fields *change.Fields[any]) (change.Eve
 
 func (p *parser) parse(r *connect.SinkRecord) (c Change, err error) {
 	c = Change{Record: r, Op: change.Delete, time: r.Timestamp.UnixMilli() * int64(time.Millisecond), mayOmit: true}
-	if r.Value == nil {
+	if r.Value == nil { // a tombstone
 		return c, nil
 	}
 	if r.ValueSchema != nil && change.IsNoticeSchema(r.ValueSchema.Name) {
@@ -133,6 +138,7 @@ func (p *parser) parse(r *connect.SinkRecord) (c Change, err error) {
 	c.Relational = !event.Source.HasDocuments()
 	c.envelope = true
 	c.source = event.Source
+	// The create event of a key change comes from an update, so it can lack unchanged values too.
 	c.mayOmit = fields.Code.MayOmitValues(c.header(change.OldKeyHeader) != nil)
 	if fields.Time != 0 {
 		c.time = fields.Time

@@ -11,7 +11,10 @@ import (
 	"ottla.dev/ottla/connect/internal/cache"
 )
 
-// A codec stores rows for the time of a run. It keeps their schemas in memory.
+// A codec serializes rows for a verification's temporary files, because a table may not fit into memory. Writing the
+// column names and schemas with each of a million rows would take more space than the values, so they stay in memory,
+// and a stored row refers to them by number. Only the same codec reads the data back, so the format has no version and
+// the decoder does no validation.
 type codec struct {
 	schemas []*connect.Schema
 	numbers cache.Cache[*connect.Schema, int]
@@ -22,7 +25,7 @@ type codec struct {
 	layoutFields  int // of all layouts
 }
 
-// A layoutID finds the layout that a row is likely to have.
+// A layoutID is a cheap lookup key for a layout. Different layouts can share it, so a match must be checked.
 type layoutID struct {
 	first  *connect.Schema
 	fields int
@@ -53,6 +56,7 @@ const (
 func (c *codec) appendSchema(dst []byte, schema *connect.Schema) []byte {
 	number, known := c.numbers.Entries[schema]
 	if !known && schema != nil {
+		// Equal schemas can have different addresses. Give them one number, so that the list stays small.
 		if number = slices.IndexFunc(c.schemas, schema.Equal) + 1; number == 0 {
 			c.schemas = append(c.schemas, schema)
 			number = len(c.schemas)
@@ -69,9 +73,10 @@ func appendSized[T string | []byte](dst []byte, content T) []byte {
 	return append(appendInt(dst, int64(len(content))), content...)
 }
 
-// layoutOf returns the number of a row's layout, or 0 if it gets none.
+// layoutOf returns the number of a row's layout, and adds the layout if it is new. It returns 0 if the row must be
+// stored with its own names and schemas.
 func (c *codec) layoutOf(row Row) int {
-	if len(row) == 0 || row[0].Schema == nil { // each document can have other fields
+	if len(row) == 0 || row[0].Schema == nil { // rows without schemas may all have different fields
 		return 0
 	}
 	id := layoutID{row[0].Schema, len(row)}
@@ -171,7 +176,7 @@ func integerOf(value any) (int64, bool) {
 	return 0, false
 }
 
-// A decoder reads what a codec has written. The rows that it returns do not refer to its data.
+// A decoder reads the output of a codec. The rows that it returns do not point into data.
 type decoder struct {
 	codec *codec
 	data  []byte

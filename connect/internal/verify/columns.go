@@ -9,8 +9,11 @@ import (
 	"ottla.dev/ottla/connect/internal/cdc"
 )
 
-// columns is what the records of one captured table have shown about its columns. A database writes no events for its
-// rows when a column is added or dropped, so their last records lack the one and still have the other.
+// columns tracks how the columns of one table changed, as far as its records show.
+//
+// After ADD COLUMN n int DEFAULT 5, the table has n=5 in every row, but the database writes no events, so the last
+// records of these rows lack n. After DROP COLUMN they still have the column. A direct comparison would report every
+// old row. So update first converts an old row to the current columns, as a sink that follows schema changes would.
 type columns struct {
 	shapes  []*shape
 	current *shape // of the latest row
@@ -22,7 +25,7 @@ type columns struct {
 type shape struct {
 	fields      Row // without values
 	first, last int64
-	// nullable has the schemas of its fields for a null that is not replaced by a default.
+	// nullable has an optional schema without a default for each field, so that a null stays null.
 	nullable map[string]*connect.Schema
 }
 
@@ -43,7 +46,7 @@ func (s *shape) fits(row Row) bool {
 	return true
 }
 
-// observe adds the columns of a row.
+// observe records the columns of a row that was written at a time.
 func (c *columns) observe(row Row, time int64) {
 	s := c.current
 	if s == nil || !s.fits(row) {
@@ -51,6 +54,7 @@ func (c *columns) observe(row Row, time int64) {
 	}
 	s.first = min(s.first, time)
 	s.last = max(s.last, time)
+	// Partitions are read one after another, so rows do not arrive in the order of time.
 	if c.current == nil || time >= c.current.last {
 		c.current = s
 	}
@@ -74,7 +78,8 @@ func (c *columns) shapeOf(row Row, time int64) *shape {
 	return s
 }
 
-// announce adds the value of a cdc.OldValuesHeader. Like the sinks, it goes on without an invalid one.
+// announce records the value of a cdc.OldValuesHeader, in which the source states the values of added columns. Like the
+// sinks, it ignores an invalid header.
 func (c *columns) announce(header any, time int64) {
 	if values, err := cdc.ParseOldValues(header); err == nil {
 		c.announced = append(c.announced, announcement{time, values})
@@ -82,14 +87,14 @@ func (c *columns) announce(header any, time int64) {
 	}
 }
 
-// update returns a row that was written at some time with the current columns, as a copy holds it now.
+// update converts a row that was written at the given time to the current columns.
 func (c *columns) update(row Row, time int64) Row {
 	if c.current == nil || (len(c.shapes) == 1 && c.current.fits(row)) {
 		return row
 	}
 	updated := make(Row, len(c.current.fields))
 	for i, column := range c.current.fields {
-		// The value of a column that has been dropped since is outdated, although the column is back.
+		// If the column was dropped and added again after the row was written, the row's value no longer applies.
 		droppedAt := c.lastWithout(column.Name, i)
 		if f := row.find(column.Name, i); f != nil && time >= droppedAt {
 			updated[i] = *f
@@ -110,8 +115,8 @@ func (c *columns) lastWithout(name string, hint int) (time int64) {
 	return time
 }
 
-// oldValue returns the value that older rows have in a column that was added after some time: the one that the source
-// has announced, or else the default that the column had at first.
+// oldValue returns the value of older rows in a column that was added after addedAfter. It is the value that the source
+// announced, or else the column's first default, or else null.
 func (c *columns) oldValue(column Field, addedAfter int64) Field {
 	column.Schema = c.current.nullable[column.Name]
 	for _, a := range c.announced {

@@ -16,11 +16,19 @@ import (
 	"ottla.dev/ottla/internal/text/human"
 )
 
+// Matching ten million rows of a table with their records would require sorting both sides on disk, although nearly all
+// are equal. So the rows are only appended to a temporary file, and compared in two phases. The first phase groups the
+// keys into ranges by their hash, adds the checksums of the table's rows, and subtracts the topic's. A range whose
+// balance is zero is equal. The second phase sorts only the other ranges, and compares them key by key.
+//
+// A key that changes during the comparison is "recent", and has several versions in the topic. It is equal if the
+// table's row matches any of them.
+
 const (
-	// maxRanges is the most ranges into which the hashes of a table's keys are divided. They are many, because each
-	// key that changes during the comparison has all keys of its range sorted.
+	// maxRanges bounds the number of ranges. It is high to keep ranges small, because one recent key causes its whole
+	// range to be sorted.
 	maxRanges = 1 << 18
-	// differingWords is the size of the filter of the keys that differ.
+	// differingWords is the size of the Bloom filter that saves Differs most lookups on disk.
 	differingWords = 128
 	// maxListed is the most keys of a table that a result lists, and maxColumns the most columns of each.
 	maxListed  = 100
@@ -37,7 +45,7 @@ const (
 	Different = "different"
 )
 
-// The sides of a comparison. Those of a key are stored in this order.
+// The sides of a comparison. For each key, the table's rows sort first, which keyComparison.addVersion relies on.
 const (
 	tableSide byte = iota
 	topicSide
@@ -48,7 +56,8 @@ const suffixBytes = 1 + 8
 
 // A Comparer compares the rows of a table with the versions of a History.
 type Comparer struct {
-	// TableIsSource is set if the topic is the copy. A row of the table then replaces an earlier one with its key.
+	// TableIsSource is set if the topic is a copy of the table, and unset for a sink's table. In a source table, a key
+	// that is read twice is no duplicate: the later row replaces the earlier row.
 	TableIsSource bool
 	// Partial, unless it is empty, is the reason why the table may have keys of which the topic knows nothing. It must
 	// be set before AddVersion is called.
@@ -60,10 +69,11 @@ type Comparer struct {
 	names map[uint32]string // of the columns
 	named []uint32          // the columns of the previous row, which need no lookup in names
 
-	differing     *tempstore.Map // the ID in the table of each key that differs; an empty one if it has none
+	differing     *tempstore.Map // maps each differing key to the ID of the table's row, which may be empty
 	differingKeys filter
 	result        connect.Comparison
-	// unknown counts the rows with values that the topic lacks, and beyond those that Partial explains.
+	// unknown counts the rows with values that the topic lacks. beyond counts the rows whose absence from the topic is
+	// explained by Partial.
 	unknown, beyond int64
 
 	id, buffer []byte
@@ -73,13 +83,13 @@ type keyRange struct {
 	// balance is the sum of the checksums of the table's rows, minus that of the topic's.
 	balance uint64
 	rows    int64 // of the table
-	// unsettled is set if the range has a version for which checksums cannot decide.
+	// needsKeyCheck is set if the range has a recent, deleted or partial version, which checksums cannot account for.
 	needsKeyCheck bool
 }
 
 func (r *keyRange) isEqual() bool { return r.balance == 0 && !r.needsKeyCheck }
 
-// A listedRow is an encoded entry with what decides whether its range is equal.
+// A listedRow is an item of Comparer.rows: an encoded entry, with the fields that the first phase needs.
 type listedRow struct {
 	side          byte
 	needsKeyCheck bool
@@ -122,7 +132,8 @@ func (c *Comparer) AddRow(key []byte, id Row, d *Digest) error {
 
 // AddVersion adds a version of the topic, with the digest of its row.
 func (c *Comparer) AddVersion(v *Version, d *Digest) error {
-	// A deleted key only matters if the table's row would otherwise not be reported.
+	// A deleted key can be treated like a key that the topic never had, unless it is recent, or Partial would excuse a
+	// row that should have been deleted.
 	if v.Op == change.Delete && !v.Recent && c.Partial == "" {
 		return nil
 	}
@@ -136,7 +147,8 @@ func (c *Comparer) put(side byte, v *Version, d *Digest) error {
 	item := appendBool(append(c.buffer[:0], side), v.Recent || v.Op != change.Upsert)
 	item = appendSized(item, v.Key)
 	item = appendSized(appendBool(append(item, byte(v.Op)), v.Recent), c.id)
-	// The seed is independent of the hash that chooses the range.
+	// Include the key in the checksum, or two rows with swapped values would cancel out. This hash is independent of
+	// the hash that chooses the range.
 	item, checksum := d.append(item, xxh3.HashSeed(v.Key, 1))
 	c.buffer = binary.BigEndian.AppendUint64(item, checksum)
 	return c.rows.Append(c.buffer)
@@ -173,7 +185,7 @@ func (c *Comparer) Compare(ctx context.Context, table string, topics []string) (
 	if err != nil {
 		return c.result, err
 	}
-	// Shorter keys come first, which orders numbers.
+	// Sort shorter keys first, so that id=9 precedes id=10.
 	slices.SortFunc(c.result.Keys, func(a, b connect.KeyDifference) int {
 		return cmp.Or(cmp.Compare(len(a.Key), len(b.Key)), cmp.Compare(a.Key, b.Key))
 	})
@@ -221,6 +233,8 @@ func (c *Comparer) compareRanges(ctx context.Context) (*tempstore.Map, error) {
 	if allEqual || err != nil {
 		return entries, err
 	}
+
+	// Sort the rows of the unequal ranges. The sequence number keeps several rows of one key apart and in order.
 	var sequence uint64
 	return entries, c.rows.Scan(func(item []byte) error {
 		row := decodeListed(item)
@@ -257,7 +271,7 @@ func (c *Comparer) compareKeys(ctx context.Context, entries *tempstore.Map) erro
 	return c.count(&k)
 }
 
-// A keyComparison is what both sides have for one key.
+// A keyComparison collects the table's rows and the topic's versions of one key.
 type keyComparison struct {
 	key  []byte
 	rows int   // in the table
@@ -282,8 +296,9 @@ func (k *keyComparison) addVersion(v entry) {
 	k.possible = k.possible || len(columns) == 0 || v.op == change.Patch
 }
 
-// count decides what a key is.
+// count classifies a key and adds it to the result.
 func (c *Comparer) count(k *keyComparison) error {
+	// Missing and Extra are relative to the copy, which is either the table or the topic.
 	onlyInTable := Extra
 	onlyInTopic := Missing
 	if c.TableIsSource {
@@ -295,6 +310,7 @@ func (c *Comparer) count(k *keyComparison) error {
 		return c.report(k, Duplicate)
 	case k.equal:
 		c.result.Equal++
+	// No version matches, but the key changed during the comparison, so that does not prove a difference.
 	case k.version.recent:
 		c.result.Changing++
 	case k.possible:
@@ -349,7 +365,8 @@ func (c *Comparer) Differs(key []byte) (bool, error) {
 	return found, err
 }
 
-// Differences calls each for the keys that differ. id is that of the table's row, or nil if there is none.
+// Differences calls each for every key that differs. id holds the key fields of the table's row, or is nil if the table
+// lacks the row.
 func (c *Comparer) Differences(each func(key []byte, id Row) error) error {
 	return c.differing.Scan(nil, func(key, value []byte) error {
 		var id Row
@@ -361,7 +378,7 @@ func (c *Comparer) Differences(each func(key []byte, id Row) error) error {
 	})
 }
 
-// ExpiredTopics returns a value for Comparer.Partial if any of some topics has lost records, or else "".
+// ExpiredTopics returns a value for Comparer.Partial if one of the topics has lost records, or else "".
 func (r *Run) ExpiredTopics(topics []string) string {
 	i := slices.IndexFunc(topics, r.IsExpired)
 	if i < 0 {

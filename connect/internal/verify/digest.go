@@ -8,7 +8,9 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// A Digest has a hash for each column of a row that is not null. The zero value is an empty row.
+// A Digest represents a row in a comparison, with one hash for each column. A column takes 13 bytes however large its
+// value is, and a report can still name the columns that differ. Null columns are left out, so an old record that lacks
+// a column equals a row with null in it. The zero value is an empty row.
 type Digest struct{ cells []cell }
 
 type cell struct {
@@ -45,7 +47,7 @@ func (d *Digest) AddText(column, value string) { d.add(column, known, xxh3.HashS
 // AddWrong adds a column of the topic whose value the table cannot have.
 func (d *Digest) AddWrong(column string) { d.add(column, wrong, 0) }
 
-// AddIgnored adds a column of which the topic's row says nothing.
+// AddIgnored adds a column that the topic's row does not determine, so that any value in the table is accepted.
 func (d *Digest) AddIgnored(column string) { d.add(column, ignored, 0) }
 
 // AddUnknown adds a column whose value the topic should have, but lacks.
@@ -59,6 +61,7 @@ func (d *Digest) append(dst []byte, seed uint64) (_ []byte, checksum uint64) {
 		dst = binary.BigEndian.AppendUint64(dst, c.sum)
 		sum += xxh3.Hash(dst[len(dst)-cellBytes:])
 	}
+	// Hash the sum together with the seed, which ties the values to the row's key.
 	var both [16]byte
 	binary.BigEndian.PutUint64(both[:], sum)
 	binary.BigEndian.PutUint64(both[8:], seed)
@@ -76,9 +79,11 @@ func decodeCell(data []byte) cell {
 	return cell{id: binary.BigEndian.Uint32(data), state: cellState(data[4]), sum: binary.BigEndian.Uint64(data[5:])}
 }
 
-// compareDigests returns the columns that differ between two encoded digests, and whether any could not be compared.
+// compareDigests merges two digests that sortCells has sorted. It returns the columns that differ, and whether any
+// column could not be compared.
 func compareDigests(table, topic []byte) (differing []uint32, hasUnknown bool) {
 	for len(table) > 0 || len(topic) > 0 {
+		// The table has a value in a column that is null or absent in the topic.
 		if len(topic) == 0 || (len(table) > 0 && decodeCell(table).id < decodeCell(topic).id) {
 			differing = append(differing, decodeCell(table).id)
 			table = table[cellBytes:]

@@ -12,19 +12,25 @@ import (
 	"ottla.dev/ottla/internal/sys/tempstore"
 )
 
-// A History has the changes of a table that decide what a copy holds: for each key, the last one that is complete and
-// not recent, and all after it.
+// A History collects the changes in a table's topics, to compute the rows that a copy of the table would hold. A stored
+// change is called a step.
+//
+// Keeping the last record of each key is not enough. An update may have a placeholder for a large value that only an
+// earlier record contains. And a "recent" change, made while the table was being read, may or may not be reflected in
+// that read. So for each key, a History keeps the last change that is complete and not recent, and all changes after
+// it. Versions replays them.
 type History struct {
-	// Topics are those from which it has changes.
+	// Topics are the topics from which changes were added.
 	Topics []string
 
 	run         *Run
 	placeholder change.Placeholder
-	// steps has the changes by key and slot. A partition's last complete change that is not recent has a slot of its
-	// own, so adding a change needs no lookup. The slots of all others follow those, in the order of time.
+	// steps stores the changes by row key and slot. A complete change that is not recent overwrites the key's base slot
+	// for its partition, so adding a change needs no lookup. Every other change gets its own timed slot. Timed slots
+	// sort after the base slots, in the order of time.
 	steps *stepStore
-	// departed has the delete events of changed keys, by their positions in the database's log. The event with the new
-	// key lacks the large values of the row that they delete.
+	// oldKeys has the delete events of key changes, by their position in the database's log. The event with the new key
+	// may lack large values, which must then be taken from the old key's row.
 	oldKeys    *tempstore.Map
 	clocks     []int64 // by partition: the highest time so far
 	keys       int64   // an upper bound
@@ -56,7 +62,7 @@ type originID struct {
 
 type truncation struct {
 	offset, time int64
-	isCopy       bool // each partition has its own
+	isCopy       bool // the event was written to every partition
 }
 
 // NewHistory returns an empty history. placeholder is the value of unavailable.value.placeholder.
@@ -72,7 +78,7 @@ func (r *Run) NewHistory(placeholder string) *History {
 	return h
 }
 
-// Add adds a change. Those of a partition must come in the order of their offsets.
+// Add adds a change. The changes of each partition must be added in the order of their offsets.
 func (h *History) Add(c *Change) error {
 	s := step{
 		op:         c.Op,
@@ -84,6 +90,7 @@ func (h *History) Add(c *Change) error {
 		relational: c.Relational,
 		id:         c.ID,
 	}
+	// Timestamps can go backwards, but the slots of one partition must sort in offset order.
 	s.clock = max(h.clocks[s.partition], s.time)
 	h.clocks[s.partition] = s.clock
 	o := h.origins[s.origin]
@@ -93,6 +100,7 @@ func (h *History) Add(c *Change) error {
 	switch c.Op {
 	case change.None:
 		return nil
+	// A truncation is only recorded here, and applied to each key during the replay.
 	case change.Truncate:
 		o.recentTruncation = o.recentTruncation || c.Recent
 		if !c.Recent {
@@ -105,7 +113,7 @@ func (h *History) Add(c *Change) error {
 			return err
 		}
 	case change.Upsert:
-		if c.Relational && !c.Recent { // the table may not have a recent change of the columns yet
+		if c.Relational && !c.Recent { // the table may have been read before a recent change of its columns
 			o.observe(c.Row, c.time)
 		}
 		s.row = h.withoutPlaceholders(c)
@@ -117,8 +125,8 @@ func (h *History) Add(c *Change) error {
 	return h.put(c.Key, &s)
 }
 
-// SetColumns makes the columns of a row the current ones of its table, whatever the topic has. It reports whether
-// an earlier call has set others.
+// SetColumns takes a row that was read from the table, and makes its columns the current columns, regardless of the
+// topic's records. It reports whether an earlier call set different columns.
 func (h *History) SetColumns(c *Change) (changed bool) {
 	o := h.origins[h.originOf(c)]
 	if header := c.header(change.OldValuesHeader); header != nil {
@@ -197,26 +205,27 @@ func (c *Change) position() string {
 	)
 }
 
-// depart keeps the row of a delete event, if it is the first half of a change of its key. That row is only known once
-// all partitions have been read.
+// noteKeyChange preserves the old key's row if a delete event is the first half of a key change. The row itself can be
+// computed only after all partitions have been read.
 func (h *History) noteKeyChange(c *Change, deletion *step) error {
 	if !c.envelope || c.header(change.NewKeyHeader) == nil {
 		return nil
 	}
 	position := []byte(c.position())
-	// After a restart the source repeats events, and the key may have another row by now.
+	// A source repeats events after a restart. Keep the first occurrence, because the old key may have been reused
+	// since.
 	if _, repeated, err := h.oldKeys.Get(position); repeated || err != nil {
 		return err
 	}
 	if err := h.oldKeys.Set(position, deletion.append(appendSized(nil, c.Key), &h.run.codec)); err != nil {
 		return err
 	}
-	// rowBeforeKeyChange looks up the key's steps, of which another partition may have the first.
+	// rowBeforeKeyChange finds only sorted steps, and the key's first step may still come from another partition.
 	h.steps.reserve(appendSized(nil, c.Key))
 	if err := h.steps.sort(); err != nil {
 		return err
 	}
-	// The delete is about to replace the partition's last complete change.
+	// The delete is about to overwrite the base slot, so copy that slot's change to a timed slot.
 	return h.steps.scanSorted(appendBaseKey(nil, c.Key, deletion.partition), func(_, data []byte) error {
 		base := h.decodeStep(data)
 		return h.steps.set(appendTimedKey(nil, c.Key, &base), data)

@@ -10,18 +10,20 @@ import (
 	"ottla.dev/ottla/connect"
 )
 
-// As in Debezium, MySQL's capture writes a JSON value in two ways: a snapshot has the server's text, and the stream has
-// its own. They differ in spaces, in the digits of doubles and times, and in a prefix of binary values.
+// Like Debezium, the MySQL connector formats a JSON column in two ways. A snapshot has the server's text, such as {"a":
+// 1}, and a streamed change has the connector's text, {"a":1}. They also differ in the digits of doubles and times, and
+// in a prefix of binary values. This file normalizes both, so that a verification does not report streamed rows as
+// different.
 
 var (
 	jsonTime         = regexp.MustCompile(`^(\d{4}-\d\d-\d\d |-?\d?)\d\d:\d\d:\d\d\.\d{1,6}$`)
 	jsonBinaryPrefix = regexp.MustCompile(`^base64:type\d+:`)
 )
 
-// mySQLJSON returns the value of a field, in one text for both ways if it is JSON.
+// mySQLJSON returns the normalized text of a JSON field, and any other value unchanged.
 func mySQLJSON(f Field) any {
 	text, _ := f.Value.(string)
-	isJSON := strings.HasPrefix(text, "{") || strings.HasPrefix(text, "[") // without a schema, only that shows it
+	isJSON := strings.HasPrefix(text, "{") || strings.HasPrefix(text, "[") // a guess, for rows without a schema
 	if f.Schema != nil {
 		isJSON = strings.HasSuffix(f.Schema.Name, ".data.Json")
 	}
@@ -29,7 +31,7 @@ func mySQLJSON(f Field) any {
 		return f.Value
 	}
 	tokens := json.NewDecoder(strings.NewReader(text))
-	tokens.UseNumber()
+	tokens.UseNumber() // float64 would hide differences between large numbers
 	var plain []byte
 	for token, err := tokens.Token(); err == nil; token, err = tokens.Token() {
 		plain = append(appendToken(plain, token), ' ')
@@ -57,7 +59,8 @@ func appendToken(dst []byte, token json.Token) []byte {
 	return append(dst, "null"...)
 }
 
-// plainNumber returns a number in decimal notation, and one that is exactly a double with the fewest digits.
+// plainNumber returns a number in decimal notation. If a double represents the number exactly, the result is the
+// double's shortest form.
 func plainNumber(text string) string {
 	number, err := connect.ParseDecimal(text)
 	if err != nil {

@@ -8,7 +8,12 @@ import (
 	"ottla.dev/ottla/internal/data/change"
 )
 
-// This file turns the changes of a key into the versions of its row.
+// This file replays the stored changes of each key, to get the row that a consumer of the topic would hold. Say a key
+// has the records {v: 1, big: "a"} and {v: 2, big: unchanged}. Its row is {v: 2, big: "a"}, unless a later truncate
+// event has removed it.
+//
+// A change is "recent" if it was made while the table was being read. The read may have seen the row before or after
+// such a change, so the replay yields each of these versions.
 
 // A step is a stored change, or the state of a key after it.
 type step struct {
@@ -19,7 +24,7 @@ type step struct {
 	origin       int
 	recent       bool
 	relational   bool
-	movedAt      string // the key in History.departed of the row that has the unknown values
+	movedAt      string // after a key change: the entry of History.oldKeys that has the omitted values
 	id, row      Row
 }
 
@@ -56,7 +61,8 @@ func (h *History) decodeStep(data []byte) step {
 	}
 }
 
-// after returns a step with the values that it lacks from the state before it.
+// after returns the step with its omitted values filled in from the previous state. A row that came from another key is
+// left alone, because the previous state of its new key belongs to a different row.
 func (s step) after(previous step) step {
 	if s.movedAt != "" || previous.op != change.Upsert || !s.row.hasUnknown() {
 		return s
@@ -71,7 +77,7 @@ func (s step) after(previous step) step {
 	return s
 }
 
-// follows reports whether a step is later than another one.
+// follows reports whether s is later than other. Offsets decide within a partition, and timestamps across partitions.
 func (s *step) follows(other *step) bool {
 	switch {
 	case other.op == change.None:
@@ -86,7 +92,7 @@ func (s *step) follows(other *step) bool {
 type replay struct {
 	latest       step
 	beforeRecent step // without the recent changes
-	recent       bool // there are some
+	recent       bool // the key has recent changes
 }
 
 // add applies the next stored step of the key, unless a later change has replaced it.
@@ -122,17 +128,19 @@ func (h *History) rowBeforeKeyChange(position string) (step, error) {
 		}
 		return nil
 	})
-	if overwritten { // a later row of the key may have replaced the one that is needed
+	// In another partition, a later row with the same key may have overwritten the step that is needed.
+	if overwritten {
 		return step{}, err
 	}
 	return r.latest, err
 }
 
-// A Version is what a copy holds for a key at some time.
+// A Version is the state of one key in a copy of the table, at some point in the topic.
 type Version struct {
 	Key []byte
 	ID  Row
-	// Op is Upsert if there is a row, and Patch if there is one that the topic does not show.
+	// Op is Upsert if the key has a row, Delete if it has none, and Patch if it has a row whose values the topic does
+	// not show.
 	Op  change.Op
 	Row Row
 	// Recent is set if the key has recent changes.
@@ -158,12 +166,13 @@ func (h *History) Latest(key []byte) (*Version, error) {
 	return h.version(key, r.latest)
 }
 
-// IsTruncating reports whether a truncation is recent. Latest ignores such a one.
+// IsTruncating reports whether there is a recent truncation. Latest does not apply recent truncations.
 func (h *History) IsTruncating() bool {
 	return slices.ContainsFunc(h.origins, func(o *origin) bool { return o.recentTruncation })
 }
 
-// Versions calls each for the version of each key before its recent changes, and for those after each of them.
+// Versions calls each for every key: with the version after each recent change, and last with the version before the
+// recent changes.
 func (h *History) Versions(ctx context.Context, activity string, each func(*Version) error) error {
 	h.run.Begin(activity, h.keys)
 	var key []byte
@@ -174,6 +183,7 @@ func (h *History) Versions(ctx context.Context, activity string, each func(*Vers
 		if err != nil {
 			return err
 		}
+		// A recent truncation affects every key.
 		v.Recent = recent || truncating
 		return each(v)
 	}
@@ -185,6 +195,7 @@ func (h *History) Versions(ctx context.Context, activity string, each func(*Vers
 	}
 	err := h.steps.scanAll(func(stored, value []byte) error {
 		d := decoder{data: stored}
+		// The steps of a key are adjacent, so a new key completes the previous key.
 		if next := d.sized(); key == nil || !bytes.Equal(next, key) {
 			if err := finish(); err != nil {
 				return err
@@ -207,13 +218,15 @@ func (h *History) Versions(ctx context.Context, activity string, each func(*Vers
 	return finish()
 }
 
-// version applies to a state what other keys' records have done to it.
+// version completes a key's state with the effects of other records: truncations, values from before a key change, and
+// added or dropped columns.
 func (h *History) version(key []byte, s step) (*Version, error) {
 	v := &Version{Key: key, ID: s.id, Op: change.Delete, Revision: [2]int64{int64(s.partition), s.offset}}
 	if s.op == change.None || s.op == change.Delete || h.origins[s.origin].hasTruncated(&s) {
 		return v, nil
 	}
-	// A key may change many times, but each of those has its own position, so the bound only guards against a cycle.
+	// Follow the row back through its key changes until no value is missing. Each key change has its own position, so
+	// the limit only guards against a cycle.
 	const maxMoves = 1000
 	for moves := 0; s.movedAt != "" && s.row.hasUnknown() && moves < maxMoves; moves++ {
 		oldRow, err := h.rowBeforeKeyChange(s.movedAt)
@@ -237,6 +250,7 @@ func (o *origin) hasTruncated(s *step) bool {
 		if partition == s.partition && t.offset > s.offset {
 			return true
 		}
+		// If every partition has a copy of the event, the offsets above are exact. Otherwise compare timestamps.
 		if partition != s.partition && !t.isCopy && t.time > s.time {
 			return true
 		}

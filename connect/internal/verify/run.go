@@ -1,12 +1,14 @@
 // Package verify compares a table with the topic that has its changes, while both are being written.
 //
-// A connector passes the records of the topic to a [History], which keeps what a copy of the table would hold for each
-// key. It then converts the rows of both sides to one form, and passes them to a [Comparer]. That keeps a checksum for
-// each range of key hashes, and compares single keys only in the ranges whose checksums differ.
+// A connector passes the topic's records to a [History], which computes the row that a copy of the table would hold for
+// each key. The connector then converts the rows of both sides to a common form, and passes them to a [Comparer]. The
+// Comparer keeps a checksum for each range of key hashes, and compares individual keys only in ranges whose checksums
+// differ.
 //
-// The table is not read at one position of the topic, so records from a position before that read on are "recent". A
-// key with recent records is right if the table has any of its versions since that position. If it has none of them,
-// the key counts as changing and not as a difference: the version may have been compacted, or left out of the read.
+// The read of the table does not correspond to one position in the topic. If a row changes from v=1 to v=2 during the
+// read, either value is correct. So the connector picks a position before the read, and all later records are "recent".
+// A key with recent records is equal if the table has any of its versions since that position. Otherwise it counts as
+// changing and not as different: the matching version may have been compacted, or the read may have left the row out.
 //
 // Everything that grows with the number of keys is in temporary files. No type is safe for concurrent use.
 package verify
@@ -25,7 +27,8 @@ import (
 // reportEvery is the number of steps between two reports of the progress.
 const reportEvery = 1024
 
-// A Run is what the comparisons of one verification share.
+// A Run holds the state that the comparisons of one verification share: the temporary files, the progress, and how far
+// each partition has been read.
 type Run struct {
 	host   connect.Host
 	worker *connect.Verification
@@ -43,9 +46,9 @@ type Run struct {
 
 type topicState struct {
 	id       [16]byte
-	starts   map[int32]int64 // by partition: where the last records end that were deleted unread
+	starts   map[int32]int64 // by partition: the log start offset, if records were deleted before being read
 	origins  change.Origins
-	rejected int64 // records that no comparison has got
+	rejected int64 // the number of records that could not be compared
 }
 
 func (r *Run) topic(name string) *topicState {
@@ -118,6 +121,7 @@ func (r *Run) CatchUp(ctx context.Context, topics []string, each func(*connect.S
 		r.progress = connect.Progress{Activity: "reading " + p.String(), Total: p.End - p.Start, Unit: "records"}
 		r.host.Report(r.progress)
 		rejected, err := r.worker.Read(ctx, p, func(record *connect.SinkRecord) error {
+			// This header marks a complete new read of the table, which makes the loss of earlier records harmless.
 			if header := headerOf(record, change.CompleteHeader); header != nil {
 				topic.origins.AddReading(fmt.Appendf(nil, "%s", header.Value)) // text or bytes
 			}
@@ -135,8 +139,9 @@ func (r *Run) CatchUp(ctx context.Context, topics []string, each func(*connect.S
 	return nil
 }
 
-// Finish is CatchUp for after the read of the tables. It reads to the end twice, because compaction may remove a
-// record before it is read, if its key has one beyond the first end.
+// Finish is the last CatchUp, after the tables have been read. It reads to the end twice. During the first pass,
+// compaction may remove a key's record in favor of a newer record beyond that pass's end, and the key would seem to be
+// missing.
 func (r *Run) Finish(ctx context.Context, topics []string, each func(*connect.SinkRecord) error) error {
 	if err := r.CatchUp(ctx, topics, each); err != nil {
 		return err
@@ -153,7 +158,7 @@ func (r *Run) IsExpired(topic string) bool {
 	return incomplete
 }
 
-// Unread returns the limit of a comparison with a topic whose records have not all been usable, or nothing.
+// Unread returns a note for Comparison.Limits if some records of a topic could not be compared, or nil.
 func (r *Run) Unread(topic string) []string {
 	if r.topic(topic).rejected == 0 {
 		return nil

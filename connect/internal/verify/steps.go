@@ -14,7 +14,7 @@ const (
 	sortedWords = 512 << 10
 )
 
-// A filter is a Bloom filter of hashes, in which the bits of a hash share one word.
+// A filter is a Bloom filter of hashes. All four bits of a hash are in one word, so a lookup takes one memory access.
 type filter []uint64
 
 func (f filter) place(hash uint64) (word *uint64, bits uint64) {
@@ -32,11 +32,13 @@ func (f filter) mayHave(hash uint64) bool {
 	return *word&bits == bits
 }
 
-// A stepStore has the encoded steps of a History by slot. A slot starts with the row's key, as from appendSized.
+// A stepStore keeps the encoded changes (steps) of a History in temporary files, and returns them grouped by row key.
+// It behaves like a map from a slot to a step. A slot is the row's length-prefixed key, followed by bytes that order
+// the key's steps.
 //
-// Most keys of a table have a single record, and sorting all of them would take longer than the rest of a verification.
-// So the first step of a key goes to a list, and moves to the sorted map only if the key gets another one. Two
-// filters decide that. A false positive of either only sorts a step needlessly.
+// Most keys have a single record, and sorting ten million of them would take longer than the rest of a verification. So
+// the first step of a key is only appended to a list, and moves to the sorted map if the key gets a second step. Two
+// Bloom filters track which keys were seen and which are in the map. A false positive only sorts a step needlessly.
 type stepStore struct {
 	first  *tempstore.List
 	sorted *tempstore.Map
@@ -47,7 +49,8 @@ type stepStore struct {
 	buffer     []byte
 }
 
-// movedSuffix ends the slot of a step that has moved to the map. Without it, that step would replace a later one.
+// movedSuffix is appended to the slot of a step that moves from the list to the map. Without it, the moved step would
+// overwrite a newer step in the same slot.
 const movedSuffix = 0
 
 func (r *Run) newStepStore() *stepStore {
@@ -100,7 +103,8 @@ func (s *stepStore) move(slot, step []byte) error {
 // reserve makes set use the map for a key, even for its first step.
 func (s *stepStore) reserve(key []byte) { s.seenKeys.add(s.hash(key)) }
 
-// sort lets scanSorted find all steps, including future ones, of the keys that the store has now.
+// sort moves the whole list to the map. Afterwards scanSorted finds all steps, including future steps, of the keys that
+// were stored so far.
 func (s *stepStore) sort() error {
 	defer s.first.Clear()
 	return s.scanFirst(s.move)
@@ -110,7 +114,7 @@ func (s *stepStore) sort() error {
 func (s *stepStore) scanSorted(prefix []byte, f func(slot, step []byte) error) error {
 	var previous []byte
 	return s.sorted.Scan(prefix, func(slot, step []byte) error {
-		if bytes.Equal(slot[:len(slot)-1], previous) { // a moved step, whose slot has a later one
+		if bytes.Equal(slot[:len(slot)-1], previous) { // skip a moved step that a newer step has replaced
 			return nil
 		}
 		previous = append(previous[:0], slot...)

@@ -1,7 +1,8 @@
-// Package verifytest is a worker in memory for the tests of connect.Connector.Verify.
+// Package verifytest provides an in-memory worker, so that tests of connect.Connector.Verify need no Kafka cluster.
 //
-// A test appends to a [Log] the records that a topic should have, which need not be those that it has given to its sink,
-// and compares the result of [Describe] with the text that it expects.
+// A test appends a topic's records to a [Log], runs the verification, and compares the result of [Describe] with the
+// expected text. The log is independent of the records that the test gives its sink, so a test creates a difference by
+// leaving a record out of either.
 package verifytest
 
 import (
@@ -13,7 +14,7 @@ import (
 	"ottla.dev/ottla/connect"
 )
 
-// Log is the records of some topics.
+// Log holds the records of one or more topics. The zero value is empty.
 type Log struct {
 	// Start is the log start offset of every partition.
 	Start int64
@@ -38,7 +39,8 @@ func (l *Log) Append(records ...connect.Record) {
 	}
 }
 
-// Verification returns the worker's side for a sink of all topics. The test of a source adds its tables.
+// Verification returns the worker's callbacks for a sink that consumes all topics of the log. It captures the committed
+// offsets at the time of the call. A test of a source must also set the tables and the functions that read them.
 func (l *Log) Verification() *connect.Verification {
 	v := &connect.Verification{Partitions: l.list, Read: l.read}
 	committed := map[connect.TopicPartition]int64{}
