@@ -85,6 +85,8 @@ func orderOfRows(n node) (keys []*expr, directions []direction) {
 			keys = slices.Concat(keys, naturalOrder(n.input), []*expr{ref(n.ordinal, n.span)})
 		}
 		return keys, append(directions, make([]direction, len(keys)-len(directions))...)
+	case *valuesList:
+		return []*expr{ref(n.position, n.span)}, []direction{{}}
 	case *union:
 		if !slices.ContainsFunc(n.inputs, readsTable) {
 			position := n.columnOf(func(input int) *expr { return constant(value.Int(int64(input)), n.span) })

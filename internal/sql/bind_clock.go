@@ -111,7 +111,7 @@ func (b *binder) clockTest(n node, e *expr) *expr {
 // inputWith returns the input of n that has all the columns and may change with the clock, or nil.
 func inputWith(n node, columns []*column) *node {
 	switch n := n.(type) {
-	case *filter, *project, *aggregate, *sort, *over, *unnest:
+	case *filter, *project, *aggregate, *sort, *over, *unnest, *valuesList:
 		return inputsOf(n)[0]
 	case *join:
 		for side := range n.inputs {

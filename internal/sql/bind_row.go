@@ -1,7 +1,6 @@
 package sql
 
 import (
-	"fmt"
 	"slices"
 
 	"ottla.dev/ottla/internal/data/sqlstate"
@@ -106,26 +105,4 @@ func (b *binder) distinctRow(fields []*expr, at syntax.Span) *expr {
 		}
 		return b.groupable(e)
 	})...)
-}
-
-// values binds VALUES as a union of SELECTs without FROM. They share the union's ID, so a list counts as one step.
-func (b *binder) values(q *syntax.Query) plan {
-	u := &union{base: b.base(q.Span), exprs: make([][]*expr, len(q.Values))}
-	b.limitColumns(q.Span, len(q.Values[0]))
-	for range q.Values {
-		u.inputs = append(u.inputs, &project{base: u.base, input: &single{}})
-	}
-	var outputs []output
-	for i := range q.Values[0] {
-		cells := each(q.Values, func(row []*syntax.Expr) *expr {
-			return b.assigned(b.scalar(nil, row[i], "VALUES"), q, i)
-		})
-		u.columns = append(u.columns, u.newColumn())
-		outputs = append(outputs, output{name: fmt.Sprint("column", i+1), col: u.columns[i]})
-		for row, cell := range cells {
-			u.exprs[row] = append(u.exprs[row], ref(u.inputs[row].(*project).compute(cell), cell.span))
-		}
-	}
-	b.unifyColumns(u.columns, u.exprs)
-	return plan{u, outputs}
 }

@@ -22,7 +22,7 @@ func (b *binder) timeShorthand(s scope, e *syntax.Expr) *expr {
 		return b.currentTime(e.Span)
 	case len(e.Args) != 1:
 	case name == "date":
-		return b.cast(s, &syntax.Expr{Span: e.Span, Kind: syntax.Cast, Args: e.Args, Type: syntax.Type{Name: e.Name}})
+		return b.cast(s, &syntax.Expr{Span: e.Span, Kind: syntax.Cast, Args: e.Args, Type: &syntax.Type{Name: e.Name}})
 	case name == "age":
 		then := b.coerce(b.expr(s, e.Args[0]), value.TypeTimestamptz())
 		return b.apply(name, e.Span, b.castAt(b.currentTime(e.Span), value.TypeDate(), e.Span), then)

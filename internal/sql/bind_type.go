@@ -36,10 +36,10 @@ func (b *binder) declaredType(written syntax.Type) value.Type {
 // cast binds a cast or a typed literal.
 func (b *binder) cast(s scope, e *syntax.Expr) *expr {
 	// The parser takes any word before a string for a type. If it is none, an operator is probably missing.
-	if _, err := parseType(e.Type); e.Kind == syntax.Literal && sqlstate.Of(err) == sqlstate.UndefinedObject {
+	if _, err := parseType(*e.Type); e.Kind == syntax.Literal && sqlstate.Of(err) == sqlstate.UndefinedObject {
 		return b.fail(e.Args[0].Span, "syntax error at %q, after %q: expected an operator", e.Args[0].Text, e.Name.Text)
 	}
-	to := b.declaredType(e.Type)
+	to := b.declaredType(*e.Type)
 	if isCallOf(e.Args[0], "array") && len(e.Args[0].Args) == 0 && !to.IsVector() {
 		return b.castAt(constant(value.ArrayFrom(nil), e.Span), to, e.Span)
 	}

@@ -54,7 +54,7 @@ func (q *Query) planLiveCorrections() {
 // descend below a step that cannot take retractions, so the windows there keep their final results.
 func correct(n node, keep int64) (retracts bool) {
 	switch n := n.(type) {
-	case *filter, *project, *unnest, *union, *over, *aging, *repeat:
+	case *filter, *project, *unnest, *union, *over, *aging, *repeat, *valuesList:
 		for _, input := range inputsOf(n) {
 			retracts = correct(*input, keep) || retracts
 		}

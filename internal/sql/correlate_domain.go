@@ -49,7 +49,7 @@ func (d domain) attach(place *node) (keys []*expr) {
 	}
 	n := *place
 	switch n := n.(type) {
-	case *filter, *project, *aggregate, *sort, *limit, *over, *unnest, *repeat:
+	case *filter, *project, *aggregate, *sort, *limit, *over, *unnest, *repeat, *valuesList:
 		keys = d.attach(inputsOf(n)[0])
 	case *join:
 		keys = d.attachToJoin(n)

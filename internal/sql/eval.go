@@ -45,8 +45,10 @@ func (c compiler) compile(e *expr) eval {
 	case opColumn:
 		i := slices.Index(c.layout, e.col)
 		return func(row value.Row) value.Value { return row[i] }
-	case "and", "or":
-		return c.logical(e)
+	case "and":
+		return firstDecisive(false, each(e.args, c.boolean))
+	case "or":
+		return firstDecisive(true, c.alternatives(e.args))
 	case "not", "is true", "is false":
 		return c.truth(e)
 	case "is null":
@@ -57,7 +59,14 @@ func (c compiler) compile(e *expr) eval {
 	case "is distinct", "nullif":
 		return c.difference(e)
 	case "in":
+		if hashed := c.longIn(e); hashed != nil {
+			return hashed
+		}
 		return c.in(e)
+	case function.Quantified:
+		if hashed := c.longAny(e); hashed != nil {
+			return hashed
+		}
 	case "+", "-", "*", "/", "%":
 		return c.arithmetic(e)
 	case opWithoutField:
@@ -131,14 +140,9 @@ func (c compiler) key(exprs []*expr) func([]byte, value.Row) []byte {
 	}
 }
 
-// logical compiles AND and OR in SQL's three-valued logic: a decisive operand (true for OR, false for AND) is
+// firstDecisive computes AND and OR in SQL's three-valued logic: a decisive operand (true for OR, false for AND) is
 // the result even if others are NULL.
-func (c compiler) logical(e *expr) eval {
-	args := make([]eval, len(e.args))
-	for i, a := range e.args {
-		args[i] = c.boolean(a)
-	}
-	decisive := e.op == "or"
+func firstDecisive(decisive bool, args []eval) eval {
 	return func(row value.Row) value.Value {
 		result := value.Bool(!decisive)
 		for _, f := range args {

@@ -135,6 +135,7 @@ type planEncoder struct {
 
 // each returns the results of f for all elements, or nil if there are none.
 func each[T, U any](all []T, f func(T) U) (out []U) {
+	out = slices.Grow(out, len(all))
 	for _, v := range all {
 		out = append(out, f(v))
 	}

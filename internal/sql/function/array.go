@@ -322,12 +322,7 @@ func quantified(a []value.Value) (value.Value, error) {
 			result = value.Value{}
 			continue
 		}
-		if element.Kind == value.Text && operand.Class() != value.Text { // as from a literal such as '{1,2}'
-			if cast, ok := value.Cast(element, operand.Kind); ok {
-				element = cast
-			}
-		}
-		order, comparable := value.Compare(operand, element)
+		order, comparable := value.Compare(operand, elementFor(operand.Kind, element))
 		if !comparable {
 			err = value.ErrKind
 			continue

@@ -68,20 +68,33 @@ func (p *portal) weight() int64 {
 	return weight
 }
 
-// reserveToPlan waits for the memory to parse and plan a statement, and keeps it until endMessage.
+// reserveToPlan waits for the memory to parse and plan a statement, and keeps it until endMessage. A statement may take
+// two thirds of the pool, which leaves the share that it needs to run.
 func (c *conn) reserveToPlan(weight int64) error {
 	if weight <= smallWeight || c.memory.planning > 0 {
 		return nil
 	}
 	s := c.server
-	bytes := min(planningFactor*weight, s.cfg.Memory/3)
+	bytes := planningFactor * weight
+	share := s.cfg.Memory / 3
+	if bytes > 2*share {
+		return sqlstate.Errorf(sqlstate.ProgramLimitExceeded,
+			"statement too large: planning it takes about %d MiB, and the limit is %d MiB, two thirds of "+
+				"ottla.sql.listener.memory.bytes; split its list, or raise that property", bytes>>20+1, 2*share>>20)
+	}
 	return c.interruptible(false, func(ctx context.Context) error {
-		if err := s.planning.Acquire(ctx, bytes); err != nil {
+		// A statement that needs more than a share is planned alone, so two never wait for each other's second part.
+		if err := s.planning.Acquire(ctx, min(bytes, share)); err != nil {
 			return err
 		}
-		if _, err := s.memory.Acquire(ctx, bytes); err != nil {
-			s.planning.Release(bytes)
-			return err
+		for reserved := int64(0); reserved < bytes; {
+			taken, err := s.memory.Acquire(ctx, bytes-reserved)
+			if err != nil {
+				s.memory.Release(reserved)
+				s.planning.Release(min(bytes, share))
+				return err
+			}
+			reserved += taken
 		}
 		c.memory.planning = bytes
 		return nil
@@ -93,7 +106,7 @@ func (c *conn) endMessage() {
 	c.ticket.Release()
 	if c.memory.planning > 0 {
 		c.server.memory.Release(c.memory.planning)
-		c.server.planning.Release(c.memory.planning)
+		c.server.planning.Release(min(c.memory.planning, c.server.cfg.Memory/3))
 		c.memory.planning = 0
 	}
 }

@@ -18,7 +18,7 @@ import (
 func TestPreparedStatementsShareOneBudget(t *testing.T) {
 	f := newFixture(t, pgwire.Config{Memory: 12 << 20})
 	f.topic("t", `{"id":1}`)
-	long := "SELECT id FROM t WHERE id IN (" + strings.Repeat("1,", 3000) + "1)"
+	long := "SELECT id FROM t WHERE id IN (" + strings.Repeat("1,", 5000) + "1)"
 	var conns []*pgconn.PgConn
 	var err error
 	for err == nil && len(conns) < 10 { // each statement takes about a megabyte
@@ -94,4 +94,38 @@ func TestMetricsShowTheMemoryOfCachedTables(t *testing.T) {
 	if got["cached_bytes"] == 0 || got["used_bytes"] != got["cached_bytes"] || got["limit_bytes"] != memory {
 		t.Errorf("got %v", got)
 	}
+}
+
+// seed returns the INSERT that dbt makes of a CSV file with 15 columns.
+func seed(rows int) string {
+	list := make([]string, rows)
+	for i := range list {
+		five := fmt.Sprintf("%d, -%[1]d.25,'a text of some words, no. %[1]d','2026-01-02'::date,NULL", i)
+		list[i] = "(" + five + "," + five + "," + five + ")"
+	}
+	return "INSERT INTO seed VALUES " + strings.Join(list, ",")
+}
+
+func TestLongInsertRunsOrIsRejectedByTheMemoryLimit(t *testing.T) {
+	const five = "id# int, amount# numeric, name# text, day# date, flag# boolean"
+	var columns []string
+	for _, suffix := range []string{"1", "2", "3"} {
+		columns = append(columns, strings.ReplaceAll(five, "#", suffix))
+	}
+	f := newFixture(t, pgwire.Config{})
+	f.topic("seed")
+	conn := connect(t, urlOf(f.server))
+	must(conn.Exec(t.Context(), "CREATE TABLE seed ("+strings.Join(columns, ",")+")"))
+	must(conn.Exec(t.Context(), seed(10_000)))
+	var sum int
+	err := conn.QueryRow(t.Context(), "SELECT sum(id3) FROM seed WHERE amount2 < 0 AND day1 = '2026-01-02'").Scan(&sum)
+	if err != nil || sum != 10_000*9999/2 {
+		t.Errorf("got the sum %d and the error %v", sum, err)
+	}
+
+	small := serve(t, pgwire.Config{Memory: 32 << 20, Cluster: pgwire.Cluster{Options: f.kafka.Opts()}})
+	c := logIn(t, urlOf(small))
+	c.query(seed(10_000), "ERROR:54000 ready:I")
+	c.query(seed(1000), "INSERT_0_1000 ready:I") // it takes more than a third of the memory
+	wait.Until(t, "the memory of the statements", func() bool { return small.MemoryInUse() == 0 })
 }

@@ -17,8 +17,9 @@ import (
 
 // Limits of a text.
 const (
-	MaxLength = 1 << 20
-	MaxDepth  = 200 // of nested expressions, subqueries and joins
+	MaxLength = 8 << 20
+	MaxTokens = 1 << 21 // the memory of the parser depends on them, and not on the length
+	MaxDepth  = 200     // of nested expressions, subqueries and joins
 )
 
 // Span is a range of bytes in the text.
@@ -220,15 +221,15 @@ type Expr struct {
 	Text  string
 	Name  Name
 	Args  []*Expr
-	Type  Type
+	Type  *Type
 	Query *Query
-	All   bool
 	Index int
+	All   bool
 
 	// The clauses of a Call.
 	Distinct    bool
-	OrderBy     []Order // inside the parentheses, or of WITHIN GROUP
 	WithinGroup bool
+	OrderBy     []Order // inside the parentheses, or of WITHIN GROUP
 	Filter      *Expr
 	Over        *Over
 }

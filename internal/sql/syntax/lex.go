@@ -6,6 +6,8 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"ottla.dev/ottla/internal/data/sqlstate"
 )
 
 type tokenKind int
@@ -27,9 +29,9 @@ type token struct {
 	key  string // a word in lower case, or a symbol; otherwise ""
 }
 
-// symbols has the longer ones first.
-var symbols = strings.Fields(`!~~* ->> #>> !~* !~~ ~~* ~~ -> #> #- :: <= >= <> != || !~ ~* @> <@ ?| ?& &&
-	<< >> ~ = < > + - * / % ^ & | # ? ( ) [ ] , . ; :`)
+// symbols has each symbol before its prefixes, and starts with the symbols of long lists.
+var symbols = strings.Fields(`, ( ) !~~* ->> #>> !~* !~~ ~~* ~~ -> #> #- :: <= >= <> != || !~ ~* @> <@ ?| ?& &&
+	<< >> ~ = < > + - * / % ^ & | # ? [ ] . ; :`)
 
 // reserved lists the words that need quotes to be a name, except after a dot or AS.
 var reserved = strings.Fields(`all and as asc between case cast cross desc distinct else end except false fetch
@@ -68,20 +70,38 @@ func lex(source string) (tokens []token, open bool, err error) {
 
 // lexUntil is lex from a place on. It ends early once done is true for the tokens so far.
 func lexUntil(source string, at int, done func([]token) bool) (tokens []token, open bool, err error) {
+	open, err = scan(source, at, func(t token) bool {
+		if len(tokens) == cap(tokens) { // append grows a long slice by a quarter, which allocates five times its size
+			tokens = slices.Grow(tokens, len(tokens))
+		}
+		tokens = append(tokens, t)
+		return len(tokens) <= MaxTokens && !done(tokens)
+	})
+	if len(tokens) > MaxTokens {
+		err = CodedErrorf(sqlstate.ProgramLimitExceeded, source, tokens[MaxTokens].Span,
+			"query too long: the limit is %d words, values and symbols; split its list", MaxTokens)
+	}
+	if err != nil {
+		return nil, open, err
+	}
+	// The end token lies directly after the last token, so that an error points there and not at trailing space.
+	end := 0
+	if len(tokens) > 0 {
+		end = tokens[len(tokens)-1].End
+	}
+	return append(tokens, token{Span: Span{end, end}}), false, nil
+}
+
+// scan passes the tokens from a place on to yield, until that returns false. Its results are as for lex.
+func scan(source string, at int, yield func(token) bool) (open bool, err error) {
 	for {
 		rest := strings.TrimLeftFunc(source[at:], unicode.IsSpace)
 		at = len(source) - len(rest)
 		t := token{}
 		n := 0
 		switch {
-		case rest == "", len(tokens) > 0 && done(tokens):
-			// The end token lies directly after the last token, so that an error points there and not at
-			// trailing space.
-			end := 0
-			if len(tokens) > 0 {
-				end = tokens[len(tokens)-1].End
-			}
-			return append(tokens, token{Span: Span{end, end}}), false, nil
+		case rest == "":
+			return false, nil
 		case strings.HasPrefix(rest, "--"):
 			if n = strings.IndexAny(rest, "\r\n"); n < 0 {
 				n = len(rest)
@@ -90,37 +110,39 @@ func lexUntil(source string, at int, done func([]token) bool) (tokens []token, o
 			continue
 		case strings.HasPrefix(rest, "/*"):
 			if n = commentLength(rest); n < 0 {
-				return nil, true, Errorf(source, Span{at, at + 2}, "syntax error: unterminated comment")
+				return true, Errorf(source, Span{at, at + 2}, "syntax error: unterminated comment")
 			}
 			at += n
 			continue
 		case strings.HasPrefix(rest, "E'") || strings.HasPrefix(rest, "e'"):
 			t, n, err = escapeString(rest)
 			if err != nil {
-				return nil, errors.Is(err, errUnterminated), Errorf(source, Span{at, at + n}, "syntax error: %v", err)
+				return errors.Is(err, errUnterminated), Errorf(source, Span{at, at + n}, "syntax error: %v", err)
 			}
 		case rest[0] == '\'' || rest[0] == '"' || dollarQuote(rest) != "":
 			if t, n = quoted(rest); n < 0 {
-				return nil, true, Errorf(source, Span{at, len(source)}, "syntax error: unterminated quotes in %.30s",
+				return true, Errorf(source, Span{at, len(source)}, "syntax error: unterminated quotes in %.30s",
 					rest)
 			}
 			if t.kind == quotedToken && t.text == "" {
-				return nil, false, Errorf(source, Span{at, at + n},
+				return false, Errorf(source, Span{at, at + n},
 					`syntax error at "": a name cannot be empty; text is written in single quotes`)
 			}
 		default:
 			if t, n = unquoted(rest); n == 0 {
 				r, size := utf8.DecodeRuneInString(rest)
-				return nil, false, Errorf(source, Span{at, at + size},
+				return false, Errorf(source, Span{at, at + size},
 					"syntax error at %q%s", string(r), characterHint(r))
 			}
 			if junk := wordLength(rest[n:]); t.kind == numberToken && junk > 0 {
-				return nil, false, Errorf(source, Span{at, at + n + junk},
+				return false, Errorf(source, Span{at, at + n + junk},
 					"syntax error at %q: a name that starts with a digit needs double quotes", rest[:n+junk])
 			}
 		}
 		t.Span = Span{at, at + n}
-		tokens = append(tokens, t)
+		if !yield(t) {
+			return false, nil
+		}
 		at += n
 	}
 }

@@ -71,7 +71,7 @@ func (p *parser) modifier() int {
 }
 
 func (p *parser) cast(start int, operand *Expr, to Type) *Expr {
-	return &Expr{Span: p.since(start), Kind: Cast, Name: to.Name, Type: to, Args: []*Expr{operand}}
+	return &Expr{Span: p.since(start), Kind: Cast, Name: to.Name, Type: &to, Args: []*Expr{operand}}
 }
 
 // atLiteral reports whether a type and a string are ahead. Any word before a string counts as a type.
@@ -99,5 +99,5 @@ func (p *parser) literal() *Expr {
 		slices.Contains([]string{"second", "minute", "hour", "day", "month", "year"}, p.peek().key) {
 		text.Text += " " + p.next().key
 	}
-	return &Expr{Span: p.since(to.Start), Kind: Literal, Name: to.Name, Type: to, Args: []*Expr{text}}
+	return &Expr{Span: p.since(to.Start), Kind: Literal, Name: to.Name, Type: &to, Args: []*Expr{text}}
 }

@@ -1,23 +1,33 @@
 package syntax
 
-import "strings"
-
-// Weight returns about the bytes that the parsed form of a text takes. It allocates nothing, so it can come before the
-// parser. It does not know quotes, and therefore counts too much for a long string of many words.
+// Weight returns about the bytes that the parsed form of a text takes. It keeps no token, so a server can call it to
+// reserve memory for the parser.
 func Weight(text string) int64 {
-	const node = 320 // an Expr, and its place in a list
+	const node = 208 // an Expr, and its place in a list
 	var nodes int64
-	inWord := false
-	for i := range len(text) {
-		b := text[i]
-		isWord := b >= 0x80 || b == '_' || '0' <= b && b <= '9' || (b|0x20)-'a' < 26
-		startsWord := isWord && !inWord
-		// These only separate nodes; an empty pair of parentheses or quotes is counted at its start.
-		isOperator := !isWord && strings.IndexByte(" \t\r\n,)]", b) < 0
-		if startsWord || isOperator {
+	depth := 0
+	rowDepth := -1 // the depth of the rows, while the tokens are inside VALUES
+	// After an error, the parser stops at the same token, and reports it.
+	_, _ = scan(text, 0, func(t token) bool {
+		switch t.key {
+		case ",", "]":
+		case ")":
+			depth--
+		case "(":
+			if depth != rowDepth { // a row of VALUES is only a slice
+				nodes++
+			}
+			depth++
+		case "values":
+			rowDepth = depth
+			nodes++
+		default:
+			if depth <= rowDepth {
+				rowDepth = -1
+			}
 			nodes++
 		}
-		inWord = isWord
-	}
+		return true
+	})
 	return int64(len(text)) + nodes*node
 }

@@ -177,6 +177,7 @@ func limitsInTheCode(c constants, defaults *config.Config) map[string]string {
 		"SQL | Terms of a plan's expressions": count("internal/sql.maxExprSize"),
 		"`ottla apply` | A file":              size("cli.maxManifestBytes"),
 
+		"SQL | Words, values and symbols of a query":        count("syntax.MaxTokens"),
 		"`ottla apply` | Keys and list items of a document": count("apply/manifest.maxEntries"),
 		"`ottla apply` | The aliases of a file, expanded":   size("apply/manifest.maxAliasBytes"),
 	}
