@@ -23,7 +23,7 @@ volume     |alone |pipelines with much data, through faults
 verify     |alone |the comparison of a million captured rows with their source
 pipelines  |alone |the other pipelines, and the commands of the manual
 copies     |alone |copies of tables through schema migrations
-spark      |alone |Iceberg tables in Spark
+spark      |alone |Iceberg tables and JDBC in Spark
 lake       |alone |Iceberg tables in the other engines
 console    |alone |the web console, the clients of PostgreSQL, and Kafka Streams
 postgres   |alone |change capture from PostgreSQL
@@ -71,7 +71,7 @@ volume      compat/pipeline  ThroughFaults|^TestGigabyte
 verify      compat/pipeline  ^TestSmokeVerify
 pipelines   compat/pipeline
 copies      compat/migrations
-spark       compat/lake      ^TestSpark
+spark       compat/.*        ^TestSpark
 lake        compat/lake
 console     compat/(console|pgclients|streamsdsl)
 postgres    connect/postgres(/.*)?

@@ -49,6 +49,7 @@ type conn struct {
 
 	who         identity
 	session     *session.Session
+	writer      *session.Writer
 	hostChecked time.Time
 	settings    *settings
 
@@ -57,6 +58,7 @@ type conn struct {
 	memory     connMemory
 	streams    int // that are running
 	tx         transaction
+	batch      *batch // nil unless rows wait for their commit
 	// skipping means that an extended query has failed, and messages are ignored until Sync.
 	skipping bool
 
@@ -92,7 +94,7 @@ func (c *conn) serve() {
 		return
 	}
 	c.socket.SetWriteDeadline(time.Now().Add(lingerTime))
-	c.send(errorResponse(fatalSeverity, err))
+	c.send(errorResponse(fatalSeverity, c.abortBatch(err)))
 	c.flush()
 	if c.server.ctx.Err() == nil { // idle clients must not delay a shutdown
 		c.linger()
@@ -112,6 +114,7 @@ func (c *conn) close() {
 	c.server.remove(c)
 	c.socket.Close()
 	if c.session != nil {
+		c.writer.Close()
 		c.server.sessions.release(c.who)
 	}
 }
@@ -199,6 +202,10 @@ func (c *conn) readRequest() (kind byte, body []byte, err error) {
 // handle responds to a message. It returns only the errors that end the connection.
 func (c *conn) handle(kind byte, body []byte) error {
 	switch kind {
+	case syncMessage, flushMessage, closeMessage, queryMessage, functionCallMessage:
+		c.failExtended(c.commitBatch())
+	}
+	switch kind {
 	case terminateMessage:
 		return io.EOF
 	case syncMessage:
@@ -213,9 +220,10 @@ func (c *conn) handle(kind byte, body []byte) error {
 		}
 	case parseMessage, bindMessage, describeMessage, executeMessage, closeMessage:
 		if !c.skipping {
-			err := c.extendedQuery(kind, body)
-			c.skipping = err != nil
-			c.fail(err)
+			c.failExtended(c.extendedQuery(kind, body))
+		}
+		if len(c.out) >= flushSize {
+			c.failExtended(c.commitBatch())
 		}
 	case copyDataMessage, copyDoneMessage, copyFailMessage:
 		// The protocol has them ignored, because a client may send them before it learns that its COPY has failed.
@@ -223,6 +231,14 @@ func (c *conn) handle(kind byte, body []byte) error {
 		return protocolError("invalid frontend message type %d", kind)
 	}
 	return nil
+}
+
+// failExtended is fail for a message of the extended query protocol.
+func (c *conn) failExtended(err error) {
+	if err != nil {
+		c.skipping = true
+		c.fail(err)
+	}
 }
 
 func decodeMessage(msg pgproto3.FrontendMessage, body []byte) error {

@@ -17,6 +17,9 @@ const suspended = ""
 
 // execute runs a portal until it ends or has sent limit rows, and sends the message that tells which.
 func (c *conn) execute(p *portal, limit int64) error {
+	if err := c.commitBefore(p.statement.command); err != nil {
+		return err
+	}
 	if p.statement.command.Kind == syntax.EmptyCommand {
 		c.send(&pgproto3.EmptyQueryResponse{})
 		return nil
@@ -74,6 +77,9 @@ func (c *conn) run(ctx context.Context, p *portal, limit int64) (tag string, err
 	case syntax.EmptyCommand: // through EXECUTE
 		return "EXECUTE", nil
 	case syntax.StatementCommand, syntax.SubscribeCommand:
+		if c.joinsBatch(command) {
+			return c.insertValues(ctx, p)
+		}
 		if limit != syntax.AllRows && len(p.columns) > 0 || p.stream != nil {
 			return c.runStream(ctx, p, limit)
 		}

@@ -49,6 +49,7 @@ func (c *conn) login(user string) (err error) {
 		c.who.host = address.Addr().Unmap()
 	}
 	c.session = c.server.sessions.acquire(c.who, mechanism)
+	c.writer = c.session.NewWriter()
 	return nil
 }
 

@@ -39,6 +39,9 @@ func (c *conn) addPortal(name string, p *portal) error {
 		return err
 	}
 	c.portals[name] = p
+	if c.batch != nil {
+		c.batch.portals = append(c.batch.portals, name)
+	}
 	return nil
 }
 

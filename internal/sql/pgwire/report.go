@@ -21,16 +21,21 @@ const (
 
 // fail reports the error of a command, if there is one, and aborts the transaction.
 func (c *conn) fail(err error) {
-	if err == nil || c.server.ctx.Err() != nil { // serve reports a shutdown
+	if err == nil {
+		return
+	}
+	inBatch := c.batch != nil
+	err = c.abortBatch(err)
+	if c.server.ctx.Err() != nil { // serve reports a shutdown
 		return
 	}
 	response := errorResponse(errorSeverity, err)
+	if c.tx.writes > 0 && (inBatch || c.tx.status == idle) {
+		response.Detail = strings.TrimSpace(response.Detail + "\n" + writesStay(c.tx.writes))
+	}
 	if c.tx.status != idle {
 		c.tx.status = failed
 	} else {
-		if c.tx.writes > 0 {
-			response.Detail = strings.TrimSpace(response.Detail + "\n" + writesStay(c.tx.writes))
-		}
 		c.endTransaction(false)
 	}
 	c.send(response)

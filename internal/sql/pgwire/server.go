@@ -82,8 +82,8 @@ type Server struct {
 	spill      spillSpace
 	memory     *sql.Pool
 	cache      *sql.TableCache
-	// planning limits the plans of large statements to a third of memory. If they could take it all, each would wait for
-	// the others before it can run.
+	// planning limits the plans of large statements to a third of memory, or to one statement that needs more. If they
+	// could take it all, each would wait for the others before it can run.
 	planning *semaphore.Weighted
 	ctx      context.Context // ends when the server closes
 	stop     context.CancelCauseFunc

@@ -48,7 +48,11 @@ func (c *conn) addStatement(ctx context.Context, name string, s *statement, decl
 	if query := s.query(); query != nil {
 		o := c.options(query)
 		o.ParamTypes = declared
-		prepared, err := c.session.Prepare(ctx, query.Statement, o)
+		prepare := c.session.Prepare
+		if c.joinsBatch(s.command) {
+			prepare = c.writer.Prepare
+		}
+		prepared, err := prepare(ctx, query.Statement, o)
 		if err != nil {
 			return err
 		}
@@ -64,6 +68,9 @@ func (c *conn) addStatement(ctx context.Context, name string, s *statement, decl
 		return err
 	}
 	c.statements[name] = s
+	if c.batch != nil {
+		c.batch.statements = append(c.batch.statements, name)
+	}
 	return nil
 }
 

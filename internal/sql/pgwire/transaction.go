@@ -15,6 +15,7 @@ import (
 // A transaction scopes cursors and settings as in PostgreSQL, but each statement that writes commits by itself. Three
 // things keep a client from believing otherwise: a warning at the first write of a transaction block, an error instead
 // of a rollback that would have to undo a write, and a detail on the error that aborts an implicit transaction.
+// Only the INSERT statements of a batch commit together; see batch.go.
 
 // The states of a transaction, as ReadyForQuery has them.
 const (

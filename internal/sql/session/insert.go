@@ -1,7 +1,6 @@
 package session
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,7 +10,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/data/sqlstate"
@@ -19,7 +17,6 @@ import (
 	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/sql/syntax"
 	"ottla.dev/ottla/internal/sys/retry"
-	"ottla.dev/ottla/internal/text/human"
 )
 
 // insertTimeout is the transaction timeout of an INSERT: the most that brokers allow by default.
@@ -27,47 +24,24 @@ const insertTimeout = 15 * time.Minute
 
 // insert writes the result of a query over history in one transaction.
 func (c *call) insert(ctx context.Context, s syntax.Statement, q *sql.Query) (Result, error) {
+	if err := c.checkInsert(ctx, s, q); err != nil {
+		return Result{}, err
+	}
+	in := &inserter{session: c.Session}
+	defer in.Close()
+	if err := in.beginTransaction(ctx); err != nil {
+		return Result{}, err
+	}
+	return in.write(ctx, q)
+}
+
+// checkInsert rejects an INSERT into a topic that belongs to a view or to the catalog.
+func (c *call) checkInsert(ctx context.Context, s syntax.Statement, q *sql.Query) error {
 	entries, err := c.entriesIfReadable(ctx)
-	if err == nil {
-		err = checkTarget(s, catalog.Entry{Table: q.Table()}, entries)
-	}
 	if err != nil {
-		return Result{}, err
+		return err
 	}
-	producer, timeout, err := c.transactionalProducer(ctx)
-	if err != nil {
-		return Result{}, err
-	}
-	defer producer.Close()
-	running, fail := context.WithCancelCause(ctx)
-	defer fail(nil)
-	w := &topicWriter{ctx: running, client: producer, topic: q.Target, encoder: sql.NewEncoder(q.Columns)}
-	w.done = func(_ *kgo.Record, err error) {
-		if err != nil {
-			fail(fmt.Errorf("cannot write to topic %s: %w", q.Target, err))
-		}
-	}
-	if err = producer.BeginTransaction(); err == nil {
-		err = q.Run(running, w)
-	}
-	if err == nil {
-		err = producer.Flush(running)
-	}
-	ending, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.Timeout)
-	defer cancel()
-	if err = cmp.Or(context.Cause(running), err); err != nil {
-		if producer.AbortBufferedRecords(ending) == nil {
-			_ = producer.EndTransaction(ending, kgo.TryAbort) // otherwise the broker aborts it after its timeout
-		}
-		return Result{}, fmt.Errorf("%w%s\nNo rows were inserted", err, timeoutHint(err, timeout))
-	}
-	if err := client.Commit(ending, producer); err != nil {
-		return Result{}, fmt.Errorf("cannot commit the transaction: %w%s\nEither all rows were inserted, or none",
-			err, timeoutHint(err, timeout))
-	}
-	awaitMarkers(ending, producer)
-	done := fmt.Sprintf("Inserted %s into %s.", human.Count(w.rows, "row", "rows"), q.Target)
-	return Result{Done: done, Inserted: w.rows}, nil
+	return checkTarget(s, catalog.Entry{Table: q.Table()}, entries)
 }
 
 // awaitMarkers lets the next query see a committed transaction. A coordinator confirms a commit before it has told
@@ -106,12 +80,12 @@ func (c *call) entriesIfReadable(ctx context.Context) ([]catalog.Entry, error) {
 }
 
 // transactionalProducer returns a producer with the longest transaction timeout that the broker accepts.
-func (c *call) transactionalProducer(ctx context.Context) (*kgo.Client, time.Duration, error) {
+func (s *Session) transactionalProducer(ctx context.Context) (*kgo.Client, time.Duration, error) {
 	const prefix = "ottla-sql-insert-"
-	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, s.Timeout)
 	defer cancel()
 	for timeout := insertTimeout; ; timeout /= 2 {
-		client, err := c.Connect(
+		client, err := s.Connect(
 			kgo.TransactionalID(prefix+randomID()),
 			kgo.TransactionTimeout(timeout),
 			kgo.MaxBufferedBytes(8<<20),
@@ -137,27 +111,25 @@ func (c *call) transactionalProducer(ctx context.Context) (*kgo.Client, time.Dur
 
 // topicWriter is the sql.Output of an INSERT. It allocates records and their bytes in chunks.
 type topicWriter struct {
+	*inserter
 	ctx     context.Context
-	client  *kgo.Client
 	topic   string
 	encoder *sql.Encoder
-	done    func(*kgo.Record, error)
-	bytes   []byte
 	rows    int64
 }
 
-func (w *topicWriter) Flush() error { return context.Cause(w.ctx) }
+func (w *topicWriter) Flush() error { return w.failure() }
 
 func (w *topicWriter) copy(b []byte) []byte {
 	const chunk = 64 << 10
 	if b == nil {
 		return nil
 	}
-	if len(w.bytes) <= len(b) {
-		w.bytes = make([]byte, max(chunk, len(b)))
+	if len(w.chunk) <= len(b) {
+		w.chunk = make([]byte, max(chunk, len(b)))
 	}
-	kept := w.bytes[:copy(w.bytes, b):len(b)]
-	w.bytes = w.bytes[len(b):]
+	kept := w.chunk[:copy(w.chunk, b):len(b)]
+	w.chunk = w.chunk[len(b):]
 	return kept
 }
 
@@ -177,8 +149,10 @@ func (w *topicWriter) Write(rows []sql.Change) error {
 		if len(e.Kinds) > 0 {
 			r.Headers = []kgo.RecordHeader{{Key: sql.KindsHeader, Value: w.copy(e.Kinds)}}
 		}
-		w.client.Produce(w.ctx, r, w.done)
+		if err := w.add(w.ctx, r); err != nil {
+			return err
+		}
 	}
 	w.rows += int64(len(rows))
-	return context.Cause(w.ctx)
+	return w.failure()
 }
