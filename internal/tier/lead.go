@@ -24,7 +24,7 @@ import (
 var (
 	// errUnchanged means that the chain already has the desired state. commit treats it as success.
 	errUnchanged = errors.New("nothing to commit")
-	// errOvertaken means that another change has made this one pointless. The next pass starts afresh.
+	// errOvertaken means that another change has made this change pointless. The next pass starts over.
 	errOvertaken = errors.New("the chain of remote segments has changed meanwhile")
 )
 

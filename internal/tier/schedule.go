@@ -45,8 +45,8 @@ type scheduler struct {
 	jobs     sync.WaitGroup
 
 	// controls runs the jobs that need only the catalog of chains, so that they never wait for the store. transfers
-	// runs the uploads and deletions. checks verifies objects before local retention (keep.go), which so does not wait
-	// for a backlog of uploads.
+	// runs the uploads and deletions. checks runs local retention and its verification of objects (keep.go), so that it
+	// does not wait for a backlog of uploads.
 	controls, transfers, checks workQueue
 	quota                       copyQuota
 

@@ -16,7 +16,7 @@ import (
 // transaction and passes it to operation.write. The stored state changes only when that record is replayed, so a
 // request that is rejected because too few replicas are in sync needs no rollback.
 
-// state is the state of a transactional ID. The values are those stored in records.
+// state is the state of a transactional ID. The values are stored in records.
 type state int8
 
 const (
@@ -51,7 +51,7 @@ const none = -1
 // bumps is the first transaction.version in which ending a transaction bumps the epoch (KIP-890).
 const bumps = 2
 
-// exhausted reports whether epoch is the last one that a client may be given. The maximum epoch is
+// exhausted reports whether epoch is the last epoch that a client may be given. The maximum epoch is
 // reserved for fencing.
 func exhausted(epoch int16) bool { return epoch >= math.MaxInt16-1 }
 

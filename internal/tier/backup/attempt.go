@@ -120,8 +120,8 @@ func (a *attempt) call(ctx context.Context, node model.NodeID, name string) (sta
 	return s, nil
 }
 
-// await repeats a step until it is done on all brokers. The timeout restarts whenever any broker makes progress, so it
-// does not limit the size of a backup.
+// await repeats a step until it is done on all brokers. The timeout restarts whenever any broker reports progress, so a
+// long copy does not exceed it.
 func (a *attempt) await(ctx context.Context, name string, timeout time.Duration, done func(state) bool) error {
 	var last backupop.Progress
 	changed := time.Now()

@@ -116,7 +116,7 @@ func (s *Service) checkPins(ctx context.Context, found listing) error {
 	return nil
 }
 
-// walkHolds visits the held entries of a directory, including those that index objects list.
+// walkHolds visits the held entries of a directory, including the entries that index objects list.
 func (s *Service) walkHolds(ctx context.Context, directory string, visit func(chain.Entry)) error {
 	var entries []chain.Entry
 	for _, h := range s.holds.entries[directory] {

@@ -164,7 +164,7 @@ func (l listing) blocksDeletion() bool {
 	return len(l.begun) > 0
 }
 
-// nextSequence returns a sequence number above those of all points and markers.
+// nextSequence returns a sequence number above the numbers of all points and markers.
 func (l listing) nextSequence() int64 {
 	highest := int64(0)
 	for _, id := range slices.AppendSeq(slices.Clone(l.all), maps.Keys(l.marked)) {

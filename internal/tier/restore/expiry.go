@@ -81,6 +81,7 @@ func (s *source) expiries(
 		}
 		found := Expiry{Topic: p.Topic, Partitions: []int32{p.Index}, ExcessBytes: excessBytes(p, settings)}
 		if settings.RetentionMs >= 0 {
+			// Records with a timestamp below limit will have outlived retention.ms within the horizon.
 			limit := soon.UnixMilli() - settings.RetentionMs
 			if oldest, known := s.oldestTimestamp(ctx, p); known && oldest < limit {
 				found.Oldest = time.UnixMilli(oldest).UTC()
@@ -96,6 +97,7 @@ func (s *source) expiries(
 		return nil
 	})
 
+	// The partitions were checked in parallel, so sort the results for a stable plan.
 	var all []Expiry
 	for _, e := range byTopic {
 		slices.Sort(e.Partitions)

@@ -12,21 +12,25 @@ import (
 	"ottla.dev/ottla/internal/tier/point"
 )
 
-// Survey is what a store holds.
+// Inventory lists the restore points of all clusters in an object store, and the earlier restores from them. After a
+// disaster, the user may have nothing but the store's URL, so every restore starts here: Choose picks a point from the
+// inventory, and the plan looks in it for an unfinished restore to join.
 type Inventory struct {
 	Points []*point.Point // oldest first
-	Pins   []point.Pin
+	Pins   []point.Pin    // the points whose remote segments restored clusters still read
 	// Unreadable describes the points that were skipped because their manifests cannot be read, or is nil.
 	Unreadable error
 
-	attempts []*attempt
-	retired  map[history.ID]bool
-	// hidden has the cluster of each history that is not retired, and has manifests of which none can be read.
+	attempts []*attempt // the restores, oldest first
+	// retired has the histories that a user has given up. A history is one incarnation of a cluster, from its format or
+	// restore on.
+	retired map[history.ID]bool
+	// hidden has the cluster ID of each history that is not retired and whose manifests are all unreadable.
 	hidden map[history.ID]model.ClusterID
 }
 
-// NewSurvey lists the restore points in a store. It returns an error if there is none. The points of the known
-// clusters are found even if the store's list of clusters has lost them.
+// NewInventory lists the restore points in a store. It returns an error if the store has no readable point. The points
+// of the known clusters are found even if these clusters are missing from the store's list of clusters.
 func NewInventory(ctx context.Context, store objstore.Store, known ...model.ClusterID) (*Inventory, error) {
 	clusters, err := point.Clusters(ctx, store)
 	if err != nil {
@@ -38,6 +42,7 @@ func NewInventory(ctx context.Context, store objstore.Store, known ...model.Clus
 		}
 	}
 	points, err := point.List(ctx, store, clusters...)
+	// A corrupt manifest must not make the other points unusable, so it is only recorded in Unreadable.
 	if err != nil && (len(points) == 0 || !point.Unreadable(err)) {
 		return nil, err
 	}
@@ -48,7 +53,8 @@ func NewInventory(ctx context.Context, store objstore.Store, known ...model.Clus
 	}
 	s := &Inventory{Points: points, Unreadable: err}
 	slices.SortStableFunc(s.Points, func(a, b *point.Point) int { return a.Time.Compare(b.Time) })
-	for _, cluster := range clusters { // also one without a readable point has been restored from
+	// A cluster without a readable point can still have restores and pins.
+	for _, cluster := range clusters {
 		attempts, err := listAttempts(ctx, store, cluster)
 		if err != nil {
 			return nil, err

@@ -197,7 +197,7 @@ func (c *converter) replicationFactor(topic string, factor int) int {
 func (c *converter) config(r *record.ConfigRecord) record.Metadata {
 	_, isPin := balance.PinnedTopic(image.ConfigResource{Type: r.ResourceType, Name: r.ResourceName})
 	switch {
-	// A pin excludes a topic from balancing. It stays only in a cluster of the same size, which keeps the assignments.
+	// Pins exclude partitions from balancing. They stay only in a cluster of the same size, which keeps the assignments.
 	case balance.IsTracking(r), isPin && !c.resized():
 	case strings.HasSuffix(r.Name, throttledSuffix), r.Name == balance.TaskKey:
 		return nil

@@ -239,7 +239,7 @@ func (c *partitionCopy) committed(ctx context.Context, b batch.Batch) (bool, err
 	return commits, nil
 }
 
-// removeProducer turns a batch into one that was written without idempotence or a transaction.
+// removeProducer rewrites a batch as if it had been produced without idempotence or a transaction.
 func removeProducer(b batch.Batch) {
 	const ( // positions in the header, as in package batch
 		crcAt            = 17
