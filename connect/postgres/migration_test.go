@@ -300,7 +300,8 @@ func (d *database) awaitSynced(s *connecttest.Source, table string) {
 	wait.Within(d, testbed.Timeout, "the topic is settled", func() error {
 		for _, text := range s.Offsets() {
 			o := parseOffset(d.T, text)
-			if topic := o.topicMap.Topics["public."+table]; topic.OID == oid && !topic.mayDiffer() && o.snapshot == nil {
+			topic := o.topicMap.Topics["public."+table]
+			if topic.OID == oid && !topic.mayDiffer() && o.snapshot == nil {
 				return nil
 			}
 		}

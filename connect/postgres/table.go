@@ -165,7 +165,9 @@ func (t *task) keepKeyDefaults(ctx context.Context, of *table) error {
 		return nil
 	case len(topic.KeyDefaults) != len(names):
 		// No defaults are stored for this key yet.
-		t.position.topicMap = t.position.topicMap.withTopic(of.qualified, func(s *topicState) { s.KeyDefaults = defaults })
+		t.position.topicMap = t.position.topicMap.withTopic(of.qualified, func(s *topicState) {
+			s.KeyDefaults = defaults
+		})
 		return nil
 	}
 	for field, i := range of.KeyColumns {
