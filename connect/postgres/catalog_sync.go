@@ -167,7 +167,7 @@ func (s catalogSync) syncTopic(topic topicState, t tableInfo, roots oidSet) topi
 	case topic.Origin == originCreated && (s.server.allTables || s.createdUnder(t, wasPublished)):
 		// The stream has had all its rows.
 	case s.server.sendsInserts && topic.Member == 0:
-		// The stream has had its inserts, but may have missed the deletion of those rows.
+		// The insert publication (see inserts.go) has sent the table's inserts, but not its updates and deletes.
 		topic.Unread = unreadRows
 		if topic.Origin == originCreated || topic.Stale == staleReplaced {
 			topic.Unread = missed

@@ -365,7 +365,8 @@ func (s repairSource) reload(id cdc.TableID) {
 
 func (s repairSource) Truncate(ctx context.Context, id cdc.TableID) error {
 	info, current, err := s.find(ctx, id)
-	if err == nil && info.oid != 0 { // the schema should be that of the table's other records
+	// Read the full definition, so that the event has the same schema as the table's other records.
+	if err == nil && info.oid != 0 {
 		err = s.with(ctx, func(conn *pgx.Conn) (err error) {
 			current, err = s.describe(ctx, conn, info.oid)
 			return err

@@ -72,7 +72,7 @@ func (t *task) warn(message string) {
 	}
 }
 
-// setConditions replaces the warnings about a table, and logs those that are new.
+// setConditions replaces the conditions of a table, and logs each new message.
 func (t *task) setConditions(oid uint32, messages []string) {
 	w := &t.warnings
 	for _, message := range messages {

@@ -162,8 +162,8 @@ func (e *Emitter) loseTopic(id TableID, rejection error) error {
 	return err
 }
 
-// displace suspends a table that has no topic of its own. Unlike other suspensions, this one does not end when the
-// table's columns change.
+// displace suspends a table that has no topic of its own. A change of the table's columns does not end this kind of
+// suspension.
 func (r *Repairs) displace(id TableID, cause error) error {
 	if err := r.stopTable(id, cause); err != nil || r.Skipped(id) {
 		return err

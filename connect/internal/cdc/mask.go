@@ -37,7 +37,7 @@ type mask struct {
 	serialized bool // the hash covers Java's serialization of the string, not its UTF-8
 }
 
-// parseMask parses a property's name. ok reports whether the name is that of a mask, even an invalid mask.
+// parseMask parses a property's name. ok reports whether the property is a mask, even if it is invalid.
 func parseMask(name string) (m mask, ok bool, err error) {
 	if rest, ok := strings.CutPrefix(name, "column.mask.hash."); ok {
 		rest, v2 := strings.CutPrefix(rest, "v2.")

@@ -80,7 +80,7 @@ type Comparer struct {
 }
 
 type keyRange struct {
-	// balance is the sum of the checksums of the table's rows, minus that of the topic's.
+	// balance is the sum of the checksums of the table's rows, minus the sum for the topic's rows.
 	balance uint64
 	rows    int64 // of the table
 	// needsKeyCheck is set if the range has a recent, deleted or partial version, which checksums cannot account for.
