@@ -115,7 +115,9 @@ func (q *outcomeQueries) serve(ctx context.Context, _ operation.Caller, req outc
 }
 
 // resolve asks one local coordinator, and sends its result to the channel results, which must have buffer space for it.
-func (q *outcomeQueries) resolve(coordinator model.TopicPartition, txns []txn.Unresolved, results chan<- outcomesResult) {
+func (q *outcomeQueries) resolve(
+	coordinator model.TopicPartition, txns []txn.Unresolved, results chan<- outcomesResult,
+) {
 	shard, err := q.cluster.CoordinatorOf(coordinator)
 	Decide(shard, err, &txn.Resolve{Txns: txns}, coord.Client{}, func(resp kmsg.Response, err error) {
 		if err != nil {

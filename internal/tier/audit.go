@@ -54,7 +54,9 @@ func (s *Service) audit(ctx context.Context, t *term, c chain.Chain) (used map[s
 }
 
 // checkChain checks a whole chain against listings of the store. It also returns the keys of the entries.
-func (s *Service) checkChain(ctx context.Context, c chain.Chain) (damaged []damagedEntry, used map[string]bool, _ error) {
+func (s *Service) checkChain(
+	ctx context.Context, c chain.Chain,
+) (damaged []damagedEntry, used map[string]bool, _ error) {
 	used = make(map[string]bool)
 	found := listing{sizes: make(map[string]int64), dirs: make(map[string]bool)}
 	for e, err := range segment.Walk(ctx, s.cfg.Store, c.Entries) {

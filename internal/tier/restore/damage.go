@@ -40,7 +40,9 @@ func (p *Plan) KnownDamage() []point.Damage { return slices.Concat(p.Skipped, p.
 
 // lostTransaction returns the loss of a producer's records in [start, end). The records are intact, but the damage
 // cause hides the outcome of their transaction.
-func lostTransaction(tp model.TopicPartition, producerID int64, start, end model.Offset, cause point.Damage) point.Damage {
+func lostTransaction(
+	tp model.TopicPartition, producerID int64, start, end model.Offset, cause point.Damage,
+) point.Damage {
 	return point.Damage{
 		Lost:        point.LostTransaction,
 		Topic:       tp.Topic,

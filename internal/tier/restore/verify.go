@@ -65,7 +65,8 @@ func (v *verification) visit(p point.Partition, chunk point.Chunk) error {
 	// Any transaction that is open here may have ended in the lost range.
 	if chunk.MayHideMarker {
 		for producerID, txn := range open {
-			v.lostTxns = append(v.lostTxns, lostTransaction(p.Name(), producerID, txn.start, chunk.Damage.Start, *chunk.Damage))
+			v.lostTxns = append(v.lostTxns,
+				lostTransaction(p.Name(), producerID, txn.start, chunk.Damage.Start, *chunk.Damage))
 		}
 		clear(open)
 	}
