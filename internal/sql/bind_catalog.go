@@ -19,9 +19,9 @@ type system struct {
 	options Options
 	query   *syntax.Query // the whole of it
 
-	loaded   *pgcatalog.Catalog // see catalog
-	surveyed *sources           // see binder.sources
-	natives  int                // the number of native operations so far
+	loaded        *pgcatalog.Catalog // see catalog
+	cachedSources *sources           // see binder.sources
+	natives       int                // the number of native operations so far
 }
 
 // catalog creates the catalog on first use, because most statements have none.
@@ -41,8 +41,8 @@ func (s *system) catalog() *pgcatalog.Catalog {
 type sources struct{ topics, catalog bool }
 
 func (b *binder) sources() sources {
-	if b.system.surveyed != nil {
-		return *b.system.surveyed
+	if b.system.cachedSources != nil {
+		return *b.system.cachedSources
 	}
 	var found sources
 	var queries []syntax.Named
@@ -59,7 +59,7 @@ func (b *binder) sources() sources {
 			}
 		},
 	}.Walk(b.system.query)
-	b.system.surveyed = &found
+	b.system.cachedSources = &found
 	return found
 }
 

@@ -19,7 +19,7 @@ type destination struct {
 	// table is nil unless the rows become those of a declared table. The types then come from a sample, and only
 	// decide those of the parameters.
 	table *Table
-	// mayBeTopic means that a topic has the table's name too; see settleDestination.
+	// mayBeTopic means that a topic has the table's name too; see resolveDestination.
 	mayBeTopic bool
 }
 
@@ -129,9 +129,9 @@ func (b *binder) sampledDestination(
 	return d
 }
 
-// settleDestination decides whether INSERT … SELECT without a list of columns means a table, which takes them by
+// resolveDestination decides whether INSERT … SELECT without a list of columns means a table, which takes them by
 // position, or the topic of that name, which takes them as fields under their own names.
-func (b *binder) settleDestination(s syntax.Statement, outputs []output) {
+func (b *binder) resolveDestination(s syntax.Statement, outputs []output) {
 	d := b.destination
 	if d == nil || !d.mayBeTopic {
 		return

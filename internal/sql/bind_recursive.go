@@ -100,7 +100,7 @@ func (b *binder) recursive(w *with, at syntax.Span) plan {
 
 // rows runs the rounds until one adds nothing.
 func (r *recursion) rows() ([]value.Row, error) {
-	all := &collector{room: r.initial.options.Memory}
+	all := &collector{bytesLeft: r.initial.options.Memory}
 	if r.distinct {
 		all.seen = map[string]bool{}
 	}
@@ -118,9 +118,9 @@ func (r *recursion) rows() ([]value.Row, error) {
 
 // collector keeps the rows of nested queries.
 type collector struct {
-	rows []value.Row
-	seen map[string]bool // nil unless duplicates are dropped
-	room int64           // the bytes that further rows may take
+	rows      []value.Row
+	seen      map[string]bool // nil unless duplicates are dropped
+	bytesLeft int64           // the bytes that further rows may take
 	// enough is the number of rows after which the query may stop, or 0.
 	enough int
 }
@@ -140,8 +140,8 @@ func (c *collector) Write(changes []Change) error {
 		if c.seen != nil {
 			c.seen[string(key)] = true
 		}
-		c.room -= int64(2*len(key) + overhead*(1+len(change.Value)))
-		if c.room < 0 {
+		c.bytesLeft -= int64(2*len(key) + overhead*(1+len(change.Value)))
+		if c.bytesLeft < 0 {
 			return sqlstate.Errorf(sqlstate.OutOfMemory,
 				"the rows of a subquery or of WITH RECURSIVE exceed the memory limit of the query")
 		}

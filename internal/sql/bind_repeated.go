@@ -121,7 +121,7 @@ func (b *binder) repeatedParameter(r *repetition, v *expr) *expr {
 
 // nestedQuery returns a query that can run many times, and whose rows have the values of the expressions.
 func (b *binder) nestedQuery(n node, exprs []*expr, at syntax.Span) *Query {
-	b.settleTies(&n)
+	b.breakTiesOfCopies(&n)
 	result := &project{base: b.base(at), input: n.push(nil), exprs: exprs}
 	result.columns = each(exprs, result.columnFor)
 	walk(result, func(n node) {
@@ -168,7 +168,7 @@ func (r *repetition) result(parameters []value.Value) (value.Value, error) {
 }
 
 func (r *repetition) run() (value.Value, error) {
-	result := &collector{room: r.query.options.Memory}
+	result := &collector{bytesLeft: r.query.options.Memory}
 	switch r.kind {
 	case syntax.Exists:
 		result.enough = 1

@@ -102,14 +102,14 @@ func (b *binder) plainView(view Table, name syntax.Name) (node, relation) {
 	b.knownNames = view.Reads
 	b.openViews = append(slices.Clip(b.openViews), view.ID)
 	b.system.query = s.Query
-	b.system.surveyed = nil
+	b.system.cachedSources = nil
 	p := b.query(s.Query, nil)
 	outputs := b.rename(p.outputs, s.Columns)
 	b.outer = user.outer
 	b.knownNames = user.knownNames
 	b.openViews = user.openViews
 	b.system.query = user.system.query
-	b.system.surveyed = user.system.surveyed
+	b.system.cachedSources = user.system.cachedSources
 
 	// A fault such as a column that an input has lost lies in text that the user has not sent, so mark the view's name.
 	if fault, ok := errors.AsType[*syntax.Error](b.err); ok && fault.Start >= s.Start {

@@ -109,7 +109,7 @@ func (c *TableCache) remove(id string) {
 
 // drop requires the lock.
 func (c *TableCache) drop(e *cacheEntry) {
-	c.leave(e.rows)
+	c.releaseLocked(e.rows)
 	e.rows = nil
 }
 
@@ -218,11 +218,11 @@ func (c *TableCache) add(rows *tableRows, k *chunk) bool {
 func (c *TableCache) release(rows *tableRows) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.leave(rows)
+	c.releaseLocked(rows)
 }
 
 // leave is release for a caller that has the lock.
-func (c *TableCache) leave(rows *tableRows) {
+func (c *TableCache) releaseLocked(rows *tableRows) {
 	if rows == nil {
 		return
 	}

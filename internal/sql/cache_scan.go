@@ -26,7 +26,7 @@ type cachedTable struct {
 // noteCacheable lets the scan of a table use the cache. outputs is the projection above the scan.
 func (b *binder) noteCacheable(t Table, l *latest, outputs *project, s *scan) {
 	// The rows of a change table depend on more than the last record of each key. Those with * have any fields.
-	if b.live || l.together || slices.ContainsFunc(t.Columns, func(c TableColumn) bool { return c.Star }) {
+	if b.live || l.singleTask || slices.ContainsFunc(t.Columns, func(c TableColumn) bool { return c.Star }) {
 		return
 	}
 	if !hasCheckableKey(t) || t.Start != nil { // the cache reads a whole topic

@@ -100,7 +100,7 @@ func (d distributor) visit(n node) {
 		n.store = fmt.Sprint("aging-", n.id)
 	case *latest:
 		n.store = fmt.Sprint("latest-", n.id)
-		if n.together {
+		if n.singleTask {
 			n.input = d.by(n.input, nil)
 		} else if !n.local {
 			n.input = d.by(n.input, n.keys)

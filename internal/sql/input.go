@@ -34,15 +34,15 @@ type input struct {
 	aggregated int
 
 	// The following are for live queries.
-	caughtUp   bool          // the history is read; until then the watermark waits, so nothing is late
-	clock      *engine.Clock // nil if the scan has no time
-	timeOf     eval
-	latest     map[int32]*latestRecord // by partition
-	watermark  int64
-	origin     latestRecord // what set the watermark; its partition is -1 for the wall clock
-	distrusted bool         // a record from the future has been reported
-	moved      time.Time    // when the watermark last advanced
-	warned     bool         // that it has not advanced since
+	caughtUp       bool          // the history is read; until then the watermark waits, so nothing is late
+	clock          *engine.Clock // nil if the scan has no time
+	timeOf         eval
+	latest         map[int32]*latestRecord // by partition
+	watermark      int64
+	origin         latestRecord // what set the watermark; its partition is -1 for the wall clock
+	warnedOfFuture bool         // a record from the future has been reported
+	moved          time.Time    // when the watermark last advanced
+	warned         bool         // that it has not advanced since
 }
 
 func newInput(r *run, s *scan, out sink) *input {

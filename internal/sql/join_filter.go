@@ -34,7 +34,7 @@ func (j *join) filterByKeys(r *run, side int, out sink) sink {
 		return out
 	}
 	l, keys := tableWith(j.inputs[other], j.keys[other])
-	if l == nil || l.together || !l.isLarge() {
+	if l == nil || l.singleTask || !l.isLarge() {
 		return out
 	}
 	f := &keyFilter{sink: out, keyOf: r.quietCompiler(j.from[side]).key(j.keys[side])}

@@ -21,12 +21,12 @@ type latest struct {
 	ordered bool
 	event   *expr // see eventColumn
 	// together means that an event can concern other keys than its own, so one task must get all events.
-	together bool
+	singleTask bool
 	// history makes the result all versions of the rows, without retractions. In one that ends a row, deleted is
 	// true, and the pseudo-columns are those of the record that ends it. The node must be ordered.
 	history bool
 	// complete means that a value which the topic does not show is an error, and not NULL; see gaps.
-	complete bool
+	tracksGaps bool
 
 	cached  bool      // the scan gets the current rows from a TableCache
 	viewKey []*column // of a view that has its whole key among its columns
@@ -39,7 +39,7 @@ type latest struct {
 // back an older one. One that may raise an error must not see the keys of deleted rows.
 func (l *latest) push(conds []*expr) node {
 	l.conds = conds
-	if l.together {
+	if l.singleTask {
 		l.input = l.input.push(nil)
 		return filtered(l, conds)
 	}
@@ -91,8 +91,8 @@ func (l *latest) start(r *run, out sink) {
 		l.input.start(r, out)
 		return
 	}
-	if l.complete {
-		l.startComplete(r, out)
+	if l.tracksGaps {
+		l.startTrackingGaps(r, out)
 		return
 	}
 	if l.hasOneRecord(r) {
@@ -142,7 +142,7 @@ func (l *latest) tableSpec(r *run) engine.TableSpec[value.Value] {
 		},
 		Present: l.presenter(r),
 	}
-	if !r.Follow && !l.together { // a change table must look for gaps in all rows
+	if !r.Follow && !l.singleTask { // a change table must look for gaps in all rows
 		spec.Wanted = l.wanted(r)
 	}
 	if l.history {
@@ -200,6 +200,6 @@ func (l *latest) stored() (string, fields) {
 		"ordered":  &l.ordered,
 		"event":    &l.event,
 		"history":  &l.history,
-		"complete": &l.complete,
+		"complete": &l.tracksGaps,
 	}
 }

@@ -15,7 +15,7 @@ func (l *latest) hasOneRecord(r *run) bool {
 		return false
 	}
 	scans := r.query.scans
-	if len(scans) != 1 || !scans[0].isLookup() || l.together {
+	if len(scans) != 1 || !scans[0].isLookup() || l.singleTask {
 		return false
 	}
 	_, _, records := scans[0].reader.Extent()

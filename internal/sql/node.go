@@ -240,7 +240,7 @@ func (m *mapper) Push(batch []Change) error {
 			text += len(v.S)
 		}
 		if m.errors.raised != mark {
-			if err := m.errors.settle(mark, c, batch[start:i], m.sink); err != nil {
+			if err := m.errors.handle(mark, c, batch[start:i], m.sink); err != nil {
 				return err
 			}
 		}

@@ -16,7 +16,7 @@ type over struct {
 	partition, order []*expr
 	directions       []direction
 	ties             []*expr // order the rows that tie, so that a view and its SELECT agree
-	settled          []*expr // the ties that settleTies has chosen, if any
+	tiesOfCopies     []*expr // the ties that breakTiesOfCopies has chosen, if any
 	inputOrder       []*expr // precedes the other ties; see orderOfSubquery
 	// tieDirections are those of the first ties. The others ascend.
 	tieDirections []direction
@@ -55,7 +55,7 @@ func (*over) bound(*expr, bool) (int64, bool) { return 0, false }
 
 func (o *over) prune(needed []*column) []*column {
 	o.calls = withoutUnusedArguments(o.calls, o.columns, needed)
-	o.ties = o.settled
+	o.ties = o.tiesOfCopies
 	if len(o.ties) == 0 {
 		o.ties = naturalOrder(o.input)
 	}

@@ -87,7 +87,7 @@ func (p *problems) raise(e *expr, reason error, values []value.Value) {
 	switch {
 	case p.cause != nil && p.failing == nil:
 	case p.persistent:
-		p.cause = errors.New(p.describe(e, reason, values) + wayOut(reason))
+		p.cause = errors.New(p.describe(e, reason, values) + avoidanceHint(reason))
 	case p.strict:
 		p.cause = syntax.CodedErrorf(codeOf(reason), p.source, e.span, "%s%s",
 			p.describe(e, reason, values), remedy(reason))
@@ -97,7 +97,7 @@ func (p *problems) raise(e *expr, reason error, values []value.Value) {
 			code = sqlstate.InvalidParameterValue
 		}
 		p.cause = syntax.CodedErrorf(code, p.source, e.span, "%s%s. For NULL and a warning instead, %s",
-			p.describe(e, reason, values), wayOut(reason), nullOnErrorAdvice)
+			p.describe(e, reason, values), avoidanceHint(reason), nullOnErrorAdvice)
 	}
 }
 
@@ -107,8 +107,8 @@ func codeOf(reason error) sqlstate.Code {
 	return cmp.Or(sqlstate.Of(reason), function.CodeOf(reason), sqlstate.InvalidParameterValue)
 }
 
-// wayOut returns a clause that says how a query can avoid an error.
-func wayOut(reason error) string {
+// avoidanceHint returns a clause that says how a query can avoid an error.
+func avoidanceHint(reason error) string {
 	switch {
 	case isBeyondLimit(reason):
 		return remedy(reason)
@@ -173,7 +173,7 @@ func (r *run) rowErrors() rowErrors { return rowErrors{problems: r.problems, lim
 
 // settle handles the errors that a row has raised since mark. earlier are the results that are yet to be pushed. The
 // operator goes on only if the result is nil.
-func (e rowErrors) settle(mark int64, c Change, earlier []Change, out sink) error {
+func (e rowErrors) handle(mark int64, c Change, earlier []Change, out sink) error {
 	if e.failing != nil {
 		e.countRow(e.raised-mark, c.Retract)
 		return nil
@@ -202,7 +202,7 @@ func (f *raisingFilter) Push(batch []Change) error {
 		mark := f.errors.raised
 		keep := f.keep(c.Value)
 		if f.errors.raised != mark {
-			if err := f.errors.settle(mark, c, kept, f.sink); err != nil {
+			if err := f.errors.handle(mark, c, kept, f.sink); err != nil {
 				return err
 			}
 		}

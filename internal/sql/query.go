@@ -222,7 +222,7 @@ func (q *Query) prepare(ctx context.Context, b *binder, s syntax.Statement) erro
 		return b.err
 	}
 	if q.Persistent {
-		if err := q.settleFilledColumns(ctx); err != nil {
+		if err := q.verifyFilledColumns(ctx); err != nil {
 			return err
 		}
 	}
@@ -266,7 +266,7 @@ func (q *Query) bind(b *binder, s syntax.Statement) []output {
 	if s.Kind != syntax.SelectStatement && b.err == nil {
 		q.Target = s.Name.Text
 		q.Settings = b.settings(s.Options, q.options.Grace, q.options.Idle)
-		b.settleDestination(s, p.outputs)
+		b.resolveDestination(s, p.outputs)
 		b.checkWritable(s, b.rename(p.outputs, b.columnNames(s, p.outputs)))
 	}
 	if b.destination != nil && b.destination.table != nil {
@@ -287,7 +287,7 @@ func (q *Query) bind(b *binder, s syntax.Statement) []output {
 	if l, ok := last.(*limit); ok {
 		l.last = true
 	}
-	b.settleTies(&p.node)
+	b.breakTiesOfCopies(&p.node)
 	b.followClock(&p.node)
 	if q.raises && b.err == nil {
 		deferProjections(&p.node)

@@ -51,7 +51,7 @@ func (q *Query) arbitraryRows(s syntax.Statement) int64 {
 		return 0
 	}
 	// An event of a change table may concern rows that it does not name, or lack their values.
-	if table, ok := belowRowSteps(l.input).(*latest); !ok || table.together || table.history {
+	if table, ok := belowRowSteps(l.input).(*latest); !ok || table.singleTask || table.history {
 		return 0
 	}
 	return l.count
@@ -82,13 +82,13 @@ func (q *Query) resultOfTail(ctx context.Context) []Change {
 	s.reader = tail
 
 	_, partitions, _ := tail.Extent()
-	doubtful := partitions != 1
+	needsFullScan := partitions != 1
 	attempt := *q
 	attempt.tailRows = 0
 	attempt.options.Progress = nil
-	attempt.options.Warn = func(string) { doubtful = true }
-	result := &collector{room: q.options.Memory}
-	if err := attempt.Run(ctx, result); err != nil || doubtful || int64(len(result.rows)) < q.tailRows {
+	attempt.options.Warn = func(string) { needsFullScan = true }
+	result := &collector{bytesLeft: q.options.Memory}
+	if err := attempt.Run(ctx, result); err != nil || needsFullScan || int64(len(result.rows)) < q.tailRows {
 		return nil
 	}
 	return each(result.rows, func(row value.Row) Change { return Change{Value: row} })

@@ -20,7 +20,7 @@ type sort struct {
 	rank             *column // nil for ORDER BY
 	offset, limit    int64
 
-	settled int // the number of expressions at the end of order that only break ties
+	tieKeys int // the number of expressions at the end of order that only break ties
 
 	closing  closing
 	updating bool // the output has retractions
@@ -100,7 +100,7 @@ func (s *sort) describe(q *Query) (string, []node) {
 			}
 		}
 	}
-	if written := s.order[:len(s.order)-s.settled]; len(written) > 0 {
+	if written := s.order[:len(s.order)-s.tieKeys]; len(written) > 0 {
 		text += " by " + q.text(", ", written)
 	}
 	if len(s.partition) > 0 {

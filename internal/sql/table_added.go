@@ -115,8 +115,8 @@ func (s *scan) filledColumns() []TableColumn {
 	})
 }
 
-// settleFilledColumns corrects rowFormat.Filled for a persistent query, whose tasks see only parts of a topic.
-func (q *Query) settleFilledColumns(ctx context.Context) error {
+// verifyFilledColumns corrects rowFormat.Filled for a persistent query, whose tasks see only parts of a topic.
+func (q *Query) verifyFilledColumns(ctx context.Context) error {
 	for _, s := range q.scans {
 		for _, c := range s.filledColumns() {
 			isNull, err := wasAddedAsNull(ctx, s.topic, c, q.options)

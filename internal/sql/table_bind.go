@@ -60,13 +60,13 @@ func (b *binder) table(t Table, name syntax.Name) (node, relation) {
 	}
 
 	l := &latest{
-		base:     b.base(name.Span),
-		input:    p,
-		keys:     keys,
-		deleted:  ref(s.pseudoColumn(deletedColumn), name.Span),
-		local:    t.Keyed,
-		together: t.Format == FormatDebezium,
-		complete: t.Format == FormatDebezium,
+		base:       b.base(name.Span),
+		input:      p,
+		keys:       keys,
+		deleted:    ref(s.pseudoColumn(deletedColumn), name.Span),
+		local:      t.Keyed,
+		singleTask: t.Format == FormatDebezium,
+		tracksGaps: t.Format == FormatDebezium,
 	}
 	// A view that reads a view needs no repartition, and stops if that one gets more partitions.
 	l.ordered = !t.Keyed || !b.persistent

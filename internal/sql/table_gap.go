@@ -34,23 +34,23 @@ const (
 // gaps tracks the gaps in the rows that a latest step emits, and is the sink of those rows.
 type gaps struct {
 	sink
-	layout   []*column
-	names    []string // of the layout's columns
-	keys     []*expr
-	keyOf    []eval
-	history  bool        // replaced versions stay in use
-	final    bool        // only current rows are emitted
-	store    store.Store // has the description of each gap as a key
-	first    string      // the lowest key of the store, or ""
-	doubtful bool        // see engine.TableSpec.ReportOutdated
-	err      error       // of the store
-	timer    gapTimer
+	layout        []*column
+	names         []string // of the layout's columns
+	keys          []*expr
+	keyOf         []eval
+	history       bool        // replaced versions stay in use
+	final         bool        // only current rows are emitted
+	store         store.Store // has the description of each gap as a key
+	first         string      // the lowest key of the store, or ""
+	mayBeOutdated bool        // see engine.TableSpec.ReportOutdated
+	err           error       // of the store
+	timer         gapTimer
 
 	isNull func(cause string) (bool, error) // see falseGaps; nil in a persistent query
 }
 
-// startComplete is start for a table whose gaps are errors.
-func (l *latest) startComplete(r *run, out sink) {
+// startTrackingGaps is start for a table whose gaps are errors.
+func (l *latest) startTrackingGaps(r *run, out sink) {
 	g := &gaps{sink: out, layout: l.from, keys: l.keys, history: l.history, final: !r.Follow && !l.history}
 	g.names = each(l.from, l.nameOf)
 	g.keyOf = r.compiler(l.from).all(l.keys)
@@ -59,7 +59,7 @@ func (l *latest) startComplete(r *run, out sink) {
 	}
 	spec := l.tableSpec(r)
 	spec.Present = g.present
-	spec.ReportOutdated = func(doubtful bool) { g.doubtful = doubtful }
+	spec.ReportOutdated = func(mayBeOutdated bool) { g.mayBeOutdated = mayBeOutdated }
 	env := r.stateOf(&l.base)
 	rows := engine.CurrentRows(env, spec, g)
 	g.store = env.Open()
@@ -142,7 +142,7 @@ func (g *gaps) refresh() {
 // failure describes one of the gaps, or is nil.
 func (g *gaps) failure() error {
 	switch {
-	case g.doubtful:
+	case g.mayBeOutdated:
 		return sqlstate.Errorf(sqlstate.DataException,
 			"topic %s: a row changed its key while a large (TOAST) value was unchanged, and the topic has got more "+
 				"partitions, so the value may be outdated; %s", g.topic(), toastAdvice)

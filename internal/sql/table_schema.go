@@ -60,7 +60,7 @@ func lackOfFilled(column string) error {
 // restoreDocuments undoes what a schema loses when it parses a document: null has become NULL, and json lacks its
 // spelling. The row is a member of the record's value or, without a name, the value itself.
 func (t *tableDecoder) restoreDocuments(r *kgo.Record, member string) {
-	inDoubt := func(column int) bool {
+	mayBeJSONNull := func(column int) bool {
 		return t.written[column].name == decode.DebeziumJSON && t.columns[column].typ.IsJSON() &&
 			t.cells[column].IsNull()
 	}
@@ -71,13 +71,13 @@ func (t *tableDecoder) restoreDocuments(r *kgo.Record, member string) {
 		}
 		return t.columns[column].spelled && name == decode.DebeziumJSON
 	}
-	hasDoubt := false
+	hasAmbiguousNull := false
 	hasSpelled := false
 	for i := 0; (t.Documents || t.Spelled) && i < len(t.cells); i++ {
-		hasDoubt = hasDoubt || t.Documents && inDoubt(i)
+		hasAmbiguousNull = hasAmbiguousNull || t.Documents && mayBeJSONNull(i)
 		hasSpelled = hasSpelled || isSpelled(i)
 	}
-	if !hasSpelled && (!hasDoubt || !t.payload.MayEmbedNull(r)) {
+	if !hasSpelled && (!hasAmbiguousNull || !t.payload.MayEmbedNull(r)) {
 		return
 	}
 	row := t.payloads.Unconverted(r, &t.payload)
@@ -95,7 +95,7 @@ func (t *tableDecoder) restoreDocuments(r *kgo.Record, member string) {
 			if document, ok := t.columns[i].parseSpelled(it.Value()); ok {
 				t.cells[i] = document
 			}
-		case inDoubt(i) && strings.TrimSpace(it.Value().S) == "null":
+		case mayBeJSONNull(i) && strings.TrimSpace(it.Value().S) == "null":
 			t.cells[i] = value.JSONNull()
 		}
 	}

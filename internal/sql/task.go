@@ -19,22 +19,22 @@ import (
 // task runs the operators of a stage for one partition. All that it needs to continue after a commit
 // is in its stores.
 type task struct {
-	ctx      topology.Context
-	plan     *Plan
-	stage    *stage
-	run      *run
-	scans    []*taskScan                  // all read the stage's one topic; a task has either scans or readers
-	readers  []*exchangeReader            // parallel to stage.inputs
-	records  []kgo.Record                 // reused by convert
-	pointers []*kgo.Record                // to the elements of records
-	heard    int64                        // the wall time of the last record
-	warned   bool                         // Tick has reported the likely mistakes
-	noticed  func(engine.Round) error     // takes the notices of the readers; may be nil
-	tickers  []func() error               // of the operators that follow the wall clock
-	onGap    func(task any, cause string) // see TaskOptions.Gap
-	gap      string                       // the cause that it got last
-	onLoss   func(cause string)           // see TaskOptions.Loss
-	late     bool                         // a row has been late since the task was opened
+	ctx          topology.Context
+	plan         *Plan
+	stage        *stage
+	run          *run
+	scans        []*taskScan                  // all read the stage's one topic; a task has either scans or readers
+	readers      []*exchangeReader            // parallel to stage.inputs
+	records      []kgo.Record                 // reused by convert
+	pointers     []*kgo.Record                // to the elements of records
+	lastRecordAt int64                        // the wall time of the last record
+	warned       bool                         // Tick has reported the likely mistakes
+	noticed      func(engine.Round) error     // takes the notices of the readers; may be nil
+	tickers      []func() error               // of the operators that follow the wall clock
+	onGap        func(task any, cause string) // see TaskOptions.Gap
+	gap          string                       // the cause that it got last
+	onLoss       func(cause string)           // see TaskOptions.Loss
+	late         bool                         // a row has been late since the task was opened
 
 	// hiddenRows describes a key of the view that several rows have. It may be nil.
 	hiddenRows func() error
@@ -134,7 +134,7 @@ func (t *task) readExchange(x *exchange, out sink) {
 
 func (t *task) Process(input int, batch []topology.Record) (err error) {
 	defer panics.Recover(&err)
-	t.heard = t.ctx.Now()
+	t.lastRecordAt = t.ctx.Now()
 	if len(t.scans) == 0 {
 		return t.readers[input].read(batch)
 	}
@@ -151,7 +151,7 @@ func (t *task) Process(input int, batch []topology.Record) (err error) {
 		}
 		s.records += int64(len(batch))
 		if s.timeOf != nil {
-			s.observeAll(d, t.heard)
+			s.observeAll(d, t.lastRecordAt)
 			lowest = min(lowest, s.highest.time)
 		}
 		if err := s.out.Push(d.batch); err != nil {
@@ -167,10 +167,10 @@ func (t *task) Process(input int, batch []topology.Record) (err error) {
 func (s *taskScan) observeAll(d *decoder, now int64) {
 	for i, c := range d.batch {
 		if v, ok := value.Cast(s.timeOf(c.Value), value.Timestamp); ok {
-			t, suspect := s.highest.trust(v.N, now)
+			t, suspect := s.highest.watermarkTime(v.N, now)
 			s.highest.time = max(s.highest.time, t)
-			if suspect && !s.distrusted {
-				s.distrusted = true
+			if suspect && !s.warnedOfFuture {
+				s.warnedOfFuture = true
 				s.run.Warn(futureWarning(s.topic, v.N, d.records[i]))
 			}
 		}
@@ -229,7 +229,7 @@ func (t *task) Tick(now int64) (err error) {
 		}
 	}
 	const pause = 1000 // milliseconds without a record
-	if t.warned || t.heard == 0 || now-t.heard < pause {
+	if t.warned || t.lastRecordAt == 0 || now-t.lastRecordAt < pause {
 		return nil
 	}
 	t.warned = true

@@ -30,8 +30,8 @@ func (c choice) tieBreakers(input node, at syntax.Span) []*expr {
 	return append(slices.Clone(naturalOrder(input)), apply(opExactKey, at, values...))
 }
 
-// settleTies makes the copies of each step agree. It must precede push.
-func (b *binder) settleTies(root *node) {
+// breakTiesOfCopies makes the copies of each step agree. It must precede push.
+func (b *binder) breakTiesOfCopies(root *node) {
 	copies := map[syntax.Span][]*node{}
 	var inOrder []syntax.Span // of the steps with several copies
 	var visit func(place *node)
@@ -51,7 +51,7 @@ func (b *binder) settleTies(root *node) {
 	// Inputs come first, because a replaced limit no longer has the place of its input.
 	for _, at := range inOrder {
 		for _, place := range copies[at] {
-			b.settle(place)
+			b.breakTiesAt(place)
 		}
 	}
 }
@@ -69,12 +69,12 @@ func choiceSpan(n node) (at syntax.Span, chooses bool) {
 	return at, false
 }
 
-func (b *binder) settle(place *node) {
+func (b *binder) breakTiesAt(place *node) {
 	switch n := (*place).(type) {
 	case *sort:
-		n.settle()
+		n.breakAllTies()
 	case *over:
-		n.settled = n.tieBreakers(n.input, n.span)
+		n.tiesOfCopies = n.tieBreakers(n.input, n.span)
 	case *limit:
 		if b.persistent || isSorted(n.input) { // a persistent query rejects it, and the sort is settled itself
 			return
@@ -85,12 +85,12 @@ func (b *binder) settle(place *node) {
 		s := &sort{base: n.base, choice: n.choice, input: n.input}
 		s.offset = n.offset
 		s.limit = engine.Add(n.count, n.offset)
-		s.settle()
+		s.breakAllTies()
 		*place = s
 	}
 }
 
-func (s *sort) settle() {
+func (s *sort) breakAllTies() {
 	more := s.tieBreakers(s.input, s.span)
 	s.breakTies(more, make([]direction, len(more)))
 }
@@ -99,7 +99,7 @@ func (s *sort) settle() {
 func (s *sort) breakTies(keys []*expr, directions []direction) {
 	s.order = slices.Concat(s.order, keys)
 	s.directions = slices.Concat(s.directions, directions)
-	s.settled += len(keys)
+	s.tieKeys += len(keys)
 }
 
 // orderOfSubquery returns the ORDER BY in which the rows of n arrive, if any. A step above takes rows that tie in that

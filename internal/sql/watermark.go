@@ -23,7 +23,7 @@ type latestRecord struct {
 // trust returns the time that counts for a record, and whether the record is the first of a series that is too
 // far ahead. A time in the future would make the records of correct clocks late, so it counts as the present.
 // The first of a series does not count at all, since the other records may be older than the present.
-func (l *latestRecord) trust(t, now int64) (trusted int64, suspect bool) {
+func (l *latestRecord) watermarkTime(t, now int64) (trusted int64, suspect bool) {
 	wasAhead := l.ahead
 	l.ahead = t > now+maxLead
 	if l.ahead && !wasAhead {
@@ -51,9 +51,9 @@ func (in *input) observe(r *kgo.Record, t int64, now time.Time) {
 		in.latest[r.Partition] = latest
 	}
 	given := t
-	t, suspect := latest.trust(t, now.UnixMilli())
-	if suspect && !in.distrusted {
-		in.distrusted = true
+	t, suspect := latest.watermarkTime(t, now.UnixMilli())
+	if suspect && !in.warnedOfFuture {
+		in.warnedOfFuture = true
 		in.run.Warn(futureWarning(in.topic, given, r))
 	}
 	if t > latest.time {

@@ -37,14 +37,14 @@ func (c *call) inputsOf(q *sql.Query) inputs {
 // possibleViews includes the hidden inputs, because a view that only appends looks like any topic.
 func (in inputs) possibleViews() []string { return slices.Concat(in.views, in.hidden) }
 
-// verdict is what is wrong with the inputs of a query, and what may be.
-type verdict struct {
-	faults []error
-	doubts []string
+// inputProblems is what is wrong with the inputs of a query, and what may be.
+type inputProblems struct {
+	faults   []error
+	warnings []string
 }
 
-func (v *verdict) doubtf(format string, args ...any) {
-	v.doubts = append(v.doubts, fmt.Sprintf(format, args...))
+func (found *inputProblems) warnf(format string, args ...any) {
+	found.warnings = append(found.warnings, fmt.Sprintf(format, args...))
 }
 
 // outdated returns the fault of an input whose rows are not current.
@@ -58,57 +58,57 @@ func staleError(fault error) error {
 		"`ottla sql --allow-stale`, or SET ottla.allow_stale = on.", fault)
 }
 
-// checkInputs returns an error if an input cannot be trusted. With accept, it passes that to warn like the doubts.
+// checkInputs returns an error if an input cannot be trusted. With accept, it passes that to warn like the warnings.
 func (c *call) checkInputs(ctx context.Context, in inputs, accept bool, warn func(string)) error {
 	started := time.Now()
-	v := c.judge(ctx, in, time.Time{})
-	if len(v.faults) > 0 { // a view may just have been created again, or a table repaired
-		v = c.judge(ctx, in, started)
+	found := c.findInputProblems(ctx, in, time.Time{})
+	if len(found.faults) > 0 { // a view may just have been created again, or a table repaired
+		found = c.findInputProblems(ctx, in, started)
 	}
-	for _, fault := range v.faults {
+	for _, fault := range found.faults {
 		if !accept {
 			return staleError(fault)
 		}
 		warn(fault.Error())
 	}
 	if ctx.Err() == nil {
-		for _, doubt := range v.doubts {
-			warn(doubt)
+		for _, warning := range found.warnings {
+			warn(warning)
 		}
 	}
 	return nil
 }
 
-// judge uses states that were not read before since.
-func (c *call) judge(ctx context.Context, in inputs, since time.Time) (v verdict) {
+// findInputProblems uses states that were not read before since.
+func (c *call) findInputProblems(ctx context.Context, in inputs, since time.Time) (found inputProblems) {
 	if len(in.tables) > 0 {
 		marks := c.staleTopics(ctx, since)
 		for _, topic := range in.tables {
 			if mark, isStale := marks.byName[topic]; isStale {
-				v.faults = append(v.faults, outdated(mark.Describe(topic)))
+				found.faults = append(found.faults, outdated(mark.Describe(topic)))
 			}
 		}
 		if marks.err != nil {
-			v.doubtf("cannot tell whether the capture of a table is suspended: %v", marks.err)
+			found.warnf("cannot tell whether the capture of a table is suspended: %v", marks.err)
 		}
 	}
 	if len(in.views)+len(in.hidden) > 0 {
 		states := c.observer().inputStates(ctx, since)
-		v.addHidden(in.hidden, states)
-		c.judgeViews(ctx, in, states, &v)
+		found.addHidden(in.hidden, states)
+		c.addViewProblems(ctx, in, states, &found)
 	}
-	return v
+	return found
 }
 
 // addHidden judges the topics that a user reads without their definitions.
-func (v *verdict) addHidden(topics []string, states *observed[InputState]) {
+func (found *inputProblems) addHidden(topics []string, states *observed[InputState]) {
 	for _, topic := range topics {
 		if state := states.byName[topic]; state.Keyed {
-			v.faults = append(v.faults, sqlstate.Errorf(sqlstate.InsufficientPrivilege, "%s is a table with a key, "+
+			found.faults = append(found.faults, sqlstate.Errorf(sqlstate.InsufficientPrivilege, "%s is a table with a key, "+
 				"and its definition needs Read on the topic %s; without that, old versions and deletions count as rows",
 				topic, catalog.Topic))
 		} else if state.Emptied {
-			v.faults = append(v.faults, sqlstate.Errorf(
+			found.faults = append(found.faults, sqlstate.Errorf(
 				sqlstate.InsufficientPrivilege,
 				"table %s has been emptied, and "+
 					"its definition needs Read on the topic %s; without that, the removed rows count too",
@@ -116,34 +116,34 @@ func (v *verdict) addHidden(topics []string, states *observed[InputState]) {
 				catalog.Topic,
 			))
 		} else if state.Kind == catalog.Table {
-			v.doubtf("table %s is read without its declared types; its definition needs Read on the topic %s",
+			found.warnf("table %s is read without its declared types; its definition needs Read on the topic %s",
 				topic, catalog.Topic)
 		}
 	}
 	if len(topics) > 0 && states.err != nil {
-		v.doubtf("each record of %s is read as a row, which for a declared table includes old versions and deletions; "+
+		found.warnf("each record of %s is read as a row, which for a declared table includes old versions and deletions; "+
 			"finding declared tables needs Read on the topic %s", strings.Join(topics, ", "), catalog.Topic)
 	}
 }
 
-func (c *call) judgeViews(ctx context.Context, in inputs, states *observed[InputState], v *verdict) {
+func (c *call) addViewProblems(ctx context.Context, in inputs, states *observed[InputState], found *inputProblems) {
 	for _, name := range in.possibleViews() {
 		switch view := states.byName[name]; {
 		case view.State == catalog.Failed:
-			v.faults = append(v.faults, outdated(c.describeFailure(ctx, name, view)))
+			found.faults = append(found.faults, outdated(c.describeFailure(ctx, name, view)))
 		case view.State == catalog.Waiting, view.Incomplete && c.options.AllowStale: // others have waited in planFilled
-			v.doubtf("%s", describeFill(name, view))
+			found.warnf("%s", describeFill(name, view))
 		case view.State == StateNoRunner:
-			v.doubtf("materialized view %s is not updated, because no SQL runner is running", name)
+			found.warnf("materialized view %s is not updated, because no SQL runner is running", name)
 		}
 	}
 	switch {
 	case states.err == nil, len(in.views) == 0:
 	case isDenied(states.err):
-		v.doubtf("cannot tell whether a view has failed: that needs Read on the topics %s and %s",
+		found.warnf("cannot tell whether a view has failed: that needs Read on the topics %s and %s",
 			catalog.Topic, catalog.ReportTopic)
 	default:
-		v.doubtf("cannot tell whether a view has failed: %v", states.err)
+		found.warnf("cannot tell whether a view has failed: %v", states.err)
 	}
 }
 
