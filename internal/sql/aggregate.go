@@ -8,7 +8,12 @@ import (
 	"ottla.dev/ottla/internal/sql/function"
 )
 
-// aggregate is GROUP BY, or DISTINCT if it has no calls.
+// aggregate is the plan node of GROUP BY, or of DISTINCT if it has no calls. In SELECT k, sum(x) FROM t GROUP BY k, the
+// key is k and the call is sum(x). The node configures engine.Aggregate, which keeps an accumulator for each group.
+//
+// A live query never reaches the end of its input, so follow decides when a group is emitted. With a key such as
+// window_end, the group is held until the watermark closes its window. Otherwise each result is emitted at once, and is
+// retracted and replaced when another row changes it.
 type aggregate struct {
 	base
 	input       node
@@ -17,7 +22,7 @@ type aggregate struct {
 	stars       []bool    // of DISTINCT: the keys that are whole records
 	state       *column   // if it is set, the input has the partial states of a combine
 
-	// sets has the indexes of the keys in each grouping set of a written GROUP BY. It is for binding.
+	// sets has, for each grouping set of the query's GROUP BY, the indexes of its keys. Only the binder uses it.
 	sets [][]int
 
 	closing  closing // empty unless the query is live and groups by a window
@@ -52,7 +57,7 @@ func (a *aggregate) prune(results []*column) []*column {
 	a.calls = withoutUnusedArguments(a.calls, a.columns[len(a.keys):], results)
 	needed := withColumns(nil, slices.Concat(a.keys, a.closing.exprs())...)
 	if a.state != nil {
-		// The combine evaluates the arguments, so it is the one that must lose the unused ones.
+		// The combine node below evaluates the arguments, so the unused arguments must be removed there too.
 		walk(a.input, func(n node) {
 			if c, ok := n.(*combine); ok && slices.Contains(c.columns, a.state) {
 				c.calls = a.calls
@@ -84,8 +89,9 @@ func (a *aggregate) describe(q *Query) (string, []node) {
 	return text + q.state(held, held+", until the window closes", !a.updating), []node{a.input}
 }
 
-// needsSet reports whether a call must remember all values: to recognize duplicates, to find the next
-// minimum or maximum when the current one is retracted, or because its result has or ranks them.
+// needsSet reports whether a call must remember all its values. count(DISTINCT x) needs them to recognize duplicates,
+// min(x) to find the next minimum when the current minimum is retracted, and lists and percentiles to compute their
+// results.
 func (a *aggregate) needsSet(e *expr) bool {
 	call := compiler{}.describeCall(e)
 	call.Retracts = a.retracts
@@ -103,12 +109,15 @@ func (a *aggregate) start(r *run, out sink) {
 		Codec:  f,
 		Size:   (*accumulator).size,
 	}
+	// The sets of values are stored outside the accumulators, so merging two accumulators would not merge their sets.
 	if !a.retracts && !slices.ContainsFunc(a.calls, a.needsSet) {
 		spec.Merge = func(into, from *accumulator) { f.merge(into, from.slots) }
 	}
 	if slices.ContainsFunc(f.folds, (*function.Aggregate).ReadsSets) {
 		spec.ResultWithSets = f.resultWithSets
 	}
+	// Above a combine node, each input row carries the encoded partial state of many rows, which is merged into its
+	// group.
 	if a.state != nil {
 		at := slices.Index(a.from, a.state)
 		slots := make([]slot, len(a.calls))
@@ -133,7 +142,8 @@ func (a *aggregate) start(r *run, out sink) {
 	if len(a.calls) > 0 {
 		out = r.countingResults(len(a.keys), out)
 	}
-	// Starting the input appends its scans. readAll takes those below more aggregates first.
+	// Starting the input appends its scans to r.inputs. Among scans of equal length, run.readAll starts with the scan
+	// that has the most aggregates above it.
 	scans := len(r.inputs)
 	a.input.start(r, engine.Aggregate(r.stateOf(&a.base), spec, out))
 	for _, in := range r.inputs[scans:] {

@@ -6,12 +6,15 @@ import (
 	"ottla.dev/ottla/internal/data/value"
 )
 
-// A list, such as array_agg, is sorted by its ORDER BY and then by its values, so that a view and its SELECT agree
-// although their rows arrive in different orders. PostgreSQL appends the rows as they come, and queries rely on two
-// effects of that: a list keeps the order of a sorted input, and the lists of a group are aligned with each other.
-// Further keys of ORDER BY give the same effects.
+// This file fixes the order of the elements in list aggregates, such as array_agg and string_agg. A list is sorted by
+// its ORDER BY and then by its values, so that a materialized view and its SELECT agree although their rows arrive in
+// different orders.
+//
+// PostgreSQL appends rows as they arrive, and queries rely on two effects of that. array_agg(a) over a subquery with
+// ORDER BY b has the order of b. And in SELECT array_agg(a), array_agg(b), the nth elements of both arrays come from
+// the same row. Sorting each list by its own values would break both, so the binder adds sort keys that restore them.
 
-// orderLists adds those keys to the lists of an aggregate, whose rows come from input.
+// orderLists adds the implicit sort keys to the list aggregates of g, whose rows come from input.
 func orderLists(g *aggregate, input node) {
 	isList := func(call *expr) bool { return call.aggregate[0].TakesNull && !call.distinct }
 	lists, _ := split(g.calls, isList)
@@ -20,6 +23,8 @@ func orderLists(g *aggregate, input node) {
 			continue
 		}
 		keys, directions := orderOfRows(input)
+		// Lists with the same ORDER BY all get the same further keys, the arguments of all these lists, and so stay
+		// aligned.
 		peers, _ := split(lists, call.hasSameOrder)
 		for _, peer := range peers {
 			if len(peers) > 1 {
@@ -69,8 +74,8 @@ func (e *expr) hasSameOrder(other *expr) bool {
 	return slices.Equal(e.directions, other.directions) && slices.EqualFunc(keys(e), keys(other), (*expr).equal)
 }
 
-// orderOfRows returns the order that the text of a query gives to the rows of n, if any: that of ORDER BY, of the
-// elements of an array, or of VALUES.
+// orderOfRows returns the order that the text of a query gives to the rows of n, if any. It comes from an ORDER BY,
+// from the positions of an array's elements, or from the order in which constant rows are written.
 func orderOfRows(n node) (keys []*expr, directions []direction) {
 	switch n := n.(type) {
 	case *filter, *project, *limit:

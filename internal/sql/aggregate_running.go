@@ -7,8 +7,12 @@ import (
 	"ottla.dev/ottla/internal/sql/function"
 )
 
-// runningAggregate is one aggregate over rows that are added, and removed in the same order. It keeps any values
-// in memory, so it suits a frame of limited size.
+// runningAggregate computes an aggregate over the moving frame of a window function. For sum(x) OVER (ORDER BY t ROWS 2
+// PRECEDING), each step adds the row that enters the frame and retracts the row that leaves it, instead of summing the
+// frame again. Rows must be removed in the order in which they were added.
+//
+// Unlike GROUP BY, it keeps the values that a call must remember in memory, so it suits a frame of limited size. The
+// over node uses it through frameAggregate.
 type runningAggregate struct {
 	call     aggregateCall
 	problems *problems
@@ -40,7 +44,7 @@ func (a *runningAggregate) reset() {
 	a.sets.members.Clear()
 }
 
-// appendState appends the number of members, the members, and then the state.
+// appendState encodes the aggregate for a store: the number of set members, the members, and then the function's state.
 func (a *runningAggregate) appendState(dst []byte) []byte {
 	dst = value.Append(dst, value.Int(int64(a.sets.members.Len())))
 	a.sets.members.Scan(func(key string, m setMember) bool {
@@ -67,7 +71,8 @@ func (a *runningAggregate) decodeState(data string) (err error) {
 	return function.DecodeStates(data, []*function.Aggregate{a.call.fold}, a.state[:])
 }
 
-// memorySets implements function.Sets. A key is the number of the set, in one byte, and the member.
+// memorySets implements function.Sets, which are ordered multisets, in one B-tree. A key is the number of the set, in
+// one byte, followed by the member.
 type memorySets struct{ members btree.Map[string, setMember] }
 
 type setMember struct {

@@ -10,9 +10,14 @@ import (
 	"ottla.dev/ottla/internal/sql/function"
 )
 
+// This file has the run-time state of GROUP BY. For SELECT k, count(*), sum(x) … GROUP BY k, each group has an
+// accumulator with the value of k and two slots, one for each call. An aggregator evaluates the arguments for each row
+// and passes them to package function, which does the arithmetic. It also encodes accumulators, so that the engine can
+// spill them to disk or keep them in the store of a view.
+
 // accumulator is the state of a group.
 type accumulator struct {
-	key   string // the stored form of its values
+	key   string // the encoded values of the group's keys
 	slots []slot
 }
 
@@ -46,7 +51,7 @@ type aggregateCall struct {
 func (c compiler) describeCall(e *expr) function.Call {
 	return function.Call{
 		Name: e.op,
-		Args: len(e.args) - 1 - len(e.directions), // one is the filter
+		Args: len(e.args) - 1 - len(e.directions), // the FILTER condition is not an argument
 		Order: each(e.directions, func(d direction) function.Direction {
 			return function.Direction{Descending: d.descending, NullsFirst: d.nullsFirst}
 		}),
@@ -86,19 +91,23 @@ func (call *aggregateCall) result(s *slot, sets function.Sets, p *problems) valu
 	mark := p.raised
 	p.report(call.expr, err, becomesNull)
 	if p.failing != nil && p.raised != mark {
-		return lost(p.cause) // see countingResults
+		// The error counts only while the result row is current, and it is not known here whether that row is being
+		// added or retracted. So the error travels in the value, and countingResults counts it.
+		return lost(p.cause)
 	}
 	return value.Value{}
 }
 
-// storedSets gives one call its share of a group's sets, and keeps the first error of the store.
+// storedSets adapts the engine's sets of a group, such as the values seen by count(DISTINCT x), to function.Sets for
+// one call. That interface returns no errors, so the first error of the store is kept in err.
 type storedSets struct {
 	sets *engine.Sets
 	call int
 	err  error
 }
 
-// number returns the engine's number of a set. That of the first is the call's index, as in version 1.
+// number returns the engine's number for a set of the call. A call's first set has the call's index, as in the state of
+// version 1 plans. A grouping has at most maxColumns calls, so the numbers do not collide.
 func (s *storedSets) number(set int) int { return set*maxColumns + s.call }
 
 func (s *storedSets) Update(set int, member, payload []byte, retract bool) (stored string, changed bool) {
@@ -126,10 +135,11 @@ type aggregator struct {
 	sets     storedSets
 	rows     arena
 
-	raisedByKey int64 // the errors in the key of the last row
+	raisedByKey int64 // the number of errors raised while computing the last row's key
 }
 
-// newMerger returns an aggregator without keys that takes no rows, but only the states of others.
+// newMerger returns an aggregator that only merges partial states and returns results. It has no keys, and takes no
+// rows.
 func newMerger(r *run, calls []*expr, needsSet func(*expr) bool) *aggregator {
 	f := &aggregator{problems: r.problems}
 	for _, e := range calls {
@@ -173,7 +183,8 @@ func (f *aggregator) appendKey(dst []byte, row value.Row) []byte {
 	return dst
 }
 
-// appendRecordKey is value.AppendKey for *, in which a missing field equals one that is NULL.
+// appendRecordKey is value.AppendKey for a whole record, as in SELECT DISTINCT *. The order of the fields does not
+// matter, and a missing field equals a NULL field, so {"a":1,"b":null} and {"a":1} are one group.
 func appendRecordKey(dst []byte, record value.Value) []byte {
 	fields := map[string]value.Value{}
 	if record.Kind == value.Object {
@@ -204,6 +215,7 @@ func (f *aggregator) appendKeyValues(row value.Row, acc *accumulator) value.Row 
 	return row
 }
 
+// add applies a row or its retraction to a group, and returns by how many bytes the accumulator grew.
 func (f *aggregator) add(acc *accumulator, c Change, sets *engine.Sets) (grown int, err error) {
 	f.sets = storedSets{sets: sets}
 	mark := f.problems.raised

@@ -7,7 +7,12 @@ import (
 	"ottla.dev/ottla/internal/engine"
 )
 
-// aging adds the results of comparisons with now() to each row, and updates the row when one of them changes.
+// aging is the plan node that lets a materialized view change as time passes. With WHERE at > now() - INTERVAL '1
+// hour', a row must leave the view after an hour, although no record arrives then.
+//
+// The node appends the result of each comparison with now(), called a test, to the row as a column. It finds the time
+// at which a result will change by binary search over the wall time. engine.Age stores the row until that time, and
+// then retracts it and emits the new version. binder.followClock adds the node.
 type aging struct {
 	base
 	input   node
@@ -24,7 +29,8 @@ type unevenness struct {
 	Zones  bool `json:"zones,omitempty"`  // clocks are set back
 }
 
-// limits returns the length of the aligned steps within which such a time is even, and for how long it can be behind.
+// limits describes how a time computed from now() can move backwards. It is monotonic within each aligned interval of
+// step milliseconds, and is behind an earlier value for at most lag. Both are 0 if it is always monotonic.
 func (u unevenness) limits() (step, lag int64) {
 	const quarterHour = value.Hour / 4
 	switch {
@@ -73,7 +79,8 @@ func (a *aging) describe(q *Query) (string, []node) {
 func (a *aging) start(r *run, out sink) {
 	layout := append(slices.Clone(a.from), a.now)
 	tests := r.compiler(layout).all(a.tests)
-	probes := r.quietCompiler(layout).all(a.tests) // their problems are not those of a result
+	// The search evaluates the tests at times that never appear in a result, so it must not report their problems.
+	probes := r.quietCompiler(layout).all(a.tests)
 	timed := make(value.Row, len(layout))
 	at := func(test eval, row value.Row, now int64) value.Value {
 		timed[copy(timed, row)] = value.Time(now)
@@ -103,7 +110,9 @@ func (a *aging) start(r *run, out sink) {
 		},
 	}, out)
 	r.task.tickers = append(r.task.tickers, tick)
-	var operands []*expr // those of the clock are the same for all rows
+	// The operator evaluates a test many times for one row, so errors are counted before it, once for each row. Only
+	// the operands without now() are counted; the other operands are the same for all rows.
+	var operands []*expr
 	for _, test := range a.tests {
 		ofRow, _ := split(test.args, func(e *expr) bool { return e.only(func(c *column) bool { return c != a.now }) })
 		operands = append(operands, ofRow...)
@@ -121,16 +130,19 @@ func (p *Plan) FollowsClock() (follows bool) {
 	return follows
 }
 
-// lastWallTime is in the year 2248. What changes only after it is taken never to change.
+// lastWallTime, in the year 2248, ends the search. A test that changes only later is treated as constant.
 const lastWallTime = 1 << 43
 
-// nextCheck returns a time after now before which changed is false, or engine.End.
+// nextCheck returns the next time at which a test must be evaluated again, or engine.End for never. changed is false at
+// all times between now and the result.
 func (u unevenness) nextCheck(now int64, changed func(int64) bool) int64 {
 	next := firstChange(now, lastWallTime, changed)
 	step, lag := u.limits()
 	if step == 0 {
 		return next
 	}
+	// The binary search assumes a single change, so it may miss an earlier change by up to lag. Check again that much
+	// earlier.
 	if engine.Add(next, -lag) > now && !changed(now-lag) {
 		return engine.Add(next, -lag)
 	}

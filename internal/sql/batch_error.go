@@ -2,8 +2,9 @@ package sql
 
 import "fmt"
 
-// BatchTooLargeError means that a record batch is intact, but decompresses to more than the Kafka client of the
-// query allows. The caller that has set the limit can add the remedy.
+// BatchTooLargeError means that a record batch is intact, but decompresses to more bytes than the query's Kafka client
+// allows. It is a type of its own because this package does not know which setting has that limit: the caller that
+// configured the client recognizes the error, and adds the remedy.
 type BatchTooLargeError struct {
 	Partition string // such as orders-2
 	Offset    int64

@@ -13,6 +13,11 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
+// Binding is the first pass of the planner. It turns a syntax tree into a tree of plan nodes, resolves names to
+// columns, and infers types. For example, SELECT k, sum(x) FROM t WHERE x > 0 GROUP BY k ORDER BY 2 becomes, from the
+// bottom up, a scan, a filter, an aggregate, a project and a sort. This file binds the clauses of a query in that
+// order; the other bind_*.go files bind its parts.
+
 // Limits of a plan. A query in WITH counts once for each use.
 const (
 	maxNodes   = 2000
@@ -20,7 +25,8 @@ const (
 	maxColumns = 1600 // of a select list or a grouping, and named fields of a topic; as in PostgreSQL
 )
 
-// binder builds the plan of a statement. It keeps the first error, and then builds no more.
+// binder builds the plan of a statement. Its methods return no errors. They record the first error in err and return a
+// valid placeholder, so a caller checks err only where it depends on a real result.
 type binder struct {
 	*statementText
 	functions function.Index
@@ -35,7 +41,8 @@ type binder struct {
 	// sample returns the columns of a topic. It is nil unless the client needs types.
 	sample func(topic string) ([]pgcatalog.Column, error)
 	system system
-	// persistent means that runners will run the query.
+	// persistent means that the plan is stored, and run continuously by the cluster's SQL runners, as for a
+	// materialized view.
 	persistent bool
 	raises     bool  // see raising
 	nodes      int   // the number of nodes so far, which is also the last ID
@@ -50,7 +57,7 @@ type binder struct {
 	params      parameters
 	destination *destination // of an INSERT, or nil
 
-	live       bool         // the query continues after the history
+	live       bool         // the query goes on reading new records after the existing ones
 	clock      *column      // the value of now() in a persistent query, until followClock replaces it
 	block      block        // the current SELECT
 	outer      *correlation // of the subquery that is being bound, or nil
@@ -67,7 +74,7 @@ func (b *binder) fail(at syntax.Span, format string, a ...any) *expr {
 	return constant(value.Value{}, at)
 }
 
-// failLive rejects what only a query over history can do.
+// failLive rejects a construct that needs the input to end, in a persistent query or a query with --follow.
 func (b *binder) failLive(at syntax.Span, format string, a ...any) {
 	if b.persistent {
 		b.failAs(sqlstate.FeatureNotSupported, at, "in a persistent query, "+format, a...)
@@ -101,8 +108,8 @@ func (b *binder) base(at syntax.Span) base {
 	return base{id: b.nodes, span: at}
 }
 
-// with is a query in WITH, and those that it can see. It stays syntax, because a plan is a tree, and each use needs its
-// own nodes.
+// with is a query in WITH, linked to the earlier WITH queries that it can see. It is kept as syntax, because a plan is
+// a tree, and so each use needs its own nodes.
 type with struct {
 	syntax.Named
 	outer       *with
@@ -110,12 +117,14 @@ type with struct {
 	recursion   *recursion   // set for the references inside the query itself
 }
 
-// plan is a node and the columns that the language sees.
+// plan is a bound query: its top node, and the result columns that the enclosing query can name.
 type plan struct {
 	node    node
 	outputs []output
 }
 
+// query binds a query with its WITH, ORDER BY, OFFSET and LIMIT. visible lists the WITH queries of the enclosing
+// queries.
 func (b *binder) query(q *syntax.Query, visible *with) plan {
 	if b.err != nil {
 		return plan{node: &single{}}
@@ -166,6 +175,7 @@ func (b *binder) query(q *syntax.Query, visible *with) plan {
 		p.node = b.firstRanks(p.node, q, order, engine.Add(count, offset), among)
 		count = engine.End
 	}
+	// With ORDER BY, the sort applies the limit itself, so that it needs to keep only the first rows.
 	switch {
 	case len(order) > 0:
 		n := &sort{
@@ -213,8 +223,8 @@ type item struct {
 	name string
 	expr *expr
 	star bool
-	// derived means that the name is only the default for a computed value, so that in GROUP BY it
-	// still means the field.
+	// derived means that the name is only the default name of a computed value. In SELECT count(*) FROM t GROUP BY
+	// count, the key is therefore the field count, and not this item.
 	derived bool
 }
 
@@ -344,9 +354,9 @@ func (b *binder) key(s scope, e *syntax.Expr, list items, clause string) *expr {
 
 // selection binds a SELECT, and returns its ORDER BY in terms of the resulting node.
 //
-// It stacks the nodes in SQL's order of evaluation: FROM, WHERE, GROUP BY, HAVING, rankings, DISTINCT, and the
-// select list. A grouping hides the columns below it, so each one rewrites the expressions in terms of its
-// own.
+// It stacks the nodes in SQL's order of evaluation: FROM, WHERE, GROUP BY, HAVING, window functions, DISTINCT, and the
+// select list. A grouping hides the columns below it, so after each grouping the expressions are rewritten in terms of
+// its columns.
 func (b *binder) selection(q *syntax.Query, visible *with) (_ plan, order []*expr) {
 	sel := q.Select
 	b.limitColumns(q.Span, max(len(sel.GroupBy), len(q.OrderBy)))
@@ -358,7 +368,9 @@ func (b *binder) selection(q *syntax.Query, visible *with) (_ plan, order []*exp
 	}
 
 	list := b.selectList(s, sel.Items)
-	exprs := list.exprs() // followed by those of ORDER BY and DISTINCT ON
+	// The expressions of the select list, ORDER BY and DISTINCT ON share one slice, so that each step rewrites them
+	// all.
+	exprs := list.exprs()
 	for _, o := range q.OrderBy {
 		exprs = append(exprs, b.key(s, o.Expr, list, "ORDER BY"))
 	}
@@ -394,7 +406,8 @@ func (b *binder) selection(q *syntax.Query, visible *with) (_ plan, order []*exp
 	return b.projection(n, q, list, exprs)
 }
 
-// projection computes the expressions of a select list, and returns the further ones in terms of its node.
+// projection adds the node that computes a select list. exprs has the list's expressions and then the keys of ORDER BY,
+// which are returned in terms of the new node.
 func (b *binder) projection(n node, q *syntax.Query, list items, exprs []*expr) (plan, []*expr) {
 	p := &project{base: b.base(q.Span), input: n}
 	for i, e := range exprs {

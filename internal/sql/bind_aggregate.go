@@ -9,8 +9,12 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
-// filterArgument is the place of FILTER among the args of an aggregate. The first argument precedes it, and the
-// further ones follow, and then one key for each of the directions of ORDER BY.
+// This file binds calls of aggregate functions with their clauses. All operands go into expr.args, so that the passes
+// that rewrite expressions need no special case: string_agg(name, ',' ORDER BY id) FILTER (WHERE paid) has the args
+// name, paid, ',' and id. binder.grouped later moves the call into an aggregate node.
+
+// filterArgument is the index of the FILTER condition in the args of an aggregate; without FILTER it is the constant
+// true. The first argument precedes it. The further arguments follow it, and then the keys of ORDER BY.
 const filterArgument = 1
 
 // aggregate binds a call of an aggregate. count(*) counts a constant that is never NULL.
@@ -57,6 +61,8 @@ func (b *binder) aggregate(s scope, e *syntax.Expr, result *expr) *expr {
 
 	// DISTINCT cannot change an extreme.
 	result.distinct = e.Distinct && !slices.Contains([]string{"min", "max", "any_value"}, result.op)
+	// In PostgreSQL the sum of bigints is a numeric, and the sum of smaller integers a bigint. That decides whether
+	// sum(x) / 2 has a fraction.
 	if result.op == "sum" && isDeclaredBigint(args[0]) {
 		result = operation(b.functions, function.SumOfBigint, e.Span)
 		result.distinct = e.Distinct
@@ -71,7 +77,8 @@ func (b *binder) aggregate(s scope, e *syntax.Expr, result *expr) *expr {
 	return call(args)
 }
 
-// isDeclaredBigint reports whether PostgreSQL would give e the type bigint. Here all integer arithmetic has it.
+// isDeclaredBigint reports whether PostgreSQL would give e the type bigint. The type of e alone does not show that,
+// because integers are computed with 64 bits.
 func isDeclaredBigint(e *expr) bool {
 	if e.typ != value.TypeBigint() {
 		return false
@@ -111,6 +118,7 @@ func (b *binder) orderedSet(call *expr, args []*expr, key, filter *expr) *expr {
 		return at(fractions)
 	}
 
+	// An array of fractions, as in percentile_cont(ARRAY[0.5, 0.9]), becomes an array with one call for each fraction.
 	var all []*expr
 	for it := fractions.val.Items(); it.Next(); {
 		all = append(all, at(constant(it.Value(), fractions.span)))

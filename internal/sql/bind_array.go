@@ -10,6 +10,11 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
+// This file binds operators, subscripts and literals of arrays. At run time a PostgreSQL array and a JSON array are the
+// same kind of value, but nesting means different things. The integer[] {{1,2},{3,4}} has two dimensions and four
+// elements, whereas the field [[1,2],[3,4]] of a JSON record has two elements. Only the binder knows the types, so it
+// adds the calls that flatten a typed array or check its shape.
+
 // hasDimensions reports whether the inner arrays of a type's values are dimensions, and not elements.
 func hasDimensions(t value.Type) bool {
 	return t.Kind == value.Array && t.Element().Kind != value.Null && !t.IsVector()
@@ -22,6 +27,7 @@ func (b *binder) flat(e *expr) *expr {
 	return flat
 }
 
+// reshaped applies op to an array that has dimensions. Other expressions are unchanged.
 func (b *binder) reshaped(op string, e *expr) *expr {
 	if !hasDimensions(e.typ) {
 		return e
@@ -29,6 +35,7 @@ func (b *binder) reshaped(op string, e *expr) *expr {
 	return b.applyTyped(op, e.typ, e.span, e)
 }
 
+// rectangular adds a run-time check that the inner arrays of e have equal lengths, as PostgreSQL requires.
 func (b *binder) rectangular(e *expr, leastDimensions int64) *expr {
 	if !hasDimensions(e.typ) {
 		return e
@@ -36,7 +43,8 @@ func (b *binder) rectangular(e *expr, leastDimensions int64) *expr {
 	return b.applyTyped(function.Rectangular, e.typ, e.span, e, integer(leastDimensions, e.span))
 }
 
-// applyWritten is apply for a function or operator that a query has written. It takes arrays as PostgreSQL does.
+// applyWritten is apply for a function or operator in the query's text, as opposed to a call that the planner
+// generates. It gives arrays with several dimensions the meaning that they have in PostgreSQL.
 func (b *binder) applyWritten(op string, at syntax.Span, args ...*expr) *expr {
 	isArray := func(e *expr) bool { return hasDimensions(e.typ) }
 	if op == "array" && slices.ContainsFunc(args, func(e *expr) bool { return e.typ.IsVector() }) {
@@ -69,8 +77,8 @@ func (b *binder) applyWritten(op string, at syntax.Span, args ...*expr) *expr {
 	return b.apply(op, at, args...)
 }
 
-// measureArray applies array_length, array_dims or array_ndims. Those count inner arrays as dimensions, but in an array
-// of JSON they are elements.
+// measureArray applies array_length, array_dims or array_ndims. These functions count inner arrays as dimensions, but
+// in a json[] or jsonb[] they are elements, so there the result is built from the outer length alone.
 func (b *binder) measureArray(op string, at syntax.Span, args []*expr) *expr {
 	call := b.apply(op, at, args...)
 	if len(args) == 0 || args[0].typ.Kind != value.Array || !args[0].typ.Element().IsJSON() {
@@ -91,7 +99,8 @@ func (b *binder) measureArray(op string, at syntax.Span, args []*expr) *expr {
 	return call
 }
 
-// concatenationOf returns the function that || means. With an array, it does not join text, and takes NULL.
+// concatenationOf returns the function that || stands for. With an array operand it appends, prepends or concatenates,
+// and, unlike for text, a NULL operand does not make the result NULL.
 func concatenationOf(x, y *expr) string {
 	isElement := func(e *expr, array value.Type) bool {
 		return !e.isLiteral() && e.typ.Kind != value.Array && (e.typ.Kind != value.Null || e.typ == array.Element())
@@ -176,7 +185,8 @@ func isSubscript(e *syntax.Expr) bool {
 	return e.Kind == syntax.Operator && (e.Text == subscriptOperator || e.Text == sliceOperator)
 }
 
-// subscripts binds a chain of subscripts. Those of an array select one element or one slice together.
+// subscripts binds a chain such as a[1][2]. For JSON, each subscript applies to the result of the previous subscript.
+// For an array with dimensions, all subscripts together select one element or one slice.
 func (b *binder) subscripts(s scope, e *syntax.Expr) *expr {
 	var chain []*syntax.Expr
 	first := e
@@ -229,7 +239,8 @@ func (b *binder) subscript(at syntax.Span, array, index *expr) *expr {
 		index = b.apply("+", at, b.coerce(index, value.TypeInteger()), integer(1, at))
 	case t.Kind == value.Array:
 		index = b.coerce(index, value.TypeInteger())
-	case t == value.TypeName(): // its characters, which clients read in the catalog
+	// A subscript of a name selects a character, from 0. Clients use that in catalog queries.
+	case t == value.TypeName():
 		position := b.apply("+", at, index, integer(1, at))
 		return b.castTo(b.apply("substr", at, array, position, integer(1, at)), value.TypeInternalChar())
 	case t.Kind != value.Null && t.Kind != value.Text:

@@ -13,6 +13,12 @@ import (
 	"ottla.dev/ottla/internal/text/human"
 )
 
+// This file binds function calls, whose signatures are in package function. For round(price, '2') it checks the name
+// and the number of arguments, chooses the signature that suits the arguments' types, and converts the literal '2' to
+// the integer that this signature takes. So a wrong call fails when the statement is planned, with its position, and
+// not once for each row.
+
+// call binds a function call, and hands aggregates, rankings and set-returning functions to their own methods.
 func (b *binder) call(s scope, e *syntax.Expr) *expr {
 	name := strings.ToLower(e.Name.Text)
 	result := operation(b.functions, name, e.Span)
@@ -56,7 +62,7 @@ func (b *binder) call(s scope, e *syntax.Expr) *expr {
 	return b.applyWritten(name, e.Span, b.exprs(s, e.Args)...)
 }
 
-// extract leaves out the fraction that only the epoch of a timestamp has.
+// extract binds extract(field FROM time). The epoch of a date is a whole number, so its zero fraction is removed.
 func (b *binder) extract(at syntax.Span, args []*expr) *expr {
 	field := b.apply("extract", at, args...)
 	if args[1].typ.Kind == value.Date && strings.EqualFold(args[0].val.S, "epoch") {
@@ -105,8 +111,8 @@ func (b *binder) hasArity(e *syntax.Expr, f function.Function) bool {
 	return false
 }
 
-// inferCall returns the arguments of a function, operator or aggregate of the table with the types of their
-// literals, and the type of the result.
+// inferCall chooses the signature of a function, operator or aggregate in b.functions. It returns the arguments, with
+// literals converted to the types of the parameters, and the type of the result.
 func (b *binder) inferCall(op string, at syntax.Span, args []*expr) ([]*expr, value.Type) {
 	f := b.functions[op]
 	if len(f) == 0 || b.err != nil {
@@ -125,6 +131,7 @@ func (b *binder) inferCall(op string, at syntax.Span, args []*expr) ([]*expr, va
 			strings.Join(types, ", "))
 		return args, value.Type{}
 	}
+	// A constant pattern, format or unit can be checked before any row is read.
 	if f.IsScalar() {
 		if err := f.CheckSettings(known); err != nil {
 			b.failAs(sqlstate.InvalidParameterValue, at, "%v", err)
@@ -159,7 +166,8 @@ func (b *binder) relateArguments(op string, at syntax.Span, args []*expr) []*exp
 		args[2] = b.coerce(args[2], args[0].typ.Element())
 	case function.MatchElements:
 		args[1] = b.arrayLiteral(args[1], value.TypeText())
-	case "substr": // it is also a name of substring, which takes a literal for a pattern
+	// A literal second argument is a position if it reads as an integer. Otherwise it is a pattern, as for substring.
+	case "substr":
 		if _, err := readLiteral(args[1].val, value.TypeInteger()); err == nil {
 			args[1] = b.coerce(args[1], value.TypeInteger())
 		}
@@ -182,7 +190,8 @@ func (b *binder) relateArguments(op string, at syntax.Span, args []*expr) []*exp
 	return args
 }
 
-// typedText casts to text if only the type tells the text: that it has an offset, is a name, or is JSON or an array.
+// typedText casts e to text if its text depends on its type, which a function does not see at run time. That applies to
+// a timestamptz with its offset, a regclass with its name, JSON and arrays.
 func (b *binder) typedText(e *expr) *expr {
 	t := e.typ
 	if t.IsZoned() || hasCatalogText(t) || t.IsJSON() || t.Kind == value.Array {
@@ -191,7 +200,7 @@ func (b *binder) typedText(e *expr) *expr {
 	return e
 }
 
-// joined prepares the operands of a || that is neither that of jsonb nor that of arrays.
+// joined prepares the operands of a || that concatenates neither jsonb values nor arrays.
 func (b *binder) joined(x, y *expr) []*expr {
 	operand := func(e, other *expr) *expr {
 		isText := other.typ.Kind == value.Text && !other.isLiteral()

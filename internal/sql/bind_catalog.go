@@ -11,20 +11,23 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
-// This file binds the relations of pg_catalog and information_schema.
+// This file binds the relations of pg_catalog and information_schema. PostgreSQL's clients find tables and columns with
+// queries such as SELECT relname FROM pg_class. No topic has those rows: package pgcatalog computes them from the
+// cluster's topics and tables, and a catalogScan node reads them. A user's own topic named pg_class still comes first,
+// unless the query writes pg_catalog.pg_class.
 
-// system is what a statement needs to read the system catalogs. With the zero value they show no tables.
+// system is the binder's state for the system catalogs. With the zero value, the catalogs show no tables.
 type system struct {
 	ctx     context.Context
 	options Options
-	query   *syntax.Query // the whole of it
+	query   *syntax.Query // the whole query of the statement, or of the plain view that is being bound
 
 	loaded        *pgcatalog.Catalog // see catalog
 	cachedSources *sources           // see binder.sources
 	natives       int                // the number of native operations so far
 }
 
-// catalog creates the catalog on first use, because most statements have none.
+// catalog creates the catalog on first use, because most statements do not need it.
 func (s *system) catalog() *pgcatalog.Catalog {
 	if s.loaded == nil {
 		s.loaded = pgcatalog.New(s.options.Session, func() ([]pgcatalog.Table, error) {
@@ -37,9 +40,11 @@ func (s *system) catalog() *pgcatalog.Catalog {
 	return s.loaded
 }
 
-// sources says what a statement reads.
+// sources records whether a statement reads topics, system catalogs, or both.
 type sources struct{ topics, catalog bool }
 
+// sources inspects every FROM of the statement, including the parts that are not bound yet. Only a statement without
+// topics can afford to run a part of itself many times; see bind_repeated.go.
 func (b *binder) sources() sources {
 	if b.system.cachedSources != nil {
 		return *b.system.cachedSources
@@ -123,7 +128,8 @@ func (b *binder) catalogTable(found *pgcatalog.Relation, name syntax.Name) (node
 	return s, r
 }
 
-// requireTransient rejects what a stored plan cannot have.
+// requireTransient rejects a construct in a persistent query, such as a materialized view. Its stored plan runs without
+// a session, and cannot refer to the catalog or to a Go closure.
 func (b *binder) requireTransient(at syntax.Span, what string) {
 	if b.persistent {
 		b.failLive(at, "%s is not supported; use it in the query that reads the result", what)
@@ -154,7 +160,7 @@ func (b *binder) withoutSchema(s scope, e *syntax.Expr) *syntax.Expr {
 	return &short
 }
 
-// scopes returns s, and then those of the enclosing queries.
+// scopes returns s, followed by the scopes of the enclosing queries from the innermost outwards.
 func (b *binder) scopes(s scope) []scope {
 	all := []scope{s}
 	for c := b.outer; c != nil; c = c.parent {

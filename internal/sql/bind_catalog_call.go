@@ -13,9 +13,13 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
-// This file binds the functions and casts that depend on the catalog or the session.
+// This file binds the functions and casts that depend on the catalog or the session, such as current_user and
+// 'orders'::regclass. The functions of package function see only their arguments, but that cast must look up the OID of
+// a table. So such a call becomes a native operation: an expression that carries a Go closure. A closure cannot be
+// stored, so materialized views cannot use these calls.
 
-// opNative is an operation that expr.native computes. Its value tells it from the others. No stored plan has one.
+// opNative is an operation that the closure expr.native computes. Closures cannot be compared, so expr.val has a name
+// or a number by which expr.equal distinguishes such operations.
 const opNative = "native"
 
 // native computes an operation from the values of its arguments, which may be NULL. An error ends the query.
@@ -37,7 +41,8 @@ func (c compiler) native(e *expr) eval {
 	}
 }
 
-// volatile returns a native operation that is computed for each row, and that equals no other.
+// volatile returns a native operation that is evaluated for each row. Its unique number keeps the planner from merging
+// it with an identical call, as in SELECT pg_sleep(1), pg_sleep(1).
 func (b *binder) volatile(result value.Type, at syntax.Span, run native, args ...*expr) *expr {
 	b.requireTransient(at, excerpt(b.source, at))
 	b.system.natives++
@@ -47,7 +52,8 @@ func (b *binder) volatile(result value.Type, at syntax.Span, run native, args ..
 	return e
 }
 
-// stable returns a native operation whose result depends only on its name and arguments, or its constant value.
+// stable returns a native operation whose result depends only on its name and arguments. If the arguments are
+// constants, it returns the result as a constant.
 func (b *binder) stable(name string, result value.Type, at syntax.Span, run native, args ...*expr) *expr {
 	e := b.volatile(result, at, run, args...)
 	e.val = value.String(name)
@@ -55,6 +61,7 @@ func (b *binder) stable(name string, result value.Type, at syntax.Span, run nati
 		return e
 	}
 	v, err := run(each(args, func(a *expr) value.Value { return a.val }))
+	// An error with a SQLSTATE, such as an unknown table, gets its position in the statement.
 	if code := sqlstate.Of(err); code != "" {
 		return b.failAs(code, at, "%v", err)
 	}
@@ -62,7 +69,8 @@ func (b *binder) stable(name string, result value.Type, at syntax.Span, run nati
 	return typed(constant(v, at), result)
 }
 
-// systemExpr binds the forms of expressions that exist for PostgreSQL's clients. It returns nil for all others.
+// systemExpr binds the expressions that PostgreSQL's clients use to inspect the catalog and the session. It returns nil
+// for any other expression.
 func (b *binder) systemExpr(s scope, e *syntax.Expr) *expr {
 	if short := b.withoutSchema(s, e); short != nil {
 		return b.expr(s, short)
@@ -99,7 +107,7 @@ func (b *binder) isSessionKeyword(s scope, name syntax.Name) bool {
 	})
 }
 
-// systemCall returns nil for an unknown function.
+// systemCall binds a call of a function that package function does not have. It returns nil for an unknown name.
 func (b *binder) systemCall(s scope, e *syntax.Expr) *expr {
 	name := e.Name.Folded()
 	if elements := b.setElements(s, e); elements != nil {
@@ -117,6 +125,7 @@ func (b *binder) systemCall(s scope, e *syntax.Expr) *expr {
 		return map[string]*expr{"array_lower": lower, "array_upper": upper}[name]
 	}
 
+	// The remaining functions belong to the catalog. The first form that takes this number of arguments applies.
 	forms := pgcatalog.Functions(name)
 	if forms == nil {
 		return nil
@@ -141,7 +150,7 @@ func (b *binder) systemCall(s scope, e *syntax.Expr) *expr {
 		name, strings.Join(strings.Fields(forms[0].Params), ", "))
 }
 
-// namedType returns a type whose name is valid.
+// namedType returns the type with a name that the caller knows to be valid.
 func namedType(name string) value.Type {
 	t, _ := value.ParseType(name)
 	return t
@@ -240,7 +249,7 @@ func refersToObjects(t value.Type) bool {
 	return t.IsObjectReference() || t.Element().IsObjectReference()
 }
 
-// objectReference returns a name or an OID as a regclass or the like, or an array of them as an array of those.
+// objectReference casts a name or an OID to regclass or a similar type. It casts an array element by element.
 func (b *binder) objectReference(e *expr, to value.Type, at syntax.Span) *expr {
 	catalog := b.system.catalog()
 	reference := to

@@ -10,6 +10,13 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
+// This file binds now() in a persistent query, such as a materialized view. An ordinary query treats now() as a
+// constant, but a view with WHERE at > now() - INTERVAL '1 hour' must drop its rows as they get older.
+//
+// So now() is first bound to a placeholder column, binder.clock. followClock then moves each comparison that uses it
+// into an aging node, which updates a row when the result changes. That works only if the compared value moves in one
+// direction. Any other use, such as SELECT now() - at, would change every row all the time, and is rejected.
+
 // currentTime returns the value of now(). It is a constant unless the query is persistent.
 func (b *binder) currentTime(at syntax.Span) *expr {
 	if !b.persistent {
@@ -91,6 +98,7 @@ func (b *binder) clockTest(n node, e *expr) *expr {
 	if input == nil {
 		return nil
 	}
+	// All comparisons on one input share an aging node.
 	a, ok := (*input).(*aging)
 	if !ok {
 		a = &aging{base: b.base(e.span), input: *input, now: b.clock}
@@ -99,7 +107,9 @@ func (b *binder) clockTest(n node, e *expr) *expr {
 	a.uneven.Months = a.uneven.Months || found.Months
 	a.uneven.Zones = a.uneven.Zones || found.Zones
 	test := func(op string) *expr { return a.add(b.applyTyped(op, e.typ, e.span, e.args...)) }
-	switch e.op { // each test must change at most once
+	// The aging node needs tests that change at most once. An equality becomes true and then false again, so it is
+	// split into two inequalities.
+	switch e.op {
 	case "=":
 		return b.apply("and", e.span, test("<="), test(">="))
 	case "<>":
@@ -108,7 +118,7 @@ func (b *binder) clockTest(n node, e *expr) *expr {
 	return test(e.op)
 }
 
-// inputWith returns the input of n that has all the columns and may change with the clock, or nil.
+// inputWith returns the input of n that has all the columns, and above which an aging node can be inserted, or nil.
 func inputWith(n node, columns []*column) *node {
 	switch n := n.(type) {
 	case *filter, *project, *aggregate, *sort, *over, *unnest, *valuesList:
@@ -123,7 +133,8 @@ func inputWith(n node, columns []*column) *node {
 	return nil
 }
 
-// isMonotonic reports whether e only rises or only falls as time passes, apart from what it notes in found.
+// isMonotonic reports whether e only rises or only falls as time passes. Arithmetic with months or time zones can move
+// a time back briefly; it is accepted, and recorded in found.
 func (b *binder) isMonotonic(e *expr, found *unevenness) bool {
 	if e.col == b.clock {
 		return true
@@ -154,6 +165,7 @@ func (b *binder) isMonotonic(e *expr, found *unevenness) bool {
 	case opCast:
 		return e.typ.Kind.Class() == value.Timestamp || e.typ.IsNumber()
 	case "date_part", "extract":
+		// Fields such as the hour or the month wrap around.
 		field := strings.ToLower(e.args[0].val.S)
 		isDifference := arg.op == "-" && arg.typ.Kind == value.Interval // it has days, and no months
 		return field == "epoch" || field == "year" || isDifference && (field == "day" || field == "days")

@@ -7,10 +7,14 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
-// The fields of a record in Connect's envelope are those of its payload, so `payload` and `schema` are not members of
-// *. Only the scan can read them. This file carries them through the steps that make a new column of *.
+// Kafka Connect's JsonConverter can wrap a record in an envelope: {"schema":…,"payload":{"id":1}}. The scan unwraps it,
+// so * has only the field id, but a query may still write payload.id, which only the scan can read.
+//
+// In SELECT payload.id FROM (SELECT * FROM a UNION ALL SELECT * FROM b) u, the union has a new column for *, whose
+// values have no envelope. This file gives such a column of UNION or DISTINCT a callback, which requests the member
+// from the scans below and passes it up as a further column.
 
-// envelopeReader returns a member of the envelope of the record that a column has.
+// envelopeReader returns an expression for the member payload or schema of the records in a * column.
 type envelopeReader func(name syntax.Name, at syntax.Span) *expr
 
 func isEnvelopeMember(name syntax.Name) bool {
@@ -34,8 +38,8 @@ func (b *binder) passEnvelopes(u *union, outputs []output) {
 	}
 }
 
-// distinctRows makes a grouping one by a select list, which may have *. A member of an envelope that the query
-// reads later becomes a further key.
+// distinctRows turns g into the DISTINCT of a select list, which may have *. If the enclosing query later reads a
+// member of an envelope, that member becomes a further key, because only keys pass through a DISTINCT.
 func (b *binder) distinctRows(g *aggregate, list items) {
 	g.stars = list.stars()
 	for k, it := range list {

@@ -11,7 +11,12 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
-// scalar binds an expression of a clause that allows neither aggregates nor rankings.
+// This file is the entry point for binding expressions. binder.expr turns syntax such as price * (1 + 2) into an expr,
+// in which price is a resolved column and 1 + 2 has been folded to 3. Operations are built with binder.apply, which
+// infers the type, adds implicit casts, applies the session's time zone and folds constants.
+
+// scalar binds an expression of a clause such as WHERE, which allows neither aggregates nor window functions. clause is
+// the name for error messages, and also decides whether subqueries are allowed.
 func (b *binder) scalar(s scope, e *syntax.Expr, clause string) *expr {
 	// OVER allows an aggregate only directly in its call's arguments, so sum(max(count(*))) OVER () stays invalid.
 	inWindow := b.inWindow
@@ -33,7 +38,7 @@ func (b *binder) checkScalar(bound *expr, clause string) *expr {
 	return b.without(bound, (*expr).isRanking, clause)
 }
 
-// without rejects the parts of e for which f is true.
+// without fails if e contains an aggregate or a window function for which f is true, and otherwise returns e.
 func (b *binder) without(e *expr, f func(*expr) bool, clause string) *expr {
 	switch found := e.find(f); {
 	case found == nil:
@@ -57,13 +62,15 @@ func (b *binder) exprs(s scope, all []*syntax.Expr) []*expr {
 	return out
 }
 
+// expr binds an expression whose names refer to s. After an error it returns a NULL constant, and never nil.
 func (b *binder) expr(s scope, e *syntax.Expr) *expr {
 	b.countTerms(e.Span, 1)
 	if b.err != nil {
 		return constant(value.Value{}, e.Span)
 	}
 	e = withRowArguments(s, e)
-	// These take forms that the switch would mistake for an ordinary call or column, such as a name of the outer query.
+	// The next three methods recognize forms that the switch would mistake for an ordinary call or column, such as a
+	// column of the outer query.
 	if bound := b.systemExpr(s, e); bound != nil {
 		return bound
 	}
@@ -188,7 +195,7 @@ func (b *binder) operator(e *syntax.Expr, args []*expr) *expr {
 }
 
 // narrowShift shifts an integer or a smallint. PostgreSQL takes the count modulo 32, and drops the bits that leave the
-// type. Shifts of 64 bits express that, so every runner computes the same.
+// type, so 1 << 40 is 256. The result is built from 64-bit shifts, which the runners of every release compute alike.
 func (b *binder) narrowShift(op string, at syntax.Span, x, count *expr) *expr {
 	const countMask = 31
 	unused := integer(64-32, at)

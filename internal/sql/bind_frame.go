@@ -9,11 +9,19 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
-// opOver stands for a function over a frame until rankings replaces it. Its value is an index of binder.framed. Its
-// arguments are those of PARTITION BY and ORDER BY, and then those of the function, so that a grouping rewrites them.
+// This file binds window functions that read a frame, which is a range of rows around the current row, as in sum(x)
+// OVER (ORDER BY t ROWS 2 PRECEDING). They are computed after GROUP BY, so a call is first a placeholder, and addFramed
+// later puts it into an over node.
+//
+// That node implements only aggregates, nth_value, last_value and the rankings. The other functions are rewritten in
+// terms of these: lag(x) is the first value of the frame ROWS BETWEEN 1 PRECEDING AND 1 PRECEDING.
+
+// opOver is the placeholder for a function over a frame, until binder.rankings replaces it. Its value is an index into
+// binder.framed. Its args are the keys of PARTITION BY and ORDER BY followed by the function's arguments, so that a
+// grouping rewrites them all.
 const opOver = "OVER"
 
-// framedCall is what an expression with opOver does not say in its arguments.
+// framedCall has the parts of an opOver placeholder that do not fit into its args.
 type framedCall struct {
 	call       *expr
 	partitions int // the number of expressions in PARTITION BY
@@ -55,6 +63,8 @@ func (b *binder) windowFunction(s scope, e *syntax.Expr) *expr {
 	if needsOver {
 		return w.positional(name, b.exprs(s, e.Args))
 	}
+
+	// Any other function must be an aggregate. It is bound as if it had no OVER, and then put over the frame.
 	plain := *e
 	plain.Over = nil
 	b.inWindow = true
@@ -70,7 +80,7 @@ func (b *binder) windowFunction(s scope, e *syntax.Expr) *expr {
 	return w.over(call, w.bounds)
 }
 
-// frame binds the frame of a window. The default ends with the last row that ties with the current one.
+// frame binds the frame of a window. The default frame ends with the last row that ties with the current row.
 func (b *binder) frame(over *syntax.Over) frameBounds {
 	bounds := frameBounds{frame: frame{Range: true, Kinds: [2]syntax.BoundKind{1: syntax.CurrentRow}}}
 	if f := over.Frame; f != nil {
@@ -147,6 +157,7 @@ func (w windowBinder) over(call *expr, bounds frameBounds) *expr {
 		w.without(a, (*expr).isRanking, "a window function")
 	}
 	framed := framedCall{call, len(w.window.args) - len(w.window.directions), bounds}
+	// Equal calls get the same index, which makes their placeholders equal, so they are computed once.
 	i := slices.IndexFunc(w.framed, func(o framedCall) bool {
 		return o.call.equal(call) && o.partitions == framed.partitions && o.frameBounds == bounds
 	})
@@ -175,7 +186,7 @@ func (w windowBinder) constantArgument(name string, e *expr, least int64) int64 
 	return e.val.N
 }
 
-// positional binds a function that is not an aggregate. Most are expressions of simpler ones.
+// positional binds a window function that is not an aggregate, mostly by rewriting it with simpler functions.
 func (w windowBinder) positional(name string, args []*expr) *expr {
 	arity := map[string][2]int{
 		"lag": {1, 3}, "lead": {1, 3}, "first_value": {1, 1}, "last_value": {1, 1}, "nth_value": {2, 2},
@@ -220,7 +231,7 @@ func (w windowBinder) nth(v *expr, n int64, bounds frameBounds) *expr {
 	return w.over(typed(apply(opNthValue, w.at, v, integer(n, w.at)), v.typ), bounds)
 }
 
-// shifted binds lag and lead, which ignore the window's frame and have one of a single row.
+// shifted binds lag and lead. They ignore the frame that the query has written, and use a frame of a single row.
 func (w windowBinder) shifted(name string, args []*expr) *expr {
 	distance := int64(1)
 	if len(args) > 1 {
@@ -253,8 +264,9 @@ func (w windowBinder) tile(tiles *expr) *expr {
 	return w.castTo(op("+", tile, one), value.TypeInteger())
 }
 
-// addFramed returns the node that computes an expression with opOver, and the result. The node is one of those so far
-// if that has the same window, and otherwise a new one above n. rank adds a ranking above n, and returns it.
+// addFramed adds the call of an opOver placeholder to an over node, and returns the node and the result. It reuses a
+// node from sofar that has the same window, and otherwise creates a node above n. The callback rank adds a ranking
+// above n, and returns its column.
 func (b *binder) addFramed(n *node, sofar []*over, e *expr, rank func(*expr) *expr) (*over, *expr) {
 	framed := b.framed[e.val.N]
 	window := framed.partitions + len(e.directions)
@@ -263,6 +275,7 @@ func (b *binder) addFramed(n *node, sofar []*over, e *expr, rank func(*expr) *ex
 		order:      e.args[framed.partitions:window],
 		directions: e.directions,
 	}
+	// GROUPS counts groups of tied rows. dense_rank numbers these groups, so the frame is a RANGE over that number.
 	if framed.groups {
 		dense := apply("dense_rank", e.span, e.args[:window]...)
 		dense.directions = e.directions

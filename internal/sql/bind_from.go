@@ -9,6 +9,11 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
+// This file binds the items of FROM, and decides what a table name means. FROM orders may name a query in WITH, a view,
+// a table that CREATE TABLE has declared over a topic, or just a topic. A table usually has the name of its topic, and
+// must come first: reading the plain topic would return old versions and tombstones as rows.
+
+// from returns the node for an item of FROM, and the names that the item makes visible. A nil item gives one empty row.
 func (b *binder) from(t *syntax.Table, visible *with) (node, scope) {
 	if t == nil || b.err != nil {
 		return &single{}, nil
@@ -51,6 +56,7 @@ func (b *binder) from(t *syntax.Table, visible *with) (node, scope) {
 	return n, scope{r}
 }
 
+// rename applies a list of column aliases, as in AS t(a, b), to outputs in place.
 func (b *binder) rename(outputs []output, names []syntax.Name) []output {
 	for i, name := range names {
 		if i >= len(outputs) || outputs[i].star {
@@ -106,6 +112,8 @@ func (b *binder) topic(name syntax.Name, visible *with) (node, relation) {
 		return n, r
 	}
 	b.noteReference(found, Table{})
+	// A user who may not read the catalog gets no definitions, but the records still show whether the topic belongs to
+	// a view.
 	if b.hiddenView != nil && b.err == nil {
 		t, isView, err := b.hiddenView(found)
 		b.err = err
@@ -113,11 +121,14 @@ func (b *binder) topic(name syntax.Name, visible *with) (node, relation) {
 			return b.table(t, name)
 		}
 	}
+
+	// A plain topic has no schema. Its only output is the whole record, and the scan gains a column for each field that
+	// the query names.
 	s := newScan(b.base(name.Span), found)
 	return s, relation{name: name.Text, scan: s, outputs: []output{{col: s.field(nil), star: true}}}
 }
 
-// topicNamed returns the one of all that a name means.
+// topicNamed returns the element of all that a name refers to, and fails unless there is exactly one.
 func (b *binder) topicNamed(name syntax.Name, all []string) string {
 	switch found := named(all, name, func(topic string) string { return topic }); len(found) {
 	case 0:

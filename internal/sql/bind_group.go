@@ -7,6 +7,10 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
+// This file binds GROUP BY and HAVING. The select list is first bound against the columns of FROM, which no longer
+// exist above a grouping. So in SELECT k + 1, sum(x) FROM t GROUP BY k, grouped replaces k and sum(x) with columns of
+// the aggregate node. A column that remains, such as a bare x, has no single value in a group, and is an error.
+
 // groupBy adds the steps of GROUP BY and HAVING above n, and rewrites the expressions in terms of them.
 func (b *binder) groupBy(n node, s scope, q *syntax.Query, list items, exprs []*expr) (node, []*expr) {
 	const rule = "must appear in GROUP BY or be used in an aggregate"
@@ -26,6 +30,7 @@ func (b *binder) groupBy(n node, s scope, q *syntax.Query, list items, exprs []*
 		having = b.withoutSets(having, "HAVING")
 		having = b.grouped(g, rule+"; HAVING cannot use the aliases of the select list", having)[0]
 	}
+	// HAVING may have added calls, so only now is the aggregate complete.
 	b.rejectOuterAggregates(g)
 	b.joinSubqueriesBelow(g)
 	orderLists(g, n)
@@ -46,8 +51,9 @@ func (b *binder) groupKey(s scope, e *syntax.Expr, list items) *expr {
 	return b.withoutSets(key, "GROUP BY")
 }
 
-// declares reports whether a name is a column of a table, view or subquery. A topic may have any field, so there an
-// alias wins. It also does if a sample has found the field, because a view of the same query has no sample.
+// declares reports whether a name is a column of a table, view or subquery. A plain topic may have any field, so there
+// an alias of the select list wins. The alias also wins over a field that was found by sampling the topic, because a
+// view of the same query is planned without a sample, and must group alike.
 func (s scope) declares(name syntax.Name) bool {
 	isDeclared := func(o output) bool { return !o.col.isField() || !o.col.optional || o.col.scan.table != nil }
 	return slices.ContainsFunc(s, func(r relation) bool {
@@ -76,6 +82,7 @@ func (b *binder) rejectRepeatedKeys(written []*expr, list items) {
 	}
 }
 
+// grouping returns an aggregate node with keys, but without calls. grouped adds the calls.
 func (b *binder) grouping(input node, at syntax.Span, keys []*expr) *aggregate {
 	g := &aggregate{base: b.base(at), input: input}
 	for _, key := range keys {
@@ -89,7 +96,8 @@ func (a *aggregate) addKey(key *expr, c *column) {
 	a.keys = append(a.keys, key)
 }
 
-// keyIndex returns the index of the key that an expression is, or -1.
+// keyIndex returns the index of the key of g that equals e, or -1. An exact match wins over a field that differs in
+// case.
 func (b *binder) keyIndex(g *aggregate, e *expr) int {
 	asKey := b.groupable(e)
 	if i := slices.IndexFunc(g.keys, asKey.equal); i >= 0 {
@@ -111,7 +119,8 @@ func (b *binder) hasPrimaryKeyOf(g *aggregate, c *column) (found bool) {
 	return found
 }
 
-// grouped rewrites expressions in terms of the keys and aggregates of g, and adds those aggregates.
+// grouped rewrites expressions in terms of the columns of g, and adds the aggregate calls that it finds to g. rule ends
+// the error message for a column that is neither grouped nor aggregated.
 func (b *binder) grouped(g *aggregate, rule string, exprs ...*expr) []*expr {
 	return replaceAll(exprs, func(e *expr) *expr {
 		i := b.keyIndex(g, e)
@@ -138,7 +147,9 @@ func (b *binder) grouped(g *aggregate, rule string, exprs ...*expr) []*expr {
 
 		// The column is no key, but it may be a member of one: a.b is allowed with GROUP BY a.
 		for i, key := range g.keys {
-			if e.col.isTypedKeyOf(key.col) { // the text of _key lacks the kinds and the envelope
+			// _key.id is allowed with GROUP BY _key. It cannot be read from the text of _key, which lacks the types and
+			// the envelope, so min carries the decoded key through the grouping.
+			if e.col.isTypedKeyOf(key.col) {
 				return b.grouped(g, rule, b.aggregateOf("min", e, e.span))[0]
 			}
 			if key.col != nil && key.col.contains(e.col) {
@@ -149,7 +160,8 @@ func (b *binder) grouped(g *aggregate, rule string, exprs ...*expr) []*expr {
 				return result
 			}
 		}
-		if b.hasPrimaryKeyOf(g, e.col) { // so it is the same in all rows of a group
+		// The primary key determines the other columns of its table, so this further key splits no group.
+		if b.hasPrimaryKeyOf(g, e.col) {
 			g.addKey(e, g.columnFor(e))
 			return ref(g.columns[len(g.keys)-1], e.span)
 		}

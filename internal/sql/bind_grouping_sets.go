@@ -8,9 +8,10 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
-// Several grouping sets are one aggregate. Each input row is repeated for each set, the number of the set is the
-// last key, and the other keys are NULL in the sets that lack them. So they need no step of their own in a stored
-// plan, and the input is read once.
+// This file binds GROUPING SETS, ROLLUP and CUBE. GROUP BY ROLLUP (a, b) groups by three sets: (a, b), (a) and (). One
+// aggregate computes them all. Each input row is repeated for each set, with the keys (a, b, 0), (a, NULL, 1) and
+// (NULL, NULL, 2). The last key is the number of the set, and keeps a subtotal apart from a group whose b really is
+// NULL. So the input is read once, and stored plans need no special step.
 
 const (
 	// opGrouping is a call of GROUPING until grouped replaces it.
@@ -43,7 +44,7 @@ type setBinder struct {
 	keys []*expr
 }
 
-// groupingSets returns the distinct expressions of GROUP BY, and its sets. There is always at least one.
+// groupingSets returns the distinct expressions of GROUP BY, and its sets. A plain GROUP BY has one set.
 func (b *binder) groupingSets(sel *syntax.Select, bind func(*syntax.Expr) *expr) (keys []*expr, sets [][]int) {
 	s := &setBinder{binder: b, bind: bind}
 	sets = [][]int{nil}
@@ -93,11 +94,13 @@ func (s *setBinder) expand(e *syntax.Expr) (sets [][]int) {
 			sets = append(sets, s.expand(e.Args[i])...)
 		}
 	case "rollup":
+		// ROLLUP has every prefix of its list.
 		units := each(e.Args, s.keysOf)
 		for n := len(units); n >= 0 && s.allowsSets(len(units), e.Span); n-- {
 			sets = append(sets, slices.Concat(units[:n]...))
 		}
 	case "cube":
+		// CUBE has every subset: each entry is either present or absent.
 		sets = [][]int{nil}
 		for _, unit := range each(e.Args, s.keysOf) {
 			sets = s.product(sets, [][]int{unit, nil}, e.Span)
@@ -123,7 +126,8 @@ func (s *setBinder) keysOf(e *syntax.Expr) (set []int) {
 	return []int{i}
 }
 
-// groupingBySets is grouping for a written GROUP BY. separateSets must follow, once all expressions are grouped.
+// groupingBySets returns the aggregate node for a GROUP BY clause. The caller must call separateSets once it has
+// rewritten all expressions with grouped, which needs the keys as they were written.
 func (b *binder) groupingBySets(input node, at syntax.Span, keys []*expr, sets [][]int) *aggregate {
 	if len(sets) > 1 {
 		copies := b.forEachNumber(input, setsWhere(sets, func([]int) bool { return true }), at)
@@ -154,7 +158,8 @@ func (b *binder) forEachNumber(input node, numbers []value.Value, at syntax.Span
 	return u
 }
 
-// lacksKey returns whether the set with a number lacks a key, or nil if all sets have it.
+// lacksKey returns a condition on the number of a set, which is true if that set lacks a key. It returns nil if all
+// sets have the key.
 func (b *binder) lacksKey(g *aggregate, key int, number *expr) *expr {
 	lacking := setsWhere(g.sets, func(set []int) bool { return !slices.Contains(set, key) })
 	if len(lacking) == 0 || len(g.sets) == 1 {
@@ -182,8 +187,8 @@ func (b *binder) groupingMask(g *aggregate, e *expr) *expr {
 	return typed(mask, e.typ)
 }
 
-// separateSets makes the keys NULL in the sets that lack them. It returns the rows of all sets, and the expressions
-// in terms of those.
+// separateSets makes each key NULL in the sets that lack it. It returns the node with the rows of all sets, and exprs
+// in terms of that node.
 func (b *binder) separateSets(g *aggregate, exprs []*expr) (node, []*expr) {
 	if len(g.sets) <= 1 || b.err != nil {
 		return g, exprs
@@ -197,7 +202,8 @@ func (b *binder) separateSets(g *aggregate, exprs []*expr) (node, []*expr) {
 		}
 	}
 
-	// A set without keys has a row even if the input has none. A full join with the numbers of those sets adds it.
+	// A set without keys, the grand total, has a row even if the input is empty. A full join with the numbers of such
+	// sets adds that row.
 	empty := setsWhere(g.sets, func(set []int) bool { return len(set) == 0 })
 	if len(empty) == 0 {
 		return g, exprs
@@ -212,8 +218,8 @@ func (b *binder) separateSets(g *aggregate, exprs []*expr) (node, []*expr) {
 	return j, substituteAll(exprs, columns, values)
 }
 
-// oneRow returns a node with exactly one row. The tasks of a persistent query exist only for topics, so there it is
-// an aggregate of none of the records of a topic that the query reads anyway.
+// oneRow returns a node with exactly one row. A persistent query has tasks only for the partitions of topics, so there
+// the node is SELECT count(*) … WHERE false over a topic that the query reads anyway.
 func (b *binder) oneRow(g *aggregate) node {
 	var read *scan
 	walk(g, func(n node) {

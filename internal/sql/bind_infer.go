@@ -8,11 +8,13 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
-// This file finds the types of operators. An operand of unknown type, or of JSON, may have any kind, so nothing
-// is rejected because of it: its values are checked row by row.
+// This file infers the types of operators. If day is a date, then day > '2026-11-01' converts the literal to a date,
+// and day > 5 is rejected before any record is read. A field of a plain topic has no type, and may be a number in one
+// record and text in the next. So an operand of unknown type or of JSON, both of which have the Kind value.Null, is
+// never rejected here: its values are checked row by row.
 
-// infer returns the arguments of an operator, with the types of its literals and with implicit casts, and the
-// type of its result.
+// infer returns the arguments of an operator, with literals converted and implicit casts added, and the type of its
+// result.
 func (b *binder) infer(op string, at syntax.Span, args []*expr) ([]*expr, value.Type) {
 	switch op {
 	case "and", "or", "not", "is true", "is false":
@@ -47,11 +49,12 @@ func (b *binder) predicate(e *expr) *expr {
 	return e
 }
 
-// compared prepares operands of which the first is compared with each of the others. If mustMatch is false, operands
-// of different classes are allowed, and are unequal.
+// compared prepares the operands of a comparison or of IN, where the first operand is compared with each of the others.
+// If mustMatch is false, types that cannot be compared, such as text and a number, are allowed, and are unequal.
 func (b *binder) compared(at syntax.Span, args []*expr, mustMatch bool) []*expr {
 	args = slices.Clone(b.comparedAsJSON(args, mustMatch))
-	// A literal takes the type of the other side, so a leading one takes that of the first operand that has one.
+	// A literal takes the type of the other side. A literal in first place takes the type of the first operand that is
+	// no literal.
 	if i := slices.IndexFunc(args, func(e *expr) bool { return !e.isLiteral() }); i > 0 {
 		args[0] = b.coerce(args[0], args[i].typ)
 	}
@@ -97,6 +100,7 @@ func commonType(exprs []*expr) value.Type {
 		common, _ = value.CommonType(common, e.typ)
 	}
 
+	// The literals must be valid values of that type.
 	for _, e := range exprs {
 		if !e.isLiteral() || e.val.IsNull() {
 			continue
@@ -131,6 +135,7 @@ func (b *binder) widen(e *expr, to value.Type) *expr {
 	return b.castTo(e, to.Unsized())
 }
 
+// inferCase takes pairs of a condition and a result, followed by the result of ELSE.
 func (b *binder) inferCase(at syntax.Span, args []*expr) ([]*expr, value.Type) {
 	isResult := func(i int) bool { return i%2 == 1 || i == len(args)-1 }
 	var results []*expr
@@ -189,7 +194,8 @@ func (b *binder) inferArithmetic(op byte, at syntax.Span, x, y *expr) ([]*expr, 
 
 func isNarrow(t value.Type) bool { return t == value.TypeInteger() || t == value.TypeSmallint() }
 
-// operandType returns the type of a literal whose other operand has a type.
+// operandType returns the type for a literal in arithmetic. That is usually the other operand's type, but in at + '1
+// day' the literal is an interval.
 func operandType(op byte, e *expr, other value.Type) value.Type {
 	isTime := other.Kind.Class() == value.Timestamp || other.Kind == value.TimeOfDay
 	switch {
@@ -206,7 +212,7 @@ func operandType(op byte, e *expr, other value.Type) value.Type {
 	return other
 }
 
-// sampleOf returns a value of a type that is not 0.
+// sampleOf returns an arbitrary value of a type. A number is 1, so that it can be a divisor.
 func sampleOf(t value.Type) value.Value {
 	switch {
 	case t == value.TypeReal():
@@ -219,7 +225,8 @@ func sampleOf(t value.Type) value.Value {
 	return value.Value{Kind: t.Kind}
 }
 
-// pseudoType returns the type of a pseudo-column. That of _key and _value depends on the record's format.
+// pseudoType returns the type of a pseudo-column. It is unknown for _key and _value, which depend on the record's
+// format.
 func pseudoType(name string) value.Type {
 	switch name {
 	case "_partition":

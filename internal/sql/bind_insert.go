@@ -11,13 +11,18 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
-// destination is what an INSERT over history knows of the columns that it writes.
+// This file decides where the values of an INSERT go. After CREATE TABLE orders (id int, total numeric), the name
+// orders means both a table and its topic. INSERT INTO orders VALUES (1, '9.50') fills the table's columns by position,
+// and converts the literal to numeric. An INSERT into a plain topic instead writes each column as a JSON field under
+// the name that the query gives it. table_insert.go converts the rows when the statement runs.
+
+// destination describes the columns that an INSERT without --follow writes.
 type destination struct {
 	values *syntax.Query // the statement's VALUES, or nil
 	names  []syntax.Name // of the columns of the statement's query
 	types  []value.Type  // for each name; unknown for a field without a type
-	// table is nil unless the rows become those of a declared table. The types then come from a sample, and only
-	// decide those of the parameters.
+	// table is the declared table that gets the rows. It is nil for a plain topic, whose types come from a sample of
+	// its records, and only serve to type the statement's parameters.
 	table *Table
 	// mayBeTopic means that a topic has the table's name too; see resolveDestination.
 	mayBeTopic bool
@@ -51,6 +56,7 @@ func (b *binder) destinationOf(ctx context.Context, s syntax.Statement, o Option
 	case isDeclared && (hasValues || len(asTopic) == 0 || asTable[0].hasNotNull()):
 		return b.tableDestination(s, asTable[0], o.Warn)
 	case isDeclared && s.Columns == nil && asTable[0].Format == "" && !asTable[0].InferredColumns:
+		// An INSERT … SELECT may mean the table or its topic. That depends on the select list, which is not bound yet.
 		d := b.tableDestination(s, asTable[0], o.Warn)
 		if d != nil {
 			d.mayBeTopic = true
@@ -67,6 +73,7 @@ func (t Table) isDeclared() bool {
 	return t.InferredColumns || slices.ContainsFunc(t.Columns, func(c TableColumn) bool { return c.Type != "" })
 }
 
+// tableDestination matches the statement's list of columns with a declared table. Without a list, it takes all columns.
 func (b *binder) tableDestination(s syntax.Statement, t Table, warn func(string)) *destination {
 	t, err := b.current(t)
 	if err != nil {
@@ -95,7 +102,7 @@ func (b *binder) tableDestination(s syntax.Statement, t Table, warn func(string)
 
 	switch {
 	case t.Format == FormatDebezium && len(undeclared) > 0:
-		return nil // the fields of a change event
+		return nil // the statement writes whole change events, whose fields are not the table's columns
 	case t.Format == FormatDebezium || t.InferredColumns:
 		b.failAs(sqlstate.FeatureNotSupported, s.Name.Span,
 			"cannot insert into %q: its records are change events or have a schema, and INSERT writes plain JSON",
@@ -136,7 +143,7 @@ func (b *binder) resolveDestination(s syntax.Statement, outputs []output) {
 	if d == nil || !d.mayBeTopic {
 		return
 	}
-	// Only a record has a place for these.
+	// A * and the columns _key and _timestamp describe a record, and so mean the topic.
 	isField := func(o output) bool { return o.star || isRecordColumn(o.name) }
 	if len(outputs) > len(d.names) || slices.ContainsFunc(outputs, isField) {
 		b.destination = nil
@@ -153,6 +160,8 @@ func (b *binder) resolveDestination(s syntax.Statement, outputs []output) {
 			!slices.ContainsFunc(outputs[:i], func(other output) bool { return other.name == o.name })
 		allFit = allFit && o.col.typ.Known() && o.col.typ.Kind.Class() == d.types[i].Kind.Class()
 	}
+	// The two readings conflict only if the query has the table's names in another order, as in SELECT b, a. If the
+	// types also fit by position, either choice could silently swap the values. If they do not, the names decide.
 	switch {
 	case inPlace || !allNamed:
 	case allFit:

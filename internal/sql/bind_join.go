@@ -8,8 +8,17 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
+// This file binds JOIN. For a LEFT JOIN b ON a.k = b.id, it builds a join node with the condition as written, and a
+// scope with the names of both tables. The join's keys are found later, in join.push.
+//
+// Subqueries in ON need care, because a subquery is itself planned as a join. For an inner join, the condition simply
+// moves above the join. For an outer join that would drop the unmatched rows, so the subquery is joined to one input
+// first.
+
 func (b *binder) join(t *syntax.Table, visible *with) (node, scope) {
 	left, s := b.from(t.Left, visible)
+	// A function on the right, as in orders o, unnest(o.items), expands each left row on its own, and needs no join
+	// node.
 	if t.Right.Kind == syntax.Unnest && !isFunctionRelation(t.Right) {
 		u, s := b.unnest(left, s, t.Right)
 		var on []*expr
@@ -42,7 +51,9 @@ func (b *binder) join(t *syntax.Table, visible *with) (node, scope) {
 		b.joinCondition(j, t, s, visible)
 	}
 
-	merged := &project{base: j.base} // its columns count as those of the join
+	// USING may have to compute its merged columns. The projection shares the join's ID, so they count as the join's
+	// columns.
+	merged := &project{base: j.base}
 	if names := b.usingNames(t, sides); len(names) > 0 {
 		joined := relation{outputs: b.using(j, names, sides, merged), joined: true}
 		for i := range s {
@@ -63,7 +74,8 @@ func (b *binder) join(t *syntax.Table, visible *with) (node, scope) {
 	return merged, s
 }
 
-// markOptionalSides gives markers to the relations that a join can leave out.
+// markOptionalSides sets relation.marker for the tables that an outer join can pad with NULL. With it, to_json(b)
+// distinguishes a missing row from a row whose columns are all NULL.
 func (b *binder) markOptionalSides(j *join, t *syntax.Table, sides [2]scope) {
 	switch {
 	case t.KeepLeft && t.Right.AsOf != nil:
@@ -78,12 +90,13 @@ func (b *binder) markOptionalSides(j *join, t *syntax.Table, sides [2]scope) {
 	}
 }
 
-// sideMarker returns a function that adds a constant column to an input of a join. Few queries need one.
+// sideMarker returns a function that adds a constant column to an input of a join, which is NULL only in padded rows.
+// Few queries need the column, so it is added on the first call.
 func (b *binder) sideMarker(j *join, side int) func() *expr {
 	return sync.OnceValue(func() *expr {
 		marked := &project{base: b.base(j.span), input: j.inputs[side]}
 		j.inputs[side] = marked
-		// The cached IDs of the left side's nodes may lack the new one.
+		// The cached IDs of the left side's nodes may lack the new projection.
 		j.leftOwners = nil
 		return ref(marked.compute(boolean(true, j.span)), j.span)
 	})
@@ -92,8 +105,8 @@ func (b *binder) sideMarker(j *join, side int) func() *expr {
 // onClause names the ON of a join between tables, which may have subqueries.
 const onClause = "the ON of a join"
 
-// joinCondition binds ON. A subquery that refers to at most one side is joined to that side first. Any other stays
-// among the conditions, for afterJoin.
+// joinCondition binds ON. In an inner join, subqueries stay among the conditions, for afterJoin. In an outer join, a
+// subquery may refer to only one side, and is joined to that side first.
 func (b *binder) joinCondition(j *join, t *syntax.Table, s scope, visible *with) {
 	defer func(enclosing block) { b.block = enclosing }(b.block)
 	// A subquery that needs all values of its parameters finds them among the pairs of rows; see domain.
@@ -131,6 +144,7 @@ func (b *binder) afterJoin(j *join) node {
 	return b.where(j, apply("and", j.span, later...))
 }
 
+// extend appends relations to a scope, and rejects a table name that occurs twice.
 func (b *binder) extend(s, more scope, at syntax.Span) scope {
 	for _, r := range more {
 		if r.name != "" && slices.ContainsFunc(s, func(o relation) bool { return o.name == r.name }) {

@@ -11,8 +11,10 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
-// This file binds documents, the values of json and jsonb. Where PostgreSQL has an operation on them, it applies.
-// Elsewhere, as in j->'n' + 1, a document counts as a field without a type; see plain.
+// This file binds operations on documents, the values of the types json and jsonb. Where PostgreSQL defines an
+// operation, its rules apply: JSON's null is a value and not NULL, 1 differs from "1", and json keeps its exact text,
+// called its spelling. Where PostgreSQL would reject the query, as in j->'n' + 1, the document is treated like an
+// untyped field of a record, so the sum works; see plain.
 
 // plain returns a document as a field without a type, so JSON's null is NULL. Other expressions are unchanged.
 func (b *binder) plain(e *expr) *expr {
@@ -22,7 +24,7 @@ func (b *binder) plain(e *expr) *expr {
 	return b.applyTyped(function.PlainJSON, e.typ.Sampled(), e.span, e)
 }
 
-// unspelled returns a value of the type json without the spelling of a scalar, so that equal ones are identical. Other
+// unspelled normalizes the text of a json scalar, so that equal values are identical and fall into one group. Other
 // expressions are unchanged.
 func (b *binder) unspelled(e *expr) *expr {
 	if e.typ != value.TypeJSON() {
@@ -54,12 +56,13 @@ func (b *binder) withDocuments(array, written *expr) *expr {
 	return array
 }
 
-// documentOrder returns an expression that is equal and sorts as a document does.
+// documentOrder returns a binary sort key for a document. The keys compare as PostgreSQL compares jsonb.
 func (b *binder) documentOrder(e *expr) *expr {
 	return b.applyTyped(function.JSONOrder, value.TypeBytea(), e.span, b.coerce(e, value.TypeJSONB()))
 }
 
-// isJSONName reports whether a type is json or jsonb, if only by a sample.
+// isJSONName reports whether a type is json or jsonb. Unlike Type.IsJSON, it includes a type that was only guessed from
+// a sample of records.
 func isJSONName(t value.Type) bool { return t.Known() && t.Kind == value.Null }
 
 func isDocument(e *expr) bool { return e.typ.IsJSON() }
@@ -78,7 +81,8 @@ func areDocuments(args ...*expr) bool {
 		!slices.ContainsFunc(args, func(e *expr) bool { return !mayBeDocument(e) })
 }
 
-// comparedAsJSON prepares the operands of a comparison with JSON. With ordered, documents become their keys.
+// comparedAsJSON prepares the operands of a comparison that involves JSON. If ordered is set and all operands are
+// documents, they are replaced with their sort keys.
 func (b *binder) comparedAsJSON(args []*expr, ordered bool) []*expr {
 	switch {
 	case !slices.ContainsFunc(args, func(e *expr) bool { return isJSONName(e.typ) }):
@@ -106,15 +110,16 @@ func (b *binder) comparedAsJSON(args []*expr, ordered bool) []*expr {
 		if e.op != opConst || !isJSONName(e.typ) || !isNumberOrBooleanText(e.val) {
 			return e
 		}
-		// In JSON, 1 and "1" differ. Only a constant takes another kind, so a call that is not folded keeps the text.
+		// In JSON, 1 and "1" differ, but compiler.coerce would convert constant text to the other operand's kind.
+		// Wrapping the constant in a call that is not folded prevents that.
 		return typed(apply("to_jsonb", e.span, e), e.typ)
 	})
 }
 
 func isField(e *expr) bool { return e.col != nil && e.col.isField() }
 
-// asScalarEquality returns an equality of documents without their keys, if its constants are strings, numbers or
-// booleans. A lookup finds the same rows for that. It returns other conditions as they are.
+// asScalarEquality strips the sort keys from an equality of documents whose constants are strings, numbers or booleans.
+// The result selects the same rows, and has the form that an index lookup recognizes. Other conditions are unchanged.
 func asScalarEquality(e *expr) *expr {
 	isOther := func(key *expr) bool {
 		return key.op != function.JSONOrder ||
@@ -183,7 +188,8 @@ func (b *binder) castDocuments(array *expr, to value.Type, at syntax.Span) *expr
 	case value.TypeJSON():
 		return b.applyTyped(function.JSONElements, to, at, array)
 	}
-	// The text of the array has that of each document, in which a string keeps its quotes.
+	// The cast goes through the text of the array, which contains the text of each document. So a JSON string keeps its
+	// quotes.
 	return b.castAt(b.arrayText(array, at), to, at)
 }
 
@@ -205,7 +211,8 @@ func (b *binder) fromDocument(e *expr, to value.Type) *expr {
 	return b.plain(e)
 }
 
-// documentArguments reads the literals that a function takes as JSON, and converts what it puts into JSON.
+// documentArguments converts the arguments of a function in place. It parses the literals that the function takes as
+// JSON, and prepares the values that the function puts into JSON.
 func (b *binder) documentArguments(op string, f function.Function, args []*expr) {
 	family := value.TypeJSONB()
 	if strings.HasPrefix(op, "json_") || strings.HasPrefix(op, function.OfJSON) || strings.HasSuffix(op, "_json") {
@@ -250,7 +257,8 @@ func (b *binder) documentItem(e *expr, family value.Type) *expr {
 	return b.applyTyped(function.JSONTime, text, e.span, b.castTo(e, text))
 }
 
-// withRowArguments marks the arguments of a call that are rows, if the function puts them into JSON.
+// withRowArguments marks the arguments that are whole rows, such as o in SELECT to_json(o) FROM orders o, so that they
+// are not resolved as columns. It applies only to the functions that build JSON.
 func withRowArguments(s scope, e *syntax.Expr) *syntax.Expr {
 	name := e.Name.Folded()
 	if e.Kind != syntax.Call || !buildsJSON(name) {
@@ -337,7 +345,8 @@ func isRow(e *expr) bool {
 	return e.op == function.JSONRow || (e.op == "case" && e.args[1].op == function.JSONRow)
 }
 
-// listAggregate binds what array_agg and json_agg do differently with arrays and rows.
+// listAggregate handles two special cases: array_agg of arrays adds a dimension, and json_agg of rows or arrays has a
+// function of its own.
 func (b *binder) listAggregate(call *expr) *expr {
 	first := call.args[0]
 	switch {

@@ -8,6 +8,13 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
+// This file binds LATERAL subqueries, which can use the columns of the tables before them:
+//
+//	FROM customers c, LATERAL (SELECT total FROM orders o WHERE o.customer = c.id ORDER BY total LIMIT 3) x
+//
+// Running the subquery for each customer would read the topic again each time. Instead, binder.correlated rewrites it
+// to compute the rows of all customers at once, with o.customer as their key, and the result is joined on that key.
+
 // lateral binds a join whose right side refers to its left side.
 func (b *binder) lateral(t *syntax.Table, visible *with) (node, scope) {
 	if t.KeepRight || t.Natural || len(t.Using) > 0 || t.Right.AsOf != nil {
@@ -26,6 +33,8 @@ func (b *binder) lateral(t *syntax.Table, visible *with) (node, scope) {
 		return n, s
 	}
 
+	// rows.present is set for an aggregate without GROUP BY. It has a row for every left row, such as a count of 0, so
+	// the join must keep the unmatched rows.
 	j := b.joinKeyed(n, rows, t.KeepLeft || rows.present != nil, t.Span)
 	j.conds = substituteAll(j.conds, c.parameters, c.values)
 	r := relation{name: t.Right.Alias.Text, outputs: b.rename(rows.outputs, t.Right.Columns)}
@@ -74,8 +83,9 @@ func isPlainValues(t *syntax.Table) bool {
 	return q.Values != nil && !hasClauses && matchesAll && !slices.ContainsFunc(slices.Concat(q.Values...), hasSubquery)
 }
 
-// lateralValues binds the usual way to turn columns into rows. It repeats each row of n, and so needs neither a join
-// nor state.
+// lateralValues binds LATERAL (VALUES (t.a), (t.b)), the usual way to turn columns into rows. It repeats each row of n
+// once for each row of VALUES, and a CASE on the number of the copy selects the cell. So it needs neither a join nor
+// state.
 func (b *binder) lateralValues(n node, s scope, t *syntax.Table) (node, scope) {
 	rows := t.Query.Values
 	b.limitColumns(t.Span, len(rows[0]))

@@ -8,7 +8,10 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
-// This file gives the members and elements of a sampled field the types of its schemas, for clients that need types.
+// A client of the PostgreSQL protocol needs the type of each result column before the first row. For a plain topic, the
+// types come from a sample of its records. This file extends that to nested values: if the sampled Avro schemas declare
+// address.zip as an int, then SELECT address.zip is an integer column. A sample can span several versions of a schema,
+// so an expression carries all of them, and gets a type that holds the values of each.
 
 // maxVersions limits the schemas that a sample keeps of one field.
 const maxVersions = 16
@@ -60,7 +63,8 @@ func (v versions) commonType() (t value.Type) {
 	return t
 }
 
-// withSchemas returns a new expression e with the schemas of its values, and with their type unless it has one.
+// withSchemas sets the schemas of e and, unless e has a type, their common type. It modifies e, which must not be
+// shared yet.
 func (b *binder) withSchemas(e *expr, schemas versions) *expr {
 	if len(schemas) == 0 {
 		return e

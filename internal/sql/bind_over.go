@@ -8,6 +8,12 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
+// This file adds the plan nodes for window functions. A ranking, such as row_number() OVER (PARTITION BY k ORDER BY t),
+// becomes a sort node with a rank column. A condition such as rank <= 3 can later become the sort's limit, so that it
+// computes only a top 3 for each key. DISTINCT ON and FETCH … WITH TIES are rankings with such a limit. Functions over
+// a frame of rows become over nodes; see bind_frame.go.
+
+// ranking binds the PARTITION BY and ORDER BY of a call as the arguments of result.
 func (b *binder) ranking(s scope, e *syntax.Expr, result *expr) *expr {
 	if e.Over == nil {
 		return b.fail(e.Name.Span, "%s needs OVER (PARTITION BY … ORDER BY …)", e.Name.Text)
@@ -38,6 +44,7 @@ func (b *binder) rankings(n node, exprs []*expr) (node, []*expr) {
 		if !e.isRanking() {
 			return nil
 		}
+		// A call that occurs twice, as in the select list and in ORDER BY, is computed once.
 		if i := slices.IndexFunc(calls, e.equal); i >= 0 {
 			return results[i]
 		}
@@ -83,7 +90,8 @@ func (b *binder) rankings(n node, exprs []*expr) (node, []*expr) {
 	return n, exprs
 }
 
-// firstRanks keeps the first rows in the order of a query, and those that tie with the last of them.
+// firstRanks implements WITH TIES. It keeps the first count rows in the query's order, and the rows that tie with the
+// last of them.
 func (b *binder) firstRanks(n node, q *syntax.Query, order []*expr, count int64, among choice) node {
 	at := q.Limit.Span
 	s := &sort{base: b.base(at), choice: among, input: n, order: each(order, b.sortable), limit: engine.End}

@@ -10,12 +10,15 @@ import (
 	"ottla.dev/ottla/internal/sys/panics"
 )
 
-// A parameter becomes a constant when its statement is bound, so its value never passes through the parser. To find
-// its type, Describe binds it as a NULL literal, and notes the type that its place demands of that.
+// This file binds the parameters of prepared statements, as in WHERE id = $1. A parameter becomes a constant when its
+// statement is bound, so its value never passes through the parser.
+//
+// A client asks for the types of the parameters before it sends values. Describe therefore binds each parameter as an
+// untyped NULL, and records the type to which the binder converts it: here, the type of id.
 
 const undefinedParameter sqlstate.Code = "42P02"
 
-// parameters are those of the statement that is being bound. $1 has the index 0.
+// parameters has the parameters of the statement that is being bound. $1 has the index 0.
 type parameters struct {
 	values []value.Value
 	types  []value.Type // may be shorter than values
@@ -24,7 +27,7 @@ type parameters struct {
 	bound      []*expr // the constant for each use
 }
 
-// Description is what a statement takes and returns.
+// Description has the types of a statement's parameters and result.
 type Description struct {
 	Params []value.Type
 	// Columns is nil if the statement returns no rows.
@@ -35,7 +38,7 @@ type Description struct {
 }
 
 // Describe returns the types of a statement's parameters, and the columns of its query. A parameter has the type in
-// Options.ParamTypes, or else the one that its first typed use demands, or else text.
+// Options.ParamTypes, or else the type that its first typed use requires, or else text.
 func Describe(ctx context.Context, s syntax.Statement, o Options) (_ Description, err error) {
 	defer panics.Recover(&err)
 	types := make([]value.Type, max(s.Params, len(o.ParamTypes)))
@@ -43,6 +46,7 @@ func Describe(ctx context.Context, s syntax.Statement, o Options) (_ Description
 	o.Warn = func(string) {} // the statement warns when it runs
 	q, b := newQuery(ctx, s, o)
 	b.params = parameters{types: types, describing: true}
+	// Keep an unused binder for the second pass. It shares the slice types, which the first pass fills.
 	blank := *b
 	outputs := q.bind(b, s)
 	for i, t := range types {
@@ -81,7 +85,8 @@ func (b *binder) param(e *syntax.Expr) *expr {
 	return bound
 }
 
-// convertParam gives a value a known type. Text is read as a literal, except that it is a string in JSON.
+// convertParam converts a value to a known type. Text is parsed like a literal, except for a JSON type, where it is a
+// JSON string.
 func convertParam(v value.Value, typ value.Type, zone value.SessionZone) (value.Value, error) {
 	if v.IsNull() || v.Kind == value.Text {
 		return readLiteralIn(v, typ, zone)
@@ -89,7 +94,8 @@ func convertParam(v value.Value, typ value.Type, zone value.SessionZone) (value.
 	return value.CastTo(v, typ.Unsized())
 }
 
-// paramValue returns a new constant.
+// paramValue returns a new constant for a parameter. Text or NULL without a type is a literal, which takes its type
+// from its context.
 func (b *binder) paramValue(v value.Value, typ value.Type, e *syntax.Expr) *expr {
 	switch {
 	case !typ.Known() && (v.IsNull() || v.Kind == value.Text):
@@ -107,7 +113,7 @@ func (b *binder) paramValue(v value.Value, typ value.Type, e *syntax.Expr) *expr
 	return bound
 }
 
-// demand notes the type of e if that is a parameter without one.
+// demand records t as the type of e, if e is a parameter that has no type yet. It has an effect only during Describe.
 func (b *binder) demand(e *expr, t value.Type) {
 	if e.param == 0 || !b.params.describing {
 		return

@@ -10,8 +10,10 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
-// Drivers follow the chains between types with WITH RECURSIVE. Like a repetition, it runs a part of the query many
-// times, so it cannot read topics.
+// This file binds the uses of WITH queries, and implements WITH RECURSIVE r AS (initial UNION step). PostgreSQL drivers
+// send such queries to follow chains of types in the system catalogs. The initial part runs once, and the step then
+// runs on the rows that the previous round has added, until a round adds none. All rows stay in memory. Each round
+// would read its tables again, so a statement that reads topics cannot use recursion.
 
 // recursion is a query in WITH that reads its own rows.
 type recursion struct {
@@ -37,6 +39,7 @@ func refersToItself(n syntax.Named) (found bool) {
 
 // namedQuery binds one use of a query in WITH.
 func (b *binder) namedQuery(w *with, at syntax.Span) plan {
+	// Inside the step, the query's own name stands for the rows of the previous round.
 	if r := w.recursion; r != nil {
 		if b.outer != r.boundIn {
 			b.fail(at, "the recursive reference to %s cannot be inside a subquery", w.Name.Text)
@@ -44,7 +47,7 @@ func (b *binder) namedQuery(w *with, at syntax.Span) plan {
 		return b.computedRows(r.outputs, at, func() ([]value.Row, error) { return r.latest, nil })
 	}
 
-	// The query sees the outer names of the place where it is defined, and not those of the place that uses it.
+	// The query sees the outer columns of the place where it is defined, and not of the place where it is used.
 	defer func(user *correlation) { b.outer = user }(b.outer)
 	b.outer = w.correlation
 	if w.Recursive && refersToItself(w.Named) {
@@ -66,11 +69,14 @@ func (b *binder) recursive(w *with, at syntax.Span) plan {
 		return plan{node: &single{}}
 	}
 	for c := b.outer; c != nil; c = c.parent {
-		if c.repeated == nil { // the parameters of a join do not reach a nested query, so hide their names
+		// An enclosing subquery that is planned as a join cannot pass its outer values to a separately run query, so
+		// their names are hidden.
+		if c.repeated == nil {
 			b.outer = nil
 		}
 	}
 
+	// The last part of the UNION is the step, and the parts before it give the initial rows.
 	last := len(q.Parts) - 1
 	first := *q
 	first.Parts = q.Parts[:last]
@@ -116,7 +122,7 @@ func (r *recursion) rows() ([]value.Row, error) {
 	}
 }
 
-// collector keeps the rows of nested queries.
+// collector is an Output that keeps copies of a nested query's rows, within a limit of memory.
 type collector struct {
 	rows      []value.Row
 	seen      map[string]bool // nil unless duplicates are dropped
@@ -153,7 +159,7 @@ func (c *collector) Write(changes []Change) error {
 	return nil
 }
 
-// computedRows returns a plan with rows that a function computes, and with new columns like those of the outputs.
+// computedRows returns a plan whose rows come from a function. Its new columns have the names and types of like.
 func (b *binder) computedRows(like []output, at syntax.Span, rows func() ([]value.Row, error)) plan {
 	n := &computed{base: b.base(at), rows: rows}
 	outputs := slices.Clone(like)
@@ -178,7 +184,8 @@ func (c *computed) prune([]*column) []*column      { return c.columns }
 func (*computed) describe(*Query) (string, []node) { return "Recursive union", nil }
 func (*computed) stored() (string, fields)         { return "computed", nil }
 
-// start replaces the one row that a run gives to each single.
+// start registers the node like a SELECT without FROM. The run sends it one empty row, which it replaces with its own
+// rows.
 func (c *computed) start(r *run, out sink) {
 	r.singles = append(r.singles, engine.FlatMap(r.env, func(_ value.Row, emit func(value.Row) error) error {
 		rows, err := c.rows()

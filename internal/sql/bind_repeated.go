@@ -10,9 +10,13 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
-// A subquery over topics becomes a join, which limits where it may appear. One over the system catalogs has its rows
-// in memory, so it simply runs again for each outer row. Clients rely on that: they put subqueries in ON, and refer
-// to the outer query from anywhere inside them.
+// This file runs subqueries over the system catalogs as nested loops. An example is SELECT (SELECT nspname FROM
+// pg_namespace n WHERE n.oid = c.relnamespace) FROM pg_class c.
+//
+// A subquery over topics is rewritten as a join, which limits where it may appear. PostgreSQL's clients exceed those
+// limits: they put subqueries in ON, and refer to the outer query from anywhere inside them. The catalogs are in
+// memory, so such a subquery simply runs again for each outer row, and its results are cached by the outer values that
+// it uses.
 
 // maxRemembered limits the bytes of the results that one repeated subquery keeps.
 const maxRemembered = 4 << 20
@@ -41,6 +45,7 @@ func (b *binder) repeatedSubquery(s scope, e *syntax.Expr) *expr {
 		return nil
 	}
 
+	// While the subquery is bound, each reference to the outer query is added to r.values; see repeatedParameter.
 	r := &repetition{ctx: b.system.ctx, kind: e.Kind, remembered: map[string]value.Value{}}
 	r.correlation = &correlation{scope: s, block: b.block, parent: b.outer}
 	r.repeated = r
@@ -63,6 +68,8 @@ func (b *binder) repeatedSubquery(s scope, e *syntax.Expr) *expr {
 	if e.Kind == syntax.ScalarQuery {
 		return b.volatile(element, e.Span, r.result, r.values...)
 	}
+
+	// ARRAY, IN, ANY and ALL all work on an array of the subquery's rows.
 	array := b.volatile(value.ArrayOf(element), e.Span, r.result, r.values...)
 	if e.Kind == syntax.ArrayQuery {
 		return array
@@ -78,12 +85,13 @@ func (b *binder) repeatedSubquery(s scope, e *syntax.Expr) *expr {
 	return b.apply(function.Quantified, e.Span, operand, array, comparison, boolean(e.All, e.Span))
 }
 
-// hasExactKeys reports whether values of two types are equal exactly if their keys are, as for OIDs and names.
+// hasExactKeys reports whether values of two types are equal exactly if value.AppendKey encodes them alike, as for OIDs
+// and names.
 func hasExactKeys(x, y value.Type) bool {
 	return x.Kind == y.Kind && (x.Kind == value.Bigint || x.Kind == value.Text) && !x.IsChar() && !y.IsChar()
 }
 
-// valueSet computes IN without comparing each pair, as long as the subquery has the same result.
+// valueSet computes IN with a hash set, which it builds again only when the subquery's result changes.
 type valueSet struct {
 	array   value.Value
 	keys    map[string]bool
@@ -125,7 +133,8 @@ func (b *binder) nestedQuery(n node, exprs []*expr, at syntax.Span) *Query {
 	result := &project{base: b.base(at), input: n.push(nil), exprs: exprs}
 	result.columns = each(exprs, result.columnFor)
 	walk(result, func(n node) {
-		if s, ok := n.(*scan); ok { // binder.sources has taken its name for a query in WITH
+		// binder.sources has mistaken this topic for a WITH query of the same name elsewhere in the statement.
+		if s, ok := n.(*scan); ok {
 			b.failAs(sqlstate.DuplicateAlias, s.span, "a query in WITH has the name of this topic; rename that query")
 		}
 	})
@@ -142,7 +151,8 @@ func (b *binder) nestedQuery(n node, exprs []*expr, at syntax.Span) *Query {
 func (r *repetition) result(parameters []value.Value) (value.Value, error) {
 	r.current = parameters
 	var key []byte
-	for c := r.correlation; c != nil; c = c.parent { // a query in WITH may read those of an enclosing subquery
+	// The cache key includes the parameters of the enclosing subqueries, because a query in WITH may read them.
+	for c := r.correlation; c != nil; c = c.parent {
 		if c.repeated != nil {
 			for _, v := range c.repeated.current {
 				key = value.Append(key, v)

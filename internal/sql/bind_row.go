@@ -8,6 +8,9 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
+// This file binds operations on row constructors. There is no row value at run time, so they are rewritten in terms of
+// their fields: (a, b) < (1, 2) becomes a < 1 OR (a = 1 AND b < 2), which also gives NULL its standard meaning.
+
 // fieldsOf returns the fields of a row, or else the expression alone.
 func fieldsOf(e *syntax.Expr) []*syntax.Expr {
 	if e.Kind == syntax.Row {
@@ -51,7 +54,7 @@ func (b *binder) compareRows(op string, at syntax.Span, x, y []*expr) *expr {
 		case "<>":
 			result = b.apply("or", at, b.apply(op, at, x[i], y[i]), result)
 		default:
-			// Only the last field may be equal for <= or >=. An earlier one decides only if it differs.
+			// op[:1] turns <= and >= into < and >, because a field before the last decides only if it differs.
 			tie := b.apply("and", at, b.apply("=", at, x[i], y[i]), result)
 			result = b.apply("or", at, b.apply(op[:1], at, x[i], y[i]), tie)
 		}
@@ -76,7 +79,8 @@ func (b *binder) overlapOfPeriods(s scope, e *syntax.Expr) *expr {
 	return result
 }
 
-// period has its bounds in order. If only one is known, that is the start.
+// period is an operand of OVERLAPS, with its bounds in ascending order. If one bound is NULL, the other bound is the
+// start.
 type period struct{ start, end *expr }
 
 // period binds two times, or a time and an interval.
@@ -97,7 +101,8 @@ func (b *binder) period(s scope, row *syntax.Expr) period {
 	return period{start: op("least", x, y), end: op("case", op("<", x, y), y, op(">=", x, y), x, null(row.Span))}
 }
 
-// distinctRow returns a value that is equal for rows that are not distinct. It is never NULL.
+// distinctRow packs the fields of count(DISTINCT (a, b)) into one value, which is equal for rows that are not distinct.
+// It is never NULL, so a row of NULLs is counted.
 func (b *binder) distinctRow(fields []*expr, at syntax.Span) *expr {
 	return apply("array", at, each(fields, func(e *expr) *expr {
 		if isDocument(e) {

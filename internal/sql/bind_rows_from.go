@@ -10,6 +10,10 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
+// This file binds functions in FROM, such as unnest(o.items) or jsonb_each(o.tags). Each function is evaluated to an
+// array, and an unnest node emits a row for each element. If the function has several columns, like the key and value
+// of jsonb_each, a projection takes each element apart. So one kind of node serves all these functions.
+
 // functionTable is a function in FROM: an unnest step, and a projection if its elements have several columns.
 type functionTable struct {
 	*unnest
@@ -24,13 +28,14 @@ func (f functionTable) node() node {
 	return f.fields
 }
 
-// keepUnmatched makes it the right side of a left join.
+// keepUnmatched makes the function the right side of a LEFT JOIN. The unnest node must test ON itself, to know whether
+// any element has matched, so the conditions are rewritten in terms of the element.
 func (f functionTable) keepUnmatched(on []*expr) {
 	f.outer = true
 	f.conds = each(on, func(e *expr) *expr { return e.substitute(f.fields.columns, f.fields.exprs) })
 }
 
-// unnest binds a function in FROM. It names a single column by the alias or, if there is a column name too, by that.
+// unnest binds a function in FROM. A single result column is named x by either AS x or AS t(x).
 func (b *binder) unnest(input node, s scope, t *syntax.Table) (functionTable, scope) {
 	u := &unnest{base: b.base(t.Span), input: input}
 	f := functionTable{u, &project{base: u.base, input: u}}
@@ -62,7 +67,9 @@ func (b *binder) unnest(input node, s scope, t *syntax.Table) (functionTable, sc
 
 	if len(columns) == 0 && len(t.Args) == 1 {
 		r.name = t.Alias.Text
-		mayHaveMembers := u.element.typ.Kind == value.Null // then alias.name is a member of the element
+		// In unnest(items) AS item, item.price must be a member of the element. The relation stays unnamed, because a
+		// table named item would take precedence.
+		mayHaveMembers := u.element.typ.Kind == value.Null
 		if len(t.Columns) == 0 && !t.Ordinality && (mayHaveMembers || name == "unnest") {
 			r.name = ""
 		}
@@ -70,7 +77,7 @@ func (b *binder) unnest(input node, s scope, t *syntax.Table) (functionTable, sc
 	return f, b.extend(s, scope{r}, t.Span)
 }
 
-// field returns a column for an item of the rows that are arrays.
+// field adds a column for the item at an index, counted from 0, of elements that are themselves arrays.
 func (f functionTable) field(index int, t value.Type) *column {
 	at := f.span
 	return f.fields.compute(typed(apply(subscriptOperator, at, ref(f.element, at), integer(int64(index)+1, at)), t))
@@ -99,6 +106,7 @@ func (b *binder) functionColumns(f functionTable, names []string, t *syntax.Tabl
 	case len(names) == 1:
 		return []output{{name: names[0], col: f.element}}
 	}
+	// Each element is a pair of a key and a value. The function's result type describes only the value.
 	last := f.element.typ
 	f.element.typ = value.Type{}
 	return []output{{name: names[0], col: f.field(0, value.TypeText())}, {name: names[1], col: f.field(1, last)}}
@@ -122,7 +130,7 @@ func (b *binder) recordMember(object *expr, name syntax.Name, to value.Type) *ex
 	return b.castTo(text, to)
 }
 
-// setCall binds a function of the table that returns rows.
+// setCall binds a set-returning function of package function, such as jsonb_array_elements.
 func (b *binder) setCall(name string, at syntax.Span, args []*expr) *expr {
 	args, row := b.inferCall(name, at, args)
 	return typed(apply(opSet, at, b.applyTyped(name, value.Type{}, at, args...)), row)

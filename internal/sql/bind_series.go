@@ -11,7 +11,9 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
-// This file binds the functions that return several rows. Each is an array, which an unnest node expands.
+// This file binds set-returning functions. An expression has only one value, so SELECT id, generate_series(1, 3) FROM t
+// first computes the array {1,2,3}, and an unnest node then repeats the row for each element. The whole array is in
+// memory, which is why maxSeries limits its length.
 
 const (
 	// opSet stands for each element of its argument, until expandSets replaces it.
@@ -54,7 +56,7 @@ func numberElements(a []value.Value) (value.Value, error) {
 	return value.ArrayFrom(objects), nil
 }
 
-// series takes a start, an end and optionally a step.
+// series binds generate_series as an array. The arguments are a start, an end and optionally a step.
 func (b *binder) series(args []*expr, at syntax.Span) *expr {
 	element := commonType(args[:2])
 	// Two literals have the common type text, and only the step shows whether they are times.
@@ -80,6 +82,7 @@ func (b *binder) series(args []*expr, at syntax.Span) *expr {
 		}
 	}
 
+	// A step of one day follows the session's calendar, in which a day may have 23 or 25 hours.
 	zone := time.UTC
 	if element.IsZoned() {
 		zone = b.zone.Location()
@@ -132,6 +135,7 @@ func (b *binder) functionRows(s scope, t *syntax.Table) (*expr, value.Type) {
 	if call.isSet() {
 		return b.checkScalar(call.args[0], "FROM"), call.typ
 	}
+	// An ordinary function in FROM has one row.
 	return b.apply("array", t.Span, b.checkScalar(call, "FROM")), call.typ
 }
 
@@ -144,8 +148,8 @@ func (b *binder) withoutSets(e *expr, clause string) *expr {
 	return e
 }
 
-// expandSets repeats the rows of n for the set-returning functions in a select list. As in PostgreSQL, several of
-// them advance together, and those that end early are NULL.
+// expandSets repeats the rows of n for the set-returning functions in a select list. As in PostgreSQL, several
+// functions advance together, and a function that ends early yields NULL.
 func (b *binder) expandSets(n node, exprs []*expr) (node, []*expr) {
 	var arrays []*expr
 	var lastType value.Type
@@ -168,6 +172,8 @@ func (b *binder) expandSets(n node, exprs []*expr) (node, []*expr) {
 	u.element = u.newColumn()
 	u.element.typ = lastType
 	element := func(*expr) *expr { return ref(u.element, at) }
+	// Several arrays are expanded by position, up to the longest. A subscript beyond the end of a shorter array is
+	// NULL.
 	if len(arrays) > 1 {
 		lengths := each(arrays, func(array *expr) *expr { return b.apply("cardinality", at, array) })
 		u.array = b.series([]*expr{integer(1, at), b.apply("greatest", at, lengths...)}, at)

@@ -6,6 +6,10 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
+// union binds a query that is not a plain SELECT: a set operation, VALUES, or a query in parentheses.
+//
+// Every set operation starts as a UNION ALL of its parts. SELECT a FROM t UNION SELECT b FROM u then removes duplicates
+// by grouping on all columns, and INTERSECT and EXCEPT count each row's occurrences in the two parts.
 func (b *binder) union(q *syntax.Query, visible *with) plan {
 	if q.Values != nil {
 		return b.values(q)
@@ -20,12 +24,14 @@ func (b *binder) union(q *syntax.Query, visible *with) plan {
 		var exprs []*expr
 		for _, o := range p.outputs {
 			exprs = append(exprs, ref(o.col, part.Span))
+			// The first part names the columns of the result.
 			if i == 0 {
 				o.col = u.newColumn()
 				outputs = append(outputs, o)
 				u.columns = append(u.columns, o.col)
 			}
 		}
+		// The * of a topic is a single column that holds the whole record, so it can only be paired with another *.
 		if !slices.EqualFunc(outputs, p.outputs, func(a, b output) bool { return a.star == b.star }) {
 			b.fail(part.Span, "each part of a %s must have the same number of columns, and * in the same places",
 				q.Operation)

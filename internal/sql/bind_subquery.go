@@ -8,6 +8,15 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
+// This file turns subqueries in expressions into joins, because a topic cannot be read again for each outer row, and a
+// materialized view must react to changes on either side. For example,
+//
+//	SELECT id FROM customers c WHERE EXISTS (SELECT 1 FROM orders o WHERE o.customer = c.id)
+//
+// joins customers with the distinct values of o.customer. correlate.go finds that key. This file reduces the subquery
+// to at most one row for each key, so that no outer row is repeated, and builds the expression for the result. The
+// outer values that a subquery uses, here c.id, are called its parameters.
+
 // opSubquery stands for a subquery until joinSubqueries replaces it. Its value is an index of binder.subqueries, and
 // its arguments are the values of the parameters, so that a grouping rewrites them like any others.
 const opSubquery = "subquery"
@@ -26,7 +35,8 @@ func (e *expr) isSubquery() bool { return e.op == opSubquery }
 type block struct {
 	from    *syntax.Table
 	visible *with
-	// required are the conjuncts of WHERE. A row for which one of them is not true can be dropped at once.
+	// required are the conjuncts of WHERE. A row that fails any of them is dropped, so a subquery that is such a
+	// conjunct can use an inner join.
 	required []*syntax.Expr
 	ofRows   []*syntax.Expr // see rowExpressions
 }
@@ -116,7 +126,7 @@ func typed(e *expr, t value.Type) *expr {
 	return e
 }
 
-// valuesOf binds a subquery that must have a number of columns.
+// valuesOf binds a subquery that must have exactly width columns.
 func (b *binder) valuesOf(sub *subquery, e *syntax.Expr, width int) *keyedRows {
 	rows := b.correlated(sub.correlation, e.Query, false)
 	switch {
@@ -133,7 +143,8 @@ func (b *binder) valuesOf(sub *subquery, e *syntax.Expr, width int) *keyedRows {
 	return rows
 }
 
-// lookUp adds a join with the rows. Unless they are required, an outer row without a match gets NULL.
+// lookUp adds a join with the rows to sub. If required is set, it is an inner join. Otherwise an outer row without a
+// match gets NULL.
 func (b *binder) lookUp(sub *subquery, rows *keyedRows, required bool, at syntax.Span) {
 	sub.joins = append(sub.joins, b.joinKeyed(nil, rows, !required, at))
 }
@@ -154,6 +165,7 @@ func (a *aggregate) keyColumns() (keys []*expr) {
 	return keys
 }
 
+// exists returns the condition that an outer row has at least one of the rows.
 func (b *binder) exists(sub *subquery, rows *keyedRows, required bool, at syntax.Span) *expr {
 	if rows.present != nil {
 		b.lookUp(sub, rows, len(rows.keys) == 0, at)
@@ -176,8 +188,8 @@ func (b *binder) exists(sub *subquery, rows *keyedRows, required bool, at syntax
 	return b.isNotNull(distinct[0])
 }
 
-// existsByExtremes returns whether the comparison of the rows is true for any of them. It then is for the lowest or
-// the highest.
+// existsByExtremes binds an EXISTS with one inequality, such as o.total > c.credit. If that holds for any row of a key,
+// it holds for the lowest or the highest total, so the join needs only these two values.
 func (b *binder) existsByExtremes(sub *subquery, rows *keyedRows, at syntax.Span) *expr {
 	inner := sub.innerOperand(rows.comparison)
 	v := rows.comparison.args[inner]
@@ -237,11 +249,13 @@ func (b *binder) compareWithAny(sub *subquery, e *syntax.Expr, op string, operan
 
 	x := operands[0]
 	var matches, hasNull *expr
-	// nullFlag is 1 if a value is NULL, 0 if none is, and NULL without rows. Unlike a count it seldom changes.
+	// nullFlag is 1 if a value is NULL, 0 if none is, and NULL without rows. Unlike a count it seldom changes, and each
+	// change updates all the outer rows that it is joined with.
 	nullFlag := func(v *expr) *expr {
 		return b.aggregateOf("max", b.apply("case", at, b.apply("is null", at, v), integer(1, at), integer(0, at)), at)
 	}
 	if op == "=" {
+		// For IN, the compared values become further keys of the join.
 		for i, operand := range operands {
 			rows.addKey(b.apply("=", at, rows.values[i], operand), 0)
 		}
@@ -254,8 +268,8 @@ func (b *binder) compareWithAny(sub *subquery, e *syntax.Expr, op string, operan
 	} else {
 		// If such a comparison is true for any value, it is for the lowest or the highest.
 		v := rows.values[0]
-		// min and max must follow the order of the comparison, which for an enum, jsonb or char is not that of the
-		// values. Equality of enums needs no order.
+		// min and max must follow the order of the comparison, which for an enum, jsonb or char differs from the order
+		// of the stored values. Equality of enums needs no order.
 		if !v.typ.IsEnum() || op != "<>" {
 			operands := b.orderable(b.compared(at, []*expr{x, v}, true))
 			x = operands[0]
@@ -276,8 +290,8 @@ func (b *binder) compareWithAny(sub *subquery, e *syntax.Expr, op string, operan
 	)
 }
 
-// joinSubqueries joins n with the subqueries in the expressions, and rewrites those to use the results. It leaves a
-// subquery whose parameters still have to be computed by a window function.
+// joinSubqueries joins n with the subqueries in the expressions, and rewrites the expressions to use the results. It
+// skips a subquery whose parameters still have to be computed by a window function.
 func (b *binder) joinSubqueries(n node, exprs []*expr) (node, []*expr) {
 	var replace func(e *expr) *expr
 	replace = func(e *expr) *expr {

@@ -9,8 +9,10 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
-// The values of enums and of char(n) are text; those of char(n) have their trailing spaces. This file converts them
-// where PostgreSQL would not treat them as text.
+// At run time, the values of enums and of char(n) are plain text, but PostgreSQL compares them differently. In the enum
+// ('low', 'high'), low sorts first, and the char(3) 'a' is stored with two trailing spaces that comparisons ignore.
+// Operators do not know types, so the binder wraps such operands: a label becomes its position in the enum, and a char
+// is trimmed, or the other operand padded.
 
 // unpadded returns a char as text, without its trailing spaces. It returns other expressions as they are.
 func (b *binder) unpadded(e *expr) *expr {
@@ -20,7 +22,7 @@ func (b *binder) unpadded(e *expr) *expr {
 	return b.applyTyped("rtrim", value.TypeText(), e.span, e)
 }
 
-// padded returns text in the form in which a char with a length has it, if it is not too long for that.
+// padded pads text with spaces to the length of a char(n). It does not shorten longer text.
 func (b *binder) padded(e *expr, to value.Type) *expr {
 	if !to.IsChar() || !to.Sized || e.typ == to || e.typ.Kind != value.Text {
 		return e
@@ -28,7 +30,7 @@ func (b *binder) padded(e *expr, to value.Type) *expr {
 	return b.applyTyped(opPadded, to, e.span, e, integer(int64(to.Precision), e.span))
 }
 
-// groupable returns an expression whose values are identical if those of e are equal.
+// groupable returns a form of e for use as a grouping key, in which equal values are identical.
 func (b *binder) groupable(e *expr) *expr {
 	if e.typ.Sized { // all values have the same length
 		return e
@@ -36,7 +38,7 @@ func (b *binder) groupable(e *expr) *expr {
 	return b.unspelled(b.unpadded(e))
 }
 
-// sortable returns an expression whose values sort as PostgreSQL sorts those of e.
+// sortable returns a form of e for use as a sort key, which gives the order that PostgreSQL has for the type of e.
 func (b *binder) sortable(e *expr) *expr {
 	if e.typ.Element().IsEnum() {
 		return b.failAs(sqlstate.FeatureNotSupported, e.span, "an array of enums cannot be ordered; cast it to text[]")
@@ -59,15 +61,15 @@ func (b *binder) position(e *expr, enum value.Type) *expr {
 	return b.applyTyped(opEnumPosition, value.TypeInteger(), e.span, e, constant(value.String(enum.String()), e.span))
 }
 
-// withoutTextParams leaves out the parameters that have no say in whether values are ordered as an enum. Clients do
-// not know the type of an enum, and send its labels as text.
+// withoutTextParams removes the text parameters from a list of operands, so that priority > $1 is still ordered as an
+// enum. Clients do not know the type of an enum, and send its labels as text.
 func withoutTextParams(values []*expr) []*expr {
 	isTextParam := func(e *expr) bool { return e.param != 0 && e.typ.Kind == value.Text }
 	return slices.DeleteFunc(slices.Clone(values), isTextParam)
 }
 
-// byPosition applies a function that selects one of its values by their order, such as max. It gets positions in
-// place of the labels of an enum.
+// byPosition applies a function that selects a value by order, such as max. For an enum, the function gets positions in
+// place of labels, and its result is converted back to a label.
 func (b *binder) byPosition(values []*expr, choose func([]*expr) *expr) *expr {
 	enum := commonType(withoutTextParams(values))
 	if !enum.IsEnum() {
@@ -77,8 +79,8 @@ func (b *binder) byPosition(values []*expr, choose func([]*expr) *expr) *expr {
 	return b.applyTyped(opEnumLabel, enum, chosen.span, chosen, constant(value.String(enum.String()), chosen.span))
 }
 
-// equatable prepares the result of compared for a test of equality. It leaves a column as it is where it can, so
-// that a join knows its keys.
+// equatable prepares the operands that binder.compared has returned for a test of equality. Where it can, it pads the
+// constants instead of trimming a column, so that the planner still recognizes the column as a key.
 func (b *binder) equatable(args []*expr) []*expr {
 	first := args[0].typ
 	differs := func(e *expr) bool { return e.typ != first && e.op != opConst }

@@ -8,7 +8,9 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
-// This file binds the names and words that stand for the current time, and the calls that are casts.
+// This file binds PostgreSQL's shorthands for times, by rewriting them: date(at) is a cast, age(at) is
+// age(current_date, at), and the literal 'yesterday' is a date in the session's time zone. Such a literal is evaluated
+// once, during planning. A materialized view would keep that day for ever, so there it is rejected in favor of now().
 
 // timeShorthand binds a call that is another way to write an expression. It returns nil for other expressions.
 func (b *binder) timeShorthand(s scope, e *syntax.Expr) *expr {
@@ -17,6 +19,7 @@ func (b *binder) timeShorthand(s scope, e *syntax.Expr) *expr {
 	}
 	switch name := e.Name.Folded(); {
 	case len(e.Args) == 0 && name == "statement_timestamp" && !b.persistent:
+		// b.now is the start of the transaction, which may be earlier than the start of this statement.
 		return typed(constant(value.Time(b.system.options.Now.UnixMilli()), e.Span), value.TypeTimestamptz())
 	case len(e.Args) == 0 && (name == "transaction_timestamp" || name == "statement_timestamp"):
 		return b.currentTime(e.Span)
@@ -30,7 +33,7 @@ func (b *binder) timeShorthand(s scope, e *syntax.Expr) *expr {
 	return nil
 }
 
-// timeWord returns the value of a literal such as 'now', 'epoch' or 'today 10:30' as a type, or nil if it is none.
+// timeWord converts a literal such as 'now', 'epoch' or 'today 10:30' to a type. It returns nil for any other literal.
 func (b *binder) timeWord(e *expr, to value.Type) *expr {
 	if to.Kind.Class() != value.Timestamp && to.Kind != value.TimeOfDay {
 		return nil

@@ -10,6 +10,13 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
+// This file binds casts and literals. As in PostgreSQL, a quoted literal has no type until it is used: in day =
+// '2026-11-01', coerce reads it as a date during planning.
+//
+// A value does not carry its full type at run time. For example, a timestamp and a timestamptz look alike, but only the
+// text of the latter has an offset. So where a cast depends on the source type, castAt chooses the operations for it
+// here.
+
 func parseType(written syntax.Type) (value.Type, error) {
 	text := written.Text
 	if len(written.Modifiers) > 0 {
@@ -40,6 +47,7 @@ func (b *binder) cast(s scope, e *syntax.Expr) *expr {
 		return b.fail(e.Args[0].Span, "syntax error at %q, after %q: expected an operator", e.Args[0].Text, e.Name.Text)
 	}
 	to := b.declaredType(*e.Type)
+	// An empty array has no type of its own, so ARRAY[]::text[] is handled before its operand is bound.
 	if isCallOf(e.Args[0], "array") && len(e.Args[0].Args) == 0 && !to.IsVector() {
 		return b.castAt(constant(value.ArrayFrom(nil), e.Span), to, e.Span)
 	}
@@ -66,8 +74,8 @@ func (b *binder) cast(s scope, e *syntax.Expr) *expr {
 	case arg.typ.Kind != value.Null && !canCast(arg.typ.Kind, to.Kind):
 		return b.failAs(sqlstate.CannotCoerce, e.Span, "cannot cast %s to %s", arg.typ, to)
 	case to.Kind == value.Bigint && to != value.TypeBigint() && !arg.only(isDeclared):
-		// A field without a schema has no range that integer could state, and released queries such as ts_ms::int
-		// rely on its 64 bits.
+		// A cast of an untyped field to int keeps 64 bits. The field has no declared range, and queries that earlier
+		// releases accept, such as ts_ms::int, rely on that.
 		to = value.TypeWidenedInteger()
 	}
 	return b.castAt(arg, to, e.Span)
@@ -85,7 +93,8 @@ func canCast(from, to value.Kind) bool {
 // isDeclared reports whether a column has a type, which may be JSON.
 func isDeclared(c *column) bool { return c.typ.Kind != value.Null || c.typ.IsJSON() }
 
-// castTo returns e cast to a type. Every value is valid JSON as it is, so a cast to json parses no text.
+// castTo returns a cast that the planner adds, as opposed to a cast in the query's text. Every value is valid JSON as
+// it is, so a cast to json parses no text.
 func (b *binder) castTo(e *expr, to value.Type) *expr {
 	cast := b.castAt(e, to, e.span)
 	if e.typ.Kind == value.Null && !e.typ.IsJSON() {
@@ -94,7 +103,8 @@ func (b *binder) castTo(e *expr, to value.Type) *expr {
 	return cast
 }
 
-// asImplicit marks the operations of a cast down to its operand.
+// asImplicit marks the operations of a cast, down to its operand, as added by the planner. A value that fails such a
+// cast gives NULL and a warning, unless the query is strict; see expr.readsRecord.
 func asImplicit(cast, operand *expr) *expr {
 	if cast == operand || len(cast.args) == 0 {
 		return cast
@@ -104,6 +114,7 @@ func asImplicit(cast, operand *expr) *expr {
 	return marked
 }
 
+// castAt returns e cast to a type, with the span that error messages quote.
 func (b *binder) castAt(e *expr, to value.Type, at syntax.Span) *expr {
 	if !to.Known() {
 		return e
@@ -130,7 +141,8 @@ func (b *binder) castAt(e *expr, to value.Type, at syntax.Span) *expr {
 	case from.IsZoned() && to.Kind == value.Text:
 		e = b.applyTyped(opZonedText, to.Unsized(), at, e)
 	case from.Kind == value.Text && isLocal && e.hasTypedInputs():
-		// PostgreSQL ignores an offset here. In a record without a schema, it is all that tells the instant.
+		// PostgreSQL ignores an offset in text that is cast to timestamp. Untyped fields are exempt, because there only
+		// the offset identifies the instant.
 		e = b.applyTyped(opLocalTime, to.Unsized(), at, e)
 	}
 	return b.applyTyped(opCast, to, at, e, constant(value.String(to.String()), at))

@@ -8,7 +8,11 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
-// usingNames returns the columns of USING, or those that the sides of a NATURAL JOIN have in common.
+// This file binds JOIN … USING and NATURAL JOIN. a JOIN b USING (id) joins on a.id = b.id, and its result has only one
+// column id, the merged column. That is a.id for a left join, b.id for a right join, and coalesce(a.id, b.id) for a
+// full join, so that it has a value in the unmatched rows too.
+
+// usingNames returns the columns of USING, or the columns that both sides of a NATURAL JOIN have.
 func (b *binder) usingNames(t *syntax.Table, sides [2]scope) (names []syntax.Name) {
 	if !t.Natural {
 		return t.Using
@@ -26,7 +30,7 @@ func (b *binder) usingNames(t *syntax.Table, sides [2]scope) (names []syntax.Nam
 	return names
 }
 
-// isNarrower reports whether t is a smaller integer than the other type, to which its values need no conversion.
+// isNarrower reports whether t is a smaller integer type than other, which must be a common type that includes t.
 func isNarrower(t, other value.Type) bool {
 	return t.Kind == value.Bigint && other.Kind == value.Bigint && t.Name != other.Name
 }
@@ -35,7 +39,7 @@ func (o output) isStar() bool   { return o.star }
 func (o output) nameOf() string { return o.name }
 
 // using adds the equalities of USING to a join. It returns the join's columns in PostgreSQL's order: the merged
-// ones, and then the others of each side. merged computes those that neither side has.
+// columns, and then the remaining columns of each side. A column that must be computed is added to merged.
 func (b *binder) using(j *join, names []syntax.Name, sides [2]scope, merged *project) (outputs []output) {
 	for i, name := range names {
 		if len(named(names[:i], name, func(n syntax.Name) string { return n.Text })) > 0 {
@@ -48,8 +52,8 @@ func (b *binder) using(j *join, names []syntax.Name, sides [2]scope, merged *pro
 		j.conds = append(j.conds, b.apply("=", name.Span, slices.Clone(operands)...))
 
 		operands, common := b.unify("USING", name.Span, operands)
-		// The merged column comes from the side whose rows the join keeps. For an inner join either will do, and
-		// the one that has the common type needs no conversion.
+		// The merged column comes from the side whose rows the join keeps. For an inner join either side will do, so a
+		// side that already has the common type is preferred.
 		e := operands[left]
 		if j.outer[right] && j.outer[left] {
 			e = b.applyTyped("coalesce", common, name.Span, operands...)
@@ -74,6 +78,7 @@ func (b *binder) using(j *join, names []syntax.Name, sides [2]scope, merged *pro
 		isMerged := func(name syntax.Name) bool { return len(named([]output{o}, name, output.nameOf)) > 0 }
 		switch {
 		case o.star:
+			// The fields of a topic are known only at run time, so the merged names are removed from each record then.
 			rest := ref(o.col, j.span)
 			for _, name := range names {
 				rest = withoutField(rest, name)

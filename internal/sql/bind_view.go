@@ -32,7 +32,8 @@ type statementText struct {
 	references []Reference
 }
 
-// binderOf returns a binder that can report the faults of a statement. newQuery adds what planning needs.
+// binderOf returns a binder that can only check a statement and report errors with positions. newQuery completes it for
+// planning.
 func binderOf(s syntax.Statement) *binder {
 	return &binder{statementText: &statementText{source: s.Source, end: s.End}}
 }

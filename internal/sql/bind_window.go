@@ -9,7 +9,12 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
-// maxOverlap limits the hopping windows that contain one row.
+// This file binds the time windows in FROM. TUMBLE(orders, at, INTERVAL '1 minute') has the rows of orders with two
+// more columns: a row at 12:00:20 gets the window_start 12:00 and the window_end 12:01. HOP has overlapping windows,
+// and SESSION has windows that end after a gap without rows. window.go runs them; functions with OVER are in
+// bind_frame.go.
+
+// maxOverlap limits the number of hopping windows that contain one row, because the row is repeated for each.
 const maxOverlap = 10000
 
 func (b *binder) window(t *syntax.Table, visible *with) (node, relation) {
@@ -27,6 +32,7 @@ func (b *binder) window(t *syntax.Table, visible *with) (node, relation) {
 	}
 
 	w := &window{base: b.base(t.Span), input: input, session: kind == "SESSION", time: b.scalar(s, t.Args[0], kind)}
+	// TUMBLE and SESSION have one length, which serves as both the slide and the size.
 	w.slide = b.length(t.Args[1])
 	w.size = b.length(t.Args[lengths])
 	if w.size/w.slide > maxOverlap {

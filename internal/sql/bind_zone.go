@@ -8,9 +8,12 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
-// This file applies the session's time zone. An operation that depends on it gets the zone as a constant argument, so a
-// stored plan keeps the zone of the session that made it. In UTC, instants and local times are the same numbers, and
-// a plan needs none of this.
+// This file applies the session's time zone. After SET TIME ZONE 'Asia/Tokyo', date_trunc('day', at) must return
+// midnight in Tokyo. The binder replaces such a call with a zoned variant, which takes the zone as a constant argument.
+// So the stored plan of a view keeps the zone of the session that created it.
+//
+// An instant is a timestamptz, and a local time is a date or a timestamp without a zone. In UTC both are the same
+// numbers, so a plan needs no conversions.
 
 func (b *binder) zoneName(at syntax.Span) *expr { return constant(value.String(b.zone.PlanName()), at) }
 
@@ -25,7 +28,7 @@ func (b *binder) zonedCast(e *expr, to value.Type, at syntax.Span) *expr {
 	return b.applyTyped(function.ZonedCast, to, at, e, name(e.typ), name(to), b.zoneName(at))
 }
 
-// isLocalTime reports whether a type is date or timestamp without time zone, or an array of those.
+// isLocalTime reports whether a type is date or timestamp without time zone, or an array of either.
 func isLocalTime(t value.Type) bool {
 	if t.Kind == value.Array {
 		t = t.Element()
@@ -87,7 +90,8 @@ func (b *binder) inZone(op string, at syntax.Span, args []*expr) (string, []*exp
 	return op, args
 }
 
-// asksForZone reports whether a call may show the zone itself, which only its zoned variant knows.
+// asksForZone reports whether the result of a call may contain the zone itself, as with to_char(at, 'TZ'). Such a call
+// needs its zoned variant even in UTC.
 func asksForZone(op string, args []*expr) bool {
 	setting, hasOne := map[string]int{"extract": 0, "date_part": 0, "to_char": 1}[op]
 	if !hasOne {
@@ -130,8 +134,9 @@ func dependsOnZone(op string, args []*expr) bool {
 	return false
 }
 
-// movesOnCalendar reports whether e may be an interval with days or months, and time an instant. A fixed length is the
-// same in every zone, and stays a plain sum, in which the planner finds the bounds of joins.
+// movesOnCalendar reports whether e may be an interval with days or months, and time an instant. The length of a day
+// depends on the zone. Adding a fixed length, such as 5 minutes, stays a plain sum, which join.findInterval can
+// recognize as a time bound.
 func movesOnCalendar(e, time *expr) bool {
 	if !time.typ.IsZoned() && time.typ.Kind != value.Null {
 		return false
