@@ -50,9 +50,10 @@ func (l *Log) durableLocked() model.Offset { return max(l.sync.synced, l.journal
 const typicalWrites = 8
 
 // journalSize adds the pending write to the log's average write size, and returns the size to compare with the
-// journal's limit. That is at least the average, so that one small write in a series of directly synced writes is
-// synced directly too. Each switch away from the journal costs a mark file (invariant J6), and the entry would have to
-// wait for the sync of the write before it anyway (invariant J3).
+// journal's limit. The result is at least the average. The average is capped at usualLimit, so it changes the outcome
+// only under lowLimit: a 1 KB write in a series of directly synced 16 KB writes is then synced directly too. A switch
+// away from the journal can cost a mark file (invariant J6), and the entry would have to wait for the sync of the write
+// before it anyway (invariant J3).
 func (w *writer) journalSize() int64 {
 	w.typical += (min(w.bytes, usualLimit) - w.typical) / typicalWrites
 	return max(w.bytes, w.typical)

@@ -15,9 +15,9 @@ import (
 
 // Compaction replaces several segments with one, in steps (cleanswap.go). If the node crashes in between, a log's
 // directory may contain 0.log, 100.log and also 0.log.swap, which covers the same offsets. Before recovery lists the
-// segments, this file brings the directory to the state before or after such an operation. The suffix decides which:
-// output named .cleaned may be incomplete and is removed, while output named .swap was synced and committed, and
-// replaces its source segments.
+// segments, this file brings the directory to the state before or after such an operation. The suffixes decide which.
+// If any file of the output is still named .cleaned, the compaction was not committed, and the whole output is removed.
+// Otherwise the .swap files replace their source segments.
 
 // leftovers deals with the files that a crash has left in a log's directory. It runs before the log has any
 // state, on the goroutine that opens the log, and so needs no lock.

@@ -143,7 +143,8 @@ var recoveryTable = [...]row{
 	// A restart must not make an incomplete log complete.
 	{"log ends below a reported loss", evidence.endsBelowReported, salvageHole, evidence.upToLastKnown},
 
-	// A restore from a backup left the gap. The empty batches on both sides show that nothing is missing.
+	// The offsets were skipped on purpose, for example by a restore from a backup (leap.go). The empty batches on both
+	// sides show that nothing is missing.
 	{"gap is a leap", evidence.gapIsLeap, accept, nil},
 	// The log rolled to keep relative offsets from overflowing.
 	{"gap is too wide for a segment", evidence.gapIsWide, accept, nil},

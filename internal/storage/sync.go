@@ -213,8 +213,9 @@ func (l *Log) runSync() {
 	start := time.Now()
 	err := l.disk.Failed()
 	if err == nil {
-		// A full disk or a removed partition directory only postpones the job. Any other error fails the log directory
-		// for good, because a repeated fdatasync can succeed although the data is lost (invariant D4).
+		// The job is only postponed if there is no space for the leader epoch checkpoint, or if the partition's
+		// directory was removed. Any other error, even ENOSPC from a segment's sync, fails the log directory for good,
+		// because a repeated fdatasync can succeed although the data is lost (invariant D4).
 		if err = l.runJob(job); errors.Is(err, ErrFull) {
 			l.postpone(job, err)
 			l.jobs.RUnlock()

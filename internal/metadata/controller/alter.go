@@ -296,8 +296,8 @@ func (c *Controller) electOne(
 			listed(p.Replicas),
 		)
 	}
-	// The partition had no usable leader, and another replica has won. Keep that election, but report that the request
-	// did not get its way.
+	// The partition had no usable leader, and another replica has won. Keep that election, but report that the
+	// preferred leader was not elected.
 	if kind == preferred && g.leader != p.Replicas[0] {
 		return r, reject(
 			kerr.PreferredLeaderNotAvailable,

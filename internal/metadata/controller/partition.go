@@ -13,9 +13,10 @@ import (
 // This file elects partition leaders. Fencing, AlterPartition, ElectLeaders and reassignments all go through the type
 // change, so they share one rule for which replica may lead without losing committed records.
 //
-// That is a member of the ISR or, if the ISR is empty, an eligible leader replica (ELR, KIP-966). Say
+// Such a replica is a member of the ISR or, if the ISR is empty, an eligible leader replica (ELR, KIP-966). Say
 // min.insync.replicas is 2 and the ISR shrinks from [1 2] to [1]. The high watermark stops, so broker 2 still has every
-// committed record, and it enters the ELR. If broker 1 then fails too, broker 2 can be elected safely when it returns.
+// committed record, and it enters the ELR. If broker 1 then fails too, broker 2 can be elected safely when it returns,
+// unless it may have lost records in a restart (restart.go).
 
 // election is the type of a leader election.
 type election int8

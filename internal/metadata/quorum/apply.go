@@ -140,7 +140,6 @@ func (q *Quorum) appendMeta(ctx context.Context, data []byte, epoch model.Epoch)
 				return err
 			}
 		}
-		// A crash can leave the first batches of an entry in the metadata log. The whole entry is then applied again.
 		if next <= have {
 			from = at
 			continue

@@ -200,7 +200,8 @@ func (s *dirCheck) readMetadata() (err error) {
 		s.kafka = true
 		return nil
 	}
-	// The metadata log is synced only at a clean stop, so a torn or missing end is normal after a crash.
+	// Appends to the metadata log do not wait for a sync, so a torn or missing end is normal after a crash. Only a
+	// clean stop records where the log must end.
 	if f := s.meta.damage; f != nil && !f.torn || max(s.meta.end, st.snapshot.End) < st.synced.closed {
 		s.addFinding(metadataKind, f, "the metadata log ends at offset %d, but was closed at %d",
 			s.meta.end, st.synced.closed)

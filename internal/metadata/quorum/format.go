@@ -123,8 +123,8 @@ func Recover(fsys vfs.FS, metaDir string, self Voter, commit bool) (out Recovere
 	if out.Term, err = q.rlog.Term(q.rlog.last); err != nil || !commit {
 		return out, err
 	}
-	// Date the membership at the last entry. Applying the rest of the log then skips any membership change in it, which
-	// would bring the lost voters back.
+	// Record the new membership as if the last entry had set it. Applying the rest of the log then skips all its
+	// membership changes, which could otherwise bring the lost voters back.
 	st.members = members{voters: []Voter{self}, changed: q.rlog.last}
 	st.term = st.term + epochLeap
 	st.vote = 0

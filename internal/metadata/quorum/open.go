@@ -257,8 +257,8 @@ func (q *Quorum) load(st *state) error {
 		)
 	}
 	c.applied = applied
-	// The stored commit index is not synced, so it can lag. Raise it to cover the metadata log, which contains only
-	// committed entries.
+	// The stored commit index is synced only after a delay (stateSyncDelay), so it can lag. Raise it to cover the
+	// metadata log, which contains only committed entries.
 	st.commit = min(max(st.commit, applied.index), q.rlog.last)
 	if n := len(q.rlog.terms); n > 0 {
 		st.term = max(st.term, q.rlog.terms[n-1].term)
@@ -380,8 +380,7 @@ func (q *Quorum) scanRaft(st *state) (applied position, dataEnd model.Offset, er
 				return fmt.Errorf("raft entry %d: %w", e.GetIndex(), err)
 			}
 			dataEnd = max(dataEnd, end)
-			// An entry that the metadata log has only in part does not count as applied. appendMeta later skips the
-			// batches that are already there.
+			// An entry that the metadata log has only in part does not count as applied.
 			if end <= q.core.end && e.GetIndex() > applied.index {
 				applied = position{e.GetIndex(), e.GetTerm()}
 			}

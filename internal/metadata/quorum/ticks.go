@@ -13,8 +13,9 @@ import (
 // up, Raft has seen almost no time pass, and would let it lead for up to two more election timeouts. It would meanwhile
 // confirm to brokers that their stale metadata is current (link.Lease).
 //
-// The loop therefore delivers a leader's missed ticks before anything else, which makes it step down. Until the loop
-// runs, Quorum.Status stops reporting the leadership by the clock.
+// The loop therefore delivers a leader's missed ticks before anything else, which makes it step down. Quorum.Status may
+// be called before the loop runs again, so it checks the clock itself, and reports no leader once the leader's last
+// tick is two election timeouts old.
 
 // checkQuorumTicks is the number of ticks within which a leader that hears from no majority steps down.
 const checkQuorumTicks = 2 * electionTicks
