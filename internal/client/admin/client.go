@@ -10,6 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
+const defaultTimeout = 15 * time.Second
+
 // Options configures a Client.
 type Options struct {
 	// Timeout limits each step of an operation, such as reading the cluster state or describing
@@ -44,7 +46,7 @@ func New(cl *kgo.Client, opts Options) *Client {
 	return &Client{
 		cl:       cl,
 		adm:      kadm.NewClient(cl),
-		timeout:  cmp.Or(opts.Timeout, 15*time.Second),
+		timeout:  cmp.Or(opts.Timeout, defaultTimeout),
 		annotate: opts.Annotate,
 		repeats:  opts.Repeats,
 	}

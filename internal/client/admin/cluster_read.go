@@ -76,51 +76,6 @@ func (c *Client) readCluster(ctx context.Context, source kmsg.Requestor, avoid [
 	return s, s.addPartitions(meta, minISR, moves)
 }
 
-// ReadMetadata returns the live brokers and all topics. It bypasses the client's cache, from which kadm
-// would also list the errors of topics that other callers of the client have asked for.
-func ReadMetadata(ctx context.Context, cl kmsg.Requestor) (kadm.Metadata, error) {
-	resp, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, cl)
-	if err != nil {
-		return kadm.Metadata{}, err
-	}
-	meta := kadm.Metadata{
-		Cluster:    ptr.Deref(resp.ClusterID),
-		Controller: resp.ControllerID,
-		Topics:     kadm.TopicDetails{},
-	}
-	for _, b := range resp.Brokers {
-		meta.Brokers = append(meta.Brokers, kadm.BrokerDetail{
-			NodeID: b.NodeID,
-			Host:   b.Host,
-			Port:   b.Port,
-			Rack:   b.Rack,
-		})
-	}
-	for _, t := range resp.Topics {
-		d := kadm.TopicDetail{
-			Topic:      ptr.Deref(t.Topic),
-			ID:         t.TopicID,
-			IsInternal: t.IsInternal,
-			Partitions: kadm.PartitionDetails{},
-			Err:        kerr.ErrorForCode(t.ErrorCode),
-		}
-		for _, p := range t.Partitions {
-			d.Partitions[p.Partition] = kadm.PartitionDetail{
-				Topic:           d.Topic,
-				Partition:       p.Partition,
-				Leader:          p.Leader,
-				LeaderEpoch:     p.LeaderEpoch,
-				Replicas:        p.Replicas,
-				ISR:             p.ISR,
-				OfflineReplicas: p.OfflineReplicas,
-				Err:             kerr.ErrorForCode(p.ErrorCode),
-			}
-		}
-		meta.Topics[d.Topic] = d
-	}
-	return meta, nil
-}
-
 // listReassignments lists all running reassignments. It builds the request itself, because kadm
 // sends no request for an empty set of topics.
 func listReassignments(ctx context.Context, cl kmsg.Requestor) (
@@ -220,35 +175,21 @@ func (s *Cluster) addPartitions(
 // minISRs returns the min.insync.replicas of each topic. With an error, it returns the values that it could read.
 func minISRs(ctx context.Context, cl kmsg.Requestor, topics []string) (map[string]int, error) {
 	const key = "min.insync.replicas"
-	out := make(map[string]int)
-	if len(topics) == 0 {
-		return out, nil
-	}
-	req := kmsg.NewPtrDescribeConfigsRequest()
-	for _, topic := range topics {
-		req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{
-			ResourceType: kmsg.ConfigResourceTypeTopic,
-			ResourceName: topic,
-			ConfigNames:  []string{key},
-		})
-	}
-	resp, err := req.RequestWith(ctx, cl)
+	described, err := Configs(ctx, cl, ConfigQuery{Keys: []string{key}},
+		Resources(kmsg.ConfigResourceTypeTopic, topics)...)
 	if err != nil {
 		return nil, fmt.Errorf("reading %s: %w", key, err)
 	}
-	var failed error
-	for _, r := range resp.Resources {
-		err := ResponseError(r.ErrorCode, r.ErrorMessage)
-		if err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) { // it may have been deleted since it was listed
-			failed = cmp.Or(failed, fmt.Errorf("reading %s of topic %s: %w", key, r.ResourceName, err))
+	out := make(map[string]int)
+	for _, r := range described {
+		if r.Err != nil && !errors.Is(r.Err, kerr.UnknownTopicOrPartition) { // it may have been deleted since it was listed
+			err = cmp.Or(err, fmt.Errorf("reading %s of topic %s: %w", key, r.Name, r.Err))
 		}
-		for _, c := range r.Configs {
-			if c.Name == key && c.Value != nil {
-				out[r.ResourceName], _ = strconv.Atoi(*c.Value)
-			}
+		if n, invalid := strconv.Atoi(r.Values()[key]); invalid == nil {
+			out[r.Name] = n
 		}
 	}
-	return out, failed
+	return out, err
 }
 
 // readTasks reads each live broker's rebalance task and replication factor properties from its
@@ -257,6 +198,7 @@ func (s *Cluster) readTasks(ctx context.Context, adm *kadm.Client, ids []int32) 
 	if len(ids) == 0 {
 		return nil
 	}
+	// Unlike Configs, kadm returns the error of every broker that does not respond.
 	configs, err := Retry(ctx, func() (kadm.ResourceConfigs, error) { return adm.DescribeBrokerConfigs(ctx, ids...) })
 	var shard *kadm.ShardErrors
 	if err != nil && !errors.As(err, &shard) && !errclass.Denied(err) {

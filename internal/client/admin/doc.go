@@ -20,6 +20,15 @@
 // function then polls until they complete, and reports progress through a callback. Cancelling
 // its context stops the polling, not the moves.
 //
+// Configs, AlterConfigs, CreateTopics and Topics are the basic calls. They take any kmsg.Requestor, such as a Kafka
+// client or one of its brokers, and share these rules:
+//
+//   - Each named resource gets a result. If the response omits the resource, its error is ErrNoResult.
+//   - An error has the broker's message as its text, if there is one, and wraps the kerr error of its code.
+//   - Configs and AlterConfigs retry a transient error until the context's deadline is near, and not at all without a
+//     deadline or through Once. A missing topic and a denial are not transient. CreateTopics is not safe to repeat,
+//     and the error codes of Topics are its result, so these two do not retry.
+//
 // A Client is safe for concurrent use. Results are snapshots, which the package never modifies
 // after returning them.
 package admin

@@ -205,28 +205,20 @@ func ReadIntegrity(
 
 // partitionMetadata returns a partition's current metadata and the ids of the live brokers.
 func partitionMetadata(ctx context.Context, cl *kgo.Client, tp model.TopicPartition) (
-	p kmsg.MetadataResponseTopicPartition, live []int32, err error,
+	p kadm.PartitionDetail, live []int32, err error,
 ) {
-	req := kmsg.NewPtrMetadataRequest()
-	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &tp.Topic}}
-	resp, err := req.RequestWith(ctx, cl)
+	meta, err := ReadMetadata(ctx, cl, tp.Topic)
 	if err != nil {
 		return p, nil, err
 	}
-	for _, b := range resp.Brokers {
-		live = append(live, b.NodeID)
+	if err := meta.Topics[tp.Topic].Err; err != nil {
+		return p, nil, TopicError(tp.Topic, err)
 	}
-	for _, t := range resp.Topics {
-		if err := kerr.ErrorForCode(t.ErrorCode); err != nil {
-			return p, nil, TopicError(tp.Topic, err)
-		}
-		for _, p := range t.Partitions {
-			if p.Partition == tp.Partition {
-				return p, live, nil
-			}
-		}
+	p, ok := meta.Topics[tp.Topic].Partitions[tp.Partition]
+	if !ok {
+		return p, nil, fmt.Errorf("topic %s has no partition %d", tp.Topic, tp.Partition)
 	}
-	return p, nil, fmt.Errorf("topic %s has no partition %d", tp.Topic, tp.Partition)
+	return p, meta.Brokers.NodeIDs(), nil
 }
 
 // makeLeader requests that a replica accept its data loss, and triggers an unclean election if the

@@ -14,7 +14,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/metadata/balance"
-	"ottla.dev/ottla/internal/metadata/image"
 )
 
 // SetThrottle limits the plan's moves, also those that are running, to rate bytes per second and broker. It
@@ -87,9 +86,7 @@ func (c *Client) extendLists(
 			topics = append(topics, t.Resource)
 		}
 	}
-	described, err := Retry(ctx, func() (kadm.ResourceConfigs, error) {
-		return c.adm.DescribeTopicConfigs(ctx, topics...)
-	})
+	described, err := Configs(ctx, c.cl, ConfigQuery{}, Resources(kmsg.ConfigResourceTypeTopic, topics)...)
 	if err != nil {
 		return nil, err
 	}
@@ -98,9 +95,9 @@ func (c *Client) extendLists(
 		if topic.Err != nil {
 			return nil, TopicError(topic.Name, topic.Err)
 		}
-		for _, config := range topic.Configs {
-			t := balance.Throttle{Resource: topic.Name, Key: config.Key}
-			entries := strings.Fields(strings.ReplaceAll(config.MaybeValue(), ",", " "))
+		for key, value := range topic.Values() {
+			t := balance.Throttle{Resource: topic.Name, Key: key}
+			entries := strings.Fields(strings.ReplaceAll(value, ",", " "))
 			if lists[t] == nil || slices.Contains(entries, "*") {
 				continue
 			}
@@ -114,34 +111,18 @@ func (c *Client) extendLists(
 
 // alterThrottles sets configs, and deletes those whose value is nil.
 func (c *Client) alterThrottles(ctx context.Context, values map[balance.Throttle]*string) error {
-	if len(values) == 0 {
-		return nil
-	}
-	changes := map[image.ConfigResource][]kmsg.IncrementalAlterConfigsRequestResourceConfig{}
+	changes := ConfigChanges{}
 	for t, value := range values {
-		change := kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: t.Key, Value: value}
-		if value == nil {
-			change.Op = kmsg.IncrementalAlterConfigOpDelete
-		}
 		res, _ := t.ConfigResource()
-		changes[res] = append(changes[res], change)
+		changes.Set(Resource{kmsg.ConfigResourceType(res.Type), res.Name}, t.Key, value)
 	}
-	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
-	for res, configs := range changes {
-		req.Resources = append(req.Resources, kmsg.IncrementalAlterConfigsRequestResource{
-			ResourceType: kmsg.ConfigResourceType(res.Type),
-			ResourceName: res.Name,
-			Configs:      configs,
-		})
-	}
-	resp, err := Retry(ctx, func() (*kmsg.IncrementalAlterConfigsResponse, error) { return req.RequestWith(ctx, c.cl) })
+	results, err := AlterConfigs(ctx, c.cl, AlterOptions{}, changes)
 	if err != nil {
 		return err
 	}
-	for _, r := range resp.Resources {
-		err := ResponseError(r.ErrorCode, r.ErrorMessage)
+	for r, err := range results {
 		if err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) { // a deleted topic needs no throttle
-			return fmt.Errorf("%s %s: %w", strings.ToLower(r.ResourceType.String()), r.ResourceName, err)
+			return fmt.Errorf("%s %s: %w", strings.ToLower(r.Type.String()), r.Name, err)
 		}
 	}
 	return nil

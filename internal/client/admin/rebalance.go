@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/balance"
 	"ottla.dev/ottla/internal/text/human"
@@ -93,19 +94,24 @@ func (c *Client) StartRebalance(ctx context.Context, plan *Rebalance) error {
 	if len(plan.Brokers) == 0 {
 		return ArgumentError{errors.New("the rebalance plan has no brokers")}
 	}
-	set := []kadm.AlterConfig{{Op: kadm.SetConfig, Name: balance.TaskKey, Value: new(string(plan.Task))}}
-	resp, err := Retry(ctx, func() (kadm.AlterConfigsResponses, error) {
-		return c.adm.AlterBrokerConfigs(ctx, set, plan.Brokers...)
-	})
+	results, err := AlterConfigs(ctx, c.cl, AlterOptions{}, taskChanges(plan.Brokers, string(plan.Task)))
 	if err != nil {
 		return err
 	}
-	for _, r := range resp {
-		if r.Err != nil {
-			return fmt.Errorf("broker %s: %w", r.Name, WithMessage(r.Err, r.ErrMessage))
+	for _, id := range plan.Brokers {
+		if err := results[BrokerResource(id)]; err != nil {
+			return fmt.Errorf("broker %d: %w", id, err)
 		}
 	}
 	return nil
+}
+
+func taskChanges(brokers []int32, task string) ConfigChanges {
+	changes := ConfigChanges{}
+	for _, id := range brokers {
+		changes[BrokerResource(id)] = []kadm.AlterConfig{{Name: balance.TaskKey, Value: &task}}
+	}
+	return changes
 }
 
 // AwaitRebalance waits until the controller has no more moves to make. It returns the number of
@@ -236,23 +242,17 @@ func (s *Cluster) OrphansWithout(id int32) error {
 // config, whereas Ottla rejects the value.
 func (c *Client) checkOttla(ctx context.Context, s *Cluster) error {
 	live := s.liveBrokers()
-	probe := []kadm.AlterConfig{{Op: kadm.SetConfig, Name: balance.TaskKey, Value: new("?")}}
-	resp, err := Retry(ctx, func() (kadm.AlterConfigsResponses, error) {
-		return c.adm.ValidateAlterBrokerConfigs(ctx, probe, live...)
-	})
+	results, err := AlterConfigs(ctx, c.cl, AlterOptions{ValidateOnly: true}, taskChanges(live, "?"))
 	if err != nil {
 		return err
 	}
-	for _, r := range resp {
-		if r.Err == nil {
-			return fmt.Errorf(
-				"broker %s is not an Ottla broker, so this cluster does not support automatic rebalancing; "+
-					"use `ottla cluster reassign`, which works with any Kafka cluster",
-				r.Name,
-			)
-		}
-		if !errors.Is(r.Err, kerr.InvalidConfig) && !errors.Is(r.Err, kerr.InvalidRequest) {
-			return fmt.Errorf("broker %s: %w", r.Name, WithMessage(r.Err, r.ErrMessage))
+	for _, id := range live {
+		switch err := results[BrokerResource(id)]; {
+		case err == nil:
+			return fmt.Errorf("broker %d is not an Ottla broker, so this cluster does not support automatic "+
+				"rebalancing; use `ottla cluster reassign`, which works with any Kafka cluster", id)
+		case !errclass.Is(err, kerr.InvalidConfig, kerr.InvalidRequest):
+			return fmt.Errorf("broker %d: %w", id, err)
 		}
 	}
 	return nil

@@ -15,19 +15,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/client/errclass"
+	"ottla.dev/ottla/internal/sys/ptr"
 )
 
 // A repeated request that creates something gets the same error whether its first copy or another client has created
 // it. The functions in this file take that error, and drop it only if what exists is what was requested.
-
-// TopicSpec is what a request has specified of a topic.
-type TopicSpec struct {
-	Name              string
-	Partitions        int32     // not positive for the default
-	ReplicationFactor int16     // likewise
-	Assignment        [][]int32 // the replicas by partition; nil for any
-	Configs           map[string]*string
-}
 
 // ConfirmTopic returns the outcome of a CreateTopics request that has ended with err.
 func (c *Client) ConfirmTopic(ctx context.Context, want TopicSpec, err error) error {
@@ -66,7 +58,7 @@ func (c *Client) ConfirmPartitions(ctx context.Context, want TopicSpec, err erro
 func (c *Client) comparePartitions(ctx context.Context, want TopicSpec, atLeast int) error {
 	have, err := retryWhile(ctx,
 		func() (kadm.TopicDetail, error) {
-			topics, err := c.adm.ListTopicsWithInternal(ctx, want.Name)
+			topics, err := Topics(ctx, c.cl, want.Name)
 			return topics[want.Name], cmp.Or(err, topics[want.Name].Err)
 		},
 		func(have kadm.TopicDetail, err error) bool {
@@ -91,14 +83,10 @@ func (c *Client) comparePartitions(ctx context.Context, want TopicSpec, atLeast 
 
 func (c *Client) compareConfigs(ctx context.Context, want TopicSpec) error {
 	have, err := retryWhile(ctx,
-		func() (kadm.ResourceConfig, error) {
-			all, err := c.adm.DescribeTopicConfigs(ctx, want.Name)
-			if err != nil || len(all) != 1 {
-				return kadm.ResourceConfig{}, cmp.Or(err, ErrNoResult)
-			}
-			return all[0], all[0].Err
+		func() (ResourceConfigs, error) {
+			return ConfigsOf(ctx, Once(c.cl), ConfigQuery{}, TopicResource(want.Name))
 		},
-		func(_ kadm.ResourceConfig, err error) bool { return isPending(err) })
+		func(_ ResourceConfigs, err error) bool { return isPending(err) })
 	if errclass.Denied(err) && len(want.Configs) == 0 { // creating a topic does not require DescribeConfigs
 		return nil
 	}
@@ -106,14 +94,14 @@ func (c *Client) compareConfigs(ctx context.Context, want TopicSpec) error {
 		return fmt.Errorf("its configs cannot be compared with the request, whose first response was lost: %w", err)
 	}
 	missing := maps.Clone(want.Configs)
-	for _, config := range have.Configs {
+	for _, config := range have.Entries {
 		if config.Source != kmsg.ConfigSourceDynamicTopicConfig {
 			continue
 		}
-		if value := want.Configs[config.Key]; value == nil || !sameValue(config.MaybeValue(), *value) {
-			return fmt.Errorf("it has %s=%s", config.Key, config.MaybeValue())
+		if value := want.Configs[config.Name]; value == nil || !sameValue(ptr.Deref(config.Value), *value) {
+			return fmt.Errorf("it has %s=%s", config.Name, ptr.Deref(config.Value))
 		}
-		delete(missing, config.Key)
+		delete(missing, config.Name)
 	}
 	if len(missing) > 0 {
 		return fmt.Errorf("it does not set %s", slices.Sorted(maps.Keys(missing))[0])

@@ -63,7 +63,19 @@ func retryWhile[T any](ctx context.Context, attempt func() (T, error), again fun
 }
 
 // Retrying returns a Requestor that sends requests through r with Retry.
-func Retrying(r kmsg.Requestor) kmsg.Requestor { return retrying{r} }
+func Retrying(r kmsg.Requestor) kmsg.Requestor {
+	switch r.(type) {
+	case retrying, once:
+		return r
+	}
+	return retrying{r}
+}
+
+// Once returns a Requestor that Retrying leaves unchanged. It is for a caller that has its own loop of attempts, or
+// that would rather do without a result than wait for it.
+func Once(r kmsg.Requestor) kmsg.Requestor { return once{r} }
+
+type once struct{ kmsg.Requestor }
 
 type retrying struct{ kmsg.Requestor }
 

@@ -15,7 +15,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/model"
-	"ottla.dev/ottla/internal/sys/ptr"
 )
 
 // A share group (KIP-932) has no committed offsets. Its start offset, below which it has finished
@@ -276,18 +275,9 @@ func (c *Client) ShareGroupFinished(ctx context.Context, group, topic string) (b
 	return seen, nil
 }
 
-// configValues returns the effective configs of a resource, or nil if they cannot be read.
+// configValues returns the effective configs of a resource, or none if they cannot be read.
 func (c *Client) configValues(ctx context.Context, kind kmsg.ConfigResourceType, name string) map[string]string {
-	resp, err := (&kmsg.DescribeConfigsRequest{
-		Resources: []kmsg.DescribeConfigsRequestResource{{ResourceType: kind, ResourceName: name}},
-	}).RequestWith(ctx, c.cl)
-	if err != nil || len(resp.Resources) != 1 || resp.Resources[0].ErrorCode != 0 {
-		return nil
-	}
-	values := map[string]string{}
-	for _, e := range resp.Resources[0].Configs {
-		values[e.Name] = ptr.Deref(e.Value)
-	}
+	values, _ := ConfigValues(ctx, Once(c.cl), Resource{kind, name}) // a hint is not worth a wait
 	return values
 }
 

@@ -113,30 +113,17 @@ type topicConfig struct {
 // retentionConfigs returns the configs that decide which records are kept, for the topics whose configs
 // can be read.
 func (c *Client) retentionConfigs(ctx context.Context, topics ...string) map[string]topicConfigs {
-	req := kmsg.NewPtrDescribeConfigsRequest()
-	req.IncludeSynonyms = true
-	for _, topic := range c.Permitted(ctx, kmsg.ACLOperationDescribeConfigs, topics) {
-		req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{
-			ResourceType: kmsg.ConfigResourceTypeTopic,
-			ResourceName: topic,
-			ConfigNames:  []string{cleanupPolicy, retentionMs, retentionBytes},
-		})
-	}
-	if len(req.Resources) == 0 {
-		return nil
-	}
-	resp, err := req.RequestWith(ctx, c.cl)
-	if err != nil {
-		return nil
-	}
+	permitted := Resources(kmsg.ConfigResourceTypeTopic, c.Permitted(ctx, kmsg.ACLOperationDescribeConfigs, topics))
+	query := ConfigQuery{Keys: []string{cleanupPolicy, retentionMs, retentionBytes}, Synonyms: true}
+	described, _ := Configs(ctx, c.cl, query, permitted...)
 	all := map[string]topicConfigs{}
-	for _, r := range resp.Resources {
-		if r.ErrorCode != 0 {
+	for _, r := range described {
+		if r.Err != nil {
 			continue
 		}
-		all[r.ResourceName] = topicConfigs{}
-		for _, config := range r.Configs {
-			all[r.ResourceName][config.Name] = newTopicConfig(config)
+		all[r.Name] = topicConfigs{}
+		for _, config := range r.Entries {
+			all[r.Name][config.Name] = newTopicConfig(config)
 		}
 	}
 	return all

@@ -95,17 +95,12 @@ func SuggestsService(topic string) bool {
 func (c *Client) topicNames(ctx context.Context) (map[string]bool, error) {
 	ctx, cancel := c.Step(ctx)
 	defer cancel()
-	resp, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, c.cl)
-	if err != nil {
-		return nil, err
+	topics, err := Topics(ctx, c.cl)
+	names := make(map[string]bool, len(topics))
+	for name := range topics {
+		names[name] = true
 	}
-	names := make(map[string]bool, len(resp.Topics))
-	for _, t := range resp.Topics {
-		if t.Topic != nil {
-			names[*t.Topic] = true
-		}
-	}
-	return names, nil
+	return names, err
 }
 
 // compactedTopics returns those of the topics that are compacted. undescribed reports that the policy of
@@ -134,23 +129,14 @@ func (c *Client) SplitByRight(ctx context.Context, op kmsg.ACLOperation, topics 
 	if len(topics) == 0 {
 		return nil, nil
 	}
-	req := kmsg.NewPtrMetadataRequest()
-	req.IncludeTopicAuthorizedOperations = true
-	for _, topic := range topics {
-		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &topic})
-	}
-	resp, err := req.RequestWith(ctx, c.cl)
-	if err != nil {
-		return nil, nil
-	}
-	for _, t := range resp.Topics {
-		unreported := t.AuthorizedOperations < 0
+	rights, _ := ReadTopicRights(ctx, c.cl, topics...)
+	for _, t := range rights {
 		switch {
-		case t.Topic == nil || t.ErrorCode != 0:
-		case unreported || t.AuthorizedOperations&(1<<op) != 0:
-			allowed = append(allowed, *t.Topic)
+		case t.Err != nil:
+		case t.Allows(op):
+			allowed = append(allowed, t.Name)
 		default:
-			denied = append(denied, *t.Topic)
+			denied = append(denied, t.Name)
 		}
 	}
 	return allowed, denied
