@@ -59,6 +59,8 @@ func (e entity) String() string {
 	return strings.TrimSpace(kind + " " + name)
 }
 
+func (e entity) resource() admin.Resource { return admin.Resource{Type: e.kind, Name: e.name} }
+
 // explain adds the entity to an error.
 func (e entity) explain(err error) error {
 	if e.kind == kmsg.ConfigResourceTypeTopic {
@@ -107,40 +109,26 @@ func (c *configItem) own(e entity) bool {
 // describeConfigs returns the named configs, or all configs if names is empty, of each entity. The
 // results are in the same order as the entities.
 func describeConfigs(ctx context.Context, client *kgo.Client, of []entity, names []string) ([][]configItem, error) {
-	if len(of) == 0 {
-		return nil, nil
-	}
-	req := kmsg.NewPtrDescribeConfigsRequest()
-	req.IncludeSynonyms = true
-	req.IncludeDocumentation = true
+	var resources []admin.Resource
 	for _, e := range of {
-		r := kmsg.NewDescribeConfigsRequestResource()
-		r.ResourceType = e.kind
-		r.ResourceName = e.name
-		r.ConfigNames = names
-		req.Resources = append(req.Resources, r)
+		resources = append(resources, e.resource())
 	}
-	resp, err := req.RequestWith(ctx, admin.Retrying(client))
+	query := admin.ConfigQuery{Keys: names, Synonyms: true, Documentation: true}
+	described, err := admin.Configs(ctx, client, query, resources...)
 	if err != nil {
 		return nil, err
 	}
-	out := make([][]configItem, len(of))
-	for _, r := range resp.Resources {
-		e := entity{r.ResourceType, r.ResourceName}
-		if err := admin.ResponseError(r.ErrorCode, r.ErrorMessage); err != nil {
-			return nil, e.explain(err)
+	var out [][]configItem
+	for i, r := range described {
+		if r.Err != nil {
+			return nil, of[i].explain(r.Err)
 		}
-		items := make([]configItem, 0, len(r.Configs))
-		for i := range r.Configs {
-			items = append(items, newConfigItem(r.ResourceType, &r.Configs[i]))
+		items := make([]configItem, 0, len(r.Entries))
+		for _, entry := range r.Entries {
+			items = append(items, newConfigItem(r.Type, &entry))
 		}
 		slices.SortStableFunc(items, func(a, b configItem) int { return cmp.Compare(a.Name, b.Name) })
-		if i := slices.Index(of, e); i >= 0 {
-			out[i] = items
-		}
-	}
-	if i := slices.IndexFunc(out, func(items []configItem) bool { return items == nil }); i >= 0 {
-		return nil, of[i].explain(admin.ErrNoResult)
+		out = append(out, items)
 	}
 	return out, nil
 }
@@ -220,70 +208,48 @@ func configured(ctx context.Context, client *kgo.Client, only string) (all []ent
 	return all, nil
 }
 
-// change is one operation of an IncrementalAlterConfigs request.
-type change struct {
-	name  string
-	op    kmsg.IncrementalAlterConfigOp
-	value *string // nil for a delete
-}
-
 // changesOf parses config changes. Elements of set have the form key=value or, for lists,
 // key+=value or key-=value. Elements of unset are keys to delete.
-func changesOf(set, unset []string) (changes []change, err error) {
+func changesOf(set, unset []string) (changes []kadm.AlterConfig, err error) {
 	for _, word := range set {
 		key, value, ok := strings.Cut(command.InMilliseconds(word), "=")
-		op := kmsg.IncrementalAlterConfigOpSet
+		op := kadm.SetConfig
 		if name, found := strings.CutSuffix(key, "+"); found {
 			key = name
-			op = kmsg.IncrementalAlterConfigOpAppend
+			op = kadm.AppendConfig
 		} else if name, found := strings.CutSuffix(key, "-"); found {
 			key = name
-			op = kmsg.IncrementalAlterConfigOpSubtract
+			op = kadm.SubtractConfig
 		}
 		if !ok || key == "" {
 			return nil, command.UsageErrorf(
 				"invalid config %q: expected key=value, or key+=value or key-=value for a list", word,
 			)
 		}
-		changes = append(changes, change{key, op, &value})
+		changes = append(changes, kadm.AlterConfig{Op: op, Name: key, Value: &value})
 	}
 	for _, key := range unset {
-		changes = append(changes, change{key, kmsg.IncrementalAlterConfigOpDelete, nil})
+		changes = append(changes, kadm.AlterConfig{Op: kadm.DeleteConfig, Name: key})
 	}
 	return changes, nil
 }
 
 // alterConfigs applies changes to an entity atomically and prints them. If try is set, it only
 // validates them.
-func alterConfigs(ctx context.Context, h command.Host, client *kgo.Client, e entity, changes []change, try bool) error {
-	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
-	req.ValidateOnly = try
-	r := kmsg.NewIncrementalAlterConfigsRequestResource()
-	r.ResourceType = e.kind
-	r.ResourceName = e.name
-	for _, c := range changes {
-		x := kmsg.NewIncrementalAlterConfigsRequestResourceConfig()
-		x.Name = c.name
-		x.Op = c.op
-		x.Value = c.value
-		r.Configs = append(r.Configs, x)
-	}
-	req.Resources = append(req.Resources, r)
-	resp, err := req.RequestWith(ctx, admin.Retrying(client))
+func alterConfigs(
+	ctx context.Context, h command.Host, client *kgo.Client, e entity, changes []kadm.AlterConfig, try bool,
+) error {
+	opts := admin.AlterOptions{ValidateOnly: try}
+	results, err := admin.AlterConfigs(ctx, client, opts, admin.ConfigChanges{e.resource(): changes})
 	if err != nil {
 		return err
 	}
-	if len(resp.Resources) == 0 {
-		return e.explain(admin.ErrNoResult)
-	}
-	for _, r := range resp.Resources {
-		if err := admin.ResponseError(r.ErrorCode, r.ErrorMessage); err != nil {
-			return e.explain(err)
-		}
+	if err := results[e.resource()]; err != nil {
+		return e.explain(err)
 	}
 	for _, c := range changes {
-		if e.kind == kmsg.ConfigResourceTypeGroupConfig && c.name == admin.DeadLetterTopicKey && c.value != nil {
-			command.WarnDeadLetters(ctx, h, admin.New(client, admin.Options{}), e.name, *c.value)
+		if e.kind == kmsg.ConfigResourceTypeGroupConfig && c.Name == admin.DeadLetterTopicKey && c.Value != nil {
+			command.WarnDeadLetters(ctx, h, admin.New(client, admin.Options{}), e.name, *c.Value)
 		}
 	}
 	if try {
@@ -296,25 +262,25 @@ func alterConfigs(ctx context.Context, h command.Host, client *kgo.Client, e ent
 		return nil
 	}
 	for _, c := range changes {
-		switch c.op {
-		case kmsg.IncrementalAlterConfigOpDelete:
+		switch c.Op {
+		case kadm.DeleteConfig:
 			fmt.Fprintf(
 				h.Out,
 				h.Wording().Pick("%s: removed the override of %s\n", "%s: %s has its default again\n"),
 				e,
-				c.name,
+				c.Name,
 			)
-		case kmsg.IncrementalAlterConfigOpAppend:
+		case kadm.AppendConfig:
 			fmt.Fprintf(
-				h.Out, h.Wording().Pick("%s: appended %s to %s\n", "%[1]s: %[3]s has %[2]s too\n"), e, *c.value, c.name,
+				h.Out, h.Wording().Pick("%s: appended %s to %s\n", "%[1]s: %[3]s has %[2]s too\n"), e, *c.Value, c.Name,
 			)
-		case kmsg.IncrementalAlterConfigOpSubtract:
+		case kadm.SubtractConfig:
 			fmt.Fprintf(
-				h.Out, h.Wording().Pick("%s: removed %s from %s\n", "%[1]s: %[3]s has %[2]s no more\n"), e, *c.value,
-				c.name,
+				h.Out, h.Wording().Pick("%s: removed %s from %s\n", "%[1]s: %[3]s has %[2]s no more\n"), e, *c.Value,
+				c.Name,
 			)
 		default:
-			fmt.Fprintf(h.Out, h.Wording().Pick("%s: set %s to %s\n", "%s: %s is %s\n"), e, c.name, *c.value)
+			fmt.Fprintf(h.Out, h.Wording().Pick("%s: set %s to %s\n", "%s: %s is %s\n"), e, c.Name, *c.Value)
 		}
 	}
 	return nil

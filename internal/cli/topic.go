@@ -4,11 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -48,35 +46,37 @@ func newTopicCreate(h command.Host, c *command.Cluster) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			var specs []admin.TopicSpec
+			for _, name := range names {
+				specs = append(specs,
+					admin.TopicSpec{Name: name, Partitions: partitions, ReplicationFactor: factor, Configs: settings})
+			}
 			return c.WithClient(cmd.Context(), func(ctx context.Context, client *kgo.Client) error {
-				resp, err := kadm.NewClient(client).CreateTopics(ctx, partitions, factor, settings, names...)
+				resp, err := admin.CreateTopics(ctx, client, admin.CreateOptions{}, specs...)
 				if err != nil {
 					return err
 				}
 				var errs []error
-				for _, name := range slices.Sorted(maps.Keys(resp)) {
+				for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
 					r := resp[name]
-					want := admin.TopicSpec{
-						Name: name, Partitions: partitions, ReplicationFactor: factor, Configs: settings,
-					}
 					var failure error
 					if !lenient || !errors.Is(r.Err, kerr.TopicAlreadyExists) {
-						failure = c.Admin(client).ConfirmTopic(ctx, want, admin.WithMessage(r.Err, r.ErrMessage))
+						failure = c.Admin(client).ConfirmTopic(ctx, specs[slices.Index(names, name)], r.Err)
 					}
 					switch {
 					case r.Err == nil:
 						fmt.Fprintf(
 							h.Out,
 							"created %s: %s, replication factor %d, id %s\n",
-							r.Topic,
-							human.Count(int64(r.NumPartitions), "partition", "partitions"),
+							name,
+							human.Count(int64(r.Partitions), "partition", "partitions"),
 							r.ReplicationFactor,
 							model.UUID(r.ID),
 						)
 					case failure == nil:
-						fmt.Fprintf(h.Out, "%s exists\n", r.Topic)
+						fmt.Fprintf(h.Out, "%s exists\n", name)
 					default:
-						errs = append(errs, notCreated(r.Topic, failure))
+						errs = append(errs, notCreated(name, failure))
 					}
 				}
 				return errors.Join(errs...)

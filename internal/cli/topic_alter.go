@@ -45,7 +45,7 @@ func newTopicAlter(h command.Host, c *command.Cluster) *cobra.Command {
 					"nothing to change: specify --config key=value or --delete-config key, or --partitions number",
 				)
 			}
-			change := admin.TopicChange{Configs: kadmChanges(changes), PartitionTotal: int(partitions)}
+			change := admin.TopicChange{Configs: changes, PartitionTotal: int(partitions)}
 			if err := guard.check(cmd.Context(), h, c, change, names...); err != nil {
 				return err
 			}

@@ -65,23 +65,10 @@ func (g *topicGuard) check(
 
 // checkConfigs is check for changes to the configs of any entity.
 func (g *topicGuard) checkConfigs(
-	ctx context.Context, h command.Host, c *command.Cluster, e entity, changes []change,
+	ctx context.Context, h command.Host, c *command.Cluster, e entity, changes []kadm.AlterConfig,
 ) error {
 	if e.kind != kmsg.ConfigResourceTypeTopic {
 		return nil
 	}
-	return g.check(ctx, h, c, admin.TopicChange{Configs: kadmChanges(changes)}, e.name)
-}
-
-func kadmChanges(changes []change) (converted []kadm.AlterConfig) {
-	ops := map[kmsg.IncrementalAlterConfigOp]kadm.IncrementalOp{
-		kmsg.IncrementalAlterConfigOpSet:      kadm.SetConfig,
-		kmsg.IncrementalAlterConfigOpDelete:   kadm.DeleteConfig,
-		kmsg.IncrementalAlterConfigOpAppend:   kadm.AppendConfig,
-		kmsg.IncrementalAlterConfigOpSubtract: kadm.SubtractConfig,
-	}
-	for _, c := range changes {
-		converted = append(converted, kadm.AlterConfig{Op: ops[c.op], Name: c.name, Value: c.value})
-	}
-	return converted
+	return g.check(ctx, h, c, admin.TopicChange{Configs: changes}, e.name)
 }

@@ -74,12 +74,7 @@ func (c *captureCommand) checkTopics(ctx context.Context) (missing []worker.Capt
 func (c *captureCommand) warnOfRetention(ctx context.Context, topic string) {
 	ctx, cancel := context.WithTimeout(ctx, c.connection.Timeout())
 	defer cancel()
-	described, _ := c.admin.DescribeTopicConfigs(ctx, topic)
-	resource, _ := described.On(topic, nil)
-	configs := map[string]string{}
-	for _, config := range resource.Configs {
-		configs[config.Key] = config.MaybeValue()
-	}
+	configs, _ := admin.ConfigValues(ctx, c.kafka, admin.TopicResource(topic))
 	isLimited := configs["retention.ms"] != "-1" || configs["retention.bytes"] != "-1"
 	if len(configs) > 0 && configs["cleanup.policy"] != "compact" && isLimited {
 		c.h.Warn("topic %s will lose the rows that do not change; keep them with "+
@@ -108,14 +103,16 @@ func (c *captureCommand) createTopics(ctx context.Context, tables []worker.Captu
 				t.Topic, rest.EscapeLines(t.KeepHistory))
 		}
 		requestCtx, cancel := context.WithTimeout(ctx, c.connection.Timeout())
-		resp, err := c.admin.CreateTopic(requestCtx, int32(partitions), int16(replicas), configs, t.Topic)
+		_, err := admin.CreateTopic(requestCtx, c.kafka, admin.CreateOptions{}, admin.TopicSpec{
+			Name: t.Topic, Partitions: int32(partitions), ReplicationFactor: int16(replicas), Configs: configs,
+		})
 		cancel()
 		// A running connector may have been faster, or the client has repeated the request after a restart.
 		if errors.Is(err, kerr.TopicAlreadyExists) {
 			continue
 		}
 		if err != nil {
-			return fmt.Errorf("cannot create topic %s: %w", t.Topic, admin.WithMessage(err, resp.ErrMessage))
+			return fmt.Errorf("cannot create topic %s: %w", t.Topic, err)
 		}
 		created.add(t.Topic)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
@@ -71,6 +72,7 @@ type copyClient struct {
 	workerURL  *string // the flag
 
 	worker *rest.Client
+	kafka  *kgo.Client
 	admin  *kadm.Client
 }
 
@@ -81,13 +83,14 @@ func newCopyClient(h command.Host, cmd *cobra.Command) copyClient {
 	return copyClient{h: h, connection: command.ConnectionFlags(cmd), workerURL: workerURL}
 }
 
-// with sets c.admin and c.worker for the time of a call.
+// with sets c.kafka, c.admin and c.worker for the time of a call.
 func (c *copyClient) with(run func() error) error {
 	client, err := c.connection.Client()
 	if err != nil {
 		return c.connection.Explain(err)
 	}
 	defer client.Close()
+	c.kafka = client
 	c.admin = kadm.NewClient(client)
 	c.worker = rest.WorkerPeer("--url").Client(c.connection.Endpoint(*c.workerURL, local.ConnectURLEnv))
 	c.worker.Timeout = WorkerTimeout

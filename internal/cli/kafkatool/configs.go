@@ -1,7 +1,6 @@
 package kafkatool
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,7 +9,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -170,30 +168,17 @@ func (c *call) alterEntity(ctx context.Context, entities []entity, kind kmsg.Con
 func (c *call) alterResource(
 	ctx context.Context, kind kmsg.ConfigResourceType, name string, changes map[string]*string,
 ) error {
-	r := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kind, ResourceName: name}
-	var planned admin.TopicChange
+	resource := admin.Resource{Type: kind, Name: name}
+	planned := admin.ConfigChanges{}
 	for _, key := range slices.Sorted(maps.Keys(changes)) {
-		planned.Configs = append(planned.Configs, kadm.AlterConfig{Name: key, Value: changes[key]})
-		change := kmsg.IncrementalAlterConfigsRequestResourceConfig{
-			Name:  key,
-			Op:    kmsg.IncrementalAlterConfigOpSet,
-			Value: changes[key],
-		}
-		if change.Value == nil {
-			change.Op = kmsg.IncrementalAlterConfigOpDelete
-		}
-		r.Configs = append(r.Configs, change)
+		planned.Set(resource, key, changes[key])
 	}
 	if kind == kmsg.ConfigResourceTypeTopic {
-		c.warnOfRisks(ctx, planned, name)
+		c.warnOfRisks(ctx, admin.TopicChange{Configs: planned[resource]}, name)
 	}
-	resp, err := (&kmsg.IncrementalAlterConfigsRequest{
-		Resources: []kmsg.IncrementalAlterConfigsRequestResource{r},
-	}).RequestWith(ctx, c.client)
-	if err != nil || len(resp.Resources) != 1 {
-		return cmp.Or(err, admin.ErrNoResult)
-	}
-	return admin.ResponseError(resp.Resources[0].ErrorCode, resp.Resources[0].ErrorMessage)
+	ctx, cancel := c.step(ctx)
+	defer cancel()
+	return admin.AlterConfigsOf(ctx, c.client, admin.AlterOptions{}, resource, planned[resource]...)
 }
 
 // resourceNames lists the resources of a kind. The brokers' defaults have the name "".
@@ -227,16 +212,11 @@ func (c *call) describeResources(ctx context.Context, e entity, kind kmsg.Config
 		}
 	}
 	for _, name := range names {
-		req := &kmsg.DescribeConfigsRequest{
-			IncludeSynonyms: true,
-			Resources:       []kmsg.DescribeConfigsRequestResource{{ResourceType: kind, ResourceName: name}},
-		}
-		resp, err := req.RequestWith(ctx, c.client)
-		if err != nil || len(resp.Resources) != 1 {
-			return cmp.Or(err, admin.ErrNoResult)
-		}
-		r := resp.Resources[0]
-		switch err := admin.ResponseError(r.ErrorCode, r.ErrorMessage); {
+		step, cancel := c.step(ctx)
+		resource := admin.Resource{Type: kind, Name: name}
+		r, err := admin.ConfigsOf(step, c.client, admin.ConfigQuery{Synonyms: true}, resource)
+		cancel()
+		switch {
 		case errors.Is(err, kerr.UnknownTopicOrPartition):
 			c.printf("The topic '%s' doesn't exist and doesn't have dynamic config.", name)
 			continue
@@ -249,7 +229,7 @@ func (c *call) describeResources(ctx context.Context, e entity, kind kmsg.Config
 		default:
 			c.printf("Dynamic configs for %s %s are:", strings.TrimSuffix(e.kind, "s"), name)
 		}
-		c.printConfigs(r.Configs, name == "")
+		c.printConfigs(r.Entries, name == "")
 	}
 	return nil
 }

@@ -75,11 +75,8 @@ func parseAssignment(text string) (assignment [][]int32, err error) {
 }
 
 func (c *call) createTopic(ctx context.Context, partitions int32, factor int16) error {
-	t := kmsg.NewCreateTopicsRequestTopic()
-	t.Topic = c.get("topic")
-	t.NumPartitions = partitions
-	t.ReplicationFactor = factor
-	if strings.ContainsAny(t.Topic, "._") {
+	name := c.get("topic")
+	if strings.ContainsAny(name, "._") {
 		c.printf(
 			"WARNING: Due to limitations in metric names, topics with a period ('.') or underscore ('_') could " +
 				"collide. To avoid issues it is best to use either, but not both.",
@@ -90,42 +87,24 @@ func (c *call) createTopic(ctx context.Context, partitions int32, factor int16) 
 	if err = cmp.Or(err, c.pairs("config", configs)); err != nil {
 		return err
 	}
-	for name, value := range configs {
-		t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{
-			Name:  name,
-			Value: new(strings.TrimSpace(value)),
-		})
-	}
-	for p, replicas := range assignment {
-		t.ReplicaAssignment = append(
-			t.ReplicaAssignment,
-			kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: int32(p), Replicas: replicas},
-		)
-	}
-	req := kmsg.NewPtrCreateTopicsRequest()
-	req.Topics = append(req.Topics, t)
-	resp, err := req.RequestWith(ctx, c.client)
-	if err != nil || len(resp.Topics) != 1 {
-		return cmp.Or(err, admin.ErrNoResult)
-	}
-	err = admin.ResponseError(resp.Topics[0].ErrorCode, resp.Topics[0].ErrorMessage)
-	if errors.Is(err, kerr.TopicAlreadyExists) && c.has("if-not-exists") {
-		return nil
-	}
 	want := admin.TopicSpec{
-		Name:              t.Topic,
+		Name:              name,
 		Partitions:        partitions,
 		ReplicationFactor: factor,
 		Assignment:        assignment,
 		Configs:           map[string]*string{},
 	}
-	for _, config := range t.Configs {
-		want.Configs[config.Name] = config.Value
+	for key, value := range configs {
+		want.Configs[key] = new(strings.TrimSpace(value))
+	}
+	_, err = admin.CreateTopic(ctx, c.client, admin.CreateOptions{Timeout: defaultTimeout}, want)
+	if errors.Is(err, kerr.TopicAlreadyExists) && c.has("if-not-exists") {
+		return nil
 	}
 	if err := c.admin.ConfirmTopic(ctx, want, err); err != nil {
 		return err
 	}
-	c.printf("Created topic %s.", t.Topic)
+	c.printf("Created topic %s.", name)
 	return nil
 }
 

@@ -16,6 +16,7 @@ import (
 )
 
 func (c *call) describeTopics(ctx context.Context, topics []kadm.TopicDetail, names []string) error {
+	// With admin.Configs, the broker's message would replace the code of a denial in the output.
 	configs, err := c.adm.DescribeTopicConfigs(ctx, names...)
 	if err != nil {
 		return err

@@ -16,7 +16,6 @@ import (
 
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
-	"ottla.dev/ottla/internal/sys/ptr"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -112,7 +111,7 @@ func newProducer(
 func maxMessageBytes(ctx context.Context, client *kgo.Client, topic string) (limit int, missing bool) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	req := kmsg.NewPtrMetadataRequest()
+	req := kmsg.NewPtrMetadataRequest() // one request returns both the rights and the brokers
 	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
 	req.AllowAutoTopicCreation = false
 	req.IncludeTopicAuthorizedOperations = true
@@ -128,20 +127,14 @@ func maxMessageBytes(ctx context.Context, client *kgo.Client, topic string) (lim
 	if mayNotDescribe || t.ErrorCode == kerr.TopicAuthorizationFailed.Code {
 		return 0, missing
 	}
-	of := kmsg.DescribeConfigsRequestResource{
-		ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic, ConfigNames: []string{"max.message.bytes"},
-	}
+	of := admin.TopicResource(topic)
+	key := "max.message.bytes"
 	if missing {
-		of.ResourceType = kmsg.ConfigResourceTypeBroker
-		of.ResourceName = strconv.Itoa(int(meta.Brokers[0].NodeID))
-		of.ConfigNames = []string{"message.max.bytes"}
+		of = admin.BrokerResource(meta.Brokers[0].NodeID)
+		key = "message.max.bytes"
 	}
-	describe := kmsg.DescribeConfigsRequest{Resources: []kmsg.DescribeConfigsRequestResource{of}}
-	resp, err := describe.RequestWith(ctx, admin.Retrying(client))
-	if err != nil || len(resp.Resources) != 1 || len(resp.Resources[0].Configs) != 1 {
-		return 0, missing
-	}
-	n, _ := strconv.Atoi(ptr.Deref(resp.Resources[0].Configs[0].Value))
+	values, _ := admin.ConfigValues(ctx, client, of, key)
+	n, _ := strconv.Atoi(values[key])
 	return n, missing
 }
 

@@ -20,6 +20,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/gap"
 	"ottla.dev/ottla/internal/metadata/operation"
@@ -83,11 +84,11 @@ func (r *topicRestore) findInterrupted(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, r.running.Timeout)
 	defer cancel()
-	resp, err := r.metadata(ctx)
-	if err != nil || len(resp.Topics) == 0 || resp.Topics[0].ErrorCode != 0 || r.target.State.FS == nil {
+	topics, err := admin.Topics(ctx, r.client, r.as)
+	if err != nil || topics[r.as].Err != nil || r.target.State.FS == nil {
 		return err
 	}
-	r.target.ID = resp.Topics[0].TopicID
+	r.target.ID = model.UUID(topics[r.as].ID)
 	r.interrupted, err = r.target.State.Load(r.target.ID)
 	if r.interrupted != nil && r.interrupted.Options != r.options() {
 		return fmt.Errorf("topic %q is an unfinished restore with %s; repeat those options, or delete the topic",
@@ -187,6 +188,7 @@ func (r *topicRestore) plan(ctx context.Context, p *point.Point) error {
 // brokers. The controller decides that, because it also counts a broker that is restarting.
 func (r *topicRestore) validate(ctx context.Context) (kadm.CreateTopicResponse, error) {
 	for {
+		// Unlike admin.CreateTopic, kadm returns the topic's configs, which effectiveRetention needs.
 		created, err := r.create(ctx, r.admin.ValidateCreateTopics)
 		if r.topic.ReplicationFactor <= 1 || !errors.Is(err, kerr.InvalidReplicationFactor) {
 			return created, err
@@ -294,24 +296,13 @@ func (r *topicRestore) fail(ctx context.Context, err error) error {
 	return errors.Join(fmt.Errorf("%w\nThe incomplete topic %q was deleted", err, r.as), r.removeState())
 }
 
-// metadata describes the new topic. Unlike kadm, a plain request does not use the client's cache.
-func (r *topicRestore) metadata(ctx context.Context) (*kmsg.MetadataResponse, error) {
-	req := kmsg.NewPtrMetadataRequest()
-	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &r.as}}
-	return req.RequestWith(ctx, r.client)
-}
-
 func (r *topicRestore) leader(ctx context.Context, partition int32) (kmsg.Requestor, error) {
-	resp, err := r.metadata(ctx)
+	topics, err := admin.Topics(ctx, r.client, r.as)
 	if err != nil {
 		return nil, err
 	}
-	for _, t := range resp.Topics {
-		for _, p := range t.Partitions {
-			if p.Partition == partition && p.Leader >= 0 {
-				return r.client.Broker(int(p.Leader)), nil
-			}
-		}
+	if p, ok := topics[r.as].Partitions[partition]; ok && p.Leader >= 0 {
+		return r.client.Broker(int(p.Leader)), nil
 	}
 	return nil, fmt.Errorf("partition %d of %s has no leader", partition, r.as)
 }

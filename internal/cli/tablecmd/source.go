@@ -15,6 +15,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/rest"
+	"ottla.dev/ottla/internal/client/cleanup"
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/data/changetopic"
 	"ottla.dev/ottla/internal/data/decode"
@@ -185,16 +186,10 @@ func (s *tableSource) checkWhole(ctx context.Context, hasEvents bool) error {
 func (s *tableSource) isCompacted(ctx context.Context) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
-	all, err := s.admin.DescribeTopicConfigs(ctx, s.name)
-	var configs kadm.ResourceConfig
-	if err == nil {
-		configs, err = all.On(s.name, nil)
-	}
-	if err := cmp.Or(err, configs.Err); err != nil {
+	config, err := cleanup.Describe(ctx, s.admin, s.name)
+	if err != nil {
 		return false, fmt.Errorf("cannot tell whether topic %s is compacted; choose the mode with --mode: %w",
 			s.name, err)
 	}
-	return slices.ContainsFunc(configs.Configs, func(c kadm.Config) bool {
-		return c.Key == "cleanup.policy" && strings.Contains(c.MaybeValue(), "compact")
-	}), nil
+	return config.Compacts, nil
 }

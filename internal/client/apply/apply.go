@@ -79,9 +79,10 @@ func (c *Cluster) admin() *admin.Client {
 // anyBroker is the ID with which the client chooses the broker.
 const anyBroker = -1
 
-// via returns the way to a broker, with the timeout for each request.
+// via returns the way to a broker, with the timeout for each request. Package admin must not retry, because
+// sendBatch repeats only the changes that have failed.
 func (c *Cluster) via(broker int32) kmsg.Requestor {
-	return timed{requestor(c.Client, broker), c.Timeout}
+	return admin.Once(timed{requestor(c.Client, broker), c.Timeout})
 }
 
 func requestor(client *kgo.Client, broker int32) kmsg.Requestor {

@@ -73,24 +73,17 @@ func selected[T any](r *reader, kind manifest.Kind, want map[string]T, existing 
 	return slices.Compact(all)
 }
 
-// A configResource says how the protocol names the configs of a kind.
-type configResource struct {
-	kind kmsg.ConfigResourceType
-	name string
-	// source is that of the resource's own overrides.
-	source kmsg.ConfigSource
-}
-
-func resourceOf(key manifest.Key) configResource {
+// resourceOf returns the protocol's name for a resource with configs, and the source of the resource's own overrides.
+func resourceOf(key manifest.Key) (admin.Resource, kmsg.ConfigSource) {
 	switch {
 	case key.Kind == manifest.Topics:
-		return configResource{kmsg.ConfigResourceTypeTopic, key.Name, kmsg.ConfigSourceDynamicTopicConfig}
+		return admin.TopicResource(key.Name), kmsg.ConfigSourceDynamicTopicConfig
 	case key.Kind == manifest.Groups:
-		return configResource{kmsg.ConfigResourceTypeGroupConfig, key.Name, kmsg.ConfigSourceGroupConfig}
+		return admin.Resource{Type: kmsg.ConfigResourceTypeGroupConfig, Name: key.Name}, kmsg.ConfigSourceGroupConfig
 	case key.Name == manifest.DefaultBroker:
-		return configResource{kmsg.ConfigResourceTypeBroker, "", kmsg.ConfigSourceDynamicDefaultBrokerConfig}
+		return admin.Resource{Type: kmsg.ConfigResourceTypeBroker}, kmsg.ConfigSourceDynamicDefaultBrokerConfig
 	}
-	return configResource{kmsg.ConfigResourceTypeBroker, key.Name, kmsg.ConfigSourceDynamicBrokerConfig}
+	return admin.Resource{Type: kmsg.ConfigResourceTypeBroker, Name: key.Name}, kmsg.ConfigSourceDynamicBrokerConfig
 }
 
 type configEntry = kmsg.DescribeConfigsResponseResourceConfig
@@ -103,35 +96,21 @@ func describe(
 	ctx context.Context, via kmsg.Requestor, kind manifest.Kind, all []string, found func(string, []configEntry),
 ) error {
 	for batch := range slices.Chunk(all, describedPerRequest) {
-		req := kmsg.NewPtrDescribeConfigsRequest()
-		req.IncludeSynonyms = true
-		for _, name := range batch {
-			resource := resourceOf(manifest.Key{Kind: kind, Name: name})
-			req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{
-				ResourceType: resource.kind,
-				ResourceName: resource.name,
-			})
+		resources := make([]admin.Resource, len(batch))
+		for i, name := range batch {
+			resources[i], _ = resourceOf(manifest.Key{Kind: kind, Name: name})
 		}
-		resp, err := req.RequestWith(ctx, via)
+		results, err := admin.Configs(ctx, via, admin.ConfigQuery{Synonyms: true}, resources...)
 		if err != nil {
 			return err
 		}
-		results := map[string]kmsg.DescribeConfigsResponseResource{}
-		for _, result := range resp.Resources {
-			results[result.ResourceName] = result
-		}
 		for i, name := range batch {
-			result, ok := results[req.Resources[i].ResourceName]
-			err := admin.ResponseError(result.ErrorCode, result.ErrorMessage)
-			if !ok {
-				err = admin.ErrNoResult
-			}
-			if isDenied(err) {
+			if err := results[i].Err; isDenied(err) {
 				return fmt.Errorf("%s %s: the user needs DescribeConfigs: %w", kind.Singular(), name, err)
 			} else if err != nil {
 				return fmt.Errorf("%s %s: %w", kind.Singular(), name, err)
 			}
-			found(name, result.Configs)
+			found(name, results[i].Entries)
 		}
 	}
 	return nil
@@ -139,7 +118,7 @@ func describe(
 
 // overrides returns the configs that are set on a resource itself.
 func overrides(key manifest.Key, entries []configEntry) manifest.Config {
-	own := resourceOf(key).source
+	_, own := resourceOf(key)
 	all := manifest.Config{}
 	for _, entry := range entries {
 		// The source is that of the first synonym, so log.retention.hours has the source of log.retention.ms.

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
@@ -211,13 +212,13 @@ func addBroker(access *plan.Access, entries []configEntry) {
 
 // serviceTopics returns the topics that only a service writes to.
 func (r *reader) serviceTopics(ctx context.Context) ([]string, error) {
-	topics, err := r.metadata(ctx, nil)
+	topics, err := admin.Topics(ctx, r.via(r.broker))
 	if err != nil {
 		return nil, err
 	}
 	for _, rule := range r.have.ACLs { // they also name topics that the user may not describe
 		if rule.Type == acl.Topic {
-			topics[rule.Name] = kmsg.MetadataResponseTopic{}
+			topics[rule.Name] = kadm.TopicDetail{}
 		}
 	}
 	roles := rolesByName(topics)

@@ -150,7 +150,7 @@ func inheritedValue(entry configEntry) (value string, known bool) {
 
 // readAllOverrides reads all topics, because a default also applies to those that the files do not have.
 func (r *reader) readAllOverrides(ctx context.Context) error {
-	visible, err := r.metadata(ctx, nil)
+	visible, err := admin.Topics(ctx, r.via(r.broker))
 	if err != nil {
 		return err
 	}
@@ -188,10 +188,10 @@ func (r *reader) checkAllVisible(ctx context.Context) error {
 		}
 	}
 	slices.Sort(samples)
-	results, err := r.metadata(ctx, slices.Compact(samples))
+	results, err := admin.Topics(ctx, r.via(r.broker), slices.Compact(samples)...)
 	for _, result := range results {
-		if denial := admin.ResponseError(result.ErrorCode, nil); isDenied(denial) {
-			return denial
+		if isDenied(result.Err) {
+			return result.Err
 		}
 	}
 	return err

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -18,31 +19,9 @@ import (
 	"ottla.dev/ottla/internal/metadata/mirror"
 )
 
-type topicMetadata = map[string]kmsg.MetadataResponseTopic
-
-// metadata returns the named topics or, for nil, all that the user may describe.
-func (r *reader) metadata(ctx context.Context, topics []string) (topicMetadata, error) {
-	req := kmsg.NewPtrMetadataRequest()
-	req.AllowAutoTopicCreation = false
-	for _, name := range topics {
-		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
-	}
-	resp, err := req.RequestWith(ctx, r.via(r.broker))
-	if err != nil {
-		return nil, err
-	}
-	all := make(topicMetadata, len(resp.Topics))
-	for _, topic := range resp.Topics {
-		if topic.Topic != nil {
-			all[*topic.Topic] = topic
-		}
-	}
-	return all, nil
-}
-
 func (r *reader) readTopics(ctx context.Context) error {
 	clear(r.have.Topics) // of an earlier attempt
-	visible, err := r.metadata(ctx, nil)
+	visible, err := admin.Topics(ctx, r.via(r.broker))
 	if err != nil {
 		return err
 	}
@@ -60,7 +39,7 @@ func (r *reader) readTopics(ctx context.Context) error {
 		_, wanted := r.want.Topics[name]
 		_, internal := r.have.Internal[name]
 		if wanted || !internal && r.scope.Has(manifest.Topics, name) {
-			if err := kerr.ErrorForCode(topic.ErrorCode); err != nil {
+			if err := topic.Err; err != nil {
 				return fmt.Errorf("topic %s: %w", name, err)
 			}
 			described = append(described, name)
@@ -83,7 +62,7 @@ func (r *reader) readTopics(ctx context.Context) error {
 }
 
 // readMirrors finds the topics that a standby copies, and the wanted ones that it would.
-func (r *reader) readMirrors(ctx context.Context, visible topicMetadata) error {
+func (r *reader) readMirrors(ctx context.Context, visible kadm.TopicDetails) error {
 	states, err := admin.StandbyStates(ctx, r.via(r.broker))
 	if err != nil {
 		return err
@@ -111,7 +90,7 @@ const probeName = "ottla-probe"
 
 // checkAbsence returns an error if topics may be missing from a list only because the user may not describe them. A
 // broker denies a request for a name whether or not the topic exists, so a made-up name tests a pattern.
-func (r *reader) checkAbsence(ctx context.Context, visible topicMetadata) error {
+func (r *reader) checkAbsence(ctx context.Context, visible kadm.TopicDetails) error {
 	meanings := map[string]string{}
 	for _, pattern := range r.scope[manifest.Topics] {
 		meanings[strings.ReplaceAll(pattern, "*", probeName)] = "all topics that match " + pattern
@@ -126,12 +105,12 @@ func (r *reader) checkAbsence(ctx context.Context, visible topicMetadata) error 
 	if len(meanings) == 0 {
 		return nil
 	}
-	results, err := r.metadata(ctx, names(meanings))
+	results, err := admin.Topics(ctx, r.via(r.broker), names(meanings)...)
 	if err != nil {
 		return err
 	}
 	for _, name := range names(results) {
-		switch err := kerr.ErrorForCode(results[name].ErrorCode); {
+		switch err := results[name].Err; {
 		case err == nil: // it has just been created
 			visible[name] = results[name]
 		case isDenied(err):
@@ -144,7 +123,7 @@ func (r *reader) checkAbsence(ctx context.Context, visible topicMetadata) error 
 }
 
 // rolesByName returns the roles that the names of topics show.
-func rolesByName(visible topicMetadata) map[string]admin.TopicRole {
+func rolesByName(visible kadm.TopicDetails) map[string]admin.TopicRole {
 	exists := func(name string) bool {
 		_, listed := visible[name]
 		return listed
@@ -157,7 +136,7 @@ func rolesByName(visible topicMetadata) map[string]admin.TopicRole {
 }
 
 // markInternal records the topics that are internal by their names, and reports whether SQL's catalog is among them.
-func (r *reader) markInternal(visible topicMetadata) (hasCatalog bool) {
+func (r *reader) markInternal(visible kadm.TopicDetails) (hasCatalog bool) {
 	for name, role := range rolesByName(visible) {
 		hasCatalog = hasCatalog || role == admin.SQLCatalogTopic
 		if role != admin.UserTopic {
@@ -170,7 +149,7 @@ func (r *reader) markInternal(visible topicMetadata) (hasCatalog bool) {
 }
 
 // findInternal finds the internal topics. It looks beyond their names only if topics are pruned or exported.
-func (r *reader) findInternal(ctx context.Context, visible topicMetadata) error {
+func (r *reader) findInternal(ctx context.Context, visible kadm.TopicDetails) error {
 	hasCatalog := r.markInternal(visible)
 	if !r.scope.Covers(manifest.Topics) {
 		return nil
@@ -212,7 +191,7 @@ func (r *reader) protectServiceTopics(ctx context.Context, changes []*plan.Chang
 // targetReplicas returns, by topic and partition, how many replicas a running reassignment ends with. It needs a
 // right to the cluster, so it is only requested if the numbers of replicas are not the wanted ones.
 func (r *reader) targetReplicas(
-	ctx context.Context, visible topicMetadata, topics []string,
+	ctx context.Context, visible kadm.TopicDetails, topics []string,
 ) (map[string]map[int32]int, error) {
 	if !slices.ContainsFunc(topics, func(name string) bool {
 		want, wanted := r.want.Topics[name]
@@ -241,7 +220,7 @@ func (r *reader) targetReplicas(
 }
 
 // replicationFactor returns the fewest replicas that a partition has after its reassignment.
-func replicationFactor(topic kmsg.MetadataResponseTopic, targets map[int32]int) (factor int16) {
+func replicationFactor(topic kadm.TopicDetail, targets map[int32]int) (factor int16) {
 	for _, partition := range topic.Partitions {
 		if n := int16(cmp.Or(targets[partition.Partition], len(partition.Replicas))); factor == 0 || n < factor {
 			factor = n

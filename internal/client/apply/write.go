@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -146,41 +147,35 @@ func (w *writer) sendBatch(ctx context.Context, batch []*plan.Change, send reque
 	return failed
 }
 
-// operationMillis is how long the controller may take. It leaves time for its response.
-func (w *writer) operationMillis() int32 { return int32(w.Timeout.Milliseconds() * 9 / 10) }
+// operationTimeout is how long the controller may take. It leaves time for its response.
+func (w *writer) operationTimeout() time.Duration { return w.Timeout * 9 / 10 }
 
 // brokerDefault selects the broker's default for the partitions or replicas of a new topic.
 const brokerDefault = -1
 
 func (w *writer) createTopics(ctx context.Context, batch []*plan.Change) (map[string]error, error) {
-	req := kmsg.NewPtrCreateTopicsRequest()
-	req.TimeoutMillis = w.operationMillis()
-	req.ValidateOnly = w.validateOnly
+	var topics []admin.TopicSpec
 	for _, change := range batch {
 		want := w.want.Topics[change.Name]
-		topic := kmsg.CreateTopicsRequestTopic{
-			Topic:             change.Name,
-			NumPartitions:     cmp.Or(want.Partitions, brokerDefault),
+		topic := admin.TopicSpec{
+			Name:              change.Name,
+			Partitions:        cmp.Or(want.Partitions, brokerDefault),
 			ReplicationFactor: cmp.Or(want.ReplicationFactor, brokerDefault),
+			Configs:           map[string]*string{},
 		}
 		for _, name := range change.Set {
-			topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{
-				Name:  name,
-				Value: new(want.Config[name].Text),
-			})
+			topic.Configs[name] = new(want.Config[name].Text)
 		}
-		req.Topics = append(req.Topics, topic)
+		topics = append(topics, topic)
 	}
-	resp, err := req.RequestWith(ctx, w.via(anyBroker))
-	if err != nil {
-		return nil, err
-	}
+	opts := admin.CreateOptions{ValidateOnly: w.validateOnly, Timeout: w.operationTimeout()}
+	created, err := admin.CreateTopics(ctx, w.via(anyBroker), opts, topics...)
 	results := map[string]error{}
-	for _, topic := range resp.Topics {
+	for name, topic := range created {
 		// An earlier attempt or another client has created it. The confirmation shows whether it is the wanted one.
-		results[topic.Topic] = except(kerr.TopicAlreadyExists, admin.ResponseError(topic.ErrorCode, topic.ErrorMessage))
+		results[name] = except(kerr.TopicAlreadyExists, topic.Err)
 	}
-	return results, nil
+	return results, err
 }
 
 // except returns err, or nil if it has a code that is harmless.
@@ -198,7 +193,7 @@ func (w *writer) updateTopics(ctx context.Context, batch []*plan.Change) (map[st
 		return nil, err
 	}
 	req := kmsg.NewPtrCreatePartitionsRequest()
-	req.TimeoutMillis = w.operationMillis()
+	req.TimeoutMillis = int32(w.operationTimeout().Milliseconds())
 	req.ValidateOnly = w.validateOnly
 	for _, change := range batch {
 		if result, ok := results[change.Name]; ok && result == nil && change.AddsPartitions {
@@ -228,7 +223,7 @@ func (w *writer) updateTopics(ctx context.Context, batch []*plan.Change) (map[st
 
 func (w *writer) deleteTopics(ctx context.Context, batch []*plan.Change) (map[string]error, error) {
 	req := kmsg.NewPtrDeleteTopicsRequest()
-	req.TimeoutMillis = w.operationMillis()
+	req.TimeoutMillis = int32(w.operationTimeout().Milliseconds())
 	for _, change := range batch {
 		req.TopicNames = append(req.TopicNames, change.Name)
 		req.Topics = append(req.Topics, kmsg.DeleteTopicsRequestTopic{Topic: &change.Name})
@@ -265,46 +260,21 @@ func wantedConfig(want *manifest.Set, key manifest.Key) manifest.Config {
 }
 
 func (w *writer) alterConfigs(ctx context.Context, batch []*plan.Change) (map[string]error, error) {
-	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
-	req.ValidateOnly = w.validateOnly
-	results := map[string]error{}
-	nameOf := map[string]string{} // by the name in the protocol
+	changes := admin.ConfigChanges{}
 	for _, change := range batch {
-		var operations []kmsg.IncrementalAlterConfigsRequestResourceConfig
+		resource, _ := resourceOf(change.Key)
 		for _, name := range change.Set {
-			operations = append(operations, kmsg.IncrementalAlterConfigsRequestResourceConfig{
-				Name:  name,
-				Op:    kmsg.IncrementalAlterConfigOpSet,
-				Value: new(wantedConfig(w.want, change.Key)[name].Text),
-			})
+			changes.Set(resource, name, new(wantedConfig(w.want, change.Key)[name].Text))
 		}
 		for _, name := range change.Unset {
-			operations = append(operations, kmsg.IncrementalAlterConfigsRequestResourceConfig{
-				Name: name,
-				Op:   kmsg.IncrementalAlterConfigOpDelete,
-			})
+			changes.Set(resource, name, nil)
 		}
-		if len(operations) == 0 {
-			results[change.Name] = nil
-			continue
-		}
-		resource := resourceOf(change.Key)
-		nameOf[resource.name] = change.Name
-		req.Resources = append(req.Resources, kmsg.IncrementalAlterConfigsRequestResource{
-			ResourceType: resource.kind,
-			ResourceName: resource.name,
-			Configs:      operations,
-		})
 	}
-	if len(req.Resources) == 0 {
-		return results, nil
-	}
-	resp, err := req.RequestWith(ctx, w.via(anyBroker))
-	if resp == nil { // with several brokers, there can be both results and an error
-		return nil, err
-	}
-	for _, resource := range resp.Resources {
-		results[nameOf[resource.ResourceName]] = admin.ResponseError(resource.ErrorCode, resource.ErrorMessage)
+	altered, err := admin.AlterConfigs(ctx, w.via(anyBroker), admin.AlterOptions{ValidateOnly: w.validateOnly}, changes)
+	results := map[string]error{}
+	for _, change := range batch {
+		resource, _ := resourceOf(change.Key)
+		results[change.Name] = altered[resource] // nil for a change that touches no config
 	}
 	return results, err
 }

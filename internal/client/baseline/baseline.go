@@ -1,6 +1,7 @@
 package baseline
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
@@ -18,6 +19,7 @@ import (
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/metadata/migrate"
+	"ottla.dev/ottla/internal/sys/ptr"
 )
 
 const (
@@ -313,23 +315,21 @@ func surveyTopics(ctx context.Context, c *admin.Client, s *survey) error {
 }
 
 // addConfigs records the configs of a resource that have the given source.
-func (s *survey) addConfigs(owner string, r kadm.ResourceConfig, source kmsg.ConfigSource) error {
-	for _, config := range r.Configs {
+func (s *survey) addConfigs(owner string, r admin.ResourceConfigs, source kmsg.ConfigSource) error {
+	for _, config := range r.Entries {
 		if config.Source == source {
-			s.Settings[fmt.Sprintf("config %s of %s", config.Key, owner)] = config.MaybeValue()
+			s.Settings[fmt.Sprintf("config %s of %s", config.Name, owner)] = ptr.Deref(config.Value)
 		}
 	}
 	return r.Err
 }
 
 func surveyTopicConfigs(ctx context.Context, c *admin.Client, s *survey) error {
-	resources, err := c.Kadm().DescribeTopicConfigs(ctx, s.topics.Names()...)
+	topics := admin.Resources(kmsg.ConfigResourceTypeTopic, s.topics.Names())
+	resources, err := admin.Configs(ctx, c.Kafka(), admin.ConfigQuery{}, topics...)
 	for _, r := range resources {
-		err = errors.Join(err, s.addConfigs("topic "+r.Name, r, kmsg.ConfigSourceDynamicTopicConfig))
-		values := make(map[string]string, len(r.Configs))
-		for _, config := range r.Configs {
-			values[config.Key] = config.MaybeValue()
-		}
+		err = cmp.Or(err, s.addConfigs("topic "+r.Name, r, kmsg.ConfigSourceDynamicTopicConfig))
+		values := r.Values()
 		s.policies[r.Name] = values["cleanup.policy"]
 		s.limits[r.Name] = migrate.Retention{
 			Millis: deletionLimit(values, "retention.ms"),
@@ -375,20 +375,18 @@ func surveySizes(ctx context.Context, c *admin.Client, s *survey) error {
 }
 
 func surveyBrokerConfigs(ctx context.Context, c *admin.Client, s *survey) error {
-	defaults, err := c.Kadm().DescribeBrokerConfigs(ctx)
-	for _, r := range defaults {
-		err = errors.Join(err, s.addConfigs("all brokers", r, kmsg.ConfigSourceDynamicDefaultBrokerConfig))
-	}
-	if err != nil {
-		return err
-	}
 	brokers, err := c.Kadm().ListBrokers(ctx)
 	if err != nil {
 		return err
 	}
-	resources, err := c.Kadm().DescribeBrokerConfigs(ctx, brokers.NodeIDs()...)
-	for _, r := range resources {
-		err = errors.Join(err, s.addConfigs("broker "+r.Name, r, kmsg.ConfigSourceDynamicBrokerConfig))
+	resources := []admin.Resource{{Type: kmsg.ConfigResourceTypeBroker}} // the defaults come first
+	for _, id := range brokers.NodeIDs() {
+		resources = append(resources, admin.BrokerResource(id))
+	}
+	described, _ := admin.Configs(ctx, c.Kafka(), admin.ConfigQuery{}, resources...)
+	err = s.addConfigs("all brokers", described[0], kmsg.ConfigSourceDynamicDefaultBrokerConfig)
+	for _, r := range described[1:] {
+		err = cmp.Or(err, s.addConfigs("broker "+r.Name, r, kmsg.ConfigSourceDynamicBrokerConfig))
 	}
 	return err
 }

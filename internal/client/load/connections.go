@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
@@ -113,7 +114,8 @@ func (c *Cluster) Make(
 	if err != nil || topics.Has(name) {
 		return err
 	}
-	if _, err := adm.CreateTopic(ctx, partitions, factor, configs, name); err != nil {
+	spec := admin.TopicSpec{Name: name, Partitions: partitions, ReplicationFactor: factor, Configs: configs}
+	if _, err := admin.CreateTopic(ctx, client, admin.CreateOptions{}, spec); err != nil {
 		return fmt.Errorf("topic %s: %w", name, err)
 	}
 	for {

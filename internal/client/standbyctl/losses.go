@@ -22,12 +22,9 @@ func (c *Cluster) keepRetention(ctx context.Context, losses []standbyop.Loss) er
 		byTopic[l.Topic] = append(byTopic[l.Topic], kadm.AlterConfig{Name: l.Config, Value: &l.Before})
 	}
 	for topic, configs := range byTopic {
-		_, err := request(ctx, c, 0, func(ctx context.Context) (kadm.AlterConfigsResponse, error) {
-			results, err := c.kadm.AlterTopicConfigs(ctx, configs, topic)
-			if err != nil || len(results) == 0 {
-				return kadm.AlterConfigsResponse{}, err
-			}
-			return results[0], results[0].Err
+		of := admin.TopicResource(topic)
+		_, err := request(ctx, c, 0, func(ctx context.Context) (struct{}, error) {
+			return struct{}{}, admin.AlterConfigsOf(ctx, admin.Once(c.client), admin.AlterOptions{}, of, configs...)
 		})
 		if err != nil {
 			return fmt.Errorf("cannot keep the source's retention: %w", admin.TopicError(topic, err))

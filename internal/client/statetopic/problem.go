@@ -9,10 +9,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/client/admin"
 )
 
 const (
@@ -104,7 +105,7 @@ func (f *Follower) checkAccess(ctx context.Context) error {
 
 func (f *Follower) checkLimit(ctx context.Context) *InvalidError {
 	// Not every cluster reveals the config, and Verify finds an outage.
-	configs, _ := valuesOf(kadm.NewClient(f.syncing).DescribeTopicConfigs(ctx, f.cfg.Topic))
+	configs, _ := admin.ConfigValues(ctx, admin.Once(f.syncing), admin.TopicResource(f.cfg.Topic))
 	if limit, err := strconv.Atoi(configs["max.message.bytes"]); err == nil {
 		return CheckMessageLimit(f.cfg.Topic, limit)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/balance"
@@ -112,7 +113,7 @@ func placeableReplicas(ctx context.Context, cl *kgo.Client, spec Spec, wanted in
 
 // transactionReplicas returns the replication factor that the transaction log will get, or 0 if that is unknown.
 func transactionReplicas(ctx context.Context, cl *kgo.Client, broker int32) (int16, error) {
-	configs, err := valuesOf(kadm.NewClient(cl).DescribeBrokerConfigs(ctx, broker))
+	configs, err := admin.ConfigValues(ctx, admin.Once(cl), admin.BrokerResource(broker))
 	if n, invalid := strconv.ParseInt(configs[transactionSetting], 10, 16); invalid == nil {
 		return int16(n), nil
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/errclass"
 )
 
@@ -192,7 +193,8 @@ func Create(ctx context.Context, cl *kgo.Client, spec Spec) (created bool, _ err
 	return err == nil, err
 }
 
-// A creation is kadm.Client.CreateTopics or ValidateCreateTopics.
+// A creation is kadm.Client.CreateTopics or ValidateCreateTopics. Unlike admin.CreateTopic, they keep the broker's
+// message apart from the error code, and a service's error shows both.
 type creation func(context.Context, int32, int16, map[string]*string, ...string) (kadm.CreateTopicResponses, error)
 
 // requestTopic returns the replication factor of the topic, or -1 if the controller does not reveal it.
@@ -295,7 +297,7 @@ func allows(topic *kmsg.MetadataResponseTopic, op kmsg.ACLOperation) bool {
 }
 
 func checkRetention(ctx context.Context, cl *kgo.Client, spec Spec) error {
-	configs, err := valuesOf(kadm.NewClient(cl).DescribeTopicConfigs(ctx, spec.Name))
+	configs, err := admin.ConfigValues(ctx, admin.Once(cl), admin.TopicResource(spec.Name))
 	if errclass.Denied(err) || errclass.Unsupported(err) {
 		return nil
 	}
@@ -308,16 +310,4 @@ func checkRetention(ctx context.Context, cl *kgo.Client, spec Spec) error {
 		return invalid
 	}
 	return nil
-}
-
-// valuesOf returns the configs of the one resource that was described.
-func valuesOf(resources kadm.ResourceConfigs, err error) (map[string]string, error) {
-	values := map[string]string{}
-	for _, resource := range resources {
-		err = cmp.Or(err, resource.Err)
-		for _, c := range resource.Configs {
-			values[c.Key] = c.MaybeValue()
-		}
-	}
-	return values, err
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/console/inventory"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
@@ -197,15 +198,8 @@ func storeURL(r *web.Request) string {
 		return placeholder
 	}
 	store, _ := web.Cached(r, "backups/store", storeMaxAge, func(ctx context.Context) (string, error) {
-		described, err := r.Kadm.DescribeBrokerConfigs(ctx, cluster.Brokers[0].NodeID)
-		for _, broker := range described {
-			for _, c := range broker.Configs {
-				if c.Key == string(config.OttlaTierURL) {
-					return c.MaybeValue(), nil
-				}
-			}
-		}
-		return "", err
+		values, err := admin.ConfigValues(ctx, admin.Once(r.Kafka), admin.BrokerResource(cluster.Brokers[0].NodeID))
+		return values[string(config.OttlaTierURL)], err
 	})
 	return cmp.Or(store, placeholder)
 }

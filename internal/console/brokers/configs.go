@@ -2,7 +2,6 @@ package brokers
 
 import (
 	"cmp"
-	"context"
 	"net/http"
 	"slices"
 	"strings"
@@ -20,23 +19,14 @@ type config kmsg.DescribeConfigsResponseResourceConfig
 // readConfigs returns a broker's configs, by source and name. Kafka numbers the sources in the
 // order of precedence, so those that are set come first.
 func readConfigs(r *web.Request, id int32) (configs []config, err error) {
-	req := kmsg.NewPtrDescribeConfigsRequest()
-	req.IncludeSynonyms = true
-	req.IncludeDocumentation = true
-	req.Resources = []kmsg.DescribeConfigsRequestResource{
-		{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: r.Name("id")},
-	}
-	resp, err := req.RequestWith(r.Ctx, r.Kafka.Broker(int(id)))
+	query := admin.ConfigQuery{Synonyms: true, Documentation: true}
+	broker := admin.Once(r.Kafka.Broker(int(id))) // the page of a stopped broker must not wait for it
+	described, err := admin.ConfigsOf(r.Ctx, broker, query, admin.BrokerResource(id))
 	if err != nil {
 		return nil, err
 	}
-	for _, resource := range resp.Resources {
-		if err := admin.ResponseError(resource.ErrorCode, resource.ErrorMessage); err != nil {
-			return nil, err
-		}
-		for _, c := range resource.Configs {
-			configs = append(configs, config(c))
-		}
+	for _, c := range described.Entries {
+		configs = append(configs, config(c))
 	}
 	slices.SortFunc(configs, func(a, b config) int {
 		return cmp.Or(cmp.Compare(a.Source, b.Source), cmp.Compare(a.Name, b.Name))
@@ -161,12 +151,12 @@ func planConfig(r *web.Request) (*web.Plan, error) {
 		return nil, err
 	}
 
-	ids := []int32{b.ID}
+	resource := admin.BrokerResource(b.ID)
 	target := []string{"broker", r.Name("id")}
 	scope := "broker " + r.Name("id")
 	source := kmsg.ConfigSourceDynamicBrokerConfig
 	if r.Value("scope") == "Cluster" {
-		ids = nil // kadm then changes the default of all brokers
+		resource.Name = "" // the default of all brokers
 		target = []string{"cluster"}
 		scope = "all brokers"
 		source = kmsg.ConfigSourceDynamicDefaultBrokerConfig
@@ -184,14 +174,8 @@ func planConfig(r *web.Request) (*web.Plan, error) {
 		command = ""
 	}
 
-	send := func(alter func(context.Context, []kadm.AlterConfig, ...int32) (kadm.AlterConfigsResponses, error)) error {
-		all, err := alter(r.Ctx, []kadm.AlterConfig{change}, ids...)
-		if err != nil || len(all) == 0 {
-			return cmp.Or(err, admin.ErrNoResult)
-		}
-		return admin.WithMessage(all[0].Err, all[0].ErrMessage)
-	}
-	if err := send(r.Kadm.ValidateAlterBrokerConfigs); err != nil {
+	err = admin.AlterConfigsOf(r.Ctx, r.Kafka, admin.AlterOptions{ValidateOnly: true}, resource, change)
+	if err != nil {
 		return nil, err
 	}
 	return &web.Plan{
@@ -213,7 +197,7 @@ func planConfig(r *web.Request) (*web.Plan, error) {
 				)),
 		},
 		Apply: func() error {
-			err := send(r.Kadm.AlterBrokerConfigs)
+			err := admin.AlterConfigsOf(r.Ctx, r.Kafka, admin.AlterOptions{}, resource, change)
 			r.Settle(func() bool {
 				_, now, unread := namedConfig(r)
 				return err != nil || unread != nil || now.Source != c.Source || orEmpty(now.Value) != orEmpty(c.Value)

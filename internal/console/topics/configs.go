@@ -2,7 +2,7 @@ package topics
 
 import (
 	"cmp"
-	"context"
+	"errors"
 	"math"
 	"net/http"
 	"slices"
@@ -24,26 +24,16 @@ type config kmsg.DescribeConfigsResponseResourceConfig
 // readConfigs returns the topic's configs, its own first: Kafka numbers the sources in the order of
 // precedence.
 func (t *topic) readConfigs() (configs []config, err error) {
-	req := kmsg.NewPtrDescribeConfigsRequest()
-	req.IncludeSynonyms = true
-	req.IncludeDocumentation = true
-	req.Resources = []kmsg.DescribeConfigsRequestResource{
-		{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: t.Name},
+	query := admin.ConfigQuery{Synonyms: true, Documentation: true}
+	described, err := admin.ConfigsOf(t.r.Ctx, t.r.Kafka, query, admin.TopicResource(t.Name))
+	if errors.Is(err, kerr.TopicAuthorizationFailed) {
+		return nil, web.Errorf(http.StatusForbidden, "reading configs requires DESCRIBE_CONFIGS on topic %s", t.Name)
 	}
-	resp, err := req.RequestWith(t.r.Ctx, t.r.Kafka)
 	if err != nil {
 		return nil, err
 	}
-	for _, r := range resp.Resources {
-		if r.ErrorCode == kerr.TopicAuthorizationFailed.Code {
-			return nil, web.Errorf(http.StatusForbidden, "reading configs requires DESCRIBE_CONFIGS on topic %s",
-				t.Name)
-		} else if err := admin.ResponseError(r.ErrorCode, r.ErrorMessage); err != nil {
-			return nil, err
-		}
-		for _, c := range r.Configs {
-			configs = append(configs, config(c))
-		}
+	for _, c := range described.Entries {
+		configs = append(configs, config(c))
 	}
 	slices.SortFunc(configs, func(a, b config) int {
 		return cmp.Or(cmp.Compare(a.Source, b.Source), cmp.Compare(a.Name, b.Name))
@@ -179,14 +169,9 @@ func (t *topic) planConfig() (*web.Plan, error) {
 		}
 	}
 
-	send := func(alter func(context.Context, []kadm.AlterConfig, ...string) (kadm.AlterConfigsResponses, error)) error {
-		all, err := alter(t.r.Ctx, []kadm.AlterConfig{change}, t.Name)
-		if err != nil || len(all) == 0 {
-			return cmp.Or(err, admin.ErrNoResult)
-		}
-		return admin.WithMessage(all[0].Err, all[0].ErrMessage)
-	}
-	if err := send(t.r.Kadm.ValidateAlterTopicConfigs); err != nil {
+	resource := admin.TopicResource(t.Name)
+	err = admin.AlterConfigsOf(t.r.Ctx, t.r.Kafka, admin.AlterOptions{ValidateOnly: true}, resource, change)
+	if err != nil {
 		return nil, err
 	}
 
@@ -206,7 +191,7 @@ func (t *topic) planConfig() (*web.Plan, error) {
 			),
 		},
 		Apply: func() error {
-			err := send(t.r.Kadm.AlterTopicConfigs)
+			err := admin.AlterConfigsOf(t.r.Ctx, t.r.Kafka, admin.AlterOptions{}, resource, change)
 			t.r.Settle(func() bool {
 				now, _, failed := t.config()
 				if err != nil || failed != nil {

@@ -1,13 +1,10 @@
 package topics
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 	"strconv"
 	"strings"
-
-	"github.com/twmb/franz-go/pkg/kadm"
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/console/inventory"
@@ -80,21 +77,16 @@ func planCreate(r *web.Request) (*web.Plan, error) {
 		return nil, invalid
 	}
 
-	// create serves both the validation, whose response has the cluster's defaults, and the change.
-	create := func(send func() (kadm.CreateTopicResponses, error)) (kadm.CreateTopicResponse, error) {
-		all, err := send()
-		return all[name], cmp.Or(err, admin.WithMessage(all[name].Err, all[name].ErrMessage))
-	}
-	checked, err := create(func() (kadm.CreateTopicResponses, error) {
-		return r.Kadm.ValidateCreateTopics(r.Ctx, partitions, replicas, configs, name)
-	})
+	// The response to a validation has the cluster's defaults.
+	spec := admin.TopicSpec{Name: name, Partitions: partitions, ReplicationFactor: replicas, Configs: configs}
+	checked, err := admin.CreateTopic(r.Ctx, r.Kafka, admin.CreateOptions{ValidateOnly: true}, spec)
 	if err != nil {
 		return nil, err
 	}
 
 	facts := []ui.Node{
 		"Name", name,
-		"Partitions", known(int64(checked.NumPartitions), ui.Int),
+		"Partitions", known(int64(checked.Partitions), ui.Int),
 		"Replication factor", known(int64(checked.ReplicationFactor), ui.Int),
 	}
 	for _, key := range slices.Sorted(maps.Keys(configs)) {
@@ -110,9 +102,7 @@ func planCreate(r *web.Request) (*web.Plan, error) {
 		Done:    "Created topic " + name + ".",
 		Next:    ui.Path("topics", name),
 		Apply: func() error {
-			_, err := create(func() (kadm.CreateTopicResponses, error) {
-				return r.Kadm.CreateTopics(r.Ctx, partitions, replicas, configs, name)
-			})
+			_, err := admin.CreateTopic(r.Ctx, r.Kafka, admin.CreateOptions{}, spec)
 			if err == nil {
 				r.Settle(func() bool { return online(r, name) > 0 })
 			}

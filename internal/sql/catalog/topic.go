@@ -1,14 +1,14 @@
 package catalog
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/client/statetopic"
 	"ottla.dev/ottla/internal/sql/kafka"
@@ -47,25 +47,17 @@ const (
 
 // KeepLastReports gives the topic of an earlier release the retention of CreateReports.
 func KeepLastReports(ctx context.Context, client *kgo.Client) error {
-	admin := kadm.NewClient(client)
-	described, err := admin.DescribeTopicConfigs(ctx, ReportTopic)
-	if err != nil {
+	topic := admin.TopicResource(ReportTopic)
+	values, err := admin.ConfigValues(ctx, client, topic)
+	if errors.Is(err, kerr.UnknownTopicOrPartition) { // the topic is too new to have the former retention
+		return nil
+	}
+	if err != nil || values["retention.ms"] != formerReportAge {
 		return err
 	}
-	topic, err := described.On(ReportTopic, nil)
-	isFormer := func(c kadm.Config) bool { return c.Key == "retention.ms" && c.MaybeValue() == formerReportAge }
-	if err != nil || !slices.ContainsFunc(topic.Configs, isFormer) {
-		return err
-	}
-	altered, err := admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{
-		{Op: kadm.SetConfig, Name: "retention.ms", Value: new("-1")},
-		{Op: kadm.SetConfig, Name: "retention.bytes", Value: new(reportBytes)},
-	}, ReportTopic)
-	if err != nil {
-		return err
-	}
-	result, err := altered.On(ReportTopic, nil)
-	return cmp.Or(err, result.Err)
+	return admin.AlterConfigsOf(ctx, client, admin.AlterOptions{}, topic,
+		kadm.AlterConfig{Name: "retention.ms", Value: new("-1")},
+		kadm.AlterConfig{Name: "retention.bytes", Value: new(reportBytes)})
 }
 
 // CreateReports creates the topic of the reports unless it exists. It passes the reason to waiting while it waits for

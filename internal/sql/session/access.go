@@ -1,8 +1,9 @@
 package session
 
 import (
+	"cmp"
 	"context"
-	"math"
+	"errors"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -31,26 +32,21 @@ type access struct {
 func (c *call) access(ctx context.Context, topic string) (access, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
-	req := kmsg.NewPtrMetadataRequest()
-	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
-	req.IncludeTopicAuthorizedOperations = true
-	resp, err := req.RequestWith(ctx, c.client)
-	if err != nil {
-		return access{}, err
-	} else if len(resp.Topics) != 1 {
-		return access{}, admin.ErrNoResult
-	}
-	switch t := resp.Topics[0]; {
-	case t.ErrorCode == kerr.TopicAuthorizationFailed.Code:
+	rights, err := admin.ReadTopicRights(ctx, c.client, topic)
+	switch {
+	case len(rights) != 1:
+		return access{}, cmp.Or(err, admin.ErrNoResult)
+	case errors.Is(rights[0].Err, kerr.TopicAuthorizationFailed):
 		return access{}, nil
-	case t.ErrorCode == kerr.UnknownTopicOrPartition.Code:
+	case errors.Is(rights[0].Err, kerr.UnknownTopicOrPartition):
 		return access{read: true, write: true}, nil // as far as the broker says
-	default:
-		may := func(op kmsg.ACLOperation) bool {
-			return t.AuthorizedOperations == math.MinInt32 || t.AuthorizedOperations&(1<<op) != 0
-		}
-		return access{true, may(kmsg.ACLOperationRead), may(kmsg.ACLOperationWrite), t.TopicID}, nil
 	}
+	return accessOf(rights[0]), nil
+}
+
+// accessOf converts the rights on a topic that exists.
+func accessOf(t admin.TopicRights) access {
+	return access{true, t.Allows(kmsg.ACLOperationRead), t.Allows(kmsg.ACLOperationWrite), t.ID}
 }
 
 // administer checks that the user may change the catalog, and returns its entries.

@@ -11,7 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"ottla.dev/ottla/internal/client/admin"
@@ -237,9 +236,10 @@ func (c *call) createTopic(
 	for key, v := range configs {
 		values[key] = &v
 	}
-	resp, err := kadm.NewClient(c.client).CreateTopic(ctx, partitions, replicas, values, name)
+	spec := admin.TopicSpec{Name: name, Partitions: partitions, ReplicationFactor: replicas, Configs: values}
+	resp, err := admin.CreateTopic(ctx, c.client, admin.CreateOptions{}, spec)
 	if err != nil {
-		return id, fmt.Errorf("cannot create topic %s: %w", name, admin.WithMessage(err, resp.ErrMessage))
+		return id, fmt.Errorf("cannot create topic %s: %w", name, err)
 	}
 	return resp.ID, nil
 }

@@ -3,16 +3,20 @@ package session
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/sys/ptr"
 )
 
 // This file empties tables without deleting records, for TRUNCATE and for a table that is dropped and created again. The
@@ -125,16 +129,15 @@ func (c *call) seemsToOwnTopic(ctx context.Context, table catalog.Entry) (bool, 
 	if s, err := syntax.ParseAt(table.Text, 0); err != nil || !sql.NeedsTopic(s, nil) {
 		return false, nil
 	}
-	described, err := kadm.NewClient(c.client).DescribeTopicConfigs(ctx, table.Name)
-	if errclass.Denied(err) { // dropping a table does not need DescribeConfigs
+	described, err := admin.ConfigsOf(ctx, c.client, admin.ConfigQuery{}, admin.TopicResource(table.Name))
+	// Dropping a table needs neither the right DescribeConfigs nor the topic.
+	if errclass.Denied(err) || errors.Is(err, kerr.UnknownTopicOrPartition) {
 		return false, nil
 	}
 	unset := tableTopicConfigs()
-	for _, topic := range described {
-		for _, config := range topic.Configs {
-			if config.Source == kmsg.ConfigSourceDynamicTopicConfig && config.MaybeValue() == unset[config.Key] {
-				delete(unset, config.Key)
-			}
+	for _, config := range described.Entries {
+		if config.Source == kmsg.ConfigSourceDynamicTopicConfig && ptr.Deref(config.Value) == unset[config.Name] {
+			delete(unset, config.Name)
 		}
 	}
 	return len(unset) == 0, err

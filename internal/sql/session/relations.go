@@ -6,14 +6,13 @@ import (
 	"encoding/json"
 	"errors"
 	"maps"
-	"math"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/catalog"
@@ -139,22 +138,12 @@ func viewOf(e catalog.Entry, dependencies catalog.Dependencies) *pgcatalog.View 
 func (c clusterCatalog) accessToAll(ctx context.Context) (map[string]access, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
-	req := kmsg.NewPtrMetadataRequest()
-	req.IncludeTopicAuthorizedOperations = true
-	resp, err := req.RequestWith(ctx, c.client)
-	if err != nil {
-		return nil, err
-	}
+	rights, err := admin.ReadTopicRights(ctx, c.client)
 	all := map[string]access{}
-	for _, t := range resp.Topics {
-		may := func(op kmsg.ACLOperation) bool {
-			return t.AuthorizedOperations == math.MinInt32 || t.AuthorizedOperations&(1<<op) != 0
-		}
-		if t.Topic != nil {
-			all[*t.Topic] = access{true, may(kmsg.ACLOperationRead), may(kmsg.ACLOperationWrite), t.TopicID}
-		}
+	for _, t := range rights {
+		all[t.Name] = accessOf(t)
 	}
-	return all, nil
+	return all, err
 }
 
 // description returns the columns and the key of a relation. Without Read it has only what is declared.

@@ -29,6 +29,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/kafka/batch"
@@ -229,20 +230,12 @@ func (f *Follower) Check(ctx context.Context) (reason string, _ error) {
 	}
 
 	// The authorized operations show the right Read on the two topics, if the source reports them.
-	req := kmsg.NewPtrMetadataRequest()
-	req.AllowAutoTopicCreation = false
-	req.IncludeTopicAuthorizedOperations = true
-	req.Topics = []kmsg.MetadataRequestTopic{{Topic: new(model.OffsetsTopic)}, {Topic: new(model.TxnTopic)}}
-	resp, err := req.RequestWith(ctx, f.cluster.Any)
-	if err != nil {
-		return "", err
-	}
-	for _, t := range resp.Topics {
-		reported := t.ErrorCode == 0 && t.AuthorizedOperations >= 0
-		unreadable := reported && t.AuthorizedOperations&(1<<kmsg.ACLOperationRead) == 0
-		if unreadable || t.ErrorCode == kerr.TopicAuthorizationFailed.Code {
+	rights, err := admin.ReadTopicRights(ctx, f.cluster.Any, model.OffsetsTopic, model.TxnTopic)
+	for _, t := range rights {
+		unreadable := t.Err == nil && !t.Allows(kmsg.ACLOperationRead)
+		if unreadable || errors.Is(t.Err, kerr.TopicAuthorizationFailed) {
 			return reasonDenied, nil
 		}
 	}
-	return "", nil
+	return "", err
 }

@@ -319,37 +319,28 @@ func describeAll(
 ) (map[string]description, error) {
 	all := make(map[string]description, len(names))
 	for batch := range slices.Chunk(names, perRequest) {
-		req := kmsg.NewPtrDescribeConfigsRequest()
-		for _, name := range batch {
-			req.Resources = append(req.Resources, kmsg.DescribeConfigsRequestResource{
-				ResourceType: of, ResourceName: name, ConfigNames: keys,
-			})
-		}
 		step, cancel := context.WithTimeout(ctx, requestTimeout)
-		resp, err := req.RequestWith(step, client)
+		results, err := admin.Configs(step, client, admin.ConfigQuery{Keys: keys}, admin.Resources(of, batch)...)
 		cancel()
 		if err != nil {
 			return nil, err
 		}
-		if len(resp.Resources) != len(batch) {
-			return nil, fmt.Errorf("the response has %d of %d results", len(resp.Resources), len(batch))
-		}
-		for _, result := range resp.Resources {
-			if all[result.ResourceName], err = descriptionOf(result); err != nil {
-				return nil, fmt.Errorf("%s: %w", result.ResourceName, err)
+		for _, result := range results {
+			if all[result.Name], err = descriptionOf(result); err != nil {
+				return nil, fmt.Errorf("%s: %w", result.Name, err)
 			}
 		}
 	}
 	return all, nil
 }
 
-func descriptionOf(result kmsg.DescribeConfigsResponseResource) (description, error) {
-	err := admin.ResponseError(result.ErrorCode, result.ErrorMessage)
+func descriptionOf(result admin.ResourceConfigs) (description, error) {
+	err := result.Err
 	if errclass.Denied(err) || errors.Is(err, kerr.UnknownTopicOrPartition) {
 		return description{denied: errclass.Denied(err)}, nil
 	}
 	d := description{values: map[string]string{}, overridden: map[string]bool{}}
-	for _, entry := range result.Configs {
+	for _, entry := range result.Entries {
 		if entry.Value != nil {
 			d.values[entry.Name] = *entry.Value
 			d.overridden[entry.Name] = entry.Source == kmsg.ConfigSourceDynamicTopicConfig ||
@@ -375,32 +366,21 @@ func alter(ctx context.Context, client *kgo.Client, changes map[string]map[strin
 func alterAll(
 	ctx context.Context, client *kgo.Client, of kmsg.ConfigResourceType, changes map[string]map[string]*string,
 ) (map[string]error, error) {
-	rejected := map[string]error{}
-	if len(changes) == 0 {
-		return rejected, nil
-	}
-	req := kmsg.NewPtrIncrementalAlterConfigsRequest()
+	all := admin.ConfigChanges{}
 	for name, configs := range changes {
-		resource := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: of, ResourceName: name}
 		for key, value := range configs {
-			change := kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: key, Value: value}
-			if value == nil {
-				change.Op = kmsg.IncrementalAlterConfigOpDelete
-			}
-			resource.Configs = append(resource.Configs, change)
+			all.Set(admin.Resource{Type: of, Name: name}, key, value)
 		}
-		req.Resources = append(req.Resources, resource)
-		// A resource that the response omits must not count as changed.
-		rejected[name] = admin.ErrNoResult
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	resp, err := req.RequestWith(ctx, admin.Retrying(client))
+	results, err := admin.AlterConfigs(ctx, client, admin.AlterOptions{}, all)
 	if err != nil {
 		return nil, err
 	}
-	for _, result := range resp.Resources {
-		rejected[result.ResourceName] = admin.ResponseError(result.ErrorCode, result.ErrorMessage)
+	rejected := map[string]error{}
+	for resource, err := range results {
+		rejected[resource.Name] = err
 	}
 	return rejected, nil
 }

@@ -25,9 +25,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -207,23 +205,12 @@ func (r *run) readTopics(ctx context.Context) (err error) {
 func listTopics(ctx context.Context, client *kgo.Client) (cluster string, ids topicIDs, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	resp, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, client)
-	if err == nil {
-		err = kerr.ErrorForCode(resp.ErrorCode)
+	meta, err := admin.ReadMetadata(ctx, client)
+	ids = make(topicIDs, len(meta.Topics))
+	for name, t := range meta.Topics {
+		ids[name] = model.UUID(t.ID)
 	}
-	if err != nil {
-		return "", nil, err
-	}
-	ids = make(topicIDs, len(resp.Topics))
-	for _, t := range resp.Topics {
-		if t.Topic != nil {
-			ids[*t.Topic] = t.TopicID
-		}
-	}
-	if resp.ClusterID != nil {
-		cluster = *resp.ClusterID
-	}
-	return cluster, ids, nil
+	return meta.Cluster, ids, err
 }
 
 func adminOf(client *kgo.Client) *admin.Client {

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -460,7 +461,7 @@ func TestConfigsOfOlderKafka(t *testing.T) {
 }
 
 func TestFailedDescriptionIsNoAbsence(t *testing.T) {
-	if _, err := descriptionOf(kmsg.DescribeConfigsResponseResource{ErrorCode: -1}); err == nil {
+	if _, err := descriptionOf(admin.ResourceConfigs{Err: kerr.UnknownServerError}); err == nil {
 		t.Error("no error")
 	}
 }
