@@ -61,6 +61,8 @@ type captureCommand struct {
 	chosen             map[string]string // by --set
 	sink               *copySink         // nil without --to
 
+	connectors map[string]map[string]string // see allConfigs
+
 	clusterID string
 	existing  map[string]string // the connector's config; nil if there is none
 	config    map[string]string

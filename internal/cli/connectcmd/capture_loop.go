@@ -22,7 +22,7 @@ func (c *captureCommand) checkNoLoop(ctx context.Context) error {
 	if c.wouldCapture(ctx, c.config, c.sink.url) {
 		return invalid([]string{"the target is the database that is being captured; name another one after --to"})
 	}
-	configs, err := c.worker.Connect().Configs(ctx)
+	configs, err := c.allConfigs(ctx)
 	for _, name := range slices.Sorted(maps.Keys(configs)) {
 		source := configs[name][copyOfProperty]
 		address, _, _ := strings.Cut(configs[name]["connection.url"], "?")

@@ -18,19 +18,23 @@ import (
 // checkRemoved rejects a name that selects nothing. After a typing error, the user would believe that a table with
 // secrets is left out. A table that has been dropped is known by its topic.
 func (c *captureCommand) checkRemoved(ctx context.Context, topics []string) error {
-	if len(c.removed) == 0 {
+	unknown := slices.DeleteFunc(slices.Clone(c.removed), func(s selector) bool {
+		hasTopic := func(topic string) bool { return matchesWhole(s.topicExpression(c.config), topic) }
+		wasRemoved := slices.ContainsFunc(splitList(c.existing[removedProperty]), s.isWrittenAs)
+		return s.isPattern() || wasRemoved || slices.ContainsFunc(topics, hasTopic)
+	})
+	if len(unknown) == 0 {
 		return nil
 	}
+	// Only the database knows a table without a topic, and the first validation has left out the removed tables.
 	unfiltered := overridden(c.config, map[string]string{removedProperty: "", skipUnfitProperty: "true"})
 	_, found, err := validateWith(ctx, c.worker, connectorFile{Name: c.name, Config: unfiltered}, true)
 	if err != nil {
 		return err
 	}
 	var faults []string
-	for _, s := range c.removed {
-		hasTopic := func(topic string) bool { return matchesWhole(s.topicExpression(c.config), topic) }
-		wasRemoved := slices.ContainsFunc(splitList(c.existing[removedProperty]), s.isWrittenAs)
-		if !s.isPattern() && !wasRemoved && len(s.filter(found)) == 0 && !slices.ContainsFunc(topics, hasTopic) {
+	for _, s := range unknown {
+		if len(s.filter(found)) == 0 {
 			faults = append(faults, fmt.Sprintf("--remove: %s is not a table of connector %s", s, c.name))
 		}
 	}
@@ -75,15 +79,16 @@ func (c *captureCommand) updateOtherSinks(ctx context.Context, topics []string) 
 	if topics == nil {
 		return nil
 	}
-	sinks, err := sinksOf(ctx, c.worker, c.name)
-	if c.sink != nil {
-		delete(sinks, c.sink.name)
-	}
-	for _, name := range slices.Sorted(maps.Keys(sinks)) {
-		config := maps.Clone(sinks[name])
+	configs, err := c.allConfigs(ctx)
+	for _, name := range slices.Sorted(maps.Keys(configs)) {
+		isNamed := c.sink != nil && c.sink.name == name
+		if isNamed || configs[name][copyOfProperty] != c.name {
+			continue
+		}
+		config := maps.Clone(configs[name])
 		c.excludeRemoved(config, topics)
-		if err == nil && !maps.Equal(config, sinks[name]) {
-			err = c.store(ctx, name, sinks[name], config, nil)
+		if err == nil && !maps.Equal(config, configs[name]) {
+			err = c.store(ctx, name, configs[name], config, nil)
 		}
 	}
 	return err

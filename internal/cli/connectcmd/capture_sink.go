@@ -59,10 +59,19 @@ func sinksOf(ctx context.Context, c *rest.Client, source string) (map[string]map
 	return configs, err
 }
 
+// allConfigs returns the configs of all connectors by name, which the caller must not modify. It fetches them once,
+// so they may lack the command's own changes.
+func (c *captureCommand) allConfigs(ctx context.Context) (_ map[string]map[string]string, err error) {
+	if c.connectors == nil {
+		c.connectors, err = c.worker.Connect().Configs(ctx)
+	}
+	return c.connectors, err
+}
+
 // findSink chooses the sink's name, reads its config if it exists, and completes the target's URL.
 func (c *captureCommand) findSink(ctx context.Context) error {
 	s := c.sink
-	configs, err := c.worker.Connect().Configs(ctx)
+	configs, err := c.allConfigs(ctx)
 	if err != nil {
 		return err
 	}
