@@ -11,10 +11,10 @@ import (
 	"ottla.dev/ottla/internal/storage"
 )
 
-// Say replica A has offsets 0 to 999 but has lost 100 to 199 to corruption, and replica B is intact but had left the
-// ISR at offset 800. The partition has no leader: A is eligible but incomplete, and B is not eligible. If A cannot
-// restore its lost records, an operator would have to give up either 100 to 199 by choosing A, or 800 to 999 by
-// choosing B.
+// Say replica A of a compacted topic has offsets 0 to 999 but has lost 100 to 199 to corruption, and replica B is
+// intact but had left the ISR at offset 800. The partition has no leader: A is eligible but incomplete, and B is not
+// eligible. A would normally fetch the lost offsets from B (restore.go), but cannot if they are in the compacted part
+// of its log. An operator would then have to give up either 100 to 199 by choosing A, or 800 to 999 by choosing B.
 //
 // While a partition has no leader, its complete replicas therefore copy the newer records from the incomplete, eligible
 // ones. Electing B then loses nothing. The copy runs in the replica's repair goroutine (repair.go), and does not make B

@@ -14,7 +14,8 @@ import (
 // When a follower fetches at offset 100, the leader counts the offsets below 100 as replicated, and may acknowledge
 // them to the producer. If they were only in the follower's page cache, a power failure could lose acknowledged
 // records. A replica fetcher therefore waits for the syncs of its logs before its next request. The logs sync in
-// parallel, and each reports through Partition.Flushed.
+// parallel, and each reports through Partition.Flushed. With a flush.messages other than 1, a log counts every written
+// record as flushed, so the fetcher does not wait for it.
 
 // awaitDisk waits until all records that the next request would acknowledge are on disk, and pauses
 // the partitions that are not synced in time. It returns the remaining ready partitions, and the

@@ -12,7 +12,8 @@ import (
 // Say a partition is restored from a backup that ends at offset 1000, although the lost cluster had reached 1200. Other
 // systems remember the offsets up to 1200, so new records must not reuse them. A restore, like a standby's failover,
 // therefore continues the log at a far higher offset. The skipped range is a gap (package gap). The metadata lists it,
-// and the log has only empty placeholder batches there.
+// and the log has no data there: only empty placeholder batches, and the markers with which a restore ends open
+// transactions.
 //
 // This file keeps consumers from stumbling over a gap, and producers from writing into one.
 

@@ -15,7 +15,8 @@ import (
 // Say a store has applied its changelog up to offset 120, and a failover returns the changelog and the input to 100.
 // Streams restarts with its state directory, and fetches from 120. That offset is in the gap, so the fetch would
 // succeed, and Streams would apply the repeated input a second time. The store's checkpoint has no leader epoch that
-// could reveal the truncation. OFFSET_OUT_OF_RANGE makes Streams restore the store from the start instead.
+// could reveal the truncation. OFFSET_OUT_OF_RANGE makes Streams restore the store from the start instead. Streams
+// empties the store first only with exactly_once_v2, so other applications must delete their state directories.
 //
 // A store that is being restored must never get that error, or it would start over for ever. So its reader gets no
 // batch that ends inside a gap, and any position there must come from the lost cluster.

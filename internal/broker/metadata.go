@@ -21,8 +21,8 @@ import (
 // and starts to fetch from broker 2. Load does that for the first image, and Apply for each change.
 //
 // applyRole is the center. A replica may need slow work before it can take its role, such as restoring lost transaction
-// markers. That work runs in the background (prepare.go) and ends with reapplyRole, so one partition never delays the
-// metadata of the others.
+// markers. That work runs in the background (prepare.go) and ends with reapplyRole, so it does not delay the metadata
+// of other partitions.
 
 // openersPerScan is the number of logs opened concurrently for each recovery thread.
 const openersPerScan = 16

@@ -242,8 +242,8 @@ func (p *Partition) advance() {
 	firePolls(followerPolls)
 }
 
-// wakeAndUnlock completes the writes and wakes the fetches that can proceed after a flush or a high
-// watermark advance. The caller must hold mu, and settle releases it.
+// wakeAndUnlock completes the writes and wakes the fetches that can proceed after a flush or a high watermark advance.
+// The caller must hold mu, and wakeAndUnlock releases it.
 func (p *Partition) wakeAndUnlock(moved bool) {
 	var fire, followerPolls *Poll
 	if moved {

@@ -23,9 +23,9 @@ import (
 // use the same orders.
 //
 // While the order exists, each replica checks its log against it in every leader epoch, before it leads or fetches. So
-// a record of the order's epoch or a later one proves that the log has been rewound, and keeps a restart from
-// truncating new records. Likewise, a follower's fetch proves it to the leader, which has the order removed in the end
-// (rewind_report.go).
+// a log with a record of the order's epoch or a later epoch has already been rewound, and is not truncated again after
+// a restart. Likewise, a follower that fetches has been rewound. When all followers have fetched, the leader asks the
+// controller to remove the order (rewind_report.go).
 
 // rewinder applies rewind orders to this node's replicas, and reports to the controller when an order is done.
 type rewinder struct {

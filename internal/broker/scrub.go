@@ -140,8 +140,8 @@ func (c *readChecks) selects(p *Partition, r *Read, n int64) bool {
 	return !r.Again && c.recent[key>>56].Swap(key) == key && c.repeated.take(n)
 }
 
-// checkRead verifies the batches that a fetch has read, if the read is selected for verification.
-// Batches for a follower outside the ISR are always verified.
+// checkRead verifies the batches that a fetch has read, if the read is selected for verification. It is called only for
+// older data and for repairs. Such reads by a follower outside the ISR or by a repair are always selected.
 func (p *Partition) checkRead(log *storage.Log, r *Read, s *Slice) {
 	copies := r.Replica >= 0 && (r.Broker == restoring || !contains(s.Role.ISR, r.Replica))
 	if !copies && !p.isrs.b.checks.selects(p, r, s.Chunk.Len()) {

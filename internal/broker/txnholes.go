@@ -18,9 +18,10 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
-// Say a producer's transaction has records at offsets 10 to 19 and its abort marker at 20, and corruption destroys
-// offsets 20 to 29. Such a lost range is called a hole. If the loss were simply accepted, the producer's next commit
-// marker would commit the aborted records too.
+// Say a producer's transaction has records at offsets 10 to 19 and its commit marker at 20, and corruption destroys
+// offsets 20 to 29. Such a lost range is called a hole. If the loss were simply accepted, the records would share the
+// outcome of the producer's next transaction, which may abort. A lost abort marker can likewise make aborted records
+// visible, unless log recovery has rebuilt it from the segment's transaction index.
 //
 // So before a loss is accepted, this file finds the transactions that are open where a hole begins (txnholes_scan.go),
 // asks the coordinators for their outcomes, and patches new markers into the lost offsets. A transaction whose outcome

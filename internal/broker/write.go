@@ -13,8 +13,8 @@ import (
 // This file takes a produced batch from the request to its acknowledgment. No goroutine waits on the way, so one
 // connection can have many batches in flight that share a sync. Partition.Write validates the batch and passes it to
 // the log. The log calls Write.written once the batch is in the file. A write with acks=0 is then done. With acks=1 it
-// waits in a queue for the leader's sync, and with acks=all for the high watermark, until Partition.wakeAndUnlock
-// finishes it.
+// waits in a queue for the leader's sync (if flush.messages is 1), and with acks=all for the high watermark, until
+// Partition.wakeAndUnlock finishes it.
 
 // AcksAll is the acks value that waits for the high watermark.
 const AcksAll = -1

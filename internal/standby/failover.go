@@ -24,7 +24,7 @@ import (
 // records, and the plan names the topics that may be torn. Either way, the groups get the checkpoint's offsets.
 //
 // The source has probably used offsets beyond the end of the copy, and clients may remember them. So new records start
-// after a gap, at an offset that the source cannot have reached.
+// after a gap, at an offset that the source cannot have reached, unless the user passes --reuse-offsets.
 //
 // assess gathers the facts, and failover.plan computes from them a handover for each partition: where its copy ends,
 // and where its log continues. carryOut stores all handovers in one change of the metadata, which each replica then

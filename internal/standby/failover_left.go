@@ -17,9 +17,11 @@ import (
 // This file decides which topics a failover leaves for later when the standby's own cluster is degraded too.
 //
 // Say the source is lost, and a partition of "clicks" is offline here. "payments" should fail over at once all the
-// same. So a topic is left as a mirror only if it is unknown where one of its partitions must end, or if one of its
-// groups cannot get its offsets. The operator runs the failover again later, and the topic returns to the same
-// checkpoint as the others.
+// same. Even "clicks" can, if the checkpoint determines where the offline partition ends (canHandOverOffline) and the
+// user allows discarding whatever was copied after it. A topic is left as a mirror if it is unknown where one of its
+// partitions must end, if one of its groups cannot get its offsets, or if it belongs to a service that needs a topic
+// that is left (services.go). The operator runs the failover again later, and the topic returns to the same checkpoint
+// as the others.
 //
 // The unit is a topic, because a topic is promoted as a whole, and its groups get no offsets from the standby
 // afterwards.

@@ -49,7 +49,8 @@ func (w *work) findUnavailable(ctx context.Context, source sourceMetadata, topic
 				unavailable[t.id] = sourceOffline
 			}
 		case seen.unavailable[t.id] != "" || slices.ContainsFunc(t.partitions, hasProblem):
-			// Metadata does not show the right Read. Test it with a fetch, but only where there is a sign of trouble.
+			// Metadata does not reliably show the right Read. Test it with a fetch, but only where there is a sign of
+			// trouble.
 			suspects = append(suspects, t)
 		}
 	}

@@ -20,8 +20,8 @@ import (
 // would leave no value of k. So each replica gets a rewind limit, at which compaction, tiered uploads and local
 // retention stop.
 //
-// Second, it deletes old records. A mirror applies no retention of its own. Its leader raises the log start offset to
-// the source's, as the checkpoint has it.
+// Second, it deletes old records. A mirror normally applies no retention of its own (mirror.Topic.OwnRetention is the
+// exception). Its leader raises the log start offset to the source's, as the checkpoint has it.
 
 const (
 	// noLimit lets a replica compact, upload and delete all of its records.

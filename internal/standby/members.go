@@ -18,9 +18,9 @@ import (
 // still connected to east can commit 120 again, a position among records that no longer exist.
 //
 // The standby normally deletes only offsets that it has written itself. So after an adoption it claims the offsets of
-// the topic's groups: they count as its own, and checkpoints replace or delete them. That is possible only once a group
-// has no members. A switch-over waits for that (formerMembers). A failover cannot wait, and names the groups
-// (keptOffsets).
+// the topic's groups: they count as its own, and checkpoints replace or delete them. The offsets can be changed only
+// once their group has no members. A switch-over waits for that (formerMembers). A failover cannot wait, and names the
+// groups (keptOffsets).
 
 // An adoption identifies one occasion on which a topic became a mirror. Each failback of the topic has another time,
 // and needs its own claim.

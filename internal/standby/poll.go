@@ -18,7 +18,8 @@ import (
 
 // This file has both ends of the request with which the coordinator of standbys learns the state of the logs on all
 // brokers. Before it saves a checkpoint that ends at offset 100, for example, it must know that the partition's leader
-// has copied and committed that far. Before a failover, it must know that every replica can still be truncated to 100.
+// has copied and committed that far. Before a failover, it checks that the replicas that respond can still be truncated
+// to 100.
 //
 // A poll never fails as a whole, because a failover must go on when a broker is down. The result lists the brokers that
 // have failed, and its accessors ignore the responses of former leaders.

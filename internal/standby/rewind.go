@@ -29,7 +29,8 @@ import (
 // failback does the same to the former source's topics, when it adopts them as mirrors (adopt.go).
 //
 // Truncation cannot undo compaction or retention. If either has passed offset 90 on any replica, the log is emptied,
-// and copied again from the source's start.
+// and copied again from the source's start. After such a loss, a resync always does that to a topic that the source may
+// compact, because the lost records may have replaced records at any earlier offset.
 
 // stopPollInterval is how often a resync polls leaders that are still reading their stopped logs.
 const stopPollInterval = 100 * time.Millisecond

@@ -18,7 +18,7 @@ import (
 //
 // A group that is missing from a checkpoint counts as deleted, and loses its copied offsets. So a read must never
 // mistake a failure for absence. If one coordinator is still loading, or a response omits a requested group, the whole
-// read is retried or fails. Only GROUP_ID_NOT_FOUND counts as a group without offsets.
+// read is retried or fails. GROUP_ID_NOT_FOUND is the only error that counts as a group without offsets.
 
 // shareType is the type of a share group in a ListGroups response.
 const shareType = "share"

@@ -28,8 +28,8 @@ type logOffsets map[model.TopicPartition]model.Offset
 // request to each leader, in parallel, and the leaders are cached.
 //
 // A cached leader may have been deposed. If it reported an end of 90 while its successor is at 100, the checkpoint
-// would lack records that its group offsets depend on. So each request names the leader's epoch, which a broker in
-// another epoch rejects.
+// would lack records that its group offsets depend on. So each request names the leader's epoch, and a broker that has
+// learned of a later election rejects the request.
 type sourceLogs struct {
 	cluster  fetch.Cluster
 	topics   topicSet

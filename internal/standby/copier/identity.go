@@ -53,8 +53,9 @@ func (f *fetcher) rejectReplaced(ctx context.Context, results []fetch.Result) {
 		case p.via.topicID != model.ZeroUUID:
 			withID = append(withID, r)
 		case r.From >= int64(p.end) && int64(p.progress.last.next) > max(r.LogStart, 0):
-			// Other results need no second fetch, or allow none. A result that starts below the log's end is itself
-			// compared with the log, and a source that has deleted the last batch has no record in common with the log.
+			// The condition leaves out two cases. A result that starts below the log's end needs no second fetch,
+			// because it is itself compared with the log. And if the source has deleted the log's last batch, there is
+			// nothing to fetch again.
 			withoutID = append(withoutID, r)
 		}
 	}

@@ -278,8 +278,8 @@ func (l *link) assign(ctx context.Context, due, parts []*partition) {
 			err = newStop(cause, "%v", err)
 		}
 		failed[p] = err
-		// A failed lookup recalls nothing: a fetcher's broker may still respond, although the broker that was asked
-		// does not.
+		// A failed lookup recalls nothing, unless another cluster has responded. A fetcher's broker may still respond,
+		// although the broker that was asked does not.
 		isUnreachable := lookUpErr != nil && !errors.Is(lookUpErr, errOtherCluster)
 		if err != nil && !isUnreachable || p.route.leader != before.leader {
 			p.isRecalled.Store(true)

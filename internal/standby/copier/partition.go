@@ -17,7 +17,8 @@ import (
 )
 
 // This file has the state of one partition's copy, and its handling of errors. Most errors, such as a leader change in
-// the source, cause a retry with a backoff. A lossError means that the source has lost records, and ends the copy.
+// the source, cause a retry with a backoff. A lossError means that the source has lost records. It stops the copy, or
+// restarts it at the source's log start offset if retention has overtaken it.
 
 // A phase is the purpose of a partition's next fetch. A partition normally goes from unchecked through comparing
 // (check.go) to copying (append.go).

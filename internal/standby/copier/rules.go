@@ -112,7 +112,8 @@ func (r *route) follow(leader fetch.Leader, now time.Time) {
 // and the source gets a tombstone for k. Compaction removes k=1, and after delete.retention.ms also the tombstone. A
 // copy that lags for so long keeps k for ever. Transaction markers expire in the same way.
 //
-// That compaction cannot have happened before k=1 was fetched, so the copy is safe for delete.retention.ms after since.
+// The tombstone's delete.retention.ms starts at the compaction that removes k=1, and so after the mirror has fetched
+// k=1. The copy is therefore safe until the time in the field since is delete.retention.ms old.
 type tombstoneClock struct {
 	// since is when the log was last at the source's end, or else when it got its first record. It is zero until then.
 	since time.Time

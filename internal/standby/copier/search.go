@@ -12,7 +12,8 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// These limits bound the memory of a search. A verifier runs a full search before it compares more offsets.
+// These limits bound the memory of a search. When a search reaches either limit, the verifier runs it before it
+// compares more offsets.
 const (
 	maxSearchedKeys    = 100_000
 	maxSearchedRecords = 1_000_000

@@ -17,8 +17,8 @@ import (
 //
 // A record names its schema by ID, and mirrored records keep their bytes. So the source's schema 42 must be schema 42
 // here too. This cluster's registry is therefore in IMPORT mode while there are mirror topics: it accepts schemas with
-// given IDs, and rejects ordinary registrations, which could take an ID that the source assigns later. For the same
-// reason, a copied ID stays readable even if the source deletes its schema permanently.
+// given IDs, and rejects ordinary registrations, which could take an ID that the source assigns later. A copied ID
+// stays readable even if the source deletes its schema permanently, because mirrored records may still have it.
 
 const (
 	importMode = "IMPORT"
