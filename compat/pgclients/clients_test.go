@@ -14,6 +14,8 @@ import (
 	"ottla.dev/ottla/internal/test/testbed"
 )
 
+const pgJDBC = "org.postgresql:postgresql:42.7.15"
+
 // TestSmokePsqlAndPgx is short enough for the default tests.
 func TestSmokePsqlAndPgx(t *testing.T) {
 	psql := testbed.Program(t, "psql")
@@ -113,7 +115,7 @@ func (s servers) testPython(t *testing.T) {
 
 func (s servers) testJDBC(t *testing.T) {
 	java := testbed.Program(t, "java")
-	classPath := filepath.Join(testbed.Jars(t, "org.postgresql:postgresql:42.7.15"), "*")
+	classPath := filepath.Join(testbed.Jars(t, pgJDBC), "*")
 	s.compare(t, "OrderLines_pkey", func(url string) string {
 		_, address, _ := strings.Cut(url, "@")
 		client := exec.Command(java, "-Duser.timezone=Asia/Kolkata", "-cp", classPath, "testdata/JdbcClient.java",

@@ -12,7 +12,8 @@ import (
 
 // A JDBC batch is a Bind and an Execute of a one-row INSERT for each row, and then one Sync. A Kafka transaction for each
 // would take milliseconds per row, so consecutive INSERT … VALUES share one. The connection holds their responses back
-// until that has committed, which it does at Sync, Flush, Close, any other statement, or a full output buffer.
+// until that has committed, which it does at Sync, Flush, any other statement, or a full output buffer. Close does not
+// commit, because pgJDBC closes its statement and parses it again whenever a NULL changes the type of a parameter.
 //
 // After an error, the connection drops the rows and the responses. To the client, the first INSERT of the batch has then
 // failed, and the later messages were skipped, as the protocol has it after any error.

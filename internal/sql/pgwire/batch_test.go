@@ -57,9 +57,11 @@ func (f fixture) expectRows(want int) {
 
 func TestBatchCommitsOnceBeforeItsResponses(t *testing.T) {
 	f, c := newBatchClient(t)
-	c.insert("1", "2", "3")
+	c.insert("1")
+	c.send(&pgproto3.Close{ObjectType: 'S', Name: "old"}, &pgproto3.Parse{Query: "INSERT INTO t VALUES ($1)"})
+	c.insert("2", "3")
 	c.send(&pgproto3.Flush{})
-	c.expect(strings.Repeat(oneInserted, 3))
+	c.expect(oneInserted + "CloseComplete ParseComplete " + oneInserted + oneInserted)
 	f.expectRows(3)
 	c.insert("4", "5")
 	c.pipeline("SELECT count(*) FROM t")

@@ -202,7 +202,7 @@ func (c *conn) readRequest() (kind byte, body []byte, err error) {
 // handle responds to a message. It returns only the errors that end the connection.
 func (c *conn) handle(kind byte, body []byte) error {
 	switch kind {
-	case syncMessage, flushMessage, closeMessage, queryMessage, functionCallMessage:
+	case syncMessage, flushMessage, queryMessage, functionCallMessage:
 		c.failExtended(c.commitBatch())
 	}
 	switch kind {
