@@ -6,11 +6,13 @@ import (
 	"time"
 )
 
-// A scan of a table with a key decodes every record and finds the latest one of each key, which takes far longer than
-// the rest of most queries. So a server keeps the current rows of the tables that are scanned repeatedly.
+// A dashboard may run SELECT sum(total) FROM orders every second. For a table with a key, each scan decodes every
+// record of the topic to find the latest version of each row, which takes far longer than the sum. So a server caches
+// the current rows of the tables that are scanned repeatedly.
 //
-// Each query brings the rows up to date itself, with a reader that continues where they end. So the brokers check its
-// user's ACLs, and it sees the history that a scan would see. After any doubt, it scans instead.
+// There is no background reader. Each query brings the cached rows up to date itself, by reading the records that were
+// appended since. So the brokers check the ACLs of the query's user, and the query sees the same records as a scan
+// would. Whenever the cache cannot guarantee the same result, the query scans the topic instead.
 //
 //	cache.go            which tables are kept, and their memory
 //	cache_update.go     how a query gets the current rows
@@ -22,8 +24,8 @@ import (
 const (
 	// cacheLifetime is how long a table is kept after its last use.
 	cacheLifetime = 10 * time.Minute
-	// firstCachePause is how long a table is scanned after an attempt to cache it has failed. Each further failure
-	// doubles that, because an attempt costs more than a scan, and may evict other tables.
+	// firstCachePause is for how long queries bypass the cache after an attempt to cache a table has failed. Each
+	// further failure doubles the pause, because an attempt costs more than a scan, and may evict other tables.
 	firstCachePause = time.Minute
 	maxCachePause   = time.Hour
 )
@@ -31,11 +33,12 @@ const (
 // TableCache has the rows of tables for all users of a server. It is safe for concurrent use.
 type TableCache struct {
 	pool *Pool
-	// limit is for the newest rows of all tables. As much again is for updates, and for older rows that queries still read.
+	// limit is the most bytes that the newest rows of all tables may take. As much again is allowed for updates in
+	// progress, and for older rows that queries still read.
 	limit int64
 	seed  maphash.Seed // for originOf
 
-	mu      sync.Mutex // is taken before that of the pool
+	mu      sync.Mutex // lock order: mu before Pool.mu
 	entries map[string]*cacheEntry
 	bytes   int64 // of all chunks that have a reference
 }
@@ -49,7 +52,7 @@ type cacheEntry struct {
 	rows        *tableRows // nil until the table is scanned again
 	used        time.Time
 	pausedUntil time.Time
-	pause       time.Duration // the last one; 0 after a success
+	pause       time.Duration // the length of the last pause; 0 after a success
 	removed     bool
 }
 
@@ -80,7 +83,8 @@ func (c *TableCache) Close() {
 	}
 }
 
-// noteScan makes the next query of a table cache it. Caching takes longer than a scan, so the first one does not.
+// noteScan records that a table is being scanned, so that its next query caches it. Caching takes longer than a scan,
+// so a table that is read only once is not cached.
 func (c *TableCache) noteScan(id string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -91,6 +95,7 @@ func (c *TableCache) noteScan(id string) {
 	e.expiry = time.AfterFunc(cacheLifetime, func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
+		// The timer may have fired while the entry was being removed, and id may belong to a new entry by now.
 		if !e.removed {
 			c.remove(id)
 		}
@@ -98,7 +103,7 @@ func (c *TableCache) noteScan(id string) {
 	c.entries[id] = e
 }
 
-// remove requires the lock.
+// remove forgets a table. The caller holds c.mu.
 func (c *TableCache) remove(id string) {
 	e := c.entries[id]
 	e.expiry.Stop()
@@ -107,7 +112,7 @@ func (c *TableCache) remove(id string) {
 	delete(c.entries, id)
 }
 
-// drop requires the lock.
+// drop releases the cache's reference to the rows of a table, but keeps the entry. The caller holds c.mu.
 func (c *TableCache) drop(e *cacheEntry) {
 	c.releaseLocked(e.rows)
 	e.rows = nil
@@ -127,7 +132,7 @@ func (c *TableCache) evictOldest(may func(*cacheEntry) bool) bool {
 	return oldest != nil
 }
 
-// isUnused reports whether only the cache has the rows of a table.
+// isUnused reports whether no query reads the rows of a table, so that evicting them frees their memory at once.
 func isUnused(e *cacheEntry) bool { return e.rows.users == 1 }
 
 // entry returns nil unless a table has been scanned recently.
@@ -142,7 +147,8 @@ func (c *TableCache) entry(id string) *cacheEntry {
 	return e
 }
 
-// checkOut returns the rows of a table, which may be nil and must be released, or false if it must be scanned.
+// checkOut returns a reference to the rows of a table, which the caller must release. The rows are nil if they are not
+// loaded. It returns false while caching is paused for the table.
 func (c *TableCache) checkOut(e *cacheEntry) (*tableRows, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -162,7 +168,7 @@ func (c *TableCache) discard(e *cacheEntry) {
 	c.drop(e)
 }
 
-// suspend drops the rows of a table, and has it scanned for a time.
+// suspend drops the rows of a table, and pauses further attempts to cache it.
 func (c *TableCache) suspend(e *cacheEntry) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -171,7 +177,8 @@ func (c *TableCache) suspend(e *cacheEntry) {
 	e.pausedUntil = time.Now().Add(e.pause)
 }
 
-// keep makes rows the newest ones of a table. They must not exceed the limit.
+// keep installs rows as the newest version of a table, and evicts other tables to stay within the limit. The rows alone
+// must not exceed the limit.
 func (c *TableCache) keep(e *cacheEntry, rows *tableRows) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -186,7 +193,7 @@ func (c *TableCache) keep(e *cacheEntry, rows *tableRows) {
 	e.pause = 0
 }
 
-// keptBytes requires the lock.
+// keptBytes returns the size of the newest rows of all tables. The caller holds c.mu.
 func (c *TableCache) keptBytes() (bytes int64) {
 	for _, e := range c.entries {
 		if e.rows != nil {
@@ -200,6 +207,7 @@ func (c *TableCache) keptBytes() (bytes int64) {
 func (c *TableCache) add(rows *tableRows, k *chunk) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	// Versions of a table share their unchanged chunks, so only a chunk's first owner takes memory for it.
 	if k.owners == 0 {
 		for c.bytes+k.bytes > 2*c.limit || !c.pool.tryAcquire(k.bytes) {
 			if !c.evictOldest(isUnused) {
@@ -221,7 +229,7 @@ func (c *TableCache) release(rows *tableRows) {
 	c.releaseLocked(rows)
 }
 
-// leave is release for a caller that has the lock.
+// releaseLocked is release for a caller that holds c.mu. The last user frees the chunks that no other version shares.
 func (c *TableCache) releaseLocked(rows *tableRows) {
 	if rows == nil {
 		return

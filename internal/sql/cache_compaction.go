@@ -9,17 +9,19 @@ import (
 	"ottla.dev/ottla/internal/data/value"
 )
 
-// The cache does not read records again, so it would not notice that compaction has removed some. It therefore takes
-// only tables whose rows compaction cannot change, whatever cleanup.policy is now:
+// Say the rows with id 1 and id 2 are both produced with the Kafka key "a". Compaction removes the first record, and
+// from then on a scan finds one row. The table cache does not read records again, so it would keep returning two. It
+// therefore accepts only tables whose rows compaction cannot change, whatever cleanup.policy is now:
 //
-//   - The key of each record determines its primary key. Otherwise a record of another row could replace it, and
+//   - The Kafka key of each record determines its primary key. Otherwise a record of another row could replace it, and
 //     compaction also removes the records without a key.
-//   - All records of a row have one origin: the same key in the same partition. Otherwise an older one could outlast
-//     the row's tombstone.
+//   - All records of a row have one origin, which means the same Kafka key in the same partition. Otherwise an older
+//     record could outlast the row's tombstone.
 //
 // An index has the same limits; see Filer.checkRecordKey and index/origin.go.
 
-// originOf returns a hash of what compaction takes for the identity of a record.
+// originOf returns a hash of a record's partition and key, by which compaction decides which records replace each
+// other.
 func originOf(seed maphash.Seed, r *kgo.Record) value.Value {
 	type origin struct {
 		partition int32
@@ -37,10 +39,11 @@ type keyChecker struct {
 	key       []byte
 }
 
-// hasCheckableKey is false if a keyChecker would take a part of a table's primary key for one of the record's key.
+// hasCheckableKey reports whether a keyChecker works for a table. The checker keeps a record's headers, so it would
+// wrongly conclude that the Kafka key determines a primary key that includes _headers.
 func hasCheckableKey(t Table) bool { return !slices.Contains(t.PrimaryKey, "_headers") }
 
-// newKeyChecker takes the primary key in terms of the scan.
+// newKeyChecker returns a checker for the primary key, given as expressions over the columns of s.
 func newKeyChecker(q *Query, s *scan, keys []*expr) *keyChecker {
 	narrow := *s
 	narrow.layout = withColumns(nil, keys...)
@@ -53,7 +56,7 @@ func newKeyChecker(q *Query, s *scan, keys []*expr) *keyChecker {
 
 // determines reports whether a tombstone with the key of a record would delete the row of a primary key.
 func (c *keyChecker) determines(r *kgo.Record, primaryKey []byte) bool {
-	// The headers may have the ID of the key's schema.
+	// Decode a copy without the value. It keeps the headers, because they may have the ID of the key's schema.
 	c.tombstone = kgo.Record{Topic: r.Topic, Partition: r.Partition, Offset: -1, Key: r.Key, Headers: r.Headers}
 	clear(c.row)
 	c.decoder.decodeRecord(&c.tombstone, c.row)

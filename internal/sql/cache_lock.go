@@ -7,19 +7,20 @@ import (
 )
 
 const (
-	// stalledUpdate is how long an update may make no progress before the queries behind it scan. A broker may be down,
-	// or its user throttled.
+	// stalledUpdate is how long an update may make no progress before the waiting queries give up and scan. A broker
+	// may be down, or the updating query's user may be throttled.
 	stalledUpdate = 3 * time.Second
 	// maxUpdateWait is how long a query waits behind updates that make progress. It is longer, because scans would add
 	// to the load that has made them slow.
 	maxUpdateWait = 10 * time.Second
 )
 
-// updateLock lets one query at a time update a cached table. That takes requests to brokers, so the others do not wait
-// for it indefinitely.
+// updateLock lets one query at a time update a cached table. An update fetches from brokers, so with a plain mutex one
+// throttled user would block every other query of that table. Here the holder reports its progress, and the waiting
+// queries fall back to scanning the topic as soon as it stalls, or once they have waited for maxUpdateWait.
 type updateLock struct {
-	held  chan struct{}
-	stall *time.Timer // closes stalled; only the holder uses it
+	held  chan struct{} // has an element while the lock is held
+	stall *time.Timer   // closes stalled; only the holder uses it
 
 	mu      sync.Mutex
 	stalled chan struct{} // is closed from a stall of the holder until it releases the lock
@@ -47,12 +48,14 @@ func (l *updateLock) acquire(ctx context.Context) bool {
 
 // noteProgress is called by the holder, so that the others keep waiting.
 func (l *updateLock) noteProgress() {
+	// If the timer has fired, it has closed the channel, and must not do so again.
 	if l.stall.Stop() {
 		l.stall.Reset(stalledUpdate)
 	}
 }
 
 func (l *updateLock) release() {
+	// After a stall the channel is closed, so the next holder needs a new channel.
 	if !l.stall.Stop() {
 		l.mu.Lock()
 		l.stalled = make(chan struct{})

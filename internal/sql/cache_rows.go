@@ -8,6 +8,11 @@ import (
 	"ottla.dev/ottla/internal/data/value"
 )
 
+// This file has the in-memory form of a cached table. One query may still be reading a million rows while the next
+// applies three new records, so the rows are copy-on-write: they are sorted by key and split into immutable chunks, and
+// that update rewrites at most three chunks. A chunk is stored by column, so a query touches only the columns that it
+// needs.
+
 const (
 	chunkRows = 1024
 	// maxCachedText limits a value or a key, so that the offsets in the text of a vector fit into 32 bits.
@@ -16,11 +21,11 @@ const (
 	vectorOverhead = 128
 )
 
-// tableRows is the last record of each key of a table, up to a mark in its topic. That includes tombstones, because a
-// later record of their key must have the same origin. Once the cache has them, they are never modified: an update
-// makes new ones, which share the chunks that it does not change.
+// tableRows is one version of a cached table: the last record of each key, up to a mark in its topic. Tombstones are
+// included, to check that a later record of the row has the same origin, that is, the same partition and Kafka key.
+// Once the cache has a version, it is never modified.
 type tableRows struct {
-	chunks []*chunk // in the order of the keys, which is also that of engine.CurrentRows
+	chunks []*chunk // sorted by key, the order in which engine.CurrentRows emits the rows of a scan
 	bytes  int64
 	users  int // guarded by TableCache.mu
 
@@ -31,7 +36,7 @@ type tableRows struct {
 
 func newTableRows() *tableRows { return &tableRows{users: 1} }
 
-// A chunk has some rows, stored by column.
+// A chunk has consecutive rows of a table, stored by column.
 type chunk struct {
 	rows    int
 	columns []vector
@@ -40,7 +45,8 @@ type chunk struct {
 	owners  int // the number of tableRows that have it; guarded by TableCache.mu
 }
 
-// newChunk copies rows whose last value is their key. fill sets the values of one column.
+// newChunk builds a chunk of len(scratch) rows. fill writes the values of one column into scratch. It is called for
+// each of the width columns, and then with the index width for the encoded keys.
 func newChunk(scratch []value.Value, width int, fill func(column int)) *chunk {
 	k := &chunk{rows: len(scratch), columns: make([]vector, width+1)}
 	for i := range k.columns {
@@ -54,7 +60,8 @@ func newChunk(scratch []value.Value, width int, fill func(column int)) *chunk {
 
 func (k *chunk) key(row int) string { return k.keys.at(row).S }
 
-// A vector is a column of a chunk. Unlike a slice of values, it has no pointers for the garbage collector to follow.
+// A vector is a column of a chunk. Unlike a slice of values, it has no pointer for each row that the garbage collector
+// must follow.
 type vector struct {
 	form    vectorForm
 	shared  value.Value // the parts that all values have in common
@@ -63,7 +70,7 @@ type vector struct {
 	starts  []uint32 // of each value in text, and then the end of text
 }
 
-// vectorForm is how the values of a vector differ.
+// vectorForm says in which parts the values of a vector differ. Only these parts are stored for each row.
 type vectorForm uint8
 
 const (
@@ -166,13 +173,14 @@ type merger struct {
 	scratch []value.Value
 }
 
-// merge emits the chunks of the result.
+// merge applies the changes to the old chunks, and emits the chunks of the new version in order.
 func (m *merger) merge(old []*chunk) error {
 	changes := m.sortedChanges()
 	if len(old) == 0 {
 		return m.rewrite(&chunk{}, changes)
 	}
 	for i, k := range old {
+		// A chunk gets the changes whose keys lie before the first key of the next chunk.
 		n := len(changes)
 		if i+1 < len(old) {
 			byKey := func(c pendingChange, key string) int { return strings.Compare(c.key, key) }
@@ -192,7 +200,7 @@ func (m *merger) merge(old []*chunk) error {
 	return nil
 }
 
-// sortedChanges keeps the order of the changes of one key.
+// sortedChanges sorts the changes by key. The changes of one key keep their order, so that the last change wins.
 func (m *merger) sortedChanges() []pendingChange {
 	count := 0
 	for _, k := range m.changes {
@@ -213,7 +221,7 @@ func (m *merger) sortedChanges() []pendingChange {
 	return all
 }
 
-// rewrite emits what becomes of one chunk.
+// rewrite merges sorted changes into the rows of one chunk, and emits the result as one or more chunks.
 func (m *merger) rewrite(old *chunk, changes []pendingChange) error {
 	next := 0 // the first row of old that is not in m.current
 	for _, c := range changes {
@@ -222,6 +230,7 @@ func (m *merger) rewrite(old *chunk, changes []pendingChange) error {
 		}
 		row := rowAt{chunk: m.changes[c.chunk], row: int(c.row)}
 		if last := len(m.current) - 1; last >= 0 && m.current[last].chunk.key(m.current[last].row) == c.key {
+			// Compaction could change a row whose records have different origins; see cache_compaction.go.
 			if m.current[last].value(m.origin) != row.value(m.origin) {
 				return errNeedsScan
 			}
@@ -239,6 +248,7 @@ func (m *merger) rewrite(old *chunk, changes []pendingChange) error {
 	for ; next < old.rows; next++ {
 		m.current = append(m.current, rowAt{chunk: old, row: next})
 	}
+	// Split the remaining rows evenly.
 	for len(m.current) > 0 {
 		pieces := (len(m.current) + chunkRows - 1) / chunkRows
 		if err := m.flush(len(m.current) / pieces); err != nil {

@@ -12,7 +12,12 @@ import (
 	"ottla.dev/ottla/internal/engine"
 )
 
-// cachedTable is a use of a table that a TableCache can hold.
+// This file connects a plan to the TableCache. SELECT sum(total) FROM orders is normally a scan that decodes all
+// records, below a latest node that keeps the last version of each key. If the table is cached, the plan keeps its
+// shape, but the scan gets a cacheReader that has the current rows, and the latest node passes them through. A query
+// that needs more than the current rows, such as a live query or a temporal join, reads the topic.
+
+// cachedTable describes one occurrence in a query of a table that a TableCache can hold.
 type cachedTable struct {
 	definition Table
 	latest     *latest
@@ -25,7 +30,8 @@ type cachedTable struct {
 
 // noteCacheable lets the scan of a table use the cache. outputs is the projection above the scan.
 func (b *binder) noteCacheable(t Table, l *latest, outputs *project, s *scan) {
-	// The rows of a change table depend on more than the last record of each key. Those with * have any fields.
+	// The cache holds the last record of each key, with fixed columns. The rows of a table of change events depend on
+	// more than that record, and a view with * may have any fields.
 	if b.live || l.singleTask || slices.ContainsFunc(t.Columns, func(c TableColumn) bool { return c.Star }) {
 		return
 	}
@@ -45,7 +51,7 @@ func (b *binder) noteCacheable(t Table, l *latest, outputs *project, s *scan) {
 	s.cacheable = c
 }
 
-// id is equal for the uses that have the same rows.
+// id is the table's key in the cache. It contains the whole definition, so a table that is redefined gets new rows.
 func (t *cachedTable) id() string {
 	definition, _ := json.Marshal([]any{t.definition, t.scan.table}) // they have only text and booleans
 	return string(definition)
@@ -65,6 +71,7 @@ func (q *Query) cacheableScans() (groups [][]*scan) {
 	if q.options.Cache == nil || q.options.Follow || q.options.Snapshot != nil {
 		return nil
 	}
+	// A temporal join removes the latest node above a view, because it needs all versions of the rows.
 	var withLatest []*scan
 	walk(q.root, func(n node) {
 		if l, ok := n.(*latest); ok {
@@ -89,14 +96,16 @@ func (q *Query) scansOf(l *latest) []*scan {
 	return slices.DeleteFunc(slices.Clone(q.scans), isOther)
 }
 
-// noteScans makes the next queries cache the tables of a result of cacheableScans.
+// noteScans tells the cache that the tables are being scanned, so that the next query caches them. It takes the result
+// of cacheableScans.
 func (q *Query) noteScans(cacheable [][]*scan) {
 	for _, scans := range cacheable {
 		q.options.Cache.noteScan(scans[0].cacheable.id())
 	}
 }
 
-// openCached gives the scans of one table readers, if the cache has its rows or can get them.
+// openCached gives the scans of one table a cacheReader, if the cache has the table's rows or can load them. Otherwise
+// it does nothing.
 func (q *Query) openCached(ctx context.Context, scans []*scan) {
 	rows := q.currentRows(ctx, scans[0].cacheable)
 	if rows == nil {
@@ -116,7 +125,8 @@ type cacheReader struct {
 	closed bool
 }
 
-// Extent returns that of a scan, so that the inputs are read in the same order, and give the same order of rows.
+// Extent returns the numbers that a scan of the topic would have. Inputs are read in the order of their lengths, so the
+// result then has the same order of rows with and without the cache.
 func (r *cacheReader) Extent() (selected, partitions int, offsets int64) {
 	partitions = len(r.rows.mark.Partitions)
 	return partitions, partitions, r.rows.offsets
@@ -141,6 +151,7 @@ func (r *run) readCached(in *input) error {
 	rows := in.reader.(*cacheReader).rows
 	t := in.cacheable
 	columns := each(in.layout, func(c *column) int { return slices.Index(t.columns, c) })
+	// Restore the counts that a scan would have, for the warning that no record had a field.
 	in.records = rows.records
 	for i, f := range in.decoders[0].fields {
 		in.decoders[0].fields[i].seen = f.seen || rows.seen[columns[f.index]]
@@ -157,6 +168,7 @@ func (r *run) readCached(in *input) error {
 		err = in.out.Advance(engine.End)
 	}
 	in.finished = true
+	// The operators need no more rows, as after a LIMIT.
 	if errors.Is(err, engine.ErrSatisfied) {
 		return nil
 	}
@@ -178,7 +190,7 @@ type chunkBuffer struct {
 	batch  []Change
 }
 
-// liveRows returns some columns of the rows of a chunk that are not deleted.
+// liveRows returns the given columns of a chunk's rows, without the tombstones. The next call overwrites the result.
 func (b *chunkBuffer) liveRows(k *chunk, columns []int, deleted int) []Change {
 	width := len(columns)
 	b.values = slices.Grow(b.values[:0], width*k.rows)[:width*k.rows]

@@ -11,28 +11,35 @@ import (
 	"ottla.dev/ottla/internal/engine"
 )
 
+// This file brings a cached table up to date for a query. If the cache has the rows up to offset 1,000 and the topic
+// now ends at 1,003, the query reads three records, and merges them into a new version of the rows. The first load is
+// the same update, starting from no rows.
+//
+// Only plain upserts and tombstones are cached. A broken record must be reported to every query, which cached rows
+// cannot do, so such a record makes queries scan the topic.
+
 var (
 	// errNeedsScan means that a table has a record that only a scan can apply or report.
 	errNeedsScan = errors.New("a record of the table cannot be cached")
 	errCacheFull = errors.New("the table does not fit into the cache")
 	errCacheBusy = errors.New("running queries leave no memory to update the cache")
-	// errCacheSlow means that a query has timed out or been canceled while it read much of a table for the cache. That
-	// decodes all columns, so the next query could fail too where a scan would succeed.
+	// errCacheSlow means that a query timed out or was canceled during a load or a large update. The cache decodes all
+	// columns, so the next query could time out too, although a scan of its own columns would succeed.
 	errCacheSlow = errors.New("the query ended before the table was cached")
 )
 
-// smallUpdate is the most offsets of an update that is too short to have caused a timeout.
+// smallUpdate is the number of offsets up to which an update is too short to be blamed for a timeout.
 const smallUpdate = 10_000
 
-// currentRows returns the rows of a table at the end of the query's history, or nil if it must be scanned. It drops
-// errors, and leaves them to that scan. The caller releases the rows.
+// currentRows returns the rows of a table as of the query's end offsets, or nil if the query must scan. It returns no
+// errors, because that scan reports them. The caller releases the rows.
 func (q *Query) currentRows(ctx context.Context, t *cachedTable) *tableRows {
 	cache := q.options.Cache
 	e := cache.entry(t.id())
 	if e == nil {
 		return nil
 	}
-	// The history is fixed under the lock, so that no other query can have moved the rows beyond it.
+	// The query's end offsets are fixed under the lock, so no other query can have moved the rows beyond them.
 	if !e.updating.acquire(ctx) {
 		return nil
 	}
@@ -42,11 +49,13 @@ func (q *Query) currentRows(ctx context.Context, t *cachedTable) *tableRows {
 		return nil
 	}
 	rows, err := q.updatedRows(ctx, t, e.updating, old)
+	// The topic no longer continues where the cached rows end, as after a truncation. Load it from its start.
 	if errors.Is(err, ErrMarkLost) {
 		cache.discard(e)
 		rows, err = q.updatedRows(ctx, t, e.updating, nil)
 	}
-	// Other errors, such as a missing ACL, need not concern other queries.
+	// Pause caching only for errors that the next query would meet too. A missing ACL, for example, concerns only this
+	// user.
 	if errors.Is(err, errNeedsScan) || errors.Is(err, errCacheFull) || errors.Is(err, errCacheSlow) {
 		cache.suspend(e)
 	}
@@ -57,7 +66,7 @@ func (q *Query) currentRows(ctx context.Context, t *cachedTable) *tableRows {
 	return rows
 }
 
-// updatedRows applies the records that follow the old rows, which may be nil. It releases those.
+// updatedRows returns a new version with the records that follow old, which may be nil. It releases old.
 func (q *Query) updatedRows(ctx context.Context, t *cachedTable, lock *updateLock, old *tableRows) (*tableRows, error) {
 	u := &cacheUpdate{cachedTable: t, cache: q.options.Cache, lock: lock, rows: old, changes: newTableRows()}
 	defer func() {
@@ -92,23 +101,24 @@ func (q *Query) updatedRows(ctx context.Context, t *cachedTable, lock *updateLoc
 	for _, warning := range u.warnings {
 		q.options.Warn(warning)
 	}
+	// The reference passes to the caller, so the deferred function must not release it.
 	rows := u.rows
 	u.rows = nil
 	return rows, nil
 }
 
-// cacheUpdate is the Output of a scan of all columns of a table.
+// cacheUpdate is the state of one update. It runs a scan of all the table's columns, and is the Output of that scan.
 type cacheUpdate struct {
 	*cachedTable
 	cache    *TableCache
 	lock     *updateLock // is held
 	rows     *tableRows
-	changes  *tableRows // those that rows lacks, in the order in which they were read
+	changes  *tableRows // not yet merged into rows, in the order in which they were read
 	warnings []string   // of the reader
 
 	run     *run
 	keyOf   []eval
-	checker *keyChecker // nil for a view, whose key is that of its records
+	checker *keyChecker // nil for a view, whose rows are identified by the Kafka key
 	scratch []value.Value
 	keyText []byte
 	keyEnds []int
@@ -117,13 +127,14 @@ type cacheUpdate struct {
 // read leaves new rows in u.rows.
 func (u *cacheUpdate) read(ctx context.Context, q *Query, reader MarkReader) error {
 	_, _, offsets := reader.Extent()
-	// It does not wait for memory, because others wait for the lock.
+	// Do not wait for memory here, because other queries are waiting for the update lock.
 	fetches := min(offsets*guessedRecord, fetchesInUse*largestFetch)
 	if !u.cache.pool.tryAcquire(fetches) {
 		return errCacheBusy
 	}
 	defer u.cache.pool.Release(fetches)
 
+	// Run a copy of the scan with all columns, because later queries may need other columns than this query.
 	all := *u.scan
 	all.layout = u.columns
 	all.reader = reader
@@ -146,6 +157,7 @@ func (u *cacheUpdate) read(ctx context.Context, q *Query, reader MarkReader) err
 		return err
 	}
 
+	// Record where the next update continues, and the totals that a scan would report.
 	in := u.run.inputs[0]
 	_, _, offsets = reader.Extent() // compaction may have extended it
 	u.rows.mark = reader.Mark()
@@ -159,7 +171,7 @@ func (u *cacheUpdate) read(ctx context.Context, q *Query, reader MarkReader) err
 	return nil
 }
 
-// hasFaults reports whether a record so far has had something that each query must report.
+// hasFaults reports whether any record so far has caused a warning or an error, which each query would have to report.
 func (u *cacheUpdate) hasFaults() bool {
 	for kind := range badKinds {
 		if u.run.inputs[0].bad(kind).count > 0 {
@@ -184,7 +196,8 @@ func (u *cacheUpdate) Write(batch []Change) error {
 			switch column {
 			case width:
 				u.scratch[i] = value.Binary(view(u.key(i)))
-			case u.event: // no plan reads it from the cache
+			// No plan reads the event column from the cache, so its place holds the record's origin.
+			case u.event:
 				u.scratch[i] = originOf(u.cache.seed, records[i])
 			default:
 				u.scratch[i] = c.Value[column]
@@ -194,7 +207,8 @@ func (u *cacheUpdate) Write(batch []Change) error {
 	if !u.cache.add(u.changes, k) {
 		return errCacheFull
 	}
-	if 2*u.changes.bytes > u.cache.limit { // many may replace each other
+	// Merge early when the changes get large. Many of them may replace each other, so the table may still fit.
+	if 2*u.changes.bytes > u.cache.limit {
 		return u.applyChanges()
 	}
 	return nil
@@ -203,7 +217,8 @@ func (u *cacheUpdate) Write(batch []Change) error {
 // Flush implements Output.
 func (*cacheUpdate) Flush() error { return nil }
 
-// encodeKeys reports whether all rows have a key, and simply replace or delete the row of that key.
+// encodeKeys encodes the primary key of each row. It returns false unless all rows have a key, are small enough to
+// cache, and simply replace or delete the row of that key.
 func (u *cacheUpdate) encodeKeys(batch []Change) bool {
 	u.keyText = u.keyText[:0]
 	u.keyEnds = append(u.keyEnds[:0], 0)
@@ -233,7 +248,8 @@ func (u *cacheUpdate) encodeKeys(batch []Change) bool {
 // key returns one of the keys that encodeKeys has encoded.
 func (u *cacheUpdate) key(row int) []byte { return u.keyText[u.keyEnds[row]:u.keyEnds[row+1]] }
 
-// followRecordKeys reports whether the keys of records determine those that encodeKeys has found in their rows.
+// followRecordKeys reports whether the Kafka key of each record determines the primary key that encodeKeys has found in
+// its row; see cache_compaction.go.
 func (u *cacheUpdate) followRecordKeys(records []*kgo.Record) bool {
 	if u.checker == nil {
 		return true
@@ -246,7 +262,7 @@ func (u *cacheUpdate) followRecordKeys(records []*kgo.Record) bool {
 	return true
 }
 
-// applyChanges replaces u.rows with rows that no other query has yet.
+// applyChanges merges the pending changes, and replaces u.rows with a new version that no other query sees yet.
 func (u *cacheUpdate) applyChanges() error {
 	old := u.rows
 	u.rows = newTableRows()

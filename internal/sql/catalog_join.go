@@ -8,11 +8,19 @@ import (
 	"ottla.dev/ottla/internal/sql/pgcatalog"
 )
 
+// A client finds the columns of one table with a query such as
+//
+//	SELECT attname FROM pg_attribute a JOIN pg_class c ON a.attrelid = c.oid WHERE c.relname = 'orders'
+//
+// The rows of pg_attribute are costly, because the columns of a topic come from a sample of its records, and no
+// condition names pg_attribute alone. A plain join would sample every topic in the cluster. So an observer node records
+// the join keys of the cheap side, which runs first, and the costly scan skips the tables that match none of them.
+
 // maxObservedKeys limits the values that an observer keeps of one key. With more, that key rejects nothing.
 const maxObservedKeys = 1 << 16
 
-// narrowCatalogScans lets each costly catalog scan see the other sides of the joins above it, which run before it if
-// they are cheaper. So a query for the columns of one table reads no other topic. It must follow push.
+// narrowCatalogScans adds an observer to the other side of each join above a costly catalog scan. It must run after
+// push, which finds the keys of the joins.
 func narrowCatalogScans(root node) {
 	walk(root, func(n node) {
 		j, ok := n.(*join)
@@ -28,6 +36,7 @@ func narrowCatalogScans(root node) {
 			j.inputs[1-side] = other
 			for _, s := range scans {
 				columns := each(j.keys[side], func(key *expr) int {
+					// Only the columns that are known without a sample can rule out a table.
 					if !s.isShared(key.col) {
 						return -1
 					}
@@ -39,7 +48,8 @@ func narrowCatalogScans(root node) {
 	})
 }
 
-// costlyScans returns the scans below n that may read records, if the steps between treat each row on its own.
+// costlyScans returns the catalog scans below n that may read records. It stops at steps such as an aggregate or a
+// limit, where removing one row could change other results.
 func costlyScans(n node) (scans []*catalogScan) {
 	switch n := n.(type) {
 	case *catalogScan:
@@ -62,6 +72,7 @@ type joinPartner struct {
 
 func (p joinPartner) isEmpty() bool { return p.ended && !p.hadRows }
 
+// rejects reports whether a row certainly has no partner. That is known only after the other side has ended.
 func (p joinPartner) rejects(row value.Row) bool {
 	for i, column := range p.columns {
 		if p.ended && column >= 0 && p.seen[i] != nil && !p.seen[i][string(value.AppendKey(nil, row[column]))] {

@@ -14,14 +14,16 @@ import (
 // describedTogether is the number of tables whose records a scan samples at the same time.
 const describedTogether = 8
 
-// catalogScan reads a relation of the system catalogs.
+// catalogScan is the plan node that reads a relation of the system catalogs, such as information_schema.columns.
 //
-// Finding the columns of a topic reads its records, so the scan first drops the tables that cannot be in the result:
-// by its own conditions, and by the rows that the other sides of its joins have had.
+// Finding the columns of a topic means reading a sample of its records, and a query WHERE table_name = 'orders' must
+// not do that for every topic. So a relation consists of parts, such as the rows of one table. The shared columns, such
+// as table_name, are equal in all rows of a part, and are known without a sample. The scan tests its conditions and the
+// keys of its joins (catalog_join.go) on these columns, and computes only the parts that remain.
 type catalogScan struct {
 	base
 	relation *pgcatalog.Relation
-	columns  []*column // all of the relation
+	columns  []*column // all columns of the relation
 	conds    []*expr   // on the shared columns
 	partners []joinPartner
 	layout   []*column
@@ -55,6 +57,7 @@ func (s *catalogScan) describe(q *Query) (string, []node) {
 	return text, nil
 }
 
+// start adds the scan to the query's one catalogReader, which decides the order of the scans.
 func (s *catalogScan) start(r *run, out sink) {
 	reading := catalogReading{s, out}
 	for _, single := range r.singles {
@@ -71,7 +74,8 @@ type catalogReading struct {
 	out sink
 }
 
-// catalogReader runs all catalog scans of a query, the cheapest first. A run starts it as it does a single.
+// catalogReader runs all catalog scans of a query, the cheapest first, so that their rows can narrow the costly scans.
+// It is registered in run.singles, and does its work when the run calls Advance.
 type catalogReader struct {
 	run      *run
 	readings []catalogReading
@@ -96,6 +100,7 @@ func (c *catalogReader) Advance(int64) error {
 }
 
 func (s catalogReading) read(r *run) error {
+	// A join whose other side had no rows needs none from this scan.
 	if slices.ContainsFunc(s.partners, joinPartner.isEmpty) {
 		return nil
 	}
@@ -112,6 +117,7 @@ func (s catalogReading) read(r *run) error {
 		}
 	}
 
+	// Compute the remaining parts a few at a time, so that a LIMIT or a cancellation stops the sampling early.
 	positions := each(s.layout, func(c *column) int { return slices.Index(s.columns, c) })
 	var rows arena
 	for chunk := range slices.Chunk(parts, describedTogether) {
@@ -136,7 +142,8 @@ func (s catalogReading) read(r *run) error {
 	return nil
 }
 
-// candidates uses an index if a condition fixes the value of a column, as that of a repeated subquery often does.
+// candidates returns the parts that may match. It uses an index if a condition fixes the value of a column, which is
+// common in a subquery that runs for each outer row.
 func (s *catalogScan) candidates(r *run) ([]pgcatalog.Part, error) {
 	for _, cond := range s.conds {
 		for i := 0; cond.op == "=" && i < len(cond.args); i++ {
@@ -150,7 +157,7 @@ func (s *catalogScan) candidates(r *run) ([]pgcatalog.Part, error) {
 	return s.relation.Parts()
 }
 
-// rowsOf returns the rows of the parts in their order.
+// rowsOf computes the parts concurrently, and returns their rows in the order of the parts.
 func rowsOf(parts []pgcatalog.Part) ([]value.Row, error) {
 	rows := make([][]value.Row, len(parts))
 	errs := make([]error, len(parts))

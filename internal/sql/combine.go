@@ -8,12 +8,15 @@ import (
 	"ottla.dev/ottla/internal/engine"
 )
 
-// combine is the first half of an aggregation. It folds rows into partial states, which the
-// aggregate above it merges, so that fewer rows are repartitioned or assigned to windows.
+// combine is the plan node for partial aggregation, like a combiner in MapReduce. For SELECT k, count(*) … GROUP BY k
+// in a view, a task that reads 10,000 rows with 3 keys sends 3 partial counts through the repartition topic, and the
+// aggregate above merges them.
 //
-// Below windows it also groups by pane: an interval whose rows all share their windows. That is the
-// greatest common divisor of size and slide, or the gap of sessions. For a session it emits the state
-// with the time of the pane's first row, and an empty state with the time of its last row.
+// Below time windows it also groups by pane: an interval whose rows all belong to the same windows. With windows of 60
+// s every 10 s, each pane of 10 s is aggregated once, instead of copying each row into six windows. A pane's length is
+// the greatest common divisor of size and slide, or the gap of sessions. A session also needs its exact bounds, so
+// there the node emits the state with the time of the pane's first row, and an empty state with the time of its last
+// row.
 type combine struct {
 	planned
 	base
@@ -30,7 +33,8 @@ type combine struct {
 	from      []*column
 }
 
-// planned has the early passes of a node that is added to the plan after them.
+// planned is embedded by the nodes that are added after the passes push and follow. It has stubs for the methods of
+// these passes.
 type planned struct{}
 
 func (planned) push([]*expr) node               { panic("sql: push-down after planning") }
@@ -108,7 +112,7 @@ func (b *binder) usePanes(a *aggregate) *combine {
 	return c
 }
 
-// useCombine puts a combine directly below a mergeable aggregate.
+// useCombine puts a combine directly below a mergeable aggregate, and rewrites the aggregate to read its columns.
 func (b *binder) useCombine(a *aggregate) *combine {
 	c := &combine{base: b.base(a.span), input: a.input, calls: a.calls, closing: slices.Clone(a.closing)}
 	for i, e := range a.keys {
@@ -183,8 +187,8 @@ func (c *combine) start(r *run, out sink) {
 			pane = t - (t%c.pane+c.pane)%c.pane // rounds down, also before 1970
 			return f.appendKey(binary.BigEndian.AppendUint64(dst, uint64(pane)), row), true
 		}
-		// A row must move on before the watermark can close a window that it belongs to. A hopping window may
-		// end with the pane, and a session may close as soon as the watermark has passed the row.
+		// Due is the watermark at which a partial state must be emitted, before any window that it belongs to closes. A
+		// hopping window may end with the pane, and a session may close as soon as the watermark has passed the row.
 		spec.Due = func(value.Row) int64 {
 			if c.session {
 				return t + 1 - c.lag

@@ -12,7 +12,9 @@ import (
 // maxConditionBytes limits the text that the functions of a Condition build for one row.
 const maxConditionBytes = 64_000_000
 
-// Condition is a boolean expression outside a query. It is not safe for concurrent use.
+// Condition is a SQL boolean expression that is evaluated outside a query, such as total > 100 in a filter on consumed
+// records. It uses the binder and the compiler of queries, so it means the same as in WHERE. Package filter supplies
+// the values of each record. A Condition is not safe for concurrent use.
 type Condition struct {
 	eval     eval
 	problems *problems
@@ -27,10 +29,12 @@ func CompileCondition(source string, e *syntax.Expr, inputs []string, now time.T
 		now:           now.UnixMilli(),
 		whole:         e.Span,
 	}
+	// This binder has no source of topics, so a subquery must be rejected before it is bound.
 	if query := firstSubquery(e); query != nil {
 		return nil, syntax.Errorf(source, query.Span, "a subquery is not supported in a filter")
 	}
 
+	// The inputs form one unnamed table.
 	owner := b.base(e.Span)
 	var row relation
 	var layout []*column
@@ -62,8 +66,9 @@ func firstSubquery(e *syntax.Expr) *syntax.Expr {
 	return nil
 }
 
-// Holds reports whether the condition is true for the values of its inputs. If it is not, and the expression could
-// not use one of the values, the error describes that.
+// Holds reports whether the condition is true for the values of its inputs. If it is not true and a value was unusable,
+// as when text is compared with a number, the error describes that. So the caller can distinguish a record that does
+// not match from a record that could not be tested.
 func (c *Condition) Holds(inputs value.Row) (bool, error) {
 	p := c.problems
 	p.reset()

@@ -9,6 +9,13 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
+// This file plans corrections of closed windows. Say a view counts orders by minute, and has written 10 for 12:00. An
+// order from 12:00:30 arrives an hour late. Without corrections it is dropped, and the view differs from its SELECT for
+// ever. With them, the step has kept the closed window's state, retracts 10 and emits 11.
+//
+// Every step above must then accept retractions, and the view's topic must be keyed, so that the new row replaces the
+// old row. The functions here walk the plan and set these flags; the operators are in package engine.
+
 // defaultCorrections is for how many milliseconds of wall time a closed window of a view can be corrected.
 const defaultCorrections = value.Day
 
@@ -16,6 +23,8 @@ const defaultCorrections = value.Day
 // runs after follow, which has planned final results.
 func (q *Query) planCorrections(b *binder, s syntax.Statement, outputs []output) {
 	setsRecord := slices.ContainsFunc(outputs, func(o output) bool { return isRecordColumn(o.name) })
+	// A topic with retention, or whose keys or timestamps the query sets itself, is append-only, and cannot replace a
+	// row.
 	appends := s.Kind != syntax.CreateView || (!q.Retracts && (q.Settings.Retention > 0 || setsRecord))
 	keep := q.Settings.corrections
 	switch {
@@ -30,7 +39,7 @@ func (q *Query) planCorrections(b *binder, s syntax.Statement, outputs []output)
 		return
 	case keep == 0 || appends:
 		return
-	case keep < 0:
+	case keep < 0: // the option is not set
 		keep = defaultCorrections
 	}
 	if correct(q.root, keep) {
@@ -44,7 +53,9 @@ func (q *Query) correctsLiveRows() bool { return q.options.Follow && q.options.C
 func (q *Query) planLiveCorrections() {
 	q.Retracts = correct(q.root, q.options.Corrections.Milliseconds()) || q.Retracts
 	walk(q.root, func(n node) {
-		if a, ok := n.(*aggregate); ok && a.groupsBySession() { // only runners fold these sessions
+		// Only the plan of a view merges a session into one row; see groupsBySession. Here its rows are retracted one
+		// by one.
+		if a, ok := n.(*aggregate); ok && a.groupsBySession() {
 			a.retracts = true
 		}
 	})
@@ -77,15 +88,18 @@ func (a *aggregate) correct(keep int64) bool {
 	if changes && !a.groupsBySession() {
 		a.retracts = true
 	}
+	// An aggregate that does not group by a window never closes its groups, so there is nothing to reopen.
 	if a.updating {
 		return changes
 	}
+	// A corrected row is counted only by the lowest step that it corrects.
 	a.correction = engine.Correction{Keep: keep, Counted: !changes}
 	return changes || a.retracts || len(a.calls) > 0 // a late row can only add a row to DISTINCT
 }
 
-// groupsBySession reports whether each group is one folded session. Its only row is then retracted as a whole,
-// which deletes the group, so the aggregates need not support retractions.
+// groupsBySession reports whether each group is exactly one session, whose rows the window step merges into one row. A
+// correction retracts that row as a whole, which deletes the group, so the aggregate functions need not support
+// retractions.
 func (a *aggregate) groupsBySession() bool {
 	w := a.panedWindow()
 	if w == nil || !w.session || a.updating {
@@ -100,7 +114,8 @@ func (a *aggregate) groupsBySession() bool {
 }
 
 func (s *sort) correct(keep int64) bool {
-	if s.byWindow { // the order of the records is the result
+	// With ORDER BY window_end, the order of the records is the result, and a correction would arrive out of order.
+	if s.byWindow {
 		return false
 	}
 	changes := correct(s.input, keep)
@@ -113,6 +128,7 @@ func (s *sort) correct(keep int64) bool {
 
 func (j *join) correct(keep int64) (retracts bool) {
 	outer := j.outer != [2]bool{}
+	// An interval join takes no retractions, so the windows below it keep their final results.
 	if !j.windowed && !j.unbounded {
 		return false
 	}
@@ -144,7 +160,8 @@ func describeCorrection(c engine.Correction) string {
 	return "; late rows correct it for " + interval(c.Keep)
 }
 
-// readsView reports whether the changes of n are those of a view's topic. Its rows have times like any records.
+// readsView reports whether the rows of n come from the topic of a materialized view, with no stateful step in between.
+// Such rows have event times like any other records.
 func readsView(n node) bool {
 	switch n := n.(type) {
 	case *latest:

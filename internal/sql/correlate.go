@@ -9,6 +9,16 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
+// This file decorrelates subqueries: it removes their references to the outer query, so that they run once and are
+// joined, instead of running for each outer row. In
+//
+//	SELECT (SELECT max(total) FROM orders o WHERE o.customer = c.id) FROM customers c
+//
+// c.id is first bound as a parameter, a placeholder column. The equality is then removed from the filter, and
+// o.customer becomes a key that each step above carries along, so the subquery turns into SELECT customer, max(total) …
+// GROUP BY customer. bind_subquery.go joins that with the outer rows. If a parameter occurs anywhere but in such
+// equalities, correlate_domain.go takes over.
+
 // correlation connects a subquery to the query around it. Each reference to that query becomes a parameter.
 type correlation struct {
 	scope  scope
@@ -16,17 +26,18 @@ type correlation struct {
 	parent *correlation
 	// repeated is nil unless the subquery runs for each outer row, in which case it has no parameter columns.
 	repeated *repetition
-	// branches are true for each outer row that uses the subquery; see branchesTo.
+	// branches are the conditions of the CASE branches that lead to the subquery; see branchesTo.
 	branches []*syntax.Expr
 
 	parameters []*column
 	values     []*expr        // of the parameters, in the outer query
-	references []*syntax.Expr // from which the values were bound; nil for the operand of a comparison
+	references []*syntax.Expr // the syntax of each value; nil for the left operand of IN, ANY or ALL
 }
 
 // noOwner is the owner of a column that no node produces: a parameter, or the wall clock.
 const noOwner = 0
 
+// parameter returns the placeholder through which the subquery reads v, a value of the outer query.
 func (c *correlation) parameter(v *expr, reference *syntax.Expr) *expr {
 	if v.op == opConst { // it is the same for all outer rows
 		return v
@@ -54,7 +65,7 @@ func (c *correlation) usedBy(n node) bool {
 	return slices.ContainsFunc(exprsOf(n), func(e **expr) bool { return c.usedIn(*e) })
 }
 
-// exprsOf returns the places of a node's expressions.
+// exprsOf returns pointers to the expressions of a node, so that a pass can replace them.
 func exprsOf(n node) (places []**expr) {
 	addAll := func(exprs []*expr) {
 		for i := range exprs {
@@ -79,6 +90,7 @@ func (b *binder) outerReference(s scope, e *syntax.Expr) *expr {
 	if b.outer == nil {
 		return nil
 	}
+	// Find the name at the start of a path such as c.address.zip, and then the innermost query that has this name.
 	root := e
 	qualified := false
 	for isPathStep(root) {
@@ -99,7 +111,8 @@ func (b *binder) outerReference(s scope, e *syntax.Expr) *expr {
 	if level <= 0 { // the name is the subquery's own, or unknown, which resolve reports
 		return nil
 	}
-	// Bind it one level out. A name from further out recurs, and so becomes a parameter of each subquery in between.
+	// Bind the name in the enclosing query. If it belongs to a query further out, this method is called again, so the
+	// value becomes a parameter of each subquery in between.
 	c := b.outer
 	b.outer = c.parent
 	v := b.expr(c.scope, e)
@@ -110,8 +123,8 @@ func (b *binder) outerReference(s scope, e *syntax.Expr) *expr {
 	return c.parameter(v, e)
 }
 
-// isPathStep reports whether e reads a fixed part of its first argument. The outer query must do that, because
-// only there are _key and _value read as JSON.
+// isPathStep reports whether e reads a fixed member or element of its first argument. The whole path is bound in the
+// outer query, because _key and _value are read as JSON only where they are columns of a scan, and not parameters.
 func isPathStep(e *syntax.Expr) bool {
 	if e.Kind == syntax.Operator && (e.Text == "->" || e.Text == "->>" || e.Text == "[]") {
 		return e.Args[1].Kind == syntax.String || e.Args[1].Kind == syntax.Number
@@ -134,8 +147,8 @@ func (s scope) mayHave(name syntax.Name) bool {
 	return slices.ContainsFunc(outputs, func(o output) bool { return o.star })
 }
 
-// keyedRows are the rows of a subquery for all values of its parameters. Those of an outer row are the ones whose
-// keys equal its outerKeys, which are expressions of the parameters.
+// keyedRows is a decorrelated subquery: its rows for all values of its parameters. A row belongs to an outer row if its
+// keys equal the outerKeys, which are expressions over the parameters.
 type keyedRows struct {
 	node            node
 	keys, outerKeys []*expr
@@ -143,14 +156,14 @@ type keyedRows struct {
 	values          []*expr // of the outputs
 	limitedToOne    bool    // there is at most one row for each key
 
-	// present is set for an aggregate without GROUP BY, which has a row even for a key without input. It tells
-	// whether HAVING keeps that row. It and the values are valid only after a left join with the node.
+	// present is set for an aggregate without GROUP BY, which has a row even for a key without input. It is true if
+	// HAVING and LIMIT keep that row. present and values must then be evaluated after a left join with node.
 	present *expr
 	// comparison is a condition of EXISTS that the node does not test; see takeComparison.
 	comparison *expr
 }
 
-// addKey adds an equality, of which the argument at an index belongs to the subquery.
+// addKey adds the operands of an equality to keys and outerKeys. inner is the index of the subquery's operand.
 func (k *keyedRows) addKey(equality *expr, inner int) {
 	if equality.op != "=" { // it was folded to a constant, and matches all outer rows if that is true
 		k.keys = append(k.keys, equality)
@@ -161,6 +174,7 @@ func (k *keyedRows) addKey(equality *expr, inner int) {
 	k.outerKeys = append(k.outerKeys, equality.args[1-inner])
 }
 
+// joinKeyed returns the join of the outer rows with a decorrelated subquery. outerRows may be nil, to be set later.
 func (b *binder) joinKeyed(outerRows node, rows *keyedRows, keepUnmatched bool, at syntax.Span) *join {
 	j := &join{base: b.base(at), inputs: [2]node{outerRows, rows.node}, outer: [2]bool{left: keepUnmatched}}
 	for i, key := range rows.keys {
@@ -169,7 +183,8 @@ func (b *binder) joinKeyed(outerRows node, rows *keyedRows, keepUnmatched bool, 
 	return j
 }
 
-// correlated binds a subquery and removes its parameters. With existence, only the presence of a row matters.
+// correlated binds a subquery and decorrelates it. existence is set for EXISTS, where only the presence of a row
+// matters.
 func (b *binder) correlated(c *correlation, q *syntax.Query, existence bool) *keyedRows {
 	b.outer = c
 	p := b.query(q, c.block.visible)
@@ -188,7 +203,8 @@ func (b *binder) correlated(c *correlation, q *syntax.Query, existence bool) *ke
 		return rows
 	}
 
-	// A key without rows has no match, which makes all results NULL. That is wrong only for counts.
+	// For an outer row without a match, the left join makes all aggregates NULL. That is right for sum or max, but a
+	// count must be 0.
 	counts, zeros := b.countsOrZero(total)
 	rows.values = substituteAll(rows.values, counts, zeros)
 	rows.present = rows.present.substitute(counts, zeros)
@@ -207,8 +223,9 @@ func (b *binder) countsOrZero(a *aggregate) (counts []*column, zeros []*expr) {
 	return counts, zeros
 }
 
-// takeComparison removes the condition of a subquery's WHERE that compares a value with the outer query, and returns
-// it, if all other references are equalities there. That spares the second copy of the outer FROM; see domain.
+// takeComparison handles an EXISTS whose WHERE refers to the outer query in equalities and in one inequality, such as
+// o.total > c.credit. It removes the inequality and returns it, or returns nil for any other subquery. The rest can
+// then be decorrelated without reading the outer FROM a second time; see domain.
 func (c *correlation) takeComparison(top *node) *expr {
 	f, isFilter := (*top).(*filter)
 	if spine, _ := c.spine(top); !isFilter || len(spine) != 1 {
@@ -223,7 +240,7 @@ func (c *correlation) takeComparison(top *node) *expr {
 	if (e.op != "<>" && !isOrdering(e.op)) || c.innerOperand(e) < 0 {
 		return nil
 	}
-	// Values without a declared type may have several kinds, of which the extremes show only two.
+	// An untyped field may mix numbers, text and other kinds, and its min and max then do not represent all of them.
 	v := e.args[c.innerOperand(e)]
 	isEnforced := func(c *column) bool { return !c.isField() || c.scan.table != nil }
 	if v.typ.Kind == value.Null || v.typ.Kind == value.Array || !v.only(isEnforced) {
@@ -258,8 +275,8 @@ func (k *keyedRows) simplify(existence bool) {
 	}
 }
 
-// liftOverTotal handles a subquery that is an aggregate without GROUP BY, and returns that node, or nil. The steps
-// above it become the expressions of the rows.
+// liftOverTotal handles a subquery that is a total: an aggregate without GROUP BY. It returns that node, or nil. The
+// steps above the aggregate are removed, and become the expressions rows.values and rows.present.
 //
 // Such an aggregate has a row even for an outer row that nothing matches. Once it is grouped by the keys, that row is
 // missing, so HAVING and the select list must be computed after the join, from its NULLs. Missing that is known
@@ -294,8 +311,8 @@ func (b *binder) liftOverTotal(rows *keyedRows, at syntax.Span) *aggregate {
 	return nil
 }
 
-// spine returns the places of the nodes through which keys can be carried to the top, from the lowest that has
-// parameters. It reports false if there are parameters elsewhere.
+// spine returns the chain of nodes from the lowest node that uses a parameter up to top, along first inputs. It reports
+// false if a parameter occurs off that chain, or if a node on it cannot carry keys.
 func (c *correlation) spine(top *node) (places []*node, ok bool) {
 	uses := 0
 	walk(*top, func(n node) {
@@ -322,7 +339,8 @@ func (c *correlation) spine(top *node) (places []*node, ok bool) {
 	return places, true
 }
 
-// innerSide returns the index of the subquery's argument in an equality with the outer query, or -1.
+// innerSide returns the index of the subquery's operand in an equality with the outer query, or -1 for any other
+// condition.
 func (c *correlation) innerSide(e *expr) int {
 	if e.op != "=" {
 		return -1
@@ -340,7 +358,7 @@ func (c *correlation) innerOperand(e *expr) int {
 	return -1
 }
 
-// onlyInEqualities reports whether a node has no parameters but those in equalities of a filter.
+// onlyInEqualities reports whether a node uses parameters at most in the equalities of a filter.
 func (c *correlation) onlyInEqualities(n node) bool {
 	if f, ok := n.(*filter); ok {
 		return !slices.ContainsFunc(f.conds, func(e *expr) bool { return c.usedIn(e) && c.innerSide(e) < 0 })
@@ -348,11 +366,13 @@ func (c *correlation) onlyInEqualities(n node) bool {
 	return !c.usedBy(n)
 }
 
-// decorrelate makes the node of the rows independent of the parameters. If these occur only in equalities, their
-// other sides become the keys. Otherwise the subquery is joined with all values that the parameters can have.
+// decorrelate removes the parameters from rows.node. If they occur only in equalities, the other operands become the
+// keys. Otherwise the subquery is joined with all values that the parameters can have.
 func (b *binder) decorrelate(c *correlation, rows *keyedRows, total *aggregate, at syntax.Span) {
 	spine, ok := c.spine(&rows.node)
 	hasOnlyEqualities := ok && !slices.ContainsFunc(spine, func(n *node) bool { return !c.onlyInEqualities(*n) })
+	// Keys alone would evaluate the subquery for rows that no outer row asks for. If that could raise an error, as 6 /
+	// n can, the join with the outer values must come first.
 	if !hasOnlyEqualities || (b.raises && needsGuardOn(spine)) {
 		d := newDomain(b, c, total, at)
 		rows.keys = d.attach(&rows.node)[:1] // an equality of the values themselves would not match NULL
@@ -376,7 +396,7 @@ func (b *binder) decorrelate(c *correlation, rows *keyedRows, total *aggregate, 
 func (b *binder) carryKeys(place *node, keys []*expr, total *aggregate) {
 	switch n := (*place).(type) {
 	case *aggregate:
-		// With keys it would lose its row for an empty input, and only liftOverTotal makes up for that.
+		// With keys, the aggregate would lose its row for an empty input, and only liftOverTotal makes up for that.
 		if len(n.keys) == 0 && n != total {
 			b.fail(n.span, "an aggregate without GROUP BY is not supported at this place in a correlated subquery")
 		}

@@ -6,11 +6,16 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
-// domain removes the parameters of a subquery that uses them in more than equalities. It joins the inputs of the
-// subquery with all distinct values that the parameters can have, and makes the steps above treat the rows of each
-// combination separately.
+// domain decorrelates a subquery that uses values of the outer query, its parameters, in more than equalities:
 //
-// Each row then has keys: one that identifies the combination, and the values of the parameters.
+//	SELECT (SELECT count(*) FROM t WHERE t.b < x.b) FROM x
+//
+// No column of t can be the key of a join here. So x is read a second time for the distinct values of x.b, which are
+// called the domain. t is joined with these values, and the steps above treat each value separately, which gives one
+// count for each x.b. The outer query then joins on that value.
+//
+// With several parameters, the domain has their distinct combinations. Each row carries keys: first an opExactKey that
+// identifies its combination, and then the value of each parameter.
 type domain struct {
 	*binder
 	correlation *correlation
@@ -36,7 +41,7 @@ func (d domain) isUsedIn(n node) (used bool) {
 	return used
 }
 
-// attach gives a node rows for each combination, and returns their keys.
+// attach rewrites a node so that it has its rows for each combination, and returns the keys of these rows.
 func (d domain) attach(place *node) (keys []*expr) {
 	if d.err != nil {
 		return []*expr{null(d.at)}
@@ -62,6 +67,8 @@ func (d domain) attach(place *node) (keys []*expr) {
 	if d.err != nil {
 		return []*expr{null(d.at)}
 	}
+
+	// The input now has the outer values as columns, which replace the parameters in this node.
 	for _, e := range exprsOf(n) {
 		*e = (*e).substitute(d.parameters, keys[1:])
 	}
@@ -73,8 +80,8 @@ func (d domain) attach(place *node) (keys []*expr) {
 func (d domain) values() *aggregate {
 	c := d.correlation
 	n, s := d.from(c.block.from, c.block.visible)
-	// The conditions of the outer query save work, and may be all that keeps its joins from pairing all rows.
-	// Leaving one out only adds combinations, so those with a subquery or with parameters are skipped.
+	// The outer WHERE saves work, and may be all that keeps the outer joins from pairing all rows. Omitting a condition
+	// only adds unused combinations, so it is safe to skip conditions with a subquery or with parameters.
 	isLocal := func(cond *expr) bool { return c.parent == nil || !c.parent.usedIn(cond) }
 	for _, conjunct := range slices.DeleteFunc(slices.Clone(c.block.required), hasSubquery) {
 		if cond := d.predicate(d.expr(s, conjunct)); isLocal(cond) {
@@ -82,7 +89,8 @@ func (d domain) values() *aggregate {
 		}
 	}
 	for _, branch := range c.branches {
-		// Here it would also be tested for rows that never get to the CASE.
+		// A CASE condition that can fail is skipped, because here it would also be tested for rows that never reach the
+		// CASE.
 		if cond := d.predicate(d.expr(s, branch)); isLocal(cond) && !cond.needsGuard() {
 			n = filtered(n, conjuncts(cond))
 		}
@@ -91,8 +99,8 @@ func (d domain) values() *aggregate {
 	return d.grouping(n, d.at, append([]*expr{apply(opExactKey, d.at, values...)}, values...))
 }
 
-// attachToJoin takes the keys from a side that is never padded with NULL. The other side needs its own only if it has
-// parameters.
+// attachToJoin takes the keys from a side that is never padded with NULL. The other side needs its own copy of the
+// domain only if it uses parameters.
 func (d domain) attachToJoin(j *join) []*expr {
 	if j.outer[left] && j.outer[right] {
 		d.fail(j.span, "a reference to the outer query is not supported in a FULL JOIN, or with ROLLUP or CUBE")
@@ -117,7 +125,8 @@ func (d domain) attachToUnion(u *union) (keys []*expr) {
 		ofInput = d.attach(&u.inputs[i])
 		u.exprs[i] = slices.Concat(u.exprs[i], ofInput)
 	}
-	for _, key := range ofInput { // the keys of all inputs have the same types, so the last one's serve
+	// The keys have the same types in all inputs, so the keys of the last input define the new columns.
+	for _, key := range ofInput {
 		c := u.columnFor(key)
 		u.columns = append(u.columns, c)
 		keys = append(keys, ref(c, d.at))

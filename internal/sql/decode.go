@@ -13,12 +13,17 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
-// decoder turns records into the rows of a scan. Each goroutine has its own. Text in the rows is a
-// view of the records, and the rows are reused by the next call.
+// decoder turns Kafka records into the rows of a scan. For SELECT id, address.zip FROM orders, it validates the JSON of
+// a record and extracts these two fields in one pass, without building the other fields. Package decode first converts
+// formats such as Avro. A record that is no JSON object does not end the query: its fields are NULL, and it is counted
+// for a warning.
+//
+// Each goroutine has its own decoder. Text in the rows points into the records, and the next call of decode reuses the
+// rows.
 type decoder struct {
 	layout    []*column
 	fields    []fieldSlot
-	spelled   []fieldSlot // those of the fields that are read with their spelling
+	spelled   []fieldSlot // the fields of the type json, which keep their exact text
 	others    []int       // the indexes of the pseudo-columns and the whole record
 	parses    bool        // the query reads fields or *
 	decodes   bool        // the query reads the value in any form
@@ -36,7 +41,7 @@ type decoder struct {
 	values  []value.Value
 	batch   []Change
 	bad     [badKinds]badRecords
-	failure error // of the registry
+	failure error // of the schema registry; it ends the query
 }
 
 // fieldSlot is a field that the query names, such as a.b.c.
@@ -61,7 +66,7 @@ func (f fieldSlot) advice() string {
 	return ""
 }
 
-// The values of fieldSlot.match. An exact match wins over one that differs in case.
+// The values of fieldSlot.match. An exact match wins over a match that differs in case.
 const (
 	noMatch = iota
 	caseMatch
@@ -78,6 +83,7 @@ const (
 	badKinds   // the number of reasons
 )
 
+// badRecords counts the records with one kind of fault, and keeps the first as an example.
 type badRecords struct {
 	count     int64
 	partition int32 // of the first one
@@ -123,6 +129,7 @@ func newDecoder(s *scan, registry decode.Registry) *decoder {
 // view returns bytes that are never modified as a string, without a copy.
 func view(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) } //nolint:gosec // see Fetch.Records
 
+// decode leaves a row for each record in d.batch.
 func (d *decoder) decode(records []*kgo.Record) {
 	width := len(d.layout)
 	d.records = records
@@ -162,6 +169,7 @@ func (d *decoder) value(r *kgo.Record) (p decode.Payload, ok bool) {
 	if d.needsSchema(r) {
 		err = requireSchema(r, decode.ValuePart, err)
 	}
+	// An unavailable registry says nothing about the record, so the query fails instead of reading NULL.
 	if decode.IsTemporary(err) {
 		d.failure = err
 	} else {
@@ -174,6 +182,7 @@ func (d *decoder) value(r *kgo.Record) (p decode.Payload, ok bool) {
 func (d *decoder) setFields(r *kgo.Record, p *decode.Payload, row value.Row) bool {
 	isObject := d.extract(p.Fields(), row)
 	if !isObject {
+		// extract may have set some fields before it met the invalid JSON.
 		clear(row)
 	}
 	namesEnvelope := p.Format == decode.Envelope && d.extractEnvelope(p.Wrapped, row)
@@ -184,6 +193,7 @@ func (d *decoder) setFields(r *kgo.Record, p *decode.Payload, row value.Row) boo
 }
 
 func (d *decoder) decodeRecord(r *kgo.Record, row value.Row) {
+	// A declared table with a key has its own decoders, which also check the types of its columns.
 	if d.flat != nil && d.flat.decodeRow(r, row) {
 		return
 	}
@@ -193,7 +203,8 @@ func (d *decoder) decodeRecord(r *kgo.Record, row value.Row) {
 	}
 	var p decode.Payload
 	ok := decode.IsPlainJSON(r)
-	if ok { // the call would copy the large payload twice
+	// Plain JSON is the usual case. Calling d.value would copy the large Payload struct twice.
+	if ok {
 		p.Format = decode.Plain
 		p.Text = view(r.Value)
 	} else if d.decodes {
@@ -208,7 +219,9 @@ func (d *decoder) decodeRecord(r *kgo.Record, row value.Row) {
 		isObject = d.setFields(r, &p, row)
 	}
 
-	var restored value.Value // the record with its kinds, if the query needs that
+	// If a query has written the record, a header names the types that JSON cannot express, such as timestamps.
+	// restored is the whole record with these types, if the query needs it.
+	var restored value.Value
 	for i := range r.Headers {
 		switch h := &r.Headers[i]; {
 		case h.Key == KindsHeader && isObject && d.nested:
@@ -220,6 +233,7 @@ func (d *decoder) decodeRecord(r *kgo.Record, row value.Row) {
 		}
 	}
 
+	// Set the pseudo-columns, and the column of *, which has no name.
 	for _, i := range d.others {
 		switch name := d.layout[i].pseudo; {
 		case name == "" && !isObject && d.showsText:
@@ -273,6 +287,8 @@ func (d *decoder) extract(it value.Items, row value.Row) bool {
 	if !it.Valid() {
 		return false
 	}
+
+	// The row has the top-level members now. Follow the rest of each path.
 	for i := range d.fields {
 		f := &d.fields[i]
 		found := f.match != noMatch
@@ -284,7 +300,7 @@ func (d *decoder) extract(it value.Items, row value.Row) bool {
 	return true
 }
 
-// mayEqualFold rules out most names by their first letters, without a call.
+// mayEqualFold is a cheap test before strings.EqualFold. It rules out most names by their first bytes.
 func mayEqualFold(a, b string) bool {
 	const lowerCase = 0x20
 	return a != "" && b != "" && (a[0]|lowerCase == b[0]|lowerCase || a[0]|b[0] >= utf8.RuneSelf)
@@ -321,7 +337,7 @@ func bytesValue(b []byte) value.Value {
 	return value.Bytes(view(b))
 }
 
-// headersValue returns an object. Of headers with the same key, the last counts.
+// headersValue returns the headers as a JSON object. If several have the same key, the last header wins.
 func headersValue(headers []kgo.RecordHeader) value.Value {
 	last := make(map[string]int, len(headers))
 	for i, h := range headers {

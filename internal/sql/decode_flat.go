@@ -14,14 +14,18 @@ import (
 	"ottla.dev/ottla/internal/text/rawjson"
 )
 
-// flatDecoder is a shortcut for the usual record of a declared table: a JSON object with a valid scalar for some of
-// the columns, and nothing else. It checks each value while it reads it, and builds only those that the query needs.
-// Any other record is left to the tableDecoder, which defines what records mean.
+// flatDecoder is the fast path for the usual record of a declared table, such as {"id":1,"total":9.50}: a JSON object
+// whose members are valid scalars, in the order of the columns. It compares each name as a prefix of the remaining
+// text, checks each value while it reads it, and stores only the values that the query needs.
+//
+// It never reports an error. At anything unusual, such as an unknown member or an escape in a string, it gives up, and
+// the tableDecoder reads the record. That decoder defines what records mean, and both must give the same rows.
 type flatDecoder struct {
 	*decoder
 	columns []flatColumn
-	events  []byte // has room for the values of eventColumn; it is never overwritten
-	// firstSeen has the indexes of the fields that no record before the current one had.
+	events  []byte // unused space for the values of eventColumn; rows point into the used part
+	// firstSeen has the indexes of the fields that the current record is the first to have. They are marked as seen
+	// only if the whole record takes the fast path.
 	firstSeen []int
 }
 
@@ -45,7 +49,8 @@ const (
 	textForm
 )
 
-// maxFlatDigits is the number of digits that fit both an int64 and a double, as which the tableDecoder reads them.
+// maxFlatDigits is the number of digits that fit exactly into both an int64 and a double. The tableDecoder reads
+// numbers as doubles, so with more digits the two decoders could differ.
 const maxFlatDigits = 15
 
 func newFlatDecoder(d *decoder) *flatDecoder {
@@ -103,6 +108,7 @@ func (f *flatDecoder) decodeRow(r *kgo.Record, row value.Row) bool {
 	return true
 }
 
+// event returns the value of eventColumn. Many records share one allocation.
 func (f *flatDecoder) event(r *kgo.Record) value.Value {
 	const (
 		eventSize = 64
@@ -116,13 +122,15 @@ func (f *flatDecoder) event(r *kgo.Record) value.Value {
 	return value.Binary(view(data))
 }
 
-// readMembers takes the members in the order of the columns, and allows for missing ones.
+// readMembers reads the members in the order of the columns, and reports whether it has read the whole object. A column
+// may be missing.
 func (f *flatDecoder) readMembers(text string, row value.Row) bool {
 	text = text[len("{"):]
 	ended := false
 	for i := range f.columns {
 		c := &f.columns[i]
 		if ended || !strings.HasPrefix(text, c.label) {
+			// The general decoder can take a missing key column from the record's key.
 			if c.isKey {
 				return false
 			}
@@ -171,11 +179,12 @@ func (f *flatDecoder) readValue(c *flatColumn, text string) (v value.Value, size
 		return v, size
 	}
 
+	// Any other scalar is parsed as JSON, and converted as the tableDecoder would convert it.
 	v, size = readScalar(text)
 	switch {
 	case size == 0, v.IsNull():
 		return v, size
-	case v.Kind == value.Text && f.table.unchanged.IsText(v.S):
+	case v.Kind == value.Text && f.table.unchanged.IsText(v.S): // a connector's placeholder for an unchanged value
 		return v, 0
 	case c.form == textForm && v.Kind == value.Text:
 		return v, size
@@ -187,8 +196,9 @@ func (f *flatDecoder) readValue(c *flatColumn, text string) (v value.Value, size
 	return v, size
 }
 
-// readUnscaled reads a JSON number without an exponent that has at most scale digits after its point, and returns it
-// times 10 to the scale. An exponent is left as text that cannot follow a value.
+// readUnscaled reads a JSON number with at most scale digits after its point, and returns it times 10 to the scale: 9.5
+// with the scale 2 is 950. The size is 0 for any other text. It stops before an exponent, and readMembers then gives
+// up, because no comma follows.
 func readUnscaled(text string, scale int, most int64) (n int64, size int) {
 	start := 0
 	if strings.HasPrefix(text, "-") {
@@ -196,6 +206,7 @@ func readUnscaled(text string, scale int, most int64) (n int64, size int) {
 	}
 	n, size = appendDigits(0, text, start)
 	whole := size - start
+	// JSON allows no leading zero. The limit on digits also rules out an overflow in appendDigits.
 	if whole == 0 || whole > 1 && text[start] == '0' || whole+scale > maxFlatDigits {
 		return 0, 0
 	}
@@ -227,7 +238,8 @@ func appendDigits(n int64, text string, at int) (_ int64, end int) {
 	return n, at
 }
 
-// readDate reads a string such as "2024-02-29". Unless it is needed, the result may be another date.
+// readDate reads a string such as "2024-02-29". If the query does not need the column, the date is only validated, and
+// the result is arbitrary.
 func readDate(text string, needed bool) (v value.Value, size int) {
 	const (
 		form          = `"YYYY-MM-DD"`
@@ -247,6 +259,7 @@ func readDate(text string, needed bool) (v value.Value, size int) {
 		return value.DateFromDays(0), len(form)
 	}
 	midnight := time.Date(int(year), time.Month(month), int(day), 0, 0, 0, 0, time.UTC)
+	// time.Date turns a day such as February 30 into a day of the next month.
 	if day > shortestMonth && midnight.Day() != int(day) {
 		return v, 0
 	}

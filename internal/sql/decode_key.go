@@ -10,14 +10,17 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
-// This file has the columns of a scan that come from a decoded key or from Connect's envelope.
+// This file decodes the key of a record, and the members of Kafka Connect's JSON envelope. With schemas enabled,
+// JsonConverter writes a key as {"schema":…,"payload":{"id":1}}. The scan unwraps that, so _key is the text {"id":1},
+// and _key.id is 1. A query may also address the record as it was written, so _key.payload.id works too, and likewise
+// payload.id for the value.
 
-// typedKeyColumn is what `_key.id` looks into. Unlike the text of _key, it keeps the kinds of the members. A query
-// cannot name it.
+// typedKeyColumn is the hidden column from which _key.id takes its member. Unlike the text of _key, it keeps the types
+// of the members. A query cannot name it.
 const typedKeyColumn = "_typed_key"
 
-// keyValue returns _key or typedKeyColumn. A key that cannot be decoded is its bytes, because any bytes are a
-// valid key; that is a fault only if the query looks into it.
+// keyValue returns the value of _key or typedKeyColumn. Any bytes are a valid Kafka key, so _key has the raw bytes of a
+// key that cannot be decoded. Such a record counts as bad only if the query reads a member of the key.
 func (d *decoder) keyValue(column string, r *kgo.Record) value.Value {
 	key, err := d.payloads.Key(r, value.Null)
 	if err != nil && column == typedKeyColumn && !d.allowStale {

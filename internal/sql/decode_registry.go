@@ -9,16 +9,18 @@ import (
 	"ottla.dev/ottla/internal/data/decode"
 )
 
-// Without a registry, every field of an Avro record would be NULL, and an INSERT would commit that. This file decides
-// when a missing registry ends a query. Data that only starts with a zero byte, such as a binary integer, must not.
+// This file decides when a missing schema registry ends a query. Without a registry, every field of an Avro record
+// would be NULL, and an INSERT … SELECT would commit these NULLs. But serialized data is recognized only by a zero byte
+// and a schema ID at its start, and a binary integer can look the same. So a query fails only if it needs the fields,
+// and the ID is plausible.
 
 // ErrRegistry is wrapped by the error of a query that needs a schema and cannot get it.
 var ErrRegistry = errors.New("the schema registry is unavailable")
 
 func registryFailure(err error) error { return fmt.Errorf("%w: %w", ErrRegistry, err) }
 
-// NoRegistry returns the error of a decode.Registry that the user has not named, and that is not at the default address
-// either. Unlike decode.Unavailable, it fails only the queries that look into data with a schema ID.
+// NoRegistry returns the error for a decode.Registry when the user has configured no registry, and none is at the
+// default address. Unlike decode.Unavailable, it fails only the queries that read fields of data with a schema ID.
 func NoRegistry(cause error) error {
 	// The cause is not wrapped, because decode.IsTemporary would find a network error in it.
 	return fmt.Errorf("%w, and none was found: %s", decode.ErrNoRegistry, cause.Error())
@@ -40,7 +42,8 @@ func requireSchema(r *kgo.Record, part decode.Part, err error) error {
 
 // needsSchema reports whether the row of a record would be wrong without the schema of its value.
 func (d *decoder) needsSchema(r *kgo.Record) bool {
-	const longSize = 8 // a time from Kafka's LongSerializer starts like a schema ID
+	// A time from Kafka's LongSerializer starts like a schema ID. SELECT * for display should still show such a value.
+	const longSize = 8
 	showsLong := d.showsText && len(d.fields) == 0 && len(r.Value) == longSize
 	return d.parses && !d.allowStale && !showsLong
 }

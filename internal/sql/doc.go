@@ -1,9 +1,14 @@
 // Package sql plans and runs queries over topics. docs/users/sql.md describes the language.
 //
-// Prepare turns a statement into a tree of nodes in four passes. Binding resolves names to columns.
-// Push-down moves conditions towards the scans, into joins and into rankings, and orders the joins. For a live query, each
-// node then decides when its results are final, and asks its input for a watermark on that time.
-// Pruning finally fixes the layout of each node's rows.
+// A query runs in one of three modes. A query over history reads the records that exist when it starts, and ends. A
+// live query (--follow) goes on with new records. A persistent query, which is a materialized view or a continuous
+// INSERT, is a live query whose plan is stored, and run by the cluster's SQL runners. When a row of a live result
+// changes, the old row is retracted, and the new row is added.
+//
+// Prepare turns a statement into a tree of nodes in four passes. Binding resolves names to columns. Push-down moves
+// conditions towards the scans, into joins and into rankings, and orders the joins. For a live query, each node then
+// decides when its results are final, and asks its input for a watermark on that time. Pruning finally fixes the layout
+// of each node's rows.
 //
 // A topic has no schema, so a scan gains a column whenever the query names a field, even from outside
 // a subquery that selects *. Columns are therefore identities, not positions, and most nodes pass on

@@ -8,6 +8,11 @@ import (
 	"ottla.dev/ottla/internal/data/value"
 )
 
+// This file writes the rows of an INSERT or a materialized view as records. The value is plain JSON, such as
+// {"id":1,"day":"2026-11-01"}, so that any consumer can read it. But JSON does not show that day is a date, and a query
+// of that topic would get text. So a header names the kind, or run-time type, of each such field, and the decoder
+// applies it again.
+
 // The headers of the records that queries write.
 const (
 	// KindsHeader is a JSON object with the kind of each field that JSON cannot express.
@@ -33,7 +38,7 @@ type Encoder struct {
 	names      []string        // quoted, with a colon
 	key, stamp int             // the indexes of _key and _timestamp, or -1
 	taken      map[string]bool // the names of the columns other than *
-	keyBuf     []byte          // never nil, so that an empty key does not become a null one
+	keyBuf     []byte          // never nil, so that an empty key does not become a null key
 	nested     bool            // KindsHeader also covers the fields of *, and the values in objects
 	last       Encoded
 }
@@ -61,6 +66,7 @@ func newEncoder(columns []Column) *Encoder {
 
 // Encode converts the first values of a row, one for each column. A named column hides a field of *.
 func (e *Encoder) Encode(row value.Row) *Encoded {
+	// Reuse the buffers of the previous record.
 	r := Encoded{Value: e.last.Value[:0], Kinds: e.last.Kinds[:0], Timestamp: -1}
 	for i, c := range e.columns {
 		switch v := row[i]; {
@@ -71,7 +77,7 @@ func (e *Encoder) Encode(row value.Row) *Encoded {
 			if t, ok := value.Cast(v, value.Timestamp); ok {
 				r.Timestamp = t.N
 			}
-		case i == e.key, i == e.stamp:
+		case i == e.key, i == e.stamp: // a NULL _key or _timestamp is not a field either
 		case isSpelled(c.Type) && !c.Star:
 			e.addSpelled(&r, i, v)
 		case !c.Star:
@@ -85,6 +91,7 @@ func (e *Encoder) Encode(row value.Row) *Encoded {
 			e.addFields(&r, v)
 		}
 	}
+	// nextMember writes the opening brace, so a record without fields still lacks it.
 	if len(r.Value) == 0 {
 		r.Value = append(r.Value, '{')
 	}
@@ -110,7 +117,7 @@ func (e *Encoder) addFields(r *Encoded, fields value.Value) {
 	}
 }
 
-// taggedNegativeZero is part of the typed JSON of a real that is a negative zero.
+// taggedNegativeZero occurs in the internal text of an array or object that contains a negative zero of the type real.
 const taggedNegativeZero = `"-0"`
 
 // appendField appends the JSON of a field. A negative zero gets a fraction, because -0 is read as the integer 0.
@@ -122,6 +129,8 @@ func appendField(dst []byte, v value.Value) []byte {
 	if !isContainer || !strings.Contains(v.S, taggedNegativeZero) {
 		return value.AppendRecordJSON(dst, v)
 	}
+
+	// Only a container that may have a negative zero is written item by item.
 	it := v.Items()
 	dst = append(dst, it.Opening())
 	for n := 0; it.Next(); n++ {

@@ -8,10 +8,16 @@ import (
 	"ottla.dev/ottla/internal/sql/function"
 )
 
+// This file compiles bound expressions to Go closures. For price * 2 > 100, the operators and the position of price in
+// the row are looked up once, so each row costs only a few calls.
+//
+// A closure returns no error. If it cannot use a value, as when price is text in one record, it reports that to a
+// problems collector and returns NULL. The collector decides whether the query warns or fails.
+
 // eval computes an expression for a row. It is not safe for concurrent use.
 type eval func(value.Row) value.Value
 
-// compiler turns expressions into functions of rows with one layout.
+// compiler turns expressions into functions of rows. layout lists the columns of these rows in order.
 type compiler struct {
 	functions function.Index
 	layout    []*column
@@ -110,7 +116,7 @@ func (c compiler) boolean(e *expr) eval {
 	}
 }
 
-// condition returns whether all conditions are true.
+// condition compiles a list of conditions into a test that all of them are true.
 func (c compiler) condition(conds ...*expr) func(value.Row) bool {
 	all := each(conds, c.test)
 	if len(all) == 1 {
@@ -170,8 +176,9 @@ func (c compiler) truth(e *expr) eval {
 	}
 }
 
-// coerce prepares the value of e for a comparison with a value whose type the planner did not know. Constant text
-// takes the other kind if it is valid for that, and a numeric meets a double as a double, as in PostgreSQL.
+// coerce prepares v, the value of e, for a comparison with a value whose type the planner did not know. Constant text
+// takes the other value's kind if it is valid for that kind, so id = '5' matches the number 5. A numeric is compared
+// with a double as a double, as in PostgreSQL.
 func (c compiler) coerce(e *expr, v, other value.Value) value.Value {
 	isTime := other.Kind == value.Timestamp || other.Kind == value.Interval
 	takesKind := e.op == opConst && v.Kind == value.Text && (isTime || !c.version1)
@@ -188,8 +195,8 @@ func isApproximate(v value.Value) bool {
 	return v.Kind == value.Double && (v.S == "" || strings.ContainsAny(v.S, ".eE"))
 }
 
-// compare orders the values of the first argument of e and another. It reports false for NULL and
-// for different kinds.
+// compare orders a and b, the values of e.args[0] and e.args[second]. It reports false for NULL, and for kinds that
+// cannot be compared.
 func (c compiler) compare(e *expr, second int, a, b value.Value) (order int, ok bool) {
 	if a.IsNull() || b.IsNull() {
 		return 0, false
@@ -266,14 +273,15 @@ func (c compiler) difference(e *expr) eval {
 	}
 }
 
-// in compiles IN. A list of constants of one class becomes a set. Otherwise, and for a value of another class,
-// the entries are compared one by one, and the result is NULL if none is equal but one could not be compared.
+// in compiles IN. A list of constants of one class, such as all numbers, becomes a hash set. Otherwise, and for a value
+// of another class, the entries are compared in turn. The result is then NULL if no entry is equal and some entry could
+// not be compared.
 func (c compiler) in(e *expr) eval {
 	args := c.all(e.args)
 	class := e.args[1].val.Class()
 	set := map[string]bool{}
 	for _, a := range e.args[1:] {
-		if a.val.IsNull() || a.val.Class() != class { // includes all that are not constant
+		if a.val.IsNull() || a.val.Class() != class { // val is also NULL for an entry that is not a constant
 			set = nil
 			break
 		}
@@ -335,6 +343,7 @@ func (c compiler) arithmetic(e *expr) eval {
 			return v
 		case a.Kind == value.Bigint && b.Kind == value.Bigint:
 			v, err = value.IntegerArithmetic(op, a.N, b.N)
+			// All integers are computed with 64 bits, so the range of integer and smallint needs its own check.
 			if integers.overflows(v, a, b) {
 				err = errIntegerRange
 			}

@@ -10,6 +10,10 @@ import (
 	"ottla.dev/ottla/internal/sql/pgvalue"
 )
 
+// This file evaluates casts and conversions between time zones. A stored plan has no types, so x::date is an operation
+// with two arguments: x, and the constant text "date". Each compiled expression gets its own conversion function, which
+// parses that name at the first row and keeps the result.
+
 // The operations that convert between types. Their names are part of stored plans.
 const (
 	opCast      = "cast"       // of a value to the type that a constant names
@@ -17,10 +21,11 @@ const (
 	opArrayText = "array text" // of an array of the type that a constant names
 	opLocalTime = "local time" // of text, ignoring any offset
 	opToZone    = "to zone"    // of a zone and an instant
-	opFromZone  = "from zone"  // of a zone and what its clocks show
+	opFromZone  = "from zone"  // of a zone and a local time
 )
 
-// conversion computes an operation from its first argument and its last, which are not NULL and may be the same.
+// conversion computes an operation from its first and last arguments, which are not NULL. For an operation with one
+// argument, both are that argument.
 type conversion func(first, last value.Value) (value.Value, error)
 
 // conversionOf returns a new instance of an operation that converts between types, or nil.
@@ -82,6 +87,7 @@ func (c compiler) conversion(e *expr, convert conversion) eval {
 		case errors.Is(err, errLabel):
 			c.problems.fail(fmt.Errorf("%w: %s; %s", err, first.Describe(), labelAdvice))
 		case e.op == opToZone, e.op == opFromZone:
+			// Either the zone or the time may be at fault, so the message shows both.
 			return c.problems.report(e, err, becomesNull, first, last)
 		}
 		return c.problems.report(e, err, becomesNull, first)
@@ -122,13 +128,14 @@ var errZone = sqlstate.Errorf(sqlstate.InvalidParameterValue, "unknown time zone
 // newZoneShift keeps the zones that it has loaded, because a column may name a different one in each row.
 func newZoneShift(shift func(value.Value, *time.Location) value.Value) conversion {
 	const maxZones = 1024
-	zones := map[value.Value]*time.Location{} // nil for an unknown one
+	zones := map[value.Value]*time.Location{} // nil for an unknown zone
 	return func(name, when value.Value) (value.Value, error) {
 		zone, loaded := zones[name]
 		if !loaded {
 			if len(zones) == maxZones {
 				clear(zones)
 			}
+			// The name may point into a record, which the map must not keep alive.
 			name = name.Clone()
 			zone, _ = zoneOf(name)
 			zones[name] = zone

@@ -7,10 +7,12 @@ import (
 	"ottla.dev/ottla/internal/data/value"
 )
 
-// Most conditions compare a column with constants, and most rows of a scan meet nothing else. This file has shortcuts
-// for values of the constants' kind, and leaves the others to the general code.
+// This file has fast paths for conditions such as id > 100 or status IN ('new', 'paid'). Most conditions compare a
+// column with constants, and for most rows of a scan that is the only work. If a row's value has the same kind as the
+// constants, they are compared directly. NULL and values of other kinds take the general path, which converts and
+// warns, so the results are the same.
 
-// maxListedTexts is the length of an IN list up to which a search is faster than a set.
+// maxListedTexts is the length of an IN list up to which a linear search is faster than a hash set.
 const maxListedTexts = 8
 
 // test compiles one condition.
@@ -31,14 +33,16 @@ func (c compiler) test(e *expr) func(value.Row) bool {
 	}
 	isShortList := e.op == "in" && len(constants) <= maxListedTexts
 	if (e.op == "=" || isShortList) && allAre(value.Text) {
-		if literal, _ := timeLiteral(constants); literal < 0 { // otherwise a warning may be due
+		// Text that is compared with a valid time may need a warning, which only the general path gives.
+		if literal, _ := timeLiteral(constants); literal < 0 {
 			return textTest(at, each(constants, func(a *expr) string { return a.val.S }), general)
 		}
 	}
 	return general
 }
 
-// numberTest compares a column with a constant of a kind that has only Value.N.
+// numberTest compares the column at an index with an integer or a date, whose whole value is Value.N. results has the
+// outcomes for less, equal and greater.
 func numberTest(at int, results [3]bool, with value.Value, general func(value.Row) bool) func(value.Row) bool {
 	return func(row value.Row) bool {
 		if v := &row[at]; v.Kind == with.Kind {

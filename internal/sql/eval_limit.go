@@ -13,19 +13,24 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
-// This file limits the memory and the time that expressions take, and the range of their integers.
+// This file limits the memory and the time that expressions take. A call as short as repeat('x', 60000000) allocates 60
+// MB for each row, in a server that other queries share, and cannot be interrupted. So a function estimates its cost
+// from its arguments, and callCostly checks the estimate before the call runs.
+//
+// The file also checks the ranges of integer and smallint. They are computed with 64 bits, but must overflow as in
+// PostgreSQL.
 
 const (
-	// smallCost is the bytes, and the steps, up to which a call is not checked.
+	// smallCost is the number of bytes, and of steps, up to which a call is not checked.
 	smallCost = 64 << 10
 	// maxCallSteps keeps a call, which cannot be interrupted, to seconds.
 	maxCallSteps = 1 << 30
-	// maxFoldedCost is what the planner spends on the constants of a short statement. It leaves larger ones to the run, which has a
-	// share of the pool and can be canceled.
+	// maxFoldedCost is the budget for computing the constants of a short statement during planning. Larger constants
+	// are computed at run time, when the query has a share of the memory pool and can be canceled.
 	maxFoldedCost = 1 << 20
 	// unpooledBytes is the most that a call may need without taking it from the pool.
 	unpooledBytes = 1 << 20
-	// copiesOfResult are a buffer, the one that it has outgrown, and the string that is made of it.
+	// copiesOfResult counts a growing buffer, the buffer that it has outgrown, and the final string.
 	copiesOfResult = 3
 )
 
@@ -53,8 +58,8 @@ func remedy(reason error) string {
 	return ""
 }
 
-// callLimits are the limits of calls. The zero value has none, which is what a persistent query needs: it must compute
-// each row again to retract it.
+// callLimits limit the cost of function calls. The zero value sets no limits. A persistent query needs that, because it
+// retracts a row by computing it again, and must get the same result whatever memory is free.
 type callLimits struct {
 	ctx      context.Context // may be nil
 	pool     *Pool           // may be nil
@@ -62,8 +67,8 @@ type callLimits struct {
 	maxSteps int64
 }
 
-// foldingLimits returns what is left for the next constant. It is enough to read the statement's literals and
-// parameters as arrays or documents, which must not be repeated for each row.
+// foldingLimits returns the remaining budget for constant folding. The budget grows with the statement and its
+// parameters, so that a large literal is still parsed as an array or document once, and not for each row.
 func (b *binder) foldingLimits() callLimits {
 	const perGivenByte = 32
 	left := max(maxFoldedCost+perGivenByte*(int64(len(b.source))+b.paramBytes)-b.folded, smallCost)
@@ -75,6 +80,7 @@ func (p *problems) callCostly(e *expr, cost function.Cost, call func() value.Val
 	if p == nil {
 		return call()
 	}
+	// A batch may have many long calls, so cancellation is checked before each.
 	if p.ctx != nil {
 		p.fail(p.ctx.Err())
 	}
@@ -138,8 +144,8 @@ func (r integerRange) has(v value.Value) bool {
 	return v.Kind == value.Bigint && -int64(r)-1 <= v.N && v.N <= int64(r)
 }
 
-// overflows reports whether a result has left the range that its operands are in. An operand that is beyond it comes
-// from a column that has been widened since its type was noted.
+// overflows reports whether a result has left the range although its operands are within it. An operand outside the
+// range comes from a column that has been widened since the query was planned, and causes no error.
 func (r integerRange) overflows(result value.Value, operands ...value.Value) bool {
 	if r == 0 || result.Kind != value.Bigint || r.has(result) {
 		return false
@@ -152,11 +158,11 @@ func (r integerRange) overflows(result value.Value, operands ...value.Value) boo
 	return true
 }
 
-// rangeSeparator precedes the type in the stored name of an operation that can leave the range of integer or smallint.
-// A runner that would compute it with 64 bits does not know that name, and so rejects the plan.
+// rangeSeparator precedes the type in the stored name of an operation that can overflow, as in "+ within integer". An
+// older runner, which would compute with 64 bits, does not know that name, and so rejects the plan.
 const rangeSeparator = " within "
 
-// storedRange returns what follows the name of an operation in a stored plan, which otherwise has no types.
+// storedRange returns the suffix for the name of an operation in a stored plan, which otherwise has no types.
 func storedRange(functions function.Index, e *expr) string {
 	isArithmetic := slices.Contains([]string{"+", "-", "*", "/"}, e.op)
 	isOther := func(arg *expr) bool { return !isNarrow(arg.typ) }

@@ -7,9 +7,10 @@ import (
 	"ottla.dev/ottla/internal/data/value"
 )
 
-// The operations that only the planner writes.
+// The operations that the planner adds when it rewrites a subquery as a join. Queries cannot call them.
 const (
-	// opOnlyValue takes the number of rows of a scalar subquery, and the value of one.
+	// opOnlyValue returns the value of a scalar subquery. (SELECT id FROM u) is planned as count(*) and min(id), which
+	// are the two arguments. A count above 1 is an error, but only for an outer row that evaluates the subquery.
 	opOnlyValue = "only value"
 	// opExactKey returns text that is equal only for identical arguments. Unlike =, it matches NULL with NULL and
 	// tells 3 from 3.0, for which a subquery can have different results.
@@ -37,11 +38,13 @@ func (c compiler) exactKey(e *expr) eval {
 		for _, arg := range args {
 			buf = value.Append(buf, arg(row))
 		}
+		// The encoded values are arbitrary bytes, and base64 makes them valid text.
 		return value.String(base64.RawStdEncoding.EncodeToString(buf))
 	}
 }
 
-// isPlannerOperation reports whether op is one of the above, or a function that only OVER computes.
+// isPlannerOperation reports whether op is an operation of this file, or a function that exists only with OVER. Stored
+// plans may contain them.
 func isPlannerOperation(op string) bool {
 	return op == opOnlyValue || op == opExactKey || newPositional(op, nil, nil) != nil
 }

@@ -5,6 +5,11 @@ import (
 	"ottla.dev/ottla/internal/data/value"
 )
 
+// This file evaluates the conversions that bind_text.go adds for enums and char(n). An enum's value is its label, so
+// ORDER BY priority over ('low', 'high') first maps the labels to the positions 0 and 1, and max(priority) maps the
+// highest position back. The labels are a constant of the plan, so a label that the source database adds later has no
+// position.
+
 // The operations on enums and chars. Their names are part of stored plans.
 const (
 	opEnumPosition = "enum position" // of a label in the enum that a constant names

@@ -7,7 +7,11 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
-// opWithoutField removes a field from a record. Its arguments are the record, the name, and whether its case counts.
+// opWithoutField removes a field from a record. SELECT * FROM a JOIN b USING (id) must show id only once, but the * of
+// a plain topic is one JSON object, whose fields are unknown during planning. So binder.using removes id from both
+// objects at run time.
+//
+// The arguments are the record, the name, and whether the name was quoted, so that its case must match.
 const opWithoutField = "without field"
 
 func withoutField(record *expr, name syntax.Name) *expr {

@@ -9,8 +9,13 @@ import (
 	"ottla.dev/ottla/internal/text/human"
 )
 
-// exchange is a repartition topic of a persistent query. Rows with equal keys go to the same
-// partition. Without keys, all rows of a task do.
+// This file distributes a persistent query, such as a materialized view, over tasks. Each task reads one partition, but
+// GROUP BY customer needs all orders of a customer in one place. So the planner inserts an exchange, a repartition
+// topic as in Kafka Streams, that is partitioned by customer. An exchange costs a write and a read through the brokers,
+// so it is omitted where the rows are already partitioned suitably.
+
+// exchange is the plan node of a repartition topic. Rows with equal keys go to the same partition. Without keys, each
+// task writes all its rows to one partition.
 type exchange struct {
 	planned
 	base
@@ -82,11 +87,14 @@ func (d distributor) visit(n node) {
 	}
 	switch n := n.(type) {
 	case *window:
+		// Only sessions relate rows to each other. TUMBLE and HOP assign each row on its own.
 		if n.session {
 			n.input = d.by(n.input, n.keys)
 			n.store = fmt.Sprint("sessions-", n.id)
 		}
-		n.keepLate = !n.session && readsTopic(n) // the watermark of a single partition is not the query's
+		// Before the first exchange, a task knows only the watermark of its own partition, so a later step decides what
+		// is late.
+		n.keepLate = !n.session && readsTopic(n)
 	case *sort:
 		if n.byWindow && (n.limit != engine.End || n.offset > 0) {
 			d.fail(n.span, "in a persistent query, ORDER BY a window cannot have a LIMIT or OFFSET, because the query does not end")
@@ -100,6 +108,8 @@ func (d distributor) visit(n node) {
 		n.store = fmt.Sprint("aging-", n.id)
 	case *latest:
 		n.store = fmt.Sprint("latest-", n.id)
+		// A truncate event concerns all keys, so one task gets all change events. The topic of a view is already
+		// partitioned by its key.
 		if n.singleTask {
 			n.input = d.by(n.input, nil)
 		} else if !n.local {
@@ -123,7 +133,7 @@ func (d distributor) visit(n node) {
 	}
 }
 
-// join always repartitions both sides: a stage reads either one user topic or only exchanges.
+// join always repartitions both sides, because a stage (a sub-topology) reads either one user topic or only exchanges.
 func (d distributor) join(j *join) {
 	for side, input := range j.inputs {
 		j.inputs[side] = d.exchange(input, j.keys[side], nil)
@@ -149,6 +159,7 @@ func (d distributor) aggregate(a *aggregate) {
 				w.calls = a.calls
 			}
 		} else {
+			// Overlapping windows store each pane once, and merge the panes when a window closes.
 			if w.slide < w.size && !a.updating {
 				w.store = fmt.Sprint("panes-", w.id)
 				w.state = a.state
@@ -165,6 +176,7 @@ func (d distributor) aggregate(a *aggregate) {
 		d.visit(a.input)
 	}
 
+	// Repartition by the grouping keys, unless an exchange below has already brought each group into one task.
 	keys := a.keys
 	if slices.Contains(a.stars, true) { // records that differ in NULL fields are one group
 		keys = nil
@@ -178,7 +190,8 @@ func (d distributor) aggregate(a *aggregate) {
 	a.input = d.exchange(a.input, a.keys, a.stars)
 }
 
-// colocated reports whether rows of n with equal keys are in the same task.
+// colocated reports whether rows of n with equal keys are in the same task. Rows that are partitioned by a are also
+// colocated by (a, b).
 func colocated(n node, keys []*expr) bool {
 	by, known := partitioning(n)
 	return known && !slices.ContainsFunc(by, func(e *expr) bool { return !slices.ContainsFunc(keys, e.equal) })
@@ -201,7 +214,7 @@ func partitioning(n node) (keys []*expr, known bool) {
 		return keys, known
 	case *join:
 		keys, known = partitioning(n.inputs[left])
-		return keys, known && (len(keys) == 0 || !n.outer[right]) // a right row without a match has NULL for them
+		return keys, known && (len(keys) == 0 || !n.outer[right]) // an unmatched right row has NULL for the left keys
 	case *filter, *project, *unnest, *window, *sort, *latest, *union, *over, *aging, *repeat:
 		return partitioning(*inputsOf(n)[0])
 	}
@@ -219,9 +232,8 @@ func readsTopic(n node) bool {
 	return readsTopic(*inputsOf(n)[0])
 }
 
-// identity returns expressions that identify a row of a result that changes. They also determine its
-// task, so that the changes of a row stay in order.
-// selected are the columns of the result.
+// identity returns expressions that identify a row of a changing result, such as the keys of GROUP BY. They also
+// determine the row's task, so that its changes stay in order. selected are the columns of the result.
 func identity(n node, selected []*column) (keys []*expr, known bool) {
 	switch n := n.(type) {
 	case *aggregate:
@@ -251,7 +263,8 @@ func identity(n node, selected []*column) (keys []*expr, known bool) {
 	return nil, false
 }
 
-// occurrence numbers equal rows, which gives an identity to rows that have none.
+// occurrence is the plan node that numbers equal rows, for a view whose rows change but have no key. The whole row and
+// its number become the record's key, so that compaction does not merge two equal rows.
 type occurrence struct {
 	planned
 	base

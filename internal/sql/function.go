@@ -8,13 +8,17 @@ import (
 	"ottla.dev/ottla/internal/sql/function"
 )
 
+// This file connects compiled expressions to package function, which implements scalar functions such as lower and
+// round. The rules that all functions share are applied here: lower(NULL) is NULL without a call, a costly call is
+// checked against the query's limits first, and an error is reported as a problem of the query and yields NULL.
+
 type (
 	implementation = function.Implementation
 	// settingError reports an invalid pattern, format or unit.
 	settingError = function.ArgumentError
 )
 
-// opKeyPart is an operation that queries cannot call; see binder.table.
+// opKeyPart is an operation that only stored plans of version 1 contain; see keyPart.
 const opKeyPart = "key part"
 
 // Functions returns the names of all functions, for completion.
@@ -42,6 +46,7 @@ func (c compiler) call(e *expr) eval {
 	run = c.problems.watch(e, run)
 
 	args := c.all(e.args)
+	// All rows share this slice, so that a call allocates nothing for its arguments.
 	values := make([]value.Value, len(e.args))
 	integers := rangeOf(e.typ)
 	compute := func() value.Value {
@@ -67,8 +72,8 @@ func (c compiler) call(e *expr) eval {
 	}
 }
 
-// asVersion1 gives a function the results that it had in plans of version 1, which knew neither numerics nor
-// microseconds. The state of such a plan may have rows that it must be able to retract.
+// asVersion1 gives a function the results that it has in plans of version 1, which know neither numerics nor
+// microseconds. A view retracts a row by computing it again, so the result must match the row in its stored state.
 func asVersion1(op string, run implementation) implementation {
 	timeArgument, readsTime := map[string]int{"date_trunc": 1, "extract": 1, "date_part": 1, "to_char": 0}[op]
 	return func(args []value.Value) (value.Value, error) {

@@ -7,11 +7,17 @@ import (
 	"ottla.dev/ottla/internal/sql/function"
 )
 
-// A query relies on its conditions and joins to keep rows from an expression that would fail for them. This file keeps
-// the planner from evaluating such an expression earlier than PostgreSQL does.
+// Queries rely on conditions and joins, called guards here, to keep rows away from an expression that would fail for
+// them:
+//
+//	SELECT x FROM (SELECT id, s::int AS x FROM t) q JOIN u USING (id)
+//
+// This works in PostgreSQL even if s is not a number in the rows that u does not match, because the cast is evaluated
+// after the join. Run as written, it would fail. The rewrites in this file delay or remove such expressions, so that
+// they are not evaluated earlier than in PostgreSQL.
 
-// needsGuard reports whether e fails for ordinary values, and not only for extreme ones. Only that is worth a slower
-// plan.
+// needsGuard reports whether e can fail for ordinary values, as a division or a cast from text can. An overflow needs
+// extreme values, and is not worth a slower plan.
 func (e *expr) needsGuard() bool {
 	return e.find(func(e *expr) bool {
 		switch e.op {
@@ -34,8 +40,8 @@ func (e *expr) needsGuard() bool {
 // maxDeferredSize limits the expressions that deferProjections copies, which can double at each level of subqueries.
 const maxDeferredSize = 256
 
-// deferProjections computes the select list of a subquery in FROM where it is used, if that needs a guard. PostgreSQL
-// merges such a subquery into the query around it, whose conditions, joins and CASE then come first.
+// deferProjections moves the select list of a subquery in FROM up to the steps that use it, if it needs a guard.
+// PostgreSQL merges such a subquery into the enclosing query, whose conditions, joins and CASE then come first.
 func deferProjections(place *node) {
 	for _, input := range inputsOf(*place) {
 		deferProjections(input)
@@ -45,11 +51,12 @@ func deferProjections(place *node) {
 	}
 }
 
-// liftProjection makes a step compute for itself what it takes from a projection below it. If the step passes other
-// columns on, the two change places, and the result is true.
+// liftProjection copies the expressions of a projection into the step above it. If that step passes its input's columns
+// on, the projection also moves above the step, and the result is true.
 func liftProjection(place *node) bool {
 	switch n := (*place).(type) {
 	case *aggregate:
+		// The projections stay below the aggregate. Their columns are no longer used, so pruning removes them.
 		for p := guardedProjection(n.input); p != nil && inline(p, n); {
 			p = guardedProjection(p.input)
 		}
@@ -57,6 +64,8 @@ func liftProjection(place *node) bool {
 		return swapWithInput(place, inputsOf(n)[0])
 	case *join:
 		for side := range n.inputs {
+			// Above an outer join, the expression would also be computed for padded rows, where its result must be
+			// NULL.
 			isPadded := n.outer[1-side]
 			if !isPadded && swapWithInput(place, &n.inputs[side]) {
 				n.leftOwners = nil
@@ -85,7 +94,8 @@ func guardedProjection(n node) *project {
 	return nil
 }
 
-// inline replaces the columns of a projection in the expressions of n, unless those would get too large.
+// inline replaces the columns of p with their expressions in n. It changes nothing and returns false if an expression
+// would get too large.
 func inline(p *project, n node) bool {
 	places := exprsOf(n)
 	inlined := each(places, func(e **expr) *expr { return (*e).substitute(p.columns, p.exprs) })
@@ -100,18 +110,18 @@ func inline(p *project, n node) bool {
 	return true
 }
 
-// needsGuardOn reports whether a step on the spine of a correlated subquery needs the guard of the correlation:
-// PostgreSQL runs the subquery for each outer row, and so never sees the rows of other keys.
+// needsGuardOn reports whether any of these steps of a correlated subquery can fail. PostgreSQL runs the subquery for
+// each outer row, and so never evaluates the steps for keys that no outer row has.
 func needsGuardOn(spine []*node) bool {
 	return slices.ContainsFunc(spine, func(n *node) bool {
 		return slices.ContainsFunc(exprsOf(*n), func(e **expr) bool { return (*e).needsGuard() })
 	})
 }
 
-// guardsOfGroups separates the conditions above an aggregate that must be tested below it, and returns them in terms
-// of its input. As in PostgreSQL, the rows of a group that its keys exclude raise no error.
+// guardsOfGroups separates the conditions above an aggregate that must be tested below it, and returns them in terms of
+// its input. So, as in PostgreSQL, SELECT sum(6 / n) … GROUP BY n HAVING n > 0 never divides by zero.
 func (a *aggregate) guardsOfGroups(conds []*expr) (below, above []*expr) {
-	_, isWindowed := a.input.(*window) // its panes need to be directly below
+	_, isWindowed := a.input.(*window) // a filter between the window and the aggregate would rule out usePanes
 	if isWindowed || len(a.keys) == 0 || !slices.ContainsFunc(a.calls, (*expr).needsGuard) {
 		return nil, conds
 	}
@@ -122,8 +132,8 @@ func (a *aggregate) guardsOfGroups(conds []*expr) (below, above []*expr) {
 	return substituteAll(below, keys, a.keys), above
 }
 
-// withoutUnusedArguments returns the calls of aggregates or window functions, of which those that are not needed no
-// longer evaluate arguments that may raise an error. Each call keeps its place and the form of its state.
+// withoutUnusedArguments disables the calls of aggregates or window functions whose results are not needed and whose
+// arguments may raise an error. Their arguments become NULL. Each call keeps its place and the form of its state.
 func withoutUnusedArguments(calls []*expr, results, needed []*column) []*expr {
 	calls = slices.Clone(calls)
 	for i, call := range calls {

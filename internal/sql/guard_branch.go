@@ -7,10 +7,16 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
-// PostgreSQL runs a subquery under a CASE only for the rows that take its branch. A correlated subquery that needs a
-// guard runs for the values of its domain, so the conditions of the branch limit those.
+// PostgreSQL runs a subquery under a CASE only for the rows that take its branch, so this never divides by zero:
+//
+//	SELECT CASE WHEN n <> 0 THEN (SELECT sum(id * 6 / o.n) FROM u) END FROM t o
+//
+// Here the subquery becomes a join, and is computed in advance for every distinct o.n; see domain. This file derives
+// the conditions under which the branch is taken, in this case n <> 0, and domain.values filters the outer values by
+// them.
 
-// rowExpressions returns the expressions of a SELECT whose columns are certainly those of a row of its FROM.
+// rowExpressions returns the expressions of a SELECT in which a column certainly has its value from a row of FROM. Only
+// their conditions can be tested on a second copy of that FROM.
 func rowExpressions(sel *syntax.Select) (all []*syntax.Expr) {
 	if sel.Where != nil {
 		all = append(all, sel.Where)
@@ -24,13 +30,14 @@ func rowExpressions(sel *syntax.Select) (all []*syntax.Expr) {
 	return all
 }
 
-// branchesTo returns conditions that are true whenever a part of one of the expressions is evaluated.
+// branchesTo returns conditions that are true whenever part, which lies inside one of exprs, is evaluated.
 func branchesTo(part *syntax.Expr, exprs []*syntax.Expr) (conds []*syntax.Expr) {
 	contains := func(e *syntax.Expr) bool { return hasPart(e, part) }
 	i := slices.IndexFunc(exprs, contains)
 	if i < 0 {
 		return nil
 	}
+	// Descend towards part, and collect a condition at each CASE on the way.
 	for e := exprs[i]; e != part; e = e.Args[i] {
 		i = slices.IndexFunc(e.Args, contains)
 		if cond := takesBranch(e, i); cond != nil && isRepeatable(cond) {
@@ -50,6 +57,7 @@ func takesBranch(e *syntax.Expr, arg int) *syntax.Expr {
 		return nil
 	}
 	otherwise := len(e.Args) - 1
+	// Counting from ELSE works for both forms of CASE, with and without a leading operand.
 	isResult := func(i int) bool { return i == otherwise || (i > 0 && (otherwise-i)%2 == 1) }
 	if !isResult(arg) {
 		return nil
@@ -57,6 +65,9 @@ func takesBranch(e *syntax.Expr, arg int) *syntax.Expr {
 	result := func(taken bool) *syntax.Expr {
 		return &syntax.Expr{Span: e.Span, Kind: syntax.Constant, Text: strconv.FormatBool(taken)}
 	}
+
+	// The condition is a copy of the CASE up to this branch, with true as this result and false as all others. So it
+	// also accounts for the earlier branches.
 	cond := *e
 	cond.Args = slices.Clone(e.Args[:arg+1])
 	for i := range cond.Args {
@@ -70,7 +81,8 @@ func takesBranch(e *syntax.Expr, arg int) *syntax.Expr {
 	return &cond
 }
 
-// isRepeatable reports whether e has the same value for another copy of its row. A call may be an aggregate.
+// isRepeatable reports whether e has the same value for another copy of its row. It rejects all calls, because the
+// syntax does not show whether a call is an aggregate.
 func isRepeatable(e *syntax.Expr) bool {
 	differs := func(arg *syntax.Expr) bool { return !isRepeatable(arg) }
 	return e.Kind != syntax.Call && e.Query == nil && !slices.ContainsFunc(e.Args, differs)

@@ -16,10 +16,15 @@ import (
 	"ottla.dev/ottla/internal/text/human"
 )
 
-// maxDecoders limits the goroutines that decode for the one that runs the operators.
+// maxDecoders limits the decoding goroutines of a scan. A single goroutine runs the operators on all their rows.
 const maxDecoders = 8
 
-// input feeds the records of a scan to its operators.
+// input feeds the records of one scan to its operators, in a query that is not persistent. One goroutine polls the
+// reader, several decode a fetch in parallel, and the query's goroutine pushes the rows in their original order.
+//
+// For a live query, input also advances the watermark, the event time up to which windows are closed. It does not do so
+// within the history, the records that existed at the start. Otherwise a fetch with Friday's records would close the
+// windows for Monday's records that are still to be read.
 type input struct {
 	*scan
 	run       *run
@@ -39,10 +44,10 @@ type input struct {
 	timeOf         eval
 	latest         map[int32]*latestRecord // by partition
 	watermark      int64
-	origin         latestRecord // what set the watermark; its partition is -1 for the wall clock
+	origin         latestRecord // the record that set the watermark; its partition is -1 for the wall clock
 	warnedOfFuture bool         // a record from the future has been reported
 	moved          time.Time    // when the watermark last advanced
-	warned         bool         // that it has not advanced since
+	warned         bool         // the user has been warned that the watermark is stuck
 }
 
 func newInput(r *run, s *scan, out sink) *input {
@@ -90,8 +95,10 @@ func (in *input) poll(ctx context.Context, to chan<- polled) {
 	}
 }
 
+// process decodes a fetch, pushes its rows, and then advances the watermark.
 func (in *input) process(f Fetch) error {
 	now := f.Time.UnixMilli()
+	// The clock needs to know which partitions are idle, so that they do not hold the watermark back.
 	if in.clock != nil {
 		for _, p := range f.Partitions {
 			in.clock.Report(p.ID, now, p.Active, p.AtEnd)
@@ -126,7 +133,8 @@ func (in *input) process(f Fetch) error {
 	case !in.caughtUp:
 		in.caughtUp = true
 		in.moved = f.Time
-		if err := in.out.Advance(engine.Start); err != nil { // shows results that need no record
+		// The first Advance emits the results that need no record, such as a count of 0.
+		if err := in.out.Advance(engine.Start); err != nil {
 			return err
 		}
 	}
@@ -137,8 +145,8 @@ func (in *input) process(f Fetch) error {
 	return in.advance(in.clock.Watermark(now), f.Time)
 }
 
-// decode gives a batch to each decoder, and returns those that got one, in the order of the records. The last
-// batch is decoded on this goroutine, so a small fetch starts no other.
+// decode gives the next batches of records to the decoders, and returns the used decoders in the order of the records.
+// The last batch is decoded on this goroutine, so a small fetch starts no goroutine.
 func (in *input) decode(records []*kgo.Record) (used []*decoder, rest []*kgo.Record) {
 	var wg panics.Group
 	defer wg.Wait()
@@ -153,8 +161,8 @@ func (in *input) decode(records []*kgo.Record) (used []*decoder, rest []*kgo.Rec
 	return nil, nil
 }
 
-// push ends a batch wherever the watermark advances, so that what is late does not depend on how
-// records were batched.
+// push passes rows to the operators. It splits the batch wherever the watermark advances, so that whether a row is late
+// does not depend on how the records were batched.
 func (in *input) push(batch []Change, records []*kgo.Record, now time.Time) error {
 	start := 0
 	for i := 0; in.clock != nil && i < len(batch); i++ {
@@ -201,7 +209,7 @@ func (in *input) warnIfHeld(now time.Time) {
 	}
 }
 
-// bad merges what the decoders counted, and returns it with the earliest example.
+// bad sums the decoders' counts of one kind of bad records, and keeps the earliest example.
 func (in *input) bad(kind int) (all badRecords) {
 	for _, d := range in.decoders {
 		b := d.bad[kind]
@@ -214,7 +222,7 @@ func (in *input) bad(kind int) (all badRecords) {
 	return all
 }
 
-// badRecordWarning returns "" if there are no such records.
+// badRecordWarning returns the warning for one kind of bad records, or "" if none is due.
 func (in *input) badRecordWarning(kind int) string {
 	b := in.bad(kind)
 	if b.count == 0 {

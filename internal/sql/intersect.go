@@ -8,10 +8,13 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
-// intersect turns the union of two inputs into their INTERSECT or EXCEPT. It counts each row's occurrences in either
-// input, and repeats the row as often as the operation leaves it.
+// intersect turns the union of two inputs into their INTERSECT or EXCEPT. It groups by all columns, and counts each
+// row's occurrences in either input. A row that occurs 3 times in the first input and once in the second is then
+// emitted min(3, 1) times for INTERSECT ALL, and 3 - 1 times for EXCEPT ALL. Unlike a join, a grouping treats NULLs as
+// equal, as set operations require.
 func (b *binder) intersect(q *syntax.Query, u *union, outputs []output) plan {
 	at := q.Span
+	// Tag each row with the input that it comes from.
 	fromFirst := u.newColumn()
 	u.columns = append(u.columns, fromFirst)
 	for i, input := range u.inputs {
@@ -33,7 +36,8 @@ func (b *binder) intersect(q *syntax.Query, u *union, outputs []output) plan {
 
 	least := func(x, y *expr) *expr { return b.apply("case", at, b.apply("<", at, x, y), x, y) }
 	first := counts[0]
-	// One copy is left of the first input's row, so for EXCEPT any occurrence in the second removes it.
+	// Without ALL, the first input counts at most once, so for EXCEPT any occurrence in the second input removes the
+	// row.
 	if q.Distinct {
 		first = least(first, integer(1, at))
 	}
@@ -47,7 +51,8 @@ func (b *binder) intersect(q *syntax.Query, u *union, outputs []output) plan {
 	return plan{r, outputs}
 }
 
-// repeat emits the keys of each group a number of times. When a group is updated, it emits only the difference.
+// repeat is the plan node that emits the keys of each group count times. When a live query updates a group, the node
+// adds or retracts only the difference.
 type repeat struct {
 	base
 	input    node
@@ -60,7 +65,8 @@ type repeat struct {
 }
 
 func (r *repeat) push(conds []*expr) node {
-	r.keys = r.group.keyColumns() // only now are they complete; see distinctRows
+	// The keys are complete only after binding, because an enclosing query can add keys; see distinctRows.
+	r.keys = r.group.keyColumns()
 	r.input = r.input.push(nil)
 	return filtered(r, conds)
 }

@@ -16,15 +16,20 @@ const (
 	right
 )
 
-// join joins two inputs. push splits its conditions into equalities, which become the key of the operator, and
-// the rest, which are tested for each pair. If two of those bound the difference of the sides' times, a live
-// query can drop rows as the watermarks advance.
+// join is the plan node that joins two inputs. Take
+//
+//	FROM orders o JOIN payments p ON p.id = o.id AND p.at BETWEEN o.at AND o.at + INTERVAL '5 minutes'
+//
+// push splits the conditions into equalities, which become the key under which the operator stores rows, and the rest,
+// which are tested for each pair. Here two of these bound p.at - o.at, which makes it an interval join: a live query
+// can drop an order once the watermark of payments is 5 minutes past it. Without such a bound, a live join must keep
+// all rows; see follow.
 type join struct {
 	base
 	inputs [2]node
 	outer  [2]bool // the side keeps its unmatched rows
 	conds  []*expr // after push, without the equalities
-	// ordered means that the join keeps its inputs; see reordered.
+	// ordered means that the order of this join's tables has been decided, so push does not call reordered again.
 	ordered bool
 	// guards means that the join selects the rows for which a subquery is evaluated; see domain.
 	guards bool
@@ -48,7 +53,8 @@ func (j *join) on(side int) func(*expr) bool {
 	return func(e *expr) bool { return e.only(func(c *column) bool { return j.side(c) == side }) }
 }
 
-// side goes by the column's owner, because no layout exists before prune.
+// side returns the input that a column comes from. It goes by the column's owner, because no layout exists before
+// prune.
 func (j *join) side(c *column) int {
 	if j.leftOwners == nil {
 		j.leftOwners = ownersIn(j.inputs[left])
@@ -93,6 +99,7 @@ func (j *join) push(above []*expr) node {
 			return better.push(nil)
 		}
 	}
+	// Move each condition that uses only one side into that side, where that keeps the result.
 	j.conds = factored(j.conds)
 	above = factored(above)
 	for side := range j.inputs {
@@ -128,7 +135,8 @@ func (j *join) push(above []*expr) node {
 	return filtered(j, above)
 }
 
-// difference is the sum of a term of each side with its sign, and a constant.
+// difference is a linear form of a comparison: one term from each side of a join, each with a sign, plus a constant.
+// p.at <= o.at + 5 becomes +p.at - o.at - 5.
 type difference struct {
 	terms    [2]*expr
 	signs    [2]int64
@@ -189,6 +197,7 @@ func (j *join) findInterval() {
 		}
 	}
 
+	// Take the first pair of a lower and an upper bound on the same two terms.
 	j.lower = engine.Start
 	j.upper = engine.End
 	for _, l := range lowers {
@@ -206,6 +215,7 @@ func (j *join) findInterval() {
 	}
 }
 
+// follow chooses how a live join limits its state: by windows, by a time interval, or not at all.
 func (j *join) follow(b *binder) bool {
 	j.retracts = [2]bool{j.inputs[left].follow(b), j.inputs[right].follow(b)}
 	if j.retracts != [2]bool{} { // a retraction can come at any time, and must find all partners of its row
@@ -233,7 +243,8 @@ func (j *join) follow(b *binder) bool {
 	if j.times[left] != nil && bounded(j.times, true) {
 		return false
 	}
-	// A runner keeps the rows on its disk. A client does that only if the query keeps a row for each group anyway.
+	// The join must keep all rows. A persistent query has a runner's disk for that. Any other live query may do so only
+	// if it already keeps groups for ever.
 	if !b.persistent && !keepsGroups(j.inputs[left]) && !keepsGroups(j.inputs[right]) {
 		b.failLive(j.span, "this join needs a time bound, or its state would grow forever: join on window_end, "+
 			"add a condition such as b._timestamp BETWEEN a._timestamp AND a._timestamp + INTERVAL '5 minutes', "+
@@ -250,7 +261,8 @@ func (j *join) keepRows() bool {
 	j.upper = engine.End
 	j.untyped = false
 	j.unbounded = true
-	// No watermark tells when an outer row can match no more. So it is emitted at once, and retracted for a partner.
+	// No watermark shows when an outer row can no longer match. So it is emitted at once with NULLs, and retracted when
+	// a partner arrives.
 	j.updating = j.retracts != [2]bool{} || j.outer != [2]bool{}
 	return j.updating
 }
@@ -312,7 +324,8 @@ func (j *join) describe(q *Query) (string, []node) {
 }
 
 func (j *join) start(r *run, out sink) {
-	// Keys of different kinds never meet, so no comparison reports them. Only the kinds of all keys show the mistake.
+	// The number 1 and the text "1" are different keys, so such rows are never compared, and would silently fail to
+	// join. Collecting the kinds of all keys allows a warning.
 	classes := [2][]uint16{make([]uint16, len(j.equalities)), make([]uint16, len(j.equalities))}
 	r.summaries = append(r.summaries, func() []string { return j.mismatches(r.query, classes) })
 
@@ -346,8 +359,8 @@ func (j *join) countingErrors(r *run, side int, in sink) sink {
 	return r.countingErrors(j.from[side], exprs, in)
 }
 
-// combiner returns engine.Joining.Combine and Paired. Only an updating join reports the pairs that it retracts, so
-// the errors of any other stay.
+// combiner returns engine.Joining.Combine, which builds a pair's row and tests the conditions, and Paired, which counts
+// the pair's errors. Only an updating join retracts pairs, so in any other join an error counts for good.
 func (j *join) combiner(r *run) (combine func(a, b *value.Row) (value.Row, bool), paired func(int64, bool)) {
 	leftWidth := len(j.from[left])
 	width := len(j.from[left]) + len(j.from[right])
@@ -382,7 +395,8 @@ func (j *join) combiner(r *run) (combine func(a, b *value.Row) (value.Row, bool)
 	return combine, paired
 }
 
-// describeSide also collects, in classes, a bit for each kind that a key has had.
+// describeSide tells the operator how to get the key and the time of one side's rows. It also collects, in classes, a
+// bit for each kind that a key has had.
 func (j *join) describeSide(r *run, side int, classes []uint16) engine.JoinSide[value.Row] {
 	c := r.compiler(j.from[side])
 	keys := c.all(j.keys[side])

@@ -6,11 +6,14 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
-// An integer in the bound of a join counts days if it is added to a date. If the times have no type, only their
-// values show that.
+// In the join condition b.day BETWEEN a.day + 1 AND a.day + 3, the integers count days if day is a date. But the join
+// operator compares times in milliseconds, so it would look for partners within 3 ms, and find none. If the types show
+// that the operands are dates, the planner does not use the condition as a time bound. For the untyped fields of a
+// topic only the values show it, so they are checked at run time.
 
-// inDays returns the time of a row in the unit of join.untyped bounds. A live query fails at a date, because its
-// watermark counts milliseconds, and has usually passed the midnight at which a date lies.
+// inDays wraps the time of a join with untyped bounds, so that a query over history counts dates and timestamps in
+// days. A live query fails at a date instead, because its watermark counts milliseconds, and has usually passed that
+// date's midnight.
 func (j *join) inDays(r *run, side int, time eval) eval {
 	return func(row value.Row) value.Value {
 		v := time(row)

@@ -9,8 +9,13 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
-// A subquery that keeps the latest row of each key is a table with versions: the rows before the deduplication. Their
-// times are the values by which it orders them.
+// A temporal join (FOR SYSTEM_TIME AS OF) needs all versions of its right side's rows. That side may be a subquery that
+// keeps the latest row of each key:
+//
+//	SELECT DISTINCT ON (currency) currency, rate FROM rates ORDER BY currency, at DESC
+//
+// Run as written, it would discard the older rates that older orders need. So this file removes the deduplication: each
+// input row becomes a version, with currency as its key and at as its time.
 
 // versioned is the right side of a temporal join.
 type versioned struct {
@@ -20,8 +25,8 @@ type versioned struct {
 	deleted *expr
 }
 
-// deduplicated rewrites a subquery with DISTINCT ON or row_number() = 1 so that it has all versions. It reports
-// false for any other.
+// deduplicated rewrites a subquery with DISTINCT ON or row_number() = 1 so that it has all versions. It reports false
+// for any other subquery.
 func (b *binder) deduplicated(top node, at syntax.Span) (v versioned, ok bool) {
 	var conds []*expr
 	v.node = top
@@ -29,7 +34,8 @@ func (b *binder) deduplicated(top node, at syntax.Span) (v versioned, ok bool) {
 		switch n := (*place).(type) {
 		case *project:
 			place = &n.input
-		case *filter: // a version that fails it hides the older ones, as a deletion does
+		// A version that fails the filter must still hide the older versions, so it becomes a deletion.
+		case *filter:
 			conds = append(conds, n.conds...)
 			*place = n.input
 		case *sort:
@@ -52,7 +58,8 @@ func (b *binder) deduplicated(top node, at syntax.Span) (v versioned, ok bool) {
 	}
 }
 
-// keepsLatest reports whether a ranking and the conditions above it keep the row with the highest of one value.
+// keepsLatest reports whether a ranking and the conditions above it keep only the first row in the descending order of
+// one expression.
 func keepsLatest(s *sort, conds []*expr) bool {
 	if s.rank == nil || s.ranking != engine.RowNumber || s.offset > 0 || len(s.order) != 1 {
 		return false
@@ -64,7 +71,8 @@ func keepsLatest(s *sort, conds []*expr) bool {
 	return s.directions[0].descending && (s.limit == 1 || slices.ContainsFunc(conds, onlyFirst))
 }
 
-// checkVersionTime fails at a version whose time is finer than those that the join compares.
+// checkVersionTime fails the query if a version's time has a fraction of a millisecond. The join compares whole
+// milliseconds, and could choose the wrong version.
 func (j *temporalJoin) checkVersionTime(r *run, v value.Value) {
 	if t, ok := value.Cast(v, value.Timestamp); !ok || t == value.Time(t.N) {
 		return

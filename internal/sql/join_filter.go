@@ -9,8 +9,11 @@ import (
 	"ottla.dev/ottla/internal/engine"
 )
 
-// A query over history must store the rows of a table until it has read all their versions. If the other side of a
-// join has ended by then, its keys show which rows will find no partner, and those need not be kept.
+// This file saves memory in a join such as orders o JOIN customers c ON o.customer = c.id WHERE c.vip. A query over
+// history must store the rows of the large table orders until it has read all their versions. But it reads the shorter
+// input first, so the keys of the few matching customers are known by then. They are collected in a Bloom filter, and
+// the table skips the rows that can have no partner. A false positive only costs memory, because the join still
+// compares the keys.
 
 // minFilteredOffsets is the size of a table from which a keyFilter is worth its memory.
 const minFilteredOffsets = 10_000
@@ -27,7 +30,7 @@ type keyFilter struct {
 // filterByKeys returns the sink for one side of a join, through which a table on the other side learns its keys.
 func (j *join) filterByKeys(r *run, side int, out sink) sink {
 	other := 1 - side
-	// A row without a partner must be of no use. The warning of keys of different kinds needs the untyped ones.
+	// An outer side needs its unmatched rows. Untyped keys must reach the join, which warns if their kinds differ.
 	isUntyped := func(key *expr) bool { return key.typ.Kind == value.Null }
 	if r.Follow || j.outer[other] || len(j.equalities) == 0 ||
 		slices.ContainsFunc(slices.Concat(j.keys[:]...), isUntyped) {
@@ -40,6 +43,7 @@ func (j *join) filterByKeys(r *run, side int, out sink) sink {
 	f := &keyFilter{sink: out, keyOf: r.quietCompiler(j.from[side]).key(j.keys[side])}
 	keyOf := r.quietCompiler(l.from).key(keys)
 	l.joinable = append(l.joinable, func(row value.Row) bool {
+		// Until this side has ended, any key may still appear.
 		if !f.ended {
 			return true
 		}
@@ -49,8 +53,9 @@ func (j *join) filterByKeys(r *run, side int, out sink) sink {
 	return f
 }
 
-// tableWith returns the table whose columns the keys are, and those columns, if a row of it affects only results that
-// have its own keys. An outer join on the way may pad the keys instead, but NULL finds no partner either.
+// tableWith traces join keys down to the columns of one table, and returns the table's latest node and these columns.
+// It returns nil unless dropping a row of the table affects only results with that row's keys. An outer join on the way
+// may pad the keys instead, but NULL finds no partner either.
 func tableWith(n node, keys []*expr) (*latest, []*expr) {
 	columns, plain := plainColumns(keys)
 	if !plain {
@@ -63,7 +68,8 @@ func tableWith(n node, keys []*expr) (*latest, []*expr) {
 		}
 	case *project:
 		return tableWith(n.input, each(keys, func(e *expr) *expr { return e.substitute(n.columns, n.exprs) }))
-	case *aggregate: // the result of a call stays a column that no table has
+	// Only grouping keys are traced further. The result of an aggregate call matches no column of a table.
+	case *aggregate:
 		if hasOuterJoin(n) { // its padded rows would change the group of NULL
 			return nil, nil
 		}
@@ -97,7 +103,7 @@ func (l *latest) isLarge() (large bool) {
 	return large
 }
 
-// locate returns the word of a row's key, and its three bits there.
+// locate returns the word of the filter for a row's key, and the key's three bits in that word.
 func (f *keyFilter) locate(keyOf func([]byte, value.Row) []byte, row value.Row) (word *uint64, bits uint64) {
 	f.buf = keyOf(f.buf[:0], row)
 	h := xxh3.Hash(f.buf)

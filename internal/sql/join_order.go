@@ -2,22 +2,24 @@ package sql
 
 import "slices"
 
-// Tables are joined in the order in which they are written, unless another order has fewer cross products. The
-// choice uses no sizes, and is the same for a view and for its SELECT: the order of a join's tables breaks the ties
-// of window functions, on which both must agree. A query over history does not need sizes either, because it reads
-// its longest input last, and so stores only the other side of each join above that input.
+// Joined as written, FROM a, b, c WHERE a.id = c.a AND b.id = c.b would first pair every row of a with every row of b.
+// This file reorders inner joins, here to a, c, b, but only if that gives fewer cross products.
+//
+// The choice uses no table sizes, so it is the same for a materialized view and for its SELECT. That matters because
+// the order of the tables breaks the ties of window functions. A query over history does not need sizes either: it
+// reads its longest input last, and so stores only the other side of each join above that input.
 
 // joinGraph is a tree of inner joins, taken apart.
 type joinGraph struct {
 	tables  []node
-	joins   []writtenJoin // inputs first
+	joins   []writtenJoin // each join follows the joins below it
 	conds   []*expr
 	tableOf map[int]int // the index of the table that has a node, by the node's ID
 	edges   []joinEdge
 }
 
-// writtenJoin is a join whose left side has the tables from first up to middle, and whose right side those from
-// there up to end.
+// writtenJoin is a join as the query has written it. Its left side is tables[first:middle], and its right side is
+// tables[middle:end].
 type writtenJoin struct {
 	*join
 	first, middle, end int
@@ -31,7 +33,8 @@ type joinEdge struct {
 
 func (j *join) isInner() bool { return j.outer == [2]bool{} }
 
-// reordered returns a tree with the rows of an inner join that has fewer cross products, or nil. push must follow.
+// reordered returns an equivalent of an inner join with fewer cross products, or nil. All conditions are in one filter
+// at its top, so the caller must call push on it.
 func (j *join) reordered() node {
 	g := &joinGraph{tableOf: map[int]int{}}
 	g.add(j)
@@ -49,6 +52,7 @@ func (j *join) reordered() node {
 		return nil
 	}
 
+	// The new tree has as many joins as the written tree, and reuses their IDs and spans.
 	unused := g.joins
 	combine := func(a, b node) node {
 		if a == nil {
@@ -69,6 +73,7 @@ func (j *join) reordered() node {
 	return filtered(root, g.conds)
 }
 
+// add flattens the inner joins of n into the graph. Any other node, including an outer join, counts as one table.
 func (g *joinGraph) add(n node) {
 	below := n
 	var conds []*expr
@@ -107,8 +112,8 @@ func (g *joinGraph) findEdges() {
 
 func isOrdering(op string) bool { return op == "<" || op == "<=" || op == ">" || op == ">=" }
 
-// connects reports whether a join of two sets of tables has a key, or may have a time bound. A live query needs
-// the latter to stay as it is written.
+// connects reports whether a join of two sets of tables has an equality, or may have a time bound. A join with a time
+// bound must stay as it is written, because a live query needs the bound to drop rows.
 func (g *joinGraph) connects(inLeft, inRight func(table int) bool) bool {
 	within := func(tables []int, in func(int) bool) bool {
 		return len(tables) > 0 && !slices.ContainsFunc(tables, func(t int) bool { return !in(t) })
@@ -140,8 +145,8 @@ func (g *joinGraph) writtenCrossProducts() (count int) {
 	return count
 }
 
-// connectedGroups returns sequences of tables in which each table connects to those before it. The next table is
-// always the first one in the text that does.
+// connectedGroups returns sequences of tables in which each table connects to the tables before it. Of several
+// candidates, the first in the query's text comes next.
 func (g *joinGraph) connectedGroups() (groups [][]int) {
 	groupOf := make([]int, len(g.tables)) // from 1, and 0 while the table is in none
 	for start := range g.tables {
@@ -156,7 +161,7 @@ func (g *joinGraph) connectedGroups() (groups [][]int) {
 			if groupOf[next] == 0 && g.connects(inGroup, func(table int) bool { return table == next }) {
 				group = append(group, next)
 				groupOf[next] = number
-				next = start // it may connect a table that was passed over
+				next = start // start over, because the new table may connect a table that was skipped
 			}
 		}
 		groups = append(groups, group)
@@ -164,8 +169,8 @@ func (g *joinGraph) connectedGroups() (groups [][]int) {
 	return groups
 }
 
-// factored returns conditions that mean the same, with the conjuncts that all branches of an OR share as conditions
-// of their own. So they can become keys of joins, or filters below them.
+// factored extracts the conditions that all branches of an OR share: (a = b AND x) OR (a = b AND y) becomes a = b and
+// (x OR y). They can then become keys of joins, or filters below them.
 func factored(conds []*expr) (all []*expr) {
 	for _, e := range conds {
 		if e.op != "or" {

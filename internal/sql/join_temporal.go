@@ -9,12 +9,19 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
-// versionsKept is engine.Versioning.Keep.
+// versionsKept is for how long a live join keeps a replaced version, for left rows that arrive out of order.
 const versionsKept = value.Day
 
-// temporalJoin is JOIN … FOR SYSTEM_TIME AS OF. Its right input has all versions of a table's rows. keys has the
-// table's whole key and what the left side compares with it, and times has the time of a left row and of a version.
-// All other conditions are tested for the version that was found.
+// temporalJoin is the plan node of a join such as
+//
+//	FROM orders o JOIN rates FOR SYSTEM_TIME AS OF o.at r ON r.currency = o.currency
+//
+// Each order gets the rate that was current at its own time. An ordinary join would update all past orders whenever the
+// rate changes.
+//
+// The right input has all versions of the table's rows. keys has the table's whole key and the left operands that are
+// compared with it, and times has the time of a left row and of a version. All other conditions are tested only for the
+// version that was found.
 type temporalJoin struct {
 	join
 	deleted *expr
@@ -31,6 +38,9 @@ func (b *binder) temporal(j *join, t *syntax.Table, before scope, table relation
 			"FOR SYSTEM_TIME AS OF is not supported in a RIGHT or FULL JOIN; use JOIN or LEFT JOIN")
 		return j
 	}
+
+	// Rewrite the right side to emit all versions. For a table or view, a version's time is the timestamp of its
+	// record.
 	var v versioned
 	var ok bool
 	l, keyed := j.inputs[right].(*latest)
@@ -50,6 +60,7 @@ func (b *binder) temporal(j *join, t *syntax.Table, before scope, table relation
 	n.inputs[right] = v.node
 	n.times[left] = b.scalar(before, t.Right.AsOf, "FOR SYSTEM_TIME AS OF")
 	n.times[right] = v.time
+	// The operator finds versions by their key, so ON needs an equality for each column of that key.
 	for _, c := range v.key {
 		name := table.nameOf(c)
 		operand := n.comparedWith(c)
@@ -112,7 +123,8 @@ func (j *temporalJoin) comparedWith(c *column) *expr {
 	return nil
 }
 
-// push passes nothing to the right side: without a version, an older one would be found.
+// push passes no condition to the right side. If a filter removed a version, the join would find an older version
+// instead.
 func (j *temporalJoin) push(above []*expr) node {
 	below, above := split(above, j.on(left))
 	j.inputs[left] = j.inputs[left].push(below)
@@ -129,6 +141,8 @@ func (j *temporalJoin) follow(b *binder) bool {
 	if j.lags[right], timed = j.inputs[right].bound(j.times[right], true); !timed {
 		b.failLive(j.span, "this table is not supported in a temporal join, because it has no watermark")
 	}
+	// Old versions can expire only if the left side has a watermark. A retraction may come at any time, and must find
+	// the same version as its row did.
 	j.unbounded = true
 	if !j.retracts[left] {
 		lag, expires := j.inputs[left].bound(j.times[left], true)
@@ -175,7 +189,7 @@ func (j *temporalJoin) start(r *run, out sink) {
 	j.inputs[right].start(r, engine.Shift(j.lags[right], rightSink))
 }
 
-// versionedSide is describeSide with a time as windows take it, which may be text.
+// versionedSide is describeSide, but reads the time as windows do, so that it may also be text.
 func (j *temporalJoin) versionedSide(r *run, side int, classes []uint16) engine.JoinSide[value.Row] {
 	untimed := j.join
 	untimed.times = [2]*expr{}

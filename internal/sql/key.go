@@ -11,6 +11,13 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
+// A materialized view whose rows change is a compacted topic, so each row needs a record key. This file chooses the
+// key, and keeps the changes of each key in order.
+//
+// SELECT a.id, b.v FROM a JOIN b ON a.k = b.id gets the key id, but its join is partitioned by k. If k changes from 7
+// to 8, one task retracts the old row and another adds the new row. If both wrote to the view, the tombstone could
+// arrive last and delete the row. So such a plan is repartitioned by the view's key, and ends with a keyOwner.
+
 // keyOption is the option that declares the key of a view.
 const keyOption = "key"
 
@@ -56,6 +63,7 @@ func chooseKey(root node, declared []*column, outputs []output) (keys []*expr, o
 		}
 	}
 
+	// own is the key of the last stateful step, such as the keys of GROUP BY. It is the cheapest choice.
 	own, ordered := identity(root, selected)
 	ownColumns, plain := plainColumns(own)
 	key := declared
@@ -64,7 +72,8 @@ func chooseKey(root node, declared []*column, outputs []output) (keys []*expr, o
 		if !f.keyed {
 			return own, ordered, ordered
 		}
-		if ordered && plain { // only a part of that key, or one that the view shows, is better
+		// A derived key replaces the step's own key only if it is shorter, or if the view shows all its columns.
+		if ordered && plain {
 			f.identify(root, ownColumns)
 		}
 		key = f.smallestKey(selected)
@@ -94,7 +103,8 @@ func splitsUpdates(root node) (found bool) {
 	return found
 }
 
-// keyOwner is the last step of a view whose rows may arrive out of order. It has all rows of a key.
+// keyOwner is the last step of a view whose changes may arrive out of order. It gets all changes of a key, and emits
+// one current row for it. It also notices if several rows have the same declared key.
 type keyOwner struct {
 	planned
 	base
@@ -103,7 +113,8 @@ type keyOwner struct {
 	from  []*column
 }
 
-// ownKey adds a keyOwner to a distributed plan, and lets the exchanges tell it of rounds.
+// ownKey adds a keyOwner to a distributed plan. It also makes the exchanges carry the notices by which the keyOwner
+// knows whether a replacement can still follow a retraction; see round.go.
 func (d distributor) ownKey(root node, keys []*expr, ordered bool) node {
 	o := &keyOwner{base: d.base(d.whole), input: root, keys: keys}
 	o.store = fmt.Sprint("keys-", o.id)
@@ -142,6 +153,7 @@ func (o *keyOwner) start(r *run, out sink) {
 		Codec:     value.RowCodec{Width: len(o.from)},
 		Duplicate: func(row value.Row, rows uint64) { r.task.ctx.Bad(duplicate(row, rows)) },
 	}, out)
+	// The view counts as failed for as long as a duplicate key hides a row.
 	r.task.hiddenRows = func() error {
 		row, rows, err := unique.FirstDuplicate()
 		if err != nil || rows == 0 {

@@ -7,24 +7,32 @@ import (
 	"ottla.dev/ottla/internal/engine"
 )
 
-// dependency says that rows with equal values in some columns have equal values in others. NULL equals NULL here.
+// This file derives a unique key for the rows of a materialized view, from functional dependencies. In SELECT a.id, b.v
+// FROM a JOIN b ON a.k = b.id, the pair of primary keys (a.id, b.id) identifies a row. But a.id determines a.k, which
+// equals b.id, so a.id alone is a key. With it, a change of a.k is one update in the view's topic, instead of a
+// tombstone and a record with another key. factsOf collects the dependencies from the scans upwards, and chooseKey uses
+// them.
+
+// dependency is a functional dependency: rows that are equal in the columns from are also equal in the columns to. NULL
+// equals NULL here.
 type dependency struct {
 	from   []*column
 	to     []*column
 	owners map[int]bool // the IDs of nodes, all of whose columns are determined too
 }
 
-// facts are what is known about the rows of a node once its inputs are at rest.
+// facts describe the rows of a node once all pending changes have been applied.
 type facts struct {
 	keyed        bool
-	key          []*column // identifies a row, if keyed; empty if there is at most one
+	key          []*column // identifies a row, if keyed; empty if there is at most one row
 	neverNull    []*column
 	dependencies []dependency
 	// merged has the two operands of each equality of a full join, if their coalesced values identify a row.
 	merged [][2]*column
 }
 
-// determine reports whether some columns determine others.
+// determine reports whether the given columns determine the wanted columns. It applies dependencies until none adds a
+// column.
 func (f facts) determine(given, wanted []*column) bool {
 	columns := map[*column]bool{}
 	owners := map[int]bool{}
@@ -54,8 +62,8 @@ func (f facts) determine(given, wanted []*column) bool {
 
 func (f facts) identifiedBy(columns []*column) bool { return f.keyed && f.determine(columns, f.key) }
 
-// smallestKey returns a key that has no spare column. It prefers columns that are selected, and then those of the
-// known key, and then early ones.
+// smallestKey returns a key without a redundant column. It prefers selected columns, then columns of f.key, and then
+// earlier columns.
 func (f facts) smallestKey(selected []*column) []*column {
 	var key []*column
 	for _, group := range [][]*column{intersection(f.key, selected), selected, f.key} {
@@ -66,7 +74,7 @@ func (f facts) smallestKey(selected []*column) []*column {
 		}
 	}
 
-	// A later column may have made an earlier one spare. The least preferred ones are tried first.
+	// A later column may have made an earlier column redundant. The least preferred columns are removed first.
 	for i := len(key) - 1; i >= 0; i-- {
 		if rest := slices.Delete(slices.Clone(key), i, i+1); f.identifiedBy(rest) {
 			key = rest
@@ -161,6 +169,7 @@ func projectFacts(p *project) facts {
 		}
 	}
 
+	// Above a full join on both keys, coalesce(a.id, b.id) identifies a row; see facts.merged.
 	var merged []*column
 	for _, pair := range f.merged {
 		i := slices.IndexFunc(p.exprs, func(e *expr) bool {
@@ -206,6 +215,7 @@ func sortFacts(s *sort) facts {
 		f.identify(s, f.key)
 	}
 	partition, plain := plainColumns(s.partition)
+	// A row number is unique within its partition. If only one row of each partition remains, the partition is a key.
 	switch {
 	case !plain || s.ranking != engine.RowNumber:
 	case s.limit-s.offset == 1:
@@ -222,8 +232,9 @@ func joinFacts(j *join) (f facts) {
 	sides := [2]facts{factsOf(j.inputs[left]), factsOf(j.inputs[right])}
 	for side, own := range sides {
 		other := 1 - side
-		// The columns of a side that can be padded follow their dependencies only in the rows of one row of the
-		// other side, which are either all pairs, or one padded row.
+		// An outer join can replace this side's columns with NULL, which may break their dependencies. They still hold
+		// among the results of one row of the other side, which are either all pairs, or one padded row. So they also
+		// require the other side's key.
 		var given []*column
 		if j.outer[other] {
 			if !sides[other].keyed || j.outer[side] {
@@ -237,6 +248,7 @@ func joinFacts(j *join) (f facts) {
 			d.from = slices.Concat(given, d.from)
 			f.dependencies = append(f.dependencies, d)
 		}
+		// Each equality lets the other side's operand determine this side's column.
 		var compared []*column
 		for i, e := range j.keys[side] {
 			if e.col != nil && !j.outer[side] { // an unmatched row equals nothing of the other side
@@ -253,6 +265,7 @@ func joinFacts(j *join) (f facts) {
 		return f
 	}
 
+	// The keys of both sides together always identify a pair.
 	key := slices.Concat(sides[left].key, sides[right].key)
 	// smallestKey prefers early columns, so those of the side whose rows the join keeps come first.
 	if j.outer[right] && !j.outer[left] {
@@ -277,8 +290,8 @@ func (j *join) markRight() *column {
 	return marker.compute(constant(value.Bool(true), j.span))
 }
 
-// mergedKey returns facts.merged for a full join. Two unmatched rows have the same coalesced values if a further
-// condition kept them apart, or if both have a NULL.
+// mergedKey returns facts.merged for a full join, or nil if the coalesced operands are not unique. Two unmatched rows
+// have the same coalesced values if a further condition kept them apart, or if both have a NULL.
 func mergedKey(j *join, sides [2]facts) (pairs [][2]*column) {
 	var compared [2][]*column
 	complete := false
@@ -310,6 +323,7 @@ func unionFacts(u *union) (f facts) {
 		width = max(width, len(keys[i]))
 	}
 
+	// The keys of the inputs share columns, and a shorter key is padded with NULL.
 	key := []*column{u.columnOf(func(i int) *expr { return constant(value.Int(int64(i+1)), u.span) })}
 	for part := range width {
 		key = append(key, u.columnOf(func(i int) *expr {
@@ -347,7 +361,8 @@ func (u *union) columnOf(of func(input int) *expr) *column {
 	return u.columns[len(u.columns)-1]
 }
 
-// isLabel reports whether a column is another constant in each input.
+// isLabel reports whether a column is a different constant in each input, as in SELECT 'a' AS source … UNION ALL SELECT
+// 'b' …. It can then replace the number of the input in a key.
 func (u *union) isLabel(at int) bool {
 	labels := map[string]bool{}
 	for i, input := range u.inputs {

@@ -8,14 +8,22 @@ import (
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
+// A row is late if it arrives after its window has closed and can no longer be corrected. A persistent query drops such
+// a row from its result, but writes it to a separate topic, so that users can see what is missing:
+//
+//	{"view":"v","step":"aggregate","watermark":"…","row":{"k":1,"sum(x)":7}}
+//
+// Lateness is often detected after a repartition, where the original record is no longer available. So the record shows
+// the row as that step has it, with columns named after the query's text.
+
 // LateTopic returns the topic with the dropped late rows of the persistent query that has an application ID.
 func LateTopic(application string) string { return topology.LateTopic(application) }
 
 // lateRows returns the function that writes the late rows of a step to the query's late topic, for
 // engine.Env.OnLate. It is nil outside a runner.
 //
-// If state is not nil, the rows are partial aggregates of the calls. Their results are written instead of that
-// column. A row that is late for its own partition is aggregated alone, so these are its values.
+// If state is not nil, that column has the encoded partial aggregates of the calls, and their results are written in
+// its place. A row that is late for its own partition is aggregated alone, so the results show its own values.
 func (r *run) lateRows(step string, layout []*column, state *column, calls []*expr) func(any, int64) error {
 	if r.task == nil || !r.task.plan.timed() {
 		return nil
@@ -64,13 +72,14 @@ func (w *window) lateRows(r *run) func(any, int64) error {
 	}
 }
 
-// writeLate writes a record to the late topic, which follows the outputs of the stage.
+// writeLate writes a record to the late topic, which is the task's last output, after the outputs of its stage.
 func (t *task) writeLate(step string, watermark int64, row []byte) error {
 	var at value.Value
 	if value.ValidTime(watermark) {
 		at = value.Time(watermark)
 	}
 	const maxRowBytes = 300_000
+	// The record must stay small enough for a broker to accept it.
 	if len(row) > maxRowBytes {
 		row = []byte("null")
 	}
@@ -94,8 +103,8 @@ func (c *column) lateName(position int) string {
 	return fmt.Sprint("_", position+1)
 }
 
-// labelColumns names the computed columns as the query has written them, because a stored plan does not keep
-// what computes each.
+// labelColumns names each computed column by the text of its expression. A runner could not do that, because a stored
+// plan does not link every column to its expression.
 func (q *Query) labelColumns() {
 	label := func(columns []*column, exprs []*expr) {
 		for i, e := range exprs {

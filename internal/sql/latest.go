@@ -7,36 +7,40 @@ import (
 	"ottla.dev/ottla/internal/engine"
 )
 
-// latest keeps the last row of each key, and applies tombstones.
+// latest is the plan node that turns the records of a topic into the rows of a table. Of the records id=1 v=10, id=2
+// v=20, id=1 v=11 and a tombstone for id=2, only id=1 v=11 remains. A query over history gets the rows once all records
+// are read. A live query gets each change, as a retraction of the old row and the new row. binder.table puts the node
+// above the scan of each table or view with a key.
 type latest struct {
 	base
 	input   node
 	keys    []*expr
 	deleted *expr
-	local   bool // the key is the record's, so its rows are in one partition
+	local   bool // the table is a view: its key is the Kafka key, so a row's versions are in one partition
 	from    []*column
 
 	// ordered means that event describes each row, and that the versions of a key may lie in several partitions.
 	// Otherwise the row that arrives last counts, as in the plans of version 1.
 	ordered bool
 	event   *expr // see eventColumn
-	// together means that an event can concern other keys than its own, so one task must get all events.
+	// singleTask is set for change events. An event such as a truncate concerns other keys than its own, so one task
+	// must get all events.
 	singleTask bool
-	// history makes the result all versions of the rows, without retractions. In one that ends a row, deleted is
-	// true, and the pseudo-columns are those of the record that ends it. The node must be ordered.
+	// history makes the node emit all versions of the rows, without retractions, for a temporal join. In the version
+	// that ends a row, deleted is true, and the pseudo-columns come from the deleting record. The node must be ordered.
 	history bool
-	// complete means that a value which the topic does not show is an error, and not NULL; see gaps.
+	// tracksGaps means that a value which the topic does not show is an error, and not NULL; see table_gap.go.
 	tracksGaps bool
 
 	cached  bool      // the scan gets the current rows from a TableCache
 	viewKey []*column // of a view that has its whole key among its columns
-	conds   []*expr   // those that push got, which hold for all rows that the query uses
-	// joinable has a test from each join above that can tell rows without a partner; see keyFilter.
+	conds   []*expr   // the conditions that push got, which hold for all rows that the query uses
+	// joinable has tests from the joins above, which are false for a row that has no partner; see keyFilter.
 	joinable []func(value.Row) bool
 }
 
-// push passes on only the conditions on the key. Any other could remove the latest row of a key, and so bring
-// back an older one. One that may raise an error must not see the keys of deleted rows.
+// push passes on only the conditions on the key. Any other condition could remove the latest version of a row, and so
+// bring back an older version.
 func (l *latest) push(conds []*expr) node {
 	l.conds = conds
 	if l.singleTask {
@@ -45,6 +49,7 @@ func (l *latest) push(conds []*expr) node {
 	}
 	keyed := func(c *column) bool { return slices.ContainsFunc(l.keys, func(e *expr) bool { return e.col == c }) }
 	below, above := split(conds, func(e *expr) bool { return e.only(keyed) })
+	// A condition that may raise an error stays above, so that it does not see the keys of deleted rows.
 	fallible, below := split(below, (*expr).mayRaise)
 	above = append(above, fallible...)
 	l.input = l.input.push(below)
@@ -82,7 +87,8 @@ func (l *latest) describe(q *Query) (string, []node) {
 func (l *latest) start(r *run, out sink) {
 	defer func() { l.joinable = nil }() // a prepared query may run again
 	if len(l.joinable) > 0 {
-		// TableSpec.Wanted is only a hint, and an aggregate above must not get a part of a group.
+		// The operator may apply TableSpec.Wanted to only some rows. Filter all of them, so that an aggregate above
+		// does not get a part of a group.
 		if wanted := l.wanted(r); wanted != nil {
 			out = keepRows(wanted, out)
 		}
@@ -142,7 +148,8 @@ func (l *latest) tableSpec(r *run) engine.TableSpec[value.Value] {
 		},
 		Present: l.presenter(r),
 	}
-	if !r.Follow && !l.singleTask { // a change table must look for gaps in all rows
+	// A table of change events must check all rows for gaps, so it cannot skip any.
+	if !r.Follow && !l.singleTask {
 		spec.Wanted = l.wanted(r)
 	}
 	if l.history {
@@ -151,8 +158,10 @@ func (l *latest) tableSpec(r *run) engine.TableSpec[value.Value] {
 	return spec
 }
 
-// wanted returns a test for the rows that the query may use, or nil.
+// wanted returns a test for the rows that the query may use, or nil. The operator need not store the values of other
+// rows.
 func (l *latest) wanted(r *run) func(value.Row) bool {
+	// The test also sees versions that are replaced later, so its problems are kept apart from the query's.
 	found := &problems{source: r.query.source, callLimits: r.problems.callLimits, byKey: map[problemKey]*problem{}}
 	c := r.compiler(l.from)
 	c.problems = found
@@ -163,7 +172,7 @@ func (l *latest) wanted(r *run) func(value.Row) bool {
 	}
 	deleted := slices.Index(l.from, l.deleted.col) // a cached table has neither that column nor broken rows
 	return func(row value.Row) bool {
-		if deleted >= 0 && isLost(row[deleted]) { // any of its values may meet the conditions
+		if deleted >= 0 && isLost(row[deleted]) { // the record is broken, so its unknown values might meet the conditions
 			return true
 		}
 		found.built = 0

@@ -10,14 +10,20 @@ import (
 	"ottla.dev/ottla/internal/sql/function"
 )
 
-// A lookup only narrows what a scan reads. An index returns the records that decide the rows of some keys, and may
-// return more; the plan decodes them, finds the latest rows and tests all conditions, as it does without an index.
+// This file lets SELECT * FROM orders WHERE id = 7 use a server's index instead of scanning the topic. It turns the
+// conditions on a table's key into ranges of index keys.
 //
-// The key of a record in an index is a part for each key column, then identityMark, then what identifies its row.
+// A lookup only narrows what the scan reads. The index returns the records that decide the rows of these keys, and may
+// return more. The plan still decodes them, finds the latest rows and tests all conditions, so a range may be too wide,
+// but never too narrow.
+//
+// An index key has an encoded value, called a part, for each key column. identityMark and the exact key of the row
+// follow.
 
 // Lookup says which keys a query needs of a view or table.
 type Lookup struct {
-	// Layout is equal for the lookups whose filers treat all records of a topic alike.
+	// Layout identifies how records are mapped to index keys. Lookups of a topic with the same layout can share an
+	// index.
 	Layout string
 	Ranges []KeyRange
 	// NewFiler returns a filer for one goroutine.
@@ -28,7 +34,8 @@ type Lookup struct {
 type KeyRange struct{ From, To []byte }
 
 const (
-	// identityMark is also the part of NULL, and afterParts is above the first byte of every part.
+	// identityMark ends the parts of a key, and is also the encoding of NULL. afterParts sorts after the first byte of
+	// every part.
 	identityMark = 0x00
 	afterParts   = 0xff
 
@@ -36,8 +43,8 @@ const (
 	maxRanges = 10_000
 )
 
-// appendPart appends the part of an index key for a value. Parts sort as their values do. That of a number is the one
-// of its nearest double, because a comparison may round either operand to that.
+// appendPart appends the encoding of a value to an index key. Parts sort as their values do. A number is encoded as its
+// nearest double, because a comparison may round either operand to that.
 func appendPart(dst []byte, v value.Value) []byte {
 	if v.IsNumber() {
 		v = value.Float(v.Float())
@@ -61,18 +68,18 @@ type keyed struct {
 	columns []*column // as the conditions on latest name them
 	values  []*expr   // of those columns, in terms of the scan
 	names   []string
-	// types are those of the stored definition. The type of a column may also come from a sample.
+	// types come from the stored definition. column.typ cannot serve here, because it may later be set from a sample.
 	types  []value.Type
 	layout string // see Lookup.Layout
 }
 
-// noteKey lets the scan of a view or table use an index. n is what binder.table has returned.
+// noteKey lets the scan of a view or table use an index. n is the result of binder.table.
 func (b *binder) noteKey(n node, t Table, s *scan) {
 	l, ok := n.(*latest)
 	if !ok || b.live {
 		return
 	}
-	t, _ = b.current(t) // it is known by now
+	t, _ = b.current(t) // binder.table has made this call, and its result is cached
 	k := &keyed{latest: l}
 	outputs := l.input.(*project)
 	add := func(name string, c *column) {
@@ -92,7 +99,7 @@ func (b *binder) noteKey(n node, t Table, s *scan) {
 		i := slices.IndexFunc(declared, func(c TableColumn) bool { return c.Name == name })
 		add(name, l.keys[i].col)
 	}
-	if len(k.columns) > 0 && hasCheckableKey(t) && t.Start == nil { // an index has all records of a topic
+	if len(k.columns) > 0 && hasCheckableKey(t) && t.Start == nil { // an index has all records of a topic, also from before a TRUNCATE
 		s.keyed = k
 		k.layout = s.indexLayout()
 	}
@@ -124,7 +131,8 @@ func (s *scan) indexLayout() string {
 	return layout + string(format)
 }
 
-// ranges combines the values of the first columns of the key with the ranges of the next one.
+// ranges returns the index ranges that the conditions allow. For the key (a, b), a IN (1, 2) AND b > 5 gives two
+// ranges. limited is false if the first column is not restricted.
 func (k *keyed) ranges() (all []KeyRange, limited bool) {
 	all = []KeyRange{only(nil)}
 	for i, c := range k.columns {
@@ -151,8 +159,8 @@ func (k *keyed) ranges() (all []KeyRange, limited bool) {
 	return all, limited
 }
 
-// keyColumn finds the parts that a column can have where conditions are true. Its methods return false if the
-// conditions do not limit them.
+// keyColumn derives the ranges of one key column from conditions. Its methods return limited = false if the conditions
+// allow any value. No ranges with limited = true means that no row matches.
 type keyColumn struct {
 	column *column
 	stored value.Type
@@ -166,6 +174,7 @@ func (k keyColumn) allOf(conds []*expr) (ranges []KeyRange, limited bool) {
 		case !limited:
 			ranges = other
 			limited = true
+		// An intersection that would be too large is skipped, which only leaves the ranges wider.
 		case len(ranges)*len(other) <= maxRanges:
 			ranges = overlaps(ranges, other)
 		}
@@ -244,8 +253,8 @@ func (k keyColumn) quantified(e *expr) (ranges []KeyRange, limited bool) {
 	return ranges, true
 }
 
-// compared returns the ranges of a comparison with a constant. They include the bound, because a part may stand
-// for several values.
+// compared returns the ranges of a comparison with a constant. Even for < and > they include the bound, because several
+// large integers may share one double.
 func (k keyColumn) compared(op string, constant value.Value) (ranges []KeyRange) {
 	for _, v := range k.readings(constant) {
 		r := only(appendPart(nil, v))

@@ -12,17 +12,24 @@ import (
 	"ottla.dev/ottla/internal/engine"
 )
 
-// Keep says which records an index must keep of those with one key in one partition.
+// This file tells an index (package index) under which key to file each record of a table. A lookup for id = 7 must
+// return all records that decide that row, and the index knows nothing of formats. So a Filer decodes each record as a
+// scan would: an upsert or a tombstone is filed under its primary key, and a truncate event is marked as needed by
+// every lookup. If a record could make a lookup differ from a scan, the Filer rejects the whole topic, and queries scan
+// it.
+
+// Keep says which of the records with the same key and partition an index must keep.
 type Keep int
 
 // The values of Keep.
 const (
 	KeepNone Keep = iota
-	// KeepLast is the last record, and the one with the highest timestamp, which decides between partitions.
+	// KeepLast keeps the last record, and also the record with the highest timestamp, which decides between partitions.
 	KeepLast
-	// KeepAll is for change events, whose order is not that of their offsets, and which inherit values.
+	// KeepAll is for change events. Their order may differ from their offsets, and an event may inherit values from
+	// earlier events.
 	KeepAll
-	// KeepBroken is the last record of those that the table skips for one reason, so that a query reports it.
+	// KeepBroken keeps the last broken record for each Reason, so that a query reports it.
 	KeepBroken
 )
 
@@ -45,7 +52,7 @@ type Filer struct {
 	decoder *decoder
 	parts   []eval // the key columns
 	row     value.Row
-	checker *keyChecker // nil for a view, whose key is that of its records
+	checker *keyChecker // nil for a view, whose rows are identified by the Kafka key
 
 	key, fromValue []byte
 }
@@ -101,8 +108,8 @@ func (f *Filer) appendParts(dst []byte) (_ []byte, complete bool) {
 	return dst, complete
 }
 
-// fileChangeOfView takes the parts from the record's key, because a deletion has nothing else. Conditions test the
-// value, so the two must agree.
+// fileChangeOfView takes the key columns from the record's key, because a tombstone has nothing else. A query's
+// conditions test the record's value, so the two must agree.
 func (f *Filer) fileChangeOfView(r *kgo.Record) (Filing, error) {
 	if r.Key == nil {
 		return Filing{Keep: KeepNone}, nil
@@ -131,6 +138,7 @@ func (f *Filer) fileChangeOfView(r *kgo.Record) (Filing, error) {
 }
 
 func (f *Filer) fileRowOfTable(r *kgo.Record) (Filing, error) {
+	// The sortable parts round numbers to doubles, so the exact key follows them, to keep distinct rows apart.
 	var complete bool
 	f.key, complete = f.appendParts(f.key[:0])
 	f.key = append(f.key, identityMark)
@@ -142,6 +150,7 @@ func (f *Filer) fileRowOfTable(r *kgo.Record) (Filing, error) {
 		return Filing{}, err
 	}
 
+	// A record with a lost value is still a valid version of its row, and is filed like any other.
 	if fault := f.row[filerFault]; !fault.IsNull() && severity(fault.S[0]) != lostValue {
 		return f.fileBroken(r, severity(fault.S[0]), complete)
 	}
@@ -154,8 +163,8 @@ func (f *Filer) fileRowOfTable(r *kgo.Record) (Filing, error) {
 	return Filing{Keep: KeepLast, Key: f.key}, nil
 }
 
-// checkRecordKey rejects a record that compaction could remove for one of another row, or the reverse. An index does
-// not read records again, so it would keep the row.
+// checkRecordKey rejects a record whose Kafka key does not determine its primary key. Compaction could then remove one
+// row's record because of another row's. An index does not read records again, so it would keep the removed row.
 func (f *Filer) checkRecordKey(r *kgo.Record, primaryKey []byte, complete bool) error {
 	isOfNoRow := !complete && (r.Key == nil || f.decoder.table.Debezium) // such as a truncate event
 	if isOfNoRow || r.Value == nil || f.checker.determines(r, primaryKey) {
@@ -171,11 +180,11 @@ func (f *Filer) fileBroken(r *kgo.Record, level severity, hasKey bool) (Filing, 
 	if level == harmless {
 		return Filing{Keep: KeepNone}, nil
 	}
-	if _, err := f.decoder.payloads.Value(r); err != nil { // its schema may yet appear
+	if _, err := f.decoder.payloads.Value(r); err != nil { // its schema may be registered later, and the index would not decode it again
 		return Filing{}, notIndexable(r, "the value cannot be decoded")
 	}
 	filing := Filing{Keep: KeepBroken, Reason: byte(level)}
-	if hasKey && level != ambiguousValue { // that fails every query
+	if hasKey && level != ambiguousValue { // an ambiguous value fails every query, so every lookup must get it
 		filing.Key = f.key
 	}
 	return filing, nil
@@ -188,8 +197,10 @@ func (f *Filer) fileChangeEvent(r *kgo.Record, hasKey bool) (Filing, error) {
 	case err != nil:
 		return Filing{}, err
 	case (e.Kind == engine.MoveTo || changesKey) && slices.ContainsFunc(f.decoder.table.cells, isUnavailable):
+		// The missing value is in an event of the old key, which a lookup of the new key would not read.
 		return Filing{}, notIndexable(r, "a row changed its key while a large (TOAST) value was unchanged")
 	case e.Kind == engine.Truncate, e.Kind == engine.TruncatePartition, changesKey:
+		// These events affect rows under other keys, so every lookup gets them.
 		return Filing{Keep: KeepAll}, nil
 	case !hasKey:
 		return Filing{Keep: KeepNone}, nil

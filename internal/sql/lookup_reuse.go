@@ -8,8 +8,10 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
-// Planning takes longer than a lookup, so the plan of a simple one can run again with other parameters. In general a
-// plan cannot: it has folded its parameters and now() into other constants, and has made decisions by their values.
+// An application may run the prepared statement SELECT * FROM orders WHERE id = $1 thousands of times, and planning
+// takes longer than the index lookup. So the plan of such a simple statement is reused: Reopen overwrites the constants
+// that stand for its parameters. Other plans cannot be reused, because the planner folds parameters and now() into
+// other constants, as in $1 + 1, and makes decisions by their values.
 
 // isSimpleLookup reports whether a statement selects columns of one table, and compares only columns with parameters.
 func isSimpleLookup(s syntax.Statement) bool {
@@ -44,15 +46,16 @@ func comparesParams(e *syntax.Expr) bool {
 	return false
 }
 
-// replaceableParams returns the constants of a finished plan that are its parameters, or nil unless the plan is right
-// for any values of those.
+// replaceableParams returns the constants that stand for the parameters in a finished plan. It returns nil unless the
+// plan stays correct whatever their values are.
 func (q *Query) replaceableParams(s syntax.Statement, bound []*expr) []*expr {
 	if len(q.scans) != 1 || !q.scans[0].isLookup() || !isSimpleLookup(s) {
 		return nil
 	}
 	conds := q.scans[0].keyed.latest.conds
 	for _, param := range bound {
-		// A conversion, such as the padding of a char, has replaced the constant.
+		// The plan must still contain this very constant. A conversion, such as the padding of a char, may have
+		// replaced it.
 		isOperand := func(e *expr) bool { return slices.Contains(e.args, param) }
 		if isJSONName(param.typ) { // comparedAsJSON decides by its value
 			return nil

@@ -6,8 +6,9 @@ import (
 	"ottla.dev/ottla/internal/data/value"
 )
 
-// Most lookups find one record, which is then the row. Building the operator that keeps the latest rows would take
-// longer than the rest of their plan.
+// This file is a fast path for an index lookup such as WHERE id = 7. Most lookups find exactly one record, which is
+// then the row. Building the stateful operator that finds the latest version of each key would take longer than the
+// rest of the query, so it is built only if the record is a tombstone, is broken, or lacks a value.
 
 // hasOneRecord reports whether a table's rows come from a lookup that has found at most one record.
 func (l *latest) hasOneRecord(r *run) bool {
@@ -22,7 +23,7 @@ func (l *latest) hasOneRecord(r *run) bool {
 	return records <= 1
 }
 
-// soleRecord passes on a record that simply sets a row, and leaves any other to the general operator.
+// soleRecord passes on a record that simply sets a row. For any other record it builds the general operator first.
 type soleRecord struct {
 	sink
 	latest *latest
@@ -36,6 +37,7 @@ func (s *soleRecord) Push(batch []Change) error {
 	return s.sink.Push(batch)
 }
 
+// setsRow reports whether a decoded record is a complete, valid upsert.
 func (l *latest) setsRow(row value.Row) bool {
 	valueOf := func(e *expr) value.Value { return row[slices.Index(l.from, e.col)] }
 	lacksKey := slices.ContainsFunc(l.keys, func(key *expr) bool { return valueOf(key).IsNull() })
