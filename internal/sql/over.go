@@ -8,7 +8,13 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
-// over computes the functions that share a PARTITION BY and an ORDER BY, each over its frame.
+// over is the plan node for the window functions that share a PARTITION BY and an ORDER BY. For sum(x) OVER (PARTITION
+// BY k ORDER BY t ROWS 2 PRECEDING), engine.Over stores the rows of each k in order, and appends to each row the sum
+// over its frame, here the row and the two before it. In a live query, a row that arrives out of order also corrects
+// the two rows after it.
+//
+// SQL leaves the order of rows with equal t open, but a view and its SELECT must agree. So prune adds keys that break
+// such ties.
 type over struct {
 	base
 	choice
@@ -16,9 +22,9 @@ type over struct {
 	partition, order []*expr
 	directions       []direction
 	ties             []*expr // order the rows that tie, so that a view and its SELECT agree
-	tiesOfCopies     []*expr // the ties that breakTiesOfCopies has chosen, if any
+	tiesOfCopies     []*expr // set by breakTiesOfCopies if the plan has this step more than once
 	inputOrder       []*expr // precedes the other ties; see orderOfSubquery
-	// tieDirections are those of the first ties. The others ascend.
+	// tieDirections are the directions of the first entries of ties. The remaining entries ascend.
 	tieDirections []direction
 
 	calls   []*expr
@@ -59,6 +65,7 @@ func (o *over) prune(needed []*column) []*column {
 	if len(o.ties) == 0 {
 		o.ties = naturalOrder(o.input)
 	}
+	// Without a natural order, sort by the columns that the calls read. Rows that still tie contribute the same values.
 	if len(o.ties) == 0 {
 		o.ties = each(withColumns(nil, o.calls...), func(c *column) *expr { return ref(c, o.span) })
 	}
@@ -71,7 +78,8 @@ func (o *over) prune(needed []*column) []*column {
 	return slices.Concat(o.from, o.columns)
 }
 
-// naturalOrder returns expressions that tell the rows of n apart in every way of running it, if it knows any.
+// naturalOrder returns expressions that distinguish the rows of n regardless of their order of arrival, such as
+// partition and offset, or a primary key. It returns nil if it knows none.
 func naturalOrder(n node) []*expr {
 	switch n := n.(type) {
 	case *scan:
@@ -132,12 +140,13 @@ func (c compiler) orderKey(exprs []*expr, directions []direction) func([]byte, v
 	}
 }
 
-// Sort keys that lie beyond those of all numbers and times, but not beyond those of NULL.
+// Sort keys below and above the keys of all numbers and times. The keys of NULL lie further out.
 const (
 	belowAllValues = "\x00\x00"
 	aboveAllValues = "\xfe"
 )
 
+// compileBound returns one end of a frame: a number of rows for ROWS, or a sort key for RANGE.
 func (o *over) compileBound(c compiler, f frame, kind syntax.BoundKind, edge *expr) engine.FrameBound[value.Row] {
 	switch {
 	case kind == syntax.UnboundedPreceding, kind == syntax.UnboundedFollowing:
@@ -157,6 +166,8 @@ func (o *over) compileBound(c compiler, f frame, kind syntax.BoundKind, edge *ex
 		if v := shifted(row); !v.IsNull() {
 			return value.AppendSortKey(dst, v, d.descending, d.nullsFirst)
 		}
+		// The edge, such as t - 5, has no value. After an overflow the frame extends to all values in that direction.
+		// Otherwise t is NULL or of the wrong kind, and the bound is the row's own value.
 		v := current(row)
 		overflowed := v.IsNumber() && !byInterval || v.Class() == value.Timestamp && byInterval
 		switch {
@@ -187,8 +198,9 @@ func (o *over) stored() (string, fields) {
 	}
 }
 
-// frameUnlimitedRankings replaces the rankings of a live query that have neither a limit nor a window to wait for.
-// It removes such an ORDER BY.
+// frameUnlimitedRankings rewrites the sort nodes of a live query that have neither a limit nor a window to wait for. A
+// ranking becomes an over node, which can update the ranks of any number of rows. A plain ORDER BY is removed, because
+// the rows of a view have no order.
 func frameUnlimitedRankings(place *node) {
 	for _, input := range inputsOf(*place) {
 		frameUnlimitedRankings(input)

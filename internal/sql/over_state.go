@@ -5,9 +5,14 @@ import (
 	"ottla.dev/ottla/internal/engine"
 )
 
+// This file has the state of each kind of window function. engine.Over slides a frame over the sorted rows, and calls
+// Add for a row that enters and Remove for a row that leaves. A sum can subtract the row that leaves. nth_value(x, 3)
+// does not know its new third row, so its Remove returns false, and the engine builds the state again from the frame.
+// Append and Load encode and decode a state, so that the engine can store it.
+
 type frameState = engine.FrameState[value.Row]
 
-// The functions to which the others that select a row of their frame are reduced.
+// The two functions that select a row of their frame. The binder rewrites lag, lead and first_value as nth_value.
 const (
 	opNthValue  = "nth_value"
 	opLastValue = "last_value"
@@ -43,9 +48,11 @@ func (p *pickedValue) Add(row value.Row) {
 }
 
 func (p *pickedValue) Remove(_, next value.Row) bool {
+	// Removing the first row does not change the last value.
 	if len(p.args) == 1 {
 		return true
 	}
+	// next is the frame's new first row, which is the right result only if n is 1.
 	p.value = p.args[0](next)
 	return p.args[1](next).N == 1
 }
@@ -65,7 +72,7 @@ func (p *pickedValue) Load(data string) error {
 	return err
 }
 
-// frameRank is the rank of the last row of a frame that starts with its partition.
+// frameRank computes a ranking as the rank of the last row in a frame that starts at the first row of the partition.
 type frameRank struct {
 	op          string
 	orderOf     func([]byte, value.Row) []byte
@@ -81,7 +88,7 @@ func (r *frameRank) Add(row value.Row) {
 	}
 	order := string(r.orderOf(nil, row))
 	switch {
-	case r.count > 1 && order == r.order:
+	case r.count > 1 && order == r.order: // a tie keeps the rank
 	case r.op == "rank":
 		r.rank = r.count
 	default:

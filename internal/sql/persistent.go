@@ -9,6 +9,11 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
+// This file finishes the plan of a persistent query: a materialized view, or an INSERT with --follow, which the
+// cluster's SQL runners keep running. The main decision is the form of the output topic. SELECT * FROM clicks WHERE
+// paid only adds rows, which are appended. SELECT k, count(*) … GROUP BY k changes its rows, so its topic is compacted,
+// with k as the record key. The file also has the methods that tell callers what a query reads and writes.
+
 // checkWritable rejects a select list that cannot become the fields of records.
 func (b *binder) checkWritable(s syntax.Statement, outputs []output) {
 	stars := 0
@@ -66,6 +71,7 @@ func (q *Query) distribute(b *binder, s syntax.Statement, outputs []output) (key
 	for _, o := range outputs {
 		selected = append(selected, o.col)
 	}
+	// Without any key, the whole row is the key, with a number that keeps equal rows apart.
 	if !known {
 		o := &occurrence{base: b.base(s.Name.Span), keys: itemsOf(outputs, s.Name.Span).exprs()}
 		o.input = d.by(q.root, o.keys)
@@ -74,6 +80,7 @@ func (q *Query) distribute(b *binder, s syntax.Statement, outputs []output) (key
 		q.root = o
 		keys = append(slices.Clone(o.keys), ref(o.number, o.span))
 	} else if !ordered || splitsUpdates(q.root) {
+		// The changes of one key may come from several tasks, or apart from each other, so a last step orders them.
 		q.root = d.ownKey(q.root, keys, ordered)
 	}
 	for i, key := range keys {
@@ -86,7 +93,7 @@ func (q *Query) distribute(b *binder, s syntax.Statement, outputs []output) (key
 	return keys
 }
 
-// Inputs returns the topics that the query reads, in order.
+// Inputs returns the sorted names of the topics that the query reads.
 func (q *Query) Inputs() (topics []string) {
 	for _, s := range q.scans {
 		topics = append(topics, s.topic)
@@ -95,7 +102,8 @@ func (q *Query) Inputs() (topics []string) {
 	return slices.Compact(topics)
 }
 
-// WholeInputs returns the topics that must have all rows of their tables, in order.
+// WholeInputs returns the sorted topics of change events that must still have all rows of their tables; see
+// Request.Whole.
 func (q *Query) WholeInputs() []string { return q.inputsWhere(func(s *scan) bool { return s.whole }) }
 
 // Views returns the materialized views that the query reads, in order.
@@ -128,6 +136,7 @@ func (q *Query) Table() Table {
 	hidden := func(name string) bool {
 		return !slices.ContainsFunc(q.Columns, func(c Column) bool { return c.Name == name })
 	}
+	// A reader of the view can use its key only if all parts of the key are columns.
 	if !slices.ContainsFunc(q.keyNames, hidden) {
 		t.ViewKey = q.keyNames
 	}
@@ -156,6 +165,7 @@ func (q *Query) describeTarget() string {
 func (q *Query) HasUnboundedJoin() (found bool) {
 	walk(q.root, func(n node) {
 		j, ok := n.(*join)
+		// If both sides retract, the state is only the current rows of two tables, and shrinks with them.
 		found = found || ok && j.unbounded && !(j.retracts[left] && j.retracts[right])
 		if temporal, ok := n.(*temporalJoin); ok && temporal.unbounded {
 			found = true

@@ -13,6 +13,13 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
+// This file encodes the plan of a persistent query as JSON, and decodes it in a runner. The plan is stored, and not
+// made again from the SQL text, because a view's state and repartition topics depend on it. If a newer release ordered
+// the joins differently, it would misread the stored rows.
+//
+// During an upgrade, runners of several releases read the same plans. So a runner rejects any step, field or operation
+// that it does not know, and the encoder omits the fields that a plan does not use.
+
 // PlanVersion is the version of the stored plan, and of the state and the repartition records that it
 // leads to. docs/formats/sql.md describes them.
 const PlanVersion = 2
@@ -21,8 +28,8 @@ const PlanVersion = 2
 // operations, so one decoder reads them all.
 const oldestPlanVersion = 1
 
-// fields maps the names in a stored step to pointers into its node. The one list serves to encode and to
-// decode the node, and to find its inputs and its store. The names are part of the stored format.
+// fields maps the names in a stored step to pointers into its node. The same map serves to encode and to decode the
+// node, and to find its inputs and its store. The names are part of the stored format.
 type fields map[string]any
 
 // newNode returns an empty node of a kind that a stored plan may have, or nil.
@@ -39,7 +46,7 @@ func newNode(kind string) node {
 	return nil
 }
 
-// inputsOf returns the places of a node's inputs, in order.
+// inputsOf returns pointers to a node's inputs, in order, so that a pass can replace them.
 func inputsOf(n node) (inputs []*node) {
 	_, f := n.stored()
 	for _, name := range []string{"input", "left", "right", "inputs"} {
@@ -55,7 +62,7 @@ func inputsOf(n node) (inputs []*node) {
 	return inputs
 }
 
-// walk calls f for a node and then for those below it.
+// walk calls f for n, and then for all nodes below it.
 func walk(n node, f func(node)) {
 	f(n)
 	for _, input := range inputsOf(n) {
@@ -150,7 +157,7 @@ func (e *planEncoder) node(n node) int {
 	for _, name := range slices.Sorted(maps.Keys(f)) {
 		data, err := json.Marshal(e.field(f[name]))
 		e.err = errors.Join(e.err, err)
-		// A runner rejects a field that it does not know, so an unused one must be absent for earlier releases to run
+		// A runner rejects a field that it does not know, so an unused field must be absent for earlier releases to run
 		// the plan. The number 0 stays, because it is also the index of a step or a column.
 		if !slices.Contains([]string{"null", "false", `""`}, string(data)) {
 			step[name] = data
@@ -160,6 +167,7 @@ func (e *planEncoder) node(n node) int {
 	return len(e.plan.Steps) - 1
 }
 
+// field returns the stored form of an entry of fields. Pointers to nodes and columns become indexes.
 func (e *planEncoder) field(field any) any {
 	switch p := field.(type) {
 	case *node:
@@ -235,8 +243,8 @@ type Plan struct {
 	functions function.Index
 }
 
-// DecodePlan reads what Encode has returned. It rejects a plan with a step, a field of a step or an operation that it
-// does not know, because ignoring one would change the results. Unknown fields elsewhere are ignored.
+// DecodePlan reads the result of Encode. It rejects a plan with an unknown step, field of a step or operation, because
+// ignoring any of them would change the results. Unknown fields elsewhere are ignored.
 func DecodePlan(data []byte) (*Plan, error) { return DecodePlanWith(data, function.NewIndex()) }
 
 // DecodePlanWith is DecodePlan for a caller with many plans, which can share the index of functions.
@@ -271,7 +279,7 @@ type planDecoder struct {
 	functions function.Index
 	plan      storedPlan
 	columns   []*column
-	nodes     []node // nil once a later step has taken one
+	nodes     []node // an entry is nil once a later step has taken it as an input
 	err       error
 }
 

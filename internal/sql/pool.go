@@ -10,14 +10,18 @@ import (
 )
 
 const (
-	// poolWait is how long a statement waits for memory. Open cursors can hold it for good, even those of its own client.
+	// poolWait is how long a statement waits for memory. Open cursors can hold memory indefinitely, even cursors of the
+	// waiting client.
 	poolWait = time.Minute
-	// smallShare is what a statement gets without waiting, so that scans cannot hold up lookups. The limits on
+	// smallShare is the most that a statement gets without waiting, so that scans cannot hold up lookups. The limits on
 	// connections and cursors bound the sum.
 	smallShare = 256 << 10
 )
 
-// Pool is the memory that all statements and queries of a server share. It is safe for concurrent use.
+// Pool accounts for the memory that all statements and queries of a server share. Without it, a hundred concurrent
+// scans could exhaust the server's memory, although each stays within its own limit. A query therefore reserves bytes
+// before it starts, and waits in a FIFO queue while the pool is full. The pool only counts, and allocates nothing. It
+// is safe for concurrent use.
 type Pool struct {
 	limit int64
 	hint  string
@@ -45,10 +49,12 @@ func (p *Pool) Used() int64 {
 	return p.used
 }
 
-// Acquire takes memory, and waits for it behind those that came earlier. It returns what it has taken, which is at most
-// a third of the pool: a statement needs one share for its text and another to run, beside those that are only held.
+// Acquire reserves memory, and waits for it behind earlier callers. It returns the reserved bytes, which are at most a
+// third of the pool: a statement needs one share for its text and another to run, and prepared statements may hold the
+// last third.
 func (p *Pool) Acquire(ctx context.Context, bytes int64) (taken int64, _ error) {
 	w := &poolWaiter{bytes: min(bytes, p.limit/3)}
+	// The cache calls Release when it evicts, so this must happen before the lock is taken.
 	p.makeRoom(w.bytes)
 	p.mu.Lock()
 	if w.bytes <= smallShare || p.hasRoom(w.bytes) {
@@ -83,9 +89,10 @@ func (p *Pool) makeRoom(bytes int64) {
 	}
 }
 
-// hasRoom requires the lock.
+// hasRoom reports whether a request fits without overtaking a waiter. The caller holds p.mu.
 func (p *Pool) hasRoom(bytes int64) bool { return len(p.waiting) == 0 && p.used+bytes <= p.limit }
 
+// abandon withdraws a waiter that has timed out or been canceled.
 func (p *Pool) abandon(w *poolWaiter) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -94,10 +101,12 @@ func (p *Pool) abandon(w *poolWaiter) {
 	} else { // it was granted at the same time
 		p.used -= w.bytes
 	}
+	// A smaller request behind this waiter may fit now.
 	p.grant()
 }
 
-// grant requires the lock.
+// grant serves the waiters in order, and stops at the first that does not fit, so that large requests do not starve.
+// The caller holds p.mu.
 func (p *Pool) grant() {
 	for len(p.waiting) > 0 && p.used+p.waiting[0].bytes <= p.limit {
 		p.used += p.waiting[0].bytes
@@ -109,7 +118,7 @@ func (p *Pool) grant() {
 // Release returns memory.
 func (p *Pool) Release(bytes int64) { p.adjust(-bytes) }
 
-// adjust records that more or less memory is in use. It may exceed the limit, and then delays others.
+// adjust records that more or less memory is in use. The total may exceed the limit, which delays other queries.
 func (p *Pool) adjust(bytes int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -117,7 +126,8 @@ func (p *Pool) adjust(bytes int64) {
 	p.grant()
 }
 
-// tryAcquire takes memory that is free. It passes those that wait, because they wait for the running queries to end.
+// tryAcquire reserves free memory for a running query, without waiting. It overtakes the queue, because the waiters
+// need the running queries to end.
 func (p *Pool) tryAcquire(bytes int64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -128,8 +138,8 @@ func (p *Pool) tryAcquire(bytes int64) bool {
 	return true
 }
 
-// Hold takes memory for a prepared statement or a portal. Those last until their clients close them, so waiting would
-// not help, and together they get only a third of the pool.
+// Hold reserves memory for a prepared statement or a portal. These last until their clients close them, so waiting
+// would not help, and together they get only a third of the pool.
 func (p *Pool) Hold(bytes int64) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -143,7 +153,7 @@ func (p *Pool) Hold(bytes int64) error {
 	return nil
 }
 
-// Drop returns what Hold has taken.
+// Drop returns memory that Hold has reserved.
 func (p *Pool) Drop(bytes int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

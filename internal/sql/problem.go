@@ -13,6 +13,11 @@ import (
 	"ottla.dev/ottla/internal/text/human"
 )
 
+// A topic has no schema, so in SELECT n + 1 FROM t, three of a million records may have text in n. Failing would make
+// the topic unreadable, and a silent NULL would hide a mistake. So the expression yields NULL and reports a problem.
+// This file counts the problems by expression and reason, and gives one warning for each, with the first example and
+// advice. problem_raise.go decides which problems are errors instead.
+
 // The reasons why an expression has no value.
 var (
 	errKind   = value.ErrKind
@@ -28,7 +33,7 @@ var (
 	errSeconds      = errors.New("time that looks like epoch seconds")
 )
 
-// What a problem leads to.
+// The outcomes of a problem, as its warning words them.
 const (
 	becomesNull    = "the result was NULL"
 	isSkipped      = "the value was skipped"
@@ -48,7 +53,7 @@ type problems struct {
 	members []*memberUse
 
 	// persistent means that a runner runs the query. Unless it raises errors, it goes on after a value beyond a limit,
-	// because it would meet that again.
+	// because after a restart it would meet the same value again.
 	persistent  bool
 	nullOnError bool // see Options.NullOnError
 	raising
@@ -64,10 +69,10 @@ func (p *problems) fail(err error) {
 	}
 }
 
-// hasAny reports whether an expression has had no value.
+// hasAny reports whether any problem or error has been reported.
 func (p *problems) hasAny() bool { return len(p.all) > 0 || p.err != nil || p.raised > 0 }
 
-// reset forgets the problems so far, for a caller that judges each row on its own.
+// reset forgets the problems so far, for a caller that checks each row on its own.
 func (p *problems) reset() {
 	p.all = p.all[:0]
 	p.err = nil
@@ -102,6 +107,7 @@ func (p *problems) report(e *expr, reason error, outcome string, values ...value
 		}
 	}
 	key := problemKey{e.span, outcome, reason}
+	// A column may have a different invalid pattern in each row, which must not give a warning for each.
 	if _, varies := reason.(settingError); varies { //nolint:errorlint // it is never wrapped
 		key.reason = nil
 	}
@@ -171,8 +177,8 @@ type memberUse struct {
 	found   bool
 }
 
-// watch returns the function f of a member or subscript with a constant name or index, changed to
-// note what suggests a mistake in the query.
+// watch wraps f, the function of a member access or subscript with a constant name or index, to detect likely mistakes:
+// a member that no object has, or an array index below 1. For other expressions it returns f.
 func (p *problems) watch(e *expr, f implementation) implementation {
 	watched := []string{
 		".", `."`, "->", "->>", function.OfJSON + "->", function.OfJSON + "->>", "[]", function.Element,
@@ -208,6 +214,7 @@ func (p *problems) missingMembers() (all []warning) {
 		if use.objects > 0 && !found[use.at] {
 			text := fmt.Sprintf("no object had the member %s, so %s was always NULL",
 				syntax.Printable(syntax.Quote(use.name)), excerpt(p.source, use.at))
+			// a.user-id is parsed as a.user minus id.
 			if strings.HasPrefix(p.source[use.at.End:], "-") && !strings.HasPrefix(p.source[use.at.End:], "->") {
 				text += "; a name with a hyphen needs double quotes"
 			}

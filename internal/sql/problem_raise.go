@@ -12,10 +12,15 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
-// An expression raises an error where PostgreSQL has one, as for a division by zero. Its value is NULL all the same,
-// and the operator that has evaluated it decides what follows: another condition of the row can withdraw the error, a
-// query ends, and a view has failed until the row is retracted; see task_failing.go. A live query whose result changes
-// counts its errors like a view, because it also meets the rows that later records replace. It ends if one lasts.
+// This file decides when an unusable value is an error, and not only a warning. An expression raises an error where
+// PostgreSQL does, as for a division by zero. It still returns NULL, and only increments a counter. The operator
+// compares that counter before and after a row, and decides what follows:
+//
+//   - In WHERE 6 / n > 2 AND n <> 0, the second condition rejects the row, and the error is withdrawn.
+//   - Otherwise a query over history ends.
+//   - A view counts as failed until the row is retracted; see task_failing.go.
+//   - A live query whose result changes counts errors like a view, because it also meets the rows that later records
+//     replace. It ends if an error lasts.
 
 // raising is the part of problems that has the raised errors.
 type raising struct {
@@ -41,8 +46,9 @@ func (p *problems) failure() error {
 	return p.stoppedBy(p.cause)
 }
 
-// stoppedBy returns the error of a query that a row has ended. A persistent one is an INSERT, which cannot retract what
-// it writes. So it must not commit, and every retry meets the row again.
+// stoppedBy returns the error for a query that a row has ended. The only persistent query that ends this way is an
+// INSERT, which cannot retract what it writes. It must not commit, so every retry meets the row again, and the message
+// explains the way out.
 func (p *problems) stoppedBy(cause error) error {
 	if !p.persistent {
 		return cause
@@ -61,14 +67,14 @@ func (p *problems) isError(e *expr, reason error, outcome string) bool {
 		return true
 	case outcome != becomesNull || e.readsRecord():
 		return false
-	case errors.Is(reason, errKind): // PostgreSQL has no such values, except in JSON
+	case errors.Is(reason, errKind): // in PostgreSQL, only a value inside JSON can have the wrong kind at run time
 		return e.takesDocument()
 	}
 	return true
 }
 
-// readsRecord reports whether e only gives a type to a value of a record. It fails for a record that has no row in
-// PostgreSQL's terms.
+// readsRecord reports whether e only converts a value of a record to a type, without the query asking for a cast.
+// PostgreSQL could not have stored a value that fails this conversion, so there is no error to reproduce.
 func (e *expr) readsRecord() bool { return e.implicit || e.op == "::json" }
 
 // takesDocument reports whether e is a function of JSON whose arguments all have declared types.
@@ -85,7 +91,7 @@ func (e *expr) takesDocument() bool {
 func (p *problems) raise(e *expr, reason error, values []value.Value) {
 	p.raised++
 	switch {
-	case p.cause != nil && p.failing == nil:
+	case p.cause != nil && p.failing == nil: // the first error ends the query, so keep it
 	case p.persistent:
 		p.cause = errors.New(p.describe(e, reason, values) + avoidanceHint(reason))
 	case p.strict:
@@ -93,7 +99,7 @@ func (p *problems) raise(e *expr, reason error, values []value.Value) {
 			p.describe(e, reason, values), remedy(reason))
 	default:
 		code := codeOf(reason)
-		if errors.Is(reason, errKind) { // that of a JSON value is no type error in PostgreSQL
+		if errors.Is(reason, errKind) { // in PostgreSQL, a JSON value of the wrong kind is not a type error
 			code = sqlstate.InvalidParameterValue
 		}
 		p.cause = syntax.CodedErrorf(code, p.source, e.span, "%s%s. For NULL and a warning instead, %s",
@@ -134,8 +140,9 @@ func (e *expr) mayRaise() bool {
 	}) != nil
 }
 
-// guardedCondition is condition for conditions that may raise errors. PostgreSQL tests them in the order of their
-// costs, so any of them may be the guard of another. An error therefore counts only if no other rejects the row.
+// guardedCondition is compiler.condition for conditions that may raise errors. PostgreSQL tests conditions in the order
+// of their costs, so any of them may protect another. An error therefore counts only if no other condition rejects the
+// row.
 func (c compiler) guardedCondition(tests []func(value.Row) bool) func(value.Row) bool {
 	p := c.problems
 	return func(row value.Row) bool {
@@ -146,12 +153,14 @@ func (c compiler) guardedCondition(tests []func(value.Row) bool) func(value.Row)
 			if holds(row) {
 				continue
 			}
+			// This condition has rejected the row without an error of its own.
 			if p.raised == before {
 				if before != mark {
 					p.withdraw(mark)
 				}
 				return false
 			}
+			// This condition has failed with an error. Go on, because a later condition may still reject the row.
 			all = false
 		}
 		return all
@@ -171,15 +180,17 @@ type rowErrors struct {
 
 func (r *run) rowErrors() rowErrors { return rowErrors{problems: r.problems, limited: r.limits > 0} }
 
-// settle handles the errors that a row has raised since mark. earlier are the results that are yet to be pushed. The
-// operator goes on only if the result is nil.
+// handle deals with the errors that the row c has raised since the counter was at mark. earlier has the results of the
+// batch's previous rows, which are not pushed yet. The operator goes on only if handle returns nil.
 func (e rowErrors) handle(mark int64, c Change, earlier []Change, out sink) error {
 	if e.failing != nil {
 		e.countRow(e.raised-mark, c.Retract)
 		return nil
 	}
 	failed := e.raising
-	if e.limited && len(earlier) > 0 { // if they satisfy the LIMIT, PostgreSQL never gets to this row
+	// If the earlier rows satisfy the LIMIT, PostgreSQL never gets to this row. So push them first, with the error set
+	// aside.
+	if e.limited && len(earlier) > 0 {
 		e.withdraw(mark)
 		if err := out.Push(earlier); err != nil {
 			return err

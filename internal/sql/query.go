@@ -18,6 +18,13 @@ import (
 	"ottla.dev/ottla/internal/sys/panics"
 )
 
+// This file is the entry point of the package. A caller passes a parsed statement to Prepare, and then calls Run for
+// its rows, Explain for its plan, or Encode to store the plan of a materialized view.
+//
+// Prepare works in three steps. bind builds and optimizes the plan. Then the readers are opened, which fixes the end
+// offsets of the history: the records that exist when the query starts. finish comes last, because it needs the
+// partition counts of the topics, and must know which tables come from the cache.
+
 // Options are the settings of a query.
 type Options struct {
 	Source Source
@@ -45,7 +52,7 @@ type Options struct {
 
 	// TransactionStart is the value of now(). The default is Now.
 	TransactionStart time.Time
-	// Snapshot may be nil. With one, the statement reads each topic as its transaction first did.
+	// Snapshot may be nil. If it is set, the statement reads each topic as of its transaction's first read.
 	Snapshot *snapshot.Snapshot
 
 	// Params are the values of $1, $2 and so on. ParamTypes are their types, as far as they are known.
@@ -60,6 +67,7 @@ type Options struct {
 	Catalog Catalog
 	Session Session
 
+	// Follow makes the query live: it goes on with new records after the history.
 	Follow      bool
 	Grace, Idle time.Duration // as for engine.Clock
 	// Corrections is for how long late rows correct the closed windows of a live query. With 0 they are dropped.
@@ -146,6 +154,7 @@ func newQuery(ctx context.Context, s syntax.Statement, o Options) (*Query, *bind
 	b.zone = o.Zone
 	b.raises = q.raises
 	b.live = q.options.Follow
+	// A statement may name many tables, but lists the topics and the definitions at most once.
 	b.topics = sync.OnceValues(func() ([]string, error) { return o.Source.Topics(ctx) })
 	b.tables = sync.OnceValues(func() ([]Table, error) {
 		topics, err := b.topics()
@@ -209,7 +218,8 @@ func (q *Query) prepare(ctx context.Context, b *binder, s syntax.Statement) erro
 	for _, scans := range cacheable {
 		q.openCached(ctx, scans)
 	}
-	// Opening readers takes requests, during which all queries that arrive together would decide to scan.
+	// Tell the cache of this scan before the readers are opened. That takes requests to brokers, during which all
+	// queries that arrive together would each decide to scan.
 	if q.arbitraryRows(s) == 0 {
 		q.noteScans(cacheable)
 	}
@@ -232,7 +242,8 @@ func (q *Query) prepare(ctx context.Context, b *binder, s syntax.Statement) erro
 	}
 	q.tailRows = q.rowsFromTail(s)
 	q.params = q.replaceableParams(s, b.params.bound)
-	if q.tailRows == 0 { // only now is that certain of a query for arbitrary rows
+	// A query with a small LIMIT was not noted above. Only now is it known whether it scans the whole table.
+	if q.tailRows == 0 {
 		q.noteScans(cacheable)
 	}
 	return nil
@@ -257,12 +268,13 @@ func (q *Query) openReaders(ctx context.Context) error {
 	return nil
 }
 
-// bind runs the passes up to the one for live queries.
+// bind runs the passes that need no readers: binding, push-down and, for a live query, follow.
 func (q *Query) bind(b *binder, s syntax.Statement) []output {
 	p := b.withCatalogText(b.query(s.Query, nil))
 	q.source = b.source // with the plain views
 	q.statement.End = b.end
 	q.references = b.references
+	// For a statement that writes, check its options and columns, and find the target topic.
 	if s.Kind != syntax.SelectStatement && b.err == nil {
 		q.Target = s.Name.Text
 		q.Settings = b.settings(s.Options, q.options.Grace, q.options.Idle)
@@ -280,6 +292,7 @@ func (q *Query) bind(b *binder, s syntax.Statement) []output {
 		return nil
 	}
 
+	// Mark a LIMIT that ends the query; see limit.follow and arbitraryRows.
 	last := p.node
 	if projection, ok := last.(*project); ok {
 		last = projection.input
@@ -287,6 +300,8 @@ func (q *Query) bind(b *binder, s syntax.Statement) []output {
 	if l, ok := last.(*limit); ok {
 		l.last = true
 	}
+
+	// These rewrites work on the plan as it was bound, so they precede push, which moves conditions and reorders joins.
 	b.breakTiesOfCopies(&p.node)
 	b.followClock(&p.node)
 	if q.raises && b.err == nil {
@@ -333,7 +348,7 @@ func (q *Query) finish(b *binder, s syntax.Statement, outputs []output) {
 			}
 		})
 	}
-	// A column may be selected twice, but has only one place in a layout.
+	// A layout has each column only once, but SELECT a, a needs it twice. So the result gets columns of its own.
 	result := &project{base: b.base(b.whole), input: q.root, exprs: exprs}
 	for range exprs {
 		result.columns = append(result.columns, result.newColumn())
@@ -390,8 +405,8 @@ func (q *Query) text(separator string, exprs []*expr) string {
 	return strings.Join(slices.Compact(parts), separator) // BETWEEN is two conditions
 }
 
-// state returns the clause of EXPLAIN for what a node holds. That is open if the query is live and the node's
-// state expires, and otherwise always.
+// state returns the clause of EXPLAIN for the state of a node. It uses the text open if the query is live and the state
+// expires, and otherwise the text always.
 func (q *Query) state(always, open string, expires bool) string {
 	switch {
 	case !q.options.Follow:

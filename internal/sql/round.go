@@ -10,13 +10,15 @@ import (
 	"ottla.dev/ottla/internal/engine"
 )
 
-// Rounds keep a row from vanishing from a view while it is updated. If the update changes a column by which rows
-// are repartitioned, its retraction and its replacement pass through different tasks, and reach the view's last
-// step in different commits. That step must know when to stop waiting for a replacement.
+// Rounds keep a row from briefly vanishing from a materialized view while it is updated. Say a view joins orders with
+// customers, and order 1 moves from customer 7 to customer 8. The retraction of the old row and its replacement pass
+// through different tasks, and reach the view's last step in different commits. If the retraction comes first, that
+// step cannot tell an update from a delete. It must wait, and must know when to stop waiting.
 //
-// So a task that sends a retraction without its replacement opens a round: it writes a notice to all partitions
-// before the retraction, and another at the end of its commit. The tasks after it pass the notices on in the same
-// way. When the last step has the end from every way, it has all results of that commit; see engine.Unique.
+// So a task that sends a retraction without its replacement opens a round: it writes a notice to all partitions before
+// the retraction, and an end notice at the end of its commit. The tasks after it pass the notices on in the same way.
+// Each notice has the number of ways, or paths through the tasks, over which it travels. When the last step has an end
+// from every way, it has all results of that commit; see engine.Unique.
 
 // maxWays limits the number of ways through the tasks of a plan, so that it cannot overflow. Beyond it, notices are
 // not passed on.
@@ -24,7 +26,7 @@ const maxWays = 1 << 48
 
 var errCorruptNotice = errors.New("corrupt notice in a repartition topic")
 
-// appendNotice appends an entry of a repartition record.
+// appendNotice encodes a notice as an entry of a repartition record, where it takes the place of a row.
 func appendNotice(dst []byte, notice engine.Round) []byte {
 	dst = append(dst, roundNotice)
 	dst = value.Append(dst, value.String(notice.ID))
@@ -32,7 +34,7 @@ func appendNotice(dst []byte, notice engine.Round) []byte {
 	return value.Append(dst, value.Int(int64(notice.Ways)))
 }
 
-// readNotice reads the entry after its first byte, and passes it to the step at the end of the task.
+// readNotice decodes a notice whose first byte has been read, and passes it to the last step of the task.
 func (r *exchangeReader) readNotice(data string) (rest string, err error) {
 	var id, ends, ways value.Value
 	for _, v := range []*value.Value{&id, &ends, &ways} {
@@ -74,7 +76,7 @@ func (w *roundWriter) broadcast(notice engine.Round) error {
 	return nil
 }
 
-// open opens the task's own round, which ends with the commit.
+// open starts a round for the task's current commit, unless that commit has a round already.
 func (w *roundWriter) open() error {
 	if w.own {
 		return nil
@@ -96,7 +98,8 @@ func (w *roundWriter) relay(notice engine.Round) error {
 	return w.forward(notice)
 }
 
-// forward opens a round at once, and keeps its ends until the rows of the commit have been written.
+// forward announces a round at once. It holds back the round's ends until the commit, so that they follow all rows that
+// the task writes for that round.
 func (w *roundWriter) forward(notice engine.Round) error {
 	i, announced := w.index[notice.ID]
 	if announced {
@@ -109,7 +112,7 @@ func (w *roundWriter) forward(notice engine.Round) error {
 	return w.broadcast(notice)
 }
 
-// end writes the ends of the commit.
+// end writes the ends that forward has held back. The task calls it when it commits.
 func (w *roundWriter) end() error {
 	ended := slices.DeleteFunc(w.notices, func(notice engine.Round) bool { return notice.Ends == 0 })
 	for _, notice := range ended {

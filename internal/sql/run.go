@@ -17,14 +17,19 @@ import (
 	"ottla.dev/ottla/internal/text/human"
 )
 
+// This file runs a query in the calling process; materialized views run as tasks instead (task.go). Run builds the
+// operators, and one goroutine then pushes each fetch through them, so they need no locks. For orders JOIN customers
+// over existing records, it reads the shorter topic to its end first, so that the join stores only that side. A live
+// query has no end, and reads all its topics together.
+
 // Status is the progress of a query.
 type Status struct {
 	Read, Total int64 // offsets of the history
 	Records     int64 // including those after the history
 	OnDisk      int64 // bytes of state
 	Late        int64
-	// Watermark is the lowest of the scans, or engine.Start. Holder is the partition that it waits
-	// for, such as orders-2, or "" if it follows the wall clock. Timed is false if there is none.
+	// Watermark is the lowest watermark of the scans, or engine.Start. Holder is the partition that it waits for, such
+	// as orders-2, or "" if it follows the wall clock. Timed is false if there is no watermark.
 	Timed     bool
 	Watermark int64
 	Holder    string
@@ -47,7 +52,7 @@ const (
 	defaultBatch     = 1024
 )
 
-// run is the state of a running query.
+// run is the state of a running query. It is also the sink of the plan's last operator.
 type run struct {
 	Options
 	ctx       context.Context
@@ -78,6 +83,7 @@ type run struct {
 // returns the error of ctx if that ends the query.
 func (q *Query) Run(ctx context.Context, out Output) (err error) {
 	defer panics.Recover(&err)
+	// A query for any few rows of a table first tries the last records of the topic; see scan_tail.go.
 	if q.tailRows > 0 {
 		if rows := q.resultOfTail(ctx); rows != nil {
 			return cmp.Or(out.Write(rows), out.Flush())
@@ -104,7 +110,8 @@ func (q *Query) Run(ctx context.Context, out Output) (err error) {
 	if err == nil || r.Follow && ctx.Err() != nil { // cancellation is the normal end of a live query
 		r.ended = true
 		r.report(time.Now())
-		if r.Follow { // a failure that has not lasted yet has still left its NULL in the result
+		// An error that was too recent to end the query has still left a NULL in the result, so report it now.
+		if r.Follow {
 			return cmp.Or(r.firstGap(), r.problems.failing.failure(), err)
 		}
 	}
@@ -115,6 +122,8 @@ func (q *Query) newRun(ctx context.Context, out Output) *run {
 	r := &run{Options: q.options, ctx: ctx, query: q, out: out, warned: map[string]bool{}, fetched: q.options.Now}
 	r.problems = &problems{source: q.source, strict: r.Strict, byKey: map[problemKey]*problem{}}
 	r.problems.raises = r.Strict || !r.NullOnError
+	// If rows can be retracted, a later record may replace a row with an error, so errors are counted instead of ending
+	// the query.
 	if q.raises && q.Retracts && !r.Strict {
 		r.problems.failing = new(failingRows)
 	}
@@ -162,7 +171,8 @@ func (r *run) Advance(watermark int64) error {
 // failure returns the error that ends the query, if any. Rows that were computed since may be wrong.
 func (r *run) failure() error { return cmp.Or(r.problems.failure(), r.ctx.Err()) }
 
-// interruptible returns out with a check before each batch, for operators that multiply their input.
+// interruptible returns out with a check for cancellation before each batch. It is for operators that multiply their
+// input, where one fetch can take very long.
 func (r *run) interruptible(out sink) sink { return checkedSink{out, r} }
 
 type checkedSink struct {
@@ -205,9 +215,8 @@ func (r *run) status() Status {
 	return s
 }
 
-// readAll reads the inputs of a live query together. Otherwise it reads one after the other, the
-// shortest first, so that a join stores only its smaller side. Of equal ones, such as two scans of a topic, the one
-// that is aggregated more often is likely to leave fewer rows.
+// readAll reads all inputs. A live query reads them together. Any other query reads them in turn, the shortest first,
+// so that a join stores only its smaller side.
 func (r *run) readAll() error {
 	for _, out := range r.singles {
 		err := out.Push([]Change{{Value: value.Row{}}})
@@ -221,6 +230,8 @@ func (r *run) readAll() error {
 	if r.Follow {
 		return r.read(r.inputs)
 	}
+	// Of two inputs with equal lengths, such as two scans of a topic, the input below more aggregates is likely to
+	// leave fewer rows.
 	shorterFirst := func(a, b *input) int {
 		return cmp.Or(cmp.Compare(a.remaining, b.remaining), cmp.Compare(b.aggregated, a.aggregated))
 	}
@@ -256,7 +267,7 @@ func (r *run) read(inputs []*input) error {
 		select {
 		case f := <-fetches:
 			err = r.process(f)
-		case <-ticker.C:
+		case <-ticker.C: // report progress even while no fetch arrives
 		case <-r.ctx.Done():
 		}
 		if err == nil {
@@ -290,6 +301,7 @@ func (r *run) process(f polled) error {
 	r.fetched = f.Time
 	err := f.from.process(f.Fetch)
 	r.accountFor(f.Fetch)
+	// The operators need no more rows from this input, as after a LIMIT. Other inputs may still be needed.
 	if errors.Is(err, engine.ErrSatisfied) {
 		f.from.finished = true
 		err = nil
@@ -302,7 +314,8 @@ func (r *run) process(f polled) error {
 	return err
 }
 
-// warning is a problem so far. Its subject stays the same when its counts grow.
+// warning describes a problem as counted so far. Its subject identifies it, and stays the same when the counts in its
+// text grow.
 type warning struct{ subject, text string }
 
 func (r *run) warnings() (all []warning) {

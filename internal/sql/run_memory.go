@@ -6,15 +6,17 @@ import (
 	"ottla.dev/ottla/internal/engine/store"
 )
 
-// This file takes the memory of a running query from Options.Pool. A query starts once the pool has what its input
-// suggests. State beyond that gets more if the pool has some, up to Options.Memory, and otherwise goes to disk.
+// This file reserves the memory of a running query from the server's Pool. If every query reserved its whole limit, a
+// lookup of one record would wait like a sort of millions, and few queries could run at once. So a query starts with an
+// estimate from the number of records that it will read. If its state outgrows that, the reservation doubles while the
+// pool has free memory, up to Options.Memory. Beyond that, the state spills to disk.
 
 const (
 	// guessedRecord is the memory that a record is expected to take, as a row of state or in a fetch.
 	guessedRecord = 1 << 10
 	// recordOverhead is about the size of a kgo.Record.
 	recordOverhead = 256
-	// fetchesInUse are the one that is processed, the one that is polled meanwhile, and the rows that are made of the first.
+	// fetchesInUse counts the fetch that is being processed, its decoded rows, and the fetch that is polled meanwhile.
 	fetchesInUse = 3
 	// largestFetch is about the most that the records of one poll take.
 	largestFetch = 8 << 20
@@ -22,25 +24,25 @@ const (
 	leastState = 64 << 10
 )
 
-// runMemory is what a run has from the pool.
+// runMemory is a run's reservation in the pool, split between operator state and fetched records.
 type runMemory struct {
 	pool    *Pool // nil if there is none
 	budget  *store.Budget
 	most    int64 // for state
 	state   int64
 	fetches int64
-	// reserved is what the pool has given for state and fetches; see withGarbage.
+	// reserved is the number of bytes taken from the pool, which exceeds state + fetches; see withGarbage.
 	reserved int64
 }
 
-// withGarbage returns what to reserve for live memory. Go's heap grows to twice that between two collections. The first
-// bytes count once, so that the queries that need no more never wait.
+// withGarbage returns the bytes to reserve for an amount of live memory. Go's heap grows to twice the live memory
+// between two collections. The first smallShare bytes count only once, so that a query that needs no more never waits.
 func withGarbage(live int64) int64 { return live + max(0, live-smallShare) }
 
 // withoutGarbage is the inverse of withGarbage.
 func withoutGarbage(reserved int64) int64 { return reserved - max(0, reserved-smallShare)/2 }
 
-// acquireMemory waits until the run may start. Its operators must exist.
+// acquireMemory waits until the run may start. The operators must have been built, because that creates r.inputs.
 func (r *run) acquireMemory() error {
 	if r.Pool == nil {
 		return nil
@@ -64,6 +66,8 @@ func (r *run) acquireMemory() error {
 	if err != nil {
 		return err
 	}
+	// The pool may have granted less than was requested. The estimate for fetches must then not take more than half at
+	// the state's expense.
 	live := withoutGarbage(reserved)
 	m.reserved = reserved
 	m.state = min(state, max(live-fetches, live/2))
@@ -86,7 +90,8 @@ func (m *runMemory) raise() bool {
 	return true
 }
 
-// accountFor corrects the guess by a fetch that has been processed.
+// accountFor corrects the estimate with the actual size of a processed fetch. That memory is already in use, so it does
+// not wait.
 func (r *run) accountFor(f Fetch) {
 	m := &r.memory
 	if m.pool == nil {

@@ -11,17 +11,21 @@ import (
 	"ottla.dev/ottla/internal/text/human"
 )
 
-// scan reads a topic.
+// scan is the plan node that reads a topic. A topic has no schema, so the node gains a column whenever the binder meets
+// the name of a field, or of a pseudo-column such as _offset.
+//
+// Conditions on pseudo-columns reduce what is fetched: WHERE _partition = 2 AND _offset >= 1000 reads one partition
+// from that offset. The reader may still return other records, so the conditions also stay in a filter above the scan.
 type scan struct {
 	base
 	topic   string
-	columns map[string]*column // those named so far, so that a name always gives the same column
+	columns map[string]*column // the columns named so far, so that a name always gives the same column
 
-	// What push has learned from the conditions, to fetch less.
+	// The bounds that push has derived from the conditions, to fetch less.
 	partitionConds          []*expr
 	firstOffset, lastOffset int64
 	since                   int64 // the lowest timestamp; -1 for no bound
-	time                    *expr // the watermark follows it; nil if nothing waits for one
+	time                    *expr // the event time that the watermark follows; nil if no step waits for a watermark
 	layout                  []*column
 	upserts                 bool // tombstones delete rows
 	// decodes means that keys, envelopes and logical types are decoded. Stored plans of version 1 lack it.
@@ -30,14 +34,14 @@ type scan struct {
 	// nestedKinds means that the query reads and writes the kinds of the values in objects and in *.
 	nestedKinds bool
 	table       *rowFormat   // of a declared table with a key; otherwise nil
-	whole       bool         // see Request.Whole
+	whole       bool         // the topic must still have all rows of its table; see Request.Whole
 	view        bool         // the topic is that of a materialized view
 	showsText   bool         // see Options.ShowText
 	keyed       *keyed       // nil unless an index can find the rows
 	cacheable   *cachedTable // nil unless a TableCache can hold the rows
 	reader      Reader
 
-	emptied      *Start          // see Table.Start
+	emptied      *Start          // set if the table has been truncated; see Start
 	startOffsets map[int32]int64 // see storeStart
 }
 
@@ -66,6 +70,7 @@ func (s *scan) pseudoColumn(name string) *column {
 	return s.column(name, column{pseudo: name, typ: pseudoType(name)})
 }
 
+// field returns the column for a path such as a.b, or for the whole record if the path is empty.
 func (s *scan) field(path []syntax.Name) *column {
 	var key []byte
 	for _, name := range path {
@@ -91,8 +96,7 @@ func (c *column) name() string {
 	return strings.Join(parts, ".")
 }
 
-// push narrows what is fetched. The conditions are still tested. An upper bound of time cannot end
-// the scan, because records are not in the order of their timestamps.
+// push narrows the partitions, offsets and timestamps that are fetched.
 func (s *scan) push(conds []*expr) node {
 	for _, e := range conds {
 		if len(withColumns(nil, e)) == 1 && e.only(func(c *column) bool { return c.pseudo == "_partition" }) {
@@ -114,6 +118,8 @@ func (s *scan) push(conds []*expr) node {
 				s.lastOffset = min(s.lastOffset, last)
 			}
 		}
+		// Only a lower bound of time helps. An upper bound cannot end the scan, because records are not in the order of
+		// their timestamps.
 		if op, v, ok := e.comparedWith(s.columns["_timestamp"]); ok && op[0] != '<' && !v.IsNumber() {
 			if t, ok := value.Cast(v, value.Timestamp); ok {
 				s.since = max(s.since, t.N)
@@ -125,7 +131,8 @@ func (s *scan) push(conds []*expr) node {
 
 func (*scan) follow(*binder) bool { return false }
 
-// bound lets the first expression that claims the scan become its time. The watermark follows only that one.
+// bound makes the first expression that claims the scan its event time. A scan has only one watermark, so a claim for
+// any other expression fails.
 func (s *scan) bound(e *expr, claim bool) (int64, bool) {
 	if claim && s.time == nil {
 		s.time = e
@@ -150,7 +157,7 @@ func (s *scan) prune(needed []*column) []*column {
 	return s.layout
 }
 
-// readAll removes what push has narrowed, because a runner reads whole topics.
+// readAll removes the bounds that push has derived, because a runner reads whole topics.
 func (s *scan) readAll() {
 	s.partitionConds = nil
 	s.firstOffset = 0

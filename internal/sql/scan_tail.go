@@ -8,17 +8,19 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
-// The first records of a table say nothing about its rows, because later ones may replace or delete them. But the rows
-// that the last records of a partition leave are current. So a query for a few arbitrary rows tries those first.
+// SELECT * FROM orders LIMIT 10 should not have to read a whole table. But it cannot stop after the first ten records,
+// because later records may replace or delete these rows. The last records of a partition have no such successors, so
+// the rows that they leave are current. The query therefore runs on the tail of the topic first, and scans everything
+// only if that gives too few rows.
 //
-// That holds only for a table with one partition. With more, a key may have a newer version anywhere in another one,
-// since nothing makes producers send a key to the same partition each time.
+// That holds only for a table with one partition. Otherwise a key may have a newer version anywhere in another
+// partition, since nothing forces producers to send a key to the same partition each time.
 
 const (
 	tailOffsets = 2000
 	// maxTailRows leaves room in the tail for deletions, and for several versions of a row.
 	maxTailRows = tailOffsets / 2
-	// minTailedOffsets keeps the cost of a vain attempt at a fifth of the scan that follows it.
+	// minTailedOffsets limits the cost of a failed attempt to a fifth of the scan that follows it.
 	minTailedOffsets = 5 * tailOffsets
 )
 
@@ -43,7 +45,9 @@ func (q *Query) arbitraryRows(s syntax.Statement) int64 {
 	if q.options.Follow || s.Kind != syntax.SelectStatement || s.Query.Offset != nil || len(q.scans) != 1 {
 		return 0
 	}
-	if q.options.Snapshot != nil { // later statements compare their records with those of a whole scan
+	// Later statements of the transaction compare their records with the records that this statement has read, so it
+	// must read them all.
+	if q.options.Snapshot != nil {
 		return 0
 	}
 	l, isLimit := belowRowSteps(q.root).(*limit)
@@ -81,6 +85,7 @@ func (q *Query) resultOfTail(ctx context.Context) []Change {
 	defer func(whole Reader) { s.reader = whole }(s.reader)
 	s.reader = tail
 
+	// The topic may have gained a partition since the query was planned.
 	_, partitions, _ := tail.Extent()
 	needsFullScan := partitions != 1
 	attempt := *q

@@ -9,6 +9,10 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
+// This file resolves the names of columns. A scope lists the tables of a FROM with their columns. A plain topic
+// declares no columns, so any name may be one of its fields: SELECT total FROM orders always binds, and adds the field
+// total to the scan. For the same reason, total is ambiguous in a join of two topics, and must be written as o.total.
+
 // output is a column of a table or a query.
 type output struct {
 	name string
@@ -22,22 +26,22 @@ type relation struct {
 	outputs []output
 	scan    *scan    // nil unless it has pseudo-columns
 	hidden  []output // the columns of a system catalog that * leaves out
-	scalar  bool     // it is a function with one column, which its name means too
+	scalar  bool     // it is a function with one column, to which the relation's name also refers
 	// unlisted is the record of a topic whose outputs come from a sample. Other names are its fields.
 	unlisted *column
 	// marker is set if an outer join can leave the relation out. It returns a column that is NULL exactly then.
 	marker func() *expr
 
-	// A join with USING is a relation without a name, which has the columns that a query sees without qualification.
-	// The relations in it are covered: their columns need their names.
+	// A join with USING adds an unnamed relation, marked joined, with the columns that unqualified names can refer to.
+	// The tables in that join are marked covered: their own columns are visible only as table.column.
 	joined, covered bool
 }
 
 // scope is what the names in a clause can refer to.
 type scope []relation
 
-// named returns the items that a name means: those that it matches as written or else, unless it is
-// quoted, ignoring case.
+// named returns the items that a name refers to. Exact matches win. If there are none and the name is not quoted, case
+// is ignored.
 func named[T any](all []T, name syntax.Name, nameOf func(T) string) (found []T) {
 	for _, exact := range []bool{true, false} {
 		for _, item := range all {
@@ -52,6 +56,7 @@ func named[T any](all []T, name syntax.Name, nameOf func(T) string) (found []T) 
 	return found
 }
 
+// table returns copies of the relations with a name, as the scope for a qualified column.
 func (s scope) table(name syntax.Name) scope {
 	found := named(s, name, func(r relation) string { return r.name })
 	for i := range found {
@@ -60,7 +65,8 @@ func (s scope) table(name syntax.Name) scope {
 	return found
 }
 
-// aliasOf returns the alias of a topic in a join of topics, where its name cannot be a field, or "".
+// aliasOf returns the alias of the topic with a name, for an error message, or "". It applies only to a join of topics,
+// because with a single topic the name may be a field.
 func (s scope) aliasOf(name syntax.Name) string {
 	scans := slices.DeleteFunc(slices.Clone(s), func(r relation) bool { return r.scan == nil })
 	found := named(scans, name, func(r relation) string { return r.scan.topic })
@@ -70,7 +76,7 @@ func (s scope) aliasOf(name syntax.Name) string {
 	return found[0].name
 }
 
-// qualified lists a name with each table.
+// qualified returns the choices for an ambiguous name, such as "a.id or b.id".
 func (s scope) qualified(name syntax.Name) string {
 	var all []string
 	for _, r := range s {
@@ -81,7 +87,8 @@ func (s scope) qualified(name syntax.Name) string {
 	return strings.Join(all, " or ")
 }
 
-// markOptional notes that an outer join can leave out the relations. The marker of an earlier join becomes NULL too.
+// markOptional notes that an outer join can pad the relations with NULL. A relation keeps the marker of an earlier
+// join, because this join pads that column too.
 func (s scope) markOptional(marker func() *expr) {
 	for i := range s {
 		if s[i].marker == nil {
@@ -108,6 +115,7 @@ func PseudoColumns() []string {
 func (b *binder) resolve(s scope, name syntax.Name, at syntax.Span) *expr {
 	var found []*expr
 	for _, o := range named(s.outputs(), name, func(o output) string { return o.name }) {
+		// A column that a subquery selects twice is not ambiguous.
 		if len(found) == 0 || found[0].col != o.col {
 			found = append(found, ref(o.col, at))
 		}
@@ -162,7 +170,8 @@ func (b *binder) resolve(s scope, name syntax.Name, at syntax.Span) *expr {
 		name.Text, strings.Join(slices.Compact(names), ", "))
 }
 
-// member returns a member of an object. That of a field is a column of the scan.
+// member returns a member of an object. A member of a topic's field becomes a column of the scan, which extracts it
+// while decoding.
 func (b *binder) member(object *expr, name syntax.Name, at syntax.Span) *expr {
 	if c := object.col; c != nil && c.isField() {
 		b.limitColumns(c.scan.span, len(c.scan.columns))

@@ -14,13 +14,17 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
+// This file reads the options of a persistent query, as in CREATE MATERIALIZED VIEW v WITH (partitions = 4, grace = '5
+// seconds') AS …. An unknown option is an error, so a misspelling cannot silently leave the default. An interval other
+// than 0 needs a unit, because 5000 could be meant as milliseconds, and would be read as seconds.
+
 // Settings are the options of a persistent query, in the form in which the catalog stores them.
 type Settings struct {
 	Partitions        int32 `json:"partitions"`
 	ReplicationFactor int16 `json:"replication_factor,omitempty"` // 0 for the broker's default
-	Grace             int64 `json:"grace_ms"`
-	Idle              int64 `json:"idle_ms"`
-	Retention         int64 `json:"retention_ms,omitempty"` // of an append-only view; 0 for no limit
+	Grace             int64 `json:"grace_ms"`                     // how far the watermark stays behind the newest event time
+	Idle              int64 `json:"idle_ms"`                      // after how long a silent partition stops holding the watermark back
+	Retention         int64 `json:"retention_ms,omitempty"`       // of an append-only view; 0 for no limit
 
 	// corrections is for how long late rows correct closed windows: 0 for final results, and negative if the
 	// option is not set. The steps of the plan store it.
@@ -47,6 +51,7 @@ func (b *binder) options(given []syntax.Option, known map[string]func(syntax.Nam
 	}
 }
 
+// settings parses the options of a statement. grace and idle are the session's defaults.
 func (b *binder) settings(given []syntax.Option, grace, idle time.Duration) Settings {
 	s := Settings{Grace: grace.Milliseconds(), Idle: idle.Milliseconds(), corrections: -1}
 	count := func(v syntax.Name, most int) int {
@@ -102,8 +107,8 @@ func isNullOnErrorOption(o syntax.Option) bool {
 	return strings.EqualFold(o.Name.Text, nullOnErrorOption)
 }
 
-// isNullOnError returns the option of a view, or else the session's setting. Binding depends on it, and comes before
-// the options are checked.
+// isNullOnError returns the option null_on_error of a view, or else the session's setting. It ignores an invalid value,
+// which settings reports later: binding depends on the option, and runs first.
 func isNullOnError(s syntax.Statement, ofSession bool) bool {
 	i := slices.IndexFunc(s.Options, isNullOnErrorOption)
 	if i < 0 {
@@ -113,8 +118,8 @@ func isNullOnError(s syntax.Statement, ofSession bool) bool {
 	return on.IsTrue()
 }
 
-// ExplicitStatement returns the text of a view's statement, with the option null_on_error if its stored plan has that
-// only from the session, or from an earlier release.
+// ExplicitStatement returns a view's statement in a form that creates the same view in any session. It adds the option
+// null_on_error if the stored plan got that behavior from the session, or from an earlier release.
 func ExplicitStatement(s syntax.Statement, plan json.RawMessage) string {
 	isLenient := s.Kind == syntax.CreateView && !Raises(plan)
 	if !isLenient || slices.ContainsFunc(s.Options, isNullOnErrorOption) {

@@ -7,8 +7,10 @@ import (
 	"ottla.dev/ottla/internal/data/value"
 )
 
-// Within a query, a value of jsonb keeps the text that it was read from, and each operation ignores a member that is
-// shadowed by a later one with the same name. A result must not have such members: another parser may take the first.
+// In {"a":2,"a":3}, the first member is shadowed: as jsonb, the value is {"a":3}. Within a query, a jsonb value keeps
+// the text that it was read from, and each operation ignores shadowed members. But a client's JSON parser may take the
+// first member instead of the last. So this file removes shadowed members where rows leave a query, for a client or for
+// a topic. The type json keeps them, as in PostgreSQL.
 
 // jsonbColumns has the indexes of the columns of a result that are jsonb or jsonb[].
 type jsonbColumns []int

@@ -9,7 +9,13 @@ import (
 	"ottla.dev/ottla/internal/text/human"
 )
 
-// sort is ORDER BY, or a ranking function. It keeps the rows with a rank in (offset, limit].
+// sort is the plan node of ORDER BY and of ranking functions. It keeps the rows whose rank is in (offset, limit], so
+// ORDER BY total DESC LIMIT 3 and row_number() OVER (PARTITION BY k ORDER BY total DESC) <= 3 are both a top 3, the
+// second for each k.
+//
+// A query over history emits the rows when its input ends. A live input never ends, so follow chooses between two other
+// ways. If the rows are partitioned or first ordered by a window's bound, each window is emitted when it closes.
+// Otherwise the node maintains a top-N, and retracts a row that a better row displaces.
 type sort struct {
 	base
 	choice
@@ -30,7 +36,7 @@ type sort struct {
 	from     []*column
 }
 
-// push turns an upper bound of the rank into the limit.
+// push turns a condition such as rank <= 3 into the node's limit.
 func (s *sort) push(conds []*expr) node {
 	s.input = s.input.push(nil) // a condition below the sort would change the ranks
 	_, conds = split(conds, func(e *expr) (absorbed bool) {
@@ -93,6 +99,7 @@ func (s *sort) describe(q *Query) (string, []node) {
 	}
 	if s.limit != engine.End {
 		text = fmt.Sprintf("Top %d", s.limit)
+		// With retractions, all rows must be kept, because any of them may move up into the top.
 		if !s.retracts && (s.ranking != engine.DenseRank || s.updating) {
 			held = human.Count(s.limit, "row", "rows")
 			if len(s.partition) > 0 {

@@ -10,6 +10,12 @@ import (
 	"ottla.dev/ottla/internal/sql/snapshot"
 )
 
+// This file has the interfaces through which a query reads topics. Package sql/kafka implements them for a cluster, and
+// tests implement them in memory.
+//
+// The history of a topic is the records that exist when the query starts. A Source fixes its end once for each topic,
+// so that both sides of orders a JOIN orders b see the same records, even while producers append.
+
 // Source is the cluster, as one query sees it.
 type Source interface {
 	Topics(ctx context.Context) ([]string, error)
@@ -18,7 +24,8 @@ type Source interface {
 	Open(ctx context.Context, r Request) (Reader, error)
 }
 
-// Request selects the records of a topic. A reader may also return others.
+// Request selects the records of a topic. A reader may also return other records, because the plan tests its conditions
+// again.
 type Request struct {
 	Topic                   string
 	Partition               func(int32) bool
@@ -29,19 +36,21 @@ type Request struct {
 	Whole                   bool  // the result needs all rows of the table whose change events the topic has
 	// Start may be nil. Unlike the other bounds it is exact: a reader returns no record before it.
 	Start *Start
-	// Latest means that the result needs the last record of each key. The history then grows while
-	// it is read, if compaction may have replaced its records with newer ones.
+	// Latest means that the result needs the last record of each key. Compaction may remove a record of the history
+	// during the read, in favor of a newer record beyond its end, and the key would be missed. If that may have
+	// happened, the reader extends the history.
 	Latest bool
 	// Lookup is set if the result needs only the records of some keys.
 	Lookup *Lookup
 	// Snapshot, which may be nil, fixes the history for all statements of a transaction. It is ignored with Follow.
 	Snapshot *snapshot.Snapshot
-	// After, which may be nil, selects only the records that follow those of an earlier MarkReader. Open checks that the
-	// user may read the topic even if there are none.
+	// After, which may be nil, selects only the records after the mark of an earlier reader. Open checks that the user
+	// may read the topic even if there are no such records.
 	After *Mark
 }
 
-// A Mark is the extent of the history that a reader has returned.
+// A Mark records up to where a reader has read a topic, so that the table cache can continue from there. The topic ID,
+// log start offsets and leader epochs reveal whether the topic has been replaced or truncated since.
 type Mark struct {
 	TopicID    [16]byte
 	Partitions map[int32]PartitionMark
@@ -56,7 +65,7 @@ type PartitionMark struct {
 // ErrMarkLost is returned by Open or Poll if a topic has lost records before Request.After, or after it.
 var ErrMarkLost = errors.New("the topic no longer continues from the mark")
 
-// A MarkReader is a Reader that a later one can continue.
+// A MarkReader is a Reader whose end position can be passed to a later Request.After.
 type MarkReader interface {
 	Reader
 	// Mark may be called once the history has been read.

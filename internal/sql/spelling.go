@@ -9,9 +9,14 @@ import (
 	"ottla.dev/ottla/internal/data/value"
 )
 
-// A value of the type json is its text, so a record has it as it is written. That leaves two things for KindsHeader:
-// the spaces around the value, and whether null is a value. Its entry then has an outline of the value, or of each
-// element of a json[]: the text with a star in place of the JSON, or nothing for NULL.
+// In PostgreSQL, a value of the type json keeps its exact text, which this package calls its spelling: '{"a":
+// 1.0}'::json keeps its spaces and its zero. This file preserves that when a view or an INSERT writes such a column,
+// and another query reads it.
+//
+// The text is embedded in the record's JSON as it is. That loses two things: the spaces around the value, and whether
+// null is JSON's null or SQL's NULL. Where they matter, KindsHeader has an outline of the value: its text with a star
+// in place of the JSON, or nothing for NULL. So ' 1 ' is written as 1, with the entry "json: * ". A json[] has an
+// outline for each element.
 
 const (
 	outlinePrefix    = "json:"
@@ -30,12 +35,13 @@ func spelledType(name string) value.Type {
 	return value.Type{}
 }
 
-// canBeSpelled reports whether a column is json or json[], and outside the key. Equal keys must be identical.
+// canBeSpelled reports whether a column keeps its spelling. It must be json or json[], and not in the primary key,
+// because equal keys must be identical.
 func canBeSpelled(c TableColumn, primaryKey []string) bool {
 	return spelledType(c.Type).Known() && !slices.Contains(primaryKey, c.Name)
 }
 
-// hasSpelledColumns reports whether the query writes a column of json, or reads one.
+// hasSpelledColumns reports whether the query writes or reads a column of json.
 func (q *Query) hasSpelledColumns() bool {
 	writes := func(c Column) bool { return spelledType(c.Type.String()).Known() }
 	return slices.ContainsFunc(q.Columns, writes) || slices.ContainsFunc(q.scans, (*scan).readsSpelling)
@@ -83,8 +89,8 @@ func (e *Encoder) addSpelled(r *Encoded, column int, v value.Value) {
 	}
 }
 
-// restoreSpelling gives the fields of json in a row the text that they have in a plain record. It leaves a field that
-// is not simply the member's value, as after a conversion or a fault.
+// restoreSpelling gives the json fields of a row the exact text that they have in a plain JSON record. It skips a field
+// whose decoded value differs from the member, as after a conversion or a fault.
 func (d *decoder) restoreSpelling(r *kgo.Record, row value.Row) {
 	for it := value.Fields(view(r.Value), false); it.Next(); {
 		name := it.Name()

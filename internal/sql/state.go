@@ -15,6 +15,10 @@ import (
 	"ottla.dev/ottla/internal/sys/panics"
 )
 
+// This file maps errors to SQLSTATE, the five-character codes on which PostgreSQL's clients act. The planner's own
+// errors carry a code. Errors from Kafka, the network or the disk do not, so StateOf chooses the closest: a denied ACL
+// becomes insufficient_privilege, and an unknown topic undefined_table.
+
 // StateOf returns the SQLSTATE of any error of a statement.
 func StateOf(err error) sqlstate.Code {
 	if code := sqlstate.Of(err); code != "" {

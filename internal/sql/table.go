@@ -9,14 +9,19 @@ import (
 	"ottla.dev/ottla/internal/data/value"
 )
 
-// Table describes a materialized view or a declared table. It is stored in the catalog as JSON.
+// Table is the definition of a view or a declared table, which the catalog stores as JSON. CREATE TABLE orders (id int
+// PRIMARY KEY, total numeric) holds no data itself: it declares how the records of a topic are read as rows, here with
+// two typed columns, and only the last record of each id.
+//
+// Clients of several releases share the catalog, and a client that ignored a part of a definition would return wrong
+// rows. So the JSON methods make such a client reject the table; see guardType and Unsupported.
 type Table struct {
 	Name    string        `json:"-"`
 	Topic   string        `json:"topic"`
 	Columns []TableColumn `json:"columns"`
 	// View is set for a materialized view.
 	View bool `json:"-"`
-	// ID tells the table from earlier ones with its name. It is empty if the catalog is not known.
+	// ID distinguishes the table from earlier tables with the same name. It is empty if the catalog is not known.
 	ID string `json:"-"`
 	// Keyed means that the topic belongs to a view whose rows change: a row is the last record of a key.
 	Keyed bool `json:"keyed,omitempty"`
@@ -25,10 +30,10 @@ type Table struct {
 
 	// Format is FormatDebezium, or "" if each record is a row.
 	Format string `json:"format,omitempty"`
-	// OnlyEvents means that the topic has change events, so that a record that is none is broken.
+	// OnlyEvents means that the topic has change events, so that any other record counts as broken.
 	OnlyEvents bool `json:"only_events,omitempty"`
-	// InferredColumns and InferredKey mean that each query takes these from the newest record. The stored ones
-	// apply while the topic has none.
+	// InferredColumns and InferredKey mean that each query takes the columns, or the key, from the newest record. The
+	// stored columns and key apply while the topic is empty.
 	InferredColumns bool `json:"inferred_columns,omitempty"`
 	InferredKey     bool `json:"inferred_key,omitempty"`
 	// Placeholder is the connector's unavailable.value.placeholder, if that is not the default.
@@ -75,8 +80,8 @@ type TableColumn struct {
 	widened bool // it was declared as a smaller integer than its Type; see RecallIntegers
 }
 
-// guardType is the type of a column that is only stored. Earlier releases ignore the fields of a definition that
-// they do not know, and would read change events as rows. But they reject a table with an unknown type.
+// guardType is the type of a dummy column that exists only in the stored JSON. Earlier releases ignore the fields of a
+// definition that they do not know, and would read change events as rows. But they reject a table with an unknown type.
 const guardType = "change table"
 
 // storedTable is a Table without its methods.
@@ -90,7 +95,8 @@ func (t Table) MarshalJSON() ([]byte, error) {
 	return json.Marshal(storedTable(t))
 }
 
-// UnmarshalJSON reads a stored definition. One of a newer release can be listed and dropped, but not read.
+// UnmarshalJSON reads a stored definition. A definition with parts from a newer release is no error here, so that the
+// table can be listed and dropped. checkSupported keeps queries from reading it.
 func (t *Table) UnmarshalJSON(data []byte) error {
 	if err := json.Unmarshal(data, (*storedTable)(t)); err != nil {
 		return err
@@ -134,7 +140,7 @@ func (t Table) isPseudo(c TableColumn) bool {
 	return !t.InferredColumns && slices.Contains(PseudoColumns(), c.Name)
 }
 
-// rowFormat returns what the decoder of a declared table needs.
+// rowFormat returns the part of the definition that the decoder of a declared table needs.
 func (t Table) rowFormat() *rowFormat {
 	return &rowFormat{
 		Columns:     slices.DeleteFunc(slices.Clone(t.Columns), t.isPseudo),

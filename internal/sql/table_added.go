@@ -12,13 +12,18 @@ import (
 	"ottla.dev/ottla/internal/data/decode"
 )
 
-// The rows that are older than a column have the default with which it was added. The newest schema shows only today's
-// default, so before such a row counts as a gap, the topic is searched for the first schema with the column.
+// After ALTER TABLE t ADD COLUMN x int DEFAULT 5, the source database shows 5 in the existing rows, but writes no
+// change events for them. Their last records lack x, and NULL would be wrong, so the value is a gap: an unknown value
+// that fails the queries that read it (table_gap.go).
+//
+// But if x was added without a default and got one later, the old rows really are NULL. The newest schema looks the
+// same in both cases. So before such a row counts as a gap, this file searches the topic for the first schema that has
+// the column.
 
-// columnArrival is what the records of one partition show of a column.
+// columnArrival describes where a column first appears in the records of one partition.
 type columnArrival struct {
 	lacked  *shape // the last record without the column
-	arrived *shape // the first one with it after that
+	arrived *shape // the first record with the column after that
 }
 
 // fieldOf returns the field of a row's schema that a column reads, or nil.
@@ -54,12 +59,14 @@ func wasAddedAsNull(ctx context.Context, topic string, c TableColumn, o Options)
 	if first == nil {
 		return false, nil
 	}
-	// A later record without the column means that the first one has another, which was dropped.
+	// A later record without the column means that the column in first was dropped, and that today's column was added
+	// afterwards.
 	lacksItLater := func(a columnArrival) bool { return a.lacked != nil && a.lacked.compareTime(*first) > 0 }
 	return !fills(first.fieldOf(c)) && !slices.ContainsFunc(arrivals, lacksItLater), nil
 }
 
-// readArrivals returns nothing if each partition starts with the column, and then reads no further.
+// readArrivals reads the whole topic, and returns the column's arrival in each partition. If every partition starts
+// with the column, it stops early and returns nothing.
 func readArrivals(ctx context.Context, topic string, c TableColumn, o Options) ([]columnArrival, error) {
 	all := func(int32) bool { return true }
 	r, err := o.Source.Open(ctx, Request{
@@ -87,7 +94,7 @@ func readArrivals(ctx context.Context, topic string, c TableColumn, o Options) (
 			}
 			a := arrivals[record.Partition]
 			switch {
-			case !ok || s.row == nil || s.isDelete:
+			case !ok || s.row == nil || s.isDelete: // a delete may have an outdated schema
 			case s.fieldOf(c) == nil:
 				arrivals[record.Partition] = columnArrival{lacked: &s}
 				isLacking = true
@@ -115,7 +122,8 @@ func (s *scan) filledColumns() []TableColumn {
 	})
 }
 
-// verifyFilledColumns corrects rowFormat.Filled for a persistent query, whose tasks see only parts of a topic.
+// verifyFilledColumns removes the columns that were added as NULL from rowFormat.Filled. A persistent query does that
+// during planning, because each of its tasks sees only a part of the topic.
 func (q *Query) verifyFilledColumns(ctx context.Context) error {
 	for _, s := range q.scans {
 		for _, c := range s.filledColumns() {
@@ -132,8 +140,8 @@ func (q *Query) verifyFilledColumns(ctx context.Context) error {
 	return nil
 }
 
-// falseGaps returns a test for the causes of the gaps that are NULL after all. It searches the topic once for each
-// column, and only when the query would otherwise have a gap.
+// falseGaps returns a function that reports, given the cause of a gap, whether the value is NULL after all. It searches
+// the topic once for each column, and only when the query meets such a gap.
 func (s *scan) falseGaps(r *run) func(cause string) (bool, error) {
 	pending := map[string]TableColumn{}
 	for _, c := range s.filledColumns() {

@@ -7,6 +7,11 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
+// This file expands the name of a declared table or a materialized view into plan nodes. For CREATE TABLE orders (id
+// int PRIMARY KEY, total numeric), FROM orders becomes a scan of the topic, a projection with the two typed columns,
+// and a latest node that keeps the last version of each id. Hidden columns of the scan tell that node whether a record
+// is an upsert or a delete. Without a key, every record is a row, and there is no latest node.
+
 // The pseudo-columns of a table's scan. A query cannot name them.
 const (
 	// deletedColumn is true for a record that removes rows.
@@ -38,6 +43,7 @@ func (b *binder) table(t Table, name syntax.Name) (node, relation) {
 
 	var keys []*expr
 	for _, c := range t.Columns {
+		// Only the columns of a declared table have a Type, so this is a column of a view.
 		if c.Type == "" {
 			r.outputs = append(r.outputs, output{c.Name, viewColumn(s, t, c), c.Star})
 			continue
@@ -68,7 +74,8 @@ func (b *binder) table(t Table, name syntax.Name) (node, relation) {
 		singleTask: t.Format == FormatDebezium,
 		tracksGaps: t.Format == FormatDebezium,
 	}
-	// A view that reads a view needs no repartition, and stops if that one gets more partitions.
+	// The versions of a key can lie in several partitions after partitions were added, and must then be ordered. A view
+	// that reads a view is exempt: it needs no repartition, and stops if its input gets more partitions.
 	l.ordered = !t.Keyed || !b.persistent
 	if l.ordered {
 		l.event = ref(s.pseudoColumn(eventColumn), name.Span)
@@ -97,7 +104,7 @@ func (b *binder) declaredColumn(s *scan, t Table, c TableColumn) *expr {
 	if c.widened {
 		typ = value.TypeWidenedInteger()
 	}
-	// A table has the same rows for every session, with a key or without.
+	// The casts use UTC, so that a table has the same rows for every session, with a key or without.
 	defer func(zone value.SessionZone) { b.zone = zone }(b.zone)
 	b.zone = value.SessionZone{}
 	if t.isPseudo(c) {
@@ -108,6 +115,7 @@ func (b *binder) declaredColumn(s *scan, t Table, c TableColumn) *expr {
 	if canBeSpelled(c, t.PrimaryKey) {
 		col.spelled = typ
 	}
+	// With a key, the tableDecoder converts the values. Without a key, the plan needs a cast.
 	if s.table == nil {
 		return b.castTo(ref(col, s.span), typ)
 	}

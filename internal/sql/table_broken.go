@@ -14,16 +14,21 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
-// A broken record whose key can be read has changed that key's row in an unknown way. It becomes a version in which all
-// other values are lost, and so is deletedColumn, which every query reads: not even the row's existence is known.
+// Say a table has a row with the key 1, and the next record with that key is truncated JSON. Skipping the record would
+// silently show the outdated row. So a broken record whose key can be read becomes a version of the row in which all
+// other values are lost: they hold a marker with the cause. deletedColumn is lost too, because not even the row's
+// existence is known, so even count(*) fails. A later valid record or a tombstone replaces that version, and ends the
+// error.
 
-// loseRow returns the value that stands for the cells of a broken record, or NULL if the record can only be skipped.
+// loseRow marks the cells of a broken record as lost, and returns the marker. It returns NULL if the record can only be
+// skipped. The error is from the schema registry.
 func (t *tableDecoder) loseRow(r *kgo.Record, e engine.TableEvent, fault error) (value.Value, error) {
 	level := severityOf(fault)
 	setsRow := e.Kind == engine.Upsert || e.Kind == engine.MoveTo
 	if !setsRow || (level != malformed && level != invalidValue) {
 		return value.Value{}, nil
 	}
+	// The value may have left partial cells, so the primary key is taken from the Kafka key alone.
 	if !t.keyIsRead {
 		clear(t.cells)
 		if err := t.readKey(r); decode.IsTemporary(err) {
@@ -54,7 +59,8 @@ func gapError(cause string) error {
 	return sqlstate.Errorf(sqlstate.DataException, "%s", syntax.Printable(cause))
 }
 
-// presenter returns engine.TableSpec.Present for a table that is not complete.
+// presenter returns engine.TableSpec.Present for a table without change events. The function replaces the lost values
+// in an emitted row with NULL, and reports them.
 func (l *latest) presenter(r *run) func(row value.Row, retract bool) {
 	isFinal := !r.Follow && !l.history // no later record can bring a missing value
 	p := r.problems
@@ -72,7 +78,7 @@ func (l *latest) presenter(r *run) func(row value.Row, retract bool) {
 			row[i] = value.Value{}
 			switch {
 			case isBroken && retract && l.history: // a replaced version stays in use
-			case p.failing != nil:
+			case p.failing != nil: // the error counts only until the row is retracted
 				p.failing.count(1, retract, gapError(cause))
 			case isFinal || p.raises:
 				p.fail(p.stoppedBy(gapError(cause)))

@@ -10,7 +10,13 @@ import (
 	"ottla.dev/ottla/internal/data/value"
 )
 
-// unavailableValue stands for an unchanged TOAST value between the scan of a table and its latest step.
+// This file converts a value of a record to the type of its declared column. For Debezium's records without a schema, a
+// cast is not enough: a date arrives as a number of days, a timestamp as milliseconds or microseconds, and bytea as
+// base64. So the column's type selects the encoding that Debezium uses by default. If a value could be read in two
+// ways, like a decimal in base64 whose scale is unknown, the query fails with advice instead of guessing.
+
+// unavailableValue is the marker for a large (TOAST) value that PostgreSQL has left out of an update because it was
+// unchanged. The latest node replaces the marker with the value of the row's previous version.
 func unavailableValue() value.Value { return value.Binary(change.DefaultPlaceholder) }
 
 func isUnavailable(v value.Value) bool {
@@ -28,7 +34,7 @@ type encoding struct {
 	connector string // such as "mysql"; "" if unknown
 }
 
-// typedColumn is a column of a table, as its decoder needs it.
+// typedColumn is a column of a table with its parsed type.
 type typedColumn struct {
 	TableColumn
 	typ      value.Type
@@ -36,7 +42,7 @@ type typedColumn struct {
 	spelled  bool // see rowFormat.Spelled
 }
 
-// convert returns a value of a record, which is not NULL, as one of the column.
+// convert converts a value of a record, which is not NULL, to the column's type. The error has a severity.
 func (c *typedColumn) convert(v value.Value, enc encoding) (value.Value, error) {
 	written := v
 	var err error
@@ -52,7 +58,9 @@ func (c *typedColumn) convert(v value.Value, enc encoding) (value.Value, error) 
 		return value.Value{}, faultf(lostValue, "column %s is %s, and cannot have the %s; MySQL's TIME can be "+
 			"negative or exceed 24 hours, so declare the column as interval", c.Name, c.Type, v.Describe())
 	}
-	outOfRange := enc.exact && written.Kind == value.Bigint && v.Kind == value.Text // see package decode
+	// Package decode returns a date or time that SQL cannot hold as text, such as "infinity". The message should quote
+	// that text.
+	outOfRange := enc.exact && written.Kind == value.Bigint && v.Kind == value.Text
 	if outOfRange {
 		written = v
 	}
@@ -63,6 +71,8 @@ func (c *typedColumn) convert(v value.Value, enc encoding) (value.Value, error) 
 		return v, nil
 	}
 
+	// If the source database really has this value, the change is valid, and only this column is lost. Otherwise the
+	// record is broken.
 	level := invalidValue
 	if enc.debezium && (enc.hasSchema || isNotFinite(written) || outOfRange) {
 		level = lostValue
@@ -71,7 +81,8 @@ func (c *typedColumn) convert(v value.Value, enc encoding) (value.Value, error) 
 		c.Name, c.Type, written.Describe(), c.advice(written, enc))
 }
 
-// cast does not round or reject a value that has outgrown an inferred type, as after a column has been widened.
+// cast casts v to the column's type. If that type was only inferred, a value that has outgrown it is kept as it is, and
+// not rounded or rejected, because the source column may have been widened.
 func (c *typedColumn) cast(v value.Value) (value.Value, error) {
 	converted, err := value.CastTo(v, c.typ)
 	if !c.inferred || v.Class() != c.typ.Kind.Class() {
@@ -115,8 +126,8 @@ func isNotFinite(v value.Value) bool {
 	return v.Kind == value.Text && slices.Contains(words, strings.ToLower(v.S))
 }
 
-// fromDebezium applies the logical type that Debezium gives to a column of this type by default. A value that
-// has been converted by its schema has another kind than the one that is written, and stays as it is.
+// fromDebezium decodes a value by the logical type that Debezium uses by default for a column of this type. If a schema
+// has already converted the value, it no longer has the raw kind, such as an integer for a date, and stays as it is.
 func (c *typedColumn) fromDebezium(v value.Value, enc encoding) (value.Value, error) {
 	logical := ""
 	switch kind := c.typ.Kind; {
@@ -132,6 +143,7 @@ func (c *typedColumn) fromDebezium(v value.Value, enc encoding) (value.Value, er
 			return parsed, nil
 		}
 	case kind == value.Null && v.Kind == value.Text && (!enc.hasSchema || enc.protobuf && enc.logical == ""):
+		// A JSON column arrives as a string that contains the document.
 		parse := value.ParseJSON
 		if enc.documents {
 			parse = value.ParseJSONB
@@ -142,7 +154,7 @@ func (c *typedColumn) fromDebezium(v value.Value, enc encoding) (value.Value, er
 		if parsed, ok := parse(v.S); ok {
 			return parsed, nil
 		}
-	case v.Kind != value.Bigint:
+	case v.Kind != value.Bigint: // all remaining encodings are integers
 	case kind == value.Date:
 		logical = "time.Date"
 	case kind == value.Interval:
@@ -183,6 +195,7 @@ func (c *typedColumn) inMilliseconds() bool {
 
 // checkDecimal rejects the bytes of a decimal, whose scale is only in the schema.
 func (c *typedColumn) checkDecimal(v value.Value) error {
+	// Text such as "1234" or "Infinity" is valid base64 too, but is meant as a number.
 	if !isBase64(v) || isNotFinite(v) || strings.Trim(v.S, "0123456789") == "" {
 		return nil
 	}

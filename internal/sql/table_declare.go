@@ -16,6 +16,11 @@ import (
 	"ottla.dev/ottla/internal/text/human"
 )
 
+// This file checks CREATE TABLE, which declares how the records of a topic are read as rows. DeclareTable validates the
+// statement alone. InspectTable then reads the topic's last records: for CREATE TABLE orders WITH (format =
+// 'debezium'), it takes the columns from the newest schema, and the primary key from the record's key. It also decodes
+// a sample as a query would, so that a misspelled column or a wrong type is reported at once, and not by a later query.
+
 // NeedsTopic reports whether a CREATE TABLE defines a new table, as it would in a database, rather than describe the
 // records of a topic.
 func NeedsTopic(s syntax.Statement, topics []string) bool {
@@ -96,6 +101,7 @@ func InspectTable(ctx context.Context, s syntax.Statement, t Table, o Options) (
 		return t, err
 	}
 	isDebezium := t.Format == FormatDebezium
+	// An empty topic may already have schemas in the registry.
 	if !found && (t.InferredColumns || isDebezium && len(s.Key) == 0) {
 		newest, found = registeredShape(t.Topic, o.Registry)
 	}
@@ -115,6 +121,8 @@ func InspectTable(ctx context.Context, s syntax.Statement, t Table, o Options) (
 	if b.err != nil {
 		return t, b.err
 	}
+
+	// Warn of the connector settings that lose information without making any record invalid.
 	if isDebezium && t.InferredColumns && newest.losesTypes {
 		o.Warn(fmt.Sprintf("topic %s has Protobuf, whose converter leaves out Debezium's logical types: dates and "+
 			"times are integers, and timestamptz, uuid and json are text, unless you declare the columns", t.Topic))
@@ -211,7 +219,8 @@ func (b *binder) inferKey(s syntax.Statement, t Table, newest shape, found bool)
 	return names
 }
 
-// checkKey rejects a declared key that is not that of the change events, because a delete may have no other columns.
+// checkKey rejects a declared key that differs from the key of the change events, because a delete event may have no
+// other columns.
 func (b *binder) checkKey(s syntax.Statement, t Table, newest shape) {
 	// A topic router adds a field such as __dbz__physicalTableIdentifier.
 	fields := slices.DeleteFunc(slices.Clone(newest.key), func(name string) bool {
@@ -228,8 +237,8 @@ func (b *binder) checkKey(s syntax.Statement, t Table, newest shape) {
 	}
 }
 
-// checkRecords decodes the last records as a query would. It fails if one has an ambiguous value, and warns of
-// broken records and of columns that none has.
+// checkRecords decodes the last records as a query would. It fails if a record has an ambiguous value, and warns of
+// broken records and of columns that no record has.
 func checkRecords(ctx context.Context, t Table, newest shape, o Options) error {
 	d := newTableDecoder(t.rowFormat(), t.Topic, decode.New(o.Registry, t.Topic))
 	var records, broken int64
@@ -262,6 +271,7 @@ func checkRecords(ctx context.Context, t Table, newest shape, o Options) error {
 	}
 
 	sample := "the last " + human.Count(records, "record", "records")
+	// If the format is missing, that explains the broken records, and is the more useful warning.
 	if newest.isEvent && t.Format != FormatDebezium {
 		o.Warn(fmt.Sprintf("topic %s has change events; to read their rows, use the option format = 'debezium'",
 			t.Topic))
@@ -302,7 +312,7 @@ func (l *textLengths) add(v value.Value) {
 	l.padded = l.padded || strings.HasSuffix(v.S, " ")
 }
 
-// Named returns the one of all that a name in a statement means: a topic, a view or a declared table.
+// Named returns the element of all that the statement's name refers to: a topic, a view or a declared table.
 func Named(s syntax.Statement, all []string) (string, error) {
 	b := binderOf(s)
 	name := b.topicNamed(s.Name, all)

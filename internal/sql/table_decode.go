@@ -16,6 +16,11 @@ import (
 	"ottla.dev/ottla/internal/engine"
 )
 
+// This file reads the records of a declared table with a primary key. A record may be a plain row such as
+// {"id":1,"n":5}, a tombstone, or a Debezium change event such as {"op":"u","after":{"id":1,"n":5},…}. The decoder
+// reduces them all to a row of typed cells and an engine.TableEvent, which says what happens to the row. A tombstone
+// has no value, so key columns that are missing are taken from the Kafka key. The latest node then applies the events.
+
 // rowFormat says how the records of a declared table with a key become its rows. It is stored in plans.
 type rowFormat struct {
 	Columns    []TableColumn `json:"columns"`
@@ -24,12 +29,13 @@ type rowFormat struct {
 	Debezium bool `json:"debezium,omitempty"`
 	// OnlyEvents means that any other record is broken, and not an unwrapped row.
 	OnlyEvents bool `json:"only_events,omitempty"`
-	// Inferred means that the types are those of the records at one time, and not limits that a user has set.
+	// Inferred means that the types were taken from the records at some time, and are not limits that a user has set.
 	Inferred    bool   `json:"inferred,omitempty"`
 	Placeholder string `json:"placeholder,omitempty"`
-	// Exact means that a value which the table cannot show becomes a gap, and not NULL.
+	// Exact means that a value which the table cannot show becomes a gap, which fails the queries that read it, and not
+	// NULL; see table_gap.go.
 	Exact bool `json:"exact,omitempty"`
-	// Filled names the columns that are gaps in a record whose schema lacks them.
+	// Filled names the columns with a default or NOT NULL. They are gaps in a record whose schema lacks them.
 	Filled []string `json:"filled,omitempty"`
 	// Offsetless names the columns that are times with a time zone in their database. Their values are gaps.
 	Offsetless []string `json:"offsetless,omitempty"`
@@ -41,7 +47,7 @@ type rowFormat struct {
 	SpelledElements bool `json:"spelled_elements,omitempty"`
 }
 
-// UnmarshalJSON rejects what this release does not know.
+// UnmarshalJSON rejects the fields and types that this release does not know, because it would misread the records.
 func (f *rowFormat) UnmarshalJSON(data []byte) error {
 	type plain rowFormat
 	err := unmarshalKnown(data, (*plain)(f))
@@ -80,7 +86,7 @@ type tableDecoder struct {
 	exact     []bool    // the member that set the cell has exactly the column's name
 	members   int       // the number of members that have set a cell
 	keyIsRead bool      // readKey has succeeded
-	marked    bool      // change.DeletedField is true
+	marked    bool      // the record is an unwrapped row that is marked as deleted
 	enc       encoding
 }
 
@@ -140,7 +146,7 @@ func (t *tableDecoder) decodeRow(d *decoder, r *kgo.Record, row value.Row) {
 	}
 }
 
-// read leaves the row of a record in t.cells.
+// read decodes a record into t.cells, and returns its event. severityOf tells what an error means for the query.
 func (t *tableDecoder) read(r *kgo.Record) (engine.TableEvent, error) {
 	e := plainEvent(r)
 	t.reset()
@@ -167,6 +173,7 @@ func (t *tableDecoder) read(r *kgo.Record) (engine.TableEvent, error) {
 		t.marked = op == change.Delete
 	}
 
+	// The record is a plain row, or a change event that a transform has unwrapped.
 	switch {
 	case !t.extract(p.Fields()):
 		return e, faultf(malformed, "the value is not an object")
@@ -183,12 +190,14 @@ func (t *tableDecoder) read(r *kgo.Record) (engine.TableEvent, error) {
 		e.Kind = engine.Delete
 		return e, nil
 	}
+	// Such a record would replace its row with nothing but NULLs.
 	if t.members == 0 && len(t.columns) > len(t.keys) && t.hasKey() {
 		return e, faultf(malformed, "the value has none of the table's columns")
 	}
 	return e, t.convertValues()
 }
 
+// readEvent is read for a record in Debezium's envelope.
 func (t *tableDecoder) readEvent(r *kgo.Record, fields *decode.ChangeFields) (engine.TableEvent, error) {
 	e := plainEvent(r)
 	t.useSchema(t.payload.Schema.Field("after"))
@@ -215,7 +224,8 @@ func (t *tableDecoder) readEvent(r *kgo.Record, fields *decode.ChangeFields) (en
 	case engine.Truncate, engine.TruncatePartition:
 		return e, nil
 	case engine.Delete, engine.MoveFrom:
-		// The record's key comes first, because before has zero values outside the replica identity.
+		// The Kafka key takes precedence, because the event's before image has zero values in the columns outside the
+		// replica identity.
 		if err := t.readKey(r); err != nil || t.hasKey() || before.Kind != value.Object {
 			return e, err
 		}
@@ -223,7 +233,8 @@ func (t *tableDecoder) readEvent(r *kgo.Record, fields *decode.ChangeFields) (en
 		return e, t.readKey(r)
 	}
 
-	// A connector that knows no key writes a change of the declared one as an ordinary update.
+	// If the source table has no key, the connector writes a change of the declared key as an ordinary update. The row
+	// under the former key must then be removed.
 	if r.Key == nil && before.Kind == value.Object {
 		t.extract(before.Items())
 		if t.readKey(r) == nil && t.hasKey() {
@@ -256,14 +267,15 @@ func (t *tableDecoder) columnNamed(name string) (index int, exact bool) {
 	return slices.IndexFunc(t.columns, matches), false
 }
 
-// convert returns the value of a cell, which is not NULL, as one of its column.
+// convert converts a cell, which is not NULL, to the type of its column.
 func (t *tableDecoder) convert(column int) (value.Value, error) {
 	enc := t.enc
 	enc.logical = t.written[column].name
 	return t.columns[column].convert(t.cells[column], enc)
 }
 
-// extract sets the cells to the members of an object as they are, and reports whether that was valid.
+// extract copies the members of an object into the cells, without converting them. It reports whether the object was
+// valid.
 func (t *tableDecoder) extract(members value.Items) bool {
 	for members.Next() {
 		name := members.Name()
@@ -271,6 +283,7 @@ func (t *tableDecoder) extract(members value.Items) bool {
 			t.marked = t.marked || t.values.Scalar(members.Value()).IsTrue()
 		}
 		i, exact := t.columnNamed(name)
+		// A member with exactly the column's name wins over a member that differs in case.
 		if i < 0 || !exact && t.exact[i] {
 			continue
 		}
@@ -342,7 +355,7 @@ func (t *tableDecoder) encodedKey() string {
 	return view(key)
 }
 
-// readKey converts the cells of the primary key, and takes those that are NULL from the record's key.
+// readKey converts the cells of the primary key. It takes missing key columns from the record's Kafka key.
 func (t *tableDecoder) readKey(r *kgo.Record) error {
 	t.keyIsRead = false
 	if !t.hasKey() && r.Key != nil {
@@ -370,6 +383,8 @@ func (t *tableDecoder) readKey(r *kgo.Record) error {
 	return nil
 }
 
+// takeRecordKey fills the missing key columns from the Kafka key: an object, the text of a Connect struct or, for a key
+// of one column, the value itself.
 func (t *tableDecoder) takeRecordKey(r *kgo.Record) error {
 	alone := len(t.PrimaryKey) == 1
 	declared := value.Null

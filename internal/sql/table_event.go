@@ -10,7 +10,13 @@ import (
 	"ottla.dev/ottla/internal/engine"
 )
 
-// sourcePosition returns the position of a change event in its database.
+// This file translates records to engine.TableEvent, so that the operator that keeps a table's rows need not know any
+// connector's format. Headers matter here. When a primary key changes from 1 to 2, Debezium writes a delete of 1 and a
+// create of 2, each with a header that names the other key. They become MoveFrom and MoveTo, so that the new row can
+// inherit the large values that the create omits as unchanged.
+
+// sourcePosition returns the position of a change event in its database's log, which orders events across partitions
+// and restarts of the connector.
 func sourcePosition(s *change.Source) engine.Position {
 	return engine.Position{
 		File:        s.File,
@@ -27,6 +33,7 @@ func sourcePosition(s *change.Source) engine.Position {
 func eventKind(op change.Op, r *kgo.Record) engine.EventKind {
 	switch {
 	case op == change.Truncate && hasHeader(r, change.PartitionsHeader):
+		// This header means that each partition has its own copy of the truncate event.
 		return engine.TruncatePartition
 	case op == change.Truncate:
 		return engine.Truncate

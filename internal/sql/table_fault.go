@@ -11,7 +11,14 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
-// severity is what a fault in a record of a table leads to.
+// This file classifies the faults in the records of a table with a key, and reports them. One rule would not suit them
+// all. A stray line of text without a key can be skipped with a warning. An update with NaN in one column is a real
+// change, and skipping it would keep an outdated row. A decimal in base64 means that the connector's settings make
+// every record unreadable.
+//
+// A gap is a value that is marked as unknown, and fails the queries that read it; see table_gap.go.
+
+// severity classifies a fault in a record of a table, from least to most severe.
 type severity byte
 
 const (
@@ -22,13 +29,14 @@ const (
 	// lostValue is a valid change with a value that its column cannot have. Skipping it would keep an outdated
 	// row, so the value is a gap. Without rowFormat.Exact it is NULL, and fails a strict query.
 	lostValue
-	// invalidValue is a row with a value that its column cannot have. It is treated alike, but fails a strict query.
+	// invalidValue is a row with a value that its column cannot have. It is treated like malformed, but fails a strict
+	// query.
 	invalidValue
 	// ambiguousValue fails the query, because all records of its connector are written like this.
 	ambiguousValue
 )
 
-// What the faults of a table lead to, in warnings.
+// The outcomes of a table's faults, as warnings word them.
 const (
 	recordSkipped = "the record was skipped"
 	valueMissing  = "the value was NULL"
@@ -59,8 +67,8 @@ func severityOf(err error) severity {
 	return malformed
 }
 
-// faultValue returns the value of faultColumn: the severity, and then the message. Records are decoded on other
-// goroutines than the one that counts problems, so a fault travels with its row.
+// faultValue returns the value of faultColumn: one byte for the severity, and then the message. Records are decoded in
+// parallel, but only the query's goroutine counts problems, so a fault travels with its row.
 func faultValue(err error, topic string, r *kgo.Record) value.Value {
 	if err == nil {
 		return value.Value{}
@@ -85,7 +93,7 @@ type faultFilter struct {
 	problems *problems
 	span     syntax.Span
 	fault    int  // the index of faultColumn
-	deleted  int  // that of deletedColumn, or -1 if all broken records are skipped
+	deleted  int  // the index of deletedColumn, or -1 if all broken records are skipped
 	exact    bool // see rowFormat.Exact
 }
 
@@ -93,6 +101,7 @@ func (f *faultFilter) Push(batch []Change) error {
 	kept := batch[:0]
 	for _, c := range batch {
 		fault := c.Value[f.fault]
+		// A gap is reported later, and only if its row is current and the query reads its column.
 		if fault.IsNull() || f.exact && severity(fault.S[0]) == lostValue {
 			kept = append(kept, c)
 			continue
@@ -108,6 +117,7 @@ func (f *faultFilter) Push(batch []Change) error {
 		} else if level != harmless {
 			f.problems.noteOfTable(f.span, recordSkipped, message)
 		}
+		// A broken record with a readable key goes on, to replace the row's previous version; see loseRow.
 		if f.deleted >= 0 && isLost(c.Value[f.deleted]) {
 			kept = append(kept, c)
 		}
@@ -118,7 +128,8 @@ func (f *faultFilter) Push(batch []Change) error {
 	return f.sink.Push(kept)
 }
 
-// noteOfTable counts a problem with the records of a table. Of those with one outcome, the first is described.
+// noteOfTable counts a problem with the records of a table. Problems with the same outcome share one warning, which
+// describes the first.
 func (p *problems) noteOfTable(table syntax.Span, outcome, description string) {
 	key := problemKey{at: table, outcome: outcome}
 	found := p.byKey[key]

@@ -13,15 +13,19 @@ import (
 	"ottla.dev/ottla/internal/engine/store"
 )
 
-// A gap is a value of a change table that the topic does not show, or that SQL cannot hold. It matters only in a
-// column that the query reads, and only while its row is current: a later change may fill it. So a query over history
-// fails at its end, a live query fails if a gap lasts, and a view reports that it has failed, but keeps reading.
+// A gap is a value in a table of change events that the topic does not show, or that SQL cannot hold. Examples are NaN,
+// and a large (TOAST) value that an update omitted as unchanged, after compaction has removed the version that had it.
+// Reading NULL instead would make count(x) silently differ from the source database.
+//
+// A gap matters only in a column that the query reads, and only while its row is current, because a later change may
+// fill it. So a query over history fails only once it has read all records, a live query fails if a gap lasts, and a
+// view reports that it has failed, but keeps reading.
 
-// GapTimeout is how long a live query or a view that is behind may have a gap. The halves of a key change lie in
-// different partitions, and leave one until both are read.
+// GapTimeout is how long a live query, or a view that is behind, may have a gap. The delete and the create of a key
+// change lie in different partitions, and can leave a gap until both are read.
 const GapTimeout = 5 * time.Second
 
-// lostPrefix starts a gap between the scan of a table and its latest step. The cause follows.
+// lostPrefix marks a value as a gap on its way from the scan to the latest node. The text of the cause follows it.
 const lostPrefix = "\xff__ottla_lost_value\x00"
 
 func lost(cause error) value.Value { return value.Binary(lostPrefix + cause.Error()) }
@@ -62,13 +66,15 @@ func (l *latest) startTrackingGaps(r *run, out sink) {
 	spec.ReportOutdated = func(mayBeOutdated bool) { g.mayBeOutdated = mayBeOutdated }
 	env := r.stateOf(&l.base)
 	rows := engine.CurrentRows(env, spec, g)
+	// The gaps are kept in a store, so that a view still knows them after a restart.
 	g.store = env.Open()
 	g.refresh()
 	r.gaps = append(r.gaps, g)
 	l.input.start(r, rows)
 }
 
-// nameOf returns the name of a column of the table. Only the scan's columns have one, and a projection follows it.
+// nameOf returns the name of a column of the table. Only the scan's columns have names, so it traces c through the
+// projections above the scan.
 func (l *latest) nameOf(c *column) string {
 	walk(l.input, func(n node) {
 		p, isProjection := n.(*project)
@@ -82,7 +88,8 @@ func (l *latest) nameOf(c *column) string {
 	return c.name()
 }
 
-// present replaces the gaps of a row with NULL, and notes them.
+// present replaces the gaps of an emitted row with NULL. It records them for an added row, and forgets them for a
+// retracted row.
 func (g *gaps) present(row value.Row, retract bool) {
 	for i, v := range row {
 		if v.Kind != value.Bytea {
@@ -96,6 +103,7 @@ func (g *gaps) present(row value.Row, retract bool) {
 			continue
 		}
 		row[i] = value.Value{}
+		// A temporal join still uses a replaced version, so the gap in that version stays.
 		if hasCause && ((retract && g.history) || g.isFalse(cause)) {
 			continue
 		}
@@ -130,6 +138,7 @@ func (g *gaps) describeKey(row value.Row) string {
 	return strings.Join(parts, ", ")
 }
 
+// refresh caches the first gap of the store, so that failure need not read the store.
 func (g *gaps) refresh() {
 	g.first = ""
 	err := g.store.Scan("", "", func(description, _ string) (bool, error) {
@@ -153,6 +162,7 @@ func (g *gaps) failure() error {
 }
 
 func (g *gaps) Push(batch []Change) error {
+	// No later record can fill a gap in a final row, so fail before the NULL reaches the result.
 	if g.err == nil && g.final {
 		g.err = g.failure()
 	}
@@ -175,7 +185,7 @@ func (g *gaps) Advance(watermark int64) error {
 // gapTimer has the time since which a live query has seen a failure that later records may end.
 type gapTimer struct{ since time.Time }
 
-// lasting returns the current failure, which may be nil, once there has been one for GapTimeout.
+// lasting returns failure once failures have been reported without interruption for GapTimeout, and otherwise nil.
 func (t *gapTimer) lasting(failure error, now time.Time) error {
 	switch {
 	case failure == nil:

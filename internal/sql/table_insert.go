@@ -11,7 +11,10 @@ import (
 
 const notNullViolation sqlstate.Code = "23502"
 
-// assignment turns the rows of an INSERT's query into those of a declared table. It is an Output.
+// assignment is an Output that turns the rows of an INSERT's query into rows of a declared table. Given the table
+// orders (id int PRIMARY KEY, total numeric(10,2), note text), INSERT INTO orders VALUES (1, 9.5) becomes a row with id
+// 1, total 9.50, note NULL and the Kafka key 1. Brokers accept any bytes, so types and NOT NULL are checked here,
+// before the row is written.
 type assignment struct {
 	Output
 	zone    value.SessionZone
@@ -20,12 +23,12 @@ type assignment struct {
 	from    []int    // for each column, its index in the query's rows, or -1
 	key     []int    // the indexes of the columns of the primary key
 	notNull []int    // the indexes of the columns that are declared NOT NULL
-	keys    *Encoder // nil unless the last column is a _key that is made of those
+	keys    *Encoder // encodes the primary key; nil unless a _key was added as the last column
 	rows    []Change
 }
 
-// newAssignment returns the assignment of a query's columns to those of a table. The records have all its columns,
-// and further fields that the statement names.
+// newAssignment matches the columns of a query with the columns of a table, by name. The records get all columns of the
+// table, and any further fields that the statement names.
 func newAssignment(t *Table, given []Column, zone value.SessionZone) *assignment {
 	a := &assignment{given: given, zone: zone}
 	add := func(name string, typ value.Type) {
@@ -37,7 +40,7 @@ func newAssignment(t *Table, given []Column, zone value.SessionZone) *assignment
 	}
 	var keyColumns []Column
 	for _, c := range t.Columns {
-		if t.isPseudo(c) && !isRecordColumn(c.Name) { // the broker decides it
+		if t.isPseudo(c) && !isRecordColumn(c.Name) { // an INSERT cannot set a column such as _offset
 			continue
 		}
 		if slices.Contains(t.PrimaryKey, c.Name) {
@@ -100,8 +103,10 @@ func (a *assignment) convert(given value.Row) (row value.Row, err error) {
 			return nil, sqlstate.Errorf(notNullViolation, "column %s is part of the primary key, and cannot be NULL",
 				a.columns[i].Name)
 		}
+		// Equal values, such as 1.0 and 1.00, must give the same Kafka key.
 		key = append(key, value.Canonical(row[i]))
 	}
+	// A key of one column is its plain value. A longer key is a JSON object.
 	last := len(row) - 1
 	switch {
 	case a.keys == nil:
@@ -113,7 +118,8 @@ func (a *assignment) convert(given value.Row) (row value.Row, err error) {
 	return row, nil
 }
 
-// assign converts a value that is not NULL. Unlike a cast, it does not cut text off, except for spaces.
+// assign converts a value that is not NULL to a column's type. Unlike a cast, it rejects text that is too long, unless
+// only spaces would be cut off.
 func (a *assignment) assign(v value.Value, from, to value.Type) (value.Value, error) {
 	switch {
 	case from == value.TypeJSONB() && to == value.TypeJSON():

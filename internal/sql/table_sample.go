@@ -16,6 +16,11 @@ import (
 	"ottla.dev/ottla/internal/data/value"
 )
 
+// This file learns the current columns and key of a table from the last records of its topic. After ALTER TABLE … ADD
+// COLUMN in a source database, the next change event has a new schema. Each query of a table with inferred columns
+// therefore starts by reading a few records of each partition, and sees the new column without another CREATE TABLE.
+// The very last record may be a tombstone or a stray message, so shape.outranks chooses the most informative record.
+
 // The numbers of offsets that are read at the end of each partition to learn about a topic.
 const (
 	shortTail = 8
@@ -51,20 +56,21 @@ func readTail(ctx context.Context, source Source, topic string, offsets int64, f
 	return nil
 }
 
-// shape is what a record, or a registry, shows of a table.
+// shape is the structure of a table as one record, or the schema registry, shows it.
 type shape struct {
 	isEvent bool
-	// isDelete means that the schema may be old: a repair deletes a row with that of its last record.
+	// isDelete means that the schema may be outdated. When a connector repairs a topic, it deletes a row with the
+	// schema of that row's last record.
 	isDelete bool
 	row      *decode.Schema // nil if the record has no schema
 	key      []string       // the fields of the record's key
 	hasKey   bool           // the record has a key, with or without fields
 	// losesNulls means that the converter writes a zero value for NULL.
 	losesNulls bool
-	// losesTypes means that it leaves out Debezium's logical types.
+	// losesTypes means that the converter leaves out Debezium's logical types.
 	losesTypes bool
 
-	emitted, timestamp int64
+	emitted, timestamp int64 // the ts_ms of a change event, and the record's timestamp
 }
 
 // outranks reports whether s says more about the table than another shape. A stray record among change events, or
@@ -81,7 +87,7 @@ func (s shape) outranks(other shape) bool {
 	return cmp.Or(cmp.Compare(s.emitted, other.emitted), cmp.Compare(s.timestamp, other.timestamp)) >= 0
 }
 
-// shapeOf returns false for a record without a row. It fails only if the registry does.
+// shapeOf returns the shape of a record, or false for a record without a row. The error is from the schema registry.
 func shapeOf(d *decode.Decoder, values *decode.Values, r *kgo.Record) (s shape, ok bool, err error) {
 	p, err := d.Value(r)
 	if decode.IsTemporary(err) {
@@ -159,6 +165,7 @@ func newestShape(ctx context.Context, topic string, o Options) (newest shape, fo
 		}
 		return err
 	}
+	// Read further back only while the tail has no rows other than deletes.
 	for _, offsets := range []int64{shortTail, longTail, wholeTail} {
 		if err := readTail(ctx, o.Source, topic, offsets, add); err != nil {
 			return newest, false, fmt.Errorf("cannot read the last records of topic %s: %w", topic, err)
@@ -213,7 +220,7 @@ func (s shape) columns() (all []TableColumn) {
 	return all
 }
 
-// Current returns the table as a query that starts now sees it: what is inferred comes from its newest record.
+// Current returns the table as a query that starts now sees it. Inferred columns and keys come from the newest record.
 func (t Table) Current(ctx context.Context, o Options) (Table, error) {
 	if err := t.checkSupported(); err != nil || !t.InferredColumns && t.Format != FormatDebezium {
 		return t, err
@@ -271,7 +278,7 @@ func DescribeTopic(ctx context.Context, topic string, o Options) (columns []Tabl
 	return columns, err
 }
 
-// currentTables returns Table.Current for one query, which looks at each table once.
+// currentTables returns Table.Current with a cache for one query, so that all uses of a table have the same columns.
 func currentTables(ctx context.Context, o Options) func(Table) (Table, error) {
 	known := map[string]Table{}
 	return func(t Table) (Table, error) {

@@ -10,10 +10,15 @@ import (
 	"ottla.dev/ottla/internal/data/value"
 )
 
-// written is what the schema of a record shows of a column.
+// The records of a table of change events have different schemas, because the source table changes over time. This file
+// compares a record's schema with the table's columns. If an old record lacks the column x, that usually means NULL.
+// But if x was renamed from y, or was added with a default, the database has a value that the record does not show. The
+// cell then becomes a gap, which fails the queries that read it; see table_gap.go.
+
+// written describes a column as the schema of a record has it.
 type written struct {
 	name string // of the field's schema; "" if it has none
-	// elementName is that of the schema of an array's elements.
+	// elementName is the name of the schema of an array's elements.
 	elementName string
 	// lack is the reason why the column is unknown, and not NULL, in a record of this schema.
 	lack error
@@ -21,6 +26,7 @@ type written struct {
 
 // useSchema sets t.written for the rows of a schema, which may be nil.
 func (t *tableDecoder) useSchema(row *decode.Schema) {
+	// Consecutive records usually share their schema.
 	if row == t.schema {
 		return
 	}
@@ -39,6 +45,8 @@ func (t *tableDecoder) useSchema(row *decode.Schema) {
 			t.written[fields[i]].elementName = f.Schema.Elem.Name
 		}
 	}
+
+	// For each column that the schema lacks, decide whether NULL could be wrong.
 	for i, c := range t.columns {
 		if !t.Exact || slices.Contains(fields, i) {
 			continue
@@ -57,8 +65,9 @@ func lackOfFilled(column string) error {
 		"database writes no events for that; if the column was added, %s", column, snapshotAdvice)
 }
 
-// restoreDocuments undoes what a schema loses when it parses a document: null has become NULL, and json lacks its
-// spelling. The row is a member of the record's value or, without a name, the value itself.
+// restoreDocuments repairs the JSON columns of the current row. Debezium writes a document as a string, and the decoder
+// has parsed it, which turns JSON's null into NULL, and loses the exact text of a json value. member names the row
+// within the record's value, or is "" if the value is the row.
 func (t *tableDecoder) restoreDocuments(r *kgo.Record, member string) {
 	mayBeJSONNull := func(column int) bool {
 		return t.written[column].name == decode.DebeziumJSON && t.columns[column].typ.IsJSON() &&
@@ -77,6 +86,7 @@ func (t *tableDecoder) restoreDocuments(r *kgo.Record, member string) {
 		hasAmbiguousNull = hasAmbiguousNull || t.Documents && mayBeJSONNull(i)
 		hasSpelled = hasSpelled || isSpelled(i)
 	}
+	// The repair decodes the record a second time, so skip it unless it can change a cell.
 	if !hasSpelled && (!hasAmbiguousNull || !t.payload.MayEmbedNull(r)) {
 		return
 	}
@@ -101,7 +111,8 @@ func (t *tableDecoder) restoreDocuments(r *kgo.Record, member string) {
 	}
 }
 
-// renamedFrom returns the field of t.schema that has the place and the type of a column that it lacks, or "".
+// renamedFrom guesses the former name of a column that t.schema lacks. It returns a field that is no column of the
+// table, but has this column's position and type, or "".
 func (t *tableDecoder) renamedFrom(column int, fields []int) string {
 	previous := -1 // the last column that the fields so far have
 	for i, f := range t.schema.Fields {
@@ -118,7 +129,8 @@ func (t *tableDecoder) renamedFrom(column int, fields []int) string {
 	return ""
 }
 
-// filled returns the columns that a row cannot be taken to have as NULL if it is older than they are.
+// filled returns the columns that have a default or are NOT NULL. A row that is older than such a column cannot be
+// assumed to have NULL in it.
 func (s shape) filled(columns []TableColumn) (names []string) {
 	if s.row == nil {
 		return nil

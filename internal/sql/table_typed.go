@@ -12,12 +12,17 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
+// A client of the PostgreSQL protocol needs the names and types of a result's columns before the first row, but a plain
+// topic declares none. This file derives them from a sample of the last records: {"id":1,"total":9} and
+// {"id":2,"total":9.5} give id bigint and total double precision. The system catalogs and SELECT * use the same sample,
+// so a tool gets the columns that it has listed.
+
 // Session is the connection that a query belongs to.
 type Session = pgcatalog.Session
 
-// Catalog has what the system catalogs show of a cluster.
+// Catalog supplies the topics and tables that the system catalogs show.
 type Catalog interface {
-	// Relations returns what the user may describe, in the order of the names.
+	// Relations returns the topics, tables and views that the user may describe, sorted by name.
 	Relations(ctx context.Context) ([]pgcatalog.Table, error)
 	// Sample returns the result of SampleTopic, which may be cached.
 	Sample(ctx context.Context, topic string) ([]pgcatalog.Column, error)
@@ -26,9 +31,9 @@ type Catalog interface {
 // valueColumn is the pseudo-column with a record's whole value.
 const valueColumn = "_value"
 
-// SampleTopic returns the fields of the last records of a topic. A field has the type that a schema gives it, or
-// else the one that holds all its values. Objects, arrays and values of mixed kinds are jsonb. If no value is an
-// object, as in a topic of plain text, the one column is _value.
+// SampleTopic returns the fields of the last records of a topic. A field has the type that a schema gives it, or else a
+// type that holds all its values. Objects, arrays and values of mixed kinds are jsonb. If no value is an object, as in
+// a topic of plain text, the only column is _value.
 func SampleTopic(ctx context.Context, topic string, o Options) (columns []pgcatalog.Column, _ error) {
 	d := decode.New(o.Registry, topic)
 	index := map[string]int{}
@@ -49,6 +54,7 @@ func SampleTopic(ctx context.Context, topic string, o Options) (columns []pgcata
 			}
 			if !known {
 				i = len(columns)
+				// The name points into a fetched record, which a cached sample must not keep alive.
 				name := value.String(it.Name()).Clone().S
 				index[name] = i
 				columns = append(columns, pgcatalog.Column{Name: name})
@@ -114,9 +120,9 @@ func widerType(a, b value.Type) value.Type {
 	return value.TypeJSONB()
 }
 
-// isSampledByCast reports whether a field needs a cast to the type that a sample gives it. JSON writes a whole double
-// as an integer, which would be divided as one. Other values are not cast, because that could silently change one
-// that differs from the sample.
+// isSampledByCast reports whether a field needs a cast to its sampled type. JSON writes the double 9.0 as 9, and 9 / 2
+// would then be an integer division. Other types are not cast, because that could silently change a value that differs
+// from the sample.
 func isSampledByCast(t value.Type) bool { return t.Kind == value.Double || t.Kind == value.Numeric }
 
 // withSampledColumns gives the relation of a topic or view the columns and types that the catalog shows, if the
@@ -134,6 +140,7 @@ func (b *binder) withSampledColumns(n node, r relation) (node, relation) {
 		return n, r
 	}
 	converted := &project{base: b.base(r.scan.span), input: n}
+	// Replace * with the sampled fields. The whole record stays available for other names.
 	if r.outputs[0].star {
 		r.unlisted = r.outputs[0].col
 		if sampled[0].Name == valueColumn {

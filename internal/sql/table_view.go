@@ -7,8 +7,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// inferView returns the table of a view whose rows change, if the last records of a topic are those of one. The
-// records do not show its columns, so it has the fields of a topic.
+// A user may be allowed to read the topic of a materialized view, but not the catalog with its definition. Read as a
+// plain topic, a count that went from 1 to 2 to 3 would be three rows. So each record of a view whose rows change has a
+// header, by which this file recognizes the topic, and the query still gets the last row of each key.
+
+// inferView reports whether the last records of a topic belong to a view whose rows change, and returns a definition
+// for it. The records do not show the view's columns, so it has only *.
 func inferView(ctx context.Context, topic string, source Source) (t Table, isView bool, _ error) {
 	found := false
 	visit := func(r *kgo.Record) error {
@@ -16,7 +20,9 @@ func inferView(ctx context.Context, topic string, source Source) (t Table, isVie
 		isView = isView || hasHeader(r, viewHeader)
 		return nil
 	}
-	for _, offsets := range []int64{shortTail, longTail, wholeTail} { // some offsets are those of transactions
+	// The last offsets may hold only transaction markers and aborted records, so read further back until there is a
+	// record.
+	for _, offsets := range []int64{shortTail, longTail, wholeTail} {
 		if err := readTail(ctx, source, topic, offsets, visit); err != nil {
 			return t, false, fmt.Errorf("cannot read the last records of topic %s: %w", topic, err)
 		}
@@ -27,7 +33,7 @@ func inferView(ctx context.Context, topic string, source Source) (t Table, isVie
 	return Table{Name: topic, Topic: topic, View: true, Keyed: true, Columns: []TableColumn{{Star: true}}}, isView, nil
 }
 
-// hiddenViews returns inferView for one query, whose user may not be allowed to read the definitions.
+// hiddenViews returns inferView for one query. It reads records only if the catalog is hidden from the query's user.
 func hiddenViews(ctx context.Context, o Options) func(topic string) (Table, bool, error) {
 	return func(topic string) (Table, bool, error) {
 		if o.HidesTables == nil {

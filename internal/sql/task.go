@@ -16,8 +16,13 @@ import (
 	"ottla.dev/ottla/internal/sys/panics"
 )
 
-// task runs the operators of a stage for one partition. All that it needs to continue after a commit
-// is in its stores.
+// task runs one stage of a persistent query for one partition, like a task in Kafka Streams. A view of SELECT k,
+// count(*) FROM t GROUP BY k has two stages. Tasks of the first decode a partition of t and write to a repartition
+// topic; tasks of the second read that topic and write the counts to the view.
+//
+// A task builds the same operators as an ordinary query, but over durable stores, and the engine's runtime drives it:
+// Process for records, Advance for watermarks, Tick for the wall clock, and Flush before each commit. Everything that a
+// task needs to continue is committed, so it can be opened again on another runner.
 type task struct {
 	ctx          topology.Context
 	plan         *Plan
@@ -32,7 +37,7 @@ type task struct {
 	noticed      func(engine.Round) error     // takes the notices of the readers; may be nil
 	tickers      []func() error               // of the operators that follow the wall clock
 	onGap        func(task any, cause string) // see TaskOptions.Gap
-	gap          string                       // the cause that it got last
+	gap          string                       // the cause that was last passed to onGap
 	onLoss       func(cause string)           // see TaskOptions.Loss
 	late         bool                         // a row has been late since the task was opened
 
@@ -54,6 +59,7 @@ func openTask(p *Plan, s *stage, ctx topology.Context, o TaskOptions) (_ topolog
 	t := &task{ctx: ctx, plan: p, stage: s, readers: make([]*exchangeReader, len(s.inputs))}
 	t.onGap = o.Gap
 	t.onLoss = o.Loss
+	// Restore the failures that were saved with the last commit, so that a restart does not hide them.
 	t.taskGaps = decodeTaskGaps(ctx.Saved())
 	if t.loss != "" {
 		t.Lost(t.loss)
@@ -73,6 +79,9 @@ func openTask(p *Plan, s *stage, ctx topology.Context, o TaskOptions) (_ topolog
 	if p.raises && !o.StopsAtError {
 		t.run.problems.failing = &t.failing
 	}
+
+	// Build the operators of each output. Their scans and exchanges register themselves through readTopic and
+	// readExchange.
 	for i, x := range s.outputs {
 		if x == nil {
 			p.root.start(t.run, newResultWriter(t, i, p))
@@ -80,7 +89,8 @@ func openTask(p *Plan, s *stage, ctx topology.Context, o TaskOptions) (_ topolog
 			x.input.start(t.run, newExchangeWriter(t, i, x))
 		}
 	}
-	for i := range max(len(s.inputs), 1) { // shows results that need no record
+	// The first Advance emits the results that need no record, such as a count of 0.
+	for i := range max(len(s.inputs), 1) {
 		if err := t.Advance(i, engine.Start); err != nil {
 			return nil, err
 		}
@@ -105,7 +115,8 @@ func (t *task) batchRows() int {
 // keepsBuffers reports whether the task has enough memory to keep the buffers of its output between commits.
 func (t *task) keepsBuffers() bool { return t.batchRows() == topology.MaxBatch }
 
-// opener returns engine.Env.Open for a step. Its stores share one changelog, and differ in their first byte.
+// opener returns engine.Env.Open for a step. The step's stores share one changelog, and differ in the first byte of
+// their keys. That byte counts the calls, so an operator must always open its stores in the same order.
 func (t *task) opener(name string) func() store.Store {
 	state := &topology.Strings{Store: t.ctx.Store(name), Time: t.ctx.Now}
 	next := byte(0)
@@ -158,12 +169,14 @@ func (t *task) Process(input int, batch []topology.Record) (err error) {
 			return err
 		}
 	}
-	if lowest != engine.End && lowest != engine.Start { // scans of one topic share its watermark
+	// The scans of one topic share its watermark, so the lowest of their event times counts.
+	if lowest != engine.End && lowest != engine.Start {
 		t.ctx.Observe(input, lowest)
 	}
 	return nil
 }
 
+// observeAll tracks the highest event time in the decoded batch, and warns once of a time in the future.
 func (s *taskScan) observeAll(d *decoder, now int64) {
 	for i, c := range d.batch {
 		if v, ok := value.Cast(s.timeOf(c.Value), value.Timestamp); ok {
@@ -204,7 +217,7 @@ func (t *task) convert(batch []topology.Record) []*kgo.Record {
 
 func (t *task) Advance(input int, watermark int64) (err error) {
 	defer panics.Recover(&err)
-	// Other watermarks reach only the inputs that have a time; see timed.
+	// Start and End reach every input. Other watermarks reach only the inputs that have an event time; see timed.
 	always := watermark == engine.Start || watermark == engine.End
 	if len(t.scans) == 0 {
 		if r := t.readers[input]; r.timed || always {
@@ -256,6 +269,7 @@ func (t *task) Flush() (err error) {
 		return err
 	}
 	err = t.ctx.Save(t.encode())
+	// The task's share of the runner's memory may have changed.
 	env.Budget.SetLimit(2 * t.ctx.CacheBytes())
 
 	t.reportGap(t.firstGap())
@@ -273,6 +287,7 @@ func (t *task) Flush() (err error) {
 		}
 	}
 
+	// The counters are cumulative, so report only their growth since the last commit.
 	for kind := range badKinds {
 		var most int64 // a record counts once, even if several scans read it
 		var cause string
@@ -298,6 +313,7 @@ func (t *task) Flush() (err error) {
 func (t *task) failure() error {
 	p := t.run.problems
 	stopsAtError := p.raises && p.failing == nil
+	// A view can correct a row when its missing value arrives. An INSERT cannot, so it must not commit the NULL.
 	if gap := t.run.firstGap(); gap != nil && stopsAtError {
 		return p.stoppedBy(gap)
 	}
@@ -313,6 +329,7 @@ func (t *task) countBad(n int64, cause string) {
 	}
 }
 
+// reportGap tells the runner when the reason for incomplete results changes. nil means that they are complete.
 func (t *task) reportGap(gap error) {
 	cause := ""
 	if gap != nil {

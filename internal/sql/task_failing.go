@@ -7,24 +7,29 @@ import (
 	"ottla.dev/ottla/internal/data/value"
 )
 
-// A view counts the errors that its current rows have raised. An expression raises the same errors for a row and for
-// its retraction, and both reach the same task, so the count returns to 0 when the last such row is gone. Operators
-// with state evaluate expressions any number of times, so only the places that see each change once count. A live query
-// whose result changes does the same.
+// Say the view SELECT id, 6 / n FROM t meets a row with n = 0. If it stopped, it would never read the update that
+// corrects the row. So it writes NULL, goes on, and counts the error; while the count is above 0, the view is reported
+// as failed. The row's retraction raises the same error in the same task, and is subtracted, so the view recovers when
+// the last such row is gone. A live query whose result changes does the same.
+//
+// Each change must be counted exactly once, but stateful operators evaluate an expression any number of times. This
+// file has the sinks that count before or after such operators.
 
-// countRow counts the errors that a row has just raised.
+// countRow adds the errors that a row has just raised to the count, or subtracts them for a retraction.
 func (p *problems) countRow(raised int64, retract bool) {
 	if p.failing != nil && raised != 0 {
 		p.failing.count(raised, retract, p.cause)
 	}
 }
 
-// countingErrors returns the input of an operator that cannot count the errors of its expressions itself.
+// countingErrors wraps in, the input of a stateful operator. The wrapper evaluates the operator's expressions once for
+// each change, only to count their errors.
 func (r *run) countingErrors(layout []*column, exprs []*expr, in sink) sink {
 	if r.problems.failing == nil || !r.problems.watches(exprs...) {
 		return in
 	}
-	// The operator reports the problems as bad values, which must not be counted twice.
+	// The wrapper has its own problems, because the operator reports the same values as warnings, which must not be
+	// counted twice.
 	c := r.compiler(layout)
 	c.problems = &problems{source: r.query.source, persistent: r.problems.persistent, byKey: map[problemKey]*problem{}}
 	c.problems.raises = true
@@ -50,8 +55,9 @@ func (e *errorCounter) Push(batch []Change) error {
 	return e.sink.Push(batch)
 }
 
-// countingResults returns the output of an operator whose rows have the results of aggregates from an index on. In a
-// view, a result that has raised an error is a lost value until it is known whether its row is added or retracted.
+// countingResults wraps the output of an operator whose rows have the results of aggregates from the index first on. A
+// result that has failed, such as a sum that overflows, arrives as a marker (see lost). Only here is it known whether
+// the row is added or retracted, so the wrapper counts the error, and replaces the marker with NULL.
 func (r *run) countingResults(first int, out sink) sink {
 	if r.problems.failing == nil {
 		return out
@@ -80,7 +86,8 @@ func (r *resultCounter) Push(batch []Change) error {
 	return r.sink.Push(batch)
 }
 
-// rowArguments returns what a call of a window function evaluates for each row.
+// rowArguments returns the expressions that a window function evaluates for each row. An aggregate evaluates its
+// arguments only where its FILTER is true.
 func rowArguments(call *expr) []*expr {
 	if !call.isAggregate() {
 		return call.args

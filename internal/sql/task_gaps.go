@@ -8,13 +8,16 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
-// taskGaps are the reasons why the results of a task are wrong that its stores do not show. The task saves them with
-// its offsets.
+// taskGaps are the reasons why a task's results are incomplete or wrong, as far as its stores do not show them. Say a
+// view skips a row of 2 MB, which fits into no record, and is reported as failed. After a restart the task does not
+// read that row again, so the view would look healthy while it still lacks the row. The task therefore saves these
+// fields with its committed offsets.
 type taskGaps struct {
 	// omitted is the number of rows that do not fit into a record. A broker would reject them at every attempt.
 	omitted int64
 	failing failingRows
-	// loss describes records that the task has read, and that their topic has lost since. Nothing ends that.
+	// loss describes records that the task has read, and that their topic has lost since. Unlike the counts above, it
+	// is never cleared.
 	loss string
 }
 
@@ -52,8 +55,8 @@ func savedText(text string) string {
 	return text
 }
 
-// encode never returns nothing. So each task commits at least once, which shows a runner that it has written the
-// results that need no record.
+// encode returns the saved form, which is never empty. So each task commits at least once, which shows a runner that
+// the task has written the results that need no record.
 func (g *taskGaps) encode() []byte {
 	data := binary.AppendVarint(nil, g.omitted)
 	if g.failing.errors == 0 && g.loss == "" {
@@ -64,7 +67,7 @@ func (g *taskGaps) encode() []byte {
 	return append(append(data, g.failing.last...), g.loss...)
 }
 
-// decodeTaskGaps takes what is missing at the end of data as 0.
+// decodeTaskGaps reads the result of encode. Fields that are missing at the end of data are zero.
 func decodeTaskGaps(data []byte) (g taskGaps) {
 	next := func() int64 {
 		v, n := binary.Varint(data)
@@ -80,10 +83,10 @@ func decodeTaskGaps(data []byte) (g taskGaps) {
 	return g
 }
 
-// omit counts a change that is too large.
+// omit counts a row that is too large to be written. The row's retraction is just as large, and undoes the count.
 func (t *task) omit(c Change, size int) {
 	if c.Retract {
-		t.omitted = max(t.omitted-1, 0) // an earlier release did not count
+		t.omitted = max(t.omitted-1, 0) // a runner of an earlier release may have skipped the row without counting it
 		return
 	}
 	t.omitted++
@@ -107,7 +110,7 @@ func (t *task) firstGap() error {
 		return fmt.Errorf("the result lacks a row or a group that has more than the %d bytes of a record; make it "+
 			"smaller, or create the query again without its large values", MaxRecordBytes)
 	}
-	// A gap comes before an error, which the NULL in its place may have caused.
+	// A missing value is reported before a row's error, because the NULL in its place may have caused that error.
 	if gap := t.run.firstGap(); gap != nil {
 		return gap
 	}

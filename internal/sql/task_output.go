@@ -10,6 +10,13 @@ import (
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
+// This file has the records that the tasks of a persistent query write: to a repartition topic for the next stage, and
+// to the query's own topic. A repartition record packs many binary rows, and a result record is one row as JSON.
+//
+// When a count goes from 4 to 5, the operators emit a retraction of 4 and then the row with 5. If a commit separated
+// the two, readers would see the row deleted. So the writers and the reader keep such a pair together, and the result
+// topic gets it as a single upsert.
+
 // MaxRecordBytes limits the key, value and headers of a record that a query writes. See omit for a larger row.
 const MaxRecordBytes = 990_000
 
@@ -58,6 +65,7 @@ func newExchangeWriter(t *task, output int, x *exchange) sink {
 			t.noticed = w.rounds.relay
 		}
 	}
+	// Before each commit, send the ends of the rounds and all buffered rows.
 	t.run.env.OnFlush(func() (err error) {
 		if w.rounds != nil {
 			err = w.rounds.end()
@@ -73,7 +81,8 @@ func newExchangeWriter(t *task, output int, x *exchange) sink {
 	return w
 }
 
-// route finds the partitions of a batch, and opens a round if a retraction goes without its replacement.
+// route finds the partition of each row. If a retraction travels without its replacement, it opens a round, which makes
+// the view's last step wait for that replacement; see round.go.
 func (w *exchangeWriter) route(batch []Change) error {
 	w.targets = w.targets[:0]
 	for _, c := range batch {
@@ -92,7 +101,7 @@ func (w *exchangeWriter) route(batch []Change) error {
 	return nil
 }
 
-// isReplaced reports whether a row of the routed batch is a retraction that an addition follows to its partition.
+// isReplaced reports whether batch[i] is a retraction, and the next row is an addition for the same partition.
 func (w *exchangeWriter) isReplaced(batch []Change, i int) bool {
 	return batch[i].Retract && i+1 < len(batch) && !batch[i+1].Retract && w.targets[i+1] == w.targets[i]
 }
@@ -101,7 +110,8 @@ func (w *exchangeWriter) Push(batch []Change) error {
 	if err := w.route(batch); err != nil {
 		return err
 	}
-	limit := w.limit * w.task.batchRows() / topology.MaxBatch // the reader cannot commit within a record
+	// A task with little memory writes smaller records, because the reader cannot commit within a record.
+	limit := w.limit * w.task.batchRows() / topology.MaxBatch
 	for i, c := range batch {
 		p := w.targets[i]
 		kind := byte(rowAdded)
@@ -124,7 +134,8 @@ func (w *exchangeWriter) Push(batch []Change) error {
 			}
 			w.pending[p] = row
 		}
-		if len(w.pending[p]) >= limit && !w.isReplaced(batch, i) { // a reader may commit after any record
+		// A reader may commit after any record, so a record does not end between a retraction and its replacement.
+		if len(w.pending[p]) >= limit && !w.isReplaced(batch, i) {
 			if err := w.send(p); err != nil {
 				return err
 			}
@@ -237,6 +248,7 @@ func newResultWriter(t *task, output int, p *Plan) sink {
 		return t
 	}))
 	if p.output.Keyed {
+		// The view's key is the record key, so a column named _key is an ordinary field here.
 		w.values = newEncoder(columns)
 		w.index = map[string]int{}
 		w.keys = newEncoder(each(p.keyNames, func(name string) Column { return Column{Name: name} }))
@@ -267,6 +279,7 @@ func (w *resultWriter) Push(batch []Change) (err error) {
 			}
 		} else {
 			w.update(c)
+			// Flush early to bound the memory, but not after a retraction, whose replacement may follow.
 			if w.bytes > maxPending && !c.Retract {
 				err = w.flush()
 			}
@@ -303,7 +316,9 @@ func (w *resultWriter) update(c Change) {
 	w.bytes -= len(u.value)
 	u.value = ""
 	u.kinds = ""
-	if c.Retract && w.task.omitted == 0 { // otherwise it may be that of a row that was too large
+	// A retraction leaves a tombstone, and needs no encoding. But while rows are omitted, it may retract such a row, so
+	// its size must be checked to lower that count.
+	if c.Retract && w.task.omitted == 0 {
 		return
 	}
 	if r := w.values.Encode(c.Value); w.fits(c, len(key)+len(r.Value)+len(r.Kinds)) && !c.Retract {

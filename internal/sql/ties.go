@@ -7,18 +7,24 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
-// A plan is a tree, so a part of a query is bound once for each use: a query in WITH, the outer FROM of a correlated
-// subquery, and the subquery of IN. SQL lets a step choose among rows that tie, but all its copies must make the same
-// choice. This file gives them an order without ties.
+// A plan is a tree, so a part of a query is planned and run once for each use. That applies to a query in WITH, the
+// outer FROM of a correlated subquery, and the subquery of IN. Take
+//
+//	WITH x AS (SELECT * FROM t ORDER BY score LIMIT 3) SELECT … FROM x p JOIN x q ON …
+//
+// If five rows have the same score, SQL allows any three, but p and q must have the same three. This file finds the
+// steps that occur more than once, and extends their order until no distinct rows tie. A step that occurs once is
+// spared that cost.
 
-// choice is a part of the steps whose result can depend on the order in which rows arrive. It is for planning.
+// choice is embedded in the steps whose result can depend on the order in which rows arrive: sort, limit and over. Only
+// the planner uses it.
 type choice struct {
 	// visible are the columns of the input that the rest of the query can see. Rows that are identical in all of
 	// them are interchangeable.
 	visible []*column
 }
 
-// choiceAmong returns the choice of a step above which the expressions are computed.
+// choiceAmong returns the choice for a step, given the expressions that are computed above it.
 func choiceAmong(exprs ...*expr) choice {
 	return choice{slices.DeleteFunc(withColumns(nil, exprs...), func(c *column) bool { return c.owner == noOwner })}
 }
@@ -30,7 +36,7 @@ func (c choice) tieBreakers(input node, at syntax.Span) []*expr {
 	return append(slices.Clone(naturalOrder(input)), apply(opExactKey, at, values...))
 }
 
-// breakTiesOfCopies makes the copies of each step agree. It must precede push.
+// breakTiesOfCopies makes all copies of each step choose the same rows. It must precede push.
 func (b *binder) breakTiesOfCopies(root *node) {
 	copies := map[syntax.Span][]*node{}
 	var inOrder []syntax.Span // of the steps with several copies
@@ -48,7 +54,8 @@ func (b *binder) breakTiesOfCopies(root *node) {
 	}
 	visit(root)
 
-	// Inputs come first, because a replaced limit no longer has the place of its input.
+	// Lower steps come first. Replacing a limit with a sort would invalidate the collected pointer to the limit's
+	// input.
 	for _, at := range inOrder {
 		for _, place := range copies[at] {
 			b.breakTiesAt(place)
@@ -56,7 +63,8 @@ func (b *binder) breakTiesOfCopies(root *node) {
 	}
 }
 
-// choiceSpan returns the text of a step that has a choice. All copies of the step have the same.
+// choiceSpan reports whether a step chooses among tied rows, and returns its position in the query's text, which
+// identifies its copies.
 func choiceSpan(n node) (at syntax.Span, chooses bool) {
 	switch n := n.(type) {
 	case *sort:
@@ -76,12 +84,14 @@ func (b *binder) breakTiesAt(place *node) {
 	case *over:
 		n.tiesOfCopies = n.tieBreakers(n.input, n.span)
 	case *limit:
-		if b.persistent || isSorted(n.input) { // a persistent query rejects it, and the sort is settled itself
+		// A persistent query rejects such a limit later. Above a sort, it is enough that the sort breaks its ties.
+		if b.persistent || isSorted(n.input) {
 			return
 		}
 		if b.live && n.count == engine.End {
 			b.failLive(n.span, "OFFSET needs a LIMIT in a part of the query that is read twice")
 		}
+		// Without ORDER BY all rows tie, so the limit becomes a top-N in the tie-breaking order.
 		s := &sort{base: n.base, choice: n.choice, input: n.input}
 		s.offset = n.offset
 		s.limit = engine.Add(n.count, n.offset)

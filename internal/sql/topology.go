@@ -7,13 +7,18 @@ import (
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
-// TaskOptions are what the tasks of a persistent query get from their runner.
+// This file turns a stored plan into the topology that a runner executes, in the sense of Kafka Streams. It cuts the
+// plan at each exchange, which is a repartition topic. A view of orders JOIN customers becomes three stages: two read a
+// topic each and repartition its rows by the join key, and the third joins them and writes the view. Each stage runs as
+// one task for each partition of its input.
+
+// TaskOptions are the settings and callbacks that the tasks of a persistent query get from their runner.
 type TaskOptions struct {
 	Grace    int64 // in milliseconds
 	Registry decode.Registry
 	// StopsAtError is for an INSERT: an error that a row raises fails the task, instead of being passed to Gap.
 	StopsAtError bool
-	// Warn gets problems that are not those of a record. Tasks call it concurrently.
+	// Warn gets the warnings that do not concern a single record. Tasks call it concurrently.
 	Warn func(string)
 	// Gap gets the reason why the results of a task are incomplete, or "" when they no longer are. The first argument
 	// identifies the task. Tasks call it concurrently, and keep running. It may be nil.
@@ -50,6 +55,7 @@ func (p *Plan) Topology(o TaskOptions) *topology.Topology {
 			})
 		}
 		t.Watermarks = t.Watermarks || s.timed
+		// Two scans of one topic, as in a self-join, must share a stage; see stage.outputs.
 		i := slices.IndexFunc(stages, func(other *stage) bool { return s.topic != "" && other.topic == s.topic })
 		if i >= 0 {
 			stages[i].outputs = append(stages[i].outputs, queue[0])
@@ -76,10 +82,12 @@ func (p *Plan) Topology(o TaskOptions) *topology.Topology {
 				sub.Outputs = append(sub.Outputs, topology.Output{Topic: x.topic, Internal: true})
 			}
 		}
+		// The topic for late rows comes last, where task.writeLate expects it.
 		if t.Watermarks {
 			sub.Outputs = append(sub.Outputs, topology.Output{Late: true})
 		}
-		for _, name := range s.stores { // the key of a row can be several times as long as the row
+		// The key of a row in a store can be several times as long as the row, so changelogs allow larger records.
+		for _, name := range s.stores {
 			sub.Stores = append(sub.Stores, topology.StoreSpec{
 				Name:    name,
 				Configs: map[string]string{"max.message.bytes": "8388608"},
@@ -117,8 +125,8 @@ func (s *stage) collect(n node) {
 	}
 }
 
-// timed reports whether the watermark of n means anything. Otherwise it only follows the wall clock
-// while the inputs are idle.
+// timed reports whether a scan below n has an event time. Otherwise the watermark of n means nothing: it only follows
+// the wall clock while the inputs are idle.
 func timed(n node) (found bool) {
 	walk(n, func(n node) {
 		s, ok := n.(*scan)

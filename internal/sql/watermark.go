@@ -10,6 +10,11 @@ import (
 	"ottla.dev/ottla/internal/text/human"
 )
 
+// The watermark of a live query follows the highest event times in the partitions, and closes the windows before it.
+// One record from a producer whose clock is two hours ahead would close all windows up to then, and make every correct
+// record late. So this file limits the time that a record contributes to the wall clock. It also remembers which record
+// has set the watermark, so that a warning of late rows can name it.
+
 // maxLead is how far a time may be ahead of the wall clock, in milliseconds, before its clock is taken to be wrong.
 const maxLead = 60_000
 
@@ -20,12 +25,13 @@ type latestRecord struct {
 	ahead        bool // the last record was too far ahead
 }
 
-// trust returns the time that counts for a record, and whether the record is the first of a series that is too
-// far ahead. A time in the future would make the records of correct clocks late, so it counts as the present.
-// The first of a series does not count at all, since the other records may be older than the present.
+// watermarkTime returns the time that a record with the event time t contributes to the watermark. A time in the future
+// counts as the present. suspect is true for the first record of a series that is more than maxLead ahead.
 func (l *latestRecord) watermarkTime(t, now int64) (trusted int64, suspect bool) {
 	wasAhead := l.ahead
 	l.ahead = t > now+maxLead
+	// A single outlier does not count at all. Even the present may be far ahead of the other records, as during a
+	// backfill.
 	if l.ahead && !wasAhead {
 		return engine.Start, true
 	}

@@ -8,17 +8,20 @@ import (
 	"ottla.dev/ottla/internal/sql/function"
 )
 
-// A window can count in local time, as in TUMBLE(sales, at AT TIME ZONE 'Asia/Tokyo', …). A watermark cannot: it is
-// compared with the wall clock, and must not go back when the clocks are set back. So the scan follows the instants, and
-// converts each watermark for the steps after it.
+// A window can count in local time, as in TUMBLE(sales, at AT TIME ZONE 'Asia/Tokyo', …). A watermark cannot. It is
+// compared with the wall clock, where Tokyo's time would seem nine hours in the future, and it must not go back when a
+// zone's clocks are set back. So the scan tracks its watermark on the instants, here at, and converts each watermark to
+// local time for the steps above it.
 
-// clockOf returns the function for the instant that a scan's row has, and the sink for the watermarks of those instants.
+// clockOf returns the function that gives the event time of a scan's row as an instant, and the sink that takes
+// watermarks on these instants.
 func clockOf(r *run, s *scan, out sink) (eval, sink) {
 	local := s.time.find(isToLocalTime)
 	if local == nil {
 		return r.quietCompiler(s.layout).compile(s.time), out
 	}
-	// The time may be computed further from the local one, as by date_trunc.
+	// The window's time may be computed further from the local time, as by date_trunc. The same computation is applied
+	// to the watermark, unless it needs other columns of a row.
 	wall := new(column)
 	onWall := s.time.replace(func(e *expr) *expr {
 		if e == local {
@@ -30,6 +33,7 @@ func clockOf(r *run, s *scan, out sink) (eval, sink) {
 		onWall = ref(wall, s.time.span)
 	}
 	zoneName, instant := zoneAndInstant(local)
+	// If the zone is not a constant, this fails and leaves zone nil.
 	zone, _ := zoneOf(zoneName.val)
 	converted := &localWatermarks{sink: out, zone: zone, time: r.quietCompiler([]*column{wall}).compile(onWall)}
 	return r.quietCompiler(s.layout).compile(instant), converted
@@ -64,7 +68,9 @@ func (l *localWatermarks) Advance(watermark int64) error {
 	if watermark == engine.Start || watermark == engine.End {
 		return l.sink.Advance(watermark)
 	}
-	lowest := value.Time(watermark - value.Day) // no zone is further west
+	// Pass on the lowest local time that any later instant can have, so that a window stays open for an hour that
+	// repeats. If each row names its own zone, subtract a day, which exceeds every offset.
+	lowest := value.Time(watermark - value.Day)
 	if l.zone != nil {
 		lowest = value.LowestInZone(value.Time(watermark), l.zone)
 	}

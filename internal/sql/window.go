@@ -9,7 +9,12 @@ import (
 	"ottla.dev/ottla/internal/engine"
 )
 
-// window is TUMBLE, HOP or SESSION.
+// window is the plan node of TUMBLE, HOP and SESSION. It adds the columns window_start and window_end to each row. With
+// hopping windows of 60 s every 30 s, a row at 12:00:40 is emitted twice, for the windows that start at 12:00:00 and
+// 12:00:30. The bounds of a session depend on later rows, so its rows are held until it ends.
+//
+// The node does not group the rows. Through bound, it tells the steps above how its columns relate to the watermark,
+// the event time up to which the input is complete. That is how GROUP BY window_end knows when a group is final.
 type window struct {
 	base
 	input       node
@@ -23,8 +28,8 @@ type window struct {
 	keepLate bool  // a later step drops the rows of closed windows
 	from     []*column
 
-	// If state is set, the input has the partial states of these calls, and the step merges those with
-	// equal other columns in a session or a pane.
+	// If state is set, that column has the partial aggregates of these calls, from a combine node. Within a session or
+	// a pane, the step merges the rows whose other columns are equal.
 	state *column
 	calls []*expr
 }
@@ -148,6 +153,7 @@ func (w *window) start(r *run, out sink) {
 		out = w.hopPanes(r, time, out)
 	} else {
 		var rows arena
+		// A late row goes on if a later step decides about lateness, or corrects its closed window.
 		out = engine.Hop(r.env, engine.Hopping[value.Row, value.Row]{
 			Size: w.size, Slide: w.slide, Time: time, KeepLate: w.keepLate || w.correction.Keep > 0,
 			Assign: func(row value.Row, start, end int64) value.Row {
@@ -213,6 +219,8 @@ func (w *window) merger(r *run) engine.Merger {
 	}
 	var slots, buf []byte
 	return func(first, second string) (string, error) {
+		// If either state is empty, the other row is the result. Otherwise the merged state replaces the state in the
+		// first row.
 		_, other, _, err := cut(second)
 		if err != nil || other == "" {
 			return first, err
@@ -239,6 +247,7 @@ type closingKey struct {
 	lag  int64
 }
 
+// findClosing returns the keys of a grouping by which the watermark closes its groups. It is empty if they never close.
 func findClosing(input node, keys []*expr) (c closing) {
 	for _, key := range keys {
 		if lag, ok := input.bound(key, false); ok {

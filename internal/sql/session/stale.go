@@ -15,9 +15,11 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
-// This file decides whether a statement can trust its inputs. An input that is known to give wrong rows, such as a
-// failed view or a suspended table, is an error unless the statement accepts stale results. An input of which that
-// cannot be found out is a warning, because an error would reject valid queries.
+// This file decides whether a statement can trust its inputs. If a materialized view has failed, or the change capture
+// of a table is suspended, its topic is still readable, and SELECT sum(total) would return an outdated number without
+// any sign. So an input that is known to give wrong rows is an error, unless the statement accepts stale results. If an
+// input's state cannot be determined, that is only a warning, because an error would reject valid queries. states.go
+// reads the states.
 
 // inputs are the topics of a query that need a check.
 type inputs struct {
@@ -37,7 +39,8 @@ func (c *call) inputsOf(q *sql.Query) inputs {
 // possibleViews includes the hidden inputs, because a view that only appends looks like any topic.
 func (in inputs) possibleViews() []string { return slices.Concat(in.views, in.hidden) }
 
-// inputProblems is what is wrong with the inputs of a query, and what may be.
+// inputProblems is the result of checking the inputs of a query. A fault means that rows are known to be wrong, and a
+// warning that they may be.
 type inputProblems struct {
 	faults   []error
 	warnings []string
@@ -58,11 +61,13 @@ func staleError(fault error) error {
 		"`ottla sql --allow-stale`, or SET ottla.allow_stale = on.", fault)
 }
 
-// checkInputs returns an error if an input cannot be trusted. With accept, it passes that to warn like the warnings.
+// checkInputs returns an error if an input cannot be trusted. If accept is set, it passes that error to warn instead.
 func (c *call) checkInputs(ctx context.Context, in inputs, accept bool, warn func(string)) error {
 	started := time.Now()
 	found := c.findInputProblems(ctx, in, time.Time{})
-	if len(found.faults) > 0 { // a view may just have been created again, or a table repaired
+	// The states may come from a cache, and a view may just have been created again, or a table repaired. So read them
+	// again before rejecting the statement.
+	if len(found.faults) > 0 {
 		found = c.findInputProblems(ctx, in, started)
 	}
 	for _, fault := range found.faults {
@@ -71,6 +76,7 @@ func (c *call) checkInputs(ctx context.Context, in inputs, accept bool, warn fun
 		}
 		warn(fault.Error())
 	}
+	// After a cancellation, the warnings may only say that the requests for the states were canceled.
 	if ctx.Err() == nil {
 		for _, warning := range found.warnings {
 			warn(warning)
@@ -79,7 +85,7 @@ func (c *call) checkInputs(ctx context.Context, in inputs, accept bool, warn fun
 	return nil
 }
 
-// findInputProblems uses states that were not read before since.
+// findInputProblems checks the inputs. It uses cached states only if they were read at or after since.
 func (c *call) findInputProblems(ctx context.Context, in inputs, since time.Time) (found inputProblems) {
 	if len(in.tables) > 0 {
 		marks := c.staleTopics(ctx, since)
@@ -100,7 +106,7 @@ func (c *call) findInputProblems(ctx context.Context, in inputs, since time.Time
 	return found
 }
 
-// addHidden judges the topics that a user reads without their definitions.
+// addHidden checks the topics that a user reads without being allowed to read their definitions.
 func (found *inputProblems) addHidden(topics []string, states *observed[InputState]) {
 	for _, topic := range topics {
 		if state := states.byName[topic]; state.Keyed {
@@ -131,7 +137,8 @@ func (c *call) addViewProblems(ctx context.Context, in inputs, states *observed[
 		switch view := states.byName[name]; {
 		case view.State == catalog.Failed:
 			found.faults = append(found.faults, outdated(c.describeFailure(ctx, name, view)))
-		case view.State == catalog.Waiting, view.Incomplete && c.options.AllowStale: // others have waited in planFilled
+		// Without AllowStale, planFilled has already waited for an incomplete view.
+		case view.State == catalog.Waiting, view.Incomplete && c.options.AllowStale:
 			found.warnf("%s", describeFill(name, view))
 		case view.State == StateNoRunner:
 			found.warnf("materialized view %s is not updated, because no SQL runner is running", name)
@@ -147,10 +154,12 @@ func (c *call) addViewProblems(ctx context.Context, in inputs, states *observed[
 	}
 }
 
-// describeFailure has the cause only if the user could see it in SHOW QUERIES, because it can quote the view's inputs.
+// describeFailure returns the message for a failed view. It includes the cause only if the user could see it in SHOW
+// QUERIES, because the cause can quote the view's inputs.
 func (c *call) describeFailure(ctx context.Context, name string, view InputState) string {
 	text := "materialized view " + name + " has failed, so its rows may be wrong or missing"
 	if c.Observer != nil {
+		// The observer may have more rights than the user, so read the state again as the user.
 		view = c.inputStates(ctx, time.Now()).byName[name]
 	}
 	if view.lastError == "" {
@@ -180,6 +189,7 @@ func (c *call) runWatched(ctx context.Context, q *sql.Query, in inputs, out sql.
 	err := q.Run(running, out)
 	stop()
 	watcher.Wait()
+	// If the watcher has canceled the query, report its reason instead of the cancellation.
 	if failure != nil && errors.Is(err, context.Canceled) {
 		return failure
 	}
