@@ -149,7 +149,10 @@ func (b *binder) withoutSchema(s scope, e *syntax.Expr) *syntax.Expr {
 	}
 	table := e.Args[0]
 	schema := table.Args[0]
-	if schema.Kind != syntax.Column || schema.Name.Folded() != syntax.PublicSchema {
+	// dbt writes every table with its database, as in ottla.public.table.column.
+	inDatabase := schema.Kind == syntax.Member && schema.Args[0].Kind == syntax.Column &&
+		schema.Args[0].Name.Folded() == syntax.Database
+	if schema.Kind != syntax.Column && !inDatabase || schema.Name.Folded() != syntax.PublicSchema {
 		return nil
 	}
 	if !slices.ContainsFunc(b.scopes(s), func(s scope) bool { return len(s.table(table.Name)) > 0 }) {

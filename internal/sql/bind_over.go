@@ -20,6 +20,7 @@ func (b *binder) ranking(s scope, e *syntax.Expr, result *expr) *expr {
 	}
 	if result.op != opOver {
 		b.frame(e.Over) // a ranking ignores its frame, which must still be valid
+		result.typ = value.TypeBigint()
 	}
 	args := each(b.exprs(s, e.Over.PartitionBy), b.groupable)
 	for _, o := range e.Over.OrderBy {

@@ -34,7 +34,7 @@ func New(session Session, tables func() ([]Table, error)) *Catalog {
 	}
 	c.classes = sync.OnceValues(func() (*classes, error) {
 		all, err := tables()
-		return newClasses(c.system(), all, showsMaterializedViews(session)), err
+		return newClasses(c.system(), all, session.IsDbt()), err
 	})
 	return c
 }
@@ -103,6 +103,8 @@ func newClasses(system []*class, tables []Table, showsMaterialized bool) *classe
 		case t.View != nil && !t.View.Materialized:
 			table.kind = viewKind
 		case t.View != nil && showsMaterialized:
+			// Other clients see a table with a primary key, because dashboards and ORMs list only tables. dbt would try
+			// to replace such a table on every run, and to drop the index of its key.
 			table.kind = materializedKind
 			table.Keyed = false
 		}

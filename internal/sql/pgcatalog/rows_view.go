@@ -16,10 +16,8 @@ const (
 	rewriteRelationOID = 2618
 )
 
-// showsMaterializedViews reports whether materialized views have a kind of their own, as in PostgreSQL. For other
-// clients they are tables with a primary key, because dashboards and ORMs list only tables. dbt would try to replace such
-// a table on every run, and to drop the index of its key.
-func showsMaterializedViews(session Session) bool {
+// IsDbt reports whether the client is dbt, which relies on materialized views that behave as in PostgreSQL.
+func (session Session) IsDbt() bool {
 	if session.Setting == nil {
 		return false
 	}

@@ -282,7 +282,10 @@ func (c *conn) simpleQuery(kind byte, body []byte) error {
 	if len(commands) == 0 {
 		c.send(&pgproto3.EmptyQueryResponse{})
 	}
-	for _, command := range commands {
+	for i, command := range commands {
+		if err := c.checkReplacement(commands[i:]); err != nil {
+			return err
+		}
 		c.tx.implicitBlock = len(commands) > 1
 		p := &portal{statement: &statement{command: command}, simple: true}
 		err := c.execute(p, syntax.AllRows)

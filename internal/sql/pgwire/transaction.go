@@ -1,6 +1,7 @@
 package pgwire
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -56,6 +57,24 @@ func (c *conn) recordWrite() {
 	if c.tx.status == inBlock && c.tx.writes == 1 {
 		c.warn(sqlstate.Warning, "the write is already committed: ROLLBACK will not undo it")
 	}
+}
+
+// checkReplacement plans the second command first if two commands drop a materialized view and create it again. dbt
+// replaces a view like that, and relies on a rollback: without this check, a typo in a model would cost the working view
+// and all views that read it.
+func (c *conn) checkReplacement(commands []syntax.Command) error {
+	if len(commands) < 2 || c.tx.status == failed {
+		return nil
+	}
+	drop := commands[0].Statement
+	create := commands[1].Statement
+	if drop.Kind != syntax.DropView || create.Kind != syntax.CreateView || drop.Name.Text != create.Name.Text {
+		return nil
+	}
+	return c.interruptible(false, func(ctx context.Context) error {
+		_, err := c.session.Describe(ctx, create, c.options(&commands[1]))
+		return err
+	})
 }
 
 // checkNotFailed lets only the commands that end a failed transaction through.

@@ -12,16 +12,15 @@ import (
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/sql/catalog"
+	"ottla.dev/ottla/internal/sql/syntax"
 )
 
 // errNotAdministrator is the error of a user who may not change the catalog. The broker enforces the
 // rule; checking it first only keeps a statement from failing halfway.
-var errNotAdministrator = sqlstate.Errorf(
-	sqlstate.InsufficientPrivilege,
+var errNotAdministrator = sqlstate.Errorf(sqlstate.InsufficientPrivilege,
 	"permission denied: creating or dropping views, persistent queries and tables needs Read and Write on the topic "+
 		catalog.Topic+
-		". That is an administrator's right, because it decides what the runners read and write",
-)
+		". That is an administrator's right, because it decides what the runners read and write")
 
 // access is what the user may do with a topic.
 type access struct {
@@ -100,6 +99,18 @@ func (c *call) hidesTables(ctx context.Context) (bool, error) {
 		c.tablesAreHidden = !allowed.read
 	}
 	return c.tablesAreHidden, nil
+}
+
+// explainUnknownName adds a hint to the error of a name that may be in a catalog which the user cannot read.
+func (c *call) explainUnknownName(ctx context.Context, err error) error {
+	if sqlstate.Of(err) != sqlstate.UndefinedTable {
+		return err
+	}
+	fault, isFault := errors.AsType[*syntax.Error](err)
+	if hidden, _ := c.hidesTables(ctx); hidden && isFault {
+		fault.Message += " (finding a plain view or a declared table needs Read on the topic " + catalog.Topic + ")"
+	}
+	return err
 }
 
 // checkTopics checks that the user could read the inputs and write the output without a runner.

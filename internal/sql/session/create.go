@@ -104,8 +104,7 @@ func (c *call) queryEntry(s syntax.Statement, q *sql.Query) (_ catalog.Entry, er
 	if c.options.Strict {
 		return e, errors.New(
 			"--strict is not supported for a persistent query, because one bad record would stop it for good; " +
-				"SHOW QUERIES counts such records",
-		)
+				"SHOW QUERIES counts such records")
 	}
 	if e.Plan, err = q.Encode(); err != nil {
 		return e, err
@@ -151,9 +150,7 @@ func (c *call) createQuery(ctx context.Context, s syntax.Statement, q *sql.Query
 		}) {
 			c.options.Warn(fmt.Sprintf(
 				"a persistent query writes %s, so its rows can arrive out of order or after a pause, and be late for this query; "+
-					"to avoid that, put both into one query with WITH",
-				topic,
-			))
+					"to avoid that, put both into one query with WITH", topic))
 		}
 	}
 	// A runner starts when the catalog appears, which may have been just now, for a table that this query reads.
@@ -162,19 +159,18 @@ func (c *call) createQuery(ctx context.Context, s syntax.Statement, q *sql.Query
 	if e.Kind == catalog.Insert {
 		return fmt.Sprintf("Created query %s, which keeps writing to %s.", e.Name, q.Target), nil
 	}
-	return fmt.Sprintf("Created materialized view %s.", e.Name), nil
+	if c.options.Session.IsDbt() {
+		err = c.fillOrDrop(ctx, e)
+	}
+	return fmt.Sprintf("Created materialized view %s.", e.Name), err
 }
 
 // checkTarget rejects an INSERT into a view or an internal topic, and a query that would read its own output.
 func checkTarget(s syntax.Statement, e catalog.Entry, entries []catalog.Entry) error {
 	target := e.Table.Topic
 	if other, _ := find(entries, target); other.Kind == catalog.View || strings.HasPrefix(target, catalog.Topic) {
-		return syntax.Errorf(
-			s.Source,
-			s.Name.Span,
-			"cannot insert into %q: only the query of a materialized view writes to its topics",
-			target,
-		)
+		return syntax.Errorf(s.Source, s.Name.Span,
+			"cannot insert into %q: only the query of a materialized view writes to its topics", target)
 	}
 	for upstream, i := slices.Clone(e.Inputs), 0; i < len(upstream); i++ {
 		if upstream[i] == target && e.Kind == catalog.Insert {
@@ -205,12 +201,9 @@ func (c *call) createView(ctx context.Context, s syntax.Statement, e catalog.Ent
 	}
 	id, err := c.createTopic(ctx, e.Name, e.Settings.Partitions, cmp.Or(e.Settings.ReplicationFactor, -1), configs)
 	if errors.Is(err, kerr.TopicAlreadyExists) {
-		return syntax.Errorf(
-			s.Source,
-			s.Name.Span,
+		return syntax.Errorf(s.Source, s.Name.Span,
 			"topic %q already exists; a materialized view creates its own topic, and INSERT INTO writes to an existing one",
-			e.Name,
-		)
+			e.Name)
 	} else if err != nil {
 		return err
 	}

@@ -2,6 +2,7 @@ package session
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -85,6 +86,26 @@ func (c *call) awaitFill(ctx context.Context, name string, started time.Time) er
 			return err
 		}
 	}
+}
+
+// fillOrDrop ends CREATE MATERIALIZED VIEW as PostgreSQL does: with a filled view, or with an error and no view if its
+// query fails for the existing rows. dbt would otherwise report a broken model as built, and would only refresh the old
+// definition after the model has been corrected.
+func (c *call) fillOrDrop(ctx context.Context, view catalog.Entry) error {
+	err := c.awaitFill(ctx, view.Name, time.Now())
+	state := c.observer().inputStates(ctx, time.Time{}).byName[view.Name]
+	if err == nil || state.State != catalog.Failed {
+		return err
+	}
+	failure := c.describeFailure(ctx, view.Name, state)
+	entries, err := c.listedEntries(ctx)
+	if stored, _ := find(entries, view.Name); stored.ID == view.ID { // only the stored entry has the ID of the topic
+		err = c.remove(ctx, stored)
+	}
+	if err != nil {
+		return errors.Join(outdated(failure), err)
+	}
+	return outdated(failure + "\nThe view was dropped.")
 }
 
 // isIncomplete reports whether a view is yet to be filled. A runner of an earlier release cannot tell that from being

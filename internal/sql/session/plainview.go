@@ -51,7 +51,8 @@ func (c *call) checkHidesNoTopic(ctx context.Context, s syntax.Statement) error 
 	topics, err := c.options.Source.Topics(ctx)
 	if slices.Contains(topics, s.Name.Text) {
 		return syntax.CodedErrorf(sqlstate.DuplicateTable, s.Source, s.Name.Span,
-			"the view would hide the topic %q; choose another name, or delete the topic", s.Name.Text)
+			"the view would hide the topic %q; choose another name, or first run `ottla topic delete %[1]s`",
+			s.Name.Text)
 	}
 	return err
 }

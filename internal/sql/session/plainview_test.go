@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"ottla.dev/ottla/internal/data/value"
+	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/index"
 	"ottla.dev/ottla/ottlatest"
 )
@@ -20,6 +21,8 @@ func TestPlainViews(t *testing.T) {
 		"CREATE VIEW parts AS SELECT 6 / n AS part FROM t",
 		"CREATE VIEW days AS WITH RECURSIVE d (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM d WHERE n < 3) SELECT n FROM d")
 	u.expect("2|3\n3|6", "SELECT * FROM public.V")
+	u.expect("2|2|3", "SELECT ottla.public.v.k, ottla.public.v.* FROM ottla.public.v WHERE k = 2")
+	u.expect("bigint", "SELECT pg_typeof(row_number() OVER () - 1) FROM one")
 	u.expect("2", "SELECT a.k FROM v a JOIN v b ON a.k + 1 = b.k")
 	u.expect("2", "SELECT k FROM v JOIN days USING (n)")
 	u.expect("2", "WITH t AS (SELECT 7 AS id, 7 AS n) SELECT count(*) FROM v")
@@ -97,4 +100,26 @@ func TestReadersFollowARenamedViewAndAreDroppedWithIt(t *testing.T) {
 	u.expect("Dropped materialized view m, view w, view v_old.", "DROP VIEW v_old CASCADE")
 	u.expect("Dropped view v, table t.", "DROP TABLE t CASCADE")
 	u.await("t|topic|t|NULL|NULL", "SHOW TABLES")
+}
+
+func TestDbtGetsAFilledViewOrNone(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	cluster := ottlatest.NewCluster(t)
+	u := newUser(t, cluster.Bootstrap())
+	startRunner(t, cluster)
+	u.create("CREATE TABLE t (n int)", "INSERT INTO t VALUES (0), (3)")
+	dbt := sql.Options{Session: sql.Session{Typed: true, Setting: func(string) (string, bool) { return "dbt", true }}}
+	got := u.queryWith(t.Context(), dbt, "CREATE MATERIALIZED VIEW m AS SELECT 6 / n AS part FROM t")
+	if !strings.Contains(got, "division by zero") || !strings.HasSuffix(got, "The view was dropped.") {
+		t.Errorf("a model that fails: %s", got)
+	}
+	u.queryWith(t.Context(), dbt, "CREATE MATERIALIZED VIEW m AS SELECT sum(n) AS n FROM t")
+	u.allowStale = true // so the query does not wait
+	u.expect("3", "SELECT * FROM m")
+	const kind = "SELECT relkind FROM pg_class WHERE relname LIKE 'm%'"
+	u.expect("i\nr", kind)
+	if got := u.queryWith(t.Context(), dbt, kind); got != "m" {
+		t.Errorf("dbt sees the kinds %q", got)
+	}
 }

@@ -225,7 +225,7 @@ func (c *call) run(ctx context.Context, statement syntax.Statement, open Opener)
 func (c *call) runQuery(ctx context.Context, statement syntax.Statement, open Opener) (result Result, err error) {
 	q, err := c.planFilled(ctx, statement)
 	if err != nil {
-		return result, err
+		return result, c.explainUnknownName(ctx, err)
 	}
 	defer q.Close()
 	in := c.inputsOf(q)

@@ -156,6 +156,12 @@ func TestAUserWithReadOnAViewAlone(t *testing.T) {
 	if got := listener.warnings(query); got != "" {
 		t.Errorf("with an observer, the warnings are %q", got)
 	}
+	admin.create("CREATE VIEW plain AS SELECT * FROM v", "CREATE TABLE emptied (n int)", "TRUNCATE emptied")
+	command.await("error: a plain view or a declared table needs Read on the topic _ottla_sql", "SELECT * FROM plain")
+	admin.must(admin.admin.CreateACLs(t.Context(), acl.Topics("emptied")))
+	listener.await("error: table emptied has been emptied", "SELECT * FROM emptied")
+	command.expect("error 42501", "TRUNCATE emptied")
+
 	admin.deleteTopic("t")
 	listener.await("error: view v has failed, so its rows may be wrong or missing; SHOW QUERIES shows", query)
 }

@@ -49,9 +49,13 @@ func (p *parser) schema(schemas ...string) string {
 // skipSystemSchema reads the schema of a built-in function, type, operator or collation. All have unique names.
 func (p *parser) skipSystemSchema() { p.schema(CatalogSchema, InformationSchema) }
 
-// skipSchemaOfStar reads the schema in schema.table.*.
+// skipSchemaOfStar reads the schema in schema.table.*, which the database may precede.
 func (p *parser) skipSchemaOfStar() {
-	if p.ahead(3).key == "." && p.ahead(4).key == "*" {
+	star := 4
+	if p.isQualifier(0, Database) {
+		star += 2
+	}
+	if p.ahead(star-1).key == "." && p.ahead(star).key == "*" {
 		p.schema(PublicSchema, CatalogSchema, InformationSchema)
 	}
 }

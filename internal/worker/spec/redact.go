@@ -12,7 +12,7 @@ import (
 	"ottla.dev/ottla/internal/text/secret"
 )
 
-// A database driver may put its whole URL, such as postgres://app:hunter2@db/shop, into an error, which then reaches
+// A database driver may put its whole URL, including the password, into an error, which then reaches
 // the log and the connector's status. This file finds the secret values of a config, and builds a function that
 // replaces them in any text.
 
@@ -39,8 +39,7 @@ func findSecrets(def connect.ConfigDef, props map[string]string, isSecretName fu
 	// Matches user:PASSWORD@ in a URL, and password=VALUE with double, single or no quotes. Each
 	// alternative has one group, so the secret is the only group that is not empty.
 	within := regexp.MustCompile(
-		`(?i)://[^/:@\s]*:([^\s/]+)@|(?:password|pwd|secret|token)\s*=\s*(?:"([^"]*)"|'([^']*)'|([^&;\s]+))`,
-	)
+		`(?i)://[^/:@\s]*:([^\s/]+)@|(?:password|pwd|secret|token)\s*=\s*(?:"([^"]*)"|'([^']*)'|([^&;\s]+))`)
 	for name, value := range props {
 		p, _ := def.Lookup(name)
 		// A boolean is no secret whatever its name, and hiding it would remove every "true" from the text.
@@ -65,9 +64,8 @@ func Redactor(secrets []string) func(string) string {
 
 			// Error messages quote a value with %.200q, which shows only the start of a long secret.
 			truncated := strconv.Quote(string([]rune(secret)[:min(200, len([]rune(secret)))]))
-			forms = append(
-				forms, secret, quoted[1:len(quoted)-1], truncated[1:len(truncated)-1], url.QueryEscape(secret),
-			)
+			forms = append(forms, secret, quoted[1:len(quoted)-1], truncated[1:len(truncated)-1],
+				url.QueryEscape(secret))
 		}
 	}
 
