@@ -9,7 +9,12 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
-// column is a value that one node produces for each row.
+// This file defines bound expressions, and the helpers with which the planner's passes search and rewrite them. price >
+// 100 is an expr with the op ">" and two args, a column reference and a constant. The reference is a pointer to a
+// column, and not a position in a row. So a condition can move from one node to another unchanged; positions are fixed
+// only in the last pass.
+
+// column identifies a value that one node produces for each row. Columns are compared by pointer.
 type column struct {
 	owner int    // the ID of that node
 	label string // its name in a late row, unless it is the column of a scan
@@ -18,7 +23,7 @@ type column struct {
 	typ     value.Type
 	schemas versions
 	literal *expr // the literal that the column selects, whose type a UNION may still decide
-	// envelope is set for a * that is not the column of a scan, if it can read the members of envelopes.
+	// envelope is set for a * above a UNION or DISTINCT, to read Kafka Connect's envelope; see bind_envelope.go.
 	envelope envelopeReader
 
 	// The following are set for the columns of a scan.
@@ -38,7 +43,7 @@ type expr struct {
 	val  value.Value // of a constant
 	col  *column
 	span syntax.Span
-	size int // the number of nodes, counting a shared one each time
+	size int // the number of nodes; a shared node counts once for each use
 
 	// These four are for planning, and not part of stored plans.
 	typ     value.Type
@@ -53,10 +58,11 @@ type expr struct {
 	// ofDocument is the result of takesDocument in a stored plan, which has no types.
 	ofDocument bool
 
-	// aggregate is nil unless op is one. Its args are described at filterArgument.
+	// aggregate is set if op is an aggregate function. The args of such a call are described at filterArgument.
 	aggregate function.Function
 	distinct  bool
-	// The args of a ranking are those of PARTITION BY, then one for each direction.
+	// directions has an entry for each key of ORDER BY. These keys are the last args; in a ranking, the keys of
+	// PARTITION BY precede them.
 	directions []direction
 }
 
@@ -84,11 +90,12 @@ func ref(c *column, at syntax.Span) *expr {
 	return e
 }
 
+// apply builds an operation as it is given. Unlike binder.apply, it infers no type and folds no constants.
 func apply(op string, at syntax.Span, args ...*expr) *expr {
 	return (&expr{op: op, span: at}).with(args)
 }
 
-// with returns e with other arguments.
+// with returns a copy of e with other arguments.
 func (e *expr) with(args []*expr) *expr {
 	c := *e
 	c.args = args
@@ -110,6 +117,7 @@ func operation(functions function.Index, op string, at syntax.Span) *expr {
 	return e
 }
 
+// isRanking reports whether e is a window function: a ranking, or the placeholder of a function over a frame.
 func (e *expr) isRanking() bool {
 	return e.op == "row_number" || e.op == "rank" || e.op == "dense_rank" || e.op == opOver
 }
@@ -132,7 +140,8 @@ func (e *expr) only(f func(*column) bool) bool {
 	return e.find(func(e *expr) bool { return e.col != nil && !f(e.col) }) == nil
 }
 
-// replace returns e with the outermost parts replaced for which f does not return nil.
+// replace returns a copy of e in which f has replaced parts, from the top down. f returns nil to keep a part and go on
+// with its arguments.
 func (e *expr) replace(f func(*expr) *expr) *expr {
 	if other := f(e); other != nil {
 		return other
@@ -166,7 +175,7 @@ func (e *expr) equal(other *expr) bool {
 	return e.matches(other, func(a, b *column) bool { return a == b })
 }
 
-// similar is equal, but also allows for the case of unquoted fields.
+// similar is like equal, but ignores the case of unquoted field names, so that SELECT Name … GROUP BY name is valid.
 func (e *expr) similar(other *expr) bool {
 	return e.matches(other, func(a, b *column) bool { return a == b || a.contains(b) && len(a.path) == len(b.path) })
 }
@@ -213,8 +222,8 @@ func split(conds []*expr, f func(*expr) bool) (yes, no []*expr) {
 	return yes, no
 }
 
-// comparedWith matches a comparison of a column with a constant, and returns it with the column on
-// the left.
+// comparedWith matches a comparison of the column c with a constant, and returns it with the column on the left: 5 < c
+// gives ">" and 5.
 func (e *expr) comparedWith(c *column) (op string, v value.Value, ok bool) {
 	mirrored, ok := map[string]string{"=": "=", "<": ">", "<=": ">=", ">": "<", ">=": "<="}[e.op]
 	switch {
@@ -227,7 +236,7 @@ func (e *expr) comparedWith(c *column) (op string, v value.Value, ok bool) {
 	return "", v, false
 }
 
-// withColumns returns the columns followed by the other columns in the expressions.
+// withColumns returns a copy of columns, extended by the further columns that the expressions use.
 func withColumns(columns []*column, exprs ...*expr) []*column {
 	columns = slices.Clone(columns)
 	for _, e := range exprs {

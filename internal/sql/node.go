@@ -10,6 +10,12 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
+// This file defines the interface of plan nodes, and the simple nodes: filter, project, unnest, union and limit. SELECT
+// a + 1 FROM t WHERE b > 0 is a project above a filter above a scan. Each pass of the planner is a method that a node
+// calls on its inputs. In this example, prune asks the filter for a, and the filter asks the scan for a and b, so no
+// other field is decoded. Nodes only describe the work: start builds the operators, through which rows are pushed in
+// batches.
+
 type (
 	sink = engine.Sink[value.Row]
 	// Change adds a row to a result, or retracts one.
@@ -39,7 +45,7 @@ type node interface {
 	// start builds the operators that write the node's rows to out, and then starts the inputs with them. So
 	// operators are built from the result towards the scans.
 	start(r *run, out sink)
-	// stored returns the node's kind and what a stored plan keeps of it.
+	// stored returns the node's kind, and pointers to the fields that a stored plan keeps.
 	stored() (kind string, _ fields)
 }
 
@@ -81,6 +87,7 @@ func (*single) prune([]*column) []*column        { return nil }
 func (*single) describe(*Query) (string, []node) { return "One row", nil }
 func (*single) start(r *run, out sink)           { r.singles = append(r.singles, out) }
 
+// filter keeps the rows for which all conditions are true.
 type filter struct {
 	input  node
 	conds  []*expr
@@ -137,9 +144,10 @@ type project struct {
 	columns []*column
 	exprs   []*expr // of the columns
 	// raises is set in the last step of a persistent query that may raise errors. Its only effect is that the runners
-	// of earlier releases, which would not count them, reject the plan.
+	// of earlier releases, which would not count such errors, reject the plan.
 	raises bool
-	// spelled is set in the last step of a persistent query that reads or writes json with its spelling.
+	// spelled is set in the last step of a persistent query that reads or writes json with its exact text; see
+	// spelling.go.
 	spelled bool
 
 	from, layout []*column
@@ -156,7 +164,8 @@ func exact(n node) node {
 	return &project{base: base{id: -1}, input: n}
 }
 
-// compute returns the column with the value of e, and adds it unless an equal expression has one.
+// compute returns the column with the value of e. It adds a column unless the node already computes an equal
+// expression.
 func (p *project) compute(e *expr) *column {
 	i := slices.IndexFunc(p.exprs, e.equal)
 	if i < 0 {
@@ -217,6 +226,7 @@ func (r *run) mapRows(layout []*column, exprs []*expr, out sink) sink {
 	return &mapper{sink: out, exprs: r.compiler(layout).all(exprs), errors: r.rowErrors()}
 }
 
+// mapper is the operator of a projection. It reuses the memory of its rows for each batch.
 type mapper struct {
 	sink
 	exprs  []eval
@@ -224,7 +234,8 @@ type mapper struct {
 	buf    []value.Value
 }
 
-// maxBatchText is the number of bytes of computed text that ends a batch early.
+// maxBatchText is the number of bytes of computed text that ends a batch early, so that a batch of large values is not
+// in memory all at once.
 const maxBatchText = 4 << 20
 
 func (m *mapper) Push(batch []Change) error {
@@ -260,7 +271,7 @@ func (m *mapper) Push(batch []Change) error {
 	return nil
 }
 
-// arena allocates rows in chunks. They are never reused.
+// arena allocates rows in chunks, to save allocations. A row's memory is never reused, so an operator may keep the row.
 type arena []value.Value
 
 func (a *arena) new(width int) value.Row {
@@ -340,6 +351,7 @@ func (u *unnest) start(r *run, out sink) {
 	u.input.start(r, engine.FlatMapChanges(r.env, func(c Change, emit func(value.Row) error) error {
 		row := c.Value
 		empty := true
+		// The rows of a view can be retracted, and their errors with them, so errors are counted for each change.
 		mark := p.raised
 		v := array(row)
 		p.countRow(p.raised-mark, c.Retract)
@@ -384,6 +396,7 @@ type union struct {
 	from   [][]*column
 }
 
+// push gives each input its own copy of the conditions, in terms of that input's columns.
 func (u *union) push(conds []*expr) node {
 	for i, input := range u.inputs {
 		u.inputs[i] = input.push(replaceAll(conds, func(e *expr) *expr {
@@ -456,7 +469,8 @@ func (l *limit) push(conds []*expr) node {
 
 func (l *limit) follow(b *binder) bool {
 	retracts := l.input.follow(b)
-	// Nothing takes the place of a counted row that is retracted. That suits only a LIMIT that ends the query.
+	// When a counted row is retracted, no skipped row can take its place. That is acceptable only for a LIMIT that ends
+	// the query.
 	if retracts && (!l.last || l.offset > 0) {
 		b.failLive(l.span, "this LIMIT or OFFSET needs ORDER BY, because the rows that it counts change")
 	}
