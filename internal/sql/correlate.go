@@ -183,6 +183,14 @@ func (b *binder) joinKeyed(outerRows node, rows *keyedRows, keepUnmatched bool, 
 	return j
 }
 
+// decorrelator removes the parameters from the plan of one subquery.
+type decorrelator struct {
+	*binder
+	correlation *correlation
+	total       *aggregate  // set if the subquery is an aggregate without GROUP BY; see liftOverTotal
+	at          syntax.Span // of the subquery
+}
+
 // correlated binds a subquery and decorrelates it. existence is set for EXISTS, where only the presence of a row
 // matters.
 func (b *binder) correlated(c *correlation, q *syntax.Query, existence bool) *keyedRows {
@@ -194,18 +202,19 @@ func (b *binder) correlated(c *correlation, q *syntax.Query, existence bool) *ke
 		return rows
 	}
 	rows.simplify(existence)
-	total := b.liftOverTotal(rows, q.Span)
-	if existence && total == nil {
+	d := &decorrelator{binder: b, correlation: c, at: q.Span}
+	d.total = d.liftOverTotal(rows)
+	if existence && d.total == nil {
 		rows.comparison = c.takeComparison(&rows.node)
 	}
-	b.decorrelate(c, rows, total, q.Span)
-	if total == nil || len(rows.keys) == 0 || b.err != nil {
+	d.decorrelate(rows)
+	if d.total == nil || len(rows.keys) == 0 || b.err != nil {
 		return rows
 	}
 
 	// For an outer row without a match, the left join makes all aggregates NULL. That is right for sum or max, but a
 	// count must be 0.
-	counts, zeros := b.countsOrZero(total)
+	counts, zeros := b.countsOrZero(d.total)
 	rows.values = substituteAll(rows.values, counts, zeros)
 	rows.present = rows.present.substitute(counts, zeros)
 	return rows
@@ -281,28 +290,28 @@ func (k *keyedRows) simplify(existence bool) {
 // Such an aggregate has a row even for an outer row that nothing matches. Once it is grouped by the keys, that row is
 // missing, so HAVING and the select list must be computed after the join, from its NULLs. Missing that is known
 // as the count bug.
-func (b *binder) liftOverTotal(rows *keyedRows, at syntax.Span) *aggregate {
+func (d *decorrelator) liftOverTotal(rows *keyedRows) *aggregate {
 	values := rows.values
-	conds := []*expr{boolean(true, at)}
-	for n := rows.node; b.err == nil; n = *inputsOf(n)[0] {
+	conds := []*expr{boolean(true, d.at)}
+	for n := rows.node; d.err == nil; n = *inputsOf(n)[0] {
 		switch n := n.(type) {
 		case *project:
 			values = substituteAll(values, n.columns, n.exprs)
 			conds = substituteAll(conds, n.columns, n.exprs)
 			for _, e := range slices.Concat(values, conds) {
-				b.countTerms(at, e.size)
+				d.countTerms(d.at, e.size)
 			}
 		case *filter:
 			conds = append(conds, n.conds...)
 		case *limit:
-			conds = append(conds, boolean(n.offset == 0 && n.count > 0, at))
+			conds = append(conds, boolean(n.offset == 0 && n.count > 0, d.at))
 		case *aggregate:
 			if len(n.keys) > 0 {
 				return nil
 			}
 			rows.node = n
 			rows.values = values
-			rows.present = b.apply("is true", at, b.apply("and", at, conds...))
+			rows.present = d.apply("is true", d.at, d.apply("and", d.at, conds...))
 			return n
 		default:
 			return nil
@@ -368,16 +377,17 @@ func (c *correlation) onlyInEqualities(n node) bool {
 
 // decorrelate removes the parameters from rows.node. If they occur only in equalities, the other operands become the
 // keys. Otherwise the subquery is joined with all values that the parameters can have.
-func (b *binder) decorrelate(c *correlation, rows *keyedRows, total *aggregate, at syntax.Span) {
+func (d *decorrelator) decorrelate(rows *keyedRows) {
+	c := d.correlation
 	spine, ok := c.spine(&rows.node)
 	hasOnlyEqualities := ok && !slices.ContainsFunc(spine, func(n *node) bool { return !c.onlyInEqualities(*n) })
 	// Keys alone would evaluate the subquery for rows that no outer row asks for. If that could raise an error, as 6 /
 	// n can, the join with the outer values must come first.
-	if !hasOnlyEqualities || (b.raises && needsGuardOn(spine)) {
-		d := newDomain(b, c, total, at)
-		rows.keys = d.attach(&rows.node)[:1] // an equality of the values themselves would not match NULL
-		outer := each(d.parameters, func(p *column) *expr { return ref(p, at) })
-		rows.outerKeys = []*expr{apply(opExactKey, at, outer...)}
+	if !hasOnlyEqualities || (d.raises && needsGuardOn(spine)) {
+		values := newDomain(d)
+		rows.keys = values.attach(&rows.node)[:1] // an equality of the values themselves would not match NULL
+		outer := each(values.parameters, func(p *column) *expr { return ref(p, d.at) })
+		rows.outerKeys = []*expr{apply(opExactKey, d.at, outer...)}
 		return
 	}
 	for _, place := range spine {
@@ -388,17 +398,17 @@ func (b *binder) decorrelate(c *correlation, rows *keyedRows, total *aggregate, 
 				rows.addKey(e, c.innerSide(e))
 			}
 		}
-		b.carryKeys(place, rows.keys, total)
+		d.carryKeys(place, rows.keys)
 	}
 }
 
 // carryKeys makes a node treat the rows of each key separately. It replaces the keys with their values above the node.
-func (b *binder) carryKeys(place *node, keys []*expr, total *aggregate) {
+func (d *decorrelator) carryKeys(place *node, keys []*expr) {
 	switch n := (*place).(type) {
 	case *aggregate:
 		// With keys, the aggregate would lose its row for an empty input, and only liftOverTotal makes up for that.
-		if len(n.keys) == 0 && n != total {
-			b.fail(n.span, "an aggregate without GROUP BY is not supported at this place in a correlated subquery")
+		if len(n.keys) == 0 && n != d.total {
+			d.fail(n.span, "an aggregate without GROUP BY is not supported at this place in a correlated subquery")
 		}
 		for i, key := range keys {
 			col := n.columnFor(key)

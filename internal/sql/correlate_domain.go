@@ -17,16 +17,14 @@ import (
 // With several parameters, the domain has their distinct combinations. Each row carries keys: first an opExactKey that
 // identifies its combination, and then the value of each parameter.
 type domain struct {
-	*binder
-	correlation *correlation
-	parameters  []*column
-	references  []*syntax.Expr // of the parameters
-	total       *aggregate     // see liftOverTotal
-	at          syntax.Span
+	*decorrelator
+	parameters []*column
+	references []*syntax.Expr // of the parameters
 }
 
-func newDomain(b *binder, c *correlation, total *aggregate, at syntax.Span) domain {
-	d := domain{binder: b, correlation: c, total: total, at: at}
+func newDomain(of *decorrelator) domain {
+	d := domain{decorrelator: of}
+	c := d.correlation
 	for i, reference := range c.references {
 		if reference != nil { // the left operand of IN is only compared with the subquery's result
 			d.parameters = append(d.parameters, c.parameters[i])
@@ -72,7 +70,7 @@ func (d domain) attach(place *node) (keys []*expr) {
 	for _, e := range exprsOf(n) {
 		*e = (*e).substitute(d.parameters, keys[1:])
 	}
-	d.carryKeys(place, keys, d.total)
+	d.carryKeys(place, keys)
 	return keys
 }
 
