@@ -80,7 +80,8 @@ func newSorter[T any](env *Env, spec Ordering[T], closes func(T) int64, out Sink
 		late:      env.takeLateHandler(),
 	}
 	env.persist(&s.sequence)
-	// With DenseRank any number of records can be within the limit, so a heap of Limit keys cannot bound them.
+	// The heap would drop too much with DenseRank: the Limit best records may all tie for rank 1, and a worse record
+	// then still has rank 2.
 	if spec.Limit != End && spec.Ranking != DenseRank {
 		s.best = map[string]*keyHeap{}
 		s.share = env.Budget.NewShare()

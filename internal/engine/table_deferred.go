@@ -36,8 +36,8 @@ func (t *currentRows[V]) pushDeferred(batch []Change[[]V]) error {
 			return err
 		}
 		t.truncated = t.truncated || e.Kind == Truncate || e.Kind == TruncatePartition
-		// An event is plain if its effect depends on nothing but its own key. After a truncation no event is, because
-		// each must be compared with the truncation.
+		// Only a plain event is prepared: an upsert or a tombstone that concerns a single key and has no unavailable
+		// values. After a truncation no event is plain, because each must be compared with the truncation.
 		isPlain := !t.truncated && e.FormerKey == "" && (e.Kind == Upsert || e.Kind == Tombstone) &&
 			!slices.ContainsFunc(c.Value, t.Unavailable)
 		if isPlain {

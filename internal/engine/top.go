@@ -119,8 +119,9 @@ func (t *top[T]) apply(c Change[T]) error {
 	return t.records.Put(key, string(t.buf))
 }
 
-// shiftsNoRank reports whether a new record can take the shortcut of insert, because it changes no emitted rank. That
-// is so if the record ties with the last record of the result, or if row numbers are not emitted.
+// shiftsNoRank reports whether a new record can take the shortcut of insert, because it changes no emitted rank. The
+// shortcut needs an input without retractions, and no Offset. With RowNumber it applies if the numbers are not emitted,
+// and with the other rankings if the record ties with the last record of the result.
 func (t *top[T]) shiftsNoRank(order string) bool {
 	switch {
 	case t.retractions || t.Offset > 0:

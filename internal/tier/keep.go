@@ -22,8 +22,10 @@ import (
 // list of remote segments) still names the object, so trusting the chain would lose the records.
 //
 // Objects are therefore checked whenever something comes to depend on them: before a replica deletes its own copy
-// (Secure), and before a restore point names them (SecureChain). A missing or corrupt object is uploaded again from the
-// local log. If that fails, local retention stops before the affected segment, and the broker reports it.
+// (Secure), and before a restore point names them (SecureChain). Secure downloads each object and verifies its
+// checksums. SecureChain mostly compares listed sizes, so it does not notice a flipped bit. An object that fails its
+// check is uploaded again from the local log. If that fails, local retention stops before the affected segment, and the
+// broker reports it.
 
 // recheckIntervals is the time between a leader's searches for objects that are missing, in task intervals.
 const recheckIntervals = 10

@@ -31,8 +31,8 @@ func (s *Service) maintain(t *term) error {
 	if err := s.reachLocalStart(t); err != nil {
 		return err
 	}
-	// watchPending runs even if retention fails, for example on a corrupt index, because the log must still be uploaded
-	// and its state reported.
+	// watchPending runs even if retention fails, for example on a corrupt index file of a local segment, because the
+	// log must still be uploaded and its state reported.
 	return errors.Join(s.expire(t), s.watchPending(t))
 }
 

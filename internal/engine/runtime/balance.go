@@ -7,8 +7,9 @@ import (
 
 // This file is the assignor that the group's leader runs at each rebalance. An ordinary consumer can take over any
 // partition at no cost, but a task with 10 GB of state pauses until its new instance has restored that state from the
-// changelog. So each worker reports its current tasks and the state on its disk, and the assignor moves as little state
-// as an even load allows.
+// changelog. So each worker reports its current tasks and the state on its disk, and as far as equal task counts allow,
+// the assignor leaves each task where it is, or gives it to an instance that has its state. The size of the state is
+// not considered.
 
 // protocolVersion is the format version of subscriptions and assignments; see docs/formats/streams.md.
 const protocolVersion = 1

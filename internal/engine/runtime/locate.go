@@ -155,8 +155,8 @@ func (w *worker) locateFirst(ctx context.Context, p partitionID, spec *topology.
 		return inputLocation{}, err
 	}
 	offset := r.start
-	// Seek to the start time if possible. It is not for a table, which needs its older records too, nor for an event
-	// time that the application extracts, which the broker does not know.
+	// Skip the records before the start time. A table is read from its start, because it needs its older records too.
+	// So is an input whose event time the application extracts, because the broker can only search by timestamp.
 	if w.options.From > 0 && !spec.Internal && !spec.Table && spec.Time == nil {
 		if offset, err = w.conn.listOffset(ctx, p, w.options.From, fetch.ReadCommitted); err != nil {
 			return inputLocation{}, err

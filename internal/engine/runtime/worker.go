@@ -52,8 +52,8 @@ type worker struct {
 	lastWork                        time.Time // the time of the last record, commit or rebalance
 	aborts                          int       // since the last commit
 	// promptCommits is the number of commits that happen as soon as the tasks run out of records, without waiting for
-	// the commit interval. A rest (see Config.RestAfter) grants one for each sub-topology that a record may pass
-	// through, which makes up for the time that it takes to connect again.
+	// the commit interval. While the worker rests (see Config.RestAfter), it is set to the number of sub-topologies,
+	// since a record needs a commit to pass each of them. That makes up for the time that it takes to connect again.
 	promptCommits int
 	// busySince is when the worker last stopped waiting, in Unix nanoseconds, or 0 while it waits. Status reads it.
 	busySince atomic.Int64

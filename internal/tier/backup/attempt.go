@@ -29,7 +29,7 @@ import (
 const (
 	firstPoll = 5 * time.Millisecond
 	lastPoll  = 250 * time.Millisecond
-	// prepareTimeout and copyTimeout are how long a broker may go without progress in these steps.
+	// prepareTimeout and copyTimeout are how long these steps may go on while no broker makes progress.
 	prepareTimeout = time.Minute
 	copyTimeout    = 5 * time.Minute
 )

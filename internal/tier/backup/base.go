@@ -170,7 +170,7 @@ func reusable(pieces []point.Piece, log logState) []point.Piece {
 	if log.compacted && (point.Partition{Pieces: pieces}).Bytes() > garbageRatio*log.size {
 		return nil
 	}
-	// A partition without new records costs no upload, not even for a merge.
+	// The pieces of a partition without new records are not merged, because that would cost an extra upload.
 	if pieces[len(pieces)-1].End == log.end {
 		return pieces
 	}

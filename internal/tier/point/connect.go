@@ -14,8 +14,9 @@ import (
 )
 
 // Kafka Connect stores connector configs, such as database.password=hunter2, as plain records of its config topic. A
-// backup that copied them unchanged would reveal the password to every reader of the bucket. So the backup passes each
-// batch of that topic through a Redactor, which replaces the secrets and keeps all offsets. If the cluster has
+// backup that copied them unchanged would reveal the password to every reader of the bucket. So the backup passes the
+// batches through a Redactor, which replaces the secrets and keeps all offsets. The config topic can have any name, so
+// this applies to every compacted topic with a single partition, except the internal topics. If the cluster has
 // ottla.backup.key, the backup also stores the original batches in encrypted form.
 
 // LeftOut starts the text that replaces a connector's secret. The rest is random, so that a restored connector which

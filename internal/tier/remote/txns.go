@@ -12,8 +12,8 @@ import (
 )
 
 // After an unclean election, a leader may have the records of a transaction without its marker. If the previous leader
-// has uploaded these records, consumers have already seen them as committed or aborted, and the new marker must agree.
-// This file gives the broker the outcomes and the open transactions from the .meta objects of the chain, the
+// has uploaded these records, consumers may already have seen them as committed or aborted, and the new marker must
+// agree. This file gives the broker the outcomes and the open transactions from the .meta objects of the chain, the
 // partition's list of remote segments. Unlike Read, its methods wait for the store.
 
 // AbortedAt implements broker.RemoteLogs. It returns the aborted transactions whose range includes an offset.

@@ -27,6 +27,8 @@ import (
 //	OLD/restore/NEW/NODE.claim   the Agreement, before the node writes to its disks
 //	OLD/restore/NEW/NODE.done    the same, when they are complete
 //
+// The restore of a single-node cluster writes no claim, and omits the .done object if the store is read-only.
+//
 // Stores do not reliably support conditional writes. So a node writes its claim, then lists the claims, and withdraws
 // if a competing restore has appeared. Of two nodes that start at once, at least the later sees the other's claim.
 const (

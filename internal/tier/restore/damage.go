@@ -12,9 +12,9 @@ import (
 	"ottla.dev/ottla/internal/tier/point"
 )
 
-// A restore never loses data silently: if objects of the backup are missing or corrupt, it fails with a list of the
-// losses, unless the user accepts them with --skip-damaged. This file has that rule, and two indirect kinds of loss.
-// Intact records are lost if the damage hides whether their transaction was committed. And if the manifest of the 11:00
+// If a restore finds that missing or corrupt objects of the backup have cost data, it fails with a list of the losses,
+// unless the user accepts them with --skip-damaged. This file has that rule, and two indirect kinds of loss. Intact
+// records are lost if the damage hides whether their transaction was committed. And if the manifest of the 11:00
 // restore point is corrupt, falling back to the point of 10:00 loses an hour.
 
 // LossError means that a restore has losses, and SkipDamaged is not set. It wraps a *point.DamageError.
