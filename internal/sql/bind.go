@@ -144,7 +144,7 @@ func (b *binder) query(q *syntax.Query, visible *with) plan {
 		}
 	}
 
-	// The ORDER BY of a SELECT can use the columns of its FROM. That of a set operation sees only the result.
+	// The ORDER BY of a SELECT can use the columns of its FROM. The ORDER BY of a set operation sees only the result.
 	var p plan
 	var order []*expr
 	if q.Select != nil {
@@ -380,6 +380,7 @@ func (b *binder) selection(q *syntax.Query, visible *with) (_ plan, order []*exp
 	}
 
 	aggregated := slices.ContainsFunc(exprs, func(e *expr) bool { return e.find((*expr).needsGroups) != nil })
+	// An aggregate call or HAVING groups the rows even without GROUP BY.
 	if aggregated || len(sel.GroupBy) > 0 || sel.Having != nil {
 		n, exprs = b.groupBy(n, s, q, list, exprs)
 	}
@@ -391,7 +392,9 @@ func (b *binder) selection(q *syntax.Query, visible *with) (_ plan, order []*exp
 	n, exprs = b.expandSets(n, exprs)
 	if len(sel.DistinctOn) > 0 {
 		n = b.distinctOn(n, q, exprs[ordered:], exprs[len(list):ordered], choiceAmong(exprs...))
-		if b.live && q.Limit == nil && q.Offset == nil { // the order only selects the rows
+		// A live result cannot be sorted without a limit. Here ORDER BY only chooses the row of each key, so its keys
+		// are dropped.
+		if b.live && q.Limit == nil && q.Offset == nil {
 			ordered = len(list)
 		}
 		exprs = exprs[:ordered]
@@ -415,7 +418,9 @@ func (b *binder) projection(n node, q *syntax.Query, list items, exprs []*expr) 
 		if e.col == nil || e.col.owner == noOwner {
 			exprs[i] = ref(p.compute(e), e.span)
 		} else {
-			e.col.literal = nil // it comes from a subquery, which has fixed its type and may be padded with NULL
+			// The column comes from a subquery, which has fixed its type and may be padded with NULL. So it no longer
+			// counts as a literal.
+			e.col.literal = nil
 		}
 	}
 	outputs := make([]output, len(list))

@@ -50,7 +50,8 @@ func (b *binder) aggregate(s scope, e *syntax.Expr, result *expr) *expr {
 		return b.fail(e.Span, "%s does not take WITHIN GROUP; write ORDER BY inside its parentheses", e.Name.Text)
 	case e.Distinct && slices.ContainsFunc(keys, func(key *expr) bool { return !isArgument(key) }):
 		return b.fail(e.Span, "with DISTINCT, the ORDER BY of %s can only have its arguments", e.Name.Text)
-	case !f[0].TakesNull: // only the lists, which take NULL, have an order
+	// Only the lists, such as array_agg, take NULL. For any other aggregate, ORDER BY has no effect.
+	case !f[0].TakesNull:
 		keys = nil
 		result.directions = nil
 	case e.Distinct:
@@ -71,6 +72,7 @@ func (b *binder) aggregate(s scope, e *syntax.Expr, result *expr) *expr {
 		args = each(args, b.groupable)
 	}
 	call := func(args []*expr) *expr { return b.typedAggregate(result, args, each(keys, b.sortable), filter) }
+	// An enum's extremes go by the positions of its labels, and not by their text.
 	if result.op == "min" || result.op == "max" {
 		return b.byPosition(args, call)
 	}

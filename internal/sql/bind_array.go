@@ -56,6 +56,8 @@ func (b *binder) applyWritten(op string, at syntax.Span, args ...*expr) *expr {
 	if !slices.ContainsFunc(args, isArray) {
 		return b.apply(op, at, args...)
 	}
+	// These functions see the elements of all dimensions, need exactly one dimension, or must build a rectangular
+	// result.
 	switch op {
 	case "cardinality", "array_to_string", "&&":
 		args = each(args, b.flat)
@@ -211,7 +213,7 @@ func (b *binder) subscripts(s scope, e *syntax.Expr) *expr {
 	}
 	args := []*expr{result}
 	for _, step := range chain {
-		if isSlice && step.Text == subscriptOperator { // as in PostgreSQL, it is the upper bound
+		if isSlice && step.Text == subscriptOperator { // as in PostgreSQL, [2] beside a slice means [1:2]
 			args = append(args, integer(1, step.Span))
 		}
 		for _, index := range b.exprs(s, step.Args[1:]) {

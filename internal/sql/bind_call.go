@@ -48,7 +48,8 @@ func (b *binder) call(s scope, e *syntax.Expr) *expr {
 	case b.functions[name][0].Set:
 		b.checkSelectable(e, b.functions[name])
 		return b.setCall(name, e.Span, b.exprs(s, e.Args))
-	case name == "array" && len(e.Args) == 0 && len(s) == 0: // beside a table, it is like a field without a type
+	// In a query with a table, an empty array is accepted like a field without a type.
+	case name == "array" && len(e.Args) == 0 && len(s) == 0:
 		return b.failAs(sqlstate.DatatypeMismatch, e.Span, "an empty array needs a type, as in ARRAY[]::text[]")
 	case name == "extract":
 		return b.extract(e.Span, b.exprs(s, e.Args))

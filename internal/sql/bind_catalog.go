@@ -56,7 +56,7 @@ func (b *binder) sources() sources {
 		Table: func(t *syntax.Table) {
 			isQuery := len(named(queries, t.Name, func(n syntax.Named) string { return n.Name.Text })) > 0
 			switch {
-			case t.Kind != syntax.Topic, isQuery && t.Schema == "":
+			case t.Kind != syntax.Topic, isQuery && t.Schema == "": // a join, subquery, function or WITH query is no source itself
 			case b.systemRelation(t, nil) != nil:
 				found.catalog = true
 			default:
@@ -183,7 +183,8 @@ func (b *binder) withCatalogText(p plan) plan {
 		if isCoded(o) {
 			p.outputs[i].col = converted.compute(b.catalogText(ref(o.col, b.whole), b.whole))
 		}
-		if o.col.typ == namedType("regtype") { // as the result of pg_typeof, whose type clients see
+		// A regtype, such as the result of pg_typeof, keeps its type, because clients see it.
+		if o.col.typ == namedType("regtype") {
 			p.outputs[i].col.typ = o.col.typ
 		}
 	}

@@ -101,6 +101,7 @@ func (b *binder) isSessionKeyword(s scope, name syntax.Name) bool {
 	if name.Quoted || !pgcatalog.IsSessionKeyword(name.Folded()) {
 		return false
 	}
+	// A sampled topic may have a field named user that its sample lacks.
 	mayBeField := func(r relation) bool { return r.unlisted != nil && name.Folded() == "user" }
 	return !slices.ContainsFunc(b.scopes(s), func(s scope) bool {
 		return s.mayHave(name) || slices.ContainsFunc(s, mayBeField)

@@ -89,6 +89,7 @@ func (b *binder) clockTest(n node, e *expr) *expr {
 	if !slices.Contains([]string{"=", "<>", "<", "<=", ">", ">="}, e.op) {
 		return nil
 	}
+	// Exactly one operand may depend on the clock. Otherwise the comparison stays, and withoutClock rejects it.
 	moving, _ := split(e.args, b.readsClock)
 	var found unevenness
 	if len(moving) != 1 || !b.isMonotonic(moving[0], &found) {

@@ -239,6 +239,7 @@ func (w windowBinder) shifted(name string, args []*expr) *expr {
 		distance = w.constantArgument(name, args[1], anyDistance)
 	}
 	kind := syntax.Following
+	// A negative distance reverses the direction: lag(x, -1) is lead(x, 1).
 	if (name == "lag") == (distance >= 0) {
 		kind = syntax.Preceding
 	}
@@ -248,7 +249,7 @@ func (w windowBinder) shifted(name string, args []*expr) *expr {
 	if len(args) < 3 {
 		return result
 	}
-	// The default stands for a missing row, and not for a NULL in an existing one, so coalesce would be wrong.
+	// The default stands for a missing row, and not for a NULL in an existing row, so coalesce would be wrong.
 	return w.apply("case", w.at, w.apply("=", w.at, w.count(bounds), integer(0, w.at)), args[2], result)
 }
 
@@ -307,10 +308,12 @@ func (b *binder) frameEdge(o *over, f frame, kind syntax.BoundKind, offset *expr
 	case !f.Range || offset.val.IsNull():
 		return offset
 	case hasMonths(offset.val) && o.order[0].typ.Kind != value.Date:
-		// Edges must rise with the order, but a month before March 30 at noon is later than one before March 31.
+		// Edges must rise with the order. But a month before March 30 at noon and a month before March 31 at midnight
+		// fall on the same day, in the opposite order.
 		return b.fail(offset.span, "an offset of RANGE in months or years is not supported unless the order is a date")
 	}
 	op := "-"
+	// In a descending order, the preceding rows have the higher values.
 	if (kind == syntax.Preceding) == o.directions[0].descending {
 		op = "+"
 	}

@@ -17,7 +17,7 @@ const (
 	// opGrouping is a call of GROUPING until grouped replaces it.
 	opGrouping = "grouping"
 
-	// The limits are those of PostgreSQL.
+	// PostgreSQL has the same limits.
 	maxGroupingSets      = 4096
 	maxGroupingArguments = 31
 )
@@ -212,6 +212,7 @@ func (b *binder) separateSets(g *aggregate, exprs []*expr) (node, []*expr) {
 	numbers := []*expr{ref(g.columns[last], at), ref(totals.element, at)}
 	j := &join{base: b.base(at), inputs: [2]node{g, totals}, outer: [2]bool{true, true}}
 	j.conds = []*expr{b.apply("=", at, numbers...)}
+	// In the added row all results are NULL, but counts must be 0, and GROUPING needs the number of the set.
 	columns, values := b.countsOrZero(g)
 	columns = append(columns, g.columns[last])
 	values = append(values, b.apply("coalesce", at, numbers...))

@@ -70,7 +70,9 @@ func (b *binder) compared(at syntax.Span, args []*expr, mustMatch bool) []*expr 
 		case x.Class() != y.Class() && mustMatch:
 			b.failAs(sqlstate.UndefinedFunction, at, "cannot compare %s with %s; cast one of them",
 				first.typ, args[i].typ)
-		case x == value.Double && y == value.Numeric: // so that the keys of a join agree with the comparison
+		// A join matches encoded keys, and does not compare. The cast makes both sides doubles, so that their keys
+		// agree with the comparison.
+		case x == value.Double && y == value.Numeric:
 			args[i] = b.castTo(args[i], value.TypeDouble())
 		case x == value.Numeric && y == value.Double && len(args) == 2:
 			args[0] = b.castTo(first, value.TypeDouble())
@@ -257,6 +259,7 @@ func (b *binder) unifyColumns(columns []*column, parts [][]*expr) {
 	}
 	for i, c := range columns {
 		exprs := each(parts, func(part []*expr) *expr {
+			// A part that selects a literal, such as '2026-11-01', takes its type from the other parts.
 			if written := part[i].col.literal; written != nil {
 				return written
 			}

@@ -89,7 +89,8 @@ func (b *binder) comparedAsJSON(args []*expr, ordered bool) []*expr {
 		return args
 	case !areDocuments(args...):
 		args = each(args, func(e *expr) *expr {
-			// A field stays a column, so that a lookup finds it; JSON's null then is of another kind.
+			// A field stays a plain column, so that an index lookup recognizes it. JSON's null then counts as a value
+			// of another kind.
 			if isField(e) && e.typ != value.TypeJSON() {
 				return e
 			}
@@ -205,7 +206,7 @@ func (b *binder) fromDocument(e *expr, to value.Type) *expr {
 	switch to.Kind {
 	case value.Text:
 		return b.documentText(e)
-	case value.Bigint: // a half is rounded as that of a numeric
+	case value.Bigint: // a half is rounded as for a numeric
 		return b.applyTyped(function.JSONNumber, e.typ.Sampled(), e.span, e)
 	}
 	return b.plain(e)
@@ -308,6 +309,7 @@ func (r relation) hasStar() bool {
 func (b *binder) rowDocument(s scope, e *syntax.Expr) *expr {
 	var names []string
 	var values []*expr
+	// The fields of ROW(…) are named f1, f2 and so on, as in PostgreSQL.
 	if e.Kind != syntax.Column {
 		for i, field := range e.Args {
 			names = append(names, fmt.Sprint("f", i+1))
@@ -316,6 +318,7 @@ func (b *binder) rowDocument(s scope, e *syntax.Expr) *expr {
 	} else {
 		outputs := s.table(e.Name)[0].outputs
 		for _, o := range outputs {
+			// The row of a plain topic is its record, which is an object already.
 			if o.star && len(outputs) == 1 {
 				return typed(ref(o.col, e.Span), value.TypeJSON())
 			}

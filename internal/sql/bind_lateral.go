@@ -52,7 +52,7 @@ func (b *binder) lateral(t *syntax.Table, visible *with) (node, scope) {
 		return j, b.extend(s, scope{r}, t.Right.Span)
 	}
 
-	// The one row of an aggregate is computed after the join, because it exists even without a match.
+	// The select list of an aggregate is computed after the join, because its row exists even without a match.
 	computed := &project{base: b.base(t.Span), input: j}
 	for i, v := range rows.values {
 		r.outputs[i].col = computed.compute(v.substitute(c.parameters, c.values))

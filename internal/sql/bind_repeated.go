@@ -37,6 +37,7 @@ type repetition struct {
 // repeatedSubquery binds a subquery as a repetition, or returns nil if it must be a join.
 func (b *binder) repeatedSubquery(s scope, e *syntax.Expr) *expr {
 	reads := b.sources()
+	// Only a statement without topics repeats its subqueries. Apart from ARRAY(…), it must also read a catalog.
 	if e.Kind == syntax.ArrayQuery && (reads.topics || b.persistent) {
 		return nil
 	}

@@ -167,6 +167,7 @@ func (a *aggregate) keyColumns() (keys []*expr) {
 
 // exists returns the condition that an outer row has at least one of the rows.
 func (b *binder) exists(sub *subquery, rows *keyedRows, required bool, at syntax.Span) *expr {
+	// An aggregate without GROUP BY has a row whether anything matches or not, unless HAVING or LIMIT removes it.
 	if rows.present != nil {
 		b.lookUp(sub, rows, len(rows.keys) == 0, at)
 		return rows.present
@@ -299,9 +300,11 @@ func (b *binder) joinSubqueries(n node, exprs []*expr) (node, []*expr) {
 			return nil
 		}
 		sub := b.subqueries[e.val.N]
+		// An expression can occur twice, as in the select list and in ORDER BY, but is joined only once.
 		if sub.joined {
 			return sub.result
 		}
+		// The outer values may contain subqueries themselves, which must be joined first.
 		args := replaceAll(e.args, replace)
 		for _, j := range sub.joins {
 			j.inputs[left] = n

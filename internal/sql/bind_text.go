@@ -90,7 +90,7 @@ func (b *binder) equatable(args []*expr) []*expr {
 	return b.withoutPadding(args)
 }
 
-// withoutPadding removes the trailing spaces of each char, and those of a varchar that is compared with one.
+// withoutPadding removes the trailing spaces of each char, and of each varchar that is compared with a char.
 func (b *binder) withoutPadding(args []*expr) []*expr {
 	if !slices.ContainsFunc(args, func(e *expr) bool { return e.typ.IsChar() }) {
 		return args

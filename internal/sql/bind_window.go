@@ -49,7 +49,7 @@ func (b *binder) window(t *syntax.Table, visible *with) (node, relation) {
 	w.end.typ = w.begin.typ
 
 	r := s[0]
-	// The bounds of this window replace those of a window below it.
+	// In a window over windows, the new bounds replace the inner bounds.
 	r.outputs = slices.DeleteFunc(r.outputs, func(o output) bool {
 		return o.name == "window_start" || o.name == "window_end"
 	})

@@ -187,6 +187,7 @@ func (m *merger) merge(old []*chunk) error {
 			n, _ = slices.BinarySearchFunc(changes, old[i+1].key(0), byKey)
 		}
 		var err error
+		// An unchanged chunk is shared with the old version.
 		if n == 0 {
 			err = m.emit(k)
 		} else {

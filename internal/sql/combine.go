@@ -68,6 +68,7 @@ func (a *aggregate) isStar(key int) bool { return key < len(a.stars) && a.stars[
 // panedWindow returns the windows that an aggregate reads, if their rows can be aggregated in panes.
 func (a *aggregate) panedWindow() *window {
 	w, ok := a.input.(*window)
+	// If the slide exceeds the size, some rows are in no window.
 	if !ok || w.slide > w.size || !a.mergeable() || slices.Contains(a.stars, true) {
 		return nil
 	}
@@ -211,6 +212,7 @@ func (c *combine) emitter(f *aggregator) func(*partial, func(value.Row) error) e
 		if c.time == nil {
 			return emit(row)
 		}
+		// The second row, with an empty state, extends a session to the time of the pane's last row.
 		if err := emit(append(row, value.Time(p.first))); err != nil || !c.session || p.last == p.first {
 			return err
 		}

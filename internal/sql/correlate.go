@@ -293,6 +293,7 @@ func (k *keyedRows) simplify(existence bool) {
 func (d *decorrelator) liftOverTotal(rows *keyedRows) *aggregate {
 	values := rows.values
 	conds := []*expr{boolean(true, d.at)}
+	// Walk down to the aggregate, and fold each step on the way into the values and the conditions.
 	for n := rows.node; d.err == nil; n = *inputsOf(n)[0] {
 		switch n := n.(type) {
 		case *project:
@@ -390,6 +391,7 @@ func (d *decorrelator) decorrelate(rows *keyedRows) {
 		rows.outerKeys = []*expr{apply(opExactKey, d.at, outer...)}
 		return
 	}
+	// From the bottom up, turn the equalities into keys, and let each step above keep the rows of different keys apart.
 	for _, place := range spine {
 		if f, ok := (*place).(*filter); ok {
 			var equalities []*expr

@@ -29,10 +29,10 @@ type decoder struct {
 	decodes   bool        // the query reads the value in any form
 	showsText bool        // see Options.ShowText
 	payloads  *decode.Decoder
-	legacy    bool          // see scan.decodes
+	legacy    bool          // the plan has version 1; see scan.decodes
 	nested    bool          // KindsHeader must be applied to the whole record, because the query reads * or members
 	upserts   bool          // a tombstone deletes a row, and is no fault
-	table     *tableDecoder // nil unless the scan is that of a declared table with a key
+	table     *tableDecoder // nil unless the scan reads a declared table with a key
 	flat      *flatDecoder  // a shortcut for table, or nil
 
 	allowStale bool // without a registry, a record with a schema ID is only a bad record

@@ -45,8 +45,8 @@ func (d *decoder) keyValue(column string, r *kgo.Record) value.Value {
 	return value.String(view(value.AppendText(nil, v)))
 }
 
-// withEnvelope adds the members of the envelope to those of a key, so that `_key.payload.id` works too. The key's
-// own members are last, and therefore win.
+// withEnvelope adds the members schema and payload to a key, so that `_key.payload.id` works too. The key's own members
+// come last, and therefore win.
 func withEnvelope(key value.Value, envelope decode.Wrapped) value.Value {
 	if key.Kind == value.Array {
 		return key

@@ -87,6 +87,7 @@ func (c compiler) compile(e *expr) eval {
 		return c.choice(e)
 	case "coalesce":
 		args := c.all(e.args)
+		// The later arguments are not evaluated, so coalesce(id, 1 / 0) raises no error.
 		return func(row value.Row) (v value.Value) {
 			for i := 0; i < len(args) && v.IsNull(); i++ {
 				v = args[i](row)

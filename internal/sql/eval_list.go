@@ -87,6 +87,7 @@ func (c compiler) longIn(e *expr) eval {
 	case len(rest) == 1:
 		return c.hashed(entries)
 	}
+	// The entries that are not constant are still compared in turn.
 	return firstDecisive(true, []eval{c.hashed(entries), c.in(e.with(rest))})
 }
 
@@ -139,6 +140,7 @@ func (l *hashedList) contains(values value.Row) value.Value {
 			l.buf = value.AppendKey(l.buf, v)
 		}
 		entry, found := g.byKey[string(l.buf)]
+		// Only a match in all fields is true.
 		if found && len(g.fields) == len(values) {
 			return value.Bool(true)
 		}
@@ -218,6 +220,7 @@ func (l *hashedList) group(values value.Row) (groups []*entryGroup) {
 		fields = fields[:0]
 		for field, v := range values {
 			operand, constant := l.coerced(entry, field, v)
+			// This equality is NULL for such a row, so the field is left out of the hash key.
 			if operand.IsNull() || operand.Class() != constant.Class() {
 				kinds[field] = byte(value.Null)
 				continue

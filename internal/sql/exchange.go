@@ -203,6 +203,7 @@ func partitioning(n node) (keys []*expr, known bool) {
 	case *exchange:
 		return n.keys, n.partitions == 1 || len(n.keys) > 0
 	case *aggregate:
+		// The rows stay partitioned by a key only if the aggregate groups by it, and it then has a new column.
 		below, known := partitioning(n.input)
 		for _, e := range below {
 			i := slices.IndexFunc(n.keys, e.equal)
@@ -250,6 +251,7 @@ func identity(n node, selected []*column) (keys []*expr, known bool) {
 		case n.ranking == engine.RowNumber && slices.Contains(selected, n.rank):
 			return append(slices.Clone(n.partition), ref(n.rank, n.span)), true
 		}
+		// The step repartitions by PARTITION BY, so these expressions must be part of a key that determines the task.
 		keys, known = identity(n.input, selected)
 		_, more := split(n.partition, func(e *expr) bool { return slices.ContainsFunc(keys, e.equal) })
 		return slices.Concat(keys, more), known

@@ -89,6 +89,7 @@ func (g *joinGraph) add(n node) {
 		g.tables = append(g.tables, n)
 		return
 	}
+	// The nested joins are decided here too, so push must not try to reorder each again.
 	j.ordered = true
 	written := writtenJoin{join: j, first: len(g.tables)}
 	g.add(j.inputs[left])

@@ -267,7 +267,7 @@ func joinFacts(j *join) (f facts) {
 
 	// The keys of both sides together always identify a pair.
 	key := slices.Concat(sides[left].key, sides[right].key)
-	// smallestKey prefers early columns, so those of the side whose rows the join keeps come first.
+	// smallestKey prefers early columns, so the key of the side whose rows the join keeps comes first.
 	if j.outer[right] && !j.outer[left] {
 		key = slices.Concat(sides[right].key, sides[left].key)
 	}

@@ -66,7 +66,7 @@ func (r KeyRange) isSingle() bool {
 type keyed struct {
 	latest  *latest
 	columns []*column // as the conditions on latest name them
-	values  []*expr   // of those columns, in terms of the scan
+	values  []*expr   // of the key columns, in terms of the scan
 	names   []string
 	// types come from the stored definition. column.typ cannot serve here, because it may later be set from a sample.
 	types  []value.Type

@@ -78,7 +78,7 @@ func newFiler(s *scan, q *Query) *Filer {
 	return f
 }
 
-// File returns the place of a record. The error is ErrNotIndexable, or that of the schema registry.
+// File returns the place of a record. The error wraps ErrNotIndexable or ErrRegistry.
 func (f *Filer) File(r *kgo.Record) (Filing, error) {
 	clear(f.row)
 	f.decoder.decodeRecord(r, f.row)
@@ -121,6 +121,7 @@ func (f *Filer) fileChangeOfView(r *kgo.Record) (Filing, error) {
 		if v == value.Canonical(value.JSONNull()) {
 			v = value.JSONNull()
 		} else if !v.IsNull() {
+			// The key is JSON without types, so a date, for example, is text there.
 			if typed, err := value.CastTo(v, f.types[i].Unsized()); err == nil {
 				v = typed
 			}

@@ -77,7 +77,7 @@ func (b *base) inherited(columns []*column) []*column {
 	return slices.DeleteFunc(slices.Clone(columns), func(c *column) bool { return c.owner == b.id })
 }
 
-// single is the one row of a SELECT without FROM.
+// single is the input of a SELECT without FROM: one row without columns.
 type single struct{}
 
 func (s *single) push(conds []*expr) node        { return filtered(s, conds) }
@@ -537,6 +537,6 @@ func (u *union) stored() (string, fields) {
 
 func (l *limit) stored() (string, fields) { return "limit", fields{"input": &l.input} }
 
-// A single or a limit cannot be part of a persistent query, so newNode does not know them. They have this method
-// for inputsOf.
+// stored exists only for inputsOf. Neither a single nor a limit can be part of a persistent query, so newNode does not
+// know them.
 func (*single) stored() (string, fields) { return "single", nil }

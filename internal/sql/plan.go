@@ -149,7 +149,7 @@ func each[T, U any](all []T, f func(T) U) (out []U) {
 	return out
 }
 
-// node appends the step of n after those of its inputs, and returns its index. It visits the fields in the
+// node appends the steps of the inputs of n and then the step of n, and returns its index. It visits the fields in the
 // order of their names, so that a plan always has the same encoding.
 func (e *planEncoder) node(n node) int {
 	kind, f := n.stored()
@@ -217,6 +217,8 @@ func (e *planEncoder) expr(x *expr) *storedExpr {
 	if x == nil {
 		return nil
 	}
+	// A function whose results have changed since a release has a new stored name, so that older plans keep their
+	// results.
 	op := e.functions.StoredName(x.op, each(x.args, (*expr).asArgument)) + storedRange(e.functions, x)
 	s := &storedExpr{Op: op, Args: each(x.args, e.expr), Column: e.column(x.col), Distinct: x.distinct}
 	// The plan keeps only the text of its own statement, so spans become relative to that.

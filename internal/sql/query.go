@@ -237,6 +237,7 @@ func (q *Query) prepare(ctx context.Context, b *binder, s syntax.Statement) erro
 		}
 	}
 	onlyStar := len(q.Columns) == 1 && q.Columns[0].Star
+	// For people, SELECT * of a topic with plain text shows that text instead of NULL.
 	if o.ShowText && onlyStar && len(q.scans) == 1 && s.Kind == syntax.SelectStatement {
 		q.scans[0].showsText = true
 	}

@@ -25,7 +25,7 @@ import (
 // Status is the progress of a query.
 type Status struct {
 	Read, Total int64 // offsets of the history
-	Records     int64 // including those after the history
+	Records     int64 // including the records after the history
 	OnDisk      int64 // bytes of state
 	Late        int64
 	// Watermark is the lowest watermark of the scans, or engine.Start. Holder is the partition that it waits for, such
@@ -346,6 +346,8 @@ func (r *run) warnings() (all []warning) {
 // first occurs, and late rows from time to time.
 func (r *run) report(now time.Time) {
 	for _, w := range r.warnings() {
+		// While the query runs, each subject is reported once. At the end it is reported again if its count has
+		// changed.
 		if !r.warned[w.text] && (r.ended || !r.warned[w.subject]) {
 			r.warned[w.text] = true
 			r.warned[w.subject] = true

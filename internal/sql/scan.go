@@ -35,7 +35,7 @@ type scan struct {
 	nestedKinds bool
 	table       *rowFormat   // of a declared table with a key; otherwise nil
 	whole       bool         // the topic must still have all rows of its table; see Request.Whole
-	view        bool         // the topic is that of a materialized view
+	view        bool         // the topic belongs to a materialized view
 	showsText   bool         // see Options.ShowText
 	keyed       *keyed       // nil unless an index can find the rows
 	cacheable   *cachedTable // nil unless a TableCache can hold the rows
@@ -222,6 +222,7 @@ func (s *scan) describe(q *Query) (string, []node) {
 		text = fmt.Sprintf("Look up %s by %s: %s",
 			s.topic, strings.Join(s.keyed.names, ", "), human.Count(offsets, "record", "records"))
 	}
+	// List the decoded columns, without the hidden columns that a query cannot name.
 	var names []string
 	for _, c := range s.layout {
 		if !slices.Contains([]string{deletedColumn, eventColumn, faultColumn}, c.pseudo) {

@@ -321,6 +321,8 @@ func (t *tableDecoder) convertValues() (fault error) {
 			}
 			continue
 		}
+		// The connector has sent a placeholder for an unchanged value, which the latest node takes from the previous
+		// version.
 		if change.IsUnchanged(&t.values, &t.unchanged, v) {
 			t.cells[i] = unavailableValue()
 			continue

@@ -35,7 +35,7 @@ const (
 	toastAdvice    = snapshotAdvice + ", and give it REPLICA IDENTITY FULL, which makes each update complete"
 )
 
-// gaps tracks the gaps in the rows that a latest step emits, and is the sink of those rows.
+// gaps receives the rows that a latest node emits, and tracks the gaps in them.
 type gaps struct {
 	sink
 	layout        []*column

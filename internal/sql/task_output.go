@@ -86,6 +86,7 @@ func newExchangeWriter(t *task, output int, x *exchange) sink {
 func (w *exchangeWriter) route(batch []Change) error {
 	w.targets = w.targets[:0]
 	for _, c := range batch {
+		// Without keys, all rows of this task go to one partition, so a retraction follows its row.
 		p := int(w.task.ctx.Partition()) % len(w.pending)
 		if w.key != nil {
 			w.buf = w.key(w.buf[:0], c.Value)

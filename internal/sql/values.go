@@ -52,6 +52,7 @@ func (b *binder) values(q *syntax.Query) plan {
 		outputs = append(outputs, output{name: fmt.Sprint("column", i+1), col: n.addColumn(common, cells)})
 	}
 
+	// The hidden position lets a list such as array_agg keep the order in which the rows were written; see orderOfRows.
 	positions := make([]value.Value, len(q.Values))
 	for row := range positions {
 		positions[row] = value.Int(int64(row))

@@ -144,6 +144,7 @@ func (w *window) start(r *run, out sink) {
 				return append(row, value.Time(first), value.Time(last+w.size))
 			},
 		}
+		// Raw rows are stored until their session closes. Partial aggregates are merged into one row for each session.
 		if w.state == nil {
 			out = engine.Session(r.stateOf(&w.base), spec, out)
 		} else {
