@@ -12,7 +12,7 @@ import (
 )
 
 // This file binds the relations of pg_catalog and information_schema. PostgreSQL's clients find tables and columns with
-// queries such as SELECT relname FROM pg_class. No topic has those rows: package pgcatalog computes them from the
+// queries such as SELECT relname FROM pg_class. No topic has these rows: package pgcatalog computes them from the
 // cluster's topics and tables, and a catalogScan node reads them. A user's own topic named pg_class still comes first,
 // unless the query writes pg_catalog.pg_class.
 

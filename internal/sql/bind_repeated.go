@@ -13,7 +13,7 @@ import (
 // This file runs subqueries over the system catalogs as nested loops. An example is SELECT (SELECT nspname FROM
 // pg_namespace n WHERE n.oid = c.relnamespace) FROM pg_class c.
 //
-// A subquery over topics is rewritten as a join, which limits where it may appear. PostgreSQL's clients exceed those
+// A subquery over topics is rewritten as a join, which limits where it may appear. PostgreSQL's clients exceed these
 // limits: they put subqueries in ON, and refer to the outer query from anywhere inside them. The catalogs are in
 // memory, so such a subquery simply runs again for each outer row, and its results are cached by the outer values that
 // it uses.

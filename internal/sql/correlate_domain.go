@@ -78,8 +78,8 @@ func (d domain) attach(place *node) (keys []*expr) {
 func (d domain) values() *aggregate {
 	c := d.correlation
 	n, s := d.from(c.block.from, c.block.visible)
-	// The outer WHERE saves work, and may be all that keeps the outer joins from pairing all rows. Omitting a condition
-	// only adds unused combinations, so it is safe to skip conditions with a subquery or with parameters.
+	// The outer WHERE saves work, and may be all that keeps the joins in this FROM from pairing all rows. Omitting a
+	// condition only adds unused combinations, so it is safe to skip conditions with a subquery or with parameters.
 	isLocal := func(cond *expr) bool { return c.parent == nil || !c.parent.usedIn(cond) }
 	for _, conjunct := range slices.DeleteFunc(slices.Clone(c.block.required), hasSubquery) {
 		if cond := d.predicate(d.expr(s, conjunct)); isLocal(cond) {

@@ -9,11 +9,12 @@ import (
 	"ottla.dev/ottla/internal/engine"
 )
 
-// This file saves memory in a join such as orders o JOIN customers c ON o.customer = c.id WHERE c.vip. A query over
-// history must store the rows of the large table orders until it has read all their versions. But it reads the shorter
-// input first, so the keys of the few matching customers are known by then. They are collected in a Bloom filter, and
-// the table skips the rows that can have no partner. A false positive only costs memory, because the join still
-// compares the keys.
+// This file saves work in a join such as orders o JOIN customers c ON o.customer = c.id WHERE c.vip. A query over
+// history stores the rows of the large table orders until it has read all their versions, and then decodes each row
+// again for the join. But it reads the shorter input first, so the keys of the few matching customers are known by
+// then. They are collected in a Bloom filter, and the table does not emit the rows that can have no partner. It still
+// stores them, because a later version may inherit their values. A false positive only costs time, because the join
+// still compares the keys.
 
 // minFilteredOffsets is the size of a table from which a keyFilter is worth its memory.
 const minFilteredOffsets = 10_000

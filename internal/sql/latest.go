@@ -158,8 +158,8 @@ func (l *latest) tableSpec(r *run) engine.TableSpec[value.Value] {
 	return spec
 }
 
-// wanted returns a test for the rows that the query may use, or nil. The operator need not store the values of other
-// rows.
+// wanted returns a test for the rows that the query may use, or nil. The operator still stores the other rows, but need
+// not decode and emit them at the end.
 func (l *latest) wanted(r *run) func(value.Row) bool {
 	// The test also sees versions that are replaced later, so its problems are kept apart from the query's.
 	found := &problems{source: r.query.source, callLimits: r.problems.callLimits, byKey: map[problemKey]*problem{}}

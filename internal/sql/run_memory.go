@@ -66,8 +66,8 @@ func (r *run) acquireMemory() error {
 	if err != nil {
 		return err
 	}
-	// The pool may have granted less than was requested. The estimate for fetches must then not take more than half at
-	// the state's expense.
+	// The pool may have granted less than was requested. State may then take what the fetches leave, or half if that is
+	// more.
 	live := withoutGarbage(reserved)
 	m.reserved = reserved
 	m.state = min(state, max(live-fetches, live/2))

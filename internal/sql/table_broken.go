@@ -17,8 +17,8 @@ import (
 // Say a table has a row with the key 1, and the next record with that key is truncated JSON. Skipping the record would
 // silently show the outdated row. So a broken record whose key can be read becomes a version of the row in which all
 // other values are lost: they hold a marker with the cause. deletedColumn is lost too, because not even the row's
-// existence is known, so even count(*) fails. A later valid record or a tombstone replaces that version, and ends the
-// error.
+// existence is known, and even count(*) must fail. A later valid record or a tombstone replaces that version, and ends
+// the error.
 
 // loseRow marks the cells of a broken record as lost, and returns the marker. It returns NULL if the record can only be
 // skipped. The error is from the schema registry.

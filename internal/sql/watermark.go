@@ -12,8 +12,8 @@ import (
 
 // The watermark of a live query follows the highest event times in the partitions, and closes the windows before it.
 // One record from a producer whose clock is two hours ahead would close all windows up to then, and make every correct
-// record late. So this file limits the time that a record contributes to the wall clock. It also remembers which record
-// has set the watermark, so that a warning of late rows can name it.
+// record late. So this file caps a record's time at the wall clock before it counts for the watermark. It also
+// remembers which record has set the watermark, so that a warning of late rows can name it.
 
 // maxLead is how far a time may be ahead of the wall clock, in milliseconds, before its clock is taken to be wrong.
 const maxLead = 60_000
