@@ -66,7 +66,7 @@ func (rw *rewinder) reportDone() {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(rw.ctx, alterTimeout)
-		if err := rw.host.ChangeMirror(ctx, mirror.Change{Obeyed: done}); err != nil {
+		if err := rw.host.ChangeMirror(ctx, mirror.Change{Rewound: done}); err != nil {
 			rw.logger.Debug("cannot report that rewinds are done; retrying", "partitions", len(done), "error", err)
 		}
 		cancel()

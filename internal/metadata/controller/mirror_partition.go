@@ -222,7 +222,7 @@ func (m *mirrorChange) stopWith(p mirrorPartition, want mirror.PartitionStop) *a
 
 // clearRewinds removes the rewinds that, according to their leaders, all replicas have carried out.
 func (m *mirrorChange) clearRewinds() *apiError {
-	for _, done := range m.Obeyed {
+	for _, done := range m.Rewound {
 		state := m.edit.Partition(done.TopicIDPartition)
 		if state.Rewind == nil {
 			continue

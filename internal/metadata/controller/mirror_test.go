@@ -234,8 +234,8 @@ func TestRewindLosesNoEarlierOrder(t *testing.T) {
 	w.equal(w.partition(orders0).LeaderEpoch, model.Epoch(4))
 	w.rejects(rewinding(4, 0, true), kerr.InvalidRequest, "not a mirror")
 
-	w.rejects(mirror.Change{Obeyed: []mirror.PartitionEpoch{inEpoch(3)}}, kerr.FencedLeaderEpoch, "again")
-	w.accepts(mirror.Change{Obeyed: []mirror.PartitionEpoch{inEpoch(4)}})
+	w.rejects(mirror.Change{Rewound: []mirror.PartitionEpoch{inEpoch(3)}}, kerr.FencedLeaderEpoch, "again")
+	w.accepts(mirror.Change{Rewound: []mirror.PartitionEpoch{inEpoch(4)}})
 	w.equal(w.stored(), mirror.Partition{Handover: &mirror.Handover{End: 90, Next: 90}})
 }
 
@@ -350,7 +350,7 @@ func TestBrokerWithoutTheFeatureStaysOut(t *testing.T) {
 	w.responds("register 4", "UNSUPPORTED_VERSION")
 	second := inEpoch(1)
 	second.Partition = 1
-	w.accepts(mirror.Change{Obeyed: []mirror.PartitionEpoch{inEpoch(1), second}, ReadOnly: ids})
+	w.accepts(mirror.Change{Rewound: []mirror.PartitionEpoch{inEpoch(1), second}, ReadOnly: ids})
 	w.responds("register 4", "UNSUPPORTED_VERSION")
 	w.accepts(mirror.Change{Writable: ids})
 	w.responds("register 4", "NONE")

@@ -13,7 +13,7 @@ const ChangeTag = 10_090
 // controller applies either all of a Change, in the order of the fields, or nothing. It skips a part that has already
 // been applied, so a broker can repeat a request whose response was lost.
 type Change struct {
-	// Standby is the name of the standby to which the other fields refer. ReadOnly, Writable, Obeyed, Inexact and Lost
+	// Standby is the name of the standby to which the other fields refer. ReadOnly, Writable, Rewound, Inexact and Lost
 	// need no standby.
 	Standby string `json:"standby,omitempty"`
 	// ValidateOnly reports the result without changing anything.
@@ -44,9 +44,9 @@ type Change struct {
 	// gaps from the offset on.
 	Rewinds []PartitionRewind `json:"rewinds,omitempty"`
 	Stops   []PartitionStop   `json:"stops,omitempty"`
-	// Obeyed reports that all replicas of partitions have applied their rewinds, which the controller then removes. The
+	// Rewound reports that all replicas of partitions have applied their rewinds, which the controller then removes. The
 	// report may be from the leader epoch of the last rewind, or from any later epoch.
-	Obeyed  []PartitionEpoch `json:"obeyed,omitempty"`
+	Rewound []PartitionEpoch `json:"obeyed,omitempty"`
 	Promote *Promotion       `json:"promote,omitempty"`
 	// Inexact sets Handover.Inexact. Partitions without a handover are skipped.
 	Inexact []model.TopicIDPartition `json:"inexact,omitempty"`
