@@ -48,7 +48,7 @@ func (c *Controller) incrementalAlterConfigs(env Env, req *kmsg.IncrementalAlter
 	resource := func(r *kmsg.IncrementalAlterConfigsRequestResource) image.ConfigResource {
 		return image.ConfigResource{Type: int8(r.ResourceType), Name: r.ResourceName}
 	}
-	for want, n := range distinct(req.Resources, resource) {
+	for want, n := range Distinct(req.Resources, resource) {
 		res := resource(want)
 		var e *apiError
 		if n > 1 {
@@ -91,7 +91,7 @@ func (c *Controller) alterConfigs(env Env, req *kmsg.AlterConfigsRequest) Result
 	resource := func(r *kmsg.AlterConfigsRequestResource) image.ConfigResource {
 		return image.ConfigResource{Type: int8(r.ResourceType), Name: r.ResourceName}
 	}
-	for want, n := range distinct(req.Resources, resource) {
+	for want, n := range Distinct(req.Resources, resource) {
 		res := resource(want)
 		e := c.checkResource(env.Image, res)
 		if n > 1 {

@@ -122,7 +122,7 @@ func (m *mirrorChange) setGaps(p mirrorPartition, list gap.List) *apiError {
 // rewind stores a truncation for each partition in m.Rewinds.
 func (m *mirrorChange) rewind() *apiError {
 	partition := func(r *mirror.PartitionRewind) model.TopicIDPartition { return r.TopicIDPartition }
-	for want, n := range distinct(m.Rewinds, partition) {
+	for want, n := range Distinct(m.Rewinds, partition) {
 		if n > 1 || want.Offset < 0 {
 			return reject(kerr.InvalidRequest, "the rewind of %s needs one offset of 0 or more", want.TopicIDPartition)
 		}

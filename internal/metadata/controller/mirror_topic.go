@@ -49,7 +49,7 @@ func (m *mirrorChange) drop() *apiError {
 	if m.Promote != nil {
 		keep = mirror.KeepReplaced
 	}
-	for id := range distinct(m.Drop, func(id *model.UUID) model.UUID { return *id }) {
+	for id := range Distinct(m.Drop, func(id *model.UUID) model.UUID { return *id }) {
 		t, exists := m.env.Image.TopicByID(*id)
 		switch {
 		case slices.ContainsFunc(m.Create, func(n mirror.NewTopic) bool { return n.SourceID == *id }):
@@ -88,7 +88,7 @@ func (m *mirrorChange) create() *apiError {
 		return reject(kerr.PolicyViolation, "one request can create %d partitions, not %d", MaxPartitions, total)
 	}
 	topics := &creation{c: m.c, env: m.env, ofMirrors: true, taken: map[string]string{}}
-	for want, n := range distinct(m.Create, func(t *mirror.NewTopic) string { return t.Name }) {
+	for want, n := range Distinct(m.Create, func(t *mirror.NewTopic) string { return t.Name }) {
 		t, exists := m.env.Image.Topic(want.Name)
 		switch {
 		case n > 1:

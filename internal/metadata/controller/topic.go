@@ -47,7 +47,7 @@ func (c *Controller) createTopics(env Env, req *kmsg.CreateTopicsRequest, reques
 		limit: c.mutations.forRequest(env, requester, req.Version >= 6),
 	}
 	tooMany := c.tooManyPartitions(req)
-	for want, n := range distinct(req.Topics, func(t *kmsg.CreateTopicsRequestTopic) string { return t.Topic }) {
+	for want, n := range Distinct(req.Topics, func(t *kmsg.CreateTopicsRequestTopic) string { return t.Topic }) {
 		var rt kmsg.CreateTopicsResponseTopic
 		var e *apiError
 		switch {
@@ -508,7 +508,7 @@ func (c *Controller) createPartitions(env Env, req *kmsg.CreatePartitionsRequest
 		}
 	}
 	var recs []record.Metadata
-	for want, n := range distinct(req.Topics, func(t *kmsg.CreatePartitionsRequestTopic) string { return t.Topic }) {
+	for want, n := range Distinct(req.Topics, func(t *kmsg.CreatePartitionsRequestTopic) string { return t.Topic }) {
 		rt := kmsg.NewCreatePartitionsResponseTopic()
 		rt.Topic = want.Topic
 		var add []record.Metadata
