@@ -44,15 +44,13 @@ func (c call) alterConfigs() {
 		out.ErrorMessage = why
 		here.Resources = append(here.Resources, out)
 	}
-	count := make(map[configResource]int)
-	for _, r := range req.Resources {
-		count[configResource{r.ResourceType, r.ResourceName}]++
+	key := func(r *kmsg.AlterConfigsRequestResource) configResource {
+		return configResource{r.ResourceType, r.ResourceName}
 	}
 
 	// Split the resources: rejections go into here, and the rest into requested.
-	for i := range req.Resources {
-		r := &req.Resources[i]
-		err := c.authorizeAlter(configResource{r.ResourceType, r.ResourceName}, count)
+	for r, count := range controller.Distinct(req.Resources, key) {
+		err := c.authorizeAlter(key(r), count)
 		for _, e := range r.Configs {
 			if err == nil {
 				err = c.authorizeDeadLetters(r.ResourceType, e.Name, e.Value)
@@ -90,10 +88,13 @@ type configResource struct {
 }
 
 // authorizeAlter returns an error if the client may not alter the resource's configs. A broker authorizes only loggers,
-// which it alters itself, and leaves the rest to the controller. A resource that the request lists twice is not checked
-// here, so the caller must see to it that it is rejected as a duplicate.
-func (c call) authorizeAlter(r configResource, count map[configResource]int) error {
-	if count[r] > 1 || !c.onController() && r.kind != kmsg.ConfigResourceTypeBrokerLogger {
+// which it alters itself, and leaves the rest to the controller. count is how often the request lists the resource. As
+// in Kafka, a duplicate is an invalid request whatever the client's rights are.
+func (c call) authorizeAlter(r configResource, count int) error {
+	if count > 1 {
+		return reject(kerr.InvalidRequest, "Each resource must appear at most once.")
+	}
+	if !c.onController() && r.kind != kmsg.ConfigResourceTypeBrokerLogger {
 		return nil
 	}
 	return c.authorizeConfig(acl.AlterConfigs, r.kind, r.name)
@@ -173,16 +174,13 @@ func (c call) incrementalAlterConfigs() {
 		out.ErrorMessage = why
 		here.Resources = append(here.Resources, out)
 	}
-	loggers := false
-	count := make(map[configResource]int)
-	for _, r := range req.Resources {
-		count[configResource{r.ResourceType, r.ResourceName}]++
+	key := func(r *kmsg.IncrementalAlterConfigsRequestResource) configResource {
+		return configResource{r.ResourceType, r.ResourceName}
 	}
 
 	// Split the resources: log levels and rejections get their results in here, and the rest go into requested.
-	for i := range req.Resources {
-		r := &req.Resources[i]
-		may := c.authorizeAlter(configResource{r.ResourceType, r.ResourceName}, count)
+	for r, count := range controller.Distinct(req.Resources, key) {
+		may := c.authorizeAlter(key(r), count)
 		for _, e := range r.Configs {
 			if may == nil && e.Op != kmsg.IncrementalAlterConfigOpDelete {
 				may = c.authorizeDeadLetters(r.ResourceType, e.Name, e.Value)
@@ -191,12 +189,8 @@ func (c call) incrementalAlterConfigs() {
 		if r.ResourceType == kmsg.ConfigResourceTypeBrokerLogger {
 			err := may
 			if err == nil {
-				err = c.alterLoggers(r, loggers || req.ValidateOnly)
+				err = c.alterLoggers(r, req.ValidateOnly)
 			}
-			if loggers {
-				err = reject(kerr.InvalidRequest, "Each resource must appear at most once.")
-			}
-			loggers = true
 			add(r, code(err), errorMessage(err))
 		} else if err := cmp.Or(may, c.validateAlter(r)); err != nil {
 			add(r, code(err), errorMessage(err))
