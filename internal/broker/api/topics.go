@@ -157,6 +157,9 @@ func (c call) keepDeletable(req *kmsg.DeleteTopicsRequest) (rejected []kmsg.Dele
 		switch {
 		case name != nil && rt.TopicID == [16]byte{}:
 			err = mayName(*name)
+		// An ID that this image lacks has no name to authorize, but the controller may already know the topic.
+		case name == nil && !known && rt.TopicID != [16]byte{}:
+			err = reject(kerr.UnknownTopicID, "This server does not host this topic ID.")
 		case name == nil && known && !c.may(acl.Delete, acl.Topic, t.Name):
 			err = denied(acl.Topic)
 			if c.may(acl.Describe, acl.Topic, t.Name) {

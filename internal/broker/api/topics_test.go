@@ -68,3 +68,12 @@ func TestDeletingAnUnknownTopicNeedsPermission(t *testing.T) {
 		}
 	}
 }
+
+// The controller may already know the ID, for example of a topic that is being undeleted.
+func TestDeletingAnUnknownTopicIDIsNotForwarded(t *testing.T) {
+	req := &kmsg.DeleteTopicsRequest{Version: 6, Topics: []kmsg.DeleteTopicsRequestTopic{{TopicID: model.UUID{7}}}}
+	got := serveWithoutRights(t, call.deleteTopics, req).(*kmsg.DeleteTopicsResponse).Topics
+	if len(got) != 1 || got[0].ErrorCode != kerr.UnknownTopicID.Code {
+		t.Errorf("results %+v, want UNKNOWN_TOPIC_ID", got)
+	}
+}
