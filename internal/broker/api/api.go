@@ -282,11 +282,7 @@ func (s *Server) decode(e *entry, version int16, body []byte) (kmsg.Request, err
 	// kmsg trusts the counts in a body, so check them, and the memory that they imply, before it decodes anything.
 	memory, ok, sanitized := s.shapes[e.key].Check(body, version, req.IsFlexible())
 	if !ok {
-		return nil, fmt.Errorf(
-			"malformed %s request (version %d): a field is missing, or a length exceeds the remaining bytes",
-			e.key.Name(),
-			version,
-		)
+		return nil, shapeError(e.key, version)
 	}
 	if err := s.checkDecoded(e.key, len(body), memory); err != nil {
 		return nil, err
@@ -303,6 +299,12 @@ func (s *Server) decode(e *entry, version int16, body []byte) (kmsg.Request, err
 		}
 	}
 	return req, nil
+}
+
+// shapeError returns the error for a body that fails codec.Shape.Check.
+func shapeError(key kmsg.Key, version int16) error {
+	return fmt.Errorf("malformed %s request (version %d): a field is missing, or a length exceeds the remaining bytes",
+		key.Name(), version)
 }
 
 // call is the state of one request while its handler runs.

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/broker/api/codec"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/wire"
 	"ottla.dev/ottla/internal/metadata/link"
@@ -123,6 +124,11 @@ func (h *WitnessServer) parse(r *wire.Request) (kmsg.Request, error) {
 		return nil, errors.New("peer is not authorized: its principal is not in super.users and lacks CLUSTER_ACTION")
 	}
 	req.SetVersion(r.Version)
+	// kmsg trusts the counts in a body. The memory needs no check, because maxWitnessRequest bounds it.
+	key := kmsg.Key(r.Key)
+	if _, ok, _ := codec.ShapeOf(key).Check(r.Body, r.Version, req.IsFlexible()); !ok {
+		return nil, shapeError(key, r.Version)
+	}
 	return req, req.ReadFrom(bytes.Clone(r.Body))
 }
 

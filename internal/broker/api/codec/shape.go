@@ -120,13 +120,18 @@ var shapes = map[kmsg.Key]string{
 	kmsg.ControllerRegistration: "4 16 1 [s s 2 2] [s 2 2]",
 	kmsg.AssignReplicasToDirs:   "4 8 [16 [16 [4]]]",
 	kmsg.UpdateRaftVoter:        "s? 4 4 16 [s s 2] <2 2>",
+
+	// The following APIs are served only during a migration from Apache Kafka.
+	kmsg.Vote:             "s? 4:1 [s [4 4 4 16:1 16:1 4 8 1:2]]",
+	kmsg.BeginQuorumEpoch: "s? 4:1 [s [4 16:1 4 4]] [s s 2]:1",
+	kmsg.EndQuorumEpoch:   "s? [s [4 4 4 (4):0-0 [4 16]:1]] [s s 2]:1",
 }
 
 // Shape is the parsed layout of one API's request body, for all its versions.
 type Shape []field
 
 // ShapeOf returns the Shape of an API's requests, or nil if none is defined. It parses the layout on
-// each call, so callers keep the result.
+// each call, so frequent callers keep the result.
 func ShapeOf(key kmsg.Key) Shape { return parseShape(shapes[key]) }
 
 // field is one field of a parsed shape.
