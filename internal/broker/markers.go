@@ -44,6 +44,7 @@ type markers struct {
 	b   *Broker
 	log *slog.Logger
 
+	// mu is acquired after coordinators.mu, never before it.
 	mu     sync.Mutex
 	txns   map[endingKey]*ending
 	newest map[model.TopicPartition]uint64 // for each coordinator, the newest state machine generation that has submitted markers
@@ -274,8 +275,6 @@ func (m *markers) retry() {
 	for _, e := range m.txns {
 		switch {
 		case len(e.again) == 0:
-		case !m.b.Coordinates(e.key.state, e.epoch):
-			delete(m.txns, e.key)
 		case e.due.After(now):
 			m.wakeLocked(e.due)
 		default:
@@ -287,21 +286,31 @@ func (m *markers) retry() {
 		tries = nil
 	}
 	m.mu.Unlock()
-	// Write without the lock, because a write that fails at once calls written, which takes it.
+	// Continue without the lock. Coordinates takes coordinators.mu, and a write that fails at once calls written, which
+	// takes m.mu.
 	for _, d := range tries {
-		m.write(d.e, d.list)
+		if m.b.Coordinates(d.e.key.state, d.e.epoch) {
+			m.write(d.e, d.list)
+		} else {
+			m.forget(d.e)
+		}
 	}
+}
+
+// forget removes a transaction, unless another has replaced it. It returns the generation that waits for the markers.
+func (m *markers) forget(e *ending) (generation uint64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.txns[e.key] == e {
+		delete(m.txns, e.key)
+	}
+	return e.generation
 }
 
 // complete notifies the coordinator that all markers are written. If the coordinator cannot persist
 // that, it reloads and resubmits the transaction.
 func (m *markers) complete(e *ending) {
-	m.mu.Lock()
-	if m.txns[e.key] == e {
-		delete(m.txns, e.key)
-	}
-	generation := e.generation
-	m.mu.Unlock()
+	generation := m.forget(e)
 	s, err := m.b.CoordinatorOf(e.key.state)
 	Decide(
 		s,

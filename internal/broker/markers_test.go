@@ -3,6 +3,7 @@ package broker
 import (
 	"fmt"
 	"log/slog"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/storage/producer"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/test/wait"
 )
 
 // ending adds a transaction with unwritten markers to m.
@@ -112,4 +114,26 @@ func TestMarkersOfAReplacedMachineAreNotWritten(t *testing.T) {
 			}
 		}
 	})
+}
+
+// Broker.coordinate takes markers.mu while it holds coordinators.mu, so the opposite order would deadlock.
+func TestMarkerRetryReleasesItsLockBeforeItChecksTheCoordinator(t *testing.T) {
+	m := &markers{b: new(Broker), txns: make(map[endingKey]*ending)}
+	e := m.ending("a", model.TopicPartition{Topic: "t"})
+	e.again = e.txn.Partitions
+	var retrying sync.WaitGroup
+	m.b.coord.mu.Lock()
+	retrying.Go(m.retry)
+	wait.Until(t, "the retry to release markers.mu", func() bool {
+		if !m.mu.TryLock() {
+			return false
+		}
+		defer m.mu.Unlock()
+		return len(e.again) == 0
+	})
+	m.b.coord.mu.Unlock()
+	retrying.Wait()
+	if len(m.txns) > 0 {
+		t.Error("the transaction of a stopped coordinator was kept")
+	}
 }
