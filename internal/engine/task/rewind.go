@@ -23,6 +23,10 @@ func (t *Task) Rewind(input int, offset int64) {
 		// The rest of a bounded run's input is lost, and the new log may never grow that far.
 		in.end = offset
 	}
+	// The watermark must not wait for lost records either.
+	if in.history.end != unknownEnd {
+		in.history.end = min(in.history.end, offset)
+	}
 	// Force a commit. The position may return to the committed offset, but its leader epoch will differ.
 	t.changed = true
 }
