@@ -39,7 +39,8 @@ func (a *aggregate[In, Acc, Out]) update(g *store.CacheEntry[group[Acc]], c Chan
 			return err
 		}
 	}
-	isLarge := a.ResultWithSets != nil && g.Value.records >= largeGroup
+	// A closed group that a late record corrects is not held, because release finds only open groups.
+	isLarge := a.Closes == nil && a.ResultWithSets != nil && g.Value.records >= largeGroup
 	if err := a.add(g, c); err != nil {
 		return err
 	}
