@@ -58,8 +58,9 @@ func (l *Log) OffsetForTime(ts int64, limit model.Offset) (found OffsetTime, ok 
 	return found, ok, nil
 }
 
-// MaxTimestamp returns the first record with the largest timestamp below limit. ok is false if
-// there is none. The error is ErrCorrupt if records are lost.
+// MaxTimestamp returns the first record with the largest timestamp between the log start offset and limit. ok is false
+// if there is none. The error is ErrCorrupt if records are lost. Kafka also considers the deleted records of the first
+// segment, and so can return an offset that no consumer can fetch.
 func (l *Log) MaxTimestamp(limit model.Offset) (found OffsetTime, ok bool, err error) {
 	var best view
 	bestTime := int64(noTime)
@@ -82,10 +83,7 @@ func (l *Log) MaxTimestamp(limit model.Offset) (found OffsetTime, ok bool, err e
 	// steps are repeated if the segments change.
 	err = l.search(begin, func(v view) error {
 		if v.s.base < limit {
-			maxTime, at, err := l.times(v.s)
-			if err == nil && at >= limit { // the segment's largest timestamp is beyond the limit, so scan its batches
-				maxTime, err = l.maxBelow(v, limit)
-			}
+			maxTime, err := l.maxInSegment(v, limit)
 			if err == nil && maxTime > bestTime {
 				best = v
 				bestTime = maxTime
@@ -261,41 +259,82 @@ func (l *Log) before(v view, ts int64) (int64, error) {
 func (l *Log) firstInBatch(
 	h *handle, pos, size, ts int64, start, limit model.Offset,
 ) (found OffsetTime, ok bool, err error) {
+	err = l.scanRecordTimes(h, pos, size, func(r OffsetTime) bool {
+		ok = r.Timestamp >= ts && r.Offset >= start && r.Offset < limit
+		if ok {
+			found = r
+		}
+		return !ok
+	})
+	return found, ok, err
+}
+
+// scanRecordTimes calls f for each record of the batch at pos, until f returns false.
+func (l *Log) scanRecordTimes(h *handle, pos, size int64, f func(OffsetTime) bool) error {
 	b, err := l.readBatch(h, pos, size)
 	if err == nil {
 		err = b.Check()
 	}
 	if err != nil {
-		return found, false, err
+		return err
 	}
 	for r, err := range l.disk.codecs.Skim(b) {
 		if err != nil {
-			return found, false, err
+			return err
 		}
 		t := r.Timestamp
 		if b.LogAppendTime() {
 			t = b.MaxTimestamp()
 		}
-		if t >= ts && r.Offset >= start && r.Offset < limit {
-			return OffsetTime{r.Offset, t, b.LeaderEpoch()}, true, nil
+		if !f(OffsetTime{r.Offset, t, b.LeaderEpoch()}) {
+			break
 		}
 	}
-	return found, false, nil
+	return nil
 }
 
-// maxBelow returns the largest timestamp of the segment's batches that end below limit.
+// maxInSegment returns the segment's largest timestamp between the log start offset and limit. It scans the batches
+// only if the record with the whole segment's largest timestamp is outside that range.
+func (l *Log) maxInSegment(v view, limit model.Offset) (int64, error) {
+	maxTime, at, err := l.times(v.s)
+	inRange := at < limit
+	if err == nil && inRange && v.s.base < l.StartOffset() {
+		_, inRange, err = l.firstSince(v, maxTime, limit)
+	}
+	if err != nil || inRange {
+		return maxTime, err
+	}
+	return l.maxBelow(v, limit)
+}
+
+// maxBelow returns the largest timestamp, from the log start offset on, of the segment's batches that end below limit.
 func (l *Log) maxBelow(v view, limit model.Offset) (int64, error) {
 	h, err := l.acquire(&v.s.file, v.s.base, format.LogSuffix, 0)
 	if err != nil {
 		return noTime, err
 	}
 	defer h.unpin()
+	start := l.StartOffset()
 	maxTime := int64(noTime)
-	err = l.scanInOrder(v, h, 0, func(b batch.Batch, _ int64) bool {
-		if b.LastOffset() >= limit {
+	partial := int64(-1) // position of a batch whose first records are deleted
+	err = l.scanInOrder(v, h, 0, func(b batch.Batch, pos int64) bool {
+		switch {
+		case b.LastOffset() >= limit:
 			return false
+		case b.BaseOffset() >= start:
+			maxTime = max(maxTime, b.MaxTimestamp())
+		case b.LastOffset() >= start:
+			partial = pos
 		}
-		maxTime = max(maxTime, b.MaxTimestamp())
+		return true
+	})
+	if err != nil || partial < 0 {
+		return maxTime, err
+	}
+	err = l.scanRecordTimes(h, partial, v.size, func(r OffsetTime) bool {
+		if r.Offset >= start {
+			maxTime = max(maxTime, r.Timestamp)
+		}
 		return true
 	})
 	return maxTime, err
