@@ -114,3 +114,25 @@ func collect[E any](t *testing.T, seq func(func(E, error) bool)) (out []E) {
 	}
 	return out
 }
+
+func TestOnlyAnAbortOfRecordsNeedsAnIndexEntry(t *testing.T) {
+	fsys := vfs.NewMem()
+	dir := openLogDir(t, fsys)
+	l := openPart(t, dir, LogConfig{SegmentBytes: 1 << 20})
+	end := func(id int64, commit bool) { lead(t, l, batch.EndTxnMarker(model.Producer{ID: id}, commit, 1, 2001)) }
+	lead(t, l, transacted(8, 0, 0, 2, 2000))
+	end(9, false) // a transaction without records
+	end(8, false)
+	end(8, false) // a repeated marker
+	lead(t, l, transacted(8, 0, 2, 2, 2000))
+	end(8, true)
+	end(8, false) // a transaction without records after a commit
+	closeLogDir(t, dir)
+	base := partDir() + "/00000000000000000000"
+	for err := range format.VerifyTxns(fsys, base+".txnindex", base+".log") {
+		t.Error(err)
+	}
+	if got := slices.Collect(format.VerifyTxns(fsys, "/missing.txnindex", base+".log")); len(got) != 1 {
+		t.Errorf("without the index: %v, want one missing entry", got)
+	}
+}

@@ -242,20 +242,28 @@ func VerifyTimes(fsys vfs.FS, path, segment string, base model.Offset) iter.Seq[
 }
 
 // VerifyTxns checks a .txnindex file against its segment: every entry must have an abort marker,
-// and every abort marker an entry. A missing file counts as empty.
+// and every marker that aborts records of this segment an entry. A missing file counts as empty.
+//
+// A repeated marker has no entry, and neither has the marker of a transaction without records. A marker whose records
+// are all in earlier segments looks the same here, so only package check, which reads the whole log, requires its entry.
 func VerifyTxns(fsys vfs.FS, path, segment string) iter.Seq[error] {
 	return func(yield func(error) bool) {
 		w := openWalk(fsys, segment)
 		defer w.stop()
 		codecs := batch.NewCodecs()
+		open := make(map[int64]bool) // the producers that have written records since their last marker
 		// passed advances the segment to an offset, and reports the abort markers on the way as missing from the
 		// transaction index. It returns false if the iteration must end.
 		passed := func(below model.Offset) bool {
 			for ; w.ok && w.b.Header.LastOffset() < below; w.advance() {
-				if !isAbort(codecs, &w.b) {
+				h := w.b.Header
+				hadRecords := open[h.Producer().ID]
+				if h.Transactional() {
+					open[h.Producer().ID] = !h.Control()
+				}
+				if !hadRecords || !isAbort(codecs, &w.b) {
 					continue
 				}
-				h := w.b.Header
 				if !yield(Corruptf(
 					w.b.Pos, h.BaseOffset(), MeansTxns,
 					"the segment has an abort marker of producer %d that is not in the index", h.Producer().ID,
@@ -276,6 +284,7 @@ func VerifyTxns(fsys vfs.FS, path, segment string) iter.Seq[error] {
 			}
 			if w.ok && w.b.Header.LastOffset() == t.Last && w.b.Header.Producer().ID == t.Producer &&
 				isAbort(codecs, &w.b) {
+				delete(open, t.Producer)
 				w.advance()
 				continue
 			}
