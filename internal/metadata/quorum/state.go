@@ -364,7 +364,8 @@ func (f *fields) take(n int) []byte {
 	if len(f.b) < n {
 		f.bad = true
 		f.b = nil
-		return make([]byte, n)
+		// n may come from the input. Only fields of a fixed size need their zeros, and a UUID is the largest.
+		return make([]byte, min(n, len(model.UUID{})))
 	}
 	out := f.b[:n]
 	f.b = f.b[n:]
