@@ -84,7 +84,7 @@ func parseJoinResponse(b []byte) (j joinResponse, err error) {
 		voters:  f.voters(),
 		leader:  f.voters(),
 	}
-	if f.bad || len(f.b) > 0 || len(j.leader) > 1 {
+	if f.bad || len(f.b) > 0 || len(j.leader) > 1 || j.status == joinRedirect && len(j.leader) == 0 {
 		return j, fmt.Errorf("malformed quorum join response of %d bytes", len(b))
 	}
 	return j, nil
