@@ -56,9 +56,7 @@ func (c *Controller) changeMirror(env Env, value []byte) Result {
 		return result
 	}
 	// The controller's in-memory state changes only here, once the whole request is accepted.
-	for _, t := range m.dropped {
-		c.noteDeletion(t, m.env.Next-1)
-	}
+	c.noteDeletions(env, m.dropped, m.recs)
 	result.Records = m.recs
 	return result
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/trash"
 )
@@ -78,13 +79,20 @@ func (c *Controller) lostContact(env Env, id model.NodeID) {
 	c.stale.leaseEnds[id] = env.Now.Add(c.cfg.Lease + leaseMargin)
 }
 
-// noteDeletion remembers a topic whose RemoveTopicRecord has the given offset.
-func (c *Controller) noteDeletion(t *image.Topic, offset model.Offset) {
-	topic := deletedTopic{id: t.ID, offset: offset}
-	for _, p := range t.Partitions() {
-		topic.addReplicas(p.Replicas)
+// noteDeletions remembers the topics that a Result deletes. recs are all its records. A broker must confirm the end of
+// the Result, because a metadata transaction hides a RemoveTopicRecord until the EndTransactionRecord.
+func (c *Controller) noteDeletions(env Env, topics []*image.Topic, recs []record.Metadata) {
+	last := env.Next + model.Offset(len(recs)) - 1
+	if len(recs) > maxRecords {
+		last += 2 // the records that begin and end the transaction
 	}
-	c.stale.deleted[t.Name] = append(c.stale.deleted[t.Name], topic)
+	for _, t := range topics {
+		topic := deletedTopic{id: t.ID, offset: last}
+		for _, p := range t.Partitions() {
+			topic.addReplicas(p.Replicas)
+		}
+		c.stale.deleted[t.Name] = append(c.stale.deleted[t.Name], topic)
+	}
 }
 
 // forgetDeletions drops the deleted topics that no broker serves any more.

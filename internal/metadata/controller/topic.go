@@ -386,6 +386,7 @@ func (c *Controller) deleteTopics(env Env, req *kmsg.DeleteTopicsRequest, reques
 		}
 	}
 	var recs []record.Metadata
+	var deleted []*image.Topic
 	c.forgetDeletions(env)
 	mirrors := mirror.NewEdit(env.Image)
 	count := countDeletions(env.Image, list)
@@ -419,7 +420,7 @@ func (c *Controller) deleteTopics(env Env, req *kmsg.DeleteTopicsRequest, reques
 			// The entry that allows an undelete goes first. A broker that saw the deletion without it would erase the
 			// logs.
 			recs = append(recs, c.keepDeleted(env, t, 0)...)
-			c.noteDeletion(t, env.Next+model.Offset(len(recs)))
+			deleted = append(deleted, t)
 			recs = append(recs, r)
 			forgetMirror(env.Image, mirrors, t)
 			rt.Topic = &t.Name
@@ -428,7 +429,9 @@ func (c *Controller) deleteTopics(env Env, req *kmsg.DeleteTopicsRequest, reques
 		resp.Topics = append(resp.Topics, rt)
 	}
 	resp.ThrottleMillis = limit.millis()
-	return Result{Records: append(recs, mirrors.Records()...), Response: resp}
+	recs = append(recs, mirrors.Records()...)
+	c.noteDeletions(env, deleted, recs)
+	return Result{Records: recs, Response: resp}
 }
 
 // deletion identifies the target of a DeleteTopics entry: the ID of an existing topic, or else the
