@@ -171,7 +171,9 @@ func (m *Member) alive(ctx context.Context, v quorum.Voter) (bool, error) {
 	for _, s := range r.Topics[0].Partitions[0].CurrentVoters {
 		// The leader reports the current time as its own last fetch.
 		now = max(now, s.LastFetchTimestamp)
-		if s.ReplicaDirectoryID == v.DirectoryID {
+		// At kraft.version 0, the response has no directory IDs.
+		sameDirectory := s.ReplicaDirectoryID == v.DirectoryID || s.ReplicaDirectoryID == model.ZeroUUID
+		if model.NodeID(s.ReplicaID) == v.ID && sameDirectory {
 			heard = s.LastFetchTimestamp
 		}
 	}
