@@ -135,7 +135,8 @@ func (b *binder) query(q *syntax.Query, visible *with) plan {
 		}
 		visible = &with{Named: n, outer: visible, correlation: b.outer}
 		// This binding is only for the errors, even if the query is not used; each use binds it again. CREATE VIEW has
-		// checked the queries of a plain view, and repeating that at each level of nested views would multiply the steps.
+		// checked the queries of a plain view, and repeating that at each level of nested views would multiply the
+		// steps.
 		if len(b.openViews) == 0 {
 			b.namedQuery(visible, n.Name.Span)
 		}

@@ -56,7 +56,8 @@ func (b *binder) sources() sources {
 		Table: func(t *syntax.Table) {
 			isQuery := len(named(queries, t.Name, func(n syntax.Named) string { return n.Name.Text })) > 0
 			switch {
-			case t.Kind != syntax.Topic, isQuery && t.Schema == "": // a join, subquery, function or WITH query is no source itself
+			// A join, subquery, function or WITH query is no source itself.
+			case t.Kind != syntax.Topic, isQuery && t.Schema == "":
 			case b.systemRelation(t, nil) != nil:
 				found.catalog = true
 			default:

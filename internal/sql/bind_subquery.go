@@ -343,8 +343,8 @@ func allowsSubqueries(clause string) bool {
 	return clause == "WHERE" || clause == "FILTER" || clause == "an aggregate" || clause == onClause
 }
 
-// analytic binds the expressions that involve other rows, an outer query or the clock, and comparisons of rows. It returns nil
-// for all others.
+// analytic binds the expressions that involve other rows, an outer query or the clock, and comparisons of rows. It
+// returns nil for all others.
 func (b *binder) analytic(s scope, e *syntax.Expr) *expr {
 	switch {
 	case e.Query != nil:

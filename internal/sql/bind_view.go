@@ -24,7 +24,8 @@ type Reference struct {
 }
 
 // statementText is the text that the spans of a plan refer to. Error messages and EXPLAIN quote expressions by their
-// spans, so the statement of each plain view is appended when the view is first used. Copies of a binder share the text.
+// spans, so the statement of each plain view is appended when the view is first used. Copies of a binder share the
+// text.
 type statementText struct {
 	source     string
 	end        int                         // of the statement, or of the last view that has been appended

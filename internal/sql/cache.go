@@ -118,7 +118,8 @@ func (c *TableCache) drop(e *cacheEntry) {
 	e.rows = nil
 }
 
-// evictOldest drops the rows of the least recently used table that passes a test, if there is one. It requires the lock.
+// evictOldest drops the rows of the least recently used table that passes a test, if there is one. It requires the
+// lock.
 func (c *TableCache) evictOldest(may func(*cacheEntry) bool) bool {
 	var oldest *cacheEntry
 	for _, e := range c.entries {

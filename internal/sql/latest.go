@@ -172,7 +172,8 @@ func (l *latest) wanted(r *run) func(value.Row) bool {
 	}
 	deleted := slices.Index(l.from, l.deleted.col) // a cached table has neither that column nor broken rows
 	return func(row value.Row) bool {
-		if deleted >= 0 && isLost(row[deleted]) { // the record is broken, so its unknown values might meet the conditions
+		// The record is broken, so its unknown values might meet the conditions.
+		if deleted >= 0 && isLost(row[deleted]) {
 			return true
 		}
 		found.built = 0

@@ -99,7 +99,8 @@ func (b *binder) noteKey(n node, t Table, s *scan) {
 		i := slices.IndexFunc(declared, func(c TableColumn) bool { return c.Name == name })
 		add(name, l.keys[i].col)
 	}
-	if len(k.columns) > 0 && hasCheckableKey(t) && t.Start == nil { // an index has all records of a topic, also from before a TRUNCATE
+	// An index has all records of a topic, also from before a TRUNCATE.
+	if len(k.columns) > 0 && hasCheckableKey(t) && t.Start == nil {
 		s.keyed = k
 		k.layout = s.indexLayout()
 	}

@@ -181,7 +181,8 @@ func (f *Filer) fileBroken(r *kgo.Record, level severity, hasKey bool) (Filing, 
 	if level == harmless {
 		return Filing{Keep: KeepNone}, nil
 	}
-	if _, err := f.decoder.payloads.Value(r); err != nil { // its schema may be registered later, and the index would not decode it again
+	// The record's schema may be registered later, and the index would not decode it again.
+	if _, err := f.decoder.payloads.Value(r); err != nil {
 		return Filing{}, notIndexable(r, "the value cannot be decoded")
 	}
 	filing := Filing{Keep: KeepBroken, Reason: byte(level)}

@@ -39,8 +39,8 @@ func (q *Query) rowsFromTail(s syntax.Statement) int64 {
 	return count
 }
 
-// arbitraryRows returns the LIMIT of a query for a few arbitrary rows of a table, or 0. It needs no readers. A statement
-// with OFFSET never uses the tail, even with OFFSET 0, so that its pages fit together.
+// arbitraryRows returns the LIMIT of a query for a few arbitrary rows of a table, or 0. It needs no readers. A
+// statement with OFFSET never uses the tail, even with OFFSET 0, so that its pages fit together.
 func (q *Query) arbitraryRows(s syntax.Statement) int64 {
 	if q.options.Follow || s.Kind != syntax.SelectStatement || s.Query.Offset != nil || len(q.scans) != 1 {
 		return 0

@@ -22,9 +22,11 @@ import (
 type Settings struct {
 	Partitions        int32 `json:"partitions"`
 	ReplicationFactor int16 `json:"replication_factor,omitempty"` // 0 for the broker's default
-	Grace             int64 `json:"grace_ms"`                     // how far the watermark stays behind the newest event time
-	Idle              int64 `json:"idle_ms"`                      // after how long a silent partition stops holding the watermark back
-	Retention         int64 `json:"retention_ms,omitempty"`       // of an append-only view; 0 for no limit
+	// Grace says how far the watermark stays behind the newest event time.
+	Grace int64 `json:"grace_ms"`
+	// Idle says after how long a silent partition stops holding the watermark back.
+	Idle      int64 `json:"idle_ms"`
+	Retention int64 `json:"retention_ms,omitempty"` // of an append-only view; 0 for no limit
 
 	// corrections is for how long late rows correct closed windows: 0 for final results, and negative if the
 	// option is not set. The steps of the plan store it.

@@ -7,9 +7,9 @@ import (
 )
 
 // Start is where the rows of an emptied table begin in its topic. Spark's overwrite drops a table and creates it again,
-// and dbt truncates a seed before it loads the rows. Both expect an empty table, but no SQL statement deletes the records
-// of a table, because the topic may have other readers. So the table keeps the topic's end offsets of that moment, and
-// its scans skip all earlier records.
+// and dbt truncates a seed before it loads the rows. Both expect an empty table, but no SQL statement deletes the
+// records of a table, because the topic may have other readers. So the table keeps the topic's end offsets of that
+// moment, and its scans skip all earlier records.
 //
 // An unclean leader election that truncates the log below an offset would also hide the next records up to that offset.
 // Emptying the table again corrects that.

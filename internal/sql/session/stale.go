@@ -110,8 +110,9 @@ func (c *call) findInputProblems(ctx context.Context, in inputs, since time.Time
 func (found *inputProblems) addHidden(topics []string, states *observed[InputState]) {
 	for _, topic := range topics {
 		if state := states.byName[topic]; state.Keyed {
-			found.faults = append(found.faults, sqlstate.Errorf(sqlstate.InsufficientPrivilege, "%s is a table with a key, "+
-				"and its definition needs Read on the topic %s; without that, old versions and deletions count as rows",
+			found.faults = append(found.faults, sqlstate.Errorf(sqlstate.InsufficientPrivilege,
+				"%s is a table with a key, "+
+					"and its definition needs Read on the topic %s; without that, old versions and deletions count as rows",
 				topic, catalog.Topic))
 		} else if state.Emptied {
 			found.faults = append(found.faults, sqlstate.Errorf(
