@@ -10,7 +10,6 @@ import (
 )
 
 func TestATableThatIsCreatedAgainIsEmpty(t *testing.T) {
-	skipIfShort(t)
 	t.Parallel()
 	indexed, u := newUsers(t, ottlatest.NewCluster(t), index.Config{})
 	u.create("CREATE TABLE report (id text, total int)",
@@ -55,7 +54,6 @@ func TestATableThatIsCreatedAgainIsEmpty(t *testing.T) {
 }
 
 func TestTheViewsOfAnEmptiedTableNeedARefresh(t *testing.T) {
-	skipIfShort(t)
 	t.Parallel()
 	cluster := ottlatest.NewCluster(t)
 	u := newUser(t, cluster.Bootstrap())
@@ -87,7 +85,6 @@ func TestTheViewsOfAnEmptiedTableNeedARefresh(t *testing.T) {
 }
 
 func TestInsertEnforcesNotNull(t *testing.T) {
-	skipIfShort(t)
 	t.Parallel()
 	u := newUser(t, ottlatest.NewCluster(t).Bootstrap())
 	u.create(`CREATE TABLE t ("id" BIGINT NOT NULL, name TEXT CONSTRAINT c NOT NULL, note TEXT NULL,

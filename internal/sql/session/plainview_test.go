@@ -12,7 +12,6 @@ import (
 )
 
 func TestPlainViews(t *testing.T) {
-	skipIfShort(t)
 	t.Parallel()
 	indexed, u := newUsers(t, ottlatest.NewCluster(t), index.Config{})
 	u.create("CREATE VIEW one AS SELECT 1 AS n",
@@ -71,7 +70,6 @@ func TestPlainViews(t *testing.T) {
 }
 
 func TestReadersFollowARenamedViewAndAreDroppedWithIt(t *testing.T) {
-	skipIfShort(t)
 	t.Parallel()
 	cluster := ottlatest.NewCluster(t)
 	u := newUser(t, cluster.Bootstrap())
@@ -103,7 +101,6 @@ func TestReadersFollowARenamedViewAndAreDroppedWithIt(t *testing.T) {
 }
 
 func TestDbtGetsAFilledViewOrNone(t *testing.T) {
-	skipIfShort(t)
 	t.Parallel()
 	cluster := ottlatest.NewCluster(t)
 	u := newUser(t, cluster.Bootstrap())
