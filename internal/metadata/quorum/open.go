@@ -347,7 +347,7 @@ func (q *Quorum) loadMetadata(st *state) error {
 }
 
 // scanRaft loads the terms of all entries and finds the last entry that is completely in the
-// metadata log. dataEnd is the offset after the last entry's data.
+// metadata log. It removes a partial entry from that log. dataEnd is the offset after the last entry's data.
 func (q *Quorum) scanRaft(st *state) (applied position, dataEnd model.Offset, err error) {
 	l := q.rlog
 	l.conf = q.core.conf
@@ -380,7 +380,9 @@ func (q *Quorum) scanRaft(st *state) (applied position, dataEnd model.Offset, er
 				return fmt.Errorf("raft entry %d: %w", e.GetIndex(), err)
 			}
 			dataEnd = max(dataEnd, end)
-			// An entry that the metadata log has only in part does not count as applied.
+			if base := batch.Batch(data).BaseOffset(); base < q.core.end && q.core.end < end {
+				return q.dropPartialEntry(st, base)
+			}
 			if end <= q.core.end && e.GetIndex() > applied.index {
 				applied = position{e.GetIndex(), e.GetTerm()}
 			}
@@ -394,6 +396,16 @@ func (q *Quorum) scanRaft(st *state) (applied position, dataEnd model.Offset, er
 		}
 	}
 	return applied, dataEnd, nil
+}
+
+// dropPartialEntry truncates the metadata log to base, and loads the image again. A large entry has several batches,
+// and a crash can leave only the first of them in the log. Raft then applies the whole entry again, from base.
+func (q *Quorum) dropPartialEntry(st *state, base model.Offset) error {
+	if err := q.meta.log.TruncateTo(base); err != nil {
+		return fmt.Errorf("truncating the metadata log to offset %d: %w", base, err)
+	}
+	q.core.snapshots.bytes = 0
+	return q.loadMetadata(st)
 }
 
 // connectRaft trims the Raft log to the trim point in the state file. A crash may have occurred
