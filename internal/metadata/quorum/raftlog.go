@@ -155,13 +155,17 @@ func (l *raftLog) Entries(lo, hi, maxSize uint64) ([]*pb.Entry, error) {
 	// Read the disk without the lock, so that the writer can go on appending.
 	l.mu.Unlock()
 	out, err := l.readDisk(lo, hi, maxSize)
-	if err != nil {
-		err = fmt.Errorf("reading raft entries [%d, %d): %w", lo, hi, err)
-		l.mu.Lock()
-		l.err = err
-		l.mu.Unlock()
+	if err == nil {
+		return out, nil
 	}
-	return out, err
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	// The writer has trimmed the entries during the read. Raft then sends a snapshot, but panics on any other error.
+	if lo <= l.trim.index {
+		return nil, raft.ErrCompacted
+	}
+	l.err = fmt.Errorf("reading raft entries [%d, %d): %w", lo, hi, err)
+	return nil, l.err
 }
 
 // limit returns the longest prefix of list that fits in maxSize, but at least one entry.
