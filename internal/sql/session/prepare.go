@@ -28,13 +28,16 @@ func (s *Session) Describe(ctx context.Context, statement syntax.Statement, o sq
 		return c.describeListing(ctx, statement)
 	}
 	d, err := sql.Describe(ctx, statement, c.options)
+	if err != nil {
+		return Description{}, c.explainUnknownName(ctx, err)
+	}
 	if statement.Explain {
-		return Description{Params: d.Params, Columns: []sql.Column{{Name: planColumn}}}, err
+		return Description{Params: d.Params, Columns: []sql.Column{{Name: planColumn}}}, nil
 	}
 	if statement.Kind != syntax.SelectStatement {
-		return Description{Params: d.Params}, err
+		return Description{Params: d.Params}, nil
 	}
-	return d, err
+	return d, nil
 }
 
 // describeListing describes a statement without a query.

@@ -38,7 +38,7 @@ func (w *Writer) Prepare(ctx context.Context, s syntax.Statement, o sql.Options)
 	defer c.end()
 	d, err := sql.Describe(ctx, s, c.options)
 	if err != nil {
-		return nil, err
+		return nil, c.explainUnknownName(ctx, err)
 	}
 	return &Prepared{Description: Description{Params: d.Params}, session: w.session, statement: s}, nil
 }
@@ -57,7 +57,7 @@ func (w *Writer) Insert(ctx context.Context, s syntax.Statement, o sql.Options) 
 	defer c.end()
 	q, err := sql.Prepare(ctx, s, c.options)
 	if err != nil {
-		return Result{}, err
+		return Result{}, c.explainUnknownName(ctx, err)
 	}
 	defer q.Close()
 	if !shared.writable[q.Target] {
