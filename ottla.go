@@ -60,10 +60,8 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 		return nil, err
 	}
 	if s.Bool(config.OttlaConnectEnable) || s.Bool(config.OttlaRegistryEnable) {
-		return nil, errors.New(
-			"ottla.connect.enable and ottla.registry.enable are supported only by `ottla serve`; " +
-				"run `ottla connect worker` or `ottla registry serve` instead",
-		)
+		return nil, errors.New("ottla.connect.enable and ottla.registry.enable are supported only by `ottla serve`; " +
+			"run `ottla connect worker` or `ottla registry serve` instead")
 	}
 	if s.Bool(config.OttlaServicesEnable) {
 		return nil, errors.New("ottla.services.enable is supported only by `ottla serve`")

@@ -231,9 +231,8 @@ func TestApplyDoesNotCloseAnOpenCluster(t *testing.T) {
 	for _, kind := range []string{"ottla", "kafka"} {
 		c := newApplyCluster(t, kind, "allow.everyone.if.no.acl.found=true", "super.users=User:ANONYMOUS")
 		if kind == "ottla" {
-			mustContain(
-				t, c.ottla(t, "", 1, "apply", file, "--execute"), "User:admin, who runs this command, would lose Alter",
-			)
+			mustContain(t, c.ottla(t, "", 1, "apply", file, "--execute"),
+				"User:admin, who runs this command, would lose Alter")
 		} else { // Kafka hides who the super users are
 			mustContain(t, c.ottla(t, "", 3, "apply", file), "unless User:admin is a super user")
 		}

@@ -26,9 +26,8 @@ func connect(t *testing.T, class string, settings ...string) []string {
 	t.Helper()
 	path := jars(t, "connect-mirror", toolsVersion) + string(os.PathListSeparator) +
 		jars(t, "connect-file", toolsVersion)
-	return append(
-		javaClass{jars: path, name: "org.apache.kafka.connect." + class}.process(t), connectProperties(t, settings),
-	)
+	return append(javaClass{jars: path, name: "org.apache.kafka.connect." + class}.process(t),
+		connectProperties(t, settings))
 }
 
 // connectProperties writes a properties file and returns its path.

@@ -242,10 +242,9 @@ func groupsFor(p *peerBroker) error {
 			return err
 		}
 	}
-	return errors.Join(
-		beat("modern", "A", 0), beat("modern", "B", 0), beat("modern", "A", 2), beat("modern", "A", 2, 0, 1),
-		beat("modern", "B", 3), commit("modern", "A", 3),
-		beat("empty", "A", 0), commit("empty", "A", 2), beat("empty", "A", -1), commit("simple", "", -1))
+	return errors.Join(beat("modern", "A", 0), beat("modern", "B", 0), beat("modern", "A", 2),
+		beat("modern", "A", 2, 0, 1), beat("modern", "B", 3), commit("modern", "A", 3), beat("empty", "A", 0),
+		commit("empty", "A", 2), beat("empty", "A", -1), commit("simple", "", -1))
 }
 
 // toolOutputs runs the tool with each line of arguments and returns its output, without the values
@@ -280,9 +279,8 @@ func TestVerifiableClients(t *testing.T) {
 	b := newBroker(t, fastGroupSettings...)
 	b.createTopic(t, "verified", 3)
 	tool := func(class string, args ...string) string {
-		return kafkaTool(t, class).run(
-			t, append([]string{"--bootstrap-server", b.Addr, "--topic", "verified"}, args...)...,
-		)
+		return kafkaTool(t, class).run(t,
+			append([]string{"--bootstrap-server", b.Addr, "--topic", "verified"}, args...)...)
 	}
 	sent := tool("VerifiableProducer", "--max-messages", "500", "--acks", "-1")
 	if got := strings.Count(sent, `"name":"producer_send_success"`); got != 500 {

@@ -34,9 +34,8 @@ func TestACopyInTransactionsIsExactlyOnce(t *testing.T) {
 	defer stopProducing()
 	var producer, copiers sync.WaitGroup
 	producer.Go(func() {
-		cl := newClient(
-			t, nodes[0].Addr, seeds(nodes), kgo.ProducerLinger(time.Millisecond), kgo.MaxBufferedRecords(200),
-		)
+		cl := newClient(t, nodes[0].Addr, seeds(nodes), kgo.ProducerLinger(time.Millisecond),
+			kgo.MaxBufferedRecords(200))
 		defer cl.Close()
 		for producing.Err() == nil {
 			n := sent.Load()
@@ -157,10 +156,9 @@ func readCommitted(t *testing.T, nodes []*broker, topic string, each func(*kgo.R
 		ends, err = listEnds(ctx, cl, topic)
 		return err
 	})
-	reader := newClient(
-		t, nodes[0].Addr, seeds(nodes), kgo.ConsumeTopics(topic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
-		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords(),
-	)
+	reader := newClient(t, nodes[0].Addr, seeds(nodes), kgo.ConsumeTopics(topic),
+		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+		kgo.KeepControlRecords())
 	defer reader.Close()
 	left := make(map[int32]int64)
 	for p, end := range ends {

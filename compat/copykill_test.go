@@ -205,11 +205,9 @@ func TestKillOfCopiersAndBroker(t *testing.T) {
 			}
 		}
 		await(sent)
-		t.Logf(
-			"kill -9 of %s: all is copied after %v",
+		t.Logf("kill -9 of %s: all is copied after %v",
 			[]string{"a copier", "the other copier", "the broker", "everything"}[what],
-			time.Since(began).Round(100*time.Millisecond),
-		)
+			time.Since(began).Round(100*time.Millisecond))
 	}
 	for _, c := range copiers {
 		c.Send(syscall.SIGKILL)

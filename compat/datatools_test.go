@@ -20,10 +20,8 @@ func TestDataTools(t *testing.T) {
 	}
 	plain := file("plain", "one\ntwo\n\nчетыре 値\n")
 	keyed := file("keyed", "a:1\nb:2\na:3\n")
-	trim := file(
-		"trim.json",
-		`{"version":1,"partitions":[{"topic":"data","partition":0,"offset":3},{"topic":"data","partition":1,"offset":-1}]}`,
-	)
+	trim := file("trim.json",
+		`{"version":1,"partitions":[{"topic":"data","partition":0,"offset":3},{"topic":"data","partition":1,"offset":-1}]}`)
 	wrong := file("wrong.json", `{"version":1,"partitions":[{"topic":"data","partition":0,"offset":99}]}`)
 	kafka, ottla := startPeers(t, quickIdle)
 	const (

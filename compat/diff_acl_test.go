@@ -343,8 +343,7 @@ func (p *peerBroker) secure(all []right) error {
 			name = ""
 		}
 		admin = append(admin, s.creation(
-			grant{kind, name, kmsg.ACLResourcePatternTypeLiteral, kmsg.ACLOperationAll, false}, "127.0.0.1",
-		))
+			grant{kind, name, kmsg.ACLResourcePatternTypeLiteral, kmsg.ACLOperationAll, false}, "127.0.0.1"))
 	}
 	if err := s.create(admin); err != nil {
 		return err

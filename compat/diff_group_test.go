@@ -417,11 +417,9 @@ func showOffset(what string, key, value []byte) string {
 	if v.Version == 1 {
 		kept = fmt.Sprint(v.ExpireTimestamp - v.CommitTimestamp)
 	}
-	return fmt.Sprintf(
-		"%s v%d offset=%d leaderEpoch=%d metadata=%s committed=%d kept=%s id=%v tags=%d", what, v.Version, v.Offset,
-		v.LeaderEpoch,
-		short([]byte(v.Metadata)), min(v.CommitTimestamp, 1), kept, model.UUID(v.TopicID), v.UnknownTags.Len(),
-	)
+	return fmt.Sprintf("%s v%d offset=%d leaderEpoch=%d metadata=%s committed=%d kept=%s id=%v tags=%d",
+		what, v.Version, v.Offset, v.LeaderEpoch, short([]byte(v.Metadata)), min(v.CommitTimestamp, 1), kept,
+		model.UUID(v.TopicID), v.UnknownTags.Len())
 }
 
 func (s *side) showClassic(what string, key, value []byte) string {
@@ -436,19 +434,14 @@ func (s *side) showClassic(what string, key, value []byte) string {
 	if len(v.Members) > 1 && s.converted[string(key[4:])] {
 		leader = "any"
 	}
-	text := fmt.Sprintf(
-		"%s v%d type=%q gen=%d protocol=%v leader=%v since=%d tags=%d", what, v.Version, v.ProtocolType, v.Generation,
-		show(v.Protocol), leader,
-		min(v.CurrentStateTimestamp, 1), v.UnknownTags.Len(),
-	)
+	text := fmt.Sprintf("%s v%d type=%q gen=%d protocol=%v leader=%v since=%d tags=%d", what, v.Version, v.ProtocolType,
+		v.Generation, show(v.Protocol), leader, min(v.CurrentStateTimestamp, 1), v.UnknownTags.Len())
 	var members []string // Kafka returns these in hash map order, so they are sorted before the comparison
 	for _, m := range v.Members {
 		members = append(members, s.normalizeText(fmt.Sprintf(
-			" {%s instance=%s %s%s rebalance=%d session=%d subscription=%x assignment=%x tags=%d}", m.MemberID,
-			show(m.InstanceID),
-			m.ClientID, m.ClientHost, m.RebalanceTimeoutMillis, m.SessionTimeoutMillis, m.Subscription, m.Assignment,
-			m.UnknownTags.Len(),
-		)))
+			" {%s instance=%s %s%s rebalance=%d session=%d subscription=%x assignment=%x tags=%d}",
+			m.MemberID, show(m.InstanceID), m.ClientID, m.ClientHost, m.RebalanceTimeoutMillis, m.SessionTimeoutMillis,
+			m.Subscription, m.Assignment, m.UnknownTags.Len())))
 	}
 	slices.Sort(members)
 	return text + strings.Join(members, "")

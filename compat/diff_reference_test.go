@@ -14,9 +14,8 @@ import (
 	"ottla.dev/ottla/internal/test/suite"
 )
 
-var recordKafka = flag.Bool(
-	"record", false, "write Apache Kafka's responses in the differential tests to testdata/recorded",
-)
+var recordKafka = flag.Bool("record", false,
+	"write Apache Kafka's responses in the differential tests to testdata/recorded")
 
 // A pair is Ottla and the reference that one differential suite compares it with: a live
 // Apache Kafka or, outside a full run, its recorded responses.

@@ -210,8 +210,7 @@ func stringField(v reflect.Value, name string) string {
 // generatedMemberID matches the member IDs that brokers generate: a name followed by a UUID, or a
 // base64 UUID.
 var generatedMemberID = regexp.MustCompile(
-	`^(.*-[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}|[A-Za-z0-9_-]{22})$`,
-)
+	`^(.*-[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}|[A-Za-z0-9_-]{22})$`)
 
 // otherRunsOnly marks a list in a response whose elements all belong to other test runs. It
 // compares equal to an empty list.
@@ -226,15 +225,12 @@ func (s *side) key(v reflect.Value) (key string, ok bool) {
 	}
 	if v.NumField() == 3 && v.FieldByName("Type").IsValid() && v.FieldByName("Name").IsValid() { // a resource or a quota entity, identified by its type and name
 		name := stringField(v, "Name")
-		return fmt.Sprint(
-			v.FieldByName("Type").Interface(), "=", s.roles.Replace(name),
-		), !otherRunName.MatchString(s.roles.Replace(name))
+		return fmt.Sprint(v.FieldByName("Type").Interface(), "=",
+			s.roles.Replace(name)), !otherRunName.MatchString(s.roles.Replace(name))
 	}
 	if principal := v.FieldByName("Principal"); principal.IsValid() && v.FieldByName("PermissionType").IsValid() { // an ACL
-		return fmt.Sprint(
-			principal, " ", v.FieldByName("Host"), " ", v.FieldByName("Operation").Interface(), " ",
-			v.FieldByName("PermissionType").Interface(),
-		), true
+		return fmt.Sprint(principal, " ", v.FieldByName("Host"), " ", v.FieldByName("Operation").Interface(), " ",
+			v.FieldByName("PermissionType").Interface()), true
 	}
 	for _, name := range []string{
 		"Topic", "ResourceName", "Name", "TopicID", "ApiKey", "Partition", "NodeID", "MemberID", "Group", "Key",

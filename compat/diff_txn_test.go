@@ -93,22 +93,9 @@ func (s *side) showTxn(id string, key, value []byte) string {
 	slices.Sort(parts)
 	return fmt.Sprintf(
 		"key %d v%d %s %s epoch=%d previous=%s next=%s timeout=%d version=%d partitions=%v null=%v started=%d updated=%d tags=%d bytes=%d",
-		k.Version,
-		v.Version,
-		v.State,
-		producer(v.ProducerID),
-		v.ProducerEpoch,
-		producer(v.PreviousProducerID),
-		producer(v.NextProducerID),
-		v.TimeoutMillis,
-		v.ClientTransactionVersion,
-		parts,
-		v.Topics == nil,
-		min(v.StartTimestamp, 1),
-		min(v.LastUpdateTimestamp, 1),
-		v.UnknownTags.Len(),
-		len(value),
-	)
+		k.Version, v.Version, v.State, producer(v.ProducerID), v.ProducerEpoch, producer(v.PreviousProducerID),
+		producer(v.NextProducerID), v.TimeoutMillis, v.ClientTransactionVersion, parts, v.Topics == nil,
+		min(v.StartTimestamp, 1), min(v.LastUpdateTimestamp, 1), v.UnknownTags.Len(), len(value))
 }
 
 // TestEpochsUsedUp ends transactions with one transactional ID until its producer epochs are

@@ -70,9 +70,8 @@ func npm(t *testing.T, packages ...string) string {
 		t.Logf("fetching %s with npm", packages[0])
 		return fetch(
 			testbed.Program(t, "npm"),
-			append(
-				[]string{"install", "--prefix", into, "--no-audit", "--no-fund", "--ignore-scripts"}, packages...,
-			)...,
+			append([]string{"install", "--prefix", into, "--no-audit", "--no-fund", "--ignore-scripts"},
+				packages...)...,
 		)
 	})
 	return filepath.Join(home, "node_modules")
@@ -113,10 +112,8 @@ func confluentJS() externalDriver {
 		installed(t, "node-confluent-build-"+version, func(string) error {
 			t.Logf("building %s; minutes the first time", pkg)
 			build := filepath.Join(home, "@mapbox", "node-pre-gyp", "bin", "node-pre-gyp")
-			_, err := try(
-				"env", "-C", filepath.Join(home, pkg), "CKJS_LINKING=dynamic",
-				"npm_config_nodedir="+filepath.Dir(filepath.Dir(node)), node, build, "install", "--build-from-source",
-			)
+			_, err := try("env", "-C", filepath.Join(home, pkg), "CKJS_LINKING=dynamic",
+				"npm_config_nodedir="+filepath.Dir(filepath.Dir(node)), node, build, "install", "--build-from-source")
 			return err
 		})
 		return []string{"env", "NODE_PATH=" + home, "OTTLA_CLIENT=confluent", node, repoFile(t, "node/client.js")}
@@ -148,10 +145,8 @@ func rust() externalDriver {
 		target := filepath.Join(run.cache, "rust")
 		bin := installed(t, "rust-client-"+testbed.Reads(t, "rust"), func(into string) error {
 			t.Log("building the crate rdkafka with cargo; minutes the first time")
-			_, err := try(
-				testbed.Program(t, "cargo"), "install", "--quiet", "--locked", "--path", repoFile(t, "rust"),
-				"--target-dir", target, "--root", into,
-			)
+			_, err := try(testbed.Program(t, "cargo"), "install", "--quiet", "--locked", "--path", repoFile(t, "rust"),
+				"--target-dir", target, "--root", into)
 			return err
 		})
 		return []string{filepath.Join(bin, "bin", "rust-client")}

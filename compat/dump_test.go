@@ -61,8 +61,7 @@ func kindOf(path string, size int64) (dumpKind, bool) {
 // first, the tool also reports that offset -1 is followed by another, which is not an error.)
 var complaint = regexp.MustCompile(
 	`isvalid: false|isValid: false|Exception|Mismatches in|\s\d+ is followed by|not found in|` +
-		`out of order timestamp|timestamp mismatch|invalid bytes|Error at|Failed to|Unknown record type|Ignoring unknown|[Cc]orrupt`,
-)
+		`out of order timestamp|timestamp mismatch|invalid bytes|Error at|Failed to|Unknown record type|Ignoring unknown|[Cc]orrupt`)
 
 // complaints runs Apache Kafka's dump tool on every log, index, snapshot and checkpoint under dir.
 // It returns the reported problems and the number of files read.

@@ -119,9 +119,8 @@ func fetchSessions(t *testing.T, b *broker) {
 			b.createTopic(t, topic, 4)
 			f := newFetcher(t, b, topic, version)
 			send := func(partition int32) {
-				goPeer{}.produce(
-					t, b.Addr, "", []*kgo.Record{{Partition: partition, Value: []byte("x")}}, []string{topic + "=none"},
-				)
+				goPeer{}.produce(t, b.Addr, "", []*kgo.Record{{Partition: partition, Value: []byte("x")}},
+					[]string{topic + "=none"})
 			}
 			check := func(step string, r *kmsg.FetchResponse, want string) {
 				t.Helper()

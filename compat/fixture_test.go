@@ -55,10 +55,8 @@ func fixture() []*kgo.Record {
 		kgo.RecordHeader{Key: "null"},
 		kgo.RecordHeader{Key: "имя", Value: blob(300)},
 	)
-	rs = add(
-		rs, nil, []byte("header"), kgo.RecordHeader{Key: "имя", Value: blob(300)},
-		kgo.RecordHeader{Key: "", Value: []byte{}},
-	)
+	rs = add(rs, nil, []byte("header"), kgo.RecordHeader{Key: "имя", Value: blob(300)},
+		kgo.RecordHeader{Key: "", Value: []byte{}})
 	rs = add(rs, blob(1), blob(1))
 	rs = add(rs, blob(5_000), blob(100_000))
 	rs = add(rs, nil, make([]byte, 200_000))
@@ -78,10 +76,8 @@ func recordLine(r *kgo.Record, offset int64) string {
 	if offset >= 0 {
 		where += fmt.Sprintf("\t%d", offset)
 	}
-	return fmt.Sprintf(
-		"%s\t%d\t%s\t%s\t%s\n", where, r.Timestamp.UnixMilli(), hexOrNull(r.Key), hexOrNull(r.Value),
-		strings.Join(headers, ","),
-	)
+	return fmt.Sprintf("%s\t%d\t%s\t%s\t%s\n", where, r.Timestamp.UnixMilli(), hexOrNull(r.Key), hexOrNull(r.Value),
+		strings.Join(headers, ","))
 }
 
 func hexOrNull(b []byte) string {

@@ -328,9 +328,8 @@ func produceSome(t *testing.T, b *broker, topic string, from, n int, codec kgo.C
 	cl := newClient(t, b.Addr, kgo.ProducerBatchCompression(codec), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	defer cl.Close()
 	for i := range n {
-		r := interopRecord(
-			topic, from+i, fmt.Sprintf("key-%d", i%5), strings.Repeat(fmt.Sprint("value ", from+i, " "), 20),
-		)
+		r := interopRecord(topic, from+i, fmt.Sprintf("key-%d", i%5),
+			strings.Repeat(fmt.Sprint("value ", from+i, " "), 20))
 		if err := cl.ProduceSync(context.Background(), r).FirstErr(); err != nil {
 			t.Fatalf("produce to %s: %v", topic, err)
 		}
@@ -349,14 +348,9 @@ func interopRecord(topic string, n int, key, value string) *kgo.Record {
 
 func produceAll(t *testing.T, b *broker, rs []*kgo.Record, opts ...kgo.Opt) {
 	t.Helper()
-	cl := newClient(
-		t,
-		b.Addr,
-		append(
-			[]kgo.Opt{kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(20 * time.Millisecond)},
-			opts...,
-		)...,
-	)
+	cl := newClient(t, b.Addr,
+		append([]kgo.Opt{kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(20 * time.Millisecond)},
+			opts...)...)
 	defer cl.Close()
 	if err := cl.ProduceSync(context.Background(), rs...).FirstErr(); err != nil {
 		t.Fatal(err)
@@ -374,9 +368,8 @@ func fillCompacted(t *testing.T, b *broker, topic string, settings ...string) {
 	for round := range 15 {
 		var rs []*kgo.Record
 		for k := range compactKeys {
-			r := interopRecord(
-				topic, round*compactKeys+k, fmt.Sprintf("key-%d", k), fmt.Sprintf("round %d of key %d", round, k),
-			)
+			r := interopRecord(topic, round*compactKeys+k, fmt.Sprintf("key-%d", k),
+				fmt.Sprintf("round %d of key %d", round, k))
 			if round > 5 && k%4 == 0 {
 				r.Value = nil
 			}
@@ -492,9 +485,8 @@ func startsAfter(t *testing.T, b *broker, topic string, offset int64) error {
 // fillGroups commits offsets, both as a member of a classic group and without membership.
 func fillGroups(t *testing.T, b *broker) {
 	t.Helper()
-	cl := newClient(
-		t, b.Addr, kgo.ConsumerGroup("members"), kgo.ConsumeTopics("codec-none", "codec-zstd"), kgo.DisableAutoCommit(),
-	)
+	cl := newClient(t, b.Addr, kgo.ConsumerGroup("members"), kgo.ConsumeTopics("codec-none", "codec-zstd"),
+		kgo.DisableAutoCommit())
 	read := 0
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -516,10 +508,8 @@ func fillGroups(t *testing.T, b *broker) {
 func fillModernGroup(t *testing.T, b *broker) {
 	t.Helper()
 	modern := context.WithValue(context.Background(), "opt_in_kafka_next_gen_balancer_beta", true) //nolint:staticcheck // the library's key is a string
-	cl := newClient(
-		t, b.Addr, kgo.WithContext(modern), kgo.ConsumerGroup("modern"), kgo.ConsumeTopics("codec-lz4"),
-		kgo.DisableAutoCommit(),
-	)
+	cl := newClient(t, b.Addr, kgo.WithContext(modern), kgo.ConsumerGroup("modern"), kgo.ConsumeTopics("codec-lz4"),
+		kgo.DisableAutoCommit())
 	defer cl.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -551,10 +541,8 @@ func fillTransactions(t *testing.T, b *broker) {
 	t.Helper()
 	b.createTopic(t, "transactions", 2)
 	produceSome(t, b, "transactions", 0, 3, kgo.NoCompression())
-	cl := newClient(
-		t, b.Addr, kgo.TransactionalID("writer"), kgo.TransactionTimeout(14*time.Minute),
-		kgo.RecordPartitioner(kgo.ManualPartitioner()),
-	)
+	cl := newClient(t, b.Addr, kgo.TransactionalID("writer"), kgo.TransactionTimeout(14*time.Minute),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	for i, end := range []kgo.TransactionEndTry{
 		kgo.TryCommit, kgo.TryAbort, kgo.TryCommit, kgo.TryAbort, kgo.TryAbort,
 	} {
@@ -637,10 +625,8 @@ func writeMore(t *testing.T, b *broker, life int) {
 				fillTransactions(t, b)
 			}
 		}
-		w := newClient(
-			t, b.Addr, kgo.TransactionalID("writer"), kgo.TransactionTimeout(14*time.Minute),
-			kgo.RecordPartitioner(kgo.ManualPartitioner()),
-		)
+		w := newClient(t, b.Addr, kgo.TransactionalID("writer"), kgo.TransactionTimeout(14*time.Minute),
+			kgo.RecordPartitioner(kgo.ManualPartitioner()))
 		defer w.Close()
 		transact(t, w, from, kgo.TryCommit)
 		transact(t, w, from+10, kgo.TryAbort)

@@ -33,11 +33,9 @@ func jars(t *testing.T, artifact, version string) string {
 	t.Helper()
 	dir := installed(t, artifact+"-"+version, func(into string) error {
 		t.Logf("fetching %s %s with Maven", artifact, version)
-		return fetch(
-			testbed.Program(t, "mvn"), "-q", "-B", "-f", repoFile(t, "java/pom.xml"), "-Dkafka.artifact="+artifact,
-			"-Dkafka.version="+version,
-			"dependency:copy-dependencies", "-DoutputDirectory="+into,
-		)
+		return fetch(testbed.Program(t, "mvn"), "-q", "-B", "-f", repoFile(t, "java/pom.xml"),
+			"-Dkafka.artifact="+artifact, "-Dkafka.version="+version, "dependency:copy-dependencies",
+			"-DoutputDirectory="+into)
 	})
 	return filepath.Join(dir, "*")
 }

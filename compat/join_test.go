@@ -130,10 +130,8 @@ func (b *broker) create(t *testing.T, name string, assignment ...[]int32) {
 	want := map[int32]int32{}
 	for i, replicas := range assignment {
 		want[int32(i)] = replicas[0]
-		topic.ReplicaAssignment = append(
-			topic.ReplicaAssignment,
-			kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: int32(i), Replicas: replicas},
-		)
+		topic.ReplicaAssignment = append(topic.ReplicaAssignment,
+			kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: int32(i), Replicas: replicas})
 	}
 	req.Topics = append(req.Topics, topic)
 	resp := ask[*kmsg.CreateTopicsResponse](t, b, req)
@@ -383,10 +381,8 @@ func commitAcross(t *testing.T, guest *broker) {
 	coordinators := map[int32]bool{}
 	for i := range transactions {
 		id := fmt.Sprint("across-", i)
-		cl := newClient(
-			t, guest.Addr, kgo.TransactionalID(id), kgo.RecordPartitioner(kgo.ManualPartitioner()),
-			kgo.DefaultProduceTopic(topic),
-		)
+		cl := newClient(t, guest.Addr, kgo.TransactionalID(id), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+			kgo.DefaultProduceTopic(topic))
 		err := cl.BeginTransaction()
 		if err == nil {
 			err = cl.ProduceSync(ctx, &kgo.Record{Partition: 0}, &kgo.Record{Partition: 1}).FirstErr()

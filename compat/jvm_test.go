@@ -225,9 +225,8 @@ func (c javaClass) try(t *testing.T, args ...string) (string, error) {
 	var out, both bytes.Buffer
 	if err := c.call(t, "", io.MultiWriter(&out, &both), &both, args...); err != nil {
 		said := strings.TrimSpace(both.String())
-		return out.String(), fmt.Errorf(
-			"%s %s: %w\n%s", c.name, strings.Join(args, " "), err, said[max(0, len(said)-4000):],
-		)
+		return out.String(), fmt.Errorf("%s %s: %w\n%s", c.name, strings.Join(args, " "), err,
+			said[max(0, len(said)-4000):])
 	}
 	return out.String(), nil
 }

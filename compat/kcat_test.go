@@ -52,9 +52,8 @@ func kcatCan(t *testing.T, b *broker) {
 	}
 	l.try(t, seek, func() string {
 		from := output(t, kcat, "-C", "-q", "-b", b.Addr, "-t", "kcat-times", "-p", "0", "-o", "s"+at(2), "-e")
-		between := output(
-			t, kcat, "-C", "-q", "-b", b.Addr, "-t", "kcat-times", "-p", "0", "-o", "s"+at(1), "-o", "e"+at(3), "-e",
-		)
+		between := output(t, kcat, "-C", "-q", "-b", b.Addr, "-t", "kcat-times", "-p", "0", "-o", "s"+at(1), "-o",
+			"e"+at(3), "-e")
 		return difference(from+between, "c\nd\nb\nc\n")
 	})
 	l.try(t, refusals, func() string {
@@ -109,9 +108,8 @@ func kcatTransactions(t *testing.T, b *broker, kcat string, l library) {
 	b.createTopic(t, "kcat-paid", 1)
 	read := func(level string) string {
 		awaitTransactions(t, b.Addr)
-		return output(
-			t, kcat, "-C", "-q", "-b", b.Addr, "-t", "kcat-paid", "-p", "0", "-e", "-X", "isolation.level="+level,
-		)
+		return output(t, kcat, "-C", "-q", "-b", b.Addr, "-t", "kcat-paid", "-p", "0", "-e",
+			"-X", "isolation.level="+level)
 	}
 	l.try(t, transactions, func() string {
 		output(
@@ -154,9 +152,8 @@ func kcatLines(t *testing.T, b *broker, kcat string) {
 			t.Errorf("%s, %s", topic, d)
 		}
 	}
-	got := output(
-		t, kcat, "-C", "-q", "-b", b.Addr, "-t", "kcat-zstd", "-p", "0", "-o", "4000", "-c", "2", "-f", "%o %S\n",
-	)
+	got := output(t, kcat, "-C", "-q", "-b", b.Addr, "-t", "kcat-zstd", "-p", "0", "-o", "4000", "-c", "2",
+		"-f", "%o %S\n")
 	want := "4000 33\n4001 34\n"
 	if got != want {
 		t.Errorf("from the middle: %q, want %q", got, want)

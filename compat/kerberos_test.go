@@ -50,14 +50,11 @@ func newKDC(t *testing.T, principals ...string) *kdc {
 	k.env = []string{
 		"KRB5CCNAME=FILE:" + k.path("cache"),
 		"KRB5_CONFIG=" +
-			k.write(
-				t,
-				"krb5.conf",
+			k.write(t, "krb5.conf",
 				"[libdefaults]\n default_realm = OTTLA.TEST\n dns_lookup_kdc = false\n dns_lookup_realm = false\n"+
 					" dns_canonicalize_hostname = false\n rdns = false\n qualify_shortname = \"\"\n"+
 					" udp_preference_limit = 1\n[realms]\n OTTLA.TEST = {\n  kdc = "+
-					addr+"\n }\n",
-			),
+					addr+"\n }\n"),
 		"KRB5_KDC_PROFILE=" +
 			k.write(t, "kdc.conf", fmt.Sprintf("[kdcdefaults]\n kdc_listen = %[1]s\n kdc_tcp_listen = %[1]s\n"+
 				"[realms]\n OTTLA.TEST = {\n  database_name = %[2]s/db\n  key_stash_file = %[2]s/stash\n }\n[logging]\n default = STDERR\n", addr,
@@ -78,18 +75,13 @@ func (k *kdc) login(principal string) string {
 	name, _, _ := strings.Cut(principal, "/")
 	return fmt.Sprintf(
 		`com.sun.security.auth.module.Krb5LoginModule required useKeyTab=true storeKey=true keyTab="%s" principal="%s@OTTLA.TEST";`,
-		k.path(name+".keytab"),
-		principal,
-	)
+		k.path(name+".keytab"), principal)
 }
 
 // client returns a client properties file for a principal.
 func (k *kdc) client(t *testing.T, principal string) string {
-	return k.write(
-		t,
-		principal+".properties",
-		"security.protocol=SASL_PLAINTEXT\nsasl.kerberos.service.name=kafka\nsasl.jaas.config="+k.login(principal)+"\n",
-	)
+	return k.write(t, principal+".properties",
+		"security.protocol=SASL_PLAINTEXT\nsasl.kerberos.service.name=kafka\nsasl.jaas.config="+k.login(principal)+"\n")
 }
 
 // node writes the properties of a combined node whose listeners all use Kerberos.
@@ -141,10 +133,8 @@ func TestKerberos(t *testing.T) {
 	b := nodes[len(nodes)-1]
 	// The topic needs both brokers, and acks=all needs replication between them.
 	wait.For(t, "the creation of the topic", func() error {
-		_, err := k.run(
-			ottla, "topic", "create", "t", "--replication-factor", "2", "-c", "min.insync.replicas=2", "-b", b.Addr,
-			"--command-config", alice,
-		)
+		_, err := k.run(ottla, "topic", "create", "t", "--replication-factor", "2", "-c", "min.insync.replicas=2",
+			"-b", b.Addr, "--command-config", alice)
 		return err
 	})
 	t.Run("librdkafka", func(t *testing.T) {
@@ -165,13 +155,9 @@ func TestKerberos(t *testing.T) {
 	})
 	t.Run("Java", func(t *testing.T) { // runs for longer than a session
 		args := slices.Insert(kafkaTool(t, "VerifiableProducer").process(t), 1, krb5)
-		out := k.must(
-			t,
-			append(
-				args, "--bootstrap-server", b.Addr, "--topic", "t", "--max-messages", "10", "--throughput", "2",
-				"--producer.config", alice,
-			)...,
-		)
+		out := k.must(t,
+			append(args, "--bootstrap-server", b.Addr, "--topic", "t", "--max-messages", "10", "--throughput", "2",
+				"--producer.config", alice)...)
 		if n := strings.Count(out, "producer_send_success"); n != 10 {
 			t.Errorf("%d of 10 records were acknowledged:\n%s", n, out)
 		}

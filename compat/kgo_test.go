@@ -25,17 +25,14 @@ func TestKgo(t *testing.T) {
 		t.Skip("OTTLA_COMPAT_KGO=500000 or ./test kgo runs it, for minutes")
 	}
 	b := newBroker(t)
-	dir := filepath.Join(
-		strings.TrimSpace(output(t, "go", "list", "-m", "-f", "{{.Dir}}", "github.com/twmb/franz-go")), "pkg", "kgo",
-	)
+	dir := filepath.Join(strings.TrimSpace(output(t, "go", "list", "-m", "-f", "{{.Dir}}", "github.com/twmb/franz-go")),
+		"pkg", "kgo")
 	ctx, cancel := context.WithTimeout(context.Background(), 40*time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "go", "test", "-json", "-count=1", "-timeout=30m", ".")
 	cmd.Dir = dir
-	cmd.Env = append(
-		os.Environ(), "KGO_SEEDS="+b.Addr, "KGO_TEST_RF=1", "KGO_TEST_RECORDS="+records, "KGO_LOG_LEVEL=none",
-		"GOFLAGS=-mod=readonly", "GOWORK=off",
-	)
+	cmd.Env = append(os.Environ(), "KGO_SEEDS="+b.Addr, "KGO_TEST_RF=1", "KGO_TEST_RECORDS="+records,
+		"KGO_LOG_LEVEL=none", "GOFLAGS=-mod=readonly", "GOWORK=off")
 	process.DieWithParent(cmd)
 	out, err := cmd.StdoutPipe()
 	if err != nil {

@@ -201,9 +201,8 @@ func work(t *testing.T, seed uint64, ledgers []*ledger, acks kgo.Acks, addr stri
 			kgo.ProduceRequestTimeout(5 * time.Second),
 		}
 		if !l.once {
-			opts = append(
-				opts, kgo.DisableIdempotentWrite(), kgo.RequiredAcks(acks), kgo.MaxProduceRequestsInflightPerBroker(5),
-			)
+			opts = append(opts, kgo.DisableIdempotentWrite(), kgo.RequiredAcks(acks),
+				kgo.MaxProduceRequestsInflightPerBroker(5))
 		}
 		producer := client(opts...)
 		producers.Go(func() {

@@ -219,9 +219,8 @@ func (f *fleet) start(m *machine, name string) {
 		m.Process = launch(f.t, java(f.t), f.jvm("kafka.Kafka", properties)...)
 		return
 	}
-	m.Process = launch(
-		f.t, testbed.CoreOttla(f.t), "serve", properties, "--set", "ottla.http.listener="+testbed.FreeAddr(f.t),
-	)
+	m.Process = launch(f.t, testbed.CoreOttla(f.t), "serve", properties,
+		"--set", "ottla.http.listener="+testbed.FreeAddr(f.t))
 }
 
 // shell returns the arguments of sh that run a command line on a machine, as the administrator.

@@ -58,9 +58,8 @@ func tryFor(limit time.Duration, name string, args ...string) (string, error) {
 	cmd.Stderr = &stderr
 	if err := cmd.Run(); err != nil {
 		said := strings.TrimSpace(stderr.String() + stdout.String())
-		return stdout.String(), fmt.Errorf(
-			"%s %s: %w\n%s", filepath.Base(name), strings.Join(args, " "), err, said[max(0, len(said)-4000):],
-		)
+		return stdout.String(), fmt.Errorf("%s %s: %w\n%s", filepath.Base(name), strings.Join(args, " "), err,
+			said[max(0, len(said)-4000):])
 	}
 	return stdout.String(), nil
 }

@@ -112,9 +112,8 @@ func TestSecurityTools(t *testing.T) {
 					if strings.Contains(command, "$hmac") {
 						hmac = p.onlyToken(t)
 					}
-					text := p.tool(
-						t, strings.NewReplacer("$login", p.listeners["login"], "$hmac", hmac).Replace(command),
-					)
+					text := p.tool(t,
+						strings.NewReplacer("$login", p.listeners["login"], "$hmac", hmac).Replace(command))
 					out[i] = anyID.ReplaceAllString(anyTime.ReplaceAllString(text, "(time)"), "(id)")
 				})
 			}
@@ -206,9 +205,8 @@ func (p *peerBroker) tokensForAnother(t *testing.T) string {
 	describe := func(cl *kgo.Client, owners ...string) string {
 		req := kmsg.NewPtrDescribeDelegationTokenRequest()
 		for _, o := range owners {
-			req.Owners = append(
-				req.Owners, kmsg.DescribeDelegationTokenRequestOwner{PrincipalType: "User", PrincipalName: o},
-			)
+			req.Owners = append(req.Owners,
+				kmsg.DescribeDelegationTokenRequestOwner{PrincipalType: "User", PrincipalName: o})
 		}
 		resp := ask(cl, req).(*kmsg.DescribeDelegationTokenResponse)
 		all := []string{fmt.Sprintf("tokens of %v: error %d", owners, resp.ErrorCode)}
@@ -236,10 +234,8 @@ func (p *peerBroker) tokensForAnother(t *testing.T) string {
 	})
 	create(admin)
 	until(admin, "bob by admin, bob by alice")
-	fmt.Fprintf(
-		&told, "create: %s by %s\n%s%s%s", made.PrincipalName, made.TokenRequesterPrincipalName, describe(alice),
-		describe(alice, "bob"), describe(alice, "alice"),
-	)
+	fmt.Fprintf(&told, "create: %s by %s\n%s%s%s", made.PrincipalName, made.TokenRequesterPrincipalName,
+		describe(alice), describe(alice, "bob"), describe(alice, "alice"))
 	renew := kmsg.NewPtrRenewDelegationTokenRequest()
 	expire := kmsg.NewPtrExpireDelegationTokenRequest()
 	renew.HMAC = made.HMAC

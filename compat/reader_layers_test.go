@@ -228,9 +228,8 @@ func (r *layerReader) clusterFetch(ctx context.Context, yield func(readStep) boo
 		}
 		if step.err == nil {
 			leader := topic.Leader(cursor.Partition)
-			result := r.cluster.Fetch(
-				ctx, leader.ID, []reader.Request{{Cursor: cursor, LeaderEpoch: leader.Epoch}}, opts,
-			)[0]
+			result := r.cluster.Fetch(ctx, leader.ID, []reader.Request{{Cursor: cursor, LeaderEpoch: leader.Epoch}},
+				opts)[0]
 			r.cluster.NewDecoder(decompressionLimit).Decode(&result, func(_ reader.Kind, records []*kgo.Record) {
 				step.records = append(step.records, showRecords(records...)...)
 			})

@@ -59,10 +59,8 @@ func TestRealTextComesBackByteForByte(t *testing.T) {
 	b.createTopic(t, topic, int32(len(parts)), "segment.bytes=134217728")
 	began := time.Now()
 	for p, file := range parts {
-		output(
-			t, kcat, "-P", "-b", b.Addr, "-t", topic, "-p", fmt.Sprint(p), "-z", realTextCodecs[p],
-			"-X", "enable.idempotence=true", "-l", file,
-		)
+		output(t, kcat, "-P", "-b", b.Addr, "-t", topic, "-p", fmt.Sprint(p), "-z", realTextCodecs[p],
+			"-X", "enable.idempotence=true", "-l", file)
 	}
 	t.Logf("in with kcat in %v", time.Since(began).Round(time.Millisecond))
 	check := func(when string) {

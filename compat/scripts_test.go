@@ -118,10 +118,8 @@ func TestScriptsMatchKafkasTools(t *testing.T) {
 			"super.users=User:ANONYMOUS",
 		)
 		brokers[i].createTopic(t, "watched", 1)
-		live := newClient(
-			t, brokers[i].Addr, kgo.ConsumerGroup("live"), kgo.ConsumeTopics("watched"),
-			kgo.Balancers(kgo.RangeBalancer()),
-		)
+		live := newClient(t, brokers[i].Addr, kgo.ConsumerGroup("live"), kgo.ConsumeTopics("watched"),
+			kgo.Balancers(kgo.RangeBalancer()))
 		wait.For(t, "the member to join", func() error {
 			if _, generation := live.GroupMetadata(); generation < 1 {
 				return errors.New("the member has not joined")
@@ -137,12 +135,10 @@ func TestScriptsMatchKafkasTools(t *testing.T) {
 		var out [2]string
 		var failed [2]bool
 		for i, runTool := range []func(*testing.T, string, []string) (string, error){runKafkasTool, runOttlasTool} {
-			text, err := runTool(t, input, strings.Fields(strings.Replace(
-				command, "$B", "--bootstrap-server "+brokers[i].Addr, 1,
-			)))
-			out[i] = comparableOutput(
-				command, strings.ReplaceAll(text, brokers[i].Addr[strings.Index(brokers[i].Addr, ":")+1:], "(port)"),
-			)
+			text, err := runTool(t, input, strings.Fields(strings.Replace(command, "$B",
+				"--bootstrap-server "+brokers[i].Addr, 1)))
+			out[i] = comparableOutput(command,
+				strings.ReplaceAll(text, brokers[i].Addr[strings.Index(brokers[i].Addr, ":")+1:], "(port)"))
 			failed[i] = err != nil
 		}
 		if d := difference(out[1], out[0]); d != "" {
@@ -200,11 +196,9 @@ func runOttlasTool(t *testing.T, input string, words []string) (string, error) {
 
 var (
 	varyingValues = regexp.MustCompile(
-		`(TopicId: |Cluster ?I[Dd]: +|"directoryId": "|CreateTime:|HighWatermark: +|kgo-|CONTROLLER://127.0.0.1:)[\w-]+`,
-	)
+		`(TopicId: |Cluster ?I[Dd]: +|"directoryId": "|CreateTime:|HighWatermark: +|kgo-|CONTROLLER://127.0.0.1:)[\w-]+`)
 	toolLogLine = regexp.MustCompile(
-		`(?m)^.* (ERROR|WARN) .*\n(?:(?:\tat |\t\.\.\. |Caused by: |java\.|org\.apache\.).*\n)*\n?`,
-	)
+		`(?m)^.* (ERROR|WARN) .*\n(?:(?:\tat |\t\.\.\. |Caused by: |java\.|org\.apache\.).*\n)*\n?`)
 	// Ottla's consumer joins no group unless one is named, and a reset has no note about empty partitions.
 	onlyKafkas = regexp.MustCompile(`(?m)^console-consumer-\d+\n|\nWarn: Partition .*\n`)
 )

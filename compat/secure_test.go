@@ -140,11 +140,8 @@ func (s *secureBroker) issueTokens(t *testing.T) {
 		return file
 	}
 	coordinate := func(n *big.Int) string { return base64.RawURLEncoding.EncodeToString(n.FillBytes(make([]byte, 32))) }
-	write(
-		"keys.json",
-		fmt.Sprintf(`{"keys":[{"kty":"EC","crv":"P-256","kid":"k","x":%q,"y":%q}]}`,
-			coordinate(key.X), coordinate(key.Y)),
-	)
+	write("keys.json", fmt.Sprintf(`{"keys":[{"kty":"EC","crv":"P-256","kid":"k","x":%q,"y":%q}]}`,
+		coordinate(key.X), coordinate(key.Y)))
 	for name, c := range map[string]struct {
 		key  *ecdsa.PrivateKey
 		life time.Duration

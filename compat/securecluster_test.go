@@ -77,9 +77,7 @@ func (s *security) properties(i int) []string {
 	}
 	login := fmt.Sprintf(
 		`.scram-sha-512.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username="%s" password="%s";`,
-		s.node,
-		passwordOf(s.node),
-	)
+		s.node, passwordOf(s.node))
 	return append(
 		lines,
 		"sasl.enabled.mechanisms=SCRAM-SHA-512",
@@ -119,9 +117,8 @@ func (s *security) clientOptions() clientAuth {
 		kcat:  []string{"-X", "security.protocol=" + s.protocol, "-X", "ssl.ca.location=" + s.tls + "/ca.pem"},
 	}
 	if s.protocol == "SSL" {
-		in.kcat = append(
-			in.kcat, "-X", "ssl.certificate.location="+s.tls+"/alice.pem", "-X", "ssl.key.location="+s.tls+"/alice.pem",
-		)
+		in.kcat = append(in.kcat, "-X", "ssl.certificate.location="+s.tls+"/alice.pem",
+			"-X", "ssl.key.location="+s.tls+"/alice.pem")
 		return in
 	}
 	in.franz = append(in.franz, kgo.SASL(scram.Sha512(func(context.Context) (scram.Auth, error) {
@@ -149,9 +146,8 @@ func newSecureCluster(t *testing.T, s *security, extra ...string) []*broker {
 		}
 		args := []string{"storage", "format", "-c", b.Properties, "-t", kafkaCluster}
 		for _, user := range []string{"node", "alice", "carol"} {
-			args = append(
-				args, "--add-scram", fmt.Sprintf("SCRAM-SHA-512=[name=%s,password=%s]", user, passwordOf(user)),
-			)
+			args = append(args, "--add-scram",
+				fmt.Sprintf("SCRAM-SHA-512=[name=%s,password=%s]", user, passwordOf(user)))
 		}
 		output(t, testbed.CoreOttla(t), args...)
 	}
@@ -263,9 +259,8 @@ func (s *security) rotateCredentials(t *testing.T, nodes []*broker, restart func
 		if err != nil {
 			t.Fatal(err)
 		}
-		renamed := strings.NewReplacer(
-			`username="`+old[0]+`"`, `username="`+next[0]+`"`, passwordOf(old[0]), passwordOf(next[0]),
-		).Replace(string(text))
+		renamed := strings.NewReplacer(`username="`+old[0]+`"`, `username="`+next[0]+`"`, passwordOf(old[0]),
+			passwordOf(next[0])).Replace(string(text))
 		if err := os.WriteFile(b.Properties, []byte(renamed), 0o644); err != nil {
 			t.Fatal(err)
 		}
@@ -290,9 +285,8 @@ func TestASecuredClusterLosesNothing(t *testing.T) {
 	for name, protocol := range map[string]string{"certificates": "SSL", "passwords": "SASL_SSL"} {
 		group.run(name, func(t *testing.T) {
 			s := newSecurity(t, protocol)
-			nodes := newSecureCluster(
-				t, s, "log.retention.ms=-1", "broker.session.timeout.ms=3000", "broker.heartbeat.interval.ms=500",
-			)
+			nodes := newSecureCluster(t, s, "log.retention.ms=-1", "broker.session.timeout.ms=3000",
+				"broker.heartbeat.interval.ms=500")
 			s.survive(t, nodes)
 		})
 	}

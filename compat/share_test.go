@@ -42,9 +42,8 @@ func newShareQueue(t *testing.T, addr, name string, opts ...kgo.Opt) *shareQueue
 		"share.auto.offset.reset": "earliest", "share.delivery.count.limit": strconv.Itoa(shareLimit),
 		"errors.deadletterqueue.topic.name": "dlq." + name, "errors.deadletterqueue.copy.record.enable": "true",
 	} {
-		group.Configs = append(
-			group.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: key, Value: &value},
-		)
+		group.Configs = append(group.Configs,
+			kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: key, Value: &value})
 	}
 	resp, err := (&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{group, {
 		ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "dlq." + name,
@@ -116,13 +115,7 @@ func (q *shareQueue) wantLetters(want ...[4]string) {
 	for _, l := range want {
 		expected = append(expected, fmt.Sprintf(
 			"%s [{__dlq.errors.topic %s} {__dlq.errors.partition 0} {__dlq.errors.offset %s} {__dlq.errors.group %[2]s} "+
-				"{__dlq.errors.delivery.count %[4]s} {__dlq.errors.message %[5]s}]",
-			l[0],
-			q.name,
-			l[1],
-			l[2],
-			l[3],
-		))
+				"{__dlq.errors.delivery.count %[4]s} {__dlq.errors.message %[5]s}]", l[0], q.name, l[1], l[2], l[3]))
 	}
 	if !slices.Equal(got, expected) {
 		q.Errorf("got the dead letters\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(expected, "\n"))
@@ -312,10 +305,8 @@ func TestAShareGroupLosesNothing(t *testing.T) {
 		producer.Wait()
 	}()
 	for range 4 {
-		cl := newClient(
-			t, q.addr, seeds(nodes), kgo.ShareGroup("jobs"), kgo.ConsumeTopics("jobs"),
-			kgo.FetchMaxWait(200*time.Millisecond),
-		)
+		cl := newClient(t, q.addr, seeds(nodes), kgo.ShareGroup("jobs"), kgo.ConsumeTopics("jobs"),
+			kgo.FetchMaxWait(200*time.Millisecond))
 		workers.Go(func() {
 			defer cl.Close()
 			l.work(working, cl)
@@ -413,9 +404,8 @@ func TestAShareGroupDuringARollingUpgrade(t *testing.T) {
 		stop()
 		workers.Wait()
 	}()
-	worker := newClient(
-		t, q.addr, seeds(nodes), kgo.ShareGroup(name), kgo.ConsumeTopics(name), kgo.FetchMaxWait(200*time.Millisecond),
-	)
+	worker := newClient(t, q.addr, seeds(nodes), kgo.ShareGroup(name), kgo.ConsumeTopics(name),
+		kgo.FetchMaxWait(200*time.Millisecond))
 	workers.Go(func() {
 		defer worker.Close()
 		l.work(working, worker)

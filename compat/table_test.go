@@ -15,11 +15,8 @@ import (
 // the features that worked with a library, and at the end the results are compared with the page,
 // for the tests that ran. With -rewrite the page is updated instead.
 
-var rewrite = flag.Bool(
-	"rewrite",
-	false,
-	"write what the clients could do into docs/users/clients.md; read the difference before you commit it",
-)
+var rewrite = flag.Bool("rewrite", false,
+	"write what the clients could do into docs/users/clients.md; read the difference before you commit it")
 
 // A feature is a client capability, shown as one column of the client table in
 // docs/users/clients.md.

@@ -17,11 +17,8 @@ func TestJavaClientPushesItsMetrics(t *testing.T) {
 	fullOnly(t)
 	b := newBrokerOf(t, "ottla")
 	b.createTopic(t, "watched", 1)
-	output(
-		t, testbed.CoreOttla(t), "config", "set", "client-metrics", "lag",
-		"metrics=org.apache.kafka.consumer.fetch.manager.",
-		"interval.ms=200", "-b", b.Addr,
-	)
+	output(t, testbed.CoreOttla(t), "config", "set", "client-metrics", "lag",
+		"metrics=org.apache.kafka.consumer.fetch.manager.", "interval.ms=200", "-b", b.Addr)
 	consumer := append(
 		kafkaTool(t, "consumer.ConsoleConsumer").process(t),
 		"--bootstrap-server", b.Addr,
@@ -32,8 +29,7 @@ func TestJavaClientPushesItsMetrics(t *testing.T) {
 	url := regexp.MustCompile(`http://\S+/metrics`).FindString(b.Output())
 	want := regexp.MustCompile(
 		`(?m)^ottla_client_metric_total\{client_id="console-consumer",client_instance_id="\S+",labels="",` +
-			`metric="org.apache.kafka.consumer.fetch.manager.fetch.total"\} [1-9]`,
-	)
+			`metric="org.apache.kafka.consumer.fetch.manager.fetch.total"\} [1-9]`)
 	wait.For(t, "the client's metrics", func() error {
 		resp, err := http.Get(url)
 		if err != nil {

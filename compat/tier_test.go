@@ -54,10 +54,9 @@ func TestTieredClusterLosesNothing(t *testing.T) {
 	t.Parallel()
 	seed := faultSeed(t)
 	proxy := startFaultyStore(t, seed)
-	nodes := prepareCluster(t, 3, nil, tierProperties(
-		"ottla.tier.url=s3://tier/prefix", "ottla.tier.endpoint="+proxy.URL, "ottla.tier.region="+proxy.Region,
-		"broker.session.timeout.ms=3000", "broker.heartbeat.interval.ms=500",
-	)...)
+	nodes := prepareCluster(t, 3, nil, tierProperties("ottla.tier.url=s3://tier/prefix",
+		"ottla.tier.endpoint="+proxy.URL, "ottla.tier.region="+proxy.Region, "broker.session.timeout.ms=3000",
+		"broker.heartbeat.interval.ms=500")...)
 	for _, b := range nodes {
 		b.in = []string{"env"}
 		for name, value := range proxy.Env() {

@@ -38,18 +38,15 @@ func tooLarge(t *testing.T, kind string) string {
 		g.MemberEpoch = -1
 		g.Topics = append(g.Topics, ft)
 		fetch.Groups = append(fetch.Groups, g)
-		return fmt.Sprintf(
-			"the offset is %d\n", c.ask(fetch).(*kmsg.OffsetFetchResponse).Groups[0].Topics[0].Partitions[0].Offset,
-		)
+		return fmt.Sprintf("the offset is %d\n",
+			c.ask(fetch).(*kmsg.OffsetFetchResponse).Groups[0].Topics[0].Partitions[0].Offset)
 	}
 
 	for _, n := range []int{400, 1000} { // the offsets fill half a batch, then more than one batch
 		many := commitOf(group, "t", int64(n))
 		many.Topics[0].Partitions = slices.Repeat(many.Topics[0].Partitions, n)
-		c.note(
-			fmt.Sprintf("OffsetCommit, %d times", n),
-			c.ask(many).(*kmsg.OffsetCommitResponse).Topics[0].Partitions[n-1].ErrorCode,
-		)
+		c.note(fmt.Sprintf("OffsetCommit, %d times", n),
+			c.ask(many).(*kmsg.OffsetCommitResponse).Topics[0].Partitions[n-1].ErrorCode)
 		c.told.WriteString(offset())
 	}
 	del := kmsg.NewPtrOffsetDeleteRequest()
@@ -77,10 +74,8 @@ func tooLarge(t *testing.T, kind string) string {
 		tp.Offset = int64(3000 + n)
 		tt.Partitions = slices.Repeat([]kmsg.TxnOffsetCommitRequestTopicPartition{tp}, n)
 		txn.Topics = append(txn.Topics, tt)
-		c.note(
-			fmt.Sprintf("TxnOffsetCommit, %d times", n),
-			c.ask(txn).(*kmsg.TxnOffsetCommitResponse).Topics[0].Partitions[n-1].ErrorCode,
-		)
+		c.note(fmt.Sprintf("TxnOffsetCommit, %d times", n),
+			c.ask(txn).(*kmsg.TxnOffsetCommitResponse).Topics[0].Partitions[n-1].ErrorCode)
 	}
 	end := kmsg.NewPtrEndTxnRequest()
 	end.TransactionalID = "tx"
@@ -92,9 +87,8 @@ func tooLarge(t *testing.T, kind string) string {
 	wide := joinOf("wide", "m", "t")
 	for i := range 5 { // names have at most 249 characters, so many are needed to fill the request
 		for j := range 900 {
-			wide.SubscribedTopicNames = append(wide.SubscribedTopicNames, fmt.Sprintf(
-				"%s-%d-%d", strings.Repeat("n", 230), i, j,
-			))
+			wide.SubscribedTopicNames = append(wide.SubscribedTopicNames, fmt.Sprintf("%s-%d-%d",
+				strings.Repeat("n", 230), i, j))
 		}
 	}
 	c.note("ConsumerGroupHeartbeat with 4500 topics", c.code(wide))

@@ -23,8 +23,7 @@ func TestTools(t *testing.T) {
 	err := os.WriteFile(
 		moves,
 		[]byte(
-			`{"version":1,"partitions":[{"topic":"tools","partition":0,"replicas":[1]},{"topic":"tools","partition":1,"replicas":[1]}]}`,
-		),
+			`{"version":1,"partitions":[{"topic":"tools","partition":0,"replicas":[1]},{"topic":"tools","partition":1,"replicas":[1]}]}`),
 		0o644,
 	)
 	if err != nil {
@@ -128,8 +127,7 @@ const quickIdle = "metadata.max.idle.interval.ms=100"
 var (
 	folderID = regexp.MustCompile(`\b[A-Za-z0-9_-]{21}[AQgw](?:\b|$|\s)`)
 	moving   = regexp.MustCompile(
-		`(?m)(Epoch: |HighWatermark:\s+|Offset: |"endOffset": |MaxFollowerLag(?:TimeMs)?:\s+)\d+`,
-	)
+		`(?m)(Epoch: |HighWatermark:\s+|Offset: |"endOffset": |MaxFollowerLag(?:TimeMs)?:\s+)\d+`)
 	endOff  = regexp.MustCompile(`(?m)^(\d+ \(id\) )\d+( .*(?:Leader|Follower|Observer))`)
 	logDirs = regexp.MustCompile(`("log_dirs":\["\(folder\)/)\w+`) // the broker may choose either log directory when both have the same number of partitions
 	// These match log directories in the output of LogDirsCommand, which is in hash map order.
@@ -148,8 +146,7 @@ func (p *peerBroker) tool(t *testing.T, command string) string {
 	t.Helper()
 	words := strings.Fields(
 		strings.NewReplacer("$broker", p.listeners["broker"], "$controller", p.listeners["controller"]).
-			Replace(command),
-	)
+			Replace(command))
 	input := ""
 	if n := len(words) - 2; n > 0 && words[n] == "<" {
 		input = words[n+1]

@@ -204,13 +204,8 @@ func TestMetadataShell(t *testing.T) {
 		for _, file := range []string{files[len(files)-1], filepath.Join(log, "00000000000000000000.log")} {
 			shellShows(t, file, []string{"tree", "/image/topics/byName/shown-9"}, shown...)
 			shellShows(t, file, []string{"cat", "/image/features/metadataVersion"}, "4.3-IV0")
-			shellShows(
-				t,
-				file,
-				[]string{"ls", "/image/cluster/brokers", "/image/cluster/controllers"},
-				"brokers:\n1\n2\n3\n",
-				"controllers:\n1\n2\n3\n",
-			)
+			shellShows(t, file, []string{"ls", "/image/cluster/brokers", "/image/cluster/controllers"},
+				"brokers:\n1\n2\n3\n", "controllers:\n1\n2\n3\n")
 		}
 	}
 }

@@ -136,9 +136,8 @@ func newController(t *testing.T, home *broker, id int) *broker {
 	if b.kind == "kafka" {
 		formatAs(t, cluster, b, "--no-initial-controllers")
 	} else {
-		output(
-			t, testbed.CoreOttla(t), "storage", "format", "--no-initial-controllers", "-t", cluster, "-c", b.Properties,
-		)
+		output(t, testbed.CoreOttla(t), "storage", "format", "--no-initial-controllers", "-t", cluster,
+			"-c", b.Properties)
 	}
 	b.launch(t)
 	b.AwaitListener(t, b.Addr)

@@ -22,9 +22,8 @@ type rawMember struct {
 }
 
 func (q *queue) raw(name string) *rawMember {
-	conn, err := wire.Dial(
-		q.ctx, new(net.Dialer).DialContext, q.cluster.Bootstrap()[0], wire.ClientConfig{ClientID: name},
-	)
+	conn, err := wire.Dial(q.ctx, new(net.Dialer).DialContext, q.cluster.Bootstrap()[0],
+		wire.ClientConfig{ClientID: name})
 	q.check(err)
 	q.Cleanup(func() { conn.Close() })
 	topics, err := q.adm.ListTopics(q.ctx, "jobs")
@@ -124,14 +123,11 @@ func TestShareDeadLetterTopicRequiresWritePermission(t *testing.T) {
 		ottlatest.Property("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
 		ottlatest.Property("allow.everyone.if.no.acl.found", "true"),
 	)
-	created, err := q.adm.CreateACLs(
-		q.ctx,
-		kadm.NewACLs().
-			Topics("dlq.other").
-			ResourcePatternType(kadm.ACLPatternLiteral).
-			Allow("User:other").
-			Operations(kadm.OpWrite),
-	)
+	created, err := q.adm.CreateACLs(q.ctx, kadm.NewACLs().
+		Topics("dlq.other").
+		ResourcePatternType(kadm.ACLPatternLiteral).
+		Allow("User:other").
+		Operations(kadm.OpWrite))
 	q.check(err)
 	q.check(created[0].Err)
 	const (

@@ -57,9 +57,8 @@ func (q *queue) check(err error) {
 }
 
 func (q *queue) client(opts ...kgo.Opt) *kgo.Client {
-	cl, err := kgo.NewClient(append(
-		opts, kgo.SeedBrokers(q.cluster.Bootstrap()...), kgo.FetchMaxWait(50*time.Millisecond),
-	)...)
+	cl, err := kgo.NewClient(append(opts, kgo.SeedBrokers(q.cluster.Bootstrap()...),
+		kgo.FetchMaxWait(50*time.Millisecond))...)
 	q.check(err)
 	q.Cleanup(cl.Close)
 	return cl

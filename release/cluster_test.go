@@ -50,10 +50,8 @@ func newEngine(t *testing.T, hosts []string) *engine {
 	if e.binary = os.Getenv("OTTLA_RELEASE_BINARY"); e.binary == "" {
 		e.binary = filepath.Join(unpack(t, releaseFile(t, "*.tar.gz")), "ottla")
 	}
-	contains(
-		t, "the Dockerfile", readFile(t, "../Dockerfile"), "\nCOPY --from=build /ottla /ottla\n",
-		"\nENV OTTLA_CONTAINER=true\n",
-	)
+	contains(t, "the Dockerfile", readFile(t, "../Dockerfile"), "\nCOPY --from=build /ottla /ottla\n",
+		"\nENV OTTLA_CONTAINER=true\n")
 	return e
 }
 
@@ -182,9 +180,8 @@ func (r rollout) run(t *testing.T) {
 	}
 	_, err := admin.CreateTopic(ctx, 6, -1, nil, "events")
 	check(t, err)
-	_, err = admin.CreateTopic(
-		ctx, 1, -1, map[string]*string{"follower.replication.throttled.replicas": new("*")}, "backlog",
-	)
+	_, err = admin.CreateTopic(ctx, 1, -1, map[string]*string{"follower.replication.throttled.replicas": new("*")},
+		"backlog")
 	check(t, err)
 	throttle(kadm.SetConfig)
 	finish := produceNumbers(ctx, client, "events")
@@ -216,9 +213,8 @@ func (r rollout) run(t *testing.T) {
 	}
 	acknowledged, err := finish()
 	check(t, err)
-	consumeNumbers(
-		ctx, t, r.engine.client(t, r.seeds, kgo.ConsumeTopics("events"), kgo.ConsumerGroup("audit")), acknowledged,
-	)
+	consumeNumbers(ctx, t, r.engine.client(t, r.seeds, kgo.ConsumeTopics("events"), kgo.ConsumerGroup("audit")),
+		acknowledged)
 }
 
 // produceNumbers produces the values 0, 1, 2, … until the returned function, finish, is called.

@@ -38,9 +38,8 @@ type composeProject struct {
 func TestCompose(t *testing.T) {
 	slowReleaseTest(t)
 	var project composeProject
-	config := mustRun(
-		t, "../deploy/compose", nil, tool(t, "docker-compose", "docker-compose=5"), "config", "--format", "json",
-	)
+	config := mustRun(t, "../deploy/compose", nil, tool(t, "docker-compose", "docker-compose=5"), "config", "--format",
+		"json")
 	check(t, json.Unmarshal([]byte(config), &project))
 	names := slices.Sorted(maps.Keys(project.Services))
 	e := newEngine(t, names)

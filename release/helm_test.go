@@ -105,12 +105,8 @@ extraEnv: [{name: PARTITIONS, value: "5"}]
 		pod.mustExec(t, "", "/ottla", "topic", "create", "orders"),
 		"5 partitions, replication factor 1",
 	)
-	contains(
-		t,
-		"the configuration",
-		pod.mustExec(t, "", "/ottla", "config", "describe", "broker", "0", "auto.create.topics.enable"),
-		"\tfalse\t",
-	)
+	contains(t, "the configuration",
+		pod.mustExec(t, "", "/ottla", "config", "describe", "broker", "0", "auto.create.topics.enable"), "\tfalse\t")
 	pod.mustExec(t, "an order\n", "/ottla", "produce", "orders")
 	contains(t, "the topic", pod.mustExec(t, "", "/ottla", "consume", "orders", "--end"), "an order\n")
 	stopCleanly(t, pod.process, pod.grace)

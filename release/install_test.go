@@ -34,10 +34,8 @@ func testArchive(t *testing.T) {
 	checkArchive(t, dir, hostPlatform())
 	head := mustRun(t, ".", nil, "git", "rev-parse", "HEAD")
 	version := "v" + strings.Split(filepath.Base(dir), "_")[1]
-	contains(
-		t, "ottla version", mustRun(t, dir, nil, "./ottla", "version"), "ottla "+version+" (Apache Kafka ",
-		")\ncommit="+head,
-	)
+	contains(t, "ottla version", mustRun(t, dir, nil, "./ottla", "version"), "ottla "+version+" (Apache Kafka ",
+		")\ncommit="+head)
 	runQuickStart(t, dir)
 }
 
@@ -118,9 +116,8 @@ func testDebContents(t *testing.T) {
 	root := t.TempDir()
 	mustRun(t, root, nil, "dpkg-deb", "--extract", releaseFile(t, "*.deb"), root)
 	checkNotices(t, readFile(t, root, "usr/share/doc/ottla/copyright"), filepath.Join(root, "usr/bin/ottla"))
-	contains(
-		t, "the man page", mustRun(t, root, nil, "gzip", "-dc", "usr/share/man/man1/ottla-serve.1.gz"), ".TH OTTLA",
-	)
+	contains(t, "the man page", mustRun(t, root, nil, "gzip", "-dc", "usr/share/man/man1/ottla-serve.1.gz"),
+		".TH OTTLA")
 	for _, name := range []string{
 		"bash-completion/completions/ottla", "zsh/vendor-completions/_ottla", "fish/vendor_completions.d/ottla.fish",
 	} {
@@ -131,12 +128,9 @@ func testDebContents(t *testing.T) {
 		need(t, "systemd-analyze")
 		// The unpacked package lacks systemd's own units, so add a stub for sysinit.target, which
 		// every service depends on.
-		check(
-			t,
-			files{
-				"sysinit.target": []byte("[Unit]\nDescription=stub\n"),
-			}.write(filepath.Join(root, "usr/lib/systemd/system")),
-		)
+		check(t, files{
+			"sysinit.target": []byte("[Unit]\nDescription=stub\n"),
+		}.write(filepath.Join(root, "usr/lib/systemd/system")))
 		// systemd-analyze only warns about an unknown directive, so treat any output as a failure.
 		out := mustRun(t, root, nil, "sh", "-c", `systemd-analyze verify --man=no --root="$PWD" ottla.service 2>&1`)
 		if out != "" {
@@ -157,8 +151,7 @@ func newDpkgRoot(t *testing.T) (root string, options []string) {
 	check(t, files{
 		"etc/passwd": []byte("root:x:0:0::/:/bin/sh\n"), "etc/group": []byte("root:x:0:\n"), "etc/login.defs": nil,
 		"var/lib/dpkg/status": []byte(
-			"Package: passwd\nStatus: install ok installed\nMaintainer: none\nArchitecture: all\nVersion: 1\nDescription: stub\n",
-		),
+			"Package: passwd\nStatus: install ok installed\nMaintainer: none\nArchitecture: all\nVersion: 1\nDescription: stub\n"),
 		"var/lib/dpkg/info/passwd.list": nil,
 	}.write(root))
 	check(t, os.Mkdir(filepath.Join(root, "var/lib/dpkg/updates"), 0o755))

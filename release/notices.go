@@ -86,8 +86,7 @@ func (b *builder) components(p platform) (map[string]component, error) {
 // licence of copied code next to that code.
 func (c component) licences() (files, error) {
 	legal := regexp.MustCompile(
-		`(?i)^(licen[cs]e|copying|copyright|notice|patents|unlicense)([-_][a-z0-9.-]+|\.(txt|md|rst|mit|bsd|apache))?$`,
-	)
+		`(?i)^(licen[cs]e|copying|copyright|notice|patents|unlicense)([-_][a-z0-9.-]+|\.(txt|md|rst|mit|bsd|apache))?$`)
 	dirs := map[string]bool{".": true}
 	for _, pkg := range c.packages {
 		dir, err := filepath.Rel(c.root, pkg)

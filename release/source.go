@@ -21,9 +21,8 @@ type source struct {
 func readSource(dir string) (source, error) {
 	root, err := run(dir, nil, "git", "rev-parse", "--show-toplevel")
 	if err != nil {
-		return source{}, fmt.Errorf(
-			"no Git checkout: a release takes its commit from Git, so run this in a clone: %w", err,
-		)
+		return source{}, fmt.Errorf("no Git checkout: a release takes its commit from Git, so run this in a clone: %w",
+			err)
 	}
 	head, err := run(root, nil, "git", "log", "-1", "--no-show-signature", "--format=%H %ct")
 	if err != nil {

@@ -29,13 +29,10 @@ func TestVersionsMatchGoAndSortForDpkg(t *testing.T) {
 	need(t, "dpkg")
 	dir := t.TempDir()
 	binary := filepath.Join(t.TempDir(), "program")
-	check(
-		t,
-		files{
-			"go.mod":  []byte("module example.com/program\n\ngo 1.26.0\n"),
-			"main.go": []byte("package main\n\nfunc main() {}\n"),
-		}.write(dir),
-	)
+	check(t, files{
+		"go.mod":  []byte("module example.com/program\n\ngo 1.26.0\n"),
+		"main.go": []byte("package main\n\nfunc main() {}\n"),
+	}.write(dir))
 	for _, step := range []string{
 		"git init -q && git add . && git commit -qm first && git tag nightly",
 		"git tag v0.9.0",
@@ -64,12 +61,9 @@ func TestVersionsMatchGoAndSortForDpkg(t *testing.T) {
 func TestAFailedBuildKeepsThePreviousRelease(t *testing.T) {
 	slowReleaseTest(t)
 	dir := t.TempDir()
-	check(
-		t,
-		files{
-			"dist/ottla_1.deb": nil, "dist/ottla_notes": nil, "dist/" + checksumFile: []byte("00  ottla_1.deb\n"),
-		}.write(dir),
-	)
+	check(t, files{
+		"dist/ottla_1.deb": nil, "dist/ottla_notes": nil, "dist/" + checksumFile: []byte("00  ottla_1.deb\n"),
+	}.write(dir))
 	dist := filepath.Join(dir, "dist")
 	t.Setenv("GIT_CEILING_DIRECTORIES", filepath.Dir(dir))
 	err := release(dir, dist, supportedPlatforms(), io.Discard)

@@ -77,9 +77,8 @@ func (f folding[V, A]) subtracting(subtract func(A, V) A) folding[V, A] {
 
 func aggregate[K, V, A any](in *port[K, V], name string, f folding[V, A]) Table[K, A] {
 	in = partitioned(in, name, serdeOr(in.b, in.keys))
-	out := withValues[A](
-		in, in.add(graph.Node{Step: f.step, Name: name, Keyed: true, Stores: plainStores(in.b, name)}, f.functions...),
-	)
+	out := withValues[A](in,
+		in.add(graph.Node{Step: f.step, Name: name, Keyed: true, Stores: plainStores(in.b, name)}, f.functions...))
 	out.values = f.serde
 	table, rows := stored(out, name)
 	f.Format = formatOf(out.values)

@@ -118,13 +118,11 @@ func joinTable[K, V, R, Out any](
 	if in.rekeyed {
 		in.b.graph().Errorf(
 			"%s: an earlier step has computed the keys of the stream: call Repartition first, or MarkPartitioned if the keys are unchanged",
-			step,
-		)
+			step)
 	}
 	checkKeys(in, table.port, step)
-	out := withValues[Out](
-		in, in.add(graph.Node{Step: step, Reads: []*graph.Node{table.port.node}, Keyed: true}, given),
-	)
+	out := withValues[Out](in,
+		in.add(graph.Node{Step: step, Reads: []*graph.Node{table.port.node}, Keyed: true}, given))
 	key := func(e *event.Event[K, V]) (K, []byte, bool) { return e.Key, e.RawKey, !e.NullKey }
 	in.read(func(t *graph.Task) event.Flow[K, V] {
 		return event.JoinLookup(t.Scope, key, table.lookup(t, in.keys), left, combine, out.flow(t))
@@ -197,17 +195,15 @@ func joinTables[K, L, R, V any](
 ) Table[K, V] {
 	keys := left.port.keys
 	checkKeys(left.port, right.port, step)
-	out := withValues[V](
-		left.port, left.port.add(graph.Node{Step: step, Parents: []*graph.Node{right.port.node}, Keyed: true}, given),
-	)
+	out := withValues[V](left.port,
+		left.port.add(graph.Node{Step: step, Parents: []*graph.Node{right.port.node}, Keyed: true}, given))
 	left.port.read(func(t *graph.Task) event.Flow[K, L] {
 		return event.JoinChanges(t.Scope, right.lookup(t, keys), outer, combine, out.flow(t))
 	})
 	recode(right.port, keys, right.port.values).read(func(t *graph.Task) event.Flow[K, R] {
 		flipped := func(r *R, l *L) V { return combine(l, r) }
-		return event.JoinChanges(
-			t.Scope, left.open(t), event.Sides{Left: outer.Right, Right: outer.Left}, flipped, out.flow(t),
-		)
+		return event.JoinChanges(t.Scope, left.open(t), event.Sides{Left: outer.Right, Right: outer.Left}, flipped,
+			out.flow(t))
 	})
 	return Table[K, V]{port: out, open: func(t *graph.Task) event.Lookup[K, V] {
 		return event.LookupJoin(left.open(t), right.lookup(t, keys), outer, combine)
@@ -231,10 +227,8 @@ func JoinForeignKey[K, L, F, R, V any](
 func LeftJoinForeignKey[K, L, F, R, V any](
 	left Table[K, L], right Table[F, R], name string, key func(K, L) (F, bool), join func(L, *R) V,
 ) Table[K, V] {
-	return joinForeignKey(
-		left, right, "LeftJoinForeignKey", name, join,
-		&event.ForeignJoin[K, L, F, R, V]{ForeignKey: key, Combine: join, Left: true},
-	)
+	return joinForeignKey(left, right, "LeftJoinForeignKey", name, join,
+		&event.ForeignJoin[K, L, F, R, V]{ForeignKey: key, Combine: join, Left: true})
 }
 
 func joinForeignKey[K, L, F, R, V any](

@@ -196,9 +196,7 @@ func (p *processor) newPeriodic(interval time.Duration, f func(time.Time) error)
 	if interval < time.Millisecond || f == nil {
 		_ = p.check(fmt.Errorf(
 			"%s: invalid periodic call: it needs a function and an interval of at least 1 ms, not %v",
-			graph.Caller(),
-			interval,
-		))
+			graph.Caller(), interval))
 	}
 	return &periodic{interval: max(interval.Milliseconds(), 1), f: f}
 }

@@ -109,9 +109,8 @@ func TestRunRestoresEndsAndResets(t *testing.T) {
 	c := newCluster(t, "l", "r", "o", "dead")
 	b := streams.NewBuilder()
 	b.OnError(streams.DeadLetters("dead"))
-	joined := streams.JoinForeignKey(
-		tableOf(b, "l"), tableOf(b, "r"), "j", func(_, v string) (string, bool) { return v[:1], true }, pair,
-	)
+	joined := streams.JoinForeignKey(tableOf(b, "l"), tableOf(b, "r"), "j",
+		func(_, v string) (string, bool) { return v[:1], true }, pair)
 	checked := streams.TryMapValues(left(b), func(v string) (string, error) {
 		if v == "bad" {
 			return "", errors.New("bad value")

@@ -104,9 +104,8 @@ func unevenProgram(b builder) func(s *streams.State, key string) error {
 		"table":     rows.Get,
 		"versioned": versions.Get,
 		"aggregate": in.GroupByKey().Reduce("reduced", first).Get,
-		"foreign key": streams.JoinForeignKey(
-			rows, right(b).ToTable("right"), "j", func(k, _ string) (string, bool) { return k, true }, first,
-		).Get,
+		"foreign key": streams.JoinForeignKey(rows, right(b).ToTable("right"), "j",
+			func(k, _ string) (string, bool) { return k, true }, first).Get,
 		"repartitioned": repartitioned.ToTable("three").Get,
 		"shared store":  shared.Get,
 		"windows":       fetch(in.GroupByKey().Window(streams.Tumbling(size, 0)).Reduce("windows", first)),
@@ -222,11 +221,8 @@ func (dropsDst) Append(_ []byte, v string) ([]byte, error) { return []byte(v), n
 func TestASerdeThatDoesNotAppendCorruptsNoStore(t *testing.T) {
 	b := streams.NewBuilder()
 	streams.TableOf(b, streams.Topic[string, string]{Name: "l", Key: streams.String, Value: dropsDst{streams.String}})
-	mentions(
-		t,
-		streamstest.TryWrite(streamstest.New(t, b), text("l"), record{Value: "more than eight bytes"}),
-		"must start with dst",
-	)
+	mentions(t, streamstest.TryWrite(streamstest.New(t, b), text("l"), record{Value: "more than eight bytes"}),
+		"must start with dst")
 }
 
 func TestARetainedSessionHidesNoOpenOne(t *testing.T) {

@@ -31,9 +31,8 @@ func (t Table[K, V]) lookup(task *graph.Task, keys Serde[K]) event.Lookup[K, V] 
 // TableOf returns the table of a topic. Its store has the name of the topic. A record replaces the row
 // of its key, whatever its time, and a tombstone deletes the row.
 func TableOf[K, V any](b *Builder, topic Topic[K, V]) Table[K, V] {
-	return materialize(
-		source(b, "From", topic.checked(b), topology.Input{Table: true}, nil), "Table", topic.Name, false,
-	)
+	return materialize(source(b, "From", topic.checked(b), topology.Input{Table: true}, nil), "Table", topic.Name,
+		false)
 }
 
 // VersionedTableOf is like [TableOf], but the table keeps each value for history after a later one has
@@ -82,8 +81,7 @@ func stored[K, V any](out *port[K, V], name string) (Table[K, V], func(*graph.Ta
 func materialize[K, V any](in *port[K, V], step, name string, quiet bool) Table[K, V] {
 	table, rows := stored(
 		withValues[V](in, in.add(graph.Node{Step: step, Name: name, Keyed: true, Stores: plainStores(in.b, name)})),
-		name,
-	)
+		name)
 	in.read(func(t *graph.Task) event.Flow[K, V] {
 		options := event.TableOptions{Quiet: quiet, OmitOld: !t.NeedsOld(table.port.node)}
 		return event.Materialize(t.Scope, rows(t), formatOf(in.keys), options, table.port.flow(t))

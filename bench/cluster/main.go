@@ -55,13 +55,8 @@ func main() {
 			return nil
 		})
 	}
-	list(
-		"side",
-		",",
-		"brokers to measure, in order; the suffix "+synced+
-			" enables fsync before each acknowledgement (default ottla,kafka)",
-		&b.sides,
-	)
+	list("side", ",", "brokers to measure, in order; the suffix "+synced+
+		" enables fsync before each acknowledgement (default ottla,kafka)", &b.sides)
 	list("set", ";", "additional properties for every node: key=value;…", &b.settings)
 	flag.IntVar(&b.rounds, "rounds", 3, "repetitions of each fault")
 	flag.IntVar(&b.partitions, "partitions", 10000, "number of partitions to create, with one replica each")

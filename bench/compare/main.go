@@ -79,42 +79,28 @@ func main() {
 		os.Exit(profiledOttla())
 	}
 	b := &bench{rig: rig.New("compare")}
-	flag.StringVar(
-		&b.disk, "disk", "", "data directory for synced and latency workloads (default: a temporary directory)",
-	)
+	flag.StringVar(&b.disk, "disk", "",
+		"data directory for synced and latency workloads (default: a temporary directory)")
 	flag.StringVar(&b.out, "out", "", "output directory for the table and plots (default: only print the table)")
 	flag.IntVar(&b.runs, "turns", 5, "number of measured runs per broker and workload")
-	flag.DurationVar(
-		&b.warm, "warm", 15*time.Second, "initial warm-up of each workload on Apache Kafka, for its JIT compiler",
-	)
+	flag.DurationVar(&b.warm, "warm", 15*time.Second,
+		"initial warm-up of each workload on Apache Kafka, for its JIT compiler")
 	flag.DurationVar(&b.journalWarmup, "grow", 18*time.Second, "Ottla's warm-up on each durable row, for its journal")
 	flag.DurationVar(&b.idle, "idle", 0, "pause before each turn of a durable row; with -again 0, it measures a burst")
 	flag.DurationVar(&b.runWarmup, "again", 2*time.Second, "warm-up before each measured run")
-	flag.StringVar(
-		&b.rig.Before,
-		"before",
-		"",
-		"compare with this other Ottla binary instead of Apache Kafka and the baseline server",
-	)
+	flag.StringVar(&b.rig.Before, "before", "",
+		"compare with this other Ottla binary instead of Apache Kafka and the baseline server")
 	flag.BoolVar(&b.profiling, "profile", false, "profile Ottla under each workload instead of comparing")
 	flag.DurationVar(&b.time, "time", 10*time.Second, "duration of each measured run")
-	flag.StringVar(
-		&b.tools,
-		"tools",
-		filepath.Join(filepath.Dir(filepath.Dir(b.rig.Jars)), "kafka-tools-4.3.1", "*"),
-		"the class path of Apache Kafka's tools, for sustained and perftest",
-	)
+	flag.StringVar(&b.tools, "tools", filepath.Join(filepath.Dir(filepath.Dir(b.rig.Jars)), "kafka-tools-4.3.1", "*"),
+		"the class path of Apache Kafka's tools, for sustained and perftest")
 	var rows []string
 	for _, s := range durableRows {
 		rows = append(rows, s.name)
 	}
 	flag.StringVar(&b.rows, "rows", strings.Join(rows, ","), "workloads of durable-1 and durable-3")
-	flag.StringVar(
-		&b.sides,
-		"sides",
-		strings.Join(durableSides[:len(durableSides)-1], ","),
-		"systems that durable-1 and durable-3 compare; before is the binary of -before",
-	)
+	flag.StringVar(&b.sides, "sides", strings.Join(durableSides[:len(durableSides)-1], ","),
+		"systems that durable-1 and durable-3 compare; before is the binary of -before")
 	b.sustained.register()
 	flag.IntVar(&b.records, "records", 8_000_000, "records of 1 KB in each run of perftest")
 	var all []rig.Measurement

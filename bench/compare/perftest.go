@@ -150,8 +150,7 @@ func (p perfTest) command(ctx context.Context, cluster *sustainedCluster) *exec.
 
 // perfTestSummary matches the tool's last line. Its progress lines have no percentiles.
 var perfTestSummary = regexp.MustCompile(
-	`(\d+) records sent, (\d+\.\d+) records/sec .* (\d+) ms 50th, .* (\d+) ms 99th`,
-)
+	`(\d+) records sent, (\d+\.\d+) records/sec .* (\d+) ms 50th, .* (\d+) ms 99th`)
 
 // parsePerfTest reads the tool's output. The tool exits with 0 even if sends have failed, so the count is checked.
 func parsePerfTest(output string, records int) (perfTestRun, error) {

@@ -170,10 +170,8 @@ func (p *profiles) addCPU(ctx context.Context, title, dir string, r *load.Result
 		}
 		return ""
 	})
-	fmt.Fprintf(
-		&p.cpu, "| %s | %s | %s | %s |", title, short(r.Brokers.PerRequest), short(r.Brokers.PerGB),
-		short(float64(calls)/float64(r.Requests)),
-	)
+	fmt.Fprintf(&p.cpu, "| %s | %s | %s | %s |", title, short(r.Brokers.PerRequest), short(r.Brokers.PerGB),
+		short(float64(calls)/float64(r.Requests)))
 	for _, u := range categories {
 		fmt.Fprintf(&p.cpu, " %.0f |", 100*times[u.name]/total)
 	}

@@ -198,8 +198,7 @@ func (s *sustained) measureSetup(ctx context.Context, setup setup, runs []string
 	// Ottla syncs its own writes. Apache Kafka leaves them to the kernel, which only the root cgroup limits.
 	if cgroup != blkioRoot && slices.Contains(runs, rig.Kafka) && s.times.peak > 0 {
 		return errors.New(
-			"only the root blkio cgroup limits the writes of Apache Kafka; run there, or omit kafka from -brokers",
-		)
+			"only the root blkio cgroup limits the writes of Apache Kafka; run there, or omit kafka from -brokers")
 	}
 	free, err := d.freeBytes()
 	if err != nil {

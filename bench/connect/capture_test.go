@@ -70,11 +70,8 @@ func BenchmarkCapture(b *testing.B) {
 func (g *rig) createTable(rows int64) {
 	g.pg.Exec("postgres", "DROP TABLE IF EXISTS t",
 		"CREATE TABLE t ("+columns+")",
-		fmt.Sprintf(
-			`INSERT INTO t SELECT i, i, i / 7.0, md5(i::text), i || '@example.com', true, now(), now(), `+
-				`gen_random_uuid(), '{"a": 1}' FROM generate_series(1, %d) i`,
-			rows,
-		))
+		fmt.Sprintf(`INSERT INTO t SELECT i, i, i / 7.0, md5(i::text), i || '@example.com', true, now(), now(), `+
+			`gen_random_uuid(), '{"a": 1}' FROM generate_series(1, %d) i`, rows))
 }
 
 func (g *rig) run(w worker, rows int64) {

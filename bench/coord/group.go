@@ -60,10 +60,7 @@ func commitCode(resp kmsg.Response) int16 {
 func (b *bench) commit(ctx context.Context) error {
 	b.head(fmt.Sprintf(
 		"OffsetCommit: %d groups without members, one partition each, %d connections with %d requests in flight",
-		b.groups,
-		b.conns,
-		b.window,
-	))
+		b.groups, b.conns, b.window))
 	frames, like := b.commitFrames(noMember)
 	return b.each(ctx, func(side string, r *rig.Broker, c *clients) error {
 		from := takeSample(r)
@@ -219,11 +216,10 @@ func (b *bench) consumer(ctx context.Context) error {
 				still = -1
 			}
 		}
-		return b.measureRounds(
-			ctx, side, "heartbeats", r, c, frames, responseFor(alive), func(resp kmsg.Response) int16 {
+		return b.measureRounds(ctx, side, "heartbeats", r, c, frames, responseFor(alive),
+			func(resp kmsg.Response) int16 {
 				return resp.(*kmsg.ConsumerGroupHeartbeatResponse).ErrorCode
-			},
-		)
+			})
 	})
 }
 
@@ -261,13 +257,8 @@ func (b *bench) load(ctx context.Context) error {
 				}
 			}
 			b.row(side, "start and load", b.commits, sample{at: began[1], own: ends[1].own}, ends[1])
-			b.row(
-				side,
-				"load only",
-				b.commits,
-				sample{at: began[1].Add(ends[0].at.Sub(began[0])), broker: ends[0].broker, own: ends[1].own},
-				ends[1],
-			)
+			b.row(side, "load only", b.commits,
+				sample{at: began[1].Add(ends[0].at.Sub(began[0])), broker: ends[0].broker, own: ends[1].own}, ends[1])
 		}
 	}
 	return errors.Join(os.RemoveAll(none), os.RemoveAll(full))

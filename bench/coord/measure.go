@@ -58,12 +58,8 @@ func (b *bench) fill(ctx context.Context, partitions int, more func(c *clients) 
 	if err != nil {
 		return "", err
 	}
-	r, err := b.rig.Start(
-		ctx,
-		rig.Ottla,
-		dir,
-		append([]string{fmt.Sprintf("offsets.topic.num.partitions=%d", partitions)}, settings...)...,
-	)
+	r, err := b.rig.Start(ctx, rig.Ottla, dir,
+		append([]string{fmt.Sprintf("offsets.topic.num.partitions=%d", partitions)}, settings...)...)
 	if err != nil {
 		return "", err
 	}
@@ -137,11 +133,8 @@ type sample struct {
 func takeSample(r *rig.Broker) sample { return sample{time.Now(), r.CPU(), rig.OwnCPU(), r.Resident()} }
 
 func (b *bench) head(text string) {
-	fmt.Fprintf(
-		b.out,
-		"\n%s\nside\twhat\trequests\twall\tper second\tbroker CPU\tper broker CPU second\tclient CPU\tresident\n",
-		text,
-	)
+	fmt.Fprintf(b.out,
+		"\n%s\nside\twhat\trequests\twall\tper second\tbroker CPU\tper broker CPU second\tclient CPU\tresident\n", text)
 }
 
 // row prints the cost of n requests between two samples.
@@ -154,10 +147,8 @@ func (b *bench) row(side, what string, n int, from, to sample) {
 		}
 		return fmt.Sprintf("%.0f", float64(n)/d.Seconds())
 	}
-	fmt.Fprintf(
-		b.out, "%s\t%s\t%d\t%.2f s\t%s\t%.2f s\t%s\t%.2f s\t%d MB\n", side, what, n, wall.Seconds(), rate(wall),
-		cpu.Seconds(), rate(cpu), (to.own - from.own).Seconds(), to.memory/1e6,
-	)
+	fmt.Fprintf(b.out, "%s\t%s\t%d\t%.2f s\t%s\t%.2f s\t%s\t%.2f s\t%d MB\n", side, what, n, wall.Seconds(), rate(wall),
+		cpu.Seconds(), rate(cpu), (to.own - from.own).Seconds(), to.memory/1e6)
 	b.out.Flush()
 }
 

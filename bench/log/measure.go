@@ -165,9 +165,8 @@ func (b *bench) compact(ctx context.Context, kind, from, topic string) (result, 
 		}
 		if err == nil {
 			ratio := "0.0001"
-			_, err = kadm.NewClient(cl).AlterTopicConfigs(
-				ctx, []kadm.AlterConfig{{Name: "min.cleanable.dirty.ratio", Value: &ratio}}, topic,
-			)
+			_, err = kadm.NewClient(cl).AlterTopicConfigs(ctx,
+				[]kadm.AlterConfig{{Name: "min.cleanable.dirty.ratio", Value: &ratio}}, topic)
 		}
 	}
 	began := time.Now()

@@ -49,12 +49,8 @@ func main() {
 		"the query of each view; its column n must add up to the number of records")
 	flag.StringVar(&b.sink, "sink", `{"connector.class": "FileStreamSink", "file": %q, "topics": %q}`,
 		"the config of each sink, with placeholders for the path of a file and for a topic")
-	flag.DurationVar(
-		&b.settle,
-		"settle",
-		150*time.Second,
-		"idle time before the measurement, in which idle files and connections close",
-	)
+	flag.DurationVar(&b.settle, "settle", 150*time.Second,
+		"idle time before the measurement, in which idle files and connections close")
 	flag.DurationVar(&b.idle, "idle", 30*time.Second, "length of the idle measurement; 0 ends the run before it")
 	flag.DurationVar(&b.outage, "outage", 15*time.Second, "how long the broker is down; 0 ends the run before that")
 	b.Main(

@@ -112,10 +112,8 @@ func (g *Rig) prepare(ctx context.Context, kind string, n *process.Node) error {
 	if _, err := os.Stat(filepath.Join(n.Data, "meta.properties")); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	format := exec.CommandContext(
-		ctx, "java", "-Xmx128m", "-cp", g.Jars, "kafka.tools.StorageTool", "format", "-t", "AAAAAAAAAAAAAAAAAAAAAA",
-		"-c", n.Properties,
-	)
+	format := exec.CommandContext(ctx, "java", "-Xmx128m", "-cp", g.Jars, "kafka.tools.StorageTool", "format",
+		"-t", "AAAAAAAAAAAAAAAAAAAAAA", "-c", n.Properties)
 	if text, err := format.CombinedOutput(); err != nil {
 		return fmt.Errorf("formatting the log directory: %w\n%s", err, text)
 	}

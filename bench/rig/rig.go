@@ -41,9 +41,8 @@ func New(name string) *Rig {
 	}
 	flag.StringVar(&g.Dir, "dir", "", "parent directory for the data (default: the temporary directory)")
 	flag.StringVar(&g.Ottla, "ottla", "", "path of the Ottla binary (default: build it)")
-	flag.StringVar(
-		&g.Jars, "kafka", filepath.Join(cache, "ottla-test", "kafka_2.13-4.4.0", "*"), "Apache Kafka's class path",
-	)
+	flag.StringVar(&g.Jars, "kafka", filepath.Join(cache, "ottla-test", "kafka_2.13-4.4.0", "*"),
+		"Apache Kafka's class path")
 	flag.StringVar(&g.Heap, "heap", "1g", "Apache Kafka's heap size")
 	return g
 }
@@ -111,9 +110,8 @@ func (g *Rig) open(ctx context.Context) (err error) {
 		return errors.Join(err, os.RemoveAll(g.Dir))
 	}
 	g.Ottla = filepath.Join(g.built, "ottla")
-	build := exec.CommandContext(
-		ctx, "go", "build", "-trimpath", "-ldflags=-s -w", "-pgo=cmd/ottla/release.pgo", "-o", g.Ottla, "./cmd/ottla",
-	)
+	build := exec.CommandContext(ctx, "go", "build", "-trimpath", "-ldflags=-s -w", "-pgo=cmd/ottla/release.pgo", "-o",
+		g.Ottla, "./cmd/ottla")
 	build.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if text, err := build.CombinedOutput(); err != nil {
 		_ = os.RemoveAll(g.Dir)

@@ -50,23 +50,15 @@ type bench struct {
 
 func main() {
 	b := &bench{rig: rig.New("share")}
-	flag.StringVar(
-		&b.sides,
-		"sides",
-		"kafka,ottla,ottla-synced",
-		"brokers to measure; only ottla-synced, Ottla's default, syncs each acknowledgement to disk",
-	)
+	flag.StringVar(&b.sides, "sides", "kafka,ottla,ottla-synced",
+		"brokers to measure; only ottla-synced, Ottla's default, syncs each acknowledgement to disk")
 	flag.IntVar(&b.records, "records", 2_000_000, "number of records in the topic")
 	flag.IntVar(&b.size, "size", 100, "bytes per record")
 	flag.IntVar(&b.partitions, "partitions", 4, "partitions")
 	flag.IntVar(&b.members, "members", 8, "clients")
 	flag.IntVar(&b.poll, "poll", 500, "records per request (max.poll.records)")
-	flag.IntVar(
-		&b.maxBytes,
-		"max-bytes",
-		1<<20,
-		"fetch.max.bytes; Apache Kafka is much slower with the clients' default of 50 MiB",
-	)
+	flag.IntVar(&b.maxBytes, "max-bytes", 1<<20,
+		"fetch.max.bytes; Apache Kafka is much slower with the clients' default of 50 MiB")
 	flag.IntVar(&b.warmup, "warmup", 25, "rounds that are not counted")
 	flag.IntVar(&b.rounds, "rounds", 5, "measured rounds")
 	flag.IntVar(&b.groups, "groups", 200, "number of groups that hold records for the memory measurement")
@@ -163,9 +155,8 @@ func (t *target) create(ctx context.Context, group string) error {
 		Topics:  []kmsg.AlterShareGroupOffsetsRequestTopic{{Topic: topic}},
 	}
 	for p := range int32(t.partitions) {
-		req.Topics[0].Partitions = append(
-			req.Topics[0].Partitions, kmsg.AlterShareGroupOffsetsRequestTopicPartition{Partition: p},
-		)
+		req.Topics[0].Partitions = append(req.Topics[0].Partitions,
+			kmsg.AlterShareGroupOffsetsRequestTopicPartition{Partition: p})
 	}
 	return t.Poll(ctx, func() error {
 		resp, err := req.RequestWith(ctx, t.cl)
@@ -202,9 +193,8 @@ func (t *target) join(ctx context.Context, group, name string, partitions ...int
 		Topics:        []kmsg.ShareFetchRequestTopic{{TopicID: t.id}},
 	}}
 	for _, p := range partitions {
-		m.req.Topics[0].Partitions = append(
-			m.req.Topics[0].Partitions, kmsg.ShareFetchRequestTopicPartition{Partition: p},
-		)
+		m.req.Topics[0].Partitions = append(m.req.Topics[0].Partitions,
+			kmsg.ShareFetchRequestTopicPartition{Partition: p})
 	}
 	return m, err
 }

@@ -41,10 +41,8 @@ func BenchmarkLibrary(b *testing.B) {
 }
 
 func (g *rig) compare(libraries []library) {
-	fmt.Println(
-		"| Job | Records per CPU second: Ottla | Kafka Streams | Ratio | Peak MB: " +
-			"Ottla | Kafka Streams | Ratio | Broker's CPU seconds | Seconds to the first output |",
-	)
+	fmt.Println("| Job | Records per CPU second: Ottla | Kafka Streams | Ratio | Peak MB: " +
+		"Ottla | Kafka Streams | Ratio | Broker's CPU seconds | Seconds to the first output |")
 	fmt.Println("|---|---|---|---|---|---|---|---|---|")
 	for _, j := range g.jobs() {
 		if !selected(j.name) {
@@ -68,20 +66,11 @@ func (g *rig) compare(libraries []library) {
 		}
 		ours := rate(records, runs[0])
 		theirs := rate(records, runs[1])
-		fmt.Printf(
-			"| %s | %.0f | %.0f | %.1f | %.0f | %.0f | %.2f | %s | %s |\n",
-			j.name,
-			ours,
-			theirs,
-			ours/theirs,
-			memory(runs[0]),
-			memory(runs[1]),
-			memory(runs[0])/memory(runs[1]),
-			pair(func(r result) time.Duration { return r.broker }),
-			pair(func(r result) time.Duration {
+		fmt.Printf("| %s | %.0f | %.0f | %.1f | %.0f | %.0f | %.2f | %s | %s |\n",
+			j.name, ours, theirs, ours/theirs, memory(runs[0]), memory(runs[1]), memory(runs[0])/memory(runs[1]),
+			pair(func(r result) time.Duration { return r.broker }), pair(func(r result) time.Duration {
 				return r.first
-			}),
-		)
+			}))
 	}
 }
 
@@ -155,9 +144,8 @@ func BenchmarkLatency(b *testing.B) {
 			for n, word := range words {
 				sent[word] = time.Now().Add(time.Duration(n) * 50 * time.Millisecond)
 				time.AfterFunc(time.Until(sent[word]), func() {
-					g.client.Produce(
-						b.Context(), &kgo.Record{Topic: input, Key: []byte(word), Value: []byte(word)}, nil,
-					)
+					g.client.Produce(b.Context(), &kgo.Record{Topic: input, Key: []byte(word), Value: []byte(word)},
+						nil)
 				})
 			}
 			g.poll(cl, func(r *kgo.Record) bool {

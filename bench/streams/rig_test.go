@@ -65,8 +65,7 @@ func (g *rig) must(err error) {
 
 func (g *rig) newClient(opts ...kgo.Opt) *kgo.Client {
 	cl, err := kgo.NewClient(
-		append(opts, kgo.SeedBrokers(g.broker.Addr), kgo.ProducerBatchCompression(kgo.NoCompression()))...,
-	)
+		append(opts, kgo.SeedBrokers(g.broker.Addr), kgo.ProducerBatchCompression(kgo.NoCompression()))...)
 	g.must(err)
 	return cl
 }
@@ -210,11 +209,8 @@ func (g *rig) java(class string, artifacts ...string) []string {
 		path = append(path, filepath.Join(testbed.Jars(g.b, artifact), "*"))
 	}
 	classPath := strings.Join(path, string(os.PathListSeparator))
-	testbed.Run(
-		g.b,
-		exec.Command(testbed.Program(g.b, "javac"), "-Xlint:all,-path,-classfile",
-			"-Werror", "-proc:none", "-d", path[0], "-cp", classPath, filepath.Join("java", class+".java")),
-	)
+	testbed.Run(g.b, exec.Command(testbed.Program(g.b, "javac"), "-Xlint:all,-path,-classfile",
+		"-Werror", "-proc:none", "-d", path[0], "-cp", classPath, filepath.Join("java", class+".java")))
 	return []string{"-cp", classPath, class}
 }
 

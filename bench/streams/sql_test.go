@@ -56,10 +56,7 @@ func (g *rig) flinkScript(q query, prefix, out string) string {
 	with := func(topic, options string) string {
 		return fmt.Sprintf(
 			` WITH ('connector' = 'kafka', 'topic' = '%s', 'properties.bootstrap.servers' = '%s', 'format' = 'json', %s);`,
-			topic,
-			g.broker.Addr,
-			options,
-		)
+			topic, g.broker.Addr, options)
 	}
 	var script strings.Builder
 	for table, columns := range map[string]string{
@@ -67,16 +64,10 @@ func (g *rig) flinkScript(q query, prefix, out string) string {
 		"auction": "id BIGINT, seller BIGINT, category BIGINT",
 		"bid":     "auction BIGINT, bidder BIGINT, price BIGINT, channel STRING",
 	} {
-		fmt.Fprintf(
-			&script,
-			`CREATE TABLE %s (%s, millis BIGINT, extra STRING, ts AS TO_TIMESTAMP_LTZ(millis, 3), `+
-				`WATERMARK FOR ts AS ts - INTERVAL '1' SECOND)`,
-			table,
-			columns,
-		)
-		script.WriteString(with(
-			prefix+table, `'scan.startup.mode' = 'earliest-offset', 'scan.bounded.mode' = 'latest-offset'`,
-		))
+		fmt.Fprintf(&script, `CREATE TABLE %s (%s, millis BIGINT, extra STRING, ts AS TO_TIMESTAMP_LTZ(millis, 3), `+
+			`WATERMARK FOR ts AS ts - INTERVAL '1' SECOND)`, table, columns)
+		script.WriteString(with(prefix+table,
+			`'scan.startup.mode' = 'earliest-offset', 'scan.bounded.mode' = 'latest-offset'`))
 	}
 	script.WriteString(
 		"CREATE TABLE results (" + q.columns + ")" +
@@ -192,8 +183,7 @@ func BenchmarkSQL(b *testing.B) {
 	jvm := g.java("Queries", append(artifacts, "org.apache.flink:flink-sql-connector-kafka:5.0.0-2.2")...)
 	flink := g.serve(testbed.Program(b, "java"), append(append([]string{"-Xmx2g"}, jvm...), b.TempDir())...)
 	fmt.Println(
-		"| Query | Events per CPU second: INSERT | View | Flink | INSERT/Flink | View/Flink | Peak MB: view | Flink |",
-	)
+		"| Query | Events per CPU second: INSERT | View | Flink | INSERT/Flink | View/Flink | Peak MB: view | Flink |")
 	fmt.Println("|---|---|---|---|---|---|---|---|")
 	var logs [2]float64
 	var n float64
@@ -231,12 +221,8 @@ func BenchmarkScan(b *testing.B) {
 		return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 	}
 	runs := g.alternate("scan", func() result {
-		out, r := g.sql(
-			"-o",
-			"json",
-			"SELECT count(*) AS channels, sum(total) AS total FROM (SELECT channel, "+
-				"sum(price) AS total FROM bid WHERE price > 500000 GROUP BY channel) q",
-		)
+		out, r := g.sql("-o", "json", "SELECT count(*) AS channels, sum(total) AS total FROM (SELECT channel, "+
+			"sum(price) AS total FROM bid WHERE price > 500000 GROUP BY channel) q")
 		r.digest = strings.TrimSpace(out)
 		return r
 	}, func() result {

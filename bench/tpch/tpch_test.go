@@ -29,9 +29,8 @@ var (
 	scale   = flag.String("scale", "0.1", "the scale factor")
 	turns   = flag.Int("turns", 3, "the number of timed runs of each query on each side")
 	queries = flag.String("queries", "", "the numbers of the queries, separated by commas (default: all)")
-	index   = flag.Bool(
-		"index", false, "give PostgreSQL an index on the parts of lineitem, which queries 17 and 20 need",
-	)
+	index   = flag.Bool("index", false,
+		"give PostgreSQL an index on the parts of lineitem, which queries 17 and 20 need")
 	program = flag.String("ottla", "", "the path of the Ottla binary (default: build it)")
 )
 

@@ -137,9 +137,8 @@ func (b *bench) produce(ctx context.Context) error {
 	return b.with(ctx, "produce", func(t target) error {
 		err := errors.Join(
 			t.create(ctx, "plain", partitions, segments, retention(4)),
-			t.create(
-				ctx, "tiered", partitions, segments, retention(32), "local."+retention(4), "remote.storage.enable=true",
-			),
+			t.create(ctx, "tiered", partitions, segments, retention(32), "local."+retention(4),
+				"remote.storage.enable=true"),
 		)
 		if err != nil {
 			return err

@@ -164,8 +164,7 @@ func startSecureCluster(t *testing.T, exe string) *cluster {
 	login := func(user string) string {
 		return fmt.Sprintf(
 			`org.apache.kafka.common.security.plain.PlainLoginModule required username=%q password="%[1]s-password"`,
-			user,
-		)
+			user)
 	}
 	service := func(prefix string) string {
 		return testbed.WriteProperties(t, map[string]string{

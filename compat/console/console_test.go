@@ -150,9 +150,8 @@ func TestDemoMovesAndLeavesNothingBehind(t *testing.T) {
 		})
 	}
 	p.Await(t, "the view has rows", func() error {
-		out, err := exec.Command(
-			cmd.Path, "sql", "-b", address("clients"), "SELECT city FROM sales_by_city WHERE revenue > 0",
-		).CombinedOutput()
+		out, err := exec.Command(cmd.Path, "sql", "-b", address("clients"),
+			"SELECT city FROM sales_by_city WHERE revenue > 0").CombinedOutput()
 		return unless(err == nil && bytes.Contains(out, []byte("Osaka\n")), string(out))
 	})
 	p.Await(t, "the orders are in an Iceberg table", func() error {

@@ -53,12 +53,9 @@ func (c *cluster) addTopics() {
 	}, &kgo.Record{
 		Topic: "notes",
 		Key:   []byte{0, 0, 0, 7},
-		Value: fmt.Appendf(
-			nil,
+		Value: fmt.Appendf(nil,
 			`{"before":{"id":7,"city":"Oslo",%[1]s:1},"after":{"id":7,"city":"Z\u00fcrich",%[1]s:1},`+
-				`"source":{"table":"customers"},"op":"u"}`,
-			quote(markup),
-		),
+				`"source":{"table":"customers"},"op":"u"}`, quote(markup)),
 	}, &kgo.Record{
 		Topic: "notes", Value: []byte("\x1f\x8b\x08\x00\x00"),
 	})
@@ -121,10 +118,8 @@ func (c *cluster) addGroups() {
 		c.commit(group, offset)
 	}
 	for group, id := range map[string]string{"billing": "billing-1", markup: markup} {
-		member := newClient(
-			c.t, c.broker, kgo.ClientID(id), kgo.ConsumerGroup(group), kgo.ConsumeTopics("orders"),
-			kgo.DisableAutoCommit(),
-		)
+		member := newClient(c.t, c.broker, kgo.ClientID(id), kgo.ConsumerGroup(group), kgo.ConsumeTopics("orders"),
+			kgo.DisableAutoCommit())
 		check(c.t, member.PollRecords(c.t.Context(), 1).Err())
 	}
 }
@@ -136,9 +131,8 @@ func (c *cluster) addShareGroup() {
 	}}
 	wait.For(c.t, "the share group has a start offset", func() error {
 		resp, err := req.RequestWith(c.t.Context(), c.client)
-		return unless(
-			err == nil && resp.ErrorCode == 0 && resp.Topics[0].Partitions[0].ErrorCode == 0, []any{resp, err},
-		)
+		return unless(err == nil && resp.ErrorCode == 0 && resp.Topics[0].Partitions[0].ErrorCode == 0,
+			[]any{resp, err})
 	})
 }
 
@@ -169,15 +163,11 @@ func (c *cluster) addStreamsGroup() {
 func (c *cluster) addTransactions() {
 	ctx := c.t.Context()
 	for _, id := range []string{"checkout-1", markup} {
-		producer := newClient(
-			c.t, c.broker, kgo.TransactionalID(id), kgo.TransactionTimeout(time.Hour),
-			kgo.RecordPartitioner(kgo.ManualPartitioner()),
-		)
+		producer := newClient(c.t, c.broker, kgo.TransactionalID(id), kgo.TransactionTimeout(time.Hour),
+			kgo.RecordPartitioner(kgo.ManualPartitioner()))
 		check(c.t, producer.BeginTransaction())
-		check(
-			c.t,
-			producer.ProduceSync(ctx, &kgo.Record{Topic: "payments", Partition: 1, Value: []byte("{}")}).FirstErr(),
-		)
+		check(c.t,
+			producer.ProduceSync(ctx, &kgo.Record{Topic: "payments", Partition: 1, Value: []byte("{}")}).FirstErr())
 	}
 	var b batch.Builder
 	b.Reset(batch.BuilderOptions{Producer: model.Producer{ID: 424242}, Transactional: true})
@@ -201,20 +191,13 @@ func (c *cluster) addTransactions() {
 
 func (c *cluster) addSchemas() {
 	register := func(subject, kind, schema string) {
-		c.registry.Do(
-			"POST",
-			"/subjects/"+url.PathEscape(subject)+"/versions",
-			map[string]string{"schemaType": kind, "schema": schema},
-			nil,
-		)
+		c.registry.Do("POST", "/subjects/"+url.PathEscape(subject)+"/versions",
+			map[string]string{"schemaType": kind, "schema": schema}, nil)
 	}
 	const payment = `{"type":"record","name":"Payment","fields":[{"name":"id","type":"long"},{"name":"amount","type":%s}%s]}`
 	register("payments-value", "AVRO", fmt.Sprintf(payment, `"float"`, ""))
-	register(
-		"payments-value",
-		"AVRO",
-		fmt.Sprintf(payment, `"double"`, `,{"name":"currency","type":"string","default":"EUR"}`),
-	)
+	register("payments-value", "AVRO",
+		fmt.Sprintf(payment, `"double"`, `,{"name":"currency","type":"string","default":"EUR"}`))
 	register("users-value", "PROTOBUF", "syntax = \"proto3\";\nmessage User {\n  string name = 1;\n}\n")
 	register(markup, "JSON", fmt.Sprintf(`{"type":"object","description":%s}`, quote(markup)))
 }

@@ -377,9 +377,8 @@ func (c saramaClient) admin() (admin, error) {
 }
 
 func (a saramaAdmin) create(topic string, partitions, replicas int) (bool, error) {
-	err := a.CreateTopic(
-		topic, &sarama.TopicDetail{NumPartitions: int32(partitions), ReplicationFactor: int16(replicas)}, false,
-	)
+	err := a.CreateTopic(topic,
+		&sarama.TopicDetail{NumPartitions: int32(partitions), ReplicationFactor: int16(replicas)}, false)
 	if errors.Is(err, sarama.ErrTopicAlreadyExists) {
 		return false, nil
 	}

@@ -28,11 +28,9 @@ func TestIcebergCatalogSuite(t *testing.T) {
 		"org.apache.iceberg:iceberg-api:1.12.0:tests",
 		"org.assertj:assertj-core:3.27.3",
 	}, "org.slf4j")
-	suite := exec.Command(
-		testbed.Program(t, "java"), "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC",
-		"-Dorg.slf4j.simpleLogger.defaultLogLevel=off", "-Duri="+l.catalog["uri"], "-Dwarehouse="+w.location,
-		"-cp", testbed.IcebergClassPath(t)+":"+junit+"/*", "testdata/CatalogSuite.java",
-	)
+	suite := exec.Command(testbed.Program(t, "java"), "-XX:TieredStopAtLevel=1",
+		"-XX:+UseSerialGC", "-Dorg.slf4j.simpleLogger.defaultLogLevel=off", "-Duri="+l.catalog["uri"],
+		"-Dwarehouse="+w.location, "-cp", testbed.IcebergClassPath(t)+":"+junit+"/*", "testdata/CatalogSuite.java")
 	suite.Env = testbed.IcebergEnv(t)
 
 	counts := map[string]int{}

@@ -95,15 +95,13 @@ func primitiveColumns() []column {
 			`"`+prefix+`f and more"`, `"`+prefix+"\ud7ff"+` and more"`, `"`+prefix+"\U0010FFFF"+` and more"`,
 			`"null"`, `"äöü日本"`, "\"\uffff\"", `"😀😀😀😀😀"`,
 		)},
-		{"raw", `"type":"bytes"`, "binary", binary(
-			"", "00", "7f", "80", strings.Repeat("ab", 15)+"ffff", strings.Repeat("ff", 20),
-		)},
+		{"raw", `"type":"bytes"`, "binary", binary("", "00", "7f", "80", strings.Repeat("ab", 15)+"ffff",
+			strings.Repeat("ff", 20))},
 		{"money", moneySchema, "decimal(38, 2)", decimals("-"+largest, "-1.29", "-0.01", "0.00", "1.28", largest)},
 		{"day", dateSchema, "date", same("-719162", "-366", "-1", "0", "19782", "2932896")},
 		{"clock", timeSchema, "time", millis(0, 1, 43_200_000, 86_399_999)},
-		{"instant", timestampSchema, "timestamptz", millis(
-			-62_135_596_800_000, -3_600_001, -1, 0, 1_709_251_199_999, 1_709_251_200_000, 253_402_300_799_999,
-		)},
+		{"instant", timestampSchema, "timestamptz", millis(-62_135_596_800_000, -3_600_001, -1, 0, 1_709_251_199_999,
+			1_709_251_200_000, 253_402_300_799_999)},
 	}
 }
 

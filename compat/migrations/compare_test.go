@@ -89,9 +89,8 @@ func (o *original) compare(c copied) error {
 	if len(differences) == 0 {
 		return nil
 	}
-	return fmt.Errorf(
-		"%d differences: %s", len(differences), strings.Join(differences[:min(len(differences), 4)], "; "),
-	)
+	return fmt.Errorf("%d differences: %s", len(differences),
+		strings.Join(differences[:min(len(differences), 4)], "; "))
 }
 
 func (o *original) keyOf(r row) string {

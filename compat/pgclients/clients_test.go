@@ -61,9 +61,8 @@ func TestSmokePsqlAndPgx(t *testing.T) {
 
 	// PostgreSQL has no equal: its materialized views have no key, and information_schema leaves them out.
 	t.Run("view", func(t *testing.T) {
-		execute(
-			t, s.ottla, `CREATE MATERIALIZED VIEW visits AS SELECT url, count(*) AS n FROM "web.clicks" GROUP BY url`,
-		)
+		execute(t, s.ottla,
+			`CREATE MATERIALIZED VIEW visits AS SELECT url, count(*) AS n FROM "web.clicks" GROUP BY url`)
 		got := testbed.Run(t, exec.Command(psql, "--no-psqlrc", "--command", `\d visits`, s.ottla))
 		if !strings.Contains(got, "bigint") || !strings.Contains(got, "PRIMARY KEY, btree (url)") {
 			t.Errorf("the view lacks its types or its key:\n%s", got)
@@ -104,10 +103,8 @@ func TestOtherClients(t *testing.T) {
 }
 
 func (s servers) testPython(t *testing.T) {
-	interpreter := testbed.Python(
-		t, "psycopg-3.3.11-sqlalchemy-2.1.10-asyncpg-0.32.0",
-		"psycopg[binary]==3.3.11", "sqlalchemy==2.1.10", "asyncpg==0.32.0",
-	)
+	interpreter := testbed.Python(t, "psycopg-3.3.11-sqlalchemy-2.1.10-asyncpg-0.32.0",
+		"psycopg[binary]==3.3.11", "sqlalchemy==2.1.10", "asyncpg==0.32.0")
 	for _, script := range []string{"psycopg_client.py", "sqlalchemy_client.py", "asyncpg_client.py"} {
 		t.Run(script, func(t *testing.T) { s.comparePython(t, interpreter, script, "Zoë") })
 	}

@@ -105,9 +105,8 @@ func startPipeline(t *testing.T, rows int64) *pipeline {
 	exe := testbed.Ottla(t)
 	registry := testbed.FreeAddr(t)
 	p := &pipeline{t: t, source: testbed.StartPostgres(t), target: testbed.StartPostgres(t)}
-	p.broker = testbed.StartBroker(
-		t, exe, "num.partitions=3", "ottla.registry.enable=true", "ottla.registry.listener="+registry,
-	)
+	p.broker = testbed.StartBroker(t, exe, "num.partitions=3", "ottla.registry.enable=true",
+		"ottla.registry.listener="+registry)
 	props := testbed.WorkerProperties(p.broker.Addr, "connect")
 	props["ottla.restart.backoff.max.ms"] = "2000"
 	for _, part := range []string{"key", "value"} {
@@ -116,10 +115,8 @@ func startPipeline(t *testing.T, rows int64) *pipeline {
 	}
 	p.worker = testbed.StartWorker(t, exe, props)
 
-	p.source.Exec(
-		"postgres",
-		"CREATE TABLE orders (id int8 PRIMARY KEY, version int NOT NULL, price numeric(12,2), note text, paid bool, at timestamptz)",
-	)
+	p.source.Exec("postgres",
+		"CREATE TABLE orders (id int8 PRIMARY KEY, version int NOT NULL, price numeric(12,2), note text, paid bool, at timestamptz)")
 	p.insert(0, rows)
 	p.put("source", map[string]string{
 		"connector.class": "io.debezium.connector.postgresql.PostgresConnector", "topic.prefix": "shop",

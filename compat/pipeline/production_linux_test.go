@@ -32,10 +32,8 @@ func followProductionPage(t *testing.T) *newcomer {
 	pid := os.Getpid()
 	host := fmt.Sprintf("127.%d.%d.%d", 1+pid>>16, byte(pid>>8), byte(pid))
 	u := &newcomer{reader: r, host: host, nodes: map[int]*process.Process{}}
-	moved := strings.NewReplacer(
-		"localhost localhost localhost", u.address(1)+" "+u.address(2)+" "+u.address(3),
-		"localhost:9092", u.address(1), "localhost:9102", u.address(2), "localhost:9112", u.address(3),
-	)
+	moved := strings.NewReplacer("localhost localhost localhost", u.address(1)+" "+u.address(2)+" "+u.address(3),
+		"localhost:9092", u.address(1), "localhost:9102", u.address(2), "localhost:9112", u.address(3))
 	commands := 0
 	for _, s := range readSteps(t, "production.md") {
 		if strings.HasPrefix(s.script, "ottla serve") {

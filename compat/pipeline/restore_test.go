@@ -185,10 +185,8 @@ func (s *site) settings() string {
 		}
 		return s.rest(s.connect).Try("GET", "/connectors/lines/config", nil, &connector)
 	})
-	return fmt.Sprint(
-		s.ottla("config", "describe", "topic", "debits"), s.ottla("acl", "list"), s.ottla("user", "list"),
-		s.ottla("quota", "list"), schema, connector,
-	)
+	return fmt.Sprint(s.ottla("config", "describe", "topic", "debits"), s.ottla("acl", "list"), s.ottla("user", "list"),
+		s.ottla("quota", "list"), schema, connector)
 }
 
 func (s *site) rest(address string) testbed.REST {
@@ -201,10 +199,8 @@ func (s *site) configure() {
 	created, err := admin.CreateTopics(s.Context(), 3, 3, configs, "debits", "credits", "lines")
 	s.check(err)
 	s.check(created.Error())
-	_, err = admin.CreateACLs(
-		s.Context(), kadm.NewACLs().Allow("User:ann").Topics("debits").Operations(kadm.OpRead).
-			ResourcePatternType(kadm.ACLPatternLiteral),
-	)
+	_, err = admin.CreateACLs(s.Context(), kadm.NewACLs().Allow("User:ann").Topics("debits").Operations(kadm.OpRead).
+		ResourcePatternType(kadm.ACLPatternLiteral))
 	s.check(err)
 	user := kadm.UpsertSCRAM{User: "ann", Mechanism: kadm.ScramSha256, Iterations: 4096, Password: testbed.Password}
 	_, err = admin.AlterUserSCRAMs(s.Context(), nil, []kadm.UpsertSCRAM{user})

@@ -63,8 +63,7 @@ func (r *reader) followGuide(page string) {
 
 // observes matches a command that changes nothing, and whose output follows earlier steps with a delay.
 var observes = regexp.MustCompile(
-	`\A(psql postgres:|cat \S+\n|ottla connect status|ottla sql 'SELECT|ottla consume (dlq|shop)\.).*\n?\z`,
-)
+	`\A(psql postgres:|cat \S+\n|ottla connect status|ottla sql 'SELECT|ottla consume (dlq|shop)\.).*\n?\z`)
 
 // follow runs a step on a terminal, and compares its output with the page's.
 func (r *reader) follow(s step) {

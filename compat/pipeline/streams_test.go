@@ -182,9 +182,8 @@ func (b *joinBed) connect(opts ...kgo.Opt) *kgo.Client {
 
 func (b *joinBed) startInstance(i int, toEnd bool) {
 	cmd := exec.Command(os.Args[0], "-test.run=^TestWindowedJoinThroughFaults$")
-	cmd.Env = append(os.Environ(), fmt.Sprintf(
-		"%s=%s\n%s\n%t", joinInstanceEnv, strings.Join(b.brokers.Addrs(), ","), b.dirs[i], toEnd,
-	))
+	cmd.Env = append(os.Environ(), fmt.Sprintf("%s=%s\n%s\n%t", joinInstanceEnv, strings.Join(b.brokers.Addrs(), ","),
+		b.dirs[i], toEnd))
 	b.instances[i] = testbed.Start(b.t, cmd)
 }
 

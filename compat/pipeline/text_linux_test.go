@@ -167,19 +167,9 @@ func TestGigabyteOfTextWithinTheMemoryBudget(t *testing.T) {
 	}
 	await(first + want)
 	peak, _, seconds := usage(t, query.PID())
-	t.Logf(
-		"%d MB of text (%d passes over the files) in %d files and %d lines, then %d live lines; "+
-			"%d groups in up to %d MB on disk; peak RSS %d MB; %.0f CPU seconds",
-		history.bytes/1e6,
-		copies,
-		history.files,
-		history.lines,
-		c.lines-history.lines,
-		groups,
-		state/1e6,
-		peak/1e6,
-		seconds,
-	)
+	t.Logf("%d MB of text (%d passes over the files) in %d files and %d lines, then %d live lines; "+
+		"%d groups in up to %d MB on disk; peak RSS %d MB; %.0f CPU seconds", history.bytes/1e6, copies, history.files,
+		history.lines, c.lines-history.lines, groups, state/1e6, peak/1e6, seconds)
 	if peak == 0 || peak > budget || state <= budget {
 		t.Errorf("the peak memory must be within the budget of %.0f bytes, and the state beyond it", budget)
 	}

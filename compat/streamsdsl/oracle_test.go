@@ -26,10 +26,8 @@ func TestCommittedResultsAreThoseOfKafkaStreams(t *testing.T) {
 	if *update {
 		fresh = committed
 	}
-	testbed.Run(
-		t,
-		exec.Command(testbed.Program(t, "javac"), "-Xlint:all", "-Werror", "-cp", jars, "-d", classes, "Oracle.java"),
-	)
+	testbed.Run(t,
+		exec.Command(testbed.Program(t, "javac"), "-Xlint:all", "-Werror", "-cp", jars, "-d", classes, "Oracle.java"))
 	testbed.Run(t, exec.Command(testbed.Program(t, "java"), "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC",
 		"-cp", classes+string(os.PathListSeparator)+jars, "Oracle", fresh, t.TempDir()))
 

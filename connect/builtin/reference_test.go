@@ -78,11 +78,7 @@ func referencePages(t *testing.T, all connect.Plugins) map[string]string {
 		index += fmt.Sprintf("| [%s](%s) | %s | `%s` |\n", c.Title, name, kind, c.Class)
 		pages[name] = fmt.Sprintf(
 			"# %s\n\n%s%s\n\n## Properties\n\nThe [properties of all connectors](common.md) also apply.\n\n%s",
-			c.Title,
-			classLine(c.Class, c.Aliases),
-			strings.TrimSpace(c.Doc),
-			propertyTables(c.Config, "###"),
-		)
+			c.Title, classLine(c.Class, c.Aliases), strings.TrimSpace(c.Doc), propertyTables(c.Config, "###"))
 	}
 	pages["README.md"] = index +
 		"\nSee also the [properties of all connectors](common.md), [converters](converters.md), " +

@@ -186,8 +186,7 @@ func explain(data []byte, err error) error {
 	if len(data) >= 5 && data[0] == 0 {
 		return fmt.Errorf(
 			"%w; the message starts like the schema registry's wire format, which needs the Avro, Protobuf or JSON Schema converter",
-			err,
-		)
+			err)
 	}
 	return err
 }
@@ -195,8 +194,7 @@ func explain(data []byte, err error) error {
 func errEnvelope() error {
 	return errors.New(
 		`JsonConverter with schemas.enable=true requires an object with exactly the members "schema" and "payload"; ` +
-			`for plain JSON, set schemas.enable=false in the converter's configuration`,
-	)
+			`for plain JSON, set schemas.enable=false in the converter's configuration`)
 }
 
 func (c *jsonConverter) decodeEnvelope(r *reader, topic string) (schema *connect.Schema, value any, err error) {

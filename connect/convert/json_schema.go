@@ -143,9 +143,7 @@ func (m members) schema(keepNulls bool, depth int) (_ *connect.Schema, err error
 	case 0:
 		err = fmt.Errorf(
 			"unknown schema type %.40q; the types are int8, int16, int32, int64, float, double, boolean, string, "+
-				"bytes, array, map and struct",
-			name,
-		)
+				"bytes, array, map and struct", name)
 	case connect.TypeArray:
 		s.Value = child("items")
 	case connect.TypeMap:

@@ -65,8 +65,7 @@ func parseCharset(name string) (charset, error) {
 		return charset{utf16: true, little: true}, nil
 	}
 	return charset{}, errors.New(
-		"unsupported character set; use UTF-8, ISO-8859-1, US-ASCII, UTF-16, UTF-16BE or UTF-16LE",
-	)
+		"unsupported character set; use UTF-8, ISO-8859-1, US-ASCII, UTF-16, UTF-16BE or UTF-16LE")
 }
 
 func (c charset) encode(text []byte) []byte {

@@ -121,27 +121,17 @@ func TestAnnotations(t *testing.T) {
 		}
 	}
 	for schema, want := range map[string]string{ // as a set
-		field(`"int"`, `"range":{"min":-1,"max":2}`): "-1 0 1",
-		field(`"string"`, `"regex":"a//(b|cd)?"`):    "a// a//b a//cd",
-		field(
-			`"string"`, `"options":{"file":"`+file+`","encoding":"json"}`,
-		): "x y",
-		field(
-			`"enum","name":"E","symbols":["A","B"]`, ``,
-		): "A B",
-		field(
-			`"bytes","logicalType":"decimal","precision":3,"scale":2`, `"range":{"min":-0.01,"max":0.02}`,
-		): "-0.01 0.00 0.01",
-		field(
-			`"fixed","name":"F","size":4,"logicalType":"decimal","precision":3,"scale":0`, `"range":{"min":-1,"max":1}`,
-		): "-1 0",
-		field(
-			`"map","values":`+oneOf("v"), `"length":3,"keys":{"options":["k"]}`,
-		): "{k=v}",
-		field(
-			`"array","items":["null","int"]`, `"options":[[1,null],[{"int":2}]]`,
-		): "[1, null] [2]",
-		record("R", "f", `["null",`+oneOf("s")+`]`): "null s",
+		field(`"int"`, `"range":{"min":-1,"max":2}`):                         "-1 0 1",
+		field(`"string"`, `"regex":"a//(b|cd)?"`):                            "a// a//b a//cd",
+		field(`"string"`, `"options":{"file":"`+file+`","encoding":"json"}`): "x y",
+		field(`"enum","name":"E","symbols":["A","B"]`, ``):                   "A B",
+		field(`"bytes","logicalType":"decimal","precision":3,"scale":2`,
+			`"range":{"min":-0.01,"max":0.02}`): "-0.01 0.00 0.01",
+		field(`"fixed","name":"F","size":4,"logicalType":"decimal","precision":3,"scale":0`,
+			`"range":{"min":-1,"max":1}`): "-1 0",
+		field(`"map","values":`+oneOf("v"), `"length":3,"keys":{"options":["k"]}`):  "{k=v}",
+		field(`"array","items":["null","int"]`, `"options":[[1,null],[{"int":2}]]`): "[1, null] [2]",
+		record("R", "f", `["null",`+oneOf("s")+`]`):                                 "null s",
 	} {
 		if got := strings.Join(slices.Compact(slices.Sorted(slices.Values(values(schema, "60")))), " "); got != want {
 			t.Errorf("%s: got %s, want %s", schema, got, want)

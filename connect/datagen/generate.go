@@ -135,9 +135,7 @@ func (g *generator) next(seed int64, r *connect.Record) (_ int64, err error) {
 	if g.exceeded(data) {
 		return 0, fmt.Errorf(
 			"record too large: the limits are %d bytes and %d elements; lower the lengths in the schema",
-			maxBytes,
-			maxElements,
-		)
+			maxBytes, maxElements)
 	}
 	if r.ValueSchema, r.Value, err = g.decode(data); err != nil {
 		return 0, err
@@ -223,8 +221,7 @@ func (g *generator) record(a *format.Avro) (_ node, err error) {
 		if f.Props.Get("arg.properties") != nil {
 			g.warn(fmt.Sprintf(
 				`field %s: arg.properties is ignored; move it inside the field's type, as in {"type": {"type": "int", "arg.properties": …}}`,
-				f.Name,
-			))
+				f.Name))
 		}
 		if fields[i], err = g.compile(f.Type); err != nil {
 			return nil, fmt.Errorf("field %s: %w", f.Name, err)

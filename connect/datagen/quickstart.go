@@ -85,8 +85,7 @@ func cycling(start, restart int) string {
 func timestamps(step int) string {
 	return fmt.Sprintf(
 		`{"type":"long","logicalType":"timestamp-millis","arg.properties":{"iteration":{"start":1700000000000,"step":%d}}}`,
-		step,
-	)
+		step)
 }
 
 func matching(expr string) string {
@@ -180,9 +179,8 @@ func ratingsSchema() string {
 		"route_id", between("int", 100, 900),
 		"rating_time", counting("long", 1, 40),
 		"channel", oneOf("web", "app", "kiosk", "kiosk-test"),
-		"message", oneOf(
-			"Left on time.", "The seat was broken.", "Friendly crew.", "My bag is still missing.", "Would book again.",
-		),
+		"message", oneOf("Left on time.", "The seat was broken.", "Friendly crew.", "My bag is still missing.",
+			"Would book again."),
 	)
 }
 

@@ -46,15 +46,13 @@ func TestExtractNewDocumentState(t *testing.T) {
 		want   string // the value as JSON, "dropped", or a part of the error
 	}{
 		"types": {
-			record: documentEvent(
-				"c", `{"at": {"$date": 5}, "d": {"$numberDecimal": "1.50"}, "n": null, "e": [], "o": {}}`, nil,
-			),
+			record: documentEvent("c",
+				`{"at": {"$date": 5}, "d": {"$numberDecimal": "1.50"}, "n": null, "e": [], "o": {}}`, nil),
 			want: `{"at":5,"d":"1.50","n":null,"e":[],"o":{}}`,
 		},
 		"array of different documents": {
-			record: documentEvent(
-				"c", `{"l": [{"a": null, "o": {"x": 1}}, null, {"b": [[2]], "a": 1, "o": {"y": 2}}]}`, nil,
-			),
+			record: documentEvent("c", `{"l": [{"a": null, "o": {"x": 1}}, null, {"b": [[2]], "a": 1, "o": {"y": 2}}]}`,
+				nil),
 			want: `{"l":[{"a":null,"o":{"x":1,"y":null},"b":null},null,{"a":1,"o":{"x":null,"y":2},"b":[[2]]}]}`,
 		},
 		"mixed array": {record: documentEvent("c", nested, nil), want: "set array.encoding=document"},

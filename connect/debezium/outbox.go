@@ -138,11 +138,9 @@ func newOutbox(env connect.Env) (_ connect.Transform, err error) {
 			parts = append(parts, parts[0])
 		}
 		if len(parts) != 3 || !slices.Contains([]string{"header", "envelope", "partition"}, strings.ToLower(parts[1])) {
-			return nil, fmt.Errorf(
-				"invalid element %q in table.fields.additional.placement: "+
-					"write column:placement or column:placement:name, with the placement header, envelope or partition",
-				element,
-			)
+			return nil, fmt.Errorf("invalid element %q in table.fields.additional.placement: "+
+				"write column:placement or column:placement:name, with the placement header, envelope or partition",
+				element)
 		}
 		p := placement{parts[0], strings.ToLower(parts[1]), parts[2]}
 		t.additional = append(t.additional, p)
@@ -170,10 +168,7 @@ func (r *outboxRow) column(property string, defaults bool) (*connect.Schema, any
 	if r.err == nil {
 		r.err = fmt.Errorf(
 			"%s has no column %q; correct %s, or limit the transform to the outbox table with a predicate",
-			r.Schema.Name,
-			r.cfg.String(property),
-			property,
-		)
+			r.Schema.Name, r.cfg.String(property), property)
 	}
 	return nil, nil
 }

@@ -84,9 +84,7 @@ func parseZoneRules(rules []string) (map[ruleTarget][]string, error) {
 		}
 		if !valid || len(parts) > 2 || slices.Contains(parts, "") {
 			return nil, fmt.Errorf(
-				"invalid rule %q: use source:TABLE, topic:TOPIC, one of these with :FIELD, or NAME:FIELD",
-				rule,
-			)
+				"invalid rule %q: use source:TABLE, topic:TOPIC, one of these with :FIELD, or NAME:FIELD", rule)
 		}
 		target := ruleTarget{kind, parts[0]}
 		fields[target] = append(fields[target], parts[1:]...)

@@ -146,9 +146,8 @@ func (t times) instant(s *connect.Schema, text string) (time.Time, bool) {
 		case f.local != nil:
 			return at.In(t.zone), true
 		default:
-			return time.Date(
-				at.Year(), at.Month(), at.Day(), at.Hour(), at.Minute(), at.Second(), at.Nanosecond(), t.zone,
-			), true
+			return time.Date(at.Year(), at.Month(), at.Day(), at.Hour(), at.Minute(), at.Second(), at.Nanosecond(),
+				t.zone), true
 		}
 	}
 	layouts := []string{

@@ -38,10 +38,8 @@ func Plugins() connect.Plugins {
 	return connect.Plugins{Connectors: []connect.Connector{
 		connector("ottla.connect.directory.DirectorySourceConnector",
 			"Directory source", ownDoc, ownDef(), ownSettings),
-		connector(
-			spool+"SpoolDirCsvSourceConnector", "SpoolDir CSV source", spoolCSVDoc+"\n"+spoolDoc, spoolCSVDef(),
-			spoolCSVSettings,
-		),
+		connector(spool+"SpoolDirCsvSourceConnector", "SpoolDir CSV source", spoolCSVDoc+"\n"+spoolDoc, spoolCSVDef(),
+			spoolCSVSettings),
 		connector(
 			spool+"SpoolDirSchemaLessJsonSourceConnector",
 			"SpoolDir JSON source",

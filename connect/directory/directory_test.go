@@ -67,11 +67,9 @@ func TestColumnTypes(t *testing.T) {
 		"parser.timestamp.date.formats", "dd.MM.yyyy",
 	)
 	r.tolerant = true
-	r.write(
-		"a.csv",
+	r.write("a.csv",
 		"a \"title\n007\t1.234,5\tTRUE\t2.1.1970\t1970-01-01 01:00:01.5+01:00\t00:01\t x\n1\t\tn/a\t\t\t\t\n"+
-			"300\t\t\t\t\t\tx\n1\t0,001\t\t\t\t\tx\n1\t\tyes\t\t\t\tx\n1\t\t\t31.02.2024\t\t\tx\n1\t2\n",
-	)
+			"300\t\t\t\t\t\tx\n1\t0,001\t\t\t\t\tx\n1\t\tyes\t\t\t\tx\n1\t\t\t31.02.2024\t\t\tx\n1\t2\n")
 	r.equal(r.run(), `{"s":" x","n":7}={"n":7,"price":"AeI6","ok":true,"day":1,"at":1500,"clock":60000,"s":" x"} `+
 		`{"s":"","n":1}={"n":1,"price":null,"ok":null,"day":null,"at":null,"clock":null,"s":""}`)
 	r.equal(r.rejected, "[a.csv, line 4 a.csv, line 5 a.csv, line 6 a.csv, line 7 a.csv, line 8]")
@@ -89,9 +87,8 @@ func TestResumeAfterEveryRecord(t *testing.T) {
 		{spoolJSON, "a", "1 2\n3"},
 		{spoolLines, "a", "1\n\n3"},
 	} {
-		r := newRig(
-			t, c.class, "cleanup.policy", "NONE", "error.path", t.TempDir(), "schema.generation.enabled", "true",
-		)
+		r := newRig(t, c.class, "cleanup.policy", "NONE", "error.path", t.TempDir(),
+			"schema.generation.enabled", "true")
 		r.tolerant = true
 		r.write(c.name, c.text)
 		whole := r.run()
@@ -176,11 +173,8 @@ func TestDatePatternsAreStrict(t *testing.T) {
 	r := newRig(t, own, "csv.column.types", "at:timestamp", "parser.timestamp.timezone", "Europe/Paris",
 		"parser.timestamp.date.formats", "dd.MM.yyyy HH:mm XXX,dd.MM.yyyy HH:mm,yyyy-MM-dd'T'HH:mm:ss,MMM dd z yyyy")
 	r.tolerant = true
-	r.write(
-		"a.csv",
-		"at\n01.01.1970 02:01 +02:00\n01.01.1970 01:02\n1970-01-01T00:00:03Z\n31.02.1970 00:00 +02:00\n"+
-			"01.01.1970 01:02 PM\nFeb 29 UTC 1972\n",
-	)
+	r.write("a.csv", "at\n01.01.1970 02:01 +02:00\n01.01.1970 01:02\n1970-01-01T00:00:03Z\n31.02.1970 00:00 +02:00\n"+
+		"01.01.1970 01:02 PM\nFeb 29 UTC 1972\n")
 	r.equal(r.run(), `{"at":60000} {"at":120000} {"at":3000} {"at":68169600000}`)
 	r.equal(r.rejected, "[a.csv, line 5 a.csv, line 6]")
 }

@@ -245,11 +245,8 @@ func (f *file) resume(ctx context.Context, stored offset) (reader, error) {
 	case err != nil && !errors.Is(err, io.EOF) && (f.at.Offset == 0 || f.ioErr != nil || ctx.Err() != nil):
 		return nil, err
 	case err == nil && stored.Sum == 0:
-		f.warn(fmt.Sprintf(
-			"%s: continuing after offset %d, which has no checksum to show that it belongs to this file",
-			f.name,
-			stored.Offset,
-		))
+		f.warn(fmt.Sprintf("%s: continuing after offset %d, which has no checksum to show that it belongs to this file",
+			f.name, stored.Offset))
 		f.at.Doubtful = f.adopts
 		return r, nil
 	case f.at.Offset == stored.Offset && f.at.Sum == stored.Sum:

@@ -88,9 +88,8 @@ func (f *file) copyTo(dir *os.File, name string) (err error) {
 	defer src.Close()
 	at := int(dir.Fd())
 	partial := "." + rand.Text() + partialSuffix
-	fd, err := unix.Openat(
-		at, partial, unix.O_WRONLY|unix.O_CREAT|unix.O_EXCL|unix.O_CLOEXEC, uint32(f.info.Mode().Perm()),
-	)
+	fd, err := unix.Openat(at, partial, unix.O_WRONLY|unix.O_CREAT|unix.O_EXCL|unix.O_CLOEXEC,
+		uint32(f.info.Mode().Perm()))
 	if err != nil {
 		return err
 	}

@@ -62,11 +62,8 @@ func spoolCSVDef() connect.ConfigDef {
 	return slices.Concat(spoolDef(), grouped("Records", slices.Concat([]connect.Property{
 		{Name: "key.schema", Doc: "The schema of the key, as JSON. Its fields are copied from the value."},
 		{Name: "value.schema", Doc: "The schema of the value, as JSON."},
-		flag(
-			"schema.generation.enabled",
-			"false",
-			"Unless both schemas are set, derives them from each file, with an optional string for each column.",
-		),
+		flag("schema.generation.enabled", "false",
+			"Unless both schemas are set, derives them from each file, with an optional string for each column."),
 		{Name: "schema.generation.key.fields", Type: connect.PropertyList, Doc: "The columns of a generated key."},
 		{Name: "schema.generation.key.name", Default: model + "Key", Doc: "The name of a generated key schema."},
 		{Name: "schema.generation.value.name", Default: model + "Value", Doc: "The name of a generated value schema."},
@@ -79,11 +76,8 @@ func spoolCSVDef() connect.ConfigDef {
 		{Name: "timestamp.field", Doc: "A required Timestamp field of `value.schema`."},
 	}, timeDef("yyyy-MM-dd'T'HH:mm:ss,yyyy-MM-dd' 'HH:mm:ss",
 		"Java date patterns, which are tried in order."))...), grouped("CSV", []connect.Property{
-		flag(
-			"csv.first.row.as.header",
-			"false",
-			"Whether the first row has the column names. Otherwise the columns are the fields of `value.schema`, in order.",
-		),
+		flag("csv.first.row.as.header", "false",
+			"Whether the first row has the column names. Otherwise the columns are the fields of `value.schema`, in order."),
 		{
 			Name:    "csv.skip.lines",
 			Type:    connect.PropertyInt,
@@ -93,11 +87,8 @@ func spoolCSVDef() connect.ConfigDef {
 		},
 		character("csv.separator.char", "44", "The code of the separator, such as 9 for a tab."),
 		character("csv.quote.char", "34", "The code of the quote."),
-		character(
-			"csv.escape.char",
-			"92",
-			"The code of the character that escapes a quote or itself. It is dropped elsewhere; 0 turns it off.",
-		),
+		character("csv.escape.char", "92",
+			"The code of the character that escapes a quote or itself. It is dropped elsewhere; 0 turns it off."),
 		flag("csv.rfc.4180.parser.enabled", "false", "Reads RFC 4180, which has no escape character."),
 		flag("csv.strict.quotes", "false", "Drops the characters outside quotes."),
 		flag("csv.ignore.leading.whitespace", "true", "Drops the white space before an opening quote."),
@@ -201,9 +192,8 @@ func spoolCSVSettings(c connect.Config) (*settings, error) {
 		}
 	}
 	if f.generate = f.key == nil || f.value == nil; f.generate && !c.Bool("schema.generation.enabled") {
-		return nil, invalid(
-			"value.schema", "key.schema and value.schema must both be set, unless schema.generation.enabled is true",
-		)
+		return nil, invalid("value.schema",
+			"key.schema and value.schema must both be set, unless schema.generation.enabled is true")
 	}
 	for i := 0; !f.generate && i < len(f.key.Fields); i++ {
 		k := f.key.Fields[i]
@@ -217,9 +207,8 @@ func spoolCSVSettings(c connect.Config) (*settings, error) {
 		}
 		if f.stamp < 0 || f.value.Fields[f.stamp].Schema.Name != connect.TimestampName ||
 			f.value.Fields[f.stamp].Schema.Optional {
-			return nil, invalid(
-				"timestamp.field", "must name a field of value.schema that is a Timestamp and is not optional",
-			)
+			return nil, invalid("timestamp.field",
+				"must name a field of value.schema that is a Timestamp and is not optional")
 		}
 	}
 	s.open = f.open

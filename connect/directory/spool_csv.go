@@ -69,11 +69,8 @@ func (r *spoolRows) readRow() (first int, _ error) {
 			first = r.line
 		}
 		if size += len(text); size > r.in.options.MaxRecord {
-			return 0, fmt.Errorf(
-				"line %d starts a row of more than %d bytes: close its quote, or raise max.line.bytes",
-				first,
-				r.in.options.MaxRecord,
-			)
+			return 0, fmt.Errorf("line %d starts a row of more than %d bytes: close its quote, or raise max.line.bytes",
+				first, r.in.options.MaxRecord)
 		}
 		if r.dialect.scan(&r.row, []rune(string(text))) {
 			return first, nil

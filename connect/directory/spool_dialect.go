@@ -49,9 +49,8 @@ type row struct {
 
 func (d dialect) endCell(r *row) {
 	r.cells = append(r.cells, string(r.cell))
-	r.null = append(
-		r.null, len(r.cell) == 0 && (r.hasQuotes && d.nullWithQuotes || !r.hasQuotes && d.nullWithoutQuotes),
-	)
+	r.null = append(r.null,
+		len(r.cell) == 0 && (r.hasQuotes && d.nullWithQuotes || !r.hasQuotes && d.nullWithoutQuotes))
 	r.cell = r.cell[:0]
 	r.hasQuotes = false
 	r.inText = false

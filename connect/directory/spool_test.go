@@ -62,11 +62,9 @@ func TestSpoolCSVWithSchemas(t *testing.T) {
 			"at":{"name":"org.apache.kafka.connect.data.Timestamp","type":"INT64","version":1},"absent":{"type":"STRING","isOptional":true}}}`,
 	)
 	r.write("a.csv", "title\nid;unused;price;at;ok;n\n7;\"x\ny\";0.5;1970-01-01 00:00:02;yes;\n\n  \nx;;1;;;\n")
-	r.equal(
-		r.run(),
+	r.equal(r.run(),
 		`{"id":7}={"ok":true,"id":7,"n":null,"price":"Mg==","at":2000,"absent":null} error: a.csv, line 7: `+
-			`column "id": "x" is not a valid int64`,
-	)
+			`column "id": "x" is not a valid int64`)
 	r.equal([]any{r.records[0].Timestamp.UnixMilli(), r.records[0].ValueSchema.Name}, "[2000 V]")
 	r.contains(r.stored, `{"fileName":"a.csv"}:{"offset":2,`) // Java counts lines, not rows
 	r.write("a.csv", "title\nid;price\n")
@@ -131,11 +129,8 @@ func TestSpoolRecordsAndHeaders(t *testing.T) {
 			text, _ := convert.AppendJSON(nil, h.Schema, h.Value)
 			headers = append(headers, h.Name+"="+strings.Trim(string(text), `"`))
 		}
-		r.equal(
-			headers,
-			"[file.name=a.b.txt file.name.without.extension=a.b file.path="+path+
-				" file.parent.dir.name=in file.length=8 file.offset="+
-				c.offset+" file.last.modified=1000 file.relative.path=a.b.txt]",
-		)
+		r.equal(headers, "[file.name=a.b.txt file.name.without.extension=a.b file.path="+path+
+			" file.parent.dir.name=in file.length=8 file.offset="+
+			c.offset+" file.last.modified=1000 file.relative.path=a.b.txt]")
 	}
 }

@@ -52,12 +52,9 @@ func newTableFormat(c connect.Config) (_ *tableFormat, err error) {
 		name := strings.TrimSpace(declaration[:max(i, 0)])
 		schema := namedSchema(strings.TrimSpace(declaration[i+1:]))
 		if name == "" || schema == nil {
-			return nil, invalid(
-				"csv.column.types",
+			return nil, invalid("csv.column.types",
 				"invalid element %q: expected NAME:TYPE with one of string, boolean, int8, int16, int32, int64, "+
-					"float32, float64, decimal(SCALE), date, time and timestamp",
-				declaration,
-			)
+					"float32, float64, decimal(SCALE), date, time and timestamp", declaration)
 		}
 		if names != nil && textfile.Match(names, name) < 0 {
 			return nil, invalid("csv.column.types", "%q is not in csv.columns", name)
@@ -233,9 +230,5 @@ func (t *table) mismatch(column int) error {
 	}
 	return fmt.Errorf(
 		"column %q: invalid value %.40q: expected %s; %sadd the value to csv.null.values, or change the column's type in csv.column.types",
-		f.Name,
-		cell,
-		expected,
-		fix,
-	)
+		f.Name, cell, expected, fix)
 }

@@ -199,9 +199,8 @@ func TestSourceLimitsLines(t *testing.T) {
 func TestSinkAppendsAndReopens(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "out")
 	add(t, path, "old\n")
-	s, err := openSink(
-		t.Context(), connecttest.Env(t, Plugins().Connectors[1].Config, map[string]string{"file": path}), nil,
-	)
+	s, err := openSink(t.Context(), connecttest.Env(t, Plugins().Connectors[1].Config, map[string]string{"file": path}),
+		nil)
 	check(t, err)
 	row := connect.NewStruct(&connect.Schema{
 		Type:   connect.TypeStruct,

@@ -37,12 +37,10 @@ func validateSink(_ context.Context, env connect.Env) []connect.Problem {
 	dir := filepath.Dir(path)
 	if info, err := os.Stat(dir); errors.Is(err, os.ErrNotExist) {
 		message = fmt.Sprintf(
-			"directory %s does not exist on this worker, so a task would fail here; create it on each worker", dir,
-		)
+			"directory %s does not exist on this worker, so a task would fail here; create it on each worker", dir)
 	} else if err != nil || !info.IsDir() {
 		message = fmt.Sprintf(
-			"%s is not an accessible directory on this worker, so a task would fail here; choose another path", dir,
-		)
+			"%s is not an accessible directory on this worker, so a task would fail here; choose another path", dir)
 	} else if info, err = os.Stat(path); err == nil && info.IsDir() {
 		message = fmt.Sprintf("%s is a directory on this worker, so a task would fail here; name a file in it", path)
 	} else {

@@ -69,8 +69,7 @@ func openReporter(ctx context.Context, env connect.Env) (_ *reporter, err error)
 	for kind, name := range r.topics {
 		if err := r.createTopic(ctx, kadm.NewClient(admin), kind); err != nil {
 			return nil, fmt.Errorf(
-				"cannot create topic %s: %w; check reporter.bootstrap.servers and reporter.%s.topic.*", name, err, kind,
-			)
+				"cannot create topic %s: %w; check reporter.bootstrap.servers and reporter.%s.topic.*", name, err, kind)
 		}
 	}
 	r.client, err = connectTo(env, props, kgo.MaxBufferedRecords(math.MaxInt32)) // produce limits the bytes
@@ -94,10 +93,8 @@ func (r *reporter) createTopic(ctx context.Context, admin *kadm.Client, kind str
 	if topics, err := admin.ListTopics(ctx, name); err != nil || topics.Has(name) && topics[name].Err == nil {
 		return err
 	}
-	_, err := admin.CreateTopic(
-		ctx, int32(r.cfg.Int(prefix+"partitions")), int16(min(r.cfg.Int(prefix+"replication.factor"), math.MaxInt16)),
-		nil, name,
-	)
+	_, err := admin.CreateTopic(ctx, int32(r.cfg.Int(prefix+"partitions")),
+		int16(min(r.cfg.Int(prefix+"replication.factor"), math.MaxInt16)), nil, name)
 	if errors.Is(err, kerr.TopicAlreadyExists) {
 		return nil
 	}

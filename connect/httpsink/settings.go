@@ -93,9 +93,8 @@ func readSettings(env connect.Env) *settings {
 	s.url, err = parseURL(c.String("http.api.url"))
 	s.check("http.api.url", err)
 	if c.Bool("https.ssl.enabled") && strings.HasPrefix(strings.ToLower(c.String("http.api.url")), "http:") {
-		s.check(
-			"https.ssl.enabled", errors.New("http.api.url would not use TLS; use https://, or remove this property"),
-		)
+		s.check("https.ssl.enabled",
+			errors.New("http.api.url would not use TLS; use https://, or remove this property"))
 	}
 	s.client.Proxy, err = httpclient.Proxy(
 		c.String("http.proxy.host"),
@@ -163,14 +162,9 @@ func (s *settings) addHeaders(into http.Header, property string, lines []string,
 		value = strings.TrimSpace(value)
 		switch {
 		case !found || !httpclient.ValidHeaderName(name) || strings.ContainsFunc(value, isControl):
-			s.check(
-				property,
-				fmt.Errorf(
-					"header %d is invalid: it must have the form Name:value, without control characters; %s",
-					i+1,
-					advice,
-				),
-			)
+			s.check(property,
+				fmt.Errorf("header %d is invalid: it must have the form Name:value, without control characters; %s",
+					i+1, advice))
 		case name == "Content-Length" || name == "Transfer-Encoding":
 			s.check(property, fmt.Errorf("the connector sets %s itself; remove it", name))
 		case strings.Contains(value, "${"):
@@ -200,9 +194,8 @@ func (s *settings) readBody() {
 		}
 		for _, name := range []string{"batch.prefix", "batch.suffix", "batch.separator", "regex.patterns"} {
 			if c.IsSet(name) && c.String(name) != "" {
-				s.warn(
-					name, "it has no effect with request.body.format=json; use the format string and StringConverter",
-				)
+				s.warn(name,
+					"it has no effect with request.body.format=json; use the format string and StringConverter")
 			}
 		}
 	} else {
@@ -223,10 +216,8 @@ func (s *settings) readReplacements() {
 	patterns := s.split("regex.patterns", "regex.separator")
 	texts := s.split("regex.replacements", "regex.separator")
 	if len(patterns) != len(texts) {
-		s.check(
-			"regex.replacements",
-			fmt.Errorf("there are %d replacements for %d patterns; see regex.separator", len(texts), len(patterns)),
-		)
+		s.check("regex.replacements",
+			fmt.Errorf("there are %d replacements for %d patterns; see regex.separator", len(texts), len(patterns)))
 		return
 	}
 	for i, pattern := range patterns {
@@ -248,9 +239,8 @@ func (s *settings) readAuthentication() {
 	switch c.String("auth.type") {
 	case "BASIC":
 		require("connection.user")
-		s.header.Set(
-			"Authorization", httpclient.BasicAuth(c.String("connection.user"), c.String("connection.password")),
-		)
+		s.header.Set("Authorization",
+			httpclient.BasicAuth(c.String("connection.user"), c.String("connection.password")))
 	case "OAUTH2":
 		require("oauth2.client.id", "oauth2.token.property")
 		_, err := httpclient.ParseURL(c.String("oauth2.token.url"))

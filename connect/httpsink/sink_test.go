@@ -212,15 +212,13 @@ func TestValidation(t *testing.T) {
 		"header 2":          properties("http://api.invalid", "headers", "A:b|Authorization hunter2"),
 		"header 1":          properties("http://api.invalid", "headers", "A:b\r\nB:hunter2"),
 		"for 2 patterns":    properties("http://api.invalid", "regex.patterns", "a~b", "regex.replacements", "c"),
-		"batch.max.size=1": properties(
-			"http://api.invalid", "request.body.format", "json", "batch.json.as.array", "false", "batch.max.size", "2",
-		),
+		"batch.max.size=1": properties("http://api.invalid", "request.body.format", "json",
+			"batch.json.as.array", "false", "batch.max.size", "2"),
 		"would not use TLS": properties("http://api.invalid", "ssl.enabled", "true"),
 		"oauth2.token.url":  properties("http://api.invalid", "auth.type", "oauth2"),
 		"its own reports":   properties("http://api.invalid", "topics", "a, b", "reporter.error.topic.name", "b"),
-		"would consume": properties(
-			"http://api.invalid", "topics.regex", "orders.*", "reporter.result.topic.name", "orders-success",
-		),
+		"would consume": properties("http://api.invalid", "topics.regex", "orders.*",
+			"reporter.result.topic.name", "orders-success"),
 	} {
 		c := Plugins().Connectors[0]
 		err := connect.Errors(c.Validate(t.Context(), connecttest.Env(t, c.Config, props))) // it does not connect
@@ -258,15 +256,11 @@ func TestPropertiesOfTheOriginal(t *testing.T) {
 
 func TestErrorsHideAURLThatTheServerRepeats(t *testing.T) {
 	a := newAPI(t, func(w http.ResponseWriter, r *http.Request, _ int, _ string) {
-		http.Error(
-			w, fmt.Sprint("no route ", r.RequestURI, " ", r.URL.Path, " ", r.URL.RawQuery, "."), http.StatusNotFound,
-		)
+		http.Error(w, fmt.Sprint("no route ", r.RequestURI, " ", r.URL.Path, " ", r.URL.RawQuery, "."),
+			http.StatusNotFound)
 	})
-	contains(
-		t,
-		a.put(t.Context(), "/hooks/hunter%3A2?sig=hunter3", records("a", "1"), "max.retries", "0"),
-		"no route [hidden] [hidden] [hidden].",
-	)
+	contains(t, a.put(t.Context(), "/hooks/hunter%3A2?sig=hunter3", records("a", "1"), "max.retries", "0"),
+		"no route [hidden] [hidden] [hidden].")
 }
 
 func TestRetriesAndErrors(t *testing.T) {
@@ -275,11 +269,8 @@ func TestRetriesAndErrors(t *testing.T) {
 	err := a.put(t.Context(), "/", three, "retry.on.status.codes", "429, 500-")
 	var partial connect.PartialError
 	contains(t, err, "t-0 at offset 1", "HTTP 404")
-	equal(
-		t,
-		[]any{errors.As(err, &partial), partial.Written, a.received()},
-		"[true 1 [POST / 1 POST / 1 POST / 1 POST / 1 POST / 2]]",
-	)
+	equal(t, []any{errors.As(err, &partial), partial.Written, a.received()},
+		"[true 1 [POST / 1 POST / 1 POST / 1 POST / 1 POST / 2]]")
 
 	a = withStatuses(t, 500, 500)
 	a.task.Tolerate = true
@@ -289,9 +280,8 @@ func TestRetriesAndErrors(t *testing.T) {
 	}
 	equal(t, a.put(t.Context(), "/", three, append(dead, "behavior.on.error", "log")...), nil)
 	equal(t, []any{len(a.task.Rejected), a.received()}, "[2 [POST / 1,2 POST / 1,2 POST / 3]]")
-	contains(
-		t, a.put(t.Context(), "/", records("a", nil), append(dead, "behavior.on.null.values", "fail")...), "tombstone",
-	)
+	contains(t, a.put(t.Context(), "/", records("a", nil), append(dead, "behavior.on.null.values", "fail")...),
+		"tombstone")
 }
 
 func TestAnOutageSkipsNoRecord(t *testing.T) {
@@ -383,19 +373,15 @@ func TestOAuth(t *testing.T) {
 	)
 	equal(t, issuer.header["Content-Type"], "[application/x-www-form-urlencoded]")
 	equal(t, seen, "[a token1 b token2 c token2 c token3 d token3]")
-	equal(
-		t,
-		[]any{issuer.received()[1], issuer.header["Authorization"]},
-		"[POST / grant_type=client_credentials&scope=any [Basic dTpwJg==]]",
-	)
+	equal(t, []any{issuer.received()[1], issuer.header["Authorization"]},
+		"[POST / grant_type=client_credentials&scope=any [Basic dTpwJg==]]")
 
 	err := a.put(
 		t.Context(),
 		"/",
 		records("k", "e"),
-		append(
-			props, "oauth2.token.url", issuer.url+"/other", "oauth2.client.auth.mode", "url", "oauth2.client.scope", "",
-		)...,
+		append(props, "oauth2.token.url", issuer.url+"/other", "oauth2.client.auth.mode", "url",
+			"oauth2.client.scope", "")...,
 	)
 	contains(t, err, "oauth2.token.property")
 	if strings.Contains(fmt.Sprint(err), "hunter2") {

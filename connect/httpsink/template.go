@@ -90,15 +90,13 @@ func parseURL(raw string) (t urlTemplate, _ error) {
 	end := strings.IndexAny(rest+"/", "/?")
 	if strings.Contains(scheme+rest[:end], "${") {
 		return t, errors.New(
-			"a placeholder may appear only in the path or the query, so that a record cannot select the server",
-		)
+			"a placeholder may appear only in the path or the query, so that a record cannot select the server")
 	}
 	whole := parseTemplate(raw)
 	sample, err := whole.expand(func(name string) (string, error) {
 		if name == "" || strings.ContainsAny(name, ":/?") {
 			return "", errors.New(
-				"invalid placeholder: it must be ${topic}, ${key} or the name of a field, or refer to one of the worker's config.providers",
-			)
+				"invalid placeholder: it must be ${topic}, ${key} or the name of a field, or refer to one of the worker's config.providers")
 		}
 		return "x", nil
 	})
@@ -157,8 +155,7 @@ func (t urlTemplate) expand(r *connect.SinkRecord) (string, error) {
 		if len(parts) > 1 && !safeSegment(segment) {
 			return "", fmt.Errorf(
 				`the value of ${%s} would change the path of http.api.url: it is empty, or has "." or ".." as a segment`,
-				parts[1],
-			)
+				parts[1])
 		}
 		out += "/" + segment
 	}

@@ -135,9 +135,8 @@ func TestSchemalessRecords(t *testing.T) {
 		`{"items":[{"c":true}],"id":4}`,
 	)...)
 	r.wantColumns("id long, tags {element double}, items {element {a long, b string, c boolean}}")
-	r.wantRows(
-		"db.t", "[1 [] <nil>]", "[2 [1 2.5] [[1 <nil> <nil>] [<nil> x <nil>]]]", "[4 <nil> [[<nil> <nil> true]]]",
-	)
+	r.wantRows("db.t", "[1 [] <nil>]", "[2 [1 2.5] [[1 <nil> <nil>] [<nil> x <nil>]]]",
+		"[4 <nil> [[<nil> <nil> true]]]")
 	var rejected []int64
 	for _, record := range s.worker.Rejected {
 		rejected = append(rejected, record.Origin.Offset)
@@ -229,8 +228,7 @@ func TestEmptyAndNullStructs(t *testing.T) {
 	marker := structOfCells()
 	detail := structOfCells(cell{"a", plain(connect.TypeInt32), int32(1)})
 	s.write(
-		cellRecord(0, cell{"arm", marker.Schema.AsOptional(), marker}, cell{"in", detail.Schema.AsOptional(), detail}),
-	)
+		cellRecord(0, cell{"arm", marker.Schema.AsOptional(), marker}, cell{"in", detail.Schema.AsOptional(), detail}))
 	grown := structOfCells(cell{"a", plain(connect.TypeInt32), int32(2)}, cell{"b", plain(connect.TypeString), "x"})
 	s.write(cellRecord(1, cell{"arm", grown.Schema.AsOptional(), grown}, cell{"in", grown.Schema.AsOptional(), nil}))
 	r.wantColumns("arm string, in {a int!, b string}")

@@ -126,12 +126,7 @@ func (t *table) skipDuplicate(src *source, at position) error {
 		return fmt.Errorf(
 			"offset %d of %s has leader epoch %d, but the table has an earlier offset of epoch %d; if the "+
 				"topic was copied to another cluster, set the connector's offsets and remove the table property %s",
-			at.offset,
-			src.partition,
-			at.epoch,
-			src.stored.Epoch,
-			t.offsetsProperty,
-		)
+			at.offset, src.partition, at.epoch, src.stored.Epoch, t.offsetsProperty)
 	}
 	if !src.skipping {
 		t.env.Log.Info("skipping records that the table already has", "table", t.settings.name.String(),

@@ -84,11 +84,9 @@ func (t *table) addGauges(gauges map[string]float64) (rowsKnown bool) {
 func (t *table) warnOfRollback() {
 	for _, m := range t.offsets.Partitions {
 		if m.RolledBack {
-			t.warn(
-				warnRollback,
+			t.warn(warnRollback,
 				"the table was rolled back, and lacks records until the connector's offsets are reset; "+
-					"to continue without them, remove the table property "+t.offsetsProperty,
-			)
+					"to continue without them, remove the table property "+t.offsetsProperty)
 			return
 		}
 	}

@@ -297,8 +297,7 @@ func (u *upserter) awaitDelete(c *change) error {
 func errPartialUpdates() error {
 	return errors.New(
 		"the updates of MongoDB lack the changed documents; set capture.mode=change_streams_update_full " +
-			"in the source, capture it again, and load the table from that",
-	)
+			"in the source, capture it again, and load the table from that")
 }
 
 // truncate applies a TRUNCATE event. It deletes the rows of the event's source table, except for rows that another

@@ -111,9 +111,7 @@ func (u *upserter) inherit(ctx context.Context, next *entry, row any, from rowKe
 		return badRecord(fmt.Errorf(
 			"the update has a placeholder for the unchanged column %.200q, but %w; set the source "+
 				"table's REPLICA IDENTITY to FULL, and take an incremental snapshot",
-			l.schema.Fields[columns[0]].Name,
-			errNoPredecessor,
-		))
+			l.schema.Fields[columns[0]].Name, errNoPredecessor))
 	}
 	values := datafile.Decode(l.schema, next.row)
 	var staged []any

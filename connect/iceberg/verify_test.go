@@ -76,23 +76,20 @@ func TestVerifyFindsRowsThatTheSinkGotWrong(t *testing.T) {
 	s := r.openLogged()
 	rows := []string{`{"id":1} => {"id":1,"n":1,"o":{"l":[1,null]}}`, `{"id":2} => {"id":2,"n":2.5,"o":{"l":[2]}}`}
 	s.produce(newFeed(t).json(rows[0], rows[1], `{"id":3} => {"id":3,"n":3}`, `{"id":4} => null`)...)
-	s.testSink.write(newFeed(t).json(
-		rows[0], `{"id":2} => {"id":2,"n":2.5,"o":{"l":[2,2]}}`, `{"id":3} => {"id":3}`, `{"id":4} => {"id":4}`,
-	)...)
+	s.testSink.write(newFeed(t).json(rows[0], `{"id":2} => {"id":2,"n":2.5,"o":{"l":[2,2]}}`,
+		`{"id":3} => {"id":3}`, `{"id":4} => {"id":4}`)...)
 	s.wantVerified("1 equal, different id=2 [o], different id=3 [n], extra id=4")
 
 	s.log.Start = 1
 	s.wantVerified(
 		"0 equal, different id=2 [o], different id=3 [n], extra id=4, limit: the first records of topic in " +
-			"have been deleted, so only the keys that it still has were compared; 1 row of the table had no record",
-	)
+			"have been deleted, so only the keys that it still has were compared; 1 row of the table had no record")
 }
 
 func TestVerifyFollowsRowsBetweenTables(t *testing.T) {
 	r := newRig(t)
-	s := r.openLogged(
-		tablesProperty+"=", dynamicProperty+"=true", routeFieldProperty+"=to", routeChangeProperty+"=move",
-	)
+	s := r.openLogged(tablesProperty+"=", dynamicProperty+"=true", routeFieldProperty+"=to",
+		routeChangeProperty+"=move")
 	s.catalog = listingCatalog{r.catalog}
 	f := newFeed(t)
 	s.write(f.json(`{"id":1} => {"id":1,"to":"db.a"}`, `{"id":2} => {"id":2,"to":"db.a"}`)...)

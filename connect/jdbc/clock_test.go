@@ -15,17 +15,14 @@ import (
 // real time while no test has set another.
 var sqliteClock = sync.OnceValue(func() *atomic.Pointer[time.Time] {
 	var fixed atomic.Pointer[time.Time]
-	sqlite.MustRegisterScalarFunction(
-		"unixepoch",
-		1,
+	sqlite.MustRegisterScalarFunction("unixepoch", 1,
 		func(*sqlite.FunctionContext, []driver.Value) (driver.Value, error) {
 			now := time.Now()
 			if set := fixed.Load(); set != nil {
 				now = *set
 			}
 			return float64(now.UnixMilli()) / 1000, nil
-		},
-	)
+		})
 	return &fixed
 })
 

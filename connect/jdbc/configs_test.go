@@ -19,9 +19,8 @@ func similarKeys(d *db) {
 	for connector, config := range map[int]props{confluentSink: upserts(), debeziumSink: replica()} {
 		t := links(fmt.Sprint("t", connector))
 		w := d.sink(connector, config)
-		w.put(
-			t.row("aB", 1), t.row("Ab", 2), t.row("e", 3), t.row("é", 4), t.row("e ", 5), t.row("😀", 6), t.row("😁", 7),
-		)
+		w.put(t.row("aB", 1), t.row("Ab", 2), t.row("e", 3), t.row("é", 4), t.row("e ", 5), t.row("😀", 6),
+			t.row("😁", 7))
 		w.put(t.tombstone("AB"), t.tombstone("e"), t.row("Ab", 8))
 		d.want("SELECT code, n FROM "+t.name+" ORDER BY n", "aB|1 é|4 e |5 😀|6 😁|7 Ab|8")
 	}

@@ -178,10 +178,9 @@ func postgresLayouts(d *db) {
 	}
 	d.sink(debeziumSink, replica(), asCopy(), props{
 		"collection.name.format": `"${source.schema}"."${source.table}"`,
-	}).put(
-		event("sales", `v1."x`, "r", 1),
-		event("public", "heir", "r", 2), event("public", "base", "d", 2), event("public", "base", "t", nil),
-		event("public", "parts", "r", 9), event("public", "parts", "t", nil), event("public", "parts", "c", 3))
+	}).put(event("sales", `v1."x`, "r", 1), event("public", "heir", "r", 2), event("public", "base", "d", 2),
+		event("public", "base", "t", nil), event("public", "parts", "r", 9), event("public", "parts", "t", nil),
+		event("public", "parts", "c", 3))
 	d.want(`SELECT * FROM sales."v1.""x", heir, parts`, "1|2|3")
 }
 
@@ -218,13 +217,11 @@ func BenchmarkSnapshot(b *testing.B) {
 func alteredSourceOfADump(d *db) {
 	d.exec(
 		d.pick("CREATE TYPE mood AS ENUM ('ok'); ", "", "") + "CREATE TABLE t (id int PRIMARY KEY, name varchar(2), " +
-			"n bigint NOT NULL, m " + d.pick("mood", "enum('ok')", "") + ", zip varchar(2), dropped int NOT NULL)",
-	)
+			"n bigint NOT NULL, m " + d.pick("mood", "enum('ok')", "") + ", zip varchar(2), dropped int NOT NULL)")
 	mood := semantic(connect.TypeString, "data.Enum", connect.Parameter{Name: "allowed", Value: "ok,sad"})
-	row := newTopic(
-		"t", field("id", connect.TypeInt64), field("name", connect.TypeString), field("n", connect.TypeInt64),
-		named("m", mood), field("zip", connect.TypeString),
-	).event("c", 3_000_000_000, "long", nil, "sad", "ab")
+	row := newTopic("t", field("id", connect.TypeInt64), field("name", connect.TypeString),
+		field("n", connect.TypeInt64), named("m", mood),
+		field("zip", connect.TypeString)).event("c", 3_000_000_000, "long", nil, "sad", "ab")
 	w := d.sink(debeziumSink, replica(), asCopy())
 	for range 3 {
 		if _, remedy, found := strings.Cut(fmt.Sprint(w.try(row)), "run: "); found &&

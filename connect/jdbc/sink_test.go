@@ -33,10 +33,8 @@ func sinkTests() map[string]func(*db) {
 
 func insertModes(d *db) {
 	t := people("t")
-	d.sink(confluentSink, upserts()).put(
-		t.tombstone(9), t.row(1, "a"), t.row(2, "b"), t.row(1, "c"), t.tombstone(2), t.row(3, nil), t.row(9, ""),
-		t.tombstone(9),
-	)
+	d.sink(confluentSink, upserts()).put(t.tombstone(9), t.row(1, "a"), t.row(2, "b"), t.row(1, "c"), t.tombstone(2),
+		t.row(3, nil), t.row(9, ""), t.tombstone(9))
 	d.want("SELECT * FROM t ORDER BY id", "1|c 3|NULL")
 	d.sink(confluentSink, upserts(), props{"insert.mode": "update"}).put(t.row(3, "x"), t.row(4, "y"), t.row(3, "z"))
 	d.want("SELECT * FROM t ORDER BY id", "1|c 3|z")
@@ -193,10 +191,8 @@ func confluentTypes(d *db) {
 		"db.timezone": "America/New_York", "timestamp.fields.list": "us",
 	})
 	for _, id := range []string{"9007199254740992", "9007199254740993"} { // equal as doubles
-		w.put(t.row(
-			decimal(id), int8(-8), float32(0.1), 1.25, true, []byte("hi"), decimal("-12.50"),
-			at.Truncate(24*time.Hour), time.UnixMilli(15*3600e3+250), at, at.UnixMicro()+6,
-		))
+		w.put(t.row(decimal(id), int8(-8), float32(0.1), 1.25, true, []byte("hi"), decimal("-12.50"),
+			at.Truncate(24*time.Hour), time.UnixMilli(15*3600e3+250), at, at.UnixMicro()+6))
 	}
 	w.put(t.tombstone(decimal("9007199254740992")), t.tombstone(decimal("1")))
 	d.want(d.pick("SELECT t::text FROM t", "SELECT * FROM t", "SELECT * FROM t"), d.pick(
@@ -230,8 +226,7 @@ func semanticTypes(d *db) {
 	)
 	d.sink(debeziumSink, replica(), props{"use.time.zone": "+01:00"}).put(
 		t.event("r", 1, int32(-1), 3723000004, -1, "2024-07-01T02:03:04.5+02:00", "[1]", "a,b", []byte("ab"),
-			&connect.Struct{Schema: variable, Values: []any{int32(3), []byte{0xff, 0}}}, []any{`"`, nil}),
-	)
+			&connect.Struct{Schema: variable, Values: []any{int32(3), []byte{0xff, 0}}}, []any{`"`, nil}))
 	d.want(
 		d.pick(
 			"SELECT d::text, tm::text, ts::text, (tz AT TIME ZONE 'UTC')::text, j, e, b, v, list::text FROM t",
@@ -248,8 +243,7 @@ func semanticTypes(d *db) {
 func envelopes(d *db) {
 	t := people("shop.public.t")
 	d.sink(debeziumSink, replica(), props{"delete.enabled": "false", "truncate.enabled": "false"}).put(
-		t.event("r", 1, "a"), t.event("d", 1, "a"), t.tombstone(1), t.event("t", nil, nil), t.event("u", 2, "b"),
-	)
+		t.event("r", 1, "a"), t.event("d", 1, "a"), t.tombstone(1), t.event("t", nil, nil), t.event("u", 2, "b"))
 	d.want("SELECT * FROM shop_public_t ORDER BY id", "1|a 2|b")
 	d.sink(debeziumSink, replica(), props{"truncate.enabled": "true"}).
 		put(t.event("c", 3, "c"), t.event("t", nil, nil), t.event("c", 4, "d"))
@@ -262,13 +256,10 @@ func envelopes(d *db) {
 	d.want("SELECT * FROM shop_public_t", "4|d")
 	d.sink(debeziumSink, replica(), props{
 		"table.name.format": "x_${source.table}", "field.exclude.list": "shop.public.t:name",
-	}).put(
-		t.event("c", 1, "a"), t.event("c", 2, "a"), t.event("d", 2, nil), t.tombstone(2))
+	}).put(t.event("c", 1, "a"), t.event("c", 2, "a"), t.event("d", 2, nil), t.tombstone(2))
 	d.want("SELECT * FROM x_origin", "1")
-	d.wantError(
-		d.sink(confluentSink, upserts(), props{"table.name.format": "raw"}).try(t.event("c", 1, "a")),
-		"ExtractNewRecordState",
-	)
+	d.wantError(d.sink(confluentSink, upserts(), props{"table.name.format": "raw"}).try(t.event("c", 1, "a")),
+		"ExtractNewRecordState")
 }
 
 func unavailableValues(d *db) {
@@ -353,10 +344,8 @@ func absentFields(d *db) {
 }
 
 func badRows(d *db) {
-	d.exec(
-		"CREATE TABLE t (id bigint CHECK (id > 0), name varchar(3) NOT NULL" +
-			d.pick("", "", " CHECK (length(name) < 4)") + ")",
-	)
+	d.exec("CREATE TABLE t (id bigint CHECK (id > 0), name varchar(3) NOT NULL" +
+		d.pick("", "", " CHECK (length(name) < 4)") + ")")
 	t := people("t")
 	records := []connect.Record{
 		t.row(1, "a"), t.row(2, "b"), t.row(3, "long"), t.row(4, "d"), t.row(-5, "e"), t.row(6, nil), t.row(7, "g"),

@@ -82,11 +82,8 @@ func incrementing(d *db) {
 		d.Errorf("got the row %v after a new column", got.Values)
 	}
 	const legacy = `{"table":"t"}`
-	d.wantOffset(
-		d.read(d.source(connecttest.Offsets{legacy: `{"incrementing":3}`}, mode), 4).Stop(),
-		legacy,
-		`{"incrementing":4}`,
-	)
+	d.wantOffset(d.read(d.source(connecttest.Offsets{legacy: `{"incrementing":3}`}, mode), 4).Stop(), legacy,
+		`{"incrementing":4}`)
 }
 
 func (d *db) createEvents() {
@@ -151,12 +148,8 @@ func timestampAndID(d *db) {
 		"transaction.isolation.mode":  "READ_COMMITTED",
 	}
 	offsets := d.read(d.source(nil, mode), 1, 3).Stop()
-	d.wantOffset(
-		offsets,
-		d.partition("t"),
-		`{"incrementing":3,"timestamp_nanos":250000000,"timestamp":`+
-			d.pick("1704034802250}", "1704034802250}", "1704067202250}"),
-	)
+	d.wantOffset(offsets, d.partition("t"), `{"incrementing":3,"timestamp_nanos":250000000,"timestamp":`+
+		d.pick("1704034802250}", "1704034802250}", "1704067202250}"))
 	s := d.read(d.source(offsets, mode), 4, 5, 2)
 	d.exec("UPDATE t SET updated = '2024-01-01 00:00:04.000001' WHERE id = 1")
 	d.read(s, 1)
@@ -178,10 +171,8 @@ func startAtNow(d *db) {
 		}
 		return nil
 	})
-	d.exec(
-		"INSERT INTO t VALUES (7, " + d.pick("now() AT TIME ZONE 'UTC'", "UTC_TIMESTAMP()", "CURRENT_TIMESTAMP") +
-			", NULL)",
-	)
+	d.exec("INSERT INTO t VALUES (7, " + d.pick("now() AT TIME ZONE 'UTC'", "UTC_TIMESTAMP()", "CURRENT_TIMESTAMP") +
+		", NULL)")
 	d.read(s, 7)
 }
 
@@ -245,18 +236,15 @@ func sourceTypes(d *db) {
 			d.Errorf("with %v:\n got %s\nwant %s", extra, got, want)
 		}
 	}
-	check(
-		nil,
-		d.pick("INT16", "INT16", "INT64")+":-1 INT64:9007199254740993 FLOAT64:0.1 "+
-			d.pick("BOOLEAN:true", "INT8:1", "BOOLEAN:true")+
-			" BYTESDecimal:1.50 BYTESDecimal:1234 STRING:é INT32Date:2024-02-29T00:00:00 "+
-			"INT32Time:1970-01-01T10:00:01 INT64Timestamp:2024-07-01T12:00:00.123 BYTES:[0 255] "+
-			d.pick(
-				"FLOAT32:0.1 INT64Timestamp:2024-07-01T10:00:00 STRING:a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11 STRING:[1] BYTESDecimal:0.5"+
-					strings.Repeat("0", 126)+" INT32Date:0000-12-30T00:00:00",
-				"FLOAT32:0.1 INT64:4294967295 INT32Date:2024-01-01T00:00:00 INT64:257 STRING:x STRING:[1]",
-				"INT64Timestamp:1970-01-01T00:00:01 FLOAT64:0.5"),
-	)
+	check(nil, d.pick("INT16", "INT16", "INT64")+":-1 INT64:9007199254740993 FLOAT64:0.1 "+
+		d.pick("BOOLEAN:true", "INT8:1", "BOOLEAN:true")+
+		" BYTESDecimal:1.50 BYTESDecimal:1234 STRING:é INT32Date:2024-02-29T00:00:00 "+
+		"INT32Time:1970-01-01T10:00:01 INT64Timestamp:2024-07-01T12:00:00.123 BYTES:[0 255] "+
+		d.pick(
+			"FLOAT32:0.1 INT64Timestamp:2024-07-01T10:00:00 STRING:a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11 STRING:[1] BYTESDecimal:0.5"+
+				strings.Repeat("0", 126)+" INT32Date:0000-12-30T00:00:00",
+			"FLOAT32:0.1 INT64:4294967295 INT32Date:2024-01-01T00:00:00 INT64:257 STRING:x STRING:[1]",
+			"INT64Timestamp:1970-01-01T00:00:01 FLOAT64:0.5"))
 	check(
 		props{"numeric.mapping": "best_fit"},
 		d.pick("FLOAT64:1.5 INT16:1234", "BYTESDecimal:1.50 BYTESDecimal:1234", "FLOAT64:1.5 INT16:1234"),
@@ -265,10 +253,8 @@ func sourceTypes(d *db) {
 	check(props{"timestamp.granularity": "nanos_long"}, "INT64:1719835200123456000")
 	check(props{"timestamp.granularity": "micros_iso_datetime_string"}, "STRING:2024-07-01T12:00:00.123456 ")
 	if d.dialect != "sqlite" {
-		check(
-			props{"db.timezone": "America/New_York"},
-			"INT32Date:2024-02-29T00:00:00 INT32Time:1970-01-01T15:00:01 INT64Timestamp:2024-07-01T16:00:00.123",
-		)
+		check(props{"db.timezone": "America/New_York"},
+			"INT32Date:2024-02-29T00:00:00 INT32Time:1970-01-01T15:00:01 INT64Timestamp:2024-07-01T16:00:00.123")
 	}
 	d.exec("CREATE TABLE bad (id int NOT NULL, v "+d.pick("numeric(5,2))", "bigint unsigned)", "integer)"),
 		"INSERT INTO bad VALUES (7, "+d.pick("'NaN')", "18446744073709551615)", "'x')"))

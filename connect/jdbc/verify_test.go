@@ -113,8 +113,7 @@ func verifyIgnoresTypesButNotRounding(d *db) {
 			"f " + d.pick("real", "float", "real") + ", s char(5), flag " + d.pick("bool", "tinyint(1)", "bool") +
 			", " +
 			"at " + d.pick("timestamp(0)", "datetime", "datetime") + ", j " + d.pick("jsonb", "json", "text") + ", " +
-			"raw " + d.pick("bytea", "binary(4)", "blob") + ", own int DEFAULT 7)",
-	)
+			"raw " + d.pick("bytea", "binary(4)", "blob") + ", own int DEFAULT 7)")
 	w := &loggedWriter{writer: d.sink(confluentSink, upserts(), inexact())}
 	t := newTopic("t", field("id", connect.TypeInt64), named("n", connect.DecimalSchema(3)),
 		field("f", connect.TypeFloat64), field("s", connect.TypeInt64), field("flag", connect.TypeBoolean),

@@ -28,10 +28,8 @@ func checkpointTasks(ctx context.Context, env connect.Env, maxTasks int) ([]map[
 	f := newFlow(env)
 	defer f.close()
 	if !f.Config.Bool("emit.offset-syncs.enabled") {
-		f.warn(
-			"syncs",
-			"group offsets are not translated, because emit.offset-syncs.enabled=false; enable it, or set emit.checkpoints.enabled=false",
-		)
+		f.warn("syncs",
+			"group offsets are not translated, because emit.offset-syncs.enabled=false; enable it, or set emit.checkpoints.enabled=false")
 		f.report(connect.Progress{})
 		return nil, nil
 	}
@@ -250,12 +248,9 @@ func (t *checkpointTask) readSyncs(ctx context.Context) (problems []string, err 
 		return nil, nil
 	}
 	return []string{
-		fmt.Sprintf(
-			"topic %s does not exist in %s, so no offsets are translated: "+
-				"run a source connector with the same aliases and offset-syncs.topic.location",
-			t.syncsTopic(location),
-			t.cluster(location),
-		),
+		fmt.Sprintf("topic %s does not exist in %s, so no offsets are translated: "+
+			"run a source connector with the same aliases and offset-syncs.topic.location",
+			t.syncsTopic(location), t.cluster(location)),
 	}, nil
 }
 
@@ -280,10 +275,7 @@ func (t *checkpointTask) translate(ctx context.Context) error {
 			if err := offsets[group].Err; errors.Is(err, kerr.GroupAuthorizationFailed) {
 				problems = append(problems, fmt.Sprintf(
 					"cannot read the offsets of group %s in %s: %v; grant DESCRIBE, or add it to groups.exclude",
-					group,
-					t.cluster(source),
-					err,
-				))
+					group, t.cluster(source), err))
 			} else if err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
 				problems = append(problems, fmt.Sprintf("cannot read the offsets of group %s in %s: %v; retrying",
 					group, t.cluster(source), err))
@@ -295,9 +287,7 @@ func (t *checkpointTask) translate(ctx context.Context) error {
 			if len(behind) > 0 {
 				problems = append(problems, fmt.Sprintf(
 					"the offset of group %s in partition %v cannot be translated until the group reaches the oldest offset sync",
-					group,
-					behind[0],
-				))
+					group, behind[0]))
 			}
 		}
 	}
@@ -372,8 +362,7 @@ func (t *checkpointTask) syncGroups(ctx context.Context) error {
 			// The group has become active, and the coordinator has rejected the commit.
 		case errclass.Denied(err):
 			problems = append(problems, fmt.Sprintf(
-				"cannot sync the offsets of group %s to %v; grant READ on the group and its topics", group, err,
-			))
+				"cannot sync the offsets of group %s to %v; grant READ on the group and its topics", group, err))
 		case err != nil:
 			problems = append(problems, fmt.Sprintf("cannot sync the offsets of group %s to %v", group, err))
 		}

@@ -244,11 +244,9 @@ func (f *flow) createInternalTopic(ctx context.Context, side, name, property str
 	case errors.Is(cause, kerr.InvalidReplicationFactor):
 		return fmt.Errorf("cannot create topic %s in %s: %w; lower %s", name, f.cluster(side), cause, property)
 	case errclass.Denied(cause), errors.Is(cause, kerr.PolicyViolation):
-		f.warn(
-			"internal topic",
+		f.warn("internal topic",
 			fmt.Sprintf("cannot create topic %s in %s: %v; create it with one partition and cleanup.policy=compact",
-				name, f.cluster(side), cause),
-		)
+				name, f.cluster(side), cause))
 		return nil
 	default:
 		return fmt.Errorf("cannot create topic %s in %s: %w", name, f.cluster(side), cause)

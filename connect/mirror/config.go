@@ -176,12 +176,8 @@ func commonProperties() connect.ConfigDef {
 func mirroringProperties() connect.ConfigDef {
 	return slices.Concat(commonProperties(), grouped("Topics",
 		patterns("topics", ".*", "Names or regular expressions of the topics to mirror."),
-		patterns(
-			"topics.exclude",
-			`mm2.*\.internal,.*\.replica,__.*`,
-			"Names or regular expressions of topics to leave out.",
-			"topics.blacklist",
-		),
+		patterns("topics.exclude", `mm2.*\.internal,.*\.replica,__.*`,
+			"Names or regular expressions of topics to leave out.", "topics.blacklist"),
 		fixedClass("topic.filter.class", javaPackage+"DefaultTopicFilter", "; use topics and topics.exclude"),
 	), grouped("Offset syncs",
 		flag("emit.offset-syncs.enabled",
@@ -249,12 +245,8 @@ func sourceProperties() connect.ConfigDef {
 func checkpointProperties() connect.ConfigDef {
 	return slices.Concat(mirroringProperties(), grouped("Groups",
 		patterns("groups", ".*", "Names or regular expressions of the consumer groups whose offsets to translate."),
-		patterns(
-			"groups.exclude",
-			"console-consumer-.*,connect-.*,__.*",
-			"Names or regular expressions of groups to leave out.",
-			"groups.blacklist",
-		),
+		patterns("groups.exclude", "console-consumer-.*,connect-.*,__.*",
+			"Names or regular expressions of groups to leave out.", "groups.blacklist"),
 		fixedClass("group.filter.class", javaPackage+"DefaultGroupFilter", "; use groups and groups.exclude"),
 		flag("refresh.groups.enabled", "true", "Whether to keep looking for new groups."),
 		seconds("refresh.groups", "600", "How often to look for them."),

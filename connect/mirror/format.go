@@ -93,7 +93,6 @@ func decodeCheckpoint(key, value []byte) (_ checkpointKey, c *checkpoint, _ erro
 }
 
 func encodeHeartbeat(sourceAlias, targetAlias string, millis int64) (key, value []byte) {
-	return kbin.AppendString(
-		kbin.AppendString(nil, sourceAlias), targetAlias,
-	), binary.BigEndian.AppendUint64([]byte{0, 0}, uint64(millis))
+	return kbin.AppendString(kbin.AppendString(nil, sourceAlias),
+		targetAlias), binary.BigEndian.AppendUint64([]byte{0, 0}, uint64(millis))
 }

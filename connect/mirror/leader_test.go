@@ -78,9 +78,8 @@ func TestLeaderChangesAndTruncation(t *testing.T) {
 	// A partition without a leader must not restart the checkpoint task, which would lose its offset syncs.
 	two.Close()
 	awaitLeader(-1)
-	env := connecttest.Env(
-		t, checkpointProperties(), (&rig{a: a, b: d.b}).config("Checkpoint", taskIndex+"=0", taskCount+"=1"),
-	)
+	env := connecttest.Env(t, checkpointProperties(),
+		(&rig{a: a, b: d.b}).config("Checkpoint", taskIndex+"=0", taskCount+"=1"))
 	checkpoints := connecttest.StartSource(t, Plugins().Connectors[1], env, nil)
 	await(t, "cannot read topic mm2-offset-syncs.b.internal", func() string {
 		return fmt.Sprint(env.Host.(*connecttest.Host).Progress())

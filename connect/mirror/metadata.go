@@ -141,10 +141,7 @@ func (f *flow) syncConfigsOf(ctx context.Context, topics []string) (problems []s
 		if err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) { // it is new, or has been deleted
 			problems = append(problems, fmt.Sprintf(
 				"cannot sync the configs of topic %s: %v; %s, or set sync.topic.configs.enabled=false",
-				remote,
-				err,
-				remedy,
-			))
+				remote, err, remedy))
 		}
 	}
 	req := kmsg.NewPtrIncrementalAlterConfigsRequest()

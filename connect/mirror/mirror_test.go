@@ -40,14 +40,11 @@ func TestRecordsTopicsAndConfigsAreMirrored(t *testing.T) {
 		record.Timestamp = time.UnixMilli(int64(1000 * i))
 	}
 	r.a.produce(sent...)
-	r.Put(
-		"m",
-		r.config("Source", "tasks.max=6", "refresh.topics.interval.seconds=0", "sync.topic.configs.interval.seconds=0"),
-	)
+	r.Put("m",
+		r.config("Source", "tasks.max=6", "refresh.topics.interval.seconds=0", "sync.topic.configs.interval.seconds=0"))
 	describe := func(r *kgo.Record) string {
-		return fmt.Sprintf(
-			"%d %d %d %#v %#v %#v", r.Partition, r.Offset, r.Timestamp.UnixMilli(), r.Key, r.Value, r.Headers,
-		)
+		return fmt.Sprintf("%d %d %d %#v %#v %#v", r.Partition, r.Offset, r.Timestamp.UnixMilli(), r.Key, r.Value,
+			r.Headers)
 	}
 	for i, got := range testbed.Consume(t, r.b.addr, "a.orders", len(sent)) {
 		if describe(got) != describe(sent[i]) {
@@ -133,12 +130,8 @@ func TestGroupOffsetsAreTranslatedAndSynced(t *testing.T) {
 	member := r.b.open(kgo.ConsumerGroup("active"), kgo.ConsumeTopics("a.t"), kgo.DisableAutoCommit())
 	member.PollRecords(t.Context(), 1)
 	r.Put("m", r.config("Source"))
-	r.Put(
-		"c",
-		r.config(
-			"Checkpoint", "tasks.max=2", "sync.group.offsets.enabled=true", "sync.group.offsets.interval.seconds=0",
-		),
-	)
+	r.Put("c", r.config("Checkpoint", "tasks.max=2", "sync.group.offsets.enabled=true",
+		"sync.group.offsets.interval.seconds=0"))
 	awaitOffset := func(group, want string) {
 		t.Helper()
 		await(t, "<"+want+">", func() string { return "<" + r.b.committed(group, "a.t") + ">" })
@@ -202,9 +195,8 @@ func TestExactlyOnceCopiesOnlyCommittedRecords(t *testing.T) {
 	r.stop("m", "offset:7") // the marker of the aborted transaction
 	transact("second", kgo.TryCommit)
 	r.a.commit("g", "t", 12)
-	r.Worker = workertest.Start(
-		t, with(testbed.WorkerProperties(r.b.addr, "mirror"), "exactly.once.source.support=enabled"), Plugins(),
-	)
+	r.Worker = workertest.Start(t,
+		with(testbed.WorkerProperties(r.b.addr, "mirror"), "exactly.once.source.support=enabled"), Plugins())
 	r.Put("c", r.config("Checkpoint", "offset-syncs.topic.location=target", "replication.policy.class="+identityPolicy,
 		"sync.group.offsets.enabled=true", "sync.group.offsets.interval.seconds=0"))
 	r.b.expect("t", numbered("", 0, "first", 0, 3), numbered("", 0, "second", 0, 3))
@@ -284,12 +276,8 @@ func TestSetUpProblemsAreReported(t *testing.T) {
 		}},
 	} {
 		name := fmt.Sprint("a", i)
-		r.Do(
-			"PUT",
-			"/connectors/"+name+"/config",
-			r.config(c.kind, append(c.props, "source.cluster.alias="+name)...),
-			nil,
-		)
+		r.Do("PUT", "/connectors/"+name+"/config", r.config(c.kind, append(c.props, "source.cluster.alias="+name)...),
+			nil)
 		defer func() {
 			for _, want := range c.want {
 				r.awaitStatus(name, want)
@@ -317,9 +305,8 @@ func (d *direct) start(from connecttest.Offsets, more ...string) {
 	env := connecttest.Env(
 		d.a.t,
 		sourceProperties(),
-		(&rig{a: d.a, b: d.b}).config(
-			"Source", append(more, taskPartitions+"=t-0", "emit.offset-syncs.enabled=false")...,
-		),
+		(&rig{a: d.a, b: d.b}).config("Source",
+			append(more, taskPartitions+"=t-0", "emit.offset-syncs.enabled=false")...),
 	)
 	d.host = env.Host.(*connecttest.Host)
 	d.Source = connecttest.StartSource(d.a.t, Plugins().Connectors[0], env, from)
@@ -465,11 +452,8 @@ func TestMemoryIsBoundedAfterDecompression(t *testing.T) {
 	producer := c.open(kgo.ProducerBatchCompression(kgo.Lz4Compression()))
 	value := make([]byte, size)
 	for i := range int32(batches) {
-		must(
-			0,
-			producer.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Partition: i % partitions, Value: value}).
-				FirstErr(),
-		)(t)
+		must(0, producer.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Partition: i % partitions, Value: value}).
+			FirstErr())(t)
 	}
 	memory := newBudget(4<<20, 1<<20)
 	consumer := c.open(append(memory.options(), kgo.ConsumeTopics("t"))...)

@@ -49,28 +49,22 @@ func (p position) resume(s span, reset string) (next, missed int64, gap string) 
 	case p.next < 0:
 		return next, 0, ""
 	case p.topicID != "" && s.id != "" && p.topicID != s.id:
-		return next, s.gaps.Count(0, next), fmt.Sprintf(
-			"the topic was recreated (its ID changed from %s to %s)", p.topicID, s.id,
-		)
+		return next, s.gaps.Count(0, next), fmt.Sprintf("the topic was recreated (its ID changed from %s to %s)",
+			p.topicID, s.id)
 	case p.next > s.end && !p.verifiable(): // otherwise the consumer finds where the logs diverge
 		return next, 0, fmt.Sprintf(
 			"the partition ends at offset %d, before the next offset to copy, %d, so the topic was recreated or its log was truncated",
-			s.end,
-			p.next,
-		)
+			s.end, p.next)
 	case p.next < s.start && s.gaps.Count(p.next, s.start) == 0:
 		return s.start, 0, ""
 	case p.mayLackOnlyMarker(s):
 		return s.start, 0, fmt.Sprintf(
 			"offset %d was deleted from the source cluster before it was read; it may have been only a transaction marker",
-			p.next,
-		)
+			p.next)
 	case p.next < s.start:
 		return next, s.gaps.Count(p.next, next), fmt.Sprintf(
 			"offsets %d to %d were deleted from the source cluster before they were copied; raise the topic's retention",
-			p.next,
-			s.start-1,
-		)
+			p.next, s.start-1)
 	}
 	return p.next, 0, ""
 }

@@ -66,9 +66,8 @@ func (f *flow) readTopic(
 		}
 		return nil
 	}
-	err = fetch.ReadRange(
-		ctx, fetch.NewTopic(fetch.Via(cl), topic), 0, bounds, fetch.Config{Timeout: readTimeout}, each,
-	)
+	err = fetch.ReadRange(ctx, fetch.NewTopic(fetch.Via(cl), topic), 0, bounds, fetch.Config{Timeout: readTimeout},
+		each)
 	switch {
 	case err == nil, ctx.Err() != nil:
 		return from, ctx.Err()

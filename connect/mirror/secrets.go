@@ -26,11 +26,9 @@ func isConnectorConfig(r *kgo.Record) bool {
 
 // warnOfConfigTopic reports that the task copies passwords. The warning stays until the task restarts.
 func (t *sourceTask) warnOfConfigTopic(p *partition) {
-	t.warn(
-		"config topic "+p.Topic,
+	t.warn("config topic "+p.Topic,
 		fmt.Sprintf("topic %s looks like a Connect config topic, so the passwords in its connector configs are copied to %s in %s; "+
 			"unless that is intended, add it to topics.exclude and delete the copy", p.Topic,
 			p.remote,
-			t.cluster(target)),
-	)
+			t.cluster(target)))
 }

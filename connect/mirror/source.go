@@ -138,10 +138,8 @@ func (t *sourceTask) load(ctx context.Context) error {
 func (t *sourceTask) inspect(ctx context.Context) (map[topicPartition]span, error) {
 	all := slices.SortedFunc(maps.Keys(t.partitions), comparePartitions)
 	slow := time.AfterFunc(inspectInterval, func() { // the client retries for much longer
-		t.warn(
-			"unavailable",
-			t.cluster(source)+" or one of its brokers does not respond, so the lag may be higher than reported",
-		)
+		t.warn("unavailable",
+			t.cluster(source)+" or one of its brokers does not respond, so the lag may be higher than reported")
 	})
 	spans, err := t.spans(ctx, source, all, t.committed)
 	slow.Stop()
@@ -205,9 +203,8 @@ func (t *sourceTask) reportProgress() {
 		gauges["replication_latency_ms"] = float64(latency)
 	}
 	t.report(connect.Progress{
-		Activity: fmt.Sprintf(
-			"mirroring %s, lag %d", human.Count(int64(len(t.partitions)), "partition", "partitions"), lag,
-		),
+		Activity: fmt.Sprintf("mirroring %s, lag %d", human.Count(int64(len(t.partitions)), "partition", "partitions"),
+			lag),
 		Gauges: gauges,
 	})
 }
@@ -228,12 +225,8 @@ func (t *sourceTask) seek(ctx context.Context) (map[string]map[int32]kgo.Offset,
 		}
 		next, missed, gap := p.resume(s, reset)
 		if gap != "" && reset == "none" && !p.mayLackOnlyMarker(s) {
-			return nil, fmt.Errorf(
-				"cannot continue in partition %v: %s. auto.offset.reset is none: to continue, "+
-					"stop the connector and change or reset its offset",
-				tp,
-				gap,
-			)
+			return nil, fmt.Errorf("cannot continue in partition %v: %s. auto.offset.reset is none: to continue, "+
+				"stop the connector and change or reset its offset", tp, gap)
 		}
 		// The end of the partition is no place to resume from: it moves while the task is stopped.
 		store := gap != "" || p.next < 0 && reset == "latest"
@@ -369,12 +362,8 @@ func (t *sourceTask) handle(
 		return true, nil
 	case errors.As(err, &truncated):
 		if next := truncated.ResetTo; next >= 0 && next < p.next {
-			gap := fmt.Sprintf(
-				"the source cluster lost offsets %d to %d after they were copied, "+
-					"so the remote topic has records that the source no longer has",
-				next,
-				p.next-1,
-			)
+			gap := fmt.Sprintf("the source cluster lost offsets %d to %d after they were copied, "+
+				"so the remote topic has records that the source no longer has", next, p.next-1)
 			t.update(func() {
 				p.next = next
 				p.epoch = new(truncated.ResetToEpoch)

@@ -155,16 +155,10 @@ func (w *syncWriter) flush(ctx context.Context, all bool) {
 	w.due.Store(true)
 	if ctx.Err() == nil {
 		location := w.Config.String("offset-syncs.topic.location")
-		w.warn(
-			"offset syncs",
-			fmt.Sprintf(
-				"cannot write to topic %s in %s, so group offsets cannot be translated: %v; "+
-					"grant WRITE, change offset-syncs.topic.location, or set emit.offset-syncs.enabled=false",
-				w.syncsTopic(location),
-				w.cluster(location),
-				err,
-			),
-		)
+		w.warn("offset syncs",
+			fmt.Sprintf("cannot write to topic %s in %s, so group offsets cannot be translated: %v; "+
+				"grant WRITE, change offset-syncs.topic.location, or set emit.offset-syncs.enabled=false",
+				w.syncsTopic(location), w.cluster(location), err))
 		_ = retry.Sleep(ctx, time.Second)
 	}
 }

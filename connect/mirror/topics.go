@@ -55,9 +55,7 @@ func sourceTasks(ctx context.Context, env connect.Env, maxTasks int) ([]map[stri
 	if !slices.ContainsFunc(slices.Collect(maps.Keys(wanted)), filter(f.Config, "topics")) {
 		problems = append(problems, fmt.Sprintf(
 			"no topic of %s matches topics=%s: check topics, topics.exclude and the DESCRIBE permission",
-			f.cluster(source),
-			f.Config.String("topics"),
-		))
+			f.cluster(source), f.Config.String("topics")))
 	}
 	f.warn("topics", problems...)
 	f.report(connect.Progress{Activity: "mirroring " + human.Count(int64(len(ready)), "topic", "topics")})
@@ -157,8 +155,7 @@ func (f *flow) prepareTopics(ctx context.Context, wanted map[string]int32) (
 		ready[topic] = remotes[f.remote(topic)].partitions
 		problems = append(problems, fmt.Sprintf(
 			"only %d of the %d partitions of topic %s are mirrored: %v; add partitions to topic %s in %s",
-			ready[topic], wanted[topic], topic, cause, f.remote(topic), f.cluster(target),
-		))
+			ready[topic], wanted[topic], topic, cause, f.remote(topic), f.cluster(target)))
 	}
 	return ready, problems, nil
 }

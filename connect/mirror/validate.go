@@ -32,10 +32,8 @@ func validateMirroring(ctx context.Context, env connect.Env) []connect.Problem {
 	f := newFlow(env)
 	defer f.close()
 	_, problems := consumerConfig(f.Config)
-	problems = slices.Concat(
-		problems, f.checkClients(source), f.checkClients(target), f.checkNames(),
-		f.checkConverters("key", "value", "header"),
-	)
+	problems = slices.Concat(problems, f.checkClients(source), f.checkClients(target), f.checkNames(),
+		f.checkConverters("key", "value", "header"))
 	if connect.Errors(problems) != nil {
 		return problems
 	}
@@ -82,9 +80,7 @@ func (f *flow) checkNames() (problems []connect.Problem) {
 				Property: property, Warning: true,
 				Message: fmt.Sprintf(
 					"contains the separator %q, so a flow in the opposite direction would copy the remote topics "+
-						"back; change replication.policy.separator",
-					f.separator,
-				),
+						"back; change replication.policy.separator", f.separator),
 			})
 		}
 	}
@@ -155,10 +151,7 @@ func (f *flow) checkClusters(ctx context.Context) (problems []connect.Problem, _
 			Property: "target.cluster.bootstrap.servers", Warning: true,
 			Message: fmt.Sprintf(
 				"the records go to cluster %s, to which the worker produces, and not to the target cluster %s; %s",
-				written,
-				ids[target],
-				remedy,
-			),
+				written, ids[target], remedy),
 		})
 	}
 	return problems, nil

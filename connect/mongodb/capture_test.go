@@ -163,11 +163,8 @@ func excludedFields(d *database) {
 		"capture.mode":       "change_streams",
 	}), nil)
 	d.expect(source, `c 1 r {"_id": 1,"cards": [{"kind": "a"},{},[{}]],"title": "n"} last`)
-	d.update(
-		"c",
-		1,
-		"{$set: {'cards.0.pin': 7, 'cards.1': {pin: 8, kind: 'b'}, 'cards.2.0.pin': 9, 'secret.b': 1, name: 'm'}}",
-	)
+	d.update("c", 1,
+		"{$set: {'cards.0.pin': 7, 'cards.1': {pin: 8, kind: 'b'}, 'cards.2.0.pin': 9, 'secret.b': 1, name: 'm'}}")
 	d.update("c", 1, "{$unset: {secret: 1, name: 1}}")
 	d.expect(source,
 		`c 1 u Struct{updatedFields={"title": "m", "cards.1": {"kind": "b"}}}`,
@@ -346,9 +343,8 @@ func formerOffsets(d *database) {
 	seconds, order := stream.Current.Lookup("clusterTime").Timestamp()
 	for _, offsets := range []connecttest.Offsets{
 		{
-			`{"server_id":"p"}`: fmt.Sprintf(
-				`{"sec":-1,"ord":-1,"resume_token":%q}`, base64.StdEncoding.EncodeToString(token),
-			),
+			`{"server_id":"p"}`: fmt.Sprintf(`{"sec":-1,"ord":-1,"resume_token":%q}`,
+				base64.StdEncoding.EncodeToString(token)),
 		},
 		{`{"rs":"rs0","server_id":"p"}`: fmt.Sprintf(`{"sec":1,"ord":1,"resume_token":%s}`, token.Lookup("_data"))},
 		{`{"server_id":"p"}`: fmt.Sprintf(`{"sec":%d,"ord":%d}`, seconds, order)},

@@ -135,9 +135,8 @@ func (c *comparison) offsets() {
 			"collection":      "c",
 			"topic.prefix":    "moved-to-" + runtime,
 		})
-		worker.Do(
-			"POST", "/connectors", map[string]any{"name": "moved", "config": config, "initial_state": "STOPPED"}, nil,
-		)
+		worker.Do("POST", "/connectors", map[string]any{"name": "moved", "config": config, "initial_state": "STOPPED"},
+			nil)
 		wait.For(c, "the offsets are set", func() error {
 			return worker.Try("PATCH", "/connectors/moved/offsets", stored[other], nil)
 		})

@@ -53,17 +53,14 @@ func TestAMillionDocuments(t *testing.T) {
 			"connection.uri":  d.server.URI + "&serverSelectionTimeoutMS=2000",
 		}),
 	} {
-		workers[topic] = testbed.StartWorker(
-			t,
-			exe,
+		workers[topic] = testbed.StartWorker(t, exe,
 			merged(testbed.WorkerProperties(broker.Addr, "group-"+topic), properties{
 				"key.converter":                  stringConverter,
 				"value.converter.schemas.enable": "false",
 				"session.timeout.ms":             "4000",
 				"heartbeat.interval.ms":          "500",
 				"ottla.restart.backoff.max.ms":   "2000",
-			}),
-		)
+			}))
 		workers[topic].Put("source", config)
 	}
 	peaks := map[string]int{}

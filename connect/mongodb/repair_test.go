@@ -36,11 +36,9 @@ type mirror struct {
 
 func newMirror(d *database) *mirror {
 	bootstrap := ottlatest.NewCluster(d.T, ottlatest.Property("group.initial.rebalance.delay.ms", "0")).Bootstrap()[0]
-	consumer, err := kgo.NewClient(
-		kgo.SeedBrokers(bootstrap), kgo.ConsumeRegex(), kgo.ConsumeTopics(`^p\.`),
+	consumer, err := kgo.NewClient(kgo.SeedBrokers(bootstrap), kgo.ConsumeRegex(), kgo.ConsumeTopics(`^p\.`),
 		kgo.MetadataMinAge(50*time.Millisecond), kgo.MetadataMaxAge(100*time.Millisecond),
-		kgo.FetchMaxWait(100*time.Millisecond),
-	)
+		kgo.FetchMaxWait(100*time.Millisecond))
 	d.check(err)
 	d.Cleanup(consumer.Close)
 	worker := workertest.Start(d.T, testbed.WorkerProperties(bootstrap, "connect"), Plugins())

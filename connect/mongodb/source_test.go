@@ -11,9 +11,8 @@ import (
 )
 
 func (d *database) sourceConfig(more ...properties) properties {
-	return merged(
-		properties{"connection.uri": d.server.URI, "database": d.name, "poll.await.time.ms": "50"}, merged(more...),
-	)
+	return merged(properties{"connection.uri": d.server.URI, "database": d.name, "poll.await.time.ms": "50"},
+		merged(more...))
 }
 
 // mirrorConfig makes the topics of MongoDB's source stand for the collections.

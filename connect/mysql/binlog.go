@@ -144,9 +144,7 @@ func startBinlog(c *conn, s subscription) (*binlog, error) {
 	// NONE makes the server send that first event without a checksum.
 	variables := fmt.Sprintf(
 		"SET @master_binlog_checksum = 'NONE', @source_binlog_checksum = 'NONE', @master_heartbeat_period = %d, "+
-			"@source_heartbeat_period = %[1]d",
-		s.heartbeat,
-	)
+			"@source_heartbeat_period = %[1]d", s.heartbeat)
 	if s.mariaDB {
 		variables += ", @mariadb_slave_capability = 4" // the replica understands GTID events
 		if s.after != nil {
@@ -186,8 +184,7 @@ func (s subscription) command() ([]byte, error) {
 		return append(le.AppendUint32(command, uint32(len(set))), set...), nil
 	case from.pos > math.MaxUint32:
 		return nil, fmt.Errorf(
-			"the server cannot resume at %s, beyond 4 GiB; set the offset to position 4 of the next file", from,
-		)
+			"the server cannot resume at %s, beyond 4 GiB; set the offset to position 4 of the next file", from)
 	}
 	var flags uint16
 	if s.mariaDB {

@@ -57,8 +57,7 @@ func fillCandidates(db *sql.DB) {
 		}
 	}
 	must(db.Exec(
-		"CREATE TABLE unicode (v longtext CHARSET utf8mb4); CREATE TABLE candidates (b varbinary(4)) ENGINE = MyISAM",
-	))
+		"CREATE TABLE unicode (v longtext CHARSET utf8mb4); CREATE TABLE candidates (b varbinary(4)) ENGINE = MyISAM"))
 	must(db.Exec("INSERT INTO unicode VALUES (?)", all.String()))
 	anyByte := byteRange{0, 0xff}
 	high := byteRange{0x80, 0xff}

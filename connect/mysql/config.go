@@ -36,12 +36,8 @@ func properties() connect.ConfigDef {
 	common := slices.DeleteFunc(cdc.Properties(), func(p connect.Property) bool {
 		return slices.ContainsFunc(own, func(o connect.Property) bool { return o.Name == p.Name })
 	})
-	integers := cdc.IgnoredIntegers(
-		"connect.keep.alive.max.reconnect.attempts",
-		"binlog.net.read.timeout",
-		"min.row.count.to.stream.results",
-		"database.server.id.offset",
-	)
+	integers := cdc.IgnoredIntegers("connect.keep.alive.max.reconnect.attempts",
+		"binlog.net.read.timeout", "min.row.count.to.stream.results", "database.server.id.offset")
 	ignored := append(integers, cdc.Group("Ignored", ineffectiveFilters())...)
 	return slices.Concat(own, common, cdc.Group("Not supported", unsupportedProperties()), ignored, cdc.Ignored(
 		"connect.keep.alive",

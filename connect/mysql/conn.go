@@ -86,8 +86,7 @@ func dial(ctx context.Context, env connect.Env) (*conn, error) {
 		strings.Contains(err.Error(), "tls: ") {
 		err = fmt.Errorf(
 			"%w; the server must support TLS 1.2 with ECDHE or RSA key exchange, so upgrade it, or turn TLS off with database.ssl.mode",
-			err,
-		)
+			err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("cannot connect to %s at %s: %w", product(cfg), address, err)
@@ -225,10 +224,8 @@ func (c *conn) close() {
 // explain replaces an error of the library with its real cause, if the socket has blocked the password or timed out.
 func (c *conn) explain(err error) error {
 	if err != nil && c.socket.exposed {
-		return errors.New(
-			"the server asks for the password in clear text, which needs TLS; " +
-				"enable TLS on the server, and set database.ssl.mode=verify_identity (for MariaDB: verify-full)",
-		)
+		return errors.New("the server asks for the password in clear text, which needs TLS; " +
+			"enable TLS on the server, and set database.ssl.mode=verify_identity (for MariaDB: verify-full)")
 	}
 	if err != nil && c.socket.silent {
 		return fmt.Errorf("timeout: the server sent nothing for %v (%s)", c.socket.timeout, c.socket.property)

@@ -29,9 +29,8 @@ func TestSameAsDebezium(t *testing.T) {
 	s := startServer(t)
 	java := side{name: "java", bootstrap: ottlatest.NewCluster(t).Bootstrap()[0]}
 	ours := side{name: "ottla", bootstrap: ottlatest.NewCluster(t).Bootstrap()[0]}
-	java.REST = testbed.StartJavaConnect(
-		t, testbed.WorkerProperties(java.bootstrap, "connect"), testbed.DebeziumMySQL,
-	).REST
+	java.REST = testbed.StartJavaConnect(t, testbed.WorkerProperties(java.bootstrap, "connect"),
+		testbed.DebeziumMySQL).REST
 	ours.REST = workertest.Start(t, testbed.WorkerProperties(ours.bootstrap, "connect"), Plugins()).REST
 	for _, line := range script("setup.sql") {
 		s.Exec("", line)
@@ -87,10 +86,8 @@ func compareRecords(t *testing.T, s *server, java, ours side, modes map[string]m
 	for mode, extra := range modes {
 		var got [2]map[string][]*kgo.Record
 		for i, side := range []side{java, ours} {
-			awaitOffset(
-				t, side, mode, testbed.Consume(t, side.bootstrap, mode+".shop.zdone", 1)[0],
-				extra["provide.transaction.metadata"] != "",
-			)
+			awaitOffset(t, side, mode, testbed.Consume(t, side.bootstrap, mode+".shop.zdone", 1)[0],
+				extra["provide.transaction.metadata"] != "")
 			got[i] = topics(t, side.bootstrap, mode)
 			side.Do("DELETE", "/connectors/"+mode, nil, nil)
 		}

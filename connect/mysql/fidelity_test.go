@@ -400,8 +400,7 @@ func TestOptionsThatWouldHaveNoEffect(t *testing.T) {
 			t.Errorf("%s: got the problems %v, want %q", options, problems, want)
 		}
 		onlyWarns := want == "" || slices.Contains(
-			[]string{"database.initial.statements", "database.include.list", "snapshot.mode=always"}, want,
-		)
+			[]string{"database.initial.statements", "database.include.list", "snapshot.mode=always"}, want)
 		if err := connect.Errors(problems); onlyWarns != (err == nil) {
 			t.Errorf("%s: got the error %v", options, err)
 		}

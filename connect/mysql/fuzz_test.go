@@ -115,8 +115,7 @@ func FuzzEvents(f *testing.F) {
 	}
 	for i, c := range columns {
 		tableMap := unhex(
-			number + "016400017400" + "01" + c[1] + hex.EncodeToString([]byte{byte(len(c[2]) / 2)}) + c[2] + "01",
-		)
+			number + "016400017400" + "01" + c[1] + hex.EncodeToString([]byte{byte(len(c[2]) / 2)}) + c[2] + "01")
 		rows := unhex(number + "0200" + "010100" + c[3])
 		if n := decode(f.Context(), byte(i), eventHeartbeat, nil, tableMap, rows); n != 1 {
 			f.Errorf("the seed of %s gives %d records", c[0], n)
@@ -124,13 +123,10 @@ func FuzzEvents(f *testing.F) {
 		f.Add(byte(i), kinds[i%len(kinds)], make([]byte, 56), tableMap, rows)
 	}
 	// A scale above the precision, and a decimal without digits in JSON.
-	f.Add(
-		byte(4), byte(0), []byte{}, unhex(number+"016400017400"+"01f6020109"), unhex(number+"0200"+"010100"+"80000000"),
-	)
-	f.Add(
-		byte(17), byte(0), []byte{}, unhex(number+"016400017400"+"01f50101"),
-		unhex(number+"0200"+"010100"+"050ff6020000"),
-	)
+	f.Add(byte(4), byte(0), []byte{}, unhex(number+"016400017400"+"01f6020109"),
+		unhex(number+"0200"+"010100"+"80000000"))
+	f.Add(byte(17), byte(0), []byte{}, unhex(number+"016400017400"+"01f50101"),
+		unhex(number+"0200"+"010100"+"050ff6020000"))
 	f.Fuzz(func(t *testing.T, column, kind byte, other, tableMap, rows []byte) {
 		if kind == eventPayload { // the events in it may claim 1 GiB each
 			t.Skip()

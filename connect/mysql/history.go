@@ -114,9 +114,7 @@ func (h *history) prepare(ctx context.Context) (warning string, err error) {
 		if err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
 			return "", fmt.Errorf(
 				"cannot create the schema history topic %s: %w; create it with one partition, retention.ms=-1 and retention.bytes=-1",
-				h.topic,
-				err,
-			)
+				h.topic, err)
 		}
 		return "", nil
 	}
@@ -141,11 +139,7 @@ func (h *history) prepare(ctx context.Context) (warning string, err error) {
 		if c.Key == "retention.ms" && n >= 0 && n < longRetention || c.Key == "retention.bytes" && n >= 0 {
 			warning = fmt.Sprintf(
 				"the schema history topic %s has %s=%d, and the connector cannot restart once a record has expired; %s",
-				h.topic,
-				c.Key,
-				n,
-				remedy,
-			)
+				h.topic, c.Key, n, remedy)
 		}
 	}
 	return warning, nil
@@ -286,13 +280,9 @@ func (h *history) decode(r *kgo.Record, each func(historyRecord)) error {
 	}
 	var record historyRecord
 	if err := json.Unmarshal(r.Value, &record); err != nil || record.Source.Server == "" {
-		return fmt.Errorf(
-			"invalid record at offset %d of the schema history topic %s: %w; "+
-				"the topic must contain nothing else, so name a new one and start once with snapshot.mode=recovery",
-			r.Offset,
-			h.topic,
-			cmp.Or(err, errors.New("it has no source")),
-		)
+		return fmt.Errorf("invalid record at offset %d of the schema history topic %s: %w; "+
+			"the topic must contain nothing else, so name a new one and start once with snapshot.mode=recovery",
+			r.Offset, h.topic, cmp.Or(err, errors.New("it has no source")))
 	}
 	each(record)
 	return nil

@@ -52,10 +52,8 @@ func TestTransactionMarkersAreNoHoleInTheHistory(t *testing.T) {
 	testbed.Transact(t, bootstrap, kgo.TryCommit, historyStatement("CREATE DATABASE c"))
 	h := historyAt(t, bootstrap)
 	expectHistory(t, h, 3, "")
-	must(
-		kadm.NewClient(h.client).
-			DeleteRecords(t.Context(), kadm.Offsets{testHistory: {0: {Topic: testHistory, At: 1}}}),
-	)
+	must(kadm.NewClient(h.client).
+		DeleteRecords(t.Context(), kadm.Offsets{testHistory: {0: {Topic: testHistory, At: 1}}}))
 	expectHistory(t, h, 2, "have been deleted")
 }
 

@@ -43,9 +43,8 @@ func TestMariaDBSameAsDebezium(t *testing.T) {
 	s := startMariaDB(t)
 	java := side{name: "java", bootstrap: ottlatest.NewCluster(t).Bootstrap()[0]}
 	ours := side{name: "ottla", bootstrap: ottlatest.NewCluster(t).Bootstrap()[0]}
-	java.REST = testbed.StartJavaConnect(
-		t, testbed.WorkerProperties(java.bootstrap, "connect"), testbed.DebeziumMariaDB,
-	).REST
+	java.REST = testbed.StartJavaConnect(t, testbed.WorkerProperties(java.bootstrap, "connect"),
+		testbed.DebeziumMariaDB).REST
 	ours.REST = workertest.Start(t, testbed.WorkerProperties(ours.bootstrap, "connect"), Plugins()).REST
 	for _, line := range inMariaDB(script("setup.sql")) {
 		s.Exec("", line)

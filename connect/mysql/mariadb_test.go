@@ -54,9 +54,8 @@ func resumesInMariaDBGroups(d *database) {
 		d.config["include.query"] = "true"
 		d.oneByOne("BEGIN <nil>", fmt.Sprintf("a c [1 %d]", i), "a c [2 <nil>]", "a d [2 <nil>]", "a tombstone")
 		d.config["include.query"] = "false"
-		d.oneByOne(
-			"a c [3 <nil>]", fmt.Sprintf("a d [1 %d]", i), "a tombstone", "a d [3 <nil>]", "a tombstone", "END 6",
-		)
+		d.oneByOne("a c [3 <nil>]", fmt.Sprintf("a d [1 %d]", i), "a tombstone", "a d [3 <nil>]", "a tombstone",
+			"END 6")
 	}
 	d.config[divergenceProperty] = "warn" // so that no snapshot follows the swap
 	d.exec("FLUSH BINARY LOGS; RENAME TABLE a TO c, b TO a, c TO b; INSERT INTO a VALUES (1)",

@@ -62,10 +62,7 @@ func newConnector(class, title, manual string, def connect.ConfigDef) connect.Co
 			topic := cfg.String(historyPrefix + "kafka.topic")
 			return fmt.Sprintf(
 				"The schema history topic %s is kept for ever. If no connector will resume from this one's offset, "+
-					"run: ottla topic delete %s",
-				topic,
-				topic,
-			)
+					"run: ottla topic delete %s", topic, topic)
 		},
 	}
 }

@@ -149,9 +149,8 @@ func TestNullableColumnHasNoStandInForNow(t *testing.T) {
 
 // offsetOf parses the members of an offset, in which U stands for a server's UUID.
 func offsetOf(members string) (o offset) {
-	must(
-		0, json.Unmarshal([]byte("{"+strings.ReplaceAll(members, "U", "e8932e07-00d7-11f2-ad5f-02fc00000001")+"}"), &o),
-	)
+	must(0,
+		json.Unmarshal([]byte("{"+strings.ReplaceAll(members, "U", "e8932e07-00d7-11f2-ad5f-02fc00000001")+"}"), &o))
 	return o
 }
 

@@ -59,22 +59,15 @@ func resumesAfterEveryRecord(d *database) {
 	d.config["provide.transaction.metadata"] = "true"
 	d.config["include.schema.changes"] = "true"
 	for i, compression := range []string{"OFF", "ON"} {
-		d.exec(
-			"SET binlog_transaction_compression = "+compression,
-			fmt.Sprintf("BEGIN; INSERT INTO a VALUES (1, %d), (2, NULL); UPDATE a SET id = 3 WHERE id = 2; DELETE FROM a; COMMIT", i),
-		)
-		d.oneByOne(
-			"BEGIN <nil>", fmt.Sprintf("a c [1 %d]", i), "a c [2 <nil>]", "a d [2 <nil>]", "a tombstone",
-			"a c [3 <nil>]",
-			fmt.Sprintf("a d [1 %d]", i), "a tombstone", "a d [3 <nil>]", "a tombstone", "END 6",
-		)
+		d.exec("SET binlog_transaction_compression = "+compression,
+			fmt.Sprintf("BEGIN; INSERT INTO a VALUES (1, %d), (2, NULL); UPDATE a SET id = 3 WHERE id = 2; DELETE FROM a; COMMIT", i))
+		d.oneByOne("BEGIN <nil>", fmt.Sprintf("a c [1 %d]", i), "a c [2 <nil>]", "a d [2 <nil>]", "a tombstone",
+			"a c [3 <nil>]", fmt.Sprintf("a d [1 %d]", i), "a tombstone", "a d [3 <nil>]", "a tombstone", "END 6")
 	}
 	d.config[divergenceProperty] = "warn" // so that no snapshot follows the swap
 	// Applying the swap twice, or not at all, would give the rows the other table's columns.
-	d.exec(
-		"FLUSH BINARY LOGS; RENAME TABLE a TO c, b TO a, c TO b; INSERT INTO a VALUES (1); " +
-			"CREATE TABLE n AS SELECT id FROM a WHERE id = 1; INSERT INTO b VALUES (5, 6)",
-	)
+	d.exec("FLUSH BINARY LOGS; RENAME TABLE a TO c, b TO a, c TO b; INSERT INTO a VALUES (1); " +
+		"CREATE TABLE n AS SELECT id FROM a WHERE id = 1; INSERT INTO b VALUES (5, 6)")
 	d.oneByOne("RENAME TABLE a TO c", "RENAME TABLE b TO a", "RENAME TABLE c TO b", "BEGIN <nil>", "a c [1]", "END 1",
 		"BEGIN <nil>", "CREATE TABLE `n` (\n  `id` int NOT NULL\n) START TRANSACTION", "n c [1]", "END 1",
 		"BEGIN <nil>", "b c [5 6]", "END 1")
@@ -90,14 +83,11 @@ func resumesSnapshot(d *database) {
 			"0x81, '1970-01-01'), ('É', 2, 0x81, '1970-01-01 00:00:00.5'), ('É', 10, '', '1970-01-01'), ('f', 0, '', '1970-01-01')",
 		"CREATE TABLE c (n int); INSERT INTO b VALUES (1), (2), (3), (4); INSERT INTO c VALUES (1), (2)",
 	)
-	d.oneByOne(
-		"a r [a -1.5 [255] 1000]", "a r [É 2.0 [128] 0]", "a r [É 2.0 [129] 0]", "a r [É 2.0 [129] 500]",
-		"a r [É 10.0 [] 0]", "a r [f 0.0 [] 0]", "b r [1]", "b r [2]",
-	)
+	d.oneByOne("a r [a -1.5 [255] 1000]", "a r [É 2.0 [128] 0]", "a r [É 2.0 [129] 0]", "a r [É 2.0 [129] 500]",
+		"a r [É 10.0 [] 0]", "a r [f 0.0 [] 0]", "b r [1]", "b r [2]")
 	d.exec("DELETE FROM b WHERE id IN (1, 3); INSERT INTO b VALUES (0), (5); ALTER TABLE c ADD m int DEFAULT 7")
-	d.oneByOne(
-		"b d [1]", "b tombstone", "b d [3]", "b tombstone", "b c [0]", "b c [5]", "b r [4]", "b r [5]", "c r [1 7]",
-	)
+	d.oneByOne("b d [1]", "b tombstone", "b d [3]", "b tombstone", "b c [0]", "b c [5]", "b r [4]", "b r [5]",
+		"c r [1 7]")
 	if p := d.host.Progress(); p.Activity != "snapshot of "+d.name+".c" || p.Unit != "rows" {
 		d.Errorf("the progress is %+v", p)
 	}
@@ -146,9 +136,8 @@ func failsAfterPurge(d *database) {
 	d.awaitWarning("took a new snapshot")
 	d.config["snapshot.mode"] = "initial"
 	for partition, text := range d.offsets { // another server's offset
-		d.offsets[partition] = strings.ReplaceAll(
-			text, d.server.value("SELECT @@server_uuid"), "00000000-0000-0000-0000-000000000001",
-		)
+		d.offsets[partition] = strings.ReplaceAll(text, d.server.value("SELECT @@server_uuid"),
+			"00000000-0000-0000-0000-000000000001")
 	}
 	d.expectFailure("00000000-0000-0000-0000-000000000001", "snapshot.mode=when_needed")
 }
@@ -167,9 +156,8 @@ func checksHistory(d *database) {
 			d.Errorf("the history has %s=%s", c.Key, c.MaybeValue())
 		}
 	}
-	must(admin.AlterTopicConfigs(
-		d.Context(), []kadm.AlterConfig{{Name: "retention.ms", Value: new("86400000")}}, topic,
-	))
+	must(admin.AlterTopicConfigs(d.Context(), []kadm.AlterConfig{{Name: "retention.ms", Value: new("86400000")}},
+		topic))
 	d.exec("INSERT INTO u VALUES (2)")
 	d.config["table.include.list"] = "history.t,history.u"
 	d.config[inconsistencyProperty] = "fail"
@@ -197,10 +185,8 @@ func checksDefinitions(d *database) {
 	d.config["table.exclude.list"] = "definitions.other"
 	d.exec("CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE other (id int); INSERT INTO t VALUES (1)")
 	d.expect("t r [1] last")
-	d.exec(
-		"SET sql_log_bin = 0; ALTER TABLE other ADD x int; ALTER TABLE t ADD x int; SET sql_log_bin = 1; " +
-			"ALTER TABLE other DROP x; ALTER TABLE t DROP x; INSERT INTO t VALUES (2)",
-	)
+	d.exec("SET sql_log_bin = 0; ALTER TABLE other ADD x int; ALTER TABLE t ADD x int; SET sql_log_bin = 1; " +
+		"ALTER TABLE other DROP x; ALTER TABLE t DROP x; INSERT INTO t VALUES (2)")
 	d.config[unparseableProperty] = "false"
 	d.expectFailure("cannot apply the DDL statement", "definitions.t has no column x", "remove "+unparseableProperty)
 	d.config[unparseableProperty] = "true"
@@ -366,8 +352,7 @@ func streamsLargeTransactions(d *database) {
 	d.config["database.ssl.mode"] = "disabled"
 	d.exec("CREATE TABLE t (id int PRIMARY KEY, b longblob)", fmt.Sprintf(
 		"INSERT INTO t WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < %d) SELECT i, REPEAT('x', %d) FROM n",
-		rows,
-		size))
+		rows, size))
 	before := heap()
 	source := d.start()
 	length := func() int {
@@ -418,9 +403,7 @@ func exactlyOnce(d *database) {
 	insert := func(round int) {
 		d.exec(fmt.Sprintf(
 			"INSERT INTO t WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < %d) SELECT i + %d FROM n",
-			rows,
-			round*rows,
-		))
+			rows, round*rows))
 	}
 	d.exec("CREATE TABLE t (id int PRIMARY KEY)")
 	insert(0)

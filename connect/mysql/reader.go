@@ -217,8 +217,7 @@ func (r *reader) hold(ctx context.Context, reading *conn, l listedTable) error {
 		return err
 	}
 	return errors.New(
-		"the table was replaced or altered after the snapshot started; the snapshot continues when the task restarts",
-	)
+		"the table was replaced or altered after the snapshot started; the snapshot continues when the task restarts")
 }
 
 // scan is the state of the query that reads one table.
@@ -404,11 +403,8 @@ func (s *scan) bind(fields []*mysql.Field) error {
 	}
 	for i, f := range s.table.fields {
 		if f.used && !f.schema.Optional && f.schema.Default == nil && !slices.Contains(s.columns, i) {
-			return fmt.Errorf(
-				"the statement in snapshot.select.statement.overrides does not select the column %s, "+
-					"which is NOT NULL; select it or exclude it",
-				f.column.Name,
-			)
+			return fmt.Errorf("the statement in snapshot.select.statement.overrides does not select the column %s, "+
+				"which is NOT NULL; select it or exclude it", f.column.Name)
 		}
 	}
 	return nil

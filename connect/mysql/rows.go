@@ -43,9 +43,7 @@ func parseStorage(b *buffer) ([]storage, error) {
 		if columns[i] = readStorage(code, &meta); columns[i].size <= 0 {
 			return nil, fmt.Errorf(
 				"column %d has the type code %d, which is not supported; rebuild the table with ALTER TABLE … FORCE, or exclude it",
-				i+1,
-				code,
-			)
+				i+1, code)
 		}
 	}
 	return columns, errors.Join(b.err, meta.err)
@@ -195,9 +193,7 @@ func (t *table) readRow(
 			if row[i] = f.unavailable(s); row[i] == nil && f.used && rejected == nil {
 				rejected = fmt.Errorf(
 					"the binary log lacks column %s, because binlog_row_image was not FULL in the session that wrote "+
-						"it; run: SET PERSIST binlog_row_image = 'FULL';",
-					f.column.Name,
-				)
+						"it; run: SET PERSIST binlog_row_image = 'FULL';", f.column.Name)
 			}
 			continue
 		}

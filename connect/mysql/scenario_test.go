@@ -111,10 +111,8 @@ func (s *server) connector() connect.Connector {
 
 func startServer(t *testing.T) *server {
 	return &server{
-		MySQL: testbed.StartMySQL(
-			t, "--gtid-mode=ON", "--enforce-gtid-consistency=ON", "--default-time-zone=+00:00",
-			"--performance-schema=OFF",
-		),
+		MySQL: testbed.StartMySQL(t, "--gtid-mode=ON", "--enforce-gtid-consistency=ON", "--default-time-zone=+00:00",
+			"--performance-schema=OFF"),
 	}
 }
 

@@ -29,8 +29,7 @@ func (c *conn) variables() (variables, error) {
 			"'binlog_row_value_options', 'binlog_rows_query_log_events', 'gtid_mode', 'lower_case_table_names', " +
 			"'character_set_server', 'collation_server', " +
 			"'log_replica_updates', 'log_slave_updates', 'binlog_order_commits', 'basedir', 'aurora_version', " +
-			"'binlog_annotate_row_events', 'binlog_storage_engine', 'innodb_native_foreign_keys')",
-	)
+			"'binlog_annotate_row_events', 'binlog_storage_engine', 'innodb_native_foreign_keys')")
 	if variables(v).isMariaDB() {
 		variables(v).translateMariaDB()
 	}
@@ -106,8 +105,7 @@ type listedTable struct {
 // listTables returns the tables that the user can see and that keep selects, sorted by name.
 func (c *conn) listTables(keep func(cdc.TableID) bool) (tables []listedTable, err error) {
 	rows, err := c.query(
-		"SELECT table_schema, table_name, engine, table_rows, create_time FROM information_schema.tables WHERE table_type = 'BASE TABLE'",
-	)
+		"SELECT table_schema, table_name, engine, table_rows, create_time FROM information_schema.tables WHERE table_type = 'BASE TABLE'")
 	for _, row := range rows {
 		if id := (cdc.TableID{Namespace: row[0], Name: row[1]}); keep(id) {
 			n, _ := strconv.ParseInt(row[3], 10, 64) // 0 if there is no estimate
@@ -169,9 +167,7 @@ func (c *conn) locate(o *offset, byGTID bool, v variables, sources cdc.Filter) (
 		return fmt.Sprintf(
 			"the offset belongs to the server %s, but this is %s, and without GTIDs its position means nothing here "+
 				"(if this server has the same binary log files, remove ottla_server_uuid from the offset)",
-			o.serverUUID,
-			v["server_uuid"],
-		), nil
+			o.serverUUID, v["server_uuid"]), nil
 	}
 	files, err := c.query("SHOW BINARY LOGS")
 	if err != nil {
@@ -225,10 +221,7 @@ func (c *conn) locateGTIDs(o *offset, sources cdc.Filter) (gap string, err error
 		if sources.Match(id.String()) && !executed.intervals.Contain(&mysql.MysqlGTIDSet{id: seen}) {
 			return fmt.Sprintf(
 				"the offset has the transactions %s, but the server has executed only %q, so it is another server, "+
-					"a lagging replica or a restored one",
-				done,
-				executed,
-			), nil
+					"a lagging replica or a restored one", done, executed), nil
 		}
 	}
 	return "", nil

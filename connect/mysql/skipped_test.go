@@ -80,8 +80,7 @@ func followsTables(p *pipeline) {
 	p.awaitTables("shop.copied skipped", "shop.keyless skipped", "shop._good_del skipped")
 	p.awaitStatusWarning("the topic is out of date for shop.keyless,")
 	p.exec(
-		"ALTER TABLE copied ADD PRIMARY KEY (id); CREATE UNIQUE INDEX i ON keyless (id); DROP TABLE _good_del, denied",
-	)
+		"ALTER TABLE copied ADD PRIMARY KEY (id); CREATE UNIQUE INDEX i ON keyless (id); DROP TABLE _good_del, denied")
 	p.awaitEqual("late", "moved", "copied", "keyless", "good")
 	if p.rows["_good_gho"] != nil {
 		p.Error("the scratch table has a topic")

@@ -170,8 +170,7 @@ func (t *task) lock(c *conn, timeout string, tables []listedTable) error {
 	case err != nil:
 		return fmt.Errorf(
 			"cannot lock the tables for the snapshot: %w; end long-running statements, or raise snapshot.lock.timeout.ms",
-			err,
-		)
+			err)
 	}
 	return nil
 }
@@ -272,10 +271,8 @@ func (t *task) resumeSnapshot(ctx context.Context) error {
 // readDefinitions returns the statements that create tables and their databases from scratch.
 func (t *task) readDefinitions(c *conn, tables []listedTable) ([]ddl.Statement, error) {
 	t.report(connect.Progress{Activity: "reading table definitions", Total: int64(len(tables)), Unit: "tables"})
-	options, err := c.queryMap(
-		"SELECT schema_name, CONCAT(' CHARSET ', default_character_set_name, ' COLLATE ', " +
-			"default_collation_name) FROM information_schema.schemata",
-	)
+	options, err := c.queryMap("SELECT schema_name, CONCAT(' CHARSET ', default_character_set_name, ' COLLATE ', " +
+		"default_collation_name) FROM information_schema.schemata")
 	if err != nil {
 		return nil, err
 	}

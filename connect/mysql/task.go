@@ -163,9 +163,7 @@ func (t *task) checkServer(c *conn) error {
 	if was, is := t.variables["server_uuid"], v["server_uuid"]; err == nil && is != was {
 		return fmt.Errorf(
 			"the server has changed from %s to %s since the task started; database.hostname must lead to one server at a time",
-			was,
-			is,
-		)
+			was, is)
 	}
 	return err
 }
@@ -191,8 +189,7 @@ func (t *task) start(ctx context.Context, hasOffset bool) error {
 	case t.position.snapshot && (t.mode == "recovery" || t.mode == "never"):
 		return fmt.Errorf(
 			"the snapshot is incomplete, and snapshot.mode=%s cannot continue it; use snapshot.mode=initial or no_data",
-			t.mode,
-		)
+			t.mode)
 	case !hasOffset, t.mode == "always", t.position.snapshot && t.position.cursor == nil:
 		return t.snapshot(ctx, nil)
 	case t.mode == "initial_only":

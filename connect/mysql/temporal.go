@@ -167,8 +167,7 @@ func (f *field) civil(c civil) (any, error) {
 	case f.times == "nanoseconds":
 		if micros := t.UnixMicro(); micros > math.MaxInt64/1000 || micros < math.MinInt64/1000 {
 			return nil, errors.New(
-				"the date is outside the years 1678 to 2261, which nanoseconds can represent; change time.precision.mode",
-			)
+				"the date is outside the years 1678 to 2261, which nanoseconds can represent; change time.precision.mode")
 		}
 		return t.UnixNano(), nil
 	case f.inMicros():

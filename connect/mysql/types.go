@@ -142,9 +142,8 @@ func (f *field) describe() (kind, *connect.Schema) {
 	case "ENUM":
 		return kindEnum, cdc.Enum(f.readLabels())
 	case "SET":
-		return kindSet, cdc.Semantic(
-			connect.TypeString, "data.EnumSet", connect.Parameter{Name: "allowed", Value: f.readLabels()},
-		)
+		return kindSet, cdc.Semantic(connect.TypeString, "data.EnumSet",
+			connect.Parameter{Name: "allowed", Value: f.readLabels()})
 	case "JSON":
 		return kindJSON, cdc.Semantic(connect.TypeString, "data.Json")
 	case "UUID", "INET4", "INET6":
@@ -207,9 +206,8 @@ func (f *field) describeNumber() (kind, *connect.Schema) {
 		return kindInteger, plain(connect.TypeBoolean)
 	case ddl.Bit:
 		if c.Length > 1 {
-			return kindBits, cdc.Semantic(
-				connect.TypeBytes, "data.Bits", connect.Parameter{Name: "length", Value: strconv.Itoa(c.Length)},
-			)
+			return kindBits, cdc.Semantic(connect.TypeBytes, "data.Bits",
+				connect.Parameter{Name: "length", Value: strconv.Itoa(c.Length)})
 		}
 		return kindBits, plain(connect.TypeBoolean)
 	case ddl.Float, ddl.Real, ddl.Double:

@@ -90,28 +90,16 @@ func inspect(s *settings, c *conn) (variables, []connect.Problem) {
 func (in *inspection) checkVariables(v variables) {
 	set := v.howToSet
 	if format := cmp.Or(v["binlog_format"], "ROW"); format != "ROW" {
-		in.fail(
-			"database.hostname",
-			"binlog_format is %s, so changes are not logged as rows; %s",
-			format,
-			set("binlog_format", "ROW"),
-		)
+		in.fail("database.hostname", "binlog_format is %s, so changes are not logged as rows; %s", format,
+			set("binlog_format", "ROW"))
 	}
 	if image := v["binlog_row_image"]; image != "FULL" && image != "NOBLOB" {
-		in.fail(
-			"database.hostname",
-			"binlog_row_image is %s, so the binary log lacks columns; %s",
-			image,
-			set("binlog_row_image", "FULL"),
-		)
+		in.fail("database.hostname", "binlog_row_image is %s, so the binary log lacks columns; %s", image,
+			set("binlog_row_image", "FULL"))
 	}
 	if options := v["binlog_row_value_options"]; options != "" {
-		in.fail(
-			"database.hostname",
-			"binlog_row_value_options is %s, so the binary log lacks whole JSON values; %s",
-			options,
-			set("binlog_row_value_options", ""),
-		)
+		in.fail("database.hostname", "binlog_row_value_options is %s, so the binary log lacks whole JSON values; %s",
+			options, set("binlog_row_value_options", ""))
 	}
 	logsQueries := "binlog_rows_query_log_events"
 	if in.mariaDB {
@@ -126,11 +114,9 @@ func (in *inspection) checkVariables(v variables) {
 	if cmp.Or(v["log_replica_updates"], v["log_slave_updates"]) == "OFF" {
 		// The error is ignored, because checkPrivileges reports a missing privilege.
 		if channels, _ := in.conn.either("SHOW REPLICA STATUS", "SHOW SLAVE STATUS"); len(channels) > 0 {
-			in.warn(
-				"database.hostname",
+			in.warn("database.hostname",
 				"the server is a replica with log_replica_updates=OFF, so replicated changes are not captured; "+
-					"set it to ON in the server's options and restart it",
-			)
+					"set it to ON in the server's options and restart it")
 		}
 	}
 }
@@ -163,12 +149,9 @@ func (in *inspection) checkPrivileges(v variables) {
 		return
 	}
 	if strings.Contains(locking, "percona") {
-		in.warn(
-			"snapshot.locking.mode",
+		in.warn("snapshot.locking.mode",
 			"backup locks are not used, so a snapshot on MySQL %s takes the global read lock for a moment; "+
-				"to avoid it, set snapshot.locking.mode=none",
-			v["version"],
-		)
+				"to avoid it, set snapshot.locking.mode=none", v["version"])
 	}
 	// Trying the lock would block the application's writes, so read the grants.
 	if !in.conn.hasGrant("ALL PRIVILEGES", "RELOAD", "FLUSH_TABLES", "LOCK TABLES") {
@@ -191,19 +174,15 @@ func (in *inspection) checkTables() {
 	// The server does not list a table on which the user has no privilege, so that looks like a wrong pattern.
 	invisible := "or the user cannot see it; for that, run: GRANT SELECT ON database.table TO " + in.account + ";"
 	if len(tables) == 0 && !in.SkipsUnfit {
-		in.warn(
-			"table.include.list",
-			"no table matches the filters, whose names have the form DATABASE.TABLE, %s",
-			invisible,
-		)
+		in.warn("table.include.list", "no table matches the filters, whose names have the form DATABASE.TABLE, %s",
+			invisible)
 		return
 	}
 	for i, pattern := range in.Tables.Include {
 		matches := func(t listedTable) bool { return pattern.MatchString(t.id.String()) }
 		if !in.SkipsUnfit && in.Removed == nil && !slices.ContainsFunc(tables, matches) {
-			in.warn(
-				"table.include.list", "expression %d matches no table in the captured databases, %s", i+1, invisible,
-			)
+			in.warn("table.include.list", "expression %d matches no table in the captured databases, %s", i+1,
+				invisible)
 		}
 	}
 	var only, ignored []string
@@ -220,12 +199,9 @@ func (in *inspection) checkTables() {
 		db := t.id.Namespace
 		// The server uses binlog-ignore-db only if binlog-do-db is empty.
 		if len(only) > 0 && !slices.Contains(only, db) || len(only) == 0 && slices.Contains(ignored, db) {
-			in.warn(
-				"database.include.list",
+			in.warn("database.include.list",
 				"changes to %s are not captured, because binlog-do-db or binlog-ignore-db keeps its database out of "+
-					"the binary log; change that option and restart the server",
-				t.id,
-			)
+					"the binary log; change that option and restart the server", t.id)
 		}
 		if in.snapshots(t.id) {
 			in.checkReadable(t)
@@ -240,22 +216,14 @@ func isComma(r rune) bool { return r == ',' }
 func (in *inspection) checkReadable(t listedTable) {
 	name := ddl.QuoteTable(t.id)
 	if !in.SkipsUnfit && isDenied(in.conn.exec("SHOW CREATE TABLE "+name, "SELECT 1 FROM "+name+" LIMIT 0")) {
-		in.warn(
-			"database.user",
-			"missing privilege SELECT on %s, without which a snapshot fails; run: GRANT SELECT ON %s TO %s;",
-			t.id,
-			ddl.QuoteTable(t.id),
-			in.account,
-		)
+		in.warn("database.user",
+			"missing privilege SELECT on %s, without which a snapshot fails; run: GRANT SELECT ON %s TO %s;", t.id,
+			ddl.QuoteTable(t.id), in.account)
 	}
 	if t.engine != "InnoDB" && in.cfg.String("snapshot.locking.mode") != "extended" {
-		in.warn(
-			"snapshot.locking.mode",
+		in.warn("snapshot.locking.mode",
 			"%s uses the engine %s, so its snapshot can contain changes that are then streamed again; "+
-				"set snapshot.locking.mode=extended, or run: ALTER TABLE %s ENGINE = InnoDB;",
-			t.id,
-			t.engine,
-			ddl.QuoteTable(t.id),
-		)
+				"set snapshot.locking.mode=extended, or run: ALTER TABLE %s ENGINE = InnoDB;", t.id, t.engine,
+			ddl.QuoteTable(t.id))
 	}
 }

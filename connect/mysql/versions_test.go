@@ -17,10 +17,8 @@ func TestOlderVersions(t *testing.T) {
 		t.Run(version, func(t *testing.T) {
 			start := func(id string) *server {
 				return &server{
-					MySQL: testbed.StartMySQLVersion(
-						t, version, "--gtid-mode=ON", "--enforce-gtid-consistency=ON", "--performance-schema=OFF",
-						"--server-id="+id,
-					),
+					MySQL: testbed.StartMySQLVersion(t, version, "--gtid-mode=ON", "--enforce-gtid-consistency=ON",
+						"--performance-schema=OFF", "--server-id="+id),
 				}
 			}
 			s := start("1")
@@ -57,11 +55,7 @@ func failsOver(d *database, replica *server) {
 		fmt.Sprintf(
 			"CHANGE MASTER TO MASTER_HOST = '%s', MASTER_PORT = %s, MASTER_USER = '%s', MASTER_PASSWORD = '%s', "+
 				"MASTER_AUTO_POSITION = 1 /*!80000 , MASTER_SSL = 1 */",
-			d.server.Host,
-			d.server.Port,
-			testbed.MySQLUser,
-			testbed.Password,
-		),
+			d.server.Host, d.server.Port, testbed.MySQLUser, testbed.Password),
 		"START SLAVE",
 	)
 	d.exec("CREATE TABLE t (id int PRIMARY KEY, a int, b int); INSERT INTO t VALUES (1, 10, 20)")
@@ -208,11 +202,9 @@ func TestClearPasswordNeedsTLS(t *testing.T) {
 			response, _ := io.ReadAll(io.LimitReader(c, int64(header[0])|int64(header[1])<<8))
 			return response
 		}
-		exchange(
-			0,
+		exchange(0,
 			"\x0a8.0.0\x00\x01\x00\x00\x0012345678\x00\x00\x82\x2d\x00\x00\x08\x00\x15"+strings.Repeat("\x00", 10)+
-				"123456789012\x00mysql_native_password\x00",
-		)
+				"123456789012\x00mysql_native_password\x00")
 		received <- exchange(2, "\xfemysql_clear_password\x00")
 	}()
 	config := map[string]string{

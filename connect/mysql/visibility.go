@@ -107,8 +107,7 @@ func (t *task) awaitCommits(ctx context.Context, c *conn) error {
 		if time.Now().After(deadline) {
 			return errors.New(
 				"cannot start the snapshot, because logged transactions are not committed yet, as while " +
-					"they wait for a semisynchronous replica; raise snapshot.lock.timeout.ms, or set gtid_mode=ON",
-			)
+					"they wait for a semisynchronous replica; raise snapshot.lock.timeout.ms, or set gtid_mode=ON")
 		}
 		if err := retry.Sleep(ctx, commitPoll); err != nil {
 			return err

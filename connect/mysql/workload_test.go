@@ -86,9 +86,8 @@ func (w *workload) indexes(table string) (keys, others []string) {
 }
 
 func (w *workload) values() string {
-	return fmt.Sprintf(
-		"(%d, '%s', %s)", w.IntN(20), pick(w.Rand, "x", "yé", "z😀"), pick(w.Rand, "NULL", fmt.Sprint(w.next())),
-	)
+	return fmt.Sprintf("(%d, '%s', %s)", w.IntN(20), pick(w.Rand, "x", "yé", "z😀"),
+		pick(w.Rand, "NULL", fmt.Sprint(w.next())))
 }
 
 // write changes rows in one transaction.
@@ -106,12 +105,8 @@ func (w *workload) write() {
 			fmt.Sprintf("UPDATE IGNORE %s SET %s = (%[2]s + 7) %% 20, %s = UPPER(%[3]s) %s", t, a, b, some),
 			fmt.Sprintf("DELETE FROM %s %s", t, some)))
 	}
-	w.try(
-		"write",
-		"BEGIN; %s; %s",
-		strings.Join(statements, "; "),
-		pick(w.Rand, "COMMIT", "COMMIT", "COMMIT", "ROLLBACK"),
-	)
+	w.try("write", "BEGIN; %s; %s", strings.Join(statements, "; "),
+		pick(w.Rand, "COMMIT", "COMMIT", "COMMIT", "ROLLBACK"))
 }
 
 // create creates a table with one of several kinds of key, after an index that cannot be one.
@@ -156,18 +151,10 @@ func (w *workload) swap(kind, table, condition string) bool {
 	exchange := pick(w.Rand,
 		fmt.Sprintf("RENAME TABLE %s TO _%[1]s_del, %s TO %[1]s; DROP TABLE _%[1]s_del", table, copied),
 		fmt.Sprintf("DROP TABLE %s; ALTER TABLE %s RENAME TO %[1]s", table, copied))
-	return w.try(
-		kind,
+	return w.try(kind,
 		"DROP TABLE IF EXISTS %[2]s; CREATE TABLE %[2]s LIKE %[1]s; ALTER TABLE %[2]s ADD x%[3]d int FIRST; "+
 			"INSERT %[2]s (%[4]s, %[5]s, v) SELECT %[4]s, %[5]s, v FROM %[1]s WHERE %[6]s; %[7]s",
-		table,
-		copied,
-		w.next(),
-		a,
-		b,
-		condition,
-		exchange,
-	)
+		table, copied, w.next(), a, b, condition, exchange)
 }
 
 // rename gives a table a name that none has had.

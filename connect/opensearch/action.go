@@ -164,9 +164,7 @@ func keyText(key any) (string, error) {
 	default:
 		return "", fmt.Errorf(
 			"the key has the type %s, but it must be a string or an integer (take one field with the transform "+
-				"ExtractField$Key, or set key.ignore=true)",
-			convert.Describe(key),
-		)
+				"ExtractField$Key, or set key.ignore=true)", convert.Describe(key))
 	}
 	return "", errors.New("the key is null or empty (set one with the transform ValueToKey, or set key.ignore=true)")
 }

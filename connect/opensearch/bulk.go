@@ -184,10 +184,7 @@ func parseItems(resp *httpclient.Response, n int) (items []item, _ error) {
 	if err != nil || len(items) != n {
 		return nil, fmt.Errorf(
 			"invalid bulk response with %d results for %d actions; check that connection.url is the cluster's: %w",
-			len(items),
-			n,
-			resp.Err(),
-		)
+			len(items), n, resp.Err())
 	}
 	return items, nil
 }
@@ -229,9 +226,8 @@ func (s *sink) settle(ctx context.Context, a *action, o outcome, reason error) (
 		s.conflicts.Add(1)
 	case o != conflict:
 	case s.onConflict == "fail":
-		err = s.bad.Fail(
-			ctx, a.record, fmt.Errorf("%w; to keep the stored document, set behavior.on.version.conflict=warn", reason),
-		)
+		err = s.bad.Fail(ctx, a.record,
+			fmt.Errorf("%w; to keep the stored document, set behavior.on.version.conflict=warn", reason))
 	case s.onConflict == "report":
 		err = s.bad.Skip(ctx, a.record, reason, false)
 	default:

@@ -102,34 +102,25 @@ func upserts(s server) {
 }
 
 func mappings(s server) {
-	s.Do(
-		"PUT",
-		"/_index_template/own",
+	s.Do("PUT", "/_index_template/own",
 		json.RawMessage(`{"index_patterns":["own"],"template":{"mappings":{"properties":{"s":{"type":"keyword"}}}}}`),
-		nil,
-	)
+		nil)
 	open(s.T, confluent, s.URL).put(typed("typed"), typed("own"))
 	equal(s.T, s.documents("typed")["k"], typedDocument)
-	equal(
-		s.T,
-		s.get("/typed/_mapping"),
+	equal(s.T, s.get("/typed/_mapping"),
 		`{"typed":{"mappings":{"properties":{"b":{"type":"binary"},"day":{"type":"date"},"dec":{"type":"double"},"f32":{"type":"float"},`+
 			`"i16":{"type":"short"},"i8":{"type":"byte"},"ids":{"properties":{"key":{"type":"integer"},`+
 			`"value":{"type":"double"}}},"list":{"type":"boolean"},`+
 			`"names":{"properties":{"k":{"type":"long"}}},"s":{"type":"text","fields":{"keyword":{"type":"keyword",`+
-			`"ignore_above":256}}},"ts":{"type":"date"}}}}}`,
-	)
+			`"ignore_above":256}}},"ts":{"type":"date"}}}}}`)
 	contains(s.T, s.get("/typed/_count?q=day:2022-01-08"), `"count":1`)
 	contains(s.T, s.get("/own/_mapping"), `"s":{"type":"keyword"}`, `"i8":{"type":"long"}`)
 }
 
 func badDocuments(s server) {
-	s.Do(
-		"PUT",
-		"/bad",
+	s.Do("PUT", "/bad",
 		json.RawMessage(`{"mappings":{"dynamic":"strict","properties":{"n":{"type":"long"},"s":{"type":"text"}}}}`),
-		nil,
-	)
+		nil)
 	records := []connect.Record{
 		record("bad", "a", `{"n":1}`),
 		record("bad", "type", `{"n":"x"}`),
@@ -142,32 +133,23 @@ func badDocuments(s server) {
 	}
 	contains(s.T, open(s.T, confluent, s.URL).try(records[:2]...), "bad-0 at offset 1", "mapper_parsing_exception")
 	for _, method := range []string{"insert", "upsert"} {
-		sink := open(
-			s.T, confluent, s.URL, "write.method", method, "behavior.on.malformed.documents", "ignore",
-			"errors.tolerance", "all", "errors.deadletterqueue.topic.name", "dead",
-		)
+		sink := open(s.T, confluent, s.URL, "write.method", method, "behavior.on.malformed.documents", "ignore",
+			"errors.tolerance", "all", "errors.deadletterqueue.topic.name", "dead")
 		sink.put(records...)
 		equal(s.T, []any{len(sink.worker.Rejected), s.documents("bad")}, `[6 map[a:{"n":1} z:{"n":2}]]`)
 	}
 	s.Do("PUT", "/bad/_settings", object{"index.blocks.write": true}, nil)
-	contains(
-		s.T,
-		open(s.T, confluent, s.URL, "behavior.on.malformed.documents", "ignore").try(records[0]),
-		"cluster_block_exception",
-	)
+	contains(s.T, open(s.T, confluent, s.URL, "behavior.on.malformed.documents", "ignore").try(records[0]),
+		"cluster_block_exception")
 }
 
 func dataStreams(s server) {
 	for range 2 {
-		open(
-			s.T, aiven, s.URL, "data.stream.enabled", "true", "data.stream.prefix", "p", "key.ignore", "true",
-		).put(typed("events"))
+		open(s.T, aiven, s.URL, "data.stream.enabled", "true", "data.stream.prefix", "p",
+			"key.ignore", "true").put(typed("events"))
 	}
-	equal(
-		s.T,
-		s.documents("p-events"),
-		"map[events+0+0:"+strings.TrimSuffix(typedDocument, "}")+`,"@timestamp":1700000000000}]`,
-	)
+	equal(s.T, s.documents("p-events"),
+		"map[events+0+0:"+strings.TrimSuffix(typedDocument, "}")+`,"@timestamp":1700000000000}]`)
 	contains(s.T, s.get("/p-events/_mapping"), `.ds-p-events`, `"i8":{"type":"byte"}`)
 	open(s.T, aiven, s.URL, "data.stream.enabled", "true", "data.stream.timestamp.field", "ts").put(typed("own-time"))
 	equal(s.T, s.documents("own-time")["k"], typedDocument)
@@ -182,11 +164,9 @@ func dataStreams(s server) {
 	logs.put(r)
 	equal(s.T, s.documents("logs-app-web"), `map[k:{"at":"2024-01-02T03:04:05Z","@timestamp":"2024-01-02T03:04:05Z"}]`)
 	// A data stream that is configured as an index rejects every document.
-	contains(
-		s.T,
+	contains(s.T,
 		open(s.T, confluent, s.URL, "behavior.on.malformed.documents", "ignore").try(record("logs-app-web", "k", `{}`)),
-		"only write ops",
-	)
+		"only write ops")
 }
 
 func existingResources(s server) {
@@ -208,12 +188,8 @@ func existingResources(s server) {
 // Every key ends with its last value, although the server rejects items with 429.
 func overload(s server) {
 	for _, method := range []string{"insert", "upsert"} {
-		s.Do(
-			"PUT",
-			"/"+method,
-			json.RawMessage(`{"settings":{"number_of_shards":4},"mappings":{"properties":{"n":{"type":"long"}}}}`),
-			nil,
-		)
+		s.Do("PUT", "/"+method,
+			json.RawMessage(`{"settings":{"number_of_shards":4},"mappings":{"properties":{"n":{"type":"long"}}}}`), nil)
 		var records []connect.Record
 		want := map[string]string{}
 		for i := range 3000 {
@@ -226,10 +202,8 @@ func overload(s server) {
 			}
 			records = append(records, record(method, key, value))
 		}
-		sink := open(
-			s.T, confluent, s.URL, "write.method", method, "behavior.on.null.values", "delete", "batch.size", "200",
-			"max.retries", "100",
-		)
+		sink := open(s.T, confluent, s.URL, "write.method", method, "behavior.on.null.values", "delete",
+			"batch.size", "200", "max.retries", "100")
 		sink.put(records...)
 		equal(s.T, s.documents(method), want)
 		retries := sink.host.Progress().Gauges["retries"]

@@ -97,10 +97,8 @@ func commonSettings(env connect.Env, tlsPrefix string) *settings {
 		}
 		u, err := httpclient.ParseURL(text)
 		if err != nil || strings.Contains(text, "?") {
-			s.fail(
-				"connection.url",
-				"invalid URL: each must have the form http://host:port or https://host:port, optionally with a path",
-			)
+			s.fail("connection.url",
+				"invalid URL: each must have the form http://host:port or https://host:port, optionally with a path")
 			return s
 		}
 		if secure {
@@ -131,9 +129,8 @@ func confluentSettings(env connect.Env) *settings {
 	s := commonSettings(env, "elastic.https.")
 	c := env.Config
 	var err error
-	s.client.Proxy, err = httpclient.Proxy(
-		c.String("proxy.host"), c.Int("proxy.port"), c.String("proxy.username"), c.String("proxy.password"),
-	)
+	s.client.Proxy, err = httpclient.Proxy(c.String("proxy.host"), c.Int("proxy.port"), c.String("proxy.username"),
+		c.String("proxy.password"))
 	if err != nil {
 		s.fail("proxy.host", "%v", err)
 	}
@@ -161,11 +158,8 @@ func confluentSettings(env connect.Env) *settings {
 		s.fail("data.stream.dataset", "data.stream.type and data.stream.dataset must be set together")
 	case len(c.List("topic.index.map")) > 0:
 		s.readRenames("topic.index.map")
-		s.warn(
-			"topic.index.map",
-			"it applies here, but recent versions of the Java connector ignore it; "+
-				"remove it to keep writing to indexes named after the topics",
-		)
+		s.warn("topic.index.map", "it applies here, but recent versions of the Java connector ignore it; "+
+			"remove it to keep writing to indexes named after the topics")
 	}
 	s.streamName = func(topic string) string {
 		namespace := strings.ReplaceAll(cmp.Or(c.String("data.stream.namespace"), "${topic}"), "${topic}", topic)
@@ -237,11 +231,9 @@ func (s *settings) readRenames(property string) {
 		topic = strings.TrimSpace(topic)
 		name = strings.TrimSpace(name)
 		if err := checkName(name); err != nil || topic == "" || s.renames[topic] != "" {
-			s.fail(
-				property,
+			s.fail(property,
 				"invalid entry %.300q: each must be topic:name, with a valid lowercase index name and a topic of its own",
-				pair,
-			)
+				pair)
 		}
 		s.renames[topic] = name
 	}
@@ -296,9 +288,7 @@ func checkName(name string) error {
 		strings.Contains("-_+", name[:1]) || strings.ContainsAny(name, `\/*?"<>|,#: `) {
 		return fmt.Errorf(
 			`invalid index name %.300q: it must be lowercase, start with none of -_+ and contain no space and none of \/*?"<>|,#; `+
-				"rename the topic with a transform such as RegexRouter",
-			name,
-		)
+				"rename the topic with a transform such as RegexRouter", name)
 	}
 	return nil
 }

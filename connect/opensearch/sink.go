@@ -85,9 +85,7 @@ func (s *sink) report(activity string) {
 			"%d records were not written because of version conflicts. That is expected when records "+
 				"are repeated after a restart; if the number keeps growing, "+
 				"the topic was recreated or repartitioned and needs a new index, "+
-				"or keys repeat in a data stream, which needs key.ignore=true",
-			conflicts,
-		))
+				"or keys repeat in a data stream, which needs key.ignore=true", conflicts))
 	}
 	s.env.Host.Report(p)
 }
@@ -139,10 +137,7 @@ func (s *sink) prepare(ctx context.Context, r *connect.SinkRecord) (*action, err
 		s.losses.Report(r, lossCollision, fmt.Sprintf(
 			"topics %s and %s are both renamed to %s, so records with the same partition and offset get the same "+
 				"document ID and only one is kept; use keys as IDs, or map the topics to the index instead of renaming them",
-			t.origin,
-			r.Origin.Topic,
-			r.Topic,
-		))
+			t.origin, r.Origin.Topic, r.Topic))
 	}
 	if err := s.probe(ctx, r, t); err != nil {
 		return nil, fmt.Errorf("cannot read the mapping of index %s: %w", t.index, err)
@@ -154,9 +149,8 @@ func (s *sink) prepare(ctx context.Context, r *connect.SinkRecord) (*action, err
 	case err != nil && s.cfg.Bool("drop.invalid.message"):
 		return nil, s.bad.Skip(ctx, r, err, true)
 	case err != nil:
-		return nil, s.bad.Fail(
-			ctx, r, fmt.Errorf("invalid record: %w; to skip such records, set drop.invalid.message=true", err),
-		)
+		return nil, s.bad.Fail(ctx, r,
+			fmt.Errorf("invalid record: %w; to skip such records, set drop.invalid.message=true", err))
 	case a == nil:
 		return nil, nil
 	case a.op == opTruncate:
@@ -180,9 +174,7 @@ func (s *sink) prepare(ctx context.Context, r *connect.SinkRecord) (*action, err
 		if t.dates, err = s.createMapping(ctx, t.index, schema, isRowOfEnvelope); err != nil {
 			return nil, fmt.Errorf(
 				"cannot create the mapping of index %s: %w; create one yourself, or set schema.ignore=true",
-				t.index,
-				err,
-			)
+				t.index, err)
 		}
 		t.mapped = true
 		return s.prepare(ctx, r) // the form of its dates was not known yet
@@ -238,12 +230,9 @@ func (s *sink) action(r *connect.SinkRecord, t *topic) (*action, *connect.Schema
 func (s *sink) malformed(ctx context.Context, r *connect.SinkRecord, cause error) error {
 	behavior := s.cfg.String("behavior.on.malformed.documents")
 	if behavior == "fail" {
-		return s.bad.Fail(
-			ctx,
-			r,
+		return s.bad.Fail(ctx, r,
 			fmt.Errorf("malformed document: %w; to skip such documents, set behavior.on.malformed.documents=warn",
-				cause),
-		)
+				cause))
 	}
 	return s.bad.Skip(ctx, r, fmt.Errorf("malformed document: %w", cause), behavior == "warn")
 }

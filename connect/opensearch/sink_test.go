@@ -229,12 +229,8 @@ func TestRequestsAreLimitedAndFailOver(t *testing.T) {
 
 func TestMalformedDocuments(t *testing.T) {
 	dead := []string{"errors.tolerance", "all", "errors.deadletterqueue.topic.name", "dead"}
-	contains(
-		t,
-		open(t, confluent, newScript(t, invalid).url, dead...).try(numbered("a")...),
-		"t-0 at offset 0",
-		"behavior.on.malformed.documents",
-	)
+	contains(t, open(t, confluent, newScript(t, invalid).url, dead...).try(numbered("a")...), "t-0 at offset 0",
+		"behavior.on.malformed.documents")
 
 	s := open(t, aiven, newScript(t, invalid+" "+ok).url, append(dead, "behavior.on.malformed.documents", "report")...)
 	s.put(append(numbered("a", "b"), record("t", "c", `"text"`))...)
@@ -256,11 +252,8 @@ func TestInvalidRecords(t *testing.T) {
 		equal(t, s.sent(), "[0]")
 	}
 	for _, topic := range []string{"__all", "a,b", "a*", "a/_doc"} {
-		contains(
-			t,
-			open(t, confluent, newScript(t).url, "drop.invalid.message", "true").try(record(topic, "a", `{}`)),
-			"invalid index name",
-		)
+		contains(t, open(t, confluent, newScript(t).url, "drop.invalid.message", "true").try(record(topic, "a", `{}`)),
+			"invalid index name")
 	}
 }
 

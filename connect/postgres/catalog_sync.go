@@ -312,10 +312,8 @@ func (s catalogSync) streamWarnings(l *topicMap, obstacle string) []string {
 	if waiting == nil {
 		return messages
 	}
-	return append(messages, fmt.Sprintf(
-		"the topic may differ from the table for %s, because its snapshot waits for %s",
-		enumerate(slices.Compact(waiting)), obstacle,
-	))
+	return append(messages, fmt.Sprintf("the topic may differ from the table for %s, because its snapshot waits for %s",
+		enumerate(slices.Compact(waiting)), obstacle))
 }
 
 // truncated returns the topic map after the truncate event of a reading.
@@ -352,9 +350,7 @@ func (s catalogSync) warnings(l *topicMap) (messages []string) {
 	if unreadable != nil {
 		messages = append(messages, fmt.Sprintf(
 			"earlier rows of added tables are missing until the role may use their schemas and read them; "+
-				"run: GRANT SELECT ON %s TO %s;",
-			enumerate(unreadable), quote(s.cfg.String("database.user")),
-		))
+				"run: GRANT SELECT ON %s TO %s;", enumerate(unreadable), quote(s.cfg.String("database.user"))))
 	}
 	return messages
 }

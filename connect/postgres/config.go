@@ -401,8 +401,7 @@ func parseIdentities(entries []string) (rules []identityRule, err error) {
 		rule.code = map[string]string{"DEFAULT": "d", "FULL": "f", "NOTHING": "n", "INDEX": "i"}[rule.clause]
 		if i < 1 || rule.code == "" || (rule.code == "i") != (index != "") {
 			return nil, fmt.Errorf(
-				"invalid entry %q: it must be TABLE:DEFAULT, TABLE:FULL, TABLE:NOTHING or TABLE:INDEX NAME", entry,
-			)
+				"invalid entry %q: it must be TABLE:DEFAULT, TABLE:FULL, TABLE:NOTHING or TABLE:INDEX NAME", entry)
 		}
 		rule.index = strings.TrimSpace(index)
 		if index != "" {

@@ -42,8 +42,7 @@ func connConfig(env connect.Env) (*pgx.ConnConfig, error) {
 	c, err := pgx.ParseConfig(
 		"host=localhost port=5432 user=x password=x dbname=x sslmode=disable sslrootcert='' sslcert='' sslkey='' sslcertmode=allow " +
 			"sslnegotiation=postgres connect_timeout=30 target_session_attrs=any channel_binding=prefer require_auth='' " +
-			"min_protocol_version=3.0 max_protocol_version=3.0",
-	)
+			"min_protocol_version=3.0 max_protocol_version=3.0")
 	if err != nil {
 		return nil, err
 	}

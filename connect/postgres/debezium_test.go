@@ -30,9 +30,8 @@ func TestSameAsDebezium(t *testing.T) {
 	pg := testbed.StartPostgres(t)
 	java := side{name: "java", bootstrap: ottlatest.NewCluster(t).Bootstrap()[0]}
 	ours := side{name: "ottla", bootstrap: ottlatest.NewCluster(t).Bootstrap()[0]}
-	java.REST = testbed.StartJavaConnect(
-		t, testbed.WorkerProperties(java.bootstrap, "connect"), testbed.DebeziumPostgres,
-	).REST
+	java.REST = testbed.StartJavaConnect(t, testbed.WorkerProperties(java.bootstrap, "connect"),
+		testbed.DebeziumPostgres).REST
 	ours.REST = workertest.Start(t, testbed.WorkerProperties(ours.bootstrap, "connect"), Plugins()).REST
 	t.Run("records", func(t *testing.T) { compareRecords(t, pg, java, ours) })
 	t.Run("switch", func(t *testing.T) { switchWorkers(t, pg, java, ours) })

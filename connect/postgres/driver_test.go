@@ -44,8 +44,7 @@ func TestDriverPropertiesAreAppliedOrRejected(t *testing.T) {
 func driverParameters(d *database) {
 	d.exec(
 		"CREATE SCHEMA s; CREATE TABLE s.t (id int PRIMARY KEY, day date); INSERT INTO s.t VALUES (1, '1970-01-02'); " +
-			"CREATE TABLE u (id int PRIMARY KEY)",
-	)
+			"CREATE TABLE u (id int PRIMARY KEY)")
 	base := maps.Clone(d.config)
 	for _, c := range []struct{ name, value, want string }{
 		{"database.ssl", "true", "server refused TLS"},

@@ -53,10 +53,8 @@ func generalGeometry() *connect.Schema {
 // shape maps PostgreSQL's own geometric types.
 func shape(name string) codec {
 	number := func(name string) connect.Field { return cdc.Required(name, connect.TypeFloat64) }
-	point := geometrySchema(
-		"Point", "Geometry (POINT)", number("x"), number("y"), cdc.Optional("wkb", connect.TypeBytes),
-		cdc.Optional("srid", connect.TypeInt32),
-	)
+	point := geometrySchema("Point", "Geometry (POINT)", number("x"), number("y"),
+		cdc.Optional("wkb", connect.TypeBytes), cdc.Optional("srid", connect.TypeInt32))
 	pointValues := func(v []float64) []any { return []any{v[0], v[1], wkb(wkbPoint, v[:2]), nil} }
 	// of builds the codec of a type whose text has at least n numbers. The types differ only in their brackets, so one
 	// parser extracts the numbers and fields arranges them.
@@ -83,9 +81,8 @@ func shape(name string) codec {
 		return of(point, 2, func(v []float64, _ []byte) []any { return pointValues(v) })
 	case "circle":
 		return of(
-			geometrySchema(
-				"Circle", "Geometry (CIRCLE)", connect.Field{Name: "center", Schema: point}, number("radius"),
-			),
+			geometrySchema("Circle", "Geometry (CIRCLE)", connect.Field{Name: "center", Schema: point},
+				number("radius")),
 			3,
 			func(v []float64, _ []byte) []any {
 				return []any{&connect.Struct{Schema: point, Values: pointValues(v)}, v[2]}

@@ -215,16 +215,10 @@ func (s *stream) readChunk(ctx context.Context, conn *pgx.Conn, q requests) (*ch
 	// Take the lock before the first query fixes the transaction's snapshot, so that no rewrite or truncation comes in
 	// between. The statement timeout is half the connection's, so a slow query ends only this table's snapshot and not
 	// the task.
-	_, err := conn.Exec(
-		ctx,
-		fmt.Sprintf(
-			"BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL lock_timeout = %d; "+
-				"SET LOCAL statement_timeout = %d; LOCK %s IN ACCESS SHARE MODE",
-			maxChunkWait.Milliseconds(),
-			s.cfg.Int(queryTimeout)/2,
-			quoteTable(r.ID()),
-		),
-	)
+	_, err := conn.Exec(ctx,
+		fmt.Sprintf("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL lock_timeout = %d; "+
+			"SET LOCAL statement_timeout = %d; LOCK %s IN ACCESS SHARE MODE",
+			maxChunkWait.Milliseconds(), s.cfg.Int(queryTimeout)/2, quoteTable(r.ID())))
 	var oid uint32
 	var rowSecurity bool
 	// Record which transactions the chunk sees. A standby does not list running transactions, so its horizon is xmin
@@ -241,13 +235,9 @@ func (s *stream) readChunk(ctx context.Context, conn *pgx.Conn, q requests) (*ch
 	if rowSecurity && r.Repair != 0 { // a repair would delete the hidden rows from the topic
 		return nil, errors.New("row-level security may hide its rows")
 	} else if rowSecurity {
-		s.warn(
-			fmt.Sprintf(
-				"row-level security may hide rows of %s from its incremental snapshot; run: ALTER ROLE %s BYPASSRLS;",
-				r.ID(),
-				quote(s.cfg.String("database.user")),
-			),
-		)
+		s.warn(fmt.Sprintf(
+			"row-level security may hide rows of %s from its incremental snapshot; run: ALTER ROLE %s BYPASSRLS;",
+			r.ID(), quote(s.cfg.String("database.user"))))
 	}
 
 	// The table may have been altered since the previous chunk.
@@ -298,8 +288,7 @@ func chunkKey(rel relation, r request) ([]string, error) {
 		return nil, errors.New("it has no primary key")
 	case i < 0 || !rel.columns[i].notNull:
 		return nil, errors.New(
-			"it has no primary key; name a unique column that is NOT NULL as the signal's surrogate-key",
-		)
+			"it has no primary key; name a unique column that is NOT NULL as the signal's surrogate-key")
 	}
 	return []string{r.Key}, nil
 }

@@ -63,11 +63,8 @@ func signals(d *database) {
 		d.exec(signalSQL("execute-snapshot", data))
 		d.awaitWarning(warning)
 	}
-	d.exec(
-		signalSQL("execute-snapshot", `{"data-collections": ["public.a", "public.k"], "surrogate-key": "n"}`)+
-			signalSQL("pause-snapshot", ""),
-		"UPDATE k SET n = 3 WHERE n = 2",
-	)
+	d.exec(signalSQL("execute-snapshot", `{"data-collections": ["public.a", "public.k"], "surrogate-key": "n"}`)+
+		signalSQL("pause-snapshot", ""), "UPDATE k SET n = 3 WHERE n = 2")
 	d.expect(s, "k u [2] [3]")
 	offsets = d.stop(s)
 	delete(d.config, "skipped.operations")
@@ -80,17 +77,13 @@ func signals(d *database) {
 
 // The chunk is read after the signal and before the stream has the changes, which are all committed.
 func changesInChunk(d *database) {
-	d.exec(
-		signalTable,
-		"CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t SELECT i, 0 FROM generate_series(1, 4) i",
-	)
+	d.exec(signalTable,
+		"CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t SELECT i, 0 FROM generate_series(1, 4) i")
 	offsets := d.stop(d.startWithSignals("10"))
 	d.exec(signalSQL("execute-snapshot", `{"data-collections": ["public.t"]}`), "UPDATE t SET v = 1 WHERE id = 1",
 		"UPDATE t SET v = 2 WHERE id = 1", "DELETE FROM t WHERE id = 2")
-	d.expect(
-		d.start(offsets), "t u [1, 1]", "t u [1, 2]", "t d [2, null]", "t tombstone", "t r [1, 2] incremental",
-		"t r [3, 0] incremental", "t r [4, 0] incremental",
-	)
+	d.expect(d.start(offsets), "t u [1, 1]", "t u [1, 2]", "t d [2, null]", "t tombstone", "t r [1, 2] incremental",
+		"t r [3, 0] incremental", "t r [4, 0] incremental")
 }
 
 // The stream is behind, and its updates precede statements that replace rows without an update.
@@ -126,10 +119,8 @@ func gapsInChunks(d *database) {
 
 // The offset has a request for a table that the filters no longer select.
 func excludedRequest(d *database) {
-	d.exec(
-		signalTable,
-		"CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (id int PRIMARY KEY); INSERT INTO a VALUES (1), (2); INSERT INTO b VALUES (3)",
-	)
+	d.exec(signalTable,
+		"CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (id int PRIMARY KEY); INSERT INTO a VALUES (1), (2); INSERT INTO b VALUES (3)")
 	offsets := d.stop(d.startWithSignals("10"))
 	d.exec(signalSQL("execute-snapshot", `{"data-collections": ["public.a", "public.b"]}`))
 	offsets = d.oneByOne(offsets, "a r [1] incremental")
@@ -227,14 +218,8 @@ func invisibleTransaction(d *database) {
 // Each row gets one r, and its values never go back, while a writer updates all rows.
 func chunksUnderLoad(d *database) {
 	const rows = 300
-	d.exec(
-		signalTable,
-		fmt.Sprintf(
-			"CREATE TABLE t (id int PRIMARY KEY, v int, large text); "+
-				"INSERT INTO t SELECT i, 0, repeat('x', 100000 * (i / 200)) FROM generate_series(1, %d) i",
-			rows,
-		),
-	)
+	d.exec(signalTable, fmt.Sprintf("CREATE TABLE t (id int PRIMARY KEY, v int, large text); "+
+		"INSERT INTO t SELECT i, 0, repeat('x', 100000 * (i / 200)) FROM generate_series(1, %d) i", rows))
 	s := d.startWithSignals("64")
 	writer := must(pgx.Connect(d.Context(), d.pg.URL(d.name)))
 	stopped := make(chan struct{})
@@ -287,9 +272,8 @@ func compareIncremental(t *testing.T, pg *testbed.Postgres, java, ours side) {
 			"incremental.snapshot.chunk.size": "2",
 		}), nil)
 		awaitStreaming(t, pg, name)
-		pg.Exec(
-			"signaled", `INSERT INTO signals VALUES ('1', 'execute-snapshot', '{"data-collections": ["public.t"]}')`,
-		)
+		pg.Exec("signaled",
+			`INSERT INTO signals VALUES ('1', 'execute-snapshot', '{"data-collections": ["public.t"]}')`)
 		for _, r := range append(
 			testbed.Consume(t, s.bootstrap, "signaled.public.t", 6),
 			testbed.Consume(t, s.bootstrap, "signaled.public.signals", 1)[:1]...,

@@ -275,17 +275,14 @@ func lostKeyError(r relation, key tableKey) error {
 	return fmt.Errorf(
 		"the key of earlier changes of %s is unknown, because the table was altered since: it is not clear which of "+
 			"the columns (%s) are its key (%s); name them in message.key.columns until the connector has caught up",
-		r.id, strings.Join(r.columnNames(), ", "), strings.Join(key.Names, ", "),
-	)
+		r.id, strings.Join(r.columnNames(), ", "), strings.Join(key.Names, ", "))
 }
 
 func unsentKeyError(id cdc.TableID, column string) error {
-	return fmt.Errorf(
-		"changes of %s have an incomplete key, because the publication does not send its key column %s; "+
-			"name other columns in message.key.columns and use REPLICA IDENTITY FULL, or exclude the table. "+
-			"A generated column is sent only by PostgreSQL 18 and later, with publish_generated_columns = stored",
-		id, column,
-	)
+	return fmt.Errorf("changes of %s have an incomplete key, because the publication does not send its key column %s; "+
+		"name other columns in message.key.columns and use REPLICA IDENTITY FULL, or exclude the table. "+
+		"A generated column is sent only by PostgreSQL 18 and later, with publish_generated_columns = stored",
+		id, column)
 }
 
 // checkKey fails if a table's key lacks a column, and the configuration asks for that.
@@ -316,11 +313,8 @@ func (s *settings) checkOverrideIsWhole(id cdc.TableID, r relation, earlier *tab
 	if len(s.KeyOverride(id, r.columnNames())) >= len(named) {
 		return nil
 	}
-	return fmt.Errorf(
-		"a key column of %s was renamed or dropped; message.key.columns selected (%s), "+
-			"so add the new name after the old one, or remove the old one",
-		id, strings.Join(named, ", "),
-	)
+	return fmt.Errorf("a key column of %s was renamed or dropped; message.key.columns selected (%s), "+
+		"so add the new name after the old one, or remove the old one", id, strings.Join(named, ", "))
 }
 
 // generatedColumns reports the captured generated columns that the publication does not send.
@@ -347,11 +341,9 @@ func (r *review) generatedColumns() {
 		}
 	}
 	if omitted != nil {
-		r.warn(
-			"column.exclude.list",
+		r.warn("column.exclude.list",
 			"records lack the generated columns %s, because only PostgreSQL 18 and later send their changes, if they are "+
 				"STORED and the publication has publish_generated_columns = stored; add them to column.exclude.list",
-			enumerate(omitted),
-		)
+			enumerate(omitted))
 	}
 }

@@ -42,10 +42,8 @@ const partitionedTable = `CREATE TABLE t (id int PRIMARY KEY) PARTITION BY RANGE
 	CREATE TABLE t_b PARTITION OF t FOR VALUES FROM (10) TO (20) PARTITION BY RANGE (id); CREATE TABLE t_b1 PARTITION OF t_b DEFAULT; INSERT INTO t VALUES (1)`
 
 func partitions(d *database) {
-	d.exec(
-		partitionedTable,
-		"CREATE TABLE parent (id int PRIMARY KEY); CREATE TABLE child (PRIMARY KEY (id)) INHERITS (parent)",
-	)
+	d.exec(partitionedTable,
+		"CREATE TABLE parent (id int PRIMARY KEY); CREATE TABLE child (PRIMARY KEY (id)) INHERITS (parent)")
 	d.config["table.include.list"] = "public.t"
 	d.problem(false, "set publish.via.partition.root=true")
 	d.config["table.include.list"] = "public.t,public.t_a"
@@ -101,11 +99,9 @@ func movedRow(d *database) {
 		maps.Copy(d.config, map[string]string{
 			c.property: c.value, "slot.name": "moved_" + name, "publication.name": name,
 		})
-		d.exec(
-			"DROP TABLE IF EXISTS t; CREATE TABLE t (n int); INSERT INTO t VALUES (0), (1), (2), (3); " +
-				"DELETE FROM t WHERE n = 0; ALTER TABLE t REPLICA IDENTITY " +
-				c.identity,
-		)
+		d.exec("DROP TABLE IF EXISTS t; CREATE TABLE t (n int); INSERT INTO t VALUES (0), (1), (2), (3); " +
+			"DELETE FROM t WHERE n = 0; ALTER TABLE t REPLICA IDENTITY " +
+			c.identity)
 		d.exec("VACUUM t")
 		offsets := d.oneByOne(nil, "t r [1] first")
 		d.exec("UPDATE t SET n = n WHERE n = 3", "SELECT 1 / count(*) FROM t WHERE n = 3 AND ctid = '(0,1)'")
@@ -184,10 +180,8 @@ func silentServer(d *database) {
 }
 
 func backfill(d *database) {
-	d.exec(
-		"CREATE TABLE t (id int PRIMARY KEY, n int, m int); ALTER TABLE t REPLICA IDENTITY FULL; " +
-			"INSERT INTO t VALUES (1, NULL, 1), (2, 2, NULL)",
-	)
+	d.exec("CREATE TABLE t (id int PRIMARY KEY, n int, m int); ALTER TABLE t REPLICA IDENTITY FULL; " +
+		"INSERT INTO t VALUES (1, NULL, 1), (2, 2, NULL)")
 	d.config["skip.messages.without.change"] = "true"
 	offsets := d.oneByOne(nil, "t r [1, null, 1] first", "t r [2, 2, null] last")
 	d.exec("UPDATE t SET n = 0 WHERE n IS NULL; DELETE FROM t WHERE m IS NULL; ALTER TABLE t ALTER n SET NOT NULL, ALTER m SET NOT NULL")

@@ -24,9 +24,8 @@ func newMessageTopic(s *settings, source *connect.Schema) messageTopic {
 		key:   cdc.Struct(prefix+"MessageKey", cdc.Optional("prefix", connect.TypeString)),
 		block: cdc.TransactionBlock(),
 	}
-	m.detail = cdc.Struct(
-		prefix+"Message", cdc.Optional("prefix", connect.TypeString), cdc.Optional("content", s.types.binaryType()),
-	)
+	m.detail = cdc.Struct(prefix+"Message", cdc.Optional("prefix", connect.TypeString),
+		cdc.Optional("content", s.types.binaryType()))
 	m.value = cdc.Struct(
 		prefix+"MessageValue",
 		cdc.Required("op", connect.TypeString),

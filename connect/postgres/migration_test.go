@@ -126,8 +126,7 @@ func generatedIdentity(d *database) {
 	d.config[autocreateProperty] = "all_tables"
 	if d.version >= 18 {
 		d.exec(
-			"CREATE TABLE virtual (id int PRIMARY KEY, twice int GENERATED ALWAYS AS (2 * id)); ALTER TABLE virtual REPLICA IDENTITY FULL",
-		)
+			"CREATE TABLE virtual (id int PRIMARY KEY, twice int GENERATED ALWAYS AS (2 * id)); ALTER TABLE virtual REPLICA IDENTITY FULL")
 		d.rejects("not captured (public.virtual)")
 		d.exec("UPDATE virtual SET id = 1; ALTER TABLE virtual REPLICA IDENTITY DEFAULT")
 	}
@@ -162,8 +161,7 @@ func blockedAddition(d *database) {
 	d.exec("CREATE TABLE later AS SELECT 1 AS id")
 	s := d.start(offsets)
 	d.awaitWarning(
-		`lacks captured tables, so their changes are not sent; exclude them, or run: ALTER TABLE "public"."later"`,
-	)
+		`lacks captured tables, so their changes are not sent; exclude them, or run: ALTER TABLE "public"."later"`)
 	d.exec("UPDATE later SET id = 2", "ALTER TABLE later ADD PRIMARY KEY (id)")
 	d.expect(s, "later r [2] last")
 	d.exec("DELETE FROM later")
@@ -219,8 +217,7 @@ func addedUnreadable(d *database) {
 	d.config["database.password"] = "limited"
 	offsets := d.oneByOne(nil, "t r [1] last")
 	d.exec(
-		"CREATE TABLE u (id int PRIMARY KEY); INSERT INTO u VALUES (1); ALTER PUBLICATION added_unreadable ADD TABLE u",
-	)
+		"CREATE TABLE u (id int PRIMARY KEY); INSERT INTO u VALUES (1); ALTER PUBLICATION added_unreadable ADD TABLE u")
 	s := d.start(offsets)
 	const grant = `GRANT SELECT ON "public"."u" TO "limited";`
 	d.awaitWarning("read them; run: " + grant)
@@ -372,8 +369,7 @@ func familiesInSnapshot(d *database) {
 func renamedKey(d *database) {
 	d.exec(
 		"CREATE TABLE t (x text, tenant int, id int, PRIMARY KEY (id, tenant)); ALTER TABLE t REPLICA IDENTITY FULL; " +
-			"INSERT INTO t VALUES ('', 1, 2)",
-	)
+			"INSERT INTO t VALUES ('', 1, 2)")
 	d.config["skipped.operations"] = "none"
 	offsets := d.oneByOne(nil, "t r [, 1, 2] last")
 	d.exec("DELETE FROM t; ALTER TABLE t RENAME id TO second", "INSERT INTO t VALUES ('', 1, 3)",
@@ -395,8 +391,7 @@ func changedKey(d *database) {
 
 func unknownKey(d *database) {
 	d.exec(
-		"CREATE TABLE t (id int PRIMARY KEY, n int); ALTER TABLE t REPLICA IDENTITY FULL; INSERT INTO t VALUES (1, 1)",
-	)
+		"CREATE TABLE t (id int PRIMARY KEY, n int); ALTER TABLE t REPLICA IDENTITY FULL; INSERT INTO t VALUES (1, 1)")
 	offsets := d.oneByOne(nil, "t r [1, 1] last")
 	d.exec("ALTER TABLE t RENAME id TO code", "INSERT INTO t VALUES (2, 2)", "DROP TABLE t")
 	d.config[cdc.DivergenceProperty] = "fail"
@@ -492,8 +487,7 @@ func TestFailover(t *testing.T) {
 		d.config["table.include.list"] = "public.t"
 		d.config["status.update.interval.ms"] = "20"
 		d.exec(
-			"CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE other (id serial PRIMARY KEY); INSERT INTO t VALUES (0)",
-		)
+			"CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE other (id serial PRIMARY KEY); INSERT INTO t VALUES (0)")
 		const fill = "INSERT INTO other SELECT FROM generate_series(1, 500)"
 		offsets := d.oneByOne(nil, "t r [0] last")
 

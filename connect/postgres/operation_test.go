@@ -156,10 +156,8 @@ func stopInSnapshot(d *database) {
 	d.exec(`CREATE TABLE a (n int, s text, PRIMARY KEY (s, n)); INSERT INTO a VALUES (1, 'it''s'), (10, 'a'), (9, 'a');
 		CREATE TABLE b (id int PRIMARY KEY); CREATE TABLE c (n int); ALTER TABLE c REPLICA IDENTITY FULL; INSERT INTO c VALUES (5), (5), (4); CREATE TABLE d (id int PRIMARY KEY); INSERT INTO d VALUES (1);
 		CREATE TABLE e (id int PRIMARY KEY); ANALYZE a, c, d`)
-	offsets := d.oneByOne(
-		nil, "a r [9, a] first", "a r [10, a] true", "a r [1, it's] last_in_data_collection",
-		"c r [5] first_in_data_collection",
-	)
+	offsets := d.oneByOne(nil, "a r [9, a] first", "a r [10, a] true", "a r [1, it's] last_in_data_collection",
+		"c r [5] first_in_data_collection")
 	if p := d.host.Progress(); p.Done < 3 || p.Total != 7 || !strings.HasPrefix(p.Activity, "snapshot of public.") {
 		d.Errorf("the progress is %+v", p)
 	}
@@ -211,10 +209,8 @@ func stopInTransaction(d *database) {
 }
 
 func rewrittenTable(d *database) {
-	d.exec(
-		"CREATE TABLE a (id int PRIMARY KEY); INSERT INTO a VALUES (1), (2), (3); " +
-			"CREATE TABLE b (id int PRIMARY KEY); INSERT INTO b VALUES (1)",
-	)
+	d.exec("CREATE TABLE a (id int PRIMARY KEY); INSERT INTO a VALUES (1), (2), (3); " +
+		"CREATE TABLE b (id int PRIMARY KEY); INSERT INTO b VALUES (1)")
 	s := d.start(nil)
 	d.expect(s, "a r [1] first")
 	d.exec("ALTER TABLE b ALTER id TYPE int8")
@@ -233,9 +229,8 @@ func idleSlot(d *database) {
 		"CREATE TABLE elsewhere AS SELECT generate_series(1, 1000)",
 		"CREATE TABLE written AS SELECT pg_current_wal_lsn() AS at",
 	)
-	awaitSQL(
-		d.T, d.pg, "(SELECT confirmed_flush_lsn >= at FROM pg_replication_slots, written WHERE slot_name = 'idle')",
-	)
+	awaitSQL(d.T, d.pg,
+		"(SELECT confirmed_flush_lsn >= at FROM pg_replication_slots, written WHERE slot_name = 'idle')")
 	if _, ok := d.host.Progress().Gauges["retained_wal_bytes"]; !ok {
 		d.Errorf("the progress is %+v", d.host.Progress())
 	}
@@ -298,8 +293,7 @@ func validation(d *database) {
 	if len(problems) != 6 {
 		d.Fatalf(
 			"got the problems %v, want rights to read and to replicate, the slot, the publication, logging and replica identity",
-			problems,
-		)
+			problems)
 	}
 	for _, p := range problems {
 		d.exec(p.Message[strings.LastIndex(p.Message, ": ")+2:])
@@ -336,8 +330,7 @@ func lateCatalog(d *database) {
 
 func options(d *database) {
 	d.exec(
-		"CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 1), (2, 2); CREATE TABLE beats (n int)",
-	)
+		"CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 1), (2, 2); CREATE TABLE beats (n int)")
 	base := maps.Clone(d.config)
 	maps.Copy(d.config, map[string]string{
 		"snapshot.mode": "initial_only", "snapshot.locking.mode": "shared",

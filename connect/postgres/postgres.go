@@ -57,15 +57,11 @@ func leftovers(cfg connect.Config) string {
 		return ""
 	}
 	// Suggest no DROP PUBLICATION, because the server does not show whether other connectors use the publication.
-	return fmt.Sprintf(
-		"Publication %s remains, and retains no WAL; so does one whose name ends with "+insertsSuffix+
-			", if it exists. "+
-			"Other connectors may share it: "+
-			"dropping it makes them fail until they get a new slot and a new snapshot. "+
-			"Replication slot %s in database %s retains WAL until it is dropped. If no other connector will use the slot, run: %s",
-		quote(cfg.String("publication.name")),
-		cfg.String("slot.name"),
-		cfg.String("database.dbname"),
-		dropSlotSQL(cfg.String("slot.name")),
-	)
+	return fmt.Sprintf("Publication %s remains, and retains no WAL; so does one whose name ends with "+insertsSuffix+
+		", if it exists. "+
+		"Other connectors may share it: "+
+		"dropping it makes them fail until they get a new slot and a new snapshot. "+
+		"Replication slot %s in database %s retains WAL until it is dropped. If no other connector will use the slot, run: %s",
+		quote(cfg.String("publication.name")), cfg.String("slot.name"), cfg.String("database.dbname"),
+		dropSlotSQL(cfg.String("slot.name")))
 }

@@ -87,14 +87,11 @@ func (r *review) coverage(p *publication) {
 	if r.server.sendsInserts {
 		unsent = "earlier rows, updates and deletes"
 	}
-	r.perTable(
-		true,
-		"publication.name",
+	r.perTable(true, "publication.name",
 		"publication "+name+" lacks captured tables, so their "+unsent+" are not sent; exclude them, or run",
 		func(t tableInfo) string {
 			return when(r.wanted(t) && !p.covers(t), r.addTableSQL(p, t))
-		},
-	)
+		})
 	if slices.ContainsFunc([]cdc.Op{cdc.Create, cdc.Update, cdc.Delete, cdc.Truncate}, func(op cdc.Op) bool {
 		return !r.Skips(op) && !slices.Contains([]cdc.Op(r.server.operations), op)
 	}) {
@@ -161,9 +158,7 @@ func (r *review) families(p *publication) {
 func lostChanges(captured, sentAs cdc.TableID) string {
 	return fmt.Sprintf(
 		"changes of %s are not captured, because the server sends them as changes of %s; capture that table too",
-		captured,
-		sentAs,
-	)
+		captured, sentAs)
 }
 
 // familyFix returns the alternative to capturing the table under whose name the changes are sent.

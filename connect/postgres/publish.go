@@ -40,14 +40,10 @@ func (r *review) tableList(match func(tableInfo) bool) string {
 // publish plans the changes to the publication, and returns a model of the publication after them.
 func (r *review) publish() *publication {
 	srv := &r.server
-	r.perTable(
-		true,
-		"table.include.list",
-		"changes of unlogged tables cannot be captured; exclude them, or run",
+	r.perTable(true, "table.include.list", "changes of unlogged tables cannot be captured; exclude them, or run",
 		func(t tableInfo) string {
 			return when(r.captures(t.id) && t.unlogged, "ALTER TABLE "+quoteTable(t.id)+" SET LOGGED;")
-		},
-	)
+		})
 	if srv.paired && !srv.viaRoot {
 		r.unlistRoots()
 	}
@@ -90,14 +86,10 @@ func (r *review) alterPublication() *publication {
 	}
 	isUnrequested := func(t tableInfo) bool { return removed(t) && !r.Removed.Match(t.id.String()) }
 	if names := r.tableNames(isUnrequested); names != "" {
-		r.warn(
-			"publication.name",
+		r.warn("publication.name",
 			"with publication.autocreate.mode=filtered, a start removes %s from publication %s, "+
 				"so a connector that shares it would miss their changes; "+
-				"give each connector its own publication.name",
-			names,
-			quote(r.publication),
-		)
+				"give each connector its own publication.name", names, quote(r.publication))
 	}
 	if list := r.tableList(func(t tableInfo) bool { return withdrawn[t.oid] }); list != "" {
 		r.setup = append(r.setup, alter+" DROP TABLE "+list+";")
@@ -151,31 +143,24 @@ func (r *review) createPublication() *publication {
 
 	// Find the tables whose writes the publication would break, and then either schedule the statement or fail.
 	broken := r.tableNames(func(t tableInfo) bool { return r.breaks(p, t) })
-	caution := when(
-		broken != "", "creating it makes UPDATE and DELETE fail on "+broken+", so first correct them, and then ",
-	)
+	caution := when(broken != "",
+		"creating it makes UPDATE and DELETE fail on "+broken+", so first correct them, and then ")
 	others := r.tableNames(func(t tableInfo) bool { return r.breaks(p, t) && !r.captures(t.id) })
 	switch {
 	case mode == "disabled" || srv.standby:
 		r.fail("publication.name", "publication %s does not exist; %srun on the primary: %s", name, caution, create)
 	case !allowed:
-		r.fail(
-			"publication.name",
+		r.fail("publication.name",
 			"publication %s does not exist, and role %s may not create it; %srun as a superuser: %s", name, r.user,
-			caution, create,
-		)
+			caution, create)
 	case all && omits:
 		r.fail(autocreateProperty, "a publication for all tables cannot leave tables out; set %s=filtered",
 			autocreateProperty)
 	case all && others != "":
-		r.fail(
-			"publication.autocreate.mode",
+		r.fail("publication.autocreate.mode",
 			"creating publication %s for all tables would make UPDATE and DELETE fail on tables that have no usable "+
 				"replica identity and are not captured (%s); "+
-				"remove publication.autocreate.mode, or set it to filtered",
-			name,
-			others,
-		)
+				"remove publication.autocreate.mode, or set it to filtered", name, others)
 	case paired:
 		r.setup = append(r.setup, create, r.createInsertsSQL())
 	default:

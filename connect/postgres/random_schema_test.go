@@ -197,11 +197,7 @@ func (x *trial) emptyPartition() {
 	case kind == 0:
 		x.sql(
 			"%s; DELETE FROM %s WHERE v %% 2 = 0; ALTER TABLE s.p ATTACH PARTITION %[2]s FOR VALUES FROM (%d) TO (%d)",
-			detach,
-			name,
-			n*partitionSize,
-			(n+1)*partitionSize,
-		)
+			detach, name, n*partitionSize, (n+1)*partitionSize)
 	case kind == 1 || n == 0:
 		x.sql("TRUNCATE %s", name)
 	case kind == 2:

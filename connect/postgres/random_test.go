@@ -122,9 +122,8 @@ func (x *trial) cleanUp(n uint64) {
 		x.Logf("OTTLA_SEED=%d repeats this, with %v:\n%s", n, x.config, strings.Join(x.log, "\n"))
 	}
 	wait.Within(x, testbed.Timeout, "the slot is dropped", func() error {
-		_, err := x.conn.Exec(
-			x.Context(), "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE NOT temporary",
-		)
+		_, err := x.conn.Exec(x.Context(),
+			"SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE NOT temporary")
 		return err
 	})
 	x.sql("DROP PUBLICATION IF EXISTS random, random_ottla_inserts; DROP SCHEMA s CASCADE")

@@ -74,9 +74,7 @@ func (s *stream) firstChange(ctx context.Context, oid uint32) (*table, error) {
 		if former, fed := s.position.topicMap.names[oid]; fed && former != seen.name {
 			s.warn(fmt.Sprintf(
 				"changes of %s are no longer captured, because it was renamed to %s; capture that name too",
-				former,
-				sent.id,
-			))
+				former, sent.id))
 		}
 		s.position.topicMap = s.position.topicMap.with(seen)
 		return nil, s.checkDropped(ctx, sent)
@@ -143,9 +141,8 @@ func (s *stream) readKeySources(ctx context.Context, sent relation) (keySources,
 // complete adds the key and the columns' attributes to the stream's description of a table. message.key.columns takes
 // precedence over the table's own key.
 func (s *stream) complete(sent relation, sources keySources) relation {
-	overrideProblem := cmp.Or(
-		s.checkOverrideIsWhole(sent.id, sent, sources.earlier), s.checkOverrideIsSent(sent, sources.current),
-	)
+	overrideProblem := cmp.Or(s.checkOverrideIsWhole(sent.id, sent, sources.earlier),
+		s.checkOverrideIsSent(sent, sources.current))
 	if s.KeyOverride(sent.id, sent.columnNames()) != nil {
 		rel := sources.withAttributes(sent)
 		rel.keyProblem = overrideProblem
@@ -156,8 +153,7 @@ func (s *stream) complete(sent relation, sources keySources) relation {
 	if !known {
 		s.warn(fmt.Sprintf(
 			"changes of %s have no key, because the table was created and dropped before the connector could read its definition",
-			sent.id,
-		))
+			sent.id))
 	}
 	return rel
 }

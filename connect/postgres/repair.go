@@ -123,10 +123,7 @@ func (t *task) warnOfRewrite(ctx context.Context, topic topicState, id cdc.Table
 	// older row therefore shows that the rewrite was harmless.
 	query := fmt.Sprintf(
 		"SELECT count(*) FROM (SELECT xmin AS x FROM ONLY %s LIMIT %d) t WHERE age(x) > age('%d'::xid)",
-		quoteTable(id),
-		sampledRows,
-		since,
-	)
+		quoteTable(id), sampledRows, since)
 	if olderRows, err := t.count(ctx, query); err == nil && olderRows > 0 {
 		return
 	}

@@ -63,10 +63,7 @@ func (t *task) replicate(ctx context.Context, until lsn) error {
 			if msg.Code == "42704" && strings.Contains(msg.Message, t.publication) {
 				err = fmt.Errorf(
 					"%w; the slot has changes from before the publication was created, which cannot be read. "+
-						"Run %s and set snapshot.mode=when_needed",
-					err,
-					dropSlotSQL(t.slot),
-				)
+						"Run %s and set snapshot.mode=when_needed", err, dropSlotSQL(t.slot))
 			}
 		case *pgproto3.CopyDone, *pgproto3.CommandComplete:
 			err = errors.New("the server ended replication, usually because it is shutting down")
@@ -100,9 +97,8 @@ func (t *task) startReplication(ctx context.Context) (*pgconn.PgConn, error) {
 			closeConn(ctx, conn)
 			return nil, err
 		}
-		err = pglogrepl.StartReplication(
-			ctx, conn, quote(t.slot), t.position.commit, pglogrepl.StartReplicationOptions{PluginArgs: args},
-		)
+		err = pglogrepl.StartReplication(ctx, conn, quote(t.slot), t.position.commit,
+			pglogrepl.StartReplicationOptions{PluginArgs: args})
 		if err == nil {
 			return conn, nil
 		}

@@ -96,13 +96,10 @@ func script(name string) string { return string(must(os.ReadFile("testdata/" + n
 // awaitStreaming waits until a slot is in use by a replication stream.
 func awaitStreaming(t *testing.T, pg *testbed.Postgres, slot string) {
 	t.Helper()
-	awaitSQL(
-		t,
-		pg,
+	awaitSQL(t, pg,
 		"EXISTS (SELECT FROM pg_replication_slots s JOIN pg_stat_replication r ON r.pid = s.active_pid WHERE state = "+
 			"'streaming' AND slot_name = '"+
-			slot+"')",
-	)
+			slot+"')")
 }
 
 // awaitSQL waits until a condition holds.

@@ -126,8 +126,7 @@ func TestWholeDatabaseFollowsItsTables(t *testing.T) {
 		"INSERT INTO parted TABLE a")
 	r.expectSkipped("copied", "gone")
 	r.exec(
-		"ALTER TABLE copied ADD PRIMARY KEY (id); DROP TABLE gone, brief; ALTER TABLE outside.moved SET SCHEMA public",
-	)
+		"ALTER TABLE copied ADD PRIMARY KEY (id); DROP TABLE gone, brief; ALTER TABLE outside.moved SET SCHEMA public")
 	r.expectEqual("a", "copied", "moved", "parted")
 
 	// The compacted topic would reject the row without a key, and the publication the DELETE.

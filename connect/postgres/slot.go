@@ -44,9 +44,8 @@ func (c *catalog) readSlot(ctx context.Context) (s slotState, err error) {
 		coalesce(plugin, ''), coalesce(database, ''), coalesce(active_pid, 0), coalesce(restart_lsn, '0/0')::text, coalesce(confirmed_flush_lsn, '0/0')::text, ` + currentLSN + `::text
 		FROM (SELECT) one LEFT JOIN pg_replication_slots s ON slot_name = $1`
 	err = c.with(ctx, func(conn *pgx.Conn) error {
-		return conn.QueryRow(ctx, query, c.env.Config.String("slot.name")).Scan(
-			&s.exists, &s.invalid, &s.plugin, &s.database, &s.activePID, &s.restart, &s.confirmed, &s.end,
-		)
+		return conn.QueryRow(ctx, query, c.env.Config.String("slot.name")).Scan(&s.exists, &s.invalid, &s.plugin,
+			&s.database, &s.activePID, &s.restart, &s.confirmed, &s.end)
 	})
 	return s, err
 }
@@ -74,17 +73,11 @@ func (s slotState) gap(name string, o *offset) string {
 	case o.commit > s.end:
 		return fmt.Sprintf(
 			"the stored offset at %v is beyond the end of the server's WAL at %v, so the database was restored or is a different one",
-			o.commit,
-			s.end,
-		)
+			o.commit, s.end)
 	case s.confirmed > max(o.commit, o.lsn):
 		return fmt.Sprintf(
 			"replication slot %s is at %v, ahead of the stored offset at %v, so it was recreated, advanced or read by another client, "+
-				"or a failover or a restore has moved the offset back",
-			name,
-			s.confirmed,
-			o.commit,
-		)
+				"or a failover or a restore has moved the offset back", name, s.confirmed, o.commit)
 	}
 	return ""
 }
@@ -113,10 +106,7 @@ func (s *settings) plan(o *offset, slot slotState) (plan, error) {
 	if o == nil && slot.activePID != 0 {
 		return plan{}, fmt.Errorf(
 			"replication slot %s is in use by server process %d, and this connector has no offset for it; "+
-				"give each connector its own slot.name",
-			s.slot,
-			slot.activePID,
-		)
+				"give each connector its own slot.name", s.slot, slot.activePID)
 	}
 	if o == nil {
 		return fresh, nil
@@ -150,10 +140,8 @@ func (s *settings) plan(o *offset, slot slotState) (plan, error) {
 }
 
 func gapError(gap string) error {
-	return errors.New(
-		"changes may be missing: " + gap +
-			". To take a new snapshot, set snapshot.mode=when_needed. To continue without them, set offset.mismatch.strategy=trust_slot",
-	)
+	return errors.New("changes may be missing: " + gap +
+		". To take a new snapshot, set snapshot.mode=when_needed. To continue without them, set offset.mismatch.strategy=trust_slot")
 }
 
 // checkSlotAgain fails if the slot no longer matches the position.
@@ -196,9 +184,8 @@ func (t *task) createSlot(ctx context.Context, temporary bool, maxWait time.Dura
 			return s, fmt.Errorf("cannot set lock_timeout: %w", err)
 		}
 	}
-	result, err := pglogrepl.ParseCreateReplicationSlot(s.conn.Exec(
-		ctx, "CREATE_REPLICATION_SLOT "+quote(s.name)+" "+options,
-	))
+	result, err := pglogrepl.ParseCreateReplicationSlot(s.conn.Exec(ctx,
+		"CREATE_REPLICATION_SLOT "+quote(s.name)+" "+options))
 	if err == nil {
 		s.snapshot = result.SnapshotName
 		s.start, err = pglogrepl.ParseLSN(result.ConsistentPoint)
@@ -209,8 +196,7 @@ func (t *task) createSlot(ctx context.Context, temporary bool, maxWait time.Dura
 	closeConn(ctx, s.conn)
 	if sqlState(err) == limitExceeded {
 		err = fmt.Errorf(
-			"%w; drop an unused slot, or raise max_replication_slots with ALTER SYSTEM and restart the server", err,
-		)
+			"%w; drop an unused slot, or raise max_replication_slots with ALTER SYSTEM and restart the server", err)
 	}
 	return s, fmt.Errorf("cannot create replication slot %s: %w", s.name, err)
 }

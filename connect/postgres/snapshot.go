@@ -302,8 +302,7 @@ func (s *snapshot) lock(ctx context.Context, info tableInfo) (file uint32, err e
 		info.oid, quoteTable(info.id)).Scan(&file, &changed)
 	if changed {
 		err = fmt.Errorf(
-			"table %s was rewritten or replaced during the snapshot, which continues when the task restarts", info.id,
-		)
+			"table %s was rewritten or replaced during the snapshot, which continues when the task restarts", info.id)
 	}
 	return file, err
 }
@@ -363,9 +362,8 @@ func selectRows(t *table, key []string, rows rowRange) (query string, args [][]b
 			parameters = append(parameters, "$"+strconv.Itoa(len(args)))
 		}
 		if parameters != nil {
-			conditions = append(
-				conditions, "("+strings.Join(key, ", ")+") "+operator+" ("+strings.Join(parameters, ", ")+")",
-			)
+			conditions = append(conditions,
+				"("+strings.Join(key, ", ")+") "+operator+" ("+strings.Join(parameters, ", ")+")")
 		}
 	}
 	bound(">", rows.after)

@@ -87,11 +87,7 @@ func (t *task) newTable(ctx context.Context, rel relation) (*table, error) {
 		if described[i].Schema == nil && t.IncludesColumn(rel.id, a.name) {
 			conditions = append(conditions, fmt.Sprintf(
 				"column %s.%s is left out, because its type %s is not supported; "+
-					"set include.unknown.datatypes=true, or add it to column.exclude.list",
-				rel.id,
-				a.name,
-				typ.name,
-			))
+					"set include.unknown.datatypes=true, or add it to column.exclude.list", rel.id, a.name, typ.name))
 		}
 		if t.IncludesColumn(rel.id, a.name) && t.losesNull(described[i].Schema) {
 			conditions = append(conditions, fmt.Sprintf(

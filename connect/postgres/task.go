@@ -304,9 +304,8 @@ func (t *task) reject(id cdc.TableID, where string, cause error) error {
 		t.emitter.Warnings.Add(cdc.Warning{
 			Fault: cdc.MissingRows,
 			Table: id,
-			Message: fmt.Sprintf(
-				"the topic of %s lacks rows that cannot be converted; the worker's log has the cause", id,
-			),
+			Message: fmt.Sprintf("the topic of %s lacks rows that cannot be converted; the worker's log has the cause",
+				id),
 			Incurable: true,
 		})
 	}

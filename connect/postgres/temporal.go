@@ -329,9 +329,8 @@ func (m typeMapper) interval() codec {
 			decode: func(text []byte) (any, error) {
 				v, err := parseInterval(text)
 				seconds := strconv.FormatFloat(float64(v.micros%60e6)/1e6, 'f', -1, 64)
-				return fmt.Sprintf(
-					"P%dY%dM%dDT%dH%dM%sS", v.years, v.months, v.days, v.micros/3600e6, v.micros/60e6%60, seconds,
-				), err
+				return fmt.Sprintf("P%dY%dM%dDT%dH%dM%sS", v.years, v.months, v.days, v.micros/3600e6, v.micros/60e6%60,
+					seconds), err
 			},
 		}
 	}

@@ -65,13 +65,11 @@ func (h history) follow(o offset) (_ offset, gap string) {
 	case !descends:
 		return o, fmt.Sprintf(
 			"the stored offset is on timeline %d, which is not in the history of the server's timeline %d, "+
-				"so the server is a former primary or was restored",
-			from.id, h.current.id)
+				"so the server is a former primary or was restored", from.id, h.current.id)
 	case o.written > fork:
 		return o, fmt.Sprintf(
 			"the server left timeline %d at %v in a failover or restore, but the connector had read it up to %v, "+
-				"so the topics have changes that the database has lost",
-			from.id, fork, o.written)
+				"so the topics have changes that the database has lost", from.id, fork, o.written)
 	case o.commit > fork: // the lost WAL had nothing that was captured
 		return o.boundary(fork), ""
 	}

@@ -60,11 +60,9 @@ func newTypeMapper(cfg connect.Config) (typeMapper, error) {
 		moneyScale:      int(cfg.Int("money.fraction.digits")),
 		placeholder:     placeholder.Text,
 		placeholderUUID: placeholder.UUID,
-		function: regexp.MustCompile(
-			`(?i)^\(?[\w.]+\(.*\)|^(current_(timestamp|time|date)|localtime|localtimestamp)$`,
-		),
-		literal:  regexp.MustCompile(`'((?:[^']|'')*)'`),
-		constant: regexp.MustCompile(`^(?:B?'(?:[^']|'')*'|[-+.\de]+|true|false)(?:::(?:[\pL\w .,()]|"[^"]*")+)*$`),
+		function:        regexp.MustCompile(`(?i)^\(?[\w.]+\(.*\)|^(current_(timestamp|time|date)|localtime|localtimestamp)$`),
+		literal:         regexp.MustCompile(`'((?:[^']|'')*)'`),
+		constant:        regexp.MustCompile(`^(?:B?'(?:[^']|'')*'|[-+.\de]+|true|false)(?:::(?:[\pL\w .,()]|"[^"]*")+)*$`),
 	}, err
 }
 
@@ -172,9 +170,8 @@ func (m typeMapper) builtin(name string, typmod int) codec {
 		return m.text(plain(connect.TypeString))
 	case "uuid", "json", "jsonb", "xml", "tsvector":
 		// The names are data.Uuid, data.Json and so on. jsonb also maps to data.Json.
-		return m.text(cdc.Semantic(
-			connect.TypeString, "data."+strings.ToUpper(name[:1])+strings.TrimSuffix(name[1:], "b"),
-		))
+		return m.text(cdc.Semantic(connect.TypeString,
+			"data."+strings.ToUpper(name[:1])+strings.TrimSuffix(name[1:], "b")))
 	case "bytea":
 		return m.bytea()
 	case "bit", "varbit":
@@ -281,9 +278,8 @@ func bits(length int) codec {
 	if length < 0 {
 		length = math.MaxInt32
 	}
-	schema := cdc.Semantic(
-		connect.TypeBytes, "data.Bits", connect.Parameter{Name: "length", Value: strconv.Itoa(length)},
-	)
+	schema := cdc.Semantic(connect.TypeBytes, "data.Bits",
+		connect.Parameter{Name: "length", Value: strconv.Itoa(length)})
 	return codec{schema: schema, zero: []byte{}, decode: func(text []byte) (any, error) {
 		for len(text) > 0 && text[0] == '0' {
 			text = text[1:]

@@ -171,11 +171,8 @@ func when(condition bool, statement string) string {
 
 func (r *review) run() {
 	if r.server.version < oldestVersion {
-		r.fail(
-			"database.hostname",
-			"unsupported PostgreSQL version %d: the connector needs version 12 or later",
-			r.server.version/10000,
-		)
+		r.fail("database.hostname", "unsupported PostgreSQL version %d: the connector needs version 12 or later",
+			r.server.version/10000)
 		return
 	}
 	isCaptured := func(t tableInfo) bool { return r.captures(t.id) }
@@ -188,14 +185,10 @@ func (r *review) run() {
 	}
 	if r.snapshots() && !r.SkipsUnfit {
 		// If the slot exists, only warn: the snapshot may be complete, and streaming needs no SELECT right.
-		r.perTable(
-			r.server.slot.exists,
-			"database.user",
-			"permission denied for tables that a snapshot reads; run",
+		r.perTable(r.server.slot.exists, "database.user", "permission denied for tables that a snapshot reads; run",
 			func(t tableInfo) string {
 				return when(r.inSnapshot(t.id) && !t.readable, r.grantSelectSQL(t))
-			},
-		)
+			})
 		if slices.ContainsFunc(r.server.tables, func(t tableInfo) bool { return r.inSnapshot(t.id) && t.rowSecurity }) {
 			r.problems = append(r.problems, connect.Problem{
 				Property: "database.user",
@@ -224,11 +217,9 @@ func (r *review) signals() {
 			r.problems = append(r.problems, connect.Problem{
 				Property: "signal.data.collection",
 				Warning:  true,
-				Message: fmt.Sprintf(
-					"table %s does not exist, so no signal can be sent; "+
-						"run: CREATE TABLE %s (id varchar(42) PRIMARY KEY, type varchar(32) NOT NULL, data varchar(2048));",
-					id,
-					quoteTable(id)),
+				Message: fmt.Sprintf("table %s does not exist, so no signal can be sent; "+
+					"run: CREATE TABLE %s (id varchar(42) PRIMARY KEY, type varchar(32) NOT NULL, data varchar(2048));",
+					id, quoteTable(id)),
 			})
 		}
 	}
@@ -243,10 +234,8 @@ func (r *review) replication() {
 			srv.walLevel, srv.hosting.enableLogical())
 	}
 	if srv.standby && srv.version < 160000 {
-		r.fail(
-			"database.hostname",
-			"the server is a standby, and logical decoding on a standby needs PostgreSQL 16; connect to the primary",
-		)
+		r.fail("database.hostname",
+			"the server is a standby, and logical decoding on a standby needs PostgreSQL 16; connect to the primary")
 	}
 	if srv.maxSenders == 0 {
 		r.fail("database.hostname", "max_wal_senders is 0; %s", srv.hosting.set("max_wal_senders", 10))
@@ -262,20 +251,12 @@ func (r *review) replication() {
 			srv.maxSlots, srv.hosting.set("max_replication_slots", srv.maxSlots+10))
 	case !slot.exists:
 	case slot.database != r.cfg.String("database.dbname"):
-		r.fail(
-			"slot.name",
+		r.fail("slot.name",
 			"replication slot %s does not belong to database %s; choose another slot.name, or if nothing uses the slot, run: %s",
-			r.slot,
-			r.cfg.String("database.dbname"),
-			dropSlotSQL(r.slot),
-		)
+			r.slot, r.cfg.String("database.dbname"), dropSlotSQL(r.slot))
 	case slot.plugin != "pgoutput":
-		r.fail(
-			"slot.name",
+		r.fail("slot.name",
 			"replication slot %s uses the plugin %s, and only pgoutput is supported; set snapshot.mode=when_needed and run: %s",
-			r.slot,
-			slot.plugin,
-			dropSlotSQL(r.slot),
-		)
+			r.slot, slot.plugin, dropSlotSQL(r.slot))
 	}
 }

@@ -111,12 +111,9 @@ func (t *task) reviewAgain(ctx context.Context) error {
 	if r.setup != nil && r.server.publication && connect.Errors(r.problems) == nil {
 		// If a table was dropped since the inspection, do not warn. The next review plans without it.
 		if err := t.setUp(ctx, r); err != nil && sqlState(err) != undefinedTable {
-			r.warn(
-				"publication.name",
+			r.warn("publication.name",
 				"new tables are not published yet, so their rows are missing, and tables that have lost "+
-					"their replica identity are not withdrawn: %v",
-				err,
-			)
+					"their replica identity are not withdrawn: %v", err)
 			took = max(took, reviewInterval/reviewShare) // each attempt may stall the stream
 		} else {
 			r = inspect(ctx, t.settings, &t.catalog, true)

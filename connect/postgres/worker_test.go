@@ -37,9 +37,6 @@ func exactlyOnce(d *database) {
 		}
 	}
 	d.pg.Exec("postgres", "CREATE TABLE reached AS SELECT pg_current_wal_insert_lsn() AS at")
-	awaitSQL(
-		d.T,
-		d.pg,
-		"(SELECT confirmed_flush_lsn >= at FROM pg_replication_slots, reached WHERE slot_name = 'exactly_once')",
-	)
+	awaitSQL(d.T, d.pg,
+		"(SELECT confirmed_flush_lsn >= at FROM pg_replication_slots, reached WHERE slot_name = 'exactly_once')")
 }

@@ -235,11 +235,9 @@ func (t *task) setUp(ctx context.Context, r *review) error {
 			after, err := rejectedWrites(ctx, tx, writable)
 			for _, table := range writable {
 				if cause := after[table.oid]; cause != nil {
-					return fmt.Errorf(
-						"%w, because UPDATE or DELETE on %s would then fail: %w; correct its "+
-							"replica identity or the publications that have it, so that this can run: %.500s",
-						errWouldBreakWrites, table.id, cause, strings.Join(r.setup, " "),
-					)
+					return fmt.Errorf("%w, because UPDATE or DELETE on %s would then fail: %w; correct its "+
+						"replica identity or the publications that have it, so that this can run: %.500s",
+						errWouldBreakWrites, table.id, cause, strings.Join(r.setup, " "))
 				}
 			}
 			return err
@@ -258,9 +256,7 @@ func (t *task) runSetup(ctx context.Context, tx pgx.Tx, statement string) error 
 	case sqlState(err) == lockNotAvailable:
 		return fmt.Errorf(
 			"%w; end the transactions that use the table, or raise snapshot.lock.timeout.ms, so that this can run: %.200s",
-			err,
-			statement,
-		)
+			err, statement)
 	case err != nil:
 		return fmt.Errorf("%.200s: %w", statement, err)
 	}

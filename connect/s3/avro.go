@@ -61,9 +61,8 @@ func avroCompressor(codec string) (func([]byte) ([]byte, error), error) {
 			return out, nil
 		}, nil
 	case "zstandard":
-		zw, err := zstd.NewWriter(
-			nil, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(2*blockBytes), zstd.WithZeroFrames(true),
-		)
+		zw, err := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(2*blockBytes),
+			zstd.WithZeroFrames(true))
 		return func(data []byte) ([]byte, error) {
 			out = zw.EncodeAll(data, out[:0])
 			return out, nil

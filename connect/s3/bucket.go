@@ -66,9 +66,8 @@ func newBucket(env connect.Env) (b *bucket, err error) {
 	b.keys = awskeys.NewCredentials(newProvider(env).retrieve, func() time.Duration { return b.timeout })
 	switch {
 	case s3utils.CheckValidBucketName(b.name) != nil:
-		return nil, problem(
-			"s3.bucket.name", "invalid bucket name: give the name alone, and put a prefix in topics.dir",
-		)
+		return nil, problem("s3.bucket.name",
+			"invalid bucket name: give the name alone, and put a prefix in topics.dir")
 	case (cfg.String("aws.access.key.id") == "") != (cfg.String("aws.secret.access.key") == ""):
 		return nil, problem("aws.secret.access.key", "set both aws.access.key.id and aws.secret.access.key, or neither")
 	case simpleName(cfg.String("s3.credentials.provider.class")) == assumeRoleClass &&
@@ -93,9 +92,8 @@ func (b *bucket) connect(cfg connect.Config, defaultURL string) error {
 	}
 	u, err := objstore.ParseEndpoint(address)
 	if err != nil {
-		return problem(
-			"store.url", "invalid URL: use http://host:port or https://host:port, without credentials or a path",
-		)
+		return problem("store.url",
+			"invalid URL: use http://host:port or https://host:port, without credentials or a path")
 	}
 	proxy, err := proxyOf(cfg)
 	if err != nil {

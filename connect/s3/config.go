@@ -123,11 +123,8 @@ func bucketConfig() connect.ConfigDef {
 			Check:   connect.AtLeast(1),
 			Doc:     "How long a request may make no progress before it is retried. Getting credentials may take half of it.",
 		},
-		flag(
-			"enable.conditional.writes",
-			"true",
-			"Create objects with `If-None-Match`, and continue after those that exist. If false, objects are overwritten.",
-		),
+		flag("enable.conditional.writes", "true",
+			"Create objects with `If-None-Match`, and continue after those that exist. If false, objects are overwritten."),
 		ignored("s3.send.digest", "Every upload has a `Content-MD5` header."),
 		ignored("s3.http.send.expect.continue", "Requests have no `Expect` header."),
 		ignoredInteger("max.files.scan.limit", "An object's metadata shows where the next one starts."),
@@ -234,11 +231,8 @@ func formatConfig() connect.ConfigDef {
 			Doc: "The format of values: `io.confluent.connect.s3.format.` and one of `json.JsonFormat`, " +
 				"`avro.AvroFormat`, `parquet.ParquetFormat` and `bytearray.ByteArrayFormat`.",
 		},
-		flag(
-			"store.kafka.keys",
-			"false",
-			"Write the keys of each object's records to a second object. A record without a key is an error.",
-		),
+		flag("store.kafka.keys", "false",
+			"Write the keys of each object's records to a second object. A record without a key is an error."),
 		{
 			Name:    "keys.format.class",
 			Type:    connect.PropertyClass,
@@ -304,17 +298,11 @@ func formatConfig() connect.ConfigDef {
 			Default: `\n`,
 			Doc:     "What follows each record in a ByteArray object. White space is kept, and escape sequences are replaced.",
 		},
-		flag(
-			"connect.meta.data",
-			"true",
-			"Keep Connect's names, versions, parameters and types in `connect.*` attributes of Avro schemas.",
-		),
+		flag("connect.meta.data", "true",
+			"Keep Connect's names, versions, parameters and types in `connect.*` attributes of Avro schemas."),
 		flag("enhanced.avro.schema.support", "true", "Write enums as enums."),
-		flag(
-			"scrub.invalid.names",
-			"false",
-			"In Avro and Parquet, replace the characters that Avro does not allow in names with `_`.",
-		),
+		flag("scrub.invalid.names", "false",
+			"In Avro and Parquet, replace the characters that Avro does not allow in names with `_`."),
 		{
 			Name:        "allow.optional.map.keys",
 			Type:        connect.PropertyBoolean,
@@ -430,12 +418,8 @@ func rotationConfig() connect.ConfigDef {
 			Default: "-1",
 			Doc:     "Upload them at each multiple of this interval after midnight in `timezone`, even if no record arrives.",
 		},
-		flag(
-			"rotate.file.on.partition.change",
-			"true",
-			"With `rotate.interval.ms` and a time-based partitioner, "+
-				"upload them when a record belongs to another directory than the one before. Set it to false if times are out of order.",
-		),
+		flag("rotate.file.on.partition.change", "true", "With `rotate.interval.ms` and a time-based partitioner, "+
+			"upload them when a record belongs to another directory than the one before. Set it to false if times are out of order."),
 		{
 			Name:    "partitioner.max.open.files",
 			Type:    connect.PropertyInt,

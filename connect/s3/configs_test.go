@@ -15,10 +15,8 @@ func TestSeparatorKeepsWhiteSpace(t *testing.T) {
 	for _, separator := range []string{"\n", " |\r\n", ""} {
 		r := newRig(t, startFake(t, false))
 		s := r.open("format.class=ByteArrayFormat", "flush.size=2", "format.bytearray.separator="+separator)
-		r.write(
-			s,
-			connecttest.SinkRecords(0, connect.Record{Topic: "t", Value: "a"}, connect.Record{Topic: "t", Value: "b"}),
-		)
+		r.write(s,
+			connecttest.SinkRecords(0, connect.Record{Topic: "t", Value: "a"}, connect.Record{Topic: "t", Value: "b"}))
 		r.wantObjects(map[string]string{"topics/t/partition=0/t+0+0000000000.bin": "a" + separator + "b" + separator})
 	}
 }

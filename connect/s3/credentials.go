@@ -63,8 +63,7 @@ func (p *provider) find(cc *credentials.CredContext) (credentials.Value, error) 
 	return v, errors.New(
 		"no AWS credentials: set aws.access.key.id and aws.secret.access.key, or list the worker's AWS_* variables in its " +
 			"ottla.connect.allowed.env; an instance or container role is used only if the worker has the variable " +
-			awskeys.InstanceRoleVariable + "=true and lists it there too",
-	)
+			awskeys.InstanceRoleVariable + "=true and lists it there too")
 }
 
 func (p *provider) instanceRole(cc *credentials.CredContext) (credentials.Value, error) {

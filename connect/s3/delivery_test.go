@@ -46,13 +46,11 @@ func (c chaos) run(r *rig, seed uint64) {
 		clock time.Time
 	}
 	start := func(offset int64) *task {
-		settings := append(
-			[]string{"store.kafka.keys=true", "keys.format.class=JsonFormat", "flush.size=6"}, c.settings...,
-		)
+		settings := append([]string{"store.kafka.keys=true", "keys.format.class=JsonFormat", "flush.size=6"},
+			c.settings...)
 		if !c.fixed {
-			settings = append(
-				settings, fmt.Sprint("flush.size=", 2+random.IntN(12)), "rotate.schedule.interval.ms=1000",
-			)
+			settings = append(settings, fmt.Sprint("flush.size=", 2+random.IntN(12)),
+				"rotate.schedule.interval.ms=1000")
 		}
 		t := &task{r.open(settings...), offset, time.Unix(0, 0)}
 		t.now = func() time.Time {
@@ -293,12 +291,8 @@ func faultyStore(t *testing.T, store testbed.S3, f fault) {
 	}
 	large := make([]byte, minPartSize+1000)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(large)
-	r.write(
-		s,
-		connecttest.SinkRecords(
-			0, connect.Record{Topic: "t", Value: large}, connect.Record{Topic: "t", Value: "small"},
-		),
-	)
+	r.write(s, connecttest.SinkRecords(0, connect.Record{Topic: "t", Value: large},
+		connect.Record{Topic: "t", Value: "small"}))
 	want := map[string]string{
 		"topics/t/partition=0/t+0+0000000000.bin": string(large) + "\n",
 		"topics/t/partition=0/t+0+0000000001.bin": "small\n",
@@ -316,10 +310,8 @@ func conflicts(t *testing.T, store testbed.S3) {
 	r := newRig(t, store)
 	records := events(6, 1)
 	const second = "topics/t/partition=0/t+0+0000000003.json"
-	_, err := r.client.PutObject(
-		t.Context(), r.bucket, second, strings.NewReader("old"), 3, "", "",
-		minio.PutObjectOptions{DisableContentSha256: true},
-	)
+	_, err := r.client.PutObject(t.Context(), r.bucket, second, strings.NewReader("old"), 3, "", "",
+		minio.PutObjectOptions{DisableContentSha256: true})
 	r.check(err)
 	r.write(r.open(), records)
 	r.check(r.onceEach(6, false))
@@ -335,9 +327,8 @@ func conflicts(t *testing.T, store testbed.S3) {
 	r.wantError(err, "was written with other settings")
 
 	r = newRig(t, store) // two multipart uploads race
-	large := connecttest.SinkRecords(
-		0, connect.Record{Topic: "t", Value: strings.Repeat("x", minPartSize)}, connect.Record{Topic: "t", Value: "y"},
-	)
+	large := connecttest.SinkRecords(0, connect.Record{Topic: "t", Value: strings.Repeat("x", minPartSize)},
+		connect.Record{Topic: "t", Value: "y"})
 	slow := r.open("flush.size=2", "s3.part.size=5242880")
 	r.write(slow, large[:1])
 	r.write(r.open("flush.size=1", "s3.part.size=5242880"), large)

@@ -133,14 +133,10 @@ func (s *sink) adopt(ctx context.Context, f *file) error {
 		case !found.stamped:
 			return nil
 		case found.stamp.first != f.stamp.first || found.stamp.timestamp != f.stamp.timestamp:
-			return fmt.Errorf(
-				"name conflict: the object %s holds other records (%v) than %v, "+
-					"because the topic was recreated or several topics have one name; "+
-					"move the existing objects, change topics.dir, or set enable.conditional.writes=false to overwrite them",
-				name,
-				found.stamp,
-				f.stamp.first,
-			)
+			return fmt.Errorf("name conflict: the object %s holds other records (%v) than %v, "+
+				"because the topic was recreated or several topics have one name; "+
+				"move the existing objects, change topics.dir, or set enable.conditional.writes=false to overwrite them",
+				name, found.stamp, f.stamp.first)
 		default:
 			st.skip = true
 			f.existing = &found.stamp
@@ -159,10 +155,7 @@ func (s *sink) append(p *partition, f *file, e *entry, at connect.Origin) error 
 		return fmt.Errorf(
 			"name conflict: the object %s (%v) was written with other settings and does not match the records up to "+
 				"%v; delete it and the later objects of this partition to write them again",
-			f.name+f.streams[0].format.extension,
-			f.existing,
-			at,
-		)
+			f.name+f.streams[0].format.extension, f.existing, at)
 	}
 	for i, st := range f.streams {
 		if !st.skip {
@@ -352,8 +345,7 @@ func (s *sink) spill(p *partition) (shortage string) {
 			if err := p.spool.spill(st); err != nil {
 				return fmt.Sprintf(
 					"the spool cannot be written (%v); give the worker a writable TMPDIR, or raise ottla.s3.buffer.bytes",
-					err,
-				)
+					err)
 			}
 			p.tails -= int64(size)
 			s.account(p, extentBytes-size)

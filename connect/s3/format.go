@@ -223,8 +223,7 @@ func (f *fileFormat) newLayout(s *connect.Schema) (*layout, error) {
 	)
 	if err != nil {
 		return nil, fmt.Errorf(
-			"the schema has no equivalent in %s (for invalid names, set scrub.invalid.names=true): %w", f.class, err,
-		)
+			"the schema has no equivalent in %s (for invalid names, set scrub.invalid.names=true): %w", f.class, err)
 	}
 	l.avro = a
 	l.text = a.Text(false)

@@ -27,9 +27,8 @@ func everyType(n int) []*connect.SinkRecord {
 	text := of(connect.TypeString)
 	at := time.Date(2024, 2, 29, 12, 30, 0, 5e6, time.UTC)
 	list := func(s *connect.Schema) *connect.Schema { return &connect.Schema{Type: connect.TypeArray, Value: s} }
-	item := record(
-		"Item", "z", text, "z", "a", list(of(connect.TypeInt32).AsOptional()), []any{int32(1), nil, int32(3)},
-	)
+	item := record("Item", "z", text, "z", "a", list(of(connect.TypeInt32).AsOptional()),
+		[]any{int32(1), nil, int32(3)})
 	bare := &connect.Struct{Schema: item.Schema, Values: []any{"", []any{}}}
 	union := record("io.confluent.connect.avro.Union",
 		"int", of(connect.TypeInt32).AsOptional(), nil, "string", text.AsOptional(), "u")

@@ -124,11 +124,9 @@ func loadZone(name string) (*time.Location, error) {
 	}
 	zone, err := time.LoadLocation(name)
 	if err != nil || name == "Local" { // which may differ between workers
-		return nil, problem(
-			"timezone",
+		return nil, problem("timezone",
 			fmt.Sprintf("unknown time zone %q: use a name such as UTC or Europe/Berlin, or an offset such as +05:30",
-				name),
-		)
+				name))
 	}
 	return zone, nil
 }

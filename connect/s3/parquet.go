@@ -181,8 +181,7 @@ func (t *table) primitive(a *format.Avro) (parquet.Node, func() parquet.Value) {
 func (t *table) record(a *format.Avro, depth int) (parquet.Node, shredder, error) {
 	if len(a.Fields) == 0 {
 		return nil, nil, errors.New(
-			"a struct without fields cannot be written as Parquet; remove it with the ReplaceField transform",
-		)
+			"a struct without fields cannot be written as Parquet; remove it with the ReplaceField transform")
 	}
 	g := columnar.NewGroup()
 	fields := make([]shredder, len(a.Fields))

@@ -88,10 +88,8 @@ func (p *partitioner) setPattern(pattern, locale string) (err error) {
 		return problem("path.format", "TimeBasedPartitioner needs a pattern, such as 'year'=YYYY/'month'=MM/'day'=dd")
 	case slices.ContainsFunc(p.pattern, pathPart.isWord) && locale != "" && locale != "US" &&
 		!strings.HasPrefix(locale, "en"):
-		return problem(
-			"locale",
-			"path.format has names of months, days or zones, which are supported only in English; use en-US or numeric fields",
-		)
+		return problem("locale",
+			"path.format has names of months, days or zones, which are supported only in English; use en-US or numeric fields")
 	}
 	return nil
 }
@@ -115,10 +113,8 @@ type location struct{ topic, directory string }
 
 // name returns the name of an object without its extension.
 func (p *partitioner) name(l location, first connect.Origin) string {
-	return fmt.Sprintf(
-		"%s%s%s%s%s%s%s%d%s%0*d", p.prefix, l.topic, p.delim, l.directory, p.delim, l.topic, p.fileDelim,
-		first.Partition, p.fileDelim, p.width, first.Offset,
-	)
+	return fmt.Sprintf("%s%s%s%s%s%s%s%d%s%0*d", p.prefix, l.topic, p.delim, l.directory, p.delim, l.topic, p.fileDelim,
+		first.Partition, p.fileDelim, p.width, first.Offset)
 }
 
 // directory returns the directory of a record that is not a tombstone, without the schema's name.
@@ -174,9 +170,8 @@ func (p *partitioner) timeDirectory(t time.Time) string {
 	if start := [2]int64{local, int64(offset)}; start != p.lastStart || p.lastPath == "" {
 		name, offset := time.UnixMilli(local - int64(offset)*1000).In(p.zone).Zone()
 		p.lastStart = start
-		p.lastPath = p.pattern.format(
-			time.UnixMilli(local-int64(offset)*1000).In(time.FixedZone(name, offset)), p.zone.String(),
-		)
+		p.lastPath = p.pattern.format(time.UnixMilli(local-int64(offset)*1000).In(time.FixedZone(name, offset)),
+			p.zone.String())
 	}
 	return p.lastPath
 }

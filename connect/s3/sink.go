@@ -106,12 +106,8 @@ func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) error {
 			s.partitions[r.Origin.TopicPartition] = p
 		}
 		if r.Origin.Offset <= p.last {
-			return fmt.Errorf(
-				"the offsets went back from %d to %v, so the log was truncated or the topic recreated; "+
-					"the task restarts at its committed offset",
-				p.last,
-				r.Origin,
-			)
+			return fmt.Errorf("the offsets went back from %d to %v, so the log was truncated or the topic recreated; "+
+				"the task restarts at its committed offset", p.last, r.Origin)
 		}
 		p.last = r.Origin.Offset
 		if err := s.put(ctx, p, r, now); err != nil {
@@ -137,9 +133,8 @@ func (s *sink) put(ctx context.Context, p *partition, r *connect.SinkRecord, now
 		if s.onNull == "fail" {
 			return fmt.Errorf("the record %v is a tombstone; set behavior.on.null.values to ignore or write", r.Origin)
 		} else if s.reportNulls {
-			return s.task.Reject(
-				ctx, r, problem("behavior.on.null.values", "the record is a tombstone, which is ignored"),
-			)
+			return s.task.Reject(ctx, r,
+				problem("behavior.on.null.values", "the record is a tombstone, which is ignored"))
 		}
 		return nil
 	}
@@ -291,10 +286,8 @@ func (s *sink) report(activity string) {
 		progress.Warnings = append(progress.Warnings, s.shortage)
 	}
 	if s.bucket.tagsRejected.Load() {
-		progress.Warnings = append(
-			progress.Warnings,
-			"objects have no tags, because the store rejected them; grant s3:PutObjectTagging and restart the task",
-		)
+		progress.Warnings = append(progress.Warnings,
+			"objects have no tags, because the store rejected them; grant s3:PutObjectTagging and restart the task")
 	}
 	if s.bucket.ignoresConditions.Load() {
 		progress.Warnings = append(progress.Warnings, ignoredConditionsWarning)

@@ -137,9 +137,8 @@ func TestNamesAndRejectedRecords(t *testing.T) {
 			Optional: true,
 		}
 		at := record("At", "v", leaf, c.value)
-		records := structs(record(
-			"Order", "v", leaf, c.value, "paid", of(connect.TypeBoolean), true, "at", at.Schema, at,
-		))
+		records := structs(record("Order", "v", leaf, c.value, "paid", of(connect.TypeBoolean), true, "at", at.Schema,
+			at))
 		records[0].Timestamp = time.Date(2024, 12, 30, 23, 45, 0, 0, time.UTC)
 		s := r.open(strings.Fields(c.settings)...)
 		s.now = func() time.Time { return time.Unix(1e9, 0) }
@@ -300,9 +299,8 @@ func TestProxy(t *testing.T) {
 		seen <- req.URL.Scheme + "://" + req.URL.Host + " " + req.Header.Get("Proxy-Authorization")
 		fail(w, 404, "NoSuchKey")
 	}))
-	r.check(connect.Errors(validate(
-		t.Context(), r.env("s3.proxy.url="+proxy, "s3.proxy.user=u", "s3.proxy.password=p"),
-	)))
+	r.check(connect.Errors(validate(t.Context(),
+		r.env("s3.proxy.url="+proxy, "s3.proxy.user=u", "s3.proxy.password=p"))))
 	if want := r.config["store.url"] + " Basic dTpw"; len(seen) == 0 || <-seen != want {
 		t.Errorf("the proxy did not receive %s", want)
 	}

@@ -50,9 +50,7 @@ type stored struct {
 
 func (b *bucket) stat(ctx context.Context, name string) (found stored, _ error) {
 	info, err := request(ctx, b, b.retries, func(ctx context.Context) (minio.ObjectInfo, error) {
-		return b.client.StatObject(
-			ctx, b.name, name, minio.StatObjectOptions{ServerSideEncryption: b.customerKey()},
-		)
+		return b.client.StatObject(ctx, b.name, name, minio.StatObjectOptions{ServerSideEncryption: b.customerKey()})
 	})
 	if s3client.Response(err).StatusCode == http.StatusNotFound {
 		return found, nil
@@ -60,10 +58,8 @@ func (b *bucket) stat(ctx context.Context, name string) (found stored, _ error) 
 		return found, fmt.Errorf("cannot check for the object %s in bucket %s: %w", name, b.name, explain(err))
 	}
 	s := &found.stamp
-	_, err = fmt.Sscanf(
-		info.Metadata.Get(stampHeader), stampFormat, &s.first.Topic, &s.first.Partition, &s.first.Offset, &s.last,
-		&s.count, &s.timestamp,
-	)
+	_, err = fmt.Sscanf(info.Metadata.Get(stampHeader), stampFormat, &s.first.Topic, &s.first.Partition,
+		&s.first.Offset, &s.last, &s.count, &s.timestamp)
 	found.etag = info.ETag
 	found.stamped = err == nil
 	return found, nil
@@ -109,9 +105,7 @@ func (b *bucket) put(ctx context.Context, o object) error {
 			if found.stamped {
 				return fmt.Errorf(
 					"write conflict: another task stored %s first (%v); this task restarts and continues after it",
-					o.name,
-					found.stamp,
-				)
+					o.name, found.stamp)
 			}
 			if found.etag != "" {
 				b.log.Warn("replacing an object that another program wrote", "object", o.name)

@@ -45,8 +45,7 @@ func newClient(env connect.Env) (*sr.Client, error) {
 		u, err := url.Parse(text)
 		if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
 			return nil, errors.New(
-				"invalid schema.registry.url: each URL must have the form http://host:port or https://host:port",
-			)
+				"invalid schema.registry.url: each URL must have the form http://host:port or https://host:port")
 		}
 		if password, ok := u.User.Password(); ok && c.String("basic.auth.credentials.source") == "URL" {
 			opts = append(opts, sr.BasicAuth(u.User.Username(), password))

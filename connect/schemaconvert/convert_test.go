@@ -88,9 +88,8 @@ func (r rig) text(s *connect.Schema, v any) string {
 }
 
 func (r rig) register(subject string, schemaType sr.SchemaType, text string, refs ...sr.SchemaReference) []byte {
-	id, err := r.client.RegisterSchema(
-		r.Context(), subject, sr.Schema{Schema: text, Type: schemaType, References: refs}, -1, -1,
-	)
+	id, err := r.client.RegisterSchema(r.Context(), subject,
+		sr.Schema{Schema: text, Type: schemaType, References: refs}, -1, -1)
 	if err != nil {
 		r.Fatal(err)
 	}
@@ -162,9 +161,8 @@ func TestRoundTrips(t *testing.T) {
 				}
 			}
 		}
-		key, err := reader.Encode(
-			t.Context(), connect.Target{Topic: name, Role: connect.RoleKey}, of(connect.TypeString), "k",
-		)
+		key, err := reader.Encode(t.Context(), connect.Target{Topic: name, Role: connect.RoleKey},
+			of(connect.TypeString), "k")
 		if _, got := r.decode(reader, key); err != nil || got != `"k"` {
 			t.Errorf("%s: primitive key: got %s, %v", name, got, err)
 		}
@@ -185,9 +183,8 @@ func TestAvroSchemaAndBytes(t *testing.T) {
 		nil,
 		"price", connect.DecimalSchema(2).AsOptional(), nil)
 	data := r.encode(
-		r.converter(
-			Avro(), "value.subject.name.strategy=io.confluent.kafka.serializers.subject.TopicRecordNameStrategy",
-		),
+		r.converter(Avro(),
+			"value.subject.name.strategy=io.confluent.kafka.serializers.subject.TopicRecordNameStrategy"),
 		"t",
 		value,
 	)
@@ -240,23 +237,17 @@ func TestSchemasOfOtherProducers(t *testing.T) {
 		}
 	}
 
-	header = r.register(
-		"p",
-		sr.TypeProtobuf,
+	header = r.register("p", sr.TypeProtobuf,
 		`syntax = "proto3"; message A {} message B { message C { E e = 1; oneof o { uint32 x = 2; string y = 3; `+
-			`} } } enum E { Z = 0; ONE = 1; }`,
-	)
+			`} } } enum E { Z = 0; ONE = 1; }`)
 	_, got := r.decode(r.converter(Protobuf()), append(header, 4, 2, 0, 0x08, 1, 0x10, 9))
 	if got != `{"o_0":{"x":9,"y":null},"e":"ONE"}` {
 		t.Errorf("Protobuf: got %s", got)
 	}
 	r.register("n", sr.TypeJSON, `{"type":["integer","null"]}`)
-	header = r.register(
-		"j",
-		sr.TypeJSON,
+	header = r.register("j", sr.TypeJSON,
 		`{"type":"object","properties":{"z":{"$ref":"n.json"},"a":{"type":"string"}}}`,
-		sr.SchemaReference{Name: "n.json", Subject: "n", Version: 1},
-	)
+		sr.SchemaReference{Name: "n.json", Subject: "n", Version: 1})
 	if _, got := r.decode(
 		r.converter(JSONSchema()), append(header, `{"z":1,"other":null}`...),
 	); got != `{"z":1,"a":null}` {
@@ -269,9 +260,8 @@ func TestSchemasOfOtherProducers(t *testing.T) {
 			`{"type":"array","items":{"type":"record","name":"Empty","fields":[]}}`, "\xfe\xff\xff\xff\xff\x0f\x00",
 		},
 	} {
-		_, _, err := r.converter(Avro()).Decode(
-			t.Context(), connect.Target{}, append(r.register(subject, sr.TypeAvro, c[0]), c[1]...),
-		)
+		_, _, err := r.converter(Avro()).Decode(t.Context(), connect.Target{},
+			append(r.register(subject, sr.TypeAvro, c[0]), c[1]...))
 		if err == nil || !strings.Contains(err.Error(), subject) {
 			t.Errorf("got %v, want %q", err, subject)
 		}
@@ -287,17 +277,13 @@ func TestEmptyStructsCannotExhaustMemory(t *testing.T) {
 	}
 	for name, data := range map[string][]byte{
 		"protobuf": append(
-			r.register(
-				"p",
-				sr.TypeProtobuf,
-				`syntax = "proto3"; message L { repeated W w = 1; } message W {`+strings.Join(fields, "")+"}",
-			),
+			r.register("p", sr.TypeProtobuf,
+				`syntax = "proto3"; message L { repeated W w = 1; } message W {`+strings.Join(fields, "")+"}"),
 			"\x00"+strings.Repeat("\x0a\x00", 2000)...,
 		),
 		"json": append(
 			r.register("j", sr.TypeJSON, `{"type":"array","items":{"properties":{`+strings.Join(properties, ",")+"}}}"),
-			"["+strings.Repeat("{},", 2000)+"{}]"...,
-		),
+			"["+strings.Repeat("{},", 2000)+"{}]"...),
 	} {
 		_, _, err := r.converter(formats()[name]).Decode(t.Context(), connect.Target{}, data)
 		if err == nil || !strings.Contains(err.Error(), "too many values") {

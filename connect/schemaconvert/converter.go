@@ -72,8 +72,7 @@ func (c *converter) Encode(
 	}
 	if schema == nil {
 		return nil, errors.New(
-			"a value without a schema cannot be written with a schema registry; use JsonConverter or StringConverter",
-		)
+			"a value without a schema cannot be written with a schema registry; use JsonConverter or StringConverter")
 	}
 	key := writerKey{schema, target.Topic, target.Role}
 	w := c.writers.Entries[key]
@@ -88,9 +87,8 @@ func (c *converter) Encode(
 		}
 		c.writers.Put(key, w, r.size)
 	}
-	out, err := w.encode(
-		binary.BigEndian.AppendUint32(make([]byte, 1, 16+w.lastSize+w.lastSize/8), uint32(w.id)), value,
-	)
+	out, err := w.encode(binary.BigEndian.AppendUint32(make([]byte, 1, 16+w.lastSize+w.lastSize/8), uint32(w.id)),
+		value)
 	if err != nil {
 		return nil, err
 	}
@@ -208,9 +206,7 @@ func (c *converter) register(ctx context.Context, subject, text string) (r regis
 	if err != nil {
 		return r, fmt.Errorf(
 			"the record's schema is not valid as %s (for invalid names, set scrub.invalid.names=true): %w",
-			c.schemaType,
-			err,
-		)
+			c.schemaType, err)
 	}
 	ctx, request := c.request(ctx, text)
 	var found sr.SubjectSchema
@@ -275,8 +271,7 @@ func splitID(target connect.Target, data []byte) (id, rest []byte, err error) {
 	}
 	if len(source) < size || source[0] > 1 {
 		return nil, nil, errors.New(
-			"unknown magic byte: the data does not start with a schema ID, so it was not written by a schema registry serializer",
-		)
+			"unknown magic byte: the data does not start with a schema ID, so it was not written by a schema registry serializer")
 	}
 	if inHeader {
 		return source[:size], slices.Concat(source[size:], data), nil

@@ -24,9 +24,8 @@ func TestAvroDocumentation(t *testing.T) {
 		t.Errorf("got  %s, %v\nwant %s", got.Schema.Schema, err, want)
 	}
 
-	header := r.register(
-		"in", sr.TypeAvro, `{"type":"record","name":"R","doc":"r","fields":[{"name":"a","type":"int","doc":"f"}]}`,
-	)
+	header := r.register("in", sr.TypeAvro,
+		`{"type":"record","name":"R","doc":"r","fields":[{"name":"a","type":"int","doc":"f"}]}`)
 	s, _ := r.decode(r.converter(Avro()), append(header, 0))
 	r.encode(r.converter(Avro()), "out", &connect.Struct{Schema: s, Values: []any{int32(0)}})
 	const again = `{"type":"record","name":"R","doc":"r","fields":[{"name":"a","type":"int","doc":"f"}],` +
@@ -59,11 +58,8 @@ func TestKeysKeepTheirSchemaID(t *testing.T) {
 		"json": append(r.register("json-key", sr.TypeJSON,
 			`{"type":"object","title":"db.t.Key","properties":{"id":{"type":"integer","connect.index":0,"connect.type":"int32"}}}`), `{"id":1}`...),
 		"protobuf": append(
-			r.register(
-				"protobuf-key",
-				sr.TypeProtobuf,
-				`syntax = "proto3"; package db.t; option java_package = "x"; message Key { int32 id = 1; }`,
-			),
+			r.register("protobuf-key", sr.TypeProtobuf,
+				`syntax = "proto3"; package db.t; option java_package = "x"; message Key { int32 id = 1; }`),
 			0,
 			8,
 			1,
@@ -102,9 +98,8 @@ func TestAKeyTakesNoOtherSchemaID(t *testing.T) {
 
 func TestUnsetBranchesOfUnions(t *testing.T) {
 	r := start(t)
-	header := r.register(
-		"p", sr.TypeProtobuf, `syntax = "proto2"; message M { oneof o { int32 a = 1 [default = 5]; int32 b = 2; } }`,
-	)
+	header := r.register("p", sr.TypeProtobuf,
+		`syntax = "proto2"; message M { oneof o { int32 a = 1 [default = 5]; int32 b = 2; } }`)
 	if _, got := r.decode(r.converter(Protobuf()), append(header, 0, 0x10, 7)); got != `{"o_0":{"a":null,"b":7}}` {
 		t.Errorf("Protobuf: got %s", got)
 	}

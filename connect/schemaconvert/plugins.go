@@ -75,11 +75,8 @@ func plugin(
 // Avro returns io.confluent.connect.avro.AvroConverter.
 func Avro() connect.Plugin[connect.Converter] {
 	return plugin("io.confluent.connect.avro.AvroConverter", avroDoc, format.TypeAvro, connect.ConfigDef{
-		flag(
-			"connect.meta.data",
-			"true",
-			"Keep Connect's names, versions, parameters and types in `connect.*` attributes.",
-		),
+		flag("connect.meta.data", "true",
+			"Keep Connect's names, versions, parameters and types in `connect.*` attributes."),
 		flag("enhanced.avro.schema.support",
 			"false", "Write enums as enums, and name the fields of a union by the full names of its types."),
 		unsupported("generalized.sum.type.support",
@@ -98,17 +95,11 @@ func Protobuf() connect.Plugin[connect.Converter] {
 		format.TypeProtobuf,
 		connect.ConfigDef{
 			flag("enhanced.protobuf.schema.support", "false", "Name structs by the full names of their messages."),
-			flag(
-				"optional.for.nullables",
-				"false",
+			flag("optional.for.nullables", "false",
 				"Write optional primitive fields with the label `optional`, which keeps nulls. "+
-					"If it is set to `false`, a null is written as zero or empty instead of being an error.",
-			),
-			flag(
-				"wrapper.for.nullables",
-				"false",
-				"Write optional primitive fields as wrapper messages, and read wrappers as primitives.",
-			),
+					"If it is set to `false`, a null is written as zero or empty instead of being an error."),
+			flag("wrapper.for.nullables", "false",
+				"Write optional primitive fields as wrapper messages, and read wrappers as primitives."),
 			flag("wrapper.for.raw.primitives", "true", "Read a wrapper message at the top level as a primitive."),
 			flag("generate.index.for.unions", "true", "Append the index of a oneof to the name of its field."),
 			flag("ottla.logical.type.names", "false",
@@ -199,22 +190,14 @@ func commonConfig() connect.ConfigDef {
 			Check:   connect.AtLeast(1),
 			Doc:     "The timeout of a request to the registry.",
 		},
-		strategy(
-			"key.subject.name.strategy",
-			"The subject of a key: `TopicNameStrategy`, `RecordNameStrategy` or `TopicRecordNameStrategy`, with or without its package.",
-		),
+		strategy("key.subject.name.strategy",
+			"The subject of a key: `TopicNameStrategy`, `RecordNameStrategy` or `TopicRecordNameStrategy`, with or without its package."),
 		strategy("value.subject.name.strategy", "The subject of a value, as for keys."),
-		flag(
-			"auto.register.schemas",
-			"true",
-			"Register a schema that its subject lacks. If false, the schema must exist.",
-		),
+		flag("auto.register.schemas", "true",
+			"Register a schema that its subject lacks. If false, the schema must exist."),
 		flag("normalize.schemas", "false", "Normalize schemas when registering or looking them up."),
-		flag(
-			"use.latest.version",
-			"false",
-			"Without `auto.register.schemas`, write with the subject's latest schema, matching fields by name.",
-		),
+		flag("use.latest.version", "false",
+			"Without `auto.register.schemas`, write with the subject's latest schema, matching fields by name."),
 		{
 			Name:    "use.schema.id",
 			Type:    connect.PropertyInt,
@@ -224,12 +207,9 @@ func commonConfig() connect.ConfigDef {
 		flag("latest.compatibility.strict", "true", "Require that the latest schema can read the record's own schema."),
 		flag("id.compatibility.strict",
 			"true", "Require that the schema of `use.schema.id` can read the record's own schema."),
-		flag(
-			"scrub.invalid.names",
-			"false",
+		flag("scrub.invalid.names", "false",
 			"Replace characters that the format does not allow in names: `a-b` becomes `a_b`, `a$b` becomes `a_24b`, "+
-				"and `1a` becomes `x1a`.",
-		),
+				"and `1a` becomes `x1a`."),
 		flag("ignore.default.for.nullables",
 			"false", "Keep a null in an optional field that has a default, instead of using the default."),
 		unsupported("use.latest.with.metadata", "", "Select a schema by its metadata."),
@@ -240,11 +220,8 @@ func commonConfig() connect.ConfigDef {
 			Unsupported: "append /contexts/NAME to schema.registry.url",
 		},
 		unsupported("proxy.host", "", "An HTTP proxy."),
-		unsupported(
-			"latest.cache.ttl.sec",
-			"-1",
-			"How long the latest version is cached. It is read once, when a task first needs it.",
-		),
+		unsupported("latest.cache.ttl.sec", "-1",
+			"How long the latest version is cached. It is read once, when a task first needs it."),
 		unsupported("key.schema.id.serializer", prefix, "Where the schema ID of a key is written."),
 		unsupported("value.schema.id.serializer", prefix, "Where the schema ID of a value is written."),
 		ignored("schemas.enable", "A property of JsonConverter."),

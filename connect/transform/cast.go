@@ -58,8 +58,7 @@ func newCaster(cfg connect.Config) (edit, error) {
 		switch {
 		case to > connect.TypeString:
 			return nil, fmt.Errorf(
-				"invalid type %q in spec; use int8, int16, int32, int64, float32, float64, boolean or string", typeName,
-			)
+				"invalid type %q in spec; use int8, int16, int32, int64, float32, float64, boolean or string", typeName)
 		case isField:
 			t.names = append(t.names, name)
 			t.types[name] = to

@@ -162,8 +162,7 @@ func newExtractTopic(cfg connect.Config, s side) (connect.Transform, error) {
 			return nil
 		case found == nil:
 			return errors.New(
-				"the record's new topic is missing or null; correct field, or set skip.missing.or.null=true",
-			)
+				"the record's new topic is missing or null; correct field, or set skip.missing.or.null=true")
 		case !isString:
 			return fmt.Errorf("the record's new topic must be a string, but is %s", convert.Describe(found))
 		case topic == "":

@@ -24,10 +24,7 @@ func project(
 
 func hoistField() []plugin {
 	def := connect.ConfigDef{{Name: "field", Required: true, Doc: "The name of the field."}}
-	return keyAndValue(
-		"HoistField",
-		"Wraps the data in a struct with one field, or in a map if it has no schema.",
-		def,
+	return keyAndValue("HoistField", "Wraps the data in a struct with one field, or in a map if it has no schema.", def,
 		func(cfg connect.Config) (edit, error) {
 			name := cfg.String("field")
 			var plans reshape.Plans
@@ -41,8 +38,7 @@ func hoistField() []plugin {
 				})
 				return datum{plan.Schema, &connect.Struct{Schema: plan.Schema, Values: []any{d.value}}}, err
 			}, nil
-		},
-	)
+		})
 }
 
 func replaceField() []plugin {

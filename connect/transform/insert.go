@@ -63,8 +63,7 @@ func newInserter(cfg connect.Config) (edit, error) {
 	switch {
 	case len(t.fields) == 0:
 		return nil, errors.New(
-			"no field to insert; set topic.field, partition.field, offset.field, timestamp.field or static.field",
-		)
+			"no field to insert; set topic.field, partition.field, offset.field, timestamp.field or static.field")
 	case cfg.String("static.field") != "" && !cfg.IsSet("static.value"):
 		return nil, errors.New("static.field is set without static.value")
 	}

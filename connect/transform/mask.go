@@ -86,10 +86,8 @@ func (t *masker) mask(value any) (any, error) {
 		}
 		return castValue(nil, number, kind)
 	case t.replacement != "":
-		return nil, fmt.Errorf(
-			"cannot mask a value of type %s with a replacement, which works for strings and numbers",
-			convert.Describe(value),
-		)
+		return nil, fmt.Errorf("cannot mask a value of type %s with a replacement, which works for strings and numbers",
+			convert.Describe(value))
 	case kind == connect.TypeBoolean:
 		return false, nil
 	case kind == connect.TypeArray:

@@ -22,11 +22,9 @@ type plugin = connect.Plugin[connect.Transform]
 // Plugins returns the transforms and predicates.
 func Plugins() connect.Plugins {
 	return connect.Plugins{
-		Transforms: slices.Concat(
-			cast(), extractField(), flatten(), headerFrom(), hoistField(), insertField(), maskField(), replaceField(),
-			setSchemaMetadata(), timestampConverter(), confluentTransforms(),
-			[]plugin{dropHeaders(), filter(), insertHeader(), regexRouter(), timestampRouter(), valueToKey()},
-		),
+		Transforms: slices.Concat(cast(), extractField(), flatten(), headerFrom(), hoistField(), insertField(),
+			maskField(), replaceField(), setSchemaMetadata(), timestampConverter(), confluentTransforms(),
+			[]plugin{dropHeaders(), filter(), insertHeader(), regexRouter(), timestampRouter(), valueToKey()}),
 		Predicates: []connect.Plugin[connect.Predicate]{hasHeaderKey(), recordIsTombstone(), topicNameMatches()},
 	}
 }

@@ -48,8 +48,7 @@ func newAuthenticator(c connect.Config) (a authenticator, problems []connect.Pro
 		case a.kind == standard:
 			var err error
 			secret, err = base64.RawStdEncoding.DecodeString(strings.TrimRight(
-				strings.TrimPrefix(string(secret), "whsec_"), "=",
-			))
+				strings.TrimPrefix(string(secret), "whsec_"), "="))
 			if err != nil || len(secret) == 0 {
 				problems = append(problems, connect.Problem{
 					Property: property,

@@ -122,16 +122,13 @@ func (s *server) supervise(ctx context.Context, activity string, serving *listen
 			"connections":          float64(serving.Connections()),
 		}}
 		if s.stalled() {
-			p.Warnings = append(
-				p.Warnings,
-				"requests are rejected with 503, because Kafka has not acknowledged records within ack.timeout.ms; check the cluster",
-			)
+			p.Warnings = append(p.Warnings,
+				"requests are rejected with 503, because Kafka has not acknowledged records within ack.timeout.ms; check the cluster")
 		}
 		if n := s.unauthorized.Load() + s.invalid.Load(); n > 0 && s.accepted.Load() == 0 {
 			p.Warnings = append(p.Warnings, fmt.Sprintf(
 				"%d requests were rejected and none accepted; see the responses, and check the sender's URL and secret",
-				n,
-			))
+				n))
 		}
 		s.env.Host.Report(p)
 		select {

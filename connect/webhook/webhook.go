@@ -217,55 +217,27 @@ func checkCombinations(c connect.Config, secure bool) (problems []connect.Proble
 	)
 	for _, property := range []string{"headers.include", "key.header"} {
 		for _, name := range c.List(property) {
-			add(
-				!httpclient.ValidHeaderName(name) || strings.Contains(name, "*"),
-				fails,
-				property,
-				strconv.Quote(name)+" is not the name of a header",
-			)
-			add(
-				secret.GuardedHeader(name) || strings.EqualFold(name, c.String("auth.header")),
-				fails,
-				property,
-				"the header "+name+" may hold a credential, so it cannot be written to records",
-			)
+			add(!httpclient.ValidHeaderName(name) || strings.Contains(name, "*"), fails, property,
+				strconv.Quote(name)+" is not the name of a header")
+			add(secret.GuardedHeader(name) || strings.EqualFold(name, c.String("auth.header")), fails, property,
+				"the header "+name+" may hold a credential, so it cannot be written to records")
 		}
 	}
 	host, _, err := net.SplitHostPort(c.String("listen.address"))
 	add(err != nil, fails, "listen.address", "it must be host:port")
 	add(c.String("path") == "", fails, "path", "it must start with /")
-	add(
-		c.String("key.header") != "" && c.String("key.field") != "",
-		fails,
-		"key.field",
-		"set only one of key.header and key.field",
-	)
-	add(
-		c.String("auth.type") == basic && c.String("auth.username") == "",
-		fails,
-		"auth.username",
-		"it is required for auth.type=basic",
-	)
-	add(
-		c.String("ssl.client.auth") == "required" &&
-			(!secure || c.String("ssl.truststore.location")+c.String("ssl.truststore.certificates") == ""),
-		fails,
-		"ssl.client.auth",
-		"client certificates need a keystore and a truststore",
-	)
-	add(
-		strings.TrimSpace(c.Original()["producer.override.acks"]) == "0",
-		fails,
-		"producer.override.acks",
-		"with 0, Kafka acknowledges nothing; remove it",
-	)
+	add(c.String("key.header") != "" && c.String("key.field") != "", fails, "key.field",
+		"set only one of key.header and key.field")
+	add(c.String("auth.type") == basic && c.String("auth.username") == "", fails, "auth.username",
+		"it is required for auth.type=basic")
+	add(c.String("ssl.client.auth") == "required" &&
+		(!secure || c.String("ssl.truststore.location")+c.String("ssl.truststore.certificates") == ""), fails,
+		"ssl.client.auth", "client certificates need a keystore and a truststore")
+	add(strings.TrimSpace(c.Original()["producer.override.acks"]) == "0", fails, "producer.override.acks",
+		"with 0, Kafka acknowledges nothing; remove it")
 	add(!secure && host != "localhost" && !net.ParseIP(host).IsLoopback(), warns, "listen.address",
 		"requests from the network are not encrypted; set ssl.keystore.location, unless a proxy in front of the worker ends TLS")
-	add(
-		len(c.String("auth.secret")) < 16,
-		warns,
-		"auth.secret",
-		"it is short enough to be guessed; use at least 16 random characters",
-	)
+	add(len(c.String("auth.secret")) < 16, warns, "auth.secret",
+		"it is short enough to be guessed; use at least 16 random characters")
 	return problems
 }

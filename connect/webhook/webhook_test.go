@@ -375,9 +375,8 @@ func TestWorker(t *testing.T) {
 			for _, response := range responses {
 				equal(t, response(), `200 {"records":2}`)
 			}
-			contains(
-				t, s.send(post(`["`+strings.Repeat("x", 3000)+`","last"]`))(), `422 {"records":1,"error":"element 0:`,
-			)
+			contains(t, s.send(post(`["`+strings.Repeat("x", 3000)+`","last"]`))(),
+				`422 {"records":1,"error":"element 0:`)
 			equal(t, string(testbed.Consume(t, bootstrap, "t", 41)[40].Value), "last")
 
 			w.Stop()

@@ -68,8 +68,7 @@ func (s *server) emit(ctx context.Context, task connect.SourceTask, r *request) 
 				// The cause can quote the connector's config, so only the log, which hides secrets, has it.
 				s.env.Log.Warn("rejecting a request", "error", inElement(i, len(records), cause))
 				cause = errors.New(
-					"the record is too large for the topic, or a transform or converter rejected it; the task's status has the cause",
-				)
+					"the record is too large for the topic, or a transform or converter rejected it; the task's status has the cause")
 				resp.status = http.StatusUnprocessableEntity
 				resp.Error = inElement(i, len(records), cause).Error()
 			}

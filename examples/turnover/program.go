@@ -65,9 +65,8 @@ func newProgram() *program {
 	add := func(sum int64, s sale) int64 { return sum + s.Amount }
 	p.totals = streams.Aggregate(byCategory, "totals", add)
 
-	perMinute := streams.AggregateWindows(
-		byCategory.Window(streams.Tumbling(time.Minute, 5*time.Second)), "per-minute", add,
-	)
+	perMinute := streams.AggregateWindows(byCategory.Window(streams.Tumbling(time.Minute, 5*time.Second)), "per-minute",
+		add)
 	streams.Map(
 		streams.WindowedStream(perMinute.Final()),
 		func(w streams.Windowed[string], sum int64) (string, turnover) {

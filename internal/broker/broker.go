@@ -277,12 +277,9 @@ func (b *Broker) SetEpoch(e model.BrokerEpoch) {
 	// show that the broker has lost nothing, and its replicas stay eligible to lead (KIP-966).
 	for _, f := range b.cfg.LogDirs {
 		if err := f.Start(e); err != nil {
-			b.cfg.Log.Warn(
-				"cannot record the broker epoch in a log directory; "+
-					"after a crash, this broker will not be able to prove that it has all acknowledged records",
-				"error",
-				err,
-			)
+			b.cfg.Log.Warn("cannot record the broker epoch in a log directory; "+
+				"after a crash, this broker will not be able to prove that it has all acknowledged records",
+				"error", err)
 		}
 	}
 }

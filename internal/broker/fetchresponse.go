@@ -69,14 +69,9 @@ func (f *fetcher) applyPartition(it *followed, rp *kmsg.FetchResponseTopicPartit
 		end := model.Offset(rp.DivergingEpoch.EndOffset)
 		own, ownEnd := p.Log().EpochEnd(epoch)
 		to := replication.TruncationOffset(epoch, end, own, ownEnd, p.Log().EndOffset())
-		f.b.cfg.Log.Info(
-			"truncating log to the offset where it diverges from the leader",
-			"partition", p.Name().String(),
-			"leader", f.leader,
-			"epoch", epoch,
-			"offset", to,
-			"end", p.Log().EndOffset(),
-		)
+		f.b.cfg.Log.Info("truncating log to the offset where it diverges from the leader",
+			"partition", p.Name().String(), "leader", f.leader, "epoch", epoch, "offset", to,
+			"end", p.Log().EndOffset())
 		err = f.truncate(it, to, model.Offset(rp.LogStartOffset))
 	case err == nil:
 		f.followOffsets(it, rp)
@@ -162,11 +157,7 @@ func (f *fetcher) realign(it *followed) error {
 	}
 	f.b.cfg.Log.Warn(
 		"discarding log and restarting it at the leader's log start offset, which is above the local log end offset",
-		"partition", p.Name().String(),
-		"leader", f.leader,
-		"offset", start,
-		"end", p.Log().EndOffset(),
-	)
+		"partition", p.Name().String(), "leader", f.leader, "offset", start, "end", p.Log().EndOffset())
 	return p.Log().Restart(it.epoch, start)
 }
 

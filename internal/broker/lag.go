@@ -55,9 +55,8 @@ type offsetSource interface {
 
 func (m *LagMeter) registerGroupMetrics(t *metric.Collector) {
 	count := t.Gauge("ottla_groups", "Number of groups that this node coordinates.", "type", "state")
-	members := t.Gauge(
-		"ottla_group_members", "Number of members of each non-empty group that this node coordinates.", "group",
-	)
+	members := t.Gauge("ottla_group_members", "Number of members of each non-empty group that this node coordinates.",
+		"group")
 	behind := t.Gauge(
 		"ottla_group_lag", "Consumer lag: the offsets between the group's committed offset and the high watermark, "+
 			"summed over the topic's partitions. A partition without a committed offset counts from its start. "+
@@ -69,12 +68,9 @@ func (m *LagMeter) registerGroupMetrics(t *metric.Collector) {
 			"for the groups and topics that have a committed offset and their own series of ottla_group_lag.",
 		"group", "topic",
 	)
-	age := t.Gauge(
-		"ottla_group_lag_seconds",
+	age := t.Gauge("ottla_group_lag_seconds",
 		"Age of the oldest record of the topic that the group has not read, by the record's "+
-			"timestamp. 0 if the group has read all records, and absent if it is unknown.",
-		"group", "topic",
-	)
+			"timestamp. 0 if the group has read all records, and absent if it is unknown.", "group", "topic")
 	t.Register(func(s metric.Scrape) {
 		ctx, cancel := context.WithTimeout(m.ctx, lagTimeout)
 		defer cancel()

@@ -232,12 +232,9 @@ func (b *Broker) place(tp model.TopicPartition, part *image.Partition) (*storage
 		if f := b.byID(id); f != nil {
 			return f, f.Failed()
 		}
-		b.cfg.Log.Warn(
-			"log directory of a replica not found; recreating the replica without records. "+
-				"If a disk is not mounted, stop this node and mount it",
-			"partition", tp.String(),
-			"directory_id", id.String(),
-		)
+		b.cfg.Log.Warn("log directory of a replica not found; recreating the replica without records. "+
+			"If a disk is not mounted, stop this node and mount it",
+			"partition", tp.String(), "directory_id", id.String())
 	}
 	if f := b.moves.takePreferred(tp); f != nil && f.Failed() == nil {
 		return f, nil

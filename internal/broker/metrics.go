@@ -24,22 +24,15 @@ func (b *Broker) registerMetrics() {
 	m.GaugeFunc("ottla_replication_throttled_fetched_bytes_per_second",
 		"Bytes per second that this node fetches for throttled replicas.", b.inbound.rate)
 	longest := time.Duration(b.cfg.Settings.Int(config.TransactionMaxTimeoutMs)) * time.Millisecond
-	m.GaugeFunc(
-		"ottla_partitions_with_late_transactions",
+	m.GaugeFunc("ottla_partitions_with_late_transactions",
 		"Number of partitions led by this node with a transaction that has been open for more than 5 minutes beyond "+
 			"transaction.max.timeout.ms.",
-		func() float64 { return float64(b.LateTransactions(b.cfg.Clock.Earliest(), longest)) },
-	)
-	m.GaugeFunc(
-		"ottla_log_held_tombstones",
+		func() float64 { return float64(b.LateTransactions(b.cfg.Clock.Earliest(), longest)) })
+	m.GaugeFunc("ottla_log_held_tombstones",
 		"Expired tombstones and transaction markers that partitions led by this node keep for replicas outside the ISR.",
-		b.heldTombstoneCount,
-	)
-	m.GaugeFunc(
-		"ottla_broker_metadata_offset",
-		"Offset after the last metadata record that the broker has applied.",
-		func() float64 { return float64(b.Image().Offset() + 1) },
-	)
+		b.heldTombstoneCount)
+	m.GaugeFunc("ottla_broker_metadata_offset", "Offset after the last metadata record that the broker has applied.",
+		func() float64 { return float64(b.Image().Offset() + 1) })
 	b.registerLogDirMetrics(m.NewCollector())
 	b.registerReplicaMetrics(m.NewCollector())
 	b.registerIntegrityMetrics(m.NewCollector())
@@ -64,14 +57,12 @@ func logDirGauge(t *metric.Collector, name, deprecated, help string, perDir bool
 }
 
 func (b *Broker) registerLogDirMetrics(t *metric.Collector) {
-	offline := logDirGauge(
-		t, "ottla_log_dirs_offline", "ottla_log_folders_offline", "Number of offline log directories.", false,
-	)
+	offline := logDirGauge(t, "ottla_log_dirs_offline", "ottla_log_folders_offline",
+		"Number of offline log directories.", false)
 	cordoned := logDirGauge(t, "ottla_log_dirs_cordoned",
 		"ottla_log_folders_cordoned", "Number of cordoned log directories, which accept no new replicas.", false)
-	lost := logDirGauge(
-		t, "ottla_log_dir_offline", "ottla_log_folder_offline", "1 if the log directory is offline, otherwise 0.", true,
-	)
+	lost := logDirGauge(t, "ottla_log_dir_offline", "ottla_log_folder_offline",
+		"1 if the log directory is offline, otherwise 0.", true)
 	total := logDirGauge(t, "ottla_log_dir_total_bytes",
 		"ottla_log_folder_total_bytes", "Size in bytes of the log directory's file system.", true)
 	usable := logDirGauge(t, "ottla_log_dir_usable_bytes",
@@ -80,11 +71,9 @@ func (b *Broker) registerLogDirMetrics(t *metric.Collector) {
 		"ottla_log_folder_partitions", "Number of partitions in the log directory, including future replicas.", true)
 	logs := t.Gauge("ottla_log_recovery_remaining_logs",
 		"Number of logs in the log directory that are not open yet.", "folder")
-	segments := t.Gauge(
-		"ottla_log_recovery_remaining_segments",
+	segments := t.Gauge("ottla_log_recovery_remaining_segments",
 		"Number of segments still to be recovered after an unclean shutdown, in the logs that are being opened.",
-		"folder",
-	)
+		"folder")
 	deleted := t.Gauge("ottla_log_dir_deleted_bytes",
 		"Size of the logs that are kept so that their topics can be undeleted.", "log_dir")
 	moves := t.Gauge("ottla_log_moves", "Number of replicas that are being moved to another log directory.")
@@ -284,24 +273,15 @@ func (b *Broker) registerTopicMetrics(t *metric.Collector) {
 		failed: t.Counter("ottla_topic_reads_failed_total", "Number of partition reads that failed.", "topic"),
 		size:   t.Gauge("ottla_topic_log_bytes", "Size in bytes of the topic's replicas on this node.", "topic"),
 	}
-	size := t.Gauge(
-		"ottla_partition_log_bytes",
-		"Size in bytes of the replica on this node. Only the largest replicas have their own series.",
-		"topic",
-		"partition",
-	)
-	start := t.Gauge(
-		"ottla_partition_start_offset",
-		"Log start offset of the replica on this node, for replicas that have their own size series.",
-		"topic",
-		"partition",
-	)
-	end := t.Gauge(
-		"ottla_partition_end_offset",
-		"Log end offset of the replica on this node, for replicas that have their own size series.",
-		"topic",
-		"partition",
-	)
+	size := t.Gauge("ottla_partition_log_bytes",
+		"Size in bytes of the replica on this node. Only the largest replicas have their own series.", "topic",
+		"partition")
+	start := t.Gauge("ottla_partition_start_offset",
+		"Log start offset of the replica on this node, for replicas that have their own size series.", "topic",
+		"partition")
+	end := t.Gauge("ottla_partition_end_offset",
+		"Log end offset of the replica on this node, for replicas that have their own size series.", "topic",
+		"partition")
 	t.Register(func(s metric.Scrape) {
 		b.totals.mu.Lock()
 		defer b.totals.mu.Unlock()

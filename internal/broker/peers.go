@@ -81,9 +81,8 @@ func (p *peers) call(node model.NodeID, req kmsg.Request) (kmsg.Response, error)
 }
 
 func (p *peers) callOn(conns *wire.Conns, node model.NodeID, req kmsg.Request) (kmsg.Response, error) {
-	ctx, cancel := context.WithTimeout(
-		p.b.ctx, time.Duration(p.b.cfg.Settings.Int(config.RequestTimeoutMs))*time.Millisecond,
-	)
+	ctx, cancel := context.WithTimeout(p.b.ctx,
+		time.Duration(p.b.cfg.Settings.Int(config.RequestTimeoutMs))*time.Millisecond)
 	defer cancel()
 	if conns == nil {
 		return nil, errNoPeers

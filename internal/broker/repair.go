@@ -272,21 +272,14 @@ func (r *repair) logWaiting(err error) {
 		log.Error("lost records are in the object store, which cannot be read now; retrying",
 			"lost_offsets", describeLoss(x), "error", err)
 	case p.sole(part):
-		log.Error(
-			"records are lost on the only replica, and reading them fails; "+
-				"`ottla restore --topic` copies those of a backup into a new topic; skip them here with `"+
-				command+"`",
-			"lost_offsets",
-			describeLoss(x),
-		)
+		log.Error("records are lost on the only replica, and reading them fails; "+
+			"`ottla restore --topic` copies those of a backup into a new topic; skip them here with `"+
+			command+"`", "lost_offsets", describeLoss(x))
 	default:
 		log.Error(
 			"partition has no complete replica and is waiting for one; start the other replicas' brokers, or accept the loss with `"+
 				command+"` or unclean.leader.election.enable=true",
-			"lost_offsets", describeLoss(x),
-			"replicas", part.Replicas,
-			"eligible", part.ELR,
-		)
+			"lost_offsets", describeLoss(x), "replicas", part.Replicas, "eligible", part.ELR)
 	}
 }
 

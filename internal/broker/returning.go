@@ -115,12 +115,8 @@ func (f *fetcher) startOver(it *followed, leaderStart model.Offset) error {
 // discard empties the follower's log and restarts it at an offset. why completes the log message.
 func (f *fetcher) discard(it *followed, start model.Offset, why string) error {
 	p := it.p
-	f.b.cfg.Log.Warn(
-		"discarding a compacted log to copy it again, because "+why,
-		"partition", p.Name().String(),
-		"leader", f.leader,
-		"end", p.Log().EndOffset(),
-	)
+	f.b.cfg.Log.Warn("discarding a compacted log to copy it again, because "+why,
+		"partition", p.Name().String(), "leader", f.leader, "end", p.Log().EndOffset())
 	if err := p.Log().Restart(it.epoch, start); err != nil {
 		return err
 	}

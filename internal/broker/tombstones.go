@@ -92,13 +92,9 @@ func (o otherReplicas) lowestCleaned(ctx context.Context, ids []model.NodeID, ro
 func (o otherReplicas) Held(records int64) {
 	before := o.p.heldTombstones.Swap(records)
 	if absent := o.p.Role().absent(); records > 0 && before == 0 && len(absent) > 0 {
-		o.b.cfg.Log.Warn(
-			"compaction keeps expired tombstones and transaction markers until all replicas are back; "+
-				"start their brokers, or reassign the partition",
-			"partition", o.p.Name().String(),
-			"absent", absent,
-			"records", records,
-		)
+		o.b.cfg.Log.Warn("compaction keeps expired tombstones and transaction markers until all replicas are back; "+
+			"start their brokers, or reassign the partition",
+			"partition", o.p.Name().String(), "absent", absent, "records", records)
 	}
 }
 

@@ -117,12 +117,10 @@ func (e *entries) flags(cmd *cobra.Command) {
 	e.of.flags(cmd)
 	e.of.prefixFlag(cmd)
 	f := cmd.Flags()
-	f.StringSliceVar(
-		&e.principals, "principal", nil, "principal, as `Type:name`; User:* matches all users (may be repeated)",
-	)
-	f.StringSliceVar(
-		&e.hosts, "host", []string{acl.Wildcard}, "client IP `addresses` or ranges that the ACL applies to",
-	)
+	f.StringSliceVar(&e.principals, "principal", nil,
+		"principal, as `Type:name`; User:* matches all users (may be repeated)")
+	f.StringSliceVar(&e.hosts, "host", []string{acl.Wildcard},
+		"client IP `addresses` or ranges that the ACL applies to")
 	f.StringSliceVar(&e.operations, "operation", nil, "`operation`, such as read or write (may be repeated)")
 	f.BoolVar(&e.deny, "deny", false, "use the deny permission, which takes precedence over allow")
 }
@@ -137,8 +135,7 @@ func (e *entries) bindings() (out []acl.Binding, err error) {
 	switch {
 	case len(of) == 0:
 		return nil, command.UsageErrorf(
-			"missing resource: specify --topic, --group, --transactional-id, --token, --user or --cluster",
-		)
+			"missing resource: specify --topic, --group, --transactional-id, --token, --user or --cluster")
 	case len(e.principals) == 0:
 		return nil, command.UsageErrorf("missing principal: specify --principal User:name")
 	case len(e.operations) == 0:
@@ -340,9 +337,8 @@ func newACLExplain(h command.Host, c *command.Cluster) *cobra.Command {
 	cmd.Flags().StringVar(&from, "host", "127.0.0.1", "IP `address` of the client")
 	cmd.Flags().StringSliceVar(&operations, "operation", nil, "`operation`, such as read or write (may be repeated)")
 	cmd.Flags().StringSliceVar(&super, "super-user", nil, "principals in the nodes' super.users, as `Type:name`")
-	cmd.Flags().BoolVar(
-		&open, "allow-everyone", false, "assume that the nodes have allow.everyone.if.no.acl.found=true",
-	)
+	cmd.Flags().BoolVar(&open, "allow-everyone", false,
+		"assume that the nodes have allow.everyone.if.no.acl.found=true")
 	f.AddFlag(cmd)
 	return cmd
 }

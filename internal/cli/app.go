@@ -79,9 +79,8 @@ func newAppCreate(c *appCommand) *cobra.Command {
 	flags.StringSliceVar(&c.rights.consume, "consume", nil, "`topics` that it reads")
 	flags.StringSliceVar(&c.rights.groups, "group", nil, "`groups` that it joins (default: NAME, with --consume)")
 	flags.StringSliceVar(&c.rights.transactionalIDs, "transactional-id", nil, "transactional `IDs` that it uses")
-	flags.StringVar(
-		&c.file, "file", "", "write the settings to a `file` that only you can read, instead of printing them",
-	)
+	flags.StringVar(&c.file, "file", "",
+		"write the settings to a `file` that only you can read, instead of printing them")
 	flags.StringVar(&c.format, "format", "", "`format` of the settings: properties, or json as for a --file NAME.json")
 	flags.StringVar(&c.registry, "registry", "",
 		"`URL` of the schema registry (default: the profile's or the cluster's; environment: "+local.RegistryURLEnv+
@@ -99,8 +98,7 @@ func (c *appCommand) checkOptions(hasRights bool) error {
 		return command.UsageErrorf("invalid --format %q: expected properties or json", c.format)
 	case c.keepPassword && (c.newPassword || c.file+c.format != ""):
 		return command.UsageErrorf(
-			"--keep-password writes no settings, so it excludes --file, --format and --new-password",
-		)
+			"--keep-password writes no settings, so it excludes --file, --format and --new-password")
 	case !hasRights && !c.newPassword:
 		return command.UsageErrorf("the application would have no rights: specify --produce TOPIC or --consume TOPIC")
 	}

@@ -74,9 +74,8 @@ func newApply(h command.Host) *cobra.Command {
 	a.form.AddFlag(cmd)
 	command.ExecuteFlag(cmd, &a.execute)
 	flags := cmd.Flags()
-	flags.StringArrayVar(
-		&a.prune, "prune", nil, "delete what matches `KIND:PATTERN` and is not in the files (may be repeated)",
-	)
+	flags.StringArrayVar(&a.prune, "prune", nil,
+		"delete what matches `KIND:PATTERN` and is not in the files (may be repeated)")
 	flags.BoolVar(&a.acceptLoss, "accept-loss", false,
 		"accept the loss of records, of a resource's protection, or of a node's or service's access")
 	flags.StringVar(&a.encoding, "encoding", "",
@@ -140,9 +139,8 @@ func (a *applyCommand) finish(ctx context.Context, cluster *apply.Cluster, run *
 	case a.execute:
 		return failuresError(run.Failures)
 	case len(run.Risks) > 0:
-		return command.ExitError(
-			exitDrift, errors.New("the cluster differs from the files; --execute needs --accept-loss"),
-		)
+		return command.ExitError(exitDrift,
+			errors.New("the cluster differs from the files; --execute needs --accept-loss"))
 	case len(run.Changes) > 0:
 		return command.ExitError(exitDrift, errors.New("the cluster differs from the files; add --execute to apply"))
 	case len(run.Failures) > 0:

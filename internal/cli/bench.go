@@ -99,36 +99,21 @@ func newBenchLoad(h command.Host, c *command.Cluster, kind load.Kind, cmd *cobra
 		l.Record = 100
 		f.IntVar(&l.Consumers, "consumers", l.Consumers, "`number` of consumers, each of which reads every record")
 	} else {
-		f.IntVar(
-			&l.Transaction,
-			"transaction",
-			0,
-			"`records` per transaction, with --client franz-go; 0 disables transactions",
-		)
+		f.IntVar(&l.Transaction, "transaction", 0,
+			"`records` per transaction, with --client franz-go; 0 disables transactions")
 	}
 	f.Float64VarP(&l.Rate, "rate", "r", l.Rate, "total `records` per second across all connections; 0 is unlimited")
 	f.IntVarP(&l.Record, "record", "s", l.Record, "record value size in `bytes`")
-	f.IntVar(
-		&l.Batch,
-		"batch",
-		l.Batch,
-		"maximum batch size in `bytes` before compression; a batch holds at least one record",
-	)
+	f.IntVar(&l.Batch, "batch", l.Batch,
+		"maximum batch size in `bytes` before compression; a batch holds at least one record")
 	f.IntVar(&l.Depth, "depth", l.Depth, "maximum in-flight `requests` per connection")
-	f.StringVarP(
-		&l.Compression, "compression", "z", l.Compression, "`codec`: "+strings.Join(command.CompressionCodecs, ", "),
-	)
+	f.StringVarP(&l.Compression, "compression", "z", l.Compression,
+		"`codec`: "+strings.Join(command.CompressionCodecs, ", "))
 	f.StringVar(&b.acks, "acks", "all", "`replicas` to wait for: all, 1 (the leader) or 0 (none)")
-	f.Int32VarP(
-		&b.partitions, "partitions", "p", -1,
-		"`number` of partitions if the topic is created; -1 uses the cluster default",
-	)
-	f.Int16Var(
-		&b.factor,
-		"replication-factor",
-		-1,
-		"replication `factor` if the topic is created; -1 uses the cluster default",
-	)
+	f.Int32VarP(&b.partitions, "partitions", "p", -1,
+		"`number` of partitions if the topic is created; -1 uses the cluster default")
+	f.Int16Var(&b.factor, "replication-factor", -1,
+		"replication `factor` if the topic is created; -1 uses the cluster default")
 	return cmd
 }
 
@@ -241,10 +226,8 @@ func benchLines(r *load.Result, w human.Wording) [][]string {
 	if r.Unanswered > 0 {
 		lines = append(lines, []string{
 			w.Pick("no response", "unanswered"),
-			fmt.Sprintf(
-				w.Pick("%d requests: the target rate was not sustained", "%d requests: the rate was not held"),
-				r.Unanswered,
-			),
+			fmt.Sprintf(w.Pick("%d requests: the target rate was not sustained", "%d requests: the rate was not held"),
+				r.Unanswered),
 		})
 	}
 	cost := func(who string, c load.Cost) {

@@ -84,9 +84,8 @@ func newBrokerDescribe(h command.Host, c *command.Cluster) *cobra.Command {
 			})
 			if err == nil && d.Brokers[0].State == "live" {
 				err = c.WithClient(cmd.Context(), func(ctx context.Context, client *kgo.Client) error {
-					described, err := describeConfigs(
-						ctx, client, []entity{{kmsg.ConfigResourceTypeBroker, args[0]}}, nil,
-					)
+					described, err := describeConfigs(ctx, client, []entity{{kmsg.ConfigResourceTypeBroker, args[0]}},
+						nil)
 					if errclass.Unlisted(err) { // it has just stopped
 						d.Brokers[0].State = "fenced"
 						return nil

@@ -60,11 +60,9 @@ func newClusterElect(h command.Host, c *command.Cluster) *cobra.Command {
 					h.PrintDryRun()
 				}
 				if len(blocked) > 0 {
-					return command.ExitError(
-						3,
+					return command.ExitError(3,
 						fmt.Errorf("no possible candidate for %s (first: %s): the replica is down or out of sync",
-							human.Count(len(blocked), "partition", "partitions"), blocked[0]),
-					)
+							human.Count(len(blocked), "partition", "partitions"), blocked[0]))
 				}
 				return nil
 			})

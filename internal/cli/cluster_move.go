@@ -22,9 +22,8 @@ type moveFlags struct {
 
 func (f *moveFlags) flags(cmd *cobra.Command) {
 	command.ExecuteFlag(cmd, &f.execute)
-	cmd.Flags().BoolVar(
-		&f.detach, "detach", false, "with --execute, start the moves without waiting for them to finish",
-	)
+	cmd.Flags().BoolVar(&f.detach, "detach", false,
+		"with --execute, start the moves without waiting for them to finish")
 	f.AddFlag(cmd)
 }
 
@@ -124,21 +123,17 @@ func rebalance(ctx context.Context, h command.Host, a *admin.Client, f moveFlags
 		return command.ExitError(3, err)
 	}
 	if stuck > 0 && plan.Task == admin.Drain {
-		return command.ExitError(
-			3,
+		return command.ExitError(3,
 			fmt.Errorf("%s\nDraining brokers receive no new replicas; to cancel the drain, run `ottla cluster add %s --execute`",
-				cannotMove(stuck), strings.ReplaceAll(human.IDs(plan.Brokers), ",", " ")),
-		)
+				cannotMove(stuck), strings.ReplaceAll(human.IDs(plan.Brokers), ",", " ")))
 	}
 	return err
 }
 
 func cannotMove(replicas int) string {
-	return fmt.Sprintf(
-		"%s cannot be moved now: there are too few other brokers, a replica is out of sync, "+
-			"or the broker that would keep a partition in its racks is down; the drain continues when that changes",
-		human.Count(replicas, "replica", "replicas"),
-	)
+	return fmt.Sprintf("%s cannot be moved now: there are too few other brokers, a replica is out of sync, "+
+		"or the broker that would keep a partition in its racks is down; the drain continues when that changes",
+		human.Count(replicas, "replica", "replicas"))
 }
 
 // printMoves prints the moves of a plan, and how much they copy.
@@ -166,11 +161,7 @@ func printMoves(ctx context.Context, h command.Host, a *admin.Client, f command.
 // showMoves returns a progress callback that updates bar.
 func showMoves(bar *output.Bar) func(admin.Progress) {
 	return func(p admin.Progress) {
-		bar.Show(
-			p.Done,
-			p.Total,
-			fmt.Sprintf("%d of %s moved, %d in progress",
-				p.Done, human.Count(p.Total, "partition", "partitions"), p.Running),
-		)
+		bar.Show(p.Done, p.Total, fmt.Sprintf("%d of %s moved, %d in progress",
+			p.Done, human.Count(p.Total, "partition", "partitions"), p.Running))
 	}
 }

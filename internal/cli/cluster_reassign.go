@@ -79,15 +79,10 @@ func newClusterReassign(h command.Host, c *command.Cluster) *cobra.Command {
 	}
 	cmd.Flags().Int32SliceVar(&f.spec.Partitions, "partition", nil, "reassign only these `partitions`")
 	cmd.Flags().Int32SliceVar(&f.spec.To, "to", nil, "target `brokers`, with the preferred leader first")
-	cmd.Flags().IntVar(
-		&f.spec.ReplicationFactor,
-		"replication-factor",
-		0,
-		"target `number` of replicas; new ones go to unused racks and the brokers with the fewest replicas",
-	)
-	cmd.Flags().BoolVar(
-		&f.spec.Cancel, "cancel", false, "cancel an ongoing reassignment and restore the original replicas",
-	)
+	cmd.Flags().IntVar(&f.spec.ReplicationFactor, "replication-factor", 0,
+		"target `number` of replicas; new ones go to unused racks and the brokers with the fewest replicas")
+	cmd.Flags().BoolVar(&f.spec.Cancel, "cancel", false,
+		"cancel an ongoing reassignment and restore the original replicas")
 	cmd.Flags().StringVarP(&f.file, "file", "f", "", "Kafka's reassignment JSON `file`; - reads standard input")
 	cmd.Flags().BoolVar(&f.export, "export", false, "print the plan as Kafka's reassignment JSON")
 	cmd.Flags().StringArrayVar(&f.logDirs, "log-dir", nil,
@@ -116,8 +111,7 @@ func (f *reassignFlags) check(args []string, changed func(flag string) bool) err
 		return command.UsageErrorf("--unpin moves nothing itself, and takes only a topic and --partition")
 	case f.file != "" && len(args)+count("to", "replication-factor", "partition", "log-dir") > 0:
 		return command.UsageErrorf(
-			"--file cannot be combined with a topic, --partition, --to, --log-dir or --replication-factor",
-		)
+			"--file cannot be combined with a topic, --partition, --to, --log-dir or --replication-factor")
 	case f.file != "", f.unpin && len(args) == 0 && !changed("partition"):
 		return nil
 	case len(args) == 0 || f.unpin && args[0] == "":
@@ -136,8 +130,7 @@ func (f *reassignFlags) check(args []string, changed func(flag string) bool) err
 		id, err := strconv.ParseInt(broker, 10, 32)
 		if err != nil || dir == "" || f.spec.LogDirs[int32(id)] != "" {
 			return command.UsageErrorf(
-				"invalid --log-dir %q: expected one BROKER=PATH per broker, such as 2=/disk2/ottla", text,
-			)
+				"invalid --log-dir %q: expected one BROKER=PATH per broker, such as 2=/disk2/ottla", text)
 		}
 		f.spec.LogDirs[int32(id)] = dir
 	}

@@ -126,9 +126,8 @@ func TestClusterCommands(t *testing.T) {
 		"cluster status",
 		`broker\t1\t\S+\track-1\tlive\t-\t3\t3\t3\t0\nbroker\t2\t\S+\track-2\tlive\t-\t3\t3\t3\t0\ncontroller.*`,
 	)
-	s.want(
-		"cluster rebalance", 0, "", "no replicas need to move\ndry run: nothing was changed; add --execute to apply\n",
-	)
+	s.want("cluster rebalance", 0, "",
+		"no replicas need to move\ndry run: nothing was changed; add --execute to apply\n")
 
 	// Raise the replication factor with reassign, which works with any Kafka cluster.
 	s.want("cluster reassign orders --replication-factor 2", 0, `(orders\t\d\t(1\t1,2|2\t2,1)\n){6}`, "dry run.*")

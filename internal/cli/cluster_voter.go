@@ -111,11 +111,10 @@ func newVoterRemove(h command.Host, c *command.Cluster) *cobra.Command {
 				if err := q.CheckRemoval(id); err != nil {
 					return err
 				}
-				return changeVoter(
-					h, execute, [2]string{"would remove", "removed"}, r, len(q.Voters())-1, func() error {
+				return changeVoter(h, execute, [2]string{"would remove", "removed"}, r, len(q.Voters())-1,
+					func() error {
 						return a.RemoveVoter(ctx, r.ID, r.Directory)
-					},
-				)
+					})
 			})
 		},
 	}

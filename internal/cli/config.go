@@ -34,10 +34,8 @@ func newConfig(h command.Host) *cobra.Command {
 		Long:  configLong,
 	})
 	c.AddFlags(cmd)
-	cmd.AddCommand(
-		newConfigList(h, c), newConfigDescribe(h, c), newConfigSet(h, c), newConfigDelete(h, c),
-		servecmd.NewConfigValidate(h),
-	)
+	cmd.AddCommand(newConfigList(h, c), newConfigDescribe(h, c), newConfigSet(h, c), newConfigDelete(h, c),
+		servecmd.NewConfigValidate(h))
 	return cmd
 }
 
@@ -57,8 +55,7 @@ func entityOf(args []string) (e entity, rest []string, err error) {
 	}
 	return e, nil, command.UsageErrorf(
 		"invalid entity %q: expected topic NAME, broker ID, cluster, group NAME or client-metrics NAME",
-		strings.Join(args, " "),
-	)
+		strings.Join(args, " "))
 }
 
 // configSet is a row of `config list`: a dynamic config override.

@@ -223,8 +223,7 @@ func changesOf(set, unset []string) (changes []kadm.AlterConfig, err error) {
 		}
 		if !ok || key == "" {
 			return nil, command.UsageErrorf(
-				"invalid config %q: expected key=value, or key+=value or key-=value for a list", word,
-			)
+				"invalid config %q: expected key=value, or key+=value or key-=value for a list", word)
 		}
 		changes = append(changes, kadm.AlterConfig{Op: op, Name: key, Value: &value})
 	}
@@ -264,21 +263,14 @@ func alterConfigs(
 	for _, c := range changes {
 		switch c.Op {
 		case kadm.DeleteConfig:
-			fmt.Fprintf(
-				h.Out,
-				h.Wording().Pick("%s: removed the override of %s\n", "%s: %s has its default again\n"),
-				e,
-				c.Name,
-			)
+			fmt.Fprintf(h.Out, h.Wording().Pick("%s: removed the override of %s\n", "%s: %s has its default again\n"),
+				e, c.Name)
 		case kadm.AppendConfig:
-			fmt.Fprintf(
-				h.Out, h.Wording().Pick("%s: appended %s to %s\n", "%[1]s: %[3]s has %[2]s too\n"), e, *c.Value, c.Name,
-			)
+			fmt.Fprintf(h.Out, h.Wording().Pick("%s: appended %s to %s\n", "%[1]s: %[3]s has %[2]s too\n"), e, *c.Value,
+				c.Name)
 		case kadm.SubtractConfig:
-			fmt.Fprintf(
-				h.Out, h.Wording().Pick("%s: removed %s from %s\n", "%[1]s: %[3]s has %[2]s no more\n"), e, *c.Value,
-				c.Name,
-			)
+			fmt.Fprintf(h.Out, h.Wording().Pick("%s: removed %s from %s\n", "%[1]s: %[3]s has %[2]s no more\n"), e,
+				*c.Value, c.Name)
 		default:
 			fmt.Fprintf(h.Out, h.Wording().Pick("%s: set %s to %s\n", "%s: %s is %s\n"), e, c.Name, *c.Value)
 		}

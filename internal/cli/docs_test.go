@@ -56,10 +56,8 @@ func TestFromKafkaPageIsTrue(t *testing.T) {
 	if err := unpackKafka(filepath.Join(r.dir, "kafka")); err != nil {
 		t.Fatal(err)
 	}
-	r.run(
-		t,
-		"printf 'process.roles=broker,controller\nnode.id=1\ncontroller.listener.names=CONTROLLER\nlog.dirs=kafka\n' >server.properties",
-	)
+	r.run(t,
+		"printf 'process.roles=broker,controller\nnode.id=1\ncontroller.listener.names=CONTROLLER\nlog.dirs=kafka\n' >server.properties")
 	for _, line := range examples(page) {
 		r.run(t, strings.NewReplacer("kafka-1:9092", r.addrs[0], "node-1:9092", r.addrs[0]).Replace(line))
 	}
@@ -370,12 +368,9 @@ func (r *reader) run(t *testing.T, line string) string {
 		return string(out)
 	}
 	r.stop(t)
-	r.serve(
-		t,
-		line+
-			fmt.Sprintf(" --set listeners=PLAINTEXT://%s,CONTROLLER://%s --set ottla.http.listener=%s",
-				r.addrs[0], r.addrs[1], r.addrs[2]),
-	)
+	r.serve(t, line+
+		fmt.Sprintf(" --set listeners=PLAINTEXT://%s,CONTROLLER://%s --set ottla.http.listener=%s",
+			r.addrs[0], r.addrs[1], r.addrs[2]))
 	r.ready(t)
 	return ""
 }

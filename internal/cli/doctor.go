@@ -63,15 +63,9 @@ func newDoctor(h command.Host) *cobra.Command {
 	}
 	c.AddFlags(cmd)
 	f.form.AddFlag(cmd)
-	cmd.Flags().DurationVar(
-		&f.over, "for", 6*time.Second, "`time` between the two samples of the groups",
-	)
-	cmd.Flags().StringVar(
-		&f.connect,
-		"connect-url",
-		"",
-		"`URL` of a Connect worker whose connectors to check (environment: OTTLA_CONNECT_URL)",
-	)
+	cmd.Flags().DurationVar(&f.over, "for", 6*time.Second, "`time` between the two samples of the groups")
+	cmd.Flags().StringVar(&f.connect, "connect-url", "",
+		"`URL` of a Connect worker whose connectors to check (environment: OTTLA_CONNECT_URL)")
 	return cmd
 }
 
@@ -90,12 +84,8 @@ func doctor(ctx context.Context, h command.Host, c *command.Cluster, f doctorFla
 	var found []admin.Problem
 	var reported []condition.Entry
 	err = c.WithHealth(ctx, func(ctx context.Context, a *admin.Client, s *admin.Cluster) (err error) {
-		checked = fmt.Sprintf(
-			"%s, %s, %s",
-			human.Count(len(s.Brokers), "broker", "brokers"),
-			human.Count(len(s.Partitions), "partition", "partitions"),
-			checked,
-		)
+		checked = fmt.Sprintf("%s, %s, %s", human.Count(len(s.Brokers), "broker", "brokers"),
+			human.Count(len(s.Partitions), "partition", "partitions"), checked)
 		reported = s.PartList()
 		found, err = health.Diagnose(ctx, a, s, f.over)
 		inStore, hasStore := health.CheckStore(ctx, a, s)

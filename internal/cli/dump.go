@@ -52,9 +52,8 @@ func newDump(h command.Host) *cobra.Command {
 		},
 	}
 	cmd.Flags().BoolVarP(&opts.Records, "records", "r", false, "print the records of each batch")
-	cmd.Flags().BoolVar(
-		&opts.Metadata, "metadata", false, "decode records as cluster metadata, wherever the file is located",
-	)
+	cmd.Flags().BoolVar(&opts.Metadata, "metadata", false,
+		"decode records as cluster metadata, wherever the file is located")
 	cmd.Flags().BoolVar(&opts.Verify, "verify", false, "check indexes against their segments, and decode every batch")
 	cmd.Flags().StringVarP(
 		&opts.Encoding,

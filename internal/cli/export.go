@@ -51,9 +51,8 @@ func newExport(h command.Host) *cobra.Command {
 	}
 	e.target.flags(cmd)
 	cmd.Flags().StringArrayVar(&e.only, "only", nil, "export only what matches `KIND[:PATTERN]` (may be repeated)")
-	cmd.Flags().StringVar(
-		&e.dir, "dir", "", "write a file for each kind to this `directory`, instead of standard output",
-	)
+	cmd.Flags().StringVar(&e.dir, "dir", "",
+		"write a file for each kind to this `directory`, instead of standard output")
 	return cmd
 }
 

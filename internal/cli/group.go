@@ -27,10 +27,8 @@ func newGroup(h command.Host) *cobra.Command {
 			"With -o json every line is an object.",
 	})
 	c.AddFlags(cmd)
-	cmd.AddCommand(
-		newGroupList(h, c), newGroupDescribe(h, c), newGroupExplain(h, c), newGroupResetOffsets(h, c),
-		newGroupDeleteOffsets(h, c), newGroupDelete(h, c),
-	)
+	cmd.AddCommand(newGroupList(h, c), newGroupDescribe(h, c), newGroupExplain(h, c), newGroupResetOffsets(h, c),
+		newGroupDeleteOffsets(h, c), newGroupDelete(h, c))
 	return cmd
 }
 
@@ -59,12 +57,10 @@ for a group without such topics, ? if it is unknown, and starts with >= if a par
 			})
 		},
 	}
-	cmd.Flags().StringSliceVar(
-		&states, "state", nil, "list only groups in these `states`: Empty, Stable, PreparingRebalance, …",
-	)
-	cmd.Flags().StringSliceVar(
-		&kinds, "type", nil, "list only groups of these `types`: classic, consumer, share, streams",
-	)
+	cmd.Flags().StringSliceVar(&states, "state", nil,
+		"list only groups in these `states`: Empty, Stable, PreparingRebalance, …")
+	cmd.Flags().StringSliceVar(&kinds, "type", nil,
+		"list only groups of these `types`: classic, consumer, share, streams")
 	f.AddFlag(cmd)
 	return cmd
 }

@@ -58,23 +58,14 @@ func newGroupResetOffsets(h command.Host, c *command.Cluster) *cobra.Command {
 	cmd.Flags().Bool("to-earliest", false, "reset to the earliest offset")
 	cmd.Flags().Bool("to-latest", false, "reset to the latest offset")
 	cmd.Flags().Int64Var(&f.offset, "to-offset", 0, "reset to this `offset`")
-	cmd.Flags().StringVar(
-		&f.at,
-		"to-time",
-		"",
-		"reset to the first record at or after this `time`, such as "+command.TimeExamples+" (UTC by default)",
-	)
-	cmd.Flags().Var(
-		(*command.DayDuration)(&f.back),
-		"by-duration",
-		"reset to the first record within this `duration` before now, as in 90m or 7d",
-	)
-	cmd.Flags().Int64Var(
-		&f.shift, "shift-by", 0, "shift the offsets by this `number` of records; negative values move back",
-	)
-	cmd.Flags().StringArrayVar(
-		&f.topics, "topic", nil, "`topic` to reset, optionally with partitions as in orders:0,1 (may be repeated)",
-	)
+	cmd.Flags().StringVar(&f.at, "to-time", "",
+		"reset to the first record at or after this `time`, such as "+command.TimeExamples+" (UTC by default)")
+	cmd.Flags().Var((*command.DayDuration)(&f.back), "by-duration",
+		"reset to the first record within this `duration` before now, as in 90m or 7d")
+	cmd.Flags().Int64Var(&f.shift, "shift-by", 0,
+		"shift the offsets by this `number` of records; negative values move back")
+	cmd.Flags().StringArrayVar(&f.topics, "topic", nil,
+		"`topic` to reset, optionally with partitions as in orders:0,1 (may be repeated)")
 	cmd.Flags().BoolVar(&f.all, "all-topics", false, "select all topics for which the group has committed offsets")
 	cmd.Flags().BoolVar(&f.execute, "execute", false, "apply the plan instead of only printing it")
 	cmd.Flags().BoolVar(&f.share, "share", false, "create the group as a share group if it does not exist")
@@ -167,21 +158,15 @@ func newGroupDeleteOffsets(h command.Host, c *command.Cluster) *cobra.Command {
 			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
 				deleted, err := a.DeleteOffsets(ctx, args[0], selection)
 				for _, tp := range deleted {
-					fmt.Fprintf(
-						h.Out, h.Wording().Pick("%s: deleted the offset of %s\n", "%s has no offset of %s now\n"),
-						args[0], tp,
-					)
+					fmt.Fprintf(h.Out,
+						h.Wording().Pick("%s: deleted the offset of %s\n", "%s has no offset of %s now\n"), args[0], tp)
 				}
 				return err
 			})
 		},
 	}
-	cmd.Flags().StringArrayVar(
-		&topics,
-		"topic",
-		nil,
-		"`topic` whose offsets to delete, optionally with partitions as in orders:0,1 (may be repeated)",
-	)
+	cmd.Flags().StringArrayVar(&topics, "topic", nil,
+		"`topic` whose offsets to delete, optionally with partitions as in orders:0,1 (may be repeated)")
 	cmd.Flags().BoolVar(&all, "all-topics", false, "select all topics for which the group has committed offsets")
 	return cmd
 }

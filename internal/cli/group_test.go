@@ -160,9 +160,8 @@ func (c *clients) hang(ts *testscript.TestScript, neg bool, args []string) {
 
 	// Use an older Produce version: from version 12 on, the broker always checks with the
 	// coordinator.
-	client, err := kgo.NewClient(
-		kgo.SeedBrokers(ts.Getenv("OTTLA_BOOTSTRAP_SERVER")), kgo.MaxVersions(kversion.V3_7_0()),
-	)
+	client, err := kgo.NewClient(kgo.SeedBrokers(ts.Getenv("OTTLA_BOOTSTRAP_SERVER")),
+		kgo.MaxVersions(kversion.V3_7_0()))
 	ts.Check(err)
 	defer client.Close()
 	req := kmsg.NewPtrProduceRequest()

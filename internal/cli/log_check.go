@@ -84,12 +84,10 @@ func newLogCheck(h command.Host) *cobra.Command {
 			return err
 		},
 	}
-	cmd.Flags().BoolVar(
-		&c.repair, "repair", false, "run log recovery, and rebuild the files that are derived from the records",
-	)
-	cmd.Flags().BoolVar(
-		&c.truncate, "cut", false, "with --repair, truncate logs at corrupt records, discarding all later records",
-	)
+	cmd.Flags().BoolVar(&c.repair, "repair", false,
+		"run log recovery, and rebuild the files that are derived from the records")
+	cmd.Flags().BoolVar(&c.truncate, "cut", false,
+		"with --repair, truncate logs at corrupt records, discarding all later records")
 	cmd.Flags().BoolVarP(&c.all, "all", "a", false, "also list healthy logs")
 	cmd.Flags().IntVar(&c.workers, "threads", 2, "number of logs to check in parallel")
 	cmd.Flags().StringVarP(&c.output, "output", "o", "text", "output `format`: text, or json (one object per line)")
@@ -347,9 +345,8 @@ func (c *logCheck) logLabel(g check.Severity) string {
 
 // findingLabel returns the label of a finding's severity in the text output.
 func (c *logCheck) findingLabel(g check.Severity) string {
-	return c.words.Pick(
-		[...]string{check.Note: "note", check.Recoverable: "recoverable", check.Corrupt: "damaged"}[g], g.String(),
-	)
+	return c.words.Pick([...]string{check.Note: "note", check.Recoverable: "recoverable", check.Corrupt: "damaged"}[g],
+		g.String())
 }
 
 // PrintFindings prints findings and changes. In the text output, file names are relative to dir.
@@ -392,10 +389,8 @@ func (c *logCheck) changes(is, dir string, changes []check.Change) error {
 			}
 			continue
 		}
-		fmt.Fprintf(
-			c.out, "  %s: %s %s\n", map[string]string{"start": "next start", "repair": "repair"}[is],
-			below(dir, x.File), x.What,
-		)
+		fmt.Fprintf(c.out, "  %s: %s %s\n", map[string]string{"start": "next start", "repair": "repair"}[is],
+			below(dir, x.File), x.What)
 	}
 	return nil
 }

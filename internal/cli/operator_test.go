@@ -67,8 +67,7 @@ func TestReassignFromFileElectAndUnregister(t *testing.T) {
 		s.finds("cluster reassign --execute --file "+file(text), 1, "^$", problem)
 	}
 	plan := file(
-		"\ufeff{\"version\":1,\r\n\"partitions\":[{\"topic\":\"t\",\"partition\":1,\"replicas\":[2,1],\"log_dirs\":[\"any\",\"any\"]}]}\r\n",
-	)
+		"\ufeff{\"version\":1,\r\n\"partitions\":[{\"topic\":\"t\",\"partition\":1,\"replicas\":[2,1],\"log_dirs\":[\"any\",\"any\"]}]}\r\n")
 	s.finds("cluster reassign --execute --file "+plan, 0, "t\t1\t1\t2,1", "")
 
 	s.finds("cluster elect", 0, "^t\t1\t1\t2\n$", "dry run")

@@ -38,8 +38,7 @@ func newProfileAdd(h command.Host) *cobra.Command {
 		RunE: func(_ *cobra.Command, args []string) error {
 			if p.Servers == "" && p.Config == "" {
 				return command.UsageErrorf(
-					"missing connection settings: specify --bootstrap-server, --command-config, or both",
-				)
+					"missing connection settings: specify --bootstrap-server, --command-config, or both")
 			}
 			if err := p.CheckURLs(); err != nil {
 				return err
@@ -127,18 +126,14 @@ func newProfileUse(h command.Host) *cobra.Command {
 		RunE: func(_ *cobra.Command, args []string) error {
 			return command.ChangeProfiles(func(all *command.Profiles) error {
 				if all.Used = strings.Join(args, ""); all.Used == "" {
-					fmt.Fprintln(
-						h.Out,
-						h.Wording().Pick("no default profile; commands connect to ", "commands mean ")+
-							command.DefaultServer,
-					)
+					fmt.Fprintln(h.Out, h.Wording().Pick("no default profile; commands connect to ", "commands mean ")+
+						command.DefaultServer)
 					return nil
 				}
 				_, err := all.Find(all.Used)
 				if err == nil {
-					fmt.Fprintf(
-						h.Out, h.Wording().Pick("the default profile is now %s\n", "commands mean %s\n"), all.Used,
-					)
+					fmt.Fprintf(h.Out, h.Wording().Pick("the default profile is now %s\n", "commands mean %s\n"),
+						all.Used)
 				}
 				return err
 			})

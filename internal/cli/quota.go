@@ -35,13 +35,11 @@ func newQuota(h command.Host) *cobra.Command {
 type quotaOf struct{ admin.QuotaEntity }
 
 func (q *quotaOf) flags(cmd *cobra.Command) {
-	cmd.Flags().StringVar(
-		&q.User, "user", "", "user `name`, or "+admin.DefaultEntity+" for users without their own quota",
-	)
+	cmd.Flags().StringVar(&q.User, "user", "",
+		"user `name`, or "+admin.DefaultEntity+" for users without their own quota")
 	cmd.Flags().StringVar(&q.Client, "client", "", "client `id`, or "+admin.DefaultEntity)
-	cmd.Flags().StringVar(
-		&q.IP, "ip", "", "IP `address`, or "+admin.DefaultEntity+"; cannot be combined with --user or --client",
-	)
+	cmd.Flags().StringVar(&q.IP, "ip", "",
+		"IP `address`, or "+admin.DefaultEntity+"; cannot be combined with --user or --client")
 }
 
 // check returns a usage error unless the flags specify a valid, non-empty entity.

@@ -51,8 +51,7 @@ func streamsCommand(h command.Host) *cobra.Command {
 		Use: "streams", Short: "Not available in the core build", DisableFlagParsing: true,
 		RunE: func(*cobra.Command, []string) error {
 			return errors.New(
-				"streams: this binary was built without stream processing (-tags core); use the full build",
-			)
+				"streams: this binary was built without stream processing (-tags core); use the full build")
 		},
 	}
 }

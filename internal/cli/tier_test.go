@@ -36,9 +36,8 @@ func TestDescribeAndDoctorShowTieredStorage(t *testing.T) {
 	s.finds("topic create plain --partitions 1", 0, "", "")
 	s.finds("topic create events --partitions 1 --config remote.storage.enable=true "+
 		"--config segment.bytes=1048576 --config local.retention.bytes=1", 0, "", "")
-	client, err := kgo.NewClient(
-		kgo.SeedBrokers(s.nodes[1].Addr("PLAINTEXT")), kgo.ProducerBatchCompression(kgo.NoCompression()),
-	)
+	client, err := kgo.NewClient(kgo.SeedBrokers(s.nodes[1].Addr("PLAINTEXT")),
+		kgo.ProducerBatchCompression(kgo.NoCompression()))
 	if err != nil {
 		t.Fatal(err)
 	}

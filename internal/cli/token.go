@@ -79,8 +79,7 @@ func tokenError(err error) error {
 	switch {
 	case errors.Is(err, kerr.DelegationTokenAuthDisabled):
 		return errors.New(
-			"delegation tokens are disabled: delegation.token.secret.key is not set on the cluster's nodes",
-		)
+			"delegation tokens are disabled: delegation.token.secret.key is not set on the cluster's nodes")
 	case errors.Is(err, kerr.DelegationTokenRequestNotAllowed):
 		return errors.New("delegation token requests require authentication other than by token: pass credentials with --command-config")
 	case errors.Is(err, kerr.DelegationTokenNotFound):
@@ -125,15 +124,10 @@ func newTokenCreate(h command.Host, c *command.Cluster) *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVar(&owner, "owner", "", "owner of the token, as `Type:name` (default: the authenticated user)")
-	cmd.Flags().StringSliceVar(
-		&renewers,
-		"renewer",
-		nil,
-		"additional principal that may renew or expire the token, as `Type:name` (may be repeated)",
-	)
-	cmd.Flags().Var(
-		(*command.DayDuration)(&life), "max-life", "maximum `lifetime` of the token; 0 uses the cluster's maximum",
-	)
+	cmd.Flags().StringSliceVar(&renewers, "renewer", nil,
+		"additional principal that may renew or expire the token, as `Type:name` (may be repeated)")
+	cmd.Flags().Var((*command.DayDuration)(&life), "max-life",
+		"maximum `lifetime` of the token; 0 uses the cluster's maximum")
 	f.AddFlag(cmd)
 	return cmd
 }
@@ -216,11 +210,8 @@ func newTokenRenew(h command.Host, c *command.Cluster) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().Var(
-		(*command.DayDuration)(&period),
-		"period",
-		"`time` until the token must be renewed again; 0 uses the cluster default",
-	)
+	cmd.Flags().Var((*command.DayDuration)(&period), "period",
+		"`time` until the token must be renewed again; 0 uses the cluster default")
 	return cmd
 }
 

@@ -111,9 +111,8 @@ func (t *top) run(ctx context.Context, h command.Host) error {
 			return nil
 		}
 		if err != nil { // keep polling: the cluster may recover
-			fmt.Fprintf(
-				s, "%s: %s\n\n", human.Time(time.Now().UnixMilli()), strings.ReplaceAll(err.Error(), "\n", "; "),
-			)
+			fmt.Fprintf(s, "%s: %s\n\n", human.Time(time.Now().UnixMilli()),
+				strings.ReplaceAll(err.Error(), "\n", "; "))
 			continue
 		}
 		view = now.since(before)

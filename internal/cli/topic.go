@@ -23,10 +23,8 @@ func newTopic(h command.Host) *cobra.Command {
 		Short: "Manage topics, and keep them as Iceberg tables",
 	})
 	c.AddFlags(cmd)
-	cmd.AddCommand(
-		newTopicCreate(h, c), newTopicList(h, c), newTopicDescribe(h, c), newTopicAlter(h, c),
-		newTopicAddPartitions(h, c), newTopicDeleteRecords(h, c), newTopicDelete(h, c),
-	)
+	cmd.AddCommand(newTopicCreate(h, c), newTopicList(h, c), newTopicDescribe(h, c), newTopicAlter(h, c),
+		newTopicAddPartitions(h, c), newTopicDeleteRecords(h, c), newTopicDelete(h, c))
 	cmd.AddCommand(newTopicUndelete(h, c), newTopicAcceptLoss(h, c), topicTableCommand(h, cmd, c))
 	return cmd
 }
@@ -65,14 +63,9 @@ func newTopicCreate(h command.Host, c *command.Cluster) *cobra.Command {
 					}
 					switch {
 					case r.Err == nil:
-						fmt.Fprintf(
-							h.Out,
-							"created %s: %s, replication factor %d, id %s\n",
-							name,
-							human.Count(int64(r.Partitions), "partition", "partitions"),
-							r.ReplicationFactor,
-							model.UUID(r.ID),
-						)
+						fmt.Fprintf(h.Out, "created %s: %s, replication factor %d, id %s\n",
+							name, human.Count(int64(r.Partitions), "partition", "partitions"), r.ReplicationFactor,
+							model.UUID(r.ID))
 					case failure == nil:
 						fmt.Fprintf(h.Out, "%s exists\n", name)
 					default:
@@ -84,9 +77,8 @@ func newTopicCreate(h command.Host, c *command.Cluster) *cobra.Command {
 		},
 	}
 	cmd.Flags().Int32VarP(&partitions, "partitions", "p", -1, "`number` of partitions; -1 uses the cluster default")
-	cmd.Flags().Int16VarP(
-		&factor, "replication-factor", "r", -1, "`number` of replicas per partition; -1 uses the cluster default",
-	)
+	cmd.Flags().Int16VarP(&factor, "replication-factor", "r", -1,
+		"`number` of replicas per partition; -1 uses the cluster default")
 	cmd.Flags().StringArrayVarP(&configs, "config", "c", nil, "topic config, `key=value` (may be repeated)")
 	cmd.Flags().BoolVar(&lenient, "if-not-exists", false, "do not fail if a topic already exists")
 	return cmd

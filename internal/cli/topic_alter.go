@@ -42,8 +42,7 @@ func newTopicAlter(h command.Host, c *command.Cluster) *cobra.Command {
 			resize := cmd.Flags().Changed("partitions")
 			if len(changes) == 0 && !resize {
 				return command.UsageErrorf(
-					"nothing to change: specify --config key=value or --delete-config key, or --partitions number",
-				)
+					"nothing to change: specify --config key=value or --delete-config key, or --partitions number")
 			}
 			change := admin.TopicChange{Configs: changes, PartitionTotal: int(partitions)}
 			if err := guard.check(cmd.Context(), h, c, change, names...); err != nil {
@@ -53,9 +52,8 @@ func newTopicAlter(h command.Host, c *command.Cluster) *cobra.Command {
 				var errs []error
 				for _, name := range names {
 					if len(changes) > 0 {
-						errs = append(errs, alterConfigs(
-							ctx, h, client, entity{kmsg.ConfigResourceTypeTopic, name}, changes, false,
-						))
+						errs = append(errs, alterConfigs(ctx, h, client, entity{kmsg.ConfigResourceTypeTopic, name},
+							changes, false))
 					}
 					if resize {
 						errs = append(errs, resizeTopic(ctx, c, h, client, name, func(int) int {
@@ -181,12 +179,8 @@ func newTopicDeleteRecords(h command.Host, c *command.Cluster) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().StringVar(
-		&before,
-		"before",
-		"",
-		"first record to keep: an `offset`, a date or time (UTC by default), or latest to delete all records",
-	)
+	cmd.Flags().StringVar(&before, "before", "",
+		"first record to keep: an `offset`, a date or time (UTC by default), or latest to delete all records")
 	f.AddFlag(cmd)
 	guard.flags(cmd)
 	return cmd
@@ -208,9 +202,7 @@ func deleteRecords(
 		case errors.Is(r.Err, kerr.PolicyViolation):
 			errs = append(errs, fmt.Errorf(
 				"%s-%d: cannot delete records from a compacted topic unless its cleanup.policy includes delete",
-				r.Topic,
-				r.Partition,
-			))
+				r.Topic, r.Partition))
 		case r.Err != nil:
 			errs = append(errs, fmt.Errorf("%s-%d: %w", r.Topic, r.Partition, r.Err))
 		default:

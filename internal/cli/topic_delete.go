@@ -52,11 +52,8 @@ func newTopicDelete(h command.Host, c *command.Cluster) *cobra.Command {
 		Args: command.Arguments(1, -1),
 		RunE: func(cmd *cobra.Command, names []string) error {
 			if at := slices.IndexFunc(names, model.InternalTopic); at >= 0 && !internal {
-				return fmt.Errorf(
-					"%s is an internal topic: deleting it loses committed offsets or transaction state; "+
-						"use --internal to delete it anyway",
-					names[at],
-				)
+				return fmt.Errorf("%s is an internal topic: deleting it loses committed offsets or transaction state; "+
+					"use --internal to delete it anyway", names[at])
 			}
 			if err := guard.check(cmd.Context(), h, c, admin.TopicChange{Delete: true}, names...); err != nil {
 				return err
@@ -160,12 +157,8 @@ func (d topicDeletion) printDeadlines(ctx context.Context, client *kgo.Client, d
 		if !ok {
 			continue
 		}
-		fmt.Fprintf(
-			d.h.Err,
+		fmt.Fprintf(d.h.Err,
 			"`ottla topic undelete %s` brings it back until %s (%v), unless its disk space is needed\n",
-			human.ShellWord(t.Name),
-			human.Time(t.Deadline.UnixMilli()),
-			t.Deadline.Sub(t.Deleted),
-		)
+			human.ShellWord(t.Name), human.Time(t.Deadline.UnixMilli()), t.Deadline.Sub(t.Deleted))
 	}
 }

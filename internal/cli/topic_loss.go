@@ -102,12 +102,9 @@ func acceptLoss(ctx context.Context, h command.Host, a *admin.Client, tp model.T
 		return err
 	}
 	if !plan.Needed {
-		fmt.Fprintf(
-			h.Out,
+		fmt.Fprintf(h.Out,
 			"%s: no loss to accept: the leader, broker %d, reports none, and other replicas repair themselves from it\n",
-			tp,
-			plan.Leader,
-		)
+			tp, plan.Leader)
 		return nil
 	}
 	printLoss(h, plan)

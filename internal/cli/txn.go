@@ -22,9 +22,8 @@ func newTxn(h command.Host) *cobra.Command {
 			"With -o json every line is an object.",
 	})
 	c.AddFlags(cmd)
-	cmd.AddCommand(
-		newTxnList(h, c), newTxnDescribe(h, c), newTxnExplain(h, c), newTxnFindHanging(h, c), newTxnAbort(h, c),
-	)
+	cmd.AddCommand(newTxnList(h, c), newTxnDescribe(h, c), newTxnExplain(h, c), newTxnFindHanging(h, c),
+		newTxnAbort(h, c))
 	return cmd
 }
 
@@ -45,9 +44,8 @@ func newTxnList(h command.Host, c *command.Cluster) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().StringSliceVar(
-		&states, "state", nil, "list only transactions in these `states`: Ongoing, Empty, PrepareCommit, …",
-	)
+	cmd.Flags().StringSliceVar(&states, "state", nil,
+		"list only transactions in these `states`: Ongoing, Empty, PrepareCommit, …")
 	cmd.Flags().Int64SliceVar(&producers, "producer-id", nil, "list only transactions with these producer `ids`")
 	f.AddFlag(cmd)
 	return cmd

@@ -37,9 +37,8 @@ epoch, start offset, time of the last record, reason.
 		},
 	}
 	cmd.Flags().StringArrayVar(&topics, "topic", nil, "search only this `topic` (may be repeated)")
-	cmd.Flags().DurationVar(
-		&older, "older-than", 0, "list only transactions that have been idle for this `duration`, as in 15m",
-	)
+	cmd.Flags().DurationVar(&older, "older-than", 0,
+		"list only transactions that have been idle for this `duration`, as in 15m")
 	f.AddFlag(cmd)
 	return cmd
 }
@@ -67,10 +66,9 @@ func newTxnAbort(h command.Host, c *command.Cluster) *cobra.Command {
 				return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
 					t, err := a.AbortTransaction(ctx, args[0])
 					if err == nil {
-						fmt.Fprintf(
-							h.Out, "aborted the transaction of %s, open since %s; producer %d epoch %d is fenced\n",
-							t.ID, t.Started, t.Producer, t.Epoch,
-						)
+						fmt.Fprintf(h.Out,
+							"aborted the transaction of %s, open since %s; producer %d epoch %d is fenced\n",
+							t.ID, t.Started, t.Producer, t.Epoch)
 					}
 					return err
 				})
@@ -78,9 +76,7 @@ func newTxnAbort(h command.Host, c *command.Cluster) *cobra.Command {
 			topic, p, ok := admin.ParsePartition(args[0])
 			if !ok {
 				return command.UsageErrorf(
-					"invalid partition %q: --start-offset requires TOPIC-PARTITION, as in orders-0",
-					args[0],
-				)
+					"invalid partition %q: --start-offset requires TOPIC-PARTITION, as in orders-0", args[0])
 			}
 			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
 				o, err := a.AbortHanging(ctx, topic, p, start)

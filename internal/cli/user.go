@@ -92,12 +92,10 @@ func newUserCreate(h command.Host, c *command.Cluster) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().StringVarP(
-		&mechanism, "mechanism", "m", config.ScramSHA512, "SCRAM `mechanism`: SCRAM-SHA-256 or SCRAM-SHA-512",
-	)
-	cmd.Flags().Int32Var(
-		&iterations, "iterations", sasl.MinIterations, "`number` of password hashing iterations: 4096 to 16384",
-	)
+	cmd.Flags().StringVarP(&mechanism, "mechanism", "m", config.ScramSHA512,
+		"SCRAM `mechanism`: SCRAM-SHA-256 or SCRAM-SHA-512")
+	cmd.Flags().Int32Var(&iterations, "iterations", sasl.MinIterations,
+		"`number` of password hashing iterations: 4096 to 16384")
 	return cmd
 }
 

@@ -60,8 +60,7 @@ func TranslateLibrdkafka(props map[string]string, read func(path string) ([]byte
 	if strings.EqualFold(props["enable.ssl.certificate.verification"], "false") {
 		return errors.New(
 			"enable.ssl.certificate.verification=false is not supported: set ssl.ca.location to the broker's CA or certificate, " +
-				"and ssl.endpoint.identification.algorithm=none if the host name differs",
-		)
+				"and ssl.endpoint.identification.algorithm=none if the host name differs")
 	}
 	user, hasUser := take("sasl.username")
 	password, hasPassword := take("sasl.password")

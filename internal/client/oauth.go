@@ -63,8 +63,7 @@ func oauthBearer(props map[string]string, fs vfs.FS) (sasl.Mechanism, error) {
 	if credentials.ClientID == "" || credentials.ClientSecret == "" {
 		return nil, errors.New(
 			"OAUTHBEARER requires sasl.oauthbearer.client.credentials.client.id and .client.secret, " +
-				"or clientId and clientSecret in sasl.jaas.config",
-		)
+				"or clientId and clientSecret in sasl.jaas.config")
 	}
 	trust, err := cert.FollowHTTPS(fs, options)
 	if err != nil {

@@ -129,8 +129,7 @@ func roundTrip(conn net.Conn, req kmsg.Request, resp kmsg.Response) error {
 		maxResponse = 1 << 20 // room for the brokers of any cluster
 	)
 	_, err := conn.Write(
-		kmsg.NewRequestFormatter(kmsg.FormatterClientID("ottla-probe")).AppendRequest(nil, req, correlation),
-	)
+		kmsg.NewRequestFormatter(kmsg.FormatterClientID("ottla-probe")).AppendRequest(nil, req, correlation))
 	if err != nil {
 		return err
 	}

@@ -23,13 +23,9 @@ func TestUsersACLsAndQuotas(t *testing.T) {
 	user("correct horse").Has("This user already exists.")
 
 	add := func(operations ...string) *consoletest.Page {
-		return s.Post(
-			"/new/acl",
-			append(
-				operations, "principal", "User:alice", "permission", "ALLOW", "type", "GROUP", "pattern", "PREFIXED",
-				"name", "a,"+consoletest.Markup,
-			)...,
-		)
+		return s.Post("/new/acl",
+			append(operations, "principal", "User:alice", "permission", "ALLOW", "type", "GROUP", "pattern", "PREFIXED",
+				"name", "a,"+consoletest.Markup)...)
 	}
 	add("operation", "WRITE").Has("operation WRITE is not valid for resource type GROUP")
 	add("operation", "READ", "operation", "DESCRIBE_CONFIGS").

@@ -32,9 +32,8 @@ func BenchmarkTenThousandGroups(b *testing.B) {
 	for i := range 10_000 {
 		topic := fmt.Sprint("topic-", i%100)
 		g.Go(func() error {
-			return browser.Kadm.CommitAllOffsets(
-				b.Context(), fmt.Sprint("group-", i), kadm.Offsets{topic: {0: {Topic: topic, LeaderEpoch: -1}}},
-			)
+			return browser.Kadm.CommitAllOffsets(b.Context(), fmt.Sprint("group-", i),
+				kadm.Offsets{topic: {0: {Topic: topic, LeaderEpoch: -1}}})
 		})
 	}
 	if err := g.Wait(); err != nil {

@@ -23,9 +23,8 @@ func TestConnectorsFromFormToDeletion(t *testing.T) {
 	s := newShop(t)
 	s.Get("/connectors").Has("This console has no Connect worker")
 	plugins := datagen.Plugins()
-	plugins.Connectors[0].Config = append(
-		plugins.Connectors[0].Config, connect.Property{Name: "pin", Type: connect.PropertyPassword},
-	)
+	plugins.Connectors[0].Config = append(plugins.Connectors[0].Config,
+		connect.Property{Name: "pin", Type: connect.PropertyPassword})
 	w := workertest.Start(t, map[string]string{"bootstrap.servers": s.bootstrap[0]}, plugins)
 	s.open(web.Config{Connect: &web.Service{URL: w.URL}})
 	name := "a/" + consoletest.Markup
@@ -34,12 +33,8 @@ func TestConnectorsFromFormToDeletion(t *testing.T) {
 	s.Get(form).Has("kafka.topic The topic to write to.", "stock_trades", "Default (none)")
 
 	submit := func(path string, more ...string) *consoletest.Page {
-		return s.Post(
-			path,
-			append(
-				more, "p.kafka.topic", "orders", "p.quickstart", "users", "p.iterations", "5", "p.max.interval", "0",
-			)...,
-		)
+		return s.Post(path, append(more, "p.kafka.topic", "orders", "p.quickstart", "users", "p.iterations", "5",
+			"p.max.interval", "0")...)
 	}
 	submit(form, "p.name", name, "p.tasks.max", "many", "other", "transforms.x").Has("Expected key=value")
 	p := submit(form, "p.name", name, "p.tasks.max", "many")
@@ -148,12 +143,10 @@ func TestSchemaVersionsAndTheirDifferences(t *testing.T) {
 	}
 	s.Await("/schemas", "orders-value Avro orders 2 2")
 
-	s.must(
-		s.Kafka.ProduceSync(t.Context(), &kgo.Record{
-			Topic: "orders",
-			Value: []byte("\x00\x00\x00\x00\x01\x0aAccra"),
-		}).FirstErr(),
-	)
+	s.must(s.Kafka.ProduceSync(t.Context(), &kgo.Record{
+		Topic: "orders",
+		Value: []byte("\x00\x00\x00\x00\x01\x0aAccra"),
+	}).FirstErr())
 	s.Post("/sql/run", "q", "SELECT city FROM orders WHERE _offset = 10").Has("city Accra")
 
 	// The key's ID 1 is that of its subject's context, not of the value's.

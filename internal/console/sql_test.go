@@ -39,9 +39,8 @@ func TestQueriesAndTheirLimits(t *testing.T) {
 		s.Post("/sql/run", "q", query).Has(want)
 	}
 	s.Post("/sql/run", "q", "SELECT a.id"+thousand).Has("1,000 rows in").Lacks("incomplete")
-	export := s.Post(
-		"/sql/export", "q", "SELECT a.id, '=1' AS formula, NULL AS n, -1 AS sign"+thousand+", orders d ORDER BY 1",
-	).HTML
+	export := s.Post("/sql/export", "q",
+		"SELECT a.id, '=1' AS formula, NULL AS n, -1 AS sign"+thousand+", orders d ORDER BY 1").HTML
 	if !strings.HasPrefix(export, "id,formula,n,sign\n9007199254740993,'=1,,-1\n") ||
 		strings.Count(export, "\n") != 10_001 {
 		t.Errorf("the export has %d lines: %.100s", strings.Count(export, "\n"), export)

@@ -35,10 +35,8 @@ func TestPagesShowTieredStorageAndBackups(t *testing.T) {
 	if _, err := backupop.Run(t.Context(), b.Kafka, nil); err != nil {
 		t.Fatal(err)
 	}
-	b.Await(
-		"/topics/events/storage", "Tiered storage", "Local 1.8 MB Remote 1.2 MB Not uploaded 600 kB", "0 0 2 1.8 MB",
-		"ok",
-	)
+	b.Await("/topics/events/storage", "Tiered storage", "Local 1.8 MB Remote 1.2 MB Not uploaded 600 kB",
+		"0 0 2 1.8 MB", "ok")
 	b.Await("/", "Remote 1.2 MB", "Last backup")
 	b.Get("/topics/plain/partitions").Has("Size").Lacks("Tiered storage", "Remote")
 }

@@ -246,9 +246,8 @@ func (c *consumer) heartbeat() {
 		if r.Assignment != nil {
 			c.owned = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 			for _, t := range r.Assignment.Topics {
-				c.owned = append(
-					c.owned, kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: t.TopicID, Partitions: t.Partitions},
-				)
+				c.owned = append(c.owned,
+					kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: t.TopicID, Partitions: t.Partitions})
 			}
 		}
 	case kerr.UnknownMemberID, kerr.FencedMemberEpoch,
@@ -324,9 +323,8 @@ func (c *transactor) transact(r *rand.Rand) bool {
 	topics := []kmsg.AddPartitionsToTxnRequestTransactionTopic{{Topic: data0.Topic, Partitions: []int32{0}}}
 	offsets := r.IntN(2) == 0
 	if offsets {
-		topics = append(
-			topics, kmsg.AddPartitionsToTxnRequestTransactionTopic{Topic: offsets0.Topic, Partitions: []int32{0}},
-		)
+		topics = append(topics,
+			kmsg.AddPartitionsToTxnRequestTransactionTopic{Topic: offsets0.Topic, Partitions: []int32{0}})
 	}
 	_, err := c.retry(c.s.txns, 5, func() kmsg.Request {
 		req := kmsg.NewPtrAddPartitionsToTxnRequest()
@@ -394,8 +392,7 @@ func (c *transactor) check() {
 	for by, commit := range c.ends {
 		if got, ok := c.s.marked[by]; !ok || got != commit {
 			c.s.wrong = append(c.s.wrong, fmt.Sprintf(
-				"%s: %v was told that it commits=%v; a marker is there=%v, commits=%v", c.name, by, commit, ok, got,
-			))
+				"%s: %v was told that it commits=%v; a marker is there=%v, commits=%v", c.name, by, commit, ok, got))
 		}
 	}
 	c.s.mu.Unlock()

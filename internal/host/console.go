@@ -81,8 +81,7 @@ func whyConsoleOff(s *config.Config, at netip.AddrPort) error {
 	case mode != "true" && !at.Addr().IsLoopback():
 		return errors.New(
 			"the HTTP listener is not on a loopback address. To turn it on, set ottla.console.enable=true; " +
-				"docs/users/console.md says who can then use it",
-		)
+				"docs/users/console.md says who can then use it")
 	}
 	return nil
 }
@@ -116,9 +115,7 @@ func OpenConsoleWarning(at netip.AddrPort, readOnly bool) string {
 	}
 	return fmt.Sprintf(
 		"anyone who can reach %s may %s: the web console has no login, because the cluster has no authentication",
-		at,
-		risk,
-	)
+		at, risk)
 }
 
 // consoleConfig returns the console's configuration and, if users must log in, that of its TLS.
@@ -144,10 +141,8 @@ func consoleConfig(n local.Node, services []*Server) (cfg web.Config, secure *tl
 		switch {
 		case field == nil:
 		case !login && service.http.Authenticates():
-			cfg.Log.Warn(
-				"the web console leaves out " + service.kind.name +
-					", whose listener requires authentication, because the console has no login",
-			)
+			cfg.Log.Warn("the web console leaves out " + service.kind.name +
+				", whose listener requires authentication, because the console has no login")
 		default:
 			*field = &web.Service{URL: service.http.URLs()[0], Transport: InProcess{service.backend.Handler()}}
 		}
@@ -247,8 +242,7 @@ func requireLogin(n local.Node, cfg *web.Config) (*tls.Config, error) {
 	}
 	if login.Certificate == nil && login.OIDC == nil && len(login.Mechanisms) == 0 {
 		return nil, errors.New(
-			"it requires login, but no listener has SCRAM, PLAIN or client certificates, and ottla.console.oidc.issuer is not set",
-		)
+			"it requires login, but no listener has SCRAM, PLAIN or client certificates, and ottla.console.oidc.issuer is not set")
 	}
 	cfg.Login = login
 	return consoleTLS(n, store, cfg, !both)
@@ -291,8 +285,7 @@ func consoleTLS(n local.Node, store *cert.Store, cfg *web.Config, optional bool)
 	}
 	if store.Leaf() == nil {
 		return nil, errors.New(
-			"it requires login, and therefore TLS, but the node has no certificate: set ssl.keystore.location",
-		)
+			"it requires login, and therefore TLS, but the node has no certificate: set ssl.keystore.location")
 	}
 	cfg.Hosts = append(cfg.Hosts, store.Leaf().DNSNames...)
 	certificates := cfg.Login.Certificate != nil

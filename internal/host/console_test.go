@@ -308,11 +308,9 @@ func TestConsoleLoginWithOIDC(t *testing.T) {
 				fmt.Fprintf(w, `{"access_token":%q}`, token)
 			}
 		default:
-			fmt.Fprintf(
-				w,
+			fmt.Fprintf(w,
 				`{"issuer":"http://%s","authorization_endpoint":"http://%[1]s/authorize","token_endpoint":"http://%[1]s/token"}`,
-				r.Host,
-			)
+				r.Host)
 		}
 	}))
 	defer provider.Close()
@@ -431,9 +429,8 @@ func CheckConsoleCommand(t *testing.T, newCommand func(command.Host) *cobra.Comm
 		out := new(consoleNode)
 		cmd := newCommand(command.Host{Out: out, Err: out})
 		done := make(chan error, 1)
-		cmd.SetArgs(append(
-			args, "-b", n.Addr("SASL_SSL"), "--command-config", filepath.Join(dir, "client"), "--listen", "127.0.0.1:0",
-		))
+		cmd.SetArgs(append(args, "-b", n.Addr("SASL_SSL"), "--command-config", filepath.Join(dir, "client"),
+			"--listen", "127.0.0.1:0"))
 		go func() { done <- cmd.ExecuteContext(t.Context()) }()
 		t.Cleanup(func() { noError(t, <-done) })
 		wait.Until(t, "the console to start or end", func() bool { return out.logged("Stop with") || len(done) > 0 })
@@ -449,8 +446,7 @@ func CheckConsoleCommand(t *testing.T, newCommand func(command.Host) *cobra.Comm
 	b.Get("/?" + key).Has("only the console of an Ottla node has")
 	b.Get("/topics/secret").Has("classified")
 
-	b = consoletest.Open(
-		t, strings.TrimSuffix(run("--login", "--keystore", filepath.Join(dir, "console.pem")), "/"), transport,
-	)
+	b = consoletest.Open(t, strings.TrimSuffix(run("--login", "--keystore", filepath.Join(dir, "console.pem")), "/"),
+		transport)
 	b.Post("/login", "user", "alice", "password", "plain-password", "next", "/topics").Has("open").Lacks("secret")
 }

@@ -73,10 +73,7 @@ func (k Kind) embeddedProperties(n local.Node) (Properties, error) {
 		if !ok {
 			return nil, fmt.Errorf(
 				"the node has no %s listener; set %ssecurity.protocol in the file that %sconfig names",
-				protocol,
-				k.ClientPrefix,
-				k.prefix(),
-			)
+				protocol, k.ClientPrefix, k.prefix())
 		}
 		props[key] = n.ClientAddress(l)
 	}
@@ -122,8 +119,7 @@ func (k Kind) requirePasswords(n local.Node, protocol string, props Properties) 
 	if !ok {
 		return errors.New(
 			"the node requires authentication, so REST requests need passwords, but no listener accepts them: " +
-				"add a SASL listener with SCRAM or PLAIN",
-		)
+				"add a SASL listener with SCRAM or PLAIN")
 	}
 	props[key+".bootstrap.servers"] = n.ClientAddress(l)
 	props[key+".security.protocol"] = l.Protocol

@@ -42,10 +42,7 @@ func usableBesideData(s *config.Config, name string) (string, error) {
 	// In a container, what is next to a volume is lost with the container.
 	if logDir := s.LogDirs()[0]; isOnOtherDevice(logDir, parent) {
 		return "", fmt.Errorf(
-			"%s does not exist, and is not created because the log directory %s is a volume of its own",
-			dir,
-			logDir,
-		)
+			"%s does not exist, and is not created because the log directory %s is a volume of its own", dir, logDir)
 	}
 	const writable = 0x2 // W_OK
 	if err := syscall.Access(parent, writable); err != nil {

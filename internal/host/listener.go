@@ -63,9 +63,7 @@ func (k Kind) listen(props Properties, l Launch) (*httpauth.Server, error) {
 		if props[name] != "" {
 			return nil, fmt.Errorf(
 				"%s is not supported: Java classes cannot be loaded, and the REST interface would be left unprotected; use %sauthentication",
-				name,
-				k.prefix(),
-			)
+				name, k.prefix())
 		}
 	}
 	users, err := k.users(props, l.node)
@@ -146,8 +144,7 @@ func (k Kind) usersConfig(props Properties) (cfg httpauth.UsersConfig, _ error) 
 	if !config.UsesSASL(protocol) {
 		return cfg, errors.New(
 			"passwords are checked on a SASL listener of the cluster, but the client does not use one; set " +
-				k.prefix() + "authentication.bootstrap.servers, and .security.protocol to SASL_SSL or SASL_PLAINTEXT",
-		)
+				k.prefix() + "authentication.bootstrap.servers, and .security.protocol to SASL_SSL or SASL_PLAINTEXT")
 	}
 	cfg = httpauth.UsersConfig{
 		Servers:    client.Servers(cmp.Or(own["bootstrap.servers"], kafka["bootstrap.servers"])),

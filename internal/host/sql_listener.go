@@ -244,8 +244,7 @@ func sqlLogin(props Properties, n *local.Node, method string) (c pgwire.Cluster,
 		c.Scram = sasl.NewScramProxy(&api.Users{Image: n.Running.Image})
 	case method == scramLogin:
 		return c, errors.New(
-			"SCRAM needs a node whose SASL listener has SCRAM-SHA-256; elsewhere, use " + passwordLogin,
-		)
+			"SCRAM needs a node whose SASL listener has SCRAM-SHA-256; elsewhere, use " + passwordLogin)
 	default:
 		c.Passwords = func(user, password string) (mechanisms []kafkasasl.Mechanism) {
 			for _, name := range users.Mechanisms {

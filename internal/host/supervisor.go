@@ -240,9 +240,7 @@ func (s *supervisor) state() supervision {
 	case !s.attempt.IsZero() && elapsed > staleAfter:
 		now.cause = fmt.Sprintf(
 			"waiting for the cluster for %v; see the node's log. The previous error, which may no longer apply, was: %s",
-			elapsed.Round(time.Second),
-			s.cause,
-		)
+			elapsed.Round(time.Second), s.cause)
 	}
 	return now
 }

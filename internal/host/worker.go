@@ -144,7 +144,6 @@ func workerID(props Properties, listener string) string {
 	if machine, err := os.Hostname(); err == nil && net.ParseIP(host).IsUnspecified() {
 		host = machine
 	}
-	return net.JoinHostPort(
-		cmp.Or(props["rest.advertised.host.name"], host), cmp.Or(props["rest.advertised.port"], u.Port()),
-	)
+	return net.JoinHostPort(cmp.Or(props["rest.advertised.host.name"], host),
+		cmp.Or(props["rest.advertised.port"], u.Port()))
 }

@@ -17,9 +17,8 @@ const unknownSequenceNumber = -1
 func manifestSchema(partition []Field, logical bool) avroObject {
 	var partitionFields []avroObject
 	for _, field := range partition {
-		partitionFields = append(partitionFields, avroOptional(
-			field.ID, avroName(field.Name), avroType(field, logical),
-		))
+		partitionFields = append(partitionFields, avroOptional(field.ID, avroName(field.Name),
+			avroType(field, logical)))
 	}
 	file := avroRecord("r2",
 		avroRequired(134, "content", "int"),

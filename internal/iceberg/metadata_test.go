@@ -65,9 +65,8 @@ func TestOtherFormatVersionsAreRejectedByName(t *testing.T) {
 			t.Errorf("got %v, want %q", err, want)
 		}
 	}
-	upgraded := must(applyText(
-		must(ParseMetadata([]byte(version1))), "", `{"action": "upgrade-format-version", "format-version": 2}`,
-	))
+	upgraded := must(applyText(must(ParseMetadata([]byte(version1))), "",
+		`{"action": "upgrade-format-version", "format-version": 2}`))
 	if upgraded.CheckWritable() != nil || upgraded.Head("").ID != 5 || upgraded.Spec().Fields[0].FieldID != 1000 {
 		t.Errorf("the upgraded table is %+v", upgraded)
 	}

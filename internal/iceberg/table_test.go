@@ -47,8 +47,7 @@ func newFixture(t *testing.T, schema Schema, partitionBy ...string) *fixture {
 	f.catalog.CreateNamespace(t.Context(), []string{"db"})
 	spec := must(ParsePartitionBy(schema, partitionBy))
 	f.table = must(
-		f.catalog.CreateTable(t.Context(), []string{"db"}, CreateRequest{Name: "t", Schema: schema, Spec: &spec}),
-	)
+		f.catalog.CreateTable(t.Context(), []string{"db"}, CreateRequest{Name: "t", Schema: schema, Spec: &spec}))
 	return f
 }
 

@@ -36,14 +36,12 @@ func (n *Node) clockPath() string { return filepath.Join(n.metaDir, format.Clock
 // resumeClock continues from the time at which the node last ran, so that a start with a wrong clock
 // counts as a jump.
 func (n *Node) resumeClock(context.Context) error {
-	n.metrics.GaugeFunc(
-		"ottla_clock_jump_seconds",
+	n.metrics.GaugeFunc("ottla_clock_jump_seconds",
 		"Size of a jump of the wall clock that delays retention and expiry; negative if the clock was set back.",
 		func() float64 {
 			jump, _ := n.clock.Jump()
 			return jump.Lead.Seconds()
-		},
-	)
+		})
 	var saved savedClock
 	text, err := vfs.ReadFile(n.cfg.FS, n.clockPath(), maxClockFile)
 	if err == nil {
@@ -135,12 +133,9 @@ func (n *Node) logClock(jump clock.Jump) {
 	if jump.AtStart {
 		what = "node was down, or its wall clock jumped"
 	}
-	log.Warn(
-		what+"; retention and expiry use the earlier time until the wait ends. "+
-			"Correct the clock if it is wrong, or set ottla.clock.jump.wait.ms=0 to accept it now",
-		"jump", jump.Lead.Round(time.Second),
-		"wait", jump.Remaining.Round(time.Second),
-	)
+	log.Warn(what+"; retention and expiry use the earlier time until the wait ends. "+
+		"Correct the clock if it is wrong, or set ottla.clock.jump.wait.ms=0 to accept it now",
+		"jump", jump.Lead.Round(time.Second), "wait", jump.Remaining.Round(time.Second))
 }
 
 func (n *Node) saveClock(s clock.State) {

@@ -54,9 +54,8 @@ func (n *Node) newAuthority(img func() *image.Image) *api.Authorizer {
 	if !ok {
 		return nil
 	}
-	return api.NewAuthorizer(
-		acl.Config{SuperUsers: cfg.SuperUsers, AllowEveryone: cfg.AllowEveryone}, img, n.auditLog(),
-	)
+	return api.NewAuthorizer(acl.Config{SuperUsers: cfg.SuperUsers, AllowEveryone: cfg.AllowEveryone}, img,
+		n.auditLog())
 }
 
 // Serve implements wire.Handler.
@@ -260,9 +259,7 @@ func (n *Node) formQuorum(ctx context.Context) error {
 	if errors.Is(err, quorum.ErrNotVoter) {
 		n.log(nodeLogger).Warn(
 			"the quorum does not have this node's directory ID as a voter; joining it to replace the previous voter with this node ID",
-			"error",
-			err,
-		)
+			"error", err)
 		n.joins = true
 		err = nil
 	}
@@ -272,9 +269,7 @@ func (n *Node) formQuorum(ctx context.Context) error {
 	if n.clusterID != "" && n.clusterID != cluster {
 		return fmt.Errorf(
 			"cluster ID mismatch: log.dirs belong to cluster %s, but the other controllers belong to cluster %s",
-			n.clusterID,
-			cluster,
-		)
+			n.clusterID, cluster)
 	}
 	n.voters = voters
 	n.clusterID = cluster

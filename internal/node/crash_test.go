@@ -248,9 +248,8 @@ func (r *crashRun) remove(t *topicLedger) {
 func (r *crashRun) plain(t *topicLedger) {
 	var values []string
 	for range 1 + r.rng.IntN(3) {
-		values = append(values, fmt.Sprintf(
-			"plain %d %s", len(t.sent)+len(values), strings.Repeat("x", r.rng.IntN(600)),
-		))
+		values = append(values, fmt.Sprintf("plain %d %s", len(t.sent)+len(values),
+			strings.Repeat("x", r.rng.IntN(600))))
 	}
 	r.send(t, values, plain())
 }

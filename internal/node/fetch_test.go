@@ -59,18 +59,10 @@ func TestFetchErrors(t *testing.T) {
 	check("negative offset", fetchRequest("t", id, -5), 13, kerr.OffsetOutOfRange)
 	check("unknown topic id", fetchRequest("", [16]byte{1}, 0), 13, kerr.UnknownTopicID)
 	check("unknown topic", fetchRequest("nope", [16]byte{}, 0), 12, kerr.UnknownTopicOrPartition)
-	check(
-		"unknown partition",
-		with(func(p *kmsg.FetchRequestTopicPartition) { p.Partition = 7 }),
-		13,
-		kerr.UnknownTopicOrPartition,
-	)
-	check(
-		"newer epoch",
-		with(func(p *kmsg.FetchRequestTopicPartition) { p.CurrentLeaderEpoch = 99 }),
-		13,
-		kerr.UnknownLeaderEpoch,
-	)
+	check("unknown partition", with(func(p *kmsg.FetchRequestTopicPartition) { p.Partition = 7 }), 13,
+		kerr.UnknownTopicOrPartition)
+	check("newer epoch", with(func(p *kmsg.FetchRequestTopicPartition) { p.CurrentLeaderEpoch = 99 }), 13,
+		kerr.UnknownLeaderEpoch)
 	check("last epoch above the leader's",
 		with(func(p *kmsg.FetchRequestTopicPartition) { p.LastFetchedEpoch = 99 }), 13, kerr.OffsetOutOfRange)
 }

@@ -199,9 +199,8 @@ func TestBodiesWithOneWrongByte(t *testing.T) {
 // has ended, so a 30-byte request could make it loop two billion times, for minutes.
 func TestTaggedSectionsThatClaimBillions(t *testing.T) {
 	attackTest(t, nil, 600<<20, func(v victim) {
-		v.respondsOrCloses(
-			"metadata", flexFrame(int16(kmsg.Metadata), 12, 5, []byte{1, 1, 0, 0xff, 0xff, 0xff, 0xff, 0x07}),
-		)
+		v.respondsOrCloses("metadata",
+			flexFrame(int16(kmsg.Metadata), 12, 5, []byte{1, 1, 0, 0xff, 0xff, 0xff, 0xff, 0x07}))
 	})
 }
 

@@ -47,9 +47,8 @@ func produceToAll() *kmsg.ProduceRequest {
 	req := produceRequest("t", [16]byte{}, -1, nil)
 	req.Topics[0].Partitions = nil
 	for p := range int32(journaledPartitions) {
-		req.Topics[0].Partitions = append(
-			req.Topics[0].Partitions, kmsg.ProduceRequestTopicPartition{Partition: p, Records: build(plain(), "x")},
-		)
+		req.Topics[0].Partitions = append(req.Topics[0].Partitions,
+			kmsg.ProduceRequestTopicPartition{Partition: p, Records: build(plain(), "x")})
 	}
 	return req
 }

@@ -45,9 +45,8 @@ func TestTheJWKSEndpointIsVerifiedWithTheJAASTruststore(t *testing.T) {
 		c := f.dialTo("SASL_PLAINTEXT")
 		defer c.c.Close()
 		do[*kmsg.SASLHandshakeResponse](c, &kmsg.SASLHandshakeRequest{Mechanism: "OAUTHBEARER"}, 1)
-		resp := do[*kmsg.SASLAuthenticateResponse](
-			c, &kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte("n,,\x01auth=Bearer " + token + "\x01\x01")}, 1,
-		)
+		resp := do[*kmsg.SASLAuthenticateResponse](c,
+			&kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte("n,,\x01auth=Bearer " + token + "\x01\x01")}, 1)
 		if resp.ErrorCode != 0 || len(resp.SASLAuthBytes) > 0 {
 			return fmt.Errorf("the token is rejected: error %d, %s", resp.ErrorCode, resp.SASLAuthBytes)
 		}

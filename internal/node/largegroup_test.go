@@ -242,9 +242,8 @@ func TestAConsumerGroupOfTenThousand(t *testing.T) {
 				req.Topics = []kmsg.ConsumerGroupHeartbeatRequestTopic{}
 			}
 			if len(has[i]) > 0 {
-				req.Topics = append(
-					req.Topics, kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: topic, Partitions: has[i]},
-				)
+				req.Topics = append(req.Topics,
+					kmsg.ConsumerGroupHeartbeatRequestTopic{TopicID: topic, Partitions: has[i]})
 			}
 			return req
 		}) {

@@ -50,9 +50,7 @@ func (n *Node) openLogDirs(context.Context) (err error) {
 			} else if err != nil {
 				n.log(nodeLogger).Error(
 					"log directory is unusable; starting without it, and its partitions are offline",
-					"log_dir", path,
-					"error", err,
-				)
+					"log_dir", path, "error", err)
 				n.offline = append(n.offline, broker.OfflineLogDir{Path: path, Err: err})
 				continue
 			}
@@ -85,13 +83,8 @@ func (n *Node) checkDuplicateIDs() error {
 	seen := map[model.UUID]string{}
 	for _, f := range n.allLogDirs() {
 		if other, ok := seen[f.ID()]; ok {
-			return fmt.Errorf(
-				"log.dirs: duplicate directory.id: %s and %s both have %s in meta.properties, "+
-					"so one is a copy of the other; remove one of them from log.dirs",
-				other,
-				f.Path(),
-				f.ID(),
-			)
+			return fmt.Errorf("log.dirs: duplicate directory.id: %s and %s both have %s in meta.properties, "+
+				"so one is a copy of the other; remove one of them from log.dirs", other, f.Path(), f.ID())
 		}
 		seen[f.ID()] = f.Path()
 	}
@@ -177,8 +170,7 @@ func (n *Node) watchLogDirs(ctx context.Context) error {
 			if !slices.ContainsFunc(n.logDirs, func(f *storage.LogDir) bool { return f.Failed() == nil }) {
 				return fmt.Errorf(
 					"all log directories have failed; repair a disk or remove it from log.dirs, then restart: %w",
-					f.Failed(),
-				)
+					f.Failed())
 			}
 		}
 	}
@@ -192,9 +184,7 @@ func (n *Node) metadataDirError(err error) error {
 	}
 	return fmt.Errorf(
 		"the metadata log directory %s has failed, and the node cannot run without it; repair the disk and restart: %w",
-		n.meta.Path(),
-		err,
-	)
+		n.meta.Path(), err)
 }
 
 // adopt returns an error if a log directory written by Apache Kafka cannot be taken over. For a
@@ -230,12 +220,7 @@ func (n *Node) findClusterID(ctx context.Context, metaPath string, paths []strin
 		case from != "" && meta.ClusterID != id:
 			return id, fmt.Errorf(
 				"log.dirs: cluster ID mismatch: %s belongs to cluster %s, but %s belongs to cluster %s; "+
-					"use log directories of a single cluster",
-				path,
-				meta.ClusterID,
-				from,
-				id,
-			)
+					"use log directories of a single cluster", path, meta.ClusterID, from, id)
 		}
 		id = meta.ClusterID
 		from = path
@@ -248,16 +233,10 @@ func (n *Node) findClusterID(ctx context.Context, metaPath string, paths []strin
 	}
 	if empty && from != "" {
 		// With an empty metadata log, all partitions would become strays.
-		return id, fmt.Errorf(
-			"%s: metadata directory %s is empty, but %s belongs to cluster %s: "+
-				"is its disk mounted? A new metadata log cannot be used with existing partitions. "+
-				"If the disk was replaced and other controllers have the metadata, "+
-				"format the directory with `ottla storage format --ignore-formatted`",
-			n.metadataKey(),
-			metaPath,
-			from,
-			id,
-		)
+		return id, fmt.Errorf("%s: metadata directory %s is empty, but %s belongs to cluster %s: "+
+			"is its disk mounted? A new metadata log cannot be used with existing partitions. "+
+			"If the disk was replaced and other controllers have the metadata, "+
+			"format the directory with `ottla storage format --ignore-formatted`", n.metadataKey(), metaPath, from, id)
 	}
 	if from == "" && !n.hasOtherVoters() {
 		if servers := n.otherBootstrapServers(); len(servers) > 0 {

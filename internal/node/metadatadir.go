@@ -42,11 +42,8 @@ func (n *Node) findMetadata(context.Context) (err error) {
 		return err
 	}
 	if filepath.Clean(n.metaDir) != filepath.Clean(s.MetadataLogDir()) {
-		n.log(nodeLogger).Info(
-			"the metadata log is not in the first directory of log.dirs; using its current location",
-			"log_dir",
-			n.metaDir,
-		)
+		n.log(nodeLogger).Info("the metadata log is not in the first directory of log.dirs; using its current location",
+			"log_dir", n.metaDir)
 	}
 	for _, dir := range n.ballast.dirs {
 		meta, err := format.PeekMeta(n.cfg.FS, dir)
@@ -120,12 +117,7 @@ func (n *Node) metadataMissing() error {
 		"metadata log not found: %s has no %s-0, but %s has been used by cluster %s.%s Nothing was changed. "+
 			"Mount the disk that has the log, add its directory to log.dirs or metadata.log.dir, "+
 			"or restore it from a backup. To start a new cluster, use empty log directories",
-		n.metaDir,
-		model.MetadataTopic,
-		n.history.usedDir,
-		n.clusterID,
-		where,
-	)
+		n.metaDir, model.MetadataTopic, n.history.usedDir, n.clusterID, where)
 }
 
 // markMetadata records the metadata log's location and offset in every usable log directory.

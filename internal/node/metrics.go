@@ -20,14 +20,11 @@ func (n *Node) registerClusterMetrics() {
 	cmp.Or(n.host, n).kafkaNames.SetController(n.quorum.Metadata().Image)
 	t := n.metrics.NewCollector()
 	active := t.Gauge("ottla_controller_active", "1 if this node is the active controller.")
-	brokers := t.Gauge(
-		"ottla_cluster_brokers",
+	brokers := t.Gauge("ottla_cluster_brokers",
 		"Number of registered brokers; state is active, fenced or leaving (in controlled shutdown). Reported by the active controller only.",
-		"state",
-	)
-	topics := t.Gauge(
-		"ottla_cluster_topics", "Number of topics in the cluster. Reported by the active controller only.",
-	)
+		"state")
+	topics := t.Gauge("ottla_cluster_topics",
+		"Number of topics in the cluster. Reported by the active controller only.")
 	partitions := t.Gauge("ottla_cluster_partitions",
 		"Number of partitions in the cluster. Reported by the active controller only.")
 	offline := t.Gauge("ottla_cluster_partitions_offline",

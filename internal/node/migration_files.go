@@ -36,11 +36,9 @@ func (f metadataFiles) requireMetadata() error {
 	if has, err := quorum.HasLog(f.fs, f.dir); err != nil || has {
 		return err
 	}
-	return fmt.Errorf(
-		"metadata log not found: %s was migrated from Apache Kafka, but its %s-0 is missing or empty. "+
-			"Nothing was changed. Restore it, or replace this controller as one that has lost its disk",
-		f.dir, model.MetadataTopic,
-	)
+	return fmt.Errorf("metadata log not found: %s was migrated from Apache Kafka, but its %s-0 is missing or empty. "+
+		"Nothing was changed. Restore it, or replace this controller as one that has lost its disk",
+		f.dir, model.MetadataTopic)
 }
 
 // rejectKafkaVoter returns an error if the metadata log belongs to a Kafka quorum with several voters.
@@ -62,11 +60,9 @@ func (f metadataFiles) rejectKafkaVoter() error {
 	if len(voters) <= 1 {
 		return nil
 	}
-	return fmt.Errorf(
-		"%w: %s belongs to an Apache Kafka cluster whose controllers are nodes %v. Nothing was changed. "+
-			"Start Kafka again, and move the cluster with `ottla migrate`; see docs/users/from-kafka.md",
-		quorum.ErrUnsupported, f.dir, migrate.VoterIDs(toMigrateVoters(voters)),
-	)
+	return fmt.Errorf("%w: %s belongs to an Apache Kafka cluster whose controllers are nodes %v. Nothing was changed. "+
+		"Start Kafka again, and move the cluster with `ottla migrate`; see docs/users/from-kafka.md",
+		quorum.ErrUnsupported, f.dir, migrate.VoterIDs(toMigrateVoters(voters)))
 }
 
 // checkKafkaVoters compares controller.quorum.voters with Kafka's files. It returns the voter IDs in the files, or nil

@@ -45,9 +45,8 @@ func TestCoordinatorsCompressGroupRecords(t *testing.T) {
 		if code := do[*kmsg.OffsetCommitResponse](c, commit, 8).Topics[0].Partitions[0].ErrorCode; code != 0 {
 			t.Fatalf("commit with %s: error %d", codec, code)
 		}
-		all := do[*kmsg.FetchResponse](
-			c, fetchRequest(model.OffsetsTopic, [16]byte{}, 0), 12,
-		).Topics[0].Partitions[0].RecordBatches
+		all := do[*kmsg.FetchResponse](c, fetchRequest(model.OffsetsTopic, [16]byte{}, 0),
+			12).Topics[0].Partitions[0].RecordBatches
 		var last batch.Batch
 		for len(all) > 0 {
 			n, err := batch.Peek(all)

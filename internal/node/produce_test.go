@@ -244,9 +244,8 @@ func TestAWriteToAFollowerReturnsTheLeader(t *testing.T) {
 			return leaderOf(other, "r") == model.NodeID(lead.ID)
 		})
 		for _, version := range []int16{9, 10, 13} {
-			resp := do[*kmsg.ProduceResponse](
-				clientOf(other), produceRequest("r", id, -1, build(plain(), "astray")), version,
-			)
+			resp := do[*kmsg.ProduceResponse](clientOf(other), produceRequest("r", id, -1, build(plain(), "astray")),
+				version)
 			p := resp.Topics[0].Partitions[0]
 			if p.ErrorCode != kerr.NotLeaderForPartition.Code || p.BaseOffset != -1 {
 				t.Errorf("version %d: error %d, offset %d", version, p.ErrorCode, p.BaseOffset)
@@ -291,23 +290,19 @@ func TestANodeWithoutAReplicaReturnsTheLeader(t *testing.T) {
 				nodes != 1 || host != lead.Host {
 				t.Errorf(
 					"%s: error %d, node %d leads in epoch %d, %d endpoints, the first %q; want error %d, node %d, epoch %d and its endpoint",
-					what, code, leader, epoch, nodes, host, kerr.NotLeaderForPartition.Code, lead.ID, known.LeaderEpoch,
-				)
+					what, code, leader, epoch, nodes, host, kerr.NotLeaderForPartition.Code, lead.ID, known.LeaderEpoch)
 			}
 		}
 		for _, version := range []int16{10, 13} {
-			resp := do[*kmsg.ProduceResponse](
-				clientOf(other), produceRequest("r", topic.ID, -1, build(plain(), "astray")), version,
-			)
+			resp := do[*kmsg.ProduceResponse](clientOf(other),
+				produceRequest("r", topic.ID, -1, build(plain(), "astray")), version)
 			p := resp.Topics[0].Partitions[0]
 			host := ""
 			for _, b := range resp.Brokers {
 				host = b.Host
 			}
-			check(
-				fmt.Sprintf("Produce version %d", version), p.ErrorCode, p.CurrentLeader.LeaderID,
-				p.CurrentLeader.LeaderEpoch, len(resp.Brokers), host,
-			)
+			check(fmt.Sprintf("Produce version %d", version), p.ErrorCode, p.CurrentLeader.LeaderID,
+				p.CurrentLeader.LeaderEpoch, len(resp.Brokers), host)
 		}
 		resp := do[*kmsg.FetchResponse](clientOf(other), fetchRequest("r", topic.ID, 0), 16)
 		p := one(resp)
@@ -315,10 +310,8 @@ func TestANodeWithoutAReplicaReturnsTheLeader(t *testing.T) {
 		for _, b := range resp.Brokers {
 			host = b.Host
 		}
-		check(
-			"Fetch version 16", p.ErrorCode, p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch, len(resp.Brokers),
-			host,
-		)
+		check("Fetch version 16", p.ErrorCode, p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch, len(resp.Brokers),
+			host)
 	})
 }
 

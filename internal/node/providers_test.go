@@ -107,10 +107,8 @@ func TestDynamicReferencesUseOnlyStaticProvidersAndRevealNothing(t *testing.T) {
 		r.ResourceType = ofBroker
 		r.ResourceName = "1"
 		for i := 0; i < len(tc.configs); i += 2 {
-			r.Configs = append(
-				r.Configs,
-				kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: tc.configs[i], Value: &tc.configs[i+1]},
-			)
+			r.Configs = append(r.Configs,
+				kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: tc.configs[i], Value: &tc.configs[i+1]})
 		}
 		req.Resources = append(req.Resources, r)
 		got := do[*kmsg.IncrementalAlterConfigsResponse](c, req, 1).Resources[0]

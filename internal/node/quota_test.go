@@ -81,9 +81,8 @@ func TestAConnectionIsMutedForTheThrottleTime(t *testing.T) {
 		c := f.dial()
 		c.create("t", 1)
 		c.limit("*", "*", "producer_byte_rate", 100)
-		resp := do[*kmsg.ProduceResponse](
-			c, produceRequest("t", [16]byte{}, -1, build(plain(), strings.Repeat("x", 2000))), 9,
-		)
+		resp := do[*kmsg.ProduceResponse](c,
+			produceRequest("t", [16]byte{}, -1, build(plain(), strings.Repeat("x", 2000))), 9)
 		if resp.Topics[0].Partitions[0].ErrorCode != 0 {
 			t.Fatalf("error %d", resp.Topics[0].Partitions[0].ErrorCode)
 		}
@@ -97,9 +96,8 @@ func TestAConnectionIsMutedForTheThrottleTime(t *testing.T) {
 			t.Errorf("the next answer came after %v, not the %v that were told", wait, reported)
 		}
 		c.limit("*", "*", "producer_byte_rate", 0) // a quota can be removed while it is in use
-		resp = do[*kmsg.ProduceResponse](
-			c, produceRequest("t", [16]byte{}, -1, build(plain(), strings.Repeat("x", 20000))), 9,
-		)
+		resp = do[*kmsg.ProduceResponse](c,
+			produceRequest("t", [16]byte{}, -1, build(plain(), strings.Repeat("x", 20000))), 9)
 		if resp.ThrottleMillis != 0 {
 			t.Errorf("told to wait %d ms without a quota", resp.ThrottleMillis)
 		}

@@ -21,10 +21,8 @@ func (c *cluster) assigned(name string, partitions ...[]int32) {
 	topic.NumPartitions = -1
 	topic.ReplicationFactor = -1
 	for i, replicas := range partitions {
-		topic.ReplicaAssignment = append(
-			topic.ReplicaAssignment,
-			kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: int32(i), Replicas: replicas},
-		)
+		topic.ReplicaAssignment = append(topic.ReplicaAssignment,
+			kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: int32(i), Replicas: replicas})
 	}
 	req.Topics = append(req.Topics, topic)
 	req.TimeoutMillis = 10000

@@ -57,9 +57,8 @@ func TestErrorsHaveKafkasWording(t *testing.T) {
 		"No Authorizer is configured on the broker":                    do[*kmsg.DescribeACLsResponse](c, describe, 3).ErrorMessage,
 		"No Authorizer is configured.":                                 do[*kmsg.DeleteACLsResponse](c, remove, 3).Results[0].ErrorMessage,
 		"Topic name is invalid: 'a b' contains one or more characters": create("a b", "retention.ms", "1"),
-		"Invalid value shred for configuration cleanup.policy: String must be one of: compact, delete": create(
-			"t", "cleanup.policy", "shred",
-		),
+		"Invalid value shred for configuration cleanup.policy: String must be one of: compact, delete": create("t",
+			"cleanup.policy", "shred"),
 		"Invalid value 0 for configuration compression.gzip.level: ":                create("t", "compression.gzip.level", "0"),
 		"Unknown topic config name: no.such":                                        create("t", "no.such", "1"),
 		"Invalid value x for configuration retention.ms: Not a number of type LONG": create("t", "retention.ms", "x"),

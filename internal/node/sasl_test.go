@@ -47,9 +47,8 @@ func (f *fixture) secure(mechanism, user, password string) (client, error) {
 		Dial:  func(ctx context.Context, _, addr string) (net.Conn, error) { return f.net.Dial(ctx, "10.0.0.1", addr) },
 		Login: func() (string, string, string) { return mechanism, user, password },
 	}
-	c, err := wire.Dial(
-		context.Background(), s.Connect, f.node.Addr("SASL_PLAINTEXT"), wire.ClientConfig{ClientID: "test"},
-	)
+	c, err := wire.Dial(context.Background(), s.Connect, f.node.Addr("SASL_PLAINTEXT"),
+		wire.ClientConfig{ClientID: "test"})
 	if err != nil {
 		return client{}, err
 	}
@@ -109,9 +108,8 @@ func TestNothingIsServedBeforeAuthentication(t *testing.T) {
 	f := start(t, nil, withSASL(nil))
 	port := func() client {
 		dial := func(ctx context.Context, _, addr string) (net.Conn, error) { return f.net.Dial(ctx, "10.0.0.1", addr) }
-		c, err := wire.Dial(
-			context.Background(), dial, f.node.Addr("SASL_PLAINTEXT"), wire.ClientConfig{ClientID: "test"},
-		)
+		c, err := wire.Dial(context.Background(), dial, f.node.Addr("SASL_PLAINTEXT"),
+			wire.ClientConfig{ClientID: "test"})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -26,9 +26,7 @@ import (
 // protocol. Clients use PLAINTEXT, so that the tests exercise only the connections between nodes.
 func setInternalListeners(m *memcluster.Node, protocol string, more map[string]string) {
 	m.Props = map[string]string{
-		"listeners": fmt.Sprintf(
-			"PLAINTEXT://%[1]s:9092,BROKERS://%[1]s:9094,CONTROLLER://%[1]s:9093", m.Host,
-		),
+		"listeners":                      fmt.Sprintf("PLAINTEXT://%[1]s:9092,BROKERS://%[1]s:9094,CONTROLLER://%[1]s:9093", m.Host),
 		"advertised.listeners":           fmt.Sprintf("PLAINTEXT://%[1]s:9092,BROKERS://%[1]s:9094", m.Host),
 		"listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,BROKERS:" + protocol + ",CONTROLLER:" + protocol,
 		"inter.broker.listener.name":     "BROKERS",

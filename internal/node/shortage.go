@@ -70,12 +70,8 @@ func (s *shortages) retry(path string, err error, failures int) bool {
 	s.retries.Inc()
 	last := s.warned.Load()
 	if (last == nil || time.Since(*last) >= shortageWarnEvery) && s.warned.CompareAndSwap(last, new(time.Now())) {
-		s.n.log(nodeLogger).Warn(
-			"out of file descriptors or memory; retrying the file operation. "+
-				"If this persists, raise the open file limit (ulimit -n) or the memory limit",
-			"path", path,
-			"error", err,
-		)
+		s.n.log(nodeLogger).Warn("out of file descriptors or memory; retrying the file operation. "+
+			"If this persists, raise the open file limit (ulimit -n) or the memory limit", "path", path, "error", err)
 	}
 	backoff := retry.Backoff{First: time.Millisecond, Max: 250 * time.Millisecond}
 	return retry.SleepUnless(s.ended, backoff.After(failures+1))

@@ -88,9 +88,8 @@ func TestTheLargestHostileRequestsTakeBoundedMemory(t *testing.T) {
 	const size = 96 << 20
 	groups := requestFrame(&kmsg.DescribeGroupsRequest{}, append([]byte{0x03, 0, 0, 0}, make([]byte, size)...)) // empty names
 	head := (&kmsg.FetchRequest{Version: 4, Topics: []kmsg.FetchRequestTopic{{Topic: "t"}}}).AppendTo(nil)
-	fetch := requestFrame(
-		&kmsg.FetchRequest{Version: 4}, append(append(head[:len(head)-4], 0, 0x60, 0, 0), make([]byte, size)...),
-	)
+	fetch := requestFrame(&kmsg.FetchRequest{Version: 4},
+		append(append(head[:len(head)-4], 0, 0x60, 0, 0), make([]byte, size)...))
 	attackTest(t, nil, 800<<20, func(v victim) { // the limit includes uncollected garbage; decoded, each request would take gigabytes
 		for range 2 {
 			v.respondsOrCloses("DescribeGroups", groups)

@@ -90,12 +90,8 @@ func (n *Node) sizeBuffer(socket any, key config.IntKey, option int) {
 		return
 	}
 	if _, warned := n.smallBuffers.LoadOrStore(key, true); !warned {
-		n.log(wireLogger).Warn(
-			"the kernel limits a socket buffer to less than its configured size; "+
-				"raise net.core.rmem_max and net.core.wmem_max, or remove the property",
-			"property", string(key),
-			"configured", size,
-			"granted", granted,
-		)
+		n.log(wireLogger).Warn("the kernel limits a socket buffer to less than its configured size; "+
+			"raise net.core.rmem_max and net.core.wmem_max, or remove the property",
+			"property", string(key), "configured", size, "granted", granted)
 	}
 }

@@ -13,9 +13,8 @@ func (n *Node) newTelemetry() *telemetry.Receiver {
 	r := new(telemetry.Receiver)
 	c := n.metrics.NewCollector()
 	labels := []string{"metric", "client_id", "client_instance_id", "labels"}
-	gauge := c.Gauge(
-		"ottla_client_metric", "The latest value of a gauge that a client has pushed (KIP-714).", labels...,
-	)
+	gauge := c.Gauge("ottla_client_metric", "The latest value of a gauge that a client has pushed (KIP-714).",
+		labels...)
 	counter := c.Counter("ottla_client_metric_total",
 		"The latest value of a counter that a client has pushed (KIP-714).", labels...)
 	dropped := c.Counter("ottla_client_metrics_dropped_total",

@@ -49,12 +49,8 @@ func TestAThrottledReplicaWaitsForItsQuota(t *testing.T) {
 					}
 				default:
 					set(kmsg.ConfigResourceTypeBroker, "", rate, "1")
-					set(
-						kmsg.ConfigResourceTypeTopic,
-						"m",
-						replicas,
-						map[string]string{"leader": "0:1,0:2", "follower": "0:3"}[side],
-					)
+					set(kmsg.ConfigResourceTypeTopic, "m", replicas,
+						map[string]string{"leader": "0:1,0:2", "follower": "0:3"}[side])
 					c.reassign("m", 1, 2, 3)
 				}
 				at := c.Nodes[2]

@@ -30,9 +30,8 @@ func TestDelegationTokens(t *testing.T) {
 	made := make(map[int16]*kmsg.CreateDelegationTokenResponse)
 	for version := int16(1); version <= 3; version++ {
 		req := kmsg.NewPtrCreateDelegationTokenRequest()
-		req.Renewers = append(
-			req.Renewers, kmsg.CreateDelegationTokenRequestRenewer{PrincipalType: "User", PrincipalName: "admin"},
-		)
+		req.Renewers = append(req.Renewers,
+			kmsg.CreateDelegationTokenRequestRenewer{PrincipalType: "User", PrincipalName: "admin"})
 		made[version] = do[*kmsg.CreateDelegationTokenResponse](alice, req, version)
 		r := made[version]
 		if r.ErrorCode != 0 || r.PrincipalName != "alice" ||

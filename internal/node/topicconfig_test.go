@@ -179,9 +179,8 @@ var topicConfigs = map[string]struct {
 		seen: func(x *inUse) { x.compacts(func() { x.set("min.cleanable.dirty.ratio", "0.01") }) },
 	},
 	"min.compaction.lag.ms": {
-		with: append(
-			[]string{"min.compaction.lag.ms", "3600000", "min.cleanable.dirty.ratio", "0.01"}, smallCompacted...,
-		),
+		with: append([]string{"min.compaction.lag.ms", "3600000", "min.cleanable.dirty.ratio", "0.01"},
+			smallCompacted...),
 		seen: func(x *inUse) { x.compacts(func() { x.set("min.compaction.lag.ms", "0") }) },
 	},
 	"max.compaction.lag.ms": {

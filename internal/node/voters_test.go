@@ -83,18 +83,14 @@ func TestAVoterThatLostItsDiskIsReplacedByItself(t *testing.T) {
 			m.Disk = vfs.NewMem()
 			c.Start(m)
 			wait.Until(c.T, "the voter with the lost disk to leave the quorum", func() bool {
-				return !slices.ContainsFunc(
-					quorumOf(m).CurrentVoters,
+				return !slices.ContainsFunc(quorumOf(m).CurrentVoters,
 					func(v kmsg.DescribeQuorumResponseTopicPartitionReplicaState) bool {
 						return v.ReplicaID == m.ID &&
-							slices.ContainsFunc(
-								old,
+							slices.ContainsFunc(old,
 								func(o kmsg.DescribeQuorumResponseTopicPartitionReplicaState) bool {
 									return o.ReplicaDirectoryID == v.ReplicaDirectoryID
-								},
-							)
-					},
-				)
+								})
+					})
 			})
 			c.voterIs(m, "[1 2 3]", "[]")
 			now := quorumOf(m).CurrentVoters

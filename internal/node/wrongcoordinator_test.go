@@ -245,9 +245,8 @@ func TestOnlyItsCoordinatorServesAnID(t *testing.T) {
 			groups.Groups = []string{group}
 			txns.TransactionalIDs = []string{id}
 			return do[*kmsg.DescribeGroupsResponse](c[2], groups, 5).Groups[0].ErrorCode != kerr.NotCoordinator.Code &&
-				do[*kmsg.DescribeTransactionsResponse](
-					c[2], txns, 0,
-				).TransactionStates[0].ErrorCode != kerr.NotCoordinator.Code
+				do[*kmsg.DescribeTransactionsResponse](c[2], txns,
+					0).TransactionStates[0].ErrorCode != kerr.NotCoordinator.Code
 		})
 		const wrong = 16
 		for _, one := range coordinated {

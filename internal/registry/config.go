@@ -116,19 +116,15 @@ func (s *state) deleteConfig(subject string) (any, []*kgo.Record, error) {
 func (s *state) setMode(subject, mode string, force bool) (any, []*kgo.Record, error) {
 	mode = strings.ToUpper(mode)
 	if !slices.Contains([]string{"READWRITE", "READONLY", "READONLY_OVERRIDE", "IMPORT"}, mode) {
-		return nil, nil, fail(
-			codeInvalidMode,
-			"Invalid mode %q. Valid values are READWRITE, READONLY, READONLY_OVERRIDE and IMPORT",
-			mode,
-		)
+		return nil, nil, fail(codeInvalidMode,
+			"Invalid mode %q. Valid values are READWRITE, READONLY, READONLY_OVERRIDE and IMPORT", mode)
 	}
 	if mode == "IMPORT" && !force && s.mode(subject) != mode &&
 		slices.ContainsFunc(s.all(false), func(v *version) bool {
 			return v.Subject == subject || contextOf(v.Subject) == subject || subject == globalContext
 		}) {
-		return nil, nil, fail(
-			codeNotPermitted, "Cannot import since found existing subjects; set force=true to import anyway",
-		)
+		return nil, nil, fail(codeNotPermitted,
+			"Cannot import since found existing subjects; set force=true to import anyway")
 	}
 	return members{"mode": mode}, []*kgo.Record{record("MODE", subject, members{"mode": mode})}, nil
 }

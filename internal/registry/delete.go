@@ -27,14 +27,9 @@ func (s *state) deletable(versions []*version, permanently bool) error {
 	for _, v := range versions {
 		for _, from := range s.referrers(v, permanently) {
 			if !slices.Contains(versions, from) {
-				return fail(
-					codeReferenced,
+				return fail(codeReferenced,
 					"One or more references exist to version %d of subject %s: delete version %d of subject %s first",
-					v.Version,
-					v.Subject,
-					from.Version,
-					from.Subject,
-				)
+					v.Version, v.Subject, from.Version, from.Subject)
 			}
 		}
 	}
@@ -79,15 +74,13 @@ func (s *state) deleteSubject(subject string, permanently bool) (any, []*kgo.Rec
 	case len(all) == 0:
 		return nil, nil, noSubject(subject)
 	case permanently && len(live) > 0:
-		return nil, nil, fail(
-			codeSubjectNotDeleted, "Subject '%s' was not deleted first before being permanently deleted", subject,
-		)
+		return nil, nil, fail(codeSubjectNotDeleted,
+			"Subject '%s' was not deleted first before being permanently deleted", subject)
 	case permanently:
 		return numbers(all), append(s.tombstones(all), s.dropSettings(subject, true)...), s.deletable(all, true)
 	case len(live) == 0:
-		return nil, nil, fail(
-			codeSubjectDeleted, "Subject '%s' was soft deleted. Set permanent=true to delete permanently", subject,
-		)
+		return nil, nil, fail(codeSubjectDeleted,
+			"Subject '%s' was soft deleted. Set permanent=true to delete permanently", subject)
 	}
 	r := record("DELETE_SUBJECT", subject, members{"subject": subject, "version": all[len(all)-1].Version})
 	return numbers(live), append(s.dropSettings(subject, false), r), s.deletable(live, false)
@@ -99,21 +92,13 @@ func (s *state) deleteVersion(subject string, number int, permanently bool) (any
 	case err != nil:
 		return nil, nil, err
 	case permanently && !v.Deleted:
-		return nil, nil, fail(
-			codeVersionNotDeleted,
-			"Subject '%s' Version %d was not deleted first before being permanently deleted",
-			subject,
-			v.Version,
-		)
+		return nil, nil, fail(codeVersionNotDeleted,
+			"Subject '%s' Version %d was not deleted first before being permanently deleted", subject, v.Version)
 	case permanently:
 		return v.Version, s.tombstones([]*version{v}), s.deletable([]*version{v}, true)
 	case v.Deleted:
-		return nil, nil, fail(
-			codeVersionDeleted,
-			"Subject '%s' Version %d was soft deleted. Set permanent=true to delete permanently",
-			subject,
-			v.Version,
-		)
+		return nil, nil, fail(codeVersionDeleted,
+			"Subject '%s' Version %d was soft deleted. Set permanent=true to delete permanently", subject, v.Version)
 	}
 	deleted, err := v.softDeleted()
 	if err != nil {

@@ -32,10 +32,8 @@ func (c content) guid() string {
 	if rules != nil {
 		b = append(b, 1)
 		for _, r := range slices.Concat(rules.MigrationRules, rules.DomainRules, rules.EncodingRules) {
-			b = append(
-				b,
-				r.Name+r.Doc+r.Kind+r.Mode+r.Type+joinSet(r.Tags)+joinMap(r.Params)+r.Expr+r.OnSuccess+r.OnFailure...,
-			)
+			b = append(b,
+				r.Name+r.Doc+r.Kind+r.Mode+r.Type+joinSet(r.Tags)+joinMap(r.Params)+r.Expr+r.OnSuccess+r.OnFailure...)
 			if r.Disabled {
 				b = append(b, 1)
 			}

@@ -96,8 +96,7 @@ func (r *Registry) handlers(clusterID string) map[string]handler {
 		"DELETE /subjects/{subject}/versions/{version}": r.write(
 			func(s *state, q *request) (any, []*kgo.Record, error) {
 				return s.deleteVersion(q.subject, q.version, q.flag("permanent"))
-			},
-		),
+			}),
 	}
 	for _, scope := range []string{"", "/{subject}"} {
 		handlers["GET /config"+scope] = r.read(func(s *state, q *request) (any, error) {
@@ -189,12 +188,9 @@ func parseRequest(req *http.Request, ticket *intake.Ticket) (q *request, err err
 	if len(q.subject) > maxSubjectBytes || !utf8.ValidString(q.subject) ||
 		strings.ContainsFunc(q.subject, unicode.IsControl) ||
 		q.subject == contextOf(q.subject)+idsSubject {
-		return nil, fail(
-			codeInvalidSubject,
+		return nil, fail(codeInvalidSubject,
 			"Invalid subject: it must be UTF-8 of at most %d bytes without control characters, and not %s",
-			maxSubjectBytes,
-			idsSubject,
-		)
+			maxSubjectBytes, idsSubject)
 	}
 	if text := req.PathValue("version"); strings.EqualFold(text, "latest") {
 		q.version = latest
@@ -202,11 +198,8 @@ func parseRequest(req *http.Request, ticket *intake.Ticket) (q *request, err err
 		n, err := strconv.ParseInt(text, 10, 32)
 		q.version = int(n)
 		if err != nil || n < 1 && n != latest {
-			return nil, fail(
-				codeInvalidVersion,
-				"Invalid version '%s'. Allowed values are between [1, 2^31-1] and the string \"latest\"",
-				text,
-			)
+			return nil, fail(codeInvalidVersion,
+				"Invalid version '%s'. Allowed values are between [1, 2^31-1] and the string \"latest\"", text)
 		}
 	}
 	q.body, err = readBody(req, ticket)

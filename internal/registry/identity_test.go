@@ -215,9 +215,8 @@ func TestEqualSchemasAndReferences(t *testing.T) {
 		stored: [][2]string{
 			stored("c", 1, proto3+`message Old {}`, protobufType),
 			storedVersion("c", 2, 2, proto3+`message Old {} message New {}`, protobufType),
-			stored(
-				"b", 3, proto3+`import "c.proto"; message B { Old o = 1; }`, protobufType, refersTo("c.proto", "c", 1),
-			),
+			stored("b", 3, proto3+`import "c.proto"; message B { Old o = 1; }`, protobufType,
+				refersTo("c.proto", "c", 1)),
 			stored("earlier", 4, proto3+needsNew, protobufType, laterNew),
 		},
 		steps: [][3]string{

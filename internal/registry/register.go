@@ -20,11 +20,8 @@ func (s *state) validate(subject string, c *candidate) error {
 	}
 	if avro, ok := c.parsed.(*format.Avro); ok && inherited(s.configs, subject, "validateNewSchemas") != false {
 		if err := avro.CheckDefaults(); err != nil {
-			return fail(
-				codeInvalidSchema,
-				"Invalid schema: %v; correct it, or set validateNewSchemas to false with PUT /config",
-				err,
-			)
+			return fail(codeInvalidSchema,
+				"Invalid schema: %v; correct it, or set validateNewSchemas to false with PUT /config", err)
 		}
 	}
 	return nil
@@ -119,11 +116,8 @@ func (s *state) importVersion(v *schemaValue, c *candidate, req schemaValue) err
 	if holders := s.ids[schemaID{contextOf(v.Subject), v.ID}]; len(holders) > 0 {
 		isSame := s.same(c, holders[0]) || sameButForLayout(c.content, holders[0].content)
 		if admits := c.given.filter(); !admits(holders[0]) || !isSame {
-			return fail(
-				codeNotPermitted,
-				"Overwrite new schema with id %d is not permitted: the ID belongs to another schema",
-				v.ID,
-			)
+			return fail(codeNotPermitted,
+				"Overwrite new schema with id %d is not permitted: the ID belongs to another schema", v.ID)
 		}
 		v.content = holders[0].content
 	}
@@ -155,12 +149,9 @@ func (s *state) nextVersion(v *schemaValue, c *candidate, req schemaValue) error
 	}
 	previous := visible(s.subjects[v.Subject], false)
 	if messages := s.incompatibilities(v.Subject, c, previous); len(messages) > 0 {
-		return fail(
-			codeIncompatible,
+		return fail(codeIncompatible,
 			"Schema being registered is incompatible with an earlier schema for subject %q, details: [%s]",
-			v.Subject,
-			strings.Join(messages, ", "),
-		)
+			v.Subject, strings.Join(messages, ", "))
 	}
 	if req.Version != 0 || next.property(versionProperty) != "" {
 		next = next.withVersion(strconv.Itoa(v.Version))
@@ -223,9 +214,8 @@ func (s *state) incompatibilities(subject string, c *candidate, previous []*vers
 			report(old.CanRead(c.parsed), "{reader: 'old schema', writer: 'new schema'}")
 		}
 		if len(messages) > 0 {
-			return append(
-				messages, fmt.Sprintf("{oldSchemaVersion: %d}", v.Version), fmt.Sprintf("{compatibility: '%s'}", level),
-			)
+			return append(messages, fmt.Sprintf("{oldSchemaVersion: %d}", v.Version),
+				fmt.Sprintf("{compatibility: '%s'}", level))
 		}
 	}
 	return nil

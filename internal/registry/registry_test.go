@@ -191,9 +191,8 @@ func TestStalledInstanceCannotCommit(t *testing.T) {
 		stalled := false
 		calls := 0
 		response, err := a.store().update(t.Context(), func(s snapshot) (any, []*kgo.Record, error) {
-			response, records, err := s.register(
-				fmt.Sprint("a", round), schemaValue{content: content{Schema: schemas[0]}}, false,
-			)
+			response, records, err := s.register(fmt.Sprint("a", round),
+				schemaValue{content: content{Schema: schemas[0]}}, false)
 			if calls++; calls == 2 { // the first call only checks whether there is anything to write
 				stalled = true
 				b.run([][3]string{

@@ -110,11 +110,8 @@ func (b *binder) frameOffset(over *syntax.Over, e *syntax.Expr) value.Value {
 	v := b.scalar(nil, e, "a frame").val
 	if !over.Frame.Range {
 		if v.Kind != value.Bigint || v.N < 0 {
-			b.failAs(
-				sqlstate.WindowingError,
-				e.Span,
-				"invalid offset of ROWS or GROUPS: expected a constant integer of at least 0",
-			)
+			b.failAs(sqlstate.WindowingError, e.Span,
+				"invalid offset of ROWS or GROUPS: expected a constant integer of at least 0")
 		}
 		return v
 	}
@@ -126,11 +123,8 @@ func (b *binder) frameOffset(over *syntax.Over, e *syntax.Expr) value.Value {
 		b.failAs(sqlstate.WindowingError, e.Span, "RANGE with an offset needs exactly one expression in ORDER BY")
 	case v.IsNumber() && v.Float() >= 0:
 	case v.Kind != value.Interval || v.N < 0:
-		b.failAs(
-			sqlstate.WindowingError,
-			e.Span,
-			"invalid offset of RANGE: expected a constant number or interval of at least 0",
-		)
+		b.failAs(sqlstate.WindowingError, e.Span,
+			"invalid offset of RANGE: expected a constant number or interval of at least 0")
 	}
 	return v
 }

@@ -131,9 +131,8 @@ func (b *binder) valuesOf(sub *subquery, e *syntax.Expr, width int) *keyedRows {
 	rows := b.correlated(sub.correlation, e.Query, false)
 	switch {
 	case slices.ContainsFunc(rows.outputs, func(o output) bool { return o.star }):
-		b.fail(
-			e.Query.Span, "this subquery cannot select *, whose fields differ from record to record; name the columns",
-		)
+		b.fail(e.Query.Span,
+			"this subquery cannot select *, whose fields differ from record to record; name the columns")
 	case len(rows.values) != width:
 		b.fail(e.Query.Span, "wrong number of columns in the subquery: expected %d, found %d", width, len(rows.values))
 	}

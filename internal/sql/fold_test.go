@@ -44,9 +44,8 @@ func TestWindowsThatMergeRowsTreatLateRowsAlike(t *testing.T) {
 		columns + `, k FROM HOP(t, ms, INTERVAL '2 s', INTERVAL '5 s') GROUP BY k, window_start, window_end`,
 		columns + ` FROM HOP(t, ms, INTERVAL '1 s', INTERVAL '3 s') GROUP BY window_start, window_end`,
 	} {
-		v, err := planView(
-			t, topics{"t": nil}, nil, "CREATE MATERIALIZED VIEW v WITH (partitions = 2, corrections = 0) AS "+text,
-		)
+		v, err := planView(t, topics{"t": nil}, nil,
+			"CREATE MATERIALIZED VIEW v WITH (partitions = 2, corrections = 0) AS "+text)
 		must(t, err)
 		for _, s := range seed.Each(6) {
 			got, late := v.runDisordered(t, s)
@@ -65,12 +64,8 @@ func (v view) runDisordered(t *testing.T, s uint64) (records string, late int64)
 	d := v.start(t, driver.Config{DefaultPartitions: 1, CacheBytes: []int64{1, 2000, 1 << 20}[s%3]})
 	for i, now := 0, 0; i < 400; i++ {
 		now += 100*r.IntN(5) + 20_000*(r.IntN(100)/99)
-		write(
-			t,
-			d,
-			"t",
-			jsonTopic(fmt.Sprintf(`{"k":%d,"x":%d,"ms":%d}`, r.IntN(3), r.IntN(100), now-100*r.IntN(1+r.IntN(120))))[0],
-		)
+		write(t, d, "t",
+			jsonTopic(fmt.Sprintf(`{"k":%d,"x":%d,"ms":%d}`, r.IntN(3), r.IntN(100), now-100*r.IntN(1+r.IntN(120))))[0])
 		if n := r.IntN(12); n == 0 {
 			must(t, cmp.Or(d.Commit(), d.Restart()))
 		} else if n < 3 {

@@ -15,9 +15,8 @@ import (
 
 func TestExamplesOfTheReferencePage(t *testing.T) {
 	const from = ` FROM (SELECT n::integer AS n, name::text AS name, price::numeric(4,2) AS price FROM t) t`
-	data := topics{"t": jsonTopic(
-		`{"n":1,"name":"a","price":2.5}`, `{"n":2,"name":"b","price":1.5}`, `{"n":4,"name":"c","price":2}`,
-	)}
+	data := topics{"t": jsonTopic(`{"n":1,"name":"a","price":2.5}`,
+		`{"n":2,"name":"b","price":1.5}`, `{"n":4,"name":"c","price":2}`)}
 	for _, section := range function.Table() {
 		for _, s := range section.Signatures {
 			if s.Doc == "" {

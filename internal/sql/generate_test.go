@@ -288,12 +288,8 @@ func (g *generator) records(n int) (all []*kgo.Record) {
 		add("b", g.pick("true", "false"))
 		add("ms", strconv.FormatInt(at.UnixMilli(), 10))
 		add("at", `"`+at.Format(time.RFC3339Nano)+`"`)
-		add(
-			"m",
-			g.pick(
-				"3", "3.0", "2.5", "-1", `"3"`, `"x"`, "true", "[1, 2]", "[1,2.0]", `{"a":1,"b":2}`, `{"b":2, "a":1}`,
-			),
-		)
+		add("m", g.pick("3", "3.0", "2.5", "-1", `"3"`, `"x"`, "true", "[1, 2]", "[1,2.0]", `{"a":1,"b":2}`,
+			`{"b":2, "a":1}`))
 		add("tags", g.pick("[]", `["a"]`, `["a", null, "b"]`, "["+g.pick(texts...)+","+g.pick(texts...)+"]"))
 		add(
 			"addr",

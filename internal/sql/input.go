@@ -234,9 +234,7 @@ func (in *input) badRecordWarning(kind int) string {
 	if kind == viewChange {
 		return fmt.Sprintf(
 			"topic %s has the changes of a materialized view, so old versions and deletions are read as rows; "+
-				"reading the view as a table needs Read on the topic _ottla_sql",
-			in.topic,
-		)
+				"reading the view as a table needs Read on the topic _ottla_sql", in.topic)
 	}
 	what := [badKinds]string{
 		"a null value (tombstone)",

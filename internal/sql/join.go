@@ -448,11 +448,7 @@ func (j *join) mismatches(q *Query, classes [2][]uint16) (warnings []string) {
 		if a, b := classes[left][i], classes[right][i]; a != 0 && b != 0 && (a != b || a&(a-1) != 0) {
 			warnings = append(warnings, fmt.Sprintf(
 				"%v in %s (%s with %s): such rows did not join; a cast makes them comparable",
-				errIncomparable,
-				q.text("", []*expr{e}),
-				kinds(a),
-				kinds(b),
-			))
+				errIncomparable, q.text("", []*expr{e}), kinds(a), kinds(b)))
 		}
 	}
 	return warnings

@@ -65,12 +65,9 @@ func (b *binder) temporal(j *join, t *syntax.Table, before scope, table relation
 		name := table.nameOf(c)
 		operand := n.comparedWith(c)
 		if operand == nil {
-			b.failAs(
-				sqlstate.FeatureNotSupported, at,
+			b.failAs(sqlstate.FeatureNotSupported, at,
 				"a temporal join must compare the whole key of %s with the left side, but ON has no equality for %s",
-				syntax.Quote(table.name),
-				syntax.Quote(name),
-			)
+				syntax.Quote(table.name), syntax.Quote(name))
 			return j
 		}
 		own := ref(c, operand.span)

@@ -23,14 +23,10 @@ const salesAtTheirPrices = `SELECT s.id, b.v FROM sales s LEFT JOIN b FOR SYSTEM
 
 func TestTemporalJoin(t *testing.T) {
 	data := topics{
-		"b": numbered(
-			keyedRow(1, `"v":10`, 10), keyedRow(1, `"v":19`, 20), keyedRow(1, `"v":20`, 20), keyedRow(1, ``, 30),
-			keyedRow(1, `"v":40`, 40),
-		),
-		"sales": numbered(
-			keyedRow(1, `"k":1`, 9), keyedRow(2, `"k":1`, 10), keyedRow(3, `"k":1`, 25), keyedRow(4, `"k":1`, 30),
-			keyedRow(5, `"k":1`, 50), keyedRow(6, `"k":null`, 50),
-		),
+		"b": numbered(keyedRow(1, `"v":10`, 10), keyedRow(1, `"v":19`, 20), keyedRow(1, `"v":20`, 20),
+			keyedRow(1, ``, 30), keyedRow(1, `"v":40`, 40)),
+		"sales": numbered(keyedRow(1, `"k":1`, 9), keyedRow(2, `"k":1`, 10), keyedRow(3, `"k":1`, 25),
+			keyedRow(4, `"k":1`, 30), keyedRow(5, `"k":1`, 50), keyedRow(6, `"k":null`, 50)),
 	}
 	for text, want := range map[string]string{
 		salesAtTheirPrices:                   "1 null; 2 10; 3 20; 4 null; 5 40; 6 null",
@@ -204,9 +200,8 @@ func TestTemporalJoinWithADeduplicatingSubquery(t *testing.T) {
 			`{"k":1,"v":20,"at":20000}`, `{"k":1,"v":10,"at":10000}`,
 			`{"k":1,"v":-1,"at":30000}`, `{"k":2,"v":5,"at":0}`,
 		),
-		"sales": numbered(
-			keyedRow(1, `"k":1`, 9), keyedRow(2, `"k":1`, 10), keyedRow(3, `"k":1`, 25), keyedRow(4, `"k":1`, 35),
-		),
+		"sales": numbered(keyedRow(1, `"k":1`, 9), keyedRow(2, `"k":1`, 10), keyedRow(3, `"k":1`, 25),
+			keyedRow(4, `"k":1`, 35)),
 		"fine": jsonTopic(`{"k":1,"v":1,"at":"2026-01-01T00:00:00.000001Z"}`),
 	}
 	joined := func(subquery string) string {

@@ -26,9 +26,8 @@ type clockedView struct {
 
 func newClockedView(t *testing.T, options, query string) *clockedView {
 	t.Helper()
-	v, err := planView(
-		t, topics{"t": nil}, nil, fmt.Sprintf("CREATE MATERIALIZED VIEW v WITH (%s) AS %s", options, query),
-	)
+	v, err := planView(t, topics{"t": nil}, nil,
+		fmt.Sprintf("CREATE MATERIALIZED VIEW v WITH (%s) AS %s", options, query))
 	must(t, err)
 	return &clockedView{Driver: v.start(t, driver.Config{Idle: 10_000}), t: t, view: v}
 }

@@ -169,9 +169,8 @@ func BenchmarkSpilledGroups(b *testing.B) {
 	}
 	data := topics{"t": jsonTopic(values...)}
 	for b.Loop() {
-		r := (setup{batch: 1024, memory: 96e6, discard: true}).must(
-			b, data, `SELECT user, count(*), sum(total) FROM t GROUP BY 1`,
-		)
+		r := (setup{batch: 1024, memory: 96e6, discard: true}).must(b, data,
+			`SELECT user, count(*), sum(total) FROM t GROUP BY 1`)
 		if r.files == 0 {
 			b.Fatal("nothing was spilled")
 		}

@@ -68,8 +68,7 @@ func load(t *testing.T, conn *pgx.Conn, data topics) {
 		for _, r := range records {
 			exec(
 				"INSERT INTO records VALUES ($1, $2, $3, $4, convert_from($5, 'UTF8'), parse(convert_from($6, 'UTF8')))",
-				topic, r.Partition, r.Offset, r.Timestamp, r.Key, r.Value,
-			)
+				topic, r.Partition, r.Offset, r.Timestamp, r.Key, r.Value)
 		}
 		exec("INSERT INTO "+topic+" SELECT * FROM typed WHERE topic = $1", topic)
 	}

@@ -133,9 +133,8 @@ func (p *problems) describe(e *expr, reason error, values []value.Value) string 
 }
 
 func (p *problem) String() string {
-	return fmt.Sprintf(
-		"%s: %s %s%s", syntax.Printable(p.first), p.outcome, human.Count(p.count, "time", "times"), p.advice,
-	)
+	return fmt.Sprintf("%s: %s %s%s", syntax.Printable(p.first), p.outcome, human.Count(p.count, "time", "times"),
+		p.advice)
 }
 
 // advice returns a clause that says how to avoid a problem, or "".

@@ -87,24 +87,14 @@ func webShop() topics {
 			value := fmt.Sprintf(`{"at":%q,`, at.Format(time.RFC3339)) + fmt.Sprintf(format, a...) + "}"
 			data[topic] = append(data[topic], &kgo.Record{Offset: int64(i), Timestamp: at, Value: []byte(value)})
 		}
-		add(
-			"requests",
-			`"id":%d,"visitor":%d,"path":%q,"status":%s,"size":%d,"agent":%q,"zone":%q,"currencies":["chf",%q]`,
-			i,
-			r.IntN(6),
-			pick("/", "/cart", "/pay"),
-			pick("200", "302", "403"),
-			r.IntN(999),
-			pick("Firefox/1", "curl/8"),
-			pick("Asia/Tokyo", "America/Lima"),
-			pick("usd", "gbp"),
-		)
+		add("requests",
+			`"id":%d,"visitor":%d,"path":%q,"status":%s,"size":%d,"agent":%q,"zone":%q,"currencies":["chf",%q]`, i,
+			r.IntN(6), pick("/", "/cart", "/pay"), pick("200", "302", "403"), r.IntN(999), pick("Firefox/1", "curl/8"),
+			pick("Asia/Tokyo", "America/Lima"), pick("usd", "gbp"))
 		add("sales", `"id":%d,"price":%d.%02d,"currency":%q`, i, r.IntN(999), r.IntN(100), pick("usd", "gbp", "chf"))
 		add("rates", `"currency":%q,"rate":1.%04d`, pick("usd", "gbp", "chf"), r.IntN(9999))
-		add(
-			"users", `"id":%d,"name":"user %d","city":%q,"credit":%d.10`, r.IntN(6), r.IntN(4), pick("Lima", "Oslo"),
-			r.IntN(40),
-		)
+		add("users", `"id":%d,"name":"user %d","city":%q,"credit":%d.10`, r.IntN(6), r.IntN(4), pick("Lima", "Oslo"),
+			r.IntN(40))
 	}
 	return data
 }

@@ -364,9 +364,6 @@ func (r *run) report(now time.Time) {
 		r.Warn(fmt.Sprintf(
 			"%s late so far, and may be missing from the result%s; --grace sets how long to wait (now %v), "+
 				"and with --corrections late rows correct their windows",
-			human.Count(r.env.Late, "row was", "rows were"),
-			strings.Join(slices.Compact(watermarks), ""),
-			r.Grace,
-		))
+			human.Count(r.env.Late, "row was", "rows were"), strings.Join(slices.Compact(watermarks), ""), r.Grace))
 	}
 }

@@ -169,9 +169,8 @@ func TestInsertedValuesKeepTheirText(t *testing.T) {
 }
 
 func TestStoredPlanKeepsJSONWithoutSpelling(t *testing.T) {
-	asReleased := strings.NewReplacer(
-		`"json -\u003e 3"`, `"-\u003e 2"`, `"json_extract_path 3"`, `"json_extract_path 2"`, ` 3"`, `"`,
-		`"spelled":true,`, "")
+	asReleased := strings.NewReplacer(`"json -\u003e 3"`, `"-\u003e 2"`, `"json_extract_path 3"`,
+		`"json_extract_path 2"`, ` 3"`, `"`, `"spelled":true,`, "")
 	for _, c := range []struct{ item, now, released string }{
 		{`s::json`, `{"a": "\u0041", "n": 0.00001}`, `{"a":"A","n":0.00001}`},
 		{`(s::json->'a')::text`, `"\"\\u0041\""`, `"\"A\""`},

@@ -20,9 +20,8 @@ var small = topics{
 		`not JSON`,
 		`{"id": 3, "n": 0.5, "timestamp": 5, "big": 9223372036854775807}`),
 	"Orders.v1": jsonTopic(`{"id": 1}`),
-	"Mixed": jsonTopic(
-		`{"v": null}`, `{"v": {}}`, `{"v": [1]}`, `{"v": true}`, `{"v": 2}`, `{"v": -1.5}`, `{"v": "z"}`,
-	),
+	"Mixed": jsonTopic(`{"v": null}`, `{"v": {}}`, `{"v": [1]}`, `{"v": true}`, `{"v": 2}`, `{"v": -1.5}`,
+		`{"v": "z"}`),
 	"empty": nil,
 }
 
@@ -295,9 +294,8 @@ func TestPartitionThatHoldsTheWatermarkIsNamed(t *testing.T) {
 		"0:50 1:2 2:60": "[the watermark has not advanced for 15s, because it waits for t-1; see --idle]",
 		"0:5 1:5":       "[]",
 	} {
-		r := setup{follow: true, stayBusy: true}.must(
-			t, topics{"t": timed(times)}, `SELECT ms FROM TUMBLE(t, ms, INTERVAL '1 s')`,
-		)
+		r := setup{follow: true, stayBusy: true}.must(t, topics{"t": timed(times)},
+			`SELECT ms FROM TUMBLE(t, ms, INTERVAL '1 s')`)
 		if got := fmt.Sprint(r.warnings); got != want {
 			t.Errorf("%s: got %s", times, got)
 		}
@@ -359,16 +357,14 @@ func BenchmarkFilterAndAggregate(b *testing.B) {
 	for i := range values {
 		values[i] = fmt.Sprintf(
 			`{"id":%d,"customer":"customer-%d","total":%d.%02d,"status":"shipped","addr":{"city":"city-%d","zip":"10115"},"paid":true}`,
-			i, i%5000, i%200, i%100, i%50,
-		)
+			i, i%5000, i%200, i%100, i%50)
 	}
 	data := topics{"orders": jsonTopic(values...)}
 	b.SetBytes(int64(len(values) * len(values[len(values)/2])))
 	b.ReportAllocs()
 	for b.Loop() {
-		r := (setup{batch: 1024}).must(
-			b, data, `SELECT addr.city, count(*), sum(total) FROM orders WHERE total > 100 GROUP BY 1`,
-		)
+		r := (setup{batch: 1024}).must(b, data,
+			`SELECT addr.city, count(*), sum(total) FROM orders WHERE total > 100 GROUP BY 1`)
 		if len(r.changes) != 50 {
 			b.Fatalf("got %d rows", len(r.changes))
 		}

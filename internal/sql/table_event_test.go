@@ -21,9 +21,8 @@ func TestTableOfChangeEvents(t *testing.T) {
 			first = `{"op":"c","before":null,"after":` + first + "}"
 		}
 		data := topics{"t": keyedTopic(key+first, key+c.Value)}
-		table, _, err := createTable(
-			t, data, `CREATE TABLE t (id text PRIMARY KEY, n bigint) WITH (format = 'debezium')`,
-		)
+		table, _, err := createTable(t, data,
+			`CREATE TABLE t (id text PRIMARY KEY, n bigint) WITH (format = 'debezium')`)
 		must(t, err)
 		want := ""
 		if c.Op == change.Upsert {

@@ -288,9 +288,8 @@ func TestCreateTableChecksRecords(t *testing.T) {
 	const debezium = ` WITH (format = 'debezium')`
 	schemaless := event(1, "c", "null", `{"id":1,"total":"BOI=","at":1700000000000}`)
 	padded := event(1, "c", "null", `{"id":1,"c":"a  "}`)
-	keyless := strings.Replace(
-		eventWithSchema(1, `{"field":"n","type":"int32"}`, "c", `{"id":1,"n":1}`), idKey(1), "NULL", 1,
-	)
+	keyless := strings.Replace(eventWithSchema(1, `{"field":"n","type":"int32"}`, "c", `{"id":1,"n":1}`), idKey(1),
+		"NULL", 1)
 	withField := func(schema string) string {
 		return eventWithSchema(1, `{"field":"n","type":"int64",`+schema+`}`, "c", `{"id":1,"n":1}`)
 	}

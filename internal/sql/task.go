@@ -280,10 +280,8 @@ func (t *task) Flush() (err error) {
 		env.Late = 0
 		if !t.late {
 			t.late = true
-			t.run.Warn(
-				"rows were late, and may be missing from the result; " +
-					"SHOW QUERIES counts them and names the topic that has them",
-			)
+			t.run.Warn("rows were late, and may be missing from the result; " +
+				"SHOW QUERIES counts them and names the topic that has them")
 		}
 	}
 

@@ -371,8 +371,7 @@ func (w *resultWriter) emit(e *Encoded) error {
 	} else if e.Timestamp >= now+maxAhead {
 		r.Time = now
 		w.task.ctx.Bad(errors.New(
-			"_timestamp is more than an hour in the future, which brokers reject; the record got the current time",
-		))
+			"_timestamp is more than an hour in the future, which brokers reject; the record got the current time"))
 	}
 	if w.keys != nil {
 		r.Headers = append(r.Headers, topology.Header{Key: viewHeader})

@@ -64,12 +64,9 @@ func (g typedExprs) literal(of string) string {
 		text = g.day() + g.one(" ", "T") + g.clock() + g.one("", "", "Z", "+02", "-03:30", " Europe/Oslo")
 	case "interval":
 		amount := func() string { return g.one("", "", "-") + g.digits(2) + g.one("", "", ".5", ".37") }
-		text = g.one(
-			amount()+" "+g.one("years", "months", "weeks", "days", "hours", "minutes", "seconds", "ms", "us"),
-			amount()+" mons "+amount()+" days "+g.one("", "-")+g.clock(),
-			"P"+amount()+"M"+amount()+"DT"+amount()+"H",
-			g.one("1-6", "3 04:05:06", "@ 1 hour ago", "90"),
-		)
+		text = g.one(amount()+" "+g.one("years", "months", "weeks", "days", "hours", "minutes", "seconds", "ms", "us"),
+			amount()+" mons "+amount()+" days "+g.one("", "-")+g.clock(), "P"+amount()+"M"+amount()+"DT"+amount()+"H",
+			g.one("1-6", "3 04:05:06", "@ 1 hour ago", "90"))
 	case "uuid":
 		text = fmt.Sprintf(g.one("%016x%016x", "{%016X%016X}"), g.Uint64N(3)<<62, g.Uint64N(11))
 	case "bytea":

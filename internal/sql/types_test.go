@@ -155,8 +155,7 @@ func TestViewsKeepTypedValuesInObjectsAndRecords(t *testing.T) {
 	fields := day + "," + decimalField("total", 10, 2) + `,{"field":"o","type":"struct","fields":[` + day + `]},` +
 		`{"field":"list","type":"array","items":{"type":"struct","fields":[` + day + `]}}`
 	data := topics{"t": jsonTopic(
-		withSchema(fields, `{"mail":"a@b","day":1,"total":"BOI=","o":{"day":2},"list":[null,{"day":3}]}`),
-	)}
+		withSchema(fields, `{"mail":"a@b","day":1,"total":"BOI=","o":{"day":2},"list":[null,{"day":3}]}`))}
 	const reading = `SELECT day + 1, total * 2, o.day + 1, (o->'day') + 1, list[2].day + 1 FROM `
 	const want = `"1970-01-03" 25.00 "1970-01-04" "1970-01-04" "1970-01-05"`
 	for _, text := range []string{`SELECT * FROM t`, `SELECT day, total, o, list FROM t`, `SELECT DISTINCT * FROM t`} {

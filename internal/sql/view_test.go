@@ -147,13 +147,8 @@ func asView(t *testing.T, data topics, text string, r *rand.Rand) ([]string, str
 	for i := range (setup{}).must(t, data, text).columns {
 		names = append(names, fmt.Sprint("c", i))
 	}
-	v, err := planView(
-		t,
-		data,
-		nil,
-		fmt.Sprintf("CREATE MATERIALIZED VIEW v (%s) WITH (partitions = %d) AS %s",
-			strings.Join(names, ", "), 1+r.IntN(4), text),
-	)
+	v, err := planView(t, data, nil, fmt.Sprintf("CREATE MATERIALIZED VIEW v (%s) WITH (partitions = %d) AS %s",
+		strings.Join(names, ", "), 1+r.IntN(4), text))
 	if err != nil {
 		if !strings.Contains(err.Error(), "a persistent query") {
 			t.Errorf("%s\n%v", text, err)
@@ -206,9 +201,8 @@ func TestViewsOfViews(t *testing.T) {
 			tables := []sql.Table{v.table}
 			w, err := planView(t, data, tables, "CREATE MATERIALIZED VIEW w AS "+text)
 			must(t, err)
-			got := setup{tables: []sql.Table{w.table}}.must(
-				t, topics{"w": w.materialize(t, data, g.Rand)}, "SELECT * FROM w",
-			)
+			got := setup{tables: []sql.Table{w.table}}.must(t, topics{"w": w.materialize(t, data, g.Rand)},
+				"SELECT * FROM w")
 			for name, r := range map[string]*result{
 				"view": got, "query": setup{tables: tables, memory: 500}.must(t, data, text),
 			} {
@@ -321,16 +315,13 @@ func TestQueriesThatCannotBePersistent(t *testing.T) {
 
 func TestDeclaredTable(t *testing.T) {
 	statements, err := syntax.Parse(
-		`CREATE TABLE users (id bigint PRIMARY KEY, name text, at timestamp, tags json) WITH (topic = 'raw')`,
-	)
+		`CREATE TABLE users (id bigint PRIMARY KEY, name text, at timestamp, tags json) WITH (topic = 'raw')`)
 	must(t, err)
 	table, err := sql.DeclareTable(statements[0], []string{"raw"})
 	must(t, err)
 	data := topics{
-		"raw": jsonTopic(
-			`{"id": "1", "name": 5}`, `{"id": 2}`, `{"ID": 1, "Name": "a", "at": 0, "tags": [1]}`, ``,
-			`{"name": "c"}`, `{"id": 4}`, ``, `{}`,
-		),
+		"raw": jsonTopic(`{"id": "1", "name": 5}`, `{"id": 2}`, `{"ID": 1, "Name": "a", "at": 0, "tags": [1]}`, ``,
+			`{"name": "c"}`, `{"id": 4}`, ``, `{}`),
 	}
 	for i, key := range map[int]string{3: `2`, 4: `3`, 6: `{"id": 4}`} {
 		data["raw"][i].Key = []byte(key)
@@ -343,9 +334,8 @@ func TestDeclaredTable(t *testing.T) {
 	if r.String() != want || len(r.warnings) != 1 || !strings.HasPrefix(r.warnings[0], "missing primary key") {
 		t.Errorf("got %s %q", r, r.warnings)
 	}
-	v, err := planView(
-		t, data, []sql.Table{table}, `CREATE MATERIALIZED VIEW v WITH (partitions = 2) AS SELECT * FROM users`,
-	)
+	v, err := planView(t, data, []sql.Table{table},
+		`CREATE MATERIALIZED VIEW v WITH (partitions = 2) AS SELECT * FROM users`)
 	must(t, err)
 	records := v.materialize(t, data, rand.New(rand.NewPCG(1, 1)))
 	if r := (setup{tables: []sql.Table{v.table}}).must(t, topics{"v": records}, `SELECT * FROM v`); r.String() != want {
@@ -360,12 +350,8 @@ func TestInvalidCatalogEntries(t *testing.T) {
 	); err == nil || !strings.Contains(err.Error(), "unknown type") {
 		t.Errorf("a table with an unknown type: got %v", err)
 	}
-	v, err := planView(
-		t,
-		small,
-		nil,
-		`CREATE MATERIALIZED VIEW v AS SELECT count(*) AS n FROM TUMBLE(t, _timestamp, INTERVAL '1 s') GROUP BY window_end`,
-	)
+	v, err := planView(t, small, nil,
+		`CREATE MATERIALIZED VIEW v AS SELECT count(*) AS n FROM TUMBLE(t, _timestamp, INTERVAL '1 s') GROUP BY window_end`)
 	must(t, err)
 	for from, to := range map[string]string{`"partitions":1`: `"partitions":2000000001`, `"slide":`: `"slide":-`} {
 		if _, err := sql.DecodePlan([]byte(strings.Replace(string(v.Plan), from, to, 1))); err == nil ||
@@ -376,12 +362,7 @@ func TestInvalidCatalogEntries(t *testing.T) {
 }
 
 func TestLateRowsOfAViewAreLoggedOnce(t *testing.T) {
-	v, err := planView(
-		t,
-		topics{"t": nil},
-		nil,
-		`CREATE MATERIALIZED VIEW v WITH (corrections = 0) AS `+countsBySecond,
-	)
+	v, err := planView(t, topics{"t": nil}, nil, `CREATE MATERIALIZED VIEW v WITH (corrections = 0) AS `+countsBySecond)
 	must(t, err)
 	plan, err := sql.DecodePlan(v.Plan)
 	must(t, err)

@@ -39,14 +39,9 @@ func (l *latestRecord) watermarkTime(t, now int64) (trusted int64, suspect bool)
 }
 
 func futureWarning(topic string, t int64, r *kgo.Record) string {
-	return fmt.Sprintf(
-		"topic %s: the time %s is more than a minute in the future (partition %d, offset %d); "+
-			"the watermark does not pass the wall clock, so its windows stay open until then",
-		topic,
-		human.Time(t),
-		r.Partition,
-		r.Offset,
-	)
+	return fmt.Sprintf("topic %s: the time %s is more than a minute in the future (partition %d, offset %d); "+
+		"the watermark does not pass the wall clock, so its windows stay open until then",
+		topic, human.Time(t), r.Partition, r.Offset)
 }
 
 // observe passes the time of a record to the clock.

@@ -126,10 +126,7 @@ func (w *window) start(r *run, out sink) {
 	if w.slide > w.size { // that is valid, but more likely the arguments are swapped
 		text := fmt.Sprintf(
 			"the slide of HOP (%s) is longer than its size (%s), so rows between the windows are skipped; "+
-				"the order is HOP(table, time, slide, size)",
-			interval(w.slide),
-			interval(w.size),
-		)
+				"the order is HOP(table, time, slide, size)", interval(w.slide), interval(w.size))
 		r.summaries = append(r.summaries, func() []string { return []string{text} })
 	}
 	r.env.OnLate = w.lateRows(r) // the operator that is built next takes it

@@ -64,9 +64,8 @@ func (g typedExprs) zoneQuery() string {
 	form = strings.NewReplacer(
 		"UNIT", g.one("hour", "day", "week", "month", "year"),
 		"FIELD", g.one("hour", "day", "dow", "epoch", "timezone", "timezone_hour", "timezone_minute"),
-		"FORMAT", g.one(append(
-			readable, "TZ tz OF", "IYYY IW ID IDDD WW W CC Q", "Y,YYY YYY Y a.m. BC FF2 DAY|day",
-		)...),
+		"FORMAT", g.one(append(readable, "TZ tz OF", "IYYY IW ID IDDD WW W CC Q",
+			"Y,YYY YYY Y a.m. BC FF2 DAY|day")...),
 	).Replace(form)
 	parts := strings.Split(form, "{")
 	for i := 1; i < len(parts); i++ {
@@ -111,10 +110,8 @@ func TestTimeZonesMatchPostgres(t *testing.T) {
 }
 
 func TestFieldsWithoutATypeFollowTheZone(t *testing.T) {
-	data := topics{"t": jsonTopic(
-		`{"at":"2026-01-02T03:00:00Z","day":"2026-01-02"}`, `{"at":1767322800000,"day":"2026-01-02"}`,
-		`{"at":"2026-01-01 22:00","day":"2026-01-02"}`,
-	)}
+	data := topics{"t": jsonTopic(`{"at":"2026-01-02T03:00:00Z","day":"2026-01-02"}`,
+		`{"at":1767322800000,"day":"2026-01-02"}`, `{"at":"2026-01-01 22:00","day":"2026-01-02"}`)}
 	const query = `SELECT DISTINCT extract(hour FROM at), date_trunc('day', at)::text, at::timestamp::text,
 		at::timestamptz::date, day::date, (at::timestamptz + INTERVAL '6 months')::text FROM t`
 	got := setup{zone: zoneNamed(t, "America/New_York"), strict: true}.must(t, data, query).String()

@@ -49,8 +49,7 @@ func (s *Service) discard(ctx context.Context, req standbyop.DiscardRequest) (pl
 	if req.Execute && !def.Rehearsal && !req.AcceptLoss {
 		return plan, invalidf(
 			"nothing was changed: this failover was no rehearsal, so only this cluster has what was " +
-				"written since; `ottla standby failback` keeps that, and --accept-loss discards it",
-		)
+				"written since; `ottla standby failback` keeps that, and --accept-loss discards it")
 	}
 	if plan.Waiting = w.localMembers(ctx, topics); len(plan.Waiting) > 0 || !req.Execute {
 		return plan, nil

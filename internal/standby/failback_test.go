@@ -43,14 +43,11 @@ func TestFailbackOfAnOpenTransactionWhoseRecordsWereCompacted(t *testing.T) {
 	withPair(t, 1, props, func(t *testing.T, p *standbytest.Pair) {
 		p.A.CreateTopic("orders", 1, memcluster.Props{"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0.01"})
 		write := func(s *standbytest.Site, client *kgo.Client, value string) {
-			must(
-				t,
-				client.ProduceSync(s.Context(), &kgo.Record{
-					Topic: "orders",
-					Key:   []byte(value),
-					Value: []byte(value),
-				}).FirstErr(),
-			)
+			must(t, client.ProduceSync(s.Context(), &kgo.Record{
+				Topic: "orders",
+				Key:   []byte(value),
+				Value: []byte(value),
+			}).FirstErr())
 		}
 		open := producer(p.A, kgo.TransactionalID("open"), kgo.TransactionTimeout(10*time.Minute))
 		must(t, open.BeginTransaction())

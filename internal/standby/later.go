@@ -157,9 +157,7 @@ func (s statusInput) thirdClusterFinding(t topic, third model.ClusterID) finding
 			t.name, third),
 		fix: fmt.Sprintf(
 			"keep clients away from one of the two, and copy the records that only it has, from the offsets "+
-				"that `ottla standby status %s --partitions` shows; then delete the standby",
-			s.def.Name,
-		),
+				"that `ottla standby status %s --partitions` shows; then delete the standby", s.def.Name),
 	}
 }
 

@@ -138,20 +138,16 @@ func leftOutWarnings(cp *checkpoint.Checkpoint, services []servicetopic.Service)
 		moved = append(moved, l.Moved...)
 	}
 	slices.Sort(warnings)
-	warnings = append(
-		warnings,
+	warnings = append(warnings,
 		"a topic that is left out keeps what was copied, and transactions with it can be torn; "+
-			"the rest is only in the source: read it there when that is back, or save it with `ottla standby failback`",
-	)
+			"the rest is only in the source: read it there when that is back, or save it with `ottla standby failback`")
 	if len(cp.LeftOut) > 0 {
 		warnings = append(warnings, naming("these groups have older offsets in the topics that are left out, "+
 			"and can repeat records", cp.GroupsOf(slices.Collect(maps.Keys(cp.LeftOut))))...)
 	}
 	warnings = append(warnings, naming(
 		"these groups have read on meanwhile; if one writes to a topic that is left out, "+
-			"that output is missing until you move the group back with `ottla group reset-offsets`",
-		moved,
-	)...)
+			"that output is missing until you move the group back with `ottla group reset-offsets`", moved)...)
 	return append(warnings, jobWarnings(cp.LeftOutNames(), services)...)
 }
 

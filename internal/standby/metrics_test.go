@@ -43,9 +43,8 @@ func TestMetricsAreThoseOfTheManual(t *testing.T) {
 		for _, page := range []string{"metrics.md", "monitoring/alerts.yml"} {
 			text, err := os.ReadFile("../../docs/users/" + page)
 			must(t, err)
-			documented = append(
-				documented, regexp.MustCompile(`\bottla_standby_\w+`).FindAllString(string(text), -1)...,
-			)
+			documented = append(documented,
+				regexp.MustCompile(`\bottla_standby_\w+`).FindAllString(string(text), -1)...)
 		}
 		slices.Sort(documented)
 		equal(t, "metrics", fmt.Sprint(slices.Sorted(maps.Keys(served))), fmt.Sprint(slices.Compact(documented)))

@@ -230,9 +230,8 @@ func basePlan(topics []topic, cp *checkpoint.Checkpoint) standbyop.PromotePlan {
 func (p *promotion) warnings() (warnings []string) {
 	seen := p.observed()
 	if p.ends() && len(seen.skipped) > 0 {
-		warnings = append(
-			warnings, "these topics have not been copied: "+listed(slices.Sorted(maps.Keys(seen.skipped))),
-		)
+		warnings = append(warnings,
+			"these topics have not been copied: "+listed(slices.Sorted(maps.Keys(seen.skipped))))
 	}
 	if dropped := where(p.chosen, p.drops); len(dropped) > 0 {
 		warnings = append(warnings, "the source has deleted these topics, so the switch-over deletes their copies: "+

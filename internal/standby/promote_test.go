@@ -205,9 +205,8 @@ func TestFailoverThatKeepsAllNamesTornTopicsAndViews(t *testing.T) {
 		plan := promoteInTime(p.B, standbyop.PromoteRequest{Failover: true, KeepAll: true, ReuseOffsets: true})
 		equal(t, "instant", plan.Instant, false)
 		mentions(t, "warnings", plan.Warnings, "or lack one: credit, debit", "create them again: balances")
-		mentions(
-			t, "warnings", plan.Warnings, "may lack their part of one, and the views that use them may be wrong: plain",
-		)
+		mentions(t, "warnings", plan.Warnings,
+			"may lack their part of one, and the views that use them may be wrong: plain")
 		produce(p.B, "plain", 0, "new")
 		equal(t, "debit", records(p.B, "debit", 0), "0=whole 3=later")
 		equal(t, "plain", records(p.B, "plain", 0), "0=later 1=new")

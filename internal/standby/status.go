@@ -98,9 +98,8 @@ func (s *Service) registerMetrics() {
 	c := s.cfg.Node.Metrics().NewCollector()
 	age := c.Gauge("ottla_standby_checkpoint_age_seconds",
 		"Age of a standby's last checkpoint, or of the standby before its first one.", "standby")
-	lag := c.Gauge(
-		"ottla_standby_lag", "Number of offsets that a standby's mirror topics lack; NaN if unknown.", "standby",
-	)
+	lag := c.Gauge("ottla_standby_lag", "Number of offsets that a standby's mirror topics lack; NaN if unknown.",
+		"standby")
 	stopped := c.Gauge("ottla_standby_stopped_partitions",
 		"Number of a standby's partitions that have stopped.", "standby")
 	later := c.Gauge("ottla_standby_later_writes",
@@ -457,15 +456,13 @@ func (s statusInput) topicFindings(topics []standbyop.TopicStatus) (found []find
 			degraded(fmt.Sprintf("topic %s is not copied: %s", t.name, s.unavailable[t.id]),
 				"grant the right to the standby's login; if the topic was deleted with its ACLs, exclude it")
 		case topics[i].Problem != "":
-			degraded(
-				fmt.Sprintf("topic %s: %s", t.name, topics[i].Problem), "remove the cause; the copy then continues",
-			)
+			degraded(fmt.Sprintf("topic %s: %s", t.name, topics[i].Problem),
+				"remove the cause; the copy then continues")
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.skipped)) {
-		degraded(
-			fmt.Sprintf("topic %s is not copied: %s", name, s.skipped[name]), "remove the cause, or exclude the topic",
-		)
+		degraded(fmt.Sprintf("topic %s is not copied: %s", name, s.skipped[name]),
+			"remove the cause, or exclude the topic")
 	}
 	for _, g := range s.groups {
 		if g.Problem != "" {
@@ -497,9 +494,7 @@ func (s statusInput) inexactFindings() []finding {
 		return nil
 	}
 	fix := fmt.Sprintf(
-		"write those keys again, from the source or a backup; `ottla standby delete %s` ends this report",
-		s.def.Name,
-	)
+		"write those keys again, from the source or a backup; `ottla standby delete %s` ends this report", s.def.Name)
 	return []finding{{state: condition.Failed, cause: problem, fix: fix}}
 }
 
@@ -531,10 +526,7 @@ func missedWarnings(topics []topic) (warnings []string) {
 			if p.Missed != nil {
 				warnings = append(warnings, fmt.Sprintf(
 					"the source deleted the offsets %d to %d of %v before they were copied",
-					p.Missed.First,
-					p.Missed.End-1,
-					p,
-				))
+					p.Missed.First, p.Missed.End-1, p))
 			}
 		}
 	}

@@ -101,11 +101,6 @@ func oldMessage(f vfs.File, pos, size int64) error {
 	if crc32.ChecksumIEEE(body) != binary.BigEndian.Uint32(b[12:]) {
 		return nil
 	}
-	return fmt.Errorf(
-		"%w at position %d (magic %d): Ottla reads only format v2 and will not truncate these messages; "+
-			"copy the topic to a new one with a Kafka client",
-		ErrOldFormat,
-		pos,
-		magic,
-	)
+	return fmt.Errorf("%w at position %d (magic %d): Ottla reads only format v2 and will not truncate these messages; "+
+		"copy the topic to a new one with a Kafka client", ErrOldFormat, pos, magic)
 }

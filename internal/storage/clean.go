@@ -75,22 +75,14 @@ func (f *LogDir) NewCleaner(c CleanerConfig) *Cleaner {
 			"Segment bytes read by compaction.", "folder").WithLabelValues(f.path),
 		writtenBytes: r.Counter("ottla_log_compaction_written_bytes_total",
 			"Segment bytes written by compaction.", "folder").WithLabelValues(f.path),
-		seconds: r.Histogram(
-			"ottla_log_compaction_seconds",
-			"Duration of one log compaction, in seconds.",
-			[]float64{.01, .1, 1, 10, 60, 600, 3600},
-			"folder",
-		).WithLabelValues(f.path),
-		uncleanable: r.Gauge(
-			"ottla_log_uncleanable_partitions",
+		seconds: r.Histogram("ottla_log_compaction_seconds", "Duration of one log compaction, in seconds.",
+			[]float64{.01, .1, 1, 10, 60, 600, 3600}, "folder").WithLabelValues(f.path),
+		uncleanable: r.Gauge("ottla_log_uncleanable_partitions",
 			"Number of partitions that cannot be compacted. The node's log reports the cause.",
-			"folder",
-		).WithLabelValues(f.path),
-		dirtiest: r.Gauge(
-			"ottla_log_max_dirty_ratio",
+			"folder").WithLabelValues(f.path),
+		dirtiest: r.Gauge("ottla_log_max_dirty_ratio",
 			"Highest dirty ratio of any log: uncompacted bytes divided by cleanable bytes.",
-			"folder",
-		).WithLabelValues(f.path),
+			"folder").WithLabelValues(f.path),
 	}
 	cleaner.Set(c)
 	return cleaner
@@ -292,10 +284,8 @@ func (c *Cleaner) Clean(ctx context.Context, l *Log, p Cleanup, d Dirtiness, now
 	result := "done"
 	switch {
 	case err == nil:
-		log.Info(
-			"log compacted", "to", int64(run.to), "read", run.read, "written", run.written, "dropped", run.dropped,
-			"took", time.Since(began),
-		)
+		log.Info("log compacted", "to", int64(run.to), "read", run.read, "written", run.written, "dropped", run.dropped,
+			"took", time.Since(began))
 		if d.replicas != nil {
 			d.replicas.Held(run.held)
 		}

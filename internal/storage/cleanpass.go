@@ -124,11 +124,7 @@ func (r *cleaning) verifyAborted(ctx context.Context, aborted []format.AbortedTx
 				if ok && (kind == batch.Commit || kind == batch.Abort && t.Last != b.LastOffset()) {
 					wrong = fmt.Errorf(
 						"%w: the transaction index entry for offsets %d to %d contradicts the marker at offset %d",
-						format.ErrCorrupt,
-						t.First,
-						t.Last,
-						b.LastOffset(),
-					)
+						format.ErrCorrupt, t.First, t.Last, b.LastOffset())
 					return errStop
 				}
 			}

@@ -591,11 +591,9 @@ func prefix(got, want []batch.Batch, l *Log) error {
 func checkState(l *Log, got []batch.Batch) error {
 	for _, b := range got {
 		if e, ok := l.EpochOf(max(b.BaseOffset(), l.StartOffset())); !ok || e != b.LeaderEpoch() {
-			return fmt.Errorf(
-				"CHECK 3: epoch of %d is %d, the batch of %d has %d; all are %v, the log [%d, %d)",
+			return fmt.Errorf("CHECK 3: epoch of %d is %d, the batch of %d has %d; all are %v, the log [%d, %d)",
 				max(b.BaseOffset(), l.StartOffset()), e, b.BaseOffset(), b.LeaderEpoch(), l.epochs, l.StartOffset(),
-				l.EndOffset(),
-			)
+				l.EndOffset())
 		}
 	}
 	all, err := readAll(l, l.segments[0].base, l.EndOffset(), 1<<20)

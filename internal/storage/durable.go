@@ -364,10 +364,8 @@ func appendExtents(logs map[model.TopicPartition]extent, boot, closedBy string) 
 	text := fmt.Appendf(nil, "0 %s %q\n", closedBy, boot)
 	for _, tp := range format.SortedPartitions(logs) {
 		e := logs[tp]
-		text = fmt.Appendf(
-			text, "%s %s %d %d %d %d %d %d %d %d\n", tp, e.id, int64(e.start), int64(e.synced), int32(e.syncedEpoch),
-			int64(e.written), int32(e.writtenEpoch), int64(e.sealed), e.bytes, int64(e.refill),
-		)
+		text = fmt.Appendf(text, "%s %s %d %d %d %d %d %d %d %d\n", tp, e.id, int64(e.start), int64(e.synced),
+			int32(e.syncedEpoch), int64(e.written), int32(e.writtenEpoch), int64(e.sealed), e.bytes, int64(e.refill))
 	}
 	return appendChecksum(text)
 }

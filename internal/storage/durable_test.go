@@ -30,14 +30,10 @@ func TestExtentsAreIgnoredAfterKafkaHasCrashed(t *testing.T) {
 						format.SegmentName(0, format.IndexSuffix),
 						format.SegmentName(0, format.TimeSuffix),
 					)()
-					sink(
-						t, v.mem, filepath.Join(partDir(), format.SegmentName(45, format.IndexSuffix)),
-						make([]byte, c.index),
-					)
-					sink(
-						t, v.mem, filepath.Join(partDir(), format.SegmentName(45, format.TimeSuffix)),
-						make([]byte, c.times),
-					)
+					sink(t, v.mem, filepath.Join(partDir(), format.SegmentName(45, format.IndexSuffix)),
+						make([]byte, c.index))
+					sink(t, v.mem, filepath.Join(partDir(), format.SegmentName(45, format.TimeSuffix)),
+						make([]byte, c.times))
 				})
 				if (v.l.Loss() == nil) != c.kafka || v.l.EndOffset() != 54 {
 					t.Fatalf("the log has [%d, %d) and has lost %+v", v.l.StartOffset(), v.l.EndOffset(), v.l.Loss())

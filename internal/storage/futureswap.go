@@ -228,15 +228,9 @@ func OpenOne(
 			continue
 		}
 		whole := containsLog(best, l) && best.Loss() == nil
-		l.disk.log.Warn(
-			"partition found in two log directories; keeping the most up-to-date log",
-			"partition", tp.String(),
-			"kept", best.dir,
-			"end", int64(best.EndOffset()),
-			"other", l.dir,
-			"other_end", int64(l.EndOffset()),
-			"other_marked_stray", !whole,
-		)
+		l.disk.log.Warn("partition found in two log directories; keeping the most up-to-date log",
+			"partition", tp.String(), "kept", best.dir, "end", int64(best.EndOffset()), "other", l.dir,
+			"other_end", int64(l.EndOffset()), "other_marked_stray", !whole)
 		var err error
 		if whole {
 			err = l.logDir.Delete(l)

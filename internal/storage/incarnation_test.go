@@ -55,9 +55,8 @@ func TestLogDirCompleteAfterCrash(t *testing.T) {
 			_ = f.Close()
 		}},
 		{name: "the file is torn", boot: "one", damage: func(mem *vfs.Mem) {
-			err := vfs.WriteFileSync(
-				mem, filepath.Join(testRoot, format.IncarnationName), []byte(`{"version":0,"brokerEp`), 0o644,
-			)
+			err := vfs.WriteFileSync(mem, filepath.Join(testRoot, format.IncarnationName),
+				[]byte(`{"version":0,"brokerEp`), 0o644)
 			if err != nil {
 				t.Fatal(err)
 			}

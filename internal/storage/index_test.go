@@ -28,9 +28,8 @@ func TestIndexesAreSearchedByPages(t *testing.T) {
 		}
 		entry := make([]byte, format.IndexEntrySize)
 		page := make([]byte, format.IndexEntrySize*rapid.IntRange(1, 120).Draw(r, "page"))
-		at, err := searchFile(
-			bytes.NewReader(file), n, rapid.IntRange(-1, 200).Draw(r, "near"), format.IndexOffset, target, entry, page,
-		)
+		at, err := searchFile(bytes.NewReader(file), n, rapid.IntRange(-1, 200).Draw(r, "near"), format.IndexOffset,
+			target, entry, page)
 		if err != nil || int64(at) != want || at >= 0 && format.IndexPos(entry) != want {
 			r.Fatalf("found %d, %x, %v; want %d", at, entry, err, want)
 		}
@@ -66,10 +65,8 @@ func TestASearchOfALargeIndexTakesFewReads(t *testing.T) {
 			file = binary.BigEndian.AppendUint64(file, uint64(c.key(i))<<32)
 		}
 		f := &countedReads{ReaderAt: bytes.NewReader(file)}
-		at, err := searchFile(
-			f, n, c.near, format.IndexOffset, int64(c.key(c.at)), make([]byte, format.IndexEntrySize),
-			make([]byte, searchBytes),
-		)
+		at, err := searchFile(f, n, c.near, format.IndexOffset, int64(c.key(c.at)), make([]byte, format.IndexEntrySize),
+			make([]byte, searchBytes))
 		if err != nil || at != c.at || f.calls > c.most {
 			t.Errorf("%s: entry %d by %d reads, %v; want %d by at most %d", c.name, at, f.calls, err, c.at, c.most)
 		}

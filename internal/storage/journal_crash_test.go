@@ -300,9 +300,8 @@ func (c *journalCrash) append(i int) {
 	c.seq++
 	var builder batch.Builder
 	builder.Reset(batch.Plain(0, 0))
-	builder.Add(
-		1000, fmt.Appendf(nil, "k%d", c.rng.IntN(3)), fmt.Appendf(bytes.Repeat([]byte{byte(c.seq)}, size), "%d", c.seq),
-	)
+	builder.Add(1000, fmt.Appendf(nil, "k%d", c.rng.IntN(3)),
+		fmt.Appendf(bytes.Repeat([]byte{byte(c.seq)}, size), "%d", c.seq))
 	b, err := builder.Build()
 	c.must(err)
 	b.SetBaseOffset(p.l.EndOffset())

@@ -117,8 +117,7 @@ func replayJournal(fsys vfs.FS, path string, last *incarnation, clean, preview b
 	if err := r.run(fsys, path, files, replayWindow, preview); isNoSpace(err) {
 		return nil, fmt.Errorf(
 			"replaying the journal: %w; free some space, but keep the journal's files, which hold acknowledged records",
-			err,
-		)
+			err)
 	} else if err != nil {
 		return nil, fmt.Errorf("replaying the journal: %w", err)
 	}
@@ -386,25 +385,17 @@ func (f *LogDir) replay(c LogDirConfig) error {
 	for name, fault := range r.Corrupt {
 		c.Log.Error(
 			"corrupt journal; if the machine lost power, acknowledged records may be missing from this log directory",
-			"file", name,
-			"position", fault.Pos,
-			"error", fault.What,
-		)
+			"file", name, "position", fault.Pos, "error", fault.What)
 	}
 	if r.Unreplayed > 0 {
-		c.Log.Warn(
-			"another program opened this log directory before its journal was replayed; "+
-				"if the machine had lost power, acknowledged records are missing from it",
-			"log_dir", c.Path,
-			"bytes", r.Unreplayed,
-		)
+		c.Log.Warn("another program opened this log directory before its journal was replayed; "+
+			"if the machine had lost power, acknowledged records are missing from it",
+			"log_dir", c.Path, "bytes", r.Unreplayed)
 	}
 	for _, name := range r.Quarantined {
 		c.Log.Warn(
 			"kept a journal file that could not be replayed in full; delete it when its records are no longer needed",
-			"file",
-			name,
-		)
+			"file", name)
 	}
 	var restored int64
 	for _, s := range r.Segments {
@@ -412,9 +403,7 @@ func (f *LogDir) replay(c LogDirConfig) error {
 	}
 	// The corruption metric does not exist yet. OpenLogDir adds this count to it.
 	f.corruptJournal = len(r.Corrupt)
-	c.Log.Info(
-		"journal replayed", "log_dir", c.Path, "entries", r.Entries, "restored_segments", len(r.Segments),
-		"restored_bytes", restored, "took", time.Since(began),
-	)
+	c.Log.Info("journal replayed", "log_dir", c.Path, "entries", r.Entries, "restored_segments", len(r.Segments),
+		"restored_bytes", restored, "took", time.Since(began))
 	return nil
 }

@@ -385,9 +385,8 @@ func TestAJournalIsKeptIfAnotherProgramStartedWithoutItsRecords(t *testing.T) {
 			return writeIncarnation(disk, testRoot, &incarnation{})
 		},
 		"a clean shutdown": func(disk vfs.FS) error {
-			return vfs.WriteFileSync(
-				disk, filepath.Join(testRoot, format.CleanName), []byte(`{"version":0,"brokerEpoch":7}`), 0o644,
-			)
+			return vfs.WriteFileSync(disk, filepath.Join(testRoot, format.CleanName),
+				[]byte(`{"version":0,"brokerEpoch":7}`), 0o644)
 		},
 	} {
 		for _, powerFailed := range []bool{false, true} {

@@ -515,9 +515,8 @@ func (f *LogDir) Close(epoch model.BrokerEpoch) error {
 	}
 	// The marker comes last, because it vouches for everything that was written before it.
 	if err == nil && allRecovered {
-		err = vfs.WriteFileSync(
-			f.disk.fs, filepath.Join(f.path, format.CleanName), format.AppendClean(nil, epoch), 0o644,
-		)
+		err = vfs.WriteFileSync(f.disk.fs, filepath.Join(f.path, format.CleanName), format.AppendClean(nil, epoch),
+			0o644)
 	}
 	lockName := filepath.Join(f.path, format.LockName)
 	rerr := removeFile(f.disk.fs, lockName)

@@ -347,9 +347,8 @@ func TestLogsWithoutLogDir(t *testing.T) {
 	s := NewSyncer(SyncerConfig{FS: mem, Path: "/"})
 	defer s.Close()
 	open := func() *Log {
-		l, err := OpenLog(
-			"/raft", LogOptions{NoProducers: true, Config: LogConfig{SegmentBytes: 300, DeleteDelayMs: -1}}, s,
-		)
+		l, err := OpenLog("/raft",
+			LogOptions{NoProducers: true, Config: LogConfig{SegmentBytes: 300, DeleteDelayMs: -1}}, s)
 		if err != nil {
 			t.Fatal(err)
 		}

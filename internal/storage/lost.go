@@ -71,10 +71,7 @@ func (x *Loss) readable(from, limit model.Offset) (model.Offset, error) {
 		case from < h.To:
 			return from, fmt.Errorf(
 				"%w: offsets %d to %d are lost on this replica; restore them from another replica or run `ottla topic accept-loss`",
-				ErrCorrupt,
-				h.From,
-				h.To-1,
-			)
+				ErrCorrupt, h.From, h.To-1)
 		}
 	}
 	return limit, nil

@@ -147,10 +147,8 @@ func (m *logModel) produceNext(rt *rapid.T) {
 		return
 	}
 	seq := int32(uint32(p.lastSeq+1) & math.MaxInt32)
-	m.tryProduce(
-		rt, id, p.epoch, seq, rapid.IntRange(1, 4).Draw(rt, "records"),
-		p.txn >= 0 || rapid.Bool().Draw(rt, "transaction"),
-	)
+	m.tryProduce(rt, id, p.epoch, seq, rapid.IntRange(1, 4).Draw(rt, "records"),
+		p.txn >= 0 || rapid.Bool().Draw(rt, "transaction"))
 }
 
 // produceAgain repeats an earlier batch.

@@ -430,10 +430,8 @@ func (ld *loader) recover() (end model.Offset, scanned int, err error) {
 		}
 	}
 
-	l.disk.log.Info(
-		"log recovered", "log", l.dir, "from", int64(l.segments[from].base), "end", int64(end),
-		"took", time.Since(began),
-	)
+	l.disk.log.Info("log recovered", "log", l.dir, "from", int64(l.segments[from].base), "end", int64(end),
+		"took", time.Since(began))
 	return end, len(l.segments) - from, nil
 }
 
@@ -462,10 +460,7 @@ func (ld *loader) recoverSegment(i int, previous model.Offset) (model.Offset, er
 	case act == truncateSegment && end < ld.check.gapsUpTo:
 		l.disk.log.Error(
 			"flushed records are corrupt; this replica has lost them and the rest of the segment, but other replicas may have them",
-			"log", l.dir,
-			"segment", int64(s.base),
-			"from", int64(end),
-		)
+			"log", l.dir, "segment", int64(s.base), "from", int64(end))
 	}
 	return end, err
 }

@@ -44,16 +44,12 @@ type removed struct {
 
 func newRemoved(r *metric.Registry, logDir string) removed {
 	return removed{
-		removedSegments: r.Counter(
-			"ottla_log_removed_segments_total",
+		removedSegments: r.Counter("ottla_log_removed_segments_total",
 			"Number of segments deleted because they were below the log start offset.",
-			"folder",
-		).WithLabelValues(logDir),
-		removedBytes: r.Counter(
-			"ottla_log_removed_bytes_total",
+			"folder").WithLabelValues(logDir),
+		removedBytes: r.Counter("ottla_log_removed_bytes_total",
 			"Total size in bytes of the segments deleted because they were below the log start offset.",
-			"folder",
-		).WithLabelValues(logDir),
+			"folder").WithLabelValues(logDir),
 	}
 }
 
@@ -192,9 +188,8 @@ func (l *Log) expired(c Cleanup, now time.Time, high model.Offset) (plan, error)
 				return plan{to: model.NoOffset}, nil
 			}
 			if err != nil {
-				return p, l.readError(
-					v.s, fmt.Errorf("reading the largest timestamp of segment %d of %s: %w", v.s.base, l.dir, err),
-				)
+				return p, l.readError(v.s,
+					fmt.Errorf("reading the largest timestamp of segment %d of %s: %w", v.s.base, l.dir, err))
 			}
 		}
 		if !large && !old {

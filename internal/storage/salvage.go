@@ -270,9 +270,8 @@ func (sv *salvager) quarantine(f logFault) error {
 	}
 	now := l.disk.now()
 	// The time in the name keeps a later fault at the same position from overwriting these files.
-	name := filepath.Join(
-		dir, fmt.Sprintf("%d-%s", now.UnixMilli(), format.SegmentName(base, fmt.Sprintf("-%d", f.pos))),
-	)
+	name := filepath.Join(dir,
+		fmt.Sprintf("%d-%s", now.UnixMilli(), format.SegmentName(base, fmt.Sprintf("-%d", f.pos))))
 	// Missing offsets have no bytes to save, and get only the report.
 	if f.size > 0 {
 		src, err := l.disk.fs.Open(l.name(base, format.LogSuffix))
@@ -303,16 +302,9 @@ func (sv *salvager) quarantine(f logFault) error {
 	}
 
 	l.disk.corruptions.Inc()
-	l.disk.log.Error(
-		"corrupt log segment: intact batches are kept and invalid bytes are quarantined",
-		"log", l.dir,
-		"segment", int64(base),
-		"position", f.pos,
-		"bytes", f.size,
-		"lost_offsets", lost,
-		"quarantine", dir,
-		"error", f.cause,
-	)
+	l.disk.log.Error("corrupt log segment: intact batches are kept and invalid bytes are quarantined",
+		"log", l.dir, "segment", int64(base), "position", f.pos, "bytes", f.size, "lost_offsets", lost,
+		"quarantine", dir, "error", f.cause)
 	return nil
 }
 

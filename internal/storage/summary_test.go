@@ -71,11 +71,9 @@ func openAndDescribe(t *testing.T, fsys vfs.FS) (l *Log, state string, restored 
 		t.Fatal(err)
 	}
 	s := l.active()
-	state = fmt.Sprintln(
-		l.extent(), l.FlushedOffset(), l.RecoveryPoint(), l.epochs, l.hasTxns, l.snapshot, l.needsBackfill, l.Loss(),
-		l.LastStable(l.EndOffset()),
-		s.firstTime, s.maxTime, s.lastTime, s.maxOffset, s.known, l.sync.fresh, l.Producers(),
-	)
+	state = fmt.Sprintln(l.extent(), l.FlushedOffset(), l.RecoveryPoint(), l.epochs, l.hasTxns, l.snapshot,
+		l.needsBackfill, l.Loss(), l.LastStable(l.EndOffset()), s.firstTime, s.maxTime, s.lastTime, s.maxOffset,
+		s.known, l.sync.fresh, l.Producers())
 	for _, s := range l.segments {
 		state += fmt.Sprintln(s.base, s.size, s.synced)
 	}
@@ -166,9 +164,8 @@ func TestTheSummaryIsIgnoredAfterAChange(t *testing.T) {
 			func(fsys vfs.FS) error { return fsys.Remove(filepath.Join(testRoot, format.CleanName)) }, false,
 		},
 		"another shutdown": {func(fsys vfs.FS) error {
-			return vfs.WriteFileSync(
-				fsys, filepath.Join(testRoot, format.CleanName), format.AppendClean(nil, 99), 0o644,
-			)
+			return vfs.WriteFileSync(fsys, filepath.Join(testRoot, format.CleanName), format.AppendClean(nil, 99),
+				0o644)
 		}, false},
 	} {
 		t.Run(name, func(t *testing.T) {

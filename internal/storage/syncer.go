@@ -199,9 +199,8 @@ func NewSyncer(c SyncerConfig) *Syncer {
 	s.spare.New = func() any { return &syncJob{} }
 	s.work = s.run
 	s.files.opened = s.sweepLater
-	s.syncSeconds = c.Metrics.Histogram(
-		"ottla_log_sync_seconds", "Duration of a sync of a log's unsynced data, in seconds.", syncBuckets(), "folder",
-	).WithLabelValues(c.Path)
+	s.syncSeconds = c.Metrics.Histogram("ottla_log_sync_seconds",
+		"Duration of a sync of a log's unsynced data, in seconds.", syncBuckets(), "folder").WithLabelValues(c.Path)
 	s.bytesOut = c.Metrics.Counter("ottla_log_written_bytes_total",
 		"Bytes of record batches written to logs.", "folder").WithLabelValues(c.Path)
 	s.corruptions = c.Metrics.Counter("ottla_log_corruptions_total",

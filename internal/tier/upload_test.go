@@ -484,9 +484,8 @@ func TestAGapBetweenTheStoreAndTheDiskIsReportedAndKeepsOlderRecords(t *testing.
 		if err := n.Disk.Remove(memcluster.DataDir + "/.ottla_durable"); err != nil {
 			t.Fatal(err)
 		}
-		file, err := n.Disk.OpenFile(
-			memcluster.DataDir+"/log-start-offset-checkpoint", os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644,
-		)
+		file, err := n.Disk.OpenFile(memcluster.DataDir+"/log-start-offset-checkpoint",
+			os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -54,12 +54,10 @@ func (a Access) Path(name string) (string, error) {
 	case err == nil && slices.ContainsFunc(a.Denied, contains):
 		return "", fmt.Errorf(
 			"access to %s is denied: connectors may never use log.dirs, or the properties and credentials of a node or worker",
-			name,
-		)
+			name)
 	case err == nil && slices.ContainsFunc(a.Truststores, contains):
 		return "", fmt.Errorf(
-			"access to %s is denied: it is a truststore of a node or worker; give the connector a copy", name,
-		)
+			"access to %s is denied: it is a truststore of a node or worker; give the connector a copy", name)
 	case err == nil && a.Store != nil && a.isInStore(resolved):
 		return "", fmt.Errorf("access to %s is denied: it is among the cluster's backups and tiered segments", name)
 	case !a.Unrestricted && (err != nil || !slices.ContainsFunc(a.Paths, contains)):

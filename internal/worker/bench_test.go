@@ -25,18 +25,15 @@ func BenchmarkSource(b *testing.B) {
 		snapshot(b, bootstrap)
 		return
 	}
-	cmd := exec.Command(
-		os.Args[0], "-test.run=^$", "-test.bench=^BenchmarkSource$", fmt.Sprintf("-test.benchtime=%dx", b.N),
-	)
+	cmd := exec.Command(os.Args[0], "-test.run=^$", "-test.bench=^BenchmarkSource$",
+		fmt.Sprintf("-test.benchtime=%dx", b.N))
 	cmd.Env = append(os.Environ(), "WORKER_BENCH_BROKER="+ottlatest.NewCluster(b).Bootstrap()[0])
 	if profile := os.Getenv("WORKER_BENCH_PROFILE"); profile != "" {
 		cmd.Args = append(cmd.Args, "-test.cpuprofile="+profile)
 	}
 	testbed.Run(b, cmd)
-	b.ReportMetric(
-		float64((cmd.ProcessState.UserTime()+cmd.ProcessState.SystemTime()).Microseconds())/float64(b.N),
-		"cpu-µs/record",
-	)
+	b.ReportMetric(float64((cmd.ProcessState.UserTime()+cmd.ProcessState.SystemTime()).Microseconds())/float64(b.N),
+		"cpu-µs/record")
 	b.ReportMetric(float64(cmd.ProcessState.SysUsage().(*syscall.Rusage).Maxrss), "maxrss")
 }
 

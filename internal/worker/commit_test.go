@@ -128,9 +128,8 @@ func TestAnOpenConfigTransactionDoesNotBlockATakeover(t *testing.T) {
 	b := r.start()
 	a.Put("c", counter("tasks.max", "2"))
 	awaitStatus(a, "c", spread(map[*workertest.Worker]int{a: 1, b: 1}))
-	crashed, _ := kgo.NewClient(
-		kgo.SeedBrokers(r.bootstrap), kgo.TransactionalID("crashed"), kgo.TransactionTimeout(2*testbed.Timeout),
-	)
+	crashed, _ := kgo.NewClient(kgo.SeedBrokers(r.bootstrap), kgo.TransactionalID("crashed"),
+		kgo.TransactionTimeout(2*testbed.Timeout))
 	defer crashed.Close()
 	equal(t, crashed.BeginTransaction(), nil)
 	equal(
@@ -198,8 +197,7 @@ func TestRunReportsAFailedLastCommit(t *testing.T) {
 			}))
 			cfg := workertest.Config(
 				with(r.props, "offset.flush.interval.ms", "600000", "task.shutdown.graceful.timeout.ms", "100"),
-				plugins,
-			)
+				plugins)
 			network.option(&cfg)
 			config := map[string]props{"source": {"connector.class": "Script"}, "sink": sink()}[kind]
 			err := worker.Run(ctx, cfg, with(config, "name", "c"), func(s worker.Status) {

@@ -256,10 +256,8 @@ func TestConcurrentWritesOnDifferentWorkersAreSerialized(t *testing.T) {
 	var wg sync.WaitGroup
 	for i, w := range workers {
 		wg.Go(func() {
-			codes[i], _ = call(
-				t, w.URL, "POST", "/connectors",
-				`{"name":"c","initial_state":"PAUSED","config":{"connector.class":"Counter"}}`,
-			)
+			codes[i], _ = call(t, w.URL, "POST", "/connectors",
+				`{"name":"c","initial_state":"PAUSED","config":{"connector.class":"Counter"}}`)
 			for j := range 3 {
 				code, body := call(t, w.URL, "PATCH", "/connectors/c/config", fmt.Sprintf(`{"p%d%d":1}`, i, j))
 				if code != 200 {

@@ -35,10 +35,8 @@ func TestWithJavaConnect(t *testing.T) {
 		os.WriteFile(filepath.Join(dir, "rest"), []byte("a\n"), 0o600)
 		ottla := workertest.Start(
 			t,
-			with(
-				r.props, "group.id", "o", "config.storage.topic", "o1", "offset.storage.topic", "o2",
-				"status.storage.topic", "o3",
-			),
+			with(r.props, "group.id", "o", "config.storage.topic", "o1", "offset.storage.topic", "o2",
+				"status.storage.topic", "o3"),
 			r.plugins(),
 		)
 		want := transcript(t, java.URL, dir)

@@ -16,9 +16,8 @@ func TestWorkerFailsWhenAnInternalTopicIsRecreated(t *testing.T) {
 	for _, kind := range []string{"config", "offset", "status"} {
 		t.Run(kind, func(t *testing.T) {
 			r := newRig(t)
-			w, err := worker.Open(
-				t.Context(), workertest.Config(with(r.props, kind+".storage.topic", "lost"), r.plugins()),
-			)
+			w, err := worker.Open(t.Context(),
+				workertest.Config(with(r.props, kind+".storage.topic", "lost"), r.plugins()))
 			if err != nil {
 				t.Fatal(err)
 			}

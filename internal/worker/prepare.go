@@ -160,11 +160,9 @@ func (rt *runtime) checkOverrides(p *prepared) {
 		overrides := p.Common.WithPrefix(prefix)
 		for _, name := range slices.Sorted(maps.Keys(overrides)) {
 			if !rt.settings.mayOverride(name) {
-				p.Fail(
-					prefix+name,
+				p.Fail(prefix+name,
 					"the worker's connector.client.config.override.policy (%s) does not allow this override",
-					rt.settings.String("connector.client.config.override.policy"),
-				)
+					rt.settings.String("connector.client.config.override.policy"))
 			}
 		}
 		p.Problems = append(p.Problems, prefixed(prefix, checkClient(kind, overrides))...)

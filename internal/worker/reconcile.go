@@ -277,8 +277,7 @@ func (w *Worker) awaitEarlierTasks(ctx context.Context, r *runner, c store.Conne
 	for w.hasEarlierTask(c) {
 		if time.Now().After(deadline) {
 			r.log().Warn(
-				"starting although a task of the previous config may not have stopped; records may be repeated",
-			)
+				"starting although a task of the previous config may not have stopped; records may be repeated")
 			return nil
 		}
 		r.meter.Report(connect.Progress{Activity: "waiting for the tasks of the previous config to stop"})

@@ -64,12 +64,9 @@ func TestANewSourceTaskWaitsForTheCommitsOfEarlierOnes(t *testing.T) {
 			}
 			r.expectCounts(2, 3)
 
-			w.Do(
-				"PUT",
-				"/connectors/c/config",
+			w.Do("PUT", "/connectors/c/config",
 				counter("tasks.max", strconv.Itoa(c.tasks), "ids", strings.Join([]string{"1", "0"}[:c.tasks], ",")),
-				nil,
-			)
+				nil)
 			status := awaitStatus(w, "c", func(s worker.Status) bool {
 				return len(s.Tasks) > 0 &&
 					(s.Tasks[0].Details.Activity == "counting 1" ||

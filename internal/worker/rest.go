@@ -225,9 +225,8 @@ func (r request) decode(v any) error {
 	// but not application/json.
 	if header := r.Header.Get("Content-Type"); header != "" {
 		if kind, _, _ := mime.ParseMediaType(header); kind != "application/json" {
-			return reject(
-				http.StatusUnsupportedMediaType, "HTTP 415 Unsupported Media Type: send Content-Type: application/json",
-			)
+			return reject(http.StatusUnsupportedMediaType,
+				"HTTP 415 Unsupported Media Type: send Content-Type: application/json")
 		}
 	}
 
@@ -314,9 +313,8 @@ func (w *Worker) putLogger(r request) (int, any, error) {
 		return 0, nil, reject(http.StatusBadRequest, "the request body has no level")
 	}
 	if _, ok := parseLevel(level); !ok {
-		return 0, nil, reject(
-			http.StatusNotFound, "invalid log level %.50q: use TRACE, DEBUG, INFO, WARN, ERROR or OFF", body.Level,
-		)
+		return 0, nil, reject(http.StatusNotFound,
+			"invalid log level %.50q: use TRACE, DEBUG, INFO, WARN, ERROR or OFF", body.Level)
 	}
 
 	// KIP-976: every worker, including this one, applies the level when it reads the record.

@@ -175,9 +175,8 @@ func (c rawConfig) over(base map[string]string, patch bool) (map[string]string, 
 			delete(config, name)
 			continue
 		case text == "null" || value[0] == '{' || value[0] == '[':
-			return nil, reject(
-				http.StatusBadRequest, "the value of property %s must be a string, a number or a boolean", name,
-			)
+			return nil, reject(http.StatusBadRequest,
+				"the value of property %s must be a string, a number or a boolean", name)
 		case value[0] == '"':
 			_ = json.Unmarshal(value, &text) // cannot fail, because the text is valid JSON
 		}
@@ -216,12 +215,9 @@ func (w *Worker) accept(ctx context.Context, name string, config map[string]stri
 	w.validate(ctx, p)
 	problems := slices.DeleteFunc(p.Problems, func(p connect.Problem) bool { return p.Warning })
 	if len(problems) > 0 {
-		return "", reject(
-			http.StatusBadRequest,
+		return "", reject(http.StatusBadRequest,
 			"Connector configuration is invalid and contains the following %d error(s):\n%v",
-			len(problems),
-			connect.Errors(problems),
-		)
+			len(problems), connect.Errors(problems))
 	}
 	w.forgetWitnesses(ctx, name)
 	return w.signConfig(ctx, name, config)

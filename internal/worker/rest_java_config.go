@@ -42,12 +42,8 @@ func (w *Worker) needsJava(config map[string]string) string {
 
 // changesRuntime is the error for an update that only the other runtime could run.
 func changesRuntime(name, to, reason string) error {
-	return reject(
-		http.StatusConflict,
-		"%s, and an update cannot change the runtime of connector %s. "+
-			"To move it with its offsets and the new config, run: %s --config FILE",
-		reason, name, moveCommand(name, to),
-	)
+	return reject(http.StatusConflict, "%s, and an update cannot change the runtime of connector %s. "+
+		"To move it with its offsets and the new config, run: %s --config FILE", reason, name, moveCommand(name, to))
 }
 
 // handedOver adds to an error of the Java cluster why the request was sent there. That helps a user who has only

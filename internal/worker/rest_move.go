@@ -295,12 +295,9 @@ func dropsSlotOnStop(config map[string]string) bool {
 func checkConverters(config map[string]string) error {
 	for _, property := range []string{"key.converter", "value.converter"} {
 		if strings.TrimSpace(config[property]) == "" {
-			return reject(
-				http.StatusBadRequest,
+			return reject(http.StatusBadRequest,
 				"the config has no %s, so the format of its records depends on the runtime's default. Set key.converter "+
-					"and value.converter, or add --same-converters if both runtimes have the same defaults",
-				property,
-			)
+					"and value.converter, or add --same-converters if both runtimes have the same defaults", property)
 		}
 	}
 	return nil

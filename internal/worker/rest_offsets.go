@@ -176,11 +176,9 @@ func (w *Worker) awaitStopped(ctx context.Context, name string) error {
 	if err != nil || stopped {
 		return err
 	}
-	return reject(
-		http.StatusBadRequest,
+	return reject(http.StatusBadRequest,
 		"Connectors must be in the STOPPED state before their offsets can be modified: call PUT /connectors/%s/stop first",
-		name,
-	)
+		name)
 }
 
 // awaitLastCommits reports whether a connector is stopped. If so, it first waits until its tasks have ended.
@@ -252,9 +250,8 @@ func alterSink(ctx context.Context, admin *kadm.Client, group string, changes []
 		partition := jsonMember(o.Partition, "kafka_partition")
 		p, err := strconv.ParseUint(partition, 10, 31)
 		if err != nil || topic == "" {
-			return reject(
-				http.StatusBadRequest, "a sink's partition must have kafka_topic and an integer kafka_partition",
-			)
+			return reject(http.StatusBadRequest,
+				"a sink's partition must have kafka_topic and an integer kafka_partition")
 		}
 		if o.Offset == nil {
 			remove.Add(topic, int32(p))
@@ -262,10 +259,8 @@ func alterSink(ctx context.Context, admin *kadm.Client, group string, changes []
 		}
 		offset, err := strconv.ParseUint(jsonMember(o.Offset, "kafka_offset"), 10, 63)
 		if err != nil {
-			return reject(
-				http.StatusBadRequest,
-				"a sink's offset must be null or have an integer kafka_offset that is not negative",
-			)
+			return reject(http.StatusBadRequest,
+				"a sink's offset must be null or have an integer kafka_offset that is not negative")
 		}
 		const noLeaderEpoch = -1
 		set.AddOffset(topic, int32(p), int64(offset), noLeaderEpoch)

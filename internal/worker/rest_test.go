@@ -249,9 +249,8 @@ func TestAWorkerStartsOnATopicThatEndsInAGap(t *testing.T) {
 	if deleted, err := r.admin.DeleteRecords(t.Context(), before); err != nil || deleted.Error() != nil {
 		t.Fatal(err, deleted)
 	}
-	r.admin.AlterTopicConfigs(
-		t.Context(), []kadm.AlterConfig{{Name: "cleanup.policy", Value: new("compact")}}, "g-status",
-	)
+	r.admin.AlterTopicConfigs(t.Context(), []kadm.AlterConfig{{Name: "cleanup.policy", Value: new("compact")}},
+		"g-status")
 	r.start().Put("c", sink())
 }
 
@@ -282,11 +281,8 @@ func TestAccess(t *testing.T) {
 	}
 	t.Setenv("WORKER_TEST_A1", "a")
 	t.Setenv("WORKER_TEST_B", "b")
-	equal(
-		t,
-		fmt.Sprintln(access.LookupEnv("WORKER_TEST_A1"))+fmt.Sprintln(access.LookupEnv("WORKER_TEST_B")),
-		"a true\n false\n",
-	)
+	equal(t, fmt.Sprintln(access.LookupEnv("WORKER_TEST_A1"))+fmt.Sprintln(access.LookupEnv("WORKER_TEST_B")),
+		"a true\n false\n")
 	access.Unrestricted = true
 	_, denied := access.Path(root + "/alias/logs/f")
 	_, err := access.Path(root + "/outside/f")

@@ -81,9 +81,8 @@ func Properties() connect.ConfigDef {
 		millis("offset.flush.interval.ms", "5000", "How often tasks commit offsets."),
 		millis("task.shutdown.graceful.timeout.ms",
 			"5000", "How long a stopping task may take to finish its writes and commit."),
-		millis(
-			"session.timeout.ms", "6000", "How long after a worker's last heartbeat its tasks move to other workers.",
-		),
+		millis("session.timeout.ms", "6000",
+			"How long after a worker's last heartbeat its tasks move to other workers."),
 		millis("heartbeat.interval.ms", "1000", "The time between heartbeats, at most a third of the session timeout."),
 		millis("rebalance.timeout.ms", "60000", "How long a rebalance waits for a worker."),
 		millis("ottla.restart.backoff.ms",
@@ -215,9 +214,8 @@ func (s *settings) check(plugins connect.Plugins) (problems []connect.Problem) {
 	// package.
 	const policy = "connector.client.config.override.policy"
 	class := s.String(policy)
-	s.policy = strings.ToLower(strings.TrimSuffix(
-		class[strings.LastIndexByte(class, '.')+1:], "ConnectorClientConfigOverridePolicy",
-	))
+	s.policy = strings.ToLower(strings.TrimSuffix(class[strings.LastIndexByte(class, '.')+1:],
+		"ConnectorClientConfigOverridePolicy"))
 	if !slices.Contains([]string{"all", "none", "principal", "allowlist"}, s.policy) {
 		fail(policy, "must be All, None, Principal or Allowlist")
 	}

@@ -439,8 +439,7 @@ func TestOneOffsetAfterJavasMayBeAMarker(t *testing.T) {
 func (r *lossRig) setOffset(partition int32, offset int64) {
 	r.call(http.MethodPatch, "offsets", json.RawMessage(fmt.Sprintf(
 		`{"offsets":[{"partition":{"kafka_topic":"in","kafka_partition":%d},"offset":{"kafka_offset":%d}}]}`,
-		partition, offset,
-	)))
+		partition, offset)))
 }
 
 func TestAnOffsetThatIsSetOutsideTheLogIsNoLoss(t *testing.T) {

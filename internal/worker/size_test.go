@@ -33,9 +33,8 @@ func noise(n int) (values []string) {
 
 func (r *rig) createTopic(name, maxMessageBytes string) {
 	r.Helper()
-	_, err := r.admin.CreateTopic(
-		r.Context(), 1, 1, map[string]*string{"max.message.bytes": kadm.StringPtr(maxMessageBytes)}, name,
-	)
+	_, err := r.admin.CreateTopic(r.Context(), 1, 1,
+		map[string]*string{"max.message.bytes": kadm.StringPtr(maxMessageBytes)}, name)
 	if err != nil {
 		r.Fatal(err)
 	}
@@ -75,9 +74,8 @@ func TestDeadLettersRespectTheLimitOfTheirTopic(t *testing.T) {
 	w.Do(
 		"PUT",
 		"/connectors/c/config",
-		sink(
-			"value.converter", "JsonConverter", "errors.tolerance", "all", "errors.deadletterqueue.topic.name", "dead",
-		),
+		sink("value.converter", "JsonConverter", "errors.tolerance", "all",
+			"errors.deadletterqueue.topic.name", "dead"),
 		nil,
 	)
 	awaitBody(t, w.URL, "/connectors/c/offsets", `{"kafka_offset":10}`)

@@ -292,9 +292,8 @@ func TestSourceErrors(t *testing.T) {
 	t.Run("no offset is committed beyond a lost record", func(t *testing.T) {
 		r := newRig(t)
 		lost := connect.Record{Topic: "out", Partition: 9, HasPartition: true}
-		contains(
-			t, r.runScript(props{"errors.tolerance": "all"}, emit(lost, good)).Trace, "cannot produce to topic out",
-		)
+		contains(t, r.runScript(props{"errors.tolerance": "all"}, emit(lost, good)).Trace,
+			"cannot produce to topic out")
 		equal(t, stored(r), counted{})
 	})
 	t.Run("a retriable error is never skipped", func(t *testing.T) {
@@ -311,11 +310,9 @@ func TestSourceErrors(t *testing.T) {
 		)
 	})
 	t.Run("a panic fails only the task", func(t *testing.T) {
-		contains(
-			t,
+		contains(t,
 			newRig(t).runScript(props{}, func(context.Context, connect.SourceTask) error { panic("bug") }).Trace,
-			"panic: bug",
-		)
+			"panic: bug")
 	})
 	t.Run("a transaction that ends without a position is aborted", func(t *testing.T) {
 		r := newRig(t)
@@ -342,9 +339,8 @@ func TestRunResumesAndUsesItsOwnOffsetsTopic(t *testing.T) {
 	config := counter("name", "c", "finish", "true")
 	for i, topic := range []string{"", "own-offsets", "own-offsets", ""} {
 		r.setLimit(i + 1)
-		err := worker.Run(
-			t.Context(), workertest.Config(r.props, r.plugins()), with(config, "offsets.storage.topic", topic), nil,
-		)
+		err := worker.Run(t.Context(), workertest.Config(r.props, r.plugins()),
+			with(config, "offsets.storage.topic", topic), nil)
 		if err != nil {
 			t.Fatal(err)
 		}

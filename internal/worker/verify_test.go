@@ -166,9 +166,6 @@ func TestVerificationFindsTheOtherWritersOfItsTables(t *testing.T) {
 	w.Put("broken", sink("pass", "s3cret-word"))
 	w.Do("POST", "/connectors/out/verify", nil, nil)
 	failure := awaitVerification(w, connectstatus.VerifyFailed, "").Latest.Error
-	contains(
-		t,
-		failure,
-		"whether connector broken writes the same tables; correct or delete it: the database rejects [hidden]",
-	)
+	contains(t, failure,
+		"whether connector broken writes the same tables; correct or delete it: the database rejects [hidden]")
 }

@@ -234,9 +234,8 @@ func TryWrite[K, V any](d *Driver, topic streams.Topic[K, V], records ...streams
 func (d *Driver) write(topic string, r topology.Record, unhashed int) error {
 	layout := d.driver.Layout()
 	if i := layout.Index(topic); i >= 0 && r.Key != nil {
-		return d.driver.WriteTo(
-			topic, topology.PartitionOf(r.Key[:len(r.Key)-unhashed], layout.Topics[i].Partitions), r,
-		)
+		return d.driver.WriteTo(topic, topology.PartitionOf(r.Key[:len(r.Key)-unhashed], layout.Topics[i].Partitions),
+			r)
 	}
 	return d.driver.Write(topic, r)
 }

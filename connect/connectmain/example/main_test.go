@@ -16,9 +16,8 @@ func TestTheCounterRunsOnce(t *testing.T) {
 		{"consume numbers --end -o {value}", "1\n2\n3\n"},
 	} {
 		var stdout, stderr strings.Builder
-		code := connectmain.Run(
-			t.Context(), plugins(), strings.Fields("example "+step.command+" -b "+broker), nil, &stdout, &stderr,
-		)
+		code := connectmain.Run(t.Context(), plugins(), strings.Fields("example "+step.command+" -b "+broker), nil,
+			&stdout, &stderr)
 		if out := stdout.String() + stderr.String(); code != 0 || !strings.Contains(out, step.want) {
 			t.Fatalf("%s: exit code %d, and no %q in\n%s", step.command, code, step.want, out)
 		}

@@ -99,8 +99,7 @@ func structOf(fields []connect.Field, values ...any) *connect.Struct {
 func TestANullWithADefaultStaysNull(t *testing.T) {
 	text := required(connect.TypeString)
 	row := structOf(
-		[]connect.Field{{Name: "a", Schema: &connect.Schema{Type: text.Type, Optional: true, Default: "x"}}}, nil,
-	)
+		[]connect.Field{{Name: "a", Schema: &connect.Schema{Type: text.Type, Optional: true, Default: "x"}}}, nil)
 	source := structOf([]connect.Field{{Name: "db", Schema: text}, {Name: "table", Schema: text}}, "d", "t")
 	event := structOf([]connect.Field{
 		{Name: "op", Schema: text},

@@ -23,9 +23,8 @@ func marshal(t *testing.T, text string) bson.Raw {
 
 // The tests of package mongodb compare more values with the Java driver.
 func TestFormats(t *testing.T) {
-	doc := marshal(
-		t, `{l: NumberLong(1) d: 1e7, at: new Date(1500), b: BinData(128, 'AQ=='), r: /a\/b/i, s: 'é\u0301😀\n'}`,
-	)
+	doc := marshal(t,
+		`{l: NumberLong(1) d: 1e7, at: new Date(1500), b: BinData(128, 'AQ=='), r: /a\/b/i, s: 'é\u0301😀\n'}`)
 	const text = `"s": "é\u0301\ud83d\ude00\n"}`
 	for format, want := range map[Format]string{
 		{

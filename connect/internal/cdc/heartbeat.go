@@ -19,9 +19,8 @@ type heartbeat struct {
 
 func newHeartbeat(s *Settings) heartbeat {
 	return heartbeat{
-		topic: cmp.Or(
-			s.cfg.String("topic.heartbeat.name"), s.cfg.String("topic.heartbeat.prefix")+s.delimiter+s.Prefix,
-		),
+		topic: cmp.Or(s.cfg.String("topic.heartbeat.name"),
+			s.cfg.String("topic.heartbeat.prefix")+s.delimiter+s.Prefix),
 		key:      Struct("io.debezium.connector.common.ServerNameKey", Required("serverName", connect.TypeString)),
 		value:    Struct("io.debezium.connector.common.Heartbeat", Required("ts_ms", connect.TypeInt64)),
 		interval: s.cfg.Millis("heartbeat.interval.ms"),

@@ -46,8 +46,7 @@ func parseMask(name string) (m mask, ok bool, err error) {
 		if m.newHash == nil || salt == "" {
 			err = errors.New(
 				"the name must end in ALGORITHM.with.salt.SALT, with one of the algorithms MD5, SHA-1, SHA-224, " +
-					"SHA-256, SHA-384, SHA-512, SHA3-256 and SHA3-512",
-			)
+					"SHA-256, SHA-384, SHA-512, SHA3-256 and SHA3-512")
 		}
 		return m, true, err
 	}

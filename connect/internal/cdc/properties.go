@@ -180,30 +180,19 @@ func filterProperties() connect.ConfigDef {
 		}
 	}
 	return connect.ConfigDef{
-		list(
-			"table.include.list",
-			"the qualified names of the tables to capture. The snapshot reads them in this order.",
-			"table.whitelist",
-		),
+		list("table.include.list",
+			"the qualified names of the tables to capture. The snapshot reads them in this order.", "table.whitelist"),
 		list("table.exclude.list", "the qualified names of the tables to leave out.", "table.blacklist"),
-		list(
-			"column.include.list",
-			"the qualified names of the columns that values contain. Keys are not affected.",
-			"column.whitelist",
-		),
-		list(
-			"column.exclude.list",
-			"the qualified names of the columns that values leave out. Keys are not affected.",
-			"column.blacklist",
-		),
+		list("column.include.list", "the qualified names of the columns that values contain. Keys are not affected.",
+			"column.whitelist"),
+		list("column.exclude.list", "the qualified names of the columns that values leave out. Keys are not affected.",
+			"column.blacklist"),
 		list("snapshot.include.collection.list",
 			"the captured tables that the snapshot reads. By default it reads all."),
 		list("column.mask.with.*.chars", "the character columns whose values become that many asterisks."),
 		list("column.truncate.to.*.chars", "the columns whose values are cut to that many characters or bytes."),
-		list(
-			"column.mask.hash.*",
-			"the character columns whose values become a hash. The name is `column.mask.hash.[v2.]ALGORITHM.with.salt.SALT`.",
-		),
+		list("column.mask.hash.*",
+			"the character columns whose values become a hash. The name is `column.mask.hash.[v2.]ALGORITHM.with.salt.SALT`."),
 		list("column.propagate.source.type",
 			"the columns whose schemas have parameters with the type, length and scale in the database."),
 		list("datatype.propagate.source.type",

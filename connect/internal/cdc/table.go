@@ -73,9 +73,7 @@ func (s *Settings) NewTable(id TableID, columns []Column, primaryKey []string, s
 		if t.Value.Index(field.Name) >= 0 {
 			return nil, fmt.Errorf(
 				"duplicate field %s in table %s; set field.name.adjustment.mode=avro_unicode or exclude a column",
-				field.Name,
-				id,
-			)
+				field.Name, id)
 		}
 		t.Value.Fields = append(t.Value.Fields, field)
 		t.values = append(t.values, i)
@@ -89,10 +87,7 @@ func (s *Settings) NewTable(id TableID, columns []Column, primaryKey []string, s
 			if columns[i].Schema == nil {
 				return nil, fmt.Errorf(
 					"unsupported type %s of key column %s.%s; set include.unknown.datatypes=true or message.key.columns",
-					columns[i].TypeName,
-					id,
-					columns[i].Name,
-				)
+					columns[i].TypeName, id, columns[i].Name)
 			}
 			t.Key.Fields = append(t.Key.Fields, connect.Field{
 				Name:   adjust(s.fieldAdjustment, columns[i].Name, false),

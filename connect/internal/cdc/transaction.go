@@ -38,9 +38,8 @@ func TransactionBlock() *connect.Schema {
 }
 
 func newTransaction(s *Settings) transaction {
-	collection := Struct(
-		"event.collection", Required("data_collection", connect.TypeString), Required("event_count", connect.TypeInt64),
-	).AsOptional()
+	collection := Struct("event.collection", Required("data_collection", connect.TypeString),
+		Required("event_count", connect.TypeInt64)).AsOptional()
 	return transaction{
 		topic: s.Topic(s.cfg.String("topic.transaction")),
 		key:   Struct("io.debezium.connector.common.TransactionMetadataKey", Required("id", connect.TypeString)),

@@ -315,8 +315,7 @@ func (r *protoReader) element(
 	default:
 		s.Type = cmp.Or(
 			map[string]connect.Type{"int8": connect.TypeInt8, "int16": connect.TypeInt16}[params["connect.type"]],
-			connect.TypeInt32,
-		)
+			connect.TypeInt32)
 		read = func(v pr.Value) (any, error) { return fromInteger(s, v.Int()) }
 	}
 	return s, read, nil

@@ -122,8 +122,7 @@ func (d *protoDescriber) message(s *connect.Schema, name, indent string) (string
 		closing := ""
 		if isProtoUnion(f.Schema) {
 			fmt.Fprintf(&text, "%soneof %s {\n", inner, d.name(cmp.Or(
-				strings.TrimPrefix(f.Schema.Name[len(protoUnion):], "."), f.Name,
-			)))
+				strings.TrimPrefix(f.Schema.Name[len(protoUnion):], "."), f.Name)))
 			members = f.Schema.Fields
 			inner, closing = inner+"  ", inner+"}\n"
 		}

@@ -154,8 +154,7 @@ func (b *budget) enter() error {
 	b.nodes++
 	if b.depth++; b.depth > 100 || b.nodes > 100_000 {
 		return errors.New(
-			"the schema is recursive, or has more than 100 levels or 100,000 fields, which is not supported",
-		)
+			"the schema is recursive, or has more than 100 levels or 100,000 fields, which is not supported")
 	}
 	return nil
 }

@@ -162,8 +162,7 @@ type errTimeout struct{ after time.Duration }
 
 func (e errTimeout) Error() string {
 	return fmt.Sprintf(
-		"timeout: no complete response within %v; raise the connector's timeout if the server needs longer", e.after,
-	)
+		"timeout: no complete response within %v; raise the connector's timeout if the server needs longer", e.after)
 }
 
 type watchedReader struct {
@@ -218,8 +217,7 @@ func ParseURL(text string) (*url.URL, error) {
 	if err != nil || u.Hostname() == "" || u.Scheme != "http" && u.Scheme != "https" ||
 		strings.ContainsAny(text, " #") {
 		return nil, errors.New(
-			"invalid URL: it must have the form http://host:port/path or https://host:port/path, with special characters percent-encoded",
-		)
+			"invalid URL: it must have the form http://host:port/path or https://host:port/path, with special characters percent-encoded")
 	}
 	return u, nil
 }

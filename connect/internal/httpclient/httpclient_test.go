@@ -240,9 +240,8 @@ func TestDelay(t *testing.T) {
 		"": time.Second, "0": time.Second, "soon": time.Second, "7": 7 * time.Second, "86400": 5 * time.Minute,
 		"Wed, 01 Jan 2020 00:00:30 GMT": 30 * time.Second,
 	} {
-		got := (Backoff{Initial: time.Second, Constant: true}).Delay(
-			5, &Response{Header: http.Header{"Retry-After": {header}}}, now,
-		)
+		got := (Backoff{Initial: time.Second, Constant: true}).Delay(5,
+			&Response{Header: http.Header{"Retry-After": {header}}}, now)
 		if got != want {
 			t.Errorf("Retry-After %q: got %v, want %v", header, got, want)
 		}

@@ -102,10 +102,8 @@ func jsonExamples() (all []example) {
 			`[[17,"a"],[-2,"b\"\\"],[1,"c"],[17,"d"]]`),
 		typed(`"type":"map","keys":{"type":"int32"},"values":{"type":"string"}`, `[[1]]`),
 		typed(defaults, `{"😀\"":true,"other":[{}],"b":"y","a":null}`), typed(defaults, `{}`), typed(defaults, `[]`),
-		typed(
-			structOf("outer", "in", structOf("in", "t", timestamp, "d", decimal)+"?", "n", "string?"),
-			`{"in":{"t":86400000,"d":"AQ=="}}`,
-		),
+		typed(structOf("outer", "in", structOf("in", "t", timestamp, "d", decimal)+"?", "n", "string?"),
+			`{"in":{"t":86400000,"d":"AQ=="}}`),
 		`{"payload":{"b":[1,2.5,null,{"c":"d"}],"a":true},"schema":null}`,
 		` { "payload" : 1 , "schema" : { "type" : "int8" } } `,
 	}
@@ -153,9 +151,8 @@ func jsonExamples() (all []example) {
 		typed(decimal, "0.00"),
 	)...)
 	all = append(all, converted(exact(), plain(), typed(decimal, "1.5")+` => "AJY="`, typed(decimal, "1.505"))...)
-	all = append(all, converted(
-		jsonWith("schema.content={"+defaults+"}"), jsonWith("schema.content={"+members("int8")+"}"), `{"a":1}`, `1`,
-	)...)
+	all = append(all, converted(jsonWith("schema.content={"+defaults+"}"),
+		jsonWith("schema.content={"+members("int8")+"}"), `{"a":1}`, `1`)...)
 	all = append(all, converted(plain(), plain(),
 		`[0.0,-0.0,1.0,1e21,1e-7,0.001,0.00099,9999999.0,1e7,123456789.125,4.9e-324,1.7976931348623157e308,-1e-400,`+
 			`0.30000000000000004,100.0]`,
@@ -192,9 +189,8 @@ func textExamples() (all []example) {
 		"[[1],[2]]", `["2024-02-29"]`, `{"b":1,"a":300}`, `{1:true}`, `{"a":null,"b":1}`, `{"a"}`, "{",
 		`12:30 => {"schema":{"type":"string","optional":false},"payload":"12:30"}`,
 	)...)
-	all = append(all, converted(
-		header(), header(), "[]", "{}", `[1,"a"]`, `{"a":1,"b":"c"}`, `{"a": {"b": [1, 2]}}`, "[null]",
-	)...)
+	all = append(all, converted(header(), header(), "[]", "{}", `[1,"a"]`, `{"a":1,"b":"c"}`, `{"a": {"b": [1, 2]}}`,
+		"[null]")...)
 	all = append(all, converted(
 		exact(),
 		header(),
@@ -205,10 +201,8 @@ func textExamples() (all []example) {
 	)...)
 	raw := use("org.apache.kafka.connect.converters.ByteArrayConverter")
 	all = append(all, converted(raw, exact(), "", "\x00\xff")...)
-	all = append(all, converted(
-		exact(), raw, typed("bytes", `"AAH/"`), typed("bytes", `""`), typed("string", `"a"`),
-		typed("string?", "null"), typed(decimal, `"AQ=="`),
-	)...)
+	all = append(all, converted(exact(), raw, typed("bytes", `"AAH/"`), typed("bytes", `""`), typed("string", `"a"`),
+		typed("string?", "null"), typed(decimal, `"AQ=="`))...)
 	all = append(all, converted(text(), exact(), "", "ü😀", "a\xffb", "\xe2\x82", "\xf0\x9f\x98a", "\xc0\x80")...)
 	for _, charset := range []string{"ISO-8859-1", "US-ASCII", "UTF-16", "UTF-16LE", "UTF-16BE", "utf8"} {
 		all = append(all, converted(text(), text("converter.encoding="+charset), "", "aü€😀")...)
@@ -224,9 +218,8 @@ func textExamples() (all []example) {
 	} {
 		p := use("org.apache.kafka.connect.converters." + c[0] + "Converter")
 		all = append(all, converted(exact(), p, typed(c[1], c[2]), typed(c[1]+"?", "null"), typed("int8", "1"))...)
-		all = append(all, converted(
-			p, exact(), "\x01", "\x02", "\xc0\x01", "\xc0\x10\x00\x00", "\xc0\x10\x00\x00\x00\x00\x00\x00",
-		)...)
+		all = append(all, converted(p, exact(), "\x01", "\x02", "\xc0\x01",
+			"\xc0\x10\x00\x00", "\xc0\x10\x00\x00\x00\x00\x00\x00")...)
 		all = append(all, example{From: p, To: exact()})
 	}
 	return all

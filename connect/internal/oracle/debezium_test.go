@@ -14,15 +14,9 @@ func event(columns []string, op, before, after string) string {
 			"snapshot", `"type":"string","name":"Enum","default":"false"?`,
 		),
 		"transaction", structOf("block", "id", "string")+"?", "op", "string", "ts_ms", "int64?") + `,"version":2`
-	return typed(
-		schema,
-		fmt.Sprintf(
-			`{"before":%s,"after":%s,"source":{"connector":"postgresql","db":"shop","table":"orders","ts_ms":5},"op":%q,"ts_ms":6}`,
-			before,
-			after,
-			op,
-		),
-	)
+	return typed(schema, fmt.Sprintf(
+		`{"before":%s,"after":%s,"source":{"connector":"postgresql","db":"shop","table":"orders","ts_ms":5},"op":%q,"ts_ms":6}`,
+		before, after, op))
 }
 
 func debeziumExamples() (all []example) {
@@ -67,8 +61,7 @@ func debeziumExamples() (all []example) {
 	}
 	add(
 		`ByLogicalTableRouter|topic.regex=.*|topic.replacement=1a-b|schema.name.adjustment.mode=avro|key.field.name=shard|key.field.regex=db\.(\w+).*|key.field.replacement=$1`,
-		events[0],
-	)
+		events[0])
 	add(`ByLogicalTableRouter|topic.regex=.*|topic.replacement=a|key.enforce.uniqueness=false`, "")
 	add(`ByLogicalTableRouter|topic.regex=other|topic.replacement=a`, "")
 
@@ -83,11 +76,9 @@ func debeziumExamples() (all []example) {
 	insert := func(payload string) string { return event(columns, "c", "null", row(strconv.Quote(payload))) }
 	const outbox = "outbox.EventRouter"
 	for _, options := range []string{"", "|table.op.invalid.behavior=fatal|route.tombstone.on.empty.payload=true"} {
-		add(
-			outbox+options, insert(`{"a":1}`), insert(" "), event(columns, "r", "null", row("null")),
+		add(outbox+options, insert(`{"a":1}`), insert(" "), event(columns, "r", "null", row("null")),
 			event(columns, "u", "null", row("null")), event(columns, "d", row("null"), "null"), "", events[5],
-			events[0],
-		)
+			events[0])
 	}
 	for _, options := range []string{
 		"|route.topic.replacement=${routedByValue}.events|table.field.event.key=id|table.field.event.timestamp=at",

@@ -62,9 +62,8 @@ func (e example) id() string {
 }
 
 func examples() []example {
-	return slices.Concat(
-		jsonExamples(), textExamples(), transformExamples(), timeExamples(), debeziumExamples(), timezoneExamples(),
-	)
+	return slices.Concat(jsonExamples(), textExamples(), transformExamples(), timeExamples(), debeziumExamples(),
+		timezoneExamples())
 }
 
 func must[T any](v T, err error) T {

@@ -41,10 +41,8 @@ func timezoneExamples() (all []example) {
 		{"2024-03-31T03:00:00", "2024-10-27T03:00:00"},
 		{"1969-12-31T23:59:59.5", "1800-01-01T00:00:00"},
 	} {
-		add(
-			"Europe/Berlin",
-			event(columns, "u", row(pair[0], "1800-01-01T00:00:00Z"), row(pair[1], "1969-06-01T00:00:00Z")),
-		)
+		add("Europe/Berlin",
+			event(columns, "u", row(pair[0], "1800-01-01T00:00:00Z"), row(pair[1], "1969-06-01T00:00:00Z")))
 	}
 	// The offset of a ZonedTime depends on the current date, except in a fixed zone.
 	for _, after := range []string{`{"clock":"23:14:15.50Z"}`, `{"clock":"00:00:00+09:00"}`, `{"zoned":"yesterday"}`} {

@@ -155,10 +155,8 @@ func transformExamples() (all []example) {
 		"Flatten$Value",
 		typed(row, `{"id":1,"name":"","at":1}`),
 		typed(structOf("m", "m", `"type":"map","keys":{"type":"string"},"values":{"type":"int8"}`), `{"m":{}}`),
-		typed(
-			structOf("a", "b", structOf("b", "list", `"type":"array","items":{"type":"int8"}`, "d", decimal)),
-			`{"b":{"list":[1],"d":"AQ=="}}`,
-		),
+		typed(structOf("a", "b", structOf("b", "list", `"type":"array","items":{"type":"int8"}`, "d", decimal)),
+			`{"b":{"list":[1],"d":"AQ=="}}`),
 		schemaless(`{"a":{"b":{},"c":[{"d":1}]},"a.c":2}`),
 	)...)
 	return append(all, scalarExamples()...)

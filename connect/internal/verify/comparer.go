@@ -385,7 +385,5 @@ func (r *Run) ExpiredTopics(topics []string) string {
 		return ""
 	}
 	return fmt.Sprintf(
-		"the first records of topic %s have been deleted, so only the keys that it still has were compared",
-		topics[i],
-	)
+		"the first records of topic %s have been deleted, so only the keys that it still has were compared", topics[i])
 }

@@ -200,9 +200,8 @@ func (r Row) hasUnknown() bool {
 
 // position identifies a change in the database's log. The two events of a changed key share it.
 func (c *Change) position() string {
-	return fmt.Sprint(
-		c.source.Server, "/", c.source.File, "/", c.source.Offset, "/", c.source.Row, "/", c.source.TableHash,
-	)
+	return fmt.Sprint(c.source.Server, "/", c.source.File, "/", c.source.Offset, "/", c.source.Row,
+		"/", c.source.TableHash)
 }
 
 // noteKeyChange preserves the old key's row if a delete event is the first half of a key change. The row itself can be

@@ -22,8 +22,7 @@ func noAuthorizer(ending string) error {
 // errUnknownACL makes an ACL request undecodable, as in Kafka: its clients encode an enum value
 // that they do not recognize as 0 (UNKNOWN), which must not be treated as a real value.
 var errUnknownACL = errors.New(
-	"ACL request has a resource type, pattern type, operation or permission type of 0 (UNKNOWN)",
-)
+	"ACL request has a resource type, pattern type, operation or permission type of 0 (UNKNOWN)")
 
 // checkACLs returns errUnknownACL if an ACL request contains an UNKNOWN enum value.
 func checkACLs(req kmsg.Request) error {

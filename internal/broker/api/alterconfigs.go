@@ -140,10 +140,8 @@ func (c call) authorizeDeadLetters(kind kmsg.ConfigResourceType, key string, val
 func (c call) validateReplace(r *kmsg.AlterConfigsRequestResource) error {
 	switch {
 	case r.ResourceType == kmsg.ConfigResourceTypeBrokerLogger:
-		return reject(
-			kerr.InvalidRequest,
-			"AlterConfigs does not support the BROKER_LOGGER resource; use IncrementalAlterConfigs",
-		)
+		return reject(kerr.InvalidRequest,
+			"AlterConfigs does not support the BROKER_LOGGER resource; use IncrementalAlterConfigs")
 	case c.s.cfg.OnController:
 		return nil
 	}
@@ -261,18 +259,14 @@ func (c call) validateBroker(name string, next map[string]string, set []string) 
 		return reject(kerr.InvalidRequest, "Cannot update these configs dynamically: [%s]", strings.Join(keys, ", "))
 	}
 	if keys := rejected(config.ErrPerListener); keys != nil {
-		return reject(
-			kerr.InvalidRequest,
+		return reject(kerr.InvalidRequest,
 			"These security configs can be dynamically updated only per-listener using the listener prefix: [%s]",
-			strings.Join(keys, ", "),
-		)
+			strings.Join(keys, ", "))
 	}
 	if keys := rejected(config.ErrPerBroker); keys != nil {
-		return reject(
-			kerr.InvalidRequest,
+		return reject(kerr.InvalidRequest,
 			"Cannot update these configs at default cluster level, broker id must be specified: [%s]",
-			strings.Join(keys, ", "),
-		)
+			strings.Join(keys, ", "))
 	}
 	// The controller authorizes the request, but only after this broker's validation. Validation
 	// steps that read files or the environment, or derive keys, must not run for an unauthorized
@@ -301,11 +295,9 @@ func (c call) validateBroker(name string, next map[string]string, set []string) 
 	refers := slices.ContainsFunc(set, func(key string) bool { return config.HasReference(next[key]) })
 	if !errors.Is(err, config.ErrReference) && (refers || current.MayQuoteResolved()) {
 		c.s.cfg.Log.Warn("rejected a dynamic config", "keys", set, "error", err)
-		return reject(
-			kerr.InvalidRequest,
+		return reject(kerr.InvalidRequest,
 			"invalid config value; the cause is in the log of broker %d, because it may quote a value from a config provider",
-			c.s.cfg.NodeID,
-		)
+			c.s.cfg.NodeID)
 	}
 	return reject(kerr.InvalidRequest, "%s", config.Reply(err))
 }

@@ -175,9 +175,8 @@ func NewServer(cfg Config) *Server {
 			}
 		}
 	}
-	s.sessions = newSessions(
-		int(cfg.Settings.Int(config.MaxIncrementalFetchSessionCacheSlots)), cfg.Memory.Sessions(), s.random,
-	)
+	s.sessions = newSessions(int(cfg.Settings.Int(config.MaxIncrementalFetchSessionCacheSlots)), cfg.Memory.Sessions(),
+		s.random)
 	s.produces.New = func() any { return newProduce(s) }
 	s.fetches.New = func() any { return newFetch(s) }
 	s.usages.New = func() any { return new(timeUsage) }

@@ -102,16 +102,12 @@ func fillFeatures(resp *kmsg.ApiVersionsResponse, img *image.Image, kraft, versi
 		if f.Name == feature.Liveness || version < 4 && f.Min == 0 {
 			continue
 		}
-		resp.SupportedFeatures = append(
-			resp.SupportedFeatures,
-			kmsg.ApiVersionsResponseSupportedFeature{Name: f.Name, MinVersion: f.Min, MaxVersion: f.Max},
-		)
+		resp.SupportedFeatures = append(resp.SupportedFeatures,
+			kmsg.ApiVersionsResponseSupportedFeature{Name: f.Name, MinVersion: f.Min, MaxVersion: f.Max})
 	}
 	for name, level := range img.Features() {
-		resp.FinalizedFeatures = append(
-			resp.FinalizedFeatures,
-			kmsg.ApiVersionsResponseFinalizedFeature{Name: name, MinVersionLevel: level, MaxVersionLevel: level},
-		)
+		resp.FinalizedFeatures = append(resp.FinalizedFeatures,
+			kmsg.ApiVersionsResponseFinalizedFeature{Name: name, MinVersionLevel: level, MaxVersionLevel: level})
 	}
 	// kraft.version belongs to the quorum, and is not in the image.
 	if kraft > 0 {

@@ -28,12 +28,8 @@ func (c call) assume(req *kmsg.ApiVersionsRequest, resp *kmsg.ApiVersionsRespons
 		super, _ := config.ParseSuperUsers(c.s.cfg.Settings.String(config.SuperUsers)) // an invalid list has no users
 		audit := func(message string) {
 			if y := c.s.cfg.Authorizer; y != nil {
-				y.audit.Info(
-					message,
-					slog.String("principal", p.text),
-					slog.String("host", c.host()),
-					slog.String("assumed", fmt.Sprintf("%.500s", value)),
-				)
+				y.audit.Info(message, slog.String("principal", p.text), slog.String("host", c.host()),
+					slog.String("assumed", fmt.Sprintf("%.500s", value)))
 			}
 		}
 		switch {

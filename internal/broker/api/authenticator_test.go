@@ -194,9 +194,8 @@ func TestFailedAuthenticationHoldsNoMemory(t *testing.T) {
 	bare := g.connect()
 	g.send(bare, hello, 0)
 	g.answered(bare)
-	_, err := bare.Write(append(
-		binary.BigEndian.AppendUint32(nil, uint32(len(guess.SASLAuthBytes))), guess.SASLAuthBytes...,
-	))
+	_, err := bare.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(guess.SASLAuthBytes))),
+		guess.SASLAuthBytes...))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -47,10 +47,8 @@ func (c call) describeClientQuotas() {
 		if n := len(resp.Entries); n == 0 || !sameEntity(last, q.Entity) {
 			e := kmsg.NewDescribeClientQuotasResponseEntry()
 			for _, part := range q.Entity {
-				e.Entity = append(
-					e.Entity,
-					kmsg.DescribeClientQuotasResponseEntryEntity{Type: part.EntityType, Name: part.EntityName},
-				)
+				e.Entity = append(e.Entity,
+					kmsg.DescribeClientQuotasResponseEntryEntity{Type: part.EntityType, Name: part.EntityName})
 			}
 			resp.Entries = append(resp.Entries, e)
 			last = q.Entity
@@ -80,20 +78,16 @@ func checkQuotaFilter(filter []kmsg.DescribeClientQuotasRequestComponent) error 
 		case f.MatchType < kmsg.QuotasMatchTypeExact || f.MatchType > kmsg.QuotasMatchTypeAny:
 			return reject(kerr.InvalidRequest, "Unknown match type %d", int8(f.MatchType))
 		case (f.MatchType == kmsg.QuotasMatchTypeExact) != (f.Match != nil):
-			return reject(
-				kerr.InvalidRequest,
+			return reject(kerr.InvalidRequest,
 				"Invalid filter: a match string is required with MATCH_TYPE_EXACT (%d) and not allowed with other match types",
-				int8(kmsg.QuotasMatchTypeExact),
-			)
+				int8(kmsg.QuotasMatchTypeExact))
 		}
 		seen[f.EntityType] = true
 	}
 	// An IP address is an entity by itself, so such a filter could match nothing.
 	if seen[ipEntity] && len(seen) > 1 {
-		return reject(
-			kerr.InvalidRequest,
-			"Invalid entity filter component combination. IP filter component should not be used with user or clientId filter component.",
-		)
+		return reject(kerr.InvalidRequest,
+			"Invalid entity filter component combination. IP filter component should not be used with user or clientId filter component.")
 	}
 	return nil
 }
@@ -153,9 +147,8 @@ func (c call) alterClientQuotas() {
 			fe.ErrorCode = code
 			fe.ErrorMessage = why
 			for _, part := range e.Entity {
-				fe.Entity = append(
-					fe.Entity, kmsg.AlterClientQuotasResponseEntryEntity{Type: part.Type, Name: part.Name},
-				)
+				fe.Entity = append(fe.Entity,
+					kmsg.AlterClientQuotasResponseEntryEntity{Type: part.Type, Name: part.Name})
 			}
 			r.Entries = append(r.Entries, fe)
 		}

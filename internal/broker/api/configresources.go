@@ -49,9 +49,8 @@ func (c call) listConfigResources() {
 			continue
 		}
 		for _, name := range resourceNames(img, t) {
-			resp.ConfigResources = append(
-				resp.ConfigResources, kmsg.ListConfigResourcesResponseConfigResource{Name: name, Type: t},
-			)
+			resp.ConfigResources = append(resp.ConfigResources,
+				kmsg.ListConfigResourcesResponseConfigResource{Name: name, Type: t})
 		}
 	}
 	c.reply(resp)

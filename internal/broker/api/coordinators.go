@@ -213,10 +213,8 @@ func (c call) findCoordinator() {
 				// Hash the canonical form of the key, as the brokers do.
 				key = k.String()
 			} else {
-				err = reject(
-					kerr.InvalidRequest,
-					"a share coordinator's key needs version 6 and the form group:topicId:partition",
-				)
+				err = reject(kerr.InvalidRequest,
+					"a share coordinator's key needs version 6 and the form group:topicId:partition")
 			}
 		}
 		if err == nil && topic == nil && rejected == nil { // look up the topic once, for the first authorized key
@@ -288,10 +286,7 @@ func (c call) coordinatorTopic(kind int8) (*image.Topic, error) {
 			c.s.cfg.Log.Warn(
 				"coordinator not available: cannot create its internal topic; offsets.topic.replication.factor, "+
 					"transaction.state.log.replication.factor and share.coordinator.state.topic.replication.factor "+
-					"must not exceed the number of brokers",
-				"topic", name,
-				"error", err,
-			)
+					"must not exceed the number of brokers", "topic", name, "error", err)
 		})
 		return nil, reject(kerr.CoordinatorNotAvailable, "%v", err)
 	}
@@ -326,9 +321,8 @@ func (c call) locate(t *image.Topic, key string, co *kmsg.FindCoordinatorRespons
 
 // ensureTopic creates an internal topic if it does not exist.
 func (s *Server) ensureTopic(name string) error {
-	return EnsureTopic(
-		s.ctx, s.cfg.Controller, s.cfg.Image(), s.cfg.Settings, kmsg.CreateTopicsRequestTopic{Topic: name},
-	)
+	return EnsureTopic(s.ctx, s.cfg.Controller, s.cfg.Image(), s.cfg.Settings,
+		kmsg.CreateTopicsRequestTopic{Topic: name})
 }
 
 // EnsureTopic creates a topic as this node unless img has it, and waits until the broker has applied

@@ -26,12 +26,9 @@ type errorCounter struct {
 
 func newErrorCounter(m *metric.Registry) *errorCounter {
 	return &errorCounter{
-		errors: m.Counter(
-			"ottla_request_errors_total",
+		errors: m.Counter("ottla_request_errors_total",
 			"Number of error codes in responses. A response can have one for each topic, partition or other item in the request.",
-			"api",
-			"error",
-		),
+			"api", "error"),
 	}
 }
 

@@ -192,14 +192,10 @@ func sameFetch(t *testing.T, q *fetchRequest, req *kmsg.FetchRequest) {
 	head := func(replica, wait, minBytes, maxBytes int32, committed bool, session, epoch int32, rack string) string {
 		return fmt.Sprintln(replica, max(wait, 0), minBytes, maxBytes, committed, session, epoch, rack)
 	}
-	got := head(
-		int32(q.replica), int32(q.maxWait/time.Millisecond), q.minBytes, q.maxBytes, q.committed, q.sessionID,
-		q.sessionEpoch, q.rack,
-	)
-	want := head(
-		replica, req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.IsolationLevel == 1, req.SessionID,
-		req.SessionEpoch, req.Rack,
-	)
+	got := head(int32(q.replica), int32(q.maxWait/time.Millisecond), q.minBytes, q.maxBytes, q.committed, q.sessionID,
+		q.sessionEpoch, q.rack)
+	want := head(replica, req.MaxWaitMillis, req.MinBytes, req.MaxBytes, req.IsolationLevel == 1, req.SessionID,
+		req.SessionEpoch, req.Rack)
 	if got != want {
 		t.Fatalf("version %d: got %s, kmsg has %s", req.Version, got, want)
 	}

@@ -84,13 +84,9 @@ func (c call) validateLogger(k kmsg.IncrementalAlterConfigsRequestResourceConfig
 		case unknown:
 			return reject(kerr.InvalidConfig, "Logger %s does not exist!", k.Name)
 		case !slices.Contains(loggers.Levels(), *k.Value):
-			return reject(
-				kerr.InvalidConfig,
+			return reject(kerr.InvalidConfig,
 				"Cannot set the log level of %s to %s as it is not a supported log level. Valid log levels are %v",
-				k.Name,
-				*k.Value,
-				loggers.Levels(),
-			)
+				k.Name, *k.Value, loggers.Levels())
 		}
 		return nil
 	case kmsg.IncrementalAlterConfigOpDelete:

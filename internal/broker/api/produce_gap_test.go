@@ -264,10 +264,8 @@ func TestLibrdkafkaMeetsANewLeader(t *testing.T) {
 			deadline := time.Now().Add(time.Minute)
 			listener.SetDeadline(deadline)
 			var output strings.Builder
-			cmd := exec.CommandContext(
-				t.Context(), kcat, "-P", "-b", listener.Addr().String(), "-t", "t", "-p", "0",
-				"-X", "enable.idempotence=true", "-X", "batch.num.messages=1",
-			)
+			cmd := exec.CommandContext(t.Context(), kcat, "-P", "-b", listener.Addr().String(), "-t", "t", "-p", "0",
+				"-X", "enable.idempotence=true", "-X", "batch.num.messages=1")
 			cmd.Stdin = strings.NewReader("a\nb\nc\n")
 			cmd.Stderr = &output
 			if err := cmd.Start(); err != nil {

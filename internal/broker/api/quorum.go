@@ -31,16 +31,13 @@ func (c call) describeQuorum() {
 
 // addRaftVoter handles AddRaftVoter (key 80, versions 0 and 1, KIP-853 and KIP-1186).
 func (c call) addRaftVoter() {
-	c.forwardAs(
-		acl.Alter,
-		c.msg.(*kmsg.AddRaftVoterRequest).TimeoutMillis,
+	c.forwardAs(acl.Alter, c.msg.(*kmsg.AddRaftVoterRequest).TimeoutMillis,
 		func(code int16, why *string) kmsg.Response {
 			r := kmsg.NewPtrAddRaftVoterResponse()
 			r.ErrorCode = code
 			r.ErrorMessage = why
 			return r
-		},
-	)
+		})
 }
 
 // removeRaftVoter handles RemoveRaftVoter (key 81, version 0, KIP-853).

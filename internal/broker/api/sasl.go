@@ -112,8 +112,7 @@ func (s *saslSession) handshake(r *wire.Request) {
 	// Re-authentication needs SaslAuthenticate requests, which version 0 does not use.
 	if body.Failed() || r.Version == 0 && s.authenticated {
 		r.Close(fmt.Errorf(
-			"SaslHandshake request (version %d) is malformed, or its version is not allowed in this state", r.Version,
-		))
+			"SaslHandshake request (version %d) is malformed, or its version is not allowed in this state", r.Version))
 		return
 	}
 	server := s.auth.cfg.SASL()

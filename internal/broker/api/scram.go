@@ -64,11 +64,8 @@ func (c call) describeUserScram() {
 		var err error
 		switch _, ok := found[name]; {
 		case times > 1:
-			err = reject(
-				kerr.DuplicateResource,
-				"Cannot describe SCRAM credentials for the same user twice in a single request: %s",
-				name,
-			)
+			err = reject(kerr.DuplicateResource,
+				"Cannot describe SCRAM credentials for the same user twice in a single request: %s", name)
 		case !ok:
 			err = reject(kerr.ResourceNotFound, "Attempt to describe a user credential that does not exist: %s", name)
 		default:
@@ -111,10 +108,8 @@ func (c call) alterUserScram() {
 		add := func(name string) {
 			if !seen[name] {
 				seen[name] = true
-				resp.Results = append(
-					resp.Results,
-					kmsg.AlterUserSCRAMCredentialsResponseResult{User: name, ErrorCode: code, ErrorMessage: why},
-				)
+				resp.Results = append(resp.Results,
+					kmsg.AlterUserSCRAMCredentialsResponseResult{User: name, ErrorCode: code, ErrorMessage: why})
 			}
 		}
 		for _, d := range req.Deletions {

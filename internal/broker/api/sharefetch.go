@@ -71,9 +71,8 @@ func (c call) shareFetchRequest(req *kmsg.ShareFetchRequest) (*queue.Request, er
 		return nil, err
 	}
 	if req.IsRenewAck && (req.MaxBytes != 0 || req.MinBytes != 0 || req.MaxRecords != 0 || req.MaxWaitMillis != 0) {
-		return nil, reject(
-			kerr.InvalidRequest, "MaxBytes, MinBytes, MaxRecords and MaxWaitMs must be 0 if IsRenewAck is set.",
-		)
+		return nil, reject(kerr.InvalidRequest,
+			"MaxBytes, MinBytes, MaxRecords and MaxWaitMs must be 0 if IsRenewAck is set.")
 	}
 	q.Fetch = true
 	q.Strict = req.ShareAcquireMode == recordLimitMode

@@ -24,9 +24,8 @@ import (
 func (c call) shareProtocol() bool { return c.image().Feature(feature.ShareVersion) > 0 }
 
 func errNoShareGroups() error {
-	return reject(
-		kerr.UnsupportedVersion, "share groups are disabled; upgrade the feature share.version to enable them",
-	)
+	return reject(kerr.UnsupportedVersion,
+		"share groups are disabled; upgrade the feature share.version to enable them")
 }
 
 const invalidShareMember = "Invalid member id in the request."
@@ -102,13 +101,8 @@ func (c call) shareGroupDescribe() {
 		for _, m := range g.Members {
 			for _, t := range m.Assignment.TopicPartitions {
 				if allowed[t.Topic] = allowed[t.Topic] || c.may(acl.Describe, acl.Topic, t.Topic); !allowed[t.Topic] {
-					failed(
-						i,
-						reject(
-							denied(acl.Topic),
-							"the group has assigned topics that the client is not authorized to describe",
-						),
-					)
+					failed(i, reject(denied(acl.Topic),
+						"the group has assigned topics that the client is not authorized to describe"))
 					return
 				}
 			}

@@ -28,10 +28,8 @@ import (
 func (c call) mayStreams(op acl.Operation, group string) error {
 	if !slices.Contains(c.s.cfg.Settings.List(config.GroupCoordinatorRebalanceProtocols), streamsgroup.Type) ||
 		c.image().Feature(feature.StreamsVersion) == 0 {
-		return reject(
-			kerr.UnsupportedVersion,
-			"streams groups are disabled; they need the feature streams.version, and streams in group.coordinator.rebalance.protocols",
-		)
+		return reject(kerr.UnsupportedVersion,
+			"streams groups are disabled; they need the feature streams.version, and streams in group.coordinator.rebalance.protocols")
 	}
 	if !c.may(op, acl.Group, group) {
 		return denied(acl.Group)
@@ -52,16 +50,12 @@ func subtopologyTopics(sources, sinks []string, internal ...[]kmsg.TopicInfo) []
 func (c call) checkTopology(t *kmsg.StreamsGroupHeartbeatRequestTopology) error {
 	var names []string
 	for _, s := range t.Subtopologies {
-		names = append(names, subtopologyTopics(
-			s.SourceTopics, s.RepartitionSinkTopics, s.StateChangelogTopics, s.RepartitionSourceTopics,
-		)...)
+		names = append(names, subtopologyTopics(s.SourceTopics, s.RepartitionSinkTopics, s.StateChangelogTopics,
+			s.RepartitionSourceTopics)...)
 	}
 	if at := slices.IndexFunc(names, model.InternalTopic); at >= 0 {
-		return reject(
-			kerr.StreamsInvalidTopology,
-			"Use of Kafka internal topics %s in a Kafka Streams topology is prohibited.",
-			names[at],
-		)
+		return reject(kerr.StreamsInvalidTopology,
+			"Use of Kafka internal topics %s in a Kafka Streams topology is prohibited.", names[at])
 	}
 	if at := slices.IndexFunc(names, func(name string) bool { return model.CheckTopicName(name) != nil }); at >= 0 {
 		return reject(kerr.StreamsInvalidTopology, "Topic names %.300s are not valid topic names.", names[at])
@@ -107,9 +101,8 @@ func (c call) streamsGroupHeartbeat() {
 // createInternalTopics creates the internal topics of a topology with the client's rights. If that fails, it returns an
 // explanation to append to the heartbeat's status, so that the application can log why its topics are missing.
 func (c call) createInternalTopics(missing []kmsg.CreateTopicsRequestTopic) (note string) {
-	permitted, forbidden := allowed(
-		slices.Clone(missing), func(t *kmsg.CreateTopicsRequestTopic) string { return t.Topic }, c.mayCreate,
-	)
+	permitted, forbidden := allowed(slices.Clone(missing),
+		func(t *kmsg.CreateTopicsRequestTopic) string { return t.Topic }, c.mayCreate)
 	if len(forbidden) > 0 {
 		names := make([]string, len(forbidden))
 		for i, t := range forbidden {
@@ -183,9 +176,8 @@ func (c call) streamsGroupDescribe() {
 			slices.ContainsFunc(
 				g.Topology.Subtopologies,
 				func(s kmsg.StreamsGroupDescribeResponseGroupTopologySubtopology) bool {
-					names := subtopologyTopics(
-						s.SourceTopics, s.RepartitionSinkTopics, s.StateChangelogTopics, s.RepartitionSourceTopics,
-					)
+					names := subtopologyTopics(s.SourceTopics, s.RepartitionSinkTopics, s.StateChangelogTopics,
+						s.RepartitionSourceTopics)
 					return slices.ContainsFunc(names, func(name string) bool {
 						return !c.may(acl.Describe, acl.Topic, name)
 					})
@@ -209,9 +201,8 @@ func (c call) streamsGroupDescribe() {
 func (c call) streamsGroupTopologyDescriptionUpdate() {
 	err := c.mayStreams(acl.Read, c.msg.(*kmsg.StreamsGroupTopologyDescriptionUpdateRequest).Group)
 	if err == nil {
-		err = reject(
-			kerr.UnsupportedVersion, "topology descriptions are not supported: Kafka stores them with a Java plugin",
-		)
+		err = reject(kerr.UnsupportedVersion,
+			"topology descriptions are not supported: Kafka stores them with a Java plugin")
 	}
 	c.reply(&kmsg.StreamsGroupTopologyDescriptionUpdateResponse{ErrorCode: code(err), ErrorMessage: errorMessage(err)})
 }

@@ -59,10 +59,8 @@ func (c call) pushTelemetry() {
 	case len(req.Metrics) > int(c.s.cfg.Settings.Int(config.TelemetryMaxBytes)):
 		resp.ErrorCode = kerr.TelemetryTooLarge.Code
 	default:
-		err := c.s.cfg.Telemetry.Push(
-			c.image(), time.Now(), c.telemetryClient(req.ClientInstanceID), req.SubscriptionID, req.Terminating,
-			req.Metrics,
-		)
+		err := c.s.cfg.Telemetry.Push(c.image(), time.Now(), c.telemetryClient(req.ClientInstanceID),
+			req.SubscriptionID, req.Terminating, req.Metrics)
 		if err != nil {
 			resp.ErrorCode = err.Code
 		}

@@ -152,10 +152,8 @@ func describeToken(
 	out.HMAC = secret.HMAC(t.TokenID)
 	for _, text := range t.Renewers {
 		p := principalOf(text)
-		out.Renewers = append(
-			out.Renewers,
-			kmsg.DescribeDelegationTokenResponseTokenDetailRenewer{PrincipalType: p.Type, PrincipalName: p.Name},
-		)
+		out.Renewers = append(out.Renewers,
+			kmsg.DescribeDelegationTokenResponseTokenDetailRenewer{PrincipalType: p.Type, PrincipalName: p.Name})
 	}
 	return out
 }

@@ -156,9 +156,8 @@ func (c call) addPartitionsToTxn() {
 			return
 		}
 		code := code(err)
-		resp.Transactions = append(
-			resp.Transactions, failedTxn(&requested[i].Transactions[0], func(string, int32) int16 { return code }),
-		)
+		resp.Transactions = append(resp.Transactions,
+			failedTxn(&requested[i].Transactions[0], func(string, int32) int16 { return code }))
 	}, func() { c.reply(resp) })
 }
 

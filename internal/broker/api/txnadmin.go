@@ -52,11 +52,8 @@ func (c call) describeTransactions() {
 		}
 		resp.TransactionStates = append(resp.TransactionStates, t)
 	}, func() {
-		inOrder(
-			resp.TransactionStates,
-			req.TransactionalIDs,
-			func(t *kmsg.DescribeTransactionsResponseTransactionState) string { return t.TransactionalID },
-		)
+		inOrder(resp.TransactionStates, req.TransactionalIDs,
+			func(t *kmsg.DescribeTransactionsResponseTransactionState) string { return t.TransactionalID })
 		c.reply(resp)
 	})
 }
@@ -87,9 +84,8 @@ func (c call) listTransactions() {
 		if err != nil {
 			resp.ErrorCode = kerr.CoordinatorLoadInProgress.Code
 		} else {
-			resp.TransactionStates = append(
-				resp.TransactionStates, r.(*kmsg.ListTransactionsResponse).TransactionStates...,
-			)
+			resp.TransactionStates = append(resp.TransactionStates,
+				r.(*kmsg.ListTransactionsResponse).TransactionStates...)
 		}
 	}, func() {
 		// If any coordinator has failed, return no partial list. The error code makes the client ask again.
@@ -97,12 +93,10 @@ func (c call) listTransactions() {
 			resp.TransactionStates = nil
 		}
 		if c.s.cfg.Authorizer != nil {
-			resp.TransactionStates, _ = filter(
-				resp.TransactionStates,
+			resp.TransactionStates, _ = filter(resp.TransactionStates,
 				func(t *kmsg.ListTransactionsResponseTransactionState) bool {
 					return c.mayQuiet(acl.Describe, acl.TransactionalID, t.TransactionalID)
-				},
-			)
+				})
 		}
 		slices.SortStableFunc(resp.TransactionStates, func(a, b kmsg.ListTransactionsResponseTransactionState) int {
 			return strings.Compare(a.TransactionalID, b.TransactionalID)

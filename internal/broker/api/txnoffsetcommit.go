@@ -45,8 +45,7 @@ func (c call) txnOffsetCommit() {
 	response := func(resp *kmsg.TxnOffsetCommitResponse) {
 		resp.Topics = append(
 			uncommittedTxn(rejected, func(*kmsg.TxnOffsetCommitRequestTopic) int16 { return denied(acl.Topic).Code }),
-			resp.Topics...,
-		)
+			resp.Topics...)
 		c.reply(resp)
 	}
 	switch {

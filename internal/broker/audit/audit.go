@@ -70,11 +70,9 @@ type line struct {
 
 // New returns a Writer. Lines are queued until Run is called.
 func New(cfg Config) *Writer {
-	lines := cfg.Metrics.Counter(
-		"ottla_audit_lines_total",
+	lines := cfg.Metrics.Counter("ottla_audit_lines_total",
 		"Number of audit lines written to ottla.audit.topic, or lost because the queue was full or the topic rejected them.",
-		"result",
-	)
+		"result")
 	return &Writer{
 		cfg:     cfg,
 		conns:   wire.NewConns(cfg.Dial, wire.ClientConfig{ClientID: "audit", Negotiator: wire.NewNegotiator(cfg.Log)}),

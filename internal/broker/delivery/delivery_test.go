@@ -131,10 +131,8 @@ func TestAPoisonRecordTakesNoOtherWithIt(t *testing.T) {
 
 func TestOffsetsWithoutRecordsAreArchived(t *testing.T) {
 	f := newFixture(t)
-	f.want(
-		f.Acquire(Want{"a", 100, false}, 0, []Batch{{5, 6, false}, {7, 7, true}, {20, 21, false}}, f.rules, f.now),
-		"[{5 6 1 1} {20 21 1 1}]",
-	)
+	f.want(f.Acquire(Want{"a", 100, false}, 0, []Batch{{5, 6, false}, {7, 7, true}, {20, 21, false}}, f.rules, f.now),
+		"[{5 6 1 1} {20 21 1 1}]")
 	f.Truncate(1 << 40)
 	f.want(f.ack("a", 5, 6, Accept), "<nil>")
 	f.want(f.ack("a", 20, 21, Release), "<nil>")

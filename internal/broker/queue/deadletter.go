@@ -72,15 +72,9 @@ func (p *partition) writeDeadLetters() {
 			p.s.counts.letters.Add(total(done))
 		case errors.Is(err, errNoTopic):
 			p.s.counts.droppedLetters.Add(total(done))
-			p.s.cfg.Log.Error(
-				"share group archived records without dead letters",
-				"group", p.key.Group,
-				"partition", p.local.Name().String(),
-				"first_offset", done[0].First,
-				"last_offset", done[len(done)-1].Last,
-				"records", total(done),
-				"error", err,
-			)
+			p.s.cfg.Log.Error("share group archived records without dead letters",
+				"group", p.key.Group, "partition", p.local.Name().String(), "first_offset", done[0].First,
+				"last_offset", done[len(done)-1].Last, "records", total(done), "error", err)
 		default:
 			// Retry without a limit, but report the error once it has lasted longer than a failover would.
 			if failures >= quietFailures {

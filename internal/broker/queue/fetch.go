@@ -214,9 +214,8 @@ func (x *Exchange) acquireFrom(r *Result, records, bytes int64, first bool) {
 		// Refresh the ranges of offsets that restores and failovers have skipped. A mirror topic can get new ranges
 		// from its source cluster at any time.
 		p.state.Gaps = p.local.Gaps()
-		r.Acquired = p.state.Acquire(
-			delivery.Want{Member: x.req.Member, Records: records, Strict: x.req.Strict}, read.From, batches, rules, now,
-		)
+		r.Acquired = p.state.Acquire(delivery.Want{Member: x.req.Member, Records: records, Strict: x.req.Strict},
+			read.From, batches, rules, now)
 		p.armLocked(now.Add(rules.Lock))
 	}
 	p.commitLocked()

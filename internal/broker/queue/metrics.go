@@ -40,17 +40,12 @@ func (c *counts) add(s *delivery.Stats) {
 func (s *Service) registerMetrics() {
 	t := s.cfg.Metrics.NewCollector()
 	c := &s.counts
-	records := t.Counter(
-		"ottla_share_records_total",
+	records := t.Counter("ottla_share_records_total",
 		"Number of records of share groups, by event: acquired, accepted, released, rejected, renewed, "+
-			"expired (the lock timed out) or exhausted (the delivery limit was reached).",
-		"event",
-	)
-	letters := t.Counter(
-		"ottla_share_dead_letters_total",
+			"expired (the lock timed out) or exhausted (the delivery limit was reached).", "event")
+	letters := t.Counter("ottla_share_dead_letters_total",
 		"Number of records for dead-letter topics, by result: written, or dropped because the group no longer has one.",
-		"result",
-	)
+		"result")
 	writes := t.Counter("ottla_share_state_writes_total",
 		"Number of writes that this node sent to share coordinators, by result: ok or failed.", "result")
 	rewinds := t.Counter("ottla_share_rewinds_total",

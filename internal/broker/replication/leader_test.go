@@ -263,9 +263,8 @@ func TestTruncationOffset(t *testing.T) {
 // consumer and has the offset.
 func TestNearest(t *testing.T) {
 	now := time.Unix(100, 0)
-	p := NewLeader(
-		1, state(0, 1, ids(1, 2, 3, 4, 5), ids(1, 2, 3, 4)), Local{End: 100, Flushed: 100}, 0, time.Minute, now,
-	)
+	p := NewLeader(1, state(0, 1, ids(1, 2, 3, 4, 5), ids(1, 2, 3, 4)), Local{End: 100, Flushed: 100}, 0, time.Minute,
+		now)
 	for _, f := range []Fetch{
 		{ID: 2, Offset: 90}, {ID: 3, Offset: 95, Start: 50}, {ID: 4, Offset: 95, Start: 50}, {ID: 5, Offset: 100},
 	} {

@@ -55,9 +55,8 @@ func TestSubscribeAndPush(t *testing.T) {
 	if r.Active(image.Empty()) {
 		t.Error("active without a subscription")
 	}
-	img := subscribed(
-		t, image.Empty(), "a", "metrics", "producer.", "interval.ms", "40000", "match", "client_id=billing-.*",
-	)
+	img := subscribed(t, image.Empty(), "a", "metrics", "producer.", "interval.ms", "40000",
+		"match", "client_id=billing-.*")
 	img = subscribed(t, img, "b", "metrics", "*", "interval.ms", "100", "match", "client_id=billing")
 	order := r.Subscribe(img, c)
 	if !r.Active(img) || !slices.Equal(order.Prefixes, []string{"producer."}) || order.Interval != 40*time.Second {
@@ -121,9 +120,8 @@ func TestALongNameCostsNothingPerDataPoint(t *testing.T) {
 	now := time.Unix(1000, 0)
 	c := Client{Instance: model.UUID{1}}
 	const points = 1 << 20
-	long := nested(
-		1, nested(2, nested(2, nested(1, make([]byte, 16<<20)), nested(5, slices.Repeat(nested(1), points)))),
-	)
+	long := nested(1,
+		nested(2, nested(2, nested(1, make([]byte, 16<<20)), nested(5, slices.Repeat(nested(1), points)))))
 	if err := r.Push(img, now, c, r.Subscribe(img, c).ID, false, append(gauge("m", "t", 1), long...)); err != nil {
 		t.Fatal(err)
 	}

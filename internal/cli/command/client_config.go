@@ -241,8 +241,7 @@ func NewClientConfig(props map[string]string) (*ClientConfig, error) {
 			if strings.HasPrefix(key, "sasl.") || strings.HasPrefix(key, "ssl.") {
 				return nil, fmt.Errorf(
 					"%s has no effect with security.protocol=PLAINTEXT; set security.protocol to SSL, SASL_PLAINTEXT or SASL_SSL",
-					key,
-				)
+					key)
 			}
 		}
 	}

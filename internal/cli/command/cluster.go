@@ -70,38 +70,20 @@ type Cluster struct {
 func (c *Cluster) AddFlags(cmd *cobra.Command) {
 	c.selectionFlags(cmd)
 	flags := cmd.PersistentFlags()
-	flags.StringVar(
-		&c.Config,
-		"command-config",
-		os.Getenv(ConfigEnv),
-		"Kafka client properties `file` with TLS and SASL settings (environment: "+ConfigEnv+")",
-	)
-	flags.StringArrayVarP(
-		&c.Overrides,
-		"command-property",
-		"X",
-		nil,
-		"client property, as `key=value`, with Kafka's or librdkafka's name (may be repeated)",
-	)
+	flags.StringVar(&c.Config, "command-config", os.Getenv(ConfigEnv),
+		"Kafka client properties `file` with TLS and SASL settings (environment: "+ConfigEnv+")")
+	flags.StringArrayVarP(&c.Overrides, "command-property", "X", nil,
+		"client property, as `key=value`, with Kafka's or librdkafka's name (may be repeated)")
 	flags.DurationVar(&c.Timeout, "timeout", defaultTimeout, "maximum `time` for a request, including connecting")
 }
 
 // selectionFlags adds the flags that name a cluster.
 func (c *Cluster) selectionFlags(cmd *cobra.Command) {
 	flags := cmd.PersistentFlags()
-	flags.StringVarP(
-		&c.Servers,
-		"bootstrap-server",
-		"b",
-		cmp.Or(os.Getenv(ServersEnv), DefaultServer),
-		"bootstrap brokers, as `host:port`,… (environment: "+ServersEnv+")",
-	)
-	flags.StringVar(
-		&c.profile,
-		"profile",
-		os.Getenv(ProfileEnv),
-		"`name` of a connection profile; see 'ottla profile' (environment: "+ProfileEnv+")",
-	)
+	flags.StringVarP(&c.Servers, "bootstrap-server", "b", cmp.Or(os.Getenv(ServersEnv), DefaultServer),
+		"bootstrap brokers, as `host:port`,… (environment: "+ServersEnv+")")
+	flags.StringVar(&c.profile, "profile", os.Getenv(ProfileEnv),
+		"`name` of a connection profile; see 'ottla profile' (environment: "+ProfileEnv+")")
 	env := map[string]string{"bootstrap-server": ServersEnv, "command-config": ConfigEnv, "profile": ProfileEnv}
 	c.Stderr = cmd.ErrOrStderr
 	c.Network = func() client.Dial { return dialOf(cmd.Root().Context()) }
@@ -161,8 +143,7 @@ func (c *Cluster) Resolve() (*ClientConfig, error) {
 		if !named && p.lostServers { // falling back to the default address could reach the wrong cluster
 			return nil, fmt.Errorf(
 				"%s\nno bootstrap server is specified: set bootstrap.servers in the file, or use --bootstrap-server",
-				strings.Join(p.Warnings, "\n"),
-			)
+				strings.Join(p.Warnings, "\n"))
 		}
 		c.warned.Do(func() {
 			for _, w := range p.Warnings {

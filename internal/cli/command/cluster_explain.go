@@ -80,15 +80,10 @@ func (c *Cluster) Explain(err error) error {
 	case refused():
 		return fmt.Errorf(
 			"cannot reach %s: %w\nIs the node running? Start one with `ottla serve`, or specify another address with -b",
-			c.Servers,
-			op.Err,
-		)
+			c.Servers, op.Err)
 	case errors.As(err, new(*kgo.ErrFirstReadEOF)):
-		return fmt.Errorf(
-			"%s closed the connection without a response\nA broker does this while it stops "+
-				"or is at its connection limit; check its log",
-			c.Servers,
-		)
+		return fmt.Errorf("%s closed the connection without a response\nA broker does this while it stops "+
+			"or is at its connection limit; check its log", c.Servers)
 	case errors.Is(err, kerr.SaslAuthenticationFailed):
 		return c.explainLogin(err)
 	case errors.Is(err, kerr.UnknownTopicID):
@@ -96,27 +91,19 @@ func (c *Cluster) Explain(err error) error {
 	case errors.As(err, new(x509.UnknownAuthorityError)):
 		return fmt.Errorf(
 			"the certificate of %s is signed by an unknown authority: add the CA to ssl.truststore.location in --command-config",
-			c.Servers,
-		)
+			c.Servers)
 	case errors.Is(err, kerr.UnsupportedSaslMechanism):
 		return fmt.Errorf(
 			"%s does not support the sasl.mechanism in --command-config: %w\nUse one of the broker's sasl.enabled.mechanisms",
-			c.Servers,
-			err,
-		)
+			c.Servers, err)
 	case errors.Is(err, kerr.IllegalSaslState):
 		return fmt.Errorf(
 			"%s does not use SASL, but --command-config enables it: %w\nCheck the port, or set security.protocol to PLAINTEXT or SSL",
-			c.Servers,
-			err,
-		)
+			c.Servers, err)
 	case unanswered:
 		return fmt.Errorf(
 			"no response from %s within %v: %w\nThe node may be busy or unreachable; increase --timeout to wait longer",
-			c.Servers,
-			c.Timeout,
-			err,
-		)
+			c.Servers, c.Timeout, err)
 	}
 	return err
 }
@@ -185,9 +172,7 @@ func (c *Cluster) probe() error {
 	if name := c.bypassedProfile(); err != nil && isSecured && name != "" {
 		return fmt.Errorf(
 			"%w\nWith a bootstrap server, the default profile is not used; --profile %s adds its settings",
-			err,
-			human.ShellWord(name),
-		)
+			err, human.ShellWord(name))
 	}
 	return err
 }
@@ -219,21 +204,14 @@ func mismatch(addr string, l client.Listener, protocol string, hasKey bool) erro
 	case l.HTTP:
 		return fmt.Errorf(
 			"%s is an HTTP port, not a Kafka listener\nSpecify the port of a broker's listener with -b; the default is 9092",
-			addr,
-		)
+			addr)
 	case l.Controller:
-		return fmt.Errorf(
-			"%s is a controller listener, which does not serve clients\n"+
-				"Specify the port of a broker's listener with -b; the default is 9092",
-			addr,
-		)
+		return fmt.Errorf("%s is a controller listener, which does not serve clients\n"+
+			"Specify the port of a broker's listener with -b; the default is 9092", addr)
 	case l.TLS && l.ClientCert && !l.Kafka && !usesTLS:
 		return fmt.Errorf(
 			"%s expects TLS with a client certificate, but the client uses %s\nSet security.protocol=SSL and ssl.keystore.location %s",
-			addr,
-			protocol,
-			where,
-		)
+			addr, protocol, where)
 	case l.TLS && l.ClientCert && !l.Kafka && !hasKey:
 		return fmt.Errorf("%s requires a client certificate\nSet ssl.keystore.location %s", addr, where)
 	case l.TLS && !usesTLS:
@@ -241,9 +219,8 @@ func mismatch(addr string, l client.Listener, protocol string, hasKey bool) erro
 			addr, protocol, needed, also, where)
 	case l.Kafka && !l.TLS && usesTLS:
 		return fmt.Errorf(
-			"%s does not use TLS, but the client uses %s\nCheck the port, or set security.protocol=%s%s %s", addr,
-			protocol, needed, also, where,
-		)
+			"%s does not use TLS, but the client uses %s\nCheck the port, or set security.protocol=%s%s %s",
+			addr, protocol, needed, also, where)
 	case len(l.Mechanisms) > 0 && !strings.HasPrefix(protocol, "SASL_"):
 		return fmt.Errorf("%s requires SASL authentication, but the client uses %s\nSet security.protocol=%s%s %s",
 			addr, protocol, needed, also, where)

@@ -107,8 +107,7 @@ func CoreBuildError(what string) error {
 		return fmt.Errorf("%s: this binary was built without the web console (-tags core); use the full build", what)
 	}
 	return fmt.Errorf(
-		"%s: this binary was built without Connect and the schema registry (-tags core); use the full build", what,
-	)
+		"%s: this binary was built without Connect and the schema registry (-tags core); use the full build", what)
 }
 
 // ApplyServices are the methods of the full build's Services that `ottla apply` and `ottla export` use.

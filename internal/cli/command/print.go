@@ -16,9 +16,8 @@ type Output struct{ output.Format }
 
 // AddFlag adds the -o flag to cmd.
 func (f *Output) AddFlag(cmd *cobra.Command) {
-	cmd.Flags().VarP(
-		&f.Format, "output", "o", "output `format`: text, wide, json, yaml, or a layout such as '{topic} {partition}'",
-	)
+	cmd.Flags().VarP(&f.Format, "output", "o",
+		"output `format`: text, wide, json, yaml, or a layout such as '{topic} {partition}'")
 }
 
 // PrintFindings prints each finding, followed by its fix on an indented line.

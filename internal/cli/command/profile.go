@@ -48,8 +48,7 @@ func (p Profile) CheckURLs() error {
 			return UsageErrorf("invalid URL: expected http://host:port or https://host:port, or several with commas")
 		case u.User != nil:
 			return UsageErrorf(
-				"the URL of a profile must not hold credentials: put them in the file of --command-config",
-			)
+				"the URL of a profile must not hold credentials: put them in the file of --command-config")
 		}
 	}
 	return nil

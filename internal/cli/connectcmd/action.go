@@ -52,11 +52,8 @@ func newActions(h command.Host) []*cobra.Command {
 	return []*cobra.Command{
 		command("pause", "Pause connectors", action{restclient.Pause(), "paused"}),
 		command("resume", "Resume paused or stopped connectors", action{restclient.Resume(), "resumed"}),
-		command(
-			"stop",
-			"Stop connectors and remove their tasks, so that their offsets can be changed",
-			action{restclient.Stop(), "stopped"},
-		),
+		command("stop", "Stop connectors and remove their tasks, so that their offsets can be changed",
+			action{restclient.Stop(), "stopped"}),
 		command("delete", "Delete connectors; their topics and offsets stay", action{restclient.Delete(), "deleted"}),
 	}
 }

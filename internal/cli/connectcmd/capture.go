@@ -320,8 +320,7 @@ func invalid(faults []string) error {
 		return nil
 	}
 	return command.ExitError(exitInvalid, errors.New(rest.EscapeLines(
-		strings.Join(faults, "\n")+"\nNothing was changed",
-	)))
+		strings.Join(faults, "\n")+"\nNothing was changed")))
 }
 
 // warnOnce prints a warning, which the status of a connector then does not repeat.

@@ -150,8 +150,7 @@ func (w *targetWait) checkSinkRuns(status worker.Status) error {
 	if failure := FailureOf(status); failure != nil {
 		return errors.New(
 			rest.EscapeLines(failure.Error()) + "\nThe target is incomplete. The connector tries again by " +
-				"itself; to change it, repeat this command with --set-target",
-		)
+				"itself; to change it, repeat this command with --set-target")
 	}
 	return w.checkNotPaused(status, time.Since(w.started) < StatusDelay)
 }

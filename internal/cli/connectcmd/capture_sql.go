@@ -86,9 +86,8 @@ func (c *captureCommand) declare(ctx context.Context, s *session.Session, tables
 		}
 		for i, t := range batch {
 			if results[i] != nil {
-				c.h.Warn(
-					"cannot run %s: %s", createTableStatement(t.name, t.source), rest.EscapeLines(results[i].Error()),
-				)
+				c.h.Warn("cannot run %s: %s", createTableStatement(t.name, t.source),
+					rest.EscapeLines(results[i].Error()))
 				continue
 			}
 			created.add(t.name)

@@ -91,12 +91,7 @@ func (w *snapshotWait) poll(ctx context.Context) (done bool, _ error) {
 		t := w.tables[lacking]
 		return false, fmt.Errorf(
 			"the connector has not copied the rows of %s to topic %s; run `%s connect snapshot %s %s`",
-			output.Escape(t.Name),
-			t.Topic,
-			w.h.Name(),
-			w.name,
-			output.Escape(human.ShellWord(t.Name)),
-		)
+			output.Escape(t.Name), t.Topic, w.h.Name(), w.name, output.Escape(human.ShellWord(t.Name)))
 	}
 	// The last rows may still be on their way to the topic, unless this was already so at the poll before.
 	copied := lacking < 0 && !w.streaming.IsZero() && (len(w.stuck) == 0 || !settling)
@@ -112,8 +107,7 @@ func (w *snapshotWait) checkRunning(status worker.Status, settling bool) error {
 	if failure := FailureOf(status); failure != nil && (w.existing == nil || !settling) {
 		return errors.New(
 			rest.EscapeLines(failure.Error()) + "\nThe topics are incomplete. The connector tries again by " +
-				"itself; to change it, repeat this command with --set",
-		)
+				"itself; to change it, repeat this command with --set")
 	}
 	if err := w.checkNotPaused(status, settling); err != nil {
 		return err

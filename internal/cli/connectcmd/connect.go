@@ -28,11 +28,8 @@ func New(h command.Host, plugins func() connect.Plugins) *cobra.Command {
 		Short: "Capture databases, and run connectors to other systems",
 		Long:  connectLong,
 	})
-	connectors.AddCommand(
-		hostcmd.NewWorker(h, plugins), newRun(h, plugins), newCreate(h), newValidate(h), newList(h), newStatus(h),
-		newRestart(h),
-		newOffsets(h), newMove(h), newSnapshot(h), newSkip(h), newVerify(h),
-	)
+	connectors.AddCommand(hostcmd.NewWorker(h, plugins), newRun(h, plugins), newCreate(h), newValidate(h), newList(h),
+		newStatus(h), newRestart(h), newOffsets(h), newMove(h), newSnapshot(h), newSkip(h), newVerify(h))
 	connectors.AddCommand(newCapture(h), newProgress(h))
 	connectors.AddCommand(newActions(h)...)
 	connectors.AddCommand(newMirror(h, plugins))

@@ -68,11 +68,8 @@ func parseFile(data []byte, namedJSON bool) (connectorFile, error) {
 			}
 			return connectorFile{Config: props}, nil
 		case !namedJSON:
-			return connectorFile{}, cmp.Or(
-				invalid,
-				err,
-				errors.New("the property connector.class is missing; expected a JSON object or a properties file"),
-			)
+			return connectorFile{}, cmp.Or(invalid, err,
+				errors.New("the property connector.class is missing; expected a JSON object or a properties file"))
 		case err != nil:
 			return connectorFile{}, err
 		}

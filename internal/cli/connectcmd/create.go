@@ -25,9 +25,8 @@ func newCreate(h command.Host) *cobra.Command {
 	}
 	c := rest.WorkerFlags(cmd)
 	name := nameFlag(cmd)
-	replace := cmd.Flags().Bool(
-		"replace", false, "replace the config if the connector exists; its offsets and state stay",
-	)
+	replace := cmd.Flags().Bool("replace", false,
+		"replace the config if the connector exists; its offsets and state stay")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		file, err := readConnector(h, args[0], *name)
 		if err != nil {

@@ -52,12 +52,10 @@ func newMirror(h command.Host, plugins func() connect.Plugins) *cobra.Command {
 		Args:    command.Arguments(1, -1),
 		Example: "  ottla connect mirror mm2.properties\n  ottla connect mirror mm2.properties --clusters backup",
 	}
-	targets := cmd.Flags().StringSlice(
-		"clusters", nil, "run only the flows into these `aliases`, separated by commas or spaces (default all)",
-	)
-	set := cmd.Flags().StringArray(
-		"set", nil, "set a property, as `key=value`, overriding the properties file (may be repeated)",
-	)
+	targets := cmd.Flags().StringSlice("clusters", nil,
+		"run only the flows into these `aliases`, separated by commas or spaces (default all)")
+	set := cmd.Flags().StringArray("set", nil,
+		"set a property, as `key=value`, overriding the properties file (may be repeated)")
 	var level slog.Level
 	cmd.Flags().TextVar(&level, "log-level", slog.LevelWarn, "minimum log `level`: debug, info, warn or error")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

@@ -51,8 +51,7 @@ func parseMirrorFile(raw host.Properties, plugins connect.Plugins) (*mirrorFile,
 	}
 	if len(m.clusters) < 2 {
 		return nil, errors.New(
-			"the property clusters must list the aliases of at least two clusters, such as clusters=primary,backup",
-		)
+			"the property clusters must list the aliases of at least two clusters, such as clusters=primary,backup")
 	}
 	m.plugins.Connectors = nil
 	for _, name := range []string{mirrorSource, mirrorCheckpoint, mirrorHeartbeat} {
@@ -130,9 +129,7 @@ func (m *mirrorFile) flows(targets []string) (flows []mirrorFlow, _ error) {
 	if len(flows) == 0 {
 		return nil, fmt.Errorf(
 			"no replication flow to run: enable one into a selected cluster, such as %s->%s.enabled=true",
-			m.clusters[0],
-			m.clusters[1],
-		)
+			m.clusters[0], m.clusters[1])
 	}
 	return flows, nil
 }
@@ -291,20 +288,14 @@ func (m *mirrorFile) warnings() (all []string) {
 			return m.enabled(source, target) && strings.HasSuffix(class, "IdentityReplicationPolicy")
 		}
 		if source < target && identity(source, target) && identity(target, source) {
-			all = append(all, fmt.Sprintf(
-				"%s and %s mirror each other with IdentityReplicationPolicy: "+
-					"a topic that both flows select is copied back and forth without end",
-				source,
-				target,
-			))
+			all = append(all, fmt.Sprintf("%s and %s mirror each other with IdentityReplicationPolicy: "+
+				"a topic that both flows select is copied back and forth without end", source, target))
 		}
 	})
 	if !anyEnabled {
 		all = append(all, fmt.Sprintf(
 			"no flow is enabled, so only heartbeats are written; enable one, such as %s->%s.enabled=true",
-			m.clusters[0],
-			m.clusters[1],
-		))
+			m.clusters[0], m.clusters[1]))
 	}
 	for _, name := range slices.Sorted(maps.Keys(m.raw)) {
 		switch {
@@ -314,10 +305,8 @@ func (m *mirrorFile) warnings() (all []string) {
 			all = append(all, fmt.Sprintf("%s has no effect: its prefix is not a flow between two of the clusters %s",
 				name, strings.Join(m.clusters, ", ")))
 		default:
-			all = append(
-				all,
-				name+" has no effect: a worker or client property needs the prefix of a cluster, and any other that of a flow",
-			)
+			all = append(all,
+				name+" has no effect: a worker or client property needs the prefix of a cluster, and any other that of a flow")
 		}
 	}
 	return all

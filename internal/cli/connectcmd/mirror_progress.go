@@ -62,25 +62,16 @@ func (p *mirrorProgress) show(source, checkpoints, heartbeats worker.Status, now
 	}
 	for _, s := range []worker.Status{source, checkpoints, heartbeats} {
 		if target := s.Connector.State; target == "PAUSED" || target == "STOPPED" {
-			p.print(
-				strings.ToLower(target),
-				s.Name+" was left in this state through a REST interface; resume it there",
-				p.records,
-				now,
-			)
+			p.print(strings.ToLower(target), s.Name+" was left in this state through a REST interface; resume it there",
+				p.records, now)
 			return failure
 		}
 	}
 	sum := source.Total()
 	text := "heartbeats only"
 	if p.enabled {
-		text = fmt.Sprintf(
-			"%s, %s, lag %d, %s",
-			human.Count(gauges["partitions"], "partition", "partitions"),
-			counts(sum),
-			gauges["lag_records"],
-			human.Count(gauges["groups"], "group", "groups"),
-		)
+		text = fmt.Sprintf("%s, %s, lag %d, %s", human.Count(gauges["partitions"], "partition", "partitions"),
+			counts(sum), gauges["lag_records"], human.Count(gauges["groups"], "group", "groups"))
 	}
 	if local < tasks {
 		text += fmt.Sprintf("; %d of %d tasks in this process", local, tasks)

@@ -36,9 +36,8 @@ func newMove(h command.Host) *cobra.Command {
 	flags := cmd.Flags()
 	flags.StringVar(&body.To, "to", "", "destination `runtime`: ottla or java")
 	file := flags.String("config", "", "replace the connector's config with that in this `file`")
-	flags.BoolVar(
-		&body.SameConverters, "same-converters", false, "confirm that both runtimes have the same default converters",
-	)
+	flags.BoolVar(&body.SameConverters, "same-converters", false,
+		"confirm that both runtimes have the same default converters")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if body.To != connectstatus.Ottla && body.To != connectstatus.Java {
 			return command.UsageErrorf("specify --to ottla or --to java")

@@ -84,8 +84,7 @@ func offsets(ctx context.Context, c *rest.Client, h command.Host, name string, f
 	if restclient.IsNotFound(err) {
 		return fmt.Errorf(
 			"%w\nFor a connector without a worker, `ottla connect run FILE` shows the offsets, and its --reset-offsets deletes them",
-			err,
-		)
+			err)
 	}
 	list := offsetList{Offsets: []offsetRow{}} // an array in JSON, also if it is empty
 	for _, o := range stored {
@@ -113,8 +112,7 @@ func offsets(ctx context.Context, c *rest.Client, h command.Host, name string, f
 	if err != nil && strings.Contains(err.Error(), "STOPPED state") { // also the words of Kafka Connect
 		return fmt.Errorf(
 			"connector %s is not stopped: run `ottla connect stop %[1]s` first, and `ottla connect resume %[1]s` afterwards",
-			output.Escape(name),
-		)
+			output.Escape(name))
 	}
 	if err == nil {
 		fmt.Fprintln(h.Err, output.Escape(message))

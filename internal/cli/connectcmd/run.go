@@ -41,9 +41,8 @@ func newRun(h command.Host, plugins func() connect.Plugins) *cobra.Command {
 	f := hostcmd.AddFlags(cmd, slog.LevelWarn)
 	name := nameFlag(cmd)
 	file := cmd.Flags().String("worker-config", "", "`file` with worker properties")
-	reset := cmd.Flags().Bool(
-		"reset-offsets", false, "delete the connector's stored offsets first, so that it starts over",
-	)
+	reset := cmd.Flags().Bool("reset-offsets", false,
+		"delete the connector's stored offsets first, so that it starts over")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		c, err := readConnector(h, args[0], *name)
 		if err != nil {

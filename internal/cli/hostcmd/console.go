@@ -65,24 +65,16 @@ func NewConsole(h command.Host) *cobra.Command {
 	flags := cmd.Flags()
 	flags.StringVar(&f.listen, "listen", "127.0.0.1:8090", "`address` of the console")
 	flags.StringVar(&f.keystore, "keystore", "", "PEM `file` with the private key and certificate chain for HTTPS")
-	flags.StringSliceVar(
-		&f.Config.Hosts,
-		"allowed-hosts",
-		nil,
-		"host `names` under which browsers may open the console, in addition to IP addresses and localhost",
-	)
+	flags.StringSliceVar(&f.Config.Hosts, "allowed-hosts", nil,
+		"host `names` under which browsers may open the console, in addition to IP addresses and localhost")
 	flags.BoolVar(&f.Config.ReadOnly, "read-only", false, "reject all changes")
 	flags.BoolVar(&f.Config.NoExport, "no-export", false, "offer no downloads of records or query results")
 	flags.StringVar(&f.connect, "connect-url", "", "`URL` of a Connect worker (environment: "+local.ConnectURLEnv+")")
 	flags.StringVar(&f.registry, "registry", "", "`URL` of a schema registry (environment: OTTLA_REGISTRY_URL)")
 	flags.BoolVar(&f.login, "login", false, "require each user to log in")
 	flags.StringVar(&f.oidc.Issuer, "oidc-issuer", "", "`URL` of an OpenID Connect provider, for --login")
-	flags.StringVar(
-		&f.oidc.ClientID,
-		"oidc-client-id",
-		"",
-		"client `ID` at the provider, with the secret, if any, in "+oidcSecretEnv,
-	)
+	flags.StringVar(&f.oidc.ClientID, "oidc-client-id", "",
+		"client `ID` at the provider, with the secret, if any, in "+oidcSecretEnv)
 	flags.StringSliceVar(&f.oidc.Scopes, "oidc-scopes", []string{"openid"}, "`scopes` of the access token")
 	return cmd
 }
@@ -118,8 +110,7 @@ func (f *Console) run(ctx context.Context, h command.Host) error {
 		if !at.Addr().IsLoopback() {
 			return command.UsageErrorf(
 				"--listen %s would share your credentials with the network: use a loopback address, or --login",
-				f.listen,
-			)
+				f.listen)
 		}
 	}
 	if !f.login {
@@ -158,8 +149,7 @@ func (f *Console) Configure(ctx context.Context, props host.Properties) (err err
 	switch {
 	case f.login && !config.UsesSASL(protocol):
 		return command.UsageErrorf(
-			"--login requires a SASL listener: set security.protocol to SASL_SSL or SASL_PLAINTEXT in --command-config",
-		)
+			"--login requires a SASL listener: set security.protocol to SASL_SSL or SASL_PLAINTEXT in --command-config")
 	case f.login && f.keystore == "":
 		return command.UsageErrorf("--login requires TLS: set --keystore")
 	case f.login:
@@ -177,9 +167,8 @@ func (f *Console) Configure(ctx context.Context, props host.Properties) (err err
 	}
 	cfg.Options = append(cfg.Options, kgo.SeedBrokers(client.Servers(props["bootstrap.servers"])...))
 	var connectErr, registryErr error
-	cfg.Connect, connectErr = f.service(
-		ctx, rest.WorkerPeer("--connect").Client(f.Endpoint(f.connect, local.ConnectURLEnv)),
-	)
+	cfg.Connect, connectErr = f.service(ctx,
+		rest.WorkerPeer("--connect").Client(f.Endpoint(f.connect, local.ConnectURLEnv)))
 	cfg.Registry, registryErr = f.service(ctx, rest.RegistryClient(f.Endpoint(f.registry, local.RegistryURLEnv)))
 	return errors.Join(connectErr, registryErr)
 }

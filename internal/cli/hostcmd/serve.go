@@ -29,9 +29,8 @@ type Flags struct {
 // AddFlags adds the connection flags, --set and --log-level to cmd. level is the default log level.
 func AddFlags(cmd *cobra.Command, level slog.Level) *Flags {
 	f := &Flags{Connection: command.ConnectionFlags(cmd)}
-	cmd.Flags().StringArrayVar(
-		&f.set, "set", nil, "set a property, as `key=value`, overriding the properties file (may be repeated)",
-	)
+	cmd.Flags().StringArrayVar(&f.set, "set", nil,
+		"set a property, as `key=value`, overriding the properties file (may be repeated)")
 	cmd.Flags().TextVar(&f.Level, "log-level", level, "minimum log `level`: debug, info, warn or error")
 	return f
 }

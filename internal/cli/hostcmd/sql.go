@@ -31,23 +31,14 @@ func NewSQLServe(h command.Host) *cobra.Command {
 	}
 	f := AddFlags(cmd, slog.LevelInfo)
 	flags := map[string]*string{
-		"ottla.sql.state.dir": cmd.Flags().String(
-			"state-dir",
-			"",
-			"`directory` for the local copy of the queries' state (default: ottla/sql in the user's cache directory)",
-		),
-		host.SQLListenerKey: cmd.Flags().String(
-			"listen",
-			"",
-			"`host:port` on which to accept PostgreSQL clients (default: none)",
-		),
+		"ottla.sql.state.dir": cmd.Flags().String("state-dir", "",
+			"`directory` for the local copy of the queries' state (default: ottla/sql in the user's cache directory)"),
+		host.SQLListenerKey: cmd.Flags().String("listen", "",
+			"`host:port` on which to accept PostgreSQL clients (default: none)"),
 		"listeners": cmd.Flags().
 			String("metrics", "", "`host:port` on which to serve /metrics (default: none)"),
-		"schema.registry.url": cmd.Flags().String(
-			"registry",
-			"",
-			"`URL` of the schema registry (default: the profile's or the cluster's; environment: OTTLA_REGISTRY_URL)",
-		),
+		"schema.registry.url": cmd.Flags().String("registry", "",
+			"`URL` of the schema registry (default: the profile's or the cluster's; environment: OTTLA_REGISTRY_URL)"),
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		for key, value := range flags {
@@ -55,11 +46,7 @@ func NewSQLServe(h command.Host) *cobra.Command {
 				f.set = append(f.set, key+"="+*value)
 			}
 		}
-		return serve(
-			cmd.Context(), host.SQLKind(),
-			h,
-			f,
-			args,
+		return serve(cmd.Context(), host.SQLKind(), h, f, args,
 			func(ctx context.Context, props host.Properties, l host.Launch) (*host.Server, error) {
 				e := f.Endpoint("", local.RegistryURLEnv)
 				e.CommandConfig = cmp.Or(e.CommandConfig, strings.Join(args, ""))
@@ -68,8 +55,7 @@ func NewSQLServe(h command.Host) *cobra.Command {
 					return rest.LazyRegistry(ctx, e)
 				}
 				return host.Program{Registry: registry}.StartSQL(ctx, props, l)
-			},
-		)
+			})
 	}
 	return cmd
 }

@@ -55,10 +55,8 @@ func (c *call) acls(ctx context.Context) error {
 	case err != nil:
 		return err
 	case action != "list" && len(resources) == 0:
-		return errors.New(
-			"you must provide at least one resource: --topic, --cluster, --group, --transactional-id, " +
-				"--delegation-token or --user-principal",
-		)
+		return errors.New("you must provide at least one resource: --topic, --cluster, --group, --transactional-id, " +
+			"--delegation-token or --user-principal")
 	case c.has("idempotent") && !c.has("producer"):
 		return errors.New("--idempotent requires --producer")
 	case c.has("principal") && action != "list":

@@ -89,8 +89,7 @@ func findOption(options []option, name string) (option, error) {
 	}
 	return option{}, fmt.Errorf(
 		"--%s is not a recognized option, or is not supported by Ottla's version of this tool; --help lists the options",
-		name,
-	)
+		name)
 }
 
 func describeOptions(spec string) string {
@@ -100,9 +99,8 @@ func describeOptions(spec string) string {
 		for i, name := range names {
 			names[i] = "--"[:min(2, len(name))] + name
 		}
-		fmt.Fprintf(
-			&text, "  %s%s\n", strings.Join(names, ", "), map[byte]string{'=': " VALUE", '?': " [VALUE]"}[o.value],
-		)
+		fmt.Fprintf(&text, "  %s%s\n", strings.Join(names, ", "),
+			map[byte]string{'=': " VALUE", '?': " [VALUE]"}[o.value])
 	}
 	return text.String()
 }

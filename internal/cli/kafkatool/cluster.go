@@ -53,9 +53,8 @@ func apiLines(keys []kmsg.ApiVersionsResponseApiKey) (lines []string) {
 	slices.SortStableFunc(keys, func(a, b kmsg.ApiVersionsResponseApiKey) int {
 		return cmp.Compare(a.ApiKey, b.ApiKey)
 	})
-	kafkaNames := strings.NewReplacer(
-		"SASL", "Sasl", "ACLs", "Acls", "SCRAM", "Scram", "ID", "Id", "PartitionAssignments", "PartitionReassignments",
-	)
+	kafkaNames := strings.NewReplacer("SASL", "Sasl", "ACLs", "Acls", "SCRAM", "Scram", "ID", "Id",
+		"PartitionAssignments", "PartitionReassignments")
 	for _, k := range keys {
 		versions := strconv.Itoa(int(k.MaxVersion))
 		if k.MinVersion != k.MaxVersion {
@@ -115,10 +114,8 @@ func (c *call) cluster(ctx context.Context) error {
 	const format = "%-10v %-*s %-10v %-*s %-10s %-15s"
 	c.printf(format, "ID", host, "HOST", "PORT", rack, "RACK", "STATE", "ENDPOINT_TYPE")
 	for _, b := range resp.Brokers {
-		c.printf(
-			format, b.NodeID, host, b.Host, b.Port, rack, orNull(b.Rack),
-			map[bool]string{false: "unfenced", true: "fenced"}[b.IsFenced], "broker",
-		)
+		c.printf(format, b.NodeID, host, b.Host, b.Port, rack, orNull(b.Rack),
+			map[bool]string{false: "unfenced", true: "fenced"}[b.IsFenced], "broker")
 	}
 	return nil
 }
@@ -202,9 +199,8 @@ func (c *call) printReplication(q *admin.Quorum) {
 		strings.Fields("NodeId DirectoryId LogEndOffset Lag LastFetchTimestamp LastCaughtUpTimestamp Status"),
 	}
 	for _, r := range q.Replicas {
-		rows = append(rows, strings.Fields(fmt.Sprintln(
-			r.ID, r.DirectoryID, r.End, r.Lag, r.LastFetch, r.LastCaughtUp, strings.ToUpper(r.Role[:1])+r.Role[1:],
-		)))
+		rows = append(rows, strings.Fields(fmt.Sprintln(r.ID, r.DirectoryID, r.End, r.Lag, r.LastFetch, r.LastCaughtUp,
+			strings.ToUpper(r.Role[:1])+r.Role[1:])))
 	}
 	widths := columnWidths(rows, make([]int, len(rows[0])))
 	for _, row := range rows {

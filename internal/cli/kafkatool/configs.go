@@ -36,8 +36,7 @@ func (c *call) entities() (entities []entity, err error) {
 	}) {
 		if i >= len(entities) || o.name == "entity-name" && o.value == "" {
 			return nil, errors.New(
-				"each --entity-name or --entity-default needs its own --entity-type, and a name cannot be empty",
-			)
+				"each --entity-name or --entity-default needs its own --entity-type, and a name cannot be empty")
 		}
 		entities[i].name = o.value
 		entities[i].isDefault = o.name == "entity-default"
@@ -99,8 +98,7 @@ func (c *call) configChanges() (map[string]*string, error) {
 	}
 	if len(changes) == 0 {
 		return nil, errors.New(
-			"at least one of --add-config, --add-config-file or --delete-config must be specified with --alter",
-		)
+			"at least one of --add-config, --add-config-file or --delete-config must be specified with --alter")
 	}
 	return changes, nil
 }
@@ -123,8 +121,7 @@ func (c *call) configs(ctx context.Context) error {
 	case !isResource && quotaType(e.kind) == "":
 		return fmt.Errorf(
 			"unsupported entity type %q: expected topics, brokers, groups, client-metrics, users, clients or ips",
-			e.kind,
-		)
+			e.kind)
 	case isResource && e.isDefault && e.kind != "brokers":
 		return fmt.Errorf("--entity-default cannot be used with %s", e.kind)
 	case action == "alter" && slices.ContainsFunc(entities, func(e entity) bool { return !e.specified() }):

@@ -92,8 +92,7 @@ func (c *call) alterCredential(ctx context.Context, user, name string, value *st
 		password, ok := strings.CutPrefix(rest, "password=")
 		if err != nil || !ok || password == "" {
 			return fmt.Errorf(
-				"invalid credential: expected %s=[iterations=NUMBER,password=TEXT] or %[1]s=[password=TEXT]", name,
-			)
+				"invalid credential: expected %s=[iterations=NUMBER,password=TEXT] or %[1]s=[password=TEXT]", name)
 		}
 		upserts = append(upserts, kadm.UpsertSCRAM{
 			User:       user,

@@ -79,8 +79,7 @@ func (c *call) startOffset() (kgo.Offset, error) {
 		n, err := strconv.ParseUint(position, 10, 63)
 		if err != nil {
 			return kgo.Offset{}, fmt.Errorf(
-				"invalid offset %q: expected earliest, latest, or a number that is not negative", position,
-			)
+				"invalid offset %q: expected earliest, latest, or a number that is not negative", position)
 		}
 		return kgo.NewOffset().At(int64(n)), nil
 	}
@@ -198,11 +197,9 @@ func (c *call) printRecords(
 		for _, e := range fetches.Errors() {
 			switch {
 			case expired && errors.Is(e.Err, context.DeadlineExceeded):
-				fmt.Fprintf(
-					c.Err,
+				fmt.Fprintf(c.Err,
 					"ERROR Error processing message, terminating consumer process: TimeoutException: no message within %v\n",
-					idle,
-				)
+					idle)
 				return n, nil // as in Kafka
 			case !errclass.Rejoinable(e.Err):
 				return n, e.Err

@@ -27,8 +27,7 @@ func simpleName(class string) string { return class[strings.LastIndexByte(class,
 func (c *call) formatter() (*formatter, error) {
 	if class := c.get("formatter"); class != "" && simpleName(class) != "DefaultMessageFormatter" {
 		return nil, fmt.Errorf(
-			"the Java class %s is not supported; `ottla consume` decodes internal topics, Avro and Protobuf", class,
-		)
+			"the Java class %s is not supported; `ottla consume` decodes internal topics, Avro and Protobuf", class)
 	}
 	props, err := c.ownProperties("formatter")
 	if err != nil {
@@ -61,8 +60,7 @@ func newDeserializer(class string) (deserializer, error) {
 	if size == 0 {
 		return nil, fmt.Errorf(
 			"the Java class %s is not supported: expected Kafka's deserializer for String, Short, Integer, Long, Float or Double",
-			class,
-		)
+			class)
 	}
 	return func(dst, data []byte) ([]byte, error) {
 		if len(data) != size {
@@ -103,12 +101,8 @@ func (f *formatter) append(dst []byte, r *kgo.Record) (_ []byte, err error) {
 		}
 	}
 	if column("print.timestamp") {
-		dst = fmt.Appendf(
-			dst,
-			"%s:%d",
-			[...]string{"CreateTime", "LogAppendTime"}[max(0, r.Attrs.TimestampType())],
-			r.Timestamp.UnixMilli(),
-		)
+		dst = fmt.Appendf(dst, "%s:%d", [...]string{"CreateTime", "LogAppendTime"}[max(0, r.Attrs.TimestampType())],
+			r.Timestamp.UnixMilli())
 	}
 	if column("print.partition") {
 		dst = fmt.Appendf(dst, "Partition:%d", r.Partition)

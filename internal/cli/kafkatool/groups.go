@@ -132,9 +132,7 @@ func (c *call) describeGroups(ctx context.Context, names []string) error {
 		if errors.Is(err, kerr.GroupIDNotFound) {
 			return c.printError(
 				"Executing consumer group command failed due to %sGroupIdNotFoundException: Group %s not found.",
-				exceptions,
-				name,
-			)
+				exceptions, name)
 		} else if err != nil {
 			return err
 		}
@@ -172,8 +170,7 @@ func (c *call) printLag(ctx context.Context, g *admin.Group) error {
 	}
 	rows := [][]string{
 		strings.Fields(
-			"GROUP TOPIC PARTITION LEADER-EPOCH CURRENT-OFFSET LOG-END-OFFSET LAG CONSUMER-ID HOST CLIENT-ID",
-		),
+			"GROUP TOPIC PARTITION LEADER-EPOCH CURRENT-OFFSET LOG-END-OFFSET LAG CONSUMER-ID HOST CLIENT-ID"),
 	}
 	for _, p := range g.Partitions {
 		if p.Committed == nil && p.Member == "" {
@@ -229,8 +226,7 @@ func assignmentText(set admin.PartitionSet) string {
 func (c *call) printMembers(g *admin.Group) {
 	rows := [][]string{
 		strings.Fields(
-			"GROUP CONSUMER-ID GROUP-INSTANCE-ID HOST CLIENT-ID #PARTITIONS CURRENT-EPOCH CURRENT-ASSIGNMENT TARGET-EPOCH TARGET-ASSIGNMENT",
-		),
+			"GROUP CONSUMER-ID GROUP-INSTANCE-ID HOST CLIENT-ID #PARTITIONS CURRENT-EPOCH CURRENT-ASSIGNMENT TARGET-EPOCH TARGET-ASSIGNMENT"),
 	}
 	static := false
 	for _, m := range g.Members {

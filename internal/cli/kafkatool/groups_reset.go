@@ -32,9 +32,8 @@ func parseISODuration(text string) (time.Duration, error) {
 }
 
 func (c *call) resetSpec() (spec admin.ResetSpec, err error) {
-	option, err := c.oneOf(
-		"to-earliest", "to-latest", "to-current", "to-offset", "to-datetime", "by-duration", "shift-by",
-	)
+	option, err := c.oneOf("to-earliest", "to-latest", "to-current", "to-offset", "to-datetime",
+		"by-duration", "shift-by")
 	if err != nil {
 		return spec, err
 	}
@@ -85,9 +84,7 @@ func (c *call) resetOffsets(ctx context.Context, groups []string) (failure error
 		if g, err := c.admin.DescribeGroup(ctx, spec.Group); err == nil && len(g.Members) > 0 {
 			failure = c.printError(
 				"Assignments can only be reset if the group '%s' is inactive, but the current state is %s.",
-				g.Group,
-				g.State,
-			)
+				g.Group, g.State)
 			continue
 		}
 		changes, err := c.admin.PlanReset(ctx, spec)

@@ -63,11 +63,9 @@ func (c *call) storage(ctx context.Context) error {
 	}
 	for _, d := range dirs {
 		if d.Meta != nil && !c.has("ignore-formatted") {
-			fmt.Fprintf(
-				c.Err,
+			fmt.Fprintf(c.Err,
 				"Log directory %s is already formatted. Use --ignore-formatted to ignore this directory and format the others.\n",
-				d.Path,
-			)
+				d.Path)
 			return errReported
 		}
 	}

@@ -34,8 +34,7 @@ func (c *call) topics(ctx context.Context) error {
 		return errors.New(`missing required argument "[topic]"`)
 	case len(c.all("topic")) > 1:
 		return errors.New(
-			"found multiple arguments for --topic, which takes one; in a pattern, separate names with commas",
-		)
+			"found multiple arguments for --topic, which takes one; in a pattern, separate names with commas")
 	case c.has("config") && action != "create":
 		return fmt.Errorf("--config cannot be used with --%s; use kafka-configs", action)
 	case action == "alter" && !c.has("partitions"):
@@ -77,10 +76,8 @@ func parseAssignment(text string) (assignment [][]int32, err error) {
 func (c *call) createTopic(ctx context.Context, partitions int32, factor int16) error {
 	name := c.get("topic")
 	if strings.ContainsAny(name, "._") {
-		c.printf(
-			"WARNING: Due to limitations in metric names, topics with a period ('.') or underscore ('_') could " +
-				"collide. To avoid issues it is best to use either, but not both.",
-		)
+		c.printf("WARNING: Due to limitations in metric names, topics with a period ('.') or underscore ('_') could " +
+			"collide. To avoid issues it is best to use either, but not both.")
 	}
 	configs := make(map[string]string)
 	assignment, err := parseAssignment(c.get("replica-assignment"))

@@ -58,9 +58,8 @@ func (c *call) describeTopics(ctx context.Context, topics []kadm.TopicDetail, na
 			if c.has("topics-with-overrides") || filtered && !c.selectsPartition(p, len(move.AddingReplicas), minISR) {
 				continue
 			}
-			c.printf(
-				"%s", partitionLine(p, move, eligible[model.TopicPartition{Topic: t.Topic, Partition: p.Partition}]),
-			)
+			c.printf("%s",
+				partitionLine(p, move, eligible[model.TopicPartition{Topic: t.Topic, Partition: p.Partition}]))
 		}
 	}
 	return nil

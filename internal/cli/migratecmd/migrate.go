@@ -41,10 +41,8 @@ func New(h command.Host) *cobra.Command {
 		Long:  migrateLong,
 	})
 	c.AddFlags(cmd)
-	cmd.AddCommand(
-		newMigrateCheck(h, c), newMigrateCanary(h, c), newMigrateBrokers(h, c), newMigrateControllers(h, c),
-		newMigrateVerify(h, c), newMigrateBack(h, c), newMigrateFinish(h, c),
-	)
+	cmd.AddCommand(newMigrateCheck(h, c), newMigrateCanary(h, c), newMigrateBrokers(h, c), newMigrateControllers(h, c),
+		newMigrateVerify(h, c), newMigrateBack(h, c), newMigrateFinish(h, c))
 	return cmd
 }
 

@@ -43,9 +43,8 @@ func (m *migration) replace(ctx context.Context, target migrate.Program) error {
 		case ok && !notYet.Forceable:
 			return "", command.ExitError(3, fmt.Errorf("the node cannot be taken out now: %w", err))
 		case ok:
-			return "", command.ExitError(
-				3, fmt.Errorf("the node cannot be taken out now: %w (--force accepts that)", err),
-			)
+			return "", command.ExitError(3,
+				fmt.Errorf("the node cannot be taken out now: %w (--force accepts that)", err))
 		}
 		return "", err
 	})

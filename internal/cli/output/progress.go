@@ -80,10 +80,8 @@ func (p *ByteProgress) Show(done, total int64) {
 	}
 	p.next = now.Add(200 * time.Millisecond)
 	p.drawn = true
-	fmt.Fprintf(
-		p.w, ClearLine+"%s: %d of %d MB, %d%%, %s", p.label, done>>20, total>>20, done*100/total,
-		now.Sub(p.start).Round(time.Second),
-	)
+	fmt.Fprintf(p.w, ClearLine+"%s: %d of %d MB, %d%%, %s", p.label, done>>20, total>>20, done*100/total,
+		now.Sub(p.start).Round(time.Second))
 }
 
 // Clear erases the line.

@@ -99,17 +99,12 @@ func NewConsume(h command.Host) *cobra.Command {
 	registry = registryFlag(h, cmd, c, false)
 	cmd.Flags().StringVar(&f.keyAs, "key-as", "", "`format` of keys, see above (default text)")
 	cmd.Flags().StringVar(&f.valueAs, "value-as", "", "`format` of values, see above (default text)")
-	cmd.Flags().StringVar(
-		&f.from,
-		"from",
-		"earliest",
-		"start `position`: earliest, latest, an offset, -N for the last N, a date or time (UTC by default), or an age such as 10m or 7d",
-	)
+	cmd.Flags().StringVar(&f.from, "from", "earliest",
+		"start `position`: earliest, latest, an offset, -N for the last N, a date or time (UTC by default), or an age such as 10m or 7d")
 	cmd.Flags().BoolVar(&f.beginning, "from-beginning", false, "same as --from earliest, which is the default")
 	cmd.Flags().StringVarP(&f.group, "group", "g", "", "`name` of a consumer group to join, see above")
-	cmd.Flags().StringVar(
-		&f.until, "until", "", "`position` to stop before, in the same format as --from; waits for a future offset",
-	)
+	cmd.Flags().StringVar(&f.until, "until", "",
+		"`position` to stop before, in the same format as --from; waits for a future offset")
 	cmd.Flags().IntVarP(&f.count, "count", "n", 0, "stop after this `number` of records")
 	cmd.Flags().BoolVarP(&f.end, "end", "e", false, "stop at the current end of the topic; same as --until latest")
 	cmd.Flags().Int32SliceVarP(&f.partitions, "partition", "p", nil, "consume only these `partitions`, as in 0,2")
@@ -140,9 +135,7 @@ func (f *consumeFlags) settle(c *command.Cluster, changed func(flag string) bool
 		}
 	default:
 		return command.UsageErrorf(
-			"unsupported auto.offset.reset %q: expected earliest or latest; --from takes other positions",
-			reset,
-		)
+			"unsupported auto.offset.reset %q: expected earliest or latest; --from takes other positions", reset)
 	}
 	switch {
 	case f.beginning && f.from != "earliest" && f.from != "beginning":
@@ -222,11 +215,9 @@ func consume(ctx context.Context, h command.Host, c *command.Cluster, topics []s
 	}
 	err = errors.Join(r.run(ctx), p.finish())
 	if err == nil && f.held > 0 && (f.until == "latest" || f.until == "end") {
-		fmt.Fprintf(
-			h.Err,
+		fmt.Fprintf(h.Err,
 			"not read: %s at the end, blocked by an open transaction; `ottla txn list --state ongoing` shows it\n",
-			human.Count(f.held, "record", "records"),
-		)
+			human.Count(f.held, "record", "records"))
 	}
 	return err
 }
@@ -323,10 +314,7 @@ func (f *consumeFlags) place(
 	if err != nil {
 		return nil, command.UsageErrorf(
 			"invalid --%s %q: expected earliest, latest, an offset, -N, a time such as %s, or an age such as 10m or 7d",
-			flag,
-			word,
-			command.TimeExamples,
-		)
+			flag, word, command.TimeExamples)
 	}
 	at, err := admin.ListOffsets(ctx, admin.OffsetsAt(adm, t), topic, f.partitions)
 	return func(p int32, _, end int64) int64 {

@@ -103,9 +103,7 @@ func (r *reader) checkStall(ctx context.Context, tp model.TopicPartition, next i
 		case errors.Is(result.Err, kerr.CorruptMessage):
 			return fmt.Errorf(
 				"%s: CORRUPT_MESSAGE: the record at offset %d is lost; `ottla doctor` shows the lost offsets and the options",
-				tp,
-				next,
-			)
+				tp, next)
 		case isDeleted:
 			r.reportDeleted(tp, deleted.LogStart)
 		case !result.Advanced() || len(result.Batches) > 0:

@@ -28,9 +28,8 @@ func TestConsumeSuggestsTheRegistryOnceOnATerminal(t *testing.T) {
 		{new(bytes.Buffer), avro, "", 0},
 	} {
 		var errs strings.Builder
-		p, err := newRecordPrinter(
-			command.Host{Out: c.out, Err: &errs, Services: struct{ command.Services }{}}, "t", new(consumeFlags),
-		)
+		p, err := newRecordPrinter(command.Host{Out: c.out, Err: &errs, Services: struct{ command.Services }{}}, "t",
+			new(consumeFlags))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -173,9 +173,7 @@ func (r *reader) commitStarts(ctx context.Context, offsets map[string]map[int32]
 	if from := r.printer.from; len(starts) == 0 || client == nil || from == "earliest" || from == "beginning" {
 		return nil
 	}
-	client.CommitOffsetsSync(
-		ctx,
-		starts,
+	client.CommitOffsetsSync(ctx, starts,
 		func(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse, err error) {
 			failed = err
 			if err != nil {
@@ -186,8 +184,7 @@ func (r *reader) commitStarts(ctx context.Context, offsets map[string]map[int32]
 					failed = cmp.Or(failed, kerr.ErrorForCode(p.ErrorCode))
 				}
 			}
-		},
-	)
+		})
 	return failed
 }
 
@@ -280,11 +277,8 @@ func (r *reader) groupError(err error) error {
 	group := r.printer.group
 	switch {
 	case errors.Is(err, kerr.InconsistentGroupProtocol):
-		return fmt.Errorf(
-			"group %s uses another protocol or assignor (INCONSISTENT_GROUP_PROTOCOL), "+
-				"which `ottla group describe %[1]s` shows; if it is a share group, use --share %[1]s",
-			group,
-		)
+		return fmt.Errorf("group %s uses another protocol or assignor (INCONSISTENT_GROUP_PROTOCOL), "+
+			"which `ottla group describe %[1]s` shows; if it is a share group, use --share %[1]s", group)
 	case !errclass.Rejoinable(err):
 		return fmt.Errorf("group %s: %w", group, err)
 	case r.outside:

@@ -53,9 +53,8 @@ func addShareFlags(
 	plain := cmd.RunE
 	cmd.Long += shareLong
 	cmd.Example += "\n  ottla consume jobs --share workers --exec ./resize.sh"
-	cmd.Flags().StringVar(
-		&w.group, "share", "", "consume as a worker of this share `group`; --end then stops when the group has no lag",
-	)
+	cmd.Flags().StringVar(&w.group, "share", "",
+		"consume as a worker of this share `group`; --end then stops when the group has no lag")
 	cmd.Flags().StringVar(&w.command, "exec", "", "with --share, run this shell `command` for each record")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		isSet := cmd.Flags().Changed
@@ -75,19 +74,15 @@ func addShareFlags(
 			}
 			return command.UsageErrorf(
 				"--%s cannot be used with --share; set the group's position with `ottla group reset-offsets %s --share`",
-				flag,
-				w.group,
-			)
+				flag, w.group)
 		case isSet("where"):
 			return command.UsageErrorf("--where cannot be used with --share, which would accept the other records")
 		case isSet("read-committed"):
 			return command.UsageErrorf(
-				"--read-committed cannot be used with --share; set the group config share.isolation.level",
-			)
+				"--read-committed cannot be used with --share; set the group config share.isolation.level")
 		case isSet("until") || isSet("partition"):
 			return command.UsageErrorf(
-				"--until and --partition cannot be used with --share, because the group chooses the records",
-			)
+				"--until and --partition cannot be used with --share, because the group chooses the records")
 		}
 		w.topic = args[0]
 		f.registry = registry(args[0])
@@ -108,15 +103,10 @@ func (w *shareWorker) run(ctx context.Context, c *command.Cluster, f *consumeFla
 			return err
 		}
 		if skips {
-			command.Warning(
-				w.h.Err,
+			command.Warning(w.h.Err,
 				"share group %s is new to topic %s and starts at its end; to include existing records, stop the group and run "+
 					"`ottla group reset-offsets %s --share --topic %s --to-earliest --execute`",
-				w.group,
-				w.topic,
-				w.group,
-				w.topic,
-			)
+				w.group, w.topic, w.group, w.topic)
 		}
 		var deadLetters string
 		deadLetters, w.limit = a.ShareSettings(ctx, w.group)
@@ -227,8 +217,7 @@ func (w *shareWorker) process(ctx context.Context, records []*kgo.Record) error 
 			var outage interface{ Temporary() bool }
 			if errors.As(w.printer.whyBad, &outage) && outage.Temporary() { // continuing would reject every record
 				return errors.New(
-					"the schema registry is not available, so the worker released its records and stopped",
-				)
+					"the schema registry is not available, so the worker released its records and stopped")
 			}
 			r.Ack(kgo.AckReject)
 		} else if w.command != "" {

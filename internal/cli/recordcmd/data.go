@@ -55,11 +55,8 @@ type registryCoding func(format, subject, part string) (coding, error)
 func registryFlag(
 	h command.Host, cmd *cobra.Command, c *command.Cluster, writing bool,
 ) func(topic string) registryCoding {
-	url := cmd.Flags().String(
-		"registry",
-		"",
-		"`URL` of the schema registry (default: the profile's or the cluster's; environment: OTTLA_REGISTRY_URL)",
-	)
+	url := cmd.Flags().String("registry", "",
+		"`URL` of the schema registry (default: the profile's or the cluster's; environment: OTTLA_REGISTRY_URL)")
 	return func(topic string) registryCoding {
 		return func(format, subject, part string) (found coding, err error) {
 			found.kind = "schema"
@@ -70,9 +67,8 @@ func registryFlag(
 			case writing && format != "registry":
 				err = fmt.Errorf("the format %s is only for reading", format)
 			case writing:
-				found.fromJSON, found.fields, err = h.Services.Encoder(
-					cmd.Context(), registry, cmp.Or(subject, topic+"-"+part),
-				)
+				found.fromJSON, found.fields, err = h.Services.Encoder(cmd.Context(), registry,
+					cmp.Or(subject, topic+"-"+part))
 			default:
 				var decode command.RecordDecoder
 				decoding := command.Decoding{Format: format, Part: part, Subject: subject, Registry: registry}
@@ -103,15 +99,11 @@ func newCoding(h command.Host, flag, word string, registry registryCoding) (codi
 	if !ok || file == "" {
 		if (language == "avro" || language == "protobuf") && file != "" {
 			return coding{}, fmt.Errorf(
-				"--%s %s: this binary was built without schema support (-tags core); use the full build", flag, word,
-			)
+				"--%s %s: this binary was built without schema support (-tags core); use the full build", flag, word)
 		}
 		return coding{}, command.UsageErrorf(
 			"invalid --%s %q: expected text, json, hex, avro:FILE, protobuf:FILE or registry; "+
-				"for reading also auto, int or float",
-			flag,
-			word,
-		)
+				"for reading also auto, int or float", flag, word)
 	}
 	to, from, fields, err := open(file, os.ReadFile)
 	if err != nil {

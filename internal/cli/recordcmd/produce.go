@@ -101,58 +101,35 @@ func NewProduce(h command.Host) *cobra.Command {
 	}
 	c.AddFlags(cmd)
 	cmd.Flags().StringVarP(&f.input, "input", "i", "lines", "input `format`: lines, json, csv or records")
-	cmd.Flags().StringVarP(
-		&f.separator, "separator", "s", "", "`text` that separates the key from the value, or CSV columns",
-	)
+	cmd.Flags().StringVarP(&f.separator, "separator", "s",
+		"", "`text` that separates the key from the value, or CSV columns")
 	cmd.Flags().StringVarP(&f.key, "key", "k", "", "`layout` of the key, see above")
 	cmd.Flags().StringVar(&f.value, "value", "", "`layout` of the value, see above")
 	registry = registryFlag(h, cmd, c, true)
 	cmd.Flags().StringVar(&f.keyAs, "key-as", "", "`format` to serialize keys in, see above (default text)")
 	cmd.Flags().StringVar(&f.valueAs, "value-as", "", "`format` to serialize values in, see above (default text)")
-	cmd.Flags().StringVar(
-		&f.null, "null", "", "send values equal to this `text` as null (a tombstone in a compacted topic)",
-	)
-	cmd.Flags().StringVar(
-		&f.encoding,
-		"encoding",
-		"",
-		"`name` of the input's encoding: "+strings.Join(textfile.Encodings(), ", ")+" (default: detected)",
-	)
-	cmd.Flags().StringVar(
-		&f.arrays, "json-array", "auto", "`mode` for top-level JSON arrays: split into records, keep whole, or auto",
-	)
-	cmd.Flags().StringArrayVar(
-		&f.csv.types,
-		"column-type",
-		nil,
-		"type of a CSV column, `column=type`: text, number or boolean; a type alone applies to all columns (may be repeated)",
-	)
-	cmd.Flags().StringArrayVar(
-		&f.csv.nulls, "null-cell", nil, "CSV cell `text` that means null, such as n/a (may be repeated)",
-	)
-	cmd.Flags().IntVar(
-		&f.csv.headerLine, "header-line", 0, "`number` of the CSV line with the column names (default: detected)",
-	)
-	cmd.Flags().StringVar(
-		&f.csv.decimalMark,
-		"decimal-mark",
-		"",
-		"decimal separator `character` in CSV: a period or a comma (also allows thousands separators)",
-	)
-	cmd.Flags().BoolVar(
-		&f.csv.keepSpaces,
-		"keep-spaces",
-		false,
-		"keep the spaces around unquoted CSV cells, even if the header has such spaces",
-	)
+	cmd.Flags().StringVar(&f.null, "null", "",
+		"send values equal to this `text` as null (a tombstone in a compacted topic)")
+	cmd.Flags().StringVar(&f.encoding, "encoding", "",
+		"`name` of the input's encoding: "+strings.Join(textfile.Encodings(), ", ")+" (default: detected)")
+	cmd.Flags().StringVar(&f.arrays, "json-array", "auto",
+		"`mode` for top-level JSON arrays: split into records, keep whole, or auto")
+	cmd.Flags().StringArrayVar(&f.csv.types, "column-type", nil,
+		"type of a CSV column, `column=type`: text, number or boolean; a type alone applies to all columns (may be repeated)")
+	cmd.Flags().StringArrayVar(&f.csv.nulls, "null-cell", nil,
+		"CSV cell `text` that means null, such as n/a (may be repeated)")
+	cmd.Flags().IntVar(&f.csv.headerLine, "header-line", 0,
+		"`number` of the CSV line with the column names (default: detected)")
+	cmd.Flags().StringVar(&f.csv.decimalMark, "decimal-mark", "",
+		"decimal separator `character` in CSV: a period or a comma (also allows thousands separators)")
+	cmd.Flags().BoolVar(&f.csv.keepSpaces, "keep-spaces", false,
+		"keep the spaces around unquoted CSV cells, even if the header has such spaces")
 	cmd.Flags().BoolVar(&f.csv.trimSpaces, "trim-spaces", false, "remove the spaces around unquoted CSV cells")
-	cmd.Flags().StringVarP(
-		&f.compression, "compression", "z", "none", "`codec`: "+strings.Join(command.CompressionCodecs, ", "),
-	)
+	cmd.Flags().StringVarP(&f.compression, "compression", "z",
+		"none", "`codec`: "+strings.Join(command.CompressionCodecs, ", "))
 	cmd.Flags().StringVar(&f.acks, "acks", "all", "`replicas` to wait for: all, 1 (the leader) or 0 (none)")
-	cmd.Flags().StringArrayVarP(
-		&f.headers, "header", "H", nil, "add a header to every record, as `key=value` (may be repeated)",
-	)
+	cmd.Flags().StringArrayVarP(&f.headers, "header", "H", nil,
+		"add a header to every record, as `key=value` (may be repeated)")
 	cmd.Flags().Int32VarP(&f.partition, "partition", "p", -1, "`partition` for every record; -1 chooses by key")
 	return cmd
 }
@@ -251,13 +228,8 @@ func (f *produceFlags) explain(ctx context.Context, p *producer, topic string, e
 		if p.topicLimit > 0 {
 			limit += fmt.Sprintf("=%d", p.topicLimit)
 		}
-		return fmt.Errorf(
-			"record too large for topic %s, which has %s: %w\n`ottla topic alter %[1]s --config "+
-				"max.message.bytes=BYTES` raises the limit; --compression may help too",
-			topic,
-			limit,
-			err,
-		)
+		return fmt.Errorf("record too large for topic %s, which has %s: %w\n`ottla topic alter %[1]s --config "+
+			"max.message.bytes=BYTES` raises the limit; --compression may help too", topic, limit, err)
 	}
 	// An idempotent producer that may write to no topic is denied its producer ID, on the cluster.
 	if errors.Is(err, kerr.TopicAuthorizationFailed) || errors.Is(err, kerr.ClusterAuthorizationFailed) {
@@ -272,9 +244,7 @@ func (f *produceFlags) explain(ctx context.Context, p *producer, topic string, e
 	if errors.Is(err, kerr.InvalidRecord) {
 		return fmt.Errorf(
 			"topic %s rejected a record: %w\nA topic with cleanup.policy=compact requires keys; set them with --key or --separator",
-			topic,
-			err,
-		)
+			topic, err)
 	}
 	if f.highestPartition == 0 {
 		return admin.TopicError(topic, err)
@@ -295,10 +265,8 @@ func writeDenied(topic string, missing bool, err error) error {
 		operations = "create,write"
 	}
 	code, _ := errors.AsType[*kerr.Error](err)
-	return admin.WithMessage(err, fmt.Sprintf(
-		"the user is not authorized to %s topic %s (%s)\n%s",
-		action, topic, code.Message, command.OnTopics(operations, []string{topic}).Remedy(),
-	))
+	return admin.WithMessage(err, fmt.Sprintf("the user is not authorized to %s topic %s (%s)\n%s",
+		action, topic, code.Message, command.OnTopics(operations, []string{topic}).Remedy()))
 }
 
 func headers(kvs []string) ([]kgo.RecordHeader, error) {

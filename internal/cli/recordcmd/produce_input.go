@@ -109,8 +109,7 @@ func withRemedy(err error) error {
 		textfile.SetHeaderLine: "--header-line specifies the line with the column names",
 		textfile.SetColumnType: fmt.Sprintf(
 			"use --column-type '%s=TYPE' to set the type (text, number or boolean), or --null-cell to specify the text that means null",
-			p.Column,
-		),
+			p.Column),
 		textfile.SetDecimalMark: "use --decimal-mark ',' to read numbers such as 1.234,5, " +
 			"or --decimal-mark '.' to read numbers such as 1,234.5",
 		textfile.SetArrays: "--json-array split writes a record for each element, " +
@@ -147,8 +146,7 @@ func (f *inputFlags) open(h command.Host, valueAs coding, text bool) (input, err
 	case f.input != "csv" &&
 		(c.types != nil || c.nulls != nil || c.headerLine != 0 || c.decimalMark != "" || c.keepSpaces || c.trimSpaces):
 		return nil, errors.New(
-			"--column-type, --null-cell, --header-line, --decimal-mark, --keep-spaces and --trim-spaces need --input csv",
-		)
+			"--column-type, --null-cell, --header-line, --decimal-mark, --keep-spaces and --trim-spaces need --input csv")
 	case c.keepSpaces && c.trimSpaces:
 		return nil, errors.New("--keep-spaces and --trim-spaces are mutually exclusive")
 	}

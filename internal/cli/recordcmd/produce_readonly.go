@@ -18,13 +18,11 @@ func explainReadOnly(ctx context.Context, client *kgo.Client, topic string, err 
 	case mirror.Mirroring:
 		return admin.WithMessage(err, fmt.Sprintf(
 			"topic %s is read-only, because the standby %s copies it from another cluster (POLICY_VIOLATION)\n"+
-				"Write to that cluster, or switch over with `ottla standby promote %[2]s`", topic, t.Standby,
-		))
+				"Write to that cluster, or switch over with `ottla standby promote %[2]s`", topic, t.Standby))
 	case mirror.ReadOnly:
 		return admin.WithMessage(err, fmt.Sprintf(
 			"topic %s is read-only, because a standby is taking it over (POLICY_VIOLATION)\n"+
-				"Write to the standby's cluster, or run `ottla standby release` if that is lost", topic,
-		))
+				"Write to the standby's cluster, or run `ottla standby release` if that is lost", topic))
 	default:
 		return admin.TopicError(topic, err)
 	}

@@ -54,8 +54,7 @@ func (e *envelope) record() (r *kgo.Record, err error) {
 	switch {
 	case e.Key == nil && e.Value == nil:
 		return nil, errors.New(
-			"missing key and value: expected the output of `ottla consume -o json`; use --input json to send arbitrary JSON as values",
-		)
+			"missing key and value: expected the output of `ottla consume -o json`; use --input json to send arbitrary JSON as values")
 	case e.Value == nil:
 		return nil, errors.New(`the record has a key but no "value" or "payload"; a tombstone needs "value": null`)
 	}

@@ -202,9 +202,7 @@ func (p *producer) send(r *kgo.Record) {
 		if p.unacked {
 			err := fmt.Errorf(
 				"record too large for --acks 0: it exceeds the batch size of %d bytes before compression, "+
-					"and could overtake earlier records; use --acks 1",
-				p.batchBytes,
-			)
+					"and could overtake earlier records; use --acks 1", p.batchBytes)
 			p.first.CompareAndSwap(nil, &err)
 			return
 		}

@@ -21,14 +21,12 @@ func RegistryFlags(cmd *cobra.Command) *Client {
 	c := RegistryClient(command.Endpoint{})
 	flags := cmd.Flags()
 	// The variable is not the flag's default, because the help would print a password in it.
-	flags.Func(
-		"registry",
+	flags.Func("registry",
 		"`URL` of the schema registry (default: the profile's or the cluster's; environment: "+local.RegistryURLEnv+")",
 		func(url string) error {
 			c.URL = url
 			return nil
-		},
-	)
+		})
 	c.clusterFlags(cmd)
 	flags.DurationVar(&c.Timeout, "timeout", registryTimeout, "maximum `time` for a request")
 	return c

@@ -111,20 +111,16 @@ func WorkerFlags(cmd *cobra.Command) *Client {
 	c := &Client{Peer: WorkerPeer("--url")}
 	flags := cmd.Flags()
 	// The variable is not the flag's default, because the help would print a password in it.
-	flags.Func(
-		"url",
-		"`URL` of a worker's REST interface (default: the profile's or the cluster's; environment: "+
-			local.ConnectURLEnv+")",
+	flags.Func("url", "`URL` of a worker's REST interface (default: the profile's or the cluster's; environment: "+
+		local.ConnectURLEnv+")",
 		func(url string) error {
 			c.URL = url
 			return nil
-		},
-	)
+		})
 	flags.StringVar(&c.user, "user", "", "user `name` for HTTP Basic authentication, with the password in "+passwordEnv)
 	c.clusterFlags(cmd)
-	flags.DurationVar(
-		&c.Timeout, "timeout", 100*time.Second, "maximum `time` for a request; validating a config can take long",
-	)
+	flags.DurationVar(&c.Timeout, "timeout", 100*time.Second,
+		"maximum `time` for a request; validating a config can take long")
 	return c
 }
 
@@ -132,13 +128,9 @@ func (c *Client) clusterFlags(cmd *cobra.Command) {
 	c.ClusterTimeout = optionalClusterTimeout
 	resolve := command.ClusterFlags(cmd, &c.config, &c.ClusterTimeout)
 	c.Endpoint = func() command.Endpoint { return resolve(c.URL, c.Peer.variable) }
-	cmd.Flags().StringVar(
-		&c.config,
-		"command-config",
-		os.Getenv(command.ConfigEnv),
+	cmd.Flags().StringVar(&c.config, "command-config", os.Getenv(command.ConfigEnv),
 		"Kafka client properties `file` with the TLS settings, user name and password (environment: "+
-			command.ConfigEnv+")",
-	)
+			command.ConfigEnv+")")
 }
 
 // Connect returns the typed requests of a Connect worker.
@@ -217,9 +209,8 @@ func (c *Client) explain(err error) error {
 			"cluster; use such a user, or specify the address with %s", c.Base, op.Err, c.Peer.Name, c.Peer.flag)
 	case errors.As(err, &op) && op.Op == "dial":
 		return fmt.Errorf(
-			"cannot reach %s: %w\nIs the %s running? Start one with `%s`, or specify another address with %s", c.Base,
-			op.Err, c.Peer.Name, c.Peer.start, c.Peer.flag,
-		)
+			"cannot reach %s: %w\nIs the %s running? Start one with `%s`, or specify another address with %s",
+			c.Base, op.Err, c.Peer.Name, c.Peer.start, c.Peer.flag)
 	case errors.Is(err, restclient.ErrExpectsHTTPS):
 		return admin.WithMessage(err, fmt.Sprintf(
 			"the %s at %s expects HTTPS: use https://%[2]s%s in %s, %s or the profile",
@@ -227,23 +218,15 @@ func (c *Client) explain(err error) error {
 	case errors.Is(err, http.ErrSchemeMismatch):
 		return fmt.Errorf(
 			"the %s at %s does not use TLS: if that is intended, use http://%[2]s%s in %s, %s or the profile",
-			c.Peer.Name,
-			c.Base.Host,
-			c.Base.Path,
-			c.Peer.flag,
-			c.Peer.variable,
-		)
+			c.Peer.Name, c.Base.Host, c.Base.Path, c.Peer.flag, c.Peer.variable)
 	case errors.As(err, new(x509.UnknownAuthorityError)):
 		return fmt.Errorf(
 			"the certificate of %s is signed by an unknown authority: add the CA to ssl.truststore.location in --command-config",
-			c.Base,
-		)
+			c.Base)
 	case os.IsTimeout(err):
 		return timeoutError{fmt.Errorf(
 			"no response from %s within %v; the request may still take effect. Increase --timeout to wait longer",
-			c.Base,
-			c.Timeout,
-		)}
+			c.Base, c.Timeout)}
 	}
 	return err
 }

@@ -161,12 +161,10 @@ func writePoint(ctx context.Context, h command.Host, f command.Output, to kmsg.R
 			human.Count(p.Excluded, "topic", "topics"))
 	}
 	if p.Secrets == backupop.SecretsLeftOut {
-		command.Warning(
-			h.Err,
+		command.Warning(h.Err,
 			"the point leaves out %s (SCRAM credentials, delegation tokens, passwords of brokers and "+
 				"connectors); set ottla.backup.key on all brokers to store secrets encrypted",
-			human.Count(p.SecretCount, "secret", "secrets"),
-		)
+			human.Count(p.SecretCount, "secret", "secrets"))
 	}
 	if err := printBackups(h, f, p); err != nil || p.LostSegments == 0 {
 		return err

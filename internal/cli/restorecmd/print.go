@@ -228,9 +228,8 @@ func lossOf(p *restore.Plan) []string {
 		}
 	}
 	if len(omitted) > 0 {
-		loss = append(
-			loss, "topics not selected with --topic, with their schemas, connectors or views: "+someNames(omitted),
-		)
+		loss = append(loss,
+			"topics not selected with --topic, with their schemas, connectors or views: "+someNames(omitted))
 	}
 	if len(empty) > 0 {
 		loss = append(loss, "all records of topics with ottla.backup.enable=false: "+someNames(empty))

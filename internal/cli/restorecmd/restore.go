@@ -352,9 +352,8 @@ func (c *restoreCommand) verifyPoint(ctx context.Context) error {
 	case p.Secrets.Key == nil:
 		command.Warning(c.Err, "%s", secretsLeftOut(p))
 	default:
-		command.Warning(
-			c.Err, "the secrets were not decrypted; to check the key, pass properties with ottla.backup.key",
-		)
+		command.Warning(c.Err,
+			"the secrets were not decrypted; to check the key, pass properties with ottla.backup.key")
 	}
 	if !c.IsText() {
 		return c.Print(c.Out, []pointRow{newPointRow(p)})

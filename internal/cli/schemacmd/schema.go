@@ -26,10 +26,8 @@ and orders-value. A subject in a context is written :.CONTEXT:SUBJECT.
 // New returns `ottla schema`.
 func New(h command.Host) *cobra.Command {
 	cmd := command.Group(&cobra.Command{Use: "schema", Short: "Manage the schemas in a registry", Long: schemaLong})
-	cmd.AddCommand(
-		newSchemaList(h), newSchemaShow(h), newSchemaRegister(h), newSchemaCheck(h), newSchemaCompare(h),
-		newSchemaDelete(h), newSchemaSetting(h, compatibilitySetting()), newSchemaSetting(h, modeSetting()),
-	)
+	cmd.AddCommand(newSchemaList(h), newSchemaShow(h), newSchemaRegister(h), newSchemaCheck(h), newSchemaCompare(h),
+		newSchemaDelete(h), newSchemaSetting(h, compatibilitySetting()), newSchemaSetting(h, modeSetting()))
 	return cmd
 }
 

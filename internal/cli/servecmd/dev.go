@@ -95,8 +95,7 @@ func (d *devCluster) run(ctx context.Context) error {
 	}
 	if _, err := os.Stat(filepath.Join(d.dir, "tls")); err == nil && !d.secure {
 		return fmt.Errorf(
-			"%s contains a cluster that uses TLS and ACLs: add --secure to restart it, or use another --dir", d.dir,
-		)
+			"%s contains a cluster that uses TLS and ACLs: add --secure to restart it, or use another --dir", d.dir)
 	}
 	if err := os.MkdirAll(d.dir, 0o755); err != nil {
 		return err
@@ -129,9 +128,7 @@ func (d *devCluster) run(ctx context.Context) error {
 		}
 		d.printf(
 			"  %[1]s cluster status%[2]s\n  %[1]s topic create hello%[2]s\n  kill -9 one of the process ids above\n\nStop with Ctrl-C.\n",
-			d.Name(),
-			b,
-		)
+			d.Name(), b)
 		return nil
 	})
 	if err := g.Wait(); err != nil {

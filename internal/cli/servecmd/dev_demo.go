@@ -121,27 +121,15 @@ func printDemoReady(d command.Demo, h command.Host, took time.Duration) {
 	if d.Broker != command.DefaultServer {
 		to = " -b " + d.Broker
 	}
-	fmt.Fprintf(
-		h.Out,
+	fmt.Fprintf(h.Out,
 		"ottla %s, with generated data\n\n  console     http://%s/\n  clients     %s\n  connect     http://%s\n  registry    http://%s\n",
-		build.Name(),
-		d.Console,
-		d.Broker,
-		d.Connect,
-		d.Registry,
-	)
+		build.Name(), d.Console, d.Broker, d.Connect, d.Registry)
 	fmt.Fprintf(h.Out, "  postgres    postgres://%s/ottla\n", d.Postgres)
 	fmt.Fprintf(h.Out, "  iceberg     http://%s\n", d.Iceberg)
 	fmt.Fprintf(h.Out, "\nready after %d ms. Open the console in a browser, or try in another terminal:\n\n",
 		took.Milliseconds())
-	fmt.Fprintf(
-		h.Out,
-		"  %[1]s group describe analytics%[2]s\n  %[1]s sql 'SELECT * FROM sales_by_city'%[2]s\n"+
-			"  %[1]s backup --list%[2]s\n"+
-			"  psql postgres://%[3]s/ottla -c 'SELECT * FROM sales_by_city'\n\n"+
-			"Stop with Ctrl-C, which deletes the data.\n",
-		h.Name(),
-		to,
-		d.Postgres,
-	)
+	fmt.Fprintf(h.Out, "  %[1]s group describe analytics%[2]s\n  %[1]s sql 'SELECT * FROM sales_by_city'%[2]s\n"+
+		"  %[1]s backup --list%[2]s\n"+
+		"  psql postgres://%[3]s/ottla -c 'SELECT * FROM sales_by_city'\n\n"+
+		"Stop with Ctrl-C, which deletes the data.\n", h.Name(), to, d.Postgres)
 }

@@ -138,8 +138,7 @@ func (c *initCommand) parseOptions() error {
 			return command.UsageErrorf("invalid --set (number %d): expected key=value", i+1)
 		case slices.Contains([]string{"node.id", "process.roles", "listeners", "advertised.listeners"}, key):
 			return command.UsageErrorf(
-				"--set applies to all nodes, but %s differs between them; edit a node's file instead", key,
-			)
+				"--set applies to all nodes, but %s differs between them; edit a node's file instead", key)
 		case key == "super.users": // without the nodes, the cluster would not start
 			value = plannedSuperUsers + ";" + value
 		}
@@ -239,18 +238,14 @@ func (c *initCommand) extendPlan() (err error) {
 	case changesOptions:
 		return fmt.Errorf(
 			"%s was prepared with another --backup, --data-dir or --set, and its files are never replaced\n"+
-				"Edit the nodes' files, or use `ottla config set cluster`. %s",
-			c.dir,
-			startOver,
-		)
+				"Edit the nodes' files, or use `ottla config set cluster`. %s", c.dir, startOver)
 	case c.add && len(c.hosts) == 0:
 		return command.UsageErrorf("--add needs the host of the new node")
 	case c.add:
 		c.plan.Nodes, err = withNodes(c.plan.Nodes, slices.DeleteFunc(c.hosts, c.plan.hasAdded))
 		if err == nil && len(c.plan.controllers()) == 1 {
 			c.Warn(
-				"the cluster keeps its single controller and its replication factor of 1, so it stops if node 1 fails",
-			)
+				"the cluster keeps its single controller and its replication factor of 1, so it stops if node 1 fails")
 		}
 		return err
 	}
@@ -279,14 +274,11 @@ func (c *initCommand) printNextSteps(created []plannedNode, isDefault bool) {
 			fmt.Fprintf(c.Out, "  %s serve %s\n", c.Name(), human.ShellWord(c.path(n.name(), serverFile)))
 		}
 	} else {
-		fmt.Fprintf(
-			c.Out,
+		fmt.Fprintf(c.Out,
 			"\nCopy each node's directory to its machine, and start it there with `ottla serve %[1]s/%[2]s`.\n"+
 				"With the Debian package, run this instead:\n\n"+
 				"  sudo install -m 0640 -g ottla %[1]s/* /etc/ottla/ && sudo systemctl enable --now ottla\n",
-			created[0].name(),
-			serverFile,
-		)
+			created[0].name(), serverFile)
 	}
 	fmt.Fprint(c.Out, "\nThen check the cluster:\n\n")
 	for _, name := range []string{

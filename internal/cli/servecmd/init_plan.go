@@ -132,9 +132,7 @@ func parseNode(text string) (plannedNode, error) {
 	case !isName:
 		return n, command.UsageErrorf(
 			"invalid host %q: expected the DNS name or the IP address at which clients and the "+
-				"other nodes reach one node",
-			text,
-		)
+				"other nodes reach one node", text)
 	}
 	return n, nil
 }
@@ -150,9 +148,7 @@ func withNodes(nodes []plannedNode, hosts []string) ([]plannedNode, error) {
 		if len(nodes) > 0 && admin.IsLoopback(n.Host) != admin.IsLoopback(nodes[0].Host) {
 			return nil, command.UsageErrorf(
 				"%s and %s cannot be in one cluster: other machines cannot reach a loopback address",
-				nodes[0].Host,
-				n.Host,
-			)
+				nodes[0].Host, n.Host)
 		}
 		// A loopback host is repeated to try a cluster out. Any other repeated host is more likely a typing error.
 		mayMove := n.Port == 0 && admin.IsLoopback(n.Host)
@@ -164,11 +160,7 @@ func withNodes(nodes []plannedNode, hosts []string) ([]plannedNode, error) {
 			return nil, command.UsageErrorf(
 				"%s would use the ports of node %d at %s; for several nodes on one machine, "+
 					"specify HOST:PORT with ports that are at least %d apart",
-				text,
-				nodes[i].ID,
-				nodes[i].address(clientPort),
-				portsPerNode,
-			)
+				text, nodes[i].ID, nodes[i].address(clientPort), portsPerNode)
 		}
 		n.ID = len(nodes) + 1
 		nodes = append(nodes, n)
@@ -185,8 +177,7 @@ func firstNodes(hosts []string) ([]plannedNode, error) {
 	if len(nodes) == 2 { // also the result of three hosts without the directory
 		return nil, command.UsageErrorf(
 			"a cluster of two nodes stops when either fails: specify the directory, and then " +
-				"one host or at least three",
-		)
+				"one host or at least three")
 	}
 	for i := range nodes {
 		nodes[i].Controller = i < plannedControllers

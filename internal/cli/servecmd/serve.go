@@ -242,18 +242,11 @@ func printReady(
 			to += " --command-config client.properties"
 			login = fmt.Sprintf(
 				"Create client.properties with the client settings for %s; see docs/users/security.md.\n",
-				ls[0].Protocol,
-			)
+				ls[0].Protocol)
 		}
 	}
-	fmt.Fprintf(
-		w,
-		"  %[1]s topic create hello%[2]s\n  echo 'Hello, Kafka' | %[1]s produce hello%[2]s\n"+
-			"  %[1]s consume hello%[2]s\n\n%[3]sStop with Ctrl-C.\n",
-		h.Name(),
-		to,
-		login,
-	)
+	fmt.Fprintf(w, "  %[1]s topic create hello%[2]s\n  echo 'Hello, Kafka' | %[1]s produce hello%[2]s\n"+
+		"  %[1]s consume hello%[2]s\n\n%[3]sStop with Ctrl-C.\n", h.Name(), to, login)
 }
 
 // reachable returns an address that a local client can dial: a wildcard host is replaced with

@@ -88,10 +88,7 @@ func formatFromEnvironment(s *config.Config, env *config.Environment, keepID boo
 			}
 			return fmt.Errorf(
 				"cluster ID mismatch: CLUSTER_ID is %s, but %s belongs to cluster %s; correct the variable, or use an empty volume",
-				id,
-				path,
-				meta.ClusterID,
-			)
+				id, path, meta.ClusterID)
 		default:
 			return nil // the node reports any error
 		}
@@ -103,11 +100,9 @@ func formatFromEnvironment(s *config.Config, env *config.Environment, keepID boo
 			begin.initial = "" // Bitnami's image accepts both, with the same controllers
 		}
 		for _, u := range env.Users {
-			begin.users = append(
-				begin.users,
+			begin.users = append(begin.users,
 				sasl.NewCredential(u.Mechanism, u.Password, sasl.NewSalt(), sasl.MinIterations).
-					Record(u.Name, u.Mechanism),
-			)
+					Record(u.Name, u.Mechanism))
 		}
 	}
 	switch {
@@ -116,8 +111,7 @@ func formatFromEnvironment(s *config.Config, env *config.Environment, keepID boo
 		return nil // the node generates an ID, or gets it from the controllers
 	case len(s.Voters()) > 1 || len(s.BootstrapServers()) > 1 || strings.Contains(begin.initial, ","):
 		return errors.New(
-			"KAFKA_CLUSTER_ID is not set; with SCRAM users or KAFKA_INITIAL_CONTROLLERS, set it to the same value on all controllers",
-		)
+			"KAFKA_CLUSTER_ID is not set; with SCRAM users or KAFKA_INITIAL_CONTROLLERS, set it to the same value on all controllers")
 	default:
 		id = model.ClusterID(model.RandomUUID(randomUint64).String())
 	}

@@ -44,20 +44,15 @@ type SettingsSource struct {
 
 // AddFlags adds the flags that override the file.
 func (src *SettingsSource) AddFlags(cmd *cobra.Command) {
-	cmd.Flags().StringArrayVar(
-		&src.set, "set", nil, "set a property, as `key=value`, overriding FILE and the defaults (may be repeated)",
-	)
+	cmd.Flags().StringArrayVar(&src.set, "set", nil,
+		"set a property, as `key=value`, overriding FILE and the defaults (may be repeated)")
 	cmd.Flags().Var(cmd.Flags().Lookup("set").Value, "override", "same as --set `key=value`, as in kafka-server-start")
 	src.envFlag(cmd)
 }
 
 func (src *SettingsSource) envFlag(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(
-		&src.Env,
-		"env",
-		InContainer(),
-		"read the KAFKA_* variables and CLUSTER_ID as Kafka's container images do; on by default in Ottla's image",
-	)
+	cmd.Flags().BoolVar(&src.Env, "env", InContainer(),
+		"read the KAFKA_* variables and CLUSTER_ID as Kafka's container images do; on by default in Ottla's image")
 }
 
 // Load builds and validates the configuration, and logs its warnings.
@@ -219,10 +214,9 @@ func warnSingleNode(h command.Host, s *config.Config) {
 	}
 	check := func(key config.IntKey, feature string) {
 		if n := s.Int(key); n > 1 {
-			command.Warning(
-				h.Err, "%s is %d, so %s do not work until the cluster has %d brokers; for a single node, set it to 1",
-				key, n, feature, n,
-			)
+			command.Warning(h.Err,
+				"%s is %d, so %s do not work until the cluster has %d brokers; for a single node, set it to 1",
+				key, n, feature, n)
 		}
 	}
 	check(config.OffsetsTopicReplicationFactor, "consumer groups")

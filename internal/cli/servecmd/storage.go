@@ -85,30 +85,24 @@ func newStorageFormat(h command.Host) *cobra.Command {
 	)
 	cmd.Flags().StringVarP(&cluster, "cluster-id", "t", "", "`id` of the cluster")
 	cmd.Flags().BoolVarP(&ignore, "ignore-formatted", "g", false, "skip directories that are already formatted")
-	cmd.Flags().BoolVarP(
-		&begin.standalone, "standalone", "s", false, "bootstrap a quorum with this controller as the only voter",
-	)
-	cmd.Flags().BoolVarP(
-		&begin.noInitial, "no-initial-controllers", "N", false, "join a quorum that other controllers bootstrap",
-	)
+	cmd.Flags().BoolVarP(&begin.standalone, "standalone", "s", false,
+		"bootstrap a quorum with this controller as the only voter")
+	cmd.Flags().BoolVarP(&begin.noInitial, "no-initial-controllers", "N", false,
+		"join a quorum that other controllers bootstrap")
 	cmd.Flags().StringVarP(
 		&begin.initial,
 		"initial-controllers", "I",
 		"", "bootstrap a quorum with these voters: `id@host:port:directory,…`",
 	)
-	cmd.Flags().StringArrayVarP(
-		&begin.scram, "add-scram", "S", nil,
-		"initial SCRAM `credential`: SCRAM-SHA-512=[name=alice,password=secret] (may be repeated)",
-	)
+	cmd.Flags().StringArrayVarP(&begin.scram, "add-scram", "S", nil,
+		"initial SCRAM `credential`: SCRAM-SHA-512=[name=alice,password=secret] (may be repeated)")
 	cmd.Flags().StringVarP(
 		&begin.release,
 		"release-version", "r",
 		"", "Kafka `release` whose feature levels the cluster starts with, such as 4.0 or 3.9-IV0 (default: the newest)",
 	)
-	cmd.Flags().StringArrayVarP(
-		&begin.features, "feature", "f", nil,
-		"initial feature level, as `name=level`, overriding that of the release (may be repeated)",
-	)
+	cmd.Flags().StringArrayVarP(&begin.features, "feature", "f", nil,
+		"initial feature level, as `name=level`, overriding that of the release (may be repeated)")
 	cmd.MarkFlagsMutuallyExclusive("standalone", "no-initial-controllers", "initial-controllers")
 	return cmd
 }
@@ -121,16 +115,12 @@ func formatLogDirs(h command.Host, begin *quorumBootstrap, id model.ClusterID, i
 		case err == nil && !ignore:
 			return fmt.Errorf(
 				"%s is already formatted for cluster %s, so this command cannot add users or feature levels to it; "+
-					"pass --ignore-formatted to skip it, or remove it to start over",
-				path,
-				meta.ClusterID,
-			)
+					"pass --ignore-formatted to skip it, or remove it to start over", path, meta.ClusterID)
 		case err == nil && meta.ClusterID != id:
 			return fmt.Errorf("%s belongs to cluster %s, not to %s", path, meta.ClusterID, id)
 		case err == nil:
-			fmt.Fprintf(
-				h.Out, h.Wording().Pick("%s: already formatted, skipped\n", "%s: formatted before, left alone\n"), path,
-			)
+			fmt.Fprintf(h.Out,
+				h.Wording().Pick("%s: already formatted, skipped\n", "%s: formatted before, left alone\n"), path)
 			continue
 		case !errors.Is(err, fs.ErrNotExist):
 			return err
@@ -180,8 +170,7 @@ func newStorageInfo(h command.Host) *cobra.Command {
 			}
 			if bad {
 				return errors.New(
-					"some log directories are not formatted; run `ottla serve` for a single node, or `ottla storage format` otherwise",
-				)
+					"some log directories are not formatted; run `ottla serve` for a single node, or `ottla storage format` otherwise")
 			}
 			return nil
 		},

@@ -39,8 +39,7 @@ func (b *quorumBootstrap) checkFeatures() error {
 	switch kraft, set := given[feature.KRaftVersion]; {
 	case set && (kraft == 1) != dynamic:
 		return errors.New(
-			"kraft.version must be 1 with --standalone, --initial-controllers or --no-initial-controllers, and 0 without them",
-		)
+			"kraft.version must be 1 with --standalone, --initial-controllers or --no-initial-controllers, and 0 without them")
 	case dynamic && metadata < metadataDynamic:
 		return fmt.Errorf("a dynamic quorum requires release 3.9 or later, not %s; use controller.quorum.voters", name)
 	case len(b.users) > 0 && metadata < metadataSCRAM:
@@ -80,8 +79,7 @@ func parseFeatureLevels(flags []string) (map[string]int16, error) {
 		level, err := strconv.ParseInt(number, 10, 16)
 		if err != nil || name == feature.Liveness {
 			return nil, fmt.Errorf(
-				"invalid --feature %s: expected a Kafka feature as name=level, such as group.version=1", text,
-			)
+				"invalid --feature %s: expected a Kafka feature as name=level, such as group.version=1", text)
 		}
 		if err := feature.Check(name, int16(level)); err != nil {
 			return nil, fmt.Errorf("--feature: %w", err)

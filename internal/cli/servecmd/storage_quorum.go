@@ -57,10 +57,8 @@ func (b *quorumBootstrap) check() error {
 	case !s.IsController() && !b.noInitial:
 		return errors.New("--standalone and --initial-controllers require the controller role in process.roles")
 	case len(s.Voters()) > 0:
-		return errors.New(
-			"controller.quorum.voters is set, which defines a static quorum; " +
-				"remove it to use --standalone, --initial-controllers or --no-initial-controllers",
-		)
+		return errors.New("controller.quorum.voters is set, which defines a static quorum; " +
+			"remove it to use --standalone, --initial-controllers or --no-initial-controllers")
 	case b.initial == "":
 		return nil
 	}
@@ -75,8 +73,7 @@ func (b *quorumBootstrap) check() error {
 	if b.own() < 0 {
 		return fmt.Errorf(
 			"--initial-controllers does not include this node (node.id %d); use --no-initial-controllers for a controller that joins later",
-			s.NodeID(),
-		)
+			s.NodeID())
 	}
 	return nil
 }
@@ -110,8 +107,7 @@ func parseInitial(text, listener string) (v quorum.Voter, err error) {
 	}
 	if v.DirectoryID, err = model.ParseUUID(dir); err != nil || v.DirectoryID == model.ZeroUUID {
 		return v, fmt.Errorf(
-			"invalid directory ID %q; generate one for each controller with `ottla storage random-uuid`", dir,
-		)
+			"invalid directory ID %q; generate one for each controller with `ottla storage random-uuid`", dir)
 	}
 	return v, nil
 }
@@ -185,15 +181,10 @@ part. Partitions that are missing from that part get the suffix -stray at the ne
 		},
 	}
 	src.envFlag(cmd)
-	cmd.Flags().StringVarP(
-		&src.File, "config", "c", "", "`file` with the node's properties (default: the defaults of ottla serve)",
-	)
-	cmd.Flags().BoolVar(
-		&accept,
-		"accept-loss",
-		false,
-		"perform the recovery, accepting the loss of metadata that only the other controllers had",
-	)
+	cmd.Flags().StringVarP(&src.File, "config", "c",
+		"", "`file` with the node's properties (default: the defaults of ottla serve)")
+	cmd.Flags().BoolVar(&accept, "accept-loss", false,
+		"perform the recovery, accepting the loss of metadata that only the other controllers had")
 	return cmd
 }
 
@@ -225,8 +216,7 @@ func recoverQuorum(h command.Host, s *config.Config, accept bool) error {
 	}
 	if !accept {
 		return errors.New(
-			"nothing was changed; compare the last entries of all survivors, and run with --accept-loss on the most up-to-date one",
-		)
+			"nothing was changed; compare the last entries of all survivors, and run with --accept-loss on the most up-to-date one")
 	}
 	fmt.Fprintf(
 		h.Out,

@@ -129,9 +129,7 @@ func setUpDemo(ctx context.Context, d command.Demo) error {
 			"iceberg.tables":                       "default.orders",
 			"iceberg.tables.auto-create-enabled":   "true",
 			"iceberg.tables.evolve-schema-enabled": "true",
-			connectcmd.IntervalProperty: strconv.FormatInt(
-				connectcmd.DefaultCommitInterval.Milliseconds(), 10,
-			),
+			connectcmd.IntervalProperty:            strconv.FormatInt(connectcmd.DefaultCommitInterval.Milliseconds(), 10),
 		}),
 	); err != nil {
 		return err
@@ -159,8 +157,7 @@ func backUpDemo(ctx context.Context, broker string) error {
 
 func createDemoView(ctx context.Context, broker string) error {
 	statements, err := syntax.Parse(
-		"CREATE MATERIALIZED VIEW sales_by_city AS\nSELECT city, count(*) AS orders, sum(total) AS revenue\nFROM orders\nGROUP BY city",
-	)
+		"CREATE MATERIALIZED VIEW sales_by_city AS\nSELECT city, count(*) AS orders, sum(total) AS revenue\nFROM orders\nGROUP BY city")
 	if err == nil {
 		_, err = session.New([]kgo.Opt{kgo.SeedBrokers(broker)}, demoTimeout).
 			Execute(ctx, statements[0], sql.Options{}, nil)

@@ -112,8 +112,7 @@ func explainSinkGroup(problems []admin.Problem, sink string, config map[string]s
 		if strings.HasPrefix(p.What, "group "+group+" has no members") {
 			problems[i].Fix = fmt.Sprintf(
 				"it holds the offsets of connector %s; run `ottla connect status %[1]s` for details",
-				output.Escape(sink),
-			)
+				output.Escape(sink))
 		}
 	}
 }

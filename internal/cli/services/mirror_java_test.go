@@ -79,9 +79,8 @@ func (p mirrorPair) state() (lines []string) {
 				// Ottla's workers keep their own topics in small segments, so that they have less to read at a start.
 				isOwnChoice := config.Key == "segment.bytes" && workerTopic.MatchString(r.Name)
 				if config.Source == kmsg.ConfigSourceDynamicTopicConfig && !isOwnChoice {
-					lines = append(lines, fmt.Sprint(
-						name, " config ", r.Name, " ", config.Key, "=", config.MaybeValue(),
-					))
+					lines = append(lines, fmt.Sprint(name, " config ", r.Name, " ", config.Key, "=",
+						config.MaybeValue()))
 				}
 			}
 		}
@@ -118,10 +117,8 @@ func (p mirrorPair) state() (lines []string) {
 	latest(p.b, "mm2-offsets.a.internal", "%s")
 	for _, topic := range []string{"heartbeats", "a.heartbeats"} {
 		r := testbed.Consume(t, p.b.addr, topic, 1)[0]
-		lines = append(lines, fmt.Sprintf(
-			"%s %q %q %d", topic, r.Key, r.Value[:2],
-			int64(binary.BigEndian.Uint64(r.Value[2:]))-r.Timestamp.UnixMilli(),
-		))
+		lines = append(lines, fmt.Sprintf("%s %q %q %d", topic, r.Key, r.Value[:2],
+			int64(binary.BigEndian.Uint64(r.Value[2:]))-r.Timestamp.UnixMilli()))
 	}
 	topicID := regexp.MustCompile(`,"topic_id":"[\w-]{22}"|,"leader_epoch":\d+`)
 	for i := range lines {
@@ -165,11 +162,8 @@ func TestMirrorAgainstJava(t *testing.T) {
 		"b.scheduled.rebalance.max.delay.ms": "0",
 	}
 	startJava := func() *process.Process {
-		return testbed.Start(
-			t,
-			mirrorJVM(t, "org.apache.kafka.connect.mirror.MirrorMaker",
-				testbed.WriteProperties(t, theirs.properties(more))),
-		)
+		return testbed.Start(t, mirrorJVM(t, "org.apache.kafka.connect.mirror.MirrorMaker",
+			testbed.WriteProperties(t, theirs.properties(more))))
 	}
 	java := startJava()
 	ottla := startMirror(t, ours.properties(more))

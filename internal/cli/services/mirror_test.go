@@ -150,9 +150,8 @@ func (c *mirrorCluster) records(topic string) []*kgo.Record {
 func (c *mirrorCluster) dump(topic string) string {
 	var text strings.Builder
 	for _, r := range c.records(topic) {
-		fmt.Fprintf(
-			&text, "%d %d %d %#v %#v %#v\n", r.Partition, r.Offset, r.Timestamp.UnixMilli(), r.Key, r.Value, r.Headers,
-		)
+		fmt.Fprintf(&text, "%d %d %d %#v %#v %#v\n", r.Partition, r.Offset, r.Timestamp.UnixMilli(), r.Key, r.Value,
+			r.Headers)
 	}
 	return text.String()
 }
@@ -168,9 +167,8 @@ type mirrorPair struct{ a, b *mirrorCluster }
 
 func newMirrorPair(t *testing.T, opts ...ottlatest.Option) mirrorPair {
 	p := mirrorPair{newMirrorCluster(t, opts...), newMirrorCluster(t, opts...)}
-	p.a.check(p.a.CreateTopic(
-		t.Context(), 2, 1, map[string]*string{"retention.ms": new("-1"), "min.insync.replicas": new("1")}, "orders",
-	))
+	p.a.check(p.a.CreateTopic(t.Context(), 2, 1,
+		map[string]*string{"retention.ms": new("-1"), "min.insync.replicas": new("1")}, "orders"))
 	return p
 }
 

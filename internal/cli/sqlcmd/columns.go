@@ -108,8 +108,7 @@ func (c *columns) spread(cells, row value.Row) (value.Row, error) {
 				if index >= maxColumns {
 					return nil, fmt.Errorf(
 						"too many columns: the records have more than %d different fields; name the columns, or use -o json",
-						maxColumns,
-					)
+						maxColumns)
 				}
 				if index == len(cells) {
 					cells = append(cells, value.Value{})

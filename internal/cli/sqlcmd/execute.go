@@ -176,8 +176,7 @@ func tempFile() (store.File, error) {
 	f, err := os.CreateTemp("", "ottla-sql-")
 	if err != nil {
 		return nil, fmt.Errorf(
-			"cannot create a temporary file: %w\nSet TMPDIR to a writable directory, or increase --memory", err,
-		)
+			"cannot create a temporary file: %w\nSet TMPDIR to a writable directory, or increase --memory", err)
 	}
 	if err := os.Remove(f.Name()); err != nil {
 		f.Close()

@@ -61,8 +61,7 @@ func (c *invocation) newPrinter(
 		p.layout = &jsonLines{columns: columns, out: p.out}
 	case c.format == csvFormat && follow && columns.stars > 0:
 		return nil, errors.New(
-			"-o csv with --follow cannot print *, because later records may add columns to the header; name the columns, or use -o json",
-		)
+			"-o csv with --follow cannot print *, because later records may add columns to the header; name the columns, or use -o json")
 	case c.format == csvFormat:
 		p.layout = newCSV(ctx, columns, p.out, terminal)
 	case terminal:

@@ -56,8 +56,7 @@ func (c *invocation) prompt(ctx context.Context, in *os.File) error {
 		case word != "":
 			err = fmt.Errorf(
 				"unknown command %q: \\d lists the topics, SELECT * FROM topic LIMIT 5; shows fields, and \\? shows help",
-				word,
-			)
+				word)
 		default:
 			err = c.runTyped(ctx, text)
 		}
@@ -124,8 +123,7 @@ func readStatement(ctx context.Context, editor *term.Terminal, keys *keyboard) (
 		if len([]rune(line)) >= maxLine {
 			return "", fmt.Errorf(
 				"line too long: the prompt accepts fewer than %d characters in a line; split it, or pass the query as an argument",
-				maxLine,
-			)
+				maxLine)
 		}
 		if shortcut(text) != "" || syntax.Complete(text) {
 			return text, nil

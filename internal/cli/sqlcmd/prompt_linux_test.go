@@ -63,13 +63,10 @@ func startPrompt(t *testing.T, vars []string) (cmd *exec.Cmd, converse func(keys
 
 func TestPrompt(t *testing.T) {
 	c := newCluster(t, 1)
-	check(
-		t,
-		c.client.ProduceSync(t.Context(), &kgo.Record{
-			Topic: "t",
-			Value: []byte(`{"quantity": 7, "note": "\u001b]0;x\u0007", "city": "東京"}`),
-		}).FirstErr(),
-	)
+	check(t, c.client.ProduceSync(t.Context(), &kgo.Record{
+		Topic: "t",
+		Value: []byte(`{"quantity": 7, "note": "\u001b]0;x\u0007", "city": "東京"}`),
+	}).FirstErr())
 	c.produce(c.client, 0, make([]int64, 300)...)
 	vars := environment(t, c.broker, "http://"+unusedAddr(t))
 	cmd, converse := startPrompt(t, vars)

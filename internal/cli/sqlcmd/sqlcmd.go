@@ -102,42 +102,24 @@ func New(h command.Host) *cobra.Command {
 	c.connection = command.ConnectionFlags(cmd)
 	flags := cmd.Flags()
 	flags.VarP(&c.format, "output", "o", "output `format`: text (a table), json or csv")
-	flags.BoolVarP(
-		&c.follow, "follow", "f", false,
-		"continue with new records after the history; makes INSERT INTO a persistent query",
-	)
+	flags.BoolVarP(&c.follow, "follow", "f", false,
+		"continue with new records after the history; makes INSERT INTO a persistent query")
 	flags.BoolVar(&c.strict, "strict", false, "also fail on a value of the wrong kind")
 	flags.BoolVar(&c.nullOnError, "null-on-error", false,
 		"make a failed cast, overflow, division by zero or invalid argument NULL with a warning, instead of an error")
 	flags.BoolVar(&c.allowStale, "allow-stale", false,
 		"read an input whose rows may be wrong, such as a failed view or a suspended table")
-	flags.Var(
-		&c.memory,
-		"memory",
-		"`size` of the memory that the command may use; further state goes to temporary files in $TMPDIR",
-	)
+	flags.Var(&c.memory, "memory",
+		"`size` of the memory that the command may use; further state goes to temporary files in $TMPDIR")
 	flags.Var(&c.zone, "time-zone", "the `zone`, such as Europe/Oslo, of days and of times without an offset")
-	flags.StringVar(
-		&c.registry,
-		"registry",
-		"",
-		"`URL` of the schema registry (default: the profile's or the cluster's; environment: "+registryEnv+")",
-	)
-	command.DurationFlag(
-		cmd, &c.grace, "grace", "with --follow, how long in event `time` to wait for records that are out of order",
-	)
-	command.DurationFlag(
-		cmd,
-		&c.idle,
-		"idle",
-		"with --follow, the `time` after which a silent partition stops holding back windows; 0 for never",
-	)
-	command.DurationFlag(
-		cmd,
-		&c.corrections,
-		"corrections",
-		"with --follow, the `time` for which late rows correct a closed window; rows then have the column _op",
-	)
+	flags.StringVar(&c.registry, "registry", "",
+		"`URL` of the schema registry (default: the profile's or the cluster's; environment: "+registryEnv+")")
+	command.DurationFlag(cmd, &c.grace, "grace",
+		"with --follow, how long in event `time` to wait for records that are out of order")
+	command.DurationFlag(cmd, &c.idle, "idle",
+		"with --follow, the `time` after which a silent partition stops holding back windows; 0 for never")
+	command.DurationFlag(cmd, &c.corrections, "corrections",
+		"with --follow, the `time` for which late rows correct a closed window; rows then have the column _op")
 	if h.Services != nil {
 		cmd.AddCommand(h.Services.SQLServe(h))
 	}

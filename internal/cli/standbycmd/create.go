@@ -138,8 +138,7 @@ func (s *standbyCreation) registry() (props map[string]string, err error) {
 	}
 	if s.noRegistry {
 		return nil, command.UsageErrorf(
-			"--no-registry excludes --source-registry, --target-registry and --registry-config",
-		)
+			"--no-registry excludes --source-registry, --target-registry and --registry-config")
 	}
 	if s.sourceRegistry == "" || s.targetRegistry == "" {
 		return nil, command.UsageErrorf("to copy a registry, specify both --source-registry and --target-registry")

@@ -85,9 +85,8 @@ func printDiscard(h command.Host, f command.Output, plan standbyop.DiscardPlan, 
 	fmt.Fprintf(h.Out, "%s what was written here, and %s the copy\n",
 		tense(req.Execute, "discard", "discarded"), tense(req.Execute, "resume", "resumed"))
 	if req.Execute {
-		fmt.Fprintln(
-			h.Out, "delete the local state of the applications that ran here, such as Kafka Streams' state.dir",
-		)
+		fmt.Fprintln(h.Out,
+			"delete the local state of the applications that ran here, such as Kafka Streams' state.dir")
 	}
 	return nil
 }

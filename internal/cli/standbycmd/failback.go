@@ -66,9 +66,8 @@ func newStandbyFailback(h command.Host, c *command.Cluster) *cobra.Command {
 	flags.StringArrayVar(&b.req.Exclude, "exclude-topics", nil,
 		"leave the topics that match this `regexp` as they are in both clusters")
 	flags.BoolVar(&b.req.NoSwitch, "no-switch", false, "stop when the source has caught up as the standby")
-	flags.DurationVar(
-		&b.pair.Wait, "wait", defaultStandbyWait, "maximum `time` to wait for transactions, and for groups",
-	)
+	flags.DurationVar(&b.pair.Wait, "wait", defaultStandbyWait,
+		"maximum `time` to wait for transactions, and for groups")
 	flags.BoolVar(&b.req.StopWrites, "stop-writes", false, "go on although producers still write to the source")
 	acceptLossFlag(cmd, &b.req.AcceptLoss)
 	b.source.flags(cmd)
@@ -128,12 +127,10 @@ func (b *standbyFailback) explain(result standbyctl.Failback, source string, err
 	var reverse *standbyctl.ReverseError
 	switch {
 	case errors.As(err, new(*standbyctl.InUseError)):
-		return command.ExitError(
-			3,
+		return command.ExitError(3,
 			fmt.Errorf("nothing was changed, because %w\nA failback removes all that the source has got "+
 				"since the failover. Move its producers here, or add --stop-writes. If the source has the records that count, "+
-				"run `%s standby discard %s` instead", err, b.h.Name(), b.pair.Name),
-		)
+				"run `%s standby discard %s` instead", err, b.h.Name(), b.pair.Name))
 	case isLossRefusal(err):
 		return command.ExitError(3, fmt.Errorf("the source stays the standby, because %w\nAdd --accept-loss, or run "+
 			"`%s standby promote %s --keep-retention` on the source", err, b.h.Name(), b.pair.Name))
@@ -142,17 +139,12 @@ func (b *standbyFailback) explain(result standbyctl.Failback, source string, err
 	case result.Switch != nil:
 		return fmt.Errorf(
 			"this cluster cannot become the standby again: %w\nTo pass another login, or --no-reverse, run "+
-				"`%s standby promote %s` on the source",
-			reverse.Err,
-			b.h.Name(),
-			b.pair.Name,
-		)
+				"`%s standby promote %s` on the source", reverse.Err, b.h.Name(), b.pair.Name)
 	case reverse.Unreachable:
 		return fmt.Errorf("%w\nPass the address and a login for this cluster with --reverse-config", err)
 	}
 	return withProblems(b.h, fmt.Errorf(
-		"%w\nCorrect that here or in the source, %s, or leave topics out with --exclude-topics", err, source,
-	))
+		"%w\nCorrect that here or in the source, %s, or leave topics out with --exclude-topics", err, source))
 }
 
 // failbackOutput is the output of `standby failback` in other formats than text.
@@ -238,21 +230,16 @@ func (b *standbyFailback) printOutcome(rewinds int) {
 	w := b.h.Out
 	switch {
 	case b.req.Execute && b.req.NoSwitch:
-		fmt.Fprintln(
-			w, "the source is the standby of this cluster; to switch over, run the command without --no-switch",
-		)
+		fmt.Fprintln(w,
+			"the source is the standby of this cluster; to switch over, run the command without --no-switch")
 	case b.req.Execute:
-		fmt.Fprintln(
-			w, "the source has the topics again, and this cluster is its standby; start the applications there",
-		)
+		fmt.Fprintln(w,
+			"the source has the topics again, and this cluster is its standby; start the applications there")
 	default:
 		if rewinds > 0 {
-			fmt.Fprintf(
-				w,
+			fmt.Fprintf(w,
 				"would make %s read-only in the source, save what only it has in %s, and remove that there\n",
-				human.Count(rewinds, "topic", "topics"),
-				b.file.path,
-			)
+				human.Count(rewinds, "topic", "topics"), b.file.path)
 		}
 		fmt.Fprintln(w, "would wait until the source has caught up as the standby of this cluster")
 		if !b.req.NoSwitch {

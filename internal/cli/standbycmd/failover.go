@@ -61,12 +61,10 @@ func newStandbyFailover(h command.Host, c *command.Cluster) *cobra.Command {
 		}
 		return p.failover(ctx, status)
 	})
-	cmd.Flags().BoolVar(
-		&toCheckpoint, "to-checkpoint", false, "discard the records after the checkpoint, even if it was held back",
-	)
-	cmd.Flags().BoolVar(
-		&p.req.KeepAll, "keep-all", false, "keep the records after the checkpoint, even of torn transactions",
-	)
+	cmd.Flags().BoolVar(&toCheckpoint, "to-checkpoint", false,
+		"discard the records after the checkpoint, even if it was held back")
+	cmd.Flags().BoolVar(&p.req.KeepAll, "keep-all", false,
+		"keep the records after the checkpoint, even of torn transactions")
 	cmd.Flags().BoolVar(&p.req.ReuseOffsets, "reuse-offsets", false, "continue without a gap in the offsets")
 	cmd.Flags().BoolVar(&p.req.Rehearse, "rehearse", false, "fail over for a test, which ottla standby discard ends")
 	cmd.Flags().StringVar(&p.file.path, "save", "", "`file` for the committed records that the failover discards")
@@ -129,21 +127,13 @@ func (p *standbyPromotion) explainIncomplete(status standbyop.Status, result sta
 	case promoted == len(result.Topics):
 		return fmt.Errorf(
 			"%w\n%s. Their partitions accept writes as soon as they have a leader; see `%s cluster health`",
-			err,
-			outcome,
-			p.h.Name(),
-		)
+			err, outcome, p.h.Name())
 	case !gaveUp:
 		return fmt.Errorf("%w\n%s so far; the same command fails over the others", err, outcome)
 	}
 	return fmt.Errorf(
 		"%w\n%s. Bring those partitions back (see `%s cluster health`), and run `%[3]s standby failover %s` "+
-			"again with the same flags",
-		err,
-		outcome,
-		p.h.Name(),
-		status.Name,
-	)
+			"again with the same flags", err, outcome, p.h.Name(), status.Name)
 }
 
 // checkHeldBack returns an error for a plan whose execution the standby would reject.
@@ -268,11 +258,9 @@ func printFailoverChoices(w io.Writer, status standbyop.Status, plan standbyop.P
 	fmt.Fprintf(w, "checkpoint: %s\n", output.Escape(describeCheckpoint(status.Checkpoint)))
 	switch {
 	case plan.Instant:
-		fmt.Fprintf(
-			w,
+		fmt.Fprintf(w,
 			"would return to the checkpoint: transactions stay whole, and %s copied after it would be discarded\n",
-			offsets,
-		)
+			offsets)
 		fmt.Fprintln(w, "--keep-all would keep those, but groups would read them again, and transactions could be torn")
 	case status.Checkpoint == nil:
 		fmt.Fprintln(w, "would keep all copied records: topics can be incomplete, and no group offsets are copied")
@@ -285,11 +273,9 @@ func printFailoverChoices(w io.Writer, status standbyop.Status, plan standbyop.P
 		}
 		fmt.Fprintf(w, "the result would not be one instant: transactions with %s can be torn\n", others)
 	default:
-		fmt.Fprintf(
-			w,
+		fmt.Fprintf(w,
 			"would keep the %s copied after the checkpoint: groups read them again, and transactions can be torn\n",
-			human.Count(beyond, "offset", "offsets"),
-		)
+			human.Count(beyond, "offset", "offsets"))
 		// This plan does not show whether all topics can return to the instant, so it promises nothing for that.
 		if hasInstant(status) {
 			fmt.Fprintln(w, "the plan without --keep-all shows the result of a return to the checkpoint")

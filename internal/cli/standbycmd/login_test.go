@@ -24,9 +24,8 @@ func TestABrokersLoginNeedsNothingFromThisMachine(t *testing.T) {
 		t.Fatal(err)
 	}
 	public := withoutLogin(own.Props)
-	props, err := readBrokersLogin(
-		command.Host{Err: &stderr}, "--source-config", filepath.Join("tls", "admin.properties"),
-	)
+	props, err := readBrokersLogin(command.Host{Err: &stderr}, "--source-config",
+		filepath.Join("tls", "admin.properties"))
 	if err != nil {
 		t.Fatal(err)
 	}

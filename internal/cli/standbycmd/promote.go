@@ -191,20 +191,16 @@ func (p *standbyPromotion) connect(ctx context.Context, status standbyop.Status)
 			"with --source-config or --source-profile, or stop the writes yourself and pass --no-source. If the source "+
 			"is lost, use `%s standby failover`", err, p.h.Name())
 	default:
-		command.Warning(
-			p.h.Err,
+		command.Warning(p.h.Err,
 			"this machine cannot use the source %s without a login; if it is Ottla, --source-config lets "+
-				"the command stop its writes",
-			status.Source,
-		)
+				"the command stop its writes", status.Source)
 	}
 	return func() {}, nil
 }
 
 func printHowToStopWrites(w io.Writer, source string) {
-	fmt.Fprintln(
-		w, "this command does not stop writes to the source: stop the producers, or add this ACL there for each topic:",
-	)
+	fmt.Fprintln(w,
+		"this command does not stop writes to the source: stop the producers, or add this ACL there for each topic:")
 	fmt.Fprintf(w, "  ottla acl add --deny --principal 'User:*' --operation write --topic TOPIC -b %s\n", source)
 	fmt.Fprintln(w, "on a topic that has no ACL yet, that also denies reads; see docs/users/standby.md")
 }
@@ -216,9 +212,7 @@ func (p *standbyPromotion) explain(err error, outcome string) error {
 	case errors.As(err, &reverse) && reverse.Unreachable:
 		return fmt.Errorf(
 			"%s; %w\nPass the address and a login for this cluster with --reverse-config, or --no-reverse",
-			outcome,
-			err,
-		)
+			outcome, err)
 	case reverse != nil:
 		return withProblems(p.h, fmt.Errorf("%s; %w\nCorrect that and run the command again, or pass --no-reverse",
 			outcome, err))

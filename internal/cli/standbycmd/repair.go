@@ -40,9 +40,8 @@ discarded. A topic that the source has deleted is deleted here.`,
 		},
 	}
 	topicsFlag(cmd, &req.Topics)
-	cmd.Flags().BoolVar(
-		&req.All, "all", false, "copy all partitions of --topics again, also those that are not stopped",
-	)
+	cmd.Flags().BoolVar(&req.All, "all", false,
+		"copy all partitions of --topics again, also those that are not stopped")
 	command.ExecuteFlag(cmd, &req.Execute)
 	f.AddFlag(cmd)
 	return cmd
@@ -129,13 +128,9 @@ func guardFailback(ctx context.Context, h command.Host, standby *standbyctl.Clus
 	if err != nil || !hasFailedOver || status.Definition.Rehearsal {
 		return err
 	}
-	command.Warning(
-		h.Err,
+	command.Warning(h.Err,
 		"standby %s has failed over; without it, `%s standby failback` can neither save what only the "+
-			"source has, nor return the topics there",
-		name,
-		h.Name(),
-	)
+			"source has, nor return the topics there", name, h.Name())
 	switch {
 	case !ask:
 		return nil
@@ -181,11 +176,8 @@ func releaseTopics(
 		fmt.Fprintln(h.Err, "nothing to release: a switch-over has left no such topic read-only")
 		return nil
 	}
-	command.Warning(
-		h.Err,
-		"the other cluster may already accept writes to these topics; `%s standby status` there shows that",
-		h.Name(),
-	)
+	command.Warning(h.Err,
+		"the other cluster may already accept writes to these topics; `%s standby status` there shows that", h.Name())
 	if !execute {
 		defer h.PrintDryRun()
 	} else if err := source.Release(ctx, topics, force); err != nil {

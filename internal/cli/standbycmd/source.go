@@ -50,10 +50,8 @@ func explainSource(err error) error {
 	if err == nil {
 		return nil
 	}
-	flags := strings.NewReplacer(
-		"--command-config or with -X", "--source-config", "--command-config", "--source-config",
-		"with -b", "with --source", "; -b expects", "; --source expects",
-	)
+	flags := strings.NewReplacer("--command-config or with -X", "--source-config", "--command-config",
+		"--source-config", "with -b", "with --source", "; -b expects", "; --source expects")
 	return admin.WithMessage(err, "source: "+flags.Replace(err.Error()))
 }
 
@@ -142,10 +140,7 @@ func withReadOnlyRemedy(h command.Host, err error) error {
 	case left.MayBePromoted:
 		return fmt.Errorf(
 			"%w\nThe promotion may have happened, so %s stay read-only in the cluster that is handing them "+
-				"over. Run the command again",
-			err,
-			strings.Join(left.Topics, ", "),
-		)
+				"over. Run the command again", err, strings.Join(left.Topics, ", "))
 	}
 	return fmt.Errorf("%w\nThese topics may still be read-only: %s. Run the command again, or `%s standby release` "+
 		"on the cluster that was to hand them over", err, strings.Join(left.Topics, ", "), h.Name())

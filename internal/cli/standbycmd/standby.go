@@ -38,11 +38,9 @@ func New(h command.Host) *cobra.Command {
   ottla standby promote main --execute`,
 	})
 	c.AddFlags(cmd)
-	cmd.AddCommand(
-		newStandbyCreate(h, c), newStandbyStatus(h, c), newStandbyVerify(h, c), newStandbyPromote(h, c),
+	cmd.AddCommand(newStandbyCreate(h, c), newStandbyStatus(h, c), newStandbyVerify(h, c), newStandbyPromote(h, c),
 		newStandbyFailover(h, c), newStandbyFailback(h, c), newStandbyResync(h, c), newStandbyDelete(h, c),
-		newStandbyRelease(h, c), newStandbyDiscard(h, c),
-	)
+		newStandbyRelease(h, c), newStandbyDiscard(h, c))
 	return cmd
 }
 

@@ -59,13 +59,9 @@ func showStandbys(
 		return err
 	}
 	if len(readOnly) > 0 {
-		command.Warning(
-			h.Err,
+		command.Warning(h.Err,
 			"a switch-over to another cluster has made these topics read-only: %s; `%s standby release` "+
-				"undoes that",
-			strings.Join(readOnly, ", "),
-			h.Name(),
-		)
+				"undoes that", strings.Join(readOnly, ", "), h.Name())
 	}
 	for _, s := range all {
 		if s.State != condition.Working && s.State != condition.Idle && s.State != condition.Paused {

@@ -71,15 +71,12 @@ func printVerified(h command.Host, f command.Output, results []standbyctl.Verifi
 	}
 	switch {
 	case sum.Different > 0:
-		return command.ExitError(
-			3,
+		return command.ExitError(3,
 			fmt.Errorf("found %s; `%s standby resync` with --topics and --all copies a topic again",
-				human.Count(sum.Different, "difference", "differences"), h.Name()),
-		)
+				human.Count(sum.Different, "difference", "differences"), h.Name()))
 	case failed > 0:
-		return command.ExitError(
-			3, fmt.Errorf("%s could not be compared", human.Count(failed, "partition", "partitions")),
-		)
+		return command.ExitError(3,
+			fmt.Errorf("%s could not be compared", human.Count(failed, "partition", "partitions")))
 	}
 	return nil
 }
@@ -89,9 +86,8 @@ func printDifferences(h command.Host, r standbyctl.Verified) {
 		fmt.Fprintf(h.Out, "%s-%d, offset %d: %s\n", r.Topic, r.Partition, d.Offset, output.Escape(d.What))
 	}
 	if more := r.Different - int64(len(r.Differences)); more > 0 {
-		fmt.Fprintf(
-			h.Out, "%s-%d: %s\n", r.Topic, r.Partition, human.Count(more, "more difference", "more differences"),
-		)
+		fmt.Fprintf(h.Out, "%s-%d: %s\n", r.Topic, r.Partition,
+			human.Count(more, "more difference", "more differences"))
 	}
 	if r.Error != "" {
 		fmt.Fprintf(h.Out, "%s-%d: not compared to its end: %s\n", r.Topic, r.Partition, output.Escape(r.Error))

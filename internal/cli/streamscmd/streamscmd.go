@@ -78,10 +78,7 @@ func (r *reset) run(ctx context.Context, id string) error {
 	for _, topic := range slices.Sorted(maps.Keys(plan.Kept)) {
 		r.host.Warn(
 			"topic %s is not deleted, because it may belong to the application %s; if it does not, delete it with `%s topic delete`",
-			topic,
-			plan.Kept[topic],
-			r.host.Name(),
-		)
+			topic, plan.Kept[topic], r.host.Name())
 	}
 	var rows []deletion
 	if plan.Group {

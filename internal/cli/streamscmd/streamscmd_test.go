@@ -22,9 +22,8 @@ func TestResetPreviewsAndDeletesOnlyTheApplication(t *testing.T) {
 	}
 	defer cl.Close()
 	adm := kadm.NewClient(cl)
-	created, err := adm.CreateTopics(
-		t.Context(), 1, 1, nil, "in", "app-out", "app-s-changelog", "app-r-repartition", "app-eu-s-changelog",
-	)
+	created, err := adm.CreateTopics(t.Context(), 1, 1, nil, "in", "app-out", "app-s-changelog",
+		"app-r-repartition", "app-eu-s-changelog")
 	offsets := kadm.Offsets{}
 	offsets.AddOffset("in", 0, 0, -1)
 	if err := errors.Join(err, created.Error(),

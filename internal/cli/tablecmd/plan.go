@@ -334,8 +334,7 @@ func (p *tablePlan) chooseValues(format string, seen *survey) (err error) {
 	if format == "" {
 		return fmt.Errorf(
 			"the topic has no values that show its format; produce a record, or add --format with one of %s",
-			formatNames(),
-		)
+			formatNames())
 	}
 	p.value, _ = findFormat(format)
 	p.hoist = seen.scalars || format == stringFormat || format == bytesFormat

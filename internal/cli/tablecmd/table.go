@@ -81,12 +81,10 @@ func New(h command.Host, connection *command.Connection) *cobra.Command {
 	flags.StringVar(&c.table, "table", "", "`name` of the table, as NAMESPACE.TABLE (default: default.TOPIC)")
 	flags.StringVar(&c.mode, "mode", "", "append or upsert, instead of the `mode` that suits the topic")
 	flags.StringVar(&c.format, "format", "", "`format` of the values, instead of detecting it: "+formatNames())
-	flags.StringVar(
-		&c.partitionBy, "partition-by", "", "partitioning of a new table, as `terms` such as 'day(time),region'",
-	)
-	flags.DurationVar(
-		&c.interval, "commit-interval", connectcmd.DefaultCommitInterval, "`time` between commits to the table",
-	)
+	flags.StringVar(&c.partitionBy, "partition-by", "",
+		"partitioning of a new table, as `terms` such as 'day(time),region'")
+	flags.DurationVar(&c.interval, "commit-interval", connectcmd.DefaultCommitInterval,
+		"`time` between commits to the table")
 	flags.StringArrayVar(&c.set, "set", nil, "set a property of the connector, as `key=value` (may be repeated)")
 	flags.BoolVar(&c.noWait, "no-wait", false, "do not wait for the backfill")
 	flags.BoolVar(&c.partial, "partial", false, "accept change events whose oldest records have been deleted")
@@ -236,10 +234,7 @@ func (c *tableCommand) update(ctx context.Context, chosen map[string]string) (ch
 	if c.config["topics"] != c.topic || c.config["iceberg.tables"] != c.table {
 		return false, fmt.Errorf(
 			"connector %s writes other topics or tables (%s to %s); choose another name with --table",
-			c.connector,
-			output.Escape(c.config["topics"]),
-			output.Escape(c.config["iceberg.tables"]),
-		)
+			c.connector, output.Escape(c.config["topics"]), output.Escape(c.config["iceberg.tables"]))
 	}
 	changes := maps.Clone(chosen)
 	maps.DeleteFunc(changes, func(name, value string) bool { return c.config[name] == value })

@@ -16,8 +16,7 @@ import (
 
 // ErrNoAuthorizer is returned for ACL requests to a cluster that has no authorizer.
 var ErrNoAuthorizer = errors.New(
-	"the cluster has no authorizer: set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer on its nodes",
-)
+	"the cluster has no authorizer: set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer on its nodes")
 
 // aclError is ResponseError, with ErrNoAuthorizer for the code SECURITY_DISABLED.
 func aclError(code int16, message *string) error {

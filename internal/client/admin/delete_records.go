@@ -50,12 +50,8 @@ func PlanDeleteRecords(
 	}
 	if number == nil && at > last { // probably a mistake, and it would delete every record
 		return nil, ArgumentError{
-			fmt.Errorf(
-				"--before %d is beyond the highest end offset, %d; "+
-					"write a time as 2026-11-01T00:00:00Z, or use latest to delete all records",
-				at,
-				last,
-			),
+			fmt.Errorf("--before %d is beyond the highest end offset, %d; "+
+				"write a time as 2026-11-01T00:00:00Z, or use latest to delete all records", at, last),
 		}
 	}
 	return cut, nil

@@ -36,11 +36,7 @@ func (e *UnreachableError) Error() string {
 	if dns := (*net.DNSError)(nil); errors.As(why, &dns) {
 		return fmt.Sprintf(
 			"broker %d cannot be reached at its advertised address %s: host %q does not resolve on this machine; "+
-				"set its advertised.listeners to an address that clients can reach",
-			e.Broker,
-			e.Address,
-			dns.Name,
-		)
+				"set its advertised.listeners to an address that clients can reach", e.Broker, e.Address, dns.Name)
 	}
 	return fmt.Sprintf("broker %d cannot be reached at %s, the address in its advertised.listeners: %v",
 		e.Broker, e.Address, why)
@@ -60,16 +56,12 @@ func TopicError(topic string, err error) error {
 	if errors.Is(err, kerr.UnknownTopicOrPartition) {
 		return fmt.Errorf(
 			"topic %s does not exist; list topics with `ottla topic list`, or create it with `ottla topic create %s`",
-			topic,
-			human.ShellWord(topic),
-		)
+			topic, human.ShellWord(topic))
 	}
 	if errors.Is(err, kerr.LeaderNotAvailable) {
 		return fmt.Errorf(
 			"topic %s: %w\nIf this persists, the partition is offline; `ottla doctor` shows the cause and how to recover",
-			topic,
-			err,
-		)
+			topic, err)
 	}
 	return fmt.Errorf("topic %s: %w", topic, err)
 }
@@ -102,17 +94,15 @@ func GroupError(name string, err error) error {
 
 // noGroup returns the error for a group that does not exist.
 func noGroup(name string) error {
-	return WithMessage(
-		kerr.GroupIDNotFound, fmt.Sprintf("group %s does not exist; list groups with `ottla group list`", name),
-	)
+	return WithMessage(kerr.GroupIDNotFound,
+		fmt.Sprintf("group %s does not exist; list groups with `ottla group list`", name))
 }
 
 // TxnError adds the transactional ID to err, and a hint if the ID does not exist.
 func TxnError(id string, err error) error {
 	if errors.Is(err, kerr.TransactionalIDNotFound) {
-		return WithMessage(
-			err, fmt.Sprintf("transactional id %s does not exist; list transactional ids with `ottla txn list`", id),
-		)
+		return WithMessage(err,
+			fmt.Sprintf("transactional id %s does not exist; list transactional ids with `ottla txn list`", id))
 	}
 	return fmt.Errorf("transactional id %s: %w", id, err)
 }

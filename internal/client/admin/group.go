@@ -32,8 +32,7 @@ const (
 
 // ErrUnsupportedGroupType is returned for a type of group that a newer Kafka has added.
 var ErrUnsupportedGroupType = errors.New(
-	"unsupported group type: this command supports only classic, consumer, share and streams groups; `ottla group list` shows the type",
-)
+	"unsupported group type: this command supports only classic, consumer, share and streams groups; `ottla group list` shows the type")
 
 // ListedGroup is one group in a ListGroups response.
 type ListedGroup struct {
@@ -141,10 +140,7 @@ func (g *Group) LagErr() error {
 		}
 		return fmt.Errorf(
 			"the %s offset of %s is unknown, so the lag is incomplete; `ottla topic describe %s` shows its leader",
-			which,
-			p.Name(),
-			human.ShellWord(p.Topic),
-		)
+			which, p.Name(), human.ShellWord(p.Topic))
 	}
 	return nil
 }

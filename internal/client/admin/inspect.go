@@ -212,10 +212,8 @@ func (c *Client) probeFenced(ctx context.Context, b Broker, cluster string) Node
 	dial, _ := c.cl.OptValue(kgo.Dialer).(func(context.Context, string, string) (net.Conn, error)) // includes TLS
 	mechanisms, _ := c.cl.OptValue(kgo.SASL).([]sasl.Mechanism)
 	clientID, _ := c.cl.OptValue(kgo.ClientID).(string)
-	direct, err := kgo.NewClient(
-		kgo.SeedBrokers(b.dialAddress), kgo.Dialer(dial), kgo.SASL(mechanisms...), kgo.ClientID(clientID),
-		kgo.DisableClientMetrics(),
-	)
+	direct, err := kgo.NewClient(kgo.SeedBrokers(b.dialAddress), kgo.Dialer(dial), kgo.SASL(mechanisms...),
+		kgo.ClientID(clientID), kgo.DisableClientMetrics())
 	if err != nil {
 		return NodeState{ID: b.ID, Err: err}
 	}

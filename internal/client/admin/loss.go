@@ -66,15 +66,11 @@ func (c *Client) PlanLoss(ctx context.Context, tp model.TopicPartition) (*Loss, 
 	case best >= 0 && len(meta.ISR) > 1:
 		return nil, fmt.Errorf(
 			"%s: the leadership is moving from broker %d to a complete replica; retry in a few seconds",
-			tp,
-			meta.Leader,
-		)
+			tp, meta.Leader)
 	case len(plan.Replicas) == 0:
 		return nil, fmt.Errorf(
 			"%s: no replica is available: start one of the brokers %v (Apache Kafka brokers need kafka-leader-election.sh instead)",
-			tp,
-			plan.Unavailable,
-		)
+			tp, plan.Unavailable)
 	}
 	gaps, err := fetch.Gaps(ctx, c.cl, tp.Topic)
 	if err != nil {

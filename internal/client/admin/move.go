@@ -54,8 +54,7 @@ const pollInterval = 500 * time.Millisecond
 
 // ErrInterrupted is returned by the Await functions when their context is done.
 var ErrInterrupted = errors.New(
-	"interrupted; the moves that have started continue, and `ottla cluster status` shows them",
-)
+	"interrupted; the moves that have started continue, and `ottla cluster status` shows them")
 
 // poll reads the cluster state until remaining reports completion, and returns the last state.
 // Completion must be seen twice in a row, because replica lists come from a broker, whose metadata

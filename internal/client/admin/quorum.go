@@ -63,9 +63,8 @@ func (c *Client) DescribeQuorum(ctx context.Context) (*Quorum, error) {
 	endpoints := make(map[int32][]string)
 	for _, n := range resp.Nodes {
 		for _, l := range n.Listeners {
-			endpoints[n.NodeID] = append(
-				endpoints[n.NodeID], l.Name+"://"+net.JoinHostPort(l.Host, strconv.Itoa(int(l.Port))),
-			)
+			endpoints[n.NodeID] = append(endpoints[n.NodeID],
+				l.Name+"://"+net.JoinHostPort(l.Host, strconv.Itoa(int(l.Port))))
 		}
 	}
 	q := &Quorum{Leader: p.LeaderID, Epoch: p.LeaderEpoch, HighWatermark: p.HighWatermark}
@@ -139,12 +138,8 @@ func (q *Quorum) CheckRemoval(id int32) error {
 	case len(remaining) == 0:
 		return fmt.Errorf("node %d is the only voter and cannot be removed", id)
 	case 2*len(down) >= len(remaining):
-		return fmt.Errorf(
-			"the quorum would lose its majority without node %d, "+
-				"because the leader has no contact with the voters %v; start or remove those first",
-			id,
-			down,
-		)
+		return fmt.Errorf("the quorum would lose its majority without node %d, "+
+			"because the leader has no contact with the voters %v; start or remove those first", id, down)
 	}
 	return nil
 }
@@ -164,8 +159,7 @@ func (q *Quorum) Candidate(id int32) (found QuorumReplica, err error) {
 	if found.Role == "" {
 		return found, fmt.Errorf(
 			"node %d is not an observer of the quorum; start it first, with the controller role and controller.quorum.bootstrap.servers",
-			id,
-		)
+			id)
 	}
 	return found, nil
 }

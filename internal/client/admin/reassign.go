@@ -242,8 +242,7 @@ func (c *Client) AwaitReassignment(ctx context.Context, plan *Reassignment, prog
 	if err == nil && missing > 0 {
 		return fmt.Errorf(
 			"the reassignment of %s ended without the requested replicas: it was cancelled or replaced, or the topic was deleted",
-			human.Count(missing, "partition", "partitions"),
-		)
+			human.Count(missing, "partition", "partitions"))
 	}
 	return err
 }

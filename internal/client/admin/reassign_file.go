@@ -47,8 +47,7 @@ func ParseReassignment(file []byte) (*Targets, error) {
 		return nil, fmt.Errorf("unsupported version %d: expected 1", f.Version)
 	case len(f.Partitions) == 0:
 		return nil, errors.New(
-			`no partitions: expected {"version": 1, "partitions": [{"topic": "orders", "partition": 0, "replicas": [1, 2]}]}`,
-		)
+			`no partitions: expected {"version": 1, "partitions": [{"topic": "orders", "partition": 0, "replicas": [1, 2]}]}`)
 	}
 	targets := &Targets{Replicas: map[model.TopicPartition][]int32{}, LogDirs: map[ReplicaID]string{}}
 	for i, e := range f.Partitions {

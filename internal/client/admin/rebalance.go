@@ -59,18 +59,14 @@ func (c *Client) PlanRebalance(ctx context.Context, s *Cluster, task Task, broke
 			continue
 		}
 		if b.State != "live" {
-			return nil, fmt.Errorf(
-				"broker %d is fenced, so replicas cannot be moved to or from it; "+
-					"if it is permanently lost, unregister it and run `ottla cluster rebalance --execute`",
-				b.ID,
-			)
+			return nil, fmt.Errorf("broker %d is fenced, so replicas cannot be moved to or from it; "+
+				"if it is permanently lost, unregister it and run `ottla cluster rebalance --execute`", b.ID)
 		}
 		after.Brokers[i].Task = string(task)
 	}
 	if len(plan.Brokers) == 0 { // with no IDs, kadm would set the task as the default of all brokers
 		return nil, errors.New(
-			"no broker can take replicas: all are fenced or being drained; `ottla cluster add BROKER --execute` cancels a drain",
-		)
+			"no broker can take replicas: all are fenced or being drained; `ottla cluster add BROKER --execute` cancels a drain")
 	}
 	if err := c.checkOttla(ctx, s); err != nil {
 		return nil, err
@@ -219,11 +215,7 @@ func (s *Cluster) orphans() error {
 		if len(found) > 0 {
 			errs = append(errs, fmt.Errorf(
 				"replicas on unregistered brokers cannot be replaced in %s (first: %s), because %s: %s",
-				human.Count(len(found), "partition", "partitions"),
-				found[0],
-				kind.why,
-				kind.fix,
-			))
+				human.Count(len(found), "partition", "partitions"), found[0], kind.why, kind.fix))
 		}
 	}
 	return errors.Join(errs...)

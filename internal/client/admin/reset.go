@@ -206,11 +206,7 @@ func (c *Client) checkInactive(ctx context.Context, group string) (*Group, error
 	case len(g.Members) > 0 || g.State != "Empty" && g.State != "Dead":
 		return nil, fmt.Errorf(
 			"group %s is %s, with %s: stop its consumers first; `ottla group describe %s` shows them",
-			group,
-			g.State,
-			human.Count(len(g.Members), "member", "members"),
-			human.ShellWord(group),
-		)
+			group, g.State, human.Count(len(g.Members), "member", "members"), human.ShellWord(group))
 	}
 	return g, nil
 }

@@ -153,9 +153,8 @@ func (c *Client) alterShareOffsets(ctx context.Context, group string, changes []
 			req.Topics = append(req.Topics, kmsg.AlterShareGroupOffsetsRequestTopic{Topic: m.Topic})
 		}
 		t := &req.Topics[len(req.Topics)-1]
-		t.Partitions = append(
-			t.Partitions, kmsg.AlterShareGroupOffsetsRequestTopicPartition{Partition: m.Partition, StartOffset: m.To},
-		)
+		t.Partitions = append(t.Partitions,
+			kmsg.AlterShareGroupOffsetsRequestTopicPartition{Partition: m.Partition, StartOffset: m.To})
 	}
 	resp, err := req.RequestWith(ctx, Retrying(c.cl))
 	if err == nil {
@@ -185,9 +184,7 @@ func (c *Client) deleteShareOffsets(
 			return nil, ArgumentError{
 				fmt.Errorf(
 					"the offsets of share group %s can be deleted only for whole topics; specify %s without partitions",
-					group,
-					t.Topic,
-				),
+					group, t.Topic),
 			}
 		}
 		req.Topics = append(req.Topics, kmsg.DeleteShareGroupOffsetsRequestTopic{Topic: t.Topic})

@@ -51,9 +51,8 @@ func (c *Client) TieredPartitions(ctx context.Context, brokers []int32, topics .
 	}
 	// During a change of leader, two brokers may report a partition. The one with more records is the newer.
 	slices.SortStableFunc(all, func(a, b status.Partition) int {
-		return cmp.Or(
-			strings.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition), cmp.Compare(b.End, a.End),
-		)
+		return cmp.Or(strings.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition),
+			cmp.Compare(b.End, a.End))
 	})
 	all = slices.CompactFunc(all, func(a, b status.Partition) bool {
 		return a.Topic == b.Topic && a.Partition == b.Partition

@@ -29,18 +29,12 @@ func (c *Client) AbortTransaction(ctx context.Context, id string) (*Transaction,
 	switch t.State {
 	case TxnOngoing:
 	case TxnPrepareCommit:
-		return nil, fmt.Errorf(
-			"transactional id %s: the transaction is already committing and cannot be aborted; "+
-				"`ottla txn explain %s` shows what it is waiting for",
-			id,
-			human.ShellWord(id),
-		)
+		return nil, fmt.Errorf("transactional id %s: the transaction is already committing and cannot be aborted; "+
+			"`ottla txn explain %s` shows what it is waiting for", id, human.ShellWord(id))
 	case TxnPrepareAbort, TxnPrepareFence:
 		return nil, fmt.Errorf(
 			"transactional id %s: the transaction is already aborting; `ottla txn explain %s` shows what it is waiting for",
-			id,
-			human.ShellWord(id),
-		)
+			id, human.ShellWord(id))
 	default:
 		return nil, fmt.Errorf("transactional id %s has no open transaction: its state is %s", id, t.State)
 	}
@@ -96,12 +90,7 @@ func (c *Client) AbortHanging(ctx context.Context, topic string, p int32, start 
 			return nil, fmt.Errorf(
 				"the transaction at offset %d of %s-%d is not hanging: it belongs to transactional id %s; "+
 					"abort the whole transaction with `ottla txn abort %s`",
-				start,
-				topic,
-				p,
-				o.Txn.ID,
-				human.ShellWord(o.Txn.ID),
-			)
+				start, topic, p, o.Txn.ID, human.ShellWord(o.Txn.ID))
 		}
 		marker := kadm.TxnMarkers{
 			ProducerID: o.Producer, ProducerEpoch: o.Epoch, CoordinatorEpoch: max(o.Coordinator, 0), Topics: scope,
@@ -122,9 +111,5 @@ func (c *Client) AbortHanging(ctx context.Context, topic string, p int32, start 
 	}
 	return nil, fmt.Errorf(
 		"%s-%d has no open transaction that starts at offset %d; start offsets of open transactions: %s",
-		topic,
-		p,
-		start,
-		strings.Join(starts, ", "),
-	)
+		topic, p, start, strings.Join(starts, ", "))
 }

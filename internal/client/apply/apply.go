@@ -69,8 +69,7 @@ type Cluster struct {
 }
 
 var errCoreBuild = errors.New(
-	"this binary was built without Connect, the schema registry and SQL (-tags core); use the full build",
-)
+	"this binary was built without Connect, the schema registry and SQL (-tags core); use the full build")
 
 func (c *Cluster) admin() *admin.Client {
 	return admin.New(c.Client, admin.Options{Timeout: c.Timeout})

@@ -140,12 +140,10 @@ func overrides(key manifest.Key, entries []configEntry) manifest.Config {
 }
 
 func hasSynonym(entry configEntry, source kmsg.ConfigSource) bool {
-	return slices.ContainsFunc(
-		entry.ConfigSynonyms,
+	return slices.ContainsFunc(entry.ConfigSynonyms,
 		func(s kmsg.DescribeConfigsResponseResourceConfigConfigSynonym) bool {
 			return s.Name == entry.Name && s.Source == source
-		},
-	)
+		})
 }
 
 // brokerIDs returns the brokers that are running.

@@ -12,10 +12,8 @@ import (
 
 // certainReference matches text that can only be meant for a config provider, by the provider's name or by a path with
 // a key. Plugins have placeholders of a similar form, such as ${date:now:yyyy/MM}.
-var certainReference = pattern(
-	`(?i)\$\{(([\w.-]*(secret|configmap|vault)[\w.-]*|env):|` +
-		`(file|dir|directory):[^:}]+:|[\w.-]+:[^:}]*/[^:}]*:)[^}]*\}`,
-)
+var certainReference = pattern(`(?i)\$\{(([\w.-]*(secret|configmap|vault)[\w.-]*|env):|` +
+	`(file|dir|directory):[^:}]+:|[\w.-]+:[^:}]*/[^:}]*:)[^}]*\}`)
 
 // checkReferences adds a problem for each reference that the worker would hand to a connector as it is.
 func (r *Run) checkReferences(ctx context.Context) {

@@ -42,8 +42,7 @@ var (
 			`(key|value|header)\.converter(\.plugin\.version|\.schemas\.enable|\.schema\.registry\.url)?|` +
 			`transforms|predicates|(transforms|predicates)\.[^.]+\.(type|predicate|negate|plugin\.version)|` +
 			`errors\.(retry|tolerance|log|deadletterqueue)\b.*|topic\.creation\..*|config\.action\.reload|` +
-			`exactly\.once\.support|transaction\.boundary(\.interval\.ms)?|offsets\.storage\.topic)$`,
-	)
+			`exactly\.once\.support|transaction\.boundary(\.interval\.ms)?|offsets\.storage\.topic)$`)
 
 	// nestedProperty splits the property of a converter, a transform or a predicate.
 	nestedProperty = pattern(`^((?:key|value|header)\.converter|(?:transforms|predicates)\.[^.]+)\.(.+)$`)

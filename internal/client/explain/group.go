@@ -33,9 +33,7 @@ func Group(
 		case errors.Is(err, kerr.GroupIDNotFound):
 			return nil, fmt.Errorf(
 				"group %s does not exist: no consumer has joined it or committed offsets for it, or its offsets expired "+
-					"(offsets.retention.minutes) after its last member left; list groups with `ottla group list`",
-				name,
-			)
+					"(offsets.retention.minutes) after its last member left; list groups with `ottla group list`", name)
 		case errors.Is(err, kerr.CoordinatorLoadInProgress):
 			return []admin.Finding{{
 				What: "The group's coordinator has just started or changed, and is loading the group's offsets from the log.",
@@ -180,9 +178,7 @@ func stateFindings(g *admin.Group, still bool, interval time.Duration, readLog f
 		return []admin.Finding{{
 			What: fmt.Sprintf(
 				"The group is rebalancing%s: it is waiting for its members to rejoin, and consumption is paused. %s",
-				long,
-				describeAwaited(g, readLog(), time.Now()),
-			),
+				long, describeAwaited(g, readLog(), time.Now())),
 			Fix: "a member rejoins on its next poll, so one that is slow to process a batch delays the whole group; " +
 				"it is removed after the group's longest max.poll.interval.ms (the rebalance timeout)",
 		}}
@@ -190,9 +186,7 @@ func stateFindings(g *admin.Group, still bool, interval time.Duration, readLog f
 		return []admin.Finding{{
 			What: fmt.Sprintf(
 				"The group is rebalancing%s: all members have joined and are waiting for the group leader's assignment. Members: %s.",
-				long,
-				memberNames(g),
-			),
+				long, memberNames(g)),
 			Fix: "if this persists, the group leader is stuck; it is removed after its session timeout",
 		}}
 	case "Assigning":
@@ -215,11 +209,7 @@ func describeAwaited(g *admin.Group, l *groupLog, now time.Time) string {
 	}
 	text := fmt.Sprintf(
 		"Brokers do not report which members have rejoined; first check the members of generation %d, formed at %s (%s): %s.",
-		l.generation.Generation,
-		l.written,
-		ago(l.written, now),
-		strings.Join(before, "; "),
-	)
+		l.generation.Generation, l.written, ago(l.written, now), strings.Join(before, "; "))
 	if len(since) > 0 {
 		text += fmt.Sprintf(" New members since then: %s.", strings.Join(since, ", "))
 	}
@@ -276,12 +266,7 @@ func memberFindings(g *admin.Group) (found []admin.Finding) {
 			found = append(found, admin.Finding{
 				What: fmt.Sprintf(
 					"Member %s has not yet revoked %s, which the target assignment gives to other members: "+
-						"its epoch is %d, and the group's is %d.",
-					memberName(m),
-					surplus,
-					m.Epoch,
-					g.Epoch,
-				),
+						"its epoch is %d, and the group's is %d.", memberName(m), surplus, m.Epoch, g.Epoch),
 				Fix: "it revokes them on its next poll; if this persists, check what it is processing: " +
 					"it is removed after its max.poll.interval.ms (the rebalance timeout)",
 			})
@@ -343,13 +328,8 @@ func partitionFindings(g *admin.Group, was, p *admin.GroupPartition, stalls stal
 		}}
 	case p.Committed != nil && p.Start != nil && *p.Committed < *p.Start:
 		return []admin.Finding{{
-			What: fmt.Sprintf(
-				"%s: the committed offset %d is before the log start offset %d: "+
-					"the records in between were deleted before they were consumed.",
-				p.Name(),
-				*p.Committed,
-				*p.Start,
-			),
+			What: fmt.Sprintf("%s: the committed offset %d is before the log start offset %d: "+
+				"the records in between were deleted before they were consumed.", p.Name(), *p.Committed, *p.Start),
 			Fix: "consumers reset their position according to auto.offset.reset, or fail if it is none; " +
 				"increase the retention to keep unconsumed records longer",
 		}}
@@ -357,17 +337,10 @@ func partitionFindings(g *admin.Group, was, p *admin.GroupPartition, stalls stal
 		return []admin.Finding{{
 			What: fmt.Sprintf(
 				"%s: the committed offset %d is past the end offset %d: the topic was recreated or has lost records.",
-				p.Name(),
-				*p.Committed,
-				*p.End,
-			),
-			Fix: fmt.Sprintf(
-				"consumers reset their position according to auto.offset.reset; "+
-					"to reset it yourself, run `ottla group reset-offsets %s --topic %s:%d --to-earliest`",
-				human.ShellWord(g.Group),
-				p.Topic,
-				p.Partition,
-			),
+				p.Name(), *p.Committed, *p.End),
+			Fix: fmt.Sprintf("consumers reset their position according to auto.offset.reset; "+
+				"to reset it yourself, run `ottla group reset-offsets %s --topic %s:%d --to-earliest`",
+				human.ShellWord(g.Group), p.Topic, p.Partition),
 		}}
 	case !isConsuming(g):
 		return nil // stateFindings already explains why the group is not consuming
@@ -392,10 +365,7 @@ func lagFindings(g *admin.Group, was, p *admin.GroupPartition, stalls stallRepor
 		return []admin.Finding{{
 			What: fmt.Sprintf(
 				"%s: read_committed consumers are blocked at offset %d by an open transaction; the end offset is %d.",
-				p.Name(),
-				*p.Stable,
-				*p.End,
-			),
+				p.Name(), *p.Stable, *p.End),
 			Fix: fmt.Sprintf("run `ottla txn explain %s` to identify its producer", p.Name()),
 		}}
 	case moved && was.Committed == nil:
@@ -445,11 +415,8 @@ func pendingFindings(ctx context.Context, c *admin.Client, was, g *admin.Group) 
 		return nil, nil
 	}
 	found := []admin.Finding{{
-		What: fmt.Sprintf(
-			"Offset commits for %s are pending in an open transaction: they are not in effect yet, "+
-				"and a consumer that starts now waits for them.",
-			pending,
-		),
+		What: fmt.Sprintf("Offset commits for %s are pending in an open transaction: they are not in effect yet, "+
+			"and a consumer that starts now waits for them.", pending),
 		Fix: "the transaction must commit or abort; see the following findings",
 	}}
 	details, err := c.Kadm().ListTopicsWithInternal(ctx, model.OffsetsTopic)

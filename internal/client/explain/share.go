@@ -24,13 +24,10 @@ func beyondEndProblems(g *admin.Group) []admin.Problem {
 	p := ahead[0]
 	what := fmt.Sprintf(
 		"share group %s skips new records in %s (first: %s): its start offset %d is beyond the log end offset %d",
-		g.Group, human.Count(len(ahead), "partition", "partitions"), p.Name(), *p.Committed, *p.End,
-	)
-	fix := fmt.Sprintf(
-		"the log was truncated, or the offset was reset too far; stop the group's members, and run "+
-			"`ottla group reset-offsets %s --topic %s:%d --to-offset OFFSET --execute` with the first unprocessed offset",
-		human.ShellWord(g.Group), p.Topic, p.Partition,
-	)
+		g.Group, human.Count(len(ahead), "partition", "partitions"), p.Name(), *p.Committed, *p.End)
+	fix := fmt.Sprintf("the log was truncated, or the offset was reset too far; stop the group's members, and run "+
+		"`ottla group reset-offsets %s --topic %s:%d --to-offset OFFSET --execute` with the first unprocessed offset",
+		human.ShellWord(g.Group), p.Topic, p.Partition)
 	return []admin.Problem{{Level: admin.Bad, What: what, Fix: fix}}
 }
 
@@ -51,9 +48,7 @@ func ShareProblems(ctx context.Context, c *admin.Client, was, now *admin.Group) 
 			Level: admin.Warn,
 			What: fmt.Sprintf(
 				"share group %s has members but no assigned partitions: its state cannot be initialized in %s",
-				now.Group,
-				model.ShareStateTopic,
-			),
+				now.Group, model.ShareStateTopic),
 			Fix: "check with `ottla topic describe " + model.ShareStateTopic +
 				"`; share.coordinator.state.topic.replication.factor must not exceed the number of brokers",
 		})

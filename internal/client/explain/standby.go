@@ -41,10 +41,7 @@ func explainCopiedTransaction(partition string, stable int64, standby string) ad
 	return admin.Finding{
 		What: fmt.Sprintf(
 			"%s is a mirror: read_committed consumers are blocked at offset %d by a transaction of the source, "+
-				"until its end has been copied or the topic is promoted.",
-			partition,
-			stable,
-		),
+				"until its end has been copied or the topic is promoted.", partition, stable),
 		Fix: fmt.Sprintf("if that lasts, run `ottla standby status %s` here, and this command at the source", standby),
 	}
 }

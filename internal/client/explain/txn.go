@@ -70,9 +70,7 @@ func explainPartition(
 			What: name + " has no leader, so it cannot be read or written.",
 			Fix: fmt.Sprintf(
 				"start one of the brokers that hold its replicas (%s); `ottla topic describe %s` shows which are in sync",
-				human.IDs(d.Replicas),
-				d.Topic,
-			),
+				human.IDs(d.Replicas), d.Topic),
 		}}, nil
 	}
 	listed, err := admin.ListOffsetRanges(ctx, c.Kadm(), []string{d.Topic})
@@ -97,32 +95,22 @@ func explainPartition(
 		return []admin.Finding{{
 			What: fmt.Sprintf(
 				"%s has no open transaction: all records before offset %d are visible, including to read_committed consumers.",
-				name,
-				*end,
-			),
+				name, *end),
 			Fix: "if a record is still missing, its transaction was aborted, or it was deleted by retention or compaction",
 		}}, nil
 	case len(open) == 0:
 		return []admin.Finding{{
 			What: fmt.Sprintf(
 				"%s: the last stable offset was %d and the end offset %d, but no transaction is open now: one has just completed.",
-				name,
-				*stable,
-				*end,
-			),
+				name, *stable, *end),
 			Fix: "run the command again",
 		}}, nil
 	}
 	found := []admin.Finding{
 		{
-			What: fmt.Sprintf(
-				"%s: read_committed consumers are blocked at offset %d (the last stable offset); "+
-					"the end offset is %d, so %s not visible yet.",
-				name,
-				*stable,
-				*end,
-				human.Count(*end-*stable, "record is", "records are"),
-			),
+			What: fmt.Sprintf("%s: read_committed consumers are blocked at offset %d (the last stable offset); "+
+				"the end offset is %d, so %s not visible yet.",
+				name, *stable, *end, human.Count(*end-*stable, "record is", "records are")),
 			Fix: "",
 		},
 	}
@@ -146,13 +134,8 @@ func explainOpen(o *admin.OpenTransaction, now time.Time) admin.Finding {
 		return admin.Finding{
 			What: head + " The transaction is hanging: " + o.HangingReason(human.Terminal) +
 				", so it will never complete.",
-			Fix: fmt.Sprintf(
-				"abort it with `ottla txn abort %s-%d --start-offset %d`, which discards its records; "+
-					"if the producer is still writing, stop it first",
-				o.Topic,
-				o.Partition,
-				o.Start,
-			),
+			Fix: fmt.Sprintf("abort it with `ottla txn abort %s-%d --start-offset %d`, which discards its records; "+
+				"if the producer is still writing, stop it first", o.Topic, o.Partition, o.Start),
 		}
 	}
 	what, fix := explainState(o.Txn, now)
@@ -169,11 +152,8 @@ func explainState(t *admin.Transaction, now time.Time) (what, fix string) {
 		end := time.UnixMilli(int64(*t.Started)).Add(t.TimeoutDuration())
 		what = fmt.Sprintf("It belongs to transactional id %s and has been open since %s (%s).",
 			t.ID, t.Started, ago(*t.Started, now))
-		fix = fmt.Sprintf(
-			"its producer must commit or abort it; if the producer has stopped, "+
-				"`ottla txn abort %s` aborts it without waiting for the timeout",
-			human.ShellWord(t.ID),
-		)
+		fix = fmt.Sprintf("its producer must commit or abort it; if the producer has stopped, "+
+			"`ottla txn abort %s` aborts it without waiting for the timeout", human.ShellWord(t.ID))
 		if end.Before(now) {
 			return what +
 				fmt.Sprintf(
@@ -193,12 +173,7 @@ func explainState(t *admin.Transaction, now time.Time) (what, fix string) {
 		}
 		return fmt.Sprintf(
 				"It belongs to transactional id %s and is being %s: the coordinator, broker %d, is writing markers; "+
-					"partitions without a marker: %s.",
-				t.ID,
-				verb,
-				t.Coordinator,
-				human.OrDash(t.Partitions.String()),
-			),
+					"partitions without a marker: %s.", t.ID, verb, t.Coordinator, human.OrDash(t.Partitions.String())),
 			"it completes automatically once these partitions have leaders that the coordinator can reach"
 	}
 	return fmt.Sprintf("It belongs to transactional id %s, whose state is %s.", t.ID, t.State), ""
@@ -210,8 +185,7 @@ func explainID(ctx context.Context, adm *kadm.Client, t *admin.Transaction, now 
 		return []admin.Finding{{
 			What: fmt.Sprintf(
 				"Transactional id %s has no open transaction: its state is %s, with producer %d epoch %d.",
-				t.ID, t.State, t.Producer, t.Epoch,
-			),
+				t.ID, t.State, t.Producer, t.Epoch),
 			Fix: "its committed records are visible unless another producer's open transaction blocks the partition; " +
 				"check with `ottla txn explain TOPIC-PARTITION`",
 		}}, nil
@@ -247,17 +221,14 @@ func explainID(ctx context.Context, adm *kadm.Client, t *admin.Transaction, now 
 				found = append(found, admin.Finding{
 					What: fmt.Sprintf(
 						"%s-%d: the offsets are unknown: the topic was deleted, or the partition has no leader.",
-						topic.Topic,
-						p,
-					),
+						topic.Topic, p),
 					Fix: fmt.Sprintf("check with `ottla topic describe %s`", topic.Topic),
 				})
 			default:
 				found = append(found, admin.Finding{
 					What: fmt.Sprintf(
 						"%s-%d: read_committed consumers can read the records before offset %d; the end offset is %d.",
-						topic.Topic, p, *stable, *end,
-					),
+						topic.Topic, p, *stable, *end),
 					Fix: "",
 				})
 			}

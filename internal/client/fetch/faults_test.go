@@ -342,9 +342,8 @@ func legacyMessage(offset int64, codec batch.Codec, value []byte) []byte {
 func TestLegacyMessages(t *testing.T) {
 	var compressed bytes.Buffer
 	w := gzip.NewWriter(&compressed)
-	_, err := w.Write(slices.Concat(
-		legacyMessage(0, batch.None, []byte("2")), legacyMessage(3, batch.None, []byte("5")),
-	))
+	_, err := w.Write(slices.Concat(legacyMessage(0, batch.None, []byte("2")),
+		legacyMessage(3, batch.None, []byte("5"))))
 	if err := errors.Join(err, w.Close()); err != nil {
 		t.Fatal(err)
 	}

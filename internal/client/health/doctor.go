@@ -62,10 +62,7 @@ func placement(s *admin.Cluster) (found []admin.Problem) {
 			Level: admin.Warn,
 			What: fmt.Sprintf(
 				"%s with replication factor 1 (first: %s): a broker outage makes partitions unavailable, "+
-					"and a disk failure loses their records",
-				human.Count(len(single), "topic", "topics"),
-				single[0],
-			),
+					"and a disk failure loses their records", human.Count(len(single), "topic", "topics"), single[0]),
 			Fix: fmt.Sprintf("add replicas with `ottla cluster reassign %s --replication-factor %d --execute`",
 				single[0], min(3, len(s.Brokers))),
 		})
@@ -187,10 +184,7 @@ func checkTransactions(ctx context.Context, c *admin.Client, s *admin.Cluster) (
 				Level: admin.Warn,
 				What: fmt.Sprintf(
 					"long-running transaction: transactional id %s has been in a transaction since %s, and %s",
-					o.Txn.ID,
-					o.Txn.Started,
-					held,
-				),
+					o.Txn.ID, o.Txn.Started, held),
 				Fix: fmt.Sprintf("run `ottla txn explain %s` for details", human.ShellWord(o.Txn.ID)),
 			})
 		}

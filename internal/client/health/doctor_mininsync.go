@@ -16,9 +16,7 @@ func hiddenMinInsync(s *admin.Cluster) []admin.Problem {
 		Level: admin.Warn,
 		What: fmt.Sprintf(
 			"min.insync.replicas=%d in the brokers' properties has no effect: the cluster-wide value is %d",
-			v.Property,
-			v.ClusterWide,
-		),
+			v.Property, v.ClusterWide),
 		Fix: fmt.Sprintf("run `ottla config set cluster min.insync.replicas=%d`, or change the properties", v.Property),
 	}}
 }

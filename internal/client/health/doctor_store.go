@@ -33,9 +33,8 @@ func CheckStore(ctx context.Context, c *admin.Client, s *admin.Cluster) (found [
 }
 
 func checkSharing(ctx context.Context, c *admin.Client, writer int32, readers []int32) []admin.Problem {
-	a := admin.AskEach[status.SharedResponse](
-		ctx, c, []int32{writer}, status.Shared, status.SharedRequest{Brokers: readers},
-	)[0]
+	a := admin.AskEach[status.SharedResponse](ctx, c, []int32{writer}, status.Shared,
+		status.SharedRequest{Brokers: readers})[0]
 	if a.Err != nil {
 		what := fmt.Sprintf("broker %d could not check that all brokers use the same object store: %v", writer, a.Err)
 		return []admin.Problem{{Level: admin.Warn, What: what, Fix: admin.SkippedPrefix + "run `ottla doctor` again"}}

@@ -204,11 +204,7 @@ func quorumHealth(s *admin.Cluster) (out []admin.Problem) {
 			Level: admin.Bad,
 			What: fmt.Sprintf(
 				"the controller quorum has %d of %d voters up, and %s; down, lagging or unable to write: %s",
-				up,
-				len(s.Voters),
-				state,
-				human.IDs(down),
-			),
+				up, len(s.Voters), state, human.IDs(down)),
 			Fix: "start those controllers, or check their disks and network",
 		})
 	}
@@ -314,9 +310,7 @@ func RestartCheck(s *admin.Cluster, id int32) (out []admin.Problem) {
 			Level: admin.Bad,
 			What: fmt.Sprintf(
 				"the controller quorum would lose its majority: only %d of the %d other voters are caught up",
-				up,
-				len(s.Voters)-1,
-			),
+				up, len(s.Voters)-1),
 			Fix: "start the other controllers, and wait until they have caught up",
 		})
 	}

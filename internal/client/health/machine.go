@@ -109,9 +109,7 @@ func checkFileLimit(limit uint64) []admin.Problem {
 	return []admin.Problem{{
 		Level: admin.Warn,
 		What: fmt.Sprintf(
-			"the open file limit on this machine is %d, too low for a node with many partitions or clients",
-			limit,
-		),
+			"the open file limit on this machine is %d, too low for a node with many partitions or clients", limit),
 		Fix: fmt.Sprintf("set LimitNOFILE=%d in the systemd unit, or raise ulimit -n", wantedFiles),
 	}}
 }
@@ -130,9 +128,7 @@ func checkClockSkew(ahead time.Duration) []admin.Problem {
 		Level: admin.Warn,
 		What: fmt.Sprintf(
 			"clock skew: the active controller's clock is %v %s this machine's, which affects timestamps and retention",
-			ahead.Abs().Round(100*time.Millisecond),
-			which,
-		),
+			ahead.Abs().Round(100*time.Millisecond), which),
 		Fix: "synchronize both clocks",
 	}}
 }

@@ -36,12 +36,8 @@ func (s *Server) checkOrigin(w http.ResponseWriter, r *http.Request) bool {
 		method = requested
 	}
 	if !listener.Listed(s.cfg.Methods, method) {
-		return reject(
-			w,
-			http.StatusForbidden,
-			"Cross-origin method %.20q is not allowed: add it to access.control.allow.methods",
-			method,
-		)
+		return reject(w, http.StatusForbidden,
+			"Cross-origin method %.20q is not allowed: add it to access.control.allow.methods", method)
 	}
 	// Access-Control-Allow-Credentials is never set, so a page must supply the password itself.
 	w.Header().Set("Access-Control-Allow-Origin", origin)

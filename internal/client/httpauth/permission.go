@@ -85,16 +85,11 @@ func (s *Server) authorize(w http.ResponseWriter, r *http.Request) bool {
 		return challenge("Authentication failed: invalid user name or password")
 	case err != nil:
 		s.cfg.Log.Warn("cannot check a password with the cluster", "client", r.RemoteAddr, "error", err)
-		return reject(
-			w,
-			http.StatusServiceUnavailable,
-			"Cannot check the password with the cluster; the server's log has the cause",
-		)
+		return reject(w, http.StatusServiceUnavailable,
+			"Cannot check the password with the cluster; the server's log has the cause")
 	case denied[need]:
-		s.cfg.Log.Info(
-			"HTTP request denied",
-			"user", by.User, "client", r.RemoteAddr, "method", r.Method, "requires", need.String(),
-		)
+		s.cfg.Log.Info("HTTP request denied", "user", by.User, "client", r.RemoteAddr, "method", r.Method,
+			"requires", need.String())
 		return reject(w, http.StatusForbidden, "%s is not authorized: the request requires %s", by, need)
 	}
 	return true

@@ -51,10 +51,7 @@ func (b *sendLog) at(part int32, offset int64) (time.Duration, error) {
 	if (offset-b.first[part])%b.records != 0 || i < 0 || i >= int64(len(b.due[part])) {
 		return 0, fmt.Errorf(
 			"unexpected batch in partition %d at offset %d: another producer is writing to the topic; "+
-				"use a dedicated topic to measure latency",
-			part,
-			offset,
-		)
+				"use a dedicated topic to measure latency", part, offset)
 	}
 	return b.due[part][i], nil
 }

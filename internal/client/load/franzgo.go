@@ -21,9 +21,8 @@ func (l *Load) clients(ctx context.Context, c *Cluster, t *recorder) (*workerPoo
 	}
 	w := &workerPool{}
 	add := func(work func(context.Context, *kgo.Client) error, opts ...kgo.Opt) {
-		client, cerr := kgo.NewClient(slices.Concat(
-			c.Options, []kgo.Opt{kgo.ClientID(clientID), kgo.WithHooks(hooks{t})}, opts,
-		)...)
+		client, cerr := kgo.NewClient(slices.Concat(c.Options,
+			[]kgo.Opt{kgo.ClientID(clientID), kgo.WithHooks(hooks{t})}, opts)...)
 		if cerr != nil {
 			err = errors.Join(err, cerr)
 			return

@@ -101,9 +101,7 @@ func (l *Load) check() error {
 	case l.Time <= 0 || l.Warm < 0:
 		return fmt.Errorf(
 			"invalid duration %v or warm-up %v: the duration must be positive and the warm-up must not be negative",
-			l.Time,
-			l.Warm,
-		)
+			l.Time, l.Warm)
 	case l.Rate < 0:
 		return fmt.Errorf("invalid rate %g: specify records per second, or 0 for no limit", l.Rate)
 	case l.Acks < -1 || l.Acks > 1:

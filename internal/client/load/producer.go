@@ -144,10 +144,9 @@ func (v *values) next(size int) []byte {
 	v.buf = v.buf[:0]
 	word := func() string { return words[v.rand.IntN(len(words))] }
 	for len(v.buf) < size {
-		v.buf = fmt.Appendf(
-			v.buf, `{"id":"%016x","customer":%d,"state":"%s","city":"%s","note":"%s %s","cents":%d}`+"\n",
-			v.rand.Uint64(), v.rand.IntN(100_000), word(), word(), word(), word(), v.rand.IntN(1_000_000),
-		)
+		v.buf = fmt.Appendf(v.buf,
+			`{"id":"%016x","customer":%d,"state":"%s","city":"%s","note":"%s %s","cents":%d}`+"\n",
+			v.rand.Uint64(), v.rand.IntN(100_000), word(), word(), word(), word(), v.rand.IntN(1_000_000))
 	}
 	return v.buf[:size]
 }

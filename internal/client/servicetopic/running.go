@@ -24,11 +24,9 @@ type Sources struct {
 // Waiting returns what a switch-over waits for.
 func (s Sources) Waiting() (waiting []string) {
 	if len(s.Pausing) > 0 {
-		waiting = append(
-			waiting,
+		waiting = append(waiting,
 			"these source connectors run at the source until they are stopped or their topics are "+
-				"read-only: "+strings.Join(s.Pausing, ", "),
-		)
+				"read-only: "+strings.Join(s.Pausing, ", "))
 	}
 	if len(s.Others) > 0 {
 		waiting = append(waiting, "these source connectors run at the source, and would repeat records; "+

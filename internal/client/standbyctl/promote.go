@@ -185,10 +185,7 @@ func (r *promotion) prepare(ctx context.Context, result *Promotion) error {
 	if name, found := s.firstWritable(earlier.named(Rewind)); found {
 		r.warnings = append(r.warnings, fmt.Sprintf(
 			"the source does not become the standby, because the promoted topic "+
-				"%s accepts writes there; `ottla standby failback %s --no-switch` saves them first",
-			name,
-			r.Name,
-		))
+				"%s accepts writes there; `ottla standby failback %s --no-switch` saves them first", name, r.Name))
 		result.Warnings = append(result.Warnings, r.warnings...)
 		return nil
 	}

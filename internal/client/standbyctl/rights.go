@@ -35,9 +35,7 @@ func (c *Cluster) checkReadable(ctx context.Context, topics []string) error {
 			if lacksRead || t.ErrorCode == kerr.TopicAuthorizationFailed.Code {
 				return nil, fmt.Errorf(
 					"your login lacks the right Read on topic %s; the command needs that on all its "+
-						"topics, to compare the clusters",
-					*t.Topic,
-				)
+						"topics, to compare the clusters", *t.Topic)
 			}
 		}
 		return resp, nil

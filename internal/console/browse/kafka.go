@@ -68,10 +68,7 @@ func (f *fetcher) fetch(ctx context.Context, partition int32, from int64, maxByt
 	case errors.Is(err, kgo.ErrMaxDecompress):
 		return nil, 0, fmt.Errorf(
 			"batch too large: that of %s-%d at offset %d decompresses to more than the console's limit; use `ottla consume`",
-			t.Name,
-			partition,
-			from,
-		)
+			t.Name, partition, from)
 	}
 	return nil, 0, f.cannotRead(partition, from, err)
 }

@@ -166,11 +166,8 @@ func (r *Reader) fill(ctx context.Context) error {
 		}
 		r.empty = r.empty[len(some):]
 		if r.held > maxHeldBytes {
-			return fmt.Errorf(
-				"the records are too large to merge %d partitions within %d MiB; choose fewer partitions",
-				len(r.parts),
-				maxHeldBytes>>20,
-			)
+			return fmt.Errorf("the records are too large to merge %d partitions within %d MiB; choose fewer partitions",
+				len(r.parts), maxHeldBytes>>20)
 		}
 	}
 	return nil

@@ -143,9 +143,8 @@ func (m *meter) add(all []*Connector, now time.Time) {
 		}
 		c.Rates = m.rates[c.Name]
 		if len(before) > 0 && count > 0 && now.After(before[0].At) {
-			c.Rates = inventory.Extend(
-				c.Rates, ui.Point{At: now, Value: (count - before[0].Value) / now.Sub(before[0].At).Seconds()}, history,
-			)
+			c.Rates = inventory.Extend(c.Rates,
+				ui.Point{At: now, Value: (count - before[0].Value) / now.Sub(before[0].At).Seconds()}, history)
 		}
 		counts[c.Name] = inventory.Extend(before, ui.Point{At: now, Value: count}, window)
 		rates[c.Name] = c.Rates

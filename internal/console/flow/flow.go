@@ -63,9 +63,8 @@ func (b *builder) note(part string, err error) {
 	if errors.Is(err, web.ErrPending) {
 		b.loading = true
 	} else if err != nil {
-		b.notices = append(
-			b.notices, ui.Notice(ui.Warn, "The diagram lacks "+part+".", ui.E("p.sentence", ui.Prose(err.Error()))),
-		)
+		b.notices = append(b.notices,
+			ui.Notice(ui.Warn, "The diagram lacks "+part+".", ui.E("p.sentence", ui.Prose(err.Error()))))
 	}
 }
 

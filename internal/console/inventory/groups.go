@@ -198,14 +198,12 @@ func fetchCommits(ctx context.Context, cl *kgo.Client, c *Cluster, groups []admi
 	for _, g := range groups {
 		listed[g.Group] = g
 		if g.Type == "share" {
-			shareGroups[g.Coordinator] = append(
-				shareGroups[g.Coordinator], kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: g.Group},
-			)
+			shareGroups[g.Coordinator] = append(shareGroups[g.Coordinator],
+				kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: g.Group})
 			continue
 		}
-		byCoordinator[g.Coordinator] = append(
-			byCoordinator[g.Coordinator], kmsg.OffsetFetchRequestGroup{Group: g.Group, MemberEpoch: -1},
-		)
+		byCoordinator[g.Coordinator] = append(byCoordinator[g.Coordinator],
+			kmsg.OffsetFetchRequestGroup{Group: g.Group, MemberEpoch: -1})
 	}
 
 	// From version 10, an OffsetFetch response names topics only by ID.
@@ -234,9 +232,8 @@ func fetchCommits(ctx context.Context, cl *kgo.Client, c *Cluster, groups []admi
 	for coordinator, all := range shareGroups {
 		wg.Go(func() {
 			for chunk := range slices.Chunk(all, groupsPerRequest) {
-				resp, err := (&kmsg.DescribeShareGroupOffsetsRequest{Groups: chunk}).RequestWith(
-					ctx, cl.Broker(int(coordinator)),
-				)
+				resp, err := (&kmsg.DescribeShareGroupOffsetsRequest{Groups: chunk}).RequestWith(ctx,
+					cl.Broker(int(coordinator)))
 				if err != nil {
 					return
 				}

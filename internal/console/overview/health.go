@@ -166,21 +166,15 @@ func sentence(brokers int, n totals, d diagnosis, err error) ui.Node {
 	checkFailed := slices.ContainsFunc(d.skipped, func(p admin.Problem) bool { return !p.IsDenied() })
 	switch {
 	case n.offline > 0:
-		return state(
-			ui.Bad,
-			"Partly unavailable:",
-			ui.Count(n.offline, "partition has", "partitions have")+" no leader, and "+live+".",
-		)
+		return state(ui.Bad, "Partly unavailable:",
+			ui.Count(n.offline, "partition has", "partitions have")+" no leader, and "+live+".")
 	case n.underReplicated > 0:
 		tone := ui.Warn
 		if admin.AnyBad(d.problems) {
 			tone = ui.Bad
 		}
-		return state(
-			tone,
-			"Degraded:",
-			ui.Count(n.underReplicated, "partition is", "partitions are")+" under-replicated, and "+live+".",
-		)
+		return state(tone, "Degraded:",
+			ui.Count(n.underReplicated, "partition is", "partitions are")+" under-replicated, and "+live+".")
 	case admin.AnyBad(d.problems):
 		return state(ui.Bad, "Needs attention:",
 			"the checks have "+ui.Count(len(d.problems), "finding", "findings")+".")

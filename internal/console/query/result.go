@@ -154,10 +154,7 @@ func (r *result) apply(c sql.Change, next row) error {
 	if len(r.current) > maxUpdatedRows || r.bytes > maxUpdatedBytes {
 		return fmt.Errorf(
 			"result too large: the console keeps at most %d rows or %d MiB of a live result that changes; "+
-				"add ORDER BY and LIMIT, or use `ottla sql --follow`",
-			maxUpdatedRows,
-			maxUpdatedBytes>>20,
-		)
+				"add ORDER BY and LIMIT, or use `ottla sql --follow`", maxUpdatedRows, maxUpdatedBytes>>20)
 	}
 	return nil
 }
@@ -174,9 +171,8 @@ func (r *result) spread(values value.Row) (next row, _ error) {
 		}
 		if len(v.S) > maxCellBytes && !r.export {
 			text := value.AppendText(nil, v)
-			v = value.String(fmt.Sprintf(
-				"%s… (%d bytes)", strings.ToValidUTF8(string(text[:min(len(text), maxCellBytes)]), ""), len(text),
-			))
+			v = value.String(fmt.Sprintf("%s… (%d bytes)",
+				strings.ToValidUTF8(string(text[:min(len(text), maxCellBytes)]), ""), len(text)))
 		}
 		for len(next.cells) <= i {
 			next.cells = append(next.cells, value.Value{})

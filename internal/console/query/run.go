@@ -70,12 +70,9 @@ func (s *slots) reserve(r *web.Request) (release func(), err error) {
 		return ok
 	})
 	if release == nil {
-		return nil, web.Errorf(
-			http.StatusTooManyRequests,
+		return nil, web.Errorf(http.StatusTooManyRequests,
 			"too many queries are running (the limit is %d for a user and %d in all); stop one and try again",
-			maxUserQueries,
-			maxQueries,
-		)
+			maxUserQueries, maxQueries)
 	}
 	return release, nil
 }
@@ -158,8 +155,7 @@ func (s *slots) run(e *execution, statement syntax.Statement, open session.Opene
 		cluster.Connect = func(opts ...kgo.Opt) (*kgo.Client, error) {
 			if clients.Add(1) > maxClients {
 				return nil, errors.New(
-					"query too large: the console's limit is about 10 scans of topics; use `ottla sql`",
-				)
+					"query too large: the console's limit is about 10 scans of topics; use `ottla sql`")
 			}
 			return e.NewClient(opts...)
 		}
@@ -255,10 +251,8 @@ func (e *execution) options(ctx context.Context) sql.Options {
 		Batch:    256,
 		// The engine requests a file when it reaches Memory. A broker's disk is not for queries.
 		TempFile: func() (store.File, error) {
-			return nil, fmt.Errorf(
-				"memory limit exceeded: the query needs more than %s; `ottla sql` continues on disk",
-				ui.Bytes(maxMemory),
-			)
+			return nil, fmt.Errorf("memory limit exceeded: the query needs more than %s; `ottla sql` continues on disk",
+				ui.Bytes(maxMemory))
 		},
 		Warn: func(text string) {
 			if len(e.warnings) < maxWarnings {
@@ -303,10 +297,8 @@ func (e *execution) update(ended, succeeded bool) {
 		offered := succeeded && e.exportable && !e.live && !e.NoExport
 		e.out.Replace(statusID, count, " in ", ui.Duration(time.Since(e.started)), ui.If(offered, export))
 	case s.Read < s.Total:
-		e.out.Replace(
-			statusID, ui.Meter("Progress", float64(s.Read)/float64(s.Total), ui.Neutral), "Read ", ui.Int(s.Read),
-			" of ", ui.Count(s.Total, "record", "records"),
-		)
+		e.out.Replace(statusID, ui.Meter("Progress", float64(s.Read)/float64(s.Total), ui.Neutral), "Read ",
+			ui.Int(s.Read), " of ", ui.Count(s.Total, "record", "records"))
 	case e.live:
 		e.out.Replace(
 			statusID,

@@ -132,11 +132,8 @@ func (t *topic) queries() (notices []ui.Node) {
 
 func (t *topic) planDelete() (*web.Plan, error) {
 	if model.InternalTopic(t.Name) {
-		return nil, web.Errorf(
-			http.StatusUnprocessableEntity,
-			"%s is an internal topic, which the console does not delete; `ottla topic delete --internal` does",
-			t.Name,
-		)
+		return nil, web.Errorf(http.StatusUnprocessableEntity,
+			"%s is an internal topic, which the console does not delete; `ottla topic delete --internal` does", t.Name)
 	}
 	u := t.usage().Topic(t.Name)
 	return t.guard(admin.TopicChange{Delete: true}, &web.Plan{
@@ -248,8 +245,7 @@ func (t *topic) planDeleteRecords() (*web.Plan, error) {
 			resp, err := t.r.Kadm.DeleteRecords(t.r.Ctx, newStarts)
 			if err = cmp.Or(admin.Unshard(err), resp.Error()); errors.Is(err, kerr.PolicyViolation) {
 				return errors.New(
-					"cannot delete records from a compacted topic unless its cleanup.policy includes delete",
-				)
+					"cannot delete records from a compacted topic unless its cleanup.policy includes delete")
 			}
 			return err
 		},

@@ -124,9 +124,8 @@ func (t *topic) config() (config, []ui.Ref, error) {
 	configs, err := t.readConfigs()
 	i := slices.IndexFunc(configs, func(c config) bool { return c.Name == t.r.Name("config") })
 	if i < 0 {
-		return config{}, nil, cmp.Or(
-			err, web.Errorf(http.StatusNotFound, "topics have no config %s", t.r.Name("config")),
-		)
+		return config{}, nil, cmp.Or(err,
+			web.Errorf(http.StatusNotFound, "topics have no config %s", t.r.Name("config")))
 	}
 	return configs[i], append(crumbs(t.Name), ui.Ref{Label: "Configs", Href: t.path("configs")}), nil
 }

@@ -126,11 +126,9 @@ func TestLiveTailShowsNewRecords(t *testing.T) {
 	defer resp.Body.Close()
 	for lines := bufio.NewScanner(resp.Body); lines.Scan(); {
 		if strings.Contains(lines.Text(), `data-record=\"0/0`) {
-			must(
-				t,
+			must(t,
 				b.Kafka.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Partition: 2, Value: []byte("fresh")}).
-					FirstErr(),
-			)
+					FirstErr())
 		} else if strings.Contains(lines.Text(), "fresh") {
 			return
 		}
@@ -140,9 +138,8 @@ func TestLiveTailShowsNewRecords(t *testing.T) {
 
 func TestTransactionStates(t *testing.T) {
 	b, bootstrap := orders(t, 0)
-	cl, err := kgo.NewClient(
-		kgo.SeedBrokers(bootstrap...), kgo.TransactionalID("x"), kgo.RecordPartitioner(kgo.ManualPartitioner()),
-	)
+	cl, err := kgo.NewClient(kgo.SeedBrokers(bootstrap...), kgo.TransactionalID("x"),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	must(t, err)
 	defer cl.Close()
 	for _, value := range []string{"kept", "undone", "open"} {
@@ -175,9 +172,8 @@ func TestProduceInspectAndExport(t *testing.T) {
 	b.Get("/topics/orders/records/1/0?view=hex").Has("7b 22 69 64")
 	b.Get("/topics/orders?column=value.id&column=header.a").Has("=1+1 9007199254740993 b")
 	b.Get("/topics/orders/produce?copy=1/0").Has(value, "a=b raw:hex=ff00 none:null=")
-	b.Get("/topics/orders/export").Has(
-		`"key":"=1+1"`, `{"key":"raw","value":{"hex":"ff00"}},{"key":"none","value":null}`, `"key":"","value":null`,
-	)
+	b.Get("/topics/orders/export").Has(`"key":"=1+1"`,
+		`{"key":"raw","value":{"hex":"ff00"}},{"key":"none","value":null}`, `"key":"","value":null`)
 	b.Get("/topics/orders/export?as=csv&filter=header.a=b&column=value.id").
 		Has(",'=1+1,", ",9007199254740993").
 		Lacks("\n2,0,")
@@ -231,13 +227,10 @@ func TestARangeBeyondTheEndIsNotComplete(t *testing.T) {
 func TestDecompressionIsLimited(t *testing.T) {
 	b, bootstrap := orders(t, 0)
 	for i := range 8 { // one response, which is decompressed in parts
-		must(
-			t,
-			b.Kafka.ProduceSync(t.Context(), &kgo.Record{
-				Topic: "orders",
-				Value: fmt.Appendf(nil, `{"n":%d}%900000s`, i, ""),
-			}).FirstErr(),
-		)
+		must(t, b.Kafka.ProduceSync(t.Context(), &kgo.Record{
+			Topic: "orders",
+			Value: fmt.Appendf(nil, `{"n":%d}%900000s`, i, ""),
+		}).FirstErr())
 	}
 	if got := numbers(b.Get("/topics/orders?format=text")); !slices.Equal(got, countdown(7, 0)) {
 		t.Errorf("got %v", got)

@@ -35,10 +35,8 @@ func parsePosition(text string, now time.Time) (position, error) {
 	}
 	at, err := timetext.Instant(text, now)
 	if err != nil {
-		return position{}, fmt.Errorf(
-			"invalid position %q: expected an offset, an age such as 15m or 7d, "+
-				"or a time such as 2026-11-01 14:30, which is UTC unless it has a zone", text,
-		)
+		return position{}, fmt.Errorf("invalid position %q: expected an offset, an age such as 15m or 7d, "+
+			"or a time such as 2026-11-01 14:30, which is UTC unless it has a zone", text)
 	}
 	return position{text: text, at: at.Truncate(time.Millisecond)}, nil
 }

@@ -41,13 +41,9 @@ func (q *query) read(partition, offset string) (*browse.Record, error) {
 		q.fetch, browse.Cursor{Ranges: []browse.Range{{Partition: int32(p), Low: int64(o), High: int64(o) + 1}}}, false,
 	).Next(q.r.Ctx)
 	if record == nil && err == nil || errors.Is(err, browse.ErrBeyondEnd) {
-		err = web.Errorf(
-			http.StatusNotFound,
+		err = web.Errorf(http.StatusNotFound,
 			"%s-%d has no record at offset %d: it was deleted or compacted, is a transaction marker, or does not exist yet",
-			q.Name,
-			p,
-			o,
-		)
+			q.Name, p, o)
 	}
 	return record, err
 }
@@ -275,12 +271,8 @@ func (d *detail) branches(t *payload.Tree, path string, limit int, clipped *bool
 			shown = payload.Quote(shown)
 		}
 		*clipped = *clipped || len(shown) > limit
-		nodes = append(nodes, d.leaf(
-			name,
-			field,
-			child.Equals,
-			ui.E("span", ui.A("class", "is-"+string(child.Kind)), payload.Clip(shown, limit)),
-		))
+		nodes = append(nodes, d.leaf(name, field, child.Equals,
+			ui.E("span", ui.A("class", "is-"+string(child.Kind)), payload.Clip(shown, limit))))
 	}
 	return nodes
 }

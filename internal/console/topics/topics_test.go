@@ -18,9 +18,8 @@ func TestCreateAndList(t *testing.T) {
 	preview.Has("ottla topic create orders -p 3 -c retention.ms=5000000")
 	b.Get("/topics").Lacks("orders")
 	preview.Confirm("").Has("Created topic orders.")
-	err := b.Kafka.ProduceSync(
-		t.Context(), &kgo.Record{Topic: "orders"}, &kgo.Record{Topic: "orders", Partition: 2},
-	).FirstErr()
+	err := b.Kafka.ProduceSync(t.Context(), &kgo.Record{Topic: "orders"},
+		&kgo.Record{Topic: "orders", Partition: 2}).FirstErr()
 	if err != nil {
 		t.Fatal(err)
 	}

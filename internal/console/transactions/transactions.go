@@ -53,14 +53,10 @@ func crumbs(id ...string) []ui.Ref {
 }
 
 func listed(r *web.Request) ([]admin.ListedTransaction, error) {
-	return web.Cached(
-		r,
-		"transactions",
-		1500*time.Millisecond,
+	return web.Cached(r, "transactions", 1500*time.Millisecond,
 		func(ctx context.Context) ([]admin.ListedTransaction, error) {
 			return r.Admin.ListTransactions(ctx, nil, nil)
-		},
-	)
+		})
 }
 
 func names(r *web.Request) (refs []ui.Ref, err error) {

@@ -221,10 +221,8 @@ func (s *Server) passwordLogin(w http.ResponseWriter, r *http.Request) {
 				return s.startSession(w, r, user, options, url.UserPassword(user, password))
 			case !errors.Is(err, kerr.SaslAuthenticationFailed) && !errors.Is(err, kerr.UnsupportedSaslMechanism):
 				s.cfg.Log.Warn("cannot check a password with the cluster", "error", err)
-				return Errorf(
-					http.StatusServiceUnavailable,
-					"cannot check the password with the cluster; the console's log has the cause",
-				)
+				return Errorf(http.StatusServiceUnavailable,
+					"cannot check the password with the cluster; the console's log has the cause")
 			}
 		}
 		return errCredentials

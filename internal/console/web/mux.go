@@ -182,10 +182,8 @@ func (c *connection) repeats(request string) bool {
 // AuditDenial records an error if it is a denial. The frame does that for the errors that handlers return.
 func (r *Request) AuditDenial(err error) {
 	if Status(err) == http.StatusForbidden {
-		r.server.cfg.Audit.Warn(
-			"console request denied", "user", r.User, "client", r.http.RemoteAddr, "path", r.URL.EscapedPath(),
-			"error", err,
-		)
+		r.server.cfg.Audit.Warn("console request denied", "user", r.User, "client", r.http.RemoteAddr,
+			"path", r.URL.EscapedPath(), "error", err)
 	}
 }
 

@@ -82,9 +82,8 @@ func (s *Server) oidcConfig(r *http.Request) (*oauth2.Config, error) {
 	endpoint := s.provider.Load()
 	if endpoint == nil {
 		issuer := strings.TrimRight(o.Issuer, "/")
-		req, err := http.NewRequestWithContext(
-			r.Context(), http.MethodGet, issuer+"/.well-known/openid-configuration", nil,
-		)
+		req, err := http.NewRequestWithContext(r.Context(), http.MethodGet, issuer+"/.well-known/openid-configuration",
+			nil)
 		if err != nil {
 			return nil, err
 		}
@@ -103,9 +102,7 @@ func (s *Server) oidcConfig(r *http.Request) (*oauth2.Config, error) {
 			strings.TrimRight(found.Issuer, "/") != issuer {
 			return nil, fmt.Errorf(
 				"invalid OIDC discovery document at %s (HTTP %d): its issuer must be the configured one",
-				req.URL,
-				resp.StatusCode,
-			)
+				req.URL, resp.StatusCode)
 		}
 		if err := cmp.Or(checkPrivate(found.Authorize), checkPrivate(found.Token)); err != nil {
 			return nil, err

@@ -87,12 +87,9 @@ func (r *Request) startStream() (release func(), err error) {
 		}
 	}
 	if r.server.cfg.Login != nil && own >= maxUserStreams || len(all.streams) >= maxStreams {
-		return nil, Errorf(
-			http.StatusTooManyRequests,
+		return nil, Errorf(http.StatusTooManyRequests,
 			"Too many searches, live views and exports are running (the limit is %d for a user and %d in all). Close one and try again.",
-			maxUserStreams,
-			maxStreams,
-		)
+			maxUserStreams, maxStreams)
 	}
 	all.streams = append(all.streams, r.User)
 	return func() {

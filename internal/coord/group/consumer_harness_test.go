@@ -34,8 +34,7 @@ func hardConsumer(c *consumer) (out []string) {
 		out = append(out, fmt.Sprintf(
 			"  %s instance=%s rack=%s %s %s topics=%v regex=%q rebalance=%d assignor=%s classic=%s epoch=%d/%d state=%d has=%v gives=%v",
 			id, instance, rack, m.clientID, m.clientHost, m.topics, m.regex, m.rebalance, assignor, classic, m.epoch,
-			m.previous, m.state, m.assigned, m.revoking,
-		))
+			m.previous, m.state, m.assigned, m.revoking))
 	}
 	for _, id := range sortedKeys(c.targets) {
 		out = append(out, fmt.Sprintf("  target of %s %v", id, c.targets[id]))
@@ -173,11 +172,9 @@ func (w *harness) playLook(a args) {
 			return s
 		}
 		for _, m := range g.Members {
-			fmt.Fprintf(
-				&w.out, "- %s instance=%s epoch=%d type=%d topics=%v regex=%q has=%s shall=%s\n", m.MemberID,
-				text(m.InstanceID), m.MemberEpoch, m.MemberType,
-				m.SubscribedTopics, text(m.SubscribedTopicRegex), parts(m.Assignment), parts(m.TargetAssignment),
-			)
+			fmt.Fprintf(&w.out, "- %s instance=%s epoch=%d type=%d topics=%v regex=%q has=%s shall=%s\n",
+				m.MemberID, text(m.InstanceID), m.MemberEpoch, m.MemberType, m.SubscribedTopics,
+				text(m.SubscribedTopicRegex), parts(m.Assignment), parts(m.TargetAssignment))
 		}
 	})
 }

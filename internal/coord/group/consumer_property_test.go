@@ -171,9 +171,8 @@ func (p *peer) subscription() []byte {
 		}
 	}
 	for name, list := range by {
-		m.OwnedPartitions = append(
-			m.OwnedPartitions, kmsg.ConsumerMemberMetadataOwnedPartition{Topic: name, Partitions: list},
-		)
+		m.OwnedPartitions = append(m.OwnedPartitions,
+			kmsg.ConsumerMemberMetadataOwnedPartition{Topic: name, Partitions: list})
 	}
 	return m.AppendTo(nil)
 }
@@ -261,9 +260,8 @@ func (p *peer) spread() map[string]*kmsg.ConsumerMemberAssignment {
 				a := kmsg.NewConsumerMemberAssignment()
 				out[id] = &a
 			}
-			out[id].Topics = append(
-				out[id].Topics, kmsg.ConsumerMemberAssignmentTopic{Topic: name, Partitions: []int32{part}},
-			)
+			out[id].Topics = append(out[id].Topics,
+				kmsg.ConsumerMemberAssignmentTopic{Topic: name, Partitions: []int32{part}})
 		}
 	}
 	return out

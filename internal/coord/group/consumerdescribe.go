@@ -64,12 +64,8 @@ func (m *Machine) describeConsumer(img *image.Image, c *consumer, out *kmsg.Cons
 		dm.SubscribedTopics = cm.topics
 		dm.SubscribedTopicRegex = &regex
 		for _, topic := range cm.assigned.with(cm.revoking).topics() { // partitions pending revocation still count as assigned
-			describeParts(
-				img,
-				&dm.Assignment,
-				topic,
-				slices.Concat(sortedKeys(cm.assigned[topic]), sortedKeys(cm.revoking[topic])),
-			)
+			describeParts(img, &dm.Assignment, topic,
+				slices.Concat(sortedKeys(cm.assigned[topic]), sortedKeys(cm.revoking[topic])))
 		}
 		for _, topic := range c.targets[id].Topics() {
 			describeParts(img, &dm.TargetAssignment, topic, c.targets[id][topic])

@@ -129,10 +129,8 @@ func (m *Machine) consumerAlive(
 func responseAssignment(p parts) *kmsg.ConsumerGroupHeartbeatResponseAssignment {
 	a := kmsg.ConsumerGroupHeartbeatResponseAssignment{}
 	for _, topic := range p.topics() {
-		a.Topics = append(
-			a.Topics,
-			kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic{TopicID: topic, Partitions: sortedKeys(p[topic])},
-		)
+		a.Topics = append(a.Topics,
+			kmsg.ConsumerGroupHeartbeatResponseAssignmentTopic{TopicID: topic, Partitions: sortedKeys(p[topic])})
 	}
 	return &a
 }
@@ -274,12 +272,8 @@ func (op *operation) admitStatic(c *consumer, ask admission) (admitted, *rejecti
 		return op.admit(c, ask)
 	case ask.joins:
 		if !ask.classic && m.classic == nil && m.epoch != staticLeaveEpoch {
-			return admitted{}, reject(
-				kerr.UnreleasedInstanceID,
-				"Static member %s with instance id %s was not released by another member.",
-				ask.id,
-				*ask.instance,
-			)
+			return admitted{}, reject(kerr.UnreleasedInstanceID,
+				"Static member %s with instance id %s was not released by another member.", ask.id, *ask.instance)
 		}
 		next := *m
 		next.id = ask.id
@@ -318,23 +312,15 @@ func (ask admission) checkEpoch(m *consumerMember) *rejection {
 	case ask.classic || ask.epoch == joinEpoch || ask.epoch == m.epoch:
 		return nil
 	case ask.epoch > m.epoch:
-		return reject(
-			kerr.FencedMemberEpoch,
+		return reject(kerr.FencedMemberEpoch,
 			"The consumer group member has a greater member epoch (%d) than the one known by the group coordinator "+
-				"(%d). The member must abandon all its partitions and rejoin.",
-			ask.epoch,
-			m.epoch,
-		)
+				"(%d). The member must abandon all its partitions and rejoin.", ask.epoch, m.epoch)
 	case ask.epoch == m.previous && ask.owned != nil && m.ownsAll(ask.owned):
 		return nil
 	}
-	return reject(
-		kerr.FencedMemberEpoch,
+	return reject(kerr.FencedMemberEpoch,
 		"The consumer group member has a smaller member epoch (%d) than the one known by the group coordinator (%d). "+
-			"The member must abandon all its partitions and rejoin.",
-		ask.epoch,
-		m.epoch,
-	)
+			"The member must abandon all its partitions and rejoin.", ask.epoch, m.epoch)
 }
 
 func (m *consumerMember) ownsAll(owned []kmsg.ConsumerGroupHeartbeatRequestTopic) bool {
@@ -364,12 +350,8 @@ func (op *operation) subscribe(c *consumer, ch admitted) (changed, bump bool, er
 	if ch.old == nil || ch.old != ch.now && !ch.old.same(ch.now) {
 		op.writeMember(ch.now)
 		if size := op.Records[len(op.Records)-1].Size(); size > op.MaxBatch {
-			return false, false, reject(
-				kerr.UnknownServerError,
-				"The member's metadata is too large: %d bytes, the limit is %d.",
-				size,
-				op.MaxBatch,
-			)
+			return false, false, reject(kerr.UnknownServerError,
+				"The member's metadata is too large: %d bytes, the limit is %d.", size, op.MaxBatch)
 		}
 	}
 	if ch.old != nil {

@@ -89,9 +89,8 @@ func (op *operation) writeMember(m *consumerMember) {
 	if m.classic != nil {
 		c := &record.ClassicMemberMetadata{SessionTimeoutMs: m.classic.session}
 		for _, p := range m.classic.protocols {
-			c.SupportedProtocols = append(
-				c.SupportedProtocols, record.ClassicMemberProtocol{Name: p.name, Metadata: p.metadata},
-			)
+			c.SupportedProtocols = append(c.SupportedProtocols,
+				record.ClassicMemberProtocol{Name: p.name, Metadata: p.metadata})
 		}
 		v.ClassicMemberMetadata = c
 	}
@@ -101,9 +100,8 @@ func (op *operation) writeMember(m *consumerMember) {
 func (op *operation) writeTarget(member string, target assign.Partitions) {
 	v := &record.ConsumerGroupTargetAssignmentMemberValue{}
 	for _, topic := range target.Topics() {
-		v.TopicPartitions = append(
-			v.TopicPartitions, record.TargetTopicPartitions{TopicID: topic, Partitions: target[topic]},
-		)
+		v.TopicPartitions = append(v.TopicPartitions,
+			record.TargetTopicPartitions{TopicID: topic, Partitions: target[topic]})
 	}
 	op.put(targetType, &record.ConsumerGroupTargetAssignmentMemberKey{GroupID: op.g.id, MemberID: member}, v)
 }

@@ -326,10 +326,8 @@ func membership(g *group) string {
 		g.id, c.state, c.protocolType, c.generation, c.protocol, c.leader)
 	for _, id := range slices.Sorted(maps.Keys(c.members)) {
 		m := c.members[id]
-		fmt.Fprintf(
-			&b, " %s(%v %v %v %s %s %q %q)", id, text(m.instance), m.session, m.rebalance, m.clientID, m.clientHost,
-			m.metadata(c.protocol), m.assignment,
-		)
+		fmt.Fprintf(&b, " %s(%v %v %v %s %s %q %q)", id, text(m.instance), m.session, m.rebalance, m.clientID,
+			m.clientHost, m.metadata(c.protocol), m.assignment)
 	}
 	return b.String()
 }

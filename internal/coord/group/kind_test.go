@@ -119,9 +119,8 @@ func (w toyHarness) commitAs(member string, partition int32) int16 {
 	topics := []kmsg.OffsetCommitRequestTopic{
 		{Topic: "t", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Partition: partition, Offset: 7}}},
 	}
-	return w.call(
-		&kmsg.OffsetCommitRequest{Group: "g", MemberID: member, Generation: 1, Topics: topics}, 9,
-	).(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode
+	return w.call(&kmsg.OffsetCommitRequest{Group: "g", MemberID: member, Generation: 1, Topics: topics},
+		9).(*kmsg.OffsetCommitResponse).Topics[0].Partitions[0].ErrorCode
 }
 
 func (w toyHarness) joinClassic() int16 {
@@ -152,11 +151,8 @@ func (w toyHarness) wantTypes(want string) {
 func TestKindWithoutOffsetsKeepsItsIDUntilDeleted(t *testing.T) {
 	w := newToyHarness(t, false)
 	w.want("commit", w.commitAs("m", 0), kerr.GroupIDNotFound)
-	w.want(
-		"OffsetDelete",
-		w.call(&kmsg.OffsetDeleteRequest{Group: "g"}, 0).(*kmsg.OffsetDeleteResponse).ErrorCode,
-		kerr.GroupIDNotFound,
-	)
+	w.want("OffsetDelete", w.call(&kmsg.OffsetDeleteRequest{Group: "g"}, 0).(*kmsg.OffsetDeleteResponse).ErrorCode,
+		kerr.GroupIDNotFound)
 	w.want("deletion with a member", w.deleteGroup(), kerr.NonEmptyGroup)
 	w.load()
 	w.advance(30 * 24 * time.Hour)
@@ -168,11 +164,8 @@ func TestKindWithoutOffsetsKeepsItsIDUntilDeleted(t *testing.T) {
 		SubscribedTopicNames: []string{"t"},
 		Topics:               []kmsg.ConsumerGroupHeartbeatRequestTopic{},
 	}
-	w.want(
-		"ConsumerGroupHeartbeat",
-		w.call(join, 1).(*kmsg.ConsumerGroupHeartbeatResponse).ErrorCode,
-		kerr.GroupIDNotFound,
-	)
+	w.want("ConsumerGroupHeartbeat", w.call(join, 1).(*kmsg.ConsumerGroupHeartbeatResponse).ErrorCode,
+		kerr.GroupIDNotFound)
 	w.want("deletion after the session expired", w.deleteGroup(), nil)
 	w.load()
 	w.wantTypes("")

@@ -80,11 +80,8 @@ func (op *operation) patternsAfter(c *consumer, ch change) (updated, resolved bo
 				return false, false, err
 			}
 			if len(c.regexes) >= maxPatterns {
-				return false, false, reject(
-					kerr.InvalidRegularExpression,
-					"Too many regular expressions: the group already has %d distinct ones.",
-					len(c.regexes),
-				)
+				return false, false, reject(kerr.InvalidRegularExpression,
+					"Too many regular expressions: the group already has %d distinct ones.", len(c.regexes))
 			}
 			needs = true
 		default:

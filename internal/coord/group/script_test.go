@@ -207,9 +207,8 @@ func (w *harness) playJoin(a args) {
 		for _, word := range list(a.str("owned", "")) {
 			topic, n, _ := partition(word)
 			meta.Version = 1
-			meta.OwnedPartitions = append(
-				meta.OwnedPartitions, kmsg.ConsumerMemberMetadataOwnedPartition{Topic: topic, Partitions: []int32{n}},
-			)
+			meta.OwnedPartitions = append(meta.OwnedPartitions,
+				kmsg.ConsumerMemberMetadataOwnedPartition{Topic: topic, Partitions: []int32{n}})
 		}
 		jp := kmsg.NewJoinGroupRequestProtocol()
 		jp.Name = p

@@ -122,9 +122,8 @@ func (m *Machine) Replay(offset model.Offset, _ int64, _ model.Producer, r coord
 		if e == nil || v.Read(r.Value[2:], int16(binary.BigEndian.Uint16(r.Value))) != nil {
 			return
 		}
-		e.State = e.with(
-			model.Epoch(v.LeaderEpoch), model.Offset(v.StartOffset), v.DeliveryCompleteCount, rangesOf(v.StateBatches),
-		)
+		e.State = e.with(model.Epoch(v.LeaderEpoch), model.Offset(v.StartOffset), v.DeliveryCompleteCount,
+			rangesOf(v.StateBatches))
 		e.epochUnknown = e.epochUnknown && e.LeaderEpoch == placeholderEpoch
 		e.updates++
 	}

@@ -149,12 +149,8 @@ func TestStaleRequestsDoNotUndoProgress(t *testing.T) {
 	h.do(Read, "g", State{}, kerr.InvalidRequest)
 	h.do(Initialize, "g", State{StateEpoch: 2, Start: -1}, nil)
 	h.do(Read, "g", State{LeaderEpoch: 4}, nil)
-	h.do(
-		Write,
-		"g",
-		State{StateEpoch: 2, LeaderEpoch: 4, Start: 20, Complete: 2, Ranges: []Range{{22, 23, Acknowledged, 2}}},
-		nil,
-	)
+	h.do(Write, "g",
+		State{StateEpoch: 2, LeaderEpoch: 4, Start: 20, Complete: 2, Ranges: []Range{{22, 23, Acknowledged, 2}}}, nil)
 
 	h.do(Write, "g", State{StateEpoch: 2, LeaderEpoch: 4, Start: 10, Ranges: []Range{{15, 22, Available, 1}}}, nil)
 	h.do(Initialize, "g", State{StateEpoch: 2, Start: -1}, nil)

@@ -138,10 +138,8 @@ func Join(req kmsg.Request, ops []*Request, results []*Response) kmsg.Response {
 		switch r := resp.(type) {
 		case *kmsg.InitializeShareGroupStateResponse:
 			t := lastTopic(&r.Topics, first, kmsg.InitializeShareGroupStateResponseTopic{TopicID: topic})
-			t.Partitions = append(
-				t.Partitions,
-				kmsg.InitializeShareGroupStateResponseTopicPartition{Partition: n, ErrorCode: code, ErrorMessage: why},
-			)
+			t.Partitions = append(t.Partitions,
+				kmsg.InitializeShareGroupStateResponseTopicPartition{Partition: n, ErrorCode: code, ErrorMessage: why})
 		case *kmsg.ReadShareGroupStateResponse:
 			p := kmsg.ReadShareGroupStateResponseTopicPartition{
 				Partition:    n,
@@ -162,16 +160,12 @@ func Join(req kmsg.Request, ops []*Request, results []*Response) kmsg.Response {
 			t.Partitions = append(t.Partitions, p)
 		case *kmsg.WriteShareGroupStateResponse:
 			t := lastTopic(&r.Topics, first, kmsg.WriteShareGroupStateResponseTopic{TopicID: topic})
-			t.Partitions = append(
-				t.Partitions,
-				kmsg.WriteShareGroupStateResponseTopicPartition{Partition: n, ErrorCode: code, ErrorMessage: why},
-			)
+			t.Partitions = append(t.Partitions,
+				kmsg.WriteShareGroupStateResponseTopicPartition{Partition: n, ErrorCode: code, ErrorMessage: why})
 		case *kmsg.DeleteShareGroupStateResponse:
 			t := lastTopic(&r.Topics, first, kmsg.DeleteShareGroupStateResponseTopic{TopicID: topic})
-			t.Partitions = append(
-				t.Partitions,
-				kmsg.DeleteShareGroupStateResponseTopicPartition{Partition: n, ErrorCode: code, ErrorMessage: why},
-			)
+			t.Partitions = append(t.Partitions,
+				kmsg.DeleteShareGroupStateResponseTopicPartition{Partition: n, ErrorCode: code, ErrorMessage: why})
 		case *kmsg.ReadShareGroupStateSummaryResponse:
 			p := kmsg.NewReadShareGroupStateSummaryResponseTopicPartition()
 			p.Partition = n

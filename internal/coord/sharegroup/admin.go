@@ -63,9 +63,8 @@ func (k *Kind) alterOffsets(op *group.Op, req *kmsg.AlterShareGroupOffsetsReques
 				out.ErrorCode = kerr.InvalidRequest.Code
 				out.ErrorMessage = new("The start offset must be at least 0, or -1 to apply share.auto.offset.reset.")
 			default:
-				task.Requests = append(task.Requests, g.initialization(
-					t.TopicID, rp.Partition, g.epoch+1, model.Offset(rp.StartOffset),
-				))
+				task.Requests = append(task.Requests, g.initialization(t.TopicID, rp.Partition, g.epoch+1,
+					model.Offset(rp.StartOffset)))
 				outs = append(outs, out)
 			}
 		}

@@ -63,9 +63,8 @@ func (k *Kind) heartbeat(op *group.Op, req *kmsg.ShareGroupHeartbeatRequest) *km
 	m := g.members[id]
 	switch {
 	case m == nil && req.MemberEpoch != leaveEpoch && len(g.members) >= k.MaxSize:
-		return heartbeatError(
-			kerr.GroupMaxSizeReached, "The share group has reached its maximum capacity of %d members.", k.MaxSize,
-		)
+		return heartbeatError(kerr.GroupMaxSizeReached,
+			"The share group has reached its maximum capacity of %d members.", k.MaxSize)
 	case m == nil && !joins:
 		return heartbeatError(kerr.UnknownMemberID, "Member %s is not a member of group %s.", id, g.id)
 	case req.MemberEpoch == leaveEpoch:
@@ -74,12 +73,8 @@ func (k *Kind) heartbeat(op *group.Op, req *kmsg.ShareGroupHeartbeatRequest) *km
 	case g.task != nil && g.task.exclusive:
 		return heartbeatError(kerr.CoordinatorLoadInProgress, "%s", busy)
 	case !joins && req.MemberEpoch != m.epoch && req.MemberEpoch != m.previous: // the last response may have been lost
-		return heartbeatError(
-			kerr.FencedMemberEpoch,
-			"The member epoch is %d, but the coordinator expects %d. The member must rejoin.",
-			req.MemberEpoch,
-			m.epoch,
-		)
+		return heartbeatError(kerr.FencedMemberEpoch,
+			"The member epoch is %d, but the coordinator expects %d. The member must rejoin.", req.MemberEpoch, m.epoch)
 	}
 	return g.stay(op, req, m)
 }
@@ -106,12 +101,8 @@ func (g *shareGroup) stay(
 		})
 		if size := op.Size(); size > op.MaxBatch {
 			op.Discard()
-			return heartbeatError(
-				kerr.UnknownServerError,
-				"The member's metadata is too large: %d bytes, the limit is %d.",
-				size,
-				op.MaxBatch,
-			)
+			return heartbeatError(kerr.UnknownServerError,
+				"The member's metadata is too large: %d bytes, the limit is %d.", size, op.MaxBatch)
 		}
 	}
 	next := progress{reached: g.assignmentEpoch, target: g.targets[id]}
@@ -158,10 +149,8 @@ func (g *shareGroup) stay(
 	if req.SubscribedTopicNames != nil || req.MemberEpoch != was.epoch || !assigned.Equal(was.assigned) {
 		r.Assignment = &kmsg.ShareGroupHeartbeatResponseAssignment{}
 		for _, topic := range assigned.Topics() {
-			r.Assignment.TopicPartitions = append(
-				r.Assignment.TopicPartitions,
-				kmsg.ShareGroupHeartbeatResponseAssignmentTopicPartition{TopicID: topic, Partitions: assigned[topic]},
-			)
+			r.Assignment.TopicPartitions = append(r.Assignment.TopicPartitions,
+				kmsg.ShareGroupHeartbeatResponseAssignmentTopicPartition{TopicID: topic, Partitions: assigned[topic]})
 		}
 	}
 	return r
@@ -235,9 +224,8 @@ func (g *shareGroup) retarget(
 	targets := assign.Simple(members, ready)
 	for _, id := range ids {
 		if old, ok := g.targets[id]; !ok || !old.Equal(targets[id]) {
-			g.putMember(
-				op, targetType, id, &record.ShareGroupTargetAssignmentMemberValue{TopicPartitions: listOf(targets[id])},
-			)
+			g.putMember(op, targetType, id,
+				&record.ShareGroupTargetAssignmentMemberValue{TopicPartitions: listOf(targets[id])})
 		}
 	}
 	g.putTargets(op, epoch, op.Now.UnixMilli())

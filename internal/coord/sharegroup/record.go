@@ -32,11 +32,8 @@ func (g *shareGroup) putEpoch(op *group.Op, epoch int32, hash int64) {
 }
 
 func (g *shareGroup) putTargets(op *group.Op, epoch int32, at int64) {
-	g.put(
-		op,
-		targetsType,
-		&record.ShareGroupTargetAssignmentMetadataValue{AssignmentEpoch: epoch, AssignmentTimestamp: at},
-	)
+	g.put(op, targetsType,
+		&record.ShareGroupTargetAssignmentMetadataValue{AssignmentEpoch: epoch, AssignmentTimestamp: at})
 }
 
 // Tombstone implements group.Membership.
@@ -74,9 +71,8 @@ func (k *Kind) replayGroup(gs group.Groups, keyType int16, r coord.Record) {
 		targets record.ShareGroupTargetAssignmentMetadataValue
 		state   record.ShareGroupStatePartitionMetadataValue
 	)
-	live, ok := group.Decode(
-		r, &key, map[int16]group.Reader{epochType: &epoch, targetsType: &targets, storedType: &state}[keyType],
-	)
+	live, ok := group.Decode(r, &key,
+		map[int16]group.Reader{epochType: &epoch, targetsType: &targets, storedType: &state}[keyType])
 	if !ok {
 		return
 	}
@@ -102,9 +98,8 @@ func (k *Kind) replayMember(gs group.Groups, keyType int16, r coord.Record) {
 		target  record.ShareGroupTargetAssignmentMemberValue
 		current record.ShareGroupCurrentMemberAssignmentValue
 	)
-	live, ok := group.Decode(
-		r, &key, map[int16]group.Reader{memberType: &meta, targetType: &target, currentType: &current}[keyType],
-	)
+	live, ok := group.Decode(r, &key,
+		map[int16]group.Reader{memberType: &meta, targetType: &target, currentType: &current}[keyType])
 	if !ok {
 		return
 	}

@@ -105,9 +105,8 @@ func (g *streamsGroup) describeMember(id string) kmsg.StreamsGroupDescribeRespon
 		out.UserEndpoint = &kmsg.StreamsGroupDescribeResponseGroupMemberUserEndpoint{Host: e.Host, Port: e.Port}
 	}
 	for _, tag := range m.meta.ClientTags {
-		out.ClientTags = append(
-			out.ClientTags, kmsg.StreamsGroupDescribeResponseGroupMemberClientTag{Key: tag.Key, Value: tag.Value},
-		)
+		out.ClientTags = append(out.ClientTags,
+			kmsg.StreamsGroupDescribeResponseGroupMemberClientTag{Key: tag.Key, Value: tag.Value})
 	}
 	return out
 }

@@ -210,9 +210,8 @@ func TestTopologyBecomesReady(t *testing.T) {
 	w.create("users", 5)
 	var missing []string
 	for _, topic := range want("NotReady", "Internal topics are missing: changelog, shuffle").Missing {
-		missing = append(missing, fmt.Sprint(
-			topic.Topic, " ", topic.NumPartitions, topic.ReplicationFactor, len(topic.Configs),
-		))
+		missing = append(missing, fmt.Sprint(topic.Topic, " ", topic.NumPartitions, topic.ReplicationFactor,
+			len(topic.Configs)))
 		w.create(topic.Topic, topic.NumPartitions)
 	}
 	if !slices.Equal(missing, []string{"changelog 5 3 1", "shuffle 5 -1 0"}) {

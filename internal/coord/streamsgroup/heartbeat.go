@@ -145,18 +145,12 @@ func (g *streamsGroup) identify(req *kmsg.StreamsGroupHeartbeatRequest) (stored 
 			return "", Failure(kerr.UnknownMemberID.Code, "Instance id %s is unknown.", *req.InstanceID)
 		case static == "" || static == id:
 		case !joins || stored != "":
-			return "", Failure(
-				kerr.FencedInstanceID.Code, "Static member %s with instance id %s was fenced by member %s.", id,
-				*req.InstanceID, static,
-			)
+			return "", Failure(kerr.FencedInstanceID.Code,
+				"Static member %s with instance id %s was fenced by member %s.", id, *req.InstanceID, static)
 		case g.members[static].epoch != staticLeaveEpoch:
-			return "", Failure(
-				kerr.UnreleasedInstanceID.Code,
+			return "", Failure(kerr.UnreleasedInstanceID.Code,
 				"Static member %s with instance id %s cannot join the group because the instance id is owned by %s member.",
-				id,
-				*req.InstanceID,
-				static,
-			)
+				id, *req.InstanceID, static)
 		default:
 			stored = static
 		}
@@ -165,21 +159,15 @@ func (g *streamsGroup) identify(req *kmsg.StreamsGroupHeartbeatRequest) (stored 
 	case m == nil && !joins:
 		return "", Failure(kerr.UnknownMemberID.Code, "Member %s is not a member of group %s.", id, g.id)
 	case m == nil && len(g.members) >= g.kind.MaxSize:
-		return "", Failure(
-			kerr.GroupMaxSizeReached.Code,
-			"The streams group has reached its maximum capacity of %d members.",
-			g.kind.MaxSize,
-		)
+		return "", Failure(kerr.GroupMaxSizeReached.Code,
+			"The streams group has reached its maximum capacity of %d members.", g.kind.MaxSize)
 	case req.MemberEpoch <= joinEpoch || req.MemberEpoch == m.epoch:
 	default: // the last response may have been lost
 		owned := ownedOf(req)
 		if req.MemberEpoch > m.epoch || req.MemberEpoch != m.previous || owned == nil || !owned.within(m.assigned) {
-			return "", Failure(
-				kerr.FencedMemberEpoch.Code,
+			return "", Failure(kerr.FencedMemberEpoch.Code,
 				"The member epoch is %d, but the coordinator expects %d. The member must abandon all its tasks and rejoin.",
-				req.MemberEpoch,
-				m.epoch,
-			)
+				req.MemberEpoch, m.epoch)
 		}
 	}
 	return stored, nil

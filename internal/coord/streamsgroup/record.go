@@ -99,9 +99,8 @@ func currentOf(v *record.StreamsGroupCurrentMemberAssignmentValue) current {
 	return current{
 		epoch: v.MemberEpoch, previous: v.PreviousMemberEpoch, state: v.State,
 		assigned: convert(v.ActiveTasks, v.StandbyTasks, v.WarmupTasks),
-		revoking: convert(
-			v.ActiveTasksPendingRevocation, v.StandbyTasksPendingRevocation, v.WarmupTasksPendingRevocation,
-		),
+		revoking: convert(v.ActiveTasksPendingRevocation, v.StandbyTasksPendingRevocation,
+			v.WarmupTasksPendingRevocation),
 	}
 }
 
@@ -151,9 +150,8 @@ func (k *Kind) replayGroup(gs group.Groups, keyType int16, r coord.Record) {
 		targets  record.StreamsGroupTargetAssignmentMetadataValue
 		topology record.StreamsGroupTopologyValue
 	)
-	live, ok := group.Decode(
-		r, &key, map[int16]group.Reader{epochType: &meta, targetsType: &targets, topologyType: &topology}[keyType],
-	)
+	live, ok := group.Decode(r, &key,
+		map[int16]group.Reader{epochType: &meta, targetsType: &targets, topologyType: &topology}[keyType])
 	if !ok {
 		return
 	}
@@ -184,9 +182,8 @@ func (k *Kind) replayMember(gs group.Groups, keyType int16, r coord.Record) {
 		target record.StreamsGroupTargetAssignmentMemberValue
 		now    record.StreamsGroupCurrentMemberAssignmentValue
 	)
-	live, ok := group.Decode(
-		r, &key, map[int16]group.Reader{memberType: &meta, targetType: &target, currentType: &now}[keyType],
-	)
+	live, ok := group.Decode(r, &key,
+		map[int16]group.Reader{memberType: &meta, targetType: &target, currentType: &now}[keyType])
 	if !ok {
 		return
 	}

@@ -156,12 +156,8 @@ func (h *heartbeat) updateTopology() (failure *HeartbeatResponse) {
 	case h.topology == nil:
 		return Failure(kerr.FencedMemberEpoch.Code, "The group has no valid topology. The member must rejoin.")
 	case h.op.Size() > h.op.MaxBatch:
-		return Failure(
-			kerr.UnknownServerError.Code,
-			"The member's metadata and topology are too large: %d bytes, the limit is %d.",
-			h.op.Size(),
-			h.op.MaxBatch,
-		)
+		return Failure(kerr.UnknownServerError.Code,
+			"The member's metadata and topology are too large: %d bytes, the limit is %d.", h.op.Size(), h.op.MaxBatch)
 	case h.now.meta.TopologyEpoch < h.topology.Epoch:
 		h.status(staleTopology, "The member's topology epoch %d is behind the group's topology epoch %d.",
 			h.now.meta.TopologyEpoch, h.topology.Epoch)
@@ -229,13 +225,9 @@ func (h *heartbeat) checkOwned(owned *assignment) (failure *HeartbeatResponse) {
 				return Failure(kerr.InvalidRequest.Code, "Subtopology %s does not exist in the topology.",
 					t.subtopology)
 			case t.partition < 0 || t.partition >= n:
-				return Failure(
-					kerr.InvalidRequest.Code,
+				return Failure(kerr.InvalidRequest.Code,
 					"Task %d for subtopology %s is invalid. Number of tasks for this subtopology: %d",
-					t.partition,
-					t.subtopology,
-					n,
-				)
+					t.partition, t.subtopology, n)
 			}
 		}
 	}
@@ -294,14 +286,10 @@ func (h *heartbeat) retarget(epoch int32) (int32, assignment) {
 				own = c.gets
 			}
 		}
-		g.put(
-			op,
-			targetsType,
-			&record.StreamsGroupTargetAssignmentMetadataValue{
-				AssignmentEpoch:     epoch,
-				AssignmentTimestamp: op.Now.UnixMilli(),
-			},
-		)
+		g.put(op, targetsType, &record.StreamsGroupTargetAssignmentMetadataValue{
+			AssignmentEpoch:     epoch,
+			AssignmentTimestamp: op.Now.UnixMilli(),
+		})
 		return epoch, own
 	}
 	return g.assignmentEpoch, g.targets[h.stored]
@@ -403,21 +391,17 @@ func (h *heartbeat) respond() {
 		r.Missing = h.layout.missing
 	}
 	if g.shutdownBy != "" {
-		h.status(
-			shutdownApplication,
+		h.status(shutdownApplication,
 			"Streams group member %s encountered a fatal error and requested a shutdown for the entire application.",
-			g.shutdownBy,
-		)
+			g.shutdownBy)
 	}
 	absent := slices.DeleteFunc(slices.Clone(s.RackTags), func(tag string) bool {
 		return slices.ContainsFunc(h.now.meta.ClientTags, func(t record.StreamsKeyValue) bool { return t.Key == tag })
 	})
 	if len(absent) > 0 && h.req.Version >= 1 {
-		h.status(
-			missingClientTags,
+		h.status(missingClientTags,
 			"The group requires the client tags [%s] for standby tasks; set client.tag.<name> for each.",
-			strings.Join(absent, ", "),
-		)
+			strings.Join(absent, ", "))
 	}
 }
 
@@ -451,22 +435,18 @@ func (h *heartbeat) endpoints() []kmsg.StreamsGroupHeartbeatResponsePartitionsBy
 			UserEndpoint: kmsg.Endpoint{Host: m.meta.UserEndpoint.Host, Port: m.meta.UserEndpoint.Port},
 		}
 		each(m.assigned[active], func(topic string, partitions []int32) {
-			e.ActivePartitions = append(
-				e.ActivePartitions,
+			e.ActivePartitions = append(e.ActivePartitions,
 				kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpointActivePartition{
 					Topic:      topic,
 					Partitions: partitions,
-				},
-			)
+				})
 		})
 		each(m.assigned[standby], func(topic string, partitions []int32) {
-			e.StandbyPartitions = append(
-				e.StandbyPartitions,
+			e.StandbyPartitions = append(e.StandbyPartitions,
 				kmsg.StreamsGroupHeartbeatResponsePartitionsByUserEndpointStandbyPartition{
 					Topic:      topic,
 					Partitions: partitions,
-				},
-			)
+				})
 		})
 		all = append(all, e)
 	}

@@ -226,8 +226,7 @@ func repartitionCounts(t *record.StreamsGroupTopologyValue, existing func(string
 			if counts[topic.Name] == 0 {
 				return nil, fmt.Errorf(
 					"cannot compute the number of partitions of repartition topic %s: no subtopology writes it, or the topology has a loop",
-					topic.Name,
-				)
+					topic.Name)
 			}
 		}
 	}
@@ -327,10 +326,7 @@ func (l *layout) copartition(s *record.StreamsSubtopology) error {
 			if topic.Partitions > 0 && topic.Partitions != highest {
 				return mispartitioned(
 					"Number of partitions [%d] of repartition topic [%s] doesn't match number of partitions [%d] of the source topic.",
-					topic.Partitions,
-					topic.Name,
-					highest,
-				)
+					topic.Partitions, topic.Name, highest)
 			}
 		}
 	}

@@ -224,10 +224,8 @@ func addRequest(
 	one.ProducerEpoch = by.Epoch
 	one.VerifyOnly = verify
 	for _, p := range list {
-		one.Topics = append(
-			one.Topics,
-			kmsg.AddPartitionsToTxnRequestTransactionTopic{Topic: p.Topic, Partitions: []int32{p.Partition}},
-		)
+		one.Topics = append(one.Topics,
+			kmsg.AddPartitionsToTxnRequestTransactionTopic{Topic: p.Topic, Partitions: []int32{p.Partition}})
 	}
 	req.Transactions = append(req.Transactions, one)
 	return req
@@ -274,10 +272,8 @@ func (w *harness) playDescribe(a args) {
 	req := kmsg.NewPtrDescribeTransactionsRequest()
 	req.TransactionalIDs = []string{a.id}
 	r := w.do(0, func(int64) kmsg.Request { return req }).(*kmsg.DescribeTransactionsResponse).TransactionStates[0]
-	fmt.Fprintf(
-		&w.out, "%s described: %s %s %s timeout=%dms started=%d", r.TransactionalID, code(r.ErrorCode), r.State,
-		producer(model.Producer{ID: r.ProducerID, Epoch: r.ProducerEpoch}), r.TimeoutMillis, r.StartTimestamp,
-	)
+	fmt.Fprintf(&w.out, "%s described: %s %s %s timeout=%dms started=%d", r.TransactionalID, code(r.ErrorCode), r.State,
+		producer(model.Producer{ID: r.ProducerID, Epoch: r.ProducerEpoch}), r.TimeoutMillis, r.StartTimestamp)
 	for _, t := range r.Topics {
 		fmt.Fprintf(&w.out, " %s%v", t.Topic, t.Partitions)
 	}

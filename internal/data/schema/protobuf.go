@@ -196,6 +196,5 @@ func stripHeader(b []byte) ([]byte, error) {
 		}
 	}
 	return nil, errors.New(
-		"invalid Protobuf message: it starts with a zero byte but has no complete schema registry header",
-	)
+		"invalid Protobuf message: it starts with a zero byte but has no complete schema registry header")
 }

@@ -225,8 +225,7 @@ func NewScope(ctx topology.Context, p Policy) (*Scope, error) {
 const formatVersion = 1
 
 var errFormat = errors.New(
-	"unknown format of internal data: it is corrupt, or was written by another application or a newer version",
-)
+	"unknown format of internal data: it is corrupt, or was written by another application or a newer version")
 
 // Counter returns a pointer to a named number that is saved with each commit. It starts with the value of the last
 // commit, or else with initial.
@@ -249,8 +248,7 @@ func (s *Scope) Pin(store string, shape ...int64) error {
 	if *s.Counter(store+"/shape", sum) != sum {
 		return fmt.Errorf(
 			"the windows of %q differ from those of its stored state: give the step a new name, or reset the application",
-			store,
-		)
+			store)
 	}
 	return nil
 }
@@ -276,9 +274,7 @@ func (s *Scope) Flush() error {
 	if len(data) > topology.MaxSaved {
 		return fmt.Errorf(
 			"too many windows, joins and timers in one sub-topology (%d bytes of clocks, limit %d): split it with Repartition",
-			len(data),
-			topology.MaxSaved,
-		)
+			len(data), topology.MaxSaved)
 	}
 	return s.Context.Save(data)
 }

@@ -70,11 +70,8 @@ func (j *ForeignJoin[K, L, F, R, V]) Subscriber(s *Scope, output int, next Flow[
 		value = append(value[:0], formatVersion)
 		value = binary.BigEndian.AppendUint32(value, uint32(partition))
 		value = append(value, key...)
-		return s.Context.EmitBy(
-			output,
-			&topology.Record{Key: foreign, Value: value, Headers: e.Headers, Time: e.Time},
-			foreign[:len(foreign)-j.Unhashed],
-		)
+		return s.Context.EmitBy(output, &topology.Record{Key: foreign, Value: value, Headers: e.Headers, Time: e.Time},
+			foreign[:len(foreign)-j.Unhashed])
 	}
 	return Each(out, func(e *Event[K, L]) error {
 		key, err := keys.of(e.Key, &e.Meta)

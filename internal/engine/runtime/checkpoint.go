@@ -31,9 +31,8 @@ type storeID struct {
 
 // key returns the key of the store's checkpoint (checkpointKey), or of its leader epochs (epochsKey).
 func (id storeID) key(kind byte) []byte {
-	return binary.BigEndian.AppendUint32(
-		fmt.Appendf(nil, "%c%s\x00%s\x00", kind, id.app, id.name), uint32(id.partition),
-	)
+	return binary.BigEndian.AppendUint32(fmt.Appendf(nil, "%c%s\x00%s\x00", kind, id.app, id.name),
+		uint32(id.partition))
 }
 
 // A checkpoint records up to where a local store reflects its topic.

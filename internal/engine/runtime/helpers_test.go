@@ -112,9 +112,8 @@ func (b *bed) send(n, partitions int) {
 // consume passes the committed records of "out" to f until it returns false.
 func (b *bed) consume(f func(*kgo.Record) bool) {
 	b.Helper()
-	cl := b.client(
-		kgo.ConsumeTopics("out"), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.FetchMaxWait(100*time.Millisecond),
-	)
+	cl := b.client(kgo.ConsumeTopics("out"), kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+		kgo.FetchMaxWait(100*time.Millisecond))
 	defer cl.Close()
 	ctx, cancel := context.WithTimeout(b.Context(), timeout)
 	defer cancel()

@@ -56,9 +56,7 @@ func (m *member) explain(err error) error {
 	case errors.Is(err, kerr.FencedInstanceID):
 		return fmt.Errorf(
 			"group %q: %w; a copy of this instance's state directory is in use, and each instance needs its own",
-			m.key,
-			err,
-		)
+			m.key, err)
 	case errors.Is(err, kerr.InconsistentGroupProtocol):
 		return fmt.Errorf("group %q: %w; other consumers use this group, so choose another application ID", m.key, err)
 	}
@@ -199,9 +197,8 @@ func assign(own *subscription, members []kmsg.JoinGroupResponseMember) ([]kmsg.S
 		}
 		assigned := kmsg.ConsumerMemberAssignment{UserData: data}
 		for topic, numbers := range byTopic(partitions) {
-			assigned.Topics = append(
-				assigned.Topics, kmsg.ConsumerMemberAssignmentTopic{Topic: topic, Partitions: numbers},
-			)
+			assigned.Topics = append(assigned.Topics,
+				kmsg.ConsumerMemberAssignmentTopic{Topic: topic, Partitions: numbers})
 		}
 		parts = append(parts, kmsg.SyncGroupRequestGroupAssignment{
 			MemberID:         members[i].MemberID,

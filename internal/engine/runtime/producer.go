@@ -316,9 +316,8 @@ func (p *producer) produce(leader int32, batches []*partitionBatches) error {
 			i = len(req.Topics)
 			req.Topics = append(req.Topics, kmsg.ProduceRequestTopic{Topic: s.to.topic})
 		}
-		req.Topics[i].Partitions = append(
-			req.Topics[i].Partitions, kmsg.ProduceRequestTopicPartition{Partition: s.to.partition, Records: s.built},
-		)
+		req.Topics[i].Partitions = append(req.Topics[i].Partitions,
+			kmsg.ProduceRequestTopicPartition{Partition: s.to.partition, Records: s.built})
 		waiting[s.to.partitionID] = s
 	}
 	resp, err := send[*kmsg.ProduceResponse](p.conn.ctx, p.conn.cl.Broker(int(leader)), req)

@@ -59,22 +59,18 @@ func TestDenialsNameTheMissingRight(t *testing.T) {
 		acl(prefixed().Allow("User:*").AllowHosts("*").Operations(kadm.OpAll))
 		acl(prefixed().Deny("User:*").DenyHosts("*").Operations(c.operation))
 		if c.operation == kadm.OpCreate { // the right on the cluster covers all topics
-			acl(
-				kadm.NewACLs().
-					Clusters().
-					ResourcePatternType(kadm.ACLPatternLiteral).
-					Allow("User:*").
-					AllowHosts("*").
-					Operations(kadm.OpAll),
-			)
-			acl(
-				kadm.NewACLs().
-					Clusters().
-					ResourcePatternType(kadm.ACLPatternLiteral).
-					Deny("User:*").
-					DenyHosts("*").
-					Operations(kadm.OpCreate),
-			)
+			acl(kadm.NewACLs().
+				Clusters().
+				ResourcePatternType(kadm.ACLPatternLiteral).
+				Allow("User:*").
+				AllowHosts("*").
+				Operations(kadm.OpAll))
+			acl(kadm.NewACLs().
+				Clusters().
+				ResourcePatternType(kadm.ACLPatternLiteral).
+				Deny("User:*").
+				DenyHosts("*").
+				Operations(kadm.OpCreate))
 		}
 		b.start(top, Config{ID: id}).fails("allow the operation " + c.want)
 	}

@@ -299,14 +299,11 @@ func TestInputsAreMergedByTimeAndSeeGlobalStores(t *testing.T) {
 	for i := range 2 * n {
 		at := time.UnixMilli(int64(i/2 + 1))
 		must(t, txn.BeginTransaction())
-		must(
-			t,
-			txn.ProduceSync(t.Context(), &kgo.Record{
-				Topic:     "other",
-				Value:     make([]byte, 20_000),
-				Timestamp: at,
-			}).FirstErr(),
-		)
+		must(t, txn.ProduceSync(t.Context(), &kgo.Record{
+			Topic:     "other",
+			Value:     make([]byte, 20_000),
+			Timestamp: at,
+		}).FirstErr())
 		must(t, clienttest.End(t.Context(), txn, i%2 == 0))
 	}
 	b.send(n, 1)

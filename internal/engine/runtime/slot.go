@@ -182,10 +182,8 @@ func (w *worker) work(s *slot) (progress bool, err error) {
 		return true, w.start(s)
 	}
 	if time.Since(s.logged) > progressInterval {
-		w.log.Info(
-			"restoring a task", "task", s.id.Sub, "partition", s.id.Partition, "offsets_read", done,
-			"offsets_left", left,
-		)
+		w.log.Info("restoring a task", "task", s.id.Sub, "partition", s.id.Partition, "offsets_read", done,
+			"offsets_left", left)
 		s.logged = time.Now()
 	}
 	return progress, nil
@@ -217,11 +215,7 @@ func (w *worker) checkStateHasOffsets(s *slot) error {
 			return fmt.Errorf(
 				"store %[1]q has state in partition %[2]d, but group %[3]q has no offsets for its inputs: they have expired or "+
 					"been deleted; %[4]s, or set the offsets (ottla group reset-offsets %[3]s)",
-				rs.store.id.name,
-				s.id.Partition,
-				w.cfg.ID,
-				w.layout.ResetAdvice(),
-			)
+				rs.store.id.name, s.id.Partition, w.cfg.ID, w.layout.ResetAdvice())
 		}
 	}
 	return nil

@@ -182,9 +182,7 @@ func (s *Storage) identify() error {
 		if string(version) != storageVersion || len(counter) != 4 {
 			return fmt.Errorf(
 				"state directory %s has format version %q, which is not supported; upgrade, or delete the directory",
-				s.dir,
-				version,
-			)
+				s.dir, version)
 		}
 		s.instance = string(instance)
 		s.counter = binary.BigEndian.Uint32(counter)

@@ -341,10 +341,8 @@ func (w *worker) rebalance(ctx context.Context) error {
 	w.applyAssignment(previous, mine)
 	w.fenceDeparted(a.Workers)
 	w.setJoined(w.index, a.Workers)
-	w.log.Info(
-		"joined the group", "worker", w.index, "generation", w.member.generation, "active", mine.Active,
-		"standby", mine.Standby,
-	)
+	w.log.Info("joined the group", "worker", w.index, "generation", w.member.generation, "active", mine.Active,
+		"standby", mine.Standby)
 	return nil
 }
 

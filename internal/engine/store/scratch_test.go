@@ -34,9 +34,8 @@ func (f *file) ReadAt(b []byte, at int64) (int, error) {
 }
 
 func newScratch(limit int64, create func() *file) *store.Scratch {
-	return store.NewScratch(
-		store.NewBudget(limit), func() (store.File, error) { return create(), nil }, func() error { return nil },
-	)
+	return store.NewScratch(store.NewBudget(limit), func() (store.File, error) { return create(), nil },
+		func() error { return nil })
 }
 
 func check(t *testing.T, err error) {

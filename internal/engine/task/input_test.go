@@ -35,8 +35,7 @@ func TestMaxTaskIdle(t *testing.T) {
 	} {
 		task, err := Open(
 			Config{Options: Options{Batch: 1, MaxTaskIdle: c.maxIdle}, Layout: layout, Positions: make([]Position, 2)},
-			0,
-		)
+			0)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -185,9 +185,8 @@ func (l *Layout) useLate() int {
 		return i
 	}
 	const week = "604800000"
-	return l.addInternal(
-		LateTopic(l.ID), LateRole, map[string]string{"cleanup.policy": "delete", "retention.ms": week}, nil,
-	)
+	return l.addInternal(LateTopic(l.ID), LateRole, map[string]string{"cleanup.policy": "delete", "retention.ms": week},
+		nil)
 }
 
 // use returns the index of an input or output, and adds a user topic that is new.

@@ -52,12 +52,7 @@ func (l *Layout) Resolve(existing func(topic string) int32) (*Layout, error) {
 		if n := existing(t.Name); n != 0 && n != t.Partitions {
 			return nil, fmt.Errorf(
 				"internal topic %q has %d partitions, but the application now needs %d: state cannot follow its keys "+
-					"to other partitions; %s",
-				t.Name,
-				n,
-				t.Partitions,
-				l.ResetAdvice(),
-			)
+					"to other partitions; %s", t.Name, n, t.Partitions, l.ResetAdvice())
 		}
 	}
 	return &r, nil
@@ -157,11 +152,7 @@ func (l *Layout) copartition() error {
 					case t.Partitions != known.Partitions:
 						return fmt.Errorf(
 							"topics %q and %q are not co-partitioned: they have %d and %d partitions; repartition one of them",
-							known.Name,
-							t.Name,
-							known.Partitions,
-							t.Partitions,
-						)
+							known.Name, t.Name, known.Partitions, t.Partitions)
 					}
 				}
 			}

@@ -84,9 +84,8 @@ func TestATableIsNoWayAroundTheACLsOfItsTopics(t *testing.T) {
 	allow("bob", "orders", kadm.OpRead)
 	ann.expect("POST /v1/namespaces", `{"namespace":["db"]}`, 200, "")
 	ann.expect("POST "+tables, table("t"), 200, "")
-	ann.expect(
-		"POST "+tables+"/s", creation(ann.table("POST "+tables, table("s", `"stage-create":true`)).Metadata), 200, "",
-	)
+	ann.expect("POST "+tables+"/s", creation(ann.table("POST "+tables, table("s", `"stage-create":true`)).Metadata),
+		200, "")
 	ann.expect("POST "+tables, table("x", `"location":"`+cfg.Warehouse.URL+`/x"`), 403, "cannot choose")
 	bob.expect("GET "+tables+"/t", "", 403, "READ on topic iceberg.db.t")
 	bob.expect("GET "+tables, "", 200, `"identifiers":[]`)

@@ -25,9 +25,8 @@ func (s *session) createNamespace(ctx context.Context, by caller, namespace []st
 		}
 		for levels := 1; levels < len(namespace); levels++ {
 			if _, err := current.namespace(namespace[:levels]); err != nil {
-				edits = append(
-					edits, namespaceEdit(namespace[:levels], &namespaceEntry{Properties: map[string]string{}}),
-				)
+				edits = append(edits,
+					namespaceEdit(namespace[:levels], &namespaceEntry{Properties: map[string]string{}}))
 			}
 		}
 		return append(edits, namespaceEdit(namespace, &entry)), nil

@@ -172,9 +172,8 @@ func TestALostResponseIsNeverAConflict(t *testing.T) {
 func deleteRecordsBefore(t *testing.T, admin *kadm.Client, offset int64) {
 	t.Helper()
 	setPolicy := func(policy string) {
-		_, err := admin.AlterTopicConfigs(
-			t.Context(), []kadm.AlterConfig{{Name: "cleanup.policy", Value: &policy}}, topic,
-		)
+		_, err := admin.AlterTopicConfigs(t.Context(), []kadm.AlterConfig{{Name: "cleanup.policy", Value: &policy}},
+			topic)
 		check(t, err)
 	}
 	setPolicy("compact,delete")

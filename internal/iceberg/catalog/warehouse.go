@@ -112,9 +112,8 @@ func (w *warehouse) setCheckpoint(ctx context.Context, c checkpoint) error {
 }
 
 func (w *warehouse) claim(ctx context.Context, id string) error {
-	return w.files.WriteFile(
-		ctx, w.claimLocation(id), []byte("This file identifies the warehouse. Do not delete it.\n"),
-	)
+	return w.files.WriteFile(ctx, w.claimLocation(id),
+		[]byte("This file identifies the warehouse. Do not delete it.\n"))
 }
 
 // canonical returns the spelling of a location in which prefixes can be compared, or "" if it has none.

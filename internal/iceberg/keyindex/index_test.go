@@ -36,9 +36,8 @@ func newFixture(t *testing.T) *fixture {
 		index:   store.NewIndex(),
 	}
 	must(t, f.catalog.CreateNamespace(t.Context(), []string{"db"}))
-	f.table, err = f.catalog.CreateTable(
-		t.Context(), []string{"db"}, iceberg.CreateRequest{Name: "t", Schema: f.schema},
-	)
+	f.table, err = f.catalog.CreateTable(t.Context(), []string{"db"},
+		iceberg.CreateRequest{Name: "t", Schema: f.schema})
 	must(t, err)
 	return f
 }

@@ -107,11 +107,9 @@ func testPartitionValues(
 	for _, engine := range engines {
 		request := iceberg.CreateRequest{Name: "partitioned_" + engine.Name, Schema: schema, Spec: &spec}
 		f := &fixture{T: t, table: must(catalog.CreateTable(t.Context(), []string{"db"}, request))}
-		must(
-			iceberg.Commit(t.Context(), catalog, f.table, iceberg.Change{
-				Add: []iceberg.DataFile{f.write(schema, partition, row)},
-			}),
-		)
+		must(iceberg.Commit(t.Context(), catalog, f.table, iceberg.Change{
+			Add: []iceberg.DataFile{f.write(schema, partition, row)},
+		}))
 		name := testbed.IcebergTable{Name: f.table.Identifier.String(), Catalog: properties}
 		engine.Do(t, testbed.IcebergRequest{Op: "double", IcebergTable: name})
 

@@ -131,11 +131,7 @@ func (b *Builder) SetLastOffset(off model.Offset) {
 	if off < b.last || off < b.opts.Base || int64(off-b.opts.Base) > math.MaxInt32 {
 		b.fail(fmt.Errorf(
 			"%w: last offset %d is out of range for a batch with base offset %d and records up to offset %d",
-			ErrInvalid,
-			off,
-			b.opts.Base,
-			b.last,
-		))
+			ErrInvalid, off, b.opts.Base, b.last))
 		return
 	}
 	b.last = off

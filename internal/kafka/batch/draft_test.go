@@ -84,9 +84,8 @@ func draftBytes(t fataler, d draft) Batch {
 
 // rec encodes a valid record.
 func rec(tsDelta int64, offsetDelta int32, key, value []byte, headers ...Header) []byte {
-	return appendRecord(
-		nil, bodySize(tsDelta, offsetDelta, key, value, headers), tsDelta, offsetDelta, key, value, headers,
-	)
+	return appendRecord(nil, bodySize(tsDelta, offsetDelta, key, value, headers), tsDelta, offsetDelta, key, value,
+		headers)
 }
 
 // body encodes a record from the bytes after its length.

@@ -205,14 +205,10 @@ func verdicts(t *testing.T) []verdict {
 	one("varint-padded", body(byte(0), 0, []byte{0x80, 0x00}, 1, "k", 1, "v", 0))
 	one("varint-5-bytes-overflow", body(byte(0), 0, []byte{0x80, 0x80, 0x80, 0x80, 0x70}, 1, "k", 1, "v", 0))
 	one("varint-6-bytes", body(byte(0), 0, []byte{0x80, 0x80, 0x80, 0x80, 0x80, 0x00}, 1, "k", 1, "v", 0))
-	one(
-		"varlong-10-bytes",
-		body(byte(0), []byte{0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x00}, 0, 1, "k", 1, "v", 0),
-	)
-	one(
-		"varlong-11-bytes",
-		body(byte(0), []byte{0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x00}, 0, 1, "k", 1, "v", 0),
-	)
+	one("varlong-10-bytes",
+		body(byte(0), []byte{0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x00}, 0, 1, "k", 1, "v", 0))
+	one("varlong-11-bytes",
+		body(byte(0), []byte{0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x00}, 0, 1, "k", 1, "v", 0))
 	one("length-huge", append([]byte{0xfe, 0xff, 0xff, 0xff, 0x0f}, rec(0, 0, k, v)...))
 	for codec := Gzip; codec < codecCount; codec++ {
 		for _, garbage := range []string{"", "\x00", "garbage, not compressed at all"} {
@@ -248,10 +244,8 @@ func TestWriteVerdictCases(t *testing.T) {
 		if r.MaxDecompressed == 0 {
 			r.MaxDecompressed = 2147483639
 		}
-		fmt.Fprintln(
-			&sb, v.name, r.Now, r.LogAppendTime, r.BeforeMax, r.AfterMax, r.Compacted, r.MaxDecompressed, codec,
-			hex.EncodeToString(v.batch),
-		)
+		fmt.Fprintln(&sb, v.name, r.Now, r.LogAppendTime, r.BeforeMax, r.AfterMax, r.Compacted, r.MaxDecompressed,
+			codec, hex.EncodeToString(v.batch))
 	}
 	if err := os.WriteFile(path, []byte(sb.String()), 0o600); err != nil {
 		t.Fatal(err)

@@ -36,13 +36,7 @@ func (l Limits) body(b Batch, maxRecord int64) int64 {
 
 // tooLarge returns the error for a batch that decompresses to more than limit bytes.
 func (l Limits) tooLarge(b Batch, maxSize int64) error {
-	return fmt.Errorf(
-		"%w: its %d bytes decompress to more than %d; raise ottla.decompression.max.ratio (%d) or "+
-			"ottla.decompression.base.bytes (%d), or set max.decompressed.message.bytes to the record size",
-		ErrTooLarge,
-		len(b),
-		maxSize,
-		l.Ratio,
-		l.Base,
-	)
+	return fmt.Errorf("%w: its %d bytes decompress to more than %d; raise ottla.decompression.max.ratio (%d) or "+
+		"ottla.decompression.base.bytes (%d), or set max.decompressed.message.bytes to the record size",
+		ErrTooLarge, len(b), maxSize, l.Ratio, l.Base)
 }

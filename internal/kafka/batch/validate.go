@@ -192,10 +192,7 @@ func (k *check) compressed(c *Codecs, b Batch) error {
 		case int64(n) > limit:
 			err = fmt.Errorf(
 				"%w: decompressed record size %d exceeds the limit of %d bytes (max.decompressed.message.bytes)",
-				ErrInvalid,
-				n,
-				limit,
-			)
+				ErrInvalid, n, limit)
 		case n <= s.whole:
 			err = s.record(n, &f)
 		default:

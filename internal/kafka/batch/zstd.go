@@ -75,9 +75,8 @@ func (z *zstdSource) reset(body []byte) error {
 // byte, absent in single-segment frames) in a copy of the frame.
 func (z *zstdSource) decodeWhole(body []byte, h *zstd.Header) error {
 	log := bits.Len64(uint64(z.buffer - 1)) // the decoder's memory limit must cover a whole window
-	dec, err := zstd.NewReader(
-		nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true), zstd.WithDecoderMaxMemory(1<<log),
-	)
+	dec, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true),
+		zstd.WithDecoderMaxMemory(1<<log))
 	if err != nil {
 		panic(fmt.Sprintf("BUG: zstd decoder options: %v", err))
 	}
@@ -89,13 +88,9 @@ func (z *zstdSource) decodeWhole(body []byte, h *zstd.Header) error {
 	z.mode = zstdInMemory
 	z.whole, err = dec.DecodeAll(body, nil)
 	if errors.Is(err, zstd.ErrDecoderSizeExceeded) || int64(len(z.whole)) > z.buffer {
-		return fmt.Errorf(
-			"%w: a zstd frame with a window above %d bytes may hold at most %d; "+
-				"compress with a level of 19 or less, or raise ottla.decompression.zstd.buffer.bytes",
-			ErrTooLarge,
-			zstdWindow,
-			z.buffer,
-		)
+		return fmt.Errorf("%w: a zstd frame with a window above %d bytes may hold at most %d; "+
+			"compress with a level of 19 or less, or raise ottla.decompression.zstd.buffer.bytes",
+			ErrTooLarge, zstdWindow, z.buffer)
 	}
 	return err
 }

@@ -51,12 +51,9 @@ func ParseSuperUsers(text string) ([]string, error) {
 // super.users and allow.everyone.if.no.acl.found have no effect without an authorizer.
 func (l *loader) authorizer() {
 	if class := l.c.String(AuthorizerClassName); class != "" && class != StandardAuthorizer {
-		l.fail(
-			string(AuthorizerClassName),
-			class,
+		l.fail(string(AuthorizerClassName), class,
 			"rejected: Java authorizer classes cannot be loaded, so their rules would not be enforced; use %s",
-			StandardAuthorizer,
-		)
+			StandardAuthorizer)
 	}
 	if _, err := ParseSuperUsers(l.c.String(SuperUsers)); err != nil {
 		l.fail(string(SuperUsers), l.c.String(SuperUsers), "%v", err)
@@ -67,11 +64,8 @@ func (l *loader) authorizer() {
 		l.warn(string(OttlaAuditTopic), "has no effect: audit events are written only if authorizer.class.name is set",
 			false)
 	case l.c.interListener != "" && l.c.Protocol(l.c.interListener) == "":
-		l.fail(
-			string(OttlaAuditTopic),
-			at,
+		l.fail(string(OttlaAuditTopic), at,
 			"requires the inter-broker listener %s (inter.broker.listener.name) in listener.security.protocol.map",
-			l.c.interListener,
-		)
+			l.c.interListener)
 	}
 }

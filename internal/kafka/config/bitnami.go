@@ -169,9 +169,8 @@ func (r *envReader) bitnamiOverFile() {
 		}
 	}
 	if len(ignored) > 0 {
-		r.Warnings = append(
-			r.Warnings, "ignoring "+strings.Join(ignored, ", ")+", because a properties file defines the node",
-		)
+		r.Warnings = append(r.Warnings,
+			"ignoring "+strings.Join(ignored, ", ")+", because a properties file defines the node")
 	}
 	r.JAASFile = r.bitnamiFile("kafka_jaas.conf")
 	r.bitnamiProperties(true)
@@ -220,11 +219,8 @@ func (r *envReader) bitnamiProperties(overFile bool) {
 		}
 	}
 	if len(ignored) > 0 {
-		r.Warnings = append(
-			r.Warnings,
-			"ignoring "+strings.Join(ignored, ", ")+
-				": as in Bitnami's image, these variables need the prefix KAFKA_CFG_",
-		)
+		r.Warnings = append(r.Warnings, "ignoring "+strings.Join(ignored, ", ")+
+			": as in Bitnami's image, these variables need the prefix KAFKA_CFG_")
 	}
 	for key, val := range r.Properties { // the image copies mounted files into its own directory
 		if rest, ok := strings.CutPrefix(val, bitnamiConfigDir+"/"); ok && strings.HasSuffix(key, ".location") {

@@ -34,12 +34,8 @@ func (l *loader) network() {
 	for _, name := range splitList(c.get("early.start.listeners").text) {
 		if !slices.ContainsFunc(c.listeners, func(at Listener) bool { return at.Name == strings.ToUpper(name) }) &&
 			!c.isControllerName(strings.ToUpper(name)) {
-			l.fail(
-				"early.start.listeners",
-				c.get("early.start.listeners").text,
-				"listener %s is not defined in listeners",
-				name,
-			)
+			l.fail("early.start.listeners", c.get("early.start.listeners").text,
+				"listener %s is not defined in listeners", name)
 		}
 	}
 	l.quorum()
@@ -103,12 +99,8 @@ func (l *loader) listenerList(key string, elements []string, protocols map[strin
 		case slices.ContainsFunc(out, func(o Listener) bool { return o.Name == at.Name }):
 			l.fail(key, strings.Join(elements, ","), "duplicate listener name %s", at.Name)
 		case at.Protocol == "":
-			l.fail(
-				key,
-				strings.Join(elements, ","),
-				"listener %s has no security protocol; add it to listener.security.protocol.map",
-				at.Name,
-			)
+			l.fail(key, strings.Join(elements, ","),
+				"listener %s has no security protocol; add it to listener.security.protocol.map", at.Name)
 		}
 		out = append(out, at)
 	}
@@ -122,10 +114,8 @@ func (l *loader) ports(list []Listener) {
 			if a.Port == 0 || a.Port != b.Port || differentIPFamilies(a.Host, b.Host) {
 				continue
 			}
-			l.fail(
-				"listeners", a.String(), "port %d is already used by listener %s; each listener needs its own port",
-				a.Port, b.Name,
-			)
+			l.fail("listeners", a.String(), "port %d is already used by listener %s; each listener needs its own port",
+				a.Port, b.Name)
 		}
 	}
 }
@@ -147,26 +137,16 @@ func (l *loader) controllerNames(protocols map[string]string) {
 	case c.isController && len(here) == 0:
 		l.fail(key, names, "the controller role requires one of these listeners (%s) to be defined in listeners", names)
 	case !c.isController && len(here) > 0:
-		l.fail(
-			key,
-			names,
+		l.fail(key, names,
 			"controller listener %s is defined in listeners, but process.roles does not include controller",
-			here[0].Name,
-		)
+			here[0].Name)
 	case !c.isBroker && len(here) < len(c.listeners):
-		l.fail(
-			"listeners",
-			strings.Join(c.List(Listeners), ","),
+		l.fail("listeners", strings.Join(c.List(Listeners), ","),
 			"process.roles does not include broker, so only the listeners in controller.listener.names=%s are allowed",
-			names,
-		)
+			names)
 	case c.isBroker && len(c.listeners) > 0 && len(here) == len(c.listeners):
-		l.fail(
-			"listeners",
-			strings.Join(c.List(Listeners), ","),
-			"the broker role needs a listener that is not in controller.listener.names=%s",
-			names,
-		)
+		l.fail("listeners", strings.Join(c.List(Listeners), ","),
+			"the broker role needs a listener that is not in controller.listener.names=%s", names)
 	}
 	for _, n := range c.List(ControllerListenerNames) {
 		if protocols[strings.ToUpper(n)] == "" {
@@ -186,13 +166,8 @@ func (l *loader) advertise(protocols map[string]string) {
 		}
 		for _, a := range c.advertised {
 			if wildcard(a.Host) && a.Host != "" {
-				l.fail(
-					"listeners",
-					a.String(),
-					"cannot advertise the wildcard address %s; set advertised.listeners, "+
-						"or omit the host to advertise this machine's host name",
-					a.Host,
-				)
+				l.fail("listeners", a.String(), "cannot advertise the wildcard address %s; set advertised.listeners, "+
+					"or omit the host to advertise this machine's host name", a.Host)
 			}
 		}
 		return
@@ -207,12 +182,9 @@ func (l *loader) advertise(protocols map[string]string) {
 		case i < 0:
 			l.fail(key, given, "listener %s is not defined in listeners", a.Name)
 		case wildcard(a.Host) && a.Host != "":
-			l.fail(
-				key,
-				given,
+			l.fail(key, given,
 				"cannot advertise the wildcard address %s; use a host name or an address that clients can reach",
-				a.Host,
-			)
+				a.Host)
 		case a.Port == 0 && c.listeners[i].Port != 0:
 			l.fail(key, given, "cannot advertise port 0; specify the port of listener %s", a.Name)
 		}
@@ -302,11 +274,8 @@ func (l *loader) limits() {
 		}
 	}
 	if c.Int(MaxConnectionsPerIP) == 0 && c.String(MaxConnectionsPerIPOverrides) == "" {
-		l.fail(
-			"max.connections.per.ip",
-			"0",
-			"would reject all connections; allow some addresses in max.connections.per.ip.overrides",
-		)
+		l.fail("max.connections.per.ip", "0",
+			"would reject all connections; allow some addresses in max.connections.per.ip.overrides")
 	}
 	if heartbeat := c.Int(BrokerHeartbeatIntervalMs); heartbeat >= c.Int(BrokerSessionTimeoutMs) {
 		l.warn(

@@ -173,11 +173,9 @@ func (l *loader) unresolved() {
 		} else if strings.Contains(val, "$") && isSecret(key) && hasPlaceholder(val) {
 			l.warn(key, "has a placeholder whose text is used as the secret; for a variable, write ${env:NAME}", false)
 		} else if m := reference.FindStringSubmatch(val); m != nil && !slices.Contains(declared, m[1]) {
-			l.warn(
-				key,
+			l.warn(key,
 				fmt.Sprintf("config provider %q is not declared in config.providers, so the reference itself is used as the value", m[1]),
-				false,
-			)
+				false)
 		}
 	}
 	for _, name := range declared {

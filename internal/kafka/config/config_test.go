@@ -394,9 +394,8 @@ func TestCheckDynamicMatchesKafka(t *testing.T) {
 			t.Errorf("own %v, %v: %v", x.own, x.next, err)
 		}
 	}
-	_, err := c.CheckDynamic(
-		true, map[string]string{"message.max.bytes": "5", "log.dirs": "/d"}, []string{"message.max.bytes"},
-	)
+	_, err := c.CheckDynamic(true, map[string]string{"message.max.bytes": "5", "log.dirs": "/d"},
+		[]string{"message.max.bytes"})
 	if err != nil {
 		t.Errorf("what was there before is judged: %v", err)
 	}
@@ -461,10 +460,8 @@ func TestAnyValueLoadsConsistently(t *testing.T) {
 
 // Connections are counted by address, in the form that a socket reports.
 func TestPerIPOverridesNormalizeAddresses(t *testing.T) {
-	c := mustLoad(
-		t,
-		profile("max.connections.per.ip.overrides", "localhost:5, 127.0.0.2:7, 0:0:0:0:0:0:0:1:3, ::ffff:10.0.0.1:4"),
-	)
+	c := mustLoad(t,
+		profile("max.connections.per.ip.overrides", "localhost:5, 127.0.0.2:7, 0:0:0:0:0:0:0:1:3, ::ffff:10.0.0.1:4"))
 	want := map[string]int{"127.0.0.1": 5, "127.0.0.2": 7, "::1": 3, "10.0.0.1": 4}
 	if got := c.PerIPOverrides(); !maps.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)

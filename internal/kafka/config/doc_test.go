@@ -168,11 +168,9 @@ func documentation() []byte {
 		}
 		if p.Section != section {
 			section = p.Section
-			fmt.Fprintf(
-				&b,
+			fmt.Fprintf(&b,
 				"\n### %s\n\n| Property | Type | Default | Valid values | Update mode | Supported |\n|---|---|---|---|---|---|\n",
-				section,
-			)
+				section)
 		}
 		change := ""
 		if p.alterable() {
@@ -184,9 +182,8 @@ func documentation() []byte {
 		fmt.Fprintf(&b, "| `%s`<br>%s | %s | %s | %s | %s | %s |\n",
 			p.Name, p.Doc, p.Type, docDefault(p), p.Valid, change, docStatus(p))
 	}
-	docRows(
-		&b, "Topics", "A topic config overrides the corresponding broker property.", "Topic config", TopicProperties(),
-	)
+	docRows(&b, "Topics", "A topic config overrides the corresponding broker property.", "Topic config",
+		TopicProperties())
 	docRows(
 		&b,
 		"Groups",
@@ -208,13 +205,9 @@ func documentation() []byte {
 
 // docRows writes the table of one kind of configs.
 func docRows(b *bytes.Buffer, title, about, what string, rows iter.Seq[*Property]) {
-	fmt.Fprintf(
-		b,
+	fmt.Fprintf(b,
 		"\n## %s\n\n%s\n\n| %s | Type | Default | Valid values | Broker property | Supported |\n|---|---|---|---|---|---|\n",
-		title,
-		about,
-		what,
-	)
+		title, about, what)
 	for p := range rows {
 		if p.Internal {
 			continue

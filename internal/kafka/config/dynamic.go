@@ -28,8 +28,7 @@ var (
 	// ErrPerListener is returned for keystore and truststore properties, which can be updated
 	// dynamically only with a listener prefix.
 	ErrPerListener = errors.New(
-		"can only be changed at run time per listener; add the prefix listener.name.NAME. to its name",
-	)
+		"can only be changed at run time per listener; add the prefix listener.name.NAME. to its name")
 )
 
 // perListener lists the properties for which ErrPerListener is returned.

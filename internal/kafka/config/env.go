@@ -204,11 +204,8 @@ func (r *envReader) apache() {
 		}
 	}
 	if len(ignored) > 0 {
-		r.Warnings = append(
-			r.Warnings,
-			"ignoring "+strings.Join(ignored, ", ")+
-				": with KAFKA_PROCESS_ROLES, variables are named as in the apache/kafka image, without CFG_",
-		)
+		r.Warnings = append(r.Warnings, "ignoring "+strings.Join(ignored, ", ")+
+			": with KAFKA_PROCESS_ROLES, variables are named as in the apache/kafka image, without CFG_")
 	}
 	if advertised := r.vars["KAFKA_ADVERTISED_LISTENERS"]; advertised != "" && r.Properties["listeners"] == "" {
 		r.Properties["listeners"] = onAllInterfaces(advertised)

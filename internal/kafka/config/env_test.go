@@ -259,9 +259,8 @@ func TestAFileDoesNotDropVariablesThatRestrictAccess(t *testing.T) {
 			"",
 		},
 	} {
-		env, err := ReadEnvironment(
-			strings.Fields("KAFKA_CFG_NODE_ID=1 "+c.environ), map[string]string{c.inFile: "1"}, fakeFiles{}.read,
-		)
+		env, err := ReadEnvironment(strings.Fields("KAFKA_CFG_NODE_ID=1 "+c.environ), map[string]string{c.inFile: "1"},
+			fakeFiles{}.read)
 		if err != nil || env.Properties[c.key] != c.want || strings.Join(env.Warnings, "") != c.warning {
 			t.Errorf("%s: %s=%q, warnings %q, %v", c.environ, c.key, env.Properties[c.key], env.Warnings, err)
 		}

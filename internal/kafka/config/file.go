@@ -46,8 +46,7 @@ func ParseProperties(text []byte) (map[string]string, error) {
 			// value, so the error does not quote it.
 			return nil, fmt.Errorf(
 				"properties: mixed encodings: the file starts as UTF-16, but line %d is not UTF-16; save the file as UTF-8",
-				r.started,
-			)
+				r.started)
 		}
 		key, err := unescape(rawKey)
 		if err != nil {

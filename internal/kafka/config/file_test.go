@@ -11,8 +11,7 @@ import (
 func TestPropertiesFilesAreReadAsJavaReadsThem(t *testing.T) {
 	got, err := ParseProperties([]byte(
 		"# comment\n! another\n\na=1\nb : 2\nc 3\n  d\t=\t4  \ne=x\\\n   y\nf=\\u00e4\\n\ng=\nh\ni=a=b:c\nj\\ k=l\n" +
-			"a=9\r\nm=${env:X}\n\\:n=\\\\\nö=ü",
-	))
+			"a=9\r\nm=${env:X}\n\\:n=\\\\\nö=ü"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -273,8 +273,7 @@ func GroupProperties() iter.Seq[*Property] { return slices.Values(groupTable().r
 
 // isoDuration matches the ISO 8601 durations that java.time.Duration parses.
 var isoDuration = regexp.MustCompile(
-	`(?i)^([-+]?)P(?:([-+]?[0-9]+)D)?(T(?:([-+]?[0-9]+)H)?(?:([-+]?[0-9]+)M)?(?:([-+]?[0-9]+)(?:[.,]([0-9]{0,9}))?S)?)?$`,
-)
+	`(?i)^([-+]?)P(?:([-+]?[0-9]+)D)?(T(?:([-+]?[0-9]+)H)?(?:([-+]?[0-9]+)M)?(?:([-+]?[0-9]+)(?:[.,]([0-9]{0,9}))?S)?)?$`)
 
 // parseReset reads share.auto.offset.reset.
 func parseReset(s string) (OffsetReset, error) {
@@ -288,8 +287,7 @@ func parseReset(s string) (OffsetReset, error) {
 	m := isoDuration.FindStringSubmatch(text)
 	if !ok || m == nil || strings.EqualFold(m[3], "T") || m[2]+m[4]+m[5]+m[6] == "" {
 		return OffsetReset{}, errors.New(
-			"must be earliest, latest, or by_duration: followed by a duration such as P1DT2H3M4.5S",
-		)
+			"must be earliest, latest, or by_duration: followed by a duration such as P1DT2H3M4.5S")
 	}
 	// Floating point cannot overflow, and the loss of precision matters only for unrealistically
 	// long durations.

@@ -8,11 +8,8 @@ import (
 )
 
 func TestGroupOverridesTakePrecedenceWithinBrokerBounds(t *testing.T) {
-	c := mustLoad(
-		t,
-		profile("group.consumer.session.timeout.ms",
-			"50000", "group.streams.num.standby.replicas", "1", "group.share.max.delivery.count.limit", "8"),
-	)
+	c := mustLoad(t, profile("group.consumer.session.timeout.ms",
+		"50000", "group.streams.num.standby.replicas", "1", "group.share.max.delivery.count.limit", "8"))
 	base := c.Group(nil)
 	if base.Consumer != (GroupTimings{50 * time.Second, 5 * time.Second, time.Second}) || base.Streams.Standbys != 1 ||
 		base.Streams.Assignor != "sticky" || base.Share.DeliveryLimit != 5 || base.Share.RecordLock != 30*time.Second {

@@ -54,13 +54,11 @@ func (t *jaasText) module() (*LoginModule, error) {
 	switch flag := t.word(); {
 	case m.Class == "" || flag == "":
 		return nil, fmt.Errorf(
-			"%w: it must start with a class name and one of required, requisite, sufficient, optional", ErrJAAS,
-		)
+			"%w: it must start with a class name and one of required, requisite, sufficient, optional", ErrJAAS)
 	case !strings.EqualFold(flag, "required") && !strings.EqualFold(flag, "requisite") &&
 		!strings.EqualFold(flag, "sufficient") && !strings.EqualFold(flag, "optional"):
 		return nil, fmt.Errorf(
-			"%w: the class name must be followed by one of required, requisite, sufficient, optional", ErrJAAS,
-		)
+			"%w: the class name must be followed by one of required, requisite, sufficient, optional", ErrJAAS)
 	}
 	for !t.symbol(';') {
 		key, _ := t.value() // a name such as "user_a@b" is quoted

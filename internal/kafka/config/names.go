@@ -44,11 +44,8 @@ func (l *loader) keys() {
 			l.listenerOverride(key, val)
 		case strings.HasPrefix(key, "config.providers."): // read by Resolve
 		case strings.HasPrefix(key, "rsm.config."), strings.HasPrefix(key, "rlmm.config."):
-			l.warn(
-				key,
-				"has no effect: tiered storage is built in and loads no plugin; ottla.tier.url names the store",
-				true,
-			)
+			l.warn(key, "has no effect: tiered storage is built in and loads no plugin; ottla.tier.url names the store",
+				true)
 		case strings.HasPrefix(key, "ottla."), l.misspeltSecurity("", key):
 			if !strings.HasPrefix(key, "ottla.") || looksSecret(key) {
 				val = "[hidden]"
@@ -56,11 +53,9 @@ func (l *loader) keys() {
 			l.fail(key, val, "unknown property%s", suggest(key, brokerTable()))
 		case strings.HasPrefix(key, "ssl.") &&
 			(strings.HasSuffix(key, ".filename") || strings.HasSuffix(key, ".credentials")):
-			l.warn(
-				key,
+			l.warn(key,
 				"ignored: only container images read this setting, as an environment variable that names a file in "+secretsDir,
-				false,
-			)
+				false)
 		case key == "sasl.mechanism", key == "security.protocol", key == "bootstrap.servers":
 			l.warn(key, "ignored: this is a client property", false)
 		default:
@@ -119,19 +114,15 @@ func (l *loader) listenerOverride(key, val string) {
 	}
 	switch {
 	case !known && (o.listener == "SASL" || o.listener == "PLAINTEXT") && !misspelt:
-		ignore(
-			"unknown property " + o.property +
-				"; in an environment variable, write an underscore in a listener's name as __",
-		)
+		ignore("unknown property " + o.property +
+			"; in an environment variable, write an underscore in a listener's name as __")
 	case !known && !misspelt:
 		ignore("unknown property " + o.property + suggest(o.property, brokerTable()))
 	case known && p.Status != Harmless && !overridable(p):
 		ignore(o.property + " cannot be set for a single listener")
 	case o.property == string(SASLJAASConfig) && o.mechanism == "":
-		ignore(
-			"the name must include a SASL mechanism, as in listener.name." + strings.ToLower(o.listener) +
-				".plain.sasl.jaas.config",
-		)
+		ignore("the name must include a SASL mechanism, as in listener.name." + strings.ToLower(o.listener) +
+			".plain.sasl.jaas.config")
 	case o.property == "sasl.login.callback.handler.class" &&
 		strings.Replace(strings.TrimSpace(val), ".secured.", ".", 1) == tokenLoginHandler:
 		l.warn(key, "has no effect: nodes do not authenticate to each other with OAUTHBEARER", true)

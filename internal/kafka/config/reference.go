@@ -84,8 +84,7 @@ func resolveDeclared(text string, providers map[string]*provider) (string, error
 func undeclared(name string) error {
 	return fmt.Errorf(
 		"config provider %q is not declared in config.providers of the broker's properties file; add it there and restart the broker",
-		name,
-	)
+		name)
 }
 
 // checkProviders validates config.providers when it is set dynamically. Kafka requires that

@@ -79,11 +79,9 @@ func (l *loader) security(protocols map[string]string) {
 		})
 	}
 	if c.IsSet(string(SASLJAASConfig)) {
-		l.warn(
-			string(SASLJAASConfig),
+		l.warn(string(SASLJAASConfig),
 			"has no effect on a node; prefix it with the listener and the mechanism, as in listener.name.sasl_ssl.plain.sasl.jaas.config",
-			false,
-		)
+			false)
 	}
 }
 
@@ -119,53 +117,30 @@ func (l *loader) serverTLS(at Listener) {
 	pem := strings.EqualFold(s.String(SSLKeystoreType), "PEM")
 	switch {
 	case file && (key || chain):
-		l.fail(
-			"ssl.keystore.location",
-			s.String(SSLKeystoreLocation),
-			"listener %s cannot use both a keystore file and ssl.keystore.key",
-			at.Name,
-		)
+		l.fail("ssl.keystore.location", s.String(SSLKeystoreLocation),
+			"listener %s cannot use both a keystore file and ssl.keystore.key", at.Name)
 	case key != chain:
-		l.fail(
-			"ssl.keystore.key",
-			"[hidden]",
-			"listener %s needs ssl.keystore.key and ssl.keystore.certificate.chain together",
-			at.Name,
-		)
+		l.fail("ssl.keystore.key", "[hidden]",
+			"listener %s needs ssl.keystore.key and ssl.keystore.certificate.chain together", at.Name)
 	case key && !pem:
-		l.fail(
-			"ssl.keystore.type",
-			s.String(SSLKeystoreType),
-			"must be PEM for a key in ssl.keystore.key (listener %s)",
-			at.Name,
-		)
+		l.fail("ssl.keystore.type", s.String(SSLKeystoreType),
+			"must be PEM for a key in ssl.keystore.key (listener %s)", at.Name)
 	case !key && !file:
-		l.fail(
-			"ssl.keystore.location",
-			"",
+		l.fail("ssl.keystore.location", "",
 			"listener %s uses %s and needs a key and a certificate: set ssl.keystore.location, "+
-				"or ssl.keystore.key and ssl.keystore.certificate.chain with ssl.keystore.type=PEM",
-			at.Name,
-			at.Protocol,
-		)
+				"or ssl.keystore.key and ssl.keystore.certificate.chain with ssl.keystore.type=PEM", at.Name,
+			at.Protocol)
 	}
 	own := "listener.name." + strings.ToLower(at.Name) + ".ssl.client.auth"
 	if all := l.c.String(SSLClientAuth); at.Protocol == "SASL_SSL" && all != "none" && l.c.static[own] == "" {
-		l.warn(
-			"ssl.client.auth",
-			"does not apply to listener "+at.Name+", which uses SASL; set "+own+"="+all+
-				" to request client certificates there too",
-			false,
-		)
+		l.warn("ssl.client.auth", "does not apply to listener "+at.Name+", which uses SASL; set "+own+"="+all+
+			" to request client certificates there too", false)
 	}
 	trusted := s.String(SSLTruststoreCertificates) != "" || s.String(SSLTruststoreLocation) != ""
 	if auth := s.String(SSLClientAuth); auth != "none" && !trusted {
-		l.fail(
-			"ssl.client.auth",
-			auth,
+		l.fail("ssl.client.auth", auth,
 			"listener %s needs ssl.truststore.location or ssl.truststore.certificates to verify client certificates",
-			at.Name,
-		)
+			at.Name)
 	}
 }
 
@@ -179,14 +154,9 @@ func (l *loader) serverSASL(at Listener) {
 	}
 	for _, m := range enabled {
 		if !slices.Contains(mechanisms, m) {
-			l.fail(
-				"sasl.enabled.mechanisms",
-				strings.Join(enabled, ","),
-				"listener %s: unsupported SASL mechanism %s; supported mechanisms: %s",
-				at.Name,
-				m,
-				strings.Join(mechanisms, ", "),
-			)
+			l.fail("sasl.enabled.mechanisms",
+				strings.Join(enabled, ","), "listener %s: unsupported SASL mechanism %s; supported mechanisms: %s",
+				at.Name, m, strings.Join(mechanisms, ", "))
 			continue
 		}
 		login := c.Login(at.Name, m)
@@ -194,29 +164,18 @@ func (l *loader) serverSASL(at Listener) {
 		key := "listener.name." + strings.ToLower(at.Name) + "." + strings.ToLower(m) + ".sasl.jaas.config"
 		switch {
 		case login != nil && login.Class != loginClasses[m]:
-			l.fail(
-				key, "[hidden]", "the login module for %s must be %s; the Java class %s cannot be loaded", m,
-				loginClasses[m], login.Class,
-			)
+			l.fail(key, "[hidden]", "the login module for %s must be %s; the Java class %s cannot be loaded", m,
+				loginClasses[m], login.Class)
 		case login != nil && login.unresolved != nil:
 			l.fail(key, "", "%v", login.unresolved)
 		case login == nil && m == Plain:
-			l.fail(
-				key,
-				"",
+			l.fail(key, "",
 				"must be set to define the PLAIN users, for example: %s required user_alice=\"alice's password\"; (%s)",
-				loginClasses[m],
-				c.jvm.whyNoLogin(at.Name, m),
-			)
+				loginClasses[m], c.jvm.whyNoLogin(at.Name, m))
 		case login == nil && m == GSSAPI:
-			l.fail(
-				key,
-				"",
-				"must be set, because sasl.enabled.mechanisms includes GSSAPI (its default), for example: "+
-					"%s required useKeyTab=true keyTab=\"kafka.keytab\" principal=\"kafka/host@REALM\"; (%s)",
-				loginClasses[m],
-				c.jvm.whyNoLogin(at.Name, m),
-			)
+			l.fail(key, "", "must be set, because sasl.enabled.mechanisms includes GSSAPI (its default), for example: "+
+				"%s required useKeyTab=true keyTab=\"kafka.keytab\" principal=\"kafka/host@REALM\"; (%s)",
+				loginClasses[m], c.jvm.whyNoLogin(at.Name, m))
 		case m == GSSAPI && (login.Options["keyTab"] == "" || login.Options["principal"] == ""):
 			l.fail(key, "[hidden]", "needs the options keyTab and principal, to verify the tickets of clients")
 		}
@@ -227,12 +186,8 @@ func (l *loader) serverSASL(at Listener) {
 				handler, "rejected: Java classes cannot be loaded (listener %s, %s)", at.Name, m)
 		}
 		if m == OAuthBearer && !slices.Contains(c.Mechanisms(at.Name), m) {
-			l.warn(
-				string(SASLEnabledMechanisms),
-				"OAUTHBEARER is disabled on listener "+at.Name+
-					", because sasl.oauthbearer.jwks.endpoint.url is not set and unsigned tokens are not accepted",
-				false,
-			)
+			l.warn(string(SASLEnabledMechanisms), "OAUTHBEARER is disabled on listener "+at.Name+
+				", because sasl.oauthbearer.jwks.endpoint.url is not set and unsigned tokens are not accepted", false)
 		} else if m == OAuthBearer {
 			l.serverTokens(at, s)
 		}
@@ -253,28 +208,19 @@ func (c *Config) Mechanisms(listener string) []string {
 // Kafka accepts any token, even an unsigned one; Ottla reports an error instead.
 func (l *loader) serverTokens(at Listener, s *Config) {
 	if s.String(SASLOAuthBearerJWKSEndpointURL) == "" {
-		l.fail(
-			"sasl.oauthbearer.jwks.endpoint.url",
-			"",
+		l.fail("sasl.oauthbearer.jwks.endpoint.url", "",
 			"listener %s uses OAUTHBEARER and needs the https:// or file:// URL of the signing keys; unsigned tokens are not accepted",
-			at.Name,
-		)
+			at.Name)
 	}
 	if s.String(SASLOAuthBearerExpectedIssuer) == "" && !s.Bool(SASLOAuthBearerAllowUnverifiedIssuer) {
-		l.fail(
-			"sasl.oauthbearer.expected.issuer",
-			"",
+		l.fail("sasl.oauthbearer.expected.issuer", "",
 			"listener %s uses OAUTHBEARER: set the expected issuer, or set sasl.oauthbearer.allow.unverified.issuer=true",
-			at.Name,
-		)
+			at.Name)
 	}
 	if len(s.List(SASLOAuthBearerExpectedAudience)) == 0 && !s.Bool(SASLOAuthBearerAllowUnverifiedAudience) {
-		l.fail(
-			"sasl.oauthbearer.expected.audience",
-			"",
+		l.fail("sasl.oauthbearer.expected.audience", "",
 			"listener %s uses OAUTHBEARER: set the expected audience, or set sasl.oauthbearer.allow.unverified.audience=true",
-			at.Name,
-		)
+			at.Name)
 	}
 }
 
@@ -287,12 +233,9 @@ func (l *loader) clientSASL(listener, key string) {
 	m := c.Mechanism(listener)
 	jaas := "listener.name." + strings.ToLower(listener) + "." + strings.ToLower(m) + ".sasl.jaas.config"
 	if m != Plain && m != GSSAPI && !isScram(m) {
-		l.fail(
-			key,
-			m,
+		l.fail(key, m,
 			"must be PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or GSSAPI for authentication between nodes on listener %s",
-			listener,
-		)
+			listener)
 		return
 	}
 	here := slices.ContainsFunc(c.listeners, func(at Listener) bool { return at.Name == listener })
@@ -302,28 +245,18 @@ func (l *loader) clientSASL(listener, key string) {
 	login := c.Login(listener, m)
 	switch {
 	case login == nil && m == GSSAPI:
-		l.fail(
-			jaas,
-			"",
-			"must be set to define this node's keytab and principal, because %s is GSSAPI (its default) (%s)",
-			key,
-			c.jvm.whyNoLogin(listener, m),
-		)
+		l.fail(jaas, "",
+			"must be set to define this node's keytab and principal, because %s is GSSAPI (its default) (%s)", key,
+			c.jvm.whyNoLogin(listener, m))
 	case login == nil:
-		l.fail(
-			jaas,
-			"",
+		l.fail(jaas, "",
 			"must be set to define this node's credentials, for example: %s required username=\"admin\" password=\"admin's password\"; (%s)",
-			loginClasses[m],
-			c.jvm.whyNoLogin(listener, m),
-		)
+			loginClasses[m], c.jvm.whyNoLogin(listener, m))
 	case login.unresolved != nil:
 		l.fail(jaas, "", "%v", login.unresolved)
 	case login.Class != loginClasses[m]:
-		l.fail(
-			jaas, "[hidden]", "the login module for %s must be %s; the Java class %s cannot be loaded", m,
-			loginClasses[m], login.Class,
-		)
+		l.fail(jaas, "[hidden]", "the login module for %s must be %s; the Java class %s cannot be loaded", m,
+			loginClasses[m], login.Class)
 	case m != GSSAPI && (login.Options["username"] == "" || login.Options["password"] == ""):
 		l.fail(jaas, "[hidden]", "needs username and password, which this node uses to authenticate to other nodes")
 	}

@@ -412,8 +412,7 @@ func FuzzJAAS(f *testing.F) {
 		out.WriteString(m.Class + " required")
 		for _, key := range slices.Sorted(maps.Keys(m.Options)) {
 			out.WriteString(
-				" " + key + `="` + strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`).Replace(m.Options[key]) + `"`,
-			)
+				" " + key + `="` + strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`).Replace(m.Options[key]) + `"`)
 		}
 		again, err := ParseJAAS(out.String() + ";")
 		if err != nil || !maps.Equal(again.Options, m.Options) {

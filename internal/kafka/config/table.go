@@ -134,8 +134,7 @@ func (t *table) status(p *Property, s string) error {
 			if (p.Why == "") != (st == Obeyed) || (reason == "") != (st == Obeyed) {
 				return fmt.Errorf(
 					"invalid status %q: obeyed takes no reason, and every other status needs a reason defined earlier in the table",
-					s,
-				)
+					s)
 			}
 			return nil
 		}

@@ -56,8 +56,7 @@ func parseInt(s string, bits int) (int64, error) {
 	if err != nil {
 		limit := int64(math.MaxInt64) >> (64 - bits)
 		return 0, errors.New(
-			"must be an integer from " + strconv.FormatInt(-limit-1, 10) + " to " + strconv.FormatInt(limit, 10),
-		)
+			"must be an integer from " + strconv.FormatInt(-limit-1, 10) + " to " + strconv.FormatInt(limit, 10))
 	}
 	return n, nil
 }

@@ -25,8 +25,7 @@ func CheckTopicName(name string) error {
 			continue
 		}
 		return fmt.Errorf(
-			"topic name %q contains the invalid character %q; the allowed characters are a-z A-Z 0-9 . _ -", name, c,
-		)
+			"topic name %q contains the invalid character %q; the allowed characters are a-z A-Z 0-9 . _ -", name, c)
 	}
 	return nil
 }

@@ -45,10 +45,8 @@ func TestMalformedFrameClosesOnlyItsConnection(t *testing.T) {
 		"too many tags":              length(int32(len(flexible))+4, flexible+"\xff\xff\xff\x01"),
 		"endless count of tags":      length(int32(len(flexible))+10, flexible+strings.Repeat("\xff", 10)),
 		"tag beyond the frame":       length(int32(len(flexible))+3, flexible+"\x01\x00\x05"),
-		"tag of endless size": length(
-			int32(len(flexible))+12, flexible+"\x01\x00"+strings.Repeat("\xff", 9)+"\x01",
-		),
-		"text": "GET / HTTP/1.1\r\nHost: localhost\r\n\r\n",
+		"tag of endless size":        length(int32(len(flexible))+12, flexible+"\x01\x00"+strings.Repeat("\xff", 9)+"\x01"),
+		"text":                       "GET / HTTP/1.1\r\nHost: localhost\r\n\r\n",
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := serve(t, Config{

@@ -33,18 +33,16 @@ type step struct {
 
 func drawStep(t *rapid.T) step {
 	s := step{
-		size: rapid.OneOf(
-			rapid.IntRange(0, 200), rapid.IntRange(gatherMax-20, gatherMax+20), rapid.IntRange(0, 100_000),
-		).Draw(t, "size"),
+		size: rapid.OneOf(rapid.IntRange(0, 200), rapid.IntRange(gatherMax-20, gatherMax+20),
+			rapid.IntRange(0, 100_000)).Draw(t, "size"),
 		own:    rapid.Bool().Draw(t, "own"),
 		async:  rapid.Bool().Draw(t, "async"),
 		silent: rapid.IntRange(0, 9).Draw(t, "silent") == 0,
 	}
 	if rapid.IntRange(0, 4).Draw(t, "file") == 0 {
 		s.at = rapid.IntRange(0, s.size).Draw(t, "at")
-		s.n = rapid.OneOf(
-			rapid.IntRange(0, 100), rapid.IntRange(smallFile-2, smallFile+2), rapid.IntRange(0, 300_000),
-		).Draw(t, "n")
+		s.n = rapid.OneOf(rapid.IntRange(0, 100), rapid.IntRange(smallFile-2, smallFile+2),
+			rapid.IntRange(0, 300_000)).Draw(t, "n")
 	}
 	return s
 }

@@ -295,16 +295,9 @@ func (c *Conn) begin() (f pendingFrame, err error) {
 	}
 	size := int32(binary.BigEndian.Uint32(rd.in.b[rd.r:]))
 	if size < 0 || size > c.maxFrame.Load() {
-		return f, otherProtocol(
-			rd.in.b[rd.r:],
-			fmt.Errorf(
-				"%w: length %d is outside the range 0 to %d (socket.request.max.bytes, "+
-					"or sasl.server.max.receive.size before authentication)",
-				ErrMalformed,
-				size,
-				c.maxFrame.Load(),
-			),
-		)
+		return f, otherProtocol(rd.in.b[rd.r:],
+			fmt.Errorf("%w: length %d is outside the range 0 to %d (socket.request.max.bytes, "+
+				"or sasl.server.max.receive.size before authentication)", ErrMalformed, size, c.maxFrame.Load()))
 	}
 	f.n = int(size)
 	f.factor = 1
@@ -325,11 +318,9 @@ func (c *Conn) begin() (f pendingFrame, err error) {
 				if maxN == 0 {
 					return f, otherProtocol(rd.in.b[rd.r:], ErrUnauthenticated)
 				}
-				return f, otherProtocol(
-					rd.in.b[rd.r:],
+				return f, otherProtocol(rd.in.b[rd.r:],
 					fmt.Errorf("%w: request with API key %d version %d is too large: %d bytes, the limit is %d",
-						ErrMalformed, key, version, size, maxN),
-				)
+						ErrMalformed, key, version, size, maxN))
 			}
 		}
 		switch key {

@@ -360,9 +360,7 @@ func (s *Server) admit(host string) bool {
 		if count, ok := l.shouldWarn(time.Now()); ok {
 			s.cfg.Log.Warn(
 				"connection limit reached (max.connections or the open file limit); new connections wait until others close",
-				"listener", s.cfg.Name,
-				"connections", count,
-			)
+				"listener", s.cfg.Name, "connections", count)
 		}
 		if !l.enter(s, s.cfg.Protected && i > 0) { // even a protected listener is subject to its own limit
 			for _, l := range s.limits[:i] {
@@ -406,9 +404,8 @@ func (s *Server) forget(c *Conn) {
 	if errors.Is(c.cause, ErrMalformed) && !isMistake(c.cause) || errors.Is(c.cause, ErrStalled) {
 		level = slog.LevelInfo
 	}
-	s.cfg.Log.Log(
-		context.Background(), level, "connection closed", "listener", s.cfg.Name, "address", c.host, "reason", c.cause,
-	)
+	s.cfg.Log.Log(context.Background(), level, "connection closed", "listener", s.cfg.Name, "address", c.host,
+		"reason", c.cause)
 	s.leave(c.host)
 	s.mu.Lock()
 	delete(s.conns, c)

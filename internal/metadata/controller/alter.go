@@ -283,28 +283,20 @@ func (c *Controller) electOne(
 	r := g.record()
 	if r == nil || r.Leader == noChange {
 		if kind == preferred {
-			return nil, reject(
-				kerr.PreferredLeaderNotAvailable,
+			return nil, reject(kerr.PreferredLeaderNotAvailable,
 				"The preferred leader was not available. Replica %d is not eligible to lead; the ISR is %s.",
-				p.Replicas[0],
-				listed(p.ISR),
-			)
+				p.Replicas[0], listed(p.ISR))
 		}
-		return nil, reject(
-			kerr.EligibleLeadersNotAvailable,
+		return nil, reject(kerr.EligibleLeadersNotAvailable,
 			"Eligible topic partition leaders are not available. None of the replicas %s is online.",
-			listed(p.Replicas),
-		)
+			listed(p.Replicas))
 	}
 	// The partition had no usable leader, and another replica has won. Keep that election, but report that the
 	// preferred leader was not elected.
 	if kind == preferred && g.leader != p.Replicas[0] {
-		return r, reject(
-			kerr.PreferredLeaderNotAvailable,
+		return r, reject(kerr.PreferredLeaderNotAvailable,
 			"The preferred leader was not available. Replica %d is not eligible to lead; %d was elected instead.",
-			p.Replicas[0],
-			g.leader,
-		)
+			p.Replicas[0], g.leader)
 	}
 	return r, nil
 }

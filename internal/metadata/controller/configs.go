@@ -399,11 +399,9 @@ func tooLong(value string) *apiError {
 	if len(value) <= record.MaxString {
 		return nil
 	}
-	return reject(
-		kerr.InvalidConfig,
+	return reject(kerr.InvalidConfig,
 		"The configuration value cannot be added because it exceeds the maximum value size of %d bytes.",
-		record.MaxString,
-	)
+		record.MaxString)
 }
 
 // clearELR appends a ClearElrRecord for each record that sets min.insync.replicas, even to the same

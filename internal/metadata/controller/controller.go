@@ -297,9 +297,8 @@ func (c *Controller) bootstrap(recs []record.Metadata) []record.Metadata {
 		if ok && l.Name == feature.EligibleLeaderVersion && l.FeatureLevel > 0 {
 			// With eligible leader replicas enabled, the cluster-wide min.insync.replicas is always
 			// set, so that all controllers use the same value.
-			recs = append(recs, configRecord(
-				image.ConfigResource{Type: image.BrokerConfig}, minInsyncKey, fmt.Sprint(c.cfg.MinInsync),
-			))
+			recs = append(recs, configRecord(image.ConfigResource{Type: image.BrokerConfig}, minInsyncKey,
+				fmt.Sprint(c.cfg.MinInsync)))
 		}
 	}
 	return append(recs, record.NewEndTransactionRecord())

@@ -48,8 +48,7 @@ func (c *Controller) updateFeatures(env Env, req *kmsg.UpdateFeaturesRequest) Re
 		if why := c.checkLevel(env.Image, u.Feature, now, u.MaxVersionLevel, kind, levels); why != "" {
 			resp.ErrorCode = kerr.InvalidUpdateVersion.Code
 			resp.ErrorMessage = text(
-				"The update failed for all features since the following feature had an error: " + why,
-			)
+				"The update failed for all features since the following feature had an error: " + why)
 			resp.Results = nil
 			return Result{Response: resp}
 		}
@@ -115,18 +114,12 @@ func (c *Controller) checkLevel(
 	case next >= now || feature.MetadataDowngradeSafe(now, next):
 		return ""
 	case kind == safeDowngrade:
-		return fmt.Sprintf(
-			"Unsupported metadata.version downgrade from %d to %d. "+
-				"Refusing to perform the requested downgrade because it might delete metadata information.",
-			now,
-			next,
-		)
+		return fmt.Sprintf("Unsupported metadata.version downgrade from %d to %d. "+
+			"Refusing to perform the requested downgrade because it might delete metadata information.", now, next)
 	}
 	return fmt.Sprintf(
 		"Unsupported metadata.version downgrade from %d to %d. Unsafe metadata downgrade is not supported in this version.",
-		now,
-		next,
-	)
+		now, next)
 }
 
 const finishMigrationFirst = "The cluster could no longer return to Apache Kafka; run `ottla migrate finish` first."

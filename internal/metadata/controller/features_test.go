@@ -124,9 +124,8 @@ func TestInvalidFeatureUpdatesReturnKafkaMessages(t *testing.T) {
 		resp, recs := handle[*kmsg.UpdateFeaturesResponse](t, w, req)
 		got := ""
 		if resp.ErrorMessage != nil {
-			got = strings.TrimPrefix(
-				*resp.ErrorMessage, "The update failed for all features since the following feature had an error: ",
-			)
+			got = strings.TrimPrefix(*resp.ErrorMessage,
+				"The update failed for all features since the following feature had an error: ")
 		}
 		if got != test.want || (resp.ErrorCode == 0) != (test.want == "") || len(recs) != 0 {
 			t.Errorf("%s to %d, type %d: code %d, %q with %d records, want %q",
@@ -137,11 +136,8 @@ func TestInvalidFeatureUpdatesReturnKafkaMessages(t *testing.T) {
 
 func TestFeatureLevelsChangeTogetherOrNotAtAll(t *testing.T) {
 	w := featureWorld(t)
-	resp, recs := handle[*kmsg.UpdateFeaturesResponse](
-		t,
-		w,
-		levels(safeDowngrade, feature.Level{Name: "streams.version", Level: 0}, feature.Level{Name: "nope", Level: 4}),
-	)
+	resp, recs := handle[*kmsg.UpdateFeaturesResponse](t, w,
+		levels(safeDowngrade, feature.Level{Name: "streams.version", Level: 0}, feature.Level{Name: "nope", Level: 4}))
 	if resp.ErrorCode != kerr.InvalidUpdateVersion.Code || len(recs) != 0 ||
 		w.img.Feature(feature.StreamsVersion) != 1 {
 		t.Fatalf("one bad of two: %+v, %v", resp, recs)
@@ -158,9 +154,8 @@ func TestFeatureLevelsChangeTogetherOrNotAtAll(t *testing.T) {
 	if len(recs) != 2 || w.img.Feature(feature.StreamsVersion) != 0 || w.img.Feature(feature.ShareVersion) != 1 {
 		t.Fatalf("two good ones: %v", recs)
 	}
-	resp, recs = handle[*kmsg.UpdateFeaturesResponse](
-		t, w, levels(safeDowngrade, feature.Level{Name: "share.version", Level: 2}),
-	)
+	resp, recs = handle[*kmsg.UpdateFeaturesResponse](t, w,
+		levels(safeDowngrade, feature.Level{Name: "share.version", Level: 2}))
 	if resp.ErrorCode == 0 || len(recs) != 0 {
 		t.Fatalf("up with the type for down: %+v, %v", resp, recs)
 	}
@@ -169,9 +164,8 @@ func TestFeatureLevelsChangeTogetherOrNotAtAll(t *testing.T) {
 func TestUnsupportingNodeBlocksAFeatureLevel(t *testing.T) {
 	w := featureWorld(t, feature.Level{Name: feature.MetadataVersion, Level: 29})
 	w.play(t, "register 2 without=group.version")
-	resp, _ := handle[*kmsg.UpdateFeaturesResponse](
-		t, w, levels(upgradeOnly, feature.Level{Name: "group.version", Level: 1}),
-	)
+	resp, _ := handle[*kmsg.UpdateFeaturesResponse](t, w,
+		levels(upgradeOnly, feature.Level{Name: "group.version", Level: 1}))
 	if resp.ErrorMessage == nil || !strings.HasSuffix(*resp.ErrorMessage, "Broker 2 does not support this feature.") {
 		t.Fatalf("%+v", resp)
 	}
@@ -203,9 +197,8 @@ func TestEnablingELRClearsStaleReplicas(t *testing.T) {
 	if resp.ErrorMessage == nil || !strings.Contains(*resp.ErrorMessage, "depends on metadata.version level 23") {
 		t.Fatalf("at metadata.version 22: %+v", resp)
 	}
-	_, recs := handle[*kmsg.UpdateFeaturesResponse](
-		t, w, levels(upgradeOnly, feature.Level{Name: feature.MetadataVersion, Level: 33}, elr),
-	)
+	_, recs := handle[*kmsg.UpdateFeaturesResponse](t, w,
+		levels(upgradeOnly, feature.Level{Name: feature.MetadataVersion, Level: 33}, elr))
 	var got []string
 	for _, r := range recs {
 		got = append(got, strings.TrimPrefix(fmt.Sprintf("%T", r), "*record."))
@@ -231,9 +224,8 @@ func TestReassignmentsAreListed(t *testing.T) {
 		var out []string
 		for _, rt := range resp.Topics {
 			for _, p := range rt.Partitions {
-				out = append(out, fmt.Sprintf(
-					"%s-%d %v +%v -%v", rt.Topic, p.Partition, p.Replicas, p.AddingReplicas, p.RemovingReplicas,
-				))
+				out = append(out, fmt.Sprintf("%s-%d %v +%v -%v", rt.Topic, p.Partition, p.Replicas, p.AddingReplicas,
+					p.RemovingReplicas))
 			}
 		}
 		return strings.Join(out, "; ")

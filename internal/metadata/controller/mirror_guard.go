@@ -115,12 +115,9 @@ func restoreRole(img *image.Image, entry trash.Entry, name string, partitions in
 		}
 	}
 	if ids := brokersWithout(img, mirror.Feature); needsSupport && len(ids) > 0 {
-		return nil, reject(
-			kerr.InvalidRequest,
+		return nil, reject(kerr.InvalidRequest,
 			"brokers %v run Apache Kafka or an earlier release of Ottla, and would "+
-				"ignore that the topic is read-only or is being promoted; upgrade or unregister them first",
-			ids,
-		)
+				"ignore that the topic is read-only or is being promoted; upgrade or unregister them first", ids)
 	}
 	return edit.Records(), nil
 }

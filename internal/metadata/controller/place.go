@@ -121,10 +121,7 @@ func (p *placer) check(rf int) error {
 		//nolint:staticcheck // Kafka's sentence
 		return fmt.Errorf(
 			"The target replication factor of %d cannot be reached because only %d broker(s) are registered.%s",
-			rf,
-			p.total,
-			more,
-		)
+			rf, p.total, more)
 	}
 	for _, k := range p.racks {
 		if len(k.leaders) > 0 {

@@ -94,9 +94,7 @@ func checkHistory(t *rapid.T, cfg Config) {
 		func() string {
 			return fmt.Sprintf(
 				"create t%d partitions=3 rf=3 config=min.insync.replicas:2 config=unclean.leader.election.enable:%t",
-				topic.Draw(t, "topic"),
-				rapid.Bool().Draw(t, "unclean"),
-			)
+				topic.Draw(t, "topic"), rapid.Bool().Draw(t, "unclean"))
 		},
 		func() string { return fmt.Sprintf("delete t%d", topic.Draw(t, "topic")) },
 		func() string { return fmt.Sprintf("isr %d %s to=%s", broker.Draw(t, "broker"), partition(), members()) },
@@ -137,9 +135,8 @@ func checkHistory(t *rapid.T, cfg Config) {
 		func() string { return "tick" },
 		func() string {
 			id := broker.Draw(t, "broker")
-			return fmt.Sprintf(
-				"dirs %d %s to=%d%s", id, partition(), id, rapid.SampledFrom([]string{"a", "b"}).Draw(t, "dir"),
-			)
+			return fmt.Sprintf("dirs %d %s to=%d%s", id, partition(), id,
+				rapid.SampledFrom([]string{"a", "b"}).Draw(t, "dir"))
 		},
 		func() string {
 			return fmt.Sprintf("config 2:t%d set=min.insync.replicas:%d",

@@ -144,19 +144,15 @@ func checkEntity(entity []record.EntityData) (ip bool, e *apiError) {
 			return false, reject(kerr.InvalidRequest, "Invalid client quota entity, contains duplicate entity type %s",
 				p.EntityType)
 		case p.EntityType == "ip" && p.EntityName != nil && !isAddress(*p.EntityName):
-			return false, reject(
-				kerr.InvalidRequest,
+			return false, reject(kerr.InvalidRequest,
 				"%s is not an IP address; host names are not accepted because their addresses can change",
-				*p.EntityName,
-			)
+				*p.EntityName)
 		}
 		ip = ip || p.EntityType == "ip"
 	}
 	if ip && len(entity) > 1 {
-		return false, reject(
-			kerr.InvalidRequest,
-			"Invalid quota entity combination, IP entity should not be combined with User or ClientId",
-		)
+		return false, reject(kerr.InvalidRequest,
+			"Invalid quota entity combination, IP entity should not be combined with User or ClientId")
 	}
 	return ip, nil
 }

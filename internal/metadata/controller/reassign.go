@@ -91,11 +91,8 @@ func (c *Controller) reassign(
 		}
 		// If only new replicas are in sync, cancelling would drop every complete copy.
 		if len(without(p.ISR, p.Adding...)) == 0 && len(p.ISR) > 0 && g.election != unclean {
-			return nil, reject(
-				kerr.InvalidReplicaAssignment,
-				"The reassignment cannot be cancelled: none of the original replicas %s is in sync.",
-				listed(before),
-			)
+			return nil, reject(kerr.InvalidReplicaAssignment,
+				"The reassignment cannot be cancelled: none of the original replicas %s is in sync.", listed(before))
 		}
 		g.isr = without(p.ISR, p.Adding...)
 		g.adding = nil
@@ -140,18 +137,12 @@ func checkTarget(img *image.Image, target []model.NodeID) *apiError {
 	}
 	for i, r := range target {
 		if slices.Contains(target[:i], r) {
-			return reject(
-				kerr.InvalidReplicaAssignment,
-				"The manual partition assignment includes the broker %d more than once.",
-				r,
-			)
+			return reject(kerr.InvalidReplicaAssignment,
+				"The manual partition assignment includes the broker %d more than once.", r)
 		}
 		if _, ok := img.Broker(r); !ok {
-			return reject(
-				kerr.InvalidReplicaAssignment,
-				"The manual partition assignment includes broker %d, but no such broker is registered.",
-				r,
-			)
+			return reject(kerr.InvalidReplicaAssignment,
+				"The manual partition assignment includes broker %d, but no such broker is registered.", r)
 		}
 	}
 	return nil

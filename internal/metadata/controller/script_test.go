@@ -137,9 +137,8 @@ func (w *world) commit(r Result) error {
 		return nil
 	}
 	if r.Txn {
-		recs = append(
-			append([]record.Metadata{record.NewBeginTransactionRecord()}, recs...), record.NewEndTransactionRecord(),
-		)
+		recs = append(append([]record.Metadata{record.NewBeginTransactionRecord()}, recs...),
+			record.NewEndTransactionRecord())
 	}
 	img, delta, err := w.img.Apply(w.img.Offset()+1, 1, recs)
 	if err != nil {
@@ -469,10 +468,8 @@ func (w *world) create(a args) *kmsg.CreateTopicsRequest {
 		topic.ReplicationFactor = int16(a.num("rf", -1))
 		for _, s := range a.keys["assign"] {
 			p, list, _ := strings.Cut(s, ":")
-			topic.ReplicaAssignment = append(
-				topic.ReplicaAssignment,
-				kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: ints(p)[0], Replicas: ints(list)},
-			)
+			topic.ReplicaAssignment = append(topic.ReplicaAssignment,
+				kmsg.CreateTopicsRequestTopicReplicaAssignment{Partition: ints(p)[0], Replicas: ints(list)})
 		}
 		for _, s := range a.keys["config"] {
 			k, v, ok := strings.Cut(s, ":")
@@ -648,10 +645,8 @@ func respond(resp kmsg.Response) string {
 		fmt.Fprintf(&b, "%s\n", code(r.ErrorCode))
 		for _, t := range r.Topics {
 			for _, p := range t.Partitions {
-				fmt.Fprintf(
-					&b, "partition %d: %s leader %d epoch %d/%d isr %v recovery %d\n", p.Partition, code(p.ErrorCode),
-					p.LeaderID, p.LeaderEpoch, p.PartitionEpoch, p.ISR, p.LeaderRecoveryState,
-				)
+				fmt.Fprintf(&b, "partition %d: %s leader %d epoch %d/%d isr %v recovery %d\n", p.Partition,
+					code(p.ErrorCode), p.LeaderID, p.LeaderEpoch, p.PartitionEpoch, p.ISR, p.LeaderRecoveryState)
 			}
 		}
 	case *kmsg.AlterPartitionAssignmentsResponse:

@@ -50,13 +50,10 @@ func (c *Controller) checkTiering(img *image.Image, topic string, old, next map[
 		enabling = append(enabling, feature.ClusterTiering)
 	}
 	if ids := brokersWithout(img, enabling...); len(ids) > 0 {
-		return reject(
-			kerr.InvalidConfig,
+		return reject(kerr.InvalidConfig,
 			"Tiered storage is disabled on brokers %v. Set a store with `ottla config set "+
 				"cluster ottla.tier.url=URL`, or run every registered broker with remote.log.storage.system.enable=true "+
-				"and ottla.tier.url.",
-			ids,
-		)
+				"and ottla.tier.url.", ids)
 	}
 	return nil
 }

@@ -179,9 +179,8 @@ func (t *creation) assignments(want *kmsg.CreateTopicsRequestTopic) ([][]model.N
 	n := want.NumPartitions
 	rf := want.ReplicationFactor
 	if rf < -1 || rf == 0 {
-		return nil, reject(
-			kerr.InvalidReplicationFactor, "Replication factor must be larger than 0, or -1 to use the default value.",
-		)
+		return nil, reject(kerr.InvalidReplicationFactor,
+			"Replication factor must be larger than 0, or -1 to use the default value.")
 	}
 	if n < -1 || n == 0 {
 		return nil, reject(kerr.InvalidPartitions, "Number of partitions was set to an invalid non-positive value.")
@@ -208,15 +207,12 @@ func (t *creation) assignments(want *kmsg.CreateTopicsRequestTopic) ([][]model.N
 // manual validates the replica assignment in a request, and returns it in partition order.
 func (t *creation) manual(want *kmsg.CreateTopicsRequestTopic) ([][]model.NodeID, *apiError) {
 	if want.ReplicationFactor != -1 {
-		return nil, reject(
-			kerr.InvalidRequest,
-			"A manual partition assignment was specified, but replication factor was not set to -1.",
-		)
+		return nil, reject(kerr.InvalidRequest,
+			"A manual partition assignment was specified, but replication factor was not set to -1.")
 	}
 	if want.NumPartitions != -1 {
-		return nil, reject(
-			kerr.InvalidRequest, "A manual partition assignment was specified, but numPartitions was not set to -1.",
-		)
+		return nil, reject(kerr.InvalidRequest,
+			"A manual partition assignment was specified, but numPartitions was not set to -1.")
 	}
 	// The partitions may be listed in any order. Sorting exposes duplicates and missing numbers.
 	list := slices.Clone(want.ReplicaAssignment)
@@ -226,16 +222,12 @@ func (t *creation) manual(want *kmsg.CreateTopicsRequestTopic) ([][]model.NodeID
 	out := make([][]model.NodeID, len(list))
 	for i, a := range list {
 		if i > 0 && a.Partition == list[i-1].Partition {
-			return nil, reject(
-				kerr.InvalidReplicaAssignment,
-				"Found multiple manual partition assignments for partition %d",
-				a.Partition,
-			)
+			return nil, reject(kerr.InvalidReplicaAssignment,
+				"Found multiple manual partition assignments for partition %d", a.Partition)
 		}
 		if a.Partition != int32(i) {
-			return nil, reject(
-				kerr.InvalidReplicaAssignment, "partitions should be a consecutive 0-based integer sequence",
-			)
+			return nil, reject(kerr.InvalidReplicaAssignment,
+				"partitions should be a consecutive 0-based integer sequence")
 		}
 		out[i] = nodes(a.Replicas)
 		if e := checkAssignment(t.env.Image, a.Partition, out[i], len(out[0])); e != nil {
@@ -253,37 +245,25 @@ func checkAssignment(img *image.Image, id int32, replicas []model.NodeID, rf int
 	anyActive := false
 	for i, r := range replicas {
 		if slices.Contains(replicas[:i], r) {
-			return reject(
-				kerr.InvalidReplicaAssignment,
-				"The manual partition assignment includes the broker %d more than once.",
-				r,
-			)
+			return reject(kerr.InvalidReplicaAssignment,
+				"The manual partition assignment includes the broker %d more than once.", r)
 		}
 		if _, ok := img.Broker(r); !ok {
-			return reject(
-				kerr.InvalidReplicaAssignment,
-				"The manual partition assignment includes broker %d, but no such broker is registered.",
-				r,
-			)
+			return reject(kerr.InvalidReplicaAssignment,
+				"The manual partition assignment includes broker %d, but no such broker is registered.", r)
 		}
 		anyActive = anyActive || active(img, r)
 	}
 	if len(replicas) != rf {
-		return reject(
-			kerr.InvalidReplicaAssignment,
+		return reject(kerr.InvalidReplicaAssignment,
 			"The manual partition assignment includes a partition with %d replica(s), "+
-				"but this is not consistent with previous partitions, which have %d replica(s).",
-			len(replicas),
-			rf,
-		)
+				"but this is not consistent with previous partitions, which have %d replica(s).", len(replicas), rf)
 	}
 	// Fenced brokers may get replicas, but the new partition needs one active broker as its leader.
 	if !anyActive {
-		return reject(
-			kerr.InvalidReplicaAssignment,
+		return reject(kerr.InvalidReplicaAssignment,
 			"All brokers specified in the manual partition assignment for partition %d are fenced or in controlled shutdown.",
-			id,
-		)
+			id)
 	}
 	return nil
 }
@@ -570,19 +550,14 @@ func addPartitions(env Env, t *image.Topic, want *kmsg.CreatePartitionsRequestTo
 	case want.Count == have:
 		return nil, reject(kerr.InvalidPartitions, "Topic already has %d partition(s).", have)
 	case want.Count < have:
-		return nil, reject(
-			kerr.InvalidPartitions, "The topic %s currently has %d partition(s); %d would not be an increase.",
-			want.Topic, have, want.Count,
-		)
+		return nil, reject(kerr.InvalidPartitions,
+			"The topic %s currently has %d partition(s); %d would not be an increase.", want.Topic, have, want.Count)
 	}
 	more := int(want.Count - have)
 	if want.Assignment != nil && len(want.Assignment) != more {
-		return nil, reject(
-			kerr.InvalidReplicaAssignment,
+		return nil, reject(kerr.InvalidReplicaAssignment,
 			"Attempted to add %d additional partition(s), but only %d assignment(s) were specified.",
-			more,
-			len(want.Assignment),
-		)
+			more, len(want.Assignment))
 	}
 	// A topic stores no replication factor, so take it from partition 0, without the replicas that a running
 	// reassignment is adding.

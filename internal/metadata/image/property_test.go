@@ -263,9 +263,8 @@ func TestTransactionsTakeEffectAtOnce(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		whole := append(
-			append([]record.Metadata{record.NewBeginTransactionRecord()}, recs...), record.NewEndTransactionRecord(),
-		)
+		whole := append(append([]record.Metadata{record.NewBeginTransactionRecord()}, recs...),
+			record.NewEndTransactionRecord())
 		i := Empty()
 		for len(whole) > 0 {
 			n := rapid.IntRange(1, len(whole)).Draw(t, "cut")

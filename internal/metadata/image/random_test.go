@@ -213,9 +213,8 @@ func (pick chooser) security(i *Image) record.Metadata {
 		user := record.EntityData{EntityType: "user", EntityName: new("u")}
 		client := record.EntityData{EntityType: "client-id"}
 		return &record.ClientQuotaRecord{
-			Entity: choose(
-				pick, []record.EntityData{user}, []record.EntityData{client}, []record.EntityData{user, client},
-			),
+			Entity: choose(pick, []record.EntityData{user}, []record.EntityData{client},
+				[]record.EntityData{user, client}),
 			Key:   choose(pick, "producer_byte_rate", "consumer_byte_rate"),
 			Value: float64(1 + pick(3)), Remove: pick(3) == 0,
 		}

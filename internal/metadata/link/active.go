@@ -109,9 +109,8 @@ func (a *Active) Do(ctx context.Context, req kmsg.Request) (kmsg.Response, error
 func (a *Active) Forward(ctx context.Context, req kmsg.Request, requester controller.Requester) (kmsg.Response, error) {
 	return a.retry(ctx, req, func(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
 		if !a.cfg.Leads() {
-			resp, err := a.sendRemote(
-				ctx, a.forwards, wrapEnvelope(req, requester), max(forwardTimeout, a.cfg.Timeouts.Forward),
-			)
+			resp, err := a.sendRemote(ctx, a.forwards, wrapEnvelope(req, requester),
+				max(forwardTimeout, a.cfg.Timeouts.Forward))
 			if err != nil {
 				return nil, err
 			}

@@ -72,8 +72,7 @@ func principalBytes(requester controller.Requester) []byte {
 // errEnvelope is returned when the controller rejects the Envelope itself.
 var errEnvelope = errors.New(
 	"the controller rejected a forwarded request; check that this node's principal has CLUSTER_ACTION on the cluster " +
-		"or is in the controller's super.users",
-)
+		"or is in the controller's super.users")
 
 // unwrapEnvelope decodes the response to a request that was sent in an Envelope.
 func unwrapEnvelope(req kmsg.Request, e *kmsg.EnvelopeResponse) (kmsg.Response, error) {
@@ -88,8 +87,7 @@ func unwrapEnvelope(req kmsg.Request, e *kmsg.EnvelopeResponse) (kmsg.Response, 
 	}
 	if len(b) < head || head == 5 && b[4] != 0 {
 		return nil, fmt.Errorf(
-			"invalid response of %d bytes in an Envelope: the header is truncated or has tagged fields", len(b),
-		)
+			"invalid response of %d bytes in an Envelope: the header is truncated or has tagged fields", len(b))
 	}
 	resp := req.ResponseKind()
 	resp.SetVersion(req.GetVersion())

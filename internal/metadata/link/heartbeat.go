@@ -177,9 +177,7 @@ func (l *Link) watchFailure(ctx context.Context) error {
 		if n := len(l.cfg.LogDirs.FailedLogDirs()) - reported; n > 0 {
 			return fmt.Errorf(
 				"%d log directories have failed, and the controller could not be notified within %v (log.dir.failure.timeout.ms)",
-				n,
-				l.cfg.FailureTimeout,
-			)
+				n, l.cfg.FailureTimeout)
 		}
 	}
 }

@@ -244,8 +244,7 @@ func committed(
 	}
 	if len(r.Topics) != 1 || len(r.Topics[0].Partitions) != 1 {
 		return model.NoOffset, fmt.Errorf(
-			"invalid DescribeQuorum response with %d topics, expected one topic with one partition", len(r.Topics),
-		)
+			"invalid DescribeQuorum response with %d topics, expected one topic with one partition", len(r.Topics))
 	}
 	p := &r.Topics[0].Partitions[0]
 	return model.Offset(p.HighWatermark), kerr.ErrorForCode(p.ErrorCode)
@@ -410,9 +409,7 @@ func (l *Link) register(ctx context.Context) error {
 		if errors.Is(err, kerr.UnsupportedVersion) && !isMismatch(err) {
 			err = fmt.Errorf(
 				"%w: the cluster is at a level of metadata.version or another feature that this release does not "+
-					"support; run the release that raised it, or lower the level first",
-				err,
-			)
+					"support; run the release that raised it, or lower the level first", err)
 		}
 		if time.Now().After(deadline) || final(err) {
 			return fmt.Errorf("registering broker %d with the controller: %w", l.cfg.Registration.BrokerID, err)

@@ -164,8 +164,7 @@ func (m *Member) alive(ctx context.Context, v quorum.Voter) (bool, error) {
 	}
 	if len(r.Topics) != 1 || len(r.Topics[0].Partitions) != 1 {
 		return false, fmt.Errorf(
-			"invalid DescribeQuorum response with %d topics, expected one topic with one partition", len(r.Topics),
-		)
+			"invalid DescribeQuorum response with %d topics, expected one topic with one partition", len(r.Topics))
 	}
 	var heard, now int64 // both times are from the leader's clock
 	for _, s := range r.Topics[0].Partitions[0].CurrentVoters {

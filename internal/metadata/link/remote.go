@@ -357,11 +357,7 @@ func (r *Remote) Fetch(ctx context.Context, from model.Offset, epoch model.Epoch
 		if errors.Is(err, kerr.InconsistentClusterID) {
 			return got, fmt.Errorf(
 				"%w (cluster %s): %s responded with %w; check controller.quorum.bootstrap.servers and log.dirs",
-				quorum.ErrOtherCluster,
-				r.cfg.ClusterID,
-				addr,
-				err,
-			)
+				quorum.ErrOtherCluster, r.cfg.ClusterID, addr, err)
 		}
 		return got, fmt.Errorf("fetching the metadata log from %s: %w", r.addr, err)
 	}

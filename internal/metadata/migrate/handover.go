@@ -207,9 +207,8 @@ func decide(self Report, all []Report) Move {
 	// By Raft's election rule, this log has every committed record. The node ID breaks ties, so that all voters choose
 	// the same node.
 	best := slices.MaxFunc(all, func(a, b Report) int {
-		return cmp.Or(
-			cmp.Compare(a.Seal.Term, b.Seal.Term), cmp.Compare(a.Seal.Index, b.Seal.Index), cmp.Compare(a.Node, b.Node),
-		)
+		return cmp.Or(cmp.Compare(a.Seal.Term, b.Seal.Term), cmp.Compare(a.Seal.Index, b.Seal.Index),
+			cmp.Compare(a.Node, b.Node))
 	})
 	if best.Node != self.Node {
 		return Move{Why: fmt.Sprintf("node %d, which has the most up-to-date log, has not decided", best.Node)}

@@ -67,9 +67,7 @@ func (q *Quorum) adopt(f *kafkaLog, st *state, found bool) error {
 	if st.blank {
 		return fmt.Errorf(
 			"%w: a controller that joins an existing quorum needs an empty metadata.log.dir, but this one has a log up to offset %d",
-			ErrUnsupported,
-			f.end,
-		)
+			ErrUnsupported, f.end)
 	}
 
 	// Steps 2 and 3. A snapshot cannot hold an open transaction, so the abort comes first.

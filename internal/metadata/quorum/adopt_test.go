@@ -112,13 +112,11 @@ func (k *kafka) save() {
 	data := append(slices.Clone(k.old), k.w.out...)
 	state := fmt.Sprintf(
 		`{"leaderId":1,"leaderEpoch":%d,"votedId":-1,"votedDirectoryId":"AAAAAAAAAAAAAAAAAAAAAA","data_version":1}`,
-		k.w.epoch,
-	)
+		k.w.epoch)
 	if k.kraft == 0 {
 		state = fmt.Sprintf(
 			`{"clusterId":"","leaderId":1,"leaderEpoch":%d,"votedId":-1,"appliedOffset":0,"currentVoters":[{"voterId":1}],"data_version":0}`,
-			k.w.epoch,
-		)
+			k.w.epoch)
 	}
 	err := errors.Join(
 		vfs.WriteFileSync(k.fs, name, data, 0o644),

@@ -138,33 +138,22 @@ func (q *Quorum) addVoter(req *kmsg.AddRaftVoterRequest) (*kmsg.AddRaftVoterResp
 	case req.VoterID < 0 || req.VoterDirectoryID == model.ZeroUUID:
 		return reject(kerr.InvalidRequest, errorMessage("Add voter request didn't include a valid voter"))
 	case reach < 0:
-		return reject(
-			kerr.InvalidRequest,
-			errorMessage("Add voter request didn't include the endpoint for the default listener %s", q.self.Listener),
-		)
+		return reject(kerr.InvalidRequest,
+			errorMessage("Add voter request didn't include the endpoint for the default listener %s", q.self.Listener))
 	case !q.mayChangeVoters():
-		return reject(
-			kerr.UnsupportedVersion,
-			errorMessage("Cluster doesn't support adding voter because the kraft.version feature is 0"),
-		)
+		return reject(kerr.UnsupportedVersion,
+			errorMessage("Cluster doesn't support adding voter because the kraft.version feature is 0"))
 	case known:
-		return reject(
-			kerr.DuplicateVoter,
-			errorMessage("The voter id for %s is already part of the set of voters %s.", key, q.voterKeys()),
-		)
+		return reject(kerr.DuplicateVoter,
+			errorMessage("The voter id for %s is already part of the set of voters %s.", key, q.voterKeys()))
 	case find(c.learners, v.DirectoryID) < 0:
-		return reject(
-			kerr.RequestTimedOut,
-			errorMessage(
-				"Aborted add voter operation for %s: it is not following the quorum as an Ottla controller. "+
-					"Check that it is running and that its controller.quorum.bootstrap.servers points to this cluster.",
-				key,
-			),
-		)
+		return reject(kerr.RequestTimedOut,
+			errorMessage("Aborted add voter operation for %s: it is not following the quorum as an Ottla controller. "+
+				"Check that it is running and that its controller.quorum.bootstrap.servers points to this cluster.",
+				key))
 	case !q.caughtUp(v):
-		return reject(
-			kerr.RequestTimedOut, errorMessage("Aborted add voter operation for %s since it is lagging behind", key),
-		)
+		return reject(kerr.RequestTimedOut,
+			errorMessage("Aborted add voter operation for %s since it is lagging behind", key))
 	}
 	next := c.promoted(v)
 	return resp, &next
@@ -202,8 +191,7 @@ func (q *Quorum) removeVoter(req *kmsg.RemoveRaftVoterRequest) (*kmsg.RemoveRaft
 	case !q.mayChangeVoters():
 		resp.ErrorCode = kerr.UnsupportedVersion.Code
 		resp.ErrorMessage = errorMessage(
-			"Cluster doesn't support removing voter because the kraft.version feature is 0",
-		)
+			"Cluster doesn't support removing voter because the kraft.version feature is 0")
 	case !known || len(c.voters) == 1: // the last voter cannot be removed; Kafka returns the same error
 		resp.ErrorCode = kerr.VoterNotFound.Code
 		resp.ErrorMessage = errorMessage("Cannot remove voter %s from the set of voters %s", key, q.voterKeys())

@@ -98,11 +98,9 @@ func checkDir(cfg *Config) (s *dirCheck, err error) {
 	// loss.
 	s.raftLost = s.raftLost || !s.stateLost && s.meta.end > max(s.raft.end, st.snapshot.End)
 	if s.raftLost || s.stateLost && s.raft.damage != nil {
-		s.addFinding(
-			raftKind, s.raft.damage,
-			"the Raft log has entries %d to %d, but %d to %d and metadata offset %d were durable", s.raft.first,
-			s.raft.last, st.trim.index+1, durable, s.meta.end,
-		)
+		s.addFinding(raftKind, s.raft.damage,
+			"the Raft log has entries %d to %d, but %d to %d and metadata offset %d were durable",
+			s.raft.first, s.raft.last, st.trim.index+1, durable, s.meta.end)
 	}
 	if st.snapshot.End > 0 && !s.stateLost {
 		f, err := checkSnapshot(cfg.FS, snapshotName(s.dir, st.snapshot), cfg.Codecs)
@@ -122,10 +120,9 @@ func checkDir(cfg *Config) (s *dirCheck, err error) {
 	); !s.stateLost && !st.refill.active() && len(st.voters) > 0 &&
 		end < cfg.Reached.End && (st.term <= uint64(cfg.Reached.Epoch) || end == 0 && s.sole(st.voters)) {
 		s.stateLost = true // the state file is as outdated as the logs
-		s.addFinding(
-			stateKind, nil, "%s ends at offset %d, but had reached offset %d: it was replaced by an older copy",
-			s.dir, end, cfg.Reached.End,
-		)
+		s.addFinding(stateKind, nil,
+			"%s ends at offset %d, but had reached offset %d: it was replaced by an older copy",
+			s.dir, end, cfg.Reached.End)
 	}
 	return s, nil
 }
@@ -247,18 +244,11 @@ func (s *dirCheck) cannotRebuild(have model.Offset) error {
 			"empty this node's metadata.log.dir instead, so that it joins them as a new voter" +
 			checkReplicasFirst
 	}
-	return fmt.Errorf(
-		"%w: %s. The intact files reach offset %d, the metadata had reached %s, "+
-			"and no other controller is known to have it. Nothing was changed. "+
-			"Restore %s from a backup that is up to date, or run `ottla storage recover --accept-loss` to continue with "+
-			"the intact part; partitions that it lacks are then renamed to -stray%s",
-		ErrCorrupt,
-		strings.Join(found, "; "),
-		have,
-		want,
-		s.dir,
-		others,
-	)
+	return fmt.Errorf("%w: %s. The intact files reach offset %d, the metadata had reached %s, "+
+		"and no other controller is known to have it. Nothing was changed. "+
+		"Restore %s from a backup that is up to date, or run `ottla storage recover --accept-loss` to continue with "+
+		"the intact part; partitions that it lacks are then renamed to -stray%s",
+		ErrCorrupt, strings.Join(found, "; "), have, want, s.dir, others)
 }
 
 // checkKafkaLog rejects a metadata log that has no state file and is shorter than it once was.
@@ -268,11 +258,7 @@ func checkKafkaLog(cfg *Config, f *kafkaLog) error {
 	}
 	return fmt.Errorf(
 		"%w: the metadata log ends at offset %d, but had reached offset %d, and %s and the Raft log are missing",
-		ErrCorrupt,
-		f.end,
-		cfg.Reached.End,
-		stateName,
-	)
+		ErrCorrupt, f.end, cfg.Reached.End, stateName)
 }
 
 // verifyKafkaLog implements Verify for a metadata log that is treated as written by Apache Kafka.
@@ -284,11 +270,8 @@ func verifyKafkaLog(cfg *Config, dir string) error {
 	if !errors.Is(err, ErrCorrupt) && !errors.Is(err, ErrUnknownLog) && !errors.Is(err, batch.ErrCorrupt) {
 		return nil // other errors are not corruption; Examine or Open reports them
 	}
-	return fmt.Errorf(
-		"%w. Nothing was changed. Restore the directory from a backup that is up to date, "+
-			"or run `ottla storage recover --accept-loss` to continue with the intact part",
-		err,
-	)
+	return fmt.Errorf("%w. Nothing was changed. Restore the directory from a backup that is up to date, "+
+		"or run `ottla storage recover --accept-loss` to continue with the intact part", err)
 }
 
 // Verify returns the error that Open would return because of corrupt or outdated files, without

@@ -31,8 +31,7 @@ var ErrNotVoter = errors.New("this directory is not a voter in the controller qu
 var ErrForgotten = errors.New(
 	"this voter's metadata log is missing: delete everything in metadata.log.dir, including meta.properties, " +
 		"so that it rejoins as a new voter" +
-		checkReplicasFirst,
-)
+		checkReplicasFirst)
 
 const (
 	formPause    = 20 * time.Millisecond // initial interval between polls of the other controllers
@@ -139,10 +138,7 @@ func (f *formRound) decide(static []Voter) ([]Voter, model.ClusterID, error) {
 		if cluster != "" && h.cluster != cluster {
 			return nil, cluster, fmt.Errorf(
 				"controller.quorum.voters: cluster ID mismatch: node %d belongs to cluster %s, but others belong to %s",
-				h.node,
-				h.cluster,
-				cluster,
-			)
+				h.node, h.cluster, cluster)
 		}
 		cluster = h.cluster
 	}

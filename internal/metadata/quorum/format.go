@@ -143,9 +143,8 @@ func checkForRecovery(cfg *Config) (*dirCheck, error) {
 	}
 	if !has {
 		if log, err := HasLog(cfg.FS, cfg.Dir); err != nil || !log {
-			return nil, cmp.Or(
-				err, fmt.Errorf("%s: %w: no controller has used this directory", stateName, fs.ErrNotExist),
-			)
+			return nil, cmp.Or(err,
+				fmt.Errorf("%s: %w: no controller has used this directory", stateName, fs.ErrNotExist))
 		}
 		return &dirCheck{cfg: cfg, dir: join(cfg.Dir, metadataDirName), stateLost: true}, nil
 	}

@@ -104,9 +104,7 @@ func parseHello(b []byte) (hello, error) {
 	if v := f.take(1)[0]; v != helloVersion {
 		return h, fmt.Errorf(
 			"unsupported hello message version %d, expected %d: the controllers run incompatible releases",
-			v,
-			helloVersion,
-		)
+			v, helloVersion)
 	}
 	h.node = model.NodeID(int32(f.u32()))
 	h.dir = model.UUID(f.take(16))

@@ -104,22 +104,14 @@ func (q *Quorum) decideJoin(j *joinRequest) (joinResponse, *members) {
 	}
 	switch {
 	case j.cluster != model.ZeroUUID && j.cluster != q.cluster:
-		respond(
-			joinRejected,
+		respond(joinRejected,
 			"cluster ID mismatch: node %d belongs to cluster %s, but these controllers belong to cluster %s",
-			v.ID,
-			j.cluster,
-			q.cfg.ClusterID,
-		)
+			v.ID, j.cluster, q.cfg.ClusterID)
 	case known && j.kind == joinProbe:
-		respond(
-			joinRejected,
+		respond(joinRejected,
 			"directory %s of node %d is a member of the quorum, but its metadata log and its record of past votes "+
 				"are missing: delete everything in metadata.log.dir, including meta.properties, so that it rejoins as a new member"+
-				checkReplicasFirst,
-			v.DirectoryID,
-			v.ID,
-		)
+				checkReplicasFirst, v.DirectoryID, v.ID)
 	case !q.mayChangeVoters():
 		respond(joinRejected, "this cluster has a static voter set (kraft.version 0), so node %d cannot be added", v.ID)
 
@@ -142,12 +134,7 @@ func (q *Quorum) decideNewMember(v Voter, same func(Voter) bool, out joinRespons
 		out.reason = fmt.Sprintf(
 			"node.id %d is already in use by the voter at %s with directory %s; this node has directory %s. "+
 				"Change one of the node IDs or, to replace that voter, stop the controller at %s",
-			v.ID,
-			c.voters[i].Address(),
-			c.voters[i].DirectoryID,
-			v.DirectoryID,
-			c.voters[i].Address(),
-		)
+			v.ID, c.voters[i].Address(), c.voters[i].DirectoryID, v.DirectoryID, c.voters[i].Address())
 		return out, nil
 	}
 	if i := slices.IndexFunc(c.learners, same); i >= 0 {

@@ -241,18 +241,11 @@ func (f *kafkaLog) votersFor(self Voter) ([]Voter, error) {
 		}
 		return nil, fmt.Errorf(
 			"%w: the controllers of this cluster are nodes %s; only a cluster with a single controller can be taken over",
-			ErrUnsupported,
-			strings.Join(ids, ", "),
-		)
+			ErrUnsupported, strings.Join(ids, ", "))
 	case v.ID != self.ID || v.DirectoryID != model.ZeroUUID && v.DirectoryID != self.DirectoryID:
 		return nil, fmt.Errorf(
 			"%w: the controller of this cluster is node %d with directory.id %s; this is node %d with %s",
-			ErrUnsupported,
-			v.ID,
-			v.DirectoryID,
-			self.ID,
-			self.DirectoryID,
-		)
+			ErrUnsupported, v.ID, v.DirectoryID, self.ID, self.DirectoryID)
 	}
 	return []Voter{self}, nil
 }
@@ -265,13 +258,9 @@ func (f *kafkaLog) supported() error {
 		}
 	}
 	if tiered := controller.TieredTopics(f.img); len(tiered) > 0 {
-		return fmt.Errorf(
-			"%w: Kafka's tiered storage cannot be read, and topics %q have remote.storage.enable=true, "+
-				"so their older records are not stored locally; disable it with remote.log.delete.on.disable, "+
-				"or copy the topics over the network",
-			ErrUnsupported,
-			tiered[:min(len(tiered), 5)],
-		)
+		return fmt.Errorf("%w: Kafka's tiered storage cannot be read, and topics %q have remote.storage.enable=true, "+
+			"so their older records are not stored locally; disable it with remote.log.delete.on.disable, "+
+			"or copy the topics over the network", ErrUnsupported, tiered[:min(len(tiered), 5)])
 	}
 	return nil
 }

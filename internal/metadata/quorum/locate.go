@@ -52,16 +52,11 @@ func Locate(fsys vfs.FS, s *config.Config) (string, error) {
 	case explicit:
 		return "", fmt.Errorf(
 			"metadata.log.dir: %s has no metadata log, but %s has: set metadata.log.dir=%s, or remove the property",
-			configured,
-			found[0],
-			found[0],
-		)
+			configured, found[0], found[0])
 	case len(found) > 1 && s.IsController():
 		return "", fmt.Errorf(
 			"log.dirs: more than one metadata log, in %s: set metadata.log.dir to the directory with this cluster's "+
-				"topics (`ottla dump --records` shows them)",
-			strings.Join(found, " and "),
-		)
+				"topics (`ottla dump --records` shows them)", strings.Join(found, " and "))
 	}
 	return found[0], nil
 }

@@ -134,10 +134,7 @@ func readEntry(e *pb.Entry) (data []byte, m *members, err error) {
 		if v := f.take(1)[0]; v != changeVersion {
 			return nil, nil, fmt.Errorf(
 				"raft entry %d: %w: membership change has version %d, which this release does not support",
-				e.GetIndex(),
-				ErrCorrupt,
-				v,
-			)
+				e.GetIndex(), ErrCorrupt, v)
 		}
 		m := &members{voters: f.voters(), learners: f.voters(), changed: e.GetIndex()}
 		if f.bad || len(m.voters) == 0 {

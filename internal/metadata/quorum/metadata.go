@@ -157,9 +157,8 @@ func (m *MetadataLog) Read(from model.Offset, max int64) ([]byte, error) {
 	// The reader would get the same corrupt bytes on every retry. The callback has a new snapshot written, which
 	// replaces this part of the log (verify.go).
 	if m.corrupt != nil && (errors.Is(err, batch.ErrCorrupt) || errors.Is(err, batch.ErrInvalid)) {
-		m.corrupt(
-			finding{metadataKind, damage{why: fmt.Errorf("reading %s from offset %d: %w", m.dir, from, err)}}, data,
-		)
+		m.corrupt(finding{metadataKind, damage{why: fmt.Errorf("reading %s from offset %d: %w", m.dir, from, err)}},
+			data)
 		return nil, err
 	}
 	if errors.Is(err, storage.ErrOutOfRange) && from < m.log.StartOffset() {

@@ -174,10 +174,7 @@ func (q *Quorum) findSelf(m *members) error {
 	voters := m.voters
 	return fmt.Errorf(
 		"directory %s of node %d is not among the voters %v: a voter with a new disk is a new voter and must be added",
-		q.cfg.DirectoryID,
-		q.cfg.NodeID,
-		voters,
-	)
+		q.cfg.DirectoryID, q.cfg.NodeID, voters)
 }
 
 func (q *Quorum) openLogs(raftDir string) error {
@@ -251,10 +248,7 @@ func (q *Quorum) load(st *state) error {
 	if dataEnd < c.end {
 		return fmt.Errorf(
 			"%w: the metadata log ends at offset %d, but the Raft log, which is synced first, ends at offset %d",
-			ErrCorrupt,
-			c.end,
-			dataEnd,
-		)
+			ErrCorrupt, c.end, dataEnd)
 	}
 	c.applied = applied
 	// The stored commit index is synced only after a delay (stateSyncDelay), so it can lag. Raise it to cover the
@@ -432,15 +426,8 @@ func (q *Quorum) connectRaft(st *state) error {
 	// The state file says that the log keeps some entries from before the snapshot. They were durable, so no crash
 	// explains their absence.
 	if at := model.Offset(st.at.index); at > trim && (!connected || end < at) {
-		return fmt.Errorf(
-			"%w: the Raft log has entries %d to %d, but entries %d to %d are required: "+
-				"a voter that has lost entries must rejoin with a new directory ID",
-			ErrCorrupt,
-			start+1,
-			end,
-			trim+1,
-			at,
-		)
+		return fmt.Errorf("%w: the Raft log has entries %d to %d, but entries %d to %d are required: "+
+			"a voter that has lost entries must rejoin with a new directory ID", ErrCorrupt, start+1, end, trim+1, at)
 	}
 	// The state file already starts after a new snapshot, and the entries on disk are left from before it.
 	if !connected {
@@ -501,32 +488,24 @@ func (q *Quorum) registerMetrics() {
 	m := q.cfg.Metrics
 	// Export the corruption counters as zero before any corruption is found.
 	corruptions(m)
-	m.GaugeFunc(
-		"ottla_quorum_incomplete",
+	m.GaugeFunc("ottla_quorum_incomplete",
 		"1 while this controller is refetching a partly lost metadata log from the leader, otherwise 0.",
 		func() float64 {
 			if q.status.Load().Incomplete {
 				return 1
 			}
 			return 0
-		},
-	)
-	m.GaugeFunc(
-		"ottla_quorum_epoch",
-		"Current leader epoch of the metadata quorum, as seen by this node.",
-		func() float64 { return float64(q.status.Load().Epoch) },
-	)
+		})
+	m.GaugeFunc("ottla_quorum_epoch", "Current leader epoch of the metadata quorum, as seen by this node.",
+		func() float64 { return float64(q.status.Load().Epoch) })
 	m.GaugeFunc("ottla_quorum_leader", "Node ID of the metadata quorum's leader, or -1 if unknown.", func() float64 {
 		return float64(q.status.Load().Leader)
 	})
 	m.GaugeFunc("ottla_quorum_voters", "Number of voters in the metadata quorum.", func() float64 {
 		return float64(len(q.status.Load().Voters))
 	})
-	m.GaugeFunc(
-		"ottla_quorum_max_lag",
-		"Lag of the slowest voter, in Raft entries; 0 if this node is not the leader.",
-		func() float64 { return q.status.Load().lag() },
-	)
+	m.GaugeFunc("ottla_quorum_max_lag", "Lag of the slowest voter, in Raft entries; 0 if this node is not the leader.",
+		func() float64 { return q.status.Load().lag() })
 	m.GaugeFunc("ottla_metadata_end_offset", "Offset after the last applied metadata record.", func() float64 {
 		return float64(q.meta.end())
 	})

@@ -92,9 +92,7 @@ func (q *Quorum) Receive(frame []byte) error {
 			q.cfg.Log.Error(
 				"the controllers of another cluster consider this node a member; if it has lost its disk, stop it, empty its log.dirs, "+
 					"and list those controllers in controller.quorum.bootstrap.servers before restarting it",
-				"theirs", cluster,
-				"cluster", q.cfg.ClusterID,
-			)
+				"theirs", cluster, "cluster", q.cfg.ClusterID)
 		})
 	}
 	if cluster != q.cluster || to != q.self.DirectoryID {

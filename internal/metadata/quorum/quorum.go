@@ -105,11 +105,9 @@ var (
 	ErrUnknownLog = errors.New("not an Ottla or Apache Kafka metadata log")
 	// ErrRolledBack is returned when the directory lacks entries that this node has acknowledged:
 	// it was restored from a backup, or the disk lost synced writes. Its votes may be lost too.
-	ErrRolledBack = errors.New(
-		"the metadata log was rolled back to an earlier state; " +
-			"delete everything in metadata.log.dir, including meta.properties, so that this controller rejoins as a new voter" +
-			checkReplicasFirst,
-	)
+	ErrRolledBack = errors.New("the metadata log was rolled back to an earlier state; " +
+		"delete everything in metadata.log.dir, including meta.properties, so that this controller rejoins as a new voter" +
+		checkReplicasFirst)
 	// ErrBusy is returned when the controller's request queue is full.
 	ErrBusy = errors.New("controller queue is full")
 	// ErrClosed is returned after the quorum has stopped.

@@ -124,9 +124,8 @@ func TestManyRequestsShareASync(t *testing.T) {
 		var wg sync.WaitGroup
 		for i := range count {
 			wg.Go(func() {
-				resp, err := n.q.Do(
-					context.Background(), createTopics(fmt.Sprintf("topic-%d", i)), controller.Requester{},
-				)
+				resp, err := n.q.Do(context.Background(), createTopics(fmt.Sprintf("topic-%d", i)),
+					controller.Requester{})
 				if err != nil || resp.(*kmsg.CreateTopicsResponse).Topics[0].ErrorCode != 0 {
 					t.Errorf("topic %d: %v %+v", i, err, resp)
 				}

@@ -137,9 +137,7 @@ func (q *Quorum) tickRefill() {
 			"this controller's metadata log is incomplete, and no leader is available to refill it. Start the other controllers. "+
 				"If all are running and this error continues, or if their data is permanently lost, "+
 				"run `ottla storage recover` on the controller with the most metadata",
-			"voters", keys(c.voters),
-			"not_responding", keys(missing),
-		)
+			"voters", keys(c.voters), "not_responding", keys(missing))
 	}
 }
 

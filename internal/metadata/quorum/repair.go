@@ -52,13 +52,9 @@ func repairFiles(cfg *Config) (*dirCheck, error) {
 func (s *dirCheck) plan() (repair, error) {
 	st := s.file.state
 	if v := st.voters; len(v) == 1 && v[0].ID == s.cfg.NodeID && !s.sole(v) {
-		return repair{}, fmt.Errorf(
-			"it belongs to directory.id %s, but meta.properties has %s: "+
-				"move it back to the directory that it came from, or run `ottla storage recover --accept-loss` to "+
-				"use it here, which loses nothing",
-			v[0].DirectoryID,
-			s.cfg.DirectoryID,
-		)
+		return repair{}, fmt.Errorf("it belongs to directory.id %s, but meta.properties has %s: "+
+			"move it back to the directory that it came from, or run `ottla storage recover --accept-loss` to "+
+			"use it here, which loses nothing", v[0].DirectoryID, s.cfg.DirectoryID)
 	}
 
 	// With the state file and the Raft log intact, at most the snapshot must be written again. A corrupt metadata log

@@ -114,11 +114,8 @@ func (r *Replica) open() error {
 	}
 	// A Replica trims the log and deletes snapshots, which would destroy files that a controller's state refers to.
 	if _, err := cfg.FS.Stat(join(r.dir, stateName)); err == nil {
-		return fmt.Errorf(
-			"%s exists: this directory holds a controller's metadata log; "+
-				"use a different metadata.log.dir for a node without the controller role",
-			stateName,
-		)
+		return fmt.Errorf("%s exists: this directory holds a controller's metadata log; "+
+			"use a different metadata.log.dir for a node without the controller role", stateName)
 	}
 	corruptions(cfg.Metrics)
 	if err := r.repairCopy(); err != nil {
@@ -368,14 +365,8 @@ func (r *Replica) truncate(p Place) error {
 	}
 	if end < r.applied {
 		return &finalError{
-			fmt.Errorf(
-				"%w: the leader's log ends at offset %d in epoch %d, but offset %d was already committed; "+
-					"the leader may belong to another cluster",
-				ErrCorrupt,
-				p.End,
-				p.Epoch,
-				r.applied,
-			),
+			fmt.Errorf("%w: the leader's log ends at offset %d in epoch %d, but offset %d was already committed; "+
+				"the leader may belong to another cluster", ErrCorrupt, p.End, p.Epoch, r.applied),
 		}
 	}
 	if err := r.meta.log.TruncateTo(end); err != nil {

@@ -159,9 +159,8 @@ func writeImage(f vfs.File, codecs *batch.Codecs, job *snapshotJob) (int64, erro
 	}
 	header := record.NewSnapshotHeaderRecord()
 	header.LastContainedLogTimestamp = job.last
-	head := append(
-		[]controlRecord{{batch.SnapshotHeader, header.Append(nil, 0)}}, votersRecords(job.voters, job.kraft)...,
-	)
+	head := append([]controlRecord{{batch.SnapshotHeader, header.Append(nil, 0)}},
+		votersRecords(job.voters, job.kraft)...)
 	if err := w.controls(head...); err != nil {
 		return 0, err
 	}

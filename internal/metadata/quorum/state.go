@@ -233,9 +233,7 @@ func appendSlot(b []byte, seq uint64, st *state) ([]byte, error) {
 	if len(b)+trailerSize > slotSize {
 		return b, fmt.Errorf(
 			"quorum state of %d bytes exceeds the limit of %d: too many voters, or host names too long",
-			len(b)+trailerSize,
-			slotSize,
-		)
+			len(b)+trailerSize, slotSize)
 	}
 	binary.BigEndian.PutUint32(b[4:], uint32(len(b)-slotHead))
 	binary.BigEndian.PutUint32(b[8:], crc32.Checksum(b[12:], castagnoli))
@@ -301,9 +299,8 @@ func replaceState(fsys vfs.FS, dir string, st *state) error {
 		return err
 	}
 	second, _ := appendSlot(nil, 2, st) // same size as first, so it cannot fail
-	return vfs.WriteFileSync(
-		fsys, join(dir, stateName), slices.Concat(first, make([]byte, slotSize-len(first)), second), 0o644,
-	)
+	return vfs.WriteFileSync(fsys, join(dir, stateName),
+		slices.Concat(first, make([]byte, slotSize-len(first)), second), 0o644)
 }
 
 func (s *stateFile) close() error { return s.f.Close() }

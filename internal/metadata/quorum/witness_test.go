@@ -13,9 +13,8 @@ import (
 
 func openTestWitness(t *testing.T, fs *vfs.Mem, leader Upstream) *Witness {
 	t.Helper()
-	w, err := OpenWitness(
-		ReplicaConfig{FS: fs, Dir: "/data", Codecs: testCodecs}, func(*Witness) Upstream { return leader },
-	)
+	w, err := OpenWitness(ReplicaConfig{FS: fs, Dir: "/data", Codecs: testCodecs},
+		func(*Witness) Upstream { return leader })
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -110,9 +110,8 @@ var (
 	someNames      = []string{"a", "ab", "abc", "b", "*", "*a", "hard", "kafka-cluster"}
 	somePrincipals = []string{"User:a", "User:b", Everyone, "Group:a"}
 	someHosts      = []string{"10.0.0.1", "10.0.1.1", "0:0:0:0:0:0:0:1"}
-	someRules      = append(
-		[]string{Wildcard, "10.0.0.0/24", "10.0.0.1/8", "0:0::/64", "/", "10.0.0.0/99", "::1"}, someHosts...,
-	)
+	someRules      = append([]string{Wildcard, "10.0.0.0/24", "10.0.0.1/8", "0:0::/64", "/", "10.0.0.0/99", "::1"},
+		someHosts...)
 )
 
 func drawBinding(t *rapid.T) Binding {

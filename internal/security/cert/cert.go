@@ -199,8 +199,7 @@ func (s *Store) read(own *config.Config) (in inputs, err error) {
 	case own.String(config.SSLKeystoreKey) != "":
 		in.keyName = string(config.SSLKeystoreKey)
 		in.key = []byte(
-			own.String(config.SSLKeystoreKey) + "\n" + own.String(config.SSLKeystoreCertificateChain) + "\n",
-		)
+			own.String(config.SSLKeystoreKey) + "\n" + own.String(config.SSLKeystoreCertificateChain) + "\n")
 	case own.String(config.SSLKeystoreLocation) != "":
 		in.keyName = own.String(config.SSLKeystoreLocation)
 		if in.key, err = s.readKeystore(in.keyName); err != nil {
@@ -286,9 +285,8 @@ func (in *inputs) material(own *config.Config) (*material, error) {
 	setting := func(key config.StringKey) Setting { return Setting{Name: string(key), Value: own.String(key)} }
 	if in.key != nil {
 		password := setting(config.SSLKeystorePassword)
-		m.chains, err = parseKeystore(
-			in.key, own.String(config.SSLKeystoreType), password, setting(config.SSLKeyPassword), skip(in.keyName),
-		)
+		m.chains, err = parseKeystore(in.key, own.String(config.SSLKeystoreType), password,
+			setting(config.SSLKeyPassword), skip(in.keyName))
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", in.keyName, err)
 		}
@@ -407,8 +405,7 @@ func versions(c *tls.Config, protocols, suites []string) error {
 			unknown, strings.Join(names, ", "))
 	case named13 > 0 && named13 < all13:
 		return errors.New(
-			"ssl.cipher.suites: TLS 1.3 cipher suites cannot be selected individually; list all three or none",
-		)
+			"ssl.cipher.suites: TLS 1.3 cipher suites cannot be selected individually; list all three or none")
 	case named13 == 0:
 		c.MaxVersion = min(c.MaxVersion, tls.VersionTLS12)
 	case len(c.CipherSuites) == 0:
@@ -443,9 +440,7 @@ func sameOwner(own *config.Config, a, b *x509.Certificate) error {
 	if a.Subject.String() != b.Subject.String() && !own.Bool(config.SSLAllowDNChanges) {
 		return fmt.Errorf(
 			"certificate subject changed: the new one is %q, the previous one %q; set ssl.allow.dn.changes=true if that is intended",
-			b.Subject,
-			a.Subject,
-		)
+			b.Subject, a.Subject)
 	}
 	if own.Bool(config.SSLAllowSANChanges) {
 		return nil
@@ -453,11 +448,8 @@ func sameOwner(own *config.Config, a, b *x509.Certificate) error {
 	names := alternatives(b)
 	for _, name := range alternatives(a) {
 		if !slices.Contains(names, name) {
-			return fmt.Errorf(
-				"the new certificate lacks the subject alternative name %s of the previous one; "+
-					"set ssl.allow.san.changes=true if that is intended",
-				name,
-			)
+			return fmt.Errorf("the new certificate lacks the subject alternative name %s of the previous one; "+
+				"set ssl.allow.san.changes=true if that is intended", name)
 		}
 	}
 	return nil

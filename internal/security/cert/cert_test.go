@@ -229,9 +229,8 @@ func TestVersionsAndSuitesAreThoseThatAreEnabled(t *testing.T) {
 		"TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384": "TLSv1.3",
 		"NONE": "TLSv1.2",
 	} {
-		_, err := cert.Open(
-			fs, settings(t, map[string]string{"ssl.enabled.protocols": protocols, "ssl.cipher.suites": suites}), "SSL",
-		)
+		_, err := cert.Open(fs,
+			settings(t, map[string]string{"ssl.enabled.protocols": protocols, "ssl.cipher.suites": suites}), "SSL")
 		if err == nil || !strings.Contains(err.Error(), "ssl.cipher.suites") {
 			t.Errorf("%s with %s: %v", suites, protocols, err)
 		}

@@ -64,9 +64,8 @@ func TestTheOnlyKeyOfAPKCS12FileGetsAllItsCertificates(t *testing.T) {
 		for _, der := range order {
 			bags = append(bags, typed(oidCertBag, typed("1.2.840.113549.1.9.22.1", tlv(4, der))))
 		}
-		chains, err := parseKeystore(
-			tlv(tagSequence, tlv(tagInteger, []byte{3}), data(data(bags...))), "", Setting{}, Setting{}, func(error) {},
-		)
+		chains, err := parseKeystore(tlv(tagSequence, tlv(tagInteger, []byte{3}), data(data(bags...))), "", Setting{},
+			Setting{}, func(error) {})
 		if err != nil {
 			t.Errorf("%s: %v", name, err)
 		} else if got := chains[0].Certificate; !slices.EqualFunc(got, [][]byte{leaf, root, cross}, bytes.Equal) {

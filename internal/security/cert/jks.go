@@ -83,11 +83,9 @@ func decodeJKS(b []byte, password string) (ks keystore, err error) {
 		case entryCertificate:
 			ks.trusted = append(ks.trusted, r.certificate(version))
 		case entrySecret:
-			return ks, errors.New(
-				"unsupported JCEKS entry: a secret key is a serialized Java object; " +
-					"convert the file: keytool -importkeystore -srckeystore FILE -srcstoretype JCEKS -destkeystore " +
-					"FILE.p12 -deststoretype PKCS12",
-			)
+			return ks, errors.New("unsupported JCEKS entry: a secret key is a serialized Java object; " +
+				"convert the file: keytool -importkeystore -srckeystore FILE -srcstoretype JCEKS -destkeystore " +
+				"FILE.p12 -deststoretype PKCS12")
 		default:
 			r.short = true
 		}

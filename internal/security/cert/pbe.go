@@ -67,9 +67,7 @@ func hashOf(oid string) func() hash.Hash {
 func unsupported(oid string) error {
 	return fmt.Errorf(
 		"unsupported encryption algorithm %s; encrypt it with PBKDF2 and AES-CBC (openssl pkcs8 -topk8 -v2 "+
-			"aes-256-cbc, or openssl pkcs12 -export)",
-		oid,
-	)
+			"aes-256-cbc, or openssl pkcs12 -export)", oid)
 }
 
 func checkIterations(n int) error {

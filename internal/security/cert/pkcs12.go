@@ -87,9 +87,8 @@ func verifyMAC(mac element, content []byte, password string) error {
 	case newHash == nil:
 		return fmt.Errorf("unsupported PKCS#12 MAC algorithm %s", algorithm.at(0).oid())
 	default:
-		key, err = derivePKCS12(
-			newHash, purposeMAC, bmp(password), mac.at(1).octets(), max(1, mac.at(2).count()), newHash().Size(),
-		)
+		key, err = derivePKCS12(newHash, purposeMAC, bmp(password), mac.at(1).octets(), max(1, mac.at(2).count()),
+			newHash().Size())
 	}
 	if err != nil {
 		return err
@@ -152,10 +151,8 @@ func assemble(bags []element) (ks keystore, err error) {
 		ks.keys[0].chain = withUnclaimed(ks.keys[0].chain, certs)
 	}
 	if len(certs) > 0 && len(ks.keys)+len(ks.trusted) == 0 {
-		return ks, errors.New(
-			"the PKCS#12 file has no private key and no certificate that is marked as trusted; " +
-				"import the certificates with keytool -importcert, or use a PEM file",
-		)
+		return ks, errors.New("the PKCS#12 file has no private key and no certificate that is marked as trusted; " +
+			"import the certificates with keytool -importcert, or use a PEM file")
 	}
 	return ks, nil
 }

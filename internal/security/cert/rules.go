@@ -35,8 +35,7 @@ func parseRules(text string) (rules, error) {
 		if m == nil {
 			return nil, fmt.Errorf(
 				"invalid rule %d: expected DEFAULT or RULE:pattern/replacement/, optionally followed by L or U",
-				len(out)+1,
-			)
+				len(out)+1)
 		}
 		left = strings.TrimSpace(left[len(m[0]):])
 		if m[1] != "" {

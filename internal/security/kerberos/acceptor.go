@@ -86,13 +86,8 @@ func (a *Acceptor) verify(req *messages.APReq, now time.Time) error {
 	if err != nil || req.Ticket.Decrypt(key) != nil {
 		return fmt.Errorf(
 			"cannot decrypt a ticket for %.256s@%.256s (key version %d, encryption type %d) with the keytab of %s@%s",
-			req.Ticket.SName.PrincipalNameString(),
-			req.Ticket.Realm,
-			req.Ticket.EncPart.KVNO,
-			req.Ticket.EncPart.EType,
-			a.name,
-			a.realm,
-		)
+			req.Ticket.SName.PrincipalNameString(), req.Ticket.Realm, req.Ticket.EncPart.KVNO, req.Ticket.EncPart.EType,
+			a.name, a.realm)
 	}
 	ticket := &req.Ticket.DecryptedEncPart
 	auth := &req.Authenticator

@@ -54,9 +54,7 @@ func NewInitiator(cfg Config) (*Initiator, error) {
 	if own != "" && cfg.Service != "" && own != cfg.Service {
 		return nil, fmt.Errorf(
 			"conflicting Kerberos service names: serviceName is %s in the JAAS configuration, but sasl.kerberos.service.name is %s",
-			own,
-			cfg.Service,
-		)
+			own, cfg.Service)
 	}
 	i := &Initiator{cfg: cfg, service: cmp.Or(own, cfg.Service, "kafka"), tickets: make(map[string]*ticket)}
 	if _, err := i.login(); err != nil {
@@ -110,8 +108,7 @@ func (i *Initiator) fromCache(conf *krbconfig.Config) (cl *client.Client, err er
 	if err != nil {
 		return nil, fmt.Errorf(
 			"no Kerberos credentials: %w; set the options keyTab and principal, or run kinit with a FILE: ticket cache",
-			err,
-		)
+			err)
 	}
 	defer recoverMalformed(&err)
 	cache := new(credentials.CCache)

@@ -68,10 +68,8 @@ func (r *realm) acceptor(t *testing.T) *Acceptor {
 func (r *realm) client(t *testing.T, from, service string, left time.Duration) *Client {
 	alice := types.NewPrincipalName(nametype.KRB_NT_PRINCIPAL, "alice")
 	start := time.Now().UTC().Add(-2 * time.Hour)
-	issued, key, err := messages.NewTicket(
-		alice, from, types.NewPrincipalName(nametype.KRB_NT_PRINCIPAL, service), "HOME",
-		types.NewKrbFlags(), r.keys, aes, 1, start, start, time.Now().UTC().Add(left), start,
-	)
+	issued, key, err := messages.NewTicket(alice, from, types.NewPrincipalName(nametype.KRB_NT_PRINCIPAL, service),
+		"HOME", types.NewKrbFlags(), r.keys, aes, 1, start, start, time.Now().UTC().Add(left), start)
 	check(t, err)
 	return &Client{ticket: &ticket{Ticket: issued, key: key, client: alice, realm: from}}
 }

@@ -68,8 +68,7 @@ func (c *Client) Next(challenge []byte) (msg []byte, done bool, err error) {
 		return []byte(out), false, nil
 	case !c.conv.Valid():
 		return nil, false, errors.New(
-			c.mechanism + ": invalid server signature: the server did not prove that it knows the password",
-		)
+			c.mechanism + ": invalid server signature: the server did not prove that it knows the password")
 	}
 	return nil, true, nil
 }

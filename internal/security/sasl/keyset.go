@@ -81,10 +81,7 @@ func newKeySet(s *config.Config, cfg *Config) (*keySet, error) {
 	if u.Scheme == "http" {
 		cfg.Log.Warn(
 			"sasl.oauthbearer.jwks.endpoint.url uses HTTP: an attacker on the network path can replace the signing "+
-				"keys and authenticate as any user; use HTTPS",
-			"url",
-			u.Redacted(),
-		)
+				"keys and authenticate as any user; use HTTPS", "url", u.Redacted())
 	}
 	if u.Scheme == "file" { // load now, so that a configuration error is reported immediately
 		if err := k.load(context.Background()); err != nil {
@@ -177,8 +174,7 @@ func (k *keySet) read(ctx context.Context) ([]byte, error) {
 	if errors.As(err, new(x509.UnknownAuthorityError)) {
 		return nil, fmt.Errorf(
 			"%w; specify the endpoint's CA with the ssl.truststore.location option in the listener's OAUTHBEARER sasl.jaas.config",
-			err,
-		)
+			err)
 	}
 	if err != nil {
 		return nil, err

@@ -46,8 +46,7 @@ func FuzzKeys(f *testing.F) {
 	f.Add([]byte(set))
 	f.Add([]byte(
 		`{"keys":[{"kty":"RSA","kid":"r","n":"AQAB","e":"AQAB"},{"kty":"EC","crv":"P-256","kid":"e","x":"AA",` +
-			`"y":"AA"},{"kty":"oct","k":"AA"}]}`,
-	))
+			`"y":"AA"},{"kty":"oct","k":"AA"}]}`))
 	f.Add([]byte(`{"keys":[{"kty":"OKP","crv":"Ed25519","x":"AA"},{"kty":"RSA","x5c":["AA"]},null,7]}`))
 	f.Fuzz(func(t *testing.T, text []byte) {
 		if keys, err := parseKeys(text); err == nil && len(keys) == 0 {

@@ -73,8 +73,7 @@ func (x *tokenExchange) Next(msg []byte) (response []byte, identity Identity, do
 	}
 	if authzid != "" && authzid != identity.Principal.Name {
 		return nil, Identity{}, false, reject(
-			"Authentication failed: Client requested an authorization id that is different from the token's principal name",
-		)
+			"Authentication failed: Client requested an authorization id that is different from the token's principal name")
 	}
 	return nil, identity, true, nil
 }

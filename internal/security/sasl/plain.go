@@ -48,8 +48,7 @@ func (p *plain) Next(msg []byte) (response []byte, identity Identity, done bool,
 		return nil, identity, false, reject("Authentication failed: Invalid username or password")
 	case len(parts[0]) > 0 && !bytes.Equal(parts[0], parts[1]):
 		return nil, identity, false, reject(
-			"Authentication failed: Client requested an authorization id that is different from username",
-		)
+			"Authentication failed: Client requested an authorization id that is different from username")
 	}
 	return nil, Identity{Principal: user(string(parts[1]))}, true, nil
 }

@@ -409,9 +409,8 @@ func TestTokensLogInWithSCRAM(t *testing.T) {
 	ends := time.Now().Add(time.Hour)
 	u.tokens["id-1"] = sasl.Token{Owner: owner, Secret: "aG1hYw==", Expires: ends}
 	u.tokens["id-2"] = sasl.Token{Owner: owner, Secret: "aG1hYw==", Expires: time.Now().Add(-time.Second)}
-	u.credentials["alice SCRAM-SHA-256"] = sasl.NewCredential(
-		config.ScramSHA256, "wonder land", sasl.NewSalt(), 2*sasl.MinIterations,
-	)
+	u.credentials["alice SCRAM-SHA-256"] = sasl.NewCredential(config.ScramSHA256, "wonder land", sasl.NewSalt(),
+		2*sasl.MinIterations)
 	s := server(t, u, "delegation.token.secret.key", "s3cret")
 	for _, id := range []string{"id-1", "id-2", "id-3"} { // valid, expired and unknown
 		got := saltAndRounds(t, first(t, s, config.ScramSHA256, "n,,n="+id+",r=abc,tokenauth=true"))
@@ -456,9 +455,8 @@ func TestTokensLogInWithSCRAM(t *testing.T) {
 // password.
 func FuzzExchange(f *testing.F) {
 	f.Add(uint8(0), []byte("\x00alice\x00x"), []byte(""))
-	f.Add(
-		uint8(1), []byte("n,,n=alice,r=fyko+d2lbbFgONRv9qkxdawL"), []byte("c=biws,r=x,p=v0X8v3Bz2T0CJGbJQyF0X+HI4Ts="),
-	)
+	f.Add(uint8(1), []byte("n,,n=alice,r=fyko+d2lbbFgONRv9qkxdawL"),
+		[]byte("c=biws,r=x,p=v0X8v3Bz2T0CJGbJQyF0X+HI4Ts="))
 	f.Add(uint8(2), []byte("n,,n=alice,r=abc,tokenauth=true"), []byte("c=biws,r=x,p="))
 	s := server(f, someUsers())
 	f.Fuzz(func(t *testing.T, m uint8, one, two []byte) {

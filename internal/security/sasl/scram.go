@@ -158,8 +158,7 @@ func (x *scramExchange) first(msg string) ([]byte, error) {
 	}
 	if authzid != "" && authzid != name {
 		return nil, reject(
-			"Authentication failed: Client requested an authorization id that is different from username",
-		)
+			"Authentication failed: Client requested an authorization id that is different from username")
 	}
 	byToken := slices.ContainsFunc(fields[4:], func(f string) bool { return strings.EqualFold(f, "tokenauth=true") })
 	x.user = name
@@ -168,9 +167,8 @@ func (x *scramExchange) first(msg string) ([]byte, error) {
 	_, _ = rand.Read(random[:]) // never fails
 	x.nonce = nonce + base64.StdEncoding.EncodeToString(random[:])
 	x.header = fields[0] + "," + fields[1] + ","
-	response := fmt.Sprintf(
-		"r=%s,s=%s,i=%d", x.nonce, base64.StdEncoding.EncodeToString(x.credential.Salt), x.credential.Iterations,
-	)
+	response := fmt.Sprintf("r=%s,s=%s,i=%d", x.nonce, base64.StdEncoding.EncodeToString(x.credential.Salt),
+		x.credential.Iterations)
 	x.authMessage = strings.TrimPrefix(msg, x.header) + "," + response
 	return []byte(response), nil
 }

@@ -39,8 +39,7 @@ func ParseUser(text string) (*record.UserScramCredentialRecord, error) {
 		}
 		if _, twice := given[key]; !ok || twice {
 			return nil, errors.New(
-				"unknown or duplicate field: expected name=, password= or saltedpassword=, and optionally iterations= and salt=",
-			)
+				"unknown or duplicate field: expected name=, password= or saltedpassword=, and optionally iterations= and salt=")
 		}
 		given[key] = strings.Trim(strings.TrimSpace(val), `"`)
 	}

@@ -30,8 +30,7 @@ func roundingFunctions() []Signature {
 		},
 		{Name: "abs", Params: params{Interval}, Returns: likeFirst, Run: abs},
 	}
-	all = append(all, unary(
-		Signature{Name: "floor", Doc: "Rounds down", Example: "floor(-1.5)", Result: "-2"},
+	all = append(all, unary(Signature{Name: "floor", Doc: "Rounds down", Example: "floor(-1.5)", Result: "-2"},
 		toScale(value.Down), integral(math.Floor))...)
 	all = append(all, unary(
 		Signature{Name: "ceil", Aliases: []string{"ceiling"}, Doc: "Rounds up", Example: "ceil(1.2)", Result: "2"},
@@ -42,8 +41,7 @@ func roundingFunctions() []Signature {
 			Example: "round(2.5)", Result: "3",
 		},
 		toScale(value.HalfAwayFromZero), integral(math.RoundToEven))...)
-	all = append(all, unary(
-		Signature{Name: "trunc", Doc: "Rounds toward zero", Example: "trunc(-1.7)", Result: "-1"},
+	all = append(all, unary(Signature{Name: "trunc", Doc: "Rounds toward zero", Example: "trunc(-1.7)", Result: "-1"},
 		toScale(value.TowardZero), integral(math.Trunc))...)
 	all = append(all, unary(
 		Signature{Name: "sign", Doc: "-1, 0 or 1", Example: "sign(-0.2)", Result: "-1"},

@@ -39,8 +39,7 @@ func parseFormat(format string) (parts []formatPart, err error) {
 	if !slices.ContainsFunc(parts, func(p formatPart) bool { return p.pattern != "" }) {
 		return nil, argumentErrorf(
 			"unsupported format %.20q: expected a format of a time, such as YYYY-MM-DD HH24:MI:SS, or FM990.00 for a number",
-			format,
-		)
+			format)
 	}
 	return parts, nil
 }

@@ -246,9 +246,8 @@ func compareZones(t *testing.T, url string) {
 			must(conn.Exec(t.Context(), "SET TIME ZONE "+zone).ReadAll())
 			const query = "SELECT $1::timestamptz, extract(epoch FROM $1::timestamptz), to_char($1::timestamptz, 'TZ OF')"
 			result := conn.ExecParams(t.Context(), query, [][]byte{[]byte("2026-07-01 12:00")}, nil, nil, nil).Read()
-			answers = append(answers, fmt.Sprintf(
-				"%s %q %v", conn.ParameterStatus("TimeZone"), result.Rows, result.Err,
-			))
+			answers = append(answers, fmt.Sprintf("%s %q %v", conn.ParameterStatus("TimeZone"), result.Rows,
+				result.Err))
 			conn.Close(t.Context())
 		}
 		if answers[0] != answers[1] {

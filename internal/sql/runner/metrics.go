@@ -12,24 +12,20 @@ func (r *Runner) registerMetrics() {
 	var (
 		readable = c.Gauge("ottla_sql_catalog_readable",
 			"0 if the last attempt to read the catalog of queries failed, otherwise 1.")
-		running = gauge(
-			"running",
-			"1 if the query is running on this runner; 0 if it is starting, restoring, rebalancing or has failed.",
-		)
+		running = gauge("running",
+			"1 if the query is running on this runner; 0 if it is starting, restoring, rebalancing or has failed.")
 		tasks     = gauge("tasks", "Number of the query's tasks on this runner.")
 		lag       = gauge("lag", "Number of input offsets that this runner's tasks have not processed.")
 		watermark = gauge("watermark_seconds", "Lowest watermark of this runner's tasks, as a Unix time.")
 		size      = gauge("state_bytes", "Estimated size of the query's local state.")
-		processed = counter(
-			"records_total", "Number of records processed and committed, including those of repartition topics.",
-		)
+		processed = counter("records_total",
+			"Number of records processed and committed, including those of repartition topics.")
 		late        = counter("late_records_total", "Number of rows that arrived after their window had closed.")
 		bad         = counter("bad_records_total", "Number of records and values that the query could not use.")
 		commits     = counter("commits_total", "Number of committed transactions.")
 		aborts      = counter("aborts_total", "Number of aborted transactions.")
-		truncations = counter(
-			"truncations_total", "Number of times that a topic had lost records that the query had read.",
-		)
+		truncations = counter("truncations_total",
+			"Number of times that a topic had lost records that the query had read.")
 		failures = counter("failures_total", "Number of times that the query has failed and was restarted.")
 	)
 	flag := func(b bool) float64 { return map[bool]float64{true: 1}[b] }

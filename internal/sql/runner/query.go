@@ -277,8 +277,7 @@ func (q *query) checkTopics(ctx context.Context, broker kmsg.Requestor) error {
 			return topicError{
 				fmt.Errorf(
 					"topic %s is not the one that was created for the view; drop the view, which keeps the topic",
-					q.Name,
-				),
+					q.Name),
 			}
 		case own && missing:
 			err = topicError{

@@ -40,9 +40,8 @@ func (s *stateDir) open(application string) (_ *runtime.Storage, err error) {
 		err = vfs.OS().MkdirAll(filepath.Join(s.path, "queries", application), 0o700)
 	}
 	if err != nil {
-		return nil, fmt.Errorf(
-			"cannot use the state directory %s: %w; set ottla.sql.state.dir to a writable directory", s.parent, err,
-		)
+		return nil, fmt.Errorf("cannot use the state directory %s: %w; set ottla.sql.state.dir to a writable directory",
+			s.parent, err)
 	}
 	return s.storage, s.sweep()
 }

@@ -55,10 +55,7 @@ func (c *call) warnOfLoss(problem, remedy string) {
 	c.lossWarning.Do(func() {
 		c.options.Warn(fmt.Sprintf(
 			"%s; lost views and declared tables are read as plain topics, with old versions and "+
-				"deletions as rows; %s",
-			problem,
-			remedy,
-		))
+				"deletions as rows; %s", problem, remedy))
 	})
 }
 

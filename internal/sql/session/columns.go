@@ -27,11 +27,8 @@ func (s *Session) Columns(ctx context.Context, name string, o sql.Options) (pgca
 		}
 		d, err := t.Describe()
 		if err == nil && len(d.Columns) == 0 && !t.Readable {
-			return none, sqlstate.Errorf(
-				sqlstate.InsufficientPrivilege,
-				"permission denied: finding the columns of %q needs Read on its topic",
-				name,
-			)
+			return none, sqlstate.Errorf(sqlstate.InsufficientPrivilege,
+				"permission denied: finding the columns of %q needs Read on its topic", name)
 		}
 		return d, err
 	}

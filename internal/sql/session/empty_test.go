@@ -100,7 +100,6 @@ func TestInsertEnforcesNotNull(t *testing.T) {
 		t.Errorf("a persistent INSERT: %s", got)
 	}
 	u.expect("1|one|NULL", "SELECT * FROM t")
-	u.expect(
-		"note", "SELECT column_name FROM information_schema.columns WHERE table_name = 't' AND is_nullable = 'YES'",
-	)
+	u.expect("note",
+		"SELECT column_name FROM information_schema.columns WHERE table_name = 't' AND is_nullable = 'YES'")
 }

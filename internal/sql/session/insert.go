@@ -99,10 +99,8 @@ func (s *Session) transactionalProducer(ctx context.Context) (*kgo.Client, time.
 		}
 		client.Close()
 		if errors.Is(err, kerr.TransactionalIDAuthorizationFailed) {
-			return nil, 0, sqlstate.Errorf(
-				sqlstate.InsufficientPrivilege,
-				"permission denied: INSERT needs Write on the transactional IDs that start with %s", prefix,
-			)
+			return nil, 0, sqlstate.Errorf(sqlstate.InsufficientPrivilege,
+				"permission denied: INSERT needs Write on the transactional IDs that start with %s", prefix)
 		} else if !errors.Is(err, kerr.InvalidTransactionTimeout) || timeout < time.Second {
 			return nil, 0, fmt.Errorf("cannot begin a transaction: %w", admin.Unshard(err))
 		}

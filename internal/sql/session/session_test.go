@@ -172,8 +172,7 @@ func TestAQueryFailsIfItsTopicIsDeleted(t *testing.T) {
 	must(nil, err)
 	defer func() { must(nil, r.Close(context.Background())) }()
 	statements, err := syntax.Parse(
-		`CREATE MATERIALIZED VIEW v AS SELECT x FROM a; CREATE MATERIALIZED VIEW w AS SELECT x FROM b`,
-	)
+		`CREATE MATERIALIZED VIEW v AS SELECT x FROM a; CREATE MATERIALIZED VIEW w AS SELECT x FROM b`)
 	must(nil, err)
 	for _, statement := range statements {
 		must(s.Execute(t.Context(), statement, sql.Options{}, nil))

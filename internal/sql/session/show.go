@@ -58,11 +58,9 @@ func (c *call) listedEntries(ctx context.Context) ([]catalog.Entry, error) {
 	case err != nil:
 		return nil, err
 	case !a.read:
-		return nil, sqlstate.Errorf(
-			sqlstate.InsufficientPrivilege,
+		return nil, sqlstate.Errorf(sqlstate.InsufficientPrivilege,
 			"permission denied: listing persistent queries needs Read on the topics "+catalog.Topic+" and "+
-				catalog.ReportTopic,
-		)
+				catalog.ReportTopic)
 	case !a.exists:
 		c.warnIfDeleted(ctx)
 		return nil, nil

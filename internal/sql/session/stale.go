@@ -115,13 +115,10 @@ func (found *inputProblems) addHidden(topics []string, states *observed[InputSta
 					"and its definition needs Read on the topic %s; without that, old versions and deletions count as rows",
 				topic, catalog.Topic))
 		} else if state.Emptied {
-			found.faults = append(found.faults, sqlstate.Errorf(
-				sqlstate.InsufficientPrivilege,
+			found.faults = append(found.faults, sqlstate.Errorf(sqlstate.InsufficientPrivilege,
 				"table %s has been emptied, and "+
 					"its definition needs Read on the topic %s; without that, the removed rows count too",
-				topic,
-				catalog.Topic,
-			))
+				topic, catalog.Topic))
 		} else if state.Kind == catalog.Table {
 			found.warnf("table %s is read without its declared types; its definition needs Read on the topic %s",
 				topic, catalog.Topic)

@@ -66,9 +66,8 @@ func (r *route) update(s partitionMetadata, now time.Time) (mirror.Cause, error)
 	case errors.Is(s.err, kerr.UnknownTopicOrPartition):
 		return r.suspect(mirror.Deleted, now), errors.New("the source does not have the topic")
 	case s.err == nil && hasIDs && s.topicID != r.wantedID:
-		return r.suspect(mirror.Recreated, now), fmt.Errorf(
-			"the source has another topic of that name, with the ID %s", s.topicID,
-		)
+		return r.suspect(mirror.Recreated, now), fmt.Errorf("the source has another topic of that name, with the ID %s",
+			s.topicID)
 	}
 	r.missing = lossTimer{}
 	if s.err != nil {

@@ -61,9 +61,8 @@ func TestACLsForRolesAreReported(t *testing.T) {
 	withRig(t, asSuperUser(), asSuperUser(), func(r *rig) {
 		r.Standby.Topics.Include = []string{"orders"}
 		r.Topics = []string{"orders"}
-		all := rules(
-			"allow a read topic *", "deny x read topic orders", "deny x read topic pay", "allow x read group g",
-		)
+		all := rules("allow a read topic *", "deny x read topic orders", "deny x read topic pay",
+			"allow x read group g")
 		for i, b := range all {
 			all[i].Principal = strings.Replace(b.Principal, "User:x", "RedpandaRole:interns", 1)
 		}

@@ -158,12 +158,9 @@ func TestOnlyACLsThatCanApplyToTheSelectionAreCopied(t *testing.T) {
 		"allow a write transactional_id tx+", "allow a idempotent_write cluster kafka-cluster",
 	)
 	administrative := rules("allow a all cluster kafka-cluster", "allow a create_tokens user b")
-	others := rules(
-		"allow a read topic payroll", "allow a read topic pay+", "allow a read topic shop.tmp+",
-		"deny a read topic payroll",
-		"allow a read topic shop.local", "allow a read topic __consumer_offsets", "allow a all topic __+",
-		"allow a read group billing", "allow a read group mail-x+",
-	)
+	others := rules("allow a read topic payroll", "allow a read topic pay+", "allow a read topic shop.tmp+",
+		"deny a read topic payroll", "allow a read topic shop.local", "allow a read topic __consumer_offsets",
+		"allow a all topic __+", "allow a read group billing", "allow a read group mail-x+")
 	stops := rules("deny * write topic shop.orders", "deny * write topic *")
 	got, listed, left := s.choose(slices.Concat(copied, administrative, others, stops))
 	slices.SortFunc(got, acl.Compare)

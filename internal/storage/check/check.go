@@ -356,10 +356,9 @@ func (c *Log) noteLoss(x *storage.Loss) {
 		return
 	}
 	for _, h := range x.Holes[:min(len(x.Holes), maxFindings)] {
-		d := format.Corruptf(
-			-1, h.From, "this replica cannot serve them, and does not become leader unless it is the only replica",
-			"offsets %d to %d are lost", h.From, h.To-1,
-		)
+		d := format.Corruptf(-1, h.From,
+			"this replica cannot serve them, and does not become leader unless it is the only replica",
+			"offsets %d to %d are lost", h.From, h.To-1)
 		c.Findings = append(c.Findings, Finding{
 			Severity:        Corrupt,
 			File:            c.Dir,

@@ -42,10 +42,8 @@ func TestACutDiscardsWhatTheCheckPredicts(t *testing.T) {
 					fmt.Sprintf("start=%d,batch=%d,checkpoints=%t", logStart, corrupt, checkpoints),
 					func(t *testing.T) {
 						mem := sampleLogDir(t)
-						writeFile(
-							t, mem, filepath.Join(testRoot, format.StartName),
-							fmt.Appendf(nil, "0\n1\norders 3 %d\n", logStart),
-						)
+						writeFile(t, mem, filepath.Join(testRoot, format.StartName),
+							fmt.Appendf(nil, "0\n1\norders 3 %d\n", logStart))
 						alter(t, mem, damageAt(t, mem, ".log"), func(b []byte) []byte {
 							first := batch.LengthEnd + int(binary.BigEndian.Uint32(b[batch.LengthEnd-4:]))
 							b[corrupt*first+batch.HeaderSize+5] ^= 0x40

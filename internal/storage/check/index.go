@@ -138,11 +138,9 @@ func (t *timeTable) before(w *logWalk, below model.Offset) {
 	for t.ok && t.e.Offset < below {
 		// An empty segment written by Apache Kafka may have an entry with timestamp -1.
 		if t.e.Timestamp != t.most && t.e.Timestamp >= 0 {
-			t.bad(
-				w, t.e.At, t.e.Offset, format.MeansTimes,
-				"the largest timestamp up to offset %d is %d in the segment, but %d in the index", t.e.Offset, t.most,
-				t.e.Timestamp,
-			)
+			t.bad(w, t.e.At, t.e.Offset, format.MeansTimes,
+				"the largest timestamp up to offset %d is %d in the segment, but %d in the index",
+				t.e.Offset, t.most, t.e.Timestamp)
 		}
 		t.advance(w)
 	}
@@ -168,12 +166,9 @@ func (t *txnTable) marker(w *logWalk, pos int64, x format.AbortedTxn, begun mode
 			w.add(
 				Corrupt,
 				t.path,
-				format.Corruptf(
-					-1, x.Last, format.MeansTxns,
+				format.Corruptf(-1, x.Last, format.MeansTxns,
 					"the index has no entry for the aborted transaction of producer %d (first offset %d, "+
-						"marker at offset %d, segment position %d)",
-					x.Producer, x.First, x.Last, pos,
-				),
+						"marker at offset %d, segment position %d)", x.Producer, x.First, x.Last, pos),
 				t.repair,
 			)
 		}
@@ -184,17 +179,13 @@ func (t *txnTable) marker(w *logWalk, pos int64, x format.AbortedTxn, begun mode
 	sure = sure && min(t.e.First, t.e.Stable) >= w.state.from
 	switch {
 	case ended && (sure && (t.e.First != x.First || t.e.Stable != x.Stable) || t.e.First > begun):
-		t.bad(
-			w, t.at, x.Last, format.MeansTxns,
+		t.bad(w, t.at, x.Last, format.MeansTxns,
 			"the transaction of producer %d aborted at offset %d has first offset %d and last stable offset %d, but the index has %d and %d",
-			x.Producer, x.Last, x.First, x.Stable, t.e.First, t.e.Stable,
-		)
+			x.Producer, x.Last, x.First, x.Stable, t.e.First, t.e.Stable)
 	case !ended && sure:
-		t.bad(
-			w, t.at, x.Last, format.MeansTxns,
+		t.bad(w, t.at, x.Last, format.MeansTxns,
 			"the index lists a transaction of producer %d aborted at offset %d, but the log has no records of it",
-			x.Producer, x.Last,
-		)
+			x.Producer, x.Last)
 	}
 	t.step(w)
 }
@@ -212,11 +203,9 @@ func (t *txnTable) before(w *logWalk, below model.Offset) {
 			t.step(w)
 			continue
 		}
-		t.bad(
-			w, t.at, t.e.Last, format.MeansTxns,
+		t.bad(w, t.at, t.e.Last, format.MeansTxns,
 			"the index lists a transaction of producer %d aborted at offset %d, but the log has no such abort marker",
-			t.e.Producer, t.e.Last,
-		)
+			t.e.Producer, t.e.Last)
 		t.step(w)
 	}
 }

@@ -179,12 +179,8 @@ func (w *logWalk) topicID() {
 	_, err := format.InspectTopicID(w.fs, w.path(format.TopicIDName))
 	if d := (*format.CorruptionError)(nil); errors.As(err, &d) {
 		// A node rewrites the file with the topic ID from the cluster metadata.
-		w.add(
-			Recoverable,
-			w.path(format.TopicIDName),
-			d,
-			"the next startup rewrites it with the topic ID from the cluster metadata",
-		)
+		w.add(Recoverable, w.path(format.TopicIDName), d,
+			"the next startup rewrites it with the topic ID from the cluster metadata")
 		return
 	}
 	w.fault(w.path(format.TopicIDName), "", err)
@@ -255,24 +251,18 @@ func (w *logWalk) gap(base model.Offset, i int) {
 		w.add(
 			Corrupt,
 			w.segment,
-			format.Corruptf(
-				-1,
-				base,
+			format.Corruptf(-1, base,
 				"the segments overlap; if recovery scans this segment, it deletes it and all later ones",
-				"the segment starts at offset %d, but the previous one ends at %d",
-				base,
-				w.next-1,
-			),
+				"the segment starts at offset %d, but the previous one ends at %d", base, w.next-1),
 			repairCut,
 		)
 	case base > w.next && !w.task.options.Config.Compact && !w.task.options.NoProducers:
 		w.add(
 			Note,
 			w.segment,
-			format.Corruptf(
-				-1, w.next, "compaction leaves such gaps; if the topic was never compacted, a segment is lost",
-				"no segment contains offsets %d to %d", w.next, base-1,
-			),
+			format.Corruptf(-1, w.next,
+				"compaction leaves such gaps; if the topic was never compacted, a segment is lost",
+				"no segment contains offsets %d to %d", w.next, base-1),
 			"",
 		)
 		w.state.lost()
@@ -287,11 +277,9 @@ func (w *logWalk) batch(b *format.BatchAt, tables []segmentTable) {
 		w.add(
 			Corrupt,
 			w.segment,
-			format.Corruptf(
-				b.Pos, h.BaseOffset(), format.MeansOrder,
-				"the batch has offsets %d to %d, but the next segment starts at %d", h.BaseOffset(), h.LastOffset(),
-				w.limit,
-			),
+			format.Corruptf(b.Pos, h.BaseOffset(), format.MeansOrder,
+				"the batch has offsets %d to %d, but the next segment starts at %d",
+				h.BaseOffset(), h.LastOffset(), w.limit),
 			repairCut,
 		)
 		w.state.lost()
@@ -344,12 +332,8 @@ func (w *logWalk) batch(b *format.BatchAt, tables []segmentTable) {
 func (w *logWalk) decode(b *format.BatchAt, all batch.Batch) {
 	h := b.Header
 	bad := func(offset model.Offset, means, text string, args ...any) {
-		w.add(
-			Corrupt,
-			w.segment,
-			format.Corruptf(b.Pos, offset, means, text, args...),
-			"no repair is possible: the CRC is valid, so the batch was written this way",
-		)
+		w.add(Corrupt, w.segment, format.Corruptf(b.Pos, offset, means, text, args...),
+			"no repair is possible: the CRC is valid, so the batch was written this way")
 	}
 	next := h.BaseOffset()
 	n := int32(0)

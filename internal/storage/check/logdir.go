@@ -95,35 +95,24 @@ func (k *Checker) previewJournal(r *LogDir) error {
 	k.FS = over
 	r.Journal = true
 	for _, name := range slices.Sorted(maps.Keys(replay.Corrupt)) {
-		r.add(
-			Corrupt,
-			name,
-			*replay.Corrupt[name],
+		r.add(Corrupt, name, *replay.Corrupt[name],
 			"if an intact copy of the file exists, put it back before anything else; "+
-				"startup or a repair replays each partition up to its first lost entry, and the node restores the rest from another replica",
-		)
+				"startup or a repair replays each partition up to its first lost entry, and the node restores the rest from another replica")
 	}
 	if replay.Unreplayed > 0 {
 		k.addNote(
 			r,
 			filepath.Join(k.Path, format.JournalName(0)),
-			fmt.Sprintf(
-				"another program opened the logs before the journal was replayed; "+
-					"if the machine had lost power, they lack %d bytes of acknowledged batches",
-				replay.Unreplayed,
-			),
+			fmt.Sprintf("another program opened the logs before the journal was replayed; "+
+				"if the machine had lost power, they lack %d bytes of acknowledged batches", replay.Unreplayed),
 		)
 	}
 	// A start restores these bytes. They are reported because a downgrade or a return to Kafka would not.
 	for _, s := range replay.Segments {
 		if k.only == "" || filepath.Dir(s.Path) == k.only {
-			d := format.Corruptf(
-				-1,
-				model.NoOffset,
+			d := format.Corruptf(-1, model.NoOffset,
 				"Apache Kafka and releases of Ottla without a journal would lose these records",
-				"%d bytes of batches are only in the journal",
-				s.Bytes,
-			)
+				"%d bytes of batches are only in the journal", s.Bytes)
 			r.add(Recoverable, s.Path, *d, "the next startup or a repair replays the journal")
 		}
 	}
@@ -164,12 +153,9 @@ func (k *Checker) loadExtents(r *LogDir) (err error) {
 	if k.extents, err = storage.ReadExtents(k.FS, k.Path); !errors.Is(err, format.ErrCorrupt) {
 		return err
 	}
-	r.add(
-		Corrupt,
-		filepath.Join(k.Path, format.DurableName),
+	r.add(Corrupt, filepath.Join(k.Path, format.DurableName),
 		*format.Corruptf(-1, model.NoOffset, "the next startup cannot detect missing segments", "checksum mismatch"),
-		"no repair is needed: a running node rewrites it",
-	)
+		"no repair is needed: a running node rewrites it")
 	return nil
 }
 
@@ -179,12 +165,8 @@ func (k *Checker) identity(r *LogDir) error {
 	m, err := format.InspectMeta(k.FS, name)
 	switch d := (*format.CorruptionError)(nil); {
 	case errors.As(err, &d):
-		r.add(
-			Corrupt,
-			name,
-			*d,
-			"no automatic repair: copy it from another log directory of the node and give it a new directory.id",
-		)
+		r.add(Corrupt, name, *d,
+			"no automatic repair: copy it from another log directory of the node and give it a new directory.id")
 	case errors.Is(err, fs.ErrNotExist):
 		r.add(
 			Corrupt,
@@ -268,16 +250,12 @@ func (k *Checker) file(r *LogDir, path string) {
 		}
 	case format.KindOf(path) == format.JournalFile && strings.Contains(name, format.QuarantinedJournal):
 		if _, err := k.disk.Stat(path); err == nil { // otherwise only the preview of the replay has created it
-			k.addNote(
-				r,
-				path,
-				"journal file that could not be replayed in full; `ottla dump` lists its entries. Remove it if they are not needed",
-			)
+			k.addNote(r, path,
+				"journal file that could not be replayed in full; `ottla dump` lists its entries. Remove it if they are not needed")
 		}
 	case strings.HasSuffix(name, format.TmpSuffix):
-		k.addNote(
-			r, path, "temporary file of "+strings.TrimSuffix(name, format.TmpSuffix)+", left by an interrupted write",
-		)
+		k.addNote(r, path,
+			"temporary file of "+strings.TrimSuffix(name, format.TmpSuffix)+", left by an interrupted write")
 	default:
 		k.addNote(r, path, "unrecognized file in the log directory")
 	}
@@ -294,11 +272,8 @@ func (k *Checker) otherDir(r *LogDir, path string) {
 			What: "is removed: its topic was deleted or its partition has moved",
 		})
 	case strings.HasSuffix(name, format.StraySuffix):
-		k.addNote(
-			r,
-			path,
-			"stray partition that the cluster metadata did not assign here; startup ignores it. Remove it if its records are not needed",
-		)
+		k.addNote(r, path,
+			"stray partition that the cluster metadata did not assign here; startup ignores it. Remove it if its records are not needed")
 	case strings.HasSuffix(name, format.FutureSuffix):
 		k.addNote(r, path, "future replica: an incomplete copy of a partition that is moving to this log directory")
 	case format.IsClutter(name), name == "remote-log-index-cache":

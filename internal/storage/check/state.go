@@ -69,14 +69,9 @@ func (e *epochWalk) batch(w *logWalk, b *format.BatchAt) {
 	w.add(
 		Corrupt,
 		e.path,
-		format.Corruptf(
-			-1,
-			at,
+		format.Corruptf(-1, at,
 			"replicas may compute the wrong divergence point, and keep or truncate the wrong records",
-			"the checkpoint has %s, but the batch has epoch %d",
-			says,
-			h.LeaderEpoch(),
-		),
+			"the checkpoint has %s, but the batch has epoch %d", says, h.LeaderEpoch()),
 		repairEpochs,
 	)
 }
@@ -214,10 +209,8 @@ func (s *stateWalk) compare(w *logWalk, upto model.Offset) {
 			w.add(
 				Corrupt,
 				name,
-				format.Corruptf(
-					-1, at, "if startup loads it, valid batches may be rejected or duplicates may be accepted", "%s",
-					what,
-				),
+				format.Corruptf(-1, at,
+					"if startup loads it, valid batches may be rejected or duplicates may be accepted", "%s", what),
 				repairSnapshot,
 			)
 		}
@@ -240,9 +233,7 @@ func (s *stateWalk) differs(list []format.ProducerEntry) string {
 			if max(e.LastOffset, e.TxnStart) >= s.from {
 				return fmt.Sprintf(
 					"the snapshot has a batch of producer %d ending at offset %d, which is not in the log",
-					id,
-					e.LastOffset,
-				)
+					id, e.LastOffset)
 			}
 			continue
 		}
@@ -255,15 +246,11 @@ func (s *stateWalk) differs(list []format.ProducerEntry) string {
 		case (e.LastOffset != last || e.LastSequence != seq) && (e.LastOffset >= s.from || last >= s.from):
 			return fmt.Sprintf(
 				"producer %d is at offset %d, sequence %d in the snapshot, but at offset %d, sequence %d in the log",
-				id, e.LastOffset, e.LastSequence, last, seq,
-			)
+				id, e.LastOffset, e.LastSequence, last, seq)
 		case e.TxnStart != p.TxnStart && max(e.TxnStart, p.TxnStart) >= s.from:
 			return fmt.Sprintf(
 				"the open transaction of producer %d starts at offset %d in the snapshot, but at %d in the log (-1 means none)",
-				id,
-				e.TxnStart,
-				p.TxnStart,
-			)
+				id, e.TxnStart, p.TxnStart)
 		case e.CoordinatorEpoch != p.CoordinatorEpoch && e.CoordinatorEpoch >= 0 && p.CoordinatorEpoch >= 0:
 			return fmt.Sprintf("the snapshot has coordinator epoch %d for producer %d, but the log has %d",
 				e.CoordinatorEpoch, id, p.CoordinatorEpoch)

@@ -117,11 +117,8 @@ func decodeTxnKey(kind int16, key []byte) (name, text string, read valueDecoder)
 			return "", false
 		}
 		var out strings.Builder
-		fmt.Fprintf(
-			&out, "%v producerId=%d producerEpoch=%d timeoutMs=%d updated=%s started=%s", v.State, v.ProducerID,
-			v.ProducerEpoch,
-			v.TimeoutMillis, human.Time(v.LastUpdateTimestamp), human.Time(v.StartTimestamp),
-		)
+		fmt.Fprintf(&out, "%v producerId=%d producerEpoch=%d timeoutMs=%d updated=%s started=%s", v.State, v.ProducerID,
+			v.ProducerEpoch, v.TimeoutMillis, human.Time(v.LastUpdateTimestamp), human.Time(v.StartTimestamp))
 		if v.Version >= 1 {
 			fmt.Fprintf(&out, " previousProducerId=%d nextProducerId=%d transactionVersion=%d",
 				v.PreviousProducerID, v.NextProducerID, v.ClientTransactionVersion)
@@ -274,14 +271,9 @@ func formatGroupValue(b []byte) (string, bool) {
 		return "", false
 	}
 	var out strings.Builder
-	fmt.Fprintf(
-		&out,
-		"generation=%d protocolType=%s protocol=%s leader=%s",
-		v.Generation,
-		human.OrDash(quoteNonEmpty(v.ProtocolType)),
-		human.OrDash(quoteNonEmpty(deref(v.Protocol))),
-		human.OrDash(quoteNonEmpty(deref(v.Leader))),
-	)
+	fmt.Fprintf(&out, "generation=%d protocolType=%s protocol=%s leader=%s",
+		v.Generation, human.OrDash(quoteNonEmpty(v.ProtocolType)), human.OrDash(quoteNonEmpty(deref(v.Protocol))),
+		human.OrDash(quoteNonEmpty(deref(v.Leader))))
 	if v.Version >= 2 {
 		fmt.Fprintf(&out, " since=%s", human.Time(v.CurrentStateTimestamp))
 	}

@@ -148,8 +148,7 @@ func (d *dumper) file(path string, size int64) error {
 			"%s: unsupported file name; expected a file from a log directory: NNN.log, .index, .timeindex, "+
 				".txnindex or .snapshot, NNN-NNN.checkpoint, "+
 				"a *-checkpoint file, partition.metadata, meta.properties, .kafka_cleanshutdown, .ottla_journal_N or quorum-state",
-			path,
-		)
+			path)
 	}
 	d.path = path
 	d.corrupt = false
@@ -173,8 +172,7 @@ func (d *dumper) content(path string, size int64) error {
 	case format.IndexFile, format.TimeIndexFile, format.TxnIndexFile:
 		if !hasBase {
 			return errors.New(
-				"invalid index file name: it must be the segment's base offset in 20 digits, which is needed to decode the entries",
-			)
+				"invalid index file name: it must be the segment's base offset in 20 digits, which is needed to decode the entries")
 		}
 		return d.index(path, size, kind, base)
 	case format.ProducerFile:

@@ -59,10 +59,8 @@ func TestFilesPrintsTheEntriesOfAJournal(t *testing.T) {
 			Pos:            100 * int64(guard),
 			Size:           int64(len(marker)),
 		}
-		data = append(
-			data,
-			header.SealFrame(format.AppendJournalEntry(make([]byte, format.FrameHeaderSize), &e, [][]byte{marker}))...,
-		)
+		data = append(data,
+			header.SealFrame(format.AppendJournalEntry(make([]byte, format.FrameHeaderSize), &e, [][]byte{marker}))...)
 	}
 	data[2*format.JournalBlock+50] ^= 1
 	root := t.TempDir()

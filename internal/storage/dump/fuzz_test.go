@@ -59,13 +59,11 @@ func FuzzDump(f *testing.F) {
 	f.Add(byte(0), []byte(batch.EndTxnMarker(model.Producer{ID: 1}, true, 2, 3)))
 	f.Add(byte(0), []byte(seal(batch.Plain(0, 0), []byte("k"), []byte(`{"a": 1}`))))
 	f.Add(byte(1), []byte(metadata))
-	f.Add(byte(1), []byte(seal(
-		control, batch.ControlKey(batch.LeaderChange), record.NewLeaderChangeMessage().Append(nil, 1),
-	)))
+	f.Add(byte(1), []byte(seal(control, batch.ControlKey(batch.LeaderChange),
+		record.NewLeaderChangeMessage().Append(nil, 1))))
 	f.Add(byte(2), []byte(seal(batch.Plain(0, 1), nil, metadata)))
-	f.Add(byte(3), []byte(seal(
-		control, batch.ControlKey(batch.SnapshotHeader), record.NewSnapshotHeaderRecord().Append(nil, 0),
-	)))
+	f.Add(byte(3), []byte(seal(control, batch.ControlKey(batch.SnapshotHeader),
+		record.NewSnapshotHeaderRecord().Append(nil, 0))))
 	f.Add(byte(4), []byte{0, 0, 0, 4, 0, 0, 0, 86})
 	f.Add(byte(7), append([]byte{0, 1, 0x48, 0x67, 0x4b, 0xc7}, 0, 0, 0, 0))
 	f.Add(
@@ -94,9 +92,8 @@ func FuzzDump(f *testing.F) {
 		record.NewConsumerGroupMemberMetadataValue().Append([]byte{0, 0}, 0),
 	)))
 	txn := kmsg.TxnMetadataKey{TransactionalID: "till"}
-	f.Add(byte(16), []byte(seal(
-		batch.Plain(0, 0), txn.AppendTo(nil), (&kmsg.TxnMetadataValue{Version: 1}).AppendTo(nil),
-	)))
+	f.Add(byte(16), []byte(seal(batch.Plain(0, 0), txn.AppendTo(nil),
+		(&kmsg.TxnMetadataValue{Version: 1}).AppendTo(nil))))
 	f.Fuzz(func(t *testing.T, kind byte, data []byte) {
 		name := dumpNames[int(kind)%len(dumpNames)]
 		fsys := vfs.NewMem()

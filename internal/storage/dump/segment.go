@@ -186,9 +186,7 @@ func (p *logPrinter) checkContinuity(b *format.BatchAt) error {
 		return p.note(
 			p.opts.Wording.Pick("gap between segments: offset %s; the records were removed by compaction, or lost",
 				"missing between the segments: offset %s; compacted away, or lost"),
-			formatRange(
-				int64(was.next), int64(first-1),
-			),
+			formatRange(int64(was.next), int64(first-1)),
 		)
 	}
 	return nil
@@ -342,10 +340,8 @@ func newBatchRow(b *format.BatchAt) batchRow {
 
 func (r batchRow) text() string {
 	var b strings.Builder
-	fmt.Fprintf(
-		&b, "%s: %s at position %d, %d bytes, %s, leader epoch %d", formatRange(r.BaseOffset, r.LastOffset),
-		human.Count(int64(r.Count), "record", "records"), r.Position, r.Size, r.Codec, r.LeaderEpoch,
-	)
+	fmt.Fprintf(&b, "%s: %s at position %d, %d bytes, %s, leader epoch %d", formatRange(r.BaseOffset, r.LastOffset),
+		human.Count(int64(r.Count), "record", "records"), r.Position, r.Size, r.Codec, r.LeaderEpoch)
 	if p := r.Producer; p != nil {
 		fmt.Fprintf(&b, ", producer %d epoch %d", p.ID, p.Epoch)
 		if p.FirstSequence >= 0 { // markers and a coordinator's records have no sequence numbers

@@ -118,9 +118,8 @@ func (d *dumper) offsets(path string, size int64) error {
 			"high watermarks: records below these offsets are on all in-sync replicas",
 			"high watermarks: what is below is on all replicas in sync",
 		),
-		"log-start-offset-checkpoint": d.opts.Wording.Pick(
-			"log start offsets: records below these offsets are deleted", "log starts: what is below is deleted",
-		),
+		"log-start-offset-checkpoint": d.opts.Wording.Pick("log start offsets: records below these offsets are deleted",
+			"log starts: what is below is deleted"),
 		"cleaner-offset-checkpoint": d.opts.Wording.Pick(
 			"cleaner offsets: records below these offsets have been compacted",
 			"compaction: what is below has been cleaned",

@@ -126,10 +126,9 @@ func InspectIndex(fsys vfs.FS, path string, base model.Offset) iter.Seq2[IndexEn
 			was := last
 			last = e
 			if e.Offset <= was.Offset || e.Pos <= was.Pos {
-				return e, Corruptf(
-					at, e.Offset, MeansIndex, "offset %d at position %d does not follow offset %d at position %d",
-					e.Offset, e.Pos, was.Offset, was.Pos,
-				)
+				return e, Corruptf(at, e.Offset, MeansIndex,
+					"offset %d at position %d does not follow offset %d at position %d",
+					e.Offset, e.Pos, was.Offset, was.Pos)
 			}
 			return e, nil
 		}
@@ -146,10 +145,9 @@ func InspectTimes(fsys vfs.FS, path string, base model.Offset) iter.Seq2[TimeEnt
 			was := last
 			last = e
 			if e.Offset < was.Offset || e.Timestamp <= was.Timestamp {
-				return e, Corruptf(
-					at, e.Offset, MeansTimes, "timestamp %d at offset %d does not follow timestamp %d at offset %d",
-					e.Timestamp, e.Offset, was.Timestamp, was.Offset,
-				)
+				return e, Corruptf(at, e.Offset, MeansTimes,
+					"timestamp %d at offset %d does not follow timestamp %d at offset %d",
+					e.Timestamp, e.Offset, was.Timestamp, was.Offset)
 			}
 			return e, nil
 		}
@@ -169,9 +167,8 @@ func InspectTxns(fsys vfs.FS, path string) iter.Seq2[AbortedTxn, error] {
 			was := last
 			last = t.Last
 			if t.Last <= was {
-				return t, Corruptf(
-					at, t.Last, MeansTxns, "a transaction that ended at %d follows one that ended at %d", t.Last, was,
-				)
+				return t, Corruptf(at, t.Last, MeansTxns, "a transaction that ended at %d follows one that ended at %d",
+					t.Last, was)
 			}
 			return t, nil
 		}
@@ -229,10 +226,8 @@ func VerifyTimes(fsys vfs.FS, path, segment string, base model.Offset) iter.Seq[
 			case w.err != nil:
 				d = w.err
 			case most != e.Timestamp:
-				d = Corruptf(
-					e.At, e.Offset, MeansTimes, "the segment's largest timestamp up to offset %d is %d, not %d",
-					e.Offset, most, e.Timestamp,
-				)
+				d = Corruptf(e.At, e.Offset, MeansTimes,
+					"the segment's largest timestamp up to offset %d is %d, not %d", e.Offset, most, e.Timestamp)
 			}
 			if d != nil && (!yield(d) || w.err != nil) {
 				return

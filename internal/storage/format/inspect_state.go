@@ -52,10 +52,8 @@ func InspectProducers(fsys vfs.FS, path string) iter.Seq2[ProducerEntry, error] 
 func checkProducers(f vfs.File, size int64) error {
 	var head [snapshotHeader]byte
 	if size < snapshotHeader {
-		return Corruptf(
-			0, model.NoOffset, meansSnapshot, "%d bytes are too few for a producer snapshot, the minimum is %d", size,
-			snapshotHeader,
-		)
+		return Corruptf(0, model.NoOffset, meansSnapshot,
+			"%d bytes are too few for a producer snapshot, the minimum is %d", size, snapshotHeader)
 	}
 	if _, err := f.ReadAt(head[:], 0); err != nil && !errors.Is(err, io.EOF) {
 		return err
@@ -73,10 +71,9 @@ func checkProducers(f vfs.File, size int64) error {
 			want, sum.Sum32())
 	}
 	if n := int64(int32(binary.BigEndian.Uint32(head[6:]))); n*snapshotEntry != size-snapshotHeader {
-		return Corruptf(
-			6, model.NoOffset, meansSnapshot, "the snapshot header specifies %d producers, but its %d bytes hold %d",
-			n, size, (size-snapshotHeader)/snapshotEntry,
-		)
+		return Corruptf(6, model.NoOffset, meansSnapshot,
+			"the snapshot header specifies %d producers, but its %d bytes hold %d",
+			n, size, (size-snapshotHeader)/snapshotEntry)
 	}
 	return nil
 }

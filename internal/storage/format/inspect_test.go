@@ -226,10 +226,8 @@ func TestKindsOfFiles(t *testing.T) {
 // FuzzInspect inspects arbitrary bytes as each kind of file. Nothing may panic, every iteration
 // must end, and every result must lie within the file.
 func FuzzInspect(f *testing.F) {
-	whole := laid(
-		0, 0, plain(3, 100, "a"), transacted(8, 0, 0, 2, 200),
-		batch.EndTxnMarker(model.Producer{ID: 8}, false, 1, 2001),
-	)
+	whole := laid(0, 0, plain(3, 100, "a"), transacted(8, 0, 0, 2, 200),
+		batch.EndTxnMarker(model.Producer{ID: 8}, false, 1, 2001))
 	f.Add(whole, []byte{0, 0, 0, 4, 0, 0, 0, 86})
 	f.Add(append(whole, make([]byte, 100)...), AppendTxn(nil, AbortedTxn{8, 3, 5, 6}))
 	f.Add(whole[:100], []byte{0, 0, 0, 0, 0, 0, 0, 102, 0, 0, 0, 2})

@@ -200,9 +200,8 @@ func ScanJournal(f vfs.File, visit func(e JournalEntry, batches []byte, at int64
 			continue
 		}
 		if pos != next && corrupt == nil {
-			corrupt = Corruptf(
-				next, model.NoOffset, journalLoss, "invalid journal frame, followed by a valid one at byte %d", pos,
-			)
+			corrupt = Corruptf(next, model.NoOffset, journalLoss,
+				"invalid journal frame, followed by a valid one at byte %d", pos)
 		}
 		for at := FrameHeaderSize; at < len(frame); {
 			e, ok := parseJournalEntry(frame[at:])

@@ -59,8 +59,7 @@ func ParseMeta(text []byte) (Meta, error) {
 	if v := p["version"]; v == "0" {
 		return m, fmt.Errorf(
 			"%w: version is 0: the directory belongs to a ZooKeeper-based Kafka broker; migrate that cluster to KRaft with Kafka 3.9 first",
-			ErrForeign,
-		)
+			ErrForeign)
 	} else if v != "1" && v != fencedVersion {
 		return m, fmt.Errorf("%w: version is %q, only 1 is supported", ErrCorrupt, v)
 	}

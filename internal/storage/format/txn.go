@@ -75,10 +75,7 @@ func ParseTxns(b []byte) ([]AbortedTxn, error) {
 		if n := len(txns); n > 0 && t.Last <= txns[n-1].Last {
 			return nil, fmt.Errorf(
 				"%w: transaction index is out of order: an entry ending at %d follows one ending at %d",
-				ErrCorrupt,
-				t.Last,
-				txns[n-1].Last,
-			)
+				ErrCorrupt, t.Last, txns[n-1].Last)
 		}
 		txns = append(txns, t)
 	}

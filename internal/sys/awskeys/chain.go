@@ -36,9 +36,8 @@ func (m Machine) UsualChain(cc *credentials.CredContext) (credentials.Value, err
 }
 
 func (m Machine) hasMetadataService() bool {
-	container := cmp.Or(
-		m.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI"), m.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"),
-	)
+	container := cmp.Or(m.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI"),
+		m.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"))
 	return container != "" || !strings.EqualFold(m.Getenv("AWS_EC2_METADATA_DISABLED"), "true")
 }
 

@@ -86,9 +86,8 @@ func (r *Registry) Gauge(name, help string, labels ...string) *prometheus.GaugeV
 // metric's unit; nil means Prometheus's default buckets for seconds.
 func (r *Registry) Histogram(name, help string, buckets []float64, labels ...string) *prometheus.HistogramVec {
 	check(name)
-	histogram := register(
-		r, prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: name, Help: help, Buckets: buckets}, labels),
-	)
+	histogram := register(r,
+		prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: name, Help: help, Buckets: buckets}, labels))
 	if r != nil {
 		r.histograms.Store(name, histogram)
 	}
@@ -119,9 +118,8 @@ func (r *Registry) Handler() http.Handler {
 	if r == nil {
 		return promhttp.HandlerFor(prometheus.NewRegistry(), promhttp.HandlerOpts{})
 	}
-	return promhttp.HandlerFor(
-		prometheus.GathererFunc(r.gatherWithDerived), promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError},
-	)
+	return promhttp.HandlerFor(prometheus.GathererFunc(r.gatherWithDerived),
+		promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError})
 }
 
 func (r *Registry) gatherWithDerived() ([]*dto.MetricFamily, error) {

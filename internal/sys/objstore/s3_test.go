@@ -27,9 +27,8 @@ func openS3(t *testing.T, server testbed.S3, url string, policy objstore.Policy)
 	t.Helper()
 	env := server.Env()
 	options := s3.Options{Getenv: func(name string) string { return env[name] }, Policy: policy, PartBytes: partBytes}
-	store, err := objstore.Open(
-		nil, objstore.Location{URL: url, Endpoint: server.URL, Region: server.Region}, options.Open,
-	)
+	store, err := objstore.Open(nil, objstore.Location{URL: url, Endpoint: server.URL, Region: server.Region},
+		options.Open)
 	check(t, err)
 	return store
 }

@@ -49,9 +49,8 @@ func cachedPages(f *os.File, off, n int64) []byte {
 
 	pages := make([]byte, (len(mapped)-1)/os.Getpagesize()+1)
 	//nolint:gosec // package unix has no wrapper for mincore
-	_, _, errno := unix.Syscall(
-		unix.SYS_MINCORE, uintptr(unsafe.Pointer(&mapped[0])), uintptr(len(mapped)), uintptr(unsafe.Pointer(&pages[0])),
-	)
+	_, _, errno := unix.Syscall(unix.SYS_MINCORE, uintptr(unsafe.Pointer(&mapped[0])), uintptr(len(mapped)),
+		uintptr(unsafe.Pointer(&pages[0])))
 	if errno != 0 {
 		return nil
 	}

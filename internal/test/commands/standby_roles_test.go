@@ -164,10 +164,8 @@ func TestAnEndedStandbyReportsThatLaterWritesAreUnknown(t *testing.T) {
 	}
 	inEmptyRegions(t, 1, props, func(_ *testing.T, r regions) {
 		for _, user := range []string{"admin", "old", "new"} {
-			r.write(
-				user,
-				"security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username="+user+"\nsasl.password="+user,
-			)
+			r.write(user,
+				"security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username="+user+"\nsasl.password="+user)
 		}
 		r.flags = func(string) string { return "--command-config $DIR/admin" }
 		r.must("produce orders"+east, "first")

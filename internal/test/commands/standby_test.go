@@ -402,10 +402,8 @@ func TestASwitchOverStoresOnlyTheLoginThatIsMeantForIt(t *testing.T) {
 	}
 	inEmptyRegions(t, 1, props, func(_ *testing.T, r regions) {
 		for _, user := range []string{"admin", "reader"} {
-			r.write(
-				user,
-				"security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username="+user+"\nsasl.password="+user,
-			)
+			r.write(user,
+				"security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username="+user+"\nsasl.password="+user)
 		}
 		r.flags = func(string) string { return "--command-config $DIR/admin" }
 		r.must("produce orders"+east, "first")

@@ -54,9 +54,8 @@ func New(t testing.TB, bootstrap []string, cfg web.Config) *Browser {
 	})
 	b := Open(t, server.URL, server.Client().Transport)
 	var err error
-	b.Kafka, err = kgo.NewClient(append(
-		cfg.Options, kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.MetadataMinAge(10*time.Millisecond),
-	)...)
+	b.Kafka, err = kgo.NewClient(append(cfg.Options, kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.MetadataMinAge(10*time.Millisecond))...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -151,8 +150,7 @@ func (b *Browser) do(method, path, body string) *Page {
 		b.t.Errorf("%s renders user text as markup", path)
 	}
 	p.Text = strings.Join(
-		strings.Fields(html.UnescapeString(regexp.MustCompile(`<[^>]*>`).ReplaceAllString(p.HTML, " "))), " ",
-	)
+		strings.Fields(html.UnescapeString(regexp.MustCompile(`<[^>]*>`).ReplaceAllString(p.HTML, " "))), " ")
 	if token := p.Find(`name="csrf" content="([^"]+)"`); len(token) > 0 {
 		b.token = token[0]
 	}

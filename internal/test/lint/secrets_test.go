@@ -11,9 +11,7 @@ import (
 // secretForms are the patterns of private keys and access tokens. Passwords have no recognizable
 // pattern; gosec finds those in Go code (.golangci.yml).
 var secretForms = map[string]*regexp.Regexp{
-	"private key": regexp.MustCompile(
-		`-----BEGIN [A-Z ]*PRIVATE KEY-----\s+(?:[A-Za-z-]+: .*\s+)*[A-Za-z0-9+/=]{40}`,
-	),
+	"private key":   regexp.MustCompile(`-----BEGIN [A-Z ]*PRIVATE KEY-----\s+(?:[A-Za-z-]+: .*\s+)*[A-Za-z0-9+/=]{40}`),
 	"signed token":  regexp.MustCompile(`\beyJ[A-Za-z0-9_-]{10,}\.eyJ[A-Za-z0-9_-]{10,}\.[A-Za-z0-9_-]{20,}`),
 	"AWS key":       regexp.MustCompile(`\b(?:AKIA|ASIA)[0-9A-Z]{16}\b`),
 	"Google key":    regexp.MustCompile(`\bAIza[0-9A-Za-z_-]{35}\b`),

@@ -91,9 +91,8 @@ func (c *client) load(f fixture) {
 		return []byte(text)
 	}
 	for _, topic := range f.rows("topic") {
-		_, err := c.adm.CreateTopic(
-			c.ctx, number(topic[1]), 1, map[string]*string{"cleanup.policy": &topic[2]}, topic[0],
-		)
+		_, err := c.adm.CreateTopic(c.ctx, number(topic[1]), 1, map[string]*string{"cleanup.policy": &topic[2]},
+			topic[0])
 		check(c.t, err)
 	}
 	var records []*kgo.Record

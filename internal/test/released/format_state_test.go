@@ -194,10 +194,8 @@ func (c *client) securityState(s *state) {
 	c.checkCode("DescribeAcls", acls.ErrorCode)
 	for _, r := range acls.Resources {
 		for _, a := range r.ACLs {
-			s.add(
-				"acl %s host=%s permission=%d operation=%d type=%d pattern=%d name=%s", a.Principal, a.Host,
-				a.PermissionType, a.Operation, r.ResourceType, r.ResourcePatternType, r.ResourceName,
-			)
+			s.add("acl %s host=%s permission=%d operation=%d type=%d pattern=%d name=%s", a.Principal, a.Host,
+				a.PermissionType, a.Operation, r.ResourceType, r.ResourcePatternType, r.ResourceName)
 		}
 	}
 

@@ -225,9 +225,8 @@ func openData(t *testing.T, dir string, seed uint64) *openedNode {
 }
 
 func (n *openedNode) client(listener string, opts ...kgo.Opt) *client {
-	return newClient(
-		n.t, append(opts, kgo.SeedBrokers(n.node.Addr(listener)), kgo.Dialer(n.network.Dialer("127.0.0.1")))...,
-	)
+	return newClient(n.t,
+		append(opts, kgo.SeedBrokers(n.node.Addr(listener)), kgo.Dialer(n.network.Dialer("127.0.0.1")))...)
 }
 
 func (n *openedNode) close() {

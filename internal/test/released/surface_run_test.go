@@ -189,8 +189,7 @@ func (p *product) checkAllPrinted(cmd *cobra.Command) {
 	if f != nil && strings.Contains(f.Usage, "json") && !cmd.HasSubCommands() && !p.printed[cmd.CommandPath()] {
 		p.t.Errorf(
 			"the JSON keys of %q are not guarded: add a call of p.json to surface_run_test.go or surface_services_test.go",
-			cmd.CommandPath(),
-		)
+			cmd.CommandPath())
 	}
 	for _, sub := range cmd.Commands() {
 		p.checkAllPrinted(sub)
@@ -323,8 +322,7 @@ func (p *product) longTermStorage() {
 func (p *product) cluster() {
 	second := p.open(
 		"process.roles=broker node.id=2 listeners=PLAINTEXT://127.0.0.1:0 controller.quorum.bootstrap.servers=" +
-			p.node.Addr("CONTROLLER"),
-	)
+			p.node.Addr("CONTROLLER"))
 	p.await("broker list -o {broker}={state}", "2=live")
 	p.must("topic create pair --replication-factor 2 --config min.insync.replicas=2")
 	p.await("broker list -o {broker}={replicas}", "2=1")
@@ -423,8 +421,7 @@ func (p *product) metrics(url string, inSource []string) {
 		if missing := difference(inSource, served); len(missing) > 0 {
 			return fmt.Errorf(
 				"the source names metrics that are not served: %v; give them a series in surface_run_test.go or surface_services_test.go",
-				missing,
-			)
+				missing)
 		}
 		return nil
 	})
@@ -448,9 +445,7 @@ func (p *product) routes(patterns []string) {
 		if status == http.StatusMethodNotAllowed || status == http.StatusNotFound && !hasWildcard {
 			p.t.Errorf(
 				"the source registers %q, and the node responds with status %d; enable the route in surface_run_test.go",
-				pattern,
-				status,
-			)
+				pattern, status)
 			continue
 		}
 		p.found.add("route %s", pattern)

@@ -104,10 +104,8 @@ func (p *product) services(m *module) {
 
 	p.must("topic create ticks")
 	newClient(p.t, kgo.SeedBrokers(p.node.Addr("PLAINTEXT"))).produce("ticks", 0, "key", "{}")
-	p.must(
-		"sql",
-		"CREATE MATERIALIZED VIEW counts AS SELECT window_end, count(*) AS n FROM TUMBLE(ticks, _timestamp, INTERVAL '1 second') GROUP BY 1",
-	)
+	p.must("sql",
+		"CREATE MATERIALIZED VIEW counts AS SELECT window_end, count(*) AS n FROM TUMBLE(ticks, _timestamp, INTERVAL '1 second') GROUP BY 1")
 	url, stop = p.serve("sql serve --state-dir", p.t.TempDir(), "--listen", testbed.FreeAddr(p.t))
 	runner := m.only("internal/sql").without("internal/sql/catalog") // its record header is named like a metric
 	p.metrics(url, append(runner.literals(metricName), "ottla_sql_query_watermark_seconds"))
@@ -171,10 +169,8 @@ func (p *product) connectors(dir string) {
 
 	p.must("topic create lines")
 	p.exit("success", "connect create", source)
-	p.must(
-		"connect create",
-		config("sink", "FileStreamSink", fmt.Sprintf(`"topics":"lines","file":%q`, file("out.txt", ""))),
-	)
+	p.must("connect create",
+		config("sink", "FileStreamSink", fmt.Sprintf(`"topics":"lines","file":%q`, file("out.txt", ""))))
 	p.must("connect create", config("gauge", "Probe", `"then":"run"`))
 	p.must("connect create", config("failing", "Probe", `"then":"fail"`))
 	p.exit("the connector exists", "connect create", source)

@@ -38,9 +38,8 @@ type module struct {
 func loadModule(t *testing.T) *module {
 	t.Helper()
 	m := &module{t: t, fset: token.NewFileSet(), files: map[string][]*ast.File{}}
-	all, err := output(
-		root, "go", "list", "-find", "-f", `{{if and .GoFiles (ne .Name "main")}}{{.ImportPath}}{{end}}`, "./...",
-	)
+	all, err := output(root, "go", "list", "-find", "-f", `{{if and .GoFiles (ne .Name "main")}}{{.ImportPath}}{{end}}`,
+		"./...")
 	check(t, err)
 	m.public = slices.DeleteFunc(strings.Fields(all), private.MatchString)
 

@@ -79,10 +79,8 @@ func TestListOnlyGrows(t *testing.T) {
 // longer in it.
 func deletedLines(t *testing.T, file string) []string {
 	t.Helper()
-	patches, err := output(
-		filepath.Dir(file), "git", "log", "--follow", "--format=", "--patch", "--unified=0",
-		"--no-color", "--no-ext-diff", "--", filepath.Base(file),
-	)
+	patches, err := output(filepath.Dir(file), "git", "log", "--follow", "--format=", "--patch", "--unified=0",
+		"--no-color", "--no-ext-diff", "--", filepath.Base(file))
 	check(t, err)
 	var ever []string
 	for line := range strings.SplitSeq(patches, "\n") {

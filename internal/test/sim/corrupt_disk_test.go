@@ -79,9 +79,8 @@ func (w *world) host(id model.NodeID) *host {
 // corrupt corrupts one or several replicas of a partition: while they run, after a clean stop,
 // after a power failure, or when the replica is the last member of the ISR.
 func (w *world) corrupt() {
-	parts := append(
-		w.parts(), part{model.OffsetsTopic, int32(w.rng.IntN(2))}, part{model.TxnTopic, int32(w.rng.IntN(2))},
-	)
+	parts := append(w.parts(), part{model.OffsetsTopic, int32(w.rng.IntN(2))},
+		part{model.TxnTopic, int32(w.rng.IntN(2))})
 	p := parts[w.rng.IntN(len(parts))]
 	meta := w.partition(p)
 	if meta == nil || len(meta.Adding)+len(meta.Removing) > 0 {

@@ -243,16 +243,11 @@ func (x *sharer) delivered(offset int64, count int16, sent time.Time, lowest, hi
 	if count > shareLimit || r.deliveries > shareLimit+int(r.last-r.first) {
 		x.w.violation(
 			"S10: offset %d has delivery count %d after %d deliveries in leader epochs %d to %d; the limit is %d",
-			offset, count, r.deliveries, r.first, r.last, shareLimit,
-		)
+			offset, count, r.deliveries, r.first, r.last, shareLimit)
 	}
 	if !r.confirmed.IsZero() && r.confirmed.Before(sent) && r.confirmedIn <= lowest { // a deposed leader may not know the outcome
-		x.w.violation(
-			"S10: offset %d is delivered in leader epoch %d, after its acknowledgement succeeded in epoch %d",
-			offset,
-			lowest,
-			r.confirmedIn,
-		)
+		x.w.violation("S10: offset %d is delivered in leader epoch %d, after its acknowledgement succeeded in epoch %d",
+			offset, lowest, r.confirmedIn)
 	}
 	outcome := delivery.Accept
 	switch n := x.c.rng.IntN(40); {

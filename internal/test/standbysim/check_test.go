@@ -40,10 +40,9 @@ func (w *world) check(v view, leftAfter time.Time) {
 func (w *world) noteRecords(v view) {
 	for _, p := range v.partitions() {
 		for _, r := range v.logs[p].all {
-			w.note(
-				"%v at %d has %s %q %q of producer %d; visible: %v", p, r.Offset, idOf(r), r.Key, r.Value, r.ProducerID,
-				slices.ContainsFunc(v.logs[p].committed, func(c *kgo.Record) bool { return c.Offset == r.Offset }),
-			)
+			w.note("%v at %d has %s %q %q of producer %d; visible: %v",
+				p, r.Offset, idOf(r), r.Key, r.Value, r.ProducerID,
+				slices.ContainsFunc(v.logs[p].committed, func(c *kgo.Record) bool { return c.Offset == r.Offset }))
 		}
 	}
 	for _, e := range w.entries {

@@ -210,11 +210,9 @@ func (w *world) resyncIfStopped(s *site) bool {
 	for _, t := range status.Topics {
 		for _, p := range t.Partitions {
 			if p.Stop != nil {
-				w.count(
-					map[mirror.Cause]string{
-						mirror.Truncated: truncatedCopies, mirror.Compacted: overtakenCopies,
-					}[p.Stop.Cause],
-				)
+				w.count(map[mirror.Cause]string{
+					mirror.Truncated: truncatedCopies, mirror.Compacted: overtakenCopies,
+				}[p.Stop.Cause])
 			}
 		}
 	}

@@ -175,10 +175,8 @@ func StartIcebergJava(tb testing.TB) *IcebergEngine {
 		args := []string{"-J-XX:TieredStopAtLevel=1", "-proc:none", "-nowarn", "-cp", classPath, "-d", dir}
 		Run(tb, exec.Command(Program(tb, "javac"), append(args, sources...)...))
 	})
-	return startEngine(tb, "java", exec.Command(
-		Program(tb, "java"), "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx2g",
-		"-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", classPath+":"+classes, "Engine",
-	))
+	return startEngine(tb, "java", exec.Command(Program(tb, "java"), "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC",
+		"-Xmx2g", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", classPath+":"+classes, "Engine"))
 }
 
 func driverSources(tb testing.TB) string {

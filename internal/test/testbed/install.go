@@ -129,13 +129,8 @@ func condaIn(tb testing.TB, cache, pkg string) string {
 	tb.Helper()
 	suite.System(tb)
 	return cachedIn(tb, cache, filepath.Join("conda", strings.ReplaceAll(pkg, "=", "-")), func(dir string) {
-		Run(
-			tb,
-			exec.Command(
-				Program(tb, "micromamba"), "create", "--yes", "--quiet", "--prefix", dir,
-				"--override-channels", "--channel", "conda-forge", pkg,
-			),
-		)
+		Run(tb, exec.Command(Program(tb, "micromamba"), "create", "--yes", "--quiet", "--prefix", dir,
+			"--override-channels", "--channel", "conda-forge", pkg))
 	})
 }
 

@@ -47,29 +47,18 @@ func StartMySQLVersion(tb testing.TB, version string, options ...string) *MySQL 
 	// Initializing a data directory takes seconds, so all servers start from a copy of one.
 	empty := Cached(tb, "mysql-"+version+"-data", func(data string) {
 		setup := filepath.Join(dir, "setup.sql")
-		check(
-			tb,
-			os.WriteFile(setup, fmt.Appendf(nil, "ALTER USER root@localhost IDENTIFIED BY '%s';\n", Password), 0o644),
-		)
-		Run(
-			tb,
-			exec.Command(
-				mysqld,
-				append(
-					common[1:], "--initialize-insecure", "--skip-log-bin", "--datadir="+data, "--init-file="+setup,
-				)...,
-			),
-		)
+		check(tb,
+			os.WriteFile(setup, fmt.Appendf(nil, "ALTER USER root@localhost IDENTIFIED BY '%s';\n", Password), 0o644))
+		Run(tb, exec.Command(mysqld, append(common[1:], "--initialize-insecure", "--skip-log-bin", "--datadir="+data,
+			"--init-file="+setup)...))
 		check(tb, os.Remove(filepath.Join(data, "auto.cnf"))) // each copy generates its own server UUID
 	})
 	check(tb, os.CopyFS(filepath.Join(dir, "data"), os.DirFS(empty)))
 	m := &MySQL{tb: tb}
 	m.Host, m.Port, _ = net.SplitHostPort(FreeAddr(tb))
-	m.args = append(
-		common, "--datadir="+filepath.Join(dir, "data"), "--bind-address="+m.Host, "--port="+m.Port,
-		"--socket=mysql.sock",
-		"--loose-mysqlx=OFF", "--server-id=1", "--innodb-flush-log-at-trx-commit=2", "--sync-binlog=0",
-	)
+	m.args = append(common, "--datadir="+filepath.Join(dir, "data"),
+		"--bind-address="+m.Host, "--port="+m.Port, "--socket=mysql.sock", "--loose-mysqlx=OFF", "--server-id=1",
+		"--innodb-flush-log-at-trx-commit=2", "--sync-binlog=0")
 	m.args = append(m.args, options...)
 	m.Start()
 	return m

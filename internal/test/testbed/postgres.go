@@ -94,10 +94,8 @@ func (p *Postgres) emptyData() string {
 	installation := sha256.Sum256(fmt.Append(nil, p.bin, server.Size(), server.ModTime().Unix(), os.Geteuid()))
 	return Cached(p.tb, fmt.Sprintf("postgres-data-%x", installation[:8]), func(cached string) {
 		check(p.tb, os.WriteFile(filepath.Join(p.dir, "password"), []byte(Password), 0o644))
-		Run(p.tb, p.command(
-			"initdb", "-D", "empty", "-U", PostgresUser, "--pwfile=password", "-A", "scram-sha-256", "-E", "UTF8",
-			"--no-locale", "--no-sync",
-		))
+		Run(p.tb, p.command("initdb", "-D", "empty", "-U", PostgresUser, "--pwfile=password", "-A", "scram-sha-256",
+			"-E", "UTF8", "--no-locale", "--no-sync"))
 		// The server's user may be unable to enter the cache.
 		Run(p.tb, exec.Command("cp", "-Rp", filepath.Join(p.dir, "empty"), cached))
 	})

@@ -47,17 +47,15 @@ func StartS3Always(tb testing.TB) S3 {
 	suite.System(tb)
 	addr := FreeAddr(tb)
 	dir := Cached(tb, "versitygw-1.8.0", func(dir string) {
-		install := exec.Command(
-			Program(tb, "go"), "install", "-ldflags=-s -w", "github.com/versity/versitygw/cmd/versitygw@v1.8.0",
-		)
+		install := exec.Command(Program(tb, "go"), "install", "-ldflags=-s -w",
+			"github.com/versity/versitygw/cmd/versitygw@v1.8.0")
 		install.Env = append(os.Environ(), "GOBIN="+dir, "CGO_ENABLED=0")
 		Run(tb, install)
 	})
 	s := S3{URL: "http://" + addr, Region: "us-east-1", AccessKey: "testbed", SecretKey: "testbed-password"}
 	s.Dir = tb.TempDir()
-	cmd := exec.Command(
-		filepath.Join(dir, "versitygw"), "--port", addr, "--region", s.Region, "--quiet", "posix", s.Dir,
-	)
+	cmd := exec.Command(filepath.Join(dir, "versitygw"), "--port", addr, "--region", s.Region, "--quiet", "posix",
+		s.Dir)
 	cmd.Env = []string{"ROOT_ACCESS_KEY=" + s.AccessKey, "ROOT_SECRET_KEY=" + s.SecretKey}
 	server := Start(tb, cmd)
 	s.PID = server.PID()
@@ -70,7 +68,6 @@ func StartS3Always(tb testing.TB) S3 {
 func ArrowPython(tb testing.TB) string {
 	tb.Helper()
 	Require(tb)
-	return Python(
-		tb, "pyarrow-fastavro-1", "--only-binary=:all:", "pyarrow==21.0.0", "fastavro[snappy,zstandard]==1.12.0",
-	)
+	return Python(tb, "pyarrow-fastavro-1", "--only-binary=:all:", "pyarrow==21.0.0",
+		"fastavro[snappy,zstandard]==1.12.0")
 }

@@ -24,10 +24,8 @@ func TestDatabasesKeepTheirDataAcrossACrash(t *testing.T) {
 
 func TestJavaConnectRunsAConnector(t *testing.T) {
 	bootstrap := ottlatest.NewCluster(t).Bootstrap()[0]
-	java := testbed.StartJavaConnect(
-		t, testbed.WorkerProperties(bootstrap, "java"), testbed.ConnectFile, testbed.DebeziumPostgres,
-		testbed.DebeziumMySQL,
-	)
+	java := testbed.StartJavaConnect(t, testbed.WorkerProperties(bootstrap, "java"), testbed.ConnectFile,
+		testbed.DebeziumPostgres, testbed.DebeziumMySQL)
 	file := filepath.Join(t.TempDir(), "in")
 	if err := os.WriteFile(file, []byte("a\n"), 0o644); err != nil {
 		t.Fatal(err)

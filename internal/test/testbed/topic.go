@@ -35,9 +35,8 @@ func Consume(tb testing.TB, bootstrap, topic string, n int) []*kgo.Record {
 // Produce writes records and waits for their acknowledgements. The broker creates missing topics.
 func Produce(tb testing.TB, bootstrap string, records ...*kgo.Record) {
 	tb.Helper()
-	cl, err := kgo.NewClient(
-		kgo.SeedBrokers(bootstrap), kgo.AllowAutoTopicCreation(), kgo.MetadataMinAge(50*time.Millisecond),
-	)
+	cl, err := kgo.NewClient(kgo.SeedBrokers(bootstrap), kgo.AllowAutoTopicCreation(),
+		kgo.MetadataMinAge(50*time.Millisecond))
 	check(tb, err)
 	defer cl.Close()
 	check(tb, cl.ProduceSync(tb.Context(), records...).FirstErr())

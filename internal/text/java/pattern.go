@@ -48,8 +48,7 @@ func translate(expr string) (string, error) {
 			}
 		case inClass && (starts("[") || starts("&&")):
 			return "", errors.New(
-				"nested character classes and their intersections are not available; list the characters in one class",
-			)
+				"nested character classes and their intersections are not available; list the characters in one class")
 		case inClass:
 			inClass = !starts("]")
 		case starts("["):
@@ -58,8 +57,7 @@ func translate(expr string) (string, error) {
 			text = rest[:n]
 		case starts("(?=") || starts("(?!") || starts("(?<=") || starts("(?<!"):
 			return "", errors.New(
-				"lookahead and lookbehind are not available; use an exclude list or a negated predicate",
-			)
+				"lookahead and lookbehind are not available; use an exclude list or a negated predicate")
 		case starts("(?>") || afterQuantifier && starts("+"):
 			return "", errors.New("atomic groups and possessive quantifiers are not available; use plain ones")
 		case starts("(?"):
@@ -150,8 +148,7 @@ func Replacement(re *regexp.Regexp, replacement string) (template string, err er
 			name, _, closed := strings.Cut(replacement[i+1:], "}")
 			if !closed || !strings.HasPrefix(name, "{") {
 				return "", errors.New(
-					`invalid replacement: $ must be followed by a group number or {name}; write \$ for the character`,
-				)
+					`invalid replacement: $ must be followed by a group number or {name}; write \$ for the character`)
 			}
 			if re.SubexpIndex(name[1:]) < 0 {
 				return "", fmt.Errorf("invalid replacement: the regular expression has no group named %q", name[1:])

@@ -67,14 +67,9 @@ func SVG(charts ...Chart) []byte {
 // picture returns an SVG document of the given height, with the content that draw writes.
 func picture(height int, draw func(*bytes.Buffer)) []byte {
 	var b bytes.Buffer
-	fmt.Fprintf(
-		&b,
+	fmt.Fprintf(&b,
 		`<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %d %d" font-family="sans-serif" font-size="12">`+"\n",
-		width,
-		height,
-		width,
-		height,
-	)
+		width, height, width, height)
 	fmt.Fprintf(&b, `<rect width="%d" height="%d" fill="#ffffff"/>`+"\n", width, height)
 	draw(&b)
 	b.WriteString("</svg>\n")

@@ -183,8 +183,7 @@ func (t *tally) infer(name string) (Type, *Problem) {
 		return Number, nil
 	case t.numbers == t.values:
 		warning.Text = fmt.Sprintf(
-			"column %q has values like 12E3, which may be identifiers rather than numbers; reading it as text", name,
-		)
+			"column %q has values like 12E3, which may be identifiers rather than numbers; reading it as text", name)
 	case t.padded:
 		return Text, nil
 	case t.numbers+t.formatted == t.values:

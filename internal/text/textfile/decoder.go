@@ -99,12 +99,8 @@ func (d *decoder) start() error {
 			d.enc = e
 			d.in = rest
 			if keep && !marked {
-				d.opts.Warn(problem(
-					1,
-					SetBinary,
-					"looks like %s without a byte-order mark; converting the input to UTF-8",
-					strings.ToUpper(e.name),
-				))
+				d.opts.Warn(problem(1, SetBinary,
+					"looks like %s without a byte-order mark; converting the input to UTF-8", strings.ToUpper(e.name)))
 			}
 		}
 	}

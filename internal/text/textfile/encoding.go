@@ -165,9 +165,8 @@ func decodeFile(file []byte, legacy *charmap.Charmap) (text []byte, err error) {
 		line = bytes.TrimPrefix(line, []byte(bom)) // strip it from every line, because concatenated files have one per file
 		switch {
 		case bytes.IndexByte(line, 0) >= 0:
-			return nil, problem(
-				n, NoRemedy, "contains a NUL byte: the file is binary, or partly UTF-16; save it as UTF-8",
-			)
+			return nil, problem(n, NoRemedy,
+				"contains a NUL byte: the file is binary, or partly UTF-16; save it as UTF-8")
 		case utf8.Valid(line):
 			text = append(text, line...)
 		default:

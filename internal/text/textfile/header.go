@@ -127,16 +127,11 @@ func columnsOf(header row, data []row) (names []string, index []int, err error) 
 		}
 		switch {
 		case seen[name] && blank(name):
-			return nil, nil, problem(
-				header.line, SetHeaderLine, "is treated as the header, but has no name for column %d", i+1,
-			)
+			return nil, nil, problem(header.line, SetHeaderLine,
+				"is treated as the header, but has no name for column %d", i+1)
 		case seen[name]:
-			return nil, nil, problem(
-				header.line,
-				SetHeaderLine,
-				"is treated as the header, but has the duplicate column name %q",
-				clip(name),
-			)
+			return nil, nil, problem(header.line, SetHeaderLine,
+				"is treated as the header, but has the duplicate column name %q", clip(name))
 		}
 		seen[name] = true
 		names = append(names, name)

@@ -23,9 +23,8 @@ func TestKeepBadRowsAndNames(t *testing.T) {
 		{nil, late + "\"1\"x,2\n3\n4,5\n", `bad 10007 bad 10008 {"a":4,"b":5} EOF`},
 		{[]string{"x", "y"}, "1;2\n3\n4;5\n", `{"x":1,"y":2} bad 2 {"x":4,"y":5} EOF`},
 	} {
-		table, err := textfile.NewTable(
-			strings.NewReader(c.input), textfile.TableOptions{Names: c.names, KeepBadRows: true},
-		)
+		table, err := textfile.NewTable(strings.NewReader(c.input),
+			textfile.TableOptions{Names: c.names, KeepBadRows: true})
 		var got strings.Builder
 		for err == nil {
 			var row textfile.Row

@@ -100,12 +100,9 @@ func (r rawRow) split(sep string, keepSpaces bool) (row, error) {
 			return out, problem(r.line, SetSeparator, "has a quote that is never closed")
 		}
 		if rest, more = strings.CutPrefix(strings.TrimLeft(rest, pad), sep); !more && rest != "" {
-			return out, problem(
-				r.line,
-				NoRemedy,
+			return out, problem(r.line, NoRemedy,
 				`has text after the closing quote of cell %d; a quote inside a quoted cell must be doubled ("")`,
-				len(out.cells)+1,
-			)
+				len(out.cells)+1)
 		}
 		out.cells = append(out.cells, cell)
 	}

@@ -284,9 +284,8 @@ func (t *Table) detectSpaces(raw []rawRow, header row) bool {
 	}
 	i := slices.IndexFunc(raw, func(r rawRow) bool { return r.line == header.line })
 	if len(header.cells) > 1 && isPadded(raw[i].text, t.sep) {
-		t.opts.Warn(problem(
-			header.line, SetSpaces, "has spaces around the column names; removing the spaces around all unquoted cells",
-		))
+		t.opts.Warn(problem(header.line, SetSpaces,
+			"has spaces around the column names; removing the spaces around all unquoted cells"))
 		return false
 	}
 	t.opts.KeepSpaces = true
@@ -334,11 +333,8 @@ func (t *Table) name(data []row) error {
 		return problem(t.header.line, SetSeparator, "has one column, %q", clip(only))
 	}
 	if t.header.hasNumber() && len(data) > 0 && isJSONNumber(t.header.cells[0]) {
-		t.opts.Warn(problem(
-			t.header.line,
-			NoRemedy,
-			"is treated as the header, but looks like data: CSV input must start with the column names",
-		))
+		t.opts.Warn(problem(t.header.line, NoRemedy,
+			"is treated as the header, but looks like data: CSV input must start with the column names"))
 	}
 	names, index, err := columnsOf(t.header, data)
 	for i, name := range names {
@@ -412,10 +408,8 @@ func (t *Table) assignTypes() error {
 		if i := Match(names, name); i >= 0 {
 			specified[i] = t.opts.Types[name]
 		} else if name != AllColumns {
-			return problem(
-				t.header.line, NoRemedy, "has no column %q, for which a type was specified; the columns are %s", name,
-				strings.Join(names, ", "),
-			)
+			return problem(t.header.line, NoRemedy,
+				"has no column %q, for which a type was specified; the columns are %s", name, strings.Join(names, ", "))
 		}
 	}
 	fields := slices.Sorted(maps.Keys(t.opts.Schema))

@@ -172,15 +172,11 @@ func TestBinaryLinesKeepTheirBytes(t *testing.T) {
 		}
 	}
 	check(t, "CR", lines, textfile.Options{Invalid: textfile.Keep}, "a\rb\r", "a|b", "reading every CR as a line end")
-	check(
-		t, "Latin-1", lines, textfile.Options{Invalid: textfile.Keep}, "a\r\n\xe9\r\n", "a|\xe9",
-		"line 2 is not UTF-8; its bytes are kept",
-	)
+	check(t, "Latin-1", lines, textfile.Options{Invalid: textfile.Keep}, "a\r\n\xe9\r\n", "a|\xe9",
+		"line 2 is not UTF-8; its bytes are kept")
 	for name, in := range encodedVariants("café\nb\n") {
-		check(
-			t, name, lines, textfile.Options{Encoding: textfile.Binary}, in,
-			strings.ReplaceAll(strings.TrimSuffix(in, "\n"), "\n", "|"), "",
-		)
+		check(t, name, lines, textfile.Options{Encoding: textfile.Binary}, in,
+			strings.ReplaceAll(strings.TrimSuffix(in, "\n"), "\n", "|"), "")
 	}
 }
 

@@ -111,12 +111,9 @@ func (v *Values) decide(first item) {
 	}
 	if whole == nil {
 		v.arrays = SplitArrays
-		v.opts.Warn(problem(
-			0,
-			SetArrays,
+		v.opts.Warn(problem(0, SetArrays,
 			"the input starts with a JSON array of more than %d MiB; reading each element as a value",
-			LookAheadBytes>>20,
-		))
+			LookAheadBytes>>20))
 		return
 	}
 	v.items.read = v.readWhole // any later arrays are returned whole

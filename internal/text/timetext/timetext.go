@@ -44,8 +44,7 @@ func Time(text string) (time.Time, error) {
 		}
 	}
 	return time.Time{}, fmt.Errorf(
-		"invalid time %q: expected a time such as 2026-11-01 08:30 (UTC) or 2026-11-01 08:30 -05:00", text,
-	)
+		"invalid time %q: expected a time such as 2026-11-01 08:30 (UTC) or 2026-11-01 08:30 -05:00", text)
 }
 
 // Duration is like time.ParseDuration, but also accepts a leading whole number of days (7d, 1d12h), and what
@@ -96,6 +95,5 @@ func Instant(text string, now time.Time) (time.Time, error) {
 	}
 	return time.Time{}, fmt.Errorf(
 		"invalid time %q: expected a time such as 2026-11-01 08:30 (UTC) or 2026-11-01 08:30 -05:00, "+
-			"or an age such as 15m or 7d", text,
-	)
+			"or an age such as 15m or 7d", text)
 }

@@ -164,10 +164,7 @@ func (m *Member) Join(ctx context.Context) error {
 		case errors.Is(err, kerr.InconsistentGroupProtocol):
 			return fmt.Errorf(
 				"group %s has members that are not Ottla workers: stop the Java workers and wait for their session "+
-					"timeout, or choose another group.id (%w)",
-				m.cfg.Group,
-				err,
-			)
+					"timeout, or choose another group.id (%w)", m.cfg.Group, err)
 		case errors.Is(err, kerr.InvalidSessionTimeout):
 			return fmt.Errorf("the broker rejects session.timeout.ms=%d: %w", m.cfg.Session.Milliseconds(), err)
 		case errors.Is(err, kerr.GroupAuthorizationFailed), errors.Is(err, kerr.InvalidGroupID),

@@ -242,8 +242,7 @@ func Between(lowest, highest int64) func(string) error {
 	return func(value string) error {
 		if n, err := strconv.ParseInt(value, 10, 64); err != nil || n < lowest || n > highest {
 			return errors.New(
-				"must be between " + strconv.FormatInt(lowest, 10) + " and " + strconv.FormatInt(highest, 10),
-			)
+				"must be between " + strconv.FormatInt(lowest, 10) + " and " + strconv.FormatInt(highest, 10))
 		}
 		return nil
 	}

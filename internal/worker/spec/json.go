@@ -36,8 +36,7 @@ func ParseJSON(text []byte) (Creation, error) {
 		switch value[0] {
 		case '{', '[', 'n': // an object, an array or null
 			return c, fmt.Errorf(
-				"the value of property %s must be a string, a number or a boolean; write a list as \"a,b\"", name,
-			)
+				"the value of property %s must be a string, a number or a boolean; write a list as \"a,b\"", name)
 		case '"':
 			_ = json.Unmarshal(properties[name], &value) // cannot fail, because the text is valid JSON
 		}

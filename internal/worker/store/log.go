@@ -106,10 +106,8 @@ func (l *log) connect(more ...kgo.Opt) (*kgo.Client, error) {
 }
 
 func (l *log) newClient() (*kgo.Client, error) {
-	return l.connect(
-		kgo.DefaultProduceTopic(l.topic), kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression()),
-		kgo.AllowIdempotentProduceCancellation(),
-	)
+	return l.connect(kgo.DefaultProduceTopic(l.topic), kgo.ProducerLinger(0),
+		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.AllowIdempotentProduceCancellation())
 }
 
 func (l *log) currentClient() *kgo.Client {

@@ -56,9 +56,7 @@ func (t Topic) Create(ctx context.Context, admin *kadm.Client) error {
 		}
 		return fmt.Errorf(
 			"cannot create topic %s: %w (the principal needs Create on topic %[1]s, or access to it if it exists)",
-			t.Name,
-			err,
-		)
+			t.Name, err)
 	}
 	if err != nil && !errors.Is(err, kerr.TopicAlreadyExists) {
 		return fmt.Errorf("cannot create topic %s: %w %s", t.Name, err, resp.ErrMessage)

@@ -88,8 +88,7 @@ func (s *source) acknowledged(o *outgoing, err error) {
 		o.rejection <- fmt.Errorf("cannot produce to topic %s: %w", r.Topic, explainMissingKey(err, r))
 	case err != nil:
 		err = s.abort(
-			fmt.Errorf("cannot produce to topic %s: %w", r.Topic, s.writing(r.Topic).Explain(explainSize(err, r))),
-		)
+			fmt.Errorf("cannot produce to topic %s: %w", r.Topic, s.writing(r.Topic).Explain(explainSize(err, r))))
 	default:
 		s.Meter.records.Add(1)
 		s.Meter.bytes.Add(size(r))

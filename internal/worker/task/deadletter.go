@@ -95,12 +95,8 @@ func (s *sink) skip(ctx context.Context, in *kgo.Record, failure *RecordError) e
 		if err == nil {
 			s.Meter.deadLetters.Add(1)
 		} else if s.deadErr == nil {
-			s.deadErr = fmt.Errorf(
-				"cannot write to the dead-letter topic %s: %w; the cause of the dead letter: %w",
-				r.Topic,
-				store.Use{Operation: "Write", Topic: r.Topic}.Explain(explainSize(err, r)),
-				failure,
-			)
+			s.deadErr = fmt.Errorf("cannot write to the dead-letter topic %s: %w; the cause of the dead letter: %w",
+				r.Topic, store.Use{Operation: "Write", Topic: r.Topic}.Explain(explainSize(err, r)), failure)
 		}
 	})
 	return nil

@@ -82,8 +82,5 @@ func explainSize(err error, r *kgo.Record) error {
 	}
 	return fmt.Errorf(
 		"%w (the record has %d bytes; %s, or, if the record is below the topic's limit, set max.request.size to that limit)",
-		err,
-		size(r),
-		raiseLimits,
-	)
+		err, size(r), raiseLimits)
 }

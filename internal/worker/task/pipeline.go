@@ -131,9 +131,8 @@ func (p *pipeline) encode(ctx context.Context, r *connect.Record, out *outgoing)
 	out.Headers = out.headers
 	for i, h := range r.Headers {
 		out.Headers[i].Key = h.Name
-		out.Headers[i].Value, err = out.encode(
-			ctx, p.header, connect.Target{Role: connect.RoleHeader, Topic: r.Topic}, h.Schema, h.Value,
-		)
+		out.Headers[i].Value, err = out.encode(ctx, p.header, connect.Target{Role: connect.RoleHeader, Topic: r.Topic},
+			h.Schema, h.Value)
 		if err != nil {
 			return false, p.converterError(connect.RoleHeader, err)
 		}
@@ -180,9 +179,8 @@ func (p *pipeline) decode(ctx context.Context, in *kgo.Record, out *connect.Sink
 	}
 
 	var err error
-	r.KeySchema, r.Key, err = p.key.Decode(
-		ctx, connect.Target{Role: connect.RoleKey, Topic: in.Topic, Headers: raw}, in.Key,
-	)
+	r.KeySchema, r.Key, err = p.key.Decode(ctx, connect.Target{Role: connect.RoleKey, Topic: in.Topic, Headers: raw},
+		in.Key)
 	if err != nil {
 		return false, p.converterError(connect.RoleKey, err)
 	}
@@ -193,9 +191,8 @@ func (p *pipeline) decode(ctx context.Context, in *kgo.Record, out *connect.Sink
 	for i := range raw {
 		h := &r.Headers[i]
 		h.Name = raw[i].Name
-		h.Schema, h.Value, err = p.header.Decode(
-			ctx, connect.Target{Role: connect.RoleHeader, Topic: in.Topic, Headers: raw}, raw[i].Value,
-		)
+		h.Schema, h.Value, err = p.header.Decode(ctx,
+			connect.Target{Role: connect.RoleHeader, Topic: in.Topic, Headers: raw}, raw[i].Value)
 		if err != nil {
 			return false, p.converterError(connect.RoleHeader, err)
 		}

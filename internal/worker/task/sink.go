@@ -397,10 +397,7 @@ func (s *sink) fetchError(fetches kgo.Fetches) error {
 			return fmt.Errorf(
 				"record batch too large: the next one of %s-%d has more than %d bytes after decompression; "+
 					"raise consumer.override.max.partition.fetch.bytes, 64 times which is the limit",
-				f.Topic,
-				f.Partition,
-				s.fetch.maxBatch(),
-			)
+				f.Topic, f.Partition, s.fetch.maxBatch())
 		case session != nil:
 			return fmt.Errorf("consumer group %s: %w", ConsumerGroup(s.Env.Connector, s.Consumer.Config), err)
 		case f.Topic == "":

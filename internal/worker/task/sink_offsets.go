@@ -65,9 +65,7 @@ func (s *sink) commit() error {
 	}
 
 	var failed error
-	s.client().CommitOffsetsSync(
-		ctx,
-		offsets,
+	s.client().CommitOffsetsSync(ctx, offsets,
 		func(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, resp *kmsg.OffsetCommitResponse, err error) {
 			failed = err
 			if err != nil {
@@ -80,8 +78,7 @@ func (s *sink) commit() error {
 					}
 				}
 			}
-		},
-	)
+		})
 	if failed != nil {
 		s.Env.Log.Warn("cannot commit offsets", "error", failed)
 		s.Meter.SetError("cannot commit offsets: " + failed.Error())

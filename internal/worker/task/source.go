@@ -201,8 +201,7 @@ func (s *source) abort(err error) error {
 	if s.TransactionalID != "" && errclass.Fenced(err) {
 		err = fmt.Errorf(
 			"the producer was fenced, because another instance of the task started or its transaction timed out: %w",
-			err,
-		)
+			err)
 	}
 	if s.graceCtx.Err() != nil && (errors.Is(err, context.Canceled) || errors.Is(err, kgo.ErrClientClosed)) {
 		err = errStopTimeout
@@ -356,8 +355,7 @@ func (s *source) admit(ctx context.Context, r *kgo.Record) (*RecordError, error)
 		if s.last = s.topics[r.Topic]; s.last == nil {
 			if !validTopic(r.Topic) {
 				return reject(fmt.Errorf(
-					"invalid topic name %.300q: it must have 1 to 249 letters, digits, '.', '_' or '-'", r.Topic,
-				))
+					"invalid topic name %.300q: it must have 1 to 249 letters, digits, '.', '_' or '-'", r.Topic))
 			}
 			if err := s.collisions.check(ctx, s.admin, r.Topic); err != nil {
 				return reject(err)

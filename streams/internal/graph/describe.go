@@ -91,9 +91,8 @@ func (b *Builder) Diagram() (string, error) {
 		for _, n := range p.nodes {
 			fmt.Fprintf(&steps, "    n%d(%q)\n", n.id+1, n.label())
 			if n.Source != nil {
-				fmt.Fprintf(
-					&links, "  %s --> n%d\n", shape(topicLabel(n.Source.Topic, n.Source.Internal), "[%q]"), n.id+1,
-				)
+				fmt.Fprintf(&links, "  %s --> n%d\n", shape(topicLabel(n.Source.Topic, n.Source.Internal), "[%q]"),
+					n.id+1)
 			}
 			for _, parent := range n.Parents {
 				fmt.Fprintf(&links, "  n%d --> n%d\n", parent.id+1, n.id+1)

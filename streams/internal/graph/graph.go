@@ -209,9 +209,7 @@ func (b *Builder) Err() error {
 		if n.Source != nil && !n.Source.Internal && n.Source.Topic != "" && n.Source.Topic == b.onError.Topic {
 			errs = append(errs, fmt.Errorf(
 				"%s: the dead letter topic %q is also an input, so a bad record would fail without end",
-				n.At,
-				b.onError.Topic,
-			))
+				n.At, b.onError.Topic))
 		}
 	}
 	return errors.Join(errs...)

@@ -34,14 +34,9 @@ var ErrOtherRow = errors.New("duplicate value in a unique index: the upsert woul
 
 // ExactCollation returns the MySQL collation that distinguishes the most strings.
 func (c *Conn) ExactCollation(ctx context.Context) (string, error) {
-	rows, err := texts(
-		ctx,
-		c,
+	rows, err := texts(ctx, c,
 		"SELECT collation_name FROM information_schema.collations WHERE collation_name IN (?, ?)"+
-			" ORDER BY collation_name DESC",
-		exactInMariaDB,
-		exactInMySQL,
-	)
+			" ORDER BY collation_name DESC", exactInMariaDB, exactInMySQL)
 	if err != nil || len(rows) == 0 {
 		return PaddedCollation, err
 	}

@@ -142,9 +142,8 @@ func (c *Conn) BeginRead(ctx context.Context, isolation string) error {
 	}
 	switch c.Dialect {
 	case Postgres:
-		return c.Exec(
-			ctx, "BEGIN "+isolation+"READ ONLY; SET LOCAL bytea_output = hex; SET LOCAL extra_float_digits = 3",
-		)
+		return c.Exec(ctx,
+			"BEGIN "+isolation+"READ ONLY; SET LOCAL bytea_output = hex; SET LOCAL extra_float_digits = 3")
 	case MySQL:
 		if err := c.Exec(ctx, "SET TRANSACTION "+isolation+"READ ONLY"); err != nil {
 			return err

@@ -25,10 +25,8 @@ func TestParseURL(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s: %v", text, err)
 		}
-		got := fmt.Sprintf(
-			"%v %s %s/%s %s %v %v", d.hosts, d.Database, d.params["user"], d.params["password"], d.tlsMode, d.timeout,
-			d.Warnings,
-		)
+		got := fmt.Sprintf("%v %s %s/%s %s %v %v", d.hosts, d.Database, d.params["user"], d.params["password"],
+			d.tlsMode, d.timeout, d.Warnings)
 		if got != want {
 			t.Errorf("%s: got %s, want %s", text, got, want)
 		}

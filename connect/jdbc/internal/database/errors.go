@@ -22,9 +22,8 @@ func IsBadRow(err error) bool {
 		// This code means an oversized row, index entry or value, but also that the server has run out of
 		// transaction IDs. Messages are translated, so only the source file distinguishes the two.
 		if e.Code == "54000" {
-			return hasPrefix(
-				e.File, "indextuple", "nbt", "gin", "gist", "hio.c", "array", "json", "tsvector", "to_tsany",
-			)
+			return hasPrefix(e.File, "indextuple", "nbt", "gin", "gist", "hio.c", "array", "json",
+				"tsvector", "to_tsany")
 		}
 		// Cardinality, data except an exhausted sequence, constraints, a view's check option, a trigger's RAISE.
 		return e.SeverityUnlocalized != "FATAL" && e.Code != "2200H" &&

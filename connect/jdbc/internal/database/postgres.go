@@ -28,9 +28,8 @@ func (t *Target) postgresParams() error {
 		t.postgresTLS(),
 		t.parseTimeouts(time.Second),
 		t.checkValues("channelBinding", "disable prefer require"),
-		t.checkValues(
-			"targetServerType", "any primary master secondary slave preferPrimary preferSecondary preferSlave",
-		),
+		t.checkValues("targetServerType",
+			"any primary master secondary slave preferPrimary preferSecondary preferSlave"),
 		t.checkParams(postgresRules()),
 	)
 }
@@ -61,8 +60,7 @@ func (t *Target) openPostgresServer(ctx context.Context, env connect.Env, server
 		"host=localhost port=5432 user=x password=x dbname=x passfile='' sslmode=disable sslrootcert='' sslcert='' " +
 			"sslkey='' sslcertmode=allow " +
 			"sslnegotiation=postgres connect_timeout=30 target_session_attrs=any channel_binding=prefer require_auth='' " +
-			"min_protocol_version=3.0 max_protocol_version=3.0",
-	)
+			"min_protocol_version=3.0 max_protocol_version=3.0")
 	if err != nil {
 		return nil, err
 	}

@@ -65,8 +65,7 @@ func ParseURL(text string, properties map[string]string, timeout time.Duration) 
 		err = t.parseSQLite(rest)
 	default:
 		err = errors.New(
-			"unsupported database: the URL must start with jdbc:postgresql, jdbc:mysql, jdbc:mariadb or jdbc:sqlite",
-		)
+			"unsupported database: the URL must start with jdbc:postgresql, jdbc:mysql, jdbc:mariadb or jdbc:sqlite")
 	}
 	if err != nil {
 		return nil, err
@@ -91,8 +90,7 @@ func (t *Target) parseAddress(text, defaultPort string) (err error) {
 	}
 	if strings.ContainsAny(text, "@;(&=") || strings.Contains(database, "/") {
 		return errors.New(
-			"unsupported form of URL; use jdbc:DRIVER://HOST:PORT/DATABASE?NAME=VALUE, and set the user and the password as properties",
-		)
+			"unsupported form of URL; use jdbc:DRIVER://HOST:PORT/DATABASE?NAME=VALUE, and set the user and the password as properties")
 	}
 	if t.Database, err = url.PathUnescape(database); err != nil {
 		return errors.New("invalid percent-encoding in the database name of the URL")

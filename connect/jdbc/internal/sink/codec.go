@@ -40,9 +40,8 @@ func isText(columnType string) bool {
 }
 
 func isInteger(columnType string) bool {
-	return slices.Contains(
-		[]string{"int2", "int4", "int8", "int", "integer", "smallint", "mediumint", "bigint"}, columnType,
-	)
+	return slices.Contains([]string{"int2", "int4", "int8", "int", "integer", "smallint", "mediumint", "bigint"},
+		columnType)
 }
 
 // isJSON reports whether a column takes JSON. In MariaDB, json is an alias of longtext.

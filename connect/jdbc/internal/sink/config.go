@@ -243,12 +243,8 @@ func DebeziumProperties() connect.ConfigDef {
 			Group: connection,
 			Doc:   "A driver parameter, as in the URL.",
 		},
-		database.ZoneProperty(
-			"use.time.zone",
-			connection,
-			"The time zone in which an instant is written to a column that has none.",
-			"database.time_zone",
-		),
+		database.ZoneProperty("use.time.zone", connection,
+			"The time zone in which an instant is written to a column that has none.", "database.time_zone"),
 	}, commonProperties("500"), connect.ConfigDef{
 		{
 			Name:    "truncate.enabled",
@@ -405,8 +401,7 @@ func DebeziumProperties() connect.ConfigDef {
 func defaultStrategy(class string) error {
 	if !strings.HasPrefix(class, "io.debezium.") || !strings.Contains(class, ".naming.Default") {
 		return errors.New(
-			"custom naming strategies are not supported; use collection.name.format, or the transforms RegexRouter and ReplaceField",
-		)
+			"custom naming strategies are not supported; use collection.name.format, or the transforms RegexRouter and ReplaceField")
 	}
 	return nil
 }
@@ -526,10 +521,8 @@ func (s *settings) finish(cfg connect.Config, urlErr error) (problems []connect.
 		add(s.names.tableFormat, "it must not be empty; use ${topic} or the name of a table")
 	}
 	if s.op != database.Insert && s.keyMode == keyNone {
-		add(
-			s.names.keyMode,
-			"insert.mode="+cfg.String("insert.mode")+" needs a primary key; set it to record_key or record_value",
-		)
+		add(s.names.keyMode,
+			"insert.mode="+cfg.String("insert.mode")+" needs a primary key; set it to record_key or record_value")
 	}
 	// Confluent's sink deletes only for tombstones, which have no value. Debezium's delete events have the old row, so
 	// their key can also come from the value.

@@ -36,10 +36,8 @@ func (s *sink) event(r *connect.SinkRecord) (e event, ok bool, err error) {
 		// Debezium's sink skips a tombstone that it cannot apply, whereas Confluent's rejects it.
 		return event{op: database.Delete}, s.deletes && s.keyMode == keyKey, nil
 	case r.Value == nil && !s.deletes:
-		return e, false, badRecordf(
-			"the record is a tombstone; set delete.enabled=true and pk.mode=record_key, " +
-				"or drop tombstones with the Filter transform and the RecordIsTombstone predicate",
-		)
+		return e, false, badRecordf("the record is a tombstone; set delete.enabled=true and pk.mode=record_key, " +
+			"or drop tombstones with the Filter transform and the RecordIsTombstone predicate")
 	case r.Value == nil:
 		return event{op: database.Delete}, true, nil
 	case s.isString(r):
@@ -48,8 +46,7 @@ func (s *sink) event(r *connect.SinkRecord) (e event, ok bool, err error) {
 		return e, false, badRecordf(
 			"the value is not a struct with a schema; use a converter that has schemas, such as Avro, " +
 				"or JsonConverter with schemas.enable=true; " +
-				"for a materialized view, run `ottla connect capture VIEW --to URL`",
-		)
+				"for a materialized view, run `ottla connect capture VIEW --to URL`")
 	}
 	name := value.Schema.Name
 	switch {
@@ -128,8 +125,7 @@ func (s *sink) key(r *connect.SinkRecord, e event) (*connect.Schema, []any, erro
 	case s.keyMode == keyValue && e.row == nil:
 		return nil, nil, badRecordf(
 			"the delete event has no field before, from which %s=record_value takes the key; use record_key",
-			s.names.keyMode,
-		)
+			s.names.keyMode)
 	case s.keyMode == keyValue:
 		return e.row.Schema, e.row.Values, nil
 	case isStruct:
@@ -139,8 +135,7 @@ func (s *sink) key(r *connect.SinkRecord, e event) (*connect.Schema, []any, erro
 	case r.KeySchema == nil:
 		return nil, nil, badRecordf(
 			"the key has no schema, which %s=record_key needs; use a key converter that has schemas, or StringConverter",
-			s.names.keyMode,
-		)
+			s.names.keyMode)
 	}
 	return r.KeySchema, []any{r.Key}, nil
 }
@@ -384,8 +379,7 @@ func expandSource(format string, source *connect.Struct) (string, error) {
 		if !ok {
 			return "", badRecordf(
 				"collection.name.format has ${source.%s}, but the record is not a change event with this string in its source block",
-				name,
-			)
+				name)
 		}
 		// Within quotes, escape the quote character, so that the source's name cannot end them.
 		if mark := openQuote(b.String()); mark != "" {

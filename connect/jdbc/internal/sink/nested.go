@@ -135,10 +135,8 @@ func outline(wkb []byte, columnType string, closed bool) (any, error) {
 	}
 	var points []string
 	for b := wkb[header:]; len(b) > 0; b = b[16:] {
-		points = append(
-			points,
-			fmt.Sprintf("(%v,%v)", math.Float64frombits(order.Uint64(b)), math.Float64frombits(order.Uint64(b[8:]))),
-		)
+		points = append(points,
+			fmt.Sprintf("(%v,%v)", math.Float64frombits(order.Uint64(b)), math.Float64frombits(order.Uint64(b[8:]))))
 	}
 	switch n := len(points); {
 	case columnType == "box" && n >= 3:

@@ -74,9 +74,7 @@ func (s *sink) checkCascade(c *change) error {
 	case c.statement.Op == database.Truncate && s.target.Dialect == database.Postgres:
 		return badRecordf(
 			"table %v cannot be truncated, because a foreign key with an ON DELETE action refers to it; %s",
-			t.ID,
-			beReplica,
-		)
+			t.ID, beReplica)
 	case leavesKey(c.record):
 		// The source has only updated the key, and still has the dependent rows. This is a likely loss, so its warning
 		// outlasts the task.

@@ -25,8 +25,7 @@ func roundsInterval(sizedType string) func(any) bool {
 	}
 	// The six groups of an ISO 8601 duration correspond to fields.
 	iso := regexp.MustCompile(
-		`^P(?:(-?\d+)Y)?(?:(-?\d+)M)?(?:(-?\d+)D)?(?:T(?:(-?\d+)H)?(?:(-?\d+)M)?(?:([-.\d]+)S)?)?$`,
-	)
+		`^P(?:(-?\d+)Y)?(?:(-?\d+)M)?(?:(-?\d+)D)?(?:T(?:(-?\d+)H)?(?:(-?\d+)M)?(?:([-.\d]+)S)?)?$`)
 	isNonzero := func(number string) bool { return strings.ContainsAny(number, "123456789") }
 	return func(v any) bool {
 		text := microsecondsAsISO(database.Text(v))

@@ -155,11 +155,7 @@ func (s *sink) bindColumns(id shapeID, sh *shape) (err error) {
 		if j := slices.IndexFunc(fields, func(other field) bool { return other.column == f.column }); j >= 0 {
 			return badRecordf(
 				"the fields %q and %q both belong to column %q of table %v; rename one with the ReplaceField transform",
-				fields[j].name,
-				f.name,
-				f.column.Name,
-				table.ID,
-			)
+				fields[j].name, f.name, f.column.Name, table.ID)
 		}
 		// The database computes a generated column. In the key, it is still needed to find the row.
 		if f.column.Generated && i >= sh.keys {

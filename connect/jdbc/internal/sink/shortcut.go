@@ -30,9 +30,8 @@ func (s *sink) shortcut(f *field) func(any) any {
 			}
 			// Local buffers avoid allocations other than the result.
 			var unscaled, text [32]byte
-			return string(exact.AppendScaled(
-				text[:0], strconv.AppendInt(unscaled[:0], d.Unscaled.Int64(), 10), d.Scale,
-			))
+			return string(exact.AppendScaled(text[:0], strconv.AppendInt(unscaled[:0], d.Unscaled.Int64(), 10),
+				d.Scale))
 		}
 	case s.semantic(f.schema) == "time.ZonedTimestamp" && name == "timestamptz" && !s.julian &&
 		(!isSized || digits == postgresFractionDigits):

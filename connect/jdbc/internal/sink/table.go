@@ -79,9 +79,7 @@ func (s *sink) tableID(format, topic string) (database.TableID, error) {
 	}
 	return database.TableID{}, fmt.Errorf(
 		"invalid table name %q: it must be TABLE or SCHEMA.TABLE; set %s, or rename the topic with the RegexRouter transform",
-		name,
-		s.names.tableFormat,
-	)
+		name, s.names.tableFormat)
 }
 
 const debeziumQuotes = "\"'`"
@@ -217,8 +215,7 @@ func (s *sink) addColumns(ctx context.Context, table *database.Table, sh *shape)
 				id, name, s.names.evolve)
 		case i < sh.keys:
 			return nil, badRecordf(
-				"cannot add column %q to table %v, because the field is in the key; add the column yourself", name, id,
-			)
+				"cannot add column %q to table %v, because the field is in the key; add the column yourself", name, id)
 		}
 		if err := s.installExtension(ctx, f); err != nil {
 			return nil, err
@@ -307,7 +304,6 @@ func (s *sink) alter(
 	if column == "" && database.IsDenied(ddlErr) {
 		return nil, false, s.withGrant(ctx, id, ddlErr)
 	}
-	return nil, false, fmt.Errorf(
-		"cannot run %.2000s: %w", ddl, cmp.Or(ddlErr, err, fmt.Errorf("the change is not visible in table %v", id)),
-	)
+	return nil, false, fmt.Errorf("cannot run %.2000s: %w", ddl,
+		cmp.Or(ddlErr, err, fmt.Errorf("the change is not visible in table %v", id)))
 }

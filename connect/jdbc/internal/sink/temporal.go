@@ -203,7 +203,6 @@ func formatClock(d time.Duration) string {
 		sign = "-"
 		d = -d
 	}
-	return fmt.Sprintf(
-		"%s%02d:%02d:%02d.%06d", sign, d/time.Hour, d/time.Minute%60, d/time.Second%60, d/time.Microsecond%1e6,
-	)
+	return fmt.Sprintf("%s%02d:%02d:%02d.%06d", sign, d/time.Hour, d/time.Minute%60, d/time.Second%60,
+		d/time.Microsecond%1e6)
 }

@@ -134,13 +134,11 @@ func (s *sink) unsupported(schema *connect.Schema) error {
 	if strings.HasSuffix(schema.Name, ".Value") && !s.debezium {
 		return errors.New(
 			"the record seems to be a change event; use the transform io.debezium.transforms.ExtractNewRecordState, " +
-				"or the connector io.debezium.connector.jdbc.JdbcSinkConnector",
-		)
+				"or the connector io.debezium.connector.jdbc.JdbcSinkConnector")
 	}
 	return fmt.Errorf(
 		"the type %s is not supported for this column; use the Flatten transform, drop the field, or create the column with a JSON type",
-		cmp.Or(schema.Name, schema.Type.String()),
-	)
+		cmp.Or(schema.Name, schema.Type.String()))
 }
 
 // pick returns the argument for the target's dialect.
@@ -321,11 +319,8 @@ func (s *sink) semanticType(schema *connect.Schema) string {
 			labels = append(labels, database.MySQL.Literal(strings.ReplaceAll(label, "\x00", ",")))
 		}
 		if schema.Parameter("allowed") != "" {
-			return s.pick(
-				"",
-				map[string]string{"data.Enum": "enum(", "data.EnumSet": "set("}[name]+strings.Join(labels, ",")+")",
-				"",
-			)
+			return s.pick("",
+				map[string]string{"data.Enum": "enum(", "data.EnumSet": "set("}[name]+strings.Join(labels, ",")+")", "")
 		}
 	case "data.Bits":
 		n, _ := strconv.Atoi(schema.Parameter("length"))
@@ -346,11 +341,8 @@ func (s *sink) semanticType(schema *connect.Schema) string {
 		if slices.Contains([]string{"box", "lseg", "path", "polygon"}, source) {
 			return s.pick(source, "geometry", "BLOB")
 		}
-		return s.pick(
-			database.Postgres.Quote(s.postgisHome)+"."+strings.ToLower(name[len("data.geometry."):]),
-			"geometry",
-			"BLOB",
-		)
+		return s.pick(database.Postgres.Quote(s.postgisHome)+"."+strings.ToLower(name[len("data.geometry."):]),
+			"geometry", "BLOB")
 	case "data.DoubleVector", "data.vector.DoubleVector":
 		return s.pick("vector", "vector", "TEXT")
 	case "data.FloatVector", "data.vector.FloatVector":

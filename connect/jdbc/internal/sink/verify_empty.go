@@ -52,9 +52,8 @@ func formatForTopic(format, topic string) (_ string, isKnown bool) {
 		if strings.Contains(format, "${source.schema}") {
 			namespace = "${source.schema}"
 		}
-		format = strings.NewReplacer(
-			namespace, parts[len(parts)-2], "${source.table}", table, "${source.collection}", table,
-		).Replace(format)
+		format = strings.NewReplacer(namespace, parts[len(parts)-2], "${source.table}", table,
+			"${source.collection}", table).Replace(format)
 	}
 	return format, !strings.Contains(format, "${source.")
 }

@@ -37,8 +37,7 @@ func (v *verification) repairUnlessShared(ctx context.Context, c *tableCopy, res
 	result.Advice = append(result.Advice, fmt.Sprintf(
 		"the table was not repaired, because connector %s also writes it, "+
 			"and a repair would delete or overwrite its rows; let one connector read all topics of the table",
-		strings.Join(others, " and connector "),
-	))
+		strings.Join(others, " and connector ")))
 	return nil
 }
 

@@ -144,12 +144,9 @@ func (s *sink) storeWaiting(ctx context.Context, c *change, conflict error) erro
 	target := c.shape.target
 	switch {
 	case !s.state.ready:
-		return s.reject(
-			ctx,
-			c.record,
+		return s.reject(ctx, c.record,
 			fmt.Errorf("%w; for the row to wait until later records resolve the conflict, %s",
-				conflict, s.stateRemedy()),
-		)
+				conflict, s.stateRemedy()))
 	case len(s.waiting.keys[target]) >= maxWaiting && !s.waiting.affectedBy(c):
 		return s.reject(ctx, c.record, fmt.Errorf("%w; %d rows already wait for such conflicts to end; "+
 			"drop the index or constraint, at least until the sink has caught up", conflict, maxWaiting))

@@ -95,10 +95,7 @@ func (t *table) describe(ctx context.Context, conn *database.Conn) error {
 		if schema == nil {
 			l.warnings = append(l.warnings, fmt.Sprintf(
 				"column %q of %s is omitted, because its type %s is not supported; cast it to text in a view or in query",
-				f.Name,
-				t.label(),
-				f.Type,
-			))
+				f.Name, t.label(), f.Type))
 			continue
 		}
 		if l.schema.Index(f.Name) >= 0 {
@@ -130,8 +127,7 @@ func findField(fields []database.Field, name, property string) (database.Field, 
 	}
 	if i < 0 {
 		return database.Field{}, fmt.Errorf(
-			"it has no column %q; correct %s, or select only tables that have the column", name, property,
-		)
+			"it has no column %q; correct %s, or select only tables that have the column", name, property)
 	}
 	return fields[i], nil
 }
@@ -140,8 +136,7 @@ func (t *table) checkNotNull(nullable bool, names ...string) error {
 	if nullable && t.query == "" && t.Bool("validate.non.null") {
 		return fmt.Errorf(
 			"the column %s can be null, and such a row would never be read; make it NOT NULL, or set validate.non.null=false",
-			strings.Join(names, " or "),
-		)
+			strings.Join(names, " or "))
 	}
 	return nil
 }
@@ -195,8 +190,7 @@ func (t *table) findTimestamp(l *layout, fields []database.Field) error {
 	if d == database.SQLite { // a column can hold text, Julian days or milliseconds
 		l.timeColumn = fmt.Sprintf(
 			"CASE typeof(%[1]s) WHEN 'integer' THEN %[1]s ELSE CAST(round(unixepoch(%[1]s, 'subsec') * 1000) AS INTEGER) END",
-			l.storedTime,
-		)
+			l.storedTime)
 	}
 	return t.checkNotNull(nullable, names...)
 }

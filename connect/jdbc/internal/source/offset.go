@@ -98,10 +98,8 @@ func checkOffset(_ connect.Config, partition, offset []byte) error {
 	if err != nil ||
 		o != nil &&
 			(o.Incrementing == nil && o.Timestamp == nil || o.Nanos != nil && (*o.Nanos < 0 || *o.Nanos >= 1e9)) {
-		return errors.New(
-			"invalid offset: it needs the integer incrementing, timestamp (in milliseconds) or both, " +
-				"and may have timestamp_nanos from 0 to 999999999",
-		)
+		return errors.New("invalid offset: it needs the integer incrementing, timestamp (in milliseconds) or both, " +
+			"and may have timestamp_nanos from 0 to 999999999")
 	}
 	return nil
 }

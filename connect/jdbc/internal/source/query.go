@@ -56,15 +56,11 @@ func (t *table) nextQuery(
 	t.afterCursor(where)
 	if hasLimit(suffix) { // it could separate rows with equal cursors, so it only chooses the last cursor
 		var last cursor
-		err := conn.Query(
-			ctx,
-			"SELECT "+order+" FROM "+t.from()+where.sql()+" ORDER BY "+order+suffix,
-			where.args,
-			func(values []any) (err error) {
+		err := conn.Query(ctx, "SELECT "+order+" FROM "+t.from()+where.sql()+" ORDER BY "+order+suffix,
+			where.args, func(values []any) (err error) {
 				last, err = t.decodeCursor(values)
 				return err
-			},
-		)
+			})
 		if err != nil || last == (cursor{}) {
 			return "", nil, err
 		}
@@ -88,10 +84,8 @@ func (t *table) afterCursor(where *conditions) {
 		where.add(l.idColumn + " IS NOT NULL")
 		where.add(l.timeColumn + " >= " + where.bind(t.bound(c.time)))
 		if c.hasID {
-			where.add(
-				"(" + l.timeColumn + " > " + where.bind(t.bound(c.time)) + " OR " + l.idColumn + " > " +
-					where.bind(c.id) + ")",
-			)
+			where.add("(" + l.timeColumn + " > " + where.bind(t.bound(c.time)) + " OR " + l.idColumn + " > " +
+				where.bind(c.id) + ")")
 		}
 	}
 }
@@ -110,10 +104,8 @@ func (t *table) upTo(where *conditions, c cursor) {
 	}
 	where.add(l.timeColumn + " <= " + where.bind(t.bound(c.time)))
 	if t.incrementing {
-		where.add(
-			"(" + l.timeColumn + " < " + where.bind(t.bound(c.time)) + " OR " + l.idColumn + " <= " +
-				where.bind(c.id) + ")",
-		)
+		where.add("(" + l.timeColumn + " < " + where.bind(t.bound(c.time)) + " OR " + l.idColumn + " <= " +
+			where.bind(c.id) + ")")
 	}
 }
 
@@ -139,9 +131,7 @@ func (s *settings) clock(ctx context.Context, conn *database.Conn) (now time.Tim
 			warnings = []string{
 				fmt.Sprintf(
 					"the session's time zone differs from db.timezone by %v, so rows can be late, missed or have wrong timestamps; "+
-						"correct db.timezone, or set time_zone in the URL's sessionVariables",
-					ahead.Abs(),
-				),
+						"correct db.timezone, or set time_zone in the URL's sessionVariables", ahead.Abs()),
 			}
 		}
 		return err

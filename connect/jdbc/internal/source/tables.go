@@ -88,12 +88,8 @@ func (s *settings) discover(ctx context.Context, conn *database.Conn) (a assignm
 			continue
 		}
 		if other, ok := byName[t.Name]; ok {
-			return a, fmt.Errorf(
-				"the tables %v and %v would share a topic; select one of them by its qualified name, "+
-					"or with schema.pattern or catalog.pattern",
-				other,
-				t.TableID,
-			)
+			return a, fmt.Errorf("the tables %v and %v would share a topic; select one of them by its qualified name, "+
+				"or with schema.pattern or catalog.pattern", other, t.TableID)
 		}
 		byName[t.Name] = t.TableID
 		a.Tables = append(a.Tables, t.TableID)

@@ -77,9 +77,8 @@ func (s *settings) temporalType(f database.Field) (*connect.Schema, decoder) {
 		return connect.TimeSchema(), s.decodeClock
 	case "timestamp", "timestamptz", "datetime":
 		schema, convert := s.granularity()
-		return schema, s.calendar(
-			s.zone, [2]time.Time{time.UnixMilli(infinityMillis), time.UnixMilli(minusInfinityMillis)}, convert,
-		)
+		return schema, s.calendar(s.zone,
+			[2]time.Time{time.UnixMilli(infinityMillis), time.UnixMilli(minusInfinityMillis)}, convert)
 	}
 	return nil, nil
 }

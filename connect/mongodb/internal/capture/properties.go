@@ -29,9 +29,8 @@ func Properties() connect.ConfigDef {
 			"max.queue.size", "max.queue.size.in.bytes", "max.batch.size", "poll.interval.ms",
 			"snapshot.fetch.size", "snapshot.max.threads", "snapshot.delay.ms", "streaming.delay.ms",
 			"retriable.restart.connector.wait.ms", "errors.max.retries", "topic.cache.size"),
-		cdc.Ignored(
-			"mongodb.members.auto.discover", "topic.transaction",
-			"mongodb.connection.mode", "mongodb.ssl.keystore.type", "mongodb.ssl.truststore.type",
+		cdc.Ignored("mongodb.members.auto.discover",
+			"topic.transaction", "mongodb.connection.mode", "mongodb.ssl.keystore.type", "mongodb.ssl.truststore.type",
 			"field.name.adjustment.mode", "incremental.snapshot.*", "custom.metric.tags", "internal.*"),
 	)
 }

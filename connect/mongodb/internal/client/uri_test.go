@@ -34,8 +34,7 @@ func TestRejectedConnectionStrings(t *testing.T) {
 
 func TestDriverSeesNoFilesAndNoInjectedOptions(t *testing.T) {
 	u, err := ParseURI(
-		"mongodb://u:p@b.invalid:2,a.invalid:1/db?tlsCAFile=/ca.pem&appName=x%26tlsCAFile%3D/y;w=majority",
-	)
+		"mongodb://u:p@b.invalid:2,a.invalid:1/db?tlsCAFile=/ca.pem&appName=x%26tlsCAFile%3D/y;w=majority")
 	if err != nil {
 		t.Fatal(err)
 	}

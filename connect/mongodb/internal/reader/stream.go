@@ -108,9 +108,7 @@ func (r *Reader) explain(err error) error {
 	case client.HasCode(err, codeObjectTooLarge):
 		return fmt.Errorf(
 			"a change event is larger than 16 MiB; upgrade to MongoDB 6.0.9 or later, which can split it, "+
-				"or remove fields with a pipeline: %w",
-			err,
-		)
+				"or remove fields with a pipeline: %w", err)
 	case client.HasCode(err, codeFieldTooLarge):
 		return fmt.Errorf("a field of a change event is larger than 16 MiB; remove it with a pipeline: %w", err)
 	case client.HasCode(err, codeUnauthorized) && r.Scope.Database == "":

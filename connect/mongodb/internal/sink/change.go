@@ -77,9 +77,8 @@ func applyChangeStream(r *record) ([]write, error) {
 func applyUpdate(match, event bson.D, sizeField string) (writes []write, err error) {
 	description, err := nested(event, "updateDescription")
 	if err != nil || description == nil {
-		return nil, errors.Join(
-			err, errors.New("invalid change event: it has neither a document nor an updateDescription"),
-		)
+		return nil, errors.Join(err,
+			errors.New("invalid change event: it has neither a document nor an updateDescription"))
 	}
 	updated, err := nested(description, "updatedFields")
 	if err != nil {

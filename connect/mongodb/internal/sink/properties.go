@@ -124,9 +124,8 @@ func writeProperties() connect.ConfigDef {
 			Default: modelPackage + "DefaultWriteModelStrategy",
 			Doc:     "The [class](#classes) that makes a write of a record.",
 		},
-		client.Flag(
-			"delete.on.null.values", false, "Whether a tombstone deletes a document. Otherwise it is an error.",
-		),
+		client.Flag("delete.on.null.values", false,
+			"Whether a tombstone deletes a document. Otherwise it is an error."),
 		{
 			Name:    "delete.writemodel.strategy",
 			Default: modelPackage + "DeleteOneDefaultStrategy",
@@ -151,12 +150,10 @@ func writeProperties() connect.ConfigDef {
 				"`auto` is the same as `fail`.",
 		},
 		client.Count("max.batch.size", "0", "The most records in one bulk write; 0 means no limit."),
-		client.Flag(
-			"bulk.write.ordered", true, "Whether a bulk write keeps the order of its records. Change events always do.",
-		),
-		client.Count(
-			"rate.limiting.every.n", "0", "After how many bulk writes of a topic the task pauses; 0 means never.",
-		),
+		client.Flag("bulk.write.ordered", true,
+			"Whether a bulk write keeps the order of its records. Change events always do."),
+		client.Count("rate.limiting.every.n", "0",
+			"After how many bulk writes of a topic the task pauses; 0 means never."),
 		client.Count("rate.limiting.timeout", "0", "How long it pauses, in milliseconds."),
 		{
 			Name:   "mongo.errors.tolerance",

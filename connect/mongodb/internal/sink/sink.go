@@ -188,9 +188,8 @@ func (p *put) rejectWrite(ctx context.Context, failure mongo.WriteError) error {
 		// This must not fail the task: a repeated update also finds no document if a later record has deleted it.
 		return p.bad.Skip(ctx, r, cause, true)
 	}
-	return p.reject(
-		ctx, p.batch.topic, r, fmt.Errorf("MongoDB rejected the write to %s: %w", p.batch.namespace, failure),
-	)
+	return p.reject(ctx, p.batch.topic, r,
+		fmt.Errorf("MongoDB rejected the write to %s: %w", p.batch.namespace, failure))
 }
 
 // flush writes the batch, which completes the records before end.

@@ -216,8 +216,7 @@ func (t *topic) writes(r *record) ([]write, error) {
 		return t.onValue(r)
 	case t.onNull == nil:
 		return nil, errors.New(
-			"the record is a tombstone; set delete.on.null.values=true, or drop tombstones with a transform",
-		)
+			"the record is a tombstone; set delete.on.null.values=true, or drop tombstones with a transform")
 	}
 	return t.onNull(r)
 }

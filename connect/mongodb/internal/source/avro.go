@@ -121,8 +121,7 @@ func (p avroParser) named(name, namespace string) (*connect.Schema, error) {
 		return record, nil
 	}
 	return nil, fmt.Errorf(
-		"the type %q is unknown, recursive or not supported; use string for enum and bytes for fixed", name,
-	)
+		"the type %q is unknown, recursive or not supported; use string for enum and bytes for fixed", name)
 }
 
 func (p avroParser) record(t avroType, namespace string) (*connect.Schema, error) {

@@ -31,9 +31,8 @@ func Properties() connect.ConfigDef {
 		cdc.Group("Start", startProperties()),
 		cdc.Group("Topics", topicProperties()),
 		cdc.Group("Records", recordProperties()),
-		cdc.IgnoredIntegers(
-			copyPrefix+"max.threads", copyPrefix+"queue.size", "copy.existing.max.threads", "copy.existing.queue.size",
-			"poll.max.batch.size"),
+		cdc.IgnoredIntegers(copyPrefix+"max.threads", copyPrefix+"queue.size", "copy.existing.max.threads",
+			"copy.existing.queue.size", "poll.max.batch.size"),
 		cdc.Ignored("mongo.errors.log.enable"),
 	)
 }
@@ -129,11 +128,8 @@ func topicProperties() connect.ConfigDef {
 			Default:     "com.mongodb.kafka.connect.source.topic.mapping.DefaultTopicMapper",
 			Unsupported: client.NoClasses + "; use topic.namespace.map or a transform",
 		},
-		client.Count(
-			"heartbeat.interval.ms",
-			"0",
-			"How often to write a heartbeat; 0 means never. Offsets advance without them.",
-		),
+		client.Count("heartbeat.interval.ms", "0",
+			"How often to write a heartbeat; 0 means never. Offsets advance without them."),
 		{Name: "heartbeat.topic.name", Default: "__mongodb_heartbeats", Doc: "The topic of heartbeats."},
 	}
 }
@@ -141,9 +137,8 @@ func topicProperties() connect.ConfigDef {
 func recordProperties() connect.ConfigDef {
 	formats := []string{"json", "bson", "schema"}
 	return connect.ConfigDef{
-		client.Flag(
-			documentsOnly, false, "Whether the value is the document, as with `updateLookup`, and not the event.",
-		),
+		client.Flag(documentsOnly, false,
+			"Whether the value is the document, as with `updateLookup`, and not the event."),
 		client.Flag(tombstones, false, "Whether a delete then becomes a tombstone. Otherwise it has no record."),
 		client.Flag("change.stream.document.key.as.key", true,
 			"Whether a key in JSON or BSON is the event's `documentKey`, and not its resume token."),

@@ -192,8 +192,7 @@ func TestDecodedSizeStaysWithinReservation(t *testing.T) {
 					if x > bound {
 						t.Errorf(
 							"%s version %d with %d tags in each element takes %.0f times its size, expected were %.0f",
-							key.Name(), version, tags, x, bound,
-						)
+							key.Name(), version, tags, x, bound)
 					}
 					worst = max(worst, x)
 					if x > wire.DecodeFactor {

@@ -150,9 +150,8 @@ type field struct {
 // at startup.
 func parseShape(text string) Shape {
 	// Make each opening bracket a word. A closing bracket keeps its suffix, as in "]?:8".
-	text = strings.NewReplacer(
-		"[", " [ ", "]", " ]", "{", " { ", "}", " }", "(", " ( ", ")", " )", "<", " < ", ">", " >",
-	).Replace(text)
+	text = strings.NewReplacer("[", " [ ", "]", " ]", "{", " { ", "}", " }", "(", " ( ", ")", " )", "<", " < ",
+		">", " >").Replace(text)
 	fields, rest := parseFields(strings.Fields(text))
 	if len(rest) > 0 {
 		panic(fmt.Sprintf("BUG: codec: shape %q has trailing input %q", text, rest))

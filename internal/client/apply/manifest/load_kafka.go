@@ -129,9 +129,8 @@ func (f *file) acl(n *yaml.Node) {
 	for _, r := range resourceKeys() {
 		resources = append(resources, r.key)
 	}
-	o := f.object(
-		n, "an ACL", append([]string{"principal", "pattern", "operations", "permission", "host"}, resources...)...,
-	)
+	o := f.object(n, "an ACL",
+		append([]string{"principal", "pattern", "operations", "permission", "host"}, resources...)...)
 	rule := acl.Binding{
 		Principal:  o.requiredText("principal"),
 		Pattern:    acl.Literal,

@@ -26,10 +26,8 @@ func (o object) compatibility() string {
 	if !o.has("compatibility") {
 		return ""
 	}
-	return o.choice(
-		"compatibility",
-		"BACKWARD", "BACKWARD_TRANSITIVE", "FORWARD", "FORWARD_TRANSITIVE", "FULL", "FULL_TRANSITIVE", "NONE",
-	)
+	return o.choice("compatibility", "BACKWARD", "BACKWARD_TRANSITIVE", "FORWARD", "FORWARD_TRANSITIVE", "FULL",
+		"FULL_TRANSITIVE", "NONE")
 }
 
 func (f *file) registry(n *yaml.Node) {

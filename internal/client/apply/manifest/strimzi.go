@@ -68,12 +68,8 @@ func (f *file) resource(top object) {
 	case read != nil:
 		read(f.object(top.node, "a "+kind, "apiVersion", "kind", "metadata", "spec", "status"))
 	case group == strimziGroup && !slices.Contains(otherKinds, kind):
-		f.fail(
-			top.values["kind"],
-			"unknown kind %q; %s",
-			kind,
-			suggest(kind, []string{topicKind, userKind, connectorKind}),
-		)
+		f.fail(top.values["kind"], "unknown kind %q; %s", kind,
+			suggest(kind, []string{topicKind, userKind, connectorKind}))
 	default:
 		f.sources.Warn(fmt.Sprintf("%s: a resource of kind %s is ignored", f.position(top.node), kind))
 	}

@@ -197,9 +197,8 @@ func subjectItem(name string, s Subject) *yaml.Node {
 	item := mapping("subject", name, "compatibility", s.Compatibility)
 	versions := &yaml.Node{Kind: yaml.SequenceNode}
 	for _, schema := range s.Versions {
-		version := mapping(
-			"type", schema.Type, "schema", schema.Text, "metadata", schema.Metadata, "ruleSet", schema.RuleSet,
-		)
+		version := mapping("type", schema.Type, "schema", schema.Text, "metadata", schema.Metadata,
+			"ruleSet", schema.RuleSet)
 		if len(schema.References) > 0 {
 			add(version, "references", referenceList(schema.References))
 		}

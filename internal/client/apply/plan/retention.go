@@ -179,9 +179,8 @@ func (t transition) compactionLosses(needsHistory bool) []loss {
 	}
 	// The cleaner never touches the active segment, so its limits delay compaction too.
 	const records = "earlier records of each key"
-	return slices.Concat(
-		lost, t.lowered(records, minCompactionLag, maxCompactionLag, dirtyRatio), t.earlierRolls(records),
-	)
+	return slices.Concat(lost, t.lowered(records, minCompactionLag, maxCompactionLag, dirtyRatio),
+		t.earlierRolls(records))
 }
 
 func (t transition) expiryLosses() []loss {

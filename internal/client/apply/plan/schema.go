@@ -117,13 +117,9 @@ func (p *planner) checkVersions(name string) {
 		return
 	}
 	if !p.prunes(manifest.Schemas, name) {
-		p.note(
-			subjectKey(name),
+		p.note(subjectKey(name),
 			"the last entry is version %d, but the latest is %d; --prune 'schemas:%s' deletes later ones",
-			last,
-			p.have.Latest[name],
-			name,
-		)
+			last, p.have.Latest[name], name)
 		return
 	}
 	for _, version := range slices.Backward(p.have.Subjects[name].Versions) {

@@ -68,12 +68,9 @@ func (p *planner) updateTopic(name string) {
 	have := p.have.Topics[name]
 	c := newChange(manifest.Topics, name, Update, updateTopics)
 	if want.ReplicationFactor > 0 && want.ReplicationFactor != have.ReplicationFactor {
-		p.problem(
-			c.Key,
+		p.problem(c.Key,
 			"the replication factor is %d, not %d; changing it copies data, so use `ottla cluster reassign`",
-			have.ReplicationFactor,
-			want.ReplicationFactor,
-		)
+			have.ReplicationFactor, want.ReplicationFactor)
 	}
 	standby, isMirror := p.have.Mirrors[name]
 	if want.Partitions > 0 && want.Partitions < have.Partitions && !isMirror {

@@ -36,34 +36,24 @@ func (c *avroComparison) compare(r, w *Avro, path string) {
 		}
 	case r.Type == "union":
 		if !slices.ContainsFunc(r.Branches, func(b *Avro) bool { return c.passes(func() { c.compare(b, w, path) }) }) {
-			c.add(
-				"MISSING_UNION_BRANCH",
-				at,
-				"no branch of the reader's union can read the writer's %s",
-				cmp.Or(w.Name, w.Type),
-			)
+			c.add("MISSING_UNION_BRANCH", at, "no branch of the reader's union can read the writer's %s",
+				cmp.Or(w.Name, w.Type))
 		}
 	case r.Type != w.Type:
 		if !promotes(w.Type, r.Type) {
 			c.add("TYPE_MISMATCH", at, "the reader's type %s cannot read the writer's type %s", r.Type, w.Type)
 		}
 	case !sameAvroName(r, w):
-		c.add(
-			"NAME_MISMATCH", at, "the reader's name %s is not the writer's name %s, and has no such alias", r.Name,
-			w.Name,
-		)
+		c.add("NAME_MISMATCH", at, "the reader's name %s is not the writer's name %s, and has no such alias", r.Name,
+			w.Name)
 	case r.Size != w.Size:
 		c.add("FIXED_SIZE_MISMATCH", at, "the reader's size is %d and the writer's is %d", r.Size, w.Size)
 	case r.Elem != nil:
 		c.compare(r.Elem, w.Elem, path+"/*")
 	case r.Type == "enum" && r.Default == "":
 		if missing := c.missing(w.Symbols, r.Symbols); len(missing) > 0 {
-			c.add(
-				"MISSING_ENUM_SYMBOLS",
-				at,
-				"the reader's enum has no default and lacks %s",
-				strings.Join(missing, ", "),
-			)
+			c.add("MISSING_ENUM_SYMBOLS", at, "the reader's enum has no default and lacks %s",
+				strings.Join(missing, ", "))
 		}
 	case r.Type == "record":
 		c.assumed.once(&c.findings, [2]*Avro{r, w}, func() { c.records(r, w, path) })
@@ -113,12 +103,8 @@ func (c *avroComparison) records(r, w *Avro, path string) {
 			c.add("READER_FIELD_MISSING_DEFAULT_VALUE",
 				path+"/"+f.Name, "the reader's field %s has no default and is missing from the writer's schema", f.Name)
 		} else if !(defaultCheck{&c.findings, true}).fits(f.Type, f.Default) {
-			c.add(
-				"READER_FIELD_MISSING_DEFAULT_VALUE",
-				path+"/"+f.Name,
-				"the reader's field %s has a default of another type and is missing from the writer's schema",
-				f.Name,
-			)
+			c.add("READER_FIELD_MISSING_DEFAULT_VALUE", path+"/"+f.Name,
+				"the reader's field %s has a default of another type and is missing from the writer's schema", f.Name)
 		}
 	}
 }

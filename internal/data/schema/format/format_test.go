@@ -254,9 +254,8 @@ func messageIndexes(s protoScope, prefix string, paths map[string]string) map[st
 // Records refer to their message by index, so printing a schema must not move one.
 func TestPrintedProtobufKeepsMessageIndexes(t *testing.T) {
 	parse := func(body string) *Protobuf {
-		return mustParse(
-			t, TypeProtobuf, `syntax = "proto2"; message M { extensions 100 to 200; `+body+` }`,
-		).(*Protobuf)
+		return mustParse(t, TypeProtobuf,
+			`syntax = "proto2"; message M { extensions 100 to 200; `+body+` }`).(*Protobuf)
 	}
 	for name, body := range map[string]string{
 		"between maps":          `map<string, string> b = 2; message A {} map<string, string> a = 1;`,

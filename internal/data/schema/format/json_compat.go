@@ -262,12 +262,8 @@ func (c *jsonComparison) objects(r, w *js.Schema, at string) {
 	c.compare(r.PropertyNames, w.PropertyNames, at+"/propertyNames")
 	for _, name := range c.missing(r.Required, w.Required) {
 		if p := r.Properties[name]; p == nil || p.Default == nil {
-			c.add(
-				"REQUIRED_ATTRIBUTE_ADDED",
-				at+"/required",
-				"the reader requires the property %s, which has no default, and the writer does not",
-				name,
-			)
+			c.add("REQUIRED_ATTRIBUTE_ADDED", at+"/required",
+				"the reader requires the property %s, which has no default, and the writer does not", name)
 		}
 	}
 	names := slices.AppendSeq(slices.Collect(maps.Keys(r.Properties)), maps.Keys(w.Properties))

@@ -78,8 +78,7 @@ func compileProtobuf(sources map[string]string) (linker.File, error) {
 					}
 				}
 				return protoSource(name, source)
-			}),
-		),
+			})),
 	}
 	files, err := compiler.Compile(context.Background(), rootFile)
 	if panicked := (protocompile.PanicError{}); errors.As(err, &panicked) {

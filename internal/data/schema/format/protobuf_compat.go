@@ -16,10 +16,8 @@ func (p *Protobuf) CanRead(writer Schema) []Incompatibility {
 	}
 	c := protoComparison{seen: map[pr.FullName]bool{}}
 	if p.file.Package() != w.file.Package() {
-		c.add(
-			"PACKAGE_CHANGED", "/", "the reader's package is %q and the writer's is %q", p.file.Package(),
-			w.file.Package(),
-		)
+		c.add("PACKAGE_CHANGED", "/", "the reader's package is %q and the writer's is %q", p.file.Package(),
+			w.file.Package())
 		return c.result()
 	}
 	c.messages(p.file.Messages(), w.file.Messages())
@@ -91,12 +89,8 @@ func (c *protoComparison) message(r, w pr.MessageDescriptor) {
 		})
 		if len(missing) > 0 && !o.IsSynthetic() &&
 			(len(missing) < o.Fields().Len() || r.Oneofs().ByName(o.Name()) != nil) {
-			c.add(
-				"ONEOF_FIELD_REMOVED",
-				string(missing[0].FullName()),
-				"the reader's schema lacks a field of the writer's oneof %s",
-				o.Name(),
-			)
+			c.add("ONEOF_FIELD_REMOVED", string(missing[0].FullName()),
+				"the reader's schema lacks a field of the writer's oneof %s", o.Name())
 		}
 	}
 	for _, rf := range each(r.Fields()) {

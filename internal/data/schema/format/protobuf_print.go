@@ -19,9 +19,8 @@ func (p *Protobuf) Identity(normalize bool) string {
 	w := protoPrinter{schema: p, normalize: normalize}
 	f := p.file
 	if f.Syntax() == pr.Editions {
-		w.line(
-			"edition = %q;", strings.TrimPrefix(protodesc.ToFileDescriptorProto(f).GetEdition().String(), "EDITION_"),
-		)
+		w.line("edition = %q;",
+			strings.TrimPrefix(protodesc.ToFileDescriptorProto(f).GetEdition().String(), "EDITION_"))
 	} else {
 		w.line("syntax = %q;", f.Syntax())
 	}
@@ -313,10 +312,8 @@ func (w *protoPrinter) service(s pr.ServiceDescriptor) {
 	w.optionLines(s)
 	stream := map[bool]string{true: "stream "}
 	for _, m := range each(s.Methods()) {
-		head := fmt.Sprintf(
-			"rpc %s(%s.%s) returns (%s.%s)", m.Name(), stream[m.IsStreamingClient()], m.Input().FullName(),
-			stream[m.IsStreamingServer()], m.Output().FullName(),
-		)
+		head := fmt.Sprintf("rpc %s(%s.%s) returns (%s.%s)", m.Name(), stream[m.IsStreamingClient()],
+			m.Input().FullName(), stream[m.IsStreamingServer()], m.Output().FullName())
 		if len(w.options(m)) == 0 {
 			w.line("%s;", head)
 		} else {
@@ -349,9 +346,8 @@ func protoMembers(m pr.Message, extension, separator string) (out []string) {
 		switch {
 		case f.IsMap():
 			v.Map().Range(func(k pr.MapKey, v pr.Value) bool {
-				values = append(values, fmt.Sprintf(
-					"{ key: %s, value: %s }", protoValue(f.MapKey(), k.Value()), protoValue(f.MapValue(), v),
-				))
+				values = append(values, fmt.Sprintf("{ key: %s, value: %s }", protoValue(f.MapKey(), k.Value()),
+					protoValue(f.MapValue(), v)))
 				return true
 			})
 			slices.Sort(values)

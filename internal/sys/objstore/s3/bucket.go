@@ -193,17 +193,15 @@ func (b *bucket) AbortUploads(ctx context.Context, prefix string, before time.Ti
 func (b *bucket) listUploads(ctx context.Context, prefix string) (uploads []minio.ObjectMultipartInfo, _ error) {
 	var page minio.ListMultipartUploadsResult
 	for more := true; more; more = page.IsTruncated {
-		next, err := b.client.ListMultipartUploads(
-			ctx, b.name, prefix, page.NextKeyMarker, page.NextUploadIDMarker, "", objstore.PageSize,
-		)
+		next, err := b.client.ListMultipartUploads(ctx, b.name, prefix, page.NextKeyMarker, page.NextUploadIDMarker, "",
+			objstore.PageSize)
 		if err != nil {
 			return nil, b.explain(err)
 		}
 		if next.IsTruncated && next.NextKeyMarker == page.NextKeyMarker &&
 			next.NextUploadIDMarker == page.NextUploadIDMarker {
 			return nil, objstore.Permanent(errors.New(
-				"the store repeats the page after " + strconv.Quote(page.NextKeyMarker),
-			))
+				"the store repeats the page after " + strconv.Quote(page.NextKeyMarker)))
 		}
 		page = next
 		uploads = append(uploads, page.Uploads...)
