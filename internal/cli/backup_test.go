@@ -23,7 +23,7 @@ func TestClusterBackup(t *testing.T) {
 	s.start(1)
 	s.want("backup", 1, "", "ottla: backups require ottla.tier.url .*`ottla config set cluster ottla.tier.url=.*")
 	s.want("config set cluster ottla.tier.url=file://"+t.TempDir(), 0, "cluster: ottla.tier.url is .*", "")
-	s.want("cluster backup --list", 0, "", "the cluster has no restore points\n")
+	s.want("cluster backup --list", 0, "", "the cluster has no backups\n")
 	s.run("topic create orders --partitions 3")
 	s.run("topic create scratch --config ottla.backup.enable=false")
 	const row = `-[0-9a-f]{8}\t[^\t]+\t2\t4\t[^\n]*\tnone\n`
@@ -62,7 +62,7 @@ func TestPointWithAReferenceAsItsKeyOpensWithAWarning(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Setenv("OWN_KEY", "a real passphrase")
-	const warning = "the secrets of this restore point are not protected"
+	const warning = "the secrets of this backup are not protected"
 	for _, c := range []struct{ sealedWith, property, want string }{
 		{"${env:OWN_KEY}", "${env:OWN_KEY}", warning},
 		{"${env:UNSET_KEY}", "${env:UNSET_KEY}", warning},

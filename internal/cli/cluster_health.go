@@ -18,9 +18,9 @@ import (
 const healthLong = `Prints one line per problem in a cluster: its level (bad or warn), and a description with the
 node, the cause and the fix.
 
-With --all, it lists everything that should run, and its state: listeners, certificates,
-coordinators, services, connectors, tasks, views, tables and the backup schedule. Other problems
-are then printed to standard error.
+With --all, it lists every component and its state: listeners, certificates, coordinators,
+services, connectors, tasks, views, Iceberg tables and the backup schedule. Other problems are
+then printed to standard error.
 
 A check that cannot run is skipped, with a warning that names the cause or the missing right. The
 checks need Describe and DescribeConfigs on the cluster and on all topics.
@@ -33,7 +33,7 @@ The exit code is 0 if there are no problems or only warnings, and 3 if a problem
   - a live broker that does not respond within a quarter of --timeout, or has lost the controller
   - a controller quorum without a majority, or one that has voters down and would lose its
     majority with one more failure
-  - something that should run and has failed, such as a listener at its connection limit, an
+  - a component that has failed, such as a listener at its connection limit, an
     expired certificate, the group coordinator or a connector`
 
 func newClusterHealth(h command.Host, c *command.Cluster) *cobra.Command {
@@ -67,7 +67,7 @@ func newClusterHealth(h command.Host, c *command.Cluster) *cobra.Command {
 		},
 	}
 	f.AddFlag(cmd)
-	cmd.Flags().BoolVar(&all, "all", false, "list everything that should run, also what works")
+	cmd.Flags().BoolVar(&all, "all", false, "list every component, including the healthy ones")
 	return cmd
 }
 
@@ -91,7 +91,7 @@ func printParts(h command.Host, f command.Output, s *admin.Cluster) error {
 		return err
 	}
 	if len(rows) == 0 {
-		command.Warning(h.Err, "no node lists what should run; Apache Kafka and earlier releases of Ottla do not")
+		command.Warning(h.Err, "no node lists its components; Apache Kafka and earlier releases of Ottla do not")
 	}
 	for _, p := range health.ProblemsWithoutParts(s) {
 		fmt.Fprintf(h.Err, "%s: %s\n", p.Level, output.Escape(p.String()))

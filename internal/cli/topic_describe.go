@@ -63,8 +63,8 @@ func newTopicDescribe(h command.Host, c *command.Cluster) *cobra.Command {
   tier       of a tiered topic: topic, partition, first local offset, first offset that is not
              uploaded, the leader's local, remote and pending (not uploaded) bytes, age of the
              oldest pending record, state of the uploads, and their last error
-  backup     if the cluster has restore points and the topic does not opt out: topic, time and
-             age of the cluster's last point, which lacks a topic that was created after it
+  backup     if the cluster has backups and the topic does not opt out: topic, time and
+             age of the cluster's last backup, which lacks a topic that was created after it
   standby    of a topic that rejects records: topic, mirroring or read-only, since when, and the
              standby that copies it
 

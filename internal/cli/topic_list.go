@@ -37,7 +37,7 @@ func newTopicList(h command.Host, c *command.Cluster) *cobra.Command {
 		Short:   "List topics",
 		Long: `Lists topics. A table on a terminal hides the internal topics of Kafka, Connect, SQL, the schema
 registry and the Iceberg catalog. A pipe, JSON and YAML also get those of the services, as in Kafka.
-If a topic is a mirror of a standby, or read-only after a switch-over, a last column shows that.`,
+A last column marks standby topics, and topics that are read-only after a switch-over.`,
 		Args: command.Arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if deleted && internal {

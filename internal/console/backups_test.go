@@ -16,7 +16,7 @@ func TestBackupsPage(t *testing.T) {
 	change := []kadm.AlterConfig{{Name: "ottla.tier.url", Value: &store}}
 	_, err := s.Kadm.AlterBrokerConfigs(t.Context(), change)
 	s.must(err)
-	s.Await("/backups", "No restore points yet", "Last backup none", "Schedule none")
+	s.Await("/backups", "No backups yet", "Last backup none", "Schedule none")
 	s.Get("/backups/start").Has("ottla backup").Confirm("").Has("Started the backup.")
 	s.Await("/backups", "000001-", "ottla restore "+store+" --verify").Lacks("Last backup none", "failed")
 

@@ -45,7 +45,7 @@ func TestRequestsForTheControllerHaveTheirOwnConnections(t *testing.T) {
 	b.Await(web.HealthPath, "Online")
 	checking.Store(true)
 	b.Get("/brokers")
-	b.Await("/", "What should run")
+	b.Await("/", "Components")
 	if shared.Load() {
 		t.Error("DescribeQuorum was sent on a connection of the health badge")
 	}

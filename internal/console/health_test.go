@@ -59,7 +59,7 @@ func TestTheConsoleAndTheCommandsReportAFullDisk(t *testing.T) {
 	}
 	b.Await(web.HealthPath, "1 node failing")
 	b.Await("/", "Needs attention", problem, "free space on the disk")
-	b.Await("/", "What should run", "PLAINTEXT", "__consumer_offsets")
+	b.Await("/", "Components", "PLAINTEXT", "__consumer_offsets")
 	b.Await("/brokers", "Failing", problem)
 	b.Await("/brokers/1", "Failing", problem)
 	for _, args := range [][]string{{"cluster", "health"}, {"doctor", "--for", "0s", t.TempDir()}} {

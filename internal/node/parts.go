@@ -145,12 +145,12 @@ func (n *Node) backupParts() []condition.Part {
 // allows, those with problems first.
 func (n *Node) registerPartMetrics() {
 	c := n.metrics.NewCollector()
-	counts := c.Gauge("ottla_parts", "Number of things that should run, by kind and state.", "kind", "state")
+	counts := c.Gauge("ottla_parts", "Number of components, by kind and state.", "kind", "state")
 	problems := map[condition.Kind]metric.Emit{
 		condition.PartFailed: c.Gauge("ottla_part_failed",
-			"1 if the part has the condition part_failed, otherwise 0.", "kind", "name"),
+			"1 if the component has the condition part_failed, otherwise 0.", "kind", "name"),
 		condition.PartDegraded: c.Gauge("ottla_part_degraded",
-			"1 if the part has the condition part_degraded, otherwise 0.", "kind", "name"),
+			"1 if the component has the condition part_degraded, otherwise 0.", "kind", "name"),
 	}
 	c.Register(func(s metric.Scrape) {
 		parts := n.Parts()

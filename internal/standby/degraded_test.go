@@ -277,7 +277,7 @@ func TestChoiceOfTopicsMustNotSplitAService(t *testing.T) {
 				if needed == "" {
 					must(t, err)
 				} else {
-					mentions(t, pattern, []string{fmt.Sprint(err)}, "needs these mirrors: "+needed+";")
+					mentions(t, pattern, []string{fmt.Sprint(err)}, "needs these standby topics: "+needed+";")
 				}
 			}
 		}

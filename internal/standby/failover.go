@@ -260,7 +260,7 @@ func (f failover) plan(plan *standbyop.PromotePlan) (order mirror.Promotion, _ e
 	// Keeping more than the checkpoint can tear transactions, so the user must ask for it.
 	if len(unreachable) > 0 && !f.req.KeepAll {
 		return order, invalidf("%s cannot return to the last checkpoint, because records have been compacted, deleted "+
-			"or lost since; with --keep-all, the failover keeps all copied records instead, and transactions can be torn",
+			"or lost since; with --keep-all, the failover keeps all copied records instead, and may split transactions",
 			listed(unreachable))
 	}
 	// Even with an instant, a topic that is newer than the instant can be torn. It keeps all copied records, including

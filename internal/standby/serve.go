@@ -221,7 +221,7 @@ func (s *Service) delete(ctx context.Context, req standbyop.DeleteRequest) (plan
 	}
 	plan.Topics = namesOf(where(c.topics(), topic.isMirror))
 	if len(plan.Topics) > 0 && !req.DeleteTopics {
-		return plan, invalidf("the standby has the mirror topics %s: promote them first, "+
+		return plan, invalidf("the standby has the standby topics %s: promote them first, "+
 			"or delete them with --delete-topics", listed(plan.Topics))
 	}
 	if !req.Execute {

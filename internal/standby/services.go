@@ -57,7 +57,7 @@ func (p *promotion) checkServices(ctx context.Context) error {
 		switch needed := among(s.Needs(), staying); {
 		case len(own) == 0: // none of its own topics is promoted, so the service stays paused
 		case len(needed) > 0:
-			return invalidf("%s cannot be promoted while %s still needs these mirrors: %s; "+
+			return invalidf("%s cannot be promoted while %s still needs these standby topics: %s; "+
 				"add them to --topics, or leave out %[1]s", listed(own), s.Name, strings.Join(needed, ", "))
 		case s.Unread != nil:
 			return invalidf("%s cannot be promoted without all other topics, because it is unknown which of them "+

@@ -98,7 +98,7 @@ func (s *Service) registerMetrics() {
 	c := s.cfg.Node.Metrics().NewCollector()
 	age := c.Gauge("ottla_standby_checkpoint_age_seconds",
 		"Age of a standby's last checkpoint, or of the standby before its first one.", "standby")
-	lag := c.Gauge("ottla_standby_lag", "Number of offsets that a standby's mirror topics lack; NaN if unknown.",
+	lag := c.Gauge("ottla_standby_lag", "Number of offsets that a standby's topics lack; NaN if unknown.",
 		"standby")
 	stopped := c.Gauge("ottla_standby_stopped_partitions",
 		"Number of a standby's partitions that have stopped.", "standby")

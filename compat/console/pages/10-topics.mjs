@@ -67,7 +67,7 @@ export default {
     await tab.until("/topics/archive/storage", "1.2 MB");
     await tab.check("topic-storage");
     await tab.until("/topics/visits/iceberg", "Offsets since then");
-    await tab.see("Table size");
+    await tab.see("Iceberg table size");
     await tab.check("topic-iceberg");
   },
 

@@ -7,7 +7,7 @@ export default {
   },
 
   async backups(t) {
-    await t.go("/backups", "No restore points yet");
+    await t.go("/backups", "No backups yet");
     await t.check("backups-none");
     await t.click("Back up now");
     await t.see("ottla backup");

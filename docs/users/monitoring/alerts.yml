@@ -62,7 +62,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'scheduled backups are failing'
-          description: 'Run `ottla backup` to see the cause; a restore loses what was written since the last point.'
+          description: 'Run `ottla backup` to see the cause; a restore loses what was written since the last backup.'
       - alert: OttlaCatalogUnavailable
         expr: 'ottla_node_conditions{condition="catalog_unavailable"} > 0'
         labels: {severity: critical}
@@ -135,8 +135,8 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} keeps expired tombstones for absent replicas'
           description: 'Start the absent brokers, or move their replicas with `ottla cluster reassign`.'
-      # One alert for each listener, certificate, coordinator, service, connector, task, view or table, however many
-      # nodes report it. A part can fail for a moment while its node restarts.
+      # One alert for each listener, certificate, coordinator, service, connector, task, view or Iceberg table, however many
+      # nodes report it. A component can fail for a moment while its node restarts.
       - alert: OttlaPartFailed
         expr: 'max by (job, cluster, kind, name) (ottla_part_failed) > 0'
         for: 1m

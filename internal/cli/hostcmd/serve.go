@@ -78,7 +78,7 @@ func serve(ctx context.Context, k host.Kind, h command.Host, f *Flags, args []st
 		log.Info("stopped before startup completed", "cause", err)
 		return nil
 	} else if errors.Is(err, syscall.EADDRINUSE) {
-		return fmt.Errorf("%w\nIf that is a node without a properties file, it already offers this service; "+
+		return fmt.Errorf("%w\nIf that is a node without a properties file, it already runs this service; "+
 			"to run your own, start the node with --set %s=false", err, k.Enable)
 	} else if err != nil {
 		return err

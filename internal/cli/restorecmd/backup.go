@@ -29,17 +29,17 @@ func BackupCommand(h command.Host, c *command.Cluster) *cobra.Command {
 	var list bool
 	cmd := &cobra.Command{
 		Use:   "backup",
-		Short: "Back up a cluster to its object store, or list the restore points",
-		Long: `Writes a restore point with everything that is committed so far to the brokers' object store
-(ottla.tier.url), and returns when it is stored. Only records that the previous point lacks are
+		Short: "Back up a cluster to its object store, or list its backups",
+		Long: `Writes a backup with everything that is committed so far to the brokers' object store
+(ottla.tier.url), and returns when it is stored. Only records that the previous backup lacks are
 copied. Producers wait for one round trip between the brokers; open transactions delay nothing.
 
-A point is complete or it does not exist: if a partition has no leader or the store fails, the
+A backup is complete or it does not exist: if a partition has no leader or the store fails, the
 command fails. An interrupted command does not stop the backup. --timeout applies to each
 request, not to the backup.
 
 Set the store with: ottla config set cluster ottla.tier.url=file:///path, or s3://bucket/prefix.
-With ottla.backup.interval.ms the cluster writes points by itself. ottla restore reads them.`,
+With ottla.backup.interval.ms the cluster writes backups by itself. ottla restore reads them.`,
 		Example: "  ottla backup\n  ottla backup --list -o json",
 		Args:    command.Arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -55,7 +55,7 @@ With ottla.backup.interval.ms the cluster writes points by itself. ottla restore
 			return c.Explain(writePoint(cmd.Context(), h, f, to))
 		},
 	}
-	cmd.Flags().BoolVar(&list, "list", false, "list the restore points, newest first, instead of writing one")
+	cmd.Flags().BoolVar(&list, "list", false, "list the backups, newest first, instead of writing one")
 	f.AddFlag(cmd)
 	return cmd
 }
@@ -120,12 +120,12 @@ func listPoints(ctx context.Context, h command.Host, f command.Output, to kmsg.R
 			command.Warning(h.Err, "%s", loss)
 		}
 		for _, by := range p.PinnedBy {
-			fmt.Fprintf(h.Err, "point %s does not expire, because the restored cluster %s reads its tiered records; "+
+			fmt.Fprintf(h.Err, "backup %s does not expire, because the restored cluster %s reads its tiered records; "+
 				"see --release of `%s restore`\n", p.ID, by, h.Name())
 		}
 	}
 	if len(all.Points) == 0 && f.IsText() {
-		fmt.Fprintln(h.Err, "the cluster has no restore points")
+		fmt.Fprintln(h.Err, "the cluster has no backups")
 		return nil
 	}
 	return printBackups(h, f, all.Points...)
@@ -157,12 +157,12 @@ func writePoint(ctx context.Context, h command.Host, f command.Output, to kmsg.R
 		return err
 	}
 	if p.Excluded > 0 {
-		command.Warning(h.Err, "the point lacks the records of %s with ottla.backup.enable=false",
+		command.Warning(h.Err, "the backup lacks the records of %s with ottla.backup.enable=false",
 			human.Count(p.Excluded, "topic", "topics"))
 	}
 	if p.Secrets == backupop.SecretsLeftOut {
 		command.Warning(h.Err,
-			"the point leaves out %s (SCRAM credentials, delegation tokens, passwords of brokers and "+
+			"the backup leaves out %s (SCRAM credentials, delegation tokens, passwords of brokers and "+
 				"connectors); set ottla.backup.key on all brokers to store secrets encrypted",
 			human.Count(p.SecretCount, "secret", "secrets"))
 	}

@@ -90,14 +90,14 @@ func (c *restoreCommand) printDamage(damage []point.Damage) error {
 	if len(damage) == 0 {
 		return nil
 	}
-	fmt.Fprintln(c.report(), "\nmissing or corrupt in the restore point:")
+	fmt.Fprintf(c.report(), "\nmissing or corrupt in the %s:\n", c.Host.Wording().Pick("backup", "restore point"))
 	for _, d := range damage {
 		fmt.Fprintln(c.report(), " ", output.Escape(d.String()))
 	}
 	if hasLosses(damage) {
 		command.Warning(c.Err, "the restore has losses, which --skip-damaged has accepted; keep their list")
 	} else {
-		command.Warning(c.Err, "the restore point is damaged, but nothing that was requested is lost")
+		command.Warning(c.Err, "the backup is damaged, but nothing that was requested is lost")
 	}
 	return c.printDamageReport(damage)
 }
@@ -113,7 +113,7 @@ func (c *restoreCommand) findDamage(ctx context.Context, reader *point.Reader, p
 		return fmt.Errorf("the check is incomplete: %w", err)
 	}
 	if damage = append(skipped, damage...); len(damage) > 0 {
-		return fmt.Errorf("the restore point of %s failed the check:\n%w",
+		return fmt.Errorf("the backup of %s failed the check:\n%w",
 			pointTime(reader.Point), &point.DamageError{Damage: damage})
 	}
 	return nil

@@ -7,17 +7,18 @@ import (
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/internal/metadata/history"
+	"ottla.dev/ottla/internal/text/human"
 	"ottla.dev/ottla/internal/tier/restore"
 )
 
 // historyFlags adds the flags about histories, after all others.
 func (c *restoreCommand) historyFlags(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	flags.StringVar(&c.history, "history", "", "`id` of the history to restore, if the store has several")
+	flags.StringVar(&c.history, "history", "", "`id` of the history (one cluster's backups), if the store has several")
 	flags.BoolVar(&c.request.Rehearsal, "rehearsal", false,
-		"start no connector and write no restore point in the new cluster, until 'restore end-rehearsal'")
+		"start no connector and write no backup in the new cluster, until 'restore end-rehearsal'")
 	flags.StringVar(&c.retire, "retire", "",
-		"stop offering and reporting the history with this `id`; its restore points stay")
+		"stop offering and reporting the history with this `id`; its backups stay")
 	for _, other := range []string{"as", "list", "verify", "abandon", "release", "topic", "history", "rehearsal"} {
 		cmd.MarkFlagsMutuallyExclusive("retire", other)
 	}
@@ -25,10 +26,14 @@ func (c *restoreCommand) historyFlags(cmd *cobra.Command) {
 }
 
 func (c *restoreCommand) printHistory(p *restore.Plan) {
-	printFact(c.Out, "History", restore.DescribeHistory(p.Manifest.History))
+	// A person needs the history only after choosing it, or if the backup is of a cluster that was itself restored.
+	w := c.Host.Wording()
+	if w == human.Piped || c.history != "" || p.Manifest.History.Parent != "" {
+		printFact(c.Out, "History", restore.DescribeHistory(p.Manifest.History))
+	}
 	if p.Rehearsal {
 		printFact(c.Out, "Rehearsal",
-			"the new cluster runs no connector or Iceberg catalog, and writes no restore point",
+			"the new cluster runs no connector or Iceberg catalog, and writes no "+w.Pick("backup", "restore point"),
 			fmt.Sprintf("`%s restore end-rehearsal` ends that", c.Name()))
 	}
 }
@@ -42,8 +47,8 @@ func (c *restoreCommand) retireHistory(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(c.Out, "retire history %s; its points stay, and --history still selects them\n",
-		restore.DescribeHistory(last.History))
+	fmt.Fprintf(c.Out, "retire history %s; its %s stay, and --history still selects them\n",
+		restore.DescribeHistory(last.History), c.Host.Wording().Pick("backups", "points"))
 	if !c.execute {
 		c.Host.PrintDryRun()
 		return nil

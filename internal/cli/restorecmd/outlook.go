@@ -63,7 +63,8 @@ func (o outlook) loss() (lines []string) {
 }
 
 // printOtherSystems names what the restore does not turn back.
-func (o outlook) printOtherSystems(w io.Writer) {
+func (o outlook) printOtherSystems(w io.Writer, wording human.Wording) {
+	backup := wording.Pick("backup", "point")
 	var sinks, sources []string
 	for _, c := range o.Connectors {
 		if c.Sink {
@@ -74,19 +75,19 @@ func (o outlook) printOtherSystems(w io.Writer) {
 	}
 	if len(sinks) > 0 {
 		printFact(w, "Sinks", strings.Join(sinks, ", "),
-			"their targets may be ahead of the topics: they keep what they got after the point")
+			"their targets may be ahead of the topics: they keep what they got after the "+backup)
 	}
 	if len(sources) > 0 {
 		printFact(w, "Sources", strings.Join(sources, ", "),
-			"they continue at their positions in the point, which their systems must still have")
+			"they continue at their positions in the "+backup+", which their systems must still have")
 	}
 	if o.hasChangelogs {
 		printFact(w, "Streams", "the state directories of Kafka Streams applications may be ahead of the topics",
 			"delete them, or see in docs/users/standby.md#applications which applications rebuild their state")
 	}
 	if o.hasCatalog {
-		printFact(w, "Iceberg", "the point has the catalog but not the tables' files, so the warehouse must be at its "+
-			"old path or URL")
+		printFact(w, "Iceberg", "the "+backup+" has the catalog but not the tables' files, so the warehouse must be "+
+			"at its old path or URL")
 	}
 }
 

@@ -25,18 +25,22 @@ import (
 	"ottla.dev/ottla/internal/tier/restore"
 )
 
-const restoreLong = `Restores a cluster from a restore point that ` + "`ottla backup`" + ` wrote. URL is the old
+const restoreLong = `Restores a cluster from a backup that ` + "`ottla backup`" + ` wrote. URL is the old
 cluster's ottla.tier.url. Without --execute, only the plan and the loss are printed.
 
 Run the command once on each node of the new cluster, with that node's properties and empty log
-directories, and then start the nodes. The first run fixes the restore point, the new cluster ID
+directories, and then start the nodes. The first run fixes the backup, the new cluster ID
 and the replica assignment for the others. The new cluster may have any size. Records keep their
-offsets; transactions that were open at the restore point are committed or aborted as a whole.
+offsets; transactions that were open during the backup are committed or aborted as a whole.
 An interrupted restore continues where it stopped, and the node does not start until it is complete.
 Missing and corrupt objects are listed with their offsets; --skip-damaged accepts their loss.
 
-Each formatted or restored cluster has a history of its own. If the store has several that could be
-meant, the command lists them; choose one with --history. To try a restore, add --rehearsal.
+New records follow a large gap in the offsets, so that a system that stores offsets outside the
+cluster skips none of them. Tools that subtract offsets then show a wrong lag or record count.
+--reuse-offsets leaves no gap.
+
+The backups of one formatted or restored cluster are called its history. If the command cannot tell
+which history you mean, it lists them; choose one with --history. To try a restore, add --rehearsal.
 
 With --topic and --as, one topic is copied into a running cluster under a new name instead.`
 
@@ -125,12 +129,12 @@ func (c *restoreCommand) flags(cmd *cobra.Command) {
 		"properties `file` of the node (default: the built-in configuration of 'ottla serve')")
 	c.src.AddFlags(cmd)
 	command.ExecuteFlag(cmd, &c.execute)
-	flags.BoolVar(&c.list, "list", false, "list the restore points")
-	flags.BoolVar(&c.verify, "verify", false, "read the whole restore point and check it, without restoring it")
+	flags.BoolVar(&c.list, "list", false, "list the backups")
+	flags.BoolVar(&c.verify, "verify", false, "read the whole backup and check it, without restoring it")
 	flags.BoolVar(&c.abandon, "abandon", false, "cancel a restore that has prepared only some of the nodes")
 	flags.StringVar(&c.release, "release", "",
-		"let the restore points expire that the restored cluster with this `id` has pinned")
-	flags.StringVar(&c.at, "at", "", "use the newest restore point up to this `time`, or of at least this age")
+		"let the backups expire that are kept for the restored cluster with this `id`")
+	flags.StringVar(&c.at, "at", "", "use the newest backup up to this `time`, or of at least this age")
 	flags.StringVar(&c.cluster, "cluster", "", "`id` of the old cluster, if the store has the backups of several")
 	flags.StringArrayVar(&c.request.Topics, "topic", nil, "restore only this `topic` (may be repeated)")
 	flags.StringVar(&c.as, "as", "", "copy the topic into a running cluster under this new `name`")
@@ -142,7 +146,7 @@ func (c *restoreCommand) flags(cmd *cobra.Command) {
 	flags.BoolVar(&c.request.Download, "download", false,
 		"copy tiered records to the disks, so that the new cluster needs no objects of the old one")
 	flags.BoolVar(&c.request.ReuseOffsets, "reuse-offsets", false,
-		"leave no gap: reuse the offsets and schema IDs that followed the point")
+		"leave no gap: reuse the offsets and schema IDs that followed the backup")
 	flags.BoolVar(&c.request.NoExpiry, "no-expiry", false, "set retention.ms=-1 on the restored topics")
 	flags.BoolVar(&c.request.NoStore, "no-store", false,
 		"do not make URL the cluster-wide ottla.tier.url of the new cluster, as for a read-only store")
@@ -267,7 +271,7 @@ func (c *restoreCommand) survey(ctx context.Context) (*restore.Inventory, error)
 
 func (c *restoreCommand) warnUnreadable(err error) {
 	if err != nil {
-		command.Warning(c.Err, "skipping restore points that cannot be read: %v", err)
+		command.Warning(c.Err, "skipping backups that cannot be read: %v", err)
 	}
 }
 
@@ -312,7 +316,7 @@ func (c *restoreCommand) listPoints(ctx context.Context) error {
 		}
 	}
 	if found.NumHistories() > 1 && c.IsText() {
-		fmt.Fprintf(c.Err, "the store has several histories; -o wide shows that of each point:%s\n", found.Histories())
+		fmt.Fprintf(c.Err, "the store has several histories; -o wide shows that of each backup:%s\n", found.Histories())
 	}
 	return c.Print(c.Out, rows)
 }
@@ -327,7 +331,7 @@ func (c *restoreCommand) key(p *point.Point) string {
 }
 
 func (c *restoreCommand) warnExposedKey() {
-	command.Warning(c.Err, "the secrets of this restore point are not protected: its key is the text of an unresolved "+
+	command.Warning(c.Err, "the secrets of this backup are not protected: its key is the text of an unresolved "+
 		"reference in ottla.backup.key, so anyone who can read the store can decrypt them; change those passwords")
 }
 
@@ -358,7 +362,7 @@ func (c *restoreCommand) verifyPoint(ctx context.Context) error {
 	if !c.IsText() {
 		return c.Print(c.Out, []pointRow{newPointRow(p)})
 	}
-	fmt.Fprintf(c.Out, "restore point %s of %s is intact: %s, %s\n",
+	fmt.Fprintf(c.Out, "%s %s of %s is intact: %s, %s\n", c.Host.Wording().Pick("backup", "restore point"),
 		p.ID, pointTime(p), human.Count(p.Topics, "topic", "topics"), output.Bytes(total))
 	return nil
 }
@@ -383,10 +387,11 @@ func (c *restoreCommand) releasePins(ctx context.Context) error {
 	by := model.ClusterID(c.release)
 	pins := found.PinsBy(by)
 	if len(pins) == 0 {
-		return fmt.Errorf("cluster %s has pinned no restore point; --list shows the pins", by)
+		return fmt.Errorf("cluster %s has pinned no backup; --list shows the pins", by)
 	}
 	for _, pin := range pins {
-		fmt.Fprintf(c.Out, "release point %s of cluster %s\n", pin.Point, pin.Cluster)
+		fmt.Fprintf(c.Out, "release %s %s of cluster %s\n", c.Host.Wording().Pick("backup", "point"),
+			pin.Point, pin.Cluster)
 	}
 	command.Warning(c.Err, "cluster %s and its backups can then lose the tiered records from before its restore", by)
 	if !c.execute {

@@ -167,7 +167,7 @@ func (r *topicRestore) plan(ctx context.Context, p *point.Point) error {
 	if !r.IsText() {
 		return r.Print(r.Out, []restorePlan{plan})
 	}
-	printFact(r.Out, "Restore point", describePoint(p))
+	printFact(r.Out, r.Host.Wording().Pick("Backup", "Restore point"), describePoint(p))
 	replicas := "the default number of replicas"
 	if r.topic.ReplicationFactor > 0 {
 		replicas = human.Count(r.topic.ReplicationFactor, "replica", "replicas")
@@ -177,7 +177,8 @@ func (r *topicRestore) plan(ctx context.Context, p *point.Point) error {
 		printFact(r.Out, "Started", "earlier; this run continues that restore")
 	}
 	if r.topic.NextOffset > 0 {
-		printFact(r.Out, "New records", fmt.Sprintf("follow a gap, at offset %d or later", r.topic.NextOffset))
+		line := fmt.Sprintf("follow a gap, at offset %d or later", r.topic.NextOffset)
+		printFact(r.Out, "New records", withGapAdvice(line)...)
 	}
 	printFact(r.Out, "Loss", plan.Loss...)
 	fmt.Fprintln(r.Out)

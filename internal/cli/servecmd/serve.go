@@ -39,7 +39,7 @@ images override FILE, and --set overrides them. A JAAS file that KAFKA_OPTS name
 Empty log directories are formatted automatically. A record is flushed to disk before it is
 acknowledged, unless log.flush.interval.messages is set. The node logs to stderr.
 
-Without FILE and --env, or with ottla.services.enable=true, the node also offers these services
+Without FILE and --env, or with ottla.services.enable=true, the node also runs these services
 on 127.0.0.1. Each starts at its first use, or at once if it has stored work. If its port is in
 use, it takes a free one, with a warning.
 

@@ -35,8 +35,9 @@ A query reads the committed records that exist when it starts, prints its result
 that changes has the column _op, which is + for a new row and - for one that no longer holds.
 
 INSERT INTO topic SELECT … writes a result to a topic. CREATE MATERIALIZED VIEW name AS SELECT …
-keeps a topic up to date, for as long as ` + "`ottla sql serve`" + ` or a node that offers SQL
-runs. SHOW QUERIES lists such queries, and DROP MATERIALIZED VIEW removes one.
+keeps a topic up to date, for as long as ` + "`ottla sql serve`" + ` or a node with
+ottla.services.enable=true runs. SHOW QUERIES lists such queries, and
+DROP MATERIALIZED VIEW removes one.
 
 Without a query, the command reads queries from standard input, with a prompt on a terminal.
 EXPLAIN before a query shows what it would read and what state it would keep.

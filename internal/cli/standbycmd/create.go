@@ -73,9 +73,9 @@ func newStandbyCreate(h command.Host, c *command.Cluster) *cobra.Command {
 	flags.StringArrayVar(&d.Groups.Include, "groups", nil, "only the groups that match this `regexp` (may be repeated)")
 	flags.StringArrayVar(&d.Groups.Exclude, "exclude-groups", nil, "leave out the groups that match this `regexp`")
 	flags.Int16Var(&d.ReplicationFactor, "replication-factor", 0,
-		"`number` of replicas of new mirror topics (default: this cluster's)")
+		"`number` of replicas of new standby topics (default: this cluster's)")
 	flags.StringArrayVar(&s.topicConfigs, "topic-config", nil,
-		"config of new mirror topics instead of the source's, as `key=value` (may be repeated)")
+		"config of new standby topics instead of the source's, as `key=value` (may be repeated)")
 	flags.BoolVar(&d.NoACLs, "no-acls", false, "do not copy ACLs")
 	flags.BoolVar(&d.NoQuotas, "no-quotas", false, "do not copy client quotas")
 	flags.StringVar(&s.sourceRegistry, "source-registry", "", "`URL` of a hosted schema registry to copy")
@@ -221,10 +221,13 @@ func (s *standbyCreation) print(plan standbyop.CreatePlan) error {
 	fmt.Fprintf(s.h.Out, "also copied: the offsets of %s, %s and %s\n",
 		human.Count(len(plan.Groups), "group", "groups"), human.Count(plan.ACLs, "ACL", "ACLs"),
 		human.Count(plan.Quotas, "quota", "quotas"))
+	wording := s.h.Wording()
 	if plan.Instant {
-		fmt.Fprintln(s.h.Out, "a failover returns to one instant, with whole transactions")
+		fmt.Fprintln(s.h.Out, wording.Pick("a failover is transactionally consistent",
+			"a failover returns to one instant, with whole transactions"))
 	} else {
-		fmt.Fprintln(s.h.Out, "a failover keeps all copied records, and can tear transactions")
+		fmt.Fprintln(s.h.Out, "a failover keeps all copied records, and",
+			wording.Pick("is not transactionally consistent", "can tear transactions"))
 	}
 	return nil
 }

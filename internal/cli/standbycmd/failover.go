@@ -17,16 +17,17 @@ import (
 	"ottla.dev/ottla/internal/text/human"
 )
 
-const standbyFailoverLong = `Makes mirror topics writable without contacting the source. What has not been copied stays there,
+const standbyFailoverLong = `Makes standby topics writable without contacting the source. What has not been copied stays there,
 until ottla standby failback saves it. If the source still works, use ottla standby promote.
 
-Groups continue at the offsets of the last checkpoint. If that is one instant of an Ottla source, the
-topics return to it, so every transaction is whole; --keep-all keeps the later records instead.
-Otherwise all copied records stay, and a transaction can be torn. If the copy went on for more than
-30 seconds after the checkpoint, or that is unknown, you must choose: --keep-all, or --to-checkpoint.
+Groups continue at the offsets of the last checkpoint. If the checkpoint is transactionally
+consistent, which needs an Ottla source, the topics return to it; --keep-all keeps the later records
+instead. Otherwise all copied records stay, and a transaction can be incomplete. If the copy went on
+for more than 30 seconds after the checkpoint, or that is unknown, you must choose --keep-all or
+--to-checkpoint.
 
-A topic that needs an offline partition of this cluster stays a mirror, and the others fail over. The
-command waits for it until --wait has passed. A later run returns it to the same checkpoint.
+A topic that needs an offline partition of this cluster stays a standby topic, and the others fail
+over. The command waits for it until --wait has passed. A later run returns it to the same checkpoint.
 
 New records get offsets far beyond those that the source can have used, so that a reader that keeps
 its position elsewhere skips none of them. --reuse-offsets leaves no such gap.
@@ -64,7 +65,7 @@ func newStandbyFailover(h command.Host, c *command.Cluster) *cobra.Command {
 	cmd.Flags().BoolVar(&toCheckpoint, "to-checkpoint", false,
 		"discard the records after the checkpoint, even if it was held back")
 	cmd.Flags().BoolVar(&p.req.KeepAll, "keep-all", false,
-		"keep the records after the checkpoint, even of torn transactions")
+		"keep the records after the checkpoint, even of incomplete transactions")
 	cmd.Flags().BoolVar(&p.req.ReuseOffsets, "reuse-offsets", false, "continue without a gap in the offsets")
 	cmd.Flags().BoolVar(&p.req.Rehearse, "rehearse", false, "fail over for a test, which ottla standby discard ends")
 	cmd.Flags().StringVar(&p.file.path, "save", "", "`file` for the committed records that the failover discards")
@@ -222,7 +223,7 @@ func (p *standbyPromotion) printFailover(status standbyop.Status, result standby
 			"run `%s standby failback %s`\n", p.h.Name(), status.Name)
 		return nil
 	}
-	printFailoverChoices(p.h.Out, status, result.PromotePlan, p.req.KeepAll)
+	printFailoverChoices(p.h, status, result.PromotePlan, p.req.KeepAll)
 	if p.req.Rehearse {
 		fmt.Fprintf(p.h.Out, "would be a rehearsal: nothing would be copied until `%s standby discard %s`\n",
 			p.h.Name(), status.Name)
@@ -238,7 +239,8 @@ func hasInstant(status standbyop.Status) bool {
 	return status.Checkpoint != nil && (status.Checkpoint.Instant || status.Checkpoint.OthersInstant)
 }
 
-func printFailoverChoices(w io.Writer, status standbyop.Status, plan standbyop.PromotePlan, keepAll bool) {
+func printFailoverChoices(h command.Host, status standbyop.Status, plan standbyop.PromotePlan, keepAll bool) {
+	w := h.Out
 	if plan.Done {
 		fmt.Fprintln(w, "the topics have been promoted already")
 		return
@@ -255,13 +257,15 @@ func printFailoverChoices(w io.Writer, status standbyop.Status, plan standbyop.P
 		next = max(next, int64(t.NextOffset))
 	}
 	offsets := human.Count(discarded, "offset", "offsets")
-	fmt.Fprintf(w, "checkpoint: %s\n", output.Escape(describeCheckpoint(status.Checkpoint)))
+	incomplete := h.Wording().Pick("incomplete", "torn")
+	fmt.Fprintf(w, "checkpoint: %s\n", output.Escape(describeCheckpoint(status.Checkpoint, h.Wording())))
 	switch {
 	case plan.Instant:
 		fmt.Fprintf(w,
 			"would return to the checkpoint: transactions stay whole, and %s copied after it would be discarded\n",
 			offsets)
-		fmt.Fprintln(w, "--keep-all would keep those, but groups would read them again, and transactions could be torn")
+		fmt.Fprintln(w, "--keep-all would keep those, but groups would read them again, and transactions could be",
+			incomplete)
 	case status.Checkpoint == nil:
 		fmt.Fprintln(w, "would keep all copied records: topics can be incomplete, and no group offsets are copied")
 	case hasInstant(status) && !keepAll:
@@ -271,11 +275,12 @@ func printFailoverChoices(w io.Writer, status standbyop.Status, plan standbyop.P
 		if len(plan.Apart) > 0 {
 			others = "the topics promoted earlier"
 		}
-		fmt.Fprintf(w, "the result would not be one instant: transactions with %s can be torn\n", others)
+		fmt.Fprintf(w, "the result would not be %s: transactions with %s can be %s\n",
+			consistent(h.Wording()), others, incomplete)
 	default:
 		fmt.Fprintf(w,
-			"would keep the %s copied after the checkpoint: groups read them again, and transactions can be torn\n",
-			human.Count(beyond, "offset", "offsets"))
+			"would keep the %s copied after the checkpoint: groups read them again, and transactions can be %s\n",
+			human.Count(beyond, "offset", "offsets"), incomplete)
 		// This plan does not show whether all topics can return to the instant, so it promises nothing for that.
 		if hasInstant(status) {
 			fmt.Fprintln(w, "the plan without --keep-all shows the result of a return to the checkpoint")

@@ -18,7 +18,7 @@ import (
 	"ottla.dev/ottla/internal/text/human"
 )
 
-const standbyPromoteLong = `Makes mirror topics writable, with nothing lost or repeated. It waits until the source gets no more
+const standbyPromoteLong = `Makes standby topics writable, with nothing lost or repeated. It waits until the source gets no more
 writes, has no open transaction, the groups have no members there, and everything has been copied.
 So stop the applications, run the command, and start them with this cluster's address.
 

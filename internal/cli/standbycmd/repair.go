@@ -85,7 +85,7 @@ func newStandbyDelete(h command.Host, c *command.Cluster) *cobra.Command {
 		Use:   "delete NAME",
 		Short: "Delete a standby and its login to the source",
 		Long: `Promoted topics stay, but later writes to the source are no longer reported, and ottla standby failback
-needs the standby. Mirror topics must be promoted first, or deleted with --delete-topics. The source
+needs the standby. Standby topics must be promoted first, or deleted with --delete-topics. The source
 is not changed. After a failover, the command asks for confirmation, or in a script needs --yes.`,
 		Example: "  ottla standby delete main --execute",
 		Args:    command.Arguments(1, 1),
@@ -114,7 +114,7 @@ is not changed. After a failover, the command asks for confirmation, or in a scr
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&req.DeleteTopics, "delete-topics", false, "also delete the mirror topics")
+	cmd.Flags().BoolVar(&req.DeleteTopics, "delete-topics", false, "also delete the standby topics")
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation of giving up the failback")
 	command.ExecuteFlag(cmd, &req.Execute)
 	f.AddFlag(cmd)

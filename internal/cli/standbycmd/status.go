@@ -82,7 +82,7 @@ func printStandbys(h command.Host, f command.Output, all []standbyop.Status, wit
 		if i > 0 {
 			fmt.Fprintln(h.Out)
 		}
-		printStandby(h.Out, s)
+		printStandby(h.Out, s, h.Wording())
 		if !withTopics || len(s.Topics) == 0 {
 			continue
 		}
@@ -102,7 +102,7 @@ func countMirrors(s standbyop.Status) (n int) {
 	return n
 }
 
-func printStandby(w io.Writer, s standbyop.Status) {
+func printStandby(w io.Writer, s standbyop.Status, wording human.Wording) {
 	line := func(label, text string) {
 		if text != "" {
 			fmt.Fprintf(w, "%-12s%s\n", label+":", output.Escape(text))
@@ -115,10 +115,11 @@ func printStandby(w io.Writer, s standbyop.Status) {
 	line("source", s.Source)
 	line("filters", describeFilters(s.Definition))
 	mirrors := countMirrors(s)
-	line("topics", fmt.Sprintf("%d mirrored, %d promoted", mirrors, len(s.Topics)-mirrors))
+	kind := wording.Pick("standby", "mirrored")
+	line("topics", fmt.Sprintf("%d %s, %d promoted", mirrors, kind, len(s.Topics)-mirrors))
 	if !s.Definition.Ended {
 		line("groups", strconv.Itoa(len(s.Groups)))
-		line("checkpoint", describeCheckpoint(s.Checkpoint))
+		line("checkpoint", describeCheckpoint(s.Checkpoint, wording))
 		if s.Checkpoint != nil {
 			line("left out", strings.Join(s.Checkpoint.LeftOut, ", "))
 		}
@@ -156,16 +157,19 @@ func describeFilters(d mirror.Standby) string {
 	return strings.Join(flags, " ")
 }
 
-func describeCheckpoint(c *standbyop.Checkpoint) string {
+// consistent returns the term for a state in which every transaction is whole.
+func consistent(w human.Wording) string { return w.Pick("transactionally consistent", "one instant") }
+
+func describeCheckpoint(c *standbyop.Checkpoint, w human.Wording) string {
 	switch {
 	case c == nil:
 		return "none yet"
 	case c.Instant:
-		return checkpointAge(c) + " old, one instant"
+		return checkpointAge(c) + " old, " + consistent(w)
 	case c.NotInstant != "":
-		return checkpointAge(c) + " old, not one instant: " + c.NotInstant
+		return checkpointAge(c) + " old, not " + consistent(w) + ": " + c.NotInstant
 	}
-	return checkpointAge(c) + " old, not one instant"
+	return checkpointAge(c) + " old, not " + consistent(w)
 }
 
 func checkpointAge(c *standbyop.Checkpoint) string {

@@ -17,7 +17,7 @@ func newStandbyVerify(h command.Host, c *command.Cluster) *cobra.Command {
 	var topics []string
 	cmd := &cobra.Command{
 		Use:   "verify NAME",
-		Short: "Compare the records of the mirror topics with the source's",
+		Short: "Compare the records of the standby topics with the source's",
 		Long: `The leader of each partition reads the records that both clusters have, and compares them offset by
 offset. That reads the source's topics once more. Records that compaction has removed from only one
 side are counted, and are no difference.

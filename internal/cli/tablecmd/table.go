@@ -31,13 +31,15 @@ const tableLong = `Keeps an Apache Iceberg table equal to a topic. It creates a 
 earliest offset, waits until the table has the records that the topic has now, and prints how to
 open the table in DuckDB, pyiceberg and Spark. The connector then keeps running.
 
-A compacted topic, Debezium's change events and a materialized view with changing rows give a
-table with the latest row of each key. Any other topic gives a row for each record. The format is
-taken from the first and last records.
+A compacted topic, Debezium's change events and a materialized view with changing rows give an
+Iceberg table with the latest row of each key. Any other topic gives a row for each record. The
+format is taken from the first and last records.
 
-It needs a Connect worker and an Iceberg catalog, which a node offers unless it has a properties
-file; for another catalog, add --set iceberg.catalog.uri=URL. Running it again waits for the same
-connector, and changes only what the flags name.
+It needs a Connect worker and an Iceberg catalog. A node runs both with ottla.services.enable=true,
+which is the default without a properties file. For another catalog, add
+--set iceberg.catalog.uri=URL. Running the command again waits for the same connector, and changes
+only what the flags name.
+
 The exit code is 1 if the connector fails or the table lacks records, or if change events no
 longer have all rows of their table.`
 
@@ -78,13 +80,13 @@ func New(h command.Host, connection *command.Connection) *cobra.Command {
 			"  ottla topic table orders --set iceberg.catalog.uri=https://catalog.example.com",
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&c.table, "table", "", "`name` of the table, as NAMESPACE.TABLE (default: default.TOPIC)")
+	flags.StringVar(&c.table, "table", "", "`name` of the Iceberg table, as NAMESPACE.TABLE (default: default.TOPIC)")
 	flags.StringVar(&c.mode, "mode", "", "append or upsert, instead of the `mode` that suits the topic")
 	flags.StringVar(&c.format, "format", "", "`format` of the values, instead of detecting it: "+formatNames())
 	flags.StringVar(&c.partitionBy, "partition-by", "",
-		"partitioning of a new table, as `terms` such as 'day(time),region'")
+		"partitioning of a new Iceberg table, as `terms` such as 'day(time),region'")
 	flags.DurationVar(&c.interval, "commit-interval", connectcmd.DefaultCommitInterval,
-		"`time` between commits to the table")
+		"`time` between commits to the Iceberg table")
 	flags.StringArrayVar(&c.set, "set", nil, "set a property of the connector, as `key=value` (may be repeated)")
 	flags.BoolVar(&c.noWait, "no-wait", false, "do not wait for the backfill")
 	flags.BoolVar(&c.partial, "partial", false, "accept change events whose oldest records have been deleted")
@@ -167,7 +169,7 @@ func (c *tableCommand) run(ctx context.Context, chosen map[string]string) error 
 	case restclient.IsNotFound(err):
 		err = c.create(ctx, source, chosen)
 	case err != nil && restclient.Status(err) == 0 && !errors.Is(err, command.ErrDefaultAddress):
-		err = fmt.Errorf("%w\nA node with a properties file offers a worker and a catalog with "+
+		err = fmt.Errorf("%w\nA node with a properties file runs a worker and a catalog with "+
 			"ottla.services.enable=true, and only a worker with ottla.connect.enable=true", err)
 	case err == nil:
 		wait.updated, err = c.update(ctx, chosen)

@@ -24,7 +24,7 @@ func StandbyStates(ctx context.Context, broker kmsg.Requestor, topics ...string)
 	if err == nil || errors.Is(err, operation.ErrUnsupported) || errclass.Unsupported(err) {
 		return resp, nil
 	}
-	return resp, fmt.Errorf("cannot find out which topics are mirrors: %w", err)
+	return resp, fmt.Errorf("cannot find out which topics are standby topics: %w", err)
 }
 
 // TopicsOfService returns a service's topic together with those that go with it by default. The first is the one that

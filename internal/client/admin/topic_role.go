@@ -123,7 +123,7 @@ func (r TopicRole) facts() roleFacts {
 		},
 		CheckpointsTopic: {
 			holds:  "the checkpoints of the cluster's standbys",
-			loss:   "until the next checkpoint, a failover can tear transactions, and copied ACLs are no longer deleted",
+			loss:   "until the next checkpoint, a failover can split transactions, and copied ACLs are no longer deleted",
 			resize: "the standbys store no checkpoint, because they need exactly one partition",
 		},
 	}[r]

@@ -31,7 +31,7 @@ func copiedBy(ctx context.Context, c *admin.Client, g *admin.Group) (standby str
 // explainCopiedGroup is the finding of a group for which copiedBy has returned a standby.
 func explainCopiedGroup(standby string) admin.Finding {
 	return admin.Finding{
-		What: fmt.Sprintf("The group has no members here, and reads only mirror topics of the standby %s, which "+
+		What: fmt.Sprintf("The group has no members here, and reads only topics of the standby %s, which "+
 			"copies the offsets of its source's groups. `ottla standby status %[1]s` shows how recent they are.", standby),
 	}
 }
@@ -40,7 +40,7 @@ func explainCopiedGroup(standby string) admin.Finding {
 func explainCopiedTransaction(partition string, stable int64, standby string) admin.Finding {
 	return admin.Finding{
 		What: fmt.Sprintf(
-			"%s is a mirror: read_committed consumers are blocked at offset %d by a transaction of the source, "+
+			"%s is a standby topic: read_committed consumers are blocked at offset %d by a transaction of the source, "+
 				"until its end has been copied or the topic is promoted.", partition, stable),
 		Fix: fmt.Sprintf("if that lasts, run `ottla standby status %s` here, and this command at the source", standby),
 	}

@@ -103,9 +103,9 @@ func (c *Cluster) mirrorPartitions(ctx context.Context, name string, patterns []
 	case len(all) > 0:
 		return all, nil
 	case len(patterns) > 0:
-		return nil, fmt.Errorf("no mirror topic of standby %s matches %q", name, patterns)
+		return nil, fmt.Errorf("no topic of standby %s matches %q", name, patterns)
 	}
-	return nil, fmt.Errorf("standby %s has no mirror topics to compare", name)
+	return nil, fmt.Errorf("standby %s has no standby topics to compare", name)
 }
 
 func (c *Cluster) verifyPartition(

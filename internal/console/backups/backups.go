@@ -81,7 +81,7 @@ func show(r *web.Request) (*ui.Page, error) {
 		points = pointTable(r, all.Points)
 	}
 
-	page.Lead = "A restore point has the records, offsets, configs and ACLs of the whole cluster at one instant."
+	page.Lead = "A backup is a transactionally consistent copy of the cluster's records, offsets, configs and ACLs."
 	page.Actions = ui.Button{
 		Label:    "Back up now",
 		Icon:     "backups",
@@ -118,18 +118,18 @@ func notices(state backupop.Status, all backupop.ListResponse) (nodes []ui.Node)
 		nodes = append(nodes, ui.Notice(ui.Bad, "The last backup failed", ui.Prose(state.Error)))
 	}
 	for _, problem := range all.Unreadable {
-		nodes = append(nodes, ui.Notice(ui.Warn, "A restore point cannot be read", problem))
+		nodes = append(nodes, ui.Notice(ui.Warn, "A backup cannot be read", problem))
 	}
 	if len(all.Points) == 0 {
 		return nodes
 	}
 	newest := all.Points[0]
 	if loss := newest.Loss(); loss != "" {
-		nodes = append(nodes, ui.Notice(ui.Bad, "The newest restore point lacks records", loss))
+		nodes = append(nodes, ui.Notice(ui.Bad, "The newest backup lacks records", loss))
 	}
 	if newest.Secrets == backupop.SecretsLeftOut {
 		nodes = append(nodes, ui.Notice(ui.Warn,
-			"The newest restore point leaves out "+ui.Count(newest.SecretCount, "secret", "secrets"),
+			"The newest backup leaves out "+ui.Count(newest.SecretCount, "secret", "secrets"),
 			ui.Prose("Set `ottla.backup.key` on all brokers to store passwords and tokens encrypted."),
 		))
 	}
@@ -141,11 +141,11 @@ type point = backupop.Point
 // pointTable has no Key, because a refresh would then add a new point at the end instead of the top.
 func pointTable(r *web.Request, points []point) ui.Node {
 	return ui.Table[point]{
-		Label: "restore points",
+		Label: "backups",
 		URL:   r.URL,
 		Rows:  points,
 		Columns: []ui.Column[point]{
-			{Title: "Restore point", Cell: func(p point) ui.Node { return []ui.Node{ui.Mono(p.ID), badges(p)} }},
+			{Title: "Restore backup", Cell: func(p point) ui.Node { return []ui.Node{ui.Mono(p.ID), badges(p)} }},
 			{Title: "Time", Cell: func(p point) ui.Node { return ui.Time(p.Time) }},
 			{Title: "Topics", Number: true, Wide: true, Cell: func(p point) ui.Node { return ui.Int(p.Topics) }},
 			{Title: "Size", Number: true, Cell: func(p point) ui.Node { return ui.Bytes(p.Bytes) }},
@@ -153,7 +153,7 @@ func pointTable(r *web.Request, points []point) ui.Node {
 			{Title: "Tiered", Number: true, Wide: true, Cell: func(p point) ui.Node { return ui.Bytes(p.TieredBytes) }},
 			{Title: "Secrets", Wide: true, Cell: func(p point) ui.Node { return p.Secrets }},
 		},
-		Empty: ui.Empty("backups", "No restore points yet",
+		Empty: ui.Empty("backups", "No backups yet",
 			ui.E("p", "Write one here, or from the command line:"),
 			ui.Command(r.Command("backup")),
 		),
@@ -181,7 +181,7 @@ func badges(p point) []ui.Node {
 func restoreCard(r *web.Request) ui.Node {
 	store := storeURL(r)
 	return ui.Card("Restore", nil, ui.E(".stack",
-		ui.E("p", "Check that the newest restore point is intact:"),
+		ui.E("p", "Check that the newest backup is intact:"),
 		ui.Command(ui.Shell("restore", store, "--verify")),
 		ui.E("p", ui.Prose("Plan to copy one topic into this cluster under a new name; `--execute` runs the plan:")),
 		ui.Command(r.Command("restore", store, "--topic", "TOPIC", "--as", "NEW_NAME")),
@@ -210,7 +210,7 @@ func planBackup(r *web.Request) (*web.Plan, error) {
 		Title:  "Back up the cluster",
 		Crumbs: []ui.Ref{{Label: title, Href: path}},
 		Preview: ui.E(
-			"p", "A new restore point copies the records that the previous one lacks. Clients go on meanwhile.",
+			"p", "A new backup copies the records that the previous one lacks. Clients go on meanwhile.",
 		),
 		Command: r.Command("backup"),
 		Button:  "Start backup",

@@ -64,7 +64,7 @@ func (f *fetcher) fetch(ctx context.Context, partition int32, from int64, maxByt
 	case errors.As(err, new(*fetch.BeyondEndError)):
 		return nil, 0, f.cannotRead(partition, from, fmt.Errorf("%w (%w)", ErrBeyondEnd, err))
 	case errors.Is(err, kerr.TopicAuthorizationFailed):
-		return nil, 0, admin.WithMessage(err, "reading messages requires READ on topic "+t.Name)
+		return nil, 0, admin.WithMessage(err, "reading records requires READ on topic "+t.Name)
 	case errors.Is(err, kgo.ErrMaxDecompress):
 		return nil, 0, fmt.Errorf(
 			"batch too large: that of %s-%d at offset %d decompresses to more than the console's limit; use `ottla consume`",

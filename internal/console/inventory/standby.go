@@ -29,7 +29,7 @@ func StandbyStates(r *web.Request) map[string]mirror.Topic {
 func WhyReadOnly(t mirror.Topic) string {
 	switch t.State {
 	case mirror.Mirroring:
-		return "The topic is a mirror: only the standby " + t.Standby + " writes to it"
+		return "This is a standby topic: only the standby " + t.Standby + " writes to it"
 	case mirror.ReadOnly:
 		return "The topic is read-only, because another cluster is taking it over"
 	default:
@@ -39,7 +39,7 @@ func WhyReadOnly(t mirror.Topic) string {
 
 // StandbyBadge marks a topic that rejects records. It is nil for any other.
 func StandbyBadge(t mirror.Topic) ui.Node {
-	labels := map[mirror.State]string{mirror.Mirroring: "Mirror", mirror.ReadOnly: "Read-only"}
+	labels := map[mirror.State]string{mirror.Mirroring: "Standby", mirror.ReadOnly: "Read-only"}
 	if !t.State.RejectsWrites() {
 		return nil
 	}

@@ -144,7 +144,7 @@ func partTable(r *web.Request, parts []condition.Entry) ui.Node {
 	urgency := map[condition.State]int{condition.Degraded: 1, condition.Failed: 2}
 	rows := slices.Clone(parts)
 	slices.SortStableFunc(rows, func(a, b row) int { return urgency[b.State] - urgency[a.State] })
-	table := ui.Table[row]{Label: "parts", URL: r.URL, Prefix: "parts_", Rows: rows, Columns: []ui.Column[row]{
+	table := ui.Table[row]{Label: "components", URL: r.URL, Prefix: "parts_", Rows: rows, Columns: []ui.Column[row]{
 		{Title: "State", Cell: func(e row) ui.Node {
 			return ui.Badge(cmp.Or(tones[e.State], ui.Neutral), string(e.State))
 		}},
@@ -153,7 +153,7 @@ func partTable(r *web.Request, parts []condition.Entry) ui.Node {
 		{Title: "Nodes", Wide: true, Cell: func(e row) ui.Node { return human.IDs(e.Nodes) }},
 		{Title: "Detail", Wide: true, Wrap: true, Cell: func(e row) ui.Node { return cmp.Or(e.Cause, e.Detail) }},
 	}}
-	return ui.If(len(rows) > 0, ui.Card("What should run", nil, table))
+	return ui.If(len(rows) > 0, ui.Card("Components", nil, table))
 }
 
 // sentence states the cluster's health. It says "Healthy" only if all checks have run; err is that

@@ -92,7 +92,7 @@ func figures(s standbyop.Status) []ui.Figure {
 	checkpoint := ui.Figure{Label: "Checkpoint", Value: "none"}
 	if c := s.Checkpoint; c != nil {
 		checkpoint.Value = ui.Duration(time.Duration(c.AgeMs)*time.Millisecond) + " old"
-		checkpoint.Note = ui.If(c.Instant, "one instant of the source")
+		checkpoint.Note = ui.If(c.Instant, "transactionally consistent")
 	}
 	return []ui.Figure{
 		checkpoint,
@@ -119,7 +119,8 @@ func notices(s standbyop.Status) (nodes []ui.Node) {
 		nodes = append(nodes, ui.Notice(ui.Warn, "The next checkpoint is held back", ui.Prose(s.HeldBy)))
 	}
 	if c := s.Checkpoint; c != nil && !c.Instant && !s.Definition.Ended {
-		nodes = append(nodes, ui.Notice(ui.Info, "A failover can tear transactions", ui.Prose(c.NotInstant)))
+		nodes = append(nodes,
+			ui.Notice(ui.Info, "A failover would not be transactionally consistent", ui.Prose(c.NotInstant)))
 	}
 	for _, warning := range s.Warnings {
 		if warning != s.Cause {

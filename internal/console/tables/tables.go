@@ -95,7 +95,7 @@ func load(ctx context.Context, worker restclient.Connect) (listing, error) {
 func list(r *web.Request) (*ui.Page, error) {
 	page := &ui.Page{
 		Title:   title,
-		Lead:    "The tables that hold topics, in the cluster's Iceberg catalog.",
+		Lead:    "The Iceberg tables that hold topics, in the cluster's catalog.",
 		Refresh: refresh,
 	}
 	cluster, err := inventory.Topics(r)
@@ -130,7 +130,7 @@ func list(r *web.Request) (*ui.Page, error) {
 			Key:     func(t table) string { return t.Name },
 			Text:    func(t table) string { return t.Name + " " + strings.Join(t.topics, " ") },
 			Empty: ui.Empty("tables", "No Iceberg tables yet",
-				ui.E("p", "Keep a topic as a table that DuckDB, Spark and other engines can query:"),
+				ui.E("p", "Keep a topic as an Iceberg table that DuckDB, Spark and other engines can query:"),
 				ui.Command(r.Command("topic", "table", "TOPIC")),
 			),
 		},

@@ -209,7 +209,7 @@ func TestChanges(t *testing.T) {
 
 	preview := b.Get("/topics/orders/delete").Has("1 group has offsets in this topic", consoletest.Markup)
 	preview.Confirm("order").Has("does not match")
-	b.Get("/topics/orders").Has("Messages")
+	b.Get("/topics/orders").Has("Records", "Consumers")
 	preview.Confirm("orders").Has("Deleted topic orders", "No topics yet")
 	if got := b.Get("/topics/orders").Status; got != http.StatusNotFound {
 		t.Errorf("status of a deleted topic: %d", got)

@@ -83,12 +83,12 @@ func (t *topic) tableFigures() []ui.Figure {
 		}
 	}
 	figures := []ui.Figure{
-		{Label: "Table size", Value: known(size, ui.Bytes)},
-		{Label: "Table commit", Value: stalest.lastCommit()},
+		{Label: "Iceberg table size", Value: known(size, ui.Bytes)},
+		{Label: "Iceberg commit", Value: stalest.lastCommit()},
 	}
 	isIncomplete := func(table catalog.TableReport) bool { return len(inventory.TableGaps(table)) > 0 }
 	if slices.ContainsFunc(report.Tables, isIncomplete) {
-		figures = append(figures, ui.Figure{Label: "Table state", Value: ui.Badge(ui.Warn, "Incomplete")})
+		figures = append(figures, ui.Figure{Label: "Iceberg table state", Value: ui.Badge(ui.Warn, "Incomplete")})
 	}
 	return figures
 }
@@ -134,7 +134,7 @@ func (t *topic) tableCard(report catalog.Report, table catalog.TableReport) ui.N
 		}
 	}
 	notices := ui.Map(inventory.TableGaps(table), func(gap string) ui.Node {
-		return ui.Notice(ui.Warn, "The table is incomplete", gap)
+		return ui.Notice(ui.Warn, "The Iceberg table is incomplete", gap)
 	})
 	return ui.Card(table.Name, nil, notices, ui.Facts(facts...))
 }

@@ -48,8 +48,8 @@ func TestIcebergTables(t *testing.T) {
 		_ = json.NewEncoder(w).Encode(report)
 	})
 
-	b.Await("/topics/orders", "Table size 2.5 MB", "Table commit 3", "Table state Incomplete", "Iceberg")
+	b.Await("/topics/orders", "Iceberg table size 2.5 MB", "Iceberg commit 3", "Iceberg table state Incomplete")
 	b.Await("/topics/orders/iceberg", "Rows 3", "Offsets since then 2", "Connector sink", "ATTACH", "were deleted")
 	b.Await("/topics/notes/iceberg", "No Iceberg tables", "topic table notes").Lacks("ottla ottla")
-	b.Get("/topics/notes").Lacks("Table size")
+	b.Get("/topics/notes").Lacks("Iceberg table size")
 }

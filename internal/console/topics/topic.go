@@ -111,7 +111,7 @@ func (t *topic) page(refresh time.Duration, body ...ui.Node) *ui.Page {
 		},
 		Summary: ui.Lazy(t.path("figures"), 3*time.Second, figures),
 		Tabs: []ui.Ref{
-			{Label: "Messages", Href: t.path()},
+			{Label: "Records", Href: t.path()},
 			{Label: "Partitions", Href: t.path("partitions")},
 			{Label: "Consumers", Href: t.path("consumers")},
 			{Label: "Configs", Href: t.path("configs")},

@@ -148,7 +148,7 @@ func Definitions() []Definition {
 		{
 			Kind:  BackupFailing,
 			Level: Warn,
-			Fix:   "run `ottla backup` to see the cause; a restore loses what was written since the last point",
+			Fix:   "run `ottla backup` to see the cause; a restore loses what was written since the last backup",
 		},
 		{
 			Kind:  CatalogUnavailable,

@@ -169,7 +169,7 @@ func (l *loader) unresolved() {
 	declared := splitList(strings.TrimSpace(l.c.static["config.providers"]))
 	for key, val := range l.c.static {
 		if key == string(OttlaBackupKey) && IsUnresolvedKey(val) {
-			l.warn(key, "has a reference that cannot be resolved, so restore points leave out the secrets", false)
+			l.warn(key, "has a reference that cannot be resolved, so backups leave out the secrets", false)
 		} else if strings.Contains(val, "$") && isSecret(key) && hasPlaceholder(val) {
 			l.warn(key, "has a placeholder whose text is used as the secret; for a variable, write ${env:NAME}", false)
 		} else if m := reference.FindStringSubmatch(val); m != nil && !slices.Contains(declared, m[1]) {

@@ -86,7 +86,7 @@ func (p Point) Loss() string {
 	if p.LostSegments == 0 {
 		return ""
 	}
-	return fmt.Sprintf("restore point %s has everything except %s that the store has lost (first: %s)",
+	return fmt.Sprintf("backup %s has everything except %s that the store has lost (first: %s)",
 		p.ID, human.Count(p.LostSegments, "remote segment", "remote segments"), p.FirstLost)
 }
 

@@ -25,7 +25,7 @@ const (
 )
 
 // ErrRehearsal means that a cluster does not do something because it was restored with --rehearsal.
-var ErrRehearsal = errors.New("the cluster is the rehearsal of a restore, so it writes no restore point and runs no " +
+var ErrRehearsal = errors.New("the cluster is the rehearsal of a restore, so it writes no backup and runs no " +
 	"connector or Iceberg catalog until `ottla restore end-rehearsal`")
 
 // CheckNoRehearsal returns ErrRehearsal if the cluster is a rehearsal, and another error if that is unknown.

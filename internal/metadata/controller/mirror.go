@@ -127,7 +127,7 @@ func (m *mirrorChange) checkSupport() *apiError {
 	}
 	if ids := brokersWithout(m.env.Image, mirror.Feature); len(ids) > 0 {
 		return reject(kerr.InvalidRequest, "brokers %v run Apache Kafka or an earlier release of Ottla, and would "+
-			"accept writes to mirror and read-only topics; upgrade or unregister them first", ids)
+			"accept writes to standby and read-only topics; upgrade or unregister them first", ids)
 	}
 	return nil
 }
@@ -235,6 +235,6 @@ func (m *mirrorChange) checkNoMirrors(action string) *apiError {
 	if len(names) == 0 {
 		return nil
 	}
-	return reject(kerr.InvalidRequest, "standby %q cannot %s while it has mirror topics, such as %s; "+
+	return reject(kerr.InvalidRequest, "standby %q cannot %s while it has standby topics, such as %s; "+
 		"promote or delete them first", m.Standby, action, strings.Join(names, ", "))
 }

@@ -26,7 +26,7 @@ func checkMirrorDeletion(img *image.Image, t *image.Topic) *apiError {
 		return inRehearsal(t, state)
 	}
 	if state.State == mirror.Mirroring {
-		return reject(kerr.PolicyViolation, "Topic '%s' is a mirror topic of standby '%s'. Promote it first with "+
+		return reject(kerr.PolicyViolation, "Topic '%s' is a standby topic of '%s'. Promote it first with "+
 			"`ottla standby promote`, or delete the standby and its topics with `ottla standby delete`.",
 			t.Name, state.Standby)
 	}
@@ -41,7 +41,7 @@ func checkMirrorDeletion(img *image.Image, t *image.Topic) *apiError {
 func checkMirrorGrowth(img *image.Image, t *image.Topic) *apiError {
 	state := mirror.OfTopic(img, t.ID)
 	if state.State == mirror.Mirroring {
-		return reject(kerr.PolicyViolation, "Topic '%s' is a mirror topic of standby '%s'. Add the partitions in the "+
+		return reject(kerr.PolicyViolation, "Topic '%s' is a standby topic of '%s'. Add the partitions in the "+
 			"source cluster, or promote the topic first with `ottla standby promote`.", t.Name, state.Standby)
 	}
 	if state.Rehearsal {

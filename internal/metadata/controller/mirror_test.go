@@ -203,8 +203,8 @@ func TestRejectedMirrorChangeChangesNothing(t *testing.T) {
 	}
 	ids := []model.UUID{local.ID}
 	w.rejects(mirror.Change{Standby: "other", Create: []mirror.NewTopic{good}}, kerr.ResourceNotFound, "no standby")
-	w.rejects(mirror.Change{Standby: "other", Drop: []model.UUID{ordersID}}, kerr.InvalidRequest, "not a mirror")
-	w.rejects(mirror.Change{Drop: ids}, kerr.InvalidRequest, "not a mirror")
+	w.rejects(mirror.Change{Standby: "other", Drop: []model.UUID{ordersID}}, kerr.InvalidRequest, "not a standby topic")
+	w.rejects(mirror.Change{Drop: ids}, kerr.InvalidRequest, "not a standby topic")
 	w.rejects(mirror.Change{Adopt: ids}, kerr.InvalidRequest, "not read-only")
 	w.rejects(mirror.Change{Drop: []model.UUID{ordersID}, Create: []mirror.NewTopic{orders}},
 		kerr.InvalidRequest, "both")
@@ -232,7 +232,7 @@ func TestRewindLosesNoEarlierOrder(t *testing.T) {
 	w.equal(w.stored().Rewind,
 		&mirror.Rewind{Epoch: 4, Offset: 90, Earlier: &mirror.Rewind{Epoch: 3, Offset: 70, Restart: true}})
 	w.equal(w.partition(orders0).LeaderEpoch, model.Epoch(4))
-	w.rejects(rewinding(4, 0, true), kerr.InvalidRequest, "not a mirror")
+	w.rejects(rewinding(4, 0, true), kerr.InvalidRequest, "not a standby topic")
 
 	w.rejects(mirror.Change{Rewound: []mirror.PartitionEpoch{inEpoch(3)}}, kerr.FencedLeaderEpoch, "again")
 	w.accepts(mirror.Change{Rewound: []mirror.PartitionEpoch{inEpoch(4)}})

@@ -30,7 +30,7 @@ func (m *mirrorChange) is(id model.UUID, want mirror.State) bool {
 }
 
 func (m *mirrorChange) notMirror(t *image.Topic) *apiError {
-	return reject(kerr.InvalidRequest, "topic %q is not a mirror topic of standby %q", t.Name, m.Standby)
+	return reject(kerr.InvalidRequest, "topic %q is not a standby topic of %q", t.Name, m.Standby)
 }
 
 func (m *mirrorChange) topic(id model.UUID) (*image.Topic, *apiError) {
@@ -233,7 +233,8 @@ func (m *mirrorChange) adopt() *apiError {
 		case m.is(id, mirror.Mirroring):
 			continue
 		case mirror.OfTopic(m.env.Image, id).State != mirror.ReadOnly:
-			return reject(kerr.InvalidRequest, "topic %q cannot become a mirror, because it is not read-only", t.Name)
+			return reject(kerr.InvalidRequest,
+				"topic %q cannot become a standby topic, because it is not read-only", t.Name)
 		}
 		m.follow(t, mirror.Topic{Adopted: true, OwnRetention: slices.Contains(m.OwnRetention, id)})
 	}

@@ -137,7 +137,7 @@ func (p Pause) Err() error {
 func (p Pause) Error() string {
 	switch p.State {
 	case mirror.Mirroring:
-		return fmt.Sprintf("topic %s is a mirror of the standby %s, until `ottla standby promote %[2]s` or "+
+		return fmt.Sprintf("topic %s is a standby topic of %s, until `ottla standby promote %[2]s` or "+
 			"`ottla standby failover %[2]s`", p.Topic, p.Standby)
 	case mirror.Promoted:
 		return "the source still runs the service: " + mirror.InRehearsal(p.Standby)

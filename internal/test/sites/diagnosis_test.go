@@ -61,7 +61,7 @@ func TestCopiedGroupsAndTransactionsAreNoFaults(t *testing.T) {
 		c := admin.New(p.B.Client(), admin.Options{})
 		found, err := explain.Group(p.B.Context(), c, "billing", time.Second)
 		must(t, err)
-		mentions(t, found, "mirror topics of the standby "+name)
+		mentions(t, found, "only topics of the standby "+name)
 		found, err = explain.Transaction(p.B.Context(), c, "orders-0")
 		must(t, err)
 		mentions(t, found, "by a transaction of the source")

@@ -16,7 +16,7 @@ import (
 	"ottla.dev/ottla/internal/test/testbed"
 )
 
-const isMirror = "is a mirror of the standby " + name
+const isMirror = "is a standby topic of " + name
 
 // startSites returns a source that has done its work on ten lines, and a standby with a checkpoint after that.
 func startSites(t *testing.T, ofStandby ...string) (source, standby *site) {
@@ -44,8 +44,8 @@ func TestServicesContinueAfterAFailover(t *testing.T) {
 	checkCommands(t, standby)
 	checkConsole(t, standby)
 	for topics, needed := range map[string]string{
-		"_ottla_sql.*": "SQL still needs these mirrors: lines, totals",
-		"connect-.*":   "Connect still needs these mirrors: " + model.IcebergTopic + ", lines",
+		"_ottla_sql.*": "SQL still needs these standby topics: lines, totals",
+		"connect-.*":   "Connect still needs these standby topics: " + model.IcebergTopic + ", lines",
 	} {
 		_, err := standby.try("standby", "failover", name, "--topics", topics)
 		mentions(t, err, needed)
@@ -111,9 +111,9 @@ func checkCommands(t *testing.T, standby *site) {
 
 func checkConsole(t *testing.T, standby *site) {
 	b := consoletest.New(t, []string{standby.Addr}, web.Config{})
-	b.Await("/topics", "Standbys", "lines Mirror")
+	b.Await("/topics", "Standbys", "lines Standby")
 	b.Await("/standbys", name, "Checkpoint", "lines", "connect-out", "standby failover "+name)
-	b.Await("/topics/lines/produce", "The topic is a mirror").Lacks("Value format")
+	b.Await("/topics/lines/produce", "This is a standby topic").Lacks("Value format")
 }
 
 func TestServicesFollowASwitchOverAndBack(t *testing.T) {
@@ -162,7 +162,7 @@ func TestASwitchOverRepeatsNoRecordOfARunningSourceConnector(t *testing.T) {
 	standby.run("standby", "create", name, "--source", source.Addr, "--execute")
 
 	_, err := standby.try("standby", "promote", name, "--topics", "connect-.*")
-	mentions(t, err, "Connect still needs these mirrors: lines")
+	mentions(t, err, "Connect still needs these standby topics: lines")
 	standby.run("standby", "promote", name, "--execute")
 	standby.appendLines(11, 11)
 	var lines string

@@ -111,9 +111,9 @@ func (s *Service) Run(ctx context.Context) error {
 func (s *Service) registerMetrics() {
 	c := s.cfg.Metrics.NewCollector()
 	age := c.Gauge("ottla_backup_last_point_age_seconds",
-		"Age of the newest restore point. Only the broker that coordinates backups reports it.")
+		"Age of the newest backup. Only the broker that coordinates backups reports it.")
 	size := c.Gauge("ottla_backup_last_point_bytes",
-		"Size of the records in the newest restore point, without the remote segments of tiered topics.")
+		"Size of the records in the newest backup, without the remote segments of tiered topics.")
 	backups := c.Counter("ottla_backups_total",
 		"Number of backups that this broker has coordinated, by result: done or failed.", "result")
 	copied := c.Counter("ottla_backup_copied_bytes_total", "Record bytes that this broker has copied for backups.")

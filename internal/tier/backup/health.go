@@ -91,7 +91,7 @@ func (s *Service) lossProblem() string {
 // keyProblem describes an unusable ottla.backup.key, or returns "".
 func (s *Service) keyProblem() string {
 	if _, err := s.cfg.Broker.Settings().BackupKey(); err != nil {
-		return "restore points leave out the secrets: " + err.Error()
+		return "backups leave out the secrets: " + err.Error()
 	}
 	return ""
 }
@@ -112,14 +112,14 @@ func (s *Service) scheduleProblem() string {
 		what = "scheduled backups are failing: " + status.Error
 	// The running backup hangs, or takes longer than the interval.
 	case late > max(interval, shortestOverdue):
-		what = fmt.Sprintf("scheduled backups are overdue: the next restore point was due %v ago",
+		what = fmt.Sprintf("scheduled backups are overdue: the next backup was due %v ago",
 			late.Round(time.Second))
 	default:
 		return ""
 	}
 	if status.Last != nil {
 		age := time.Duration(status.AgeMs) * time.Millisecond
-		what += fmt.Sprintf("; the last restore point is %v old", age.Round(time.Second))
+		what += fmt.Sprintf("; the last backup is %v old", age.Round(time.Second))
 	}
 	return what
 }

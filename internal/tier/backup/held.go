@@ -105,7 +105,7 @@ func (s *Service) checkPins(ctx context.Context, found listing) error {
 		}
 		_, err := s.history.load(ctx, pin.Point)
 		if errors.Is(err, objstore.ErrNotFound) || errors.Is(err, point.ErrCorrupt) {
-			return fmt.Errorf("the restored cluster %[1]s may need any remote segment, because the point that it has "+
+			return fmt.Errorf("the restored cluster %[1]s may need any remote segment, because the backup that it has "+
 				"pinned is unreadable; once it is no longer used, run `ottla restore URL --release %[1]s`: %[2]w",
 				pin.By, err)
 		}

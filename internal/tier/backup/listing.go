@@ -54,7 +54,7 @@ func (h *archive) list(ctx context.Context) (l listing, err error) {
 	// Markers come first: a successful backup whose marker is already deleted has stored its manifest.
 	markers, ended, err := point.Notes(ctx, h.store, point.BegunPrefix(h.cluster))
 	if err != nil {
-		return l, fmt.Errorf("listing restore points: %w", err)
+		return l, fmt.Errorf("listing backups: %w", err)
 	}
 	if l.all, err = h.ids(ctx); err != nil {
 		return l, err
@@ -116,7 +116,7 @@ func (h *archive) owners(ctx context.Context, ids []point.ID) (map[point.ID]hist
 func (h *archive) listHolds(ctx context.Context, l *listing) error {
 	live, ended, err := point.Notes(ctx, h.store, point.HoldsPrefix(h.cluster))
 	if err != nil {
-		return fmt.Errorf("listing the holds on restore points: %w", err)
+		return fmt.Errorf("listing the holds on backups: %w", err)
 	}
 	for i, note := range slices.Concat(live, ended) {
 		hold, ok := point.ParseHold(h.cluster, note.Name)

@@ -34,7 +34,7 @@ func RehearsalPart() condition.Part {
 		Kind:  condition.BackupSchedule,
 		Name:  partName,
 		State: condition.Degraded,
-		Cause: "the cluster is the rehearsal of a restore, so it writes no restore point and runs no connector",
+		Cause: "the cluster is the rehearsal of a restore, so it writes no backup and runs no connector",
 		Fix:   "if it is to replace the cluster that was backed up, run `ottla restore end-rehearsal`",
 	}
 }
@@ -91,7 +91,7 @@ func (c *coordinator) checkEmptyStart(ctx context.Context, found listing) error 
 // emptyStart returns the condition for the history whose newest point is last.
 func (c *coordinator) emptyStart(last summary) condition.Condition {
 	problem := condition.New(condition.BackupFailing, fmt.Sprintf(
-		"this cluster started empty, but the store has restore points of another one with its cluster ID: "+
+		"this cluster started empty, but the store has backups of another one with its cluster ID: "+
 			"history %s had %s at %s",
 		last.history.ID, human.Count(last.Topics, "topic", "topics"), last.Time.UTC().Format(time.RFC3339)))
 	command := "ottla restore " + human.ShellWord(c.cfg.Broker.Settings().Store().URL) + " --config FILE"

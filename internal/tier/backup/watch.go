@@ -50,7 +50,7 @@ func (s *Service) watchStore(ctx context.Context) {
 		}
 		failures++
 		if failures >= lastingFailures {
-			s.unreadable.Store(new(fmt.Sprintf("the newest restore point cannot be read from the store: %v", err)))
+			s.unreadable.Store(new(fmt.Sprintf("the newest backup cannot be read from the store: %v", err)))
 		}
 	}
 }

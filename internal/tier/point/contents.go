@@ -32,7 +32,7 @@ func (r *Reader) diagnose(ctx context.Context, read func() error) (cause string,
 		// manifest is then missing too.
 		_, err = r.store.Stat(ctx, manifest)
 		if errors.Is(err, objstore.ErrNotFound) {
-			return "", fmt.Errorf("the manifest %s has disappeared: the restore point has expired, "+
+			return "", fmt.Errorf("the manifest %s has disappeared: the backup has expired, "+
 				"or the store is not mounted", manifest)
 		}
 		if err != nil {

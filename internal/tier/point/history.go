@@ -31,7 +31,7 @@ func OwnerKey(cluster model.ClusterID, id ID, owner history.ID) string {
 func Owners(ctx context.Context, store objstore.Store, cluster model.ClusterID) (map[ID]history.ID, error) {
 	names, err := noteNames(ctx, store, ownerPrefix(cluster))
 	if err != nil {
-		return nil, fmt.Errorf("listing the histories of restore points: %w", err)
+		return nil, fmt.Errorf("listing the histories of backups: %w", err)
 	}
 	owners := make(map[ID]history.ID)
 	for _, name := range names {

@@ -53,7 +53,7 @@ func Load(ctx context.Context, store objstore.Store, cluster model.ClusterID, id
 	key := ManifestKey(cluster, id)
 	data, err := objstore.GetBytes(ctx, store, key)
 	if err != nil {
-		return nil, fmt.Errorf("reading restore point %s: %w", id, err)
+		return nil, fmt.Errorf("reading backup %s: %w", id, err)
 	}
 	var stored envelope
 	if err := json.Unmarshal(data, &stored); err != nil {
@@ -69,7 +69,7 @@ func Load(ctx context.Context, store objstore.Store, cluster model.ClusterID, id
 	}
 	// A manifest that was copied to another key has a valid checksum too.
 	if p.Cluster != cluster || p.ID != id {
-		return nil, fmt.Errorf("%w: %s describes point %s of cluster %s", ErrCorrupt, key, p.ID, p.Cluster)
+		return nil, fmt.Errorf("%w: %s describes backup %s of cluster %s", ErrCorrupt, key, p.ID, p.Cluster)
 	}
 	// Earlier releases do not record which incarnation (history) of the cluster has written the point.
 	if p.History.ID == "" {
@@ -86,7 +86,7 @@ func IDs(ctx context.Context, store objstore.Store, cluster model.ClusterID) (id
 	prefix := manifestPrefix(cluster)
 	for object, err := range store.List(ctx, prefix) {
 		if err != nil {
-			return nil, fmt.Errorf("listing restore points: %w", err)
+			return nil, fmt.Errorf("listing backups: %w", err)
 		}
 		name, ok := strings.CutSuffix(strings.TrimPrefix(object.Key, prefix), manifestSuffix)
 		if ok && ID(name).Sequence() > 0 {
@@ -103,7 +103,7 @@ func IDs(ctx context.Context, store objstore.Store, cluster model.ClusterID) (id
 func Clusters(ctx context.Context, store objstore.Store) (clusters []model.ClusterID, _ error) {
 	for object, err := range store.List(ctx, clustersPrefix) {
 		if err != nil {
-			return nil, fmt.Errorf("listing the clusters with restore points: %w", err)
+			return nil, fmt.Errorf("listing the clusters with backups: %w", err)
 		}
 		clusters = append(clusters, model.ClusterID(strings.TrimPrefix(object.Key, clustersPrefix)))
 	}

@@ -98,7 +98,7 @@ func decodeMetadata(data []byte) (records []record.Metadata, _ error) {
 		}
 		r, _, err := record.DecodeFramed(data[n:][:size])
 		if err != nil {
-			return nil, fmt.Errorf("metadata record %d of the restore point: %w", len(records), err)
+			return nil, fmt.Errorf("metadata record %d of the backup: %w", len(records), err)
 		}
 		records = append(records, r)
 		data = data[n:][size:]

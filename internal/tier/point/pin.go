@@ -30,7 +30,7 @@ func (p Pin) Key() string { return pinPrefix(p.Cluster) + string(p.Point) + "/" 
 func Pins(ctx context.Context, store objstore.Store, cluster model.ClusterID) (pins []Pin, _ error) {
 	names, err := noteNames(ctx, store, pinPrefix(cluster))
 	if err != nil {
-		return nil, fmt.Errorf("listing the pins of restore points: %w", err)
+		return nil, fmt.Errorf("listing the pins of backups: %w", err)
 	}
 	for _, name := range names {
 		id, by, _ := strings.Cut(name, "/")

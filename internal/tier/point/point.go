@@ -32,11 +32,11 @@ const Version = 1
 
 var (
 	// ErrCorrupt means that an object of a restore point does not have the content that was written.
-	ErrCorrupt = errors.New("corrupt restore point")
+	ErrCorrupt = errors.New("corrupt backup")
 	// ErrVersion means that a later release wrote the restore point.
-	ErrVersion = errors.New("unsupported version of a restore point")
+	ErrVersion = errors.New("unsupported version of a backup")
 	// ErrWrongKey means that the secrets of a restore point were encrypted with another key.
-	ErrWrongKey = errors.New("ottla.backup.key is not the key that encrypted the secrets of the restore point")
+	ErrWrongKey = errors.New("ottla.backup.key is not the key that encrypted the secrets of the backup")
 )
 
 // Point is the manifest of a restore point.

@@ -22,7 +22,7 @@ type LossError struct{ point.DamageError }
 
 func (e *LossError) Error() string {
 	return e.DamageError.Error() +
-		"\nRepair these objects, choose another point with --at, or add --skip-damaged to restore all that is intact"
+		"\nRepair these objects, choose another backup with --at, or add --skip-damaged to restore all that is intact"
 }
 
 func (e *LossError) Unwrap() error { return &e.DamageError }

@@ -27,7 +27,7 @@ import (
 // retired (given up) by the user. Otherwise it lists the histories, and the user must name one.
 
 // ErrAmbiguous means that a Selector could mean more than one history.
-var ErrAmbiguous = errors.New("the store has restore points of several histories")
+var ErrAmbiguous = errors.New("the store has backups of several histories")
 
 // Selector chooses a restore point. The zero value chooses the newest point, if the history is unambiguous.
 type Selector struct {
@@ -138,7 +138,7 @@ func (s *Inventory) describeHidden(sel Selector, chosen history.History) string 
 	var text strings.Builder
 	for _, id := range slices.Sorted(maps.Keys(rivals)) {
 		if sel.Cluster == "" || sel.Cluster == rivals[id] {
-			fmt.Fprintf(&text, "\n  history %s\n    cluster %s; none of its points can be read", id, rivals[id])
+			fmt.Fprintf(&text, "\n  history %s\n    cluster %s; none of its backups can be read", id, rivals[id])
 		}
 	}
 	return text.String()
@@ -148,7 +148,7 @@ func (s *Inventory) describeHidden(sel Selector, chosen history.History) string 
 func (s *Inventory) Choose(sel Selector) (*point.Point, error) {
 	points := slices.DeleteFunc(slices.Clone(s.Points), func(p *point.Point) bool { return !sel.Covers(p) })
 	if len(points) == 0 {
-		return nil, fmt.Errorf("the store has no restore point of %s; it has:%s", sel.name(), s.Histories())
+		return nil, fmt.Errorf("the store has no backup of %s; it has:%s", sel.name(), s.Histories())
 	}
 	// Retired histories count only if the selector matches nothing else.
 	isRetired := func(p *point.Point) bool { return s.retired[p.History.ID] }
@@ -160,7 +160,7 @@ func (s *Inventory) Choose(sel Selector) (*point.Point, error) {
 		return !sel.At.IsZero() && p.Time.Truncate(time.Second).After(sel.At)
 	}))
 	if len(candidates) == 0 {
-		return nil, fmt.Errorf("no restore point is as old as %s; the oldest is from %s",
+		return nil, fmt.Errorf("no backup is as old as %s; the oldest is from %s",
 			timeText(sel.At), timeText(points[0].Time))
 	}
 
@@ -232,7 +232,7 @@ func (s *Inventory) describe(last newestPoints) string {
 		return cmp.Or(a.History.Created.Compare(b.History.Created), cmp.Compare(a.History.ID, b.History.ID))
 	}
 	for _, p := range slices.SortedFunc(maps.Values(last), byAge) {
-		fmt.Fprintf(&text, "\n  history %s\n    cluster %s; newest point %s of %s, with %s and %d bytes",
+		fmt.Fprintf(&text, "\n  history %s\n    cluster %s; newest backup %s of %s, with %s and %d bytes",
 			DescribeHistory(p.History), p.Cluster, p.ID, timeText(p.Time),
 			human.Count(p.Topics, "topic", "topics"), p.Bytes+p.TieredBytes)
 		if s.retired[p.History.ID] {

@@ -28,7 +28,7 @@ const (
 )
 
 // ErrExpired means that the cluster that wrote a point has deleted it since it was chosen.
-var ErrExpired = errors.New("the restore point has expired; choose another one, which --list shows")
+var ErrExpired = errors.New("the backup has expired; choose another one, which --list shows")
 
 // A holder stores, renews and releases one hold.
 type holder struct {
@@ -89,7 +89,7 @@ func (t *Topic) whileHeld(ctx context.Context, work func() error) error {
 func (h *holder) during(ctx context.Context, work func() error) error {
 	refused := h.renew(ctx)
 	if refused != nil && h.warn != nil {
-		h.warn(fmt.Errorf("cannot hold the restore point, so it can expire meanwhile if its cluster still runs: %w",
+		h.warn(fmt.Errorf("cannot hold the backup, so it can expire meanwhile if its cluster still runs: %w",
 			refused))
 	}
 	// The manifest is checked after the hold is stored, and the cluster lists the holds again after it has deleted a

@@ -117,7 +117,7 @@ func TestReadOnlyStoreIsRestoredWithAWarning(t *testing.T) {
 		c.Store.Inject(objstore.Rule{Op: objstore.OpPut | objstore.OpDelete, Err: errDenied})
 		var warned error
 		revive(c, func(r *restore.Request) { r.Warn = func(err error) { warned = errors.Join(warned, err) } })
-		wantError(t, warned, "cannot hold the restore point")
+		wantError(t, warned, "cannot hold the backup")
 		c.Expect("t", 0, 0, 5)
 	})
 }

@@ -47,7 +47,7 @@ func NewInventory(ctx context.Context, store objstore.Store, known ...model.Clus
 		return nil, err
 	}
 	if len(points) == 0 {
-		return nil, errors.New("the store has no restore point; " +
+		return nil, errors.New("the store has no backup; " +
 			"the URL must be the ottla.tier.url of a cluster on which `ottla backup` has run. " +
 			"If the store has lost _clusters/, name the cluster with --cluster")
 	}

@@ -40,7 +40,7 @@ func (p *Plan) pin(ctx context.Context) error {
 	for _, pin := range append(p.found.PinsBy(p.Source), point.Pin{Cluster: p.Source, Point: p.Point}) {
 		pin.By = p.Cluster
 		if err := point.PutNote(ctx, store, pin.Key(), []byte(p.Cluster)); err != nil {
-			return fmt.Errorf("cannot pin the restore point; with a read-only store, use --download: %w", err)
+			return fmt.Errorf("cannot pin the backup; with a read-only store, use --download: %w", err)
 		}
 	}
 	return nil

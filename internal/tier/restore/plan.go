@@ -143,7 +143,7 @@ func NewPlan(ctx context.Context, req *Request) (*Plan, error) {
 
 	// Derive the new cluster from the Agreement and the point.
 	if p.New, err = convert(&p.Agreement, p.Old); err != nil {
-		return nil, fmt.Errorf("converting the metadata of the restore point: %w", err)
+		return nil, fmt.Errorf("converting the metadata of the backup: %w", err)
 	}
 	if err := p.listPartitions(ctx); err != nil {
 		return nil, err
@@ -207,7 +207,7 @@ func (p *Plan) start(ctx context.Context, found *Inventory) (err error) {
 		return err
 	}
 	if !s.IsBroker() && !p.Tiering && len(controller.TieredTopics(p.Old)) > 0 {
-		return errors.New("the restore point has tiered topics, and the properties of a broker decide how they are " +
+		return errors.New("the backup has tiered topics, and the properties of a broker decide how they are " +
 			"restored; run the command on a broker first")
 	}
 	p.chooseStore()
@@ -229,7 +229,7 @@ func (p *Plan) start(ctx context.Context, found *Inventory) (err error) {
 }
 
 func missingTopic(topic string, p *point.Point) error {
-	return fmt.Errorf("the restore point of %s has no topic %q; if it was deleted, choose an earlier point with --at",
+	return fmt.Errorf("the backup of %s has no topic %q; if it was deleted, choose an earlier backup with --at",
 		timeText(p.Time), topic)
 }
 
@@ -240,7 +240,7 @@ func (p *Plan) join(ctx context.Context, found *Inventory, started *attempt) err
 	p.Remaining = started.remaining()
 	i := slices.IndexFunc(found.Points, func(m *point.Point) bool { return m.Cluster == p.Source && m.ID == p.Point })
 	if i < 0 {
-		return p.contradicted("its restore point has since been deleted")
+		return p.contradicted("its backup has since been deleted")
 	}
 	p.Manifest = found.Points[i]
 	if err := p.checkAgreed(found); err != nil {
@@ -273,7 +273,7 @@ func (p *Plan) checkAgreed(found *Inventory) error {
 		})}
 		chosen, err := known.Choose(Selector{History: p.Manifest.History.ID, At: req.At})
 		if err != nil || chosen.ID != p.Point {
-			return p.contradicted("it restores the point of " + timeText(p.Manifest.Time))
+			return p.contradicted("it restores the backup of " + timeText(p.Manifest.Time))
 		}
 	}
 	topics := slices.Compact(slices.Sorted(slices.Values(req.Topics)))
@@ -316,7 +316,7 @@ func (p *Plan) open(ctx context.Context) (err error) {
 	if p.Secrets {
 		key, p.ExposedKey = p.req.Key(p.Manifest)
 		if key == "" {
-			return errors.New("the secrets of the restore point are encrypted: set ottla.backup.key in the " +
+			return errors.New("the secrets of the backup are encrypted: set ottla.backup.key in the " +
 				"properties, or restore without them with --without-secrets")
 		}
 	}

@@ -37,9 +37,9 @@ func (s *source) image(ctx context.Context) (*image.Image, error) {
 	case !ok:
 		return img, err
 	case damaged.Damage[0].Lost == point.LostSecrets:
-		return nil, fmt.Errorf("%w\nChoose another point with --at, or add --without-secrets", err)
+		return nil, fmt.Errorf("%w\nChoose another backup with --at, or add --without-secrets", err)
 	}
-	return nil, fmt.Errorf("%w\nChoose another point with --at, or copy the topics of this one into a running "+
+	return nil, fmt.Errorf("%w\nChoose another backup with --at, or copy the topics of this one into a running "+
 		"cluster with --topic and --as", err)
 }
 

@@ -231,12 +231,12 @@ func (t *Topic) listPartitions(ctx context.Context, img *image.Image) error {
 	}
 	switch {
 	case img == nil && len(t.source.lost) > 0:
-		return fmt.Errorf("%w: both its metadata and the part %s are unreadable; choose another point with --at",
+		return fmt.Errorf("%w: both its metadata and the part %s are unreadable; choose another backup with --at",
 			point.ErrCorrupt, t.source.lost[0].Object)
 	case len(t.Partitions) == 0:
 		return missingTopic(t.Name, t.source.Point)
 	case t.Partitions[0].Excluded:
-		return fmt.Errorf("the restore point has no records of %s, which had ottla.backup.enable=false", t.Name)
+		return fmt.Errorf("the backup has no records of %s, which had ottla.backup.enable=false", t.Name)
 	}
 	return nil
 }
