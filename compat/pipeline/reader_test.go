@@ -43,7 +43,7 @@ func (r *reader) shell(script string) *exec.Cmd {
 }
 
 // serveLine matches a block's last line if it starts a node without flags.
-var serveLine = regexp.MustCompile(`(?m)^(go run \./cmd/)?ottla serve\n\z`)
+var serveLine = regexp.MustCompile(`(?m)^ottla serve\n\z`)
 
 // run runs a block. One that starts a node first stops the previous one, as the text before it says.
 func (r *reader) run(block string) string {
