@@ -112,7 +112,7 @@ func (s *side) shareLog(group, topic string) (*normalizedResponse, error) {
 		snapshot.CreateTimestamp = min(snapshot.CreateTimestamp, 1)
 		snapshot.WriteTimestamp = min(snapshot.WriteTimestamp, 1)
 		// Kafka stores 0 both for leader epoch 0 and for an unknown one. Ottla must tell them apart to
-		// detect a truncation, and stores the former as -1 (docs/users/share-groups.md).
+		// detect a truncation, and stores the former as -1.
 		snapshot.LeaderEpoch = max(snapshot.LeaderEpoch, 0)
 		return fmt.Sprintf("key %d v%d %s %v", key[1], value[1], v, err)
 	})

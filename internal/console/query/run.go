@@ -23,7 +23,7 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
-// The limits of queries. docs/users/console.md lists them.
+// The limits of queries. They run in the process that serves the console, which may be a broker.
 const (
 	maxQueries     = 4
 	maxUserQueries = 2
