@@ -83,7 +83,7 @@ func (o outlook) printOtherSystems(w io.Writer, wording human.Wording) {
 	}
 	if o.hasChangelogs {
 		printFact(w, "Streams", "the state directories of Kafka Streams applications may be ahead of the topics",
-			"delete them, or see in docs/users/standby.md#applications which applications rebuild their state")
+			"delete them, or see in docs/users/standby-reference.md#applications which applications rebuild their state")
 	}
 	if o.hasCatalog {
 		printFact(w, "Iceberg", "the "+backup+" has the catalog but not the tables' files, so the warehouse must be "+
