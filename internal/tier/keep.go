@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage"
+	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -36,8 +37,9 @@ type replicaChecks struct {
 	// repairLock is held while records are uploaded again, and during the work that could undo such a repair: moving
 	// entries into index objects, and deleting unused objects. It is a channel so that a wait can be canceled.
 	repairLock   chan struct{}
-	running      atomic.Bool // the job is queued or running
-	fullCheckDue atomic.Bool // requests a check of all objects
+	progressed   chan struct{} // signals the progress of a repair to a goroutine that waits for repairLock
+	running      atomic.Bool   // the job is queued or running
+	fullCheckDue atomic.Bool   // requests a check of all objects
 	// recheckAt is when a leader looks for its missing objects again. It belongs to the scheduler's goroutine.
 	recheckAt time.Time
 	// blocked is the failure that stopped the last run of local retention, or nil.
@@ -57,20 +59,33 @@ func (e lastCopyError) Error() string {
 
 // locked runs work while it holds repairLock.
 func (k *replicaChecks) locked(ctx context.Context, work func() error) error {
-	select {
-	case k.repairLock <- struct{}{}:
-	case <-ctx.Done():
-		return ctx.Err()
+	for held := false; !held; {
+		select {
+		case k.repairLock <- struct{}{}:
+			held = true
+		case <-k.progressed:
+			// A backup must not time out while local retention uploads the segments that the backup needs.
+			objstore.Progress(ctx)
+		case <-ctx.Done():
+			return ctx.Err()
+		}
 	}
 	defer func() { <-k.repairLock }()
 	return work()
+}
+
+func (k *replicaChecks) signalProgress() {
+	select {
+	case k.progressed <- struct{}{}:
+	default:
+	}
 }
 
 func (s *Service) checksOf(p *broker.Partition) *replicaChecks {
 	s.work.mu.Lock()
 	defer s.work.mu.Unlock()
 	if s.work.replicas[p] == nil {
-		s.work.replicas[p] = &replicaChecks{p: p, repairLock: make(chan struct{}, 1)}
+		s.work.replicas[p] = &replicaChecks{p: p, repairLock: make(chan struct{}, 1), progressed: make(chan struct{})}
 	}
 	return s.work.replicas[p]
 }
@@ -209,6 +224,7 @@ func (s *Service) checkLocal(ctx context.Context, p *broker.Partition, end model
 // first entry that remains damaged.
 func (s *Service) repair(ctx context.Context, k *replicaChecks, damaged []damagedEntry) error {
 	return k.locked(ctx, func() (first error) {
+		ctx := objstore.WithProgress(ctx, k.signalProgress)
 		// Reload the chain, because a follower's copy may name objects that the leader has since deleted or replaced.
 		// Until the current leader has committed the chain in its epoch, the chain may also have other records than the
 		// log.

@@ -263,6 +263,32 @@ func TestBackupWithoutItsTieredObjects(t *testing.T) {
 	}
 }
 
+// The repair takes longer than a backup may go without progress.
+func TestBackupOutlastsASlowRepair(t *testing.T) {
+	for name, before := range map[string]func(uploads){
+		"its own": func(uploads) {},
+		"of local retention": func(u uploads) {
+			u.configure(tiertest.Props{"local.retention.bytes": "1"})
+			wait.Until(u.T, "the repair starts", func() bool { return len(u.objects(segment.LogSuffix)) > 0 })
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withLocalCopies(t, 1, func(t *testing.T, u uploads) {
+				u.Store.Drop(u.objects(segment.LogSuffix)...)
+				u.Store.Inject(objstore.Rule{Op: objstore.OpPut, Contains: segment.LogSuffix, Delay: 15 * time.Second})
+				before(u)
+				p, err := backupop.Run(t.Context(), u.Client(), nil)
+				if err != nil || p.LostSegments > 0 {
+					t.Fatalf("%+v: %v", p, err)
+				}
+				if err := u.verifyNewestPoint(); err != nil {
+					t.Error(err)
+				}
+			})
+		})
+	}
+}
+
 func TestASegmentThatIsGoneForGoodDoesNotStopBackups(t *testing.T) {
 	withLocalCopies(t, 1, func(t *testing.T, u uploads) {
 		u.dropLocalCopies()

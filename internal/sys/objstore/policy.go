@@ -108,6 +108,15 @@ func Progress(ctx context.Context) {
 	}
 }
 
+// WithProgress returns a context with which calls of a Store run report whenever they transfer data or succeed. The
+// function must not block. It may run concurrently, and after its call has been abandoned.
+func WithProgress(ctx context.Context, report func()) context.Context {
+	return context.WithValue(ctx, progressKey{}, func() {
+		Progress(ctx) // of an enclosing attempt or caller
+		report()
+	})
+}
+
 // watch runs call in a goroutine, and abandons it if it stalls or ctx ends. The caller then cancels ctx.
 func watch[T any](ctx context.Context, timeout time.Duration, call func(context.Context) (T, error)) (T, error) {
 	var none T
@@ -121,14 +130,13 @@ func watch[T any](ctx context.Context, timeout time.Duration, call func(context.
 	done := make(chan outcome, 1)
 	progressed := make(chan struct{}, 1)
 	report := func() {
-		Progress(ctx) // of an enclosing attempt
 		select {
 		case progressed <- struct{}{}:
 		default:
 		}
 	}
 	go func() {
-		result, err := call(context.WithValue(ctx, progressKey{}, report))
+		result, err := call(WithProgress(ctx, report))
 		done <- outcome{result, err}
 	}()
 	timer := time.NewTimer(timeout)
@@ -136,6 +144,9 @@ func watch[T any](ctx context.Context, timeout time.Duration, call func(context.
 	for {
 		select {
 		case o := <-done:
+			if o.err == nil {
+				Progress(ctx)
+			}
 			return o.result, o.err
 		case <-progressed:
 			timer.Reset(timeout)

@@ -124,13 +124,15 @@ func (a *attempt) call(ctx context.Context, node model.NodeID, name string) (sta
 // long copy does not exceed it.
 func (a *attempt) await(ctx context.Context, name string, timeout time.Duration, done func(state) bool) error {
 	var last backupop.Progress
+	var lastChecks int64
 	changed := time.Now()
 	backoff := retry.Backoff{First: firstPoll, Max: lastPoll}
 	for {
 		if err := a.broadcast(ctx, name, callTimeout); err != nil {
 			return err
 		}
-		if now := a.progress(); now != last {
+		if now, checks := a.progress(); now != last || checks != lastChecks {
+			lastChecks = checks
 			last = now
 			changed = time.Now()
 			a.report(func(p *backupop.Progress) {
@@ -154,13 +156,14 @@ func (a *attempt) await(ctx context.Context, name string, timeout time.Duration,
 	}
 }
 
-func (a *attempt) progress() (sum backupop.Progress) {
+func (a *attempt) progress() (sum backupop.Progress, checks int64) {
 	for _, s := range a.states {
 		sum.Partitions += s.Partitions
 		sum.Copied += s.Copied
 		sum.Bytes += s.Bytes
+		checks += s.Checks
 	}
-	return sum
+	return sum, checks
 }
 
 // excluded reports whether a topic has opted out with ottla.backup.enable=false. Internal topics cannot opt out,

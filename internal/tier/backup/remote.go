@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"ottla.dev/ottla/internal/coord/chain"
+	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/tier/point"
 )
 
@@ -21,6 +22,7 @@ const parallelChecks = 8
 // A loss does not fail the backup of everything else. The point goes on naming the lost segments, so that a restore
 // reports their offsets, and can use an object that has been put back.
 func (c *copier) secureChains(ctx context.Context, members []*member) (totals point.Totals, _ error) {
+	ctx = objstore.WithProgress(ctx, func() { c.update(func() { c.state.Checks++ }) })
 	lost := make([][]chain.Entry, len(members))
 	errs := make([]error, len(members))
 	slots := make(chan struct{}, parallelChecks)

@@ -54,6 +54,8 @@ type state struct {
 	Partitions int   `json:"partitions"`
 	Copied     int   `json:"copied"`
 	Bytes      int64 `json:"bytes"`
+	// Checks grows while the check or repair of remote segments makes progress. It has no unit.
+	Checks int64 `json:"checks,omitempty"`
 
 	// These fields are set once everything is stored. Part locates the broker's list of partitions in the store.
 	Part    *point.Extent `json:"part,omitempty"`
