@@ -37,7 +37,7 @@ func TestPostgres(t *testing.T) {
 		"rounded": roundedKeys, "wider": widerColumns, "tasks": widerInAnotherTask, "foreign": foreignColumns,
 		"blocked": blockedWidening, "rights": replicaWithoutTheRight, "layouts": postgresLayouts,
 		"identity": identityColumns, "exclusion": otherConstraints, "stateless": withoutTheStateTable,
-		"altered":        alteredSourceOfADump,
+		"altered": alteredSourceOfADump, "verify_inherited": verifyLeavesOutInheritingTables,
 		"advice_renamed": renamedColumnOfADump, "advice_grant": userWithoutCreate,
 	})
 	t.Run("environment", func(t *testing.T) {

@@ -212,3 +212,19 @@ func repairIsNotOvertaken(d *db) {
 	}
 	d.want("SELECT name FROM people", "new")
 }
+
+func verifyLeavesOutInheritingTables(d *db) {
+	d.exec("CREATE TABLE base (id bigint PRIMARY KEY); CREATE TABLE heir () INHERITS (base)",
+		"CREATE TABLE parts (id bigint PRIMARY KEY) PARTITION BY RANGE (id); CREATE TABLE p PARTITION OF parts DEFAULT",
+		"INSERT INTO heir VALUES (9); INSERT INTO parts VALUES (9)")
+	for table, extra := range map[string]int64{"base": 0, "parts": 1} {
+		w := &loggedWriter{writer: d.sink(debeziumSink, replica(), asCopy())}
+		empty := w.log.Verification()
+		empty.Topics = []string{table}
+		if got := must(w.verify(empty))[0]; got.Extra != extra || got.Limits != nil {
+			d.Errorf("with an empty topic: got %+v, want %d extra rows", got, extra)
+		}
+		w.put(capturedTopic(table, field("id", connect.TypeInt64)).event("r", 1))
+		w.wantVerified("1 equal" + strings.Repeat(", extra id=9", int(extra)))
+	}
+}

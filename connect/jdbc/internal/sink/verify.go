@@ -346,6 +346,15 @@ func (v *verification) keyColumns(c *tableCopy) (columns []*database.Column) {
 	return columns
 }
 
+// rowsOf returns an existing table as a query names it, to read the same rows that the sink updates and deletes. In a
+// replica, each table that inherits from the table has its own topic.
+func (v *verification) rowsOf(c *tableCopy) string {
+	if v.replica && c.table.Inherited {
+		return "ONLY " + v.conn.QuoteTable(c.id)
+	}
+	return v.conn.QuoteTable(c.id)
+}
+
 // scan adds the rows of a table to its comparer.
 func (v *verification) scan(ctx context.Context, c *tableCopy) error {
 	if c.keys == nil {
@@ -373,7 +382,7 @@ func (v *verification) scan(ctx context.Context, c *tableCopy) error {
 	var key []byte
 	var digest verify.Digest
 	id := make(verify.Row, len(keys))
-	query := "SELECT " + strings.Join(selected, ", ") + " FROM " + v.conn.QuoteTable(c.id)
+	query := "SELECT " + strings.Join(selected, ", ") + " FROM " + v.rowsOf(c)
 	err := v.conn.Query(ctx, query, nil, func(values []any) error {
 		key = key[:0]
 		digest.Reset()

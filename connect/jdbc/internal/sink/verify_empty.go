@@ -75,7 +75,7 @@ func (v *verification) countRows(ctx context.Context, c *tableCopy) error {
 	if c.table == nil {
 		return nil
 	}
-	query := "SELECT CAST(count(*) AS " + v.pick("text", "char", "text") + ") FROM " + v.conn.QuoteTable(c.id)
+	query := "SELECT CAST(count(*) AS " + v.pick("text", "char", "text") + ") FROM " + v.rowsOf(c)
 	return v.conn.Query(ctx, query, nil, func(values []any) (err error) {
 		c.rows, err = strconv.ParseInt(fmt.Sprintf("%s", values[0]), 10, 64) // text or bytes
 		return err
