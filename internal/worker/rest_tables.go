@@ -111,17 +111,20 @@ func (w *Worker) postTables(r request) (int, any, error) {
 func parseCapturedTable(t CapturedTable) (out connect.CapturedTable, err error) {
 	out = connect.CapturedTable{
 		Name: t.Name, Topic: t.Topic, Empty: t.Empty, Database: t.Database, Schema: t.Schema, Table: t.Table,
+		Skipped: t.Skipped,
 	}
-	if out.Key, err = parseStructSchema(t.Key); err != nil || t.Row == nil {
-		return out, err
+	if t.Key != nil {
+		out.Key, err = parseStructSchema(t.Key)
 	}
-	out.Row, err = parseStructSchema(t.Row)
+	if t.Row != nil && err == nil {
+		out.Row, err = parseStructSchema(t.Row)
+	}
 	return out, err
 }
 
 func parseStructSchema(text []byte) (*connect.Schema, error) {
 	schema, err := convert.ParseJSONSchema(text)
-	if len(text) == 0 || (err == nil && (schema == nil || schema.Type != connect.TypeStruct)) {
+	if err == nil && (schema == nil || schema.Type != connect.TypeStruct) {
 		return nil, errors.New("key and row must be the schemas of structs")
 	}
 	return schema, err

@@ -45,6 +45,17 @@ func tableCreator(
 // prepareTable checks an existing table, or creates the copy of an empty source table. A source table with rows is left
 // to its first record, which may have older columns than the description.
 func (s *sink) prepareTable(ctx context.Context, t connect.CapturedTable) error {
+	// A MongoDB collection has no row schema.
+	row := cmp.Or(t.Row, s.documentRow)
+	switch {
+	case t.Skipped != "":
+		return nil
+	case t.Key == nil && s.keyMode == keyValue:
+		t.Key = row
+	case t.Key == nil && s.keyMode != keyNone && s.keyMode != keyKafka:
+		return fmt.Errorf("it has no key to identify its rows; give it a primary key, or change %s in the sink",
+			s.names.keyMode)
+	}
 	format, err := expandSource(s.tableFormat, sourceBlock(t))
 	if err != nil {
 		return err
@@ -63,8 +74,7 @@ func (s *sink) prepareTable(ctx context.Context, t connect.CapturedTable) error 
 		return connect.Problem{Warning: true, Property: "table", Message: "the table does not exist"}
 	}
 
-	// Binding the schemas to the table creates it, exactly as a record would. A MongoDB collection has no row schema.
-	row := cmp.Or(t.Row, s.documentRow)
+	// Binding the schemas to the table creates it, exactly as a record would.
 	s.histories[t.Topic] = &history{current: row}
 	_, err = s.shape(ctx, shapeID{topic: t.Topic, format: format, op: s.op, key: t.Key, value: row})
 	return err
