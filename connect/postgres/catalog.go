@@ -52,6 +52,7 @@ func (c *catalog) with(ctx context.Context, f func(*pgx.Conn) error) (err error)
 	}
 	if c.initialized {
 		if err := initialize(ctx, c.conn, c.env.Config); err != nil {
+			c.close(ctx) // so that the next call connects and runs the statements again
 			return err
 		}
 	}
