@@ -124,6 +124,7 @@ func TestSmokeRepairs(t *testing.T) {
 				"behind":    func(p *pipeline) { repairsMigrations(p, true) },
 				"harmless":  readsNothingAgain,
 				"added":     readsAddedTables,
+				"filters":   repairsAfterARestartedSnapshot,
 				"suspended": suspendsOneTable,
 				"gaps":      repairsGapsInTheLog,
 				"logged":    repairsWhatStatementsReach,
@@ -349,6 +350,30 @@ func readsAddedTables(p *pipeline) {
 	p.worker.Put(p.name, p.config)
 	p.exec("INSERT INTO refunds (id) VALUES (5); INSERT INTO orders (id) VALUES (5)")
 	p.awaitEqual("orders", "users", "refunds")
+	p.awaitTables()
+}
+
+// The snapshot hangs at table b, so the user excludes that table. A row of table a is deleted in between.
+func repairsAfterARestartedSnapshot(p *pipeline) {
+	p.create("a")
+	p.create("b")
+	locker := p.connect()
+	defer locker.Close()
+	column(locker, "SELECT GET_LOCK('b', 0)")
+	p.config["snapshot.select.statement.overrides"] = "filters.b"
+	p.config["snapshot.select.statement.overrides.filters.b"] = "SELECT * FROM filters.b WHERE GET_LOCK('b', 600)"
+	p.worker.Put(p.name, p.config)
+	wait.Until(p, "the first row", func() bool {
+		p.replay()
+		return len(p.rows["a"]) > 0
+	})
+	p.whileStopped(func() {
+		locker.Close()
+		p.exec("DELETE FROM a WHERE id = 1")
+		p.config["table.exclude.list"] = "filters.b"
+		p.worker.Do("PUT", "/connectors/"+p.name+"/config", p.config, nil)
+	})
+	p.awaitEqual("a")
 	p.awaitTables()
 }
 

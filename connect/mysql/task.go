@@ -180,6 +180,11 @@ func (t *task) start(ctx context.Context, hasOffset bool) error {
 	// cursor, the snapshot starts again.
 	if c := t.position.cursor; c != nil && (c.filters != t.filterHash() || !t.readsRows()) {
 		t.position.cursor = nil
+		// The new snapshot has a later position, so the stream skips the deletes of rows that are already emitted. The
+		// modes always and initial_only never capture the changes between two runs.
+		if t.readsRows() && t.mode != "always" && t.mode != "initial_only" {
+			return t.snapshotAfterLoss(ctx, "the filters changed before the previous snapshot was complete")
+		}
 	}
 	switch {
 	case !hasOffset && t.mode == "recovery":
