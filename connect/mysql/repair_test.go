@@ -35,6 +35,7 @@ func migrations() []migration {
 	return []migration{
 		{name: "converted", statements: "ALTER TABLE @ MODIFY price decimal(6,1)"},
 		{name: "clipped", statements: "SET sql_mode = ''; ALTER TABLE @ MODIFY s varchar(1) CHARSET ascii"},
+		{name: "emptied", statements: "SET sql_mode = ''; ALTER TABLE @ MODIFY s varchar(0)"},
 		{name: "added", statements: "ALTER TABLE @ ADD a int NOT NULL DEFAULT 7, ADD g int AS (n * 2)"},
 		{name: "added_again", statements: "ALTER TABLE @ DROP n; ALTER TABLE @ ADD n int"},
 		{name: "renamed", statements: "ALTER TABLE @ RENAME COLUMN s TO label"},

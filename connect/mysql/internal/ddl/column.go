@@ -48,7 +48,7 @@ func (c *Column) oldValueAs(d definition) *OldValue {
 	if c.Added == nil {
 		return nil
 	}
-	sameType := d.Type == c.Type && d.Length == c.Length && d.Scale == c.Scale
+	sameType := d.Type == c.Type && d.Length == c.Length && d.Scale == c.Scale && !d.emptiesValuesOf(c)
 	if d.generated || c.Added.Null && !d.Optional || !c.Added.Null && !sameType {
 		return &OldValue{}
 	}
@@ -235,6 +235,7 @@ func (p *parser) dimensions(d *definition) {
 	})
 	if d.Length = numbers[0]; d.Length == 0 && d.JDBCType != Time && d.JDBCType != DateTime && d.JDBCType != Timestamp {
 		d.Length = 10 // as in Debezium
+		d.zeroLength = true
 	}
 	if len(numbers) > 1 {
 		d.Scale = numbers[1]

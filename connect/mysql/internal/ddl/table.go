@@ -46,6 +46,7 @@ type Column struct {
 	JDBCType      int32
 	Charset       string // empty unless the type has characters
 	Length, Scale int    // -1 if there is none
+	zeroLength    bool   // the statement has the length 0, for which Length is 10; the history does not store it
 	Optional      bool
 	AutoIncrement bool // also set by ON UPDATE
 	HasDefault    bool

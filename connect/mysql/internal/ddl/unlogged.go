@@ -167,7 +167,7 @@ func (c *Column) keepsValuesOf(old *Column, strict bool) bool {
 	// A new AUTO_INCREMENT can renumber rows. In a time column, the flag stands only for ON UPDATE.
 	numbersRows := c.AutoIncrement && !old.AutoIncrement && c.JDBCType != Timestamp && c.JDBCType != DateTime
 	switch {
-	case replacesNull, numbersRows:
+	case replacesNull, numbersRows, c.emptiesValuesOf(old):
 		return false
 	case c.integerBytes() > 0 && old.integerBytes() > 0:
 		sameSign := c.isUnsigned() == old.isUnsigned()
@@ -180,6 +180,13 @@ func (c *Column) keepsValuesOf(old *Column, strict bool) bool {
 		return c.Length >= old.Length
 	}
 	return c.Type == old.Type && max(c.Length, 0) == max(old.Length, 0) && c.Scale == old.Scale
+}
+
+// emptiesValuesOf reports whether a column gets a type such as VARCHAR(0), which holds only the empty string. In a
+// numeric type, the length 0 stands for the default.
+func (c *Column) emptiesValuesOf(old *Column) bool {
+	isString := c.HasCharacters() || c.JDBCType == Binary || c.JDBCType == VarBinary
+	return isString && c.zeroLength && !old.zeroLength
 }
 
 func (c *Column) isUnsigned() bool { return strings.Contains(c.Type, "UNSIGNED") }
