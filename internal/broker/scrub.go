@@ -89,8 +89,10 @@ func (b *Broker) scrubPass(ctx context.Context, f *storage.LogDir, pace *storage
 			b.events.unreadable.Add(1)
 			b.cfg.Log.Error("scrub cannot read a log; check the disk",
 				"partition", p.Name().String(), "log_dir", f.Path(), "error", err)
-			// An unreadable replica must not lead or count as in sync. If it is the partition's
-			// only replica, it keeps serving the records that are still readable.
+			// An unreadable replica must not lead or count as in sync. If the error is EIO, FailUnreadable therefore
+			// fails the whole log directory, with all its other replicas. Any other error is only counted and logged.
+			// The partition's only replica causes no such failure, and keeps serving the records that are still
+			// readable.
 			if part, ok := b.current(p); ok && !p.sole(part) {
 				log.Repair().FailUnreadable(err)
 			}

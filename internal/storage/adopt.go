@@ -18,11 +18,11 @@ import (
 // Kafka's logs, indexes, snapshots and checkpoints have the formats that this package uses, so adoption only has to
 // open them.
 //
-// The exception is messages in format v0 or v1, which only brokers before 0.11 wrote. Ottla cannot read them, and to
-// recovery they would look like the invalid bytes of an interrupted write, which it truncates. OpenLogDir therefore
-// rejects such a directory before it changes any data. Old messages precede all v2 batches in a log, so checking the
-// first bytes of each segment is enough. If recovery finds such a message later, it also returns an error instead of
-// truncating (see oldMessage).
+// The exception is messages in format v0 or v1. Brokers before 0.11 wrote them, and so did later brokers with an old
+// message.format.version. Ottla cannot read them, and to recovery they would look like the invalid bytes of an
+// interrupted write, which it truncates. OpenLogDir therefore rejects such a directory before it changes any data. Old
+// messages normally precede all v2 batches in a log, so it checks only the first bytes of each segment. If recovery
+// finds such a message later, it also returns an error instead of truncating (see oldMessage).
 //
 // An adopted directory gets the marker file .ottla. Kafka ignores that file and can still open the directory
 // afterwards.

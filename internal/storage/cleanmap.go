@@ -18,8 +18,9 @@ import (
 // one. The hash is cryptographic, so an attacker cannot craft a collision to delete another key's
 // record.
 //
-// It is a hash table with open addressing and linear probing. It doubles in size up to limit slots,
-// so a log with few keys needs little memory. While growing, it needs 50% more.
+// It is a hash table with open addressing and linear probing. It doubles in size up to limit slots, so a log with few
+// keys needs little memory. While it grows, the old table exists next to the new table. That takes 50% more memory for
+// a doubling, and up to 100% more for the last step, which may add only a few slots to reach the limit.
 type keyMap struct {
 	slots []keySlot
 	used  int

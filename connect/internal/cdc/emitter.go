@@ -245,7 +245,8 @@ func (op Op) value() any {
 	}
 }
 
-// Emit emits a record as it is. Only change events have the context headers.
+// Emit emits a record as it is, and adds no headers. The emitter adds the context headers to change events and their
+// tombstones. For another record that needs them, such as a schema change, the caller gets them from Headers.
 func (e *Emitter) Emit(ctx context.Context, r connect.Record, p connect.Position) error {
 	e.record = connect.SourceRecord{Record: r, Position: p}
 	return e.task.Emit(ctx, &e.record)

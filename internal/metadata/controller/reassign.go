@@ -83,7 +83,10 @@ func (c *Controller) reassign(
 	if c.uncleanAllowed(img, t.Name) {
 		g.election = unclean
 	}
-	before := without(p.Replicas, p.Adding...) // the replicas before any reassignment in progress
+	// before has the replicas to which a cancellation returns. They are the original replicas, unless the target has
+	// been changed meanwhile. If a move from [1 2] to [3 4] gets the new target [4 1], broker 3 is no longer listed as
+	// adding, so a cancellation leaves [1 3 2].
+	before := without(p.Replicas, p.Adding...)
 	assignment := nodes(target)
 	if target == nil {
 		if len(p.Adding) == 0 && len(p.Removing) == 0 {

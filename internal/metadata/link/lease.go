@@ -11,7 +11,8 @@ import (
 // Say a network partition separates a leader and all its followers from the controllers. They can still replicate, so
 // the leader would acknowledge records forever. Meanwhile the controller may recreate the topic or elect another leader
 // uncleanly, and the acknowledged records are lost. The broker therefore checks Expired for each write. Heartbeats
-// renew the lease, as does evidence that no controller is active (renew.go). See docs/internals/replication.md.
+// extend a lease that is still running, as does evidence that the controller quorum is down. An expired lease is
+// renewed only by evidence that the broker has all committed metadata (renew.go). See docs/internals/replication.md.
 //
 // A Lease is safe for concurrent use.
 type Lease struct {

@@ -176,8 +176,8 @@ func InspectTxns(fsys vfs.FS, path string) iter.Seq2[AbortedTxn, error] {
 	}
 }
 
-// VerifyIndex checks an .index file against its segment: each entry's position must be the start of
-// a batch that reaches the entry's offset.
+// VerifyIndex checks an .index file against its segment: each entry's position must be the start of a batch whose last
+// offset equals the entry's offset.
 func VerifyIndex(fsys vfs.FS, path, segment string, base model.Offset) iter.Seq[error] {
 	return func(yield func(error) bool) {
 		w := openWalk(fsys, segment)

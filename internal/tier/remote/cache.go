@@ -92,8 +92,9 @@ func (q request) with(how request) request {
 	return how
 }
 
-// result is a snapshot of an item's state. If retry is nil, the item is ready. Otherwise the caller should try again
-// when retry ends.
+// result is a snapshot of an item's state. If retry is nil, the item is ready. If the item is loading or pausing, retry
+// ends when the caller should try again. If the request was not allowed to start a load (it is cachedOnly, it is
+// read-ahead without a spare slot, or the Reader is closed), retry never ends, so a caller must not wait for it alone.
 type result struct {
 	content
 	item    *item

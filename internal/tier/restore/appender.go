@@ -128,6 +128,9 @@ func (a *appender) replay(visit func(batch.Batch) error) error {
 		}
 		data, err := io.ReadAll(io.NewSectionReader(&chunk, 0, chunk.Len()))
 		chunk.Close()
+		// A read is empty if the log has no batch from next on. That would be so if batches were still pending, because
+		// a.next counts them before flush has written them. Only a batch advances next, so without this check the loop
+		// would never end.
 		if err != nil || len(data) == 0 {
 			return err
 		}

@@ -38,10 +38,12 @@ func IsConfigKey(key []byte) bool {
 	return connecttopic.IsConfigKey(string(key))
 }
 
-// ApplyConfig applies the next record of the config topic.
+// ApplyConfig applies the next record of the config topic. Like a worker, it skips a record with an unknown key, and a
+// connector's record whose value is malformed JSON, so the connector keeps its previous state. It reports neither.
 func (p *Replay) ApplyConfig(r *kgo.Record) { p.configs.apply(r) }
 
-// ApplyStatus applies the next record of the status topic.
+// ApplyStatus applies the next record of the status topic. It silently skips a malformed status, so the connector or
+// task keeps its previous status.
 func (p *Replay) ApplyStatus(r *kgo.Record) { p.statuses.apply(r) }
 
 // Connectors returns the connectors in the order of their names.
@@ -62,8 +64,8 @@ func (p *Replay) JavaStatuses() map[string]JavaStatus { return p.statuses.Java()
 // TakenOverBy returns the group whose workers last took the topic over from Kafka Connect, or "".
 func (p *Replay) TakenOverBy() string { return p.configs.usedBy.takeover.Group }
 
-// SetUsedByJava records whether the observer has seen Kafka Connect's workers or Ottla's use the config topic. A later
-// record that reveals its writer overrides the value.
+// SetUsedByJava records which workers the observer has seen using the config topic: true for Kafka Connect's, and false
+// for Ottla's. A later record that reveals its writer, such as Kafka Connect's session key, overrides the value.
 func (p *Replay) SetUsedByJava(byJava bool) { p.configs.usedBy.java = byJava }
 
 // LastUsedByJava reports whether Kafka Connect's workers, and not Ottla's, were the last known users of the config
