@@ -35,8 +35,8 @@ func repairProperties() connect.ConfigDef {
 			Name:   repair.ModeProperty,
 			Values: []string{"auto", "manual"},
 			Doc: "Whether the task reads a table again by itself if its topic may differ from it, or only warns until " +
-				"you run `ottla connect snapshot`. The default is `auto`, except for a connector whose first offset " +
-				"is from Debezium or an earlier release.",
+				"you run `ottla connect snapshot`. The default is `auto`, unless the first offset of the connector " +
+				"was written without support for repairs, as by Debezium.",
 		},
 		{
 			Name:    MaxRowsProperty,

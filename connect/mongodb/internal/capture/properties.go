@@ -205,7 +205,7 @@ func signalProperties() connect.ConfigDef {
 	for i, p := range def {
 		if p.Name == signalProperty {
 			def[i].Doc = "The collection, as `DATABASE.COLLECTION`, whose new documents are " +
-				"[signals](#incremental-snapshots). Snapshots leave it out."
+				"[signals](../capture-reference.md#signals). Snapshots leave it out."
 		}
 	}
 	return def
