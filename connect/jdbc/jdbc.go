@@ -11,6 +11,10 @@ import (
 	"ottla.dev/ottla/connect/jdbc/internal/source"
 )
 
+// The columns and rows that the sink for change events creates in PostgreSQL were compared with Debezium 3.3.1 for the
+// common scalar types. The other mappings follow Debezium's source and documentation. Unlike Debezium, the sink gives a
+// VariableScaleDecimal a numeric column in PostgreSQL and does not reduce a Decimal's precision, so no digits are lost.
+
 var (
 	//go:embed sink.md
 	sinkDoc string

@@ -18,6 +18,9 @@ import (
 	"ottla.dev/ottla/connect/mongodb/internal/source"
 )
 
+// Tests compare the source and the sink with MongoDB's Kafka connector 2.0.1 on a replica set. The write models with
+// business keys or timestamps, KafkaMetaAdder, MongoDbHandler and the namespace mapper only follow its source code.
+
 //go:embed capture.md
 var captureDoc string
 

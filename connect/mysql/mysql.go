@@ -25,6 +25,18 @@ import (
 	"ottla.dev/ottla/connect/internal/verify"
 )
 
+// The manuals (doc.md, mariadb.md) list the main differences from Debezium. A comparison of the records also shows
+// these:
+//
+//   - Debezium writes the rows of an XA transaction when it is prepared. If Debezium takes over while a transaction is
+//     prepared, it repeats the records since then.
+//   - Years before 100 are kept, and the default of a TIMESTAMP column is read as UTC instead of in the worker's time
+//     zone.
+//   - A table's character set also follows COLLATE and ALTER TABLE. Text in the character set binary is always bytes.
+//   - In the stream, backslash escapes in ENUM and SET labels are resolved, and a negative TIME within JSON is correct.
+//   - For MariaDB, comments are not copied into schemas, rows of an incremental snapshot have no source.gtid, and a DDL
+//     statement has no BEGIN and END records.
+
 //go:embed doc.md
 var doc string
 

@@ -25,6 +25,21 @@ import (
 	"ottla.dev/ottla/connect/internal/verify"
 )
 
+// The manual (doc.md) lists the main differences from Debezium. A comparison of the records also shows these:
+//
+//   - snapshot.mode=always streams the changes since the last run before its snapshot, so that deletes are not lost.
+//   - A snapshot does not write the rows of partitions and inheriting tables to their parents' topics too.
+//   - A null that was written before its column became NOT NULL stays null, in an optional field.
+//   - Streamed values of the type name, and the placeholder of a bytea in base64, are not null.
+//   - An array of a domain is an array of its base type. Debezium treats it as an unknown type.
+//   - An array of bit is left out with a warning. Debezium has a field for it that is always null.
+//   - Logical messages are counted as "message" in the END record of a transaction.
+//   - An incremental snapshot adds no rows to the signaling table, and does not continue after a move to or from
+//     Debezium.
+//   - A column that matches both a mask and a truncation is masked.
+//
+// The types of PostGIS and pgvector have not been compared with Debezium.
+
 //go:embed doc.md
 var doc string
 
