@@ -94,7 +94,7 @@ func apartWarnings(apart []string, services []servicetopic.Service) []string {
 	const text = "the result is not one instant: these topics were promoted earlier, in what may be another state of " +
 		"the source, so a transaction with them can be torn, and the others can have the effects of records that " +
 		"these lack or repeat"
-	return append(naming(text, apart), jobWarnings(apart, services)...)
+	return append(warningFor(text, apart), jobWarnings(apart, services)...)
 }
 
 // jobWarnings names the views and connectors that depend on the given topics, whose state disagrees with the other
@@ -110,8 +110,8 @@ func jobWarnings(topics []string, services []servicetopic.Service) []string {
 	}
 	views, connectors := affectedJobs(jobs, topics)
 	return slices.Concat(
-		naming(wrongViews, views),
-		naming("these connectors may skip or repeat records; check their offsets", connectors),
+		warningFor(wrongViews, views),
+		warningFor("these connectors may skip or repeat records; check their offsets", connectors),
 		unread,
 	)
 }

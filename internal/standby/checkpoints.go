@@ -52,7 +52,7 @@ func (w *work) takeCheckpoints(ctx context.Context) {
 		began := time.Now()
 		err := w.takeCheckpoint(round, reader)
 		if round.Err() == nil {
-			w.holdBack(textOf(err))
+			w.noteWaitReason(textOf(err))
 		}
 		// A checkpoint that events have overtaken is routine, and is not logged.
 		isOvertaken := errclass.Is(err, checkpoint.ErrStale, checkpoint.ErrTopicChanged, checkpoint.ErrOtherHistory)
@@ -86,8 +86,8 @@ type outdated string
 
 func (o outdated) Error() string { return string(o) }
 
-// holdBack records, for the status, what the next checkpoint waits for.
-func (c *coordinator) holdBack(reason string) {
+// noteWaitReason records, for the status, what the next checkpoint waits for.
+func (c *coordinator) noteWaitReason(reason string) {
 	c.observe(func(o *observations) { o.heldBy = reason })
 }
 
@@ -109,15 +109,15 @@ func (w *work) takeCheckpoint(ctx context.Context, reader *checkpoint.Reader) er
 	if err != nil {
 		return err
 	}
-	cp, err := reader.Read(ctx, forCheckpoint(topics), groups, w.holdBack)
+	cp, err := reader.Read(ctx, forCheckpoint(topics), groups, w.noteWaitReason)
 	if errors.Is(err, checkpoint.ErrTopicChanged) || errclass.Denied(err) {
-		// confirm updates the mirrors, so that the next attempt has the right topics.
-		return cmp.Or(w.confirm(ctx, following, nil), err)
+		// confirmTopics updates the mirrors, so that the next attempt has the right topics.
+		return cmp.Or(w.confirmTopics(ctx, following, nil), err)
 	}
 	if err != nil {
 		return err
 	}
-	if err := w.confirm(ctx, following, nil); err != nil {
+	if err := w.confirmTopics(ctx, following, nil); err != nil {
 		return err
 	}
 	cp.LeftOut = leftOut
@@ -129,12 +129,12 @@ func (w *work) takeCheckpoint(ctx context.Context, reader *checkpoint.Reader) er
 	if err != nil {
 		return err
 	}
-	if err := reader.Confirm(ctx, completed(cp, all)); err != nil {
+	if err := reader.Confirm(ctx, addPositions(cp, all)); err != nil {
 		return err
 	}
 	return w.writeFor(ctx, w.def, func(ctx context.Context) error {
 		// A leader may have changed, or a log may have been rewound, since the poll.
-		if reason, _ := lacking(cp, w.reread(topics), all); reason != "" {
+		if reason, _ := whyIncomplete(cp, w.reread(topics), all); reason != "" {
 			return outdated(reason)
 		}
 		// The status keeps showing the previous checkpoint until the new offsets are committed.
@@ -160,10 +160,10 @@ func errorOf(text string) error {
 	return errors.New(text)
 }
 
-// confirm is called after the state of some topics has been read. It checks that the state came from the right cluster
+// confirmTopics is called after the state of some topics has been read. It checks that the state came from the right cluster
 // and the right topics, and that the source has no further topic or partition to copy. A transaction in that state may
 // have written to a new topic too. If there are patterns, only the topics that match them count.
-func (w *work) confirm(ctx context.Context, topics []topic, patterns []string) error {
+func (w *work) confirmTopics(ctx context.Context, topics []topic, patterns []string) error {
 	if err := w.syncTopics(ctx); err != nil {
 		return err
 	}
@@ -205,7 +205,7 @@ func (w *work) awaitCopy(ctx context.Context, cp *checkpoint.Checkpoint, topics 
 	for {
 		all := w.pollReports(ctx, req)
 		now := w.reread(topics)
-		reason, never := lacking(cp, now, all)
+		reason, never := whyIncomplete(cp, now, all)
 		// A source that has lost records may never reach the checkpoint's end again. Judge that only after some time,
 		// when the copier has seen an end of the source that is newer than the checkpoint.
 		if time.Since(began) > checkpointInterval && reason != "" && !never && hasShrunk(cp, all) {
@@ -217,7 +217,7 @@ func (w *work) awaitCopy(ctx context.Context, cp *checkpoint.Checkpoint, topics 
 		case reason == "":
 			return all, nil
 		}
-		w.holdBack(reason)
+		w.noteWaitReason(reason)
 		if err := backoff.Wait(ctx); err != nil {
 			return all, err
 		}
@@ -241,9 +241,9 @@ func holdsFor(next, last *checkpoint.Checkpoint) pollRequest {
 	return req
 }
 
-// lacking returns why this cluster does not have all records of a checkpoint, or "". never means that waiting will not
+// whyIncomplete returns why this cluster does not have all records of a checkpoint, or "". never means that waiting will not
 // help.
-func lacking(cp *checkpoint.Checkpoint, topics []topic, all polled) (reason string, never bool) {
+func whyIncomplete(cp *checkpoint.Checkpoint, topics []topic, all polled) (reason string, never bool) {
 	var problem string
 	var offsets int64
 	for _, t := range topics {
@@ -303,9 +303,9 @@ func hasShrunk(cp *checkpoint.Checkpoint, all polled) bool {
 	return false
 }
 
-// completed adds each partition's position and leader epoch from a poll to a checkpoint, and returns the checkpoint.
+// addPositions adds each partition's position and leader epoch from a poll to a checkpoint, and returns the checkpoint.
 // Later leaders validate their logs with them.
-func completed(cp *checkpoint.Checkpoint, all polled) *checkpoint.Checkpoint {
+func addPositions(cp *checkpoint.Checkpoint, all polled) *checkpoint.Checkpoint {
 	for id, p := range cp.Partitions {
 		p.Position = all.reports[id].Position
 		p.NextEpoch = all.reports[id].LeaderEpoch + 1

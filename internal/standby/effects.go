@@ -23,7 +23,7 @@ func (p *promotion) previewEffects(ctx context.Context, plan *standbyop.PromoteP
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	var err error
-	plan.Effects, err = settings.CurrentEffects(ctx, p.settingsConfig(where(p.topics(), topic.isMirror)), p.promoted())
+	plan.Effects, err = settings.CurrentEffects(ctx, p.settingsConfig(where(p.topics(), topic.isMirror)), p.promotedSettings())
 	if err != nil { // only a warning, because checkEffects still precedes the execution
 		plan.Warnings = append(plan.Warnings, fmt.Sprintf("the plan may lack changes of rights or retention: %v", err))
 	}
@@ -32,7 +32,7 @@ func (p *promotion) previewEffects(ctx context.Context, plan *standbyop.PromoteP
 // checkEffects adds the effects as of the last copy of the settings, so it works without the source. It rejects an
 // execution with losses that the request has not accepted.
 func (p *promotion) checkEffects(ctx context.Context, plan *standbyop.PromotePlan) (err error) {
-	if plan.Effects, err = settings.StoredEffects(ctx, p.settingsConfig(p.mirrors()), p.promoted()); err != nil {
+	if plan.Effects, err = settings.StoredEffects(ctx, p.settingsConfig(p.mirrors()), p.promotedSettings()); err != nil {
 		return err
 	}
 	if p.req.Execute && p.req.Refuses(plan.Effects) {
@@ -41,7 +41,7 @@ func (p *promotion) checkEffects(ctx context.Context, plan *standbyop.PromotePla
 	return nil
 }
 
-func (p *promotion) promoted() settings.Promoted {
+func (p *promotion) promotedSettings() settings.Promoted {
 	return settings.Promoted{Topics: namesOf(p.mirrors()), Configs: p.effectiveConfigs, ACLs: p.localACLs()}
 }
 

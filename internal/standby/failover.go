@@ -103,7 +103,7 @@ func (p *promotion) assess(ctx context.Context) (f failover, _ error) {
 	// List the groups during the polls, so that a broker that hangs delays the failover only once.
 	var listing sync.WaitGroup
 	listing.Go(func() { kept = p.findKeptOffsets(ctx, f.last, changed, selected) })
-	p.settle(ctx, func(topics []topic, all polled) []string {
+	p.pollUntilReady(ctx, func(topics []topic, all polled) []string {
 		f.topics = topics
 		f.polled = all
 		f.unserved = f.unservedAmong(changed, p.pollCoordinators(ctx))
@@ -201,16 +201,18 @@ func (f failover) covers(t topic) bool {
 	return found
 }
 
-// isWhole reports whether a topic returns to the instant, so that its transactions are whole. A topic that the
+// returnsToInstant reports whether a topic returns to the instant, so that its transactions are whole. A topic that the
 // checkpoint leaves out keeps all copied records instead. Its own, earlier instant would not agree with the other
 // topics either, and the source may have lost the records that a truncation would discard.
-func (f failover) isWhole(t topic) bool {
+func (f failover) returnsToInstant(t topic) bool {
 	return f.toInstant() && f.covers(t) && !f.last.LeavesOut(t.id)
 }
 
 // wasDeleted reports whether the source had deleted a topic before the checkpoint. Such a topic does not count as torn,
 // because the source lacked it too.
-func (f failover) wasDeleted(t topic) bool { return t.isOrphan() && f.last != nil && !f.covers(t) }
+func (f failover) wasDeleted(t topic) bool {
+	return t.isDeletedAtSource() && f.last != nil && !f.covers(t)
+}
 
 // highestOffset returns the highest offset that the source is known to have used.
 func (f failover) highestOffset() (highest model.Offset) {
@@ -285,7 +287,7 @@ func (f failover) handover(t topic, p partition) (h mirror.Handover, reached boo
 	}
 	target := model.NoOffset
 	switch {
-	case f.isWhole(t):
+	case f.returnsToInstant(t):
 		target = saved.End // 0 for a partition that was added after the instant
 	case inCheckpoint && saved.Keep != model.NoOffset:
 		// This is an offsets topic of Connect. Its later entries may be ahead of the copied records, and would make a
@@ -325,7 +327,7 @@ func (f failover) describe(planned *standbyop.PromotedTopic, t topic, p partitio
 		planned.HeldBackMs = max(planned.HeldBackMs, copied.Sub(f.last.Time).Milliseconds())
 		planned.HeldBackUnknown = planned.HeldBackUnknown || !known
 	}
-	if !f.isWhole(t) && !f.wasDeleted(t) && leader.Transactional {
+	if !f.returnsToInstant(t) && !f.wasDeleted(t) && leader.Transactional {
 		planned.Torn = true
 	}
 }
@@ -370,7 +372,7 @@ func (f failover) warnings(torn []topic, unreachable []string) (warnings []strin
 	warnf := func(format string, args ...any) { warnings = append(warnings, fmt.Sprintf(format, args...)) }
 
 	// Topics that no checkpoint has yet.
-	uncovered := where(f.mirrors(), func(t topic) bool { return !f.covers(t) && !t.isOrphan() })
+	uncovered := where(f.mirrors(), func(t topic) bool { return !f.covers(t) && !t.isDeletedAtSource() })
 	if adopted := where(uncovered, func(t topic) bool { return t.Adopted }); len(adopted) > 0 {
 		warnf("there is no checkpoint since this cluster became the standby of these topics, so they keep what was "+
 			"copied, and groups keep the offsets that they have here: %s", listed(namesOf(adopted)))
@@ -427,7 +429,7 @@ func (f failover) mayLackTransactions(torn []topic) []topic {
 		return nil
 	}
 	tornIDs := idsOf(torn)
-	return where(f.mirrors(), func(t topic) bool { return !f.isWhole(t) && !slices.Contains(tornIDs, t.id) })
+	return where(f.mirrors(), func(t topic) bool { return !f.returnsToInstant(t) && !slices.Contains(tornIDs, t.id) })
 }
 
 // viewsOf returns the SQL views that read the torn topics, or write to them.

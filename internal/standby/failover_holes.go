@@ -78,7 +78,7 @@ func (f failover) awaitedReports() (awaited []string) {
 	for _, t := range f.mirrors() {
 		for _, p := range t.partitions {
 			end := f.polled.leaders[p.id].High
-			if f.isWhole(t) {
+			if f.returnsToInstant(t) {
 				saved, _ := entryOf(f.last, p.id)
 				end = saved.End
 			}

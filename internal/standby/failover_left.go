@@ -184,7 +184,7 @@ func (f failover) obstaclesOfLogs(t topic) []string {
 	reasons := waitingFor([]topic{others}, f.polled, func(p partition, leader replica) string {
 		_, inCheckpoint := entryOf(f.last, p.id)
 		// A new leader's high watermark may be too low. That does not matter if the checkpoint determines the end.
-		if leader.Settled || f.isWhole(t) && inCheckpoint {
+		if leader.Settled || f.returnsToInstant(t) && inCheckpoint {
 			return ""
 		}
 		return unsettled
@@ -207,7 +207,7 @@ func (f failover) obstaclesOfLogs(t topic) []string {
 func (f failover) canHandOverOffline(t topic, p partition) bool {
 	saved, _ := entryOf(f.last, p.id)
 	wasRestarted := p.Missed != nil && p.Missed.End > saved.End
-	return p.isOffline() && f.isWhole(t) && !wasRestarted && f.polled.floors[p.id] <= saved.End
+	return p.isOffline() && f.returnsToInstant(t) && !wasRestarted && f.polled.floors[p.id] <= saved.End
 }
 
 // waiting returns the reasons for which topics are left.

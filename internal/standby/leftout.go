@@ -142,17 +142,17 @@ func leftOutWarnings(cp *checkpoint.Checkpoint, services []servicetopic.Service)
 		"a topic that is left out keeps what was copied, and transactions with it can be torn; "+
 			"the rest is only in the source: read it there when that is back, or save it with `ottla standby failback`")
 	if len(cp.LeftOut) > 0 {
-		warnings = append(warnings, naming("these groups have older offsets in the topics that are left out, "+
+		warnings = append(warnings, warningFor("these groups have older offsets in the topics that are left out, "+
 			"and can repeat records", cp.GroupsOf(slices.Collect(maps.Keys(cp.LeftOut))))...)
 	}
-	warnings = append(warnings, naming(
+	warnings = append(warnings, warningFor(
 		"these groups have read on meanwhile; if one writes to a topic that is left out, "+
 			"that output is missing until you move the group back with `ottla group reset-offsets`", moved)...)
 	return append(warnings, jobWarnings(cp.LeftOutNames(), services)...)
 }
 
-// naming returns a warning that lists all the names after text, or nothing if there are no names.
-func naming(text string, names []string) []string {
+// warningFor returns a warning that lists all the names after text, or nothing if there are no names.
+func warningFor(text string, names []string) []string {
 	if len(names) == 0 {
 		return nil
 	}
@@ -162,6 +162,6 @@ func naming(text string, names []string) []string {
 // deniedGroupWarnings names the groups whose offsets in a checkpoint are outdated, because the source denies reading
 // them. cp may be nil.
 func deniedGroupWarnings(cp *checkpoint.Checkpoint) []string {
-	return naming("the source denies the right Describe on these groups, so they keep older offsets and can repeat "+
+	return warningFor("the source denies the right Describe on these groups, so they keep older offsets and can repeat "+
 		"records; grant it, or exclude them", cp.DeniedGroups())
 }

@@ -57,7 +57,7 @@ func loginProblems(ctx context.Context, source *kgo.Client, def mirror.Standby, 
 	}
 	for _, t := range topics {
 		switch {
-		case t.isOrphan(): // the source has deleted it, perhaps with its ACLs
+		case t.isDeletedAtSource(): // the source has deleted it, perhaps with its ACLs
 		case denied[t.name] != nil:
 			problems = append(problems, fmt.Sprintf("topic %s: %s", t.name, readDenied))
 		case errclass.Denied(described.topics[t.name].err):

@@ -69,7 +69,7 @@ func (w *work) checkOrigin(ctx context.Context, mirrors []topic) (rejection stri
 	}
 
 	// Look for deleted topics that have come back.
-	orphans := where(mirrors, topic.isOrphan)
+	orphans := where(mirrors, topic.isDeletedAtSource)
 	if len(orphans) == 0 {
 		return "", nil
 	}

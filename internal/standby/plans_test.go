@@ -168,7 +168,7 @@ func TestCheckpointNeedsValidatedRecordsOfTheCurrentLeader(t *testing.T) {
 		"promoted": {change: func(w *world) { w.topic.State = mirror.Promoted }, want: "no longer", never: true},
 	} {
 		w := newWorld(c.change)
-		got, never := lacking(w.checkpoint(), []topic{w.topic}, w.polled())
+		got, never := whyIncomplete(w.checkpoint(), []topic{w.topic}, w.polled())
 		if !strings.Contains(got, c.want) || (got == "") != (c.want == "") || never != c.never {
 			t.Errorf("%s: got %q and %v, want %q and %v", name, got, never, c.want, c.never)
 		}
@@ -247,7 +247,7 @@ func TestFailoverWarnsOfTheHolesThatItKeepsWithoutTheirLaterRecords(t *testing.T
 
 func TestCheckpointHasTheEpochAfterThatOfItsLeader(t *testing.T) {
 	w := newWorld(nil)
-	if got := completed(w.checkpoint(), w.polled()).Partitions[w.partition().id].NextEpoch; got != 4 {
+	if got := addPositions(w.checkpoint(), w.polled()).Partitions[w.partition().id].NextEpoch; got != 4 {
 		t.Errorf("the next epoch is %d, want 4", got)
 	}
 }

@@ -111,14 +111,14 @@ func (p *promotion) ends() bool { return len(p.req.Topics) == 0 }
 // clusters.
 func (p *promotion) drops(t topic) bool {
 	mayDelete := p.cfg.Node.CurrentSettings().Bool(config.DeleteTopicEnable)
-	return p.req.Reverses && p.ends() && t.isMirror() && t.isOrphan() && mayDelete
+	return p.req.Reverses && p.ends() && t.isMirror() && t.isDeletedAtSource() && mayDelete
 }
 
 func (p *promotion) keeps(t topic) bool { return !p.drops(t) }
 
-// unheld returns a reason to wait if the command makes topics read-only in the source, but has not done so for all of
+// whyStillWritable returns a reason to wait if the command makes topics read-only in the source, but has not done so for all of
 // them. This request may have just found a new topic, to which both clusters would accept writes after the promotion.
-func (p *promotion) unheld() (waiting []string) {
+func (p *promotion) whyStillWritable() (waiting []string) {
 	unheld := where(p.chosen, func(t topic) bool { return t.isFollowing() && !p.req.Held[t.name] })
 	if p.req.Held == nil || len(unheld) == 0 {
 		return nil
@@ -165,8 +165,8 @@ func (p *promotion) finish(ctx context.Context, plan *standbyop.PromotePlan) err
 	return nil
 }
 
-// settle polls the brokers about the chosen topics until check returns no reason to wait, or for settleTimeout.
-func (p *promotion) settle(ctx context.Context, check func([]topic, polled) []string) (waiting []string) {
+// pollUntilReady polls the brokers about the chosen topics until check returns no reason to wait, or for settleTimeout.
+func (p *promotion) pollUntilReady(ctx context.Context, check func([]topic, polled) []string) (waiting []string) {
 	return awaitNone(ctx, func() []string {
 		all := p.pollReports(ctx, pollRequest{Replicas: idsOf(p.chosen)})
 		return check(p.reread(p.chosen), all)
@@ -236,7 +236,7 @@ func (p *promotion) warnings() (warnings []string) {
 	if dropped := where(p.chosen, p.drops); len(dropped) > 0 {
 		warnings = append(warnings, "the source has deleted these topics, so the switch-over deletes their copies: "+
 			listed(namesOf(dropped))+"; `ottla topic undelete` brings one back within a week")
-	} else if orphans := where(p.mirrors(), topic.isOrphan); len(orphans) > 0 {
+	} else if orphans := where(p.mirrors(), topic.isDeletedAtSource); len(orphans) > 0 {
 		warnings = append(warnings, "the source has deleted these topics, which keep what was copied: "+
 			listed(namesOf(orphans)))
 	}
@@ -272,13 +272,13 @@ func (p *promotion) switchOver(ctx context.Context) (plan standbyop.PromotePlan,
 	if err != nil {
 		waiting = append(waiting, err.Error())
 	}
-	waiting = append(waiting, p.unheld()...)
+	waiting = append(waiting, p.whyStillWritable()...)
 
 	// Wait until the copy has reached that state.
 	var promoted []mirror.PromotedTopic
 	var last polled
 	if len(waiting) == 0 {
-		waiting = p.settle(ctx, func(topics []topic, all polled) (waiting []string) {
+		waiting = p.pollUntilReady(ctx, func(topics []topic, all polled) (waiting []string) {
 			last = all
 			promoted, waiting = planSwitchOver(where(topics, topic.isMirror), final, all)
 			return waiting
@@ -373,7 +373,7 @@ func (p *promotion) awaitSource(ctx context.Context) (final *checkpoint.Checkpoi
 	if err != nil || len(waiting) > 0 {
 		return final, waiting, err
 	}
-	return final, nil, p.confirm(ctx, topics, p.req.Topics)
+	return final, nil, p.confirmTopics(ctx, topics, p.req.Topics)
 }
 
 // readFinal returns the source's state, with reasons to wait if it differs from a read at least quietTime earlier, or
@@ -410,7 +410,7 @@ func (p *promotion) readFinal(ctx context.Context, topics []topic) (
 	if waiting, err = p.formerMembers(ctx, now, topics); err != nil {
 		return nil, nil, err
 	}
-	waiting = append(usersOf(now, topics), waiting...)
+	waiting = append(whyInUse(now, topics), waiting...)
 	if changed := where(topics, func(t topic) bool { return !first.Equal(now, []model.UUID{t.id}) }); len(changed) > 0 {
 		waiting = append(waiting, "the source still gets records or offset commits for "+listed(namesOf(changed)))
 		first = now
@@ -429,9 +429,9 @@ func (p *promotion) areReadOnly(ctx context.Context, topics []topic) bool {
 	return err == nil && !slices.ContainsFunc(topics, isWritable)
 }
 
-// usersOf returns the reasons to wait that a read of the source shows: open transactions in the topics, and groups with
+// whyInUse returns the reasons to wait that a read of the source shows: open transactions in the topics, and groups with
 // members.
-func usersOf(cp *checkpoint.Checkpoint, topics []topic) (waiting []string) {
+func whyInUse(cp *checkpoint.Checkpoint, topics []topic) (waiting []string) {
 	if open := openTransactions(cp, topics); len(open) > 0 {
 		waiting = append(waiting, "a transaction is open in "+listed(open))
 	}

@@ -23,15 +23,15 @@ import (
 // caught up.
 const replacing = "the source has created it again; `ottla topic list --deleted` shows the copy of the earlier topic"
 
-// succeeds reports whether the source's topic has taken the name of the topic from which a mirror was copied.
-func (t sourceTopic) succeeds(copied topic) bool {
+// isSuccessorOf reports whether the source's topic has taken the name of the topic from which a mirror was copied.
+func (t sourceTopic) isSuccessorOf(copied topic) bool {
 	if t.err != nil || len(t.leaders) == 0 {
 		return false
 	}
 	// Without topic IDs, a topic that exists after a deletion must be new, because such a source cannot undelete
 	// topics.
 	if copied.OwnID {
-		return t.replaces(copied) || copied.isOrphan() || copied.hasStop(mirror.Recreated)
+		return t.replaces(copied) || copied.isDeletedAtSource() || copied.hasStop(mirror.Recreated)
 	}
 	return t.id != model.ZeroUUID && t.id != copied.id
 }
@@ -39,7 +39,7 @@ func (t sourceTopic) succeeds(copied topic) bool {
 // replaceable returns the mirrors that are to make way for new topics of the source.
 func replaceable(source sourceMetadata, topics []topic) []topic {
 	return where(topics, func(t topic) bool {
-		return t.isMirror() && t.awaitsReplacement() && source.topics[t.name].succeeds(t)
+		return t.isMirror() && t.awaitsReplacement() && source.topics[t.name].isSuccessorOf(t)
 	})
 }
 

@@ -173,7 +173,7 @@ func planResync(
 	plan.Partitions = []standbyop.Discard{}
 	for _, t := range topics {
 		theirs := source.topics[t.name]
-		wasLost := t.isOrphan() || t.hasStop(mirror.Recreated)
+		wasLost := t.isDeletedAtSource() || t.hasStop(mirror.Recreated)
 		isGone := theirs.isDeleted() || errclass.Denied(theirs.err) // its ACLs may have been deleted with it
 		switch {
 		case wasLost && (isGone || theirs.replaces(t) || theirs.err == nil && t.OwnID):

@@ -136,14 +136,14 @@ func measure(status standbyop.Status, now time.Time) measurements {
 	}
 	for _, t := range status.Topics {
 		m.laterWrites += float64(t.LaterWrites)
-		isOrphan := false
+		isDeleted := false
 		for _, p := range t.Partitions {
 			if p.Stop != nil {
 				m.stopped++
-				isOrphan = isOrphan || p.Stop.Cause == mirror.Deleted
+				isDeleted = isDeleted || p.Stop.Cause == mirror.Deleted
 			}
 		}
-		m.copies = m.copies || t.State == mirror.Mirroring && !isOrphan
+		m.copies = m.copies || t.State == mirror.Mirroring && !isDeleted
 	}
 	isUncounted := func(t standbyop.TopicStatus) bool { return t.LaterWritesUnknown != "" }
 	// A positive count is useful even if it is incomplete, but 0 must mean that there are no writes.
@@ -254,7 +254,7 @@ func (s statusInput) describeCheckpoint() *standbyop.Checkpoint {
 // deletedWarnings names the copies of the topics that the source has deleted. They do not degrade the standby: most
 // deletions are intended, and the copies stay until an operator decides.
 func (s statusInput) deletedWarnings() []string {
-	deleted := where(s.topics, func(t topic) bool { return t.isMirror() && t.isOrphan() && s.skipped[t.name] == "" })
+	deleted := where(s.topics, func(t topic) bool { return t.isMirror() && t.isDeletedAtSource() && s.skipped[t.name] == "" })
 	if len(deleted) == 0 {
 		return nil
 	}

@@ -77,8 +77,8 @@ func topicsOf(img *image.Image, standby string) (topics []topic) {
 func (t topic) isMirror() bool   { return t.State == mirror.Mirroring }
 func (t topic) isPromoted() bool { return t.State == mirror.Promoted }
 
-// isOrphan reports whether the source has deleted the topic. The mirror stays, because it may be the only copy.
-func (t topic) isOrphan() bool { return t.hasStop(mirror.Deleted) }
+// isDeletedAtSource reports whether the source has deleted the topic. The mirror stays, because it may be the only copy.
+func (t topic) isDeletedAtSource() bool { return t.hasStop(mirror.Deleted) }
 
 func (t topic) isStopped() bool {
 	return slices.ContainsFunc(t.partitions, func(p partition) bool { return p.Stop != nil })
@@ -86,7 +86,7 @@ func (t topic) isStopped() bool {
 
 // isFollowing reports whether the topic is a mirror of a topic that the source has not deleted. Its copy may be stopped
 // for another reason. Each new checkpoint either has such a topic, or names it as left out.
-func (t topic) isFollowing() bool { return t.isMirror() && !t.isOrphan() }
+func (t topic) isFollowing() bool { return t.isMirror() && !t.isDeletedAtSource() }
 
 // numCopied returns the number of partitions that were copied from the source. It excludes partitions that may have
 // been added here after the promotion.

@@ -101,7 +101,7 @@ func withoutAbandoned(source sourceMetadata, topics []topic, filter mirror.Filte
 	source.topics = maps.Clone(source.topics)
 	for _, t := range where(topics, topic.isMirror) {
 		theirs := source.topics[t.name]
-		if (errclass.Denied(theirs.err) || theirs.succeeds(t)) && !selects(t.name) {
+		if (errclass.Denied(theirs.err) || theirs.isSuccessorOf(t)) && !selects(t.name) {
 			source.topics[t.name] = sourceTopic{name: t.name, err: kerr.UnknownTopicOrPartition}
 		}
 	}
@@ -145,10 +145,10 @@ func planStops(
 	for _, t := range where(topics, topic.isMirror) {
 		stop := mirror.Stop{Time: now, Agreed: model.NoOffset}
 		switch theirs := source.topics[t.name]; {
-		case theirs.isDeleted() && !t.isOrphan():
+		case theirs.isDeleted() && !t.isDeletedAtSource():
 			stop.Cause = mirror.Deleted
 			stop.Detail = "the source has deleted the topic"
-		case theirs.succeeds(t), theirs.replaces(t) && !t.isOrphan():
+		case theirs.isSuccessorOf(t), theirs.replaces(t) && !t.isDeletedAtSource():
 			stop.Cause = mirror.Recreated
 			stop.Detail = "the source has deleted the topic, and created another with its name"
 			// KeepMs allows the mirror to be replaced. An incomplete failover that has left the topic for later still
@@ -166,7 +166,7 @@ func planStops(
 		missingSince[t.id] = since
 		// There is no need to wait if the deletion is already confirmed and the source has topic IDs. Stale metadata
 		// could then show only the old topic, with the old ID.
-		isCertain := now.Sub(since) >= lossDelay || t.isOrphan() && !t.OwnID
+		isCertain := now.Sub(since) >= lossDelay || t.isDeletedAtSource() && !t.OwnID
 		for _, p := range t.partitions {
 			if isNewCause := p.Stop == nil || p.Stop.Cause != stop.Cause; isNewCause && isCertain {
 				stops = append(stops, mirror.PartitionStop{PartitionEpoch: p.inEpoch(), Stop: stop})
@@ -200,9 +200,9 @@ func actionFor(standby string, theirs sourceTopic, ours *topic) (action, problem
 		return actionCreate, ""
 	case ours.isMirror() && ours.Standby != standby:
 		return "", "the standby " + ours.Standby + " copies a topic with this name"
-	case ours.isMirror() && ours.isOrphan() && ours.id == theirs.id:
+	case ours.isMirror() && ours.isDeletedAtSource() && ours.id == theirs.id:
 		return "", undeleted
-	case ours.isMirror() && ours.isOrphan():
+	case ours.isMirror() && ours.isDeletedAtSource():
 		return "", "the copy of a deleted topic has this name here; `ottla standby resync` replaces it"
 	case ours.isMirror():
 		return actionKeep, ""

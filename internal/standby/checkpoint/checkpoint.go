@@ -98,12 +98,12 @@ func (c *Checkpoint) Equal(other *Checkpoint, topics []model.UUID) bool {
 		return c == other
 	}
 	selected := selection(topics)
-	return c.within(other, selected) && other.within(c, selected)
+	return c.isSubsetOf(other, selected) && other.isSubsetOf(c, selected)
 }
 
-// within reports whether other has all of c's partitions and group offsets in the selected topics, with the same
+// isSubsetOf reports whether other has all of c's partitions and group offsets in the selected topics, with the same
 // values.
-func (c *Checkpoint) within(other *Checkpoint, selected func(model.UUID) bool) bool {
+func (c *Checkpoint) isSubsetOf(other *Checkpoint, selected func(model.UUID) bool) bool {
 	for id, p := range c.Partitions {
 		if q, found := other.Partitions[id]; selected(id.ID) && (!found || !p.hasRecordsOf(q)) {
 			return false

@@ -41,7 +41,7 @@ func (g *groupChange) execute(ctx context.Context, cl *kgo.Client, names map[mod
 	send := func(offsets map[model.TopicIDPartition]Offset, do func(groupRequest, context.Context) error) error {
 		for _, portion := range portions(g.name, offsets, names) {
 			req := groupRequest{client: cl, group: g.name, names: names, topics: byTopic(portion, storeOffset)}
-			if err := repeat(ctx, func(ctx context.Context) error { return do(req, ctx) }); err != nil {
+			if err := retryStep(ctx, func(ctx context.Context) error { return do(req, ctx) }); err != nil {
 				return err
 			}
 		}

@@ -66,7 +66,7 @@ func readOffsets(ctx context.Context, cl *kgo.Client, q offsetQuery, into groupO
 		g.Group = name
 		req.Groups = append(req.Groups, g)
 	}
-	return attempt(ctx, func(ctx context.Context) (unstable []groupPartition, _ error) {
+	return retryForResult(ctx, func(ctx context.Context) (unstable []groupPartition, _ error) {
 		resp, err := req.RequestWith(ctx, cl)
 		if err != nil {
 			return nil, fmt.Errorf("cannot read the offsets of groups: %w", err)
@@ -121,7 +121,7 @@ func readShareOffsets(ctx context.Context, cl *kgo.Client, groups []string, topi
 	for _, name := range groups {
 		req.Groups = append(req.Groups, kmsg.DescribeShareGroupOffsetsRequestGroup{GroupID: name})
 	}
-	return repeat(ctx, func(ctx context.Context) error {
+	return retryStep(ctx, func(ctx context.Context) error {
 		resp, err := req.RequestWith(ctx, cl)
 		if err != nil {
 			return fmt.Errorf("cannot read the offsets of share groups: %w", err)

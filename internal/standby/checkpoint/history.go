@@ -25,7 +25,7 @@ var ErrOtherHistory = errors.New("the source may have lost records of the checkp
 // readEpochs returns the source's current leader epochs. It must precede the reads of the offsets.
 func (r *readRun) readEpochs(ctx context.Context) (map[model.TopicIDPartition]int32, error) {
 	r.logs.follow(r.topics)
-	if err := repeat(ctx, r.logs.refresh); err != nil {
+	if err := retryStep(ctx, r.logs.refresh); err != nil {
 		return nil, err
 	}
 	epochs := map[model.TopicIDPartition]int32{}
@@ -58,7 +58,7 @@ func (r *Reader) Confirm(ctx context.Context, c *Checkpoint) error {
 	if len(unconfirmed) == 0 {
 		return nil
 	}
-	return repeat(ctx, func(ctx context.Context) error { return r.logs.validate(ctx, unconfirmed) })
+	return retryStep(ctx, func(ctx context.Context) error { return r.logs.validate(ctx, unconfirmed) })
 }
 
 // validate checks that, in the source's logs, each position's epoch ends at or after its offset (KIP-320).

@@ -72,7 +72,7 @@ func (l *sourceLogs) list(
 	ctx context.Context, partitions []model.TopicPartition, timestamp int64, isolation fetch.Isolation,
 ) (logOffsets, error) {
 	offsets := make(logOffsets, len(partitions))
-	err := repeat(ctx, func(ctx context.Context) error {
+	err := retryStep(ctx, func(ctx context.Context) error {
 		if !l.current {
 			if err := l.refresh(ctx); err != nil {
 				return err

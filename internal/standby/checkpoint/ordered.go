@@ -64,7 +64,7 @@ func (r *readRun) readInOrder(ctx context.Context, c *Checkpoint) error {
 	}
 	// ListOffsets knows topics only by name, so check that none was recreated meanwhile. A topic that has the right ID
 	// now has had it all along.
-	if err := repeat(ctx, r.logs.refresh); err != nil {
+	if err := retryStep(ctx, r.logs.refresh); err != nil {
 		return err
 	}
 	for _, tp := range all {

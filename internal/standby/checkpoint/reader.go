@@ -65,7 +65,7 @@ func (r *Reader) Close() { r.instants.Close() }
 
 // CanCut returns the reason why the checkpoints of the source will not be instants, or "".
 func (r *Reader) CanCut(ctx context.Context) (reasonIfNot string, _ error) {
-	return attempt(ctx, func(ctx context.Context) (string, error) { return r.instants.Check(ctx) })
+	return retryForResult(ctx, func(ctx context.Context) (string, error) { return r.instants.Check(ctx) })
 }
 
 // Read returns a checkpoint of the topics, and of the groups that the function groups selects. It may wait for open
@@ -175,7 +175,7 @@ func (r *readRun) readInstant(ctx context.Context, c *Checkpoint) (reason string
 	}
 	state, err := r.instants.Take(ctx, r.topics.names())
 	if err != nil {
-		return r.explainFailedCut(ctx, err)
+		return r.handleFailedCut(ctx, err)
 	}
 	r.failingSince = time.Time{}
 	for _, name := range r.topics.names() {
@@ -227,9 +227,9 @@ func (r *readRun) addPartitions(ctx context.Context, state *instant.State, c *Ch
 	return nil
 }
 
-// explainFailedCut decides what follows a failed cut. It returns a reason if the read is to fall back to ordered reads,
+// handleFailedCut decides what follows a failed cut. It returns a reason if the read is to fall back to ordered reads,
 // and an error if it is to fail, so that the last checkpoint stays.
-func (r *readRun) explainFailedCut(ctx context.Context, err error) (reason string, _ error) {
+func (r *readRun) handleFailedCut(ctx context.Context, err error) (reason string, _ error) {
 	if unavailable, ok := errors.AsType[*instant.UnavailableError](err); ok {
 		return unavailable.Reason, nil
 	}

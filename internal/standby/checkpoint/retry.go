@@ -20,9 +20,9 @@ const (
 	longestPause = 500 * time.Millisecond
 )
 
-// attempt calls try until it succeeds, fails with an error that is not transient, or stepTimeout has passed. After a
+// retryForResult calls try until it succeeds, fails with an error that is not transient, or stepTimeout has passed. After a
 // timeout it returns try's last error, which names the cause.
-func attempt[T any](ctx context.Context, try func(context.Context) (T, error)) (T, error) {
+func retryForResult[T any](ctx context.Context, try func(context.Context) (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 	backoff := retry.Backoff{First: firstPause, Max: longestPause}
@@ -34,9 +34,9 @@ func attempt[T any](ctx context.Context, try func(context.Context) (T, error)) (
 	}
 }
 
-// repeat is like attempt, for a request without a result.
-func repeat(ctx context.Context, try func(context.Context) error) error {
-	_, err := attempt(ctx, func(ctx context.Context) (struct{}, error) { return struct{}{}, try(ctx) })
+// retryStep is like retryForResult, for a request without a result.
+func retryStep(ctx context.Context, try func(context.Context) error) error {
+	_, err := retryForResult(ctx, func(ctx context.Context) (struct{}, error) { return struct{}{}, try(ctx) })
 	return err
 }
 

@@ -37,7 +37,7 @@ func (f *fetcher) copy(ctx context.Context, p *partition, r *fetch.Result, batch
 	case p.progress.isAtEnd:
 		// A fetch session returns nothing for an idle partition, so the log may have been current long after its last
 		// result.
-		seen := p.read()
+		seen := p.readStatus()
 		p.progress.clock = tombstoneClock{since: seen.lastSeen()}
 	}
 	next, err := f.plan(ctx, p, r, batches)
@@ -109,7 +109,7 @@ func (f *fetcher) write(p *partition, next *plan) error {
 	if err != nil {
 		// If the log has changed in spite of the error, p.end and the cursor no longer describe it.
 		if p.local.Log().EndOffset() != p.end {
-			p.uncheck()
+			p.requireCheck()
 		}
 		return paused(err)
 	}

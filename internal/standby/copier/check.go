@@ -74,7 +74,7 @@ func (f *fetcher) startChecks(ctx context.Context, parts []*partition) map[*part
 		}
 	}
 	for p := range failed {
-		p.uncheck()
+		p.requireCheck()
 	}
 	f.compareDigests(ctx, parts)
 	return failed
@@ -118,7 +118,7 @@ func (f *fetcher) startCheck(ctx context.Context, p *partition) error {
 		p.progress.last = spanOf(last)
 	}
 	// A request for a digest names the topic by its ID.
-	if len(last) >= minDigestBytes && p.via.topicID != model.ZeroUUID && !isCorrupt(last) {
+	if len(last) >= minDigestBytes && p.fetchRoute.topicID != model.ZeroUUID && !isCorrupt(last) {
 		p.check.digest = digestOf(last)
 	}
 	return nil
@@ -195,19 +195,19 @@ func (f *fetcher) compare(ctx context.Context, p *partition, r *fetch.Result, ba
 // errLagging is a retriable error: the source has the records, but does not return them yet.
 var errLagging = fmt.Errorf("the source's leader has not committed all copied records yet: %w", kerr.OffsetNotAvailable)
 
-// explain interprets the error of a fetch. It returns a *lossError if the source has lost records, another error if the
+// handleFetchError interprets the error of a fetch. It returns a *lossError if the source has lost records, another error if the
 // partition should be retried after a pause, and nil if it can be fetched again at once.
-func (p *partition) explain(r *fetch.Result, now time.Time) error {
+func (p *partition) handleFetchError(r *fetch.Result, now time.Time) error {
 	if found, ok := errors.AsType[*fetch.TruncationError](r.Err); ok {
 		if found.Divergence < int64(p.end) {
 			return truncatedByEpoch(found)
 		}
-		p.uncheck() // nothing copied is lost; the cursor of a new log can be beyond the log's end
+		p.requireCheck() // nothing copied is lost; the cursor of a new log can be beyond the log's end
 		return found
 	}
 	if beyond, ok := errors.AsType[*fetch.BeyondEndError](r.Err); ok {
-		p.uncheck()
-		return p.explainShort(model.Offset(beyond.HighWatermark), now)
+		p.requireCheck()
+		return p.shortSourceError(model.Offset(beyond.HighWatermark), now)
 	}
 	deleted, ok := errors.AsType[*fetch.DeletedError](r.Err)
 	switch {
@@ -226,8 +226,8 @@ func (p *partition) explain(r *fetch.Result, now time.Time) error {
 	return &lossError{missed: missedRange(p.stored.Missed, p.end, model.Offset(deleted.LogStart))}
 }
 
-// explainShort returns the error for a source whose log ends before the mirror's.
-func (p *partition) explainShort(sourceEnd model.Offset, now time.Time) error {
+// shortSourceError returns the error for a source whose log ends before the mirror's.
+func (p *partition) shortSourceError(sourceEnd model.Offset, now time.Time) error {
 	const format = "the source's log ends at offset %d, but the copy at %d"
 	// The responding broker may be a former leader that does not know it yet. So stop the copy only if the leader
 	// epochs show a truncation too, or if the log has stayed short for confirmTime.

@@ -31,8 +31,8 @@ type comparison struct {
 	codecs *batch.Codecs
 	// gaps has the offsets that a restore or a failover has skipped. They are not compared, because a consumer sees
 	// nothing in them.
-	gaps                gap.List
-	inStandby, inSource absences
+	gaps                      gap.List
+	standbyLacks, sourceLacks absences
 
 	standbyop.Verification
 	// hasCorrupt means that a difference is a corrupt batch of the mirror.
@@ -192,9 +192,9 @@ func appendContent(dst []byte, b batch.Batch, r batch.Record) []byte {
 func (c *comparison) compareEntries(local, remote *side, at, to model.Offset) {
 	switch {
 	case local.next(to) != at:
-		c.lacks(c.inStandby, remote.pop())
+		c.noteMissing(c.standbyLacks, remote.pop())
 	case remote.next(to) != at:
-		c.lacks(c.inSource, local.pop())
+		c.noteMissing(c.sourceLacks, local.pop())
 	default:
 		ours := local.pop()
 		if ours.content != remote.pop().content {
@@ -214,8 +214,8 @@ func (s *side) pop() entry {
 	return e
 }
 
-// lacks notes a record that only one side has.
-func (c *comparison) lacks(absent absences, e entry) {
+// noteMissing notes a record that only one side has.
+func (c *comparison) noteMissing(absent absences, e entry) {
 	if !absent.mayCompact {
 		c.differ(standbyop.Difference{Offset: e.offset, What: absent.what})
 		return

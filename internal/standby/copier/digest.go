@@ -109,8 +109,8 @@ func (f *fetcher) compareDigests(ctx context.Context, parts []*partition) {
 		}
 		asked = append(asked, p)
 		req.Batches = append(req.Batches, batchAt{
-			ID:          model.TopicIDPartition{ID: p.via.topicID, Partition: p.local.Index},
-			LeaderEpoch: model.Epoch(p.via.leader.Epoch),
+			ID:          model.TopicIDPartition{ID: p.fetchRoute.topicID, Partition: p.local.Index},
+			LeaderEpoch: model.Epoch(p.fetchRoute.leader.Epoch),
 			Offset:      model.Offset(p.cursor.Position().Offset),
 		})
 	}

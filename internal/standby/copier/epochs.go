@@ -41,7 +41,7 @@ func (f *fetcher) findEpochStarts(ctx context.Context, parts []*partition) {
 	var queries []epochQuery
 	for _, p := range parts {
 		epoch := p.holes.epoch
-		isServing := p.holes.canValidate && epoch == p.via.leader.Epoch
+		isServing := p.holes.canValidate && epoch == p.fetchRoute.leader.Epoch
 		// Ask once for each epoch, and only while the copy has seen no record of it. An epoch starts where the previous
 		// epoch ends.
 		if isServing && p.epochStart.epoch != epoch && p.cursor.Position().Epoch < epoch {
@@ -67,12 +67,12 @@ func (f *fetcher) confirmReplacements(ctx context.Context, parts []*partition, f
 		d := &p.holes
 		switch {
 		case !d.exist() || d.isConfirmed || failed[p] != nil:
-		case p.via.leader.Epoch == fetch.NoEpoch:
+		case p.fetchRoute.leader.Epoch == fetch.NoEpoch:
 			// Without leader epochs, an election would go unnoticed.
 			p.requireHoleCheck()
 		case d.canValidate:
 			queries = append(queries, epochQuery{p: p, epoch: p.awaitedEpoch()})
-		case d.epoch == p.via.leader.Epoch:
+		case d.epoch == p.fetchRoute.leader.Epoch:
 			// There has been no election, so nothing can have been lost.
 			d.isConfirmed = true
 		default:
@@ -109,7 +109,7 @@ func (f *fetcher) findEpochEnds(ctx context.Context, queries []epochQuery) {
 	defer cancel()
 	asked := make([]fetch.EpochQuery, len(queries))
 	for i, q := range queries {
-		asked[i] = fetch.EpochQuery{Name: q.p.local.Name(), LeaderEpoch: q.p.via.leader.Epoch, Epoch: q.epoch}
+		asked[i] = fetch.EpochQuery{Name: q.p.local.Name(), LeaderEpoch: q.p.fetchRoute.leader.Epoch, Epoch: q.epoch}
 	}
 	for i, result := range fetch.FindEpochEnds(ctx, f.source.Broker(f.broker), asked) {
 		queries[i].EpochResult = result

@@ -19,8 +19,8 @@ func (c *Copier) BacklogFetcher(t *testing.T, standby mirror.Standby) func(conte
 	p := newPartition(led[standby.Name][0])
 	found, err := l.lookUp(t.Context(), []*partition{p})
 	if err == nil {
-		p.via = p.route
-		_, err = p.via.update(found.of(p.local.Name()), time.Now())
+		p.fetchRoute = p.route
+		_, err = p.fetchRoute.update(found.of(p.local.Name()), time.Now())
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -28,7 +28,7 @@ func (c *Copier) BacklogFetcher(t *testing.T, standby mirror.Standby) func(conte
 	n := &fetcher{
 		link:   l,
 		source: l.sources[backlog],
-		broker: p.via.leader.ID,
+		broker: p.fetchRoute.leader.ID,
 		kind:   backlog,
 		parts:  map[model.TopicPartition]*partition{p.local.Name(): p},
 		queue:  []*partition{p},

@@ -382,11 +382,11 @@ func (f *fetcher) apply(ctx context.Context, p *partition, r *fetch.Result, aske
 		// The source accepts the mirror's end offset, so its log is long enough, and only its high watermark lags.
 		// Compare again after a pause.
 		p.short = lossTimer{}
-		p.uncheck()
+		p.requireCheck()
 		return errLagging
 	}
 	if r.Err != nil {
-		return p.explain(r, asked)
+		return p.handleFetchError(r, asked)
 	}
 	batches, err := batchesOf(f.link.cfg.Codecs, f.source.Cluster, r)
 	if err == nil && p.phase == comparing {
@@ -399,7 +399,7 @@ func (f *fetcher) apply(ctx context.Context, p *partition, r *fetch.Result, aske
 		// If this result had also ended the comparison, the cursor is still before the log's end, where the copying
 		// phase must not start.
 		if p.cursor.Position().Offset < int64(p.end) {
-			p.uncheck()
+			p.requireCheck()
 		}
 		return err
 	}

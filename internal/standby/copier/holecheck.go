@@ -42,7 +42,7 @@ func (p *partition) requireHoleCheck() {
 	// The check accepts a hole because of any later record in the source, even a record that has not been copied yet.
 	// So the holes stay unresolved after the check, up to a high watermark that is not known yet.
 	p.holes.until = model.NoOffset
-	p.holes.epoch = p.via.leader.Epoch
+	p.holes.epoch = p.fetchRoute.leader.Epoch
 	p.holes.canValidate = false
 	p.holes.isConfirmed = true
 	p.publishHoles()
@@ -136,8 +136,8 @@ func (v *holeChecker) compare(ctx context.Context, from, to model.Offset) error 
 	for from < to {
 		part := v.link.newVerifier(v.p.local, v.remote, from, to)
 		// The holes show that the source compacts the topic, whatever the mirror's cleanup policy is.
-		part.inStandby.mayCompact = true
-		part.inSource.mayCompact = true
+		part.standbyLacks.mayCompact = true
+		part.sourceLacks.mayCompact = true
 		if err := v.finish(ctx, part); err != nil {
 			return err
 		}

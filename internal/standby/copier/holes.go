@@ -60,8 +60,8 @@ func (p *partition) noteHoles(r *fetch.Result) {
 // that too.
 func (p *partition) awaitReplacements(r *fetch.Result) {
 	p.holes.until = max(model.Offset(r.HighWatermark), p.end)
-	p.holes.epoch = p.via.leader.Epoch
-	p.holes.canValidate = p.via.leader.Epoch != fetch.NoEpoch && r.Cursor.Position().Epoch != fetch.NoEpoch
+	p.holes.epoch = p.fetchRoute.leader.Epoch
+	p.holes.canValidate = p.fetchRoute.leader.Epoch != fetch.NoEpoch && r.Cursor.Position().Epoch != fetch.NoEpoch
 	p.publishHoles()
 }
 

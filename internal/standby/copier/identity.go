@@ -50,7 +50,7 @@ func (f *fetcher) rejectReplaced(ctx context.Context, results []fetch.Result) {
 		p := f.partitionOf(r)
 		switch {
 		case p == nil || r.Err != nil || r.Next() <= int64(p.end) || !mayBeReplaced(p.end, now.Sub(p.identified)):
-		case p.via.topicID != model.ZeroUUID:
+		case p.fetchRoute.topicID != model.ZeroUUID:
 			withID = append(withID, r)
 		case r.From >= int64(p.end) && int64(p.progress.last.next) > max(r.LogStart, 0):
 			// The condition leaves out two cases. A result that starts below the log's end needs no second fetch,
@@ -95,7 +95,7 @@ func (f *fetcher) checkIDs(ctx context.Context, results []*fetch.Result) {
 	}
 	found := indexMetadata(resp)
 	for _, r := range results {
-		if p := f.partitionOf(r); found.of(p.local.Name()).topicID != p.via.topicID {
+		if p := f.partitionOf(r); found.of(p.local.Name()).topicID != p.fetchRoute.topicID {
 			reject(r, errReplaced)
 		}
 	}
@@ -148,9 +148,9 @@ func (f *fetcher) parkUnwatched() {
 		return
 	}
 	for _, p := range f.parts {
-		seen := p.read()
+		seen := p.readStatus()
 		if p.phase == copying && p.progress.isAtEnd && time.Since(seen.lastSeen()) >= maxUnwatched {
-			p.uncheck()
+			p.requireCheck()
 			f.park(p, nil)
 		}
 	}

@@ -171,7 +171,7 @@ func (l *link) fetcher(ctx context.Context, broker int32, kind fetcherKind) *fet
 
 // remoteLog returns a reader of a partition's log in the source. The calling goroutine must own the partition.
 func (l *link) remoteLog(p *partition) *remoteLog {
-	return &remoteLog{source: l.sources[fetcherKinds], codecs: l.cfg.Codecs, name: p.local.Name(), route: p.via}
+	return &remoteLog{source: l.sources[fetcherKinds], codecs: l.cfg.Codecs, name: p.local.Name(), route: p.fetchRoute}
 }
 
 // run handles the parked partitions until ctx ends.
@@ -290,11 +290,11 @@ func (l *link) assign(ctx context.Context, due, parts []*partition) {
 		if err, isListed := failed[p]; err != nil {
 			l.fail(p, err)
 		} else if isListed { // otherwise it has been retired
-			p.via = p.route
+			p.fetchRoute = p.route
 			// The source may have had an election while the partition was parked.
 			p.holes.isConfirmed = false
 			p.isRecalled.Store(false)
-			l.fetcher(ctx, p.via.leader.ID, backlog).add(p)
+			l.fetcher(ctx, p.fetchRoute.leader.ID, backlog).add(p)
 		}
 	}
 	if hasRecalled {

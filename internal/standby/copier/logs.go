@@ -104,10 +104,10 @@ func (c *Copier) gapsOf(p *broker.Partition) gap.List {
 
 func (c *Copier) newComparison(p *broker.Partition) *comparison {
 	return &comparison{
-		codecs:    c.cfg.Codecs,
-		gaps:      c.gapsOf(p),
-		inStandby: absences{what: "the standby lacks the record", mayCompact: p.Topic.Settings().Compact},
-		inSource:  absences{what: "the source lacks the record", mayCompact: mayCompact(p)},
+		codecs:       c.cfg.Codecs,
+		gaps:         c.gapsOf(p),
+		standbyLacks: absences{what: "the standby lacks the record", mayCompact: p.Topic.Settings().Compact},
+		sourceLacks:  absences{what: "the source lacks the record", mayCompact: mayCompact(p)},
 	}
 }
 

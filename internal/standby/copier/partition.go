@@ -46,18 +46,18 @@ type partition struct {
 	route route
 
 	// These fields belong to the link while the partition is parked, and otherwise to its fetcher.
-	via       route // route, as of the last assignment to a fetcher
-	phase     phase
-	cursor    fetch.Cursor
-	end       model.Offset // of the log
-	check     check
-	short     lossTimer // runs while the source's log ends before the mirror's
-	progress  progress
-	holes     unresolvedHoles
-	holeCheck holeCheck
-	failures  int // since the last success
-	retryAt   time.Time
-	loss      *lossError
+	fetchRoute route // route, as of the last assignment to a fetcher
+	phase      phase
+	cursor     fetch.Cursor
+	end        model.Offset // of the log
+	check      check
+	short      lossTimer // runs while the source's log ends before the mirror's
+	progress   progress
+	holes      unresolvedHoles
+	holeCheck  holeCheck
+	failures   int // since the last success
+	retryAt    time.Time
+	loss       *lossError
 	// epochStart caches where the epoch of the source's leader starts (epochs.go).
 	epochStart epochStart
 	// identified is when the source's topic was last confirmed not to have been recreated (identity.go), or zero.
@@ -168,7 +168,7 @@ func (p *partition) interruption(ctx context.Context) error {
 	return ctx.Err()
 }
 
-func (p *partition) read() status {
+func (p *partition) readStatus() status {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.status
@@ -181,20 +181,20 @@ func (p *partition) publish(change func(*status)) {
 }
 
 func (p *partition) request() fetch.Request {
-	p.cursor.TopicID = p.via.topicID
-	return fetch.Request{Cursor: p.cursor, LeaderEpoch: p.via.leader.Epoch}
+	p.cursor.TopicID = p.fetchRoute.topicID
+	return fetch.Request{Cursor: p.cursor, LeaderEpoch: p.fetchRoute.leader.Epoch}
 }
 
 // requestAt returns a request for a given position, and leaves the partition's cursor as it is.
 func (p *partition) requestAt(at fetch.Position) fetch.Request {
-	cursor := fetch.NewCursor(p.local.Topic.Name, p.via.topicID, p.local.Index, at)
-	return fetch.Request{Cursor: cursor, LeaderEpoch: p.via.leader.Epoch}
+	cursor := fetch.NewCursor(p.local.Topic.Name, p.fetchRoute.topicID, p.local.Index, at)
+	return fetch.Request{Cursor: cursor, LeaderEpoch: p.fetchRoute.leader.Epoch}
 }
 
 func (p *partition) seek(offset model.Offset) { p.cursor = p.requestAt(fetch.At(int64(offset))).Cursor }
 
-// uncheck makes the partition compare its log with the source before it copies more.
-func (p *partition) uncheck() {
+// requireCheck makes the partition compare its log with the source before it copies more.
+func (p *partition) requireCheck() {
 	p.phase = unchecked
 	p.publish(func(s *status) { s.validated = false })
 }
@@ -224,9 +224,9 @@ func (p *partition) fail(err error, now time.Time) {
 	}
 	// The error may have been the topic's deletion. Without a topic ID, only a comparison of the records shows that the
 	// source still has the same topic.
-	mayBeRecreated := p.via.topicID == model.ZeroUUID
+	mayBeRecreated := p.fetchRoute.topicID == model.ZeroUUID
 	if isLoss || mayBeRecreated || errors.Is(err, broker.ErrMisplaced) || errors.Is(err, errOtherCluster) {
-		p.uncheck()
+		p.requireCheck()
 	}
 	p.publish(func(s *status) {
 		s.sourceEnd = model.NoOffset

@@ -129,7 +129,7 @@ func (p *partition) report(now time.Time) Report {
 	r.High = p.local.High()
 	r.Stable = p.local.Log().LastStable(r.High)
 	r.End = p.local.Log().EndOffset()
-	s := p.read()
+	s := p.readStatus()
 	r.Position = fetch.At(int64(r.High))
 	if s.validated {
 		r.Position = s.cursor.PositionAt(int64(r.High))

@@ -74,7 +74,7 @@ func TestLaggingLeaderOrStaleBrokerIsNoLoss(t *testing.T) {
 	results := []*fetch.Result{lagging, lagging, lagging, short, short, lagging, short, short, short}
 	for i, r := range results {
 		now = now.Add(confirmTime / 2)
-		err := p.explain(r, now)
+		err := p.handleFetchError(r, now)
 		if err == nil || errors.As(err, new(*lossError)) != (i == len(results)-1) {
 			t.Errorf("result %d: %v", i, err)
 		}

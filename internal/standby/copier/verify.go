@@ -65,10 +65,10 @@ func (c *Copier) newVerifier(local *broker.Partition, remote *remoteLog, from, t
 	// replacing record may not have been copied yet.
 	source := []logReader{v.readDecided}
 	standby := []logReader{v.readLocal, v.readDecided}
-	v.inStandby.search = newSearch(c.cfg.Codecs, source...)
-	v.inStandby.deletions = newDeletionCheck(c.cfg.Codecs, source, standby)
-	v.inSource.search = newSearch(c.cfg.Codecs, standby...)
-	v.inSource.deletions = newDeletionCheck(c.cfg.Codecs, standby, source)
+	v.standbyLacks.search = newSearch(c.cfg.Codecs, source...)
+	v.standbyLacks.deletions = newDeletionCheck(c.cfg.Codecs, source, standby)
+	v.sourceLacks.search = newSearch(c.cfg.Codecs, standby...)
+	v.sourceLacks.deletions = newDeletionCheck(c.cfg.Codecs, standby, source)
 	return v
 }
 
@@ -188,7 +188,7 @@ func (v *verifier) advance(ctx context.Context) (isDone bool, _ error) {
 
 	// Look for evidence for the missing records other than tombstones.
 	deadline := time.Now().Add(searchStepTime)
-	if isDone, err := stepUntil(ctx, deadline, v.inStandby.search, v.inSource.search); !isDone {
+	if isDone, err := stepUntil(ctx, deadline, v.standbyLacks.search, v.sourceLacks.search); !isDone {
 		return false, err
 	}
 	if err := v.reportUnexplained(ctx); err != nil {
@@ -202,7 +202,7 @@ func (v *verifier) advance(ctx context.Context) (isDone bool, _ error) {
 		return false, nil
 	}
 	v.isChecking = true
-	if isDone, err := stepUntil(ctx, deadline, v.inStandby.deletions, v.inSource.deletions); !isDone {
+	if isDone, err := stepUntil(ctx, deadline, v.standbyLacks.deletions, v.sourceLacks.deletions); !isDone {
 		return false, err
 	}
 	v.reportMissedDeletions()
@@ -233,14 +233,14 @@ func stepUntil(ctx context.Context, deadline time.Time, tasks ...task) (isDone b
 // wantsAnotherPart reports whether the verifier should compare more offsets before it checks the tombstones that it has
 // collected.
 func (v *verifier) wantsAnotherPart() bool {
-	hasTombstones := v.inStandby.deletions.tombstones.added+v.inSource.deletions.tombstones.added > 0
+	hasTombstones := v.standbyLacks.deletions.tombstones.added+v.sourceLacks.deletions.tombstones.added > 0
 	hasTime := v.gatherUntil.IsZero() || time.Now().Before(v.gatherUntil)
 	return hasTombstones && hasTime && !v.isChecking && v.canCompare()
 }
 
 // canCompare reports whether offsets remain, and all searches have capacity for more records.
 func (v *verifier) canCompare() bool {
-	for _, absent := range []absences{v.inStandby, v.inSource} {
+	for _, absent := range []absences{v.standbyLacks, v.sourceLacks} {
 		if absent.search.isFull() || absent.deletions.tombstones.isFull() {
 			return false
 		}
@@ -295,7 +295,7 @@ func (v *verifier) readLocal(ctx context.Context, from model.Offset) (readResult
 
 // reportUnexplained turns the records that the searches have not explained into differences, and empties the searches.
 func (v *verifier) reportUnexplained(ctx context.Context) error {
-	for _, absent := range []*absences{&v.inStandby, &v.inSource} {
+	for _, absent := range []*absences{&v.standbyLacks, &v.sourceLacks} {
 		offsets, err := absent.search.result(ctx)
 		if err != nil {
 			return err
@@ -307,7 +307,7 @@ func (v *verifier) reportUnexplained(ctx context.Context) error {
 }
 
 func (v *verifier) reportMissedDeletions() {
-	for _, absent := range []absences{v.inStandby, v.inSource} {
+	for _, absent := range []absences{v.standbyLacks, v.sourceLacks} {
 		v.reportNotCompacted(absent.deletions.result(), absent.what+", a tombstone, and still has a value of its key")
 	}
 }

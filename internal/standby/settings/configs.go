@@ -191,7 +191,7 @@ func (r *run) copyConfigs(ctx context.Context) error {
 			want := translate(topic, source[topic].values, r.Standby.TopicConfigs, found)
 			maps.DeleteFunc(want, func(key, _ string) bool { return slices.Contains(ownKeys[topic], key) })
 			r.noteUncopied(topic, source[topic].values, want)
-			differing := local[topic].lacking(want)
+			differing := local[topic].configsToSet(want)
 			if r.dry {
 				losses := lossesOf(topic, local[topic].values, overlay(local[topic].values, differing))
 				r.summary.Effects.Losses = append(r.summary.Effects.Losses, losses...)
@@ -288,8 +288,8 @@ type description struct {
 	denied     bool
 }
 
-// lacking returns the wanted configs that must be set.
-func (d description) lacking(want map[string]string) map[string]string {
+// configsToSet returns the wanted configs that must be set.
+func (d description) configsToSet(want map[string]string) map[string]string {
 	configs := map[string]string{}
 	for key, value := range want {
 		if have, exists := d.values[key]; exists && (have != value || isPinned(key, want) && !d.overridden[key]) {

@@ -84,7 +84,7 @@ func (s *schemaRun) refreshConfigs(ctx context.Context, subjects []string, known
 	due := s.round.dueConfigs(subjects, idSums)
 	found := make([]*sourceConfig, len(due))
 	deadline := time.Now().Add(configsTime)
-	err := inParallel(ctx, len(due), s.step("reading the configs of subjects"), func(ctx context.Context, i int) error {
+	err := inParallel(ctx, len(due), s.progressOf("reading the configs of subjects"), func(ctx context.Context, i int) error {
 		if time.Now().After(deadline) {
 			return nil
 		}

@@ -167,13 +167,13 @@ func (s *schemaRun) plan(ctx context.Context, failed findings) error {
 // readBoth reads this cluster's registry, and then the source's. In that order, the versions that are already copied
 // need not be requested from the source again.
 func (s *schemaRun) readBoth(ctx context.Context) error {
-	target, err := s.target.read(ctx, nil, s.step("reading this cluster's subjects"))
+	target, err := s.target.read(ctx, nil, s.progressOf("reading this cluster's subjects"))
 	if err != nil {
 		return fmt.Errorf("this cluster's registry: %w", err)
 	}
 	copied := maps.Clone(target.versions)
 	maps.DeleteFunc(copied, func(_ versionKey, v version) bool { return !s.inventory.matched || !s.hasCreated(v) })
-	source, err := s.source.read(ctx, copied, s.step("reading the source's subjects"))
+	source, err := s.source.read(ctx, copied, s.progressOf("reading the source's subjects"))
 	if err != nil {
 		return fmt.Errorf("the source's registry: %w", err)
 	}
@@ -183,7 +183,7 @@ func (s *schemaRun) readBoth(ctx context.Context) error {
 	return nil
 }
 
-func (s *schemaRun) step(name string) (progress func(done, total int)) {
+func (s *schemaRun) progressOf(name string) (progress func(done, total int)) {
 	return func(done, total int) { s.Progress(name, done, total) }
 }
 
