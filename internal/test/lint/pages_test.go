@@ -80,7 +80,7 @@ func TestTheManualsIndexListsEveryPage(t *testing.T) {
 	}
 }
 
-// The manual cites tests as evidence, above all on its page of guarantees, so a test that is renamed
+// The manual and docs/internals/guarantees.md cite tests as evidence, so a test that is renamed
 // or deleted must not stay there. Other pages also name prefixes of tests, and are not checked.
 func TestTheManualNamesTestsThatExist(t *testing.T) {
 	t.Chdir(root)
@@ -95,7 +95,8 @@ func TestTheManualNamesTestsThatExist(t *testing.T) {
 		}
 	}
 	for page, text := range files {
-		if !strings.HasPrefix(filepath.ToSlash(page), "docs/users/") {
+		page = filepath.ToSlash(page)
+		if !strings.HasPrefix(page, "docs/users/") && page != "docs/internals/guarantees.md" {
 			continue
 		}
 		for _, m := range quotedTest.FindAllStringSubmatch(text, -1) {
