@@ -33,7 +33,8 @@ func (b *bench) reportDurable(s scenario, sides []*durableSide, nodes int) error
 	if b.out == "" {
 		return nil
 	}
-	return b.file("durable.md", fmt.Appendf(nil, "%s; Apache Kafka with -Xmx%s\n\n%s%s\n"+
+	return b.file("durable.md", fmt.Appendf(nil, "# Small and large batches, with the defaults\n\n"+
+		"%s; Apache Kafka with -Xmx%s\n\n%s%s\n"+
 		"The data is on a disk, and the replication factor is the number of nodes. "+
 		"Ottla and the minimal server sync each record before they acknowledge it; "+
 		"Apache Kafka does so only with flush.messages=1. Figures are medians, "+

@@ -249,7 +249,9 @@ func (b *bench) profilePage() error {
 	for _, u := range categories {
 		head += " " + u.name + " |"
 	}
-	page := fmt.Sprintf(`%s
+	page := fmt.Sprintf(`# CPU profiles
+
+%s
 
 ## Where the CPU goes
 

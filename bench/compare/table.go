@@ -128,7 +128,7 @@ func (b *bench) page() error {
 			ratios = append(ratios, b.table.ratio(l))
 		}
 	}
-	page := fmt.Sprintf("%s; Apache Kafka with -Xmx%s\n\n%s\n"+
+	page := fmt.Sprintf("# Without fsync\n\n%s; Apache Kafka with -Xmx%s\n\n%s\n"+
 		"Figures are medians, and ratios are the median and range of the ratios within each run. "+
 		"Unless its name has \"synced\", a workload runs without fsync, which is not Ottla's default.\n\n"+
 		"![ratios](ratios.svg)\n",
