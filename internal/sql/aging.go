@@ -66,7 +66,7 @@ func (*aging) bound(*expr, bool) (int64, bool) { return 0, false }
 
 func (a *aging) prune(needed []*column) []*column {
 	needed = slices.DeleteFunc(withColumns(a.inherited(needed), a.tests...), func(c *column) bool { return c == a.now })
-	a.input = exact(a.input)
+	a.input = exactLayout(a.input)
 	a.from = a.input.prune(needed)
 	return slices.Concat(a.from, a.columns)
 }

@@ -37,7 +37,7 @@ type binder struct {
 	// current returns a table with the columns that its records have now.
 	current    func(Table) (Table, error)
 	hiddenView func(topic string) (Table, bool, error) // may be nil
-	whole      syntax.Span                             // of the query
+	querySpan  syntax.Span                             // of the query
 	// sample returns the columns of a topic. It is nil unless the client needs types.
 	sample func(topic string) ([]pgcatalog.Column, error)
 	system system
@@ -388,7 +388,7 @@ func (b *binder) selection(q *syntax.Query, visible *with) (_ plan, order []*exp
 
 	// A window function can have a subquery as its argument, and the reverse, so subqueries are joined on both sides.
 	n, exprs = b.joinSubqueries(n, exprs)
-	n, exprs = b.rankings(n, exprs)
+	n, exprs = b.addWindowSteps(n, exprs)
 	n, exprs = b.joinSubqueries(n, exprs)
 	n, exprs = b.expandSets(n, exprs)
 	if len(sel.DistinctOn) > 0 {

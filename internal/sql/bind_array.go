@@ -20,8 +20,8 @@ func hasDimensions(t value.Type) bool {
 	return t.Kind == value.Array && t.Element().Kind != value.Null && !t.IsVector()
 }
 
-// flat returns an array with the elements of all dimensions. Other expressions are unchanged.
-func (b *binder) flat(e *expr) *expr {
+// flattened returns an array with the elements of all dimensions. Other expressions are unchanged.
+func (b *binder) flattened(e *expr) *expr {
 	flat := b.reshaped(function.Flatten, e)
 	flat.schemas = e.schemas
 	return flat
@@ -60,7 +60,7 @@ func (b *binder) applyWritten(op string, at syntax.Span, args ...*expr) *expr {
 	// result.
 	switch op {
 	case "cardinality", "array_to_string", "&&":
-		args = each(args, b.flat)
+		args = each(args, b.flattened)
 	case "array_append", "array_prepend", "array_remove", "array_position", "array_positions":
 		args = each(args, func(e *expr) *expr { return b.reshaped(function.OneDimension, e) })
 	case "array_cat":
@@ -73,7 +73,7 @@ func (b *binder) applyWritten(op string, at syntax.Span, args ...*expr) *expr {
 			slices.Reverse(arrays)
 		}
 		if isArray(arrays[0]) && isArray(arrays[1]) {
-			return b.apply(function.HasElements, at, each(arrays, b.flat)...)
+			return b.apply(function.HasElements, at, each(arrays, b.flattened)...)
 		}
 	}
 	return b.apply(op, at, args...)
@@ -123,7 +123,7 @@ func concatenationOf(x, y *expr) string {
 
 // arrayLiteral reads a string literal such as '{1,2}'. Other expressions are unchanged.
 func (b *binder) arrayLiteral(e *expr, element value.Type) *expr {
-	b.demand(e, value.ArrayOf(element))
+	b.noteParamType(e, value.ArrayOf(element))
 	if !e.isLiteral() || e.val.IsNull() {
 		return e
 	}
@@ -135,12 +135,12 @@ func (b *binder) arrayLiteral(e *expr, element value.Type) *expr {
 		return b.failAs(sqlstate.InvalidTextRepresentation, e.span, "invalid array %q: expected a form such as '{1,2}'",
 			e.val.S)
 	}
-	return b.withDocuments(typed(constant(v, e.span), value.ArrayOf(element.Unsized())), e)
+	return b.parseJSONElements(typed(constant(v, e.span), value.ArrayOf(element.Unsized())), e)
 }
 
 // containerLiteral reads a string literal as JSON or as an array, whichever suits the other operand.
 func (b *binder) containerLiteral(e *expr, other value.Type) *expr {
-	b.demand(e, other)
+	b.noteParamType(e, other)
 	if !e.isLiteral() || e.val.IsNull() {
 		return e
 	}
@@ -170,10 +170,10 @@ func (b *binder) quantified(s scope, e *syntax.Expr) *expr {
 	}
 	args := b.exprs(s, e.Args)
 	if !args[1].typ.Element().IsJSON() {
-		args[0] = b.plain(args[0])
+		args[0] = b.asUntyped(args[0])
 	}
 	if args[0].typ.Kind != value.Array {
-		args[1] = b.flat(args[1])
+		args[1] = b.flattened(args[1])
 	}
 	return b.apply(op, e.Span, args[0], args[1], constant(value.String(e.Text), e.Span), boolean(e.All, e.Span))
 }

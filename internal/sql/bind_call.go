@@ -30,10 +30,10 @@ func (b *binder) call(s scope, e *syntax.Expr) *expr {
 	case name == "random", name == "gen_random_uuid", name == "clock_timestamp":
 		return b.fail(e.Name.Span, "%s is not supported, because a view must compute the same row again to retract "+
 			"it; for a sample or an ID, use md5 of the row's key", e.Name.Text)
-	case !b.functions.IsCallable(name) && !result.isRanking():
+	case !b.functions.IsCallable(name) && !result.isWindowCall():
 		return b.failAs(sqlstate.UndefinedFunction,
 			e.Name.Span, "unknown function %q%s", e.Name.Text, cmp.Or(alternative(name), suggest(name, Functions())))
-	case e.Over != nil && !result.isRanking():
+	case e.Over != nil && !result.isWindowCall():
 		return b.fail(e.Name.Span, "%s with OVER is not supported", e.Name.Text)
 	case !result.isAggregate() && (e.Distinct || e.Filter != nil || len(e.OrderBy) > 0):
 		return b.failAs(sqlstate.WrongObjectType, e.Name.Span,
@@ -43,11 +43,11 @@ func (b *binder) call(s scope, e *syntax.Expr) *expr {
 		return constant(value.Value{}, e.Span)
 	case result.isAggregate():
 		return b.aggregate(s, e, result)
-	case result.isRanking():
+	case result.isWindowCall():
 		return b.ranking(s, e, result)
 	case b.functions[name][0].Set:
 		b.checkSelectable(e, b.functions[name])
-		return b.setCall(name, e.Span, b.exprs(s, e.Args))
+		return b.setReturningCall(name, e.Span, b.exprs(s, e.Args))
 	// In a query with a table, an empty array is accepted like a field without a type.
 	case name == "array" && len(e.Args) == 0 && len(s) == 0:
 		return b.failAs(sqlstate.DatatypeMismatch, e.Span, "an empty array needs a type, as in ARRAY[]::text[]")
@@ -56,7 +56,7 @@ func (b *binder) call(s scope, e *syntax.Expr) *expr {
 	case name == "now":
 		return now
 	case name == "greatest", name == "least":
-		return b.byPosition(each(b.exprs(s, e.Args), b.plain), func(args []*expr) *expr {
+		return b.byPosition(each(b.exprs(s, e.Args), b.asUntyped), func(args []*expr) *expr {
 			return b.apply(name, e.Span, args...)
 		})
 	}
@@ -186,7 +186,7 @@ func (b *binder) relateArguments(op string, at syntax.Span, args []*expr) []*exp
 	case "concat", "concat_ws", "format", "quote_nullable":
 		return each(args, b.typedText)
 	case "||":
-		return b.joined(args[0], args[1])
+		return b.concatOperands(args[0], args[1])
 	}
 	return args
 }
@@ -201,12 +201,12 @@ func (b *binder) typedText(e *expr) *expr {
 	return e
 }
 
-// joined prepares the operands of a || that concatenates neither jsonb values nor arrays.
-func (b *binder) joined(x, y *expr) []*expr {
+// concatOperands prepares the operands of a || that concatenates neither jsonb values nor arrays.
+func (b *binder) concatOperands(x, y *expr) []*expr {
 	operand := func(e, other *expr) *expr {
 		isText := other.typ.Kind == value.Text && !other.isLiteral()
 		if e.typ.Kind == value.Array || (isDocument(e) && !isText) {
-			return b.plain(e)
+			return b.asUntyped(e)
 		}
 		return b.typedText(e)
 	}

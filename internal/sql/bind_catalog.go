@@ -179,10 +179,10 @@ func (b *binder) withCatalogText(p plan) plan {
 	if b.err != nil || !slices.ContainsFunc(p.outputs, isCoded) {
 		return p
 	}
-	converted := &project{base: b.base(b.whole), input: p.node}
+	converted := &project{base: b.base(b.querySpan), input: p.node}
 	for i, o := range p.outputs {
 		if isCoded(o) {
-			p.outputs[i].col = converted.compute(b.catalogText(ref(o.col, b.whole), b.whole))
+			p.outputs[i].col = converted.compute(b.catalogText(ref(o.col, b.querySpan), b.querySpan))
 		}
 		// A regtype, such as the result of pg_typeof, keeps its type, because clients see it.
 		if o.col.typ == namedType("regtype") {

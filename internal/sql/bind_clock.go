@@ -58,7 +58,7 @@ func (b *binder) followClock(place *node) {
 		return
 	}
 	// The conditions of an inner join mean the same in a filter above it, where they can use both sides.
-	if j, ok := (*place).(*join); ok && j.outer == [2]bool{} {
+	if j, ok := (*place).(*join); ok && j.preserved == [2]bool{} {
 		var moving []*expr
 		moving, j.conds = split(j.conds, b.readsClock)
 		*place = filtered(j, moving)

@@ -35,7 +35,7 @@ func (b *binder) checkScalar(bound *expr, clause string) *expr {
 	if found := bound.find((*expr).isSubquery); found != nil && !allowsSubqueries(clause) {
 		return b.fail(found.span, "a subquery is not supported in %s; move it to WHERE or the select list", clause)
 	}
-	return b.without(bound, (*expr).isRanking, clause)
+	return b.without(bound, (*expr).isWindowCall, clause)
 }
 
 // without fails if e contains an aggregate or a window function for which f is true, and otherwise returns e.
@@ -43,7 +43,7 @@ func (b *binder) without(e *expr, f func(*expr) bool, clause string) *expr {
 	switch found := e.find(f); {
 	case found == nil:
 		return e
-	case found.isRanking():
+	case found.isWindowCall():
 		return b.failAs(sqlstate.WindowingError, found.span,
 			"%s is not allowed in %s; compute it in a subquery", found.op, clause)
 	case clause == "WHERE":
@@ -159,7 +159,7 @@ func (b *binder) applyTyped(op string, result value.Type, at syntax.Span, args .
 	if p.hasAny() {
 		return e
 	}
-	b.folded += p.built
+	b.folded += p.builtBytes
 	folded := constant(v, at)
 	if result.Known() { // the value alone does not show the type of a NULL, or the width of an integer
 		folded.typ = result

@@ -16,7 +16,7 @@ import (
 // That node implements only aggregates, nth_value, last_value and the rankings. The other functions are rewritten in
 // terms of these: lag(x) is the first value of the frame ROWS BETWEEN 1 PRECEDING AND 1 PRECEDING.
 
-// opOver is the placeholder for a function over a frame, until binder.rankings replaces it. Its value is an index into
+// opOver is the placeholder for a function over a frame, until binder.addWindowSteps replaces it. Its value is an index into
 // binder.framed. Its args are the keys of PARTITION BY and ORDER BY followed by the function's arguments, so that a
 // grouping rewrites them all.
 const opOver = "OVER"
@@ -47,7 +47,7 @@ func (b *binder) windowFunction(s scope, e *syntax.Expr) *expr {
 	switch {
 	case e.Over == nil && needsOver:
 		return b.failAs(sqlstate.WindowingError, e.Name.Span, "%s needs OVER (PARTITION BY … ORDER BY …)", e.Name.Text)
-	case e.Over == nil, (&expr{op: name}).isRanking():
+	case e.Over == nil, (&expr{op: name}).isWindowCall():
 		return nil
 	case e.Distinct || len(e.OrderBy) > 0:
 		return b.fail(e.Span, "DISTINCT and ORDER BY in the arguments of a function with OVER are not supported")
@@ -148,7 +148,7 @@ type windowBinder struct {
 // over returns a call over a frame of the window.
 func (w windowBinder) over(call *expr, bounds frameBounds) *expr {
 	for _, a := range call.args {
-		w.without(a, (*expr).isRanking, "a window function")
+		w.without(a, (*expr).isWindowCall, "a window function")
 	}
 	framed := framedCall{call, len(w.window.args) - len(w.window.directions), bounds}
 	// Equal calls get the same index, which makes their placeholders equal, so they are computed once.

@@ -26,7 +26,7 @@ func (b *binder) groupBy(n node, s scope, q *syntax.Query, list items, exprs []*
 	exprs = b.grouped(g, rule, exprs...)
 	having := boolean(true, q.Span)
 	if q.Select.Having != nil {
-		having = b.without(b.expr(s, q.Select.Having), (*expr).isRanking, "HAVING")
+		having = b.without(b.expr(s, q.Select.Having), (*expr).isWindowCall, "HAVING")
 		having = b.withoutSets(having, "HAVING")
 		having = b.grouped(g, rule+"; HAVING cannot use the aliases of the select list", having)[0]
 	}
@@ -47,7 +47,7 @@ func (b *binder) groupKey(s scope, e *syntax.Expr, list items) *expr {
 	}
 	key := b.key(s, e, list, "GROUP BY")
 	key = b.without(key, (*expr).needsGroups, "GROUP BY")
-	key = b.without(key, (*expr).isRanking, "GROUP BY")
+	key = b.without(key, (*expr).isWindowCall, "GROUP BY")
 	return b.withoutSets(key, "GROUP BY")
 }
 

@@ -210,7 +210,7 @@ func (b *binder) separateSets(g *aggregate, exprs []*expr) (node, []*expr) {
 	}
 	totals := b.forEachNumber(b.oneRow(g), empty, at)
 	numbers := []*expr{ref(g.columns[last], at), ref(totals.element, at)}
-	j := &join{base: b.base(at), inputs: [2]node{g, totals}, outer: [2]bool{true, true}}
+	j := &join{base: b.base(at), inputs: [2]node{g, totals}, preserved: [2]bool{true, true}}
 	j.conds = []*expr{b.apply("=", at, numbers...)}
 	// In the added row all results are NULL, but counts must be 0, and GROUPING needs the number of the set.
 	columns, values := b.countsOrZero(g)

@@ -31,7 +31,7 @@ func (b *binder) infer(op string, at syntax.Span, args []*expr) ([]*expr, value.
 		args = b.equatable(b.compared(at, args, false))
 		return args, args[0].typ
 	case "+", "-", "*", "/", "%":
-		return b.inferArithmetic(op[0], at, b.plain(args[0]), b.plain(args[1]))
+		return b.inferArithmetic(op[0], at, b.asUntyped(args[0]), b.asUntyped(args[1]))
 	case "coalesce":
 		return b.unify("coalesce", at, args)
 	case "case":
@@ -42,7 +42,7 @@ func (b *binder) infer(op string, at syntax.Span, args []*expr) ([]*expr, value.
 
 // predicate checks an expression that must be a boolean.
 func (b *binder) predicate(e *expr) *expr {
-	e = b.coerce(b.plain(e), value.TypeBoolean())
+	e = b.coerce(b.asUntyped(e), value.TypeBoolean())
 	if e.typ.Kind != value.Null && e.typ.Kind != value.Boolean {
 		return b.failAs(sqlstate.DatatypeMismatch, e.span, "expected a boolean, not %s", e.typ)
 	}
@@ -86,7 +86,7 @@ func (b *binder) compared(at syntax.Span, args []*expr, mustMatch bool) []*expr 
 func (b *binder) unify(_ string, _ syntax.Span, exprs []*expr) ([]*expr, value.Type) {
 	common := commonType(exprs)
 	if !common.IsJSON() {
-		exprs = each(exprs, b.plain)
+		exprs = each(exprs, b.asUntyped)
 	}
 	return each(exprs, func(e *expr) *expr { return b.widen(e, common) }), common
 }

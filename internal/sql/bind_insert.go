@@ -194,7 +194,7 @@ func (b *binder) assigned(e *expr, values *syntax.Query, column int) *expr {
 		return e
 	}
 	to := d.types[column]
-	b.demand(e, to)
+	b.noteParamType(e, to)
 	isJSON := to.Known() && to.Kind == value.Null
 	switch {
 	case d.table == nil:

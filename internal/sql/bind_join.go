@@ -39,7 +39,7 @@ func (b *binder) join(t *syntax.Table, visible *with) (node, scope) {
 		return filtered(u.node(), on), s
 	}
 
-	j := &join{base: b.base(t.Span), outer: [2]bool{t.KeepLeft, t.KeepRight}}
+	j := &join{base: b.base(t.Span), preserved: [2]bool{t.KeepLeft, t.KeepRight}}
 	table := *t.Right
 	table.AsOf = nil // temporal binds it
 	right, more := b.from(&table, visible)

@@ -14,10 +14,10 @@ import (
 // This file binds operations on documents, the values of the types json and jsonb. Where PostgreSQL defines an
 // operation, its rules apply: JSON's null is a value and not NULL, 1 differs from "1", and json keeps its exact text,
 // called its spelling. Where PostgreSQL would reject the query, as in j->'n' + 1, the document is treated like an
-// untyped field of a record, so the sum works; see plain.
+// untyped field of a record, so the sum works; see asUntyped.
 
-// plain returns a document as a field without a type, so JSON's null is NULL. Other expressions are unchanged.
-func (b *binder) plain(e *expr) *expr {
+// asUntyped returns a document as a field without a type, so JSON's null is NULL. Other expressions are unchanged.
+func (b *binder) asUntyped(e *expr) *expr {
 	if !e.typ.IsJSON() {
 		return e
 	}
@@ -41,9 +41,9 @@ func (b *binder) asElement(e *expr) *expr {
 	return b.applyTyped(function.JSONElement, e.typ, e.span, e)
 }
 
-// withDocuments parses the elements of a literal such as '{1,null}' if its type is an array of JSON. Its reader has
+// parseJSONElements parses the elements of a literal such as '{1,null}' if its type is an array of JSON. Its reader has
 // left them as text.
-func (b *binder) withDocuments(array, written *expr) *expr {
+func (b *binder) parseJSONElements(array, written *expr) *expr {
 	isBraced := strings.HasPrefix(strings.TrimSpace(written.val.S), "{")
 	if !array.typ.Element().IsJSON() || !isBraced || written.val.Kind != value.Text {
 		return array
@@ -94,7 +94,7 @@ func (b *binder) comparedAsJSON(args []*expr, ordered bool) []*expr {
 			if isField(e) && e.typ != value.TypeJSON() {
 				return e
 			}
-			return b.plain(e)
+			return b.asUntyped(e)
 		})
 	case ordered && slices.ContainsFunc(args, isField): // constants are not folded; see asScalarEquality
 		return each(args, func(e *expr) *expr {
@@ -209,7 +209,7 @@ func (b *binder) fromDocument(e *expr, to value.Type) *expr {
 	case value.Bigint: // a half is rounded as for a numeric
 		return b.applyTyped(function.JSONNumber, e.typ.Sampled(), e.span, e)
 	}
-	return b.plain(e)
+	return b.asUntyped(e)
 }
 
 // documentArguments converts the arguments of a function in place. It parses the literals that the function takes as
@@ -224,7 +224,7 @@ func (b *binder) documentArguments(op string, f function.Function, args []*expr)
 		case buildsJSON(op):
 			args[i] = b.documentItem(e, family)
 		case !f.TakesDocument(i), op == "min", op == "max":
-			args[i] = b.plain(e)
+			args[i] = b.asUntyped(e)
 		case !f.TakesJSON(i):
 		case e.isLiteral() && !mayBeDocument(e) && op != "@>" && op != "<@":
 			b.failAs(sqlstate.InvalidTextRepresentation, e.span, "invalid %s %.60q", family, e.val.S)

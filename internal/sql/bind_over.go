@@ -28,13 +28,13 @@ func (b *binder) ranking(s scope, e *syntax.Expr, result *expr) *expr {
 		result.directions = append(result.directions, direction{o.Descending, o.NullsFirst})
 	}
 	for i, a := range args {
-		args[i] = b.without(a, (*expr).isRanking, "OVER")
+		args[i] = b.without(a, (*expr).isWindowCall, "OVER")
 	}
 	return result.with(args)
 }
 
-// rankings adds a node for each ranking and window in the expressions, and rewrites them to use its column.
-func (b *binder) rankings(n node, exprs []*expr) (node, []*expr) {
+// addWindowSteps adds a node for each ranking and window in the expressions, and rewrites them to use its column.
+func (b *binder) addWindowSteps(n node, exprs []*expr) (node, []*expr) {
 	var calls, results []*expr
 	var overs []*over
 	above := exprs
@@ -42,7 +42,7 @@ func (b *binder) rankings(n node, exprs []*expr) (node, []*expr) {
 	sorted := n
 	var add func(e *expr) *expr
 	add = func(e *expr) *expr {
-		if !e.isRanking() {
+		if !e.isWindowCall() {
 			return nil
 		}
 		// A call that occurs twice, as in the select list and in ORDER BY, is computed once.

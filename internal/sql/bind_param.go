@@ -113,8 +113,8 @@ func (b *binder) paramValue(v value.Value, typ value.Type, e *syntax.Expr) *expr
 	return bound
 }
 
-// demand records t as the type of e, if e is a parameter that has no type yet. It has an effect only during Describe.
-func (b *binder) demand(e *expr, t value.Type) {
+// noteParamType records t as the type of e, if e is a parameter that has no type yet. It has an effect only during Describe.
+func (b *binder) noteParamType(e *expr, t value.Type) {
 	if e.param == 0 || !b.params.describing {
 		return
 	}

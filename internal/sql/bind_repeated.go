@@ -25,7 +25,7 @@ const maxRemembered = 4 << 20
 type repetition struct {
 	*correlation
 	current []value.Value // the values of the parameters, while it runs
-	reads   []*expr       // the expressions that read them
+	getters []*expr       // the expressions that read them
 
 	ctx        context.Context
 	query      *Query
@@ -36,13 +36,13 @@ type repetition struct {
 
 // repeatedSubquery binds a subquery as a repetition, or returns nil if it must be a join.
 func (b *binder) repeatedSubquery(s scope, e *syntax.Expr) *expr {
-	reads := b.sources()
+	sources := b.sources()
 	// Only a statement without topics repeats its subqueries. Apart from ARRAY(…), it must also read a catalog.
-	if e.Kind == syntax.ArrayQuery && (reads.topics || b.persistent) {
+	if e.Kind == syntax.ArrayQuery && (sources.topics || b.persistent) {
 		return nil
 	}
 	comparesRows := e.Kind == syntax.Quantified && e.Args[0].Kind == syntax.Row
-	if e.Kind != syntax.ArrayQuery && (reads.topics || !reads.catalog || comparesRows) {
+	if e.Kind != syntax.ArrayQuery && (sources.topics || !sources.catalog || comparesRows) {
 		return nil
 	}
 
@@ -79,16 +79,16 @@ func (b *binder) repeatedSubquery(s scope, e *syntax.Expr) *expr {
 		return b.fail(e.Span, "%s with a subquery is not supported; use EXISTS", e.Text)
 	}
 	operand := b.expr(s, e.Args[0])
-	if e.Text == "=" && !e.All && hasExactKeys(operand.typ, element) {
+	if e.Text == "=" && !e.All && allowsHashSet(operand.typ, element) {
 		return b.volatile(value.TypeBoolean(), e.Span, new(valueSet).contains, operand, array)
 	}
 	comparison := constant(value.String(e.Text), e.Span)
 	return b.apply(function.Quantified, e.Span, operand, array, comparison, boolean(e.All, e.Span))
 }
 
-// hasExactKeys reports whether values of two types are equal exactly if value.AppendKey encodes them alike, as for OIDs
+// allowsHashSet reports whether values of two types are equal exactly if value.AppendKey encodes them alike, as for OIDs
 // and names.
-func hasExactKeys(x, y value.Type) bool {
+func allowsHashSet(x, y value.Type) bool {
 	return x.Kind == y.Kind && (x.Kind == value.Bigint || x.Kind == value.Text) && !x.IsChar() && !y.IsChar()
 }
 
@@ -123,9 +123,9 @@ func (b *binder) repeatedParameter(r *repetition, v *expr) *expr {
 		i = len(r.values)
 		read := func([]value.Value) (value.Value, error) { return r.current[i], nil }
 		r.values = append(r.values, v)
-		r.reads = append(r.reads, b.volatile(v.typ, v.span, read))
+		r.getters = append(r.getters, b.volatile(v.typ, v.span, read))
 	}
-	return r.reads[i]
+	return r.getters[i]
 }
 
 // nestedQuery returns a query that can run many times, and whose rows have the values of the expressions.

@@ -85,7 +85,7 @@ func (f functionTable) field(index int, t value.Type) *column {
 
 // zipped binds unnest of several arrays, which advance together.
 func (b *binder) zipped(f functionTable, s scope, t *syntax.Table) (outputs []output) {
-	arrays := each(t.Args, func(arg *syntax.Expr) *expr { return b.flat(asJSON(b.scalar(s, arg, "unnest"))) })
+	arrays := each(t.Args, func(arg *syntax.Expr) *expr { return b.flattened(asJSON(b.scalar(s, arg, "unnest"))) })
 	f.array = b.apply(function.Zip, t.Span, arrays...)
 	for i, array := range arrays {
 		outputs = append(outputs, output{name: "unnest", col: f.field(i, array.typ.Element())})
@@ -107,16 +107,16 @@ func (b *binder) functionColumns(f functionTable, names []string, t *syntax.Tabl
 		return []output{{name: names[0], col: f.element}}
 	}
 	// Each element is a pair of a key and a value. The function's result type describes only the value.
-	last := f.element.typ
+	valueType := f.element.typ
 	f.element.typ = value.Type{}
-	return []output{{name: names[0], col: f.field(0, value.TypeText())}, {name: names[1], col: f.field(1, last)}}
+	return []output{{name: names[0], col: f.field(0, value.TypeText())}, {name: names[1], col: f.field(1, valueType)}}
 }
 
 // recordMember converts a member of an object to a declared column.
 func (b *binder) recordMember(object *expr, name syntax.Name, to value.Type) *expr {
 	at := name.Span
 	args := []*expr{object, constant(value.String(name.Folded()), at)}
-	member := b.plain(b.apply("->", at, args...))
+	member := b.asUntyped(b.apply("->", at, args...))
 	switch {
 	case to.IsJSON():
 		return b.castToDocument(typed(member, object.typ), to, at)
@@ -130,8 +130,8 @@ func (b *binder) recordMember(object *expr, name syntax.Name, to value.Type) *ex
 	return b.castTo(text, to)
 }
 
-// setCall binds a set-returning function of package function, such as jsonb_array_elements.
-func (b *binder) setCall(name string, at syntax.Span, args []*expr) *expr {
+// setReturningCall binds a set-returning function of package function, such as jsonb_array_elements.
+func (b *binder) setReturningCall(name string, at syntax.Span, args []*expr) *expr {
 	args, row := b.inferCall(name, at, args)
 	return typed(apply(opSet, at, b.applyTyped(name, value.Type{}, at, args...)), row)
 }

@@ -29,7 +29,7 @@ func (b *binder) setElements(s scope, e *syntax.Expr) *expr {
 	name := e.Name.Folded()
 	switch n := len(e.Args); {
 	case name == "unnest" && n == 1:
-		return b.flat(asJSON(b.expr(s, e.Args[0])))
+		return b.flattened(asJSON(b.expr(s, e.Args[0])))
 	case name == "generate_series" && (n == 2 || n == 3):
 		return b.series(b.exprs(s, e.Args), e.Span)
 	case name == "generate_subscripts" && n == 2:
@@ -123,12 +123,12 @@ func generateSeries(a []value.Value, zone *time.Location) (value.Value, error) {
 // functionRows returns the values of a function in FROM as an array, and their type.
 func (b *binder) functionRows(s scope, t *syntax.Table) (*expr, value.Type) {
 	if t.Name.Folded() == "unnest" {
-		array := b.flat(asJSON(b.scalar(s, t.Args[0], "unnest")))
+		array := b.flattened(asJSON(b.scalar(s, t.Args[0], "unnest")))
 		return array, array.typ.Element()
 	}
 	var call *expr
 	if written, f := t.Args[0], b.functions[t.Name.Folded()]; len(f) > 0 && f[0].Set && b.hasArity(written, f) {
-		call = b.setCall(f[0].Name, written.Span, b.exprs(s, written.Args))
+		call = b.setReturningCall(f[0].Name, written.Span, b.exprs(s, written.Args))
 	} else {
 		call = b.expr(s, written)
 	}

@@ -295,7 +295,7 @@ func (b *binder) compareWithAny(sub *subquery, e *syntax.Expr, op string, operan
 func (b *binder) joinSubqueries(n node, exprs []*expr) (node, []*expr) {
 	var replace func(e *expr) *expr
 	replace = func(e *expr) *expr {
-		if !e.isSubquery() || e.find((*expr).isRanking) != nil {
+		if !e.isSubquery() || e.find((*expr).isWindowCall) != nil {
 			return nil
 		}
 		sub := b.subqueries[e.val.N]

@@ -52,7 +52,7 @@ func (b *binder) cast(s scope, e *syntax.Expr) *expr {
 		return b.castAt(constant(value.ArrayFrom(nil), e.Span), to, e.Span)
 	}
 	arg := b.expr(s, e.Args[0])
-	b.demand(arg, to)
+	b.noteParamType(arg, to)
 	switch {
 	case b.err != nil:
 		return arg
@@ -104,7 +104,7 @@ func (b *binder) castTo(e *expr, to value.Type) *expr {
 }
 
 // asImplicit marks the operations of a cast, down to its operand, as added by the planner. A value that fails such a
-// cast gives NULL and a warning, unless the query is strict; see expr.readsRecord.
+// cast gives NULL and a warning, unless the query is strict; see expr.isImplicitCast.
 func asImplicit(cast, operand *expr) *expr {
 	if cast == operand || len(cast.args) == 0 {
 		return cast
@@ -161,7 +161,7 @@ func (b *binder) coerce(e *expr, to value.Type) *expr {
 	if !e.isLiteral() || !to.Known() {
 		return e
 	}
-	b.demand(e, to)
+	b.noteParamType(e, to)
 	if refersToObjects(to) {
 		return b.objectReference(e, to, e.span)
 	}
@@ -178,7 +178,7 @@ func (b *binder) coerce(e *expr, to value.Type) *expr {
 	typed := constant(v, e.span)
 	typed.typ = to.Unsized()
 	typed.param = e.param
-	return b.withDocuments(typed, e)
+	return b.parseJSONElements(typed, e)
 }
 
 // readLiteral is for a caller that only asks whether the literal is valid, which is the same in every zone.

@@ -55,9 +55,9 @@ func (b *binder) using(j *join, names []syntax.Name, sides [2]scope, merged *pro
 		// The merged column comes from the side whose rows the join keeps. For an inner join either side will do, so a
 		// side that already has the common type is preferred.
 		e := operands[left]
-		if j.outer[right] && j.outer[left] {
+		if j.preserved[right] && j.preserved[left] {
 			e = b.applyTyped("coalesce", common, name.Span, operands...)
-		} else if j.outer[right] || (j.isInner() && isNarrower(e.typ, common)) {
+		} else if j.preserved[right] || (j.isInner() && isNarrower(e.typ, common)) {
 			e = operands[right]
 		}
 		if isNarrower(e.typ, common) {

@@ -55,7 +55,7 @@ func (b *binder) withInstants(op string, args []*expr) []*expr {
 	if b.zone.IsUTC() {
 		return args
 	}
-	if meetsTimes(op) && slices.ContainsFunc(args, func(e *expr) bool { return isInstant(e.typ) }) {
+	if combinesTimes(op) && slices.ContainsFunc(args, func(e *expr) bool { return isInstant(e.typ) }) {
 		args = each(args, b.asInstant)
 	}
 	// These functions have no form for a date or for text, and PostgreSQL then prefers timestamptz to timestamp.
@@ -102,8 +102,8 @@ func asksForZone(op string, args []*expr) bool {
 	return mayShowZone && (time.typ.IsZoned() || (time.typ.Kind == value.Date && op == "to_char"))
 }
 
-// meetsTimes reports whether an operation compares or subtracts its arguments, or puts them into one array.
-func meetsTimes(op string) bool {
+// combinesTimes reports whether an operation compares or subtracts its arguments, or puts them into one array.
+func combinesTimes(op string) bool {
 	return slices.Contains([]string{
 		"=", "<>", "<", "<=", ">", ">=", "in", "is distinct", "nullif", "-", "age", "date_bin", function.Quantified,
 		"@>", "<@", "&&", "array_cat", "array_append", "array_prepend", "array_remove", "array_position",

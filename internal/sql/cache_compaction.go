@@ -27,7 +27,7 @@ func originOf(seed maphash.Seed, r *kgo.Record) value.Value {
 		partition int32
 		key       string
 	}
-	return value.Int(int64(maphash.Comparable(seed, origin{r.Partition, view(r.Key)})))
+	return value.Int(int64(maphash.Comparable(seed, origin{r.Partition, asString(r.Key)})))
 }
 
 // keyChecker compares the primary keys of a declared table's rows with the keys of their records.
@@ -64,5 +64,5 @@ func (c *keyChecker) determines(r *kgo.Record, primaryKey []byte) bool {
 	for _, part := range c.parts {
 		c.key = value.AppendKey(c.key, part(c.row))
 	}
-	return view(c.key) == view(primaryKey)
+	return asString(c.key) == asString(primaryKey)
 }

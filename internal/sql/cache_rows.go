@@ -118,7 +118,7 @@ func newVector(values []value.Value) vector {
 		for i := range values {
 			text = append(text, values[i].S...)
 		}
-		v.text = view(text)
+		v.text = asString(text)
 	case inAnyPart:
 		v.starts = make([]uint32, len(values)+1)
 		var text []byte

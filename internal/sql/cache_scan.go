@@ -160,7 +160,7 @@ func (r *run) readCached(in *input) error {
 	var err error
 	var buf chunkBuffer
 	for i := 0; i < len(rows.chunks) && err == nil; i++ {
-		r.problems.built = 0
+		r.problems.builtBytes = 0
 		in.remaining = rows.offsets / int64(len(rows.chunks)) * int64(len(rows.chunks)-i-1)
 		err = r.pushAll(in.out, buf.liveRows(rows.chunks[i], columns, t.deleted))
 	}

@@ -186,7 +186,7 @@ func (u *cacheUpdate) Write(batch []Change) error {
 	u.lock.noteProgress()
 	records := u.run.inputs[0].pushed
 	hasSkipped := len(batch) != len(records)
-	if hasSkipped || u.hasFaults() || !u.encodeKeys(batch) || !u.followRecordKeys(records) {
+	if hasSkipped || u.hasFaults() || !u.encodeKeys(batch) || !u.matchRecordKeys(records) {
 		return errNeedsScan
 	}
 	width := len(u.columns)
@@ -195,7 +195,7 @@ func (u *cacheUpdate) Write(batch []Change) error {
 		for i, c := range batch {
 			switch column {
 			case width:
-				u.scratch[i] = value.Binary(view(u.key(i)))
+				u.scratch[i] = value.Binary(asString(u.key(i)))
 			// No plan reads the event column from the cache, so its place holds the record's origin.
 			case u.event:
 				u.scratch[i] = originOf(u.cache.seed, records[i])
@@ -248,9 +248,9 @@ func (u *cacheUpdate) encodeKeys(batch []Change) bool {
 // key returns one of the keys that encodeKeys has encoded.
 func (u *cacheUpdate) key(row int) []byte { return u.keyText[u.keyEnds[row]:u.keyEnds[row+1]] }
 
-// followRecordKeys reports whether the Kafka key of each record determines the primary key that encodeKeys has found in
+// matchRecordKeys reports whether the Kafka key of each record determines the primary key that encodeKeys has found in
 // its row; see cache_compaction.go.
-func (u *cacheUpdate) followRecordKeys(records []*kgo.Record) bool {
+func (u *cacheUpdate) matchRecordKeys(records []*kgo.Record) bool {
 	if u.checker == nil {
 		return true
 	}

@@ -29,7 +29,7 @@ func narrowCatalogScans(root node) {
 		}
 		for side := range j.inputs {
 			scans := costlyScans(j.inputs[side])
-			if j.outer[side] || len(scans) == 0 { // an outer side keeps the rows that match nothing
+			if j.preserved[side] || len(scans) == 0 { // an outer side keeps the rows that match nothing
 				continue
 			}
 			other := &observer{input: j.inputs[1-side], keys: j.keys[1-side]}

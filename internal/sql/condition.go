@@ -27,7 +27,7 @@ func CompileCondition(source string, e *syntax.Expr, inputs []string, now time.T
 		statementText: &statementText{source: source},
 		functions:     function.NewIndex(),
 		now:           now.UnixMilli(),
-		whole:         e.Span,
+		querySpan:     e.Span,
 	}
 	// This binder has no source of topics, so a subquery must be rejected before it is bound.
 	if query := firstSubquery(e); query != nil {

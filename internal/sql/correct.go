@@ -127,7 +127,7 @@ func (s *sort) correct(keep int64) bool {
 }
 
 func (j *join) correct(keep int64) (retracts bool) {
-	outer := j.outer != [2]bool{}
+	outer := j.preserved != [2]bool{}
 	// An interval join takes no retractions, so the windows below it keep their final results.
 	if !j.windowed && !j.unbounded {
 		return false
@@ -165,7 +165,7 @@ func describeCorrection(c engine.Correction) string {
 func readsView(n node) bool {
 	switch n := n.(type) {
 	case *latest:
-		return n.local
+		return n.ofView
 	case *filter, *project, *unnest:
 		return readsView(*inputsOf(n)[0])
 	}

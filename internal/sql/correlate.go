@@ -176,7 +176,7 @@ func (k *keyedRows) addKey(equality *expr, inner int) {
 
 // joinKeyed returns the join of the outer rows with a decorrelated subquery. outerRows may be nil, to be set later.
 func (b *binder) joinKeyed(outerRows node, rows *keyedRows, keepUnmatched bool, at syntax.Span) *join {
-	j := &join{base: b.base(at), inputs: [2]node{outerRows, rows.node}, outer: [2]bool{left: keepUnmatched}}
+	j := &join{base: b.base(at), inputs: [2]node{outerRows, rows.node}, preserved: [2]bool{left: keepUnmatched}}
 	for i, key := range rows.keys {
 		j.conds = append(j.conds, apply("=", key.span, rows.outerKeys[i], key))
 	}
@@ -334,7 +334,7 @@ func (c *correlation) spine(top *node) (places []*node, ok bool) {
 		switch n := (*place).(type) {
 		case *filter, *project, *aggregate, *sort, *limit, *over, *unnest:
 		case *join:
-			if n.outer[right] { // the spine goes on in the left input, whose keys this join would pad with NULL
+			if n.preserved[right] { // the spine goes on in the left input, whose keys this join would pad with NULL
 				return nil, false
 			}
 		default:

@@ -100,13 +100,13 @@ func (d domain) values() *aggregate {
 // attachToJoin takes the keys from a side that is never padded with NULL. The other side needs its own copy of the
 // domain only if it uses parameters.
 func (d domain) attachToJoin(j *join) []*expr {
-	if j.outer[left] && j.outer[right] {
+	if j.preserved[left] && j.preserved[right] {
 		d.fail(j.span, "a reference to the outer query is not supported in a FULL JOIN, or with ROLLUP or CUBE")
 		return nil
 	}
 	kept := left
 	onlyRightUsesThem := !d.isUsedIn(j.inputs[left]) && d.isUsedIn(j.inputs[right])
-	if j.outer[right] || (j.isInner() && onlyRightUsesThem) {
+	if j.preserved[right] || (j.isInner() && onlyRightUsesThem) {
 		kept = right
 	}
 	keys := d.attach(&j.inputs[kept])

@@ -126,8 +126,8 @@ func newDecoder(s *scan, registry decode.Registry) *decoder {
 	return d
 }
 
-// view returns bytes that are never modified as a string, without a copy.
-func view(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) } //nolint:gosec // see Fetch.Records
+// asString returns bytes that are never modified as a string, without a copy.
+func asString(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) } //nolint:gosec // see Fetch.Records
 
 // decode leaves a row for each record in d.batch.
 func (d *decoder) decode(records []*kgo.Record) {
@@ -206,7 +206,7 @@ func (d *decoder) decodeRecord(r *kgo.Record, row value.Row) {
 	// Plain JSON is the usual case. Calling d.value would copy the large Payload struct twice.
 	if ok {
 		p.Format = decode.Plain
-		p.Text = view(r.Value)
+		p.Text = asString(r.Value)
 	} else if d.decodes {
 		p, ok = d.value(r)
 	}
@@ -225,9 +225,9 @@ func (d *decoder) decodeRecord(r *kgo.Record, row value.Row) {
 	for i := range r.Headers {
 		switch h := &r.Headers[i]; {
 		case h.Key == KindsHeader && isObject && d.nested:
-			restored = d.restoreNestedKinds(view(h.Value), wholeRecord(&p), row)
+			restored = d.restoreNestedKinds(asString(h.Value), wholeRecord(&p), row)
 		case h.Key == KindsHeader && isObject:
-			d.restoreKinds(view(h.Value), row)
+			d.restoreKinds(asString(h.Value), row)
 		case h.Key == viewHeader && !d.upserts:
 			d.note(viewChange, r, nil)
 		}
@@ -257,7 +257,7 @@ func wholeRecord(p *decode.Payload) value.Value {
 func (d *decoder) pseudoValue(name string, r *kgo.Record, p *decode.Payload) value.Value {
 	switch {
 	case name == "_value" && p.Typed() && p.Format != decode.Envelope:
-		return value.String(view(p.AppendJSON(nil)))
+		return value.String(asString(p.AppendJSON(nil)))
 	case name == typedKeyColumn, name == "_key" && !d.legacy:
 		return d.keyValue(name, r)
 	}
@@ -334,7 +334,7 @@ func bytesValue(b []byte) value.Value {
 	if b == nil {
 		return value.Value{}
 	}
-	return value.Bytes(view(b))
+	return value.Bytes(asString(b))
 }
 
 // headersValue returns the headers as a JSON object. If several have the same key, the last header wins.
@@ -353,5 +353,5 @@ func headersValue(headers []kgo.RecordHeader) value.Value {
 		}
 		text = value.AppendJSON(append(value.AppendJSON(text, value.Bytes(h.Key)), ':'), bytesValue(h.Value))
 	}
-	return value.Value{Kind: value.Object, S: view(append(text, '}'))}
+	return value.Value{Kind: value.Object, S: asString(append(text, '}'))}
 }

@@ -89,7 +89,7 @@ func flatFormOf(t value.Type) (form flatForm, most int64) {
 // decodeRow fills the row of a scan, or reports false and leaves it empty.
 func (f *flatDecoder) decodeRow(r *kgo.Record, row value.Row) bool {
 	f.firstSeen = f.firstSeen[:0]
-	if !decode.IsPlainJSON(r) || !f.readMembers(view(r.Value), row) {
+	if !decode.IsPlainJSON(r) || !f.readMembers(asString(r.Value), row) {
 		clear(row)
 		return false
 	}
@@ -102,7 +102,7 @@ func (f *flatDecoder) decodeRow(r *kgo.Record, row value.Row) bool {
 			row[i] = f.event(r)
 		case faultColumn:
 		default:
-			row[i] = f.pseudoValue(name, r, &decode.Payload{Format: decode.Plain, Text: view(r.Value)})
+			row[i] = f.pseudoValue(name, r, &decode.Payload{Format: decode.Plain, Text: asString(r.Value)})
 		}
 	}
 	return true
@@ -119,7 +119,7 @@ func (f *flatDecoder) event(r *kgo.Record) value.Value {
 	}
 	data := plainEvent(r).Append(f.events)
 	f.events = data[len(data):]
-	return value.Binary(view(data))
+	return value.Binary(asString(data))
 }
 
 // readMembers reads the members in the order of the columns, and reports whether it has read the whole object. A column

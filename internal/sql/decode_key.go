@@ -42,7 +42,7 @@ func (d *decoder) keyValue(column string, r *kgo.Record) value.Value {
 	case column == typedKeyColumn, v.IsNull():
 		return v
 	}
-	return value.String(view(value.AppendText(nil, v)))
+	return value.String(asString(value.AppendText(nil, v)))
 }
 
 // withEnvelope adds the members schema and payload to a key, so that `_key.payload.id` works too. The key's own members

@@ -123,7 +123,7 @@ func (c compiler) condition(conds ...*expr) func(value.Row) bool {
 	if len(all) == 1 {
 		return all[0]
 	}
-	if c.problems.watches(conds...) {
+	if c.problems.mayRaiseAny(conds...) {
 		return c.guardedCondition(all)
 	}
 	return func(row value.Row) bool {

@@ -89,7 +89,7 @@ func (p *problems) callCostly(e *expr, cost function.Cost, call func() value.Val
 		return value.Value{}
 	case p.maxSteps > 0 && cost.Steps > p.maxSteps:
 		return p.report(e, errLongCall, becomesNull)
-	case p.maxBuilt > 0 && p.built+cost.Bytes > p.maxBuilt:
+	case p.maxBuilt > 0 && p.builtBytes+cost.Bytes > p.maxBuilt:
 		return p.failBuilt(e)
 	case p.pool == nil || cost.Bytes <= unpooledBytes:
 		return call()
@@ -112,8 +112,8 @@ func (p *problems) limitBuilt(e *expr, v value.Value) value.Value {
 	if len(v.S) < large || p == nil || p.maxBuilt == 0 {
 		return v
 	}
-	p.built += int64(len(v.S))
-	if p.built > p.maxBuilt {
+	p.builtBytes += int64(len(v.S))
+	if p.builtBytes > p.maxBuilt {
 		return p.failBuilt(e)
 	}
 	return v

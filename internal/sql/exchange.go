@@ -29,7 +29,7 @@ type exchange struct {
 }
 
 func (x *exchange) prune(needed []*column) []*column {
-	x.input = exact(x.input)
+	x.input = exactLayout(x.input)
 	x.layout = x.input.prune(withColumns(needed, x.keys...))
 	return x.layout
 }
@@ -56,7 +56,7 @@ type distributor struct {
 
 // exchange repartitions by keys, or into one partition if there are none.
 func (d distributor) exchange(input node, keys []*expr, stars []bool) *exchange {
-	x := &exchange{base: d.base(d.whole), input: input, partitions: 1}
+	x := &exchange{base: d.base(d.querySpan), input: input, partitions: 1}
 	x.topic = fmt.Sprint("rows-", x.id)
 	if len(keys) > 0 && d.partitions > 1 {
 		x.keys = slices.Clone(keys)
@@ -112,7 +112,7 @@ func (d distributor) visit(n node) {
 		// partitioned by its key.
 		if n.singleTask {
 			n.input = d.by(n.input, nil)
-		} else if !n.local {
+		} else if !n.ofView {
 			n.input = d.by(n.input, n.keys)
 		}
 	case *join:
@@ -129,7 +129,7 @@ func (d distributor) visit(n node) {
 	case *limit:
 		d.fail(n.span, "in a persistent query, LIMIT and OFFSET need ORDER BY")
 	case *single:
-		d.fail(d.whole, "a persistent query needs a topic in the FROM of each SELECT")
+		d.fail(d.querySpan, "a persistent query needs a topic in the FROM of each SELECT")
 	}
 }
 
@@ -215,7 +215,7 @@ func partitioning(n node) (keys []*expr, known bool) {
 		return keys, known
 	case *join:
 		keys, known = partitioning(n.inputs[left])
-		return keys, known && (len(keys) == 0 || !n.outer[right]) // an unmatched right row has NULL for the left keys
+		return keys, known && (len(keys) == 0 || !n.preserved[right]) // an unmatched right row has NULL for the left keys
 	case *filter, *project, *unnest, *window, *sort, *latest, *union, *over, *aging, *repeat:
 		return partitioning(*inputsOf(n)[0])
 	}
@@ -233,9 +233,9 @@ func readsTopic(n node) bool {
 	return readsTopic(*inputsOf(n)[0])
 }
 
-// identity returns expressions that identify a row of a changing result, such as the keys of GROUP BY. They also
+// stepKey returns expressions that identify a row of a changing result, such as the keys of GROUP BY. They also
 // determine the row's task, so that its changes stay in order. selected are the columns of the result.
-func identity(n node, selected []*column) (keys []*expr, known bool) {
+func stepKey(n node, selected []*column) (keys []*expr, known bool) {
 	switch n := n.(type) {
 	case *aggregate:
 		for i, key := range n.keys {
@@ -252,15 +252,15 @@ func identity(n node, selected []*column) (keys []*expr, known bool) {
 			return append(slices.Clone(n.partition), ref(n.rank, n.span)), true
 		}
 		// The step repartitions by PARTITION BY, so these expressions must be part of a key that determines the task.
-		keys, known = identity(n.input, selected)
+		keys, known = stepKey(n.input, selected)
 		_, more := split(n.partition, func(e *expr) bool { return slices.ContainsFunc(keys, e.equal) })
 		return slices.Concat(keys, more), known
 	case *over:
-		keys, known = identity(n.input, selected)
+		keys, known = stepKey(n.input, selected)
 		_, more := split(n.partition, func(e *expr) bool { return slices.ContainsFunc(keys, e.equal) })
 		return slices.Concat(keys, more), known
 	case *filter, *project, *exchange, *aging:
-		return identity(*inputsOf(n)[0], selected)
+		return stepKey(*inputsOf(n)[0], selected)
 	}
 	return nil, false
 }

@@ -53,7 +53,7 @@ type expr struct {
 
 	native native // of opNative
 
-	// implicit marks a conversion that the planner has added for a value without a type; see readsRecord.
+	// implicit marks a conversion that the planner has added for a value without a type; see isImplicitCast.
 	implicit bool
 	// ofDocument is the result of takesDocument in a stored plan, which has no types.
 	ofDocument bool
@@ -117,8 +117,8 @@ func operation(functions function.Index, op string, at syntax.Span) *expr {
 	return e
 }
 
-// isRanking reports whether e is a window function: a ranking, or the placeholder of a function over a frame.
-func (e *expr) isRanking() bool {
+// isWindowCall reports whether e is a window function: a ranking, or the placeholder of a function over a frame.
+func (e *expr) isWindowCall() bool {
 	return e.op == "row_number" || e.op == "rank" || e.op == "dense_rank" || e.op == opOver
 }
 

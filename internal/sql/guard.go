@@ -66,7 +66,7 @@ func liftProjection(place *node) bool {
 		for side := range n.inputs {
 			// Above an outer join, the expression would also be computed for padded rows, where its result must be
 			// NULL.
-			isPadded := n.outer[1-side]
+			isPadded := n.preserved[1-side]
 			if !isPadded && swapWithInput(place, &n.inputs[side]) {
 				n.leftOwners = nil
 				return true

@@ -26,9 +26,9 @@ const (
 // all rows; see follow.
 type join struct {
 	base
-	inputs [2]node
-	outer  [2]bool // the side keeps its unmatched rows
-	conds  []*expr // after push, without the equalities
+	inputs    [2]node
+	preserved [2]bool // the side keeps its unmatched rows
+	conds     []*expr // after push, without the equalities
 	// ordered means that the order of this join's tables has been decided, so push does not call reordered again.
 	ordered bool
 	// guards means that the join selects the rows for which a subquery is evaluated; see domain.
@@ -104,10 +104,10 @@ func (j *join) push(above []*expr) node {
 	above = factored(above)
 	for side := range j.inputs {
 		var fromAbove, fromOn []*expr
-		if !j.outer[1-side] { // the side is never padded with NULL
+		if !j.preserved[1-side] { // the side is never padded with NULL
 			fromAbove, above = split(above, j.on(side))
 		}
-		if !j.outer[side] { // the side's unmatched rows are dropped anyway, so ON may filter it early
+		if !j.preserved[side] { // the side's unmatched rows are dropped anyway, so ON may filter it early
 			fromOn, j.conds = split(j.conds, func(e *expr) bool {
 				// Below the join, the condition would also see the rows that no outer row asks for.
 				mayFailEarly := j.guards && e.needsGuard()
@@ -263,7 +263,7 @@ func (j *join) keepRows() bool {
 	j.unbounded = true
 	// No watermark shows when an outer row can no longer match. So it is emitted at once with NULLs, and retracted when
 	// a partner arrives.
-	j.updating = j.retracts != [2]bool{} || j.outer != [2]bool{}
+	j.updating = j.retracts != [2]bool{} || j.preserved != [2]bool{}
 	return j.updating
 }
 
@@ -281,7 +281,7 @@ func (j *join) bound(e *expr, claim bool) (int64, bool) {
 	// reaches.
 	for side, reach := range [2]int64{-j.upper, j.lower} {
 		// A padded row has no time, so its group would never close; a window drops it.
-		isPadded := j.outer[1-side]
+		isPadded := j.preserved[1-side]
 		if j.times[side] != nil && e.equal(j.times[side]) && (claim || (j.windowed && !isPadded)) {
 			return min(0, reach), true
 		}
@@ -292,7 +292,7 @@ func (j *join) bound(e *expr, claim bool) (int64, bool) {
 func (j *join) prune(needed []*column) []*column {
 	needed = withColumns(withColumns(needed, j.conds...), j.equalities...)
 	for side := range j.inputs {
-		j.inputs[side] = exact(j.inputs[side])
+		j.inputs[side] = exactLayout(j.inputs[side])
 		ofSide := slices.DeleteFunc(slices.Clone(needed), func(c *column) bool { return j.side(c) != side })
 		j.from[side] = j.inputs[side].prune(ofSide)
 	}
@@ -305,7 +305,7 @@ func (j *join) describe(q *Query) (string, []node) {
 		{true, false}:  "Left join",
 		{false, true}:  "Right join",
 		{true, true}:   "Full join",
-	}[j.outer]
+	}[j.preserved]
 	if len(j.equalities) == 0 && j.times[left] == nil {
 		text += " of every pair of rows"
 	}
@@ -409,7 +409,7 @@ func (j *join) describeSide(r *run, side int, classes []uint16) engine.JoinSide[
 	}
 	return engine.JoinSide[value.Row]{
 		Codec:    value.RowCodec{Width: len(j.from[side])},
-		Outer:    j.outer[side],
+		Outer:    j.preserved[side],
 		Retracts: j.retracts[side],
 		Late:     r.lateRows("join", j.from[side], nil, nil),
 		Key: func(dst []byte, row value.Row) ([]byte, int64, bool) {
@@ -464,7 +464,7 @@ func (j *join) stored() (string, fields) {
 	for side, name := range [2]string{"left", "right"} {
 		maps.Copy(f, fields{
 			name:               &j.inputs[side],
-			name + "_outer":    &j.outer[side],
+			name + "_outer":    &j.preserved[side],
 			name + "_keys":     &j.keys[side],
 			name + "_time":     &j.times[side],
 			name + "_lag":      &j.lags[side],

@@ -33,7 +33,7 @@ func (j *join) filterByKeys(r *run, side int, out sink) sink {
 	other := 1 - side
 	// An outer side needs its unmatched rows. Untyped keys must reach the join, which warns if their kinds differ.
 	isUntyped := func(key *expr) bool { return key.typ.Kind == value.Null }
-	if r.Follow || j.outer[other] || len(j.equalities) == 0 ||
+	if r.Follow || j.preserved[other] || len(j.equalities) == 0 ||
 		slices.ContainsFunc(slices.Concat(j.keys[:]...), isUntyped) {
 		return out
 	}

@@ -31,7 +31,7 @@ type joinEdge struct {
 	equality bool
 }
 
-func (j *join) isInner() bool { return j.outer == [2]bool{} }
+func (j *join) isInner() bool { return j.preserved == [2]bool{} }
 
 // reordered returns an equivalent of an inner join with fewer cross products, or nil. All conditions are in one filter
 // at its top, so the caller must call push on it.

@@ -71,7 +71,7 @@ func (b *binder) temporal(j *join, t *syntax.Table, before scope, table relation
 			return j
 		}
 		own := ref(c, operand.span)
-		if keyed && l.local { // a tombstone of a view has only the record's key
+		if keyed && l.ofView { // a tombstone of a view has only the record's key
 			recordKey := ref(table.scan.pseudoColumn("_key"), at)
 			part := b.member(recordKey, syntax.Name{Text: name, Quoted: true}, at)
 			if c.typ.Known() {
@@ -88,7 +88,7 @@ func (b *binder) temporal(j *join, t *syntax.Table, before scope, table relation
 // versioned returns all versions of the table's rows, with the deletions. It reports false if their key is unknown.
 func (l *latest) versioned(time *expr) (v versioned, ok bool) {
 	v = versioned{node: l, time: time, deleted: l.deleted}
-	if l.local { // each record of a view is a whole version
+	if l.ofView { // each record of a view is a whole version
 		v.node = l.input
 		v.key = l.viewKey
 		return v, v.key != nil
@@ -159,7 +159,7 @@ func (j *temporalJoin) prune(needed []*column) []*column {
 
 func (j *temporalJoin) describe(q *Query) (string, []node) {
 	text := "Temporal join"
-	if j.outer[left] {
+	if j.preserved[left] {
 		text = "Temporal left join"
 	}
 	text += " as of " + q.text("", j.times[:1])

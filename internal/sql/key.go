@@ -64,8 +64,8 @@ func chooseKey(root node, declared []*column, outputs []output) (keys []*expr, o
 	}
 
 	// own is the key of the last stateful step, such as the keys of GROUP BY. It is the cheapest choice.
-	own, ordered := identity(root, selected)
-	ownColumns, plain := plainColumns(own)
+	own, ordered := stepKey(root, selected)
+	ownColumns, allColumns := plainColumns(own)
 	key := declared
 	if key == nil {
 		f := factsOf(root)
@@ -73,17 +73,17 @@ func chooseKey(root node, declared []*column, outputs []output) (keys []*expr, o
 			return own, ordered, ordered
 		}
 		// A derived key replaces the step's own key only if it is shorter, or if the view shows all its columns.
-		if ordered && plain {
-			f.identify(root, ownColumns)
+		if ordered && allColumns {
+			f.setKey(root, ownColumns)
 		}
 		key = f.smallestKey(selected)
 		shown := len(intersection(key, selected)) == len(key)
-		if ordered && !shown && (!plain || len(key) >= len(own)) {
+		if ordered && !shown && (!allColumns || len(key) >= len(own)) {
 			return own, true, true
 		}
 	}
 
-	// The step's own key keeps its changes in order, so it needs no repartition (ownKey).
+	// The step's own key keeps its changes in order, so it needs no repartition (addKeyOwner).
 	if ordered && len(key) == len(own) && len(intersection(key, ownColumns)) == len(key) {
 		return own, true, true
 	}
@@ -113,10 +113,10 @@ type keyOwner struct {
 	from  []*column
 }
 
-// ownKey adds a keyOwner to a distributed plan. It also makes the exchanges carry the notices by which the keyOwner
+// addKeyOwner adds a keyOwner to a distributed plan. It also makes the exchanges carry the notices by which the keyOwner
 // knows whether a replacement can still follow a retraction; see round.go.
-func (d distributor) ownKey(root node, keys []*expr, ordered bool) node {
-	o := &keyOwner{base: d.base(d.whole), input: root, keys: keys}
+func (d distributor) addKeyOwner(root node, keys []*expr, ordered bool) node {
+	o := &keyOwner{base: d.base(d.querySpan), input: root, keys: keys}
 	o.store = fmt.Sprint("keys-", o.id)
 	if !ordered {
 		o.input = d.by(root, keys)
@@ -130,7 +130,7 @@ func (d distributor) ownKey(root node, keys []*expr, ordered bool) node {
 }
 
 func (o *keyOwner) prune(needed []*column) []*column {
-	o.input = exact(o.input)
+	o.input = exactLayout(o.input)
 	o.from = o.input.prune(withColumns(needed, o.keys...))
 	return o.from
 }
@@ -154,14 +154,14 @@ func (o *keyOwner) start(r *run, out sink) {
 		Duplicate: func(row value.Row, rows uint64) { r.task.ctx.Bad(duplicate(row, rows)) },
 	}, out)
 	// The view counts as failed for as long as a duplicate key hides a row.
-	r.task.hiddenRows = func() error {
+	r.task.duplicateKeyError = func() error {
 		row, rows, err := unique.FirstDuplicate()
 		if err != nil || rows == 0 {
 			return err
 		}
 		return duplicate(row, rows)
 	}
-	r.task.noticed = unique.Notice
+	r.task.onRoundNotice = unique.Notice
 	o.input.start(r, unique)
 }
 

@@ -92,8 +92,8 @@ func (f *facts) depends(from []*column, to ...*column) {
 	f.dependencies = append(f.dependencies, dependency{from: from, to: to})
 }
 
-// identify sets the key of the rows of n.
-func (f *facts) identify(n node, key []*column) {
+// setKey sets the key of the rows of n.
+func (f *facts) setKey(n node, key []*column) {
 	f.keyed = true
 	f.key = key
 	f.dependencies = append(f.dependencies, dependency{from: key, owners: ownersIn(n)})
@@ -110,7 +110,7 @@ func plainColumns(exprs []*expr) (columns []*column, ok bool) {
 func factsOf(n node) (f facts) {
 	switch n := n.(type) {
 	case *scan:
-		f.identify(n, []*column{n.pseudoColumn("_partition"), n.pseudoColumn("_offset")})
+		f.setKey(n, []*column{n.pseudoColumn("_partition"), n.pseudoColumn("_offset")})
 		f.neverNull = f.key
 	case *latest:
 		return latestFacts(n)
@@ -126,25 +126,25 @@ func factsOf(n node) (f facts) {
 		return joinFacts(n)
 	case *temporalJoin: // a left row has at most one result
 		if f = factsOf(n.inputs[left]); f.keyed {
-			f.identify(n, f.key)
+			f.setKey(n, f.key)
 		}
 	case *unnest:
 		if f = factsOf(n.input); f.keyed {
 			f.merged = nil
-			f.identify(n, append(slices.Clone(f.key), n.ordinal))
+			f.setKey(n, append(slices.Clone(f.key), n.ordinal))
 		}
 	case *union:
 		return unionFacts(n)
 	case *over, *aging: // they only add columns to each row
 		f = factsOf(*inputsOf(n)[0])
 		if f.keyed {
-			f.identify(n, f.key)
+			f.setKey(n, f.key)
 		}
 	case *repeat:
 		f = factsOf(n.input)
 		if f.keyed && !n.distinct {
 			f = facts{}
-			f.identify(n, append(withColumns(nil, n.keys...), n.number))
+			f.setKey(n, append(withColumns(nil, n.keys...), n.number))
 		}
 	}
 	return f
@@ -152,9 +152,9 @@ func factsOf(n node) (f facts) {
 
 func latestFacts(l *latest) (f facts) {
 	if l.viewKey != nil {
-		f.identify(l, l.viewKey)
+		f.setKey(l, l.viewKey)
 	} else if key, ok := plainColumns(l.keys); ok {
-		f.identify(l, key)
+		f.setKey(l, key)
 		f.neverNull = key
 	}
 	return f
@@ -181,7 +181,7 @@ func projectFacts(p *project) facts {
 		}
 	}
 	if len(merged) > 0 && len(merged) == len(f.merged) {
-		f.identify(p, merged)
+		f.setKey(p, merged)
 	}
 	return f
 }
@@ -205,25 +205,25 @@ func aggregateFacts(a *aggregate) (f facts) {
 	if len(a.keys) > 0 && a.keys[0].op == opExactKey { // it is made of the other keys; see domain
 		f.depends(a.columns[:1], a.columns[:len(a.keys)]...)
 	}
-	f.identify(a, a.columns[:len(a.keys)])
+	f.setKey(a, a.columns[:len(a.keys)])
 	return f
 }
 
 func sortFacts(s *sort) facts {
 	f := factsOf(s.input)
 	if f.keyed {
-		f.identify(s, f.key)
+		f.setKey(s, f.key)
 	}
 	partition, plain := plainColumns(s.partition)
 	// A row number is unique within its partition. If only one row of each partition remains, the partition is a key.
 	switch {
 	case !plain || s.ranking != engine.RowNumber:
 	case s.limit-s.offset == 1:
-		f.identify(s, partition)
+		f.setKey(s, partition)
 	case s.rank != nil && f.keyed:
 		f.depends(append(partition, s.rank), f.key...)
 	case s.rank != nil:
-		f.identify(s, append(partition, s.rank))
+		f.setKey(s, append(partition, s.rank))
 	}
 	return f
 }
@@ -236,8 +236,8 @@ func joinFacts(j *join) (f facts) {
 		// among the results of one row of the other side, which are either all pairs, or one padded row. So they also
 		// require the other side's key.
 		var given []*column
-		if j.outer[other] {
-			if !sides[other].keyed || j.outer[side] {
+		if j.preserved[other] {
+			if !sides[other].keyed || j.preserved[side] {
 				continue
 			}
 			given = sides[other].key
@@ -251,12 +251,12 @@ func joinFacts(j *join) (f facts) {
 		// Each equality lets the other side's operand determine this side's column.
 		var compared []*column
 		for i, e := range j.keys[side] {
-			if e.col != nil && !j.outer[side] { // an unmatched row equals nothing of the other side
+			if e.col != nil && !j.preserved[side] { // an unmatched row equals nothing of the other side
 				compared = append(compared, e.col)
 				f.depends(withColumns(given, j.keys[other][i]), e.col)
 			}
 		}
-		if len(j.conds) == 0 && !j.outer[side] && own.identifiedBy(compared) { // a lookup by the side's whole key
+		if len(j.conds) == 0 && !j.preserved[side] && own.identifiedBy(compared) { // a lookup by the side's whole key
 			lookup := dependency{from: withColumns(nil, j.keys[other]...), owners: ownersIn(j.inputs[side])}
 			f.dependencies = append(f.dependencies, lookup)
 		}
@@ -268,16 +268,16 @@ func joinFacts(j *join) (f facts) {
 	// The keys of both sides together always identify a pair.
 	key := slices.Concat(sides[left].key, sides[right].key)
 	// smallestKey prefers early columns, so the key of the side whose rows the join keeps comes first.
-	if j.outer[right] && !j.outer[left] {
+	if j.preserved[right] && !j.preserved[left] {
 		key = slices.Concat(sides[right].key, sides[left].key)
 	}
-	if j.outer[left] && j.outer[right] {
+	if j.preserved[left] && j.preserved[right] {
 		if len(intersection(key, slices.Concat(sides[left].neverNull, sides[right].neverNull))) == 0 {
 			key = append(key, j.markRight())
 		}
 		f.merged = mergedKey(j, sides)
 	}
-	f.identify(j, key)
+	f.setKey(j, key)
 	f.key = f.smallestKey(nil)
 	return f
 }
@@ -339,7 +339,7 @@ func unionFacts(u *union) (f facts) {
 		}
 	}
 	f.neverNull = key[:1]
-	f.identify(u, key)
+	f.setKey(u, key)
 	return f
 }
 

@@ -16,7 +16,7 @@ type latest struct {
 	input   node
 	keys    []*expr
 	deleted *expr
-	local   bool // the table is a view: its key is the Kafka key, so a row's versions are in one partition
+	ofView  bool // the table is a view: its key is the Kafka key, so a row's versions are in one partition
 	from    []*column
 
 	// ordered means that event describes each row, and that the versions of a key may lie in several partitions.
@@ -60,7 +60,7 @@ func (l *latest) follow(*binder) bool { return !l.history }
 
 // bound lets a window take its time from the records of a view. A change to a row of a closed window is late.
 func (l *latest) bound(e *expr, claim bool) (int64, bool) {
-	if !l.local && !l.history {
+	if !l.ofView && !l.history {
 		return 0, false
 	}
 	return l.input.bound(e, claim)
@@ -71,7 +71,7 @@ func (l *latest) prune(needed []*column) []*column {
 		l.from = l.input.prune(needed)
 		return l.from
 	}
-	l.input = exact(l.input)
+	l.input = exactLayout(l.input)
 	needed = withColumns(withColumns(needed, l.keys...), l.deleted)
 	if l.ordered {
 		needed = withColumns(needed, l.event)
@@ -176,7 +176,7 @@ func (l *latest) wanted(r *run) func(value.Row) bool {
 		if deleted >= 0 && isLost(row[deleted]) {
 			return true
 		}
-		found.built = 0
+		found.builtBytes = 0
 		matched := matches(row)
 		if found.hasAny() { // the filter must report the problem, if the row is still current at the end
 			found.reset()

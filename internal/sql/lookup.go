@@ -52,12 +52,12 @@ func appendPart(dst []byte, v value.Value) []byte {
 	return value.AppendSortKey(dst, v, false, true)
 }
 
-// only returns the range of the keys that start with a part.
-func only(part []byte) KeyRange {
+// prefixRange returns the range of the keys that start with a part.
+func prefixRange(part []byte) KeyRange {
 	return KeyRange{From: part, To: append(slices.Clip(part), afterParts)}
 }
 
-// isSingle reports whether r is a result of only.
+// isSingle reports whether r is a result of prefixRange.
 func (r KeyRange) isSingle() bool {
 	return len(r.To) == len(r.From)+1 && bytes.HasPrefix(r.To, r.From) && r.To[len(r.From)] == afterParts
 }
@@ -135,7 +135,7 @@ func (s *scan) indexLayout() string {
 // ranges returns the index ranges that the conditions allow. For the key (a, b), a IN (1, 2) AND b > 5 gives two
 // ranges. limited is false if the first column is not restricted.
 func (k *keyed) ranges() (all []KeyRange, limited bool) {
-	all = []KeyRange{only(nil)}
+	all = []KeyRange{prefixRange(nil)}
 	for i, c := range k.columns {
 		next, ok := keyColumn{c, k.types[i]}.allOf(k.latest.conds)
 		if !ok || len(all)*len(next) > maxRanges {
@@ -258,7 +258,7 @@ func (k keyColumn) quantified(e *expr) (ranges []KeyRange, limited bool) {
 // large integers may share one double.
 func (k keyColumn) compared(op string, constant value.Value) (ranges []KeyRange) {
 	for _, v := range k.readings(constant) {
-		r := only(appendPart(nil, v))
+		r := prefixRange(appendPart(nil, v))
 		// The first byte of a part is its class, and values of different classes are not comparable.
 		class := r.From[0]
 		switch op[0] {

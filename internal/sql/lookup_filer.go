@@ -115,7 +115,7 @@ func (f *Filer) fileChangeOfView(r *kgo.Record) (Filing, error) {
 		return Filing{Keep: KeepNone}, nil
 	}
 	f.key = f.key[:0]
-	members, _ := value.ParseJSON(view(r.Key)) // NULL has no members
+	members, _ := value.ParseJSON(asString(r.Key)) // NULL has no members
 	for i, name := range f.names {
 		v, _ := members.Member(name, true)
 		if v == value.Canonical(value.JSONNull()) {

@@ -117,7 +117,7 @@ func (f *filter) describe(q *Query) (string, []node) {
 
 func (f *filter) start(r *run, out sink) {
 	keep := r.compiler(f.layout).condition(f.conds...)
-	if r.problems.watches(f.conds...) {
+	if r.problems.mayRaiseAny(f.conds...) {
 		f.input.start(r, &raisingFilter{sink: out, keep: keep, errors: r.rowErrors()})
 	} else {
 		f.input.start(r, keepRows(keep, out))
@@ -154,10 +154,10 @@ type project struct {
 	pruned       []*expr // the results as of prune, for a plan that runs many times; nil in a decoded plan
 }
 
-// exact returns a node with the rows of n whose layout is exactly the needed columns. Most nodes pass on extra
+// exactLayout returns a node with the rows of n whose layout is exactly the needed columns. Most nodes pass on extra
 // columns, which a step that stores or repartitions its input should not keep. The added project computes
 // nothing, so it owns no column and needs no ID.
-func exact(n node) node {
+func exactLayout(n node) node {
 	if _, ok := n.(*project); ok {
 		return n
 	}

@@ -73,7 +73,7 @@ func (o *over) prune(needed []*column) []*column {
 	if !slices.ContainsFunc(o.tieDirections, func(d direction) bool { return d != direction{} }) {
 		o.tieDirections = nil // so that releases without the field run the plan
 	}
-	o.input = exact(o.input)
+	o.input = exactLayout(o.input)
 	o.from = o.input.prune(withColumns(o.inherited(needed), slices.Concat(o.partition, o.order, o.ties, o.calls)...))
 	return slices.Concat(o.from, o.columns)
 }

@@ -81,7 +81,7 @@ func (q *Query) distribute(b *binder, s syntax.Statement, outputs []output) (key
 		keys = append(slices.Clone(o.keys), ref(o.number, o.span))
 	} else if !ordered || splitsUpdates(q.root) {
 		// The changes of one key may come from several tasks, or apart from each other, so a last step orders them.
-		q.root = d.ownKey(q.root, keys, ordered)
+		q.root = d.addKeyOwner(q.root, keys, ordered)
 	}
 	for i, key := range keys {
 		name := fmt.Sprint("_", i+1) // for a part of the key that the query does not select

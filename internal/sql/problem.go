@@ -59,7 +59,7 @@ type problems struct {
 	raising
 	failing *failingRows // nil unless an error counts only until its row is retracted
 	callLimits
-	built int64 // see Options.MaxBuilt
+	builtBytes int64 // see Options.MaxBuilt
 }
 
 // fail ends the query, even if it is not strict.
@@ -76,7 +76,7 @@ func (p *problems) hasAny() bool { return len(p.all) > 0 || p.err != nil || p.ra
 func (p *problems) reset() {
 	p.all = p.all[:0]
 	p.err = nil
-	p.built = 0
+	p.builtBytes = 0
 	clear(p.byKey)
 }
 

@@ -65,7 +65,7 @@ func (p *problems) isError(e *expr, reason error, outcome string) bool {
 		return false
 	case p.strict:
 		return true
-	case outcome != becomesNull || e.readsRecord():
+	case outcome != becomesNull || e.isImplicitCast():
 		return false
 	case errors.Is(reason, errKind): // in PostgreSQL, only a value inside JSON can have the wrong kind at run time
 		return e.takesDocument()
@@ -73,9 +73,9 @@ func (p *problems) isError(e *expr, reason error, outcome string) bool {
 	return true
 }
 
-// readsRecord reports whether e only converts a value of a record to a type, without the query asking for a cast.
+// isImplicitCast reports whether e only converts a value of a record to a type, without the query asking for a cast.
 // PostgreSQL could not have stored a value that fails this conversion, so there is no error to reproduce.
-func (e *expr) readsRecord() bool { return e.implicit || e.op == "::json" }
+func (e *expr) isImplicitCast() bool { return e.implicit || e.op == "::json" }
 
 // takesDocument reports whether e is a function of JSON whose arguments all have declared types.
 func (e *expr) takesDocument() bool {
@@ -136,7 +136,7 @@ func (e *expr) mayRaise() bool {
 			"sum", "avg": // their results can overflow, but no row raises an error
 			return false
 		}
-		return !e.readsRecord()
+		return !e.isImplicitCast()
 	}) != nil
 }
 
@@ -167,8 +167,8 @@ func (c compiler) guardedCondition(tests []func(value.Row) bool) func(value.Row)
 	}
 }
 
-// watches reports whether any of the expressions may raise an error that counts.
-func (p *problems) watches(exprs ...*expr) bool {
+// mayRaiseAny reports whether any of the expressions may raise an error that counts.
+func (p *problems) mayRaiseAny(exprs ...*expr) bool {
 	return p != nil && p.raises && slices.ContainsFunc(exprs, (*expr).mayRaise)
 }
 

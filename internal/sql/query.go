@@ -144,7 +144,7 @@ func newQuery(ctx context.Context, s syntax.Statement, o Options) (*Query, *bind
 	q.raises = !q.options.NullOnError
 	b := binderOf(s)
 	b.now = o.Now.UnixMilli()
-	b.whole = s.Query.Span
+	b.querySpan = s.Query.Span
 	b.persistent = q.Persistent
 	b.knownNames = o.KnownNames
 	if !o.TransactionStart.IsZero() {
@@ -257,7 +257,7 @@ func (q *Query) openReaders(ctx context.Context) error {
 			continue
 		}
 		if q.Persistent {
-			s.readAll()
+			s.clearBounds()
 		}
 		reader, err := q.options.Source.Open(ctx, s.request(q))
 		if err != nil {
@@ -328,7 +328,7 @@ func (q *Query) bind(b *binder, s syntax.Statement) []output {
 func (q *Query) finish(b *binder, s syntax.Statement, outputs []output) {
 	var exprs []*expr
 	for _, out := range outputs {
-		exprs = append(exprs, ref(out.col, b.whole))
+		exprs = append(exprs, ref(out.col, b.querySpan))
 	}
 	q.Columns = resultColumns(outputs)
 	if d := b.destination; d != nil && d.table != nil {
@@ -350,7 +350,7 @@ func (q *Query) finish(b *binder, s syntax.Statement, outputs []output) {
 		})
 	}
 	// A layout has each column only once, but SELECT a, a needs it twice. So the result gets columns of its own.
-	result := &project{base: b.base(b.whole), input: q.root, exprs: exprs}
+	result := &project{base: b.base(b.querySpan), input: q.root, exprs: exprs}
 	for range exprs {
 		result.columns = append(result.columns, result.newColumn())
 	}

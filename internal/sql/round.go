@@ -45,11 +45,11 @@ func (r *exchangeReader) readNotice(data string) (rest string, err error) {
 	if ends.N < 0 || ways.N < 1 {
 		return "", errCorruptNotice
 	}
-	if r.task.noticed == nil {
+	if r.task.onRoundNotice == nil {
 		return data, nil
 	}
 	notice := engine.Round{ID: strings.Clone(id.S), Ends: uint64(ends.N), Ways: uint64(ways.N)}
-	return data, r.task.noticed(notice)
+	return data, r.task.onRoundNotice(notice)
 }
 
 // roundWriter writes the notices of an exchangeWriter.

@@ -297,7 +297,7 @@ func (r *run) process(f polled) error {
 	for _, w := range f.Warnings {
 		r.Warn(w)
 	}
-	r.problems.built = 0
+	r.problems.builtBytes = 0
 	r.fetched = f.Time
 	err := f.from.process(f.Fetch)
 	r.accountFor(f.Fetch)

@@ -26,11 +26,11 @@ const (
 
 // runMemory is a run's reservation in the pool, split between operator state and fetched records.
 type runMemory struct {
-	pool    *Pool // nil if there is none
-	budget  *store.Budget
-	most    int64 // for state
-	state   int64
-	fetches int64
+	pool     *Pool // nil if there is none
+	budget   *store.Budget
+	maxState int64 // for state
+	state    int64
+	fetches  int64
 	// reserved is the number of bytes taken from the pool, which exceeds state + fetches; see withGarbage.
 	reserved int64
 }
@@ -55,7 +55,7 @@ func (r *run) acquireMemory() error {
 		}
 	}
 	m := &r.memory
-	*m = runMemory{pool: r.Pool, budget: r.env.Budget, most: r.Memory}
+	*m = runMemory{pool: r.Pool, budget: r.env.Budget, maxState: r.Memory}
 	fetches := min(longest, fetchesInUse*largestFetch) // a query over history reads one input at a time
 	if r.Follow {
 		fetches = min(all, fetchesInUse*largestFetch*int64(len(r.inputs)))
@@ -73,13 +73,13 @@ func (r *run) acquireMemory() error {
 	m.state = min(state, max(live-fetches, live/2))
 	m.fetches = live - m.state
 	m.budget.SetLimit(m.state)
-	m.budget.OnShortage(m.raise)
+	m.budget.OnShortage(m.growState)
 	return nil
 }
 
-// raise doubles the memory for state if it can.
-func (m *runMemory) raise() bool {
-	more := min(m.state, m.most-m.state)
+// growState doubles the memory for state if it can.
+func (m *runMemory) growState() bool {
+	more := min(m.state, m.maxState-m.state)
 	wanted := withGarbage(m.fetches + m.state + more)
 	if more <= 0 || !m.pool.tryAcquire(wanted-m.reserved) {
 		return false
@@ -101,7 +101,7 @@ func (r *run) accountFor(f Fetch) {
 	for _, record := range f.Records {
 		size += int64(len(record.Key) + len(record.Value) + recordOverhead)
 	}
-	fetches := fetchesInUse*size + r.problems.built
+	fetches := fetchesInUse*size + r.problems.builtBytes
 	state := m.state
 	// A subscription that has caught up may last for days, and keeps only what it uses.
 	if r.Follow && !slices.ContainsFunc(r.inputs, func(in *input) bool { return !in.caughtUp }) {

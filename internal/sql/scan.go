@@ -157,8 +157,8 @@ func (s *scan) prune(needed []*column) []*column {
 	return s.layout
 }
 
-// readAll removes the bounds that push has derived, because a runner reads whole topics.
-func (s *scan) readAll() {
+// clearBounds removes the bounds that push has derived, because a runner reads whole topics.
+func (s *scan) clearBounds() {
 	s.partitionConds = nil
 	s.firstOffset = 0
 	s.lastOffset = math.MaxInt64

@@ -82,7 +82,7 @@ func (s *sort) isEndless() bool { return s.updating && s.limit == engine.End && 
 func (s *sort) bound(e *expr, _ bool) (int64, bool) { return s.closing.bound(e) }
 
 func (s *sort) prune(needed []*column) []*column {
-	s.input = exact(s.input)
+	s.input = exactLayout(s.input)
 	s.from = s.input.prune(withColumns(s.inherited(needed), slices.Concat(s.partition, s.order, s.closing.exprs())...))
 	s.numbered = slices.Contains(needed, s.rank)
 	if s.numbered {

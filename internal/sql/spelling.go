@@ -57,7 +57,7 @@ func (e *Encoder) addSpelled(r *Encoded, column int, v value.Value) {
 	var outlines []string
 	needsOutlines := false
 	add := func(document value.Value) {
-		text := view(value.AppendJSONText(nil, document))
+		text := asString(value.AppendJSONText(nil, document))
 		trimmed := strings.Trim(text, jsonSpaces)
 		r.Value = append(r.Value, trimmed...)
 		outline := strings.Replace(text, trimmed, outlineStar, 1)
@@ -92,7 +92,7 @@ func (e *Encoder) addSpelled(r *Encoded, column int, v value.Value) {
 // restoreSpelling gives the json fields of a row the exact text that they have in a plain JSON record. It skips a field
 // whose decoded value differs from the member, as after a conversion or a fault.
 func (d *decoder) restoreSpelling(r *kgo.Record, row value.Row) {
-	for it := value.Fields(view(r.Value), false); it.Next(); {
+	for it := value.Fields(asString(r.Value), false); it.Next(); {
 		name := it.Name()
 		for _, f := range d.spelled {
 			isNamed := name == f.name || !f.exact && strings.EqualFold(name, f.name)
@@ -115,7 +115,7 @@ func outlinesOf(r *kgo.Record, field string) string {
 		if h.Key != KindsHeader {
 			continue
 		}
-		kinds, _ := value.ParseJSON(view(h.Value))
+		kinds, _ := value.ParseJSON(asString(h.Value))
 		kind, _ := kinds.Member(field, true)
 		if outlines, found := strings.CutPrefix(kind.S, outlinePrefix); found {
 			return outlines

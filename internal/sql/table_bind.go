@@ -70,7 +70,7 @@ func (b *binder) table(t Table, name syntax.Name) (node, relation) {
 		input:      p,
 		keys:       keys,
 		deleted:    ref(s.pseudoColumn(deletedColumn), name.Span),
-		local:      t.Keyed,
+		ofView:     t.Keyed,
 		singleTask: t.Format == FormatDebezium,
 		tracksGaps: t.Format == FormatDebezium,
 	}

@@ -137,7 +137,7 @@ func (c *typedColumn) fromDebezium(v value.Value, enc encoding) (value.Value, er
 		return v, c.checkDecimal(v)
 	case kind == value.Bytea && v.Kind == value.Text:
 		data, err := base64.StdEncoding.DecodeString(v.S)
-		return value.Binary(view(data)), err
+		return value.Binary(asString(data)), err
 	case kind == value.Array && c.spelled && v.Kind == value.Array && !enc.hasSchema:
 		if parsed, ok := c.parseSpelled(v); ok {
 			return parsed, nil

@@ -81,13 +81,13 @@ type tableDecoder struct {
 	unchanged change.Placeholder
 
 	// The state of the current record.
-	payload   decode.Payload
-	cells     value.Row // for each column
-	exact     []bool    // the member that set the cell has exactly the column's name
-	members   int       // the number of members that have set a cell
-	keyIsRead bool      // readKey has succeeded
-	marked    bool      // the record is an unwrapped row that is marked as deleted
-	enc       encoding
+	payload       decode.Payload
+	cells         value.Row // for each column
+	exact         []bool    // the member that set the cell has exactly the column's name
+	members       int       // the number of members that have set a cell
+	keyIsRead     bool      // readKey has succeeded
+	markedDeleted bool      // the record is an unwrapped row that is marked as deleted
+	enc           encoding
 }
 
 func newTableDecoder(f *rowFormat, topic string, payloads *decode.Decoder) *tableDecoder {
@@ -170,7 +170,7 @@ func (t *tableDecoder) read(r *kgo.Record) (engine.TableEvent, error) {
 			return t.readEvent(r, &fields)
 		}
 		op, _ := fields.RowOp() // a row with an unknown operation is still a row
-		t.marked = op == change.Delete
+		t.markedDeleted = op == change.Delete
 	}
 
 	// The record is a plain row, or a change event that a transform has unwrapped.
@@ -186,7 +186,7 @@ func (t *tableDecoder) read(r *kgo.Record) (engine.TableEvent, error) {
 	if err := t.readKey(r); err != nil {
 		return e, err
 	}
-	if t.marked {
+	if t.markedDeleted {
 		e.Kind = engine.Delete
 		return e, nil
 	}
@@ -254,7 +254,7 @@ func (t *tableDecoder) reset() {
 	clear(t.cells)
 	clear(t.exact)
 	t.members = 0
-	t.marked = false
+	t.markedDeleted = false
 	t.keyIsRead = false
 }
 
@@ -280,7 +280,7 @@ func (t *tableDecoder) extract(members value.Items) bool {
 	for members.Next() {
 		name := members.Name()
 		if name == change.DeletedField {
-			t.marked = t.marked || t.values.Scalar(members.Value()).IsTrue()
+			t.markedDeleted = t.markedDeleted || t.values.Scalar(members.Value()).IsTrue()
 		}
 		i, exact := t.columnNamed(name)
 		// A member with exactly the column's name wins over a member that differs in case.
@@ -301,7 +301,7 @@ func (t *tableDecoder) restoreKinds(r *kgo.Record) {
 		if h.Key != KindsHeader {
 			continue
 		}
-		for it := value.Fields(view(h.Value), false); it.Next(); {
+		for it := value.Fields(asString(h.Value), false); it.Next(); {
 			if i, found := t.byName[it.Name()]; found {
 				t.cells[i] = value.RestoreKind(t.cells[i], it.Value().S)
 			}
@@ -354,7 +354,7 @@ func (t *tableDecoder) encodedKey() string {
 	for _, i := range t.keys {
 		key = value.AppendKey(key, t.cells[i])
 	}
-	return view(key)
+	return asString(key)
 }
 
 // readKey converts the cells of the primary key. It takes missing key columns from the record's Kafka key.

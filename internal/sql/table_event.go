@@ -82,5 +82,5 @@ func plainEvent(r *kgo.Record) engine.TableEvent {
 // eventValue returns the value of eventColumn.
 func eventValue(e engine.TableEvent) value.Value {
 	const usualSize = 64
-	return value.Binary(view(e.Append(make([]byte, 0, usualSize))))
+	return value.Binary(asString(e.Append(make([]byte, 0, usualSize))))
 }

@@ -104,7 +104,7 @@ func (g *gaps) present(row value.Row, retract bool) {
 		}
 		row[i] = value.Value{}
 		// A temporal join still uses a replaced version, so the gap in that version stays.
-		if hasCause && ((retract && g.history) || g.isFalse(cause)) {
+		if hasCause && ((retract && g.history) || g.isReallyNull(cause)) {
 			continue
 		}
 		description := fmt.Sprintf("topic %s, row (%s): %s", g.topic(), g.describeKey(row), cause)
@@ -117,8 +117,8 @@ func (g *gaps) present(row value.Row, retract bool) {
 	}
 }
 
-// isFalse reports whether a lost value is NULL after all.
-func (g *gaps) isFalse(cause string) bool {
+// isReallyNull reports whether a lost value is NULL after all.
+func (g *gaps) isReallyNull(cause string) bool {
 	if g.isNull == nil {
 		return false
 	}

@@ -24,25 +24,25 @@ import (
 // Process for records, Advance for watermarks, Tick for the wall clock, and Flush before each commit. Everything that a
 // task needs to continue is committed, so it can be opened again on another runner.
 type task struct {
-	ctx          topology.Context
-	plan         *Plan
-	stage        *stage
-	run          *run
-	scans        []*taskScan                  // all read the stage's one topic; a task has either scans or readers
-	readers      []*exchangeReader            // parallel to stage.inputs
-	records      []kgo.Record                 // reused by convert
-	pointers     []*kgo.Record                // to the elements of records
-	lastRecordAt int64                        // the wall time of the last record
-	warned       bool                         // Tick has reported the likely mistakes
-	noticed      func(engine.Round) error     // takes the notices of the readers; may be nil
-	tickers      []func() error               // of the operators that follow the wall clock
-	onGap        func(task any, cause string) // see TaskOptions.Gap
-	gap          string                       // the cause that was last passed to onGap
-	onLoss       func(cause string)           // see TaskOptions.Loss
-	late         bool                         // a row has been late since the task was opened
+	ctx           topology.Context
+	plan          *Plan
+	stage         *stage
+	run           *run
+	scans         []*taskScan                  // all read the stage's one topic; a task has either scans or readers
+	readers       []*exchangeReader            // parallel to stage.inputs
+	records       []kgo.Record                 // reused by convert
+	pointers      []*kgo.Record                // to the elements of records
+	lastRecordAt  int64                        // the wall time of the last record
+	warned        bool                         // Tick has reported the likely mistakes
+	onRoundNotice func(engine.Round) error     // takes the notices of the readers; may be nil
+	tickers       []func() error               // of the operators that follow the wall clock
+	onGap         func(task any, cause string) // see TaskOptions.Gap
+	gap           string                       // the cause that was last passed to onGap
+	onLoss        func(cause string)           // see TaskOptions.Loss
+	late          bool                         // a row has been late since the task was opened
 
-	// hiddenRows describes a key of the view that several rows have. It may be nil.
-	hiddenRows func() error
+	// duplicateKeyError describes a key of the view that several rows have. It may be nil.
+	duplicateKeyError func() error
 	taskGaps
 }
 

@@ -25,7 +25,7 @@ func (p *problems) countRow(raised int64, retract bool) {
 // countingErrors wraps in, the input of a stateful operator. The wrapper evaluates the operator's expressions once for
 // each change, only to count their errors.
 func (r *run) countingErrors(layout []*column, exprs []*expr, in sink) sink {
-	if r.problems.failing == nil || !r.problems.watches(exprs...) {
+	if r.problems.failing == nil || !r.problems.mayRaiseAny(exprs...) {
 		return in
 	}
 	// The wrapper has its own problems, because the operator reports the same values as warnings, which must not be

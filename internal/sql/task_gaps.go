@@ -118,8 +118,8 @@ func (t *task) firstGap() error {
 		return fmt.Errorf("%s, most recently: %s. Correct or delete the row, or create the view again; for NULL "+
 			"instead, create it WITH (%s = true)", FailingRowCause, t.failing.last, nullOnErrorOption)
 	}
-	if t.hiddenRows == nil {
+	if t.duplicateKeyError == nil {
 		return nil
 	}
-	return t.hiddenRows()
+	return t.duplicateKeyError()
 }

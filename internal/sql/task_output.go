@@ -62,7 +62,7 @@ func newExchangeWriter(t *task, output int, x *exchange) sink {
 	if x.rounds {
 		w.rounds = &roundWriter{writer: w, topic: x.topic, index: map[string]int{}}
 		if len(t.stage.inputs) > 0 { // then the stage has no other exchange to write
-			t.noticed = w.rounds.relay
+			t.onRoundNotice = w.rounds.relay
 		}
 	}
 	// Before each commit, send the ends of the rounds and all buffered rows.
@@ -174,7 +174,7 @@ func (r *exchangeReader) read(records []topology.Record) error {
 	r.batch = r.batch[:0]
 	limit := r.task.batchRows()
 	for i := range records {
-		for data := view(records[i].Value); data != ""; {
+		for data := asString(records[i].Value); data != ""; {
 			kind := data[0]
 			data = data[1:]
 			if kind == roundNotice {

@@ -70,7 +70,7 @@ func (w *window) bound(e *expr, claim bool) (int64, bool) {
 }
 
 func (w *window) prune(needed []*column) []*column {
-	w.input = exact(w.input)
+	w.input = exactLayout(w.input)
 	w.from = w.input.prune(withColumns(withColumns(w.inherited(needed), w.time), w.keys...))
 	return append(slices.Clone(w.from), w.begin, w.end)
 }
@@ -231,7 +231,7 @@ func (w *window) merger(r *run) engine.Merger {
 		err = errors.Join(f.decodeSlots(state, sum.slots), f.decodeSlots(other, added))
 		f.merge(&sum, added)
 		slots = f.appendSlots(slots[:0], sum.slots)
-		buf = append(value.Append(append(buf[:0], before...), value.String(view(slots))), after...)
+		buf = append(value.Append(append(buf[:0], before...), value.String(asString(slots))), after...)
 		return string(buf), err
 	}
 }

@@ -224,7 +224,7 @@ func (c *condition) match(r *subject) (bool, error) {
 	}
 
 	// With a repeated header, one of its values is enough.
-	var doubt error
+	var firstErr error
 	for n := range combinations {
 		for i, values := range choices {
 			c.row[i] = values[n%len(values)]
@@ -234,11 +234,11 @@ func (c *condition) match(r *subject) (bool, error) {
 		if holds {
 			return true, nil
 		}
-		if doubt == nil {
-			doubt = err
+		if firstErr == nil {
+			firstErr = err
 		}
 	}
-	return false, doubt
+	return false, firstErr
 }
 
 // read returns at least one value. A missing field is NULL.

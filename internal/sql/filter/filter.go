@@ -95,17 +95,17 @@ func (f *Filter) And(condition string) string {
 type allOf []term
 
 func (terms allOf) match(r *subject) (bool, error) {
-	var doubt error
+	var firstErr error
 	for _, t := range terms {
 		matches, err := t.match(r)
 		if err == nil && !matches {
 			return false, nil
 		}
-		if doubt == nil {
-			doubt = err
+		if firstErr == nil {
+			firstErr = err
 		}
 	}
-	return doubt == nil, doubt
+	return firstErr == nil, firstErr
 }
 
 func (terms allOf) String() string { return join(terms, " AND ") }
@@ -114,17 +114,17 @@ func (terms allOf) String() string { return join(terms, " AND ") }
 type anyOf []term
 
 func (terms anyOf) match(r *subject) (bool, error) {
-	var doubt error
+	var firstErr error
 	for _, t := range terms {
 		matches, err := t.match(r)
 		if matches {
 			return true, nil
 		}
-		if doubt == nil {
-			doubt = err
+		if firstErr == nil {
+			firstErr = err
 		}
 	}
-	return false, doubt
+	return false, firstErr
 }
 
 func (terms anyOf) String() string { return join(terms, " OR ") }
