@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -24,8 +23,16 @@ const (
 	generated    = "<!-- Generated from the plugins by \"go generate ./connect/builtin\". Do not edit. -->\n\n"
 )
 
-//go:embed testdata/defaults.md
-var rowDefaults string
+var (
+	//go:embed testdata/converters.md
+	convertersIntro string
+	//go:embed testdata/defaults.md
+	rowDefaults string
+	//go:embed testdata/transforms.md
+	transformsIntro string
+	//go:embed testdata/predicates.md
+	predicatesIntro string
+)
 
 func TestReferencePagesAreCurrent(t *testing.T) {
 	pages := referencePages(t, builtin.Plugins())
@@ -53,32 +60,21 @@ func TestReferencePagesAreCurrent(t *testing.T) {
 func referencePages(t *testing.T, all connect.Plugins) map[string]string {
 	t.Helper()
 	pages := map[string]string{
-		"converters.md": pluginPage("Converters", all.Converters) + rowDefaults,
-		"transforms.md": pluginPage("Transforms", all.Transforms),
-		"predicates.md": pluginPage("Predicates", all.Predicates),
+		"converters.md": pluginPage("Converters", convertersIntro, all.Converters) + rowDefaults,
+		"transforms.md": pluginPage("Transforms", transformsIntro, all.Transforms),
+		"predicates.md": pluginPage("Predicates", predicatesIntro, all.Predicates),
 		"common.md": "# Properties of all connectors\n\n## Sources\n\n" + propertyTables(spec.Common(false), "###") +
 			"## Sinks\n\n" + propertyTables(spec.Common(true), "###"),
 	}
 	index := "# Connector reference\n\n" +
 		"[Connect](../connect.md) shows how to run a connector. Each page here starts with an example config.\n\n" +
-		"| Connector | Type | `connector.class` |\n|---|---|---|\n"
-	slices.SortStableFunc(all.Connectors, func(a, b connect.Connector) int {
-		return cmp.Compare(strings.ToLower(a.Title), strings.ToLower(b.Title))
-	})
-	for _, c := range all.Connectors {
-		name := strings.Trim(regexp.MustCompile(`[^a-z0-9]+`).ReplaceAllString(strings.ToLower(c.Title), "-"), "-") +
-			".md"
-		if _, taken := pages[name]; taken || c.Title == "" || c.Doc == "" {
-			t.Errorf("%s needs a Doc and a Title of its own", c.Class)
+		"| Page | Sources | Sinks |\n|---|---|---|\n"
+	for _, f := range families(t, all.Connectors) {
+		if _, taken := pages[f.file]; taken {
+			t.Errorf("%s needs a Title of its own", f.members[0].Class)
 		}
-		kind := "source"
-		if c.Sink != nil {
-			kind = "sink"
-		}
-		index += fmt.Sprintf("| [%s](%s) | %s | `%s` |\n", c.Title, name, kind, c.Class)
-		pages[name] = fmt.Sprintf(
-			"# %s\n\n%s%s\n\n## Properties\n\nThe [properties of all connectors](common.md) also apply.\n\n%s",
-			c.Title, classLine(c.Class, c.Aliases), strings.TrimSpace(c.Doc), propertyTables(c.Config, "###"))
+		pages[f.file] = f.page()
+		index += f.indexRow()
 	}
 	pages["README.md"] = index +
 		"\nSee also the [properties of all connectors](common.md), [converters](converters.md), " +
@@ -86,17 +82,40 @@ func referencePages(t *testing.T, all connect.Plugins) map[string]string {
 	return pages
 }
 
-func pluginPage[T any](title string, plugins []connect.Plugin[T]) string {
-	page := "# " + title + "\n\n"
+// pluginPage returns a page with a section for each plugin. Plugins with the same Doc and properties, such as Cast$Key
+// and Cast$Value, share a section. A section that several Docs have appears once, at the end.
+func pluginPage[T any](title, intro string, plugins []connect.Plugin[T]) string {
+	var distinct []connect.Plugin[T]
+	var docs []document
 	for _, p := range plugins {
-		config := slices.Clone(p.Config)
-		for i := range config {
-			config[i].Group = ""
+		i := slices.IndexFunc(distinct, func(q connect.Plugin[T]) bool {
+			return q.Doc == p.Doc && ungroupedTables(q.Config) == ungroupedTables(p.Config)
+		})
+		if i >= 0 {
+			distinct[i].Aliases = slices.Concat(distinct[i].Aliases, []string{p.Class}, p.Aliases)
+			continue
 		}
-		page += fmt.Sprintf("## %s\n\n%s%s\n\n%s", p.Class[strings.LastIndexByte(p.Class, '.')+1:],
-			classLine(p.Class, p.Aliases), strings.TrimSpace(p.Doc), propertyTables(config, ""))
+		name, _, _ := strings.Cut(p.Class[strings.LastIndexByte(p.Class, '.')+1:], "$")
+		if strings.HasPrefix(p.Class, "io.confluent.connect.transforms.") {
+			name += " (Confluent)" // Kafka has a Filter too
+		}
+		distinct = append(distinct, p)
+		docs = append(docs, parseDocument(name, p.Doc))
 	}
-	return page
+	page := "# " + title + "\n\n" + intro + "\n"
+	for i, p := range distinct {
+		page += "## " + docs[i].title + "\n\n" + classLine(p.Class, p.Aliases) + docs[i].ownText(docs) +
+			ungroupedTables(p.Config)
+	}
+	return page + sharedSections(docs)
+}
+
+func ungroupedTables(def connect.ConfigDef) string {
+	def = slices.Clone(def)
+	for i := range def {
+		def[i].Group = ""
+	}
+	return propertyTables(def, "")
 }
 
 func classLine(class string, aliases []string) string {

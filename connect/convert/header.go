@@ -18,11 +18,9 @@ const (
 func SimpleHeader() connect.Plugin[connect.Converter] {
 	return connect.Plugin[connect.Converter]{
 		Class: "org.apache.kafka.connect.storage.SimpleHeaderConverter",
-		Doc: "The default converter of headers. It writes strings and numbers as bare text, bytes in base64, times in ISO 8601 (UTC), " +
-			"and arrays, maps and structs in a form like JSON. When reading, it infers the type from the text.\n\n" +
-			"Text that only starts with a value, such as `12:30` or `[1] x`, stays a string; Kafka drops the rest of it. " +
-			"Bytes that are not UTF-8 are kept, and an array or map of mixed types has no schema. " +
-			"A time before 1970 keeps its date, which Kafka leaves out.",
+		// Unlike in Kafka, text that only starts with a value, such as "12:30", stays a string, and a time before 1970 keeps
+		// its date. Bytes that are not UTF-8 are kept, and an array or map of mixed types has no schema.
+		Doc:    "The default converter of headers. It writes values as text, and infers their types when reading.",
 		Config: connect.ConfigDef{converterType()},
 		New:    func(connect.Env) (connect.Converter, error) { return newHeaderConverter(), nil },
 	}

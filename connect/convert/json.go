@@ -16,23 +16,14 @@ import (
 // maxScratch is the largest buffer that a converter keeps between records.
 const maxScratch = 1 << 20
 
-const jsonDoc = `Converts to and from JSON, with the same bytes as Kafka's converter.
+const jsonDoc = `Converts to and from JSON, with the same bytes as Kafka's converter. Bytes are written in base64,
+dates as days, and times as milliseconds. Fields that the schema lacks are left out.
 
-Bytes are written in base64, dates as days, and times and timestamps as milliseconds. A map whose keys
-are not strings is an array of pairs. Without a schema, whole numbers are read as INT64 and others as FLOAT64.
-Values may be nested 1,000 levels deep and schemas 100, and a number may have 1,000 characters.
-A message may leave out 4 million fields, and defaults may add 64 MiB to it.
+A value that does not fit its type is an error, where Kafka may read 0 or null. Java 17 writes some large floats with
+more digits, so a key with such a float can change its partition when you switch.`
 
-Differences from Kafka's converter:
-
-- A value that does not fit its type is an error that names the field. Kafka reads a string in a
-  number's place as 0, a number in a string's place as null, and lets integers overflow.
-- The strings "NaN", "Infinity" and "-Infinity", which both write for those floats, are read back as such. Kafka reads 0.
-- A decimal whose scale differs from its schema's is rescaled if no digit is lost. Kafka rejects it.
-- Floats have the shortest digits, as with Java 19 and later. Java 17 writes more digits for some large values, such as
-  1.70921008E12 for the FLOAT32 1.7092101E12, which [matters for keys](../guarantees.md#converters-and-transforms).`
-
-// JSON returns Kafka's JsonConverter.
+// JSON returns Kafka's JsonConverter. Unlike Kafka's, it reads the strings "NaN", "Infinity" and "-Infinity" back as
+// floats, and rescales a decimal to the scale of its schema if no digit is lost.
 func JSON() connect.Plugin[connect.Converter] {
 	return connect.Plugin[connect.Converter]{
 		Class: "org.apache.kafka.connect.json.JsonConverter",

@@ -34,7 +34,13 @@ func Plugins() connect.Plugins {
 		Config: connect.ConfigDef{
 			{Name: "kafka.topic", Required: true, Doc: "The topic to write to."},
 			{Name: "quickstart", Values: slices.Sorted(maps.Keys(quickstarts())), Doc: "A built-in schema."},
-			{Name: "schema.string", Doc: "An Avro schema of a record."},
+			{
+				Name: "schema.string",
+				Doc: "An Avro schema of a record. A type's `arg.properties` can have `options` (a list of values)," +
+					" `iteration` (`start`, `initial`, `step`, `restart`), and `range` or `length` (from `min` to" +
+					" below `max`). Strings also take `regex`, `prefix` and `suffix`, maps take `keys`, and " +
+					"booleans take `odds`.",
+			},
 			{Name: "schema.filename", Path: true, Doc: "A file with such a schema."},
 			{
 				Name: "schema.keyfield",

@@ -14,14 +14,13 @@ import (
 	"ottla.dev/ottla/connect/transform"
 )
 
-const documentDoc = `Replaces a change event of [MongoDB](mongodb-change-capture.md) with a struct of the document after the change, and its key
-with a struct whose field ` + "`id`" + ` has the type of the document's ID. Each record gets a schema that is inferred from its document.
-Object IDs and decimals become strings, dates and timestamps become Timestamp, and a null is an optional string.
+const documentDoc = `Replaces a change event of [MongoDB](mongodb.md) with the document after the change. The key
+becomes a struct with the field "id". Each record's schema is inferred from its document, in which object IDs and
+decimals become strings.
 
-An update without the whole document is applied to the document before it, if the event has that, and otherwise becomes the ID and the changed
-fields. Deletes and tombstones are treated as by ExtractNewRecordState,
-but ` + "`__deleted`" + ` is a boolean, and truncate events are dropped. The documents in an array get the union of their fields.
-This transform follows Debezium's source code, and has not been compared with a running Debezium.`
+If an update has neither the old nor the new document, the result has only the ID and the changed fields. Deletes and
+truncations are treated as by ExtractNewRecordState, but "__deleted" is a boolean. This transform has not been compared
+with a running Debezium.`
 
 const rewriteWithID = "delete.tombstone.handling.mode.rewrite-with-id"
 

@@ -13,14 +13,16 @@ import (
 	"ottla.dev/ottla/connect/internal/reshape"
 )
 
-const outboxDoc = `Turns the rows that are inserted into an outbox table into messages: one column names the topic, one is the key, one is the
-value, and the row's ID becomes the header "id". Deletes, tombstones and truncate events are dropped. Records that are not change events pass unchanged.
+const outboxDoc = `Turns the rows that are inserted into an outbox table into messages. Three columns supply the
+topic, the key and the value, and the row's ID becomes the header "id". Deletes, tombstones and truncate events are
+dropped. Records that are not change events pass unchanged.
 
-Differences from Debezium: the schema of an envelope is named after each message's own route, not after the first one seen; a payload
-that cannot be expanded stays a string; the fields of objects in an expanded array are in the order in which they first appear; a
-ZonedTimestamp or a Timestamp can be the event's time; and there is no tracing. An expanded payload may have 64 levels, 4,096 members in an
-object, and 4 million values.`
+A payload that cannot be expanded stays a string. An expanded payload may have 64 levels, 4,096 members in an object,
+and 4 million values. Tracing is not supported.`
 
+// eventRouter returns the outbox transform. Unlike Debezium's class, it names the schema of an envelope after each
+// message's own route, orders the fields of an expanded array's objects by their first appearance, and accepts a
+// ZonedTimestamp or a Timestamp as the event's time.
 func eventRouter() plugin {
 	return plugin{
 		Class: "io.debezium.transforms.outbox.EventRouter",

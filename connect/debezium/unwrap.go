@@ -12,8 +12,9 @@ import (
 	"ottla.dev/ottla/connect/internal/reshape"
 )
 
-const unwrapDoc = `Replaces a change event with the row after the change, so that sinks see plain rows. Truncate events are dropped, and
-records that are not change events, such as heartbeats, pass unchanged. In a sink, the converter must supply schemas.
+const unwrapDoc = `Replaces a change event with the row after the change, so that sinks see plain rows.
+Truncate events are dropped, so a target keeps the truncated rows.
+Records that are not change events, such as heartbeats, pass unchanged. In a sink, the converter must supply schemas.
 
 | ` + "`delete.tombstone.handling.mode`" + ` | a delete event | its tombstone |
 |---|---|---|

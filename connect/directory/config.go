@@ -266,7 +266,9 @@ func ownDef() connect.ConfigDef {
 		{
 			Name: "csv.column.types",
 			Type: connect.PropertyList,
-			Doc:  "Types by column, such as `id:int64,price:decimal(2),day:date`. Other columns are strings.",
+			Doc: "Types by column, such as `id:int64,price:decimal(2),day:date`. Other columns are strings. " +
+				"The types are `int8` to `int64`, `float32`, `float64`, `decimal(SCALE)`, `boolean`, `date`, " +
+				"`time` and `timestamp`.",
 		},
 		{Name: "csv.null.values", Type: connect.PropertyList, Doc: "The cells that mean null, such as `NULL,n/a`."},
 		{

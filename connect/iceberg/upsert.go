@@ -60,7 +60,10 @@ func upsertProperties() connect.ConfigDef {
 			Name:    routeChangeProperty,
 			Default: routeChangeAuto,
 			Values:  []string{routeChangeAuto, routeChangeMove, routeChangeKeep},
-			Doc:     "Whether a row is deleted from its table when a record with its ID is routed elsewhere.",
+			Doc: "Whether a row is deleted from its table when a record with its ID is routed elsewhere. " +
+				"`auto` moves the row if its ID is the record key, and the topic is compacted or has the " +
+				"change events of one source table. It keeps the rows of different source tables, and " +
+				"otherwise fails the task.",
 		},
 	}
 }

@@ -191,21 +191,22 @@ func objectConfig() connect.ConfigDef {
 			Values: []string{"AES256", "aws:kms"},
 			Doc:    "The algorithm of server-side encryption. By default, the bucket's setting applies.",
 		},
-		{Name: "s3.sse.kms.key.id", Doc: "The KMS key for `aws:kms`."},
+		{Name: "s3.sse.kms.key.id", Doc: "The KMS key for `aws:kms`. Allow `kms:GenerateDataKey` and `kms:Decrypt`."},
 		{
 			Name: "s3.sse.customer.key",
 			Type: connect.PropertyPassword,
 			Doc:  "A 256-bit key in base64, for encryption with a customer-provided key (SSE-C). It needs `s3.ssea.name=AES256`.",
 		},
 		{
-			Name: "s3.acl.canned", Doc: "The canned ACL of objects.",
+			Name: "s3.acl.canned", Doc: "The canned ACL of objects. It needs `s3:PutObjectAcl`.",
 			Values: []string{
 				"private", "public-read", "public-read-write", "authenticated-read", "log-delivery-write",
 				"bucket-owner-read", "bucket-owner-full-control", "aws-exec-read",
 			},
 		},
 		{Name: "ottla.s3.storage.class", Doc: "The storage class of objects, such as `STANDARD_IA`."},
-		flag("s3.object.tagging", "false", "Tag each object with `startOffset`, `endOffset` and `recordCount`."),
+		flag("s3.object.tagging", "false",
+			"Tag each object with `startOffset`, `endOffset` and `recordCount`. It needs `s3:PutObjectTagging`."),
 		{
 			Name: "s3.object.tagging.key.value.pairs",
 			Type: connect.PropertyList,

@@ -64,7 +64,9 @@ func config() connect.ConfigDef {
 			Name:     "auth.type",
 			Required: true,
 			Values:   []string{bearer, basic, github, stripe, standard},
-			Doc:      "How requests are authenticated.",
+			Doc: "How requests are authenticated. `bearer` and `basic` check the header `Authorization`. The " +
+				"others check the HMAC-SHA256 in `X-Hub-Signature-256`, `Stripe-Signature` or " +
+				"`webhook-signature`.",
 		},
 		{
 			Name:     "auth.secret",
