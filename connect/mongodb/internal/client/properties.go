@@ -26,7 +26,7 @@ func Properties() connect.ConfigDef {
 			Type:     connect.PropertyPassword,
 			Required: true,
 			Check:    CheckURI,
-			Doc:      "The [connection string](mongodb-change-capture.md#connection-strings).",
+			Doc:      "The [connection string](mongodb.md#connection-strings).",
 		},
 		{
 			Name: "connection.ssl.truststore",
