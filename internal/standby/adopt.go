@@ -29,8 +29,9 @@ func (c *creation) adoptable() (topics []topic) {
 	return topics
 }
 
-// adopt plans the adoption of a topic. It returns the offset at which each partition's copy continues, or why the topic
-// cannot be adopted.
+// adopt plans the adoption of a topic. ours is the topic in this cluster, and theirs the topic in the new source.
+// source has the offsets of that cluster's logs, and all the states of the local replicas. It returns the offset at
+// which each partition's copy continues, or why the topic cannot be adopted.
 func (c *creation) adopt(
 	planned *standbyop.PlannedTopic, ours topic, theirs sourceTopic, source bounds, all polled,
 ) (from []model.Offset, problem string) {
@@ -74,6 +75,7 @@ func (c *creation) adopt(
 // so the mirror would otherwise lack the older records for good.
 func withHistory(t topic, agreed []model.Offset, source bounds, all polled) []model.Offset {
 	agreed = slices.Clone(agreed)
+	// A request with the wrong number of offsets is rejected afterwards, by planAdoption.
 	for i, p := range t.partitions[:min(len(agreed), len(t.partitions))] {
 		if theirs, err := source.of(t.name, p.id.Partition); err == nil && theirs.First < all.leaders[p.id].Start {
 			agreed[i] = model.NoOffset
@@ -87,6 +89,7 @@ func withHistory(t topic, agreed []model.Offset, source bounds, all polled) []mo
 func lostByRestart(t topic, rewinds []mirror.PartitionRewind, all polled) (losses []standbyop.Loss) {
 	for _, r := range rewinds {
 		leader := all.leaders[r.TopicIDPartition]
+		// A restart empties the log, and continues at r.Offset, which is the source's log start offset.
 		if end := min(r.Offset, leader.High); r.Restart && leader.Start < end {
 			records := fmt.Sprintf("the offsets %d to %d of partition %d, which the shorter retention of the promoted "+
 				"cluster has deleted there", leader.Start, end-1, r.Partition)
@@ -96,7 +99,8 @@ func lostByRestart(t topic, rewinds []mirror.PartitionRewind, all polled) (losse
 	return losses
 }
 
-// ownership is the handler of standbyop.DescribeOwnership.
+// ownership is the handler of standbyop.DescribeOwnership. The command that reverses the roles of two clusters calls it
+// in the former standby, and passes the result to the former source, where executeInheriting stores it.
 func (s *Service) ownership(ctx context.Context, req standbyop.OwnershipRequest) (standbyop.Ownership, error) {
 	if _, _, err := s.find(req.Name); err != nil {
 		return nil, err
@@ -111,6 +115,7 @@ func (s *Service) ownership(ctx context.Context, req standbyop.OwnershipRequest)
 // executeInheriting executes a request that has an Ownership, which lists the ACLs, quotas and group configs that the
 // other cluster had only for itself. It stores the Ownership before the definition.
 func (c *creation) executeInheriting(ctx context.Context) error {
+	// c.store is nil for a new standby. The broker has an open store all the same if the cluster has another standby.
 	store := c.store
 	if current := c.session.Load(); current != nil {
 		store = current.store

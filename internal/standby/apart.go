@@ -60,6 +60,8 @@ func (t topic) hasFailedOverTo(last *checkpoint.Checkpoint) bool {
 	if !last.Instant {
 		return true // all topics keep what was copied, whenever they fail over
 	}
+	// The checkpoint is the source's state at one moment. A partition's Handover records where its copy has ended. It
+	// differs from the checkpoint after a failover with --keep-all, and is Inexact if no replica could return there.
 	return !slices.ContainsFunc(t.partitions, func(p partition) bool {
 		saved, _ := entryOf(last, p.id) // End is 0 for a partition that was added after the instant
 		return p.Handover != nil && (p.Handover.End != saved.End || p.Handover.Inexact)
@@ -71,6 +73,7 @@ func (t topic) hasFailedOverTo(last *checkpoint.Checkpoint) bool {
 func (p *promotion) noteApart(
 	ctx context.Context, plan *standbyop.PromotePlan, cp *checkpoint.Checkpoint, going []topic,
 ) {
+	// Without a checkpoint, or a successful read of the source, there is no state to compare with.
 	if cp == nil {
 		return
 	}
@@ -104,6 +107,7 @@ func jobWarnings(topics []string, services []servicetopic.Service) []string {
 	var unread []string
 	for _, s := range services {
 		jobs = append(jobs, s.Jobs...)
+		// Unread is the error of reading the service's own topics, which list its views or connectors.
 		if s.Unread != nil {
 			unread = append(unread, fmt.Sprintf("it is unknown whether %s uses them: %v", s.Name, s.Unread))
 		}
@@ -128,6 +132,7 @@ func affectedJobs(jobs []servicetopic.Job, topics []string) (views, connectors [
 				connectors = append(connectors, job.Name)
 			default:
 				views = append(views, job.Name)
+				// Adding each topic only once makes the loop end.
 				if !slices.Contains(topics, job.Output) {
 					topics = append(topics, job.Output)
 				}

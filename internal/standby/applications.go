@@ -23,7 +23,8 @@ import (
 // connectorsTimeout is short, because a failover must not wait long for what is only a warning.
 const connectorsTimeout = 2 * time.Second
 
-// applicationWarnings returns the warnings for the topics that fail over now. last may be nil.
+// applicationWarnings returns the warnings for going, the topics that fail over now. last is the last checkpoint, or
+// nil.
 func (p *promotion) applicationWarnings(ctx context.Context, last *checkpoint.Checkpoint, going []topic) []string {
 	names := namesOf(going)
 	applications := streamsApplications(names, last.GroupsOf(idsOf(p.topics())))
@@ -72,6 +73,7 @@ func streamsWarnings(applications []string, reusesOffsets bool) []string {
 	}
 	warning := "the state directories of these Kafka Streams applications may be ahead of their topics: " +
 		strings.Join(applications, ", ") + "; delete state.dir of each instance before it starts"
+	// With --reuse-offsets, the failover leaves no gap: new records directly follow the copied records.
 	if reusesOffsets {
 		return []string{warning + ", because with --reuse-offsets no application can notice that"}
 	}
@@ -90,6 +92,8 @@ func slotWarnings(connectors []servicetopic.Connector, reusesOffsets bool) (warn
 		if !isPostgres || mode == "initial_only" { // this mode uses no slot
 			continue
 		}
+		// The obstacle names the setting that keeps the connector from reading its tables again by itself, or is "". In
+		// the two modes below, the connector takes a snapshot without any evidence of a failover.
 		obstacle := repair.RewindObstacle(c.Config)
 		if reusesOffsets && !slices.Contains([]string{"when_needed", "always"}, mode) {
 			obstacle = "--reuse-offsets" // a connector recognizes a failover by the gap in its offsets topic

@@ -10,7 +10,8 @@ import (
 	"ottla.dev/ottla/internal/standby/checkpoint"
 )
 
-// spareTime is how long an unused client stays open for the next request of a switch-over.
+// spareTime is how long an unused client stays open for the next request of a switch-over, the planned promotion of a
+// standby.
 const spareTime = 20 * time.Second
 
 // A borrowedSource is the client with which one request of a switch-over reads the source cluster.
@@ -34,8 +35,11 @@ type borrowedSource struct {
 // ends any request that hangs.
 func (c *coordinator) borrowSource(ctx context.Context, def mirror.Standby) (*borrowedSource, error) {
 	s := c.spareSource.Swap(nil)
-	// The timer is stopped last, so that it still closes a spare client with an outdated definition.
+	// Connect again if there is no spare, if the standby's definition (such as its login) has changed, or if the timer
+	// has already fired and is closing the spare. The timer is stopped last, so that it still closes a spare with an
+	// outdated definition.
 	if s == nil || !sameDefinition(s.def, def) || !s.expiry.Stop() {
+		// c.ctx belongs to the service, so the client can outlive this request.
 		client, closeClient, err := c.connectUntil(c.ctx, def)
 		if err != nil {
 			return nil, err
@@ -55,6 +59,7 @@ func (c *coordinator) returnSource(s *borrowedSource, hasWorked bool) {
 		return
 	}
 	s.expiry = time.AfterFunc(spareTime, s.close)
+	// This may replace the spare of a concurrent request, which its own timer then closes.
 	c.spareSource.Store(s)
 }
 

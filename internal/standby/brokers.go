@@ -35,6 +35,7 @@ type storedBrokers struct {
 // brokersIn returns the addresses of a source's brokers by ID. The address is "" for a broker that is down but still
 // has a replica.
 func brokersIn(resp *kmsg.MetadataResponse) map[int32]string {
+	// A Metadata response lists only the live brokers, so the IDs of the others come from the partitions' replicas.
 	brokers := map[int32]string{}
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
@@ -52,6 +53,7 @@ func brokersIn(resp *kmsg.MetadataResponse) map[int32]string {
 // knownBrokers returns the stored addresses of a source's brokers by ID. It does no I/O.
 func (s *Service) knownBrokers(def mirror.Standby) map[int32]string {
 	current := s.session.Load()
+	// The session, which has the store, is nil until the cluster has a standby and this broker has read the store.
 	if current == nil {
 		return nil
 	}
@@ -130,6 +132,7 @@ func (r *reseeder) OnNewClient(cl *kgo.Client) {
 
 // OnBrokerConnect implements kgo.HookBrokerConnect.
 func (r *reseeder) OnBrokerConnect(to kgo.BrokerMetadata, _ time.Duration, _ net.Conn, err error) {
+	// franz-go calls a bootstrap server a seed, and gives it a negative ID.
 	if isSeed := to.NodeID < 0; isSeed && err != nil {
 		go r.update() // an update stops the seed whose goroutine calls this hook
 	}

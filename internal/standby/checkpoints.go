@@ -48,6 +48,8 @@ func (w *work) takeCheckpoints(ctx context.Context) {
 	defer reader.Close()
 	failures := problemLog{log: w.log, message: "a standby cannot take a checkpoint"}
 	for ctx.Err() == nil {
+		// An operation such as a failover cancels the round. The error of a canceled round says nothing about the
+		// source, so it stays out of the status.
 		round, cancel := w.untilInterrupted(ctx)
 		began := time.Now()
 		err := w.takeCheckpoint(round, reader)
@@ -93,8 +95,11 @@ func (c *coordinator) noteWaitReason(reason string) {
 
 // takeCheckpoint makes one attempt to read, complete, save and apply a checkpoint.
 func (w *work) takeCheckpoint(ctx context.Context, reader *checkpoint.Reader) error {
+	// These are the mirrors whose topics the source has not deleted.
 	following := where(w.topics(), topic.isFollowing)
-	// After a failback, this must happen before anything waits for the source (members.go).
+	// After a failback, the local groups still have offsets from before it, which checkpoints must be allowed to
+	// replace (members.go). Mark them before anything waits for the source, so that a group that starts later keeps its
+	// offsets.
 	if err := w.claimOffsets(ctx, following); err != nil {
 		return err
 	}
@@ -144,6 +149,7 @@ func (w *work) takeCheckpoint(ctx context.Context, reader *checkpoint.Reader) er
 			}
 			o.saving = true
 		})
+		// The topics that were left out keep their entries from the previous checkpoint.
 		cp.CarryOver(w.store.Last(w.name), groups)
 		// Save before committing, so that the groups are never ahead of the checkpoint to which a failover returns.
 		if err := w.store.Save(ctx, w.name, cp); err != nil {
@@ -174,6 +180,8 @@ func (w *work) confirmTopics(ctx context.Context, topics []topic, patterns []str
 	if !slices.Equal(forCheckpoint(topics), forCheckpoint(where(now, topic.isFollowing))) {
 		return outdated("the source has new topics or partitions")
 	}
+	// A mirror is stopped only after its topic has been missing for a few seconds. Until then it is unknown whether the
+	// topic belongs in the checkpoint.
 	missingSince := w.observed().missingSince
 	isMissing := func(t topic) bool { return !missingSince[t.id].IsZero() && !t.isStopped() }
 	if lost := where(topics, isMissing); len(lost) > 0 {
@@ -236,6 +244,7 @@ func holdsFor(next, last *checkpoint.Checkpoint) pollRequest {
 			continue
 		}
 		req.Holds = append(req.Holds, hold{ID: id, Limit: limit})
+		// Also request the state of the topic's replicas, to learn whether a replica has already passed the limit.
 		req.Replicas = append(req.Replicas, id.ID)
 	}
 	return req
@@ -254,7 +263,10 @@ func whyIncomplete(cp *checkpoint.Checkpoint, topics []topic, all polled) (reaso
 			want := cp.Partitions[p.id]
 			got, reported := all.report(p)
 			missing := p.gaps.Count(int64(max(got.High, want.Start)), int64(want.End))
-			// The first four cases are final. The others collect the reasons to wait.
+			// The first four cases are final, and the others collect the reasons to wait. Missed has the offsets that
+			// the source's retention deleted before they were copied. A log that ended below ValidFrom could lack keys,
+			// because the source had compacted their records in favor of later records. A floor is the lowest offset to
+			// which all replicas can still be truncated.
 			switch {
 			case p.Stop != nil:
 				return firstStop([]topic{t}), true
@@ -283,6 +295,7 @@ func whyIncomplete(cp *checkpoint.Checkpoint, topics []topic, all polled) (reaso
 	switch {
 	case problem != "" || reason == "":
 		return problem, false
+	// No record is missing, but a leader has yet to validate its log, that is, to compare it with the source.
 	case offsets == 0:
 		return fmt.Sprintf("the copy of %s has yet to be confirmed", reason), false
 	// A restored source skips billions of offsets. A mirror learns of such a gap only when the copy gets there, so the
@@ -337,6 +350,7 @@ func (w *work) renewOffsets(ctx context.Context) {
 }
 
 func (w *work) applyLast(ctx context.Context) error {
+	// This broker's copy of the store may lack the previous coordinator's last checkpoint.
 	if err := w.store.Sync(ctx); err != nil {
 		return err
 	}

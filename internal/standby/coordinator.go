@@ -54,9 +54,9 @@ type coordinator struct {
 	// spareSource is the client that the last request of a switch-over has returned, or nil (borrow.go).
 	spareSource atomic.Pointer[borrowedSource]
 
-	// claimed maps each adoption whose group offsets the standby has taken over to the groups that have yet to be
-	// examined, as a []string (members.go). Unlike seen, it stays valid when the definition or the coordinating broker
-	// changes.
+	// claimed has an entry for each topic that a failback has made a mirror, once checkpoints may replace the offsets
+	// that local groups had in it (members.go). The key is an adoption, and the value is a []string of the groups that
+	// have yet to be examined. Unlike seen, it stays valid when the definition or the coordinating broker changes.
 	claimed sync.Map
 
 	// seenGroups is shared by the readers of checkpoints and of switch-overs.
@@ -129,6 +129,7 @@ func (s *Service) coordinatorOf(name string) *coordinator {
 	return c
 }
 
+// observe changes the observations under their lock, and observed returns a copy of them.
 func (c *coordinator) observe(change func(*observations)) {
 	c.state.Lock()
 	defer c.state.Unlock()
@@ -172,6 +173,7 @@ type interruptible struct {
 
 func (i interruptible) Err() error {
 	if i.generation.Err() != nil {
+		// The cancellation is on its way. Wait for it, because Err must return nil until Done is closed.
 		<-i.Done()
 	}
 	return i.Context.Err()
@@ -231,6 +233,7 @@ func (c *coordinator) preempt(ctx context.Context, def mirror.Standby, change fu
 
 // change has the controller apply a change, and waits until this broker has it.
 func (c *coordinator) change(ctx context.Context, change mirror.Change) error {
+	// A change that is only validated writes no metadata to wait for.
 	if err := c.commit(ctx, change); err != nil || change.ValidateOnly {
 		return err
 	}
@@ -344,8 +347,10 @@ func (w *work) watch(ctx context.Context) {
 // pollReports polls the brokers for this standby's reports, and remembers the result for the status.
 func (c *coordinator) pollReports(ctx context.Context, req pollRequest) polled {
 	req.Standby = c.name
+	// The brokers omit the reports that have not changed since the last poll (reports.go).
 	req.known = c.observed().polled.known
 	all := c.poll(ctx, req)
+	// In a canceled poll every broker seems to have failed, which the status must not show.
 	if ctx.Err() == nil {
 		c.observe(func(o *observations) {
 			o.polled = all
@@ -364,6 +369,7 @@ func (w *work) followSettings(ctx context.Context) {
 		failures.note(round, err)
 		cancel()
 		pause := settingsInterval
+		// Retry after 5 seconds instead of 30.
 		if err != nil {
 			pause = checkpointInterval
 		}
@@ -449,6 +455,7 @@ func (w *work) finishSchemas(ctx context.Context) error {
 	bounded, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
 	cfg := w.settingsConfig(nil)
+	// A synchronization that is still running could put the registry into IMPORT mode again.
 	if err := w.syncing.lock(bounded); err != nil {
 		// The background work may have ended IMPORT mode already, and now hold the lock while it waits for a source
 		// that is lost.

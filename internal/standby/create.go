@@ -94,6 +94,7 @@ func (s *Service) create(ctx context.Context, req standbyop.CreateRequest) (stan
 	case !req.Execute || len(c.plan.Problems) > 0:
 	case dropsRegistry:
 		err = c.executeWithoutRegistry(ctx)
+	// Inherit is set when two clusters swap roles. It lists which cluster owns which ACLs, quotas and group configs.
 	case req.Inherit != nil:
 		err = c.executeInheriting(ctx)
 	default:
@@ -135,6 +136,8 @@ func definitionOf(req standbyop.CreateRequest, stored mirror.Standby, now time.T
 	def.Ended = false
 	def.Rehearsal = false
 	def.Created = now
+	// A standby has ended once all its topics are promoted. Creating it again is a new start, whereas a change of a
+	// running standby keeps the time.
 	if stored.Name != "" && !stored.Ended {
 		def.Created = stored.Created
 	}
@@ -247,6 +250,7 @@ func (c *creation) checkFilter(selected []sourceTopic) {
 	for _, pattern := range unused {
 		c.noteUnused(pattern, c.stored.Topics, "topic; "+hint)
 	}
+	// If a pattern selects nothing, the loop above has already reported the cause.
 	if len(names) == 0 && len(unused) == 0 {
 		c.problemf("the source has no topic to copy; %s", hint)
 	}
@@ -284,6 +288,8 @@ func (c *creation) checkSkipped() {
 func (c *creation) planTopics(ctx context.Context, selected []sourceTopic, all polled) error {
 	img := c.broker.Image()
 	offsets := listBounds(ctx, c.source, sourceNames(selected))
+	// A gap is a range of offsets that the source has skipped in a restore or a failover. It has no records, and must
+	// not count as offsets to copy.
 	gaps, err := fetch.GapsBelow(ctx, c.source, offsets.ends)
 	if err != nil {
 		return err
@@ -297,6 +303,7 @@ func (c *creation) planTopics(ctx context.Context, selected []sourceTopic, all p
 		action, problem := actionFor(c.name, theirs, ours)
 		planned := standbyop.PlannedTopic{Name: theirs.name, Partitions: int32(len(theirs.leaders)), Action: action}
 		var kept []model.Offset
+		// If the topic is already a mirror, as when a failback is repeated, it is not truncated again.
 		if _, adopts := c.req.Adopt[theirs.name]; adopts && ours != nil && !ours.isMirror() {
 			planned.Action = actionAdopt
 			kept, problem = c.adopt(&planned, *ours, theirs, offsets, all)
@@ -374,6 +381,7 @@ func (c *creation) planGroups(ctx context.Context) error {
 			c.problemf("group %s: the source denies the right Describe on it; grant that, or exclude the group", name)
 		}
 	}
+	// The loop above adds problems in the random order of a map.
 	slices.Sort(c.plan.Problems)
 	return nil
 }
@@ -383,6 +391,8 @@ func (c *creation) planGroups(ctx context.Context) error {
 func (c *creation) planSettings(ctx context.Context) error {
 	reader := checkpoint.NewReader(c.source, c.cfg.Node.Codecs())
 	defer reader.Close()
+	// A cut has the ends of all partitions at one instant, so it keeps transactions whole. Only an Ottla source
+	// provides cuts.
 	notInstant, err := reader.CanCut(ctx)
 	if err != nil {
 		return during("asking the source whether it has instants", err)

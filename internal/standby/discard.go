@@ -33,6 +33,8 @@ func (s *Service) discard(ctx context.Context, req standbyop.DiscardRequest) (pl
 	all := c.poll(ctx, pollRequest{Replicas: idsOf(topics)})
 	plan.Rehearsal = def.Rehearsal
 	plan.Topics = mapTopics(topics, all.describeWritten)
+	// There is nothing to undo. A rehearsal goes on even without topics, because its flag in the definition must be
+	// cleared.
 	if len(topics) == 0 && !def.Rehearsal {
 		return plan, nil
 	}
@@ -67,6 +69,7 @@ func (all polled) describeWritten(t topic) standbyop.DiscardedTopic {
 		if !found {
 			return described
 		}
+		// Next is the offset at which the log continued after the failover, beyond the offsets that it skipped.
 		written += max(0, int64(leader.High-p.handover().Next))
 	}
 	described.Written = &written
@@ -114,6 +117,7 @@ func (w *work) rewindsToSource(
 	}
 	offsets := listBounds(ctx, client, namesOf(topics))
 	for _, t := range topics {
+		// The source's topic is read-only or a mirror, as after a failback has begun.
 		if states.Topics[t.name].State.RejectsWrites() {
 			return nil, invalidf("the source takes no writes to topic %s, so the current records are here; "+
 				"return them with `ottla standby failback %s`", t.name, w.name)
@@ -174,6 +178,7 @@ func (w *work) resume(ctx context.Context, topics []topic, change mirror.Change)
 	if err := w.lowerOffsets(ctx, topics, anyGroup, change); err != nil {
 		return err
 	}
+	// The last checkpoint shows which groups are copied. Another broker may have saved it, so catch up with the store.
 	if err := w.store.Sync(ctx); err != nil {
 		return err
 	}

@@ -17,12 +17,15 @@ import (
 // no retention of its own, so nothing happens until the promotion, perhaps months later, which would delete all but the
 // last hour. Such a promotion is rejected unless the user accepts the loss.
 
-// previewEffects computes the effects from the source's current settings. It is for the first plan of a switch-over, by
-// which the command decides whether to stop the source's writes at all.
+// previewEffects computes the effects from the source's current settings. It is for a switch-over, the planned kind of
+// promotion, in which the source still works. `ottla standby promote` first requests a plan with Preview, so that it
+// can give up over a loss before it has stopped the source's writes.
 func (p *promotion) previewEffects(ctx context.Context, plan *standbyop.PromotePlan) {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	var err error
+	// This is a dry run of copying the settings, so it needs all mirrors of the standby. p.mirrors() has only the
+	// mirrors that the request promotes, and the others would be taken for this cluster's own topics.
 	plan.Effects, err = settings.CurrentEffects(ctx, p.settingsConfig(where(p.topics(), topic.isMirror)), p.promotedSettings())
 	if err != nil { // only a warning, because checkEffects still precedes the execution
 		plan.Warnings = append(plan.Warnings, fmt.Sprintf("the plan may lack changes of rights or retention: %v", err))
@@ -41,6 +44,7 @@ func (p *promotion) checkEffects(ctx context.Context, plan *standbyop.PromotePla
 	return nil
 }
 
+// promotedSettings returns the topics that the request promotes, with this cluster's configs and ACLs.
 func (p *promotion) promotedSettings() settings.Promoted {
 	return settings.Promoted{Topics: namesOf(p.mirrors()), Configs: p.effectiveConfigs, ACLs: p.localACLs()}
 }
@@ -50,6 +54,8 @@ func (s *Service) effectiveConfigs(topic string) map[string]string {
 	overrides := s.broker.Image().Config(image.ConfigResource{Type: image.TopicConfig, Name: topic})
 	configs := map[string]string{}
 	for _, entry := range s.cfg.Node.CurrentSettings().TopicEntries(overrides) {
+		// Leave out a config without a value. The comparison of retention treats a missing cleanup.policy as unknown,
+		// but an empty string as a policy that neither deletes nor compacts.
 		if !entry.Null {
 			configs[entry.Name] = entry.Value
 		}

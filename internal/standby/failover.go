@@ -49,6 +49,7 @@ func (p *promotion) failOver(ctx context.Context) (plan standbyop.PromotePlan, _
 		if err := p.choose(); err != nil {
 			return err
 		}
+		// The topic that stores the checkpoints is offline, so the plan only says why no topic can fail over yet.
 		if p.lacksCheckpoints() {
 			plan = planWithoutCheckpoints(p.chosen)
 			return nil
@@ -65,6 +66,7 @@ func (p *promotion) failOver(ctx context.Context) (plan standbyop.PromotePlan, _
 		if err == nil {
 			err = p.review(ctx, f, &plan, &order)
 		}
+		// If no topic can be promoted, change nothing. carryOut would stop the copies of all topics for no gain.
 		leavesAll := len(f.left) > 0 && len(order.Topics) == 0
 		if err != nil || !p.req.Execute || leavesAll {
 			return err
@@ -91,6 +93,8 @@ func (p *promotion) assess(ctx context.Context) (f failover, _ error) {
 		return f, fmt.Errorf("reading the last checkpoint: %w", err)
 	}
 	f = failover{req: p.req, last: p.store.Last(p.name)}
+	// Find the groups whose offsets the failover may commit or delete, each with its topics. The ledger lists the
+	// offsets that the standby has written earlier.
 	changed, err := checkpoint.ChangedTopics(ctx, f.last, p.store.Ledger(p.name))
 	if err != nil {
 		return f, err
@@ -113,6 +117,7 @@ func (p *promotion) assess(ctx context.Context) (f failover, _ error) {
 	})
 	listing.Wait()
 	f.kept = kept
+	// A service such as Connect must not start while a topic that it needs is still a read-only mirror.
 	if len(f.left) > 0 {
 		p.leaveServices(ctx, f.left)
 	}
@@ -197,6 +202,7 @@ func (f failover) toInstant() bool { return f.last != nil && f.last.Instant && !
 
 // covers reports whether the checkpoint has a topic.
 func (f failover) covers(t topic) bool {
+	// Partition 0 stands for its topic.
 	_, found := entryOf(f.last, model.TopicIDPartition{ID: t.id})
 	return found
 }
@@ -232,7 +238,8 @@ func (f failover) plan(plan *standbyop.PromotePlan) (order mirror.Promotion, _ e
 	*plan = basePlan(f.topics, f.last)
 	plan.Groups = append([]string{}, f.last.GroupsOf(idsOf(f.mirrors()))...)
 	order = mirror.Promotion{
-		Failover:       true,
+		Failover: true,
+		// The standby ends only if no mirror remains.
 		End:            len(f.req.Topics) == 0 && len(f.left) == 0,
 		NextProducerID: f.leap.ProducerID,
 		FirstSchemaID:  int(f.leap.SchemaID),
@@ -323,6 +330,7 @@ func (f failover) describe(planned *standbyop.PromotedTopic, t topic, p partitio
 	planned.BeyondCheckpoint += p.gaps.Count(int64(max(saved.End, leader.Start)), int64(leader.High))
 	if discarded := p.gaps.Count(int64(max(h.End, leader.Start)), int64(leader.High)); discarded > 0 {
 		planned.Discarded += discarded
+		// "Held back" is how long the copy went on after the checkpoint, and so how much time the failover discards.
 		copied, known := f.lastCopied(p)
 		planned.HeldBackMs = max(planned.HeldBackMs, copied.Sub(f.last.Time).Milliseconds())
 		planned.HeldBackUnknown = planned.HeldBackUnknown || !known

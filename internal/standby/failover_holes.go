@@ -50,6 +50,7 @@ func (f failover) missingKeyWarnings(order mirror.Promotion) (warnings []string)
 	return warnings
 }
 
+// keyRiskAt returns the risk for a partition whose copy ends at the offset end.
 func (f failover) keyRiskAt(p partition, end model.Offset) keyRisk {
 	report, isReported := f.polled.report(p)
 	saved, _ := entryOf(f.last, p.id)
@@ -63,6 +64,7 @@ func (f failover) keyRiskAt(p partition, end model.Offset) keyRisk {
 		return hasAllKeys
 	}
 	switch {
+	// Either the holes begin at or after end, or all records that replaced them are below end.
 	case !report.MayLackKeysAt(end):
 		return hasAllKeys
 	case report.Holes == copier.HolesPending, report.Holes == copier.HolesUnknown:
@@ -77,12 +79,15 @@ func (f failover) keyRiskAt(p partition, end model.Offset) keyRisk {
 func (f failover) awaitedReports() (awaited []string) {
 	for _, t := range f.mirrors() {
 		for _, p := range t.partitions {
+			// Estimate where the copy will end: at the checkpoint if the topic is truncated to it, and otherwise at the
+			// high watermark.
 			end := f.polled.leaders[p.id].High
 			if f.returnsToInstant(t) {
 				saved, _ := entryOf(f.last, p.id)
 				end = saved.End
 			}
 			report, isReported := f.polled.report(p)
+			// Waiting does not help after HolesUnknown, which means that the scan has already failed or timed out.
 			isPending := !isReported || report.Holes == copier.HolesPending
 			if isPending && f.keyRiskAt(p, end) == keysUnknown {
 				awaited = append(awaited, p.String())

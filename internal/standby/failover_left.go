@@ -89,6 +89,7 @@ func (p *promotion) pollCoordinators(ctx context.Context) coordinators {
 	img := p.broker.Image()
 	var topics []topic
 	for _, name := range []string{model.OffsetsTopic, model.ShareStateTopic} {
+		// Both topics are created on first use, so either may be missing.
 		if t := topicNamed(img, name); t != nil {
 			topics = append(topics, *t)
 		}
@@ -137,6 +138,8 @@ func (f failover) unservedAmong(groups map[string][]model.UUID, c coordinators) 
 func (p *promotion) groupsInPlace(ctx context.Context, f failover) []string {
 	var readable []string
 	for _, group := range slices.Sorted(maps.Keys(f.unserved)) {
+		// Only a coordinator with too small an ISR can still report its offsets. In the other cases its leader is
+		// absent.
 		if strings.HasSuffix(f.unserved[group], lacksReplicas) {
 			readable = append(readable, group)
 		}
@@ -206,6 +209,8 @@ func (f failover) obstaclesOfLogs(t topic) []string {
 // its log able to return there, and the next leader truncates it.
 func (f failover) canHandOverOffline(t topic, p partition) bool {
 	saved, _ := entryOf(f.last, p.id)
+	// The log has lost the checkpoint's end if it was emptied because the source's retention overtook the copy
+	// (Missed). The floor is the lowest offset to which the replicas that have responded can be truncated.
 	wasRestarted := p.Missed != nil && p.Missed.End > saved.End
 	return p.isOffline() && f.returnsToInstant(t) && !wasRestarted && f.polled.floors[p.id] <= saved.End
 }

@@ -21,6 +21,7 @@ func (p *promotion) review(
 	ctx context.Context, f failover, plan *standbyop.PromotePlan, order *mirror.Promotion,
 ) error {
 	if p.req.Rehearse {
+		// A rehearsal is a failover that can be undone later (rehearsal.go).
 		if err := p.rehearse(ctx, order); err != nil {
 			return err
 		}
@@ -40,6 +41,7 @@ func (f failover) tails(order mirror.Promotion) (tails []standbyop.Tail) {
 	for i, t := range f.mirrors() {
 		for index, p := range t.partitions {
 			h := order.Topics[i].Partitions[index]
+			// h.End is the offset to which the failover truncates the partition.
 			if high := f.polled.leaders[p.id].High; high > h.End {
 				tails = append(tails, standbyop.Tail{Topic: t.name, Partition: p.id.Partition, Handover: h, High: high})
 			}
@@ -50,6 +52,7 @@ func (f failover) tails(order mirror.Promotion) (tails []standbyop.Tail) {
 
 // checkSaved rejects a failover that would remove records that its command has not saved.
 func (f failover) checkSaved(tails []standbyop.Tail) error {
+	// tails has no entry for a partition without a leader, so its records would be discarded without being saved.
 	if offline := offlineOf(f.mirrors()); len(offline) > 0 {
 		return invalidf("the records of %s cannot be saved without a leader; leave out --save, or choose the other "+
 			"topics with --topics", listed(offline))
@@ -59,6 +62,7 @@ func (f failover) checkSaved(tails []standbyop.Tail) error {
 			isSame := saved.Partition == t.Partition && saved.Topic == t.Topic
 			return isSame && saved.Handover.End == t.Handover.End && saved.High >= t.High
 		}
+		// A dry run only lists the tails, so nothing has been saved yet.
 		if f.req.Execute && !slices.ContainsFunc(f.req.Saved, covers) {
 			return invalidf("%s-%d has records that were not there to save; if the source still works, use "+
 				"`ottla standby promote`, and otherwise run the command again with another file", t.Topic, t.Partition)

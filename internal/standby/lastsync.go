@@ -22,6 +22,9 @@ import (
 //
 // That can take longer than an operation may. So the background work runs it, and the coordinator keeps a syncRequest
 // while the command repeats its PromoteRequest.
+//
+// A switch-over is the planned promotion of a standby, with `ottla standby promote`. A failover cannot wait for the
+// settings, because its source is lost.
 
 const (
 	// syncWait is how long one request waits for the settings, and syncPoll how often it checks them.
@@ -96,6 +99,7 @@ func (p *promotion) requestSync(state *checkpoint.Checkpoint, topics []topic) sy
 // beginLastSync requests the synchronization early if the source has been read once. It then overlaps with the second
 // read, which shortens the applications' downtime.
 func (p *promotion) beginLastSync(topics []topic) {
+	// quietState is the source's state at the first of the two reads that must be equal (readFinal).
 	if first := p.observed().quietState; first != nil && p.req.Execute {
 		p.requestSync(first, topics)
 	}
@@ -117,6 +121,8 @@ func (p *promotion) awaitLastSync(ctx context.Context, final *checkpoint.Checkpo
 			blockers := seen.blockers()
 			isLastAttempt := seen.syncs.ended-d.first+1 >= syncAttempts
 			if len(blockers) > 0 || len(seen.settings.Problems) == 0 || isLastAttempt {
+				// Clear the request. After a blocker, the command's next PromoteRequest then starts another
+				// synchronization.
 				p.changeSyncRequest(func(d *syncRequest, _ int) { *d = syncRequest{} })
 				return blockers
 			}
@@ -174,6 +180,8 @@ func (c *coordinator) skipSourceIDs(ctx context.Context) error {
 		if def, _ := mirror.Find(c.broker.Image(), c.name); def.Ended {
 			return nil
 		}
+		// A promotion without topics changes only the first schema ID. LeapBeyond derives from the clock an ID that the
+		// source cannot have reached.
 		order := mirror.Promotion{FirstSchemaID: int(gap.LeapBeyond(nil, c.broker.Clock().Latest()).SchemaID)}
 		return c.change(ctx, mirror.Change{Promote: &order})
 	})

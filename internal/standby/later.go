@@ -63,10 +63,12 @@ func (w *work) countLaterWrites(ctx context.Context, source sourceMetadata, prom
 	for _, t := range promoted {
 		var use laterUse
 		theirs := states.Topics[t.name]
+		// Sources has the ID of the cluster from which the source copies a topic, and "" for a topic that is no mirror.
 		if copied := states.Sources[t.name]; copied != w.cfg.Node.ClusterID() {
 			use.third = copied
 		}
 		switch err := cmp.Or(source.topics[t.name].err, statesErr, gapsErr); {
+		// The source has deleted or recreated the topic, so no producer can write to the original any more.
 		case isGone(t):
 		case err != nil:
 			use = before[t.id]
@@ -77,6 +79,7 @@ func (w *work) countLaterWrites(ctx context.Context, source sourceMetadata, prom
 				use.overtaken = &theirs
 			}
 			use.writes, use.unknown = laterWrites(t, source.topics[t.name], ends, gaps)
+			// A count that lacks some partitions must not hide the writes that were seen earlier.
 			if use.unknown != nil {
 				use.writes = max(use.writes, before[t.id].writes)
 			}
@@ -95,6 +98,7 @@ func laterWrites(t topic, theirs sourceTopic, ends kadm.ListedOffsets, gaps gap.
 	for index := range int32(len(theirs.leaders)) {
 		var copied model.Offset
 		if index < handovers {
+			// The handover records where the copy has ended.
 			copied = t.partitions[index].Handover.End
 		}
 		end, err := listedOffset(ends, t.name, index)

@@ -39,12 +39,14 @@ func (w *work) findUnavailable(ctx context.Context, source sourceMetadata, topic
 	unavailable := map[model.UUID]string{}
 	offlineSince := map[model.UUID]time.Time{}
 	var suspects []topic
+	// A stopped mirror is left out anyway (splitLeftOut).
 	for _, t := range where(topics, func(t topic) bool { return t.isMirror() && !t.isStopped() }) {
 		switch {
 		case errclass.Denied(source.topics[t.name].err):
 			unavailable[t.id] = describeDenied
 		case source.topics[t.name].isOffline():
 			offlineSince[t.id] = cmp.Or(seen.offlineSince[t.id], time.Now())
+			// The delay is only for a topic that has been available. A topic that is already left out stays so.
 			if time.Since(offlineSince[t.id]) >= offlineDelay || seen.unavailable[t.id] != "" {
 				unavailable[t.id] = sourceOffline
 			}
@@ -96,6 +98,8 @@ func splitLeftOut(
 // whyNoCheckpoints returns why no checkpoint can be taken at all, or "". Either an incomplete failover must still
 // return topics to the last checkpoint, or every topic would be left out.
 func whyNoCheckpoints(topics []topic, unavailable map[model.UUID]string) string {
+	// isLeft is unrelated to being left out. It means that a failover has promoted other topics, and has left this
+	// topic for a second attempt.
 	if stop := firstStop(where(topics, topic.isLeft)); stop != "" {
 		return stop
 	}
@@ -120,6 +124,7 @@ func uncopied(skipped map[string]string) map[string]checkpoint.LeftOut {
 func (p *promotion) noteLeftOut(ctx context.Context, plan *standbyop.PromotePlan, cp *checkpoint.Checkpoint) {
 	plan.LeftOut = cp.LeftOutNames()
 	if len(plan.LeftOut) > 0 {
+		// Instant promises that all topics have the source's state at one moment.
 		plan.Instant = false
 		plan.Warnings = append(plan.Warnings, leftOutWarnings(cp, p.findServices(ctx))...)
 	}
@@ -137,10 +142,13 @@ func leftOutWarnings(cp *checkpoint.Checkpoint, services []servicetopic.Service)
 			"the checkpoint leaves out topic %s, so this cluster may lack %s: %s", l.Name, lacks, l.Reason))
 		moved = append(moved, l.Moved...)
 	}
+	// AllLeftOut has no fixed order.
 	slices.Sort(warnings)
 	warnings = append(warnings,
 		"a topic that is left out keeps what was copied, and transactions with it can be torn; "+
 			"the rest is only in the source: read it there when that is back, or save it with `ottla standby failback`")
+	// cp.LeftOut has only mirrors. If only topics without a mirror are left out, the list of IDs would be nil, which
+	// GroupsOf takes to mean all topics.
 	if len(cp.LeftOut) > 0 {
 		warnings = append(warnings, warningFor("these groups have older offsets in the topics that are left out, "+
 			"and can repeat records", cp.GroupsOf(slices.Collect(maps.Keys(cp.LeftOut))))...)

@@ -66,6 +66,7 @@ func (s *Service) mirrorReplicas(current *session) iter.Seq2[*broker.Partition, 
 		var t *broker.Topic
 		var m mirrorState
 		for p := range s.broker.Partitions() {
+			// Reuse the lookups for consecutive partitions of a topic.
 			if p.Topic != t {
 				t = p.Topic
 				m.Topic = t.Mirror()
@@ -80,6 +81,7 @@ func (s *Service) mirrorReplicas(current *session) iter.Seq2[*broker.Partition, 
 
 // setLimits gives each mirror replica its rewind limit.
 func (s *Service) setLimits(current *session) {
+	// A poll of the coordinator calls this too. The lock keeps an older limit from overwriting a newer limit.
 	current.mu.Lock()
 	defer current.mu.Unlock()
 	for p, m := range s.mirrorReplicas(current) {
@@ -97,6 +99,7 @@ func rewindLimit(cp *checkpoint.Checkpoint, id model.TopicIDPartition) model.Off
 	p, found := entryOf(cp, id)
 	hasTopic := found
 	if !found {
+		// Partition 0 stands for its topic.
 		_, hasTopic = entryOf(cp, model.TopicIDPartition{ID: id.ID})
 	}
 	// A failover truncates a partition in two cases: the checkpoint is the state of one instant, or the partition holds
@@ -119,6 +122,7 @@ func (s *Service) raiseStarts(ctx context.Context, current *session) (failure er
 	var first sync.Once
 	slots := make(chan struct{}, concurrentRaises)
 	for p, m := range s.mirrorReplicas(current) {
+		// Followers learn the log start offset from their leader.
 		if !p.Role().Leading {
 			continue
 		}

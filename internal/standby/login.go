@@ -35,6 +35,8 @@ func (s *Service) login(ctx context.Context, req standbyop.CreateRequest) (stand
 	if !req.Execute || len(plan.Problems) > 0 {
 		return plan, nil
 	}
+	// preempt interrupts the background work, and fails if the definition is no longer equal to stored. Otherwise this
+	// request could undo a concurrent change.
 	return plan, c.preempt(ctx, stored, func(ctx context.Context) error {
 		return c.change(ctx, mirror.Change{Define: &def})
 	})
@@ -48,6 +50,7 @@ func loginProblems(ctx context.Context, source *kgo.Client, def mirror.Standby, 
 		return []string{err.Error()}
 	}
 	var copied []sourceTopic
+	// isFollowing selects the mirrors whose topics the source has not deleted.
 	for _, t := range where(topics, topic.isFollowing) {
 		copied = append(copied, described.topics[t.name])
 	}

@@ -38,6 +38,7 @@ func (s *Service) serveLost(
 		if !found || !caller.May(acl.Read, acl.Topic, t.Name) {
 			continue
 		}
+		// The handover records where the copy ended at the promotion. A partition that was never promoted has none.
 		if handover := mirror.OfPartition(img, id).Handover; handover != nil {
 			resp.Ranges[i] = handover.LostRange()
 		}

@@ -40,6 +40,7 @@ func (w *work) claimOffsets(ctx context.Context, topics []topic) error {
 		return t.isFollowing() && t.Adopted && !isClaimed
 	}
 	isIncomplete := func(t topic) bool { return t.isFollowing() && t.Adopted && len(w.hiddenGroups(t)) > 0 }
+	// This runs before every checkpoint, so take the write lock only if there is something to claim.
 	isDue := slices.ContainsFunc(topics, isUnclaimed) || slices.ContainsFunc(topics, isIncomplete)
 	selected, err := w.def.Groups.Selector()
 	if err != nil || !isDue {
@@ -64,6 +65,8 @@ func (w *work) claimOffsets(ctx context.Context, topics []topic) error {
 		if err := w.claim(ctx, adoptedSince(w.store.Last(w.name), unclaimed), selected); err != nil {
 			return err
 		}
+		// Mark the skipped topics as claimed too. LoadOrStore keeps the hidden groups that claim has just stored for
+		// the others.
 		for _, t := range unclaimed {
 			w.claimed.LoadOrStore(t.adoption(), []string(nil))
 		}
@@ -120,6 +123,7 @@ func (p *promotion) formerMembers(ctx context.Context, cp *checkpoint.Checkpoint
 	if hidden := p.hiddenGroups(adopted...); len(hidden) > 0 {
 		return []string{"these groups of the standby show no topics while they rebalance: " + listed(hidden)}, nil
 	}
+	// The ledger lists the offsets that the standby has written or claimed.
 	changed, err := checkpoint.ChangedTopics(ctx, cp, p.store.Ledger(p.name))
 	if err != nil {
 		return nil, err

@@ -29,6 +29,7 @@ func statesAt(ctx context.Context, source *kgo.Client, topics []topic) (states s
 	}
 	req := standbyop.StatesRequest{Topics: namesOf(topics)}
 	states, err = operation.Call[standbyop.StatesResponse](ctx, source, standbyop.States, req)
+	// Another kind of source, such as Apache Kafka, lacks the operation, and has no such states.
 	if errors.Is(err, operation.ErrUnsupported) || errclass.Unsupported(err) {
 		return states, nil
 	}
@@ -71,6 +72,7 @@ func (w *work) checkOrigin(ctx context.Context, mirrors []topic) (rejection stri
 	// Look for deleted topics that have come back.
 	orphans := where(mirrors, topic.isDeletedAtSource)
 	if len(orphans) == 0 {
+		// Without names, describeSource would request all topics.
 		return "", nil
 	}
 	source, err := describeSource(ctx, w.source, namesOf(orphans)...)

@@ -47,6 +47,7 @@ type pollRequest struct {
 	known knownReports // from which poll fills in Known
 }
 
+// A hold is the offset at which a partition's replicas must stop compacting and uploading.
 type hold struct {
 	ID    model.TopicIDPartition `json:"id"`
 	Limit model.Offset           `json:"limit"`
@@ -86,6 +87,7 @@ type replica struct {
 }
 
 func (s *Service) servePoll(_ context.Context, _ operation.Caller, req pollRequest) (resp pollResponse, _ error) {
+	// The session is nil until this broker has read the checkpoints, and it copies nothing before that.
 	if current := s.session.Load(); current != nil && req.Standby != "" {
 		// Set the limits before the floors are read. Otherwise compaction could raise a floor just after it was
 		// reported.
@@ -133,8 +135,10 @@ func describeReplica(p *broker.Partition) replica {
 	r.Settled = p.Settled()
 	r.Writable = p.Topic.Mirror().State == mirror.Promoted
 	r.Transactional = slices.ContainsFunc(p.Log().Producers(), func(info producer.Info) bool {
+		// The producer has an open transaction, or has had a marker, which carries the coordinator's epoch.
 		return info.TxnStart != model.NoOffset || info.CoordinatorEpoch >= 0
 	})
+	// OwnPolicy means that the source may compact the topic although the mirror's cleanup.policy does not show it.
 	r.MayCompact = p.Topic.Settings().Compact || p.Topic.Mirror().OwnPolicy
 	// Read the offsets in ascending order. All may grow meanwhile, and this keeps Start <= Stable <= High <= End.
 	r.Start = p.StartOffset()
@@ -172,6 +176,7 @@ func (s *Service) poll(ctx context.Context, req pollRequest) polled {
 		})
 	}
 	calls.Wait()
+	// Put back the unchanged reports that the brokers have omitted.
 	known := req.known.restore(responses)
 	all := merge(responses...)
 	all.known = known
@@ -197,6 +202,7 @@ func merge(responses ...pollResponse) polled {
 	}
 	for _, resp := range responses {
 		for _, r := range resp.Replicas {
+			// Every replica must be able to truncate its log, so the highest floor counts.
 			all.floors[r.ID] = max(all.floors[r.ID], r.Floor)
 			if r.Leads && r.Epoch >= all.leaders[r.ID].Epoch {
 				all.leaders[r.ID] = r

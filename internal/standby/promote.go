@@ -65,6 +65,7 @@ func (s *Service) promote(ctx context.Context, req standbyop.PromoteRequest) (pl
 	if err != nil {
 		return plan, err
 	}
+	// A rehearsal is a failover that will be undone. While it lasts, only a repetition of its own request is served.
 	if err := checkNoRehearsal(def); err != nil && !req.Rehearse {
 		return plan, err
 	}
@@ -101,9 +102,11 @@ func (p *promotion) choose() (err error) {
 	return err
 }
 
+// mirrors returns the chosen topics that have yet to be promoted.
 func (p *promotion) mirrors() []topic { return where(p.chosen, topic.isMirror) }
 
-// ends reports whether the request ends the standby.
+// ends reports whether the request ends the standby. A request without topic patterns does, because it promotes all
+// topics.
 func (p *promotion) ends() bool { return len(p.req.Topics) == 0 }
 
 // drops reports whether the request deletes a mirror instead of promoting it. It does if the source has deleted the
@@ -120,6 +123,7 @@ func (p *promotion) keeps(t topic) bool { return !p.drops(t) }
 // them. This request may have just found a new topic, to which both clusters would accept writes after the promotion.
 func (p *promotion) whyStillWritable() (waiting []string) {
 	unheld := where(p.chosen, func(t topic) bool { return t.isFollowing() && !p.req.Held[t.name] })
+	// Held is nil if the command makes no topics read-only, as with a source that is not Ottla.
 	if p.req.Held == nil || len(unheld) == 0 {
 		return nil
 	}
@@ -260,6 +264,8 @@ func (p *promotion) switchOver(ctx context.Context) (plan standbyop.PromotePlan,
 	}
 	p.source = source.client
 	p.reader = source.reader
+	// Meanwhile, check that the source's topics are not mirrors of a third cluster, and that no deleted topic has come
+	// back. The offsets show neither.
 	checkOrigin := p.startOriginCheck(ctx)
 	final, waiting, err := p.awaitSource(ctx)
 	rejection, checkErr := checkOrigin()
@@ -347,6 +353,7 @@ func (p *promotion) awaitSource(ctx context.Context) (final *checkpoint.Checkpoi
 	if err := p.syncTopics(ctx); err != nil {
 		return nil, nil, err
 	}
+	// syncTopics may have added mirrors or partitions.
 	if err := p.choose(); err != nil {
 		return nil, nil, err
 	}
@@ -362,6 +369,7 @@ func (p *promotion) awaitSource(ctx context.Context) (final *checkpoint.Checkpoi
 			p.firstSchemaID, schemaErr = fetch.FirstSchemaID(ctx, p.source)
 		})
 	}
+	// This must precede the read, so that the read includes the offsets that a connector has stored when it stopped.
 	connectors := p.runningConnectors(ctx, topics)
 	final, waiting, err := p.readFinal(ctx, topics)
 	waiting = append(waiting, connectors...)
@@ -373,6 +381,7 @@ func (p *promotion) awaitSource(ctx context.Context) (final *checkpoint.Checkpoi
 	if err != nil || len(waiting) > 0 {
 		return final, waiting, err
 	}
+	// The source may have got a new topic or partition during the reads.
 	return final, nil, p.confirmTopics(ctx, topics, p.req.Topics)
 }
 
@@ -397,6 +406,7 @@ func (p *promotion) readFinal(ctx context.Context, topics []topic) (
 	if err != nil {
 		return nil, nil, err
 	}
+	// There is no earlier read, or the source has changed since, so quietTime starts with this read.
 	if !now.Equal(first, idsOf(topics)) {
 		first = now
 	}
@@ -407,6 +417,8 @@ func (p *promotion) readFinal(ctx context.Context, topics []topic) (
 			return nil, nil, err
 		}
 	}
+	// After a failback, consumers from before it may still run in this cluster. Their groups cannot get the source's
+	// offsets while they have members.
 	if waiting, err = p.formerMembers(ctx, now, topics); err != nil {
 		return nil, nil, err
 	}
@@ -495,6 +507,7 @@ func planSwitchOver(
 		want, atSource := entryOf(final, p.id)
 		report, reported := all.report(p)
 		switch {
+		// A new leader's high watermark may be below its predecessor's, and a copy that ended there would lose records.
 		case !leader.Settled:
 			return unsettled
 		case !atSource: // the source has deleted the topic

@@ -28,9 +28,12 @@ func checkNoRehearsal(def mirror.Standby) error {
 
 // rehearse marks a planned failover as a rehearsal, or returns why it could not be undone safely.
 func (p *promotion) rehearse(ctx context.Context, order *mirror.Promotion) error {
-	if !order.End { // later checkpoints would lack the topics of the rehearsal
+	// End means that the failover promotes all topics. If some stayed mirrors, later checkpoints would lack the topics
+	// of the rehearsal.
+	if !order.End {
 		return invalidf("a rehearsal needs all topics of the standby, and all their partitions online")
 	}
+	// A partition stops when the source has lost records, so its records after the checkpoint may exist only here.
 	if stop := firstFault(p.chosen); stop != "" {
 		return invalidf("%s; a rehearsal could discard the only copy of some records, so run `ottla standby resync` "+
 			"first", stop)
@@ -42,6 +45,7 @@ func (p *promotion) rehearse(ctx context.Context, order *mirror.Promotion) error
 	if err == nil {
 		return invalidf("the active controller is of a release without rehearsals; finish the upgrade first")
 	}
+	// UNKNOWN_TOPIC_ID is the expected rejection. Any other error leaves the question open.
 	if !errors.Is(err, kerr.UnknownTopicID) {
 		return err
 	}

@@ -66,6 +66,7 @@ func (w *work) dropReplaced(ctx context.Context, topics []topic) (dropped bool, 
 			return false, err
 		}
 	}
+	// The status shows the checkpoint in o.applied, so correct that copy too.
 	w.observe(func(o *observations) {
 		if o.applied != nil {
 			o.applied = o.applied.WithUncopied(forCheckpoint(topics), replacing)
@@ -80,6 +81,8 @@ func (w *work) dropReplaced(ctx context.Context, topics []topic) (dropped bool, 
 func replacedWarnings(img *image.Image, topics []string) []string {
 	var names []string
 	var first time.Time
+	// The trash has the deleted topics that the controller still keeps. RestoredAs is set once a topic has been
+	// undeleted.
 	for e := range trash.All(img) {
 		// A replaced mirror is recognized by its name, and by how long it is kept.
 		if e.RestoredAs != "" || e.Deadline.Sub(e.Deleted) < mirror.KeepReplaced || !slices.Contains(topics, e.Name) {

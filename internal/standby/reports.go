@@ -53,6 +53,7 @@ func (k knownReports) restore(responses []pollResponse) knownReports {
 		}
 		for b, digest := range resp.Digests {
 			next[digest] = sent[b]
+			// A bucket has a digest only if it has reports, so the broker has omitted this bucket as unchanged.
 			if sent[b] == nil {
 				next[digest] = k[digest]
 				resp.omitted = append(resp.omitted, k[digest])

@@ -59,6 +59,7 @@ func planAdoption(
 	switch {
 	case ours.id != theirs.id:
 		return nil, errors.New("it cannot be adopted, because the source's topic with this name has another ID")
+	// Partitions cannot be removed from a topic, and the extra partitions would have nothing to follow.
 	case len(ours.partitions) > len(theirs.leaders):
 		return nil, fmt.Errorf("it has %d partitions here, but only %d at the source; add the others there",
 			len(ours.partitions), len(theirs.leaders))
@@ -92,6 +93,7 @@ func toCopy(t sourceTopic, source bounds, gaps gap.Topic, kept []model.Offset) (
 		if int(index) < len(kept) {
 			offsets.First = kept[index]
 		}
+		// The count leaves out the gaps, the offsets that a restore or a failover has skipped.
 		count += gaps[index].Count(int64(offsets.First), int64(offsets.End))
 	}
 	return count
@@ -173,6 +175,8 @@ func planResync(
 	plan.Partitions = []standbyop.Discard{}
 	for _, t := range topics {
 		theirs := source.topics[t.name]
+		// OwnID means that the source has no topic IDs. Such a source cannot undelete a topic, so a topic that exists
+		// after a deletion is a new topic.
 		wasLost := t.isDeletedAtSource() || t.hasStop(mirror.Recreated)
 		isGone := theirs.isDeleted() || errclass.Denied(theirs.err) // its ACLs may have been deleted with it
 		switch {
@@ -216,10 +220,12 @@ func agreedAfter(p partition, everything bool, all polled) model.Offset {
 		// No difference is known: the source has undeleted the topic, or has had it all along. Keep everything. The
 		// copier compares the logs before it appends.
 		return all.leaders[p.id].High
+	// Stop.Agreed is the offset below which the copy is known to equal the source. Here no such record is known.
 	case p.Stop.Agreed <= 0:
 		return p.Stop.Agreed
 	}
-	// The source can end the open transactions differently, so they are copied again.
+	// The source can end the open transactions differently, so they are copied again. Unstable is the distance from
+	// Agreed back to the first of them.
 	return p.Stop.Agreed - model.Offset(all.reports[p.id].Unstable)
 }
 
@@ -273,7 +279,9 @@ func rewound(cp *checkpoint.Checkpoint, change mirror.Change) *checkpoint.Checkp
 				Start:  min(p.Start, r.Offset),
 				Stable: min(p.Stable, r.Offset),
 				End:    r.Offset,
-				Keep:   min(p.Keep, r.Offset),
+				// Keep is the end for an offsets topic of Connect. For other topics it is model.NoOffset, which min
+				// preserves.
+				Keep: min(p.Keep, r.Offset),
 			}
 		}
 		// Drop the source's leader epoch, which may be from the history that the source has lost.

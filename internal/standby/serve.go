@@ -77,6 +77,7 @@ func handle[Request, Response any](
 		defer s.running.Done()
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
+		// Closing the service cancels the operation too, because Close waits for it.
 		defer context.AfterFunc(s.ctx, cancel)()
 
 		// Count the partitions that this broker changes meanwhile. That distinguishes a busy broker from a stuck broker
@@ -192,6 +193,7 @@ func (c ownConnection) Request(ctx context.Context, req kmsg.Request) (kmsg.Resp
 func (s *Service) verify(
 	ctx context.Context, caller operation.Caller, req standbyop.VerifyRequest,
 ) (none standbyop.Verification, _ error) {
+	// The operation table has checked only Describe on the cluster, but a verification reads the topic's records.
 	if !caller.May(acl.Read, acl.Topic, req.Topic) {
 		return none, operation.Errorf(kerr.TopicAuthorizationFailed,
 			"verifying requires the right Read on the topic")
@@ -241,6 +243,7 @@ func (s *Service) delete(ctx context.Context, req standbyop.DeleteRequest) (plan
 	return plan, c.preempt(ctx, def, func(ctx context.Context) error {
 		change := mirror.Change{Remove: true}
 		if req.DeleteTopics {
+			// List the mirrors again under the lock. The background work may have added some since the plan.
 			change.Drop = idsOf(where(c.topics(), topic.isMirror))
 		}
 		// Validate first, so that a rejected deletion does not cost the standby its checkpoint.

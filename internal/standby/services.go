@@ -49,6 +49,7 @@ func splitServices(selected []string, atSource func(topic string) bool) (warning
 func (p *promotion) checkServices(ctx context.Context) error {
 	going := namesOf(p.mirrors())
 	staying := namesOf(where(p.topics(), func(t topic) bool { return t.isMirror() && !slices.Contains(going, t.name) }))
+	// Only a promotion of some of the mirrors can split a service. Both lists are sorted by name, as among requires.
 	if len(going) == 0 || len(staying) == 0 {
 		return nil
 	}
@@ -59,6 +60,7 @@ func (p *promotion) checkServices(ctx context.Context) error {
 		case len(needed) > 0:
 			return invalidf("%s cannot be promoted while %s still needs these standby topics: %s; "+
 				"add them to --topics, or leave out %[1]s", listed(own), s.Name, strings.Join(needed, ", "))
+		// The service's own topics, which name the topics that it uses, could not be read.
 		case s.Unread != nil:
 			return invalidf("%s cannot be promoted without all other topics, because it is unknown which of them "+
 				"%s needs: %v", listed(own), s.Name, s.Unread)

@@ -43,7 +43,8 @@ type session struct {
 
 	// mu also orders the calls of SetRewindLimit, so that the latest limit wins.
 	mu sync.Mutex
-	// holds has the latest pollRequest.Holds of each standby.
+	// holds has, by standby, the offsets beyond which the replicas must not compact or upload, because the coordinator
+	// is about to save a checkpoint there (pollRequest.Holds).
 	holds map[string]map[model.TopicIDPartition]model.Offset
 	// appliers has an applier for each standby whose offsets this broker has committed since it became the coordinator.
 	appliers map[string]*checkpoint.Applier
@@ -125,6 +126,7 @@ func (s *Service) whyNoSession() string {
 	return why
 }
 
+// applier returns the object that commits the group offsets of a standby's checkpoints in this cluster.
 func (s *session) applier(standby string) *checkpoint.Applier {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -134,6 +136,8 @@ func (s *session) applier(standby string) *checkpoint.Applier {
 	return s.appliers[standby]
 }
 
+// forgetApplier drops a standby's applier. An applier caches which offsets the standby has written, and another
+// coordinator may write more.
 func (s *session) forgetApplier(standby string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -147,6 +151,8 @@ func (s *session) saved(standby string, id model.TopicIDPartition) (copier.Saved
 	if !found {
 		return copier.Saved{}, false
 	}
+	// A checkpoint can carry a stopped topic's entries over from an earlier checkpoint, so the time depends on the
+	// topic.
 	return copier.Saved{Time: last.TimeOf(id.ID), End: p.End, Position: p.Position, NextEpoch: p.NextEpoch}, true
 }
 
@@ -186,6 +192,7 @@ func (l *problemLog) note(ctx context.Context, err error) {
 	if ctx.Err() != nil || text == l.last {
 		return
 	}
+	// A success clears last, so the same error is logged again if it returns.
 	l.last = text
 	if err != nil {
 		l.log.Warn(l.message, "error", err)

@@ -23,8 +23,8 @@ import (
 	"ottla.dev/ottla/internal/metadata/mirror"
 )
 
-// This file connects to a standby's source, the cluster that it copies, and has the coordinator's queries of the
-// source's topics, rights and offsets.
+// This file connects to a standby's source, the cluster that it copies. It also has the queries with which the broker
+// that coordinates standbys learns the source's topics and offsets, and the client's rights (ACL permissions) there.
 //
 // A standby exists for the day when the source's region is lost, and a lost region drops packets instead of refusing
 // connections. So every dial and every query here has its own timeout, and connectUntil closes a client to end the
@@ -35,7 +35,7 @@ const (
 	serversKey     = "bootstrap.servers"
 	metadataMinAge = 100 * time.Millisecond
 	dialTimeout    = 5 * time.Second
-	// sourceTimeout bounds a few requests to a source.
+	// sourceTimeout bounds one query of a source, which may consist of several requests.
 	sourceTimeout = 8 * time.Second
 )
 
@@ -68,6 +68,7 @@ func (s *Service) connect(def mirror.Standby, more ...kgo.Opt) (*kgo.Client, err
 		kgo.MetadataMinAge(metadataMinAge),
 		kgo.DisableClientMetrics(),
 		client.RefreshOnFailure(),
+		// The hook adds the addresses of brokers that become known after the client was created (brokers.go).
 		kgo.WithHooks(&reseeder{servers: servers, current: func() []string { return s.serversOf(def) }}),
 	}
 	return kgo.NewClient(slices.Concat(opts, own, more)...)
@@ -145,6 +146,7 @@ func describeSource(ctx context.Context, source *kgo.Client, names ...string) (s
 	ctx, cancel := context.WithTimeout(ctx, sourceTimeout)
 	defer cancel()
 	req := kmsg.NewPtrMetadataRequest()
+	// Asking for a deleted topic must not create it again.
 	req.AllowAutoTopicCreation = false
 	for _, name := range names {
 		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
@@ -213,6 +215,8 @@ func (t sourceTopic) isDeleted() bool { return errors.Is(t.err, kerr.UnknownTopi
 // replaces reports whether the source's topic is not the topic from which a mirror was copied. It then has another ID,
 // or fewer partitions, which a topic cannot lose.
 func (t sourceTopic) replaces(copied topic) bool {
+	// OwnID means that the mirror has a random ID, because the source had no topic IDs. Comparing the IDs then proves
+	// nothing.
 	otherID := !copied.OwnID && t.id != model.ZeroUUID && t.id != copied.id
 	return t.err == nil && (otherID || len(t.leaders) < copied.numCopied())
 }
@@ -228,12 +232,14 @@ func unreadable(ctx context.Context, source *kgo.Client, topics []sourceTopic) (
 	defer cancel()
 	byLeader := map[int32][]fetch.Request{}
 	for _, t := range topics {
+		// ACLs apply to whole topics, so any partition with a leader will do.
 		index := slices.IndexFunc(t.leaders, func(l fetch.Leader) bool { return l.ID != fetch.NoLeader })
 		if index < 0 {
 			continue // the copier reports a denial once there is a leader
 		}
 		leader := t.leaders[index]
-		// A broker checks the right before the offset, so an offset far beyond the end costs the source no read.
+		// NoEnd is the largest int64. A broker checks the ACLs before the offset, so a readable topic returns
+		// OFFSET_OUT_OF_RANGE, and costs the source no read.
 		cursor := fetch.NewCursor(t.name, t.id, int32(index), fetch.At(fetch.NoEnd-1))
 		byLeader[leader.ID] = append(byLeader[leader.ID], fetch.Request{Cursor: cursor, LeaderEpoch: leader.Epoch})
 	}
@@ -243,7 +249,8 @@ func unreadable(ctx context.Context, source *kgo.Client, topics []sourceTopic) (
 	var fetching sync.WaitGroup
 	for leader, requests := range byLeader {
 		fetching.Go(func() {
-			// Unlike Cluster.Fetch, a session spends no round trips on explaining each offset that is out of range.
+			// Use a fetch session, which returns OFFSET_OUT_OF_RANGE as it is. Cluster.Fetch would send further
+			// requests for each partition, to find out whether records were deleted or truncated.
 			session := fetch.Via(source).NewSession(leader)
 			for _, r := range requests {
 				session.Set(r)

@@ -4,9 +4,10 @@
 //
 // The files of this package share these terms:
 //
-//   - A checkpoint is a state of the source of which the standby has all records: the ends of the partitions, and group
-//     offsets that are not ahead of them. It is an instant if all of it is from one moment, so that every transaction
-//     is whole. Only an Ottla source provides instants.
+//   - A checkpoint is a recovery point. It has an end offset for each of the source's partitions, up to which the
+//     standby has copied all records, and group offsets that are not ahead of these ends. A checkpoint is called an
+//     instant if all of it is from one moment, so that every transaction is whole. Only an Ottla source provides
+//     instants.
 //   - A promotion makes mirror topics writable. A switch-over is a planned promotion that waits for the source, and
 //     loses nothing. A failover does without the source, and uses the last checkpoint.
 //   - A handover records where the copy of a promoted partition has ended.
@@ -72,7 +73,8 @@ type Service struct {
 	running sync.WaitGroup
 	wake    wakeup.Signal
 
-	// session is nil while the cluster has no standby, and until the checkpoints have been read.
+	// session has the copier, the store of checkpoints and a client of this cluster. It is nil while the cluster has no
+	// standby, and until the checkpoints have been read.
 	session atomic.Pointer[session]
 	// sessionError is why the last attempt to open a session has failed, or nil.
 	sessionError atomic.Pointer[error]
@@ -88,8 +90,8 @@ type Service struct {
 	coordinators map[string]*coordinator // by standby
 }
 
-// Start adds the operations, the health part and the metrics of standbys to a node. It starts no goroutine and no client
-// until the cluster has a standby.
+// Start registers the operations and the metrics of standbys with a node, and adds standbys to its health report. It
+// starts no goroutine and no client until the cluster has a standby.
 func Start(cfg Config) *Service {
 	s := &Service{cfg: cfg, broker: cfg.Node.Broker(), wake: wakeup.New(), coordinators: map[string]*coordinator{}}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
@@ -162,6 +164,7 @@ func (s *Service) supervise() {
 func (s *Service) superviseSession() {
 	defer startTask(s.ctx, s.runSession).stop()
 	tasks := map[string]standbyTask{}
+	// Deferred calls run in reverse, so the tasks stop before the session whose store they use.
 	defer s.reconcileTasks(tasks, nil)
 	for s.ctx.Err() == nil && s.hasStandbys() {
 		s.reconcileTasks(tasks, s.coordinated())
@@ -195,6 +198,8 @@ type standbyTask struct {
 func (s *Service) reconcileTasks(tasks map[string]standbyTask, wanted map[string]mirror.Standby) {
 	for name, d := range tasks {
 		if def, found := wanted[name]; !found || !sameDefinition(def, d.def) {
+			// Wait for the task before its observations are cleared, or it could record outdated observations
+			// afterwards.
 			d.stop()
 			delete(tasks, name)
 			s.coordinatorOf(name).forget()
@@ -242,8 +247,8 @@ func (t ctxMutex) lock(ctx context.Context) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	// select chooses at random if both cases are ready. Canceled work must not get the lock, because its plan may be
-	// outdated.
+	// select chooses at random if both cases are ready. Canceled work must not get the lock, because an operation such
+	// as a failover may have changed the state that the work has read.
 	if err := ctx.Err(); err != nil {
 		t.unlock()
 		return err

@@ -137,6 +137,7 @@ func measure(status standbyop.Status, now time.Time) measurements {
 	for _, t := range status.Topics {
 		m.laterWrites += float64(t.LaterWrites)
 		isDeleted := false
+		// Even a status without all partitions lists each partition with a problem, and so each stopped partition.
 		for _, p := range t.Partitions {
 			if p.Stop != nil {
 				m.stopped++
@@ -178,9 +179,11 @@ func (c *coordinator) statusInput(def mirror.Standby) statusInput {
 		}
 		s.storeProblem = textOf(current.store.Problem())
 	}
+	// The background work has not started on this broker yet, so it has not been waiting for a checkpoint.
 	if s.since.IsZero() {
 		s.since = s.now
 	}
+	// Old reports of the brokers would show a lag that may no longer be true.
 	if s.now.Sub(s.polledAt) > staleAfter {
 		s.polled = polled{}
 	}
@@ -211,6 +214,7 @@ func (s statusInput) status(allPartitions bool) standbyop.Status {
 	for _, t := range s.topics {
 		described := s.describeTopic(t, allPartitions)
 		status.Topics = append(status.Topics, described)
+		// A promoted topic, or a topic that the source has deleted, has no lag, and would make the total unknown.
 		if t.isFollowing() {
 			status.Lag = sum(status.Lag, described.Lag)
 		}
@@ -300,6 +304,7 @@ func (s statusInput) describeTopic(t topic, allPartitions bool) standbyop.TopicS
 	if t.isMirror() {
 		status.Lag = new(int64(0))
 	} else {
+		// Later writes are records that the source has beyond the copy of a promoted topic (later.go).
 		status.LaterWrites = s.later[t.id].writes
 		status.LaterWritesUnknown = textOf(s.whyUncounted(t))
 	}
@@ -308,6 +313,7 @@ func (s statusInput) describeTopic(t topic, allPartitions bool) standbyop.TopicS
 		if described.SourceEnd == model.NoOffset {
 			status.Lag = nil
 		}
+		// The lag leaves out the gaps, the offsets that a restore or a failover has skipped.
 		status.Lag = sum(status.Lag, new(p.gaps.Count(int64(described.End), int64(described.SourceEnd))))
 		status.Problem = cmp.Or(status.Problem, described.Problem)
 		if allPartitions || described.Problem != "" {
@@ -363,6 +369,7 @@ type finding struct {
 // findings returns the standby's findings, the worst first. There is always at least one.
 func (s statusInput) findings(topics []standbyop.TopicStatus) []finding {
 	found := slices.Concat(s.inexactFindings(), s.laterWriteFindings(), s.uncountedFindings())
+	// All topics have been promoted, so there is no copy whose problems could matter.
 	if s.def.Ended {
 		found = append(found, s.settingsFindings()...)
 		found = append(found, finding{state: condition.Idle})

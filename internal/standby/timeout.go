@@ -56,6 +56,7 @@ func (s *Service) awaitMetadata(ctx context.Context) error {
 // changes is the number of partitions that this broker has changed during the operation.
 func (s *Service) forClient(name string, changes int64, err error) error {
 	switch {
+	// The service is closing, which is the likely cause of any error. The client tries again at the next coordinator.
 	case err != nil && s.ctx.Err() != nil:
 		return s.stopping()
 	case isClusterTimeout(err) && changes > 0:
@@ -63,6 +64,8 @@ func (s *Service) forClient(name string, changes int64, err error) error {
 			s.broker.NodeID(), human.Count(changes, "more partition", "more partitions"))
 	case isClusterTimeout(err):
 		return operation.Errorf(kerr.RequestTimedOut, "%v", err)
+	// A clusterTimeoutError matches context.DeadlineExceeded too, so this case comes last. An error that already has a
+	// Kafka error code keeps it.
 	case errors.Is(err, context.DeadlineExceeded) && !errclass.HasCode(err):
 		return operation.Errorf(kerr.RequestTimedOut, "%s has timed out on broker %d: %v", name, s.broker.NodeID(), err)
 	}

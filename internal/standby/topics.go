@@ -67,6 +67,7 @@ func topicOf(img *image.Image, t *image.Topic) topic {
 func topicsOf(img *image.Image, standby string) (topics []topic) {
 	for t := range img.Topics() {
 		m := mirror.OfTopic(img, t.ID)
+		// A read-only topic is being handed over to another cluster, so this cluster is its source now.
 		if m.Standby == standby && m.State != mirror.ReadOnly {
 			topics = append(topics, topicOf(img, t))
 		}
@@ -80,6 +81,8 @@ func (t topic) isPromoted() bool { return t.State == mirror.Promoted }
 // isDeletedAtSource reports whether the source has deleted the topic. The mirror stays, because it may be the only copy.
 func (t topic) isDeletedAtSource() bool { return t.hasStop(mirror.Deleted) }
 
+// isStopped reports whether the copy of any partition has been stopped in the metadata, as after the source has lost
+// records.
 func (t topic) isStopped() bool {
 	return slices.ContainsFunc(t.partitions, func(p partition) bool { return p.Stop != nil })
 }
@@ -92,6 +95,7 @@ func (t topic) isFollowing() bool { return t.isMirror() && !t.isDeletedAtSource(
 // been added here after the promotion.
 func (t topic) numCopied() int {
 	n := len(t.partitions)
+	// New partitions get the highest indexes, so look only at the end.
 	for t.isPromoted() && n > 0 && t.partitions[n-1].mayBeAdded() {
 		n--
 	}

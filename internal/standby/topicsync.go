@@ -61,9 +61,11 @@ func (w *work) syncTopics(ctx context.Context) error {
 		w.rememberBrokers(ctx, source.brokers)
 		w.countLaterWrites(ctx, source, where(topics, topic.isPromoted))
 	}
+	// A standby has ended once all its topics are promoted. It then creates no more mirrors.
 	if err == nil && !w.def.Ended {
 		err = w.followTopics(ctx, source, topics)
 	}
+	// Neither a canceled call nor errTopicsChanging says anything about the connection to the source.
 	if ctx.Err() == nil && !errors.Is(err, errTopicsChanging) {
 		w.observe(func(o *observations) {
 			o.sourceErr = err
@@ -148,6 +150,8 @@ func planStops(
 		case theirs.isDeleted() && !t.isDeletedAtSource():
 			stop.Cause = mirror.Deleted
 			stop.Detail = "the source has deleted the topic"
+		// The source has a topic with the mirror's name, but it is another topic: it has another ID or fewer
+		// partitions, or it has appeared after a deletion in a source without topic IDs.
 		case theirs.isSuccessorOf(t), theirs.replaces(t) && !t.isDeletedAtSource():
 			stop.Cause = mirror.Recreated
 			stop.Detail = "the source has deleted the topic, and created another with its name"
@@ -184,6 +188,7 @@ func selection(source sourceMetadata, filter mirror.Filter, also ...string) (sel
 	}
 	for _, name := range slices.Sorted(maps.Keys(source.topics)) {
 		t := source.topics[name]
+		// IsCopyable excludes internal topics, which describe their own cluster.
 		if t.err == nil && len(t.leaders) > 0 && settings.IsCopyable(name) &&
 			(matches(name) || slices.Contains(also, name)) {
 			selected = append(selected, t)
@@ -206,6 +211,7 @@ func actionFor(standby string, theirs sourceTopic, ours *topic) (action, problem
 		return "", "the copy of a deleted topic has this name here; `ottla standby resync` replaces it"
 	case ours.isMirror():
 		return actionKeep, ""
+	// The topic has been promoted here, and may have records that the source lacks.
 	case ours.isPromoted() && (ours.Standby == standby || ours.id == theirs.id):
 		return actionSkip, ""
 	}
@@ -264,6 +270,7 @@ func (w *work) addTopics(ctx context.Context, source sourceMetadata) error {
 func grown(source sourceMetadata, topics []topic) (changes []mirror.NewTopic) {
 	for _, t := range where(topics, topic.isFollowing) {
 		theirs := source.topics[t.name]
+		// The partitions of a new topic with the same name must not be added to the old topic's mirror.
 		if len(theirs.leaders) > len(t.partitions) && !theirs.replaces(t) && !t.hasStop(mirror.Recreated) {
 			changes = append(changes, newTopic(theirs, nil))
 		}
@@ -315,6 +322,7 @@ func (c *coordinator) createTopics(
 	for _, t := range topics {
 		partitions += t.Partitions
 	}
+	// A single topic cannot be split, however many partitions it has.
 	if len(topics) == 1 || partitions <= partitionsPerChange {
 		change.Create = topics
 		err := c.change(ctx, change)
