@@ -67,6 +67,8 @@ func (a *Applier) Claim(ctx context.Context, topics []Topic, selected func(strin
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	// The ledger lists the offsets that the standby has written, and may therefore delete. In it, model.NoOffset
+	// matches any value.
 	if err := a.ledger.load(ctx); err != nil {
 		return nil, err
 	}
@@ -107,6 +109,8 @@ func readUsers(
 	active := slices.DeleteFunc(slices.Clone(listed), func(g admin.ListedGroup) bool { return !hasMembers(g) })
 	var rebalancing []string
 	for group, m := range admin.New(local, admin.Options{Timeout: stepTimeout}).DescribeMemberships(ctx, active) {
+		// Only a transient error is worth a retry. A group that can never be described is still found by its offsets
+		// below.
 		if isTransient(m.Err) {
 			return nil, nil, fmt.Errorf("cannot describe the standby's group %s: %w", group, m.Err)
 		}

@@ -104,6 +104,8 @@ func (a *Applier) apply(
 	if err := a.ledger.load(ctx); err != nil {
 		return nil, err
 	}
+	// Skip the topics that the checkpoint lacks, such as a mirror that was created after it. Their offsets would
+	// otherwise look deleted in the source. Partition 0 stands for its topic.
 	covered := slices.DeleteFunc(slices.Clone(topics), func(t Topic) bool {
 		_, found := c.Partitions[model.TopicIDPartition{ID: t.ID}]
 		return !found
@@ -164,6 +166,7 @@ func (a *Applier) readLocal(
 	var idle []admin.ListedGroup
 	for _, g := range listed {
 		local.listed[g.Group] = g
+		// A coordinator rejects outside commits for a group with members, so its offsets need not be read.
 		if _, wanted := slices.BinarySearch(sorted, g.Group); wanted && !hasMembers(g) {
 			idle = append(idle, g)
 		}
@@ -176,7 +179,8 @@ func (a *Applier) readLocal(
 func (a *Applier) plan(name string, source Group, local localGroups, topics map[model.UUID]Topic) *groupChange {
 	listed, exists := local.listed[name]
 	change := &groupChange{
-		name:   name,
+		name: name,
+		// An existing local group determines the type. A new group gets the type that it has in the source.
 		share:  listed.Type == shareType || !exists && source.Share,
 		commit: map[model.TopicIDPartition]Offset{},
 		remove: map[model.TopicIDPartition]Offset{},
@@ -194,6 +198,8 @@ func (a *Applier) plan(name string, source Group, local localGroups, topics map[
 	for id, written := range a.ledger.written[name] {
 		_, wanted := source.Offsets[id]
 		has, found := present[id]
+		// model.NoOffset means that the written value is unknown, as after the ledger was loaded, and matches any
+		// value.
 		isOwn := found && (written == model.NoOffset || written == has.Offset)
 		switch {
 		case topics[id.ID].Name == "": // not among the topics of this call
@@ -248,6 +254,7 @@ func (a *Applier) conclude(changes []*groupChange) (statuses []standbyop.GroupSt
 			for id, offset := range g.commit {
 				a.ledger.set(g.name, id, offset.Offset)
 			}
+			// Each offset expires by itself, so only a commit of all offsets counts as a renewal.
 			if g.partitions > 0 && len(g.commit) == g.partitions {
 				renewed[g.name] = time.Now()
 			}
@@ -256,11 +263,13 @@ func (a *Applier) conclude(changes []*groupChange) (statuses []standbyop.GroupSt
 			status.Problem = errMembers.Error()
 		default:
 			status.Problem = g.err.Error()
+			// A lasting rejection shows only in the group's status. As a failure, it would make every checkpoint fail.
 			rejected := errors.Is(g.err, errOtherType) || errclass.HasCode(g.err) && !isTransient(g.err)
 			if !rejected {
 				failure = cmp.Or(failure, fmt.Errorf("group %s: %w", g.name, g.err))
 			}
 		}
+		// A group that the checkpoint lacks is listed only if the deletion of its offsets has failed.
 		if g.partitions > 0 || len(g.remove) > 0 && g.err != nil {
 			statuses = append(statuses, status)
 		}

@@ -10,8 +10,10 @@
 // A [Reader] takes a checkpoint from the source, a [Store] keeps the last checkpoint of each standby
 // (docs/formats/standby.md), and an [Applier] commits its group offsets in the standby.
 //
-// From Ottla, a checkpoint is the state of one instant (package instant). From any other source, and without the rights
-// for that, the order of the reads makes it safe (ordered.go).
+// From Ottla, a checkpoint is normally the state of one moment, called an instant (package instant). That needs the
+// permissions Alter on the source's cluster, and Read on __consumer_offsets and __transaction_state. If the login lacks
+// them, or if the source is not Ottla, the checkpoint is made safe by reading the group offsets before the ends
+// (ordered.go).
 package checkpoint
 
 import (
@@ -40,7 +42,7 @@ type Checkpoint struct {
 	LeftOut  map[model.UUID]LeftOut
 	Uncopied map[string]LeftOut
 
-	denied []string // see DeniedGroups
+	denied []string // the groups whose offsets the login may no longer read
 	// epochs has the source's leader epochs from before a Read, for Reader.Confirm. It is not stored.
 	epochs map[model.TopicIDPartition]int32
 	// active has the groups with members, and subscribed the topics that these members consume. Neither is stored.
@@ -53,17 +55,20 @@ type Partition struct {
 	// Start is the log start offset, and End the high watermark. Stable is a last stable offset that the partition had
 	// at End or before.
 	Start, Stable, End model.Offset
-	// Commit has the producers, as the source identifies them, whose transactions count as committed if they are open at
-	// End. Only an instant has any.
+	// Commit has the sorted IDs, as the source knows them, of the producers whose transactions count as committed if
+	// they are open at End. Their coordinators had already decided to commit, and other partitions may have the marker.
+	// Only an instant has any.
 	Commit []int64
-	// Keep is the end to which a failover must return in an offsets topic of Connect, whose later records may be ahead of
-	// the other topics. It is model.NoOffset for other topics. In an instant it is End.
+	// Keep is the offset to which a failover truncates an offsets topic of Connect, even if it keeps all records of
+	// other topics. Later entries could make a connector skip input whose output was not copied. It is model.NoOffset
+	// for other topics. In an instant it is End.
 	Keep model.Offset
 	// Position is an offset at or beyond End that the copy had reached, with the source's leader epoch there. The
 	// caller of Read sets it.
 	Position fetch.Position
-	// NextEpoch is the mirror's leader epoch at that time plus 1, or 0 if it is unknown. Records below End with this
-	// epoch or a later epoch have been lost and copied again. The caller of Read sets it too.
+	// NextEpoch is the mirror's leader epoch when the copy reached Position, plus 1, or 0 if it is unknown. If a record
+	// below End has this epoch or a later epoch, the mirror has lost it in an unclean election, and has copied it
+	// again. The caller of Read sets it too.
 	NextEpoch model.Epoch
 }
 
@@ -83,9 +88,10 @@ type Offset struct {
 type Topic struct {
 	Name string
 	ID   model.UUID
-	// OwnID means that the source's topic has another ID, or none.
+	// OwnID means that the mirror has a random ID, because the source had no topic IDs when it was created.
 	OwnID bool
-	// OwnPolicy means that the source may not reveal whether it compacts the topic.
+	// OwnPolicy means that the mirror's cleanup.policy may not be the source's: the source does not reveal its policy,
+	// or the standby overrides it.
 	OwnPolicy  bool
 	Partitions int32
 	// Adopted means that the topic was an ordinary topic of this cluster before a failback made it a mirror.
@@ -112,6 +118,8 @@ func (c *Checkpoint) isSubsetOf(other *Checkpoint, selected func(model.UUID) boo
 	for name, g := range c.Groups {
 		h := other.Groups[name]
 		for id, offset := range g.Offsets {
+			// The type of a group matters only if the group has an offset in a selected topic. A switch-over of some
+			// topics must not wait for changes in the others.
 			if has, found := h.Offsets[id]; selected(id.ID) && (!found || has != offset || g.Share != h.Share) {
 				return false
 			}
@@ -120,6 +128,8 @@ func (c *Checkpoint) isSubsetOf(other *Checkpoint, selected func(model.UUID) boo
 	return true
 }
 
+// hasRecordsOf reports whether two entries describe the same records of the source. It ignores the progress of the
+// copy.
 func (p Partition) hasRecordsOf(q Partition) bool {
 	return p.Start == q.Start && p.Stable == q.Stable && p.End == q.End && slices.Equal(p.Commit, q.Commit)
 }
@@ -181,7 +191,8 @@ func (c *Checkpoint) limitOffsets() {
 // groupOffsets are the offsets of groups, by name.
 type groupOffsets map[string]Group
 
-// set adds an offset. It skips a negative offset, which is how Kafka reports that there is none.
+// set adds an offset of a group, which is a share group if share is set. It skips a negative offset, which is how Kafka
+// reports that there is none.
 func (o groupOffsets) set(group string, share bool, id model.TopicIDPartition, offset Offset) {
 	if offset.Offset < 0 {
 		return
@@ -205,6 +216,7 @@ func newTopicSet(topics []Topic) topicSet {
 
 // find returns the ID of a partition, if it is in the set.
 func (s topicSet) find(topic string, partition int32) (_ model.TopicIDPartition, found bool) {
+	// An unknown topic has 0 partitions here, so it is never found.
 	t := s[topic]
 	return model.TopicIDPartition{ID: t.ID, Partition: partition}, partition >= 0 && partition < t.Partitions
 }

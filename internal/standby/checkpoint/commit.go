@@ -36,7 +36,8 @@ type groupRequest struct {
 	topics []storedTopic[storedOffset]
 }
 
-// execute sends the requests of a change.
+// execute sends the commits and then the deletions of a change, and retries each request after a transient error. names
+// has the names of the topics by ID.
 func (g *groupChange) execute(ctx context.Context, cl *kgo.Client, names map[model.UUID]string) error {
 	send := func(offsets map[model.TopicIDPartition]Offset, do func(groupRequest, context.Context) error) error {
 		for _, portion := range portions(g.name, offsets, names) {
@@ -67,6 +68,7 @@ func (g *groupChange) execute(ctx context.Context, cl *kgo.Client, names map[mod
 func portions(
 	group string, offsets map[model.TopicIDPartition]Offset, names map[model.UUID]string,
 ) (all []map[model.TopicIDPartition]Offset) {
+	// With no space at first, the first offset starts the first portion. The order keeps a topic's partitions together.
 	free := 0
 	for _, id := range slices.SortedFunc(maps.Keys(offsets), comparePartitions) {
 		size := recordOverhead + len(group) + len(names[id.ID]) + len(offsets[id].Metadata)
@@ -84,6 +86,7 @@ func (r groupRequest) commit(ctx context.Context) error {
 	req := kmsg.NewPtrOffsetCommitRequest()
 	req.Group = r.group
 	for _, t := range r.topics {
+		// Older versions of the request name the topic, and newer versions use its ID.
 		topic := kmsg.OffsetCommitRequestTopic{Topic: r.names[t.ID.UUID], TopicID: t.ID.UUID}
 		for _, offset := range t.Partitions {
 			p := kmsg.NewOffsetCommitRequestTopicPartition()
@@ -156,6 +159,8 @@ func (r groupRequest) commitShare(ctx context.Context) error {
 	return err
 }
 
+// removeShare deletes a share group's start offsets in whole topics, because the request cannot name partitions. The
+// Applier therefore asks for it only if the source's group has no offset left in the topic.
 func (r groupRequest) removeShare(ctx context.Context) error {
 	req := &kmsg.DeleteShareGroupOffsetsRequest{GroupID: r.group}
 	for _, t := range r.topics {

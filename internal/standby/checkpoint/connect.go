@@ -83,6 +83,7 @@ func (r *readRun) examineRoles(ctx context.Context, ends logOffsets) error {
 		return nil
 	}
 	roles, err := r.admin.TopicRoles(ctx, slices.Sorted(maps.Keys(due))...)
+	// A canceled examination may be incomplete, and its result must not be cached.
 	if err = cmp.Or(err, ctx.Err()); err != nil {
 		return err
 	}
@@ -103,7 +104,9 @@ func (r *readRun) sampleUndescribed(ctx context.Context, ends logOffsets) error 
 	g.SetLimit(parallelSamples)
 	for name, t := range r.topics {
 		known := r.connect[t.ID]
+		// OwnPolicy means that the mirror's cleanup.policy may not be the source's.
 		if t.OwnPolicy && !known.holdsOffsets && !known.isSampled {
+			// Each goroutine updates its own copy, because the map must not be written concurrently.
 			due[name] = &known
 			g.Go(func() error { return r.sample(ctx, t, ends, &known) })
 		}
@@ -148,6 +151,7 @@ func (r *readRun) sample(ctx context.Context, t Topic, ends logOffsets, known *r
 			known.isSampled = true
 			return errSampled
 		})
+		// Check this first, because err is errSampled after a success.
 		if known.isSampled {
 			return nil
 		}

@@ -151,6 +151,8 @@ func (d *document) applyHead(value []byte, now time.Time) {
 	if json.Unmarshal(value, &h) != nil {
 		return // no release writes such a head, and the next head replaces it
 	}
+	// This broker has written the checkpoint, so its Time is from the local clock, and can be compared with the next
+	// checkpoint's.
 	if !d.own.IsZero() && h.Time.Equal(d.own) {
 		d.notBefore = d.own
 	}
@@ -159,11 +161,13 @@ func (d *document) applyHead(value []byte, now time.Time) {
 		d.unreadable = fmt.Errorf("it has format version %d, which needs a later release", h.Version)
 		return
 	}
+	// Only the head has changed. Keep the content, which may already be decoded.
 	if d.content != nil && d.content.digest == h.SHA256 {
 		d.head = h
 		return
 	}
 	var joined []byte
+	// The minimum bounds the loop if a damaged head claims a huge number of parts.
 	for part := range min(h.Parts, len(d.parts)) {
 		joined = append(joined, d.parts[part]...)
 	}
@@ -180,6 +184,7 @@ func (d *document) replacement(id documentID, h head, c *content) (records []*kg
 	h.Version = formatVersion
 	h.SHA256 = c.digest
 	for part := range slices.Chunk(c.compressed, partSize) {
+		// h.Parts counts from 0, so it is also the number of the current part.
 		if !bytes.Equal(part, d.parts[h.Parts]) {
 			records = append(records, &kgo.Record{Key: id.partKey(h.Parts), Value: part})
 		}

@@ -33,6 +33,7 @@ func ChangedTopics(ctx context.Context, c *Checkpoint, written *Document) (map[s
 		return nil, err
 	}
 	add := func(group string, id model.UUID) {
+		// Apply leaves alone a topic that the checkpoint lacks. Partition 0 stands for its topic.
 		if _, covered := c.Partitions[model.TopicIDPartition{ID: id}]; covered && !slices.Contains(changed[group], id) {
 			changed[group] = append(changed[group], id)
 		}
@@ -97,6 +98,7 @@ func ActiveInTime(ctx context.Context, local *kgo.Client, groups []string) (acti
 	}
 	ctx, cancel := context.WithTimeout(ctx, failoverReadTimeout)
 	defer cancel()
+	// With an error, the list still has the groups of the brokers that have responded.
 	listed, _ := admin.New(local, admin.Options{Timeout: stepTimeout}).GroupsInTime(ctx)
 	for _, g := range listed {
 		if hasMembers(g) && slices.Contains(groups, g.Group) {
@@ -116,6 +118,7 @@ func UsersInTime(ctx context.Context, local *kgo.Client, topics []Topic, selecte
 	defer cancel()
 	users, hidden, err := readUsers(ctx, local, topics, selected)
 	all := map[string]bool{}
+	// A hidden group is rebalancing and has no offsets, so nothing shows its topics. Assume that it uses these topics.
 	for _, group := range hidden {
 		all[group] = true
 	}
@@ -130,6 +133,7 @@ func UsersInTime(ctx context.Context, local *kgo.Client, topics []Topic, selecte
 func InPlace(ctx context.Context, local *kgo.Client, c *Checkpoint, topics []Topic, groups []string) (same []string) {
 	ctx, cancel := context.WithTimeout(ctx, failoverReadTimeout)
 	defer cancel()
+	// readOffsets cannot read the start offsets of share groups.
 	groups = slices.DeleteFunc(slices.Clone(groups), func(name string) bool { return c.Groups[name].Share })
 	present := groupOffsets{}
 	query := offsetQuery{groups: groups, topics: newTopicSet(topics)}

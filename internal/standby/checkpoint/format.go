@@ -78,6 +78,7 @@ func comparePartitions(a, b model.TopicIDPartition) int {
 // byTopic converts a map to its stored form, in a fixed order.
 func byTopic[V, P any](values map[model.TopicIDPartition]V, convert func(int32, V) P) (topics []storedTopic[P]) {
 	for _, id := range slices.SortedFunc(maps.Keys(values), comparePartitions) {
+		// The partitions of a topic are adjacent after the sort, so only the last entry can be for this topic.
 		if len(topics) == 0 || topics[len(topics)-1].ID.UUID != id.ID {
 			topics = append(topics, storedTopic[P]{ID: storedID{id.ID}})
 		}
@@ -125,7 +126,8 @@ func decodeBody(data []byte) (*Checkpoint, error) {
 	return c, nil
 }
 
-// storeLeftOut joins LeftOut and Uncopied in one list. An uncopied topic has no mirror, so its entry has no ID.
+// storeLeftOut joins two kinds of topics that a checkpoint has not read in one list: mirrors whose copy is stopped or
+// unavailable (LeftOut), and topics without a mirror (Uncopied). Only the entry of a mirror has an ID.
 func storeLeftOut(c *Checkpoint) (stored []storedLeftOut) {
 	add := func(id model.UUID, l LeftOut) {
 		entry := storedLeftOut{ID: storedID{id}, Name: l.Name, Reason: l.Reason, Since: l.Since, Moved: l.Moved}
@@ -162,7 +164,8 @@ func storePartition(index int32, p Partition) storedPartition {
 		Index: index, Start: p.Start, Stable: p.Stable, End: p.End, Commit: p.Commit,
 		Position: p.Position.Offset, PositionEpoch: p.Position.Epoch, NextEpoch: p.NextEpoch,
 	}
-	// 0 is a valid value of Keep, so a missing member stands for model.NoOffset.
+	// Keep, the offset to which a failover truncates an offsets topic of Connect, can be 0. So a missing member stands
+	// for model.NoOffset, which all other topics have.
 	if p.Keep != model.NoOffset {
 		stored.Keep = new(p.Keep)
 	}

@@ -52,9 +52,9 @@ type offsetQuery struct {
 	stable bool
 }
 
-// readOffsets adds the committed offsets of consumer groups to into. It sends one request to each coordinator, if that
-// supports several groups in a request. With q.stable, it returns the partitions that it has left out because of open
-// transactions.
+// readOffsets reads the committed offsets of consumer groups, and stores them in the map into. It sends one request to
+// each coordinator, if that supports several groups in a request. With q.stable, it returns the partitions that it has
+// left out because of open transactions.
 func readOffsets(ctx context.Context, cl *kgo.Client, q offsetQuery, into groupOffsets) ([]groupPartition, error) {
 	if len(q.groups) == 0 {
 		return nil, nil
@@ -62,6 +62,8 @@ func readOffsets(ctx context.Context, cl *kgo.Client, q offsetQuery, into groupO
 	req := kmsg.NewPtrOffsetFetchRequest()
 	req.RequireStable = q.stable
 	for _, name := range q.groups {
+		// Without a list of topics, the coordinator returns all offsets of the group. addOffsets picks the wanted
+		// topics.
 		g := kmsg.NewOffsetFetchRequestGroup()
 		g.Group = name
 		req.Groups = append(req.Groups, g)
@@ -80,10 +82,13 @@ func readOffsets(ctx context.Context, cl *kgo.Client, q offsetQuery, into groupO
 			}
 			unstable = append(unstable, pending...)
 		}
+		// A group that the response omits would otherwise look deleted.
 		return unstable, checkResponded(q.groups, responded)
 	})
 }
 
+// addOffsets stores the offsets of a consumer group (share is false in each call of set). It returns the partitions for
+// which an open transaction has a pending offset.
 func addOffsets(g kmsg.OffsetFetchResponseGroup, topics topicSet, into groupOffsets) ([]groupPartition, error) {
 	if g.ErrorCode != 0 {
 		return nil, unlessDeleted(kerr.ErrorForCode(g.ErrorCode))
@@ -97,6 +102,7 @@ func addOffsets(g kmsg.OffsetFetchResponseGroup, topics topicSet, into groupOffs
 			id, found := topics.find(t.Topic, p.Partition)
 			tp := model.TopicPartition{Topic: t.Topic, Partition: p.Partition}
 			switch {
+			// The partition is not copied, so even its error does not matter.
 			case !found:
 			case p.ErrorCode == kerr.UnstableOffsetCommit.Code:
 				unstable = append(unstable, groupPartition{g.Group, tp})

@@ -25,6 +25,7 @@ var ErrOtherHistory = errors.New("the source may have lost records of the checkp
 // readEpochs returns the source's current leader epochs. It must precede the reads of the offsets.
 func (r *readRun) readEpochs(ctx context.Context) (map[model.TopicIDPartition]int32, error) {
 	r.logs.follow(r.topics)
+	// Do not use cached leaders. With an outdated epoch, records from before this read would look like replacements.
 	if err := retryStep(ctx, r.logs.refresh); err != nil {
 		return nil, err
 	}
@@ -38,6 +39,8 @@ func (r *readRun) readEpochs(ctx context.Context) (map[model.TopicIDPartition]in
 
 // Confirm returns an error unless the copy has the records that the source had when c was read. c must be the result of
 // the last Read, with each Partition.Position set by the caller.
+//
+// Position has the offset that the copy has reached, and the source's leader epoch of the last copied record.
 func (r *Reader) Confirm(ctx context.Context, c *Checkpoint) error {
 	if err := r.lock(ctx); err != nil {
 		return err
@@ -79,6 +82,7 @@ func (l *sourceLogs) validate(ctx context.Context, positions map[model.TopicPart
 	for leader, requests := range byLeader {
 		for _, r := range l.cluster.ValidateAll(ctx, leader, requests) {
 			tp := model.TopicPartition{Topic: r.Cursor.Topic, Partition: r.Cursor.Partition}
+			// The epoch from before the read ends below the checkpoint's end, so a later leader has written the rest.
 			if errors.As(r.Err, new(*fetch.TruncationError)) {
 				return fmt.Errorf("%w: the leader of %s has changed", ErrOtherHistory, tp)
 			}

@@ -30,12 +30,14 @@ func (l *ledger) load(ctx context.Context) error {
 	}
 	data, err := l.stored.Load(ctx)
 	var stored storedLedger
+	// There is no document before the first save, and the ledger then starts empty.
 	if err == nil && data != nil {
 		err = json.Unmarshal(data, &stored)
 	}
 	if err != nil {
 		return fmt.Errorf("cannot read which group offsets the standby has written: %w", err)
 	}
+	// Set this only after a successful read, so that the next call tries again after an error.
 	l.written = map[string]map[model.TopicIDPartition]model.Offset{}
 	for group, topics := range stored {
 		l.written[group] = byPartition(topics, func(index int32) (int32, model.Offset) { return index, model.NoOffset })
@@ -59,6 +61,7 @@ func (l *ledger) save(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("cannot store which group offsets the standby has written: %w", err)
 	}
+	// After a failure the flag stays set, so the next call saves again.
 	l.unsaved = false
 	return nil
 }

@@ -67,6 +67,9 @@ func (c *Checkpoint) TimeOf(topic model.UUID) time.Time {
 
 // CarryOver completes a new checkpoint with the last checkpoint's entries for the topics in LeftOut and Uncopied. The
 // caller has set their names and reasons. last may be nil.
+//
+// LeftOut has mirrors, and Uncopied has selected topics of the source that have no mirror, and so no entries to keep.
+// selected is the standby's filter of groups.
 func (c *Checkpoint) CarryOver(last *Checkpoint, selected func(group string) bool) {
 	if len(c.LeftOut)+len(c.Uncopied) == 0 {
 		return
@@ -85,6 +88,8 @@ func (c *Checkpoint) CarryOver(last *Checkpoint, selected func(group string) boo
 		c.Uncopied[name] = l
 	}
 	for id, l := range c.LeftOut {
+		// Partition 0 stands for its topic. If last has left the topic out too, TimeOf passes on the time of the
+		// original read.
 		if _, wasRead := last.Partitions[model.TopicIDPartition{ID: id}]; wasRead {
 			l.Since = last.TimeOf(id).UTC()
 		}
@@ -128,6 +133,7 @@ func (c *Checkpoint) movedSince(earlier *Checkpoint) (groups []string) {
 // WithUncopied returns a copy of the checkpoint that lists the topics as Uncopied. It is for mirrors that are about to
 // be deleted, because the source has new topics with their names.
 func (c *Checkpoint) WithUncopied(topics []Topic, reason string) *Checkpoint {
+	// The stored checkpoint is shared, so the maps that change are copied.
 	next := *c
 	next.LeftOut = maps.Clone(c.LeftOut)
 	next.Uncopied = map[string]LeftOut{}

@@ -86,6 +86,7 @@ func (l *sourceLogs) list(
 		})
 		if len(partitions) > 0 {
 			l.current = false
+			// A response can omit a partition without any error.
 			return cmp.Or(err, listingError(partitions[0], admin.ErrNoResult))
 		}
 		return nil
@@ -103,6 +104,7 @@ func (l *sourceLogs) requests(
 		req := requests[leader.ID]
 		if req == nil {
 			req = kmsg.NewPtrListOffsetsRequest()
+			// Ask as a consumer. A replica would get the log end offset, which includes uncommitted records.
 			req.ReplicaID = int32(model.NoNode)
 			if isolation == fetch.ReadCommitted {
 				req.IsolationLevel = readCommitted
@@ -129,6 +131,7 @@ func (l *sourceLogs) listOnce(ctx context.Context, requests map[int32]*kmsg.List
 	for leader, req := range requests {
 		g.Go(func() error {
 			first := model.TopicPartition{Topic: req.Topics[0].Topic, Partition: req.Topics[0].Partitions[0].Partition}
+			// requests has grouped the partitions without a leader under a negative ID.
 			if leader < 0 {
 				return listingError(first, kerr.LeaderNotAvailable)
 			}
@@ -151,6 +154,7 @@ func (o logOffsets) add(resp *kmsg.ListOffsetsResponse) (failure error) {
 			switch {
 			case p.ErrorCode == 0 && p.Offset >= 0:
 				o[tp] = model.Offset(p.Offset)
+			// Go on after a failure, so that the retry needs only the remaining partitions.
 			case failure == nil:
 				failure = listingError(tp, cmp.Or(kerr.ErrorForCode(p.ErrorCode), error(kerr.OffsetNotAvailable)))
 			}

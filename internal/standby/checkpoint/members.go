@@ -82,6 +82,7 @@ func (r *readRun) readSubscriptions(ctx context.Context, groups []admin.ListedGr
 			s.hidden = append(s.hidden, g.Group)
 		case hidesTopicsForNow(d):
 			rebalancing = append(rebalancing, g.Group)
+		// The group is stable and still shows no topics, so its subscription is malformed, and waiting would not help.
 		case d.LacksTopics:
 			s.hidden = append(s.hidden, g.Group)
 		}
@@ -109,6 +110,7 @@ func neverCommitted(ctx context.Context, client *kgo.Client, groups []string) []
 	}
 	req := kmsg.NewPtrOffsetFetchRequest()
 	for _, name := range groups {
+		// Without a list of topics, the coordinator returns all offsets of the group.
 		g := kmsg.NewOffsetFetchRequestGroup()
 		g.Group = name
 		req.Groups = append(req.Groups, g)

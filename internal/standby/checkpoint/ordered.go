@@ -68,6 +68,7 @@ func (r *readRun) readInOrder(ctx context.Context, c *Checkpoint) error {
 		return err
 	}
 	for _, tp := range all {
+		// The end was read after the last stable offset, so it can be lower only if the source has lost records.
 		if ends[tp] < stable[tp] {
 			return fmt.Errorf("the source has truncated %s from offset %d to %d", tp, stable[tp], ends[tp])
 		}
@@ -89,6 +90,8 @@ func (r *readRun) readGroups(ctx context.Context, c *Checkpoint) error {
 	if err := readShareOffsets(ctx, r.client, shares, r.topics, c.Groups); err != nil {
 		return err
 	}
+	// Some sources, such as Azure Event Hubs, stop listing a group without members but keep its offsets. Request the
+	// groups from earlier reads by name.
 	if err := r.readUnlisted(ctx, r.unlistedGroups(consumers), c); err != nil {
 		return err
 	}
@@ -168,6 +171,7 @@ func (r *readRun) awaitStable(ctx context.Context, open []model.TopicPartition, 
 			return stable, nil
 		}
 		first := transactionStart{open[0], stable[open[0]]}
+		// Most transactions end within moments. Spend further requests only on a transaction that lasts, and only once.
 		if _, asked := names[first]; !asked && time.Since(began) >= nameAfter {
 			if err := r.checkNotTruncated(ctx, first.TopicPartition, marks); err != nil {
 				return nil, err
@@ -225,6 +229,7 @@ func (r *readRun) nameTransaction(ctx context.Context, t transactionStart) strin
 	scope.Add(t.Topic, t.Partition)
 	described, _ := kadm.NewClient(r.client).DescribeProducers(ctx, scope) // the name is only for a message
 	for _, p := range described[t.Topic].Partitions[t.Partition].ActiveProducers {
+		// The last stable offset is the first offset of the oldest open transaction, which identifies its producer.
 		if p.CurrentTxnStartOffset != int64(t.offset) {
 			continue
 		}

@@ -96,6 +96,8 @@ func (r *Reader) take(ctx context.Context, rd *readRun) (*Checkpoint, error) {
 	}
 	c.active = rd.active
 	c.subscribed = rd.subscribed
+	// Lower any group offset that is beyond its partition's end, or the group would skip the records that are written
+	// there later.
 	c.limitOffsets()
 	return c, nil
 }
@@ -126,6 +128,7 @@ type readRun struct {
 func (r *readRun) read(ctx context.Context) (*Checkpoint, error) {
 	c := &Checkpoint{Time: time.Now(), Partitions: map[model.TopicIDPartition]Partition{}, Groups: groupOffsets{}}
 	var err error
+	// The leader epochs come first. Confirm later uses them to detect an election that has replaced records since.
 	if c.epochs, err = r.readEpochs(ctx); err != nil {
 		return nil, err
 	}
@@ -160,6 +163,7 @@ func (r *readRun) readInstant(ctx context.Context, c *Checkpoint) (reason string
 	if !r.cuts {
 		return "it was read without a cut", nil
 	}
+	// The source has recently denied a cut, or lacks the operation, so skip the requests that prepare it.
 	if reason := r.instants.Unavailable(); reason != "" {
 		return reason, nil
 	}
@@ -194,6 +198,7 @@ func (r *readRun) readInstant(ctx context.Context, c *Checkpoint) (reason string
 	}
 	state.EachOffset(func(key instant.Key, commit instant.Commit) {
 		id, found := r.topics.find(key.Topic, key.Partition)
+		// A checkpoint has one type for each group name, so consumer offsets are not mixed into a share group's.
 		if found && r.selected(key.Group) && !offsets[key.Group].Share {
 			offsets.set(key.Group, false, id, Offset{Offset: commit.Offset, Metadata: commit.Metadata})
 		}
@@ -218,6 +223,8 @@ func (r *readRun) addPartitions(ctx context.Context, state *instant.State, c *Ch
 			if r.connect[topic.ID].holdsOffsets {
 				p.Keep = p.End
 			}
+			// A transaction is open at the end. If its coordinator had already decided to commit, a failover must
+			// commit it.
 			if p.Stable < p.End {
 				p.Commit = state.Committing[model.TopicPartition{Topic: name, Partition: int32(index)}]
 			}
@@ -230,9 +237,12 @@ func (r *readRun) addPartitions(ctx context.Context, state *instant.State, c *Ch
 // handleFailedCut decides what follows a failed cut. It returns a reason if the read is to fall back to ordered reads,
 // and an error if it is to fail, so that the last checkpoint stays.
 func (r *readRun) handleFailedCut(ctx context.Context, err error) (reason string, _ error) {
+	// The source lacks or denies cuts, or the reader is still catching up with its coordinators' topics. Fall back at
+	// once.
 	if unavailable, ok := errors.AsType[*instant.UnavailableError](err); ok {
 		return unavailable.Reason, nil
 	}
+	// A canceled read is no failure of the source, and does not start instantGrace.
 	if ctx.Err() != nil {
 		return "", err
 	}
@@ -255,6 +265,7 @@ func (t Topic) check(id model.UUID, partitions int) error {
 	switch {
 	case partitions == 0:
 		return fmt.Errorf("%w: topic %s does not exist there", ErrTopicChanged, t.Name)
+	// With OwnID, the mirror has a random ID, because the source had no topic IDs.
 	case !t.OwnID && id != t.ID:
 		return fmt.Errorf("%w: topic %s has the ID %s there, and %s here", ErrTopicChanged, t.Name, id, t.ID)
 	case partitions != int(t.Partitions):

@@ -28,6 +28,7 @@ func retryForResult[T any](ctx context.Context, try func(context.Context) (T, er
 	backoff := retry.Backoff{First: firstPause, Max: longestPause}
 	for {
 		result, err := try(ctx)
+		// nil is not transient, so a success returns here too. Wait fails when ctx ends.
 		if !isTransient(err) || backoff.Wait(ctx) != nil {
 			return result, err
 		}

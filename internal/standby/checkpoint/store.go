@@ -38,7 +38,7 @@ type Store struct {
 	done   chan struct{}
 
 	mu   sync.Mutex
-	view *view
+	view *view // the topic's content in memory; replaced if the topic loses records
 }
 
 // OpenStore creates the topic if it is missing, and reads it. The store must be closed.
@@ -70,6 +70,7 @@ func (s *Store) run(ctx context.Context) {
 			s.log.Warn("the standbys' checkpoints were lost; reading what is left", "error", v.follower.Err())
 		case <-ctx.Done():
 		}
+		// ctx may have ended, and the view's writer still needs time to close.
 		v.close(context.WithoutCancel(ctx))
 	}
 }
@@ -133,6 +134,8 @@ func (s *Store) Last(standby string) *Checkpoint {
 	if err != nil {
 		return nil // Save replaces it
 	}
+	// The decoded body is shared by all callers. These three fields are stored apart from it, in a small head record,
+	// so that an idle source needs no new body.
 	last := *body
 	last.Time = h.Time
 	last.Instant = h.Instant
@@ -160,6 +163,8 @@ func (s *Store) Save(ctx context.Context, standby string, c *Checkpoint) error {
 			return nil, ErrStale
 		}
 		if !corrects {
+			// Remember the time, by which the store recognizes this checkpoint as its own when it reads the record
+			// back.
 			d.own = c.Time
 		}
 		// Do not overwrite a checkpoint in the format of a later release.
@@ -257,6 +262,8 @@ func (d *Document) Save(ctx context.Context, data []byte) error {
 	return v.update(ctx, func() ([]*kgo.Record, error) {
 		stored := v.document(d.id)
 		unchanged := stored.content != nil && stored.content.digest == body.digest
+		// Write nothing if the value is the same. A value in the format of a later release is an error, and is not
+		// overwritten.
 		if unchanged || stored.unreadable != nil {
 			return nil, stored.unreadable
 		}

@@ -50,12 +50,15 @@ func (r *readRun) unlistedGroups(listed []string) []string {
 	for name := range r.seen.names.Range {
 		known[name.(string)] = true
 	}
+	// The stored checkpoint has the groups from before a restart. Share groups are skipped, because OffsetFetch cannot
+	// read their offsets.
 	for name, g := range r.storedGroups() {
 		if !g.Share {
 			known[name] = true
 		}
 	}
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(known)), func(name string) bool {
+		// active has a key for every listed group, with or without members.
 		_, isListed := r.active[name]
 		return isListed || !r.selected(name)
 	})

@@ -86,10 +86,14 @@ func (v *view) apply(records []*kgo.Record) {
 		id, part, valid := parseKey(r.Key)
 		switch {
 		case !valid: // skip unknown keys
+		// A document is stored as parts, followed by a head record with their digest. Only the head makes a new value
+		// visible.
 		case part != noPart:
 			v.document(id).applyPart(part, r.Value)
 		default:
 			v.document(id).applyHead(r.Value, time.Now())
+			// The receiver adjusts the broker's replicas to the checkpoints, and has no use for the other kinds of
+			// documents.
 			if id.kind == checkpointKind {
 				v.notify()
 			}

@@ -63,6 +63,7 @@ func (f *fetcher) copy(ctx context.Context, p *partition, r *fetch.Result, batch
 	if err := f.link.pollHoleCheck(ctx, p); err != nil {
 		return err
 	}
+	// While it is unknown how far the copy must get to replace its holes, no checkpoint may rely on the log.
 	p.publish(func(s *status) { s.validated = !p.holes.isUnbounded() })
 	if err := f.raiseStart(ctx, p); err != nil {
 		return err
@@ -83,6 +84,7 @@ func (f *fetcher) plan(ctx context.Context, p *partition, r *fetch.Result, batch
 			return nil, err
 		}
 		next.gaps = p.progress.gaps
+		// Hidden markers would be in the offsets that the result skips before its first batch.
 		holeEnd := model.Offset(r.Next())
 		if len(batches) > 0 {
 			holeEnd = batches[0].BaseOffset()
@@ -96,6 +98,7 @@ func (f *fetcher) plan(ctx context.Context, p *partition, r *fetch.Result, batch
 			return nil, err
 		}
 	}
+	// The result may end with offsets that have no records.
 	next.fill(model.Offset(r.Next()))
 	return next, nil
 }
@@ -189,6 +192,8 @@ func missingMarker(txnStart model.Offset) *lossError {
 
 // isSettled reports whether the partition needs no further response until the source has more records.
 func (p *partition) isSettled() bool {
+	// Each of these needs another result: raising the log start offset, confirming a missing marker, and finding the
+	// offset that resolves the holes. A fetch session returns no result for an idle partition.
 	g := &p.progress
 	return p.phase == copying && g.start == 0 && g.endedTxn == model.NoOffset && !p.holes.isUnbounded()
 }
@@ -207,6 +212,7 @@ func (p *partition) ownTxns() map[int64]int64 {
 	}
 	own := map[int64]int64{}
 	for _, txn := range p.openTxns() {
+		// CopiedProducerID sets a bit that marks a copied ID, so it changes only the IDs of local producers.
 		if id := txn.Producer.ID; id != mirror.CopiedProducerID(id) {
 			own[mirror.CopiedProducerID(id)] = id
 		}
@@ -221,6 +227,7 @@ func (f *fetcher) copyGaps(ctx context.Context, p *partition, r *fetch.Result) e
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	g := &p.progress
+	// The cached list covers only the offsets that the source had when it was requested.
 	if g.sourceGapsEnd < r.Next() {
 		all, err := fetch.Gaps(ctx, f.source.Broker(f.broker), p.local.Topic.Name)
 		if err != nil {
@@ -269,6 +276,7 @@ func (f *fetcher) addHiddenMarkers(ctx context.Context, p *partition, next *plan
 		if err != nil {
 			return err
 		}
+		// The coordinator epoch is negative if the producer has had no marker yet.
 		next.addMarker(batch.EndTxnMarker(txn.Producer, commit, max(txn.CoordinatorEpoch, 0), txn.LastTimestamp))
 	}
 	return nil
@@ -294,6 +302,7 @@ func requireMarkerAt(ctx context.Context, remote *remoteLog, txn producer.Info, 
 			}
 			return missingMarker(txn.TxnStart)
 		}
+		// The log has ended, or new records have begun, so no marker of the failover can follow.
 		if got.next <= from || slices.ContainsFunc(got.batches, hasData) {
 			return missingMarker(txn.TxnStart)
 		}
@@ -313,11 +322,13 @@ func outcomeOf(ctx context.Context, remote *remoteLog, txn producer.Info, openAt
 		}
 		for _, b := range got.kinds {
 			isDecided := b.Kind == fetch.Committed || b.Kind == fetch.Aborted
+			// A batch beyond openAt could belong to a later transaction of the same producer.
 			if isDecided && b.Next <= int64(openAt) &&
 				copiedProducer(b.Data) == mirror.CopiedProducerID(txn.Producer.ID) {
 				return b.Kind == fetch.Committed, nil
 			}
 		}
+		// The source's last stable offset has not passed the records yet.
 		if got.next <= from {
 			return false, errLagging
 		}

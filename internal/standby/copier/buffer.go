@@ -52,6 +52,7 @@ func (s *source) fetchInto(
 	ctx context.Context, buffer *[]byte, broker int32, requests []fetch.Request, opts fetch.Options,
 ) []fetch.Result {
 	to := &bufferedRequestor{to: s.Broker(broker), slot: s.slotFor(broker), buffer: &responseBuffer{data: *buffer}}
+	// The caller gets the buffer back only below, and only if the fetch has succeeded.
 	*buffer = nil
 	cluster := s.Cluster
 	cluster.Broker = func(int32) kmsg.Requestor { return to }
@@ -98,6 +99,7 @@ func (l *bufferedRequestor) Request(ctx context.Context, req kmsg.Request) (kmsg
 		return nil, err
 	}
 	l.returned = buf.data
+	// topics is nil if no connection has used the buffer. franz-go has then decoded the whole response itself.
 	if fetched, isFetch := resp.(*kmsg.FetchResponse); isFetch && buf.topics != nil {
 		fetched.Topics = buf.topics
 	}
@@ -141,6 +143,8 @@ func (c *bufferedConn) Write(frame []byte) (int, error) {
 	return c.Conn.Write(frame)
 }
 
+// Read reads the whole response into the buffer at the first call after a buffered fetch, and then returns the
+// shortened response in pieces. All other responses pass through unchanged.
 func (c *bufferedConn) Read(p []byte) (n int, err error) {
 	if l := c.buffer.Swap(nil); l != nil {
 		if c.unread, err = l.receive(c.Conn); err != nil {
@@ -162,6 +166,7 @@ func (l *responseBuffer) receive(conn io.Reader) ([]byte, error) {
 		return nil, err
 	}
 	size := binary.BigEndian.Uint32(frame)
+	// franz-go never sees this size, so its limit must be enforced here, before the allocation.
 	if size > maxResponse {
 		return nil, fmt.Errorf("the response to a fetch has %d bytes, and the limit is %d", size, maxResponse)
 	}

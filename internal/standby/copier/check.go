@@ -31,8 +31,8 @@ type check struct {
 	// saved is the source's position in the last checkpoint, if the log reaches it. Otherwise its offset is negative.
 	saved fetch.Position
 	// truncation is set if the source's leader epochs show that it has truncated its log below saved. That alone does
-	// not stop the copy, because the mirror may have been copied again since the checkpoint. The comparison starts at
-	// the divergence instead.
+	// not stop the copy: the mirror may have been truncated too since the checkpoint, and have copied the source's new
+	// records. The comparison starts at the divergence instead.
 	truncation *fetch.TruncationError
 	hasMatch   bool // some record has been found equal in both logs
 	// digest is the hash of the log's last batch (digest.go), or nil if the batch is to be fetched and compared.
@@ -76,6 +76,7 @@ func (f *fetcher) startChecks(ctx context.Context, parts []*partition) map[*part
 	for p := range failed {
 		p.requireCheck()
 	}
+	// An Ottla source can confirm a large last batch by its hash, which saves fetching it.
 	f.compareDigests(ctx, parts)
 	return failed
 }
@@ -85,15 +86,19 @@ func (f *fetcher) startCheck(ctx context.Context, p *partition) error {
 	p.end = p.local.Log().EndOffset()
 	p.check = check{saved: fetch.At(-1)}
 	saved, found := f.link.cfg.Saved(f.link.standby.Name, p.local.ID())
+	// A position beyond the log's end, as after an unclean election in this cluster, describes records that this
+	// replica lacks. If the source had lost them, this log could still be right.
 	if found && saved.Position.Epoch != fetch.NoEpoch && saved.Position.Offset <= int64(p.end) {
 		p.check.saved = saved.Position
 	}
 
-	// Walk backwards over placeholders, and over the gaps of restores and failovers. Neither has records to compare.
+	// Walk backwards to a batch with records to compare. That skips placeholders, the empty batches that cover
+	// compacted offsets, and gaps, the ranges of offsets that a restore or a failover has skipped.
 	gaps := f.link.gapsOf(p.local)
 	from := p.end
 	var last batch.Batch
 	for i := 0; i < maxEmptyBatches && last == nil; i++ {
+		// This is the last offset before from that is not in a gap.
 		before := model.Offset(gaps.Move(int64(from), -1))
 		if before < p.local.StartOffset() {
 			break
@@ -117,19 +122,26 @@ func (f *fetcher) startCheck(ctx context.Context, p *partition) error {
 	if last != nil {
 		p.progress.last = spanOf(last)
 	}
-	// A request for a digest names the topic by its ID.
+	// Use a digest only if the batch is large enough to be worth the extra request, and if the source has topic IDs, by
+	// which that request names the topic. A corrupt batch is left to the full comparison, which reports it.
 	if len(last) >= minDigestBytes && p.fetchRoute.topicID != model.ZeroUUID && !isCorrupt(last) {
 		p.check.digest = digestOf(last)
 	}
 	return nil
 }
 
-// resetProgress derives the partition's progress from the log. It keeps the tombstone clock and the pending log start
-// offset, which come from earlier responses of the source.
+// resetProgress derives the partition's progress from the log. It keeps two values that come from earlier responses of
+// the source: clock, the time since which the copy may have missed a tombstone, and start, a log start offset of the
+// source that the mirror has yet to take over.
 func (p *partition) resetProgress(saved Saved) {
+	// A new log may skip to the source's log start offset without reporting the skipped records as missed. An empty log
+	// is not new if the copy has been at its end before: it was restarted there after missing records (hasMissed), this
+	// leader has already worked on it (hasRun), or the checkpoint has that position.
 	isEmpty := p.end <= p.local.StartOffset()
 	hasMissed := p.stored.Missed != nil && p.stored.Missed.End == p.end
 	hasRun := !p.progress.clock.since.IsZero()
+	// After a failback, an open transaction may be from this cluster's own producers. ownTxns finds out, and clears the
+	// flag if there is none.
 	_, hasOpenTxns := p.local.Log().UnstableOffset()
 	p.progress = progress{
 		clock:      p.progress.clock,
@@ -138,6 +150,7 @@ func (p *partition) resetProgress(saved Saved) {
 		endedTxn:   model.NoOffset,
 		hasOwnTxns: hasOpenTxns,
 	}
+	// The records are from before this leader, so estimate since when the copy has been behind.
 	if !isEmpty && !hasRun {
 		p.deriveTombstoneClock(saved, time.Now())
 	}
@@ -150,6 +163,7 @@ func (p *partition) noteValidation(err error) error {
 	if !isTruncated {
 		return err
 	}
+	// An empty log has no records that could differ from the source's.
 	if p.end > p.local.StartOffset() {
 		p.check.truncation = found
 		from := min(found.Divergence, p.cursor.Position().Offset)
@@ -181,6 +195,7 @@ func (f *fetcher) compare(ctx context.Context, p *partition, r *fetch.Result, ba
 		// any offset up to the end of its log, so a fetch at the mirror's end distinguishes the two.
 		p.phase = probing
 		p.seek(p.end)
+	// The logs are equal so far, and the next fetch continues the comparison.
 	case next < p.end:
 		p.cursor = r.Cursor
 	case p.check.truncation != nil && !p.check.hasMatch:
@@ -195,8 +210,9 @@ func (f *fetcher) compare(ctx context.Context, p *partition, r *fetch.Result, ba
 // errLagging is a retriable error: the source has the records, but does not return them yet.
 var errLagging = fmt.Errorf("the source's leader has not committed all copied records yet: %w", kerr.OffsetNotAvailable)
 
-// handleFetchError interprets the error of a fetch. It returns a *lossError if the source has lost records, another error if the
-// partition should be retried after a pause, and nil if it can be fetched again at once.
+// handleFetchError interprets the error of a fetch, and may move the cursor or require a new comparison. It returns a
+// *lossError if the source has lost records, another error if the partition should be retried after a pause, and nil if
+// it can be fetched again at once.
 func (p *partition) handleFetchError(r *fetch.Result, now time.Time) error {
 	if found, ok := errors.AsType[*fetch.TruncationError](r.Err); ok {
 		if found.Divergence < int64(p.end) {
@@ -212,6 +228,7 @@ func (p *partition) handleFetchError(r *fetch.Result, now time.Time) error {
 	deleted, ok := errors.AsType[*fetch.DeletedError](r.Err)
 	switch {
 	case !ok:
+		// This response does not show a short log, so the time for which the log has been short starts again.
 		p.short = lossTimer{}
 		return r.Err
 	case deleted.LogStart <= int64(p.end) || p.progress.isNew:
@@ -219,6 +236,8 @@ func (p *partition) handleFetchError(r *fetch.Result, now time.Time) error {
 		// source's log start offset.
 		p.cursor = r.Cursor
 		return nil
+	// The source has deleted the records that could have disproved the truncation. Stop, because a restart would
+	// discard records that may exist only here.
 	case p.phase != copying && p.check.truncation != nil && !p.check.hasMatch:
 		return truncatedByEpoch(p.check.truncation)
 	}

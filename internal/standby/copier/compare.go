@@ -31,7 +31,8 @@ type comparison struct {
 	codecs *batch.Codecs
 	// gaps has the offsets that a restore or a failover has skipped. They are not compared, because a consumer sees
 	// nothing in them.
-	gaps                      gap.List
+	gaps gap.List
+	// standbyLacks handles the records that only the source has, and sourceLacks the records that only the mirror has.
 	standbyLacks, sourceLacks absences
 
 	standbyop.Verification
@@ -141,6 +142,7 @@ func headerOf(b batch.Batch) [7]int64 {
 	}
 }
 
+// copiedProducer returns a batch's producer ID with the bit that marks a copy, so that it is equal on both sides.
 func copiedProducer(b batch.Batch) int64 { return mirror.CopiedProducerID(b.Producer().ID) }
 
 // expand decodes the next batch of a side into entries for the offsets in [from, to).
@@ -155,6 +157,7 @@ func (c *comparison) expand(s *side, from, to model.Offset) error {
 		if err != nil {
 			return fmt.Errorf("batch at offset %d: %w", b.BaseOffset(), err)
 		}
+		// Count is 0 for an offset inside a gap.
 		if r.Offset < from || r.Offset >= to || c.gaps.Count(int64(r.Offset), int64(r.Offset)+1) == 0 {
 			continue
 		}
@@ -223,7 +226,9 @@ func (c *comparison) noteMissing(absent absences, e entry) {
 	// Assume compaction for now. A verifier turns the record into a difference if its search finds no evidence.
 	c.Compacted++
 	switch {
+	// The check before a copy makes no search, and accepts the absence.
 	case absent.search == nil:
+	// A missing tombstone may have expired. It matters only if that side still has an earlier value of the key.
 	case e.isTombstone:
 		absent.deletions.tombstones.add(e.key, e.offset)
 	case !e.mayExpire:

@@ -194,6 +194,7 @@ func (c *Copier) reconcile(ctx context.Context, led map[string][]ledPartition, r
 	}
 	for name, leads := range led {
 		standby, found := mirror.Find(img, name)
+		// The standby has been deleted since led was read from the metadata.
 		if !found {
 			continue
 		}
@@ -203,8 +204,9 @@ func (c *Copier) reconcile(ctx context.Context, led map[string][]ledPartition, r
 			c.links[name] = l
 			running.Go(func() { l.run(linkCtx) })
 		}
-		// Scan for holes in separate goroutines. The link's goroutine cannot start them, because it may be waiting for
-		// a source that hangs, and that is when a failover needs their result.
+		// A new leader first scans its log for holes, the offsets that the source had compacted away (inherit.go).
+		// Start the scans here. The link's goroutine cannot, because it may be waiting for a source that hangs, and
+		// that is when a failover needs their result.
 		l := c.links[name]
 		for _, p := range l.setPartitions(leads) {
 			running.Go(func() { l.scanForHoles(ctx, p) })

@@ -47,6 +47,7 @@ func newDeletionCheck(codecs *batch.Codecs, having, lacking []logReader) *deleti
 }
 
 func (d *deletionCheck) isDone() bool {
+	// Phase 1 has ended, phase 2 has read all its offsets, and takeValues has handled the last values.
 	return d.deletedAt != nil && d.next >= d.end && d.values.added == 0
 }
 
@@ -76,15 +77,19 @@ func (d *deletionCheck) takeTombstones(ctx context.Context) (err error) {
 
 // addValues makes one read of phase 2.
 func (d *deletionCheck) addValues(ctx context.Context) error {
+	// The first reader of values is the side that lacks the tombstones.
 	got, err := d.values.logs[0](ctx, d.next)
 	if err != nil {
 		return err
 	}
 	d.next = got.next
+	// That log ends here, perhaps before the last tombstone's offset, so phase 2 is complete.
 	if got.next >= got.end {
 		d.next = d.end
 	}
 	err = eachRecord(d.values.codecs, got.batches, func(b batch.Batch, r batch.Record) {
+		// Only a record with a key and a value can outlive a deletion. The first batch may also begin before the
+		// requested offset.
 		if b.Control() || r.Key == nil || r.Value == nil || r.Offset < got.from {
 			return
 		}

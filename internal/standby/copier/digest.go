@@ -61,6 +61,7 @@ func digestOf(b batch.Batch) []byte {
 // Read on each topic.
 func ServeDigests(table *operation.Table, b *broker.Broker) {
 	serve := func(_ context.Context, caller operation.Caller, req digestRequest) (digestResponse, error) {
+		// A fetcher never asks for more batches than this. The two limits bound the work that one request can cause.
 		resp := digestResponse{Batches: make([]batchDigest, min(len(req.Batches), maxBacklogPartitions))}
 		deadline := time.Now().Add(digestTime)
 		for i := 0; i < len(resp.Batches) && time.Now().Before(deadline); i++ {
@@ -79,6 +80,7 @@ func readDigest(p *broker.Partition, at batchAt) (none batchDigest) {
 	if p == nil {
 		return none
 	}
+	// Read as a consumer would. CachedOnly starts no download from tiered storage.
 	s := p.Read(broker.Read{
 		Offset: at.Offset, MaxBytes: oneBatch, MinOne: true, CachedOnly: true,
 		Replica: model.NoNode, Epoch: at.LeaderEpoch, LastEpoch: model.NoEpoch,
@@ -103,7 +105,8 @@ func (f *fetcher) compareDigests(ctx context.Context, parts []*partition) {
 	var req digestRequest
 	var asked []*partition
 	for _, p := range parts {
-		// After a truncation, the comparison may start before the last batch.
+		// If the source's leader epochs show a truncation, the comparison may start before the last batch, so the
+		// digest of that batch does not cover it.
 		if p.phase != comparing || p.check.digest == nil || p.check.truncation != nil {
 			continue
 		}

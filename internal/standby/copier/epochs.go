@@ -28,6 +28,8 @@ type epochStart struct {
 // later epoch, which at worst causes a needless hole check.
 func (p *partition) awaitedEpoch() int32 {
 	start := p.epochStart
+	// The replacing records are below holes.until, and holes.epoch is the epoch of the leader that reported them. If
+	// they all precede that leader's first record, use the epoch before it.
 	if start.epoch == p.holes.epoch && int64(p.holes.until) <= start.earlier.Offset {
 		return start.earlier.Epoch
 	}
@@ -41,6 +43,7 @@ func (f *fetcher) findEpochStarts(ctx context.Context, parts []*partition) {
 	var queries []epochQuery
 	for _, p := range parts {
 		epoch := p.holes.epoch
+		// The source's log has epochs (canValidate), and the leader that reported the replacing records still leads.
 		isServing := p.holes.canValidate && epoch == p.fetchRoute.leader.Epoch
 		// Ask once for each epoch, and only while the copy has seen no record of it. An epoch starts where the previous
 		// epoch ends.
@@ -75,6 +78,7 @@ func (f *fetcher) confirmReplacements(ctx context.Context, parts []*partition, f
 		case d.epoch == p.fetchRoute.leader.Epoch:
 			// There has been no election, so nothing can have been lost.
 			d.isConfirmed = true
+		// There has been an election, and no epoch of the replacing records is known, as with the old message formats.
 		default:
 			p.requireHoleCheck()
 		}
@@ -84,6 +88,7 @@ func (f *fetcher) confirmReplacements(ctx context.Context, parts []*partition, f
 		switch {
 		case q.Err != nil:
 			failed[q.p] = q.Err
+		// A leader that lacks the epoch responds with an earlier epoch, whose records may be other records.
 		case q.End.Epoch == q.epoch && q.End.Offset >= int64(q.p.holes.until):
 			q.p.holes.isConfirmed = true
 		default:

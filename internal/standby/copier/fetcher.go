@@ -69,7 +69,8 @@ type fetcher struct {
 	broker int32
 	kind   fetcherKind
 	wake   wakeup.Signal
-	// mustSweep means that the link may have set isRetired or isRecalled in one of the fetcher's partitions.
+	// mustSweep means that the link may want a partition back: the partition's copy has ended (isRetired), or its
+	// leader in the source has changed (isRecalled).
 	mustSweep atomic.Bool
 
 	mu        sync.Mutex
@@ -102,6 +103,7 @@ func (f *fetcher) lastResponse() time.Time {
 func (f *fetcher) run(ctx context.Context) {
 	defer f.setBusy(false)
 	for ctx.Err() == nil {
+		// After a stall, a source without topic IDs in its fetches may have recreated a topic unnoticed (identity.go).
 		f.parkUnwatched()
 		f.admit()
 		f.setBusy(len(f.parts) > 0)
@@ -162,6 +164,7 @@ func (f *fetcher) admit() {
 		admitted = append(admitted, p)
 	}
 	if f.kind == backlog {
+		// New arrivals go first, so that a partition that only needs its check does not wait behind a long backlog.
 		f.queue = slices.DeleteFunc(append(admitted, f.queue...), func(p *partition) bool { return !f.has(p) })
 		return
 	}
@@ -210,9 +213,11 @@ func (f *fetcher) move(ctx context.Context, p *partition, to fetcherKind) {
 
 // options returns the options of the next fetch. partitions is how many partitions are expected to have records.
 func (f *fetcher) options(budget int32, wait time.Duration, partitions int) fetch.Options {
+	// This fetcher counts as busy itself, so the divisor is at least 1.
 	share := max(budget/f.link.busyFetchers[f.kind].Load(), minFetchBytes)
 	f.fetchBytes = min(f.fetchBytes, share)
 	return fetch.Options{
+		// A mirror has the source's whole log, including aborted records and transaction markers.
 		Isolation:         fetch.ReadUncommitted,
 		KeepControl:       true,
 		MaxWait:           wait,
@@ -317,6 +322,8 @@ func awaitCommits(ctx context.Context, parts []*partition) map[*partition]bool {
 		case <-p.progress.committed: //nolint:errcheck // the next write finds the cause of an error
 			p.progress.committed = nil
 		case <-ctx.Done():
+			// After the timeout, select may choose this case even for a replicated partition, so ask the high
+			// watermark.
 			uncommitted[p] = p.local.High() < p.end
 		}
 	}
@@ -330,6 +337,7 @@ func (f *fetcher) fetchTail(ctx context.Context) error {
 	opts.PartitionMaxBytes = tailPartitionBytes
 	asked := time.Now()
 	results, err := f.session.Fetch(ctx, opts)
+	// The source's quota asks for a pause. That is no error of the partitions, which stay in the session.
 	if errors.Is(err, fetch.ErrThrottled) {
 		return retry.Sleep(ctx, minPause)
 	}
@@ -350,6 +358,7 @@ func (f *fetcher) fetchTail(ctx context.Context) error {
 	if len(results) > 0 {
 		f.link.cfg.Broker.FlushJournals()
 	}
+	// The response also confirms that the partitions that it omits had no new records.
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.responded = asked
@@ -369,6 +378,7 @@ func (f *fetcher) applyTail(ctx context.Context, p *partition, r *fetch.Result, 
 	switch {
 	case err != nil:
 		f.park(p, err)
+	// An unsettled partition needs another result even if the source is idle, which only a full fetch provides.
 	case !p.isSettled() || isStarved || p.progress.behind >= maxBehind:
 		f.move(ctx, p, backlog)
 	case r.Advanced():

@@ -54,6 +54,7 @@ func (p *partition) requireHoleCheck() {
 func (l *link) pollHoleCheck(ctx context.Context, p *partition) error {
 	if p.holeCheck.isDue && p.holeCheck.result == nil && p.progress.isAtEnd {
 		ctx, cancel := context.WithCancel(ctx)
+		// The buffer lets the goroutine end even if the check is canceled and its result is never received.
 		result := make(chan error, 1)
 		v := &holeChecker{link: l, p: p, remote: l.remoteLog(p), holes: p.holes, end: p.end}
 		l.running.Go(func() {
@@ -63,6 +64,7 @@ func (l *link) pollHoleCheck(ctx context.Context, p *partition) error {
 		p.holeCheck.result = result
 		p.holeCheck.cancel = cancel
 	}
+	// Before a check has started, the channel is nil, and the default case applies.
 	select {
 	case err := <-p.holeCheck.result:
 		// A failed check stays due, so it is repeated unless its error stops the copy.
@@ -85,6 +87,7 @@ type holeChecker struct {
 // run returns a lossError if the logs differ in a way that compaction does not explain, and another error if it cannot
 // finish.
 func (v *holeChecker) run(ctx context.Context) error {
+	// This semaphore limits how many checks of a standby run at a time.
 	v.link.holeChecks <- struct{}{}
 	defer func() { <-v.link.holeChecks }()
 	leader := v.remote.route.leader
@@ -99,6 +102,7 @@ func (v *holeChecker) run(ctx context.Context) error {
 }
 
 func (v *holeChecker) compareHoles(ctx context.Context) error {
+	// holes.from is only a lower bound. If the log has no hole after it, there is nothing to compare.
 	hole, err := v.link.firstHole(ctx, v.p, v.holes.from, v.end)
 	if err != nil || hole >= v.end {
 		return err

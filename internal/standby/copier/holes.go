@@ -24,7 +24,8 @@ import (
 type unresolvedHoles struct {
 	// from is at or before the first unresolved hole.
 	from model.Offset
-	// since is the partition's tombstone clock from before the first hole: a time at which the log had missed nothing.
+	// since is a time before the first hole at which the log had missed nothing. Once it is delete.retention.ms old, a
+	// hole may have held a tombstone that has expired.
 	since time.Time
 	// until is a high watermark of the source, and all replacing records are below it. It is model.NoOffset if that
 	// bound is unknown. The next response that arrives while no hole check is due then provides it.
@@ -47,6 +48,7 @@ func (d *unresolvedHoles) isUnbounded() bool { return d.until == model.NoOffset 
 // noteHoles records that a fetch result has holes. It must be called before the result is appended.
 func (p *partition) noteHoles(r *fetch.Result) {
 	if !p.holes.exist() {
+		// The leader that has sent these holes has the replacing records, so it needs no confirmation.
 		p.holes = unresolvedHoles{from: p.end, since: p.progress.clock.since, isConfirmed: true}
 		p.publish(func(s *status) { s.holes = HolesKnown })
 	}
@@ -79,6 +81,7 @@ func (p *partition) publishHoles() {
 
 // resolveHoles is called after a result has been copied. It forgets the holes once the log has their replacing records.
 func (p *partition) resolveHoles(r *fetch.Result) {
+	// No hole check is pending, so this result's high watermark provides the missing bound.
 	if p.holes.isUnbounded() && !p.holeCheck.isDue {
 		p.awaitReplacements(r)
 	}

@@ -49,6 +49,7 @@ func (f *fetcher) rejectReplaced(ctx context.Context, results []fetch.Result) {
 		r := &results[i]
 		p := f.partitionOf(r)
 		switch {
+		// Nothing would be appended, or the log is too long for a topic that was created since the last confirmation.
 		case p == nil || r.Err != nil || r.Next() <= int64(p.end) || !mayBeReplaced(p.end, now.Sub(p.identified)):
 		case p.fetchRoute.topicID != model.ZeroUUID:
 			withID = append(withID, r)
@@ -134,6 +135,7 @@ func (f *fetcher) compareAgain(ctx context.Context, p *partition, again *fetch.R
 	}
 	found := f.link.newComparison(p.local)
 	err = found.compareWithLog(ctx, p.local, batches, model.Offset(again.From), min(model.Offset(again.Next()), p.end))
+	// An empty response confirms nothing. A recreated topic may simply have no records at that offset.
 	if err == nil && (found.Different > 0 || !again.Advanced()) {
 		return errReplaced
 	}

@@ -32,6 +32,7 @@ func (l *link) inheritHoles(p *partition) {
 	p.holes = unresolvedHoles{
 		from:  from,
 		since: later(p.topic.Since, saved.Time),
+		// The source's high watermark at the time of the earlier fetches is unknown. A later response provides a bound.
 		until: model.NoOffset,
 		// These offsets were fetched in this epoch of the source or later. If the source is still in this epoch, it has
 		// had no election that could have lost the replacing records.
@@ -80,6 +81,7 @@ func (l *link) scanForHoles(ctx context.Context, p *partition) {
 	if err != nil { // the offsets that were not read stay suspected
 		holes = HolesUnknown
 	}
+	// The scan has reached the end without finding a hole.
 	if p.holes.from >= end {
 		p.holes = unresolvedHoles{}
 	}

@@ -25,9 +25,11 @@ const (
 	// for at most searchTime.
 	maxSearches = 8
 	searchTime  = 20 * time.Second
-	// maxHoleChecks is a separate limit, since a hole check can take hours, and a resync waits for the searches.
+	// maxHoleChecks limits the comparisons of compacted logs with the source (holecheck.go). It is a separate limit,
+	// since such a check can take hours, and a resync waits for the searches.
 	maxHoleChecks = 8
-	// maxHoleScans is separate too, since a search can hang on the source, and a failover waits for the scans.
+	// maxHoleScans limits the scans of new leaders for compacted offsets in their own logs (inherit.go). It is separate
+	// too, since a search can hang on the source, and a failover waits for the scans.
 	maxHoleScans = 8
 	// maxLossesPerChange limits the size of a request to the controller.
 	maxLossesPerChange = 200
@@ -123,7 +125,8 @@ func (l *link) setPartitions(leads []ledPartition) (toScan []*partition) {
 	return toScan
 }
 
-// sweepLocked makes each fetcher look for retired and recalled partitions before its next fetch.
+// sweepLocked makes each fetcher give back, before its next fetch, the partitions whose copy has ended (retired) or
+// whose route to the source has changed (recalled).
 func (l *link) sweepLocked() {
 	for _, f := range l.fetchers {
 		f.mustSweep.Store(true)
@@ -249,6 +252,8 @@ func (l *link) fail(p *partition, err error) {
 func (l *link) pauseUnwritable(due []*partition) []*partition {
 	return slices.DeleteFunc(due, func(p *partition) bool {
 		err := p.local.CanCopy(p.epoch)
+		// The partition has failed, and the followers still lack its last append. The fetcher would drop another result
+		// too.
 		if err == nil && p.failures > 0 && p.progress.committed != nil && p.local.High() < p.end {
 			err = errUncommitted
 		}
@@ -274,6 +279,7 @@ func (l *link) assign(ctx context.Context, due, parts []*partition) {
 			s = found.of(p.local.Name())
 		}
 		cause, err := p.route.update(s, now)
+		// There is a cause only once the topic has been missing or recreated for too long to blame stale metadata.
 		if cause != "" {
 			err = newStop(cause, "%v", err)
 		}
@@ -290,6 +296,7 @@ func (l *link) assign(ctx context.Context, due, parts []*partition) {
 		if err, isListed := failed[p]; err != nil {
 			l.fail(p, err)
 		} else if isListed { // otherwise it has been retired
+			// The fetcher gets its own copy of the route, because this goroutine keeps updating p.route.
 			p.fetchRoute = p.route
 			// The source may have had an election while the partition was parked.
 			p.holes.isConfirmed = false
@@ -331,6 +338,7 @@ func (l *link) storeLosses(ctx context.Context, due []*partition) (others []*par
 			l.running.Go(func() { l.findUnstable(ctx, p) })
 		case p.loss == nil:
 			others = append(others, p)
+		// The offset at which the logs diverge has yet to be found, and is stored with the stop.
 		case p.loss.isIncomplete:
 			l.running.Go(func() { l.search(ctx, p) })
 		default:
@@ -356,6 +364,7 @@ func (l *link) search(ctx context.Context, p *partition) {
 		// No offset can be trusted. The lost records may have replaced records at any earlier offset before these were
 		// copied, and the source may have the replaced records again.
 		v.stop.Agreed = model.NoOffset
+	// searchBelow is 0 if the source's leader epochs have already given the exact offset.
 	case v.searchBelow > 0:
 		v.stop.Agreed = l.findAgreed(ctx, p.local, l.remoteLog(p), v.searchBelow)
 	}

@@ -38,6 +38,7 @@ func readLocal(
 		return nil, 0, fmt.Errorf("reading the mirror at offset %d: %w", from, err)
 	}
 	defer chunk.Close()
+	// The log has no batch from this offset on, so the caller continues at its end.
 	if chunk.Len() == 0 {
 		return nil, max(end, from+1), nil
 	}
@@ -93,11 +94,13 @@ func readChunk(
 	}
 }
 
-// mayCompact reports whether the source may compact a topic.
+// mayCompact reports whether the source may compact a topic. With OwnPolicy, the mirror's cleanup.policy is no
+// evidence: the source does not reveal its policy, or the standby overrides it.
 func mayCompact(p *broker.Partition) bool {
 	return p.Topic.Settings().Compact || p.Topic.Mirror().OwnPolicy
 }
 
+// gapsOf returns the ranges of offsets that restores and failovers have skipped in a partition.
 func (c *Copier) gapsOf(p *broker.Partition) gap.List {
 	return gap.OfPartition(c.cfg.Broker.Image(), p.Name())
 }
@@ -186,6 +189,7 @@ func (l *remoteLog) read(ctx context.Context, from model.Offset, opts fetch.Opti
 		cursor := fetch.NewCursor(l.name.Topic, l.route.topicID, l.name.Partition, fetch.At(int64(from)))
 		requests := []fetch.Request{{Cursor: cursor, LeaderEpoch: l.route.leader.Epoch}}
 		r := &l.source.Fetch(ctx, l.route.leader.ID, requests, opts)[0]
+		// A source that is shorter than the mirror is a result for the caller to judge, and no failure of the read.
 		if beyond, ok := errors.AsType[*fetch.BeyondEndError](r.Err); ok {
 			return readResult{from: from, next: from, end: model.Offset(beyond.HighWatermark)}, nil
 		}
@@ -199,6 +203,7 @@ func (l *remoteLog) read(ctx context.Context, from model.Offset, opts fetch.Opti
 		case r.Err == nil && (r.Advanced() || from >= end):
 			batches, err := batchesOf(l.codecs, l.source.Cluster, r)
 			return readResult{batches, r.Batches, from, model.Offset(r.Next()), end}, err
+		// The offset exists, but the response is empty, as while the source loads it from tiered storage. Try again.
 		case r.Err == nil:
 			err = errors.New("it sends no records")
 		case fetch.Retriable(r.Err):
@@ -242,7 +247,7 @@ func (l *remoteLog) locate(ctx context.Context) error {
 
 // A probe is the result of comparing a few records from some offset on.
 type probe struct {
-	agreed model.Offset // see comparison.agreed
+	agreed model.Offset // the offset after the last equal record before any difference, or 0
 	// differsAt is the offset of the first difference, or model.NoOffset.
 	differsAt model.Offset
 }

@@ -51,6 +51,7 @@ func (f *fetcher) rejectLost(ctx context.Context, results []fetch.Result) {
 // mayBeLost reports whether a result lacks the last batch of an adopted log that is being checked, or may lack it.
 func (p *partition) mayBeLost(r *fetch.Result) bool {
 	isEmpty := p.end <= p.local.StartOffset()
+	// In a topic that is not compacted, the ordinary comparison already treats a missing record as a difference.
 	if r.Err != nil || p.phase != comparing || isEmpty || !p.topic.Adopted || !mayCompact(p.local) {
 		return false
 	}
@@ -58,6 +59,7 @@ func (p *partition) mayBeLost(r *fetch.Result) bool {
 	if last == (span{}) { // the log ends with offsets that have no records
 		return true
 	}
+	// The fetch has covered offsets of the log's last batch, and yet has returned no batch there.
 	coversLast := r.From < int64(last.next) && r.Next() > int64(last.base)
 	overlapsLast := func(b fetch.Batch) bool { return b.Next > int64(last.base) && b.Data.BaseOffset() < last.next }
 	return coversLast && !slices.ContainsFunc(r.Batches, overlapsLast)
@@ -81,6 +83,7 @@ func (p *partition) checkLost(ctx context.Context, lost mirror.Range) error {
 		return nil
 	}
 	end := min(lost.End, p.end)
+	// An empty batch is only a placeholder, so the mirror has nothing there that the source lacks.
 	isLost := func(b batch.Batch) bool { return b.Count() > 0 && b.BaseOffset() < end }
 	for from := max(lost.First, p.local.StartOffset()); from < end; {
 		batches, next, err := readLocal(ctx, p.local, from, readBytes)

@@ -216,14 +216,17 @@ func (p *partition) fail(err error, now time.Time) {
 	}
 	p.failures++
 	p.retryAt = now.Add(min(pause, maxPause))
+	// A missing transaction marker must show in two consecutive responses, so an error discards the first.
 	p.progress.endedTxn = model.NoOffset
 	v, isLoss := errors.AsType[*lossError](err)
 	if isLoss {
 		p.loss = v
+		// The link stores a loss instead of fetching again, which needs no backoff.
 		p.retryAt = now
 	}
 	// The error may have been the topic's deletion. Without a topic ID, only a comparison of the records shows that the
-	// source still has the same topic.
+	// source still has the same topic. The log is also compared again if it does not end where the copy expected
+	// (ErrMisplaced), or if another cluster has responded.
 	mayBeRecreated := p.fetchRoute.topicID == model.ZeroUUID
 	if isLoss || mayBeRecreated || errors.Is(err, broker.ErrMisplaced) || errors.Is(err, errOtherCluster) {
 		p.requireCheck()

@@ -52,6 +52,7 @@ func (p *plan) add(codecs *batch.Codecs, b batch.Batch) (err error) {
 	}
 	p.fill(b.BaseOffset())
 	b.SetProducerID(p.producerID(b))
+	// A full batch has LastOffsetDelta+1 records, so compaction has removed some records of a batch with fewer.
 	p.hasHoles = p.hasHoles || b.Count() <= b.LastOffsetDelta()
 	p.batches = append(p.batches, b)
 	p.end = b.NextOffset()
@@ -65,6 +66,7 @@ func (p *plan) producerID(b batch.Batch) int64 {
 	if !isOpen {
 		return mirror.CopiedProducerID(id)
 	}
+	// The marker ends the local transaction. The producer's later batches get the copied ID.
 	if b.Control() {
 		delete(p.ownTxns, id)
 	}
@@ -84,6 +86,7 @@ func (p *plan) fill(to model.Offset) {
 	if to <= p.end {
 		return
 	}
+	// Count leaves out the gaps, whose offsets never had records.
 	p.hasHoles = p.hasHoles || p.gaps.Count(int64(p.end), int64(to)) > 0
 	// A placeholder is only a batch header.
 	for b := range slices.Chunk(storage.AppendPlaceholders(nil, p.end, to, model.NoEpoch), batch.HeaderSize) {
@@ -109,6 +112,7 @@ func trim(codecs *batch.Codecs, b batch.Batch, from model.Offset) (batch.Batch, 
 			builder.AddAt(r.Offset, r.Timestamp, r.Key, r.Value, r.Headers...)
 		}
 	}
+	// Keep the batch's last offset even if compaction has removed that record.
 	builder.SetLastOffset(b.LastOffset())
 	return builder.Build()
 }
@@ -121,6 +125,7 @@ func batchesOf(codecs *batch.Codecs, cluster fetch.Cluster, r *fetch.Result) ([]
 			batches = append(batches, b.Data)
 			continue
 		}
+		// Decode this old message by itself, so that each message becomes one batch.
 		one := fetch.Result{Cursor: r.Cursor, From: r.From, Batches: []fetch.Batch{b}}
 		var records []*kgo.Record
 		cluster.NewDecoder(math.MaxInt).Decode(&one, func(_ fetch.Kind, decoded []*kgo.Record) { records = decoded })

@@ -53,9 +53,9 @@ type Report struct {
 	HolesFrom model.Offset `json:"doubt_from,omitempty"`
 	Unbounded bool         `json:"unbounded,omitempty"`
 	Holes     Holes        `json:"holes,omitempty"`
-	// Unstable is set for a stopped partition. It is the distance from mirror.Stop.Agreed down to the offset to which a
-	// resync must rewind: the start of the transactions that are open at Agreed, or model.NoOffset to copy everything
-	// again.
+	// Unstable is set for a stopped partition. mirror.Stop.Agreed is the offset below which its log equals the
+	// source's, and `ottla standby resync` truncates the log to Agreed minus Unstable. That is the start of the
+	// transactions that are open at Agreed, or model.NoOffset to copy everything again.
 	Unstable int64 `json:"unstable,omitempty"`
 	// Appended is when this leader has last copied records, or zero.
 	Appended time.Time `json:"appended,omitzero"`
@@ -129,8 +129,11 @@ func (p *partition) report(now time.Time) Report {
 	r.High = p.local.High()
 	r.Stable = p.local.Log().LastStable(r.High)
 	r.End = p.local.Log().EndOffset()
+	// Read the status after the offsets. The fetcher publishes its cursor and its holes before it appends, so the
+	// status then covers all records below High.
 	s := p.readStatus()
 	r.Position = fetch.At(int64(r.High))
+	// During the comparison with the source, the cursor is before the log's end, and may not know the epoch at High.
 	if s.validated {
 		r.Position = s.cursor.PositionAt(int64(r.High))
 	}

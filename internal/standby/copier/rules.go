@@ -52,6 +52,7 @@ type route struct {
 
 func newRoute(id model.UUID, topic mirror.Topic) route {
 	r := route{wantedID: id, leader: fetch.Leader{ID: fetch.NoLeader, Epoch: fetch.NoEpoch}}
+	// The mirror has a random ID, which no topic of the source will match.
 	if topic.OwnID {
 		r.wantedID = model.ZeroUUID
 	}
@@ -69,6 +70,7 @@ func (r *route) update(s partitionMetadata, now time.Time) (mirror.Cause, error)
 		return r.suspect(mirror.Recreated, now), fmt.Errorf("the source has another topic of that name, with the ID %s",
 			s.topicID)
 	}
+	// Any other response, even an error, interrupts the time for which the topic has been missing.
 	r.missing = lossTimer{}
 	if s.err != nil {
 		return "", s.err
@@ -84,6 +86,8 @@ func (r *route) update(s partitionMetadata, now time.Time) (mirror.Cause, error)
 	return "", nil
 }
 
+// suspect records a sign that the topic is deleted or recreated. It returns the cause once that has lasted for
+// confirmTime, and "" before.
 func (r *route) suspect(cause mirror.Cause, now time.Time) mirror.Cause {
 	if r.missing.confirms(cause, now) {
 		return cause

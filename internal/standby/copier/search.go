@@ -91,6 +91,7 @@ func (s *search) step(ctx context.Context) error {
 		kinds[model.Offset(b.Next)] = b.Kind
 	}
 	err = eachRecord(s.codecs, got.batches, func(b batch.Batch, r batch.Record) {
+		// The first batch may begin before the requested offset.
 		if r.Offset >= s.next {
 			s.see(b, r, kinds[b.NextOffset()])
 		}
@@ -138,6 +139,8 @@ func (s *search) see(b batch.Batch, r batch.Record, kind fetch.Kind) {
 		return
 	}
 	isDecided := kind == fetch.Committed || kind == fetch.Aborted
+	// A read_committed fetch of the source has shown the outcome, which also applies to the producer's earlier
+	// undecided records.
 	if isDecided {
 		s.decide(producer, r.Offset, kind == fetch.Committed)
 	}
@@ -159,6 +162,7 @@ func (s *search) explain(r keyedOffset, isCommitted bool) {
 	at, isListed := slices.BinarySearch(offsets, r.offset)
 	switch {
 	case isCommitted:
+		// The record itself stays in the list if it is there, because only a later record can have replaced it.
 		offsets = offsets[at:]
 	case isListed:
 		offsets = slices.Delete(offsets, at, at+1)
@@ -202,6 +206,7 @@ func (s *search) lastOfEachKey(ctx context.Context) (map[digest]model.Offset, er
 		return last, err
 	}
 	for key, offsets := range s.unexplained {
+		// result has dropped the offsets before present[0], which this side has compacted meanwhile.
 		if at := offsets[len(offsets)-1]; at >= present[0] {
 			last[key] = at
 		}

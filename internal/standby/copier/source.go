@@ -70,6 +70,8 @@ func (c *Copier) connect(def mirror.Standby, opts ...kgo.Opt) (*source, error) {
 
 // OnBrokerConnect implements kgo.HookBrokerConnect.
 func (s *source) OnBrokerConnect(broker kgo.BrokerMetadata, _ time.Duration, conn net.Conn, _ error) {
+	// A connection that reads fetch responses into a reused buffer (buffer.go) learns only here which broker it leads
+	// to.
 	if b, isBuffered := conn.(*bufferedConn); isBuffered {
 		b.slot = s.slotFor(broker.NodeID)
 	}
@@ -83,6 +85,7 @@ func (s *source) describe(ctx context.Context, via kmsg.Requestor, topics ...str
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	req := kmsg.NewPtrMetadataRequest()
+	// Asking for a deleted topic must not create it again.
 	req.AllowAutoTopicCreation = false
 	req.Topics = []kmsg.MetadataRequestTopic{} // nil means all
 	for _, name := range topics {
@@ -116,6 +119,8 @@ func (b checkedBroker) Request(ctx context.Context, req kmsg.Request) (kmsg.Resp
 		return nil, err
 	}
 	s := b.source
+	// Such a fetch could return the records of a recreated topic, so the fetchers must confirm their results
+	// (identity.go).
 	if fetched, isFetch := resp.(*kmsg.FetchResponse); isFetch && fetched.Version < firstFetchByID {
 		s.fetchesByName.Store(true)
 	}

@@ -38,6 +38,9 @@ func (p *partition) checkTombstones(asked time.Time) error {
 
 // deriveTombstoneClock estimates since when a log has been behind, if this leader has not copied its records: an
 // earlier leader has, or this cluster's producers wrote them before a failback.
+//
+// saved is the partition's entry in the last checkpoint, the latest state of the source that was copied completely. It
+// is zero if there is none.
 func (p *partition) deriveTombstoneClock(saved Saved, now time.Time) {
 	g := &p.progress
 	// Every record that the log lacks was written after the log's last record.
@@ -54,7 +57,9 @@ func (p *partition) deriveTombstoneClock(saved Saved, now time.Time) {
 	// No checkpoint has any of the log's records, so this is a first copy. All copied records were fetched after the
 	// topic became a mirror, and after a checkpoint without them.
 	first := tombstoneClock{since: later(p.topic.Since, saved.Time), isFirstCopy: true}
-	if p.holes.exist() && p.mayMiss(first, now) { // the earlier leader may have had a check due
+	// The log has compacted offsets that are not accounted for yet. The earlier leader may have scheduled a comparison
+	// for them, which it kept only in memory.
+	if p.holes.exist() && p.mayMiss(first, now) {
 		p.requireHoleCheck()
 	}
 	// After a failback, the log also has older records that were not fetched, so the timestamp stays the estimate.

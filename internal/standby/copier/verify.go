@@ -30,7 +30,8 @@ const (
 	// evidence that compaction has removed the records that one side lacks.
 	verifyTime     = 2 * time.Second
 	searchStepTime = 5 * time.Second
-	// gatherTime is how long a verifier that has found a missing tombstone compares further parts. It is limited
+	// Checking whether a missing tombstone matters can read both whole logs. So a verifier that has found such a
+	// tombstone first compares further parts for gatherTime, and checks their tombstones together. The time is limited
 	// because the user sees no progress meanwhile, and an error loses all the work.
 	gatherTime = time.Minute
 	// resumeTime is how long an unfinished search waits for the next request.
@@ -48,8 +49,9 @@ type verifier struct {
 	from   model.Offset // as it was requested
 	remote *remoteLog
 
-	// gatherUntil is the end of gatherTime. It is zero, for no limit, in a background hole check (holecheck.go), which
-	// shows no progress and would only read the logs more often.
+	// gatherUntil is the end of gatherTime. It is zero, for no limit, when the copier verifies a compacted log in the
+	// background (holecheck.go). No user waits for progress there, and a limit would only cause more reads of both
+	// logs.
 	gatherUntil time.Time
 	hasCompared bool // the current part has been compared
 	isChecking  bool // the check of the tombstones has begun, so no part may be added
@@ -103,7 +105,9 @@ func (c *Copier) Verify(ctx context.Context, req standbyop.VerifyRequest) (stand
 		route:  newRoute(local.Topic.ID, mirror.OfTopic(img, local.Topic.ID)),
 	}
 	isDone, err := v.advance(ctx)
-	if _, leadErr := local.Lead(v.epoch); leadErr != nil { // the log may have been rewound
+	// Check the leadership first. After a new leader epoch, the log may have been truncated during the reads, so
+	// neither a result nor an error can be trusted.
+	if _, leadErr := local.Lead(v.epoch); leadErr != nil {
 		return standbyop.Verification{}, notLeader(req)
 	}
 	switch {
@@ -121,7 +125,7 @@ func (c *Copier) Verify(ctx context.Context, req standbyop.VerifyRequest) (stand
 // verifiedEnd returns the end of the copied offsets, or the requested end if that is lower.
 func (c *Copier) verifiedEnd(local *broker.Partition, requested model.Offset) model.Offset {
 	end := local.High()
-	// In a promoted topic, the records after the handover were written here, and were not copied.
+	// The handover of a promoted partition records where its copy has ended. Later records were written here.
 	if handover := mirror.OfPartition(c.cfg.Broker.Image(), local.ID()).Handover; handover != nil {
 		end = min(end, handover.End)
 	}
@@ -137,6 +141,8 @@ func (c *Copier) suspend(v *verifier) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.suspended[token] = v
+	// Free the verifier if the client never comes back. After a resumption, the token is unknown, and this does
+	// nothing.
 	time.AfterFunc(resumeTime, func() { c.resume(token) })
 	return token
 }
@@ -167,6 +173,7 @@ func (c *Copier) toVerify(req standbyop.VerifyRequest) (*broker.Partition, error
 		return nil, notLeader(req)
 	}
 	local := topic.Partition(req.Partition)
+	// Until a new leader is settled, its high watermark may be too low, and the verification would end too early.
 	if local == nil || !local.Role().Leading || !local.Settled() {
 		return nil, notLeader(req)
 	}
@@ -206,6 +213,7 @@ func (v *verifier) advance(ctx context.Context) (isDone bool, _ error) {
 		return false, err
 	}
 	v.reportMissedDeletions()
+	// The comparison, the searches and the check of the tombstones have each added their differences in turn.
 	slices.SortStableFunc(v.Differences, func(a, b standbyop.Difference) int { return cmp.Compare(a.Offset, b.Offset) })
 	return true, nil
 }
@@ -274,8 +282,9 @@ func (v *verifier) compareSome(ctx context.Context) error {
 }
 
 // readDecided reads the source with read_committed, so up to its last stable offset, beyond which compaction does not
-// look either. Only this isolation level shows the outcome of a transaction whose marker a restore has hidden from
-// consumers.
+// look either. The response then lists the aborted transactions. Markers alone would not do: a source that was restored
+// from a backup has ended its open transactions with markers among the offsets that the restore skips, and no consumer
+// receives them.
 func (v *verifier) readDecided(ctx context.Context, from model.Offset) (readResult, error) {
 	opts := fetch.Options{Isolation: fetch.ReadCommitted, KeepAborted: true, MaxBytes: verifyBytes}
 	return v.remote.read(ctx, from, opts)
@@ -288,6 +297,7 @@ func (v *verifier) readLocal(ctx context.Context, from model.Offset) (readResult
 		return got, nil
 	}
 	batches, next, err := readLocal(ctx, v.local, from, readBytes)
+	// A corrupt batch is no evidence for a search. The comparison reports it as a difference.
 	got.batches = slices.DeleteFunc(batches, isCorrupt)
 	got.next = next
 	return got, err
@@ -308,6 +318,8 @@ func (v *verifier) reportUnexplained(ctx context.Context) error {
 
 func (v *verifier) reportMissedDeletions() {
 	for _, absent := range []absences{v.standbyLacks, v.sourceLacks} {
+		// The text reads "the standby lacks the record, a tombstone, and still has a value of its key", or the same for
+		// the source.
 		v.reportNotCompacted(absent.deletions.result(), absent.what+", a tombstone, and still has a value of its key")
 	}
 }

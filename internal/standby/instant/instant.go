@@ -135,6 +135,8 @@ func (f *Follower) Take(ctx context.Context, topics []string) (*State, error) {
 			f.recheckAt = time.Now().Add(recheckInterval)
 			return nil, &UnavailableError{Reason: reason}
 		}
+		// A new Follower's first cut is normally unusable, because the leaders must be known before the cut (see
+		// logs.setEnds).
 		again := errors.Is(err, errUnusableCut) || errclass.Retriable(err)
 		if !again || cuts == maxCuts || backoff.Wait(ctx) != nil {
 			return state, err
@@ -181,6 +183,7 @@ func (f *Follower) read(ctx context.Context) error {
 	f.pass = p
 	f.background.Go(func() {
 		defer close(p.done)
+		// Use the Follower's context, so that a long first read goes on after this call has returned.
 		p.err = f.logs.read(f.ctx)
 	})
 	timer := time.NewTimer(wait)
@@ -212,6 +215,7 @@ func lastingReason(err error) string {
 		return reasonUnsupported
 	case errclass.Denied(err):
 		return reasonDenied
+	// A record of the coordinators' topics cannot be decoded, and every later read would meet it again.
 	case errors.Is(err, errUnreadable):
 		return err.Error()
 	}
@@ -232,6 +236,7 @@ func (f *Follower) Check(ctx context.Context) (reason string, _ error) {
 	// The authorized operations show the right Read on the two topics, if the source reports them.
 	rights, err := admin.ReadTopicRights(ctx, f.cluster.Any, model.OffsetsTopic, model.TxnTopic)
 	for _, t := range rights {
+		// Any other error is no denial. In particular, each topic exists only after its first use.
 		unreadable := t.Err == nil && !t.Allows(kmsg.ACLOperationRead)
 		if unreadable || errors.Is(t.Err, kerr.TopicAuthorizationFailed) {
 			return reasonDenied, nil

@@ -68,6 +68,8 @@ func (l *logs) setEnds(cut standbyop.CutResponse) error {
 		for index, p := range topic.Partitions {
 			tp := model.TopicPartition{Topic: name, Partition: int32(index)}
 			s := l.shards[tp]
+			// A shard cannot continue if it is marked as broken, if the topic has another ID, or if its position is
+			// outside the log, as after a truncation.
 			if s == nil || !s.canReach(topic.ID, p) {
 				s = newShard(tp, topic.ID, p.Start)
 			}
@@ -106,6 +108,8 @@ func (l *logs) read(ctx context.Context) error {
 		return err
 	}
 	for tp, s := range l.shards {
+		// The shard has met compacted offsets, and the records that replaced them may lie between the cut and
+		// validFrom. The replay would then lack their keys, so a later cut is needed.
 		if s.end < s.validFrom {
 			return fmt.Errorf("%w: compaction may have removed records of %s that it needs", errUnusableCut, tp)
 		}
@@ -116,6 +120,8 @@ func (l *logs) read(ctx context.Context) error {
 // readFrom fetches from one leader until its shards have reached the cut. Even a shard that is already there is fetched
 // once, because only a fetch reveals a truncation.
 func (l *logs) readFrom(ctx context.Context, leader int32, shards []*shard) error {
+	// The shards apply the transaction markers themselves. With read_committed, a fetch would stop at the first open
+	// transaction, before the cut.
 	opts := fetch.Options{Isolation: fetch.ReadUncommitted, KeepControl: true, MaxBytes: fetchBytes}
 	for len(shards) > 0 {
 		requests := make([]fetch.Request, len(shards))

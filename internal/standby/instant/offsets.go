@@ -54,6 +54,7 @@ func newOffsetLog() offsetLog {
 // replay applies a record of a batch.
 func (o *offsetLog) replay(b fetch.Batch, r batch.Record) error {
 	producer := b.Data.Producer().ID
+	// Handle markers first. A marker's key starts with its version, 0, and would pass for the key of an offset.
 	if b.Kind == fetch.Control {
 		return o.replayMarker(producer, r)
 	}
@@ -111,15 +112,19 @@ func (o *offsetLog) replayMarker(producer int64, r batch.Record) error {
 // commit adds a producer's pending offsets to into, unless a later record has replaced them.
 func (o *offsetLog) commit(producer int64, into map[Key]Commit) {
 	for key, c := range o.pending[producer] {
+		// When called from each, into is a separate map, which may have a later offset of another transaction. A
+		// missing key has the position 0, and so never wins.
 		if c.record >= o.committed[key].record && c.record >= into[key].record {
 			into[key] = c
 		}
 	}
 }
 
-// each calls visit for every offset, as if the producers in committing had committed their open transactions.
+// each calls visit for every offset, as if the producers in committing had committed their open transactions. Their
+// transaction coordinators have decided to commit, and only the markers have yet to reach this partition.
 func (o *offsetLog) each(committing []int64, visit func(Key, Commit)) {
-	// Use a separate map. The replay continues for the next instant, and must apply the real markers then.
+	// Use a separate map. The replay later continues from this position, for the standby's next checkpoint, and must
+	// apply the real markers then.
 	decided := map[Key]Commit{}
 	for _, producer := range committing {
 		o.commit(producer, decided)

@@ -59,6 +59,8 @@ func (s *shard) position() int64 { return s.cursor.Position().Offset }
 
 // canReach reports whether the shard can get to a cut by reading on from its position.
 func (s *shard) canReach(id model.UUID, cut standbyop.CutPartition) bool {
+	// Outside these bounds, records that the shard has not read were deleted, or records that it has applied were
+	// truncated.
 	within := int64(cut.Start) <= s.position() && s.position() <= int64(cut.End)
 	return !s.broken && s.cursor.TopicID == id && within
 }
@@ -78,10 +80,12 @@ func (s *shard) receive(result *fetch.Result, codecs *batch.Codecs) error {
 		s.validFrom = max(s.validFrom, result.HighWatermark)
 	}
 	for _, b := range result.Batches {
+		// A high watermark lies between two batches, so no batch is partly below the cut.
 		if b.Next > s.end {
 			break
 		}
 		if err := s.apply(b, codecs); err != nil {
+			// A part of the batch may have been applied, so the shard's state no longer matches its cursor.
 			s.broken = true
 			return fmt.Errorf("%w: %s: %w", errUnreadable, s.name, err)
 		}

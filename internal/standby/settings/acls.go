@@ -37,6 +37,8 @@ func (r *run) copyACLs(ctx context.Context) error {
 	return err
 }
 
+// copiesACLs reports whether any ACL is copied. TopicACLs is an exception to --no-acls, for the ACLs that name a mirror
+// topic.
 func (r *run) copiesACLs() bool { return !r.Standby.NoACLs || r.Standby.TopicACLs }
 
 func (r *run) scope() (s scope, err error) {
@@ -101,6 +103,7 @@ func (r *run) withoutForeign(s scope, want, source, local []acl.Binding) []acl.B
 	// If only some topics are promoted, the standby keeps running, and no longer wants their ACLs. These ACLs must keep
 	// the owners that they had, for a later reversal of the roles.
 	handedOver := filter(source, func(b acl.Binding) bool { return s.namesOwnTopic(b) && isIn(shared, b) })
+	// Likewise, an ACL that names a topic which is no mirror does not become this cluster's own, unless it already is.
 	local = filter(local, func(b acl.Binding) bool { return isIn(own, b) || r.manages(b) && !s.namesOwnTopic(b) })
 	assignOwners(r.inventory, aclKind, aclItems(slices.Concat(want, handedOver)), aclItems(local))
 
@@ -132,6 +135,8 @@ func (r *run) changeACLs(ctx context.Context, s scope, want, local []acl.Binding
 	exists := setOf(local)
 	missing := filter(want, func(b acl.Binding) bool { return !exists[b] })
 	created := filter(local, func(b acl.Binding) bool { return r.inventory.has(aclKind, aclItem(b)) })
+	// Of the created ACLs that are no longer wanted, the stale ACLs are deleted, and the kept ACLs stay for promoted
+	// topics.
 	stale, kept := s.retire(filter(created, r.manages), want, local)
 	r.warnOf("these ACLs are no longer copied from the source, but stay because promoted topics may need them",
 		sentences(kept))
@@ -238,6 +243,7 @@ func (r *run) checkLogins(ctx context.Context, copied []acl.Binding) {
 		r.warn("cannot tell which principals can log in to this cluster: %v", err)
 		return
 	}
+	// Neither the wildcard nor the anonymous user logs in with a password.
 	known := map[string]bool{acl.Everyone: true, "User:ANONYMOUS": true}
 	for _, c := range credentials {
 		known["User:"+c.User] = true

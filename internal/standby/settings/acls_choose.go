@@ -31,6 +31,8 @@ func (s scope) choose(source []acl.Binding) (copied, administrative, stops []acl
 			administrative = append(administrative, b)
 		case s.includes(b):
 			copied = append(copied, b)
+		// A denial that names one of this cluster's own topics is not copied, because it would restrict that topic's
+		// clients.
 		case b.Permission == acl.Deny && !s.namesOwnTopic(b):
 			otherDenials = append(otherDenials, b)
 		}
@@ -71,6 +73,8 @@ func isAdministrative(b acl.Binding) bool {
 func (s scope) includes(b acl.Binding) bool {
 	switch b.Type {
 	case acl.Topic:
+		// An existing mirror counts even if the filter no longer selects it. Otherwise the ACL must be for a topic that
+		// could still get a mirror, which neither an own topic nor an internal topic can.
 		return appliesToAny(b, s.mirrors) || !s.namesOwnTopic(b) && IsCopyable(b.Name) && canSelect(s.topics, b)
 	case acl.Group:
 		return canSelect(s.groups, b)
@@ -118,6 +122,7 @@ func limits(denial, b acl.Binding) bool {
 	}
 	denied, deniesMany := prefixOf(denial)
 	allowed, allowsMany := prefixOf(b)
+	// The two ACLs overlap if they have the same name, or if either is a pattern that covers the other's name.
 	return denied == allowed || deniesMany && strings.HasPrefix(allowed, denied) ||
 		allowsMany && strings.HasPrefix(denied, allowed)
 }

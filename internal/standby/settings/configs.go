@@ -60,6 +60,7 @@ func IsCopiedConfig(key string) bool { return slices.Contains(copiedKeys(), key)
 // if it equals the default, because the default can differ between brokers, and an operator can lower it without
 // thinking of the mirrors.
 func isPinned(key string, configs map[string]string) bool {
+	// These two configs have an effect only on a compacted topic.
 	if key == deleteRetention || key == minLag {
 		return compacts(configs)
 	}
@@ -102,6 +103,8 @@ func TopicConfigs(
 			found.add(topic, "with --topic-config, these topics keep records for less time than the source, "+
 				"so their promotion needs --keep-retention or --accept-loss")
 		}
+		// An override that equals the default is needed only if the user has chosen it, or if it decides about
+		// deletion.
 		maps.DeleteFunc(want, func(key, value string) bool {
 			_, chosen := s.TopicConfigs[key]
 			property, _ := config.LookupTopic(key)
@@ -168,6 +171,7 @@ func (r *run) copyConfigs(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("the source: %w", err)
 	}
+	// The inventory is the state that is stored between runs. Drop the values of topics that are no longer mirrors.
 	maps.DeleteFunc(r.inventory.uncopied, func(topic string, _ map[string]string) bool { return !has(r.Topics, topic) })
 	for topics := range slices.Chunk(r.followedTopics(found), perRequest) {
 		source, err := describe(ctx, r.Source, topics)
@@ -214,6 +218,8 @@ func (r *run) copyConfigs(ctx context.Context) error {
 // ownKeysOfSource returns, by topic, the configs that the source still has from the --topic-config of its time as this
 // cluster's standby. They were meant for that cluster only.
 func (r *run) ownKeysOfSource(ctx context.Context) (keys map[string][]string, _ error) {
+	// Only an adopted topic, which was this cluster's own before the roles were reversed, has been a mirror in the
+	// source.
 	if len(r.Adopted) == 0 {
 		return keys, nil
 	}
@@ -229,6 +235,7 @@ func (r *run) noteUncopied(topic string, source, copied map[string]string) {
 	if len(source) == 0 { // the source did not describe the topic, so keep the last values
 		return
 	}
+	// translate skips the keys of its third argument, which leaves the configs that are not copied.
 	uncopied := translate(topic, source, copied, findings{})
 	r.inventory.uncopied[topic] = uncopied
 	if len(uncopied) == 0 {
@@ -292,6 +299,8 @@ type description struct {
 func (d description) configsToSet(want map[string]string) map[string]string {
 	configs := map[string]string{}
 	for key, value := range want {
+		// A topic that has just been deleted has no values, so nothing is set. A pinned config is set even if the
+		// default has the same value.
 		if have, exists := d.values[key]; exists && (have != value || isPinned(key, want) && !d.overridden[key]) {
 			configs[key] = value
 		}
@@ -336,6 +345,7 @@ func describeAll(
 
 func descriptionOf(result admin.ResourceConfigs) (description, error) {
 	err := result.Err
+	// A topic that is denied, or was deleted since the listing, must not fail the other topics.
 	if errclass.Denied(err) || errors.Is(err, kerr.UnknownTopicOrPartition) {
 		return description{denied: errclass.Denied(err)}, nil
 	}

@@ -47,6 +47,8 @@ func CurrentEffects(ctx context.Context, cfg Config, p Promoted) (effects standb
 	if err := r.begin(ctx); err != nil {
 		return effects, err
 	}
+	// The run is dry, so this only updates, in memory, the source's values of the configs that the mirrors do not
+	// follow.
 	if err := r.copyConfigs(ctx); err != nil {
 		return effects, err
 	}
@@ -57,6 +59,8 @@ func CurrentEffects(ctx context.Context, cfg Config, p Promoted) (effects standb
 	if errors.Is(err, admin.ErrNoAuthorizer) { // Sync warns of that too
 		return r.effects(p, nil, nil)
 	}
+	// If ACLs are not copied, the local ACLs stay as they are. Otherwise followACLs replaces this value with the result
+	// that a Sync would have.
 	r.plannedACLs = p.ACLs
 	if err == nil && r.copiesACLs() {
 		err = r.followACLs(ctx)
@@ -74,6 +78,7 @@ func (r *run) effects(p Promoted, source, local []acl.Binding) (effects standbyo
 		// Only the configs that a mirror does not follow can differ from the source's.
 		if uncopied := r.inventory.uncopied[topic]; len(uncopied) > 0 {
 			here := p.Configs(topic)
+			// The local configs with the source's differing values on top are the source's configs.
 			effects.Losses = append(effects.Losses, lossesOf(topic, overlay(here, uncopied), here)...)
 		}
 	}

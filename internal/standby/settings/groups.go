@@ -45,6 +45,7 @@ func (r *run) copyGroupConfigs(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("this cluster: %w", err)
 	}
+	// Record which cluster each override belongs to, for a later reversal of the roles (ownership.go).
 	assignOwners(r.inventory, groupConfigKind, groupConfigsIn(source), groupConfigsIn(local))
 	found := findings{}
 	defer func() { r.summary.Warnings = append(r.summary.Warnings, found.messages()...) }()
@@ -104,7 +105,10 @@ func (r *run) compareGroup(group string, source, local description, found findin
 	for key, value := range source.values {
 		_, isKnown := config.LookupGroup(key)
 		switch {
+		// The source uses its default, or this cluster already has the same override.
 		case !source.overridden[key] || local.values[key] == value && local.overridden[key]:
+		// After a reversal of the roles, an override is foreign if the source had it only for itself, or if this
+		// cluster had removed it.
 		case r.inventory.has(groupConfigKind+foreign, groupConfig{group, key, value}):
 			found.add(key+" of "+group, "these group configs"+foreignReason)
 		case !isKnown:
@@ -137,6 +141,7 @@ func (r *run) configurableGroups(ctx context.Context) (groups []string, _ error)
 		return nil, err
 	}
 	for _, g := range listed {
+		// Classic groups have no configs.
 		if g.Type == "share" || g.Type == "consumer" || g.Type == "streams" {
 			groups = append(groups, g.Group)
 		}

@@ -76,11 +76,14 @@ func loadInventory(ctx context.Context, store Store) (_ *inventory, err error) {
 	if store == nil {
 		return l, nil
 	}
+	// The preset version lets a store without any value pass the check below.
 	stored := storedInventory{Version: inventoryVersion}
 	l.saved, err = store.Load(ctx)
 	if err == nil && len(l.saved) > 0 {
 		err = json.Unmarshal(l.saved, &stored)
 	}
+	// Do not go on with an empty inventory. The copied settings would look like an administrator's, and the next save
+	// would overwrite a later release's value.
 	if err == nil && stored.Version != inventoryVersion {
 		err = fmt.Errorf("it has the unknown version %d", stored.Version)
 	}
@@ -143,6 +146,8 @@ func replace[T any](l *inventory, k kind, items []T) {
 }
 
 // digest identifies an item, which is a string or a value with a method inventoryKey.
+//
+// Digests are stored, so the result for an existing kind of item must never change.
 func digest(item any) string {
 	if keyed, ok := item.(interface{ inventoryKey() []any }); ok {
 		item = keyed.inventoryKey()

@@ -77,6 +77,7 @@ func Inherit(ctx context.Context, store Store, from standbyop.Ownership) error {
 func (l *inventory) inherit(from standbyop.Ownership) {
 	for _, k := range ownedKinds() {
 		if theirs, found := from[string(k)]; found {
+			// The merge needs this cluster's current settings, so only mark it as due. The next assignOwners makes it.
 			l.add(inheritingKind, k)
 			l.created[k+inherited] = setOf(theirs.Shared)
 			maps.Copy(l.section(k+foreign), setOf(theirs.Own))
@@ -96,6 +97,8 @@ func assignOwners[T any](l *inventory, k kind, source, local []T) {
 	maps.DeleteFunc(l.created[k+foreign], func(d string, _ bool) bool { return here[d] || !there[d] })
 	maps.DeleteFunc(l.created[k+late], func(d string, _ bool) bool { return there[d] || !here[d] })
 	l.created[k+shared] = without(there, l.created[k+foreign])
+	// l.created has all sections, as sets of digests. The section k, without a suffix, has the settings that the
+	// standby has created.
 	l.created[k+own] = without(here, there, l.created[k], l.created[k+late])
 	l.add(comparedKind, k)
 }
@@ -103,10 +106,12 @@ func assignOwners[T any](l *inventory, k kind, source, local []T) {
 // mergeInherited applies the first three rows of the table above, once. inherit has applied the last row. here has this
 // cluster's current settings.
 func (l *inventory) mergeInherited(k kind, here map[string]bool) {
+	// base has the settings that this cluster had, as the source, at the other cluster's last copy.
 	base := l.created[k+inherited]
 	revoked := without(base, here)
 	maps.Copy(l.section(k), without(base, revoked))
 	maps.Copy(l.section(k+foreign), revoked)
+	// The settings that this cluster had only for itself in an earlier time as the standby stay its own.
 	maps.Copy(l.section(k+late), without(here, l.created[k], l.created[k+own]))
 	delete(l.created, k+inherited)
 	l.remove(inheritingKind, k)

@@ -81,6 +81,7 @@ func (r *run) copyQuotas(ctx context.Context) error {
 	}
 	rejected := findings{}
 	for i, q := range slices.Concat(set, stale) {
+		// The stale quotas follow the quotas to set, so the index shows which change is a removal.
 		change := admin.QuotaChange{Key: q.key, Value: q.value, Remove: i >= len(set)}
 		err := adminOf(r.Local).AlterQuotas(ctx, q.entity, []admin.QuotaChange{change})
 		switch {
@@ -99,6 +100,7 @@ func (r *run) copyQuotas(ctx context.Context) error {
 
 // compareQuotas returns the local quotas that the standby has created, the quotas to set, and the quotas to remove.
 func (r *run) compareQuotas(want, local map[limit]float64) (created, set, stale []quotaItem) {
+	// Record which cluster each quota belongs to, for a later reversal of the roles (ownership.go).
 	assignOwners(r.inventory, quotaKind, quotaItems(want), quotaItems(local))
 	var kept, differing, skipped []string
 	for l, value := range local {
@@ -119,8 +121,10 @@ func (r *run) compareQuotas(want, local map[limit]float64) (created, set, stale 
 	for l, value := range want {
 		switch have, exists := local[l]; {
 		case exists && have == value:
+		// After a reversal, a quota is foreign if the source had it only for itself, or if this cluster had removed it.
 		case r.inventory.has(quotaKind+foreign, quotaItem{l, value}):
 			skipped = append(skipped, l.String())
+		// An administrator has set the local value.
 		case exists && !r.inventory.has(quotaKind, quotaItem{l, have}):
 			differing = append(differing, l.String())
 		default:

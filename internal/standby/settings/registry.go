@@ -42,6 +42,7 @@ func (cfg Config) openRegistry(prefix string) (registry, error) {
 // next.
 func (cfg Config) openPaced(prefix string, p *pacer) (registry, error) {
 	props := map[string]string{}
+	// Check the properties of both registries, in a fixed order, so that the same mistake always gives the same error.
 	for _, key := range slices.Sorted(maps.Keys(cfg.Standby.Registry)) {
 		name, isTarget := strings.CutPrefix(key, targetPrefix)
 		// Also accept the names that Confluent's serializers use, such as schema.registry.url.
@@ -51,6 +52,7 @@ func (cfg Config) openPaced(prefix string, p *pacer) (registry, error) {
 			return registry{}, fmt.Errorf("unsupported registry property %s: expected url, basic.auth.user.info "+
 				"or ssl.*, with the prefix %s for this cluster's registry", key, targetPrefix)
 		}
+		// Use only the properties of the requested registry.
 		if isTarget == (prefix == targetPrefix) {
 			props[name] = cfg.Standby.Registry[key]
 		}
@@ -81,6 +83,8 @@ func (cfg Config) openPaced(prefix string, p *pacer) (registry, error) {
 // endpointOf returns a registry's URL and login. basic.auth.user.info takes precedence over a login in the URL.
 func endpointOf(props map[string]string, prefix string) (e restclient.Endpoint, _ error) {
 	address, err := url.Parse(props["url"])
+	// Confluent's clients accept several URLs separated by commas, which url.Parse can take for a single URL. The error
+	// of url.Parse is dropped, because it quotes the URL.
 	if err != nil || address.Host == "" || address.Scheme != "http" && address.Scheme != "https" ||
 		strings.Contains(address.Host+address.Path, ",") {
 		return e, fmt.Errorf("the registry property %surl must be one http:// or https:// URL", prefix)
@@ -100,7 +104,8 @@ func endpointOf(props map[string]string, prefix string) (e restclient.Endpoint, 
 	return e, nil
 }
 
-// contextOf returns the qualifier of a subject, such as ":.orders:", or "" in the default context.
+// contextOf returns the qualifier of a subject, such as ":.orders:", or "" in the default context. A context is a
+// namespace of a registry, with its own subjects and schema IDs.
 func contextOf(subject string) string {
 	rest, isQualified := strings.CutPrefix(subject, ":.")
 	name, _, isClosed := strings.Cut(rest, ":")

@@ -86,6 +86,7 @@ func (p *pacer) paced(call restclient.Call) restclient.Call {
 			if !isThrottled(err) && !isBusy {
 				return header, err
 			}
+			// Pause even after the last attempt, because the pause applies to the other requests too.
 			p.slowDown(max(requested, backoff.Next()), err)
 			if attempt == throttledAttempts {
 				return header, err
@@ -122,6 +123,7 @@ func (p *pacer) wait(ctx context.Context) error {
 func (p *pacer) reserve() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	// This cluster's own registry has no rate, because beginRound is called only for the source's.
 	if p.limiter == nil {
 		return 0
 	}
@@ -147,6 +149,7 @@ func (p *pacer) slowDown(pause time.Duration, rejection error) {
 	if p.limiter != nil && left <= 0 {
 		p.limiter.SetLimit(max(p.limiter.Limit()/2, minRate))
 	}
+	// A later rejection never shortens a pause.
 	p.pausedUntil = time.Now().Add(max(pause, left))
 	p.rejection = rejection
 	p.wasThrottled = true

@@ -128,6 +128,7 @@ func (reg registry) readListing(ctx context.Context) (contents, error) {
 	}
 	all := contents{versions: make(map[versionKey]version, len(listed))}
 	for key, v := range listed {
+		// Such a version could not be imported. After this error, read requests each subject instead.
 		if v.ID <= 0 || key.number <= 0 || v.Schema == "" {
 			return contents{}, errors.New("the listing has an incomplete version")
 		}
@@ -144,6 +145,7 @@ func (reg registry) list(ctx context.Context, query string) (map[versionKey]list
 	var last versionKey
 	for offset := 0; ; {
 		var page []listedVersion
+		// The prefix :*: selects the subjects of all contexts, the namespaces of a registry.
 		path := fmt.Sprintf("/schemas?subjectPrefix=:*:&%s&offset=%d&limit=%d", query, offset, pageSize)
 		if err := reg.Call.Get(ctx, path, &page); err != nil {
 			return nil, err
@@ -177,6 +179,7 @@ func (reg registry) readSubject(
 		return nil, err
 	}
 	live, err := reg.Versions(ctx, subject, false)
+	// A subject whose versions are all soft-deleted is not found by this request.
 	if err != nil && !restclient.IsNotFound(err) {
 		return nil, err
 	}

@@ -16,7 +16,8 @@ import (
 //
 // No request lists these configs, so 400 subjects take 400 requests to a registry that limits their rate, although
 // configs rarely change. A round therefore reads the configs of new and changed subjects, and of a few others in
-// rotation, and remembers the rest. A round for a switch-over reads all, because it is the last chance to copy them.
+// rotation, and remembers the rest. A round for a switch-over, the planned promotion of the standby, is the last chance
+// to copy them. It reads as many as it can within configsTime.
 
 const (
 	// A round reads minRereads unchanged subjects, or as many as it takes to reach each within rereadRounds.
@@ -27,7 +28,8 @@ const (
 	configsTime = time.Minute
 )
 
-// RegistryRound tells a Sync how much of the source's registry to read. With the zero value, it reads everything.
+// RegistryRound tells a Sync how much of the source's registry to read. With the zero value, nothing is remembered, so
+// every config is due.
 type RegistryRound struct {
 	Memory *RegistryMemory
 	// IsSwitchOver means that a switch-over waits for this Sync.
@@ -64,6 +66,7 @@ func (r RegistryRound) dueConfigs(subjects []string, idSums map[string]int) []st
 			unchanged = append(unchanged, subject)
 		}
 	}
+	// The subjects that were read longest ago come first, which makes the rotation.
 	slices.SortStableFunc(unchanged, func(a, b string) int { return configs[a].readAt.Compare(configs[b].readAt) })
 	rereads := len(unchanged)
 	if !r.IsSwitchOver {
@@ -85,6 +88,7 @@ func (s *schemaRun) refreshConfigs(ctx context.Context, subjects []string, known
 	found := make([]*sourceConfig, len(due))
 	deadline := time.Now().Add(configsTime)
 	err := inParallel(ctx, len(due), s.progressOf("reading the configs of subjects"), func(ctx context.Context, i int) error {
+		// Running out of time is no error. found[i] stays nil, and the subject is reported as skipped.
 		if time.Now().After(deadline) {
 			return nil
 		}

@@ -28,6 +28,8 @@ const (
 
 // copySchemaConfigs copies the compatibility levels and other configs of the contexts and subjects.
 func (s *schemaRun) copySchemaConfigs(ctx context.Context) error {
+	// s.want has the source's versions. A context (a namespace of subjects) and an alias can have a config without a
+	// version.
 	known := subjectsOf(s.want)
 	maps.Copy(known, setOf(slices.Concat(s.contexts(), s.aliases)))
 	delete(known, globalContext)
@@ -59,6 +61,7 @@ func nameOf(subject string) string { return cmp.Or(subject, "the registry") }
 
 // guessSubjects returns TOPIC-value and TOPIC-key for the mirror topics, unless they are known, up to maxGuesses.
 func (s *schemaRun) guessSubjects(known map[string]bool) (guesses []string) {
+	// Schemas of values are more common than schemas of keys, so they come first in case maxGuesses cuts the list.
 	for _, suffix := range []string{"-value", "-key"} {
 		for _, topic := range s.Topics {
 			if !known[topic+suffix] {
@@ -85,6 +88,7 @@ func (reg registry) readConfig(ctx context.Context, subject string, inherited bo
 func (s *schemaRun) copySchemaConfig(
 	ctx context.Context, subject string, want map[string]any, rejected findings,
 ) error {
+	// The inventory is the stored list of the settings that the standby has written.
 	if want == nil && !s.inventory.has(schemaConfigKind, subject) {
 		return nil
 	}
@@ -103,10 +107,14 @@ func (s *schemaRun) copySchemaConfig(
 
 	// Set one key at a time, so that a setting that Ottla rejects does not block the others.
 	for _, key := range slices.Sorted(maps.Keys(want)) {
+		// A setting that is off need not be written if it is absent here. validateNewSchemas is on by default, so its
+		// false must be copied.
 		isOff := want[key] == nil || want[key] == "" || want[key] == false && key != "validateNewSchemas"
 		if reflect.DeepEqual(want[key], have[key]) || isOff && have[key] == nil {
 			continue
 		}
+		// Save the inventory before the change. After a crash, the config would otherwise look like an administrator's,
+		// and never be deleted.
 		s.inventory.add(schemaConfigKind, subject)
 		if err := s.inventory.save(ctx); err != nil {
 			return err

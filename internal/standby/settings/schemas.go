@@ -41,6 +41,8 @@ func FinishSchemas(ctx context.Context, cfg Config) error {
 	if err != nil || len(l.importing) == 0 {
 		return err
 	}
+	// Raise the next schema ID first. Otherwise a new schema could get an ID that mirrored records use for another
+	// schema.
 	if cfg.SkipSourceIDs != nil {
 		if err := cfg.SkipSourceIDs(ctx); err != nil {
 			return fmt.Errorf("this cluster's registry stays in IMPORT mode until its first ID is raised: %w", err)
@@ -122,6 +124,7 @@ func (r *run) copySchemas(ctx context.Context) (err error) {
 		s.inventory.matched = false
 	}
 	err = s.importAll(ctx, imports, failed)
+	// If there was nothing to import, an error is only about IMPORT mode, and no schema is missing.
 	isComplete = len(failed) == 0 && (err == nil || len(imports) == 0)
 	s.inventory.matched = isComplete
 	if err != nil {
@@ -172,6 +175,8 @@ func (s *schemaRun) readBoth(ctx context.Context) error {
 		return fmt.Errorf("this cluster's registry: %w", err)
 	}
 	copied := maps.Clone(target.versions)
+	// A local version can stand in for the source's only if the standby has imported it, and the last run has found no
+	// difference (matched).
 	maps.DeleteFunc(copied, func(_ versionKey, v version) bool { return !s.inventory.matched || !s.hasCreated(v) })
 	source, err := s.source.read(ctx, copied, s.progressOf("reading the source's subjects"))
 	if err != nil {
@@ -195,6 +200,7 @@ func (s *schemaRun) chooseImports(failed findings) (imports []version) {
 	var ownSubjects []string
 	ownIDs := map[versionKey]version{} // by context and ID
 	for key, v := range s.have {
+		// A version that the standby has not imported is no conflict if the source has it with the same ID.
 		if !s.hasCreated(v) && s.want[key].ID != v.ID {
 			ownSubjects = append(ownSubjects, v.Subject)
 			ownIDs[versionKey{contextOf(v.Subject), v.ID}] = v
@@ -232,6 +238,7 @@ func (s *schemaRun) contexts() []string {
 // then puts whole contexts into IMPORT mode, because all subjects of a context share its IDs.
 func (s *schemaRun) beginImport(ctx context.Context, imports []version) error {
 	for _, v := range imports {
+		// A version that is already here with this ID may be this cluster's own, which the standby must never delete.
 		if s.have[v.key()].ID != v.ID {
 			s.inventory.add(schemaKind, v)
 		}
@@ -298,6 +305,7 @@ func (s *schemaRun) importAll(ctx context.Context, imports []version, failed fin
 func (s *schemaRun) checkReferences(v version) error {
 	for _, ref := range v.References {
 		key := versionKey{ref.Subject, ref.Version}
+		// A reference without a context is to a subject in the context of the referring schema.
 		if contextOf(ref.Subject) == "" {
 			key.subject = contextOf(v.Subject) + ref.Subject
 		}
@@ -325,6 +333,7 @@ func (s *schemaRun) importVersion(ctx context.Context, v version) error {
 	if err := s.target.Import(ctx, v.Version); err != nil {
 		return err
 	}
+	// An import makes the version live. If the source has soft-deleted it, copyDeletions does so afterwards.
 	v.deleted = false
 	s.have[v.key()] = v
 	return nil
@@ -352,6 +361,7 @@ func archived(v version) version {
 
 // retire frees the number of a version, and keeps its ID readable for the mirrored records that have it.
 func (s *schemaRun) retire(ctx context.Context, v version) error {
+	// The archived version exists if an earlier run was interrupted, or if another replaced version had the same ID.
 	if _, exists := s.have[archived(v).key()]; !exists {
 		if err := s.importVersion(ctx, archived(v)); err != nil {
 			return err
@@ -392,6 +402,7 @@ func inAnyOrder(
 				reasons.add(v.key().String(), "this cluster's registry rejects a change (%v)", err)
 			}
 		}
+		// This also ends the loop when nothing is pending.
 		if len(rejected) == len(pending) {
 			maps.Copy(failed, reasons)
 			return nil

@@ -9,7 +9,8 @@ import (
 	"ottla.dev/ottla/internal/text/java"
 )
 
-// IsCopyable reports whether a topic can have a mirror.
+// IsCopyable reports whether a topic can have a mirror. Internal topics such as __consumer_offsets cannot, because they
+// describe their own cluster.
 func IsCopyable(topic string) bool { return standbyop.IsCopyable(topic) }
 
 // A selector is a standby's filter of topics or groups that can also decide about prefixes, as prefixed ACLs require.
@@ -28,6 +29,8 @@ func newSelector(f mirror.Filter) (s selector, err error) {
 		return s, err
 	}
 	for _, pattern := range f.Include {
+		// The patterns have Java's syntax. A regexp.Regexp does not expose its program, so compile the translated
+		// pattern again.
 		re, err := java.Pattern(pattern)
 		if err != nil {
 			return s, err
@@ -55,6 +58,7 @@ func (s selector) selectsSome(prefix string) bool {
 	if !s.notExcluded(prefix) && !s.notExcluded(prefix+anyRest) {
 		return false
 	}
+	// A filter without patterns to include selects every name that is not excluded.
 	return len(s.programs) == 0 ||
 		slices.ContainsFunc(s.programs, func(p *syntax.Prog) bool { return canStartWith(p, prefix) })
 }
@@ -84,6 +88,7 @@ func canStartWith(program *syntax.Prog, prefix string) bool {
 			return false
 		case syntax.InstAlt, syntax.InstAltMatch:
 			return visit(state{inst.Out, at.consumed}) || visit(state{inst.Arg, at.consumed})
+		// These instructions consume no character.
 		case syntax.InstCapture, syntax.InstEmptyWidth, syntax.InstNop:
 			return visit(state{inst.Out, at.consumed})
 		default:

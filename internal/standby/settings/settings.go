@@ -98,6 +98,7 @@ func Sync(ctx context.Context, cfg Config) (Summary, error) {
 	if cfg.Standby.Rehearsal {
 		return Summary{}, nil
 	}
+	// A standby has ended once all its topics are promoted, that is, writable here.
 	if cfg.Standby.Ended {
 		return Summary{}, FinishSchemas(ctx, cfg)
 	}
@@ -129,6 +130,7 @@ type run struct {
 
 func newRun(cfg Config, dry bool) *run {
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)).With("standby", cfg.Standby.Name)
+	// Lookups in this list use a binary search.
 	cfg.Topics = slices.Sorted(slices.Values(cfg.Topics))
 	if cfg.Progress == nil {
 		cfg.Progress = func(string, int, int) {}
@@ -140,6 +142,7 @@ func (r *run) begin(ctx context.Context) (err error) {
 	if r.inventory, err = loadInventory(ctx, r.Store); err != nil {
 		return err
 	}
+	// This does nothing unless the run plans a reversal of the two clusters' roles.
 	r.inventory.inherit(r.Inherit)
 	return r.readTopics(ctx)
 }
@@ -167,6 +170,7 @@ func (r *run) all(ctx context.Context) (Summary, error) {
 			r.problem("cannot copy the %s: %v", part.name, err)
 		}
 	}
+	// Each kind saves its additions before it makes them. This save stores the rest, such as the deletions.
 	if !r.dry {
 		if err := r.inventory.save(ctx); err != nil {
 			r.problem("%v", err)
