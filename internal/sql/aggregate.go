@@ -20,7 +20,7 @@ type aggregate struct {
 	keys, calls []*expr
 	columns     []*column // of the keys, then of the calls
 	stars       []bool    // of DISTINCT: the keys that are whole records
-	state       *column   // if it is set, the input has the partial states of a combine
+	state       *column   // set if a combine node below has pre-aggregated the rows into this column
 
 	// sets has, for each grouping set of the query's GROUP BY, the indexes of its keys. Only the binder uses it.
 	sets [][]int
@@ -32,6 +32,8 @@ type aggregate struct {
 }
 
 func (a *aggregate) push(conds []*expr) node {
+	// HAVING normally stays above the node. Only a condition on the keys that may prevent an error moves below it, such
+	// as n > 0 for sum(6 / n).
 	below, above := a.guardsOfGroups(conds)
 	a.input = a.input.push(below)
 	return filtered(a, above)
@@ -124,7 +126,8 @@ func (a *aggregate) start(r *run, out sink) {
 		spec.Add = func(acc *accumulator, c Change, _ *engine.Sets) (int, error) {
 			// The combine has counted the errors of the arguments. Its partial states are never retracted.
 			f.problems.countRow(f.raisedByKey, false)
-			if c.Value[at].S == "" { // the empty state only marks the last row of a pane; see combine
+			// A combine sends an empty state only to extend a session to the time of its last row.
+			if c.Value[at].S == "" {
 				return 0, nil
 			}
 			err := f.decodeSlots(c.Value[at].S, slots)
@@ -139,6 +142,7 @@ func (a *aggregate) start(r *run, out sink) {
 	if len(a.keys) == 0 { // without GROUP BY, an empty input has one result row too
 		spec.Empty = func() value.Row { return f.result(spec.New(nil)) }
 	}
+	// A result can fail, as when a sum overflows. A view counts that error until the result is retracted.
 	if len(a.calls) > 0 {
 		out = r.countingResults(len(a.keys), out)
 	}

@@ -16,6 +16,7 @@ import (
 
 // orderLists adds the implicit sort keys to the list aggregates of g, whose rows come from input.
 func orderLists(g *aggregate, input node) {
+	// Only the list aggregates take NULL as an element. With DISTINCT, their order comes from orderOfDistinct.
 	isList := func(call *expr) bool { return call.aggregate[0].TakesNull && !call.distinct }
 	lists, _ := split(g.calls, isList)
 	for i, call := range g.calls {
@@ -47,7 +48,8 @@ func orderOfDistinct(args []*expr) (keys []*expr) {
 			keys = append(keys, arg)
 		}
 	}
-	// A list of JSON has times as text.
+	// These types do not sort like the elements that the list stores: an enum goes by the positions of its labels,
+	// jsonb has its own rules, and a JSON list has a timestamp as text.
 	hasOwnOrder := func(e *expr) bool { return isDocument(e) || e.typ.IsEnum() || e.typ.Kind == value.Timestamp }
 	if !slices.ContainsFunc(args, hasOwnOrder) {
 		return nil
@@ -81,6 +83,7 @@ func orderOfRows(n node) (keys []*expr, directions []direction) {
 	case *filter, *project, *limit:
 		return orderOfRows(*inputsOf(n)[0])
 	case *sort:
+		// A sort with a rank is a window function or DISTINCT ON, which promises no order of the result.
 		if n.rank == nil {
 			return slices.Clone(n.order), slices.Clone(n.directions)
 		}
@@ -93,6 +96,7 @@ func orderOfRows(n node) (keys []*expr, directions []direction) {
 	case *valuesList:
 		return []*expr{ref(n.position, n.span)}, []direction{{}}
 	case *union:
+		// SELECT 2 UNION ALL SELECT 1 is a list of constant rows. A union of tables has no order.
 		if !slices.ContainsFunc(n.inputs, readsTable) {
 			position := n.columnOf(func(input int) *expr { return constant(value.Int(int64(input)), n.span) })
 			return []*expr{ref(position, n.span)}, []direction{{}}

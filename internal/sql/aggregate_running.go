@@ -24,6 +24,7 @@ func (r *run) newRunningAggregate(layout []*column, e *expr, retracts bool) *run
 	c := r.compiler(layout)
 	call := c.describeCall(e)
 	call.Retracts = retracts
+	// Rows leave a frame in the order in which they entered it, which a function may rely on.
 	call.InSequence = true
 	a := &runningAggregate{problems: r.problems}
 	a.call = aggregateCall{expr: e, fold: e.aggregate.NewAggregate(call)}
@@ -80,6 +81,8 @@ type setMember struct {
 	payload string
 }
 
+// Update adds or retracts one occurrence of a member. changed is true only for the first addition and the last
+// retraction, which are the updates that change the set of distinct values.
 func (s *memorySets) Update(set int, member, payload []byte, retract bool) (stored string, changed bool) {
 	key := string(append([]byte{byte(set)}, member...))
 	m, found := s.members.Get(key)

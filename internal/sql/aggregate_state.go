@@ -68,6 +68,7 @@ func (call *aggregateCall) compile(c compiler) {
 	call.values = make(value.Row, len(call.inputs))
 	conds := conjuncts(call.args[filterArgument])
 	call.filter = c.condition(conds...)
+	// The binder has turned count(*) into a count of the constant true. val is NULL for anything but a constant.
 	call.countsRows = call.op == "count" && !call.distinct && !call.args[0].val.IsNull() && len(conds) == 0
 }
 
@@ -90,6 +91,7 @@ func (call *aggregateCall) result(s *slot, sets function.Sets, p *problems) valu
 	}
 	mark := p.raised
 	p.report(call.expr, err, becomesNull)
+	// p.failing is set in a query that goes on after an error, because a later change may correct the row.
 	if p.failing != nil && p.raised != mark {
 		// The error counts only while the result row is current, and it is not known here whether that row is being
 		// added or retracted. So the error travels in the value, and countingResults counts it.
@@ -126,7 +128,7 @@ func (s *storedSets) Scan(set int, from []byte, f func(count int64, payload stri
 // aggregator applies rows to accumulators, and is their codec.
 type aggregator struct {
 	keys     []eval
-	stars    []bool
+	stars    []bool // for each key, whether it is a whole record, as in SELECT DISTINCT *
 	calls    []aggregateCall
 	folds    []*function.Aggregate // of the calls
 	problems *problems

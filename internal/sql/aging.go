@@ -37,6 +37,7 @@ func (u unevenness) limits() (step, lag int64) {
 	case u.Months && u.Zones:
 		return quarterHour, 4 * value.Day
 	case u.Months:
+		// A month before March 28, 29, 30 and 31 can be February 28 each time, so that day repeats for four days.
 		return value.Day, 4 * value.Day
 	case u.Zones:
 		return quarterHour, 3 * value.Hour
@@ -59,12 +60,14 @@ func (a *aging) push(conds []*expr) node {
 
 func (a *aging) follow(b *binder) bool {
 	a.input.follow(b)
+	// Rows are retracted as time passes, even if the input only adds rows.
 	return true
 }
 
 func (*aging) bound(*expr, bool) (int64, bool) { return 0, false }
 
 func (a *aging) prune(needed []*column) []*column {
+	// No input produces the column now. The operator supplies the time for each evaluation.
 	needed = slices.DeleteFunc(withColumns(a.inherited(needed), a.tests...), func(c *column) bool { return c == a.now })
 	a.input = exactLayout(a.input)
 	a.from = a.input.prune(needed)

@@ -44,7 +44,7 @@ type binder struct {
 	// persistent means that the plan is stored, and run continuously by the cluster's SQL runners, as for a
 	// materialized view.
 	persistent bool
-	raises     bool  // see raising
+	raises     bool  // a division by zero and the like are errors, and not NULL with a warning
 	nodes      int   // the number of nodes so far, which is also the last ID
 	terms      int   // the size of all expressions so far
 	folded     int64 // the bytes of the large constants that it has computed
@@ -170,6 +170,8 @@ func (b *binder) query(q *syntax.Query, visible *with) plan {
 		limited = &projection.input // rows beyond the limit are not computed, and so cannot fail
 		selected = substituteAll(selected, projection.columns, projection.exprs)
 	}
+	// If the query is planned twice, as a WITH query may be, these columns break ties so that both copies keep the same
+	// rows.
 	among := choiceAmong(selected...)
 	// WITH TIES is a filter on rank(), which takes the place of the limit.
 	if q.WithTies && count > 0 && count != engine.End {
@@ -415,7 +417,8 @@ func (b *binder) selection(q *syntax.Query, visible *with) (_ plan, order []*exp
 func (b *binder) projection(n node, q *syntax.Query, list items, exprs []*expr) (plan, []*expr) {
 	p := &project{base: b.base(q.Span), input: n}
 	for i, e := range exprs {
-		// A plain column keeps its identity. So conditions on it move below this node, and a * can still gain fields.
+		// A plain column keeps its identity. So conditions on it move below this node, and a * can still gain fields. A
+		// column without an owner is an outer query's value or now(). No input has it, so it must be computed here.
 		if e.col == nil || e.col.owner == noOwner {
 			exprs[i] = ref(p.compute(e), e.span)
 		} else {

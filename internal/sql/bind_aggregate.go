@@ -26,6 +26,7 @@ func (b *binder) aggregate(s scope, e *syntax.Expr, result *expr) *expr {
 	switch {
 	case result.op == "count" && e.Args[0].Kind == syntax.Star:
 	case result.op == "count" && (e.Args[0].Kind == syntax.Row || isCallOf(e.Args[0], "row")):
+		// In count(DISTINCT (a, b)), the fields are packed into one value, because rows do not exist at run time.
 		args[0] = b.distinctRow(each(e.Args[0].Args, bind), e.Args[0].Span)
 	default:
 		args = each(e.Args, bind)
@@ -68,6 +69,8 @@ func (b *binder) aggregate(s scope, e *syntax.Expr, result *expr) *expr {
 		result = operation(b.functions, function.SumOfBigint, e.Span)
 		result.distinct = e.Distinct
 	}
+	// Equal values must be identical to count once, so a char loses its padding. A list returns its values, and must
+	// keep them as they are.
 	if result.distinct && !f[0].TakesNull {
 		args = each(args, b.groupable)
 	}
@@ -103,6 +106,7 @@ func (b *binder) orderedSet(call *expr, args []*expr, key, filter *expr) *expr {
 			return b.typedAggregate(call, slices.Concat(args, keys), keys, filter)
 		})
 	}
+	// mode() has no fraction.
 	if len(args) == 0 {
 		return with()
 	}

@@ -15,7 +15,9 @@ import (
 // elements, whereas the field [[1,2],[3,4]] of a JSON record has two elements. Only the binder knows the types, so it
 // adds the calls that flatten a typed array or check its shape.
 
-// hasDimensions reports whether the inner arrays of a type's values are dimensions, and not elements.
+// hasDimensions reports whether the inner arrays of a type's values are dimensions, and not elements. It is false if
+// the element's Kind is value.Null, which in a type means json, jsonb or unknown. It is also false for the vectors of
+// PostgreSQL's catalogs, int2vector and oidvector.
 func hasDimensions(t value.Type) bool {
 	return t.Kind == value.Array && t.Element().Kind != value.Null && !t.IsVector()
 }
@@ -23,6 +25,7 @@ func hasDimensions(t value.Type) bool {
 // flattened returns an array with the elements of all dimensions. Other expressions are unchanged.
 func (b *binder) flattened(e *expr) *expr {
 	flat := b.reshaped(function.Flatten, e)
+	// Keep the sampled record schemas, from which the members of the elements get their types.
 	flat.schemas = e.schemas
 	return flat
 }
@@ -35,7 +38,8 @@ func (b *binder) reshaped(op string, e *expr) *expr {
 	return b.applyTyped(op, e.typ, e.span, e)
 }
 
-// rectangular adds a run-time check that the inner arrays of e have equal lengths, as PostgreSQL requires.
+// rectangular adds a run-time check that the inner arrays of e have equal lengths, as PostgreSQL requires. The check
+// also fails if e has fewer than leastDimensions dimensions; 0 sets no minimum.
 func (b *binder) rectangular(e *expr, leastDimensions int64) *expr {
 	if !hasDimensions(e.typ) {
 		return e
@@ -56,18 +60,20 @@ func (b *binder) applyWritten(op string, at syntax.Span, args ...*expr) *expr {
 	if !slices.ContainsFunc(args, isArray) {
 		return b.apply(op, at, args...)
 	}
-	// These functions see the elements of all dimensions, need exactly one dimension, or must build a rectangular
-	// result.
 	switch op {
 	case "cardinality", "array_to_string", "&&":
+		// These functions see the elements of all dimensions: the cardinality of {{1,2},{3,4}} is 4.
 		args = each(args, b.flattened)
 	case "array_append", "array_prepend", "array_remove", "array_position", "array_positions":
+		// PostgreSQL rejects an array with several dimensions here.
 		args = each(args, func(e *expr) *expr { return b.reshaped(function.OneDimension, e) })
 	case "array_cat":
 		return b.rectangular(b.apply(op, at, args...), 0)
 	case "array":
+		// ARRAY[a, b] of two arrays adds a dimension, so the result has at least two.
 		return b.rectangular(b.apply(op, at, args...), 2)
 	case "@>", "<@":
+		// Containment ignores dimensions. A literal, as in a @> '{1}', first gets the type of the other operand.
 		arrays := b.relateArguments(op, at, slices.Clone(args))
 		if op == "<@" {
 			slices.Reverse(arrays)
@@ -104,6 +110,7 @@ func (b *binder) measureArray(op string, at syntax.Span, args []*expr) *expr {
 // concatenationOf returns the function that || stands for. With an array operand it appends, prepends or concatenates,
 // and, unlike for text, a NULL operand does not make the result NULL.
 func concatenationOf(x, y *expr) string {
+	// A quoted literal is never an element: a || '{3}' concatenates two arrays.
 	isElement := func(e *expr, array value.Type) bool {
 		return !e.isLiteral() && e.typ.Kind != value.Array && (e.typ.Kind != value.Null || e.typ == array.Element())
 	}
@@ -127,6 +134,7 @@ func (b *binder) arrayLiteral(e *expr, element value.Type) *expr {
 	if !e.isLiteral() || e.val.IsNull() {
 		return e
 	}
+	// An element of a timestamptz[] may lack an offset, and coerce reads it in the session's time zone.
 	if element.IsZoned() {
 		return b.coerce(e, value.ArrayOf(element))
 	}
@@ -169,6 +177,7 @@ func (b *binder) quantified(s scope, e *syntax.Expr) *expr {
 		return b.fail(e.Span, "this form of ANY or ALL is not supported; use a comparison and an array")
 	}
 	args := b.exprs(s, e.Args)
+	// In j->'n' = ANY (ARRAY[1, 2]), the JSON value is compared as an ordinary number.
 	if !args[1].typ.Element().IsJSON() {
 		args[0] = b.asUntyped(args[0])
 	}

@@ -142,9 +142,11 @@ func (b *binder) inferCall(op string, at syntax.Span, args []*expr) ([]*expr, va
 	for i, t := range resolved.Literals {
 		args[i] = b.coerce(args[i], t)
 	}
+	// A value that goes into a json[], as in ARRAY[j], must keep its exact text there.
 	if resolved.Result.Element() == value.TypeJSON() {
 		args = each(args, b.asElement)
 	}
+	// Bit operators compute with 64 bits, but for two integers or smallints the result keeps the narrow type.
 	if slices.Contains([]string{"&", "|", "#"}, op) && isNarrow(args[0].typ) && isNarrow(args[1].typ) {
 		return args, commonType(args)
 	}
@@ -180,6 +182,7 @@ func (b *binder) relateArguments(op string, at syntax.Span, args []*expr) []*exp
 	case "@>", "<@", "&&", "array_cat":
 		args[0], args[1] = b.containerLiteral(args[0], args[1].typ), b.containerLiteral(args[1], args[0].typ)
 	case "array_to_string":
+		// The text of these elements depends on their type, which the function does not see at run time.
 		if element := args[0].typ.Element(); element.IsZoned() || element.IsJSON() {
 			args[0] = b.castTo(args[0], value.ArrayOf(value.TypeText()))
 		}

@@ -120,6 +120,7 @@ func (b *binder) catalogTable(found *pgcatalog.Relation, name syntax.Name) (node
 		col := s.newColumn()
 		col.typ = c.Type
 		s.columns = append(s.columns, col)
+		// As in PostgreSQL, a query can name tableoid, but * leaves it out.
 		if c.Name == pgcatalog.TableOIDColumn {
 			r.hidden = append(r.hidden, output{name: c.Name, col: col})
 		} else {
@@ -156,6 +157,7 @@ func (b *binder) withoutSchema(s scope, e *syntax.Expr) *syntax.Expr {
 	if schema.Kind != syntax.Column && !inDatabase || schema.Name.Folded() != syntax.PublicSchema {
 		return nil
 	}
+	// Without such a table, public.a.b is a path into a field named public.
 	if !slices.ContainsFunc(b.scopes(s), func(s scope) bool { return len(s.table(table.Name)) > 0 }) {
 		return nil
 	}

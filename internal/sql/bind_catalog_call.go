@@ -81,6 +81,8 @@ func (b *binder) systemExpr(s scope, e *syntax.Expr) *expr {
 	case e.Kind == syntax.Column && b.isSessionKeyword(s, e.Name):
 		return b.systemCall(s, &syntax.Expr{Span: e.Span, Kind: syntax.Call, Name: e.Name})
 	case e.Kind == syntax.Member && isCallOf(e.Args[0], expandArray) && e.Name.Folded() == "n":
+		// (_pg_expandarray(a)).n is an element's position. It is read from a JSON object, so it needs a cast to have a
+		// type.
 		return b.castTo(b.member(b.expr(s, e.Args[0]), e.Name, e.Span), value.TypeInteger())
 	case e.Kind == syntax.Call && isPlainCall(e) && len(b.functions[strings.ToLower(e.Name.Text)]) == 0:
 		return b.systemCall(s, e)
@@ -142,6 +144,7 @@ func (b *binder) systemCall(s scope, e *syntax.Expr) *expr {
 		}
 		catalog := b.system.catalog()
 		run := func(args []value.Value) (value.Value, error) { return catalog.Call(f, args) }
+		// stable would run a call with constant arguments during planning, even if the statement is only described.
 		if f.HasEffect {
 			return b.volatile(namedType(f.Returns), e.Span, run, args...)
 		}
@@ -189,6 +192,7 @@ func (b *binder) arrayBounds(args []*expr, at syntax.Span) (lower, upper *expr) 
 	length := b.measureArray("array_length", at, args)
 	first := integer(1, at)
 	upper = length
+	// The subscripts of int2vector and oidvector start at 0.
 	if args[0].typ.IsVector() {
 		first = integer(0, at)
 		upper = b.castTo(b.apply("-", at, length, integer(1, at)), value.TypeInteger())

@@ -54,6 +54,7 @@ func (b *binder) readsClock(e *expr) bool {
 
 // followClock moves each comparison with now() into an aging node below the node that uses it.
 func (b *binder) followClock(place *node) {
+	// The placeholder exists only if a persistent query has used the current time.
 	if b.clock == nil {
 		return
 	}
@@ -150,6 +151,7 @@ func (b *binder) isMonotonic(e *expr, found *unevenness) bool {
 	switch op {
 	case "+", "-":
 		for _, other := range fixed {
+			// An interval from a column, as in now() - ttl, may have months in some row.
 			varies := other.op != opConst && other.typ.Kind == value.Interval
 			found.Months = found.Months || varies || hasMonths(other.val)
 		}
@@ -157,6 +159,7 @@ func (b *binder) isMonotonic(e *expr, found *unevenness) bool {
 	case "*":
 		return true
 	case "/", "floor", "ceil", "round", "trim_scale":
+		// The time must be the dividend or the rounded value. x / t, for example, jumps where t passes 0.
 		return e.args[0] == arg
 	case "date_trunc", "date_bin":
 		return e.args[1] == arg

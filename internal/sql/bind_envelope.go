@@ -52,6 +52,7 @@ func (b *binder) distinctRows(g *aggregate, list items) {
 			if i < 0 {
 				i = len(g.keys)
 				g.keys = append(g.keys, key)
+				// The columns of an aggregate start with its keys, in the same order.
 				g.columns = slices.Insert(g.columns, i, g.columnFor(key))
 			}
 			return ref(g.columns[i], at)

@@ -101,6 +101,7 @@ func (b *binder) expr(s scope, e *syntax.Expr) *expr {
 			if table := s.table(first.Name); len(table) > 0 {
 				return b.resolve(table, e.Name, e.Span)
 			}
+			// In FROM orders o JOIN …, orders.id would otherwise be reported as an ambiguous field named orders.
 			if alias := s.aliasOf(first.Name); alias != "" {
 				return b.failAs(sqlstate.UndefinedTable, first.Span,
 					"unknown table %q: use its alias, %s", first.Name.Text, syntax.Quote(alias))
@@ -180,6 +181,7 @@ func (b *binder) operator(e *syntax.Expr, args []*expr) *expr {
 		}
 		return b.apply("case", e.Span, args[1:]...)
 	case "<<", ">>":
+		// isNarrow means integer or smallint. A bigint takes the ordinary 64-bit shift.
 		if isNarrow(args[0].typ) {
 			return b.narrowShift(e.Text, e.Span, args[0], args[1])
 		}
@@ -187,6 +189,7 @@ func (b *binder) operator(e *syntax.Expr, args []*expr) *expr {
 	if !isOperation(b.functions, e.Text) {
 		return b.fail(e.Span, "the operator %s is not supported", e.Text)
 	}
+	// One symbol can mean several functions: || joins text, jsonb or arrays, and - also deletes from jsonb.
 	op := documentOperator(e.Text, args)
 	if op == "||" {
 		op = concatenationOf(args[0], args[1])

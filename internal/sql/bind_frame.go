@@ -16,9 +16,9 @@ import (
 // That node implements only aggregates, nth_value, last_value and the rankings. The other functions are rewritten in
 // terms of these: lag(x) is the first value of the frame ROWS BETWEEN 1 PRECEDING AND 1 PRECEDING.
 
-// opOver is the placeholder for a function over a frame, until binder.addWindowSteps replaces it. Its value is an index into
-// binder.framed. Its args are the keys of PARTITION BY and ORDER BY followed by the function's arguments, so that a
-// grouping rewrites them all.
+// opOver is the placeholder for a function over a frame, until binder.addWindowSteps replaces it. Its value is an index
+// into binder.framed. Its args are the keys of PARTITION BY and ORDER BY followed by the function's arguments, so that
+// a grouping rewrites them all.
 const opOver = "OVER"
 
 // framedCall has the parts of an opOver placeholder that do not fit into its args.
@@ -70,7 +70,9 @@ func (b *binder) windowFunction(s scope, e *syntax.Expr) *expr {
 	b.inWindow = true
 	call := b.call(s, &plain)
 	b.inWindow = false
-	if call.op == opEnumLabel && call.args[0].isAggregate() { // see byPosition
+	// max(priority) of an enum is bound as the label of the highest position. Only the inner aggregate goes over the
+	// frame.
+	if call.op == opEnumLabel && call.args[0].isAggregate() {
 		return call.with([]*expr{w.over(call.args[0], w.bounds), call.args[1]})
 	}
 	if !call.isAggregate() {
@@ -82,6 +84,7 @@ func (b *binder) windowFunction(s scope, e *syntax.Expr) *expr {
 
 // frame binds the frame of a window. The default frame ends with the last row that ties with the current row.
 func (b *binder) frame(over *syntax.Over) frameBounds {
+	// The start is the zero BoundKind, UNBOUNDED PRECEDING.
 	bounds := frameBounds{frame: frame{Range: true, Kinds: [2]syntax.BoundKind{1: syntax.CurrentRow}}}
 	if f := over.Frame; f != nil {
 		bounds.Range = f.Range || f.Groups
@@ -115,6 +118,7 @@ func (b *binder) frameOffset(over *syntax.Over, e *syntax.Expr) value.Value {
 		}
 		return v
 	}
+	// The offset may be a quoted literal, as in RANGE '1 hour' PRECEDING.
 	if v.Kind == value.Text {
 		v, _ = value.Cast(v, value.Interval)
 	}
@@ -247,7 +251,8 @@ func (w windowBinder) shifted(name string, args []*expr) *expr {
 	return w.apply("case", w.at, w.apply("=", w.at, w.count(bounds), integer(0, w.at)), args[2], result)
 }
 
-// tile binds ntile. The rows that remain after an even division go to the first tiles, one to each.
+// tile binds ntile. The rows that remain after an even division go to the first tiles, one to each. So 7 rows in 3
+// tiles give tiles of 3, 2 and 2 rows.
 func (w windowBinder) tile(tiles *expr) *expr {
 	op := func(op string, x, y *expr) *expr { return w.apply(op, w.at, x, y) }
 	one := integer(1, w.at)

@@ -18,6 +18,7 @@ func (b *binder) from(t *syntax.Table, visible *with) (node, scope) {
 	if t == nil || b.err != nil {
 		return &single{}, nil
 	}
+	// binder.join removes AS OF from its right side before it calls this method, so any that arrives here is misplaced.
 	if t.AsOf != nil {
 		b.failAs(sqlstate.FeatureNotSupported, t.AsOf.Span,
 			"FOR SYSTEM_TIME AS OF is supported only for a table on the right side of a join")
@@ -37,6 +38,7 @@ func (b *binder) from(t *syntax.Table, visible *with) (node, scope) {
 		}
 		r.outputs = s.outputs() // the alias hides the tables in the join
 	case syntax.Unnest:
+		// syntax.Unnest stands for any function in FROM. A few, which list catalog data, are read like catalog tables.
 		if !isFunctionRelation(t) {
 			f, s := b.unnest(&single{}, nil, t)
 			return f.node(), s
@@ -59,6 +61,7 @@ func (b *binder) from(t *syntax.Table, visible *with) (node, scope) {
 // rename applies a list of column aliases, as in AS t(a, b), to outputs in place.
 func (b *binder) rename(outputs []output, names []syntax.Name) []output {
 	for i, name := range names {
+		// The * of a topic is one output for an unknown number of fields, so an alias cannot be matched by position.
 		if i >= len(outputs) || outputs[i].star {
 			b.failAs(sqlstate.InvalidColumnReference, name.Span, "column name %q has no column to rename", name.Text)
 			break
@@ -103,6 +106,7 @@ func (b *binder) topic(name syntax.Name, visible *with) (node, relation) {
 		} else { // the statement has the name from before a rename
 			b.noteReference(name.Text, tables[i])
 		}
+		// Only a plain view has a statement. It has no topic, so its query is planned in place.
 		if tables[i].Statement != "" {
 			return b.plainView(tables[i], name)
 		}

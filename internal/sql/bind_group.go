@@ -19,6 +19,7 @@ func (b *binder) groupBy(n node, s scope, q *syntax.Query, list items, exprs []*
 		written = append(written, b.groupKey(s, e, list))
 		return written[len(written)-1]
 	})
+	// Several sets come from ROLLUP, CUBE or GROUPING SETS.
 	if len(sets) > 1 {
 		b.rejectRepeatedKeys(written, list)
 	}
@@ -55,6 +56,7 @@ func (b *binder) groupKey(s scope, e *syntax.Expr, list items) *expr {
 // an alias of the select list wins. The alias also wins over a field that was found by sampling the topic, because a
 // view of the same query is planned without a sample, and must group alike.
 func (s scope) declares(name syntax.Name) bool {
+	// Of the fields that are marked optional, the sampled fields are the only kind without a declared table.
 	isDeclared := func(o output) bool { return !o.col.isField() || !o.col.optional || o.col.scan.table != nil }
 	return slices.ContainsFunc(s, func(r relation) bool {
 		return r.unlisted == nil && slices.ContainsFunc(named(r.outputs, name, output.nameOf), isDeclared)
@@ -108,11 +110,13 @@ func (b *binder) keyIndex(g *aggregate, e *expr) int {
 
 // hasPrimaryKeyOf reports whether the keys of a plain GROUP BY include the primary key of a column's table.
 func (b *binder) hasPrimaryKeyOf(g *aggregate, c *column) (found bool) {
+	// With ROLLUP, a subtotal lacks the key. DISTINCT has no sets, and this rule does not apply to it.
 	if len(g.sets) != 1 {
 		return false
 	}
 	isMissing := func(key *expr) bool { return b.keyIndex(g, key) < 0 }
 	walk(g.input, func(n node) {
+		// A latest node has the current row of each primary key. With history it has all versions, so the key repeats.
 		l, ok := n.(*latest)
 		found = found || (ok && !l.history && ownersIn(l)[c.owner] && !slices.ContainsFunc(l.keys, isMissing))
 	})
@@ -128,6 +132,7 @@ func (b *binder) grouped(g *aggregate, rule string, exprs ...*expr) []*expr {
 		case len(g.sets) > 1 && slices.Contains(g.keys, e): // even a constant is NULL in the sets that lack it
 			return ref(g.columns[slices.Index(g.keys, e)], e.span)
 		case e.op == opConst, e.col != nil && e.col.owner == noOwner, b.err != nil:
+			// A column without an owner is an outer query's value or now(), which is the same for the whole group.
 			return e
 		case i >= 0:
 			return ref(g.columns[i], e.span)

@@ -51,6 +51,7 @@ func (b *binder) groupingSets(sel *syntax.Select, bind func(*syntax.Expr) *expr)
 	for _, e := range sel.GroupBy {
 		sets = s.product(sets, s.expand(e), e.Span)
 	}
+	// A set that occurs twice gives its rows twice, unless the query has GROUP BY DISTINCT.
 	if !sel.DistinctSets {
 		return s.keys, sets
 	}
@@ -198,6 +199,7 @@ func (b *binder) separateSets(g *aggregate, exprs []*expr) (node, []*expr) {
 	for i, key := range g.keys[:last] {
 		if lacks := b.lacksKey(g, i, g.keys[last]); lacks != nil {
 			g.keys[i] = typed(apply("case", key.span, lacks, null(at), key), key.typ)
+			// A constant key can be NULL now, so a UNION above must not replace the column with its literal.
 			g.columns[i].literal = nil
 		}
 	}

@@ -85,6 +85,7 @@ func (b *binder) compared(at syntax.Span, args []*expr, mustMatch bool) []*expr 
 // and each value keeps its kind. The first two parameters name the construct.
 func (b *binder) unify(_ string, _ syntax.Span, exprs []*expr) ([]*expr, value.Type) {
 	common := commonType(exprs)
+	// If JSON is mixed with other types, as in coalesce(j->'n', 0), JSON's null counts as NULL.
 	if !common.IsJSON() {
 		exprs = each(exprs, b.asUntyped)
 	}
@@ -107,11 +108,14 @@ func commonType(exprs []*expr) value.Type {
 		if !e.isLiteral() || e.val.IsNull() {
 			continue
 		}
+		// A literal may exceed the length or precision of the other values.
 		common = common.Unsized()
 		// Text beside other kinds, as in coalesce(amount, 'none'), stays text.
 		if _, err := readLiteral(e.val, common); err != nil && !(common.IsNumber() && isNotFinite(e.val)) {
 			return value.Type{}
 		}
+		// Beside jsonb, a literal such as 'none' is no valid document. Sampled makes the result behave like an untyped
+		// field.
 		if !mayBeDocument(e) {
 			common = common.Sampled()
 		}
@@ -131,6 +135,7 @@ func (b *binder) widen(e *expr, to value.Type) *expr {
 	if isInstant(to) {
 		e = b.asInstant(e)
 	}
+	// Integers of all widths have the same form at run time, but real and double precision differ in their rounding.
 	if e.typ.Kind == to.Kind && (to.Kind != value.Double || e.typ == to) {
 		return e
 	}
@@ -176,12 +181,14 @@ func (b *binder) inferArithmetic(op byte, at syntax.Span, x, y *expr) ([]*expr, 
 	case err != nil:
 		b.failAs(sqlstate.UndefinedFunction, at, "there is no operator %s %c %s; cast an operand", x.typ, op, y.typ)
 	case x.typ.Kind == value.Date && y.typ.Kind == value.Date:
+		// The difference of two dates is a number of days.
 		return args, value.TypeInteger()
 	case result.Kind == value.Bigint && (x.typ == value.TypeBigint() || y.typ == value.TypeBigint()):
 		return args, value.TypeBigint()
 	case result.Kind == value.Bigint && isNarrow(x.typ) && isNarrow(y.typ):
 		return args, commonType(args)
 	case result.Kind == value.Bigint:
+		// This type has 64 bits, but its sum is an integer and no numeric, as for PostgreSQL's integer.
 		return args, value.TypeWidenedInteger()
 	case result.Kind != value.Timestamp:
 	case x.typ.Kind == value.Timestamp:
@@ -207,6 +214,7 @@ func operandType(op byte, e *expr, other value.Type) value.Type {
 	case isTime && op == '+':
 		return value.TypeInterval()
 	case isTime:
+		// at - '2026-11-01' subtracts a time, and at - '1 day' an interval.
 		if _, err := readLiteral(e.val, other); err != nil {
 			return value.TypeInterval()
 		}

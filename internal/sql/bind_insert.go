@@ -54,6 +54,8 @@ func (b *binder) destinationOf(ctx context.Context, s syntax.Statement, o Option
 			b.failLive(s.Name.Span, "INSERT into a table with NOT NULL is not supported")
 		}
 	case isDeclared && (hasValues || len(asTopic) == 0 || asTable[0].hasNotNull()):
+		// The name means the table if the values have no names of their own, if no topic has that name, or if writing
+		// to the topic would bypass NOT NULL.
 		return b.tableDestination(s, asTable[0], o.Warn)
 	case isDeclared && s.Columns == nil && asTable[0].Format == "" && !asTable[0].InferredColumns:
 		// An INSERT … SELECT may mean the table or its topic. That depends on the select list, which is not bound yet.
@@ -63,6 +65,7 @@ func (b *binder) destinationOf(ctx context.Context, s syntax.Statement, o Option
 		}
 		return d
 	case hasValues && len(asTopic) == 1 && o.Session.Typed && o.Catalog != nil:
+		// A client of the PostgreSQL protocol needs types for the parameters in VALUES ($1, $2).
 		return b.sampledDestination(ctx, s, asTopic[0], o.Catalog)
 	}
 	return nil
@@ -190,6 +193,7 @@ func (b *binder) columnNames(s syntax.Statement, outputs []output) []syntax.Name
 // assigned gives a literal or a parameter in a column of VALUES the type of its destination.
 func (b *binder) assigned(e *expr, values *syntax.Query, column int) *expr {
 	d := b.destination
+	// A VALUES list inside a subquery does not fill the destination's columns.
 	if d == nil || d.values != values || column >= len(d.types) {
 		return e
 	}
@@ -202,6 +206,7 @@ func (b *binder) assigned(e *expr, values *syntax.Query, column int) *expr {
 	case !isJSON || !e.isLiteral() || e.val.IsNull():
 		return b.coerce(e, to)
 	}
+	// For a JSON column, coerce would take invalid JSON as a string. An INSERT must reject it.
 	parsed, ok := value.ParseDocument(e.val.S, to)
 	if !ok {
 		return b.failAs(sqlstate.InvalidTextRepresentation, e.span, "invalid %s %.60q", to, e.val.S)

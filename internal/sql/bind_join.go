@@ -56,12 +56,15 @@ func (b *binder) join(t *syntax.Table, visible *with) (node, scope) {
 	merged := &project{base: j.base}
 	if names := b.usingNames(t, sides); len(names) > 0 {
 		joined := relation{outputs: b.using(j, names, sides, merged), joined: true}
+		// After USING (id), a bare id means the merged column. The tables' own columns stay visible only as a.id and
+		// b.id.
 		for i := range s {
 			s[i].covered = true
 		}
 		s = append(s, joined)
 	}
 	merged.input = j
+	// FOR SYSTEM_TIME AS OF makes a temporal join, which pairs each left row with one version of a right row.
 	if t.Right.AsOf != nil && b.err == nil {
 		merged.input = b.temporal(j, t, sides[0], more[0])
 	}
@@ -109,7 +112,8 @@ const onClause = "the ON of a join"
 // subquery may refer to only one side, and is joined to that side first.
 func (b *binder) joinCondition(j *join, t *syntax.Table, s scope, visible *with) {
 	defer func(enclosing block) { b.block = enclosing }(b.block)
-	// A subquery that needs all values of its parameters finds them among the pairs of rows; see domain.
+	// A subquery with a condition such as x.n < a.n + b.n is computed in advance for all outer values (see domain). It
+	// finds these values in the cross join of both sides.
 	pairs := &syntax.Table{Span: t.Span, Kind: syntax.Join, Left: t.Left, Right: t.Right}
 	b.block = block{from: pairs, visible: visible}
 	b.block.required = slices.DeleteFunc(requiredBy(t.On), hasSubquery) // a subquery must not drop unmatched rows

@@ -69,6 +69,7 @@ func isDocument(e *expr) bool { return e.typ.IsJSON() }
 
 // mayBeDocument reports whether e is a document, or a literal that can be read as one.
 func mayBeDocument(e *expr) bool {
+	// A parameter has no value yet while its statement is described, so its text must not decide the types.
 	if !e.isLiteral() || e.val.IsNull() || e.param != 0 {
 		return isDocument(e) || e.isLiteral()
 	}
@@ -168,6 +169,7 @@ func (b *binder) castToDocument(e *expr, to value.Type, at syntax.Span) *expr {
 	case e.typ == value.TypeJSON():
 		return b.applyTyped(function.NormalJSON, to, at, e)
 	case e.typ == value.TypeJSONB():
+		// The json value gets jsonb's normalized text, and not the text that the record had.
 		e = b.documentText(e)
 	}
 	return b.applyTyped(parse, to, at, e)
@@ -255,6 +257,7 @@ func (b *binder) documentItem(e *expr, family value.Type) *expr {
 	case e.typ.Kind != value.Timestamp:
 		return e
 	}
+	// A timestamp goes through its text, because only the binder knows whether it needs an offset.
 	return b.applyTyped(function.JSONTime, text, e.span, b.castTo(e, text))
 }
 
@@ -354,8 +357,10 @@ func (b *binder) listAggregate(call *expr) *expr {
 	first := call.args[0]
 	switch {
 	case call.op == "array_agg" && hasDimensions(first.typ):
+		// The result must have at least two dimensions, with inner arrays of equal length.
 		return b.rectangular(call, 2)
 	case call.op == "json_agg" && (isRow(first) || first.typ.Kind == value.Array):
+		// PostgreSQL puts a line break between such elements, and json keeps its text.
 		call.op = function.JSONAggOfRows
 		call.aggregate = b.functions[call.op]
 	}

@@ -34,6 +34,7 @@ func (b *binder) lateral(t *syntax.Table, visible *with) (node, scope) {
 	// rows.present is set for an aggregate without GROUP BY. It has a row for every left row, such as a count of 0, so
 	// the join must keep the unmatched rows.
 	j := b.joinKeyed(n, rows, t.KeepLeft || rows.present != nil, t.Span)
+	// The subquery has read c.id through a placeholder column, its parameter. The join can use the real column.
 	j.conds = substituteAll(j.conds, c.parameters, c.values)
 	r := relation{name: t.Right.Alias.Text, outputs: b.rename(rows.outputs, t.Right.Columns)}
 	on := func() []*expr {
@@ -67,6 +68,7 @@ func (b *binder) lateral(t *syntax.Table, visible *with) (node, scope) {
 		v := b.applyTyped("case", o.col.typ, t.Span, matches, ref(o.col, t.Span), null(t.Span))
 		r.outputs[i].col = padded.compute(v)
 	}
+	// The marker is NULL exactly in a padded row, so that to_json(x) is NULL there, and not an object of NULLs.
 	r.marker = func() *expr {
 		return ref(padded.compute(b.apply("nullif", t.Span, matches, boolean(false, t.Span))), t.Span)
 	}

@@ -72,8 +72,11 @@ func (b *binder) withSchemas(e *expr, schemas versions) *expr {
 	e.schemas = schemas
 	t := schemas.commonType()
 	switch {
+	// The Kind value.Null means that e has no type yet, or is JSON.
 	case e.typ.Kind != value.Null || !t.Known():
 	case isSampledByCast(t):
+		// A value of an older version may be an integer where the common type is a double, and would divide as an
+		// integer.
 		return b.castTo(e, t.Unsized())
 	default:
 		e.typ = t

@@ -38,7 +38,9 @@ func (b *binder) addWindowSteps(n node, exprs []*expr) (node, []*expr) {
 	var calls, results []*expr
 	var overs []*over
 	above := exprs
+	// The columns that are used above a step break its ties if the step is planned twice; see ties.go.
 	among := func() choice { return choiceAmong(slices.Concat(above, results)...) }
+	// Rows that tie keep the ORDER BY of a subquery in FROM, so remember the input from before any step is added.
 	sorted := n
 	var add func(e *expr) *expr
 	add = func(e *expr) *expr {
@@ -109,6 +111,7 @@ func (b *binder) firstRanks(n node, q *syntax.Query, order []*expr, count int64,
 func (b *binder) distinctOn(n node, q *syntax.Query, keys, order []*expr, among choice) node {
 	s := &sort{base: b.base(q.Select.DistinctOn[0].Span), choice: among, input: n, limit: 1}
 	s.partition = each(keys, b.groupable)
+	// No expression reads this rank. A sort without one would count as the ORDER BY of the whole result.
 	s.rank = s.newColumn()
 	for i, e := range order {
 		// A key is the same in all rows of a partition, so it orders nothing.

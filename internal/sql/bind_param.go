@@ -81,6 +81,7 @@ func (b *binder) param(e *syntax.Expr) *expr {
 	}
 	bound := b.paramValue(v, typ, e)
 	bound.param = e.Index
+	// Query.Reopen overwrites these constants to run the same plan with other values.
 	b.params.bound = append(b.params.bound, bound)
 	return bound
 }
@@ -113,7 +114,8 @@ func (b *binder) paramValue(v value.Value, typ value.Type, e *syntax.Expr) *expr
 	return bound
 }
 
-// noteParamType records t as the type of e, if e is a parameter that has no type yet. It has an effect only during Describe.
+// noteParamType records t as the type of e, if e is a parameter that has no type yet. It has an effect only during
+// Describe.
 func (b *binder) noteParamType(e *expr, t value.Type) {
 	if e.param == 0 || !b.params.describing {
 		return

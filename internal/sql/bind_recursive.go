@@ -41,6 +41,7 @@ func refersToItself(n syntax.Named) (found bool) {
 func (b *binder) namedQuery(w *with, at syntax.Span) plan {
 	// Inside the step, the query's own name stands for the rows of the previous round.
 	if r := w.recursion; r != nil {
+		// A subquery caches its result, and would not see the rows of later rounds.
 		if b.outer != r.boundIn {
 			b.fail(at, "the recursive reference to %s cannot be inside a subquery", w.Name.Text)
 		}
@@ -107,6 +108,7 @@ func (b *binder) recursive(w *with, at syntax.Span) plan {
 // rows runs the rounds until one adds nothing.
 func (r *recursion) rows() ([]value.Row, error) {
 	all := &collector{bytesLeft: r.initial.options.Memory}
+	// UNION without ALL drops the rows of all earlier rounds too, which ends a cycle.
 	if r.distinct {
 		all.seen = map[string]bool{}
 	}
@@ -146,6 +148,7 @@ func (c *collector) Write(changes []Change) error {
 		if c.seen != nil {
 			c.seen[string(key)] = true
 		}
+		// The key's length approximates the row's data, which may be held twice: in rows and in seen.
 		c.bytesLeft -= int64(2*len(key) + overhead*(1+len(change.Value)))
 		if c.bytesLeft < 0 {
 			return sqlstate.Errorf(sqlstate.OutOfMemory,
@@ -153,6 +156,7 @@ func (c *collector) Write(changes []Change) error {
 		}
 		c.rows = append(c.rows, each(change.Value, value.Value.Clone))
 		if len(c.rows) == c.enough {
+			// This error stops the query, and Query.Run reports it as success.
 			return errComplete
 		}
 	}

@@ -24,8 +24,8 @@ const maxRemembered = 4 << 20
 // repetition is a subquery that runs for each outer row.
 type repetition struct {
 	*correlation
-	current []value.Value // the values of the parameters, while it runs
-	getters []*expr       // the expressions that read them
+	current []value.Value // the outer values that the subquery uses, its parameters, in this run
+	getters []*expr       // for each parameter, the expression that reads it from current
 
 	ctx        context.Context
 	query      *Query
@@ -37,10 +37,13 @@ type repetition struct {
 // repeatedSubquery binds a subquery as a repetition, or returns nil if it must be a join.
 func (b *binder) repeatedSubquery(s scope, e *syntax.Expr) *expr {
 	sources := b.sources()
-	// Only a statement without topics repeats its subqueries. Apart from ARRAY(…), it must also read a catalog.
+	// Repeating a subquery over topics would read them for each row. A persistent query, such as a materialized view,
+	// cannot repeat one either, because its plan is stored as JSON, and a repetition is a Go closure.
 	if e.Kind == syntax.ArrayQuery && (sources.topics || b.persistent) {
 		return nil
 	}
+	// ARRAY(…) is repeated in all remaining statements, and the other forms only if the statement reads a catalog. A
+	// repetition returns only one column, so (a, b) IN (SELECT …) is left to the join.
 	comparesRows := e.Kind == syntax.Quantified && e.Args[0].Kind == syntax.Row
 	if e.Kind != syntax.ArrayQuery && (sources.topics || !sources.catalog || comparesRows) {
 		return nil
@@ -49,6 +52,7 @@ func (b *binder) repeatedSubquery(s scope, e *syntax.Expr) *expr {
 	// While the subquery is bound, each reference to the outer query is added to r.values; see repeatedParameter.
 	r := &repetition{ctx: b.system.ctx, kind: e.Kind, remembered: map[string]value.Value{}}
 	r.correlation = &correlation{scope: s, block: b.block, parent: b.outer}
+	// The embedded correlation points back to r, so that the binder knows that this subquery is repeated.
 	r.repeated = r
 	b.outer = r.correlation
 	p := b.query(e.Query, b.block.visible)
@@ -59,6 +63,7 @@ func (b *binder) repeatedSubquery(s scope, e *syntax.Expr) *expr {
 	if b.err != nil {
 		return null(e.Span)
 	}
+	// volatile wraps r.result in an expression that is never folded, so the subquery does not run during planning.
 	if e.Kind == syntax.Exists {
 		r.query = b.nestedQuery(p.node, nil, e.Span)
 		return b.volatile(value.TypeBoolean(), e.Span, r.result, r.values...)
@@ -79,6 +84,8 @@ func (b *binder) repeatedSubquery(s scope, e *syntax.Expr) *expr {
 		return b.fail(e.Span, "%s with a subquery is not supported; use EXISTS", e.Text)
 	}
 	operand := b.expr(s, e.Args[0])
+	// For IN, a hash set saves comparing each outer row with each element. The general function below gives the same
+	// results, and handles all other operators and types.
 	if e.Text == "=" && !e.All && allowsHashSet(operand.typ, element) {
 		return b.volatile(value.TypeBoolean(), e.Span, new(valueSet).contains, operand, array)
 	}
@@ -86,8 +93,10 @@ func (b *binder) repeatedSubquery(s scope, e *syntax.Expr) *expr {
 	return b.apply(function.Quantified, e.Span, operand, array, comparison, boolean(e.All, e.Span))
 }
 
-// allowsHashSet reports whether values of two types are equal exactly if value.AppendKey encodes them alike, as for OIDs
-// and names.
+// allowsHashSet reports whether IN may look up its operand by value.AppendKey. The test is conservative: it accepts
+// only two integers or two texts, which covers OIDs and names. Some other pairs have equal keys too, such as 11 and
+// 11.0, and merely take the slower path. Others need the conversions of that path, such as a char(n), whose trailing
+// spaces must not count.
 func allowsHashSet(x, y value.Type) bool {
 	return x.Kind == y.Kind && (x.Kind == value.Bigint || x.Kind == value.Text) && !x.IsChar() && !y.IsChar()
 }
@@ -130,11 +139,13 @@ func (b *binder) repeatedParameter(r *repetition, v *expr) *expr {
 
 // nestedQuery returns a query that can run many times, and whose rows have the values of the expressions.
 func (b *binder) nestedQuery(n node, exprs []*expr, at syntax.Span) *Query {
+	// If a WITH query with LIMIT is used twice in n, both uses must keep the same rows among rows that tie.
 	b.breakTiesOfCopies(&n)
 	result := &project{base: b.base(at), input: n.push(nil), exprs: exprs}
 	result.columns = each(exprs, result.columnFor)
 	walk(result, func(n node) {
-		// binder.sources has mistaken this topic for a WITH query of the same name elsewhere in the statement.
+		// A scan node reads a topic, which a nested query must not do. One gets here only if binder.sources has
+		// mistaken the topic for a WITH query of the same name elsewhere in the statement.
 		if s, ok := n.(*scan); ok {
 			b.failAs(sqlstate.DuplicateAlias, s.span, "a query in WITH has the name of this topic; rename that query")
 		}

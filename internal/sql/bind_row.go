@@ -71,6 +71,7 @@ func (b *binder) overlapOfPeriods(s scope, e *syntax.Expr) *expr {
 		return op("or", op("<", later.start, earlier.end), op("<", later.end, earlier.end))
 	}
 	haveEnds := op("or", op("=", x.end, y.end), op("<>", x.end, y.end)) // true or NULL
+	// Periods with equal starts always overlap, provided that both ends are known.
 	result := op("case",
 		op(">", x.start, y.start), beginsIn(x, y),
 		op("<", x.start, y.start), beginsIn(y, x),
@@ -105,6 +106,7 @@ func (b *binder) period(s scope, row *syntax.Expr) period {
 // It is never NULL, so a row of NULLs is counted.
 func (b *binder) distinctRow(fields []*expr, at syntax.Span) *expr {
 	return apply("array", at, each(fields, func(e *expr) *expr {
+		// A JSON value is replaced with its sort key, by which = compares documents too.
 		if isDocument(e) {
 			return b.documentOrder(e)
 		}

@@ -59,6 +59,7 @@ func (b *binder) unnest(input node, s scope, t *syntax.Table) (functionTable, sc
 		u.element.schemas = u.array.schemas.elements()
 		r.outputs = b.functionColumns(f, columns, t)
 	}
+	// The name of a scalar relation also means its only column, as in SELECT e FROM jsonb_array_elements(j) e.
 	r.scalar = len(f.fields.exprs) == 0 && !t.Ordinality
 	if t.Ordinality {
 		r.outputs = append(r.outputs, output{name: "ordinality", col: u.ordinal})
@@ -68,7 +69,8 @@ func (b *binder) unnest(input node, s scope, t *syntax.Table) (functionTable, sc
 	if len(columns) == 0 && len(t.Args) == 1 {
 		r.name = t.Alias.Text
 		// In unnest(items) AS item, item.price must be a member of the element. The relation stays unnamed, because a
-		// table named item would take precedence.
+		// table named item would take precedence. The Kind value.Null means that the element is JSON or has no type, so
+		// it may be an object.
 		mayHaveMembers := u.element.typ.Kind == value.Null
 		if len(t.Columns) == 0 && !t.Ordinality && (mayHaveMembers || name == "unnest") {
 			r.name = ""
@@ -85,6 +87,7 @@ func (f functionTable) field(index int, t value.Type) *column {
 
 // zipped binds unnest of several arrays, which advance together.
 func (b *binder) zipped(f functionTable, s scope, t *syntax.Table) (outputs []output) {
+	// As in PostgreSQL, unnest returns the elements of all dimensions.
 	arrays := each(t.Args, func(arg *syntax.Expr) *expr { return b.flattened(asJSON(b.scalar(s, arg, "unnest"))) })
 	f.array = b.apply(function.Zip, t.Span, arrays...)
 	for i, array := range arrays {
@@ -116,21 +119,26 @@ func (b *binder) functionColumns(f functionTable, names []string, t *syntax.Tabl
 func (b *binder) recordMember(object *expr, name syntax.Name, to value.Type) *expr {
 	at := name.Span
 	args := []*expr{object, constant(value.String(name.Folded()), at)}
+	// A member that is JSON's null gives NULL in the column.
 	member := b.asUntyped(b.apply("->", at, args...))
 	switch {
 	case to.IsJSON():
 		return b.castToDocument(typed(member, object.typ), to, at)
 	case to.Kind == value.Array:
+		// JSON allows [[1],[2,3]], but an SQL array needs inner arrays of equal length. The 0 allows any number of
+		// dimensions.
 		return b.rectangular(b.castTo(member, to), 0)
 	}
 	text := b.apply(documentOperator("->>", args), at, args...)
+	// As in PostgreSQL, a timestamp without a zone ignores an offset in the text.
 	if to.Kind == value.Timestamp && !to.IsZoned() {
 		text = b.applyTyped(opLocalTime, to.Unsized(), at, text)
 	}
 	return b.castTo(text, to)
 }
 
-// setReturningCall binds a set-returning function of package function, such as jsonb_array_elements.
+// setReturningCall binds a call that returns several rows, such as jsonb_array_elements(j). The inner call computes
+// them as an array, and opSet marks that array for expansion.
 func (b *binder) setReturningCall(name string, at syntax.Span, args []*expr) *expr {
 	args, row := b.inferCall(name, at, args)
 	return typed(apply(opSet, at, b.applyTyped(name, value.Type{}, at, args...)), row)

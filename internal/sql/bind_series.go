@@ -61,6 +61,7 @@ func (b *binder) series(args []*expr, at syntax.Span) *expr {
 	element := commonType(args[:2])
 	// Two literals have the common type text, and only the step shows whether they are times.
 	literalTimes := element.Kind == value.Text && len(args) == 3 && !args[2].typ.IsNumber()
+	// PostgreSQL has no series of dates, and converts them to timestamptz.
 	if element.Kind == value.Date || literalTimes {
 		element = value.TypeTimestamptz()
 	} else if element.Kind == value.Text || element.Kind == value.Null {
@@ -72,6 +73,7 @@ func (b *binder) series(args []*expr, at syntax.Span) *expr {
 	}
 	step := value.TypeInterval()
 	if element.IsNumber() {
+		// The step can widen the type, as in generate_series(1, 2, 0.5).
 		element = cmp.Or(commonType([]*expr{typed(null(at), element), args[2]}), element)
 		step = element
 	}
@@ -153,6 +155,7 @@ func (b *binder) withoutSets(e *expr, clause string) *expr {
 func (b *binder) expandSets(n node, exprs []*expr) (node, []*expr) {
 	var arrays []*expr
 	var lastType value.Type
+	// This pass only collects the arrays. The expressions are rewritten below, once their number is known.
 	replaceAll(exprs, func(e *expr) *expr {
 		if !e.isSet() {
 			return nil

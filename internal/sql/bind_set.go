@@ -14,6 +14,7 @@ func (b *binder) union(q *syntax.Query, visible *with) plan {
 	if q.Values != nil {
 		return b.values(q)
 	}
+	// A single part is a query in parentheses.
 	if len(q.Parts) == 1 {
 		return b.query(q.Parts[0], visible)
 	}
@@ -40,6 +41,7 @@ func (b *binder) union(q *syntax.Query, visible *with) plan {
 		u.exprs = append(u.exprs, exprs)
 	}
 	b.unifyColumns(u.columns, u.exprs)
+	// Let an enclosing query read payload.id from a * whose records have Kafka Connect's envelope.
 	b.passEnvelopes(u, outputs)
 	if q.Operation != syntax.Union && b.err == nil {
 		return b.intersect(q, u, outputs)

@@ -61,6 +61,7 @@ func hasSubquery(e *syntax.Expr) bool {
 // subquery binds EXISTS, ARRAY, a scalar subquery, or a comparison with ANY or ALL.
 func (b *binder) subquery(s scope, e *syntax.Expr) *expr {
 	sub := &subquery{correlation: &correlation{scope: s, block: b.block, parent: b.outer}}
+	// In CASE WHEN n <> 0 THEN (SELECT 6 / n …), the join must not compute the subquery for n = 0.
 	if b.raises {
 		sub.branches = branchesTo(e, b.block.ofRows)
 	}
@@ -73,6 +74,7 @@ func (b *binder) subquery(s scope, e *syntax.Expr) *expr {
 	case e.Kind == syntax.ArrayQuery:
 		b.valuesOf(&subquery{correlation: &correlation{scope: s, block: b.block, parent: b.outer}}, e, 1) // for its errors
 		list := b.onlyValue(sub, b.valuesOf(sub, listOf(e), 1), e.Span)
+		// Without rows, array_agg is NULL, but ARRAY(…) is an empty array.
 		sub.result = b.applyTyped("coalesce", list.typ, e.Span, list, constant(value.ArrayFrom(nil), e.Span))
 	default:
 		sub.result = b.quantifiedQuery(sub, e, required)
@@ -199,6 +201,7 @@ func (b *binder) existsByExtremes(sub *subquery, rows *keyedRows, at syntax.Span
 		args[inner] = extreme
 		tests = append(tests, rows.comparison.with(args))
 	}
+	// Without rows the extremes are NULL, and EXISTS must then be false.
 	return b.apply("is true", at, b.apply("or", at, tests...))
 }
 
@@ -207,6 +210,7 @@ func (b *binder) onlyValue(sub *subquery, rows *keyedRows, at syntax.Span) *expr
 	v := rows.values[0]
 	switch {
 	case rows.present != nil:
+		// The subquery is an aggregate without GROUP BY. present is false if HAVING or LIMIT removes its one row.
 		b.lookUp(sub, rows, len(rows.keys) == 0, at)
 		return b.applyTyped("case", v.typ, at, rows.present, v, null(at))
 	case rows.limitedToOne:
@@ -229,6 +233,7 @@ func (b *binder) quantifiedQuery(sub *subquery, e *syntax.Expr, required bool) *
 		operands = append(operands, sub.parameter(operand, nil))
 	}
 	if e.All {
+		// NOT needs the outer rows without a match, so an inner join is ruled out even for a conjunct of WHERE.
 		return b.apply("not", e.Span, b.compareWithAny(sub, e, negations[e.Text], operands, false))
 	}
 	return b.compareWithAny(sub, e, e.Text, operands, required)
@@ -238,6 +243,7 @@ func (b *binder) quantifiedQuery(sub *subquery, e *syntax.Expr, required bool) *
 func (b *binder) compareWithAny(sub *subquery, e *syntax.Expr, op string, operands []*expr, required bool) *expr {
 	at := e.Span
 	rows := b.valuesOf(sub, e, len(operands))
+	// The summaries below track NULLs and extremes for one column only. (a, b) IN (…) in WHERE needs neither.
 	if len(operands) > 1 && (op != "=" || (!required && rows.present == nil)) {
 		return b.fail(at, "this comparison of several columns with a subquery is not supported; "+
 			"only IN as a condition of WHERE is, so use EXISTS or NOT EXISTS")
@@ -328,6 +334,7 @@ func substituteAll(exprs []*expr, columns []*column, with []*expr) []*expr {
 func (b *binder) where(n node, condition *expr) node {
 	later, first := split(conjuncts(condition), func(e *expr) bool { return e.find((*expr).isSubquery) != nil })
 	n, later = b.joinSubqueries(filtered(n, first), later)
+	// A subquery that has become an inner join leaves the constant true as its condition.
 	return filtered(n, slices.DeleteFunc(later, func(e *expr) bool { return e.op == opConst && e.val.IsTrue() }))
 }
 

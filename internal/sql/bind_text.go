@@ -128,6 +128,7 @@ func (b *binder) textArguments(op string, f function.Function, at syntax.Span, a
 	}
 	seesSpaces := slices.Contains([]string{"like", "ilike", "~", "~*", "!~", "!~*", "octet_length"}, op)
 	for i, e := range args {
+		// Only the searched text keeps its spaces. A char that serves as the pattern loses them.
 		if f.TakesText(i) && (i > 0 || !seesSpaces) {
 			args[i] = b.unpadded(e)
 		}
@@ -143,6 +144,7 @@ func (b *binder) quantifiedText(at syntax.Span, args []*expr) {
 		b.failAs(sqlstate.FeatureNotSupported, at,
 			"comparing the order of an enum with an array is not supported; compare with each element")
 	case element.IsChar() && element.Sized:
+		// The elements are all padded to one length, so padding the operand saves trimming each of them.
 		args[0] = b.padded(args[0], element)
 	default:
 		args[0] = b.unpadded(args[0])

@@ -22,6 +22,7 @@ func (b *binder) timeShorthand(s scope, e *syntax.Expr) *expr {
 		// b.now is the start of the transaction, which may be earlier than the start of this statement.
 		return typed(constant(value.Time(b.system.options.Now.UnixMilli()), e.Span), value.TypeTimestamptz())
 	case len(e.Args) == 0 && (name == "transaction_timestamp" || name == "statement_timestamp"):
+		// In a view, these functions follow the wall clock, like now().
 		return b.currentTime(e.Span)
 	case len(e.Args) != 1:
 	case name == "date":
@@ -52,6 +53,7 @@ func (b *binder) timeWord(e *expr, to value.Type) *expr {
 		return b.castTo(b.startTime(e.span), to.Unsized())
 	}
 	today := value.ToZone(value.Time(b.now), b.zone.Location()).Days()
+	// Going through text applies the zone's offset on that day, which may differ from today's.
 	text := string(value.AppendText(nil, value.DateFromDays(today+days))) + " " + clock
 	return b.coerce(literal(value.String(text), e.span), to)
 }

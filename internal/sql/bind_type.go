@@ -16,6 +16,9 @@ import (
 // A value does not carry its full type at run time. For example, a timestamp and a timestamptz look alike, but only the
 // text of the latter has an offset. So where a cast depends on the source type, castAt chooses the operations for it
 // here.
+//
+// A type with the Kind value.Null is json, jsonb or, for a field of a plain topic, unknown. A vector is int2vector or
+// oidvector from PostgreSQL's catalogs.
 
 func parseType(written syntax.Type) (value.Type, error) {
 	text := written.Text
@@ -68,8 +71,10 @@ func (b *binder) cast(s scope, e *syntax.Expr) *expr {
 	case to.Element().IsJSON() && (arg.typ.Kind == value.Text || arg.typ.Element().Kind == value.Text):
 		return b.parsedElements(b.castTo(arg, value.ArrayOf(value.TypeText())), to, e.Span)
 	case e.Kind == syntax.Literal:
+		// An invalid typed literal, such as DATE 'x', is rejected during planning.
 		arg = b.coerce(arg, to)
 	case arg.isLiteral() && b.timeWord(arg, to) != nil:
+		// The literal is a word such as 'today', which the run-time cast does not know.
 		arg = b.timeWord(arg, to)
 	case arg.typ.Kind != value.Null && !canCast(arg.typ.Kind, to.Kind):
 		return b.failAs(sqlstate.CannotCoerce, e.Span, "cannot cast %s to %s", arg.typ, to)
@@ -122,6 +127,7 @@ func (b *binder) castAt(e *expr, to value.Type, at syntax.Span) *expr {
 	isLocal := to.Kind == value.Timestamp && !to.IsZoned()
 	switch from := e.typ; {
 	case refersToObjects(to):
+		// A cast such as 'orders'::regclass looks up the name in the catalog.
 		return b.objectReference(e, to, at)
 	case hasCatalogText(from) && (to.Kind == value.Text || to.Element().Kind == value.Text && !from.IsVector()):
 		e = b.catalogText(e, at)

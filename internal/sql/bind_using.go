@@ -65,6 +65,7 @@ func (b *binder) using(j *join, names []syntax.Name, sides [2]scope, merged *pro
 		}
 
 		o := output{name: name.Text, col: e.col}
+		// USING (ID) can match a column id. The result has the column's own name.
 		if declared := named(sides[left].outputs(), name, output.nameOf); len(declared) > 0 {
 			o.name = declared[0].name
 		}

@@ -67,6 +67,7 @@ func (t *statementText) parseView(view Table) (syntax.Statement, error) {
 func (b *binder) currentName(name syntax.Name, tables []Table) syntax.Name {
 	for _, ref := range named(b.knownNames, name, func(r Reference) string { return r.Name }) {
 		i := slices.IndexFunc(tables, func(t Table) bool { return t.ID == ref.ID })
+		// An indirect reference is a name in another view's statement, where the same name may mean another table.
 		if i >= 0 && ref.ID != "" && !ref.Indirect {
 			return syntax.Name{Span: name.Span, Text: tables[i].Name, Quoted: true}
 		}
@@ -103,6 +104,8 @@ func (b *binder) plainView(view Table, name syntax.Name) (node, relation) {
 	b.outer = nil
 	b.knownNames = view.Reads
 	b.openViews = append(slices.Clip(b.openViews), view.ID)
+	// Whether subqueries run as nested loops depends on what the statement reads, and the view's own query decides
+	// that.
 	b.system.query = s.Query
 	b.system.cachedSources = nil
 	p := b.query(s.Query, nil)

@@ -59,6 +59,8 @@ func (b *binder) window(t *syntax.Table, visible *with) (node, relation) {
 
 // length returns the milliseconds of a window's size, slide or gap.
 func (b *binder) length(e *syntax.Expr) int64 {
+	// A bare column skips the binding, whose error "unknown column" would hide that the arguments are in the wrong
+	// order.
 	if e.Kind != syntax.Column {
 		v := b.scalar(nil, e, "a window's length").val
 		v, _ = value.Cast(v, value.Interval)

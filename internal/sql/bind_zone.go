@@ -55,6 +55,7 @@ func (b *binder) withInstants(op string, args []*expr) []*expr {
 	if b.zone.IsUTC() {
 		return args
 	}
+	// In at > day, with a timestamptz and a date, the date means midnight in the session's zone.
 	if combinesTimes(op) && slices.ContainsFunc(args, func(e *expr) bool { return isInstant(e.typ) }) {
 		args = each(args, b.asInstant)
 	}
@@ -120,12 +121,15 @@ func dependsOnZone(op string, args []*expr) bool {
 	case "+", "-":
 		return movesOnCalendar(args[1], args[0]) || movesOnCalendar(args[0], args[1])
 	case "date_trunc", "extract", "date_part":
+		// A third argument of date_trunc names its own zone.
 		return len(args) == 2 && mayBeInstant(args[1])
 	case "to_char":
+		// to_char of a number formats that number, and no time.
 		return mayBeInstant(args[0]) && !args[0].typ.IsNumber()
 	case "age":
 		return args[0].typ.IsZoned()
 	case "to_timestamp":
+		// Only the form with text and a format reads a local time. Epoch seconds are the same in every zone.
 		return len(args) == 2
 	case "make_timestamptz":
 		const withoutZone = 6

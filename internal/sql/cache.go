@@ -133,7 +133,8 @@ func (c *TableCache) evictOldest(may func(*cacheEntry) bool) bool {
 	return oldest != nil
 }
 
-// isUnused reports whether no query reads the rows of a table, so that evicting them frees their memory at once.
+// isUnused reports whether no query reads the rows of a table, so that evicting them frees their memory at once. The
+// one remaining user is the cache itself.
 func isUnused(e *cacheEntry) bool { return e.rows.users == 1 }
 
 // entry returns nil unless a table has been scanned recently.
@@ -183,6 +184,7 @@ func (c *TableCache) suspend(e *cacheEntry) {
 func (c *TableCache) keep(e *cacheEntry, rows *tableRows) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	// The entry has expired during the update, so nothing would ever release its reference.
 	if e.removed {
 		return
 	}
@@ -211,6 +213,7 @@ func (c *TableCache) add(rows *tableRows, k *chunk) bool {
 	// Versions of a table share their unchanged chunks, so only a chunk's first owner takes memory for it.
 	if k.owners == 0 {
 		for c.bytes+k.bytes > 2*c.limit || !c.pool.tryAcquire(k.bytes) {
+			// Evicting a table that a query still reads would free no memory.
 			if !c.evictOldest(isUnused) {
 				return false
 			}

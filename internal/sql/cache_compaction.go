@@ -45,6 +45,7 @@ func hasCheckableKey(t Table) bool { return !slices.Contains(t.PrimaryKey, "_hea
 
 // newKeyChecker returns a checker for the primary key, given as expressions over the columns of s.
 func newKeyChecker(q *Query, s *scan, keys []*expr) *keyChecker {
+	// Decode only the key columns, with a copy of the scan, so that the query's own layout stays intact.
 	narrow := *s
 	narrow.layout = withColumns(nil, keys...)
 	return &keyChecker{

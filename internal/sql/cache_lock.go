@@ -41,6 +41,7 @@ func (l *updateLock) acquire(ctx context.Context) bool {
 	case <-ctx.Done():
 		return false
 	}
+	// Read the channel again, because the previous holder may have replaced it during the wait.
 	stalled := l.stallSignal()
 	l.stall = time.AfterFunc(stalledUpdate, func() { close(stalled) })
 	return true

@@ -31,7 +31,7 @@ type tableRows struct {
 
 	mark             Mark
 	offsets, records int64
-	seen             []bool // for each column; see fieldSlot.seen
+	seen             []bool // for each column, whether any record had it; a query warns otherwise
 }
 
 func newTableRows() *tableRows { return &tableRows{users: 1} }
@@ -86,6 +86,8 @@ func formOf(values []value.Value) vectorForm {
 	for _, v := range values[1:] {
 		numbers = numbers || v.N != first.N
 		texts = texts || v.S != first.S
+		// With N and S made equal, any remaining difference is in another part, such as the kind of a NULL among
+		// numbers.
 		v.N = first.N
 		v.S = first.S
 		if v != first || (numbers && texts) {
@@ -231,7 +233,8 @@ func (m *merger) rewrite(old *chunk, changes []pendingChange) error {
 		}
 		row := rowAt{chunk: m.changes[c.chunk], row: int(c.row)}
 		if last := len(m.current) - 1; last >= 0 && m.current[last].chunk.key(m.current[last].row) == c.key {
-			// Compaction could change a row whose records have different origins; see cache_compaction.go.
+			// The row's records differ in their partition or Kafka key. Compaction could then keep the older record and
+			// remove the newer, which the cache would not notice.
 			if m.current[last].value(m.origin) != row.value(m.origin) {
 				return errNeedsScan
 			}

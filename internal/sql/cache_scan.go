@@ -35,9 +35,12 @@ func (b *binder) noteCacheable(t Table, l *latest, outputs *project, s *scan) {
 	if b.live || l.singleTask || slices.ContainsFunc(t.Columns, func(c TableColumn) bool { return c.Star }) {
 		return
 	}
-	if !hasCheckableKey(t) || t.Start != nil { // the cache reads a whole topic
+	// The cache reads a whole topic, so it cannot serve a table that TRUNCATE has given a later start.
+	if !hasCheckableKey(t) || t.Start != nil {
 		return
 	}
+	// The scan of a declared table gets its hidden column for broken records only during pruning. Add it now, so that
+	// the cached columns include it.
 	if s.table != nil {
 		s.pseudoColumn(faultColumn)
 	}
@@ -61,13 +64,15 @@ func (t *cachedTable) id() string {
 func (s *scan) suitsCache() bool {
 	t := s.cacheable
 	isNarrowed := s.partitionConds != nil || s.firstOffset > 0 || s.lastOffset != math.MaxInt64 || s.since >= 0
+	// The scan has gained a column since noteCacheable if the query names a pseudo-column, such as _offset.
 	return t != nil && !t.latest.history && !isNarrowed && len(s.columns) == len(t.columns)
 }
 
 // cacheableScans returns the scans that may use the cache, by topic. All scans of a topic must see the same records, so
 // either they share the rows of one table, or none uses the cache.
 func (q *Query) cacheableScans() (groups [][]*scan) {
-	// A snapshot must see the records themselves, to notice compaction later.
+	// A transaction's snapshot must see the records themselves, to notice if compaction removes them before a later
+	// statement.
 	if q.options.Cache == nil || q.options.Follow || q.options.Snapshot != nil {
 		return nil
 	}
@@ -161,6 +166,7 @@ func (r *run) readCached(in *input) error {
 	var buf chunkBuffer
 	for i := 0; i < len(rows.chunks) && err == nil; i++ {
 		r.problems.builtBytes = 0
+		// Chunks have no offsets, so progress is estimated from their number.
 		in.remaining = rows.offsets / int64(len(rows.chunks)) * int64(len(rows.chunks)-i-1)
 		err = r.pushAll(in.out, buf.liveRows(rows.chunks[i], columns, t.deleted))
 	}

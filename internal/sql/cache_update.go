@@ -85,6 +85,7 @@ func (q *Query) updatedRows(ctx context.Context, t *cachedTable, lock *updateLoc
 		return nil, err
 	}
 	defer reader.Close()
+	// Without a mark, the position at which this read ends, the next update could not continue.
 	marker, ok := reader.(MarkReader)
 	if !ok {
 		return nil, errNeedsScan
@@ -139,8 +140,10 @@ func (u *cacheUpdate) read(ctx context.Context, q *Query, reader MarkReader) err
 	all.layout = u.columns
 	all.reader = reader
 	u.run = q.newRun(ctx, u)
+	// The memory for the fetches is reserved above.
 	u.run.Pool = nil
 	u.run.Progress = nil
+	// Hold the warnings back. If the update fails, the scan that follows gives them again.
 	u.run.Warn = func(text string) { u.warnings = append(u.warnings, text) }
 	u.keyOf = u.run.compiler(u.columns).all(u.keys)
 	if u.scan.table != nil {
@@ -185,6 +188,7 @@ func (u *cacheUpdate) hasFaults() bool {
 func (u *cacheUpdate) Write(batch []Change) error {
 	u.lock.noteProgress()
 	records := u.run.inputs[0].pushed
+	// Rows and records are paired by index below, which fails if the scan has dropped a broken record.
 	hasSkipped := len(batch) != len(records)
 	if hasSkipped || u.hasFaults() || !u.encodeKeys(batch) || !u.matchRecordKeys(records) {
 		return errNeedsScan
@@ -228,6 +232,7 @@ func (u *cacheUpdate) encodeKeys(batch []Change) bool {
 			return false
 		}
 		for _, v := range c.Value {
+			// An unavailable value is a connector's placeholder, which must be filled from the row's previous version.
 			if len(v.S) > maxCachedText || isUnavailable(v) {
 				return false
 			}

@@ -105,9 +105,11 @@ func (o *observer) prune(needed []*column) []*column {
 }
 
 func (o *observer) start(r *run, out sink) {
+	// A subquery's plan runs again for each outer row, so forget the previous run.
 	o.seen = each(o.keys, func(*expr) map[string]bool { return map[string]bool{} })
 	o.hadRows = false
 	o.ended = false
+	// The join evaluates the same keys and reports their problems, so the observer does not.
 	o.input.start(r, observingSink{out, o, r.quietCompiler(o.layout).all(o.keys)})
 }
 

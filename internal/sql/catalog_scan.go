@@ -92,6 +92,7 @@ func (c *catalogReader) Advance(int64) error {
 		if err == nil {
 			err = reading.out.Advance(engine.End)
 		}
+		// ErrSatisfied means that a LIMIT needs no more rows from this scan. The other scans may still be needed.
 		if err != nil && !errors.Is(err, engine.ErrSatisfied) {
 			return err
 		}
@@ -149,6 +150,8 @@ func (s *catalogScan) candidates(r *run) ([]pgcatalog.Part, error) {
 		for i := 0; cond.op == "=" && i < len(cond.args); i++ {
 			column := slices.Index(s.columns, cond.args[i].col)
 			other := cond.args[1-i]
+			// The other operand may be a constant or an outer value. It needs the column's kind, because the index does
+			// not convert values as = does.
 			if column >= 0 && len(withColumns(nil, other)) == 0 && other.typ.Kind == cond.args[i].typ.Kind {
 				return s.relation.PartsWith(column, r.compiler(nil).compile(other)(nil))
 			}
@@ -163,6 +166,7 @@ func rowsOf(parts []pgcatalog.Part) ([]value.Row, error) {
 	errs := make([]error, len(parts))
 	var describing panics.Group
 	for i, part := range parts {
+		// A part without a function is a single row that is fully known already.
 		if part.Rows == nil {
 			rows[i] = []value.Row{part.Shared}
 		} else {

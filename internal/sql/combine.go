@@ -58,7 +58,8 @@ func (c *combine) addColumn() *column {
 	return c.columns[len(c.columns)-1]
 }
 
-// mergeable reports whether the aggregate can be computed from partial states.
+// mergeable reports whether the aggregate can be computed from partial states. A partial state cannot carry a
+// retraction, nor the set of values that a call such as count(DISTINCT x) needs.
 func (a *aggregate) mergeable() bool {
 	return a.state == nil && !a.retracts && !slices.ContainsFunc(a.calls, a.needsSet)
 }
@@ -103,6 +104,7 @@ func (b *binder) usePanes(a *aggregate) *combine {
 		w.keys[i] = c.key(e, false)
 	}
 	for i, e := range a.keys {
+		// A key such as window_end is computed above the combine, and stays as it is.
 		if !e.only(func(c *column) bool { return c.owner == w.id }) {
 			a.keys[i] = c.key(e, false)
 		}
@@ -174,6 +176,7 @@ func (c *combine) start(r *run, out sink) {
 		},
 		Emit: c.emitter(f),
 	}
+	// The groups are windows, so a partial state must be sent before the watermark closes its group.
 	if len(c.closing) > 0 {
 		spec.Due = c.closing.compile(r, c.from)
 	}

@@ -78,6 +78,7 @@ func (c *Condition) Holds(inputs value.Row) (bool, error) {
 	case p.err != nil:
 		return false, p.err
 	case !holds && len(p.all) > 0:
+		// The reported problems matter only without a match: a > 1 OR b = 2 holds for b = 2 even if a is text.
 		return false, errors.New(syntax.Printable(p.all[0].first))
 	}
 	return holds, nil

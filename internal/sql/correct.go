@@ -72,6 +72,8 @@ func correct(n node, keep int64) (retracts bool) {
 		return retracts
 	case *window:
 		n.correction = engine.Correction{Keep: keep, Counted: true}
+		// A late row can extend or merge sessions, so they always retract. They take no retractions themselves, so
+		// their input is not visited.
 		return n.session || correct(n.input, keep)
 	case *aggregate:
 		return n.correct(keep)
@@ -92,7 +94,8 @@ func (a *aggregate) correct(keep int64) bool {
 	if a.updating {
 		return changes
 	}
-	// A corrected row is counted only by the lowest step that it corrects.
+	// Counted makes the step add its late rows to the query's count of corrections. Only the lowest corrected step does
+	// so, or one row would count several times.
 	a.correction = engine.Correction{Keep: keep, Counted: !changes}
 	return changes || a.retracts || len(a.calls) > 0 // a late row can only add a row to DISTINCT
 }
@@ -123,6 +126,7 @@ func (s *sort) correct(keep int64) bool {
 	if !s.updating {
 		s.correction = engine.Correction{Keep: keep, Counted: !changes}
 	}
+	// A late row can displace a row or change its rank, even if the input only adds rows.
 	return true
 }
 

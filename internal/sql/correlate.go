@@ -49,6 +49,7 @@ func (c *correlation) parameter(v *expr, reference *syntax.Expr) *expr {
 		c.values = append(c.values, v)
 		c.references = append(c.references, nil)
 	}
+	// A value that was first the operand of IN may also be named inside the subquery, and then needs its syntax.
 	if reference != nil {
 		c.references[i] = reference
 	}
@@ -208,6 +209,7 @@ func (b *binder) correlated(c *correlation, q *syntax.Query, existence bool) *ke
 		rows.comparison = c.takeComparison(&rows.node)
 	}
 	d.decorrelate(rows)
+	// Without keys the subquery is uncorrelated, and its aggregate still has a row for an empty input.
 	if d.total == nil || len(rows.keys) == 0 || b.err != nil {
 		return rows
 	}
@@ -237,6 +239,8 @@ func (b *binder) countsOrZero(a *aggregate) (counts []*column, zeros []*expr) {
 // then be decorrelated without reading the outer FROM a second time; see domain.
 func (c *correlation) takeComparison(top *node) *expr {
 	f, isFilter := (*top).(*filter)
+	// The top filter must be the only node with parameters. Below an aggregate, for example, the inequality would
+	// decide which rows are aggregated.
 	if spine, _ := c.spine(top); !isFilter || len(spine) != 1 {
 		return nil
 	}
@@ -251,6 +255,8 @@ func (c *correlation) takeComparison(top *node) *expr {
 	}
 	// An untyped field may mix numbers, text and other kinds, and its min and max then do not represent all of them.
 	v := e.args[c.innerOperand(e)]
+	// Only a declared table with a key converts its fields while decoding. Other types of fields may come from a
+	// sample.
 	isEnforced := func(c *column) bool { return !c.isField() || c.scan.table != nil }
 	if v.typ.Kind == value.Null || v.typ.Kind == value.Array || !v.only(isEnforced) {
 		return nil

@@ -15,18 +15,21 @@ import (
 // count for each x.b. The outer query then joins on that value.
 //
 // With several parameters, the domain has their distinct combinations. Each row carries keys: first an opExactKey that
-// identifies its combination, and then the value of each parameter.
+// identifies its combination, and then the value of each parameter. An opExactKey is text that is equal only for
+// identical values. Unlike =, it matches NULL with NULL, so an outer row with a NULL finds its result too.
 type domain struct {
 	*decorrelator
 	parameters []*column
-	references []*syntax.Expr // of the parameters
+	references []*syntax.Expr // each parameter as written, such as x.b, to bind it again in values
 }
 
 func newDomain(of *decorrelator) domain {
 	d := domain{decorrelator: of}
 	c := d.correlation
 	for i, reference := range c.references {
-		if reference != nil { // the left operand of IN is only compared with the subquery's result
+		// In x.a IN (SELECT …), x.a is a parameter without a reference. It is only compared with the subquery's result,
+		// so the domain does not need it.
+		if reference != nil {
 			d.parameters = append(d.parameters, c.parameters[i])
 			d.references = append(d.references, reference)
 		}
@@ -47,6 +50,8 @@ func (d domain) attach(place *node) (keys []*expr) {
 	// The values are joined as high as possible, with the first input that has no parameters.
 	if !d.isUsedIn(*place) {
 		values := d.values()
+		// If errors end the query, guards keeps a condition such as 6 / t.n > 1 from moving below this join, where it
+		// would see rows that no outer row asks for.
 		*place = &join{base: d.base(d.at), inputs: [2]node{*place, values}, guards: d.raises}
 		return values.keyColumns()
 	}
@@ -81,11 +86,14 @@ func (d domain) values() *aggregate {
 	// The outer WHERE saves work, and may be all that keeps the joins in this FROM from pairing all rows. Omitting a
 	// condition only adds unused combinations, so it is safe to skip conditions with a subquery or with parameters.
 	isLocal := func(cond *expr) bool { return c.parent == nil || !c.parent.usedIn(cond) }
+	// required has the conditions that AND joins in the outer WHERE.
 	for _, conjunct := range slices.DeleteFunc(slices.Clone(c.block.required), hasSubquery) {
 		if cond := d.predicate(d.expr(s, conjunct)); isLocal(cond) {
 			n = filtered(n, conjuncts(cond))
 		}
 	}
+	// For CASE WHEN n <> 0 THEN (SELECT …), branches has a condition that excludes n = 0, for which the subquery might
+	// fail.
 	for _, branch := range c.branches {
 		// A CASE condition that can fail is skipped, because here it would also be tested for rows that never reach the
 		// CASE.
@@ -100,6 +108,7 @@ func (d domain) values() *aggregate {
 // attachToJoin takes the keys from a side that is never padded with NULL. The other side needs its own copy of the
 // domain only if it uses parameters.
 func (d domain) attachToJoin(j *join) []*expr {
+	// Both sides of a full join can be padded. ROLLUP and CUBE use such a join for their grand total.
 	if j.preserved[left] && j.preserved[right] {
 		d.fail(j.span, "a reference to the outer query is not supported in a FULL JOIN, or with ROLLUP or CUBE")
 		return nil

@@ -29,7 +29,7 @@ type decoder struct {
 	decodes   bool        // the query reads the value in any form
 	showsText bool        // see Options.ShowText
 	payloads  *decode.Decoder
-	legacy    bool          // the plan has version 1; see scan.decodes
+	legacy    bool          // the plan has version 1, which decodes no keys, envelopes or logical types
 	nested    bool          // KindsHeader must be applied to the whole record, because the query reads * or members
 	upserts   bool          // a tombstone deletes a row, and is no fault
 	table     *tableDecoder // nil unless the scan reads a declared table with a key
@@ -185,6 +185,8 @@ func (d *decoder) setFields(r *kgo.Record, p *decode.Payload, row value.Row) boo
 		// extract may have set some fields before it met the invalid JSON.
 		clear(row)
 	}
+	// A query can read payload from Kafka Connect's envelope even if the payload is a scalar, so that record is not
+	// bad.
 	namesEnvelope := p.Format == decode.Envelope && d.extractEnvelope(p.Wrapped, row)
 	if !isObject && !namesEnvelope {
 		d.note(notObject, r, nil)
@@ -212,6 +214,8 @@ func (d *decoder) decodeRecord(r *kgo.Record, row value.Row) {
 	}
 	isObject := false
 	switch {
+	// No warning is due here: d.value has noted its failure, the query reads no field, or the tombstone is a table's
+	// delete.
 	case !ok, !d.parses, r.Value == nil && d.upserts:
 	case r.Value == nil:
 		d.note(tombstone, r, nil)
@@ -257,6 +261,7 @@ func wholeRecord(p *decode.Payload) value.Value {
 func (d *decoder) pseudoValue(name string, r *kgo.Record, p *decode.Payload) value.Value {
 	switch {
 	case name == "_value" && p.Typed() && p.Format != decode.Envelope:
+		// For a format such as Avro, _value shows JSON instead of the binary data.
 		return value.String(asString(p.AppendJSON(nil)))
 	case name == typedKeyColumn, name == "_key" && !d.legacy:
 		return d.keyValue(name, r)
@@ -303,6 +308,7 @@ func (d *decoder) extract(it value.Items, row value.Row) bool {
 // mayEqualFold is a cheap test before strings.EqualFold. It rules out most names by their first bytes.
 func mayEqualFold(a, b string) bool {
 	const lowerCase = 0x20
+	// Outside ASCII, the two cases of a letter can start with different bytes, so EqualFold must decide.
 	return a != "" && b != "" && (a[0]|lowerCase == b[0]|lowerCase || a[0]|b[0] >= utf8.RuneSelf)
 }
 

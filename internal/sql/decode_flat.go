@@ -100,7 +100,7 @@ func (f *flatDecoder) decodeRow(r *kgo.Record, row value.Row) bool {
 		switch name := f.layout[i].pseudo; name {
 		case eventColumn:
 			row[i] = f.event(r)
-		case faultColumn:
+		case faultColumn: // stays NULL, because the record is valid
 		default:
 			row[i] = f.pseudoValue(name, r, &decode.Payload{Format: decode.Plain, Text: asString(r.Value)})
 		}
@@ -108,7 +108,8 @@ func (f *flatDecoder) decodeRow(r *kgo.Record, row value.Row) bool {
 	return true
 }
 
-// event returns the value of eventColumn. Many records share one allocation.
+// event returns the value of eventColumn, the hidden column with the record's partition, offset and time, by which the
+// versions of a row are ordered. Many records share one allocation.
 func (f *flatDecoder) event(r *kgo.Record) value.Value {
 	const (
 		eventSize = 64
@@ -138,6 +139,7 @@ func (f *flatDecoder) readMembers(text string, row value.Row) bool {
 		}
 		text = skipSpace(text[len(c.label):])
 		v, size := f.readValue(c, text)
+		// A value that reaches the end of the text leaves no closing brace, so the record is truncated.
 		if size == 0 || size == len(text) || c.isKey && v.IsNull() {
 			return false
 		}

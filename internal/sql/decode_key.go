@@ -23,9 +23,12 @@ const typedKeyColumn = "_typed_key"
 // key that cannot be decoded. Such a record counts as bad only if the query reads a member of the key.
 func (d *decoder) keyValue(column string, r *kgo.Record) value.Value {
 	key, err := d.payloads.Key(r, value.Null)
+	// Without a registry, _key.id of an Avro key would always be NULL. That fails the query, unless the user has
+	// allowed unreliable input.
 	if err != nil && column == typedKeyColumn && !d.allowStale {
 		err = requireSchema(r, decode.KeyPart, err)
 	}
+	// The registry is unavailable, which says nothing about this key, so the query ends.
 	if decode.IsTemporary(err) {
 		d.failure = err
 	} else if err != nil && column == typedKeyColumn {

@@ -34,6 +34,7 @@ func requireSchema(r *kgo.Record, part decode.Part, err error) error {
 		return err
 	}
 	frame, _ := decode.FrameOf(r, part)
+	// A schema ID in a header cannot be a coincidence of the data's first bytes.
 	if frame.InHeader || frame.ID.Number > 0 && frame.ID.Number < maxLikelyID {
 		return decode.Unavailable(err)
 	}
@@ -45,5 +46,6 @@ func (d *decoder) needsSchema(r *kgo.Record) bool {
 	// A time from Kafka's LongSerializer starts like a schema ID. SELECT * for display should still show such a value.
 	const longSize = 8
 	showsLong := d.showsText && len(d.fields) == 0 && len(r.Value) == longSize
+	// parses is false if the query reads no field, as for count(*). With allowStale, the user accepts the NULLs.
 	return d.parses && !d.allowStale && !showsLong
 }

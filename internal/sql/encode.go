@@ -79,6 +79,7 @@ func (e *Encoder) Encode(row value.Row) *Encoded {
 			}
 		case i == e.key, i == e.stamp: // a NULL _key or _timestamp is not a field either
 		case isSpelled(c.Type) && !c.Star:
+			// A json column keeps its exact text; see spelling.go.
 			e.addSpelled(&r, i, v)
 		case !c.Star:
 			r.Value = appendField(append(nextMember(r.Value), e.names[i]...), v)
@@ -88,6 +89,7 @@ func (e *Encoder) Encode(row value.Row) *Encoded {
 				r.Kinds = appendKind(r.Kinds, e.names[i], v)
 			}
 		case v.Kind == value.Object:
+			// The column is *. If its record was no object, it is NULL and adds no fields.
 			e.addFields(&r, v)
 		}
 	}

@@ -73,6 +73,7 @@ func (c compiler) compile(e *expr) eval {
 		if hashed := c.longAny(e); hashed != nil {
 			return hashed
 		}
+		// Otherwise ANY and ALL are compiled below, like any other function.
 	case "+", "-", "*", "/", "%":
 		return c.arithmetic(e)
 	case opWithoutField:
@@ -123,6 +124,7 @@ func (c compiler) condition(conds ...*expr) func(value.Row) bool {
 	if len(all) == 1 {
 		return all[0]
 	}
+	// In 6 / n > 2 AND n <> 0, the second condition must be able to cancel the error of the first.
 	if c.problems.mayRaiseAny(conds...) {
 		return c.guardedCondition(all)
 	}
@@ -292,6 +294,8 @@ func (c compiler) in(e *expr) eval {
 	var key []byte
 	return func(row value.Row) value.Value {
 		v := args[0](row)
+		// A UUID has the class of text, but each constant must first be read as a UUID, which may be written in upper
+		// case.
 		if set != nil && v.Class() == class && v.Kind != value.UUID {
 			key = value.AppendKey(key[:0], v)
 			return value.Bool(set[string(key)])
@@ -303,7 +307,9 @@ func (c compiler) in(e *expr) eval {
 			case ok && order == 0:
 				return value.Bool(true)
 			case !ok && (v.IsNull() || set != nil && class != value.Text):
-				return value.Value{} // the rest of the list has the same kind
+				// No other entry can be compared either. Text entries are exempt, because each is converted on its own:
+				// 5 IN ('x', '5') is true.
+				return value.Value{}
 			case !ok:
 				result = value.Value{}
 			}

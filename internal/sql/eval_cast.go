@@ -85,6 +85,7 @@ func (c compiler) conversion(e *expr, convert conversion) eval {
 		case err == nil:
 			return c.problems.limitBuilt(e, v)
 		case errors.Is(err, errLabel):
+			// A label that the enum lacks has no place in its order, so the query ends even if other errors give NULL.
 			c.problems.fail(fmt.Errorf("%w: %s; %s", err, first.Describe(), labelAdvice))
 		case e.op == opToZone, e.op == opFromZone:
 			// Either the zone or the time may be at fault, so the message shows both.
@@ -166,7 +167,8 @@ func zoneOf(v value.Value) (*time.Location, error) {
 		"invalid time zone %s: expected a name, or an interval of less than a day", v.Describe())
 }
 
-// dropWrittenDigits gives the doubles in decoded rows the form that plans of version 1 store.
+// dropWrittenDigits gives the doubles in decoded rows the form that plans of version 1 store. A double from JSON
+// otherwise keeps its written digits, and its retraction would not match the stored row.
 func dropWrittenDigits(batch []Change) {
 	for _, c := range batch {
 		for i, v := range c.Value {

@@ -19,6 +19,7 @@ const maxListedTexts = 8
 func (c compiler) test(e *expr) func(value.Row) bool {
 	f := c.boolean(e)
 	general := func(row value.Row) bool { return f(row).IsTrue() }
+	// Only a column on the left has a fast path, so 100 < id takes the general path.
 	if len(e.args) < 2 || e.args[0].op != opColumn {
 		return general
 	}

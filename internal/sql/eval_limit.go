@@ -63,7 +63,7 @@ func remedy(reason error) string {
 type callLimits struct {
 	ctx      context.Context // may be nil
 	pool     *Pool           // may be nil
-	maxBuilt int64           // see Options.MaxBuilt
+	maxBuilt int64           // bytes of large results for one fetch of records
 	maxSteps int64
 }
 
@@ -77,6 +77,7 @@ func (b *binder) foldingLimits() callLimits {
 
 // callCostly makes a call that needs more than smallCost, if the limits allow it.
 func (p *problems) callCostly(e *expr, cost function.Cost, call func() value.Value) value.Value {
+	// p is nil for an expression that is evaluated without reporting problems.
 	if p == nil {
 		return call()
 	}
@@ -96,6 +97,7 @@ func (p *problems) callCostly(e *expr, cost function.Cost, call func() value.Val
 	}
 
 	bytes := copiesOfResult * min(cost.Bytes, function.MaxText)
+	// Evict cached tables first, if the pool is too full.
 	p.pool.makeRoom(bytes)
 	if !p.pool.tryAcquire(bytes) { // waiting could deadlock, because the query holds memory
 		p.fail(syntax.CodedErrorf(sqlstate.OutOfMemory, p.source, e.span,
@@ -164,6 +166,7 @@ const rangeSeparator = " within "
 
 // storedRange returns the suffix for the name of an operation in a stored plan, which otherwise has no types.
 func storedRange(functions function.Index, e *expr) string {
+	// % is absent, because a remainder cannot overflow.
 	isArithmetic := slices.Contains([]string{"+", "-", "*", "/"}, e.op)
 	isOther := func(arg *expr) bool { return !isNarrow(arg.typ) }
 	isCallOfIntegers := isFunction(functions, e.op) && !slices.ContainsFunc(e.args, isOther)

@@ -129,6 +129,7 @@ func (c compiler) hashed(entries [][]equality) eval {
 
 func (l *hashedList) contains(values value.Row) value.Value {
 	groups := l.groupsFor(values)
+	// Rows have had so many combinations of kinds that no further tables are built.
 	if groups == nil {
 		return l.search(values)
 	}
@@ -262,6 +263,7 @@ func (c compiler) longAny(e *expr) eval {
 		case found.IsNull():
 			return found
 		}
+		// x <> ALL (…) is the negation of x = ANY (…).
 		return value.Bool(found.IsTrue() != all.IsTrue())
 	}
 }

@@ -23,6 +23,7 @@ func (c compiler) onlyValue(e *expr) eval {
 	count := c.compile(e.args[0])
 	result := c.compile(e.args[1])
 	return func(row value.Row) value.Value {
+		// For an outer row without a match, the count is NULL, whose N is 0, and the result is NULL too.
 		if count(row).N > 1 {
 			return c.problems.report(e, errManyRows, becomesNull)
 		}

@@ -32,6 +32,7 @@ func labelsOf(name value.Value) []string {
 func newEnumPosition() conversion {
 	var positions map[string]int64
 	return func(label, name value.Value) (value.Value, error) {
+		// name is the enum's type with all its labels. It is a constant, so the first row's value serves for all rows.
 		if positions == nil {
 			positions = map[string]int64{}
 			for i, known := range labelsOf(name) {

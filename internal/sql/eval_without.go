@@ -25,6 +25,7 @@ func (c compiler) withoutField(e *expr) eval {
 	exact := e.args[2].val.IsTrue()
 	return func(row value.Row) value.Value {
 		v := record(row)
+		// The record is NULL if an outer join has padded it, or if its value is no JSON object.
 		if v.Kind != value.Object {
 			return v
 		}

@@ -25,7 +25,7 @@ type exchange struct {
 	keys       []*expr
 	stars      []bool
 	layout     []*column
-	rounds     bool // it carries the notices of rounds; see round.go
+	rounds     bool // it also carries notices that tell the view's last step when an update is complete
 }
 
 func (x *exchange) prune(needed []*column) []*column {
@@ -36,7 +36,8 @@ func (x *exchange) prune(needed []*column) []*column {
 
 func (x *exchange) describe(q *Query) (string, []node) {
 	text := "Repartition"
-	if len(x.keys) > 0 && x.keys[0].span.End == 0 { // chooseKey has derived the keys
+	// Keys that chooseKey has derived have no text in the query to quote.
+	if len(x.keys) > 0 && x.keys[0].span.End == 0 {
 		text += " by the key of the view"
 	} else if len(x.keys) > 0 {
 		text += " by " + q.text(", ", x.keys)
@@ -127,6 +128,7 @@ func (d distributor) visit(n node) {
 			x.partitions = d.partitions
 		}
 	case *limit:
+		// The rows that arrive first differ from run to run, so the view would have no defined result.
 		d.fail(n.span, "in a persistent query, LIMIT and OFFSET need ORDER BY")
 	case *single:
 		d.fail(d.querySpan, "a persistent query needs a topic in the FROM of each SELECT")
@@ -147,6 +149,7 @@ func (d distributor) aggregate(a *aggregate) {
 	a.store = fmt.Sprint("groups-", a.id)
 	w, _ := a.input.(*window)
 
+	// A pane is an interval whose rows all fall into the same windows. c aggregates each pane before the exchange.
 	if c := d.usePanes(a); c != nil {
 		d.visit(c.input)
 		keys := w.keys
@@ -171,6 +174,7 @@ func (d distributor) aggregate(a *aggregate) {
 			})
 		}
 		w.input = d.exchange(c, keys, nil)
+		// Watermarks cross an exchange only at commits, so c can keep collecting rows until then.
 		c.hold = true
 	} else {
 		d.visit(a.input)
@@ -201,6 +205,7 @@ func colocated(n node, keys []*expr) bool {
 func partitioning(n node) (keys []*expr, known bool) {
 	switch n := n.(type) {
 	case *exchange:
+		// Several partitions without keys, as below a union, say nothing about where a row is.
 		return n.keys, n.partitions == 1 || len(n.keys) > 0
 	case *aggregate:
 		// The rows stay partitioned by a key only if the aggregate groups by it, and it then has a new column.
@@ -215,7 +220,8 @@ func partitioning(n node) (keys []*expr, known bool) {
 		return keys, known
 	case *join:
 		keys, known = partitioning(n.inputs[left])
-		return keys, known && (len(keys) == 0 || !n.preserved[right]) // an unmatched right row has NULL for the left keys
+		// An unmatched right row has NULL for the left keys, whichever task it is in.
+		return keys, known && (len(keys) == 0 || !n.preserved[right])
 	case *filter, *project, *unnest, *window, *sort, *latest, *union, *over, *aging, *repeat:
 		return partitioning(*inputsOf(n)[0])
 	}
@@ -241,6 +247,7 @@ func stepKey(n node, selected []*column) (keys []*expr, known bool) {
 		for i, key := range n.keys {
 			keys = append(keys, ref(n.columns[i], key.span))
 		}
+		// With DISTINCT *, equal records can differ in their text, so they cannot serve as a record key.
 		return keys, !slices.Contains(n.stars, true)
 	case *latest:
 		return n.keys, true

@@ -53,7 +53,8 @@ type expr struct {
 
 	native native // of opNative
 
-	// implicit marks a conversion that the planner has added for a value without a type; see isImplicitCast.
+	// implicit marks a conversion that the planner has added for a value without a type. If it fails, the query
+	// normally warns, whereas a cast in the query's text raises an error.
 	implicit bool
 	// ofDocument is the result of takesDocument in a stored plan, which has no types.
 	ofDocument bool
@@ -182,6 +183,8 @@ func (e *expr) similar(other *expr) bool {
 
 func (e *expr) matches(o *expr, same func(a, b *column) bool) bool {
 	return e.op == o.op && e.size == o.size && e.val == o.val && e.distinct == o.distinct &&
+		// $1 and $2 stay distinct even with equal values: both are NULL during Describe, and Reopen changes them
+		// separately.
 		(e.op != opConst || e.typ == o.typ && e.param == o.param) &&
 		(e.col == nil || same(e.col, o.col)) &&
 		slices.Equal(e.directions, o.directions) &&

@@ -43,6 +43,7 @@ func (c compiler) call(e *expr) eval {
 	if c.version1 {
 		run = asVersion1(function.CalledAs(e.op), run)
 	}
+	// Let the query warn if a member such as j->'nmae' is missing from every object.
 	run = c.problems.watch(e, run)
 
 	args := c.all(e.args)
@@ -51,6 +52,7 @@ func (c compiler) call(e *expr) eval {
 	integers := rangeOf(e.typ)
 	compute := func() value.Value {
 		v, err := run(values)
+		// Functions compute with 64 bits, so abs of the lowest integer overflows only by this check.
 		if err == nil && integers.overflows(v, values...) {
 			err = errIntegerRange
 		}
@@ -87,6 +89,7 @@ func asVersion1(op string, run implementation) implementation {
 		case err != nil:
 		case op == "to_timestamp" && len(args) == 1:
 			v = value.Time(int64(math.RoundToEven(args[0].Float() * value.Second)))
+		// From 2^53 on, a double cannot hold every integer.
 		case op == "round" && v.Kind == value.Numeric && math.Abs(v.Float()) >= 1<<53:
 			return value.CastTo(v, value.TypeBigint())
 		case v.Kind == value.Numeric && (op == "round" || op == "extract"):

@@ -27,6 +27,8 @@ func (e *expr) needsGuard() bool {
 			return divisor.op != opConst || sign == 0
 		case opCast, function.ZonedCast:
 			from := e.args[0].typ.Kind
+			// An implicit cast only warns when it fails. The Kind value.Null is JSON or an untyped field, which may
+			// hold any text.
 			return !e.implicit && e.typ.Kind != value.Text && (from == value.Text || from == value.Null)
 		case opLocalTime, opOnlyValue, function.ParseJSON, function.ParseJSONB, "sqrt", "ln", "log", "log10", "power",
 			"^", "asin", "acos", "to_date", "to_timestamp", "to_number", "make_date", "json_array_length",
@@ -46,6 +48,7 @@ func deferProjections(place *node) {
 	for _, input := range inputsOf(*place) {
 		deferProjections(input)
 	}
+	// The step is now below the lifted projection, and may have another projection as its input.
 	for liftProjection(place) {
 		place = &(*place).(*project).input //nolint:forcetypeassert // liftProjection has put it there
 	}
@@ -68,6 +71,7 @@ func liftProjection(place *node) bool {
 			// NULL.
 			isPadded := n.preserved[1-side]
 			if !isPadded && swapWithInput(place, &n.inputs[side]) {
+				// The join has cached which nodes are on its left side, and one of them may have moved.
 				n.leftOwners = nil
 				return true
 			}
@@ -122,6 +126,7 @@ func needsGuardOn(spine []*node) bool {
 // its input. So, as in PostgreSQL, SELECT sum(6 / n) … GROUP BY n HAVING n > 0 never divides by zero.
 func (a *aggregate) guardsOfGroups(conds []*expr) (below, above []*expr) {
 	_, isWindowed := a.input.(*window) // a filter between the window and the aggregate would rule out usePanes
+	// Without keys, the aggregate has a row even for an empty input, which only a condition above it can remove.
 	if isWindowed || len(a.keys) == 0 || !slices.ContainsFunc(a.calls, (*expr).needsGuard) {
 		return nil, conds
 	}
@@ -141,6 +146,7 @@ func withoutUnusedArguments(calls []*expr, results, needed []*column) []*expr {
 			continue
 		}
 		args := each(call.args, func(arg *expr) *expr {
+			// A constant may be a setting of the call, such as a percentile's fraction, and must stay valid.
 			if arg.op == opConst {
 				return arg
 			}

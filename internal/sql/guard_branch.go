@@ -40,6 +40,7 @@ func branchesTo(part *syntax.Expr, exprs []*syntax.Expr) (conds []*syntax.Expr) 
 	// Descend towards part, and collect a condition at each CASE on the way.
 	for e := exprs[i]; e != part; e = e.Args[i] {
 		i = slices.IndexFunc(e.Args, contains)
+		// Leaving a condition out keeps the results right. The subquery is then computed for more outer values.
 		if cond := takesBranch(e, i); cond != nil && isRepeatable(cond) {
 			conds = append(conds, cond)
 		}

@@ -54,12 +54,15 @@ func newInput(r *run, s *scan, out sink) *input {
 	in := &input{scan: s, run: r, out: out, watermark: engine.Start}
 	_, _, in.remaining = s.reader.Extent()
 	decoders := 1
+	// An index lookup has few records, and a cached table has none to decode.
 	if !s.isLookup() && !s.isCached() {
 		decoders = min(runtime.GOMAXPROCS(0), maxDecoders)
 	}
 	for range decoders {
 		d := newDecoder(s, r.Registry)
-		d.allowStale = r.AllowStale && !s.upserts // other queries share the cached rows of a table
+		// A table with a key never accepts records without their schemas, because other queries may share its cached
+		// rows.
+		d.allowStale = r.AllowStale && !s.upserts
 		in.decoders = append(in.decoders, d)
 	}
 	if s.time != nil {
@@ -166,6 +169,7 @@ func (in *input) decode(records []*kgo.Record) (used []*decoder, rest []*kgo.Rec
 func (in *input) push(batch []Change, records []*kgo.Record, now time.Time) error {
 	start := 0
 	for i := 0; in.clock != nil && i < len(batch); i++ {
+		// A row without a valid time does not move the watermark. The step that uses the time reports it.
 		if t, ok := value.Cast(in.timeOf(batch[i].Value), value.Timestamp); ok {
 			in.observe(records[i], t.N, now)
 		}

@@ -46,6 +46,7 @@ func (b *binder) intersect(q *syntax.Query, u *union, outputs []output) plan {
 	if q.Operation == syntax.Intersect {
 		r.count = least(first, counts[1])
 	} else {
+		// The difference may be negative, and the row is then not emitted.
 		r.count = b.apply("-", at, first, counts[1])
 	}
 	return plan{r, outputs}

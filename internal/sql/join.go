@@ -27,11 +27,12 @@ const (
 type join struct {
 	base
 	inputs    [2]node
-	preserved [2]bool // the side keeps its unmatched rows
+	preserved [2]bool // the side keeps its unmatched rows, as the left side of a LEFT JOIN does
 	conds     []*expr // after push, without the equalities
 	// ordered means that the order of this join's tables has been decided, so push does not call reordered again.
 	ordered bool
-	// guards means that the join selects the rows for which a subquery is evaluated; see domain.
+	// guards means that the join selects the rows for which a subquery is evaluated, so conditions that can fail must
+	// not move below it; see domain.
 	guards bool
 
 	equalities   []*expr
@@ -155,6 +156,7 @@ func (d *difference) add(j *join, e *expr, sign int64) bool {
 		d.shifted = true
 		d.numeric = d.numeric || e.val.Kind == value.Bigint
 		d.interval = d.interval || e.val.Kind == value.Interval
+		// A month has no fixed length, so it cannot bound the difference in milliseconds.
 		_, fixed := e.val.FixedMillis()
 		return (fixed || e.val.Kind == value.Bigint) && value.ValidInterval(e.val.N)
 	case (e.op == "+" || e.op == "-") && (!oneSided || e.args[0].op == opConst || e.args[1].op == opConst):
@@ -184,6 +186,7 @@ func (j *join) findInterval() {
 		// constant.
 		var d difference
 		sign := map[byte]int64{'<': 1, '>': -1}[e.op[0]]
+		// The product of the signs is -1 only if each side has a term, and one is subtracted from the other.
 		if !d.add(j, e.args[0], sign) || !d.add(j, e.args[1], -sign) || d.signs[left]*d.signs[right] != -1 {
 			continue
 		}
@@ -239,7 +242,8 @@ func (j *join) follow(b *binder) bool {
 			return false
 		}
 	}
-	// Only now may the join claim the scans' watermarks for its times; see node.bound.
+	// With claim, the scans derive their watermarks from these times. A scan can follow only one time, so the join
+	// claims it only after finding no window to join on.
 	if j.times[left] != nil && bounded(j.times, true) {
 		return false
 	}
@@ -292,6 +296,7 @@ func (j *join) bound(e *expr, claim bool) (int64, bool) {
 func (j *join) prune(needed []*column) []*column {
 	needed = withColumns(withColumns(needed, j.conds...), j.equalities...)
 	for side := range j.inputs {
+		// The join stores its input rows, so they should carry no unneeded columns.
 		j.inputs[side] = exactLayout(j.inputs[side])
 		ofSide := slices.DeleteFunc(slices.Clone(needed), func(c *column) bool { return j.side(c) != side })
 		j.from[side] = j.inputs[side].prune(ofSide)
@@ -344,6 +349,7 @@ func (j *join) start(r *run, out sink) {
 		Combine: combine,
 		Paired:  paired,
 	}, out)
+	// A large table on one side can skip the rows whose keys the other side lacks; see join_filter.go.
 	leftSink = j.filterByKeys(r, left, leftSink)
 	rightSink = j.filterByKeys(r, right, rightSink)
 	j.inputs[left].start(r, engine.Shift(j.lags[left], j.countingErrors(r, left, leftSink)))

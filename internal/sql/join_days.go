@@ -37,5 +37,7 @@ func countsDays(lower, upper difference) bool {
 		return false
 	}
 	isTime := func(e *expr) bool { return e.typ.Kind.Class() == value.Timestamp }
+	// One bound adds an integer. If the other adds an interval, as in BETWEEN a.day - 1 AND a.day + INTERVAL '1 hour',
+	// the operands must be dates even without a type.
 	return lower.interval || upper.interval || isTime(lower.terms[left]) || isTime(lower.terms[right])
 }

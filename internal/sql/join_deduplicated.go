@@ -68,12 +68,14 @@ func keepsLatest(s *sort, conds []*expr) bool {
 		op, n, ok := e.comparedWith(s.rank)
 		return ok && ((n == value.Int(1) && (op == "=" || op == "<=")) || (n == value.Int(2) && op == "<"))
 	}
+	// DISTINCT ON has set the limit. row_number() = 1 is still a condition, because push-down has not run yet.
 	return s.directions[0].descending && (s.limit == 1 || slices.ContainsFunc(conds, onlyFirst))
 }
 
 // checkVersionTime fails the query if a version's time has a fraction of a millisecond. The join compares whole
 // milliseconds, and could choose the wrong version.
 func (j *temporalJoin) checkVersionTime(r *run, v value.Value) {
+	// N has the whole milliseconds, so the two values are equal unless t has a fraction.
 	if t, ok := value.Cast(v, value.Timestamp); !ok || t == value.Time(t.N) {
 		return
 	}

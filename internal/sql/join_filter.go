@@ -31,13 +31,15 @@ type keyFilter struct {
 // filterByKeys returns the sink for one side of a join, through which a table on the other side learns its keys.
 func (j *join) filterByKeys(r *run, side int, out sink) sink {
 	other := 1 - side
-	// An outer side needs its unmatched rows. Untyped keys must reach the join, which warns if their kinds differ.
+	// An outer side needs its unmatched rows. Untyped keys must reach the join, which warns if their kinds differ. In a
+	// live query no side ends, so the filter would never be complete.
 	isUntyped := func(key *expr) bool { return key.typ.Kind == value.Null }
 	if r.Follow || j.preserved[other] || len(j.equalities) == 0 ||
 		slices.ContainsFunc(slices.Concat(j.keys[:]...), isUntyped) {
 		return out
 	}
 	l, keys := tableWith(j.inputs[other], j.keys[other])
+	// singleTask marks a table of change events, which must check every row for values that the topic lacks.
 	if l == nil || l.singleTask || !l.isLarge() {
 		return out
 	}

@@ -38,6 +38,7 @@ func (j *join) isInner() bool { return j.preserved == [2]bool{} }
 func (j *join) reordered() node {
 	g := &joinGraph{tableOf: map[int]int{}}
 	g.add(j)
+	// Two tables have the same cross product in either order.
 	if len(g.joins) == 1 {
 		return nil
 	}
@@ -117,6 +118,7 @@ func isOrdering(op string) bool { return op == "<" || op == "<=" || op == ">" ||
 // bound must stay as it is written, because a live query needs the bound to drop rows.
 func (g *joinGraph) connects(inLeft, inRight func(table int) bool) bool {
 	within := func(tables []int, in func(int) bool) bool {
+		// A constant operand uses no table, and a.id = 5 connects nothing.
 		return len(tables) > 0 && !slices.ContainsFunc(tables, func(t int) bool { return !in(t) })
 	}
 	inEither := func(table int) bool { return inLeft(table) || inRight(table) }

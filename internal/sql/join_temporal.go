@@ -43,6 +43,7 @@ func (b *binder) temporal(j *join, t *syntax.Table, before scope, table relation
 	// record.
 	var v versioned
 	var ok bool
+	// A latest node keeps the current row of each key, and is the top of every table or view with a key.
 	l, keyed := j.inputs[right].(*latest)
 	if keyed && table.scan != nil {
 		v, ok = l.versioned(ref(table.scan.pseudoColumn("_timestamp"), t.Right.Name.Span))
@@ -150,6 +151,8 @@ func (j *temporalJoin) follow(b *binder) bool {
 }
 
 func (j *temporalJoin) bound(e *expr, claim bool) (int64, bool) {
+	// Results keep the time of their left rows, so a window above can use that time. Without claim, the caller asks for
+	// the bound of a window, which this time is not.
 	return 0, claim && !j.unbounded && e.equal(j.times[left])
 }
 
@@ -200,6 +203,7 @@ func (j *temporalJoin) versionedSide(r *run, side int, classes []uint16) engine.
 		if !timed && !v.IsNull() {
 			r.problems.report(j.times[side], errNoTime, "the row matched nothing", v)
 		}
+		// An integer is whole epoch milliseconds, and cannot have a fraction.
 		if timed && side == right && v.Kind != value.Bigint {
 			j.checkVersionTime(r, v)
 		}

@@ -53,8 +53,9 @@ func (b *binder) declaredKey(s syntax.Statement, outputs []output) (key []*colum
 	return key
 }
 
-// chooseKey returns the key of a view whose rows change, or false if it has none. It must precede distribution.
-// ordered means that the last step with state emits the changes of each key in their order.
+// chooseKey returns the key of a view whose rows change. known is false if the rows have no key. ordered means that the
+// last stateful step has this key, so a single task emits all changes of a key, in order. chooseKey must run before the
+// repartitions are added.
 func chooseKey(root node, declared []*column, outputs []output) (keys []*expr, ordered, known bool) {
 	var selected []*column
 	for _, o := range outputs {
@@ -63,27 +64,34 @@ func chooseKey(root node, declared []*column, outputs []output) (keys []*expr, o
 		}
 	}
 
-	// own is the key of the last stateful step, such as the keys of GROUP BY. It is the cheapest choice.
+	// own is the key of the last stateful step, such as the keys of GROUP BY. It is the cheapest choice. ordered is
+	// false if the step has no such key, as for a join.
 	own, ordered := stepKey(root, selected)
 	ownColumns, allColumns := plainColumns(own)
 	key := declared
 	if key == nil {
+		// Derive a key from the primary keys and equalities of the plan. If that fails, own is the only candidate, so a
+		// key is known exactly if own exists.
 		f := factsOf(root)
 		if !f.keyed {
 			return own, ordered, ordered
 		}
-		// A derived key replaces the step's own key only if it is shorter, or if the view shows all its columns.
+		// Make own the starting point, so that smallestKey can shorten it: GROUP BY b.id, b.v needs only b.id. The
+		// derivation knows only columns, so it cannot start from an expression, as in DISTINCT ON (lower(name)).
 		if ordered && allColumns {
 			f.setKey(root, ownColumns)
 		}
 		key = f.smallestKey(selected)
 		shown := len(intersection(key, selected)) == len(key)
+		// Another key costs a further stateful step. That pays if the view shows all its columns, so that readers can
+		// use it, or if it is a shorter form of own. If own has an expression, the derived key is not a form of own but
+		// a key of the step's input, such as the table's id, so its length is no reason to switch.
 		if ordered && !shown && (!allColumns || len(key) >= len(own)) {
 			return own, true, true
 		}
 	}
 
-	// The step's own key keeps its changes in order, so it needs no repartition (addKeyOwner).
+	// The declared or derived key has the same columns as own, so its changes are in order already.
 	if ordered && len(key) == len(own) && len(intersection(key, ownColumns)) == len(key) {
 		return own, true, true
 	}
@@ -95,8 +103,11 @@ func splitsUpdates(root node) (found bool) {
 	walk(root, func(n node) {
 		switch n := n.(type) {
 		case *join:
+			// If an update changes a row's join key, its old and new pairs are computed separately.
 			found = found || n.updating
-		case *sort: // it applies a retraction in an open window only after it has emitted the replacement
+		// Keep is positive for a ranking within time windows that late rows can correct. That operator applies a
+		// retraction in an open window only after it has emitted the replacement.
+		case *sort:
 			found = found || (n.retracts && n.correction.Keep > 0)
 		}
 	})
@@ -113,8 +124,9 @@ type keyOwner struct {
 	from  []*column
 }
 
-// addKeyOwner adds a keyOwner to a distributed plan. It also makes the exchanges carry the notices by which the keyOwner
-// knows whether a replacement can still follow a retraction; see round.go.
+// addKeyOwner adds a keyOwner to a distributed plan. When a retraction arrives alone, the keyOwner must know whether
+// the row was deleted, or its replacement is still in another task. So the repartition topics also carry notices that
+// mark the start and the end of the upstream commit, called a round; see round.go.
 func (d distributor) addKeyOwner(root node, keys []*expr, ordered bool) node {
 	o := &keyOwner{base: d.base(d.querySpan), input: root, keys: keys}
 	o.store = fmt.Sprint("keys-", o.id)
@@ -140,6 +152,7 @@ func (o *keyOwner) describe(q *Query) (string, []node) {
 }
 
 func (o *keyOwner) start(r *run, out sink) {
+	// The steps below have evaluated the keys and reported their problems, so this compiler reports none.
 	c := r.quietCompiler(o.from)
 	keys := c.all(o.keys)
 	duplicate := func(row value.Row, rows uint64) error {

@@ -130,6 +130,7 @@ func factsOf(n node) (f facts) {
 		}
 	case *unnest:
 		if f = factsOf(n.input); f.keyed {
+			// Each row is repeated for its elements, so the coalesced keys of a full join below are no longer unique.
 			f.merged = nil
 			f.setKey(n, append(slices.Clone(f.key), n.ordinal))
 		}
@@ -142,6 +143,7 @@ func factsOf(n node) (f facts) {
 		}
 	case *repeat:
 		f = factsOf(n.input)
+		// INTERSECT ALL and EXCEPT ALL emit equal rows, which only the number of the copy distinguishes.
 		if f.keyed && !n.distinct {
 			f = facts{}
 			f.setKey(n, append(withColumns(nil, n.keys...), n.number))
@@ -151,6 +153,7 @@ func factsOf(n node) (f facts) {
 }
 
 func latestFacts(l *latest) (f facts) {
+	// The key of a view can be NULL, as for a group of NULLs. A primary key cannot.
 	if l.viewKey != nil {
 		f.setKey(l, l.viewKey)
 	} else if key, ok := plainColumns(l.keys); ok {
@@ -188,6 +191,7 @@ func projectFacts(p *project) facts {
 
 // aggregateFacts keeps the dependencies of the input, by which one grouping column may determine another.
 func aggregateFacts(a *aggregate) (f facts) {
+	// With DISTINCT *, equal records can differ in their text, so they cannot serve as a record key.
 	if slices.Contains(a.stars, true) {
 		return f
 	}
@@ -272,6 +276,7 @@ func joinFacts(j *join) (f facts) {
 		key = slices.Concat(sides[right].key, sides[left].key)
 	}
 	if j.preserved[left] && j.preserved[right] {
+		// If all key columns can be NULL, an unmatched left row and an unmatched right row could have the same key.
 		if len(intersection(key, slices.Concat(sides[left].neverNull, sides[right].neverNull))) == 0 {
 			key = append(key, j.markRight())
 		}
@@ -301,6 +306,7 @@ func mergedKey(j *join, sides [2]facts) (pairs [][2]*column) {
 		if !plain || len(j.conds) > 0 || !f.identifiedBy(compared[side]) {
 			return nil
 		}
+		// It is enough that one side has no NULL, because then only the other side can have a row with a NULL key.
 		complete = complete || len(intersection(compared[side], f.neverNull)) == len(compared[side])
 	}
 	for i := 0; complete && i < len(j.equalities); i++ {

@@ -25,6 +25,7 @@ func LateTopic(application string) string { return topology.LateTopic(applicatio
 // If state is not nil, that column has the encoded partial aggregates of the calls, and their results are written in
 // its place. A row that is late for its own partition is aggregated alone, so the results show its own values.
 func (r *run) lateRows(step string, layout []*column, state *column, calls []*expr) func(any, int64) error {
+	// Without an event time no row is late, and the query has no late topic.
 	if r.task == nil || !r.task.plan.timed() {
 		return nil
 	}
@@ -61,6 +62,7 @@ func (r *run) lateRows(step string, layout []*column, state *column, calls []*ex
 
 // lateRows is run.lateRows for the input of a window, which may be partial aggregates.
 func (w *window) lateRows(r *run) func(any, int64) error {
+	// Look through the repartition for a combine node, which pre-aggregates rows. Its state follows its keys.
 	for n := w.input; ; n = *inputsOf(n)[0] {
 		switch n := n.(type) {
 		case *exchange, *project:

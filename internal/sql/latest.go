@@ -43,6 +43,8 @@ type latest struct {
 // bring back an older version.
 func (l *latest) push(conds []*expr) node {
 	l.conds = conds
+	// Change events are not filtered even by key: a truncate has no key, and a row whose key changes inherits values
+	// from the old key.
 	if l.singleTask {
 		l.input = l.input.push(nil)
 		return filtered(l, conds)
@@ -60,6 +62,7 @@ func (l *latest) follow(*binder) bool { return !l.history }
 
 // bound lets a window take its time from the records of a view. A change to a row of a closed window is late.
 func (l *latest) bound(e *expr, claim bool) (int64, bool) {
+	// A table's retraction repeats the old row, whose time may be arbitrarily far behind the watermark.
 	if !l.ofView && !l.history {
 		return 0, false
 	}
@@ -67,6 +70,7 @@ func (l *latest) bound(e *expr, claim bool) (int64, bool) {
 }
 
 func (l *latest) prune(needed []*column) []*column {
+	// Cached rows are current already, so the node needs neither keys nor events.
 	if l.cached {
 		l.from = l.input.prune(needed)
 		return l.from
@@ -148,7 +152,8 @@ func (l *latest) tableSpec(r *run) engine.TableSpec[value.Value] {
 		},
 		Present: l.presenter(r),
 	}
-	// A table of change events must check all rows for gaps, so it cannot skip any.
+	// Rows can be skipped only if they are emitted once, at the end. A table of change events must also check every row
+	// for gaps, the values that its topic does not show.
 	if !r.Follow && !l.singleTask {
 		spec.Wanted = l.wanted(r)
 	}

@@ -76,6 +76,7 @@ type keyed struct {
 // noteKey lets the scan of a view or table use an index. n is the result of binder.table.
 func (b *binder) noteKey(n node, t Table, s *scan) {
 	l, ok := n.(*latest)
+	// An index has only existing records, and a live query must go on reading the topic.
 	if !ok || b.live {
 		return
 	}
@@ -109,6 +110,7 @@ func (b *binder) noteKey(n node, t Table, s *scan) {
 // lookup returns nil unless the conditions on the scan's rows limit the first column of their key.
 func (s *scan) lookup(q *Query) *Lookup {
 	k := s.keyed
+	// A temporal join needs all versions of a row, which an index does not keep.
 	if k == nil || k.latest.history {
 		return nil
 	}
@@ -138,6 +140,8 @@ func (k *keyed) ranges() (all []KeyRange, limited bool) {
 	all = []KeyRange{prefixRange(nil)}
 	for i, c := range k.columns {
 		next, ok := keyColumn{c, k.types[i]}.allOf(k.latest.conds)
+		// Keys are sorted by their first column first, so after an unrestricted column the later columns cannot narrow
+		// a range.
 		if !ok || len(all)*len(next) > maxRanges {
 			break
 		}
@@ -282,6 +286,7 @@ func (k keyColumn) readings(constant value.Value) []value.Value {
 	if constant.Kind != value.Text || k.stored.Kind == value.Text {
 		return all
 	}
+	// An untyped key may hold any kind, so id = '5' must find both the text and the number.
 	for kind := value.Bigint; kind <= value.UUID; kind++ {
 		if v, ok := value.Cast(constant, kind); ok {
 			all = append(all, v)

@@ -111,6 +111,7 @@ func (f *Filer) appendParts(dst []byte) (_ []byte, complete bool) {
 // fileChangeOfView takes the key columns from the record's key, because a tombstone has nothing else. A query's
 // conditions test the record's value, so the two must agree.
 func (f *Filer) fileChangeOfView(r *kgo.Record) (Filing, error) {
+	// A scan skips a view's record without a key too.
 	if r.Key == nil {
 		return Filing{Keep: KeepNone}, nil
 	}
@@ -118,6 +119,7 @@ func (f *Filer) fileChangeOfView(r *kgo.Record) (Filing, error) {
 	members, _ := value.ParseJSON(asString(r.Key)) // NULL has no members
 	for i, name := range f.names {
 		v, _ := members.Member(name, true)
+		// A view's key has a special form for JSON's null, to keep it apart from NULL.
 		if v == value.Canonical(value.JSONNull()) {
 			v = value.JSONNull()
 		} else if !v.IsNull() {
@@ -151,7 +153,8 @@ func (f *Filer) fileRowOfTable(r *kgo.Record) (Filing, error) {
 		return Filing{}, err
 	}
 
-	// A record with a lost value is still a valid version of its row, and is filed like any other.
+	// The first byte of a fault is its severity. lostValue means that only one column is unusable, as with NaN. Such a
+	// record is still a valid version of its row, and is filed like any other.
 	if fault := f.row[filerFault]; !fault.IsNull() && severity(fault.S[0]) != lostValue {
 		return f.fileBroken(r, severity(fault.S[0]), complete)
 	}
@@ -168,6 +171,7 @@ func (f *Filer) fileRowOfTable(r *kgo.Record) (Filing, error) {
 // row's record because of another row's. An index does not read records again, so it would keep the removed row.
 func (f *Filer) checkRecordKey(r *kgo.Record, primaryKey []byte, complete bool) error {
 	isOfNoRow := !complete && (r.Key == nil || f.decoder.table.Debezium) // such as a truncate event
+	// A tombstone needs no check, because its primary key has been read from the Kafka key.
 	if isOfNoRow || r.Value == nil || f.checker.determines(r, primaryKey) {
 		return nil
 	}

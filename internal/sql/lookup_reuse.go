@@ -60,6 +60,7 @@ func (q *Query) replaceableParams(s syntax.Statement, bound []*expr) []*expr {
 		if isJSONName(param.typ) { // comparedAsJSON decides by its value
 			return nil
 		}
+		// A parameter that is still a literal has no type to which Reopen could convert the next value.
 		if param.isLiteral() || !slices.ContainsFunc(conds, isOperand) {
 			return nil
 		}

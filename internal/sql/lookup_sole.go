@@ -12,10 +12,12 @@ import (
 
 // hasOneRecord reports whether a table's rows come from a lookup that has found at most one record.
 func (l *latest) hasOneRecord(r *run) bool {
+	// The task of a materialized view has no readers, and never uses an index.
 	if r.task != nil {
 		return false
 	}
 	scans := r.query.scans
+	// singleTask marks a table of change events, whose one record could be a truncate or half of a key change.
 	if len(scans) != 1 || !scans[0].isLookup() || l.singleTask {
 		return false
 	}
@@ -42,5 +44,7 @@ func (l *latest) setsRow(row value.Row) bool {
 	valueOf := func(e *expr) value.Value { return row[slices.Index(l.from, e.col)] }
 	lacksKey := slices.ContainsFunc(l.keys, func(key *expr) bool { return valueOf(key).IsNull() })
 	deleted := valueOf(l.deleted)
+	// A broken record has a marker in place of deleted. An unavailable value is a connector's placeholder for a value
+	// that an update has left unchanged.
 	return !lacksKey && !deleted.IsTrue() && !isLost(deleted) && !slices.ContainsFunc(row, isUnavailable)
 }

@@ -117,6 +117,7 @@ func (f *filter) describe(q *Query) (string, []node) {
 
 func (f *filter) start(r *run, out sink) {
 	keep := r.compiler(f.layout).condition(f.conds...)
+	// A condition that can fail, such as 6 / n > 2, needs the slower filter that checks for errors after each row.
 	if r.problems.mayRaiseAny(f.conds...) {
 		f.input.start(r, &raisingFilter{sink: out, keep: keep, errors: r.rowErrors()})
 	} else {
@@ -177,6 +178,7 @@ func (p *project) compute(e *expr) *column {
 }
 
 func (p *project) push(conds []*expr) node {
+	// A condition on a computed column stays above, because moving it would compute the expression twice.
 	below, above := split(conds, p.below)
 	p.input = p.input.push(below)
 	return filtered(p, above)
@@ -310,6 +312,7 @@ func (u *unnest) push(conds []*expr) node {
 func (u *unnest) follow(b *binder) bool { return u.input.follow(b) }
 
 func (u *unnest) bound(e *expr, claim bool) (int64, bool) {
+	// An element can hold any time, whatever the input's watermark is.
 	if !u.below(e) {
 		return 0, false
 	}
@@ -481,7 +484,9 @@ func (l *limit) bound(e *expr, claim bool) (int64, bool) { return l.input.bound(
 func (l *limit) prune(needed []*column) []*column        { return l.input.prune(needed) }
 
 func (l *limit) start(r *run, out sink) {
-	r.limits++ // the steps below read it while they are built; see rowErrors
+	// The steps below read this count while they are built. Under a LIMIT, they emit the rows before a failing row
+	// first, because these may already complete the result.
+	r.limits++
 	l.input.start(r, engine.Limit(l.offset, l.count, out))
 	r.limits--
 }

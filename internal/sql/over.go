@@ -60,6 +60,7 @@ func (o *over) follow(b *binder) bool {
 func (*over) bound(*expr, bool) (int64, bool) { return 0, false }
 
 func (o *over) prune(needed []*column) []*column {
+	// A call whose result nothing reads, such as an unused sum(6 / n) in a subquery, must not fail the query.
 	o.calls = withoutUnusedArguments(o.calls, o.columns, needed)
 	o.ties = o.tiesOfCopies
 	if len(o.ties) == 0 {
@@ -120,6 +121,8 @@ func (o *over) start(r *run, out sink) {
 				if state := newPositional(call.op, c.all(call.args), order); state != nil {
 					return state
 				}
+				// Rows never leave a frame that starts at UNBOUNDED PRECEDING, so there min and max need not keep all
+				// values.
 				return frameAggregate{r.newRunningAggregate(o.from, call, f.Kinds[0] != syntax.UnboundedPreceding)}
 			},
 		})
@@ -224,6 +227,7 @@ func frameUnlimitedRankings(place *node) {
 		edges:      []*expr{null(s.span), null(s.span)},
 		columns:    []*column{s.rank},
 	}
+	// An over node has no offset. A ranking has one if it stands for the OFFSET of a correlated subquery.
 	if s.offset > 0 {
 		*place = &filter{
 			input: *place,

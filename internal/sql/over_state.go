@@ -97,6 +97,7 @@ func (r *frameRank) Add(row value.Row) {
 	r.order = order
 }
 
+// Remove has nothing to undo: the frame of a ranking starts at the partition's first row, so no row leaves it.
 func (*frameRank) Remove(_, _ value.Row) bool { return false }
 
 func (r *frameRank) Reset() { *r = frameRank{op: r.op, orderOf: r.orderOf} }

@@ -21,6 +21,7 @@ func (b *binder) checkWritable(s syntax.Statement, outputs []output) {
 		switch {
 		case o.star:
 			stars++
+		// A plain view writes no records, so it may have an unnamed column, and several stars.
 		case o.name == unnamed && s.Kind != syntax.CreatePlainView:
 			b.failAs(sqlstate.InvalidTableDefinition, s.Name.Span,
 				"column %d has no name; give it an alias with AS", i+1)
@@ -48,6 +49,7 @@ func (q *Query) distribute(b *binder, s syntax.Statement, outputs []output) (key
 
 	declared := b.declaredKey(s, outputs)
 	q.Retracts = q.Retracts || declared != nil // a declared key makes a table even of rows that do not change
+	// known means that the rows have a key, and ordered that one task already emits all changes of each key.
 	var ordered, known bool
 	if q.Retracts {
 		keys, ordered, known = chooseKey(q.root, declared, outputs)

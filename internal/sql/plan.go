@@ -399,6 +399,7 @@ func (d *planDecoder) expr(s *storedExpr) *expr {
 		d.fail("invalid expression")
 		return constant(value.Value{}, syntax.Span{})
 	}
+	// A name such as "+ within integer" also has the type at whose limits the operation overflows.
 	name, integers := cutStoredRange(s.Op)
 	op := d.functions.FromStored(name)
 	e := operation(d.functions, op, syntax.Span{Start: s.At[0], End: s.At[1]}).with(each(s.Args, d.expr))

@@ -57,6 +57,7 @@ func (p *Pool) Acquire(ctx context.Context, bytes int64) (taken int64, _ error) 
 	// The cache calls Release when it evicts, so this must happen before the lock is taken.
 	p.makeRoom(w.bytes)
 	p.mu.Lock()
+	// A small request is granted even beyond the limit, and ahead of the queue.
 	if w.bytes <= smallShare || p.hasRoom(w.bytes) {
 		p.used += w.bytes
 		p.mu.Unlock()

@@ -59,7 +59,7 @@ type problems struct {
 	raising
 	failing *failingRows // nil unless an error counts only until its row is retracted
 	callLimits
-	builtBytes int64 // see Options.MaxBuilt
+	builtBytes int64 // of the large values that functions have returned for the current fetch
 }
 
 // fail ends the query, even if it is not strict.
@@ -116,6 +116,7 @@ func (p *problems) report(e *expr, reason error, outcome string, values ...value
 		found = &problem{outcome: outcome, advice: advice(reason, values), first: p.describe(e, reason, values)}
 		p.byKey[key] = found
 		p.all = append(p.all, found)
+		// A value beyond a limit, such as text of more than 64 MiB, ends the query even where isError allows a warning.
 		if isBeyondLimit(reason) && !p.persistent && !p.nullOnError {
 			p.fail(syntax.CodedErrorf(codeOf(reason), p.source, e.span, "%s%s", found.first, remedy(reason)))
 		}
@@ -189,6 +190,7 @@ func (p *problems) watch(e *expr, f implementation) implementation {
 	if (e.op == "[]" || e.op == function.Element) && key.Kind == value.Bigint && key.N < 1 {
 		return func([]value.Value) (value.Value, error) { return value.Value{}, errIndex }
 	}
+	// val is NULL unless the name is a constant. A name that differs from row to row is no misspelling.
 	if key.Kind != value.Text {
 		return f
 	}
@@ -196,6 +198,7 @@ func (p *problems) watch(e *expr, f implementation) implementation {
 	p.members = append(p.members, use)
 	return func(a []value.Value) (value.Value, error) {
 		if !use.found && a[0].Kind == value.Object {
+			// Only the unquoted form a.b ignores case.
 			_, use.found = a[0].Member(key.S, e.op != ".")
 			use.objects++
 		}

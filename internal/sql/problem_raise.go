@@ -40,6 +40,7 @@ func (r *raising) withdraw(mark int64) {
 
 // failure returns the error that ends the query, if any.
 func (p *problems) failure() error {
+	// With p.failing, a row's error is only counted, because a later change may correct the row.
 	if p.err != nil || p.cause == nil || p.failing != nil {
 		return p.err
 	}
@@ -66,6 +67,7 @@ func (p *problems) isError(e *expr, reason error, outcome string) bool {
 	case p.strict:
 		return true
 	case outcome != becomesNull || e.isImplicitCast():
+		// PostgreSQL has no counterpart of these problems, such as text that sum skips in an untyped field.
 		return false
 	case errors.Is(reason, errKind): // in PostgreSQL, only a value inside JSON can have the wrong kind at run time
 		return e.takesDocument()

@@ -114,7 +114,7 @@ type Query struct {
 	Settings   Settings // of a persistent query
 
 	statement  syntax.Span
-	raises     bool     // see raising
+	raises     bool     // a division by zero and the like are errors, and not NULL with a warning
 	keyNames   []string // of the values that follow the columns in the rows of a view that changes
 	options    Options
 	functions  function.Index
@@ -123,7 +123,7 @@ type Query struct {
 	root       node
 	scans      []*scan
 	params     []*expr     // see replaceableParams
-	tailRows   int64       // see rowsFromTail
+	tailRows   int64       // a small LIMIT that the topic's last records may satisfy, or 0
 	assignment *assignment // of an INSERT into a declared table
 }
 
@@ -139,6 +139,7 @@ func newQuery(ctx context.Context, s syntax.Statement, o Options) (*Query, *bind
 		statement:  s.Span,
 		Persistent: s.Kind == syntax.CreateView || s.Kind == syntax.Insert && o.Follow,
 	}
+	// A plain view is only checked here. Each query that reads it decides whether it is live.
 	q.options.Follow = q.Persistent || o.Follow && s.Kind != syntax.CreatePlainView
 	q.options.NullOnError = isNullOnError(s, o.NullOnError)
 	q.raises = !q.options.NullOnError
@@ -166,6 +167,8 @@ func newQuery(ctx context.Context, s syntax.Statement, o Options) (*Query, *bind
 	b.current = currentTables(ctx, o)
 	b.hiddenView = hiddenViews(ctx, o)
 	b.system = system{ctx: ctx, options: o, query: s.Query}
+	// A client of the PostgreSQL protocol needs column types, which a plain topic gets from a sample. A statement that
+	// writes must not depend on a sample.
 	if o.Session.Typed && o.Catalog != nil && s.Kind == syntax.SelectStatement {
 		b.sample = func(topic string) ([]pgcatalog.Column, error) { return o.Catalog.Sample(ctx, topic) }
 	}
@@ -212,6 +215,7 @@ func (q *Query) prepare(ctx context.Context, b *binder, s syntax.Statement) erro
 	}
 	// The readers are opened before finish, which needs the partition counts of the topics.
 	var cacheable [][]*scan
+	// EXPLAIN must not load a table into the cache.
 	if !s.Explain {
 		cacheable = q.cacheableScans()
 	}
@@ -231,6 +235,8 @@ func (q *Query) prepare(ctx context.Context, b *binder, s syntax.Statement) erro
 	if b.err != nil {
 		return b.err
 	}
+	// Find out now whether rows that are older than an added column are NULL in it. A task sees too little of the
+	// topic.
 	if q.Persistent {
 		if err := q.verifyFilledColumns(ctx); err != nil {
 			return err
@@ -354,6 +360,7 @@ func (q *Query) finish(b *binder, s syntax.Statement, outputs []output) {
 	for range exprs {
 		result.columns = append(result.columns, result.newColumn())
 	}
+	// The flag makes a runner reject the plan if it would not count these errors, or the broken records of a table.
 	if q.Persistent && q.raises {
 		result.raises = mayRaiseIn(q.root) || slices.ContainsFunc(q.scans, (*scan).hasPlainRows)
 	}

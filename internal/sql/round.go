@@ -45,6 +45,7 @@ func (r *exchangeReader) readNotice(data string) (rest string, err error) {
 	if ends.N < 0 || ways.N < 1 {
 		return "", errCorruptNotice
 	}
+	// No step of this task waits for rounds or passes them on.
 	if r.task.onRoundNotice == nil {
 		return data, nil
 	}
@@ -84,6 +85,7 @@ func (w *roundWriter) open() error {
 	w.own = true
 	w.opened++
 	ctx := w.writer.task.ctx
+	// The counter starts again when a task is reopened, so the ID also has the time.
 	id := fmt.Sprintf("%s/%d/%d/%d", w.topic, ctx.Partition(), ctx.Now(), w.opened)
 	return w.forward(engine.Round{ID: id, Ends: 1, Ways: 1})
 }
@@ -114,6 +116,7 @@ func (w *roundWriter) forward(notice engine.Round) error {
 
 // end writes the ends that forward has held back. The task calls it when it commits.
 func (w *roundWriter) end() error {
+	// A relayed round has no ends yet if this task has read only its opening notice.
 	ended := slices.DeleteFunc(w.notices, func(notice engine.Round) bool { return notice.Ends == 0 })
 	for _, notice := range ended {
 		if err := w.broadcast(notice); err != nil {

@@ -68,7 +68,7 @@ type run struct {
 	version1  bool              // see compiler.version1
 	summaries []func() []string // return the warnings of operators
 	limits    int               // the number of LIMITs above the step that is being started
-	gaps      []*gaps           // of the change tables
+	gaps      []*gaps           // for each table of change events, the values that its topic lacks
 
 	fetched      time.Time       // the time of the last fetch
 	failingTimer gapTimer        // of problems.failing
@@ -89,6 +89,7 @@ func (q *Query) Run(ctx context.Context, out Output) (err error) {
 			return cmp.Or(out.Write(rows), out.Flush())
 		}
 	}
+	// Remove duplicate members from jsonb results, because clients disagree on which of them counts.
 	out = withoutShadowed(out, q.Columns)
 	if q.assignment != nil {
 		q.assignment.Output = out
@@ -145,7 +146,8 @@ func (r *run) quietCompiler(layout []*column) compiler {
 	return compiler{functions: r.query.functions, layout: layout}
 }
 
-// stateOf returns the environment for the operator of a step with state, which must be built next.
+// stateOf returns the environment for the operator of a step with state, which must be built next. The environment is
+// shared, and the next call replaces its Open function.
 func (r *run) stateOf(step *base) *engine.Env {
 	if r.task != nil {
 		r.env.Open = r.task.opener(step.store)
@@ -218,6 +220,7 @@ func (r *run) status() Status {
 // readAll reads all inputs. A live query reads them together. Any other query reads them in turn, the shortest first,
 // so that a join stores only its smaller side.
 func (r *run) readAll() error {
+	// Sources without a topic, such as SELECT 1 and the system catalogs, run first and end at once.
 	for _, out := range r.singles {
 		err := out.Push([]Change{{Value: value.Row{}}})
 		if err == nil {
@@ -297,6 +300,7 @@ func (r *run) process(f polled) error {
 	for _, w := range f.Warnings {
 		r.Warn(w)
 	}
+	// The limit on large computed values applies to each fetch separately.
 	r.problems.builtBytes = 0
 	r.fetched = f.Time
 	err := f.from.process(f.Fetch)

@@ -28,7 +28,7 @@ const (
 type runMemory struct {
 	pool     *Pool // nil if there is none
 	budget   *store.Budget
-	maxState int64 // for state
+	maxState int64 // the limit up to which state may grow
 	state    int64
 	fetches  int64
 	// reserved is the number of bytes taken from the pool, which exceeds state + fetches; see withGarbage.
@@ -36,7 +36,8 @@ type runMemory struct {
 }
 
 // withGarbage returns the bytes to reserve for an amount of live memory. Go's heap grows to twice the live memory
-// between two collections. The first smallShare bytes count only once, so that a query that needs no more never waits.
+// between two collections. The pool grants requests of up to smallShare bytes without waiting. These first bytes are
+// not doubled, so that a small query, such as a lookup, stays within that size.
 func withGarbage(live int64) int64 { return live + max(0, live-smallShare) }
 
 // withoutGarbage is the inverse of withGarbage.
@@ -50,6 +51,7 @@ func (r *run) acquireMemory() error {
 	var all, longest int64
 	for _, in := range r.inputs {
 		all += in.remaining * guessedRecord
+		// A cached table is read from memory, without fetches.
 		if !in.isCached() {
 			longest = max(longest, in.remaining*guessedRecord)
 		}
@@ -101,12 +103,16 @@ func (r *run) accountFor(f Fetch) {
 	for _, record := range f.Records {
 		size += int64(len(record.Key) + len(record.Value) + recordOverhead)
 	}
+	// Large values that functions have computed from this fetch, such as repeat('x', n), live about as long as its
+	// rows.
 	fetches := fetchesInUse*size + r.problems.builtBytes
 	state := m.state
-	// A subscription that has caught up may last for days, and keeps only what it uses.
+	// A live query that has caught up may last for days, so its reservation shrinks to four times its present state. It
+	// needs a margin because operator caches may fill only half of the budget, and to grow before the next fetch.
 	if r.Follow && !slices.ContainsFunc(r.inputs, func(in *input) bool { return !in.caughtUp }) {
 		state = min(state, max(leastState, 4*r.scratch.InMemory()))
 	} else {
+		// While existing records remain, a small fetch may be followed by a large one, so this part never shrinks.
 		fetches = max(fetches, m.fetches)
 	}
 	if reserved := withGarbage(fetches + state); reserved != m.reserved {

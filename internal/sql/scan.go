@@ -102,6 +102,7 @@ func (s *scan) push(conds []*expr) node {
 		if len(withColumns(nil, e)) == 1 && e.only(func(c *column) bool { return c.pseudo == "_partition" }) {
 			s.partitionConds = append(s.partitionConds, e)
 		}
+		// The limits on v.N keep the increment and the decrement below from overflowing.
 		if op, v, ok := e.comparedWith(s.columns["_offset"]); ok && v.Kind == value.Bigint && v.N < math.MaxInt64 {
 			first := max(v.N, -1)
 			last := first
@@ -142,6 +143,7 @@ func (s *scan) bound(e *expr, claim bool) (int64, bool) {
 
 func (s *scan) prune(needed []*column) []*column {
 	s.layout = needed
+	// The watermark needs the event time even if no step above reads its columns.
 	if s.time != nil {
 		s.layout = withColumns(needed, s.time)
 	}
@@ -192,7 +194,9 @@ func (s *scan) request(q *Query) Request {
 		Lookup:      s.lookup(q),
 		Snapshot:    q.options.Snapshot,
 		Whole:       s.whole,
-		Latest:      s.upserts && s.lastOffset == math.MaxInt64,
+		// For a table, the reader may read beyond the end to find a key that compaction has moved there, unless the
+		// query has set an upper offset.
+		Latest: s.upserts && s.lastOffset == math.MaxInt64,
 	}
 }
 

@@ -33,6 +33,7 @@ func (q *Query) rowsFromTail(s syntax.Statement) int64 {
 	scan := q.scans[0]
 	_, partitions, offsets := scan.reader.Extent()
 	readsRecords := !scan.isLookup() && !scan.isCached()
+	// An index or the cache is faster already.
 	if !readsRecords || scan.lastOffset != math.MaxInt64 || partitions != 1 || offsets < minTailedOffsets {
 		return 0
 	}
@@ -54,7 +55,8 @@ func (q *Query) arbitraryRows(s syntax.Statement) int64 {
 	if !isLimit || !l.last || l.offset > 0 || l.count > maxTailRows {
 		return 0
 	}
-	// An event of a change table may concern rows that it does not name, or lack their values.
+	// singleTask marks a table of change events. Such an event may concern rows that it does not name, or lack their
+	// values. history means that the query needs old versions too.
 	if table, ok := belowRowSteps(l.input).(*latest); !ok || table.singleTask || table.history {
 		return 0
 	}

@@ -120,6 +120,7 @@ func (b *binder) resolve(s scope, name syntax.Name, at syntax.Span) *expr {
 			found = append(found, ref(o.col, at))
 		}
 	}
+	// In SELECT e FROM jsonb_array_elements(j) e, the column is named value, but the alias refers to it too.
 	if table := s.table(name); len(found) == 0 && len(table) == 1 && table[0].scalar {
 		found = append(found, ref(table[0].outputs[0].col, at))
 	}
@@ -178,6 +179,8 @@ func (b *binder) member(object *expr, name syntax.Name, at syntax.Span) *expr {
 		field := c.scan.field(append(slices.Clone(c.path), name))
 		return b.withSchemas(ref(field, at), object.schemas.member(name))
 	}
+	// Above a UNION or DISTINCT, * has lost Kafka Connect's envelope, so payload must be requested from the scans
+	// below.
 	if c := object.col; c != nil && c.envelope != nil && isEnvelopeMember(name) && b.err == nil {
 		return c.envelope(name, at)
 	}
@@ -191,6 +194,8 @@ func (b *binder) member(object *expr, name syntax.Name, at syntax.Span) *expr {
 
 // asJSON parses _key and _value, which are text, so that a query can look into them.
 func asJSON(e *expr) *expr {
+	// _key::json has parsed the key's text. Use the hidden column instead, which keeps the types of an Avro key's
+	// members.
 	if e.op == "::json" && e.args[0].col != nil && e.args[0].col.pseudo == "_key" {
 		return asJSON(e.args[0])
 	}

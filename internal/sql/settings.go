@@ -68,6 +68,7 @@ func (b *binder) settings(given []syntax.Option, grace, idle time.Duration) Sett
 		return func(v syntax.Name) {
 			d, ok := value.Cast(value.String(v.Text), value.Interval)
 			*into = d.N
+			// Retention has a minimum of 1, because its stored 0 means no limit.
 			if v.Text == "0" && least == 0 {
 				*into = 0
 				return

@@ -66,6 +66,7 @@ func hasItems(v value.Value) bool { return v.Kind == value.Object || v.Kind == v
 
 // nestedItem returns the current item if it is an object or an array. It does not decode a string or a number.
 func nestedItem(it *value.Items) (item value.Value, isNested bool) {
+	// In the internal text of a document, @ starts a value with a type tag, which must be decoded to learn its kind.
 	if strings.IndexByte("{[@", it.Raw()[0]) >= 0 {
 		item = it.Value()
 	}
@@ -104,6 +105,7 @@ func appendUnshadowed(dst []byte, v value.Value) []byte {
 	for it.Next() {
 		name := it.Name()
 		remaining[name]--
+		// A later member has the same name, and wins. For an array the map starts empty, so no element is skipped.
 		if remaining[name] > 0 {
 			continue
 		}

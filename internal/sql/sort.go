@@ -56,6 +56,7 @@ func (s *sort) push(conds []*expr) node {
 
 func (s *sort) follow(b *binder) bool {
 	s.retracts = s.input.follow(b)
+	// With retractions, any window's ranks may still change, so the node maintains a top-N instead of closing windows.
 	if !s.retracts {
 		s.closing = findClosing(s.input, s.partition)
 	}
@@ -84,6 +85,7 @@ func (s *sort) bound(e *expr, _ bool) (int64, bool) { return s.closing.bound(e) 
 func (s *sort) prune(needed []*column) []*column {
 	s.input = exactLayout(s.input)
 	s.from = s.input.prune(withColumns(s.inherited(needed), slices.Concat(s.partition, s.order, s.closing.exprs())...))
+	// Without the rank in its rows, a live top-N need not update every row whose position shifts.
 	s.numbered = slices.Contains(needed, s.rank)
 	if s.numbered {
 		return append(slices.Clone(s.from), s.rank)
@@ -144,6 +146,7 @@ func (s *sort) operator(r *run, out sink) sink {
 		return engine.Top(r.stateOf(&s.base), spec, s.retracts, out)
 	}
 	r.env.OnLate = r.lateRows("rank", s.from, nil, nil)
+	// Keep is the time for which a late row can still change the ranks of a closed window.
 	if s.correction.Keep > 0 {
 		closes := s.closing.compile(r, s.from)
 		return engine.CorrectedSort(r.stateOf(&s.base), spec, closes, s.retracts, s.correction, out)

@@ -17,6 +17,9 @@ import (
 // null is JSON's null or SQL's NULL. Where they matter, KindsHeader has an outline of the value: its text with a star
 // in place of the JSON, or nothing for NULL. So ' 1 ' is written as 1, with the entry "json: * ". A json[] has an
 // outline for each element.
+//
+// KindsHeader is the record header that maps a field's name to its kind: the run-time type that the
+// JSON alone would not show, such as date.
 
 const (
 	outlinePrefix    = "json:"
@@ -73,6 +76,7 @@ func (e *Encoder) addSpelled(r *Encoded, column int, v value.Value) {
 			if len(outlines) > 0 {
 				r.Value = append(r.Value, ',')
 			}
+			// Without an outline, outlined just returns the element with its exact text.
 			add(outlined(it, ""))
 		}
 		r.Value = append(r.Value, ']')
@@ -81,7 +85,9 @@ func (e *Encoder) addSpelled(r *Encoded, column int, v value.Value) {
 	}
 
 	switch {
-	case v == value.JSONNull(): // earlier releases read this kind too
+	// JSON's null without spaces has an ordinary kind. It is preferred to an outline, because releases that know no
+	// outlines can read it.
+	case v == value.JSONNull():
 		r.Kinds = appendKind(r.Kinds, e.names[column], v)
 	case needsOutlines:
 		r.Kinds = append(nextMember(r.Kinds), e.names[column]...)
@@ -89,13 +95,14 @@ func (e *Encoder) addSpelled(r *Encoded, column int, v value.Value) {
 	}
 }
 
-// restoreSpelling gives the json fields of a row the exact text that they have in a plain JSON record. It skips a field
-// whose decoded value differs from the member, as after a conversion or a fault.
+// restoreSpelling gives the json columns of a row the exact text that they have in a plain JSON record.
 func (d *decoder) restoreSpelling(r *kgo.Record, row value.Row) {
 	for it := value.Fields(asString(r.Value), false); it.Next(); {
 		name := it.Name()
 		for _, f := range d.spelled {
 			isNamed := name == f.name || !f.exact && strings.EqualFold(name, f.name)
+			// If the row's value differs from the record's, the table's decoder has converted it, or has replaced it
+			// because the record is broken. The record's text must not undo that.
 			if !isNamed || row[f.index] != it.Value() {
 				continue
 			}

@@ -27,6 +27,7 @@ func StateOf(err error) sqlstate.Code {
 	var kafkaErr *kerr.Error
 	var networkErr *net.OpError
 	switch {
+	// Cancellation comes first, because the error of a canceled request may also be a network error.
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		return sqlstate.QueryCanceled
 	case errors.As(err, new(*panics.Error)):

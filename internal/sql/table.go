@@ -55,7 +55,9 @@ type Table struct {
 	Statement string      `json:"-"`
 	Reads     []Reference `json:"-"`
 
-	filled, offsetless []string // see rowFormat; Current sets them
+	// Current sets these from the newest schema. filled names the columns with a default or NOT NULL, and offsetless
+	// the timetz columns, whose change events lack the zone's offset.
+	filled, offsetless []string
 }
 
 // FormatDebezium is the format of a table whose topic a change data capture connector writes.
@@ -89,6 +91,7 @@ type storedTable Table
 
 // MarshalJSON returns the stored definition.
 func (t Table) MarshalJSON() ([]byte, error) {
+	// Only a definition that uses one of these features gets the dummy column, so older clients still read the others.
 	if t.Format != "" || t.InferredColumns || t.Placeholder != "" || t.Start != nil {
 		t.Columns = slices.Concat([]TableColumn{{Type: guardType}}, t.Columns)
 	}
@@ -102,6 +105,7 @@ func (t *Table) UnmarshalJSON(data []byte) error {
 		return err
 	}
 	t.Columns = slices.DeleteFunc(t.Columns, func(c TableColumn) bool { return c.Type == guardType })
+	// The second, strict pass only detects unknown fields.
 	if err := unmarshalKnown(data, new(storedTable)); err != nil {
 		t.Unsupported = err.Error()
 	} else if t.Format != "" && t.Format != FormatDebezium {
@@ -127,6 +131,7 @@ func (t Table) checkSupported() error {
 
 // IsVisible reports whether a user who may describe these topics can name the table.
 func (t Table) IsVisible(topics []string) bool {
+	// A plain view has no topic. Its inputs are checked when its query is planned.
 	return t.Statement != "" || slices.Contains(topics, t.Topic)
 }
 
@@ -137,6 +142,7 @@ func (t Table) hasNotNull() bool {
 
 // isPseudo reports whether a column of a declared table is a pseudo-column of its topic, and not a field.
 func (t Table) isPseudo(c TableColumn) bool {
+	// An inferred column comes from the schema, so it is a field even if it is named _key.
 	return !t.InferredColumns && slices.Contains(PseudoColumns(), c.Name)
 }
 

@@ -56,6 +56,7 @@ func wasAddedAsNull(ctx context.Context, topic string, c TableColumn, o Options)
 			first = a.arrived
 		}
 	}
+	// Without evidence of how the column was added, the value stays unknown.
 	if first == nil {
 		return false, nil
 	}
@@ -109,7 +110,8 @@ func readArrivals(ctx context.Context, topic string, c TableColumn, o Options) (
 	return slices.Collect(maps.Values(arrivals)), nil
 }
 
-// filledColumns returns the columns of rowFormat.Filled that the scan reads.
+// filledColumns returns the columns with a default or NOT NULL that the scan reads. Key columns are left out, because a
+// record's Kafka key supplies them.
 func (s *scan) filledColumns() []TableColumn {
 	if s.table == nil {
 		return nil
@@ -145,6 +147,7 @@ func (q *Query) verifyFilledColumns(ctx context.Context) error {
 func (s *scan) falseGaps(r *run) func(cause string) (bool, error) {
 	pending := map[string]TableColumn{}
 	for _, c := range s.filledColumns() {
+		// A gap carries only the text of its cause, so that text identifies the column.
 		pending[lackOfFilled(c.Name).Error()] = c
 	}
 	isNull := map[string]bool{}

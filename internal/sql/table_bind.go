@@ -38,6 +38,8 @@ func (b *binder) table(t Table, name syntax.Name) (node, relation) {
 	r := relation{name: name.Text, scan: s}
 	if !t.Keyed && len(t.PrimaryKey) > 0 {
 		s.table = t.rowFormat()
+		// If retention has deleted change events, rows are missing. That is an error unless the table is declared
+		// partial.
 		s.whole = t.Format == FormatDebezium && !t.Partial
 	}
 
@@ -57,6 +59,7 @@ func (b *binder) table(t Table, name syntax.Name) (node, relation) {
 	if i := slices.IndexFunc(r.outputs, func(o output) bool { return o.star }); i >= 0 {
 		r.outputs = r.outputs[i : i+1] // the named columns are among its fields
 	}
+	// Keyed marks a view whose rows change. Its Kafka key identifies a row, even if the view does not select the key.
 	if t.Keyed {
 		keys = []*expr{ref(s.pseudoColumn("_key"), name.Span)}
 	}
@@ -90,6 +93,7 @@ func viewColumn(s *scan, t Table, c TableColumn) *column {
 	case c.Star:
 		return s.field(nil)
 	case !t.Keyed && isRecordColumn(c.Name):
+		// An append-only view writes a column _key or _timestamp as that part of the record, and not as a field.
 		return s.pseudoColumn(c.Name)
 	}
 	col := s.field([]syntax.Name{{Text: c.Name, Quoted: true}})
@@ -120,6 +124,8 @@ func (b *binder) declaredColumn(s *scan, t Table, c TableColumn) *expr {
 		return b.castTo(ref(col, s.span), typ)
 	}
 	col.typ = typ
+	// Do not warn if no value has this field: an inferred name is no misspelling, and a key may be only in the Kafka
+	// key.
 	col.optional = t.InferredColumns || slices.Contains(t.PrimaryKey, c.Name)
 	return ref(col, s.span)
 }

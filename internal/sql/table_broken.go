@@ -25,6 +25,8 @@ import (
 func (t *tableDecoder) loseRow(r *kgo.Record, e engine.TableEvent, fault error) (value.Value, error) {
 	level := severityOf(fault)
 	setsRow := e.Kind == engine.Upsert || e.Kind == engine.MoveTo
+	// The other severities need no lost row: the record changes nothing, loses only one value, or fails the whole
+	// query.
 	if !setsRow || (level != malformed && level != invalidValue) {
 		return value.Value{}, nil
 	}
@@ -66,6 +68,8 @@ func (l *latest) presenter(r *run) func(row value.Row, retract bool) {
 	p := r.problems
 	return func(row value.Row, retract bool) {
 		for i, v := range row {
+			// Both markers are bytea values: a lost value, and a connector's placeholder that no earlier version has
+			// filled.
 			if v.Kind != value.Bytea {
 				continue
 			}

@@ -16,7 +16,8 @@ import (
 // ways, like a decimal in base64 whose scale is unknown, the query fails with advice instead of guessing.
 
 // unavailableValue is the marker for a large (TOAST) value that PostgreSQL has left out of an update because it was
-// unchanged. The latest node replaces the marker with the value of the row's previous version.
+// unchanged. The plan step that keeps each key's current row (latest.go) replaces the marker with the value of the
+// row's previous version.
 func unavailableValue() value.Value { return value.Binary(change.DefaultPlaceholder) }
 
 func isUnavailable(v value.Value) bool {
@@ -27,9 +28,9 @@ func isUnavailable(v value.Value) bool {
 type encoding struct {
 	debezium  bool   // the defaults of Debezium's connectors apply
 	hasSchema bool   // the decoder has already applied the logical types
-	protobuf  bool   // its converter may write Debezium's logical types as plain numbers and text
-	exact     bool   // see rowFormat.Exact
-	documents bool   // see rowFormat.Documents
+	protobuf  bool   // ProtobufConverter may write Debezium's logical types as plain numbers and text
+	exact     bool   // a value that SQL cannot hold fails the queries that read it, and is not NULL
+	documents bool   // JSON's null is a value of a JSON column, and is not read as NULL
 	logical   string // the name of the value's schema, if it has one
 	connector string // such as "mysql"; "" if unknown
 }
@@ -38,17 +39,19 @@ type encoding struct {
 type typedColumn struct {
 	TableColumn
 	typ      value.Type
-	inferred bool // see rowFormat.Inferred
-	spelled  bool // see rowFormat.Spelled
+	inferred bool // the type comes from a record's schema, and not from CREATE TABLE
+	spelled  bool // the column is json or json[], and keeps its exact text
 }
 
-// convert converts a value of a record, which is not NULL, to the column's type. The error has a severity.
+// convert converts a value of a record, which is not NULL, to the column's type. The error's severity says whether only
+// this value is lost, the record is invalid, or the query must fail.
 func (c *typedColumn) convert(v value.Value, enc encoding) (value.Value, error) {
 	written := v
 	var err error
 	if enc.debezium {
 		v, err = c.fromDebezium(v, enc)
 	} else if c.typ.Kind == value.Date && v.Kind == value.Bigint {
+		// Even without format = 'debezium', an integer in a date column counts days since 1970.
 		v, err = decode.Logical("io.debezium.time.Date").Convert(v)
 	}
 	if err != nil && severityOf(err) == ambiguousValue {
@@ -118,6 +121,7 @@ func (c *typedColumn) advice(v value.Value, enc encoding) string {
 
 // isNotFinite reports whether v is how a connector writes an infinity or NaN.
 func isNotFinite(v value.Value) bool {
+	// Debezium writes PostgreSQL's infinite timestamps as numbers close to the limits of int64.
 	const infiniteTime = 9e18
 	if v.Kind == value.Bigint {
 		return v.N > infiniteTime || v.N < -infiniteTime
@@ -143,7 +147,8 @@ func (c *typedColumn) fromDebezium(v value.Value, enc encoding) (value.Value, er
 			return parsed, nil
 		}
 	case kind == value.Null && v.Kind == value.Text && (!enc.hasSchema || enc.protobuf && enc.logical == ""):
-		// A JSON column arrives as a string that contains the document.
+		// A JSON column arrives as a string that contains the document. Its type has the Kind value.Null, because a
+		// document can be of any kind. If a schema names the logical type, the decoder has parsed the string already.
 		parse := value.ParseJSON
 		if enc.documents {
 			parse = value.ParseJSONB
@@ -160,6 +165,7 @@ func (c *typedColumn) fromDebezium(v value.Value, enc encoding) (value.Value, er
 	case kind == value.Interval:
 		logical = "time.MicroDuration"
 	case kind == value.TimeOfDay && c.inMilliseconds() && enc.connector != "mysql" && enc.connector != "mariadb":
+		// MySQL and MariaDB are excluded because their connectors write TIME in microseconds at every precision.
 		logical = "time.Time"
 	case kind == value.TimeOfDay:
 		logical = "time.MicroTime"

@@ -40,6 +40,7 @@ func DeclareTable(s syntax.Statement, topics []string) (Table, error) {
 	b.options(s.Options, map[string]func(syntax.Name){
 		"topic": func(v syntax.Name) {
 			topic = v
+			// The option is a string, so it names the topic with its exact case.
 			topic.Quoted = true
 		},
 		"format": func(v syntax.Name) {
@@ -107,12 +108,15 @@ func InspectTable(ctx context.Context, s syntax.Statement, t Table, o Options) (
 	}
 
 	b := binderOf(s)
+	// If the topic has change events now, any other record in it is a stray. Otherwise a transform unwraps the events,
+	// and plain rows are expected.
 	t.OnlyEvents = isDebezium && newest.isEvent
 	if t.InferredColumns {
 		t.Columns = b.inferColumns(s, t, newest, found)
 		t.PrimaryKey = b.keyColumns(t, s.Key)
 	}
 	if isDebezium && len(s.Key) == 0 {
+		// The key may follow later records only if the columns do, since it must be among them.
 		t.InferredKey = t.InferredColumns
 		t.PrimaryKey = b.inferKey(s, t, newest, found)
 	} else if t.OnlyEvents {
@@ -245,6 +249,7 @@ func checkRecords(ctx context.Context, t Table, newest shape, o Options) error {
 	var example string
 	lengths := make([]textLengths, len(d.columns))
 	err := readTail(ctx, o.Source, t.Topic, longTail, func(r *kgo.Record) error {
+		// In a table without a key, a tombstone deletes nothing, and says nothing about the columns.
 		if r.Value == nil && len(t.PrimaryKey) == 0 {
 			return nil
 		}
@@ -279,6 +284,7 @@ func checkRecords(ctx context.Context, t Table, newest shape, o Options) error {
 		o.Warn(fmt.Sprintf("the table does not fit %d of %s, for example %s", broken, sample, example))
 	}
 	for i, c := range d.columns {
+		// A column that the schema has is no misspelling, even if no record of the sample has set it.
 		if !d.seen[i] && !t.InferredColumns && newest.row.Field(c.Name) == nil {
 			o.Warn(fmt.Sprintf("topic %s: no record has the column %s, so it is NULL (%s read)",
 				t.Topic, syntax.Printable(syntax.Quote(c.Name)), sample))

@@ -118,10 +118,13 @@ var errNoChange = errors.New("the record changes no row")
 // decodeRow fills the row of a scan.
 func (t *tableDecoder) decodeRow(d *decoder, r *kgo.Record, row value.Row) {
 	e, err := t.read(r)
+	// MoveTo is the second half of a change of the primary key, which creates the row under its new key.
 	deleted := value.Bool(e.Kind != engine.Upsert && e.Kind != engine.MoveTo)
 	if decode.IsTemporary(err) {
 		d.failure = err
 	} else if err != nil {
+		// Skipping a broken record would leave an outdated row. If its key can be read, it becomes a row of unknown
+		// values.
 		unknown, failure := t.loseRow(r, e, err)
 		d.failure = cmp.Or(d.failure, failure)
 		deleted = cmp.Or(unknown, deleted)
@@ -207,6 +210,7 @@ func (t *tableDecoder) readEvent(r *kgo.Record, fields *decode.ChangeFields) (en
 	e.Version.Source = sourcePosition(&event.Source)
 	before := fields.Before.Value
 	after := fields.After.Value
+	// MongoDB's events have a whole document in place of columns.
 	if event.Source.HasDocuments() && t.keepsDocuments() {
 		if event.Op == change.Patch { // the document was deleted before the connector looked it up
 			return e, errNoChange
@@ -316,6 +320,8 @@ func (t *tableDecoder) convertValues() (fault error) {
 			continue
 		}
 		if v.IsNull() {
+			// The record's schema may lack the column because it was renamed, or added with a default. NULL would then
+			// be wrong.
 			if lack := t.written[i].lack; lack != nil {
 				t.cells[i] = lost(lack)
 			}
@@ -389,6 +395,7 @@ func (t *tableDecoder) readKey(r *kgo.Record) error {
 // of one column, the value itself.
 func (t *tableDecoder) takeRecordKey(r *kgo.Record) error {
 	alone := len(t.PrimaryKey) == 1
+	// The column's kind tells the decoder how to read a binary key, such as the 8 bytes of LongSerializer.
 	declared := value.Null
 	if alone && len(t.keys) == 1 { // the key may also be a pseudo-column
 		declared = t.columns[t.keys[0]].typ.Kind
@@ -422,6 +429,7 @@ func structMember(key value.Value, name string, alone bool) (value.Value, bool) 
 		return value.Value{}, false
 	}
 	_, text, found := strings.Cut(","+strings.TrimSuffix(members, "}"), ","+name+"=")
+	// The format has no quoting. With only one member, a comma must be part of the value.
 	if !alone {
 		text, _, _ = strings.Cut(text, ",")
 	}

@@ -25,7 +25,8 @@ func sourcePosition(s *change.Source) engine.Position {
 		Transaction: s.Transaction,
 		Time:        s.Time,
 		Table:       s.TableHash,
-		Streamed:    s.Offset != 0 && !s.InSnapshot,
+		// A snapshot's position does not order its rows among the changes.
+		Streamed: s.Offset != 0 && !s.InSnapshot,
 	}
 }
 
@@ -79,7 +80,7 @@ func plainEvent(r *kgo.Record) engine.TableEvent {
 	return e
 }
 
-// eventValue returns the value of eventColumn.
+// eventValue encodes an event for eventColumn, the hidden column that carries it with its row to the table's operator.
 func eventValue(e engine.TableEvent) value.Value {
 	const usualSize = 64
 	return value.Binary(asString(e.Append(make([]byte, 0, usualSize))))

@@ -64,6 +64,7 @@ func severityOf(err error) severity {
 	if errors.Is(err, errNoChange) {
 		return harmless
 	}
+	// Any other error means that the record could not be decoded.
 	return malformed
 }
 
@@ -94,7 +95,7 @@ type faultFilter struct {
 	span     syntax.Span
 	fault    int  // the index of faultColumn
 	deleted  int  // the index of deletedColumn, or -1 if all broken records are skipped
-	exact    bool // see rowFormat.Exact
+	exact    bool // a lostValue is a gap, and not NULL with a warning
 }
 
 func (f *faultFilter) Push(batch []Change) error {

@@ -46,7 +46,7 @@ type gaps struct {
 	final         bool        // only current rows are emitted
 	store         store.Store // has the description of each gap as a key
 	first         string      // the lowest key of the store, or ""
-	mayBeOutdated bool        // see engine.TableSpec.ReportOutdated
+	mayBeOutdated bool        // a row may have inherited an outdated value when its key changed
 	err           error       // of the store
 	timer         gapTimer
 
@@ -58,6 +58,8 @@ func (l *latest) startTrackingGaps(r *run, out sink) {
 	g := &gaps{sink: out, layout: l.from, keys: l.keys, history: l.history, final: !r.Follow && !l.history}
 	g.names = each(l.from, l.nameOf)
 	g.keyOf = r.compiler(l.from).all(l.keys)
+	// A row that is older than an added column may really be NULL in it, which a search of the topic can show. For a
+	// view, the planner has searched already.
 	if r.task == nil {
 		g.isNull = g.scan().falseGaps(r)
 	}
@@ -92,6 +94,8 @@ func (l *latest) nameOf(c *column) string {
 // retracted row.
 func (g *gaps) present(row value.Row, retract bool) {
 	for i, v := range row {
+		// Both markers are bytea values: a lost value, and a connector's placeholder that no earlier version has
+		// filled.
 		if v.Kind != value.Bytea {
 			continue
 		}

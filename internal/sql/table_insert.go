@@ -136,6 +136,7 @@ func (a *assignment) assign(v value.Value, from, to value.Type) (value.Value, er
 	if err != nil || to.Kind != value.Text || !to.Sized {
 		return converted, err
 	}
+	// The cast to varchar(n) or char(n) has cut the text silently, so compare it with the whole text.
 	whole, err := value.CastInZone(v, from, value.TypeText(), a.zone.Location())
 	if err == nil && strings.TrimRight(whole.S, " ") != strings.TrimRight(converted.S, " ") {
 		err = sqlstate.With(sqlstate.StringDataRightTruncation, errors.New("value too long"))

@@ -59,8 +59,8 @@ func readTail(ctx context.Context, source Source, topic string, offsets int64, f
 // shape is the structure of a table as one record, or the schema registry, shows it.
 type shape struct {
 	isEvent bool
-	// isDelete means that the schema may be outdated. When a connector repairs a topic, it deletes a row with the
-	// schema of that row's last record.
+	// isDelete means that the schema may be outdated. When a connector finds a row in the topic that its database no
+	// longer has, it writes a delete with the schema of that row's last record.
 	isDelete bool
 	row      *decode.Schema // nil if the record has no schema
 	key      []string       // the fields of the record's key
@@ -111,18 +111,21 @@ func shapeOf(d *decode.Decoder, values *decode.Values, r *kgo.Record) (s shape, 
 	if decode.IsTemporary(err) {
 		return s, false, err
 	}
-	if err == nil && key.Schema != nil { // Protobuf leaves out the fields that are zero
+	// Prefer the names in the schema, because a Protobuf key omits the fields that are zero, such as id = 0.
+	if err == nil && key.Schema != nil {
 		s.key = fieldNames(key.Schema)
 	} else if err == nil {
 		for it := key.Fields(); it.Next(); {
 			s.key = append(s.key, it.Name())
 		}
 	}
+	// A truncate event has neither a row nor a key.
 	return s, !isEvent || fields.Code != change.Truncated, nil
 }
 
-// losesNulls reports whether ProtobufConverter has written a value without presence for its nullable fields. In a
-// change event, ts_ms is such a field.
+// losesNulls reports whether ProtobufConverter writes NULL as 0 or "", as it does unless it is set to use optional
+// fields. An optional integer or text field shows that setting: every change event has the nullable integer ts_ms. A
+// nested message shows nothing, because it can always be absent.
 func losesNulls(format decode.Format, s *decode.Schema) bool {
 	if format != decode.Protobuf || s == nil {
 		return false
@@ -133,7 +136,8 @@ func losesNulls(format decode.Format, s *decode.Schema) bool {
 	})
 }
 
-// losesTypes reports whether ProtobufConverter has named no logical type in a value, its row or its source.
+// losesTypes reports whether a Protobuf schema names none of Debezium's logical types, neither in its own fields nor in
+// after and source, which are the row and the origin of a change event.
 func losesTypes(format decode.Format, s *decode.Schema) bool {
 	namesType := func(s *decode.Schema) bool {
 		return s != nil && slices.ContainsFunc(s.Fields, func(f decode.Field) bool {
@@ -155,7 +159,9 @@ func newestShape(ctx context.Context, topic string, o Options) (newest shape, fo
 	last := map[int32]shape{}
 	add := func(r *kgo.Record) error {
 		s, ok, err := shapeOf(d, values, r)
-		if previous, known := last[r.Partition]; ok && known { // within a partition, the offsets decide
+		// Within a partition, the later offset must win even if the clock has gone back. Records arrive in offset order
+		// and outranks accepts equal times, so it is enough to raise the times to the previous record's.
+		if previous, known := last[r.Partition]; ok && known {
 			s.emitted = max(s.emitted, previous.emitted)
 			s.timestamp = max(s.timestamp, previous.timestamp)
 			ok = s.outranks(previous)
@@ -174,6 +180,7 @@ func newestShape(ctx context.Context, topic string, o Options) (newest shape, fo
 			break
 		}
 	}
+	// The partitions are sorted so that equal times give the same choice in each query.
 	for _, partition := range slices.Sorted(maps.Keys(last)) {
 		if !found || last[partition].outranks(newest) {
 			newest = last[partition]
@@ -213,6 +220,8 @@ func (s shape) columns() (all []TableColumn) {
 		return nil
 	}
 	for _, f := range s.row.Fields {
+		// The transform that unwraps change events adds this field to mark deletes. It is no column of the source
+		// table.
 		if f.Name != change.DeletedField {
 			all = append(all, TableColumn{Name: f.Name, Type: f.Schema.SQLType(), Quoted: true})
 		}
@@ -233,9 +242,13 @@ func (t Table) Current(ctx context.Context, o Options) (Table, error) {
 		t.Columns = s.columns()
 	}
 	if t.Format == FormatDebezium {
+		// Note the columns with a default or NOT NULL. In an older record that lacks them, they are unknown, and not
+		// NULL.
 		t.filled = s.filled(t.Columns)
 	}
 	if t.Format == FormatDebezium && t.InferredColumns {
+		// Change events have a timetz in UTC, without its zone's offset, so its value is unknown. A user who declares
+		// the column as time has accepted UTC.
 		t.offsetless = s.zonedTimes()
 	}
 	if t.InferredKey && len(s.key) > 0 {

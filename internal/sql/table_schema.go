@@ -48,6 +48,7 @@ func (t *tableDecoder) useSchema(row *decode.Schema) {
 
 	// For each column that the schema lacks, decide whether NULL could be wrong.
 	for i, c := range t.columns {
+		// Without Exact, the table has no gaps, and a missing column is simply NULL.
 		if !t.Exact || slices.Contains(fields, i) {
 			continue
 		}
@@ -122,6 +123,8 @@ func (t *tableDecoder) renamedFrom(column int, fields []int) string {
 		}
 		between := func(other int) bool { return previous < other && other < column }
 		samePlace := previous < column && !slices.ContainsFunc(fields, between)
+		// Declared columns may omit a field on purpose, so only inferred columns suggest a rename. A field such as
+		// __deleted comes from a transform.
 		if t.Inferred && samePlace && f.Schema.Type == t.columns[column].typ && !strings.HasPrefix(f.Name, "__") {
 			return f.Name
 		}

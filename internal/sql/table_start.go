@@ -29,6 +29,7 @@ func (s *Start) In(topicID [16]byte) map[int32]int64 {
 
 // storeStart puts the offsets into the plan of a persistent query, whose runners read each topic from its beginning.
 func (s *scan) storeStart() {
+	// The reader's mark has the topic's present ID.
 	if reader, ok := s.reader.(MarkReader); ok && s.emptied != nil {
 		s.startOffsets = s.emptied.In(reader.Mark().TopicID)
 	}

@@ -49,6 +49,7 @@ func SampleTopic(ctx context.Context, topic string, o Options) (columns []pgcata
 		}
 		for it := withKinds(p.Value(), r).Items(); it.Next(); {
 			i, known := index[it.Name()]
+			// A field named like a pseudo-column, such as _key, would hide that pseudo-column.
 			if !known && (len(columns) == maxColumns || slices.Contains(PseudoColumns(), it.Name())) {
 				continue
 			}
@@ -94,6 +95,7 @@ func sampledType(v value.Value, schema *decode.Schema) value.Type {
 	}
 	switch v.Kind {
 	case value.Bigint:
+		// TypeOf would give integer for a small number, but later records may have larger numbers.
 		return value.TypeBigint()
 	case value.Double:
 		if !isApproximate(v) { // an integer beyond bigint
@@ -150,6 +152,7 @@ func (b *binder) withSampledColumns(n node, r relation) (node, relation) {
 		}
 		r.outputs = each(sampled, func(c pgcatalog.Column) output {
 			field := r.scan.field([]syntax.Name{{Text: c.Name, Quoted: true}})
+			// The sample had the field, so the query does not warn if the records that it reads lack it.
 			field.optional = true
 			return output{name: c.Name, col: field}
 		})
@@ -164,6 +167,7 @@ func (b *binder) withSampledColumns(n node, r relation) (node, relation) {
 		if t := sampled[at].Type; isSampledByCast(t) {
 			r.outputs[i].col = converted.compute(b.castTo(ref(o.col, r.scan.span), t.Unsized()))
 		} else {
+			// Sampled keeps a guessed jsonb behaving like an untyped field, as it does in a view of the same query.
 			o.col.typ = t.Sampled()
 		}
 	}

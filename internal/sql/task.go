@@ -36,9 +36,9 @@ type task struct {
 	warned        bool                         // Tick has reported the likely mistakes
 	onRoundNotice func(engine.Round) error     // takes the notices of the readers; may be nil
 	tickers       []func() error               // of the operators that follow the wall clock
-	onGap         func(task any, cause string) // see TaskOptions.Gap
+	onGap         func(task any, cause string) // gets the reason why the results are incomplete, or ""
 	gap           string                       // the cause that was last passed to onGap
-	onLoss        func(cause string)           // see TaskOptions.Loss
+	onLoss        func(cause string)           // is told when a topic has lost records that the task has read
 	late          bool                         // a row has been late since the task was opened
 
 	// duplicateKeyError describes a key of the view that several rows have. It may be nil.
@@ -76,6 +76,7 @@ func openTask(p *Plan, s *stage, ctx topology.Context, o TaskOptions) (_ topolog
 	}
 	t.run.env.Now = ctx.Now
 	t.run.problems.raises = p.raises
+	// A view counts the rows with errors and goes on, because a later change may correct them. An INSERT stops.
 	if p.raises && !o.StopsAtError {
 		t.run.problems.failing = &t.failing
 	}
@@ -153,10 +154,12 @@ func (t *task) Process(input int, batch []topology.Record) (err error) {
 	lowest := engine.End
 	for _, s := range t.scans {
 		d := s.decoders[0]
+		// After TRUNCATE, the topic still has the old records, which fromStart drops.
 		d.decode(s.fromStart(records))
 		if d.failure != nil {
 			return registryFailure(d.failure)
 		}
+		// The state of such a plan has doubles without their written digits, and retractions must match it.
 		if t.run.version1 {
 			dropWrittenDigits(d.batch)
 		}
@@ -242,6 +245,7 @@ func (t *task) Tick(now int64) (err error) {
 		}
 	}
 	const pause = 1000 // milliseconds without a record
+	// Wait for a pause, because a field that the first records lack may still appear in the backlog.
 	if t.warned || t.lastRecordAt == 0 || now-t.lastRecordAt < pause {
 		return nil
 	}

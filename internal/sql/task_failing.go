@@ -25,6 +25,7 @@ func (p *problems) countRow(raised int64, retract bool) {
 // countingErrors wraps in, the input of a stateful operator. The wrapper evaluates the operator's expressions once for
 // each change, only to count their errors.
 func (r *run) countingErrors(layout []*column, exprs []*expr, in sink) sink {
+	// Without failing, errors end the query or are only warnings, so there is nothing to count.
 	if r.problems.failing == nil || !r.problems.mayRaiseAny(exprs...) {
 		return in
 	}

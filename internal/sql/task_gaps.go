@@ -8,10 +8,10 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
-// taskGaps are the reasons why a task's results are incomplete or wrong, as far as its stores do not show them. Say a
+// taskGaps are reasons why the results of a task, which runs one partition of a view, are incomplete or wrong. Say a
 // view skips a row of 2 MB, which fits into no record, and is reported as failed. After a restart the task does not
-// read that row again, so the view would look healthy while it still lacks the row. The task therefore saves these
-// fields with its committed offsets.
+// read that row again, so the view would look healthy while it still lacks the row. The task's state stores have no
+// trace of these failures, so it saves them with its committed offsets.
 type taskGaps struct {
 	// omitted is the number of rows that do not fit into a record. A broker would reject them at every attempt.
 	omitted int64
@@ -55,8 +55,9 @@ func savedText(text string) string {
 	return text
 }
 
-// encode returns the saved form, which is never empty. So each task commits at least once, which shows a runner that
-// the task has written the results that need no record.
+// encode returns the saved form, which is never empty. So each task commits at least once, even without input. That
+// commit shows the runner, the server that runs the view, that the task has written its initial results, such as a
+// count(*) of 0.
 func (g *taskGaps) encode() []byte {
 	data := binary.AppendVarint(nil, g.omitted)
 	if g.failing.errors == 0 && g.loss == "" {
@@ -101,16 +102,19 @@ func (t *task) Lost(cause string) {
 	}
 }
 
-// FailingRowCause starts the error of a persistent query that has a row with an error. Values of a row follow.
+// FailingRowCause starts the error of a persistent query that has a row with an error. The text after it quotes the
+// row's values, so health reports cut it off there: their readers may have no right to read the records.
 const FailingRowCause = "a row has an error"
 
-// firstGap returns why the task's results are incomplete, or nil.
+// firstGap returns why the task's results are incomplete, or nil. Lost input is not included, because Lost reports it
+// through its own callback.
 func (t *task) firstGap() error {
 	if t.omitted > 0 {
 		return fmt.Errorf("the result lacks a row or a group that has more than the %d bytes of a record; make it "+
 			"smaller, or create the query again without its large values", MaxRecordBytes)
 	}
-	// A missing value is reported before a row's error, because the NULL in its place may have caused that error.
+	// A table of change events may lack a value, such as a large value that an update has omitted. That is reported
+	// before a row's error, because the NULL in its place may have caused that error.
 	if gap := t.run.firstGap(); gap != nil {
 		return gap
 	}
@@ -118,6 +122,8 @@ func (t *task) firstGap() error {
 		return fmt.Errorf("%s, most recently: %s. Correct or delete the row, or create the view again; for NULL "+
 			"instead, create it WITH (%s = true)", FailingRowCause, t.failing.last, nullOnErrorOption)
 	}
+	// The function is set if the task has the step that notices several rows with the same key, of which the view can
+	// show only one.
 	if t.duplicateKeyError == nil {
 		return nil
 	}

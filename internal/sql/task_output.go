@@ -61,7 +61,9 @@ func newExchangeWriter(t *task, output int, x *exchange) sink {
 	}
 	if x.rounds {
 		w.rounds = &roundWriter{writer: w, topic: x.topic, index: map[string]int{}}
-		if len(t.stage.inputs) > 0 { // then the stage has no other exchange to write
+		// Pass on the notices of earlier stages. One callback is enough, because a stage that reads repartition topics
+		// has only one output.
+		if len(t.stage.inputs) > 0 {
 			t.onRoundNotice = w.rounds.relay
 		}
 	}
@@ -238,6 +240,7 @@ const upsertOverhead = 96
 
 func newResultWriter(t *task, output int, p *Plan) sink {
 	columns := each(p.output.Columns, func(c TableColumn) Column { return Column{Name: c.Name, Star: c.Star} })
+	// Only a plan with this flag writes json with its exact text. A plan without it keeps the format of its records.
 	if last, ok := p.root.(*project); ok && last.spelled {
 		for i, c := range p.output.Columns {
 			columns[i].Type = spelledType(c.Result)
@@ -347,6 +350,7 @@ func (w *resultWriter) flush() error {
 			return err
 		}
 	}
+	// A task with little memory frees its buffers. clear alone would keep their capacity.
 	if len(w.pending) > 0 && !w.task.keepsBuffers() {
 		w.index = map[string]int{}
 		w.pending = nil
@@ -373,6 +377,7 @@ func (w *resultWriter) emit(e *Encoded) error {
 		w.task.ctx.Bad(errors.New(
 			"_timestamp is more than an hour in the future, which brokers reject; the record got the current time"))
 	}
+	// The header lets a reader without access to the catalog recognize that the records are versions of rows.
 	if w.keys != nil {
 		r.Headers = append(r.Headers, topology.Header{Key: viewHeader})
 	}

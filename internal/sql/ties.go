@@ -26,11 +26,13 @@ type choice struct {
 
 // choiceAmong returns the choice for a step, given the expressions that are computed above it.
 func choiceAmong(exprs ...*expr) choice {
+	// A column without an owner is an outer query's value or now(), and does not distinguish the input's rows.
 	return choice{slices.DeleteFunc(withColumns(nil, exprs...), func(c *column) bool { return c.owner == noOwner })}
 }
 
-// tieBreakers returns expressions that order all rows of the input that differ. The natural order comes first,
-// because the rows of one partition arrive in it.
+// tieBreakers returns expressions that order all rows of the input that differ. The natural order, such as partition
+// and offset or a primary key, comes first, because the rows of one partition arrive in it. An exact encoding of the
+// visible values decides the rest.
 func (c choice) tieBreakers(input node, at syntax.Span) []*expr {
 	values := each(c.visible, func(col *column) *expr { return ref(col, at) })
 	return append(slices.Clone(naturalOrder(input)), apply(opExactKey, at, values...))
@@ -88,6 +90,7 @@ func (b *binder) breakTiesAt(place *node) {
 		if b.persistent || isSorted(n.input) {
 			return
 		}
+		// The sort that replaces the limit would have to order all rows of an input that never ends.
 		if b.live && n.count == engine.End {
 			b.failLive(n.span, "OFFSET needs a LIMIT in a part of the query that is read twice")
 		}

@@ -45,6 +45,7 @@ func (p *Plan) Topology(o TaskOptions) *topology.Topology {
 	var stages []*stage
 	// Walk from the result (nil) towards the scans. Each exchange that a stage reads is the output of another.
 	for queue := []*exchange{nil}; len(queue) > 0; queue = queue[1:] {
+		// The capacity of 1 keeps a later append to outputs from overwriting the queue.
 		s := &stage{outputs: queue[:1:1]}
 		s.collect(p.top(queue[0]))
 		for _, x := range s.inputs {
@@ -70,6 +71,8 @@ func (p *Plan) Topology(o TaskOptions) *topology.Topology {
 			Open: func(c topology.Context) (topology.Task, error) { return openTask(p, s, c, o) },
 		}
 		if s.topic != "" {
+			// Observed means that the task reports the event times itself, since they come from an expression of the
+			// query.
 			sub.Inputs = []topology.Input{{Topic: s.topic, Observed: true, Delay: o.Grace}}
 		}
 		for _, x := range s.inputs {

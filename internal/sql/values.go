@@ -78,6 +78,8 @@ func (n *valuesList) push(conds []*expr) node {
 func (n *valuesList) follow(b *binder) bool { return n.input.follow(b) }
 
 func (n *valuesList) bound(e *expr, claim bool) (int64, bool) {
+	// A plain list ends at once, so no later row can break a bound. A list that is repeated for outer rows can emit its
+	// cells again at any time.
 	if readsTable(n.input) && !n.below(e) {
 		return 0, false
 	}

@@ -68,6 +68,8 @@ func (in *input) observe(r *kgo.Record, t int64, now time.Time) {
 func (in *input) findOrigin() {
 	in.origin.partition = -1
 	for id, latest := range in.latest {
+		// If several partitions have that time, take the lowest, so that the warning does not depend on the map's
+		// order.
 		if engine.Add(latest.time, -in.run.Grace.Milliseconds()) == in.watermark &&
 			(in.origin.partition < 0 || id < in.origin.partition) {
 			in.origin = *latest

@@ -44,6 +44,7 @@ func isToLocalTime(e *expr) bool {
 	if e.op != function.ZonedCast {
 		return e.op == opToZone
 	}
+	// The arguments of a zoned cast are the value, the names of its type and of the target type, and the zone.
 	to, _ := value.ParseType(e.args[2].val.S)
 	return isLocalTime(to)
 }
@@ -53,6 +54,7 @@ func zoneAndInstant(e *expr) (zone, instant *expr) {
 	if e.op == opToZone {
 		return e.args[0], e.args[1]
 	}
+	// The operand may be untyped, such as text, so the same cast with the target timestamptz gives its instant.
 	toInstant := constant(value.String(value.TypeTimestamptz().String()), e.span)
 	return e.args[3], e.with([]*expr{e.args[0], e.args[1], toInstant, e.args[3]})
 }
@@ -77,5 +79,6 @@ func (l *localWatermarks) Advance(watermark int64) error {
 	if t, ok := value.Cast(l.time(value.Row{lowest}), value.Timestamp); ok {
 		return l.sink.Advance(t.N)
 	}
+	// The expression has no time for this watermark. Skipping it only keeps windows open for longer.
 	return nil
 }

@@ -46,6 +46,7 @@ func (w *window) follow(b *binder) bool {
 	// TUMBLE and HOP put a retraction into the same windows as its row, whereas a session would have to be split.
 	ok := !retracts || (!w.session && readsView(w.input))
 	if ok {
+		// claim is set, so the scan below derives its watermark from this time.
 		w.lag, ok = w.input.bound(w.time, true)
 	}
 	if !ok {
@@ -148,6 +149,8 @@ func (w *window) start(r *run, out sink) {
 			out = engine.FoldSessions(r.stateOf(&w.base), spec, w.merger(r), out)
 		}
 	} else if w.state != nil {
+		// Overlapping windows over partial aggregates store each pane, a slice of time that several windows share, only
+		// once.
 		out = w.hopPanes(r, time, out)
 	} else {
 		var rows arena
