@@ -134,7 +134,7 @@ func (c *TableCache) evictOldest(may func(*cacheEntry) bool) bool {
 }
 
 // isUnused reports whether no query reads the rows of a table, so that evicting them frees their memory at once. The
-// one remaining user is the cache itself.
+// only remaining user is the cache itself.
 func isUnused(e *cacheEntry) bool { return e.rows.users == 1 }
 
 // entry returns nil unless a table has been scanned recently.
