@@ -26,7 +26,8 @@ func (p *promotion) previewEffects(ctx context.Context, plan *standbyop.PromoteP
 	var err error
 	// This is a dry run of copying the settings, so it needs all mirrors of the standby. p.mirrors() has only the
 	// mirrors that the request promotes, and the others would be taken for this cluster's own topics.
-	plan.Effects, err = settings.CurrentEffects(ctx, p.settingsConfig(where(p.topics(), topic.isMirror)), p.promotedSettings())
+	cfg := p.settingsConfig(where(p.topics(), topic.isMirror))
+	plan.Effects, err = settings.CurrentEffects(ctx, cfg, p.promotedSettings())
 	if err != nil { // only a warning, because checkEffects still precedes the execution
 		plan.Warnings = append(plan.Warnings, fmt.Sprintf("the plan may lack changes of rights or retention: %v", err))
 	}
@@ -35,7 +36,8 @@ func (p *promotion) previewEffects(ctx context.Context, plan *standbyop.PromoteP
 // checkEffects adds the effects as of the last copy of the settings, so it works without the source. It rejects an
 // execution with losses that the request has not accepted.
 func (p *promotion) checkEffects(ctx context.Context, plan *standbyop.PromotePlan) (err error) {
-	if plan.Effects, err = settings.StoredEffects(ctx, p.settingsConfig(p.mirrors()), p.promotedSettings()); err != nil {
+	plan.Effects, err = settings.StoredEffects(ctx, p.settingsConfig(p.mirrors()), p.promotedSettings())
+	if err != nil {
 		return err
 	}
 	if p.req.Execute && p.req.Refuses(plan.Effects) {

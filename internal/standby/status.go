@@ -258,7 +258,9 @@ func (s statusInput) describeCheckpoint() *standbyop.Checkpoint {
 // deletedWarnings names the copies of the topics that the source has deleted. They do not degrade the standby: most
 // deletions are intended, and the copies stay until an operator decides.
 func (s statusInput) deletedWarnings() []string {
-	deleted := where(s.topics, func(t topic) bool { return t.isMirror() && t.isDeletedAtSource() && s.skipped[t.name] == "" })
+	deleted := where(s.topics, func(t topic) bool {
+		return t.isMirror() && t.isDeletedAtSource() && s.skipped[t.name] == ""
+	})
 	if len(deleted) == 0 {
 		return nil
 	}

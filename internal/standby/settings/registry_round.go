@@ -87,7 +87,8 @@ func (s *schemaRun) refreshConfigs(ctx context.Context, subjects []string, known
 	due := s.round.dueConfigs(subjects, idSums)
 	found := make([]*sourceConfig, len(due))
 	deadline := time.Now().Add(configsTime)
-	err := inParallel(ctx, len(due), s.progressOf("reading the configs of subjects"), func(ctx context.Context, i int) error {
+	progress := s.progressOf("reading the configs of subjects")
+	err := inParallel(ctx, len(due), progress, func(ctx context.Context, i int) error {
 		// Running out of time is no error. found[i] stays nil, and the subject is reported as skipped.
 		if time.Now().After(deadline) {
 			return nil
