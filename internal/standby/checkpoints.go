@@ -166,9 +166,9 @@ func errorOf(text string) error {
 	return errors.New(text)
 }
 
-// confirmTopics is called after the state of some topics has been read. It checks that the state came from the right cluster
-// and the right topics, and that the source has no further topic or partition to copy. A transaction in that state may
-// have written to a new topic too. If there are patterns, only the topics that match them count.
+// confirmTopics is called after the state of some topics has been read. It checks that the state came from the right
+// cluster and the right topics, and that the source has no further topic or partition to copy. A transaction in that
+// state may have written to a new topic too. If there are patterns, only the topics that match them count.
 func (w *work) confirmTopics(ctx context.Context, topics []topic, patterns []string) error {
 	if err := w.syncTopics(ctx); err != nil {
 		return err
@@ -250,8 +250,8 @@ func holdsFor(next, last *checkpoint.Checkpoint) pollRequest {
 	return req
 }
 
-// whyIncomplete returns why this cluster does not have all records of a checkpoint, or "". never means that waiting will not
-// help.
+// whyIncomplete returns why this cluster does not have all records of a checkpoint, or "". never means that waiting
+// will not help.
 func whyIncomplete(cp *checkpoint.Checkpoint, topics []topic, all polled) (reason string, never bool) {
 	var problem string
 	var offsets int64

@@ -119,8 +119,9 @@ func (p *promotion) drops(t topic) bool {
 
 func (p *promotion) keeps(t topic) bool { return !p.drops(t) }
 
-// whyStillWritable returns a reason to wait if the command makes topics read-only in the source, but has not done so for all of
-// them. This request may have just found a new topic, to which both clusters would accept writes after the promotion.
+// whyStillWritable returns a reason to wait if the command makes topics read-only in the source, but has not done so
+// for all of them. This request may have just found a new topic, to which both clusters would accept writes after the
+// promotion.
 func (p *promotion) whyStillWritable() (waiting []string) {
 	unheld := where(p.chosen, func(t topic) bool { return t.isFollowing() && !p.req.Held[t.name] })
 	// Held is nil if the command makes no topics read-only, as with a source that is not Ottla.
@@ -441,8 +442,8 @@ func (p *promotion) areReadOnly(ctx context.Context, topics []topic) bool {
 	return err == nil && !slices.ContainsFunc(topics, isWritable)
 }
 
-// whyInUse returns the reasons to wait that a read of the source shows: open transactions in the topics, and groups with
-// members.
+// whyInUse returns the reasons to wait that a read of the source shows: open transactions in the topics, and groups
+// with members.
 func whyInUse(cp *checkpoint.Checkpoint, topics []topic) (waiting []string) {
 	if open := openTransactions(cp, topics); len(open) > 0 {
 		waiting = append(waiting, "a transaction is open in "+listed(open))

@@ -61,7 +61,7 @@ func (s *Service) readOnlyParts() []condition.Part {
 		Cause: "these topics have been read-only for more than a minute: " + listed(names),
 		Fix: "unless it still runs, repeat `ottla standby promote` or `failback`; if the other cluster has not " +
 			"promoted the topics, `ottla standby release` here makes them writable",
-		// This text replaces Cause where the names of topics must not be shown.
+		// This text replaces Cause for callers who have not logged in.
 		PublicCause: "some topics are read-only; see `ottla standby status`",
 	}}
 }

@@ -16,7 +16,7 @@
 //
 // Every broker has a [Service]. While the cluster has a standby, the service copies the mirror partitions that the
 // broker leads (package copier), follows the stored checkpoints (package checkpoint), and keeps the broker's replicas
-// able to return to them.
+// in a state in which a failover can truncate them to the last checkpoint.
 //
 // One broker is also the coordinator (package forward chooses it). For each standby, it finds the source's topics,
 // copies the settings, takes the checkpoints and carries out the operations. It can rebuild everything that it has in

@@ -78,7 +78,8 @@ func topicsOf(img *image.Image, standby string) (topics []topic) {
 func (t topic) isMirror() bool   { return t.State == mirror.Mirroring }
 func (t topic) isPromoted() bool { return t.State == mirror.Promoted }
 
-// isDeletedAtSource reports whether the source has deleted the topic. The mirror stays, because it may be the only copy.
+// isDeletedAtSource reports whether the source has deleted the topic. The mirror stays, because it may be the only
+// copy.
 func (t topic) isDeletedAtSource() bool { return t.hasStop(mirror.Deleted) }
 
 // isStopped reports whether the copy of any partition has been stopped in the metadata, as after the source has lost

@@ -20,7 +20,8 @@ import (
 // lost often fails in part first, and its last checkpoint should then still be an instant.
 const instantGrace = 30 * time.Second
 
-// ErrTopicChanged means that the source lacks a topic, or has it with another ID or number of partitions than its mirror.
+// ErrTopicChanged means that the source lacks a topic, or has it with another ID or number of partitions than its
+// mirror.
 var ErrTopicChanged = errors.New("the source's topic differs from its mirror")
 
 // A Reader reads checkpoints, the end offsets and group offsets to which a failover returns, from a standby's source.

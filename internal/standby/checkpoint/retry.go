@@ -20,8 +20,8 @@ const (
 	longestPause = 500 * time.Millisecond
 )
 
-// retryForResult calls try until it succeeds, fails with an error that is not transient, or stepTimeout has passed. After a
-// timeout it returns try's last error, which names the cause.
+// retryForResult calls try until it succeeds, fails with an error that is not transient, or stepTimeout has passed.
+// After a timeout it returns try's last error, which names the cause.
 func retryForResult[T any](ctx context.Context, try func(context.Context) (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()

@@ -65,8 +65,8 @@ type inventory struct {
 	// compare just the newest version of a subject, and assume that the older versions are equal too. Earlier releases
 	// drop the field, which causes a full comparison.
 	matched bool
-	// uncopied has, by topic, the source's values of the configs that the mirror does not follow. The plan of a failover
-	// compares them with the mirror's when the source is lost.
+	// uncopied has, by topic, the source's values of the configs that the mirror does not follow. The plan of a
+	// failover compares them with the mirror's when the source is lost.
 	uncopied map[string]map[string]string
 }
 

@@ -23,7 +23,8 @@ const (
 	targetPrefix = "target."
 	// parallelReads is low because hosted registries limit the rate of requests.
 	parallelReads = 4
-	// idleTimeout lets the requests of one run share their connections, which saves each the round trips of a handshake.
+	// idleTimeout lets the requests of one run share their connections, which saves each the round trips of a
+	// handshake.
 	idleTimeout = 2 * time.Second
 )
 

@@ -36,8 +36,8 @@ const (
 
 	// throttledAttempts is how often a request is sent before its rejection for the rate becomes an error.
 	throttledAttempts = 8
-	// maxPause is the longest Retry-After that a round waits for. A longer wait would hold up ACLs and topic configs, so
-	// the copy of the schemas fails until that time has passed.
+	// maxPause is the longest Retry-After that a round waits for. A longer wait would hold up ACLs and topic configs,
+	// so the copy of the schemas fails until that time has passed.
 	maxPause = time.Minute
 )
 
