@@ -1,3 +1,5 @@
+# Upgrade with a file of values or with --reset-then-reuse-values. --reuse-values hides the defaults of new settings.
+
 # No image is published: build the Dockerfile and push it where the cluster can pull it.
 image:
   repository: ottla
@@ -13,19 +15,27 @@ replicas: 3
 controllers: 3
 
 # When an upgrade lowers replicas, a job first moves the partitions off the brokers that will be removed.
+# If the job fails, no pod is removed, and the drain continues until "ottla cluster add ID --execute" cancels it.
+# The job does not run in helm rollback or helm template, or if config sets listener.security.protocol.map.
+# Set this to false to remove a pod that has never joined the cluster.
 drainOnScaleDown: true
 
 # Properties for every node, for example {log.retention.hours: 72}. They override the chart's
 # defaults: a replication factor of min(3, replicas), and min.insync.replicas of 2 from three replicas on.
 # Put numbers of more than 15 digits in quotes, and text that looks like a number or a boolean.
+# They are stored in a ConfigMap, so pass secrets through extraEnv or extraVolumes.
 config: {}
 
+# Each pod's volume. helm uninstall keeps the volumes, and a new installation with the same name uses their data.
+# EKS needs the EBS CSI driver.
 storage:
   size: 100Gi
   # Empty selects the cluster's default storage class. A new EKS cluster has none.
   className: ""
 
 # The temporary files of SQL and Connect, which last as long as the pod.
+# A recreated pod restores the state of its views from their changelog topics.
+# GKE Autopilot allows a pod 10Gi of ephemeral-storage. Set className for more, or if the pod has sidecars.
 scratch:
   # Empty means 10Gi with sql.enabled, and otherwise 4Gi with connect.enabled.
   size: ""
@@ -38,6 +48,7 @@ resources:
   limits: {memory: 2Gi}
 
 # TLS on all Kafka listeners, and for Connect, the registry and SQL. Renewed certificates need no restart.
+# Without auth.enabled, traffic is encrypted but every client has full access.
 tls:
   enabled: false
   # A Secret with tls.key, tls.crt and ca.crt. Empty means NAME-tls, where NAME is that of the StatefulSet.
@@ -59,6 +70,7 @@ auth:
   # A super user, for kubectl exec and the apply job.
   admin: admin
   # Further users. They have no rights until ACLs grant some.
+  # Removing a name does not delete the user: run "ottla user delete".
   users: []
 
 # A listener for clients outside Kubernetes, with a Service for each broker and one for bootstrapping.
@@ -68,6 +80,7 @@ external:
   type: LoadBalancer
   # The host that each broker advertises, with {id} for its ID, for example kafka-{id}.example.com.
   # With NodePort, empty means the IP address of the pod's Kubernetes node.
+  # The chart does not discover the addresses of load balancers. With TLS, the certificate must cover these hosts.
   host: ""
   # Instead of host: the host or host:port of each broker, in the order of their IDs.
   addresses: []
@@ -80,6 +93,9 @@ external:
   # Without auth.enabled, anyone who reaches a Service has full access. Set this to accept that.
   allowUnauthenticated: false
   # Annotations of all these Services, of the bootstrap Service, and of each broker's. The last can use {id}.
+  # For private load balancers on GKE, set networking.gke.io/load-balancer-type: Internal.
+  # On AKS, set service.beta.kubernetes.io/azure-load-balancer-internal: "true". AKS closes idle connections after
+  # 4 minutes, unless you raise service.beta.kubernetes.io/azure-load-balancer-tcp-idle-timeout.
   annotations: {}
   bootstrapAnnotations: {}
   brokerAnnotations: {}
@@ -90,12 +106,22 @@ external:
 
 # Sets broker.rack to the zone of the pod's Kubernetes node, and spreads the pods over the zones.
 # It requires Kubernetes 1.35 or newer.
+# If existing volumes are spread unevenly, set topologySpreadConstraints, or the pods cannot be scheduled.
 rack:
   enabled: false
 
 # Each of the following runs in every pod and gets a Service, which takes type, annotations, sessionAffinity,
 # externalTrafficPolicy, loadBalancerClass and loadBalancerSourceRanges.
 # config has further properties, and user is its user with auth.enabled.
+#
+# Behind an ingress, add its host name to ottla.console.allowed.hosts in the top-level config, or to
+# ottla.connect.allowed.hosts in connect.config. The console needs sticky sessions.
+#
+# EKS rejects load balancers with sessionAffinity: ClientIP, so the chart omits it if the Kubernetes version contains
+# -eks (pass --kube-version to helm template). Pod 0 then serves the console alone, and a request to cancel a SQL query
+# can miss its pod. With the AWS Load Balancer Controller, set sessionAffinity: None and these annotations instead:
+#   service.beta.kubernetes.io/aws-load-balancer-nlb-target-type: ip
+#   service.beta.kubernetes.io/aws-load-balancer-target-group-attributes: stickiness.enabled=true,stickiness.type=source_ip
 console:
   enabled: false
   service: {}
@@ -109,6 +135,7 @@ registry:
   user: registry
   config: {}
   service: {}
+# SQL clients log in with SCRAM-SHA-256. A user in apply.resources must list it under mechanisms.
 sql:
   enabled: false
   user: sql
@@ -127,6 +154,7 @@ iceberg:
   service: {}
 
 # The object store for tiered topics and backups.
+# Restart the pods after you change the key in credentialsSecret.
 tieredStorage:
   # s3://bucket/prefix, or file:///path on a volume that all pods share. Empty means none.
   url: ""
@@ -154,6 +182,7 @@ monitoring:
   interval: ""
 
 # A job that runs ottla apply after each installation and upgrade, if resources or configMap is set.
+# Give Helm a --timeout that covers the start of the pods. The chart's own users and ACLs are never pruned.
 apply:
   # The content of a file for ottla apply, for example {topics: [{name: orders, partitions: 6}]}.
   # As a string (resources: |, or --set-file), it reaches the job exactly as you wrote it.
