@@ -191,13 +191,17 @@ func TestTheManualsTableHasTheLimitsOfTheCode(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := limitsInTheCode(constants{t, pkgs}, defaults)
+	var listener string // each listener has its own section
 	for line := range strings.Lines(read(t, "docs/users/limits.md")) {
+		if heading, ok := strings.CutPrefix(line, "## "); ok {
+			listener = strings.TrimSpace(heading)
+		}
 		cells := strings.Split(strings.TrimPrefix(line, "| "), " |")
-		if !strings.HasPrefix(line, "| ") || cells[0] == "Listener" {
+		if !strings.HasPrefix(line, "| ") || cells[0] == "Subject" {
 			continue
 		}
-		subject := cells[0] + " |" + cells[1]
-		if got := strings.TrimSpace(cells[2]); got != want[subject] {
+		subject := listener + " | " + cells[0]
+		if got := strings.TrimSpace(cells[1]); got != want[subject] {
 			t.Errorf("%s: the manual has %q, and the code %q", subject, got, want[subject])
 		}
 		delete(want, subject)
