@@ -17,26 +17,50 @@ type Kind string
 
 // The kinds of conditions.
 const (
-	DiskFull              Kind = "disk_full"
-	DiskStalled           Kind = "disk_stalled"
-	DiskReadOnly          Kind = "disk_read_only"
-	DiskFailed            Kind = "disk_failed"
-	DiskMissing           Kind = "disk_missing"
+	// DiskFull means that a log directory or the metadata directory has no space for writes.
+	DiskFull Kind = "disk_full"
+	// DiskStalled means that a directory has completed no I/O for ottla.log.dir.stall.timeout.ms.
+	DiskStalled Kind = "disk_stalled"
+	// DiskReadOnly means that a log directory is offline because its file system is read-only.
+	DiskReadOnly Kind = "disk_read_only"
+	// DiskFailed means that a log directory is offline because its disk has failed.
+	DiskFailed Kind = "disk_failed"
+	// DiskMissing means that partitions are offline because a log directory was replaced or is not mounted.
+	DiskMissing Kind = "disk_missing"
+	// ControllerUnreachable means that no controller has accepted the broker's heartbeats for 15 seconds, or that the
+	// broker rejects writes because the controllers are silent.
 	ControllerUnreachable Kind = "controller_unreachable"
-	BrokerUnreachable     Kind = "broker_unreachable"
-	BelowMinISR           Kind = "below_min_isr"
-	ReplicationStalled    Kind = "replication_stalled"
-	WritesFailing         Kind = "writes_failing"
-	ClockJumped           Kind = "clock_jumped"
-	TombstonesHeld        Kind = "tombstones_held"
-	DeadLettersFailing    Kind = "dead_letters_failing"
-	UploadsStalled        Kind = "uploads_stalled"
-	RemoteReadsFailing    Kind = "remote_reads_failing"
-	RemoteDataLost        Kind = "remote_data_lost"
-	BackupFailing         Kind = "backup_failing"
-	CatalogUnavailable    Kind = "catalog_unavailable"
-	PartFailed            Kind = "part_failed"
-	PartDegraded          Kind = "part_degraded"
+	// BrokerUnreachable means that an unfenced broker has not responded to this node for about 10 seconds.
+	BrokerUnreachable Kind = "broker_unreachable"
+	// BelowMinISR means that a partition that this node leads has had too few in-sync replicas for 15 seconds.
+	BelowMinISR Kind = "below_min_isr"
+	// ReplicationStalled means that a partition's high watermark has waited 15 seconds for a follower.
+	ReplicationStalled Kind = "replication_stalled"
+	// WritesFailing means that a partition has rejected all writes or completed none for 15 seconds, for a reason that
+	// no other kind covers. Invalid batches do not count.
+	WritesFailing Kind = "writes_failing"
+	// ClockJumped means that retention and expiry are ignoring a sudden change of the time.
+	ClockJumped Kind = "clock_jumped"
+	// TombstonesHeld means that compaction keeps expired tombstones for a replica that is out of sync.
+	TombstonesHeld Kind = "tombstones_held"
+	// DeadLettersFailing means that a share group has waited about 12 seconds for its dead-letter topic.
+	DeadLettersFailing Kind = "dead_letters_failing"
+	// UploadsStalled means that a tiered partition's uploads have failed for a minute or been due for 15 minutes. It
+	// also reports objects that local retention cannot find, and tiering that is slow to switch off.
+	UploadsStalled Kind = "uploads_stalled"
+	// RemoteReadsFailing means that reads from the object store fail despite retries.
+	RemoteReadsFailing Kind = "remote_reads_failing"
+	// RemoteDataLost means that an object of a tiered partition is missing or corrupt.
+	RemoteDataLost Kind = "remote_data_lost"
+	// BackupFailing means that the backup schedule is failed or degraded, or that the newest backup is unreadable or
+	// lacks remote segments.
+	BackupFailing Kind = "backup_failing"
+	// CatalogUnavailable means that the node's Iceberg catalog cannot use its topic or its warehouse.
+	CatalogUnavailable Kind = "catalog_unavailable"
+	// PartFailed means that a component has failed, and no other kind reports the failure.
+	PartFailed Kind = "part_failed"
+	// PartDegraded means that a component is degraded, and no other kind reports the problem.
+	PartDegraded Kind = "part_degraded"
 )
 
 // Definition holds what all conditions of one kind have in common.
