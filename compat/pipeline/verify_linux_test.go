@@ -176,7 +176,7 @@ func (r *replica) corruptTopic() {
 	}
 }
 
-// With the full suite this has a million rows, and logs the figures of docs/users/performance.md.
+// With the full suite this has a million rows, and logs its measurements.
 func TestSmokeVerifyFindsOneChangedValue(t *testing.T) {
 	testbed.Require(t)
 	sizes := []int{2000}
