@@ -235,6 +235,7 @@ func (g *generator) record(a *format.Avro) (_ node, err error) {
 	}, nil
 }
 
+// union generates each of a union's types with the same probability.
 func (g *generator) union(a *format.Avro) (_ node, err error) {
 	if len(a.Branches) == 0 {
 		return nil, errors.New("a union has no types")

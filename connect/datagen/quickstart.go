@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// quickstart is a built-in schema. Its names and types are those of Confluent's connector, so that
-// the queries of tutorials work.
+// quickstart is a built-in schema. Its names and types are the same as in Confluent's connector, so that the queries of
+// tutorials work. Its values differ, except for the IDs and words that tutorials join or filter on, such as User_1.
 type quickstart struct {
 	key    string
 	schema func() string

@@ -109,6 +109,8 @@ func newJSONValues(in input, keys []string) (reader, error) {
 	return &texts{read: read, convert: asJSON(keys)}, err
 }
 
+// newSpoolJSON reads each top-level JSON value as a string. Numbers and escapes keep the file's spelling, whereas
+// Java's connector rewrites some, such as 1.50.
 func newSpoolJSON(in input) (reader, error) {
 	read, err := readValues(in, textfile.KeepArrays)
 	return &texts{read: read, convert: asString()}, err

@@ -103,6 +103,8 @@ func (s *sink) endLine() error {
 	return errors.Join(err, f.Close())
 }
 
+// Put appends the records, and syncs a regular file so that their offsets can be committed. Unlike Kafka's connector,
+// it fails at a write error, and creates the file again if it was renamed or deleted.
 func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) error {
 	if s.regular() {
 		other, _, err := replaced(s.host, s.name, s.info)

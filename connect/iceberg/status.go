@@ -28,7 +28,13 @@ const (
 	warnCase        = "case"
 )
 
-// report publishes the task's gauges and warnings.
+// report publishes the task's warnings and these gauges:
+//
+//   - buffered_records: the records that wait for a commit, counted once for each table
+//   - duplicate_records: the records that were skipped because the table already had them
+//   - unrouted_records: the records that matched no route-regex
+//   - last_commit_ms: the time of the connector's last commit to any of the task's tables
+//   - table_rows and table_bytes: the total size of the task's tables
 func (s *sink) report() {
 	s.lastReport = time.Now()
 	gauges := map[string]float64{"buffered_records": 0, "unrouted_records": float64(s.unrouted)}

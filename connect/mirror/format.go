@@ -17,7 +17,8 @@ import (
 //	checkpoint   group, topic, partition int32   version int16, upstream int64, downstream int64, metadata
 //	heartbeat    source alias, target alias      version int16, timestamp int64
 //
-// The version is 0. An offset sync names the source topic, and a checkpoint the remote topic.
+// The version is 0. An offset sync names the source topic, and a checkpoint the remote topic. Java applications read
+// the checkpoints with RemoteClusterUtils.translateOffsets.
 
 type topicPartition = connect.TopicPartition
 

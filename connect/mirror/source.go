@@ -448,6 +448,7 @@ func (t *sourceTask) convert(p *partition, r *kgo.Record) connect.Record {
 	out := connect.Record{Topic: p.remote, Partition: p.Partition, HasPartition: true, KeySchema: t.optional}
 	_, out.Key = typed(r.Key)
 	out.ValueSchema, out.Value = typed(r.Value)
+	// A record without a timestamp has -1. Its copy gets the current time from the producer.
 	if r.Timestamp.UnixMilli() >= 0 {
 		out.Timestamp = r.Timestamp
 	}

@@ -15,6 +15,9 @@ import (
 // the task runs. The task still has the definitions in memory, and would append later statements from offset 0. The
 // next task would find a topic without any gap, and restore incomplete definitions from it. To prevent that, the
 // running task watches the topic. At a loss it stops, and leaves a marker record that history.read reports.
+//
+// If the topic loses its last records while no task runs, there is no marker. Such a loss shows only when the number or
+// the types of a table's columns differ from the binary log.
 
 // lossKey is the key of a record that marks the history before it as incomplete. The record has no
 // value, so other readers skip it.

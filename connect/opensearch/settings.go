@@ -270,6 +270,7 @@ func (s *settings) target(topic string) (string, error) {
 	return name, checkName(name)
 }
 
+// indexName turns a topic's name into a valid name for an index, so "_Orders" becomes "orders".
 func indexName(topic string) string {
 	name := strings.ReplaceAll(strings.ToLower(topic), ":", "_")
 	name = name[:min(255, len(name))]

@@ -248,7 +248,8 @@ func (l *topicMap) retire(name string) {
 }
 
 // String returns the stored form: JSON, or gzipped JSON in base64 if the map is large. An offset must fit into one
-// record even with thousands of tables. The result is cached, because many offsets share a map.
+// record even with thousands of tables, and each table adds up to about 30 bytes to a compressed map. The result is
+// cached, because many offsets share a map.
 func (l *topicMap) String() string {
 	l.encode.Do(func() {
 		text, _ := json.Marshal(l) // strings and numbers always encode

@@ -197,6 +197,7 @@ func (m typeMapper) extension(name string) codec {
 	case "halfvec":
 		return vector("data.FloatVector", float[float32](connect.TypeFloat32, 32))
 	}
+	// Any other type is unknown. That includes pgvector's sparsevec, which Debezium supports.
 	return codec{}
 }
 

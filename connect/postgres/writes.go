@@ -119,7 +119,8 @@ func (r *review) remedies(p *publication, t tableInfo) (statements string, compl
 }
 
 // withdraw returns the tables that must leave the publication to become writable again, because they or their
-// partitions have lost the replica identity. Each table is added and read again once it has an identity.
+// partitions have lost the replica identity. Each table is added and read again once it has an identity. The
+// application's updates and deletes keep failing while the task is stopped, paused or in a snapshot.
 func (r *review) withdraw() map[uint32]bool {
 	srv := &r.server
 	p := srv.published()

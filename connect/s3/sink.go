@@ -231,7 +231,9 @@ func (s *sink) checkLocation(p *partition, e *entry, r *connect.SinkRecord) erro
 	return nil
 }
 
-// endsBatch reports whether the open files must be uploaded before a record is appended.
+// endsBatch reports whether the open files must be uploaded before a record is appended. Unlike in Confluent's
+// connector, rotate.interval.ms applies with every partitioner, and a new schema counts only in a directory that has an
+// open file.
 func (s *sink) endsBatch(p *partition, e *entry) bool {
 	switch f := p.files[e.location]; {
 	case s.interval > 0 && !p.start.IsZero() && !e.time.IsZero() && e.time.Sub(p.start) >= s.interval:

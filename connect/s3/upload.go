@@ -107,6 +107,8 @@ func (b *bucket) put(ctx context.Context, o object) error {
 					"write conflict: another task stored %s first (%v); this task restarts and continues after it",
 					o.name, found.stamp)
 			}
+			// An object without a stamp does not show which records it has, so the next attempt replaces it.
+			// Confluent's connector leaves such an object if it stops between an upload and its offset commit.
 			if found.etag != "" {
 				b.log.Warn("replacing an object that another program wrote", "object", o.name)
 			}

@@ -27,7 +27,8 @@ import (
 //go:embed doc.md
 var doc string
 
-// Plugins returns the webhook source.
+// Plugins returns the webhook source. It declares no support for exactly-once delivery, because a sender's retry is a
+// new record, and the elements of one array can span two transactions.
 func Plugins() connect.Plugins {
 	return connect.Plugins{Connectors: []connect.Connector{{
 		Class: "ottla.connect.webhook.WebhookSourceConnector", Title: "Webhook source", Doc: doc, Config: config(),

@@ -144,7 +144,7 @@ func (c *Column) AppendRow(row datafile.Row, schema *connect.Schema, value any) 
 
 // Append appends a field, which may be null.
 func (c *Column) Append(row datafile.Row, schema *connect.Schema, value any) (datafile.Row, error) {
-	// A null in an optional field stays null, although the field may have a default.
+	// A null in an optional field stays null, although the field may have a default. Apache's sink writes the default.
 	if value == nil && schema != nil && !schema.Optional {
 		value = schema.Default
 	}

@@ -268,7 +268,8 @@ func (f *follower) receive(ctx context.Context, raw bson.Raw) error {
 	case "rename":
 		vanished = []Namespace{e.Namespace}
 		target := e.Target()
-		// Only an expanded event shows whether the rename replaced a collection. Without it, assume that it did.
+		// Only an expanded event, which needs MongoDB 6.0, shows whether the rename replaced a collection. Without it,
+		// assume that it did.
 		description := e.Document("operationDescription")
 		if description == nil || !description.Lookup("dropTarget").IsZero() {
 			vanished = append(vanished, target)
