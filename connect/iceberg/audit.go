@@ -65,7 +65,7 @@ func (s *sink) checkReceipt(ctx context.Context, t *table, p *resumption) error 
 	if i < 0 {
 		return s.checkOverflow(ctx, t, p)
 	}
-	if p.receipts[i].precedesTable() {
+	if p.receipts[i].isNameOnly() {
 		t.markIncomplete(lossSkipped, fmt.Sprintf("records of %s were skipped or deleted before the table existed",
 			p.TopicPartition))
 		return nil
@@ -215,21 +215,21 @@ func deletedCause(tp connect.TopicPartition, from, to int64) string {
 // Skipped marks the tables that may lack a skipped record. The record has not been routed, so any table of its topic
 // may be affected.
 func (s *sink) Skipped(record connect.Origin) {
-	// The record's table may not be open yet, which markUnopened handles.
+	// The record's table may not be open yet, which markPendingSkips handles.
 	if _, waits := s.unmarked[record.Topic]; !waits && s.upserts != nil && s.router.dynamic {
 		s.unmarked[record.Topic] = record
 	}
 	for _, t := range s.tables {
-		mayBelong := !s.router.dynamic || t.reads(record.Topic)
+		mayBelong := !s.router.dynamic || t.hasReceived(record.Topic)
 		if mayBelong && record.Offset >= s.storedOffset(t, record.TopicPartition) {
 			t.markSkipped(record)
 		}
 	}
 }
 
-// markUnopened marks the tables that were not open when a record of their topic was skipped, as after a restart. If the
+// markPendingSkips marks the tables that were not open when a record of their topic was skipped, as after a restart. If the
 // topic has no table yet, the record stays in s.unmarked until a table exists.
-func (s *sink) markUnopened(ctx context.Context) error {
+func (s *sink) markPendingSkips(ctx context.Context) error {
 	for topic, record := range s.unmarked {
 		tables, err := s.tablesOf(ctx, topic)
 		if err != nil && !s.concernsOneTable(err) {
@@ -237,7 +237,7 @@ func (s *sink) markUnopened(ctx context.Context) error {
 		}
 		// tablesOf goes by offsets, so it misses a table that was created for the topic and has no commit yet.
 		for _, t := range s.tables {
-			if len(t.offsets.Partitions) == 0 && s.topicCreatedFor(t.meta) == topic {
+			if len(t.offsets.Partitions) == 0 && s.originTopic(t.meta) == topic {
 				tables = append(tables, t)
 			}
 		}

@@ -33,7 +33,7 @@ func (e attemptError) Unwrap() error { return e.error }
 // commit writes the buffered records that the table lacks. After an error they are still buffered.
 func (t *table) commit(ctx context.Context) error {
 	// Encoding the rows with [] or {} again can record a loss, and losses must be stored before the offsets pass them.
-	if err := t.retype(ctx); err != nil {
+	if err := t.reencodeUntyped(ctx); err != nil {
 		return err
 	}
 	if err := t.storeLosses(ctx); err != nil {

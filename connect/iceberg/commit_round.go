@@ -103,7 +103,7 @@ func (t *table) unlocked(wait func() error) error {
 // commit commits each table that has records, even after another table has failed. Unless a failure ends the task, it
 // then calls after for each committed table.
 func (s *sink) commit(ctx context.Context, after func(*table, context.Context)) error {
-	if err := s.markUnopened(ctx); err != nil {
+	if err := s.markPendingSkips(ctx); err != nil {
 		return err
 	}
 	s.lastCommit = time.Now()

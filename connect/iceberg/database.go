@@ -134,8 +134,8 @@ func (d *database) noteUnopened(name string, o offsets) {
 	}
 }
 
-// openPostponed tries again to open the tables of a topic that were passed to noteUnopened.
-func (s *sink) openPostponed(ctx context.Context, topic string) error {
+// retryUnopened tries again to open the tables of a topic that were passed to noteUnopened.
+func (s *sink) retryUnopened(ctx context.Context, topic string) error {
 	if s.database == nil {
 		return nil
 	}

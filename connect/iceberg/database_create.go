@@ -172,8 +172,8 @@ func capturedColumns(c connect.CapturedTable) (row *connect.Schema, identifiers 
 	return row, identifiers
 }
 
-// topicCreatedFor returns the topic for which createTables has made a table with this sink's format, or "".
-func (s *sink) topicCreatedFor(loaded *iceberg.Table) string {
+// originTopic returns the topic for which createTables has made a table with this sink's format, or "".
+func (s *sink) originTopic(loaded *iceberg.Table) string {
 	if s.database == nil || loaded == nil {
 		return ""
 	}

@@ -30,7 +30,7 @@ func (u *upserter) followDefinition(ctx context.Context, r *connect.SinkRecord) 
 		return nil
 	}
 	// A record that the table has, or that the source sends again, may have an outdated definition.
-	if err := u.start(); err != nil || u.hasPassed() || u.isRepeated(c) || u.isObsolete(c) {
+	if err := u.refreshState(); err != nil || u.hasPassed() || u.isRepeated(c) || u.isObsolete(c) {
 		return err
 	}
 
@@ -69,7 +69,7 @@ func (u *upserter) mayRebuild(c *change) bool {
 	t := u.table
 	m := t.meta.Metadata
 	isArranged := slices.ContainsFunc(t.layout.schema.Fields, func(f iceberg.Field) bool {
-		return arrangesRows(m, f.ID)
+		return partitionsOrSortsBy(m, f.ID)
 	})
 	isOwn := maintain.Created(m, t.env.Config.WithPrefix(createPropsPrefix)) && !hasOtherBranch(m, t.settings.branch)
 	return t.rules.Evolve && isOwn && !isArranged && len(t.settings.idColumns) == 0
@@ -191,7 +191,9 @@ func (u *upserter) adoptKey(key []string) {
 	u.columns = columnPlan{}
 }
 
-func (t *table) rekeyedProperty() string { return iceberg.IncompleteProperty(lossRekeyed, t.writer()) }
+func (t *table) rekeyedProperty() string {
+	return iceberg.IncompleteProperty(lossRekeyed, t.writerName())
+}
 
 // deleteAllRows removes all files of the table. The same commit marks the table as incomplete until the source starts
 // to read it again, which not every source does by itself.

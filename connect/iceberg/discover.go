@@ -14,8 +14,8 @@ import (
 // But a tombstone names no table, and neither does a gap in a topic. To find the tables that they affect, the task
 // lists the catalog once, on first need, and opens each table in which this connector has stored offsets.
 
-// reads reports whether a table has had records of a topic.
-func (t *table) reads(topic string) bool {
+// hasReceived reports whether a table has had records of a topic.
+func (t *table) hasReceived(topic string) bool {
 	for key := range t.offsets.Partitions {
 		if strings.HasPrefix(key, topic+"/") {
 			return true
@@ -34,11 +34,11 @@ func (s *sink) tablesOf(ctx context.Context, topic string) (tables []*table, err
 		}
 		s.discovered = true
 	}
-	if err := s.openPostponed(ctx, topic); err != nil {
+	if err := s.retryUnopened(ctx, topic); err != nil {
 		return nil, err
 	}
 	for _, t := range s.tables {
-		if t.meta != nil && t.reads(topic) {
+		if t.meta != nil && t.hasReceived(topic) {
 			tables = append(tables, t)
 		}
 	}
@@ -116,7 +116,7 @@ func (s *sink) eachTableIn(ctx context.Context, lister tableLister, namespace []
 			continue // a table that the connector may not read is not one of its own
 		}
 		stored := loaded.Metadata.Properties[offsetsProperty(s.env.Connector, settings.branch)]
-		if stored == "" && s.topicCreatedFor(loaded) == "" {
+		if stored == "" && s.originTopic(loaded) == "" {
 			continue
 		}
 		if err := visit(name.String(), stored); err != nil {

@@ -21,9 +21,9 @@ const (
 	valueBytesPerRowByte = 4
 	valueBaseBytes       = 256
 
-	// retypedTag marks a row that was encoded again. The spool, which buffers the rows until the commit, is
+	// reencodedTag marks a row that was encoded again. The spool, which buffers the rows until the commit, is
 	// append-only, so it also still has the row's first encoding.
-	retypedTag = "r"
+	reencodedTag = "r"
 )
 
 // untypedRows are the buffered rows that lack an empty array or object. The zero value has none.
@@ -41,13 +41,13 @@ type untypedRow struct {
 
 // isCurrent reports whether a spooled row has not been replaced.
 func (u *untypedRows) isCurrent(at position, tag []byte) bool {
-	return string(tag) == retypedTag || !u.replaced[at]
+	return string(tag) == reencodedTag || !u.replaced[at]
 }
 
 // omittedField returns a field whose [] or {} the last call of encode has left out, or "".
 func (t *table) omittedField() string { return t.layout.root.Omitted() }
 
-// awaitColumn keeps the value of a spooled row for retype.
+// awaitColumn keeps the value of a spooled row for reencodeUntyped.
 func (t *table) awaitColumn(row untypedRow, rowBytes int) {
 	t.untyped.bytes += valueBaseBytes + valueBytesPerRowByte*rowBytes
 	if t.untyped.bytes > maxUntypedBytes {
@@ -57,9 +57,9 @@ func (t *table) awaitColumn(row untypedRow, rowBytes int) {
 	t.untyped.waiting = append(t.untyped.waiting, row)
 }
 
-// retype runs before a commit. It encodes the waiting rows again with the current schema, and marks the table as
+// reencodeUntyped runs before a commit. It encodes the waiting rows again with the current schema, and marks the table as
 // incomplete if a field still has no suitable column.
-func (t *table) retype(ctx context.Context) error {
+func (t *table) reencodeUntyped(ctx context.Context) error {
 	u := &t.untyped
 	if len(u.waiting) == 0 {
 		return nil
@@ -83,7 +83,7 @@ func (t *table) retype(ctx context.Context) error {
 		if field := t.omittedField(); field != "" {
 			t.markOmitted(field)
 		}
-		if err := t.rows.add(t.layout, row, w.at, []byte(retypedTag)); err != nil {
+		if err := t.rows.add(t.layout, row, w.at, []byte(reencodedTag)); err != nil {
 			return err
 		}
 		u.replaced[w.at] = true

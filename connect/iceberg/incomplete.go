@@ -31,9 +31,9 @@ const (
 	lossWidened     = "widened"
 )
 
-// writer returns the suffix of the connector's table properties: CONNECTOR, or CONNECTOR/BRANCH outside the main
+// writerName returns the suffix of the connector's table properties: CONNECTOR, or CONNECTOR/BRANCH outside the main
 // branch.
-func (t *table) writer() string { return strings.TrimPrefix(t.offsetsProperty, offsetsPrefix) }
+func (t *table) writerName() string { return strings.TrimPrefix(t.offsetsProperty, offsetsPrefix) }
 
 // failOrMark handles a loss that needs the user's decision. It returns an error that fails the task, unless the
 // configuration accepts lost records; then it marks the table as incomplete.
@@ -49,7 +49,7 @@ func (t *table) failOrMark(kind, cause string) error {
 
 // markIncomplete notes a loss in memory, unless the table has a loss of that kind. storeLosses writes it to the table.
 func (t *table) markIncomplete(kind, cause string) {
-	property := iceberg.IncompleteProperty(kind, t.writer())
+	property := iceberg.IncompleteProperty(kind, t.writerName())
 	if t.losses[property] != "" || t.meta != nil && t.meta.Metadata.Properties[property] != "" {
 		return
 	}
@@ -83,7 +83,7 @@ func (t *table) storeLosses(ctx context.Context) error {
 }
 
 func (s *sink) storeLosses(ctx context.Context) error {
-	if err := s.markUnopened(ctx); err != nil {
+	if err := s.markPendingSkips(ctx); err != nil {
 		return err
 	}
 	for name, t := range s.tables {

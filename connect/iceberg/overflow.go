@@ -57,7 +57,7 @@ func filterBits(name uint32) (bits [filterHashes]uint32) {
 }
 
 func (o *overflow) add(r receipt) {
-	o.Untallied = o.Untallied || r.precedesTable()
+	o.Untallied = o.Untallied || r.isNameOnly()
 	for _, bit := range filterBits(r.Name) {
 		o.Filter[bit/8] |= 1 << (bit % 8)
 	}
@@ -76,7 +76,7 @@ func (o *overflow) mayHave(name uint32) bool {
 func tallyOf(receipts []receipt, offset int64) tally {
 	all := tally{Before: max(offset, 0)}
 	for _, r := range receipts {
-		if !r.precedesTable() {
+		if !r.isNameOnly() {
 			all.Sum += r.Name
 		}
 	}

@@ -45,8 +45,8 @@ func (t *table) receipt() receipt {
 
 func (r receipt) hasSameName(other receipt) bool { return r.Name == other.Name }
 
-// precedesTable reports whether the receipt records a loss of a table that did not exist yet.
-func (r receipt) precedesTable() bool { return r == receipt{Name: r.Name} }
+// isNameOnly reports whether the receipt records a loss of a table that did not exist yet.
+func (r receipt) isNameOnly() bool { return r == receipt{Name: r.Name} }
 
 // continues reports whether r describes the same table as earlier, in the same or a later state.
 func (r receipt) continues(earlier receipt) bool {

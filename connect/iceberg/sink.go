@@ -44,7 +44,7 @@ type sink struct {
 	// it to nil.
 	allOffsets map[string]map[string]partitionOffset
 	resumed    map[connect.TopicPartition]*resumption
-	unmarked   map[string]connect.Origin // by topic, the first skipped record that markUnopened has yet to handle
+	unmarked   map[string]connect.Origin // by topic, the first skipped record that markPendingSkips has yet to handle
 	lastCommit time.Time                 // the start of the last round of commits, or else of the task
 	commitTook time.Duration             // the duration of that round, with its maintenance
 	lastReport time.Time

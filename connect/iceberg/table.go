@@ -221,7 +221,7 @@ func (t *table) adopt(next *iceberg.Table) error {
 	t.widened = widened
 	t.loadedAt = time.Now()
 	t.adoptOffsets(stored)
-	t.incomplete = m.Incomplete()[t.writer()]
+	t.incomplete = m.Incomplete()[t.writerName()]
 	t.warnOfRollback()
 	t.warnOfHistory()
 	return nil

@@ -20,7 +20,7 @@ func (s *sink) NeedsAllRows(ctx context.Context, topic string) (bool, error) {
 			return false, err
 		}
 		// A table with snapshots but no stored offsets was filled by another writer, such as Apache's sink.
-		if t.reads(topic) || (t.offsets.Sequence == 0 && !t.isEmpty()) {
+		if t.hasReceived(topic) || (t.offsets.Sequence == 0 && !t.isEmpty()) {
 			return false, nil
 		}
 	}

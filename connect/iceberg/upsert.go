@@ -88,13 +88,13 @@ type upserter struct {
 	state       upsertState
 	storedState string // the text of the table property from which state was read
 
-	keys     tableKeys
-	index    *keyindex.Index
-	versions versions
-	batch    batch
-	columns  columnPlan
-	followed *connect.Schema // of the last row, if followTypes has compared it with the table
-	prepared preparedCommit
+	keys         tableKeys
+	index        *keyindex.Index
+	versions     versions
+	batch        batch
+	columns      columnPlan
+	typesChecked *connect.Schema // of the last row, if followTypes has compared it with the table
+	prepared     preparedCommit
 
 	owners owners
 	// checkedRow and checkedKey are the schemas of the last record that followDefinition has compared with the table.
@@ -116,7 +116,7 @@ func (u *upserter) close() error { return nil }
 
 // add stages a record, which upsertTask.route has already parsed into u.task.change.
 func (u *upserter) add(ctx context.Context, r *connect.SinkRecord, at position) error {
-	if err := u.start(); err != nil {
+	if err := u.refreshState(); err != nil {
 		return err
 	}
 	c := &u.task.change
@@ -153,8 +153,8 @@ func (u *upserter) apply(ctx context.Context, r *connect.SinkRecord, c *change, 
 	return nil
 }
 
-// start reloads the state before the first record of a batch, if another task has changed it since the last commit.
-func (u *upserter) start() error {
+// refreshState reloads the state before the first record of a batch, if another task has changed it since the last commit.
+func (u *upserter) refreshState() error {
 	if len(u.batch.firsts) > 0 || u.stateText() == u.storedState {
 		return nil
 	}
@@ -325,7 +325,7 @@ func (u *upserter) truncate(ctx context.Context, r *connect.SinkRecord, c *chang
 		return u.truncatePartition(ctx, v)
 	}
 
-	if err := u.sync(ctx); err != nil {
+	if err := u.syncIndex(ctx); err != nil {
 		return err
 	}
 	// Each key is deleted on its own, so that remove can keep the rows that have a later change.
@@ -359,8 +359,8 @@ func (u *upserter) truncatePartition(ctx context.Context, v version) error {
 	return errors.Join(u.batch.entries.Scan(nil, removeIfEarlier), u.versions.scan(removeIfEarlier))
 }
 
-// sync brings the key index to the table as it was last loaded.
-func (u *upserter) sync(ctx context.Context) error {
+// syncIndex brings the key index to the table as it was last loaded.
+func (u *upserter) syncIndex(ctx context.Context) error {
 	t := u.table
 	if err := u.bindKeys(); err != nil {
 		return err

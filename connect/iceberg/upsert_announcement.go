@@ -22,7 +22,7 @@ type announcement struct {
 // keepAnnouncements adds the task's announcements for the table's topics to the state.
 func (u *upserter) keepAnnouncements() {
 	for topic, a := range u.task.oldValues {
-		if !u.table.reads(topic) {
+		if !u.table.hasReceived(topic) {
 			continue
 		}
 		if u.state.OldValues == nil {
@@ -43,7 +43,7 @@ func (k *upsertTask) announcedOldValues(ctx context.Context, topic string) (*con
 		}
 		for _, t := range tables {
 			u := t.mode.(*upserter)
-			if err := u.start(); err != nil {
+			if err := u.refreshState(); err != nil {
 				return nil, err
 			}
 			if stored, ok := u.state.OldValues[topic]; ok && stored.Time >= last.Time {

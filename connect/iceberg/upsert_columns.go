@@ -132,7 +132,7 @@ func (u *upserter) addedColumns(
 func (u *upserter) checkAdded(ctx context.Context, r *connect.SinkRecord, c *change, diff *columnChange) error {
 	t := u.table
 	if len(u.idColumns()) > 0 {
-		if err := u.sync(ctx); err != nil {
+		if err := u.syncIndex(ctx); err != nil {
 			return err
 		}
 	}

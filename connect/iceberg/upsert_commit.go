@@ -57,7 +57,7 @@ func (u *upserter) prepare(ctx context.Context, live func(position) bool, same b
 		return iceberg.Change{}, nil
 	}
 
-	if err := u.sync(ctx); err != nil {
+	if err := u.syncIndex(ctx); err != nil {
 		return iceberg.Change{}, err
 	}
 	p := &u.prepared
@@ -403,7 +403,7 @@ func (u *upserter) adoptCommit(ctx context.Context) error {
 	p := &u.prepared
 	u.storedState = p.state
 	for _, f := range u.index.Files() {
-		// The sync below drops an emptied file as a whole.
+		// syncIndex below drops an emptied file as a whole.
 		if p.counts[f.Number] == 0 || p.empties(f) {
 			continue
 		}
@@ -417,7 +417,7 @@ func (u *upserter) adoptCommit(ctx context.Context) error {
 	for _, file := range p.deleteFiles {
 		u.index.WroteDeletes(file.Path)
 	}
-	return u.sync(ctx)
+	return u.syncIndex(ctx)
 }
 
 // keepVersions remembers when each key of the batch was last changed, to recognize older changes that arrive late.

@@ -25,7 +25,7 @@ func (u *upserter) current(ctx context.Context, key []byte) (_ entry, found bool
 	if found || err != nil {
 		return staged, found && !staged.deleted, err
 	}
-	if err := u.sync(ctx); err != nil {
+	if err := u.syncIndex(ctx); err != nil {
 		return entry{}, false, err
 	}
 	err = u.index.Find(func(finder *keyindex.Finder) error {

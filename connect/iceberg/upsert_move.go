@@ -24,8 +24,8 @@ const (
 	routeChangeKeep = "keep"
 )
 
-// A move is the effect of a record on the tables to which it is not routed.
-type move struct {
+// A routeMove is the effect of a record on the tables to which it is not routed.
+type routeMove struct {
 	from []*table // the tables that have the record's row and must delete it
 	// superseded is set if one of the tables has had a later change of the row.
 	superseded bool
@@ -48,19 +48,19 @@ func routeCanChange(c *change, path []string) bool {
 }
 
 // planMove looks for the row of the current record outside its destinations.
-func (k *upsertTask) planMove(ctx context.Context, r *connect.SinkRecord, destinations []*table) (m move, _ error) {
+func (k *upsertTask) planMove(ctx context.Context, r *connect.SinkRecord, destinations []*table) (m routeMove, _ error) {
 	if !k.mayMove() {
-		return move{}, nil
+		return routeMove{}, nil
 	}
 	tables, err := k.tablesWith(ctx, r.Origin.Topic, destinations)
 	if err != nil || len(tables) == len(destinations) {
-		return move{}, err
+		return routeMove{}, err
 	}
 	if k.sink.router.dynamic {
 		// In dynamic routing a row is in only one table. If the destination has it, as for most updates, no search is
 		// needed.
 		if stays, _, err := destinations[0].mode.(*upserter).find(ctx); stays || err != nil {
-			return move{}, err
+			return routeMove{}, err
 		}
 	}
 	for _, t := range tables {
@@ -73,7 +73,7 @@ func (k *upsertTask) planMove(ctx context.Context, r *connect.SinkRecord, destin
 			err = u.checkSameRow(ctx, r)
 		}
 		if err != nil {
-			return move{}, fmt.Errorf("table %s: %w", t.settings.name, err)
+			return routeMove{}, fmt.Errorf("table %s: %w", t.settings.name, err)
 		}
 		m.superseded = m.superseded || superseded
 		if hasRow {
@@ -102,7 +102,7 @@ func (k *upsertTask) tablesWith(ctx context.Context, topic string, destinations 
 
 // find reports whether the table has a row that the current record changes, or a later change of its key.
 func (u *upserter) find(ctx context.Context) (hasRow, superseded bool, err error) {
-	if err := u.start(); err != nil {
+	if err := u.refreshState(); err != nil {
 		return false, false, err
 	}
 	key, err := u.changedKey(ctx, &u.task.change)

@@ -133,7 +133,7 @@ func (u *upserter) loadOwners(ctx context.Context) error {
 
 func (u *upserter) recallOwner(ctx context.Context, r *connect.SinkRecord) error {
 	c, invalid := parseChange(r, u.task.cdcField)
-	if invalid != nil || c.op != opUpsert || !u.task.concerns(u.table, r, &c) {
+	if invalid != nil || c.op != opUpsert || !u.task.wasRoutedTo(u.table, r, &c) {
 		return nil
 	}
 	key, err := u.changedKey(ctx, &c)
@@ -224,7 +224,7 @@ func (b *batch) completesMove(c *change, key []byte) bool {
 }
 
 func (u *upserter) overwrittenProperty() string {
-	return iceberg.IncompleteProperty(lossOverwritten, u.table.writer())
+	return iceberg.IncompleteProperty(lossOverwritten, u.table.writerName())
 }
 
 // overwritten returns the mark of a table whose sources have overwritten each other, or "".

@@ -142,7 +142,7 @@ func (u *upserter) reread(ctx context.Context, key string, from, to checkpoint) 
 		if invalidKinds != nil || invalid != nil || (c.tombstone && afterDelete) {
 			return nil
 		}
-		if !u.task.concerns(u.table, r, &c) && !u.leftAllTables(ctx, r, &c) {
+		if !u.task.wasRoutedTo(u.table, r, &c) && !u.leftAllTables(ctx, r, &c) {
 			return nil
 		}
 		return u.recallChange(ctx, &c, version{time: c.time, partition: number})

@@ -30,7 +30,7 @@ func (u *upserter) followTypes(ctx context.Context, r *connect.SinkRecord, c *ch
 		return row, nil
 	}
 
-	property := retypedPrefix + t.writer()
+	property := retypedPrefix + t.writerName()
 	retypedAt, _ := strconv.ParseInt(t.meta.Metadata.Properties[property], 10, 64) // 0 if there is none
 	// Unlike isRepeated, this also counts an event at the highest known position. A change of type always comes at a
 	// later position.
@@ -44,15 +44,15 @@ func (u *upserter) followTypes(ctx context.Context, r *connect.SinkRecord, c *ch
 		return withoutFields(value, u.retypedFields(value.Schema)), nil
 	}
 
-	wasFollowed := value.Schema == u.followed
-	u.followed = nil
+	wasChecked := value.Schema == u.typesChecked
+	u.typesChecked = nil
 	// Unless the source sends all rows again, nothing would fill a new column. The old column then stays, and rejects
 	// the values that do not fit.
 	if !repairing || u.isRepeated(c) {
 		return row, nil
 	}
-	u.followed = value.Schema
-	if wasFollowed {
+	u.typesChecked = value.Schema
+	if wasChecked {
 		return row, nil
 	}
 
@@ -89,7 +89,7 @@ func (u *upserter) retypedFields(row *connect.Schema) (retyped []iceberg.Field) 
 		}
 		column := t.layout.schema.Fields[i]
 		// Emptying an ID column would lose the rows' identity, and partition specs and sort orders refer to field IDs.
-		isFixed := slices.Contains(u.idColumns(), f.Name) || arrangesRows(m, column.ID)
+		isFixed := slices.Contains(u.idColumns(), f.Name) || partitionsOrSortsBy(m, column.ID)
 		if !isFixed && needsReplacement(column.Type, declared) {
 			retyped = append(retyped, iceberg.Field{Name: f.Name, Type: declared})
 		}

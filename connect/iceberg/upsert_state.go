@@ -69,7 +69,7 @@ func (s *upsertState) sourceWith(id rowchange.TableID) string {
 }
 
 func (u *upserter) stateProperty() string {
-	return statePrefix + u.table.writer()
+	return statePrefix + u.table.writerName()
 }
 
 // stateText returns the state that the loaded table has, or "".
@@ -134,7 +134,7 @@ func (u *upserter) encodeState() (string, error) {
 	u.keepAnnouncements()
 	s.CaughtUpMs = max(s.CaughtUpMs, u.task.caughtUp.UnixMilli())
 	for tp, start := range u.task.starts {
-		if !u.table.reads(tp.Topic) {
+		if !u.table.hasReceived(tp.Topic) {
 			continue
 		}
 		if s.Starts == nil {

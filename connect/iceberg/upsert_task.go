@@ -206,8 +206,8 @@ func routeValue(r *connect.SinkRecord, c *change, path []string) any {
 	return value
 }
 
-// concerns reports whether a record that is being read again was routed to t, which has records of its topic.
-func (k *upsertTask) concerns(t *table, r *connect.SinkRecord, c *change) bool {
+// wasRoutedTo reports whether a record that is being read again was routed to t, which has records of its topic.
+func (k *upsertTask) wasRoutedTo(t *table, r *connect.SinkRecord, c *change) bool {
 	if d := k.sink.database; d != nil {
 		name, _ := d.nameOf(r, c)
 		return k.sink.tables[name] == t || c.tombstone

@@ -38,7 +38,7 @@ func (u *upserter) awaitValues(names []string) {
 // unfilledProperty returns the table property that marks a column as unfilled. It has a hash of the field's name,
 // because the name may contain dots.
 func (u *upserter) unfilledProperty(name string) string {
-	return iceberg.IncompleteProperty(fmt.Sprintf("%s-%08x", lossUnfilled, shortHash(name)), u.table.writer())
+	return iceberg.IncompleteProperty(fmt.Sprintf("%s-%08x", lossUnfilled, shortHash(name)), u.table.writerName())
 }
 
 // markUnfilled makes a prepared commit set or remove the marks of the columns that wait for values.

@@ -33,13 +33,13 @@ const repairAdvice = "--repair does not write to Iceberg tables. To write the ro
 type verification struct {
 	*sink
 	run       *verify.Run
-	copies    map[*table]*tableCopy
+	verified  map[*table]*verifiedTable
 	committed map[connect.TopicPartition]int64 // the offsets of the group; nil without a name format
 	failed    map[string]error                 // by topic: why its table could not be compared
 }
 
-// A tableCopy is a table together with the rows that it should have according to its topics.
-type tableCopy struct {
+// A verifiedTable is a table together with the rows that it should have according to its topics.
+type verifiedTable struct {
 	*upserter
 	history  *verify.History
 	comparer *verify.Comparer
@@ -75,7 +75,7 @@ func verifyIn(
 		return nil, err
 	}
 	defer run.Close()
-	v := &verification{sink: opened.(*sink), run: run, copies: map[*table]*tableCopy{}, failed: map[string]error{}}
+	v := &verification{sink: opened.(*sink), run: run, verified: map[*table]*verifiedTable{}, failed: map[string]error{}}
 	return v.compareAll(ctx, worker)
 }
 
@@ -116,7 +116,7 @@ func (v *verification) compareAll(
 
 	// An error in one table becomes a limit of its result, and the other tables are still compared.
 	for _, name := range slices.Sorted(maps.Keys(v.tables)) {
-		c := v.copyOf(v.tables[name])
+		c := v.verifiedTableOf(v.tables[name])
 		topics := v.topicsOf(c, worker.Topics)
 		if v.database != nil && len(topics) == 0 {
 			continue // the user has removed the table from the copy
@@ -138,11 +138,11 @@ func (v *verification) compareAll(
 	return v.accountForTopics(ctx, results, worker.Topics), nil
 }
 
-func (v *verification) copyOf(t *table) *tableCopy {
-	if c := v.copies[t]; c != nil {
+func (v *verification) verifiedTableOf(t *table) *verifiedTable {
+	if c := v.verified[t]; c != nil {
 		return c
 	}
-	c := &tableCopy{
+	c := &verifiedTable{
 		upserter: t.mode.(*upserter),
 		history:  v.run.NewHistory(v.env.Config.String(placeholderProperty)),
 		comparer: v.run.NewComparer(),
@@ -150,7 +150,7 @@ func (v *verification) copyOf(t *table) *tableCopy {
 	if t.meta == nil || len(t.offsets.Partitions) == 0 || len(c.idColumns()) == 0 {
 		c.limit = "the sink has not committed to it yet"
 	}
-	v.copies[t] = c
+	v.verified[t] = c
 	return c
 }
 
@@ -163,7 +163,7 @@ func (v *verification) add(ctx context.Context, r *connect.SinkRecord) error {
 		return err
 	}
 	for _, t := range destinations {
-		c := v.copyOf(t)
+		c := v.verifiedTableOf(t)
 		pending := c.pending
 		if err := c.add(ctx, r, v.upserts.change.op); err != nil {
 			return err
@@ -179,7 +179,7 @@ func (v *verification) add(ctx context.Context, r *connect.SinkRecord) error {
 	// A row whose route has changed is deleted from the topic's other tables.
 	tables, err := v.upserts.tablesWith(ctx, r.Origin.Topic, nil)
 	for i := 0; i < len(tables) && err == nil; i++ {
-		if c := v.copyOf(tables[i]); !slices.Contains(destinations, tables[i]) && !c.isOfOtherSource() {
+		if c := v.verifiedTableOf(tables[i]); !slices.Contains(destinations, tables[i]) && !c.isOfOtherSource() {
 			pending := c.pending
 			err = c.add(ctx, r, opDelete)
 			c.pending = pending // the table's offsets only follow the records that change it
@@ -189,7 +189,7 @@ func (v *verification) add(ctx context.Context, r *connect.SinkRecord) error {
 }
 
 // add adds the task's current change to the table's history, with op as its operation.
-func (c *tableCopy) add(ctx context.Context, r *connect.SinkRecord, op rowchange.Op) (err error) {
+func (c *verifiedTable) add(ctx context.Context, r *connect.SinkRecord, op rowchange.Op) (err error) {
 	current := &c.task.change
 	parsed, _ := verify.Parse(r) // for its time and its source; the sink has read the rest
 	parsed.Op = op
@@ -236,9 +236,9 @@ func (c *tableCopy) add(ctx context.Context, r *connect.SinkRecord, op rowchange
 	return c.history.Add(&parsed)
 }
 
-// partial returns the subscribed topics of a table, and the reason why the table may rightly have rows that are not in
+// coverageOf returns the subscribed topics of a table, and the reason why the table may rightly have rows that are not in
 // these topics, or "".
-func (v *verification) partial(t *table, subscribed []string) (topics []string, reason string) {
+func (v *verification) coverageOf(t *table, subscribed []string) (topics []string, reason string) {
 	for key := range t.offsets.Partitions {
 		topic := partitionOfKey(key).Topic
 		if !slices.Contains(subscribed, topic) {
@@ -261,7 +261,7 @@ func (v *verification) partial(t *table, subscribed []string) (topics []string, 
 	return topics, reason
 }
 
-func (v *verification) compare(ctx context.Context, c *tableCopy, subscribed []string) (connect.Comparison, error) {
+func (v *verification) compare(ctx context.Context, c *verifiedTable, subscribed []string) (connect.Comparison, error) {
 	name := c.table.settings.name.String()
 	limited := connect.Comparison{Table: name, Topics: c.history.Topics, Pending: c.pending, Limits: []string{c.limit}}
 	// A table without a commit is correct if its topics have no rows either.
@@ -282,7 +282,7 @@ func (v *verification) compare(ctx context.Context, c *tableCopy, subscribed []s
 		return limited, err
 	}
 	var topics []string
-	topics, c.comparer.Partial = v.partial(c.table, subscribed)
+	topics, c.comparer.Partial = v.coverageOf(c.table, subscribed)
 	if err := c.history.Versions(ctx, "summing up the records of "+name, d.addVersion); err != nil {
 		return limited, err
 	}

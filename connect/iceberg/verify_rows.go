@@ -18,9 +18,9 @@ import (
 // So each field of a record is first converted as the sink would convert it, and both sides are hashed as values of the
 // table's current schema.
 type digester struct {
-	copy    *tableCopy
-	layout  *layout
-	columns []*iceberg.Schema // each has one of the table's columns
+	verified *verifiedTable
+	layout   *layout
+	columns  []*iceberg.Schema // each has one of the table's columns
 
 	digest verify.Digest
 	seen   []bool // by column
@@ -28,8 +28,8 @@ type digester struct {
 	buffer []byte
 }
 
-func newDigester(c *tableCopy) *digester {
-	d := &digester{copy: c, layout: c.table.layout}
+func newDigester(c *verifiedTable) *digester {
+	d := &digester{verified: c, layout: c.table.layout}
 	for _, f := range d.layout.schema.Fields {
 		d.columns = append(d.columns, &iceberg.Schema{Fields: []iceberg.Field{f}})
 	}
@@ -39,13 +39,13 @@ func newDigester(c *tableCopy) *digester {
 
 // addTable passes the table's live rows to the comparer.
 func (d *digester) addTable(ctx context.Context, run *verify.Run) error {
-	t := d.copy.table
+	t := d.verified.table
 	head := t.meta.Metadata.Base(t.settings.branch)
 	if head == nil {
 		return nil
 	}
 	run.Begin("reading "+t.settings.name.String(), 0)
-	keys := &d.copy.keys
+	keys := &d.verified.keys
 	id := make(verify.Row, len(keys.names))
 	var key []byte
 	return keyindex.LiveRows(ctx, t.meta, head, d.layout.schema, func(row datafile.Row) error {
@@ -60,7 +60,7 @@ func (d *digester) addTable(ctx context.Context, run *verify.Run) error {
 			}
 		}
 		key = keys.ofRow.Append(key[:0], row)
-		if err := d.copy.comparer.AddRow(key, id, &d.digest); err != nil {
+		if err := d.verified.comparer.AddRow(key, id, &d.digest); err != nil {
 			return err
 		}
 		return run.Step(ctx)
@@ -123,11 +123,11 @@ func (d *digester) addVersion(v *verify.Version) error {
 	// A column that the record lacks need not be null: rows keep their values in a column that the source has dropped,
 	// and old rows get the default of an added column.
 	for i, f := range d.layout.schema.Fields {
-		if v.Op == opUpsert && !d.seen[i] && (v.Relational || d.copy.state.Defaults[f.ID] != nil) {
+		if v.Op == opUpsert && !d.seen[i] && (v.Relational || d.verified.state.Defaults[f.ID] != nil) {
 			d.digest.AddIgnored(f.Name)
 		}
 	}
-	return d.copy.comparer.AddVersion(v, &d.digest)
+	return d.verified.comparer.AddVersion(v, &d.digest)
 }
 
 func (d *digester) addField(f verify.Field) {
@@ -135,7 +135,7 @@ func (d *digester) addField(f verify.Field) {
 	i := root.ChildFor(f.Name)
 	if i == rows.Absent {
 		// A field without a column is a difference only if the sink would not have left it out.
-		isDropped := slices.Contains(d.copy.state.Dropped, f.Name)
+		isDropped := slices.Contains(d.verified.state.Dropped, f.Name)
 		if !isDropped && root.CheckUnknown(f.Name, f.Schema, f.Value) != nil {
 			d.digest.AddWrong(f.Name)
 		}

@@ -13,10 +13,10 @@ import (
 // subscribed topic a result. Its Limits are the reasons why the comparison is not conclusive.
 
 // topicsOf returns the subscribed topics that belong to a table.
-func (v *verification) topicsOf(c *tableCopy, subscribed []string) []string {
-	createdFor := v.topicCreatedFor(c.table.meta)
+func (v *verification) topicsOf(c *verifiedTable, subscribed []string) []string {
+	createdFor := v.originTopic(c.table.meta)
 	return slices.DeleteFunc(slices.Clone(subscribed), func(topic string) bool {
-		isRouted := topic == createdFor || slices.Contains(c.topics, topic) || c.table.reads(topic)
+		isRouted := topic == createdFor || slices.Contains(c.topics, topic) || c.table.hasReceived(topic)
 		return !isRouted && !v.router.broadcasts()
 	})
 }
@@ -45,7 +45,7 @@ func (v *verification) accountForTopics(
 			topics := []string{topic}
 			results = append(results, connect.Comparison{Table: topic, Topics: topics, Limits: v.limitsOfEmpty(topics)})
 		}
-		err := cmp.Or(v.failed[topic], v.openPostponed(ctx, topic))
+		err := cmp.Or(v.failed[topic], v.retryUnopened(ctx, topic))
 		for i, c := range results {
 			if err != nil && hasTopic(c) {
 				// Drop the counts, because they would cover only a part of the topic.

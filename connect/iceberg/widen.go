@@ -99,7 +99,7 @@ func (w *widening) whyNotReplaceable(column iceberg.Field, id int) string {
 		return "the sink did not create the table"
 	case column.Required || leaf.ID != id:
 		return "it is an ID column or was declared by a schema"
-	case arrangesRows(m, id):
+	case partitionsOrSortsBy(m, id):
 		return "the table is partitioned or sorted by it"
 	}
 	if head := m.Base(w.settings.branch); head != nil {
@@ -126,8 +126,8 @@ func hasOtherBranch(m *iceberg.Metadata, branch string) bool {
 	return false
 }
 
-// arrangesRows reports whether any partition spec or sort order has a field as its source.
-func arrangesRows(m *iceberg.Metadata, id int) bool {
+// partitionsOrSortsBy reports whether any partition spec or sort order has a field as its source.
+func partitionsOrSortsBy(m *iceberg.Metadata, id int) bool {
 	for _, spec := range m.Specs {
 		if slices.ContainsFunc(spec.Fields, func(f iceberg.PartitionField) bool { return f.SourceID == id }) {
 			return true

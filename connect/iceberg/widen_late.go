@@ -89,14 +89,14 @@ func (t *table) convertLateFilesOnce(ctx context.Context) error {
 		return err
 	}
 	if removed {
-		checked[iceberg.IncompleteProperty(lossWidened, t.writer())] = lostDoubles("their file has been replaced")
+		checked[iceberg.IncompleteProperty(lossWidened, t.writerName())] = lostDoubles("their file has been replaced")
 	}
 	conversion := t.newConversion(*t.layout.schema, func(path string) *iceberg.Schema { return late[path] })
 	conversion.Properties = checked
 	updated, err := conversion.Commit(ctx, t.meta)
 	// Another attempt would fail in the same way, so mark the table as incomplete and move on.
 	if isBadRecord(err) || errors.Is(err, maintain.ErrForeignFile) {
-		checked[iceberg.IncompleteProperty(lossWidened, t.writer())] = lostDoubles(err.Error())
+		checked[iceberg.IncompleteProperty(lossWidened, t.writerName())] = lostDoubles(err.Error())
 		return t.setProperties(ctx, checked)
 	}
 	if err != nil {

@@ -20,12 +20,12 @@ import (
 
 // event is what a record means for a table.
 type event struct {
-	op      database.Op
-	row     *connect.Struct // nil for a tombstone
-	source  *connect.Struct // the source block of an envelope, or nil
-	created bool            // the event is known to add a row, and not to update it
-	read    bool            // the row is from a snapshot
-	partial bool            // the event is a MongoDB update without the document
+	op       database.Op
+	row      *connect.Struct // nil for a tombstone
+	source   *connect.Struct // the source block of an envelope, or nil
+	created  bool            // the event is known to add a row, and not to update it
+	snapshot bool            // the row is from a snapshot
+	partial  bool            // the event is a MongoDB update without the document
 }
 
 // event interprets a record. It reports false if the record is to be skipped.
@@ -107,7 +107,7 @@ func (s *sink) envelope(value *connect.Struct) (e event, ok bool, err error) {
 		}
 		e.op = s.op
 		e.created = rowchange.Code(code) != rowchange.Updated
-		e.read = rowchange.Code(code) == rowchange.Snapshotted
+		e.snapshot = rowchange.Code(code) == rowchange.Snapshotted
 		return e, true, nil
 	}
 }
@@ -208,7 +208,7 @@ func (s *sink) change(ctx context.Context, r *connect.SinkRecord) (change, error
 	c, err := s.encodeChange(r, e, sh, key, row)
 	c.route = from
 	if s.op == database.Upsert {
-		c.move = moveID(r, e, from)
+		c.moveID = moveID(r, e, from)
 	}
 	if err == nil && e.op != s.op && from.hasSource() {
 		err = s.checkCascade(&c)
@@ -291,8 +291,8 @@ func (s *sink) encodeChange(r *connect.SinkRecord, e event, sh *shape, key, row 
 	}
 	c.key, c.movable = sh.identify(c.values[:sh.keys])
 	c.creates = e.created
-	c.read = e.read
-	c.loadable = e.read && sh.load != nil && unavailable == nil
+	c.snapshot = e.snapshot
+	c.loadable = e.snapshot && sh.load != nil && unavailable == nil
 	if unavailable != nil {
 		s.leaveOut(&c, unavailable)
 	}

@@ -66,7 +66,7 @@ func (s *sink) isolate(ctx context.Context, changes []change) error {
 // writeOne writes a single change, and decides what a failure means for its record.
 func (s *sink) writeOne(ctx context.Context, c *change) error {
 	cause, err := s.try(ctx, func() error {
-		if err := s.complete(ctx, c); err != nil {
+		if err := s.applyState(ctx, c); err != nil {
 			return err
 		}
 		return s.write(ctx, []change{*c}, false)

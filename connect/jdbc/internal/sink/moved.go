@@ -28,7 +28,7 @@ const (
 
 // moveID returns the ID that both events of a changed key have, or "" for any other event.
 func moveID(r *connect.SinkRecord, e event, from *route) string {
-	if e.read || e.source == nil || (!leavesKey(r) && !slices.ContainsFunc(r.Headers, marksNewKey)) {
+	if e.snapshot || e.source == nil || (!leavesKey(r) && !slices.ContainsFunc(r.Headers, marksNewKey)) {
 		return ""
 	}
 	position, hasPosition := e.source.Get("lsn").(int64)
@@ -38,16 +38,16 @@ func moveID(r *connect.SinkRecord, e event, from *route) string {
 	return digest(fmt.Sprint(from.owner, position, e.source.Get("txId")))
 }
 
-// dropWholeMoves clears change.move in both events of a changed key if the create has all values, as most creates do.
+// dropWholeMoves clears change.moveID in both events of a changed key if the create has all values, as most creates do.
 // Such changes need no saved row, and can be written in batches.
 func dropWholeMoves(changes []change) {
 	whole := map[string]bool{}
 	// Go backward, to see each create before its delete.
 	for i := len(changes) - 1; i >= 0; i-- {
 		c := &changes[i]
-		if c.move != "" && (whole[c.move] || (c.statement.Op != database.Delete && c.unavailable == nil)) {
-			whole[c.move] = true
-			c.move = ""
+		if c.moveID != "" && (whole[c.moveID] || (c.statement.Op != database.Delete && c.unavailable == nil)) {
+			whole[c.moveID] = true
+			c.moveID = ""
 		}
 	}
 }
@@ -55,7 +55,7 @@ func dropWholeMoves(changes []change) {
 // saveMoved saves the row that a delete is about to remove. If a newer version of the row was waiting for a conflict to
 // end (see waiting.go), waiting has its values, which take precedence over the table's.
 func (s *sink) saveMoved(ctx context.Context, c *change, waiting []savedCell) error {
-	earlier, err := s.readEntries(ctx, kindMoved, c.shape.target, "", c.move)
+	earlier, err := s.readEntries(ctx, kindMoved, c.shape.target, "", c.moveID)
 	// If the delete is repeated, keep the row that was saved the first time.
 	if err != nil || len(earlier) > 0 {
 		return err
@@ -64,17 +64,17 @@ func (s *sink) saveMoved(ctx context.Context, c *change, waiting []savedCell) er
 	if err != nil {
 		return err
 	}
-	row := saveChange(c).over(waiting).over(stored)
-	return s.writeEntries(ctx, kindMoved, entry{target: c.shape.target, id: c.move, content: row.String()})
+	row := toSavedRow(c).over(waiting).over(stored)
+	return s.writeEntries(ctx, kindMoved, entry{target: c.shape.target, id: c.moveID, content: row.String()})
 }
 
 // fillMoved gives the create event of a changed key its unavailable values, if the delete has saved all of them.
 func (s *sink) fillMoved(ctx context.Context, c *change) error {
-	saved, err := s.readEntries(ctx, kindMoved, c.shape.target, "", c.move)
+	saved, err := s.readEntries(ctx, kindMoved, c.shape.target, "", c.moveID)
 	if err != nil || len(saved) == 0 {
 		return err
 	}
-	old, err := parseRow(saved[c.move])
+	old, err := parseRow(saved[c.moveID])
 	if err != nil {
 		return err
 	}
@@ -85,11 +85,11 @@ func (s *sink) fillMoved(ctx context.Context, c *change) error {
 	if len(known) < len(c.unavailable) {
 		return nil
 	}
-	row := saveChange(c).over(known)
+	row := toSavedRow(c).over(known)
 	// The row is complete, so it can be written as an upsert instead of an update.
 	row.Unchanged = ""
 	c.unavailable = nil
-	c.statement, c.values, err = s.restore(c.shape.table, row)
+	c.statement, c.values, err = s.statementFor(c.shape.table, row)
 	return err
 }
 

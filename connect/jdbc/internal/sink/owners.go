@@ -199,7 +199,7 @@ func parseOwner(text string) (id rowchange.TableID) {
 // next task would find the new owner and not warn again.
 func (s *sink) reportClaim(c *change, owner string) {
 	code := rowchange.Updated
-	if c.creates && !c.read {
+	if c.creates && !c.snapshot {
 		code = rowchange.Created
 	}
 	former := parseOwner(owner)

@@ -50,12 +50,12 @@ func (s *sink) leaveOut(c *change, unavailable []int) {
 			inserts = false
 		}
 	}
-	c.statement = s.partial(c.shape, unavailable, inserts)
+	c.statement = s.partialStatement(c.shape, unavailable, inserts)
 }
 
-// partial returns the statement for a row without its unavailable fields. Unless the event creates the row, an upsert
+// partialStatement returns the statement for a row without its unavailable fields. Unless the event creates the row, an upsert
 // becomes an update, because an upsert would silently add a missing row with nulls.
-func (s *sink) partial(sh *shape, unavailable []int, created bool) *statement {
+func (s *sink) partialStatement(sh *shape, unavailable []int, created bool) *statement {
 	var fields []field
 	for i, f := range sh.fields {
 		if !slices.Contains(unavailable, i) {

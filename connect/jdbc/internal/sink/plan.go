@@ -26,9 +26,9 @@ type change struct {
 
 	route       *route   // nil for a tombstone that is the task's first record of its topic
 	unavailable []string // the columns for which the record has only a placeholder
-	move        string   // pairs the delete and the create of a changed key; see moveID
+	moveID      string   // pairs the delete and the create of a changed key; see moveID
 	creates     bool     // the record is a change event of a new row
-	read        bool     // the record is from a snapshot
+	snapshot    bool     // the record is from a snapshot
 	truncates   bool     // the change is one of the deletes that replace a truncation
 }
 

@@ -63,7 +63,7 @@ func (o *keyScan) add(r *connect.SinkRecord, e event) {
 	}
 	// A row of a snapshot shows that the source is reading its table. If the table is empty, only the deletes of the
 	// former keys show it.
-	if e.read || (e.op == database.Delete && isOtherKey) {
+	if e.snapshot || (e.op == database.Delete && isOtherKey) {
 		o.lastRead = r.Origin.Offset
 	}
 }

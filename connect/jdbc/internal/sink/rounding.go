@@ -59,7 +59,7 @@ func (s *sink) exactnessCheck(table database.TableID, f field, isKey bool) exact
 		case (onlyWarns && s.rounded[id]) || !isChanged(value, encoded):
 		// With a cached catalog, the user may have widened the column meanwhile. The error makes Put read the catalog
 		// again before the sink warns.
-		case !onlyWarns, s.stale:
+		case !onlyWarns, s.reused:
 			return badRecord{errors.New(message)}
 		default:
 			s.rounded[id] = true
@@ -92,7 +92,7 @@ func (s *sink) infinityTest(f *field) func(value, encoded any) bool {
 	if s.target.Dialect == database.Postgres || (!isDate && !isTimestamp) {
 		return nil
 	}
-	limit := int64(infiniteCount)
+	limit := int64(infiniteUnits)
 	if isDate {
 		limit = infiniteDays
 	}
@@ -118,7 +118,7 @@ func (s *sink) infinityTest(f *field) func(value, encoded any) bool {
 // changes none.
 func (s *sink) lossTest(f *field) func(any) bool {
 	if s.target.Dialect == database.SQLite {
-		return sqliteRounds(f.column.Type)
+		return sqliteRoundingTest(f.column.Type)
 	}
 	column := *f.column
 	size, sized := lastSize(column.SizedType)
@@ -129,12 +129,12 @@ func (s *sink) lossTest(f *field) func(any) bool {
 	case isArray && f.schema.Type == connect.TypeArray:
 		return anyElement(s.lossTest(&field{schema: f.schema.Value, column: &column}))
 	case column.Type == "varchar" && sized:
-		return cutsSpaces(size)
+		return varcharTest(size)
 	case (column.Type == "float" || column.Type == "double") && sized: // MySQL's float(M,D)
-		return roundsNumber(size)
+		return scaleTest(size)
 	case column.Type == "money":
 		const usualScale = 2 // lc_monetary decides
-		return roundsNumber(usualScale)
+		return scaleTest(usualScale)
 	}
 	return s.roundingTest(&field{schema: f.schema, column: &column})
 }
@@ -147,7 +147,7 @@ func (s *sink) encodingLossTest(f *field) func(any) bool {
 	finerThan := func(unit, kept time.Duration) func(any) bool {
 		return func(v any) bool {
 			n, _ := strconv.ParseInt(database.Text(v), 10, 64)
-			return n%int64(kept/unit) != 0 && -infiniteCount < n && n < infiniteCount
+			return n%int64(kept/unit) != 0 && -infiniteUnits < n && n < infiniteUnits
 		}
 	}
 	switch {
@@ -165,9 +165,9 @@ func (s *sink) encodingLossTest(f *field) func(any) bool {
 	return nil
 }
 
-// sqliteRounds returns the test for a declared type, from which SQLite derives the column's affinity. A column with a
+// sqliteRoundingTest returns the test for a declared type, from which SQLite derives the column's affinity. A column with a
 // numeric affinity stores a number as a 64-bit integer or as a double. For a text or blob affinity, the result is nil.
-func sqliteRounds(declared string) func(any) bool {
+func sqliteRoundingTest(declared string) func(any) bool {
 	has := func(parts ...string) bool {
 		return slices.ContainsFunc(parts, func(part string) bool { return strings.Contains(declared, part) })
 	}
@@ -175,7 +175,7 @@ func sqliteRounds(declared string) func(any) bool {
 		return nil
 	}
 	keepsIntegers := has("int") || !has("real", "floa", "doub") //nolint:misspell // a rule of SQLite
-	rounds := roundsFloat(64)
+	rounds := floatTest(64)
 	return func(v any) bool {
 		switch v := v.(type) {
 		case int64:
@@ -199,8 +199,8 @@ func anyElement(test func(any) bool) func(any) bool {
 	}
 }
 
-// cutsSpaces returns the test for a varchar, which rejects a longer value unless the excess is spaces.
-func cutsSpaces(length int) func(any) bool {
+// varcharTest returns the test for a varchar, which rejects a longer value unless the excess is spaces.
+func varcharTest(length int) func(any) bool {
 	return func(v any) bool {
 		text, _ := v.(string)
 		return strings.HasSuffix(text, " ") && utf8.RuneCountInString(text) > length &&
@@ -217,20 +217,20 @@ func (s *sink) roundingTest(f *field) func(any) bool {
 	digits, sized := lastSize(f.column.SizedType)
 	switch name := f.column.Type; {
 	case isInteger(name), name == "tinyint":
-		return roundsNumber(0)
+		return scaleTest(0)
 	case (name == "numeric" || name == "decimal") && sized:
-		return roundsNumber(digits)
+		return scaleTest(digits)
 	case name == "float4", name == "float":
 		if f.schema.Type == connect.TypeFloat32 {
 			return nil
 		}
-		return roundsFloat(32)
+		return floatTest(32)
 	case name == "float8", name == "double":
-		return roundsFloat(64)
+		return floatTest(64)
 	case name == "date":
-		return roundsToDate()
+		return dateTest()
 	case name == "interval":
-		return roundsInterval(f.column.SizedType)
+		return intervalTest(f.column.SizedType)
 	case strings.HasPrefix(name, "time"), name == "datetime":
 		if !sized && s.target.Dialect == database.Postgres {
 			digits = postgresFractionDigits
@@ -274,8 +274,8 @@ func exactNumber(v any) *big.Rat {
 	return number
 }
 
-// roundsNumber returns the test for a column with a scale, which PostgreSQL allows to be negative.
-func roundsNumber(scale int) func(any) bool {
+// scaleTest returns the test for a column with a scale, which PostgreSQL allows to be negative.
+func scaleTest(scale int) func(any) bool {
 	factor, _ := new(big.Rat).SetString("1e" + strconv.Itoa(scale))
 	return func(v any) bool {
 		// The usual cases need no arithmetic with big numbers.
@@ -290,9 +290,9 @@ func roundsNumber(scale int) func(any) bool {
 	}
 }
 
-// roundsFloat returns the test for a floating-point column. A value such as 0.1 counts as kept, although it has no
+// floatTest returns the test for a floating-point column. A value such as 0.1 counts as kept, although it has no
 // exact binary form, because it is printed with the same digits.
-func roundsFloat(bits int) func(any) bool {
+func floatTest(bits int) func(any) bool {
 	return func(v any) bool {
 		if _, isDouble := v.(float64); bits == 64 && (isDouble || isShortNumber(v)) {
 			return false
@@ -313,7 +313,7 @@ func isShortNumber(v any) bool {
 	return len(text) <= doubleDigits && !strings.ContainsAny(text, "eE")
 }
 
-func roundsToDate() func(any) bool {
+func dateTest() func(any) bool {
 	afterMidnight := regexp.MustCompile(`^\d+-\d+-\d+[ T][0:.]*[1-9]`)
 	return func(v any) bool {
 		text := database.Text(v)

@@ -10,10 +10,10 @@ import (
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 )
 
-// roundsInterval returns a function that reports whether a PostgreSQL interval column would silently change a value, so
+// intervalTest returns a function that reports whether a PostgreSQL interval column would silently change a value, so
 // that the sink can reject the record. An interval(2) rounds to two digits of a second, and a type with a range of
 // fields drops all finer fields: 61 seconds become one minute in an "interval day to minute".
-func roundsInterval(sizedType string) func(any) bool {
+func intervalTest(sizedType string) func(any) bool {
 	digits, sized := lastSize(sizedType)
 	if !sized {
 		digits = postgresFractionDigits

@@ -35,7 +35,7 @@ type savedCell struct {
 	Exact string `json:"exact,omitempty"`
 }
 
-func saveCell(b database.Binding, v any) savedCell {
+func toSavedCell(b database.Binding, v any) savedCell {
 	c := savedCell{Column: b.Column, Expr: b.Expr, Exact: b.Exact}
 	switch v := v.(type) {
 	case nil:
@@ -60,20 +60,20 @@ func (c savedCell) value() any {
 	case c.Int != nil:
 		return *c.Int
 	case c.Float != nil:
-		f, _ := strconv.ParseFloat(*c.Float, 64) // saveCell has formatted it
+		f, _ := strconv.ParseFloat(*c.Float, 64) // toSavedCell has formatted it
 		return f
 	}
 	return nil
 }
 
-func saveChange(c *change) savedRow {
+func toSavedRow(c *change) savedRow {
 	st := c.statement
 	row := savedRow{Schema: st.Table.Schema, Table: st.Table.Name, Keys: st.Keys}
 	if st.Op == database.Update {
 		row.Unchanged = st.Unchanged
 	}
 	for i, b := range st.Columns {
-		row.Cells = append(row.Cells, saveCell(b, c.values[i]))
+		row.Cells = append(row.Cells, toSavedCell(b, c.values[i]))
 	}
 	return row
 }
@@ -105,8 +105,8 @@ func (r savedRow) over(older []savedCell) savedRow {
 	return r
 }
 
-// restore returns the statement and the values that write a saved row to the table as it is now.
-func (s *sink) restore(table *database.Table, row savedRow) (_ *statement, values []any, _ error) {
+// statementFor returns the statement and the values that write a saved row to the table as it is now.
+func (s *sink) statementFor(table *database.Table, row savedRow) (_ *statement, values []any, _ error) {
 	var fields []field
 	for i, c := range row.Cells {
 		f := field{column: table.Column(s.target.Dialect, c.Column)}
@@ -165,7 +165,7 @@ func (s *sink) storedCells(ctx context.Context, table *database.Table, c *change
 		return nil, fmt.Errorf("table %v: %w", table.ID, err)
 	}
 	for i, v := range values {
-		cells = append(cells, saveCell(database.Binding{Column: names[i]}, v))
+		cells = append(cells, toSavedCell(database.Binding{Column: names[i]}, v))
 	}
 	return cells, nil
 }

@@ -29,7 +29,7 @@ type catalog struct {
 	// absent is set if a shape skips deletes because their table does not exist yet, or has another key. Another task
 	// may change that, so the next attempt does not reuse the cache.
 	absent bool
-	stale  bool // the cache was filled before the current attempt
+	reused bool // the cache was filled before the current attempt
 }
 
 func newCatalog() catalog {

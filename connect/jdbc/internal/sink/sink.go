@@ -328,8 +328,8 @@ func (s *sink) apply(ctx context.Context, changes []change, mode mode) error {
 // catalog, a bad record fails the attempt instead of being rejected, because the cause may be an outdated description
 // of its table.
 func (s *sink) changes(ctx context.Context, records []*connect.SinkRecord, mode mode) ([]change, error) {
-	s.stale = len(s.tables)+len(s.shapes) > 0
-	if !s.stale || s.absent || time.Since(s.loaded) > catalogLifetime || len(s.shapes)+len(s.statements) > maxShapes {
+	s.reused = len(s.tables)+len(s.shapes) > 0
+	if !s.reused || s.absent || time.Since(s.loaded) > catalogLifetime || len(s.shapes)+len(s.statements) > maxShapes {
 		s.catalog = newCatalog()
 	}
 	s.converted = slices.Grow(s.converted[:0], len(records))[:len(records)]
@@ -346,7 +346,7 @@ func (s *sink) changes(ctx context.Context, records []*connect.SinkRecord, mode 
 			s.emptied = ""
 		}
 		switch bad, isBad := errors.AsType[badRecord](err); {
-		case isBad && (!s.stale || mode != batched):
+		case isBad && (!s.reused || mode != batched):
 			err = s.reject(ctx, r, bad.error)
 		case err != nil:
 			err = topicError(r, err)

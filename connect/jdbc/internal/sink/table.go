@@ -188,7 +188,7 @@ func (s *sink) ensureTable(
 	if sh.otherKey = s.hasOtherKey(table, sh, op); sh.otherKey {
 		// The description is cached, and the user may have altered the table. This error makes Put read the catalog
 		// again.
-		if s.stale {
+		if s.reused {
 			return nil, badRecordf("table %v has another key than the record", id)
 		}
 		s.absent = true

@@ -18,7 +18,7 @@ import (
 
 // Change capture represents PostgreSQL's infinite timestamps and dates by numbers of at least these magnitudes.
 const (
-	infiniteCount = 9223372036825200000
+	infiniteUnits = 9223372036825200000
 	infiniteDays  = 2146033979
 	secondsPerDay = 24 * 3600
 )
@@ -31,7 +31,7 @@ func (s *sink) temporalEncoder(schema *connect.Schema, column *database.Column) 
 	if e != nil || !strings.HasPrefix(name, "time.") || isInteger(column.Type) && schema.Type != connect.TypeString {
 		return e
 	}
-	counted := func(f func(int64) (any, error)) encoder {
+	ofInteger := func(f func(int64) (any, error)) encoder {
 		return func(v any) (any, error) {
 			if n, ok := integer(v); ok {
 				return f(n)
@@ -47,20 +47,20 @@ func (s *sink) temporalEncoder(schema *connect.Schema, column *database.Column) 
 	}
 	switch name {
 	case "time.Date":
-		return counted(func(days int64) (any, error) { return s.date(time.Unix(days*secondsPerDay, 0)), nil })
+		return ofInteger(func(days int64) (any, error) { return s.date(time.Unix(days*secondsPerDay, 0)), nil })
 	case "time.Time", "time.MicroTime", "time.NanoTime":
-		return counted(func(n int64) (any, error) { return formatClock(time.Duration(n) * unit), nil })
+		return ofInteger(func(n int64) (any, error) { return formatClock(time.Duration(n) * unit), nil })
 	case "time.Timestamp", "time.MicroTimestamp", "time.NanoTimestamp":
-		return counted(func(n int64) (any, error) {
-			if n >= infiniteCount || n <= -infiniteCount {
+		return ofInteger(func(n int64) (any, error) {
+			if n >= infiniteUnits || n <= -infiniteUnits {
 				return s.infinity(n < 0, true), nil
 			}
 			// These types are wall-clock times without a zone, so the configured zone must not shift them.
-			return s.timestamp(fromCount(n, unit), time.UTC), nil
+			return s.timestamp(epochPlus(n, unit), time.UTC), nil
 		})
 	case "time.MicroDuration", "time.NanoDuration":
 		if column.Type == "interval" {
-			return counted(func(n int64) (any, error) {
+			return ofInteger(func(n int64) (any, error) {
 				return fmt.Sprintf("%d microseconds", n/int64(time.Microsecond/unit)), nil
 			})
 		}
@@ -85,7 +85,7 @@ func (s *sink) logicalEncoder(name string) encoder {
 		})
 	}
 	timestamp := instant(func(t time.Time) any {
-		if n := t.UnixMilli(); n >= infiniteCount || n <= -infiniteCount {
+		if n := t.UnixMilli(); n >= infiniteUnits || n <= -infiniteUnits {
 			return s.infinity(n < 0, true)
 		}
 		return s.timestamp(t, zone)
@@ -109,7 +109,7 @@ func (s *sink) logicalEncoder(name string) encoder {
 			if err != nil {
 				return nil, fmt.Errorf("timestamp.fields.list needs a number: %w", err)
 			}
-			return timestamp(fromCount(n, s.timestampUnit))
+			return timestamp(epochPlus(n, s.timestampUnit))
 		}
 	}
 	return nil
@@ -151,7 +151,7 @@ func (s *sink) isoEncoder(name string, column *database.Column) encoder {
 	return nil
 }
 
-func fromCount(n int64, unit time.Duration) time.Time {
+func epochPlus(n int64, unit time.Duration) time.Time {
 	perSecond := int64(time.Second / unit)
 	return time.Unix(n/perSecond, n%perSecond*int64(unit))
 }

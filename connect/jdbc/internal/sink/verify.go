@@ -61,15 +61,15 @@ type verification struct {
 	run       *verify.Run
 	worker    *connect.Verification
 	committed map[connect.TopicPartition]int64
-	copies    []*tableCopy
+	copies    []*verifiedTable
 	layouts   cache.Cache[shapeID, *recordLayout]
 	casts     cache.Cache[string, string] // of the keys whose canonical form only the database knows
 
-	otherWriters map[*tableCopy][]string // nil until a table needs a repair
+	otherWriters map[*verifiedTable][]string // nil until a table needs a repair
 }
 
-// A tableCopy is a target table together with the rows that it should have according to its topics.
-type tableCopy struct {
+// A verifiedTable is a target table together with the rows that it should have according to its topics.
+type verifiedTable struct {
 	id       database.TableID
 	table    *database.Table // nil if it does not exist
 	format   string          // a table name format that names the table, together with topic
@@ -92,8 +92,8 @@ type tableCopy struct {
 
 // A recordLayout is where the records of one shape have their key and their other fields.
 type recordLayout struct {
-	copy   *tableCopy
-	key    []field // in the order of tableCopy.keys
+	copy   *verifiedTable
+	key    []field // in the order of verifiedTable.keys
 	fields []field
 	err    error // a badRecord
 
@@ -306,16 +306,16 @@ func (v *verification) layout(ctx context.Context, id shapeID) (*recordLayout, e
 	return l, nil
 }
 
-func (v *verification) copyOf(ctx context.Context, format, topic string) (*tableCopy, error) {
+func (v *verification) copyOf(ctx context.Context, format, topic string) (*verifiedTable, error) {
 	id, invalid := v.tableID(format, topic)
 	// An invalid name is reported under its topic, and does not stop the other tables.
 	if invalid != nil {
 		id.Name = topic
 	}
-	if i := slices.IndexFunc(v.copies, func(c *tableCopy) bool { return c.id == id }); i >= 0 {
+	if i := slices.IndexFunc(v.copies, func(c *verifiedTable) bool { return c.id == id }); i >= 0 {
 		return v.copies[i], nil
 	}
-	c := &tableCopy{
+	c := &verifiedTable{
 		id:       id,
 		format:   format,
 		topic:    topic,
@@ -336,7 +336,7 @@ func (v *verification) copyOf(ctx context.Context, format, topic string) (*table
 }
 
 // keyColumns returns the columns of the key, or nil if the table lacks any.
-func (v *verification) keyColumns(c *tableCopy) (columns []*database.Column) {
+func (v *verification) keyColumns(c *verifiedTable) (columns []*database.Column) {
 	for _, name := range c.keys {
 		if c.table == nil || c.table.Column(v.target.Dialect, name) == nil {
 			return nil
@@ -348,7 +348,7 @@ func (v *verification) keyColumns(c *tableCopy) (columns []*database.Column) {
 
 // rowsOf returns an existing table as a query names it, to read the same rows that the sink updates and deletes. In a
 // replica, each table that inherits from the table has its own topic.
-func (v *verification) rowsOf(c *tableCopy) string {
+func (v *verification) rowsOf(c *verifiedTable) string {
 	if v.replica && c.table.Inherited {
 		return "ONLY " + v.conn.QuoteTable(c.id)
 	}
@@ -356,7 +356,7 @@ func (v *verification) rowsOf(c *tableCopy) string {
 }
 
 // scan adds the rows of a table to its comparer.
-func (v *verification) scan(ctx context.Context, c *tableCopy) error {
+func (v *verification) scan(ctx context.Context, c *verifiedTable) error {
 	if c.keys == nil {
 		return v.countRows(ctx, c)
 	}
@@ -405,7 +405,7 @@ func (v *verification) scan(ctx context.Context, c *tableCopy) error {
 	return v.conn.Exec(ctx, "ROLLBACK")
 }
 
-func (v *verification) compare(ctx context.Context, c *tableCopy) (connect.Comparison, error) {
+func (v *verification) compare(ctx context.Context, c *verifiedTable) (connect.Comparison, error) {
 	result := connect.Comparison{Table: c.id.String(), Topics: c.topics()}
 	switch hasFormerRows, err := c.hasFormerRows(ctx); {
 	case c.failure != nil || err != nil:
@@ -447,7 +447,7 @@ func (v *verification) compare(ctx context.Context, c *tableCopy) (connect.Compa
 }
 
 // advice explains differences that the table's definition or the config causes.
-func (v *verification) advice(c *tableCopy, batch *versionBatch, result *connect.Comparison) (advice []string) {
+func (v *verification) advice(c *verifiedTable, batch *versionBatch, result *connect.Comparison) (advice []string) {
 	if c.table == nil && result.Missing > 0 {
 		return []string{"the table does not exist"}
 	}

@@ -59,18 +59,18 @@ func formatForTopic(format, topic string) (_ string, isKnown bool) {
 }
 
 // topics returns the topics that belong to the table.
-func (c *tableCopy) topics() []string {
+func (c *verifiedTable) topics() []string {
 	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(c.history.Topics, c.otherTopics))))
 }
 
-func (c *tableCopy) addTopic(topic string) {
+func (c *verifiedTable) addTopic(topic string) {
 	if !slices.Contains(c.otherTopics, topic) {
 		c.otherTopics = append(c.otherTopics, topic)
 	}
 }
 
 // countRows takes the place of scan for a table whose topics have no row.
-func (v *verification) countRows(ctx context.Context, c *tableCopy) error {
+func (v *verification) countRows(ctx context.Context, c *verifiedTable) error {
 	c.counted = true
 	if c.table == nil {
 		return nil
@@ -84,7 +84,7 @@ func (v *verification) countRows(ctx context.Context, c *tableCopy) error {
 
 // compareCounted returns the result for a table whose rows were only counted. The table equals its topics if it is
 // empty or does not exist.
-func (v *verification) compareCounted(c *tableCopy) connect.Comparison {
+func (v *verification) compareCounted(c *verifiedTable) connect.Comparison {
 	result := connect.Comparison{Table: c.id.String(), Topics: c.topics()}
 	for _, topic := range result.Topics {
 		result.Limits = append(result.Limits, v.run.Unread(topic)...)
@@ -107,7 +107,7 @@ func (v *verification) compareCounted(c *tableCopy) connect.Comparison {
 
 // giveUp ends the comparison of one table after an error, such as a missing privilege, and reconnects. It returns an
 // error only if the other tables cannot be compared either.
-func (v *verification) giveUp(ctx context.Context, c *tableCopy, cause error) (err error) {
+func (v *verification) giveUp(ctx context.Context, c *verifiedTable, cause error) (err error) {
 	if ctx.Err() != nil {
 		return cause
 	}

@@ -81,7 +81,7 @@ func (s *sink) formOf(column *database.Column) form {
 	f := form{dialect: d, normalize: func(text string) string { return text }}
 	switch name := column.Type; {
 	case d == database.SQLite:
-		if sqliteRounds(name) != nil { // the column converts text that looks like a number to a number
+		if sqliteRoundingTest(name) != nil { // the column converts text that looks like a number to a number
 			f.normalize = plainNumber
 		}
 	case isNumber(name):

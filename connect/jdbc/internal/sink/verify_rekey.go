@@ -10,7 +10,7 @@ import (
 
 // After the source's primary key has changed from id to (id, name), the topic still has records with the old key, which
 // `ottla connect verify` cannot match with the rows of the copy. Ignoring them could hide rows that the source has not
-// yet sent with the new key. So they go into a separate history, tableCopy.former, and the table is compared only once
+// yet sent with the new key. So they go into a separate history, verifiedTable.former, and the table is compared only once
 // the source has deleted all old keys.
 
 // addFormer adds a change to the history of former keys if it writes a row with such a key, or may remove such a row.
@@ -31,7 +31,7 @@ func (v *verification) addFormer(l *recordLayout, c verify.Change) error {
 }
 
 // hasFormerRows reports whether the topics have a row whose key is not the table's.
-func (c *tableCopy) hasFormerRows(ctx context.Context) (found bool, err error) {
+func (c *verifiedTable) hasFormerRows(ctx context.Context) (found bool, err error) {
 	if c.former == nil {
 		return false, nil
 	}

@@ -37,7 +37,7 @@ type repairedKey struct {
 // A repairer repairs one table. It is also the connect.SinkTask of the second sink.
 type repairer struct {
 	*verification
-	copy     *tableCopy
+	copy     *verifiedTable
 	writer   *sink
 	schemas  []*connect.Schema
 	rejected int64
@@ -53,7 +53,7 @@ func (r *repairer) Reject(_ context.Context, _ *connect.SinkRecord, cause error)
 	return nil
 }
 
-func (v *verification) repair(ctx context.Context, c *tableCopy, result *connect.Comparison) error {
+func (v *verification) repair(ctx context.Context, c *verifiedTable, result *connect.Comparison) error {
 	r := &repairer{verification: v, copy: c}
 	// The repair's records already have the selected fields and the complete key, so turn off the settings that would
 	// select or convert fields again.

@@ -45,7 +45,7 @@ type binding struct {
 
 func (b *binding) isCompared() bool { return b.column != nil && !b.column.Generated }
 
-func (v *verification) binding(c *tableCopy, name string, schema *connect.Schema) *binding {
+func (v *verification) binding(c *verifiedTable, name string, schema *connect.Schema) *binding {
 	id := bindingID{name, schema}
 	if b := c.bindings[id]; b != nil {
 		return b
@@ -181,7 +181,7 @@ func (v *verification) cast(ctx context.Context, cells []*cell) error {
 }
 
 // keyOf returns a record's key in the normalized form that scan produces for the table's rows.
-func (v *verification) keyOf(ctx context.Context, c *tableCopy, id verify.Row) (key []byte, _ error) {
+func (v *verification) keyOf(ctx context.Context, c *verifiedTable, id verify.Row) (key []byte, _ error) {
 	for _, f := range id {
 		part := v.convert(v.binding(c, f.Name, f.Schema), f)
 		switch {
@@ -221,7 +221,7 @@ func (v *verification) castKey(ctx context.Context, part *cell) error {
 // digests to the table's comparer.
 type versionBatch struct {
 	*verification
-	copy *tableCopy
+	copy *verifiedTable
 	// unfit has the fields that have had a value that the table cannot hold.
 	unfit []string
 

@@ -19,7 +19,7 @@ import (
 // unknownWriters means that the other writers could not be determined. No table is then safe to repair.
 type unknownWriters struct{ error }
 
-func (v *verification) repairUnlessShared(ctx context.Context, c *tableCopy, result *connect.Comparison) error {
+func (v *verification) repairUnlessShared(ctx context.Context, c *verifiedTable, result *connect.Comparison) error {
 	if v.otherWriters == nil {
 		if err := v.findOtherWriters(ctx); err != nil {
 			return unknownWriters{err}
@@ -59,7 +59,7 @@ func (v *verification) findOtherWriters(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	v.otherWriters = map[*tableCopy][]string{}
+	v.otherWriters = map[*verifiedTable][]string{}
 	for i, c := range v.copies {
 		v.otherWriters[c] = writers[refs[i]]
 	}

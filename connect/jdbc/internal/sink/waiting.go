@@ -62,18 +62,18 @@ func (s *sink) loadWaiting(ctx context.Context, changes []change) error {
 }
 
 // needsState reports whether any change depends on stateTable, and so must be written by itself after a call of
-// complete.
+// applyState.
 func (s *sink) needsState(changes []change) bool {
 	for i := range changes {
-		if c := &changes[i]; c.move != "" || s.waiting.affectedBy(c) {
+		if c := &changes[i]; c.moveID != "" || s.waiting.affectedBy(c) {
 			return true
 		}
 	}
 	return false
 }
 
-// complete gives a change the values that only stateTable has, and deletes the waiting rows that the change replaces.
-func (s *sink) complete(ctx context.Context, c *change) error {
+// applyState gives a change the values that only stateTable has, and deletes the waiting rows that the change replaces.
+func (s *sink) applyState(ctx context.Context, c *change) error {
 	if !s.state.ready {
 		return nil
 	}
@@ -81,10 +81,10 @@ func (s *sink) complete(ctx context.Context, c *change) error {
 	switch {
 	case err != nil:
 		return err
-	case c.move != "" && c.statement.Op == database.Delete:
+	case c.moveID != "" && c.statement.Op == database.Delete:
 		// move is set for the delete and the create of a changed key; see moved.go.
 		return s.saveMoved(ctx, c, waiting.Cells)
-	case c.move != "":
+	case c.moveID != "":
 		err = s.fillMoved(ctx, c)
 	}
 	if err != nil || waiting.Cells == nil || c.statement.Op == database.Delete {
@@ -93,11 +93,11 @@ func (s *sink) complete(ctx context.Context, c *change) error {
 
 	// The waiting row is newer than the table's row, so it supplies the columns that this change leaves out. If the
 	// waiting row was complete, the result can be inserted too.
-	row := saveChange(c).over(waiting.Cells)
+	row := toSavedRow(c).over(waiting.Cells)
 	if waiting.Unchanged == "" {
 		row.Unchanged = ""
 	}
-	c.statement, c.values, err = s.restore(c.shape.table, row)
+	c.statement, c.values, err = s.statementFor(c.shape.table, row)
 	return err
 }
 
@@ -153,5 +153,5 @@ func (s *sink) storeWaiting(ctx context.Context, c *change, conflict error) erro
 	}
 	id := digest(c.key)
 	s.waiting.add(target, id)
-	return s.writeEntries(ctx, kindWaiting, entry{target: target, id: id, content: saveChange(c).String()})
+	return s.writeEntries(ctx, kindWaiting, entry{target: target, id: id, content: toSavedRow(c).String()})
 }

@@ -161,7 +161,7 @@ func (s *sink) writeEach(
 ) (failed []waitingRow, err error) {
 	for _, row := range rows {
 		row.cause, err = s.try(ctx, func() error {
-			st, values, err := s.restore(table, row.savedRow)
+			st, values, err := s.statementFor(table, row.savedRow)
 			if err != nil {
 				return err
 			}
@@ -210,7 +210,7 @@ func (s *sink) exchange(ctx context.Context, table *database.Table, rows []waiti
 // takeStored deletes the stored version of a row, and gives the row the values that only that version has: unchanged
 // large values, and the columns that the source lacks.
 func (s *sink) takeStored(ctx context.Context, table *database.Table, row *savedRow) error {
-	st, values, err := s.restore(table, *row)
+	st, values, err := s.statementFor(table, *row)
 	if err != nil {
 		return err
 	}
