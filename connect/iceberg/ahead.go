@@ -17,6 +17,7 @@ import (
 
 // checkAhead compares the offset that a table stores for a newly assigned partition with the partition's log. If the
 // leader epoch of the table's last record ends before that offset, the log has been truncated.
+// p holds the consumer group's offset of the partition, and the metadata that was committed with that offset.
 func (s *sink) checkAhead(ctx context.Context, t *table, p *resumption) error {
 	log, hasEpochs := s.task.(connect.EpochReader)
 	stored, written := t.offsets.Partitions[p.key]
@@ -48,11 +49,14 @@ func (p *resumption) knowsLastCommit(t *table) bool {
 
 // checkReuse detects a truncation of the log that has not changed the group's offsets. The record at the given position
 // is no duplicate, so if the table or the buffer has already passed its offset, the log is using the offset again.
+// src is the table's state for the record's Kafka partition.
 func (t *table) checkReuse(src *source, at position) {
 	passed := src.stored
 	if src.seen.compare(passed) > 0 {
 		passed = src.seen
 	}
+	// RolledBack means that the user has rolled the table back to an earlier snapshot. Reading earlier offsets again is
+	// then the remedy, and no sign of a truncation.
 	if at.offset < passed.Next && !passed.RolledBack {
 		t.markAhead(src.partition, at.offset, passed)
 	}

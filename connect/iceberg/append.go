@@ -34,11 +34,15 @@ func (a *appender) add(ctx context.Context, r *connect.SinkRecord, at position) 
 	return nil
 }
 
+// prepare writes the data files for one attempt to commit. live reports whether a buffered record still belongs in the
+// commit, which it does not if its partition was revoked or another task has committed it. same reports that neither
+// these records nor the table's schema have changed since the previous attempt.
 func (a *appender) prepare(ctx context.Context, live func(position) bool, same bool) (iceberg.Change, error) {
 	// After a conflict, the files of the previous attempt are reused if they still contain the right records.
 	if !same {
 		// The files of earlier attempts must not be deleted here, because a commit whose response was lost may have
 		// added them to the table. Otherwise, maintenance removes them as orphans.
+		// A row whose [] or {} has got its column is in the spool twice, and isCurrent selects the newer encoding.
 		keep := func(at position, tag []byte) bool { return live(at) && a.table.untyped.isCurrent(at, tag) }
 		files, err := a.table.writeRows(ctx, keep, nil)
 		if err != nil {

@@ -65,6 +65,8 @@ func (s *sink) checkReceipt(ctx context.Context, t *table, p *resumption) error 
 	if i < 0 {
 		return s.checkOverflow(ctx, t, p)
 	}
+	// A receipt with only a name is a note from an earlier task, which lost records for this table but could not mark
+	// it, because the table had not been created yet.
 	if p.receipts[i].isNameOnly() {
 		t.markIncomplete(lossSkipped, fmt.Sprintf("records of %s were skipped or deleted before the table existed",
 			p.TopicPartition))
@@ -92,6 +94,8 @@ func (s *sink) checkStart(ctx context.Context, p *resumption) error {
 	if err != nil {
 		return err
 	}
+	// Tools leave the metadata empty, so the sink has committed this offset and has read the earlier records. Only a
+	// table that was added to the config since then can lack them.
 	if passed > 0 && p.Metadata != "" {
 		return s.checkEmptyTables(ctx, p)
 	}
@@ -118,6 +122,8 @@ func (s *sink) checkStart(ctx context.Context, p *resumption) error {
 		}
 		read = max(read, t.offsets.Partitions[p.key].Next)
 	}
+	// If the tables end at 10, the log starts at 30 and the group is at 50, then retention has deleted 10 to 29, and
+	// the tool has skipped 30 to 49.
 	skipped, skippedErr := s.countOffsets(ctx, p.TopicPartition, max(read, p.LogStart), p.Offset)
 	deleted, deletedErr := s.countOffsets(ctx, p.TopicPartition, read, p.LogStart)
 	if err := errors.Join(skippedErr, deletedErr); err != nil {
@@ -154,10 +160,12 @@ func (s *sink) countOffsets(ctx context.Context, tp connect.TopicPartition, from
 func (s *sink) checkEmptyTables(ctx context.Context, p *resumption) error {
 	// If no table has a receipt, the earlier records produced no rows; for example, they were all tombstones.
 	madeNoRows := p.audited && len(p.receipts) == 0
+	// With routing, a table may be empty simply because no record was meant for it.
 	if !s.router.broadcasts() || madeNoRows {
 		return nil
 	}
 	for _, t := range s.router.static {
+		// checkReceipt has already judged an empty table that has a receipt.
 		if !t.isEmpty() || slices.ContainsFunc(p.receipts, t.receipt().hasSameName) {
 			continue
 		}
@@ -189,6 +197,7 @@ func (s *sink) destinationsOf(ctx context.Context, topic string) ([]*table, erro
 // not fail the task: the existing rows are still correct, and retention would delete more records while the task waited
 // for the user.
 func (s *sink) Deleted(ctx context.Context, gap connect.Gap) error {
+	// In upserts, a lost change leaves a wrong row, so Missing fails the task by default.
 	if s.upserts != nil {
 		return s.upserts.Missing(ctx, gap)
 	}
@@ -284,6 +293,8 @@ func (s *sink) tablesWithReceipts(p *resumption) (tables []*table) {
 
 // OffsetMetadata returns the receipts that the worker commits with the group's offset of a partition.
 func (s *sink) OffsetMetadata(tp connect.TopicPartition) string {
+	// The tally is a checksum of the names of the partition's tables. It reveals a dropped table if there are too many
+	// tables for a receipt each.
 	p := s.resumed[tp]
 	s.advanceTally(p)
 	for _, t := range s.tablesWithReceipts(p) {

@@ -78,6 +78,7 @@ func openRESTCatalog(host connect.Host, properties map[string]string) (iceberg.C
 		ReadFile: func(name string) ([]byte, error) { return connect.ReadFile(host, name) },
 		Region:   cmp.Or(properties["client.region"], properties["rest.signing-region"], defaultRegion),
 	}
+	// The bucket and the catalog can have different keys, under the prefixes "s3." and "rest.".
 	credentials := func(prefix string) awskeys.Source {
 		return machine.ConnectorChain(prefix + "access-key-id and " + prefix + "secret-access-key")
 	}

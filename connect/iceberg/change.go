@@ -84,6 +84,7 @@ func parseChange(r *connect.SinkRecord, cdcField []string) (change, error) {
 		return c, rows.NotARow(r.Value)
 	}
 	c.row = datum{r.ValueSchema, r.Value}
+	// The configured field takes precedence over any field of a transform, such as __op, that scanChange has found.
 	if cdcField != nil {
 		fields.Operation = cdc.Values{}.Scalar(fieldAt(r.Value, cdcField))
 	}
@@ -174,6 +175,7 @@ func header(r *connect.SinkRecord, name string) (_ datum, found bool) {
 	return datum{r.Headers[i].Schema, r.Headers[i].Value}, true
 }
 
+// scanChange collects the members of a value that can describe a change, such as op, source and __deleted.
 func scanChange(value any) rowchange.Fields[any] {
 	return rowchange.Scan(cdc.Values{}, cdc.Values{}.Items(value))
 }
@@ -240,12 +242,16 @@ func (p sourcePosition) isAfter(other sourcePosition) bool { return slices.Compa
 // other columns without REPLICA IDENTITY FULL, and the event then has nulls, defaults or zero values in them. The sink
 // must not find or route a row by such values.
 func (c *change) hasOnlyKey() bool {
+	// Other databases send the whole old row or nothing. A record key without fields does not show which columns are
+	// the key, so the old row is trusted then too.
 	if !isObject(c.key.value) || (c.envelope && !c.source.IsPostgres()) {
 		return c.before.value == nil
 	}
 	onlyKey := true
 	eachField(c.before.value, func(name string, d datum) {
 		_, inKey := field(c.key.value, name)
+		// Fields such as __op come from the transform that has unwrapped the event. They always have real values, and
+		// so prove nothing about the columns.
 		ofTransform := !c.envelope && (strings.HasPrefix(name, "__") || name == "_cdc")
 		if !inKey && !ofTransform && !isFiller(d) {
 			onlyKey = false

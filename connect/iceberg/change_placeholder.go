@@ -44,6 +44,7 @@ func isFiller(d datum) bool {
 		}
 	}
 	isDefault := d.schema != nil && reflect.DeepEqual(d.value, d.schema.Default)
+	// "{}" is the empty value of a JSON column.
 	return isDefault || isEpochOrZeroUUID(d) || d.value == "{}" || reflect.ValueOf(d.value).IsZero()
 }
 

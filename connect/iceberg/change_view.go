@@ -48,6 +48,7 @@ func restoreKinds(r *connect.SinkRecord) error {
 	if !found {
 		return nil
 	}
+	// The header is a JSON object such as {"price":"numeric:2"}. Like a record key, it may still be unparsed text.
 	names := parseKey(nil, kinds.value).value
 	row = slices.Clone(row)
 	for i, e := range row {

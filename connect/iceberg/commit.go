@@ -32,7 +32,9 @@ func (e attemptError) Unwrap() error { return e.error }
 
 // commit writes the buffered records that the table lacks. After an error they are still buffered.
 func (t *table) commit(ctx context.Context) error {
-	// Encoding the rows with [] or {} again can record a loss, and losses must be stored before the offsets pass them.
+	// Rows with a schemaless [] or {} are encoded again, in case their field has got a column. If it has not, that is a
+	// loss: a reason why the table differs from its topics. Losses are stored as table properties before the offsets
+	// pass their records, because no later task could detect them.
 	if err := t.reencodeUntyped(ctx); err != nil {
 		return err
 	}
@@ -43,6 +45,8 @@ func (t *table) commit(ctx context.Context) error {
 	// Records may have been added since an earlier, failed commit, so the first attempt always writes new files.
 	c := commit{table: t}
 	t.liveChanged = true
+	// If the catalog has accepted the commit and only its result was unusable, the buffer must not be committed again,
+	// so that error is no attemptError.
 	if err := t.retry(ctx, func() error { return c.attempt(ctx) }); err != nil && !c.committed {
 		return attemptError{err}
 	} else if err != nil {
@@ -52,6 +56,7 @@ func (t *table) commit(ctx context.Context) error {
 		return err
 	}
 	t.resetSources()
+	// If a double has replaced a long column, another writer may since have committed files with the old column.
 	return t.convertLateFiles(ctx)
 }
 
@@ -79,6 +84,8 @@ func (c *commit) attempt(ctx context.Context) error {
 		return err
 	}
 	c.liveChanged = false
+	// The records change nothing, as with tombstones in append mode. Upserts set an Operation if their offsets must be
+	// stored nevertheless.
 	if len(change.Add) == 0 && len(change.Remove) == 0 && change.Operation == "" {
 		return nil
 	}
@@ -127,6 +134,8 @@ func (t *table) nextOffsets() offsets {
 		if !src.hasLiveRecords() {
 			continue
 		}
+		// From is the first offset that the connector has ever written from the partition, so only its first commit
+		// sets it.
 		advanced := src.seen
 		advanced.From = src.first
 		if before, found := next.Partitions[src.key]; found {

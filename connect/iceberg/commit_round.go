@@ -18,7 +18,7 @@ import (
 // parallelTables is how many tables of a database wait for the catalog or the object store at a time.
 const parallelTables = 8
 
-// A round commits all tables of the task that have buffered records.
+// A round is one pass in which a task commits its tables with buffered records.
 //
 // A commit takes several requests, so a sink that copies a database with hundreds of tables would need minutes to
 // commit them one after the other. But the tables share the task's temporary store and status, which are not safe for
@@ -32,6 +32,7 @@ type round struct {
 	stopped   bool // no further table starts its commit
 }
 
+// commit commits one table, and records the outcome in the round.
 func (r *round) commit(ctx context.Context, t *table) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -51,11 +52,14 @@ func (r *round) commit(ctx context.Context, t *table) {
 	// That holds back the group's offsets of its topic, while the other tables continue. The records of a revoked
 	// partition cannot be kept, because they are delivered again.
 	isRevoked := slices.ContainsFunc(t.sources, func(src *source) bool { return src.revoked })
+	// An attemptError means that the commit has left the buffer intact, so that it can be repeated.
 	if errors.As(err, new(attemptError)) && r.sink.concernsOneTable(err) && !isRevoked {
 		t.commitErr = err
 		t.commitFailedAt = time.Now()
 		t.warn(warnCommit, iceberg.WarnCommit+err.Error())
-		// This path is only for upserts, whose next attempt fills the spool again from the staged changes.
+		// concernsOneTable is true only in a sink that copies a database, and such a sink always upserts. Upserts keep
+		// the last change of each key in the temporary store. t.rows has only the rows that the failed attempt made
+		// from these changes, and the next attempt makes them again.
 		t.rows.reset()
 		return
 	}
@@ -100,9 +104,14 @@ func (t *table) unlocked(wait func() error) error {
 	return wait()
 }
 
-// commit commits each table that has records, even after another table has failed. Unless a failure ends the task, it
-// then calls after for each committed table.
+// commit runs a round for the tables with buffered records. It leaves out a table that waits for the second event of a
+// change (delaysCommit), and a table whose last commit has failed too recently (awaitsRetry).
+//
+// After a table has failed, the remaining tables are still committed, unless the catalog is unavailable or ctx has
+// ended. If there was no failure that ends the task, commit then calls after for each committed table.
 func (s *sink) commit(ctx context.Context, after func(*table, context.Context)) error {
+	// A record may have been skipped while its table was not open. That table must be marked as incomplete before its
+	// offsets pass the record.
 	if err := s.markPendingSkips(ctx); err != nil {
 		return err
 	}
@@ -118,6 +127,7 @@ func (s *sink) commit(ctx context.Context, after func(*table, context.Context)) 
 
 	r := round{sink: s}
 	if s.database != nil {
+		// copiedAt requests an early commit for the initial load of a table. This round fulfills the request.
 		s.database.copiedAt = time.Time{}
 		r.commitInParallel(ctx, due)
 	} else {

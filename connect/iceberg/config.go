@@ -203,6 +203,7 @@ func settingsOf(cfg connect.Config, name string) (settings, error) {
 	}
 	own := cfg.WithPrefix(tablePrefix + name + ".")
 	get := func(setting string) string {
+		// An empty value counts as set, so that one table can opt out of a default such as the partitioning.
 		if value, set := own[setting]; set {
 			return strings.TrimSpace(value)
 		}
@@ -263,6 +264,8 @@ func warning(property, format string, args ...any) connect.Problem {
 func newSchemaRules(cfg connect.Config) rows.Rules {
 	evolve := cfg.Bool(rows.EvolveProperty)
 	ignore := cfg.String(rows.UnknownFieldsProperty) == "ignore"
+	// With evolution, an unknown field gets a column and is never ignored. A schemaless [] or {} shows no type for a
+	// column, so "ignore" applies to it in either case.
 	return rows.Rules{
 		Evolve:        evolve,
 		ForceOptional: cfg.Bool(forceOptionalProperty),

@@ -79,6 +79,8 @@ func (k *upsertTask) routeByName(ctx context.Context, r *connect.SinkRecord) ([]
 		if err != nil || len(tables) < 2 {
 			return tables, err
 		}
+		// The topic feeds several tables, which may have unrelated rows with this key. routeTombstone guards against
+		// deleting them all.
 		return k.routeTombstone(tables, []string{"source", "table"})
 	}
 
@@ -94,6 +96,7 @@ func (k *upsertTask) routeByName(ctx context.Context, r *connect.SinkRecord) ([]
 	if tables, cached := k.tablesByTopic[r.Origin.Topic]; cached && !slices.Contains(tables, t) {
 		k.tablesByTopic[r.Origin.Topic] = append(tables, t)
 	}
+	// A row of the source's snapshot, or the first record of an empty table, belongs to a first copy.
 	if c.code == rowchange.Snapshotted || (t.buffered == 0 && t.isEmpty()) {
 		s.database.copiedAt = time.Now()
 		s.database.caughtUp = false
@@ -114,7 +117,7 @@ func (s *sink) concernsOneTable(err error) bool {
 	return err != nil && s.database != nil && !isOfTask && s.upserts.store.Err() == nil
 }
 
-// isRead reports whether the task reads a topic of a table.
+// isRead reports whether the task still consumes a partition from which the table has records.
 func (s *sink) isRead(t *table) bool {
 	for key := range t.offsets.Partitions {
 		if s.resumed[partitionOfKey(key)] != nil {

@@ -49,6 +49,7 @@ func createTablesIn(
 	for i, c := range captured {
 		name, err := format.expand(originOf(c))
 		switch owner, taken := owners[name]; {
+		// The source connector leaves this table out, so it needs no copy.
 		case c.Skipped != "":
 		case err != nil:
 			failures[i] = err
@@ -157,6 +158,7 @@ func capturedColumns(c connect.CapturedTable) (row *connect.Schema, identifiers 
 	}
 	row = c.Row.Clone()
 	allowed := true
+	// Each field is inserted at the front, so going backward preserves the order of the key.
 	for _, f := range slices.Backward(c.Key.Fields) {
 		// A key field that the row lacks becomes a leading column, as upserter.rowWithIDs does for records.
 		if row.Index(f.Name) < 0 {
@@ -166,6 +168,8 @@ func capturedColumns(c connect.CapturedTable) (row *connect.Schema, identifiers 
 		allowed = allowed && !column.Optional && canIdentify(column.Type)
 		identifiers = slices.Insert(identifiers, 0, f.Name)
 	}
+	// An optional or floating-point key still identifies rows. The sink then takes its columns from the first record
+	// key, instead of from the table's schema.
 	if !allowed {
 		return row, nil
 	}
@@ -178,6 +182,7 @@ func (s *sink) originTopic(loaded *iceberg.Table) string {
 		return ""
 	}
 	o, found := storedOrigin(loaded)
+	// Another sink may copy the same topic to another namespace, so the name must match this sink's format too.
 	if name, _ := s.database.format.expand(o); !found || name != loaded.Identifier.String() {
 		return ""
 	}

@@ -24,8 +24,12 @@ import (
 func (u *upserter) followDefinition(ctx context.Context, r *connect.SinkRecord) error {
 	t := u.table
 	c := &u.task.change
+	// Records with the same schemas are compared only once. After a rejected record the comparison is repeated, because
+	// the obstacle to a rebuild may be gone when the record is delivered again.
 	wasChecked := c.row.schema == u.checkedRow && c.key.schema == u.checkedKey && !t.addFailed
 	row, isStruct := c.row.value.(*connect.Struct)
+	// Only a Debezium event with a new row, a schema and a key with fields describes its source table. A table that
+	// does not exist yet gets its definition when this record creates it.
 	if wasChecked || !isStruct || c.op != opUpsert || !c.envelope || !isObject(c.key.value) || t.meta == nil {
 		return nil
 	}
@@ -63,6 +67,8 @@ func (u *upserter) mayRebuild(c *change) bool {
 	if known := u.state.Writers.Tables; c.tombstone && len(known) > 0 { // a tombstone names no source
 		id = known[0].TableID
 	}
+	// foreignSource finds other source tables that other connectors write to this table, and HasOthers finds this
+	// connector's. A MongoDB document has no table definition to follow.
 	if _, hasForeign := u.foreignSource(id); hasForeign || u.state.writersFor(id).HasOthers(id) || c.document {
 		return false
 	}
@@ -72,9 +78,11 @@ func (u *upserter) mayRebuild(c *change) bool {
 		return partitionsOrSortsBy(m, f.ID)
 	})
 	isOwn := maintain.Created(m, t.env.Config.WithPrefix(createPropsPrefix)) && !hasOtherBranch(m, t.settings.branch)
+	// ID columns from the config are the user's choice, and do not follow the source's primary key.
 	return t.rules.Evolve && isOwn && !isArranged && len(t.settings.idColumns) == 0
 }
 
+// changesKey reports whether the table's rows are identified by other columns than key.
 func (u *upserter) changesKey(key []string) bool {
 	differs := func(names []string) bool { return len(names) > 0 && !haveSameNames(names, key) }
 	// The state still has the old key if a task has ended between a rebuild and its next commit.
@@ -105,6 +113,8 @@ func (u *upserter) isObsolete(c *change) bool {
 	if !u.hasFormerKey(c) {
 		return false
 	}
+	// A row with a former key that is from a snapshot, or is beyond the highest known log position, is new: the source
+	// has gone back to that key.
 	return c.op == opDelete || (!c.source.InSnapshot && !c.sourcePosition().isAfter(u.state.Position))
 }
 
@@ -180,6 +190,7 @@ func (u *upserter) prepareSchema(ctx context.Context, r *connect.SinkRecord, key
 // adoptKey switches the state to new key columns, and forgets everything that refers to the old schema.
 func (u *upserter) adoptKey(key []string) {
 	s := &u.state
+	// A key that comes back, as in id, code, id, is no longer a former key.
 	s.FormerKeys = slices.DeleteFunc(append(s.FormerKeys, s.KeyColumns), func(former []string) bool {
 		return former == nil || haveSameNames(former, key)
 	})

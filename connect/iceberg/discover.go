@@ -11,8 +11,9 @@ import (
 )
 
 // In dynamic routing, records name their tables, so a new task does not know which tables earlier tasks have written.
-// But a tombstone names no table, and neither does a gap in a topic. To find the tables that they affect, the task
-// lists the catalog once, on first need, and opens each table in which this connector has stored offsets.
+// But a tombstone names no table, and must still delete its row. And if retention has deleted unread records, the
+// tables of their topic must be marked as incomplete. To find these tables, the task lists the catalog once, on first
+// need, and opens each table in which this connector has stored offsets.
 
 // hasReceived reports whether a table has had records of a topic.
 func (t *table) hasReceived(topic string) bool {
@@ -21,6 +22,7 @@ func (t *table) hasReceived(topic string) bool {
 			return true
 		}
 	}
+	// t.sources also has the partitions whose first records are only buffered so far.
 	return slices.ContainsFunc(t.sources, func(src *source) bool { return src.partition.Topic == topic })
 }
 
@@ -34,6 +36,8 @@ func (s *sink) tablesOf(ctx context.Context, topic string) (tables []*table, err
 		}
 		s.discovered = true
 	}
+	// If discover could not open a table of this topic, try again. The result would be incomplete without that table,
+	// so a failure is an error here.
 	if err := s.retryUnopened(ctx, topic); err != nil {
 		return nil, err
 	}
@@ -58,12 +62,14 @@ type tableLister interface {
 func (s *sink) discover(ctx context.Context) error {
 	return s.eachTable(ctx, func(name, stored string) error {
 		_, err := s.table(ctx, name)
+		// This returns after a success too, because concernsOneTable is false for nil.
 		if !s.concernsOneTable(err) {
 			return err
 		}
 
-		// A sink for a database continues without a table that it cannot open, until a record of the table's topic
-		// arrives.
+		// Only a sink that copies a whole database (ottla.table.name.format) gets here. It continues without the table,
+		// and notes it under the topics in its offsets, so that only these topics fail. A table that was created empty
+		// has no offsets, and no rows that a tombstone could miss.
 		if stored == "" {
 			return nil
 		}
@@ -109,6 +115,8 @@ func (s *sink) eachTableIn(ctx context.Context, lister tableLister, namespace []
 			continue // no record can name this table
 		}
 		loaded, err := s.catalog.LoadTable(ctx, name)
+		// An outage must not look like another user's table. Discovery runs only once, so a table that is skipped here
+		// would miss its deletes.
 		if errors.Is(err, iceberg.ErrUnavailable) || ctx.Err() != nil {
 			return errors.Join(err, ctx.Err())
 		}
@@ -116,6 +124,8 @@ func (s *sink) eachTableIn(ctx context.Context, lister tableLister, namespace []
 			continue // a table that the connector may not read is not one of its own
 		}
 		stored := loaded.Metadata.Properties[offsetsProperty(s.env.Connector, settings.branch)]
+		// The copy of an empty source table has no offsets yet, but has a property with its topic, which originTopic
+		// returns.
 		if stored == "" && s.originTopic(loaded) == "" {
 			continue
 		}

@@ -71,6 +71,8 @@ func (t *table) reencodeUntyped(ctx context.Context) error {
 		u.replaced = map[position]bool{}
 	}
 	for _, w := range u.waiting {
+		// Skip a record that the commit leaves out anyway, because another task has taken it over, and a row that an
+		// earlier call has replaced before it failed.
 		if !t.live(w.at) || u.replaced[w.at] {
 			continue
 		}

@@ -94,6 +94,7 @@ type fileSet struct {
 
 // writeRows writes the spooled rows that keep accepts to data files, and uploads the files. If placed is not nil, it is
 // called for each row with the index of the row's file in the result and the row's position in that file.
+// A row's tag is the bytes that were spooled with it; upserts store the row's key there.
 func (t *table) writeRows(
 	ctx context.Context, keep func(at position, tag []byte) bool, placed func(tag []byte, file int, row int64),
 ) ([]iceberg.DataFile, error) {
@@ -148,6 +149,7 @@ func (t *table) outputOf(st *stream) *stream {
 	if st.layout == t.layout || !hasWidened(st.layout.schema.Fields, t.layout.schema.Fields) {
 		return st
 	}
+	// The rows were grouped under the earlier partition spec, so only the schema changes.
 	current := &layout{schema: t.layout.schema, specID: st.layout.specID, partitioner: st.layout.partitioner}
 	return &stream{layout: current, partition: st.partition}
 }
@@ -159,6 +161,7 @@ func (s *fileSet) ensureFile(ctx context.Context, st *stream) error {
 			return nil
 		}
 		if s.writer.Size() < s.targetBytes {
+			// Checking the context only together with the size keeps that cost out of most rows.
 			return ctx.Err()
 		}
 		if err := s.endFile(ctx, st); err != nil {

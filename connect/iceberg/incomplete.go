@@ -15,24 +15,25 @@ import (
 // table itself, as the property ottla.incomplete.KIND.CONNECTOR, and every later task shows the property as a warning.
 
 // The kinds of losses, which are the reasons for which a table may differ from its topics. A table stores only the
-// first loss of each kind. docs/formats/iceberg-offsets.md describes them.
+// first loss of each kind.
 const (
-	lossDeleted     = "deleted"
-	lossDropped     = "dropped"
-	lossOffsets     = "offsets"
-	lossSkipped     = "skipped"
-	lossAhead       = "ahead"
-	lossOrder       = "order"
-	lossOldValues   = "old-values"
-	lossUnfilled    = "unfilled"
-	lossEmpty       = "empty"
-	lossOverwritten = "overwritten"
-	lossRekeyed     = "rekeyed"
-	lossWidened     = "widened"
+	lossDeleted     = "deleted"     // retention or compaction has removed unread records
+	lossDropped     = "dropped"     // the table replaces a table that had earlier records
+	lossOffsets     = "offsets"     // reading started after records that the table lacks
+	lossSkipped     = "skipped"     // errors.tolerance or the user has skipped a record
+	lossAhead       = "ahead"       // the topic has lost records that the table has
+	lossOrder       = "order"       // a late change could not be compared with deleted records
+	lossOldValues   = "old-values"  // the old rows' value in an added column is unknown
+	lossUnfilled    = "unfilled"    // rows still have null in an added NOT NULL column
+	lossEmpty       = "empty"       // a schemaless [] or {} had no column
+	lossOverwritten = "overwritten" // one source table has replaced the row of another
+	lossRekeyed     = "rekeyed"     // all rows were deleted for a new primary key
+	lossWidened     = "widened"     // values were lost when a double replaced a long column
 )
 
 // writerName returns the suffix of the connector's table properties: CONNECTOR, or CONNECTOR/BRANCH outside the main
 // branch.
+// Several connectors can write to one table, and each needs properties of its own.
 func (t *table) writerName() string { return strings.TrimPrefix(t.offsetsProperty, offsetsPrefix) }
 
 // failOrMark handles a loss that needs the user's decision. It returns an error that fails the task, unless the
@@ -83,6 +84,7 @@ func (t *table) storeLosses(ctx context.Context) error {
 }
 
 func (s *sink) storeLosses(ctx context.Context) error {
+	// First note the losses for records that were skipped while their tables were not open.
 	if err := s.markPendingSkips(ctx); err != nil {
 		return err
 	}

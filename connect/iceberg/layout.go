@@ -86,6 +86,7 @@ func (l *layout) partitionOf(row datafile.Row) iceberg.Partition {
 	})
 }
 
+// isSettled reports whether a record schema is known to need no change of the table.
 func (l *layout) isSettled(schema *connect.Schema) bool {
 	if schema != l.lastSettled && !l.settled.Entries[schema] {
 		return false
@@ -201,6 +202,7 @@ func (t *table) createRequest(schema *connect.Schema, value any) (iceberg.Create
 	if err != nil {
 		return iceberg.CreateRequest{}, badRecord(err)
 	}
+	// This trial keeps a record with an invalid value from creating the table.
 	if _, err := t.encodeWith(rows.NewRoot(&tableSchema, t.rules), schema, value); err != nil {
 		return iceberg.CreateRequest{}, err
 	}
@@ -272,12 +274,14 @@ func (t *table) evolve(ctx context.Context, schema *connect.Schema, value any) e
 			}
 			return nil
 		}
+		// A new column must not take the name of a partition field, such as ts_day.
 		if err := t.meta.Metadata.Spec().CheckNames(next); err != nil {
 			return badRecord(fmt.Errorf("cannot add a column: %w; rename one of them", err))
 		}
 		if _, err := t.encodeWith(rows.NewRoot(&next, current.rules), schema, value); err != nil {
 			return err
 		}
+		// Iceberg cannot promote a long to a double, so this change of the schema also rewrites the table's rows.
 		if len(widening.replaced) > 0 {
 			return widening.commit(ctx, next)
 		}

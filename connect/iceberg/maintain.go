@@ -63,6 +63,7 @@ func (t *table) tick(ctx context.Context, commitInterval time.Duration) error {
 	}
 	t.maintainedAt = time.Now()
 	err := t.loadOnce(ctx)
+	// An outage of the catalog does not fail an idle table, which is loaded again at its next tick.
 	if errors.Is(err, iceberg.ErrUnavailable) {
 		t.warn(warnRetry, iceberg.WarnUnreachable+err.Error())
 		return nil
@@ -70,6 +71,7 @@ func (t *table) tick(ctx context.Context, commitInterval time.Duration) error {
 		return err
 	}
 	delete(t.warnings, warnRetry)
+	// If a double has replaced a long column, another writer may since have committed files with the old column.
 	if err := t.convertLateFiles(ctx); err != nil {
 		return err
 	}
@@ -96,6 +98,7 @@ func (t *table) runMaintenance(
 	// Err includes the error of this step, and earlier failures that wait for another attempt.
 	err := t.maintainer.Err()
 	t.maintainedAt = time.Now()
+	// A step may have committed before it failed, so its version of the table is adopted even after an error.
 	if next != t.meta {
 		err = errors.Join(err, t.adopt(next))
 	}

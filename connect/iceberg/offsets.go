@@ -119,6 +119,8 @@ func rolledBack(m *iceberg.Metadata, head *iceberg.Snapshot, sequence int64) boo
 	if head == nil {
 		return true
 	}
+	// Walk back from head. Sequence numbers decrease along the way, so if the history goes from 9 to 6, it lacks
+	// snapshot 7. A parent whose number does not decrease ends the walk, which could otherwise loop.
 	oldest := head
 	for oldest.SequenceNumber > sequence && oldest.ParentID != nil {
 		parent := m.SnapshotByID(*oldest.ParentID)

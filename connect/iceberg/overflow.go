@@ -12,9 +12,9 @@ import (
 	"ottla.dev/ottla/internal/iceberg"
 )
 
-// To detect a dropped table, the sink commits a receipt for each table in the metadata of the group's offset (see
-// receipt.go). That metadata has space for 250 receipts, but dynamic routing can spread a partition over thousands of
-// tables. The names of the tables that do not fit go into a Bloom filter.
+// To detect a dropped table, the sink commits a receipt for each table in the metadata of the group's offset: hashes of
+// the table's name and UUID, and its sequence number. That metadata has space for 250 receipts, but dynamic routing can
+// spread a partition over thousands of tables. The names of the tables that do not fit go into a Bloom filter.
 //
 // If a table matches the filter but has no offsets of the partition, it was either dropped, or it is new and a false
 // positive. A checksum, the tally, decides: it is the sum of the name hashes of all tables with records. If the tables
@@ -39,8 +39,8 @@ type tally struct {
 // An overflow summarizes the tables whose receipts no longer fit into the metadata.
 type overflow struct {
 	Tally tally // of all tables, with or without a receipt
-	// Untallied means that the filter also has a table that lost records before it existed. The tally does not include
-	// such a table, so an equal sum does not prove a false positive.
+	// Untallied means that the filter also has a table that had not been created when a record for it was skipped or
+	// deleted. The tally does not include such a table, so an equal sum does not prove a false positive.
 	Untallied bool
 	Filter    [filterBytes]byte
 }
@@ -76,6 +76,7 @@ func (o *overflow) mayHave(name uint32) bool {
 func tallyOf(receipts []receipt, offset int64) tally {
 	all := tally{Before: max(offset, 0)}
 	for _, r := range receipts {
+		// A receipt with only a name is for a table that does not exist yet, and so has no records.
 		if !r.isNameOnly() {
 			all.Sum += r.Name
 		}
@@ -98,6 +99,7 @@ func (s *sink) noteRead(records []*connect.SinkRecord) {
 
 // advanceTally extends a partition's tally to the records that have been committed to tables since the last call.
 func (s *sink) advanceTally(p *resumption) {
+	// The tally may extend only to the first record that any table still has in its buffer.
 	committed := p.read
 	for _, t := range s.tables {
 		if src := t.assigned[p.TopicPartition]; src != nil && src.buffered > 0 {
@@ -125,6 +127,7 @@ func (s *sink) advanceTally(p *resumption) {
 // checkOverflow checks whether a table without a receipt replaces a dropped table.
 func (s *sink) checkOverflow(ctx context.Context, t *table, p *resumption) error {
 	name := t.receipt().Name
+	// A table with offsets of the partition still has its records. A name that the filter lacks has never had any.
 	if _, written := t.offsets.Partitions[p.key]; written || !p.overflow.mayHave(name) {
 		return nil
 	}

@@ -33,6 +33,7 @@ func partitionRange(transform iceberg.Transform, source iceberg.Type) func(value
 		}
 	}
 	truncate, err := transform.Bind(source)
+	// The other transforms cannot overflow. newLayout has already rejected a transform that does not fit its column.
 	if err != nil || !strings.HasPrefix(string(transform), "truncate") {
 		return nil
 	}

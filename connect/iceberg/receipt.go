@@ -45,7 +45,8 @@ func (t *table) receipt() receipt {
 
 func (r receipt) hasSameName(other receipt) bool { return r.Name == other.Name }
 
-// isNameOnly reports whether the receipt records a loss of a table that did not exist yet.
+// isNameOnly reports whether the receipt is for a table that had not been created yet. The sink commits such a receipt
+// if a record for that table was skipped or deleted, so that a later task marks the table as incomplete once it exists.
 func (r receipt) isNameOnly() bool { return r == receipt{Name: r.Name} }
 
 // continues reports whether r describes the same table as earlier, in the same or a later state.
@@ -54,7 +55,12 @@ func (r receipt) continues(earlier receipt) bool {
 	return r.UUID == earlier.UUID && int32(r.Sequence-earlier.Sequence) >= 0
 }
 
-// offsetMetadata is the parsed metadata of a group's offset. Receipts that do not fit are summarized in overflow.
+// offsetMetadata is the parsed metadata of a group's offset.
+//
+// Beyond maxReceipts tables, overflow summarizes the receipts that do not fit. It has a Bloom filter of their names,
+// and a tally: an offset, and the sum of the name hashes of all tables whose first record precedes that offset. If a
+// table without records matches the filter, the sink computes the same sum from the catalog. A difference shows that a
+// table was dropped, and an equal sum that the match was a false positive.
 type offsetMetadata struct {
 	receipts []receipt
 	overflow overflow
@@ -74,6 +80,7 @@ func (l *offsetMetadata) format() string {
 }
 
 // parseOffsetMetadata decodes the result of format. It returns false for the metadata of any other program.
+// offset is the group's offset with which the metadata was committed, and up to which a computed tally counts.
 func parseOffsetMetadata(metadata string, offset int64) (l offsetMetadata, ok bool) {
 	none := offsetMetadata{overflow: overflow{Tally: tallyOf(nil, offset)}}
 	text, found := strings.CutPrefix(metadata, overflowPrefix)
@@ -94,6 +101,8 @@ func parseOffsetMetadata(metadata string, offset int64) (l offsetMetadata, ok bo
 	}
 	l.receipts = make([]receipt, len(data)/receiptBytes)
 	_, _ = binary.Decode(data, binary.BigEndian, l.receipts) // data is long enough
+	// This version stores no tally, but lists every table, so the sum can be computed. The task keeps it up to date in
+	// case the receipts overflow later.
 	if !hasOverflow {
 		l.overflow.Tally = tallyOf(l.receipts, offset)
 	}
@@ -110,7 +119,7 @@ func (l *offsetMetadata) put(r receipt) {
 	if len(l.receipts) <= maxReceipts && !l.overflow.isUsed() {
 		return
 	}
-	// The overflow's filter takes space, so fewer receipts fit beside it.
+	// The Bloom filter takes more than half of the metadata, so only maxRecentReceipts fit beside it.
 	for len(l.receipts) > maxRecentReceipts {
 		l.overflow.add(l.receipts[0])
 		l.receipts = l.receipts[1:]

@@ -11,7 +11,9 @@ import (
 
 // A router selects the tables of a record, in one of three ways. Without a route field, every configured table gets the
 // record. With a route field, the tables whose route-regex matches the field's value get it. In dynamic routing, the
-// record names its table, as {"to":"db.eu"} does. Upserts add rules for deletes in upsertTask.route.
+// record names its table: if the route field is "to", {"to":"db.eu"} goes to db.eu.
+//
+// In upsert mode, upsertTask.route adds rules for deletes, which may lack the route field.
 type router struct {
 	field   []string // the path of the route field, or nil
 	dynamic bool     // records name their tables
@@ -19,6 +21,9 @@ type router struct {
 	matched []*table // reused for each record
 }
 
+// isDynamic reports whether the tables are known only from the records. That also holds for a name format such as
+// "lake.${source.table}", which needs no route field. A name format requires upsert mode, so upsertTask.route applies
+// it.
 func isDynamic(cfg connect.Config) bool {
 	return cfg.Bool(dynamicProperty) || cfg.String(nameFormatProperty) != ""
 }
@@ -43,7 +48,8 @@ func (s *sink) route(ctx context.Context, r *connect.SinkRecord) ([]*table, erro
 	if router.field == nil {
 		return router.static, nil
 	}
-	// A tombstone has no route field, but is no error, because appends ignore it.
+	// A tombstone has no route field, but is no error. Without upserts the sink only appends rows, and ignores
+	// tombstones.
 	if r.Value == nil {
 		return nil, nil
 	}

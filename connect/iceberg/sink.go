@@ -132,6 +132,7 @@ func badRecord(err error) error { return badRecordError{err} }
 func isBadRecord(err error) bool { return errors.As(err, new(badRecordError)) }
 
 func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) error {
+	// The cache of each topic's tables lasts for one Put, because Flush may close tables between two calls.
 	if s.upserts != nil {
 		clear(s.upserts.tablesByTopic)
 	}
@@ -181,6 +182,7 @@ func (s *sink) reject(ctx context.Context, r *connect.SinkRecord, cause error) e
 }
 
 func (s *sink) put(ctx context.Context, r *connect.SinkRecord) error {
+	// The rows of Ottla's materialized views are schemaless JSON, and have their SQL types in a header.
 	if err := restoreKinds(r); err != nil {
 		return err
 	}
@@ -235,7 +237,8 @@ func (s *sink) limitMemory() error {
 
 // Flush commits the tables if that is due, and returns the first offset of each partition that is still only buffered.
 func (s *sink) Flush(ctx context.Context) (map[connect.TopicPartition]int64, error) {
-	// The group's offsets advance after this call, so known losses must be recorded in the tables first.
+	// The group's offsets advance after this call. If a table lacks records, such as skipped records, that loss must be
+	// stored in its properties first, because no later task would read these records.
 	if err := s.storeLosses(ctx); err != nil {
 		return nil, err
 	}
@@ -246,6 +249,7 @@ func (s *sink) Flush(ctx context.Context) (map[connect.TopicPartition]int64, err
 	}
 	pending := map[connect.TopicPartition]int64{}
 	for name, t := range s.tables {
+		// A table that does not exist yet cannot store its losses, so the copy of a database keeps them in memory.
 		keepsLosses := s.database != nil && len(t.losses) > 0
 		if t.meta == nil && s.router.dynamic && !keepsLosses {
 			// Forget a table that does not exist: names that come from records must not accumulate, and the table may
@@ -271,6 +275,7 @@ func (s *sink) Flush(ctx context.Context) (map[connect.TopicPartition]int64, err
 func (s *sink) tick(ctx context.Context, name string) error {
 	const perTable = 100 * time.Millisecond
 	t := s.tables[name]
+	// The next attempt of a failed commit loads the table anyway, and its error must not fail the task here.
 	if t.commitErr != nil {
 		return nil
 	}
@@ -294,6 +299,7 @@ func (s *sink) commitDue() bool {
 	streams := 0
 	urgent := s.database != nil && s.database.hasCopied()
 	for _, t := range s.tables {
+		// This table's commit has just failed. The round would leave it out, so its buffer must not make a round due.
 		if t.awaitsRetry() {
 			continue
 		}
@@ -301,6 +307,7 @@ func (s *sink) commitDue() bool {
 		records += t.buffered
 		bytes += t.rows.size
 		streams += len(t.rows.streams)
+		// Upserts fill their spool only during a commit, and until then keep their changes in a batch on disk.
 		if u, isUpserter := t.mode.(*upserter); isUpserter {
 			staged += u.batch.bytes
 		}

@@ -89,6 +89,8 @@ func (t *table) rollbackError(src *source, kept partitionOffset) error {
 
 // add buffers a record, unless the table or the buffer has it.
 func (t *table) add(ctx context.Context, r *connect.SinkRecord) error {
+	// In the copy of a database, a table whose commit has failed takes no more records until a retry succeeds. The
+	// error pauses its topic.
 	if t.commitErr != nil {
 		// The error is not wrapped, so that it can never count as a badRecordError and get this record skipped.
 		return fmt.Errorf("%s%s", iceberg.WarnCommit, t.commitErr.Error())
@@ -102,11 +104,14 @@ func (t *table) add(ctx context.Context, r *connect.SinkRecord) error {
 	if err != nil {
 		return err
 	}
+	// An unknown leader epoch is negative, and would make the record precede even the zero offset of an empty table.
 	at := position{source: src.index, offset: r.Origin.Offset, epoch: max(r.LeaderEpoch, 0)}
 	if src.stored.covers(at) || src.seen.covers(at) {
 		return t.skipDuplicate(src, at)
 	}
 	src.skipping = false
+	// A record that is no duplicate can still have an offset that the table has passed, if the log was truncated and
+	// has a new leader epoch. checkReuse then marks the table, and src.first may move back below.
 	t.checkReuse(src, at)
 	if err := t.mode.add(ctx, r, at); err != nil {
 		return err

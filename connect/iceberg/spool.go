@@ -31,6 +31,8 @@ type rowSpool struct {
 	memory   int   // the capacity of all tails
 }
 
+// A streamKey includes the layout, the schema and partition spec with which a row was encoded, because the table can
+// evolve between two commits and a Parquet file has only one schema.
 type streamKey struct {
 	layout    *layout
 	partition string
@@ -53,8 +55,10 @@ type extent struct {
 
 // add appends a row. The tag, which may be nil, is stored with the row for the caller. After an error the row is not
 // added.
+// at is the record's place in Kafka, by which a commit leaves out the rows that another task has written meanwhile.
 func (sp *rowSpool) add(l *layout, row datafile.Row, at position, tag []byte) error {
 	st := sp.streamFor(l, l.partitionOf(row))
+	// Spilling before the append ensures that a failure leaves the row out.
 	if len(st.tail) >= extentBytes {
 		if err := sp.spill(st); err != nil {
 			return err

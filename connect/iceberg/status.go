@@ -58,6 +58,7 @@ func (s *sink) report() {
 }
 
 // allWarnings returns the losses that the table stores, the losses that are yet to be stored, and the other warnings.
+// A loss is a lasting reason why the table differs from its topics, such as a skipped record.
 func (t *table) allWarnings() []string {
 	warnings := slices.Clone(t.incomplete)
 	for _, cause := range slices.Sorted(maps.Values(t.losses)) {

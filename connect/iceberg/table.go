@@ -50,7 +50,7 @@ type table struct {
 	env             connect.Env
 	catalog         iceberg.Catalog
 	settings        settings
-	nameHash        uint32 // for receipts
+	nameHash        uint32 // identifies the table in the metadata of the group's offsets
 	rules           rows.Rules
 	autoCreate      bool
 	offsetsProperty string
@@ -115,6 +115,7 @@ func openTable(ctx context.Context, env connect.Env, catalog iceberg.Catalog, s 
 			return nil, fmt.Errorf("table %s: %w", s.name, err)
 		}
 	}
+	// In upsert mode, sink.table replaces the appender.
 	t.mode = &appender{table: t}
 	return t, nil
 }
@@ -162,6 +163,8 @@ func (t *table) loadOnce(ctx context.Context) error {
 		return err
 	})
 	switch {
+	// A table that the task has never seen may be created by its first record. A table that disappears has taken
+	// committed rows with it.
 	case isMissing(err) && t.meta == nil:
 		t.loadedAt = time.Now()
 		return nil
@@ -201,6 +204,7 @@ func (t *table) adopt(next *iceberg.Table) error {
 	if err != nil {
 		return err
 	}
+	// Fail if the user has rolled the table back to before records that this task has already passed.
 	if err := t.checkOffsets(stored); err != nil {
 		return err
 	}
@@ -259,6 +263,7 @@ func (t *table) retry(ctx context.Context, operation func() error) error {
 		if !conflict && !errors.Is(err, iceberg.ErrUnavailable) && !errors.Is(err, iceberg.ErrCommitUnknown) {
 			return err
 		}
+		// The timeout starts at the first failure, so that a long first attempt, such as a rewrite, is still retried.
 		if deadline.IsZero() {
 			deadline = time.Now().Add(retryTimeout)
 		} else if time.Now().After(deadline) {

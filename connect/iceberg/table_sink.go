@@ -6,7 +6,8 @@ import "context"
 // If retention has already deleted the snapshot at the start of a change capture topic, such a copy would silently lack
 // every row that has not changed since, so the worker has to know.
 //
-// Appends keep no copy by key. And a table that has records of the topic stores their offsets, which Resume checks.
+// Without upserts, the sink only appends records and keeps no copy by key. And a table that has records of the topic
+// stores their offsets, by which the sink detects a gap itself when a partition is assigned.
 func (s *sink) NeedsAllRows(ctx context.Context, topic string) (bool, error) {
 	if s.upserts == nil {
 		return false, nil

@@ -132,10 +132,14 @@ func (u *upserter) add(ctx context.Context, r *connect.SinkRecord, at position) 
 	return nil
 }
 
+// apply stages the effect of one change. v is the time and the partition of the change, which order the changes of a
+// key that appears in several partitions.
 func (u *upserter) apply(ctx context.Context, r *connect.SinkRecord, c *change, v version) error {
+	// After the source table's primary key has changed, deletes and repeated events with the former key match no row.
 	if u.isObsolete(c) {
 		return nil
 	}
+	// The row's route field has changed, and another table has got the new row. This table only deletes the old row.
 	if c.leaves {
 		return u.leave(ctx, c, v)
 	}
@@ -165,6 +169,7 @@ func (u *upserter) refreshState() error {
 func (u *upserter) noteEvent(c *change) {
 	s := &u.state
 	s.Events = true
+	// If the table was emptied for a new primary key, a snapshot or a truncation ends its mark as incomplete.
 	u.batch.rereads = u.batch.rereads || c.code == rowchange.Snapshotted || c.op == opTruncate
 	s.WholeUpdates = s.WholeUpdates || (c.document && c.code == rowchange.Updated && c.op == opUpsert)
 	// A snapshot's rows have the time of their reading, which can be later than the next events in the log.
@@ -208,6 +213,7 @@ func (u *upserter) upsert(ctx context.Context, r *connect.SinkRecord, c *change,
 	if superseded, err := u.isSuperseded(ctx, key, v); superseded || err != nil {
 		return err
 	}
+	// A record from before ADD COLUMN lacks the column, and needs the value that the other old rows have got.
 	if encoded, err = u.withDefaults(encoded); err != nil {
 		return err
 	}
@@ -228,6 +234,7 @@ func (u *upserter) upsert(ctx context.Context, r *connect.SinkRecord, c *change,
 		}
 	}
 
+	// If several source tables share this table, note when one of them overwrites the row of another.
 	if err := u.claim(ctx, c, key); err != nil {
 		return err
 	}
@@ -240,6 +247,7 @@ func (u *upserter) upsert(ctx context.Context, r *connect.SinkRecord, c *change,
 			return err
 		}
 	}
+	// A whole document makes up for an earlier MongoDB update that lacked it.
 	delete(u.batch.partial, string(key))
 	return u.stage(key, next)
 }
@@ -251,6 +259,7 @@ func (u *upserter) delete(ctx context.Context, r *connect.SinkRecord, c *change,
 	if err != nil && isBadRecord(err) && u.hasOtherKey(c) {
 		return nil
 	}
+	// completesMove is true if the row has moved to another shard, whose insert arrived first. That row must stay.
 	if key == nil || err != nil || u.batch.completesMove(c, key) {
 		return err
 	}
@@ -306,6 +315,7 @@ func errPartialUpdates() error {
 // truncate applies a TRUNCATE event. It deletes the rows of the event's source table, except for rows that another
 // partition has written later.
 func (u *upserter) truncate(ctx context.Context, r *connect.SinkRecord, c *change, v version) error {
+	// There is no row to delete, and there are no ID columns with which the key index could be built.
 	if u.table.meta == nil || (u.table.isEmpty() && len(u.idColumns()) == 0) {
 		return nil
 	}
@@ -313,6 +323,7 @@ func (u *upserter) truncate(ctx context.Context, r *connect.SinkRecord, c *chang
 	if err := u.table.load(ctx); err != nil {
 		return err
 	}
+	// If other source tables write to this table too, through this connector or another, their rows must stay.
 	if c.envelope {
 		id := c.source.TableID()
 		_, hasForeign := u.foreignSource(id)

@@ -43,6 +43,7 @@ func (k *upsertTask) announcedOldValues(ctx context.Context, topic string) (*con
 		}
 		for _, t := range tables {
 			u := t.mode.(*upserter)
+			// The table may have been loaded again since its state was last parsed.
 			if err := u.refreshState(); err != nil {
 				return nil, err
 			}

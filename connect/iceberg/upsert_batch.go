@@ -84,6 +84,7 @@ type entry struct {
 
 func (e *entry) append(dst []byte) []byte {
 	dst = e.version.append(dst)
+	// A delete is encoded as only its version, the time and the partition of the change.
 	if e.deleted {
 		return dst
 	}
@@ -159,6 +160,7 @@ func (b *batch) shapeOf(schema *iceberg.Schema) int {
 // noteMoveDelete records the delete of a key change. It keeps the row for the large values that the create lacks.
 func (b *batch) noteMoveDelete(key []byte, row entry, found bool) {
 	b.openMoves++
+	// Creates that never arrive must not make the map grow without bound, so it starts over at the limit.
 	if b.oldKeyRows == nil || len(b.oldKeyRows) >= maxOpenChanges {
 		b.oldKeyRows = map[string]entry{}
 	}
@@ -186,6 +188,7 @@ func (b *batch) noteMoveCreate(oldKey []byte) {
 		b.lastOldKey = nil
 		return
 	}
+	// The create has overtaken its delete. Remember the old key, so that the delete does not wait for another create.
 	if b.earlyCreates == nil || len(b.earlyCreates) >= maxOpenChanges {
 		b.earlyCreates = map[string]bool{}
 	}
@@ -203,7 +206,10 @@ func (b *batch) awaitDelete(key []byte) {
 // completes it. The wait ends after maxHold, since that record may never arrive.
 func (u *upserter) delaysCommit() bool {
 	b := &u.batch
+	// The count alone can be zero while a delete waits, if the create of another key has arrived early.
 	moving := b.openMoves > 0 || len(b.oldKeyRows) > 0
+	// Once any MongoDB update has had its document (WholeUpdates), the source is known to send documents. A missing
+	// document then means that it was deleted, and the commit need not wait for the proof.
 	awaitsDelete := len(b.partial) > 0 && !u.state.WholeUpdates
 	if !moving && !awaitsDelete {
 		b.heldSince = time.Time{}

@@ -92,6 +92,7 @@ func (u *upserter) fieldsOf(c *change, row datum) *connect.Schema {
 func (u *upserter) addedColumns(
 	ctx context.Context, r *connect.SinkRecord, c *change, schema *connect.Schema,
 ) (*columnChange, error) {
+	// A repeated event is not trusted to show dropped columns, so its schema is compared again with the next record.
 	alreadyCompared := schema == u.columns.schema && !u.columns.repeated
 	if schema == nil || alreadyCompared {
 		return nil, nil
@@ -157,6 +158,8 @@ func (u *upserter) checkAdded(ctx context.Context, r *connect.SinkRecord, c *cha
 			continue
 		}
 		f, reason := u.withOldValue(c, f, announced)
+		// A migration may add a column, fill it by an UPDATE and then make it NOT NULL. The events of that UPDATE will
+		// supply the values.
 		mayBeFilled := reason != unannounced && u.mayBeRequired(c, f)
 		// Events show a rename as a dropped and an added column. A rename can be ruled out only if the source promises
 		// to send all rows again after a rename (rowchange.AutoRepairHeader), and is not doing so.
@@ -201,6 +204,7 @@ func (u *upserter) withOldValue(
 	c *change, f connect.Field, announced *connect.Struct,
 ) (_ connect.Field, reason string) {
 	old := cdc.OldValueOf(announced, f.Name)
+	// An announced null overrides the field's default, which was set only after the column was added.
 	if old.Known && old.Value == nil {
 		f.Schema = f.Schema.Clone()
 		f.Schema.Default = nil
@@ -267,6 +271,8 @@ func (u *upserter) adoptColumns(c *change, schema *connect.Schema, diff *columnC
 		u.columns = columnPlan{}
 		return nil
 	}
+	// The record's schema is unchanged. The cached defaults refer to the table's columns, so they remain valid only
+	// while the table's schema (its layout) is unchanged too.
 	if diff == nil && u.columns.layout == u.table.layout {
 		return nil
 	}
@@ -304,6 +310,7 @@ func (u *upserter) rememberFields(c *change, schema *connect.Schema, diff *colum
 		}
 	}
 	state.Fields = fields
+	// Later rows lack a dropped column, and must not be taken for old rows that need its default.
 	if c.envelope {
 		l := u.table.layout
 		for _, name := range diff.dropped {
@@ -318,6 +325,7 @@ func (u *upserter) fillColumn(f connect.Field) error {
 	i := t.layout.rules.Find(t.layout.schema.Fields, f.Name)
 	// A column that the source has dropped and added again still has its former values.
 	returns := slices.Contains(u.state.Dropped, f.Name)
+	// The old rows already read as null in a new column, so a null default needs no rewrite.
 	if i < 0 || (f.Schema.Default == nil && !returns) {
 		return nil
 	}

@@ -43,6 +43,8 @@ var errOtherWriter = errors.New("another instance of the task has written some o
 	"or has taken over their partition")
 
 // prepare writes the files for one attempt to commit the batch.
+// live reports whether a record's partition is still assigned and the table lacks the record. same reports that nothing
+// has changed that would invalidate the data files of the previous attempt.
 func (u *upserter) prepare(ctx context.Context, live func(position) bool, same bool) (iceberg.Change, error) {
 	// A staged entry is the result of all records of its key, so single records cannot be left out. If another task has
 	// committed some of them or has changed the state, this task must start over.
@@ -50,6 +52,8 @@ func (u *upserter) prepare(ctx context.Context, live func(position) bool, same b
 	if slices.ContainsFunc(u.batch.firsts, isStale) || u.stateText() != u.storedState {
 		return iceberg.Change{}, errOtherWriter
 	}
+	// MongoDB updates came without their documents, no delete has explained that, and no update has ever had a
+	// document. Committing would leave these rows outdated.
 	if len(u.batch.partial) > 0 && !u.state.WholeUpdates {
 		return iceberg.Change{}, errPartialUpdates()
 	}
@@ -94,6 +98,7 @@ func (u *upserter) prepare(ctx context.Context, live func(position) bool, same b
 	// Set or remove the properties that mark the table as incomplete, in the same commit as the rows that they
 	// describe.
 	u.markOverwritten(&change)
+	// The table was emptied for a new primary key, and this batch shows that the source is reading its rows again.
 	if property := u.table.rekeyedProperty(); u.batch.rereads && u.table.meta.Metadata.Properties[property] != "" {
 		change.RemoveProperties = append(change.RemoveProperties, property)
 	}
@@ -139,6 +144,7 @@ func (u *upserter) locate() error {
 			return nil
 		})
 	})
+	// A fill is the value that all existing rows get in an added column.
 	if err != nil || len(u.batch.fills) == 0 {
 		return err
 	}
@@ -152,6 +158,8 @@ func (p *preparedCommit) delete(key []byte, at keyindex.Location) error {
 }
 
 func (p *preparedCommit) read(key []byte, at keyindex.Location) error {
+	// The location comes first, so that a scan visits each file's rows in order. The key follows, because two new rows
+	// can need the same committed row.
 	p.buffer = append(at.Append(p.buffer[:0]), key...)
 	return p.reads.Set(p.buffer, nil)
 }
@@ -208,6 +216,8 @@ func (u *upserter) spoolValues(key []byte, values []any) error {
 
 func (u *upserter) spool(key []byte, row datafile.Row) error {
 	t := u.table
+	// The row is tagged with its key, by which writeData indexes it. It needs no Kafka position, because prepare
+	// commits all records or none.
 	if err := t.rows.add(t.layout, row, position{}, key); err != nil || t.rows.memory <= maxSpoolMemory {
 		return err
 	}
@@ -421,6 +431,7 @@ func (u *upserter) adoptCommit(ctx context.Context) error {
 }
 
 // keepVersions remembers when each key of the batch was last changed, to recognize older changes that arrive late.
+// These versions are kept in two generations, and rotate drops the older generation.
 func (u *upserter) keepVersions() error {
 	v := &u.versions
 	err := u.batch.entries.Scan(nil, func(key, data []byte) error { return v.young.Set(key, data[:versionBytes]) })

@@ -24,6 +24,7 @@ const describeTimeout = 30 * time.Second
 // CaughtUp implements connect.Merger. It records that the task has read all records that were written before a time.
 func (k *upsertTask) CaughtUp(at time.Time) {
 	k.caughtUp = at
+	// The copy of a database commits the initial load of a table as soon as the task has caught up.
 	if d := k.sink.database; d != nil {
 		d.caughtUp = true
 	}
@@ -66,6 +67,7 @@ func (k *upsertTask) loss(
 	ctx context.Context, t *table, gap connect.Gap, caughtUp time.Time,
 ) (cause string, err error) {
 	state := &t.mode.(*upserter).state
+	// Leave out the part of the gap that an earlier task has accepted (Starts), or whose records the table already has.
 	from := max(gap.From, state.Starts[gap.TopicPartition.String()], k.sink.storedOffset(t, gap.TopicPartition))
 	if from >= gap.To {
 		return "", nil
@@ -74,6 +76,7 @@ func (k *upsertTask) loss(
 	if gap.Deleted {
 		return deletedCause(gap.TopicPartition, from, gap.To), nil
 	}
+	// The gap is inside the log, so it comes from compaction or from aborted transactions.
 	topic, err := k.compactionOf(ctx, gap.Topic)
 	if err != nil {
 		return "", fmt.Errorf("cannot check whether compaction has removed tombstones from %s: %w", gap.Topic, err)

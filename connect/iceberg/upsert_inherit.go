@@ -22,6 +22,7 @@ var errNoPredecessor = errors.New("the table has no earlier row with its value")
 // the key in from.
 func (u *upserter) current(ctx context.Context, key []byte) (_ entry, found bool, err error) {
 	staged, found, err := u.batch.get(key)
+	// A staged delete hides the committed row.
 	if found || err != nil {
 		return staged, found && !staged.deleted, err
 	}
@@ -37,6 +38,8 @@ func (u *upserter) current(ctx context.Context, key []byte) (_ entry, found bool
 }
 
 // rowKeys has the keys under which the previous version of a row may be found.
+// A key can change in two ways. If the Kafka record key changes, the source writes a delete and a create (moved and
+// oldKey). If the table is identified by other columns and these change, the source writes a plain update (former).
 type rowKeys struct {
 	key    []byte
 	former []byte // the key before an update of the ID columns, or nil
@@ -87,6 +90,7 @@ func (u *upserter) predecessor(ctx context.Context, l rowKeys) (_ entry, found b
 			return e, found, err
 		}
 	}
+	// This is the usual case, an update that keeps its key.
 	return u.current(ctx, l.key)
 }
 

@@ -56,8 +56,10 @@ func (u *upserter) idColumns() []string {
 	switch {
 	case len(t.settings.idColumns) > 0:
 		return t.settings.idColumns
+	// bindKeys has cached the names for the table's current schema (its layout).
 	case t.layout != nil && u.keys.layout == t.layout && len(u.keys.names) > 0:
 		return u.keys.names
+	// A key that Iceberg does not allow as identifier fields, such as an optional column, is only in the sink's state.
 	case t.layout == nil || len(t.layout.schema.IdentifierFieldIDs) == 0:
 		return u.state.KeyColumns
 	}
@@ -189,6 +191,7 @@ func (u *upserter) keyObject(key datum, names []string) (_ datum, ok bool) {
 	if len(names) != 1 {
 		return datum{}, false
 	}
+	// The record key of a MongoDB event has the document's _id in the field id.
 	if names[0] == documentIDColumn && isObject(key.value) {
 		key, _ = field(key.value, "id")
 	}
@@ -250,6 +253,7 @@ func (u *upserter) rowWithIDs(c *change) (datum, error) {
 	}
 
 	row := c.row
+	// withField inserts at the front, so going backward preserves the order of the ID columns.
 	for _, name := range slices.Backward(names) {
 		if _, found := u.idField(row.value, name); found {
 			continue
@@ -341,6 +345,7 @@ func (u *upserter) checkKey(c *change, key []byte) error {
 func (u *upserter) areIdentifiers(row datum, names []string) bool {
 	return !slices.ContainsFunc(names, func(name string) bool {
 		id, _ := u.idField(row.value, name)
+		// A record without a key is rejected, so this column is never null even if the key's schema is optional.
 		if name == plainKeyColumn {
 			return id.schema == nil || !canIdentify(id.schema.Type)
 		}
@@ -400,6 +405,7 @@ func (u *upserter) deletedKey(ctx context.Context, c *change) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	// The table's first record is a delete, so its record key decides the ID columns, if the table has them.
 	if len(u.idColumns()) == 0 {
 		if _, fits := u.keyObject(c.key, names); !fits || !u.hasColumns(names) {
 			return nil, nil // no row has been written with such a key
@@ -407,6 +413,8 @@ func (u *upserter) deletedKey(ctx context.Context, c *change) ([]byte, error) {
 		u.state.KeyColumns = names
 	}
 
+	// Without REPLICA IDENTITY FULL, PostgreSQL's old row has made-up values outside the primary key (hasOnlyKey),
+	// which could name another row.
 	hasOldRow := u.hasIDs(c.before.value, names) && !c.hasOnlyKey()
 	// A key without fields fits any single ID column, whether or not it is the ID, so the old row is preferred.
 	ambiguousKey := !isObject(c.key.value) && (hasOldRow || u.state.KeyIsNotID)
@@ -438,6 +446,7 @@ func (u *upserter) changedKey(ctx context.Context, c *change) (key []byte, err e
 			key, err = u.keyOf(row)
 		}
 	}
+	// The callers also try records on tables to which they are not routed, so a key that does not fit is no error.
 	if err != nil && isBadRecord(err) {
 		return nil, nil
 	}

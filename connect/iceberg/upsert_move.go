@@ -36,6 +36,7 @@ func (k *upsertTask) mayMove() bool {
 	c := &k.change
 	path := k.sink.router.field
 	changesRow := c.op == opUpsert || c.op == opDelete
+	// A delete without a value in the route field goes to all tables of its topic anyway.
 	if !k.routed || k.routeChange == routeChangeKeep || !changesRow {
 		return false
 	}
@@ -53,6 +54,7 @@ func (k *upsertTask) planMove(ctx context.Context, r *connect.SinkRecord, destin
 		return routeMove{}, nil
 	}
 	tables, err := k.tablesWith(ctx, r.Origin.Topic, destinations)
+	// tables includes the destinations, so equal lengths mean that there is no other table to search.
 	if err != nil || len(tables) == len(destinations) {
 		return routeMove{}, err
 	}
@@ -143,6 +145,8 @@ func (u *upserter) leftAllTables(ctx context.Context, r *connect.SinkRecord, c *
 	case k.routeChange == routeChangeMove:
 		return true
 	case c.envelope:
+		// As in checkSameRow, an ID is known to name one row only within a single source table, or in a compacted
+		// topic.
 		return u.state.sourceWith(c.source.TableID()) != severalSources
 	}
 	topic, _ := k.compactionOf(ctx, r.Origin.Topic) // as in reread, an unknown topic is not compacted
@@ -155,6 +159,7 @@ func (u *upserter) isOfOtherSource() bool {
 	if !c.envelope || u.task.routeChange == routeChangeMove || u.state.Source == severalSources {
 		return false
 	}
+	// sourceWith returns severalSources if the record's source table differs from the table's only source so far.
 	return u.state.sourceWith(c.source.TableID()) == severalSources
 }
 
@@ -183,6 +188,7 @@ func (u *upserter) checkSameRow(ctx context.Context, r *connect.SinkRecord) erro
 
 // put adds the current record to its destinations, and then deletes its row from its former tables.
 func (k *upsertTask) put(ctx context.Context, r *connect.SinkRecord, destinations []*table) error {
+	// The copy of a database first adapts its table to a changed primary key of the source.
 	if k.sink.database != nil && len(destinations) == 1 {
 		if err := destinations[0].mode.(*upserter).followDefinition(ctx, r); err != nil {
 			return err
@@ -198,6 +204,7 @@ func (k *upsertTask) put(ctx context.Context, r *connect.SinkRecord, destination
 			return err
 		}
 	}
+	// With leaves set, a table that gets the record deletes its row.
 	k.change.leaves = true
 	return addToAll(ctx, r, m.from)
 }

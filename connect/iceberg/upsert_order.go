@@ -69,6 +69,8 @@ func (v *versions) reset(state *upsertState) error {
 
 // rotate drops the older of the two generations, and starts one after the changes of a state.
 func (v *versions) rotate(state *upsertState) error {
+	// The dropped generation ends where young starts. A checkpoint is an offset, with the time of the latest change
+	// before it.
 	v.forgotten = v.youngFrom
 	v.forgottenTime = v.youngTime
 	v.lost = map[string]int64{}
@@ -160,6 +162,8 @@ func (u *upserter) precedesTruncation(v version) bool {
 	if src := u.table.assigned[p.id]; src != nil && src.latest >= truncatedAt {
 		return false
 	}
+	// An earlier task may have read that far. The stored timeline ends with the time of the partition's latest
+	// committed change.
 	l := u.state.Timelines[p.key]
 	return len(l) == 0 || l.last().Time < truncatedAt
 }

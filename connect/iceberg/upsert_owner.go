@@ -154,6 +154,7 @@ func (u *upserter) claim(ctx context.Context, c *change, key []byte) error {
 			return err
 		}
 	}
+	// Owners are not tracked until they are first needed. loadOwners then reads this record too.
 	if !u.owners.loaded {
 		return nil
 	}
@@ -170,6 +171,7 @@ func (u *upserter) checkOwner(ctx context.Context, c *change, key []byte) error 
 	}
 	// An update expects a row, so it is no reason to load the owners. A repeated insert has been checked before.
 	expectsRow := (c.code == rowchange.Updated && !u.owners.loaded) || isReplayed(writers, &c.source)
+	// One overwrite suffices to mark the table, so the search stops once the table is marked or many are noted.
 	if expectsRow || u.overwritten() != "" || len(u.batch.overwrites) >= maxOpenChanges {
 		return nil
 	}
@@ -243,6 +245,7 @@ func (u *upserter) markOverwritten(change *iceberg.Change) {
 // owners of all rows.
 func (u *upserter) truncateSource(ctx context.Context, id rowchange.TableID, v version) error {
 	rejection := badRecord(rowchange.SharedTargetError{Truncated: id})
+	// This task cannot read another connector's records, and so cannot tell which rows that connector has written.
 	if _, hasForeign := u.foreignSource(id); hasForeign {
 		return rejection
 	}

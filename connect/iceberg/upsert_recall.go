@@ -44,6 +44,7 @@ func (l timeline) before(at int64) checkpoint {
 func (l timeline) extended(end checkpoint) timeline {
 	const ageRatio = 8
 	end.Time = max(end.Time, l.last().Time)
+	// Ages below a second count as equal, so that frequent commits do not add checkpoints.
 	age := func(c checkpoint) int64 { return max(end.Time-c.Time, int64(time.Second)) }
 	kept := timeline{l[0]}
 	// A truncated log uses its offsets again.
@@ -75,6 +76,8 @@ func (u *upserter) extendTimelines() {
 }
 
 // recall makes sure that the task has the versions that can supersede the current record.
+// at is the record's time. versions.forgotten has, for each partition, the checkpoint before which the task has no
+// versions.
 func (u *upserter) recall(ctx context.Context, at int64) error {
 	v := &u.versions
 	if at >= v.forgottenTime {
@@ -142,6 +145,7 @@ func (u *upserter) reread(ctx context.Context, key string, from, to checkpoint) 
 		if invalidKinds != nil || invalid != nil || (c.tombstone && afterDelete) {
 			return nil
 		}
+		// Records of other tables do not count, except for a change that has moved its row out of all tables.
 		if !u.task.wasRoutedTo(u.table, r, &c) && !u.leftAllTables(ctx, r, &c) {
 			return nil
 		}

@@ -19,31 +19,39 @@ import (
 // The schema changes before the buffered rows are committed, so after a crash, records with the old type can arrive
 // again. The sink recognizes them by their time, and writes them without that column.
 
-// retypedPrefix starts the table property with the time of the change that last replaced a column, in nanoseconds.
+// retypedPrefix starts the table property with the time of the change that last replaced a column, in nanoseconds. The
+// connector's name follows, because the time is comparable only with that connector's records.
 const retypedPrefix = "ottla.retyped."
 
 // followTypes returns the row to write, after it has replaced the columns whose types the source has changed.
 func (u *upserter) followTypes(ctx context.Context, r *connect.SinkRecord, c *change, row datum) (datum, error) {
 	t := u.table
 	value, isStruct := row.value.(*connect.Struct)
+	// Only a row with a schema, from change capture of a single relational table (isCaptured), declares the source's
+	// types.
 	if !isStruct || t.meta == nil || !t.rules.Evolve || !u.isCaptured(c) {
 		return row, nil
 	}
 
 	property := retypedPrefix + t.writerName()
 	retypedAt, _ := strconv.ParseInt(t.meta.Metadata.Properties[property], 10, 64) // 0 if there is none
-	// Unlike isRepeated, this also counts an event at the highest known position. A change of type always comes at a
-	// later position.
+	// After a restart, the source can send old events again with new times. They are recognized by a position in the
+	// database's log that is not beyond the highest position so far. An equal position counts too, because the first
+	// event with a new type is always beyond all events with the old type. The rows of a snapshot are always current.
 	mayBeRepeated := !c.source.InSnapshot && !c.sourcePosition().isAfter(u.state.Position)
 	_, repairing := header(r, rowchange.RepairHeader)
 	if !c.envelope {
-		// An unwrapped row has no log position, and its timestamp can be the same millisecond as the replacement's.
+		// A row that a transform has unwrapped has no log position, and its time is the record's timestamp, which has
+		// only milliseconds. Within the millisecond of the replacement, the repair header distinguishes the new rows
+		// from the old.
 		mayBeRepeated = c.time == retypedAt && !repairing
 	}
 	if retypedAt > 0 && (c.time < retypedAt || mayBeRepeated) {
 		return withoutFields(value, u.retypedFields(value.Schema)), nil
 	}
 
+	// The source resends all rows with one schema, so typesChecked limits the comparison to the first of them. Any
+	// other row clears it, so that the next repair is compared again.
 	wasChecked := value.Schema == u.typesChecked
 	u.typesChecked = nil
 	// Unless the source sends all rows again, nothing would fill a new column. The old column then stays, and rejects
@@ -109,6 +117,7 @@ func needsReplacement(column, declared iceberg.Type) bool {
 		return false
 	case bothAre(iceberg.Int, iceberg.Long), bothAre(iceberg.Float, iceberg.Double):
 		return false
+	// The sink's decimals all have the highest precision, and Iceberg cannot change a scale.
 	case bothAre(iceberg.Decimal):
 		return declared.Scale > column.Scale
 	}

@@ -114,6 +114,7 @@ func (u *upserter) loadState() error {
 // completeTimelines adds a timeline for each partition that has offsets but no timeline. It starts at the stored
 // offset, so the earlier changes are never read again. Their times are unknown, so any of them that retention has
 // deleted would seem to supersede a late change.
+// A timeline maps times to offsets, and shows from where to read a partition again to order a late change.
 func (s *upsertState) completeTimelines(o offsets) {
 	if s.Timelines == nil {
 		s.Timelines = map[string]timeline{}
@@ -151,6 +152,7 @@ func (u *upserter) encodeState() (string, error) {
 func (u *upserter) storeState(ctx context.Context) error {
 	t := u.table
 	text := u.prepared.state
+	// No commit was prepared, so the batch has changed nothing.
 	if text == "" {
 		return nil
 	}
@@ -163,6 +165,8 @@ func (u *upserter) storeState(ctx context.Context) error {
 		if head := t.meta.Metadata.Head(t.settings.branch); head != nil {
 			headID = &head.ID
 		}
+		// A commit of another task after the load would have stored a newer state, so require that the branch has not
+		// moved.
 		unchanged := iceberg.AssertRef(t.settings.branch, headID)
 		if err := t.setProperties(ctx, map[string]string{u.stateProperty(): text}, unchanged); err != nil {
 			return err

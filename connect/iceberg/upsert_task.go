@@ -75,6 +75,7 @@ func newUpsertTask(s *sink) (*upsertTask, error) {
 	if err != nil {
 		return nil, err
 	}
+	// After an error, the placeholder is the property's literal text.
 	placeholder, _ := rowchange.ParsePlaceholder(s.env.Config.String(placeholderProperty))
 	task := &upsertTask{
 		sink:          s,
@@ -162,6 +163,7 @@ func (k *upsertTask) route(ctx context.Context, r *connect.SinkRecord) ([]*table
 	}
 	router := &k.sink.router
 	switch {
+	// The tombstone after a delete event, and a message such as a heartbeat, change no row.
 	case accompanies || c.op == opNone:
 		return nil, nil
 	case k.sink.database != nil:
@@ -197,6 +199,7 @@ func routeValue(r *connect.SinkRecord, c *change, path []string) any {
 		if !c.hasOnlyKey() {
 			value = fieldAt(c.before.value, rowPath(path))
 		}
+	// The route field may name a column of an event's row without the prefix "after.".
 	case value == nil:
 		value = fieldAt(c.row.value, path)
 	}
@@ -210,6 +213,7 @@ func routeValue(r *connect.SinkRecord, c *change, path []string) any {
 func (k *upsertTask) wasRoutedTo(t *table, r *connect.SinkRecord, c *change) bool {
 	if d := k.sink.database; d != nil {
 		name, _ := d.nameOf(r, c)
+		// A tombstone does not name its source table, so it counts for every table of its topic.
 		return k.sink.tables[name] == t || c.tombstone
 	}
 	router := &k.sink.router
@@ -236,9 +240,12 @@ func (k *upsertTask) version() version {
 // it would delete them all.
 func (k *upsertTask) routeTombstone(tables []*table, path []string) ([]*table, error) {
 	events := slices.ContainsFunc(tables, func(t *table) bool { return t.mode.(*upserter).state.Events })
+	// The field source of an event, and _cdc of DebeziumTransform, come with delete events that precede their
+	// tombstones. Fields such as __table come from ExtractNewRecordState, which may leave only the tombstone.
 	afterDelete := (events && path[0] == "source") || path[0] == "_cdc"
 	bySource := afterDelete || slices.Contains([]string{"__table", "__schema", "__db"}, path[0]) ||
 		strings.HasPrefix(path[0], "__source_")
+	// If the ID includes the name of the source table, a key matches a row in only one table.
 	sharesIDs := func(t *table) bool { return !slices.Contains(t.mode.(*upserter).idColumns(), sourceKeyField) }
 	switch {
 	case !bySource || !slices.ContainsFunc(tables, sharesIDs):

@@ -44,6 +44,7 @@ func (u *upserter) unfilledProperty(name string) string {
 // markUnfilled makes a prepared commit set or remove the marks of the columns that wait for values.
 func (u *upserter) markUnfilled(ctx context.Context, change *iceberg.Change) error {
 	t := u.table
+	// Most commits end here: the batch adds no such column, and the table has no mark of any kind.
 	if len(u.batch.unfilled) == 0 && len(t.incomplete) == 0 {
 		return nil
 	}
@@ -76,6 +77,7 @@ func (u *upserter) isUnfilled(ctx context.Context, name string) (bool, error) {
 		return false, nil
 	}
 	column := l.schema.Fields[i]
+	// Search the commit's new files, and then the table's existing files.
 	for _, file := range u.prepared.data {
 		if found, err := u.hasNull(ctx, column, file, nil); found || err != nil {
 			return found, err
@@ -136,6 +138,7 @@ func (u *upserter) deletedRows(ctx context.Context, f *keyindex.File) (*big.Int,
 			if err != nil {
 				return nil, err
 			}
+			// A delete file can have the positions of several data files.
 			if p.Path == f.File.Path && p.Row >= 0 && p.Row < f.File.RecordCount {
 				deleted.SetBit(deleted, int(p.Row), 1)
 			}

@@ -31,6 +31,7 @@ func validate(ctx context.Context, env connect.Env) []connect.Problem {
 		return append(problems, p)
 	}
 	defer closeCatalog(catalog)
+	// The table names may be invalid, so the tables are loaded only for a config without errors.
 	if connect.Errors(problems) != nil {
 		return problems
 	}
@@ -93,6 +94,7 @@ func checkRouting(cfg connect.Config) (problems []connect.Problem) {
 		return []connect.Problem{{Property: routeFieldProperty, Message: "is required by " + dynamicProperty}}
 	case !dynamic && len(names) == 0:
 		return []connect.Problem{{Property: tablesProperty, Message: "name a table, or set " + dynamicProperty}}
+	// This is allowed, but equal keys of different topics would replace each other's rows.
 	case !routed && len(names) > 1 && isUpsert(cfg):
 		problems = append(problems, warning(tablesProperty,
 			"each of these tables gets the rows of all topics; for a table per topic, set %s instead",

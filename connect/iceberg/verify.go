@@ -100,6 +100,7 @@ func (v *verification) compareAll(
 			return nil
 		}
 		err := v.add(ctx, r)
+		// The task would reject this record too, so it is counted and does not end the verification.
 		if err != nil && isBadRecord(err) {
 			v.run.Reject(r)
 			return nil
@@ -193,6 +194,7 @@ func (c *verifiedTable) add(ctx context.Context, r *connect.SinkRecord, op rowch
 	current := &c.task.change
 	parsed, _ := verify.Parse(r) // for its time and its source; the sink has read the rest
 	parsed.Op = op
+	// A record beyond the table's stored offsets is "recent": the table is not expected to have it yet.
 	parsed.Recent = !c.hasPassed()
 	parsed.Row = nil
 	if parsed.Recent {
@@ -210,6 +212,7 @@ func (c *verifiedTable) add(ctx context.Context, r *connect.SinkRecord, op rowch
 	if op == opTruncate {
 		return c.history.Add(&parsed)
 	}
+	// A MongoDB update without its document has no row, so only its record key can identify it.
 	if op == opPartial {
 		parsed.Key, err = c.keyOf(current.key)
 	} else {
@@ -218,11 +221,14 @@ func (c *verifiedTable) add(ctx context.Context, r *connect.SinkRecord, op rowch
 	switch {
 	case err != nil:
 		return err
+	// A row without a key for this table is a bad record, unless the task has yet to adapt the table to it, or the
+	// source's primary key has changed.
 	case parsed.Key == nil && op == opUpsert && !parsed.Recent && !c.hasOtherKey(current):
 		return badRecord(errKeyLacksIDs)
 	case parsed.Key == nil: // no row of the table can have this key
 		return nil
 	}
+	// ID is the readable form of the key, for the report.
 	parsed.ID = verify.RowOf(current.key.schema, current.key.value)
 	if op == opUpsert {
 		row, _ := c.rowWithIDs(current) // changedKey has made the same call
@@ -288,6 +294,7 @@ func (v *verification) compare(ctx context.Context, c *verifiedTable, subscribed
 	}
 	result, err := c.comparer.Compare(ctx, name, topics)
 	result.Pending = c.pending
+	// The table was emptied for a new primary key, and the source has not sent its rows again yet.
 	if cause := c.table.meta.Metadata.Properties[c.table.rekeyedProperty()]; cause != "" {
 		result.Limits = append(result.Limits, cause)
 	}

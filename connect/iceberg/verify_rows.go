@@ -18,7 +18,7 @@ import (
 // So each field of a record is first converted as the sink would convert it, and both sides are hashed as values of the
 // table's current schema.
 type digester struct {
-	verified *verifiedTable
+	verified *verifiedTable // the table, its ID columns, and the comparer that matches both sides by key
 	layout   *layout
 	columns  []*iceberg.Schema // each has one of the table's columns
 
@@ -40,6 +40,8 @@ func newDigester(c *verifiedTable) *digester {
 // addTable passes the table's live rows to the comparer.
 func (d *digester) addTable(ctx context.Context, run *verify.Run) error {
 	t := d.verified.table
+	// Base returns the latest snapshot of the branch, or of main if the branch does not exist yet. Without a snapshot
+	// the table is empty, and the comparer reports the expected rows as missing.
 	head := t.meta.Metadata.Base(t.settings.branch)
 	if head == nil {
 		return nil
@@ -53,6 +55,9 @@ func (d *digester) addTable(ctx context.Context, run *verify.Run) error {
 		for i, value := range datafile.Decode(d.layout.schema, row) {
 			d.addValue(i, value)
 		}
+		// Collect the ID in a readable form for the report. ofRow has an accessor that reads each ID column from a row.
+		// It is nil if the table lacks the column: a schemaless key field that has been null in all records has shown
+		// no type for a column. That part of the ID is null.
 		for i, accessor := range keys.ofRow {
 			id[i] = verify.Field{Name: keys.names[i]}
 			if accessor != nil {
@@ -120,8 +125,9 @@ func (d *digester) addVersion(v *verify.Version) error {
 	for _, f := range v.Row {
 		d.addField(f)
 	}
-	// A column that the record lacks need not be null: rows keep their values in a column that the source has dropped,
-	// and old rows get the default of an added column.
+	// A column that the record lacks need not be null, so any value is accepted in two cases. If the record is from
+	// change capture of a relational table (Relational), the source may have dropped the column, whose values the sink
+	// keeps. And if the column was added with a default, the sink has written that default into the older rows.
 	for i, f := range d.layout.schema.Fields {
 		if v.Op == opUpsert && !d.seen[i] && (v.Relational || d.verified.state.Defaults[f.ID] != nil) {
 			d.digest.AddIgnored(f.Name)
@@ -134,7 +140,8 @@ func (d *digester) addField(f verify.Field) {
 	root := d.layout.root
 	i := root.ChildFor(f.Name)
 	if i == rows.Absent {
-		// A field without a column is a difference only if the sink would not have left it out.
+		// The table has no column for this field. That is correct if the source has dropped the field, or if the sink
+		// may leave the value out, as it does with a null. CheckUnknown returns an error if the value needs a column.
 		isDropped := slices.Contains(d.verified.state.Dropped, f.Name)
 		if !isDropped && root.CheckUnknown(f.Name, f.Schema, f.Value) != nil {
 			d.digest.AddWrong(f.Name)
@@ -143,7 +150,8 @@ func (d *digester) addField(f verify.Field) {
 	}
 	d.seen[i] = true
 	name := d.layout.schema.Fields[i].Name
-	// The topics do not show the value, as for an unchanged large value whose earlier record is gone.
+	// The topics do not show the value. PostgreSQL leaves a large (TOAST) value out of an update that does not change
+	// it, and the earlier record with the value may have been deleted.
 	if f.Unknown {
 		d.digest.AddUnknown(name)
 		return

@@ -14,9 +14,11 @@ import (
 
 // topicsOf returns the subscribed topics that belong to a table.
 func (v *verification) topicsOf(c *verifiedTable, subscribed []string) []string {
+	// The copy of an empty source table has no records or offsets, and names its topic in a property.
 	createdFor := v.originTopic(c.table.meta)
 	return slices.DeleteFunc(slices.Clone(subscribed), func(topic string) bool {
 		isRouted := topic == createdFor || slices.Contains(c.topics, topic) || c.table.hasReceived(topic)
+		// Without routing, every table gets every topic.
 		return !isRouted && !v.router.broadcasts()
 	})
 }
@@ -36,6 +38,7 @@ func (v *verification) limitsOfEmpty(topics []string) (limits []string) {
 func (v *verification) accountForTopics(
 	ctx context.Context, results []connect.Comparison, subscribed []string,
 ) []connect.Comparison {
+	// Only the copy of a database promises a table for each topic.
 	if v.database == nil {
 		return results
 	}
@@ -45,6 +48,7 @@ func (v *verification) accountForTopics(
 			topics := []string{topic}
 			results = append(results, connect.Comparison{Table: topic, Topics: topics, Limits: v.limitsOfEmpty(topics)})
 		}
+		// A table that could not be opened has caused no error yet if its topic has no records, so try it again.
 		err := cmp.Or(v.failed[topic], v.retryUnopened(ctx, topic))
 		for i, c := range results {
 			if err != nil && hasTopic(c) {

@@ -97,6 +97,8 @@ func (w *widening) whyNotReplaceable(column iceberg.Field, id int) string {
 	switch {
 	case !maintain.Created(m, w.env.Config.WithPrefix(createPropsPrefix)):
 		return "the sink did not create the table"
+	// The columns that the sink infers from schemaless values are optional, except for ID columns, and are never maps.
+	// leaf is not the long itself only if the long is inside a map.
 	case column.Required || leaf.ID != id:
 		return "it is an ID column or was declared by a schema"
 	case partitionsOrSortsBy(m, id):
@@ -140,7 +142,8 @@ func partitionsOrSortsBy(m *iceberg.Metadata, id int) bool {
 
 // commit makes one attempt to change the table to the planned schema.
 func (w *widening) commit(ctx context.Context, next iceberg.Schema) error {
-	// A failure is cached, or with errors.tolerance=all each further fraction would cost another read of the table.
+	// A failure is cached. Otherwise, with errors.tolerance=all, each further fraction would cost another read of the
+	// table.
 	key := fmt.Sprint(w.replaced)
 	if err := w.layout.failedWidenings[key]; err != nil {
 		return err
@@ -155,9 +158,12 @@ func (w *widening) commit(ctx context.Context, next iceberg.Schema) error {
 	err := w.mode.checkReplacement(&next)
 	if err == nil {
 		conversion := w.conversionTo(next)
+		// Store the replaced field IDs in the table, so that tasks can recognize files that are committed with them
+		// later.
 		conversion.Properties = w.widened.with(w.replaced...).properties(w.meta.Metadata)
 		updated, err = conversion.Commit(ctx, w.meta)
 	}
+	// A value that a double would round, or a file that the sink may not rewrite, rejects only the record.
 	if isBadRecord(err) || errors.Is(err, maintain.ErrForeignFile) {
 		w.layout.failedWidenings[key] = badRecord(fmt.Errorf("%w; the column stays a long, because %w", w.cause, err))
 		return w.layout.failedWidenings[key]
@@ -225,7 +231,9 @@ func (u *upserter) checkReplacement(next *iceberg.Schema) error {
 			return badRecord(errors.New("it is an ID column"))
 		}
 	}
-	// Defaults, fills and unchanged large values refer to field IDs. Only captured tables have them.
+	// In the copy of a database table, some values are kept outside the staged rows, under a field ID that the
+	// replacement would invalidate. Fills and defaults are the values that older rows get in a column that the source
+	// has added.
 	declared := badRecord(errors.New("the source table has declared its type"))
 	isFilled := slices.ContainsFunc(u.batch.fills, func(f fill) bool { return isReplaced(f.column.ID) })
 	if isFilled || slices.ContainsFunc(slices.Collect(maps.Keys(u.state.Defaults)), isReplaced) {
@@ -233,9 +241,12 @@ func (u *upserter) checkReplacement(next *iceberg.Schema) error {
 	}
 	return u.batch.entries.Scan(nil, func(_, data []byte) error {
 		e := decodeEntry(data)
+		// inherited lists the columns that an update has left out because their large values were unchanged. The commit
+		// copies them from the previous row by field ID, so the trial conversion below would not notice their loss.
 		if slices.ContainsFunc(e.inherited, isReplaced) {
 			return declared
 		}
+		// A delete has no row to convert. It inherits nothing either, so the order of these two checks does not matter.
 		if e.deleted {
 			return nil
 		}

@@ -56,6 +56,7 @@ func (w widened) properties(m *iceberg.Metadata) map[string]string {
 
 // convertLateFiles converts the late files of the loaded table, or marks it as incomplete.
 func (t *table) convertLateFiles(ctx context.Context) error {
+	// The caller has just loaded or committed the table, so only a retry loads it again.
 	stale := false
 	return t.retry(ctx, func() error {
 		if stale {
@@ -88,6 +89,7 @@ func (t *table) convertLateFilesOnce(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	// A compaction reads only the current columns, so the values of a late file that it has merged cannot be recovered.
 	if removed {
 		checked[iceberg.IncompleteProperty(lossWidened, t.writerName())] = lostDoubles("their file has been replaced")
 	}
@@ -150,6 +152,7 @@ func (t *table) lateFiles(ctx context.Context) (map[string]*iceberg.Schema, erro
 // columnsOf returns the field IDs of a data file. Its statistics show them, unless some columns have none, as in a
 // wide table.
 func (t *table) columnsOf(ctx context.Context, file iceberg.DataFile) ([]int, error) {
+	// Only the footer of a Parquet data file can be read. For other files, the statistics have to do.
 	isOurs := file.Content == iceberg.Data && strings.EqualFold(file.Format, "parquet")
 	if !isOurs || len(file.ColumnSizes) >= countPrimitives(t.layout.schema.Fields) {
 		return slices.Collect(maps.Keys(file.ColumnSizes)), nil

@@ -50,6 +50,7 @@ type debezium struct {
 }
 
 func (t *debezium) Apply(r *connect.Record, from *connect.Origin) (bool, error) {
+	// A tombstone passes unchanged, so that the sink can still delete its row.
 	if r.Value == nil {
 		return true, nil
 	}
@@ -87,6 +88,7 @@ func (t *debezium) Apply(r *connect.Record, from *connect.Origin) (bool, error) 
 		at = time.UnixMilli(millis).UTC()
 	}
 	var offset any
+	// from is nil in a source connector, whose records have no offset yet.
 	if from != nil {
 		offset = from.Offset
 	}
@@ -112,6 +114,7 @@ func (t *debezium) describe(r *connect.Record, values []any) any {
 			t.cdcSchema.Fields = append(t.cdcSchema.Fields, connect.Field{Name: "key", Schema: r.KeySchema})
 		}
 	}
+	// A struct can include the key only if the key has a schema. A schemaless value gets a schemaless key below.
 	if r.ValueSchema != nil && r.KeySchema != nil {
 		values = append(values, r.Key)
 	}

@@ -26,6 +26,7 @@ func copyValuePlugin() plugin {
 	}
 }
 
+// copyValue is the CopyValue transform. Its extender appends fields to a value, and caches the extended schemas.
 type copyValue struct {
 	extender
 	source, target string

@@ -104,6 +104,7 @@ func (t *jsonToMap) Apply(r *connect.Record, _ *connect.Origin) (bool, error) {
 func (t *jsonToMap) structOf(fields []connect.Field) *connect.Schema {
 	var shape []byte
 	for _, f := range fields {
+		// Each type has a single schema, so the address identifies the type.
 		shape = fmt.Appendf(shape, "%q%p", f.Name, f.Schema)
 	}
 	schema := t.structs.Entries[string(shape)]
@@ -212,6 +213,7 @@ func (t *jsonTypes) parseArray(array json.RawMessage, depth int) (*connect.Schem
 	for i, element := range elements {
 		schemas[i], values[i] = t.parse(element, depth+1)
 	}
+	// Types are not unified: [1, 2.5] and [1, null] both count as mixed.
 	if common := slices.Compact(schemas); len(common) == 1 && common[0] != nil {
 		return t.arrayOf(common[0]), values
 	}

@@ -69,6 +69,7 @@ func (e *extender) extend(r *connect.Record, base any, fields []connect.Field, v
 		r.Value = v
 		return nil
 	case *connect.Struct:
+		// The plan keeps all fields of base, and leaves space after them for the new values.
 		plan, err := e.plans.Get(v.Schema, func(s *connect.Schema) (*reshape.Plan, error) {
 			plan := reshape.Select(s, nil)
 			for _, f := range fields {

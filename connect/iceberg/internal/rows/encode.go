@@ -154,6 +154,7 @@ func (c *Column) Append(row datafile.Row, schema *connect.Schema, value any) (da
 			c.path, c.field.Type)
 	case value == nil:
 		return append(row, datafile.Null), nil
+	// In a datafile.Row, only an optional field starts with a byte that distinguishes null from a value.
 	case !c.field.Required:
 		row = append(row, datafile.Present)
 	}
@@ -184,6 +185,7 @@ func (c *Column) appendFields(row datafile.Row, value *connect.Struct) (datafile
 		return nil, err
 	}
 	fields := value.Schema.Fields
+	// Unknown fields are checked for each record, because a null in such a field loses nothing and is accepted.
 	for _, i := range p.unknown {
 		if err := c.CheckUnknown(fields[i].Name, fields[i].Schema, value.Values[i]); err != nil {
 			return nil, err
@@ -218,6 +220,7 @@ func (c *Column) planFor(schema *connect.Schema) (*plan, error) {
 		switch child := c.ChildFor(f.Name); {
 		case child == Absent:
 			p.unknown = append(p.unknown, i)
+		// Two fields can match one column through an alias, or as "id" and "ID" if case is ignored.
 		case p.fields[child] != Absent:
 			return nil, c.children[child].ambiguous(schema.Fields[p.fields[child]].Name, f.Name)
 		default:
@@ -240,6 +243,7 @@ func (c *Column) ChildFor(name string) int {
 // childAt is ChildFor for the member at a position of an object. Most objects have their members in the same order as
 // the previous object, which saves the lookup.
 func (c *Column) childAt(position int, name string) int {
+	// The object has more members than the struct has columns.
 	if position >= len(c.guesses) {
 		return c.ChildFor(name)
 	}

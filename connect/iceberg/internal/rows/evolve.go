@@ -43,7 +43,9 @@ func (r Rules) Evolved(
 	return next, next.Validate()
 }
 
+// mergeFields returns the columns of one struct, adapted to the fields that a record has there.
 func (e *evolution) mergeFields(columns, incoming []iceberg.Field) []iceberg.Field {
+	// The length allows for each incoming field to become a new column.
 	matched := make([]bool, len(columns)+len(incoming))
 	for _, f := range incoming {
 		i := e.rules.Find(columns, f.Name)
@@ -86,6 +88,7 @@ func (e *evolution) mergeField(column, incoming *iceberg.Field) {
 	case t.Kind == iceberg.List && other.Kind == iceberg.List:
 		e.mergeField(t.Element, other.Element)
 	case t.Kind == iceberg.Map && other.Kind == iceberg.Map:
+		// The type of a map's keys stays as it is.
 		e.mergeField(t.Value, other.Value)
 	case t.Kind == iceberg.Int && other.Kind == iceberg.Long, t.Kind == iceberg.Float && other.Kind == iceberg.Double:
 		if e.declared {

@@ -199,6 +199,8 @@ type FractionError struct {
 func (c *Column) suggestDouble(mismatch error, schema *connect.Schema, value any) error {
 	f, isFloat := value.(float64)
 	isFinite := isFloat && !math.IsNaN(f) && !math.IsInf(f, 0)
+	// Only a long can be the sink's guess for a schemaless JSON number. Any other integer column, and any field with a
+	// schema, has a declared type.
 	if schema != nil || !isFinite || c.field.Type.Kind != iceberg.Long {
 		return mismatch
 	}
@@ -253,6 +255,7 @@ func binaryFloat(value any, bits int) (f float64, exact bool) {
 			return 0, false
 		}
 	}
+	// NaN is not equal to itself, and so needs its own test.
 	return f, bits == 64 || float64(float32(f)) == f || math.IsNaN(f)
 }
 
@@ -306,6 +309,7 @@ func (c *Column) textOf(schema *connect.Schema, value any) (string, error) {
 		if d, ok := variableDecimal(v); ok {
 			return d.String(), nil
 		}
+	// Maps, arrays and the other structs are encoded as JSON below.
 	case connect.Map, []any:
 	default:
 		return "", c.mismatch(schema, value, "")
@@ -337,6 +341,7 @@ func (c *Column) appendBytes(row datafile.Row, schema *connect.Schema, value any
 	switch v := value.(type) {
 	case []byte:
 		data = v
+	// JSON has no type for bytes, so a schemaless record has them in base64, or a UUID in its usual notation.
 	case string:
 		var err error
 		if t.Kind == iceberg.UUID {
@@ -360,5 +365,6 @@ func (c *Column) appendBytes(row datafile.Row, schema *connect.Schema, value any
 	if len(data) != length {
 		return nil, c.mismatch(schema, value, fmt.Sprintf("the value has %d bytes", len(data)))
 	}
+	// A value of fixed length needs no length prefix in the row.
 	return append(row, data...), nil
 }

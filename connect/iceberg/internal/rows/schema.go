@@ -126,6 +126,7 @@ func (r Rules) Declared(s *connect.Schema) (_ iceberg.Type, ok bool) {
 			key.Required = true
 		}
 		return iceberg.Type{Kind: iceberg.Map, Key: key, Value: value}, keyOK && valueOK
+	// Debezium's decimal without a fixed scale is a struct too. Iceberg has no such type, so it ends up as a string.
 	case s.Type == connect.TypeStruct && s.Name != debeziumDecimal:
 		t := iceberg.Type{Kind: iceberg.Struct}
 		for _, f := range s.Fields {
@@ -146,6 +147,7 @@ func (r Rules) Declared(s *connect.Schema) (_ iceberg.Type, ok bool) {
 	return iceberg.Type{Kind: primitiveKind(s)}, true
 }
 
+// decimalType always uses the highest precision, because a Connect decimal need not declare its precision.
 func decimalType(scale int) iceberg.Type {
 	if scale > maxDecimalDigits {
 		return iceberg.Type{Kind: iceberg.String}
@@ -343,6 +345,7 @@ func (r Rules) NewSchema(schema *connect.Schema, value any, identifiers []string
 
 // require makes the field at a path required, with the structs around it, and returns its ID.
 func (r Rules) require(fields []iceberg.Field, path string) (id int, found bool) {
+	// A field's own name may contain a dot, so the whole path is tried as a name first.
 	if i := r.Find(fields, path); i >= 0 {
 		fields[i].Required = true
 		return fields[i].ID, true

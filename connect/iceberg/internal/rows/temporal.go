@@ -69,6 +69,7 @@ func (c *Column) appendDate(row datafile.Row, schema *connect.Schema, value any)
 	t, isTime := value.(time.Time)
 	text, isText := value.(string)
 	switch {
+	// The schema states that the unit is days, so the plausibility check of the next case does not apply.
 	case isInteger && name == debeziumDate:
 	case isInteger && !IsDebeziumTime(name):
 		if days <= -maxPlainDays || days >= maxPlainDays {
@@ -80,6 +81,7 @@ func (c *Column) appendDate(row datafile.Row, schema *connect.Schema, value any)
 			return nil, c.mismatch(schema, value, invalidText)
 		}
 		days = t.Unix() / secondsPerDay
+	// Connect's Time is a time.Time too, but its date is always 1970-01-01 and means nothing.
 	case isTime && name != connect.TimeName:
 		if t.Unix()%secondsPerDay != 0 || t.Nanosecond() != 0 {
 			return nil, c.mismatch(schema, value, "the time of day would be lost")
@@ -159,6 +161,7 @@ func (c *Column) appendTime(row datafile.Row, schema *connect.Schema, value any)
 	default:
 		return nil, c.mismatch(schema, value, "")
 	}
+	// PostgreSQL's 24:00:00, and MySQL's negative or longer times, do not fit Iceberg's time type.
 	if reason == "" && (micros < 0 || micros >= day.Microseconds()) {
 		reason = "the value is not a time of day"
 	}
@@ -176,6 +179,7 @@ func (c *Column) appendTimestamp(row datafile.Row, schema *connect.Schema, value
 	var micros int64
 	var reason string
 	switch {
+	// Connect's Time is only a time of day, and must not become a timestamp in 1970.
 	case isTime && name != connect.TimeName:
 		micros, reason = microsSinceEpoch(t)
 	case isText:
