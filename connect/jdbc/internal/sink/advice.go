@@ -17,6 +17,8 @@ import (
 
 // withAlterations extends the error of a rejected row with the statements that would make the row fit its table, if any
 // are known.
+// It advises only for a replica (ottla.replica=true), a table that is meant to have its source's definition. c.shape
+// maps the record's fields to the table's columns.
 func (s *sink) withAlterations(c *change, cause error) error {
 	// A statement can quote a value, such as a new enum label. SQLite has no statement that alters a column.
 	if !s.replica || s.hidesValues || s.target.Dialect == database.SQLite {
@@ -51,12 +53,14 @@ func (s *sink) alterationFor(c *change, column *database.Column, cause error) st
 		a.field = &c.shape.fields[i]
 	}
 	switch {
+	// The record lacks the column, so a new row needs it to accept null or to fill itself.
 	case a.field == nil:
 		inserts := c.statement.Op == database.Upsert || c.statement.Op == database.Insert
 		a.nullable = inserts && column.NotNull && !column.HasDefault && !column.Generated
 	case bound < 0: // the statement leaves this column unchanged
 	case c.values[bound] == nil:
 		a.nullable = column.NotNull
+	// The column is a PostgreSQL enum, and the source has added a label.
 	case database.LacksLabel(cause, column.FullType, database.Text(c.values[bound])):
 		return "ALTER TYPE " + column.FullType + " ADD VALUE IF NOT EXISTS " + s.conn.Literal(c.values[bound])
 	default:
@@ -66,6 +70,7 @@ func (s *sink) alterationFor(c *change, column *database.Column, cause error) st
 		return ""
 	}
 	ddl, err := s.alterationSQL(c.shape.table.ID, a)
+	// The advice is optional, and the caller still reports the database's error.
 	if err != nil {
 		return ""
 	}
@@ -86,6 +91,8 @@ func (s *sink) widerFor(f *field, value string, isKey bool) string {
 	switch t := parseType(d, f.column.SizedType); {
 	case t.array != "":
 		return ""
+	// The size of an integer type is the digits of its maximum. A value with as many digits may already overflow, as
+	// 40000 does in a smallint.
 	case t.family == characters && utf8.RuneCountInString(value) > t.size,
 		t.family == integers && len(whole) >= t.size,
 		t.family == decimals && len(whole) > t.size,

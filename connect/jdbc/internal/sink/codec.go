@@ -49,6 +49,8 @@ func (s *sink) isJSON(column *database.Column) bool {
 	return strings.HasPrefix(column.Type, "json") || s.target.Dialect == database.MySQL && column.Type == "longtext"
 }
 
+// codec returns the codec for a field and its column. s.semantic is the name of a Debezium type without "io.debezium.",
+// and is empty in Confluent's sink.
 func (s *sink) codec(schema *connect.Schema, column *database.Column) (c codec, err error) {
 	if c.encode = s.encoder(schema, column); c.encode == nil {
 		return c, s.unsupported(schema)
@@ -59,6 +61,8 @@ func (s *sink) codec(schema *connect.Schema, column *database.Column) (c codec, 
 	switch d := s.target.Dialect; {
 	case d == database.Postgres && isFraction && isInteger(column.Type): // text with a fraction is not a valid integer
 		c.expr = "?::numeric"
+	// PostgreSQL gets each parameter as text. FullType has no size, because a cast to varchar(2) would silently cut a
+	// value that the assignment rejects.
 	case d == database.Postgres:
 		c.expr = "?::" + column.FullType
 	case d != database.MySQL: // SQLite needs no cast
@@ -133,6 +137,7 @@ func (s *sink) primitiveEncoder(column *database.Column) encoder {
 		// Convert through the shortest decimal form, so that 0.1 stays 0.1 in a wider column.
 		case float32:
 			f, _ := strconv.ParseFloat(strconv.FormatFloat(float64(x), 'g', -1, 32), 64)
+			// MySQL compares a float column as a double, so only the exact value would match a stored key.
 			if column.Type == "float" && d == database.MySQL {
 				f = float64(x)
 			}
@@ -194,6 +199,7 @@ func (s *sink) semanticEncoder(schema *connect.Schema, column *database.Column) 
 			// PostgreSQL takes binary digits, exactly n of them for a bit(n). The leading zero byte keeps the number
 			// positive.
 			digits := connect.DecimalFromBytes(append([]byte{0}, b...), 0).Unscaled.Text(2)
+			// The length comes from the record's schema, so the limit keeps it from causing a huge allocation.
 			if column.Type == "bit" && length <= 1<<20 {
 				digits = strings.Repeat("0", max(0, length-len(digits))) + digits
 			}
@@ -212,6 +218,7 @@ func (s *sink) arrayEncoder(schema *connect.Schema, column *database.Column) enc
 	// Derive the column type of an element. PostgreSQL's catalog calls an array of int4 "_int4".
 	element := *column
 	element.Type = strings.TrimSuffix(strings.TrimPrefix(column.Type, "_"), "[]")
+	// In an array of arrays, the element keeps the brackets, so that it gets an array encoder too.
 	if schema.Value.Type != connect.TypeArray {
 		element.FullType = strings.TrimRight(column.FullType, "[]")
 	}

@@ -214,6 +214,8 @@ func union(d database.Dialect, have, want sqlType) string {
 		return have.sql
 	case have.isExact() && want.isExact():
 		return numberUnion(d, have, want)
+	// A double holds every int exactly, but not every bigint. For bigints and decimals, only PostgreSQL's unlimited
+	// numeric holds both kinds of values.
 	case have.family == integers && want.family == floats && have.size < doubleDigits:
 		if d == database.MySQL {
 			return "double"
@@ -230,6 +232,7 @@ func union(d database.Dialect, have, want sqlType) string {
 		return labelUnion(have, want)
 	case have.family == characters && want.family == characters && want.padded && !have.padded && want.size > have.size:
 		return fmt.Sprintf("varchar(%d)", want.size) // char would drop the trailing spaces of stored values
+	// The column is long enough, but as a char it would pad the new values.
 	case have.padded && want.family == characters && !want.padded && want.size <= have.size:
 		return fmt.Sprintf("varchar(%d)", have.size)
 	case have.family == dates && want.family == timestamps,
@@ -271,6 +274,7 @@ func numberUnion(d database.Dialect, have, want sqlType) string {
 			}
 		}
 	}
+	// An unsigned decimal is replaced even if it has enough digits, because the field may be negative.
 	switch {
 	case have.family == decimals && !have.unsigned && size == have.size && scale == have.scale:
 		return have.sql

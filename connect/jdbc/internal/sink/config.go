@@ -411,7 +411,8 @@ func commonSettings(cfg connect.Config) *settings {
 		op: map[string]database.Op{
 			"insert": database.Insert, "upsert": database.Upsert, "update": database.Update,
 		}[cfg.String("insert.mode")],
-		deletes:     cfg.Bool("delete.enabled"),
+		deletes: cfg.Bool("delete.enabled"),
+		// The property allows 0, but a statement needs at least one row.
 		batchSize:   max(1, int(cfg.Int("batch.size"))),
 		placeholder: cfg.String("unavailable.value.placeholder"),
 		mergesKeys:  cfg.Bool(mergeKeysProperty),
@@ -529,6 +530,7 @@ func (s *settings) finish(cfg connect.Config, urlErr error) (problems []connect.
 	if s.deletes && (s.keyMode == keyNone || s.keyMode == keyKafka || !s.debezium && s.keyMode != keyKey) {
 		add(s.names.keyMode, "delete.enabled=true needs the key of the deleted row; set it to record_key")
 	}
+	// In the key mode kafka, only Confluent's sink lets the user rename the three columns.
 	if s.keyMode == keyKafka && (s.debezium || len(s.keyFields) == 0) {
 		s.keyFields = []string{"__connect_topic", "__connect_partition", "__connect_offset"}
 	} else if s.keyMode == keyKafka && len(s.keyFields) != 3 {

@@ -48,8 +48,10 @@ func (s *sink) prepareTable(ctx context.Context, t connect.CapturedTable) error 
 	// A MongoDB collection has no row schema.
 	row := cmp.Or(t.Row, s.documentRow)
 	switch {
+	// The source connector leaves this table out, so it needs no copy.
 	case t.Skipped != "":
 		return nil
+	// With record_value, the key comes from the row's fields, so the source table needs no primary key.
 	case t.Key == nil && s.keyMode == keyValue:
 		t.Key = row
 	case t.Key == nil && s.keyMode != keyNone && s.keyMode != keyKafka:
@@ -70,6 +72,8 @@ func (s *sink) prepareTable(ctx context.Context, t connect.CapturedTable) error 
 		return fmt.Errorf("cannot describe table %v: %w", id, err)
 	case table != nil:
 		return s.checkExisting(ctx, table, t)
+	// The first record will create the table. A sink that may not create tables continues below, and gets the error for
+	// a missing table.
 	case !t.Empty && s.create:
 		return connect.Problem{Warning: true, Property: "table", Message: "the table does not exist"}
 	}
@@ -92,6 +96,7 @@ func sourceBlock(t connect.CapturedTable) *connect.Struct {
 // checkExisting returns a warning if a target table has rows. If they are from a dump, and the source has deleted one
 // of them since, no event will delete it in the target.
 func (s *sink) checkExisting(ctx context.Context, table *database.Table, t connect.CapturedTable) error {
+	// A replica (ottla.replica=true) must have no triggers or foreign keys that the sink cannot turn off.
 	if err := s.checkReplica(ctx, table); err != nil {
 		return err
 	}
@@ -116,6 +121,7 @@ func (s *sink) checkSource(ctx context.Context, id database.TableID, t connect.C
 	if err != nil {
 		return err
 	}
+	// This property names the source connector whose tables the sink copies.
 	copyOf := s.env.Config.Original()["ottla.copy.of"]
 	for _, w := range known.Tables {
 		// The server's name is the prefix of its topics, which a user can set apart from the connector's name.

@@ -165,6 +165,7 @@ func (s *sink) headerKey(r *connect.SinkRecord) (*connect.Schema, []any, error) 
 // change converts a record. The change has no statement if there is nothing to write.
 func (s *sink) change(ctx context.Context, r *connect.SinkRecord) (change, error) {
 	e, ok, err := s.event(r)
+	// The history tracks the columns of the topic's rows, to find the old rows' value when a column is added.
 	s.updateHistory(r, e)
 	if err != nil {
 		return change{}, err
@@ -178,6 +179,7 @@ func (s *sink) change(ctx context.Context, r *connect.SinkRecord) (change, error
 		}
 	}
 	id := shapeID{topic: r.Topic, op: e.op}
+	// The route has the event's source table, and the target's name if that depends on the source.
 	from := s.routeOf(r, e)
 	if s.namesBySource() {
 		// A tombstone has no source block to name its table. The delete event before it has already deleted the row.
@@ -199,6 +201,7 @@ func (s *sink) change(ctx context.Context, r *connect.SinkRecord) (change, error
 		row = e.row.Values
 	}
 	sh, err := s.shapeOf(ctx, r, id)
+	// A shape has no statement if there is nothing to do, as for a delete whose table does not exist yet.
 	if err != nil || sh.statement == nil {
 		return change{}, err
 	}
@@ -207,9 +210,12 @@ func (s *sink) change(ctx context.Context, r *connect.SinkRecord) (change, error
 	}
 	c, err := s.encodeChange(r, e, sh, key, row)
 	c.route = from
+	// The delete and the create of a changed key get a common ID, by which the create can take over the large values
+	// that its event lacks.
 	if s.op == database.Upsert {
 		c.moveID = moveID(r, e, from)
 	}
+	// A captured delete or truncation may remove rows of other tables through a foreign key of the target.
 	if err == nil && e.op != s.op && from.hasSource() {
 		err = s.checkCascade(&c)
 	}
@@ -257,6 +263,7 @@ func (s *sink) encodeChange(r *connect.SinkRecord, e event, sh *shape, key, row 
 			unavailable = append(unavailable, i)
 			continue
 		}
+		// The shortcut encodes common values that need none of the checks below, and returns nil for the others.
 		if f.shortcut != nil {
 			if v := f.shortcut(from[f.index]); v != nil {
 				c.values = append(c.values, v)
@@ -292,6 +299,7 @@ func (s *sink) encodeChange(r *connect.SinkRecord, e event, sh *shape, key, row 
 	c.key, c.movable = sh.identify(c.values[:sh.keys])
 	c.creates = e.created
 	c.snapshot = e.snapshot
+	// A complete row of a snapshot is probably new, and can be part of a bulk load.
 	c.loadable = e.snapshot && sh.load != nil && unavailable == nil
 	if unavailable != nil {
 		s.leaveOut(&c, unavailable)
@@ -331,6 +339,7 @@ func (s *sink) encode(f *field, v any) (_ any, err error) {
 // ASCII qualify; plan itself allows for differences in case.
 func (sh *shape) identify(key []any) (text string, movable bool) {
 	b := make([]byte, 0, 64)
+	// A table is not independent if triggers, foreign keys or a second unique index connect its rows.
 	movable = sh.independent
 	for _, i := range sh.keyOrder {
 		v := key[i]

@@ -145,6 +145,7 @@ func (s *sink) mysqlRedefinition(a alteration) (string, error) {
 	if a.column.NotNull && !a.nullable {
 		definition += " NOT NULL"
 	}
+	// The default is restated from the field's schema, because the sink knows only whether the column has a default.
 	if a.field != nil && a.column.HasDefault {
 		clause, err := s.defaultClause(*a.field, sqlType)
 		if err != nil {
@@ -170,6 +171,7 @@ func (c unfilledColumn) warning() string {
 func (s *sink) resumeUnfilled(table *database.Table) {
 	for _, column := range table.Columns {
 		c := unfilledColumn{table.ID, column.Name}
+		// An earlier task's warnings are in a table of the target database. The zero time makes the check due at once.
 		if _, known := s.unfilled[c]; !known && len(s.warnings.stored) > 0 && s.warnings.has(c.warning()) {
 			s.unfilled[c] = time.Time{}
 		}

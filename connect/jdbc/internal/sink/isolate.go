@@ -25,6 +25,7 @@ func (s *sink) try(ctx context.Context, write func() error) (cause, err error) {
 	if err := s.conn.Exec(ctx, savepoint); err != nil {
 		return nil, err
 	}
+	// A lost connection or a deadlock is not the fault of a row, and Put repeats the whole transaction.
 	if cause = write(); database.IsTransient(cause) {
 		return nil, cause
 	}
@@ -45,6 +46,8 @@ func (s *sink) isolate(ctx context.Context, changes []change) error {
 	if len(changes) == 1 {
 		return s.writeOne(ctx, &changes[0])
 	}
+	// A change that needs a row from the sink's own table, such as the saved values of a changed key, must be written
+	// alone. Its range is split without a try.
 	if !s.needsState(changes) {
 		cause, err := s.try(ctx, func() error { return s.write(ctx, changes, false) })
 		if err != nil || cause == nil {
@@ -78,17 +81,22 @@ func (s *sink) writeOne(ctx context.Context, c *change) error {
 		// This change has replaced any earlier row of its key that was waiting for a conflict to end.
 		delete(s.waiting.keys[c.shape.target], digest(c.key))
 		return nil
+	// The key does not fit the type of the key column, which has changed since. There is no such row to delete.
 	case s.isImpossibleDelete(c, cause):
 		return nil
 	case !concernsARow(cause):
 		return topicError(c.record, cause)
+	// An update that leaves out an unchanged large value has found no row, and cannot be inserted. It may be a repeated
+	// update of a row that was deleted later, so it only causes a warning.
 	case errors.Is(cause, errMissingRow):
 		s.skipMissing(*c)
 		return nil
 	case database.IsConflict(cause) && s.mayWait(c):
-		// Another row has the same unique value, which a later record may resolve; see waiting.go.
+		// Another row has the same unique value, which a later record may resolve. The row is kept in the sink's own
+		// table, and retried later.
 		return s.storeWaiting(ctx, c, cause)
 	}
+	// The error includes the ALTER TABLE that would make the row fit, if that is known.
 	return s.reject(ctx, c.record, s.withAlterations(c, cause))
 }
 

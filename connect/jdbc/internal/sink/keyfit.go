@@ -48,6 +48,7 @@ func (s *sink) followsKeys() bool {
 }
 
 // hasOtherKey reports whether a replica identifies its rows by another key than the records of a shape do.
+// A shape has the fields of records with the same schemas, of which the first sh.keys are the key.
 func (s *sink) hasOtherKey(table *database.Table, sh *shape, op database.Op) bool {
 	if !s.followsKeys() || table == nil || len(table.Unique) == 0 || sh.keys == 0 {
 		return false
@@ -83,9 +84,12 @@ func (s *sink) hasOtherKind(column *database.Column, f field, op database.Op) bo
 		return true
 	case want == textKey: // a source can write a decimal, a time or a UUID as a string
 		return stored.family == integers
+	// Neither side is a number. A user may well store a UUID or a time as text or bytes.
 	case have != numberKey && want != numberKey:
 		return false
 	}
+	// Exactly one side is a number. A user's column may store a number as text, or a time as a number, but a number is
+	// never a UUID.
 	return column.Managed || have == uuidKey || want == uuidKey
 }
 

@@ -25,6 +25,8 @@ const (
 type loadPause struct{ length, left int }
 
 // loadStatement returns the insert that has the effect of a shape's statement on new keys, or nil if there is none.
+// A shape maps the fields of records with the same schemas to a table. With batch.size=1, the user has asked for one
+// row per statement, so there is no load either.
 func (s *sink) loadStatement(sh *shape, op database.Op) *statement {
 	// A load runs ahead of the other tables' changes, which is not safe if triggers or foreign keys connect the tables.
 	if (op != database.Upsert && op != database.Insert) || sh.table.View || s.isRelated(sh.table) || s.batchSize == 1 {
@@ -80,6 +82,8 @@ func (s *sink) tryLoad(ctx context.Context, changes []change) (loaded bool, _ er
 	for i := range changes {
 		batch.Rows[i] = changes[i].values
 	}
+	// cause is a failure that try has undone with its savepoint, and err a failure of the whole transaction. cause is
+	// not reported, because the normal write meets it again if it is more than a duplicate key.
 	cause, err := s.try(ctx, func() error { return s.conn.Load(ctx, batch) })
 	if err != nil {
 		return false, fmt.Errorf("table %v: %w", batch.Table, err)

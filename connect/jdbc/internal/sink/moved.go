@@ -28,10 +28,12 @@ const (
 
 // moveID returns the ID that both events of a changed key have, or "" for any other event.
 func moveID(r *connect.SinkRecord, e event, from *route) string {
+	// The source marks both events with a header that has the other key.
 	if e.snapshot || e.source == nil || (!leavesKey(r) && !slices.ContainsFunc(r.Headers, marksNewKey)) {
 		return ""
 	}
 	position, hasPosition := e.source.Get("lsn").(int64)
+	// Only PostgreSQL's events have this field. The events of other sources are not paired.
 	if !hasPosition {
 		return ""
 	}
@@ -64,6 +66,7 @@ func (s *sink) saveMoved(ctx context.Context, c *change, waiting []savedCell) er
 	if err != nil {
 		return err
 	}
+	// For each column, the first of these has precedence: the delete's key, the waiting row, the table's row.
 	row := toSavedRow(c).over(waiting).over(stored)
 	return s.writeEntries(ctx, kindMoved, entry{target: c.shape.target, id: c.moveID, content: row.String()})
 }
@@ -82,6 +85,7 @@ func (s *sink) fillMoved(ctx context.Context, c *change) error {
 	known := slices.DeleteFunc(old.Cells, func(saved savedCell) bool {
 		return saved.value() == nil || !slices.Contains(c.unavailable, saved.Column)
 	})
+	// The change stays as it is, and the sink warns of its missing values after the commit.
 	if len(known) < len(c.unavailable) {
 		return nil
 	}

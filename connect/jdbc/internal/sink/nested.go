@@ -90,6 +90,7 @@ func encodeGeometry(v *connect.Struct, d database.Dialect, columnType string) (a
 	switch {
 	case d == database.Postgres && v.Get("x") != nil && columnType == "point":
 		return fmt.Sprintf("(%v,%v)", v.Get("x"), v.Get("y")), nil
+	// These two are PostgreSQL's notations for a circle, and for the line ax + by + c = 0.
 	case center != nil:
 		return fmt.Sprintf("<(%v,%v),%v>", center.Get("x"), center.Get("y"), v.Get("radius")), nil
 	case v.Get("a") != nil:
@@ -104,6 +105,7 @@ func encodeGeometry(v *connect.Struct, d database.Dialect, columnType string) (a
 		extensions, _ := v.Get("extensions").(connect.Map)
 		closed, _ := extensions.Get("closed")
 		return outline(wkb, columnType, closed == "true")
+	// PostGIS reads WKB in hexadecimal, with an optional prefix for the coordinate system (SRID).
 	case srid != 0:
 		return fmt.Sprintf("SRID=%d;%X", srid, wkb), nil
 	}

@@ -46,6 +46,7 @@ func (s *sink) updateHistory(r *connect.SinkRecord, e event) {
 			h.previous = h.current
 		}
 		h.current = e.row.Schema
+		// A row that a transform has unwrapped has no source block, but the names of its schemas still show its origin.
 		isRow := r.KeySchema != nil && rowchange.IsRowSchema(r.KeySchema.Name, h.current.Name)
 		h.captured = e.source != nil || isRow
 	}
@@ -112,6 +113,7 @@ func (s *sink) hasDefault(ctx context.Context, table database.TableID, f field) 
 	if err != nil {
 		return false, err
 	}
+	// The clause " DEFAULT 1" becomes the condition " = 1".
 	test := cmp.Or(strings.Replace(clause, "DEFAULT", "=", 1), " IS NULL")
 	return s.anyRow(ctx, table, s.conn.Quote(f.column.Name)+test)
 }
@@ -129,10 +131,12 @@ func (s *sink) anyRow(ctx context.Context, table database.TableID, condition str
 // Unlike an UPDATE, a default also reaches the records from before the change that are yet to be written.
 func (s *sink) withOldValue(table *database.Table, sh *shape, f field) field {
 	h := s.histories[sh.topic]
+	// Outside change capture, a field's default is by definition its value in older records.
 	if h == nil || !h.captured {
 		return f
 	}
 	warn := func(reason string) {
+		// A source that is sending all rows again corrects the old rows by itself.
 		if !h.repairing {
 			s.warnOfOldRows(table.ID, f.name, reason)
 		}
@@ -144,6 +148,7 @@ func (s *sink) withOldValue(table *database.Table, sh *shape, f field) field {
 	}
 	old := cdc.OldValueOf(h.announced, f.name)
 	switch {
+	// The field's default is the best guess. If the announcement arrives later, checkOldRows warns of a difference.
 	case !old.Announced:
 	case !old.Known && h.autoRepairs:
 		// Such a source sends the old rows again if they have received any value, so the rows that it does not send

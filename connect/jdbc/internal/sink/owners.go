@@ -20,6 +20,7 @@ import (
 // source table, as an entry in stateTable. A row without an entry is from the time when the first source was alone.
 
 // tracksOwners reports whether sources can overwrite each other's rows against the user's intention.
+// Keys from Kafka positions never collide, and with ottla.merge.equal.keys the user wants equal keys to share a row.
 func (s *sink) tracksOwners() bool {
 	return s.op == database.Upsert && s.keyMode != keyKafka && !s.mergesKeys
 }
@@ -38,6 +39,7 @@ func (s *sink) applyShared(ctx context.Context, changes []change, mode mode) (ap
 		if end < 0 {
 			end = len(changes)
 		} else if mode == batched {
+			// The truncation may be rejected, so Put starts again in the mode that handles changes one by one.
 			return nil, errNeedsOrder
 		}
 		own, err := s.claim(ctx, changes[:end])
@@ -71,6 +73,7 @@ func (s *sink) claim(ctx context.Context, changes []change) ([]change, error) {
 	for target, ofTarget := range shared {
 		unchecked := "table " + target + " has several source tables; for the sink to notice if they have the same " +
 			"keys, " + s.stateRemedy()
+		// The database user may not create or write stateTable. The rows are still written, without the check.
 		if !s.state.ready {
 			s.warn(unchecked)
 			continue
@@ -111,6 +114,8 @@ func (s *sink) claimRows(ctx context.Context, target string, changes []*change) 
 		isDelete := c.statement.Op == database.Delete
 		// A key without an entry may have a row of the first source. That matters only for an insert: an update or a
 		// delete shows that its own source has the row. A row without an envelope may be either kind.
+		// If the table had rows before its first source (Preloaded), such a row is not counted as an insert, because
+		// the stored row need not be the first source's.
 		mayBeNew := c.creates || (c.route.block == nil && !isDelete && !t.Preloaded)
 		if owner == "" && !isRecent && mayBeNew {
 			owner = first
@@ -124,6 +129,7 @@ func (s *sink) claimRows(ctx context.Context, target string, changes []*change) 
 		case isDelete:
 			latest[ids[i]] = ""
 			continue
+		// The other source has written the key in this same batch, so the row is known to exist.
 		case isForeign && isRecent:
 			s.reportClaim(c, owner)
 		case isForeign:
@@ -198,6 +204,8 @@ func parseOwner(text string) (id rowchange.TableID) {
 // reportClaim warns that a change replaces a row of another source. The warning is stored with the offsets, because the
 // next task would find the new owner and not warn again.
 func (s *sink) reportClaim(c *change, owner string) {
+	// Only an insert from the log proves that two tables have the same key. An update or a snapshot may come from the
+	// same table under a new name.
 	code := rowchange.Updated
 	if c.creates && !c.snapshot {
 		code = rowchange.Created
@@ -279,6 +287,7 @@ func (s *sink) deleteEarlier(ctx context.Context, worker connect.Rereader, trunc
 	switch {
 	case err != nil:
 		return err
+	// The caller's savepoint undoes the deletes so far.
 	case logStart > 0:
 		return badRecordf("the topic has lost the records that show its keys")
 	}

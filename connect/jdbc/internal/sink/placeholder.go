@@ -38,6 +38,7 @@ func placeholderTest(schema *connect.Schema, text string) func(any) bool {
 var errMissingRow = errors.New("a row to update does not exist")
 
 // leaveOut makes a change write its row without the fields for which its record has a placeholder.
+// unavailable has the indexes of these fields in c.shape.fields.
 func (s *sink) leaveOut(c *change, unavailable []int) {
 	hasNewKey := slices.ContainsFunc(c.record.Headers, marksNewKey)
 	inserts := c.creates
@@ -67,6 +68,7 @@ func (s *sink) partialStatement(sh *shape, unavailable []int, created bool) *sta
 		op = database.Update
 	}
 	st := s.statement(op, sh.table, fields, sh.keys, op != sh.statement.Op)
+	// If only the key remains, the update needs a column that it can set to itself, to find out whether the row exists.
 	if st != nil && op == database.Update {
 		st.Unchanged = sh.fields[unavailable[0]].column.Name
 	}
@@ -86,11 +88,13 @@ func (s *sink) skipMissing(c change) {
 func (s *sink) noteCommitted(changes []change) {
 	for i := range changes {
 		switch c := &changes[i]; {
+		// A rejected record has changed no row.
 		case s.rejected[c.record]:
 		case c.statement.Op == database.Truncate:
 			s.losses.Truncate(c.record)
 		case c.unavailable == nil:
 			s.losses.Refresh(c.record)
+		// leaveOut has turned this create into an update, which cannot add the row.
 		case c.creates && c.statement.mustExist:
 			s.losses.Outdate(c.record, lossUnchanged, fmt.Sprintf("table %v: a row whose key has changed may be "+
 				"missing, because the sink does not know its value of column %q; set REPLICA IDENTITY FULL on the "+

@@ -69,6 +69,7 @@ func plan(changes []change, limit int, reorder bool) (batches []database.Batch, 
 			}
 		}
 		movable := c.movable && reorder && limit > 1
+		// A change that keeps its place can only join the last batch, or start a new batch.
 		if !movable {
 			earliest = max(earliest, len(batches)-1)
 		}

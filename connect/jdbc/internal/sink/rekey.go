@@ -70,6 +70,7 @@ func (o *keyScan) add(r *connect.SinkRecord, e event) {
 
 // followKey handles a row whose key is not its table's. It returns the shape with which the row is written, which has
 // no statement if later records replace the row.
+// A shape maps the fields of records with the same schemas to a table, and id has these schemas.
 func (s *sink) followKey(ctx context.Context, r *connect.SinkRecord, id shapeID, sh *shape) (*shape, error) {
 	at := r.Origin
 	// An earlier scan has already found that this row is outdated.
@@ -117,6 +118,8 @@ func (s *sink) changeKey(ctx context.Context, r *connect.SinkRecord, sh *shape, 
 		return err
 	}
 	script := strings.Join(statements, "; ")
+	// A column without the sink's mark (Managed) may have data that no record restores, and a foreign key to the table
+	// would have to be dropped. Both are for the user to decide.
 	if !s.evolve || sh.table.Referenced ||
 		slices.ContainsFunc(sh.table.Columns, func(c database.Column) bool { return !c.Managed }) {
 		return fmt.Errorf("the sink changes only the keys of tables that are wholly its own; to empty the table for "+
@@ -137,6 +140,7 @@ func (s *sink) changeKey(ctx context.Context, r *connect.SinkRecord, sh *shape, 
 
 // checkReplaceable returns an error if a table has rows that the records from r on would not write again.
 func (s *sink) checkReplaceable(ctx context.Context, r *connect.SinkRecord, sh *shape, rowsFollow bool) error {
+	// The sink's own table lists the sources of each target, and has waiting rows that the change of key must delete.
 	if err := s.openState(ctx, false); err != nil {
 		return err
 	}
@@ -145,6 +149,7 @@ func (s *sink) checkReplaceable(ctx context.Context, r *connect.SinkRecord, sh *
 	isUnwrittenRow := func(c change) bool {
 		return c.statement != nil && c.statement.Op == database.Upsert && c.shape.target == sh.target
 	}
+	// An empty table has nothing to lose, so its key can change even if no snapshot follows.
 	if err != nil || (!hasRows && !slices.ContainsFunc(s.converted, isUnwrittenRow)) {
 		return err
 	}

@@ -14,6 +14,7 @@ import (
 
 // rekeySQL returns the statements that empty a table and give it the key of a shape. They alter the table where the
 // database can, so that it keeps its grants and its other indexes.
+// The shape has the fields of the new records, of which the first sh.keys are the key.
 func (s *sink) rekeySQL(ctx context.Context, sh *shape) (statements []string, _ error) {
 	table := s.conn.QuoteTable(sh.table.ID)
 	// Rows that wait in stateTable for a conflict to end have the old key, and must not be written afterwards.
@@ -42,6 +43,7 @@ func (s *sink) rekeySQL(ctx context.Context, sh *shape) (statements []string, _ 
 	}
 	clauses = append(clauses, "ADD PRIMARY KEY ("+s.quotedColumns(sh.fields[:sh.keys])+")")
 	alter := "ALTER TABLE " + table + " "
+	// Foreign keys that refer to the old key would prevent both emptying the table and dropping the key.
 	statements = append(statements, old.DropReferences...)
 	if s.target.Dialect == database.MySQL {
 		if old.Name != "" {
@@ -66,6 +68,7 @@ func (s *sink) rekeySQL(ctx context.Context, sh *shape) (statements []string, _ 
 func (s *sink) keyClauses(ctx context.Context, sh *shape, oldKey []string) (clauses []string, set []field, err error) {
 	d := s.target.Dialect
 	var collation string
+	// MySQL's default collations ignore case and accents, and would merge different text keys.
 	if d == database.MySQL {
 		if collation, err = s.conn.ExactCollation(ctx); err != nil {
 			return nil, nil, err
@@ -121,6 +124,7 @@ func (s *sink) needsDefinition(column *database.Column, f field, role columnRole
 	if s.target.Dialect == database.MySQL && (column.AutoIncrement || (role == keyColumn && isText(column.Type))) {
 		return true
 	}
+	// The table is empty, so any column can follow a change to another kind of type, such as from int to uuid.
 	return s.hasOtherKind(column, f, database.Upsert)
 }
 

@@ -36,6 +36,8 @@ func (s *sink) rereadTable(
 		if !isWritten || other.Topic != id.topic {
 			return nil
 		}
+		// With a format such as ${source.table}, one topic can feed several tables. A route has the expanded name, and
+		// is reused while the events come from the same source table.
 		if !last.fits(e.source) {
 			last = s.newRoute(other, e)
 		}
@@ -67,6 +69,8 @@ func (s *sink) forgetTable(id database.TableID) {
 func (s *sink) restoreTable(ctx context.Context, r *connect.SinkRecord, id shapeID) error {
 	_, isReloading := s.task.(*reloader)
 	isCopy := s.replica || s.routes[r.Origin.Topic].hasSource()
+	// The second sink finds the table missing too, and must create it instead of starting another load. A record at
+	// offset 0 has no earlier rows.
 	if !s.create || !isCopy || isReloading || r.Origin.Offset == 0 || s.keyMode == keyKafka {
 		return nil
 	}
@@ -134,6 +138,8 @@ func (l *reloader) run(ctx context.Context) error {
 	if err := s.loadWarnings(ctx); err != nil { // the table with the warnings may have been dropped too
 		return err
 	}
+	// The sink's own table lists the source tables of each target, and outlasts a dropped target. Read the list before
+	// the load adds to it.
 	known, err := s.storedSources(ctx, l.table)
 	if err != nil {
 		return err
@@ -152,6 +158,7 @@ func (l *reloader) run(ctx context.Context) error {
 	case !l.hasRows && len(known.Tables) == 0: // nothing shows that the table has ever existed
 	case logStart > 0:
 		err = l.store(ctx, l.warning("its topic has lost its oldest records; "+readAgain+", and"))
+	// The load has covered only this partition, and only the records that the table accepts.
 	case isShared || l.rejected:
 		err = l.store(ctx, l.warning("the sink could load only a part of its rows again;"))
 	}

@@ -45,6 +45,7 @@ func (s *sink) checkReplica(ctx context.Context, t *database.Table) error {
 			"`ALTER ROLE %[2]s SET session_replication_role = replica`; on a hosted database, connect as its "+
 			"administrator, such as a member of rds_superuser; or drop the triggers and foreign keys in the target",
 			t.ID, user)
+	// MySQL and SQLite can turn off foreign keys for a session, but not triggers.
 	case !isPostgres && len(t.Triggers) > 0:
 		drops := make([]string, len(t.Triggers))
 		for i, name := range t.Triggers {
@@ -58,6 +59,7 @@ func (s *sink) checkReplica(ctx context.Context, t *database.Table) error {
 
 // isRelated reports whether the sink's writes to a table can affect, or depend on, other rows through a trigger or a
 // foreign key.
+// s.replica is only the user's declaration, whereas conn.IsReplica reports that turning them off has succeeded.
 func (s *sink) isRelated(t *database.Table) bool { return t.Related && !s.conn.IsReplica() }
 
 // checkCascade reports a delete or a truncation that a foreign key of the target would extend to the rows of another

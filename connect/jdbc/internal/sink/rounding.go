@@ -56,6 +56,7 @@ func (s *sink) exactnessCheck(table database.TableID, f field, isKey bool) exact
 	return func(r *connect.SinkRecord, value, encoded any) error {
 		id := roundingID{r.Origin.TopicPartition, message}
 		switch {
+		// A warning is reported once per partition, with whose offset it is stored, so later values need no test.
 		case (onlyWarns && s.rounded[id]) || !isChanged(value, encoded):
 		// With a cached catalog, the user may have widened the column meanwhile. The error makes Put read the catalog
 		// again before the sink warns.
@@ -86,6 +87,7 @@ func (s *sink) changeTest(f *field) func(value, encoded any) bool {
 // infinityTest returns a function that reports whether an infinite date or timestamp has been encoded as a finite
 // value, or nil if that cannot happen. Only PostgreSQL stores infinity.
 func (s *sink) infinityTest(f *field) func(value, encoded any) bool {
+	// For Debezium's types, the name is without the prefix "io.debezium.", as in "time.Date".
 	name := cmp.Or(s.semantic(f.schema), f.schema.Name)
 	isDate := name == connect.DateName || name == "time.Date" || name == "time.IsoDate"
 	isTimestamp := name == connect.TimestampName || strings.HasSuffix(s.semantic(f.schema), "Timestamp")
@@ -116,6 +118,7 @@ func (s *sink) infinityTest(f *field) func(value, encoded any) bool {
 
 // lossTest returns a function that reports whether a column changes an encoded value, or nil if it
 // changes none.
+// It extends roundingTest, which also guards keys, to arrays, varchar, money and SQLite.
 func (s *sink) lossTest(f *field) func(any) bool {
 	if s.target.Dialect == database.SQLite {
 		return sqliteRoundingTest(f.column.Type)
@@ -147,11 +150,13 @@ func (s *sink) encodingLossTest(f *field) func(any) bool {
 	finerThan := func(unit, kept time.Duration) func(any) bool {
 		return func(v any) bool {
 			n, _ := strconv.ParseInt(database.Text(v), 10, 64)
+			// The numbers that stand for infinity have no fraction to lose.
 			return n%int64(kept/unit) != 0 && -infiniteUnits < n && n < infiniteUnits
 		}
 	}
 	switch {
 	case d == database.Postgres && strings.Contains(strings.ToLower(name), "timestamp"): // the server gets all digits
+	// listedTimestamp marks a field in timestamp.fields.list. By default, SQLite gets such a field in milliseconds.
 	case name == listedTimestamp && d == database.SQLite && !s.target.DatesAsText():
 		return finerThan(s.timestampUnit, time.Millisecond)
 	case name == listedTimestamp:
@@ -232,6 +237,7 @@ func (s *sink) roundingTest(f *field) func(any) bool {
 	case name == "interval":
 		return intervalTest(f.column.SizedType)
 	case strings.HasPrefix(name, "time"), name == "datetime":
+		// Without a size, PostgreSQL keeps six digits of a second, and MySQL none.
 		if !sized && s.target.Dialect == database.Postgres {
 			digits = postgresFractionDigits
 		}
@@ -313,6 +319,7 @@ func isShortNumber(v any) bool {
 	return len(text) <= doubleDigits && !strings.ContainsAny(text, "eE")
 }
 
+// dateTest returns the test for a date column, which drops any time of day other than midnight.
 func dateTest() func(any) bool {
 	afterMidnight := regexp.MustCompile(`^\d+-\d+-\d+[ T][0:.]*[1-9]`)
 	return func(v any) bool {

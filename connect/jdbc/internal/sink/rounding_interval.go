@@ -19,6 +19,7 @@ func intervalTest(sizedType string) func(any) bool {
 		digits = postgresFractionDigits
 	}
 	fields := []string{"year", "month", "day", "hour", "minute", "second"}
+	// last is the finest field that the column keeps. A type that does not end in a field's name keeps seconds.
 	last := slices.IndexFunc(fields, func(field string) bool { return strings.HasSuffix(sizedType, field) })
 	if last < 0 {
 		last = len(fields) - 1

@@ -20,7 +20,7 @@ type route struct {
 	err    error           // why there is no format
 
 	source rowchange.Source // of the first event
-	owner  string           // the source's table as in ownerText; empty unless the records are from change capture
+	owner  string           // the identity of the source table as JSON; empty outside change capture
 }
 
 // routeOf returns the route of a record. A tombstone has no source block, and gets the route of the topic's previous
@@ -47,6 +47,7 @@ func (s *sink) newRoute(record *connect.SinkRecord, e event) *route {
 		envelope, _ := rowchange.ReadEnvelope(cdc.Values{}, &fields) // it has the source even with an error
 		r.source = envelope.Source
 		r.owner = ownerText(r.source.TableID())
+	// A transform has removed the envelope, but the names of the schemas still show a captured row.
 	case e.row != nil && record.KeySchema != nil && rowchange.IsRowSchema(record.KeySchema.Name, e.row.Schema.Name):
 		r.source.Table = record.Origin.Topic // an unwrapped row does not name its table
 		r.owner = ownerText(r.source.TableID())
@@ -69,6 +70,7 @@ func (s *sink) newRoute(record *connect.SinkRecord, e event) *route {
 
 func (s *sink) namesBySource() bool { return strings.Contains(s.tableFormat, "${source.") }
 
+// hasSource reports whether the records come from change capture. r may be nil.
 func (r *route) hasSource() bool { return r != nil && r.owner != "" }
 
 // fits reports whether r, which may be nil, is also the route of an event with this source block.
@@ -78,6 +80,7 @@ func (r *route) fits(block *connect.Struct) bool {
 		return false
 	case r.block == block || r.block == nil || block == nil:
 		return r.block == block
+	// r.names has positions in the schema, which mean nothing in another schema.
 	case r.block.Schema != block.Schema:
 		return false
 	}

@@ -30,7 +30,8 @@ type savedCell struct {
 	Bytes  *[]byte `json:"bytes,omitempty"`
 	Int    *int64  `json:"int,omitempty"`
 	Float  *string `json:"float,omitempty"` // JSON has no NaN
-	// Expr and Exact are as in database.Binding.
+	// Expr is the SQL around the parameter, such as a cast. Exact is set for a key column whose collation can take
+	// different texts for equal, and is the SQL for the text that the row must have.
 	Expr  string `json:"expr,omitempty"`
 	Exact string `json:"exact,omitempty"`
 }
@@ -66,6 +67,7 @@ func (c savedCell) value() any {
 	return nil
 }
 
+// toSavedRow converts a change, one row of a statement. It stores nothing.
 func toSavedRow(c *change) savedRow {
 	st := c.statement
 	row := savedRow{Schema: st.Table.Schema, Table: st.Table.Name, Keys: st.Keys}
@@ -117,6 +119,7 @@ func (s *sink) statementFor(table *database.Table, row savedRow) (_ *statement, 
 			// The column was dropped after the row was saved.
 			continue
 		}
+		// PostgreSQL's cast is derived from the column's current type. MySQL and SQLite need none by default.
 		f.expr = s.pick("?::"+f.column.FullType, "?", "?")
 		if isConversion(c.Expr) {
 			f.expr = c.Expr
@@ -135,6 +138,7 @@ func (s *sink) statementFor(table *database.Table, row savedRow) (_ *statement, 
 	if row.Unchanged == "" {
 		return s.statement(database.Upsert, table, fields, row.Keys, false), values, nil
 	}
+	// The row lacks a value, so an insert would store a wrong null. The update fails if it finds no row.
 	st := s.statement(database.Update, table, fields, row.Keys, true)
 	st.Unchanged = row.Unchanged
 	return st, values, nil
@@ -156,6 +160,7 @@ func isConversion(expr string) bool {
 func (s *sink) storedCells(ctx context.Context, table *database.Table, c *change) (cells []savedCell, _ error) {
 	var names []string
 	for _, column := range table.Columns {
+		// The cells are written back later, and a generated column cannot be written.
 		if !column.Generated {
 			names = append(names, column.Name)
 		}

@@ -78,7 +78,7 @@ type field struct {
 	checkExact    exactnessCheck // may be nil
 	isPlaceholder func(any) bool // nil if the field cannot have a placeholder for an unchanged value
 	isRounded     func(any) bool // nil unless the field is in the key, and its column can round
-	exact         string         // as in database.Binding
+	exact         string         // for a key with an inexact collation, the SQL for the text to match
 	prefixed      bool           // a unique index has only the start of this key column
 	bypassed      bool           // MySQL's upsert can match a row through a unique index without this key column
 	losesZero     bool           // MySQL's upsert would replace 0 in this key column
@@ -91,6 +91,7 @@ func (s *sink) shapeOf(ctx context.Context, r *connect.SinkRecord, id shapeID) (
 		return s.shape(ctx, id)
 	}
 	sh := s.shapes[id]
+	// Building the shape would create a missing table with only this row, so its earlier rows are restored first.
 	if sh == nil {
 		err := s.restoreTable(ctx, r, id)
 		if err != nil {
@@ -129,6 +130,7 @@ func (s *sink) bind(ctx context.Context, id shapeID, sh *shape) error {
 		return err
 	}
 	table, err := s.ensureTable(ctx, tableID, sh, id.op)
+	// There is no table for a delete or a truncation that precedes the first row. The shape then has no statement.
 	if err != nil || table == nil {
 		return err
 	}
@@ -141,6 +143,7 @@ func (s *sink) bind(ctx context.Context, id shapeID, sh *shape) error {
 	}
 	sh.table = table
 	sh.target = qualified.String()
+	// The table may lack the columns of this key. shapeOf decides whether to change the key or to skip the row.
 	if sh.otherKey {
 		return nil
 	}
@@ -206,11 +209,14 @@ func (s *sink) selectFields(id shapeID, sh *shape) (err error) {
 	if id.value == nil {
 		return nil
 	}
+	// In a copy (ottla.replica=true), the key columns get the source's types, which only the row's schema has.
 	if s.replica {
 		propagateKeyTypes(sh.fields, id.value)
 	}
 	for i, f := range id.value.Fields {
 		inKey := slices.ContainsFunc(sh.fields[:sh.keys], func(key field) bool { return key.name == f.Name })
+		// stringRow is the schema that the sink gives to a plain string value. Its only field would be dropped in favor
+		// of the key.
 		if id.value == s.stringRow && inKey {
 			return badRecordf("string.output.value.column.name is %q, which is a column of the key; change it", f.Name)
 		}
@@ -323,6 +329,7 @@ func (s *sink) guardKeys(table *database.Table, sh *shape, op database.Op) {
 			continue
 		}
 		f.prefixed = op == database.Upsert && slices.Contains(table.Prefixed, f.column.Name)
+		// Only a string in a column with an inexact collation needs to be compared with the stored text.
 		switch {
 		case f.schema.Type != connect.TypeString || !f.column.Inexact:
 		case isMySQL && !isText(f.column.Type):
@@ -337,6 +344,7 @@ func (s *sink) guardKeys(table *database.Table, sh *shape, op database.Op) {
 // statement returns the statement with these attributes, or nil for an update of no column. Equal statements share one
 // address, by which plan groups changes into batches.
 func (s *sink) statement(op database.Op, table *database.Table, fields []field, keys int, mustExist bool) *statement {
+	// With mustExist, even an update of no column is needed, because it shows whether the row exists.
 	if op == database.Update && len(fields) == keys && !mustExist {
 		return nil
 	}

@@ -20,6 +20,7 @@ func (s *sink) shortcut(f *field) func(any) any {
 	digits, isSized := lastSize(f.column.SizedType)
 	switch name := f.column.Type; {
 	case s.target.Dialect == database.SQLite: // SQLite stores numbers by affinity, whatever their declared size
+	// A named schema, such as Connect's Date, may need a conversion.
 	case f.schema.Name == "" && isInteger(name):
 		return integerShortcut
 	case f.schema.Name == connect.DecimalName && (name == "numeric" || name == "decimal"):
@@ -33,6 +34,8 @@ func (s *sink) shortcut(f *field) func(any) any {
 			return string(exact.AppendScaled(text[:0], strconv.AppendInt(unscaled[:0], d.Unscaled.Int64(), 10),
 				d.Scale))
 		}
+	// Debezium's ZonedTimestamp is ISO 8601 text, which PostgreSQL reads itself unless the Julian calendar is
+	// configured.
 	case s.semantic(f.schema) == "time.ZonedTimestamp" && name == "timestamptz" && !s.julian &&
 		(!isSized || digits == postgresFractionDigits):
 		return instantShortcut
@@ -43,6 +46,7 @@ func (s *sink) shortcut(f *field) func(any) any {
 func integerShortcut(v any) any {
 	switch n := v.(type) {
 	case int64:
+		// Returning v instead of n avoids allocating another interface value.
 		return v
 	case int32:
 		return int64(n)

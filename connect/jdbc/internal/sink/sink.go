@@ -132,6 +132,7 @@ func (s *sink) open(ctx context.Context, access database.Access) (err error) {
 			return errors.Join(err, s.Close())
 		}
 	}
+	// With schema.evolution=validate-only, the tables must exist before any record arrives.
 	if !s.checkTables {
 		return nil
 	}
@@ -269,6 +270,7 @@ func (s *sink) attempt(ctx context.Context, records []*connect.SinkRecord, mode 
 		_ = s.Close()
 	}
 	// These changes may have resolved the unique conflicts for which rows are waiting.
+	// A task spaces out these retries. The sink of `ottla connect verify --repair` has no timer for a later retry.
 	if s.waiting.pending && (s.isRepair() || !time.Now().Before(s.waiting.due)) {
 		s.retryWaiting(ctx)
 	}
@@ -278,6 +280,8 @@ func (s *sink) attempt(ctx context.Context, records []*connect.SinkRecord, mode 
 // transact begins a transaction and writes the changes. It returns the changes that it has applied or rejected.
 func (s *sink) transact(ctx context.Context, changes []change, mode mode) ([]change, error) {
 	var writing map[string][]*change
+	// An upsert or a truncation can destroy the rows of another source table that shares the target. The sink therefore
+	// tracks the sources of each target in its own table, stateTable.
 	if s.op == database.Upsert || s.truncates {
 		writing = firstOfEachSource(changes)
 		// A sink that is not meant to create tables creates stateTable only if it could otherwise lose rows or be
@@ -287,12 +291,14 @@ func (s *sink) transact(ctx context.Context, changes []change, mode mode) ([]cha
 			return nil, err
 		}
 	}
+	// A changed key needs its old row saved only if the new row lacks large values. The others can stay in batches.
 	dropWholeMoves(changes)
 	if err := s.begin(ctx, mode == isolatingDeferred); err != nil {
 		return nil, err
 	}
 	anyShared, err := s.lockSources(ctx, writing)
 	if err == nil {
+		// Find the rows that wait in stateTable for a unique conflict to end, because these changes may replace them.
 		err = s.loadWaiting(ctx, changes)
 	}
 	switch {
@@ -318,6 +324,7 @@ func (s *sink) apply(ctx context.Context, changes []change, mode mode) error {
 		return nil
 	case mode != batched:
 		return s.isolate(ctx, changes)
+	// Such a change must be written alone. The error makes Put start again in the mode isolating.
 	case s.needsState(changes):
 		return errNeedsOrder
 	}
@@ -329,6 +336,7 @@ func (s *sink) apply(ctx context.Context, changes []change, mode mode) error {
 // of its table.
 func (s *sink) changes(ctx context.Context, records []*connect.SinkRecord, mode mode) ([]change, error) {
 	s.reused = len(s.tables)+len(s.shapes) > 0
+	// absent means that the cache skips deletes for a missing table, which another task may have created since.
 	if !s.reused || s.absent || time.Since(s.loaded) > catalogLifetime || len(s.shapes)+len(s.statements) > maxShapes {
 		s.catalog = newCatalog()
 	}
@@ -392,6 +400,7 @@ func (s *sink) write(ctx context.Context, changes []change, reorder bool) error 
 		return fmt.Errorf("table %v: %w", first, err)
 	}
 	for i, b := range batches {
+		// An upsert that lacks an unchanged large value is run as an update, which silently does nothing without a row.
 		if statements[i].mustExist && matched[i] < int64(len(b.Rows)) {
 			return errMissingRow
 		}

@@ -47,6 +47,8 @@ func firstOfEachSource(changes []change) map[string][]*change {
 	seen := map[[2]string]bool{}
 	for i := range changes {
 		c := &changes[i]
+		// Only records from change capture have a source. Consecutive changes mostly share their source (route) and
+		// their table (shape), which saves the lookup.
 		if !c.route.hasSource() || (i > 0 && c.route == changes[i-1].route && c.shape == changes[i-1].shape) {
 			continue
 		}
@@ -71,6 +73,7 @@ func (s *sink) lockSources(ctx context.Context, writing map[string][]*change) (a
 	isSettled := func(scope string) bool { return s.sources[writing[scope][0].shape.target].hasOnly(writing[scope]) }
 	scopes := slices.Sorted(maps.Keys(writing))
 	settled := slices.DeleteFunc(slices.Clone(scopes), func(scope string) bool { return !isSettled(scope) })
+	// The three clauses are for PostgreSQL, MySQL and SQLite, which has no row locks.
 	if err := s.readSources(ctx, writing, settled, s.pick(" FOR SHARE", " LOCK IN SHARE MODE", "")); err != nil {
 		return false, err
 	}
@@ -122,9 +125,11 @@ func (s *sink) storedSources(ctx context.Context, id database.TableID) (known so
 	if id, err = s.conn.Qualify(ctx, id); err != nil {
 		return known, err
 	}
+	// If the sink cannot use stateTable, fall back to the sources that this task has seen.
 	if err := s.openState(ctx, false); err != nil || !s.state.ready {
 		return *cmp.Or(s.sources[id.String()], &known), err
 	}
+	// The entry is read without a lock, and its ID is empty.
 	contents, err := s.readEntries(ctx, kindSources, id.String(), "", "")
 	if err == nil && contents[""] != "" {
 		err = stateError(json.Unmarshal([]byte(contents[""]), &known))

@@ -61,10 +61,13 @@ func among(column string, digests ...string) string {
 	return column + " IN ('" + strings.Join(digests, "', '") + "')"
 }
 
+// stateID returns the name of stateTable, which is in the connection's default schema or database.
 func (s *sink) stateID() database.TableID {
 	return database.TableID{Schema: s.warningsID().Schema, Name: stateTable}
 }
 
+// stateDDL returns the statement that creates stateTable. pick chooses among PostgreSQL, MySQL and SQLite, in this
+// order.
 func (s *sink) stateDDL() string {
 	return "CREATE TABLE " + s.conn.QuoteTable(s.stateID()) +
 		" (kind varchar(16), scope varchar(32), id varchar(32), " +
@@ -80,6 +83,7 @@ func (s *sink) stateRemedy() string {
 // openState finds out whether the sink can use stateTable. Only an outage is an error, because most records need no
 // state. It must not be called in a transaction.
 func (s *sink) openState(ctx context.Context, create bool) error {
+	// The result is cached with the descriptions of the tables, so a new grant is noticed when these expire.
 	if s.state.ready || s.state.err != nil {
 		return nil
 	}
@@ -104,6 +108,8 @@ func (s *sink) openState(ctx context.Context, create bool) error {
 	default:
 		s.state.err = cmp.Or(createErr, err)
 		s.env.Log.Debug("cannot use the sink's own table", "table", stateTable, "error", s.state.err)
+		// The table exists, so other connectors may be using it. If it could not be created, the features that need it
+		// report that when they are needed.
 		if exists && create {
 			s.warn(denied)
 		}

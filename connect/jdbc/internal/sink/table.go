@@ -33,6 +33,8 @@ func (s *sink) identifier(name string) string {
 	return strings.ToValidUTF8(name[:min(len(name), 63)], "")
 }
 
+// columnName returns the name of a field's column. Debezium may have adjusted the field's name for Avro, and can pass
+// the source's column name in a parameter.
 func (s *sink) columnName(f field) string {
 	if s.debezium {
 		return s.identifier(cmp.Or(f.schema.Parameter("__debezium.source.column.name"), f.name))
@@ -176,6 +178,7 @@ func (s *sink) ensureTable(
 	case table != nil:
 	case !s.create:
 		return nil, s.noTable(id)
+	// A delete or a truncation has no columns from which to create the table, and no row to remove.
 	case op != s.op:
 		s.absent = true
 		return nil, nil
@@ -185,6 +188,8 @@ func (s *sink) ensureTable(
 		}
 	}
 	s.tables[id] = table
+	// The source's primary key has changed. The columns are left alone, because the caller either replaces the table's
+	// key or skips the record.
 	if sh.otherKey = s.hasOtherKey(table, sh, op); sh.otherKey {
 		// The description is cached, and the user may have altered the table. This error makes Put read the catalog
 		// again.
@@ -194,6 +199,7 @@ func (s *sink) ensureTable(
 		s.absent = true
 		return table, nil
 	}
+	// Keep checking the added columns in which an earlier task has found nulls.
 	s.resumeUnfilled(table)
 	if table, err = s.addColumns(ctx, table, sh); err != nil || !s.evolve {
 		return table, err
@@ -220,6 +226,7 @@ func (s *sink) addColumns(ctx context.Context, table *database.Table, sh *shape)
 		if err := s.installExtension(ctx, f); err != nil {
 			return nil, err
 		}
+		// The column's default is what the existing rows get, so use the value that the source has announced for them.
 		f = s.withOldValue(table, sh, f)
 		definition, err := s.columnDefinition(f, addedColumn, "")
 		if err != nil {

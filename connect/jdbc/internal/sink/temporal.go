@@ -17,6 +17,7 @@ import (
 // connector that the config names, so that existing tables keep getting the same values.
 
 // Change capture represents PostgreSQL's infinite timestamps and dates by numbers of at least these magnitudes.
+// infiniteUnits applies to a timestamp in any unit since 1970, from milliseconds to nanoseconds.
 const (
 	infiniteUnits = 9223372036825200000
 	infiniteDays  = 2146033979
@@ -26,6 +27,8 @@ const (
 // temporalEncoder returns the encoder for a date, a time or a duration, and nil for any other schema. It also returns
 // nil for Debezium's integers in an integer column, which are written unchanged.
 func (s *sink) temporalEncoder(schema *connect.Schema, column *database.Column) encoder {
+	// semantic strips the prefix "io.debezium.", so "time.Time" below is Debezium's type and not Go's. In Confluent's
+	// sink it returns "", and Debezium's types are written as plain numbers and strings.
 	name := cmp.Or(s.semantic(schema), schema.Name)
 	e := s.logicalEncoder(name)
 	if e != nil || !strings.HasPrefix(name, "time.") || isInteger(column.Type) && schema.Type != connect.TypeString {
@@ -68,7 +71,9 @@ func (s *sink) temporalEncoder(schema *connect.Schema, column *database.Column) 
 	return s.isoEncoder(name, column)
 }
 
-// logicalEncoder returns the encoder of one of Kafka Connect's own types, or nil.
+// logicalEncoder returns the encoder for Kafka Connect's Date, Time and Timestamp, and for listedTimestamp. That is the
+// sink's own schema name for a field that the user has declared a time since 1970 in timestamp.fields.list. It returns
+// nil for any other name.
 func (s *sink) logicalEncoder(name string) encoder {
 	zone := s.zone
 	if s.debezium { // Debezium's sink writes these types without converting them to a zone
@@ -95,7 +100,8 @@ func (s *sink) logicalEncoder(name string) encoder {
 		return instant(func(t time.Time) any { return s.date(t) })
 	case connect.TimeName:
 		return instant(func(t time.Time) any {
-			// Formatting the time as a duration keeps 24:00:00, which Format would turn into 00:00:00.
+			// Formatting the time as a duration keeps 24:00:00, which Format would turn into 00:00:00. This applies
+			// only to time.UTC itself, and not to an equivalent zone such as +00:00.
 			if zone == time.UTC {
 				return formatClock(t.Sub(time.Unix(0, 0)))
 			}
@@ -145,12 +151,15 @@ func (s *sink) isoEncoder(name string, column *database.Column) encoder {
 			case column.Type == "timetz":
 				return text, nil
 			}
+			// The column has no offset, so convert the time to the configured zone, with that zone's offset on
+			// 1970-01-01.
 			return time.Unix(0, 0).Add(clock - offset).In(s.zone).Format("15:04:05.999999"), nil
 		})
 	}
 	return nil
 }
 
+// epochPlus returns the time n units after the start of 1970. A time.Duration would overflow after 292 years.
 func epochPlus(n int64, unit time.Duration) time.Time {
 	perSecond := int64(time.Second / unit)
 	return time.Unix(n/perSecond, n%perSecond*int64(unit))
@@ -174,6 +183,8 @@ func (s *sink) date(t time.Time) string {
 // timestamp formats an instant in a zone. PostgreSQL also gets the offset, which it uses for a column with a time zone
 // and ignores otherwise.
 func (s *sink) timestamp(t time.Time, zone *time.Location) string {
+	// The layouts are for PostgreSQL, MySQL and SQLite. SQLite stores the text as it is, with three digits of a second
+	// unless the value needs six.
 	layout := s.pick(database.ZonedLayout, "2006-01-02 15:04:05.999999", "2006-01-02 15:04:05.000")
 	if s.target.Dialect == database.SQLite && t.Nanosecond()%1e6 != 0 {
 		layout += "000"

@@ -35,6 +35,7 @@ const mysqlMark = " COMMENT '" + database.ManagedMark + "'"
 
 // columnType returns the type of a new column, or "" if there is none.
 func (s *sink) columnType(schema *connect.Schema, isKey bool) string {
+	// Rounding could merge different keys, and a replica (ottla.replica=true) must equal its source.
 	needsAllDigits := isKey || s.replica
 	switch {
 	case !s.debezium:
@@ -62,6 +63,7 @@ func (s *sink) columnDefinition(f field, role columnRole, keyCollation string) (
 	if sqlType == "" {
 		return "", badRecord{fmt.Errorf("field %q: %w", f.name, s.unsupported(f.schema))}
 	}
+	// SQLite has no comments on columns, but keeps the text of the definition, including an SQL comment.
 	definition := d.Quote(s.columnName(f)) + s.pick(" ", " ", " /* "+database.ManagedMark+" */ ") + sqlType
 	mark := s.pick("", mysqlMark, "")
 	if role == keyColumn {
@@ -151,6 +153,7 @@ func (s *sink) confluentType(schema *connect.Schema, isKey bool) string {
 	switch schema.Name {
 	case connect.DecimalName:
 		scale, _ := strconv.Atoi(schema.Parameter("scale"))
+		// MySQL allows at most 65 digits, 30 of them after the point.
 		return s.pick("numeric", fmt.Sprintf("decimal(65,%d)", min(max(scale, 0), 30)), "NUMERIC")
 	case connect.DateName:
 		return s.pick("date", "date", "NUMERIC")
@@ -326,8 +329,10 @@ func (s *sink) semanticType(schema *connect.Schema) string {
 		n, _ := strconv.Atoi(schema.Parameter("length"))
 		size := "(" + strconv.Itoa(n) + ")"
 		switch {
+		// The source column has no limit on its length.
 		case n <= 0 || n == math.MaxInt32:
 			return s.pick("varbit", "", "")
+		// MySQL has no varying bit strings, and none with more than 64 bits.
 		case source == "varbit" || n > 64:
 			return s.pick(map[bool]string{true: "varbit", false: "bit"}[source == "varbit"]+size, "", "")
 		default:
@@ -373,6 +378,7 @@ func (s *sink) propagatedType(schema *connect.Schema, isKey bool) string {
 		return s.pick(source, "", "")
 	case schema.Type == connect.TypeBoolean && is("bit"):
 		return s.pick("bit", "", "")
+	// Only MySQL has these types. It cannot index a whole blob, so a key does not get such a type.
 	case schema.Name == "" && !isString && !isKey && is("tinyblob,blob,mediumblob"),
 		schema.Name == "" && is("tinyint,mediumint"), is("bigint unsigned"):
 		return s.pick("", source, "")

@@ -75,7 +75,7 @@ type verifiedTable struct {
 	format   string          // a table name format that names the table, together with topic
 	topic    string
 	history  *verify.History
-	former   *verify.History // see addFormer; nil until a record has another key than the table
+	former   *verify.History // of the records with an earlier primary key than the table's, or nil
 	comparer *verify.Comparer
 
 	keys     []string // the names of the key's columns, sorted
@@ -129,6 +129,7 @@ func (v *verification) compareAll(ctx context.Context) (results []connect.Compar
 	}
 	for _, c := range scanned {
 		result, err := v.compare(ctx, c)
+		// A repair could not find out which other connectors write the tables, so no table is safe to repair.
 		if errors.As(err, new(unknownWriters)) {
 			return nil, err
 		}
@@ -222,6 +223,7 @@ func (v *verification) add(ctx context.Context, r *connect.SinkRecord) (err erro
 		return err
 	}
 
+	// The table cannot be compared. Its topic is still noted, so that the report shows it with the failure.
 	if l.copy.failure != nil {
 		l.copy.addTopic(r.Origin.Topic)
 		return nil
@@ -229,12 +231,14 @@ func (v *verification) add(ctx context.Context, r *connect.SinkRecord) (err erro
 
 	c, _ := v.run.Parse(r) // for its time and its source; the sink has its own rules for the rest
 	c.Op = operationOf(e)
+	// The task had not committed this record at the start, so the scan may or may not see its effect.
 	c.Recent = r.Origin.Offset >= v.committed[r.Origin.TopicPartition]
 	c.ID = valuesOf(l.key, key)
 	c.Row = nil
 	if e.op == database.Upsert {
 		c.Row = valuesOf(l.fields, e.row.Values)
 	}
+	// A record from before a change of the primary key matches no row, and goes into a history of its own.
 	if err := v.addFormer(l, c); err != nil || l.otherKey {
 		return err
 	}
@@ -265,6 +269,7 @@ func valuesOf(fields []field, values []any) verify.Row {
 }
 
 // layout returns the table and the fields for the records of a shape, and registers the columns that scan must read.
+// Records have the same shape if they have the same topic, operation and schemas.
 func (v *verification) layout(ctx context.Context, id shapeID) (*recordLayout, error) {
 	if l := v.layouts.Entries[id]; l != nil {
 		return l, l.err
@@ -297,6 +302,7 @@ func (v *verification) layout(ctx context.Context, id shapeID) (*recordLayout, e
 	if l.copy.keys == nil {
 		l.copy.keys = keys
 	}
+	// A truncation has no key fields, and does not count as another key.
 	l.copy.mixed = l.copy.mixed || (keys != nil && !slices.Equal(keys, l.copy.keys))
 	for _, f := range l.fields {
 		if b := v.binding(l.copy, f.name, f.schema); b.isCompared() && !slices.Contains(l.copy.columns, b.column) {
@@ -357,6 +363,7 @@ func (v *verification) rowsOf(c *verifiedTable) string {
 
 // scan adds the rows of a table to its comparer.
 func (v *verification) scan(ctx context.Context, c *verifiedTable) error {
+	// No record has shown a key, as in the topic of an empty table.
 	if c.keys == nil {
 		return v.countRows(ctx, c)
 	}

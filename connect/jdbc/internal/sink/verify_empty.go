@@ -33,6 +33,7 @@ func (v *verification) addEmptyTopics(ctx context.Context) error {
 		if !isKnown {
 			continue
 		}
+		// A transform such as RegexRouter may rename the topic before it names the table.
 		c, err := v.copyOf(ctx, format, v.worker.RouteTopic(topic))
 		if err != nil {
 			return err
@@ -48,6 +49,7 @@ func (v *verification) addEmptyTopics(ctx context.Context) error {
 func formatForTopic(format, topic string) (_ string, isKnown bool) {
 	if parts := strings.Split(topic, "."); len(parts) >= 3 {
 		table := parts[len(parts)-1]
+		// The topic's name has only one of the two. A format with both variables therefore stays unresolved.
 		namespace := "${source.db}"
 		if strings.Contains(format, "${source.schema}") {
 			namespace = "${source.schema}"
@@ -84,12 +86,14 @@ func (v *verification) countRows(ctx context.Context, c *verifiedTable) error {
 
 // compareCounted returns the result for a table whose rows were only counted. The table equals its topics if it is
 // empty or does not exist.
+// The result's Limits are the reasons why the comparison is not conclusive.
 func (v *verification) compareCounted(c *verifiedTable) connect.Comparison {
 	result := connect.Comparison{Table: c.id.String(), Topics: c.topics()}
 	for _, topic := range result.Topics {
 		result.Limits = append(result.Limits, v.run.Unread(topic)...)
 	}
 	switch expired := v.run.ExpiredTopics(result.Topics); {
+	// Retention has deleted records, so an empty topic does not show that the table should be empty.
 	case expired != "":
 		result.Limits = append(result.Limits, expired)
 	case c.rows == 0:

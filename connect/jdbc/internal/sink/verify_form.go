@@ -81,7 +81,8 @@ func (s *sink) formOf(column *database.Column) form {
 	f := form{dialect: d, normalize: func(text string) string { return text }}
 	switch name := column.Type; {
 	case d == database.SQLite:
-		if sqliteRoundingTest(name) != nil { // the column converts text that looks like a number to a number
+		// Only a column with numeric affinity has a rounding test. Such a column converts text like "1.50" to a number.
+		if sqliteRoundingTest(name) != nil {
 			f.normalize = plainNumber
 		}
 	case isNumber(name):
@@ -94,8 +95,12 @@ func (s *sink) formOf(column *database.Column) form {
 	case name == "uuid":
 		f.normalize = plainUUID
 	case name == "bool" && d == database.Postgres:
+		// PostgreSQL prints t and f, whereas the sink binds a boolean field as 1 and 0. The cast is for other fields,
+		// such as the string "yes"; the caller drops it for a boolean field.
 		f.normalize = plainBool
 		f.needsCast = true
+	// Text compares as it is, and must not reach the general case for PostgreSQL below. An array of text must reach it,
+	// because the server prints {"a"} as {a}. Its type is named "_text", which isText accepts by its suffix.
 	case isText(name) && !strings.HasSuffix(column.FullType, "[]"):
 	case name == "date", name == "datetime", name == "timestamp":
 		f.normalize = plainLocalTime
@@ -103,6 +108,7 @@ func (s *sink) formOf(column *database.Column) form {
 		f.normalize = plainInstant
 	case name == "time":
 		f.normalize = plainClock
+	// This is an array of numerics. The cast normalizes the array's syntax, but keeps trailing zeros.
 	case name == "_numeric":
 		f.normalize = plainNumbers
 		f.needsCast = true
@@ -111,6 +117,7 @@ func (s *sink) formOf(column *database.Column) form {
 		f.needsCast = true
 	case name == "binary":
 		f.normalize = func(text string) string { return strings.TrimRight(text, "\x00") }
+	// MySQL returns the members of a set in the order of the column's definition.
 	case name == "set":
 		f.normalize = func(text string) string { return strings.Join(slices.Sorted(strings.SplitSeq(text, ",")), ",") }
 	case name == "bit":
@@ -205,13 +212,15 @@ func plainInstant(text string) string {
 
 // isPlainTime reports whether a text is a date or a time in the layout of plainInstant, and so needs no parsing.
 func isPlainTime(text string) bool {
-	const highest = "9999-19-39 29:59:59.999999999" // for each digit
+	// highest has the highest digit that each position allows, and the separators between them.
+	const highest = "9999-19-39 29:59:59.999999999"
 	isDate := len(text) == len(time.DateOnly)
 	if !isDate && (len(text) < len(time.DateTime) || len(text) > len(highest) || text[11:13] > "23") {
 		return false
 	}
 	for i := range len(text) {
-		// A separator must match exactly, and a digit must not exceed its limit.
+		// A separator must match exactly, and a digit must not exceed its limit. The colon is the only separator that
+		// sorts after the digits, so limit > '9' keeps a digit from passing in its place.
 		if c, limit := text[i], highest[i]; c != limit && (c < '0' || c > limit || limit > '9') {
 			return false
 		}
@@ -223,6 +232,7 @@ func isPlainTime(text string) bool {
 func plainLocalTime(text string) string {
 	rest, isBC := strings.CutSuffix(text, " BC")
 	clock := strings.IndexByte(rest, ':')
+	// A minus before the first colon belongs to the date.
 	if offset := strings.LastIndexAny(rest, "+-Z"); clock >= 0 && offset > clock {
 		rest = rest[:offset]
 	}
@@ -268,10 +278,13 @@ func appendKeyPart(key []byte, text string, isNull bool) []byte {
 
 // castSQL returns the SQL that makes the database print a bound value as it would print a stored value, or "" if
 // form.ofBound suffices. The cast has no size, so it does not round as the column does.
+// expr is the SQL that the sink puts around the parameter when it writes the column, such as "?::jsonb".
 func (s *sink) castSQL(f form, column *database.Column, expr string) string {
 	switch {
 	case s.target.Dialect == database.MySQL && column.Type == "json":
 		return "CAST(? AS JSON)"
+	// The write converts the value on the server, with CONVERT_TZ or STRING_TO_VECTOR. The cast of a number is left
+	// out, because it has the column's scale and would hide rounding.
 	case s.target.Dialect == database.MySQL && expr != "?" && !isNumber(column.Type):
 		return expr
 	case f.needsCast:

@@ -16,6 +16,7 @@ import (
 // addFormer adds a change to the history of former keys if it writes a row with such a key, or may remove such a row.
 // Every delete is added, because a delete's schema does not always show which key it has.
 func (v *verification) addFormer(l *recordLayout, c verify.Change) error {
+	// former is nil until a record has had another key than the table, which l.otherKey reports for this record.
 	if l.copy.former == nil || (c.Op == rowchange.Upsert && !l.otherKey) {
 		return nil
 	}
@@ -35,6 +36,7 @@ func (c *verifiedTable) hasFormerRows(ctx context.Context) (found bool, err erro
 	if c.former == nil {
 		return false, nil
 	}
+	// Versions yields the last change of each key, so an upsert is a row that the source has not deleted.
 	err = c.former.Versions(ctx, "checking the former keys of "+c.id.String(), func(version *verify.Version) error {
 		found = found || version.Op == rowchange.Upsert
 		return nil

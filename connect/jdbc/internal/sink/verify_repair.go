@@ -108,6 +108,7 @@ func (r *repairer) repairBatch(ctx context.Context, keys []*repairedKey) error {
 		if err := r.run.CatchUp(ctx, r.worker.Topics, r.adder(ctx)); err != nil {
 			return err
 		}
+		// Latest does not reflect a truncation that has just arrived, so the repair would bring back its rows.
 		if r.copy.history.IsTruncating() {
 			return fmt.Errorf("topic %s was truncated during the repair; run it again", r.copy.topic)
 		}
@@ -150,6 +151,7 @@ func (r *repairer) recordsFor(k *repairedKey) []*connect.SinkRecord {
 		// No record has this key, so delete the row by the key that was read from the table.
 		id = k.id
 	}
+	// With an explicit delete.enabled=false, the user wants to keep the rows that the source lacks.
 	if len(id) == 0 || (record.Value == nil && r.keepsDeleted()) {
 		return nil
 	}
@@ -168,6 +170,7 @@ func (r *repairer) structOf(row verify.Row) *connect.Struct {
 		if _, isDecimal := f.Value.(connect.Decimal); isDecimal && f.Schema == nil {
 			f.Schema = connect.DecimalSchema(0)
 		} else if f.Schema == nil {
+			// A null has no type, so max gives it the first valid type.
 			f.Schema = &connect.Schema{Type: max(convert.TypeOf(f.Value), connect.TypeInt8), Optional: true}
 		}
 		s.Schema.Fields = append(s.Schema.Fields, connect.Field{Name: f.Name, Schema: f.Schema})

@@ -37,7 +37,7 @@ type bindingID struct {
 type binding struct {
 	field
 	form form
-	cast string // see castSQL
+	cast string // the SQL with which the database normalizes a value, or ""
 	// cuts and rounds recognize values that the encoder or the cast would change just as the write did, which would
 	// hide the difference. Both may be nil.
 	cuts, rounds func(any) bool
@@ -68,6 +68,7 @@ func (v *verification) binding(c *verifiedTable, name string, schema *connect.Sc
 		b.cast = "" // only text has spellings that the form does not know, such as "yes"
 	}
 	b.cuts = v.encodingLossTest(&b.field)
+	// Without a cast, the expected value keeps all its digits, and so differs from a rounded value by itself.
 	if b.cast != "" {
 		b.rounds = v.lossTest(&b.field)
 	}
@@ -185,6 +186,7 @@ func (v *verification) keyOf(ctx context.Context, c *verifiedTable, id verify.Ro
 	for _, f := range id {
 		part := v.convert(v.binding(c, f.Name, f.Schema), f)
 		switch {
+		// The table or its key column is missing. No row can match, so the text only has to keep the keys apart.
 		case part.column == nil:
 			part.text = database.Text(f.Value)
 		case part.bound == nil:

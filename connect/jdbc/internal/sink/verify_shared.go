@@ -43,6 +43,7 @@ func (v *verification) repairUnlessShared(ctx context.Context, c *verifiedTable,
 
 // findOtherWriters checks all tables in one call, because that may read all topics of the other connectors.
 func (v *verification) findOtherWriters(ctx context.Context) error {
+	// Two connectors can reach one database by different URLs, so they compare its identity instead.
 	identity, err := v.target.Identity(ctx, v.env.Host, v.conn)
 	if err != nil {
 		return err
@@ -115,6 +116,7 @@ func (s *sink) writtenOf(
 			if unreachable != nil {
 				return nil, unreachable
 			}
+			// A name without a schema depends on the connection's default schema, which only the database knows.
 			if id, err = s.conn.Qualify(ctx, id); err != nil {
 				return nil, err
 			}

@@ -22,8 +22,8 @@ const maxWaiting = 10_000
 
 // waitingRows is what a task knows about the rows that wait.
 type waitingRows struct {
-	// keys has the digests of the rows' keys, by target table. Each attempt reads them again, because another task may
-	// have had the partition.
+	// keys has the digests of the rows' keys, by target table. Each transaction of a Put reads them again, because
+	// another task may have had the partition.
 	keys     map[string]map[string]bool
 	pending  bool      // some rows may be waiting
 	due      time.Time // of the next retry
@@ -53,6 +53,7 @@ func (s *sink) loadWaiting(ctx context.Context, changes []change) error {
 	var scopes []string
 	seen := map[string]bool{}
 	for i := range changes {
+		// Consecutive changes mostly have the same shape (schemas and table), which saves the lookup.
 		if sh := changes[i].shape; (i == 0 || sh != changes[i-1].shape) && !seen[sh.target] {
 			seen[sh.target] = true
 			scopes = append(scopes, digest(sh.target))
@@ -65,6 +66,8 @@ func (s *sink) loadWaiting(ctx context.Context, changes []change) error {
 // applyState.
 func (s *sink) needsState(changes []change) bool {
 	for i := range changes {
+		// moveID is a digest that pairs the delete and the create of a changed primary key. It is set if the create may
+		// lack large values, which the delete then saves for it in stateTable.
 		if c := &changes[i]; c.moveID != "" || s.waiting.affectedBy(c) {
 			return true
 		}
@@ -82,7 +85,7 @@ func (s *sink) applyState(ctx context.Context, c *change) error {
 	case err != nil:
 		return err
 	case c.moveID != "" && c.statement.Op == database.Delete:
-		// move is set for the delete and the create of a changed key; see moved.go.
+		// Save the row under moveID before it is deleted. The create takes the values from there, in the next case.
 		return s.saveMoved(ctx, c, waiting.Cells)
 	case c.moveID != "":
 		err = s.fillMoved(ctx, c)
@@ -91,9 +94,10 @@ func (s *sink) applyState(ctx context.Context, c *change) error {
 		return err
 	}
 
-	// The waiting row is newer than the table's row, so it supplies the columns that this change leaves out. If the
-	// waiting row was complete, the result can be inserted too.
+	// The waiting row is newer than the table's row, so it supplies the columns that this change leaves out.
 	row := toSavedRow(c).over(waiting.Cells)
+	// Unchanged names a column whose value is unknown, which restricts a row to an update. If the waiting row had all
+	// values, the merged row has them too. It must then be an upsert, because the table may not have the key yet.
 	if waiting.Unchanged == "" {
 		row.Unchanged = ""
 	}
@@ -117,6 +121,7 @@ func (s *sink) takeWaiting(ctx context.Context, c *change) (savedRow, error) {
 	if err != nil || len(found) == 0 {
 		return savedRow{}, err
 	}
+	// Writing an entry without content deletes it.
 	if err := s.writeEntries(ctx, kindWaiting, entry{target: target, id: id}); err != nil {
 		return savedRow{}, err
 	}
@@ -127,6 +132,8 @@ func (s *sink) takeWaiting(ctx context.Context, c *change) (savedRow, error) {
 // table, where later records resolve conflicts. Unless the table is declared a replica, a user who has a dead-letter
 // topic expects the conflicts there.
 func (s *sink) mayWait(c *change) bool {
+	// hasSource recognizes the records of change capture. A repair makes up its records, which name no source, so in
+	// Debezium's sink they are assumed to be captured rows.
 	isCaptured := c.route.hasSource() || (s.debezium && s.isRepair())
 	return s.op == database.Upsert && s.keyMode != keyKafka &&
 		(c.statement.Op == database.Upsert || c.statement.Op == database.Update) &&
@@ -143,10 +150,12 @@ func (s *sink) isRepair() bool {
 func (s *sink) storeWaiting(ctx context.Context, c *change, conflict error) error {
 	target := c.shape.target
 	switch {
+	// The database user may not create or write stateTable.
 	case !s.state.ready:
 		return s.reject(ctx, c.record,
 			fmt.Errorf("%w; for the row to wait until later records resolve the conflict, %s",
 				conflict, s.stateRemedy()))
+	// A row that replaces the waiting row of its key does not add to the count.
 	case len(s.waiting.keys[target]) >= maxWaiting && !s.waiting.affectedBy(c):
 		return s.reject(ctx, c.record, fmt.Errorf("%w; %d rows already wait for such conflicts to end; "+
 			"drop the index or constraint, at least until the sink has caught up", conflict, maxWaiting))

@@ -41,6 +41,7 @@ func (s *sink) retryWaiting(ctx context.Context) {
 		_ = s.Close()
 		warnings = append(warnings, fmt.Sprintf("cannot retry the rows that may wait in %s: %v", stateTable, err))
 	}
+	// Each table with remaining rows has a warning, and so has a failed retry.
 	s.waiting.pending = len(warnings) > 0
 	if !slices.Equal(warnings, s.waiting.warnings) {
 		s.waiting.warnings = warnings
@@ -54,6 +55,7 @@ func (s *sink) retryTables(ctx context.Context) (warnings []string, _ error) {
 			return nil, err
 		}
 	}
+	// The cache of statements does not exist before the first Put, or after an error.
 	if s.statements == nil {
 		s.catalog = newCatalog()
 	}
@@ -144,6 +146,8 @@ func (s *sink) retryRows(ctx context.Context, rows []waitingRow) ([]waitingRow, 
 		}
 	}
 	// exchange deletes rows temporarily. That must not fire a trigger, or cascade to the rows that refer to them.
+	// A replica's session (ottla.replica=true) turns off foreign keys in all databases, but triggers only in
+	// PostgreSQL.
 	hasTriggers := len(table.Triggers) > 0 && (!s.conn.IsReplica() || s.target.Dialect != database.Postgres)
 	if !table.View && !hasTriggers && (!table.Cascades || s.conn.IsReplica()) {
 		rows, err = s.exchange(ctx, table, rows)
@@ -185,6 +189,7 @@ func (s *sink) exchange(ctx context.Context, table *database.Table, rows []waiti
 	for range maxRetryRounds {
 		candidates := slices.DeleteFunc(slices.Clone(rows), func(r waitingRow) bool { return blocked[r.id] })
 		var failed []waitingRow
+		// try uses a savepoint. cause is a failure that it has undone, and err a failure of the whole transaction.
 		cause, err := s.try(ctx, func() (err error) {
 			for i := range candidates {
 				if err := s.takeStored(ctx, table, &candidates[i].savedRow); err != nil {
@@ -223,6 +228,7 @@ func (s *sink) takeStored(ctx context.Context, table *database.Table, row *saved
 		return err
 	}
 	*row = row.over(stored)
+	// The row has all its values, and must be inserted instead of updated.
 	row.Unchanged = ""
 	return s.write(ctx, []change{key}, false)
 }

@@ -57,6 +57,7 @@ func (r *retryingSink) schedule(pause time.Duration) {
 	}
 	r.pause = pause
 	if r.waiting.pending {
+		// waiting.due is later after a slow retry, so that retries take only a small share of the task's time.
 		r.timer = time.AfterFunc(max(pause, time.Until(r.waiting.due)), r.retry)
 	}
 }
@@ -64,6 +65,7 @@ func (r *retryingSink) schedule(pause time.Duration) {
 func (r *retryingSink) Put(ctx context.Context, records []*connect.SinkRecord) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	// The records may have added waiting rows or ended conflicts, so the backoff starts again.
 	defer r.schedule(minRetryPause)
 	return r.sink.Put(ctx, records)
 }

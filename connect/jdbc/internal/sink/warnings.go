@@ -25,15 +25,15 @@ import (
 
 // The kinds of the warnings that are stored with an offset.
 const (
-	lossCascade   = "cascade"
-	lossDelete    = "delete"
-	lossDropped   = "dropped"
-	lossOldRows   = "oldrows"
-	lossUnfilled  = "unfilled"
-	lossPatch     = "patch"
-	lossRounded   = "rounded"
-	lossShared    = "shared"
-	lossUnchanged = "unchanged"
+	lossCascade   = "cascade"   // a foreign key may have deleted rows that the source has
+	lossDelete    = "delete"    // a delete was skipped
+	lossDropped   = "dropped"   // the table was missing, and lacks earlier rows
+	lossOldRows   = "oldrows"   // old rows may have a wrong value in an added column
+	lossUnfilled  = "unfilled"  // old rows have null in an added required column
+	lossPatch     = "patch"     // a MongoDB update came without its document
+	lossRounded   = "rounded"   // a column has rounded or cut a value
+	lossShared    = "shared"    // two source tables have the same key
+	lossUnchanged = "unchanged" // a large value that an event leaves out is unknown
 )
 
 const (
@@ -109,6 +109,7 @@ func (s *sink) report(activity string) {
 }
 
 func (s *sink) warningsID() database.TableID {
+	// In MySQL, the sink always qualifies a table with the database of the connection URL.
 	if s.target.Dialect == database.MySQL {
 		return database.TableID{Schema: s.target.Database, Name: warningsTable}
 	}
