@@ -49,7 +49,9 @@ func routeCanChange(c *change, path []string) bool {
 }
 
 // planMove looks for the row of the current record outside its destinations.
-func (k *upsertTask) planMove(ctx context.Context, r *connect.SinkRecord, destinations []*table) (m routeMove, _ error) {
+func (k *upsertTask) planMove(
+	ctx context.Context, r *connect.SinkRecord, destinations []*table,
+) (m routeMove, _ error) {
 	if !k.mayMove() {
 		return routeMove{}, nil
 	}

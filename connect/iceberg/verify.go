@@ -75,7 +75,12 @@ func verifyIn(
 		return nil, err
 	}
 	defer run.Close()
-	v := &verification{sink: opened.(*sink), run: run, verified: map[*table]*verifiedTable{}, failed: map[string]error{}}
+	v := &verification{
+		sink:     opened.(*sink),
+		run:      run,
+		verified: map[*table]*verifiedTable{},
+		failed:   map[string]error{},
+	}
 	return v.compareAll(ctx, worker)
 }
 
