@@ -16,6 +16,8 @@ import (
 // the age of the oldest record that a group has not read. This file is the group coordinator's part. The coordinator
 // knows the group's offsets, but the records are with the partitions' leaders, so it requests their timestamps.
 // lag_unread.go is the leader's part.
+//
+// If producers set old event times as timestamps, a group looks late even though it reads each record at once.
 
 // ageTimeout is how long a scrape waits for the timestamps. It is separate from lagTimeout, which a single leader that
 // does not respond uses up.

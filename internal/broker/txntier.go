@@ -171,6 +171,8 @@ func (tr *txnRecovery) askStore(p *Partition, began time.Time, query func(contex
 			"unclean.leader.election.enable=true on the topic to do without it", err)
 	}
 	if mayHaveTxns {
+		// From here on, the log and the store can have different outcomes for a transaction. A standby copies the log's
+		// outcome.
 		tr.events.unresolved.Add(1)
 		tr.logger.Error("committed records may be lost: going on without the outcomes of the tiered transactions",
 			"partition", p.Name().String(), "error", err)

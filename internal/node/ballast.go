@@ -57,8 +57,8 @@ func (b *ballast) size(path string) int64 {
 	return info.Size()
 }
 
-// release is a vfs.RetryPolicy: it shrinks the ballast file after an operation has failed for lack
-// of disk space.
+// release is a vfs.RetryPolicy: it shrinks the ballast file after an operation has failed for lack of disk space.
+// Shrinking frees only blocks, so it does not help a file system that is out of inodes.
 func (b *ballast) release(path string, err error, failures int) bool {
 	if !vfs.NoSpace(err) {
 		return false

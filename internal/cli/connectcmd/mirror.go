@@ -196,6 +196,8 @@ func (r *mirrorRunner) attempt(ctx context.Context) error {
 		}
 	}()
 	client := restclient.Connect{Call: restclient.Endpoint{Transport: host.InProcess{Handler: w.Handler()}}.Call}
+	// All processes of a flow share the stored configs. If their files differ, the process that starts last decides for
+	// all.
 	for _, name := range slices.Sorted(maps.Keys(r.connectors)) {
 		err := client.PutConfig(ctx, name, r.connectors[name])
 		if restclient.Status(err) == http.StatusBadRequest {

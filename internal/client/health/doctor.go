@@ -192,7 +192,8 @@ func checkTransactions(ctx context.Context, c *admin.Client, s *admin.Cluster) (
 	return found, err
 }
 
-// checkCorruption finds replicas that have lost records, and quarantined files.
+// checkCorruption finds replicas that have lost records, and quarantined files. It asks only brokers, so the quarantine
+// of a dedicated controller is left to the alert rules.
 func checkCorruption(ctx context.Context, c *admin.Client, s *admin.Cluster) (found []admin.Problem, err error) {
 	ctx, cancel := c.Step(ctx)
 	defer cancel()

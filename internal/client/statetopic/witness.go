@@ -53,6 +53,9 @@ type lastRecord struct {
 // stored witness, calls MarkLoss if records are missing, and then keeps the witness up to date. If the store cannot be
 // read, it logs that once and does nothing.
 //
+// The witness covers only records that an instance had read when the witness was written. It cannot reveal the loss of
+// unread records or of records read in the last seconds before a crash, nor a loss that includes the witness itself.
+//
 // stop writes the witness a last time. It must be called while the store is still open.
 func (f *Follower) KeepWitness(store WitnessStore) (stop func()) {
 	_, stop = f.startKeeper(store)

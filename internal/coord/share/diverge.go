@@ -23,6 +23,9 @@ import (
 //
 // After clean elections nothing is discarded: a leader delivers only records below its high watermark,
 // and every later epoch starts at or above that.
+//
+// Both the leader and the coordinator must take part. If either runs Apache Kafka or a release without this comparison,
+// the group can skip the records at reused offsets.
 
 // History describes a partition's log on its leader. The zero value means that the log is unknown.
 type History struct {

@@ -237,7 +237,8 @@ func (t *creation) manual(want *kmsg.CreateTopicsRequestTopic) ([][]model.NodeID
 	return out, nil
 }
 
-// checkAssignment validates a manual replica assignment for a new partition.
+// checkAssignment validates a manual replica assignment for a new partition. Unlike Apache Kafka, it accepts a broker
+// whose log directories are all cordoned.
 func checkAssignment(img *image.Image, id int32, replicas []model.NodeID, rf int) *apiError {
 	if len(replicas) == 0 {
 		return reject(kerr.InvalidReplicaAssignment, "The manual partition assignment includes an empty replica list.")
