@@ -198,7 +198,8 @@ func (e javaRuntime) observe(ctx context.Context) (c remote.Connector, _ error) 
 	return c, err
 }
 
-// describe derives the target state from the status, because Java's REST interface does not report it.
+// describe derives the target state from the status, because Java's REST interface does not report it. A failed
+// connector hides whether it was paused or stopped, so a move starts it unless one of its tasks is paused.
 func (e javaRuntime) describe(ctx context.Context) (origin, error) {
 	c, err := e.observe(ctx)
 	o := origin{config: c.Info.Config, kind: c.Info.Type}
