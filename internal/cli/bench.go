@@ -28,10 +28,12 @@ TOPIC is created if it does not exist. Without TOPIC, a temporary topic is used.
 By default, requests are sent as fast as responses arrive. With --rate, every request has a
 scheduled send time and its latency is measured from that time. If the cluster pauses, all
 requests scheduled during the pause count as late, which avoids coordinated omission.
+Without --rate, latency mostly reflects the queue that --depth and --connections create.
 
-The default client, raw, sends pre-encoded batches over plain connections, so it uses little
+The default client, raw, sends pre-encoded batches without idempotence, so it uses little
 CPU on a machine that it shares with the brokers. --client franz-go measures what an
-application would see. --pid adds the CPU and memory usage of brokers on this machine.`
+application would see. Both clients use the TLS and SASL settings of --command-config.
+--pid adds the CPU and memory usage of brokers on this machine.`
 
 // bench holds the state shared by the bench subcommands.
 type bench struct {
