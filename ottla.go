@@ -47,6 +47,9 @@ type Node struct{ n *node.Node }
 
 // Open starts a node and returns when it serves clients. ctx applies only to the startup. If a
 // property causes an error, the error names it.
+//
+// One process can run several nodes, but each needs its own log.dirs. Open fails if another node
+// has locked a log directory, even a node in the same process.
 func Open(ctx context.Context, cfg Config) (*Node, error) {
 	props := make(map[string]string)
 	maps.Copy(props, cfg.Properties)

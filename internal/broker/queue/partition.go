@@ -167,7 +167,9 @@ func (p *partition) leads() error {
 // failBy discards the share-partition after a final error of the share coordinator.
 func (p *partition) failBy(r *share.Response) {
 	switch r.Err {
-	case kerr.InvalidRequest: // the group has no state here
+	case kerr.InvalidRequest:
+		// The group has no state here, for example because every replica of the state was lost. Its members get this
+		// error until an operator resets or deletes the group's offsets.
 		p.fail(&Error{Code: kerr.UnknownServerError, Message: failure(r).Error()})
 	case kerr.UnknownTopicOrPartition:
 		p.fail(r.Err)

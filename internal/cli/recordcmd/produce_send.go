@@ -34,6 +34,7 @@ const (
 var errInterrupted = errors.New("interrupted before all records were written")
 
 // producer writes records in order and tracks the outcome of each.
+// The topic's max.message.bytes limits a record; max.request.size in the client properties is not used.
 //
 // franz-go applies the same size limit to a batch and to a single record. A record that exceeds the
 // batch size is therefore sent on its own through a second client, and the broker decides whether

@@ -108,7 +108,8 @@ func (p *producer) end(inFlight []time.Duration) {
 	}
 }
 
-// encode builds the batch that the producers send.
+// encode builds the batch that the producers send. The batch has no producer ID, because a broker would drop the
+// repeats of an idempotent batch as duplicates.
 func (l *Load) encode() ([]byte, error) {
 	codec, err := batch.ParseCodec(l.Compression)
 	if err != nil {

@@ -23,7 +23,9 @@ import (
 const skipUnchecked = "skip-unchecked"
 
 // export downloads the records that match a query, oldest first and without aborted ones, so that
-// producing the file again keeps the order of each partition.
+// producing the file again keeps the order of each partition. Records of open transactions are included.
+//
+// JSON lines has the original bytes, in the form that `ottla produce --input records` reads. CSV has the decoded values.
 func export(w http.ResponseWriter, r *web.Request) error {
 	q, err := with((*topic).query)(r)
 	if err != nil {
