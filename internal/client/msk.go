@@ -148,6 +148,8 @@ func iamSource(options map[string]string, fs vfs.FS) (awskeys.Source, error) {
 		return nil, err
 	}
 	machine, isConfined := awsMachine(options, fs)
+	// As in Amazon's Java library, a profile takes precedence over awsRoleArn. If the profile or the role fails, no other
+	// credentials are tried.
 	if options["awsProfileName"] != "" {
 		return machine.NamedProfile, nil
 	}

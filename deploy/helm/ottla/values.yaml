@@ -66,6 +66,7 @@ auth:
   # A Secret with a key for each user below, and for those of connect, registry and sql. The value is the password.
   secret: ""
   # The nodes log in as the first of these users, and accept all of them. Add a second one to rotate the password.
+  # After a change in place, a restarted pod cannot log in to the others: restore the old password and delete the pod.
   nodeUsers: [node]
   # A super user, for kubectl exec and the apply job.
   admin: admin
@@ -82,7 +83,7 @@ external:
   # With NodePort, empty means the IP address of the pod's Kubernetes node.
   # The chart does not discover the addresses of load balancers. With TLS, the certificate must cover these hosts.
   host: ""
-  # Instead of host: the host or host:port of each broker, in the order of their IDs.
+  # Instead of host: the host or host:port of each broker, in the order of their IDs. A change restarts the pods.
   addresses: []
   # The port of the Services.
   port: 9094

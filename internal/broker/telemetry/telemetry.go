@@ -143,6 +143,7 @@ func (r *Receiver) admit(now time.Time, c *Client, o *PushConfig, id int32, term
 	// Accept the next push after half of the interval. If this push was delayed on its way, a punctual next push
 	// follows in less than a whole interval.
 	state.next = now.Add(o.Interval / 2)
+	// The samples of a client that stops pushing expire after three missed intervals, but last at least a minute.
 	state.stale = now.Add(max(time.Minute, 3*o.Interval))
 	state.terminated = terminating
 	if terminating {

@@ -23,6 +23,8 @@ type Export struct {
 }
 
 // Export reads the resources in a scope, without internal topics and the configs of running reassignments.
+// Files cannot describe replica assignments, offsets, delegation tokens, client metrics subscriptions, or any setting
+// of a subject other than its compatibility level, so an export lacks these too.
 func (c *Cluster) Export(ctx context.Context, scope plan.Scope) (*Export, error) {
 	r := c.newReader(anyBroker, manifest.NewSet(), scope)
 	if err := r.read(ctx); err != nil {

@@ -10,6 +10,8 @@
 //	body, err := ticket.ReadJSON(request, weights)
 //
 // The tests in internal/test/listeners compare the estimates with the memory that each service really uses.
+// They also check that the limits admit large but real requests: a table of 20,000 columns, a commit that removes
+// 20,000 snapshots, a schema of 8,000 fields and a connector with 3,000 properties.
 package intake
 
 import (
