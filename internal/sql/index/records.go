@@ -160,18 +160,18 @@ func (x *index) read(topic string, ranges []sql.KeyRange, limit int64) (records 
 	}
 	var corrupt error
 	var origins originCheck
-	isDoubtful := false
+	hasMixedOrigins := false
 	err = x.cache.Scan(stored, func(data []byte) bool {
 		l, r, err := decodeLabeled(data)
 		if err != nil {
 			corrupt = err
 			return false
 		}
-		isDoubtful = origins.dependsOnCompaction(l, r)
+		hasMixedOrigins = origins.dependsOnCompaction(l, r)
 		r.Topic = topic
 		records = append(records, r)
 		limit -= int64(len(data) + recordOverhead)
-		return limit >= 0 && !isDoubtful
+		return limit >= 0 && !hasMixedOrigins
 	})
 	err = cmp.Or(err, corrupt)
 	switch {
@@ -181,7 +181,7 @@ func (x *index) read(topic string, ranges []sql.KeyRange, limit int64) (records 
 		return nil, diskError{err}
 	case limit < 0:
 		return nil, ErrTooMany
-	case isDoubtful:
+	case hasMixedOrigins:
 		return nil, ErrMixedOrigins
 	}
 
