@@ -40,10 +40,12 @@ ottla.services.enable=true runs. SHOW QUERIES lists such queries, and
 DROP MATERIALIZED VIEW removes one.
 
 Without a query, the command reads queries from standard input, with a prompt on a terminal.
+Use standard input for a query that starts with a -- comment. SHOW TABLES lists what you can query.
 EXPLAIN before a query shows what it would read and what state it would keep.
 
-The exit code is 1 if the query fails, or is interrupted without --follow. A value that an
-expression cannot use makes it NULL, with a warning.`
+The exit code is 1 if the query fails, or is interrupted without --follow. A failed cast, an
+overflow or a division by zero fails the query, unless you add --null-on-error. An undeclared field
+of the wrong kind, such as text in a sum, gives NULL and a warning instead; see --strict.`
 
 const examples = `  ottla sql "SELECT addr.city, count(*) AS n FROM orders WHERE total > 100 GROUP BY city ORDER BY n DESC LIMIT 10"
   ottla sql -o csv "SELECT * FROM orders WHERE _timestamp >= now() - INTERVAL '1 hour'"
