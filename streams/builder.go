@@ -35,6 +35,9 @@ func (b *Builder) Diagram() (string, error) { return b.graph().Diagram() }
 // An ErrorPolicy decides what happens to a record that cannot be decoded or encoded, that has an invalid
 // time, or for which a step returns an error. Under every policy, a panic in a step or a serde makes Run
 // return an error with the stack, and commit nothing more.
+//
+// A value that cannot be written to a store, such as an aggregate that is NaN in JSON, also stops the
+// application under every policy.
 type ErrorPolicy struct {
 	skip, letters bool
 	topic         string

@@ -101,6 +101,8 @@ func (g Grouped[K, V]) Reduce(name string, reduce func(acc, value V) V) Table[K,
 // Aggregate returns the result of adding the values of each key to the zero value of A. add may modify
 // the aggregate. One that contains pointers, slices or maps is therefore copied for each record, by
 // encoding and decoding it.
+//
+// An aggregate that is a map starts as nil, so add must create the map.
 func Aggregate[K, V, A any](g Grouped[K, V], name string, add func(acc A, value V) A) Table[K, A] {
 	return aggregate(g.port, name, aggregating(g.port.values, add))
 }

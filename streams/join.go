@@ -216,6 +216,9 @@ func joinTables[K, L, R, V any](
 //
 // The result is in the store name, and the join's other store and its two internal topics start with
 // name. A result that is replaced while it passes through those topics may be skipped.
+//
+// After a change of a left row, the result has the later time of the two rows. After a change of a right
+// row, the result has the time of that change.
 func JoinForeignKey[K, L, F, R, V any](
 	left Table[K, L], right Table[F, R], name string, key func(K, L) (F, bool), join func(L, R) V,
 ) Table[K, V] {

@@ -22,6 +22,9 @@ import (
 //
 // Errors go to the [ErrorPolicy]. Skipping a record does not take back what the function has forwarded or
 // stored for it.
+//
+// Topics that reach the same store, through [Stream.Merge] or because processors share the store, need the
+// same partition count and partitioner, as in a join.
 func Process[K, V, K2, V2 any](
 	s Stream[K, V], name string, open func(*Context[K2, V2]) func(Record[K, V]) error, uses ...Resource,
 ) Stream[K2, V2] {

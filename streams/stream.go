@@ -117,6 +117,8 @@ func merge[K, V any](step string, ports []*port[K, V]) *port[K, V] {
 // Aggregations and joins of streams repartition by themselves after a step that computes keys. Call
 // Repartition before a join with a table, to change the partition count, or if the producers of the
 // input do not use Kafka's default partitioner.
+//
+// With exactly-once processing, each repartition topic adds a [Config.CommitInterval] to the latency.
 func (s Stream[K, V]) Repartition(name string, partitions int) Stream[K, V] {
 	if partitions < 0 || partitions > math.MaxInt32 {
 		s.port.b.graph().Errorf("Repartition: invalid partition count %d", partitions)

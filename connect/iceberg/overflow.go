@@ -37,6 +37,10 @@ type tally struct {
 }
 
 // An overflow summarizes the tables whose receipts no longer fit into the metadata.
+//
+// Such tables are known only by name, so the sink does not notice if one is registered again with older metadata. After
+// one of them has been dropped, a new table that matches the filter can be marked as its possible replacement. That
+// affects about 1 in 1,000 new tables if the partition has 1,000 tables, and half of them if it has 5,000.
 type overflow struct {
 	Tally tally // of all tables, with or without a receipt
 	// Untallied means that the filter also has a table that had not been created when a record for it was skipped or

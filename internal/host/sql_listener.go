@@ -87,6 +87,7 @@ func listenSQL(props Properties, l Launch, run runner.Config) (*sqlListener, err
 	if err != nil {
 		return nil, err
 	}
+	// An address without a host, such as :5433, means loopback instead of all interfaces.
 	listener, err := net.Listen("tcp", net.JoinHostPort(cmp.Or(host, "127.0.0.1"), port))
 	if err != nil {
 		return nil, err

@@ -181,6 +181,9 @@ func (f *Filer) checkRecordKey(r *kgo.Record, primaryKey []byte, complete bool) 
 	return notIndexable(r, "the record's key does not have the primary key of its row")
 }
 
+// fileBroken files a record that does not fit the table's columns. The index also keeps the key's previous row, which a
+// query with null_on_error returns. A lookup can therefore return that row after compaction has removed it from the
+// topic.
 func (f *Filer) fileBroken(r *kgo.Record, level severity, hasKey bool) (Filing, error) {
 	if level == harmless {
 		return Filing{Keep: KeepNone}, nil

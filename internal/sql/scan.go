@@ -66,6 +66,8 @@ func (s *scan) column(key string, c column) *column {
 	return s.columns[key]
 }
 
+// pseudoColumn returns a column such as _key. A pseudo-column hides a field of the same name, which a query can still
+// read as _value->'_key'.
 func (s *scan) pseudoColumn(name string) *column {
 	return s.column(name, column{pseudo: name, typ: pseudoType(name)})
 }

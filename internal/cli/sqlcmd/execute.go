@@ -28,6 +28,8 @@ const registryEnv = local.RegistryURLEnv
 
 // memoryLimits divides --memory into a limit for the Go runtime, and the budget for state. The rest is
 // for the program's own pages, fetched records, and garbage that has not been collected yet.
+//
+// That rest does not shrink with --memory, so the process can need about 130 MB however low the flag is.
 func memoryLimits(total int64) (runtime, state int64) {
 	const (
 		program = 64e6

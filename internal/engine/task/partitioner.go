@@ -53,6 +53,8 @@ func commonPartitioners() []partitioner {
 }
 
 // A keySample is the state of the test for one input.
+//
+// Keys that were written before a topic got more partitions may fit no partitioner, and the input then goes unchecked.
 type keySample struct {
 	fitting []partitioner       // the partitioners that map all keys so far to the task's partition
 	hashes  map[uint32]struct{} // the hashes of the distinct keys; nil once the test has ended

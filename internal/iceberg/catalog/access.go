@@ -53,6 +53,8 @@ func (c caller) require(ctx context.Context, needs ...httpauth.Permission) error
 	return err
 }
 
+// onTopic returns the permission for an operation on a name. It replaces each character that a topic name cannot have
+// with "_", and cuts a long name, so the tables "a b" and "a_b" share their ACLs.
 func onTopic(operation kmsg.ACLOperation, name string) httpauth.Permission {
 	name = strings.Map(func(r rune) rune {
 		if strings.ContainsRune(topicCharacters, r) {
@@ -79,6 +81,9 @@ func onTable(operation kmsg.ACLOperation, id iceberg.Identifier) httpauth.Permis
 func toAdminister() httpauth.Permission { return httpauth.Permission{Level: httpauth.AlterCluster} }
 
 // toRead returns what it takes to read a table. One that holds topics is as readable as they are.
+//
+// Listing, changing, dropping and renaming a table need these permissions too. A rename also needs Delete on the old
+// name and Create on the new name.
 func toRead(id iceberg.Identifier, entry tableEntry) (needs []httpauth.Permission) {
 	if len(entry.Topics) == 0 {
 		return []httpauth.Permission{onTable(kmsg.ACLOperationRead, id)}

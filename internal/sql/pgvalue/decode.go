@@ -193,6 +193,8 @@ func checkFinite(f float64) error {
 	return nil
 }
 
+// checkTime returns the error for a date or time that is out of range. That includes PostgreSQL's infinity, which
+// asyncpg sends for Python's date.min and date.max.
 func checkTime(valid bool) error {
 	if !valid {
 		return errTimeRange

@@ -81,6 +81,9 @@ func (c *conn) challenge(request pgproto3.BackendMessage, response pgproto3.Fron
 	return decodeMessage(response, body)
 }
 
+// scramLogin checks a password with SCRAM-SHA-256, without channel binding. PostgreSQL's clients normalize a password
+// with SASLprep, but Kafka's credentials are derived from the password as it was typed. A password that SASLprep
+// changes therefore works only with passwordLogin.
 func (c *conn) scramLogin() (kafkasasl.Mechanism, error) {
 	var first pgproto3.SASLInitialResponse
 	offer := &pgproto3.AuthenticationSASL{AuthMechanisms: []string{config.ScramSHA256}}

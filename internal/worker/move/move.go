@@ -34,6 +34,10 @@ type Runtime interface {
 }
 
 // Move is the move of one connector.
+//
+// The offsets are copied unchanged, so if the new config names another source class, that class must understand them.
+// Kafka Connect cancels a task that does not stop within task.shutdown.graceful.timeout.ms. The moved connector then
+// repeats the records since that task's last commit, as after a crash.
 type Move struct {
 	From, To Runtime
 	Target   string // the target state that the connector had, and gets again
