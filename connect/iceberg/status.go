@@ -67,7 +67,8 @@ func (t *table) allWarnings() []string {
 	return append(warnings, slices.Sorted(maps.Values(t.warnings))...)
 }
 
-// addGauges adds the table's figures to gauges, and reports whether its metadata shows the number of rows.
+// addGauges adds the table's figures to gauges. It returns false if the table has metadata that does not show the
+// number of rows.
 func (t *table) addGauges(gauges map[string]float64) (rowsKnown bool) {
 	gauges["buffered_records"] += float64(t.buffered)
 	gauges["duplicate_records"] += float64(t.duplicates)

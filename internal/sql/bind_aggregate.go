@@ -69,8 +69,8 @@ func (b *binder) aggregate(s scope, e *syntax.Expr, result *expr) *expr {
 		result = operation(b.functions, function.SumOfBigint, e.Span)
 		result.distinct = e.Distinct
 	}
-	// Equal values must be identical to count once, so a char loses its padding. A list returns its values, and must
-	// keep them as they are.
+	// Equal values must be identical to count once, so a char without a declared length loses its padding. A list
+	// returns its values, and must keep them as they are.
 	if result.distinct && !f[0].TakesNull {
 		args = each(args, b.groupable)
 	}

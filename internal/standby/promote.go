@@ -309,7 +309,8 @@ func (p *promotion) switchOver(ctx context.Context) (plan standbyop.PromotePlan,
 	order := mirror.Promotion{Topics: promoted, End: p.ends(), NextProducerID: p.leap(nil, 0).ProducerID}
 	order.FirstSchemaID = p.firstSchemaID
 	err = p.preempt(ctx, p.def, func(ctx context.Context) error {
-		// Check again under the write lock, because a log may have been rewound since the poll.
+		// Check again under the write lock, because a log may have been rewound since the poll. A rewind raises the
+		// leader epoch, and a poll from another epoch does not count.
 		if _, plan.Waiting = planSwitchOver(
 			where(p.reread(p.chosen), topic.isMirror), final, last,
 		); len(plan.Waiting) > 0 {
