@@ -108,7 +108,7 @@ func libraries() []library {
 			skips:        pythonRejects,
 			notes: map[feature]string{
 				records: noteOfPython,
-				groups:  "Its sticky assignor fails by itself when a group has a second member.",
+				groups:  "The client's sticky assignor fails if a group has more than one member.",
 			},
 		},
 		{
@@ -138,7 +138,7 @@ func libraries() []library {
 			lacks:        []feature{static},
 			skips:        nullHeader,
 			notes: map[feature]string{
-				records: "It refuses to send null headers. Codecs other than gzip are plugged in.",
+				records: "The client cannot send null headers. Compression other than gzip needs a plugin.",
 			},
 		},
 		{
@@ -150,7 +150,7 @@ func libraries() []library {
 			skips:        hasEmptyField,
 			reads:        nullHeaderAsEmpty,
 			notes: map[feature]string{
-				records: "It sends what is empty as null, and reads null headers as empty.",
+				records: "Empty keys, values and headers are sent as null. Null headers are read as empty.",
 			},
 			built: true,
 		},
@@ -162,7 +162,7 @@ func libraries() []library {
 			groups:       "roundrobin cooperative consumer",
 			lacks:        []feature{static},
 			notes: map[feature]string{
-				static: "It accepts an instance id but leaves the group when it closes, so a restart causes a rebalance.",
+				static: "Restarting a consumer causes a rebalance, even if the consumer has an instance ID.",
 			},
 		},
 		{
@@ -209,9 +209,9 @@ func libraries() []library {
 			groups:       "range roundrobin",
 			lacks:        []feature{idempotence, transactions, static},
 			reads:        emptyAsNull,
-			notes:        map[feature]string{records: "It reads what is empty as null."},
+			notes:        map[feature]string{records: "The client reads empty keys, values and headers as null."},
 			fails: map[feature]string{
-				committed: "It gives the application what was aborted as well, and transactions' markers.",
+				committed: "The client passes aborted records and transaction markers to the application.",
 			},
 		},
 		{
@@ -222,16 +222,16 @@ func libraries() []library {
 			groups:       "range roundrobin",
 			lacks:        []feature{idempotence, transactions, static},
 			reads:        emptyAsNull,
-			notes:        map[feature]string{records: "It reads what is empty as null."},
+			notes:        map[feature]string{records: "The client reads empty keys, values and headers as null."},
 			fails: map[feature]string{
-				committed: "It gives the application what was aborted as well, and transactions' markers.",
+				committed: "The client passes aborted records and transaction markers to the application.",
 			},
 		},
 		{
 			name: "kcat (librdkafka)", version: "1.7.1", language: "C", groups: "range", lacks: []feature{admin},
 			notes: map[feature]string{
 				records:      "Tested with lines of text.",
-				transactions: "Its whole input is one transaction.",
+				transactions: "kcat sends its whole input as one transaction.",
 				groups:       "Tested with one member at a time.",
 			},
 		},
@@ -239,9 +239,9 @@ func libraries() []library {
 }
 
 const (
-	noteOfPython = "It refuses to send records with neither key nor value, and null headers."
-	noteOfAIO    = "It cannot delete groups."
-	noteOfPolls  = "It may lose its assignment when a short `poll` ends in the middle of a rebalance: poll longer."
+	noteOfPython = "The client cannot send null headers. Each record must have a key or a value."
+	noteOfAIO    = "The client cannot delete groups."
+	noteOfPolls  = "The consumer can lose its partitions if `poll` times out during a rebalance. Use a longer timeout."
 )
 
 func nullHeader(r *kgo.Record) bool {
