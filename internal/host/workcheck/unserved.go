@@ -9,6 +9,9 @@ import (
 // unserved reports stored schemas or a stored Iceberg catalog that no instance serves. An instance may run anywhere,
 // and may be another vendor's registry, but it keeps fetching its topic. It is only a warning, because no stored work
 // need depend on the service.
+//
+// A stopped service goes unnoticed while another client, such as MirrorMaker, fetches its topic. It also goes unnoticed
+// if replica.selector.class lets followers serve consumers, because the leader does not see their fetches.
 func (c cluster) unserved(topic string, role admin.TopicRole) []finding {
 	var cause, fix string
 	switch ids := model.RegistryIDsPrefix + topic; {
