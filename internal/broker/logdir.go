@@ -226,7 +226,7 @@ func (b *Broker) dirsContaining(p *Partition, part *image.Partition) (have []*st
 
 // place chooses the log directory for a new replica (KIP-858). In order of preference: the directory that the metadata
 // assigns, if it exists; the directory requested by AlterReplicaLogDirs; the uncordoned directory with the fewest
-// partitions, preferably one that is neither full nor stalled.
+// partitions, preferably a directory that is neither full nor stalled.
 func (b *Broker) place(tp model.TopicPartition, part *image.Partition) (*storage.LogDir, error) {
 	if id, ok := b.assigned(part); ok {
 		if f := b.byID(id); f != nil {

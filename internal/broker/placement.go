@@ -89,7 +89,7 @@ func (b *Broker) largestReplicas(img *image.Image, dir *storage.LogDir) map[stri
 	listed := 0
 	for _, r := range replicas {
 		t, ok := img.Topic(r.Topic)
-		// The balancer leaves a pinned partition alone, such as one that an operator has assigned.
+		// The balancer leaves a pinned partition alone. A partition that an operator has assigned is pinned.
 		if !ok || balance.PinsOf(img, t).Of(r.Partition) != balance.Unpinned {
 			continue
 		}

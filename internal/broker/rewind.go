@@ -18,7 +18,7 @@ import (
 )
 
 // Say a standby cluster has copied a partition up to offset 120, but its last consistent checkpoint is at 100. A
-// failover must remove offsets 100 to 119 from every replica, also from one that is down at the time. The controller
+// failover must remove offsets 100 to 119 from every replica, even if it is down at the time. The controller
 // therefore stores a rewind order (mirror.Rewind) in the metadata, and raises the leader epoch. A resync and a failback
 // use the same orders.
 //

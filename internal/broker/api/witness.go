@@ -185,7 +185,7 @@ func (h *WitnessServer) fetch(req *kmsg.FetchRequest) (kmsg.Response, error) {
 		// An Ottla broker that has lost contact with the controller queries the voters, and keeps accepting writes only
 		// if they show that no controller is active. It needs an explicit "no leader", because a closed connection
 		// could also come from a member of a working quorum.
-		if link.IsSurvey(req) {
+		if link.IsProbe(req) {
 			return notLeaderResponse(model.NoNode, model.NoEpoch), nil
 		}
 		return nil, errMigrating

@@ -293,7 +293,7 @@ func (p *partition) verify() {
 		r := p.read()
 		p.mu.Lock()
 		// The state epoch alone is not enough, because a group that was deleted and created again can have the same
-		// epoch. The stored start offset must also be one that this leader could have written.
+		// epoch. The stored start offset must also be a value that this leader could have written.
 		if r.Err != nil || r.StateEpoch != p.stateEpoch || r.Start < durable || r.Start > p.state.Start() {
 			p.mu.Unlock()
 			p.fail(broker.ErrNotLeader)

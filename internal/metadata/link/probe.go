@@ -104,9 +104,9 @@ func (c Cluster) askVoter(ctx context.Context, addr string) voterState {
 // probeOffset is beyond the end of any metadata log.
 const probeOffset = math.MaxInt64
 
-// IsSurvey reports whether a Fetch is such a probe of a voter's state. A controller should respond to it even if it
+// IsProbe reports whether a Fetch is such a probe of a voter's state. A controller should respond to it even if it
 // serves no metadata, because the sender takes a closed connection for a voter that may belong to a working quorum.
-func IsSurvey(req *kmsg.FetchRequest) bool {
+func IsProbe(req *kmsg.FetchRequest) bool {
 	return len(req.Topics) == 1 && len(req.Topics[0].Partitions) == 1 &&
 		req.Topics[0].Partitions[0].FetchOffset == probeOffset
 }
