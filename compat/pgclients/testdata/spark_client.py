@@ -50,7 +50,9 @@ NULLABLE = {
 
 def rows(start: int, end: int) -> DataFrame:
     """Returns rows in three partitions. Spark declares id and origin NOT NULL."""
-    nullable = [f"if((id + {i}) % 7 = 0, NULL, {value}) AS `{name}`" for i, (name, value) in enumerate(NULLABLE.items())]
+    nullable = [
+        f"if((id + {i}) % 7 = 0, NULL, {value}) AS `{name}`" for i, (name, value) in enumerate(NULLABLE.items())
+    ]
     return spark.range(start, end, numPartitions=3).selectExpr("id", "'Spark' AS origin", *nullable)
 
 

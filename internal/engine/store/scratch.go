@@ -113,13 +113,14 @@ type entry struct {
 	cell
 }
 
+// Sizes of the runs on disk, and of the pages in which a scan reads entries.
 const (
 	mergeWidth = 4 // runs of one level that are merged into a run of the next
 
 	// A scan starts with a small page, because many stop after an entry or two, and then reads larger ones.
 	FirstPage    = 8
 	pageGrowth   = 4
-	MaxPage      = 512
+	MaxPage      = 512 // entries
 	MaxPageBytes = 256 << 10
 )
 
