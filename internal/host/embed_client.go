@@ -67,6 +67,7 @@ func (k Kind) embeddedProperties(n local.Node) (Properties, error) {
 		if err := k.requirePasswords(n, protocol, props); err != nil && !k.metricsOnly {
 			return nil, err
 		}
+		k.keepHTTPS(n, protocol, props)
 	}
 	if key := k.ClientPrefix + "bootstrap.servers"; props[key] == "" {
 		l, ok := listenerWith(s, protocol)

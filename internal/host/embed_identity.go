@@ -117,6 +117,20 @@ func (k Kind) trust(n local.Node, l config.Listener, props Properties) {
 	}
 }
 
+// keepHTTPS is offerHTTPS for a service with credentials, whose callers log in with passwords. The nodes of `ottla init`
+// serve HTTPS with their own certificate, and a file that only adds credentials must not turn the service off. If the
+// file or the broker asks for client certificates, the file must name its own stores, so that no check is lost.
+func (k Kind) keepHTTPS(n local.Node, protocol string, props Properties) {
+	passwords, _, takesPasswords := passwordListener(n, protocol)
+	if !takesPasswords || !strings.Contains(props["listeners"], "https:") {
+		return
+	}
+	asksForCertificates := props["ssl.client.auth"] != "" || props["ssl.client.authentication"] != ""
+	if !asksForCertificates && clientAuth(n, passwords) != tls.RequireAndVerifyClientCert {
+		k.offerHTTPS(n, passwords, "none", props)
+	}
+}
+
 // offerHTTPS gives the service's https listeners the stores of a broker listener, unless they have their own.
 func (k Kind) offerHTTPS(n local.Node, l config.Listener, clientAuth string, props Properties) {
 	const prefix = "listeners.https."

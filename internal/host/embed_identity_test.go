@@ -252,6 +252,20 @@ func TestServicesWithCredentialsReachTheRegistry(t *testing.T) {
 	}
 }
 
+func TestAServiceWithCredentialsKeepsTheNodesCertificate(t *testing.T) {
+	n := startServingNode(t, "PLAIN")
+	n.offer(Properties{
+		"ottla.connect.config":   testbed.WriteProperties(t, n.client),
+		"ottla.connect.listener": "https://" + testbed.FreeAddr(t),
+	})
+	connectors := n.find("connect").URL() + "/connectors"
+	if !strings.HasPrefix(connectors, "https:") {
+		t.Fatalf("the worker is at %s", connectors)
+	}
+	n.user("service", "s").gets("200", http.MethodGet, connectors, nil)
+	n.visitor("127.0.0.1", "").gets("401", http.MethodGet, connectors, nil)
+}
+
 func TestConnectorHasTheRightsOfItsOwner(t *testing.T) {
 	n := startServingNode(t, "PLAIN")
 	n.offer(nil)
