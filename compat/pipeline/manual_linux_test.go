@@ -2,6 +2,7 @@ package pipeline_test
 
 import (
 	"path"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -44,6 +45,9 @@ func TestSmokeTutorial(t *testing.T) {
 	r.await("ottla topic table shop.public.orders", "is up to date: 4 rows")
 	if status := r.run("ottla connect status"); strings.Count(status, "RUNNING") < 6 {
 		t.Errorf("ottla connect status printed:\n%s", status)
+	}
+	if progress := r.run("ottla connect progress shop"); regexp.MustCompile(`\d{6}`).MatchString(progress) {
+		t.Errorf("ottla connect progress counts the gap in the offsets:\n%s", progress)
 	}
 	r.run("ottla backup")
 	r.await("ottla cluster health", "")

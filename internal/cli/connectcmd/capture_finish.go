@@ -107,7 +107,7 @@ func (w *targetWait) poll(ctx context.Context) (done bool, err error) {
 	if isRead {
 		w.goal = state.ends
 	}
-	sink, err := readSink(ctx, w.worker, w.sink.name, w.sink.config)
+	sink, err := readSink(ctx, w.worker, w.sink.name, w.sink.config, nil)
 	if err != nil {
 		return false, err
 	}

@@ -16,8 +16,10 @@ import (
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/cli/rest"
+	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/host/local"
+	"ottla.dev/ottla/internal/metadata/gap"
 	"ottla.dev/ottla/internal/worker"
 )
 
@@ -115,8 +117,12 @@ func (c *copyClient) readCopy(ctx context.Context, name string) (state copyState
 	if state.ends, err = c.endOffsetsOf(ctx, state.tables); err != nil {
 		return state, err
 	}
+	gaps, err := c.subtractGaps(ctx, state.ends)
+	if err != nil {
+		return state, err
+	}
 	for _, sinkName := range slices.Sorted(maps.Keys(sinks)) {
-		sink, err := readSink(ctx, c.worker, sinkName, sinks[sinkName])
+		sink, err := readSink(ctx, c.worker, sinkName, sinks[sinkName], gaps)
 		if err != nil {
 			return state, err
 		}
@@ -124,6 +130,23 @@ func (c *copyClient) readCopy(ctx context.Context, name string) (state copyState
 		state.sinks = append(state.sinks, sink)
 	}
 	return state, nil
+}
+
+// subtractGaps takes the offsets that a restore or a failover has skipped out of the topics' ends, and returns these gaps.
+// A restored table of three rows would otherwise show trillions of records.
+func (c *copyClient) subtractGaps(ctx context.Context, ends map[string]int64) (gap.Topics, error) {
+	topics := slices.DeleteFunc(slices.Sorted(maps.Keys(ends)), func(t string) bool { return ends[t] < gap.MinSize })
+	ctx, cancel := context.WithTimeout(ctx, c.connection.Timeout())
+	defer cancel()
+	gaps, err := fetch.Gaps(ctx, c.kafka, topics...)
+	for topic, partitions := range gaps {
+		for _, ranges := range partitions {
+			for _, r := range ranges {
+				ends[topic] -= r.End - r.First
+			}
+		}
+	}
+	return gaps, err
 }
 
 // viewTopic returns the topic of the view that some sinks copy. It reports false if they copy a database.
@@ -157,8 +180,10 @@ func (c *copyClient) warnOf(status worker.Status) {
 	}
 }
 
-func readSink(ctx context.Context, c *rest.Client, name string, config map[string]string) (sinkState, error) {
-	committed, err := committedByTopic(ctx, c, name)
+func readSink(
+	ctx context.Context, c *rest.Client, name string, config map[string]string, gaps gap.Topics,
+) (sinkState, error) {
+	committed, err := committedByTopic(ctx, c, name, gaps)
 	if err != nil {
 		return sinkState{}, err
 	}
@@ -166,12 +191,12 @@ func readSink(ctx context.Context, c *rest.Client, name string, config map[strin
 	return sinkState{status: status, reads: subscriptionOf(config), committed: committed}, err
 }
 
-// committedByTopic returns the sum of a sink's offsets for each topic.
-func committedByTopic(ctx context.Context, c *rest.Client, name string) (map[string]int64, error) {
+// committedByTopic returns the sum of a sink's offsets for each topic, without the gaps, which may be nil.
+func committedByTopic(ctx context.Context, c *rest.Client, name string, gaps gap.Topics) (map[string]int64, error) {
 	offsets, err := SinkOffsets(ctx, c, name)
 	committed := map[string]int64{}
 	for _, o := range offsets {
-		committed[o.Topic] += o.Next
+		committed[o.Topic] += gaps.Of(o.Topic, o.Partition).Count(0, o.Next)
 	}
 	return committed, err
 }
