@@ -161,7 +161,8 @@ func (s statusInput) inexactFindings() []finding {
 		return nil
 	}
 	fix := fmt.Sprintf(
-		"write those keys again, from the source or a backup; `ottla standby delete %s` ends this report", s.def.Name)
+		"write the missing keys again, from the source or a backup; `ottla standby delete %s` ends this report",
+		s.def.Name)
 	return []finding{{state: condition.Failed, cause: problem, fix: fix}}
 }
 
