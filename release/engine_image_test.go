@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/sys/build"
 	"ottla.dev/ottla/internal/test/process"
 	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
@@ -96,11 +97,22 @@ func (p *podman) failure(t *testing.T, line string, args ...string) string {
 
 func TestEngineImage(t *testing.T) {
 	p := startPodman(t)
+	t.Run("version and the README's commands", p.testQuickStart)
 	t.Run("data outlasts the container", p.testVolumes)
 	t.Run("data outside a volume", p.testMissingVolumes)
 	t.Run("volume of another user", p.testForeignVolume)
 	t.Run("start script with its own cluster ID", p.testStartScripts)
 	t.Run("volumes of the latest release", p.testReleasedVolumes)
+}
+
+func (p *podman) testQuickStart(t *testing.T) {
+	version := p.must(t, "run --rm --pull=never --network=none ottla version")
+	contains(t, "ottla version", version, "ottla "+build.Version)
+
+	node := p.runNode(t, "-v readme:/data ottla")
+	checkReadmeCommands(t, func(script string) string { return p.must(t, "exec node sh -ec", script) })
+	p.must(t, "stop --time=60 node")
+	check(t, node.Wait())
 }
 
 func (p *podman) testVolumes(t *testing.T) {

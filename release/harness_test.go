@@ -165,7 +165,6 @@ func codeBlocks(t *testing.T, page, heading, language string) (blocks []string) 
 // README.
 func runQuickStart(t *testing.T, path string, serveArgs ...string) {
 	t.Helper()
-	commands := strings.Join(codeBlocks(t, "README.md", "Write and read", ""), "")
 	var addrs [3]string
 	for i := range addrs {
 		addrs[i] = testbed.FreeAddr(t)
@@ -180,8 +179,15 @@ func runQuickStart(t *testing.T, path string, serveArgs ...string) {
 	cmd.Env = env
 	node := testbed.Start(t, cmd)
 	node.Await(t, "readiness", func() error { return httpGet(nil, "http://"+addrs[2]+"/readyz") })
-	if out := mustRun(t, dir, env, "/bin/sh", "-ec", commands); !strings.HasSuffix(out, "\nHello, Kafka") {
+	checkReadmeCommands(t, func(script string) string { return mustRun(t, dir, env, "/bin/sh", "-ec", script) })
+	stopCleanly(t, node, time.Minute)
+}
+
+// checkReadmeCommands passes the README's commands that write and read a record to shell, which returns their output.
+func checkReadmeCommands(t *testing.T, shell func(script string) string) {
+	t.Helper()
+	out := shell(strings.Join(codeBlocks(t, "README.md", "Write and read", ""), ""))
+	if !strings.HasSuffix(strings.TrimSpace(out), "\nHello, Kafka") {
 		t.Errorf("the record was not consumed:\n%s", out)
 	}
-	stopCleanly(t, node, time.Minute)
 }
