@@ -29,11 +29,7 @@ type pair struct {
 // startPair starts the brokers of a suite, with the same properties.
 func startPair(t *testing.T, group string, properties ...string) *pair {
 	t.Helper()
-	// The cases write timestamps from 1970, so any check for expired producers would remove a case's producers. Kafka
-	// first checks a log ten minutes after creating it, when the case has long ended. Ottla checks all logs of a
-	// directory together, which could happen in the middle of a case, so its periodic tasks are put off for a day.
-	delayed := append([]string{"log.initial.task.delay.ms=86400000"}, properties...)
-	p := &pair{suite: group, ottla: startPeer(t, "ottla", delayed...)}
+	p := &pair{suite: group, ottla: startPeer(t, "ottla", properties...)}
 	// The broker properties affect every run of the suite, so they are compared with the recording
 	// once, here.
 	name := group + "/(versions)"

@@ -21,6 +21,7 @@ import (
 func (b *Broker) Housekeep(ctx context.Context, f *storage.LogDir) error {
 	s := b.cfg.Settings
 	ms := func(n int64) time.Duration { return config.Span(n, time.Millisecond) }
+	producerCheckInterval := ms(int64(s.Int(config.ProducerIDExpirationCheckIntervalMs)))
 	tasks := []*periodicTask{
 		{
 			every: ms(s.Long(config.LogRetentionCheckIntervalMs)),
@@ -48,9 +49,9 @@ func (b *Broker) Housekeep(ctx context.Context, f *storage.LogDir) error {
 			do:    func() error { return f.CheckpointHighWatermarks(b.highWatermarks(f)) },
 		},
 		{
-			every: ms(int64(s.Int(config.ProducerIDExpirationCheckIntervalMs))),
+			every: producerCheckInterval,
 			do: func() error {
-				b.expireProducers(f)
+				b.expireProducers(f, producerCheckInterval)
 				return nil
 			},
 		},
@@ -124,10 +125,15 @@ func (p *Partition) expirable() model.Offset {
 	return min(p.High(), p.Log().StartOffset())
 }
 
-func (b *Broker) expireProducers(f *storage.LogDir) {
+// expireProducers removes the state of idle producers from the logs of a log directory. A producer that imports old
+// records looks idle at once, because its age comes from the records' timestamps. Kafka first checks a log one interval
+// after opening it, and so a log that was opened more recently is skipped here.
+func (b *Broker) expireProducers(f *storage.LogDir, interval time.Duration) {
 	now := b.cfg.Clock.Earliest()
 	for p := range b.hosted(f) {
-		p.Log().ExpireProducers(now)
+		if time.Since(p.opened) >= interval {
+			p.Log().ExpireProducers(now)
+		}
 	}
 }
 

@@ -60,6 +60,8 @@ type Partition struct {
 
 	outbound *quota // the broker's quota for bytes sent to throttled followers
 
+	opened time.Time // when this process began to host the replica
+
 	// log is nil if it could not be opened. A move to another log directory replaces it.
 	log atomic.Pointer[storage.Log]
 
