@@ -95,4 +95,24 @@ export default {
     await t.click("Log out", t.page);
     await t.see("User name");
   },
+
+  // The list of roles shows five members of each role, so the sixth member is only on the role's own page.
+  async members(_, { tab, secure, markup }) {
+    const admin = await tab(secure);
+    await admin.logIn("admin", "/security/roles");
+    for (let n = 1; n <= 6; n++) {
+      await admin.go("/new/member");
+      await admin.fill({ Role: markup, User: `service-${n}` });
+      await admin.click("Preview");
+      await admin.click("Add member");
+      await admin.see("Assigned members");
+    }
+    await admin.click("All 6 members");
+    await admin.see(`Members of ${markup}`, "User:service-6");
+    await admin.check("members");
+    await admin.click("Remove", admin.page.getByRole("row").filter({ hasText: "service-6" }));
+    await admin.click("Remove member");
+    await admin.see("Assigned members", "User:service-5");
+    assert.equal(await admin.page.getByText("All 6 members").count(), 0);
+  },
 };
