@@ -189,6 +189,9 @@ func work(t *testing.T, seed uint64, ledgers []*ledger, acks kgo.Acks, addr stri
 	var producers, consumers sync.WaitGroup
 	var clients []*kgo.Client
 	client := func(opts ...kgo.Opt) *kgo.Client {
+		// A node that is killed or stopped can close a new connection before its first response, and so can a starting
+		// node of an earlier release. franz-go would take that for a wrong TLS setting, and give up its records.
+		opts = append(opts, kgo.AlwaysRetryEOF())
 		cl := newClient(t, addr, append(opts, more...)...)
 		clients = append(clients, cl)
 		return cl

@@ -54,8 +54,7 @@ func TestStandbyThroughARollingUpgrade(t *testing.T) {
 
 	ledgers := []*ledger{newLedger("once", true)}
 	replicated(t, source, "once", killPartitions)
-	// While it starts, a node of an earlier release closes connections during ApiVersions.
-	stop := work(t, faultSeed(t), ledgers, kgo.AllISRAcks(), source[0].Addr, seeds(source), kgo.AlwaysRetryEOF())
+	stop := work(t, faultSeed(t), ledgers, kgo.AllISRAcks(), source[0].Addr, seeds(source))
 	awaitAcks(t, ledgers, 200)
 
 	create := "create dr --execute --source " + source[0].Addr + "," + source[1].Addr

@@ -115,9 +115,7 @@ func upgradeUnderLoad(t *testing.T, old string) {
 	for _, topic := range topics {
 		replicated(t, nodes, topic, killPartitions)
 	}
-	// While it starts, a node of an earlier release closes connections during ApiVersions. franz-go would take
-	// that for a wrong TLS setting, and give up.
-	stop := work(t, seed, ledgers, kgo.AllISRAcks(), nodes[0].Addr, seeds(nodes), kgo.AlwaysRetryEOF())
+	stop := work(t, seed, ledgers, kgo.AllISRAcks(), nodes[0].Addr, seeds(nodes))
 	goesOn := func() { awaitAcks(t, ledgers, 200) }
 	replace := func(b *broker, exe string, end func()) {
 		t.Helper()
