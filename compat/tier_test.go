@@ -28,6 +28,10 @@ const (
 	tierPartitions = 2
 	// tierRecords is the number of records in a transaction, which spans all partitions.
 	tierRecords = 20
+	// tierBacklog is how many offsets of a partition may be on its leader's disk before the writer waits: about 30
+	// segments. The writer fills segments faster than a failing store takes them, so without a limit each round of the
+	// test would last longer than the round before.
+	tierBacklog = 2000
 	// earliestLocal is the timestamp with which ListOffsets asks for the first offset on the leader's disk.
 	earliestLocal = -4
 )
@@ -79,7 +83,7 @@ func testTieredCluster(t *testing.T, bucket testbed.Bucket) {
 	inSync(t, nodes, tierTopic)
 
 	began := time.Now()
-	writer := startTierWriter(t, nodes)
+	writer := startTierWriter(t, adm, nodes)
 	// advance waits until records that are written from now on have left the leaders' disks.
 	advance := func() {
 		ends := endOffsets(t, liveNode(nodes).Addr, tierTopic)
@@ -88,6 +92,7 @@ func testTieredCluster(t *testing.T, bucket testbed.Bucket) {
 	advance()
 	for range run.rounds - 1 {
 		victim := leaderOfFirstPartition(t, adm, nodes)
+		writer.awaitTransaction(t) // so that the leader dies under load
 		victim.Kill()
 		advance()
 		launchAll(t, []*broker{victim})
@@ -161,7 +166,9 @@ func leaderOfFirstPartition(t *testing.T, adm *kadm.Client, nodes []*broker) (le
 // awaitLocalStarts waits until the leaders have deleted their local records up to and including the given offsets.
 func awaitLocalStarts(t *testing.T, adm *kadm.Client, offsets map[int32]int64) {
 	t.Helper()
-	wait.For(t, "local segments to be deleted", func() error {
+	// If a replica is killed while it verifies an object, the other replicas wait until its lease on the object expires.
+	const lease = time.Minute
+	wait.Within(t, lease+wait.Limit, "local segments to be deleted", func() error {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		defer cancel()
 		starts, err := adm.ListOffsetsAfterMilli(ctx, earliestLocal, tierTopic)
@@ -187,11 +194,13 @@ const (
 // A tierWriter writes numbered transactions, and aborts every fourth.
 type tierWriter struct {
 	stopping atomic.Bool
+	begun    atomic.Int64 // the number of transactions
 	done     sync.WaitGroup
 	outcomes []txnOutcome // by number; the last is committed
 }
 
-func startTierWriter(t *testing.T, nodes []*broker) *tierWriter {
+func startTierWriter(t *testing.T, adm *kadm.Client, nodes []*broker) *tierWriter {
+	const backlogCheckEvery = 20 // transactions
 	w := new(tierWriter)
 	connect := func() *kgo.Client {
 		return newClient(t, nodes[0].Addr, seeds(nodes), kgo.TransactionalID("tier-writer"),
@@ -204,7 +213,15 @@ func startTierWriter(t *testing.T, nodes []*broker) *tierWriter {
 		defer pace.Stop()
 		for number := 0; t.Context().Err() == nil; number++ {
 			<-pace.C
+			if number%backlogCheckEvery == 0 && w.awaitShortBacklog(t.Context(), adm) != nil {
+				return
+			}
+			w.begun.Add(1)
+			// An idempotent producer ignores the end of its context while records are in flight. After a failure of the
+			// test, the producer would wait forever for nodes that are gone.
+			keepOpen := context.AfterFunc(t.Context(), cl.Close)
 			result := writeTransaction(t.Context(), cl, number)
+			keepOpen()
 			w.outcomes = append(w.outcomes, result)
 			if result == outcomeCommitted && w.stopping.Load() {
 				return
@@ -217,6 +234,30 @@ func startTierWriter(t *testing.T, nodes []*broker) *tierWriter {
 	})
 	t.Cleanup(w.done.Wait)
 	return w
+}
+
+// awaitShortBacklog waits until no leader has more than tierBacklog offsets on its disk, or the writer must stop. A
+// partition without a leader does not count, so that the writer goes on during an election.
+func (w *tierWriter) awaitShortBacklog(ctx context.Context, adm *kadm.Client) error {
+	return wait.Poll(ctx, wait.Forever, wait.True(func() bool {
+		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+		defer cancel()
+		starts, _ := adm.ListOffsetsAfterMilli(ctx, earliestLocal, tierTopic)
+		ends, _ := adm.ListEndOffsets(ctx, tierTopic)
+		for p, start := range starts[tierTopic] {
+			if start.Err == nil && ends[tierTopic][p].Offset-start.Offset > tierBacklog {
+				return w.stopping.Load()
+			}
+		}
+		return true
+	}))
+}
+
+// awaitTransaction waits until the writer begins its next transaction.
+func (w *tierWriter) awaitTransaction(t *testing.T) {
+	t.Helper()
+	before := w.begun.Load()
+	wait.Until(t, "a transaction", func() bool { return w.begun.Load() > before })
 }
 
 func writeTransaction(ctx context.Context, cl *kgo.Client, number int) txnOutcome {
