@@ -57,6 +57,30 @@ func run(t *testing.T, l load.Load, c *load.Cluster) *load.Result {
 	return r
 }
 
+// runUntilCounted runs l until a result counts more than least records, and returns that result and the number of runs.
+//
+// A result counts only the responses that arrive within l.Time, and a busy machine can take more than a second for the
+// first response. Each further run therefore lasts twice as long. Its rate is halved, so every run at a fixed rate
+// writes the same number of records.
+func runUntilCounted(t *testing.T, l load.Load, c *load.Cluster, least int64) (r *load.Result, runs int64) {
+	t.Helper()
+	const longest = 16 * time.Second
+	for runs = 1; ; runs++ {
+		r = run(t, l, c)
+		if r.Unanswered != 0 {
+			t.Fatalf("%d requests without an answer", r.Unanswered)
+		}
+		if r.Records > least {
+			return r, runs
+		}
+		if l.Time >= longest {
+			t.Fatalf("%d records counted in %v, want more than %d", r.Records, l.Time, least)
+		}
+		l.Time *= 2
+		l.Rate /= 2
+	}
+}
+
 func written(t *testing.T, adm *kadm.Client) (sum int64) {
 	t.Helper()
 	ends, err := adm.ListEndOffsets(t.Context(), topic)
@@ -91,12 +115,13 @@ func TestFixedRateWritesExpectedRecords(t *testing.T) {
 				l.Client = client
 				l.Rate = 1600
 				change(&l)
-				r := run(t, l, c)
-				if got := written(t, adm); got != 1600 && l.Acks != 0 { // with acks=0, records may still be in flight
-					t.Errorf("%d records are there, want 1600", got)
+				r, runs := runUntilCounted(t, l, c, 0)
+				// With acks=0, records may still be in flight.
+				if got := written(t, adm); got != 1600*runs && l.Acks != 0 {
+					t.Errorf("%d records are there, want %d", got, 1600*runs)
 				}
-				if r.Records > 1600 || r.Records <= 0 || r.Unanswered != 0 {
-					t.Errorf("%d records counted, %d requests without an answer", r.Records, r.Unanswered)
+				if r.Records > 1600 {
+					t.Errorf("%d records counted, want at most 1600", r.Records)
 				}
 				each := int64(1)
 				if l.Kind == load.Latency {
@@ -153,7 +178,8 @@ func TestConsumersRewindAtEnd(t *testing.T) {
 			l := brief(load.Consume)
 			l.Client = client
 			l.Connections = 2
-			if r := run(t, l, c); r.Records <= written(t, adm) || r.Throughput() <= 0 {
+			// Only a consumer that rewinds can read more records than the topic has.
+			if r, _ := runUntilCounted(t, l, c, written(t, adm)); r.Throughput() <= 0 {
 				t.Errorf("%d records read of a topic with 1600, %f MB/s", r.Records, r.Throughput())
 			}
 		})
@@ -259,7 +285,9 @@ func TestClusterErrorEndsRun(t *testing.T) {
 // Scripts depend on these JSON keys.
 func TestAResultIsReadableJSON(t *testing.T) {
 	c, _ := cluster(t, 1)
-	text, err := json.Marshal(run(t, brief(load.Produce), c))
+	result, runs := runUntilCounted(t, brief(load.Produce), c, 0)
+	seconds := 1 << (runs - 1)
+	text, err := json.Marshal(result)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -277,8 +305,12 @@ func TestAResultIsReadableJSON(t *testing.T) {
 	if err := json.Unmarshal(text, &r); err != nil {
 		t.Fatal(err)
 	}
-	if r.Load.Kind != "produce" || r.Load.Client != "raw" || r.Seconds != 1 || r.Records == 0 ||
-		r.LatencyMs["p999"] == 0 || len(r.Series) != 1 || r.Series[0].Records == 0 {
+	var inSeries int64
+	for _, second := range r.Series {
+		inSeries += second.Records
+	}
+	if r.Load.Kind != "produce" || r.Load.Client != "raw" || r.Seconds != float64(seconds) || r.Records == 0 ||
+		r.LatencyMs["p999"] == 0 || len(r.Series) != seconds || inSeries != r.Records {
 		t.Errorf("%s", text)
 	}
 }
