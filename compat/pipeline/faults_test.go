@@ -1,10 +1,7 @@
 package pipeline_test
 
 import (
-	"cmp"
 	"fmt"
-	"os"
-	"strconv"
 	"testing"
 	"time"
 
@@ -28,12 +25,8 @@ type pipeline struct {
 
 // A million rows are inserted and updated, and a third of them deleted. Each fault strikes while
 // records are in flight, and the source database keeps changing while the failed part is down.
-// OTTLA_PIPELINE_ROWS sets another number of rows.
 func TestMillionRowsThroughFaults(t *testing.T) {
-	rows, err := strconv.ParseInt(cmp.Or(os.Getenv("OTTLA_PIPELINE_ROWS"), "1000000"), 10, 64)
-	if err != nil {
-		t.Fatal(err)
-	}
+	const rows int64 = 1_000_000
 	tenth := rows / 10
 	p := startPipeline(t, 3*tenth)
 	killWorker := func() (restart func()) {
@@ -87,7 +80,7 @@ func TestMillionRowsThroughFaults(t *testing.T) {
 	end := p.broker.AwaitOffsets(topic, p.records)
 	p.awaitSink()
 	const digestInterval = 2 * time.Second // a digest reads the whole table
-	err = wait.Every(t.Context(), digestInterval, testbed.Timeout, func() error {
+	err := wait.Every(t.Context(), digestInterval, testbed.Timeout, func() error {
 		if got := p.digest(p.target); got != want {
 			return fmt.Errorf("the target has %+v, the source %+v", got, want)
 		}

@@ -5,7 +5,6 @@ import (
 	"log/slog"
 	"os"
 	"runtime"
-	"strconv"
 	"syscall"
 	"testing"
 	"time"
@@ -16,17 +15,13 @@ import (
 	"ottla.dev/ottla/internal/test/suite"
 )
 
-// This test runs a node with many partitions on a real disk. OTTLA_PARTITIONS overrides their
-// number; the figures in the documentation are for 10,000.
+// This test runs a node with many partitions on a real disk.
 func TestManyPartitionsCostNothingWhileTheyAreIdle(t *testing.T) {
 	suite.Bulk(t)
 	if !suite.Alone(t) {
 		return
 	}
-	partitions := 1000
-	if n, err := strconv.Atoi(os.Getenv("OTTLA_PARTITIONS")); err == nil {
-		partitions = n
-	}
+	const partitions = 1000
 	dir := t.TempDir()
 	f := newFixture(t, vfs.OS(), map[string]string{
 		"log.dirs":                    dir + "/a," + dir + "/b",
@@ -82,7 +77,7 @@ func TestManyPartitionsCostNothingWhileTheyAreIdle(t *testing.T) {
 		t.Errorf("idle partitions cost goroutines or files: %v, before there were any %v", clean, empty)
 	}
 	const emptyNodeHeap = 300 << 10
-	if per := (clean.heap - stopped.heap - emptyNodeHeap) / int64(partitions); per > 4<<10 {
+	if per := (clean.heap - stopped.heap - emptyNodeHeap) / partitions; per > 4<<10 {
 		t.Errorf("an idle partition costs %d bytes", per)
 	}
 	f.stop()

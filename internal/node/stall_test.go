@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
-	"os"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -24,13 +22,8 @@ import (
 // longer than any reader's max wait.
 const stallTimeout = 30 * time.Second
 
-// stallTime returns how long the producers run. OTTLA_STALL_SECONDS overrides it.
-func stallTime() time.Duration {
-	if s, err := strconv.Atoi(os.Getenv("OTTLA_STALL_SECONDS")); err == nil {
-		return time.Duration(s) * time.Second
-	}
-	return 1500 * time.Millisecond
-}
+// stallTime is how long the producers run.
+const stallTime = 1500 * time.Millisecond
 
 // Readers with all kinds of fetch settings catch up with concurrent producers: every fetch gets a
 // response, and no reader keeps getting empty responses while records are available.
@@ -107,7 +100,7 @@ func stress(t *testing.T, dial func() client) {
 		rd.wait = []int32{500, 0, 100, 50, 500, 2, 5, 500}[i]
 		readers.Go(func() { rd.run(i, stop) })
 	}
-	<-time.After(stallTime()) // how long the load lasts
+	<-time.After(stallTime) // how long the load lasts
 	close(stop)
 	producers.Wait()
 	readers.Wait()

@@ -129,17 +129,14 @@ func TestCloseDuringWritesIsHarmless(t *testing.T) {
 	}
 }
 
-// BenchmarkAppendSync measures one append and its fdatasync in OTTLA_BENCH_DIR (or TMPDIR). It
+// BenchmarkAppendSync measures one append and its fdatasync in a directory below TMPDIR. It
 // interleaves three variants so that they see the same disk conditions: no preallocation, 1 MB of
 // preallocation and 8 MB of preallocation. It reports the median and 99th percentile of each in
 // µs. The lower bound is the disk's latency for one flush.
 func BenchmarkAppendSync(b *testing.B) {
 	for _, size := range []int{4 << 10, 64 << 10, 1 << 20} {
 		b.Run(fmt.Sprintf("%dKB", size>>10), func(b *testing.B) {
-			dir := os.Getenv("OTTLA_BENCH_DIR")
-			if dir == "" {
-				dir = b.TempDir()
-			}
+			dir := b.TempDir()
 			ways := []*appender{{}, {ahead: 1 << 20}, {ahead: 8 << 20}}
 			for i, a := range ways {
 				name := filepath.Join(dir, fmt.Sprintf("append%d.bench", i))

@@ -55,9 +55,7 @@ func Compare(tb testing.TB, recording *Recording, undetermined ...string) Report
 	tb.Helper()
 	selected, err := regexp.Compile(os.Getenv("OTTLA_SQL_MATCH"))
 	check(tb, err)
-	r := runner{functions: function.NewIndex(), tempDir: tb.TempDir()}
-	r.timeout, err = time.ParseDuration(cmp.Or(os.Getenv("OTTLA_SQL_TIMEOUT"), "30s"))
-	check(tb, err)
+	r := runner{functions: function.NewIndex(), tempDir: tb.TempDir(), timeout: 30 * time.Second}
 
 	report := Report{Name: recording.Name, Others: recording.Others}
 	mirrors := make([]*mirror, len(recording.Tables))
