@@ -2,9 +2,10 @@
 # The steps of ./test that read the code without running it.
 
 step_lint() {
-  local rc=0 check
-  for check in format density tidy go js python; do
+  local rc=0 check checks='format density tidy go js python'
+  for check in $checks; do
     say "$check"
+    doing "checks left: $check${checks#*"$check"}"
     "lint_$check" || [ $? = "$skipped" ] || rc=1
   done
   return $rc

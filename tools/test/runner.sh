@@ -22,6 +22,9 @@ export RAPID_SEED=${RAPID_SEED:-1}
 # A step returns 0 if it passed, $skipped after a call of incomplete, and anything else if it failed.
 readonly skipped=77
 
+# until_deadline returns this status for a step that it has ended.
+readonly stopped=78
+
 have() { command -v "$1" >/dev/null 2>&1; }
 say() { printf '   %s\n' "$*"; }
 is_full() { [ -n "${OTTLA_TEST_FULL:-}" ]; }
@@ -37,12 +40,23 @@ incomplete() {
 compile() { GOGC=400 "$@"; }
 
 # build_tests ARGUMENT... compiles packages with their tests into the build cache, without linking.
-build_tests() { compile go list -export -test -deps -f '{{""}}' "$@"; }
+build_tests() {
+  local stale
+  doing "finding the packages to compile"
+  # The main package of a test always counts as stale, because its program has not been linked.
+  stale=$(go list -test -deps -f '{{if .Stale}}{{.ImportPath}}{{end}}' "$@" | awk '!/\.test$/ { n++ } END { print n + 0 }') ||
+    return 1
+  [ "$stale" != 0 ] || return 0
+  progress compilation_left "$stale"
+  # With -v, the go command prints the name of each package that it compiles. Only its error messages have spaces.
+  compile go list -v -export -test -deps -f '{{""}}' "$@" 2>&1 | tee "$logs/compiled" | awk_by_line '/[ \t]/'
+}
 
 # program NAME FLAG... builds ottla and prints a path that contains the hash of its code. Go's test
 # cache knows which variables a test has read, so only the tests of a changed program run again.
 program() {
   local built=$logs/$1 id dir
+  doing "building the $1 program"
   CGO_ENABLED=0 compile go build -ldflags='-s -w' -o "$built" "${@:2}" ./cmd/ottla && id=$(go tool buildid "$built") || return 1
   dir=$cache/programs/$1-${id##*/}
   [ -e "$dir/ottla" ] || { mkdir -p "$dir" && cp "$built" "$dir/$$" && mv "$dir/$$" "$dir/ottla"; } || return 1
@@ -60,12 +74,21 @@ with_programs() {
 # awk_by_line is awk that handles each line when it arrives. Debian's mawk would wait for a full buffer.
 awk_by_line() { if have mawk; then mawk -W interactive "$@"; else awk "$@"; fi; }
 
+# count_packages ARGUMENT... prints the number of packages that the arguments of go test name.
+count_packages() {
+  local argument patterns=()
+  for argument; do if [[ $argument == . || $argument == ./* ]]; then patterns+=("$argument"); fi; done
+  go list -e -find ${patterns[@]+"${patterns[@]}"} | grep -c .
+}
+
 # go_test FORMAT ARGUMENT... runs go test and records the skipped tests. FORMAT is pkgname (a line for
 # each package), testname (for each test) or standard-verbose (with what the tests log).
 go_test() {
   local flags=(-vet=off -timeout 30m)
   if is_full || [ "$tier" = full ]; then flags=(-vet=off -timeout 2h -count=1); fi
   tool gotestsum || return 1
+  rm -f "$logs/$step.json"
+  progress tests_left "$logs/$step.json" "$(count_packages "${@:2}")"
   "$cache/bin/gotestsum" --no-color --format-hide-empty-pkg --format "$1" --jsonfile "$logs/$step.json" -- "${flags[@]}" "${@:2}" |
     awk_by_line -v list="$logs/skipped" -v step="$step" '
       function note() { if (name != "") print step "\t" reason "\t" name >>list; name = "" }
@@ -105,6 +128,12 @@ choose() {
     [ $# = 1 ] || { printf './test next takes no arguments; ./test full SHARD runs a given shard\n' >&2; return 2; }
     set -- full "$(next_shard)"
   fi
+  if [ "${1:-}" = affected ]; then
+    tier=full
+    export OTTLA_TEST_FULL=1
+    choose_affected "${@:2}"
+    return
+  fi
   case ${1:-} in quick | full | soak) tier=$1 && shift ;; esac
   case $tier in
   quick) steps=$(steps_of quick) ;;
@@ -135,15 +164,24 @@ choose() {
 
 # run_step FUNCTION DESCRIPTION runs $step, sets result, and adds the step to table and, if it failed, to failed.
 run_step() {
-  local began=$SECONDS
+  local began=$SECONDS reporter
   printf '\n== %s (after %d s): %s\n' "$step" $SECONDS "$2"
+  remaining=" ${remaining#*" $step "}"
+  doing "running"
+  report_progress "$(xargs <<<"$remaining")" &
+  reporter=$!
   # Descriptor 3 tells a step whether a person is at a terminal.
-  "$1" 3<&0 </dev/null 2>&1 | tee "$logs/$step"
+  ${deadline:+until_deadline} "$1" 3<&0 </dev/null 2>&1 | tee "$logs/$step"
   case ${PIPESTATUS[0]} in
   0) result=ok ;;
   "$skipped") result=skipped ;;
+  "$stopped") result=stopped omitted=" $step$omitted" ;;
   *) result=FAILED failed+=" $step" ;;
   esac
+  # A test that has failed before the deadline must not be lost with the rest of its shard.
+  if [ $result = stopped ] && grep -qs '"Action":"fail"' "$logs/$step.json"; then result=FAILED failed+=" $step"; fi
+  kill $reporter 2>/dev/null
+  wait $reporter 2>/dev/null
   note_missing
   printf -- '-- %s %s, %d s\n' "$step" $result $((SECONDS - began))
   table+=$(printf '%-10s %-8s %5d s' "$step" $result $((SECONDS - began)))$'\n'
@@ -152,9 +190,14 @@ run_step() {
 # run_and_record_shard runs the shard $step. What an earlier shard has lacked does not count against it.
 run_and_record_shard() {
   local began=$SECONDS lacked outcome=passed
-  rm -f "$logs/installed"
+  if [[ -n $deadline ]] && ((SECONDS >= deadline)); then
+    omitted+=" $step"
+    return
+  fi
+  rm -f "$logs/installed" "$logs/$step.json"
   lacked=$(cat "$logs/incomplete" 2>/dev/null)
   run_step run_shard "$(shard_description "$step")"
+  [ "$result" != stopped ] || return 0
   if [[ $result == skipped || $lacked != "$(cat "$logs/incomplete" 2>/dev/null)" ]]; then outcome=incomplete; fi
   if [ "$result" = FAILED ]; then outcome=failed; fi
   record_shard $outcome $((SECONDS - began))
@@ -187,14 +230,15 @@ note_missing() {
     smoke && $3 ~ / TestSmoke[^\/]*$/ { print "skipped " $3 ": " $2 }' "$logs/skipped" >>"$logs/incomplete"
 }
 
-# clean_commit prints the commit that is checked out, if the work tree has no changes except in the record of shards.
+# clean_commit prints the commit that is checked out, if the work tree has no changes.
 clean_commit() {
   local changes
-  changes=$(git status --porcelain -- . ":!$record" 2>/dev/null) && [ -z "$changes" ] && git rev-parse HEAD
+  changes=$(git status --porcelain 2>/dev/null) && [ -z "$changes" ] && git rev-parse HEAD
 }
 
 # conclude prints the last line of a run, and returns its exit code.
 conclude() {
+  [ -z "$omitted" ] || echo "no time was left for these affected shards: ./test full$omitted" >>"$logs/incomplete"
   if [ -n "$failed" ]; then
     [ "$(cat "$cache/passed" 2>/dev/null)" != "$commit" ] || rm -f "$cache/passed"
     printf 'failed:%s\n' "$failed"
@@ -216,13 +260,16 @@ conclude() {
 main() {
   case ${1:-} in help | -h | --help) help; return 0 ;; shards) list_shards; return ;; esac
   local tier=default whole=false selection=() shards='' steps='' step result commit content failed='' table=''
-  choose "$@" || return
+  local deadline='' omitted='' remaining
   have go || { printf 'Go 1.26 or newer is required\n' >&2; return 2; }
-  mkdir -p "$logs" "$cache/bin" && rm -f "$logs"/{skipped,incomplete,installed} || return 1
+  choose "$@" || return
+  mkdir -p "$logs" "$cache/bin" && rm -f "$logs"/{skipped,incomplete,installed,stopped} || return 1
   commit=$(clean_commit)
   content=$(content_id)
-  printf '%s, %s cores: %s\n' "$(go version)" "$cores" "$(xargs <<<"$shards $steps")"
-  [ -n "$shards$steps" ] || say "no shard is due: all have passed on these files"
+  remaining=" $(xargs <<<"$shards $steps") "
+  printf '%s, %s cores:%s\n' "$(go version)" "$cores" "${remaining% }"
+  [ -z "$omitted" ] || say "also affected, but over the time limit:$omitted"
+  [ -n "$shards$steps$omitted" ] || say "no shard is due: each has passed on these files, or is not affected"
   [ -z "$shards" ] || announce_installation 3<&0
   for step in $shards; do run_and_record_shard; done
   for step in $steps; do run_step "step_$step" "$(description "$step")"; done

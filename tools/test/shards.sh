@@ -1,56 +1,58 @@
 # shellcheck shell=bash disable=SC2154 # runner.sh sets the variables
 # The part of ./test that cuts the full tier into shards. The whole tier takes hours, so few people would ever finish
-# it. A shard fits into a break, and record.sh remembers which shards have passed.
+# it. A shard fits into a break, record.sh remembers which shards have passed, and affected.sh selects the shards of a change.
 
-# name | how it runs | what it covers
+# name | how it runs | minutes on two cores | what it covers
+#
+# The minutes are an estimate for a machine that has not yet run the shard.
 #
 # "alone" and "shared" run the tests that RULES gives to the shard. "alone" runs one package at a time, with few parallel
 # tests, because a JVM that is short of CPU misses its timeouts. "step" runs the step of the same name.
 readonly SHARDS='
-numbers    |alone |binary size, idle memory and time to the first acknowledgement
-containers |alone |the image in Podman: alone, with Compose, with Testcontainers, and with Helm
-diff       |alone |the same requests to Ottla and to a live Apache Kafka
-upgrades   |alone |rolling upgrades from each release
-lifecycle  |alone |a secured cluster through an upgrade, a restore and a switch-over
-released   |alone |the names and the stored data of the releases
-migrate    |alone |migration from Apache Kafka in place
-migratetls |alone |the same for a secured cluster with dedicated controllers
-interop    |alone |Apache Kafka in the same cluster, on the same files, and as the source of a standby
-tools      |alone |the command-line tools of Apache Kafka
-faults     |alone |real processes that are killed or cut off under load
-libraries  |alone |every version of each client
-kafka      |alone |the other tests with the clients and servers of Apache Kafka
-volume     |alone |pipelines with much data, through faults
-verify     |alone |the comparison of a million captured rows with their source
-pipelines  |alone |the other pipelines, and the commands of the manual
-copies     |alone |copies of tables through schema migrations
-spark      |alone |Iceberg tables and JDBC in Spark
-lake       |alone |Iceberg tables in the other engines
-console    |alone |the web console, the clients of PostgreSQL, and Kafka Streams
-postgres   |alone |change capture from PostgreSQL
-mysql      |alone |change capture from MySQL and MariaDB
-databases  |alone |the MongoDB and JDBC connectors
-iceberg    |alone |the Iceberg sink
-connect    |alone |the other connectors, and the worker
-sql        |shared|SQL and stream processing
-storage    |shared|logs, tiered storage, backups and disasters
-simulation |shared|simulated clusters
-standby    |shared|standbys
-broker     |shared|nodes, brokers, coordinators and the controller
-commands   |shared|the command line
-benchmarks |alone |the tests of the benchmarks
-chart      |alone |the Helm chart and the Compose file, with the released program as processes
-platforms  |alone |the release files of all platforms
-packages   |alone |the installation of the archive, the .deb and the Go module
-rest       |shared|all other packages
-lint       |step  |the formatters and linters
-race       |step  |the race detector on the concurrent packages
-racecli    |step  |the race detector on the command line
-racesql    |step  |the race detector on SQL and the stream engine
-racerest   |step  |the race detector on the other packages
-seeded     |step  |a seed of a simulation gives the same run twice
-clients    |step  |the clients that are built from source
-vuln       |step  |known vulnerabilities
+numbers    |alone | 1|binary size, idle memory and time to the first acknowledgement
+containers |alone | 4|the image in Podman: alone, with Compose, with Testcontainers, and with Helm
+diff       |alone | 6|the same requests to Ottla and to a live Apache Kafka
+upgrades   |alone | 2|rolling upgrades from each release
+lifecycle  |alone | 4|a secured cluster through an upgrade, a restore and a switch-over
+released   |alone | 2|the names and the stored data of the releases
+migrate    |alone | 8|migration from Apache Kafka in place
+migratetls |alone | 5|the same for a secured cluster with dedicated controllers
+interop    |alone | 4|Apache Kafka in the same cluster, on the same files, and as the source of a standby
+tools      |alone | 5|the command-line tools of Apache Kafka
+faults     |alone | 9|real processes that are killed or cut off under load
+libraries  |alone | 5|every version of each client
+kafka      |alone |11|the other tests with the clients and servers of Apache Kafka
+volume     |alone |11|pipelines with much data, through faults
+verify     |alone | 6|the comparison of a million captured rows with their source
+pipelines  |alone |16|the other pipelines, and the commands of the manual
+copies     |alone | 1|copies of tables through schema migrations
+spark      |alone | 6|Iceberg tables and JDBC in Spark
+lake       |alone | 8|Iceberg tables in the other engines
+console    |alone |11|the web console, the clients of PostgreSQL, and Kafka Streams
+postgres   |alone | 6|change capture from PostgreSQL
+mysql      |alone |10|change capture from MySQL and MariaDB
+databases  |alone | 6|the MongoDB and JDBC connectors
+iceberg    |alone |22|the Iceberg sink
+connect    |alone | 6|the other connectors, and the worker
+sql        |shared|34|SQL and stream processing
+storage    |shared| 6|logs, tiered storage, backups and disasters
+simulation |shared| 6|simulated clusters
+standby    |shared| 6|standbys
+broker     |shared| 4|nodes, brokers, coordinators and the controller
+commands   |shared| 6|the command line
+benchmarks |alone | 2|the tests of the benchmarks
+chart      |alone | 5|the Helm chart and the Compose file, with the released program as processes
+platforms  |alone |19|the release files of all platforms
+packages   |alone | 5|the installation of the archive, the .deb and the Go module
+rest       |shared|30|all other packages
+lint       |step  | 2|the formatters and linters
+race       |step  |35|the race detector on the concurrent packages
+racecli    |step  |21|the race detector on the command line
+racesql    |step  | 5|the race detector on SQL and the stream engine
+racerest   |step  |22|the race detector on the other packages
+seeded     |step  | 6|a seed of a simulation gives the same run twice
+clients    |step  | 9|the clients that are built from source
+vuln       |step  | 1|known vulnerabilities
 '
 
 # shard, packages, and optionally tests
@@ -96,9 +98,10 @@ packages    release
 rest        .*
 "
 
-all_shards() { awk -F' *[|]' 'NF == 3 { print $1 }' <<<"$SHARDS"; }
+all_shards() { awk -F' *[|]' 'NF == 4 { print $1 }' <<<"$SHARDS"; }
 shard_mode() { awk -F' *[|]' -v name="$1" '$1 == name { print $2 }' <<<"$SHARDS"; }
-shard_description() { awk -F' *[|]' -v name="$1" '$1 == name { print $3 }' <<<"$SHARDS"; }
+shard_minutes() { awk -F' *[|]' -v name="$1" '$1 == name { print $3 + 0 }' <<<"$SHARDS"; }
+shard_description() { awk -F' *[|]' -v name="$1" '$1 == name { print $4 }' <<<"$SHARDS"; }
 
 # packages_in PATTERN... prints the directories of packages, as . and ./PATH.
 packages_in() { go list "$@" | sed 's|^ottla\.dev/ottla|.|'; }

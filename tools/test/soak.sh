@@ -23,14 +23,24 @@ histories() {
   local rc=0 jobs=$cores each first=$random_seed pid pids=()
   each=$(((${OTTLA_SEEDS:-$3} + jobs - 1) / jobs))
   say "$jobs processes with $each seeds each, starting at $first"
-  go test -c -o "$logs/histories.test" "${@:4}" "$1" || return 1
+  build_tests "${@:4}" "$1" && go test -c -o "$logs/histories.test" "${@:4}" "$1" || return 1
+  : >"$logs/histories"
+  progress histories_left $((jobs * each))
   for (( ; jobs > 0; jobs--, first += each)); do
     (cd "$1" && OTTLA_TEST_FULL=1 OTTLA_SEED=$first OTTLA_SEEDS=$each \
-      "$logs/histories.test" -test.v -test.run "$2" -test.timeout 12h | grep -Ev '^=== ') &
+      "$logs/histories.test" -test.v -test.run "$2" -test.timeout 12h | tee -a "$logs/histories" | grep -Ev '^=== ') &
     pids+=($!)
   done
   for pid in "${pids[@]}"; do wait "$pid" || rc=1; done
   return $rc
+}
+
+# histories_left SEEDS reports how many of the seeds the latest test has yet to start. Each seed is a subtest.
+histories_left() {
+  awk -v seeds="$1" '
+    $2 == "RUN" && match($3, /\/seed[_=-]?[0-9]+$/) { test = substr($3, 1, RSTART - 1); started[test]++ }
+    END { print (test == "" ? "up to " seeds : seeds - started[test] " of " seeds), "seeds left", (test == "" ? "" : "in " test) }
+  ' "$logs/histories"
 }
 
 step_power() {
@@ -97,8 +107,11 @@ step_fresh() {
 }
 
 step_fuzz() {
-  local rc=0 package name
-  for package in $(go list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./...); do
+  local rc=0 package name packages left
+  packages=$(go list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./...) || return 1
+  left=$(grep -c . <<<"$packages")
+  for package in $packages; do
+    doing "$((left--)) packages left"
     for name in $(go test -list '^Fuzz' "$package" | grep '^Fuzz'); do
       say "$package $name"
       go test -run '^$' -fuzz "^$name\$" -fuzztime "${FUZZTIME:-20s}" "$package" || rc=1

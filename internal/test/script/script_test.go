@@ -18,7 +18,7 @@ const root = "../../.."
 // basicTools are the only programs of the host that the script finds in these tests, so that the
 // result does not depend on what else is installed.
 const basicTools = "awk bash cat cksum cp cut date diff dirname echo env find getconf git grep head ls mkdir " +
-	"mktemp mv rm sed sort tail tee timeout touch uniq xargs"
+	"mktemp mv rm sed sleep sort tail tee timeout touch uniq xargs"
 
 // stubbedPrograms succeed and do nothing, unless a test replaces them.
 const stubbedPrograms = "chromium gcc ip javac kcat krb5kdc mariadb-install-db micromamba mvn node npm " +
@@ -28,6 +28,7 @@ const stubbedPrograms = "chromium gcc ip javac kcat krb5kdc mariadb-install-db m
 const stubbedGo = `case "$1 $2" in
 	"build "*) while [ "$1" != -o ]; do shift; done; : >"$2" ;;
 	"list ./...") cat "$HOME/packages" ;;
+	"list -e") if [ "$3" = -find ]; then cat "$HOME/packages"; else cat "$HOME/imports"; fi ;;
 	"tool buildid") echo "inputs/${CODE:-code}" ;;
 	esac`
 
@@ -53,7 +54,7 @@ func newScriptRepo(t *testing.T) *scriptRepo {
 		// The script adds that directory to PATH, which would bring the host's programs back.
 		r.write(filepath.Join(r.dir, name), strings.ReplaceAll(string(text), ":/usr/sbin", ""))
 	}
-	for _, name := range strings.Fields("go.sum package.json package-lock.json requirements.txt test/shards.txt") {
+	for _, name := range strings.Fields("go.sum package.json package-lock.json requirements.txt") {
 		r.write(filepath.Join(r.dir, "tools", name), "")
 	}
 	for _, name := range strings.Fields(stubbedPrograms) {
@@ -61,6 +62,7 @@ func newScriptRepo(t *testing.T) *scriptRepo {
 	}
 	r.standIn(r.bin, "python3", `[ "$2" != venv ] || { mkdir -p "$4/bin" && cp "$0" "$4/bin/python"; }`)
 	r.standIn(r.bin, "go", stubbedGo)
+	r.hasPackages(".")
 	r.standIn(r.bin, "id", "echo 0")
 	r.standIn(r.bin, "apt-get", "exit 1") // stub out apt-get, so that the test never installs anything
 	for _, name := range strings.Fields("gofumpt golangci-lint gotestsum govulncheck") {
@@ -94,6 +96,8 @@ func (r *scriptRepo) write(path, text string) {
 }
 
 func (r *scriptRepo) standIn(dir, name, script string) {
+	// A link to a basic tool must go first, or the stub would overwrite the host's program.
+	os.Remove(filepath.Join(dir, name))
 	r.write(filepath.Join(dir, name), "#!/bin/sh\n"+script+"\n")
 }
 

@@ -35,6 +35,8 @@ func (r *scriptRepo) hasPackages(dirs ...string) {
 	r.write(filepath.Join(r.cache, "packages"), list.String())
 }
 
+func (r *scriptRepo) recordFile() string { return filepath.Join(r.cache, "ottla-test", "shards.txt") }
+
 // expectRuns checks which shards and steps a command runs, and how its last line starts.
 func (r *scriptRepo) expectRuns(command, want, end string) {
 	r.t.Helper()
@@ -53,9 +55,11 @@ func TestFullRunsTheShardsThatAreDue(t *testing.T) {
 	r := newShardRepo(t)
 	r.expectRuns("./test full lake", "lake", "all good")
 	r.expectRuns("./test full", "kafka rest", "all good")
-	r.mustRun(commitAll)
+	if changes := r.mustRun("git status --porcelain"); changes != "" {
+		t.Errorf("the runs have changed the work tree:\n%s", changes)
+	}
 	const freshClone = `git clone -q --depth 1 "file://$PWD" "$HOME/clone" && cd "$HOME/clone" && `
-	r.expectRuns(freshClone+`XDG_CACHE_HOME="$HOME/empty" ./test full`, "", "all good")
+	r.expectRuns(freshClone+"./test full", "", "all good")
 	r.expectRuns("touch new && ./test full", "kafka lake rest", "all good")
 	r.mustRun(commitAll)
 	r.expectRuns("./test full", "kafka lake rest", "all good")
@@ -67,9 +71,8 @@ func TestOnlyAWholeShardOnACleanTreeIsRecorded(t *testing.T) {
 	r.expectRuns("OTTLA_SEEDS=1 ./test full kafka", "kafka", "all good")
 	r.tool("gotestsum", "touch edited")
 	r.expectRuns("./test full kafka && rm edited", "kafka", "all good")
-	if changes := r.mustRun("git diff"); changes != "" {
-		t.Error(changes)
-	}
+	r.tool("gotestsum", "")
+	r.expectRuns("./test full", "kafka lake rest", "all good")
 }
 
 func TestAShardIsDueAfterAFailedOrIncompleteRun(t *testing.T) {
@@ -93,7 +96,7 @@ func TestAShardIsDueAfterAFailedOrIncompleteRun(t *testing.T) {
 
 func TestNextRunsTheShardThatHasWaitedLongest(t *testing.T) {
 	r := newShardRepo(t)
-	r.write(filepath.Join(r.dir, "tools/test/shards.txt"),
+	r.write(r.recordFile(),
 		"kafka passed a 2001-02-01T00:00:00Z 1 a\nlake passed b 2001-01-01T00:00:00Z 1 b\n")
 	r.skips("TestA", "missing helm: install helm")
 	r.expectRuns("./test next", "rest", "incomplete")
@@ -102,6 +105,19 @@ func TestNextRunsTheShardThatHasWaitedLongest(t *testing.T) {
 	r.tool("gotestsum", "")
 	for _, shard := range []string{"lake", "kafka", "rest"} {
 		r.expectRuns("./test next", shard, "all good")
+	}
+}
+
+func TestNextVariesWithoutARecord(t *testing.T) {
+	r := newShardRepo(t)
+	picks := map[string]bool{}
+	// The same of three shards is picked 30 times in a row with a probability below 1e-13.
+	for run := 0; run < 30 && len(picks) < 2; run++ {
+		out := r.mustRun("./test next && rm " + r.recordFile())
+		picks[regexp.MustCompile(`(?m)^== (\w+)`).FindString(out)] = true
+	}
+	if len(picks) < 2 {
+		t.Errorf("./test next always runs %v", picks)
 	}
 }
 
