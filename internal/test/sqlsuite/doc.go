@@ -19,9 +19,5 @@
 // itself gives another one at a later time, with the rows of the tables reversed, or with the ties of ORDER BY
 // broken in the other direction. Of such an answer only the types must be equal.
 //
-// # Variables
-//
-//	OTTLA_SQL_MATCH    a regular expression; only the queries whose "FILE:LINE ID TEXT" matches are run
-//	OTTLA_SQL_TIMEOUT  after how long a query counts as hung, by default 30s
-//	OTTLA_SQL_REPORTS  a directory that gets a file for each suite, with every query that is not equal
+// docs/internals/test-variables.md has the variables that select queries and save reports.
 package sqlsuite
