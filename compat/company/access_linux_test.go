@@ -42,8 +42,8 @@ func (n *node) command(args ...string) *exec.Cmd {
 	return cmd
 }
 
-// command returns an `ottla` command of this tree. Its profile logs in as admin, unless args has --command-config.
-func (c *cluster) command(args ...string) *exec.Cmd { return commandIn(c.home, c.newProgram, args) }
+// command returns an operator's `ottla` command. Its profile logs in as admin, unless args has --command-config.
+func (c *cluster) command(args ...string) *exec.Cmd { return commandIn(c.home, c.program, args) }
 
 // output runs a command and returns its standard output. An error includes both outputs.
 func output(cmd *exec.Cmd) (string, error) {
@@ -63,20 +63,6 @@ func (c *cluster) try(args ...string) (string, error) { return output(c.command(
 func (c *cluster) run(args ...string) string {
 	c.t.Helper()
 	out, err := c.try(args...)
-	check(c.t, err)
-	return out
-}
-
-// runOld is run with the program of oldRelease, whose profiles have no URLs of services.
-func (c *cluster) runOld(args ...string) string {
-	c.t.Helper()
-	cmd := commandIn(c.home, c.oldProgram, args)
-	cmd.Env = append(cmd.Env,
-		"OTTLA_BOOTSTRAP_SERVER="+strings.Join(c.brokers(), ","),
-		"OTTLA_COMMAND_CONFIG="+c.settings(admin),
-		"OTTLA_CONNECT_URL=https://"+c.nodes[0].address(connectPort),
-		"OTTLA_REGISTRY_URL=https://"+c.nodes[0].address(registryPort))
-	out, err := output(cmd)
 	check(c.t, err)
 	return out
 }

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
@@ -15,9 +14,6 @@ import (
 
 // This file prepares and starts a cluster.
 
-// oldRelease is the release on which a company starts.
-const oldRelease = "0.4.0"
-
 // The ports of the clusters are below the range of testbed.FreeAddr.
 const (
 	productionPorts = 14100
@@ -27,11 +23,9 @@ const (
 
 // `ottla init` puts a node's listeners at these distances from its first port.
 const (
-	clientPort   = 0
-	httpPort     = 3
-	registryPort = 4
-	connectPort  = 5
-	restPort     = 8
+	clientPort = 0
+	httpPort   = 3
+	restPort   = 8
 )
 
 // A cluster is the cluster of docs/users/production.md. Its methods fail the test unless they return an error.
@@ -42,8 +36,8 @@ type cluster struct {
 	nodes []*node
 	// bucket holds the store, unless it is the zero value.
 	bucket testbed.Bucket
-
-	oldProgram, newProgram string
+	// program runs the operator's commands. Each node has its own program, which differs during an upgrade.
+	program string
 }
 
 type node struct {
@@ -58,30 +52,24 @@ type node struct {
 	runs    []*process.Process
 }
 
-// startProduction starts three nodes of oldRelease. Each of the properties has the form name=value.
-func startProduction(t *testing.T, properties ...string) *cluster {
+// startProduction starts three nodes of the latest release. Each of the properties has the form name=value.
+func startProduction(t *testing.T, bucket testbed.Bucket, properties ...string) *cluster {
 	t.Helper()
-	c := prepareCluster(t, "prod", productionPorts, properties)
-	c.useOldRelease()
+	testbed.Require(t)
+	c := &cluster{t: t, name: "prod", bucket: bucket, program: testbed.OttlaAt(t, testbed.LatestRelease())}
+	c.prepare(productionPorts, properties)
 	c.start(c.nodes...)
 	return c
 }
 
-// prepareCluster writes the files of a cluster of this tree's program.
-func prepareCluster(t *testing.T, name string, firstPort int, properties []string) *cluster {
-	t.Helper()
-	testbed.Require(t)
-	c := &cluster{
-		t:          t,
-		name:       name,
-		home:       t.TempDir(),
-		oldProgram: testbed.OttlaAt(t, oldRelease),
-		newProgram: testbed.Ottla(t),
-	}
-	args := []string{"init", name, "--backup", c.store()}
+// prepare writes the files of three nodes of c.program, with the `ottla init` of the same program.
+func (c *cluster) prepare(firstPort int, properties []string) {
+	c.t.Helper()
+	c.home = c.t.TempDir()
+	args := []string{"init", c.name, "--backup", c.store()}
 	for id := 1; id <= 3; id++ {
-		n := &node{id: id, port: firstPort + id*portsPerNode, program: c.newProgram}
-		n.name = fmt.Sprintf("%s/node-%d", name, id)
+		n := &node{id: id, port: firstPort + id*portsPerNode, program: c.program}
+		n.name = fmt.Sprintf("%s/node-%d", c.name, id)
 		n.dir = filepath.Join(c.home, n.name)
 		c.nodes = append(c.nodes, n)
 		args = append(args, n.address(clientPort))
@@ -89,34 +77,18 @@ func prepareCluster(t *testing.T, name string, firstPort int, properties []strin
 	for _, property := range properties {
 		args = append(args, "--set", property)
 	}
+	if c.bucket.URL != "" {
+		args = append(args, "--set", "ottla.tier.endpoint="+c.bucket.Endpoint)
+		for _, n := range c.nodes {
+			n.env = c.bucket.Environ()
+		}
+	}
 	c.run(args...)
 	// A standby cannot verify the owners of connectors and views, so the manual gives the services a login.
 	for _, n := range c.nodes {
-		appendLines(t, n.file("services.properties"), readFile(t, c.settings(admin)))
-		appendLines(t, n.properties(), "ottla.connect.config=services.properties",
+		appendLines(c.t, n.file("services.properties"), readFile(c.t, c.settings(admin)))
+		appendLines(c.t, n.properties(), "ottla.connect.config=services.properties",
 			"ottla.sql.config=services.properties")
-	}
-	return c
-}
-
-// useOldRelease adapts the files of nodes that have never run to oldRelease, which has no `ottla init`.
-func (c *cluster) useOldRelease() {
-	c.t.Helper()
-	const table = "internal/kafka/config/properties.txt"
-	known := readFile(c.t, filepath.Join(testbed.SourceAt(c.t, oldRelease, table), table))
-	isUnknown := func(line string) bool {
-		name, _, _ := strings.Cut(line, "=")
-		return strings.HasPrefix(name, "ottla.") && !strings.Contains(known, "\n"+name+" ")
-	}
-	id := strings.TrimSpace(c.runOld("storage", "random-uuid"))
-	for _, n := range c.nodes {
-		n.program = c.oldProgram
-		lines := slices.DeleteFunc(strings.Split(readFile(c.t, n.properties()), "\n"), isUnknown)
-		check(c.t, os.WriteFile(n.properties(), []byte(strings.Join(lines, "\n")), 0o600))
-		// In that release, a service with a login does not serve HTTPS with its node's certificate by itself.
-		appendLines(c.t, n.file("services.properties"), "ssl.keystore.type=PEM", "ssl.keystore.location=node.pem")
-		testbed.Run(c.t, n.command("storage", "format", "-c", n.properties(), "--cluster-id="+id,
-			"--add-scram", fmt.Sprintf("SCRAM-SHA-512=[name=%s,password=%s]", admin, c.password(admin))))
 	}
 }
 
@@ -148,22 +120,6 @@ func (c *cluster) store() string {
 		return c.bucket.URL + "/" + c.name
 	}
 	return "file://" + filepath.Join(c.home, "store")
-}
-
-// useBucket makes each node use a bucket from its next start. The zero value changes nothing.
-func (c *cluster) useBucket(bucket testbed.Bucket) {
-	c.t.Helper()
-	if bucket.URL == "" {
-		return
-	}
-	old := c.store()
-	c.bucket = bucket
-	for _, n := range c.nodes {
-		n.env = bucket.Environ()
-		text := strings.Replace(readFile(c.t, n.properties()), old, c.store(), 1)
-		check(c.t, os.WriteFile(n.properties(), []byte(text), 0o600))
-		appendLines(c.t, n.properties(), "ottla.tier.endpoint="+bucket.Endpoint)
-	}
 }
 
 // brokers returns the addresses for Kafka clients.

@@ -15,7 +15,8 @@ func restProxy() feature {
 		forbidden = "kiosk-secrets"
 		instance  = "/consumers/" + user + "/instances/reader"
 	)
-	tap := func(c *cluster, value string) {
+	tap := func(c *cluster, at stage) {
+		value := string(at)
 		call := func(want int, method, path, body string) string {
 			c.t.Helper()
 			status, text := c.callProxy(user, method, path, body)
@@ -47,12 +48,13 @@ func restProxy() feature {
 	return feature{
 		name: "the REST proxy",
 		old: func(c *cluster) {
-			c.runOld("topic", "create", topic, "--partitions", "1")
-			c.runOld("topic", "create", forbidden)
+			c.run("topic", "create", topic, "--partitions", "1")
+			c.run("topic", "create", forbidden)
 			c.createApp(user, "--produce", topic, "--consume", topic)
+			tap(c, beforeUpgrade)
 		},
-		mixed: func(c *cluster, upgraded int) { tap(c, fmt.Sprint("upgraded nodes: ", upgraded)) },
-		check: func(c *cluster, at stage) { tap(c, string(at)) },
+		mixed: func(c *cluster, upgraded int) { tap(c, duringUpgrade(upgraded)) },
+		check: tap,
 	}
 }
 

@@ -11,7 +11,7 @@ import (
 	"ottla.dev/ottla/internal/test/wait"
 )
 
-// roles checks that a role's rights and members last. At each stage, one user replaces the other in the role.
+// roles checks that a role's rights and members last. In each check, one user replaces the other in the role.
 func roles() feature {
 	const (
 		role  = "clerks"
@@ -40,15 +40,15 @@ func roles() feature {
 	return feature{
 		name: "roles",
 		old: func(c *cluster) {
-			c.runOld("topic", "create", topic)
-			c.runOld("acl", "add", "--principal", "Group:"+role, "--operation", "write", "--topic", topic)
+			c.run("topic", "create", topic)
+			c.run("acl", "add", "--principal", "Group:"+role, "--operation", "write", "--topic", topic)
 			c.createApp(member, "--consume", topic)
 			c.createApp(outsider, "--consume", topic)
-		},
-		setUp: func(c *cluster) {
 			c.run("config", "set", "cluster", "ottla.acl.groups.enable=true")
 			c.run("role", "add", role, member)
+			expectRights(c)
 		},
+		mixed: func(c *cluster, _ int) { expectRights(c) },
 		check: func(c *cluster, _ stage) {
 			expectRights(c)
 			c.run("role", "remove", role, member)

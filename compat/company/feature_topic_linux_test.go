@@ -3,7 +3,6 @@ package company_test
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -19,7 +18,8 @@ func applicationTopic() feature {
 		forbidden = "salaries"
 	)
 	var written string
-	order := func(c *cluster, value string) {
+	order := func(c *cluster, at stage) {
+		value := string(at)
 		ctx, cancel := context.WithTimeout(c.t.Context(), wait.Limit)
 		defer cancel()
 		client := c.client(user, kgo.ConsumerGroup(user), kgo.ConsumeTopics(topic), kgo.DisableAutoCommit())
@@ -45,12 +45,12 @@ func applicationTopic() feature {
 	return feature{
 		name: "an application's topic",
 		old: func(c *cluster) {
-			c.runOld("topic", "create", topic, "--partitions", "1")
-			c.runOld("topic", "create", forbidden)
+			c.run("topic", "create", topic, "--partitions", "1")
+			c.run("topic", "create", forbidden)
 			c.createApp(user, "--produce", topic, "--consume", topic)
-			order(c, "before the upgrade")
+			order(c, beforeUpgrade)
 		},
-		mixed: func(c *cluster, upgraded int) { order(c, fmt.Sprint("upgraded nodes: ", upgraded)) },
-		check: func(c *cluster, at stage) { order(c, string(at)) },
+		mixed: func(c *cluster, upgraded int) { order(c, duringUpgrade(upgraded)) },
+		check: order,
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"ottla.dev/ottla/internal/test/wait"
 )
 
-// schemaValidation checks that a topic validates only once all brokers can, and then at every leader.
+// schemaValidation checks that every leader of a topic validates records, and accepts the schemas of all stages so far.
 func schemaValidation() feature {
 	const (
 		user       = "billing"
@@ -23,37 +23,37 @@ func schemaValidation() feature {
 		validate   = "confluent.value.schema.validation=true"
 		partitions = 3
 	)
+	results := map[string]error{"text": kerr.InvalidRecord} // of a write, by the record's value
+	bill := func(c *cluster, at stage) {
+		ctx, cancel := context.WithTimeout(c.t.Context(), wait.Limit)
+		defer cancel()
+		client := c.client(user, kgo.RecordPartitioner(kgo.ManualPartitioner()))
+		defer client.Close()
+		// One node registers the schema, and the leaders on the other nodes must accept it at once.
+		header := binary.BigEndian.AppendUint32([]byte{0}, registerInvoice(c, topic+"-value", at))
+		valid := string(header) + "\x00"
+		if _, isReused := results[valid]; isReused {
+			c.t.Errorf("the new schema has the ID of an earlier schema: %x", header)
+		}
+		results[valid] = nil
+		for partition := range int32(partitions) {
+			for value, want := range results {
+				record := &kgo.Record{Topic: topic, Partition: partition, Value: []byte(value)}
+				if err := client.ProduceSync(ctx, record).FirstErr(); !errors.Is(err, want) {
+					c.t.Errorf("%q to partition %d: got %v, want %v", value, partition, err, want)
+				}
+			}
+		}
+	}
 	return feature{
 		name: "schema validation",
 		old: func(c *cluster) {
-			c.runOld("topic", "create", topic, "--partitions", fmt.Sprint(partitions))
+			c.run("topic", "create", topic, "--partitions", fmt.Sprint(partitions), "--config", validate)
 			c.createApp(user, "--produce", topic)
+			bill(c, beforeUpgrade)
 		},
-		mixed: func(c *cluster, _ int) {
-			// The first message is from an upgraded controller, and the second from an old controller.
-			out, err := c.try("topic", "alter", topic, "--config", validate)
-			text := strings.ToLower(fmt.Sprint(out, err))
-			if err == nil || !strings.Contains(text, "earlier release") && !strings.Contains(text, "unknown") {
-				c.t.Errorf("enabling validation next to an old broker: %s", text)
-			}
-		},
-		setUp: func(c *cluster) { c.run("topic", "alter", topic, "--config", validate) },
-		check: func(c *cluster, at stage) {
-			ctx, cancel := context.WithTimeout(c.t.Context(), wait.Limit)
-			defer cancel()
-			client := c.client(user, kgo.RecordPartitioner(kgo.ManualPartitioner()))
-			defer client.Close()
-			// One node registers the schema, and the leaders on the other nodes must accept it at once.
-			valid := binary.BigEndian.AppendUint32([]byte{0}, registerInvoice(c, topic+"-value", at))
-			for partition := range int32(partitions) {
-				for value, want := range map[string]error{string(valid) + "\x00": nil, "text": kerr.InvalidRecord} {
-					record := &kgo.Record{Topic: topic, Partition: partition, Value: []byte(value)}
-					if err := client.ProduceSync(ctx, record).FirstErr(); !errors.Is(err, want) {
-						c.t.Errorf("%q to partition %d: got %v, want %v", value, partition, err, want)
-					}
-				}
-			}
-		},
+		mixed: func(c *cluster, upgraded int) { bill(c, duringUpgrade(upgraded)) },
+		check: bill,
 	}
 }
 

@@ -20,6 +20,7 @@ const standbyName = "dr"
 // unless that is nil, when the first node and when the first two nodes are upgraded.
 func (c *cluster) upgrade(mixed func(upgraded int), properties ...string) {
 	c.t.Helper()
+	c.upgradeCommands()
 	for i, n := range c.nodes {
 		if i > 0 && mixed != nil {
 			mixed(i)
@@ -29,14 +30,19 @@ func (c *cluster) upgrade(mixed func(upgraded int), properties ...string) {
 	c.raiseFeatures()
 }
 
+// upgradeCommands gives the operator the program of this tree. No command may run at the same time.
+func (c *cluster) upgradeCommands() {
+	c.t.Helper()
+	c.program = testbed.Ottla(c.t)
+}
+
 // upgradeNode returns when the node has caught up, so that the next node could stop.
 func (c *cluster) upgradeNode(n *node, properties ...string) {
 	c.t.Helper()
 	c.await("", "cluster", "restart-check", strconv.Itoa(n.id))
 	testbed.Stop(c.t, n.Process)
 	check(c.t, n.Wait())
-	n.program = c.newProgram
-	appendLines(c.t, n.properties(), "ottla.rest.listener=https://"+n.address(restPort)) // oldRelease rejects it
+	n.program = testbed.Ottla(c.t)
 	appendLines(c.t, n.properties(), properties...)
 	c.start(n)
 	c.await("", "cluster", "restart-check", strconv.Itoa(n.id%len(c.nodes)+1))
@@ -81,15 +87,10 @@ func (c *cluster) backUpAndRestore() {
 // release of c's first node.
 func (c *cluster) startStandby(properties []string) *cluster {
 	c.t.Helper()
-	standby := prepareCluster(c.t, "west", standbyPorts, properties)
-	standby.useBucket(c.bucket)
-	run := standby.run
-	if c.nodes[0].program == c.oldProgram {
-		standby.useOldRelease()
-		run = standby.runOld
-	}
+	standby := &cluster{t: c.t, name: "west", bucket: c.bucket, program: c.nodes[0].program}
+	standby.prepare(standbyPorts, properties)
 	standby.start(standby.nodes...)
-	run(
+	standby.run(
 		"standby", "create", standbyName, "--execute",
 		"--source", strings.Join(c.brokers(), ","), "--source-config", c.settings(admin),
 	)

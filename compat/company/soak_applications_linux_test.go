@@ -44,7 +44,7 @@ type applications struct {
 
 func (s *soak) createApplications() *applications {
 	for _, topic := range ledgerTopics() {
-		s.prod.runOld("topic", "create", topic, "--partitions", "3")
+		s.prod.run("topic", "create", topic, "--partitions", "3")
 	}
 	rights := []string{"--group", billingGroup, "--group", temporaryPrefix + "*", "--transactional-id", appUser}
 	for _, topic := range append(ledgerTopics(), temporaryPrefix+"*") {
@@ -173,10 +173,7 @@ func (a *applications) bill(ctx context.Context, lifetime time.Duration) error {
 // runJob creates a topic, passes records through it with a new group, and deletes the group and the topic.
 func (a *applications) runJob(ctx context.Context, operator *kadm.Client, round int) error {
 	name := fmt.Sprint(temporaryPrefix, round)
-	// Two replicas, because a controller of oldRelease rejects a topic with three while a node restarts.
-	if _, err := operator.CreateTopic(
-		ctx, 2, 2, map[string]*string{"min.insync.replicas": new("1")}, name,
-	); err != nil {
+	if _, err := operator.CreateTopic(ctx, 2, 3, nil, name); err != nil {
 		return fmt.Errorf("creating the topic: %w", err)
 	}
 	options := []kgo.Opt{kgo.ConsumeTopics(name)}

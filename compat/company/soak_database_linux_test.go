@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"net"
-	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -40,25 +38,8 @@ func (s *soak) captureDatabase() *database {
 	db := &database{soak: s, shop: connect("shop"), replica: connect("replica")}
 	server.Exec("shop", "CREATE TABLE orders (id int PRIMARY KEY, customer int NOT NULL, amount int NOT NULL)",
 		fmt.Sprintf("INSERT INTO orders SELECT i, i %% 50, i FROM generate_series(1, %d) i", orderIDs))
-	s.prod.runOld("connect", "capture", server.URL("shop"), "orders")
-	s.prod.runOld("sql", "CREATE MATERIALIZED VIEW totals AS "+viewQuery)
-
-	// In oldRelease, capture has no --to.
-	sink := filepath.Join(s.prod.home, "replica.properties")
-	appendLines(s.t, sink,
-		"name=replica",
-		"connector.class=io.debezium.connector.jdbc.JdbcSinkConnector",
-		"connection.url=jdbc:postgresql://"+net.JoinHostPort(server.Host, server.Port)+"/replica",
-		"connection.username="+testbed.PostgresUser,
-		"connection.password="+testbed.Password,
-		"topics=shop.public.orders",
-		"collection.name.format=orders",
-		"insert.mode=upsert",
-		"primary.key.mode=record_key",
-		"delete.enabled=true",
-		"truncate.enabled=true",
-		"schema.evolution=basic")
-	s.prod.runOld("connect", "create", sink)
+	s.prod.run("connect", "capture", server.URL("shop"), "orders", "--to", server.URL("replica"))
+	s.prod.run("sql", "CREATE MATERIALIZED VIEW totals AS "+viewQuery)
 	return db
 }
 
@@ -102,7 +83,7 @@ func (db *database) verify() {
 	db.figure("rows of the view that equal PostgreSQL's", strings.Count(want, "\n"))
 
 	rows := strings.Count(db.rows(db.shop, table), "\n")
-	for _, connector := range []string{"shop", "replica"} {
+	for _, connector := range []string{"shop", "shop-to-replica"} {
 		out := db.prod.run("connect", "verify", connector, "-o", "json")
 		tables, err := decodeRows[struct{ Equal int }](out)
 		check(db.t, err)

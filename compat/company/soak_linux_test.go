@@ -13,6 +13,7 @@ import (
 
 	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
@@ -30,7 +31,7 @@ type soak struct {
 
 func TestSoak(t *testing.T) {
 	s := &soak{t: t, length: soakLength(t)}
-	s.prod = startProduction(t, s.properties()...)
+	s.prod = startProduction(t, testbed.Bucket{}, s.properties()...)
 	apps := s.createApplications()
 	db := s.captureDatabase()
 	s.standby = s.prod.startStandby(s.properties())
@@ -41,6 +42,7 @@ func TestSoak(t *testing.T) {
 	monitors := newTasks(t)
 	health := new(healthWatch)
 	for _, c := range s.clusters() {
+		c.upgradeCommands()
 		health.poll(monitors, c, 5*time.Second)
 	}
 	load := newTasks(t)
@@ -91,7 +93,6 @@ func soakLength(t *testing.T) time.Duration {
 // so a disk that only grows would be correct.
 func (s *soak) properties() []string {
 	return []string{
-		"remote.log.storage.system.enable=true",
 		fmt.Sprintf("leader.imbalance.check.interval.seconds=%.0f", s.leaderCheck().Seconds()),
 		s.fraction("log.roll.ms", 30),
 		s.fraction("log.retention.check.interval.ms", 120),
@@ -117,7 +118,7 @@ func (s *soak) fraction(name string, divisor int64) string {
 // tier moves the applications' older records to the cluster's store. A standby does not copy these configs.
 func (s *soak) tier(c *cluster) {
 	for _, topic := range ledgerTopics() {
-		c.runOld("config", "set", "topic", topic, "remote.storage.enable=true", s.fraction("local.retention.ms", 30))
+		c.run("config", "set", "topic", topic, "remote.storage.enable=true", s.fraction("local.retention.ms", 30))
 	}
 }
 

@@ -29,12 +29,10 @@ type warning struct {
 	from, to time.Time
 }
 
-// An effect is a warning that the test rightly causes, by default with a restart in the same cluster.
+// An effect is a warning that the test rightly causes with a restart in the same cluster.
 type effect struct {
 	pattern string        // a regular expression, in which NODE stands for the ID of the restarted node
 	lasts   time.Duration // after the restart
-	mixed   bool          // only while a node runs oldRelease
-	anyTime bool          // also between restarts
 }
 
 // healthEffects lists the true findings.
@@ -45,15 +43,6 @@ func (s *soak) healthEffects() []effect {
 		{pattern: `^warn: \d+ partitions? under-replicated .* out of sync: NODE$`},
 		{pattern: `^warn: controller NODE (has not contacted|does not respond|is silent|is \d+ records behind)`},
 		{pattern: `^bad: the controller quorum has 2 of 3 voters up.*: NODE;`},
-		// Unlike this release, oldRelease cannot create a coordinator's topic while one of three nodes is stopped.
-		{pattern: `replication.factor=3 exceeds the [^:]+: __\w+ cannot be created`, mixed: true},
-		// The standby of oldRelease reports each topic that the source has deleted. This release must not.
-		{pattern: `: the source has deleted the topic ` + temporaryPrefix + `\d+,`, mixed: true, anyTime: true},
-		{
-			pattern: `: topic ` + temporaryPrefix + `\d+: the source does not have the topic;`,
-			mixed:   true,
-			anyTime: true,
-		},
 		// The controller moves the leaders back at its next check.
 		{pattern: `^warn: \d+ partitions? not led by the preferred replica`, lasts: s.leadersReturn()},
 	}
@@ -64,11 +53,8 @@ func (s *soak) healthEffects() []effect {
 func logEffects() []effect { return nil }
 
 func (e effect) explains(w warning, r restart) bool {
-	if last := r.cluster.nodes[len(r.cluster.nodes)-1]; e.mixed && w.from.After(last.Started) {
-		return false
-	}
 	duringRestart := w.to.After(r.from) && w.from.Before(r.to.Add(e.lasts))
-	return w.cluster == r.cluster && (duringRestart || e.anyTime) &&
+	return w.cluster == r.cluster && duringRestart &&
 		regexp.MustCompile(strings.ReplaceAll(e.pattern, "NODE", strconv.Itoa(r.node))).MatchString(w.text)
 }
 
