@@ -42,23 +42,29 @@ func newFixtureWith(t *testing.T, props map[string]string, txns TxnCoordinator) 
 		t.Fatal(err)
 	}
 	w := &fixture{t: t, img: image.Empty(), mem: vfs.NewMem()}
+	w.start(settings, txns)
+	t.Cleanup(func() { _ = w.b.Close() })
+	return w
+}
+
+// start creates the broker on the fixture's disk, and loads the fixture's image.
+func (w *fixture) start(settings *config.Config, txns TxnCoordinator) {
+	w.t.Helper()
 	src := rand.New(rand.NewPCG(1, 2))
 	f, err := storage.OpenLogDir(storage.LogDirConfig{
 		FS: w.mem, Path: "/data", ClusterID: "any words", NodeID: 1,
 		NewID: func() model.UUID { return model.RandomUUID(src.Uint64) },
 	})
 	if err != nil {
-		t.Fatal(err)
+		w.t.Fatal(err)
 	}
 	w.b = New(Config{
 		NodeID: 1, Settings: settings, LogDirs: []*storage.LogDir{f}, Codecs: batch.NewCodecs(),
-		Rand: rand.New(rand.NewPCG(3, 4)), Txns: txns, Log: slog.New(slog.NewTextHandler(t.Output(), nil)),
+		Rand: rand.New(rand.NewPCG(3, 4)), Txns: txns, Log: slog.New(slog.NewTextHandler(w.t.Output(), nil)),
 	})
 	if err := w.b.Load(w.img); err != nil {
-		t.Fatal(err)
+		w.t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = w.b.Close() })
-	return w
 }
 
 // apply applies the records to the broker as one metadata delta.
