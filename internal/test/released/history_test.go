@@ -84,13 +84,15 @@ func TestEmptyNodeDoesNotAdoptPoints1(t *testing.T) {
 
 func TestRollingUpgradeKeepsBackupsIncremental(t *testing.T) {
 	suite.Slow(t)
-	for name, order := range map[string][]int{"coordinator first": {0, 1}, "coordinator last": {1, 0}} {
-		t.Run(name, func(t *testing.T) { upgradeBetweenBackups(t, order) })
+	// 0.3.0 is the only release whose backups have no history ID.
+	for _, version := range []string{"0.3.0", testbed.LatestRelease()} {
+		for name, order := range map[string][]int{"coordinator first": {0, 1}, "coordinator last": {1, 0}} {
+			t.Run(version+"/"+name, func(t *testing.T) { upgradeBetweenBackups(t, testbed.OttlaAt(t, version), order) })
+		}
 	}
 }
 
-func upgradeBetweenBackups(t *testing.T, order []int) {
-	released := testbed.OttlaAt(t, "0.3.0")
+func upgradeBetweenBackups(t *testing.T, released string, order []int) {
 	current := testbed.Ottla(t)
 	dir := t.TempDir()
 	url := "file://" + filepath.Join(dir, "store")

@@ -108,8 +108,9 @@ func (db capturedDatabase) startCapture(t *testing.T, w testbed.REST, addr strin
 // changes that were made in between, and repeats nothing.
 func TestCaptureHandover(t *testing.T) {
 	testbed.Require(t)
-	for _, commit := range []string{"0.2.0", "0.3.0"} {
-		t.Run(commit, func(t *testing.T) { handOverCapture(t, testbed.OttlaAt(t, commit)) })
+	// 0.2.0 is the first release with database sources, and 0.3.0 is the last whose offsets lack the member "strict".
+	for _, version := range []string{"0.2.0", "0.3.0", testbed.LatestRelease()} {
+		t.Run(version, func(t *testing.T) { handOverCapture(t, testbed.OttlaAt(t, version)) })
 	}
 }
 
