@@ -167,7 +167,7 @@ func (b *builder) apply(r record.Metadata) error {
 func (b *builder) applySetting(r record.Metadata) error {
 	switch r := r.(type) {
 	case *record.RegisterControllerRecord:
-		b.controllers = b.controllers.put(b.edit, model.NodeID(r.ControllerID), newController(r))
+		b.controllers = put(b.controllers, b.edit, model.NodeID(r.ControllerID), newController(r))
 		b.delta.Controllers = true
 	case *record.UnregisterControllerRecord:
 		return b.unregisterController(model.NodeID(r.ControllerID))
@@ -182,17 +182,17 @@ func (b *builder) applySetting(r record.Metadata) error {
 	case *record.RemoveAccessControlEntryRecord:
 		return b.removeACL(r)
 	case *record.UserScramCredentialRecord:
-		b.scram = b.scram.put(b.edit, scramKey{r.Name, r.Mechanism}, r)
+		b.scram = put(b.scram, b.edit, scramKey{r.Name, r.Mechanism}, r)
 		b.delta.Scram = true
 	case *record.RemoveUserScramCredentialRecord:
 		return b.removeScram(r)
 	case *record.ClientQuotaRecord:
 		b.setQuota(r)
 	case *record.DelegationTokenRecord:
-		b.tokens = b.tokens.put(b.edit, r.TokenID, r)
+		b.tokens = put(b.tokens, b.edit, r.TokenID, r)
 		b.delta.Tokens = true
 	case *record.RemoveDelegationTokenRecord:
-		b.tokens = b.tokens.del(b.edit, r.TokenID)
+		b.tokens = del(b.tokens, b.edit, r.TokenID)
 		b.delta.Tokens = true
 	case *record.NoOpRecord, *record.ZkMigrationStateRecord:
 	default:

@@ -16,13 +16,13 @@ import (
 // node's image differs from the controller's. It is reported as an error instead of being ignored.
 
 func (b *builder) setBroker(next *Broker) {
-	b.brokers = b.brokers.put(b.edit, next.ID, next)
+	b.brokers = put(b.brokers, b.edit, next.ID, next)
 	b.delta.broker(next.ID)
 }
 
 // brokerAtEpoch returns a broker's registration, or an error if it does not have the given epoch.
 func (b *builder) brokerAtEpoch(id model.NodeID, epoch model.BrokerEpoch) (*Broker, error) {
-	have, ok := b.brokers.get(id)
+	have, ok := get(b.brokers, id)
 	if !ok {
 		return nil, fmt.Errorf("broker %d is not registered", id)
 	}
@@ -36,7 +36,7 @@ func (b *builder) unregister(id model.NodeID, epoch model.BrokerEpoch) error {
 	if _, err := b.brokerAtEpoch(id, epoch); err != nil {
 		return err
 	}
-	b.brokers = b.brokers.del(b.edit, id)
+	b.brokers = del(b.brokers, b.edit, id)
 	b.delta.broker(id)
 	return nil
 }
@@ -64,10 +64,10 @@ func (b *builder) changeBroker(r *record.BrokerRegistrationChangeRecord) error {
 }
 
 func (b *builder) unregisterController(id model.NodeID) error {
-	if _, ok := b.controllers.get(id); !ok {
+	if _, ok := get(b.controllers, id); !ok {
 		return fmt.Errorf("controller %d is not registered", id)
 	}
-	b.controllers = b.controllers.del(b.edit, id)
+	b.controllers = del(b.controllers, b.edit, id)
 	b.delta.Controllers = true
 	return nil
 }
@@ -93,10 +93,10 @@ func (b *builder) setConfig(r *record.ConfigRecord) {
 		m[r.Name] = *r.Value
 	}
 	if len(m) == 0 {
-		b.configs = b.configs.del(b.edit, res)
+		b.configs = del(b.configs, b.edit, res)
 		return
 	}
-	b.configs = b.configs.put(b.edit, res, m)
+	b.configs = put(b.configs, b.edit, res, m)
 }
 
 func (b *builder) setFeature(r *record.FeatureLevelRecord) error {
@@ -106,9 +106,9 @@ func (b *builder) setFeature(r *record.FeatureLevelRecord) error {
 	case b.Feature(r.Name) == r.FeatureLevel:
 		return nil
 	case r.FeatureLevel == 0:
-		b.features = b.features.del(b.edit, r.Name)
+		b.features = del(b.features, b.edit, r.Name)
 	default:
-		b.features = b.features.put(b.edit, r.Name, r.FeatureLevel)
+		b.features = put(b.features, b.edit, r.Name, r.FeatureLevel)
 	}
 	b.delta.Features = true
 	return nil
@@ -125,29 +125,29 @@ func (b *builder) setProducerIDs(r *record.ProducerIdsRecord) error {
 }
 
 func (b *builder) addACL(r *record.AccessControlEntryRecord) error {
-	if _, ok := b.acls.get(r.ID); ok {
+	if _, ok := get(b.acls, r.ID); ok {
 		return fmt.Errorf("an ACL with ID %s already exists", r.ID)
 	}
-	b.acls = b.acls.put(b.edit, r.ID, r)
+	b.acls = put(b.acls, b.edit, r.ID, r)
 	b.delta.ACLs = true
 	return nil
 }
 
 func (b *builder) removeACL(r *record.RemoveAccessControlEntryRecord) error {
-	if _, ok := b.acls.get(r.ID); !ok {
+	if _, ok := get(b.acls, r.ID); !ok {
 		return fmt.Errorf("unknown ACL ID %s", r.ID)
 	}
-	b.acls = b.acls.del(b.edit, r.ID)
+	b.acls = del(b.acls, b.edit, r.ID)
 	b.delta.ACLs = true
 	return nil
 }
 
 func (b *builder) removeScram(r *record.RemoveUserScramCredentialRecord) error {
 	key := scramKey{r.Name, r.Mechanism}
-	if _, ok := b.scram.get(key); !ok {
+	if _, ok := get(b.scram, key); !ok {
 		return fmt.Errorf("user %q has no credential for mechanism %d", r.Name, r.Mechanism)
 	}
-	b.scram = b.scram.del(b.edit, key)
+	b.scram = del(b.scram, b.edit, key)
 	b.delta.Scram = true
 	return nil
 }
@@ -161,9 +161,9 @@ func (b *builder) setQuota(r *record.ClientQuotaRecord) {
 	})
 	key := quotaKeyOf(&kept)
 	if r.Remove {
-		b.quotas = b.quotas.del(b.edit, key)
+		b.quotas = del(b.quotas, b.edit, key)
 	} else {
-		b.quotas = b.quotas.put(b.edit, key, &kept)
+		b.quotas = put(b.quotas, b.edit, key, &kept)
 	}
 	b.delta.Quotas = true
 }

@@ -18,7 +18,7 @@ func (b *builder) topic(id model.UUID) (*Topic, error) {
 	if t := b.owned[id]; t != nil {
 		return t, nil
 	}
-	t, ok := b.topics.get(id)
+	t, ok := get(b.topics, id)
 	if !ok {
 		return nil, fmt.Errorf("unknown topic ID %s", id)
 	}
@@ -33,20 +33,20 @@ func (b *builder) own(t *Topic) {
 		b.owned = map[model.UUID]*Topic{}
 	}
 	b.owned[t.ID] = t
-	b.topics = b.topics.put(b.edit, t.ID, t)
+	b.topics = put(b.topics, b.edit, t.ID, t)
 }
 
 func (b *builder) createTopic(r *record.TopicRecord) error {
-	if id, ok := b.names.get(r.Name); ok {
+	if id, ok := get(b.names, r.Name); ok {
 		return fmt.Errorf("topic %q already exists with ID %s", r.Name, id)
 	}
-	if t, ok := b.topics.get(r.TopicID); ok {
+	if t, ok := get(b.topics, r.TopicID); ok {
 		return fmt.Errorf("topic ID %s already belongs to topic %q", r.TopicID, t.Name)
 	}
 	b.own(newTopic(r.Name, r.TopicID))
-	b.names = b.names.put(b.edit, r.Name, r.TopicID)
+	b.names = put(b.names, b.edit, r.Name, r.TopicID)
 	if key, ok := collider(r.Name); ok {
-		b.colliders = b.colliders.put(b.edit, key, struct{}{})
+		b.colliders = put(b.colliders, b.edit, key, struct{}{})
 	}
 	b.delta.topic(r.TopicID)
 	return nil
@@ -64,7 +64,7 @@ func collider(name string) (nameKey, bool) {
 }
 
 func (b *builder) removeTopic(r *record.RemoveTopicRecord) error {
-	t, ok := b.topics.get(r.TopicID)
+	t, ok := get(b.topics, r.TopicID)
 	if !ok {
 		return fmt.Errorf("unknown topic ID %s", r.TopicID)
 	}
@@ -73,16 +73,16 @@ func (b *builder) removeTopic(r *record.RemoveTopicRecord) error {
 		b.index(model.TopicIDPartition{ID: t.ID, Partition: n}, p.Replicas, nil)
 		d.touch(n)
 	}
-	b.topics = b.topics.del(b.edit, t.ID)
-	b.names = b.names.del(b.edit, t.Name)
+	b.topics = del(b.topics, b.edit, t.ID)
+	b.names = del(b.names, b.edit, t.Name)
 	if key, ok := collider(t.Name); ok {
-		b.colliders = b.colliders.del(b.edit, key)
+		b.colliders = del(b.colliders, b.edit, key)
 	}
 	delete(b.owned, t.ID)
 	// Configs are stored by topic name, and the log has no records for their removal. A later topic with this name must
 	// not inherit them.
 	if res := (ConfigResource{TopicConfig, t.Name}); b.Config(res) != nil {
-		b.configs = b.configs.del(b.edit, res)
+		b.configs = del(b.configs, b.edit, res)
 		b.delta.config(res)
 	}
 	return nil
@@ -125,7 +125,7 @@ func (b *builder) put(t *Topic, number int32, p *Partition) {
 		before = old.Replicas
 	}
 	b.index(model.TopicIDPartition{ID: t.ID, Partition: number}, before, p.Replicas)
-	t.parts = t.parts.put(b.edit, number, p)
+	t.parts = put(t.parts, b.edit, number, p)
 	b.delta.topic(t.ID).touch(number)
 }
 
@@ -135,22 +135,22 @@ func (b *builder) index(tp model.TopicIDPartition, before, after []model.NodeID)
 		if slices.Contains(after, id) {
 			continue
 		}
-		held, _ := b.onNode.get(id)
-		if held = held.del(b.edit, tp); held.len() > 0 {
-			b.onNode = b.onNode.put(b.edit, id, held)
+		held, _ := get(b.onNode, id)
+		if held = del(held, b.edit, tp); size(held) > 0 {
+			b.onNode = put(b.onNode, b.edit, id, held)
 		} else {
-			b.onNode = b.onNode.del(b.edit, id)
+			b.onNode = del(b.onNode, b.edit, id)
 		}
 	}
 	for _, id := range after {
 		if slices.Contains(before, id) {
 			continue
 		}
-		held, ok := b.onNode.get(id)
+		held, ok := get(b.onNode, id)
 		if !ok {
 			held = newTree[model.TopicIDPartition, struct{}](cmpPartition)
 		}
-		b.onNode = b.onNode.put(b.edit, id, held.put(b.edit, tp, struct{}{}))
+		b.onNode = put(b.onNode, b.edit, id, put(held, b.edit, tp, struct{}{}))
 	}
 }
 
@@ -158,13 +158,13 @@ func (b *builder) index(tp model.TopicIDPartition, before, after []model.NodeID)
 func (b *builder) clearELR(r *record.ClearElrRecord) error {
 	var ids []model.UUID
 	if r.TopicName != "" {
-		id, ok := b.names.get(r.TopicName)
+		id, ok := get(b.names, r.TopicName)
 		if !ok {
 			return fmt.Errorf("unknown topic %q", r.TopicName)
 		}
 		ids = []model.UUID{id}
 	} else {
-		for id := range b.topics.all() {
+		for id := range entries(b.topics) {
 			ids = append(ids, id)
 		}
 	}
@@ -179,7 +179,7 @@ func (b *builder) clearELR(r *record.ClearElrRecord) error {
 // clearTopicELR clears the eligible leader replicas of a topic's partitions, as ordinary changes that raise the
 // partition epoch.
 func (b *builder) clearTopicELR(id model.UUID) error {
-	t, _ := b.topics.get(id)
+	t, _ := get(b.topics, id)
 	// Collect the partitions first, because a change may modify the tree in place during the iteration.
 	var have []int32
 	for n, p := range t.Partitions() {

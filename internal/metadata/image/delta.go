@@ -206,7 +206,7 @@ func Diff(from, to *Image) *Delta {
 func union[K, V any](a, b tree[K, V]) iter.Seq2[K, V] {
 	return func(yield func(K, V) bool) {
 		for _, t := range []tree[K, V]{a, b} {
-			for k, v := range t.all() {
+			for k, v := range entries(t) {
 				if !yield(k, v) {
 					return
 				}
@@ -220,11 +220,11 @@ func same[K, V any](a, b tree[K, V], equal func(a, b V) bool) bool {
 	if a.root == b.root {
 		return true
 	}
-	if a.len() != b.len() {
+	if size(a) != size(b) {
 		return false
 	}
-	for k, v := range a.all() {
-		if w, ok := b.get(k); !ok || !equal(v, w) {
+	for k, v := range entries(a) {
+		if w, ok := get(b, k); !ok || !equal(v, w) {
 			return false
 		}
 	}

@@ -126,31 +126,31 @@ func (i *Image) At(offset model.Offset, epoch model.Epoch) *Image {
 func (i *Image) InTransaction() bool { return i.txn != nil }
 
 // Broker returns a registered broker.
-func (i *Image) Broker(id model.NodeID) (*Broker, bool) { return i.brokers.get(id) }
+func (i *Image) Broker(id model.NodeID) (*Broker, bool) { return get(i.brokers, id) }
 
 // Brokers yields the registered brokers by id, fenced ones included.
 func (i *Image) Brokers() iter.Seq[*Broker] { return values(i.brokers) }
 
 // NumBrokers counts the registered brokers, fenced ones included.
-func (i *Image) NumBrokers() int { return i.brokers.len() }
+func (i *Image) NumBrokers() int { return size(i.brokers) }
 
 // Controller returns a registered controller.
-func (i *Image) Controller(id model.NodeID) (*Controller, bool) { return i.controllers.get(id) }
+func (i *Image) Controller(id model.NodeID) (*Controller, bool) { return get(i.controllers, id) }
 
 // Controllers yields the registered controllers by id.
 func (i *Image) Controllers() iter.Seq[*Controller] { return values(i.controllers) }
 
 // Topic returns the topic with the given name.
 func (i *Image) Topic(name string) (*Topic, bool) {
-	id, ok := i.names.get(name)
+	id, ok := get(i.names, name)
 	if !ok {
 		return nil, false
 	}
-	return i.topics.get(id)
+	return get(i.topics, id)
 }
 
 // TopicByID returns the topic with the given ID.
-func (i *Image) TopicByID(id model.UUID) (*Topic, bool) { return i.topics.get(id) }
+func (i *Image) TopicByID(id model.UUID) (*Topic, bool) { return get(i.topics, id) }
 
 // Topics yields all topics by name.
 func (i *Image) Topics() iter.Seq[*Topic] { return i.TopicsFrom("") }
@@ -158,8 +158,8 @@ func (i *Image) Topics() iter.Seq[*Topic] { return i.TopicsFrom("") }
 // TopicsFrom yields the topics in name order, starting at the given name.
 func (i *Image) TopicsFrom(name string) iter.Seq[*Topic] {
 	return func(yield func(*Topic) bool) {
-		for _, id := range i.names.from(name) {
-			if t, ok := i.topics.get(id); ok && !yield(t) {
+		for _, id := range entriesFrom(i.names, name) {
+			if t, ok := get(i.topics, id); ok && !yield(t) {
 				return
 			}
 		}
@@ -167,13 +167,13 @@ func (i *Image) TopicsFrom(name string) iter.Seq[*Topic] {
 }
 
 // NumTopics counts the topics.
-func (i *Image) NumTopics() int { return i.topics.len() }
+func (i *Image) NumTopics() int { return size(i.topics) }
 
 // CollidingTopic returns an existing topic whose name differs from name only in '.' and '_'. The
 // two topics would have the same metric names.
 func (i *Image) CollidingTopic(name string) (string, bool) {
 	key := model.CollisionKey(name)
-	for k := range i.colliders.from(nameKey{key: key}) {
+	for k := range entriesFrom(i.colliders, nameKey{key: key}) {
 		if k.key != key {
 			break
 		}
@@ -188,14 +188,14 @@ func (i *Image) CollidingTopic(name string) (string, bool) {
 // id and number. It costs O(partitions on that broker).
 func (i *Image) PartitionsOn(id model.NodeID) iter.Seq2[model.TopicIDPartition, *Partition] {
 	return func(yield func(model.TopicIDPartition, *Partition) bool) {
-		held, ok := i.onNode.get(id)
+		held, ok := get(i.onNode, id)
 		if !ok {
 			return
 		}
 		var t *Topic // cached, because the partitions are ordered by topic
-		for tp := range held.all() {
+		for tp := range entries(held) {
 			if t == nil || t.ID != tp.ID {
-				t, _ = i.topics.get(tp.ID)
+				t, _ = get(i.topics, tp.ID)
 			}
 			if p, ok := t.Partition(tp.Partition); ok && !yield(tp, p) {
 				return
@@ -206,14 +206,14 @@ func (i *Image) PartitionsOn(id model.NodeID) iter.Seq2[model.TopicIDPartition, 
 
 // NumPartitionsOn counts the replicas on a broker.
 func (i *Image) NumPartitionsOn(id model.NodeID) int {
-	held, _ := i.onNode.get(id)
-	return held.len()
+	held, _ := get(i.onNode, id)
+	return size(held)
 }
 
 // Config returns the configs set on a resource, or nil if there are none. The map is shared and
 // must not be modified.
 func (i *Image) Config(r ConfigResource) map[string]string {
-	m, _ := i.configs.get(r)
+	m, _ := get(i.configs, r)
 	return m
 }
 
@@ -226,16 +226,16 @@ func (i *Image) BrokerConfigs(id model.NodeID) (all, own map[string]string) {
 }
 
 // Configs yields all resources that have configs set, by type and name.
-func (i *Image) Configs() iter.Seq2[ConfigResource, map[string]string] { return i.configs.all() }
+func (i *Image) Configs() iter.Seq2[ConfigResource, map[string]string] { return entries(i.configs) }
 
 // Feature returns the finalized level of a feature, or 0 if it is disabled.
 func (i *Image) Feature(name string) int16 {
-	level, _ := i.features.get(name)
+	level, _ := get(i.features, name)
 	return level
 }
 
 // Features yields the enabled finalized features, by name.
-func (i *Image) Features() iter.Seq2[string, int16] { return i.features.all() }
+func (i *Image) Features() iter.Seq2[string, int16] { return entries(i.features) }
 
 // NextProducerID returns the first producer ID not yet allocated to a broker.
 func (i *Image) NextProducerID() int64 { return i.nextPID }
@@ -244,7 +244,7 @@ func (i *Image) NextProducerID() int64 { return i.nextPID }
 func (i *Image) ACLs() iter.Seq[*record.AccessControlEntryRecord] { return values(i.acls) }
 
 // ACL returns the access control entry with the given ID.
-func (i *Image) ACL(id model.UUID) (*record.AccessControlEntryRecord, bool) { return i.acls.get(id) }
+func (i *Image) ACL(id model.UUID) (*record.AccessControlEntryRecord, bool) { return get(i.acls, id) }
 
 // SameACLs reports, in constant time, whether no ACL record was applied between two images. It may
 // return false for images with equal ACLs.
@@ -253,7 +253,7 @@ func (i *Image) SameACLs(other *Image) bool { return i.acls.root == other.acls.r
 // ACLsSince returns the ACLs added and removed since an earlier image. For images of the same log
 // it skips the entries that they share, so it costs little more than the changes.
 func (i *Image) ACLsSince(earlier *Image) (added, removed []*record.AccessControlEntryRecord) {
-	return i.acls.since(earlier.acls, func(a, b *record.AccessControlEntryRecord) bool { return a == b })
+	return difference(i.acls, earlier.acls, func(a, b *record.AccessControlEntryRecord) bool { return a == b })
 }
 
 // ScramUsers yields the SCRAM credentials by user and mechanism.
@@ -262,7 +262,7 @@ func (i *Image) ScramUsers() iter.Seq[*record.UserScramCredentialRecord] { retur
 // ScramUser returns a user's credential for a mechanism: 1 SCRAM-SHA-256, 2
 // SCRAM-SHA-512.
 func (i *Image) ScramUser(name string, mechanism int8) (*record.UserScramCredentialRecord, bool) {
-	return i.scram.get(scramKey{name, mechanism})
+	return get(i.scram, scramKey{name, mechanism})
 }
 
 // SameQuotas reports whether no quota record was applied between two images.
@@ -275,14 +275,14 @@ func (i *Image) Quotas() iter.Seq[*record.ClientQuotaRecord] { return values(i.q
 func (i *Image) Tokens() iter.Seq[*record.DelegationTokenRecord] { return values(i.tokens) }
 
 // NumTokens returns the number of delegation tokens.
-func (i *Image) NumTokens() int { return i.tokens.len() }
+func (i *Image) NumTokens() int { return size(i.tokens) }
 
 // Token returns the delegation token with the given ID.
-func (i *Image) Token(id string) (*record.DelegationTokenRecord, bool) { return i.tokens.get(id) }
+func (i *Image) Token(id string) (*record.DelegationTokenRecord, bool) { return get(i.tokens, id) }
 
 func values[K, V any](t tree[K, V]) iter.Seq[V] {
 	return func(yield func(V) bool) {
-		for _, v := range t.all() {
+		for _, v := range entries(t) {
 			if !yield(v) {
 				return
 			}

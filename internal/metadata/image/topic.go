@@ -24,13 +24,13 @@ type Topic struct {
 }
 
 // NumPartitions counts the partitions.
-func (t *Topic) NumPartitions() int { return t.parts.len() }
+func (t *Topic) NumPartitions() int { return size(t.parts) }
 
 // Partition returns a partition by its number.
-func (t *Topic) Partition(p int32) (*Partition, bool) { return t.parts.get(p) }
+func (t *Topic) Partition(p int32) (*Partition, bool) { return get(t.parts, p) }
 
 // Partitions yields the partitions by number.
-func (t *Topic) Partitions() iter.Seq2[int32, *Partition] { return t.parts.all() }
+func (t *Topic) Partitions() iter.Seq2[int32, *Partition] { return entries(t.parts) }
 
 func newTopic(name string, id model.UUID) *Topic {
 	return &Topic{Name: name, ID: id, parts: newTree[int32, *Partition](cmp.Compare)}

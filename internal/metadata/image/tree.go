@@ -21,10 +21,15 @@ import (
 // B-tree libraries do not offer together. First, deriving a version never writes to the old one,
 // which other goroutines are reading; the Clone of a copy-on-write B-tree typically modifies its
 // receiver. Second, node identity is visible: SameACLs and SameQuotas compare roots in constant
-// time, and since skips the subtrees that two versions share.
+// time, and difference skips the subtrees that two versions share.
 //
 // Deletion frees a node when it is empty and never merges half-empty nodes. That keeps the code
 // small, and deletion never increases the height.
+//
+// The operations are functions, not methods, because of the build time. Go compiles all methods of a generic type again
+// in each package that can reach the type, even through an unexported field. An Image has 14 kinds of tree, and about
+// 100 packages and their tests can reach an Image, so methods would be a third of all code that the compiler generates.
+// A generic function is compiled only where it is called.
 //
 // The zero tree is not usable; newTree sets its ordering.
 type tree[K, V any] struct {
@@ -53,15 +58,15 @@ type node[K, V any] struct {
 
 func newTree[K, V any](cmp func(a, b K) int) tree[K, V] { return tree[K, V]{cmp: cmp} }
 
-func (t tree[K, V]) len() int { return t.n }
+func size[K, V any](t tree[K, V]) int { return t.n }
 
-func (t tree[K, V]) get(k K) (v V, ok bool) {
+func get[K, V any](t tree[K, V], k K) (v V, ok bool) {
 	n := t.root
 	if n == nil {
 		return v, false
 	}
 	for n.children != nil {
-		n = n.children[n.child(t.cmp, k)]
+		n = n.children[childIndex(n, t.cmp, k)]
 	}
 	i, ok := slices.BinarySearchFunc(n.keys, k, t.cmp)
 	if !ok {
@@ -70,8 +75,8 @@ func (t tree[K, V]) get(k K) (v V, ok bool) {
 	return n.vals[i], true
 }
 
-// child returns the index of the child whose range includes k.
-func (n *node[K, V]) child(cmp func(a, b K) int, k K) int {
+// childIndex returns the index of the child whose range includes k.
+func childIndex[K, V any](n *node[K, V], cmp func(a, b K) int, k K) int {
 	i, found := slices.BinarySearchFunc(n.keys, k, cmp)
 	if !found && i > 0 {
 		i--
@@ -80,13 +85,13 @@ func (n *node[K, V]) child(cmp func(a, b K) int, k K) int {
 }
 
 // put returns a tree in which k has the value v.
-func (t tree[K, V]) put(e *edit, k K, v V) tree[K, V] {
+func put[K, V any](t tree[K, V], e *edit, k K, v V) tree[K, V] {
 	if t.root == nil {
 		t.root = &node[K, V]{edit: e, keys: []K{k}, vals: []V{v}}
 		t.n = 1
 		return t
 	}
-	root, right, added := t.root.put(e, t.cmp, k, v)
+	root, right, added := putBelow(t.root, e, t.cmp, k, v)
 	if right != nil {
 		root = &node[K, V]{edit: e, keys: []K{root.keys[0], right.keys[0]}, children: []*node[K, V]{root, right}}
 	}
@@ -97,9 +102,9 @@ func (t tree[K, V]) put(e *edit, k K, v V) tree[K, V] {
 	return t
 }
 
-// put returns the node with the entry inserted and, if the node was split, its new right sibling.
-func (n *node[K, V]) put(e *edit, cmp func(a, b K) int, k K, v V) (self, right *node[K, V], added bool) {
-	n = n.own(e)
+// putBelow returns the node with the entry inserted and, if the node was split, its new right sibling.
+func putBelow[K, V any](n *node[K, V], e *edit, cmp func(a, b K) int, k K, v V) (self, right *node[K, V], added bool) {
+	n = owned(n, e)
 	if n.children == nil {
 		i, found := slices.BinarySearchFunc(n.keys, k, cmp)
 		if found {
@@ -108,27 +113,27 @@ func (n *node[K, V]) put(e *edit, cmp func(a, b K) int, k K, v V) (self, right *
 		}
 		n.keys = slices.Insert(n.keys, i, k)
 		n.vals = slices.Insert(n.vals, i, v)
-		return n, n.split(e, i), true
+		return n, split(n, e, i), true
 	}
-	i := n.child(cmp, k)
+	i := childIndex(n, cmp, k)
 	// k is the new minimum, and keys[0] must remain a lower bound of the first child.
 	if i == 0 && cmp(k, n.keys[0]) < 0 {
 		n.keys[0] = k
 	}
-	kid, sibling, added := n.children[i].put(e, cmp, k, v)
+	kid, sibling, added := putBelow(n.children[i], e, cmp, k, v)
 	n.children[i] = kid
 	if sibling == nil {
 		return n, nil, added
 	}
 	n.keys = slices.Insert(n.keys, i+1, sibling.keys[0])
 	n.children = slices.Insert(n.children, i+1, sibling)
-	return n, n.split(e, i+1), added
+	return n, split(n, e, i+1), added
 }
 
 // split splits an overfull node and returns the right part. If the newest entry is the last one,
 // the left part stays full, because more appends are likely: partitions and snapshots arrive in
 // order.
-func (n *node[K, V]) split(e *edit, newest int) *node[K, V] {
+func split[K, V any](n *node[K, V], e *edit, newest int) *node[K, V] {
 	if len(n.keys) <= fanout {
 		return nil
 	}
@@ -154,8 +159,8 @@ func shorten[T any](s []T, n int) []T {
 	return s[:n]
 }
 
-// own returns the node itself if it was created with e, and otherwise a copy that belongs to e.
-func (n *node[K, V]) own(e *edit) *node[K, V] {
+// owned returns the node itself if it was created with e, and otherwise a copy that belongs to e.
+func owned[K, V any](n *node[K, V], e *edit) *node[K, V] {
 	if n.edit == e {
 		return n
 	}
@@ -169,29 +174,29 @@ func (n *node[K, V]) own(e *edit) *node[K, V] {
 }
 
 // del returns a tree without k.
-func (t tree[K, V]) del(e *edit, k K) tree[K, V] {
+func del[K, V any](t tree[K, V], e *edit, k K) tree[K, V] {
 	// Look first, so that deleting a missing key copies nothing and keeps the root's identity.
-	if _, ok := t.get(k); !ok {
+	if _, ok := get(t, k); !ok {
 		return t
 	}
 	t.n--
-	t.root = t.root.del(e, t.cmp, k)
+	t.root = delBelow(t.root, e, t.cmp, k)
 	for t.root != nil && len(t.root.children) == 1 {
 		t.root = t.root.children[0]
 	}
 	return t
 }
 
-// del removes an existing entry. It returns nil if the node becomes empty.
-func (n *node[K, V]) del(e *edit, cmp func(a, b K) int, k K) *node[K, V] {
-	n = n.own(e)
+// delBelow removes an existing entry. It returns nil if the node becomes empty.
+func delBelow[K, V any](n *node[K, V], e *edit, cmp func(a, b K) int, k K) *node[K, V] {
+	n = owned(n, e)
 	i := 0
 	if n.children == nil {
 		i, _ = slices.BinarySearchFunc(n.keys, k, cmp)
 		n.vals = slices.Delete(n.vals, i, i+1)
 	} else {
-		i = n.child(cmp, k)
-		if kid := n.children[i].del(e, cmp, k); kid != nil {
+		i = childIndex(n, cmp, k)
+		if kid := delBelow(n.children[i], e, cmp, k); kid != nil {
 			n.children[i] = kid
 			return n
 		}
@@ -204,39 +209,39 @@ func (n *node[K, V]) del(e *edit, cmp func(a, b K) int, k K) *node[K, V] {
 	return n
 }
 
-// all yields the entries in order.
-func (t tree[K, V]) all() iter.Seq2[K, V] {
+// entries yields the entries in order.
+func entries[K, V any](t tree[K, V]) iter.Seq2[K, V] {
 	return func(yield func(K, V) bool) {
 		if t.root != nil {
-			t.root.walk(yield)
+			walk(t.root, yield)
 		}
 	}
 }
 
-func (n *node[K, V]) walk(yield func(K, V) bool) bool {
+func walk[K, V any](n *node[K, V], yield func(K, V) bool) bool {
 	for i, v := range n.vals {
 		if !yield(n.keys[i], v) {
 			return false
 		}
 	}
 	for _, kid := range n.children {
-		if !kid.walk(yield) {
+		if !walk(kid, yield) {
 			return false
 		}
 	}
 	return true
 }
 
-// from yields the entries whose key is k or larger, in order.
-func (t tree[K, V]) from(k K) iter.Seq2[K, V] {
+// entriesFrom yields the entries whose key is k or larger, in order.
+func entriesFrom[K, V any](t tree[K, V], k K) iter.Seq2[K, V] {
 	return func(yield func(K, V) bool) {
 		if t.root != nil {
-			t.root.walkFrom(t.cmp, k, yield)
+			walkFrom(t.root, t.cmp, k, yield)
 		}
 	}
 }
 
-func (n *node[K, V]) walkFrom(cmp func(a, b K) int, k K, yield func(K, V) bool) bool {
+func walkFrom[K, V any](n *node[K, V], cmp func(a, b K) int, k K, yield func(K, V) bool) bool {
 	if n.children == nil {
 		i, _ := slices.BinarySearchFunc(n.keys, k, cmp)
 		for ; i < len(n.keys); i++ {
@@ -246,27 +251,27 @@ func (n *node[K, V]) walkFrom(cmp func(a, b K) int, k K, yield func(K, V) bool) 
 		}
 		return true
 	}
-	i := n.child(cmp, k)
-	if !n.children[i].walkFrom(cmp, k, yield) {
+	i := childIndex(n, cmp, k)
+	if !walkFrom(n.children[i], cmp, k, yield) {
 		return false
 	}
 	for _, kid := range n.children[i+1:] {
-		if !kid.walk(yield) {
+		if !walk(kid, yield) {
 			return false
 		}
 	}
 	return true
 }
 
-// since returns the values that were added or changed in t relative to an older version of the
+// difference returns the values that were added or changed in t relative to an older version of the
 // tree, and the old values that were removed or changed. It visits every node of the older version,
 // but compares entries only in the nodes that the two versions do not share.
-func (t tree[K, V]) since(from tree[K, V], equal func(a, b V) bool) (added, removed []V) {
+func difference[K, V any](t tree[K, V], from tree[K, V], equal func(a, b V) bool) (added, removed []V) {
 	if t.root == from.root {
 		return nil, nil
 	}
 	old := make(map[*node[K, V]]bool)
-	from.root.nodes(func(n *node[K, V]) bool {
+	visitNodes(from.root, func(n *node[K, V]) bool {
 		old[n] = true
 		return true
 	})
@@ -274,24 +279,24 @@ func (t tree[K, V]) since(from tree[K, V], equal func(a, b V) bool) (added, remo
 	// A node that both versions have is unchanged, and so is its whole subtree. Find the additions in the other nodes
 	// of t, and then the removals in the other nodes of from.
 	shared := make(map[*node[K, V]]bool)
-	t.root.nodes(func(n *node[K, V]) bool {
+	visitNodes(t.root, func(n *node[K, V]) bool {
 		if old[n] {
 			shared[n] = true
 			return false
 		}
 		for i, v := range n.vals {
-			if was, ok := from.get(n.keys[i]); !ok || !equal(was, v) {
+			if was, ok := get(from, n.keys[i]); !ok || !equal(was, v) {
 				added = append(added, v)
 			}
 		}
 		return true
 	})
-	from.root.nodes(func(n *node[K, V]) bool {
+	visitNodes(from.root, func(n *node[K, V]) bool {
 		if shared[n] {
 			return false
 		}
 		for i, v := range n.vals {
-			if is, ok := t.get(n.keys[i]); !ok || !equal(v, is) {
+			if is, ok := get(t, n.keys[i]); !ok || !equal(v, is) {
 				removed = append(removed, v)
 			}
 		}
@@ -300,12 +305,12 @@ func (t tree[K, V]) since(from tree[K, V], equal func(a, b V) bool) (added, remo
 	return added, removed
 }
 
-// nodes calls visit for each node, and descends into its children if visit returns true.
-func (n *node[K, V]) nodes(visit func(*node[K, V]) bool) {
+// visitNodes calls visit for each node, and descends into its children if visit returns true.
+func visitNodes[K, V any](n *node[K, V], visit func(*node[K, V]) bool) {
 	if n == nil || !visit(n) {
 		return
 	}
 	for _, kid := range n.children {
-		kid.nodes(visit)
+		visitNodes(kid, visit)
 	}
 }

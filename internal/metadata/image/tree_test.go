@@ -28,10 +28,10 @@ func TestTreeIsAPersistentSortedMap(t *testing.T) {
 			for i := range n {
 				k := ((lo+i*step)%2003 + 2003) % 2003
 				if remove {
-					now.tree = now.tree.del(e, k)
+					now.tree = del(now.tree, e, k)
 					delete(now.want, k)
 				} else {
-					now.tree = now.tree.put(e, k, i+lo)
+					now.tree = put(now.tree, e, k, i+lo)
 					now.want[k] = i + lo
 				}
 			}
@@ -43,11 +43,11 @@ func TestTreeIsAPersistentSortedMap(t *testing.T) {
 		versions = append(versions, now)
 		from := rapid.IntRange(-1, 2004).Draw(t, "from")
 		for _, v := range versions {
-			if got := maps.Collect(v.tree.all()); !maps.Equal(got, v.want) || v.tree.len() != len(v.want) {
-				t.Fatalf("%d entries %v, want %d %v", v.tree.len(), got, len(v.want), v.want)
+			if got := maps.Collect(entries(v.tree)); !maps.Equal(got, v.want) || size(v.tree) != len(v.want) {
+				t.Fatalf("%d entries %v, want %d %v", size(v.tree), got, len(v.want), v.want)
 			}
 			var tail []int
-			for k := range v.tree.from(from) {
+			for k := range entriesFrom(v.tree, from) {
 				tail = append(tail, k)
 			}
 			want := slices.DeleteFunc(slices.Sorted(maps.Keys(v.want)), func(k int) bool { return k < from })
@@ -55,7 +55,7 @@ func TestTreeIsAPersistentSortedMap(t *testing.T) {
 				t.Fatalf("from %d: %v, want %v", from, tail, want)
 			}
 			for k := range 2003 {
-				got, ok := v.tree.get(k)
+				got, ok := get(v.tree, k)
 				if want, has := v.want[k]; got != want || ok != has {
 					t.Fatalf("get %d: %d %v, want %d %v", k, got, ok, want, has)
 				}
@@ -69,7 +69,7 @@ func TestTreeFilledInOrderIsFull(t *testing.T) {
 	e := new(edit)
 	tr := newTree[int, int](cmp.Compare)
 	for k := range 10_000 {
-		tr = tr.put(e, k, k)
+		tr = put(tr, e, k, k)
 	}
 	leaves := 0
 	var count func(n *node[int, int])
@@ -86,10 +86,10 @@ func TestTreeFilledInOrderIsFull(t *testing.T) {
 		t.Errorf("%d leaves, want %d", leaves, want)
 	}
 	for k := range 10_000 {
-		tr = tr.del(e, k)
+		tr = del(tr, e, k)
 	}
-	if tr.root != nil || tr.len() != 0 {
-		t.Errorf("an emptied tree keeps %d entries", tr.len())
+	if tr.root != nil || size(tr) != 0 {
+		t.Errorf("an emptied tree keeps %d entries", size(tr))
 	}
 }
 
@@ -100,9 +100,9 @@ func TestTreeSince(t *testing.T) {
 			for range n {
 				k := rapid.IntRange(0, 300).Draw(t, "key")
 				if rapid.IntRange(0, 2).Draw(t, "del") == 0 {
-					tr = tr.del(e, k)
+					tr = del(tr, e, k)
 				} else {
-					tr = tr.put(e, k, rapid.IntRange(0, 2).Draw(t, "value")*1000+k)
+					tr = put(tr, e, k, rapid.IntRange(0, 2).Draw(t, "value")*1000+k)
 				}
 			}
 			return tr
@@ -110,10 +110,10 @@ func TestTreeSince(t *testing.T) {
 		from := draw(newTree[int, int](cmp.Compare), rapid.IntRange(0, 400).Draw(t, "first"))
 		to := draw(from, rapid.IntRange(0, 40).Draw(t, "then"))
 		equal := func(a, b int) bool { return a == b }
-		added, removed := to.since(from, equal)
+		added, removed := difference(to, from, equal)
 		want := func(a, b tree[int, int]) (out []int) {
-			for k, v := range a.all() {
-				if w, ok := b.get(k); !ok || v != w {
+			for k, v := range entries(a) {
+				if w, ok := get(b, k); !ok || v != w {
 					out = append(out, v)
 				}
 			}
