@@ -120,6 +120,7 @@ var (
 	escapeSequence = regexp.MustCompile(`\x1b\[[0-9;?]*[a-zA-Z]`)
 	overwritten    = regexp.MustCompile(`(?m)^.*\r`)
 	spaces         = regexp.MustCompile(`[ \t]+`)
+	omittedLines   = regexp.MustCompile(`(?m)^…\n`)
 
 	// varying matches what differs between two runs.
 	varying = regexp.MustCompile(strings.Join([]string{
@@ -138,9 +139,11 @@ func screen(printed string) string {
 }
 
 // matches reports whether a page shows what was printed, apart from spacing and varying values.
-// On the page, "…" stands for any text.
+// On the page, "…" stands for any text. A line with nothing else also stands for no line, because a command that
+// ends before its first progress report prints no progress bar.
 func matches(shown, printed string) bool {
-	pattern := strings.ReplaceAll(regexp.QuoteMeta(canonical(shown)), "…", ".*")
+	pattern := omittedLines.ReplaceAllLiteralString(regexp.QuoteMeta(canonical(shown)), `(?:.*\n)?`)
+	pattern = strings.ReplaceAll(pattern, "…", ".*")
 	return regexp.MustCompile(`(?s)\A` + pattern + `\z`).MatchString(canonical(printed))
 }
 
