@@ -27,4 +27,8 @@
 // Schemas and emitted values are immutable, so they may be shared between goroutines and
 // cached by pointer. A converter, transform, predicate or sink belongs to one task, which does
 // not call it concurrently.
+//
+// To run the main tests of this package:
+//
+//	go test ./connect ./connect/convert ./internal/worker
 package connect

@@ -1,5 +1,9 @@
 // Package connecttest runs connectors and other plugins in tests, without a worker or a broker.
 // It stands in for the worker's side of the interfaces of package connect.
+//
+// To run the main tests of this package:
+//
+//	go test ./connect/file ./connect/s3
 package connecttest
 
 import (

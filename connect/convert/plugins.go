@@ -3,6 +3,10 @@
 //
 // Plugins returns all of them for a worker. A converter instance belongs to one task and is not
 // safe for concurrent use, because it may cache what it derives from schemas.
+//
+// To run the main tests of this package:
+//
+//	go test ./connect/convert ./connect/internal/oracle
 package convert
 
 import (

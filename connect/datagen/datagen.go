@@ -6,6 +6,10 @@
 // into Connect's values, so both agree on every type. Each record is drawn from a seed that the
 // offset before it holds, which makes a restart continue the same sequence. A task uses one
 // goroutine.
+//
+// To run the main tests of this package:
+//
+//	go test ./connect/datagen
 package datagen
 
 import (

@@ -4,6 +4,10 @@
 // They have Debezium's class names and properties, and work on the envelopes of any source that
 // writes Debezium's format. An instance belongs to one task, may cache the schemas that it derives,
 // and is not safe for concurrent use.
+//
+// To run the main tests of this package:
+//
+//	go test ./connect/debezium ./connect/internal/oracle
 package debezium
 
 import (

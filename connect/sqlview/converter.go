@@ -3,6 +3,11 @@
 // view's columns from its config, where `ottla connect capture VIEW --to TARGET` puts them.
 //
 // A converter belongs to one task, and has no state that changes.
+//
+// To run the main tests of this package:
+//
+//	go test ./connect/sqlview
+//	./test full ./compat/pipeline -run CopyViews
 package sqlview
 
 import (

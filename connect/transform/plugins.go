@@ -3,6 +3,10 @@
 // Plugins returns all of them for a worker, under the class names of their Java originals. A
 // transform replaces the values and schemas of a record and never modifies them. An instance belongs
 // to one task and is not safe for concurrent use, because it may cache the schemas that it derives.
+//
+// To run the main tests of this package:
+//
+//	go test ./connect/transform ./connect/internal/oracle
 package transform
 
 import (

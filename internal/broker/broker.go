@@ -13,6 +13,10 @@
 // looking up a partition takes no lock. A Partition has one mutex, which is held briefly and never
 // across I/O; storage invokes its callbacks without holding locks. Requests reach a partition only
 // through package api.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/broker ./internal/broker/api ./internal/node
 package broker
 
 import (

@@ -31,6 +31,10 @@
 // One goroutine drives all operators of a query. The output does not depend on the size of the
 // batches or of the budget, except for the order in which partial aggregates are merged, and for the
 // intermediate results of large groups.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/engine ./internal/sql
 package engine
 
 import (

@@ -14,4 +14,8 @@
 // [Apply] is the catalog's side of a commit. It is a pure function of the metadata and the request.
 //
 // A [Table] and its Metadata are never modified, so goroutines can share them. See docs/internals/iceberg.md.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/iceberg ./internal/iceberg/maintain ./connect/iceberg
 package iceberg

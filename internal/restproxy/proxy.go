@@ -8,6 +8,10 @@
 // written in batches that it shares with no other request (write.go).
 //
 // Each consumer instance has Kafka clients of its own (consumer_instances.go, and package consumer).
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/restproxy ./internal/host
 package restproxy
 
 import (

@@ -7,6 +7,10 @@
 //
 // Each write is processed and committed completely, through all repartition topics, before it returns.
 // The application ID is "app". A [Driver] is not safe for concurrent use.
+//
+// To run the main tests of this package:
+//
+//	go test ./examples/turnover ./streams
 package streamstest
 
 import (

@@ -1,6 +1,10 @@
 // Package smt has the single message transforms that come with Apache's Iceberg sink, under their class names, so that
 // existing configs keep working. Unlike Apache's transforms, they keep a record's headers, and keep a null in an
 // optional field that has a default. An instance belongs to one task and is not safe for concurrent use.
+//
+// To run the main tests of this package:
+//
+//	go test ./connect/iceberg/smt
 package smt
 
 import (

@@ -2,6 +2,10 @@
 // that it cannot write. Those properties decide whether the task fails; errors.tolerance only
 // decides whether a skipped record also reaches the dead-letter topic. A Handler is safe for
 // concurrent use.
+//
+// To run the main tests of this package:
+//
+//	go test ./connect/transform ./connect/httpsink ./connect/opensearch
 package badrecord
 
 import (

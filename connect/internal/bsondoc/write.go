@@ -4,6 +4,11 @@
 // The Go driver's Extended JSON differs from Java's in its spacing, escapes and numbers, and lacks
 // the older "strict" mode. Those bytes matter, because a record's key decides its partition. Java's
 // parser also accepts the syntax of the MongoDB shell, which real configurations use.
+//
+// To run the main tests of this package:
+//
+//	go test ./connect/internal/bsondoc ./connect/debezium
+//	./test full ./connect/mongodb
 package bsondoc
 
 import (

@@ -5,6 +5,11 @@
 //
 // A source describes each version of a table once, with [Settings.NewTable], and passes its
 // decoded rows to an [Emitter]. Reading the database, the source block and offsets are its own.
+//
+// To run the main tests of this package:
+//
+//	go test ./connect/internal/cdc ./connect/internal/incremental
+//	./test ./connect/postgres
 package cdc
 
 import (

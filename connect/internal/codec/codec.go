@@ -4,6 +4,10 @@
 // A Codec serves a converter, which adds the schema registry and the wire format. AvroFile serves
 // a connector that writes Avro files. Neither does any I/O. An Encoder or Decoder belongs to one
 // goroutine.
+//
+// To run the main tests of this package:
+//
+//	go test ./connect/datagen ./connect/schemaconvert ./connect/s3
 package codec
 
 import (

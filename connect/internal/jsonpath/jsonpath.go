@@ -4,6 +4,10 @@
 // RFC 9535 give other results: here a filter on an object tests the object itself and not its
 // members, and the number 1 equals the string "1". Compile rejects what is not supported: slices,
 // unions, object literals, and functions other than length. A Path is safe for concurrent use.
+//
+// To run the main tests of this package:
+//
+//	go test ./connect/internal/jsonpath ./connect/transform
 package jsonpath
 
 import (

@@ -5,6 +5,10 @@
 //
 // The drivers of databases have other names for their options. A connector parses those into a
 // Database, which does the rest.
+//
+// To run the main tests of this package:
+//
+//	go test ./connect/internal/httpclient ./connect/mongodb/internal/client ./connect/webhook
 package keystore
 
 import (

@@ -1,5 +1,9 @@
 // Package reshape derives structs from other structs, for transforms. The new schema is planned
 // once for each input schema, so that a record costs only a copy of its values.
+//
+// To run the main tests of this package:
+//
+//	go test ./connect/internal/oracle ./connect/transform ./connect/debezium
 package reshape
 
 import (

@@ -11,6 +11,11 @@
 // changing and not as different: the matching version may have been compacted, or the read may have left the row out.
 //
 // Everything that grows with the number of keys is in temporary files. No type is safe for concurrent use.
+//
+// To run the main tests of this package:
+//
+//	go test ./connect/internal/verify ./connect/jdbc
+//	./test ./compat/pipeline -run SmokeVerify
 package verify
 
 import (

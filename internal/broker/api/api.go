@@ -10,6 +10,11 @@
 // marked wait in the table may block: it runs on its own goroutine, and the connection's next
 // request does not start until it has responded. All other handlers start their work and return,
 // and the goroutine that completes the work sends the response.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/broker/api ./internal/node
+//	./test ./compat -run Diff
 package api
 
 import (

@@ -17,6 +17,12 @@
 //
 // Concurrency: all exported methods of Service are safe for concurrent use. The lock order is session,
 // Service, partition. None of these locks is held during I/O.
+//
+// To run the main tests of this package:
+//
+//	go test ./ottlatest
+//	go test ./internal/node -run 'ShareGroup|ShareConfigs|DeadLetters'
+//	./test ./compat -run Diff
 package queue
 
 import (

@@ -5,6 +5,10 @@
 // No record is lost only if the topics here stop growing before the standby copies their ends. Committing the read-only
 // state in the metadata is not enough: a leader that has not applied it yet, or has a write in progress, could still
 // acknowledge a record. standbyop.SetReadOnly therefore also waits until every leader has confirmed the state.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/test/mirrored ./internal/standby
 package readonly
 
 import (

@@ -8,6 +8,11 @@
 // causes one lookup per lookupInterval, and shares that lookup with the other producers instead of delaying theirs.
 //
 // A failed lookup leaves the cached IDs in place, and fails the waiting batches with the retriable ErrUnavailable.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/node -run SchemaValidation
+//	./test full ./compat/validation
 package schemacheck
 
 import (

@@ -3,4 +3,8 @@
 // defines no command itself. Package cli builds the tree of commands from the packages that import this one.
 //
 // A command returns an error instead of exiting. [UsageErrorf] and [ExitError] choose an exit code other than 1.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/cli ./internal/test/commands
 package command

@@ -3,4 +3,9 @@
 // connectors in the command's own process.
 //
 // Package tablecmd also creates a connector and waits for it, with the functions that are exported here.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/cli/connectcmd ./internal/cli/services
+//	./test ./compat/pipeline
 package connectcmd

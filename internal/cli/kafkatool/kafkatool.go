@@ -4,6 +4,11 @@
 //
 // Run is the entry point. It gets its streams, its connection and the commands that run a node from
 // the caller, through Env, and keeps no state between calls.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/cli ./internal/test/commands
+//	./test full ./compat -run ScriptsMatch
 package kafkatool
 
 import (

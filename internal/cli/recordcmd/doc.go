@@ -1,3 +1,7 @@
 // Package recordcmd implements `ottla produce` and `ottla consume`. produce*.go parse standard input into records and
 // send them; consume*.go read, filter and print records. Both convert keys and values with the formats in data.go.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/cli/recordcmd ./internal/cli ./internal/cli/services
 package recordcmd

@@ -4,4 +4,8 @@
 //
 // [SettingsSource] merges a node's properties from its file, the environment and --set. Packages restorecmd and
 // migratecmd use it too, so that they see the same configuration as `ottla serve`.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/cli/servecmd ./internal/cli ./internal/cli/services
 package servecmd

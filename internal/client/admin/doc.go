@@ -31,4 +31,8 @@
 //
 // A Client is safe for concurrent use. Results are snapshots, which the package never modifies
 // after returning them.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/client/admin ./internal/cli ./internal/test/commands
 package admin

@@ -3,6 +3,10 @@
 //
 // The worker fills a Status; the commands and the web console show its Total and the Detail of each
 // State, so both report the same. The package is pure, and its values are not synchronized.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/cli/connectcmd ./internal/host/workcheck ./internal/worker
 package connectstatus
 
 import (

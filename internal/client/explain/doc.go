@@ -5,4 +5,8 @@
 // Lag alone proves little: a consumer that commits once a minute looks stalled for most of that minute. The package
 // therefore compares two samples of a group and, if the user may read __consumer_offsets, the history of the group's
 // commits. It changes nothing in the cluster.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/client/explain ./internal/cli ./internal/node
 package explain

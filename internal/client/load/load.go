@@ -16,6 +16,10 @@
 // A worker is one connection with two goroutines and a job, which builds the requests and parses
 // the responses (producer.go, consumer.go). To measure with a real client library, franz-go
 // replaces the workers (franzgo.go). Runs share no state.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/client/load ./internal/cli
 package load
 
 import (

@@ -7,6 +7,10 @@
 //
 // The source decides and stores the progress in its offset; see connect/internal/cdc. The worker has the topic, the
 // transforms and the converters; see internal/worker/task.
+//
+// To run the main tests of this package:
+//
+//	go test ./connect/internal/cdc ./connect/internal/incremental
 package repair
 
 import (

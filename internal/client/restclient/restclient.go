@@ -2,7 +2,11 @@
 //
 // Connect and Registry know the paths and the JSON, and make their requests through a Call. Endpoint.Call sends them,
 // and reads the errors. The commands, the console and package apply wrap it with what is theirs: a check of the address
-// or of a permission, a retry, and the words for a failure. The tests in internal/test/resttest hold for each of them.
+// or of a permission, a retry, and the words for a failure.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/client/restclient ./internal/cli/rest ./internal/cli/services
 package restclient
 
 import (

@@ -3,6 +3,10 @@
 //
 // It reads the records of Connect and SQL (docs/formats) without their services, because the core build, which promotes
 // the topics of a standby, has neither.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/client/servicetopic ./internal/standby ./internal/test/commands
 package servicetopic
 
 import (

@@ -3,6 +3,10 @@
 // A [Cluster] makes the calls of package standbyop. A [Pair] runs what spans two clusters: a switch-over, and a
 // failback. It keeps no state of its own. Each run derives its steps from what both clusters have stored, so a run that
 // was interrupted at any point is completed by another. Nothing here prints or uses the disk.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/client/standbyctl ./internal/standby ./internal/test/commands
 package standbyctl
 
 import (

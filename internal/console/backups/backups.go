@@ -1,5 +1,10 @@
 // Package backups is the console's page on backups: the restore points in the cluster's object store, a button that
 // writes another, and the commands that restore them. A restore needs the nodes' disks, so the console cannot run one.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/console
+//	./test full ./compat/console
 package backups
 
 import (

@@ -3,6 +3,11 @@
 //
 // The full state of a large cluster is slow to read and needs more rights, so the list first shows what
 // the metadata has. The only state is the number of moves that a session has seen, for the progress bar.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/console
+//	./test full ./compat/console
 package brokers
 
 import (

@@ -3,6 +3,11 @@
 //
 // It uses only the REST interface, through web.Request.Connect, so it has the user's rights and also works with
 // Kafka Connect. Its only state is a session's record counts, from which it derives rates.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/console
+//	./test full ./compat/console
 package connectors
 
 import (

@@ -4,6 +4,11 @@
 // Each request builds the graph of the whole cluster from cached results (flow.go), selects a part that
 // stays readable (graph.go), places it in layers (layout.go) and renders it as SVG (draw.go). The last
 // three are pure, and the package has no state of its own.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/console/flow ./internal/console
+//	./test full ./compat/console
 package flow
 
 import (

@@ -3,6 +3,11 @@
 //
 // The list takes the lag of all groups from package inventory, and reads members and record times only
 // for the rows that it shows. The only state is a session's history of the groups that it has opened.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/console
+//	./test full ./compat/console
 package groups
 
 import (

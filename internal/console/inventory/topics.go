@@ -4,6 +4,10 @@
 // Topics and Groups wait for the names. Usage and Lags need every broker, so they wait only briefly,
 // and return web.ErrPending until the first result is there. Rates and trends come from successive
 // results, so they start when a page is opened. All results are snapshots that must not be modified.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/console/topics ./internal/console
 package inventory
 
 import (

@@ -1,6 +1,11 @@
 // Package overview is the console's first page: the cluster's health with the findings of `ottla
 // doctor`, charts of throughput and latency, disks, the largest lags and the running moves. It also
 // provides the health badge of the top bar. Its only state is the live points of each session's charts.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/console/overview ./internal/console
+//	./test full ./compat/console
 package overview
 
 import (

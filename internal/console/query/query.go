@@ -4,6 +4,11 @@
 //
 // The process may be a broker, so every query has limits on its memory, rows and time, it never writes
 // to disk, and only a few run at once. A query belongs to the goroutine of its request, and ends with it.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/console
+//	./test full ./compat/console
 package query
 
 import (

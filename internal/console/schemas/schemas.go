@@ -3,6 +3,11 @@
 //
 // It uses only the registry's REST interface, through web.Request.Registry, so it has the user's rights. It
 // has no state of its own. The list reads the latest version of only the subjects that it shows.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/console
+//	./test full ./compat/console
 package schemas
 
 import (

@@ -1,6 +1,11 @@
 // Package security is the console's section on SCRAM users, ACLs, roles and quotas. Each has a list with
 // forms to add and remove its items. The package has no state of its own, and the brokers authorize
 // every read and change.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/console
+//	./test full ./compat/console
 package security
 
 import (

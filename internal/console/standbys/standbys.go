@@ -1,5 +1,9 @@
 // Package standbys is the console's page on standbys: how recent the copy is, what holds it back, and the commands that
 // promote it. A switch-over needs a login at the source too, so the console runs none.
+//
+// To run the main tests of this package:
+//
+//	./test full ./internal/test/sites ./compat/console
 package standbys
 
 import (

@@ -2,6 +2,11 @@
 // topic.
 //
 // It reads the cluster's catalog through the Connect worker, so a user sees the tables of the topics that they may read.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/console
+//	./test full ./compat/console
 package tables
 
 import (

@@ -2,6 +2,11 @@
 // consumers and configs, and the changes to topics. The list's figures come from package inventory;
 // messages are read by package browse and decoded by package payload. All state of a page is in its
 // URL, and a search or live tail runs in the goroutine of its request.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/console/topics ./internal/console
+//	./test full ./compat/console
 package topics
 
 import (

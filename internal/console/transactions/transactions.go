@@ -1,6 +1,11 @@
 // Package transactions is the console's section on transactions: the transactional IDs, what each open
 // transaction blocks, the hanging ones (KIP-664), and their abort. It has no state of its own. The list
 // describes only the rows that it shows, and searches for hanging transactions in a separate request.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/console
+//	./test full ./compat/console
 package transactions
 
 import (

@@ -4,6 +4,11 @@
 // A page is a tree of Node values. A string in the tree is always rendered as text, and there is no
 // way to insert markup, an event handler, an inline style or a link to another site. The package has
 // no state, and nothing is parsed before the first page is rendered.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/console
+//	./test full ./compat/console
 package ui
 
 import (

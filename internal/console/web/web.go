@@ -7,6 +7,10 @@
 //
 // A Server starts nothing. The first request builds the routes and connects; shortly after a session's
 // last request, its client is closed and its cache dropped. Handlers run concurrently.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/console/web ./internal/console ./internal/host
 package web
 
 import (

@@ -22,6 +22,10 @@
 //
 // A [Placeholder] recognizes the large values that an update has left unchanged. Reading a valid event allocates
 // nothing. The cases on which all readers must agree are in internal/test/changetest.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/data/change ./internal/data/decode ./internal/sql
 package change
 
 // The headers of change events.

@@ -3,6 +3,10 @@
 //
 // The rule is change.Origins. A topic that has lost no record costs one listing of its offsets. Any other is read
 // until its records show that it is complete, or that they are not change events.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/sql/session ./internal/worker ./connect/iceberg
 package changetopic
 
 import (

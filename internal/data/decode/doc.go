@@ -17,4 +17,8 @@
 // [Codec] for each schema ID from a [Registry], which package lookup implements.
 //
 // A Decoder belongs to one goroutine. Schemas and codecs are immutable and may be shared.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/data/decode ./internal/console/payload ./internal/sql
 package decode

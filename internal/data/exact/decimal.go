@@ -5,6 +5,10 @@
 // Two other types store a decimal, and leave parsing, printing and large numbers to this package. A numeric of package
 // value keeps up to 18 digits in an int64, so that a row of SQL needs no allocation. connect.Decimal has exported
 // fields and, like Java's BigDecimal, may have a negative scale. Package twos has the binary form of the digits.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/data/exact ./internal/data/value ./internal/sql
 package exact
 
 import (

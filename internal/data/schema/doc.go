@@ -8,6 +8,10 @@
 //
 // The Avro and Protobuf libraries are too large for the core build, so only cmd/ottla imports this
 // package and passes its functions to the CLI.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/data/schema ./internal/cli
 package schema
 
 import (

@@ -3,6 +3,11 @@
 //
 // A value carries its kind, because the same field may have different kinds in different records.
 // Arrays and objects stay JSON text, and are read again when a query looks into them.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/data/value ./internal/sql
+//	./test ./internal/test/sqlsuite
 package value
 
 import (

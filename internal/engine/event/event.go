@@ -7,6 +7,10 @@
 //
 // An operator is a Flow that writes to the next Flow through an Outlet. All operators of a task share a Scope, which
 // opens their stores and saves their clocks with each commit. One goroutine drives them.
+//
+// To run the main tests of this package:
+//
+//	go test ./streams
 package event
 
 import (

@@ -6,6 +6,10 @@
 // changelog topics. A Cache of decoded values can sit in front of either kind.
 //
 // Nothing here is safe for concurrent use: one goroutine drives all operators of a query.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/engine/store ./internal/engine ./internal/sql
 package store
 
 // Store is a map with ordered keys. Keys and values are arbitrary bytes. They are passed as strings, which are

@@ -7,6 +7,10 @@
 //
 // The caller pushes records, calls Step and Tick, and commits with Prepare, Store.Apply and Committed.
 // After a failed commit it closes the task and opens a new one. One goroutine at a time uses a Task.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/engine/task ./internal/engine/driver ./internal/engine/runtime
 package task
 
 import (

@@ -8,6 +8,10 @@
 //
 // The package is pure, and works on bytes. All times are milliseconds since the epoch. One goroutine
 // at a time drives a task, so a task needs no locks; different tasks may run concurrently.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/engine/driver ./streams ./internal/engine/runtime
 package topology
 
 import (

@@ -4,6 +4,10 @@
 // Columns are identified by field ID, so a file stays readable after its table's columns have been
 // renamed, added or widened. The package does no I/O of its own; the caller passes a writer or a
 // reader. No type is safe for concurrent use.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/iceberg/datafile ./internal/iceberg/maintain ./connect/iceberg
 package datafile
 
 import (

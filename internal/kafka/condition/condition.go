@@ -8,6 +8,10 @@
 //
 // A list of known problems would call anything else healthy. A node therefore also lists each Part
 // that its configuration and the stored state say should run, and a part that does not is a condition.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/kafka/condition ./internal/host/workcheck ./internal/node
 package condition
 
 import "slices"

@@ -4,6 +4,10 @@
 //
 // The types are distinct so that the compiler rejects mixing, for example, an offset with a file
 // position or an epoch with a version.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/kafka/model ./internal/storage
 package model
 
 import (

@@ -22,6 +22,10 @@
 // the remaining bytes before allocating. It skips unknown tagged fields and rejects unknown types
 // and versions. The controller and the quorum write records, package image replays them, and the
 // CLI dumps them.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/kafka/record ./internal/metadata/image ./internal/coord/group
 package record
 
 import (

@@ -4,6 +4,10 @@
 //
 // A backup can take hours, far longer than a request may wait. Start therefore returns a Ticket at once, and Run polls
 // with it until the point is stored. If another broker becomes the coordinator meanwhile, Run starts the backup again.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/metadata/backupop ./internal/tier/backup ./internal/tier/restore
 package backupop
 
 import (

@@ -16,6 +16,10 @@
 // Each arrow is one [Change], which the controller applies atomically. If logs must be truncated for it, the change
 // stores a [Rewind], which every replica applies by itself, even if it is offline at the time. So no step depends on
 // the source, or on the broker that has started it.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/metadata/mirror ./internal/metadata/controller ./internal/standby
 package mirror
 
 import (

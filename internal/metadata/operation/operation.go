@@ -8,6 +8,10 @@
 //
 // Responses leave a connection in the order of the requests, so a handler should return within seconds.
 // Long work is started by one operation and polled by another.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/metadata/operation ./internal/metadata/backupop ./internal/standby
 package operation
 
 import (

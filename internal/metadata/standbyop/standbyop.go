@@ -8,6 +8,10 @@
 //
 // A checkpoint is the latest state of the source that the standby has copied completely. It is an instant if all its
 // offsets are from one moment, so that every transaction is whole.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/test/mirrored ./internal/standby
 package standbyop
 
 import (

@@ -16,6 +16,10 @@
 //
 // An entry is stored as the configs of a topic whose name is invalid (docs/formats/ottla.md). Apache Kafka
 // and earlier releases replay and snapshot such records, and otherwise ignore them.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/metadata/trash ./internal/broker/undelete
 package trash
 
 import (

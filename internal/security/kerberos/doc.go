@@ -10,4 +10,9 @@
 //
 // An Acceptor and an Initiator are safe for concurrent use and start no lasting goroutines. Each
 // exchange must be used by one goroutine at a time.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/security/kerberos
+//	./test full ./compat -run Kerberos
 package kerberos

@@ -4,6 +4,10 @@
 //
 // There is no leader. Every reader folds the catalog's one partition into a Catalog, so all agree on
 // which of two entries with one name came first. Nothing here is safe for concurrent use.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/sql/catalog ./internal/sql/session
 package catalog
 
 import (

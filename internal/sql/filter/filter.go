@@ -9,6 +9,10 @@
 // is an error of Filter.Match, so that no caller takes such a record for one that does not match.
 //
 // The package reads no bytes itself: the caller decodes a record to a [Record]. A Filter belongs to one goroutine.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/sql/filter ./internal/console/payload ./internal/cli/services
 package filter
 
 import (

@@ -4,6 +4,11 @@
 // A row of the table is a Signature. The kinds of values can differ from record to record, so a call selects the
 // first signature of its name that accepts the values of each row. The planner makes the same choice from the types
 // that it knows.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/sql
+//	./test ./internal/test/sqlsuite
 package function
 
 //go:generate go test -run TestReferencePageIsCurrent -write

@@ -10,4 +10,8 @@
 // brings the new records. Concurrent lookups of one Client share a request that was sent after they began.
 //
 // An index is only a cache. Whenever it may differ from the topic, it is dropped and built again.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/sql/session
 package index

@@ -5,6 +5,11 @@
 // The relations have the columns of PostgreSQL 15. Those that describe objects which Ottla lacks, such as triggers,
 // are empty. The columns of a topic come from its records, so they are requested only for the topics that a query
 // asks about. docs/users/sql-postgres.md describes what a user sees.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/sql ./internal/sql/session
+//	./test ./compat/pgclients
 package pgcatalog
 
 import (

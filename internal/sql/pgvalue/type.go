@@ -3,6 +3,10 @@
 // A client learns the type of a column before its first row, while a value in a topic has its own kind. Append
 // therefore converts a value only if nothing is lost, and fails otherwise. Dates are in ISO style.
 // The package is pure.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/sql/pgvalue ./internal/sql/pgwire
 package pgvalue
 
 import (

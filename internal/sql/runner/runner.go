@@ -4,6 +4,10 @@
 // One goroutine follows the catalog and starts and stops queries, another writes the runner's reports,
 // and each query has its own, which restarts it with a backoff if it fails. Until the catalog exists, a
 // runner only polls for it: it creates nothing in the cluster or on disk.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/sql/session ./internal/cli/sqlcmd
 package runner
 
 import (

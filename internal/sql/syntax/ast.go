@@ -4,6 +4,10 @@
 // It reserves fewer words than PostgreSQL, because the fields of records have names such as user
 // and timestamp. Names keep their case. PostgreSQL's constructs outside the subset are rejected
 // with an error that says so.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/sql/syntax ./internal/sql
 package syntax
 
 import (

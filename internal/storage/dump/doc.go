@@ -10,4 +10,8 @@
 //
 // Each line of output is a row, a struct whose exported fields are its JSON form. The JSON keys
 // are a released interface. docs/formats/README.md describes the files.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/storage/dump ./internal/cli
 package dump

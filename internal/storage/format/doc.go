@@ -4,6 +4,10 @@
 //
 // The Inspect and Verify functions read such files without opening the log directory. The
 // package keeps no state and never modifies a file.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/storage/format ./internal/storage
 package format
 
 import (

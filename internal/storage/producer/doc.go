@@ -4,4 +4,8 @@
 //
 // State validates batches before they are appended, detects duplicates, and can roll back a
 // failed write. It does no I/O and is not safe for concurrent use: the log's writer owns it.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/storage/producer ./internal/storage
 package producer

@@ -1,5 +1,9 @@
 // Package pebbledisk lets a Pebble database survive a full or failing disk without ending the process.
 // Its owner passes a Disk and a Logger in the options, and checks Disk.Err after it has written.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/sys/tempstore ./internal/engine/runtime
 package pebbledisk
 
 import (

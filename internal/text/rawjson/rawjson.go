@@ -11,6 +11,10 @@
 // Three decoders take their tokens from here, but match brackets and commas themselves, because a second pass would
 // slow them down: streams' decoder of structs, SQL's shortcut for flat rows, and Connect's JSON converter. The
 // converter also keeps Jackson's limit of 1,000 levels instead of MaxDepth, since it must read what Kafka's writes.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/text/rawjson ./connect/convert ./internal/data/decode
 package rawjson
 
 import "unsafe"

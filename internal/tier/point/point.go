@@ -14,6 +14,10 @@
 //	}
 //
 // Secrets are stored only in sealed (encrypted) objects. A reader without the key gets everything else.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/tier/point ./internal/tier/backup ./internal/tier/restore
 package point
 
 import (

@@ -7,6 +7,10 @@
 // another worker starts its tasks. The first worker, now a zombie, cannot be told. So a member stops its units by
 // itself when no heartbeat has succeeded for a session timeout, and confirms its membership before it stores offsets or
 // task configs.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/worker/group ./internal/worker
 package group
 
 import (

@@ -5,6 +5,11 @@
 // Session with that Java worker. Requests are built from scratch, so no header or credential of the
 // worker's own client reaches the cluster. An error is an Unavailable or a Rejection. A Cluster is safe
 // for concurrent use; a Session is not.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/worker/remote ./internal/worker
+//	./test full ./internal/worker
 package remote
 
 import (

@@ -5,6 +5,10 @@
 // class, and only that class defines transforms.route.regex. Parse therefore finds the plugins one by one, and gives
 // each the properties under its prefix. It collects all problems instead of stopping at the first, because a validation
 // reports them for each property.
+//
+// To run the main tests of this package:
+//
+//	go test ./connect/builtin ./internal/worker
 package spec
 
 import (

@@ -1,6 +1,10 @@
 // Package store reads and writes Kafka Connect's three internal topics: configs, offsets and
 // status. Each is compacted, and every worker keeps its latest values in memory. The formats are
 // those of Apache Kafka Connect; see docs/formats/connect.md.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/client/statetopic ./internal/worker
 package store
 
 import (

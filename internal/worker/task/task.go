@@ -5,6 +5,10 @@
 //
 // Start reading at source.go and commit.go for sources, at sink.go for sinks, and at pipeline.go for the conversion of
 // records.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/worker/task ./internal/worker ./connect/directory
 package task
 
 import (

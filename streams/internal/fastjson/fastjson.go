@@ -2,6 +2,10 @@
 // the cases whose result is plain, and declines all others, including every error. The caller then
 // uses encoding/json, so the combination behaves as that package does. A Decoder is immutable, and safe
 // for concurrent use.
+//
+// To run the main tests of this package:
+//
+//	go test ./streams
 package fastjson
 
 import (

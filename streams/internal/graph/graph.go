@@ -4,6 +4,10 @@
 //
 // The package exists so that package streamstest can reach a program's topology, which package streams
 // does not export. A Builder is used by one goroutine until it is frozen, and is then read-only.
+//
+// To run the main tests of this package:
+//
+//	go test ./streams
 package graph
 
 import (

@@ -5,4 +5,8 @@
 // only if nothing is lost: "12" and 12.0 fit a long column, and 12.5 is an error.
 //
 // The package does no I/O. The Iceberg sink commits the schemas to the catalog and writes the rows to files.
+//
+// To run the main tests of this package:
+//
+//	go test ./connect/iceberg/internal/rows ./connect/iceberg
 package rows

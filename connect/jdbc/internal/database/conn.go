@@ -2,6 +2,11 @@
 // is a parsed JDBC URL, and a Conn is one session, which runs queries, reads the catalog and writes
 // batches of rows. Identifiers are always quoted, and values are always bound as parameters. A
 // Conn is not safe for concurrent use.
+//
+// To run the main tests of this package:
+//
+//	go test ./connect/jdbc/internal/database ./connect/jdbc
+//	./test full ./connect/jdbc
 package database
 
 import (

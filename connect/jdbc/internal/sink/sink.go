@@ -9,6 +9,11 @@
 // if a change needs data from the sink's own table in the target database (see state.go).
 //
 // A sink has one connection, and is used by one goroutine at a time.
+//
+// To run the main tests of this package:
+//
+//	go test ./connect/jdbc/internal/sink ./connect/jdbc
+//	./test full ./connect/jdbc
 package sink
 
 import (

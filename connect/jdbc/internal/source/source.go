@@ -2,6 +2,11 @@
 // Confluent's JDBC source. Each poll of a table is one read-only transaction: it derives a layout
 // from the table's current columns, then streams the rows after the table's cursor. A task reads
 // its tables in turn, on one connection and one goroutine.
+//
+// To run the main tests of this package:
+//
+//	go test ./connect/jdbc
+//	./test full ./connect/jdbc
 package source
 
 import (

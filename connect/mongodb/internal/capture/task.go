@@ -3,6 +3,11 @@
 // Package reader reads the snapshot and the stream. This package decides where it starts, applies
 // the field rules, and builds the envelopes, in which documents are strings of Extended JSON. Between the
 // responses of the stream, it runs the incremental snapshots that repairs and signals request.
+//
+// To run the main tests of this package:
+//
+//	./test ./connect/mongodb
+//	./test full ./connect/mongodb
 package capture
 
 import (

@@ -9,6 +9,10 @@
 // A stream has no events for the documents that a drop removes or that a rename moves. The reader copies a collection
 // that is renamed to a captured name, and applies DropProperty to a collection that disappears. That also covers $out
 // and other commands that rename a temporary collection.
+//
+// To run the main tests of this package:
+//
+//	./test ./connect/mongodb
 package reader
 
 import (

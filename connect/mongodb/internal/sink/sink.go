@@ -3,6 +3,10 @@
 // Each record becomes writes by pure functions that stand in for the Java connector's classes: ID
 // strategies, post processors, write models and handlers of change events. Consecutive records for
 // one collection are sent as one bulk write, which is acknowledged before Put returns.
+//
+// To run the main tests of this package:
+//
+//	./test full ./connect/mongodb
 package sink
 
 import (

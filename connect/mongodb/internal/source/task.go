@@ -3,6 +3,11 @@
 //
 // Package reader reads the existing documents and the stream. This package names the topics, and
 // turns each event, or its document, into JSON, BSON or a struct with a given or inferred schema.
+//
+// To run the main tests of this package:
+//
+//	./test ./connect/mongodb
+//	./test full ./connect/mongodb
 package source
 
 import (

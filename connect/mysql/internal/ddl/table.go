@@ -10,6 +10,11 @@
 // defaults, because Debezium's schemas depend on it: BOOLEAN is not TINYINT(1) there.
 //
 // A Catalog belongs to one goroutine. Tables are immutable: a statement replaces them.
+//
+// To run the main tests of this package:
+//
+//	go test ./connect/mysql/internal/ddl
+//	./test ./connect/mysql
 package ddl
 
 import (

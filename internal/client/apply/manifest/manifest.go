@@ -5,6 +5,10 @@
 // error has a file and a line, and none contains a secret.
 //
 // The package does no I/O of its own: a Loader reads files and the environment through its Sources.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/client/apply/manifest ./internal/client/apply/plan ./internal/cli/services
 package manifest
 
 import (

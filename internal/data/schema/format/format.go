@@ -3,6 +3,10 @@
 //
 // A schema is parsed from its text and the texts of its dependencies alone: nothing in a schema
 // causes a file or network access. Parsed schemas are immutable.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/data/schema/format ./internal/registry ./connect/schemaconvert
 package format
 
 import (

@@ -1,6 +1,10 @@
 // Package schematext presents the schemas of a registry to people: it indents them, compares two of them line by
 // line, and extracts the reasons from a registry's messages on compatibility. The console and `ottla schema`
 // share it. It parses no schema language, so it also works for a schema that is invalid.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/data/schema/schematext ./internal/cli/services
 package schematext
 
 import (

@@ -6,6 +6,10 @@
 // The generated code calls the small hand-written codec in package record, which keeps it short.
 //
 //	gen -o DIR [-suffix _test.go] [-types=false] FILE…
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/kafka/record/gen
 package main
 
 import (
