@@ -64,8 +64,7 @@ tests_in_file() { [[ $1 != *_test.go || ! -f $1 ]] || sed -nE 's/^func ((Test|Fu
 rank_shards() {
   local file
   {
-    go list -e -f 'package {{.ImportPath}} {{join .Imports " "}} {{join .TestImports " "}} {{join .XTestImports " "}}' ./... |
-      sed -E 's#ottla\.dev/ottla(/| |$)#.\1#g'
+    package_imports ./...
     changed_files "$1" | while read -r file; do echo "file ./$file $(tests_in_file "$file" | xargs)"; done
   } | rules=$RULES watches=$WATCHES awk '
     function select(shard, rank) { if (!(shard in ranks) || rank < ranks[shard]) ranks[shard] = rank }

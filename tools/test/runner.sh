@@ -39,6 +39,9 @@ incomplete() {
 # compile COMMAND... runs the Go compiler with more memory and less garbage collection.
 compile() { GOGC=400 "$@"; }
 
+# With few cores, each core has a package to compile, and more threads for one package only add a tenth of CPU time.
+if [ "$cores" -le 4 ]; then export GO19CONCURRENTCOMPILATION=0; fi
+
 # build_tests ARGUMENT... compiles packages with their tests into the build cache, without linking.
 build_tests() {
   local stale
@@ -99,16 +102,6 @@ go_test() {
       skips || /^((PASS|SKIP) [^ ]*\.Test[^ ]*\/|=== (RUN|PAUSE|CONT|NAME) )/ { next }
       { print; fflush() }'
   return "${PIPESTATUS[0]}"
-}
-
-# race_test FLAG VALUE PACKAGE... is go_test with the race detector.
-#
-# Go 1.26 gives all timers of a testing/synctest bubble one context of the detector, and two threads that run timers at
-# once corrupt it (golang/go#78156). The process then crashes in one of many ways, so each process gets one thread. The
-# detector reports accesses that nothing orders, whether or not they were simultaneous. Go 1.28 does not need -cpu.
-race_test() {
-  local -x CGO_ENABLED=1
-  build_tests -race "${@:3}" && go_test pkgname -race -cpu 1 "$@"
 }
 
 # steps_of TIER... prints the names of the steps that start in these tiers.

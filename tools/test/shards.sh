@@ -106,6 +106,13 @@ shard_description() { awk -F' *[|]' -v name="$1" '$1 == name { print $4 }' <<<"$
 # packages_in PATTERN... prints the directories of packages, as . and ./PATH.
 packages_in() { go list "$@" | sed 's|^ottla\.dev/ottla|.|'; }
 
+# package_imports PATTERN... prints a line for each package: the word "package", its directory, and what it and its tests
+# import. A package of this module is written as its directory.
+package_imports() {
+  go list -e -f 'package {{.ImportPath}} {{join .Imports " "}} {{join .TestImports " "}} {{join .XTestImports " "}}' "$@" |
+    sed 's#ottla\.dev/ottla#.#g'
+}
+
 # shard_plan SHARD prints a line for each call of go test: the values of -run and -skip, and then the packages.
 shard_plan() {
   packages_in ./... | rules=$RULES awk -v shard="$1" '

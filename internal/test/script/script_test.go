@@ -54,7 +54,7 @@ func newScriptRepo(t *testing.T) *scriptRepo {
 		// The script adds that directory to PATH, which would bring the host's programs back.
 		r.write(filepath.Join(r.dir, name), strings.ReplaceAll(string(text), ":/usr/sbin", ""))
 	}
-	for _, name := range strings.Fields("go.sum package.json package-lock.json requirements.txt") {
+	for _, name := range strings.Fields("../go.mod ../ottla.go go.sum package.json package-lock.json requirements.txt") {
 		r.write(filepath.Join(r.dir, "tools", name), "")
 	}
 	for _, name := range strings.Fields(stubbedPrograms) {
@@ -63,6 +63,7 @@ func newScriptRepo(t *testing.T) *scriptRepo {
 	r.standIn(r.bin, "python3", `[ "$2" != venv ] || { mkdir -p "$4/bin" && cp "$0" "$4/bin/python"; }`)
 	r.standIn(r.bin, "go", stubbedGo)
 	r.hasPackages(".")
+	r.write(filepath.Join(r.cache, "imports"), "package ottla.dev/ottla fmt\n")
 	r.standIn(r.bin, "id", "echo 0")
 	r.standIn(r.bin, "apt-get", "exit 1") // stub out apt-get, so that the test never installs anything
 	for _, name := range strings.Fields("gofumpt golangci-lint gotestsum govulncheck") {
