@@ -43,7 +43,7 @@ broker      internal/(storage|kafka|security)/
 chart       deploy/|internal/sys/build/
 platforms   release/|go\.mod|.*_(darwin|other)\.go$
 packages    release/|README\.md|docs/users/(installing|embedding)\.md|go\.mod|internal/sys/build/
-rest        internal/(iceberg|registry|console|restproxy|host)/
+rest        internal/(iceberg|registry|console|restproxy|host)/|test$|tools/test/|\.ci/
 lint        .*\.(go|js|mjs|py)$|tools/|\.golangci\.yml
 race        internal/(node|storage|broker|coord|metadata|tier|standby|worker|registry|console|restproxy)/|connect/
 racecli     internal/cli/
@@ -164,6 +164,6 @@ until_deadline() {
   rc=$?
   kill -- -$timer 2>/dev/null
   wait $timer 2>/dev/null
-  if [[ $rc != 0 && -e $logs/stopped ]]; then return $stopped; fi
+  if [[ $rc != 0 && -e $logs/stopped ]]; then return "$stopped"; fi
   return $rc
 }

@@ -172,12 +172,12 @@ run_step() {
   *) result=FAILED failed+=" $step" ;;
   esac
   # A test that has failed before the deadline must not be lost with the rest of its shard.
-  if [ $result = stopped ] && grep -qs '"Action":"fail"' "$logs/$step.json"; then result=FAILED failed+=" $step"; fi
+  if [ "$result" = stopped ] && grep -qs '"Action":"fail"' "$logs/$step.json"; then result=FAILED failed+=" $step"; fi
   kill $reporter 2>/dev/null
   wait $reporter 2>/dev/null
   note_missing
-  printf -- '-- %s %s, %d s\n' "$step" $result $((SECONDS - began))
-  table+=$(printf '%-10s %-8s %5d s' "$step" $result $((SECONDS - began)))$'\n'
+  printf -- '-- %s %s, %d s\n' "$step" "$result" $((SECONDS - began))
+  table+=$(printf '%-10s %-8s %5d s' "$step" "$result" $((SECONDS - began)))$'\n'
 }
 
 # run_and_record_shard runs the shard $step. What an earlier shard has lacked does not count against it.

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 const commitAll = "git add -A && git -c user.name=test -c user.email=test@example.com commit -q -m change"
@@ -66,6 +68,7 @@ func TestFullRunsTheShardsThatAreDue(t *testing.T) {
 }
 
 func TestOnlyAWholeShardOnACleanTreeIsRecorded(t *testing.T) {
+	suite.Slow(t)
 	r := newShardRepo(t)
 	r.expectRuns("./test full ./compat -run X", "tests", "all good")
 	r.expectRuns("OTTLA_SEEDS=1 ./test full kafka", "kafka", "all good")
@@ -76,6 +79,7 @@ func TestOnlyAWholeShardOnACleanTreeIsRecorded(t *testing.T) {
 }
 
 func TestAShardIsDueAfterAFailedOrIncompleteRun(t *testing.T) {
+	suite.Slow(t)
 	r := newShardRepo(t)
 	r.mustRun("./test full")
 	r.tool("gotestsum", "exit 1")
@@ -95,6 +99,7 @@ func TestAShardIsDueAfterAFailedOrIncompleteRun(t *testing.T) {
 }
 
 func TestNextRunsTheShardThatHasWaitedLongest(t *testing.T) {
+	suite.Slow(t)
 	r := newShardRepo(t)
 	r.write(r.recordFile(),
 		"kafka passed a 2001-02-01T00:00:00Z 1 a\nlake passed b 2001-01-01T00:00:00Z 1 b\n")
@@ -150,6 +155,7 @@ func testsOfTheRepository(t *testing.T) map[string][]string {
 
 // The arguments that ./test full gives to go test are applied to the names of the real tests.
 func TestEveryTestIsInExactlyOneShard(t *testing.T) {
+	suite.Slow(t)
 	r := newScriptRepo(t)
 	tests := testsOfTheRepository(t)
 	tests["a/new/package"] = []string{"TestNew"}
