@@ -215,6 +215,12 @@ func TestEveryPackageHasAPackageComment(t *testing.T) {
 	}
 }
 
+// containsAny reports whether text contains one of the parts. It is far faster than a regular expression without a
+// literal prefix, so the scans of all files use it to choose the lines that they match.
+func containsAny(text string, parts []string) bool {
+	return slices.ContainsFunc(parts, func(part string) bool { return strings.Contains(text, part) })
+}
+
 // unwanted matches paths on a developer's machine and names of authoring tools, which do not belong
 // in the project. The patterns are split into fragments so that this file does not match them.
 var unwanted = regexp.MustCompile(`(?i)` + strings.Join([]string{
@@ -224,14 +230,36 @@ var unwanted = regexp.MustCompile(`(?i)` + strings.Join([]string{
 	`\bchat` + `gpt\b|\bclau` + `de\b|\bcopi` + `lot\b|\blarge language mo` + `del\b`,
 }, `|`))
 
+// unwantedParts has a part of each alternative of unwanted, in lower case.
+var unwantedParts = strings.Fields("/wo /ro /ho /us /tmp/pl subag sub-ag chat clau copi language")
+
+// findUnwanted returns the first match of unwanted in a line, or "".
+func findUnwanted(line string) string {
+	if !containsAny(strings.ToLower(line), unwantedParts) {
+		return ""
+	}
+	return unwanted.FindString(line)
+}
+
 // unfinished matches the usual markers of unfinished code.
 var unfinished = regexp.MustCompile(`\b(?:TO` + `DO|FIX` + `ME|XX` + `X)\b|(?i)not (?:yet )?impl` + `emented`)
+
+// unfinishedParts has a part of each alternative of unfinished, in lower case.
+var unfinishedParts = strings.Fields("todo fixme xxx implemented")
+
+// findUnfinished returns the first match of unfinished in a line, or "".
+func findUnfinished(line string) string {
+	if !containsAny(strings.ToLower(line), unfinishedParts) {
+		return ""
+	}
+	return unfinished.FindString(line)
+}
 
 func TestNoFileMentionsADevelopersMachine(t *testing.T) {
 	t.Chdir(root)
 	for name, text := range textFiles(t) {
 		for i, line := range strings.Split(text, "\n") {
-			if m := unwanted.FindString(line); m != "" {
+			if m := findUnwanted(line); m != "" {
 				t.Errorf("%s:%d: %q does not belong in the project", name, i+1, m)
 			}
 		}
@@ -245,7 +273,7 @@ func TestNoProductionCodeIsMarkedUnfinished(t *testing.T) {
 			continue
 		}
 		for i, line := range strings.Split(text, "\n") {
-			if m := unfinished.FindString(line); m != "" {
+			if m := findUnfinished(line); m != "" {
 				t.Errorf("%s:%d: %q: finish the code, return an error for the unsupported case, or file an issue",
 					name, i+1, m)
 			}
@@ -255,16 +283,16 @@ func TestNoProductionCodeIsMarkedUnfinished(t *testing.T) {
 
 func TestForbiddenWordPatterns(t *testing.T) {
 	for _, bad := range []string{"see /wo" + "rk/notes", `cd "/ho` + `me/me/x"`, "a sub" + "agent wrote this"} {
-		if !unwanted.MatchString(bad) {
+		if findUnwanted(bad) == "" {
 			t.Errorf("%q passes", bad)
 		}
 	}
 	for _, good := range []string{"User-Agent: ottla", "log.dirs=/tmp/kafka-logs", "notes/homework/page.md"} {
-		if unwanted.MatchString(good) {
+		if findUnwanted(good) != "" {
 			t.Errorf("%q is rejected", good)
 		}
 	}
-	if !unfinished.MatchString("// TO"+"DO: later") || unfinished.MatchString("// the todo list topic") {
+	if findUnfinished("// TO"+"DO: later") == "" || findUnfinished("// the todo list topic") != "" {
 		t.Error("the pattern for unfinished code misses a marker or matches ordinary text")
 	}
 }

@@ -302,11 +302,11 @@ func TestPurePackagesHaveNoClockRandomnessOrIO(t *testing.T) {
 func TestNoTestSleepsOutsideAPollingLoop(t *testing.T) {
 	t.Chdir(root)
 	fset := token.NewFileSet()
-	for name := range textFiles(t) {
-		if !strings.HasSuffix(name, "_test.go") || !builds(t, name) {
+	for name, text := range textFiles(t) {
+		if !strings.HasSuffix(name, "_test.go") || !strings.Contains(text, "Sleep") || !builds(t, name) {
 			continue
 		}
-		f, err := parser.ParseFile(fset, name, nil, 0)
+		f, err := parser.ParseFile(fset, name, text, 0)
 		if err != nil {
 			t.Error(err)
 			continue

@@ -19,10 +19,10 @@ const server = `
 internal/storage internal/metadata/controller internal/metadata/quorum internal/metadata/link internal/broker internal/node
 `
 
-// linked returns the packages in list that pkg links, directly or indirectly.
-func linked(t *testing.T, list, pkg string) (extras []string) {
+// linked returns the packages in list that one of pkgs links, directly or indirectly.
+func linked(t *testing.T, list string, pkgs ...string) (extras []string) {
 	t.Helper()
-	cmd := exec.Command("go", "list", "-deps", pkg)
+	cmd := exec.Command("go", append([]string{"list", "-deps"}, pkgs...)...)
 	cmd.Stderr = t.Output()
 	out, err := cmd.Output()
 	if err != nil {
@@ -49,9 +49,13 @@ func TestEmbeddingLinksOnlyTheNode(t *testing.T) {
 func TestClientsDoNotLinkTheServer(t *testing.T) {
 	t.Chdir(root)
 	sources(t) // Go's test cache does not see what go list reads
-	for _, pkg := range strings.Fields(`internal/client/... internal/registry internal/sql/... internal/iceberg/...
-		internal/worker/... internal/console/... internal/restproxy connect/builtin streams/...`) {
-		if extras := linked(t, server, "./"+pkg); len(extras) > 0 {
+	clients := strings.Fields(`./internal/client/... ./internal/registry ./internal/sql/... ./internal/iceberg/...
+		./internal/worker/... ./internal/console/... ./internal/restproxy ./connect/builtin ./streams/...`)
+	if len(linked(t, server, clients...)) == 0 {
+		return // go list is slow, so it runs for each client only to name the client that fails
+	}
+	for _, pkg := range clients {
+		if extras := linked(t, server, pkg); len(extras) > 0 {
 			t.Errorf("%s links %v; move the names that it needs to a lower package", pkg, extras)
 		}
 	}

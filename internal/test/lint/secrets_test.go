@@ -20,13 +20,41 @@ var secretForms = map[string]*regexp.Regexp{
 	"password, URL": regexp.MustCompile(`\b[a-z][a-z0-9+.-]*://[^\s/:@"'<>${}%]+:[^\s/:@"'<>${}%]{6,}@[a-z0-9]`),
 }
 
+// secretParts has, for each form that fits on a line, strings of which every match contains at least one.
+var secretParts = map[string][]string{
+	"signed token":  {".eyJ"},
+	"AWS key":       {"AKIA", "ASIA"},
+	"Google key":    {"AIza"},
+	"GitHub token":  {"ghp_", "gho_", "ghu_", "ghs_", "ghr_", "github_pat_"},
+	"Slack token":   {"xox"},
+	"password, URL": {"://"},
+}
+
+// secretLine returns the number of the first line of text on which a secret of a form starts, or 0.
+func secretLine(what, text string) int {
+	form := secretForms[what]
+	parts, hasParts := secretParts[what]
+	if !hasParts {
+		at := form.FindStringIndex(text)
+		if at == nil {
+			return 0
+		}
+		return 1 + strings.Count(text[:at[0]], "\n")
+	}
+	if !containsAny(text, parts) {
+		return 0
+	}
+	return 1 + slices.IndexFunc(strings.Split(text, "\n"), func(line string) bool {
+		return containsAny(line, parts) && form.MatchString(line)
+	})
+}
+
 func TestNoSecretsAreCommitted(t *testing.T) {
 	t.Chdir(root)
 	for name, text := range textFiles(t) {
-		for what, form := range secretForms {
-			if at := form.FindStringIndex(text); at != nil {
-				t.Errorf("%s:%d looks like a secret (%s): remove it and revoke it",
-					name, 1+strings.Count(text[:at[0]], "\n"), what)
+		for what := range secretForms {
+			if line := secretLine(what, text); line > 0 {
+				t.Errorf("%s:%d looks like a secret (%s): remove it and revoke it", name, line, what)
 			}
 		}
 	}
@@ -47,7 +75,7 @@ func TestSecretsAreKnownByTheirForm(t *testing.T) {
 		t.Fatal("each form needs an example")
 	}
 	for what, text := range examples {
-		if !secretForms[what].MatchString("x = \"" + text + "\"") {
+		if secretLine(what, "\nx = \""+text+"\"") != 2 {
 			t.Errorf("%s: %s is not found", what, text)
 		}
 	}

@@ -87,8 +87,22 @@ func packageName(p string) string {
 }
 
 // sources parses the non-test files of every package in the module, for all supported operating
-// systems.
+// systems. All tests share the result, so they must not change it.
 func sources(t *testing.T) (*token.FileSet, []sourcePackage) {
+	t.Helper()
+	if parsed.fset == nil {
+		parsed.fset, parsed.pkgs = parseSources(t)
+	}
+	return parsed.fset, parsed.pkgs
+}
+
+// parsed is the result of sources. It needs no lock, because tests that call t.Chdir cannot be parallel.
+var parsed struct {
+	fset *token.FileSet
+	pkgs []sourcePackage
+}
+
+func parseSources(t *testing.T) (*token.FileSet, []sourcePackage) {
 	t.Helper()
 	fset := token.NewFileSet()
 	byDir := map[string]sourcePackage{}
