@@ -16,6 +16,10 @@ import (
 // callTimeout is above the time that any operation may take.
 const callTimeout = 30 * time.Second
 
+// checkpointPoll is the interval at which AwaitCheckpoint reads the status. Checkpoints are seconds apart, and each
+// read needs a new client, so the short first intervals of wait.For would only cost CPU time.
+const checkpointPoll = 250 * time.Millisecond
+
 // Call runs an operation on any broker of a site, once.
 func Call[Response any](s *Site, name string, req any) (Response, error) {
 	client := s.Client(kgo.RequestTimeoutOverhead(callTimeout))
@@ -80,28 +84,38 @@ func (s *Site) Status(name string) standbyop.Status {
 // AwaitStatus returns the first status of which a condition holds.
 func (s *Site) AwaitStatus(name, what string, holds func(standbyop.Status) bool) (status standbyop.Status) {
 	s.T.Helper()
-	wait.For(s.T, what, func() error {
+	wait.For(s.T, what, s.checkStatus(name, holds, &status))
+	return status
+}
+
+// checkStatus returns a function that reads the status of a standby into status, and fails unless a condition holds.
+func (s *Site) checkStatus(name string, holds func(standbyop.Status) bool, status *standbyop.Status) func() error {
+	return func() error {
 		req := standbyop.StatusRequest{Name: name, Partitions: true}
 		resp, err := Call[standbyop.StatusResponse](s, standbyop.Describe, req)
 		if err != nil {
 			return err
 		}
-		status = resp.Standbys[0]
-		if !holds(status) {
-			return fmt.Errorf("the status is %+v", status)
+		*status = resp.Standbys[0]
+		if !holds(*status) {
+			return fmt.Errorf("the status is %+v", *status)
 		}
 		return nil
-	})
-	return status
+	}
 }
 
 // AwaitCheckpoint waits for a checkpoint that is read after the call, and whose group offsets have been applied.
-func (s *Site) AwaitCheckpoint(name string) standbyop.Status {
+func (s *Site) AwaitCheckpoint(name string) (status standbyop.Status) {
 	s.T.Helper()
 	called := time.Now()
-	return s.AwaitStatus(name, "a checkpoint", func(status standbyop.Status) bool {
+	isNew := func(status standbyop.Status) bool {
 		return status.Checkpoint != nil && status.Checkpoint.Time.After(called)
-	})
+	}
+	err := wait.Every(context.Background(), checkpointPoll, wait.Limit, s.checkStatus(name, isNew, &status))
+	if err != nil {
+		s.T.Fatalf("waiting for a checkpoint: %v", err)
+	}
+	return status
 }
 
 // AwaitPromotion executes a promotion or a failover, and repeats it until it is done.
