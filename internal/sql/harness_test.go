@@ -17,8 +17,12 @@ import (
 	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine/store"
 	"ottla.dev/ottla/internal/sql"
+	"ottla.dev/ottla/internal/sql/function"
 	"ottla.dev/ottla/internal/sql/syntax"
 )
+
+// functionIndex is shared by all statements, as in a session, because building an index costs more than most queries.
+var functionIndex = function.NewIndex()
 
 // topics holds records in the order in which a reader returns them.
 type topics map[string][]*kgo.Record
@@ -221,7 +225,7 @@ func (s setup) run(tb testing.TB, data topics, text string) (*result, error) {
 	q, err := sql.Prepare(ctx, statements[0], sql.Options{
 		Source: &memorySource{setup: s, topics: data, cancel: cancel}, Now: wallClock, Strict: s.strict,
 		Follow: s.follow, Grace: s.grace, Idle: time.Minute, Memory: s.memory, Batch: s.batch,
-		Corrections: s.corrections, Zone: s.zone, NullOnError: s.lenient,
+		Corrections: s.corrections, Zone: s.zone, NullOnError: s.lenient, Functions: functionIndex,
 		Warn:   func(w string) { r.warnings = append(r.warnings, w) },
 		Tables: func(context.Context, []string) ([]sql.Table, error) { return s.tables, nil },
 		TempFile: func() (store.File, error) {

@@ -44,7 +44,8 @@ func (s setup) planView(tb testing.TB, data topics, text string) (view, error) {
 	}
 	q, err := sql.Prepare(tb.Context(), statements[0], sql.Options{
 		Source: &memorySource{topics: data}, Now: wallClock, Follow: true, Zone: s.zone, NullOnError: s.lenient,
-		Tables: func(context.Context, []string) ([]sql.Table, error) { return s.tables, nil },
+		Tables:    func(context.Context, []string) ([]sql.Table, error) { return s.tables, nil },
+		Functions: functionIndex,
 	})
 	if err != nil {
 		return view{}, err
@@ -63,7 +64,7 @@ func must(tb testing.TB, err error) {
 
 func (v view) start(tb testing.TB, cfg driver.Config) *driver.Driver {
 	tb.Helper()
-	plan, err := sql.DecodePlan(v.Plan)
+	plan, err := sql.DecodePlanWith(v.Plan, functionIndex)
 	must(tb, err)
 	cfg.Now = wallClock.UnixMilli()
 	cfg.DefaultPartitions = cmp.Or(cfg.DefaultPartitions, 3)
