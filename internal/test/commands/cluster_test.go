@@ -19,6 +19,7 @@ import (
 	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/standbytest"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 const (
@@ -104,7 +105,11 @@ func (f fixture) silence(n *memcluster.Node, silent bool) {
 
 func TestReadsSucceedDuringARollingRestart(t *testing.T) {
 	inBubble(t, func(_ *testing.T, f fixture) {
-		for i := range runs / 2 {
+		restarts := len(f.Nodes) // each restart runs every command twice, so only the full tier repeats a node
+		if suite.Full() {
+			restarts = runs / 2
+		}
+		for i := range restarts {
 			n := f.Nodes[i%len(f.Nodes)]
 			f.readDuring(clusterReads(), spread, fmt.Sprintf("node %d stops", n.ID), func() { f.Stop(n) })
 			f.readDuring(clusterReads(), spread, fmt.Sprintf("node %d starts", n.ID), func() { f.Start(n) })

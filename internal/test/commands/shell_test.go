@@ -84,12 +84,16 @@ func (s *shell) run(line, input string) (code int, text string) {
 // await repeats a command until it succeeds.
 func (s *shell) await(line string) {
 	s.t.Helper()
-	wait.For(s.t, line, func() error {
+	const interval = 250 * time.Millisecond // each try builds the whole command tree and a new client
+	err := wait.Every(context.Background(), interval, wait.Limit, func() error {
 		if code, text := s.run(line, ""); code != 0 {
 			return fmt.Errorf("exit code %d: %s", code, text)
 		}
 		return nil
 	})
+	if err != nil {
+		s.t.Fatalf("waiting for %s: %v", line, err)
+	}
 }
 
 func (s *shell) must(line, input string) {
