@@ -26,7 +26,7 @@ func TestOrdinaryDays(t *testing.T) {
 	if suite.Race {
 		n = 1
 	} else if !suite.Full() {
-		n = 4
+		n = 2 // a seed has every kind of event, and takes about five seconds of CPU time
 	}
 	runSeeds(t, seed.Each(n), func(w *world) { (&ordinaryDay{world: w}).simulate() })
 }

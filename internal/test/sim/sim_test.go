@@ -28,7 +28,7 @@ func TestClusters(t *testing.T) {
 	if suite.Race {
 		n = 3
 	} else if !suite.Full() {
-		n = 8
+		n = 4 // a seed takes about two seconds of CPU time
 	}
 	regressions := []uint64{396, 407}
 	seeds := seed.Each(n, regressions...)
