@@ -122,7 +122,7 @@ func keysOf(object map[string]any, shapes []shape) []string {
 func commonPaths(keys []string, shapes []shape) (common []string, matched bool) {
 	for _, sh := range shapes {
 		switch {
-		case len(difference(sh.required, keys)) > 0 || len(difference(keys, sh.all)) > 0:
+		case !isSubset(sh.required, keys) || !isSubset(keys, sh.all):
 		case matched:
 			common = difference(common, difference(common, sh.paths))
 		default:
@@ -131,4 +131,10 @@ func commonPaths(keys []string, shapes []shape) (common []string, matched bool) 
 		}
 	}
 	return common, matched
+}
+
+// isSubset reports whether every element of a is in b. Unlike difference, it allocates nothing, which matters because
+// each printed object is compared with every struct type.
+func isSubset(a, b []string) bool {
+	return !slices.ContainsFunc(a, func(s string) bool { return !slices.Contains(b, s) })
 }

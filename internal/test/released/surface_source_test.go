@@ -146,7 +146,7 @@ func stringLiteral(n ast.Node) string {
 func (m *module) literals(pattern string) (found []string) {
 	re := regexp.MustCompile(pattern)
 	m.inspect(func(n ast.Node) {
-		if s := stringLiteral(n); re.MatchString(s) {
+		if s := stringLiteral(n); s != "" && re.MatchString(s) {
 			found = append(found, s)
 		}
 	})
