@@ -86,8 +86,12 @@ func TestPowerFailureAtAnyMomentLosesNothingThatWasFlushed(t *testing.T) {
 // resets: forward, backward and into the middle of the log.
 func TestPowerFailureDuringAResetLeavesTheOldLogOrTheNewOne(t *testing.T) {
 	suite.Bulk(t)
+	seedCount := uint64(3) // a seed takes about two seconds of CPU time
+	if suite.Full() {
+		seedCount = 6
+	}
 	for _, flush := range []int64{1, Never} {
-		for seed := range uint64(6) {
+		for seed := range seedCount {
 			c := &crashTest{
 				t: t, cfg: LogConfig{SegmentBytes: 700, IndexInterval: 200, DeleteDelayMs: -1, FlushMessages: flush},
 				mem: vfs.NewMem(), floor: 1 << 62, id: testTopic, every: true,
