@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/connectstatus"
+	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/test/workertest"
@@ -107,8 +108,9 @@ func migrations() []migration {
 }
 
 // TestSmokeRepairs runs a worker with the default configuration and the documented privileges, on a MySQL server
-// without GTIDs and on MariaDB.
+// without GTIDs and on MariaDB. Outside a full run, MariaDB gets only the cases that depend on the kind of server.
 func TestSmokeRepairs(t *testing.T) {
+	dependOnServer := []string{"live", "gaps", "logged", "labels"}
 	for name, start := range map[string]func(*testing.T) *server{
 		"mysql": func(t *testing.T) *server {
 			return &server{MySQL: testbed.StartMySQLVersion(t, "8.4", "--performance-schema=OFF")}
@@ -132,6 +134,9 @@ func TestSmokeRepairs(t *testing.T) {
 				"inexact":   suspendsAtInexactValues,
 				"labels":    repairsReorderedLabels,
 			} {
+				if s.mariaDB && !suite.Full() && !slices.Contains(dependOnServer, name) {
+					continue
+				}
 				t.Run(name, func(t *testing.T) {
 					test(newPipeline(newDatabase(t, s, bootstrap, name, nil), bootstrap))
 				})

@@ -12,6 +12,7 @@ import (
 	_ "github.com/go-sql-driver/mysql" // the driver "mysql"
 
 	"ottla.dev/ottla/internal/test/process"
+	"ottla.dev/ottla/internal/test/suite"
 )
 
 // MySQL is a MySQL server with a binary log in row format.
@@ -23,10 +24,14 @@ type MySQL struct {
 	process *process.Process
 }
 
-// StartMySQL starts conda-forge's MySQL with additional options, such as "--gtid-mode=ON".
+// StartMySQL starts conda-forge's MySQL with additional options, such as "--gtid-mode=ON". The version is 9 in
+// a full run. Other runs use 8.4, which some smoke tests ask for, so that they install only one version.
 func StartMySQL(tb testing.TB, options ...string) *MySQL {
 	tb.Helper()
-	return StartMySQLVersion(tb, "9", options...)
+	if suite.Full() {
+		return StartMySQLVersion(tb, "9", options...)
+	}
+	return StartMySQLVersion(tb, "8.4", options...)
 }
 
 // StartMySQLVersion is like StartMySQL for a version such as "5.7" or "8.0".
