@@ -9,6 +9,10 @@ const axe = require("axe-core");
 
 const timeout = 60_000; // long, because the walk must pass on a loaded machine
 const sizes = { desktop: { width: 1440, height: 900 }, phone: { width: 390, height: 844 } };
+const variants = [["phone", "light"], ["phone", "dark"], ["desktop", "dark"], ["desktop", "light"]];
+
+// audited selects two of the variants, so that each width and each color scheme is audited once.
+const audited = ([size, colorScheme]) => (size === "phone") === (colorScheme === "light");
 
 export function launch(executablePath) {
   return chromium.launch({
@@ -51,12 +55,12 @@ export class Tab {
   checked = []; // the paths of the pages that check has inspected
   #expected = new Set();
 
-  static async open(browser, origin, screenshots) {
+  static async open(browser, origin, screenshots, brief) {
     const context = await browser.newContext({
       baseURL: origin, viewport: sizes.desktop, ignoreHTTPSErrors: true, reducedMotion: "reduce", locale: "en-US", timezoneId: "UTC",
     });
     context.setDefaultTimeout(timeout);
-    const tab = Object.assign(new Tab(), { context, origin, screenshots });
+    const tab = Object.assign(new Tab(), { context, origin, screenshots, brief });
     await context.route((url) => url.origin !== origin, (route) => {
       tab.problems.add(`request to another host: ${route.request().url()}`);
       return route.abort();
@@ -123,12 +127,14 @@ export class Tab {
     }
   }
 
-  // check inspects the page as it is now in light and dark, at desktop and phone width.
+  // check inspects the page as it is now in light and dark, at desktop and phone width. To save CPU time, the checks
+  // of a brief run take turns with the audited variants, and each inspects only one.
   async check(name) {
     const { page } = this;
+    const turn = this.checked.length % 2;
     this.checked.push(new URL(page.url()).pathname);
     await page.evaluate(axe.source);
-    for (const [size, colorScheme] of [["phone", "light"], ["phone", "dark"], ["desktop", "dark"], ["desktop", "light"]]) {
+    for (const [size, colorScheme] of this.brief ? [variants.filter(audited)[turn]] : variants) {
       const where = `${name} (${size}, ${colorScheme})`;
       await page.setViewportSize(sizes[size]);
       await page.emulateMedia({ colorScheme });
@@ -136,13 +142,14 @@ export class Tab {
       await page.evaluate(() => new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done))));
       const wide = await page.evaluate(overflow);
       if (wide) this.problems.add(`horizontal overflow in ${where}: ${wide}`);
-      // Each width and each color scheme is audited once.
-      if ((size === "phone") === (colorScheme === "light")) await this.#audit(where);
+      if (audited([size, colorScheme])) await this.#audit(where);
       if (this.screenshots) {
         // Hiding the caret would add a style element, which the console's policy forbids.
         await page.screenshot({ path: join(this.screenshots, `${name}-${size}-${colorScheme}.png`), fullPage: true, caret: "initial" });
       }
     }
+    await page.setViewportSize(sizes.desktop);
+    await page.emulateMedia({ colorScheme: "light" });
   }
 
   async #audit(where) {

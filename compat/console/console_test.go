@@ -34,6 +34,7 @@ type site struct {
 	Directory   string `json:"directory"` // of the scenarios
 	Only        string `json:"only"`
 	Screenshots string `json:"screenshots"`
+	Brief       bool   `json:"brief"` // each check inspects one variant of its page instead of four
 	Markup      string `json:"markup"`
 	Open        string `json:"open"`     // the console of a cluster without authentication
 	Secure      string `json:"secure"`   // and of one with login and ACLs
@@ -58,11 +59,13 @@ func TestSmokeWalk(t *testing.T) {
 	exe := testbed.Ottla(t)
 	s.Only = os.Getenv("OTTLA_PAGES")
 	if s.Only == "" && !suite.Full() {
-		s.Only = "^messages$"
+		s.Only = "^messages$" // this scenario needs only the open cluster
+		s.Brief = s.Screenshots == ""
+	} else {
+		s.Secure = startSecureCluster(t, exe).console
+		s.Login = startLoginNode(t, exe)
 	}
 	s.Open = startOpenCluster(t, exe).console
-	s.Secure = startSecureCluster(t, exe).console
-	s.Login = startLoginNode(t, exe)
 	if missing := unchecked(walk(t, s)); s.Only == "" && len(missing) > 0 {
 		t.Errorf("no scenario checks the pages %q", missing)
 	}

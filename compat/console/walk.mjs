@@ -23,7 +23,7 @@ async function describe(name, page) {
 async function run(name, scenario) {
   const tabs = [];
   const tab = async (origin) => {
-    tabs.push(await Tab.open(browser, origin, site.screenshots));
+    tabs.push(await Tab.open(browser, origin, site.screenshots, site.brief));
     return tabs.at(-1);
   };
   const problems = [];
