@@ -26,7 +26,8 @@ type library struct {
 	skips  func(*kgo.Record) bool   // matches the records that the library cannot send
 	reads  func(line string) string // converts a record line to the library's output for it; nil means unchanged
 
-	built bool // the library is built from source, which takes minutes, so only `./test clients` tests it
+	built  bool // the library is built from source, which takes minutes, so only `./test clients` tests it
+	costly bool // installing the library takes much CPU time, so only a full run and `./test clients` test it
 }
 
 func (l library) has(f feature) bool { return !slices.Contains(l.lacks, f) && l.fails[f] == "" }
@@ -34,15 +35,16 @@ func (l library) has(f feature) bool { return !slices.Contains(l.lacks, f) && l.
 // runtimes lists, for each language, the programs needed to install and run its client libraries.
 var runtimes = map[string][]string{"Java": {"java", "javac", "mvn"}, "Python": {"python3"}, "Node.js": {"node", "npm"}}
 
-// tested returns the libraries of this run: outside a full run, the newest version of each. A library
-// whose runtime is missing becomes a skipped subtest.
+// tested returns the libraries of this run: outside a full run, the newest version of each library
+// that is not costly. A library whose runtime is missing becomes a skipped subtest.
 func tested(t *testing.T) []library {
 	testbed.Reads(t, clientsPage) // checkTable reads it after the tests, when Go records no more reads
+	build := os.Getenv("OTTLA_COMPAT_BUILD") != ""
 	seen := map[string]bool{}
 	return slices.DeleteFunc(libraries(), func(l library) bool {
-		older := seen[l.name]
+		needsFull := seen[l.name] || l.costly && !build
 		seen[l.name] = true
-		if l.clientDriver == nil || l.built && os.Getenv("OTTLA_COMPAT_BUILD") == "" || older && !suite.Full() {
+		if l.clientDriver == nil || l.built && !build || needsFull && !suite.Full() {
 			return true
 		}
 		if !testbed.Installed(runtimes[l.language]...) {
@@ -159,6 +161,7 @@ func libraries() []library {
 			version:      "2.15.0",
 			language:     "Node.js",
 			clientDriver: platformatic(),
+			costly:       true,
 			groups:       "roundrobin cooperative consumer",
 			lacks:        []feature{static},
 			notes: map[feature]string{
@@ -170,6 +173,7 @@ func libraries() []library {
 			version:      "1.22.4",
 			language:     "Go",
 			clientDriver: gomod("franz-go", false),
+			costly:       true,
 			groups:       "range roundrobin sticky cooperative consumer",
 		},
 		{
@@ -192,6 +196,7 @@ func libraries() []library {
 			version:      "1.62.0",
 			language:     "Go",
 			clientDriver: gomod("sarama", false),
+			costly:       true,
 			groups:       "range roundrobin sticky cooperative",
 		},
 		{
@@ -206,6 +211,7 @@ func libraries() []library {
 			version:      "0.4.51",
 			language:     "Go",
 			clientDriver: gomod("segmentio", false),
+			costly:       true,
 			groups:       "range roundrobin",
 			lacks:        []feature{idempotence, transactions, static},
 			reads:        emptyAsNull,
