@@ -22,6 +22,7 @@ import (
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/data/schema"
 	"ottla.dev/ottla/internal/sys/loopback"
+	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
@@ -53,6 +54,10 @@ func TestTranscripts(t *testing.T) {
 		Dir:                "testdata",
 		UpdateScripts:      os.Getenv("REWRITE") != "",
 		RequireUniqueNames: true,
+		Setup: func(env *testscript.Env) error {
+			env.Vars = append(env.Vars, suite.CommandEnv()...)
+			return nil
+		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
 			"node":     n.start,
 			"halt":     n.stop, // testscript has a built-in stop command, which ends the script

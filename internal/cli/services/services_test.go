@@ -23,6 +23,7 @@ import (
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/services"
 	"ottla.dev/ottla/internal/sys/loopback"
+	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
@@ -50,6 +51,7 @@ func params(dir string) testscript.Params {
 	return testscript.Params{
 		Dir: dir,
 		Setup: func(env *testscript.Env) error {
+			env.Vars = append(env.Vars, suite.CommandEnv()...)
 			for _, name := range []string{"BROKER", "CONTROLLER", "SASL", "CONNECT", "REGISTRY", "ICEBERG"} {
 				addr, err := free.Free()
 				if err != nil {

@@ -21,6 +21,7 @@ import (
 	"ottla.dev/ottla/internal/cli/services"
 	"ottla.dev/ottla/internal/cli/sqlcmd"
 	"ottla.dev/ottla/internal/sys/loopback"
+	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/ottlatest"
 )
@@ -106,6 +107,7 @@ func startRegistry(t *testing.T) string {
 func TestTranscripts(t *testing.T) {
 	t.Parallel()
 	vars := append(environment(t, ottlatest.NewCluster(t).Bootstrap()[0], startRegistry(t)), "UNUSED="+unusedAddr(t))
+	vars = append(vars, suite.CommandEnv()...)
 	testscript.Run(t, testscript.Params{
 		Dir: "testdata",
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
