@@ -22,6 +22,7 @@ import (
 	"ottla.dev/ottla/connect/connecttest"
 	"ottla.dev/ottla/connect/internal/bsondoc"
 	"ottla.dev/ottla/internal/test/seed"
+	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/testbed/mongobed"
 	"ottla.dev/ottla/internal/test/wait"
@@ -33,7 +34,12 @@ import (
 func TestSmokeRandomHistories(t *testing.T) {
 	server := mongobed.Start(t, 2)
 	outcomes := map[string]int{}
-	for _, n := range seed.Each(8) {
+	// These five seeds cover each variant and each scope, and the variant "tombstones" with and without removals.
+	seeds := seed.Each(0, 2, 3, 5, 6, 8)
+	if suite.Full() {
+		seeds = seed.Each(8)
+	}
+	for _, n := range seeds {
 		t.Run(fmt.Sprint("seed=", n), func(t *testing.T) {
 			h := newHistory(&database{T: t, server: server, name: fmt.Sprint("seed", n)}, n)
 			outcomes[h.variant+": "+h.play()]++

@@ -11,13 +11,19 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/connecttest"
 	"ottla.dev/ottla/connect/internal/cdc"
+	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
-// onEachVersion runs a test on the oldest and the newest release that are tested.
+// onEachVersion runs a test on the oldest and the newest release that are tested. Outside a full run it
+// uses only the oldest, which Debian 12 packages, so that no second server is installed.
 func onEachVersion(t *testing.T, test func(t *testing.T, pg *testbed.Postgres, version int)) {
-	for _, version := range []int{15, 18} {
+	versions := []int{15}
+	if suite.Full() {
+		versions = append(versions, 18)
+	}
+	for _, version := range versions {
 		t.Run(fmt.Sprint(version), func(t *testing.T) {
 			pg := testbed.StartPostgresVersion(t, fmt.Sprint(version), "autovacuum=off", "deadlock_timeout=100ms")
 			test(t, pg, version)

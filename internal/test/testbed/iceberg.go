@@ -147,10 +147,13 @@ func IcebergEnv(tb testing.TB) []string {
 	}
 }
 
-// StartPyIceberg starts pyiceberg.
+// StartPyIceberg starts pyiceberg. Its virtual environment lacks DuckDB, which no smoke test needs.
 func StartPyIceberg(tb testing.TB) *IcebergEngine {
 	tb.Helper()
-	return startPythonEngine(tb, "pyiceberg")
+	Require(tb)
+	python := Python(tb, "pyiceberg-1", "--only-binary=:all:",
+		"pyiceberg==0.12.0", "pyiceberg-core==0.10.1", "pyarrow==27.0.0", "pytz==2026.6")
+	return startPythonEngine(tb, python, "pyiceberg")
 }
 
 // StartPyIcebergWithAzure starts pyiceberg with adlfs. With PyArrow alone, it takes container@account for a container.
@@ -160,18 +163,17 @@ func StartPyIcebergWithAzure(tb testing.TB) *IcebergEngine {
 	python := Python(tb, "iceberg-python-azure-1", "--only-binary=:all:",
 		"pyiceberg==0.12.0", "pyiceberg-core==0.10.1", "pyarrow==27.0.0", "adlfs==2026.8.0",
 		"azure-storage-blob==12.27.1") // Azurite rejects the API version of the latest release
-	return startEngine(tb, "pyiceberg", exec.Command(python, filepath.Join(driverSources(tb), "pyiceberg_engine.py")))
+	return startPythonEngine(tb, python, "pyiceberg")
 }
 
 // StartDuckDB starts DuckDB with its Iceberg extension.
 func StartDuckDB(tb testing.TB) *IcebergEngine {
 	tb.Helper()
-	return startPythonEngine(tb, "duckdb")
+	return startPythonEngine(tb, IcebergPython(tb), "duckdb")
 }
 
-func startPythonEngine(tb testing.TB, name string) *IcebergEngine {
+func startPythonEngine(tb testing.TB, python, name string) *IcebergEngine {
 	tb.Helper()
-	python := IcebergPython(tb)
 	return startEngine(tb, name, exec.Command(python, filepath.Join(driverSources(tb), name+"_engine.py")))
 }
 
