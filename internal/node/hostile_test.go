@@ -262,8 +262,6 @@ func TestHugeArrays(t *testing.T) {
 		if suite.Race {
 			elements = 90_001
 			sizes = []int{200_000}
-		} else if !suite.Full() {
-			sizes = sizes[1:] // the elements that fit into 1 MiB also fit into 2 MiB, and serving them takes seconds
 		}
 		for _, k := range v.served() { // as many elements as fit into the largest request
 			req := kmsg.RequestForKey(k.ApiKey)
