@@ -61,24 +61,37 @@ func inField(name string, err error) error { return fmt.Errorf("field %s: %w", n
 
 // integerOf returns the number of an integer or of a logical type of time.
 func integerOf(s *connect.Schema, v any) (int64, error) {
+	var n int64
 	switch v := v.(type) {
 	case int8:
-		return int64(v), nil
+		n = int64(v)
 	case int16:
-		return int64(v), nil
+		n = int64(v)
 	case int32:
-		return int64(v), nil
+		n = int64(v)
 	case int64:
-		return v, nil
+		n = v
 	case time.Time:
 		return convert.TimeNumber(s, v)
+	default:
+		return 0, mismatch(s, v)
 	}
-	return 0, mismatch(s, v)
+	// A source may put an int64 into an INT32 field. A reader would truncate or reject a number that is too large.
+	if isInteger(s.Type) && !fits(s.Type, n) {
+		return 0, fmt.Errorf("the number is out of range for %s", s.Type)
+	}
+	return n, nil
+}
+
+// fits reports whether an integer type can hold n.
+func fits(t connect.Type, n int64) bool {
+	bits := 8 << (t - connect.TypeInt8)
+	return n<<(64-bits)>>(64-bits) == n
 }
 
 // fromInteger is the inverse of integerOf.
 func fromInteger(s *connect.Schema, n int64) (any, error) {
-	if bits := 8 << (s.Type - connect.TypeInt8); n<<(64-bits)>>(64-bits) != n {
+	if !fits(s.Type, n) {
 		return nil, fmt.Errorf("%d is out of range for %s", n, s.Type)
 	}
 	switch s.Name {
