@@ -86,6 +86,7 @@ type AppendingConverter interface {
 type Transform interface {
 	// Apply changes the fields of r and reports whether to keep the record. It must replace, not
 	// modify, the structs, maps, slices and schemas that r refers to: other records share them.
+	// The values in r have the Go types that [Type] lists, and new values must have them too.
 	// For a sink, from is the record's position in Kafka; for a source it is nil.
 	Apply(r *Record, from *Origin) (keep bool, err error)
 }

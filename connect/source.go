@@ -72,7 +72,8 @@ type SourceTask interface {
 
 	// Emit transforms, converts and produces a record. It does not wait for the acknowledgement,
 	// but blocks while the task's buffer is full. The source must return if Emit fails. Emit does
-	// not retain r itself, but may change its fields.
+	// not retain r itself, but may change its fields. The key, the value and the headers may be
+	// plain Go values; see [Normalizer].
 	Emit(ctx context.Context, r *SourceRecord) error
 
 	// Advance moves the position without a record. It takes effect after all earlier records.

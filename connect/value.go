@@ -1,5 +1,7 @@
 package connect
 
+import "errors"
+
 // Struct is a value of TypeStruct.
 type Struct struct {
 	Schema *Schema
@@ -29,6 +31,14 @@ func (s *Struct) Set(name string, value any) *Struct {
 	}
 	s.Values[i] = value
 	return s
+}
+
+// check returns an error for a struct that was built without NewStruct and does not match its own schema.
+func (s *Struct) check() error {
+	if s.Schema == nil || len(s.Values) != len(s.Schema.Fields) {
+		return errors.New("the Struct does not have one value for each field of its schema; create it with NewStruct")
+	}
+	return nil
 }
 
 // Map is a value of TypeMap, and an object without a schema. It keeps its order, because the

@@ -62,7 +62,8 @@ func StartSource(tb testing.TB, c connect.Connector, env connect.Env, from Offse
 	return s
 }
 
-// Next returns the next record. It fails the test if the task ends first.
+// Next returns the next record as a transform would get it: a plain Go struct, for example, has
+// become a connect.Struct or a connect.Map. Next fails the test if the task ends first.
 func (s *Source) Next() connect.SourceRecord {
 	s.tb.Helper()
 	select {
@@ -138,8 +139,12 @@ func (t sourceTask) Offset(_ context.Context, partition connect.SourcePartition,
 }
 
 func (t sourceTask) Emit(ctx context.Context, r *connect.SourceRecord) error {
+	record := *r
+	if err := new(connect.Normalizer).Record(&record.Record); err != nil {
+		return err
+	}
 	select {
-	case t.s.records <- *r:
+	case t.s.records <- record:
 		<-t.s.taken
 		return nil
 	case <-ctx.Done():

@@ -71,8 +71,8 @@ func (c *converter) Encode(
 		return nil, nil
 	}
 	if schema == nil {
-		return nil, errors.New(
-			"a value without a schema cannot be written with a schema registry; use JsonConverter or StringConverter")
+		return nil, errors.New("a value without a schema cannot be written with a schema registry; " +
+			"use JsonConverter or StringConverter, or in your own source set the schema, as from connect.SchemaFor")
 	}
 	key := writerKey{schema, target.Topic, target.Role}
 	w := c.writers.Entries[key]

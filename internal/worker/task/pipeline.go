@@ -33,6 +33,7 @@ type pipeline struct {
 	tolerant           bool          // errors.tolerance=all
 	retryTimeout       time.Duration // negative to retry forever
 
+	normalizer connect.Normalizer
 	rawHeaders []connect.RawHeader // reused by decode
 }
 
@@ -109,6 +110,29 @@ func (p *pipeline) converterError(role connect.Role, err error) *RecordError {
 		return &RecordError{Stage: "HEADER_CONVERTER", Class: p.cfg.Spec.Header.Class, Err: err}
 	}
 	return &RecordError{Stage: "VALUE_CONVERTER", Class: p.cfg.Spec.Value.Class, Err: err}
+}
+
+// prepare turns a record that a source has emitted into out, with retries. It changes r, and also returns the record as
+// it was before the transforms, for messages.
+//
+// A source may emit plain Go values, such as a struct. They are normalized here and nowhere else, so that no transform
+// or converter has to know them.
+func (p *pipeline) prepare(
+	ctx context.Context, r *connect.Record, out *outgoing,
+) (original connect.Record, keep bool, failure *RecordError) {
+	if err := p.normalizer.Record(r); err != nil {
+		// The key and the value are not for the log: printing a map that contains itself would overflow the stack.
+		failure = &RecordError{Stage: "TASK_POLL", Class: p.cfg.Spec.Connector.Class, Err: err}
+		return connect.Record{Topic: r.Topic}, false, failure
+	}
+	original = *r
+	if keep, failure = p.encode(ctx, r, out); failure != nil {
+		keep, failure = p.retry(ctx, failure, func() (bool, *RecordError) {
+			*r = original // the transforms have changed r
+			return p.encode(ctx, r, out)
+		})
+	}
+	return original, keep, failure
 }
 
 // encode turns a source's record into out. It changes r.

@@ -262,14 +262,7 @@ func (s *source) emit(ctx context.Context, r *connect.SourceRecord, row *readRow
 	}
 
 	out := s.newOutgoing()
-	original := r.Record // transforms change the record, and a retry starts from the original
-	keep, failure := s.pipeline.encode(ctx, &r.Record, out)
-	if failure != nil {
-		keep, failure = s.pipeline.retry(ctx, failure, func() (bool, *RecordError) {
-			r.Record = original
-			return s.pipeline.encode(ctx, &r.Record, out)
-		})
-	}
+	original, keep, failure := s.pipeline.prepare(ctx, &r.Record, out)
 
 	// Check that the record can be produced. Here, failure concerns only this record, while err fails the call.
 	keep = keep && s.inspect(&out.Record, row)
