@@ -1,6 +1,7 @@
 // Package connect is the SDK for connectors: plugins that import records from another system
 // into Kafka topics (sources) or export them (sinks). It follows the model of Apache Kafka
 // Connect, so that connector configurations, records and offsets are interchangeable with it.
+// The guide docs/users/writing-connectors.md builds a source and a sink.
 //
 // # Data
 //
@@ -9,6 +10,10 @@
 // the way:
 //
 //	source → transforms → converters → topic → converters → transforms → sink
+//
+// A source may emit plain Go values, such as maps and structs with json tags. The worker converts
+// them to the Go types that [Type] lists, by the rules of [Normalizer], and [SchemaFor] derives a
+// schema from a Go type. A sink receives only the listed types, and can pass them to json.Marshal.
 //
 // # Connectors
 //
@@ -30,5 +35,5 @@
 //
 // To run the main tests of this package:
 //
-//	go test ./connect ./connect/convert ./internal/worker
+//	go test ./connect ./connect/convert ./internal/worker ./examples/connector
 package connect

@@ -6,7 +6,7 @@
 //		connectmain.Main(connect.Plugins{Connectors: []connect.Connector{myConnector()}})
 //	}
 //
-// The binary has all commands and built-in plugins of ottla.
+// The binary has all commands and built-in plugins of ottla. examples/connector is a complete program.
 package connectmain
 
 import (
