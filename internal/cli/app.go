@@ -29,6 +29,11 @@ The format properties is for Java, Kafka's tools and --command-config. The forma
 names of librdkafka, for Python, Go and other languages. The format librdkafka is for kcat -F. It
 has no group or registry, and puts the CA certificate into a second file, FILE.ca.pem.
 
+For an application of the Go package streams, pass its Config.ID to --streams, its inputs and
+global tables to --consume, and its outputs and dead letter topic to --produce. The user can then
+run and reset the application. It may write and delete every topic whose name starts with "ID-",
+so choose an ID with which no other topic starts.
+
 A name that ends in * is a prefix. A producer may register the schemas of its topics, and every
 user may read schemas. Topics are not created. To take rights away, use "ottla acl remove" and
 "ottla user delete".`
@@ -62,6 +67,7 @@ func newAppCreate(c *appCommand) *cobra.Command {
 		Long:  appCreateLong,
 		Example: `  ottla app create shop --produce orders --file shop.properties
   ottla app create billing --consume orders --produce 'invoices.*' --format json
+  ottla app create turnover --streams turnover --consume orders --produce totals,rejected
   ottla app create shop --consume payments --keep-password`,
 		Args: command.Arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -80,6 +86,8 @@ func newAppCreate(c *appCommand) *cobra.Command {
 	flags.StringSliceVar(&c.rights.consume, "consume", nil, "`topics` that it reads")
 	flags.StringSliceVar(&c.rights.groups, "group", nil, "`groups` that it joins (default: NAME, with --consume)")
 	flags.StringSliceVar(&c.rights.transactionalIDs, "transactional-id", nil, "transactional `IDs` that it uses")
+	flags.StringSliceVar(&c.rights.streams, "streams", nil,
+		"`IDs` of the stream processing applications that it runs and resets")
 	flags.StringVar(&c.file, "file", "",
 		"write the settings to a `file` that only you can read, instead of printing them")
 	flags.StringVar(&c.format, "format", "",
@@ -119,11 +127,12 @@ func (c *appCommand) run(ctx context.Context, a *admin.Client, bindings []acl.Bi
 	case len(existing) == 0 && changesUser:
 		return fmt.Errorf("user %s does not exist; create it without --keep-password and --new-password", c.name)
 	}
-	stored, _ := a.ListACLs(ctx) // they only add a warning and a default
+	stored, _ := a.ListACLs(ctx) // they only add warnings and a default
+	c.warnOfSharedPrefixes(ctx, a, stored)
 	stored = slices.DeleteFunc(stored, func(b acl.Binding) bool { return b.Principal != "User:"+c.name })
 	if len(existing) == 0 {
 		c.warnOfLeftovers(stored, bindings)
-	} else if len(c.rights.groups) == 0 && slices.ContainsFunc(stored, allowsGroup) {
+	} else if !c.rights.namesGroups() && slices.ContainsFunc(stored, allowsGroup) {
 		bindings = slices.DeleteFunc(bindings, allowsGroup) // the application needs no default group
 	}
 	if c.keepPassword {
