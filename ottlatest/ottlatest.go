@@ -10,6 +10,8 @@
 // A cluster listens on free loopback ports, keeps its data in the test's temporary directory, and
 // is closed when the test ends. It starts in milliseconds, so every test can have its own, and
 // several can run concurrently. With Nodes it has several nodes, which a test can stop and restart.
+//
+// Package [ottla.dev/ottla/ottlatest/registrytest] starts a cluster that also has a schema registry.
 package ottlatest
 
 import (

@@ -153,7 +153,7 @@ var fences = []fence{
 	{"pgregory.net/rapid", "", "production code must not import a test library"},
 	{
 		"testing/...",
-		"internal/cli internal/test/... connect/connecttest ottlatest streams/streamstest",
+		"internal/cli internal/test/... connect/connecttest ottlatest/... streams/streamstest",
 		"production code must not import the testing packages",
 	},
 }

@@ -46,6 +46,21 @@ func TestEmbeddingLinksOnlyTheNode(t *testing.T) {
 	}
 }
 
+// TestEmbeddingLinksOnlyTheNode shows that package ottlatest does not link the registry.
+func TestRegistrytestAddsOnlyTheRegistry(t *testing.T) {
+	t.Chdir(root)
+	sources(t) // Go's test cache does not see what go list reads
+	extras := linked(t, notEmbedded, module+"/ottlatest/registrytest")
+	if !slices.Contains(extras, "internal/registry") {
+		t.Errorf("internal/registry is not among %v", extras)
+	}
+	for _, dir := range extras {
+		if !matches("internal/registry/... internal/data/schema/...", dir) {
+			t.Errorf("importing ottlatest/registrytest links %s", dir)
+		}
+	}
+}
+
 func TestClientsDoNotLinkTheServer(t *testing.T) {
 	t.Chdir(root)
 	sources(t) // Go's test cache does not see what go list reads
