@@ -74,6 +74,8 @@ func TestLifecycleOfASource(t *testing.T) {
 	expect(w, "PUT "+c+"/stop", 204, "")
 	expect(w, "DELETE "+c+"/offsets", 200, "reset")
 	expect(w, "GET "+c+"/offsets", 200, `{"offsets":[]}`)
+	expect(w, "PATCH "+c+`/config {"_comment":null,"tasks.max":2}`, 200,
+		`"config":{"connector.class":"Counter","name":"a/b","tasks.max":"2","topic":"out"}`)
 
 	req, _ := http.NewRequest("DELETE", w.URL+c, nil)
 	resp, err := http.DefaultClient.Do(req)
@@ -262,7 +264,11 @@ func TestDenialNamesTheAllowedPaths(t *testing.T) {
 	}{
 		{nil, "/srv/f", "which is empty"},
 		{[]string{"/srv/a", "", "b"}, "/srv/f", "or use a path in /srv/a, " + dir + "/b"},
-		{[]string{"/srv/a"}, "a/f", "or use a path in /srv/a; a relative path starts at the worker's working directory"},
+		{
+			[]string{"/srv/a"},
+			"a/f",
+			"or use a path in /srv/a; a relative path starts at the worker's working directory",
+		},
 	} {
 		_, err := worker.Access{Paths: c.allowed}.Path(c.name)
 		if !strings.HasSuffix(fmt.Sprint(err), c.want) {

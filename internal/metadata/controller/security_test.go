@@ -262,5 +262,14 @@ func TestQuotas(t *testing.T) {
 				i, test.key, test.value, code, recs, test.code, test.recs)
 		}
 	}
+	validation := kmsg.NewPtrAlterClientQuotasRequest()
+	validation.ValidateOnly = true
+	validation.Entries = []kmsg.AlterClientQuotasRequestEntry{
+		{Entity: []part{user}, Ops: []kmsg.AlterClientQuotasRequestEntryOp{{Key: "consumer_byte_rate", Value: 1}}},
+	}
+	resp, recs := handle[*kmsg.AlterClientQuotasResponse](t, w, validation)
+	if resp.Entries[0].ErrorCode != 0 || len(recs) > 0 {
+		t.Errorf("a validation has the code %d, and writes %v", resp.Entries[0].ErrorCode, recs)
+	}
 	w.checkReplay(t)
 }
