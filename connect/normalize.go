@@ -16,7 +16,9 @@ const maxDepth = 1000
 
 // A Normalizer converts plain Go values, such as a map[string]int or a struct with json tags, to the Go types that
 // [Type] lists. Converters and transforms accept only the listed types. The worker normalizes each record that a source
-// emits, so a source needs no Normalizer. A transform that adds plain Go values to a record does.
+// emits, so a source needs no Normalizer. A transform that adds plain Go values to a record does. So does a converter
+// outside of this module, for which the worker leaves the values as they are. The worker also keeps a value with a
+// String method for StringConverter and SimpleHeaderConverter, which write the method's result.
 //
 // Without a schema, a plain value gets the structure that encoding/json gives it. Tags, embedded structs, MarshalJSON
 // and MarshalText apply. A Go map or struct becomes a [Map], and a Go map is sorted by key. A time.Time inside a plain

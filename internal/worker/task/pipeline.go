@@ -33,6 +33,8 @@ type pipeline struct {
 	tolerant           bool          // errors.tolerance=all
 	retryTimeout       time.Duration // negative to retry forever
 
+	plainKey, plainValue, plainHeader takesPlain
+
 	normalizer connect.Normalizer
 	rawHeaders []connect.RawHeader // reused by decode
 }
@@ -59,6 +61,7 @@ func newPipeline(cfg Config) (_ *pipeline, err error) {
 	p.key = open(s.Key, cfg.Env, &err)
 	p.value = open(s.Value, cfg.Env, &err)
 	p.header = open(s.Header, cfg.Env, &err)
+	p.choosePlain()
 	for _, st := range s.Steps {
 		p.steps = append(p.steps, step{st, open(st.Transform, cfg.Env, &err), open(st.Predicate, cfg.Env, &err)})
 	}
@@ -120,7 +123,7 @@ func (p *pipeline) converterError(role connect.Role, err error) *RecordError {
 func (p *pipeline) prepare(
 	ctx context.Context, r *connect.Record, out *outgoing,
 ) (original connect.Record, keep bool, failure *RecordError) {
-	if err := p.normalizer.Record(r); err != nil {
+	if err := p.normalize(r); err != nil {
 		// The key and the value are not for the log: printing a map that contains itself would overflow the stack.
 		failure = &RecordError{Stage: "TASK_POLL", Class: p.cfg.Spec.Connector.Class, Err: err}
 		return connect.Record{Topic: r.Topic}, false, failure

@@ -1,9 +1,11 @@
 package task
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/connecttest"
@@ -33,6 +35,7 @@ func TestTransformsAndConvertersGetPlainValuesNormalized(t *testing.T) {
 		p.key = connecttest.New(t, convert.String(), nil)
 		p.value = connecttest.New(t, convert.JSON(), props{"schemas.enable": "false"})
 		p.header = connecttest.New(t, convert.SimpleHeader(), nil)
+		p.choosePlain()
 		r.Headers = []connect.Header{{Name: "tags", Value: []string{"a"}}}
 		var out outgoing
 		if _, _, failure := p.prepare(t.Context(), &r, &out); failure != nil {
@@ -45,9 +48,47 @@ func TestTransformsAndConvertersGetPlainValuesNormalized(t *testing.T) {
 	}
 }
 
+type invoiceID struct{ year, number int }
+
+func (id invoiceID) String() string { return fmt.Sprint(id.year, "/", id.number) }
+
+// typeNamer is a user's converter.
+type typeNamer struct{ connect.Converter }
+
+func (typeNamer) Encode(_ context.Context, _ connect.Target, _ *connect.Schema, value any) ([]byte, error) {
+	return fmt.Appendf(nil, "%T", value), nil
+}
+
+func TestConvertersThatKnowAPlainValueGetItUnchanged(t *testing.T) {
+	p := openPipeline(t, props{})
+	p.cfg.Spec.Key.Class = convert.String().Class
+	p.cfg.Spec.Header.Class = convert.SimpleHeader().Class
+	p.key = connecttest.New(t, convert.String(), nil)
+	p.value = typeNamer{}
+	p.header = connecttest.New(t, convert.SimpleHeader(), nil)
+	p.choosePlain()
+	r := connect.Record{
+		Key:     invoiceID{2026, 7},
+		Value:   map[string]int{},
+		Headers: []connect.Header{{Name: "age", Value: time.Minute}, {Name: "tags", Value: []string{"a"}}},
+	}
+	var out outgoing
+	if _, _, failure := p.prepare(t.Context(), &r, &out); failure != nil {
+		t.Fatal(failure)
+	}
+	got := fmt.Sprintf("%s %s %s %s", out.Key, out.Value, out.Headers[0].Value, out.Headers[1].Value)
+	if want := `2026/7 map[string]int 1m0s ["a"]`; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
 func TestAValueThatContainsItselfIsABadRecord(t *testing.T) {
 	withCluster(t, func(t *testing.T, r rig) {
-		s := r.startSource(props{"errors.tolerance": "all", "errors.log.include.messages": "true"}, nil)
+		s := r.startSource(props{"errors.tolerance": "all", "errors.log.include.messages": "true"}, func(cfg *Config) {
+			cfg.Spec.Value.New = func(connect.Env) (connect.Converter, error) {
+				return connecttest.New(t, convert.String(), nil), nil
+			}
+		})
 		loop := map[string]any{}
 		loop["self"] = loop
 		record := &connect.SourceRecord{Record: connect.Record{Topic: "orders", Value: loop}}
