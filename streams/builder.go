@@ -1,10 +1,7 @@
 package streams
 
 import (
-	"fmt"
 	"reflect"
-	"slices"
-	"strconv"
 	"time"
 
 	"ottla.dev/ottla/internal/engine/event"
@@ -31,89 +28,6 @@ func (b *Builder) Describe() (string, error) { return b.graph().Describe() }
 
 // Diagram is like Describe, but returns a Mermaid flowchart.
 func (b *Builder) Diagram() (string, error) { return b.graph().Diagram() }
-
-// An ErrorPolicy decides what happens to a record that cannot be decoded or encoded, that has an invalid
-// time, or for which a step returns an error. Under every policy, a panic in a step or a serde makes Run
-// return an error with the stack, and commit nothing more.
-//
-// A value that cannot be written to a store, such as an aggregate that is NaN in JSON, also stops the
-// application under every policy.
-type ErrorPolicy struct {
-	skip, letters bool
-	topic         string
-}
-
-// Stop returns the default policy: Run returns a [*RecordError], and commits nothing from that record on.
-func Stop() ErrorPolicy { return ErrorPolicy{} }
-
-// Skip returns the policy that drops the record at the step that failed, and counts it in [Status].
-func Skip() ErrorPolicy { return ErrorPolicy{skip: true} }
-
-// DeadLetters returns a policy like Skip that also writes the input record to a topic, in the same
-// transaction. The record keeps its key, value and headers, and gets the headers of KIP-1034:
-// __streams.errors.message, __streams.errors.topic, __streams.errors.partition and
-// __streams.errors.offset. The topic must exist.
-func DeadLetters(topic string) ErrorPolicy {
-	return ErrorPolicy{skip: true, letters: true, topic: topic}
-}
-
-// OnError sets the error policy of all steps.
-func (b *Builder) OnError(p ErrorPolicy) {
-	if p.letters {
-		b.graph().CheckName("topic", p.topic)
-	}
-	b.graph().SetErrorHandler(graph.ErrorHandler{Topic: p.topic, Handle: p.handle})
-}
-
-// A RecordError is the failure of one record.
-type RecordError struct {
-	// Topic, Partition and Offset locate the input record. If the passing of time caused the failure,
-	// Topic is empty and Offset is -1.
-	Topic     string
-	Partition int32
-	Offset    int64
-	Err       error
-}
-
-func (e *RecordError) Error() string {
-	if e.Topic == "" {
-		return fmt.Sprintf("partition %d: %v", e.Partition, e.Err)
-	}
-	return fmt.Sprintf("topic %s, partition %d, offset %d: %v", e.Topic, e.Partition, e.Offset, e.Err)
-}
-
-func (e *RecordError) Unwrap() error { return e.Err }
-
-func (p ErrorPolicy) handle(t *graph.Task, source *topology.Record, cause error) error {
-	failure := &RecordError{Partition: t.Context.Partition(), Offset: -1, Err: cause}
-	letter := topology.Record{Time: t.Context.Now()}
-	if source != nil {
-		failure.Topic = t.Topic()
-		failure.Offset = source.Offset
-		letter.Key = source.Key
-		letter.Value = source.Value
-		letter.Headers = source.Headers
-	}
-	if !p.skip {
-		return failure
-	}
-	t.Context.Bad(failure)
-	if !p.letters {
-		return nil
-	}
-	letter.Headers = slices.Concat(letter.Headers, []topology.Header{
-		{Key: "__streams.errors.message", Value: []byte(cause.Error())},
-		{Key: "__streams.errors.topic", Value: []byte(failure.Topic)},
-		{Key: "__streams.errors.partition", Value: strconv.AppendInt(nil, int64(failure.Partition), 10)},
-		{Key: "__streams.errors.offset", Value: strconv.AppendInt(nil, failure.Offset, 10)},
-	})
-	return t.Context.Emit(t.Output(topology.Output{Topic: p.topic}), &letter)
-}
-
-// fail passes the error of a step to the error policy.
-func fail(t *graph.Task, n *graph.Node, source *topology.Record, err error) error {
-	return t.Fail(source, fmt.Errorf("%s at %s: %w", n.Step, n.At, err))
-}
 
 // port is an output of a node. The raw bytes in its events, if any, are those of its serdes, which are
 // nil if they are not known.

@@ -33,7 +33,7 @@
 //
 // A null is not a zero value. A record with a null value, a tombstone, deletes a row of a table. Steps
 // that keep the key pass it on without calling their function, and steps that compute a key, aggregate
-// or join drop it. Functions see a null key as the zero value. Tables, aggregations and inner joins
+// or join drop it, and count it in [Status]. Functions see a null key as the zero value. Tables, aggregations and inner joins
 // skip records with null keys, and count them in [Status]. [Transform] and [Process] see both kinds of
 // null in a [Record].
 //
@@ -43,4 +43,10 @@
 // join has a stream time: the highest time that has reached it in its partition. A window closes when
 // the stream time has passed its end and the grace period, and later records for it are dropped and
 // counted. With [Config.Watermarks], the stream time is that of the slowest input partition.
+//
+// A backlog gives the same results as live input. A task takes the records of its inputs in the order of their times,
+// and waits while an earlier sub-topology still has older records to send through a repartition topic. An empty
+// partition makes nothing wait. The records of each input partition keep their order. [New] warns of the exception: a
+// repartition topic that leads back to the sub-topology that feeds it. The results of a foreign-key join make such a
+// round trip too, so a stream that is joined with them needs the table to pass through [Stream.Repartition].
 package streams

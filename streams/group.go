@@ -75,10 +75,19 @@ func (f folding[V, A]) subtracting(subtract func(A, V) A) folding[V, A] {
 	return f
 }
 
+// order tells whether the final aggregate depends on the order of the values. A user's function may keep the last value,
+// for example. A count does not depend on the order, and a fold that can subtract must not.
+func (f folding[V, A]) order() graph.Order {
+	if len(f.functions) == 0 || f.Subtract != nil {
+		return graph.AnyOrder
+	}
+	return graph.ExactOrder
+}
+
 func aggregate[K, V, A any](in *port[K, V], name string, f folding[V, A]) Table[K, A] {
 	in = partitioned(in, name, serdeOr(in.b, in.keys))
-	out := withValues[A](in,
-		in.add(graph.Node{Step: f.step, Name: name, Keyed: true, Stores: plainStores(in.b, name)}, f.functions...))
+	n := graph.Node{Step: f.step, Name: name, Keyed: true, Order: f.order(), Stores: plainStores(in.b, name)}
+	out := withValues[A](in, in.add(n, f.functions...))
 	out.values = f.serde
 	table, rows := stored(out, name)
 	f.Format = formatOf(out.values)
@@ -120,8 +129,9 @@ func Cogroup[K, V, A any](g Grouped[K, V], add func(acc A, value V) A) Cogrouped
 	part := func(name string, keys Serde[K]) *port[K, func(A) A] {
 		in := partitioned(g.port, name, keys)
 		out := withValues[func(A) A](in, in.add(graph.Node{Step: "Cogroup"}, add))
-		return connect(in, out, func(_ *graph.Task, e *event.Event[K, V], o *event.Outlet[K, func(A) A]) error {
+		return connect(in, out, func(t *graph.Task, e *event.Event[K, V], o *event.Outlet[K, func(A) A]) error {
 			if e.Null {
+				t.Context.Ignored()
 				return nil
 			}
 			v := e.Value

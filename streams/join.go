@@ -75,6 +75,7 @@ func joinStreams[K, L, R, V any](
 			Name:    name,
 			Parents: []*graph.Node{right.node},
 			Keyed:   true,
+			Order:   graph.RoughOrder,
 			Stores:  claimStores(b, spec.Stores),
 		},
 		given,
@@ -121,8 +122,8 @@ func joinTable[K, V, R, Out any](
 			step)
 	}
 	checkKeys(in, table.port, step)
-	out := withValues[Out](in,
-		in.add(graph.Node{Step: step, Reads: []*graph.Node{table.port.node}, Keyed: true}, given))
+	n := graph.Node{Step: step, Reads: []*graph.Node{table.port.node}, Keyed: true, Order: graph.ExactOrder}
+	out := withValues[Out](in, in.add(n, given))
 	key := func(e *event.Event[K, V]) (K, []byte, bool) { return e.Key, e.RawKey, !e.NullKey }
 	in.read(func(t *graph.Task) event.Flow[K, V] {
 		return event.JoinLookup(t.Scope, key, table.lookup(t, in.keys), left, combine, out.flow(t))
@@ -300,6 +301,7 @@ func rawSource(
 ) *graph.Source {
 	return &graph.Source{
 		Input: topology.Input{Topic: topic.Topic, Internal: true},
+		Raw:   true,
 		Open: func(t *graph.Task) func([]topology.Record) error {
 			handle, flush := open(t)
 			return func(records []topology.Record) error {

@@ -29,7 +29,7 @@ func Process[K, V, K2, V2 any](
 	s Stream[K, V], name string, open func(*Context[K2, V2]) func(Record[K, V]) error, uses ...Resource,
 ) Stream[K2, V2] {
 	b := s.port.b
-	n := graph.Node{Step: "Process", Name: name}
+	n := graph.Node{Step: "Process", Name: name, Order: graph.ExactOrder}
 	b.graph().Claim("processor", name)
 	var own []string
 	var listed []*declaration
@@ -70,10 +70,7 @@ func process[K, V, K2, V2 any](
 		}
 		t.Check(p.fatal)
 		return event.Each(c.out, func(e *event.Event[K, V]) error {
-			r := Record[K, V]{Key: e.Key, Value: e.Value, NullKey: e.NullKey, Tombstone: e.Null, Time: timeOf(e.Time)}
-			for _, h := range e.Headers {
-				r.Headers = append(r.Headers, Header{h.Key, slices.Clone(h.Value)})
-			}
+			r := recordOf(e)
 			p.source = e.Source
 			p.time = e.Time
 			if n.Name == "" {
@@ -154,6 +151,9 @@ func (p *processor) start() {
 
 // settle returns the error that stops the task after a function of the user has returned err.
 func (p *processor) settle(err error) error {
+	if p.source == nil {
+		p.task.Context.Unprovoked()
+	}
 	if p.fatal != nil || err == nil {
 		return p.fatal
 	}
@@ -169,6 +169,7 @@ func (p *processor) check(err error) error {
 func (p *processor) call(now int64, f func(time.Time) error) error {
 	// At the end of a bounded run a timer can be in the future, and brokers reject such timestamps.
 	p.source = nil
+	p.task.Source = nil
 	p.time = min(now, max(*p.highest, p.task.Context.Now()))
 	return p.settle(f(timeOf(now)))
 }

@@ -8,12 +8,14 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/engine/runtime"
 	"ottla.dev/ottla/internal/engine/topology"
+	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/streams/internal/graph"
 )
 
@@ -57,9 +59,9 @@ type Config struct {
 	Until time.Time
 	// ToEnd makes the run bounded like Until, but ends at the current end of the inputs and skips nothing.
 	ToEnd bool
-	// Watermarks makes the stream time that of the slowest input partition, across repartition topics too.
-	// Otherwise the fastest one determines it, and when old input is replayed through a repartition topic
-	// or a join, the records of the others can be dropped as late.
+	// Watermarks makes the stream time that of the slowest input partition, across repartition topics too, and lets
+	// no window close before the records that exist at the first start have been read. Set it if these records are not
+	// in the order of their times, as after an import. A partition without new records then keeps windows open; see Idle.
 	Watermarks bool
 	// Idle is how long a partition that has been read to its end must be silent until it no longer holds
 	// the stream time back. If all are silent, the stream time follows the wall clock, so the last windows
@@ -67,7 +69,7 @@ type Config struct {
 	Idle time.Duration
 	// MaxTaskIdle is how long a join or a merge waits for an input that has no records on the broker,
 	// before it goes on with its other inputs. If it is negative, it does not even wait for the records
-	// that the broker has.
+	// that the broker has, and repartition topics are not merged by time.
 	MaxTaskIdle time.Duration
 
 	// Logger gets assignments, the progress of restores, and the errors that are retried. The default is
@@ -85,14 +87,18 @@ func Run(ctx context.Context, b *Builder, cfg Config) error {
 }
 
 // An App is one instance of a program. Its methods are safe for concurrent use.
-type App struct{ app *runtime.App }
+type App struct {
+	app   *runtime.App
+	calls *sync.WaitGroup // the goroutines of Call steps
+}
 
 // New checks a program and a configuration, and starts nothing. Its error lists the mistakes in the
 // program, each with its file and line.
 func New(b *Builder, cfg Config) (*App, error) {
+	calls := new(sync.WaitGroup)
 	t, err := b.graph().Topology(graph.Options{
 		Watermarks: cfg.Watermarks || cfg.Idle > 0, Bounded: cfg.ToEnd || !cfg.From.IsZero() || !cfg.Until.IsZero(),
-		From: max(cfg.From.UnixMilli(), 0),
+		From: max(cfg.From.UnixMilli(), 0), Calls: calls,
 	})
 	if err != nil {
 		return nil, err
@@ -123,13 +129,24 @@ func New(b *Builder, cfg Config) (*App, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &App{app}, nil
+	return &App{app, calls}, nil
 }
 
 // Run creates the internal topics, restores state, and processes records. It can be called once. When ctx
 // is canceled or a bounded run has ended, it commits and returns nil. It retries the failures of brokers,
 // and returns those of the setup and of records (see [ErrorPolicy]).
-func (a *App) Run(ctx context.Context) error { return a.app.Run(ctx) }
+func (a *App) Run(ctx context.Context) error {
+	err := a.app.Run(ctx)
+	// The caller may now close what the functions of Call steps use. Their contexts have ended, so give them a moment.
+	const maxWait = 5 * time.Second
+	ended := make(chan struct{})
+	go func() {
+		a.calls.Wait()
+		close(ended)
+	}()
+	retry.SleepUnless(ended, maxWait)
+	return err
+}
 
 // A Phase is what an instance or a task is doing.
 type Phase string
@@ -159,6 +176,8 @@ type Status struct {
 	// Bad counts the records that were skipped for an error or a null key. LastBad is the last cause.
 	Bad     int64
 	LastBad string
+	// Ignored counts the tombstones that were dropped by steps that compute keys, aggregate or join.
+	Ignored int64
 	// Commits and Aborts count transactions.
 	Commits, Aborts int64
 	// StateBytes estimates the size of the state on the local disk.
@@ -194,7 +213,7 @@ func (a *App) Status() Status {
 	status := Status{
 		Phase: Phase(s.State), Lag: s.Lag, Processed: s.Processed, Late: s.Late, Bad: s.Bad, LastBad: s.LastBad,
 		Commits: s.Commits, Aborts: s.Aborts, StateBytes: s.StateBytes, LastError: s.LastError,
-		Truncations: s.Truncations, LastTruncation: s.LastTruncation,
+		Truncations: s.Truncations, LastTruncation: s.LastTruncation, Ignored: s.Ignored,
 	}
 	for _, t := range s.Tasks {
 		status.Tasks = append(status.Tasks, TaskStatus{

@@ -40,6 +40,11 @@ func newCluster(t *testing.T, topics ...string) cluster {
 	return c
 }
 
+func (c cluster) create(topic string, partitions int32, configs map[string]*string) {
+	_, err := kadm.NewClient(c.client).CreateTopic(c.Context(), partitions, 1, configs, topic)
+	must(c, err)
+}
+
 func (c cluster) connect(opts ...kgo.Opt) *kgo.Client {
 	client, err := kgo.NewClient(append(opts, c.seeds)...)
 	must(c, err)

@@ -174,7 +174,7 @@ func TestScanReadsAllTasks(t *testing.T) {
 
 func TestAPanicStopsTheProgramWithAnError(t *testing.T) {
 	for want, program := range map[string]func(builder){
-		"topic l, partition 0, offsets 0 to 1: panic: step": func(b builder) {
+		"topic l, partition 0, offset 0: panic: step": func(b builder) {
 			left(b).Peek(func(_, _ string) { panic("step") })
 		},
 		"partition 0: panic: commit": func(b builder) {

@@ -118,7 +118,8 @@ func merge[K, V any](step string, ports []*port[K, V]) *port[K, V] {
 // Repartition before a join with a table, to change the partition count, or if the producers of the
 // input do not use Kafka's default partitioner.
 //
-// With exactly-once processing, each repartition topic adds a [Config.CommitInterval] to the latency.
+// With exactly-once processing, each repartition topic adds a [Config.CommitInterval] to the latency. It can add another
+// if a later step depends on the order of the records; see the section Time of the package's documentation.
 func (s Stream[K, V]) Repartition(name string, partitions int) Stream[K, V] {
 	if partitions < 0 || partitions > math.MaxInt32 {
 		s.port.b.graph().Errorf("Repartition: invalid partition count %d", partitions)
@@ -187,8 +188,9 @@ func FlatMapValues[K, V, V2 any](s Stream[K, V], f func(V) []V2) Stream[K, V2] {
 func Map[K, V, K2, V2 any](s Stream[K, V], f func(K, V) (K2, V2)) Stream[K2, V2] {
 	out := withKeys[K2, V2](s.port, s.port.add(graph.Node{Step: "Map"}, f))
 	return Stream[K2, V2]{
-		connect(s.port, out, func(_ *graph.Task, e *event.Event[K, V], o *event.Outlet[K2, V2]) error {
+		connect(s.port, out, func(t *graph.Task, e *event.Event[K, V], o *event.Outlet[K2, V2]) error {
 			if e.Null {
+				t.Context.Ignored()
 				return nil
 			}
 			k, v := f(e.Key, e.Value)
@@ -204,8 +206,9 @@ func SelectKey[K, V, K2 any](s Stream[K, V], f func(K, V) K2) Stream[K2, V] {
 
 func selectKey[K, V, K2 any](in *port[K, V], step string, f func(K, V) K2) *port[K2, V] {
 	out := withKeys[K2, V](in, in.add(graph.Node{Step: step}, f))
-	return connect(in, out, func(_ *graph.Task, e *event.Event[K, V], o *event.Outlet[K2, V]) error {
+	return connect(in, out, func(t *graph.Task, e *event.Event[K, V], o *event.Outlet[K2, V]) error {
 		if e.Null {
+			t.Context.Ignored()
 			return nil
 		}
 		keyed := event.Event[K2, V]{Key: f(e.Key, e.Value), Value: e.Value, Meta: e.Rekeyed()}
@@ -228,10 +231,12 @@ func FlatMap[K, V, K2, V2 any](s Stream[K, V], f func(key K, value V, emit func(
 			}
 		}
 		return event.Each(o, func(e *event.Event[K, V]) error {
-			meta = e.Rekeyed()
-			if !e.Null {
-				f(e.Key, e.Value, emit)
+			if e.Null {
+				t.Context.Ignored()
+				return nil
 			}
+			meta = e.Rekeyed()
+			f(e.Key, e.Value, emit)
 			return err
 		})
 	})

@@ -63,7 +63,9 @@ func VersionedTableOf[K, V any](b *Builder, topic Topic[K, V], history time.Dura
 
 // ToTable returns the table with the latest value of each key of the stream, in the store name.
 func (s Stream[K, V]) ToTable(name string) Table[K, V] {
-	return materialize(partitioned(s.port, name, serdeOr(s.port.b, s.port.keys)), "Table", name, false)
+	table := materialize(partitioned(s.port, name, serdeOr(s.port.b, s.port.keys)), "Table", name, false)
+	table.port.node.Order = graph.ExactOrder // the last record of a key wins
+	return table
 }
 
 // stored returns the table whose changes are the events of a port, and the function that opens its rows.

@@ -1,7 +1,7 @@
 package streams
 
 import (
-	"errors"
+	"bytes"
 	"fmt"
 	"time"
 
@@ -53,6 +53,15 @@ type Record[K, V any] struct {
 	NullKey, Tombstone bool
 	Time               time.Time
 	Headers            []Header
+}
+
+// recordOf returns an event as a Record that a user may keep.
+func recordOf[K, V any](e *event.Event[K, V]) Record[K, V] {
+	r := Record[K, V]{Key: e.Key, Value: e.Value, NullKey: e.NullKey, Tombstone: e.Null, Time: timeOf(e.Time)}
+	for _, h := range e.Headers {
+		r.Headers = append(r.Headers, Header{h.Key, bytes.Clone(h.Value)})
+	}
+	return r
 }
 
 // A Header is a header of a record.
@@ -154,6 +163,7 @@ func source[K, V any](
 			for i := range records {
 				batch = append(batch, event.Event[K, V]{})
 				e := &batch[len(batch)-1]
+				t.Source = &records[i]
 				bad := topic.decode(&records[i], changes, e)
 				if bad == nil {
 					t.Observe(e.Time)
@@ -162,9 +172,6 @@ func source[K, V any](
 				batch = batch[:len(batch)-1]
 				if err := emit(); err != nil { // an earlier record may fail first
 					return err
-				}
-				if errors.Is(bad, graph.ErrUnavailable) { // the record is not at fault, so it must not be skipped
-					return bad
 				}
 				if err := t.Fail(&records[i], bad); err != nil {
 					return err
@@ -175,41 +182,6 @@ func source[K, V any](
 	}
 	out.node = b.graph().Add(&graph.Node{Step: step, Source: &graph.Source{Input: in, Open: open}})
 	return out
-}
-
-// sink adds a node that writes a topic. If changes is set, it writes the changes of a table.
-func sink[K, V any](in *port[K, V], step string, topic Topic[K, V], internal, changes bool) {
-	output := topology.Output{Topic: topic.Name, Internal: internal}
-	n := in.add(graph.Node{Step: step, Sink: &output})
-	keys := formatOf(topic.Key)
-	values := formatOf(topic.Value)
-	suffix := graph.WindowBytes(topic.Key)
-	recode(in, topic.Key, topic.Value).read(func(t *graph.Task) event.Flow[K, V] {
-		index := t.Output(output)
-		var r topology.Record
-		var keyBuf, valueBuf []byte
-		return event.Each(event.NewOutlet[K, V](t.Scope, nil), func(e *event.Event[K, V]) (err error) {
-			r = (topology.Record{Headers: e.Headers, Time: e.Time})
-			if !e.NullKey {
-				r.Key, err = keys.Bytes(&keyBuf, e.RawKey, e.Key)
-			}
-			switch {
-			case err != nil:
-			case changes:
-				valueBuf, err = event.AppendChange(valueBuf[:0], &values, e)
-				r.Value = valueBuf
-			case !e.Null:
-				r.Value, err = values.Bytes(&valueBuf, e.RawValue, e.Value)
-			}
-			if err != nil {
-				return fail(t, n, e.Source, err)
-			}
-			if suffix > 0 && len(r.Key) >= suffix {
-				return t.Context.EmitBy(index, &r, r.Key[:len(r.Key)-suffix])
-			}
-			return t.Context.Emit(index, &r)
-		})
-	})
 }
 
 // repartition sends the events of a port through an internal topic.

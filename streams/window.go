@@ -150,7 +150,8 @@ func aggregateWindows[K, V, A any](in *port[K, V], name string, windows Windows,
 	stores := claimStores(b, func(p event.Policy) []topology.StoreSpec {
 		return w.Stores(name, p, store.finals != nil)
 	})
-	n := in.add(graph.Node{Step: f.step, Name: name, Keyed: true, Stores: stores}, f.functions...)
+	order := max(f.order(), graph.RoughOrder)
+	n := in.add(graph.Node{Step: f.step, Name: name, Keyed: true, Order: order, Stores: stores}, f.functions...)
 	keys := windowSerde[K]{key: in.keys, size: w.Size, session: w.Kind == event.SessionWindows}
 	store.updates = &port[Windowed[K], A]{b: b, node: n, keys: keys, values: serdeOr(b, f.serde)}
 	f.Format = formatOf(store.updates.values)

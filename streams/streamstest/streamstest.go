@@ -6,6 +6,7 @@
 //	got := streamstest.ReadTable(d, counts) // map[be:2 not:1 or:1 to:2]
 //
 // Each write is processed and committed completely, through all repartition topics, before it returns.
+// That includes the calls of [streams.Call], whose pauses take real time.
 // The application ID is "app". A [Driver] is not safe for concurrent use.
 //
 // To run the main tests of this package:
@@ -15,6 +16,7 @@ package streamstest
 
 import (
 	"fmt"
+	"sync"
 	"testing"
 	"time"
 
@@ -75,6 +77,8 @@ func Range(from, until time.Time) Option {
 type Driver struct {
 	tb     testing.TB
 	driver *driver.Driver
+	// namesTopics is set if the program can write any topic, so that a topic which it has not written is no mistake.
+	namesTopics bool
 }
 
 // New starts a program, and stops it when the test ends. Errors of the program fail the test, here and in
@@ -100,8 +104,11 @@ func New(tb testing.TB, b *streams.Builder, opts ...Option) *Driver {
 	}
 	t, err := (*graph.Builder)(b).Topology(graph.Options{
 		Watermarks: s.watermarks, Bounded: s.driver.From > 0 || s.driver.Until > 0, From: s.driver.From,
+		Calls: new(sync.WaitGroup),
 	})
 	d.check(err)
+	d.namesTopics = (*graph.Builder)(b).NamesTopics()
+	awaitCalls(&s.driver)
 	d.driver, err = driver.New(t, s.driver)
 	d.check(err)
 	if tb != nil {
@@ -109,7 +116,7 @@ func New(tb testing.TB, b *streams.Builder, opts ...Option) *Driver {
 	}
 	for topic := range s.driver.Partitions {
 		layout := d.driver.Layout()
-		if layout.Index(topic) < 0 || layout.Topics[layout.Index(topic)].Role != topology.UserRole {
+		if i := layout.Index(topic); i < 0 && !d.namesTopics || i >= 0 && layout.Topics[i].Role != topology.UserRole {
 			d.check(fmt.Errorf("invalid option Partitions: %q is no input or output topic of the program", topic))
 		}
 	}
@@ -165,6 +172,9 @@ func (d *Driver) Late() int64 { return d.driver.Counts().Late }
 
 // Bad returns the number of skipped records, as [streams.Status] counts them.
 func (d *Driver) Bad() int64 { return d.driver.Counts().Bad }
+
+// Ignored returns the number of dropped tombstones, as [streams.Status] counts them.
+func (d *Driver) Ignored() int64 { return d.driver.Counts().Ignored }
 
 // State returns the state of all partitions.
 func (d *Driver) State() *streams.State { return (*streams.State)(graph.NewState(stores{d.driver})) }
@@ -248,7 +258,7 @@ func (d *Driver) write(topic string, r topology.Record, unhashed int) error {
 // the order in which they were written. Their times are their timestamps, in UTC.
 func Read[K, V any](d *Driver, topic streams.Topic[K, V]) (records []streams.Record[K, V]) {
 	d.helper()()
-	if d.driver.Layout().Index(topic.Name) < 0 {
+	if d.driver.Layout().Index(topic.Name) < 0 && !d.namesTopics {
 		d.check(fmt.Errorf("the program does not use topic %q", topic.Name))
 	}
 	for _, raw := range d.driver.Read(topic.Name) {

@@ -30,10 +30,10 @@ func (t TopicMetadata) Leader(partition int32) Leader {
 	return t.Leaders[partition]
 }
 
-// Metadata caches the leaders of a fixed set of topics.
+// Metadata caches the leaders of a set of topics.
 type Metadata struct {
 	cluster Cluster
-	names   []string
+	names   []string // guarded by turn
 	topics  atomic.Pointer[map[string]TopicMetadata]
 
 	turn    chan struct{} // held during a refresh; unlike a mutex, a caller can stop waiting for it
@@ -46,6 +46,15 @@ func NewMetadata(cluster Cluster, topics ...string) *Metadata {
 	m := &Metadata{cluster: cluster, names: topics, turn: make(chan struct{}, 1)}
 	m.topics.Store(&map[string]TopicMetadata{})
 	return m
+}
+
+// Add makes later refreshes cover another topic. It waits for a refresh in progress.
+func (m *Metadata) Add(topic string) {
+	m.turn <- struct{}{}
+	defer func() { <-m.turn }()
+	if !slices.Contains(m.names, topic) {
+		m.names = append(slices.Clip(m.names), topic)
+	}
 }
 
 // Topic returns a topic as of the last refresh.

@@ -32,11 +32,32 @@ func (c Cluster) ListOffset(ctx context.Context, leader Leader, query OffsetQuer
 // ListStarts makes one attempt to list the log start offsets of partitions of one leader, with one request. A result
 // has only LogStart or an error.
 func (c Cluster) ListStarts(ctx context.Context, leader int32, requests []Request) []Result {
+	query := OffsetQuery{Timestamp: Earliest, Isolation: ReadUncommitted}
+	return c.listAll(ctx, leader, requests, query, func(r *Result, offset int64) { r.LogStart = offset })
+}
+
+// ListEnds is like ListStarts for the ends of the logs, which Result.End returns for the same isolation.
+func (c Cluster) ListEnds(ctx context.Context, leader int32, requests []Request, isolation Isolation) []Result {
+	query := OffsetQuery{Timestamp: Latest, Isolation: isolation}
+	return c.listAll(ctx, leader, requests, query, func(r *Result, offset int64) {
+		r.LastStable = offset
+		r.HighWatermark = offset
+	})
+}
+
+// listAll sends the timestamp and the isolation of query for each request, and passes the offsets to set.
+func (c Cluster) listAll(
+	ctx context.Context, leader int32, requests []Request, query OffsetQuery, set func(*Result, int64),
+) []Result {
 	results, all := newResults(requests)
 	if len(all) == 0 {
 		return nil
 	}
-	resp, err := send[*kmsg.ListOffsetsResponse](ctx, c.Broker(leader), newStartsRequest(all))
+	if leader < 0 {
+		fail(all, kerr.LeaderNotAvailable)
+		return results
+	}
+	resp, err := send[*kmsg.ListOffsetsResponse](ctx, c.Broker(leader), newListRequest(all, query))
 	if err != nil {
 		fail(all, err)
 		return results
@@ -45,7 +66,7 @@ func (c Cluster) ListStarts(ctx context.Context, leader int32, requests []Reques
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
 			if r := pending.take(t.Topic, p.Partition); r != nil {
-				r.LogStart = p.Offset
+				set(r, p.Offset)
 				r.Err = kerr.ErrorForCode(p.ErrorCode)
 			}
 		}
@@ -54,8 +75,9 @@ func (c Cluster) ListStarts(ctx context.Context, leader int32, requests []Reques
 	return results
 }
 
-func newStartsRequest(results []*Result) *kmsg.ListOffsetsRequest {
+func newListRequest(results []*Result, query OffsetQuery) *kmsg.ListOffsetsRequest {
 	req := kmsg.NewPtrListOffsetsRequest()
+	req.IsolationLevel = query.Isolation.level()
 	req.ReplicaID = consumerReplicaID
 	indexes := map[string]int{}
 	for _, r := range results {
@@ -68,7 +90,7 @@ func newStartsRequest(results []*Result) *kmsg.ListOffsetsRequest {
 		p := kmsg.NewListOffsetsRequestTopicPartition()
 		p.Partition = r.Cursor.Partition
 		p.CurrentLeaderEpoch = r.leaderEpoch
-		p.Timestamp = Earliest
+		p.Timestamp = query.Timestamp
 		req.Topics[i].Partitions = append(req.Topics[i].Partitions, p)
 	}
 	return req

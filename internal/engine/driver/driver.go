@@ -33,6 +33,13 @@ type Config struct {
 	Idle, From, Until int64
 	// TrustFuture lets times ahead of the wall clock advance the watermark. It is implied if Now is 0.
 	TrustFuture bool
+	// Unordered turns the ordering of repartition topics off, as in a group with an instance of release 1.0.0.
+	Unordered bool
+	// Wake and Report are as in topology.Context, and Await waits for a call of Wake. A topology needs them only if it
+	// has a topology.Background.
+	Wake   func()
+	Report func(error)
+	Await  func() error
 }
 
 // An Output is a record of a topic. Time and Timestamp are both its timestamp.
@@ -45,7 +52,8 @@ type Output struct {
 type Driver struct {
 	cfg     Config
 	layout  *topology.Layout
-	topics  []topic
+	topics  []topic        // the layout's topics, followed by the topics that records have named
+	named   map[string]int // the indexes of the latter
 	tasks   []*running
 	globals []*memory
 	pending []pending // written by tasks since the last commit
@@ -54,6 +62,7 @@ type Driver struct {
 	offline bool  // see SetReachable
 	online  int64 // the wall time since which the topics have been reachable
 	counts  task.Counts
+	moved   bool // the last commit had work of some task
 	err     error
 }
 
@@ -76,6 +85,8 @@ type running struct {
 	positions  []task.Position // committed
 	pushed     []int           // for each input, the next offset to push
 	stores     []*memory
+	upstream   *task.Upstream
+	search     task.Search
 }
 
 // maxRounds bounds the commits of one call, in case a topology feeds itself without end.
@@ -103,7 +114,7 @@ func New(t *topology.Topology, cfg Config) (*Driver, error) {
 		return nil, err
 	}
 
-	d := &Driver{cfg: cfg, layout: layout, now: cfg.Now}
+	d := &Driver{cfg: cfg, layout: layout, now: cfg.Now, named: map[string]int{}}
 	for _, t := range layout.Topics {
 		d.topics = append(d.topics, topic{partitions: make([][]topology.Record, t.Partitions)})
 	}
@@ -170,6 +181,9 @@ func (d *Driver) open(t *running) (err error) {
 		Partition: t.partition,
 		Positions: t.positions,
 		Sink:      (*sink)(d),
+		Wake:      d.cfg.Wake,
+		Report:    d.cfg.Report,
+		Search:    &t.search,
 	}
 
 	// Start from empty stores, as a new instance would, so that only logged state survives.
@@ -192,8 +206,12 @@ func (d *Driver) open(t *running) (err error) {
 	for _, p := range t.positions {
 		t.pushed = append(t.pushed, int(p.Offset))
 	}
-	t.Task, err = task.Open(cfg, d.now)
-	return err
+	t.upstream = task.NewUpstream(d.layout, t.sub)
+	if t.Task, err = task.Open(cfg, d.now); err != nil {
+		return err
+	}
+	t.SetOrdering(!d.cfg.Unordered)
+	return nil
 }
 
 // restore rebuilds a store from its changelog. Expiry is not logged, so it then removes the entries that have
@@ -271,6 +289,23 @@ func (s *sink) Write(topic int, partition int32, r *topology.Record) error {
 	return nil
 }
 
+// WriteFor implements task.Sink. The driver rejects no record.
+func (s *sink) WriteFor(topic int, partition int32, r *topology.Record, _ task.Origin) error {
+	return s.Write(topic, partition, r)
+}
+
+// Lookup implements task.Sink. Every topic exists.
+func (s *sink) Lookup(name string) (index int, partitions int32, _ error) {
+	partitions = cmp.Or(s.cfg.Partitions[name], s.cfg.DefaultPartitions, 1)
+	index, known := s.named[name]
+	if !known {
+		index = len(s.topics)
+		s.named[name] = index
+		s.topics = append(s.topics, topic{partitions: make([][]topology.Record, partitions)})
+	}
+	return index, partitions, nil
+}
+
 // Process lets the tasks process all committed records of their inputs, and does not commit. The records that they
 // write, also to repartition topics, stay invisible until the next commit.
 func (d *Driver) Process() error {
@@ -300,18 +335,20 @@ func (d *Driver) process(t *running) error {
 			t.SetEnd(i, int64(len(log)))
 		}
 	}
-	for {
-		if more, err := t.Step(d.now); !more || err != nil {
-			return err
-		}
-	}
+	return d.run(t)
 }
 
 // Commit processes and commits until no task has anything left to do, so records pass through all
 // repartition topics.
 func (d *Driver) Commit() error {
 	for range maxRounds {
-		if wrote, err := d.CommitOnce(); !wrote || err != nil {
+		_, err := d.CommitOnce()
+		if errors.Is(err, errSearch) {
+			err = d.Restart()
+			d.moved = true
+		}
+		// A commit without records can still let a task go on that waits for the committed offsets.
+		if !d.moved || err != nil {
 			return err
 		}
 	}
@@ -332,9 +369,10 @@ func (d *Driver) CommitOnce() (wrote bool, err error) {
 // commits nothing.
 func (d *Driver) commit() (wrote bool, err error) {
 	positions := make([][]task.Position, len(d.tasks))
+	d.moved = false
 	for i, t := range d.tasks {
 		if positions[i], err = t.Prepare(d.now); err != nil {
-			return false, err
+			return false, d.narrow(t, err)
 		}
 	}
 	for i, t := range d.tasks {
@@ -342,6 +380,7 @@ func (d *Driver) commit() (wrote bool, err error) {
 			continue
 		}
 		t.positions = positions[i]
+		d.moved = true
 		for j, m := range t.stores {
 			if err := t.Store(j).Apply(m); err != nil {
 				return false, err
@@ -352,6 +391,7 @@ func (d *Driver) commit() (wrote bool, err error) {
 			Processed: d.counts.Processed + c.Processed,
 			Late:      d.counts.Late + c.Late,
 			Bad:       d.counts.Bad + c.Bad,
+			Ignored:   d.counts.Ignored + c.Ignored,
 		}
 	}
 
@@ -361,7 +401,8 @@ func (d *Driver) commit() (wrote bool, err error) {
 	for _, p := range written {
 		r, loadErr := d.append(p.topic, p.Partition, p.Record)
 		err = cmp.Or(err, loadErr)
-		if d.layout.Topics[p.topic].Role != topology.RepartitionRole || !task.IsMark(&r) {
+		repartition := p.topic < len(d.layout.Topology.Repartitions)
+		if !repartition || !task.IsMark(&r) {
 			d.topics[p.topic].unread = append(d.topics[p.topic].unread, Output{r, p.Partition})
 		}
 	}
@@ -415,7 +456,10 @@ func (d *Driver) End() error {
 // Read returns the records that tasks have committed to a topic since the last Read of it, in the order
 // in which they were written. Internal topics have their full names; watermark records are left out.
 func (d *Driver) Read(topic string) []Output {
-	i := d.layout.Index(topic)
+	i, named := d.named[topic]
+	if !named {
+		i = d.layout.Index(topic)
+	}
 	if i < 0 {
 		return nil
 	}

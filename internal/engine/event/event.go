@@ -67,6 +67,7 @@ type Flow[K, V any] func(batch []Event[K, V]) error
 
 // Outlet collects an operator's events into batches.
 type Outlet[K, V any] struct {
+	scope *Scope
 	next  Flow[K, V]
 	limit int
 	batch []Event[K, V]
@@ -75,7 +76,7 @@ type Outlet[K, V any] struct {
 
 // NewOutlet returns an Outlet that writes to next, or discards its events if next is nil.
 func NewOutlet[K, V any](s *Scope, next Flow[K, V]) *Outlet[K, V] {
-	return &Outlet[K, V]{next: next, limit: s.env.Batch}
+	return &Outlet[K, V]{scope: s, next: next, limit: s.env.Batch}
 }
 
 // Add emits an event.
@@ -110,6 +111,7 @@ func (o *Outlet[K, V]) Flush() (err error) {
 func Each[K, V, K2, V2 any](o *Outlet[K2, V2], f func(*Event[K, V]) error) Flow[K, V] {
 	return func(batch []Event[K, V]) error {
 		for i := range batch {
+			o.scope.Source = batch[i].Source
 			if err := f(&batch[i]); err != nil {
 				return err
 			}
@@ -185,6 +187,8 @@ type Policy struct {
 type Scope struct {
 	Policy
 	Context topology.Context
+	// Source is that of the event on which an operator is working. It names the record if a function panics.
+	Source *topology.Record
 
 	env      engine.Env
 	time     int64             // the time of the record that last changed a store; the timestamp of tombstones
@@ -243,6 +247,9 @@ func (s *Scope) Counter(name string, initial int64) *int64 {
 	}
 	return s.counters[id]
 }
+
+// SavedCounter returns the value of a counter at the last commit, or 0. Unlike Counter, it does not keep the counter.
+func (s *Scope) SavedCounter(name string) int64 { return s.saved[crc32.ChecksumIEEE([]byte(name))] }
 
 // Pin saves a checksum of the window parameters of a store, and fails if an earlier run has saved different parameters.
 // Stored keys do not include the window's size, so the counts of one-minute windows would otherwise pass for counts of
@@ -324,6 +331,9 @@ func (k *keyEncoder[K]) of(key K, m *Meta) (data []byte, err error) {
 		return nil, nil
 	}
 	k.scope.time = m.Time
+	if m.Source == nil {
+		k.scope.Context.Unprovoked()
+	}
 	if data, err = k.format.Bytes(&k.buf, m.RawKey, key); err != nil {
 		return nil, k.scope.Fail(m.Source, err)
 	}

@@ -188,6 +188,7 @@ func joinSide[K, T, O, V any](
 		if e.Null {
 			// A null value is skipped, but uses up a sequence number, as in Kafka Streams.
 			*this.sequence++
+			j.scope.Context.Ignored()
 			return nil
 		}
 		value, err := this.format.Bytes(&this.buf, e.RawValue, e.Value)
@@ -316,6 +317,7 @@ func JoinLookup[K, V, TK, R, Out any](
 	out := NewOutlet(s, next)
 	return Each(out, func(e *Event[K, V]) error {
 		if e.Null {
+			s.Context.Ignored()
 			return nil
 		}
 		var match *R

@@ -134,7 +134,7 @@ func decodeRow[V any](f *Format[V], storeName, data string) (r row[V], err error
 // write encodes a value, and stores it without a cache.
 func write[V any](s *timestampedStore, f *Format[V], key string, r row[V]) (err error) {
 	if s.value, err = f.Append(s.value[:0], r.value); err != nil {
-		return fmt.Errorf("store %q: cannot encode %T: %w", s.name, r.value, err)
+		return topology.Fault{Err: fmt.Errorf("store %q: cannot encode %T: %w", s.name, r.value, err)}
 	}
 	s.key = append(s.key[:0], key...)
 	return s.store.Put(s.key, s.value, r.time)
@@ -172,7 +172,7 @@ func NewRows[V any](s *Scope, name string, f Format[V]) *Rows[V] {
 		func(dst []byte, v *row[V]) ([]byte, error) {
 			data, err := f.Append(store.AppendTime(dst, v.time), v.value)
 			if err != nil {
-				return nil, fmt.Errorf("store %q: cannot encode %T: %w", name, v.value, err)
+				return nil, topology.Fault{Err: fmt.Errorf("store %q: cannot encode %T: %w", name, v.value, err)}
 			}
 			return data, nil
 		},

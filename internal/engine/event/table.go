@@ -116,13 +116,14 @@ func AggregateByKey[K, V, A any](s *Scope, rows *Rows[A], keys Format[K], fold F
 		}
 		subtract := fold.Subtract != nil && e.Old != nil && entry.Present
 		if e.Null && !subtract {
+			s.Context.Ignored()
 			return nil
 		}
 		change := Event[K, A]{Key: e.Key, Meta: e.Derived()}
 		if entry.Present {
 			// The fold may modify its argument, but the stored aggregate has been emitted and becomes Old.
 			if change.Value, err = fold.Format.Private(entry.Value.value); err != nil {
-				return err
+				return topology.Fault{Err: err}
 			}
 			change.Old = out.Keep(entry.Value.value)
 			change.Time = max(e.Time, entry.Value.time)

@@ -92,8 +92,12 @@ func AggregateByWindow[K, W, V, A any](s *Scope, spec Windowing[K, W, V, A]) (Fl
 	tombstones := spec.Fold.Tombstones && spec.Kind != SlidingWindows
 	each := Each(w.updates, func(e *Event[K, V]) error {
 		key, err := w.keys.of(e.Key, &e.Meta)
-		if key == nil || e.Null && !tombstones {
+		if key == nil {
 			return err
+		}
+		if e.Null && !tombstones {
+			s.Context.Ignored()
+			return nil
 		}
 		w.clock.Observe(e.Time)
 		if err := op.add(key, e); err != nil {
@@ -188,7 +192,7 @@ func (h *hopper[K, W, V, A]) add(key []byte, e *Event[K, V]) error {
 		// Add may modify the aggregate. Copy it if it has been emitted, or may share memory with an event.
 		if entry.Present && (h.Updates != nil || h.Fold.Aliases) {
 			if acc, err = h.Fold.Format.Private(acc); err != nil {
-				return err
+				return topology.Fault{Err: err}
 			}
 		}
 		acc = h.Fold.Add(acc, !entry.Present, e.Value)

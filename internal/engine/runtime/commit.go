@@ -48,7 +48,7 @@ func (w *worker) commit() error {
 		}
 		positions, err := s.task.Prepare(time.Now().UnixMilli())
 		if err != nil {
-			return err
+			return s.narrow(err)
 		}
 		if positions != nil {
 			prepared[s] = positions
@@ -61,14 +61,14 @@ func (w *worker) commit() error {
 	}
 
 	// All records must be acknowledged before the offsets are committed.
-	err := w.producer.flush()
+	rejected, err := w.flushAll()
 	switch {
 	case err != nil:
-		return err
+		return w.narrowChangelog(err)
 	case w.producer.txn != nil:
-		err = w.member.commitTransaction(w.producer.txn, w.offsetsOf(prepared))
+		err = w.member.commitTransaction(w.producer.txn, w.offsetsOf(prepared, rejected))
 	default:
-		err = w.member.commitOffsets(w.offsetsOf(prepared))
+		err = w.member.commitOffsets(w.offsetsOf(prepared, rejected))
 	}
 	if err != nil {
 		return w.member.explain(needs("Read", err))
@@ -90,13 +90,14 @@ func (w *worker) commit() error {
 	return nil
 }
 
-// offsetsOf returns the offsets to commit for prepared tasks whose records have been acknowledged.
-func (w *worker) offsetsOf(prepared map[*slot][]task.Position) positions {
+// offsetsOf returns the offsets to commit for prepared tasks whose records have been acknowledged. rejected is
+// set if the tasks may have counted bad records since they were prepared.
+func (w *worker) offsetsOf(prepared map[*slot][]task.Position, rejected bool) positions {
 	offsets := positions{}
 	for s, inputs := range prepared {
 		// The ends of the changelogs are known only now. They go into the offsets' metadata, so that the next owner can
 		// detect a truncated changelog.
-		if ends := w.advanceEnds(s); len(ends) > 0 {
+		if ends := w.advanceEnds(s); len(ends) > 0 || rejected {
 			inputs = s.task.Positions(ends)
 		}
 		for i, fd := range s.feeds {
@@ -141,11 +142,13 @@ func (w *worker) committed(s *slot, positions []task.Position) error {
 		s.task.ReleaseBuffers()
 	}
 	counts := s.task.Committed()
+	s.drops.add(counts)
 	lastBad := s.task.Status().LastBad
 	w.count(func(s *Status) {
 		s.Processed = s.Processed + counts.Processed
 		s.Late = s.Late + counts.Late
 		s.Bad = s.Bad + counts.Bad
+		s.Ignored += counts.Ignored
 		if counts.Bad > 0 && lastBad != nil {
 			s.LastBad = lastBad.Error()
 		}

@@ -41,6 +41,14 @@ func (l *loop) background(work func() func() error) {
 	})
 }
 
+// wake ends the current or the next wait of collect. Any goroutine may call it.
+func (l *loop) wake() {
+	select {
+	case l.results <- func() error { return nil }:
+	default: // collect has results, and will not wait
+	}
+}
+
 // collect runs the results that have arrived. If there are none, it waits up to the given time or until done is closed.
 func (l *loop) collect(wait time.Duration, done <-chan struct{}) error {
 	if wait > 0 && len(l.results) == 0 {

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/engine/task"
 	"ottla.dev/ottla/internal/engine/topology"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -48,7 +49,9 @@ type producer struct {
 
 	id         model.Producer
 	partitions [][]*outPartition // by topic
-	touched    []*outPartition   // the partitions with records that have not been sent
+	named      namedTopics
+	rejections []rejection     // the worker passes them to their tasks before it commits
+	touched    []*outPartition // the partitions with records that have not been sent
 	buffered   int64
 	headers    []batch.Header
 	inFlight   []*partitionBatches
@@ -60,9 +63,9 @@ type producer struct {
 type outPartition struct {
 	partitionID
 	limit    int // the maximum size of a batch
-	filling  []*batch.Builder
-	spare    []*batch.Builder
-	sequence int32
+	filling  []*outBatch
+	spare    []*outBatch
+	sequence int32 // of the next batch; only the goroutine that sends uses it
 	// end is the position after the last acknowledged record; its offset is 0 if it is unknown. It becomes the
 	// checkpoint of a changelog's store. A Produce response has no leader epoch, so the epoch comes from the cached
 	// metadata. If that epoch is stale, the local store is restored needlessly at the next start.
@@ -76,12 +79,14 @@ type outPartition struct {
 // partitionBatches are the batches that are being sent to one partition.
 type partitionBatches struct {
 	to       *outPartition
-	builders []*batch.Builder
+	builders []*outBatch
 	sent     int          // the number of acknowledged batches
 	built    batch.Batch  // the encoded form of builders[sent], kept for retries
 	leader   fetch.Leader // the leader to which built is sent
 	first    int64        // the offset of the first acknowledged record, if end is known
 	end      fetch.Position
+
+	rejections []rejection
 }
 
 // codecOf returns the compression that the client's options select.
@@ -100,6 +105,7 @@ func (p *producer) init() (err error) {
 	p.awaitInFlight()
 	p.partitions = make([][]*outPartition, len(p.plan.Topics))
 	p.touched = nil
+	p.rejections = nil
 	p.buffered = 0
 	p.failed = nil
 	if p.txn != nil {
@@ -117,22 +123,35 @@ func (p *producer) init() (err error) {
 }
 
 func (p *producer) partition(topic int, partition int32) *outPartition {
-	t := &p.plan.Topics[topic]
-	if p.partitions[topic] == nil {
-		p.partitions[topic] = make([]*outPartition, t.Partitions)
+	// The lists grow for the topics that records name, whose partition counts are not in the plan.
+	for len(p.partitions) <= topic {
+		p.partitions = append(p.partitions, nil)
 	}
-	if p.partitions[topic][partition] == nil {
-		p.partitions[topic][partition] = &outPartition{
-			partitionID: partitionID{t.Name, partition},
-			limit:       min(p.plan.info[topic].maxBatch, maxBatchBytes),
-		}
+	for len(p.partitions[topic]) <= int(partition) {
+		p.partitions[topic] = append(p.partitions[topic], nil)
 	}
-	return p.partitions[topic][partition]
+	if out := p.partitions[topic][partition]; out != nil {
+		return out
+	}
+	out := &outPartition{partitionID: partitionID{partition: partition}, limit: maxBatchBytes}
+	if topic < len(p.plan.Topics) {
+		out.topic = p.plan.Topics[topic].Name
+		out.limit = min(p.plan.info[topic].maxBatch, maxBatchBytes)
+	} else {
+		out.topic = p.named.names[topic-len(p.plan.Topics)]
+	}
+	p.partitions[topic][partition] = out
+	return out
 }
 
 // Write implements task.Sink. It never returns an error, because the task might blame its current record and skip it.
 // The worker checks p.failed instead.
 func (p *producer) Write(topic int, partition int32, r *topology.Record) error {
+	return p.WriteFor(topic, partition, r, task.Origin{})
+}
+
+// WriteFor implements task.Sink, and like Write never returns an error.
+func (p *producer) WriteFor(topic int, partition int32, r *topology.Record, origin task.Origin) error {
 	if p.failed != nil {
 		return nil
 	}
@@ -147,8 +166,13 @@ func (p *producer) Write(topic int, partition int32, r *topology.Record) error {
 	if n := len(out.filling); n == 0 || out.filling[n-1].Size()+size > out.limit {
 		p.startBatch(out)
 	}
-	out.filling[len(out.filling)-1].Add(r.Time, r.Key, r.Value, p.headers...)
-	out.sequence = (out.sequence + 1) & math.MaxInt32 // sequence numbers wrap to 0
+	b := out.filling[len(out.filling)-1]
+	b.Add(r.Time, r.Key, r.Value, p.headers...)
+	if origin.Task != nil {
+		const originBytes = 48
+		b.noteOrigin(origin)
+		size += originBytes + int(origin.Bytes)
+	}
 	p.buffered += int64(size)
 	if p.buffered > minSendBytes && p.buffered > p.budget() {
 		p.sendAsync()
@@ -160,20 +184,18 @@ func (p *producer) startBatch(out *outPartition) {
 	if len(out.filling) == 0 {
 		p.touched = append(p.touched, out)
 	}
-	opts := batch.BuilderOptions{
-		Codec:         p.codec,
-		Epoch:         model.NoEpoch,
-		Producer:      p.id,
-		Sequence:      out.sequence,
-		Transactional: p.txn != nil,
-	}
 	if n := len(out.spare); n > 0 {
-		out.spare[n-1].Reset(opts)
+		out.spare[n-1].Reset(p.batchOptions())
 		out.filling = append(out.filling, out.spare[n-1])
 		out.spare = out.spare[:n-1]
 	} else {
-		out.filling = append(out.filling, p.codecs.NewBuilder(opts))
+		out.filling = append(out.filling, &outBatch{Builder: p.codecs.NewBuilder(p.batchOptions())})
 	}
+}
+
+// batchOptions leaves the sequence number out, which depends on whether the broker takes all earlier records.
+func (p *producer) batchOptions() batch.BuilderOptions {
+	return batch.BuilderOptions{Codec: p.codec, Epoch: model.NoEpoch, Producer: p.id, Transactional: p.txn != nil}
 }
 
 // sendAsync waits until the batches in flight have been acknowledged, and then starts to send the buffered batches.
@@ -208,6 +230,11 @@ func (p *producer) awaitInFlight() {
 			}
 			s.to.written = true
 			s.to.end = s.end
+		}
+		p.rejections = append(p.rejections, s.rejections...)
+		for _, b := range s.builders {
+			clear(b.origins)
+			b.origins = b.origins[:0]
 		}
 		// Keep the builders for reuse, but at most one builder that was not needed this time, so that memory shrinks
 		// after a burst.
@@ -262,6 +289,7 @@ func (p *producer) round(pending []*partitionBatches) (err error) {
 	sizes := map[int32]int{}
 	for _, s := range pending {
 		if s.built == nil {
+			s.builders[s.sent].SetSequence(s.to.sequence)
 			if s.built, err = s.builders[s.sent].Build(); err != nil {
 				return s.to.wrap(err)
 			}
@@ -329,7 +357,7 @@ func (p *producer) produce(leader int32, batches []*partitionBatches) error {
 			id := partitionID{t.Topic, t.Partitions[i].Partition}
 			if s := waiting[id]; s != nil {
 				delete(waiting, id)
-				err = worse(err, id.wrap(s.acknowledge(&t.Partitions[i])))
+				err = worse(err, id.wrap(p.acknowledge(s, &t.Partitions[i])))
 			}
 		}
 	}
@@ -340,9 +368,9 @@ func (p *producer) produce(leader int32, batches []*partitionBatches) error {
 	return err
 }
 
-// acknowledge moves on to the partition's next batch if the broker has the current batch, and otherwise returns the
-// error.
-func (s *partitionBatches) acknowledge(r *kmsg.ProduceResponseTopicPartition) error {
+// acknowledge moves on to the partition's next batch if the broker has the current batch, and takes bad
+// records out of a rejected batch. It returns any other error.
+func (p *producer) acknowledge(s *partitionBatches, r *kmsg.ProduceResponseTopicPartition) error {
 	err := kerr.ErrorForCode(r.ErrorCode)
 	switch {
 	case err == nil || errors.Is(err, kerr.DuplicateSequenceNumber):
@@ -353,17 +381,16 @@ func (s *partitionBatches) acknowledge(r *kmsg.ProduceResponseTopicPartition) er
 			}
 			s.end = fetch.Position{Offset: r.BaseOffset + int64(s.built.Count()), Epoch: s.leader.Epoch}
 		}
+		s.to.sequence = (s.to.sequence + s.built.Count()) & math.MaxInt32 // sequence numbers wrap to 0
 		s.sent = s.sent + 1
 		s.built = nil
 		return nil
-	case errors.Is(err, kerr.MessageTooLarge):
-		return fmt.Errorf("%w (%d bytes); raise the topic's max.message.bytes", err, len(s.built))
+	case blamesRecords(err):
+		return p.sortOut(s, r, err)
 	// This code is retriable, but older brokers also use it to reject a null key in a compacted topic. The error is not
 	// wrapped, so that it is not retried for ever.
 	case errors.Is(err, kerr.CorruptMessage):
 		return fmt.Errorf("the broker rejected a batch: %s", err.Error())
-	case len(r.ErrorRecords) > 0 && r.ErrorRecords[0].ErrorMessage != nil:
-		return fmt.Errorf("%w (%s)", err, *r.ErrorRecords[0].ErrorMessage)
 	}
 	return err
 }

@@ -49,6 +49,7 @@ type slot struct {
 	ending  bool    // the end offsets of a bounded run have been requested
 	purge   []int64 // for each input, the committed offset if records before it can be deleted
 	expiry  expiry
+	drops   drops
 }
 
 // open adds a slot, and starts to look up its offsets.
@@ -81,6 +82,7 @@ func (w *worker) close(s *slot) {
 	s.cancel()
 	w.slots = slices.DeleteFunc(w.slots, func(other *slot) bool { return other == s })
 	if s.task != nil {
+		w.logDrops(s, time.Now())
 		// Close runs the application's code. The rest of the slot must be released even if that code panics.
 		w.failure = cmp.Or(w.failure, w.catchPanic(func() error {
 			s.task.Close()
@@ -233,7 +235,13 @@ func (w *worker) start(s *slot) (err error) {
 		Sub:       s.sub,
 		Partition: s.id.Partition,
 		Sink:      w.producer,
+		Wake:      w.loop.wake,
+		Report:    w.report,
+		Search:    cmp.Or(w.searches[s.id], &task.Search{}),
 	}
+	w.searches[s.id] = cfg.Search
+	opened := time.Now()
+	cfg.Clock = func() time.Duration { return time.Since(opened) }
 	for _, in := range s.location.inputs {
 		cfg.Positions = append(cfg.Positions, in.position)
 	}
@@ -257,6 +265,7 @@ func (w *worker) start(s *slot) (err error) {
 		w.storage.tasks.Add(-1)
 		return err
 	}
+	s.task.SetOrdering(w.ordering)
 	s.state = Running
 	w.openInputs(s)
 	w.reportLostUpdates(s)
@@ -353,13 +362,15 @@ func (w *worker) process(s *slot) (progress bool, err error) {
 			w.fetcher.close(fd)
 		}
 	}
-	for now := time.Now(); ; now = time.Now() {
+	for now := time.Now(); ; {
 		more, err := s.task.Step(now.UnixMilli())
 		if !more || err != nil {
-			return progress, err
+			return progress, s.narrow(err)
 		}
 		progress = true
-		if now.After(w.nextCommit) || s.task.WantsCommit() || s.task.DirtyBytes() > w.storage.dirtyBytes() {
+		now = time.Now()
+		if now.After(w.nextCommit) || now.After(w.nextTick) || s.task.WantsCommit() ||
+			s.task.DirtyBytes() > w.storage.dirtyBytes() {
 			return true, nil
 		}
 	}
@@ -371,7 +382,7 @@ func (s *slot) lag(input int) int64 {
 	position := in.cursor.Position().Offset
 	end := in.lastStable
 	if s.task != nil && s.feeds[input] != nil {
-		position = s.task.Position(input)
+		position = s.task.Finished(input)
 		if s.task.End(input) >= 0 {
 			end = s.task.End(input)
 		} else if s.feeds[input].lastStable != unknownOffset {

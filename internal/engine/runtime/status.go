@@ -39,6 +39,8 @@ type Status struct {
 	Holder    Holder
 	// Processed, Late and Bad count the committed records since Run began.
 	Processed, Late, Bad int64
+	// Ignored counts the tombstones that steps have dropped since Run began.
+	Ignored int64
 	// Commits and Aborts count transactions.
 	Commits, Aborts int64
 	// StateBytes estimates the size of the application's local state on disk.

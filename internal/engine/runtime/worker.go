@@ -5,12 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"ottla.dev/ottla/internal/engine/task"
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
@@ -47,6 +49,11 @@ type worker struct {
 	stopHeartbeats context.CancelFunc
 	rejoinCause    error // why the group must be joined again, or nil
 	failure        error // the first panic of a task's Close
+
+	probers  map[int]*prober         // by sub-topology
+	ordering bool                    // see task.Task.SetOrdering
+	draining bool                    // an instance of release 1.0.0 waits until no task is reordered
+	searches map[taskID]*task.Search // they outlive the slots, which each abort closes
 
 	nextTick, nextCommit, nextPurge time.Time
 	lastWork                        time.Time // the time of the last record, commit or rebalance
@@ -90,6 +97,8 @@ func (s *session) runWorker(ctx, grace context.Context, index int) (err error) {
 		},
 		nextPurge: time.Now().Add(purgeInterval),
 		fresh:     map[taskID]bool{},
+		probers:   newProbers(s.plan.Layout),
+		searches:  map[taskID]*task.Search{},
 	}
 	w.fetcher = newFetcher(w.loop, s.storage, s.cfg.Shared)
 	// The shared watcher responds only when there is news. But an input becomes idle only through regular empty
@@ -172,19 +181,21 @@ func (w *worker) iterate(ctx context.Context) error {
 	w.fetcher.poll()
 	progress := false
 	due := false
-	// A commit can cut the pass short. The next pass continues with the following slot, so that no task starves.
+	// A commit or a tick can cut the pass short, so that slow tasks do not delay a rebalance or the end of the run. The
+	// next pass continues with the following slot, so that no task starves.
 	for range w.slots {
 		w.lastSlot = (w.lastSlot + 1) % len(w.slots)
 		worked, err := w.work(w.slots[w.lastSlot])
-		if err = cmp.Or(err, w.producer.failed); err != nil {
+		if err = cmp.Or(err, w.narrowChangelog(w.producer.failed)); err != nil {
 			return err
 		}
 		progress = progress || worked
-		if worked && w.commitIsDue() {
-			due = true
+		due = worked && w.commitIsDue()
+		if due || worked && time.Now().After(w.nextTick) {
 			break
 		}
 	}
+	w.probeUpstream()
 	if progress {
 		w.noteWork()
 	} else {
@@ -253,6 +264,11 @@ func (w *worker) tick(now time.Time) error {
 			return err
 		}
 		w.expire(s, now)
+		w.logDrops(s, now.Add(-dropLogInterval))
+	}
+	if w.draining && !w.reordered() {
+		w.draining = false
+		w.rejoinCause = cmp.Or[error](w.rejoinCause, kerr.RebalanceInProgress)
 	}
 	if now.After(w.nextPurge) {
 		w.nextPurge = now.Add(purgeInterval)
@@ -276,7 +292,7 @@ func (w *worker) recover(ctx context.Context, cause error) error {
 	if err := w.producer.init(); err != nil {
 		return err
 	}
-	if w.aborts++; w.aborts > 1 {
+	if w.aborts++; w.aborts > 1 && !errors.Is(cause, errSearch) {
 		_ = retry.Sleep(ctx, min(time.Duration(w.aborts)*abortBackoff, maxAbortBackoff))
 	}
 	if lostMembership(cause) {
@@ -327,6 +343,8 @@ func (w *worker) rebalance(ctx context.Context) error {
 	var heartbeatCtx context.Context
 	heartbeatCtx, w.stopHeartbeats = context.WithCancel(w.conn.ctx)
 	w.rejoinCause = nil
+	w.ordering = a.Ordered && w.options.MaxTaskIdle >= 0
+	w.draining = !a.Ordered && subscription.Reordered
 	isRemote := func(peer workerTasks) bool { return peer.Instance != w.storage.instance }
 	w.member.alone.Store(!slices.ContainsFunc(a.Workers, isRemote))
 	interval := min(w.cfg.SessionTimeout/heartbeatsPerSession, w.timing.heartbeat)
@@ -358,6 +376,8 @@ func (w *worker) applyAssignment(previous, next workerTasks) {
 	for _, s := range slices.Clone(w.slots) {
 		if !slices.Contains(tasks(s.standby), s.id) {
 			w.close(s)
+		} else if s.task != nil {
+			s.task.SetOrdering(w.ordering)
 		}
 	}
 	for _, standby := range []bool{false, true} {
@@ -368,6 +388,7 @@ func (w *worker) applyAssignment(previous, next workerTasks) {
 			}
 		}
 	}
+	maps.DeleteFunc(w.searches, func(id taskID, _ *task.Search) bool { return !slices.Contains(next.Active, id) })
 	w.assigned = next
 }
 
@@ -401,6 +422,8 @@ func (w *worker) subscribe() (subscription, error) {
 		Generation: w.member.generation,
 		Active:     w.assigned.Active,
 		Standby:    w.assigned.Standby,
+		Orders:     true,
+		Reordered:  w.reordered(),
 	}
 	for _, sub := range w.plan.Subs {
 		info := subInfo{

@@ -22,6 +22,10 @@ func (c *taskContext) Now() int64                  { return c.now }
 func (c *taskContext) Saved() []byte               { return c.state.saved }
 func (c *taskContext) CacheBytes() int64           { return c.cfg.CacheBytes() }
 func (c *taskContext) RequestCommit()              { c.wantCommit = true }
+func (c *taskContext) Wake()                       { c.cfg.Wake() }
+func (c *taskContext) Report(err error)            { c.cfg.Report(err) }
+func (c *taskContext) Ignored()                    { c.counts.Ignored++ }
+func (c *taskContext) Unprovoked()                 { c.unprovoked = true }
 
 func (c *taskContext) Store(name string) topology.Store {
 	for _, stores := range [][]*Store{c.stores, c.globals} {
@@ -37,11 +41,35 @@ func (c *taskContext) Store(name string) topology.Store {
 func (c *taskContext) Emit(output int, r *topology.Record) error { return c.EmitBy(output, r, r.Key) }
 
 func (c *taskContext) EmitBy(output int, r *topology.Record, partitionKey []byte) error {
-	n := c.outputs[output].partitions
-	if partitionKey == nil || n == 1 {
-		return c.EmitTo(output, r, c.cfg.Partition%n)
+	return c.emit(output, r, c.partitionOf(partitionKey, c.outputs[output].partitions), nil)
+}
+
+func (c *taskContext) EmitFor(output int, r *topology.Record, partitionKey []byte, origin topology.Origin) error {
+	return c.emit(output, r, c.partitionOf(partitionKey, c.outputs[output].partitions), &origin)
+}
+
+func (c *taskContext) EmitNamed(name string, r *topology.Record, partitionKey []byte, origin topology.Origin) error {
+	topic, partitions, err := c.lookUp(name)
+	if err != nil {
+		return err
 	}
-	return c.EmitTo(output, r, topology.PartitionOf(partitionKey, n))
+	c.changed = true
+	return c.cfg.Sink.WriteFor(topic, c.partitionOf(partitionKey, partitions), r, Origin{(*Task)(c), origin})
+}
+
+func (c *taskContext) CheckTopic(name string) error {
+	_, _, err := c.lookUp(name)
+	return err
+}
+
+func (c *taskContext) lookUp(name string) (topic int, partitions int32, err error) {
+	if err := c.cfg.Layout.CheckOutput(name); err != nil {
+		return 0, 0, err
+	}
+	if topic := c.cfg.Layout.Index(name); topic >= 0 {
+		return topic, c.cfg.Layout.Topics[topic].Partitions, nil
+	}
+	return c.cfg.Sink.Lookup(name)
 }
 
 func (c *taskContext) EmitTo(output int, r *topology.Record, partition int32) error {
@@ -49,6 +77,27 @@ func (c *taskContext) EmitTo(output int, r *topology.Record, partition int32) er
 	if partition < topology.AllPartitions || partition >= out.partitions {
 		return fmt.Errorf("topic %q has no partition %d", c.cfg.Layout.Topics[out.topic].Name, partition)
 	}
+	if partition != topology.AllPartitions {
+		return c.emit(output, r, partition, nil)
+	}
+	for p := range out.partitions {
+		if err := c.emit(output, r, p, nil); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *taskContext) partitionOf(key []byte, n int32) int32 {
+	if key == nil || n == 1 {
+		return c.cfg.Partition % n
+	}
+	return topology.PartitionOf(key, n)
+}
+
+// emit writes a record to one partition. origin may be nil.
+func (c *taskContext) emit(output int, r *topology.Record, partition int32, origin *topology.Origin) error {
+	out := &c.outputs[output]
 	if r.Time < 0 {
 		return fmt.Errorf("negative timestamp %d in a record for topic %q", r.Time, c.cfg.Layout.Topics[out.topic].Name)
 	}
@@ -57,16 +106,14 @@ func (c *taskContext) EmitTo(output int, r *topology.Record, partition int32) er
 	if out.writer >= 0 && IsMark(r) {
 		r = &topology.Record{Value: r.Value, Time: r.Time}
 	}
+	if out.stamper != nil {
+		r = (*Task)(c).stamp(out.stamper, r, partition)
+	}
 	c.changed = true
-	if partition != topology.AllPartitions {
-		return c.cfg.Sink.Write(out.topic, partition, r)
+	if origin != nil {
+		return c.cfg.Sink.WriteFor(out.topic, partition, r, Origin{(*Task)(c), *origin})
 	}
-	for p := range out.partitions {
-		if err := c.cfg.Sink.Write(out.topic, p, r); err != nil {
-			return err
-		}
-	}
-	return nil
+	return c.cfg.Sink.Write(out.topic, partition, r)
 }
 
 func (c *taskContext) Advance(output int, watermark int64) {

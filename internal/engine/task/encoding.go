@@ -23,6 +23,9 @@ const (
 	markVersion     = 1
 	metadataPrefix  = "ottla:"
 	metadataVersion = 1
+	// reorderedVersion is used only while records after the committed offset have been processed. A release that does
+	// not know it stops, instead of processing these records again.
+	reorderedVersion = 2
 	// maxMetadata bytes fit into the default offset.metadata.max.bytes of 4,096 as base64.
 	maxMetadata = 3000
 	// maxSenders limits decoded task counts and lengths, so that corrupt data cannot cause a huge allocation.
@@ -119,13 +122,15 @@ func decodeMark(value []byte) (writer, partition int, m mark, err error) {
 	if v := d.int(); v != markVersion && !d.failed {
 		return 0, 0, m, fmt.Errorf("watermark record version %d is not supported; upgrade this instance", v)
 	}
-	writer = d.count(maxSenders)
-	partition = d.count(maxSenders)
-	m = mark{d.int(), d.int() != 0, d.holder()}
+	writer, partition, m = d.mark()
 	if d.failed {
 		return 0, 0, m, errors.New("corrupt watermark record")
 	}
 	return writer, partition, m, nil
+}
+
+func (d *decoder) mark() (writer, partition int, m mark) {
+	return d.count(maxSenders), d.count(maxSenders), mark{d.int(), d.int() != 0, d.holder()}
 }
 
 // The kinds of stored marks.
@@ -140,7 +145,11 @@ const (
 // encodeMetadata returns the offset metadata of an input. Only one input carries the task's state; for the others, s is
 // nil.
 func encodeMetadata(in *input, s *state) string {
-	b := appendInts(nil, metadataVersion, in.watermark, in.highest, in.end, flag(s != nil))
+	b := appendInts(nil, metadataVersion)
+	if r := in.released; r.before > 0 && r.highest >= in.position() {
+		b = appendInts(nil, reorderedVersion, r.before, r.last.order, r.last.offset)
+	}
+	b = appendInts(b, in.watermark, in.highest, in.end, flag(s != nil))
 	if s != nil {
 		b = append(appendInts(b, s.streamTime, s.late, s.bad, int64(len(s.saved))), s.saved...)
 	}
@@ -150,6 +159,12 @@ func encodeMetadata(in *input, s *state) string {
 	if s != nil {
 		corrected = s.corrected
 		ends = encodeChangelogEnds(s.changelogs)
+	}
+	if p := in.progress; p != nil {
+		if len(ends) == 0 {
+			ends = appendInts(nil, 0)
+		}
+		ends = appendInts(ends, p.emitted, p.highest, p.unfinished)
 	}
 	// With many upstream tasks, the marks may not fit. Then leave out the times of the tasks that are still running,
 	// which will send new marks. A task that has ended sends nothing more, so that fact is always stored.
@@ -231,7 +246,11 @@ func decodeMetadata(metadata string, in *input, s *state) error {
 	}
 	b, err := base64.RawStdEncoding.DecodeString(text)
 	d := decoder{b: b, failed: err != nil}
-	if v := d.int(); v != metadataVersion && !d.failed {
+	switch v := d.int(); {
+	case v == reorderedVersion:
+		in.released = released{before: d.int(), last: sortKey{d.int(), d.int()}}
+		in.released.highest = in.released.before - 1
+	case v != metadataVersion && !d.failed:
 		return fmt.Errorf("offset metadata version %d is not supported; upgrade this instance", v)
 	}
 	in.watermark = d.int()
@@ -249,6 +268,9 @@ func decodeMetadata(metadata string, in *input, s *state) error {
 	}
 	if len(d.b) > 0 {
 		s.changelogs = d.changelogEnds()
+	}
+	if len(d.b) > 0 {
+		in.progress = &progress{emitted: d.int(), highest: d.int(), unfinished: d.int()}
 	}
 	if d.failed {
 		return errors.New("corrupt offset metadata")

@@ -33,8 +33,8 @@ func TestMetadataRoundTripAndTruncation(t *testing.T) {
 			t.Errorf("decoded %+v and %+v, %v", got, s, err)
 		}
 	}
-	err := decodeMetadata(metadataPrefix+"BA", in, &want)
-	if err == nil || !strings.Contains(err.Error(), "version 2") {
+	err := decodeMetadata(metadataPrefix+"Bg", in, &want)
+	if err == nil || !strings.Contains(err.Error(), "version 3") {
 		t.Errorf("a later version: %v", err)
 	}
 }

@@ -55,3 +55,28 @@ func TestOffsetMetadataVersion1(t *testing.T) {
 		}
 	}
 }
+
+func TestOffsetMetadataVersion2(t *testing.T) {
+	const fixture = "ottla:BBLQDwoAAAAAAAAAAAAAiA7sDgQ"
+	want := input{
+		next:     3,
+		marks:    [][]mark{},
+		released: released{before: 9, last: sortKey{1000, 5}, highest: 8},
+		progress: &progress{emitted: 900, highest: 950, unfinished: 2},
+	}
+	if got := encodeMetadata(&want, nil); got != fixture {
+		t.Errorf("encoded %s", got)
+	}
+	got := input{next: 3, marks: [][]mark{}}
+	if err := decodeMetadata(fixture, &got, &state{}); err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("decoded %+v, %v", got, err)
+	}
+}
+
+func TestStampVersion1(t *testing.T) {
+	r := topology.Record{Timestamp: 1000, Headers: []topology.Header{{Key: "ottla.order", Value: []byte("\x0a\x0e")}}}
+	unstamp(&r)
+	if r.Time != 1005 || r.Written != 1007 || len(r.Headers) != 0 {
+		t.Errorf("decoded %+v", r)
+	}
+}

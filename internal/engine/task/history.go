@@ -40,6 +40,7 @@ func (t *Task) awaitsHistory(in *input) bool {
 // SetLogEnd reports the offset at which the log of an input ends. A negative offset means that the end is not known.
 func (t *Task) SetLogEnd(input int, offset int64) {
 	in := &t.inputs[input]
+	in.logEnd = offset
 	// The end follows the log until the first event time has been seen, so if an empty topic is loaded, the records
 	// that it has by then count as history too. After that the end stays fixed, even if the load goes on, or a busy
 	// topic would never get a watermark.

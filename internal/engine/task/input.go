@@ -29,6 +29,14 @@ type input struct {
 	quiet      Quiet // as last reported by the caller
 	resumedAt  int64 // the wall time at which an upstream task became active after all were idle, or Start
 	history    history
+	logEnd     int64 // as last reported by the caller
+
+	held     *held // the records of an ordered input that have left the queue to be sorted; nil for other inputs
+	released released
+	// settled tells which records need not wait for upstream tasks: in an ordered input the records up to this order,
+	// and in another input the records before this offset.
+	settled  int64
+	progress *progress // as in the offset metadata, or nil
 
 	highest   int64    // the highest event time so far
 	watermark int64    // the watermark that the operators have been given
@@ -52,6 +60,7 @@ func (t *Task) openInput(i int) error {
 		resumedAt:  topology.Start,
 		highest:    topology.Start,
 		watermark:  topology.Start,
+		released:   released{last: sortKey{order: topology.Start}, highest: -1},
 	}
 	in.present = t.cfg.Partition < in.topic.Partitions
 	// The topic has fewer partitions than another input. This task will never get a record from it, so it must not hold
@@ -91,6 +100,14 @@ func (in *input) empty() bool { return in.head == len(in.queue) }
 
 // position returns the offset of the first record that has not been processed.
 func (in *input) position() int64 {
+	if in.held != nil {
+		return min(in.held.lowestOffset(), in.admitted())
+	}
+	return in.admitted()
+}
+
+// admitted returns the offset of the first record that has not left the queue.
+func (in *input) admitted() int64 {
 	if in.empty() {
 		return in.next
 	}
@@ -136,21 +153,38 @@ func (t *Task) Push(input int, r *topology.Record) {
 	in.queue = append(in.queue, *r)
 	q := &in.queue[len(in.queue)-1]
 	q.Time = q.Timestamp
-	if in.isMark(q) {
-		// Give a watermark record the lowest time, so that choose takes it as soon as it is first in its queue.
-		q.Time = topology.Start
-		return
-	}
-	if in.spec.Time != nil {
-		q.Time = in.spec.Time(q)
-	}
-	// Drop a record outside [From, Until), now that its event time is known. A table keeps its records before From,
-	// which are still its rows.
-	if !in.spec.Internal && q.Time >= 0 &&
-		(q.Time < t.cfg.From && !in.spec.Table || t.cfg.Until != 0 && q.Time >= t.cfg.Until) {
+	q.Written = q.Timestamp
+	if in.spec.Internal && !in.keepsInternal(q) || !in.spec.Internal && !t.keepsUser(in, q) {
 		*q = topology.Record{}
 		in.queue = in.queue[:len(in.queue)-1]
 	}
+}
+
+// keepsUser sets the time of a record of a user topic, and reports whether that is in [From, Until). A table keeps its
+// records before From, which are still its rows.
+func (t *Task) keepsUser(in *input, r *topology.Record) bool {
+	if in.spec.Time != nil {
+		r.Time = in.spec.Time(r)
+	}
+	return r.Time < 0 || (r.Time >= t.cfg.From || in.spec.Table) && (t.cfg.Until == 0 || r.Time < t.cfg.Until)
+}
+
+// keepsInternal sets the time by which a record of a repartition topic is merged, and reports whether the record has
+// yet to be processed. An input that is not ordered can have stamps too, from an earlier version of the program.
+func (in *input) keepsInternal(r *topology.Record) bool {
+	unstamp(r)
+	switch {
+	case in.released.includes(r):
+		return false
+	case in.held != nil:
+	case IsMark(r):
+		r.Time = topology.Start
+	case in.spec.Time != nil:
+		r.Time = in.spec.Time(r)
+	default:
+		r.Time = r.Timestamp
+	}
+	return true
 }
 
 // Fetched notes that all records of an input below the offset next have been pushed, and whether the broker is known to
@@ -172,9 +206,9 @@ type Quiet struct{ Since, Until int64 }
 // producers cannot deliver their records to an unreachable partition either.
 func (t *Task) SetQuiet(input int, q Quiet) { t.inputs[input].quiet = q }
 
-// choose returns the input to process next, and how many of its records can be processed before another input has an
-// older record. A watermark record is always returned alone. n is 0 if the task has to wait.
-func (t *Task) choose() (first, n int) {
+// choose returns the input to process next, and how many of its records, up to most, can be processed before another
+// input has an older record. A watermark record is always returned alone. n is 0 if the task has to wait.
+func (t *Task) choose(most int) (first, n int) {
 	first = -1
 	second := -1
 	headTime := func(i int) int64 { return t.inputs[i].queue[t.inputs[i].head].Time }
@@ -198,7 +232,7 @@ func (t *Task) choose() (first, n int) {
 	// Take records from the first input until the second input's record is due.
 	in := &t.inputs[first]
 	limit := topology.End
-	run := in.queue[in.head:min(len(in.queue), in.head+t.cfg.Batch)]
+	run := in.queue[in.head:min(len(in.queue), in.head+most)]
 	if in.isMark(&run[0]) {
 		return first, 1
 	}

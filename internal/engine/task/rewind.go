@@ -19,6 +19,13 @@ func (t *Task) Rewind(input int, offset int64) {
 	}
 	in.next = min(in.next, offset)
 	in.drained = false
+	// New records will get the lost offsets, and have been neither processed nor cleared. Lost records that are held for
+	// sorting count as processed.
+	in.released.before = min(in.released.before, offset)
+	in.released.highest = min(in.released.highest, offset-1)
+	if in.held == nil {
+		in.settled = min(in.settled, offset)
+	}
 	if in.end > offset {
 		// The rest of a bounded run's input is lost, and the new log may never grow that far.
 		in.end = offset

@@ -14,7 +14,7 @@
 package task
 
 import (
-	"fmt"
+	"time"
 
 	"ottla.dev/ottla/internal/engine/topology"
 )
@@ -22,6 +22,22 @@ import (
 // A Sink takes the records that a task writes, and copies them. topic is an index into Layout.Topics.
 type Sink interface {
 	Write(topic int, partition int32, r *topology.Record) error
+	// WriteFor is like Write. If the broker rejects the record, the sink's owner calls origin.Reject before it commits.
+	WriteFor(topic int, partition int32, r *topology.Record, origin Origin) error
+	// Lookup returns an index for a topic that is not in the layout, or an error with topology.ErrNoTopic.
+	Lookup(name string) (topic int, partitions int32, err error)
+}
+
+// An Origin is the task and the input record that have caused a record.
+type Origin struct {
+	Task *Task
+	topology.Origin
+}
+
+// Reject tells the task that the broker has rejected the record. The task may write other records, and its positions
+// may change.
+func (o Origin) Reject(topic string, cause error) error {
+	return o.Task.front.(topology.Rejecter).Reject(o.Origin, topic, cause)
 }
 
 // A Position is the committed offset of an input, with its metadata.
@@ -44,6 +60,8 @@ type Options struct {
 	CacheBytes       func() int64
 	// TrustFuture lets times ahead of the wall clock advance the watermark. It is for tests without a clock.
 	TrustFuture bool
+	// Clock returns the time since any fixed instant. If it is nil, the time that a batch takes is not limited.
+	Clock func() time.Duration
 }
 
 // Config describes a task.
@@ -56,10 +74,15 @@ type Config struct {
 	Bases     []Base     // for each store
 	Globals   []Base     // for each global store
 	Sink      Sink
+	// Wake and Report implement the methods of topology.Context.
+	Wake   func()
+	Report func(error)
+	// Search must be the same each time that the task is opened. It may be nil if the caller never calls Narrow.
+	Search *Search
 }
 
 // Counts are numbers of records.
-type Counts struct{ Processed, Late, Bad int64 }
+type Counts struct{ Processed, Late, Bad, Ignored int64 }
 
 // A Task drives the front end's task for one partition of a sub-topology.
 type Task struct {
@@ -73,6 +96,17 @@ type Task struct {
 	globals []*Store
 	samples []keySample // for each input
 
+	background topology.Background // front, if it has steps that work in the background
+	part       int                 // the number of records for the next call of a paced front end
+	ordering   bool                // see SetOrdering
+	order      *orderer            // nil unless an input is ordered
+	progress   *progress           // nil unless the readers of an ordered topic wait for this task
+
+	// taken counts the records since the last commit, of which the last is at lastOffset in lastInput; see Search.
+	taken, lastInput int
+	lastOffset       int64
+	unprovoked       bool // see topology.Context.Unprovoked
+
 	now        int64
 	state      state  // stored with each commit
 	counts     Counts // since the last commit
@@ -85,8 +119,12 @@ type Task struct {
 // Open opens the front end's task at the wall time now.
 func Open(cfg Config, now int64) (*Task, error) {
 	top := cfg.Layout.Topology
+	if cfg.Search == nil {
+		cfg.Search = &Search{}
+	}
 	t := &Task{cfg: cfg, spec: &top.Subtopologies[cfg.Sub], layout: &cfg.Layout.Subs[cfg.Sub], now: now}
 	t.state.streamTime = topology.Start
+	t.part = 1
 	for i := range t.spec.Stores {
 		t.stores = append(t.stores, &Store{spec: &t.spec.Stores[i], base: cfg.Bases[i]})
 	}
@@ -101,12 +139,15 @@ func Open(cfg Config, now int64) (*Task, error) {
 		}
 	}
 	t.sampleKeys()
+	t.openStampers()
+	t.openOrder()
 
 	front, err := t.spec.Open((*taskContext)(t))
 	if err != nil {
 		return nil, err
 	}
 	t.front = front
+	t.background, _ = front.(topology.Background)
 	// Operators do not store their watermarks, so pass them the committed watermarks again.
 	for i := range t.inputs {
 		if w := t.inputs[i].watermark; w != topology.Start {
@@ -122,65 +163,6 @@ func Open(cfg Config, now int64) (*Task, error) {
 // Close closes the front end's task.
 func (t *Task) Close() { t.front.Close() }
 
-// Step processes one batch of records or one watermark record. It returns false if the task has to wait for input.
-func (t *Task) Step(now int64) (bool, error) {
-	t.now = now
-	i, n := t.choose()
-	if n == 0 {
-		if t.cfg.Bounded { // an input may have reached its end without a record
-			return false, t.advance()
-		}
-		return false, nil
-	}
-	in := &t.inputs[i]
-	batch := in.queue[in.head : in.head+n]
-	in.head += n
-	t.changed = true
-	if in.isMark(&batch[0]) {
-		if err := in.receive(batch[0].Value, t.cfg.Layout, now); err != nil {
-			return false, fmt.Errorf("topic %q, partition %d, offset %d: %w",
-				in.topic.Name, t.cfg.Partition, batch[0].Offset, err)
-		}
-	} else if err := t.process(i, batch); err != nil {
-		return false, err
-	}
-	clear(batch) // releases the fetched bytes
-	if in.head == len(in.queue) {
-		in.queue = in.queue[:0]
-		in.head = 0
-		in.emptySince = now
-	}
-	// Watermarks move after the batch, so a record never makes another record of its batch late.
-	return true, t.advance()
-}
-
-func (t *Task) process(i int, batch []topology.Record) error {
-	if err := t.checkPartitioner(i, batch); err != nil {
-		return err
-	}
-	in := &t.inputs[i]
-	// Read the times first, because the front end may overwrite the batch.
-	highest := topology.Start
-	for j := range batch {
-		highest = max(highest, batch[j].Time)
-	}
-	if err := t.front.Process(i, batch); err != nil {
-		return err
-	}
-	// A negative time is invalid, and moves no clock.
-	if highest >= 0 {
-		t.state.streamTime = max(t.state.streamTime, highest)
-		// For an Observed input, the front end reports the event times itself.
-		if !in.spec.Observed {
-			in.highest = max(in.highest, t.capAtNow(highest))
-		}
-	}
-	in.lastRecord = t.now
-	in.noteHistory(len(batch))
-	t.counts.Processed += int64(len(batch))
-	return nil
-}
-
 // Tick passes the wall time to the front end, and lets inputs become idle.
 func (t *Task) Tick(now int64) error {
 	t.now = now
@@ -190,14 +172,14 @@ func (t *Task) Tick(now int64) error {
 	return t.front.Tick(now)
 }
 
-// Ended reports whether all inputs have reached End.
+// Ended reports whether all inputs have reached End, and the front end has emitted all their results.
 func (t *Task) Ended() bool {
 	for i := range t.inputs {
 		if t.inputs[i].watermark != topology.End {
 			return false
 		}
 	}
-	return true
+	return !t.Busy()
 }
 
 // DirtyBytes returns the memory that uncommitted store writes take.
@@ -257,10 +239,18 @@ func (t *Task) Positions(changelogs []ChangelogEnd) []Position {
 	positions := make([]Position, len(t.inputs))
 	shared := &t.state // stored with the first input that is present
 	for i := range t.inputs {
-		if in := &t.inputs[i]; in.present {
-			positions[i] = Position{in.position(), encodeMetadata(in, shared)}
-			shared = nil
+		in := t.inputs[i]
+		if !in.present {
+			continue
 		}
+		in.progress = t.progressOf(i)
+		in.released.before = max(in.released.before, in.admitted())
+		// The instances take a committed End to mean that a bounded run is over.
+		if t.Busy() {
+			in.watermark = min(in.watermark, topology.End-1)
+		}
+		positions[i] = Position{in.position(), encodeMetadata(&in, shared)}
+		shared = nil
 	}
 	return positions
 }
@@ -271,6 +261,9 @@ func (t *Task) Committed() Counts {
 	for i := range t.inputs {
 		t.inputs[i].committed = t.inputs[i].position()
 	}
+	t.cfg.Search.committed(t.taken)
+	t.taken = 0
+	t.unprovoked = false
 	counts := t.counts
 	t.counts = Counts{}
 	t.changed = false

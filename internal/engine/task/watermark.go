@@ -253,7 +253,8 @@ type output struct {
 	watermark  int64
 	sent       mark
 	sentAt     int64
-	announced  bool // a mark has been sent since the task was opened
+	announced  bool     // a mark has been sent since the task was opened
+	stamper    *stamper // nil unless the topic is ordered
 }
 
 func (t *Task) openOutputs() {
@@ -292,6 +293,10 @@ func (t *Task) sendMarks() error {
 			Headers: []topology.Header{{Key: MarkHeader}},
 			Time:    max(t.now, 0),
 		}
+		// The mark must be sorted after all records that the task has written.
+		if out.stamper != nil && t.ordering {
+			r.Value = appendInts(r.Value, t.progress.highest)
+		}
 		for p := range out.partitions {
 			if err := t.cfg.Sink.Write(out.topic, p, &r); err != nil {
 				return err
@@ -316,5 +321,5 @@ func (t *Task) outputMark(topic int) mark {
 	if time == topology.End || t.Ended() {
 		return mark{time: topology.End}
 	}
-	return mark{time, t.idle, t.holder()}
+	return mark{time, t.idle && !t.Busy(), t.holder()}
 }

@@ -31,6 +31,8 @@ type Topic struct {
 	// Retention is the StoreSpec.Retention of a changelog's store if the runtime deletes the expired records, and
 	// otherwise 0.
 	Retention int64
+	// Ordered is set if the topic has Repartition.Ordered, and is not a feedback input.
+	Ordered bool
 }
 
 // RetentionMargin is how much longer than its store a changelog keeps records: a day, as in Kafka Streams.
@@ -62,6 +64,8 @@ type SubLayout struct {
 	Inputs, Outputs []int
 	Changelogs      []int  // -1 for an unlogged store
 	Feedback        []bool // for each input, whether the sub-topology's own output can reach it
+	// Upstream has the topics whose records can reach an ordered input, each after the topics that feed it.
+	Upstream []int
 }
 
 // NewLayout validates a topology and names its topics. Resolve sets the partition counts.
@@ -126,6 +130,7 @@ func NewLayout(id string, t *Topology) (*Layout, error) {
 			l.Subs[i].Feedback = append(l.Subs[i].Feedback, l.feeds(i, topic, map[int]bool{}))
 		}
 	}
+	l.planOrder()
 	return l, nil
 }
 

@@ -1,5 +1,7 @@
 package topology
 
+import "errors"
+
 // This file has the two interfaces between an application's code and the runtime. The streams library and SQL implement
 // Task, which the runtime calls with records, watermarks and the wall time. A Task acts only through its Context. The
 // runtime can therefore commit its outputs, state and input offsets in one transaction, and after an abort discard the
@@ -24,6 +26,9 @@ type Record struct {
 	// Timestamp and Offset are the record's timestamp and offset in the input topic. They are ignored in emitted
 	// records.
 	Timestamp, Offset int64
+	// Written is the timestamp of the record in a user topic from which this record derives, or less if that is not
+	// known. It differs from Time if the application takes times from the values.
+	Written int64
 }
 
 // A Header is a record header.
@@ -58,6 +63,49 @@ type LossObserver interface {
 	Lost(cause string)
 }
 
+// A Background is a Task with steps that work on other goroutines, such as calls of a service. These steps keep their
+// unfinished records in stores, so a commit does not wait for them.
+type Background interface {
+	// Collect emits some of the results that are ready, and reports whether there were any. Context.Wake announces them.
+	Collect() (bool, error)
+	// Accepts reports whether Process may get records of an input now.
+	Accepts(input int) bool
+	// Busy reports whether there are unfinished records.
+	Busy() bool
+	// Unfinished returns the lowest offset of the input records that have caused unfinished records, or End.
+	Unfinished(input int) int64
+}
+
+// An Origin is the input record that has caused an emitted record.
+type Origin struct {
+	// Offset is -1 if the passing of time was the cause.
+	Offset int64
+	Input  int32
+	// Detail is for the task's own use, and Bytes is the memory that it keeps alive.
+	Bytes  int32
+	Detail any
+}
+
+// A Rejecter is a Task that can go on without a record that the broker has rejected. Only such a task may call
+// Context.EmitFor and Context.EmitNamed.
+type Rejecter interface {
+	// Reject reports, before the commit, that a topic has not taken a record through a fault of the record, such as its
+	// size. The task may emit other records instead.
+	Reject(origin Origin, topic string, cause error) error
+	// Skip takes the place of Process for a record that has caused a Fault in an earlier attempt.
+	Skip(input int, r *Record, cause error) error
+}
+
+// A Fault is a failure to store the effect of one of the records since the last commit. If the task is a Rejecter, the
+// runtime searches for that record.
+type Fault struct{ Err error }
+
+func (f Fault) Error() string { return f.Err.Error() }
+func (f Fault) Unwrap() error { return f.Err }
+
+// ErrNoTopic marks the error of Context.EmitNamed for a name that is no topic which a task may write.
+var ErrNoTopic = errors.New("invalid output topic")
+
 // A Context connects a task to its stores and outputs. All that a task does between two commits takes
 // effect atomically. Methods copy the bytes that they get, so the caller can reuse its buffers.
 type Context interface { //nolint:interfacebloat // it is all that a task can do, and has one implementation
@@ -76,6 +124,12 @@ type Context interface { //nolint:interfacebloat // it is all that a task can do
 	EmitBy(output int, r *Record, partitionKey []byte) error
 	// EmitTo writes a record to the given partition, or to AllPartitions.
 	EmitTo(output int, r *Record, partition int32) error
+	// EmitFor is like EmitBy. If the broker rejects the record, the task's Reject gets origin.
+	EmitFor(output int, r *Record, partitionKey []byte, origin Origin) error
+	// EmitNamed is like EmitFor, for any user topic that exists.
+	EmitNamed(topic string, r *Record, partitionKey []byte, origin Origin) error
+	// CheckTopic returns the error that EmitNamed would return for a name.
+	CheckTopic(topic string) error
 	// Partitions returns the partition count of an output.
 	Partitions(output int) int32
 	// Advance sets the watermark of an output to a repartition topic, and does nothing for a user topic.
@@ -100,10 +154,19 @@ type Context interface { //nolint:interfacebloat // it is all that a task can do
 	CacheBytes() int64
 	// RequestCommit asks for a commit soon after the current call.
 	RequestCommit()
+	// Wake asks for a call of Background.Collect. Any goroutine may call it, also after the task has been closed.
+	Wake()
+	// Report logs a failure that the task retries. It is as safe to call as Wake.
+	Report(err error)
 	// Late counts records that were dropped because they were late.
 	Late(n int64)
 	// Corrected counts late records that were applied to a closed window.
 	Corrected(n int64)
 	// Bad counts a record that could not be processed and was skipped. The last cause is reported.
 	Bad(cause error)
+	// Ignored counts a tombstone that was dropped by a step that has no use for it.
+	Ignored()
+	// Unprovoked notes that something other than an input record, such as a timer, has changed the state. No record is
+	// then blamed for a Fault before the next commit.
+	Unprovoked()
 }

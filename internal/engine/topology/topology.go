@@ -49,6 +49,8 @@ type Subtopology struct {
 	// Copartitioned lists groups of indexes into Inputs that must have equal partition counts.
 	// Repartition topics without a fixed count adopt the count of their group.
 	Copartitioned [][]int
+	// Paced is set if the tasks call functions of the user, which may be slow. They then get few records at a time.
+	Paced bool
 	// Open creates a task, whose stores have been restored. After an aborted transaction the task is
 	// closed and opened again, so it must derive all its state from the Context.
 	Open func(Context) (Task, error)
@@ -91,6 +93,9 @@ type Repartition struct {
 	// with, or else the highest task count of the sub-topologies that write it.
 	Partitions int32
 	Configs    map[string]string // override the default topic configs
+	// Ordered makes the readers merge the records of the writing tasks by time, and wait for a writer that is behind.
+	// The reading sub-topology needs a store with StoreSpec.Held.
+	Ordered bool
 }
 
 // A Global is a topic of which every instance holds all partitions in a store. It is loaded before
@@ -112,6 +117,9 @@ type StoreSpec struct {
 	// Unlogged stores have no changelog. They are empty whenever a task starts on an instance, and
 	// keep their committed entries when a transaction is aborted.
 	Unlogged bool
+	// Held marks the unlogged store in which the records of ordered inputs wait if they do not fit into memory. The
+	// front end does not use it.
+	Held bool
 	// Retention, if positive, is how long entries are needed after their time (for windows, size plus grace). The
 	// changelog is then "compact,delete". The runtime deletes its records once they are older than the store's highest
 	// time by Retention plus RetentionMargin.

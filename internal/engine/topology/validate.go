@@ -27,6 +27,18 @@ func checkName(what, name string) error {
 	return nil
 }
 
+// CheckOutput rejects a topic name that a record has chosen, if no user topic can have that name. The record's text
+// must not steer it into a changelog, or into a topic of the cluster itself.
+func (l *Layout) CheckOutput(name string) error {
+	if err := checkName("topic", name); err != nil {
+		return fmt.Errorf("%w: %w", ErrNoTopic, err)
+	}
+	if i := l.Index(name); i >= 0 && l.Topics[i].Role != UserRole || strings.HasPrefix(name, "__") {
+		return fmt.Errorf("%w: topic %q is internal", ErrNoTopic, name)
+	}
+	return nil
+}
+
 // names is a set in which each name may be defined once.
 type names map[string]bool
 

@@ -141,6 +141,9 @@ func (b *Builder) SetLastOffset(off model.Offset) {
 // for one without records.
 func (b *Builder) SetMaxTimestamp(ts int64) { b.maxTimestamp = ts }
 
+// SetSequence replaces BuilderOptions.Sequence.
+func (b *Builder) SetSequence(sequence int32) { b.opts.Sequence = sequence }
+
 // Len returns the number of records added.
 func (b *Builder) Len() int { return int(b.count) }
 

@@ -34,6 +34,9 @@ type Node struct {
 	Keyed bool
 	// ReadsOld is set if the result depends on the values that the updates of a table replace.
 	ReadsOld bool
+	Order    Order
+	// NamesTopics is set if the node's records choose their output topics.
+	NamesTopics bool
 	// Delay is how far the times of the node's records can be behind its watermark.
 	Delay int64
 	// Stores returns the stores that the node owns. Shares names those that other nodes may use too.
@@ -51,6 +54,8 @@ type Node struct {
 // Source is the input of a node that reads a topic.
 type Source struct {
 	topology.Input
+	// Raw is set for the topics of a foreign-key join, which have their own format.
+	Raw  bool
 	Open func(*Task) func([]topology.Record) error
 }
 
@@ -71,8 +76,10 @@ type Builder struct {
 // ErrorHandler is the error policy of a program.
 type ErrorHandler struct {
 	// Topic is the topic to which Handle writes, if any.
-	Topic  string
-	Handle func(t *Task, source *topology.Record, cause error) error
+	Topic string
+	// NeedsRecords is set if Handle uses more of an input record than its offset.
+	NeedsRecords bool
+	Handle       func(t *Task, source *topology.Record, cause error) error
 }
 
 // Caller returns the file and line of the nearest caller outside of package streams.

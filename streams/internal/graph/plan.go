@@ -3,6 +3,7 @@ package graph
 import (
 	"cmp"
 	"slices"
+	"sync"
 
 	"ottla.dev/ottla/internal/engine/event"
 	"ottla.dev/ottla/internal/engine/topology"
@@ -15,6 +16,8 @@ type Options struct {
 	Bounded bool
 	// From is the start of the run, or 0.
 	From int64
+	// Calls counts the goroutines of Call steps. It may be nil if the program has none.
+	Calls *sync.WaitGroup
 }
 
 // plan is a sub-topology with its nodes.
@@ -24,6 +27,10 @@ type plan struct {
 	policy  event.Policy
 	onError ErrorHandler
 	from    int64
+	program []*Node // the nodes of all sub-topologies
+
+	running *sync.WaitGroup // Options.Calls
+	slots   sync.Map        // from a node to its calls.Config.Slots, which all tasks of the instance share
 }
 
 // Topology returns the topology of the program, and freezes the builder.
@@ -32,8 +39,14 @@ func (b *Builder) Topology(o Options) (*topology.Topology, error) {
 		return nil, err
 	}
 	b.frozen.Store(true)
-	t := &topology.Topology{Repartitions: b.repartitions, Globals: b.globals, Watermarks: o.Watermarks}
+	t := &topology.Topology{Globals: b.globals, Watermarks: o.Watermarks}
+	ordered := b.orderedTopics(o)
+	for _, r := range b.repartitions {
+		r.Ordered = ordered[r.Name]
+		t.Repartitions = append(t.Repartitions, r)
+	}
 	for _, p := range b.plans(o) {
+		p.addHeldStore(ordered)
 		t.Subtopologies = append(t.Subtopologies, p.Subtopology)
 	}
 	return t, nil
@@ -71,7 +84,7 @@ func (b *Builder) plans(o Options) (plans []*plan) {
 	byRoot := map[int]*plan{}
 	for i, n := range b.nodes {
 		if find(i) == i {
-			byRoot[i] = &plan{onError: b.onError, from: o.From}
+			byRoot[i] = &plan{onError: b.onError, from: o.From, program: b.nodes, running: o.Calls}
 			plans = append(plans, byRoot[i])
 		}
 		byRoot[find(i)].nodes = append(byRoot[find(i)].nodes, n)
@@ -125,6 +138,7 @@ func (p *plan) complete(o Options, batch int) {
 			p.policy.Batch = 1
 		}
 	}
+	p.Paced = true
 	p.Open = p.open
 }
 
@@ -201,6 +215,9 @@ func (p *plan) converges(input int) bool {
 		if n.Sink != nil {
 			resources = append(resources, topicLabel(n.Sink.Topic, n.Sink.Internal))
 		}
+		if n.NamesTopics {
+			resources = append(resources, "any topic")
+		}
 		for _, r := range resources {
 			if used[r] {
 				return true
@@ -209,4 +226,10 @@ func (p *plan) converges(input int) bool {
 		}
 	}
 	return false
+}
+
+// NamesTopics reports whether the program may write topics that are not in its topology.
+func (b *Builder) NamesTopics() bool {
+	decides := b.onError.NeedsRecords && b.onError.Topic == ""
+	return decides || slices.ContainsFunc(b.nodes, func(n *Node) bool { return n.NamesTopics })
 }

@@ -21,6 +21,8 @@ type Task struct {
 	inputs  []int64 // watermarks
 	current int     // the input whose batch is being processed
 	err     error   // of opening
+	queues  []*CallQueue
+	kept    topology.Origin // the last result of Origin that has a copy of its record
 }
 
 // Hooks are the functions that a task calls for a node. Each may be nil.
@@ -31,6 +33,16 @@ type Hooks struct {
 	Close   func()
 
 	watermark int64 // of the node's input
+	queue     *CallQueue
+}
+
+// passed returns the watermark of the node's output. It stays where it was when the oldest unfinished record arrived, or
+// the result of that record would be late.
+func (h *Hooks) passed() int64 {
+	if h.queue != nil && len(h.queue.waiting) > 0 {
+		return h.queue.waiting[0].watermark
+	}
+	return h.watermark
 }
 
 func (p *plan) open(ctx topology.Context) (_ topology.Task, err error) {
@@ -40,7 +52,6 @@ func (p *plan) open(ctx topology.Context) (_ topology.Task, err error) {
 		hooks:   map[*Node]*Hooks{},
 		memo:    map[any]any{},
 	}
-	defer catch(ctx, nil, &err)
 	t.inputs = slices.Repeat([]int64{topology.Start}, len(p.Inputs))
 	policy := p.policy
 	policy.Fail = func(source *topology.Record, cause error) error { return p.onError.Handle(t, source, cause) }
@@ -50,6 +61,20 @@ func (p *plan) open(ctx topology.Context) (_ topology.Task, err error) {
 	for _, n := range p.nodes {
 		t.hooks[n] = &Hooks{watermark: topology.Start}
 	}
+	if err := cmp.Or(t.openSources(), t.err, t.checkStoredCalls()); err != nil {
+		t.Close()
+		return nil, err
+	}
+	if len(t.queues) > 0 {
+		return backgroundTask{t}, nil
+	}
+	return t, nil
+}
+
+// openSources opens the nodes that read topics, which open the nodes that follow them.
+func (t *Task) openSources() (err error) {
+	defer t.catch(&err)
+	p := t.plan
 	for _, n := range p.nodes {
 		if i := p.input(n); i >= 0 {
 			source := n.Source.Open(t)
@@ -59,23 +84,21 @@ func (p *plan) open(ctx topology.Context) (_ topology.Task, err error) {
 			t.sources[i] = append(t.sources[i], source)
 		}
 	}
-	if t.err != nil {
-		t.Close()
-		return nil, t.err
-	}
-	return t, nil
+	return nil
 }
 
 // catch is deferred. It turns a panic of a user's function into an error, because the caller of Run cannot
-// recover on the task's goroutine. where may be nil.
-func catch(ctx topology.Context, where func() string, err *error) {
+// recover on the task's goroutine.
+func (t *Task) catch(err *error) {
+	source := t.Source
+	t.Source = nil
 	cause := recover()
 	if cause == nil {
 		return
 	}
-	place := fmt.Sprint("partition ", ctx.Partition())
-	if where != nil {
-		place = where()
+	place := fmt.Sprint("partition ", t.Context.Partition())
+	if source != nil {
+		place = fmt.Sprintf("topic %s, %s, offset %d", t.Topic(), place, source.Offset)
 	}
 	*err = fmt.Errorf("%s: panic: %v\n\n%s", place, cause, debug.Stack())
 }
@@ -121,6 +144,13 @@ func (t *Task) Output(o topology.Output) int { return slices.Index(t.plan.Output
 // Topic returns the topic of the record that is being processed.
 func (t *Task) Topic() string { return t.Context.InputTopic(t.current) }
 
+// Reads reports whether a user topic is an input of the program.
+func (t *Task) Reads(topic string) bool {
+	return slices.ContainsFunc(t.plan.program, func(n *Node) bool {
+		return n.Source != nil && !n.Source.Internal && n.Source.Topic == topic
+	})
+}
+
 // Observe reports the event time of the record that is being processed.
 func (t *Task) Observe(time int64) {
 	if t.plan.Inputs[t.current].Observed {
@@ -139,10 +169,7 @@ func Once[T any](t *Task, key any, create func() T) T {
 }
 
 func (t *Task) Process(input int, batch []topology.Record) (err error) {
-	defer catch(t.Context, func() string {
-		return fmt.Sprintf("topic %s, partition %d, offsets %d to %d",
-			t.Topic(), t.Context.Partition(), batch[0].Offset, batch[len(batch)-1].Offset)
-	}, &err)
+	defer t.catch(&err)
 	t.current = input
 	for part := range slices.Chunk(batch, t.Batch) {
 		for _, source := range t.sources[input] {
@@ -155,8 +182,13 @@ func (t *Task) Process(input int, batch []topology.Record) (err error) {
 }
 
 func (t *Task) Advance(input int, watermark int64) (err error) {
-	defer catch(t.Context, nil, &err)
+	defer t.catch(&err)
 	t.inputs[input] = watermark
+	return t.propagate()
+}
+
+// propagate passes the watermarks of the inputs through the nodes to the outputs.
+func (t *Task) propagate() error {
 	outputs := slices.Repeat([]int64{topology.End}, len(t.plan.Outputs))
 	for _, n := range t.plan.nodes {
 		w := topology.End
@@ -165,7 +197,7 @@ func (t *Task) Advance(input int, watermark int64) (err error) {
 			w = t.inputs[t.plan.input(n)]
 		}
 		for _, parent := range n.Parents {
-			w = min(w, engine.Add(t.hooks[parent].watermark, -parent.Delay))
+			w = min(w, engine.Add(t.hooks[parent].passed(), -parent.Delay))
 		}
 		if w > h.watermark {
 			h.watermark = w
@@ -189,7 +221,7 @@ func (t *Task) Advance(input int, watermark int64) (err error) {
 }
 
 func (t *Task) Tick(now int64) (err error) {
-	defer catch(t.Context, nil, &err)
+	defer t.catch(&err)
 	for _, n := range t.plan.nodes {
 		if tick := t.hooks[n].Tick; tick != nil {
 			if err := tick(now); err != nil {
@@ -201,7 +233,7 @@ func (t *Task) Tick(now int64) (err error) {
 }
 
 func (t *Task) Flush() (err error) {
-	defer catch(t.Context, nil, &err)
+	defer t.catch(&err)
 	for _, n := range t.plan.nodes {
 		if flush := t.hooks[n].Flush; flush != nil {
 			if err := flush(); err != nil {

@@ -1,0 +1,47 @@
+package runtime
+
+import (
+	"time"
+
+	"ottla.dev/ottla/internal/engine/task"
+)
+
+// This file logs the records that tasks have dropped. A status counter alone goes unnoticed by a user who only sees a
+// sum that is too low. One line for each record could fill a disk, so each task logs totals at a limited rate.
+
+// dropLogInterval is the least time between two reports of a task.
+const dropLogInterval = 10 * time.Second
+
+// drops are the committed counts of a task that have not been logged.
+type drops struct {
+	late, bad, ignored int64
+	logged             time.Time
+}
+
+func (d *drops) add(c task.Counts) {
+	d.late += c.Late
+	d.bad += c.Bad
+	d.ignored += c.Ignored
+}
+
+// logDrops logs the records that a task has dropped since its last report, unless that was after the given time.
+func (w *worker) logDrops(s *slot, unlessAfter time.Time) {
+	d := s.drops
+	if d.late+d.bad+d.ignored == 0 || d.logged.After(unlessAfter) {
+		return
+	}
+	s.drops = drops{logged: time.Now()}
+	status := s.task.Status()
+	log := w.log.With("task", s.id.Sub, "partition", s.id.Partition)
+	if d.late > 0 {
+		log.Warn("late records came after their window or grace period, and are missing from results; "+
+			"a longer grace period would keep them",
+			"records", d.late, "stream_time", time.UnixMilli(status.StreamTime).UTC())
+	}
+	if d.bad > 0 {
+		log.Warn("skipped bad records", "records", d.bad, "last_cause", status.LastBad)
+	}
+	if d.ignored > 0 {
+		log.Info("dropped tombstones at steps that compute keys, aggregate or join", "records", d.ignored)
+	}
+}
