@@ -174,6 +174,35 @@ func ExampleLeftJoinTable() {
 	// Output: map[ann:Oslo bob:unknown]
 }
 
+func ExampleCall() {
+	orders := streams.NewTopic("orders", streams.String, streams.JSON[Order]())
+	cities := streams.NewTopic("cities", streams.String, streams.String)
+	errNoSuchCustomer := errors.New("no such customer")
+	lookUpCity := func(_ context.Context, customer string) (string, error) { // in a real program, an HTTP request
+		if customer != "ann" {
+			return "", errNoSuchCustomer
+		}
+		return "Oslo", nil
+	}
+
+	b := streams.NewBuilder()
+	b.OnError(streams.Skip())
+	options := streams.CallOptions{Concurrency: 32}
+	streams.Call(streams.From(b, orders), "check", options, func(ctx context.Context, _ string, o Order) (string, error) {
+		city, err := lookUpCity(ctx, o.Customer)
+		if errors.Is(err, errNoSuchCustomer) {
+			return "", streams.Permanent(err)
+		}
+		return city, err
+	}).To(cities)
+
+	d := streamstest.New(nil, b)
+	streamstest.Write(d, orders, "1", Order{Customer: "ann"})
+	streamstest.Write(d, orders, "2", Order{Customer: "bob"})
+	fmt.Println(streamstest.ReadTable(d, cities), d.Bad())
+	// Output: map[1:Oslo] 1
+}
+
 func ExampleLeftJoin() {
 	orders := streams.NewTopic("orders", streams.String, streams.JSON[Order]())
 	payments := streams.NewTopic("payments", streams.String, streams.Int64)
