@@ -104,6 +104,7 @@ func connect[K, V, K2, V2 any](
 
 // recode returns a port with the events of in and the given serdes.
 func recode[K, V any](in *port[K, V], keys Serde[K], values Serde[V]) *port[K, V] {
+	in = withoutSchemaIDs(in, keys, values)
 	out := &port[K, V]{b: in.b, node: in.node, keys: keys, values: values, rekeyed: in.rekeyed}
 	keepKey := in.keys == nil || sameSerde(in.keys, keys)
 	keepValue := in.values == nil || sameSerde(in.values, values)

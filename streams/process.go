@@ -48,6 +48,9 @@ func Process[K, V, K2, V2 any](
 			own = append(own, d.name)
 		}
 	}
+	if len(uses) > 0 {
+		rejectSchemaKeys(b, s.port.node, "Process")
+	}
 	n.Stores = plainStores(b, own...)
 	return Stream[K2, V2]{process(s.port, s.port.add(n, open), open, listed)}
 }

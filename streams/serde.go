@@ -97,13 +97,13 @@ func timeOf(ms int64) time.Time { return time.UnixMilli(ms).UTC() }
 // WindowedKeys returns the serde of Kafka Streams for the keys of tumbling, hopping and sliding windows
 // of a size: the key, and then the start. Records are partitioned by the key alone.
 func WindowedKeys[K any](key Serde[K], size time.Duration) Serde[Windowed[K]] {
-	return windowSerde[K]{key: key, size: size.Milliseconds()}
+	return newWindowSerde(windowSerde[K]{key: key, size: size.Milliseconds()})
 }
 
 // SessionKeys returns the serde of Kafka Streams for the keys of session windows: the key, the end and
 // the start. Records are partitioned by the key alone.
 func SessionKeys[K any](key Serde[K]) Serde[Windowed[K]] {
-	return windowSerde[K]{key: key, session: true}
+	return newWindowSerde(windowSerde[K]{key: key, session: true})
 }
 
 type windowSerde[K any] struct {
@@ -149,7 +149,8 @@ type defaulted struct{}
 //
 // A key or value keeps the serde of its topic while its type stays the same. For a type that a step
 // introduces, the default is [String], [Bytes], [Float64], a big-endian integer for int, int16, int32
-// and int64, and otherwise [JSON].
+// and int64, and otherwise [JSON]. The serdes of package formats that write schema IDs keep these IDs
+// out of stores and repartition topics, so their keys and values have the default too.
 func UseSerde[T any](b *Builder, serde Serde[T]) {
 	g := b.graph()
 	t := reflect.TypeFor[T]()
@@ -157,7 +158,10 @@ func UseSerde[T any](b *Builder, serde Serde[T]) {
 		g.Errorf("UseSerde: call it once for %v, with a serde that is not nil, before the steps that use the type", t)
 		return
 	}
-	g.Values()[t] = identifiable(serde)
+	if localOrNil(serde) == nil {
+		serdeOr[T](b, nil) // notes an error if the default serde cannot store T
+	}
+	g.Values()[t] = identifiable(local(serde))
 }
 
 // serdeOr returns known, or if that is nil the builder's serde for T.
@@ -172,14 +176,18 @@ func serdeOr[T any](b *Builder, known Serde[T]) Serde[T] {
 	}
 	_, checked := g.Values()[t]
 	g.Values()[t] = defaulted{}
+	if lost := lostInJSON(t, map[reflect.Type]bool{}); lost != "" && !checked {
+		g.Errorf("the default JSON serde cannot store %v, because it would lose %s: change the type, or call UseSerde",
+			t, lost)
+	}
+	return defaultSerde[T]()
+}
+
+func defaultSerde[T any]() Serde[T] {
 	for _, basic := range []any{String, Bytes, Int32, Int64, Float64, intSerde[int](8), intSerde[int16](2)} {
 		if serde, ok := basic.(Serde[T]); ok {
 			return serde
 		}
-	}
-	if lost := lostInJSON(t, map[reflect.Type]bool{}); lost != "" && !checked {
-		g.Errorf("the default JSON serde cannot store %v, because it would lose %s: change the type, or call UseSerde",
-			t, lost)
 	}
 	return JSON[T]()
 }

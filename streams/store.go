@@ -56,6 +56,8 @@ type Store[K, V any] struct {
 
 // NewStore returns a Store. With [JSON], the fields of its types must be exported or have the tag `json:"-"`.
 func NewStore[K, V any](name string, key Serde[K], value Serde[V]) Store[K, V] {
+	key = local(key)
+	value = local(value)
 	return Store[K, V]{&declaration{name: name, problem: cmp.Or(problemOf(key), problemOf(value))}, key, value}
 }
 
@@ -152,6 +154,7 @@ type Timers[K any] struct {
 
 // NewTimers returns Timers that are kept in the store name.
 func NewTimers[K any](name string, key Serde[K]) Timers[K] {
+	key = local(key)
 	return Timers[K]{&declaration{name: name, exclusive: true, problem: problemOf(key)}, key}
 }
 

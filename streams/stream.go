@@ -14,7 +14,7 @@ type Stream[K, V any] struct{ port *port[K, V] }
 
 // From returns the stream of a topic's records.
 func From[K, V any](b *Builder, topic Topic[K, V]) Stream[K, V] {
-	return Stream[K, V]{source(b, "From", topic.checked(b), topology.Input{}, nil)}
+	return Stream[K, V]{userSource(b, topic.checked(b), topology.Input{})}
 }
 
 // To writes the records to a topic, in the partitions that Kafka's default partitioner chooses for their
@@ -131,6 +131,7 @@ func (s Stream[K, V]) Repartition(name string, partitions int) Stream[K, V] {
 // MarkPartitioned declares that the records are in the partitions of their keys although a step has
 // computed the keys, so that later steps need no repartition topic.
 func (s Stream[K, V]) MarkPartitioned() Stream[K, V] {
+	rejectSchemaKeys(s.port.b, s.port.node, "MarkPartitioned")
 	out := withValues[V](s.port, s.port.node)
 	out.rekeyed = false
 	s.port.read(out.flow)

@@ -31,8 +31,7 @@ func (t Table[K, V]) lookup(task *graph.Task, keys Serde[K]) event.Lookup[K, V] 
 // TableOf returns the table of a topic. Its store has the name of the topic. A record replaces the row
 // of its key, whatever its time, and a tombstone deletes the row.
 func TableOf[K, V any](b *Builder, topic Topic[K, V]) Table[K, V] {
-	return materialize(source(b, "From", topic.checked(b), topology.Input{Table: true}, nil), "Table", topic.Name,
-		false)
+	return materialize(tableSource(b, topic), "Table", topic.Name, false)
 }
 
 // VersionedTableOf is like [TableOf], but the table keeps each value for history after a later one has
@@ -40,7 +39,7 @@ func TableOf[K, V any](b *Builder, topic Topic[K, V]) Table[K, V] {
 // its key's latest one does not change joins with tables and aggregations, and one that is more than
 // history behind the table's stream time is late.
 func VersionedTableOf[K, V any](b *Builder, topic Topic[K, V], history time.Duration) Table[K, V] {
-	in := source(b, "From", topic.checked(b), topology.Input{Table: true}, nil)
+	in := tableSource(b, topic)
 	out := withValues[V](in, in.add(graph.Node{
 		Step:   "VersionedTable",
 		Name:   topic.Name,
@@ -241,8 +240,9 @@ type GlobalTable[K, V any] struct {
 
 // GlobalTableOf returns the global table of a topic. Its store has the name of the topic.
 func GlobalTableOf[K, V any](b *Builder, topic Topic[K, V]) GlobalTable[K, V] {
-	b.graph().AddGlobal(topology.Global{Topic: topic.Name, Store: topic.Name})
-	return GlobalTable[K, V]{b, topic.checked(b)}
+	entry, topic := globalEntries(b, topic.checked(b))
+	b.graph().AddGlobal(topology.Global{Topic: topic.Name, Store: topic.Name, Entry: entry})
+	return GlobalTable[K, V]{b, topic}
 }
 
 // lookup decodes a row at each use, so that an invalid one fails only the records that need it.

@@ -23,7 +23,7 @@ type Topic[K, V any] struct {
 
 // NewTopic returns a Topic.
 func NewTopic[K, V any](name string, key Serde[K], value Serde[V]) Topic[K, V] {
-	return Topic[K, V]{Name: name, Key: key, Value: value}
+	return Topic[K, V]{Name: name, Key: key, Value: value}.withSubjects()
 }
 
 // WithTime returns the topic with its Time set to f.
@@ -40,9 +40,10 @@ func (t Topic[K, V]) checked(b *Builder) Topic[K, V] {
 		t.Key = JSON[K]()
 		t.Value = JSON[V]()
 	}
+	t.checkRegistrySerdes(b)
 	t.Key = identifiable(t.Key)
 	t.Value = identifiable(t.Value)
-	return t
+	return t.withSubjects()
 }
 
 // A Record is a record with all of its parts.

@@ -1,163 +1,150 @@
-// Package formats has a serde for the topics of Kafka Connect, Debezium and the serializers of a schema registry.
+// Package formats has the serdes for the topics of Kafka Connect, Debezium and the serializers of a schema registry.
 //
-// [Auto] reads records with the decoder of Ottla's SQL: JSON with or without Connect's schema envelope, and Avro,
-// Protobuf and JSON Schema with a schema ID in the prefix or in a header. For Kafka's number serializers, use the
-// serdes of package streams.
+// [Auto] only reads such topics, in any format: JSON with or without Connect's schema envelope, and Avro, Protobuf and
+// JSON Schema with a schema ID in the prefix or in a header. For Kafka's number serializers, use the serdes of package
+// streams.
 //
-// The package is separate from streams because it links the libraries of Avro, Protobuf and JSON Schema.
+// [Avro], [JSONSchema], [Protobuf] and [Latest] read and write the wire format of Confluent's serializers:
+//
+//	registry := formats.NewRegistry("http://127.0.0.1:8081", nil)
+//	orders := streams.NewTopic("orders", streams.String, formats.Avro[Order](registry, orderSchema))
+//	invoices := streams.NewTopic("invoices", streams.String, formats.Protobuf[*billingpb.Invoice](registry))
+//
+// Their subject is TOPIC-key or TOPIC-value. A serde registers its schema when it first writes, unless the subject has
+// that schema. [Subject] and [LookupOnly] change these defaults. Schemas with rules, such as encryption, cannot be
+// written.
+//
+// # Go types
+//
+// Except for generated Protobuf messages, a value is converted as package encoding/json would convert it, so json tags
+// name the fields. [Auto] lists the Go types for logical types. Times have a precision of microseconds, and NaN and the
+// infinities are not supported. A nil slice or map is written as an empty one unless the schema allows null. A field
+// that the Go type lacks is lost when a record is read and written again.
+//
+// # Errors
+//
+// Only a key or value that does not fit its schema goes to the [streams.ErrorPolicy]. The application stops under every
+// policy if the registry is unavailable, denies a request or rejects the schema, if the Go type cannot fit the schema,
+// or if the serde cannot read a version of its subject.
+//
+// # State and keys
+//
+// Stores and repartition topics have no schema IDs and no subjects. They hold a generated message in Protobuf's
+// encoding, and other types with the serde that [streams.UseSerde] describes. A new version of a schema therefore does
+// not affect the state. A change of the Go type does, as it does with [streams.JSON].
+//
+// The schema ID is a part of a key's bytes, so a new version of a key's schema moves every key to another partition.
+// If the keys of a topic have one of these serdes:
+//
+//   - Aggregations and joins of streams repartition the records. Call Repartition before a join with a table, and
+//     before a Process step with a store.
+//   - TableOf sends the rows through a repartition topic. A table or a global table stops the application at a key
+//     whose schema is not the subject's latest version, because the rows of two versions have no order.
+//     From and ToTable merge such rows by their times.
+//   - The serde registers only the first version of the subject. Register a later version yourself.
+//
+// # Tests
+//
+// Package [ottla.dev/ottla/ottlatest/registrytest] starts a registry, with or without a cluster.
+//
+// Package formats is separate from streams because it links the libraries of Avro, Protobuf and JSON Schema.
 package formats
 
 import (
-	"context"
-	"encoding/base64"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
-	"strconv"
-	"strings"
-	"sync"
-	"time"
+	"reflect"
 
-	"github.com/twmb/franz-go/pkg/kgo"
+	"google.golang.org/protobuf/proto"
 
-	"ottla.dev/ottla/internal/data/decode"
-	"ottla.dev/ottla/internal/data/schema/lookup"
-	"ottla.dev/ottla/internal/data/value"
-	"ottla.dev/ottla/internal/engine/topology"
-	"ottla.dev/ottla/internal/sys/httptransport"
+	"ottla.dev/ottla/internal/data/schema"
+	"ottla.dev/ottla/internal/data/schema/format"
 	"ottla.dev/ottla/streams"
-	"ottla.dev/ottla/streams/internal/graph"
 )
 
-const (
-	requestTimeout   = 30 * time.Second
-	maxResponseBytes = 32 << 20
-)
+// An Option configures a serde that writes schema IDs.
+type Option func(*options)
 
-// Registry is a schema registry. It caches schemas, and is safe for concurrent use.
-type Registry struct{ codecs decode.Registry }
-
-// NewRegistry returns the registry at a URL, which may contain a user and a password. It connects when a record needs
-// a schema. The client may be nil.
-func NewRegistry(url string, client *http.Client) *Registry {
-	if client == nil {
-		client = httptransport.NewClient(httptransport.OfProgram(), requestTimeout, httptransport.AllRedirects)
-	}
-	get := func(ctx context.Context, path string, into any) error {
-		status, err := getJSON(ctx, client, strings.TrimSuffix(url, "/")+path, into)
-		if err != nil && !lookup.Rejected(status) {
-			return decode.Unavailable(err)
-		}
-		return err
-	}
-	return &Registry{lookup.Registry(get).Codecs(context.Background())}
+type options struct {
+	subject    string
+	lookupOnly bool
 }
 
-func getJSON(ctx context.Context, client *http.Client, url string, into any) (status int, err error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
-	if err != nil {
-		return 0, errors.New("invalid URL of the schema registry") // the cause would show the password
-	}
-	response, err := client.Do(request)
-	if err != nil {
-		return 0, fmt.Errorf("cannot reach the schema registry: %w", err)
-	}
-	defer response.Body.Close()
-	if response.StatusCode != http.StatusOK {
-		return response.StatusCode, fmt.Errorf("the schema registry responded with HTTP %d", response.StatusCode)
-	}
-	return response.StatusCode, json.NewDecoder(io.LimitReader(response.Body, maxResponseBytes)).Decode(into)
-}
+// Subject sets the subject, instead of TOPIC-key or TOPIC-value. For Confluent's RecordNameStrategy, pass the full name
+// of the record. A topic with schema validation accepts only the schemas of its default subjects.
+func Subject(name string) Option { return func(o *options) { o.subject = name } }
 
-// Auto returns a serde that reads every format into T, as package encoding/json would read the decoded payload. It
-// writes plain JSON, which it also reads, so equal keys of its topic and of what it writes can differ in their bytes.
+// LookupOnly makes a serde fail if its subject lacks the schema, instead of registering it. It corresponds to
+// auto.register.schemas=false.
+func LookupOnly() Option { return func(o *options) { o.lookupOnly = true } }
+
+// Avro returns a serde that writes T with an Avro schema, which is given as JSON text. It reads the records of other
+// versions by Avro's schema resolution, so a field that an older record lacks gets the schema's default.
 //
-// The subject, such as "orders-value", selects the context of schema IDs. The registry may be nil if no record has
-// a schema ID. An unavailable registry fails the task, and never makes a record a bad one.
+// For a schema with references, use [Latest].
+func Avro[T any](registry *Registry, schema string, opts ...Option) streams.Serde[T] {
+	return withText[T](registry, format.TypeAvro, schema, opts)
+}
+
+// JSONSchema returns a serde that writes T as JSON, and validates each value against a JSON Schema. If the schema does
+// not allow a nil field to be null, the field is left out.
 //
-// Values with a logical type fit these Go types:
+// For a schema with references, use [Latest].
+func JSONSchema[T any](registry *Registry, schema string, opts ...Option) streams.Serde[T] {
+	return withText[T](registry, format.TypeJSON, schema, opts)
+}
+
+func withText[T any](registry *Registry, schemaType, text string, opts []Option) streams.Serde[T] {
+	d := newDefinition(registry, opts)
+	d.schemaType = schemaType
+	d.files = []schema.File{{Dependency: format.Dependency{Text: text}}}
+	d.compile()
+	if isMessage[T]() {
+		d.err = fmt.Errorf("%v is a Protobuf message: use the serde Protobuf", reflect.TypeFor[T]())
+	}
+	return newSerde[T](d, goValues[T]{streams.JSON[T]()})
+}
+
+// Protobuf returns a serde for a generated message, such as *billingpb.Invoice. Its schema is the .proto file that
+// defines the message. Each import is a reference to a subject that is named after the import's path, except for the
+// well-known types of Google and Confluent.
 //
-//	decimal           json.Number (exact), float64, or a decimal type that reads a JSON number
-//	date, timestamp   time.Time, in UTC
-//	time of day       time.Duration since midnight
-//	interval          time.Duration, in which a month has 30 days
-//	bytes             []byte
-//	UUID              string
-func Auto[T any](registry *Registry, subject string) streams.Serde[T] {
-	var codecs decode.Registry
-	if registry != nil {
-		codecs = registry.codecs
-	}
-	s := &autoSerde[T]{Serde: streams.JSON[T]()}
-	s.decoders.New = func() any { return decode.NewForSubjects(codecs, subject, subject) }
-	return s
+// To write an ordinary struct as Protobuf, use [Latest].
+func Protobuf[T proto.Message](registry *Registry, opts ...Option) streams.Serde[T] {
+	return withMessage[T](newDefinition(registry, opts))
 }
 
-type autoSerde[T any] struct {
-	streams.Serde[T]           // for plain JSON
-	decoders         sync.Pool // a decoder is not safe for concurrent use
+func withMessage[T any](d *definition) streams.Serde[T] {
+	var zero T
+	message, ok := any(zero).(proto.Message)
+	if !ok {
+		d.err = fmt.Errorf("%v is not the type of a generated Protobuf message", reflect.TypeFor[T]())
+		return newSerde[T](d, messages[T]{})
+	}
+	files, err := schema.PrintProtobuf(message.ProtoReflect().Descriptor().ParentFile())
+	if d.err = errors.Join(d.err, err); d.err == nil {
+		d.schemaType = format.TypeProtobuf
+		d.files = files
+		d.compile()
+	}
+	return newSerde[T](d, messages[T]{})
 }
 
-func (s *autoSerde[T]) Decode(data []byte, v *T) error {
-	return s.decode(&kgo.Record{Value: data}, decode.ValuePart, v)
+func isMessage[T any]() bool {
+	return reflect.TypeFor[T]().Implements(reflect.TypeFor[proto.Message]())
 }
 
-// DecodeRecord is what package streams calls for the records of a topic, whose headers may have the schema ID.
-func (s *autoSerde[T]) DecodeRecord(from *topology.Record, isKey bool, v *T) error {
-	r := &kgo.Record{Key: from.Key, Value: from.Value}
-	for _, h := range from.Headers {
-		r.Headers = append(r.Headers, kgo.RecordHeader(h))
+// Latest returns a serde that writes T with the latest version of its subject, in any of the three formats. It
+// registers nothing, and corresponds to use.latest.version=true. It keeps the version that it has found first until the
+// program ends, and reads each record with the record's own schema.
+//
+// If T is a generated Protobuf message, the latest version must define that message and be able to read it. Any other T
+// is written as the first message of a Protobuf schema.
+func Latest[T any](registry *Registry, opts ...Option) streams.Serde[T] {
+	d := newDefinition(registry, opts)
+	d.latest = true
+	if isMessage[T]() {
+		return withMessage[T](d)
 	}
-	if isKey {
-		return s.decode(r, decode.KeyPart, v)
-	}
-	return s.decode(r, decode.ValuePart, v)
-}
-
-func (s *autoSerde[T]) decode(r *kgo.Record, part decode.Part, v *T) error {
-	d := s.decoders.Get().(*decode.Decoder)
-	defer s.decoders.Put(d)
-	p, err := d.Part(r, part)
-	switch {
-	case decode.IsTemporary(err):
-		return fmt.Errorf("%w: %w", graph.ErrUnavailable, err)
-	case err != nil:
-		return err
-	case !p.Typed():
-		return s.Serde.Decode(part.Of(r), v)
-	}
-	return s.Serde.Decode(appendGoJSON(nil, p.Value()), v)
-}
-
-// appendGoJSON appends the JSON from which package encoding/json sets the Go type of a value.
-func appendGoJSON(dst []byte, v value.Value) []byte {
-	switch v.Kind {
-	case value.Date, value.Timestamp:
-		return value.AppendQuoted(dst, v.Time().Format(time.RFC3339Nano))
-	case value.TimeOfDay, value.Interval:
-		if v.Micros() == 0 {
-			return append(dst, '0')
-		}
-		return append(strconv.AppendInt(dst, v.Micros(), 10), "000"...) // as digits, so that it cannot overflow here
-	case value.Bytea:
-		return value.AppendQuoted(dst, base64.StdEncoding.EncodeToString([]byte(v.S)))
-	case value.Array:
-		dst = append(dst, '[')
-		it := v.Items()
-		for i := 0; it.Next(); i++ {
-			dst = appendGoJSON(decode.AppendSeparator(dst, i), it.Value())
-		}
-		return append(dst, ']')
-	case value.Object:
-		dst = append(dst, '{')
-		it := v.Items()
-		for i := 0; it.Next(); i++ {
-			dst = appendGoJSON(decode.AppendMemberName(dst, i, it.Name()), it.Value())
-		}
-		return append(dst, '}')
-	default:
-		return value.AppendJSON(dst, v)
-	}
+	return newSerde[T](d, goValues[T]{streams.JSON[T]()})
 }

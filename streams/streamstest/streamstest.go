@@ -9,6 +9,8 @@
 // That includes the calls of [streams.Call], whose pauses take real time.
 // The application ID is "app". A [Driver] is not safe for concurrent use.
 //
+// If the program's serdes need a schema registry, [ottla.dev/ottla/ottlatest/registrytest.NewInMemory] starts one.
+//
 // To run the main tests of this package:
 //
 //	go test ./examples/turnover ./streams
@@ -220,6 +222,7 @@ func WriteRecords[K, V any](d *Driver, topic streams.Topic[K, V], records ...str
 // TryWrite is like [WriteRecords], but returns the error that stops the program. The driver is of no
 // further use after such an error.
 func TryWrite[K, V any](d *Driver, topic streams.Topic[K, V], records ...streams.Record[K, V]) (err error) {
+	topic = streams.NewTopic(topic.Name, topic.Key, topic.Value) // a serde may need the name for its subject
 	for _, r := range records {
 		raw := topology.Record{Time: d.driver.Now()}
 		if !r.Time.IsZero() {
@@ -261,6 +264,7 @@ func Read[K, V any](d *Driver, topic streams.Topic[K, V]) (records []streams.Rec
 	if d.driver.Layout().Index(topic.Name) < 0 && !d.namesTopics {
 		d.check(fmt.Errorf("the program does not use topic %q", topic.Name))
 	}
+	topic = streams.NewTopic(topic.Name, topic.Key, topic.Value) // a serde may need the name for its subject
 	for _, raw := range d.driver.Read(topic.Name) {
 		r := streams.Record[K, V]{
 			NullKey:   raw.Key == nil,

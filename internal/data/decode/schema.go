@@ -25,6 +25,7 @@ type Schema struct {
 	Fields     []Field   // of a struct
 	Elem       *Schema   // of the elements of an array or the values of a map
 	Branches   []*Schema // of a union of JSON Schema, without null
+	Closed     bool      // an object of JSON Schema that allows only its Fields
 
 	stored  value.Kind // the kind before the logical type is applied
 	convert conversion // nil without a logical type
@@ -35,6 +36,9 @@ type Schema struct {
 type Field struct {
 	Name   string
 	Schema *Schema
+	// Required means that a writer must supply the field: it has no default in Avro, or it is required in Protobuf or
+	// JSON Schema.
+	Required bool
 }
 
 // The parameters of a decimal, as Connect names them.

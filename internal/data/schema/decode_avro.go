@@ -39,7 +39,7 @@ func (known avroNodes) node(a *format.Avro) *avroNode {
 		for i, f := range a.Fields {
 			field := known.node(f.Type)
 			n.fields = append(n.fields, field)
-			n.schema.Fields[i] = decode.Field{Name: f.Name, Schema: field.schema}
+			n.schema.Fields[i] = decode.Field{Name: f.Name, Schema: field.schema, Required: !f.HasDefault}
 		}
 	case "map":
 		n.elem = known.node(a.Elem)

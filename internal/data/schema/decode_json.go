@@ -129,14 +129,16 @@ func (r jsonSchemas) object(j *jsonschema.Schema, raw format.Object) *decode.Sch
 	if len(ordered) > 0 {
 		s.Fields = make([]decode.Field, len(ordered))
 	}
+	s.Closed = j.AdditionalProperties == false && len(j.PatternProperties) == 0
 	r.known[j] = s // before the fields, which may refer to it
 	for i, m := range ordered {
 		field := r.schema(j.Properties[m.Name])
+		required := slices.Contains(j.Required, m.Name)
 		// A converter marks optional fields with oneOf, and never writes required.
-		if index(m) == len(properties) && !slices.Contains(j.Required, m.Name) {
+		if index(m) == len(properties) && !required {
 			field = field.AsOptional()
 		}
-		s.Fields[i] = decode.Field{Name: m.Name, Schema: field}
+		s.Fields[i] = decode.Field{Name: m.Name, Schema: field, Required: required}
 	}
 	if values, ok := j.AdditionalProperties.(*jsonschema.Schema); ok {
 		s.Elem = r.schema(values)

@@ -88,7 +88,11 @@ func (d *protoDecoder) messageSchema(m protoreflect.MessageDescriptor) *decode.S
 		d.messages[m] = s // before the fields, which may refer to it
 		for i := range s.Fields {
 			f := m.Fields().Get(i)
-			s.Fields[i] = decode.Field{Name: string(f.Name()), Schema: d.fieldSchema(f)}
+			s.Fields[i] = decode.Field{
+				Name:     string(f.Name()),
+				Schema:   d.fieldSchema(f),
+				Required: f.Cardinality() == protoreflect.Required,
+			}
 		}
 	}
 	return d.messages[m]

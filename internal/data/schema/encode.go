@@ -45,9 +45,14 @@ func (n nativeJSON) append(dst []byte, s *decode.Schema, v value.Value) []byte {
 	if n.format != decode.Avro {
 		return value.AppendQuoted(dst, base64.StdEncoding.EncodeToString([]byte(v.S)))
 	}
-	text := make([]rune, len(v.S)) // one character per byte
+	return appendAvroBytes(dst, v.S)
+}
+
+// appendAvroBytes appends bytes as Avro's JSON has them: a string with one character per byte.
+func appendAvroBytes(dst []byte, bytes string) []byte {
+	text := make([]rune, len(bytes))
 	for i := range text {
-		text[i] = rune(v.S[i])
+		text[i] = rune(bytes[i])
 	}
 	return value.AppendQuoted(dst, string(text))
 }

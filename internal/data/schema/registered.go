@@ -26,6 +26,9 @@ type Registered struct {
 	FromStandard func([]byte) ([]byte, error) // the inverse of Standard
 	// RecordName is the full name of the Avro type or first Protobuf message, or the title of a JSON Schema.
 	RecordName string
+
+	source format.Schema
+	avro   *avroSchema // nil for the other formats
 }
 
 type decodeFunc = func(data []byte) ([]byte, *decode.Schema, error)
@@ -55,7 +58,7 @@ func registeredAvro(text string, deps []format.Dependency) (*Registered, error) 
 	if err != nil {
 		return nil, err
 	}
-	s, err := parseAvro(format.AppendTree(nil, selfContained(root, map[*format.Avro]bool{})))
+	s, err := parseAvro(format.AppendTree(nil, selfContained(root, map[*format.Avro]bool{}, false)))
 	if err != nil {
 		return nil, err
 	}
@@ -64,6 +67,8 @@ func registeredAvro(text string, deps []format.Dependency) (*Registered, error) 
 	standard := *s
 	standard.standard = true
 	r := &Registered{FromJSON: s.fromJSON, FromStandard: s.fromStandardJSON, Fields: s.columns(), RecordName: root.Name}
+	r.source = root
+	r.avro = s
 	r.Codec = decode.Codec{
 		Format:   decode.Avro,
 		Schema:   avroNodes{}.node(root).schema,
@@ -93,12 +98,13 @@ func registeredAvro(text string, deps []format.Dependency) (*Registered, error) 
 }
 
 // selfContained returns the JSON tree of a schema in which each named type, including those of its
-// references, is defined where it is first used.
-func selfContained(a *format.Avro, defined map[*format.Avro]bool) any {
+// references, is defined where it is first used. Aliases and the defaults of enums are included only for a reader's
+// schema, because stored schemas may have invalid ones, and only schema resolution uses them.
+func selfContained(a *format.Avro, defined map[*format.Avro]bool, ofReader bool) any {
 	if a.Type == "union" {
 		branches := []any{}
 		for _, b := range a.Branches {
-			branches = append(branches, selfContained(b, defined))
+			branches = append(branches, selfContained(b, defined, ofReader))
 		}
 		return branches
 	}
@@ -111,24 +117,33 @@ func selfContained(a *format.Avro, defined map[*format.Avro]bool) any {
 		o = o.With("name", name).With("namespace", namespace)
 		defined[a] = true
 	}
+	if ofReader {
+		o = withAliases(o, a.Aliases)
+	}
 	list := []any{}
 	switch a.Type {
 	case "array":
-		return o.With("items", selfContained(a.Elem, defined))
+		return o.With("items", selfContained(a.Elem, defined, ofReader))
 	case "map":
-		return o.With("values", selfContained(a.Elem, defined))
+		return o.With("values", selfContained(a.Elem, defined, ofReader))
 	case "fixed":
 		return o.With("size", a.Size)
 	case "enum":
 		for _, symbol := range a.Symbols {
 			list = append(list, symbol)
 		}
+		if ofReader && a.Default != "" {
+			o = o.With("default", a.Default)
+		}
 		return o.With("symbols", list)
 	case "record":
 		for _, f := range a.Fields {
-			field := format.Object{}.With("name", f.Name).With("type", selfContained(f.Type, defined))
+			field := format.Object{}.With("name", f.Name).With("type", selfContained(f.Type, defined, ofReader))
 			if f.HasDefault {
 				field = field.With("default", f.Default)
+			}
+			if ofReader {
+				field = withAliases(field, f.Aliases)
 			}
 			list = append(list, field)
 		}
@@ -181,6 +196,7 @@ func registeredProtobuf(text string, deps []format.Dependency) (*Registered, err
 		FromStandard: fromJSON,
 		RecordName:   string(first.FullName()),
 		Fields:       protoColumns(first),
+		source:       p,
 	}, nil
 }
 
@@ -230,6 +246,7 @@ func registeredJSON(text string, deps []format.Dependency) (*Registered, error) 
 		return compact(b)
 	}}
 	r.FromStandard = r.FromJSON
+	r.source = s
 	root, _ := s.Tree.(format.Object)
 	r.RecordName = root.String("title")
 	if root.String("type") != "array" {

@@ -46,6 +46,8 @@ type Node struct {
 	Global string
 	Source *Source
 	Sink   *topology.Output
+	// SchemaKeys is set if the keys of the Source have the schema IDs of a registry, which affect their partitions.
+	SchemaKeys bool
 
 	id       int
 	children []*Node

@@ -160,6 +160,11 @@ func checkProtoDepth(text string) error {
 	return nil
 }
 
+// IsBuiltinProto reports whether a schema can import a file without a reference.
+func IsBuiltinProto(name string) bool {
+	return strings.HasPrefix(name, "google/protobuf/") || builtinProto(name) != ""
+}
+
 // builtinProto returns the files that clients import without registering them.
 func builtinProto(name string) string {
 	const google = `syntax = "proto3"; package google.type; `

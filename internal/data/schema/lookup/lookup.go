@@ -187,6 +187,21 @@ func (get Registry) RecordName(ctx context.Context, id uint32) (string, error) {
 // Codecs returns the source of codecs for decoders. It fetches each schema once for each subject, and is safe for
 // concurrent use.
 func (get Registry) Codecs(ctx context.Context) decode.Registry {
+	schemas := get.Schemas(ctx)
+	return func(lookup decode.Lookup) (*decode.Codec, error) {
+		if lookup.Write {
+			return get.writingCodec(ctx, lookup.Subject)
+		}
+		s, err := schemas(lookup)
+		if err != nil {
+			return nil, err
+		}
+		return &s.Codec, nil
+	}
+}
+
+// Schemas is like Codecs, but returns whole schemas, and ignores Lookup.Write.
+func (get Registry) Schemas(ctx context.Context) func(decode.Lookup) (*schema.Registered, error) {
 	type entry struct {
 		schema *schema.Registered
 		err    error
@@ -194,10 +209,7 @@ func (get Registry) Codecs(ctx context.Context) decode.Registry {
 	}
 	var mu sync.Mutex
 	cache := map[decode.Lookup]entry{}
-	return func(lookup decode.Lookup) (*decode.Codec, error) {
-		if lookup.Write {
-			return get.writingCodec(ctx, lookup.Subject)
-		}
+	return func(lookup decode.Lookup) (*schema.Registered, error) {
 		mu.Lock()
 		defer mu.Unlock()
 		found, ok := cache[lookup]
@@ -212,6 +224,6 @@ func (get Registry) Codecs(ctx context.Context) decode.Registry {
 		if found.err != nil {
 			return nil, fmt.Errorf("schema %s: %w", lookup.ID, found.err)
 		}
-		return &found.schema.Codec, nil
+		return found.schema, nil
 	}
 }
