@@ -89,7 +89,11 @@ func aggregate[K, V, A any](in *port[K, V], name string, f folding[V, A]) Table[
 	n := graph.Node{Step: f.step, Name: name, Keyed: true, Order: f.order(), Stores: plainStores(in.b, name)}
 	out := withValues[A](in, in.add(n, f.functions...))
 	out.values = f.serde
-	table, rows := stored(out, name)
+	kind := f.step
+	if f.Subtract != nil {
+		kind += " of a table"
+	}
+	table, rows := stored(out, name, kind)
 	f.Format = formatOf(out.values)
 	in.read(func(t *graph.Task) event.Flow[K, V] {
 		return event.AggregateByKey(t.Scope, rows(t), formatOf(in.keys), f.Fold, out.flow(t))

@@ -80,6 +80,8 @@ func joinStreams[K, L, R, V any](
 		},
 		given,
 	)
+	describeJoin(b, step, spec.Stores(event.Policy{}), shapeOf(keys), shapeOf(serdeOr(b, left.values)),
+		shapeOf(serdeOr(b, right.values)))
 	if outer.Left {
 		n.Delay = spec.Delay()
 	}
@@ -256,6 +258,10 @@ func joinForeignKey[K, L, F, R, V any](
 	})
 
 	store := name + "-subscription-store"
+	keys := shapeOf(left.port.keys)
+	g.DescribeRepartition(subscriptions.Topic, "Subscribe", shapeOf(right.port.keys), keys)
+	g.DescribeStore(store, "Subscribe", shapeOf(right.port.keys), keys)
+	g.DescribeRepartition(responses.Topic, "Respond", keys, shapeOf(serdeOr(b, right.port.values)))
 	responder := func(t *graph.Task) (func(*topology.Record) error, event.Flow[F, R]) {
 		return j.Responder(t.Scope, store, right.open(t), t.Output(responses))
 	}

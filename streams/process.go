@@ -18,7 +18,8 @@ import (
 //
 // Only the contents of stores survive a restart. uses lists the stores and timers that open may open.
 // Processors that use the same [Store] share it. Process does not repartition its input, so call
-// [Stream.Repartition] after a step that computes keys.
+// [Stream.Repartition] after a step that computes keys. Otherwise [New] logs a warning, which
+// [Stream.MarkPartitioned] turns off if the keys are unchanged or the state is meant for one partition.
 //
 // Errors go to the [ErrorPolicy]. Skipping a record does not take back what the function has forwarded or
 // stored for it.
@@ -46,10 +47,15 @@ func Process[K, V, K2, V2 any](
 		}
 		if d.exclusive || !b.graph().Declare(d) {
 			own = append(own, d.name)
+			b.graph().DescribeStore(d.name, d.kind, d.keys, d.values)
 		}
 	}
 	if len(uses) > 0 {
 		rejectSchemaKeys(b, s.port.node, "Process")
+	}
+	if s.port.rekeyed && len(listed) > 0 {
+		b.graph().Warn("Process has state, but an earlier step has computed the keys, so the records of one key can " +
+			"reach several partitions, each with its own state: call Repartition first, or MarkPartitioned if that is right")
 	}
 	n.Stores = plainStores(b, own...)
 	return Stream[K2, V2]{process(s.port, s.port.add(n, open), open, listed)}

@@ -50,7 +50,16 @@ type Config struct {
 	SessionTimeout time.Duration
 	// TransactionTimeout is 30 s by default.
 	TransactionTimeout time.Duration
+	// AcceptChanges lets the application start after changes that Run would reject, such as another type
+	// of a step's state. It converts nothing, so the program must read the old data as it is, for example
+	// with a serde that decodes both formats. Run's error names the entry, which covers only that change.
+	AcceptChanges []string
 
+	// FromEnd makes a new or reset application skip the records that its inputs already have. It commits
+	// that start at once, and has no effect once there are committed offsets. So a restart skips nothing,
+	// and a partition or an input that is added later is read from its beginning. The topics of [TableOf],
+	// [VersionedTableOf] and [GlobalTableOf] are always read from their beginning, even by a stream.
+	FromEnd bool
 	// From skips the records with an earlier time, except in the topics of tables.
 	From time.Time
 	// Until makes the run bounded: it skips the records from this time on, and ends when the wall clock
@@ -89,11 +98,12 @@ func Run(ctx context.Context, b *Builder, cfg Config) error {
 // An App is one instance of a program. Its methods are safe for concurrent use.
 type App struct {
 	app   *runtime.App
+	id    string
 	calls *sync.WaitGroup // the goroutines of Call steps
 }
 
 // New checks a program and a configuration, and starts nothing. Its error lists the mistakes in the
-// program, each with its file and line.
+// program, each with its file and line. It logs a warning for each likely mistake.
 func New(b *Builder, cfg Config) (*App, error) {
 	calls := new(sync.WaitGroup)
 	t, err := b.graph().Topology(graph.Options{
@@ -105,6 +115,10 @@ func New(b *Builder, cfg Config) (*App, error) {
 	}
 	if cfg.Logger == nil {
 		cfg.Logger = slog.Default()
+	}
+	b.graph().AddAssumptions(t)
+	for _, w := range b.graph().Warnings() {
+		cfg.Logger.Warn(w.Text, "application", cfg.ID, "at", w.At)
 	}
 	app, err := runtime.New(t, runtime.Config{
 		ID:                 cfg.ID,
@@ -119,6 +133,8 @@ func New(b *Builder, cfg Config) (*App, error) {
 		CommitInterval:     cfg.CommitInterval,
 		SessionTimeout:     cfg.SessionTimeout,
 		TransactionTimeout: cfg.TransactionTimeout,
+		AcceptChanges:      cfg.AcceptChanges,
+		FromEnd:            cfg.FromEnd,
 		From:               cfg.From,
 		Until:              cfg.Until,
 		ToEnd:              cfg.ToEnd,
@@ -129,8 +145,11 @@ func New(b *Builder, cfg Config) (*App, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &App{app, calls}, nil
+	return &App{app: app, id: cfg.ID, calls: calls}, nil
 }
+
+// ID returns the [Config.ID] of the application.
+func (a *App) ID() string { return a.id }
 
 // Run creates the internal topics, restores state, and processes records. It can be called once. When ctx
 // is canceled or a bounded run has ended, it commits and returns nil. It retries the failures of brokers,
@@ -290,6 +309,9 @@ func Reset(ctx context.Context, cfg Config) (deleted []string, err error) {
 	for _, topic := range slices.Sorted(maps.Keys(plan.Kept)) {
 		cmp.Or(cfg.Logger, slog.Default()).Warn("topic not deleted: it may belong to another application",
 			"topic", topic, "application", plan.Kept[topic])
+	}
+	for _, topic := range plan.Grown {
+		cmp.Or(cfg.Logger, slog.Default()).Warn(runtime.GrownWarning, "topic", topic)
 	}
 	return plan.Topics, nil
 }

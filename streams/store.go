@@ -10,6 +10,7 @@ import (
 	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/engine/event"
 	"ottla.dev/ottla/streams/internal/graph"
+	"ottla.dev/ottla/streams/internal/shape"
 )
 
 // A Resource is a [Store] or [Timers].
@@ -20,6 +21,9 @@ type declaration struct {
 	name      string
 	exclusive bool   // only one processor may use it
 	problem   string // with its serdes
+
+	kind         string // see shape.Contents
+	keys, values shape.Format
 }
 
 // problemOf describes why a serde does not suit a store, or returns "". What JSON loses would be in the
@@ -58,7 +62,14 @@ type Store[K, V any] struct {
 func NewStore[K, V any](name string, key Serde[K], value Serde[V]) Store[K, V] {
 	key = local(key)
 	value = local(value)
-	return Store[K, V]{&declaration{name: name, problem: cmp.Or(problemOf(key), problemOf(value))}, key, value}
+	d := &declaration{
+		name:    name,
+		problem: cmp.Or(problemOf(key), problemOf(value)),
+		kind:    "NewStore",
+		keys:    shapeOf(key),
+		values:  shapeOf(value),
+	}
+	return Store[K, V]{d, key, value}
 }
 
 func (s Store[K, V]) declaration() *declaration { return s.d }
@@ -155,7 +166,8 @@ type Timers[K any] struct {
 // NewTimers returns Timers that are kept in the store name.
 func NewTimers[K any](name string, key Serde[K]) Timers[K] {
 	key = local(key)
-	return Timers[K]{&declaration{name: name, exclusive: true, problem: problemOf(key)}, key}
+	d := &declaration{name: name, exclusive: true, problem: problemOf(key), kind: "NewTimers", keys: shapeOf(key)}
+	return Timers[K]{d, key}
 }
 
 func (t Timers[K]) declaration() *declaration { return t.d }

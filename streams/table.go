@@ -45,6 +45,7 @@ func VersionedTableOf[K, V any](b *Builder, topic Topic[K, V], history time.Dura
 		Name:   topic.Name,
 		Stores: plainStores(b, topic.Name),
 	}))
+	b.graph().DescribeStore(topic.Name, "VersionedTable", shapeOf(in.keys), shapeOf(in.values))
 	retention := millis(b, "history", history, 0)
 	versions := func(t *graph.Task) *event.Versions[K, V] {
 		return graph.Once(t, out.node, func() *event.Versions[K, V] {
@@ -68,8 +69,10 @@ func (s Stream[K, V]) ToTable(name string) Table[K, V] {
 }
 
 // stored returns the table whose changes are the events of a port, and the function that opens its rows.
-func stored[K, V any](out *port[K, V], name string) (Table[K, V], func(*graph.Task) *event.Rows[V]) {
+// kind is as in shape.Contents.
+func stored[K, V any](out *port[K, V], name, kind string) (Table[K, V], func(*graph.Task) *event.Rows[V]) {
 	out.values = serdeOr(out.b, out.values)
+	out.b.graph().DescribeStore(name, kind, shapeOf(out.keys), shapeOf(out.values))
 	rows := func(t *graph.Task) *event.Rows[V] {
 		return graph.Once(t, out.node, func() *event.Rows[V] {
 			return event.NewRows(t.Scope, name, formatOf(out.values))
@@ -80,9 +83,13 @@ func stored[K, V any](out *port[K, V], name string) (Table[K, V], func(*graph.Ta
 }
 
 func materialize[K, V any](in *port[K, V], step, name string, quiet bool) Table[K, V] {
+	kind := step
+	if step == "Materialize" { // it stores the same rows as ToTable, so one can replace the other
+		kind = "Table"
+	}
 	table, rows := stored(
 		withValues[V](in, in.add(graph.Node{Step: step, Name: name, Keyed: true, Stores: plainStores(in.b, name)})),
-		name)
+		name, kind)
 	in.read(func(t *graph.Task) event.Flow[K, V] {
 		options := event.TableOptions{Quiet: quiet, OmitOld: !t.NeedsOld(table.port.node)}
 		return event.Materialize(t.Scope, rows(t), formatOf(in.keys), options, table.port.flow(t))
@@ -184,6 +191,7 @@ func suppress[K, V any](in *port[K, V], name string, wait time.Duration) (
 	ms := millis(in.b, "wait", wait, 0)
 	values := serdeOr(in.b, in.values)
 	in.b.graph().CheckName("step", name)
+	in.b.graph().DescribeStore(store, "Suppress", shapeOf(in.keys), shapeOf(values))
 	out := withValues[V](in, in.add(graph.Node{
 		Step:     "Suppress",
 		Name:     name,

@@ -191,9 +191,12 @@ func repartition[K, V any](in *port[K, V], spec topology.Repartition, keys Serde
 	in.b.graph().AddRepartition(spec)
 	sink(in, "Repartition", topic, true, changes)
 	var format *event.Format[V]
+	kind := "Repartition"
 	if changes {
 		format = new(formatOf(topic.Value))
+		kind = "GroupTableBy"
 	}
+	in.b.graph().DescribeRepartition(spec.Name, kind, shapeOf(keys), shapeOf(topic.Value))
 	return source(in.b, "From", topic, topology.Input{Internal: true}, format)
 }
 

@@ -155,6 +155,7 @@ func aggregateWindows[K, V, A any](in *port[K, V], name string, windows Windows,
 	keys := windowSerde[K]{key: in.keys, size: w.Size, session: w.Kind == event.SessionWindows}
 	store.updates = &port[Windowed[K], A]{b: b, node: n, keys: keys, values: serdeOr(b, f.serde)}
 	f.Format = formatOf(store.updates.values)
+	b.graph().DescribeStore(name, "windowed "+f.step, shapeOf(in.keys), shapeOf(store.updates.values))
 	in.read(func(t *graph.Task) event.Flow[K, V] {
 		spec := event.Windowing[K, Windowed[K], V, A]{
 			Windows: w,

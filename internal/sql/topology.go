@@ -37,11 +37,13 @@ type stage struct {
 	inputs  []*exchange // in the order of the sub-topology's inputs
 	stores  []string
 	timed   bool // a scan has a watermark
+	// keyedView means that the stage keeps the latest rows of a view, without an exchange before them.
+	keyedView bool
 }
 
 // Topology returns the sub-topologies, repartition topics and stores of the plan.
 func (p *Plan) Topology(o TaskOptions) *topology.Topology {
-	t := new(topology.Topology)
+	t := &topology.Topology{RegroupAdvice: recreateInputView}
 	var stages []*stage
 	// Walk from the result (nil) towards the scans. Each exchange that a stage reads is the output of another.
 	for queue := []*exchange{nil}; len(queue) > 0; queue = queue[1:] {
@@ -61,6 +63,7 @@ func (p *Plan) Topology(o TaskOptions) *topology.Topology {
 		if i >= 0 {
 			stages[i].outputs = append(stages[i].outputs, queue[0])
 			stages[i].stores = append(stages[i].stores, s.stores...)
+			stages[i].keyedView = stages[i].keyedView || s.keyedView
 		} else {
 			stages = append(stages, s)
 		}
@@ -74,6 +77,9 @@ func (p *Plan) Topology(o TaskOptions) *topology.Topology {
 			// Observed means that the task reports the event times itself, since they come from an expression of the
 			// query.
 			sub.Inputs = []topology.Input{{Topic: s.topic, Observed: true, Delay: o.Grace}}
+		}
+		if s.keyedView {
+			sub.Inputs[0].Keys = topology.KeysRecur
 		}
 		for _, x := range s.inputs {
 			sub.Inputs = append(sub.Inputs, topology.Input{Topic: x.topic, Internal: true})
@@ -101,6 +107,12 @@ func (p *Plan) Topology(o TaskOptions) *topology.Topology {
 	return t
 }
 
+// recreateInputView returns the advice for a query that reads a view whose topic has got more partitions. Creating only
+// that query again would not help: it would find an old row of a key in one partition, and the current row in another.
+func recreateInputView(topic string) string {
+	return "drop the view " + topic + " and the queries that read it, and create them again"
+}
+
 // top returns the step whose rows go to an output of a stage.
 func (p *Plan) top(output *exchange) node {
 	if output == nil {
@@ -118,6 +130,9 @@ func (s *stage) collect(n node) {
 	case *scan:
 		s.topic = n.topic
 		s.timed = s.timed || n.time != nil
+	case *latest:
+		// A stored plan lacks ofView, but every other table has an exchange below this node.
+		s.keyedView = s.keyedView || readsTopic(n)
 	}
 	_, f := n.stored()
 	if store, ok := f["store"].(*string); ok && *store != "" {

@@ -115,6 +115,9 @@ func New(tb testing.TB, b *streams.Builder, opts ...Option) *Driver {
 	d.check(err)
 	if tb != nil {
 		tb.Cleanup(d.driver.Close)
+		for _, w := range (*graph.Builder)(b).Warnings() {
+			tb.Logf("%s: warning: %s", w.At, w.Text)
+		}
 	}
 	for topic := range s.driver.Partitions {
 		layout := d.driver.Layout()

@@ -25,6 +25,9 @@ empty state. It deletes the application's group, with the committed offsets, and
 topics, ID-*-changelog and ID-*-repartition. Input and output topics stay as they are, so results
 are written a second time. Instances discard their local state when they next start.
 
+After an input has got more partitions, a reset is not enough: the old and the new records of a key
+are in different partitions, so the program must also call Repartition before its steps with state.
+
 Without --execute, the command only prints what it would delete. The deletion cannot be undone.
 All instances must be stopped.`
 
@@ -79,6 +82,9 @@ func (r *reset) run(ctx context.Context, id string) error {
 		r.host.Warn(
 			"topic %s is not deleted, because it may belong to the application %s; if it does not, delete it with `%s topic delete`",
 			topic, plan.Kept[topic], r.host.Name())
+	}
+	for _, topic := range plan.Grown {
+		r.host.Warn("topic %s: %s", topic, runtime.GrownWarning)
 	}
 	var rows []deletion
 	if plan.Group {

@@ -31,6 +31,10 @@ func TestResetPreviewsAndDeletesOnlyTheApplication(t *testing.T) {
 		adm.CommitAllOffsets(t.Context(), "app-eu", offsets)); err != nil {
 		t.Fatal(err)
 	}
+	grown, err := adm.UpdatePartitions(t.Context(), 2, "in", "app-r-repartition")
+	if err := errors.Join(err, grown.Error()); err != nil {
+		t.Fatal(err)
+	}
 	const plan = "group\tapp\ntopic\tapp-r-repartition\ntopic\tapp-s-changelog\n"
 	for _, step := range []struct {
 		args, out string
@@ -38,7 +42,7 @@ func TestResetPreviewsAndDeletesOnlyTheApplication(t *testing.T) {
 		code      int
 	}{
 		{"streams reset app", plan, []string{"dry run", "beginning: in\n", "app-eu-s-changelog is not deleted"}, 0},
-		{"streams reset app --execute", plan, nil, 0},
+		{"streams reset app --execute", plan, []string{"topic in: ", "call Repartition"}, 0},
 		{"streams reset app", "", []string{`application "app" not found`}, 1},
 		{"streams reset a/b", "", []string{"invalid application ID"}, 2},
 		{"topic list -o {topic}", "app-eu-s-changelog\napp-out\nin\n", nil, 0},

@@ -217,7 +217,11 @@ func (a *App) runSession(ctx context.Context, first bool) error {
 		defer cancel()
 	}
 	s := &session{App: a, claims: map[taskID]*claim{}}
-	if s.plan, err = makePlan(setup, c, a.layout, a.cfg.ReplicationFactor); err != nil {
+	s.plan, err = makePlan(setup, c, a.layout, a.cfg.ReplicationFactor)
+	if err == nil {
+		err = s.runPreflight(ctx, c)
+	}
+	if err != nil {
 		if ctx.Err() != nil {
 			return nil
 		}
@@ -247,6 +251,10 @@ func (a *App) dial(ctx context.Context) (*conn, error) {
 	for _, t := range a.layout.Topics {
 		names = append(names, t.Name)
 	}
+	return a.dialTopics(ctx, names)
+}
+
+func (a *App) dialTopics(ctx context.Context, names []string) (*conn, error) {
 	a.dialing.Lock()
 	defer a.dialing.Unlock()
 	return dial(ctx, a.cfg.Client, names, a.report)

@@ -47,9 +47,14 @@ type Config struct {
 	// Address is where other instances can reach this instance, for interactive queries. The runtime does not listen
 	// there; it only publishes the address in Owner.
 	Address string
+	// AcceptChanges lists the changes with which the application starts although its checks reject them. The error of
+	// each check names its entry.
+	AcceptChanges []string
 
 	// From skips the records of user topics with an earlier event time, except in tables.
 	From time.Time
+	// FromEnd makes an application without any committed offsets start at the end of its user topics, except tables.
+	FromEnd bool
 	// Until makes the run bounded. Records with this event time or a later one are skipped. Once the
 	// wall clock has passed Until, inputs end at their last stable offsets, all watermarks reach End,
 	// and Run returns nil when all tasks of all instances have committed that. The application then

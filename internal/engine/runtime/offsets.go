@@ -36,8 +36,8 @@ func byTopic(partitions []partitionID) map[string][]int32 {
 	return topics
 }
 
-// fetchOffsets returns the committed offsets of a group. With stable set, it waits for the transactions
-// that are about to change them.
+// fetchOffsets returns the committed offsets of a group, for all partitions if the list is nil. With stable set, it
+// waits for the transactions that are about to change them.
 func fetchOffsets(ctx context.Context, group *coordinator, partitions []partitionID, stable bool) (positions, error) {
 	committed := positions{}
 	return committed, group.call(ctx, func(node *kgo.Broker) error {
@@ -79,7 +79,9 @@ func (m *member) commitOffsets(offsets positions) error {
 	req.Group = m.key
 	req.Generation = m.generation
 	req.MemberID = m.id
-	req.InstanceID = &m.name
+	if m.generation != noGeneration {
+		req.InstanceID = &m.name
+	}
 	for id, position := range offsets {
 		i := slices.IndexFunc(req.Topics, func(t kmsg.OffsetCommitRequestTopic) bool { return t.Topic == id.topic })
 		if i < 0 {

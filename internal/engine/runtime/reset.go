@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -32,6 +33,9 @@ type ResetPlan struct {
 	// Kept has the topics that are named like internal topics of this application, but may belong to another. It maps
 	// each to the group of that other application. They are not deleted.
 	Kept map[string]string
+	// Grown has the inputs that seem to have got more partitions since the state was created. The old and the new
+	// records of their keys are in different partitions, so a reset alone does not give right results.
+	Grown []string
 }
 
 // ErrRunning means that an application cannot be reset, because its group has members.
@@ -75,7 +79,7 @@ func PlanReset(ctx context.Context, cl *kgo.Client, id string) (ResetPlan, error
 		return plan, fmt.Errorf("cannot list the topics: %w", err)
 	}
 	longer := slices.DeleteFunc(groups.Groups(), func(g string) bool { return !strings.HasPrefix(g, id+"-") })
-	for _, topic := range topics {
+	for _, topic := range slices.Sorted(maps.Keys(topics)) {
 		_, read := offsets[topic]
 		other := slices.IndexFunc(longer, func(g string) bool { return isInternal(g, topic) })
 		switch {
@@ -94,8 +98,34 @@ func PlanReset(ctx context.Context, cl *kgo.Client, id string) (ResetPlan, error
 			plan.Topics = append(plan.Topics, topic)
 		}
 	}
+	plan.Grown = plan.grownInputs(topics)
 	return plan, nil
 }
+
+// grownInputs compares the partition counts of the plan's topics. A changelog has as many partitions as the input of
+// its store had. If no input or repartition topic has that count any more, one of the larger inputs has grown.
+func (p *ResetPlan) grownInputs(partitions map[string]int) []string {
+	isChangelog := func(topic string) bool { return strings.HasSuffix(topic, "-changelog") }
+	read := map[int]bool{}
+	for _, topic := range p.Inputs {
+		read[partitions[topic]] = true
+	}
+	for _, topic := range p.Topics {
+		if !isChangelog(topic) && topic != topology.LateTopic(p.ID) {
+			read[partitions[topic]] = true
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(p.Inputs), func(input string) bool {
+		return !slices.ContainsFunc(p.Topics, func(topic string) bool {
+			return isChangelog(topic) && !read[partitions[topic]] && partitions[topic] < partitions[input]
+		})
+	})
+}
+
+// GrownWarning is the warning for each topic of ResetPlan.Grown.
+const GrownWarning = "an input has more partitions than the application's state, so the old and the new records of a " +
+	"key can be in different partitions; a reset alone then gives wrong results, so call Repartition on its stream " +
+	"before the first step with state"
 
 // Reset deletes the group and the topics of a plan. Instances discard their local state when they next run, because the
 // changelogs then have new topic IDs. If Reset fails part way, it can be planned and run again.
@@ -128,17 +158,17 @@ func Reset(ctx context.Context, cl *kgo.Client, plan ResetPlan) error {
 	return err
 }
 
-// listTopics returns the names of all topics. Unlike kadm, it never uses cached metadata.
-func listTopics(ctx context.Context, cl *kgo.Client) (names []string, err error) {
+// listTopics returns the partition count of each topic. Unlike kadm, it never uses cached metadata.
+func listTopics(ctx context.Context, cl *kgo.Client) (map[string]int, error) {
 	resp, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, cl)
 	if err != nil {
 		return nil, err
 	}
+	partitions := map[string]int{}
 	for _, t := range resp.Topics {
 		if t.Topic != nil {
-			names = append(names, *t.Topic)
+			partitions[*t.Topic] = len(t.Partitions)
 		}
 	}
-	slices.Sort(names)
-	return names, nil
+	return partitions, nil
 }

@@ -216,7 +216,8 @@ func (w *worker) checkStateHasOffsets(s *slot) error {
 		} else if !empty {
 			return fmt.Errorf(
 				"store %[1]q has state in partition %[2]d, but group %[3]q has no offsets for its inputs: they have expired or "+
-					"been deleted; %[4]s, or set the offsets (ottla group reset-offsets %[3]s)",
+					"been deleted, or the step now reads another topic, as after a new change of key or Repartition; %[4]s, "+
+					"or, if the keys and their partitions are unchanged, set the offsets (ottla group reset-offsets %[3]s)",
 				rs.store.id.name, s.id.Partition, w.cfg.ID, w.layout.ResetAdvice())
 		}
 	}

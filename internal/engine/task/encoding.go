@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"slices"
 	"strings"
 
 	"ottla.dev/ottla/internal/engine/topology"
@@ -41,6 +42,8 @@ type state struct {
 	saved      []byte
 	corrected  int64
 	changelogs []ChangelogEnd
+	// descriptions are encoded. briefDescriptions replace them if they do not fit, and are never decoded.
+	descriptions, briefDescriptions []byte
 }
 
 // A ChangelogEnd is the position after the last record that a task has committed to the changelog of a store.
@@ -160,22 +163,32 @@ func encodeMetadata(in *input, s *state) string {
 		corrected = s.corrected
 		ends = encodeChangelogEnds(s.changelogs)
 	}
+	var progress []byte
 	if p := in.progress; p != nil {
-		if len(ends) == 0 {
-			ends = appendInts(nil, 0)
-		}
-		ends = appendInts(ends, p.emitted, p.highest, p.unfinished)
+		progress = appendInts(nil, p.emitted, p.highest, p.unfinished)
 	}
 	// With many upstream tasks, the marks may not fit. Then leave out the times of the tasks that are still running,
 	// which will send new marks. A task that has ended sends nothing more, so that fact is always stored.
 	full := appendMarks(b, in.marks, true)
-	if len(full)+len(ends) > maxMetadata {
+	if len(full)+len(ends)+len(progress) > maxMetadata {
 		full = appendMarks(b, in.marks, false)
 	}
-	// These are last and optional, because earlier releases do not know them.
+	steps := in.history.appendSteps(appendInts(nil, corrected))
+	var descriptions, last []byte
+	if s != nil {
+		descriptions = s.fittingDescriptions(maxMetadata - len(full) - len(steps) - len(ends) - len(progress))
+	}
+
+	// These fields are last and optional, because earlier releases do not know them. An empty field is written only if
+	// a later field is not empty.
+	if len(descriptions) > 0 || len(progress) > 0 {
+		last = slices.Concat(appendInts(nil, int64(len(descriptions))), descriptions, progress)
+		if len(ends) == 0 {
+			ends = appendInts(nil, 0)
+		}
+	}
 	if corrected > 0 || len(in.history.steps) > 0 || len(ends) > 0 {
-		full = in.history.appendSteps(appendInts(full, corrected))
-		full = append(full, ends...)
+		full = slices.Concat(full, steps, ends, last)
 	}
 	return metadataPrefix + base64.RawStdEncoding.EncodeToString(full)
 }
@@ -268,6 +281,9 @@ func decodeMetadata(metadata string, in *input, s *state) error {
 	}
 	if len(d.b) > 0 {
 		s.changelogs = d.changelogEnds()
+	}
+	if len(d.b) > 0 {
+		s.descriptions = d.bytes()
 	}
 	if len(d.b) > 0 {
 		in.progress = &progress{emitted: d.int(), highest: d.int(), unfinished: d.int()}

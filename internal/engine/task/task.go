@@ -139,6 +139,7 @@ func Open(cfg Config, now int64) (*Task, error) {
 		}
 	}
 	t.sampleKeys()
+	t.describe()
 	t.openStampers()
 	t.openOrder()
 

@@ -48,12 +48,18 @@ func (l *Layout) Resolve(existing func(topic string) int32) (*Layout, error) {
 	}
 
 	// Adding partitions to an internal topic would send keys to tasks that do not have their state.
-	for _, t := range r.Topics {
-		if n := existing(t.Name); n != 0 && n != t.Partitions {
-			return nil, fmt.Errorf(
-				"internal topic %q has %d partitions, but the application now needs %d: state cannot follow its keys "+
-					"to other partitions; %s", t.Name, n, t.Partitions, l.ResetAdvice())
+	for i, t := range r.Topics {
+		n := existing(t.Name)
+		if n == 0 || n == t.Partitions {
+			continue
 		}
+		advice := l.ResetAdvice()
+		if input := r.grownInput(i, n); input != "" {
+			advice = "starting again is not enough, because the old and the new records of a key are in different " +
+				"partitions; " + l.RegroupAdvice(input)
+		}
+		return nil, fmt.Errorf("internal topic %q has %d partitions, but the application now needs %d: "+
+			"state cannot follow its keys to other partitions; %s", t.Name, n, t.Partitions, advice)
 	}
 	return &r, nil
 }

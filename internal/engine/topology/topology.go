@@ -38,6 +38,10 @@ type Topology struct {
 	// ResetAdvice replaces the advice to run `ottla streams reset` in error messages, for an application that is reset
 	// in another way.
 	ResetAdvice string
+	// RegroupAdvice, if not nil, replaces the advice to call Repartition on an input that has got more partitions.
+	RegroupAdvice func(topic string) string
+	// Contents describes the stores and repartition topics whose formats can change between deployments.
+	Contents []Contents
 }
 
 // A Subtopology is the code between topics. It runs as one task for each partition number of its
@@ -71,6 +75,8 @@ type Input struct {
 	// Table makes even a run with a start time read this topic from its beginning, because older records are still rows
 	// of the table.
 	Table bool
+	// Keys is how far the results depend on the partitions of a user topic's keys.
+	Keys KeyUse
 }
 
 // An Output is a topic that a sub-topology writes. A user topic must exist.

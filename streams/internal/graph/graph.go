@@ -71,6 +71,8 @@ type Builder struct {
 	serdes       map[reflect.Type]any
 	onError      ErrorHandler
 	errs         []error
+	warnings     []Warning
+	contents     []held
 	batch        int
 	frozen       atomic.Bool
 }
@@ -102,6 +104,15 @@ func Caller() string {
 func (b *Builder) Errorf(format string, args ...any) {
 	b.errs = append(b.errs, fmt.Errorf("%s: %s", Caller(), fmt.Sprintf(format, args...)))
 }
+
+// A Warning is a likely mistake in a program that may also be right as it is.
+type Warning struct{ At, Text string }
+
+// Warn notes a warning at the caller's line.
+func (b *Builder) Warn(text string) { b.warnings = append(b.warnings, Warning{Caller(), text}) }
+
+// Warnings returns the warnings of the program.
+func (b *Builder) Warnings() []Warning { return b.warnings }
 
 func (b *Builder) change() {
 	if b.frozen.Load() {
@@ -211,7 +222,7 @@ func WindowBytes(serde any) int {
 
 // Err returns the errors of the program.
 func (b *Builder) Err() error {
-	if len(b.errs) == 0 && len(b.nodes) == 0 {
+	if len(b.errs) == 0 && len(b.nodes) == 0 && len(b.globals) == 0 {
 		return errors.New("empty topology: read a topic with From or TableOf")
 	}
 	if b.onError.Handle == nil {

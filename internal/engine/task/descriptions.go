@@ -1,0 +1,129 @@
+package task
+
+import (
+	"bytes"
+	"encoding/binary"
+	"hash/crc32"
+	"maps"
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/internal/engine/topology"
+)
+
+// This file keeps the descriptions of a task's stores and repartition topics (see topology.Contents) in its offset
+// metadata. The task only writes them. The runtime compares them before it starts any task, so that a deployment that
+// it rejects has changed nothing.
+//
+// The descriptions are not among the bytes of Context.Save, and get only the space that the rest of the metadata
+// leaves. An application that has just fitted without them therefore still runs.
+
+const (
+	// maxDescriptions limits the bytes that full descriptions add to every commit.
+	maxDescriptions   = 1200
+	descriptionIDSize = 4
+)
+
+// describe sets the descriptions that the task commits.
+func (t *Task) describe() {
+	stored := t.state.descriptions
+	removed := decodeDescriptions(stored)
+	var own []*topology.Contents
+	for i := range t.cfg.Layout.Topology.Contents {
+		c := &t.cfg.Layout.Topology.Contents[i]
+		delete(removed, c.ID())
+		if t.layout.Writes(t.cfg.Layout.TopicOf(c)) {
+			own = append(own, c)
+		}
+	}
+
+	brief := t.describePartitionCounts(removed)
+	full := slices.Clone(brief)
+	for _, c := range own {
+		brief = appendDescription(brief, c.ID(), c.Brief)
+	}
+	spare := maxDescriptions - len(brief)
+	for _, c := range own {
+		description := c.Brief
+		if extra := len(c.Full) - len(c.Brief); extra <= spare {
+			description = c.Full
+			spare -= extra
+		}
+		full = appendDescription(full, c.ID(), description)
+	}
+	// The changelog of a removed step stays on the cluster, and a later step with the same name would restore it.
+	for _, id := range slices.Sorted(maps.Keys(removed)) {
+		if longer := appendDescription(full, id, removed[id]); len(longer) <= maxDescriptions {
+			full = longer
+		}
+	}
+	t.state.descriptions = full
+	t.state.briefDescriptions = brief
+
+	// A task without new input would keep the descriptions of the previous deployment, or have none at all.
+	hasCommitted := slices.ContainsFunc(t.cfg.Positions, func(p Position) bool {
+		return strings.HasPrefix(p.Metadata, metadataPrefix)
+	})
+	t.changed = t.changed || hasCommitted && !bytes.Equal(stored, full)
+}
+
+// describePartitionCounts describes each input whose keys matter and that has fewer partitions than the sub-topology
+// has tasks. If such an input grows, the changelogs keep their partition count, so nothing else would show the change.
+// The function also deletes the earlier counts from stored.
+func (t *Task) describePartitionCounts(stored map[uint32][]byte) (b []byte) {
+	for i := range t.inputs {
+		in := &t.inputs[i]
+		id := partitionCountID(in.topic.Name)
+		delete(stored, id)
+		if in.spec.Keys != topology.KeysUnused && in.topic.Partitions < t.layout.Tasks {
+			b = appendDescription(b, id, appendInts(nil, int64(in.topic.Partitions)))
+		}
+	}
+	return b
+}
+
+func partitionCountID(topic string) uint32 { return crc32.ChecksumIEEE([]byte(topic + ":partitions")) }
+
+// PartitionCount returns the partition count that a topic had according to offset metadata, or 0 if it is not stored.
+func PartitionCount(metadata, topic string) int32 {
+	d := decoder{b: Descriptions(metadata)[partitionCountID(topic)]}
+	return int32(d.int())
+}
+
+// fittingDescriptions returns the longest form of the descriptions that takes at most n bytes, or nil.
+func (s *state) fittingDescriptions(n int) []byte {
+	for _, descriptions := range [][]byte{s.descriptions, s.briefDescriptions} {
+		if len(descriptions) <= n {
+			return descriptions
+		}
+	}
+	return nil
+}
+
+func appendDescription(b []byte, id uint32, description []byte) []byte {
+	b = binary.BigEndian.AppendUint32(b, id)
+	return append(appendInts(b, int64(len(description))), description...)
+}
+
+func decodeDescriptions(data []byte) map[uint32][]byte {
+	descriptions := map[uint32][]byte{}
+	for len(data) > descriptionIDSize {
+		d := decoder{b: data[descriptionIDSize:]}
+		description := d.bytes()
+		if !d.failed {
+			descriptions[binary.BigEndian.Uint32(data)] = description
+		}
+		data = d.b
+	}
+	return descriptions
+}
+
+// Descriptions returns the descriptions in the offset metadata of an input, by their topology.Contents.ID. It returns
+// nil for corrupt metadata, which Open reports.
+func Descriptions(metadata string) map[uint32][]byte {
+	var s state
+	if decodeMetadata(metadata, &input{}, &s) != nil {
+		return nil
+	}
+	return decodeDescriptions(s.descriptions)
+}
