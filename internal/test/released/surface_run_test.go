@@ -67,13 +67,14 @@ func runProduct(t *testing.T, m *module, found *surface) {
 	p.longTermStorage()
 	p.cluster()
 	core := m.without("connect|internal/worker|internal/registry|internal/sql|internal/iceberg|internal/restproxy")
-	// An embedded node runs no standby. Package servicetopic has a record header that is named like a metric.
-	served := core.without("internal/standby|internal/client/servicetopic")
+	// An embedded node runs no standby or application. Package servicetopic has a header that is named like a metric.
+	served := core.without("internal/standby|internal/client/servicetopic|streams")
 	p.metrics("http://"+p.node.HTTPAddr(), served.literals(metricName))
 	p.routes(core.firstArguments("Handle", "HandleFunc", "route"))
 	p.routes(core.only("internal/node").literals(`^[A-Z]+ /`)) // these are the keys of a table
 	p.standby(m)
 	p.restProxy(m)
+	p.streamMetrics(m)
 	p.files()
 	p.services(m)
 	p.checkAllPrinted(cli.Tree(newHost()))
