@@ -2,12 +2,15 @@ package streams_test
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"log/slog"
 	"regexp"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
 
 	"ottla.dev/ottla/internal/engine/topology"
 	"ottla.dev/ottla/internal/test/wait"
@@ -57,6 +60,42 @@ func TestRunRejectsAnotherFormatOfState(t *testing.T) {
 	cfg.AcceptChanges = acceptance[1:]
 	app, _ := c.start(b, cfg)
 	wait.Until(c, "the accepted version runs", func() bool { return app.Status().Phase == streams.Running })
+}
+
+func TestTheAdviceAfterMorePartitionsGivesRightCounts(t *testing.T) {
+	c := newCluster(t, "l")
+	cfg := c.config()
+	const pairs = "a=1 b=1 c=1 d=1 e=1 f=1 g=1 h=1"
+	counts := func(b builder, s streams.Stream[string, string], want int64) {
+		table := s.GroupByKey().Count("s")
+		app, stop := c.start(b, cfg)
+		defer stop()
+		wait.For(c, "the counts", func() error {
+			for _, key := range chars("abcdefgh") {
+				if n, _, err := table.Get(app.State(), key); n != want {
+					return fmt.Errorf("key %s has the count %d, %v", key, n, err)
+				}
+			}
+			return nil
+		})
+	}
+	c.produce("l", time.Time{}, pairs)
+	b := streams.NewBuilder()
+	counts(b, left(b), 1)
+
+	grown, err := kadm.NewClient(c.client).UpdatePartitions(t.Context(), 4, "l")
+	must(t, errors.Join(err, grown.Error()))
+	c.client = c.connect()
+	c.produce("l", time.Time{}, pairs)
+	for _, when := range []string{"before", "after"} {
+		if err := streams.Run(t.Context(), b, cfg); !strings.Contains(fmt.Sprint(err), "call Repartition") {
+			t.Fatalf("%s a reset: %v", when, err)
+		}
+		_, err = streams.Reset(t.Context(), cfg)
+		must(t, err)
+	}
+	b = streams.NewBuilder()
+	counts(b, left(b).Repartition("by-key", 0), 2)
 }
 
 func assumptions(t *testing.T, build func(builder)) *topology.Topology {
