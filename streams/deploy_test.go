@@ -137,8 +137,9 @@ func TestEveryStoreAndRepartitionTopicIsDescribed(t *testing.T) {
 	}
 	for _, sub := range top.Subtopologies {
 		for _, s := range sub.Stores {
-			// These stores have the formats of another store of their step.
-			derived := strings.HasSuffix(s.Name, "-timers") || strings.HasSuffix(s.Name, "-shared-join-store")
+			// These stores have no changelog, or the formats of another store of their step.
+			derived := s.Unlogged || strings.HasSuffix(s.Name, "-timers") ||
+				strings.HasSuffix(s.Name, "-shared-join-store")
 			equal(t, "description of store "+s.Name, described[fmt.Sprintf("store %q", s.Name)], !derived)
 		}
 	}

@@ -13,16 +13,17 @@
 // tasks, and its counters start at 0 when it starts. Every metric has the label application, which is the
 // [streams.Config.ID].
 //
-//	ottla_streams_phase{phase}          1 for the instance's phase, and 0 for the others
-//	ottla_streams_lag                   input offsets that have not been processed
-//	ottla_streams_records_total         records processed and committed, including those of repartition topics
-//	ottla_streams_late_records_total    records that arrived after their window had closed
-//	ottla_streams_bad_records_total     records skipped for an error or a null key
-//	ottla_streams_commits_total         commits
-//	ottla_streams_aborts_total          aborted transactions
-//	ottla_streams_truncations_total     times that a topic had lost records that the instance had read
-//	ottla_streams_state_bytes           estimated size of the local state
-//	ottla_streams_watermark_seconds     lowest watermark of the active tasks, as a Unix time
+//	ottla_streams_phase{phase}            1 for the instance's phase, and 0 for the others
+//	ottla_streams_lag                     input offsets that have not been processed
+//	ottla_streams_records_total           records processed and committed, including those of repartition topics
+//	ottla_streams_late_records_total      records that arrived after their window had closed
+//	ottla_streams_bad_records_total       records skipped for an error or a null key
+//	ottla_streams_ignored_records_total   tombstones dropped by steps that compute keys, aggregate or join
+//	ottla_streams_commits_total           commits
+//	ottla_streams_aborts_total            aborted transactions
+//	ottla_streams_truncations_total       times that a topic had lost records that the instance had read
+//	ottla_streams_state_bytes             estimated size of the local state
+//	ottla_streams_watermark_seconds       lowest watermark of the active tasks, as a Unix time
 //
 // The metrics of a task also have the labels subtopology (see [streams.Builder.Describe]) and partition.
 //
@@ -87,6 +88,8 @@ func instanceMetrics(c *metric.Collector) func(metric.Scrape, *streams.Status) {
 			"Number of records that arrived after their window had closed.")
 		bad = c.Counter("ottla_streams_bad_records_total",
 			"Number of records that were skipped for an error or a null key.")
+		ignored = c.Counter("ottla_streams_ignored_records_total",
+			"Number of tombstones that were dropped by steps that compute keys, aggregate or join.")
 		commits     = c.Counter("ottla_streams_commits_total", "Number of commits.")
 		aborts      = c.Counter("ottla_streams_aborts_total", "Number of aborted transactions.")
 		truncations = c.Counter("ottla_streams_truncations_total",
@@ -110,6 +113,7 @@ func instanceMetrics(c *metric.Collector) func(metric.Scrape, *streams.Status) {
 		processed(scrape, float64(s.Processed))
 		late(scrape, float64(s.Late))
 		bad(scrape, float64(s.Bad))
+		ignored(scrape, float64(s.Ignored))
 		commits(scrape, float64(s.Commits))
 		aborts(scrape, float64(s.Aborts))
 		truncations(scrape, float64(s.Truncations))

@@ -25,6 +25,7 @@ func TestMetricsOfAStatus(t *testing.T) {
 		Aborts:      6,
 		Truncations: 7,
 		StateBytes:  8,
+		Ignored:     12,
 		Tasks: []streams.TaskStatus{
 			{
 				Partition: 1, Phase: streams.Running, Lag: 9, StreamTime: time.UnixMilli(2500),
@@ -43,7 +44,7 @@ func TestMetricsOfAStatus(t *testing.T) {
 	for _, want := range []string{
 		`phase{app,phase="restoring"} 1`, `phase{app,phase="running"} 0`, `lag{app} 1`, `records_total{app} 2`,
 		`late_records_total{app} 3`, `bad_records_total{app} 4`, `commits_total{app} 5`, `aborts_total{app} 6`,
-		`truncations_total{app} 7`, `state_bytes{app} 8`, `watermark_seconds{app} 1.5`,
+		`truncations_total{app} 7`, `state_bytes{app} 8`, `watermark_seconds{app} 1.5`, `ignored_records_total{app} 12`,
 		`task_phase{app,partition="0",phase="standby",subtopology="1"} 1`,
 		`task_lag{app,partition="1",subtopology="0"} 9`,
 		`task_restored_offsets{app,partition="0",subtopology="1"} 10`,

@@ -3,6 +3,7 @@ package task
 import (
 	"bytes"
 	"encoding/base64"
+	"reflect"
 	"strings"
 	"testing"
 
@@ -39,6 +40,19 @@ func TestDescriptionsTakeOnlySpareMetadata(t *testing.T) {
 		}
 		if !bytes.HasPrefix(raw(with), raw(without)) || len(ChangelogEnds(with)) != c.ends {
 			t.Errorf("%d ends, %d marks: the descriptions have changed the fields before them", c.ends, c.marks)
+		}
+	}
+}
+
+func TestDescriptionsAndProgressShareTheMetadata(t *testing.T) {
+	for _, descriptions := range [][]byte{nil, appendDescription(nil, 7, []byte("d"))} {
+		in := repartitioned()
+		in.progress = &progress{emitted: 1, highest: 2, unfinished: 3}
+		var s state
+		got := repartitioned()
+		err := decodeMetadata(encodeMetadata(in, &state{descriptions: descriptions}), got, &s)
+		if err != nil || !reflect.DeepEqual(got.progress, in.progress) || !bytes.Equal(s.descriptions, descriptions) {
+			t.Errorf("decoded the progress %v and the descriptions %q, %v", got.progress, s.descriptions, err)
 		}
 	}
 }

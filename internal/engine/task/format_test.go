@@ -57,7 +57,7 @@ func TestOffsetMetadataVersion1(t *testing.T) {
 }
 
 func TestOffsetMetadataVersion2(t *testing.T) {
-	const fixture = "ottla:BBLQDwoAAAAAAAAAAAAAiA7sDgQ"
+	const fixture = "ottla:BBLQDwoAAAAAAAAAAAAAAIgO7A4E"
 	want := input{
 		next:     3,
 		marks:    [][]mark{},

@@ -86,8 +86,7 @@ func (l *Layout) RegroupAdvice(topic string) string {
 		return l.Topology.RegroupAdvice(topic)
 	}
 	return fmt.Sprintf("call Repartition on the stream of topic %q before its first step with state (for a table, "+
-		"use From, Repartition and ToTable), which brings each key's records together, but not in their order across "+
-		"partitions; then %s", topic, l.ResetAdvice())
+		"use From, Repartition and ToTable); then %s", topic, l.ResetAdvice())
 }
 
 // grownInput returns a user topic with more than n partitions whose keys matter to the sub-topology that reads or logs

@@ -279,7 +279,8 @@ func (p *product) security() {
 
 	file := filepath.Join(p.t.TempDir(), "client.properties")
 	check(p.t, os.WriteFile(file, fmt.Appendf(nil, "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-512\n"+
-		"sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username=\"alice\" password=%q;\n", password), 0o600))
+		"sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username=\"alice\" password=%q;\n", password),
+		0o600))
 	p.json("token create", "-b", p.node.Addr("SASL_PLAINTEXT"), "--command-config", file)
 	p.json("token list", "-b", p.node.Addr("SASL_PLAINTEXT"), "--command-config", file)
 }
