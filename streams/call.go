@@ -49,6 +49,7 @@ func Call[K, V, V2 any](
 	waiting := Topic[K, V]{Key: serdeOr(b, s.port.keys), Value: serdeOr(b, s.port.values)}
 	in := recode(s.port, waiting.Key, waiting.Value)
 	n := in.add(graph.Node{Step: "Call", Name: name, Stores: plainStores(b, name)}, f)
+	b.graph().DescribeStore(name, "Call", shapeOf(waiting.Key), shapeOf(waiting.Value))
 	out := withValues[V2](in, n)
 	settings := opts.checked(b)
 	call := func(ctx context.Context, r *topology.Record) (any, error) {

@@ -187,8 +187,8 @@ func ExampleCall() {
 
 	b := streams.NewBuilder()
 	b.OnError(streams.Skip())
-	options := streams.CallOptions{Concurrency: 32}
-	streams.Call(streams.From(b, orders), "check", options, func(ctx context.Context, _ string, o Order) (string, error) {
+	opts := streams.CallOptions{Concurrency: 32}
+	streams.Call(streams.From(b, orders), "city", opts, func(ctx context.Context, _ string, o Order) (string, error) {
 		city, err := lookUpCity(ctx, o.Customer)
 		if errors.Is(err, errNoSuchCustomer) {
 			return "", streams.Permanent(err)

@@ -522,8 +522,12 @@ func TestWindowsAreInThePartitionOfTheirKey(t *testing.T) {
 func TestTheCodeOfTheGuideIsThatOfTheExamples(t *testing.T) {
 	guide, err := os.ReadFile("../docs/users/streams.md")
 	must(t, err)
-	examples, err := os.ReadFile("example_test.go")
-	must(t, err)
+	var examples []byte
+	for _, file := range []string{"example_test.go", "formats/example_test.go"} {
+		code, err := os.ReadFile(file)
+		must(t, err)
+		examples = append(examples, code...)
+	}
 	squeeze := func(code []byte) string { return strings.Join(strings.Fields(string(code)), " ") }
 	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllSubmatch(guide, -1)
 	for _, block := range blocks {

@@ -31,3 +31,23 @@ func ExampleAuto() {
 	fmt.Println(order.Total, order.Day.Format(time.DateOnly), err)
 	// Output: 12.50 2026-01-31 <nil>
 }
+
+func ExampleAvro() {
+	type Order struct {
+		Customer string `json:"customer"`
+		Total    int64  `json:"total"`
+	}
+	const orderSchema = `{"type":"record","name":"Order","fields":[
+		{"name":"customer","type":"string"},{"name":"total","type":"long"}]}`
+	registry := formats.NewRegistry("http://127.0.0.1:8081", nil)
+	orders := streams.NewTopic("orders", streams.String, formats.Avro[Order](registry, orderSchema))
+
+	b := streams.NewBuilder()
+	streams.From(b, streams.NewTopic("orders-json", streams.String, streams.JSON[Order]())).To(orders)
+	description, _ := b.Describe() // the registry is not called before the first record
+	fmt.Print(description)
+	// Output:
+	// Sub-topology 0
+	//   1. From: from topic orders-json
+	//   2. To: from 1, to topic orders
+}

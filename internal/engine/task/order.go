@@ -137,6 +137,9 @@ func (t *Task) admit() (changed bool, err error) {
 			in.head++
 			changed = true
 		}
+		if err := in.held.seal(); err != nil {
+			return false, err
+		}
 		complete = complete && in.admitted() >= end
 	}
 	if t.ordering && complete {

@@ -4,10 +4,10 @@ import "encoding/binary"
 
 // This file encodes a whole Record, for the records that a task sets aside in a store.
 
-// AppendRecord appends Time, Timestamp, Offset, Written and the number of headers as varints, followed by the key, the
-// value, and each header's key and value. Each of these has its length in front as a varint, which is -1 for null.
+// AppendRecord appends varints with Time, Offset, Timestamp minus Time, Written minus Time and the number of headers. The
+// key, the value, and each header's key and value follow, each after its length as a varint, which is -1 for null.
 func AppendRecord(dst []byte, r *Record) []byte {
-	for _, n := range [...]int64{r.Time, r.Timestamp, r.Offset, r.Written, int64(len(r.Headers))} {
+	for _, n := range [...]int64{r.Time, r.Offset, r.Timestamp - r.Time, r.Written - r.Time, int64(len(r.Headers))} {
 		dst = binary.AppendVarint(dst, n)
 	}
 	dst = appendNullable(appendNullable(dst, r.Key), r.Value)
@@ -29,9 +29,9 @@ func appendNullable(dst, b []byte) []byte {
 func ReadRecord(data []byte) (r Record, rest []byte, ok bool) {
 	d := recordReader{data: data}
 	r.Time = d.number()
-	r.Timestamp = d.number()
 	r.Offset = d.number()
-	r.Written = d.number()
+	r.Timestamp = r.Time + d.number()
+	r.Written = r.Time + d.number()
 	headers := d.number()
 	r.Key = d.bytes()
 	r.Value = d.bytes()
@@ -39,6 +39,12 @@ func ReadRecord(data []byte) (r Record, rest []byte, ok bool) {
 		r.Headers = append(r.Headers, Header{string(d.bytes()), d.bytes()})
 	}
 	return r, d.data, !d.failed
+}
+
+// PeekRecord returns the Time and the Offset that ReadRecord would return.
+func PeekRecord(data []byte) (time, offset int64) {
+	d := recordReader{data: data}
+	return d.number(), d.number()
 }
 
 type recordReader struct {
