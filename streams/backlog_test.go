@@ -2,6 +2,7 @@ package streams_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -300,13 +301,19 @@ func TestOldRecordsFindTheRowsThatWereLoadedBeforeThem(t *testing.T) {
 	equal(t, "the result", string(d.Driver.Read("o")[0].Value), pair("order", "before"))
 }
 
-func TestDroppedTombstonesAreCounted(t *testing.T) {
+func TestDroppedRecordsAreCounted(t *testing.T) {
 	b := streams.NewBuilder()
 	streams.GroupBy(left(b), "by-letter", letter).Count("counts")
 	streams.JoinTable(left(b), tableOf(b, "r"), pair)
 	d := streamstest.New(t, b)
 	streamstest.WriteRecords(d, text("l"), record{Key: "k", Tombstone: true})
 	equal(t, "dropped tombstones", d.Ignored(), 2)
+
+	b = streams.NewBuilder()
+	streams.GlobalTableOf(b, text("r"))
+	d = streamstest.New(t, b)
+	streamstest.WriteRecords(d, text("r"), record{NullKey: true})
+	equal(t, "rows without a key", d.Bad(), 1)
 }
 
 // One partition has all old records, one has only the newest, and one stays empty.
@@ -356,4 +363,35 @@ func (b *syncBuffer) String() string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.text.String()
+}
+
+func TestProgramsThatCannotOrderABacklogGetAWarning(t *testing.T) {
+	warnings := func(b builder) string {
+		var log syncBuffer
+		_, err := streams.New(b, streams.Config{ID: "app", Logger: slog.New(slog.NewTextHandler(&log, nil))})
+		must(t, err)
+		return log.String()
+	}
+	b := streams.NewBuilder()
+	accounts := tableOf(b, "r")
+	byReceiver := streams.SelectKey(streams.JoinTable(left(b), accounts, pair), letter).Repartition("to", 0)
+	streams.JoinTable(byReceiver, accounts, pair)
+	mentions(t, errors.New(warnings(b)), "app-to-repartition", "leads back")
+
+	for _, advised := range []bool{false, true} {
+		b := streams.NewBuilder()
+		rows := streams.JoinForeignKey(tableOf(b, "t"), tableOf(b, "r"), "fk",
+			func(_, v string) (string, bool) { return v, true }, pair)
+		if advised {
+			rows = rows.Stream().Repartition("rows", 0).ToTable("rows")
+		}
+		streams.JoinTable(left(b), rows, pair).To(text("o"))
+		equal(t, "a warning", strings.Contains(warnings(b), "foreign-key join"), !advised)
+		d := newRawDriver(t, b, driver.Config{DefaultPartitions: 2})
+		for i, topic := range []string{"r", "t", "l"} {
+			must(t, d.Write(topic, topology.Record{Key: []byte("k"), Value: []byte("k"), Time: int64(i)}))
+		}
+		must(t, d.Commit())
+		equal(t, "the record has found its row", len(d.Driver.Read("o")) == 1, advised)
+	}
 }

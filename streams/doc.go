@@ -46,7 +46,7 @@
 //
 // A backlog gives the same results as live input. A task takes the records of its inputs in the order of their times,
 // and waits while an earlier sub-topology still has older records to send through a repartition topic. An empty
-// partition makes nothing wait. The records of each input partition keep their order. [New] warns of the exception: a
-// repartition topic that leads back to the sub-topology that feeds it. The results of a foreign-key join make such a
-// round trip too, so a stream that is joined with them needs the table to pass through [Stream.Repartition].
+// partition makes nothing wait. The records of each input partition keep their order. [New] warns of the exceptions: a
+// repartition topic that leads back to the sub-topology that feeds it, and a stream that is joined with the result of
+// a foreign-key join. Such a join has the same final rows either way, but its earlier rows depend on timing.
 package streams

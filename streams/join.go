@@ -124,6 +124,11 @@ func joinTable[K, V, R, Out any](
 			step)
 	}
 	checkKeys(in, table.port, step)
+	if table.port.node.FollowsForeignJoin() {
+		in.b.graph().Warn(step + " reads the result of a foreign-key join, whose rows come only after a round trip " +
+			"through two topics, so a backlog misses rows: to wait for them, join with " +
+			"table.Stream().Repartition(name, 0).ToTable(name)")
+	}
 	n := graph.Node{Step: step, Reads: []*graph.Node{table.port.node}, Keyed: true, Order: graph.ExactOrder}
 	out := withValues[Out](in, in.add(n, given))
 	key := func(e *event.Event[K, V]) (K, []byte, bool) { return e.Key, e.RawKey, !e.NullKey }

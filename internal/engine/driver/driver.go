@@ -273,8 +273,12 @@ func (d *Driver) append(topic int, partition int32, r topology.Record) (topology
 	*log = append(*log, r)
 	for i, source := range d.layout.Globals {
 		if source == topic {
-			if err := task.Load(&d.layout.Topology.Globals[i], d.globals[i], &r); err != nil {
+			kept, err := task.Load(&d.layout.Topology.Globals[i], d.globals[i], &r)
+			if err != nil {
 				return r, err
+			}
+			if !kept {
+				d.counts.Bad++
 			}
 		}
 	}

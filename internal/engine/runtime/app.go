@@ -91,7 +91,7 @@ func New(t *topology.Topology, cfg Config) (*App, error) {
 	for _, topic := range layout.Unordered() {
 		a.log.Warn("a backlog can give other results than live input, because a repartition topic leads back to the "+
 			"sub-topology that feeds it, as when a stream is joined twice with one table; to keep the order, let the "+
-			"later steps use a copy of the table, or a Repartition of their own", "topic", topic)
+			"second join use a copy: table.Stream().Repartition(name, 0).ToTable(name)", "topic", topic)
 	}
 	// A negative duration of less than a millisecond would have been rounded to 0.
 	if cfg.MaxTaskIdle < 0 {

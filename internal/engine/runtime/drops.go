@@ -1,6 +1,7 @@
 package runtime
 
 import (
+	"fmt"
 	"time"
 
 	"ottla.dev/ottla/internal/engine/task"
@@ -43,5 +44,18 @@ func (w *worker) logDrops(s *slot, unlessAfter time.Time) {
 	}
 	if d.ignored > 0 {
 		log.Info("dropped tombstones at steps that compute keys, aggregate or join", "records", d.ignored)
+	}
+}
+
+// dropGlobal counts a record of a global topic that has no valid key. logged is the time of the topic's last report.
+func (a *App) dropGlobal(topic string, offset int64, logged *time.Time) {
+	cause := fmt.Sprintf("topic %s, offset %d: a record without a valid key was skipped by a global table", topic, offset)
+	a.count(func(s *Status) {
+		s.Bad++
+		s.LastBad = cause
+	})
+	if time.Since(*logged) > dropLogInterval {
+		*logged = time.Now()
+		a.log.Warn("skipped bad records", "last_cause", cause)
 	}
 }

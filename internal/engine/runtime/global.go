@@ -81,7 +81,14 @@ func (s *session) restoreGlobals(ctx context.Context, f *fetcher) (restorers []*
 			return nil, err
 		}
 		rs := s.newRestorer(f, store, topic, ranges)
-		rs.apply = func(r *topology.Record) error { return task.Load(global, store, r) }
+		var logged time.Time
+		rs.apply = func(r *topology.Record) error {
+			kept, err := task.Load(global, store, r)
+			if !kept && err == nil {
+				s.dropGlobal(global.Topic, r.Offset, &logged)
+			}
+			return err
+		}
 		restorers = append(restorers, rs)
 	}
 	return restorers, nil

@@ -361,6 +361,9 @@ func (w *worker) rebalance(ctx context.Context) error {
 	w.setJoined(w.index, a.Workers)
 	w.log.Info("joined the group", "worker", w.index, "generation", w.member.generation, "active", mine.Active,
 		"standby", mine.Standby)
+	if !a.Ordered && len(w.probers) > 0 {
+		w.log.Warn("repartition topics are not merged by time while an instance of release 1.0.0 is in the group")
+	}
 	return nil
 }
 

@@ -379,18 +379,17 @@ func Restore(spec *topology.StoreSpec, w Writer, r *topology.Record, buf *[]byte
 	return w.Set(key, r.Value, r.Timestamp)
 }
 
-// Load applies a record of a global topic to its store.
-func Load(g *topology.Global, w Writer, r *topology.Record) error {
+// Load applies a record of a global topic to its store. It returns false for a record that has no valid key.
+func Load(g *topology.Global, w Writer, r *topology.Record) (kept bool, err error) {
 	key := r.Key
 	value := r.Value
 	if g.Entry != nil {
-		var err error
 		if key, value, err = g.Entry(r); err != nil {
-			return fmt.Errorf("global store %q: record at offset %d of topic %q: %w", g.Store, r.Offset, g.Topic, err)
+			return false, fmt.Errorf("global store %q: record at offset %d of topic %q: %w", g.Store, r.Offset, g.Topic, err)
 		}
 	}
 	if key == nil {
-		return nil
+		return false, nil
 	}
-	return w.Set(key, value, r.Timestamp)
+	return true, w.Set(key, value, r.Timestamp)
 }

@@ -80,3 +80,8 @@ func (p *plan) rivals(call *Node) (inputs []int) {
 	}
 	return inputs
 }
+
+// FollowsForeignJoin reports whether the results of a foreign-key join reach the node without a repartition topic.
+func (n *Node) FollowsForeignJoin() bool {
+	return n.findAbove(func(n *Node) bool { return n.Source != nil && n.Source.Raw }) != nil
+}

@@ -13,9 +13,17 @@ type TopicPart struct {
 // SchemaKeysAbove returns a topic whose keys have schema IDs and whose records reach the node without a repartition
 // topic, or "".
 func (n *Node) SchemaKeysAbove() string {
+	if found := n.findAbove(func(n *Node) bool { return n.SchemaKeys }); found != nil {
+		return found.Source.Topic
+	}
+	return ""
+}
+
+// findAbove returns a matching node whose records reach n without a repartition topic, which may be n itself, or nil.
+func (n *Node) findAbove(matches func(*Node) bool) *Node {
 	for todo, i := []*Node{n}, 0; i < len(todo); i++ {
-		if todo[i].SchemaKeys {
-			return todo[i].Source.Topic
+		if matches(todo[i]) {
+			return todo[i]
 		}
 		for _, parent := range todo[i].Parents {
 			if !slices.Contains(todo, parent) {
@@ -23,5 +31,5 @@ func (n *Node) SchemaKeysAbove() string {
 			}
 		}
 	}
-	return ""
+	return nil
 }
