@@ -5,8 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strconv"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -91,6 +94,77 @@ func TestGoStreamsWorkWithKafka(t *testing.T) {
 	}, kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords())
 	if total != sent {
 		t.Errorf("%d results for %d records", total, sent)
+	}
+}
+
+// The runtime sends the good records of a rejected batch again within the same transaction, and orders a backlog by
+// reading the offsets of other tasks. Both rely on what the broker does.
+func TestGoStreamsOrderAndRejectWithKafka(t *testing.T) {
+	fullOnly(t)
+	b := newBrokerOf(t, "kafka")
+	b.createTopic(t, "numbers", 3)
+	b.createTopic(t, "ordered", 1)
+	b.createTopic(t, "dead", 1)
+	const total = 3000
+	var records []*kgo.Record
+	var want []string
+	for i := range total {
+		value := strconv.Itoa(i)
+		records = append(records, &kgo.Record{
+			Topic:     "numbers",
+			Key:       []byte(value),
+			Value:     []byte(value),
+			Timestamp: time.UnixMilli(int64(i)),
+		})
+		if i%1000 > 1 {
+			want = append(want, value)
+		}
+	}
+	if err := newClient(t, b.Addr).ProduceSync(t.Context(), records...).FirstErr(); err != nil {
+		t.Fatal(err)
+	}
+
+	type record = streams.Record[string, string]
+	text := func(name string) streams.Topic[string, string] {
+		return streams.NewTopic(name, streams.String, streams.String)
+	}
+	program := streams.NewBuilder()
+	program.OnError(streams.DeadLetters("dead"))
+	merged := streams.From(program, text("numbers")).Repartition("merged", 1).ToTable("rows").Stream()
+	streams.Transform(merged, func(r record, emit func(record)) error {
+		switch r.Time.UnixMilli() % 1000 {
+		case 0:
+			r.Time = time.Now().AddDate(1, 0, 0)
+		case 1:
+			r.Value = strings.Repeat("x", 2<<20)
+		}
+		emit(r)
+		return nil
+	}).To(text("ordered"))
+	if err := streams.Run(t.Context(), program, streams.Config{
+		ID:       "order",
+		Client:   []kgo.Opt{kgo.SeedBrokers(b.Addr)},
+		StateDir: t.TempDir(),
+		Workers:  2,
+		ToEnd:    true,
+		Logger:   slog.New(slog.DiscardHandler),
+	}); err != nil {
+		t.Fatal(err)
+	}
+
+	read := func(topic string) (values []string) {
+		readTopic(t, b.Addr, topic, func(r *kgo.Record) {
+			if !r.Attrs.IsControl() {
+				values = append(values, string(r.Value))
+			}
+		}, kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords())
+		return values
+	}
+	if got := read("ordered"); !slices.Equal(got, want) {
+		t.Errorf("the results are %v", got)
+	}
+	if dead := read("dead"); len(dead) != total-len(want) {
+		t.Errorf("the dead letters are %v", dead)
 	}
 }
 

@@ -33,7 +33,7 @@ type (
 		*Extra
 		Note    string
 		Skipped chan int  `json:"-"`
-		Dash    int8      `json:"-,"`
+		Dash    int8      `json:"-,"` //nolint:staticcheck // this tag names the field "-"
 		Empty   string    `json:",omitempty"`
 		Never   time.Time `json:"never,omitzero"`
 		ID      int64     `json:"id,string"`

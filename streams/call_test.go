@@ -47,6 +47,23 @@ func TestASlowStepDelaysNeitherCommitsNorTheEnd(t *testing.T) {
 	equal(t, "committed records", app.Status().Processed, calls.Load())
 }
 
+func TestAShutdownInterruptsTheResultsOfOneRecord(t *testing.T) {
+	t.Parallel() // it mostly waits
+	c := newCluster(t, "l", "o")
+	c.produce("l", at(1), "k="+strings.Repeat("x", 100_000))
+	var calls atomic.Int64
+	b := streams.NewBuilder()
+	b.OnError(streams.Skip())
+	streams.FlatMapValues(left(b), chars).Peek(func(_, _ string) {
+		calls.Add(1)
+		_ = retry.Sleep(t.Context(), 50*ms) // the service's latency
+	}).To(text("o"))
+	app, stop := c.start(b, c.config())
+	wait.Until(t, "the first call", func() bool { return calls.Load() > 0 })
+	stop()
+	equal(t, "committed and skipped records", app.Status().Processed+app.Status().Bad, 0)
+}
+
 func TestCallRunsKeysConcurrentlyAndEachInOrder(t *testing.T) {
 	const concurrency = 4
 	var (

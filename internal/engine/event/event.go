@@ -14,12 +14,14 @@
 package event
 
 import (
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
 	"maps"
 	"slices"
+	"sync/atomic"
 
 	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/engine/store"
@@ -107,10 +109,16 @@ func (o *Outlet[K, V]) Flush() (err error) {
 	return err
 }
 
+var errInterrupted = fmt.Errorf("a step was interrupted: %w", context.Canceled)
+
 // Each returns a Flow that calls f for each event, and then flushes o.
 func Each[K, V, K2, V2 any](o *Outlet[K2, V2], f func(*Event[K, V]) error) Flow[K, V] {
 	return func(batch []Event[K, V]) error {
 		for i := range batch {
+			// One record can cause thousands of events, as when it closes windows, and each may meet a slow function.
+			if o.scope.interrupt.Load() {
+				return errInterrupted
+			}
 			o.scope.Source = batch[i].Source
 			if err := f(&batch[i]); err != nil {
 				return err
@@ -190,11 +198,12 @@ type Scope struct {
 	// Source is that of the event on which an operator is working. It names the record if a function panics.
 	Source *topology.Record
 
-	env      engine.Env
-	time     int64             // the time of the record that last changed a store; the timestamp of tombstones
-	saved    map[uint32]int64  // the counters of the last commit, by the CRC-32 of their names
-	counters map[uint32]*int64 // the counters in use; only they are saved again
-	flushers []func() error    // run in this order before each commit
+	interrupt *atomic.Bool
+	env       engine.Env
+	time      int64             // the time of the record that last changed a store; the timestamp of tombstones
+	saved     map[uint32]int64  // the counters of the last commit, by the CRC-32 of their names
+	counters  map[uint32]*int64 // the counters in use; only they are saved again
+	flushers  []func() error    // run in this order before each commit
 }
 
 // counterIDSize is the length of a counter's ID in the saved state of a task, which is
@@ -207,6 +216,7 @@ const counterIDSize = 4
 // NewScope returns the scope of a task, with the counters of its last commit.
 func NewScope(ctx topology.Context, p Policy) (*Scope, error) {
 	s := &Scope{Policy: p, Context: ctx, saved: map[uint32]int64{}, counters: map[uint32]*int64{}}
+	s.interrupt = ctx.Interrupt()
 	// Caches get half of a Budget. No store counts against this budget, so it is doubled.
 	s.env = engine.Env{Budget: store.NewBudget(2 * ctx.CacheBytes()), Batch: p.Batch}
 

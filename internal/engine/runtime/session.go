@@ -36,6 +36,9 @@ type session struct {
 
 	worked   atomic.Bool // a worker may have changed the local state since it was measured
 	measured time.Time   // only the monitor uses it
+	warned   time.Time   // likewise; see warnIfHeldUp
+
+	interrupt atomic.Bool // see topology.Context.Interrupt
 
 	// The rest is guarded by App.mu.
 	claims      map[taskID]*claim
@@ -63,7 +66,11 @@ func (s *session) run(parent context.Context, c *conn) error {
 	grace, cancel := context.WithCancel(context.WithoutCancel(parent))
 	defer cancel()
 	context.AfterFunc(ctx, func() {
-		if retry.Sleep(grace, s.timing.grace) == nil {
+		// A task that is still in a slow batch halfway through gives up its uncommitted work.
+		if retry.Sleep(grace, s.timing.grace/2) == nil {
+			s.interrupt.Store(true)
+		}
+		if retry.Sleep(grace, s.timing.grace/2) == nil {
 			cancel()
 		}
 	})
@@ -157,6 +164,7 @@ func (s *session) monitor(ctx context.Context, c *conn, loaded <-chan struct{}) 
 			continue
 		}
 		checked = time.Now()
+		s.warnIfHeldUp(checked)
 		if err := s.cleanLocalState(unclaimed, checked); err != nil {
 			return err
 		}

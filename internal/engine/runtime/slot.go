@@ -236,6 +236,7 @@ func (w *worker) start(s *slot) (err error) {
 		Sub:       s.sub,
 		Partition: s.id.Partition,
 		Sink:      w.producer,
+		Interrupt: &w.interrupt,
 		Wake:      w.loop.wake,
 		Report:    w.report,
 		Search:    cmp.Or(w.searches[s.id], &task.Search{}),

@@ -139,8 +139,16 @@ func (a *App) Status() Status {
 // may date from before the batch was fetched.
 func (w *worker) isHeldUp() bool {
 	const after = 500 * time.Millisecond
+	return w.busyFor() > after
+}
+
+// busyFor returns how long the worker's current pass has taken, or 0 if the worker is waiting.
+func (w *worker) busyFor() time.Duration {
 	since := w.busySince.Load()
-	return since != 0 && time.Since(time.Unix(0, since)) > after
+	if since == 0 {
+		return 0
+	}
+	return time.Since(time.Unix(0, since))
 }
 
 // state returns the state of the instance. The caller holds App.mu.
@@ -162,4 +170,23 @@ func (s *session) state() State {
 		}
 	}
 	return Running
+}
+
+// warnIfHeldUp logs that a worker has been in one batch or commit for so long that its transaction may time out. The
+// worker would then repeat the same work without end, and its aborts alone would not tell why.
+func (s *session) warnIfHeldUp(now time.Time) {
+	limit := s.cfg.TransactionTimeout / 2
+	longest := time.Duration(0)
+	s.mu.Lock()
+	for _, c := range s.claims {
+		if c.worker != nil && s.plan.Topology.Subtopologies[c.slot.sub].Paced {
+			longest = max(longest, c.worker.busyFor())
+		}
+	}
+	s.mu.Unlock()
+	if longest > limit && now.Sub(s.warned) > limit {
+		s.warned = now
+		s.log.Warn("one batch or commit is taking long; unless the cluster is unreachable, a slow function gets many "+
+			"results at once, as from closing windows, and belongs in streams.Call", "duration", longest.Round(time.Second))
+	}
 }

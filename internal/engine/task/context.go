@@ -2,6 +2,7 @@ package task
 
 import (
 	"fmt"
+	"sync/atomic"
 
 	"ottla.dev/ottla/internal/engine/topology"
 )
@@ -22,6 +23,7 @@ func (c *taskContext) Now() int64                  { return c.now }
 func (c *taskContext) Saved() []byte               { return c.state.saved }
 func (c *taskContext) CacheBytes() int64           { return c.cfg.CacheBytes() }
 func (c *taskContext) RequestCommit()              { c.wantCommit = true }
+func (c *taskContext) Interrupt() *atomic.Bool     { return c.cfg.Interrupt }
 func (c *taskContext) Wake()                       { c.cfg.Wake() }
 func (c *taskContext) Report(err error)            { c.cfg.Report(err) }
 func (c *taskContext) Ignored()                    { c.counts.Ignored++ }

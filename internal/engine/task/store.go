@@ -385,7 +385,8 @@ func Load(g *topology.Global, w Writer, r *topology.Record) (kept bool, err erro
 	value := r.Value
 	if g.Entry != nil {
 		if key, value, err = g.Entry(r); err != nil {
-			return false, fmt.Errorf("global store %q: record at offset %d of topic %q: %w", g.Store, r.Offset, g.Topic, err)
+			return false, fmt.Errorf("global store %q: record at offset %d of topic %q: %w",
+				g.Store, r.Offset, g.Topic, err)
 		}
 	}
 	if key == nil {

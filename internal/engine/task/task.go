@@ -14,6 +14,7 @@
 package task
 
 import (
+	"sync/atomic"
 	"time"
 
 	"ottla.dev/ottla/internal/engine/topology"
@@ -74,9 +75,10 @@ type Config struct {
 	Bases     []Base     // for each store
 	Globals   []Base     // for each global store
 	Sink      Sink
-	// Wake and Report implement the methods of topology.Context.
-	Wake   func()
-	Report func(error)
+	// Interrupt, Wake and Report implement the methods of topology.Context. Interrupt may be nil.
+	Interrupt *atomic.Bool
+	Wake      func()
+	Report    func(error)
 	// Search must be the same each time that the task is opened. It may be nil if the caller never calls Narrow.
 	Search *Search
 }
@@ -119,6 +121,9 @@ type Task struct {
 // Open opens the front end's task at the wall time now.
 func Open(cfg Config, now int64) (*Task, error) {
 	top := cfg.Layout.Topology
+	if cfg.Interrupt == nil {
+		cfg.Interrupt = new(atomic.Bool)
+	}
 	if cfg.Search == nil {
 		cfg.Search = &Search{}
 	}

@@ -1,6 +1,9 @@
 package topology
 
-import "errors"
+import (
+	"errors"
+	"sync/atomic"
+)
 
 // This file has the two interfaces between an application's code and the runtime. The streams library and SQL implement
 // Task, which the runtime calls with records, watermarks and the wall time. A Task acts only through its Context. The
@@ -154,6 +157,9 @@ type Context interface { //nolint:interfacebloat // it is all that a task can do
 	CacheBytes() int64
 	// RequestCommit asks for a commit soon after the current call.
 	RequestCommit()
+	// Interrupt returns a flag that is set when a shutdown cannot wait any longer for the current call of the task. The
+	// call should then return an error with context.Canceled.
+	Interrupt() *atomic.Bool
 	// Wake asks for a call of Background.Collect. Any goroutine may call it, also after the task has been closed.
 	Wake()
 	// Report logs a failure that the task retries. It is as safe to call as Wake.
