@@ -220,3 +220,55 @@ func TestTablesThatAreOnlyQueried(t *testing.T) {
 	}
 	equal(t, "phase", globalApp.Status().Phase, streams.Running)
 }
+
+func TestStepsThatComeAndGoAreReported(t *testing.T) {
+	c := newCluster(t, "l")
+	admin := kadm.NewClient(c.client)
+	var log syncBuffer
+	cfg := c.config()
+	cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
+	program := func(name string) builder {
+		b := streams.NewBuilder()
+		left(b).GroupByKey().Reduce(name, concat)
+		return b
+	}
+	// deploy runs the program until both tasks have processed a record.
+	deploy := func(name string) {
+		t.Helper()
+		c.produce("l", time.Time{}, numbered(10, 10))
+		app, stop := c.start(program(name), cfg)
+		wait.Until(c, "the records", func() bool { return app.Status().Processed >= 10 })
+		stop()
+	}
+	warned := func(text string) bool { return strings.Contains(log.String(), text) }
+	deploy("a")
+	equal(t, "a warning at the first start", warned("starts with empty state") || warned("count twice"), false)
+	deploy("b")
+	equal(t, "a warning after the rename", warned("starts with empty state"), true)
+	mentions(t, streams.Run(t.Context(), program("a"), cfg), `store "a" is outdated`, `"a:outdated"`)
+
+	var start kadm.Offsets
+	start.AddOffset("l", 0, 0, -1)
+	must(t, admin.CommitAllOffsets(t.Context(), "app", start))
+	deploy("b")
+	equal(t, "a warning after the offsets were set", warned("count twice"), true)
+
+	_, err := admin.DeleteTopic(t.Context(), "app-b-changelog")
+	must(t, err)
+	mentions(t, streams.Run(t.Context(), program("b"), cfg), "ottla topic undelete app-b-changelog")
+	cfg.AcceptChanges = []string{"b:empty", "a:outdated"}
+	deploy("b")
+	deploy("a")
+}
+
+func TestARenamedRepartitionLosesNoRecords(t *testing.T) {
+	c := newCluster(t, "l")
+	c.produce("l", time.Time{}, "k=v")
+	program := func(name string) builder {
+		b := streams.NewBuilder()
+		streams.TryMapValues(left(b).Repartition(name, 0), func(string) (string, error) { return "", errors.New("down") })
+		return b
+	}
+	mentions(t, streams.Run(t.Context(), program("first"), c.config()), "down") // before it has committed the record
+	mentions(t, streams.Run(t.Context(), program("second"), c.config()), "app-first-repartition", "unprocessed records")
+}

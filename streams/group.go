@@ -12,7 +12,8 @@ import (
 )
 
 // Grouped is a stream that is ready to be aggregated by key. The name of an aggregation is that of its
-// store. Aggregations emit a change for each record, whose time is the highest of the records so far.
+// store. Aggregations emit a change for each record, whose time is the highest of the records so far. A time
+// that is more than an hour in the future is not passed on to the changes of later records.
 type Grouped[K, V any] struct{ port *port[K, V] }
 
 // GroupByKey groups the records by their keys. After a step that computes keys, each aggregation

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/streams"
@@ -157,4 +158,19 @@ func TestRecordsChooseTheirTopics(t *testing.T) {
 	equal(t, "blue", c.consume("blue", 1), []string{"b=blue"})
 	equal(t, "dead letters", c.consume("dead", 4),
 		[]string{"c=green", "e=app-counts-changelog", "f=__consumer_offsets", "g=../x"})
+
+	_, err := kadm.NewClient(c.client).DeleteTopic(t.Context(), "red")
+	must(t, err)
+	c.produce("l", at(1), "h=red h=blue")
+	equal(t, "blue after the deletion of red", c.consume("blue", 2), []string{"b=blue", "h=blue"})
+	equal(t, "the last dead letter", c.consume("dead", 5)[4], "h=red")
+}
+
+func TestLaterResultsOfAKeyDoNotInheritATimeFromNextYear(t *testing.T) {
+	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+	b := streams.NewBuilder()
+	left(b).GroupByKey().Reduce("all", concat).Stream().To(text("o"))
+	d := streamstest.New(t, b, streamstest.StartAt(now))
+	streamstest.WriteRecords(d, text("l"), record{Time: now.AddDate(1, 0, 0)}, record{Time: now})
+	equal(t, "the time of the second result", streamstest.Read(d, text("o"))[1].Time, now)
 }

@@ -78,7 +78,7 @@ func (c goJSON) appendNull(dst []byte, g *goType, s *decode.Schema) ([]byte, err
 		return append(dst, "[]"...), nil
 	case g.nilIsEmpty && s.Kind == value.Object:
 		return append(dst, "{}"...), nil
-	case g.nilIsEmpty && s.Kind == value.Bytea:
+	case g.nilIsEmpty && (s.Kind == value.Bytea || g.kind == value.Bytea):
 		return append(dst, `""`...), nil
 	case c.format == decode.Avro: // FromJSON would take a top-level null for the string "null"
 		return nil, errors.New("the value is nil, and the schema does not allow null")

@@ -69,6 +69,7 @@ func TestGoEncoderWritesGoTypes(t *testing.T) {
 			`{"day":20484}`,
 		},
 		{"string", "AVRO", `"string"`, "a", `"a"`},
+		{"bytes in JSON", "JSON", `{"type":"string"}`, []byte{0xe9}, `"6Q=="`},
 		{"well-known types", "PROTOBUF", `syntax = "proto3"; import "google/protobuf/timestamp.proto";
 			import "google/protobuf/duration.proto";
 			message R { google.protobuf.Timestamp at = 1; google.protobuf.Duration took = 2; bytes raw = 3; }`, struct {

@@ -134,6 +134,7 @@ func (c typeCheck) check(g *goType, s *decode.Schema) error {
 	switch {
 	case len(s.Fields) > 0 && s.Kind != value.Object && !strings.HasPrefix(s.Name, "google.protobuf."):
 		return fmt.Errorf("the logical type %s cannot be written", s.Name)
+	case g.kind == value.Bytea && s.Kind == value.Text && c.format == decode.JSONSchema: // JSON has bytes as base64
 	case !slices.Contains(goKindsFor(s.Kind), g.kind):
 		return fmt.Errorf("the Go type %s does not fit the schema's type %s", g.name, s.Kind)
 	case g.kind == value.Object && g.elem == nil:

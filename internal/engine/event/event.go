@@ -300,6 +300,15 @@ func (s *Scope) Flush() error {
 	return s.Context.Save(data)
 }
 
+// later returns the time of a result that an event has computed with a stored row, which is the later of both times. But
+// one record from next year must not pass its time on to all later results of its key, which the broker would reject.
+func (s *Scope) later(event, stored int64) int64 {
+	if stored <= event || !s.Context.Plausible(stored) && s.Context.Plausible(event) {
+		return event
+	}
+	return stored
+}
+
 // StreamClock is the time by which one operator closes windows and decides that events are late: the highest event time
 // that has reached the operator or, with Policy.Watermarks, the watermark.
 type StreamClock struct {

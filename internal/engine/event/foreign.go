@@ -167,7 +167,7 @@ func (j *ForeignJoin[K, L, F, R, V]) Responder(
 		if !found.OK {
 			found.Time = engine.Start // so that the response has the time of the subscription
 		}
-		return respond(key, header, r.Headers, max(r.Time, found.Time))
+		return respond(key, header, r.Headers, s.later(r.Time, found.Time))
 	}
 
 	// A change of a right row goes to all its subscribers, whose entries share the foreign key as their prefix.

@@ -367,7 +367,7 @@ func JoinChanges[K, T, O, V any](
 		change := Event[K, V]{Key: e.Key, Meta: e.Derived()}
 		alone := found.OK && outer.Right // the other table's row has a result even without a row on this side
 		if found.OK {
-			change.Time = max(e.Time, found.Time)
+			change.Time = s.later(e.Time, found.Time)
 		}
 		switch {
 		case !e.Null:

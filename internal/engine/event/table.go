@@ -126,7 +126,7 @@ func AggregateByKey[K, V, A any](s *Scope, rows *Rows[A], keys Format[K], fold F
 				return topology.Fault{Err: err}
 			}
 			change.Old = out.Keep(entry.Value.value)
-			change.Time = max(e.Time, entry.Value.time)
+			change.Time = s.later(e.Time, entry.Value.time)
 		}
 		if subtract {
 			change.Value = fold.Subtract(change.Value, *e.Old)

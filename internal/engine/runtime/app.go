@@ -217,7 +217,7 @@ func (a *App) runSession(ctx context.Context, first bool) error {
 		defer cancel()
 	}
 	s := &session{App: a, claims: map[taskID]*claim{}}
-	s.plan, err = makePlan(setup, c, a.layout, a.cfg.ReplicationFactor)
+	s.plan, err = a.makePlan(setup, c)
 	if err == nil {
 		err = s.runPreflight(ctx, c)
 	}

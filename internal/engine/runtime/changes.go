@@ -6,10 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"maps"
 	"slices"
-	"strings"
-	"time"
 
 	"ottla.dev/ottla/internal/engine/task"
 	"ottla.dev/ottla/internal/engine/topology"
@@ -119,38 +116,4 @@ func (p *preflight) checkUnused(ctx context.Context, c *topology.Contents, chang
 		return fmt.Errorf("%s, and %w; stop them first; %s", changed, errOthersRunning, accept)
 	}
 	return err
-}
-
-// abandonedTimeout limits reportAbandoned, which only warns.
-const abandonedTimeout = 5 * time.Second
-
-// reportAbandoned warns of records that wait in a repartition topic which the topology no longer has, as after a
-// GroupBy got a new name. Their input offsets are committed, so no task will ever process them.
-func (p *preflight) reportAbandoned(ctx context.Context) {
-	removed := map[string]bool{}
-	for id := range p.committed {
-		if isInternal(p.cfg.ID, id.topic) && !strings.HasSuffix(id.topic, "-changelog") && p.plan.Index(id.topic) < 0 {
-			removed[id.topic] = true
-		}
-	}
-	if len(removed) == 0 {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, abandonedTimeout)
-	defer cancel()
-	topics := slices.Sorted(maps.Keys(removed))
-	c, err := p.dialTopics(ctx, topics)
-	if err != nil {
-		return
-	}
-	defer c.close()
-	if c.retry(ctx, c.refresh) != nil {
-		return
-	}
-	for _, topic := range topics {
-		if found, _ := p.holdsData(ctx, c, topic); found {
-			p.log.Warn("a repartition topic that the program no longer uses has unprocessed records, so the results "+
-				"lack them; "+p.layout.ResetAdvice()+", or delete the topic if they do not matter", "topic", topic)
-		}
-	}
 }

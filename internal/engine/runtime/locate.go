@@ -35,6 +35,7 @@ type inputLocation struct {
 	truncation *fetch.TruncationError
 	lastStable int64
 	gaps       gap.List
+	moved      bool // a tool has set the committed offset
 }
 
 // locate finds the location of a task. It runs in the background.
@@ -119,6 +120,7 @@ func (w *worker) locateCommitted(ctx context.Context, p partitionID, committed p
 		position:    committed.Position,
 		cursor:      cursor,
 		truncation:  truncation,
+		moved:       !task.IsOwn(committed.Metadata),
 		lastStable:  r.end,
 		gaps:        r.gaps,
 	}

@@ -2,6 +2,7 @@ package runtime
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"ottla.dev/ottla/internal/client/fetch"
@@ -79,4 +80,19 @@ func (p *producer) describe(name string) (partitions int32, err error) {
 	}
 	p.named.missing[name] = time.Now()
 	return 0, nil
+}
+
+// unlessDeleted returns err, an error of writing the batches, unless one of their topics is a named topic that has been
+// deleted. Retries would then never end, so it returns an abortError. In the next attempt, Lookup fails for the topic.
+func (c *conn) unlessDeleted(batches []*partitionBatches, err error) error {
+	isNamed := func(s *partitionBatches) bool { return s.to.named }
+	if !retriable(err) || !slices.ContainsFunc(batches, isNamed) || c.refresh() != nil {
+		return err
+	}
+	for _, s := range batches {
+		if s.to.named && len(c.topic(s.to.topic).Leaders) == 0 {
+			return abortError{fmt.Errorf("topic %q has been deleted", s.to.topic)}
+		}
+	}
+	return err
 }

@@ -59,7 +59,12 @@ func (p *preflight) attempt(ctx context.Context) (err error) {
 	if err := p.checkPlacement(ctx); err != nil {
 		return err
 	}
-	p.reportAbandoned(ctx)
+	if err := p.checkReturned(ctx); err != nil {
+		return err
+	}
+	if err := p.checkAbandoned(ctx); err != nil {
+		return err
+	}
 	return p.commitStart(ctx)
 }
 

@@ -62,7 +62,8 @@ type producer struct {
 // An outPartition is the producer's state for one partition.
 type outPartition struct {
 	partitionID
-	limit    int // the maximum size of a batch
+	named    bool // the topic is not in the plan; see namedTopics
+	limit    int  // the maximum size of a batch
 	filling  []*outBatch
 	spare    []*outBatch
 	sequence int32 // of the next batch; only the goroutine that sends uses it
@@ -139,6 +140,7 @@ func (p *producer) partition(topic int, partition int32) *outPartition {
 		out.limit = min(p.plan.info[topic].maxBatch, maxBatchBytes)
 	} else {
 		out.topic = p.named.names[topic-len(p.plan.Topics)]
+		out.named = true
 	}
 	p.partitions[topic][partition] = out
 	return out
@@ -273,7 +275,7 @@ func (p *producer) deliver(pending []*partitionBatches) error {
 		err := p.conn.retry(p.conn.ctx, func() error {
 			err := p.round(pending)
 			pending = slices.DeleteFunc(pending, func(s *partitionBatches) bool { return s.sent == len(s.builders) })
-			return p.conn.refreshAfter(err)
+			return p.conn.unlessDeleted(pending, p.conn.refreshAfter(err))
 		})
 		if err != nil {
 			return classify(err)

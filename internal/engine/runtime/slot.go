@@ -224,11 +224,27 @@ func (w *worker) checkStateHasOffsets(s *slot) error {
 	return nil
 }
 
+// warnOfMovedOffsets warns if a task has state, and a tool such as `ottla group reset-offsets` has set its offsets. The
+// operator may want exactly that, to skip a bad record, so it is no error.
+func (w *worker) warnOfMovedOffsets(s *slot) {
+	moved := slices.ContainsFunc(s.location.inputs, func(in inputLocation) bool { return in.moved })
+	hasState := func(rs *restorer) bool {
+		empty, err := rs.store.isEmpty()
+		return err == nil && !empty
+	}
+	if moved && slices.ContainsFunc(s.restorers, hasState) {
+		w.log.Warn("another tool has set the offsets of a task with state, so records that are read again count twice, "+
+			"and skipped records are missing; to compute the state again, "+w.layout.ResetAdvice(),
+			"task", s.id.Sub, "partition", s.id.Partition)
+	}
+}
+
 // start opens the task on its restored stores.
 func (w *worker) start(s *slot) (err error) {
 	if err := w.checkStateHasOffsets(s); err != nil {
 		return w.unlessReplaced(err)
 	}
+	w.warnOfMovedOffsets(s)
 	w.closeRestorers(s)
 	cfg := task.Config{
 		Options:   w.options,

@@ -71,14 +71,29 @@ func resolve(c *conn, l *topology.Layout) (*topology.Layout, error) {
 }
 
 // makePlan checks the user topics, and creates and checks the internal topics.
-func makePlan(ctx context.Context, c *conn, l *topology.Layout, replicas int16) (*plan, error) {
+func (a *App) makePlan(ctx context.Context, c *conn) (*plan, error) {
 	p := &plan{}
 	attempts := 0
+	checked := false
+	create := func(missing []topology.Topic) error {
+		if !checked {
+			err := a.checkMissing(ctx, c, p.Layout, missing)
+			// Another instance may have created the topic, which is not in this broker's metadata yet.
+			if errors.As(err, new(deletedError)) && attempts < resolveAttempts {
+				attempts++
+				return transportError{err}
+			} else if err != nil {
+				return err
+			}
+			checked = true
+		}
+		return createTopics(c, missing, a.cfg.ReplicationFactor)
+	}
 	err := c.retry(ctx, func() (err error) {
 		if err := c.refresh(); err != nil {
 			return err
 		}
-		if p.Layout, err = resolve(c, l); err != nil {
+		if p.Layout, err = resolve(c, a.layout); err != nil {
 			attempts++
 			// A topic that has just been created may not be in this broker's metadata yet. Make the error retriable at
 			// first.
@@ -91,7 +106,7 @@ func makePlan(ctx context.Context, c *conn, l *topology.Layout, replicas int16) 
 			return len(c.topic(t.Name).Leaders) > 0
 		})
 		if len(missing) > 0 {
-			if err := createTopics(c, missing, replicas); err != nil {
+			if err := create(missing); err != nil {
 				return err
 			}
 			// This error is retriable, so the loop continues until the new topics appear in the metadata.

@@ -112,7 +112,7 @@ func (t *transaction) addPartitions(batches []*partitionBatches) error {
 				}
 			}
 		}
-		return err
+		return t.conn.unlessDeleted(batches, err)
 	}))
 }
 

@@ -29,6 +29,8 @@ func (c *taskContext) Report(err error)            { c.cfg.Report(err) }
 func (c *taskContext) Ignored()                    { c.counts.Ignored++ }
 func (c *taskContext) Unprovoked()                 { c.unprovoked = true }
 
+func (c *taskContext) Plausible(time int64) bool { return c.cfg.TrustFuture || time-maxAhead <= c.now }
+
 func (c *taskContext) Store(name string) topology.Store {
 	for _, stores := range [][]*Store{c.stores, c.globals} {
 		for _, s := range stores {

@@ -6,7 +6,6 @@ import (
 	"hash/crc32"
 	"maps"
 	"slices"
-	"strings"
 
 	"ottla.dev/ottla/internal/engine/topology"
 )
@@ -22,12 +21,15 @@ const (
 	// maxDescriptions limits the bytes that full descriptions add to every commit.
 	maxDescriptions   = 1200
 	descriptionIDSize = 4
+	// removedID is the ID of the list of the IDs whose descriptions are from steps that the topology no longer has.
+	removedID = 0
 )
 
 // describe sets the descriptions that the task commits.
 func (t *Task) describe() {
 	stored := t.state.descriptions
 	removed := decodeDescriptions(stored)
+	delete(removed, removedID)
 	var own []*topology.Contents
 	for i := range t.cfg.Layout.Topology.Contents {
 		c := &t.cfg.Layout.Topology.Contents[i]
@@ -52,19 +54,44 @@ func (t *Task) describe() {
 		full = appendDescription(full, c.ID(), description)
 	}
 	// The changelog of a removed step stays on the cluster, and a later step with the same name would restore it.
+	var absent []byte
 	for _, id := range slices.Sorted(maps.Keys(removed)) {
-		if longer := appendDescription(full, id, removed[id]); len(longer) <= maxDescriptions {
-			full = longer
+		longer := appendDescription(full, id, removed[id])
+		if len(longer)+len(absent) > maxDescriptions {
+			continue
 		}
+		full = longer
+		if !t.hasStore(id) {
+			absent = binary.BigEndian.AppendUint32(absent, id)
+		}
+	}
+	if len(absent) > 0 {
+		full = appendDescription(full, removedID, absent)
 	}
 	t.state.descriptions = full
 	t.state.briefDescriptions = brief
 
 	// A task without new input would keep the descriptions of the previous deployment, or have none at all.
-	hasCommitted := slices.ContainsFunc(t.cfg.Positions, func(p Position) bool {
-		return strings.HasPrefix(p.Metadata, metadataPrefix)
-	})
+	hasCommitted := slices.ContainsFunc(t.cfg.Positions, func(p Position) bool { return IsOwn(p.Metadata) })
 	t.changed = t.changed || hasCommitted && !bytes.Equal(stored, full)
+}
+
+// hasStore reports whether the topology has a store with the ID of a description.
+func (t *Task) hasStore(id uint32) bool {
+	return slices.ContainsFunc(t.cfg.Layout.Topology.Subtopologies, func(sub topology.Subtopology) bool {
+		return slices.ContainsFunc(sub.Stores, func(s topology.StoreSpec) bool {
+			return (&topology.Contents{Name: s.Name}).ID() == id
+		})
+	})
+}
+
+// Removed returns the IDs of the descriptions whose steps the task has run without.
+func Removed(descriptions map[uint32][]byte) map[uint32]bool {
+	ids := map[uint32]bool{}
+	for list := descriptions[removedID]; len(list) >= descriptionIDSize; list = list[descriptionIDSize:] {
+		ids[binary.BigEndian.Uint32(list)] = true
+	}
+	return ids
 }
 
 // describePartitionCounts describes each input whose keys matter and that has fewer partitions than the sub-topology

@@ -331,6 +331,9 @@ func (d *decoder) marks() [][]mark {
 	return writers
 }
 
+// IsOwn reports whether a task has committed the offset metadata, and not a tool that has set the offset.
+func IsOwn(metadata string) bool { return strings.HasPrefix(metadata, metadataPrefix) }
+
 // HasEnded reports whether the offset metadata of an input shows that it has reached End.
 func HasEnded(metadata string) bool {
 	var in input

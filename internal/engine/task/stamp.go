@@ -72,7 +72,7 @@ func (t *Task) openStampers() {
 
 // stamp returns r with its stamp. The result is valid until the next call.
 func (t *Task) stamp(s *stamper, r *topology.Record, partition int32) *topology.Record {
-	if t.cfg.TrustFuture || r.Time-maxAhead <= t.now {
+	if (*taskContext)(t).Plausible(r.Time) {
 		s.emitted = r.Time
 		s.orders[partition] = max(s.orders[partition], r.Time)
 		t.progress.highest = max(t.progress.highest, r.Time)

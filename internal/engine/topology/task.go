@@ -148,6 +148,8 @@ type Context interface { //nolint:interfacebloat // it is all that a task can do
 	StreamTime() int64
 	// Now returns the wall time as of the current call of the task.
 	Now() int64
+	// Plausible reports whether a time is at most an hour ahead of the wall time, as brokers require by default.
+	Plausible(time int64) bool
 	// Save sets up to MaxSaved bytes that are stored with each commit, such as the stream time of each
 	// operator. Saved returns them, also in a task that was opened later; at first they are empty.
 	Save(state []byte) error
