@@ -27,7 +27,7 @@ func isNull(s *Schema, v reflect.Value) bool {
 	return v.Kind() != reflect.Array && v.IsNil() && (s == nil || s.Optional)
 }
 
-// isBytes reports whether t is a slice or an array of bytes. Elements with methods, such as those of an enum with
+// isBytes reports whether t is a slice or an array of bytes. Elements with methods, as in an enum with
 // MarshalText, do not count as bytes.
 func isBytes(t reflect.Type) bool {
 	return (t.Kind() == reflect.Slice || t.Kind() == reflect.Array) && t.Elem().Kind() == reflect.Uint8 &&

@@ -66,7 +66,7 @@ func mapOf(key, value *connect.Schema) *connect.Schema {
 	return &connect.Schema{Type: connect.TypeMap, Key: key, Value: value}
 }
 
-// structOf returns the schema of a struct with the one field "f".
+// structOf returns the schema of a struct with a single field "f".
 func structOf(field *connect.Schema) *connect.Schema {
 	return &connect.Schema{Type: connect.TypeStruct, Fields: []connect.Field{{Name: "f", Schema: field}}}
 }

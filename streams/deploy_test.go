@@ -266,7 +266,8 @@ func TestARenamedRepartitionLosesNoRecords(t *testing.T) {
 	c.produce("l", time.Time{}, "k=v")
 	program := func(name string) builder {
 		b := streams.NewBuilder()
-		streams.TryMapValues(left(b).Repartition(name, 0), func(string) (string, error) { return "", errors.New("down") })
+		fails := func(string) (string, error) { return "", errors.New("down") }
+		streams.TryMapValues(left(b).Repartition(name, 0), fails)
 		return b
 	}
 	mentions(t, streams.Run(t.Context(), program("first"), c.config()), "down") // before it has committed the record

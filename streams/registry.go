@@ -13,7 +13,7 @@ import (
 // This file keeps the schema IDs of a registry out of stores and internal topics.
 //
 // A serializer writes the key {"id": 7} with the ID of its schema in front. After a new version of that schema, the
-// same key has other bytes and goes to another partition, so a count by those bytes would start again from zero. A
+// same key has other bytes and goes to another partition, so a count by key bytes would start again from zero. A
 // serde that writes schema IDs is therefore used only for its own topic. Steps get the decoded keys and values as if
 // an earlier step had computed them: they have the builder's serde for their type, and keys are repartitioned before
 // a step with state. Internal topics thus need no subjects, and a restore needs no registry.

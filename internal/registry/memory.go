@@ -12,7 +12,7 @@ import (
 )
 
 // InMemory returns the routes that serializers use, for tests that have no cluster. Requests go through the same
-// functions as those of a Registry, but the records of a change are applied to the state at once, and are not stored.
+// functions as in a Registry, but the records of a change are applied to the state at once, and are not stored.
 func InMemory() (http.Handler, error) {
 	defaults, err := parseSettings(nil)
 	r := &Registry{settings: defaults, log: slog.New(slog.DiscardHandler)}

@@ -49,7 +49,7 @@ import (
 	"ottla.dev/ottla/streams"
 )
 
-// Handler serves the metrics of some instances, and those of the Go runtime and the process. It panics if two of the
+// Handler serves the metrics of some instances, of the Go runtime and of the process. It panics if two of the
 // instances have the same ID.
 func Handler(apps ...*streams.App) http.Handler {
 	registry := metric.New()

@@ -28,7 +28,7 @@ shard_states() {
     }'
 }
 
-# due_shards prints all shards under custom settings, because no recorded pass had those settings.
+# due_shards prints all shards under custom settings, because no recorded pass had such settings.
 due_shards() { shard_states | awk -v all="${custom_settings:+1}" 'all || $2 != "passed" { print $1 }'; }
 
 # next_shard prints the shard that has waited longest, and prefers a shard that is due. Chance decides between shards

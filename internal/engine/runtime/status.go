@@ -187,6 +187,7 @@ func (s *session) warnIfHeldUp(now time.Time) {
 	if longest > limit && now.Sub(s.warned) > limit {
 		s.warned = now
 		s.log.Warn("one batch or commit is taking long; unless the cluster is unreachable, a slow function gets many "+
-			"results at once, as from closing windows, and belongs in streams.Call", "duration", longest.Round(time.Second))
+			"results at once, as from closing windows, and belongs in streams.Call",
+			"duration", longest.Round(time.Second))
 	}
 }

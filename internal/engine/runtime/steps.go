@@ -33,7 +33,8 @@ func (a *App) checkMissing(ctx context.Context, c *conn, l *topology.Layout, mis
 	}
 	for _, contents := range l.Topology.Contents {
 		topic := topology.ChangelogTopic(l.ID, contents.Name)
-		if contents.Repartition || !slices.ContainsFunc(missing, func(t topology.Topic) bool { return t.Name == topic }) {
+		isChangelog := func(t topology.Topic) bool { return t.Name == topic }
+		if contents.Repartition || !slices.ContainsFunc(missing, isChangelog) {
 			continue
 		}
 		acceptance := contents.Name + ":empty"
@@ -143,7 +144,8 @@ func (p *preflight) abandonedTopics(ctx context.Context, described map[uint32]bo
 		}
 	}
 	maps.DeleteFunc(topics, func(topic string, used bool) bool {
-		return !used || !isInternal(p.cfg.ID, topic) || strings.HasSuffix(topic, "-changelog") || p.plan.Index(topic) >= 0
+		return !used || !isInternal(p.cfg.ID, topic) || strings.HasSuffix(topic, "-changelog") ||
+			p.plan.Index(topic) >= 0
 	})
 	return slices.Sorted(maps.Keys(topics))
 }

@@ -12,7 +12,7 @@ import "slices"
 const movedKeys = 14
 
 // A Placement is a sample of a topic: for each partition, the distinct keys of its first records, in order. Null and
-// empty keys must be left out, because producers spread those.
+// empty keys must be left out, because producers spread such records.
 type Placement [][][]byte
 
 // SplitKey returns two partitions that have records of the same key, if there are any.

@@ -65,7 +65,7 @@ func (b *Builder) AddAssumptions(t *topology.Topology) {
 	}
 }
 
-// keyOrigin returns how a node makes the keys of its records, or 0 if it keeps those of its input.
+// keyOrigin returns how a node makes the keys of its records, or 0 if it keeps the keys of its input.
 func (n *Node) keyOrigin() shape.Origins {
 	switch n.Step {
 	case "SelectKey", "GroupBy", "GroupTableBy":
