@@ -15,7 +15,7 @@
 //
 //	ottla_streams_phase{phase}            1 for the instance's phase, and 0 for the others
 //	ottla_streams_lag                     input offsets that have not been processed
-//	ottla_streams_records_total           records processed and committed, including those of repartition topics
+//	ottla_streams_records_total           records processed and committed, also from repartition topics
 //	ottla_streams_late_records_total      records that arrived after their window had closed
 //	ottla_streams_bad_records_total       records skipped for an error or a null key
 //	ottla_streams_ignored_records_total   tombstones dropped by steps that compute keys, aggregate or join
