@@ -395,3 +395,27 @@ func TestProgramsThatCannotOrderABacklogGetAWarning(t *testing.T) {
 		equal(t, "the record has found its row", len(d.Driver.Read("o")) == 1, advised)
 	}
 }
+
+func TestARecordBeforeTheHistoryOfATableIsLate(t *testing.T) {
+	b := streams.NewBuilder()
+	streams.LeftJoinTable(left(b), versioned(b, "r"), leftPair)
+	d := streamstest.New(t, b)
+	streamstest.WriteRecords(d, text("r"), record{Time: at(1)}, record{Time: at(1000)})
+	streamstest.WriteRecords(d, text("l"), record{Time: at(2)}, record{Time: at(999)})
+	equal(t, "late records", d.Late(), 1)
+}
+
+func TestASecondBoundedRunWarnsThatItDoesNothing(t *testing.T) {
+	c := newCluster(t, "l")
+	b := streams.NewBuilder()
+	streams.GroupBy(left(b), "by-letter", letter).Count("counts")
+	for _, second := range []bool{false, true} {
+		var log syncBuffer
+		cfg := c.config()
+		cfg.ToEnd = true
+		cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
+		c.produce("l", at(1), "k=v")
+		must(t, streams.Run(t.Context(), b, cfg))
+		equal(t, "a warning", strings.Contains(log.String(), "to run it again, reset"), second)
+	}
+}

@@ -67,6 +67,7 @@ type Config struct {
 	// application stays ended until it is reset.
 	Until time.Time
 	// ToEnd makes the run bounded like Until, but ends at the current end of the inputs and skips nothing.
+	// A second run processes no new records unless the application has been reset.
 	ToEnd bool
 	// Watermarks makes the stream time that of the slowest input partition, across repartition topics too, and lets
 	// no window close before the records that exist at the first start have been read. Set it if these records are not

@@ -37,7 +37,8 @@ func TableOf[K, V any](b *Builder, topic Topic[K, V]) Table[K, V] {
 // VersionedTableOf is like [TableOf], but the table keeps each value for history after a later one has
 // replaced it. A join with a stream finds the value as of each record's time. A record that is older than
 // its key's latest one does not change joins with tables and aggregations, and one that is more than
-// history behind the table's stream time is late.
+// history behind the table's stream time is late. A stream's record that is so far behind finds a row only if the row
+// has not changed since; otherwise it finds none, and counts as late.
 func VersionedTableOf[K, V any](b *Builder, topic Topic[K, V], history time.Duration) Table[K, V] {
 	in := tableSource(b, topic)
 	out := withValues[V](in, in.add(graph.Node{

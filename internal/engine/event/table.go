@@ -280,7 +280,10 @@ func (v *Versions[K, V]) Lookup(key K, raw []byte, asOf int64) (Found[V], error)
 	// The time is before the retention period, so its version may have been pruned. The answer is certain only if the
 	// key's latest version was already current then.
 	found, err := ReadVersion(v.store, &v.values, raw, engine.End)
-	found.OK = found.OK && found.Time <= asOf
+	if found.Time > asOf {
+		found.OK = false
+		v.scope.Context.Late(1)
+	}
 	return found, err
 }
 

@@ -234,7 +234,10 @@ func (a *App) runSession(ctx context.Context, first bool) error {
 	a.setSession(s)
 	defer a.setSession(nil)
 	err = s.run(ctx, c)
-	if errors.Is(err, errFinished) && a.Status().Commits == 0 && len(s.plan.Subs) > 0 {
+	// A task that had already ended still commits, if it writes a repartition topic.
+	status := a.Status()
+	idle := status.Commits == 0 || status.Processed == 0 && s.openedEnded.Load()
+	if errors.Is(err, errFinished) && idle && len(s.plan.Subs) > 0 {
 		a.log.Warn("the bounded run has ended without this instance; to run it again, reset the application")
 	}
 	return err

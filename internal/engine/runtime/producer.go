@@ -170,7 +170,10 @@ func (p *producer) WriteFor(topic int, partition int32, r *topology.Record, orig
 	}
 	b := out.filling[len(out.filling)-1]
 	b.Add(r.Time, r.Key, r.Value, p.headers...)
-	if origin.Task != nil {
+	// A repartition topic takes any key and any time, so it can reject only a large record. Small records there do
+	// without their origins, which would cost a word count several percent of its throughput.
+	const smallBytes = 1 << 10
+	if origin.Task != nil && (topic >= len(p.plan.Topology.Repartitions) || size > smallBytes) {
 		const originBytes = 48
 		b.noteOrigin(origin)
 		size += originBytes + int(origin.Bytes)

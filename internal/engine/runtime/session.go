@@ -38,7 +38,8 @@ type session struct {
 	measured time.Time   // only the monitor uses it
 	warned   time.Time   // likewise; see warnIfHeldUp
 
-	interrupt atomic.Bool // see topology.Context.Interrupt
+	interrupt   atomic.Bool // see topology.Context.Interrupt
+	openedEnded atomic.Bool // a task had reached the end of a bounded run before this session
 
 	// The rest is guarded by App.mu.
 	claims      map[taskID]*claim

@@ -258,8 +258,7 @@ func (w *worker) start(s *slot) (err error) {
 		Search:    cmp.Or(w.searches[s.id], &task.Search{}),
 	}
 	w.searches[s.id] = cfg.Search
-	opened := time.Now()
-	cfg.Clock = func() time.Duration { return time.Since(opened) }
+	cfg.Clock = func() int64 { return time.Now().UnixMilli() }
 	for _, in := range s.location.inputs {
 		cfg.Positions = append(cfg.Positions, in.position)
 	}
@@ -284,6 +283,9 @@ func (w *worker) start(s *slot) (err error) {
 		return err
 	}
 	s.task.SetOrdering(w.ordering)
+	if s.task.Ended() {
+		w.openedEnded.Store(true)
+	}
 	s.state = Running
 	w.openInputs(s)
 	w.reportLostUpdates(s)

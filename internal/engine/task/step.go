@@ -2,7 +2,6 @@ package task
 
 import (
 	"fmt"
-	"time"
 
 	"ottla.dev/ottla/internal/engine/topology"
 )
@@ -14,10 +13,10 @@ import (
 
 const (
 	// maxPart is the size of a part while the front end is fast. It bounds the number of calls that a worker sits out
-	// when a service suddenly gets slow. Larger parts are not measurably faster.
-	maxPart = 8
-	// stepTime is how long a batch may take. After a part that took longer, parts start again with one record.
-	stepTime = 20 * time.Millisecond
+	// when a service suddenly gets slow. Smaller parts cost several percent of the throughput.
+	maxPart = 16
+	// stepTime is a batch's time in milliseconds. After a part that took longer, parts start again with one record.
+	stepTime = 20
 )
 
 // Step does a bounded amount of work: it processes one batch of records or one watermark record, or emits results of
@@ -53,11 +52,7 @@ func (t *Task) collect() (bool, error) {
 // processBatch processes consecutive records of one input, and reports whether there were any.
 func (t *Task) processBatch() (worked bool, _ error) {
 	paced := t.spec.Paced && t.cfg.Clock != nil
-	var began, lap time.Duration
-	if paced {
-		began = t.cfg.Clock()
-		lap = began
-	}
+	lap := t.now
 	for left, only := t.allowance(t.cfg.Batch), -1; left > 0; {
 		limit := left
 		if paced {
@@ -71,7 +66,9 @@ func (t *Task) processBatch() (worked bool, _ error) {
 		left -= len(part)
 		only = i
 		mark := t.inputs[i].isMark(&part[0])
-		if err := t.processPart(i, part); err != nil || mark || !paced {
+		// A short part ends the batch. Inputs that take turns have many parts of one record, which need no clock.
+		short := len(part) < limit
+		if err := t.processPart(i, part); err != nil || mark || !paced || short && len(part) == 1 {
 			return true, err
 		}
 		previous := lap
@@ -80,7 +77,7 @@ func (t *Task) processBatch() (worked bool, _ error) {
 		if lap-previous > stepTime {
 			t.part = 1
 		}
-		if lap-began > stepTime {
+		if short || lap-t.now > stepTime {
 			break
 		}
 	}

@@ -15,7 +15,6 @@ package task
 
 import (
 	"sync/atomic"
-	"time"
 
 	"ottla.dev/ottla/internal/engine/topology"
 )
@@ -61,8 +60,8 @@ type Options struct {
 	CacheBytes       func() int64
 	// TrustFuture lets times ahead of the wall clock advance the watermark. It is for tests without a clock.
 	TrustFuture bool
-	// Clock returns the time since any fixed instant. If it is nil, the time that a batch takes is not limited.
-	Clock func() time.Duration
+	// Clock returns the wall time. If it is nil, the time that a batch takes is not limited.
+	Clock func() int64
 }
 
 // Config describes a task.

@@ -117,7 +117,8 @@ func (t *Task) checkStoredCalls() error {
 	if missing > 0 {
 		return fmt.Errorf(
 			"partition %d: %d records wait in a Call step that the program no longer has under its name: "+
-				"run the earlier program until its lag is 0, or reset the application", t.Context.Partition(), missing)
+				"run the earlier program until its Status.Lag is 0, or reset the application",
+			t.Context.Partition(), missing)
 	}
 	return nil
 }
