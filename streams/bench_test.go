@@ -3,6 +3,7 @@ package streams_test
 import (
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -21,14 +22,16 @@ func (d discard) Store(string) topology.Store                     { return d }
 func (discard) CacheBytes() int64                                 { return 16 << 20 }
 func (discard) Saved() []byte                                     { return nil }
 func (discard) Save([]byte) error                                 { return nil }
-func (discard) Emit(int, *topology.Record) error                  { return nil }
-func (discard) EmitBy(int, *topology.Record, []byte) error        { return nil }
+func (discard) Interrupt() *atomic.Bool                           { return new(atomic.Bool) }
+func (discard) Unprovoked()                                       {}
 func (discard) ReverseScan(_, _ []byte, _ topology.Visitor) error { return nil }
 func (discard) Get([]byte) ([]byte, int64, bool, error)           { return nil, 0, false, nil }
 func (discard) Put(_, _ []byte, _ int64) error                    { return nil }
 func (discard) Delete([]byte, int64) error                        { return nil }
 func (discard) DeleteRange(_, _ []byte, _ int64) error            { return nil }
 func (discard) Expire(_, _ []byte) error                          { return nil }
+
+func (discard) EmitFor(int, *topology.Record, []byte, topology.Origin) error { return nil }
 
 // BenchmarkSteps reports the time for one input record, with 1,024 keys and a commit after 16 batches.
 func BenchmarkSteps(b *testing.B) {

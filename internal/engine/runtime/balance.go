@@ -106,8 +106,8 @@ func balance(leader *subscription, subscriptions []subscription) assignment {
 	reordered := slices.ContainsFunc(subscriptions, func(s subscription) bool { return s.Reordered })
 	for i := range subscriptions {
 		c := newCandidate(leader, &subscriptions[i])
-		// A worker of release 1.0.0 has joined, and gets nothing until the others have emptied their sorted buffers. They
-		// then join again.
+		// A worker of release 1.0.0 has joined, and gets nothing until the newer workers have emptied their sorted
+		// buffers. These workers then join again.
 		if reordered && !c.subscription.Orders {
 			clear(c.runs)
 		}

@@ -119,9 +119,6 @@ func (in *input) exhausted() bool {
 	return !in.present || in.end >= 0 && in.next >= in.end || in.own.time == topology.End
 }
 
-// Position returns the offset of an input's first record that has not been processed.
-func (t *Task) Position(input int) int64 { return t.inputs[input].position() }
-
 // Buffered returns the number of records that an input holds.
 func (t *Task) Buffered(input int) int { return len(t.inputs[input].queue) - t.inputs[input].head }
 

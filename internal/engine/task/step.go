@@ -162,8 +162,8 @@ func (t *Task) process(i int, batch []topology.Record) error {
 // Busy reports whether the front end is working on records in the background.
 func (t *Task) Busy() bool { return t.background != nil && t.background.Busy() }
 
-// Finished returns the offset of an input's first record whose results may be missing. Unlike Position, it accounts for
-// the work in the background.
+// Finished returns the offset of an input's first record whose results may be missing. That includes the records on
+// which a step is still working in the background.
 func (t *Task) Finished(input int) int64 {
 	position := t.inputs[input].position()
 	if t.background == nil {

@@ -33,8 +33,8 @@ type Clearance struct {
 
 // Upstream follows the tasks that feed the ordered inputs of one sub-topology. One goroutine at a time uses it.
 //
-// The horizon alone would not do. If the times of one busy partition are always an hour behind, the records of the
-// others would wait for an hour. So Upstream also runs a barrier: it notes the ends of the upstream topics, and waits
+// Waiting for the slowest task's time would not do. If a busy partition's times are always an hour behind, all other
+// partitions would wait for an hour. So Upstream also runs a barrier: it notes the upstream topics' ends, and waits
 // until they have been processed, one topic after the other in the direction of the data. The records that the reader
 // had before then are settled, because all that is still to come has arrived later than they did.
 type Upstream struct {

@@ -161,7 +161,7 @@ func (r *Runner) attempts(c *Call) (any, error) {
 	}
 }
 
-// attempt holds a slot only while the function runs, so that keys which keep failing do not starve the others.
+// attempt holds a slot only while the function runs, so that keys which keep failing do not starve other keys.
 func (r *Runner) attempt(c *Call) (_ any, err error) {
 	select {
 	case r.cfg.Slots <- struct{}{}:
