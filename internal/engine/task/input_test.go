@@ -41,7 +41,7 @@ func TestMaxTaskIdle(t *testing.T) {
 		}
 		task.Push(0, &topology.Record{Timestamp: 2})
 		task.Push(1, &topology.Record{Timestamp: 1})
-		if more, err := task.Step(1000); !more || task.Position(1) != 1 {
+		if more, err := task.Step(1000); !more || task.Finished(1) != 1 {
 			t.Fatalf("%+v: the oldest record was not processed: %v", c, err)
 		}
 		task.Fetched(1, 1, c.drained)
