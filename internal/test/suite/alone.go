@@ -37,7 +37,8 @@ func Alone(t *testing.T) bool {
 		t.Fatal(err)
 	}
 	cmd := exec.CommandContext(t.Context(), binary, aloneFlags(t)...) //nolint:gosec // the running test binary
-	cmd.Env = append(os.Environ(), aloneVariable+"=1")
+	// ./test raises GOGC to save time. A heap limit that includes uncollected garbage holds only with Go's default.
+	cmd.Env = append(os.Environ(), aloneVariable+"=1", "GOGC=100")
 	out, err := cmd.CombinedOutput()
 	ended := func(result string) bool {
 		return strings.Contains(string(out), fmt.Sprintf("--- %s: %s (", result, t.Name()))
