@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"pgregory.net/rapid"
 
@@ -346,6 +347,29 @@ func TestABacklogOnAClusterIsCountedCompletely(t *testing.T) {
 
 	c.produce("l", at(1), "k=a")
 	wait.Until(t, "the late record in the log", func() bool { return strings.Contains(log.String(), "late records") })
+}
+
+// The application notices a new partition only after some seconds. Later records must wait for that partition's records.
+func TestRecordsInANewPartitionAreNotOvertaken(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, "o")
+	c.create("l", 1, nil)
+	b := streams.NewBuilder()
+	concat := func(all, v string) string { return all + v }
+	left(b).Repartition("merged", 1).GroupByKey().Reduce("all", concat).Stream().To(text("o"))
+	c.start(b, c.config())
+	c.produce("l", at(1), "k=a")
+	c.consume("o", 1)
+
+	grown, err := kadm.NewClient(c.connect()).CreatePartitions(t.Context(), 1, "l")
+	must(t, errors.Join(err, grown.Error()))
+	manual := c.connect(kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	for i, value := range []string{"b", "c"} {
+		r := &kgo.Record{Topic: "l", Partition: int32(1 - i), Key: []byte("k"), Value: []byte(value)}
+		r.Timestamp = at(int64(2 + i))
+		must(t, manual.ProduceSync(t.Context(), r).FirstErr())
+	}
+	equal(t, "records", c.consume("o", 3), []string{"k=a", "k=ab", "k=abc"})
 }
 
 type syncBuffer struct {

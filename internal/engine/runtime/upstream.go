@@ -1,6 +1,7 @@
 package runtime
 
 import (
+	"slices"
 	"time"
 
 	"ottla.dev/ottla/internal/client/fetch"
@@ -20,6 +21,7 @@ const maxProbePause = 250 * time.Millisecond
 // A prober gets the clearances for a worker's tasks of one sub-topology, with one series of requests for all of them.
 type prober struct {
 	upstream *task.Upstream // used in the background
+	topics   []int          // SubLayout.Upstream
 	busy     bool           // a probe or the pause after it is in progress
 }
 
@@ -50,12 +52,16 @@ func (w *worker) probe(p *prober, slots []*slot, known map[int32][]int64) {
 	p.busy = true
 	w.loop.background(func() func() error {
 		clearances, err := p.upstream.Probe(clusterOffsets{w}, known)
+		grown := false
+		if err == nil {
+			grown, err = w.hasGrown(p.topics)
+		}
 		return func() error {
 			if err != nil {
 				return err
 			}
 			for _, s := range slots {
-				if s.ctx.Err() == nil {
+				if s.ctx.Err() == nil && !grown {
 					s.task.Clear(clearances[s.id.Partition])
 				}
 			}
@@ -65,11 +71,23 @@ func (w *worker) probe(p *prober, slots []*slot, known map[int32][]int64) {
 	})
 }
 
+// hasGrown reports whether one of some topics has more partitions than the plan. No task reads a new partition until
+// session.monitor has noticed it and started another session. A probe would overlook that partition's records, and clear
+// later records to go before them.
+func (w *worker) hasGrown(topics []int) (bool, error) {
+	if err := w.conn.retry(w.conn.ctx, w.conn.refresh); err != nil {
+		return false, err
+	}
+	return slices.ContainsFunc(topics, func(i int) bool {
+		return len(w.conn.topic(w.plan.Topics[i].Name).Leaders) > int(w.plan.Topics[i].Partitions)
+	}), nil
+}
+
 func newProbers(layout *topology.Layout) map[int]*prober {
 	probers := map[int]*prober{}
 	for i, sub := range layout.Subs {
 		if len(sub.Upstream) > 0 {
-			probers[i] = &prober{upstream: task.NewUpstream(layout, i)}
+			probers[i] = &prober{upstream: task.NewUpstream(layout, i), topics: sub.Upstream}
 		}
 	}
 	return probers
