@@ -39,6 +39,8 @@ func Permanent(err error) error { return calls.Permanent(err) }
 //
 // Each result is emitted exactly once, but f can be called again for a record after a failure, a rebalance or a
 // restart. The records that wait for their results are in the store name, so f gets only what their serdes encode.
+// Their offsets are committed, so the lag of the consumer group leaves out up to eight times Concurrency records of
+// each partition. [Status.Lag] includes them.
 //
 // If a later step joins or merges the results with another input, that input waits for the calls in progress, which
 // lowers the concurrency. To avoid that, call [Stream.Repartition] on the results.

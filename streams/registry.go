@@ -2,6 +2,7 @@ package streams
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 
 	"ottla.dev/ottla/internal/engine/event"
@@ -88,6 +89,12 @@ func rejectSchemaKeys(b *Builder, input *graph.Node, step string) {
 func userSource[K, V any](b *Builder, topic Topic[K, V], input topology.Input) *port[K, V] {
 	in := source(b, "From", topic, input, nil)
 	in.node.SchemaKeys = usesRegistry(topic.Key)
+	// The stores of existing applications have such keys with their IDs, so formats.Auto cannot drop the IDs now.
+	if auto, ok := topic.Key.(interface{ KeepsSchemaIDs() bool }); ok && auto.KeepsSchemaIDs() {
+		in.node.KeyWarning = fmt.Sprintf("formats.Auto compares the keys of topic %q with their schema IDs, so after "+
+			"a new version of the keys' schema, each key would start with empty state; formats.Latest compares the "+
+			"decoded keys (reset the application after that change)", topic.Name)
+	}
 	out := withoutSchemaIDs(in, topic.Key, topic.Value)
 	if out != in {
 		out.keys = localOrNil(topic.Key)

@@ -35,7 +35,7 @@ func Auto[T any](registry *Registry, subject string) streams.Serde[T] {
 	if registry != nil {
 		codecs = registry.codecs
 	}
-	s := &autoSerde[T]{Serde: streams.JSON[T]()}
+	s := &autoSerde[T]{Serde: streams.JSON[T](), hasRegistry: registry != nil}
 	s.decoders.New = func() any { return decode.NewForSubjects(codecs, subject, subject) }
 	return s
 }
@@ -43,7 +43,11 @@ func Auto[T any](registry *Registry, subject string) streams.Serde[T] {
 type autoSerde[T any] struct {
 	streams.Serde[T]           // for plain JSON
 	decoders         sync.Pool // a decoder is not safe for concurrent use
+	hasRegistry      bool
 }
+
+// KeepsSchemaIDs tells package streams that equal keys can differ in the IDs of their schemas.
+func (s *autoSerde[T]) KeepsSchemaIDs() bool { return s.hasRegistry }
 
 func (s *autoSerde[T]) Decode(data []byte, v *T) error {
 	return s.decode(&kgo.Record{Value: data}, decode.ValuePart, v)

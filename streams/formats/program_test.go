@@ -66,6 +66,27 @@ func TestNewSchemaVersionsDoNotSplitTheState(t *testing.T) {
 	checkSubjects(t, r, "orders-key", "orders-value", "sums-key", "sums-value")
 }
 
+func TestStateUnderKeysOfAutoGetsAWarning(t *testing.T) {
+	r := newTestRegistry(t)
+	warns := func(keys streams.Serde[string], program func(streams.Stream[string, order])) bool {
+		b := streams.NewBuilder()
+		program(streams.From(b, streams.NewTopic("orders", keys, Auto[order](r, "orders-value"))))
+		var log strings.Builder
+		must(streams.New(b, streams.Config{ID: "app", Logger: slog.New(slog.NewTextHandler(&log, nil))}))
+		return strings.Contains(log.String(), "formats.Latest")
+	}
+	sum := func(s streams.Stream[string, order]) { s.Repartition("again", 0).GroupByKey().Reduce("sums", add) }
+	got := []bool{
+		warns(Auto[string](r, "orders-key"), sum),
+		warns(Auto[string](r, "orders-key"), func(streams.Stream[string, order]) {}),
+		warns(Auto[string](nil, "orders-key"), sum),
+		warns(Latest[string](r), sum),
+	}
+	if want := []bool{true, false, false, false}; !slices.Equal(got, want) {
+		t.Errorf("warnings: got %v, want %v", got, want)
+	}
+}
+
 func TestJoinsOfTopicsWithDifferentKeySchemas(t *testing.T) {
 	r := newTestRegistry(t)
 	orders := avroTopic(r, "orders", keyV1)

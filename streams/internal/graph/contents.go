@@ -95,6 +95,22 @@ func (b *Builder) originsOf(nodes []*Node, seen map[*Node]bool) (origins shape.O
 	return origins
 }
 
+// keyWarnings returns the KeyWarning of each source whose keys reach a step that groups or joins by them.
+func (b *Builder) keyWarnings() (warnings []Warning) {
+	seen := map[*Node]bool{}
+	for _, n := range b.nodes {
+		if n.Keyed || n.Step == "VersionedTable" {
+			b.originsOf(slices.Concat(n.Parents, n.Reads), seen)
+		}
+	}
+	for _, n := range b.nodes {
+		if seen[n] && n.KeyWarning != "" {
+			warnings = append(warnings, Warning{n.At, n.KeyWarning})
+		}
+	}
+	return warnings
+}
+
 // writersOf returns the nodes that write the repartition topic that a node reads.
 func (b *Builder) writersOf(reader *Node) (writers []*Node) {
 	if reader.Source == nil {

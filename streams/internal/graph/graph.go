@@ -48,6 +48,8 @@ type Node struct {
 	Sink   *topology.Output
 	// SchemaKeys is set if the keys of the Source have the schema IDs of a registry, which affect their partitions.
 	SchemaKeys bool
+	// KeyWarning applies to the Source if a later step keeps state under the Source's keys.
+	KeyWarning string
 
 	id       int
 	children []*Node
@@ -112,7 +114,7 @@ type Warning struct{ At, Text string }
 func (b *Builder) Warn(text string) { b.warnings = append(b.warnings, Warning{Caller(), text}) }
 
 // Warnings returns the warnings of the program.
-func (b *Builder) Warnings() []Warning { return b.warnings }
+func (b *Builder) Warnings() []Warning { return slices.Concat(b.warnings, b.keyWarnings()) }
 
 func (b *Builder) change() {
 	if b.frozen.Load() {
