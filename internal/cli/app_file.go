@@ -10,6 +10,7 @@ import (
 	"regexp"
 
 	"ottla.dev/ottla/internal/cli/command"
+	"ottla.dev/ottla/internal/client/clientfile"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/text/textfile"
 )
@@ -67,7 +68,7 @@ func (c *appCommand) withNewPassword(password string) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("--file: %w", err)
 	}
-	props, _ := command.ParseClientText(text) // a file that cannot be parsed names no user
+	props, _ := clientfile.ParseText(text) // a file that cannot be parsed names no user
 	user := props["sasl.username"]
 	old := props["sasl.password"]
 	if login, err := config.ParseJAAS(props["sasl.jaas.config"]); err == nil {

@@ -1,22 +1,20 @@
 package command
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"maps"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client"
+	"ottla.dev/ottla/internal/client/clientfile"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/sys/vfs"
-	"ottla.dev/ottla/internal/text/textfile"
 )
 
 // ClientConfig holds the connection settings from a Kafka client properties file, the file that
@@ -116,7 +114,7 @@ func isSecurityProperty(name string) bool {
 // it against dir, and applies the overrides. Its errors do not include property values, which may be
 // secret.
 func ReadClientConfig(path, dir string, overrides map[string]string) (p *ClientConfig, err error) {
-	var files ReadFiles
+	var files clientfile.ReadFiles
 	var warnings, sources []string
 	props := map[string]string{}
 	if path != "" {
@@ -124,7 +122,7 @@ func ReadClientConfig(path, dir string, overrides map[string]string) (p *ClientC
 		if readErr != nil {
 			return nil, fmt.Errorf("--command-config: %w", readErr)
 		}
-		props, err = ParseClientFile(text, dir, &files)
+		props, err = clientfile.Parse(text, dir, &files)
 		warnings = ClientWarnings(path, props)
 		sources = []string{"--command-config " + path}
 	}
@@ -155,48 +153,8 @@ func ReadClientConfig(path, dir string, overrides map[string]string) (p *ClientC
 	return p, nil
 }
 
-// ParseClientText parses properties, or the JSON that `ottla app create` writes.
-func ParseClientText(text []byte) (map[string]string, error) {
-	var settings struct {
-		Kafka    map[string]any `json:"kafka"`
-		Registry map[string]any `json:"registry"`
-	}
-	decoded, err := textfile.Decode(text)
-	if err != nil || json.Unmarshal(decoded, &settings) != nil || settings.Kafka == nil {
-		return config.ParseProperties(text)
-	}
-	props := make(map[string]string)
-	for key, value := range settings.Kafka {
-		props[key] = fmt.Sprint(value) // librdkafka's bindings also take numbers and booleans
-	}
-	names := map[string]string{"url": registryURLProperty, registryLoginProperty: registryLoginProperty}
-	for key, property := range names {
-		if value, ok := settings.Registry[key].(string); ok {
-			props[property] = value
-		}
-	}
-	return props, nil
-}
-
-// ParseClientFile parses client properties and resolves their references, adding the files that it reads to files.
-// Relative paths are taken from dir.
-func ParseClientFile(text []byte, dir string, files *ReadFiles) (map[string]string, error) {
-	props, err := ParseClientText(text)
-	if err == nil {
-		props, err = config.Resolve(props, config.Sources{Env: os.LookupEnv, ReadFile: files.Read})
-	}
-	for key, value := range props {
-		value = strings.TrimSpace(value) // Kafka trims values too, including passwords
-		if strings.HasSuffix(key, ".location") && value != "" && value != "probe" && !filepath.IsAbs(value) {
-			value = filepath.Join(dir, value)
-		}
-		props[key] = value
-	}
-	return props, err
-}
-
 // resolveOverrides resolves the references in -X with the config providers of a file's properties.
-func resolveOverrides(overrides, props map[string]string, files *ReadFiles) (map[string]string, error) {
+func resolveOverrides(overrides, props map[string]string, files *clientfile.ReadFiles) (map[string]string, error) {
 	all := maps.Clone(props)
 	maps.DeleteFunc(all, func(key, _ string) bool { return !strings.HasPrefix(key, string(config.ConfigProviders)) })
 	maps.Copy(all, overrides)
@@ -220,30 +178,10 @@ func applyOverrides(props, overrides map[string]string) {
 	maps.Copy(props, overrides)
 }
 
-// ReadFiles records the names of the files that it reads.
-type ReadFiles []string
-
-// Read reads a file, and adds its name to f.
-func (f *ReadFiles) Read(name string) ([]byte, error) {
-	*f = append(*f, name)
-	return os.ReadFile(name)
-}
-
 // NewClientConfig validates client properties, and derives the options of a client from them.
 func NewClientConfig(props map[string]string) (*ClientConfig, error) {
-	for _, key := range []string{"bootstrap.servers", "security.protocol", "sasl.mechanism"} {
-		if IsQuoted(props[key]) {
-			return nil, fmt.Errorf("%s: remove the quotes; in a properties file they are part of the value", key)
-		}
-	}
-	if protocol := strings.ToUpper(props["security.protocol"]); protocol == "" || protocol == "PLAINTEXT" {
-		for key := range props {
-			if strings.HasPrefix(key, "sasl.") || strings.HasPrefix(key, "ssl.") {
-				return nil, fmt.Errorf(
-					"%s has no effect with security.protocol=PLAINTEXT; set security.protocol to SSL, SASL_PLAINTEXT or SASL_SSL",
-					key)
-			}
-		}
+	if err := clientfile.Check(props); err != nil {
+		return nil, err
 	}
 	opts, err := client.Options(props, vfs.OS())
 	if err != nil {
@@ -251,11 +189,6 @@ func NewClientConfig(props map[string]string) (*ClientConfig, error) {
 	}
 	dial, err := client.TLSDialer(props, vfs.OS())
 	return &ClientConfig{Servers: props["bootstrap.servers"], Props: props, opts: opts, dial: dial}, err
-}
-
-// IsQuoted reports whether value is enclosed in shell-style single or double quotes.
-func IsQuoted(value string) bool {
-	return len(value) >= 2 && (value[0] == '"' || value[0] == '\'') && value[len(value)-1] == value[0]
 }
 
 // IsMissing reports whether no file exists at path.

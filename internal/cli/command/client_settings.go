@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"ottla.dev/ottla/internal/client/clientfile"
 	"ottla.dev/ottla/internal/kafka/config"
 )
 
@@ -48,9 +49,9 @@ func (s ClientSettings) Properties() []byte {
 	}
 	if s.Registry != "" {
 		lines = append(lines,
-			registryURLProperty+"="+config.EscapeValue(s.Registry),
+			clientfile.RegistryURL+"="+config.EscapeValue(s.Registry),
 			"basic.auth.credentials.source=USER_INFO",
-			registryLoginProperty+"="+s.User+":"+s.Password)
+			clientfile.RegistryLogin+"="+s.User+":"+s.Password)
 		lines = append(lines, trust("schema.registry.")...)
 	}
 	return PropertiesText("The client settings of "+s.User+". This file holds a password.", lines)
@@ -73,7 +74,7 @@ func (s ClientSettings) JSON() []byte {
 		all["consumer"] = map[string]string{"group.id": s.Group}
 	}
 	if s.Registry != "" {
-		all["registry"] = map[string]string{"url": s.Registry, registryLoginProperty: s.User + ":" + s.Password}
+		all["registry"] = map[string]string{"url": s.Registry, clientfile.RegistryLogin: s.User + ":" + s.Password}
 	}
 	encoded, _ := json.MarshalIndent(all, "", "  ") // strings cannot fail
 	return append(encoded, '\n')

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/clientfile"
 	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/kafka/config"
 )
@@ -25,12 +26,6 @@ var ErrDefaultAddress = errors.New("cannot use the default address")
 
 // ErrReportedAddress is added to the error of a service that the cluster has, but that the command cannot reach.
 var ErrReportedAddress = errors.New("the address is the one that the cluster reports")
-
-// The properties with which Confluent's serializers find a registry and log in.
-const (
-	registryURLProperty   = "schema.registry.url"
-	registryLoginProperty = "basic.auth.user.info"
-)
 
 // locateTimeout limits the time for which a silent broker delays the search for a service.
 const locateTimeout = 5 * time.Second
@@ -63,7 +58,7 @@ func (e Endpoint) NamedURLs() []string {
 		return splitURLs(e.URL)
 	}
 	props, _ := e.properties() // ClientProperties reports the error
-	return splitURLs(props[registryURLProperty])
+	return splitURLs(props[clientfile.RegistryURL])
 }
 
 // splitURLs splits a list at each comma that a scheme follows. Another comma may be part of a password.
@@ -98,13 +93,13 @@ func (e Endpoint) properties() (map[string]string, error) {
 // go to whatever --registry names, so the server has to be known as that cluster's, or be on a broker's host with HTTPS.
 func (e Endpoint) ClientProperties(address string) (map[string]string, *url.Userinfo, error) {
 	props, err := e.properties()
-	isInFile := e.isRegistry && slices.Contains(splitURLs(props[registryURLProperty]), address)
+	isInFile := e.isRegistry && slices.Contains(splitURLs(props[clientfile.RegistryURL]), address)
 	isOfCluster := isInFile || slices.Contains(e.trusted, address) ||
 		isHTTPSOnBroker(address, cmp.Or(e.profile.Servers, props["bootstrap.servers"]))
 	if e.CommandConfig == "" && !isOfCluster {
 		return nil, nil, nil
 	}
-	if user, password, ok := strings.Cut(props[registryLoginProperty], ":"); ok && isInFile {
+	if user, password, ok := strings.Cut(props[clientfile.RegistryLogin], ":"); ok && isInFile {
 		return props, url.UserPassword(user, password), nil
 	}
 	if m, invalid := config.ParseJAAS(props["sasl.jaas.config"]); invalid == nil && m.Options["username"] != "" {

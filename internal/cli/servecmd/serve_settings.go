@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/internal/cli/command"
+	"ottla.dev/ottla/internal/client/clientfile"
 	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/node"
@@ -36,10 +37,10 @@ type SettingsSource struct {
 	services bool // the program has services to offer
 
 	// Load sets these fields.
-	referenced  command.ReadFiles   // the files that were read for secrets
-	Environment *config.Environment // empty without env
-	BackupKey   string              // as written, with its references
-	defaultHTTP bool                // the HTTP listener has the built-in loopback address
+	referenced  clientfile.ReadFiles // the files that were read for secrets
+	Environment *config.Environment  // empty without env
+	BackupKey   string               // as written, with its references
+	defaultHTTP bool                 // the HTTP listener has the built-in loopback address
 }
 
 // AddFlags adds the flags that override the file.
@@ -62,7 +63,7 @@ func (src *SettingsSource) Load(log *slog.Logger) (*config.Config, error) {
 		return nil, err
 	}
 	for _, key := range slices.Sorted(maps.Keys(props)) {
-		if _, known := config.Lookup(key); known && command.IsQuoted(strings.TrimSpace(props[key])) {
+		if _, known := config.Lookup(key); known && clientfile.IsQuoted(strings.TrimSpace(props[key])) {
 			log.Warn("the quotes around a property's value are part of the value", "property", key)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client"
+	"ottla.dev/ottla/internal/client/clientfile"
 	"ottla.dev/ottla/internal/kafka/config"
 )
 
@@ -41,7 +42,7 @@ func readResolved(path string) (map[string]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	props, err := command.ParseClientFile(text, "", new(command.ReadFiles))
+	props, err := clientfile.Parse(text, "", new(clientfile.ReadFiles))
 	maps.DeleteFunc(props, func(key, _ string) bool { return strings.HasPrefix(key, string(config.ConfigProviders)) })
 	return props, err
 }

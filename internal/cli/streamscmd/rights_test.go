@@ -2,8 +2,6 @@ package streamscmd
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -13,11 +11,11 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/test/wait"
+	"ottla.dev/ottla/ottlaclient"
 	"ottla.dev/ottla/ottlatest"
 	"ottla.dev/ottla/streams"
 )
@@ -43,8 +41,8 @@ func newSecuredNode(t *testing.T) securedNode {
 		ottlatest.Property("transaction.state.log.num.partitions", "1"),
 		ottlatest.Property("group.initial.rebalance.delay.ms", "0"))
 	n := securedNode{t, c.Bootstrap()[0], t.TempDir()}
-	const admin = `{"kafka": {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "SCRAM-SHA-512",
-		"sasl.username": "admin", "sasl.password": "example"}}`
+	admin := `{"kafka": {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "SCRAM-SHA-512",
+		"sasl.username": "admin", "sasl.password": "example", "bootstrap.servers": "` + n.addr + `"}}`
 	if err := os.WriteFile(n.settings("admin"), []byte(admin), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -66,13 +64,11 @@ func (n securedNode) run(user, line string, more ...string) (stdout, stderr stri
 
 func (n securedNode) login(user string) []kgo.Opt {
 	n.t.Helper()
-	var settings struct{ Kafka map[string]any }
-	text, err := os.ReadFile(n.settings(user))
-	if err := errors.Join(err, json.Unmarshal(text, &settings)); err != nil {
+	settings, err := ottlaclient.Load(n.settings(user))
+	if err != nil {
 		n.t.Fatal(err)
 	}
-	auth := scram.Auth{User: user, Pass: settings.Kafka["sasl.password"].(string)}
-	return []kgo.Opt{kgo.SeedBrokers(n.addr), kgo.SASL(auth.AsSha512Mechanism())}
+	return settings.Kafka
 }
 
 func TestAppCreateAllowsARunAndAReset(t *testing.T) {

@@ -34,6 +34,7 @@ var proxyRules = map[string]string{
 	"internal/host":               "FromEnvironment",
 	"internal/standby/settings":   "FromEnvironment",
 	"internal/broker/schemacheck": "FromEnvironment",
+	"ottlaclient":                 "FromEnvironment",
 	// S3 and STS obey it. The metadata service is local to the machine, and a proxy would see its credentials.
 	"internal/sys/objstore/s3": "FromEnvironment",
 	"internal/sys/awskeys":     "Direct FromEnvironment",

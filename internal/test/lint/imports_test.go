@@ -41,7 +41,7 @@ const kafkaClients = "internal/client/admin internal/client internal/client/http
 	"internal/client/errclass internal/client/standbyctl internal/client/cleanup internal/data/changetopic " +
 	"internal/sql/catchup internal/restproxy/... " +
 	"internal/sql/catalog internal/sql/index internal/sql/session internal/sql/runner internal/sql/pgwire " +
-	"internal/console/... internal/sql internal/sql/kafka streams/... examples/... " +
+	"internal/console/... internal/sql internal/sql/kafka ottlaclient streams/... examples/... " +
 	"internal/standby/... internal/test/... connect/... compat bench/..."
 
 // serviceCommands lists the commands and the host of the services, which the core build does not link.
@@ -160,7 +160,8 @@ var fences = []fence{
 
 // directDiskAccess lists the packages that may access files without going through vfs.
 // Package socket only wraps a socket in an os.File, as net.FileListener requires.
-const directDiskAccess = "internal/sys/vfs internal/cli internal/host internal/cli/sqlcmd internal/test/... " +
+const directDiskAccess = "ottlaclient internal/client/clientfile " +
+	"internal/sys/vfs internal/cli internal/host internal/cli/sqlcmd internal/test/... " +
 	"internal/cli/command internal/cli/hostcmd internal/cli/migratecmd internal/cli/recordcmd " +
 	"internal/cli/servecmd internal/cli/standbycmd examples/... " +
 	"internal/worker/... connect/... ottlatest cmd/... internal/kafka/record/gen compat bench/... release internal/sys/socket"
