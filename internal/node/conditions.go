@@ -46,6 +46,9 @@ func (n *Node) conditionsWith(parts []condition.Part) (found []condition.Conditi
 	if jump, ok := n.clock.Jump(); ok {
 		found = append(found, clockCondition(jump))
 	}
+	if n.migration == nil {
+		found = append(found, outdatedVoters(n.staticVoters(), n.currentVoters())...)
+	}
 	for _, part := range parts {
 		if c, isProblem := part.Condition(); isProblem {
 			found = append(found, c)

@@ -153,7 +153,10 @@ func (n *Node) quorumConfig(ctl *controller.Controller) quorum.Config {
 // startReplica starts replicating the metadata log from remote controllers.
 func (n *Node) startReplica(context.Context) error {
 	s := n.cfg.Settings
-	n.remote = link.NewRemote(n.remoteConfig())
+	var replica *quorum.Replica
+	cfg := n.remoteConfig()
+	cfg.Logged = func() []quorum.Voter { return replica.KnownVoters() } // only the running replica fetches
+	n.remote = link.NewRemote(cfg)
 	replica, err := quorum.OpenReplica(quorum.ReplicaConfig{
 		FS:            n.ballast.forMetadata(n.meta),
 		Dir:           n.meta.Path(),

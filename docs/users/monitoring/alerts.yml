@@ -129,6 +129,12 @@ groups:
         annotations:
           summary: 'a share group on {{ $labels.instance }} waits for its dead-letter topic'
           description: 'Create or correct the dead-letter topic; to go on without dead letters, remove errors.deadletterqueue.topic.name from the group.'
+      - alert: OttlaVotersOutdated
+        expr: 'ottla_node_conditions{condition="voters_outdated"} > 0'
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} has an outdated address of a controller in its properties'
+          description: 'Set controller.quorum.voters to the value that `ottla cluster health` shows, and restart the node.'
       - alert: OttlaTombstonesHeld
         expr: 'ottla_node_conditions{condition="tombstones_held"} > 0'
         labels: {severity: warning}

@@ -34,6 +34,8 @@ const (
 	// ControllerUnreachable means that no controller has accepted the broker's heartbeats for 15 seconds, or that the
 	// broker rejects writes because the controllers are silent.
 	ControllerUnreachable Kind = "controller_unreachable"
+	// VotersOutdated means that controller.quorum.voters has another address for a controller than the quorum has.
+	VotersOutdated Kind = "voters_outdated"
 	// BrokerUnreachable means that an unfenced broker has not responded to this node for about 10 seconds.
 	BrokerUnreachable Kind = "broker_unreachable"
 	// BelowMinISR means that a partition that this node leads has had too few in-sync replicas for 15 seconds.
@@ -116,6 +118,11 @@ func Definitions() []Definition {
 			Level: Bad,
 			Fix: "check that a majority of the controllers is running, " +
 				"and the network between this node and them in both directions",
+		},
+		{
+			Kind:  VotersOutdated,
+			Level: Warn,
+			Fix:   "set controller.quorum.voters to the value that `ottla cluster health` shows, and restart the node",
 		},
 		{
 			Kind:  BrokerUnreachable,

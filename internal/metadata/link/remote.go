@@ -9,6 +9,7 @@ import (
 	"math"
 	"net"
 	"reflect"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -81,7 +82,10 @@ type leader struct {
 type RemoteConfig struct {
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 	// Servers lists the bootstrap controllers as host:port. It must not be empty.
-	Servers     []string
+	Servers []string
+	// Logged, if not nil, returns the voters in the node's copy of the metadata log. They are tried after Servers,
+	// which may be outdated.
+	Logged      func() []quorum.Voter
 	NodeID      model.NodeID
 	ClusterID   model.ClusterID
 	DirectoryID model.UUID // directory ID of metadata.log.dir
@@ -474,10 +478,18 @@ func (r *Remote) fetcher(ctx context.Context) (*wire.Client, error) {
 	return c, nil
 }
 
-// next returns the next bootstrap server, skipping the address that was tried last.
+// next returns the next bootstrap server or logged voter, skipping the address that was tried last.
 func (r *Remote) next() string {
+	servers := slices.Clone(r.cfg.Servers)
+	if r.cfg.Logged != nil {
+		for _, v := range r.cfg.Logged() {
+			if v.Host != "" && !slices.Contains(servers, v.Address()) {
+				servers = append(servers, v.Address())
+			}
+		}
+	}
 	for range 2 {
-		addr := r.cfg.Servers[r.nextServer%len(r.cfg.Servers)]
+		addr := servers[r.nextServer%len(servers)]
 		r.nextServer++
 		if addr != r.addr {
 			return addr

@@ -65,6 +65,9 @@ func (q *Quorum) change(c *call) error {
 		}
 	default:
 		a.join, next = q.decideJoin(c.join)
+		if voters := q.movedVoters(c.join); voters != nil && a.join.status == joinAccepted {
+			return q.proposeMembers(voters, nil, a)
+		}
 	}
 	if a.resp != nil {
 		a.resp.SetVersion(c.req.GetVersion())

@@ -94,7 +94,7 @@ func parseJoinResponse(b []byte) (j joinResponse, err error) {
 // changes.
 func (q *Quorum) decideJoin(j *joinRequest) (joinResponse, *members) {
 	c := &q.core
-	out := joinResponse{cluster: q.cluster, voters: c.voters}
+	out := joinResponse{cluster: q.cluster, voters: withAddresses(c.voters, []Voter{q.cfg.Self})}
 	v := j.member
 	_, known := c.byRaft(v.raftID())
 	same := func(o Voter) bool { return o.ID == v.ID }
@@ -165,6 +165,7 @@ func (q *Quorum) handleJoin(body []byte) (joinResponse, error) {
 	if err != nil {
 		return joinResponse{}, err
 	}
+	q.learnAddress(j)
 	// The call waits while there is no leader. Give up before the sender's own timeout, so that the sender still gets
 	// the list of voters.
 	ctx, cancel := context.WithTimeout(context.Background(), callTimeout/2)
@@ -204,10 +205,15 @@ type Joiner interface {
 func (q *Quorum) StayJoined(ctx context.Context, p Joiner, servers []string) error {
 	duplicates := 0 // number of joinDuplicateID responses
 	lastLogged := ""
+	var confirmed leadership
 	backoff := retry.Backoff{First: joinFirstInterval, Max: joinInterval, Exact: true}
 	for ; ctx.Err() == nil; _ = backoff.Wait(ctx) {
 		if q.hasLeader() {
 			backoff.First = joinInterval
+			now := q.followed()
+			if now != confirmed && (now == leadership{} || q.confirmAddresses(ctx, p, now.leader)) {
+				confirmed = now
+			}
 			continue
 		}
 		got, err := q.findLeader(ctx, p, servers)

@@ -115,6 +115,7 @@ func (q *Quorum) open() error {
 			return err
 		}
 	}
+	stored := slices.Clone(st.voters)
 	readdress(st.voters, cfg.Voters)
 	if err := q.findSelf(&st.members); err != nil {
 		return err
@@ -122,6 +123,7 @@ func (q *Quorum) open() error {
 	if err := q.load(&st); err != nil {
 		return err
 	}
+	q.storedVoters = slices.Concat(q.core.logged.voters, stored)
 	// Persist the recovered state before Raft sends any message.
 	if err := file.write(&st, true); err != nil {
 		return err

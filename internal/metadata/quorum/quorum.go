@@ -266,6 +266,8 @@ type Quorum struct {
 	self    Voter
 	dir     string     // path of __cluster_metadata-0
 	cluster model.UUID // clusterKey of cfg.ClusterID
+	// storedVoters has the voters of the state file and of the metadata log, before cfg.Voters replaced addresses.
+	storedVoters []Voter
 
 	disk             *storage.Syncer
 	rlog             *raftLog

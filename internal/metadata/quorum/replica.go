@@ -48,6 +48,7 @@ type Replica struct {
 
 	// committedQuorum is a copy of logged for other goroutines. It is set before an image is published.
 	committedQuorum atomic.Pointer[loggedQuorum]
+	votersAtOpen    []Voter // at the end of the log, which may not be committed
 }
 
 // ErrOtherCluster is returned when the controllers and this node's log directories have different cluster IDs.
@@ -148,6 +149,7 @@ func (r *Replica) open() error {
 			return err
 		}
 	}
+	r.votersAtOpen = r.votersAtEnd()
 	return cleanSnapshots(cfg.FS, r.dir, r.newest)
 }
 
