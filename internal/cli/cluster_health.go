@@ -31,6 +31,7 @@ The exit code is 0 if there are no problems or only warnings, and 3 if a problem
   - a partition without a leader or below min.insync.replicas
   - a partition or coordinator whose writes have failed or stalled for 15 seconds
   - a live broker that does not respond within a quarter of --timeout, or has lost the controller
+  - a broker whose advertised address is shared, or leads to another node
   - a controller quorum without a majority, or one that has voters down and would lose its
     majority with one more failure
   - a component that has failed, such as a listener at its connection limit, an

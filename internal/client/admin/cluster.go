@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/balance"
 	"ottla.dev/ottla/internal/text/human"
@@ -63,6 +65,8 @@ type Broker struct {
 
 	dialAddress string // Address, with brackets around an IPv6 host
 	Reserve     int64  `json:"-" show:"-"` // ottla.log.dir.reserve.bytes; 0 if unknown
+	// Configs has the broker's configs by name. It is nil if they could not be read.
+	Configs map[string]kadm.Config `json:"-" show:"-"`
 }
 
 // Partition describes the replica assignment and leadership of a partition.

@@ -216,9 +216,12 @@ func (s *Cluster) readTasks(ctx context.Context, adm *kadm.Client, ids []int32) 
 		if r.Err != nil {
 			s.TasksErr = fmt.Errorf("cannot read whether broker %s is being drained: %w",
 				r.Name, WithMessage(r.Err, r.ErrMessage))
+			continue
 		}
 		s.Roles.add(b.ID, r.Configs)
+		b.Configs = make(map[string]kadm.Config, len(r.Configs))
 		for _, c := range r.Configs {
+			b.Configs[c.Key] = c
 			if c.Key == balance.TaskKey && c.Value != nil {
 				b.Task = *c.Value
 			}

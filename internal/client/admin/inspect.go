@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net"
 	"slices"
 	"sync"
 	"time"
@@ -14,7 +13,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
-	"github.com/twmb/franz-go/pkg/sasl"
 
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/kafka/condition"
@@ -25,8 +23,8 @@ import (
 const (
 	// ProbeShare is the part of the timeout for which a live broker may stay silent: one quarter.
 	ProbeShare = 4
-	// fencedTimeout limits the wait for a fenced broker, which is usually down.
-	fencedTimeout = 2 * time.Second
+	// directTimeout limits the wait for a broker that is fenced or has closed the connection, which is usually down.
+	directTimeout = 2 * time.Second
 	// hedgeAfter is how long a request that any broker can serve waits before another one gets it too.
 	hedgeAfter = 500 * time.Millisecond
 )
@@ -192,36 +190,21 @@ func (c *Client) probe(ctx context.Context, b Broker, cluster string) NodeState 
 	ctx, cancel := context.WithTimeout(ctx, c.timeout/ProbeShare)
 	defer cancel()
 	if b.State != "live" {
-		return c.probeFenced(ctx, b, cluster)
+		return c.askAddress(ctx, b, cluster) // it may be running with a full or stalled disk
 	}
 	// A broker that has just stopped is fenced by the time that the retries end.
 	n, _ := retryWhile(ctx,
 		func() (NodeState, error) {
-			n := askBroker(ctx, c.cl.Broker(int(b.ID)), b.ID)
+			n := askBroker(ctx, c.cl.Broker(int(b.ID)), b.ID).verified(cluster)
+			if n.Silent() && n.Misrouted() == nil && ctx.Err() == nil {
+				// At a wrong address, the client drops its connections to all brokers, so b may work.
+				if direct := c.askAddress(ctx, b, cluster); direct.Misrouted() != nil || direct.Report != nil {
+					n = direct
+				}
+			}
 			return n, n.Err
 		},
 		func(_ NodeState, err error) bool { return errclass.Disconnected(err) && !errclass.Untrusted(err) })
-	return n
-}
-
-// probeFenced asks a fenced broker, which may be running with a full or stalled disk. The metadata
-// does not list it, so it takes a client of its own.
-func (c *Client) probeFenced(ctx context.Context, b Broker, cluster string) NodeState {
-	ctx, cancel := context.WithTimeout(ctx, fencedTimeout)
-	defer cancel()
-	dial, _ := c.cl.OptValue(kgo.Dialer).(func(context.Context, string, string) (net.Conn, error)) // includes TLS
-	mechanisms, _ := c.cl.OptValue(kgo.SASL).([]sasl.Mechanism)
-	clientID, _ := c.cl.OptValue(kgo.ClientID).(string)
-	direct, err := kgo.NewClient(kgo.SeedBrokers(b.dialAddress), kgo.Dialer(dial), kgo.SASL(mechanisms...),
-		kgo.ClientID(clientID), kgo.DisableClientMetrics())
-	if err != nil {
-		return NodeState{ID: b.ID, Err: err}
-	}
-	defer direct.Close()
-	n := askBroker(ctx, direct.SeedBrokers()[0], b.ID)
-	if n.Report != nil && (n.Report.Node != b.ID || n.Report.Cluster != cluster) {
-		return NodeState{ID: b.ID, Err: errors.New("another node has its address")}
-	}
 	return n
 }
 

@@ -26,8 +26,8 @@ func Problems(s *admin.Cluster) []admin.Problem {
 
 // ProblemsWithoutParts is Problems for a caller that shows the PartList itself.
 func ProblemsWithoutParts(s *admin.Cluster) []admin.Problem {
-	return slices.Concat(nodeHealth(s), partitionHealth(s), placementHealth(s), brokerHealth(s), quorumHealth(s),
-		roleHealth(s))
+	return slices.Concat(addressHealth(s), nodeHealth(s), partitionHealth(s), placementHealth(s), brokerHealth(s),
+		quorumHealth(s), roleHealth(s), settingsHealth(s))
 }
 
 // belowMinISR reports whether the partition has a leader that rejects writes with acks=all.
@@ -295,6 +295,8 @@ func RestartCheck(s *admin.Cluster, id int32) (out []admin.Problem) {
 	for _, n := range s.Nodes {
 		// Its replicas may still be listed as in sync, but cannot take over.
 		unfit := n.Silent() || n.StaleAt > 0 || n.Impaired()
+		// Clients lose nothing with a broker that they do not reach, and its address changes only with a restart.
+		unfit = unfit && (n.Misrouted() == nil || s.Node(id).Misrouted() == nil)
 		if n.ID != id && unfit && sharesWith(s, id, n.ID) {
 			out = append(out, problemsOf(s, n)...)
 		}

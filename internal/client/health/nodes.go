@@ -23,7 +23,9 @@ const largeBatch = 1 << 20
 // nodeHealth returns the problems of all nodes, and the checks for which they have not provided the input.
 func nodeHealth(s *admin.Cluster) (out []admin.Problem) {
 	for _, n := range s.Nodes {
-		out = append(out, problemsOf(s, n)...)
+		if n.Misrouted() == nil || !sharesAddress(s, ptr.Deref(s.Broker(n.ID))) { // addressHealth reports that once
+			out = append(out, problemsOf(s, n)...)
+		}
 	}
 	return append(out, admin.Summarize(skippedHealth(s))...)
 }
@@ -39,6 +41,8 @@ func problemsOf(s *admin.Cluster, n admin.NodeState) (out []admin.Problem) {
 		return nil // being fenced explains it
 	case errors.Is(n.Err, kerr.ClusterAuthorizationFailed) || admin.IsUnsupported(n.Err):
 		return nil // nodeHealth reports the former once
+	case n.Misrouted() != nil:
+		return misroutedBroker(b, n.Misrouted())
 	case n.Silent():
 		return silentBroker(s, b, n.Err)
 	case n.Err != nil:
@@ -73,6 +77,9 @@ func silentBroker(s *admin.Cluster, b admin.Broker, err error) []admin.Problem {
 	if unreachable := (*admin.UnreachableError)(nil); errors.As(s.QuorumErr, &unreachable) &&
 		unreachable.Broker == b.ID {
 		return nil // quorumHealth reports it
+	}
+	if sharesAddress(s, b) && !errclass.Untrusted(err) {
+		return nil // the failure may be another broker's, and addressHealth reports why
 	}
 	what := fmt.Sprintf("broker %d at %s is listed as live, but does not respond", b.ID, b.Address)
 	var op *net.OpError
