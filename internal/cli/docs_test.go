@@ -236,6 +236,15 @@ func TestSecurityPageIsTrue(t *testing.T) {
 		}
 		r.mustFail(t, "./ottla topic create mine --command-config alice.properties")
 		r.mustFail(t, "./ottla topic list --timeout 3s -b "+node)
+
+		// A lost password is replaced with the cluster's directory or a node's, and with no other cluster's.
+		r.run(t, "mv secure/admin.properties lost.properties && ./ottla init secure --reset-password")
+		r.run(t, "./ottla user list")
+		r.mustFail(t, "./ottla user list --timeout 3s --command-config lost.properties")
+		r.run(t, "./ottla init other "+node+" && cp secure/ca.pem other/node-1/")
+		r.mustFail(t, "./ottla init other/node-1 --reset-password")
+		r.run(t, "./ottla user list && ./ottla init secure/node-1 --reset-password")
+		r.run(t, "./ottla user list --command-config admin.properties")
 		r.stop(t)
 		for _, secret := range []string{"change-me", "wonder land", "saltedpassword", "PRIVATE KEY"} {
 			if strings.Contains(r.log.String(), secret) {

@@ -2,6 +2,7 @@ package servecmd
 
 import (
 	"cmp"
+	"context"
 	"crypto/rand"
 	"encoding/base64"
 	"fmt"
@@ -24,7 +25,7 @@ import (
 )
 
 const initLong = `Prepares a cluster with TLS, passwords, ACLs and all services, with one node on each HOST. It
-contacts no machine. DIR gets a directory for each node, which works wherever you copy it, and
+changes no machine. DIR gets a directory for each node, which works wherever you copy it, and
 the settings of the user admin, which are also saved as a profile.
 
 HOST is the name or IP address at which clients and the other nodes reach a node. The first
@@ -37,9 +38,15 @@ with HOST:PORT, on PORT and the next eight:
 
 To try a cluster on one machine, repeat localhost. Such nodes listen only there.
 
-Keep DIR private and off the nodes: it has the CA key, which --add and --renew need, and the key
+Keep DIR private and off the nodes: it has the CA key, which issues the certificates, and the key
 of the backups. Running the command again only writes what is missing, such as the profile on
-another machine. No file is replaced, except the nodes' certificates with --renew.`
+another machine.
+
+Make your edits in the nodes' files in DIR, and copy them to the hosts. A new node then gets the
+edits that all files share, and --replace keeps them. NODE is a node's ID or its HOST.
+
+Only --reset-password contacts the cluster. It logs in on the nodes' port with a certificate, so
+DIR may also be the directory of one node, such as /etc/ottla.`
 
 // initCommand holds the options and state of `ottla init`.
 type initCommand struct {
@@ -50,9 +57,16 @@ type initCommand struct {
 	profile    string
 	add, renew bool
 
+	replace, remove       string // a node
+	addNames, removeNames []string
+	resetPassword         bool
+
 	plan          clusterPlan
 	adminPassword string // "" unless the cluster is new
 	authority     certificates
+	files         []nodeFile  // read only by the runs that need them
+	change        *hostChange // nil without --replace and --remove
+	readdressed   []int       // the nodes whose files the change has edited
 }
 
 // NewInit returns `ottla init`.
@@ -65,14 +79,18 @@ func NewInit(h command.Host) *cobra.Command {
 		Example: `  ottla init prod n1.example.com n2.example.com n3.example.com --backup s3://backups/prod
   ottla init trial localhost localhost localhost
   ottla init prod --add n4.example.com
-  ottla init prod --renew`,
+  ottla init prod --renew
+  ottla init prod --replace n2.example.com n5.example.com
+  ottla init prod --remove n4.example.com
+  ottla init prod --add-name kafka.example.com
+  ottla init prod --reset-password`,
 		Args: command.Arguments(1, -1),
-		RunE: func(_ *cobra.Command, args []string) error {
+		RunE: func(cmd *cobra.Command, args []string) error {
 			c.dir = args[0]
 			for _, list := range args[1:] {
 				c.hosts = append(c.hosts, strings.Split(list, ",")...)
 			}
-			return c.run()
+			return c.run(cmd.Context())
 		},
 	}
 	flags := cmd.Flags()
@@ -84,12 +102,18 @@ func NewInit(h command.Host) *cobra.Command {
 	flags.StringVar(&c.profile, "profile", "", "`name` of the administrator's profile (default: that of DIR)")
 	flags.BoolVar(&c.add, "add", false, "add a broker for each HOST to the cluster in DIR")
 	flags.BoolVar(&c.renew, "renew", false, "replace the certificates of all nodes")
+	flags.StringVar(&c.replace, "replace", "", "move this `node` to HOST, with its ID and your edits")
+	flags.StringVar(&c.remove, "remove", "", "remove this `node`, which must not be a controller, from DIR")
+	flags.StringSliceVar(&c.addNames, "add-name", nil,
+		"add a DNS `name` or IP address to the certificate of each HOST, or of all nodes (may be repeated)")
+	flags.StringSliceVar(&c.removeNames, "remove-name", nil, "remove a `name` that --add-name has added")
+	flags.BoolVar(&c.resetPassword, "reset-password", false, "give admin a new password in the running cluster")
 	flags.IntVar(&c.authority.days, "days", leafDays, "validity period of the nodes' certificates, in days")
 	return cmd
 }
 
 // run makes all checks before it writes the first file.
-func (c *initCommand) run() error {
+func (c *initCommand) run(ctx context.Context) error {
 	if err := c.parseOptions(); err != nil {
 		return err
 	}
@@ -98,6 +122,8 @@ func (c *initCommand) run() error {
 	case err != nil:
 	case exists:
 		err = c.extendPlan()
+	case c.resetPassword && !command.IsMissing(c.path(serverFile)):
+		return c.resetOnNode(ctx)
 	default:
 		err = c.newPlan()
 	}
@@ -108,7 +134,12 @@ func (c *initCommand) run() error {
 	if err := c.checkProfile(); err != nil {
 		return err
 	}
-	created, err := c.writeFiles()
+	var created []plannedNode
+	if c.resetPassword {
+		err = c.resetInCluster(ctx)
+	} else {
+		created, err = c.writeFiles()
+	}
 	if err != nil {
 		return err
 	}
@@ -123,6 +154,9 @@ func (c *initCommand) run() error {
 func (c *initCommand) parseOptions() error {
 	if c.dir == "" {
 		return command.UsageErrorf("the name of the directory is empty")
+	}
+	if err := c.checkAction(); err != nil {
+		return err
 	}
 	c.authority.dir = c.dir
 	if c.options.DataDir != "" {
@@ -146,6 +180,21 @@ func (c *initCommand) parseOptions() error {
 		c.options.Set[key] = value
 	}
 	return cmp.Or(c.authority.checkDays(), c.parseStore())
+}
+
+func (c *initCommand) renames() bool { return len(c.addNames)+len(c.removeNames) > 0 }
+
+// checkAction allows one of the flags that give the HOST arguments a meaning.
+func (c *initCommand) checkAction() error {
+	actions := []bool{c.add, c.replace != "", c.remove != "", c.renames(), c.resetPassword}
+	switch {
+	case len(slices.DeleteFunc(actions, func(isGiven bool) bool { return !isGiven })) > 1:
+		return command.UsageErrorf(
+			"use only one of --add, --replace, --remove, --add-name and --reset-password at a time")
+	case c.resetPassword && (c.renew || len(c.hosts) > 0):
+		return command.UsageErrorf("--reset-password takes neither a host nor --renew")
+	}
+	return nil
 }
 
 // StoreURL turns the path of a directory into its URL, and returns any other store as it is.
@@ -172,7 +221,7 @@ func (c *initCommand) newPlan() error {
 	if !command.IsMissing(c.path(serverFile)) && !command.IsMissing(c.path("..", planFile)) {
 		return command.UsageErrorf("%s is the directory of one node; specify the cluster's, %s", c.dir, c.path(".."))
 	}
-	if len(c.hosts) == 0 || c.add || c.renew {
+	if len(c.hosts) == 0 || c.add || c.renew || c.replace+c.remove != "" || len(c.removeNames) > 0 {
 		return command.UsageErrorf("%s has no cluster; prepare one with `ottla init DIR HOST1 HOST2 HOST3`", c.dir)
 	}
 	nodes, err := firstNodes(c.hosts)
@@ -192,6 +241,9 @@ func (c *initCommand) newPlan() error {
 		AdminCredential: saltedCredential(administrator, c.adminPassword),
 		BackupKey:       rand.Text(),
 		Roles:           true,
+	}
+	if err := c.plan.rename(nil, c.addNames, nil); err != nil {
+		return err
 	}
 	if strings.HasPrefix(c.plan.Store, "file:") && !c.plan.isLocal() && len(nodes) > 1 {
 		c.Warn("backups work only if all nodes share %s, as with NFS", c.plan.Store)
@@ -229,7 +281,7 @@ func (c *initCommand) checkProperties() error {
 	return nil
 }
 
-// extendPlan applies the command line to a cluster that may be running, so it can only add nodes.
+// extendPlan applies the command line to a cluster that may be running, so it cannot change the options.
 func (c *initCommand) extendPlan() (err error) {
 	given := c.options
 	changesOptions := given.Store != "" && given.Store != c.plan.Store ||
@@ -244,14 +296,23 @@ func (c *initCommand) extendPlan() (err error) {
 	case c.add && len(c.hosts) == 0:
 		return command.UsageErrorf("--add needs the host of the new node")
 	case c.add:
-		c.plan.Nodes, err = withNodes(c.plan.Nodes, slices.DeleteFunc(c.hosts, c.plan.hasAdded))
+		if c.files, err = c.readNodeFiles(); err == nil { // before the plan lists a node that cannot get the edits
+			err = c.plan.add(c.hosts)
+		}
 		if err == nil && len(c.plan.controllers()) == 1 {
 			c.Warn(
 				"the cluster keeps its single controller and its replication factor of 1, so it stops if node 1 fails")
 		}
 		return err
+	case c.replace+c.remove != "":
+		if c.files, err = c.readNodeFiles(); err != nil {
+			return err
+		}
+		return c.changeHost()
+	case c.renames():
+		return c.plan.rename(c.hosts, c.addNames, c.removeNames)
 	}
-	named, err := withNodes(nil, c.hosts)
+	named, err := withNodes(nil, c.hosts, 1)
 	for _, n := range named {
 		isSame := func(known plannedNode) bool { return known.address(clientPort) == n.address(clientPort) }
 		if !slices.ContainsFunc(c.plan.Nodes, isSame) {
@@ -263,12 +324,28 @@ func (c *initCommand) extendPlan() (err error) {
 }
 
 func (c *initCommand) printNextSteps(created []plannedNode, isDefault bool) {
-	if c.renew {
+	switch {
+	case len(c.removeNames) > 0:
+		fmt.Fprintf(c.Out, "\nReplace %s on each node that runs from a copy. Then restart the nodes one at a time, "+
+			"because a running node rejects a certificate with fewer names.\n", keystoreFile)
+	case c.renew, c.renames() && c.adminPassword == "":
 		fmt.Fprintf(c.Out, "\nReplace %s on each node that runs from a copy. Nodes load it without a restart.\n",
 			keystoreFile)
 	}
-	if len(created) == 0 {
-		return
+	switch {
+	case c.replace != "":
+		c.printReplacement()
+	case c.remove != "":
+		c.printRemoval()
+	case len(created) > 0:
+		c.printStart(created, isDefault)
+	}
+}
+
+func (c *initCommand) printStart(created []plannedNode, isDefault bool) {
+	if c.add {
+		fmt.Fprintf(c.Out, "\nEdits that were made only on the hosts are not in %s. `%s cluster health` reports "+
+			"the important differences.\n", c.dir, c.Name())
 	}
 	if c.plan.isLocal() {
 		fmt.Fprint(c.Out, "\nStart each node in its own terminal:\n\n")

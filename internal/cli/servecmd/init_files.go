@@ -40,7 +40,7 @@ func (c *initCommand) readPlan() (exists bool, _ error) {
 	if err := json.Unmarshal(stored, &c.plan); err != nil {
 		return false, fmt.Errorf("%s: %w", c.path(planFile), err)
 	}
-	if c.plan.Version != planVersion || len(c.plan.controllers()) == 0 {
+	if c.plan.Version != planVersion && c.plan.Version != planVersionWithGaps || len(c.plan.controllers()) == 0 {
 		return false, fmt.Errorf("%s is not from ottla init, or is from a newer release", c.path(planFile))
 	}
 	return true, nil
@@ -65,24 +65,32 @@ func (c *initCommand) writeFiles() (created []plannedNode, err error) {
 	switch {
 	case c.adminPassword != "":
 		err = c.writeSecrets()
-	case c.add:
-		err = c.loadCA() // before the plan lists a node that cannot get a certificate
+	case c.add, c.replace != "", c.renames():
+		err = c.loadCA() // before the plan lists a node or a name that cannot get a certificate
+	}
+	if err == nil && c.change != nil {
+		err = c.readdressFiles() // before the plan, so that a run that fails here can be repeated
+	}
+	if err == nil && (c.adminPassword != "" || c.add || c.change != nil || c.renames()) {
+		err = c.writePlan()
+	}
+	isMissing := func(n plannedNode) bool { return command.IsMissing(c.path(n.name(), serverFile)) }
+	if err == nil && slices.ContainsFunc(c.plan.Nodes, isMissing) {
+		c.files, err = c.readNodeFiles()
 	}
 	if err != nil {
 		return nil, err
 	}
-	if c.adminPassword != "" || c.add {
-		stored, _ := json.MarshalIndent(c.plan, "", "  ") // strings and numbers cannot fail
-		if err := create(c.path(planFile), append(stored, '\n'), 0o600, true); err != nil {
-			return nil, err
-		}
-	}
 	for _, n := range c.plan.Nodes {
 		note := ""
 		switch {
-		case command.IsMissing(c.path(n.name(), serverFile)):
+		case isMissing(n):
 			created = append(created, n)
-		case c.renew, command.IsMissing(c.path(n.name(), keystoreFile)):
+		case c.isReplaced(n):
+			note = " (new address and certificate)"
+		case slices.Contains(c.readdressed, n.ID):
+			note = " (new controller.quorum.voters)"
+		case c.reissues(n), command.IsMissing(c.path(n.name(), keystoreFile)):
 			note = " (new certificate)"
 		default:
 			note = " (exists)"
@@ -95,6 +103,31 @@ func (c *initCommand) writeFiles() (created []plannedNode, err error) {
 	return created, nil
 }
 
+func (c *initCommand) writePlan() error {
+	stored, _ := json.MarshalIndent(c.plan, "", "  ") // strings and numbers cannot fail
+	return create(c.path(planFile), append(stored, '\n'), 0o600, true)
+}
+
+// reissues reports whether this run replaces a node's certificate.
+func (c *initCommand) reissues(n plannedNode) bool {
+	isNamed := func(text string) bool {
+		at, _ := c.plan.find(text) // rename has found it
+		return c.plan.Nodes[at].ID == n.ID
+	}
+	return c.renew || c.isReplaced(n) || c.renames() && (len(c.hosts) == 0 || slices.ContainsFunc(c.hosts, isNamed))
+}
+
+func adminSettings(servers, password string, ca []byte) []byte {
+	return command.ClientSettings{
+		Servers:   servers,
+		Protocol:  "SASL_SSL",
+		Mechanism: config.ScramSHA512,
+		User:      administrator,
+		Password:  password,
+		CA:        string(ca),
+	}.Properties()
+}
+
 // writeSecrets creates the directory of a new cluster, with the files that stay with the administrator.
 func (c *initCommand) writeSecrets() error {
 	if err := os.MkdirAll(c.dir, 0o700); err != nil {
@@ -103,15 +136,8 @@ func (c *initCommand) writeSecrets() error {
 	if _, err := c.authority.loadOrCreateCA(command.Host{Out: io.Discard}); err != nil {
 		return err
 	}
-	settings := command.ClientSettings{
-		Servers:   c.plan.addresses("", clientPort),
-		Protocol:  "SASL_SSL",
-		Mechanism: config.ScramSHA512,
-		User:      administrator,
-		Password:  c.adminPassword,
-		CA:        string(c.authority.ca.CertificatePEM()),
-	}
-	if err := create(c.path(adminFile), settings.Properties(), 0o600, false); err != nil {
+	settings := adminSettings(c.plan.addresses("", clientPort), c.adminPassword, c.authority.ca.CertificatePEM())
+	if err := create(c.path(adminFile), settings, 0o600, false); err != nil {
 		return err
 	}
 	fmt.Fprintf(c.Out, "%s: the CA key, the backup key and the password of %s; keep it private, and keep a copy\n",
@@ -141,9 +167,9 @@ func (c *initCommand) writeNode(n plannedNode) error {
 		replace bool
 		content func() ([]byte, error)
 	}{
-		{name: keystoreFile, replace: c.renew, content: func() ([]byte, error) { return c.issue(n) }},
+		{name: keystoreFile, replace: c.reissues(n), content: func() ([]byte, error) { return c.issue(n) }},
 		{name: caFile, content: func() ([]byte, error) { return os.ReadFile(c.path(caFile)) }},
-		{name: serverFile, content: func() ([]byte, error) { return c.plan.nodeProperties(n), nil }},
+		{name: serverFile, content: func() ([]byte, error) { return c.newProperties(n) }},
 	} {
 		path := c.path(n.name(), file.name)
 		if !file.replace && !command.IsMissing(path) {
@@ -160,15 +186,11 @@ func (c *initCommand) writeNode(n plannedNode) error {
 	return nil
 }
 
-// issue also names the loopback address, for commands and tunnels on the node's own machine.
 func (c *initCommand) issue(n plannedNode) ([]byte, error) {
 	if err := c.loadCA(); err != nil {
 		return nil, err
 	}
-	hosts := []string{"localhost", "127.0.0.1"}
-	if !slices.Contains(hosts, n.Host) {
-		hosts = slices.Insert(hosts, 0, n.Host)
-	}
+	hosts := c.plan.certificateNames(n)
 	return c.authority.ca.Issue(pkix.Name{CommonName: nodeSubject}, hosts, time.Now(), c.authority.validity())
 }
 
@@ -208,8 +230,8 @@ func (c *initCommand) saveProfile() (isDefault bool, _ error) {
 		return false, err
 	}
 	if command.IsMissing(wanted.Config) {
-		c.Warn("no profile is saved, because %s is missing; put it back from a copy of the directory",
-			c.path(adminFile))
+		c.Warn("no profile is saved, because %s is missing; put it back from a copy of the directory, "+
+			"or get a new password with --reset-password", c.path(adminFile))
 		return false, nil
 	}
 	name := c.plan.Profile

@@ -28,9 +28,17 @@ type clusterPlan struct {
 	BackupKey       string `json:"backup_key"`
 	// Roles is false in the plan of an earlier release, so that a node that is added later agrees with the others.
 	Roles bool `json:"roles,omitempty"`
+
+	Names   []string `json:"names,omitempty"`   // further names in all certificates
+	Removed []int    `json:"removed,omitempty"` // the IDs of removed nodes
 }
 
-const planVersion = 1
+const (
+	planVersion = 1
+	// planVersionWithGaps marks a plan with removed nodes. Release 1.0.0 must reject it, because it derives a new
+	// node's ID from the number of nodes.
+	planVersionWithGaps = 2
+)
 
 // planOptions are the flags that apply to all nodes.
 type planOptions struct {
@@ -44,6 +52,8 @@ type plannedNode struct {
 	Host       string `json:"host"`
 	Port       int    `json:"port"` // for Kafka clients; the other ports follow from it
 	Controller bool   `json:"controller"`
+
+	Names []string `json:"names,omitempty"` // further names in its certificate
 }
 
 // A portUse is one of the listeners of a node.
@@ -115,6 +125,10 @@ func (n plannedNode) collides(other plannedNode) bool {
 	return sameHost && slices.ContainsFunc(n.ports(), isTaken)
 }
 
+func (n plannedNode) sharesMachine(other plannedNode) bool {
+	return n.ID != other.ID && n.Host == other.Host
+}
+
 // parseNode parses HOST or HOST:PORT. The port of the result is 0 if there is none.
 func parseNode(text string) (plannedNode, error) {
 	const maxPort = 1<<16 - portsPerNode
@@ -140,10 +154,10 @@ func parseNode(text string) (plannedNode, error) {
 	return n, nil
 }
 
-// withNodes returns nodes with a broker for each of the hosts appended.
-func withNodes(nodes []plannedNode, hosts []string) ([]plannedNode, error) {
+// withNodes returns nodes with a broker for each of the hosts appended, numbered from firstID.
+func withNodes(nodes []plannedNode, hosts []string, firstID int) ([]plannedNode, error) {
 	nodes = slices.Clone(nodes)
-	for _, text := range hosts {
+	for i, text := range hosts {
 		n, err := parseNode(text)
 		if err != nil {
 			return nil, err
@@ -159,13 +173,13 @@ func withNodes(nodes []plannedNode, hosts []string) ([]plannedNode, error) {
 		for mayMove && slices.ContainsFunc(nodes, n.collides) {
 			n.Port += portStep
 		}
-		if i := slices.IndexFunc(nodes, n.collides); i >= 0 {
+		if at := slices.IndexFunc(nodes, n.collides); at >= 0 {
 			return nil, command.UsageErrorf(
 				"%s would use the ports of node %d at %s; for several nodes on one machine, "+
 					"specify HOST:PORT with ports that are at least %d apart",
-				text, nodes[i].ID, nodes[i].address(clientPort), portsPerNode)
+				text, nodes[at].ID, nodes[at].address(clientPort), portsPerNode)
 		}
-		n.ID = len(nodes) + 1
+		n.ID = firstID + i
 		nodes = append(nodes, n)
 	}
 	return nodes, nil
@@ -173,7 +187,7 @@ func withNodes(nodes []plannedNode, hosts []string) ([]plannedNode, error) {
 
 // firstNodes returns the nodes of a new cluster.
 func firstNodes(hosts []string) ([]plannedNode, error) {
-	nodes, err := withNodes(nil, hosts)
+	nodes, err := withNodes(nil, hosts, 1)
 	if err != nil {
 		return nil, err
 	}
