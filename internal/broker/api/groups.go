@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/rebalance"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/security/acl"
 )
@@ -359,9 +360,13 @@ func (c call) describeGroups() {
 	for _, group := range rejected {
 		failed(group, denied(acl.Group).Code)
 	}
+	wantsAwaited := tagged(&req.UnknownTags, rebalance.Tag, rebalance.Ask)
 	c.gather(len(requested), func(i int) (string, kmsg.Request) {
 		one := kmsg.NewPtrDescribeGroupsRequest()
 		one.SetVersion(c.Version)
+		if wantsAwaited {
+			one.UnknownTags.Set(rebalance.Tag, []byte(rebalance.Ask))
+		}
 		one.Groups = requested[i : i+1]
 		return requested[i], one
 	}, func(i int, r kmsg.Response, err error) {

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/rebalance"
 	"ottla.dev/ottla/internal/metadata/gap"
 	"ottla.dev/ottla/internal/metadata/lag"
 	"ottla.dev/ottla/internal/sys/ptr"
@@ -79,6 +80,9 @@ type Group struct {
 	Lag         int64            `json:"lag"`                                    // as package lag defines it
 	Members     []Member         `json:"members" show:"rows=member"`
 	Partitions  []GroupPartition `json:"partitions" show:"rows=partition"`
+
+	// Rebalance is what the coordinator of a classic group waits for. Only ReadRebalance sets it.
+	Rebalance *rebalance.Wait `json:"-" show:"-"`
 
 	missing []string // the topics that a streams group reads and that do not exist
 }

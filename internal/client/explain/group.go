@@ -72,6 +72,7 @@ func Group(
 func explainConsumers(
 	ctx context.Context, c *admin.Client, first, second *admin.Group, interval time.Duration,
 ) ([]admin.Finding, error) {
+	unasked := c.ReadRebalance(ctx, second)
 	var unread error
 	var stalls stallReport
 	var pace paceReport
@@ -92,6 +93,12 @@ func explainConsumers(
 	found = append(found, pace.findings()...)
 	found = append(found, remarks...)
 	found = append(found, uncommittedFindings(second)...)
+	if unasked != nil && !isConsuming(second) {
+		found = append(found, admin.Finding{
+			What: fmt.Sprintf("The coordinator has not reported which members it waits for: %v.", unasked),
+			Fix:  "run this command again",
+		})
+	}
 	if unread != nil {
 		found = append(found, admin.Finding{
 			What: fmt.Sprintf("The time of the last rebalance is unknown, because %s cannot be read: %v.",
@@ -152,6 +159,9 @@ func stateFindings(g *admin.Group, still bool, interval time.Duration, readLog f
 	if still {
 		long = fmt.Sprintf(" (for at least %v)", interval)
 	}
+	if g.Rebalance != nil {
+		return rebalanceFindings(g, long)
+	}
 	switch g.State {
 	case "Empty", "Dead":
 		what := "The group has no members, so it is not consuming"
@@ -200,8 +210,8 @@ func stateFindings(g *admin.Group, still bool, interval time.Duration, readLog f
 	return nil
 }
 
-// describeAwaited lists the members that a rebalance may be waiting for. The protocol does not
-// expose which members have already rejoined.
+// describeAwaited lists the members that a rebalance may be waiting for. Apache Kafka and earlier releases of Ottla
+// do not report which members have already rejoined.
 func describeAwaited(g *admin.Group, l *groupLog, now time.Time) string {
 	before, since := l.lastGeneration(g.Members)
 	if len(before) == 0 {

@@ -19,7 +19,7 @@ import (
 const groupOperations = 1<<3 | 1<<6 | 1<<8 | 1<<10 | 1<<11
 
 // describe handles DescribeGroups for one group.
-func (m *Machine) describe(req *kmsg.DescribeGroupsRequest) coord.Result {
+func (m *Machine) describe(env coord.Env, req *kmsg.DescribeGroupsRequest) coord.Result {
 	id := req.Groups[0]
 	out := kmsg.NewDescribeGroupsResponseGroup()
 	out.Group = id
@@ -37,6 +37,7 @@ func (m *Machine) describe(req *kmsg.DescribeGroupsRequest) coord.Result {
 		}
 	} else {
 		describeClassic(&g.classic, &out)
+		g.classic.addAwaited(&req.UnknownTags, &out.UnknownTags, env.Now)
 	}
 	if req.IncludeAuthorizedOperations && out.ErrorCode == 0 {
 		out.AuthorizedOperations = groupOperations

@@ -50,6 +50,9 @@ type classic struct {
 	// yet.
 	pending map[string]bool
 
+	// phaseEnds is when the timer of the join or the sync phase fires. It is soft state, and only reported.
+	phaseEnds time.Time
+
 	// State of the initial rebalance delay. The first rebalance of an empty group waits until no
 	// new member has joined for one delay period. The field remaining limits the total wait.
 	initial   bool

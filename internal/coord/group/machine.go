@@ -291,7 +291,7 @@ func (m *Machine) Handle(env coord.Env, t coord.Token, req kmsg.Request, sender 
 	case *kmsg.OffsetDeleteRequest:
 		return m.deleteOffsets(env, req)
 	case *kmsg.DescribeGroupsRequest:
-		return m.describe(req)
+		return m.describe(env, req)
 	case *kmsg.ListGroupsRequest:
 		return m.list(req)
 	case *kmsg.DeleteGroupsRequest:

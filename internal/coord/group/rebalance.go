@@ -28,10 +28,10 @@ func (op *operation) prepare() {
 	if c.initial {
 		c.newcomers = false
 		c.remaining = max(0, c.rebalanceTimeout()-op.m.cfg.InitialDelay)
-		op.timer(joinTimer(op.g.id), op.m.cfg.InitialDelay)
+		op.phaseTimer(joinTimer(op.g.id), op.m.cfg.InitialDelay)
 		return
 	}
-	op.timer(joinTimer(op.g.id), c.rebalanceTimeout())
+	op.phaseTimer(joinTimer(op.g.id), c.rebalanceTimeout())
 	op.tryCompleteJoin()
 }
 
@@ -54,7 +54,7 @@ func (op *operation) joinEnded() {
 		next := min(op.m.cfg.InitialDelay, c.remaining)
 		c.newcomers = false
 		c.remaining = c.remaining - next
-		op.timer(joinTimer(op.g.id), next)
+		op.phaseTimer(joinTimer(op.g.id), next)
 		return
 	}
 	c.initial = false
@@ -75,7 +75,7 @@ func (op *operation) completeJoin() {
 		}
 	}
 	if c.joining == 0 && len(c.members) > 0 { // only static members remain, and none has rejoined
-		op.timer(joinTimer(op.g.id), max(c.rebalanceTimeout(), minJoinRetry))
+		op.phaseTimer(joinTimer(op.g.id), max(c.rebalanceTimeout(), minJoinRetry))
 		return
 	}
 	op.cancel(joinTimer(op.g.id))
@@ -93,7 +93,7 @@ func (op *operation) completeJoin() {
 	}
 	c.protocol = c.vote()
 	c.to(completing, op.Stamp())
-	op.timer(syncTimer(op.g.id), c.rebalanceTimeout())
+	op.phaseTimer(syncTimer(op.g.id), c.rebalanceTimeout())
 	for _, m := range all {
 		c.setSynced(m, false) // the member may keep using its old assignment until it sends SyncGroup
 		if m.join == 0 {

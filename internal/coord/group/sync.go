@@ -1,6 +1,8 @@
 package group
 
 import (
+	"time"
+
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -128,6 +130,7 @@ func (op *operation) hasSynced(m *member) {
 	c.setSynced(m, true)
 	if c.synced() {
 		op.cancel(syncTimer(op.g.id))
+		c.phaseEnds = time.Time{}
 	}
 }
 
