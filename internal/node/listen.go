@@ -153,6 +153,9 @@ func (p *port) start(n *Node, h handler) {
 		IdleTimeout:  config.Span(s.Long(config.ConnectionsMaxIdleMs), time.Millisecond),
 	}
 	n.applySecurity(p, h, &cfg)
+	if server, ok := h.(*api.Server); ok {
+		server.CountClients(&cfg)
+	}
 	p.wire = wire.NewServer(cfg)
 	p.done = make(chan struct{})
 	go func() {

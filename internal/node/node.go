@@ -29,6 +29,7 @@ import (
 	"ottla.dev/ottla/internal/broker/audit"
 	"ottla.dev/ottla/internal/broker/queue"
 	"ottla.dev/ottla/internal/broker/schemacheck"
+	"ottla.dev/ottla/internal/kafka/activity"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -344,6 +345,7 @@ func (n *Node) Failed() <-chan error { return n.failed }
 func (n *Node) serve(context.Context) error {
 	// All broker listeners share one receiver: it registers metrics, and its limits are the node's.
 	receiver := sync.OnceValue(n.newTelemetry)
+	clients := activity.NewTracker(n.log(apiLogger))
 	for _, p := range n.ports {
 		if p.controller {
 			continue
@@ -355,6 +357,7 @@ func (n *Node) serve(context.Context) error {
 			Queue:              n.queue,
 			Operations:         &n.operations,
 			Telemetry:          receiver(),
+			Activity:           clients,
 			Controller:         n.link,
 			ControllerVersions: n.controllerVersions,
 			Image:              n.Image,

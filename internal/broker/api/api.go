@@ -34,6 +34,7 @@ import (
 	"ottla.dev/ottla/internal/broker/queue"
 	"ottla.dev/ottla/internal/broker/schemacheck"
 	"ottla.dev/ottla/internal/broker/telemetry"
+	"ottla.dev/ottla/internal/kafka/activity"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/quota"
@@ -102,6 +103,9 @@ type Config struct {
 
 	// Conditions provides the problems that the node has detected, for health checks. It may be nil.
 	Conditions Conditions
+
+	// Activity counts the clients of all broker listeners; see clients.go. It may be nil. Close closes it.
+	Activity *activity.Tracker
 
 	// KRaft returns the level of kraft.version, which is not part of the image.
 	KRaft func() int16
@@ -194,6 +198,9 @@ func NewServer(cfg Config) *Server {
 func (s *Server) Close() {
 	s.Drain()
 	s.stopForwarding()
+	if s.cfg.Activity != nil {
+		s.cfg.Activity.Close()
+	}
 }
 
 // Drain aborts blocked handlers and long polls, which then send their responses. A request that has
@@ -250,7 +257,7 @@ func (s *Server) Serve(r *wire.Request) {
 	}
 	req, err := s.decode(e, r.Version, body)
 	if err != nil {
-		r.Close(err)
+		closeInvalid(r, err)
 		return
 	}
 	c.msg = req
@@ -332,7 +339,7 @@ type call struct {
 // reply encodes a response in the request's version and sends it.
 func (c call) reply(resp kmsg.Response) {
 	resp.SetVersion(c.Version)
-	c.s.errorCounter.count(resp)
+	c.countErrors(resp)
 	if c.enclose != nil {
 		c.enclose(resp)
 		return

@@ -46,7 +46,7 @@ func (c call) apiVersions() {
 		c.assume(req, resp)
 	}
 	resp.SetVersion(c.Version)
-	c.s.errorCounter.count(resp)
+	c.countErrors(resp)
 	c.throttle(resp)
 	c.ReplyV0(resp.AppendTo(c.Buffer(1024)))
 }

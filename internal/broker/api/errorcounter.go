@@ -14,9 +14,9 @@ import (
 // errorCounter maintains the metric ottla_request_errors_total.
 //
 // Error codes can be at any depth of a response: OffsetCommit, for example, has one for each partition of each topic.
-// So that no handler has to count its own errors, call.reply passes every response to count, which finds the fields
+// So that no handler has to count its own errors, call.reply passes every response to each, which finds the fields
 // named ErrorCode by reflection. It skips the partition errors of Metadata. Produce and Fetch encode their own
-// responses, and report errors by calling add.
+// responses, and report their errors themselves.
 type errorCounter struct {
 	errors *prometheus.CounterVec
 	// places caches, by API key, the positions of the error code fields in the response. It is
@@ -37,8 +37,8 @@ func (f *errorCounter) add(key, code int16) {
 	f.errors.WithLabelValues(kmsg.NameForKey(key), kerr.TypedErrorForCode(code).Message).Inc()
 }
 
-// count counts the errors in a response.
-func (f *errorCounter) count(resp kmsg.Response) {
+// each calls found for each error in a response.
+func (f *errorCounter) each(resp kmsg.Response, found func(failure)) {
 	key := resp.Key()
 	v := reflect.ValueOf(resp).Elem()
 	if key < 0 || int(key) >= len(f.places) {
@@ -50,26 +50,50 @@ func (f *errorCounter) count(resp kmsg.Response) {
 		at = findErrors(v.Type())
 		f.places[key].Store(at)
 	}
-	f.walk(key, v, at)
+	at.walk(v, failure{}, found)
 }
 
-func (f *errorCounter) walk(key int16, v reflect.Value, at *errorPlace) {
-	if at.code >= 0 {
-		if code := v.Field(at.code).Int(); code != 0 {
-			f.add(key, int16(code))
+// walk finds the errors in a struct. within has the topic of the enclosing structs.
+func (at *errorPlace) walk(v reflect.Value, within failure, found func(failure)) {
+	failed := at.code >= 0 && v.Field(at.code).Int() != 0
+	if !failed && len(at.lists) == 0 {
+		return
+	}
+	if at.topic >= 0 {
+		within.topic = textOf(v.Field(at.topic))
+	}
+	if at.topicID >= 0 {
+		within.topicID = *v.Field(at.topicID).Addr().Interface().(*[16]byte)
+	}
+	if failed {
+		f := within
+		f.code = int16(v.Field(at.code).Int())
+		if at.message >= 0 {
+			f.message = textOf(v.Field(at.message))
 		}
+		found(f)
 	}
 	for _, l := range at.lists {
 		list := v.Field(l.field)
 		for i := range list.Len() {
-			f.walk(key, list.Index(i), l.errorPlace)
+			l.walk(list.Index(i), within, found)
 		}
 	}
 }
 
+// textOf returns the value of a string or *string field, or "" for nil.
+func textOf(v reflect.Value) string {
+	if v = reflect.Indirect(v); v.Kind() != reflect.String {
+		return ""
+	}
+	return v.String()
+}
+
 // errorPlace describes the positions of the error code fields in a response struct.
 type errorPlace struct {
-	code  int // index of the ErrorCode field, or -1
+	// The indexes of the fields ErrorCode, ErrorMessage, Topic and TopicID, or -1.
+	code, message, topic, topicID int
+
 	lists []errorList
 }
 
@@ -82,11 +106,17 @@ type errorList struct {
 // findErrors locates the error codes in a struct type. It omits slices without any, so that walk does not visit their
 // elements.
 func findErrors(t reflect.Type) *errorPlace {
-	at := &errorPlace{code: -1}
+	at := &errorPlace{code: -1, message: -1, topic: -1, topicID: -1}
 	for i := range t.NumField() {
 		switch f := t.Field(i); {
 		case f.Name == "ErrorCode" && f.Type.Kind() == reflect.Int16:
 			at.code = i
+		case f.Name == "ErrorMessage":
+			at.message = i
+		case f.Name == "Topic":
+			at.topic = i
+		case f.Name == "TopicID" && f.Type == reflect.TypeFor[[16]byte]():
+			at.topicID = i
 		case t == reflect.TypeFor[kmsg.MetadataResponseTopic]():
 			// A Metadata response for all topics can have 100,000 partitions. Checking each one for
 			// errors would add 50% to the cost of encoding them.

@@ -8,6 +8,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
+func countAll(f *errorCounter, resp kmsg.Response) {
+	f.each(resp, func(found failure) { f.add(resp.Key(), found.code) })
+}
+
 func TestNestedResponseErrorsAreCounted(t *testing.T) {
 	f := newErrorCounter(nil)
 	commit := kmsg.NewPtrOffsetCommitResponse()
@@ -16,11 +20,11 @@ func TestNestedResponseErrorsAreCounted(t *testing.T) {
 	topic.Partitions[0].ErrorCode = kerr.UnknownMemberID.Code
 	topic.Partitions[2].ErrorCode = kerr.UnknownMemberID.Code
 	commit.Topics = append(commit.Topics, topic)
-	f.count(commit)
+	countAll(f, commit)
 	beat := kmsg.NewPtrHeartbeatResponse()
-	f.count(beat)
+	countAll(f, beat)
 	beat.ErrorCode = kerr.RebalanceInProgress.Code
-	f.count(beat)
+	countAll(f, beat)
 	for _, c := range []struct {
 		api, err string
 		n        float64
@@ -51,7 +55,7 @@ func allTopics() *kmsg.MetadataResponse {
 func TestCountingErrorsAllocatesNothing(t *testing.T) {
 	f := newErrorCounter(nil)
 	resp := allTopics()
-	if n := testing.AllocsPerRun(100, func() { f.count(resp) }); n != 0 {
+	if n := testing.AllocsPerRun(100, func() { countAll(f, resp) }); n != 0 {
 		t.Errorf("%.0f allocations, want none", n)
 	}
 }
@@ -63,7 +67,7 @@ func BenchmarkErrorsOfMetadata(b *testing.B) {
 	resp := allTopics()
 	b.Run("look", func(b *testing.B) {
 		for b.Loop() {
-			f.count(resp)
+			countAll(f, resp)
 		}
 	})
 	var buf []byte

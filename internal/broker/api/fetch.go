@@ -397,9 +397,9 @@ func (f *fetch) unpark(poll *broker.Poll) {
 func (f *fetch) reject(err error) {
 	f.items = f.items[:0]
 	f.throttle = f.usage.charge(f.s)
-	f.r.Mute(f.throttle)
+	muteForQuota(f.r, f.throttle)
 	c := code(err)
-	f.s.errorCounter.add(f.r.Key, c)
+	f.s.countError(f.r, failure{code: c})
 	f.r.Reply(f.encode(f.r.Buffer(64), c, 0, f.s.cfg.Image()))
 	f.release()
 }
@@ -421,7 +421,7 @@ func (f *fetch) respond() {
 			f.s.sessions.remove(f.session.id)
 			f.session = nil
 		}
-		f.r.Mute(f.throttle)
+		muteForQuota(f.r, f.throttle)
 	}
 	id := int32(0)
 	if f.session != nil {

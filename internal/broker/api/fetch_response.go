@@ -172,7 +172,7 @@ func (f *fetch) code(it *fetchItem) int16 {
 		c = kerr.NotLeaderForPartition.Code
 	}
 	if c != 0 {
-		f.s.errorCounter.add(f.r.Key, c)
+		f.s.countError(f.r, failure{code: c, topic: it.name, topicID: it.key.id})
 		if it.local != nil {
 			it.local.ReadFailed()
 		}

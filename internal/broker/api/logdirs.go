@@ -76,7 +76,7 @@ func (c call) describeLogDirs() {
 		return
 	}
 	// This response lists no directories, so that a hanging disk cannot block the report about that disk.
-	if c.addConditions(&req.UnknownTags, &resp.UnknownTags) {
+	if c.addConditions(&req.UnknownTags, &resp.UnknownTags) || c.addActivity(&req.UnknownTags, &resp.UnknownTags) {
 		c.reply(resp)
 		return
 	}

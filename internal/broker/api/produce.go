@@ -47,7 +47,7 @@ func (c call) produce() {
 	}
 	if !p.parse(c.Body, c.Version) {
 		p.release()
-		c.Close(fmt.Errorf("malformed Produce request (version %d)", c.Version))
+		closeInvalid(c.Request, fmt.Errorf("malformed Produce request (version %d)", c.Version))
 		return
 	}
 	p.start()
@@ -444,19 +444,26 @@ func (p *produce) respond() {
 	r := p.r
 	wait := p.wait()
 	if p.acks == 0 {
-		r.Mute(wait)
-		// acks=0 has no response, so closing the connection is the only way to signal an error.
+		muteForQuota(r, wait)
+		var failed error
 		for _, part := range p.parts[:p.used] {
 			if part.Err != nil {
 				p.failed(part, p.code(part.Err))
-				r.Close(fmt.Errorf("produce with acks=0 failed: %w", part.Err))
-				return
+				failed = part.Err
 			}
+		}
+		// acks=0 has no response, so closing the connection is the only way to signal an error.
+		if failed != nil {
+			r.Close(fmt.Errorf("produce with acks=0 failed: %w", failed))
+			return
 		}
 		r.NoReply()
 		return
 	}
 	wait = max(wait, p.usage.charge(p.s))
-	r.Mute(max(wait, p.pause))
+	muteForQuota(r, wait)
+	if p.pause > wait {
+		r.Mute(p.pause)
+	}
 	r.Reply(p.encode(r.Buffer(64+80*p.used), wait))
 }

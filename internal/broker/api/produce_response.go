@@ -54,14 +54,6 @@ func (p *produce) encode(b []byte, wait time.Duration) []byte {
 	return w.Buf
 }
 
-// failed counts a rejected batch in the metrics.
-func (p *produce) failed(part *producePart, errCode int16) {
-	p.s.errorCounter.add(p.r.Key, errCode)
-	if part.local != nil {
-		part.local.WriteFailed()
-	}
-}
-
 // startAfterError returns the log start offset to report with an error. Kafka reports it only for
 // batches that the log itself validated and rejected.
 func (part *producePart) startAfterError(errCode int16) model.Offset {

@@ -243,6 +243,7 @@ func (s *saslSession) failed(err error) {
 	if len(why) > maxLogged {
 		why = strings.ToValidUTF8(why[:maxLogged], "") + "…"
 	}
+	meterOf(s.conn).reject(kmsg.SASLAuthenticate.Name(), kerr.SaslAuthenticationFailed.Message, why)
 	if report := s.auth.cfg.Failed; report != nil {
 		report(s.conn.Host(), s.mechanism, why)
 	}
@@ -286,6 +287,7 @@ func (s *saslSession) complete(who *sasl.Identity) (lifetime time.Duration) {
 	*s.peer = newPeer(who.Principal, who.Token)
 	s.peer.groups = who.Groups
 	s.peer.sasl = s
+	meterOf(s.conn).loggedIn(s.conn, s.peer.text)
 	return lifetime
 }
 

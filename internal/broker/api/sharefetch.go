@@ -162,7 +162,7 @@ func (c call) sendShareFetch(results []queue.Result, lock time.Duration, rate ba
 	e := shareEncoder{call: c, img: c.image()}
 	e.w = codec.Writer{Buf: c.Buffer(64 + 96*len(results) + min(small, maxInline)), Flexible: true}
 	e.w.Int32(int32(throttle.Milliseconds()))
-	e.error(nil)
+	e.error(nil, model.ZeroUUID)
 	e.w.Int32(int32(lock.Milliseconds()))
 	topics := shareTopics(results)
 	e.w.Array(len(topics))
@@ -176,7 +176,7 @@ func (c call) sendShareFetch(results []queue.Result, lock time.Duration, rate ba
 	}
 	e.w.Buf = append(e.w.Buf, hintList(e.img, e.hints)...)
 	e.w.NoTags()
-	c.Mute(throttle)
+	muteForQuota(c.Request, throttle)
 	c.WriteHere()
 	c.Reply(e.w.Buf, e.files...)
 }
@@ -202,9 +202,9 @@ type shareEncoder struct {
 	hints  []leaderNode
 }
 
-func (e *shareEncoder) error(err error) {
+func (e *shareEncoder) error(err error, topic model.UUID) {
 	if err != nil {
-		e.s.errorCounter.add(e.Key, code(err))
+		e.s.countError(e.Request, failure{code: code(err), topicID: topic, message: err.Error()})
 	}
 	e.w.Int16(code(err))
 	e.w.NullString(errorMessage(err))
@@ -213,8 +213,8 @@ func (e *shareEncoder) error(err error) {
 func (e *shareEncoder) partition(r *queue.Result) {
 	w := &e.w
 	w.Int32(r.ID.Partition)
-	e.error(r.Err)
-	e.error(r.AckErr)
+	e.error(r.Err, r.ID.ID)
+	e.error(r.AckErr, r.ID.ID)
 	leader, epoch := e.shareLeader(e.img, r, &e.hints)
 	w.Int32(leader)
 	w.Int32(epoch)

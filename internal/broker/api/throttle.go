@@ -133,7 +133,7 @@ func (c call) throttle(resp kmsg.Response) {
 	if ok {
 		resp.(kmsg.SetThrottleResponse).SetThrottle(int32(wait.Milliseconds()))
 	}
-	c.Mute(wait)
+	muteForQuota(c.Request, wait)
 }
 
 // bandwidth identifies the byte rate quota of one Produce or Fetch request. The zero value measures

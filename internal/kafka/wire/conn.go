@@ -29,6 +29,8 @@ type Conn struct {
 	// State is for the handler's use. It is set in Config.Opened or in Serve, and this package
 	// never reads it.
 	State any
+	// Meter, if not nil, counts the connection's traffic. It may be set only in Config.Opened.
+	Meter Meter
 
 	// The following fields are immutable.
 	srv        *Server
@@ -61,6 +63,14 @@ type Conn struct {
 	cause    error
 	draining bool      // start no more requests, and close once none is outstanding
 	software [2]string // client software name and version
+}
+
+// Meter counts the traffic of one connection. Its methods are called for every request, and must not block.
+type Meter interface {
+	// Received is called on the reader goroutine before a request is served, with the size of its frame.
+	Received(r *Request, bytes int)
+	// Sent is called on any goroutine with the number of response bytes that have been written.
+	Sent(bytes int)
 }
 
 // Values of Conn.phase.

@@ -227,6 +227,9 @@ func (c *Conn) readLoop() error {
 			return err
 		}
 		c.srv.stats.request(r)
+		if c.Meter != nil {
+			c.Meter.Received(r, lengthSize+c.rd.last)
+		}
 		c.srv.cfg.Handler.Serve(r)
 	}
 }

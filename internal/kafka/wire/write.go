@@ -349,4 +349,7 @@ func (w *writer) wrote(n int) {
 func (w *writer) sent(n int) {
 	w.c.progress.Add(1)
 	w.c.srv.stats.sent(n)
+	if w.c.Meter != nil {
+		w.c.Meter.Sent(n)
+	}
 }
