@@ -24,6 +24,8 @@ replication factors above the number of brokers, disks that are filling up, and 
 and transactions. Groups are sampled twice; --for sets the interval. A member is stalled if it has
 records to read, and has advanced no offset for much longer than it usually takes to commit.
 
+On Ottla, doctor also warns of producers whose records were rejected in the last minute.
+
 Object store checks: each broker writes, reads, lists and deletes a small object, and looks for
 the objects of its tiered partitions. All brokers must see the same store.
 

@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -32,6 +34,11 @@ partition with the most lag, and growth is the change in lag in records per seco
 negative while the group catches up. All records of a partition without a committed offset
 count as lag.
 
+On Ottla, top also lists the busiest client IDs, users and addresses of all brokers, by their
+share of the requests or of the bytes in the last minute. Traffic between brokers is counted
+apart. Rejected clients are those with errors in the last ten minutes, except errors that are
+routine, as after a change of the leader. --clients shows only these tables, with more rows.
+
 Connections, requests, CPU and memory are not available through the Kafka protocol. To show
 them, pass the metrics URLs of Ottla nodes (ottla.http.listener) with --metrics.`
 
@@ -41,16 +48,18 @@ type top struct {
 	form    command.Output
 	every   time.Duration
 	metrics []string
+	clients bool
 }
 
 func newTop(h command.Host) *cobra.Command {
 	t := top{Cluster: new(command.Cluster)}
 	cmd := &cobra.Command{
-		Use:     "top",
-		Short:   "Show live throughput, consumer lag and disk usage",
-		Long:    topLong,
-		Example: "  ottla top\n  ottla top --every 10s --metrics http://kafka1:8080/metrics,http://kafka2:8080/metrics",
-		Args:    command.Arguments(0, 0),
+		Use:   "top",
+		Short: "Show live throughput, consumer lag, disk usage and clients",
+		Long:  topLong,
+		Example: "  ottla top\n  ottla top --clients\n" +
+			"  ottla top --every 10s --metrics http://kafka1:8080/metrics,http://kafka2:8080/metrics",
+		Args: command.Arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if t.every < time.Second/10 {
 				return command.UsageErrorf("invalid --every %v: must be at least 100ms", t.every)
@@ -62,6 +71,8 @@ func newTop(h command.Host) *cobra.Command {
 	t.form.AddFlag(cmd)
 	cmd.Flags().DurationVar(&t.every, "every", 2*time.Second, "refresh `interval`")
 	cmd.Flags().StringSliceVar(&t.metrics, "metrics", nil, "`URLs` of the nodes' metrics endpoints")
+	cmd.Flags().BoolVar(&t.clients, "clients", false, "show only the busiest and the rejected clients")
+	cmd.MarkFlagsMutuallyExclusive("clients", "metrics")
 	return cmd
 }
 
@@ -77,23 +88,25 @@ func (t *top) run(ctx context.Context, h command.Host) error {
 		return err
 	}
 	if !output.IsTerminal(h.Out) || !t.form.IsText() {
-		if err := retry.Sleep(ctx, t.every); err != nil {
-			return err
-		}
-		now, err := t.sample(ctx, client, lister)
-		if err != nil {
-			return err
+		now := before
+		if !t.clients { // the brokers compute the rates of clients themselves
+			if err := retry.Sleep(ctx, t.every); err != nil {
+				return err
+			}
+			if now, err = t.sample(ctx, client, lister); err != nil {
+				return err
+			}
 		}
 		for _, gap := range now.gaps {
 			command.Warning(h.Err, "%s", gap)
 		}
-		return t.form.Print(h.Out, []topView{now.since(before)})
+		return t.form.Print(h.Out, []topView{t.view(now, before)})
 	}
 	ctx, restore := output.QuitOnKey(ctx, h.In)
 	defer restore()
 	s := output.OpenScreen(h.Out)
 	defer s.Close()
-	for view := before.since(before); ; {
+	for view := t.view(before, before); ; {
 		width, height := s.Size()
 		for _, gap := range before.gaps {
 			fmt.Fprintln(s, gap)
@@ -115,9 +128,21 @@ func (t *top) run(ctx context.Context, h command.Host) error {
 				strings.ReplaceAll(err.Error(), "\n", "; "))
 			continue
 		}
-		view = now.since(before)
+		view = t.view(now, before)
 		before = now
 	}
+}
+
+// view returns the tables that the options select.
+func (t *top) view(now, before *topSample) topView {
+	v := now.since(before)
+	limit := topClientRows
+	if t.clients {
+		v.Cluster = []topCluster{}
+		limit = math.MaxInt
+	}
+	v.addClients(now.clients, now.at, limit)
+	return v
 }
 
 // topSample is the state of a cluster at one point in time.
@@ -132,7 +157,8 @@ type topSample struct {
 	groups  []admin.ListedGroup
 	lags    map[string]topLag // by group
 	nodes   []nodeMetrics
-	gaps    []string // warnings about incomplete data
+	clients *admin.ClientActivity // nil if no broker could be asked
+	gaps    []string              // warnings about incomplete data
 }
 
 // gap records a warning that err left the named statistics incomplete.
@@ -147,13 +173,29 @@ func (l *topSample) gap(figures string, err error) {
 func (t *top) sample(ctx context.Context, client *kgo.Client, lister *admin.Client) (*topSample, error) {
 	ctx, cancel := context.WithTimeout(ctx, t.Timeout)
 	defer cancel()
-	var l *topSample
-	err := admin.RetryListing(ctx, func() error {
-		l = &topSample{at: time.Now()}
-		return l.query(ctx, client, lister)
-	})
+	// A broker that hangs can use up the timeout of the other queries, so the clients are read meanwhile.
+	var clients *admin.ClientActivity
+	var clientsErr error
+	var wg sync.WaitGroup
+	wg.Go(func() { clients, clientsErr = lister.InspectClients(ctx) })
+	l := &topSample{at: time.Now()}
+	var err error
+	if !t.clients {
+		err = admin.RetryListing(ctx, func() error {
+			l = &topSample{at: time.Now()}
+			return l.query(ctx, client, lister)
+		})
+	}
+	wg.Wait()
+	if t.clients {
+		err = clientsErr
+	}
 	if err != nil {
 		return nil, t.Explain(err)
+	}
+	l.gap("the figures of clients are", clientsErr)
+	if l.clients = clients; clients != nil {
+		l.gaps = append(l.gaps, clients.Caveats()...)
 	}
 	for _, page := range t.metrics {
 		n, err := scrapeMetrics(ctx, page)
@@ -199,6 +241,13 @@ type topView struct {
 	Nodes   []topNode    `json:"nodes,omitempty" show:"rows=node"`
 	Topics  []topTopic   `json:"topics" show:"rows=topic"`
 	Groups  []topGroup   `json:"groups" show:"rows=group"`
+
+	// These come from the brokers' own counts; see top_clients.go.
+	Rejected  []topRejection `json:"rejected,omitempty" show:"rows=rejected"`
+	Clients   []topClient    `json:"clients,omitempty" show:"rows=client"`
+	Users     []topUser      `json:"users,omitempty" show:"rows=user"`
+	Addresses []topAddress   `json:"addresses,omitempty" show:"rows=address"`
+	Traffic   []topTraffic   `json:"traffic,omitempty" show:"rows=traffic"`
 }
 
 // topCluster holds the totals of all topics.
@@ -401,14 +450,21 @@ func (l *topSample) free(broker int32) *output.Bytes {
 	return &sum
 }
 
-// fit trims the topic and group tables to fit the screen height, but keeps at least three rows of
-// each.
+// aroundTable is the number of lines that a table takes besides its rows: the header, and the line below the table.
+const aroundTable = 2
+
+// fit trims the tables to fit the screen height, but keeps at least three topics and three groups. The clients get half
+// of the lines that are left, or more if the topics and groups need fewer.
 func (v *topView) fit(height int) {
-	const around = 2 // a table's header and the line below it
-	room := height - (1 + around) - (len(v.Brokers) + around) - 2*around - 1
-	if len(v.Nodes) > 0 {
-		room -= len(v.Nodes) + around
+	room := height - 1
+	for _, rows := range []int{len(v.Cluster), len(v.Brokers), len(v.Nodes)} {
+		if rows > 0 {
+			room -= rows + aroundTable
+		}
 	}
+	room -= (min(len(v.Topics), 1) + min(len(v.Groups), 1)) * aroundTable
+	least := min(len(v.Topics), 3) + min(len(v.Groups), 3)
+	room -= v.fitClients(max(min(room/2, room-least), room-len(v.Topics)-len(v.Groups)))
 	groups := min(len(v.Groups), max(3, room/2, room-len(v.Topics)))
 	v.Groups = v.Groups[:groups]
 	v.Topics = v.Topics[:min(len(v.Topics), max(3, room-groups))]

@@ -100,7 +100,10 @@ func TestTopDoesNotShowAnUnknownLagAsShrinking(t *testing.T) {
 }
 
 func TestTopFitsTheTerminalHeight(t *testing.T) {
-	many := topView{Brokers: make([]topBroker, 1), Topics: make([]topTopic, 50), Groups: make([]topGroup, 50)}
+	many := topView{
+		Cluster: make([]topCluster, 1), Brokers: make([]topBroker, 1),
+		Topics: make([]topTopic, 50), Groups: make([]topGroup, 50),
+	}
 	many.fit(30)
 	if all := 3 + 3 + (len(many.Topics) + 2) + (len(many.Groups) + 1); all > 30 || all < 28 {
 		t.Errorf("%d topics and %d groups take %d lines of 30", len(many.Topics), len(many.Groups), all)

@@ -8,6 +8,7 @@ package console
 import (
 	"ottla.dev/ottla/internal/console/backups"
 	"ottla.dev/ottla/internal/console/brokers"
+	"ottla.dev/ottla/internal/console/clients"
 	"ottla.dev/ottla/internal/console/connectors"
 	"ottla.dev/ottla/internal/console/flow"
 	"ottla.dev/ottla/internal/console/groups"
@@ -31,6 +32,7 @@ func sections() []web.Section {
 		overview.Section(),
 		topics.Section(),
 		groups.Section(),
+		clients.Section(),
 		transactions.Section(),
 		query.Section(),
 		connectors.Section(),

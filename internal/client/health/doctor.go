@@ -35,6 +35,7 @@ func Diagnose(ctx context.Context, c *admin.Client, s *admin.Cluster, interval t
 	} else {
 		run(spaceCheck, checkDisks)
 		run(corruptionCheck, checkCorruption)
+		run(rejectedWritesCheck, checkRejectedWrites)
 	}
 	own := withoutCopiedServices(s, c.StandbyStatesOrNone(ctx))
 	ofServices := slices.Concat(checkSchemaTopics(ctx, c, own), checkStateTopics(ctx, c, own))
