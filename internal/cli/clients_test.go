@@ -109,7 +109,7 @@ func TestTopNamesBusyAndRejectedClients(t *testing.T) {
 		`rejected\tgreedy\tTHROTTLED\t`, `rejected\tforgetful\tSASL_AUTHENTICATION_FAILED\t-\t\d+\t-\t`,
 		`rejected\tcurious\tUNKNOWN_TOPIC_OR_PARTITION\tapp-typo\t`,
 		`rejected\tcurious\tTOPIC_AUTHORIZATION_FAILED\tpayroll\t`)
-	if regexp.MustCompile(`broker-[12]\S*\tUser|ANONYMOUS|missing|approximate`).MatchString(out) {
+	if regexp.MustCompile(`client\t(ottla|broker-[12]\S*)\tUser|ANONYMOUS|missing|approximate`).MatchString(out) {
 		t.Errorf("top has printed\n%s", out)
 	}
 	const logged = "dropped a write with acks=0"

@@ -194,7 +194,8 @@ func (t *top) sample(ctx context.Context, client *kgo.Client, lister *admin.Clie
 		return nil, t.Explain(err)
 	}
 	l.gap("the figures of clients are", clientsErr)
-	if l.clients = clients; clients != nil {
+	l.clients = clients
+	if clients != nil {
 		l.gaps = append(l.gaps, clients.Caveats()...)
 	}
 	for _, page := range t.metrics {

@@ -103,7 +103,8 @@ func (m *clientMeter) identify(c *wire.Conn, clientID *string, user string) {
 }
 
 // brokerClientID matches the client IDs with which the brokers of Ottla and Apache Kafka connect to each other.
-var brokerClientID = regexp.MustCompile(`^(broker-\d+(-fetcher-\d+|-txn-marker-sender)?|ottla-probe)$`)
+// Ottla's brokers log in with the ID "ottla".
+var brokerClientID = regexp.MustCompile(`^(broker-\d+(-fetcher-\d+|-txn-marker-sender)?|ottla(-probe)?)$`)
 
 // isBroker reports whether a connection comes from a broker. The listener is not enough, because applications may share
 // it. Nor is the client ID, with which an application could hide its traffic.

@@ -81,7 +81,11 @@ func TestCountingARequestAllocatesNothing(t *testing.T) {
 		m := connect(tracker, app)
 		tracker.mu.Lock() // a request that needed the shared lock would hang
 		defer tracker.mu.Unlock()
-		if n := testing.AllocsPerRun(100, func() { m.Request(100); m.Sent(10) }); n != 0 {
+		count := func() {
+			m.Request(100)
+			m.Sent(10)
+		}
+		if n := testing.AllocsPerRun(100, count); n != 0 {
 			t.Errorf("%v allocations", n)
 		}
 	})
