@@ -148,7 +148,8 @@ func (p *clusterPlan) certificateNames(n plannedNode) (names []string) {
 func readdressed(file, before, after map[string]string) propertyChanges {
 	changes := propertyChanges{}
 	for key, value := range file {
-		old, current := strings.Split(before[key], ","), strings.Split(after[key], ",")
+		old := strings.Split(before[key], ",")
+		current := strings.Split(after[key], ",")
 		if isDirectoryKey(key) || len(old) != len(current) { // a node that moves with its disk must find its data
 			continue
 		}

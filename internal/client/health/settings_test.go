@@ -22,7 +22,8 @@ func describedBroker(t *testing.T, id int32, lines string) admin.Broker {
 		key, value, _ := strings.Cut(strings.TrimSpace(line), "=")
 		layer, name, isDynamic := strings.Cut(key, " ")
 		if !isDynamic {
-			layer, name = "", key
+			layer = ""
+			name = key
 		}
 		layers[layer][name] = value
 	}
