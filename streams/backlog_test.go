@@ -291,15 +291,28 @@ func TestOrderingKeepsTheSequenceOfEachPartition(t *testing.T) {
 }
 
 func TestOldRecordsFindTheRowsThatWereLoadedBeforeThem(t *testing.T) {
-	b := streams.NewBuilder()
-	orders := streams.From(b, text("l").WithTime(func(_, _ string) time.Time { return at(5) })).Repartition("again", 0)
-	streams.LeftJoinTable(orders, tableOf(b, "r"), leftPair).To(text("o"))
-	d := newRawDriver(t, b, driver.Config{})
-	must(t, d.Write("r", topology.Record{Key: []byte("k"), Value: []byte("before"), Time: 100}))
-	must(t, d.Write("l", topology.Record{Key: []byte("k"), Value: []byte("order"), Time: 200}))
-	must(t, d.Write("r", topology.Record{Key: []byte("k"), Value: []byte("after"), Time: 300}))
-	must(t, d.Commit())
-	equal(t, "the result", string(d.Driver.Read("o")[0].Value), pair("order", "before"))
+	for _, repartitioned := range []string{"neither", "the orders", "another stream"} {
+		b := streams.NewBuilder()
+		orders := streams.From(b, text("l").WithTime(func(_, _ string) time.Time { return at(5) }))
+		switch repartitioned {
+		case "the orders":
+			orders = orders.Repartition("again", 0)
+		case "another stream":
+			orders = orders.Merge(streams.From(b, text("t")).Repartition("again", 0))
+		}
+		streams.LeftJoinTable(orders, tableOf(b, "r"), leftPair).To(text("o"))
+		d := newRawDriver(t, b, driver.Config{})
+		for i, write := range []string{"r=before", "l=first", "r=between", "l=second", "r=after"} {
+			topic, value, _ := strings.Cut(write, "=")
+			must(t, d.Write(topic, topology.Record{Key: []byte("k"), Value: []byte(value), Time: int64(100 + i)}))
+		}
+		must(t, d.Commit())
+		var got []string
+		for _, r := range d.Driver.Read("o") {
+			got = append(got, string(r.Value))
+		}
+		equal(t, "repartitioning "+repartitioned, got, []string{pair("first", "before"), pair("second", "between")})
+	}
 }
 
 func TestDroppedRecordsAreCounted(t *testing.T) {
@@ -347,6 +360,7 @@ func TestABacklogOnAClusterIsCountedCompletely(t *testing.T) {
 
 	c.produce("l", at(1), "k=a")
 	wait.Until(t, "the late record in the log", func() bool { return strings.Contains(log.String(), "late records") })
+	mentions(t, errors.New(log.String()), "a longer grace period", `LogAppendTime" application=app topic=o`)
 }
 
 // The application notices a new partition only after some seconds. Later records must wait for that partition's records.
@@ -355,7 +369,6 @@ func TestRecordsInANewPartitionAreNotOvertaken(t *testing.T) {
 	c := newCluster(t, "o")
 	c.create("l", 1, nil)
 	b := streams.NewBuilder()
-	concat := func(all, v string) string { return all + v }
 	left(b).Repartition("merged", 1).GroupByKey().Reduce("all", concat).Stream().To(text("o"))
 	c.start(b, c.config())
 	c.produce("l", at(1), "k=a")

@@ -261,6 +261,37 @@ func TestStepsThatComeAndGoAreReported(t *testing.T) {
 	deploy("a")
 }
 
+func TestStateThatHasMissedRecordsIsRejected(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, "l")
+	cfg := c.config()
+	program := func(steps func(b builder)) builder {
+		b := streams.NewBuilder()
+		left(b).GroupByKey().Reduce("always", concat)
+		steps(b)
+		return b
+	}
+	// deploy runs a program until both tasks have committed new records, and the repartition topics are empty.
+	deploy := func(steps func(b builder), processed int64) {
+		t.Helper()
+		c.produce("l", time.Time{}, numbered(10, 10))
+		app, stop := c.start(program(steps), cfg)
+		wait.Until(c, "the records", func() bool { return app.Status().Processed >= processed })
+		stop()
+	}
+	total := func(b builder) { streams.GroupBy(left(b), "by-letter", letter).Reduce("total", concat) }
+	deploy(total, 20)
+	deploy(func(builder) {}, 10)
+	mentions(t, streams.Run(t.Context(), program(total), cfg), `store "total" is outdated`)
+	cfg.AcceptChanges = []string{"total:outdated"}
+	deploy(total, 20)
+	cfg.AcceptChanges = nil
+	deploy(total, 20)
+
+	withTable := program(func(b builder) { tableOf(b, "l") })
+	mentions(t, streams.Run(t.Context(), withTable, cfg), "already read as a stream", `"l:empty"`)
+}
+
 func TestARenamedRepartitionLosesNoRecords(t *testing.T) {
 	c := newCluster(t, "l")
 	c.produce("l", time.Time{}, "k=v")

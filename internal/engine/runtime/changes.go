@@ -106,7 +106,7 @@ func (p *preflight) checkUnused(ctx context.Context, c *topology.Contents, chang
 	case found && c.Repartition:
 		return fmt.Errorf("%s, and old records are waiting in its topic; run the previous version with a paused input "+
 			"until its lag is 0, or %s; %s", changed, p.layout.ResetAdvice(), accept)
-	case found && p.plan.Index(c.Name) >= 0: // the store of a topic's table, which has no name of its own
+	case found && isTopicTable(p.layout, c.Name): // the program cannot rename this store
 		return fmt.Errorf("%s; %s to compute the state again; %s", changed, p.layout.ResetAdvice(), accept)
 	case found:
 		return fmt.Errorf(

@@ -35,9 +35,14 @@ func (w *worker) logDrops(s *slot, unlessAfter time.Time) {
 	status := s.task.Status()
 	log := w.log.With("task", s.id.Sub, "partition", s.id.Partition)
 	if d.late > 0 {
-		log.Warn("late records came after their window or grace period, and are missing from results; "+
-			"a longer grace period would keep them",
-			"records", d.late, "stream_time", time.UnixMilli(status.StreamTime).UTC())
+		streamTime := time.UnixMilli(status.StreamTime).UTC()
+		advice := "a longer grace period would keep them"
+		if time.Until(streamTime) > time.Hour {
+			advice = "a record with a time in the future has closed the windows until stream_time; filter such " +
+				"records out, and " + w.layout.ResetAdvice()
+		}
+		log.Warn("late records came after their window or grace period, and are missing from results; "+advice,
+			"records", d.late, "stream_time", streamTime)
 	}
 	if d.bad > 0 {
 		log.Warn("skipped bad records", "records", d.bad, "last_cause", status.LastBad)
@@ -57,5 +62,14 @@ func (a *App) dropGlobal(topic string, offset int64, logged *time.Time) {
 	if time.Since(*logged) > dropLogInterval {
 		*logged = time.Now()
 		a.log.Warn("skipped bad records", "last_cause", cause)
+	}
+}
+
+// warnExpired logs, once for each topic, that a result is older than its topic's retention. Results have the times of
+// their input, so after a replay of last month's orders, a topic with the default retention deletes them within minutes.
+func (s *session) warnExpired(topic string) {
+	if _, warned := s.expiring.LoadOrStore(topic, true); !warned {
+		s.log.Warn("results have times from before their topic's retention.ms, so the broker can delete them at once; "+
+			"raise retention.ms, or set message.timestamp.type=LogAppendTime", "topic", topic)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -46,6 +47,8 @@ type producer struct {
 	codecs *batch.Codecs
 	codec  batch.Codec
 	budget func() int64
+	// expired is called for a record that is already older than its topic's retention.
+	expired func(topic string)
 
 	id         model.Producer
 	partitions [][]*outPartition // by topic
@@ -66,6 +69,7 @@ type outPartition struct {
 	limit    int  // the maximum size of a batch
 	filling  []*outBatch
 	spare    []*outBatch
+	expiry   int64 // a record with an earlier time is past the retention; 0 if unknown or already reported
 	sequence int32 // of the next batch; only the goroutine that sends uses it
 	// end is the position after the last acknowledged record; its offset is 0 if it is unknown. It becomes the
 	// checkpoint of a changelog's store. A Produce response has no leader epoch, so the epoch comes from the cached
@@ -138,6 +142,9 @@ func (p *producer) partition(topic int, partition int32) *outPartition {
 	if topic < len(p.plan.Topics) {
 		out.topic = p.plan.Topics[topic].Name
 		out.limit = min(p.plan.info[topic].maxBatch, maxBatchBytes)
+		if retention := p.plan.info[topic].retention; retention > 0 {
+			out.expiry = max(time.Now().UnixMilli()-retention, 0)
+		}
 	} else {
 		out.topic = p.named.names[topic-len(p.plan.Topics)]
 		out.named = true
@@ -165,6 +172,10 @@ func (p *producer) WriteFor(topic int, partition int32, r *topology.Record, orig
 		size = size + len(h.Key) + len(h.Value) + overhead
 	}
 	out := p.partition(topic, partition)
+	if r.Time < out.expiry && r.Time >= 0 {
+		out.expiry = 0
+		p.expired(out.topic)
+	}
 	if n := len(out.filling); n == 0 || out.filling[n-1].Size()+size > out.limit {
 		p.startBatch(out)
 	}

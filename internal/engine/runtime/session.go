@@ -41,6 +41,8 @@ type session struct {
 	interrupt   atomic.Bool // see topology.Context.Interrupt
 	openedEnded atomic.Bool // a task had reached the end of a bounded run before this session
 
+	expiring sync.Map // the topics for which warnExpired has logged
+
 	// The rest is guarded by App.mu.
 	claims      map[taskID]*claim
 	joined      []bool        // for each worker, whether it has its assignment

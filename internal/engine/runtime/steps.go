@@ -37,16 +37,44 @@ func (a *App) checkMissing(ctx context.Context, c *conn, l *topology.Layout, mis
 		if contents.Repartition || !slices.ContainsFunc(missing, isChangelog) {
 			continue
 		}
-		acceptance := contents.Name + ":empty"
-		if wasLogged(l, contents.Name, committed) && !slices.Contains(a.cfg.AcceptChanges, acceptance) {
-			return deletedError{fmt.Errorf("topic %q, the changelog of store %q, has been deleted; bring it back "+
-				"(ottla topic undelete %[1]s), or %[3]s; to go on with empty state, add %[4]q to Config.AcceptChanges",
-				topic, contents.Name, l.ResetAdvice(), acceptance)}
+		if err := a.checkNewStore(l, &contents, committed); err != nil {
+			return err
 		}
-		a.log.Warn("a new or renamed step starts with empty state, without the records that the application has "+
-			"already processed; to include them, "+l.ResetAdvice(), "at", contents.At, "name", contents.Name)
 	}
 	return nil
+}
+
+// checkNewStore checks a store without a changelog, in an application that has run before.
+func (a *App) checkNewStore(l *topology.Layout, c *topology.Contents, committed positions) error {
+	acceptance := c.Name + ":empty"
+	accepted := slices.Contains(a.cfg.AcceptChanges, acceptance)
+	wasRead := false
+	for id, position := range committed {
+		wasRead = wasRead || id.topic == c.Name && position.Offset > 0
+	}
+	switch isTable := isTopicTable(l, c.Name); {
+	case wasLogged(l, c.Name, committed) && !accepted:
+		return deletedError{fmt.Errorf("topic %q, the changelog of store %q, has been deleted; bring it back "+
+			"(ottla topic undelete %[1]s), or %[3]s; to go on with empty state, add %[4]q to Config.AcceptChanges",
+			topology.ChangelogTopic(l.ID, c.Name), c.Name, l.ResetAdvice(), acceptance)}
+	case isTable && !wasRead: // the table is loaded from the beginning of its topic
+		return nil
+	case isTable && !accepted:
+		return fmt.Errorf("%s: the new table of topic %q would lack the rows that the application has already read as "+
+			"a stream; %s; to go on with only the later rows, add %q to Config.AcceptChanges",
+			c.At, c.Name, l.ResetAdvice(), acceptance)
+	}
+	a.log.Warn("a new or renamed step starts with empty state, without the records that the application has already "+
+		"processed; to include them, "+l.ResetAdvice()+"; if this program is another application, give it its own ID",
+		"at", c.At, "name", c.Name)
+	return nil
+}
+
+// isTopicTable reports whether a store is the table of an input topic. Such a store has the topic's name.
+func isTopicTable(l *topology.Layout, store string) bool {
+	return slices.ContainsFunc(l.Topology.Subtopologies, func(sub topology.Subtopology) bool {
+		return slices.ContainsFunc(sub.Inputs, func(in topology.Input) bool { return in.Table && in.Topic == store })
+	})
 }
 
 // wasLogged reports whether the tasks of a store have committed records to its changelog.
@@ -65,22 +93,13 @@ func wasLogged(l *topology.Layout, store string, committed positions) bool {
 // checkReturned fails if a step is back that an earlier deployment has run without, as after the rollback of a rename.
 // Its changelog still has the state from before.
 func (p *preflight) checkReturned(ctx context.Context) error {
-	removed := map[uint32]bool{}
-	running := map[uint32]bool{}
-	for _, position := range p.committed {
-		descriptions := task.Descriptions(position.Metadata)
-		absent := task.Removed(descriptions)
-		for id := range descriptions {
-			removed[id] = removed[id] || absent[id]
-			running[id] = running[id] || !absent[id]
-		}
-	}
+	absent := p.absentSteps()
 	for i := range p.plan.Topology.Contents {
 		c := &p.plan.Topology.Contents[i]
 		topic := p.plan.TopicOf(c)
 		acceptance := c.Name + ":outdated"
-		if c.Repartition || topic < 0 || !removed[c.ID()] || running[c.ID()] ||
-			slices.Contains(p.cfg.AcceptChanges, acceptance) {
+		if c.Repartition || topic < 0 || slices.Contains(p.cfg.AcceptChanges, acceptance) ||
+			!absent[c.ID()] && !p.wasCutOff(c, absent) {
 			continue
 		}
 		switch found, err := p.holdsData(ctx, p.conn, p.plan.Topics[topic].Name); {
@@ -93,6 +112,44 @@ func (p *preflight) checkReturned(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// absentSteps returns the IDs of the stores and repartition topics that the last deployment has run without.
+func (p *preflight) absentSteps() map[uint32]bool {
+	absent := map[uint32]bool{}
+	running := map[uint32]bool{}
+	for _, position := range p.committed {
+		descriptions := task.Descriptions(position.Metadata)
+		removed := task.Removed(descriptions)
+		for id := range descriptions {
+			running[id] = running[id] || !removed[id]
+			absent[id] = !running[id]
+		}
+	}
+	return absent
+}
+
+// wasCutOff reports whether an earlier deployment has run without a repartition topic that leads to a store. When a
+// GroupBy and its Count are removed, the tasks of the Count stop with their last offsets, and note nothing. Only the tasks
+// that wrote the repartition topic note its removal.
+func (p *preflight) wasCutOff(store *topology.Contents, absent map[uint32]bool) bool {
+	if isTopicTable(p.layout, store.Name) { // it continues from the offsets of its own topic
+		return false
+	}
+	sub, _, _ := p.plan.FindStore(store.Name)
+	above := slices.Clone(p.plan.Subs[sub].Inputs)
+	for i := 0; i < len(above); i++ {
+		for _, writer := range p.plan.Topics[above[i]].Writers {
+			for _, input := range p.plan.Subs[writer].Inputs {
+				if !slices.Contains(above, input) {
+					above = append(above, input)
+				}
+			}
+		}
+	}
+	return slices.ContainsFunc(p.plan.Topology.Contents, func(c topology.Contents) bool {
+		return c.Repartition && absent[c.ID()] && slices.Contains(above, p.plan.TopicOf(&c))
+	})
 }
 
 // abandonedTimeout limits checkAbandoned, which concerns topics that the application may no longer have rights for.

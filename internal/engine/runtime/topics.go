@@ -32,6 +32,8 @@ type topicInfo struct {
 	id                 [16]byte
 	maxBatch           int   // max.message.bytes
 	tombstoneRetention int64 // delete.retention.ms
+	// retention is retention.ms of a user topic that deletes records by their own times, and otherwise not positive.
+	retention int64
 }
 
 const (
@@ -203,6 +205,10 @@ func (p *plan) describe(c *conn) error {
 		}
 		if n, err := strconv.ParseInt(configs["delete.retention.ms"], 10, 64); err == nil {
 			p.info[i].tombstoneRetention = n
+		}
+		if p.Topics[i].Role == topology.UserRole && strings.Contains(configs["cleanup.policy"], "delete") &&
+			configs["message.timestamp.type"] == "CreateTime" {
+			p.info[i].retention, _ = strconv.ParseInt(configs["retention.ms"], 10, 64)
 		}
 		if err := checkConfigs(&p.Topics[i], configs, p.ResetAdvice()); err != nil {
 			return err

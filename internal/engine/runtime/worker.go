@@ -94,6 +94,8 @@ func (s *session) runWorker(ctx, grace context.Context, index int) (err error) {
 			codecs: s.codecs,
 			codec:  codecOf(c.cl),
 			budget: s.storage.sendBytes,
+
+			expired: s.warnExpired,
 		},
 		nextPurge: time.Now().Add(purgeInterval),
 		fresh:     map[taskID]bool{},

@@ -226,23 +226,54 @@ func (t *Task) choose(most int) (first, n int) {
 		return 0, 0
 	}
 
-	// Take records from the first input until the second input's record is due.
 	in := &t.inputs[first]
-	limit := topology.End
 	run := in.queue[in.head:min(len(in.queue), in.head+most)]
 	if in.isMark(&run[0]) {
 		return first, 1
 	}
+	table, written := t.nextRow()
+	followsRow := func(r *topology.Record) bool { return written <= r.Written && in.isBackdated(r) }
+	if followsRow(&run[0]) {
+		return table, 1
+	}
+
+	// Take records from the first input until the second input's record is due.
+	limit := topology.End
 	if second >= 0 {
 		limit = headTime(second)
 		if second < first {
 			limit-- // the lower index wins a tie; no overflow, since the run's first record is older
 		}
 	}
-	for n = 1; n < len(run) && run[n].Time <= limit && !in.isMark(&run[n]); {
+	for n = 1; n < len(run) && run[n].Time <= limit && !in.isMark(&run[n]) && !followsRow(&run[n]); {
 		n++
 	}
 	return first, n
+}
+
+// isBackdated reports whether the record of a stream has a time from before it was written. The rows of tables that were
+// written until then precede it.
+//
+// Orders from last year are loaded after their customers, and take their times from their values. The customers have
+// only the timestamps of the load, so by time they would follow all orders. With live input the orders find them.
+func (in *input) isBackdated(r *topology.Record) bool {
+	if in.held != nil {
+		return r.Written > r.Timestamp // Time is the record's order while it is held
+	}
+	return !in.spec.Internal && !in.spec.Table && r.Written > r.Time
+}
+
+// nextRow returns the table input whose next row was written first, and that row's timestamp. The timestamp is End if no
+// table has a row. Tables that take their times from their values do not count.
+func (t *Task) nextRow() (input int, written int64) {
+	written = topology.End
+	for i := range t.inputs {
+		if in := &t.inputs[i]; in.spec.Table && in.spec.Time == nil && !in.empty() &&
+			in.queue[in.head].Timestamp < written {
+			input, written = i, in.queue[in.head].Timestamp
+		}
+	}
+	return input, written
 }
 
 // waitsFor reports whether an empty input keeps the task from processing its other inputs.

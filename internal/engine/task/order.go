@@ -224,24 +224,12 @@ func (t *Task) nextInOrder() int {
 	if oldest == nil || !cleared && oldest.Time >= t.order.horizon {
 		return -1
 	}
-	if t.inputs[next].held != nil && oldest.Written > oldest.Timestamp {
-		return t.tableBefore(oldest.Written, next)
-	}
-	return next
-}
-
-// tableBefore returns a table input whose next row was written no later than the given timestamp, or else other.
-//
-// Orders from last year are loaded after their customers, and take their times from their values. The customers have
-// only the timestamps of the load, so by time they would follow all orders. With live input the orders find them.
-func (t *Task) tableBefore(written int64, other int) int {
-	for i := range t.inputs {
-		if in := &t.inputs[i]; in.spec.Table && in.spec.Time == nil && !in.empty() &&
-			in.queue[in.head].Timestamp <= written {
-			return i
+	if in := &t.inputs[next]; in.isBackdated(oldest) {
+		if table, written := t.nextRow(); written <= oldest.Written {
+			return table
 		}
 	}
-	return other
+	return next
 }
 
 // takeInOrder is take for a task with ordered inputs.
