@@ -54,7 +54,7 @@ func newClusterHealth(h command.Host, c *command.Cluster) *cobra.Command {
 					err = printParts(h, f, s)
 				case len(found) == 0 && f.IsText():
 					fmt.Fprintf(h.Out, h.Wording().Pick("the cluster is healthy: %s, %s\n", "all is well: %s, %s\n"),
-						human.Count(len(s.Brokers), "broker", "brokers"),
+						s.CountBrokers(),
 						human.Count(len(s.Partitions), "partition", "partitions"))
 				default:
 					err = command.PrintProblems(h.Out, f, found)

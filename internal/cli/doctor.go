@@ -86,7 +86,7 @@ func doctor(ctx context.Context, h command.Host, c *command.Cluster, f doctorFla
 	var found []admin.Problem
 	var reported []condition.Entry
 	err = c.WithHealth(ctx, func(ctx context.Context, a *admin.Client, s *admin.Cluster) (err error) {
-		checked = fmt.Sprintf("%s, %s, %s", human.Count(len(s.Brokers), "broker", "brokers"),
+		checked = fmt.Sprintf("%s, %s, %s", s.CountBrokers(),
 			human.Count(len(s.Partitions), "partition", "partitions"), checked)
 		reported = s.PartList()
 		found, err = health.Diagnose(ctx, a, s, f.over)

@@ -132,6 +132,20 @@ func (s *Cluster) Broker(id int32) *Broker {
 	return &s.Brokers[i]
 }
 
+// CountBrokers returns "4 brokers" or, if a registered broker is not live, "3 of 4 brokers".
+func CountBrokers(live, registered int) string {
+	if live >= registered {
+		return human.Count(live, "broker", "brokers")
+	}
+	return fmt.Sprintf("%d of %s", live, human.Count(registered, "broker", "brokers"))
+}
+
+// CountBrokers is the function CountBrokers for this cluster.
+func (s *Cluster) CountBrokers() string {
+	live := slices.DeleteFunc(slices.Clone(s.Brokers), func(b Broker) bool { return b.State != "live" })
+	return CountBrokers(len(live), len(s.Brokers))
+}
+
 // parseBroker returns the broker with the given decimal ID, or nil if there is none.
 func (s *Cluster) parseBroker(word string) *Broker {
 	id, err := strconv.ParseInt(word, 10, 32)

@@ -50,14 +50,22 @@ func isOtherCluster(r *condition.Report, cluster string) bool {
 func (c *Client) askAddress(ctx context.Context, b Broker, cluster string) NodeState {
 	ctx, cancel := context.WithTimeout(ctx, directTimeout)
 	defer cancel()
-	dial, _ := c.cl.OptValue(kgo.Dialer).(func(context.Context, string, string) (net.Conn, error)) // includes TLS
-	mechanisms, _ := c.cl.OptValue(kgo.SASL).([]sasl.Mechanism)
-	clientID, _ := c.cl.OptValue(kgo.ClientID).(string)
-	direct, err := kgo.NewClient(kgo.SeedBrokers(b.dialAddress), kgo.Dialer(dial), kgo.SASL(mechanisms...),
-		kgo.ClientID(clientID), kgo.DisableClientMetrics())
+	direct, err := c.DirectClient(b)
 	if err != nil {
 		return NodeState{ID: b.ID, Err: err}
 	}
 	defer direct.Close()
 	return askBroker(ctx, direct.SeedBrokers()[0], b.ID).verified(cluster)
+}
+
+// DirectClient returns a new client whose only seed is a broker. Unlike the cluster's client, it reaches a fenced
+// broker. The caller must close it.
+func (c *Client) DirectClient(b Broker, opts ...kgo.Opt) (*kgo.Client, error) {
+	dial, _ := c.cl.OptValue(kgo.Dialer).(func(context.Context, string, string) (net.Conn, error)) // includes TLS
+	mechanisms, _ := c.cl.OptValue(kgo.SASL).([]sasl.Mechanism)
+	clientID, _ := c.cl.OptValue(kgo.ClientID).(string)
+	return kgo.NewClient(append([]kgo.Opt{
+		kgo.SeedBrokers(b.dialAddress), kgo.Dialer(dial), kgo.SASL(mechanisms...), kgo.ClientID(clientID),
+		kgo.DisableClientMetrics(),
+	}, opts...)...)
 }

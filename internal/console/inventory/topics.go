@@ -36,6 +36,8 @@ const (
 	rolesMaxAge = 10 * time.Second
 	// rolesWait is how long a page waits for that before it goes by the names of the topics alone.
 	rolesWait = 500 * time.Millisecond
+	// movesWait is short, because the request waits for an active controller.
+	movesWait = 300 * time.Millisecond
 )
 
 // Topic is the metadata of a topic.
@@ -85,12 +87,49 @@ func Topics(r *web.Request) (*Cluster, error) {
 			}
 		}
 		slices.SortFunc(c.Topics, func(a, b *Topic) int { return cmp.Compare(a.Name, b.Name) })
+		c.discountMoves(ctx, r)
 		exists := func(name string) bool { return c.Topic(name) != nil }
 		for _, t := range c.Topics {
 			t.Internal = t.Internal || admin.IsInternalTopic(t.Name, roles, exists)
 		}
 		return c, nil
 	})
+}
+
+// discountMoves makes UnderReplicated ignore the replicas that a move is adding, as `ottla cluster health` does. The
+// metadata does not mark such replicas. If the controller does not list the moves in time, the counts stay too high.
+func (c *Cluster) discountMoves(ctx context.Context, r *web.Request) {
+	if !slices.ContainsFunc(c.Topics, func(t *Topic) bool { return t.UnderReplicated > 0 }) {
+		return
+	}
+	a, err := r.SeparateAdmin("moves")
+	if err != nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, movesWait)
+	defer cancel()
+	moves, err := kmsg.NewPtrListPartitionReassignmentsRequest().RequestWith(ctx, a.Kafka())
+	if err != nil {
+		return
+	}
+	for _, moving := range moves.Topics {
+		if t := c.Topic(moving.Topic); t != nil {
+			t.discount(moving.Partitions)
+		}
+	}
+}
+
+func (t *Topic) discount(moves []kmsg.ListPartitionReassignmentsResponseTopicPartition) {
+	for _, m := range moves {
+		if int(m.Partition) >= len(t.Partitions) {
+			continue
+		}
+		p := t.Partitions[m.Partition]
+		isBehind := func(id int32) bool { return !slices.Contains(p.ISR, id) && !slices.Contains(m.AddingReplicas, id) }
+		if p.Leader >= 0 && len(p.ISR) < len(p.Replicas) && !slices.ContainsFunc(p.Replicas, isBehind) {
+			t.UnderReplicated--
+		}
+	}
 }
 
 // IsInternal reports whether Topics lists a topic as internal.

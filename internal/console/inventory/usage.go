@@ -73,6 +73,22 @@ type Disk struct {
 	Err                 error
 }
 
+func newDisk(broker int32, d kmsg.DescribeLogDirsResponseDir) Disk {
+	disk := Disk{
+		Broker: broker,
+		Dir:    d.Dir,
+		Total:  d.TotalBytes,
+		Usable: d.UsableBytes,
+		Err:    kerr.ErrorForCode(d.ErrorCode),
+	}
+	for _, t := range d.Topics {
+		for _, p := range t.Partitions {
+			disk.Logs += p.Size
+		}
+	}
+	return disk
+}
+
 // ClusterUsage is the usage of all topics and disks.
 type ClusterUsage struct {
 	At         time.Time
@@ -254,23 +270,15 @@ func (u *ClusterUsage) readDisks(
 			continue
 		}
 		for _, d := range resp.Dirs {
-			disk := Disk{
-				Broker: brokers[i].NodeID,
-				Dir:    d.Dir,
-				Total:  d.TotalBytes,
-				Usable: d.UsableBytes,
-				Err:    kerr.ErrorForCode(d.ErrorCode),
-			}
 			for _, t := range d.Topics {
 				for _, p := range t.Partitions {
 					sizes[t.Topic] += p.Size
-					disk.Logs += p.Size
 					if only != nil {
 						u.partitions[p.Partition] = max(u.partitions[p.Partition], p.Size)
 					}
 				}
 			}
-			u.Disks = append(u.Disks, disk)
+			u.Disks = append(u.Disks, newDisk(brokers[i].NodeID, d))
 		}
 	}
 	slices.SortStableFunc(u.Disks, func(a, b Disk) int { return int(a.Broker - b.Broker) })

@@ -158,8 +158,11 @@ func partTable(r *web.Request, parts []condition.Entry) ui.Node {
 
 // sentence states the cluster's health. It says "Healthy" only if all checks have run; err is that
 // of diagnose. The metadata alone is no sign of health: without an active controller, it lists dead brokers as live.
-func sentence(brokers int, n totals, d diagnosis, err error) ui.Node {
-	live := ui.Count(brokers, "broker is", "brokers are") + " live"
+func sentence(n totals, d diagnosis, err error) ui.Node {
+	live := admin.CountBrokers(n.live, n.registered) + " are live"
+	if n.live == 1 {
+		live = admin.CountBrokers(n.live, n.registered) + " is live"
+	}
 	state := func(tone ui.Tone, word, rest string) ui.Node {
 		return []ui.Node{ui.E("strong", ui.A("class", string(tone)), word), " ", rest}
 	}
@@ -167,14 +170,14 @@ func sentence(brokers int, n totals, d diagnosis, err error) ui.Node {
 	switch {
 	case n.offline > 0:
 		return state(ui.Bad, "Partly unavailable:",
-			ui.Count(n.offline, "partition has", "partitions have")+" no leader, and "+live+".")
+			n.ofPartitions(n.offline, "has", "have")+" no leader, and "+live+".")
 	case n.underReplicated > 0:
 		tone := ui.Warn
 		if admin.AnyBad(d.problems) {
 			tone = ui.Bad
 		}
 		return state(tone, "Degraded:",
-			ui.Count(n.underReplicated, "partition is", "partitions are")+" under-replicated, and "+live+".")
+			n.ofPartitions(n.underReplicated, "is", "are")+" under-replicated, and "+live+".")
 	case admin.AnyBad(d.problems):
 		return state(ui.Bad, "Needs attention:",
 			"the checks have "+ui.Count(len(d.problems), "finding", "findings")+".")

@@ -27,7 +27,8 @@ func TestTheMetadataAloneIsNoSignOfHealth(t *testing.T) {
 		"Unknown":         {err: context.DeadlineExceeded},
 		"Needs attention": {problems: []admin.Problem{{Level: admin.Bad}}, err: web.ErrPending},
 	} {
-		got := string(ui.Render(sentence(3, totals{}, diagnosis{problems: c.problems, skipped: c.skipped}, c.err), ""))
+		checks := diagnosis{problems: c.problems, skipped: c.skipped}
+		got := string(ui.Render(sentence(totals{live: 3}, checks, c.err), ""))
 		reassures := strings.Contains(got, string(ui.Good)) || strings.Contains(got, "are live")
 		if !strings.Contains(got, word) || reassures != c.good {
 			t.Errorf("%s: %s", word, got)

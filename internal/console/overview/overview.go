@@ -25,8 +25,6 @@ import (
 const (
 	listed      = 6 // lines in a card
 	listedMoves = 20
-	// fullDisk is the used fraction from which a disk is shown as a warning.
-	fullDisk = 0.9
 	// badgeWait is how long the badge, which loads after its page, waits for the reports of the nodes.
 	badgeWait = time.Second
 )
@@ -39,19 +37,57 @@ func Section() web.Section {
 	}}
 }
 
-// totals are the counts of a cluster. Internal topics count only for the health.
-type totals struct{ topics, partitions, offline, underReplicated int }
+// totals are the counts of a cluster. As in `ottla cluster health`, all counts of partitions include internal topics,
+// or more partitions could be under-replicated than the page says there are.
+type totals struct {
+	live, registered       int // brokers; registered is 0 until it is known
+	topics, internalTopics int
+
+	partitions, internalPartitions, offline, underReplicated int
+}
 
 func count(c *inventory.Cluster) (n totals) {
+	n.live = len(c.Brokers)
 	for _, t := range c.Topics {
+		n.topics++
+		n.partitions += len(t.Partitions)
 		n.offline += t.Offline
 		n.underReplicated += t.UnderReplicated
-		if !t.Internal {
-			n.topics++
-			n.partitions += len(t.Partitions)
+		if t.Internal {
+			n.internalTopics++
+			n.internalPartitions += len(t.Partitions)
 		}
 	}
 	return n
+}
+
+func (n totals) figures() []ui.Figure {
+	brokers := ui.Figure{Label: "Brokers", Value: ui.Int(n.live), Note: "live"}
+	if n.live < n.registered {
+		brokers.Value = ui.Int(n.live) + " of " + ui.Int(n.registered)
+		brokers.Tone = ui.Warn
+	}
+	withInternal := func(label string, all, internal int) ui.Figure {
+		f := ui.Figure{Label: label, Value: ui.Int(all)}
+		if internal > 0 {
+			f.Note = ui.Int(internal) + " of them internal"
+		}
+		return f
+	}
+	return []ui.Figure{
+		brokers,
+		withInternal("Topics", n.topics, n.internalTopics),
+		withInternal("Partitions", n.partitions, n.internalPartitions),
+	}
+}
+
+// ofPartitions returns the start of a sentence, such as "3 of 18 partitions are".
+func (n totals) ofPartitions(some int, singular, plural string) string {
+	verb := plural
+	if some == 1 {
+		verb = singular
+	}
+	return ui.Int(some) + " of " + ui.Count(n.partitions, "partition", "partitions") + " " + verb
 }
 
 func badge(r *web.Request) (ui.Node, error) {
@@ -88,6 +124,8 @@ func page(r *web.Request) (*ui.Page, error) {
 		return nil, err
 	}
 	n := count(c)
+	nodes, _ := inventory.Nodes(r) // empty until they are known
+	n.registered = len(nodes.Brokers)
 	checks, checksErr := diagnose(r)
 	checks.addNodeProblems(r)
 	usage, _ := inventory.Usage(r) // nil until it is known
@@ -103,7 +141,7 @@ func page(r *web.Request) (*ui.Page, error) {
 	}
 	if usage.DisksErr == nil {
 		var bytes int64
-		for _, d := range usage.Disks {
+		for _, d := range nodes.AllDisks(usage) {
 			bytes += d.Logs
 		}
 		size = ui.Bytes(bytes)
@@ -114,20 +152,17 @@ func page(r *web.Request) (*ui.Page, error) {
 
 	return &ui.Page{
 		Title:   "Overview",
-		Lead:    sentence(len(c.Brokers), n, checks, checksErr),
+		Lead:    sentence(n, checks, checksErr),
 		Refresh: 2 * time.Second,
-		Figures: append([]ui.Figure{
-			{Label: "Brokers", Value: len(c.Brokers)},
-			{Label: "Topics", Value: ui.Int(n.topics)},
-			{Label: "Partitions", Value: ui.Int(n.partitions)},
+		Figures: slices.Concat(n.figures(), []ui.Figure{
 			{Label: "Groups", Value: groups},
 			{Label: "Stored", Value: size},
 			{Label: "Records in", Value: rate},
-		}, objectStore(r, c)...),
+		}, objectStore(r, c)),
 		Body: []ui.Node{
 			findings(checks, subjectsOf(r, checks), checksErr),
-			ui.If(n.topics == 0, firstSteps(r)), ui.PeriodLinks(r.URL), charts(r, usage),
-			ui.Grid(busiest(c, usage), largestLags(lags, lagsErr), disks(usage)), moves(checks.moves),
+			ui.If(n.topics == n.internalTopics, firstSteps(r)), ui.PeriodLinks(r.URL), charts(r, usage),
+			ui.Grid(busiest(c, usage), largestLags(lags, lagsErr), disks(usage, nodes)), moves(checks.moves),
 			partTable(r, checks.parts),
 		},
 	}, nil
@@ -209,40 +244,6 @@ func largestLags(lags *inventory.ClusterLags, err error) ui.Node {
 		})
 	}
 	return card("Largest lags", "/groups?sort=-lag", "No group is behind.", err, bars)
-}
-
-// disks shows the fullest log directories.
-func disks(u *inventory.ClusterUsage) ui.Node {
-	var bars []ui.Bar
-	for _, d := range u.Disks {
-		b := ui.Bar{
-			Label: ui.Link(
-				ui.Path("brokers", d.Broker),
-				ui.A("title", d.Dir),
-				"Broker ",
-				d.Broker,
-				ui.Muted(" …/", d.Dir[strings.LastIndexByte(d.Dir, '/')+1:]),
-			),
-			Text: ui.Bytes(d.Logs),
-		}
-		if d.Err != nil {
-			b.Text = ui.Badge(ui.Bad, "Offline")
-			b.Fraction = 1
-			b.Tone = ui.Bad
-		} else if d.Total > 0 {
-			b.Text = ui.Bytes(d.Usable) + " free"
-			b.Fraction = 1 - float64(d.Usable)/float64(d.Total)
-		}
-		if d.Err == nil && b.Fraction >= fullDisk {
-			b.Tone = ui.Warn
-			b.Text = []ui.Node{"only ", b.Text}
-		}
-		bars = append(bars, b)
-	}
-
-	// Compare whole percents, so that disks that are about equally full do not swap at each refresh.
-	slices.SortStableFunc(bars, func(a, b ui.Bar) int { return int(100*b.Fraction) - int(100*a.Fraction) })
-	return card("Disks", "/brokers", "The brokers report no log directories.", u.DisksErr, bars)
 }
 
 func moves(all []admin.RunningMove) ui.Node {
