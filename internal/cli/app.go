@@ -45,8 +45,8 @@ type appCommand struct {
 	name    string
 	rights  appRights
 
-	file, format, registry    string
-	newPassword, keepPassword bool
+	file, format, registry                string
+	newPassword, keepPassword, disconnect bool
 }
 
 func newApp(h command.Host) *cobra.Command {
@@ -96,6 +96,7 @@ func newAppCreate(c *appCommand) *cobra.Command {
 		"`URL` of the schema registry (default: the profile's or the cluster's; environment: "+local.RegistryURLEnv+
 			")")
 	flags.BoolVar(&c.newPassword, "new-password", false, "replace the password of an existing user, also in its --file")
+	flags.BoolVar(&c.disconnect, "disconnect", false, "with --new-password, "+disconnectUsage)
 	flags.BoolVar(&c.keepPassword, "keep-password", false, "only add ACLs to an existing user")
 	return cmd
 }
@@ -109,6 +110,8 @@ func (c *appCommand) checkOptions(hasRights bool) error {
 	case c.keepPassword && (c.newPassword || c.file+c.format != ""):
 		return command.UsageErrorf(
 			"--keep-password writes no settings, so it excludes --file, --format and --new-password")
+	case c.disconnect && !c.newPassword:
+		return command.UsageErrorf("--disconnect needs --new-password, or the application would connect again")
 	case !hasRights && !c.newPassword:
 		return command.UsageErrorf("the application would have no rights: specify --produce TOPIC or --consume TOPIC")
 	}
@@ -184,15 +187,18 @@ func (c *appCommand) grant(ctx context.Context, a *admin.Client, bindings []acl.
 func (c *appCommand) setPassword(
 	ctx context.Context, a *admin.Client, s command.ClientSettings, all []admin.Credential,
 ) error {
-	if !slices.ContainsFunc(all, func(old admin.Credential) bool { return old.Mechanism == s.Mechanism }) {
-		all = append(all, admin.Credential{User: c.name, Mechanism: s.Mechanism, Iterations: sasl.MinIterations})
+	own := admin.Credential{User: c.name, Mechanism: s.Mechanism, Iterations: sasl.MinIterations}
+	if i := slices.IndexFunc(all, func(old admin.Credential) bool { return old.Mechanism == s.Mechanism }); i >= 0 {
+		own = all[i]
 	}
-	for _, credential := range all {
-		if err := a.SetPassword(ctx, credential, s.Password); err != nil {
-			return err
-		}
+	change := passwordChange{
+		credentials: []admin.Credential{own},
+		password:    s.Password,
+		replaces:    len(all) > 0,
+		disconnect:  c.disconnect,
 	}
-	return nil
+	change.addOthers(all)
+	return change.apply(ctx, c.Host, a)
 }
 
 // settings sends the application to the listener that this command uses.

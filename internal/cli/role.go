@@ -86,21 +86,6 @@ func warnOfCommas(h command.Host, memberships []acl.Binding) {
 	}
 }
 
-// warnOfKeptRoles names the roles that a later user with the name of a deleted user would have.
-func warnOfKeptRoles(ctx context.Context, h command.Host, a *admin.Client, user string) {
-	all, _ := a.ListACLs(ctx) // the cluster may have no authorizer
-	var kept []string
-	for _, role := range admin.RolesIn(all) {
-		if slices.Contains(role.Members, "User:"+user) {
-			kept = append(kept, role.Name)
-		}
-	}
-	if len(kept) > 0 {
-		h.Warn("the name %q keeps its roles (%s); to end a membership, run `ottla role remove ROLE %s`",
-			user, strings.Join(kept, ", "), human.ShellWord("User:"+user))
-	}
-}
-
 // warnIfNoRights catches a misspelled role and swapped arguments, which would otherwise create a role unnoticed.
 func warnIfNoRights(ctx context.Context, h command.Host, a *admin.Client, principal string) {
 	all, err := a.ListACLs(ctx)

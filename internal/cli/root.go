@@ -37,7 +37,7 @@ func helpSections() []helpSection {
 		{"Run Ottla:", []string{"serve", "dev", "init"}},
 		{"Write and read records:", []string{"topic", "produce", "consume", "group", "txn", "schema", "registry"}},
 		{"Capture, query and export data:", []string{"connect", "sql", "streams"}},
-		{"Monitor and troubleshoot:", []string{"console", "top", "doctor", "bench"}},
+		{"Monitor and troubleshoot:", []string{"console", "top", "doctor", "bug-report", "bench"}},
 		{"Operate a cluster:", []string{"cluster", "broker", "config", "apply", "export", "migrate", "profile"}},
 		{"Secure a cluster:", []string{"app", "tls", "user", "acl", "role", "quota", "token"}},
 		{"Back up and recover:", []string{"backup", "restore", "standby", "storage", "log", "dump"}},
@@ -64,7 +64,7 @@ func newRoot(h command.Host) *cobra.Command {
 		newApply(h), newRole(h),
 		newExport(h), restorecmd.NewBackup(h), restorecmd.New(h), standbycmd.New(h), storage, newDump(h), newLog(h),
 		newVersion(h),
-		newMan(h), servecmd.NewInit(h), newApp(h),
+		newMan(h), servecmd.NewInit(h), newApp(h), newBugReport(h),
 	)
 	root.AddCommand(serviceCommands(h)...)
 

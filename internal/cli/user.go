@@ -5,15 +5,16 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/userdelete"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/security/sasl"
-	"ottla.dev/ottla/internal/text/human"
 	"ottla.dev/ottla/internal/text/textfile"
 )
 
@@ -65,11 +66,14 @@ func secret(ctx context.Context, h command.Host) (string, error) {
 func newUserCreate(h command.Host, c *command.Cluster) *cobra.Command {
 	var mechanism string
 	var iterations int32
+	var disconnect bool
 	cmd := &cobra.Command{
 		Use:   "create USER",
 		Short: "Create a user or change a user's password",
 		Long: "Creates a user or changes a user's password. The password is read from the first line of\n" +
-			"standard input, which keeps it out of the process list and the shell history.",
+			"standard input, which keeps it out of the process list and the shell history.\n\n" +
+			"Connections that have logged in with the old password stay open. If the password has leaked, add\n" +
+			"--disconnect, which also replaces the user's password for the other mechanism.",
 		Example: "  echo 'correct horse' | ottla user create alice",
 		Args:    command.Arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -82,13 +86,11 @@ func newUserCreate(h command.Host, c *command.Cluster) *cobra.Command {
 				return err
 			}
 			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
-				if err := a.SetPassword(
-					ctx, admin.Credential{User: args[0], Mechanism: m, Iterations: iterations}, password,
-				); err != nil {
-					return err
-				}
-				fmt.Fprintf(h.Out, "%s can log in with %s\n", args[0], m)
-				return nil
+				return setUserPassword(ctx, h, a, passwordChange{
+					credentials: []admin.Credential{{User: args[0], Mechanism: m, Iterations: iterations}},
+					password:    password,
+					disconnect:  disconnect,
+				})
 			})
 		},
 	}
@@ -96,11 +98,13 @@ func newUserCreate(h command.Host, c *command.Cluster) *cobra.Command {
 		"SCRAM `mechanism`: SCRAM-SHA-256 or SCRAM-SHA-512")
 	cmd.Flags().Int32Var(&iterations, "iterations", sasl.MinIterations,
 		"`number` of password hashing iterations: 4096 to 16384")
+	cmd.Flags().BoolVar(&disconnect, "disconnect", false, disconnectUsage)
 	return cmd
 }
 
 func newUserList(h command.Host, c *command.Cluster) *cobra.Command {
 	var f command.Output
+	var all bool
 	cmd := &cobra.Command{
 		Use:     "list",
 		Aliases: []string{"ls"},
@@ -113,43 +117,13 @@ func newUserList(h command.Host, c *command.Cluster) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return f.Print(h.Out, items)
+				return f.Print(h.Out, slices.DeleteFunc(items, func(c admin.Credential) bool {
+					return !all && userdelete.IsOwnerKey(c.User)
+				}))
 			})
 		},
 	}
 	f.AddFlag(cmd)
-	return cmd
-}
-
-func newUserDelete(h command.Host, c *command.Cluster) *cobra.Command {
-	var mechanism string
-	cmd := &cobra.Command{
-		Use:   "delete USER",
-		Short: "Delete a user's SCRAM credentials",
-		Long: "Deletes a user's credentials for all mechanisms, or for one. Existing connections stay open\n" +
-			"until they must reauthenticate. The user's ACLs and memberships in roles remain.",
-		Example: "  ottla user delete alice",
-		Args:    command.Arguments(1, 1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			only := ""
-			if mechanism != "" {
-				m, err := mechanismFlag(mechanism)
-				if err != nil {
-					return err
-				}
-				only = m
-			}
-			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
-				n, err := a.DeleteCredentials(ctx, args[0], only)
-				if err != nil {
-					return err
-				}
-				fmt.Fprintf(h.Out, "deleted %s of %s\n", human.Count(n, "credential", "credentials"), args[0])
-				warnOfKeptRoles(ctx, h, a, args[0])
-				return nil
-			})
-		},
-	}
-	cmd.Flags().StringVarP(&mechanism, "mechanism", "m", "", "delete only the credential for this `mechanism`")
+	cmd.Flags().BoolVar(&all, "all", false, "include the keys that sign the owners of connectors and views")
 	return cmd
 }

@@ -223,7 +223,7 @@ func listenersForUsers(n local.Node) []config.Listener {
 // requireLogin lets users log in as they would on the node's listeners.
 func requireLogin(n local.Node, cfg *web.Config) (*tls.Config, error) {
 	s := n.Settings
-	login := &web.Login{ByHost: n.Running.HasHostACLs}
+	login := &web.Login{ByHost: n.Running.HasHostACLs, Sessions: n.Running.Sessions()}
 	login.Assume = func(who model.Principal, host netip.Addr, tokenGroups ...string) []kgo.Opt {
 		return assume(n, who, host, tokenGroups...)
 	}

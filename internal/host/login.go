@@ -165,6 +165,9 @@ func (k Kind) users(props Properties, n *local.Node) (*httpauth.Users, error) {
 	if hasLocalACLs {
 		cfg.ByHost = localACLs{*n}.byHost
 	}
+	if n != nil {
+		cfg.Sessions = n.Running.Sessions()
+	}
 	switch {
 	case k.knowsCallersByCertificate(props, n):
 		if method == "basic" {

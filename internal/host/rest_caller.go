@@ -19,6 +19,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/restproxy"
+	"ottla.dev/ottla/internal/security/revoke"
 )
 
 // When Alice posts a record with her password, the REST proxy connects to the brokers with that password, so her ACLs
@@ -40,16 +41,37 @@ func unauthenticated(message string) error {
 type restUser struct {
 	principal model.Principal
 	groups    []string  // from its token
+	mechanism string    // that has accepted its password; "" for other credentials
 	options   []kgo.Opt // connect with its own credentials; nil for a certificate
 }
 
 // identify authenticates the sender of a request. A failure is a *restproxy.Error.
 func (c *restCallers) identify(r *http.Request) (restproxy.Caller, error) {
-	by := httpauth.GuestOf(r)
-	user, err := c.authenticate(r, by)
+	user, err := c.authenticate(r, httpauth.GuestOf(r))
 	if err != nil {
 		return restproxy.Caller{}, err
 	}
+	return c.callerOf(r, user)
+}
+
+// identifyUntilRevoked is identify for the start of a request. For a GET request, it calls end if the user is deleted
+// meanwhile, because a poll that waits has no recheckedBody.
+func (c *restCallers) identifyUntilRevoked(r *http.Request, end func()) (restproxy.Caller, error) {
+	sessions := c.node.Running.Sessions()
+	mark := sessions.Mark()
+	user, err := c.authenticate(r, httpauth.GuestOf(r))
+	if err != nil {
+		return restproxy.Caller{}, err
+	}
+	if user.mechanism != "" && r.Method == http.MethodGet {
+		remove := sessions.Add(mark, revoke.Session{User: user.principal.Name, Mechanism: user.mechanism, End: end})
+		context.AfterFunc(r.Context(), remove)
+	}
+	return c.callerOf(r, user)
+}
+
+func (c *restCallers) callerOf(r *http.Request, user restUser) (restproxy.Caller, error) {
+	by := httpauth.GuestOf(r)
 	authorization := r.Header.Get("Authorization")
 	key := sha256.Sum256([]byte(c.salt + authorization))
 	caller := restproxy.Caller{
@@ -109,6 +131,7 @@ func (c *restCallers) byPassword(ctx context.Context, by httpauth.Caller, name, 
 	}
 	return restUser{
 		principal: model.Principal{Type: model.UserPrincipal, Name: name},
+		mechanism: mechanism.Name(),
 		options:   append(slices.Clip(c.passwords.options), kgo.SASL(mechanism)),
 	}, nil
 }
@@ -170,8 +193,10 @@ func identifiedCaller(r *http.Request) (restproxy.Caller, error) {
 func (c *restCallers) identifying(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body := &recheckedBody{ReadCloser: r.Body, callers: c, request: r}
-		inner := r.WithContext(context.WithValue(r.Context(), identifyKey{}, func() (restproxy.Caller, error) {
-			caller, err := c.identify(r)
+		ctx, cancel := context.WithCancel(r.Context())
+		defer cancel()
+		inner := r.WithContext(context.WithValue(ctx, identifyKey{}, func() (restproxy.Caller, error) {
+			caller, err := c.identifyUntilRevoked(r, cancel)
 			if failure, ok := errors.AsType[*restproxy.Error](err); ok && failure.Code == restUnauthenticated {
 				c.challenge(w.Header())
 			}

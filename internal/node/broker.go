@@ -19,6 +19,9 @@ import (
 	"ottla.dev/ottla/internal/metadata/gap"
 	"ottla.dev/ottla/internal/metadata/link"
 	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/metadata/reportop"
+	"ottla.dev/ottla/internal/security/acl"
+	"ottla.dev/ottla/internal/security/revoke"
 )
 
 // startBroker registers the broker and opens its partitions.
@@ -36,6 +39,9 @@ func (n *Node) startBroker(ctx context.Context) error {
 	cut.Serve(n.broker, &n.operations)
 	n.serveRehearsal()
 	operation.Handle(&n.operations, gap.Operation, operation.CheckedByHandler, n.describeGaps)
+	operation.Handle(&n.operations, revoke.DescribeOperation, acl.Describe, n.security.describeUser)
+	report := selfReport{settings: n.settings, metrics: n.metrics, image: n.Image, dialControllers: n.dialControllers()}
+	operation.Handle(&n.operations, reportop.Operation, operation.CheckedByHandler, report.serveClient)
 	n.link = n.newLink(lease)
 	undelete.Service{Broker: n.broker, CatchUp: n.link.WaitCaughtUp}.Register(&n.operations)
 	readonly.Service{Broker: n.broker, CatchUp: n.link.WaitCaughtUp, Watch: n.WatchMetadata}.Register(&n.operations)

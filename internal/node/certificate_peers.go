@@ -59,7 +59,7 @@ func hostOfListener(endpoints []image.Endpoint, listener string) string {
 
 // rejectedByPeers reports whether other nodes would reject a certificate that this one uses.
 func (n *Node) rejectedByPeers() bool {
-	for name, g := range n.security {
+	for name, g := range n.security.listeners {
 		if g.certs != nil && g.certs.Rejected(n.peersOn(name), time.Now()) {
 			return true
 		}

@@ -110,6 +110,7 @@ func (n *Node) followControllerConfigs(ctx context.Context) error {
 
 // applied applies a new metadata image to the components outside package broker.
 func (n *Node) applied(img *image.Image, d *image.Delta) {
+	n.security.revoker.apply(img, d)
 	if d == nil || d.Quotas {
 		n.quotas.Set(quota.NewLimits(img.Quotas()))
 	}

@@ -13,6 +13,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/link"
 	"ottla.dev/ottla/internal/security/acl"
 	"ottla.dev/ottla/internal/security/cert"
+	"ottla.dev/ottla/internal/security/revoke"
 	"ottla.dev/ottla/internal/security/sasl"
 )
 
@@ -33,7 +34,10 @@ func (n *Node) ServeConsole(h http.Handler, secure *tls.Config) {
 }
 
 // Certificates returns the keystore and truststore of a listener, or nil if it does not use TLS.
-func (n *Node) Certificates(listener string) *cert.Store { return n.security[listener].certs }
+func (n *Node) Certificates(listener string) *cert.Store { return n.security.listeners[listener].certs }
+
+// Sessions returns the registry through which the node ends the sessions of deleted users.
+func (n *Node) Sessions() *revoke.Registry { return &n.security.revoker.sessions }
 
 // DialAs returns a dialer for the inter-broker listener. Its connections have the rights of a
 // principal at an address, whom the caller must have authenticated. groups come from TokenGroups.

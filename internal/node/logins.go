@@ -236,7 +236,7 @@ func (n *Node) whyNeverLoggedIn() string {
 			return "no other node has accepted this node's login on the listener " + l.name
 		}
 	}
-	for _, g := range n.security {
+	for _, g := range n.security.listeners {
 		for _, p := range g.signingKeyParts() {
 			if p.State != condition.Working {
 				return "the listener " + g.name + " has no OAuth signing keys (JWKS)"

@@ -11,12 +11,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/wire"
 	"ottla.dev/ottla/internal/metadata/link"
 	"ottla.dev/ottla/internal/metadata/migrate"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/quorum"
+	"ottla.dev/ottla/internal/metadata/reportop"
 	"ottla.dev/ottla/internal/security/acl"
 )
 
@@ -106,6 +108,9 @@ func (n *Node) controllerOperations() *operation.Table {
 	}
 	table := new(operation.Table)
 	n.logins.serve(table, n.cfg.Settings.Controllers())
+	settings := func() *config.Config { return n.dynamic.settings(n.cfg.Settings, n.knownImage()) }
+	self := selfReport{settings: settings, metrics: n.metrics}
+	operation.Handle(table, reportop.Operation, acl.ClusterAction, self.serve)
 	operation.Handle(table, reportOperation, acl.ClusterAction,
 		func(context.Context, operation.Caller, reportRequest) (migrate.Report, error) {
 			report := n.identity().report(record)

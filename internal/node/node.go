@@ -41,7 +41,6 @@ import (
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/quorum"
 	"ottla.dev/ottla/internal/node/kafkanames"
-	"ottla.dev/ottla/internal/security/kerberos"
 	"ottla.dev/ottla/internal/security/token"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/sys/clock"
@@ -136,8 +135,8 @@ type Node struct {
 	remote         *link.Remote        // client of the remote controllers; nil with the controller role
 	route          *link.Switch        // the controller client and metadata log in use; see standIn
 	link           *link.Link
-	security       map[string]*listenerSecurity // by listener name
-	background     context.Context              // context of background tasks, such as certificate reloads
+	security       *securitySet
+	background     context.Context // context of background tasks, such as certificate reloads
 	stopBackground context.CancelFunc
 	known          atomic.Pointer[quorum.MetadataLog] // the committed metadata log, once it is open
 	dynamic        dynamicConfig                      // effective configuration for the controller
@@ -152,7 +151,6 @@ type Node struct {
 
 	schemas *schemacheck.Checker // set together with broker
 
-	replays      kerberos.ReplayCache
 	resolved     sync.Once // sets canonical
 	canonical    string    // the machine's canonical host name
 	smallBuffers sync.Map  // socket buffer properties that have caused a warning
@@ -191,6 +189,9 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	n.run(run, "clock monitor", n.watchClock)
 	if n.broker == nil && n.quorum != nil {
 		n.run(run, "dynamic configs", n.followControllerConfigs)
+		n.run(run, "revocation", func(ctx context.Context) error {
+			return n.security.revoker.follow(ctx, n.metadata())
+		})
 	}
 	return n, nil
 }
@@ -205,6 +206,7 @@ func newNode(cfg Config) *Node {
 	}
 	n.cfg.Settings = cfg.Settings.WithSources(providerSources())
 	n.defaults()
+	n.security = newSecuritySet(n.log(nodeLogger))
 	s := cfg.Settings
 	n.metrics.SetBound(int(s.Int(config.OttlaMetricsSeries)))
 	n.logins = n.newLoginMonitor()
@@ -362,7 +364,7 @@ func (n *Node) serve(context.Context) error {
 			ControllerVersions: n.controllerVersions,
 			Image:              n.Image,
 			Current:            n.settings,
-			CheckKeys:          n.checkKeys,
+			CheckKeys:          n.security.checkKeys,
 			CheckStore:         n.checkNewStore,
 			Quotas:             n.quotas,
 		}))

@@ -6,10 +6,7 @@ import (
 	"crypto/tls"
 	"fmt"
 	"net"
-	"slices"
-	"strings"
 	"sync/atomic"
-	"time"
 
 	"golang.org/x/time/rate"
 
@@ -24,7 +21,6 @@ import (
 	"ottla.dev/ottla/internal/security/cert"
 	"ottla.dev/ottla/internal/security/sasl"
 	"ottla.dev/ottla/internal/security/token"
-	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
@@ -44,16 +40,12 @@ type listenerSecurity struct {
 	kerberosLog rate.Sometimes
 }
 
-// reloadInterval is how often keystore and truststore files are checked for changes.
-const reloadInterval = 2 * time.Second
-
 // loadSecurity loads the keys, certificates and SASL configuration of all local listeners and of
 // the remote ones that this node connects to, so that a configuration error is reported before
 // anything is written.
 func (n *Node) loadSecurity(context.Context) error {
 	s := n.cfg.Settings
 	n.background, n.stopBackground = context.WithCancel(context.Background())
-	n.security = make(map[string]*listenerSecurity)
 	for _, l := range s.Listeners() {
 		if err := n.loadListenerSecurity(l.Name, true); err != nil {
 			return err
@@ -64,14 +56,14 @@ func (n *Node) loadSecurity(context.Context) error {
 			return err
 		}
 		if usesKerberos(s, name) {
-			if _, err := n.security[name].kerberos.get(kerberosConfig(n.cfg.FS, s, name)); err != nil {
+			if _, err := n.security.listeners[name].kerberos.get(kerberosConfig(n.cfg.FS, s, name)); err != nil {
 				return fmt.Errorf("listener %s: %w", name, err)
 			}
 		}
 	}
-	for _, g := range n.security {
+	for _, g := range n.security.listeners {
 		if g.certs != nil {
-			n.run(n.background, "certificates", n.watchCertificates)
+			n.run(n.background, "certificates", n.security.watchCertificates)
 			break
 		}
 	}
@@ -81,7 +73,7 @@ func (n *Node) loadSecurity(context.Context) error {
 // loadListenerSecurity loads the security state of one listener, unless it is already loaded. local
 // is set if this node accepts connections on it.
 func (n *Node) loadListenerSecurity(name string, local bool) error {
-	if n.security[name] != nil {
+	if n.security.listeners[name] != nil {
 		return nil
 	}
 	s := n.cfg.Settings
@@ -99,7 +91,7 @@ func (n *Node) loadListenerSecurity(name string, local bool) error {
 		}
 		g.certs = store
 		n.watchKafkaCertificates(name, store)
-		n.warnSkipped(g)
+		n.security.warnSkipped(g)
 	}
 	if local && config.UsesSASL(g.protocol) {
 		if err := n.startSASL(g); err != nil {
@@ -107,7 +99,7 @@ func (n *Node) loadListenerSecurity(name string, local bool) error {
 		}
 		n.partSources.set(condition.Login, name, g.signingKeyParts)
 	}
-	n.security[name] = g
+	n.security.listeners[name] = g
 	return nil
 }
 
@@ -118,7 +110,7 @@ func (n *Node) startSASL(g *listenerSecurity) error {
 	if err != nil {
 		return err
 	}
-	gssapi, err := kerberosAcceptor(n.cfg.FS, g.settings.Load(), g.name, &n.replays)
+	gssapi, err := kerberosAcceptor(n.cfg.FS, g.settings.Load(), g.name, &n.security.replays)
 	if err != nil {
 		return err
 	}
@@ -157,7 +149,10 @@ const maxKeyFile = 1 << 20
 // with, and this controller's own, which the others are expected to share.
 func (n *Node) users(g *listenerSecurity) (*api.Users, error) {
 	s := g.settings.Load()
-	u := &api.Users{Image: n.knownImage, Secret: token.Secret(s.String(config.DelegationTokenSecretKey))}
+	u := &api.Users{
+		Image:  func() *image.Image { return n.security.revoker.newest(n.knownImage()) },
+		Secret: token.Secret(s.String(config.DelegationTokenSecretKey)),
+	}
 	if g.name != s.Controllers() || !s.IsController() {
 		return u, nil
 	}
@@ -189,7 +184,7 @@ func (n *Node) knownImage() *image.Image {
 // reconfigureSecurity applies new settings to all listeners. A listener for which they are invalid
 // keeps its previous state.
 func (n *Node) reconfigureSecurity(s *config.Config) {
-	for _, g := range n.security {
+	for _, g := range n.security.listeners {
 		before := g.settings.Swap(s)
 		if g.sasl.Load() == nil || s.SameSASL(before, g.name) {
 			continue
@@ -200,63 +195,12 @@ func (n *Node) reconfigureSecurity(s *config.Config) {
 				"listener", g.name, "error", err)
 		}
 	}
-	n.reloadCertificates()
-}
-
-// checkKeys validates the keystore and truststore of each listener whose ssl.* configs are being
-// set. It skips the other listeners, whose files may be in the middle of an update.
-func (n *Node) checkKeys(then *config.Config, set []string) error {
-	for _, g := range n.security {
-		of := "listener.name." + strings.ToLower(g.name) + ".ssl."
-		if g.certs == nil || !slices.ContainsFunc(set, func(key string) bool { return strings.HasPrefix(key, of) }) {
-			continue
-		}
-		if err := g.certs.Check(then); err != nil {
-			return fmt.Errorf("listener %s: %w", g.name, err)
-		}
-	}
-	return nil
-}
-
-// watchCertificates periodically reloads changed keystores and truststores until ctx ends.
-func (n *Node) watchCertificates(ctx context.Context) error {
-	for ctx.Err() == nil {
-		_ = retry.Sleep(ctx, reloadInterval)
-		n.reloadCertificates()
-	}
-	return nil
-}
-
-func (n *Node) reloadCertificates() {
-	for _, g := range n.security {
-		if g.certs == nil {
-			continue
-		}
-		switch renewed, err := g.certs.Refresh(g.settings.Load()); {
-		case err != nil:
-			n.log(nodeLogger).Error("cannot reload a listener's keystore or truststore; keeping the previous ones",
-				"listener", g.name, "error", err)
-		case renewed:
-			until := "never"
-			if leaf := g.certs.Leaf(); leaf != nil {
-				until = leaf.NotAfter.Format(time.RFC3339)
-			}
-			n.log(nodeLogger).Info("reloaded a listener's keystore or truststore", "listener", g.name, "expires", until)
-			n.warnSkipped(g)
-		}
-	}
-}
-
-// warnSkipped logs the entries of a listener's keystore and truststore that cannot be used.
-func (n *Node) warnSkipped(g *listenerSecurity) {
-	for _, err := range g.certs.Skipped() {
-		n.log(nodeLogger).Warn("skipping an unsupported keystore or truststore entry", "listener", g.name, "error", err)
-	}
+	n.security.reloadCertificates()
 }
 
 // dialTo returns a dialer for the named listener on other nodes, with its TLS and SASL settings.
 func (n *Node) dialTo(listener string, dial link.Dial) link.Dial {
-	g := n.security[listener]
+	g := n.security.listeners[listener]
 	secure := &link.Secure{Dial: dial, Timeout: quorumTimeouts(n.cfg.Settings).Connect}
 	if g.certs != nil {
 		secure.TLS = g.certs.Client
@@ -299,8 +243,16 @@ func (n *Node) dialBrokers() link.Dial { return n.dialTo(n.cfg.Settings.InterBro
 // their requests to next.
 func (n *Node) authenticator(p *port, next handler, mistakes *mistakeLog) *api.Authenticator {
 	s := n.cfg.Settings
-	g := n.security[p.Name]
+	g := n.security.listeners[p.Name]
+	var authority *api.Authorizer
+	if controller, ok := next.(*controllerHandler); ok {
+		authority = controller.authority
+	} else {
+		authority = n.authority
+	}
 	cfg := api.AuthenticatorConfig{
+		Sessions:     &n.security.revoker.sessions,
+		IsNode:       g.nodeRecognizer(authority),
 		Listener:     p.Name,
 		Backend:      next,
 		MaxReceive:   s.For(p.Name, "").Int(config.SASLServerMaxReceiveSize),
@@ -334,7 +286,7 @@ func (g *listenerSecurity) tls() *tls.Config {
 
 // applySecurity sets the TLS and authentication fields of a listener's server configuration.
 func (n *Node) applySecurity(p *port, h handler, cfg *wire.Config) {
-	g := n.security[p.Name]
+	g := n.security.listeners[p.Name]
 	mistakes := newMistakeLog(n.log(wireLogger), p.Name, g.protocol)
 	login := n.authenticator(p, h, mistakes)
 	cfg.Opened = login.Opened

@@ -30,14 +30,14 @@ func TestTheSASLServerIsRebuiltOnlyWhenItsConfigChanges(t *testing.T) {
 	}
 	n := &Node{
 		cfg:      Config{Settings: s},
-		security: make(map[string]*listenerSecurity),
+		security: newSecuritySet(slog.New(slog.DiscardHandler)),
 		loggers:  newLoggers(slog.DiscardHandler),
 	}
 	n.background, n.stopBackground = context.WithCancel(t.Context())
 	if err := n.loadListenerSecurity("L", true); err != nil {
 		t.Fatal(err)
 	}
-	g := n.security["L"]
+	g := n.security.listeners["L"]
 	change := func(broker map[string]string) (renewed bool) {
 		next, err := s.Dynamic(nil, broker)
 		if err != nil {

@@ -12,6 +12,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/wire"
+	"ottla.dev/ottla/internal/security/revoke"
 	"ottla.dev/ottla/internal/security/sasl"
 	"ottla.dev/ottla/internal/sys/metric"
 )
@@ -53,6 +54,10 @@ type AuthenticatorConfig struct {
 	// Failed, if not nil, is called for each failed SASL authentication. Log gets these only at the debug level,
 	// because clients retry several times a second.
 	Failed func(address, mechanism, cause string)
+	// Sessions closes the connections of deleted users, unless IsNode reports that they come from another node. Both
+	// may be nil.
+	Sessions *revoke.Registry
+	IsNode   func(Login) bool
 
 	MaxReceive   int32         // sasl.server.max.receive.size
 	MaxFrame     int32         // frame size limit after authentication
@@ -74,6 +79,8 @@ type AuthenticatorConfig struct {
 type Authenticator struct {
 	cfg    AuthenticatorConfig
 	counts [3]prometheus.Counter // counters for successful authentications, failed authentications and expired sessions
+
+	registered registrations
 }
 
 // NewAuthenticator returns an Authenticator for cfg.
@@ -106,6 +113,7 @@ func (l *Authenticator) Opened(c *wire.Conn) error {
 			return fmt.Errorf("%w: %w", ErrNoPrincipal, err)
 		}
 		p = newPeer(who, false)
+		l.register(c, &p, revoke.Certificate, loginStart{mark: l.cfg.Sessions.Mark()})
 	}
 	if l.cfg.SASL != nil {
 		p.sasl = &saslSession{auth: l, peer: &p, conn: c}
@@ -119,6 +127,7 @@ func (l *Authenticator) Opened(c *wire.Conn) error {
 
 // Closed releases the authentication state of a closed connection.
 func (l *Authenticator) Closed(c *wire.Conn, _ error) {
+	l.registered.remove(c)
 	if p, ok := c.State.(*peer); ok && p.sasl != nil {
 		p.sasl.stop()
 	}

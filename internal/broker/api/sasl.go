@@ -12,11 +12,12 @@ import (
 	"ottla.dev/ottla/internal/broker/api/codec"
 	"ottla.dev/ottla/internal/kafka/wire"
 	"ottla.dev/ottla/internal/security/sasl"
+	"ottla.dev/ottla/internal/sys/ptr"
 )
 
 // This file carries SASL messages between a client and a mechanism such as SCRAM, which package sasl implements. It
 // also handles re-authentication (KIP-368). Without that, a connection would keep its rights for as long as it stays
-// open, even after its password was revoked. With connections.max.reauth.ms, the client must repeat the exchange in
+// open, even after its password was changed. With connections.max.reauth.ms, the client must repeat the exchange in
 // time, with the same mechanism and principal, or its next request closes the connection.
 
 // saslSession is the SASL state machine of one connection:
@@ -42,6 +43,7 @@ type saslSession struct {
 	lastReauth     time.Time     // start of the latest re-authentication; zero before the first
 	expires        time.Time     // deadline for re-authentication; zero if the session does not expire
 	deadline       *time.Timer   // closes the connection if authentication times out
+	start          loginStart
 }
 
 // minReauth is the minimum interval between re-authentications on a connection, as in Kafka.
@@ -133,6 +135,7 @@ func (s *saslSession) handshake(r *wire.Request) {
 		r.Barrier()                                 // earlier requests complete under the identity that sent them
 	} else {
 		s.mechanism = mechanism
+		s.start = loginStart{mark: s.auth.cfg.Sessions.Mark(), clientID: strings.Clone(ptr.Deref(r.ClientID))}
 	}
 	s.exchange = exchange
 	s.bare = r.Version == 0
@@ -288,6 +291,7 @@ func (s *saslSession) complete(who *sasl.Identity) (lifetime time.Duration) {
 	s.peer.groups = who.Groups
 	s.peer.sasl = s
 	meterOf(s.conn).loggedIn(s.conn, s.peer.text)
+	s.auth.register(s.conn, s.peer, s.mechanism, s.start)
 	return lifetime
 }
 

@@ -14,7 +14,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/userdelete"
 	"ottla.dev/ottla/internal/text/java"
 )
 
@@ -81,6 +83,7 @@ func (c *call) alterCredential(ctx context.Context, user, name string, value *st
 	var deletions []kadm.DeleteSCRAM
 	var upserts []kadm.UpsertSCRAM
 	if value == nil {
+		c.warnOfDeletion(ctx, user)
 		deletions = append(deletions, kadm.DeleteSCRAM{User: user, Mechanism: mechanism})
 	} else {
 		count := "4096"
@@ -107,6 +110,17 @@ func (c *call) alterCredential(ctx context.Context, user, name string, value *st
 		return cmp.Or(err, admin.ErrNoResult)
 	}
 	return c.target.Repeats.Filter(kmsg.AlterUserSCRAMCredentials, admin.WithMessage(r.Err, r.ErrMessage))
+}
+
+// warnOfDeletion says what depends on a user who is about to lose the last credential.
+func (c *call) warnOfDeletion(ctx context.Context, user string) {
+	if have, _ := c.admin.ListCredentials(ctx, user); len(have) != 1 { // the deletion reports an error itself
+		return
+	}
+	facts := userdelete.Find(ctx, c.admin, user)
+	for _, w := range facts.Warnings() {
+		fmt.Fprintln(c.Err, "WARN", output.Escape(w))
+	}
 }
 
 func (c *call) describeQuotas(ctx context.Context, entities []entity) error {

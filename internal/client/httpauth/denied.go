@@ -34,6 +34,7 @@ func (u *Users) Denied(ctx context.Context, by Caller, needs []Permission) (map[
 		return nil, nil
 	}
 	expires := u.now().Add(u.cfg.CacheTime)
+	mark := u.cfg.Sessions.Mark()
 	granted, err := u.rights(ctx, by, topicsOf(needs))
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -44,7 +45,7 @@ func (u *Users) Denied(ctx context.Context, by Caller, needs []Permission) (map[
 			continue
 		}
 		ops := granted.on(need.Topic)
-		u.remember(keyOf(need.Topic), grant{operations: ops, expires: expires})
+		u.remember(keyOf(need.Topic), grant{operations: ops, expires: expires, mark: mark})
 		if !ops.allow(need) {
 			denied[need] = true
 		}

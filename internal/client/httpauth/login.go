@@ -51,13 +51,14 @@ func (u *Users) accepted(ctx context.Context, credentials string, candidates []s
 	}
 
 	expires := u.now().Add(u.cfg.CacheTime)
+	mark := u.cfg.Sessions.Mark()
 	_, index, err := u.login(ctx, candidates, nil)
 	if err != nil {
 		return nil, err
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.remember(key, grant{expires: expires, mechanism: index})
+	u.remember(key, grant{expires: expires, mark: mark, mechanism: index})
 	return candidates[index], nil
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/security/revoke"
 )
 
 const (
@@ -45,6 +46,9 @@ type UsersConfig struct {
 	// CacheTime is how long a granted request is granted again without the cluster. Failures and
 	// denials are not cached.
 	CacheTime time.Duration
+	// Sessions, if not nil, ends the cache time when a user is deleted. Deletions are rare, so each one invalidates
+	// the grants of all users.
+	Sessions *revoke.Registry
 }
 
 // GuestRights returns the rights that the brokers give a caller without a password.
@@ -64,7 +68,8 @@ type Users struct {
 type grant struct {
 	operations
 	expires   time.Time
-	mechanism int // the index of the accepted mechanism, for PasswordLogin
+	mark      revoke.Mark // taken before the login
+	mechanism int         // the index of the accepted mechanism, for PasswordLogin
 }
 
 // NewUsers returns a Users. It does not connect.
@@ -113,7 +118,7 @@ func (u *Users) current(key [sha256.Size]byte) (grant, bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	g, ok := u.cache[key]
-	return g, ok && u.now().Before(g.expires)
+	return g, ok && u.now().Before(g.expires) && g.mark == u.cfg.Sessions.Mark()
 }
 
 // remember requires u.mu.

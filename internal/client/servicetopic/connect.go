@@ -57,6 +57,8 @@ func FindWorkers(ctx context.Context, cl *kgo.Client, topics []string) (all []Wo
 type Connector struct {
 	Name   string
 	Config map[string]string
+	// Owner and OwnerKey are as in a Job.
+	Owner, OwnerKey string
 }
 
 // Connectors returns the connectors whose configs are in some of a cluster's topics, including stopped connectors.
@@ -67,7 +69,9 @@ func Connectors(ctx context.Context, cl *kgo.Client, topics []string) (all []Con
 		found, err := Workers{Configs: w.Configs}.readConnectors(ctx, cl)
 		failed = cmp.Or(failed, err)
 		for _, c := range found {
-			all = append(all, Connector{Name: c.name, Config: c.config})
+			all = append(all, Connector{
+				Name: c.name, Config: c.config, Owner: c.signature.owner(), OwnerKey: c.signature.key(),
+			})
 		}
 	}
 	return all, failed
@@ -78,7 +82,7 @@ type connector struct {
 	name      string
 	config    map[string]string
 	isStopped bool
-	ownerKey  string
+	signature signature
 	// topics are those that its tasks have used.
 	topics []string
 	// workers has the worker ID of each task whose last status is not that of an end.
@@ -98,9 +102,9 @@ func (c *connector) writesTables() bool {
 // name, and the records of one must not replace those of another. Such connectors all get the statuses of that name.
 func (w Workers) readConnectors(ctx context.Context, cl *kgo.Client) (all []*connector, _ error) {
 	for _, topic := range w.Configs {
-		records, ownerKeys, err := readLatest(ctx, cl, topic)
+		records, signatures, err := readLatest(ctx, cl, topic)
 		for _, c := range connectorsOf(records) {
-			c.ownerKey = ownerKeys[connecttopic.KeyConnector+c.name]
+			c.signature = signatures[connecttopic.KeyConnector+c.name]
 			all = append(all, c)
 		}
 		if err != nil {
@@ -162,7 +166,10 @@ func (w Workers) service(ctx context.Context, cl *kgo.Client, topics []string) S
 		if c.isStopped {
 			continue
 		}
-		s.Jobs = append(s.Jobs, Job{Name: c.name, IsConnector: true, Uses: c.uses(topics), OwnerKey: c.ownerKey})
+		s.Jobs = append(s.Jobs, Job{
+			Name: c.name, IsConnector: true, Uses: c.uses(topics),
+			OwnerKey: c.signature.key(), Owner: c.signature.owner(),
+		})
 		if c.writesTables() && !slices.Contains(s.Topics, model.IcebergTopic) {
 			s.Topics = append(s.Topics, model.IcebergTopic)
 		}

@@ -1,7 +1,7 @@
 package servicetopic
 
 import (
-	"bytes"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 )
@@ -21,13 +21,28 @@ type OwnerChecks struct {
 	Queries    bool `json:"queries"`
 }
 
-// ownerKeyOf returns the name of the key in a record's signature, or "".
-func ownerKeyOf(r *kgo.Record) string {
+// A signature is the value of OwnerHeader: "KEY MAC ADDRESS PRINCIPAL". It is empty for a job without an owner.
+type signature string
+
+func signatureOf(r *kgo.Record) signature {
 	for _, h := range r.Headers {
 		if h.Key == OwnerHeader {
-			name, _, _ := bytes.Cut(h.Value, []byte(" "))
-			return string(name)
+			return signature(h.Value)
 		}
+	}
+	return ""
+}
+
+// key returns the name of the SCRAM user whose key has made the signature.
+func (s signature) key() string {
+	name, _, _ := strings.Cut(string(s), " ")
+	return name
+}
+
+// owner returns the principal that the signature names. Only a node can verify it.
+func (s signature) owner() string {
+	if fields := strings.SplitN(string(s), " ", 4); len(fields) == 4 {
+		return fields[3]
 	}
 	return ""
 }

@@ -57,6 +57,8 @@ type Job struct {
 	Output string
 	// OwnerKey is the SCRAM user whose key has signed the job's owner, or "" if the job has no owner.
 	OwnerKey string
+	// Owner is the principal as which the job runs, or "".
+	Owner string
 }
 
 // Needs returns all topics without which the service cannot run, sorted.
@@ -87,6 +89,15 @@ func Find(ctx context.Context, cl *kgo.Client, topics []string) (services []Serv
 	return services
 }
 
+// Queries returns the views and the other persistent queries. After an error, the list may be incomplete.
+func Queries(ctx context.Context, cl *kgo.Client, topics []string) ([]Job, error) {
+	if !slices.Contains(topics, SQLCatalog) {
+		return nil, nil
+	}
+	s := findSQL(ctx, cl, topics)
+	return s.Jobs, s.Unread
+}
+
 func findSQL(ctx context.Context, cl *kgo.Client, topics []string) Service {
 	s := Service{Name: "SQL"}
 	for _, name := range topics {
@@ -94,7 +105,7 @@ func findSQL(ctx context.Context, cl *kgo.Client, topics []string) Service {
 			s.Topics = append(s.Topics, name)
 		}
 	}
-	entries, ownerKeys, err := readLatest(ctx, cl, SQLCatalog)
+	entries, signatures, err := readLatest(ctx, cl, SQLCatalog)
 	s.Unread = err
 	for key, value := range entries {
 		var entry struct {
@@ -113,7 +124,8 @@ func findSQL(ctx context.Context, cl *kgo.Client, topics []string) Service {
 				Name:     cmp.Or(name, key),
 				Uses:     append(entry.Inputs, output),
 				Output:   output,
-				OwnerKey: ownerKeys[key],
+				OwnerKey: signatures[key].key(),
+				Owner:    signatures[key].owner(),
 			})
 		}
 	}
@@ -121,24 +133,24 @@ func findSQL(ctx context.Context, cl *kgo.Client, topics []string) Service {
 	return s
 }
 
-// readLatest returns the last committed value of each key in a topic, without the deleted ones. ownerKeys has the
-// Job.OwnerKey of the same records.
+// readLatest returns the last committed value of each key in a topic, without the deleted ones. signatures has the
+// owners of the same records.
 func readLatest(
 	ctx context.Context, cl *kgo.Client, topic string,
-) (latest map[string][]byte, ownerKeys map[string]string, _ error) {
+) (latest map[string][]byte, signatures map[string]signature, _ error) {
 	latest = map[string][]byte{}
-	ownerKeys = map[string]string{}
+	signatures = map[string]signature{}
 	retained := 0
 	err := readTopic(ctx, cl, topic, func(r *kgo.Record) error {
 		key := string(r.Key)
 		if old, found := latest[key]; found {
-			retained -= len(key) + len(old) + len(ownerKeys[key])
+			retained -= len(key) + len(old) + len(signatures[key])
 			delete(latest, key)
-			delete(ownerKeys, key)
+			delete(signatures, key)
 		}
 		if r.Value != nil {
-			ownerKeys[key] = ownerKeyOf(r)
-			retained += len(key) + len(r.Value) + len(ownerKeys[key])
+			signatures[key] = signatureOf(r)
+			retained += len(key) + len(r.Value) + len(signatures[key])
 			latest[key] = slices.Clone(r.Value)
 		}
 		if retained > maxRetained {
@@ -147,9 +159,9 @@ func readLatest(
 		return nil
 	})
 	if err != nil {
-		return latest, ownerKeys, fmt.Errorf("cannot read topic %s: %w", topic, err)
+		return latest, signatures, fmt.Errorf("cannot read topic %s: %w", topic, err)
 	}
-	return latest, ownerKeys, nil
+	return latest, signatures, nil
 }
 
 func readTopic(ctx context.Context, cl *kgo.Client, name string, apply func(*kgo.Record) error) error {

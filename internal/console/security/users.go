@@ -5,16 +5,15 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/userdelete"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
 	"ottla.dev/ottla/internal/kafka/config"
-	"ottla.dev/ottla/internal/security/acl"
 	"ottla.dev/ottla/internal/security/sasl"
 )
 
@@ -31,6 +30,9 @@ func users(r *web.Request) ([]user, error) {
 
 		// The credentials of one user are adjacent.
 		for _, c := range credentials {
+			if userdelete.IsOwnerKey(c.User) {
+				continue
+			}
 			if len(all) == 0 || all[len(all)-1].name != c.User {
 				all = append(all, user{name: c.User})
 			}
@@ -113,8 +115,13 @@ func userForm(r *web.Request) (*ui.Form, error) {
 			Title:  "Set the password of " + name,
 			Crumbs: userCrumbs(),
 			Submit: "Set password",
-			Fields: passwords,
-			Lead:   "The old password stops working for new connections, with every mechanism of this user.",
+			Fields: append(passwords, ui.Field{
+				Name:  "disconnect",
+				Label: "End the user's connections, sessions and delegation tokens",
+				Type:  "checkbox",
+			}),
+			Lead: "The old password stops working for new connections, with every mechanism of this user. " +
+				"Open connections continue, unless you end them.",
 		}, nil
 	}
 	return &ui.Form{
@@ -146,6 +153,9 @@ func planUser(r *web.Request) (*web.Plan, error) {
 	switch {
 	case name == "":
 		return nil, web.FieldErrors{"name": "A name is required."}
+	case userdelete.IsOwnerKey(name):
+		return nil, web.Errorf(http.StatusBadRequest,
+			"%s is reserved for the key that signs the owners of connectors and views", name)
 	case password == "":
 		return nil, web.FieldErrors{"password": "A password is required."}
 	case password != r.Form.Get("repeated"):
@@ -171,8 +181,12 @@ func planUser(r *web.Request) (*web.Plan, error) {
 	}
 
 	plan.Apply = func() error {
-		for _, m := range mechanisms {
-			if err := r.Admin.SetPassword(
+		for i, m := range mechanisms {
+			set := r.Admin.SetPassword
+			if r.Value("disconnect") != "" && i == len(mechanisms)-1 { // no old password may work by then
+				set = r.Admin.SetPasswordAndDisconnect
+			}
+			if err := set(
 				r.Ctx, admin.Credential{User: name, Mechanism: m, Iterations: sasl.MinIterations}, password,
 			); err != nil {
 				return fmt.Errorf("%s: %w", m, err)
@@ -193,10 +207,7 @@ func planDeleteUser(r *web.Request) (*web.Plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	bindings, _ := acls(r) // only for the warning
-	bindings = slices.DeleteFunc(slices.Clone(bindings), func(b acl.Binding) bool {
-		return b.Principal != "User:"+name
-	})
+	facts := userdelete.Find(r.Ctx, r.Admin, name)
 	return &web.Plan{
 		Title:   "Delete user " + name,
 		Crumbs:  userCrumbs(),
@@ -207,17 +218,11 @@ func planDeleteUser(r *web.Request) (*web.Plan, error) {
 			ui.If(name == r.User, ui.Notice(ui.Bad, "You are logged in as this user.")),
 			ui.Notice(ui.Warn,
 				"This deletes the user's credentials for "+strings.Join(mechanisms, " and ")+".",
-				"Open connections continue until they must authenticate again.",
-				ui.If(
-					len(bindings) > 0,
-					" The user keeps ",
-					ui.Count(len(bindings), "ACL", "ACLs"),
-					", which would apply to a new user of the same name.",
-				),
-				ui.Map(admin.RolesIn(bindings), func(role admin.Role) ui.Node {
-					return " The user also stays a member of role " + role.Name + "."
-				}),
+				" The user's connections and sessions end within seconds.",
 			),
+			ui.Map(facts.Warnings(), func(w string) ui.Node {
+				return ui.Notice(ui.Warn, ui.E("div.sentence", ui.Prose(w)))
+			}),
 		},
 		Command: r.CommandOn("user delete", []string{name}),
 		Done:    "Deleted user " + name + ".",

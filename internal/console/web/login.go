@@ -22,6 +22,7 @@ import (
 	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/security/revoke"
 )
 
 const (
@@ -50,6 +51,8 @@ type Login struct {
 	ByHost func(who model.Principal, tokenGroups ...string) bool
 	// TokenGroups, if not nil, returns the groups of users that the brokers read from an OAuth token.
 	TokenGroups func(token string) []string
+	// Sessions, if not nil, ends the sessions of a user who is deleted.
+	Sessions *revoke.Registry
 }
 
 func (s *Server) loginRoutes() {
@@ -212,6 +215,7 @@ func (s *Server) passwordLogin(w http.ResponseWriter, r *http.Request) {
 			strings.Contains(user+password, "\x00") {
 			return errCredentials
 		}
+		mark := s.cfg.Login.Sessions.Mark()
 		for _, name := range s.cfg.Login.Mechanisms {
 			options := append(slices.Clone(s.cfg.Options), kgo.SASL(httpauth.Mechanism(name, user, password)))
 
@@ -220,7 +224,11 @@ func (s *Server) passwordLogin(w http.ResponseWriter, r *http.Request) {
 			// failure.
 			switch err := verify(s.ctx, options); {
 			case err == nil:
-				return s.startSession(w, r, user, options, url.UserPassword(user, password))
+				n, err := s.startSession(w, r, user, options, url.UserPassword(user, password))
+				if err == nil {
+					s.endWhenRevoked(n, name, mark)
+				}
+				return err
 			case !errors.Is(err, kerr.SaslAuthenticationFailed) && !errors.Is(err, kerr.UnsupportedSaslMechanism):
 				s.cfg.Log.Warn("cannot check a password with the cluster", "error", err)
 				return Errorf(http.StatusServiceUnavailable,
@@ -274,7 +282,7 @@ func verify(ctx context.Context, options []kgo.Opt) error {
 func (s *Server) startSession(
 	w http.ResponseWriter, r *http.Request, user string, credentials []kgo.Opt, password *url.Userinfo,
 	tokenGroups ...string,
-) error {
+) (*session, error) {
 	id := rand.Text()
 	options := credentials
 	host := netip.Addr{}
@@ -282,7 +290,7 @@ func (s *Server) startSession(
 		host = clientAddress(r)
 		options = s.cfg.Login.Assume(model.Principal{Type: model.UserPrincipal, Name: user}, host, tokenGroups...)
 	}
-	_, err := s.addSession("cookie "+id, user, options, func(n *session) {
+	started, err := s.addSession("cookie "+id, user, options, func(n *session) {
 		n.credentials = credentials
 		n.password = password
 		n.host = host
@@ -291,7 +299,26 @@ func (s *Server) startSession(
 	if err == nil {
 		setCookie(w, sessionCookie, id, 0)
 	}
-	return err
+	return started, err
+}
+
+// revocationDelay lets an operator who deletes their own user get the result before the session ends.
+const revocationDelay = time.Second
+
+// endWhenRevoked ends a session when its user is deleted. mark is from before the check of the password.
+func (s *Server) endWhenRevoked(n *session, mechanism string, mark revoke.Mark) {
+	end := func() {
+		s.cfg.Audit.Info("console session ended", "user", n.user, "cause", "the credentials were revoked")
+		n.end()
+	}
+	context.AfterFunc(n.ctx, s.cfg.Login.Sessions.Add(mark, revoke.Session{
+		User:      n.user,
+		Mechanism: strings.ToUpper(mechanism),
+		End: func() {
+			n.revoked.Store(true)
+			time.AfterFunc(revocationDelay, end)
+		},
+	}))
 }
 
 func (s *Server) byHost(user string, tokenGroups []string) bool {

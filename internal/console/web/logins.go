@@ -31,7 +31,7 @@ func (ss *sessions) find(key string) *session {
 	ss.mu.Lock()
 	defer ss.mu.Unlock()
 	n := ss.all[key]
-	if n == nil || n.ctx.Err() != nil {
+	if n == nil || n.ctx.Err() != nil || n.revoked.Load() {
 		return nil
 	}
 	n.seen = time.Now()

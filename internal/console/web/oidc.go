@@ -200,7 +200,8 @@ func (s *Server) redeem(w http.ResponseWriter, r *http.Request, verifier string)
 	if user = claim(token.AccessToken, name); user == "" {
 		return "", fmt.Errorf("the access token is not a JWT with the claim %s", name)
 	}
-	return user, s.startSession(w, r, user, options, nil, groups...)
+	_, err = s.startSession(w, r, user, options, nil, groups...)
+	return user, err
 }
 
 // tokenGroups returns the groups in a token, sorted. They can be trusted only after a broker has accepted the token.

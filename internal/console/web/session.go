@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -35,6 +36,8 @@ type session struct {
 	host        netip.Addr // if valid, the session has the rights of this address, and is bound to it
 	tokenGroups []string   // the groups in the user's OAuth token
 	automatic   bool       // the client certificate is the login
+
+	revoked atomic.Bool // its user was deleted, so it accepts no further request
 
 	timeout *time.Timer // ends the session when it is idle
 	seen    time.Time   // guarded by sessions.mu

@@ -59,7 +59,7 @@ type Config struct {
 	Log     *slog.Logger
 	Audit   *slog.Logger  // gets logins, requests and changes; the default is Log
 	Idle    time.Duration // how long a session's client outlives its last request; the default is 30 s
-	Recheck time.Duration // how often a session's credentials are verified again; the default is 1 min
+	Recheck time.Duration // how often a session's credentials are verified again; the default is 1 min or less
 }
 
 // Section is a group of pages with an entry in the navigation.
@@ -103,6 +103,9 @@ func New(cfg Config, sections func() []Section) *Server {
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	cfg.Audit = cmp.Or(cfg.Audit, cfg.Log)
 	cfg.Idle = cmp.Or(cfg.Idle, 30*time.Second)
+	if cfg.Login != nil && cfg.Login.Sessions == nil { // only the recheck can find out that a user was deleted
+		cfg.Recheck = cmp.Or(cfg.Recheck, 10*time.Second)
+	}
 	cfg.Recheck = cmp.Or(cfg.Recheck, time.Minute)
 	s := &Server{cfg: cfg, list: sections}
 	s.forms = intake.NewGate(intake.Limits{Size: maxFormBytes, Memory: formMemory})

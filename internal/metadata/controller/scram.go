@@ -5,6 +5,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/security/revoke"
 	"ottla.dev/ottla/internal/security/sasl"
 )
 
@@ -65,6 +67,11 @@ func (c *Controller) alterScram(env Env, req *kmsg.AlterUserSCRAMCredentialsRequ
 
 	// Write a user's records only if none of that user's changes has failed. Other users are unaffected.
 	var out []record.Metadata
+	revoked := map[string]bool{} // by principal
+	disconnects := asksToDisconnect(req)
+	if disconnects {
+		resp.UnknownTags.Set(revoke.DisconnectTag, nil)
+	}
 	for _, user := range users {
 		rr := kmsg.NewAlterUserSCRAMCredentialsResponseResult()
 		rr.User = user
@@ -72,11 +79,60 @@ func (c *Controller) alterScram(env Env, req *kmsg.AlterUserSCRAMCredentialsRequ
 			rr.ErrorCode = e.code
 			rr.ErrorMessage = text(e.text)
 		} else {
-			out = append(out, recs[user]...)
+			change, revokes := credentialChange(env.Image.CredentialsOf(user), recs[user][0], disconnects)
+			out = append(out, change...)
+			if revokes {
+				revoked["User:"+user] = true
+			}
 		}
 		resp.Results = append(resp.Results, rr)
 	}
-	return Result{Records: out, Response: resp}
+	return Result{Records: append(out, removeTokensOf(env.Image, revoked)...), Response: resp}
+}
+
+func asksToDisconnect(req *kmsg.AlterUserSCRAMCredentialsRequest) (asks bool) {
+	req.UnknownTags.Each(func(tag uint32, _ []byte) { asks = asks || tag == revoke.DisconnectTag })
+	return asks
+}
+
+// credentialChange returns the records for one change to a user's credentials, and whether they end the user's
+// sessions. Nodes end sessions when a user loses the last credential. A new password with disconnects therefore removes
+// all credentials and stores them again, in one batch, so that no image lacks the user.
+func credentialChange(
+	have []*record.UserScramCredentialRecord, change record.Metadata, disconnects bool,
+) (out []record.Metadata, revokes bool) {
+	next, isUpsert := change.(*record.UserScramCredentialRecord)
+	if !isUpsert || !disconnects {
+		return []record.Metadata{change}, !isUpsert && len(have) == 1
+	}
+	for _, old := range have {
+		r := record.NewRemoveUserScramCredentialRecord()
+		r.Name = old.Name
+		r.Mechanism = old.Mechanism
+		out = append(out, r)
+	}
+	for _, old := range have {
+		if old.Mechanism != next.Mechanism {
+			out = append(out, old)
+		}
+	}
+	return append(out, next), len(have) > 0
+}
+
+// removeTokensOf removes the delegation tokens of some principals. Apache Kafka keeps them, but whoever has had a
+// leaked password could then go on with a token that they have created.
+func removeTokensOf(img *image.Image, owners map[string]bool) (out []record.Metadata) {
+	if len(owners) == 0 {
+		return nil
+	}
+	for t := range img.Tokens() {
+		if owners[t.Owner] {
+			r := record.NewRemoveDelegationTokenRecord()
+			r.TokenID = t.TokenID
+			out = append(out, r)
+		}
+	}
+	return out
 }
 
 func checkCredential(k credential) *apiError {

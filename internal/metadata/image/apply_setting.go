@@ -148,6 +148,9 @@ func (b *builder) removeScram(r *record.RemoveUserScramCredentialRecord) error {
 		return fmt.Errorf("user %q has no credential for mechanism %d", r.Name, r.Mechanism)
 	}
 	b.scram = del(b.scram, b.edit, key)
+	if len(b.CredentialsOf(r.Name)) == 0 {
+		b.delta.revoke(r.Name)
+	}
 	b.delta.Scram = true
 	return nil
 }

@@ -23,6 +23,9 @@ type Delta struct {
 	Brokers map[model.NodeID]struct{}   // brokers registered, changed or unregistered
 	Configs map[ConfigResource]struct{} // resources whose configs differ, or whose config provider references were set again
 
+	// RevokedUsers has the users who have lost their last SCRAM credential, even if they have got a new one since.
+	RevokedUsers map[string]struct{}
+
 	Features, Controllers, ProducerIDs bool
 	ACLs, Scram, Quotas, Tokens        bool
 }
@@ -60,6 +63,9 @@ func (d *Delta) Merge(next *Delta) *Delta {
 	for res := range next.Configs {
 		d.config(res)
 	}
+	for user := range next.RevokedUsers {
+		d.revoke(user)
+	}
 	d.Features = d.Features || next.Features
 	d.Controllers = d.Controllers || next.Controllers
 	d.ProducerIDs = d.ProducerIDs || next.ProducerIDs
@@ -96,6 +102,13 @@ func (d *Delta) broker(id model.NodeID) {
 		d.Brokers = map[model.NodeID]struct{}{}
 	}
 	d.Brokers[id] = struct{}{}
+}
+
+func (d *Delta) revoke(user string) {
+	if d.RevokedUsers == nil {
+		d.RevokedUsers = map[string]struct{}{}
+	}
+	d.RevokedUsers[user] = struct{}{}
 }
 
 // config marks a resource as possibly changed, and reports whether it was already marked.
@@ -198,8 +211,26 @@ func Diff(from, to *Image) *Delta {
 	d.Scram = !same(from.scram, to.scram, sameRecord)
 	d.Quotas = !same(from.quotas, to.quotas, sameRecord)
 	d.Tokens = !same(from.tokens, to.tokens, sameRecord)
+	if d.Scram {
+		d.findRevokedUsers()
+	}
 	d.settle()
 	return d
+}
+
+// findRevokedUsers adds the users who have kept none of their credentials. Two images do not show whether such a user
+// has got a new password, or was deleted and created again. Assuming a deletion leaves no revoked session open.
+func (d *Delta) findRevokedUsers() {
+	kept := map[string]bool{}
+	for key, was := range entries(d.From.scram) {
+		is, exists := get(d.To.scram, key)
+		kept[was.Name] = kept[was.Name] || exists && sameRecord(was, is)
+	}
+	for user, isKept := range kept {
+		if !isKept {
+			d.revoke(user)
+		}
+	}
 }
 
 // union yields the entries of both trees. A key that is in both is yielded twice.

@@ -265,6 +265,16 @@ func (i *Image) ScramUser(name string, mechanism int8) (*record.UserScramCredent
 	return get(i.scram, scramKey{name, mechanism})
 }
 
+// CredentialsOf returns a user's SCRAM credentials.
+func (i *Image) CredentialsOf(name string) (all []*record.UserScramCredentialRecord) {
+	for _, mechanism := range []int8{1, 2} {
+		if r, ok := i.ScramUser(name, mechanism); ok {
+			all = append(all, r)
+		}
+	}
+	return all
+}
+
 // SameQuotas reports whether no quota record was applied between two images.
 func (i *Image) SameQuotas(o *Image) bool { return i.quotas.root == o.quotas.root }
 

@@ -24,6 +24,9 @@ import (
 // Dial connects to an address.
 type Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 
+// LoginClientID is the client ID with which a node logs in to other nodes.
+const LoginClientID = "ottla"
+
 // Secure connects to another node's listener. It adds TLS and SASL authentication to a plain
 // connection, as the listener's security protocol requires.
 type Secure struct {
@@ -205,7 +208,7 @@ const maxSASLResponse = 1 << 20
 // do sends a request and reads its response, which must not have a flexible header.
 func (h *handshake) do(req kmsg.Request) (kmsg.Response, error) {
 	h.correlation++
-	frame := kmsg.NewRequestFormatter(kmsg.FormatterClientID("ottla")).AppendRequest(nil, req, h.correlation)
+	frame := kmsg.NewRequestFormatter(kmsg.FormatterClientID(LoginClientID)).AppendRequest(nil, req, h.correlation)
 	if _, err := h.conn.Write(frame); err != nil {
 		return nil, err
 	}

@@ -14,6 +14,7 @@ import (
 	kafkasasl "github.com/twmb/franz-go/pkg/sasl"
 
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/security/revoke"
 	"ottla.dev/ottla/internal/security/sasl"
 	"ottla.dev/ottla/internal/sql/index"
 	"ottla.dev/ottla/internal/sql/session"
@@ -34,6 +35,9 @@ type Cluster struct {
 	// so such a user's clients have the options that Assume returns. Both may be nil.
 	ByHost func(user string) bool
 	Assume func(user string, host netip.Addr) []kgo.Opt
+
+	// Sessions, if not nil, ends the connections of a user who is deleted.
+	Sessions *revoke.Registry
 }
 
 func (c Cluster) byHost(user string) bool { return c.ByHost != nil && c.ByHost(user) }

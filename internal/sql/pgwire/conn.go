@@ -42,6 +42,8 @@ const (
 type conn struct {
 	transport
 	server *Server
+	ctx    context.Context // ends when the server closes or the user is deleted
+	end    context.CancelCauseFunc
 	raw    net.Conn       // the socket below any TLS
 	ticket *intake.Ticket // of the current message
 	pid    uint32
@@ -67,7 +69,10 @@ type conn struct {
 }
 
 func newConn(s *Server, socket net.Conn) *conn {
+	ctx, end := context.WithCancelCause(s.ctx)
 	return &conn{
+		ctx:        ctx,
+		end:        end,
 		transport:  newTransport(socket),
 		server:     s,
 		raw:        socket,
@@ -79,16 +84,17 @@ func newConn(s *Server, socket net.Conn) *conn {
 }
 
 func (c *conn) serve() {
+	defer c.end(nil)
 	defer c.close()
-	defer context.AfterFunc(c.server.ctx, c.shutDown)()
+	defer context.AfterFunc(c.ctx, c.shutDown)()
 	err := c.guarded(func() error {
 		if err := c.start(); err != nil {
 			return err
 		}
 		return c.handleMessages()
 	})
-	if c.server.ctx.Err() != nil {
-		err = errShutdown
+	if c.ctx.Err() != nil {
+		err = context.Cause(c.ctx)
 	}
 	if isDisconnect(err) {
 		return
@@ -96,7 +102,7 @@ func (c *conn) serve() {
 	c.socket.SetWriteDeadline(time.Now().Add(lingerTime))
 	c.send(errorResponse(fatalSeverity, c.abortBatch(err)))
 	c.flush()
-	if c.server.ctx.Err() == nil { // idle clients must not delay a shutdown
+	if c.ctx.Err() == nil { // idle clients must not delay a shutdown
 		c.linger()
 	}
 }
@@ -140,7 +146,7 @@ func (c *conn) guarded(f func() error) (err error) {
 
 // handleMessages returns the error that ends the connection, which is io.EOF if the client ends it.
 func (c *conn) handleMessages() error {
-	for c.broken == nil && c.server.ctx.Err() == nil {
+	for c.broken == nil && c.ctx.Err() == nil {
 		kind, body, err := c.nextMessage()
 		if err != nil {
 			return err
@@ -250,7 +256,7 @@ func decodeMessage(msg pgproto3.FrontendMessage, body []byte) error {
 
 // ready ends an implicit transaction, and tells the client that it may send the next query.
 func (c *conn) ready() {
-	if c.server.ctx.Err() != nil { // the statement may have been cut short, and serve reports the shutdown
+	if c.ctx.Err() != nil { // the statement may have been cut short, and serve reports the cause
 		return
 	}
 	if c.tx.status == idle {

@@ -95,7 +95,7 @@ func declaredTypes(oids []uint32) ([]value.Type, error) {
 
 func (c *conn) handleBind(body []byte) error {
 	// Parameters take no more than this, because pgvalue.CheckGrowth limits their growth.
-	if err := c.ticket.Admit(c.server.ctx, intake.Ratio*int64(len(body))); err != nil {
+	if err := c.ticket.Admit(c.ctx, intake.Ratio*int64(len(body))); err != nil {
 		return sqlstate.With(sqlstate.OutOfMemory, err)
 	}
 	var msg pgproto3.Bind

@@ -33,7 +33,7 @@ func (c *conn) interrupt(cause error) {
 // interruptible calls f with a context that ends at a request to cancel, at the time limit, or when the client
 // disconnects. If f then fails, the error is that cause.
 func (c *conn) interruptible(endless bool, f func(context.Context) error) error {
-	ctx, cancel := context.WithCancelCause(c.server.ctx)
+	ctx, cancel := context.WithCancelCause(c.ctx)
 	defer cancel(nil)
 	c.running.Store(&cancel)
 	defer c.running.Store(nil)

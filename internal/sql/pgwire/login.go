@@ -1,6 +1,7 @@
 package pgwire
 
 import (
+	"context"
 	"crypto/sha256"
 	"errors"
 	"net/netip"
@@ -11,10 +12,13 @@ import (
 
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/security/revoke"
 )
 
 // hostCheckInterval is how often a connection checks whether its user has got an ACL for an address.
 const hostCheckInterval = time.Second
+
+var errRevoked = sqlstate.Errorf(sqlstate.AdminShutdown, "terminating connection: the user's credentials were revoked")
 
 // login authenticates the user of the startup message, and acquires that user's session.
 func (c *conn) login(user string) (err error) {
@@ -23,6 +27,7 @@ func (c *conn) login(user string) (err error) {
 	}
 	c.who.user = user
 	cluster := c.server.cfg.Cluster
+	mark := cluster.Sessions.Mark()
 	var mechanism kafkasasl.Mechanism
 	if cluster.Scram != nil {
 		mechanism, err = c.scramLogin()
@@ -47,6 +52,10 @@ func (c *conn) login(user string) (err error) {
 			return err
 		}
 		c.who.host = address.Addr().Unmap()
+	}
+	if mechanism != nil {
+		session := revoke.Session{User: user, Mechanism: mechanism.Name(), End: func() { c.end(errRevoked) }}
+		context.AfterFunc(c.ctx, cluster.Sessions.Add(mark, session))
 	}
 	c.session = c.server.sessions.acquire(c.who, mechanism)
 	c.writer = c.session.NewWriter()
@@ -125,7 +134,7 @@ func (c *conn) passwordLogin() (kafkasasl.Mechanism, error) {
 		return nil, errCredentials
 	}
 	c.who.credential = sha256.Sum256([]byte(response.Password))
-	mechanism, err := c.server.cfg.Cluster.checkPassword(c.server.ctx, c.who.user, response.Password)
+	mechanism, err := c.server.cfg.Cluster.checkPassword(c.ctx, c.who.user, response.Password)
 	if err != nil && !errors.Is(err, errCredentials) {
 		// The cause names brokers, and this client has not logged in.
 		c.server.cfg.Log.Warn("cannot check the password of a PostgreSQL client", "error", err)

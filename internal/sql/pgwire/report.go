@@ -26,7 +26,7 @@ func (c *conn) fail(err error) {
 	}
 	inBatch := c.batch != nil
 	err = c.abortBatch(err)
-	if c.server.ctx.Err() != nil { // serve reports a shutdown
+	if c.ctx.Err() != nil { // serve reports a shutdown
 		return
 	}
 	response := errorResponse(errorSeverity, err)

@@ -145,7 +145,7 @@ func (c *conn) handshake() (tls.ConnectionState, error) {
 		},
 	})
 	c.transport = newTransport(secure)
-	err := secure.HandshakeContext(c.server.ctx)
+	err := secure.HandshakeContext(c.ctx)
 	if err != nil {
 		c.server.handshakes.Failed(c.socket.RemoteAddr().String(), err.Error())
 	}

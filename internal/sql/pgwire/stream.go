@@ -87,7 +87,7 @@ func (c *conn) startStream(ctx context.Context, p *portal) error {
 		return sqlstate.Errorf(sqlstate.ProgramLimitExceeded,
 			"too many open cursors: the limit is %d for a connection; close some", maxStreams)
 	}
-	running, cancel := context.WithCancel(c.server.ctx)
+	running, cancel := context.WithCancel(c.ctx)
 	s := &stream{events: make(chan event), cancel: cancel}
 	p.stream = s
 	c.streams++

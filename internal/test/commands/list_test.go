@@ -111,6 +111,7 @@ func otherCommands() map[string]string {
 			topic accept-loss, topic add-partitions, topic alter, topic create, topic delete, topic delete-records,
 			topic table, topic undelete, txn abort, user create, user delete, cluster end-rehearsal,
 			app create, connect capture, connect skip, restore end-rehearsal, kafka-console-producer`,
+		"it writes a file":      `bug-report`,
 		"it joins a group":      `kafka-console-consumer`,
 		"it needs a database":   `connect progress`,
 		"it needs Apache Kafka": `migrate`,

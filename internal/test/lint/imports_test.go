@@ -18,7 +18,7 @@ internal/metadata/controller internal/broker/replication internal/coord/chain in
 internal/metadata/balance internal/metadata/integrity internal/metadata/gap internal/metadata/lag
 internal/metadata/mirror internal/metadata/samples internal/metadata/stale internal/kafka/connecttopic
 internal/coord/group internal/coord/group/assign internal/coord/txn internal/coord/share internal/coord/sharegroup internal/coord/streamsgroup internal/broker/delivery internal/broker/telemetry
-internal/kafka/txnlog internal/security/acl internal/security/token internal/text/plot internal/text/human internal/text/timetext internal/text/rawjson
+internal/kafka/txnlog internal/security/acl internal/security/token internal/security/revoke internal/text/plot internal/text/human internal/text/timetext internal/text/rawjson
 internal/engine internal/sql/syntax internal/data/sqlstate internal/data/value internal/client/connectstatus internal/data/exact internal/sql/function
 internal/kafka/rebalance internal/data/change internal/data/loss internal/data/twos internal/sql/snapshot
 internal/engine/store internal/engine/event internal/engine/topology internal/engine/task internal/engine/driver
@@ -39,7 +39,7 @@ const kafkaClients = "internal/client/admin internal/client internal/client/http
 	"internal/client/fetch internal/client/statetopic internal/engine/runtime internal/iceberg/catalog " +
 	"internal/client/health internal/client/explain internal/client/baseline internal/client/servicetopic " +
 	"internal/client/errclass internal/client/standbyctl internal/client/cleanup internal/data/changetopic " +
-	"internal/sql/catchup internal/restproxy/... " +
+	"internal/client/userdelete internal/client/bugreport internal/sql/catchup internal/restproxy/... " +
 	"internal/sql/catalog internal/sql/index internal/sql/session internal/sql/runner internal/sql/pgwire " +
 	"internal/console/... internal/sql internal/sql/kafka ottlaclient streams/... examples/... " +
 	"internal/standby/... internal/test/... connect/... compat bench/..."

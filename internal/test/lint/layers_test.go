@@ -13,7 +13,7 @@ var innerLayers = map[string]string{
 	"internal/kafka": "model < config feature condition connecttopic activity rebalance < batch record < " +
 		"quota txnlog < wire",
 	"internal/storage": "scan < format < producer < . < check dump",
-	"internal/metadata": "image operation migrate status samples < trash history gap backupop balance integrity " +
+	"internal/metadata": "image operation migrate status samples reportop < trash history gap backupop balance integrity " +
 		"mirror < stale < lag standbyop controller < quorum < link",
 	"internal/coord": ". group/assign < group txn share chain < sharegroup streamsgroup",
 	"internal/broker": "delivery telemetry replication audit schemacheck < . < " +
@@ -23,7 +23,7 @@ var innerLayers = map[string]string{
 	"internal/data":    "sqlstate columnar change loss twos exact < value < decode < schema changetopic",
 	"internal/engine":  "store topology < . task < event driver runtime",
 	"internal/host":    "local workcheck < .",
-	"internal/cli": "output kafkatool < command < recordcmd servecmd < migratecmd restorecmd standbycmd < . < rest < " +
+	"internal/cli": "output < kafkatool < command < recordcmd servecmd < migratecmd restorecmd standbycmd < . < rest < " +
 		"hostcmd schemacmd < connectcmd < tablecmd < services sqlcmd streamscmd",
 }
 

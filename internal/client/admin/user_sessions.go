@@ -1,0 +1,99 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/security/revoke"
+	"ottla.dev/ottla/internal/security/sasl"
+)
+
+// ErrCannotDisconnect means that a password has been set, but the user's sessions go on.
+var ErrCannotDisconnect = errors.New("the password has been changed, but the user's connections stay open, because " +
+	"the active controller is Apache Kafka or Ottla 1.0; a restart of the brokers closes them")
+
+// Sessions is the sum of what the live brokers know about the sessions of a user.
+type Sessions struct {
+	revoke.Use
+	Unsupported []int32 // the brokers that do not end sessions
+	Unknown     []int32 // the brokers that have not responded, or have denied the request
+}
+
+// DescribeSessions asks each live broker for the sessions of a user.
+func (c *Client) DescribeSessions(ctx context.Context, user string) (all Sessions, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, c.timeout/ProbeShare)
+	defer cancel()
+	brokers, err := hedge(ctx, func(ctx context.Context) ([]Broker, error) {
+		brokers, _, err := readBrokers(ctx, AnyBroker(c.cl))
+		return slices.DeleteFunc(brokers, func(b Broker) bool { return b.State != "live" }), err
+	})
+	uses := make([]revoke.Use, len(brokers))
+	errs := make([]error, len(brokers))
+	var wg sync.WaitGroup
+	for i, b := range brokers {
+		wg.Go(func() {
+			to := c.cl.Broker(int(b.ID))
+			uses[i], errs[i] = operation.Call[revoke.Use](ctx, to, revoke.DescribeOperation, revoke.Query{User: user})
+		})
+	}
+	wg.Wait()
+	for i, use := range uses {
+		if errors.Is(errs[i], operation.ErrUnsupported) {
+			all.Unsupported = append(all.Unsupported, brokers[i].ID)
+		} else if errs[i] != nil {
+			all.Unknown = append(all.Unknown, brokers[i].ID)
+		}
+		all.Revocable += use.Revocable
+		all.OfNodes += use.OfNodes
+		all.OtherLogins = append(all.OtherLogins, use.OtherLogins...)
+		all.IsNodeLogin = all.IsNodeLogin || use.IsNodeLogin
+		all.OwnsCallersToken = all.OwnsCallersToken || use.OwnsCallersToken
+	}
+	slices.Sort(all.OtherLogins)
+	all.OtherLogins = slices.Compact(all.OtherLogins)
+	return all, err
+}
+
+// SetPasswordAndDisconnect is SetPassword, and also ends the user's sessions and delegation tokens. A client could log
+// in again with another credential of the user, so replace the other credentials first.
+func (c *Client) SetPasswordAndDisconnect(ctx context.Context, of Credential, password string) error {
+	m, err := scramMechanism(of.Mechanism)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := c.Step(ctx)
+	defer cancel()
+	salt := sasl.NewSalt()
+	req := kmsg.NewPtrAlterUserSCRAMCredentialsRequest()
+	req.Upsertions = []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{{
+		Name:           of.User,
+		Mechanism:      int8(m),
+		Iterations:     of.Iterations,
+		Salt:           salt,
+		SaltedPassword: sasl.SaltedPassword(of.Mechanism, password, salt, int(of.Iterations)),
+	}}
+	req.UnknownTags.Set(revoke.DisconnectTag, nil)
+	resp, err := req.RequestWith(ctx, c.cl)
+	if err != nil {
+		return err
+	}
+	if len(resp.Results) != 1 {
+		return ErrNoResult
+	}
+	if err := ResponseError(resp.Results[0].ErrorCode, resp.Results[0].ErrorMessage); err != nil {
+		return fmt.Errorf("user %s: %w", of.User, err)
+	}
+	err = ErrCannotDisconnect
+	resp.UnknownTags.Each(func(tag uint32, _ []byte) {
+		if tag == revoke.DisconnectTag {
+			err = nil
+		}
+	})
+	return err
+}
