@@ -478,15 +478,26 @@ func (r *Remote) fetcher(ctx context.Context) (*wire.Client, error) {
 	return c, nil
 }
 
+// withLoggedVoters adds the addresses of the logged voters to the configured addresses, unless the two have none in
+// common. The node then runs on a copy of a disk, such as for a test, and must not contact the original cluster.
+func withLoggedVoters(servers []string, logged []quorum.Voter) []string {
+	if !slices.ContainsFunc(logged, func(v quorum.Voter) bool { return slices.Contains(servers, v.Address()) }) {
+		return servers
+	}
+	all := slices.Clone(servers)
+	for _, v := range logged {
+		if v.Host != "" && !slices.Contains(all, v.Address()) {
+			all = append(all, v.Address())
+		}
+	}
+	return all
+}
+
 // next returns the next bootstrap server or logged voter, skipping the address that was tried last.
 func (r *Remote) next() string {
-	servers := slices.Clone(r.cfg.Servers)
+	servers := r.cfg.Servers
 	if r.cfg.Logged != nil {
-		for _, v := range r.cfg.Logged() {
-			if v.Host != "" && !slices.Contains(servers, v.Address()) {
-				servers = append(servers, v.Address())
-			}
-		}
+		servers = withLoggedVoters(servers, r.cfg.Logged())
 	}
 	for range 2 {
 		addr := servers[r.nextServer%len(servers)]

@@ -5,6 +5,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -42,4 +43,13 @@ func TestSnapshotFetchTimesOut(t *testing.T) {
 			t.Error("who says nothing would be asked again")
 		}
 	})
+}
+
+func TestACopyOfADiskDoesNotContactTheOriginalControllers(t *testing.T) {
+	logged := []quorum.Voter{{Host: "a", Port: 1}, {Host: "moved", Port: 1}}
+	for listed, want := range map[string]string{"a:1 b:1": "a:1 b:1 moved:1", "x:1 y:1": "x:1 y:1"} {
+		if got := strings.Join(withLoggedVoters(strings.Fields(listed), logged), " "); got != want {
+			t.Errorf("with %s: got %s, want %s", listed, got, want)
+		}
+	}
 }
