@@ -103,10 +103,12 @@ func (l *Log) AdvanceStart(off model.Offset) error {
 
 // Expire advances the log start offset to the first segment that breaches neither retention.ms nor
 // retention.bytes. It never expires records at or above high, the high watermark. If all segments
-// have expired, it rolls the active segment so that it can be deleted too. It skips a log that is
-// being compacted.
+// have expired, it rolls the active segment so that it can be deleted too. It does the same
+// after DeleteRecords has removed all records, which would otherwise free no space. It skips a log
+// that is being compacted.
 func (l *Log) Expire(c Cleanup, now time.Time, high model.Offset) error {
-	if !c.Delete || c.RetentionMs < 0 && c.RetentionBytes < 0 || l.compacting.Load() {
+	keepsAll := c.RetentionMs < 0 && c.RetentionBytes < 0 && l.StartOffset() < l.EndOffset()
+	if !c.Delete || keepsAll || l.compacting.Load() {
 		return nil
 	}
 	if err := l.usable(); err != nil {
@@ -173,6 +175,11 @@ func (l *Log) expired(c Cleanup, now time.Time, high model.Offset) (plan, error)
 		// offsets (leap.go), and a consumer needs it to advance past that range.
 		if v.next > high || i == len(views)-1 && v.size <= batch.HeaderSize {
 			break
+		}
+		if v.next <= l.StartOffset() { // all its records are deleted
+			excess -= v.size
+			p.to = v.next
+			continue
 		}
 		// As in Kafka, deleting a segment must not take the log below retention.bytes.
 		large := c.RetentionBytes >= 0 && excess-v.size >= 0

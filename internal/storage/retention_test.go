@@ -153,3 +153,18 @@ func TestWhatIsDueForCompaction(t *testing.T) {
 		}
 	}
 }
+
+// An operator empties a topic of one segment with DeleteRecords, to free a full disk.
+func TestRetentionRemovesTheActiveSegmentOfAnEmptiedLog(t *testing.T) {
+	for _, retention := range []int64{-1, 1 << 40} {
+		f, l := many(t, vfs.NewMem(), 1)
+		c := Cleanup{Delete: true, RetentionMs: retention, RetentionBytes: -1}
+		if err := errors.Join(l.AdvanceStart(1), l.Expire(c, time.UnixMilli(1), 1), f.Trim()); err != nil {
+			t.Fatal(err)
+		}
+		if len(l.segments) != 1 || l.segments[0].size != 0 || l.EndOffset() != 1 {
+			t.Errorf("retention.ms=%d: %d segments, the first with %d bytes, and the end offset %d",
+				retention, len(l.segments), l.segments[0].size, l.EndOffset())
+		}
+	}
+}
