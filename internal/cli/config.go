@@ -185,7 +185,8 @@ func newConfigSet(h command.Host, c *command.Cluster) *cobra.Command {
 		Use:   "set KIND [NAME] CONFIG=VALUE…",
 		Short: "Set configs atomically",
 		Long: "Sets configs atomically. For a list config, += appends an element and -= removes one.\n" +
-			"A config that ends in .ms also takes a duration, such as 90m or 7d.\n\n" + guardLong,
+			"A config that ends in .ms also takes a duration, such as 90m or 7d, and one that ends in\n" +
+			".bytes a size, such as 10GB or 512MiB.\n\n" + configGuardLong,
 		Example: "  ottla config set topic orders retention.ms=1d cleanup.policy+=compact\n" +
 			"  ottla config set cluster log.retention.ms=1d",
 		Args: command.Arguments(1, -1),
@@ -224,6 +225,7 @@ func newConfigDelete(h command.Host, c *command.Cluster) *cobra.Command {
 		Use:     "delete KIND [NAME] CONFIG…",
 		Aliases: []string{"rm"},
 		Short:   "Remove config overrides, restoring the inherited or default values",
+		Long:    "Removes config overrides, so that the inherited or default values apply.\n\n" + configGuardLong,
 		Example: "  ottla config delete topic orders retention.ms",
 		Args:    command.Arguments(1, -1),
 

@@ -212,7 +212,7 @@ func configured(ctx context.Context, client *kgo.Client, only string) (all []ent
 // key+=value or key-=value. Elements of unset are keys to delete.
 func changesOf(set, unset []string) (changes []kadm.AlterConfig, err error) {
 	for _, word := range set {
-		key, value, ok := strings.Cut(command.InMilliseconds(word), "=")
+		key, value, ok := strings.Cut(command.WithoutUnit(word), "=")
 		op := kadm.SetConfig
 		if name, found := strings.CutSuffix(key, "+"); found {
 			key = name

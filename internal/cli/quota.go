@@ -88,7 +88,7 @@ func newQuotaSet(h command.Host, c *command.Cluster) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var ops []admin.QuotaChange
 			for _, a := range args {
-				key, text, _ := strings.Cut(a, "=")
+				key, text, _ := strings.Cut(command.WithoutUnit(a), "=")
 				value, err := strconv.ParseFloat(text, 64)
 				if err != nil || value <= 0 {
 					return command.UsageErrorf("invalid quota %q: expected QUOTA=VALUE with a number greater than 0", a)

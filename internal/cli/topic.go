@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -73,6 +74,10 @@ func newTopicCreate(h command.Host, c *command.Cluster) *cobra.Command {
 					default:
 						errs = append(errs, notCreated(name, failure))
 					}
+				}
+				if len(created) > 0 {
+					findings := c.Admin(client).NewTopicFindings(ctx, settings)
+					printFindings(h, "topic "+strings.Join(created, ", "), findings)
 				}
 				return errors.Join(errs...)
 			})

@@ -28,7 +28,7 @@ func newTopicAlter(h command.Host, c *command.Cluster) *cobra.Command {
 		Short: "Change topic configs or the number of partitions",
 		Long: "Changes topic configs. `ottla config` also handles brokers, groups and client metrics.\n\n" +
 			"--partitions raises the number of partitions to a total, like `ottla topic add-partitions`.\n\n" +
-			guardLong,
+			configGuardLong,
 		Example: "  ottla topic alter orders --config retention.ms=86400000 --delete-config cleanup.policy",
 		Args:    command.Arguments(1, -1),
 

@@ -16,14 +16,18 @@ import (
 const guardLong = "If that harms an internal topic of Kafka, the schema registry, Connect or SQL, the command says\n" +
 	"what would be lost. On a terminal it then asks for confirmation; in a script it goes on."
 
-// A topicGuard holds the flags of a command that can harm an internal topic.
+// configGuardLong is guardLong for a command that changes configs.
+const configGuardLong = "The command warns if the change has no effect, can delete records, turns off a safeguard such as\n" +
+	"backups, or harms an internal topic. On a terminal it then asks for confirmation; in a script it\ngoes on."
+
+// A topicGuard holds the flags of a command that can delete records or harm an internal topic.
 type topicGuard struct {
 	yes      bool
 	internal bool // allows added partitions
 }
 
 func (g *topicGuard) flags(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&g.yes, "yes", false, "do not ask for confirmation of a change that harms an internal topic")
+	cmd.Flags().BoolVar(&g.yes, "yes", false, "do not ask for confirmation of a harmful change")
 }
 
 // resizeFlags is flags for a command that can add partitions.
@@ -47,9 +51,6 @@ func (g *topicGuard) check(
 	}
 	warnOfCopiedConfigs(ctx, h, c, change.Configs, topics)
 	warnOfValidation(ctx, h, c, change.Configs, topics)
-	if len(risks) == 0 {
-		return nil
-	}
 	for _, risk := range risks {
 		if risk.Resize && !g.internal {
 			return fmt.Errorf("%s; use --internal to add them anyway", risk)
@@ -58,10 +59,11 @@ func (g *topicGuard) check(
 	for _, risk := range risks {
 		command.Warning(h.Err, "%s", risk)
 	}
-	if g.yes || !h.Interactive() {
-		return nil
+	harmful := len(risks) > 0
+	for _, topic := range topics {
+		harmful = warnOfFindings(ctx, h, c, entity{kmsg.ConfigResourceTypeTopic, topic}, change.Configs) || harmful
 	}
-	return command.Confirm(ctx, h.In, h.Err)
+	return g.confirm(ctx, h, harmful)
 }
 
 // checkConfigs is check for changes to the configs of any entity.
@@ -69,7 +71,14 @@ func (g *topicGuard) checkConfigs(
 	ctx context.Context, h command.Host, c *command.Cluster, e entity, changes []kadm.AlterConfig,
 ) error {
 	if e.kind != kmsg.ConfigResourceTypeTopic {
-		return nil
+		return g.confirm(ctx, h, warnOfFindings(ctx, h, c, e, changes))
 	}
 	return g.check(ctx, h, c, admin.TopicChange{Configs: changes}, e.name)
+}
+
+func (g *topicGuard) confirm(ctx context.Context, h command.Host, harmful bool) error {
+	if g.yes || !harmful {
+		return nil
+	}
+	return h.Confirm(ctx)
 }

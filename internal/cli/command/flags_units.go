@@ -5,18 +5,18 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/text/timetext"
 )
 
 // AcceptUnits makes the duration flags of a command, and its flags for properties, take what timetext.Duration
 // parses. A command can therefore declare a flag with pflag's DurationVar, which knows neither 7d nor PT30S.
-// Likewise, --throttle takes 50MB.
+// Likewise, --throttle and the properties that count bytes take 50MB.
 func AcceptUnits(cmd *cobra.Command) {
 	propertyFlags := []string{"set", "override", "config", "topic-config", "command-property"}
 	adapt := func(f *pflag.Flag) {
@@ -62,15 +62,14 @@ func (f byteRateFlag) Set(text string) error {
 
 type propertyFlag struct{ pflag.Value }
 
-func (f propertyFlag) Set(pair string) error { return f.Value.Set(InMilliseconds(pair)) }
+func (f propertyFlag) Set(pair string) error { return f.Value.Set(WithoutUnit(pair)) }
 
-// InMilliseconds turns retention.ms=7d into retention.ms=604800000. It returns any other pair unchanged, for the
-// property's own validation. That includes a negative duration, because a negative number often means "unlimited".
-func InMilliseconds(pair string) string {
-	key, value, _ := strings.Cut(pair, "=")
-	d, err := timetext.Duration(strings.TrimSpace(value))
-	if !strings.HasSuffix(strings.TrimSpace(key), ".ms") || err != nil || d < 0 || d%time.Millisecond != 0 {
+// WithoutUnit turns retention.ms=7d into retention.ms=604800000, and retention.bytes=1kB into retention.bytes=1000. It
+// returns any other pair unchanged.
+func WithoutUnit(pair string) string {
+	key, value, isPair := strings.Cut(pair, "=")
+	if !isPair {
 		return pair
 	}
-	return key + "=" + strconv.FormatInt(d.Milliseconds(), 10)
+	return key + "=" + config.WithoutUnit(key, value)
 }

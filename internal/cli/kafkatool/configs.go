@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/kafka/configcheck"
 )
 
 const configOptions = connection + `alter describe all entity-type= entity-name= entity-default add-config= add-config-file= delete-config= force
@@ -173,9 +174,17 @@ func (c *call) alterResource(
 	if kind == kmsg.ConfigResourceTypeTopic {
 		c.warnOfRisks(ctx, admin.TopicChange{Configs: planned[resource]}, name)
 	}
+	c.warnOfFindings(c.admin.ConfigFindings(ctx, resource, planned[resource]))
 	ctx, cancel := c.step(ctx)
 	defer cancel()
 	return admin.AlterConfigsOf(ctx, c.client, admin.AlterOptions{}, resource, planned[resource]...)
+}
+
+// warnOfFindings leaves stdout as Kafka's scripts have it, and asks nothing.
+func (c *call) warnOfFindings(findings []configcheck.Finding) {
+	for _, f := range findings {
+		fmt.Fprintf(c.Err, "WARN %s\n", f.Text)
+	}
 }
 
 // resourceNames lists the resources of a kind. The brokers' defaults have the name "".

@@ -101,6 +101,7 @@ func (c *call) createTopic(ctx context.Context, partitions int32, factor int16) 
 	if err := c.admin.ConfirmTopic(ctx, want, err); err != nil {
 		return err
 	}
+	c.warnOfFindings(c.admin.NewTopicFindings(ctx, want.Configs))
 	c.printf("Created topic %s.", name)
 	return nil
 }

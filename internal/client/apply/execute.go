@@ -11,6 +11,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/apply/manifest"
 	"ottla.dev/ottla/internal/client/apply/plan"
+	"ottla.dev/ottla/internal/kafka/configcheck"
 )
 
 // A Run is a plan together with what it was made from.
@@ -127,7 +128,7 @@ func (r *Run) problem(change *plan.Change, err error) plan.Problem {
 	}
 	problem.At.Line = config[named].Line
 	if change.Kind == manifest.Topics || change.Kind == manifest.Groups {
-		near := manifest.NearConfig(change.Kind, named)
+		near := configcheck.Misspelt(change.Kind.Level(), named)
 		if near != "" && !strings.Contains(err.Error(), "did you mean") {
 			problem.Err = fmt.Errorf("%w; did you mean %s?", problem.Err, near)
 		}

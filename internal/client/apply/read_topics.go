@@ -85,15 +85,12 @@ func (r *reader) readMirrors(ctx context.Context, visible kadm.TopicDetails) err
 	return err
 }
 
-// probeName is a part of a name that no topic has.
-const probeName = "ottla-probe"
-
 // checkAbsence returns an error if topics may be missing from a list only because the user may not describe them. A
 // broker denies a request for a name whether or not the topic exists, so a made-up name tests a pattern.
 func (r *reader) checkAbsence(ctx context.Context, visible kadm.TopicDetails) error {
 	meanings := map[string]string{}
 	for _, pattern := range r.scope[manifest.Topics] {
-		meanings[strings.ReplaceAll(pattern, "*", probeName)] = "all topics that match " + pattern
+		meanings[strings.ReplaceAll(pattern, "*", admin.ProbeName)] = "all topics that match " + pattern
 	}
 	for name := range r.want.Topics {
 		meanings[name] = "topic " + name

@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
+	kafkaconfig "ottla.dev/ottla/internal/kafka/config"
 )
 
 type config kmsg.DescribeConfigsResponseResourceConfig
@@ -162,7 +163,7 @@ func planConfig(r *web.Request) (*web.Plan, error) {
 		source = kmsg.ConfigSourceDynamicDefaultBrokerConfig
 	}
 
-	value := r.Form.Get("value")
+	value := kafkaconfig.WithoutUnit(c.Name, r.Form.Get("value"))
 	change := kadm.AlterConfig{Name: c.Name, Value: &value}
 	command := r.CommandOn("config set", append(target, c.Name+"="+value))
 	after := c.show(&value)
@@ -178,7 +179,7 @@ func planConfig(r *web.Request) (*web.Plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &web.Plan{
+	plan := &web.Plan{
 		Title:   "Change " + c.Name + " of " + scope,
 		Crumbs:  configCrumbs(r.Name("id")),
 		Command: command,
@@ -190,11 +191,6 @@ func planConfig(r *web.Request) (*web.Plan, error) {
 			),
 			// A lower source takes precedence over the one that is being changed.
 			ui.If(c.Source < source, ui.Notice(ui.Info, "This broker keeps its own value.")),
-			ui.If(strings.HasPrefix(c.Name, "log.retention.") || c.Name == "log.cleanup.policy",
-				ui.Notice(ui.Warn,
-					"This config decides which records are kept.",
-					"In every topic that has no value of its own, the records that the new value does not keep are deleted.",
-				)),
 		},
 		Apply: func() error {
 			err := admin.AlterConfigsOf(r.Ctx, r.Kafka, admin.AlterOptions{}, resource, change)
@@ -204,5 +200,6 @@ func planConfig(r *web.Request) (*web.Plan, error) {
 			})
 			return err
 		},
-	}, nil
+	}
+	return plan.WithFindings(r.Admin.ConfigFindings(r.Ctx, resource, []kadm.AlterConfig{change})), nil
 }

@@ -17,6 +17,7 @@ import (
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
+	kafkaconfig "ottla.dev/ottla/internal/kafka/config"
 )
 
 type config kmsg.DescribeConfigsResponseResourceConfig
@@ -152,7 +153,7 @@ func (t *topic) planConfig() (*web.Plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	value := t.r.Value("value")
+	value := kafkaconfig.WithoutUnit(c.Name, t.r.Value("value"))
 	change := kadm.AlterConfig{Name: c.Name, Value: &value}
 	flags := []string{"-c", c.Name + "=" + value}
 	after := configValue(c.Name, value)
@@ -174,21 +175,13 @@ func (t *topic) planConfig() (*web.Plan, error) {
 		return nil, err
 	}
 
-	deletes := strings.HasPrefix(c.Name, "retention.") || c.Name == "cleanup.policy"
-	return t.guard(admin.TopicChange{Configs: []kadm.AlterConfig{change}}, &web.Plan{
+	plan := &web.Plan{
 		Title:   "Change " + c.Name + " of " + t.Name,
 		Crumbs:  above,
 		Command: t.r.CommandOn("topic alter", []string{t.Name}, flags...),
 		Button:  "Change config",
 		Done:    "Changed " + c.Name + ".",
-		Preview: []ui.Node{
-			ui.Facts("Before", configValue(c.Name, text(c.Value)), "After", after),
-			ui.If(
-				deletes,
-				ui.Notice(ui.Warn, "This config decides which records are kept.",
-					"Records that the new value does not keep are deleted for good."),
-			),
-		},
+		Preview: ui.Facts("Before", configValue(c.Name, text(c.Value)), "After", after),
 		Apply: func() error {
 			err := admin.AlterConfigsOf(t.r.Ctx, t.r.Kafka, admin.AlterOptions{}, resource, change)
 			t.r.Settle(func() bool {
@@ -203,5 +196,8 @@ func (t *topic) planConfig() (*web.Plan, error) {
 			})
 			return err
 		},
-	})
+	}
+	changes := []kadm.AlterConfig{change}
+	plan.WithFindings(t.r.Admin.ConfigFindings(t.r.Ctx, resource, changes))
+	return t.guard(admin.TopicChange{Configs: changes}, plan)
 }

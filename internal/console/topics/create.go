@@ -10,6 +10,7 @@ import (
 	"ottla.dev/ottla/internal/console/inventory"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
+	kafkaconfig "ottla.dev/ottla/internal/kafka/config"
 )
 
 func createForm(*web.Request) (*ui.Form, error) {
@@ -93,7 +94,7 @@ func planCreate(r *web.Request) (*web.Plan, error) {
 		flags = append(flags, "-c", key+"="+*configs[key])
 		facts = append(facts, ui.Mono(key), ui.Mono(*configs[key]))
 	}
-	return &web.Plan{
+	plan := &web.Plan{
 		Title:   "Create topic " + name,
 		Crumbs:  crumbs(),
 		Preview: ui.Facts(facts...),
@@ -108,19 +109,20 @@ func planCreate(r *web.Request) (*web.Plan, error) {
 			}
 			return err
 		},
-	}, nil
+	}
+	return plan.WithFindings(r.Admin.NewTopicFindings(r.Ctx, configs)), nil
 }
 
 func parseConfigs(r *web.Request, invalid web.FieldErrors) map[string]*string {
 	configs := map[string]*string{}
 	for _, key := range []string{"cleanup.policy", "retention.ms"} {
 		if r.Value(key) != "" {
-			configs[key] = new(r.Value(key))
+			configs[key] = new(kafkaconfig.WithoutUnit(key, r.Value(key)))
 		}
 	}
 	for line := range strings.Lines(r.Value("configs")) {
 		if key, value, ok := strings.Cut(line, "="); ok {
-			configs[strings.TrimSpace(key)] = new(strings.TrimSpace(value))
+			configs[strings.TrimSpace(key)] = new(kafkaconfig.WithoutUnit(key, strings.TrimSpace(value)))
 		} else if line = strings.TrimSpace(line); line != "" {
 			invalid["configs"] = "Expected key=value, but found " + line
 		}

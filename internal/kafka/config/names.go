@@ -137,8 +137,11 @@ func (l *loader) listenerOverride(key, val string) {
 }
 
 // suggest returns "; did you mean …?" with the name closest to a misspelt key, or "" if none is
-// close.
+// close. For a name of another level, it returns otherLevelHint.
 func suggest(key string, t *table) string {
+	if hint := otherLevelHint(key, t); hint != "" {
+		return hint
+	}
 	limit := min(max(1, len(key)/5), 4)
 	best := ""
 	for _, p := range t.rows {

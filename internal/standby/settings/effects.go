@@ -8,6 +8,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/apply/plan"
+	"ottla.dev/ottla/internal/kafka/configcheck"
 	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/security/acl"
 )
@@ -104,11 +105,11 @@ func (r *run) changedRights(before, after []acl.Binding) (rights []string) {
 
 // Shortens reports whether overrides would make a topic with the given effective configs delete records sooner.
 func Shortens(configs, overrides map[string]string) bool {
-	return len(plan.TopicLosses(configs, overlay(configs, overrides))) > 0
+	return len(configcheck.Causes(configs, overlay(configs, overrides))) > 0
 }
 
 func lossesOf(topic string, before, after map[string]string) (losses []standbyop.Loss) {
-	records := plan.TopicLosses(before, after)
+	records := configcheck.Causes(before, after)
 	for _, key := range slices.Sorted(maps.Keys(records)) {
 		losses = append(losses,
 			standbyop.Loss{Topic: topic, Records: records[key], Config: key, Before: before[key], After: after[key]})

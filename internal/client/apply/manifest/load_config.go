@@ -8,6 +8,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/configcheck"
 )
 
 // config reads the config of a resource.
@@ -85,37 +86,20 @@ func propertyType(kind Kind, name string) config.Type {
 
 // checkBrokerKey rejects a misspelled broker config. A broker accepts any name, because it may be one of a plugin.
 func (f *file) checkBrokerKey(key *yaml.Node) {
-	if _, known := config.Lookup(key.Value); known || strings.HasPrefix(key.Value, "listener.name.") {
-		return
-	}
-	if isThrottleRate(key.Value) {
-		return
-	}
-	if near := NearConfig(Brokers, key.Value); near != "" {
+	if near := configcheck.Misspelt(config.BrokerLevel, key.Value); near != "" {
 		f.fail(key, "unknown broker config %q; did you mean %s?", keyName(key), near)
 	}
 }
 
-func isThrottleRate(name string) bool { return strings.HasSuffix(name, ".replication.throttled.rate") }
-
-// NearConfig returns the config of a topic, broker or group that name is probably a misspelling of, or "".
-func NearConfig(kind Kind, name string) string {
-	properties := config.Properties()
-	switch kind {
+// Level returns the level of the configs of topics, groups or brokers.
+func (k Kind) Level() config.Level {
+	switch k {
 	case Topics:
-		properties = config.TopicProperties()
+		return config.TopicLevel
 	case Groups:
-		properties = config.GroupProperties()
+		return config.GroupLevel
 	}
-	var known []string
-	for p := range properties {
-		known = append(known, p.Name)
-	}
-	near := config.NearMiss(name, known)
-	if kind == Brokers && strings.HasSuffix(name, "."+near) { // a plugin's prefix before one of Kafka's names
-		return ""
-	}
-	return near
+	return config.BrokerLevel
 }
 
 // QuotaValue returns a limit in the one spelling that sets have.

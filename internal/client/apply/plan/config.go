@@ -89,7 +89,7 @@ func listItems(name, list string) (items []string) {
 			items = append(items, item)
 		}
 	}
-	if strings.HasSuffix(name, cleanupPolicy) { // the order of other lists, such as cipher suites, has a meaning
+	if strings.HasSuffix(name, "cleanup.policy") { // the order of other lists, such as cipher suites, has a meaning
 		slices.Sort(items)
 	}
 	return items

@@ -1,13 +1,12 @@
 package plan
 
 import (
-	"cmp"
-	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"ottla.dev/ottla/internal/client/apply/manifest"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/configcheck"
 )
 
 // This file compares what each topic keeps now with what it keeps after each step of a plan. It does so for every
@@ -16,45 +15,38 @@ import (
 // AltersRetention reports whether a change writes or removes a config that decides which existing records are kept.
 func (c *Change) AltersRetention() bool {
 	updatesTopic := c.Kind == manifest.Topics && c.Action == Update
-	return (updatesTopic || c.Kind == manifest.Brokers) && hasRetention(c.Kind, slices.Concat(c.Set, c.Unset))
-}
-
-func hasRetention(kind manifest.Kind, configs []string) bool {
-	overrides := manifest.Config{}
-	for _, name := range configs {
-		overrides[name] = manifest.Value{}
-	}
-	return len(RetentionOf(kind, overrides)) > 0
+	return (updatesTopic || c.Kind == manifest.Brokers) &&
+		configcheck.AltersRetention(c.Kind.Level(), slices.Concat(c.Set, c.Unset))
 }
 
 // A step is the effective values after a change. The first of a sequence has the present values, and no change.
 type step struct {
 	change *Change
-	values Retention
+	values configcheck.Values
+}
+
+func transition(before, after configcheck.Values) configcheck.Transition {
+	return configcheck.Transition{Before: before, After: after}
 }
 
 // A damage collects the losses that one change causes.
 type damage struct {
-	records, configs, topics map[string]bool
+	*configcheck.Damage
 	// lasts is false if later changes of the plan restore all limits.
 	lasts bool
 }
 
 type damages map[*Change]*damage
 
-func (all damages) add(c *Change, topic string, lost []loss, lasts bool) {
-	for _, l := range lost {
-		if all[c] == nil {
-			all[c] = &damage{records: map[string]bool{}, configs: map[string]bool{}, topics: map[string]bool{}}
-		}
-		d := all[c]
-		d.records[l.records] = true
-		d.configs[l.config] = true
-		d.lasts = d.lasts || lasts
-		if topic != "" {
-			d.topics[topic] = true
-		}
+func (all damages) add(c *Change, topic string, lost []configcheck.Loss, lasts bool) {
+	if len(lost) == 0 {
+		return
 	}
+	if all[c] == nil {
+		all[c] = &damage{Damage: configcheck.NewDamage(c.Kind.Level())}
+	}
+	all[c].Add(topic, lost)
+	all[c].lasts = all[c].lasts || lasts
 }
 
 // compareRetention orders the changes to retention, and marks those that can delete records.
@@ -72,7 +64,7 @@ func (p *planner) compareRetention() {
 	found := damages{}
 	brokers := p.defaultSteps(changes)
 	for _, steps := range brokers {
-		found.addSteps("", steps, transition.brokerLosses)
+		found.addSteps("", steps, configcheck.Transition.BrokerLosses)
 	}
 	for _, topic := range p.keepers(changes) {
 		topic.order(brokers)
@@ -88,12 +80,12 @@ func (p *planner) compareRetention() {
 }
 
 // addSteps attributes to each change the losses that it adds, compared with the present values.
-func (all damages) addSteps(topic string, steps []step, losses func(transition) []loss) {
+func (all damages) addSteps(topic string, steps []step, losses func(configcheck.Transition) []configcheck.Loss) {
 	now := steps[0].values
-	lasts := len(losses(transition{now, steps[len(steps)-1].values})) > 0
+	lasts := len(losses(transition(now, steps[len(steps)-1].values))) > 0
 	for i, s := range steps[1:] {
-		if len(losses(transition{steps[i].values, s.values})) > 0 {
-			all.add(s.change, topic, losses(transition{now, s.values}), lasts)
+		if len(losses(transition(steps[i].values, s.values))) > 0 {
+			all.add(s.change, topic, losses(transition(now, s.values)), lasts)
 		}
 	}
 }
@@ -102,21 +94,21 @@ func (all damages) addSteps(topic string, steps []step, losses func(transition) 
 func (p *planner) defaultSteps(changes map[manifest.Key]*Change) (all [][]step) {
 	brokers := p.have.Defaults
 	if len(brokers) == 0 {
-		brokers = map[string]Defaults{"": {}} // all values are unknown
+		brokers = map[string]configcheck.Defaults{"": {}} // all values are unknown
 	}
 	shared := changes[manifest.Key{Kind: manifest.Brokers, Name: manifest.DefaultBroker}]
 	for _, id := range names(brokers) {
 		layers := brokers[id]
-		steps := []step{{values: layers.effective()}}
-		take := func(c *Change, layer *Retention, phase Phase) {
+		steps := []step{{values: layers.Effective()}}
+		take := func(c *Change, layer *configcheck.Values, phase Phase) {
 			if c != nil {
 				c.Phase = phase
-				*layer = RetentionOf(manifest.Brokers, p.want.Brokers[c.Name])
-				steps = append(steps, step{c, layers.effective()})
+				*layer = ValuesOf(manifest.Brokers, p.want.Brokers[c.Name])
+				steps = append(steps, step{c, layers.Effective()})
 			}
 		}
 		own := changes[manifest.Key{Kind: manifest.Brokers, Name: id}]
-		if own != nil && hasRetention(manifest.Brokers, own.Unset) {
+		if own != nil && configcheck.AltersRetention(config.BrokerLevel, own.Unset) {
 			take(shared, &layers.Shared, alterDefaults)
 			take(own, &layers.Own, brokersInherit)
 		} else {
@@ -135,8 +127,8 @@ func (p *planner) defaultSteps(changes map[manifest.Key]*Change) (all [][]step) 
 // A keeper is a topic that exists before and after the plan.
 type keeper struct {
 	label         string
-	before, after Retention // its overrides
-	change        *Change   // nil if they stay
+	before, after configcheck.Values // its overrides
+	change        *Change            // nil if they stay
 	needsHistory  bool
 }
 
@@ -144,7 +136,7 @@ func (p *planner) keepers(changes map[manifest.Key]*Change) (all []keeper) {
 	overrides := maps.Clone(p.have.Overrides)
 	for name, topic := range p.have.Topics {
 		if _, known := overrides[name]; !known {
-			overrides[name] = RetentionOf(manifest.Topics, topic.Config)
+			overrides[name] = ValuesOf(manifest.Topics, topic.Config)
 		}
 	}
 	for name, before := range overrides {
@@ -155,35 +147,36 @@ func (p *planner) keepers(changes map[manifest.Key]*Change) (all []keeper) {
 			continue
 		case c.AltersRetention():
 			k.change = c
-			k.after = RetentionOf(manifest.Topics, p.want.Topics[name].Config)
+			k.after = ValuesOf(manifest.Topics, p.want.Topics[name].Config)
 		}
 		all = append(all, k)
 	}
 
 	if p.have.MayHideTopics {
-		// The first of these is subject to every default limit, and the second to every default policy.
-		for _, worst := range []Retention{{cleanupPolicy: "compact,delete"}, {retentionMs: "1"}} {
-			all = append(all, keeper{label: "topics that the user may not describe", before: worst, needsHistory: true})
+		for _, worst := range configcheck.WorstOverrides() {
+			all = append(all, keeper{label: configcheck.HiddenTopics, before: worst, needsHistory: true})
 		}
 	}
 	return all
 }
 
-func (k keeper) losses(t transition) []loss { return t.topicLosses(k.needsHistory) }
+func (k keeper) losses(t configcheck.Transition) []configcheck.Loss {
+	return t.TopicLosses(k.needsHistory)
+}
 
 // steps returns the effective values that the topic goes through on a broker.
 func (k keeper) steps(defaults []step) []step {
 	overrides := k.before
-	steps := []step{{values: defaults[0].values.with(overrides)}}
+	steps := []step{{values: defaults[0].values.With(overrides)}}
 	if k.change != nil && k.change.Phase == updateTopics {
 		overrides = k.after
-		steps = append(steps, step{k.change, defaults[0].values.with(overrides)})
+		steps = append(steps, step{k.change, defaults[0].values.With(overrides)})
 	}
 	for _, s := range defaults[1:] {
-		steps = append(steps, step{s.change, s.values.with(overrides)})
+		steps = append(steps, step{s.change, s.values.With(overrides)})
 	}
 	if k.change != nil && k.change.Phase == topicsInherit {
-		steps = append(steps, step{k.change, defaults[len(defaults)-1].values.with(k.after)})
+		steps = append(steps, step{k.change, defaults[len(defaults)-1].values.With(k.after)})
 	}
 	return steps
 }
@@ -197,8 +190,8 @@ func (k keeper) order(brokers [][]step) {
 	for _, defaults := range brokers {
 		steps := k.steps(defaults)
 		dips := func(s step) bool {
-			return len(k.losses(transition{steps[0].values, s.values})) > 0 &&
-				len(k.losses(transition{steps[len(steps)-1].values, s.values})) > 0
+			return len(k.losses(transition(steps[0].values, s.values))) > 0 &&
+				len(k.losses(transition(steps[len(steps)-1].values, s.values))) > 0
 		}
 		if slices.ContainsFunc(steps, dips) {
 			k.change.Phase = topicsInherit
@@ -207,33 +200,16 @@ func (k keeper) order(brokers [][]step) {
 }
 
 func (p *planner) reportDamage(c *Change, d *damage) {
-	c.Loss = strings.Join(names(d.records), ", and ")
-	if c.Kind == manifest.Brokers && len(d.topics) > 0 {
-		c.Loss += " in " + abridged(names(d.topics))
-	}
-	var causes []string
-	for _, name := range names(d.configs) {
-		if c.Kind == manifest.Brokers {
-			name = cmp.Or(RetentionConfigs()[name], name)
-		}
+	c.Loss = d.Records()
+	text := d.Text(func(name string) string {
 		if slices.Contains(c.Unset, name) {
-			name += " (which the files omit)"
+			return " (which the files omit)"
 		}
-		causes = append(causes, name)
-	}
-	text := fmt.Sprintf("the change of %s can delete %s", strings.Join(causes, " and "), c.Loss)
+		return ""
+	})
 	if !d.lasts {
 		text += ", until the rest of the plan is done; " +
 			"to avoid that, add overrides in one run and remove others in the next"
 	}
 	p.risk(c.Key, "%s", text)
-}
-
-// abridged joins the first few items of a list.
-func abridged(items []string) string {
-	const most = 5
-	if len(items) <= most {
-		return strings.Join(items, ", ")
-	}
-	return fmt.Sprintf("%s and %d more", strings.Join(items[:most], ", "), len(items)-most)
 }

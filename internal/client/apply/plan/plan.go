@@ -5,8 +5,8 @@
 // a difference that cannot or must not be removed, and prevents all changes.
 //
 // Changes are judged by their effects. The planner computes the cluster after them, and compares who may do what
-// (rights.go), who can log in (logins.go, broker.go) and which records are kept (kept.go). A harmful effect is a risk,
-// which prevents all changes unless the user accepts it.
+// (rights.go), who can log in (logins.go) and which records are kept (kept.go). A harmful effect is a risk,
+// which prevents all changes unless the user accepts it. The rules for configs are those of package configcheck.
 //
 // No finding contains a secret.
 package plan
@@ -18,16 +18,17 @@ import (
 	"slices"
 
 	"ottla.dev/ottla/internal/client/apply/manifest"
+	"ottla.dev/ottla/internal/kafka/configcheck"
 )
 
 // State is what a cluster has. It must include every wanted resource that exists, and all that may be pruned.
 type State struct {
 	*manifest.Set
 
-	// Defaults has those of each running broker by its ID, if a change alters retention.
-	Defaults map[string]Defaults
+	// Defaults has those of each running broker by its ID, if a change needs them.
+	Defaults map[string]configcheck.Defaults
 	// Overrides has those of all topics, if a change alters a default. MayHideTopics means that some may be missing.
-	Overrides     map[string]Retention
+	Overrides     map[string]configcheck.Values
 	MayHideTopics bool
 	// Internal says what each internal topic holds. They are neither changed nor deleted.
 	Internal map[string]string
@@ -51,8 +52,8 @@ type State struct {
 func NewState() *State {
 	return &State{
 		Set:       manifest.NewSet(),
-		Defaults:  map[string]Defaults{},
-		Overrides: map[string]Retention{},
+		Defaults:  map[string]configcheck.Defaults{},
+		Overrides: map[string]configcheck.Values{},
 		Internal:  map[string]string{},
 		Passwords: map[Credential]bool{},
 		Numbers:   map[Entry]int{},
@@ -212,7 +213,7 @@ func Make(want *manifest.Set, have *State, options Options) *Plan {
 
 	p.compareRetention()
 	p.compareAccess()
-	p.compareBrokers()
+	p.checkConfigs()
 	p.checkEmptyLists()
 	p.checkValidation()
 	slices.SortStableFunc(p.Changes, func(a, b *Change) int { return cmp.Compare(a.Phase, b.Phase) })

@@ -2,12 +2,14 @@ package plan_test
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 
 	"ottla.dev/ottla/internal/client/apply/manifest"
 	"ottla.dev/ottla/internal/client/apply/plan"
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/configcheck"
 )
 
 // resources parses a file, in which a view's statement is its name and the names that it reads.
@@ -80,8 +82,12 @@ func lines(p *plan.Plan) (all []string) {
 	for _, problem := range p.Problems {
 		all = append(all, fmt.Sprintf("problem %s: %v", problem.Key, problem.Err))
 	}
+	// The scenarios have tiny limits. The notes on those are tested with package configcheck.
+	onLimits := regexp.MustCompile("check its unit|by a whole segment|does not include delete")
 	for _, note := range p.Notes {
-		all = append(all, fmt.Sprintf("note %s: %s", note.Key, note.Text))
+		if !onLimits.MatchString(note.Text) {
+			all = append(all, fmt.Sprintf("note %s: %s", note.Key, note.Text))
+		}
 	}
 	return all
 }
@@ -89,7 +95,7 @@ func lines(p *plan.Plan) (all []string) {
 func topic(config string) string { return "topics: [{name: t, config: {" + config + "}}]" }
 
 func inheritsAWeek(s *plan.State) {
-	s.Defaults["1"] = plan.Defaults{Static: plan.Retention{
+	s.Defaults["1"] = configcheck.Defaults{Static: configcheck.Values{
 		"cleanup.policy": "delete", "retention.ms": "604800000", "retention.bytes": "-1",
 		"segment.ms": "604800000", "segment.bytes": "1073741824", "segment.jitter.ms": "0",
 	}}

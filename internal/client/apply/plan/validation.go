@@ -5,6 +5,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/apply/manifest"
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/configcheck"
 )
 
 // The formats of the notes on a topic that starts to validate. Their argument is the subject.
@@ -39,8 +40,7 @@ func (p *planner) checkValidation() {
 		altersDefaults = altersDefaults || c.Phase >= brokersOverride && c.Phase <= brokersInherit
 	}
 	altersRetention := func(d Detail) bool {
-		_, decides := RetentionConfigs()[d.Property]
-		return decides
+		return configcheck.AltersRetention(config.TopicLevel, []string{d.Property})
 	}
 	for _, c := range p.Changes {
 		for _, subject := range c.ValidatedSubjects() {

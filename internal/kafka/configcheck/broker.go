@@ -1,36 +1,32 @@
-package plan
+package configcheck
 
 import (
 	"slices"
 	"strconv"
 	"strings"
 
-	"ottla.dev/ottla/internal/client/apply/manifest"
 	"ottla.dev/ottla/internal/kafka/config"
 )
 
-// compareBrokers marks the changes to brokers that may shut out nodes and services, or end the backups.
-func (p *planner) compareBrokers() {
-	for _, c := range p.Changes {
-		if c.Kind != manifest.Brokers {
-			continue
+// checkBroker finds the changes to brokers that may shut out nodes and services, let in strangers, or end the backups.
+func (r *report) checkBroker(c Change) {
+	for _, name := range c.Altered {
+		switch {
+		case decidesLogins(name, c.After), rejectsConnections(name, c.After):
+			r.add(Risk, name, "after the change of %s, nodes and services may no longer be able to log in", name)
+		case endsBackups(name, c.Before, c.After):
+			r.add(Risk, name, "the change of %s %s", name, backupsEnd)
 		}
-		have := p.have.Brokers[c.Name]
-		want := p.want.Brokers[c.Name]
-		for _, name := range slices.Concat(c.Set, c.Unset) {
-			switch {
-			case decidesLogins(name, want), rejectsConnections(name, want):
-				p.risk(c.Key, "after the change of %s, nodes and services may no longer be able to log in", name)
-			case endsBackups(name, have, want):
-				p.risk(c.Key, "the change of %s can end the backups to the present store", name)
-			}
+		value, isSet := c.After[name]
+		if isSet && config.WithoutListener(name) == string(config.SSLClientAuth) && value != "required" {
+			r.add(Caution, name, "%s=%s lets clients connect without a certificate", name, value)
 		}
 	}
 }
 
 // decidesLogins reports whether a config concerns how a broker authenticates. Nothing shows that the present logins
 // still work after a change, so all such configs count, except a new keystore: the broker validates that itself.
-func decidesLogins(name string, want manifest.Config) bool {
+func decidesLogins(name string, want map[string]string) bool {
 	property := config.WithoutListener(name)
 	if _, isSet := want[name]; isSet && strings.HasPrefix(property, "ssl.key") {
 		return false
@@ -42,26 +38,26 @@ func decidesLogins(name string, want manifest.Config) bool {
 }
 
 // rejectsConnections reports whether a changed config leaves some address with a limit of no connections.
-func rejectsConnections(name string, want manifest.Config) bool {
+func rejectsConnections(name string, want map[string]string) bool {
 	property := config.WithoutListener(name)
 	if property != string(config.MaxConnectionsPerIPOverrides) {
-		return strings.HasPrefix(property, "max.connection") && isZero(want[name].Text)
+		return strings.HasPrefix(property, "max.connection") && isZero(want[name])
 	}
-	admitsOnlyListed := isZero(want[string(config.MaxConnectionsPerIP)].Text)
-	return admitsOnlyListed || slices.ContainsFunc(listItems(name, want[name].Text), func(override string) bool {
+	admitsOnlyListed := isZero(want[string(config.MaxConnectionsPerIP)])
+	return admitsOnlyListed || slices.ContainsFunc(strings.Split(want[name], ","), func(override string) bool {
 		return isZero(override[strings.LastIndex(override, ":")+1:])
 	})
 }
 
 // endsBackups reports whether a changed config takes away the object store, or the schedule of restore points.
-func endsBackups(name string, have, want manifest.Config) bool {
-	before := have[name].Text
+func endsBackups(name string, have, want map[string]string) bool {
+	before := have[name]
 	switch name {
 	case string(config.OttlaTierURL), string(config.OttlaTierEndpoint):
 		return before != ""
 	case string(config.OttlaBackupIntervalMs):
 		after, isSet := want[name]
-		return before != "" && !isZero(before) && (!isSet || isZero(after.Text))
+		return before != "" && !isZero(before) && (!isSet || isZero(after))
 	}
 	return false
 }

@@ -1,0 +1,62 @@
+package plan
+
+import (
+	"slices"
+
+	"ottla.dev/ottla/internal/client/apply/manifest"
+	"ottla.dev/ottla/internal/kafka/configcheck"
+)
+
+// ValuesOf returns the part of a topic's or a broker's overrides that package configcheck tracks.
+func ValuesOf(kind manifest.Kind, overrides manifest.Config) configcheck.Values {
+	return configcheck.ValuesOf(kind.Level(), texts(overrides))
+}
+
+func texts(configs manifest.Config) map[string]string {
+	all := make(map[string]string, len(configs))
+	for name, value := range configs {
+		all[name] = value.Text
+	}
+	return all
+}
+
+// NeedsDefaults reports whether the checks of a change use State.Defaults.
+func (c *Change) NeedsDefaults() bool {
+	return (c.Kind == manifest.Topics || c.Kind == manifest.Brokers) &&
+		configcheck.NeedsDefaults(c.Kind.Level(), slices.Concat(c.Set, c.Unset))
+}
+
+// checkConfigs adds the findings that the commands and the console have for the same changes. compareRetention adds
+// the losses, which depend on the other changes of the plan.
+func (p *planner) checkConfigs() {
+	for _, c := range p.Changes {
+		change := configcheck.Change{Level: c.Kind.Level(), Name: c.Name, Altered: slices.Concat(c.Set, c.Unset)}
+		var have, want manifest.Config
+		switch c.Kind {
+		case manifest.Topics:
+			have = p.have.Topics[c.Name].Config
+			want = p.want.Topics[c.Name].Config
+			change.Creates = c.Action == Create
+		case manifest.Groups:
+			have = p.have.Groups[c.Name]
+			want = p.want.Groups[c.Name]
+		case manifest.Brokers:
+			have = p.have.Brokers[c.Name]
+			want = p.want.Brokers[c.Name]
+			if c.Name == manifest.DefaultBroker {
+				change.Name = ""
+			}
+		default:
+			continue
+		}
+		change.Before = texts(have)
+		change.After = texts(want)
+		for _, f := range configcheck.CheckWithoutLosses(change, configcheck.State{Brokers: p.have.Defaults}) {
+			if f.Severity >= configcheck.Risk {
+				p.risk(c.Key, "%s", f.Text)
+			} else {
+				p.note(c.Key, "%s", f.Text)
+			}
+		}
+	}
+}

@@ -1,0 +1,64 @@
+package config
+
+import (
+	"math/big"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"ottla.dev/ottla/internal/text/timetext"
+)
+
+// WithoutUnit converts a value that a person has typed to the plain number that a broker expects: 7d for retention.ms
+// becomes 604800000, and 10GB for retention.bytes becomes 10000000000. It returns any other value unchanged, for the
+// property's own validation. That includes a negative duration, because a negative number often means "unlimited".
+func WithoutUnit(name, value string) string {
+	name = strings.TrimSpace(name)
+	text := strings.TrimSpace(value)
+	if strings.HasSuffix(name, ".ms") {
+		if d, err := timetext.Duration(text); err == nil && d >= 0 && d%time.Millisecond == 0 {
+			return strconv.FormatInt(d.Milliseconds(), 10)
+		}
+	} else if countsBytes(name) {
+		if bytes, ok := parseSize(strings.TrimSuffix(text, "/s")); ok {
+			return bytes
+		}
+	}
+	return value
+}
+
+// countsBytes reports whether a config or a quota is a number of bytes, or of bytes per second.
+func countsBytes(name string) bool {
+	for _, suffix := range []string{
+		".bytes", ".bytes.per.second", "_byte_rate", ".throttled.rate", "log.cleaner.dedupe.buffer.size",
+		"log.cleaner.io.buffer.size", string(OttlaLogScrubRate), string(OttlaRebalanceRate),
+	} {
+		if strings.HasSuffix(name, suffix) {
+			return true
+		}
+	}
+	return false
+}
+
+// sizePattern takes at most two decimals, because the point in 1.000MB may separate thousands.
+const sizePattern = `^(\d+(?:\.\d\d?)?) ?(?:([kmgtp])(i?)b?|b)$`
+
+// parseSize returns the bytes of a size with a unit, rounded down. 1kB is 1000 bytes, and 1KiB is 1024.
+func parseSize(text string) (bytes string, ok bool) {
+	m := regexp.MustCompile(sizePattern).FindStringSubmatch(strings.ToLower(text))
+	if m == nil {
+		return "", false
+	}
+	size, _ := new(big.Rat).SetString(m[1]) // the pattern admits only decimals
+	factor := big.NewRat(1000, 1)
+	if m[3] != "" {
+		factor = big.NewRat(1024, 1)
+	}
+	if m[2] != "" {
+		for range strings.Index("kmgtp", m[2]) + 1 {
+			size.Mul(size, factor)
+		}
+	}
+	return new(big.Int).Quo(size.Num(), size.Denom()).String(), true
+}
