@@ -138,7 +138,7 @@ func checkSpace(where string, total, usable int64) []admin.Problem {
 		Level: level,
 		What: fmt.Sprintf("low disk space: %s has %d%% free (%d MB), and writes are rejected when it is full",
 			where, usable*100/total, usable/1e6),
-		Fix: "lower retention.ms or retention.bytes of large topics, or enlarge the disk",
+		Fix: "lower retention.ms and segment.ms of large topics, or enlarge the disk",
 	}}
 }
 

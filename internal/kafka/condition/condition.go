@@ -89,7 +89,8 @@ func Definitions() []Definition {
 		{
 			Kind:  DiskFull,
 			Level: Bad,
-			Fix: "free space on the disk, enlarge it, delete a topic, or lower retention.ms or retention.bytes; " +
+			Fix: "free space on the disk, enlarge it, delete a topic, empty one with " +
+				"`ottla topic delete-records TOPIC --before latest`, or lower retention.ms; " +
 				"writes then resume without a restart",
 		},
 		{

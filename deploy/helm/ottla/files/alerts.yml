@@ -32,7 +32,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'a disk of {{ $labels.instance }} is full and rejects writes'
-          description: 'Free space on the disk, enlarge it, delete a topic, or lower retention.ms or retention.bytes; writes then resume without a restart.'
+          description: 'Free space on the disk, enlarge it, delete a topic, empty one with `ottla topic delete-records TOPIC --before latest`, or lower retention.ms; writes then resume without a restart.'
       - alert: OttlaDiskStalled
         expr: 'ottla_node_conditions{condition="disk_stalled"} > 0'
         labels: {severity: critical}
@@ -183,7 +183,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: '{{ $labels.log_dir }} of {{ $labels.instance }} has {{ $value | humanizePercentage }} free space'
-          description: 'Shorten retention, reassign replicas or add disk space. Produce requests are rejected before the disk is completely full, and reads continue.'
+          description: 'Lower retention.ms and segment.ms of large topics, reassign replicas or add disk space. Produce requests are rejected before the disk is completely full, and reads continue.'
       - alert: OttlaDiskFillsUp
         expr: 'predict_linear(ottla_log_dir_usable_bytes[6h], 86400) < 0'
         for: 1h
