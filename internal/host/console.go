@@ -290,6 +290,9 @@ func saslLogins(s *config.Config, l config.Listener, login *web.Login) error {
 	return login.OIDC.Check()
 }
 
+var errNoConsoleCertificate = errors.New(
+	"it requires login, and therefore TLS, but the node has no certificate: set ssl.keystore.location")
+
 // consoleTLS returns the TLS configuration of a listener's store or, if that is nil, of the node's
 // ssl.* properties. With optional, a browser without a certificate gets as far as the login page.
 func consoleTLS(n local.Node, store *cert.Store, cfg *web.Config, optional bool) (*tls.Config, error) {
@@ -301,8 +304,7 @@ func consoleTLS(n local.Node, store *cert.Store, cfg *web.Config, optional bool)
 		n.Running.WatchCertificates("console", store)
 	}
 	if store.Leaf() == nil {
-		return nil, errors.New(
-			"it requires login, and therefore TLS, but the node has no certificate: set ssl.keystore.location")
+		return nil, errNoConsoleCertificate
 	}
 	cfg.Hosts = append(cfg.Hosts, store.Leaf().DNSNames...)
 	certificates := cfg.Login.Certificate != nil

@@ -45,8 +45,8 @@ func (p Program) Embed(ctx context.Context, n local.Node) (local.Embedded, error
 }
 
 func embed(ctx context.Context, n local.Node, table []service) (local.Embedded, error) {
-	if n.Settings.String(config.OttlaSQLListener) != "" && switchedBy(config.OttlaSQLEnable)(n.Settings) == modeOff {
-		return nil, fmt.Errorf("%s requires %s=true", config.OttlaSQLListener, config.OttlaSQLEnable)
+	if err := checkSQLSwitch(n.Settings); err != nil {
+		return nil, err
 	}
 	var running embedded
 	files := protectedFiles(n)

@@ -33,6 +33,7 @@ type service struct {
 	mode     func(*config.Config) mode
 	listener serviceListener
 	start    Starter
+	check    checker
 
 	// hasWork reports whether the service has stored state, which it must then act on or guard.
 	hasWork func(*image.Image, Properties) bool
@@ -69,6 +70,7 @@ func (p Program) table() []service {
 				variable: local.RegistryURLEnv,
 			},
 			start:   StartRegistry,
+			check:   checkRegistry,
 			hasWork: registryHasWork,
 			unused:  unusedRegistry,
 		},
@@ -85,6 +87,7 @@ func (p Program) table() []service {
 				optional: true,
 			},
 			start:    startCatalog,
+			check:    checkCatalog,
 			hasWork:  catalogHasWork,
 			obstacle: lacksSharedWarehouse,
 			unused:   unusedHealth,
@@ -102,6 +105,7 @@ func (p Program) table() []service {
 				variable: local.ConnectURLEnv,
 			},
 			start:    p.StartWorker,
+			check:    checkWorker,
 			hasWork:  workerHasWork,
 			obstacle: belongsToOtherWorkers,
 			unused:   unusedWorker,
@@ -119,6 +123,7 @@ func (p Program) table() []service {
 				optional: true,
 			},
 			start:    p.StartSQL,
+			check:    checkSQL,
 			hasWork:  func(img *image.Image, _ Properties) bool { return hasTopic(img, sqlcatalog.Topic) },
 			obstacle: cannotRunQueries,
 			unused:   unusedHealth,
@@ -135,6 +140,7 @@ func (p Program) table() []service {
 				address: local.DefaultRESTAddress,
 			},
 			start:       startREST,
+			check:       checkREST,
 			hasWork:     func(*image.Image, Properties) bool { return false },
 			unused:      func(local.Node, *http.Request) (reply, bool) { return reply{}, false },
 			dispensable: true,
@@ -143,6 +149,22 @@ func (p Program) table() []service {
 }
 
 func offersServices(s *config.Config) bool { return s.Bool(config.OttlaServicesEnable) && s.IsBroker() }
+
+// isTurnedOff reports whether a switch is set to false, which is more than its being absent.
+func isTurnedOff(s *config.Config, key config.BoolKey) bool {
+	return s.IsSet(string(key)) && !s.Bool(key)
+}
+
+// checkSQLSwitch rejects a listener for SQL in properties that have forgotten to enable SQL. Properties that turn SQL off
+// may keep the address, as those of `ottla init` do after one added line.
+func checkSQLSwitch(s *config.Config) error {
+	isForgotten := switchedBy(config.OttlaSQLEnable)(s) == modeOff &&
+		!isTurnedOff(s, config.OttlaSQLEnable) && !isTurnedOff(s, config.OttlaServicesEnable)
+	if isForgotten && s.String(config.OttlaSQLListener) != "" {
+		return fmt.Errorf("%s requires %s=true", config.OttlaSQLListener, config.OttlaSQLEnable)
+	}
+	return nil
+}
 
 // switchedBy returns the mode of a service whose own switch, if it is set, overrides ottla.services.enable.
 func switchedBy(key config.BoolKey) func(*config.Config) mode {
@@ -180,6 +202,8 @@ func catalogMode(s *config.Config) mode {
 		return modeRequired
 	case offersServices(s) && !isSet:
 		return modeOffered
+	case isSet, isTurnedOff(s, config.OttlaServicesEnable):
+		return modeOff // its other properties may stay
 	case isGiven(config.OttlaIcebergListener), hasWorker && slices.ContainsFunc(icebergKeys(), isGiven):
 		return modeRequired // its start reports the missing warehouse
 	}

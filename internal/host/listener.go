@@ -58,24 +58,32 @@ func (k Kind) known() []string {
 
 // listen binds the listeners of a service. props are resolved.
 func (k Kind) listen(props Properties, l Launch) (*httpauth.Server, error) {
-	if err := props.checkNames(k.prefix(), k.known()); err != nil {
+	cfg, err := k.listenerConfig(props, l)
+	if err != nil {
 		return nil, err
+	}
+	return httpauth.Listen(cfg)
+}
+
+func (k Kind) listenerConfig(props Properties, l Launch) (cfg httpauth.Config, _ error) {
+	if err := props.checkNames(k.prefix(), k.known()); err != nil {
+		return cfg, err
 	}
 	for _, name := range []string{
 		"rest.servlet.initializor.classes", "resource.extension.class", "schema.registry.resource.extension.class",
 	} {
 		if props[name] != "" {
-			return nil, fmt.Errorf(
+			return cfg, fmt.Errorf(
 				"%s is not supported: Java classes cannot be loaded, and the REST interface would be left unprotected; use %sauthentication",
 				name, k.prefix())
 		}
 	}
 	users, err := k.users(props, l.node)
 	if err != nil {
-		return nil, fmt.Errorf("%sauthentication: %w", k.prefix(), err)
+		return cfg, fmt.Errorf("%sauthentication: %w", k.prefix(), err)
 	}
 	machine, _ := os.Hostname()
-	cfg := httpauth.Config{
+	cfg = httpauth.Config{
 		Prefix: k.prefix(), Risk: k.risk, FS: vfs.OS(), Users: users, Need: k.need, Log: l.Log,
 		Notice:    k.notice(props, l.node, users),
 		Listeners: props.List("listeners"), SSL: props.Under("listeners.https."),
@@ -108,7 +116,7 @@ func (k Kind) listen(props Properties, l Launch) (*httpauth.Server, error) {
 		}
 		return l.watch(socket, node.Watch{Name: name, Certificates: certificates, Usage: conns.Usage, Evicts: true})
 	}
-	return httpauth.Listen(cfg)
+	return cfg, nil
 }
 
 // watch adds a listener to the health of the node, if there is one. The server must accept from the result.

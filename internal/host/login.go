@@ -95,7 +95,7 @@ func isClientOf(n local.Node, kafka Properties) bool {
 
 // listenerTLS returns the TLS settings that a listener has now, with its dynamic configs, or nil if it has none.
 func listenerTLS(n local.Node, l config.Listener) *tls.Config {
-	store := n.Running.Certificates(l.Name)
+	store := certificatesOf(n, l)
 	if store == nil {
 		return nil
 	}

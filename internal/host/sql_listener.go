@@ -68,9 +68,9 @@ func listenSQL(props Properties, l Launch, run runner.Config) (*sqlListener, err
 	if props[SQLListenerKey] == "" {
 		return nil, nil //nolint:nilnil // no listener is a valid setting
 	}
-	host, port, err := net.SplitHostPort(props[SQLListenerKey])
+	address, err := sqlAddress(props)
 	if err != nil {
-		return nil, fmt.Errorf("invalid address %q: expected host:port", props[SQLListenerKey])
+		return nil, err
 	}
 	certificates, err := sqlCertificates(props, l.node, l.Log)
 	if err != nil {
@@ -87,8 +87,7 @@ func listenSQL(props Properties, l Launch, run runner.Config) (*sqlListener, err
 	if err != nil {
 		return nil, err
 	}
-	// An address without a host, such as :5433, means loopback instead of all interfaces.
-	listener, err := net.Listen("tcp", net.JoinHostPort(cmp.Or(host, "127.0.0.1"), port))
+	listener, err := net.Listen("tcp", address)
 	if err != nil {
 		return nil, err
 	}
@@ -104,6 +103,16 @@ func listenSQL(props Properties, l Launch, run runner.Config) (*sqlListener, err
 		l.Log.Warn(s.warning)
 	}
 	return s, nil
+}
+
+// sqlAddress returns the host:port to bind. An address without a host, such as :5433, means loopback instead of all
+// interfaces.
+func sqlAddress(props Properties) (string, error) {
+	host, port, err := net.SplitHostPort(props[SQLListenerKey])
+	if err != nil {
+		return "", fmt.Errorf("invalid address %q: expected host:port", props[SQLListenerKey])
+	}
+	return net.JoinHostPort(cmp.Or(host, "127.0.0.1"), port), nil
 }
 
 // serveWatched starts the server, and makes the node report when it rejects clients for their number.

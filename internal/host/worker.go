@@ -41,8 +41,10 @@ func (p Program) StartWorker(ctx context.Context, raw Properties, l Launch) (*Se
 	if err != nil {
 		return nil, err
 	}
-	if _, problems := worker.Properties().Parse(props); l.embedded && connect.Errors(problems) != nil { // retrying would not help
-		return nil, fmt.Errorf("invalid worker properties: %w", connect.Errors(problems))
+	if l.embedded { // retrying would not help
+		if err := checkWorkerProperties(props); err != nil {
+			return nil, err
+		}
 	}
 	var owners worker.Owners
 	if isViaNode(l.node, props) {
@@ -147,4 +149,11 @@ func workerID(props Properties, listener string) string {
 	}
 	return net.JoinHostPort(cmp.Or(props["rest.advertised.host.name"], host),
 		cmp.Or(props["rest.advertised.port"], u.Port()))
+}
+
+func checkWorkerProperties(props Properties) error {
+	if _, problems := worker.Properties().Parse(props); connect.Errors(problems) != nil {
+		return fmt.Errorf("invalid worker properties: %w", connect.Errors(problems))
+	}
+	return nil
 }

@@ -4,18 +4,28 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
+	"ottla.dev/ottla/internal/broker/api"
 	"ottla.dev/ottla/internal/kafka/config"
-	"ottla.dev/ottla/internal/security/cert"
 	"ottla.dev/ottla/internal/security/kerberos"
+	"ottla.dev/ottla/internal/security/sasl"
+	"ottla.dev/ottla/internal/storage/format"
+	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/tier/restore"
 )
 
-// CheckFiles returns the errors in the keystores, truststores and keytabs that a node would read at
-// startup, and in its initial users. It writes nothing and does not use the network.
-func CheckFiles(fsys vfs.FS, s *config.Config) error {
+// Check runs the checks of a start that need neither a port nor another node. The error means that the node would not
+// start, or could not join its cluster. Check writes nothing and does not use the network.
+func Check(fsys vfs.FS, s *config.Config, openBucket objstore.Opener, now time.Time) (warnings []string, _ error) {
 	_, invalidUsers := initialUsers(s)
 	errs := []error{invalidUsers}
+	if s.IsBroker() && s.HasOwnStore() {
+		if _, err := objstore.Open(fsys, objstore.Location(s.Store()), openBucket); err != nil {
+			errs = append(errs, fmt.Errorf("%s: %w", config.OttlaTierURL, err))
+		}
+	}
 	names := dialedListeners(s)
 	for _, name := range names {
 		if usesKerberos(s, name) {
@@ -29,18 +39,34 @@ func CheckFiles(fsys vfs.FS, s *config.Config) error {
 			names = append(names, l.Name)
 		}
 		if config.UsesSASL(l.Protocol) {
-			_, err := kerberosAcceptor(fsys, s, l.Name, nil)
+			_, err := newSASLServer(fsys, sasl.Config{Listener: l.Name, Settings: s, Users: new(api.Users)}, nil)
 			errs = append(errs, err)
 		}
 	}
+	certificates := certificateCheck{settings: s, now: now}
 	for _, name := range names {
 		if config.UsesTLS(s.Protocol(name)) {
-			if _, err := cert.Open(fsys, s, name); err != nil {
-				errs = append(errs, fmt.Errorf("listener %s: %w", name, err))
-			}
+			certificates.checkListener(fsys, name)
 		}
 	}
-	return errors.Join(errs...)
+	return append(certificates.warnings(), checkLogDirs(fsys, s)...), errors.Join(append(errs, certificates.err())...)
+}
+
+// checkLogDirs returns only warnings, because the properties may be those of another machine with the same paths.
+func checkLogDirs(fsys vfs.FS, s *config.Config) (warnings []string) {
+	const onThisMachine = "on this machine, the node would not start: "
+	if err := restore.CheckComplete(fsys, s); err != nil {
+		warnings = append(warnings, onThisMachine+err.Error())
+	}
+	for _, dir := range slices.Compact(slices.Sorted(slices.Values(append(s.LogDirs(), s.MetadataLogDir())))) {
+		if info, err := fsys.Stat(dir); err == nil && !info.IsDir() {
+			warnings = append(warnings, fmt.Sprintf("on this machine, the log directory %s is a file", dir))
+		} else if meta, err := format.PeekMeta(fsys, dir); err == nil && meta.NodeID != s.NodeID() {
+			warnings = append(warnings, fmt.Sprintf("%snode.id is %d, but the log directory %s belongs to node %d",
+				onThisMachine, s.NodeID(), dir, meta.NodeID))
+		}
+	}
+	return warnings
 }
 
 // dialedListeners returns the names of the other nodes' listeners that a node connects to.

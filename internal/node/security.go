@@ -19,6 +19,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/link"
 	"ottla.dev/ottla/internal/metadata/quorum"
 	"ottla.dev/ottla/internal/security/cert"
+	"ottla.dev/ottla/internal/security/kerberos"
 	"ottla.dev/ottla/internal/security/sasl"
 	"ottla.dev/ottla/internal/security/token"
 	"ottla.dev/ottla/internal/sys/vfs"
@@ -110,15 +111,8 @@ func (n *Node) startSASL(g *listenerSecurity) error {
 	if err != nil {
 		return err
 	}
-	gssapi, err := kerberosAcceptor(n.cfg.FS, g.settings.Load(), g.name, &n.security.replays)
-	if err != nil {
-		return err
-	}
-	logins, err := sasl.NewServer(sasl.Config{
-		Listener: g.name, Settings: g.settings.Load(), Users: users, GSSAPI: gssapi, Log: n.log(apiLogger),
-		ReadFile:  func(name string) ([]byte, error) { return vfs.ReadFile(n.cfg.FS, name, maxKeyFile) },
-		ClientTLS: func(options map[string]string) (*tls.Config, error) { return cert.HTTPSClient(n.cfg.FS, options) },
-	})
+	cfg := sasl.Config{Listener: g.name, Settings: g.settings.Load(), Users: users, Log: n.log(apiLogger)}
+	logins, err := newSASLServer(n.cfg.FS, cfg, &n.security.replays)
 	if err != nil {
 		return err
 	}
@@ -131,6 +125,16 @@ func (n *Node) startSASL(g *listenerSecurity) error {
 	n.runs.Go(func() { logins.Run(running) })
 	g.sasl.Store(logins)
 	return nil
+}
+
+// newSASLServer adds the files that a listener's mechanisms read to cfg, and returns a server that does not run yet.
+func newSASLServer(fsys vfs.FS, cfg sasl.Config, replays *kerberos.ReplayCache) (_ *sasl.Server, err error) {
+	if cfg.GSSAPI, err = kerberosAcceptor(fsys, cfg.Settings, cfg.Listener, replays); err != nil {
+		return nil, err
+	}
+	cfg.ReadFile = func(name string) ([]byte, error) { return vfs.ReadFile(fsys, name, maxKeyFile) }
+	cfg.ClientTLS = func(options map[string]string) (*tls.Config, error) { return cert.HTTPSClient(fsys, options) }
+	return sasl.NewServer(cfg)
 }
 
 // signingKeyParts reports whether the listener has the keys to verify OAuth tokens, if it accepts any.

@@ -37,6 +37,8 @@ type Services interface {
 	ServiceCommands
 	// Embed sets up the services that a node's properties enable.
 	Embed(ctx context.Context, n local.Node) (local.Embedded, error)
+	// CheckEmbedded finds the faults that Embed would, for a node that does not run.
+	CheckEmbedded(n local.Node) (warnings []string, err error)
 	// Demo fills a node with the data of `ottla dev demo`, calls ready, and consumes until ctx ends.
 	Demo(ctx context.Context, d Demo, ready func()) error
 	// Diagnose adds the problems of the connectors of a worker's group to those of the cluster, and

@@ -89,6 +89,7 @@ func New(h command.Host) *cobra.Command {
 			if err := h.CheckEmbedding(s); err != nil {
 				return err
 			}
+			logFindings(configLog, s)
 			if InContainer() {
 				warnOutsideVolumes(s, readMounts(), configLog)
 				defer func() {

@@ -17,7 +17,6 @@ import (
 	"ottla.dev/ottla/internal/client/clientfile"
 	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/kafka/config"
-	"ottla.dev/ottla/internal/node"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
@@ -174,54 +173,6 @@ func (src *SettingsSource) readFile() (map[string]string, error) {
 		return nil, fmt.Errorf("%s: %w", src.File, err)
 	}
 	return props, anchorPaths(props, src.File)
-}
-
-// NewConfigValidate returns `ottla config validate`.
-func NewConfigValidate(h command.Host) *cobra.Command {
-	src := SettingsSource{services: h.Services != nil}
-	cmd := &cobra.Command{
-		Use:   "validate [FILE]",
-		Short: "Check the configuration of a node without starting it",
-		Long: `Checks a node's properties as ottla serve would, and the keystores, truststores, keytabs and JAAS
-file that they need. It prints all warnings and errors, and exits with 1 if the node would not
-start. It opens no port, contacts no cluster and does not read or write the log directories.`,
-		Example: `  ottla config validate server.properties
-  KAFKA_NUM_PARTITIONS=3 ottla config validate --env`,
-		Args: command.Arguments(0, 1),
-		RunE: func(_ *cobra.Command, args []string) error {
-			src.File = strings.Join(args, "")
-			s, err := src.Load(slog.New(slog.NewTextHandler(h.Err, &slog.HandlerOptions{ReplaceAttr: WithoutTime})))
-			if err != nil {
-				return err
-			}
-			if err := errors.Join(h.CheckEmbedding(s), node.CheckFiles(vfs.OS(), s)); err != nil {
-				return err
-			}
-			warnSingleNode(h, s)
-			fmt.Fprintf(h.Out, "valid: node %d, process.roles=%s\n",
-				s.NodeID(), strings.Join(s.List(config.ProcessRoles), ","))
-			return nil
-		},
-	}
-	src.AddFlags(cmd)
-	return cmd
-}
-
-// warnSingleNode warns of internal topics that need more brokers, if the node may be the whole cluster.
-func warnSingleNode(h command.Host, s *config.Config) {
-	if !s.IsController() || !slices.Contains(s.List(config.ProcessRoles), "broker") || len(s.Voters()) > 1 ||
-		len(s.BootstrapServers()) > 1 {
-		return
-	}
-	check := func(key config.IntKey, feature string) {
-		if n := s.Int(key); n > 1 {
-			command.Warning(h.Err,
-				"%s is %d, so %s do not work until the cluster has %d brokers; for a single node, set it to 1",
-				key, n, feature, n)
-		}
-	}
-	check(config.OffsetsTopicReplicationFactor, "consumer groups")
-	check(config.TransactionStateLogReplicationFactor, "transactions")
 }
 
 // WithoutTime is a slog.HandlerOptions.ReplaceAttr that omits the time.

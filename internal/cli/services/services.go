@@ -42,3 +42,5 @@ func (services) TopicTable(h command.Host, c *command.Connection) *cobra.Command
 func (s services) Embed(ctx context.Context, n local.Node) (local.Embedded, error) {
 	return host.Program{Plugins: s.plugins, Registry: rest.NodeRegistry}.Embed(ctx, n)
 }
+
+func (services) CheckEmbedded(n local.Node) (warnings []string, err error) { return host.Check(n) }

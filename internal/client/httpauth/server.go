@@ -93,22 +93,45 @@ func Listen(cfg Config) (*Server, error) {
 	return s, nil
 }
 
-func (s *Server) listen(text string) error {
+// Check returns the error that Listen would have before it binds a port, and else each listener's host:port.
+func Check(cfg Config) (addresses []string, err error) {
+	s := &Server{cfg: cfg}
+	s.cfg.Log = slog.New(slog.DiscardHandler)
+	for _, text := range cfg.Listeners {
+		u, err := s.prepare(text)
+		if err != nil {
+			return nil, err
+		}
+		addresses = append(addresses, u.Host)
+	}
+	return addresses, nil
+}
+
+// prepare parses the address of a listener, and loads the certificates if it needs them.
+func (s *Server) prepare(text string) (*url.URL, error) {
 	if !strings.Contains(text, "://") {
 		text = "http://" + text
 	}
 	u, err := url.Parse(text)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Port() == "" || strings.Trim(u.Path, "/") != "" {
-		return fmt.Errorf("invalid listener %q: expected http://host:port or https://host:port", text)
+		return nil, fmt.Errorf("invalid listener %q: expected http://host:port or https://host:port", text)
 	}
 	if u.Scheme == "https" && s.certs == nil {
 		if err := s.openCertificates(); err != nil {
-			return fmt.Errorf("listener %s: %w", text, err)
+			return nil, fmt.Errorf("listener %s: %w", text, err)
 		}
+	}
+	return u, nil
+}
+
+func (s *Server) listen(text string) error {
+	u, err := s.prepare(text)
+	if err != nil {
+		return err
 	}
 	bound, err := net.Listen("tcp", u.Host)
 	if err != nil {
-		return fmt.Errorf("cannot listen on %s: %w", text, err)
+		return fmt.Errorf("cannot listen on %s: %w", u, err)
 	}
 	s.sockets = append(s.sockets, socket{bound, u.Scheme, u.Hostname()})
 	s.cfg.Hosts = append(s.cfg.Hosts, u.Hostname())

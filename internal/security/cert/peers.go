@@ -39,6 +39,16 @@ func (s *Store) Rejected(peers Peers, now time.Time) bool {
 	return s.rejectionBy(peers, s.current.Load(), now).isCertain()
 }
 
+// VerifyHost returns an error if the listener has certificates, and none of them names a host.
+func (s *Store) VerifyHost(host string) (err error) {
+	for _, chain := range slices.Backward(s.current.Load().server.Certificates) {
+		if err = chain.Leaf.VerifyHostname(host); err == nil {
+			break
+		}
+	}
+	return err
+}
+
 // rejectionBy returns why peers would reject the certificates of m, or nil.
 func (s *Store) rejectionBy(peers Peers, m *material, now time.Time) *rejection {
 	for _, verify := range []func(*material, time.Time) *rejection{peers.verifyServer, peers.verifyClient} {
