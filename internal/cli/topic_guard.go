@@ -17,8 +17,9 @@ const guardLong = "If that harms an internal topic of Kafka, the schema registry
 	"what would be lost. On a terminal it then asks for confirmation; in a script it goes on."
 
 // configGuardLong is guardLong for a command that changes configs.
-const configGuardLong = "The command warns if the change has no effect, can delete records, turns off a safeguard such as\n" +
-	"backups, or harms an internal topic. On a terminal it then asks for confirmation; in a script it\ngoes on."
+const configGuardLong = "The command warns if the change has no effect, can delete records, turns off a safeguard\n" +
+	"such as backups, or harms an internal topic. On a terminal it asks before a harmful change; in a\n" +
+	"script it goes on."
 
 // A topicGuard holds the flags of a command that can delete records or harm an internal topic.
 type topicGuard struct {

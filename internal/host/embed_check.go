@@ -26,8 +26,8 @@ import (
 // A checker finds the faults in a service's resolved properties, and returns the host:port of its listeners.
 type checker func(props Properties, l Launch) (addresses []string, err error)
 
-// Check returns the error that would end Embed, and a warning for each service that Embed would leave out. It needs only
-// the node's Settings and DefaultHTTP.
+// Check returns the error that would end Embed, and a warning for each service that Embed would leave out. It needs
+// only the node's Settings and DefaultHTTP.
 func Check(n local.Node) (warnings []string, _ error) {
 	s := n.Settings
 	n.Log = slog.New(slog.DiscardHandler)
@@ -184,7 +184,8 @@ func (p portOwners) claim(address, owner string) error {
 	for _, taken := range slices.Sorted(maps.Keys(p)) {
 		otherHost, otherPort, _ := net.SplitHostPort(taken)
 		if port != "0" && port == otherPort && (host == otherHost || isWildcard(host) || isWildcard(otherHost)) {
-			return fmt.Errorf("%s: port %s is already used by %s; each listener needs its own port", owner, port, p[taken])
+			return fmt.Errorf("%s: port %s is already used by %s; each listener needs its own port",
+				owner, port, p[taken])
 		}
 	}
 	p[address] = owner

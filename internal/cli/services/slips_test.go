@@ -86,7 +86,7 @@ func slips() []slip {
 	}
 }
 
-// A way makes a slip, and returns what the user is shown. It skips a slip that it cannot make.
+// A way makes a slip, and returns what the user is shown.
 type way func(t *testing.T, s slip) (shown string)
 
 func TestEveryWayOfChangingAConfigHasTheSameFinding(t *testing.T) {

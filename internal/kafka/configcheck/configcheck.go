@@ -7,6 +7,10 @@
 //
 // The package rejects nothing, because brokers validate the values. The caller decides whether a finding is a warning
 // or a question. No finding contains a secret.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/cli/services -run TestEveryWayOfChangingAConfig
 package configcheck
 
 import (
@@ -160,7 +164,8 @@ func (c Change) transitions(s State) (all []Transition) {
 	before := ValuesOf(c.Level, c.Before)
 	after := ValuesOf(c.Level, c.After)
 	brokers := s.Brokers
-	if _, isRunning := brokers[c.Name]; len(brokers) == 0 || c.Level == config.BrokerLevel && c.Name != "" && !isRunning {
+	_, isRunning := brokers[c.Name]
+	if len(brokers) == 0 || c.Level == config.BrokerLevel && c.Name != "" && !isRunning {
 		brokers = map[string]Defaults{c.Name: {}} // all values are unknown
 	}
 	for _, id := range slices.Sorted(maps.Keys(brokers)) {

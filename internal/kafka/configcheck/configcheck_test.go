@@ -52,7 +52,11 @@ func TestCheck(t *testing.T) {
 			true,
 		},
 		{"unreadable", aMonth, configcheck.State{Unreadable: errors.New("denied")}, []string{"denied"}, true},
-		{"invalid", set(config.TopicLevel, "t", configs{"retention.ms": "x"}), configcheck.State{Brokers: one}, nil, false},
+		{
+			"invalid", set(config.TopicLevel, "t", configs{"retention.ms": "x"}),
+			configcheck.State{Brokers: one},
+			nil, false,
+		},
 		{
 			"a limit for a compacted topic",
 			configcheck.Change{

@@ -2,8 +2,8 @@ package configcheck
 
 import "ottla.dev/ottla/internal/kafka/config"
 
-// A retention below these limits is more often a number in the wrong unit than a wish: 30 days in seconds are 43 minutes
-// in milliseconds. No segment is as small as the limit for bytes.
+// A retention below these limits is more often a number in the wrong unit than a wish: 30 days in seconds are 43
+// minutes in milliseconds. No segment is as small as the limit for bytes.
 const (
 	suspectMs    = 3_600_000
 	suspectBytes = 1_000_000

@@ -15,7 +15,7 @@ func Misspelt(level config.Level, name string) string {
 		return ""
 	}
 	near := config.NearMiss(name, level.Names())
-	if level == config.BrokerLevel && strings.HasSuffix(name, "."+near) { // a plugin's prefix before one of Kafka's names
+	if level == config.BrokerLevel && strings.HasSuffix(name, "."+near) { // a plugin's prefix before a name of Kafka
 		return ""
 	}
 	return near
@@ -35,8 +35,8 @@ func hint(level config.Level, name string) string {
 	return ""
 }
 
-// checkNames finds the configs that a broker accepts and then ignores. A broker rejects an unknown name for a topic or a
-// group, but stores any name for itself, because the name may belong to a plugin.
+// checkNames finds the configs that a broker accepts and then ignores. A broker rejects an unknown name for a topic or
+// a group, but stores any name for itself, because the name may belong to a plugin.
 func (r *report) checkNames(c Change, s State) {
 	for _, name := range c.Altered {
 		value, isSet := c.After[name]
@@ -74,7 +74,8 @@ func (r *report) checkOverruled(c Change, s State) {
 				ids = append(ids, "broker "+id)
 			}
 		}
-		if slices.Sort(ids); len(ids) > 0 {
+		slices.Sort(ids)
+		if len(ids) > 0 {
 			r.add(Note, altered[key], "the change of %s has no effect where a broker has its own value: %s",
 				altered[key], abridged(ids))
 		}

@@ -10,7 +10,7 @@ import (
 // import only those before a "<". A package without an entry has the place of its parent directory.
 // The table is policy: if the test fails, fix the import, not the table.
 var innerLayers = map[string]string{
-	"internal/kafka": "model < config feature condition connecttopic activity rebalance < batch record < " +
+	"internal/kafka": "model < config feature condition connecttopic activity rebalance < batch record configcheck < " +
 		"quota txnlog < wire",
 	"internal/storage": "scan < format < producer < . < check dump",
 	"internal/metadata": "image operation migrate status samples reportop < trash history gap backupop balance integrity " +
