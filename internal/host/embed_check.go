@@ -16,7 +16,6 @@ import (
 	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/security/cert"
-	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/worker"
 )
@@ -27,7 +26,7 @@ import (
 type checker func(props Properties, l Launch) (addresses []string, err error)
 
 // Check returns the error that would end Embed, and a warning for each service that Embed would leave out. It needs
-// only the node's Settings and DefaultHTTP.
+// only the node's Settings, OpenBucket and DefaultHTTP.
 func Check(n local.Node) (warnings []string, _ error) {
 	s := n.Settings
 	n.Log = slog.New(slog.DiscardHandler)
@@ -70,7 +69,8 @@ func (row service) checkProperties(n local.Node, how mode) (addresses []string, 
 	if props, err = props.Resolved(); err != nil {
 		return nil, err
 	}
-	l := Launch{Log: n.Log, embedded: true, node: &n}
+	l := Launch{Protected: protectedFiles(n), Log: n.Log, OpenBucket: n.OpenBucket, embedded: true, node: &n}
+	l.Protected.store = nil // only a running node knows the cluster's store
 	if how == modeOffered {
 		l.demand = new(demand)
 	}
@@ -85,7 +85,7 @@ func (k Kind) checkListeners(props Properties, l Launch) (addresses []string, er
 	return httpauth.Check(cfg)
 }
 
-func checkRegistry(props Properties, l Launch) (addresses []string, err error) {
+func checkRegistryStart(props Properties, l Launch) (addresses []string, err error) {
 	k := RegistryKind()
 	if _, err := client.Options(props.Under(k.ClientPrefix), vfs.OS()); err != nil {
 		return nil, err
@@ -93,11 +93,8 @@ func checkRegistry(props Properties, l Launch) (addresses []string, err error) {
 	return k.checkListeners(props, l)
 }
 
-func checkCatalog(props Properties, l Launch) (addresses []string, err error) {
-	warehouse, err := warehouseOf(props, l.demand != nil)
-	if err == nil && warehouse.URL != "" {
-		_, err = objstore.ParseLocation(warehouse)
-	}
+func checkCatalogStart(props Properties, l Launch) (addresses []string, err error) {
+	_, err = warehouseConfig(props, l.Protected.access(props, nil), l)
 	address := props[string(config.OttlaIcebergListener)]
 	if err != nil || address == "" {
 		return nil, err
@@ -106,7 +103,7 @@ func checkCatalog(props Properties, l Launch) (addresses []string, err error) {
 	return WorkerKind().checkListeners(props, l)
 }
 
-func checkWorker(props Properties, l Launch) (addresses []string, err error) {
+func checkWorkerStart(props Properties, l Launch) (addresses []string, err error) {
 	err = checkWorkerProperties(props)
 	if err == nil && isViaNode(l.node, props) {
 		err = checkOwners(*l.node, props[worker.JavaPrefix+"url"] != "")
@@ -117,7 +114,7 @@ func checkWorker(props Properties, l Launch) (addresses []string, err error) {
 	return WorkerKind().checkListeners(props, l)
 }
 
-func checkSQL(props Properties, _ Launch) (addresses []string, err error) {
+func checkSQLStart(props Properties, _ Launch) (addresses []string, err error) {
 	_, err = runnerConfig(props)
 	err = cmp.Or(err, props.checkNames(SQLKind().prefix(), SQLKind().known()))
 	if err != nil || props[SQLListenerKey] == "" {
@@ -130,7 +127,7 @@ func checkSQL(props Properties, _ Launch) (addresses []string, err error) {
 	return []string{address}, nil
 }
 
-func checkREST(props Properties, l Launch) (addresses []string, err error) {
+func checkRESTStart(props Properties, l Launch) (addresses []string, err error) {
 	if _, err := restConfig(props); err != nil {
 		return nil, err
 	}

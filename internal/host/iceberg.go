@@ -178,40 +178,37 @@ func (c SupervisedCatalog) Topics(ctx context.Context) ([]string, error) {
 	return running.Topics(ctx)
 }
 
-// warehouseOf returns the warehouse that properties name. An offered catalog has a default for it.
-func warehouseOf(props Properties, isOffered bool) (warehouse objstore.Location, _ error) {
+// warehouseConfig returns the part of catalogConfig that needs no running node.
+func warehouseConfig(props Properties, access worker.Access, l Launch) (cfg catalog.Config, err error) {
 	var names []string
 	for _, key := range icebergKeys() {
 		names = append(names, strings.TrimPrefix(string(key), icebergPrefix))
 	}
 	if err := props.checkNames(icebergPrefix, names); err != nil {
-		return warehouse, err
+		return cfg, err
 	}
-	warehouse = objstore.Location{
+	cfg.Log = l.Log
+	cfg.Warehouse = objstore.Location{
 		URL:      props[string(config.OttlaIcebergWarehouse)],
 		Endpoint: props[string(config.OttlaIcebergEndpoint)],
 		Region:   props[string(config.OttlaIcebergRegion)],
 	}
 	for _, key := range icebergKeys() {
-		hasDefault := isOffered && key == config.OttlaIcebergListener
-		if props[string(key)] != "" && warehouse.URL == "" && !hasDefault {
-			return warehouse, fmt.Errorf("%s requires %s, such as s3://bucket/prefix or file:///path",
+		hasDefault := l.demand != nil && key == config.OttlaIcebergListener
+		if props[string(key)] != "" && cfg.Warehouse.URL == "" && !hasDefault {
+			return cfg, fmt.Errorf("%s requires %s, such as s3://bucket/prefix or file:///path",
 				key, config.OttlaIcebergWarehouse)
 		}
-	}
-	return warehouse, nil
-}
-
-func catalogConfig(props Properties, access worker.Access, l Launch) (cfg catalog.Config, err error) {
-	cfg.Log = l.Log
-	if cfg.Warehouse, err = warehouseOf(props, l.demand != nil); err != nil {
-		return cfg, err
 	}
 	cfg.Storage.AllowLocal = allowLocal(access, fileOf(cfg.Warehouse.URL))
 	cfg.Storage.OpenBucket = func(location objstore.Location, _ map[string]string) (objstore.Store, error) {
 		return objstore.Open(vfs.OS(), location, l.OpenBucket)
 	}
-	if err := cfg.Validate(); err != nil {
+	return cfg, cfg.Validate()
+}
+
+func catalogConfig(props Properties, access worker.Access, l Launch) (cfg catalog.Config, err error) {
+	if cfg, err = warehouseConfig(props, access, l); err != nil {
 		return cfg, err
 	}
 	cfg.Users, err = WorkerKind().users(props, l.node)

@@ -64,7 +64,8 @@ func checkStart(h command.Host, src *SettingsSource, s *config.Config) (warnings
 	if err = errors.Join(h.CheckEmbedding(s), err); err != nil || h.Services == nil {
 		return warnings, err // the services would repeat the error of a keystore
 	}
-	ofServices, err := h.Services.CheckEmbedded(local.Node{Settings: s, DefaultHTTP: src.defaultHTTP})
+	self := local.Node{Settings: s, OpenBucket: h.OpenBucket, DefaultHTTP: src.defaultHTTP}
+	ofServices, err := h.Services.CheckEmbedded(self)
 	return append(warnings, ofServices...), err
 }
 
