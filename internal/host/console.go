@@ -187,7 +187,7 @@ func useListener(n local.Node, l config.Listener, cfg *web.Config, certificate b
 // listenerOptions returns the options of a client of one of the node's listeners; see useListener for certificate.
 func listenerOptions(n local.Node, l config.Listener, certificate bool) []kgo.Opt {
 	options := []kgo.Opt{kgo.SeedBrokers(n.ClientAddress(l))}
-	if store := n.Running.Certificates(l.Name); store != nil {
+	if store := certificatesOf(n, l); store != nil {
 		options = append(options, kgo.Dialer(func(ctx context.Context, network, addr string) (net.Conn, error) {
 			host, _, _ := net.SplitHostPort(addr) // an invalid address fails below
 			c := store.Client(host)

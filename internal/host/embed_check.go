@@ -114,14 +114,18 @@ func checkWorkerStart(props Properties, l Launch) (addresses []string, err error
 	return WorkerKind().checkListeners(props, l)
 }
 
-func checkSQLStart(props Properties, _ Launch) (addresses []string, err error) {
+func checkSQLStart(props Properties, l Launch) (addresses []string, err error) {
 	_, err = runnerConfig(props)
 	err = cmp.Or(err, props.checkNames(SQLKind().prefix(), SQLKind().known()))
 	if err != nil || props[SQLListenerKey] == "" {
 		return nil, err
 	}
-	address, err := sqlAddress(props)
-	if err != nil {
+	address, invalidAddress := sqlAddress(props)
+	certificates, err := sqlCertificates(props, l.node, l.Log)
+	if err == nil {
+		_, err = sqlListenerConfig(props, l, certificates)
+	}
+	if err = cmp.Or(invalidAddress, err); err != nil {
 		return nil, fmt.Errorf("%s: %w", SQLListenerKey, err)
 	}
 	return []string{address}, nil
@@ -131,8 +135,11 @@ func checkRESTStart(props Properties, l Launch) (addresses []string, err error) 
 	if _, err := restConfig(props); err != nil {
 		return nil, err
 	}
-	// The certificates of the proxy come from the running node, so only the addresses can be checked here.
-	props["listeners"] = strings.ReplaceAll(props["listeners"], "https://", "http://")
+	callers, err := newRESTCallers(props, l)
+	if err != nil {
+		return nil, err
+	}
+	callers.offerHTTPS(props)
 	return restKind().checkListeners(props, l)
 }
 

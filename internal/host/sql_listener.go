@@ -193,7 +193,7 @@ func sqlCertificates(props Properties, n *local.Node, log *slog.Logger) (*cert.S
 			return nil, nil
 		}
 		if l, ok := listenerWith(n.Settings, "SASL_SSL"); ok {
-			return n.Running.Certificates(l.Name), nil
+			return certificatesOf(*n, l), nil
 		}
 		return nil, nil
 	}
