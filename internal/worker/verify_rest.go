@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/client/connectstatus"
+	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/worker/spec"
 	"ottla.dev/ottla/internal/worker/store"
 )
@@ -71,6 +72,21 @@ func (w *Worker) verifications(r request) (c store.Connector, v connectstatus.Ve
 	return c, v, nil
 }
 
+// settledVerifications is like verifications, but waits for the end of a run that has its result. A job stores the
+// result first, so `verify` can return, and a script's `verify --repair` arrive, before the job has stored its end.
+func (w *Worker) settledVerifications(r request) (store.Connector, connectstatus.Verifications, error) {
+	ctx, cancel := context.WithTimeout(r.Context(), verifyStoreTimeout)
+	defer cancel()
+	for {
+		c, v, err := w.verifications(r)
+		isEnding := v.Latest != nil && v.Result != nil && v.Latest.ID == v.Result.ID &&
+			v.Latest.State == connectstatus.VerifyRunning
+		if err != nil || !isEnding || retry.Sleep(ctx, 10*time.Millisecond) != nil {
+			return c, v, err
+		}
+	}
+}
+
 func (w *Worker) getVerify(r request) (int, any, error) {
 	_, v, err := w.verifications(r)
 	return http.StatusOK, v, err
@@ -91,7 +107,7 @@ func (w *Worker) postVerify(r request) (int, any, error) {
 			return 0, nil, err
 		}
 	}
-	c, earlier, err := w.verifications(r)
+	c, earlier, err := w.settledVerifications(r)
 	if err != nil {
 		return 0, nil, err
 	}

@@ -90,6 +90,25 @@ func TestVerificationReadsWhatTheSinkHasCommittedAndOutlastsItsWorker(t *testing
 	contains(t, body, `{"latest":null,"result":null}`)
 }
 
+func TestAVerificationCanFollowTheResultOfAnother(t *testing.T) {
+	w := newRig(t).startVerifying(
+		func(context.Context, connect.Env, *connect.Verification) ([]connect.Comparison, error) {
+			return []connect.Comparison{{Table: "copy"}}, nil
+		})
+	w.Put("out", sink("topics", "t"))
+	for range 30 {
+		var started connectstatus.Verification
+		w.Do("POST", "/connectors/out/verify", nil, &started)
+		// A pause between the requests would let the job store its end.
+		for all := (connectstatus.Verifications{}); all.Result == nil || all.Result.ID != started.ID; {
+			w.Do("GET", "/connectors/out/verify", nil, &all)
+			if all.Latest.ID != started.ID || all.Latest.Error != "" {
+				t.Fatalf("got %+v", all.Latest)
+			}
+		}
+	}
+}
+
 func TestAnyWorkerShowsAndCancelsAVerification(t *testing.T) {
 	r := newRig(t)
 	verify := func(ctx context.Context, env connect.Env, v *connect.Verification) ([]connect.Comparison, error) {
