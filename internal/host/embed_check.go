@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/security/cert"
+	"ottla.dev/ottla/internal/security/revoke"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/worker"
 )
@@ -176,6 +177,14 @@ func certificatesOf(n local.Node, l config.Listener) *cert.Store {
 	}
 	store, _ := cert.Open(vfs.OS(), n.Settings, l.Name) // node.Check reports the error
 	return store
+}
+
+// sessionsOf returns the node's registry of sessions, or an empty one for a node that does not run.
+func sessionsOf(n local.Node) *revoke.Registry {
+	if n.Running == nil {
+		return new(revoke.Registry)
+	}
+	return n.Running.Sessions()
 }
 
 // portOwners has the listener or the property that binds each host:port.

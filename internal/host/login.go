@@ -166,7 +166,7 @@ func (k Kind) users(props Properties, n *local.Node) (*httpauth.Users, error) {
 		cfg.ByHost = localACLs{*n}.byHost
 	}
 	if n != nil {
-		cfg.Sessions = n.Running.Sessions()
+		cfg.Sessions = sessionsOf(*n)
 	}
 	switch {
 	case k.knowsCallersByCertificate(props, n):

@@ -85,7 +85,7 @@ func (c *restCallers) addSASL(l config.Listener) error {
 		Options:   listenerOptions(c.node, l, clientAuth(c.node, l) == tls.RequireAndVerifyClientCert),
 		Tokens:    slices.Contains(enabled, config.OAuthBearer),
 		CacheTime: c.cacheTime,
-		Sessions:  c.node.Running.Sessions(),
+		Sessions:  sessionsOf(c.node),
 	}
 	// PLAIN is last, because it reveals the password.
 	for _, name := range []string{config.ScramSHA512, config.ScramSHA256, config.Plain} {

@@ -227,7 +227,7 @@ func sqlCluster(props Properties, n *local.Node) (c pgwire.Cluster, err error) {
 		}
 		return model.Principal{Type: model.UserPrincipal, Name: user}
 	}
-	c.Sessions = n.Running.Sessions()
+	c.Sessions = sessionsOf(*n)
 	c.ByHost = func(user string) bool { return n.Running.HasHostACLs(principal(user)) }
 	c.Assume = func(user string, host netip.Addr) []kgo.Opt {
 		return append(assume(*n, principal(user), host), clientID)
