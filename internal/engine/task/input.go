@@ -270,7 +270,8 @@ func (t *Task) nextRow() (input int, written int64) {
 	for i := range t.inputs {
 		if in := &t.inputs[i]; in.spec.Table && in.spec.Time == nil && !in.empty() &&
 			in.queue[in.head].Timestamp < written {
-			input, written = i, in.queue[in.head].Timestamp
+			input = i
+			written = in.queue[in.head].Timestamp
 		}
 	}
 	return input, written
