@@ -315,6 +315,30 @@ func TestOldRecordsFindTheRowsThatWereLoadedBeforeThem(t *testing.T) {
 	}
 }
 
+func TestCancelingAnOverdueTimerGetsAWarning(t *testing.T) {
+	for _, watermarks := range []bool{false, true} {
+		b := streams.NewBuilder()
+		timers := streams.NewTimers("due", streams.String)
+		streams.Process(left(b), "silence", func(c *streams.Context[string, string]) func(record) error {
+			due := timers.Open(c, func(string, time.Time) error { return nil })
+			return func(r record) error {
+				if r.Value == "cancel" {
+					return due.Cancel(r.Key, at(10))
+				}
+				return due.Set(r.Key, r.Time.Add(10*ms))
+			}
+		}, timers)
+		var reported error
+		d := newRawDriverWith(t, b, graph.Options{Watermarks: watermarks},
+			driver.Config{Report: func(err error) { reported = err }})
+		for i, value := range []string{"set", "set", "cancel"} {
+			must(t, d.Write("l", topology.Record{Key: []byte("k"), Value: []byte(value), Time: int64(20 * i)}))
+		}
+		must(t, d.Commit())
+		equal(t, "a warning", errors.As(reported, new(topology.Warning)), watermarks)
+	}
+}
+
 func TestDroppedRecordsAreCounted(t *testing.T) {
 	b := streams.NewBuilder()
 	streams.GroupBy(left(b), "by-letter", letter).Count("counts")

@@ -86,6 +86,7 @@ func process[K, V, K2, V2 any](
 				return p.settle(handle(r))
 			}
 			p.clock.Observe(e.Time)
+			p.earlier = *p.highest
 			*p.highest = max(*p.highest, e.Time)
 			if err := p.settle(handle(r)); err != nil {
 				return err
@@ -104,6 +105,7 @@ type processor struct {
 	flush   func() error
 	clock   event.StreamClock
 	highest *int64 // the highest time of a record or a finite watermark
+	earlier int64  // highest, before the current record
 	source  *topology.Record
 	time    int64 // of the current record or timer
 	opened  bool

@@ -42,6 +42,8 @@ type App struct {
 	storage *Storage       // set by Run
 	reads   sync.WaitGroup // the calls of Read in progress
 
+	warnings sync.Map // what warnOnce has logged
+
 	// dialing serializes the creation of clients. They share cfg.Client, and kgo.NewClient writes to
 	// the slice of codecs in a ProducerBatchCompression option.
 	dialing sync.Mutex
@@ -265,6 +267,10 @@ func (a *App) dialTopics(ctx context.Context, names []string) (*conn, error) {
 
 // report records an error from which the instance recovers. It logs at most one error each second.
 func (a *App) report(err error) {
+	if w, isWarning := errors.AsType[topology.Warning](err); isWarning {
+		a.warnOnce(w.Text)
+		return
+	}
 	a.mu.Lock()
 	a.totals.LastError = err.Error()
 	quiet := time.Since(a.reported) < time.Second
@@ -274,6 +280,13 @@ func (a *App) report(err error) {
 	a.mu.Unlock()
 	if !quiet {
 		a.log.Warn("retrying after an error", "error", err)
+	}
+}
+
+// warnOnce logs a warning, unless the instance has logged the same text and attributes before.
+func (a *App) warnOnce(text string, attributes ...any) {
+	if _, repeated := a.warnings.LoadOrStore(fmt.Sprint(text, attributes), true); !repeated {
+		a.log.Warn(text, attributes...)
 	}
 }
 

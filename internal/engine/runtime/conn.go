@@ -135,7 +135,7 @@ func (c *conn) retry(ctx context.Context, f func() error) error {
 
 // refresh loads the metadata of the application's topics. Concurrent calls share a request.
 func (c *conn) refresh() error {
-	return needs("Describe", c.metadata.Refresh(c.ctx))
+	return needs(readOrWrite, c.metadata.Refresh(c.ctx))
 }
 
 // topic returns a topic as of the last refresh.

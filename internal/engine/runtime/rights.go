@@ -12,6 +12,10 @@ import (
 // topic, the operation depends on the request, so each call site passes it to needs. For other resources the error code
 // is enough, so App.Run calls explainDenial once.
 
+// readOrWrite is the advice for a denied Metadata request. Describe alone would only lead to the next error, and both
+// operations include it.
+const readOrWrite = "Read (for an input) or Write (for an output)"
+
 // needs adds the ACL operation that a request needs to an error that denies access to a topic.
 func needs(operation string, err error) error {
 	if errors.Is(err, kerr.TopicAuthorizationFailed) {

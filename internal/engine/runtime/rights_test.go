@@ -28,7 +28,7 @@ func TestDenialsNameTheMissingRight(t *testing.T) {
 		operation kadm.ACLOperation
 		want      string
 	}{
-		{topics, "-in", kadm.OpAll, "Describe on the topic"},
+		{topics, "-in", kadm.OpAll, "Read (for an input) or Write (for an output) on the topic"},
 		{topics, "-in", kadm.OpRead, "Read on the topic"},
 		{topics, "-out", kadm.OpWrite, "Write on the topic"},
 		{topics, "-counts", kadm.OpWrite, "Write on the topic"},

@@ -41,8 +41,6 @@ type session struct {
 	interrupt   atomic.Bool // see topology.Context.Interrupt
 	openedEnded atomic.Bool // a task had reached the end of a bounded run before this session
 
-	expiring sync.Map // the topics for which warnExpired has logged
-
 	// The rest is guarded by App.mu.
 	claims      map[taskID]*claim
 	joined      []bool        // for each worker, whether it has its assignment
@@ -151,7 +149,7 @@ func (s *session) monitor(ctx context.Context, c *conn, loaded <-chan struct{}) 
 	// Use the shared connections, on which one Metadata request serves all applications.
 	if s.cfg.Shared != nil && !s.options.Bounded {
 		c.cl.Close() // only the setup needed this client
-		refresh = func() error { return needs("Describe", c.metadata.RefreshVia(ctx, s.cfg.Shared.metadata)) }
+		refresh = func() error { return needs(readOrWrite, c.metadata.RefreshVia(ctx, s.cfg.Shared.metadata)) }
 	}
 	for checked := time.Now(); retry.Sleep(ctx, s.cfg.Shared.UntilNext(pause)) == nil; {
 		// An instance whose own tasks have ended stays until all tasks have, so it can still take over from an instance
