@@ -4,11 +4,11 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/internal/cli/command"
+	"ottla.dev/ottla/internal/client/aclcheck"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/security/acl"
@@ -76,6 +76,7 @@ func (r *resources) bindings() (out []acl.Binding) {
 
 func newACLAdd(h command.Host, c *command.Cluster) *cobra.Command {
 	var e entries
+	var yes bool
 	cmd := &cobra.Command{
 		Use:   "add",
 		Short: "Add ACLs that allow or deny operations",
@@ -97,29 +98,22 @@ func newACLAdd(h command.Host, c *command.Cluster) *cobra.Command {
 				return err
 			}
 			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+				findings := aclcheck.Find(ctx, a, aclcheck.Change{Added: add})
+				if err := confirmAccess(ctx, h, findings, yes); err != nil {
+					return err
+				}
 				added, err := a.CreateACLs(ctx, add)
 				for i := range added {
 					fmt.Fprintln(h.Out, added[i].String())
 				}
-				warnOfPrincipalTypes(h, e.principals)
 				warnIfRolesOff(ctx, h, a, added)
 				return err
 			})
 		},
 	}
 	e.flags(cmd)
+	cmd.Flags().BoolVar(&yes, "yes", false, accessYesUsage)
 	return cmd
-}
-
-// warnOfPrincipalTypes catches group:analysts and Role:analysts. They are no errors, because Kafka stores any type, and
-// its plugins can define more.
-func warnOfPrincipalTypes(h command.Host, principals []string) {
-	for _, principal := range principals {
-		if kind, _, _ := strings.Cut(principal, ":"); kind != "User" && kind != "Group" {
-			h.Warn("the principal type of %q matches no client of Ottla; write User:NAME, or Group:NAME for a role, "+
-				"with the capital letter", principal)
-		}
-	}
 }
 
 // entries holds the flags that define ACLs: principals, hosts, operations, permission and
@@ -256,6 +250,7 @@ func wanted(b *acl.Binding, of []acl.Binding, who string) bool {
 
 func newACLRemove(h command.Host, c *command.Cluster) *cobra.Command {
 	var e entries
+	var yes bool
 	cmd := &cobra.Command{
 		Use:     "remove",
 		Aliases: []string{"rm"},
@@ -269,6 +264,10 @@ func newACLRemove(h command.Host, c *command.Cluster) *cobra.Command {
 				return err
 			}
 			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+				findings := aclcheck.Find(ctx, a, aclcheck.Change{Removed: gone})
+				if err := confirmAccess(ctx, h, findings, yes); err != nil {
+					return err
+				}
 				removed, err := a.DeleteACLs(ctx, gone)
 				for i := range removed {
 					fmt.Fprintf(h.Out, "removed: %s\n", removed[i].String())
@@ -278,6 +277,7 @@ func newACLRemove(h command.Host, c *command.Cluster) *cobra.Command {
 		},
 	}
 	e.flags(cmd)
+	cmd.Flags().BoolVar(&yes, "yes", false, accessYesUsage)
 	return cmd
 }
 

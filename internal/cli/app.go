@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/internal/cli/command"
+	"ottla.dev/ottla/internal/client/aclcheck"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/kafka/config"
@@ -47,6 +48,7 @@ type appCommand struct {
 
 	file, format, registry                string
 	newPassword, keepPassword, disconnect bool
+	yes                                   bool
 }
 
 func newApp(h command.Host) *cobra.Command {
@@ -98,6 +100,7 @@ func newAppCreate(c *appCommand) *cobra.Command {
 	flags.BoolVar(&c.newPassword, "new-password", false, "replace the password of an existing user, also in its --file")
 	flags.BoolVar(&c.disconnect, "disconnect", false, "with --new-password, "+disconnectUsage)
 	flags.BoolVar(&c.keepPassword, "keep-password", false, "only add ACLs to an existing user")
+	flags.BoolVar(&c.yes, "yes", false, accessYesUsage)
 	return cmd
 }
 
@@ -128,9 +131,15 @@ func (c *appCommand) run(ctx context.Context, a *admin.Client, bindings []acl.Bi
 		return fmt.Errorf("user %s already exists; use --keep-password to add ACLs, or --new-password for new "+
 			"settings, after which the old ones cannot log in", c.name)
 	case len(existing) == 0 && changesUser:
-		return fmt.Errorf("user %s does not exist; create it without --keep-password and --new-password", c.name)
+		return fmt.Errorf("user %s does not exist; create it without --keep-password and --new-password%s",
+			c.name, aclcheck.ReadLogins(ctx, a).SimilarUser(c.name))
 	}
-	stored, _ := a.ListACLs(ctx) // they only add warnings and a default
+	change := aclcheck.Change{Added: bindings, NewUsers: []string{c.name}}
+	state := aclcheck.Read(ctx, a, change)
+	if err := confirmAccess(ctx, c.Host, aclcheck.Check(change, state), c.yes); err != nil {
+		return err
+	}
+	stored := state.ACLs // they only add warnings and a default
 	c.warnOfSharedPrefixes(ctx, a, stored)
 	stored = slices.DeleteFunc(stored, func(b acl.Binding) bool { return b.Principal != "User:"+c.name })
 	if len(existing) == 0 {

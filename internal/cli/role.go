@@ -10,6 +10,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/client/aclcheck"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/security/acl"
 	"ottla.dev/ottla/internal/text/human"
@@ -52,6 +53,7 @@ func newRoleAdd(h command.Host, c *command.Cluster) *cobra.Command {
 				return command.UsageError(err)
 			}
 			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+				warnOfAccess(h, aclcheck.Find(ctx, a, aclcheck.Change{Added: memberships}))
 				added, err := a.CreateACLs(ctx, memberships)
 				printMemberships(h, "%s is a member of %s\n", added)
 				if err != nil {
@@ -117,6 +119,7 @@ func newRoleRemove(h command.Host, c *command.Cluster) *cobra.Command {
 				return command.UsageError(err)
 			}
 			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+				warnOfAccess(h, aclcheck.Find(ctx, a, aclcheck.Change{Removed: memberships}))
 				removed, err := a.RemoveMembers(ctx, memberships)
 				printMemberships(h, "removed %s from %s\n", removed)
 				return err

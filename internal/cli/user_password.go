@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"ottla.dev/ottla/internal/cli/command"
+	"ottla.dev/ottla/internal/client/aclcheck"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/userdelete"
 )
@@ -19,6 +20,7 @@ type passwordChange struct {
 	password    string
 	replaces    bool // an old password stops working
 	disconnect  bool
+	isNew       bool // the user has had no credential
 }
 
 // addOthers makes the change replace the user's credentials for other mechanisms, which would still accept the old
@@ -51,6 +53,7 @@ func (p *passwordChange) apply(ctx context.Context, h command.Host, a *admin.Cli
 		}
 	}
 	switch {
+	case p.isNew:
 	case p.disconnect:
 		fmt.Fprintf(h.Err, "ending the connections, sessions and delegation tokens of %q\n", user)
 	case p.replaces:
@@ -75,7 +78,7 @@ func warnOfKeptSessions(ctx context.Context, h command.Host, a *admin.Client, us
 }
 
 // setUserPassword is the work of `ottla user create`.
-func setUserPassword(ctx context.Context, h command.Host, a *admin.Client, change passwordChange) error {
+func setUserPassword(ctx context.Context, h command.Host, a *admin.Client, change passwordChange, yes bool) error {
 	wanted := change.credentials[0]
 	existing, err := a.ListCredentials(ctx, wanted.User)
 	if err != nil && change.disconnect { // otherwise the credentials only add a note
@@ -89,10 +92,19 @@ func setUserPassword(ctx context.Context, h command.Host, a *admin.Client, chang
 	}
 	if len(existing) > 0 && userdelete.IsOwnerKey(wanted.User) {
 		facts := userdelete.Find(ctx, a, wanted.User)
-		if err := warnAndConfirm(ctx, h, facts.LoginWarnings(), false); err != nil {
+		if err := warnAndConfirm(ctx, h, facts.LoginWarnings(), yes); err != nil {
 			return err
 		}
 	}
+	state := aclcheck.ReadLogins(ctx, a)
+	checked := aclcheck.PasswordChange{User: wanted.User, Mechanism: wanted.Mechanism, Disconnect: change.disconnect}
+	for _, c := range change.credentials {
+		checked.AlsoChanged = append(checked.AlsoChanged, c.Mechanism)
+	}
+	if err := confirmAccess(ctx, h, aclcheck.CheckPassword(checked, state), yes); err != nil {
+		return err
+	}
+	change.isNew = len(existing) == 0
 	if err := change.apply(ctx, h, a); err != nil {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/client/aclcheck"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/security/acl"
@@ -77,6 +78,7 @@ func (c *call) acls(ctx context.Context) error {
 	}
 	switch action {
 	case "add":
+		c.warnOfAdditions(ctx, resources)
 		if err := c.addACLs(ctx, resources); err != nil {
 			return err
 		}
@@ -243,10 +245,12 @@ func (c *call) removeACLs(ctx context.Context, resources []resource) error {
 			req.Filters = append(req.Filters, f)
 		}
 	}
+	before := aclcheck.Read(ctx, c.admin, aclcheck.Change{})
 	resp, err := req.RequestWith(ctx, c.client)
 	if err != nil {
 		return err
 	}
+	c.warnOfRemovals(req, resp, before)
 	for _, r := range resp.Results {
 		err = cmp.Or(err, admin.ResponseError(r.ErrorCode, r.ErrorMessage))
 	}

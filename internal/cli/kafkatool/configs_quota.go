@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/client/aclcheck"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/userdelete"
 	"ottla.dev/ottla/internal/text/java"
@@ -56,6 +57,7 @@ func (c *call) alterQuotas(ctx context.Context, entities []entity, changes map[s
 		(len(change.Ops) > 0 || len(entities) > 1 || entities[0].kind != "users" || entities[0].isDefault) {
 		return errors.New("SCRAM credentials belong to one named user, and cannot be altered together with quotas")
 	}
+	c.warnOfPasswords(ctx, entities[0].name, mechanisms, changes)
 	for _, mechanism := range mechanisms { // a request can change one credential of a user
 		if err := c.alterCredential(ctx, entities[0].name, mechanism, changes[mechanism]); err != nil {
 			return err
@@ -110,6 +112,17 @@ func (c *call) alterCredential(ctx context.Context, user, name string, value *st
 		return cmp.Or(err, admin.ErrNoResult)
 	}
 	return c.target.Repeats.Filter(kmsg.AlterUserSCRAMCredentials, admin.WithMessage(r.Err, r.ErrMessage))
+}
+
+func (c *call) warnOfPasswords(ctx context.Context, user string, mechanisms []string, changes map[string]*string) {
+	var findings []aclcheck.Finding
+	for _, mechanism := range mechanisms {
+		if changes[mechanism] != nil {
+			change := aclcheck.PasswordChange{User: user, Mechanism: mechanism, AlsoChanged: mechanisms}
+			findings = append(findings, aclcheck.CheckPassword(change, aclcheck.ReadLogins(ctx, c.admin))...)
+		}
+	}
+	c.warnOfAccess(slices.Compact(findings))
 }
 
 // warnOfDeletion says what depends on a user who is about to lose the last credential.

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 	"golang.org/x/sync/errgroup"
 
+	"ottla.dev/ottla/internal/client/aclcheck"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/apply/manifest"
 	"ottla.dev/ottla/internal/client/apply/plan"
@@ -160,6 +161,9 @@ func (r *reader) readAccess(ctx context.Context, changes []*plan.Change) error {
 	}
 	if access.LacksRanges, err = r.lacksRanges(ctx); err != nil {
 		return err
+	}
+	if change := plan.ACLChange(changes, r.want, r.have.Set); len(change.Added)+len(change.Removed) > 0 {
+		access.Checked = aclcheck.Read(ctx, r.admin(), change)
 	}
 	access.ServiceTopics, err = r.serviceTopics(ctx)
 	r.have.Access = access

@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/client/aclcheck"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
@@ -298,6 +299,13 @@ func settleACL(r *web.Request, b acl.Binding, listed bool) {
 	})
 }
 
+// findingNotices shows the warnings that the commands have for the same change.
+func findingNotices(r *web.Request, change aclcheck.Change) ui.Node {
+	return ui.Map(aclcheck.Find(r.Ctx, r.Admin, change), func(f aclcheck.Finding) ui.Node {
+		return ui.Notice(ui.Warn, ui.E("div.sentence", f.Text))
+	})
+}
+
 func planAddACLs(r *web.Request) (*web.Plan, error) {
 	add, err := parseACLs(r)
 	if err != nil {
@@ -322,6 +330,7 @@ func planAddACLs(r *web.Request) (*web.Plan, error) {
 				),
 			),
 			notice,
+			findingNotices(r, aclcheck.Change{Added: add}),
 			describe(add),
 		},
 		Apply: func() error {
@@ -355,7 +364,9 @@ func planDeleteACL(r *web.Request) (*web.Plan, error) {
 		Danger:  true,
 		Command: aclCommand(r, "remove", remove),
 		Done:    "Removed the ACL.",
-		Preview: []ui.Node{ui.Notice(ui.Warn, effect), describe(remove)},
+		Preview: []ui.Node{
+			ui.Notice(ui.Warn, effect), findingNotices(r, aclcheck.Change{Removed: remove}), describe(remove),
+		},
 		Apply: func() error {
 			_, err := r.Admin.DeleteACLs(r.Ctx, remove)
 			if err == nil {

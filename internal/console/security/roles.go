@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/client/aclcheck"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
@@ -186,7 +187,11 @@ func planAddMember(r *web.Request) (*web.Plan, error) {
 		Button:  "Add member",
 		Command: r.CommandOn("role add", []string{role.Name, b.Principal}),
 		Done:    "Added " + b.Principal + " to " + role.Name + ".",
-		Preview: []ui.Node{switchNotice(r), ui.Facts("Rights of the role", rightsOf(role))},
+		Preview: []ui.Node{
+			switchNotice(r),
+			findingNotices(r, aclcheck.Change{Added: []acl.Binding{b}}),
+			ui.Facts("Rights of the role", rightsOf(role)),
+		},
 		Apply: func() error {
 			_, err := r.Admin.CreateACLs(r.Ctx, []acl.Binding{b})
 			if err == nil {
@@ -215,6 +220,7 @@ func planRemoveMember(r *web.Request) (*web.Plan, error) {
 		Preview: []ui.Node{
 			ui.If(b.Principal == "User:"+r.User, ui.Notice(ui.Bad, "You are logged in as this user.")),
 			ui.Notice(ui.Warn, "The user loses the role's rights at once, unless its OAuth token names the role."),
+			findingNotices(r, aclcheck.Change{Removed: []acl.Binding{b}}),
 			ui.Facts("Rights of the role", rightsOf(role)),
 		},
 		Apply: func() error {

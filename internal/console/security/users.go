@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/client/aclcheck"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/userdelete"
 	"ottla.dev/ottla/internal/console/ui"
@@ -176,6 +177,10 @@ func planUser(r *web.Request) (*web.Plan, error) {
 		mechanisms = []string{r.Value("mechanism")}
 		plan.Title = "Create user " + name
 		plan.Done = "Created user " + name + "."
+		change := aclcheck.PasswordChange{User: name, Mechanism: mechanisms[0]}
+		for _, f := range aclcheck.CheckPassword(change, aclcheck.ReadLogins(r.Ctx, r.Admin)) {
+			plan.Done += " Warning: " + strings.Replace(f.Text+".", "?.", "?", 1)
+		}
 	case err != nil:
 		return nil, err
 	}

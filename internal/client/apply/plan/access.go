@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"ottla.dev/ottla/internal/client/aclcheck"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/apply/manifest"
 	"ottla.dev/ottla/internal/kafka/config"
@@ -41,6 +42,8 @@ type Access struct {
 	NodeMechanisms []string
 	// ServiceTopics has the topics in which a registry, Connect, SQL or the Iceberg catalog keeps its state.
 	ServiceTopics []string
+	// Checked is the state for the checks that the plan shares with the commands and the console.
+	Checked aclcheck.State
 }
 
 // Iterations returns the iterations with which to store a user's credential.

@@ -3,6 +3,7 @@ package plan
 import (
 	"slices"
 
+	"ottla.dev/ottla/internal/client/aclcheck"
 	"ottla.dev/ottla/internal/client/apply/manifest"
 	"ottla.dev/ottla/internal/kafka/configcheck"
 )
@@ -24,6 +25,32 @@ func texts(configs manifest.Config) map[string]string {
 func (c *Change) NeedsDefaults() bool {
 	return (c.Kind == manifest.Topics || c.Kind == manifest.Brokers) &&
 		configcheck.NeedsDefaults(c.Kind.Level(), slices.Concat(c.Set, c.Unset))
+}
+
+// ACLChange returns what some changes do to the ACLs.
+func ACLChange(changes []*Change, want, have *manifest.Set) aclcheck.Change {
+	change := aclcheck.Change{NewUsers: names(want.Users), NewTopics: names(want.Topics)}
+	for _, c := range changes {
+		switch {
+		case c.Kind != manifest.ACLs:
+		case c.Action == Delete:
+			change.Removed = append(change.Removed, have.ACLs[c.Name])
+		default:
+			change.Added = append(change.Added, want.ACLs[c.Name])
+		}
+	}
+	return change
+}
+
+// checkACLs adds the findings that the commands and the console have for the same ACLs. compareAccess reports the
+// resources that become open, because it knows the rights that result from the whole plan.
+func (p *planner) checkACLs() {
+	change := ACLChange(p.Changes, p.want, p.have.Set)
+	for _, f := range aclcheck.Check(change, p.have.Access.Checked) {
+		if f.Severity != aclcheck.Opening {
+			p.note(manifest.Key{Kind: manifest.ACLs, Name: f.Principal}, "%s", f.Text)
+		}
+	}
 }
 
 // checkConfigs adds the findings that the commands and the console have for the same changes. compareRetention adds

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"ottla.dev/ottla/internal/client/aclcheck"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/apply/manifest"
 	"ottla.dev/ottla/internal/kafka/config"
@@ -145,16 +146,13 @@ func resourcesOfService(topic string) []resource {
 	return append(others[topic], resource{acl.Topic, topic})
 }
 
-// anonymous is the principal of every client that does not log in.
-const anonymous = "User:ANONYMOUS"
-
 // compareAccess finds the resources that become open, and the nodes and services that may be shut out.
 func (p *planner) compareAccess() {
 	users := newDependents(p.have)
 	for _, right := range p.Rights {
 		key := manifest.Key{Kind: manifest.ACLs, Name: right.Principal}
-		if right.Gained && (right.Principal == acl.Everyone || right.Principal == anonymous) {
-			p.risk(key, "a resource becomes open: %s", right)
+		if right.Gained && aclcheck.IsPublic(right.Principal) {
+			p.risk(key, "%s: %s", aclcheck.BecomesOpen, right)
 		} else if reason := users.needs(right); reason != "" {
 			p.risk(key, "%s: %s", reason, right)
 		}

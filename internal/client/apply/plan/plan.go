@@ -214,6 +214,7 @@ func Make(want *manifest.Set, have *State, options Options) *Plan {
 	p.compareRetention()
 	p.compareAccess()
 	p.checkConfigs()
+	p.checkACLs()
 	p.checkEmptyLists()
 	p.checkValidation()
 	slices.SortStableFunc(p.Changes, func(a, b *Change) int { return cmp.Compare(a.Phase, b.Phase) })

@@ -1,0 +1,61 @@
+package aclcheck_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"ottla.dev/ottla/internal/client/aclcheck"
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/security/acl"
+)
+
+func reads(principal, topic string, permission acl.Permission) []acl.Binding {
+	return []acl.Binding{{
+		Type: acl.Topic, Name: topic, Pattern: acl.Literal, Principal: principal, Host: acl.Wildcard,
+		Operation: acl.Read, Permission: permission,
+	}}
+}
+
+func TestAFindingDependsOnWhatIsKnown(t *testing.T) {
+	allow := reads("User:carl", "logs", acl.Allow)
+	deny := aclcheck.Change{Added: reads("User:carl", "logs", acl.Deny)}
+	carol := []admin.Credential{{User: "carol"}}
+	secrets := map[string]admin.TopicRole{"connect-configs": admin.ConnectConfigsTopic}
+	for name, c := range map[string]struct {
+		change aclcheck.Change
+		state  aclcheck.State
+		want   string // "" for no finding
+	}{
+		"nothing is known": {change: deny},
+		"near name":        {deny, aclcheck.State{Credentials: carol, KnowsCredentials: true}, `did you mean "carol"?`},
+		"no passwords":     {change: deny, state: aclcheck.State{KnowsCredentials: true}},
+		"user of OAuth": {
+			change: deny,
+			state:  aclcheck.State{Credentials: carol, KnowsCredentials: true, ACLs: allow},
+		},
+		"numbered user": {
+			change: aclcheck.Change{Added: reads("User:app2", "logs", acl.Allow)},
+			state:  aclcheck.State{Credentials: []admin.Credential{{User: "app1"}}, KnowsCredentials: true},
+		},
+		"internal topic is denied": {
+			change: aclcheck.Change{Added: reads("User:carl", "*", acl.Allow)},
+			state:  aclcheck.State{ServiceTopics: secrets, ACLs: reads("User:*", "connect-configs", acl.Deny)},
+		},
+		"internal topic by name": {
+			change: aclcheck.Change{Added: reads("User:carl", "connect-configs", acl.Allow)},
+			state:  aclcheck.State{ServiceTopics: secrets},
+		},
+		"last ACL": {change: aclcheck.Change{Removed: allow}, state: aclcheck.State{ACLs: allow}},
+		"last ACL of an open cluster": {
+			aclcheck.Change{Removed: allow},
+			aclcheck.State{ACLs: allow, Authorizer: acl.Config{AllowEveryone: true}},
+			aclcheck.BecomesOpen,
+		},
+	} {
+		findings := aclcheck.Check(c.change, c.state)
+		if (len(findings) == 0) != (c.want == "") || !strings.Contains(fmt.Sprint(findings), c.want) {
+			t.Errorf("%s: got %v, want %q", name, findings, c.want)
+		}
+	}
+}

@@ -1,0 +1,62 @@
+package aclcheck
+
+import (
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/internal/client/admin"
+)
+
+// A PasswordChange sets the password of a user, who need not exist.
+type PasswordChange struct {
+	User string
+	// Mechanism is the mechanism that the user is meant to log in with.
+	Mechanism string
+	// AlsoChanged has the other mechanisms whose credentials the same command replaces or deletes.
+	AlsoChanged []string
+	// Disconnect is set if the command ends the user's sessions, which shows that the user is meant to exist.
+	Disconnect bool
+}
+
+// CheckPassword returns the findings on a new password.
+func CheckPassword(change PasswordChange, state State) []Finding {
+	var r report
+	principal := "User:" + change.User
+	if state.IsNewUser(change.User) {
+		switch hint := state.SimilarUser(change.User); {
+		case change.Disconnect:
+			r.add(Mistake, principal, "%q is a new user, so no old password stops working and no connection ends%s",
+				change.User, hint)
+		case hint != "":
+			r.add(Notice, principal, "%q is a new user, so no old password stops working%s", change.User, hint)
+		}
+	}
+	if len(state.Mechanisms) > 0 && !slices.Contains(state.Mechanisms, change.Mechanism) {
+		r.add(Notice, principal, "%q cannot log in with %s yet, because no listener enables it; "+
+			"the brokers' sasl.enabled.mechanisms has %s", change.User, change.Mechanism,
+			strings.Join(state.Mechanisms, ", "))
+	}
+	for _, c := range state.Credentials {
+		isChanged := c.Mechanism == change.Mechanism || slices.Contains(change.AlsoChanged, c.Mechanism)
+		if c.User == change.User && !isChanged {
+			r.add(Notice, principal, "the %s password of %q stays valid; if it has leaked, "+
+				"`ottla user create --disconnect` replaces the passwords of all mechanisms", c.Mechanism, c.User)
+		}
+	}
+	return r.findings
+}
+
+// IsNewUser reports whether a user is known to have no credential.
+func (s State) IsNewUser(user string) bool {
+	return s.KnowsCredentials && !slices.Contains(usersOf(s.Credentials), user)
+}
+
+// SimilarUser returns "; did you mean …?" with the user of whose name user is probably a misspelling, or "".
+func (s State) SimilarUser(user string) string { return didYouMean(user, usersOf(s.Credentials)) }
+
+func usersOf(credentials []admin.Credential) (users []string) {
+	for _, c := range credentials {
+		users = append(users, c.User)
+	}
+	return users
+}
