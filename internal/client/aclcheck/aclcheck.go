@@ -5,6 +5,11 @@
 // the same words. A finding never rejects a change.
 //
 // Check and CheckPassword are pure. read.go has the requests that fill a State.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/cli/services -run TestEveryWayOfAddingAnACLHasTheSameFinding
+//	go test ./internal/cli -run TestTranscripts/access_slips
 package aclcheck
 
 import (

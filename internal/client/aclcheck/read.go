@@ -48,7 +48,8 @@ func Read(ctx context.Context, a *admin.Client, change Change) (s State) {
 
 // ReadLogins returns the state that CheckPassword needs.
 func ReadLogins(ctx context.Context, a *admin.Client) (s State) {
-	if s.readCredentials(ctx, a); s.KnowsCredentials {
+	s.readCredentials(ctx, a)
+	if s.KnowsCredentials {
 		s.readBrokers(ctx, a)
 	}
 	return s
