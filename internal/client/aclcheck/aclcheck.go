@@ -9,7 +9,7 @@
 // To run the main tests of this package:
 //
 //	go test ./internal/cli/services -run TestEveryWayOfAddingAnACLHasTheSameFinding
-//	go test ./internal/cli -run TestTranscripts/access_slips
+//	go test ./internal/cli -run TestTranscripts
 package aclcheck
 
 import (
