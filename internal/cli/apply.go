@@ -129,6 +129,7 @@ func (a *applyCommand) finish(ctx context.Context, cluster *apply.Cluster, run *
 		printPlan(a.host.Out, run)
 	}
 	warnOfDeletedUsers(ctx, a.host, a.target.Admin(cluster.Client), run.Changes)
+	warnOfDeletedTopics(ctx, a.host, a.target.Admin(cluster.Client), run.Changes)
 	if a.execute && len(run.Changes) > 0 && !run.Refused {
 		return a.executePlan(ctx, cluster, run)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"ottla.dev/ottla/internal/cli/command"
+	"ottla.dev/ottla/internal/cli/deletion"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/explain"
@@ -71,12 +72,12 @@ func oneOf(filter []string, word string) bool {
 }
 
 func newGroupDelete(h command.Host, c *command.Cluster) *cobra.Command {
-	var lenient bool
+	var lenient, yes bool
 	cmd := &cobra.Command{
 		Use:   "delete GROUP…",
 		Short: "Delete groups and their offsets",
-		Long: "Deletes groups and their committed offsets. There is no confirmation prompt, and the deletion\n" +
-			"cannot be undone. A group that has members is not deleted.",
+		Long: "Deletes groups and their committed offsets. A group that has members is not deleted.\n\n" +
+			deletionLong,
 		Example: "  ottla group delete billing",
 		Args:    command.Arguments(1, -1),
 
@@ -84,6 +85,9 @@ func newGroupDelete(h command.Host, c *command.Cluster) *cobra.Command {
 
 		RunE: func(cmd *cobra.Command, names []string) error {
 			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+				if err := h.WarnAndConfirm(ctx, deletion.Groups(ctx, a, names), yes); err != nil {
+					return err
+				}
 				resp, err := a.DeleteGroups(ctx, names...)
 				if len(resp) == 0 && err != nil {
 					return admin.Unshard(err)
@@ -104,6 +108,7 @@ func newGroupDelete(h command.Host, c *command.Cluster) *cobra.Command {
 		},
 	}
 	cmd.Flags().BoolVar(&lenient, "if-exists", false, "do not fail if a group does not exist")
+	command.YesFlag(cmd, &yes)
 	return cmd
 }
 

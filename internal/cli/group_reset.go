@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/internal/cli/command"
+	"ottla.dev/ottla/internal/cli/deletion"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/text/timetext"
 )
@@ -19,7 +20,10 @@ const resetLong = `Resets the committed offsets of a group. Its consumers must b
 Without --execute, only the plan is printed: group, topic, partition, committed offset and
 new offset. An out-of-range offset is clamped to the log start or end offset. A group that
 does not exist is created, as a share group with --share. For a share group the start offsets
-are reset, and the delivery counts and acknowledgements after them are forgotten.`
+are reset, and the delivery counts and acknowledgements after them are forgotten.
+
+With --execute, the command first says how many records the group will skip or read again. On a
+terminal it then asks for confirmation; in a script it goes on.`
 
 // resetFlags are the flags of reset-offsets.
 type resetFlags struct {
@@ -28,7 +32,7 @@ type resetFlags struct {
 	back          time.Duration
 	topics        []string
 	all, execute  bool
-	share         bool
+	share, yes    bool
 	command.Output
 }
 
@@ -69,6 +73,7 @@ func newGroupResetOffsets(h command.Host, c *command.Cluster) *cobra.Command {
 	cmd.Flags().BoolVar(&f.all, "all-topics", false, "select all topics for which the group has committed offsets")
 	cmd.Flags().BoolVar(&f.execute, "execute", false, "apply the plan instead of only printing it")
 	cmd.Flags().BoolVar(&f.share, "share", false, "create the group as a share group if it does not exist")
+	command.YesFlag(cmd, &f.yes)
 	f.AddFlag(cmd)
 	return cmd
 }
@@ -109,6 +114,9 @@ func (f *resetFlags) spec(group string, isSet func(string) bool) (spec admin.Res
 func resetOffsets(ctx context.Context, h command.Host, a *admin.Client, spec admin.ResetSpec, f resetFlags) error {
 	changes, err := a.PlanReset(ctx, spec)
 	if err == nil && f.execute {
+		err = h.WarnAndConfirm(ctx, deletion.Reset(changes), f.yes)
+	}
+	if err == nil && f.execute {
 		err = a.ResetOffsets(ctx, spec.Group, changes)
 	}
 	if err != nil {
@@ -139,12 +147,13 @@ func parseSelection(args []string, all bool) (selection admin.PartitionSet, err 
 
 func newGroupDeleteOffsets(h command.Host, c *command.Cluster) *cobra.Command {
 	var topics []string
-	var all bool
+	var all, yes bool
 	cmd := &cobra.Command{
 		Use:   "delete-offsets GROUP",
 		Short: "Delete committed offsets of a group",
-		Long: "Deletes committed offsets of a group, without a confirmation prompt. Offsets of a topic that\n" +
-			"the group's members subscribe to cannot be deleted. A share group must have no members, and\nloses its state for whole topics.",
+		Long: "Deletes committed offsets of a group. Offsets of a topic that the group's members subscribe to\n" +
+			"cannot be deleted. A share group must have no members, and loses its state for whole topics.\n\n" +
+			deletionLong,
 		Example: "  ottla group delete-offsets billing --topic orders\n  ottla group delete-offsets billing --topic orders:0",
 		Args:    command.Arguments(1, 1),
 
@@ -156,6 +165,9 @@ func newGroupDeleteOffsets(h command.Host, c *command.Cluster) *cobra.Command {
 				return err
 			}
 			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
+				if err := h.WarnAndConfirm(ctx, deletion.Offsets(ctx, a, args[0], selection), yes); err != nil {
+					return err
+				}
 				deleted, err := a.DeleteOffsets(ctx, args[0], selection)
 				for _, tp := range deleted {
 					fmt.Fprintf(h.Out,
@@ -168,5 +180,6 @@ func newGroupDeleteOffsets(h command.Host, c *command.Cluster) *cobra.Command {
 	cmd.Flags().StringArrayVar(&topics, "topic", nil,
 		"`topic` whose offsets to delete, optionally with partitions as in orders:0,1 (may be repeated)")
 	cmd.Flags().BoolVar(&all, "all-topics", false, "select all topics for which the group has committed offsets")
+	command.YesFlag(cmd, &yes)
 	return cmd
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/cli/command"
+	"ottla.dev/ottla/internal/cli/deletion"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/text/human"
 )
@@ -150,7 +151,7 @@ func newTopicDeleteRecords(h command.Host, c *command.Cluster) *cobra.Command {
 		Short: "Delete the oldest records of topics",
 		Long: "Deletes the records before an offset or a time. The deletion cannot be undone. The topics\n" +
 			"remain, and their end offsets do not change. Columns: topic, partition, new log start offset.\n\n" +
-			guardLong,
+			deletionLong,
 		Example: "  ottla topic delete-records orders --before 2026-11-01T00:00:00Z\n" +
 			"  ottla topic delete-records orders:0,2 --before latest",
 		Args: command.Arguments(1, -1),
@@ -166,15 +167,19 @@ func newTopicDeleteRecords(h command.Host, c *command.Cluster) *cobra.Command {
 				return err
 			}
 			topics := slices.Collect(maps.Keys(selection))
-			if err := guard.check(cmd.Context(), h, c, admin.TopicChange{DeleteRecords: true}, topics...); err != nil {
+			var cut kadm.Offsets // records that arrive while the user is asked are kept
+			err = guard.checkDeletion(cmd.Context(), h, c, admin.TopicChange{DeleteRecords: true}, topics,
+				func(ctx context.Context, a *admin.Client) (_ []string, err error) {
+					if cut, err = planDeleteRecords(ctx, a, selection, before); err != nil {
+						return nil, err
+					}
+					return deletion.Records(ctx, a, cut, before), nil
+				})
+			if err != nil {
 				return err
 			}
 			return c.WithKadm(cmd.Context(), func(ctx context.Context, adm *kadm.Client) error {
-				scope, err := admin.SelectPartitions(ctx, adm, selection)
-				if err != nil {
-					return err
-				}
-				items, err := deleteRecords(ctx, adm, scope, before)
+				items, err := deleteRecords(ctx, adm, cut)
 				return f.PrintPartial(h.Out, items, err)
 			})
 		},
@@ -186,13 +191,19 @@ func newTopicDeleteRecords(h command.Host, c *command.Cluster) *cobra.Command {
 	return cmd
 }
 
-func deleteRecords(
-	ctx context.Context, adm *kadm.Client, scope kadm.TopicsSet, before string,
-) (items []trimmed, err error) {
-	cut, err := admin.PlanDeleteRecords(ctx, adm, scope, before)
+func planDeleteRecords(
+	ctx context.Context, a *admin.Client, selection admin.PartitionSet, before string,
+) (kadm.Offsets, error) {
+	ctx, cancel := a.Step(ctx)
+	defer cancel()
+	scope, err := admin.SelectPartitions(ctx, a.Kadm(), selection)
 	if err != nil {
 		return nil, err
 	}
+	return admin.PlanDeleteRecords(ctx, a.Kadm(), scope, before)
+}
+
+func deleteRecords(ctx context.Context, adm *kadm.Client, cut kadm.Offsets) (items []trimmed, err error) {
 	resp, err := admin.Retry(ctx, func() (kadm.DeleteRecordsResponses, error) {
 		return adm.DeleteRecords(ctx, cut)
 	})

@@ -14,7 +14,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/cli/command"
+	"ottla.dev/ottla/internal/cli/deletion"
+	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/apply/manifest"
+	"ottla.dev/ottla/internal/client/apply/plan"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/trash"
@@ -44,7 +48,7 @@ func newTopicDelete(h command.Host, c *command.Cluster) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "delete TOPIC…",
 		Short:   "Delete topics and their records",
-		Long:    topicDeleteLong + guardLong,
+		Long:    topicDeleteLong + deletionLong,
 		Example: "  ottla topic delete orders\n  ottla topic delete orders --erase",
 
 		ValidArgsFunction: c.CompleteTopics(0),
@@ -55,7 +59,11 @@ func newTopicDelete(h command.Host, c *command.Cluster) *cobra.Command {
 				return fmt.Errorf("%s is an internal topic: deleting it loses committed offsets or transaction state; "+
 					"use --internal to delete it anyway", names[at])
 			}
-			if err := guard.check(cmd.Context(), h, c, admin.TopicChange{Delete: true}, names...); err != nil {
+			err := guard.checkDeletion(cmd.Context(), h, c, admin.TopicChange{Delete: true}, names,
+				func(ctx context.Context, a *admin.Client) ([]string, error) {
+					return deletion.Topics(ctx, a, names, d.erase), nil
+				})
+			if err != nil {
 				return err
 			}
 			return c.WithClient(cmd.Context(), func(ctx context.Context, client *kgo.Client) error {
@@ -160,5 +168,21 @@ func (d topicDeletion) printDeadlines(ctx context.Context, client *kgo.Client, d
 		fmt.Fprintf(d.h.Err,
 			"`ottla topic undelete %s` brings it back until %s (%v), unless its disk space is needed\n",
 			human.ShellWord(t.Name), human.Time(t.Deadline.UnixMilli()), t.Deadline.Sub(t.Deleted))
+	}
+}
+
+// warnOfDeletedTopics says who uses the topics that `ottla apply` prunes.
+func warnOfDeletedTopics(ctx context.Context, h command.Host, a *admin.Client, changes []*plan.Change) {
+	var topics []string
+	for _, c := range changes {
+		if c.Kind == manifest.Topics && c.Action == plan.Delete {
+			topics = append(topics, c.Name)
+		}
+	}
+	if len(topics) == 0 {
+		return
+	}
+	for _, w := range deletion.Topics(ctx, a, topics, false) {
+		h.Warn("%s", output.Escape(w))
 	}
 }

@@ -16,6 +16,10 @@ import (
 const guardLong = "If that harms an internal topic of Kafka, the schema registry, Connect or SQL, the command says\n" +
 	"what would be lost. On a terminal it then asks for confirmation; in a script it goes on."
 
+// deletionLong is guardLong for a command that deletes topics, records or offsets.
+const deletionLong = "The command first says what would be lost, and who uses it. On a terminal it then asks for\n" +
+	"confirmation; in a script it goes on."
+
 // configGuardLong is guardLong for a command that changes configs.
 const configGuardLong = "The command warns if the change has no effect, can delete records, turns off a safeguard\n" +
 	"such as backups, or harms an internal topic. On a terminal it asks before a harmful change; in a\n" +
@@ -65,6 +69,30 @@ func (g *topicGuard) check(
 		harmful = warnOfFindings(ctx, h, c, entity{kmsg.ConfigResourceTypeTopic, topic}, change.Configs) || harmful
 	}
 	return g.confirm(ctx, h, harmful)
+}
+
+// checkDeletion is check for the deletion of topics or records. review returns the warnings on what users lose.
+func (g *topicGuard) checkDeletion(
+	ctx context.Context, h command.Host, c *command.Cluster, change admin.TopicChange, topics []string,
+	review func(context.Context, *admin.Client) ([]string, error),
+) error {
+	var warnings []string
+	err := c.WithAdmin(ctx, func(ctx context.Context, a *admin.Client) error {
+		risks, err := a.TopicRisks(ctx, change, topics...)
+		if err != nil {
+			return err
+		}
+		for _, risk := range risks {
+			warnings = append(warnings, risk.String())
+		}
+		losses, err := review(ctx, a)
+		warnings = append(warnings, losses...)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return h.WarnAndConfirm(ctx, warnings, g.yes)
 }
 
 // checkConfigs is check for changes to the configs of any entity.

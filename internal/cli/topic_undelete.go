@@ -7,11 +7,14 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/cli/command"
+	"ottla.dev/ottla/internal/cli/deletion"
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/trash"
 	"ottla.dev/ottla/internal/text/human"
@@ -37,7 +40,8 @@ func newTopicUndelete(h command.Host, c *command.Cluster) *cobra.Command {
 				resp, err := operation.Call[trash.UndeleteResponse](ctx, client, trash.UndeleteOperation, req)
 				if err != nil {
 					err = c.Repeats.Explain(kmsg.DescribeCluster, err, "ottla topic list") // it carries the operation
-					return fmt.Errorf("cannot undelete %s: %w", req.Name, err)
+					err = fmt.Errorf("cannot undelete %s: %w", req.Name, err)
+					return withUndeleteSteps(ctx, c.Admin(client), req, err)
 				}
 				for _, text := range resp.Warnings {
 					command.Warning(h.Err, "%s", text)
@@ -51,6 +55,18 @@ func newTopicUndelete(h command.Host, c *command.Cluster) *cobra.Command {
 	cmd.Flags().StringVar(&req.As, "as", "", "new `name` of the topic, for when another topic has taken the old one")
 	cmd.Flags().StringVar(&req.ID, "id", "", "topic `ID`, for when several deleted topics have the name")
 	return cmd
+}
+
+// withUndeleteSteps adds the way on to the error of an undelete, if another topic has taken the name. The brokers
+// reject an ambiguous request before they look at the name.
+func withUndeleteSteps(ctx context.Context, a *admin.Client, req trash.UndeleteRequest, err error) error {
+	if req.As != "" || !errors.Is(err, kerr.TopicAlreadyExists) && !errors.Is(err, kerr.InvalidRequest) {
+		return err
+	}
+	if steps := deletion.UndeleteSteps(ctx, a, req.Name, req.ID); steps != "" {
+		return fmt.Errorf("%w\n%s", err, steps)
+	}
+	return err
 }
 
 // topicDeleted is a row of `topic list --deleted`.

@@ -51,7 +51,7 @@ func newUserDelete(h command.Host, c *command.Cluster) *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVarP(&d.mechanism, "mechanism", "m", "", "delete only the credential for this `mechanism`")
-	cmd.Flags().BoolVar(&d.yes, "yes", false, "do not ask for confirmation")
+	command.YesFlag(cmd, &d.yes)
 	return cmd
 }
 
@@ -74,7 +74,7 @@ func (d *userDeletion) run(ctx context.Context, a *admin.Client, user string) er
 		if len(kept) > 0 {
 			warnings = facts.LoginWarnings()
 		}
-		if err := warnAndConfirm(ctx, d.Host, warnings, d.yes); err != nil {
+		if err := d.WarnAndConfirm(ctx, warnings, d.yes); err != nil {
 			return err
 		}
 	}
@@ -90,17 +90,6 @@ func (d *userDeletion) run(ctx context.Context, a *admin.Client, user string) er
 		fmt.Fprintf(d.Err, "ending %s\n", human.Count(open, "connection or session", "connections and sessions"))
 	}
 	return nil
-}
-
-// warnAndConfirm prints warnings. If there are any, it asks a user at a terminal whether to go on.
-func warnAndConfirm(ctx context.Context, h command.Host, warnings []string, isConfirmed bool) error {
-	for _, w := range warnings {
-		h.Warn("%s", output.Escape(w))
-	}
-	if len(warnings) == 0 || isConfirmed {
-		return nil
-	}
-	return h.Confirm(ctx)
 }
 
 // warnOfDeletedUsers says what depends on the users that `ottla apply` prunes. The plan itself shows their ACLs.

@@ -92,7 +92,7 @@ func setUserPassword(ctx context.Context, h command.Host, a *admin.Client, chang
 	}
 	if len(existing) > 0 && userdelete.IsOwnerKey(wanted.User) {
 		facts := userdelete.Find(ctx, a, wanted.User)
-		if err := warnAndConfirm(ctx, h, facts.LoginWarnings(), yes); err != nil {
+		if err := h.WarnAndConfirm(ctx, facts.LoginWarnings(), yes); err != nil {
 			return err
 		}
 	}

@@ -9,7 +9,10 @@ import (
 	"os"
 	"strings"
 
+	"github.com/spf13/cobra"
 	"golang.org/x/term"
+
+	"ottla.dev/ottla/internal/cli/output"
 )
 
 // Confirm asks a user at a terminal whether to go on, and fails unless the answer is yes. It does not ask a script.
@@ -18,6 +21,22 @@ func (h Host) Confirm(ctx context.Context) error {
 		return nil
 	}
 	return Confirm(ctx, h.In, h.Err)
+}
+
+// WarnAndConfirm prints warnings. If there are any, it asks a user at a terminal whether to go on.
+func (h Host) WarnAndConfirm(ctx context.Context, warnings []string, isConfirmed bool) error {
+	for _, w := range warnings {
+		h.Warn("%s", output.Escape(w))
+	}
+	if len(warnings) == 0 || isConfirmed {
+		return nil
+	}
+	return h.Confirm(ctx)
+}
+
+// YesFlag adds the flag that answers the question of WarnAndConfirm.
+func YesFlag(cmd *cobra.Command, yes *bool) {
+	cmd.Flags().BoolVar(yes, "yes", false, "do not ask for confirmation")
 }
 
 // ReadPassword asks a user at a terminal for a password, without showing it. It returns "" to a script.

@@ -54,6 +54,7 @@ type offsetsFlags struct {
 	format         *output.Format
 	set            string
 	reset, execute bool
+	yes            bool
 }
 
 func newOffsets(h command.Host) *cobra.Command {
@@ -71,6 +72,7 @@ func newOffsets(h command.Host) *cobra.Command {
 	cmd.Flags().StringVar(&f.set, "set", "", "set the offsets in this JSON `file`")
 	cmd.Flags().BoolVar(&f.reset, "reset", false, "delete all offsets")
 	cmd.Flags().BoolVar(&f.execute, "execute", false, "apply --set or --reset")
+	command.YesFlag(cmd, &f.yes)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error { return offsets(cmd.Context(), c, h, args[0], f) }
 	return cmd
 }
@@ -102,6 +104,12 @@ func offsets(ctx context.Context, c *rest.Client, h command.Host, name string, f
 	if !f.execute {
 		h.PrintDryRun()
 		return nil
+	}
+	if f.reset && len(stored) > 0 {
+		warning := "connector " + name + " loses its offsets, and will then copy its data again or skip some of it"
+		if err := h.WarnAndConfirm(ctx, []string{warning}, f.yes); err != nil {
+			return err
+		}
 	}
 	var message string
 	if f.reset {

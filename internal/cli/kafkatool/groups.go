@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"ottla.dev/ottla/internal/cli/deletion"
 	"ottla.dev/ottla/internal/client/admin"
 )
 
@@ -294,6 +295,7 @@ func (c *call) printState(ctx context.Context, g *admin.Group) error {
 const exceptions = "org.apache.kafka.common.errors."
 
 func (c *call) deleteGroups(ctx context.Context, names []string) error {
+	c.warn(deletion.Groups(ctx, c.admin, names)...)
 	results, err := c.admin.DeleteGroups(ctx, names...)
 	if err != nil {
 		return err

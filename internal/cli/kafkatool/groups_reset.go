@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"ottla.dev/ottla/internal/cli/deletion"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/text/timetext"
 )
@@ -89,6 +90,7 @@ func (c *call) resetOffsets(ctx context.Context, groups []string) (failure error
 		}
 		changes, err := c.admin.PlanReset(ctx, spec)
 		if err == nil && c.has("execute") {
+			c.warn(deletion.Reset(changes)...)
 			err = c.admin.ResetOffsets(ctx, spec.Group, changes)
 		}
 		if err != nil {
@@ -121,6 +123,7 @@ func (c *call) deleteOffsets(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	c.warn(deletion.Offsets(ctx, c.admin, c.get("group"), selection)...)
 	deleted, err := c.admin.DeleteOffsets(ctx, c.get("group"), selection)
 	if err == nil {
 		c.printf("Request succeeded for deleting offsets from group %s.", c.get("group"))

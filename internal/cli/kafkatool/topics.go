@@ -13,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/cli/deletion"
+	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/text/java"
@@ -157,7 +159,11 @@ func (c *call) withTopics(ctx context.Context, action string, partitions int32) 
 		c.warnOfRisks(ctx, admin.TopicChange{PartitionTotal: int(partitions)}, names...)
 		return c.addPartitions(ctx, topics, partitions)
 	}
+	if len(names) > 1 || names[0] != c.get("topic") && !c.has("topic-id") {
+		c.warn("--topic is a pattern, and deletes " + strings.Join(names, ", "))
+	}
 	c.warnOfRisks(ctx, admin.TopicChange{Delete: true}, names...)
+	c.warn(deletion.Topics(ctx, c.admin, names, false)...)
 	deleted, err := c.adm.DeleteTopics(ctx, names...)
 	for _, r := range deleted.Sorted() {
 		if c.target.Repeats.Filter(kmsg.DeleteTopics, r.Err) != nil {
@@ -165,6 +171,13 @@ func (c *call) withTopics(ctx context.Context, action string, partitions int32) 
 		}
 	}
 	return err
+}
+
+// warn prints warnings on stderr, which Kafka's scripts use only for their log.
+func (c *call) warn(warnings ...string) {
+	for _, w := range warnings {
+		fmt.Fprintf(c.Err, "WARN %s\n", output.Escape(w))
+	}
 }
 
 // warnOfRisks reports on stderr what a change costs internal topics. Kafka's scripts have no option to

@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
@@ -41,6 +42,7 @@ func New(h command.Host) *cobra.Command {
 	}
 	r := &reset{host: h, connection: command.ConnectionFlags(cmd), format: command.OutputFlag(cmd)}
 	cmd.Flags().BoolVar(&r.execute, "execute", false, "apply the plan instead of only printing it")
+	command.YesFlag(cmd, &r.yes)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error { return r.run(cmd.Context(), args[0]) }
 	parent.AddCommand(cmd)
 	return parent
@@ -51,12 +53,26 @@ type reset struct {
 	connection *command.Connection
 	format     *output.Format
 	execute    bool
+	yes        bool
 }
 
 // A deletion is one row of the output.
 type deletion struct {
 	Type string `json:"type"`
 	Name string `json:"name"`
+}
+
+// apply has a timeout of its own, which starts when the user has answered.
+func (r *reset) apply(ctx context.Context, cl *kgo.Client, id string, plan runtime.ResetPlan) error {
+	warning := fmt.Sprintf("application %s loses its offsets and its state, and will write its results again; "+
+		"this cannot be undone", id)
+	if err := r.host.WarnAndConfirm(ctx, []string{warning}, r.yes); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, r.connection.Timeout())
+	defer cancel()
+	_, err := admin.Retry(ctx, func() (struct{}, error) { return struct{}{}, runtime.Reset(ctx, cl, plan) })
+	return r.connection.Explain(err)
 }
 
 func (r *reset) run(ctx context.Context, id string) error {
@@ -68,11 +84,11 @@ func (r *reset) run(ctx context.Context, id string) error {
 		return err
 	}
 	defer cl.Close()
-	ctx, cancel := context.WithTimeout(ctx, r.connection.Timeout())
+	planCtx, cancel := context.WithTimeout(ctx, r.connection.Timeout())
 	defer cancel()
 	var plan runtime.ResetPlan
-	err = admin.RetryListing(ctx, func() (err error) {
-		plan, err = runtime.PlanReset(ctx, cl, id)
+	err = admin.RetryListing(planCtx, func() (err error) {
+		plan, err = runtime.PlanReset(planCtx, cl, id)
 		return err
 	})
 	if err != nil {
@@ -97,9 +113,8 @@ func (r *reset) run(ctx context.Context, id string) error {
 		return fmt.Errorf("application %q not found: it has no group and no internal topics", id)
 	}
 	if r.execute {
-		_, err := admin.Retry(ctx, func() (struct{}, error) { return struct{}{}, runtime.Reset(ctx, cl, plan) })
-		if err != nil {
-			return r.connection.Explain(err)
+		if err := r.apply(ctx, cl, id, plan); err != nil {
+			return err
 		}
 	}
 	err = r.format.Print(r.host.Out, rows)

@@ -29,6 +29,10 @@ func CheckStore(ctx context.Context, c *admin.Client, s *admin.Cluster) (found [
 	if len(working) > 1 {
 		found = append(found, checkSharing(ctx, c, working[0], working[1:])...)
 	}
+	if checked {
+		backups, _ := c.BackupStatus(ctx) // without it, there is no point to judge
+		found = append(found, missingBackupKey(s, backups.Last)...)
+	}
 	return found, checked
 }
 

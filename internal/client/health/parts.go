@@ -32,6 +32,7 @@ func partHealth(s *admin.Cluster) (out []admin.Problem) {
 		if !isProblem {
 			continue
 		}
+		c = undeleteFirst(c)
 		switch {
 		case e.Kind.OfCluster():
 		case len(e.Nodes) == 1:

@@ -112,6 +112,17 @@ func (t *topic) readers() ui.Node {
 	return ui.E("p.muted", "No group that you may describe has committed offsets for this topic.")
 }
 
+// unread names the groups that have not read the records before some new start offsets.
+func (t *topic) unread(newStarts kadm.Offsets) (notices []ui.Node) {
+	losses, _ := t.r.Admin.RecordLosses(t.r.Ctx, newStarts) // readers says if the groups are not known
+	for _, l := range losses {
+		for _, w := range l.UnreadWarnings() {
+			notices = append(notices, ui.Notice(ui.Warn, strings.ToUpper(w[:1])+w[1:]+"."))
+		}
+	}
+	return notices
+}
+
 // queries names the persistent SQL queries that fail without the topic.
 func (t *topic) queries() (notices []ui.Node) {
 	all, _ := sqlpages.Persistent(t.r, 5*time.Second) // the user may have no right to list them
@@ -238,6 +249,8 @@ func (t *topic) planDeleteRecords() (*web.Plan, error) {
 				ui.Count(total, "record", "records")+" will be deleted. This cannot be undone.",
 				ui.If(before == "latest", "So will those that arrive before you confirm."),
 			),
+			ui.If(admin.IsFuture(before, time.Now()), ui.Notice(ui.Warn, "The time is in the future.")),
+			t.unread(newStarts),
 			ui.Rows("partitions", []string{"Partition", "Start offset", "New start offset", "Records deleted"}, rows),
 			t.readers(),
 		},

@@ -199,6 +199,8 @@ func TestChanges(t *testing.T) {
 
 	page := b.Get("/topics/orders/records/0/0")
 	b.Post("/topics/orders/delete-records", "before", "99").Has("beyond the highest end offset")
+	b.Post("/topics/orders/delete-records", "before", "2999-12-01").
+		Has("The time is in the future", "has not read 2 of these records")
 	b.Post("/topics/orders/delete-records", "before", "2", "partitions", "0-1").
 		Has("4 records will be deleted", "orders:0,1 --before 2").
 		Confirm("orders")

@@ -22,7 +22,9 @@ func File(s *config.Config) []Finding {
 	if key := config.OttlaBackupIntervalMs; s.IsSet(string(key)) && s.Long(key) == 0 && s.HasOwnStore() {
 		r.add(Caution, string(key), "%s=0 %s, unless it is also set cluster-wide", key, backupsEnd)
 	}
+	r.checkBackupKey(s)
 	r.checkAuthorizer(s)
+	r.checkAnonymousPeers(s)
 	return r.findings
 }
 
@@ -66,5 +68,35 @@ func (r *report) checkAuthorizer(s *config.Config) {
 	case a.AllowEveryone:
 		r.add(Caution, string(config.AllowEveryoneIfNoACLFound),
 			"%s=true lets every user read, change and delete all that has no ACL", config.AllowEveryoneIfNoACLFound)
+	}
+}
+
+// checkBackupKey finds scheduled backups from which a restore would have no users. A cluster without logins may have no
+// secrets at all, so it is left to `ottla doctor`, which reads what the newest backup lacks.
+func (r *report) checkBackupKey(s *config.Config) {
+	hasLogins := slices.ContainsFunc(s.Listeners(), func(l config.Listener) bool { return config.UsesSASL(l.Protocol) })
+	hasBackups := s.IsBroker() && s.Long(config.OttlaBackupIntervalMs) > 0
+	if key := config.OttlaBackupKey; hasLogins && hasBackups && s.String(key) == "" {
+		r.add(Caution, string(key), "%s is not set, so backups leave out the secrets, and a restored cluster has no "+
+			"SCRAM users and no passwords of connectors; set the same key on all brokers", key)
+	}
+}
+
+// checkAnonymousPeers finds a listener between nodes that uses TLS, but asks for no certificate. The node starts, and
+// then denies the requests of its peers, so its partitions have no followers. An ACL may allow them, so this only
+// warns.
+func (r *report) checkAnonymousPeers(s *config.Config) {
+	const anonymous = "User:ANONYMOUS"
+	a, enabled := s.Authorizer()
+	if !enabled || a.AllowEveryone || slices.Contains(a.SuperUsers, anonymous) {
+		return
+	}
+	for _, l := range s.Listeners() {
+		isForPeers := s.IsBroker() && l.Name == s.InterBroker() || slices.Contains(s.ControllerListeners(), l)
+		if isForPeers && l.Protocol == "SSL" && s.For(l.Name, "").String(config.SSLClientAuth) == "none" {
+			key := "listener.name." + strings.ToLower(l.Name) + "." + string(config.SSLClientAuth)
+			r.add(Caution, key, "listener %s asks for no certificate, so the other nodes are %s there, and this node "+
+				"denies their requests unless an ACL allows them to everyone; set %s=required", l.Name, anonymous, key)
+		}
 	}
 }

@@ -23,8 +23,8 @@ var innerLayers = map[string]string{
 	"internal/data":    "sqlstate columnar change loss twos exact < value < decode < schema changetopic",
 	"internal/engine":  "store topology < . task < event driver runtime",
 	"internal/host":    "local workcheck < .",
-	"internal/cli": "output < kafkatool < command < recordcmd servecmd < migratecmd restorecmd standbycmd < . < rest < " +
-		"hostcmd schemacmd < connectcmd < tablecmd < services sqlcmd streamscmd",
+	"internal/cli": "output deletion < kafkatool < command < recordcmd servecmd < migratecmd restorecmd standbycmd < " +
+		". < rest < hostcmd schemacmd < connectcmd < tablecmd < services sqlcmd streamscmd",
 }
 
 // groups returns the directories in the tables of ARCHITECTURE.md, whose order is that of the imports.

@@ -1,0 +1,79 @@
+package deletion
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/text/human"
+)
+
+// UndeleteSteps says how to bring a deleted topic back when another topic has taken its name. Deleting the new topic is
+// not enough while the client that has created it is running, so the steps start with what to stop. id selects the
+// deleted topic, and may be "". The result is "" if the name is free, or no such topic is kept.
+func UndeleteSteps(ctx context.Context, a *admin.Client, topic, id string) string {
+	u := findUsers(ctx, a)
+	deleted := kept(ctx, a, topic)
+	if len(deleted) == 0 || !slices.Contains(u.existing, topic) {
+		return ""
+	}
+	switch {
+	case id != "":
+	case len(deleted) == 1:
+		id = deleted[0].ID
+	default:
+		id = "ID"
+	}
+	name := human.ShellWord(topic)
+	role := admin.RoleByName(topic, func(other string) bool { return slices.Contains(u.existing, other) })
+	steps := []string{
+		u.stopStep(topic, role),
+		"run `ottla topic delete " + name + "`, which deletes the new topic",
+		"run `ottla topic undelete " + name + " --id=" + id + "`",
+		"start again what you have stopped",
+	}
+	var text strings.Builder
+	text.WriteString("To bring it back under its name:")
+	for i, step := range steps {
+		fmt.Fprintf(&text, "\n  %d. %s", i+1, step)
+	}
+	return text.String()
+}
+
+// stopStep names what would create a topic again.
+func (u *users) stopStep(topic string, role admin.TopicRole) string {
+	if service, property := ownerOf(role); service != "" {
+		return fmt.Sprintf("stop %s everywhere, because it creates the topic again; restart each node that runs it "+
+			"with %s=false", service, property)
+	}
+	step := "stop the topic's producers and consumers, because they may create it again"
+	if groups := u.groups[topic]; len(groups) > 0 {
+		step += "; its groups are " + list(groups)
+	}
+	var connectors []string
+	for _, job := range u.jobs {
+		if job.IsConnector && slices.Contains(job.Uses, topic) {
+			connectors = append(connectors, human.ShellWord(job.Name))
+		}
+	}
+	if len(connectors) > 0 {
+		step += "; for its connectors, run `ottla connect stop " + strings.Join(connectors, " ") + "`"
+	}
+	return step
+}
+
+// ownerOf returns the service that keeps its state in a topic, and the property that runs the service in a node.
+func ownerOf(role admin.TopicRole) (service, property string) {
+	switch role {
+	case admin.SchemasTopic, admin.SchemaIDsTopic:
+		return "the schema registry", "ottla.registry.enable"
+	case admin.ConnectConfigsTopic, admin.ConnectOffsetsTopic, admin.ConnectStatusTopic:
+		return "Connect", "ottla.connect.enable"
+	case admin.SQLCatalogTopic, admin.SQLReportsTopic:
+		return "SQL", "ottla.sql.enable"
+	default:
+		return "", ""
+	}
+}

@@ -1,0 +1,134 @@
+package deletion
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/servicetopic"
+	"ottla.dev/ottla/internal/text/human"
+)
+
+// users are what reads or writes topics now.
+type users struct {
+	existing []string // all topics that the user may describe
+	jobs     []servicetopic.Job
+	groups   map[string][]string // those with members, by topic
+
+	jobsErr, groupsErr error
+}
+
+// limited leaves half of the command's timeout to the deletion.
+func limited(ctx context.Context, a *admin.Client) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(ctx, a.Timeout()/2)
+}
+
+func findUsers(ctx context.Context, a *admin.Client) (u users) {
+	ctx, cancel := limited(ctx, a)
+	defer cancel()
+	u.jobsErr = u.findJobs(ctx, a)
+	u.groupsErr = u.findGroups(ctx, a)
+	return u
+}
+
+func (u *users) findJobs(ctx context.Context, a *admin.Client) (err error) {
+	meta, err := admin.ReadMetadata(ctx, admin.AnyBroker(a.Kafka()))
+	if err != nil {
+		return err
+	}
+	u.existing = meta.Topics.Names()
+	// Asking for the rights first keeps denials, which the user did not cause, out of the audit log.
+	ofServices := slices.DeleteFunc(slices.Clone(u.existing), func(topic string) bool {
+		role := admin.RoleByName(topic, func(string) bool { return false })
+		return role != admin.SQLCatalogTopic && role != admin.ConnectConfigsTopic && role != admin.ConnectStatusTopic
+	})
+	if _, denied := a.SplitByRight(ctx, kmsg.ACLOperationRead, ofServices); len(denied) > 0 {
+		return errors.New("you may not read topic " + slices.Min(denied))
+	}
+	for _, s := range servicetopic.Find(ctx, a.Kafka(), u.existing) {
+		u.jobs = append(u.jobs, s.Jobs...)
+		err = cmp.Or(err, s.Unread)
+	}
+	slices.SortFunc(u.jobs, func(a, b servicetopic.Job) int { return cmp.Compare(a.Name, b.Name) })
+	return err
+}
+
+func (u *users) findGroups(ctx context.Context, a *admin.Client) error {
+	groups, err := a.ListGroups(ctx)
+	groups = slices.DeleteFunc(groups, func(g admin.ListedGroup) bool {
+		return g.State == "Empty" || g.State == "Dead"
+	})
+	memberships := a.DescribeMemberships(ctx, groups)
+	u.groups = map[string][]string{}
+	for _, g := range groups {
+		if u.runsJob(g.Group) {
+			continue
+		}
+		err = cmp.Or(err, memberships[g.Group].Err)
+		for _, topic := range memberships[g.Group].Topics {
+			u.groups[topic] = append(u.groups[topic], g.Group)
+		}
+	}
+	return err
+}
+
+// runsJob reports whether a group is that of a known sink or SQL query, which is named instead.
+func (u *users) runsJob(group string) bool {
+	return slices.ContainsFunc(u.jobs, func(job servicetopic.Job) bool {
+		if job.IsConnector {
+			return group == "connect-"+job.Name
+		}
+		return strings.HasPrefix(group, servicetopic.SQLCatalog+"-"+job.Name+"-")
+	})
+}
+
+// warnings names the users of a topic that is about to be deleted.
+func (u *users) warnings(topic string) (warnings []string) {
+	for _, job := range u.jobs {
+		switch {
+		case !slices.Contains(job.Uses, topic):
+		case job.IsConnector:
+			warnings = append(warnings, fmt.Sprintf("connector %s uses topic %s, and may create it again, which "+
+				"blocks an undelete; stop it first with `ottla connect stop %s`",
+				job.Name, topic, human.ShellWord(job.Name)))
+		case job.Output == topic:
+			warnings = append(warnings,
+				fmt.Sprintf("the view or query %s writes topic %s, and will fail", job.Name, topic))
+		default:
+			warnings = append(warnings,
+				fmt.Sprintf("the view or query %s reads topic %s, and will fail", job.Name, topic))
+		}
+	}
+	if groups := u.groups[topic]; len(groups) > 0 {
+		warnings = append(warnings, fmt.Sprintf("%s consuming topic %s: %s",
+			human.Count(len(groups), "group is", "groups are"), topic, list(groups)))
+	}
+	return warnings
+}
+
+func (u *users) unknown() []string {
+	return slices.Concat(unknown("which views and connectors are affected", u.jobsErr),
+		unknown("which groups are affected", u.groupsErr))
+}
+
+func unknown(what string, cause error) []string {
+	if cause == nil {
+		return nil
+	}
+	return []string{fmt.Sprintf("it is not known %s: %v", what, cause)}
+}
+
+// list joins names, and only counts those beyond the first twenty.
+func list(names []string) string {
+	const most = 20
+	if len(names) <= most {
+		return strings.Join(names, ", ")
+	}
+	return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
+}
