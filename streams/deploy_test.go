@@ -292,6 +292,27 @@ func TestStateThatHasMissedRecordsIsRejected(t *testing.T) {
 	mentions(t, streams.Run(t.Context(), withTable, cfg), "already read as a stream", `"l:empty"`)
 }
 
+func TestOffsetsThatAreSetAboveARepartitionGetAWarning(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, "l")
+	c.produce("l", time.Time{}, "k=v")
+	b := streams.NewBuilder()
+	streams.GroupBy(left(b), "by-letter", letter).Reduce("total", concat)
+	for _, moved := range []bool{false, true} {
+		var log syncBuffer
+		cfg := c.config()
+		cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
+		app, stop := c.start(b, cfg)
+		wait.Until(c, "the record", func() bool { return app.Status().Processed >= 2 })
+		stop()
+		equal(t, "a warning", strings.Contains(log.String(), "count twice"), moved)
+		var start kadm.Offsets
+		start.AddOffset("l", 0, 0, -1)
+		start.AddOffset("l", 1, 0, -1)
+		must(t, kadm.NewClient(c.client).CommitAllOffsets(t.Context(), "app", start))
+	}
+}
+
 func TestARenamedRepartitionLosesNoRecords(t *testing.T) {
 	c := newCluster(t, "l")
 	c.produce("l", time.Time{}, "k=v")

@@ -25,6 +25,9 @@ func (p *preflight) isNew() bool {
 	})
 }
 
+// startMetadata tells the offsets of commitStart from offsets that an operator has set. Tasks ignore it.
+const startMetadata = "from the end"
+
 // startsAtEnd reports whether commitStart skips the records of an input.
 func (p *preflight) startsAtEnd(in topology.Input) bool {
 	return p.cfg.FromEnd && !in.Internal && !in.Table && p.isNew()
@@ -46,7 +49,7 @@ func (p *preflight) commitStart(ctx context.Context) error {
 					return err
 				}
 				start[id] = position{
-					Position:    task.Position{Offset: end},
+					Position:    task.Position{Offset: end, Metadata: startMetadata},
 					leaderEpoch: fetch.NoEpoch,
 					topicID:     p.plan.info[topic].id,
 				}

@@ -65,6 +65,7 @@ func (p *preflight) attempt(ctx context.Context) (err error) {
 	if err := p.checkAbandoned(ctx); err != nil {
 		return err
 	}
+	p.checkMoved()
 	return p.commitStart(ctx)
 }
 

@@ -233,9 +233,7 @@ func (w *worker) warnOfMovedOffsets(s *slot) {
 		return err == nil && !empty
 	}
 	if moved && slices.ContainsFunc(s.restorers, hasState) {
-		w.log.Warn("another tool has set the offsets of a task with state, so records that are read again count twice, "+
-			"and skipped records are missing; to compute the state again, "+w.layout.ResetAdvice(),
-			"task", s.id.Sub, "partition", s.id.Partition)
+		w.warnMoved()
 	}
 }
 

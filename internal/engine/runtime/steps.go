@@ -152,6 +152,26 @@ func (p *preflight) wasCutOff(store *topology.Contents, absent map[uint32]bool) 
 	})
 }
 
+// checkMoved warns if a tool has set the offsets of a task without state, whose records go on to tasks with state.
+// worker.warnOfMovedOffsets covers the tasks with state.
+func (p *preflight) checkMoved() {
+	moved := false
+	hasState := false
+	for id, position := range p.committed {
+		isOwn := task.IsOwn(position.Metadata) || position.Metadata == startMetadata
+		moved = moved || p.plan.Index(id.topic) >= 0 && !isOwn
+		hasState = hasState || len(task.ChangelogEnds(position.Metadata)) > 0
+	}
+	if moved && hasState {
+		p.warnMoved()
+	}
+}
+
+func (a *App) warnMoved() {
+	a.warnOnce("another tool has set the offsets of an application with state, so records that are read again count " +
+		"twice, and skipped records are missing; to compute the state again, " + a.layout.ResetAdvice())
+}
+
 // abandonedTimeout limits checkAbandoned, which concerns topics that the application may no longer have rights for.
 const abandonedTimeout = 5 * time.Second
 

@@ -167,7 +167,21 @@ func (c Contents) Compare(stored []byte) topology.Change {
 	if what := compareValues(old, now); what != "" {
 		return changed("%s (the type is now %v)", what, c.Value.Type)
 	}
-	return compareOrigins(old.origins, now.origins)
+	if change := compareOrigins(old.origins, now.origins); change.What != "" {
+		return change
+	}
+	return findNewField(old, now)
+}
+
+// findNewField notices a field that the stored values lack. It reads as Go's zero value, which suits a new optional
+// field, but not a factor whose default in the schema is 1. A brief description has no fields to compare.
+func findNewField(old, now description) topology.Change {
+	i := slices.IndexFunc(now.fields, func(f field) bool { return !slices.ContainsFunc(old.fields, f.samePath) })
+	if i < 0 || len(old.fields) == 0 {
+		return topology.Change{}
+	}
+	what := fmt.Sprintf("its values have the new field %s, which is zero in all stored entries", now.fields[i].path)
+	return topology.Change{What: what, Uncertain: true}
 }
 
 func changed(format string, args ...any) topology.Change {
