@@ -87,7 +87,8 @@ func judgeLogin(err error) loginAttempt {
 		return loginAttempt{
 			result: loginRejected,
 			cause:  "it denies this node's principal the ClusterAction right on the cluster",
-			fix:    "add the principal, which that node's authorizer logs, to super.users on every node",
+			fix: "add the principal, which that node's authorizer logs, to super.users on every node; but if it is " +
+				"User:ANONYMOUS, make the listener authenticate the nodes instead, as with ssl.client.auth=required",
 		}
 	case errors.Is(err, kerr.UnsupportedSaslMechanism):
 		return rejected("add the mechanism to that node's sasl.enabled.mechanisms, or correct this node's " +

@@ -68,7 +68,8 @@ func (s *rejections) add(c Client, p Problem, message string, now time.Time) {
 	if r.message != message {
 		r.message = shorten(message)
 	}
-	if p.API != Produce || p.Reason == Throttled {
+	// A request that has no topic was not understood, and the listener logs why it has closed the connection.
+	if p.API != Produce || p.Topic == "" || p.Reason == Throttled {
 		return
 	}
 	r.unlogged++

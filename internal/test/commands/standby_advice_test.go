@@ -146,6 +146,6 @@ func TestChangesToAMirrorAreExplained(t *testing.T) {
 		r.expect("topic alter orders -c retention.ms=1000000"+west, 0, "--topic-config retention.ms=VALUE")
 		r.expect("config set topic orders retention.ms=2000000"+west, 0, "--topic-config retention.ms=VALUE")
 		r.omits("topic alter orders -c segment.ms=70000 -c min.insync.replicas=1"+west, "warning")
-		r.omits("topic alter orders -c retention.ms=1000000"+east, "warning")
+		r.omits("topic alter orders -c retention.ms=30d"+east, "warning")
 	})
 }
