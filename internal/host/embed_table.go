@@ -156,7 +156,7 @@ func isTurnedOff(s *config.Config, key config.BoolKey) bool {
 }
 
 // checkSQLSwitch rejects a listener for SQL in properties that have forgotten to enable SQL. Properties that turn SQL
-// off may keep the address, as those of `ottla init` do after one added line.
+// off may keep the address, as the files of `ottla init` do after one added line.
 func checkSQLSwitch(s *config.Config) error {
 	isForgotten := switchedBy(config.OttlaSQLEnable)(s) == modeOff &&
 		!isTurnedOff(s, config.OttlaSQLEnable) && !isTurnedOff(s, config.OttlaServicesEnable)

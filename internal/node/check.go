@@ -52,7 +52,7 @@ func Check(fsys vfs.FS, s *config.Config, openBucket objstore.Opener, now time.T
 	return append(certificates.warnings(), checkLogDirs(fsys, s)...), errors.Join(append(errs, certificates.err())...)
 }
 
-// checkLogDirs returns only warnings, because the properties may be those of another machine with the same paths.
+// checkLogDirs returns only warnings, because the properties may belong to another machine with the same paths.
 func checkLogDirs(fsys vfs.FS, s *config.Config) (warnings []string) {
 	const onThisMachine = "on this machine, the node would not start: "
 	if err := restore.CheckComplete(fsys, s); err != nil {

@@ -18,7 +18,7 @@ import (
 )
 
 // This file decides which errors count as rejections of a client. When a broker restarts, every client gets
-// NOT_LEADER_OR_FOLLOWER and recovers. If such errors were listed, they would hide the one producer whose records are
+// NOT_LEADER_OR_FOLLOWER and recovers. If such errors were listed, they would hide a single producer whose records are
 // invalid.
 
 // isRoutine reports whether clients get an error in normal operation, and handle it themselves.

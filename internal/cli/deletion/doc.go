@@ -1,5 +1,5 @@
 // Package deletion finds out what a command is about to destroy, and who uses it. For example, `topic delete-records`
-// with a date in the future deletes all records, including those that a group has not read. The commands and Kafka's
+// with a date in the future deletes all records, even if a group has not read them. The commands and Kafka's
 // scripts print these warnings first, and the commands then ask a user at a terminal.
 //
 // A check that fails does not stop the deletion, which must work in a cluster that is partly down. A warning then

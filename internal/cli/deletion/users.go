@@ -19,7 +19,7 @@ import (
 type users struct {
 	existing []string // all topics that the user may describe
 	jobs     []servicetopic.Job
-	groups   map[string][]string // those with members, by topic
+	groups   map[string][]string // the groups with members, by topic
 
 	jobsErr, groupsErr error
 }
@@ -124,7 +124,7 @@ func unknown(what string, cause error) []string {
 	return []string{fmt.Sprintf("it is not known %s: %v", what, cause)}
 }
 
-// list joins names, and only counts those beyond the first twenty.
+// list joins names, and only counts the names beyond the first twenty.
 func list(names []string) string {
 	const most = 20
 	if len(names) <= most {

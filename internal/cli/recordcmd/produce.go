@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -189,6 +190,7 @@ func produce(ctx context.Context, h command.Host, c *command.Cluster, topic stri
 	}
 	defer p.close()
 	var inputErr error
+	var oldest time.Time
 	interrupted := false
 	for n := 1; p.failure() == nil; n++ {
 		r, err := next()
@@ -200,6 +202,9 @@ func produce(ctx context.Context, h command.Host, c *command.Cluster, topic stri
 		}
 		r.Headers = append(r.Headers, fixed...)
 		f.address(r, topic)
+		if oldest.IsZero() || !r.Timestamp.IsZero() && r.Timestamp.Before(oldest) {
+			oldest = r.Timestamp
+		}
 		p.send(r)
 		p.reportCreated(ctx, h, topic)
 	}
@@ -208,6 +213,7 @@ func produce(ctx context.Context, h command.Host, c *command.Cluster, topic stri
 	cutShort := interrupted && (!f.live || p.pending() > 0 && !typed)
 	p.flush()
 	p.reportCreated(ctx, h, topic)
+	p.warnIfExpired(ctx, h, topic, oldest)
 	switch err := p.failure(); {
 	case errors.Is(err, errInterrupted), err == nil && cutShort:
 		return p.report(errInterrupted)

@@ -143,7 +143,7 @@ func (p *clusterPlan) certificateNames(n plannedNode) (names []string) {
 	return names
 }
 
-// readdressed returns the changes that take a file's properties from the addresses in before to those in after, which
+// readdressed returns the changes that take a file's properties from before's addresses to after's addresses, which
 // are both generated. In a list that the operator has edited, such as listeners, it replaces the generated items.
 func readdressed(file, before, after map[string]string) propertyChanges {
 	changes := propertyChanges{}
@@ -166,7 +166,7 @@ func readdressed(file, before, after map[string]string) propertyChanges {
 	return changes
 }
 
-// keysWithHost returns the properties that name a host, apart from those that are about to change.
+// keysWithHost returns the properties that name a host, unless they are about to change.
 func keysWithHost(props map[string]string, changes propertyChanges, host string) (keys []string) {
 	for _, key := range slices.Sorted(maps.Keys(props)) {
 		value := props[key]

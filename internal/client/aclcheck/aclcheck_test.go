@@ -46,6 +46,27 @@ func TestAFindingDependsOnWhatIsKnown(t *testing.T) {
 			change: aclcheck.Change{Added: reads("User:carl", "connect-configs", acl.Allow)},
 			state:  aclcheck.State{ServiceTopics: secrets},
 		},
+		"deny that has no effect": {
+			change: aclcheck.Change{Removed: deny.Added},
+			state:  aclcheck.State{ACLs: deny.Added},
+		},
+		"deny below a wider allow": {
+			aclcheck.Change{Removed: deny.Added},
+			aclcheck.State{ACLs: append(reads("User:carl", "*", acl.Allow), deny.Added...)},
+			"User:carl gains access",
+		},
+		"deny for everyone": {
+			aclcheck.Change{Removed: reads("User:*", "logs", acl.Deny)},
+			aclcheck.State{ACLs: append(reads("User:*", "logs", acl.Deny), allow...)},
+			"User:carl gains access",
+		},
+		"all on the cluster": {
+			change: aclcheck.Change{Added: []acl.Binding{{
+				Type: acl.Cluster, Name: acl.ClusterName, Pattern: acl.Literal, Principal: "User:carl",
+				Host: acl.Wildcard, Operation: acl.All, Permission: acl.Allow,
+			}}},
+			want: "gain any right",
+		},
 		"last ACL": {change: aclcheck.Change{Removed: allow}, state: aclcheck.State{ACLs: allow}},
 		"last ACL of an open cluster": {
 			aclcheck.Change{Removed: allow},

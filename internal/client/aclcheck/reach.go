@@ -22,6 +22,10 @@ func (c *checker) checkReach(b acl.Binding) {
 	case anonymous:
 		c.add(Opening, b.Principal, "%s to every client that does not log in: %s", BecomesOpen, b.String())
 	}
+	if b.Type == acl.Cluster && slices.Contains(operationsOf(b), acl.Alter) {
+		c.add(Mistake, b.Principal, "ALTER on the cluster lets %s change all ACLs and passwords, and so gain any right",
+			b.Principal)
+	}
 	if mayReachServices(b) {
 		c.checkServiceTopics(b)
 	}
@@ -77,6 +81,28 @@ func (c *checker) checkRemoval(b acl.Binding) {
 			"and allow.everyone.if.no.acl.found is set", BecomesOpen, b.Pattern, b.Type, b.Name)
 	} else if b.Permission == acl.Allow {
 		c.checkRemaining(b)
+	} else {
+		c.checkUncovered(b)
+	}
+}
+
+// checkUncovered names the access that a deny ACL has prevented until its removal. An operator who removes all ACLs of a
+// topic means to close it, but a prefixed allow ACL then applies.
+func (c *checker) checkUncovered(deny acl.Binding) {
+	principals := []string{deny.Principal}
+	if deny.Principal == acl.Everyone {
+		for _, user := range c.users {
+			principals = append(principals, "User:"+user)
+		}
+	}
+	for _, principal := range principals {
+		for _, op := range operationsOf(deny) {
+			d := c.after.Explain(acl.NewSubject(principal, hostOf(deny)), op, deny.Type, sampleOf(deny))
+			if d.Allowed && d.Binding != nil {
+				c.add(Mistake, principal, "without the deny ACL, %s gains access to %s %s %q: %s",
+					principal, deny.Pattern, deny.Type, deny.Name, d.String())
+			}
+		}
 	}
 }
 

@@ -1,6 +1,6 @@
 // Package bugreport collects what a developer needs to diagnose a cluster: the versions, settings, health, metrics and
 // profiles of all nodes. A report is needed most when the cluster is partly down, so a part that cannot be read is
-// listed as missing, and the others are still collected.
+// listed as missing, and the other parts are still collected.
 //
 // A report is meant to be passed on. It has no records, and redact.go keeps secrets out of it. It does have the names
 // of hosts, topics, groups, users and connectors.

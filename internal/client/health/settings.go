@@ -77,7 +77,8 @@ func settingProblem(s *admin.Cluster, key, values, effect string) admin.Problem 
 		name += " (or log.retention.minutes, or log.retention.hours)"
 	}
 	fix := "give all nodes the same value in their properties, and restart the changed nodes one at a time"
-	if p, ok := config.Lookup(key); ok && p.Dynamic == config.ClusterWide {
+	// A broker with a store in its properties ignores a cluster-wide store.
+	if p, ok := config.Lookup(key); ok && p.Dynamic == config.ClusterWide && !config.IsStoreKey(key) {
 		fix = fmt.Sprintf("run `ottla config set cluster %s=VALUE`, or %s", key, fix)
 	}
 	for _, b := range s.Brokers {

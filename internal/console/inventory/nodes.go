@@ -65,7 +65,7 @@ func readFencedDisks(ctx context.Context, a *admin.Client, b admin.Broker) (disk
 	return disks
 }
 
-// AllDisks returns the disks of the live brokers in u, and those of the fenced brokers.
+// AllDisks returns the disks of the live brokers in u, and of the fenced brokers.
 func (n *ClusterNodes) AllDisks(u *ClusterUsage) []Disk {
 	// The two lists have different ages, so a broker may be in both.
 	isListed := func(d Disk) bool {

@@ -21,7 +21,7 @@ const (
 	logAgainAfter = time.Minute
 )
 
-// rejections holds a broker's recent rejections, and logs those of writes at a limited rate.
+// rejections holds a broker's recent rejections, and logs rejected writes at a limited rate.
 type rejections struct {
 	log *slog.Logger
 

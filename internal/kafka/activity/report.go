@@ -1,7 +1,7 @@
 // Package activity answers "who is doing this?". It counts a broker's traffic by user, client ID and address, keeps
 // the requests that the broker has recently rejected, and logs rejected writes.
 //
-// A request only adds to the counters of its own connection's Meter. The Tracker collects those counters every ten
+// A request only adds to the counters of its own connection's Meter. The Tracker collects all counters every ten
 // seconds, when a connection closes or changes its identity, and for a Report.
 //
 // Clients choose their IDs, so every table has a fixed size, and long names are shortened. A full table forgets its
@@ -38,7 +38,7 @@ type Client struct {
 	Address string `json:"address,omitempty"` // without the port
 }
 
-// Rates is traffic per second, averaged over the last minute. The bytes include Kafka's headers, but not those of TLS.
+// Rates is traffic per second, averaged over the last minute. The bytes include Kafka's headers, but not TLS records'.
 type Rates struct {
 	Requests float64 `json:"requests"`
 	In       float64 `json:"in"`
@@ -98,7 +98,7 @@ type Rejection struct {
 	AgoMs int64 `json:"ago_ms"` // the time since the latest error, which does not depend on the reader's clock
 }
 
-// Report is the recent activity on one broker or, after Merge, on several. The rows are those of applications, and the
+// Report is the recent activity on one broker or, after Merge, on several. The rows cover applications, and the
 // busiest come first.
 type Report struct {
 	// Applications and Nodes are the exact totals of the applications' traffic and of that between brokers.

@@ -106,7 +106,7 @@ func (m *Meter) Identify(c Client, isNode bool) {
 }
 
 // Reject records an error of the connection's client. It copies the strings that it keeps. The errors of other brokers
-// are ignored: replication runs into errors whenever the metadata changes, and reports those that last as conditions.
+// are ignored: replication runs into errors whenever the metadata changes, and reports lasting errors as conditions.
 func (m *Meter) Reject(p Problem, message string) {
 	if who := m.who.Load(); !who.isNode {
 		m.tracker.rejections.add(who.Client, p, message, time.Now())

@@ -159,7 +159,7 @@ func (c Change) alteredKeys() Values {
 }
 
 // transitions returns the effective values before and after the change, for each broker that it affects. After a change
-// to brokers, they are those of a topic without overrides.
+// to brokers, they are the values of a topic without overrides.
 func (c Change) transitions(s State) (all []Transition) {
 	before := ValuesOf(c.Level, c.Before)
 	after := ValuesOf(c.Level, c.After)

@@ -20,7 +20,7 @@ func NewDamage(level config.Level) *Damage {
 	return &Damage{level: level, records: map[string]bool{}, configs: map[string]bool{}, topics: map[string]bool{}}
 }
 
-// Add adds the losses of a topic with a label such as "topic orders", or those of a broker if the label is "".
+// Add adds the losses of a topic with a label such as "topic orders", or of a broker if the label is "".
 func (d *Damage) Add(label string, lost []Loss) {
 	for _, l := range lost {
 		d.records[l.records] = true

@@ -28,7 +28,7 @@ func File(s *config.Config) []Finding {
 	return r.findings
 }
 
-// editOf returns the change from the built-in values to those of a file.
+// editOf returns the change from the built-in values to a file's values.
 func editOf(s *config.Config) edit {
 	set := s.Static()
 	e := edit{Transition: Transition{BuiltIn(), BuiltIn().With(ValuesOf(config.BrokerLevel, set))}, names: Values{}}

@@ -123,7 +123,7 @@ func (t Transition) expiryLosses() []Loss {
 	return lost
 }
 
-// segmentsExceedRetention reports whether the limits of a segment, and not those of retention, decide most of what is
+// segmentsExceedRetention reports whether the limits of a segment, and not of retention, decide most of what is
 // kept. Retention deletes only whole segments.
 func (v Values) segmentsExceedRetention() bool {
 	return v.limit(segmentMs, unlimited) > v.limit(retentionMs, 0) ||

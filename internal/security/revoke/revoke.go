@@ -22,7 +22,7 @@ const remembered = 1024
 // A Session is a connection, or a login to a service.
 type Session struct {
 	User string
-	// Mechanism is the name of a SASL mechanism, or Certificate. Only SCRAM sessions are ended, which includes those of
+	// Mechanism is the name of a SASL mechanism, or Certificate. Only SCRAM sessions are ended, and so are logins with
 	// delegation tokens. Any other credential is defined outside the cluster and remains valid.
 	Mechanism string
 	// OfNode reports whether the session is that of another node, which is never ended. It may be nil.

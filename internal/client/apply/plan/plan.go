@@ -6,7 +6,7 @@
 //
 // Changes are judged by their effects. The planner computes the cluster after them, and compares who may do what
 // (rights.go), who can log in (logins.go) and which records are kept (kept.go). A harmful effect is a risk,
-// which prevents all changes unless the user accepts it. The rules for configs are those of package configcheck.
+// which prevents all changes unless the user accepts it. Package configcheck has the rules for configs.
 //
 // No finding contains a secret.
 package plan
@@ -25,7 +25,7 @@ import (
 type State struct {
 	*manifest.Set
 
-	// Defaults has those of each running broker by its ID, if a change needs them.
+	// Defaults has the defaults of each running broker by its ID, if a change needs them.
 	Defaults map[string]configcheck.Defaults
 	// Overrides has those of all topics, if a change alters a default. MayHideTopics means that some may be missing.
 	Overrides     map[string]configcheck.Values

@@ -82,7 +82,7 @@ func lines(p *plan.Plan) (all []string) {
 	for _, problem := range p.Problems {
 		all = append(all, fmt.Sprintf("problem %s: %v", problem.Key, problem.Err))
 	}
-	// The scenarios have tiny limits. The notes on those are tested with package configcheck.
+	// The scenarios have tiny limits. The notes on such limits are tested with package configcheck.
 	onLimits := regexp.MustCompile("check its unit|by a whole segment|does not include delete")
 	for _, note := range p.Notes {
 		if !onLimits.MatchString(note.Text) {

@@ -1,0 +1,33 @@
+package recordcmd
+
+import (
+	"context"
+	"strconv"
+	"strings"
+	"time"
+
+	"ottla.dev/ottla/internal/cli/command"
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/text/human"
+)
+
+// warnIfExpired warns if the oldest record of the input is already past the topic's retention. Records that were saved
+// a month ago keep their timestamps, so a topic with the default retention accepts them and soon deletes them.
+func (p *producer) warnIfExpired(ctx context.Context, h command.Host, topic string, oldest time.Time) {
+	// Without topicLimit, the user may not read the topic's configs.
+	if oldest.UnixMilli() < 0 || time.Since(oldest) < time.Minute || p.written.Load() == 0 || p.topicLimit == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	// The records are written, so a failure here only leaves the warning out.
+	values, _ := admin.ConfigValues(ctx, p.client, admin.TopicResource(topic),
+		"retention.ms", "cleanup.policy", "message.timestamp.type")
+	retention, _ := strconv.ParseInt(values["retention.ms"], 10, 64)
+	if retention > 0 && time.Since(oldest).Milliseconds() > retention &&
+		strings.Contains(values["cleanup.policy"], "delete") && values["message.timestamp.type"] == "CreateTime" {
+		h.Warn("records from as early as %s are past the retention of topic %s, and can be deleted within minutes; "+
+			"to keep them, run `%s config set topic %[2]s retention.ms=-1`",
+			human.Time(oldest.UnixMilli()), topic, h.Name())
+	}
+}
