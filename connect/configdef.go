@@ -49,6 +49,9 @@ type Property struct {
 	// Ignored marks a property that has no effect on the records here, such as the size of a Java
 	// queue. It is accepted without a warning. Only its type is checked.
 	Ignored bool
+	// UnsetDiffers marks a property whose absence does not act like Default, because the plugin also calls
+	// Config.IsSet. Doc then says what the absence does, and the reference page lists no default.
+	UnsetDiffers bool
 }
 
 // ConfigDef defines the properties of a plugin.

@@ -178,6 +178,7 @@ func propertyRow(p connect.Property) string {
 
 func defaultOf(p connect.Property) string {
 	switch {
+	case p.UnsetDiffers:
 	case p.Default != "":
 		return "`" + cell(p.Default) + "`"
 	case p.Required:

@@ -169,7 +169,7 @@ func (s *stream) rows(ctx context.Context, e event) error {
 	case e.kind == eventPartialUpdate:
 		s.chunks.invalidate()
 		return s.reject(m.table.ID, fmt.Sprintf("update of %s at %s:%d", m.table.ID, s.read.file, e.start), errors.New(
-			"partial JSON updates are not supported; run: SET PERSIST binlog_row_value_options = '';"))
+			"partial JSON updates are not supported; "+s.variables.howToSet("binlog_row_value_options", "")))
 	}
 	s.locate(e, s.micros)
 	return s.changes(ctx, &b, m, op)
@@ -223,6 +223,9 @@ func (s *stream) changes(ctx context.Context, b *buffer, m *mapping, op cdc.Op) 
 		if rejected := cmp.Or(errBefore, errAfter); rejected == nil {
 			err = s.change(ctx, m, &c, at, second)
 		} else {
+			if errors.Is(rejected, errRowImage) {
+				rejected = fmt.Errorf("%w; %s", rejected, s.variables.howToSet("binlog_row_image", "FULL"))
+			}
 			err = s.rejectChange(&c, at, rejected)
 		}
 		if err != nil {

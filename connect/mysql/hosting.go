@@ -7,10 +7,13 @@ import (
 
 // hosting adapts the advice in validation errors to the service that runs the server. If binlog_format is wrong, "run
 // SET PERSIST" is of no use on Amazon RDS: a hosted service denies that statement and has no option file, and the user
-// must edit a parameter group instead. The service affects only these messages.
+// must edit a parameter group instead. The service affects only these messages, and the
+// check in retention.go.
 type hosting struct {
 	parameters string // where the user changes the server's variables; empty for a server that the user runs
 	enableLog  string // how to turn the binary log on
+	amazon     bool   // RDS and Aurora have their own setting for the retention of the binary log
+	azure      bool   // Azure gives binlog_expire_logs_seconds=0 another meaning
 }
 
 // hosting recognizes the service from the server's variables. The default is a server that the user runs.
@@ -22,11 +25,13 @@ func (v variables) hosting() hosting {
 			parameters: "the parameter group of the Aurora cluster",
 			enableLog: "set binlog_format=ROW in the parameter group of the Aurora cluster, " +
 				"reboot its writer, and connect to that",
+			amazon: true,
 		}
 	case strings.HasPrefix(v["basedir"], "/rdsdbbin/"):
 		return hosting{
 			parameters: "the parameter group of the RDS instance",
 			enableLog:  "turn on automated backups of the RDS instance, with a retention of at least one day",
+			amazon:     true,
 		}
 	case strings.Contains(v["version"], "-google"):
 		return hosting{
@@ -34,7 +39,11 @@ func (v variables) hosting() hosting {
 			enableLog:  "enable point-in-time recovery for the Cloud SQL instance",
 		}
 	case strings.Contains(v["version"], "-azure"):
-		return hosting{parameters: "the server parameters in Azure", enableLog: "connect to the primary server"}
+		return hosting{
+			parameters: "the server parameters in Azure",
+			enableLog:  "connect to the primary server",
+			azure:      true,
+		}
 	}
 	return hosting{
 		enableLog: "remove skip-log-bin from the server's options, set log-bin and server-id, and restart it",

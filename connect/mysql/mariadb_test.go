@@ -28,6 +28,7 @@ func TestMariaDB(t *testing.T) {
 	})
 	run("snapshot", resumesSnapshot)
 	run("types", convertsMariaDBTypes)
+	run("retention", warnsOfShortRetention)
 	run("objects", handlesMariaDBObjects)
 	run("domains", followsDomains)
 	run("validation", validatesMariaDB)

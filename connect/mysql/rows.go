@@ -178,6 +178,9 @@ func (s *storage) read(b *buffer) []byte {
 	return b.bytes(size)
 }
 
+// errRowImage rejects a row that lacks a column. The stream adds the remedy, which depends on the server.
+var errRowImage = errors.New("binlog_row_image was not FULL in the session that wrote it")
+
 // readRow reads a row image that has the columns in the bitmap present. It calls failed for a value that cannot be
 // converted. If failed returns nil, the value becomes null, and otherwise the row is rejected. readRow consumes all of
 // a rejected row too, so that the caller can continue with the next row.
@@ -191,9 +194,7 @@ func (t *table) readRow(
 		f := t.fields[i]
 		if !isSet(present, i) {
 			if row[i] = f.unavailable(s); row[i] == nil && f.used && rejected == nil {
-				rejected = fmt.Errorf(
-					"the binary log lacks column %s, because binlog_row_image was not FULL in the session that wrote "+
-						"it; run: SET PERSIST binlog_row_image = 'FULL';", f.column.Name)
+				rejected = fmt.Errorf("the binary log lacks column %s, because %w", f.column.Name, errRowImage)
 			}
 			continue
 		}

@@ -29,7 +29,8 @@ func (c *conn) variables() (variables, error) {
 			"'binlog_row_value_options', 'binlog_rows_query_log_events', 'gtid_mode', 'lower_case_table_names', " +
 			"'character_set_server', 'collation_server', " +
 			"'log_replica_updates', 'log_slave_updates', 'binlog_order_commits', 'basedir', 'aurora_version', " +
-			"'binlog_annotate_row_events', 'binlog_storage_engine', 'innodb_native_foreign_keys')")
+			"'binlog_annotate_row_events', 'binlog_storage_engine', 'innodb_native_foreign_keys', " +
+			"'binlog_expire_logs_seconds', 'expire_logs_days', 'binlog_expire_logs_auto_purge')")
 	if variables(v).isMariaDB() {
 		variables(v).translateMariaDB()
 	}

@@ -220,7 +220,7 @@ func (t *task) start(ctx context.Context, hasOffset bool) error {
 func (t *task) restore(ctx context.Context) (lost, remedy string, err error) {
 	if lost, err = t.locate(); lost != "" || err != nil {
 		return lost, "Changes may be lost. Set snapshot.mode=when_needed to take a new snapshot, " +
-			"and raise binlog_expire_logs_seconds (on Amazon RDS: binlog retention hours) if the log expired", err
+			"and if the log expired, " + t.variables.howToKeepLog(), err
 	}
 	r := restorer{catalog: t.catalog, server: t.Prefix, at: t.position, byGTID: t.byGTID()}
 	if lost, err = t.history.read(ctx, &r); err == nil {

@@ -76,6 +76,7 @@ func inspect(s *settings, c *conn) (variables, []connect.Problem) {
 		// A connector that never streams does not depend on the format of the log.
 		if s.mode != "initial_only" {
 			in.checkVariables(v)
+			in.checkRetention(v)
 		}
 		if s.mariaDB {
 			in.checkMariaDB(v)

@@ -31,6 +31,7 @@ type catalog struct {
 	borrowed    bool // conn is in the caller's transaction, so reconnecting is not allowed
 	version     int  // as server_version_num
 	standby     bool
+	hosting     hosting
 	cachedTypes map[uint32]*dataType
 	// cachesAllTypes is set if the catalog is used only for a moment, in which no type is expected to change.
 	cachesAllTypes bool

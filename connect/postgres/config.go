@@ -89,7 +89,7 @@ func replicationProperties() connect.ConfigDef {
 	return connect.ConfigDef{
 		{
 			Name:    "plugin.name",
-			Default: "decoderbufs",
+			Default: "pgoutput",
 			Values:  []string{"decoderbufs", "pgoutput"},
 			Doc:     "Either value is accepted. The connector always uses `pgoutput`, which is part of PostgreSQL.",
 		},
@@ -135,9 +135,10 @@ func replicationProperties() connect.ConfigDef {
 			Name:    "publication.autocreate.mode",
 			Default: "all_tables",
 			Values:  []string{"all_tables", "filtered", "no_tables", "disabled"},
-			Doc: "How to create a missing publication. Only an explicit `all_tables` creates it `FOR ALL TABLES`. " +
-				"With `filtered`, the task also adds captured tables, " +
-				"and each start removes the others.",
+			Doc: "How to create a missing publication. `all_tables` creates it `FOR ALL TABLES`. With `filtered`, the " +
+				"task also adds captured tables, and each start removes all other tables. If this is not set, the " +
+				"task [publishes the captured tables](#publications).",
+			UnsetDiffers: true,
 		},
 		{
 			Name:    "publish.via.partition.root",
@@ -182,9 +183,9 @@ func replicationProperties() connect.ConfigDef {
 		{
 			Name:    "status.update.interval.ms",
 			Type:    connect.PropertyInt,
-			Default: "10000",
+			Default: "1000",
 			Check:   connect.AtLeast(1),
-			Doc:     "The longest time between status messages to the server. They are sent at least once a second.",
+			Doc:     "The time between status messages to the server. A value above 1000 acts like 1000.",
 		},
 		{
 			Name:    "lsn.flush.mode",
@@ -235,7 +236,9 @@ func recordProperties() connect.ConfigDef {
 			Name:    "interval.handling.mode",
 			Default: "numeric",
 			Values:  []string{"numeric", "string"},
-			Doc:     "Whether an interval is a number of microseconds or an ISO 8601 string.",
+			Doc: "Whether an interval is a number of microseconds or an ISO 8601 string. If this is not set, it is a " +
+				"number, and an interval with months counts as a value that its type cannot hold.",
+			UnsetDiffers: true,
 		},
 		{
 			Name:    "money.fraction.digits",

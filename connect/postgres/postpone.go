@@ -54,7 +54,7 @@ func (s *snapshot) createSlotOrPostpone(ctx context.Context) (createdSlot, error
 func (t *task) snapshotObstacle(srv *server) string {
 	switch {
 	case srv.slots >= srv.maxSlots:
-		return "a free replication slot; drop an unused slot, or raise max_replication_slots and restart the server"
+		return "a free replication slot; " + srv.hosting.freeSlot()
 	case srv.oldestXID <= t.postponed.oldestXID:
 		return "the end of a long transaction; find it in pg_stat_activity or pg_prepared_xacts, and end it"
 	}

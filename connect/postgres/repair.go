@@ -283,7 +283,7 @@ func (s repairSource) Tables(ctx context.Context) ([]cdc.TableID, error) {
 func (s repairSource) delaysRepair(ctx context.Context, id cdc.TableID) (bool, error) {
 	until, known := s.repairAfter[id]
 	if !known {
-		err := s.with(ctx, func(conn *pgx.Conn) error { return conn.QueryRow(ctx, flushedLSN).Scan(&until) })
+		err := s.with(ctx, func(conn *pgx.Conn) error { return conn.QueryRow(ctx, flushedLSN()).Scan(&until) })
 		if err != nil {
 			return false, err
 		}

@@ -59,12 +59,16 @@ func (srv *server) published() *publication {
 	return newPublication(srv.tables, srv.hasMember, srv.viaRoot)
 }
 
-const flushedLSN = "SELECT (CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END)::text"
+// flushedLSN returns the query for the end of the flushed WAL.
+func flushedLSN() string {
+	return "SELECT " + ifLogical(
+		"CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END")
+}
 
 // readNow reads the set-up in a new repeatable-read transaction.
 func (srv *server) readNow(ctx context.Context, conn *pgx.Conn, s *settings) error {
 	srv.readAt = time.Now()
-	if err := conn.QueryRow(ctx, flushedLSN).Scan(&srv.at); err != nil {
+	if err := conn.QueryRow(ctx, flushedLSN()).Scan(&srv.at); err != nil {
 		return err
 	}
 	options := pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly}

@@ -10,7 +10,9 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 
+	"ottla.dev/ottla/connect/connecttest"
 	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/testbed"
 )
@@ -90,5 +92,33 @@ func TestSmokeRemediesOfHostedServices(t *testing.T) {
 			t.Errorf("with the role %s, the problems are %s", role, got)
 		}
 		d.exec("DROP ROLE " + role)
+	}
+	// Aurora rejects the functions for the WAL's position until logical replication is on.
+	d.exec("CREATE ROLE rds_replication")
+	for _, name := range []string{"pg_current_wal_flush_lsn", "pg_current_wal_insert_lsn"} {
+		d.exec("ALTER FUNCTION "+name+" RENAME TO former_"+name, "CREATE FUNCTION pg_catalog."+name+
+			"() RETURNS pg_lsn LANGUAGE plpgsql AS $$ BEGIN RAISE 'wal_level must be logical'; END $$")
+	}
+	if got := fmt.Sprint(d.problems()); !strings.Contains(got, "rds.logical_replication=1") {
+		t.Errorf("on Aurora, the problems are %s", got)
+	}
+}
+
+func TestRemediesForALoginFitTheService(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ host, state, want, unwanted string }{
+		{"db.example.com", "28P01", "LOGIN REPLICATION", "GRANT"},
+		{"shop.abc.eu-west-1.RDS.amazonaws.com", "28P01", "GRANT rds_replication", "LOGIN REPLICATION"},
+		{"db.example.com", "28000", "pg_reload_conf", "GRANT"},
+		{"shop.postgres.database.azure.com", "28000", "network rules", "pg_reload_conf"},
+	} {
+		config := map[string]string{
+			"database.hostname": c.host, "database.user": "app", "database.dbname": "shop", "topic.prefix": "shop",
+		}
+		s, _ := newSettings(connecttest.Env(t, properties(), config).Config)
+		got := connectionProblem(s, &pgconn.PgError{Code: c.state}).Message
+		if !strings.Contains(got, c.want) || strings.Contains(got, c.unwanted) {
+			t.Errorf("%s at %s: %s", c.state, c.host, got)
+		}
 	}
 }

@@ -30,9 +30,16 @@ type slotState struct {
 	end                lsn    // of the server's WAL
 	diverged           string // why the server's history does not contain the offset, if so
 	rewound            bool   // a failover or restore of Kafka has moved the offset back
+	removal            string // see hosting.slotLoss
 }
 
 const currentLSN = `(CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_insert_lsn() END)`
+
+// ifLogical wraps an expression for a position of the WAL, which becomes 0 unless wal_level is logical. Aurora rejects
+// such an expression until logical replication is on, and validation must get far enough to print Aurora's remedy.
+func ifLogical(position string) string {
+	return "(CASE WHEN current_setting('wal_level') = 'logical' THEN " + position + " ELSE '0/0' END)::text"
+}
 
 func dropSlotSQL(slot string) string {
 	return "SELECT pg_drop_replication_slot(" + literal(slot) + ");"
@@ -40,13 +47,14 @@ func dropSlotSQL(slot string) string {
 
 func (c *catalog) readSlot(ctx context.Context) (s slotState, err error) {
 	// Read the row as JSON, because the columns that report an invalid slot differ between PostgreSQL releases.
-	const query = `SELECT slot_name IS NOT NULL, coalesce(to_json(s)->>'wal_status' = 'lost' OR to_json(s)->>'conflicting' = 'true' OR to_json(s)->>'invalidation_reason' <> '', false),
-		coalesce(plugin, ''), coalesce(database, ''), coalesce(active_pid, 0), coalesce(restart_lsn, '0/0')::text, coalesce(confirmed_flush_lsn, '0/0')::text, ` + currentLSN + `::text
+	query := `SELECT slot_name IS NOT NULL, coalesce(to_json(s)->>'wal_status' = 'lost' OR to_json(s)->>'conflicting' = 'true' OR to_json(s)->>'invalidation_reason' <> '', false),
+		coalesce(plugin, ''), coalesce(database, ''), coalesce(active_pid, 0), coalesce(restart_lsn, '0/0')::text, coalesce(confirmed_flush_lsn, '0/0')::text, ` + ifLogical(currentLSN) + `
 		FROM (SELECT) one LEFT JOIN pg_replication_slots s ON slot_name = $1`
 	err = c.with(ctx, func(conn *pgx.Conn) error {
 		return conn.QueryRow(ctx, query, c.env.Config.String("slot.name")).Scan(&s.exists, &s.invalid, &s.plugin,
 			&s.database, &s.activePID, &s.restart, &s.confirmed, &s.end)
 	})
+	s.removal = c.hosting.slotLoss
 	return s, err
 }
 
@@ -66,7 +74,8 @@ func (s slotState) gap(name string, o *offset) string {
 	case s.diverged != "":
 		return s.diverged
 	case !s.exists:
-		return fmt.Sprintf("replication slot %s does not exist, but the stored offset is at %v", name, o.commit)
+		return strings.TrimSuffix(fmt.Sprintf("replication slot %s does not exist, but the stored offset is at %v; %s",
+			name, o.commit, s.removal), "; ")
 	case s.invalid:
 		return fmt.Sprintf("replication slot %s was invalidated, usually because it exceeded max_slot_wal_keep_size",
 			name)
@@ -195,8 +204,7 @@ func (t *task) createSlot(ctx context.Context, temporary bool, maxWait time.Dura
 	}
 	closeConn(ctx, s.conn)
 	if sqlState(err) == limitExceeded {
-		err = fmt.Errorf(
-			"%w; drop an unused slot, or raise max_replication_slots with ALTER SYSTEM and restart the server", err)
+		err = fmt.Errorf("%w; %s", err, t.hosting.freeSlot())
 	}
 	return s, fmt.Errorf("cannot create replication slot %s: %w", s.name, err)
 }

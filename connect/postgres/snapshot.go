@@ -212,6 +212,10 @@ func (s *snapshot) begin(ctx context.Context, p plan) (o offset, err error) {
 		err = s.conn.QueryRow(ctx, "SELECT txid_snapshot_xmax(txid_current_snapshot()), "+currentLSN+"::text").
 			Scan(&o.xid, &o.lsn)
 	}
+	// Aurora has no position without logical replication, even for snapshot.mode=initial_only.
+	if sqlState(err) == "55000" && strings.Contains(err.Error(), "wal_level") {
+		err = fmt.Errorf("%w; %s", err, s.hosting.enableLogical())
+	}
 	if err != nil {
 		return o, fmt.Errorf("cannot start the snapshot: %w", err)
 	}

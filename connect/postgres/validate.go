@@ -48,6 +48,7 @@ func inspect(ctx context.Context, s *settings, c *catalog, running bool) *review
 	var srv server
 	err := c.with(ctx, func(conn *pgx.Conn) error { return srv.readNow(ctx, conn, s) })
 	if err == nil && srv.version >= oldestVersion {
+		c.hosting = srv.hosting
 		srv.slot, err = c.readSlot(ctx)
 	}
 	if err != nil {
@@ -69,17 +70,16 @@ func inspect(ctx context.Context, s *settings, c *catalog, running bool) *review
 func connectionProblem(s *settings, err error) connect.Problem {
 	user := quote(s.cfg.String("database.user"))
 	database := quote(s.cfg.String("database.dbname"))
+	service := hostingAt(s.cfg.String("database.hostname"))
 	property := "database.hostname"
 	fix := ""
 	switch sqlState(err) {
 	case "28P01": // invalid_password
 		property = "database.password"
-		fix = "; correct the user and password, or create the role: CREATE ROLE " + user +
-			" LOGIN REPLICATION PASSWORD '…';"
+		fix = "; correct the user and password, or " + service.createRole(user)
 	case "28000": // invalid_authorization_specification
 		property = "database.user"
-		fix = "; the role needs LOGIN and a line in pg_hba.conf. Add the line, then run: ALTER ROLE " + user +
-			" LOGIN; SELECT pg_reload_conf();"
+		fix = "; " + service.admit(user)
 	case "3D000": // invalid_catalog_name
 		property = "database.dbname"
 		fix = "; to list the databases, run: SELECT datname FROM pg_database;"

@@ -181,7 +181,8 @@ func policyProperties() connect.ConfigDef {
 			Values:  []string{"fail", "warn", "skip"},
 			Doc: "Whether a value that its type in the records cannot hold is an error of its row, or becomes null or " +
 				"an approximation, with or without a warning. A start with `skip` dismisses earlier warnings about " +
-				"values.",
+				"values. If this is not set, `ottla.exact.values` decides, and `warn` applies without it.",
+			UnsetDiffers: true,
 		},
 		{
 			Name:   exactProperty,
@@ -195,7 +196,8 @@ func policyProperties() connect.ConfigDef {
 			Values:  []string{"warn", "fail", "ignore"},
 			Doc: "Whether the task continues with a warning, fails, or continues silently if it cannot keep the rows and " +
 				"keys of a topic right. A start with `ignore` dismisses earlier warnings about that. " +
-				"Unless this is set, a new connector suspends the table where no repair would help.",
+				"If this is not set, the task warns, but a new connector suspends a table that no repair would correct.",
+			UnsetDiffers: true,
 		},
 	}
 }

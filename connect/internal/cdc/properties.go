@@ -171,6 +171,7 @@ func recordProperties() connect.ConfigDef {
 			Values:  []string{"fail", "warn", "skip", "ignore"},
 			Doc: "Whether a row with a value that cannot be converted fails the task, subject to `errors.tolerance`, " +
 				"or is logged and skipped. If neither property is set, such a row suspends its table instead.",
+			UnsetDiffers: true,
 		},
 	}
 }
