@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"time"
 
@@ -73,6 +74,9 @@ type Codecs interface {
 	)
 	// Decoder returns a function that is not safe for concurrent use.
 	Decoder(ctx context.Context, d Decoding) (RecordDecoder, error)
+	// ParquetRows opens a Parquet file. next returns each row as JSON, and then io.EOF. binary names the columns whose
+	// bytes become base64.
+	ParquetRows(file io.ReaderAt, size int64) (next func() ([]byte, error), binary []string, err error)
 	// Filter parses the filter of consume.
 	Filter(ctx context.Context, f Filtering) (RecordFilter, error)
 }

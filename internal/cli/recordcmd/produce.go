@@ -28,12 +28,13 @@ const produceLong = `Reads records from standard input and writes them to a topi
   json      JSON values, one per line or over several lines; a single array of objects
             produces one record per element
   csv       a header, then rows that become JSON objects
+  parquet   a Parquet file, whose rows become JSON objects
   records   the output of "ottla consume -o json" or "kcat -J", with keys, headers and times
 
 The key chooses a record's partition. But a record that "ottla standby" has saved, which has
 "keep_partition":true, returns to its partition in its own topic, unless you pass --key or --partition.
 
---key and --value build keys and values from the input's fields: {customer.id} for json,
+--key and --value build keys and values from the input's fields: {customer.id} for json and parquet,
 {Order ID} for a csv column, {line} for lines. In a layout that is JSON, a field between
 quotes is escaped. A backslash before a brace makes it literal.
 
@@ -101,7 +102,7 @@ func NewProduce(h command.Host) *cobra.Command {
 		},
 	}
 	c.AddFlags(cmd)
-	cmd.Flags().StringVarP(&f.input, "input", "i", "lines", "input `format`: lines, json, csv or records")
+	cmd.Flags().StringVarP(&f.input, "input", "i", "lines", "input `format`: lines, json, csv, parquet or records")
 	cmd.Flags().StringVarP(&f.separator, "separator", "s",
 		"", "`text` that separates the key from the value, or CSV columns")
 	cmd.Flags().StringVarP(&f.key, "key", "k", "", "`layout` of the key, see above")
@@ -172,7 +173,9 @@ func produce(ctx context.Context, h command.Host, c *command.Cluster, topic stri
 	if err != nil {
 		return err
 	}
-	f.live = !isRegularFile(h.In)
+	f.live = !isRegularFile(h.In) && f.input != "parquet"
+	f.parquet = newParquetFile(ctx, h.In)
+	defer f.parquet.close()
 	terminal, typed := h.In.(io.Writer)
 	typed = typed && output.IsTerminal(terminal)
 	h.In = command.CancelableReader(ctx, h.In)

@@ -30,6 +30,8 @@ type inputFlags struct {
 	csv              csvFlags
 
 	live bool // the input is a pipe or a terminal, which may pause
+
+	parquet *parquetFile
 }
 
 // csvFlags holds the flags that override the auto-detected CSV settings.
@@ -150,7 +152,18 @@ func (f *inputFlags) open(h command.Host, valueAs coding, text bool) (input, err
 	case c.keepSpaces && c.trimSpaces:
 		return nil, errors.New("--keep-spaces and --trim-spaces are mutually exclusive")
 	}
+	if f.input != "parquet" && f.encoding != "binary" {
+		h.In = &parquetGuard{Reader: h.In}
+	}
 	switch f.input {
+	case "parquet":
+		if h.Services == nil {
+			return nil, errors.New("--input parquet: this binary was built without Parquet (-tags core); use the full build")
+		}
+		if f.encoding != "" || separator != "" {
+			return nil, errors.New("--encoding and --separator do not apply to --input parquet; --key chooses the key")
+		}
+		return f.parquet.rows(h), nil
 	case "lines":
 		if !text {
 			o.Invalid = textfile.Keep
@@ -183,7 +196,7 @@ func (f *inputFlags) open(h command.Host, valueAs coding, text bool) (input, err
 		in, err := textfile.NewTable(h.In, table)
 		return rows(in, f.value == ""), err
 	}
-	return nil, fmt.Errorf("invalid --input %q: expected lines, json, csv or records", f.input)
+	return nil, fmt.Errorf("invalid --input %q: expected lines, json, csv, parquet or records", f.input)
 }
 
 func (c *csvFlags) options() (o textfile.TableOptions, err error) {

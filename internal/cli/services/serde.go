@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"io"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -12,17 +13,27 @@ import (
 	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/console/payload"
 	"ottla.dev/ottla/internal/data/decode"
+	"ottla.dev/ottla/internal/data/parquetjson"
 	"ottla.dev/ottla/internal/data/schema/lookup"
 	"ottla.dev/ottla/internal/text/textfile"
 )
 
-// This file lets produce and consume use the schemas in a registry.
+// This file lets produce and consume use the schemas in a registry, and the formats that the core build lacks.
 
 // Encoder returns a function from JSON to the wire format, for the latest schema of a subject.
 func (services) Encoder(ctx context.Context, e command.Endpoint, subject string) (
 	func([]byte) ([]byte, error), map[string]textfile.Type, error,
 ) {
 	return lookup.Registry(rest.RegistryClient(e).GetSchema).Encoder(ctx, subject)
+}
+
+// ParquetRows opens a Parquet file for produce.
+func (services) ParquetRows(file io.ReaderAt, size int64) (func() ([]byte, error), []string, error) {
+	r, err := parquetjson.Open(file, size)
+	if err != nil {
+		return nil, nil, err
+	}
+	return r.Next, r.BinaryColumns(), nil
 }
 
 // Decoder returns the decoder for a format of consume.

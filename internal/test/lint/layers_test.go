@@ -20,7 +20,7 @@ var innerLayers = map[string]string{
 		"queue undelete readonly cut forward < api",
 	"internal/tier":    "segment < point < restore remote < . backup",
 	"internal/standby": "copier instant settings < checkpoint < .",
-	"internal/data":    "sqlstate columnar change loss twos exact < value < decode < schema changetopic",
+	"internal/data":    "sqlstate columnar change loss twos exact < value parquetjson < decode < schema changetopic",
 	"internal/engine":  "store topology < . task < event driver runtime",
 	"internal/host":    "local workcheck < .",
 	"internal/cli": "output deletion < kafkatool < command < recordcmd servecmd < migratecmd restorecmd standbycmd < " +
