@@ -19,16 +19,16 @@ import (
 // are known.
 // It advises only for a replica (ottla.replica=true), a table that is meant to have its source's definition. c.shape
 // maps the record's fields to the table's columns.
-func (s *sink) withAlterations(c *change, cause error) error {
+func (ed *tableEditor) withAlterations(c *change, cause error) error {
 	// A statement can quote a value, such as a new enum label. SQLite has no statement that alters a column.
-	if !s.replica || s.hidesValues || s.target.Dialect == database.SQLite {
+	if !ed.replica || ed.hidesValues || ed.target.Dialect == database.SQLite {
 		return cause
 	}
 	var statements []string
 	advice := "if the source table was altered, do the same in the target, or run"
 	for i := range c.shape.table.Columns {
 		column := &c.shape.table.Columns[i]
-		ddl := s.alterationFor(c, column, cause)
+		ddl := ed.alterationFor(c, column, cause)
 		if ddl == "" {
 			continue
 		}
@@ -46,7 +46,7 @@ func (s *sink) withAlterations(c *change, cause error) error {
 }
 
 // alterationFor returns the statement that a column needs for a change, or "".
-func (s *sink) alterationFor(c *change, column *database.Column, cause error) string {
+func (ed *tableEditor) alterationFor(c *change, column *database.Column, cause error) string {
 	a := alteration{column: column}
 	bound := slices.IndexFunc(c.statement.Columns, func(b database.Binding) bool { return b.Column == column.Name })
 	if i := slices.IndexFunc(c.shape.fields, func(f field) bool { return f.column == column }); i >= 0 {
@@ -62,14 +62,14 @@ func (s *sink) alterationFor(c *change, column *database.Column, cause error) st
 		a.nullable = column.NotNull
 	// The column is a PostgreSQL enum, and the source has added a label.
 	case database.LacksLabel(cause, column.FullType, database.Text(c.values[bound])):
-		return "ALTER TYPE " + column.FullType + " ADD VALUE IF NOT EXISTS " + s.conn.Literal(c.values[bound])
+		return "ALTER TYPE " + column.FullType + " ADD VALUE IF NOT EXISTS " + ed.conn().Literal(c.values[bound])
 	default:
-		a.wider = s.widerFor(a.field, database.Text(c.values[bound]), bound < c.shape.keys)
+		a.wider = ed.types.widerFor(a.field, database.Text(c.values[bound]), bound < c.shape.keys)
 	}
 	if !a.nullable && a.wider == "" {
 		return ""
 	}
-	ddl, err := s.alterationSQL(c.shape.table.ID, a)
+	ddl, err := ed.alterationSQL(c.shape.table.ID, a)
 	// The advice is optional, and the caller still reports the database's error.
 	if err != nil {
 		return ""
@@ -78,15 +78,15 @@ func (s *sink) alterationFor(c *change, column *database.Column, cause error) st
 	ddl = strings.TrimSuffix(ddl, mysqlMark)
 	// MySQL's MODIFY drops each attribute that it does not repeat.
 	if column.AutoIncrement {
-		ddl += s.pick("", " AUTO_INCREMENT", "")
+		ddl += ed.pick("", " AUTO_INCREMENT", "")
 	}
 	return ddl
 }
 
 // widerFor returns a type for all values of a field if the given value is too large for its column, or "". It goes by
 // the value, because a record's schema seldom has the source's length.
-func (s *sink) widerFor(f *field, value string, isKey bool) string {
-	d := s.target.Dialect
+func (m mapper) widerFor(f *field, value string, isKey bool) string {
+	d := m.target.Dialect
 	whole, _, _ := strings.Cut(strings.TrimLeft(value, "-0"), ".")
 	switch t := parseType(d, f.column.SizedType); {
 	case t.array != "":
@@ -97,18 +97,18 @@ func (s *sink) widerFor(f *field, value string, isKey bool) string {
 		t.family == integers && len(whole) >= t.size,
 		t.family == decimals && len(whole) > t.size,
 		t.family == enums && !slices.Contains(t.labels, d.Literal(value)):
-		_, wider := compare(d, f.column.SizedType, s.columnType(f.schema, isKey), isKey)
+		_, wider := compare(d, f.column.SizedType, m.columnType(f.schema, isKey), isKey)
 		return wider
 	}
 	return ""
 }
 
 // withGrant returns the error for a user who may not create a table, with the GRANT statement that allows it.
-func (s *sink) withGrant(ctx context.Context, id database.TableID, cause error) error {
-	id, err := s.conn.Qualify(ctx, id)
+func (ed *tableEditor) withGrant(ctx context.Context, id database.TableID, cause error) error {
+	id, err := ed.conn().Qualify(ctx, id)
 	var user string
 	if err == nil {
-		err = s.conn.Query(ctx, "SELECT current_user", nil, func(row []any) error {
+		err = ed.conn().Query(ctx, "SELECT current_user", nil, func(row []any) error {
 			user = database.Text(row[0])
 			return nil
 		})
@@ -116,10 +116,10 @@ func (s *sink) withGrant(ctx context.Context, id database.TableID, cause error) 
 	if err != nil {
 		return fmt.Errorf("cannot create table %v: %w", id, cause)
 	}
-	grant := "USAGE, CREATE ON SCHEMA " + s.conn.Quote(id.Schema) + " TO " + s.conn.Quote(user)
-	if at := strings.LastIndex(user, "@"); at >= 0 && s.target.Dialect == database.MySQL {
+	grant := "USAGE, CREATE ON SCHEMA " + ed.conn().Quote(id.Schema) + " TO " + ed.conn().Quote(user)
+	if at := strings.LastIndex(user, "@"); at >= 0 && ed.target.Dialect == database.MySQL {
 		grant = fmt.Sprintf("CREATE, ALTER, SELECT, INSERT, UPDATE, DELETE ON %s.* TO %s@%s",
-			s.conn.Quote(id.Schema), s.conn.Quote(user[:at]), s.conn.Quote(user[at+1:]))
+			ed.conn().Quote(id.Schema), ed.conn().Quote(user[:at]), ed.conn().Quote(user[at+1:]))
 	}
 	return fmt.Errorf("cannot create table %v: %w; as an administrator of the target, run: GRANT %s;", id, cause, grant)
 }

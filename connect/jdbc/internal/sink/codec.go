@@ -45,20 +45,20 @@ func isInteger(columnType string) bool {
 }
 
 // isJSON reports whether a column takes JSON. In MariaDB, json is an alias of longtext.
-func (s *sink) isJSON(column *database.Column) bool {
-	return strings.HasPrefix(column.Type, "json") || s.target.Dialect == database.MySQL && column.Type == "longtext"
+func (m mapper) isJSON(column *database.Column) bool {
+	return strings.HasPrefix(column.Type, "json") || m.target.Dialect == database.MySQL && column.Type == "longtext"
 }
 
-// codec returns the codec for a field and its column. s.semantic is the name of a Debezium type without "io.debezium.",
+// codec returns the codec for a field and its column. m.semantic is the name of a Debezium type without "io.debezium.",
 // and is empty in Confluent's sink.
-func (s *sink) codec(schema *connect.Schema, column *database.Column) (c codec, err error) {
-	if c.encode = s.encoder(schema, column); c.encode == nil {
-		return c, s.unsupported(schema)
+func (m mapper) codec(schema *connect.Schema, column *database.Column) (c codec, err error) {
+	if c.encode = m.encoder(schema, column); c.encode == nil {
+		return c, m.unsupported(schema)
 	}
-	isDecimal := schema.Name == connect.DecimalName || s.semantic(schema) == "data.VariableScaleDecimal"
+	isDecimal := schema.Name == connect.DecimalName || m.semantic(schema) == "data.VariableScaleDecimal"
 	isFraction := isDecimal || schema.Type == connect.TypeFloat32 || schema.Type == connect.TypeFloat64
 	c.expr = "?"
-	switch d := s.target.Dialect; {
+	switch d := m.target.Dialect; {
 	case d == database.Postgres && isFraction && isInteger(column.Type): // text with a fraction is not a valid integer
 		c.expr = "?::numeric"
 	// PostgreSQL gets each parameter as text. FullType has no size, because a cast to varchar(2) would silently cut a
@@ -72,7 +72,7 @@ func (s *sink) codec(schema *connect.Schema, column *database.Column) (c codec, 
 		var precision, scale int
 		_, _ = fmt.Sscanf(column.FullType, "decimal(%d,%d)", &precision, &scale) // the scale of a bigint stays 0
 		c.expr = fmt.Sprintf("CAST(? AS DECIMAL(65,%d))", scale)
-	case column.Type == "timestamp" && s.semantic(schema) == "time.ZonedTimestamp":
+	case column.Type == "timestamp" && m.semantic(schema) == "time.ZonedTimestamp":
 		// The value is encoded in UTC, but MySQL reads a timestamp in the session's time zone.
 		c.expr = "CONVERT_TZ(?, '+00:00', @@session.time_zone)"
 	case column.Type == "vector" && schema.Type == connect.TypeArray:
@@ -81,19 +81,36 @@ func (s *sink) codec(schema *connect.Schema, column *database.Column) (c codec, 
 	return c, nil
 }
 
+// encode converts a value of a field, which may be nil, to a parameter.
+func (m mapper) encode(f *field, v any) (_ any, err error) {
+	if v == nil && (m.nullIsDefault || !f.schema.Optional) {
+		v = f.schema.Default
+	}
+	if v == nil {
+		return nil, nil
+	}
+	v, err = f.encode(v)
+	if err != nil && m.hidesValues {
+		return nil, badRecordf("field %q: the value does not fit its column", f.name)
+	} else if err != nil {
+		return nil, badRecord{fmt.Errorf("field %q: %w", f.name, err)}
+	}
+	return v, nil
+}
+
 // encoder returns the encoder for a field and a column, or nil if the field's type cannot be written to the column.
-func (s *sink) encoder(schema *connect.Schema, column *database.Column) encoder {
-	if e := s.temporalEncoder(schema, column); e != nil {
+func (m mapper) encoder(schema *connect.Schema, column *database.Column) encoder {
+	if e := m.temporalEncoder(schema, column); e != nil {
 		return e
 	}
-	if e := s.semanticEncoder(schema, column); e != nil {
+	if e := m.semanticEncoder(schema, column); e != nil {
 		return e
 	}
-	isPostgres := s.target.Dialect == database.Postgres
+	isPostgres := m.target.Dialect == database.Postgres
 	switch schema.Type {
 	case connect.TypeArray:
 		if isPostgres && strings.HasSuffix(column.FullType, "[]") {
-			return s.arrayEncoder(schema, column)
+			return m.arrayEncoder(schema, column)
 		}
 		return encodeJSON
 	case connect.TypeMap:
@@ -102,16 +119,16 @@ func (s *sink) encoder(schema *connect.Schema, column *database.Column) encoder 
 		}
 		return encodeJSON
 	case connect.TypeStruct:
-		if s.isJSON(column) {
+		if m.isJSON(column) {
 			return encodeJSON
 		}
 		return nil
 	}
-	return s.primitiveEncoder(column)
+	return m.primitiveEncoder(column)
 }
 
-func (s *sink) primitiveEncoder(column *database.Column) encoder {
-	d := s.target.Dialect
+func (m mapper) primitiveEncoder(column *database.Column) encoder {
+	d := m.target.Dialect
 	text := isText(column.Type)
 	numericBool := !text && !strings.HasPrefix(column.Type, "json")
 	// MySQL compares a text column with a number as numbers, so that 1 would match the key '1st'.
@@ -141,9 +158,9 @@ func (s *sink) primitiveEncoder(column *database.Column) encoder {
 			if column.Type == "float" && d == database.MySQL {
 				f = float64(x)
 			}
-			return s.float(f)
+			return m.float(f)
 		case float64:
-			return s.float(x)
+			return m.float(x)
 		}
 		n, ok := integer(v)
 		if !ok {
@@ -155,8 +172,8 @@ func (s *sink) primitiveEncoder(column *database.Column) encoder {
 	}
 }
 
-func (s *sink) float(f float64) (any, error) {
-	if d := s.target.Dialect; d != database.Postgres && math.IsNaN(f) || d == database.MySQL && math.IsInf(f, 0) {
+func (m mapper) float(f float64) (any, error) {
+	if d := m.target.Dialect; d != database.Postgres && math.IsNaN(f) || d == database.MySQL && math.IsInf(f, 0) {
 		return nil, fmt.Errorf("the database cannot store %v", f)
 	}
 	return f, nil
@@ -177,8 +194,8 @@ func integer(v any) (int64, bool) {
 }
 
 // semanticEncoder returns the encoder for a named type of Debezium other than a time, or nil if none applies.
-func (s *sink) semanticEncoder(schema *connect.Schema, column *database.Column) encoder {
-	switch name := s.semantic(schema); {
+func (m mapper) semanticEncoder(schema *connect.Schema, column *database.Column) encoder {
+	switch name := m.semantic(schema); {
 	case name == "data.VariableScaleDecimal":
 		return typed(func(v *connect.Struct) (any, error) {
 			scale, hasScale := v.Get("scale").(int32)
@@ -193,7 +210,7 @@ func (s *sink) semanticEncoder(schema *connect.Schema, column *database.Column) 
 		return typed(func(littleEndian []byte) (any, error) {
 			b := append([]byte{}, littleEndian...)
 			slices.Reverse(b)
-			if s.target.Dialect != database.Postgres {
+			if m.target.Dialect != database.Postgres {
 				return b, nil
 			}
 			// PostgreSQL takes binary digits, exactly n of them for a bit(n). The leading zero byte keeps the number
@@ -207,14 +224,14 @@ func (s *sink) semanticEncoder(schema *connect.Schema, column *database.Column) 
 		})
 	case name == "data.Json" && column.Type == "hstore":
 		return typed(jsonToHstore)
-	case strings.HasPrefix(name, "data.geometry.") && !s.isJSON(column):
-		return typed(func(v *connect.Struct) (any, error) { return encodeGeometry(v, s.target.Dialect, column.Type) })
+	case strings.HasPrefix(name, "data.geometry.") && !m.isJSON(column):
+		return typed(func(v *connect.Struct) (any, error) { return encodeGeometry(v, m.target.Dialect, column.Type) })
 	}
 	return nil
 }
 
 // arrayEncoder returns an encoder of PostgreSQL's array literals.
-func (s *sink) arrayEncoder(schema *connect.Schema, column *database.Column) encoder {
+func (m mapper) arrayEncoder(schema *connect.Schema, column *database.Column) encoder {
 	// Derive the column type of an element. PostgreSQL's catalog calls an array of int4 "_int4".
 	element := *column
 	element.Type = strings.TrimSuffix(strings.TrimPrefix(column.Type, "_"), "[]")
@@ -222,7 +239,7 @@ func (s *sink) arrayEncoder(schema *connect.Schema, column *database.Column) enc
 	if schema.Value.Type != connect.TypeArray {
 		element.FullType = strings.TrimRight(column.FullType, "[]")
 	}
-	encode := s.encoder(schema.Value, &element)
+	encode := m.encoder(schema.Value, &element)
 	nested := schema.Value.Type == connect.TypeArray
 	if encode == nil {
 		return nil

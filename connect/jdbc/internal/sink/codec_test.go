@@ -55,7 +55,7 @@ func TestAValueIsConvertedForItsColumn(t *testing.T) {
 		"zone offset":         {true, my, "datetime", zoned, "2024-03-01T01:00:00+02:00", "2024-02-29 23:00:00"},
 	} {
 		column := &database.Column{Type: c.column, FullType: c.column}
-		converter, err := unconnected(t, c.debezium, c.dialect).codec(c.schema, column)
+		converter, err := newMapper(t, c.debezium, c.dialect).codec(c.schema, column)
 		check(t, err)
 		got, err := converter.encode(c.value)
 		if (err != nil) != (c.want == nil) || !reflect.DeepEqual(got, c.want) {
@@ -79,7 +79,7 @@ func TestAParameterIsCastWhereTheDialectNeedsIt(t *testing.T) {
 		{database.MySQL, zoned, "datetime", "datetime", "?"},
 		{database.SQLite, connect.DecimalSchema(2), "decimal", "decimal(30,4)", "?"},
 	} {
-		got, err := unconnected(t, true, c.dialect).codec(c.schema, &database.Column{Type: c.column, FullType: c.full})
+		got, err := newMapper(t, true, c.dialect).codec(c.schema, &database.Column{Type: c.column, FullType: c.full})
 		if got.expr != c.want || err != nil {
 			t.Errorf("%s in %v: got %q and the error %v, want %q", c.full, c.dialect, got.expr, err, c.want)
 		}

@@ -538,3 +538,8 @@ func (s *settings) finish(cfg connect.Config, urlErr error) (problems []connect.
 	}
 	return problems
 }
+
+// pick returns the argument for the target's dialect.
+func (s *settings) pick(postgres, mysql, sqlite string) string {
+	return [...]string{database.Postgres: postgres, database.MySQL: mysql, database.SQLite: sqlite}[s.target.Dialect]
+}

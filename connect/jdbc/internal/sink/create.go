@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
-	"strings"
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/cdc"
@@ -79,7 +77,7 @@ func (s *sink) prepareTable(ctx context.Context, t connect.CapturedTable) error 
 	}
 
 	// Binding the schemas to the table creates it, exactly as a record would.
-	s.histories[t.Topic] = &history{current: row}
+	s.editor.expectRows(t.Topic, row)
 	_, err = s.shape(ctx, shapeID{topic: t.Topic, format: format, op: s.op, key: t.Key, value: row})
 	return err
 }
@@ -131,43 +129,6 @@ func (s *sink) checkSource(ctx context.Context, id database.TableID, t connect.C
 				"the target has the rows of another source, %v; rows with the same keys would be overwritten",
 				w.TableID)}
 		}
-	}
-	return nil
-}
-
-// columnOrder returns the positions in sh.fields of the columns of a new table. The key comes first, as in the Java
-// connectors. A replica has the order of its source instead, so that SELECT * has the same result in both.
-func (s *sink) columnOrder(sh *shape) (order []int) {
-	for i := range sh.fields {
-		order = append(order, i)
-	}
-	if row := s.histories[sh.topic].current; s.replica && row != nil {
-		slices.SortStableFunc(order, func(a, b int) int {
-			return cmp.Compare(row.Index(sh.fields[a].name), row.Index(sh.fields[b].name))
-		})
-	}
-	return order
-}
-
-// installExtension gives a replica in PostgreSQL the extension that defines the type of a new column, such as citext.
-// An empty database has no extension, and its owner may install most of them.
-func (s *sink) installExtension(ctx context.Context, f field) error {
-	if !s.replica || s.target.Dialect != database.Postgres {
-		return nil
-	}
-	name := strings.TrimRight(s.columnType(f.schema, false), "[]")
-	name = strings.TrimPrefix(name, s.conn.Quote(s.postgisHome)+".")
-	extension, isNeeded := map[string]string{
-		"citext": "citext", "hstore": "hstore", "ltree": "ltree", "vector": "vector", "halfvec": "vector",
-		"geometry": "postgis", "geography": "postgis",
-	}[name]
-	if !isNeeded {
-		return nil
-	}
-	statement := "CREATE EXTENSION IF NOT EXISTS " + extension
-	if err := s.conn.Exec(ctx, statement); err != nil {
-		return fmt.Errorf("column %q has the type %s: %w; in the target, run as an administrator: %s;",
-			f.name, name, err, statement)
 	}
 	return nil
 }

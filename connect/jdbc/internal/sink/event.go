@@ -2,7 +2,6 @@ package sink
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -166,7 +165,7 @@ func (s *sink) headerKey(r *connect.SinkRecord) (*connect.Schema, []any, error) 
 func (s *sink) change(ctx context.Context, r *connect.SinkRecord) (change, error) {
 	e, ok, err := s.event(r)
 	// The history tracks the columns of the topic's rows, to find the old rows' value when a column is added.
-	s.updateHistory(r, e)
+	s.editor.updateHistory(r, e)
 	if err != nil {
 		return change{}, err
 	}
@@ -205,7 +204,7 @@ func (s *sink) change(ctx context.Context, r *connect.SinkRecord) (change, error
 	if err != nil || sh.statement == nil {
 		return change{}, err
 	}
-	if err := s.checkOldRows(ctx, sh); err != nil {
+	if err := s.editor.checkOldRows(ctx, sh); err != nil {
 		return change{}, err
 	}
 	c, err := s.encodeChange(r, e, sh, key, row)
@@ -270,7 +269,7 @@ func (s *sink) encodeChange(r *connect.SinkRecord, e event, sh *shape, key, row 
 				continue
 			}
 		}
-		v, err := s.encode(f, from[f.index])
+		v, err := s.types.encode(f, from[f.index])
 		if err != nil {
 			return change{}, err
 		}
@@ -318,22 +317,6 @@ func (s *sink) allocate(n int) []any {
 	return values
 }
 
-func (s *sink) encode(f *field, v any) (_ any, err error) {
-	if v == nil && (s.nullIsDefault || !f.schema.Optional) {
-		v = f.schema.Default
-	}
-	if v == nil {
-		return nil, nil
-	}
-	v, err = f.encode(v)
-	if err != nil && s.hidesValues {
-		return nil, badRecordf("field %q: the value does not fit its column", f.name)
-	} else if err != nil {
-		return nil, badRecord{fmt.Errorf("field %q: %w", f.name, err)}
-	}
-	return v, nil
-}
-
 // identify returns a key as text, and whether plan may reorder the change relative to other keys. That is safe only if
 // different texts are different rows. Collations and rounding make different values equal, so only integers and plain
 // ASCII qualify; plan itself allows for differences in case.
@@ -357,43 +340,4 @@ func (sh *shape) identify(key []any) (text string, movable bool) {
 		b = append(strconv.AppendInt(append(b, 0), int64(len(b)-start), 10), 0)
 	}
 	return string(b), movable
-}
-
-// openQuote returns the quote character that is still open at the end of start, the first part of a qualified name, or
-// "".
-func openQuote(start string) string {
-	if _, isClosed := splitName(start, debeziumQuotes); isClosed {
-		return ""
-	}
-	for mark := range strings.SplitSeq(debeziumQuotes, "") {
-		if _, isClosed := splitName(start+mark, debeziumQuotes); isClosed {
-			return mark
-		}
-	}
-	return ""
-}
-
-// expandSource replaces each ${source.NAME} with that field of the source block.
-func expandSource(format string, source *connect.Struct) (string, error) {
-	var b strings.Builder
-	for {
-		before, rest, found := strings.Cut(format, "${source.")
-		b.WriteString(before)
-		if !found {
-			return b.String(), nil
-		}
-		var name string
-		name, format, _ = strings.Cut(rest, "}")
-		value, ok := source.Get(name).(string)
-		if !ok {
-			return "", badRecordf(
-				"collection.name.format has ${source.%s}, but the record is not a change event with this string in its source block",
-				name)
-		}
-		// Within quotes, escape the quote character, so that the source's name cannot end them.
-		if mark := openQuote(b.String()); mark != "" {
-			value = strings.ReplaceAll(value, mark, mark+mark)
-		}
-		b.WriteString(value)
-	}
 }

@@ -37,65 +37,75 @@ func (a alteration) id(table database.TableID) alterationID {
 }
 
 // nextAlteration returns a change that the table needs for a shape, and that has not failed before.
-func (s *sink) nextAlteration(table *database.Table, sh *shape, op database.Op) (alteration, bool) {
-	d := s.target.Dialect
+func (ed *tableEditor) nextAlteration(table *database.Table, sh *shape, op database.Op) (alteration, bool) {
+	d := ed.target.Dialect
 	for i := range table.Columns {
 		column := &table.Columns[i]
 		if !column.Managed || table.View {
 			continue
 		}
 		a := alteration{column: column}
-		j := slices.IndexFunc(sh.fields, func(f field) bool { return table.Column(d, s.columnName(f)) == column })
+		j := slices.IndexFunc(sh.fields, func(f field) bool { return table.Column(d, ed.columnName(f)) == column })
 		isKey := 0 <= j && j < sh.keys
 		// An omitted column without a default is null in a new row.
 		getsNull := (op == database.Insert || op == database.Upsert) && !column.HasDefault
 		if j >= 0 {
 			a.field = &sh.fields[j]
 			getsNull = a.field.schema.Optional
-			_, a.wider = compare(d, column.SizedType, s.columnType(a.field.schema, isKey), isKey)
+			_, a.wider = compare(d, column.SizedType, ed.types.columnType(a.field.schema, isKey), isKey)
 		}
 		// Nulls are not equal in a unique index, so a column of such an index keeps NOT NULL.
 		identifies := slices.ContainsFunc(table.Unique, func(index []string) bool {
 			return slices.Contains(index, column.Name)
 		})
 		// The two changes are separate statements, because the database may reject only one.
-		if a.wider != "" && !s.failed[a.id(table.ID)] {
+		if a.wider != "" && !ed.failed[a.id(table.ID)] {
 			return a, true
 		}
 		a.wider = ""
 		a.nullable = column.NotNull && getsNull && !isKey && !identifies
-		if a.nullable && !s.failed[a.id(table.ID)] {
+		if a.nullable && !ed.failed[a.id(table.ID)] {
 			return a, true
 		}
 	}
 	return alteration{}, false
 }
 
+// allowRejected lets widen try the rejected alterations again, at most once per catalogLifetime.
+func (ed *tableEditor) allowRejected() {
+	if time.Since(ed.failedResetAt) > catalogLifetime {
+		ed.failedResetAt = time.Now()
+		clear(ed.failed)
+	}
+}
+
 // widen alters the table until it fits the shape as far as it can, and returns it.
-func (s *sink) widen(ctx context.Context, table *database.Table, sh *shape, op database.Op) (*database.Table, error) {
+func (ed *tableEditor) widen(
+	ctx context.Context, table *database.Table, sh *shape, op database.Op,
+) (*database.Table, error) {
 	// In a replica, key columns have the source's types, which only a row's schema carries (see propagateKeyTypes). A
 	// delete has no row, and would widen a varchar(3) key to text.
-	if s.replica && op == database.Delete {
+	if ed.replica && op == database.Delete {
 		return table, nil
 	}
 	// A column needs at most two statements. The limit guards against a change that the catalog does not show.
 	for range 2 * len(table.Columns) {
-		a, needed := s.nextAlteration(table, sh, op)
+		a, needed := ed.nextAlteration(table, sh, op)
 		if !needed {
 			break
 		}
 		id := table.ID
 		var ddl string
-		s.report(fmt.Sprintf("altering column %q of table %v", a.column.Name, id))
+		ed.host.report(fmt.Sprintf("altering column %q of table %v", a.column.Name, id))
 		// Another task may have widened the column further, so the decision is made again under the lock.
-		err := s.conn.Alter(ctx, id, func(current *database.Table) (_ string, err error) {
-			if next, needed := s.nextAlteration(current, sh, op); needed {
+		err := ed.conn().Alter(ctx, id, func(current *database.Table) (_ string, err error) {
+			if next, needed := ed.nextAlteration(current, sh, op); needed {
 				a = next
-				ddl, err = s.alterationSQL(id, a)
+				ddl, err = ed.alterationSQL(id, a)
 			}
 			return ddl, err
 		})
-		s.report("")
+		ed.host.report("")
 		switch {
 		case database.IsTransient(err) || ctx.Err() != nil:
 			err = errors.Join(err, ctx.Err())
@@ -103,31 +113,29 @@ func (s *sink) widen(ctx context.Context, table *database.Table, sh *shape, op d
 		// The database rejects the change, for example because a view uses the column. Continue with a warning, because
 		// the values that fit the old column can still be written.
 		case err != nil:
-			s.failed[a.id(id)] = true
-			s.warn(fmt.Sprintf("table %v: cannot widen column %q: %v; alter it yourself, "+
-				"or remove the cause and restart the task", id, a.column.Name, s.explain(err)))
+			ed.failed[a.id(id)] = true
+			ed.host.warn(fmt.Sprintf("table %v: cannot widen column %q: %v; alter it yourself, "+
+				"or remove the cause and restart the task", id, a.column.Name, ed.explain(err)))
 		case ddl != "":
-			s.env.Log.Info("changed the database's schema", "statement", ddl)
+			ed.env.Log.Info("changed the database's schema", "statement", ddl)
 		}
-		if table, err = s.conn.Describe(ctx, id); err != nil {
+		if table, err = ed.conn().Describe(ctx, id); err != nil {
 			return nil, fmt.Errorf("cannot describe table %v: %w", id, err)
 		} else if table == nil {
-			return nil, s.noTable(id)
+			return nil, ed.noTable(id)
 		}
-		s.tables[id] = table
-		// The cached shapes refer to the old definition of the column.
-		clear(s.shapes)
+		ed.host.tableChanged(table)
 	}
 	return table, nil
 }
 
-func (s *sink) alterationSQL(id database.TableID, a alteration) (string, error) {
-	d := s.target.Dialect
+func (ed *tableEditor) alterationSQL(id database.TableID, a alteration) (string, error) {
+	d := ed.target.Dialect
 	start := "ALTER TABLE " + d.QuoteTable(id)
 	name := d.Quote(a.column.Name)
 	switch {
 	case d == database.MySQL:
-		definition, err := s.mysqlRedefinition(a)
+		definition, err := ed.mysqlRedefinition(a)
 		return start + " MODIFY " + name + " " + definition, err
 	case a.nullable:
 		return start + " ALTER COLUMN " + name + " DROP NOT NULL", nil
@@ -136,7 +144,7 @@ func (s *sink) alterationSQL(id database.TableID, a alteration) (string, error) 
 }
 
 // mysqlRedefinition returns a whole definition, because MODIFY drops the attributes that it omits.
-func (s *sink) mysqlRedefinition(a alteration) (string, error) {
+func (ed *tableEditor) mysqlRedefinition(a alteration) (string, error) {
 	sqlType := cmp.Or(a.wider, a.column.SizedType)
 	definition := sqlType
 	if a.column.Collation != "" {
@@ -147,7 +155,7 @@ func (s *sink) mysqlRedefinition(a alteration) (string, error) {
 	}
 	// The default is restated from the field's schema, because the sink knows only whether the column has a default.
 	if a.field != nil && a.column.HasDefault {
-		clause, err := s.defaultClause(*a.field, sqlType)
+		clause, err := ed.types.defaultClause(*a.field, sqlType)
 		if err != nil {
 			return "", err
 		}
@@ -168,32 +176,35 @@ func (c unfilledColumn) warning() string {
 }
 
 // resumeUnfilled makes checkUnfilled continue with the columns of which an earlier task has warned.
-func (s *sink) resumeUnfilled(table *database.Table) {
+func (ed *tableEditor) resumeUnfilled(table *database.Table) {
 	for _, column := range table.Columns {
 		c := unfilledColumn{table.ID, column.Name}
 		// An earlier task's warnings are in a table of the target database. The zero time makes the check due at once.
-		if _, known := s.unfilled[c]; !known && len(s.warnings.stored) > 0 && s.warnings.has(c.warning()) {
-			s.unfilled[c] = time.Time{}
+		if _, known := ed.unfilled[c]; !known && ed.host.hasStoredWarning(c.warning) {
+			ed.unfilled[c] = time.Time{}
 		}
 	}
 }
 
+// takeUnfilled makes checkUnfilled continue with the columns that another editor has added.
+func (ed *tableEditor) takeUnfilled(other *tableEditor) { maps.Copy(ed.unfilled, other.unfilled) }
+
 // checkUnfilled keeps a warning for each added column that is still null in a row.
 // The check can scan the table, so it takes only a small share of the time.
-func (s *sink) checkUnfilled(ctx context.Context) {
+func (ed *tableEditor) checkUnfilled(ctx context.Context) {
 	const restFactor = 20
-	for _, c := range slices.Collect(maps.Keys(s.unfilled)) {
+	for _, c := range slices.Collect(maps.Keys(ed.unfilled)) {
 		start := time.Now()
-		if start.Before(s.unfilled[c]) {
+		if start.Before(ed.unfilled[c]) {
 			continue
 		}
-		found, err := s.anyRow(ctx, c.table, s.conn.Quote(c.name)+" IS NULL")
-		s.unfilled[c] = time.Now().Add(restFactor * time.Since(start))
+		found, err := anyRow(ctx, ed.conn(), c.table, ed.conn().Quote(c.name)+" IS NULL")
+		ed.unfilled[c] = time.Now().Add(restFactor * time.Since(start))
 		// If the query fails, nulls may remain, so the warning stays.
 		if found || err != nil {
-			s.warnOfLoss(lossUnfilled, c.warning())
-		} else if s.forgetWarning(ctx, c.warning()) == nil {
-			delete(s.unfilled, c)
+			ed.host.warnOfLoss(lossUnfilled, c.warning())
+		} else if ed.host.forgetWarning(ctx, c.warning()) == nil {
+			delete(ed.unfilled, c)
 		}
 	}
 }

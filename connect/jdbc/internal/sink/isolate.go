@@ -97,7 +97,7 @@ func (s *sink) writeOne(ctx context.Context, c *change) error {
 		return s.storeWaiting(ctx, c, cause)
 	}
 	// The error includes the ALTER TABLE that would make the row fit, if that is known.
-	return s.reject(ctx, c.record, s.withAlterations(c, cause))
+	return s.reject(ctx, c.record, s.editor.withAlterations(c, cause))
 }
 
 // topicError marks an error as concerning only a record's topic, so that the worker can continue with the other topics.

@@ -56,7 +56,7 @@ func (s *sink) hasOtherKey(table *database.Table, sh *shape, op database.Op) boo
 	var names []string
 	for _, f := range sh.fields[:sh.keys] {
 		column := table.Column(s.target.Dialect, s.columnName(f))
-		if column == nil || s.hasOtherKind(column, f, op) {
+		if column == nil || s.types.hasOtherKind(column, f, op) {
 			return true
 		}
 		names = append(names, column.Name)
@@ -72,11 +72,11 @@ func (s *sink) hasOtherKey(table *database.Table, sh *shape, op database.Op) boo
 // hasOtherKind reports whether a column is for another kind of value than a field has. A difference of types proves
 // that only for an upsert into a column that the sink has created: a delete lacks the source's types, and a user may
 // have chosen another type on purpose. In the other cases, only clear mismatches count.
-func (s *sink) hasOtherKind(column *database.Column, f field, op database.Op) bool {
-	d := s.target.Dialect
+func (m mapper) hasOtherKind(column *database.Column, f field, op database.Op) bool {
+	d := m.target.Dialect
 	stored := parseType(d, cmp.Or(column.SizedType, column.Type))
 	have := kindOfKey(stored)
-	want := kindOfKey(parseType(d, strings.ToLower(s.columnType(f.schema, true))))
+	want := kindOfKey(parseType(d, strings.ToLower(m.columnType(f.schema, true))))
 	switch {
 	case have == want || have == unknownKey || want == unknownKey:
 		return false

@@ -31,12 +31,17 @@ type history struct {
 	unchecked map[string]bool
 }
 
+// expectRows starts the history of a topic from the source's description of its rows, before any record has arrived.
+func (ed *tableEditor) expectRows(topic string, row *connect.Schema) {
+	ed.histories[topic] = &history{current: row}
+}
+
 // updateHistory adds a record to the history of its topic.
-func (s *sink) updateHistory(r *connect.SinkRecord, e event) {
-	h := s.histories[r.Topic]
+func (ed *tableEditor) updateHistory(r *connect.SinkRecord, e event) {
+	h := ed.histories[r.Topic]
 	if h == nil {
 		h = &history{unchecked: map[string]bool{}}
-		s.histories[r.Topic] = h
+		ed.histories[r.Topic] = h
 	}
 	// Deletes are ignored. When the source repairs a topic, it deletes a row with the schema of the row's last record,
 	// which may be old.
@@ -61,9 +66,9 @@ func (s *sink) updateHistory(r *connect.SinkRecord, e event) {
 	}
 	var err error
 	if h.announced, err = cdc.ParseOldValues(r.Headers[i].Value); err != nil {
-		s.warn(fmt.Sprintf("topic %s: invalid header %s: %v", r.Topic, cdc.OldValuesHeader, err))
+		ed.host.warn(fmt.Sprintf("topic %s: invalid header %s: %v", r.Topic, cdc.OldValuesHeader, err))
 	}
-	hasOtherTasks := cmp.Or(s.env.Config.Original()["tasks.max"], "1") != "1"
+	hasOtherTasks := cmp.Or(ed.env.Config.Original()["tasks.max"], "1") != "1"
 	for _, f := range h.current.Fields {
 		old := cdc.OldValueOf(h.announced, f.Name)
 		// A source also announces columns that it has had for a long time. If this task has not seen the schema change,
@@ -85,8 +90,8 @@ func headerIndex(r *connect.SinkRecord, name string) int {
 // checkOldRows warns of columns that were added before their announcement arrived, if rows have the field's default in
 // them. Only one record has the header, and records of other partitions may overtake it, in this task or in another
 // task.
-func (s *sink) checkOldRows(ctx context.Context, sh *shape) error {
-	h := s.histories[sh.topic]
+func (ed *tableEditor) checkOldRows(ctx context.Context, sh *shape) error {
+	h := ed.histories[sh.topic]
 	if len(h.unchecked) == 0 {
 		return nil
 	}
@@ -94,13 +99,13 @@ func (s *sink) checkOldRows(ctx context.Context, sh *shape) error {
 		if !h.unchecked[f.name] {
 			continue
 		}
-		found, err := s.hasDefault(ctx, sh.statement.Table, f)
+		found, err := ed.hasDefault(ctx, sh.statement.Table, f)
 		if database.IsTransient(err) {
 			return err
 		}
 		// The query fails for a type that cannot be compared. The rows may then be wrong too.
 		if found || err != nil {
-			s.warnOfOldRows(sh.statement.Table, f.name, "they got the column's default before their value was known")
+			ed.warnOfOldRows(sh.statement.Table, f.name, "they got the column's default before their value was known")
 		}
 	}
 	clear(h.unchecked)
@@ -108,29 +113,20 @@ func (s *sink) checkOldRows(ctx context.Context, sh *shape) error {
 }
 
 // hasDefault reports whether a row has the default of a field, or null if there is none.
-func (s *sink) hasDefault(ctx context.Context, table database.TableID, f field) (bool, error) {
-	clause, err := s.defaultClause(f, f.column.FullType)
+func (ed *tableEditor) hasDefault(ctx context.Context, table database.TableID, f field) (bool, error) {
+	clause, err := ed.types.defaultClause(f, f.column.FullType)
 	if err != nil {
 		return false, err
 	}
 	// The clause " DEFAULT 1" becomes the condition " = 1".
 	test := cmp.Or(strings.Replace(clause, "DEFAULT", "=", 1), " IS NULL")
-	return s.anyRow(ctx, table, s.conn.Quote(f.column.Name)+test)
-}
-
-func (s *sink) anyRow(ctx context.Context, table database.TableID, condition string) (found bool, err error) {
-	query := "SELECT 1 FROM " + s.conn.QuoteTable(table) + " WHERE " + condition + " LIMIT 1"
-	err = s.conn.Query(ctx, query, nil, func([]any) error {
-		found = true
-		return nil
-	})
-	return found, err
+	return anyRow(ctx, ed.conn(), table, ed.conn().Quote(f.column.Name)+test)
 }
 
 // withOldValue returns the field of a column that is about to be added, with the value of the old rows as its default.
 // Unlike an UPDATE, a default also reaches the records from before the change that are yet to be written.
-func (s *sink) withOldValue(table *database.Table, sh *shape, f field) field {
-	h := s.histories[sh.topic]
+func (ed *tableEditor) withOldValue(table *database.Table, sh *shape, f field) field {
+	h := ed.histories[sh.topic]
 	// Outside change capture, a field's default is by definition its value in older records.
 	if h == nil || !h.captured {
 		return f
@@ -138,12 +134,12 @@ func (s *sink) withOldValue(table *database.Table, sh *shape, f field) field {
 	warn := func(reason string) {
 		// A source that is sending all rows again corrects the old rows by itself.
 		if !h.repairing {
-			s.warnOfOldRows(table.ID, f.name, reason)
+			ed.warnOfOldRows(table.ID, f.name, reason)
 		}
 		delete(h.unchecked, f.name)
 	}
 	// Events show a rename as a dropped and an added column.
-	if former := s.vanishedColumn(table, h); former != "" && !h.autoRepairs {
+	if former := ed.vanishedColumn(table, h); former != "" && !h.autoRepairs {
 		warn(fmt.Sprintf("it may be the renamed column %q, from which you can copy them", former))
 	}
 	old := cdc.OldValueOf(h.announced, f.name)
@@ -169,10 +165,10 @@ func (s *sink) withOldValue(table *database.Table, sh *shape, f field) field {
 
 // vanishedColumn returns a column of the table that the topic's rows no longer have, or "". A task that has not seen
 // the previous schema cannot know when the column was dropped, and may return a column that is long gone.
-func (s *sink) vanishedColumn(table *database.Table, h *history) string {
+func (ed *tableEditor) vanishedColumn(table *database.Table, h *history) string {
 	has := func(row *connect.Schema, column *database.Column) bool {
 		return slices.ContainsFunc(row.Fields, func(f connect.Field) bool {
-			return table.Column(s.target.Dialect, s.columnName(field{name: f.Name, schema: f.Schema})) == column
+			return table.Column(ed.target.Dialect, ed.columnName(field{name: f.Name, schema: f.Schema})) == column
 		})
 	}
 	for i := range table.Columns {
@@ -191,8 +187,8 @@ func (s *sink) vanishedColumn(table *database.Table, h *history) string {
 	return ""
 }
 
-func (s *sink) warnOfOldRows(table database.TableID, column, reason string) {
+func (ed *tableEditor) warnOfOldRows(table database.TableID, column, reason string) {
 	message := fmt.Sprintf("table %v: the old rows may lack their values in the added column %q: %s; %s",
 		table, column, reason, readAgain)
-	s.warnOfLoss(lossOldRows, message)
+	ed.host.warnOfLoss(lossOldRows, message)
 }

@@ -113,10 +113,15 @@ func (s *sink) changeKey(ctx context.Context, r *connect.SinkRecord, sh *shape, 
 	if err := s.checkReplaceable(ctx, r, sh, rowsFollow); err != nil {
 		return err
 	}
-	statements, err := s.rekeySQL(ctx, sh)
+	statements, err := s.dropWaitingSQL(ctx, sh.target)
 	if err != nil {
 		return err
 	}
+	alterations, err := s.editor.rekeySQL(ctx, sh)
+	if err != nil {
+		return err
+	}
+	statements = append(statements, alterations...)
 	script := strings.Join(statements, "; ")
 	// A column without the sink's mark (Managed) may have data that no record restores, and a foreign key to the table
 	// would have to be dropped. Both are for the user to decide.
@@ -138,13 +143,28 @@ func (s *sink) changeKey(ctx context.Context, r *connect.SinkRecord, sh *shape, 
 	return nil
 }
 
+// dropWaitingSQL returns the statement that deletes the rows of a target that wait in stateTable for a conflict to end,
+// if there are any. These rows have the old key, and must not be written after the key has changed.
+func (s *sink) dropWaitingSQL(ctx context.Context, target string) ([]string, error) {
+	if !s.state.ready {
+		return nil, nil
+	}
+	waiting := false
+	scope := among("scope", digest(target))
+	err := s.queryState(ctx, "target, id", kindWaiting, scope, func(_, _ string) { waiting = true })
+	if err != nil || !waiting {
+		return nil, err
+	}
+	return []string{"DELETE FROM " + s.conn.QuoteTable(s.stateID()) + " WHERE " + scope}, nil
+}
+
 // checkReplaceable returns an error if a table has rows that the records from r on would not write again.
 func (s *sink) checkReplaceable(ctx context.Context, r *connect.SinkRecord, sh *shape, rowsFollow bool) error {
 	// The sink's own table lists the sources of each target, and has waiting rows that the change of key must delete.
 	if err := s.openState(ctx, false); err != nil {
 		return err
 	}
-	hasRows, err := s.anyRow(ctx, sh.table.ID, "1 = 1")
+	hasRows, err := anyRow(ctx, s.conn, sh.table.ID, "1 = 1")
 	// The rows of the current Put count too, although they are not in the table yet.
 	isUnwrittenRow := func(c change) bool {
 		return c.statement != nil && c.statement.Op == database.Upsert && c.shape.target == sh.target

@@ -15,44 +15,32 @@ import (
 // rekeySQL returns the statements that empty a table and give it the key of a shape. They alter the table where the
 // database can, so that it keeps its grants and its other indexes.
 // The shape has the fields of the new records, of which the first sh.keys are the key.
-func (s *sink) rekeySQL(ctx context.Context, sh *shape) (statements []string, _ error) {
-	table := s.conn.QuoteTable(sh.table.ID)
-	// Rows that wait in stateTable for a conflict to end have the old key, and must not be written afterwards.
-	if s.state.ready {
-		waiting := false
-		scope := among("scope", digest(sh.target))
-		err := s.queryState(ctx, "target, id", kindWaiting, scope, func(_, _ string) { waiting = true })
-		if err != nil {
-			return nil, err
-		}
-		if waiting {
-			statements = append(statements, "DELETE FROM "+s.conn.QuoteTable(s.stateID())+" WHERE "+scope)
-		}
-	}
+func (ed *tableEditor) rekeySQL(ctx context.Context, sh *shape) ([]string, error) {
+	table := ed.conn().QuoteTable(sh.table.ID)
 	// SQLite cannot alter a primary key. The next row creates the table again.
-	if s.target.Dialect == database.SQLite {
-		return append(statements, "DROP TABLE "+table), nil
+	if ed.target.Dialect == database.SQLite {
+		return []string{"DROP TABLE " + table}, nil
 	}
-	old, err := s.conn.PrimaryKey(ctx, sh.table.ID)
+	old, err := ed.conn().PrimaryKey(ctx, sh.table.ID)
 	if err != nil {
 		return nil, err
 	}
-	clauses, marked, err := s.keyClauses(ctx, sh, old.Columns)
+	clauses, marked, err := ed.keyClauses(ctx, sh, old.Columns)
 	if err != nil {
 		return nil, err
 	}
-	clauses = append(clauses, "ADD PRIMARY KEY ("+s.quotedColumns(sh.fields[:sh.keys])+")")
+	clauses = append(clauses, "ADD PRIMARY KEY ("+ed.quotedColumns(sh.fields[:sh.keys])+")")
 	alter := "ALTER TABLE " + table + " "
 	// Foreign keys that refer to the old key would prevent both emptying the table and dropping the key.
-	statements = append(statements, old.DropReferences...)
-	if s.target.Dialect == database.MySQL {
+	statements := old.DropReferences
+	if ed.target.Dialect == database.MySQL {
 		if old.Name != "" {
 			clauses = slices.Insert(clauses, 0, "DROP PRIMARY KEY")
 		}
 		return append(statements, "DELETE FROM "+table, alter+strings.Join(clauses, ", ")), nil
 	}
 	if old.Name != "" {
-		clauses = slices.Insert(clauses, 0, "DROP CONSTRAINT "+s.conn.Quote(old.Name))
+		clauses = slices.Insert(clauses, 0, "DROP CONSTRAINT "+ed.conn().Quote(old.Name))
 	}
 	// Tables that inherit from this table have their own topics, and keep their rows.
 	if sh.table.Inherited {
@@ -60,17 +48,19 @@ func (s *sink) rekeySQL(ctx context.Context, sh *shape) (statements []string, _ 
 	}
 	// Each clause gets its own statement, because PostgreSQL cannot combine RENAME with other clauses.
 	return append(statements, "TRUNCATE "+table,
-		alter+strings.Join(clauses, "; "+alter)+s.markColumns(sh.table.ID, marked...)), nil
+		alter+strings.Join(clauses, "; "+alter)+ed.markColumns(sh.table.ID, marked...)), nil
 }
 
 // keyClauses returns the clauses of ALTER TABLE that give an empty table the columns for the key of a shape, and the
 // fields whose types they set. A new column takes the place of an old key column that the records no longer have.
-func (s *sink) keyClauses(ctx context.Context, sh *shape, oldKey []string) (clauses []string, set []field, err error) {
-	d := s.target.Dialect
+func (ed *tableEditor) keyClauses(
+	ctx context.Context, sh *shape, oldKey []string,
+) (clauses []string, set []field, err error) {
+	d := ed.target.Dialect
 	var collation string
 	// MySQL's default collations ignore case and accents, and would merge different text keys.
 	if d == database.MySQL {
-		if collation, err = s.conn.ExactCollation(ctx); err != nil {
+		if collation, err = ed.conn().ExactCollation(ctx); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -78,19 +68,19 @@ func (s *sink) keyClauses(ctx context.Context, sh *shape, oldKey []string) (clau
 	// Find the columns of the old key that the records no longer have. Each is renamed to a new key column, or dropped.
 	vanished := slices.DeleteFunc(slices.Clone(oldKey), func(name string) bool {
 		return slices.ContainsFunc(sh.fields, func(f field) bool {
-			return sh.table.Column(d, s.columnName(f)) == sh.table.Column(d, name)
+			return sh.table.Column(d, ed.columnName(f)) == sh.table.Column(d, name)
 		})
 	})
 	for i, f := range sh.fields {
-		column := sh.table.Column(d, s.columnName(f))
+		column := sh.table.Column(d, ed.columnName(f))
 		role := valueColumn
 		if i < sh.keys {
 			role = keyColumn
 		}
-		if !s.needsDefinition(column, f, role) {
+		if !ed.needsDefinition(column, f, role) {
 			continue
 		}
-		definition, err := s.columnDefinition(f, role, collation)
+		definition, err := ed.types.columnDefinition(f, role, collation)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -105,7 +95,7 @@ func (s *sink) keyClauses(ctx context.Context, sh *shape, oldKey []string) (clau
 		case d == database.MySQL:
 			clauses = append(clauses, "CHANGE "+d.Quote(column.Name)+" "+definition)
 		default:
-			clauses = append(clauses, s.postgresRedefinition(column, f)...)
+			clauses = append(clauses, ed.postgresRedefinition(column, f)...)
 		}
 	}
 	for _, name := range vanished {
@@ -115,26 +105,26 @@ func (s *sink) keyClauses(ctx context.Context, sh *shape, oldKey []string) (clau
 }
 
 // needsDefinition reports whether the column of a field, which may be nil, must change with the table's key.
-func (s *sink) needsDefinition(column *database.Column, f field, role columnRole) bool {
+func (ed *tableEditor) needsDefinition(column *database.Column, f field, role columnRole) bool {
 	// Normal schema evolution adds a missing column that is not in the key.
 	if column == nil {
 		return role == keyColumn
 	}
 	// MySQL cannot index a longtext, and allows AUTO_INCREMENT only at the start of an index.
-	if s.target.Dialect == database.MySQL && (column.AutoIncrement || (role == keyColumn && isText(column.Type))) {
+	if ed.target.Dialect == database.MySQL && (column.AutoIncrement || (role == keyColumn && isText(column.Type))) {
 		return true
 	}
 	// The table is empty, so any column can follow a change to another kind of type, such as from int to uuid.
-	return s.hasOtherKind(column, f, database.Upsert)
+	return ed.types.hasOtherKind(column, f, database.Upsert)
 }
 
 // postgresRedefinition returns the clauses that give a column without values the name and the type of a field.
-func (s *sink) postgresRedefinition(column *database.Column, f field) (clauses []string) {
-	name := s.conn.Quote(s.columnName(f))
-	if column.Name != s.columnName(f) {
-		clauses = append(clauses, "RENAME "+s.conn.Quote(column.Name)+" TO "+name)
+func (ed *tableEditor) postgresRedefinition(column *database.Column, f field) (clauses []string) {
+	name := ed.conn().Quote(ed.columnName(f))
+	if column.Name != ed.columnName(f) {
+		clauses = append(clauses, "RENAME "+ed.conn().Quote(column.Name)+" TO "+name)
 	}
-	sqlType := s.columnType(f.schema, true)
+	sqlType := ed.types.columnType(f.schema, true)
 	if result, _ := compare(database.Postgres, column.SizedType, sqlType, true); result == fits {
 		return clauses
 	}

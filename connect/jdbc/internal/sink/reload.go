@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/jdbc/internal/database"
@@ -197,6 +196,6 @@ func (l *reloader) load(ctx context.Context) (logStart int64, err error) {
 		err = writer.Put(ctx, batch)
 	}
 	// The running sink takes over the checks of added columns that still have nulls.
-	maps.Copy(s.unfilled, writer.unfilled)
+	s.editor.takeUnfilled(writer.editor)
 	return logStart, err
 }

@@ -161,8 +161,8 @@ func (p people) event(op string, id int64, values ...any) connect.Record {
 	return r
 }
 
-// unconnected returns Confluent's or Debezium's sink with the default settings, for a dialect. It has no connection.
-func unconnected(t *testing.T, debezium bool, dialect database.Dialect) *sink {
+// newMapper returns the mapper of Confluent's or Debezium's sink with the default settings, for a dialect.
+func newMapper(t *testing.T, debezium bool, dialect database.Dialect) mapper {
 	t.Helper()
 	url := map[database.Dialect]string{
 		database.Postgres: "jdbc:postgresql://db.invalid/shop?user=u",
@@ -178,5 +178,5 @@ func unconnected(t *testing.T, debezium bool, dialect database.Dialect) *sink {
 	env := connecttest.Env(t, def, props{"connection.url": url})
 	cfg, problems := parse(env.Config)
 	check(t, connect.Errors(problems))
-	return newSink(cfg, env, nil)
+	return mapper{cfg}
 }

@@ -40,7 +40,7 @@ type roundingID struct {
 // exactnessCheck returns the check for a field. It returns nil if the column keeps all values, or if the config allows
 // it to change them.
 func (s *sink) exactnessCheck(table database.TableID, f field, isKey bool) exactnessCheck {
-	isChanged := s.changeTest(&f)
+	isChanged := s.types.changeTest(&f)
 	if isChanged == nil || s.acceptsInexact || (isKey && s.mergesKeys) {
 		return nil
 	}
@@ -50,7 +50,7 @@ func (s *sink) exactnessCheck(table database.TableID, f field, isKey bool) exact
 
 	// A column that the sink has created and cannot widen must not stop the task. The database may simply have no type
 	// for nanoseconds, or for a number of any length.
-	_, wider := compare(s.target.Dialect, f.column.SizedType, s.columnType(f.schema, isKey), isKey)
+	_, wider := compare(s.target.Dialect, f.column.SizedType, s.types.columnType(f.schema, isKey), isKey)
 	onlyWarns := f.column.Managed && wider == "" && !isKey && !s.env.Config.IsSet(badrecord.InexactProperty)
 
 	return func(r *connect.SinkRecord, value, encoded any) error {
@@ -71,10 +71,10 @@ func (s *sink) exactnessCheck(table database.TableID, f field, isKey bool) exact
 }
 
 // changeTest returns a function that reports whether the encoder or the column changes a value, or nil if neither can.
-func (s *sink) changeTest(f *field) func(value, encoded any) bool {
-	cuts := s.encodingLossTest(f)
-	rounds := s.lossTest(f)
-	isInfinite := s.infinityTest(f)
+func (m mapper) changeTest(f *field) func(value, encoded any) bool {
+	cuts := m.encodingLossTest(f)
+	rounds := m.lossTest(f)
+	isInfinite := m.infinityTest(f)
 	if cuts == nil && rounds == nil && isInfinite == nil {
 		return nil
 	}
@@ -86,12 +86,12 @@ func (s *sink) changeTest(f *field) func(value, encoded any) bool {
 
 // infinityTest returns a function that reports whether an infinite date or timestamp has been encoded as a finite
 // value, or nil if that cannot happen. Only PostgreSQL stores infinity.
-func (s *sink) infinityTest(f *field) func(value, encoded any) bool {
+func (m mapper) infinityTest(f *field) func(value, encoded any) bool {
 	// For Debezium's types, the name is without the prefix "io.debezium.", as in "time.Date".
-	name := cmp.Or(s.semantic(f.schema), f.schema.Name)
+	name := cmp.Or(m.semantic(f.schema), f.schema.Name)
 	isDate := name == connect.DateName || name == "time.Date" || name == "time.IsoDate"
-	isTimestamp := name == connect.TimestampName || strings.HasSuffix(s.semantic(f.schema), "Timestamp")
-	if s.target.Dialect == database.Postgres || (!isDate && !isTimestamp) {
+	isTimestamp := name == connect.TimestampName || strings.HasSuffix(m.semantic(f.schema), "Timestamp")
+	if m.target.Dialect == database.Postgres || (!isDate && !isTimestamp) {
 		return nil
 	}
 	limit := int64(infiniteUnits)
@@ -119,8 +119,8 @@ func (s *sink) infinityTest(f *field) func(value, encoded any) bool {
 // lossTest returns a function that reports whether a column changes an encoded value, or nil if it
 // changes none.
 // It extends roundingTest, which also guards keys, to arrays, varchar, money and SQLite.
-func (s *sink) lossTest(f *field) func(any) bool {
-	if s.target.Dialect == database.SQLite {
+func (m mapper) lossTest(f *field) func(any) bool {
+	if m.target.Dialect == database.SQLite {
 		return sqliteRoundingTest(f.column.Type)
 	}
 	column := *f.column
@@ -130,7 +130,7 @@ func (s *sink) lossTest(f *field) func(any) bool {
 	column.Type, isArray = strings.CutPrefix(column.Type, "_")
 	switch {
 	case isArray && f.schema.Type == connect.TypeArray:
-		return anyElement(s.lossTest(&field{schema: f.schema.Value, column: &column}))
+		return anyElement(m.lossTest(&field{schema: f.schema.Value, column: &column}))
 	case column.Type == "varchar" && sized:
 		return varcharTest(size)
 	case (column.Type == "float" || column.Type == "double") && sized: // MySQL's float(M,D)
@@ -139,14 +139,14 @@ func (s *sink) lossTest(f *field) func(any) bool {
 		const usualScale = 2 // lc_monetary decides
 		return scaleTest(usualScale)
 	}
-	return s.roundingTest(&field{schema: f.schema, column: &column})
+	return m.roundingTest(&field{schema: f.schema, column: &column})
 }
 
 // encodingLossTest returns a function that reports whether the encoder drops digits of a second from
 // a record's value, or nil if it drops none.
-func (s *sink) encodingLossTest(f *field) func(any) bool {
-	name := cmp.Or(s.semantic(f.schema), f.schema.Name)
-	d := s.target.Dialect
+func (m mapper) encodingLossTest(f *field) func(any) bool {
+	name := cmp.Or(m.semantic(f.schema), f.schema.Name)
+	d := m.target.Dialect
 	finerThan := func(unit, kept time.Duration) func(any) bool {
 		return func(v any) bool {
 			n, _ := strconv.ParseInt(database.Text(v), 10, 64)
@@ -157,10 +157,10 @@ func (s *sink) encodingLossTest(f *field) func(any) bool {
 	switch {
 	case d == database.Postgres && strings.Contains(strings.ToLower(name), "timestamp"): // the server gets all digits
 	// listedTimestamp marks a field in timestamp.fields.list. By default, SQLite gets such a field in milliseconds.
-	case name == listedTimestamp && d == database.SQLite && !s.target.DatesAsText():
-		return finerThan(s.timestampUnit, time.Millisecond)
+	case name == listedTimestamp && d == database.SQLite && !m.target.DatesAsText():
+		return finerThan(m.timestampUnit, time.Millisecond)
 	case name == listedTimestamp:
-		return finerThan(s.timestampUnit, time.Microsecond)
+		return finerThan(m.timestampUnit, time.Microsecond)
 	case name == "time.NanoDuration" && f.column.Type == "interval",
 		(name == "time.NanoTime" || name == "time.NanoTimestamp") && !isInteger(f.column.Type):
 		return finerThan(time.Nanosecond, time.Microsecond)
@@ -215,8 +215,8 @@ func varcharTest(length int) func(any) bool {
 
 // roundingTest returns a function that reports whether a column rounds an encoded value, or nil if it
 // rounds none.
-func (s *sink) roundingTest(f *field) func(any) bool {
-	if s.target.Dialect == database.SQLite { // its column types have no precision
+func (m mapper) roundingTest(f *field) func(any) bool {
+	if m.target.Dialect == database.SQLite { // its column types have no precision
 		return nil
 	}
 	digits, sized := lastSize(f.column.SizedType)
@@ -238,7 +238,7 @@ func (s *sink) roundingTest(f *field) func(any) bool {
 		return intervalTest(f.column.SizedType)
 	case strings.HasPrefix(name, "time"), name == "datetime":
 		// Without a size, PostgreSQL keeps six digits of a second, and MySQL none.
-		if !sized && s.target.Dialect == database.Postgres {
+		if !sized && m.target.Dialect == database.Postgres {
 			digits = postgresFractionDigits
 		}
 		isClock := name == "time" || name == "timetz"

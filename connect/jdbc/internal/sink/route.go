@@ -68,7 +68,7 @@ func (s *sink) newRoute(record *connect.SinkRecord, e event) *route {
 	return r
 }
 
-func (s *sink) namesBySource() bool { return strings.Contains(s.tableFormat, "${source.") }
+func (s *settings) namesBySource() bool { return strings.Contains(s.tableFormat, "${source.") }
 
 // hasSource reports whether the records come from change capture. r may be nil.
 func (r *route) hasSource() bool { return r != nil && r.owner != "" }

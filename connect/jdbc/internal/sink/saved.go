@@ -144,7 +144,7 @@ func (s *sink) statementFor(table *database.Table, row savedRow) (_ *statement, 
 	return st, values, nil
 }
 
-// isConversion reports whether stored SQL is one of the expressions that sink.codec and guardKeys produce. The sink
+// isConversion reports whether stored SQL is one of the expressions that mapper.codec and guardKeys produce. The sink
 // runs no other stored SQL, because other database users may be able to write stateTable.
 func isConversion(expr string) bool {
 	const decimal = "CAST(? AS DECIMAL(65,%d))"

@@ -164,7 +164,7 @@ func (s *sink) bindColumns(id shapeID, sh *shape) (err error) {
 		if f.column.Generated && i >= sh.keys {
 			continue
 		}
-		if f.codec, err = s.codec(f.schema, f.column); err != nil {
+		if f.codec, err = s.types.codec(f.schema, f.column); err != nil {
 			return badRecord{fmt.Errorf("field %q: %w", f.name, err)}
 		}
 		// An insert has no stored row whose value it could keep.
@@ -189,7 +189,7 @@ func (s *sink) bindColumns(id shapeID, sh *shape) (err error) {
 		// A key must have the same text in all records, and a shortcut may encode differently from the codec. So among
 		// the key fields, only integers get a shortcut.
 		if i >= sh.keys || (isInteger(f.column.Type) && !f.losesZero) {
-			sh.fields[i].shortcut = s.shortcut(&f)
+			sh.fields[i].shortcut = s.types.shortcut(&f)
 		}
 	}
 	sh.statement = s.statement(id.op, table, sh.fields, sh.keys, false)
@@ -323,7 +323,7 @@ func (s *sink) guardKeys(table *database.Table, sh *shape, op database.Op) {
 		f := &keys[i]
 		lacksColumn := func(index []string) bool { return !slices.Contains(index, f.column.Name) }
 		f.bypassed = anyIndex && (table.View || slices.ContainsFunc(table.Unique, lacksColumn))
-		f.isRounded = s.roundingTest(f)
+		f.isRounded = s.types.roundingTest(f)
 		f.losesZero = anyIndex && f.column.ReplacesZero
 		if unindexed && !table.View { // the other checks would scan the table
 			continue

@@ -16,10 +16,10 @@ import (
 //
 // A fast path skips the checks, so it must accept only values that the column cannot round. It returns nil for any
 // other value, which then takes the normal path.
-func (s *sink) shortcut(f *field) func(any) any {
+func (m mapper) shortcut(f *field) func(any) any {
 	digits, isSized := lastSize(f.column.SizedType)
 	switch name := f.column.Type; {
-	case s.target.Dialect == database.SQLite: // SQLite stores numbers by affinity, whatever their declared size
+	case m.target.Dialect == database.SQLite: // SQLite stores numbers by affinity, whatever their declared size
 	// A named schema, such as Connect's Date, may need a conversion.
 	case f.schema.Name == "" && isInteger(name):
 		return integerShortcut
@@ -36,7 +36,7 @@ func (s *sink) shortcut(f *field) func(any) any {
 		}
 	// Debezium's ZonedTimestamp is ISO 8601 text, which PostgreSQL reads itself unless the Julian calendar is
 	// configured.
-	case s.semantic(f.schema) == "time.ZonedTimestamp" && name == "timestamptz" && !s.julian &&
+	case m.semantic(f.schema) == "time.ZonedTimestamp" && name == "timestamptz" && !m.julian &&
 		(!isSized || digits == postgresFractionDigits):
 		return instantShortcut
 	}

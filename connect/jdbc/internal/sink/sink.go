@@ -8,6 +8,9 @@
 // which writes the changes in their order and splits them until it can handle each problem on its own. The same happens
 // if a change needs data from the sink's own table in the target database (see state.go).
 //
+// Two types do the work that is not writing. A mapper chooses column types and converts values, and needs only the
+// settings. A tableEditor creates and alters tables.
+//
 // A sink has one connection, and is used by one goroutine at a time.
 //
 // To run the main tests of this package:
@@ -69,7 +72,7 @@ func connector(def connect.ConfigDef, parse func(connect.Config) (*settings, []c
 			if connect.Errors(problems) != nil {
 				return problems
 			}
-			return append(problems, (&sink{settings: cfg, env: env}).validate(ctx)...)
+			return append(problems, newSink(cfg, env, nil).validate(ctx)...)
 		},
 	}
 }
@@ -77,6 +80,8 @@ func connector(def connect.ConfigDef, parse func(connect.Config) (*settings, []c
 // A sink is the state of one task.
 type sink struct {
 	*settings
+	types  mapper
+	editor *tableEditor
 	env    connect.Env
 	task   connect.SinkTask
 	losses *badrecord.Losses
@@ -85,18 +90,14 @@ type sink struct {
 	headerSchema *connect.Schema // of the last record, if the key is in the headers
 	documentRow  *connect.Schema
 
-	rejected  map[*connect.SinkRecord]bool // in this Put, so that a retry rejects no record twice
-	warnings  warnings
-	histories map[string]*history          // by topic
-	failed    map[alterationID]bool        // rejected alterations; repeating each would lock the table again
-	unfilled  map[unfilledColumn]time.Time // when each may be checked again
-	rounded   map[roundingID]bool          // the warnings about rounded values that have been reported
+	rejected map[*connect.SinkRecord]bool // in this Put, so that a retry rejects no record twice
+	warnings warnings
+	rounded  map[roundingID]bool // the warnings about rounded values that have been reported
 
-	routes        map[string]*route   // of the last record with a value, by the topic in Kafka
-	sources       map[string]*sources // by target, as last read
-	waiting       waitingRows
-	pruned        time.Time // when pruneMoved last ran
-	failedResetAt time.Time // when failed was last emptied
+	routes  map[string]*route   // of the last record with a value, by the topic in Kafka
+	sources map[string]*sources // by target, as last read
+	waiting waitingRows
+	pruned  time.Time // when pruneMoved last ran
 
 	keyScans map[connect.TopicPartition]*keyScan
 	emptied  string // the target that followKey has emptied for the current record
@@ -109,18 +110,18 @@ type sink struct {
 
 // newSink returns a sink without a connection. A sink that gets no Put needs no task.
 func newSink(cfg *settings, env connect.Env, task connect.SinkTask) *sink {
-	return &sink{
+	s := &sink{
 		settings:    cfg,
+		types:       mapper{cfg},
 		env:         env,
 		task:        task,
 		losses:      badrecord.NewLosses(task),
 		documentRow: documentSchema(),
 		keyScans:    map[connect.TopicPartition]*keyScan{},
-		failed:      map[alterationID]bool{},
-		histories:   map[string]*history{},
-		unfilled:    map[unfilledColumn]time.Time{},
 		rounded:     map[roundingID]bool{},
 	}
+	s.editor = newTableEditor(cfg, env, s)
+	return s
 }
 
 // badRecord is the error of a record that can never be written.
@@ -186,10 +187,7 @@ func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) error {
 		case final:
 			// The worker does not tolerate a bad record, and will retry it. The record may need a wider column, so from
 			// time to time allow the rejected alterations again.
-			if time.Since(s.failedResetAt) > catalogLifetime {
-				s.failedResetAt = time.Now()
-				clear(s.failed)
-			}
+			s.editor.allowRejected()
 			return err
 		// The server may have closed an idle connection. Reconnect at once, without counting a failure.
 		case transient && reused:
@@ -268,7 +266,7 @@ func (s *sink) attempt(ctx context.Context, records []*connect.SinkRecord, mode 
 		return commitError{fmt.Errorf("commit: %w", s.explain(err))}
 	}
 	s.noteCommitted(changes)
-	s.checkUnfilled(ctx)
+	s.editor.checkUnfilled(ctx)
 	// The records are committed, so returning an error would write them twice. The next attempt stores the remaining
 	// warnings.
 	if s.syncWarnings(ctx, records) != nil || s.pruneMoved(ctx) != nil {
@@ -414,7 +412,7 @@ func (s *sink) write(ctx context.Context, changes []change, reorder bool) error 
 }
 
 // explain adds the remedy to an error of the database, or removes the values from it.
-func (s *sink) explain(err error) error {
+func (s *settings) explain(err error) error {
 	if errors.Is(err, database.ErrKeyCollision) {
 		remedy := s.pick(
 			"give the column the type text, and it and its index a deterministic collation",

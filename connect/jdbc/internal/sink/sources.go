@@ -161,7 +161,7 @@ func (s *sink) addSources(ctx context.Context, changes []*change) (err error) {
 	}
 	hasRows := true
 	if s.op == database.Upsert { // inserts need no right to read the table
-		if hasRows, err = s.anyRow(ctx, sh.table.ID, "1 = 1"); err != nil {
+		if hasRows, err = anyRow(ctx, s.conn, sh.table.ID, "1 = 1"); err != nil {
 			return fmt.Errorf("table %v: %w", sh.table.ID, err)
 		}
 	}

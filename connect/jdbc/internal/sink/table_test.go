@@ -4,7 +4,6 @@ import (
 	"testing"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/connect/jdbc/internal/database"
 )
 
 // selectColumns lists the name, the type, NOT NULL and the position in the primary key of each column.
@@ -63,73 +62,5 @@ func TestANewFieldBecomesAColumn(t *testing.T) {
 			wantError(t, r.put(after.row(2, "b", int64(30)), before.row(3, "c")), c.err)
 			r.want(selectPeople, c.rows)
 		})
-	}
-}
-
-func TestOnlyTheSinksOwnColumnsAreWidened(t *testing.T) {
-	own := func(sizedType string) database.Column {
-		return database.Column{Name: "n", SizedType: sizedType, NotNull: true, Managed: true}
-	}
-	for name, c := range map[string]struct {
-		dialect database.Dialect
-		column  database.Column
-		schema  *connect.Schema
-		want    string
-	}{
-		"wider in PostgreSQL": {
-			database.Postgres, own("integer"), required(connect.TypeInt64),
-			`ALTER TABLE "t" ALTER COLUMN "n" TYPE bigint`,
-		},
-		"optional in PostgreSQL": {
-			database.Postgres, own("integer"), optional(connect.TypeInt32),
-			`ALTER TABLE "t" ALTER COLUMN "n" DROP NOT NULL`,
-		},
-		"wider in MySQL": {
-			database.MySQL, own("int"), required(connect.TypeInt64),
-			"ALTER TABLE `t` MODIFY `n` bigint NOT NULL" + mysqlMark,
-		},
-		"optional in MySQL": {
-			database.MySQL, own("int"), optional(connect.TypeInt32), "ALTER TABLE `t` MODIFY `n` int" + mysqlMark,
-		},
-		"narrower": {database.Postgres, own("bigint"), required(connect.TypeInt32), ""},
-		"a user's column": {
-			database.Postgres, database.Column{Name: "n", SizedType: "integer"}, required(connect.TypeInt64), "",
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			s := unconnected(t, false, c.dialect)
-			table := &database.Table{ID: database.TableID{Name: "t"}, Columns: []database.Column{c.column}}
-			sh := &shape{fields: []field{{name: "n", schema: c.schema}}}
-			var got string
-			if a, needed := s.nextAlteration(table, sh, database.Insert); needed {
-				var err error
-				got, err = s.alterationSQL(table.ID, a)
-				check(t, err)
-			}
-			if got != c.want {
-				t.Errorf("got %q, want %q", got, c.want)
-			}
-		})
-	}
-}
-
-func TestATopicHasTheTableOfTheJavaConnector(t *testing.T) {
-	for _, c := range []struct {
-		debezium      bool
-		dialect       database.Dialect
-		format, topic string
-		schema, table string
-	}{
-		{false, database.Postgres, "${topic}", "sales.Orders", "sales", "Orders"},
-		{false, database.Postgres, `shop.sales."a.${topic}"`, "orders", "sales", "a.orders"},
-		{false, database.MySQL, "copy_${topic}", "orders", "shop", "copy_orders"},
-		{false, database.SQLite, "${topic}", "sales.orders", "", "sales.orders"},
-		{true, database.Postgres, "${topic}", "sales.Orders", "", "sales_orders"},
-		{true, database.MySQL, "${topic}", "sales.Orders", "shop", "sales_Orders"},
-	} {
-		got, err := unconnected(t, c.debezium, c.dialect).tableID(c.format, c.topic)
-		if err != nil || got != (database.TableID{Schema: c.schema, Name: c.table}) {
-			t.Errorf("%+v: got %v, error %v", c, got, err)
-		}
 	}
 }

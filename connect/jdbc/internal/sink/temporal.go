@@ -26,11 +26,11 @@ const (
 
 // temporalEncoder returns the encoder for a date, a time or a duration, and nil for any other schema. It also returns
 // nil for Debezium's integers in an integer column, which are written unchanged.
-func (s *sink) temporalEncoder(schema *connect.Schema, column *database.Column) encoder {
+func (m mapper) temporalEncoder(schema *connect.Schema, column *database.Column) encoder {
 	// semantic strips the prefix "io.debezium.", so "time.Time" below is Debezium's type and not Go's. In Confluent's
 	// sink it returns "", and Debezium's types are written as plain numbers and strings.
-	name := cmp.Or(s.semantic(schema), schema.Name)
-	e := s.logicalEncoder(name)
+	name := cmp.Or(m.semantic(schema), schema.Name)
+	e := m.logicalEncoder(name)
 	if e != nil || !strings.HasPrefix(name, "time.") || isInteger(column.Type) && schema.Type != connect.TypeString {
 		return e
 	}
@@ -50,16 +50,16 @@ func (s *sink) temporalEncoder(schema *connect.Schema, column *database.Column) 
 	}
 	switch name {
 	case "time.Date":
-		return ofInteger(func(days int64) (any, error) { return s.date(time.Unix(days*secondsPerDay, 0)), nil })
+		return ofInteger(func(days int64) (any, error) { return m.date(time.Unix(days*secondsPerDay, 0)), nil })
 	case "time.Time", "time.MicroTime", "time.NanoTime":
 		return ofInteger(func(n int64) (any, error) { return formatClock(time.Duration(n) * unit), nil })
 	case "time.Timestamp", "time.MicroTimestamp", "time.NanoTimestamp":
 		return ofInteger(func(n int64) (any, error) {
 			if n >= infiniteUnits || n <= -infiniteUnits {
-				return s.infinity(n < 0, true), nil
+				return m.infinity(n < 0, true), nil
 			}
 			// These types are wall-clock times without a zone, so the configured zone must not shift them.
-			return s.timestamp(epochPlus(n, unit), time.UTC), nil
+			return m.timestamp(epochPlus(n, unit), time.UTC), nil
 		})
 	case "time.MicroDuration", "time.NanoDuration":
 		if column.Type == "interval" {
@@ -68,19 +68,19 @@ func (s *sink) temporalEncoder(schema *connect.Schema, column *database.Column) 
 			})
 		}
 	}
-	return s.isoEncoder(name, column)
+	return m.isoEncoder(name, column)
 }
 
 // logicalEncoder returns the encoder for Kafka Connect's Date, Time and Timestamp, and for listedTimestamp. That is the
 // sink's own schema name for a field that the user has declared a time since 1970 in timestamp.fields.list. It returns
 // nil for any other name.
-func (s *sink) logicalEncoder(name string) encoder {
-	zone := s.zone
-	if s.debezium { // Debezium's sink writes these types without converting them to a zone
+func (m mapper) logicalEncoder(name string) encoder {
+	zone := m.zone
+	if m.debezium { // Debezium's sink writes these types without converting them to a zone
 		zone = time.UTC
 	}
 	// SQLite's Java driver stores milliseconds.
-	asMillis := s.target.Dialect == database.SQLite && !s.debezium && !s.target.DatesAsText()
+	asMillis := m.target.Dialect == database.SQLite && !m.debezium && !m.target.DatesAsText()
 	instant := func(format func(time.Time) any) encoder {
 		return typed(func(t time.Time) (any, error) {
 			if asMillis {
@@ -91,13 +91,13 @@ func (s *sink) logicalEncoder(name string) encoder {
 	}
 	timestamp := instant(func(t time.Time) any {
 		if n := t.UnixMilli(); n >= infiniteUnits || n <= -infiniteUnits {
-			return s.infinity(n < 0, true)
+			return m.infinity(n < 0, true)
 		}
-		return s.timestamp(t, zone)
+		return m.timestamp(t, zone)
 	})
 	switch name {
 	case connect.DateName:
-		return instant(func(t time.Time) any { return s.date(t) })
+		return instant(func(t time.Time) any { return m.date(t) })
 	case connect.TimeName:
 		return instant(func(t time.Time) any {
 			// Formatting the time as a duration keeps 24:00:00, which Format would turn into 00:00:00.
@@ -114,30 +114,30 @@ func (s *sink) logicalEncoder(name string) encoder {
 			if err != nil {
 				return nil, fmt.Errorf("timestamp.fields.list needs a number: %w", err)
 			}
-			return timestamp(epochPlus(n, s.timestampUnit))
+			return timestamp(epochPlus(n, m.timestampUnit))
 		}
 	}
 	return nil
 }
 
 // isoEncoder returns the encoder of one of Debezium's types in ISO 8601, or nil.
-func (s *sink) isoEncoder(name string, column *database.Column) encoder {
+func (m mapper) isoEncoder(name string, column *database.Column) encoder {
 	switch name {
 	case "time.ZonedTimestamp", "time.IsoTimestamp", "time.IsoDate":
-		zone := s.zone
-		// For MySQL's timestamp type, the statement itself converts from UTC; see sink.codec.
-		if name != "time.ZonedTimestamp" || s.target.Dialect == database.MySQL && column.Type == "timestamp" {
+		zone := m.zone
+		// For MySQL's timestamp type, the statement itself converts from UTC; see mapper.codec.
+		if name != "time.ZonedTimestamp" || m.target.Dialect == database.MySQL && column.Type == "timestamp" {
 			zone = time.UTC
 		}
 		return typed(func(text string) (any, error) {
 			if strings.HasSuffix(text, "infinity") {
-				return s.infinity(text[0] == '-', name != "time.IsoDate"), nil
+				return m.infinity(text[0] == '-', name != "time.IsoDate"), nil
 			}
 			t, err := database.ParseTime(text, time.UTC)
 			if name == "time.IsoDate" {
-				return s.date(t), err
+				return m.date(t), err
 			}
-			return s.timestamp(t, zone), err
+			return m.timestamp(t, zone), err
 		})
 	case "time.IsoTime", "time.ZonedTime":
 		return typed(func(text string) (any, error) {
@@ -152,7 +152,7 @@ func (s *sink) isoEncoder(name string, column *database.Column) encoder {
 			}
 			// The column has no offset, so convert the time to the configured zone, with that zone's offset on
 			// 1970-01-01.
-			return time.Unix(0, 0).Add(clock - offset).In(s.zone).Format("15:04:05.999999"), nil
+			return time.Unix(0, 0).Add(clock - offset).In(m.zone).Format("15:04:05.999999"), nil
 		})
 	}
 	return nil
@@ -165,38 +165,38 @@ func epochPlus(n int64, unit time.Duration) time.Time {
 }
 
 // calendar applies date.calendar.system=LEGACY, in which old dates are in the Julian calendar, as in Java.
-func (s *sink) calendar(t time.Time) time.Time {
-	if s.julian {
+func (m mapper) calendar(t time.Time) time.Time {
+	if m.julian {
 		return database.ToJulian(t)
 	}
 	return t
 }
 
-func (s *sink) date(t time.Time) string {
+func (m mapper) date(t time.Time) string {
 	if days := t.Unix() / secondsPerDay; days >= infiniteDays || days <= -infiniteDays {
-		return s.infinity(days < 0, false)
+		return m.infinity(days < 0, false)
 	}
-	return database.FormatTime(s.calendar(t.In(s.dateZone)), database.DateLayout)
+	return database.FormatTime(m.calendar(t.In(m.dateZone)), database.DateLayout)
 }
 
 // timestamp formats an instant in a zone. PostgreSQL also gets the offset, which it uses for a column with a time zone
 // and ignores otherwise.
-func (s *sink) timestamp(t time.Time, zone *time.Location) string {
+func (m mapper) timestamp(t time.Time, zone *time.Location) string {
 	// The layouts are for PostgreSQL, MySQL and SQLite. SQLite stores the text as it is, with three digits of a second
 	// unless the value needs six.
-	layout := s.pick(database.ZonedLayout, "2006-01-02 15:04:05.999999", "2006-01-02 15:04:05.000")
-	if s.target.Dialect == database.SQLite && t.Nanosecond()%1e6 != 0 {
+	layout := m.pick(database.ZonedLayout, "2006-01-02 15:04:05.999999", "2006-01-02 15:04:05.000")
+	if m.target.Dialect == database.SQLite && t.Nanosecond()%1e6 != 0 {
 		layout += "000"
 	}
-	return database.FormatTime(s.calendar(t.In(zone)), layout)
+	return database.FormatTime(m.calendar(t.In(zone)), layout)
 }
 
 // infinity returns PostgreSQL's infinity, or the limit of another database's range.
-func (s *sink) infinity(negative, withTime bool) string {
+func (m mapper) infinity(negative, withTime bool) string {
 	switch {
-	case s.target.Dialect == database.Postgres && negative:
+	case m.target.Dialect == database.Postgres && negative:
 		return "-infinity"
-	case s.target.Dialect == database.Postgres:
+	case m.target.Dialect == database.Postgres:
 		return "infinity"
 	case negative:
 		return "1000-01-01"

@@ -18,13 +18,18 @@ import (
 // types, so in PostgreSQL the same field becomes a uuid. Each new column gets a comment that marks it as the sink's
 // own, and schema evolution later alters only marked columns.
 
+// A mapper chooses the types of new columns, converts the values of records for their columns, and recognizes the
+// values that a column would change. It is pure: its results depend only on its arguments and on the settings, which
+// include the dialect.
+type mapper struct{ *settings }
+
 // listedTimestamp names the schema of a field in timestamp.fields.list.
 const listedTimestamp = "timestamp.fields.list"
 
 // semantic returns the name of a Debezium type without its prefix, such as "time.Date". It is
 // empty for Confluent's sink, which writes such types as their physical type.
-func (s *sink) semantic(schema *connect.Schema) string {
-	if name, ok := strings.CutPrefix(schema.Name, "io.debezium."); ok && s.debezium {
+func (m mapper) semantic(schema *connect.Schema) string {
+	if name, ok := strings.CutPrefix(schema.Name, "io.debezium."); ok && m.debezium {
 		return name
 	}
 	return ""
@@ -34,16 +39,16 @@ func (s *sink) semantic(schema *connect.Schema) string {
 const mysqlMark = " COMMENT '" + database.ManagedMark + "'"
 
 // columnType returns the type of a new column, or "" if there is none.
-func (s *sink) columnType(schema *connect.Schema, isKey bool) string {
+func (m mapper) columnType(schema *connect.Schema, isKey bool) string {
 	// Rounding could merge different keys, and a replica (ottla.replica=true) must equal its source.
-	needsAllDigits := isKey || s.replica
+	needsAllDigits := isKey || m.replica
 	switch {
-	case !s.debezium:
-		return s.confluentType(schema, isKey)
-	case needsAllDigits && s.target.Dialect == database.MySQL && s.semantic(schema) == "data.VariableScaleDecimal":
+	case !m.debezium:
+		return m.confluentType(schema, isKey)
+	case needsAllDigits && m.target.Dialect == database.MySQL && m.semantic(schema) == "data.VariableScaleDecimal":
 		return "decimal(65,30)" // a double has only 15 digits
 	}
-	return s.debeziumType(schema, isKey)
+	return m.debeziumType(schema, isKey)
 }
 
 // columnRole is what a new column is for.
@@ -57,48 +62,34 @@ const (
 
 // columnDefinition returns the SQL that defines the column of a field. keyCollation is for a text key
 // in MySQL. In PostgreSQL, markColumns must follow.
-func (s *sink) columnDefinition(f field, role columnRole, keyCollation string) (string, error) {
-	d := s.target.Dialect
-	sqlType := s.columnType(f.schema, role == keyColumn)
+func (m mapper) columnDefinition(f field, role columnRole, keyCollation string) (string, error) {
+	d := m.target.Dialect
+	sqlType := m.columnType(f.schema, role == keyColumn)
 	if sqlType == "" {
-		return "", badRecord{fmt.Errorf("field %q: %w", f.name, s.unsupported(f.schema))}
+		return "", badRecord{fmt.Errorf("field %q: %w", f.name, m.unsupported(f.schema))}
 	}
 	// SQLite has no comments on columns, but keeps the text of the definition, including an SQL comment.
-	definition := d.Quote(s.columnName(f)) + s.pick(" ", " ", " /* "+database.ManagedMark+" */ ") + sqlType
-	mark := s.pick("", mysqlMark, "")
+	definition := d.Quote(m.columnName(f)) + m.pick(" ", " ", " /* "+database.ManagedMark+" */ ") + sqlType
+	mark := m.pick("", mysqlMark, "")
 	if role == keyColumn {
-		return definition + s.pick("", mysqlKeyCollation(sqlType, keyCollation), "") + " NOT NULL" + mark, nil
+		return definition + m.pick("", mysqlKeyCollation(sqlType, keyCollation), "") + " NOT NULL" + mark, nil
 	}
 	// Existing rows have no value for an added column, so it can be NOT NULL only with a default.
 	if !f.schema.Optional && (role == valueColumn || f.schema.Default != nil) {
 		definition += " NOT NULL"
 	}
-	clause, err := s.defaultClause(f, sqlType)
+	clause, err := m.defaultClause(f, sqlType)
 	return definition + clause + mark, err
 }
 
-// markColumns returns the COMMENT statements that mark new columns as the sink's own in PostgreSQL. They are appended
-// to the DDL, and so run in its transaction. The other databases have the mark in the column's definition.
-func (s *sink) markColumns(id database.TableID, fields ...field) string {
-	if s.target.Dialect != database.Postgres {
-		return ""
-	}
-	var b strings.Builder
-	for _, f := range fields {
-		fmt.Fprintf(&b, "; COMMENT ON COLUMN %s.%s IS '%s'",
-			s.conn.QuoteTable(id), s.conn.Quote(s.columnName(f)), database.ManagedMark)
-	}
-	return b.String()
-}
-
 // defaultClause returns the default of a field for a column's definition, or "" if it has none.
-func (s *sink) defaultClause(f field, sqlType string) (string, error) {
+func (m mapper) defaultClause(f field, sqlType string) (string, error) {
 	if f.schema.Default == nil {
 		return "", nil
 	}
-	d := s.target.Dialect
+	d := m.target.Dialect
 	base, _, _ := strings.Cut(sqlType, "(")
-	c, err := s.codec(f.schema, &database.Column{Type: base, FullType: sqlType})
+	c, err := m.codec(f.schema, &database.Column{Type: base, FullType: sqlType})
 	var value any
 	if err == nil {
 		value, err = c.encode(f.schema.Default)
@@ -131,9 +122,9 @@ func mysqlKeyCollation(sqlType, collation string) string {
 	return ""
 }
 
-func (s *sink) unsupported(schema *connect.Schema) error {
+func (m mapper) unsupported(schema *connect.Schema) error {
 	// Debezium gives this name to the structs before and after in an envelope.
-	if strings.HasSuffix(schema.Name, ".Value") && !s.debezium {
+	if strings.HasSuffix(schema.Name, ".Value") && !m.debezium {
 		return errors.New(
 			"the record seems to be a change event; use the transform io.debezium.transforms.ExtractNewRecordState, " +
 				"or the connector io.debezium.connector.jdbc.JdbcSinkConnector")
@@ -143,52 +134,47 @@ func (s *sink) unsupported(schema *connect.Schema) error {
 		cmp.Or(schema.Name, schema.Type.String()))
 }
 
-// pick returns the argument for the target's dialect.
-func (s *sink) pick(postgres, mysql, sqlite string) string {
-	return [...]string{database.Postgres: postgres, database.MySQL: mysql, database.SQLite: sqlite}[s.target.Dialect]
-}
-
 // confluentType returns the column type for a schema in Confluent's sink, or "" if there is none.
-func (s *sink) confluentType(schema *connect.Schema, isKey bool) string {
+func (m mapper) confluentType(schema *connect.Schema, isKey bool) string {
 	switch schema.Name {
 	case connect.DecimalName:
 		scale, _ := strconv.Atoi(schema.Parameter("scale"))
 		// MySQL allows at most 65 digits, 30 of them after the point.
-		return s.pick("numeric", fmt.Sprintf("decimal(65,%d)", min(max(scale, 0), 30)), "NUMERIC")
+		return m.pick("numeric", fmt.Sprintf("decimal(65,%d)", min(max(scale, 0), 30)), "NUMERIC")
 	case connect.DateName:
-		return s.pick("date", "date", "NUMERIC")
+		return m.pick("date", "date", "NUMERIC")
 	case connect.TimeName:
-		return s.pick("time", "time(3)", "NUMERIC")
+		return m.pick("time", "time(3)", "NUMERIC")
 	case connect.TimestampName:
-		return s.pick("timestamp", "datetime(3)", "NUMERIC")
+		return m.pick("timestamp", "datetime(3)", "NUMERIC")
 	case listedTimestamp:
-		return s.pick("timestamp", "datetime(6)", "NUMERIC")
+		return m.pick("timestamp", "datetime(6)", "NUMERIC")
 	}
 	switch schema.Type {
 	case connect.TypeInt8:
-		return s.pick("smallint", "tinyint", "INTEGER")
+		return m.pick("smallint", "tinyint", "INTEGER")
 	case connect.TypeInt16:
-		return s.pick("smallint", "smallint", "INTEGER")
+		return m.pick("smallint", "smallint", "INTEGER")
 	case connect.TypeInt32:
-		return s.pick("integer", "int", "INTEGER")
+		return m.pick("integer", "int", "INTEGER")
 	case connect.TypeInt64:
-		return s.pick("bigint", "bigint", "INTEGER")
+		return m.pick("bigint", "bigint", "INTEGER")
 	case connect.TypeFloat32:
-		return s.pick("real", "float", "REAL")
+		return m.pick("real", "float", "REAL")
 	case connect.TypeFloat64:
-		return s.pick("double precision", "double", "REAL")
+		return m.pick("double precision", "double", "REAL")
 	case connect.TypeBoolean:
-		return s.pick("boolean", "tinyint", "INTEGER")
+		return m.pick("boolean", "tinyint", "INTEGER")
 	case connect.TypeString:
 		if isKey { // MySQL cannot index text without a length
-			return s.pick("text", "varchar(256)", "TEXT")
+			return m.pick("text", "varchar(256)", "TEXT")
 		}
-		return s.pick("text", "text", "TEXT")
+		return m.pick("text", "text", "TEXT")
 	case connect.TypeBytes:
-		return s.pick("bytea", "varbinary(1024)", "BLOB")
+		return m.pick("bytea", "varbinary(1024)", "BLOB")
 	case connect.TypeArray:
-		if element := s.confluentType(schema.Value, false); element != "" {
-			return s.pick(element+"[]", "", "")
+		if element := m.confluentType(schema.Value, false); element != "" {
+			return m.pick(element+"[]", "", "")
 		}
 	}
 	return ""
@@ -220,10 +206,10 @@ func propagateKeyTypes(key []field, row *connect.Schema) {
 }
 
 // debeziumType returns the column type for a schema in Debezium's sink, or "" if there is none.
-func (s *sink) debeziumType(schema *connect.Schema, isKey bool) string {
+func (m mapper) debeziumType(schema *connect.Schema, isKey bool) string {
 	source, _, _ := sourceColumn(schema)
 	// The specific mappings come first. Each returns "" if it does not apply or the dialect lacks the type.
-	if t := cmp.Or(s.temporalType(schema), s.semanticType(schema), s.propagatedType(schema, isKey)); t != "" {
+	if t := cmp.Or(m.temporalType(schema), m.semanticType(schema), m.propagatedType(schema, isKey)); t != "" {
 		return t
 	}
 	switch {
@@ -232,23 +218,23 @@ func (s *sink) debeziumType(schema *connect.Schema, isKey bool) string {
 		precision, _ := strconv.Atoi(schema.Parameter("connect.decimal.precision"))
 		// Without a precision that is valid in MySQL too, use the widest decimal.
 		if precision <= 0 || scale < 0 || scale > precision || precision > 65 || scale > 30 {
-			return s.confluentType(schema, isKey)
+			return m.confluentType(schema, isKey)
 		}
 		return fmt.Sprintf("decimal(%d,%d)", precision, scale)
 	case schema.Type == connect.TypeBoolean:
 		return "boolean"
 	case schema.Type == connect.TypeString && isKey:
-		return s.pick("text", "varchar(255)", "TEXT")
+		return m.pick("text", "varchar(255)", "TEXT")
 	case schema.Type == connect.TypeString:
-		return s.pick("text", "longtext", "TEXT")
+		return m.pick("text", "longtext", "TEXT")
 	case schema.Type == connect.TypeBytes && isKey:
-		return s.pick("bytea", "varbinary(255)", "BLOB")
+		return m.pick("bytea", "varbinary(255)", "BLOB")
 	case schema.Type == connect.TypeBytes:
-		return s.pick("bytea", "longblob", "BLOB")
+		return m.pick("bytea", "longblob", "BLOB")
 	case schema.Type == connect.TypeMap && schema.Value.Type == connect.TypeString:
-		return s.pick("hstore", "json", "TEXT")
+		return m.pick("hstore", "json", "TEXT")
 	case schema.Type == connect.TypeMap:
-		return s.pick("json", "json", "TEXT")
+		return m.pick("json", "json", "TEXT")
 	case schema.Type == connect.TypeArray:
 		items := schema.Value
 		// The source's type of an array, such as "_inet", also names the type of its elements.
@@ -260,15 +246,15 @@ func (s *sink) debeziumType(schema *connect.Schema, isKey bool) string {
 				Value: name,
 			})
 		}
-		if element := s.debeziumType(items, false); element != "" {
-			return s.pick(element+"[]", "json", "TEXT")
+		if element := m.debeziumType(items, false); element != "" {
+			return m.pick(element+"[]", "json", "TEXT")
 		}
 		return ""
 	}
-	return s.confluentType(schema, isKey)
+	return m.confluentType(schema, isKey)
 }
 
-func (s *sink) temporalType(schema *connect.Schema) string {
+func (m mapper) temporalType(schema *connect.Schema) string {
 	_, length, scale := sourceColumn(schema)
 	// Sources report the digits of a second as either the scale or the length. Six is the databases' maximum.
 	digits := cmp.Or(scale, length)
@@ -276,45 +262,45 @@ func (s *sink) temporalType(schema *connect.Schema) string {
 		digits = 6
 	}
 	size := "(" + strconv.Itoa(digits) + ")"
-	switch cmp.Or(s.semantic(schema), schema.Name) {
+	switch cmp.Or(m.semantic(schema), schema.Name) {
 	case connect.DateName, "time.Date", "time.IsoDate":
-		return s.pick("date", "date", "DATE")
+		return m.pick("date", "date", "DATE")
 	case connect.TimeName, "time.Time", "time.MicroTime", "time.NanoTime", "time.IsoTime":
-		return s.pick("time"+size, "time"+size, "TIME")
+		return m.pick("time"+size, "time"+size, "TIME")
 	case connect.TimestampName, "time.Timestamp", "time.MicroTimestamp", "time.NanoTimestamp", "time.IsoTimestamp":
-		return s.pick("timestamp"+size, "datetime"+size, "TIMESTAMP")
+		return m.pick("timestamp"+size, "datetime"+size, "TIMESTAMP")
 	case "time.ZonedTimestamp":
-		return s.pick("timestamptz"+size, "datetime"+size, "TIMESTAMP")
+		return m.pick("timestamptz"+size, "datetime"+size, "TIMESTAMP")
 	case "time.ZonedTime":
-		return s.pick("timetz"+size, "time"+size, "TIME")
+		return m.pick("timetz"+size, "time"+size, "TIME")
 	case "time.MicroDuration":
-		return s.pick("interval", "bigint", "INTEGER")
+		return m.pick("interval", "bigint", "INTEGER")
 	case "time.Interval":
-		return s.pick("interval", "", "")
+		return m.pick("interval", "", "")
 	case "time.Year":
-		return s.pick("", "year", "")
+		return m.pick("", "year", "")
 	}
 	return ""
 }
 
-func (s *sink) semanticType(schema *connect.Schema) string {
+func (m mapper) semanticType(schema *connect.Schema) string {
 	source, _, _ := sourceColumn(schema)
-	switch name := s.semantic(schema); name {
+	switch name := m.semantic(schema); name {
 	case "data.VariableScaleDecimal":
-		return s.pick("numeric", "double", "NUMERIC")
+		return m.pick("numeric", "double", "NUMERIC")
 	case "data.Json":
 		if source == "jsonb" || source == "hstore" {
-			return s.pick(source, "json", "")
+			return m.pick(source, "json", "")
 		}
-		return s.pick("json", "json", "")
+		return m.pick("json", "json", "")
 	case "data.Uuid":
-		return s.pick("uuid", "", "")
+		return m.pick("uuid", "", "")
 	case "data.Xml":
-		return s.pick("xml", "", "")
+		return m.pick("xml", "", "")
 	case "data.Ltree":
-		return s.pick("ltree", "", "")
+		return m.pick("ltree", "", "")
 	case "data.Tsvector":
-		return s.pick("tsvector", "", "")
+		return m.pick("tsvector", "", "")
 	case "data.Enum", "data.EnumSet":
 		var labels []string
 		// Commas separate the labels, and a comma within a label is escaped.
@@ -322,7 +308,7 @@ func (s *sink) semanticType(schema *connect.Schema) string {
 			labels = append(labels, database.MySQL.Literal(strings.ReplaceAll(label, "\x00", ",")))
 		}
 		if schema.Parameter("allowed") != "" {
-			return s.pick("",
+			return m.pick("",
 				map[string]string{"data.Enum": "enum(", "data.EnumSet": "set("}[name]+strings.Join(labels, ",")+")", "")
 		}
 	case "data.Bits":
@@ -331,33 +317,33 @@ func (s *sink) semanticType(schema *connect.Schema) string {
 		switch {
 		// The source column has no limit on its length.
 		case n <= 0 || n == math.MaxInt32:
-			return s.pick("varbit", "", "")
+			return m.pick("varbit", "", "")
 		// MySQL has no varying bit strings, and none with more than 64 bits.
 		case source == "varbit" || n > 64:
-			return s.pick(map[bool]string{true: "varbit", false: "bit"}[source == "varbit"]+size, "", "")
+			return m.pick(map[bool]string{true: "varbit", false: "bit"}[source == "varbit"]+size, "", "")
 		default:
-			return s.pick("bit"+size, "bit"+size, "")
+			return m.pick("bit"+size, "bit"+size, "")
 		}
 	case "data.geometry.Point":
-		return s.pick("point", "point", "BLOB")
+		return m.pick("point", "point", "BLOB")
 	case "data.geometry.Circle", "data.geometry.Line":
-		return s.pick(strings.ToLower(name[len("data.geometry."):]), "json", "")
+		return m.pick(strings.ToLower(name[len("data.geometry."):]), "json", "")
 	case "data.geometry.Geometry", "data.geometry.Geography":
 		if slices.Contains([]string{"box", "lseg", "path", "polygon"}, source) {
-			return s.pick(source, "geometry", "BLOB")
+			return m.pick(source, "geometry", "BLOB")
 		}
-		return s.pick(database.Postgres.Quote(s.postgisHome)+"."+strings.ToLower(name[len("data.geometry."):]),
+		return m.pick(database.Postgres.Quote(m.postgisHome)+"."+strings.ToLower(name[len("data.geometry."):]),
 			"geometry", "BLOB")
 	case "data.DoubleVector", "data.vector.DoubleVector":
-		return s.pick("vector", "vector", "TEXT")
+		return m.pick("vector", "vector", "TEXT")
 	case "data.FloatVector", "data.vector.FloatVector":
-		return s.pick("halfvec", "vector", "TEXT")
+		return m.pick("halfvec", "vector", "TEXT")
 	}
 	return ""
 }
 
 // propagatedType returns the source's own type, if it is known and the target has it too.
-func (s *sink) propagatedType(schema *connect.Schema, isKey bool) string {
+func (m mapper) propagatedType(schema *connect.Schema, isKey bool) string {
 	source, length, _ := sourceColumn(schema)
 	is := func(names string) bool { return slices.Contains(strings.Split(names, ","), source) }
 	isString := schema.Type == connect.TypeString
@@ -370,18 +356,18 @@ func (s *sink) propagatedType(schema *connect.Schema, isKey bool) string {
 		if length > 10<<20 {
 			return ""
 		} else if length > 16383 || isKey && length > 255 {
-			return s.pick("varchar"+size, "", "")
+			return m.pick("varchar"+size, "", "")
 		}
 		return "varchar" + size
 	case isString && is("inet,cidr,macaddr,macaddr8,citext,int4range,int8range,numrange,tsrange,tstzrange,daterange"),
 		is("money,oid"):
-		return s.pick(source, "", "")
+		return m.pick(source, "", "")
 	case schema.Type == connect.TypeBoolean && is("bit"):
-		return s.pick("bit", "", "")
+		return m.pick("bit", "", "")
 	// Only MySQL has these types. It cannot index a whole blob, so a key does not get such a type.
 	case schema.Name == "" && !isString && !isKey && is("tinyblob,blob,mediumblob"),
 		schema.Name == "" && is("tinyint,mediumint"), is("bigint unsigned"):
-		return s.pick("", source, "")
+		return m.pick("", source, "")
 	}
 	return ""
 }

@@ -44,7 +44,7 @@ func TestEachSchemaHasAColumnTypeInEachDialect(t *testing.T) {
 		for dialect, want := range map[database.Dialect]string{
 			database.Postgres: c.postgres, database.MySQL: c.mysql, database.SQLite: c.sqlite,
 		} {
-			if got := unconnected(t, c.debezium, dialect).columnType(c.schema, false); got != want {
+			if got := newMapper(t, c.debezium, dialect).columnType(c.schema, false); got != want {
 				t.Errorf("%s in %v: got %q, want %q", name, dialect, got, want)
 			}
 		}
@@ -71,8 +71,8 @@ func TestAColumnDefinitionHasTheConstraintsOfItsRole(t *testing.T) {
 			"`c` text NOT NULL DEFAULT (CONVERT(X'69742773' USING utf8mb4))" + mysqlMark,
 		},
 	} {
-		s := unconnected(t, false, c.dialect)
-		got, err := s.columnDefinition(field{name: "c", schema: c.schema}, c.role, "exact")
+		m := newMapper(t, false, c.dialect)
+		got, err := m.columnDefinition(field{name: "c", schema: c.schema}, c.role, "exact")
 		if got != c.want || err != nil {
 			t.Errorf("got %q and the error %v, want %q", got, err, c.want)
 		}

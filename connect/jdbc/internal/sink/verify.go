@@ -43,7 +43,7 @@ func verifier(
 		}
 		defer run.Close()
 		v := &verification{
-			sink:   &sink{settings: cfg, env: env, documentRow: documentSchema()},
+			sink:   newSink(cfg, env, nil),
 			run:    run,
 			worker: worker,
 		}
@@ -377,8 +377,8 @@ func (v *verification) scan(ctx context.Context, c *verifiedTable) error {
 	selected := make([]string, len(columns))
 	forms := make([]form, len(columns))
 	for i, column := range columns {
-		selected[i] = v.selection(column)
-		forms[i] = v.formOf(column)
+		selected[i] = v.types.selection(column)
+		forms[i] = v.types.formOf(column)
 	}
 	v.run.Begin("reading "+c.id.String(), 0)
 	if err := v.conn.BeginRead(ctx, ""); err != nil {
@@ -396,7 +396,7 @@ func (v *verification) scan(ctx context.Context, c *verifiedTable) error {
 		for i, value := range values {
 			if i < len(keys) {
 				key = appendKeyPart(key, forms[i].ofStored(value), value == nil)
-				id[i] = verify.Field{Name: columns[i].Name, Value: v.storedKey(columns[i], value)}
+				id[i] = verify.Field{Name: columns[i].Name, Value: v.types.storedKey(columns[i], value)}
 			} else if value != nil {
 				digest.AddText(columns[i].Name, forms[i].ofStored(value))
 			}

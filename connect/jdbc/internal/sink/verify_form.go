@@ -55,13 +55,13 @@ func (f form) ofBound(value any) string {
 }
 
 // selection returns the SQL that reads a column without a conversion by the driver.
-func (s *sink) selection(column *database.Column) string {
-	name := s.conn.Quote(column.Name)
+func (m mapper) selection(column *database.Column) string {
+	name := m.target.Dialect.Quote(column.Name)
 	switch {
 	// SQLite's driver parses the text of a column whose declared type is a date. An expression has no declared type.
-	case s.target.Dialect == database.SQLite:
+	case m.target.Dialect == database.SQLite:
 		return "+" + name
-	case s.target.Dialect == database.MySQL && column.Type == "tinyint": // its driver may return a boolean
+	case m.target.Dialect == database.MySQL && column.Type == "tinyint": // its driver may return a boolean
 		return name + " + 0"
 	}
 	return name
@@ -76,8 +76,8 @@ func isBinary(columnType string) bool {
 	return strings.HasSuffix(columnType, "binary") || strings.HasSuffix(columnType, "blob") || columnType == "bit"
 }
 
-func (s *sink) formOf(column *database.Column) form {
-	d := s.target.Dialect
+func (m mapper) formOf(column *database.Column) form {
+	d := m.target.Dialect
 	f := form{dialect: d, normalize: func(text string) string { return text }}
 	switch name := column.Type; {
 	case d == database.SQLite:
@@ -251,16 +251,16 @@ func plainClock(text string) string {
 
 // storedKey converts a key column's value from a query result to a record value, with which a repair can delete the
 // row.
-func (s *sink) storedKey(column *database.Column, value any) any {
+func (m mapper) storedKey(column *database.Column, value any) any {
 	text := database.Text(value)
 	switch _, isBytes := value.([]byte); {
 	case value == nil:
 		return nil
-	case isBytes && (s.target.Dialect == database.SQLite || isBinary(column.Type)):
+	case isBytes && (m.target.Dialect == database.SQLite || isBinary(column.Type)):
 		return []byte(text)
-	case s.target.Dialect == database.SQLite:
+	case m.target.Dialect == database.SQLite:
 		return value
-	case s.target.Dialect == database.MySQL && isNumber(column.Type): // MySQL would compare text as a double
+	case m.target.Dialect == database.MySQL && isNumber(column.Type): // MySQL would compare text as a double
 		if number, err := connect.ParseDecimal(text); err == nil {
 			return number
 		}
@@ -279,13 +279,13 @@ func appendKeyPart(key []byte, text string, isNull bool) []byte {
 // castSQL returns the SQL that makes the database print a bound value as it would print a stored value, or "" if
 // form.ofBound suffices. The cast has no size, so it does not round as the column does.
 // expr is the SQL that the sink puts around the parameter when it writes the column, such as "?::jsonb".
-func (s *sink) castSQL(f form, column *database.Column, expr string) string {
+func (m mapper) castSQL(f form, column *database.Column, expr string) string {
 	switch {
-	case s.target.Dialect == database.MySQL && column.Type == "json":
+	case m.target.Dialect == database.MySQL && column.Type == "json":
 		return "CAST(? AS JSON)"
 	// The write converts the value on the server, with CONVERT_TZ or STRING_TO_VECTOR. The cast of a number is left
 	// out, because it has the column's scale and would hide rounding.
-	case s.target.Dialect == database.MySQL && expr != "?" && !isNumber(column.Type):
+	case m.target.Dialect == database.MySQL && expr != "?" && !isNumber(column.Type):
 		return expr
 	case f.needsCast:
 		return expr

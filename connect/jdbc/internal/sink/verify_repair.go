@@ -4,11 +4,9 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/convert"
-	"ottla.dev/ottla/connect/internal/badrecord"
 	"ottla.dev/ottla/connect/internal/verify"
 	rowchange "ottla.dev/ottla/internal/data/change"
 	"ottla.dev/ottla/internal/text/human"
@@ -67,16 +65,7 @@ func (v *verification) repair(ctx context.Context, c *verifiedTable, result *con
 	// The keys of extra rows are read from the table as text, and must not make the sink alter their columns.
 	cfg.evolve = false
 	cfg.checkTables = false
-	r.writer = &sink{
-		settings:  &cfg,
-		env:       v.env,
-		task:      r,
-		losses:    badrecord.NewLosses(r),
-		failed:    map[alterationID]bool{},
-		histories: map[string]*history{},
-		unfilled:  map[unfilledColumn]time.Time{},
-		rounded:   map[roundingID]bool{},
-	}
+	r.writer = newSink(&cfg, v.env, r)
 	defer r.writer.Close()
 
 	var batch []*repairedKey

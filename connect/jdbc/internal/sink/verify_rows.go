@@ -61,16 +61,16 @@ func (v *verification) binding(c *verifiedTable, name string, schema *connect.Sc
 	if b.column == nil {
 		return b
 	}
-	b.codec, _ = v.codec(schema, b.column) // the error leaves it without an encoder
-	b.form = v.formOf(b.column)
-	b.cast = v.castSQL(b.form, b.column, b.expr)
+	b.codec, _ = v.types.codec(schema, b.column) // the error leaves it without an encoder
+	b.form = v.types.formOf(b.column)
+	b.cast = v.types.castSQL(b.form, b.column, b.expr)
 	if b.column.Type == "bool" && schema != nil && schema.Type == connect.TypeBoolean {
 		b.cast = "" // only text has spellings that the form does not know, such as "yes"
 	}
-	b.cuts = v.encodingLossTest(&b.field)
+	b.cuts = v.types.encodingLossTest(&b.field)
 	// Without a cast, the expected value keeps all its digits, and so differs from a rounded value by itself.
 	if b.cast != "" {
-		b.rounds = v.lossTest(&b.field)
+		b.rounds = v.types.lossTest(&b.field)
 	}
 	return b
 }
@@ -88,7 +88,7 @@ func (v *verification) convert(b *binding, f verify.Field) cell {
 	if b.encode == nil {
 		return cell{binding: b, unfit: f.Value != nil}
 	}
-	bound, err := v.encode(&b.field, f.Value)
+	bound, err := v.types.encode(&b.field, f.Value)
 	if bound == nil || err != nil {
 		return cell{binding: b, unfit: err != nil}
 	}

@@ -78,7 +78,7 @@ func writeChecker(
 		if err := connect.Errors(problems); err != nil {
 			return nil, err
 		}
-		s := &sink{settings: cfg, env: env, documentRow: documentSchema()}
+		s := newSink(cfg, env, nil)
 		defer s.Close()
 		return s.writtenOf(ctx, worker, tables)
 	}

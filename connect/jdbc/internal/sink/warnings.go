@@ -65,6 +65,10 @@ func (w *warnings) has(message string) bool {
 		slices.ContainsFunc(w.pending, isIt) || slices.ContainsFunc(w.reported, isIt)
 }
 
+func (s *sink) hasStoredWarning(message func() string) bool {
+	return len(s.warnings.stored) > 0 && s.warnings.has(message())
+}
+
 // warn logs a condition once, and keeps it in the task's status.
 func (s *sink) warn(message string) {
 	if !s.warnings.has(message) {
