@@ -12,15 +12,11 @@ import (
 	"ottla.dev/ottla/internal/client/admin"
 )
 
-// guardLong is the part of a command's help that describes its topicGuard.
-const guardLong = "If that harms an internal topic of Kafka, the schema registry, Connect or SQL, the command says\n" +
-	"what would be lost. On a terminal it then asks for confirmation; in a script it goes on."
-
-// deletionLong is guardLong for a command that deletes topics, records or offsets.
+// deletionLong describes the topicGuard in the help of a command that deletes topics, records or offsets.
 const deletionLong = "The command first says what would be lost, and who uses it. On a terminal it then asks for\n" +
 	"confirmation; in a script it goes on."
 
-// configGuardLong is guardLong for a command that changes configs.
+// configGuardLong describes the topicGuard in the help of a command that changes configs.
 const configGuardLong = "The command warns if the change has no effect, can delete records, turns off a safeguard\n" +
 	"such as backups, or harms an internal topic. On a terminal it asks before a harmful change; in a\n" +
 	"script it goes on."

@@ -46,7 +46,7 @@ func describeFailure(err *error) {
 	if cause := recover(); cause != nil {
 		*err = fmt.Errorf("the file is corrupt: %v", cause)
 	}
-	if *err != nil && *err != io.EOF { //nolint:errorlint // a wrapped io.EOF stands for a file that ends too early
+	if *err != nil && *err != io.EOF { // a wrapped io.EOF stands for a file that ends too early
 		*err = fmt.Errorf("cannot read the input as Parquet: %s", (*err).Error())
 	}
 }
