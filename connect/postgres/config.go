@@ -260,6 +260,13 @@ func recordProperties() connect.ConfigDef {
 			Doc:     "Whether such columns, and arrays that would be left out, are strings with PostgreSQL's text instead.",
 		},
 		{
+			Name:    verbatimProperty,
+			Type:    connect.PropertyBoolean,
+			Default: "false",
+			Doc: "Whether a timetz keeps its offset, a numeric its trailing zeros, and a varbit its leading zeros, " +
+				"as a string of digits. Debezium drops all three.",
+		},
+		{
 			Name:    "unavailable.value.placeholder",
 			Aliases: []string{"toasted.value.placeholder"},
 			Default: "__debezium_unavailable_value",

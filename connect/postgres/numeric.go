@@ -25,7 +25,7 @@ func numericSize(typmod int) (precision, scale int) {
 func (m typeMapper) numeric(typmod int) codec {
 	// A numeric without a declared scale can have a different scale in each row.
 	if typmod < 0 && m.decimals == "precise" {
-		return variableScale()
+		return m.variableScale()
 	}
 	precision, scale := numericSize(typmod)
 	if typmod < 0 {
@@ -101,8 +101,8 @@ func parseDecimal(text []byte) (connect.Decimal, error) {
 }
 
 // variableScale returns the codec of Debezium's VariableScaleDecimal, a struct in which each value carries its own
-// scale. Trailing zeros of the fraction are dropped.
-func variableScale() codec {
+// scale. Trailing zeros of the fraction are dropped, unless the values are verbatim.
+func (m typeMapper) variableScale() codec {
 	schema := cdc.Struct("io.debezium.data.VariableScaleDecimal",
 		cdc.Required("scale", connect.TypeInt32), cdc.Required("value", connect.TypeBytes))
 	schema.Doc = "Variable scaled decimal"
@@ -110,7 +110,7 @@ func variableScale() codec {
 		if special(text) != "" {
 			return nil, errNotFinite
 		}
-		if bytes.IndexByte(text, '.') >= 0 {
+		if !m.verbatim && bytes.IndexByte(text, '.') >= 0 {
 			text = bytes.TrimSuffix(bytes.TrimRight(text, "0"), []byte("."))
 		}
 		d, err := parseDecimal(text)

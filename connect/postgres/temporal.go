@@ -155,7 +155,11 @@ func (m typeMapper) temporal(name string, typmod int) codec {
 	case "time":
 		return m.clock(unit, prefix)
 	case "timetz":
-		return clockCodec(cdc.Semantic(connect.TypeString, "time.ZonedTime"), isoClock)
+		c := clockCodec(cdc.Semantic(connect.TypeString, "time.ZonedTime"), isoClock)
+		if m.verbatim {
+			c.decode = keepingOffset(c.decode)
+		}
+		return c
 	case "timestamp":
 		return m.timestamp(unit, prefix)
 	case "interval":
@@ -250,6 +254,22 @@ func (m typeMapper) clock(unit time.Duration, prefix string) codec {
 
 func isoClock(micros int64) any {
 	return string(appendClock(make([]byte, 0, 16), time.UnixMicro(micros+microsPerDay).UTC(), 0))
+}
+
+// keepingOffset returns a decoder of a timetz in ISO 8601 with its own offset. It leaves to inUTC the hour 24 and an
+// offset with seconds, which few parsers of ISO 8601 accept.
+func keepingOffset(inUTC decoder) decoder {
+	return func(text []byte) (any, error) {
+		converted, err := inUTC(text)
+		switch offset := len(text) - bytes.LastIndexAny(text, "+-"); {
+		case err != nil || bytes.HasPrefix(text, []byte("24")):
+		case offset == len("+02"):
+			return string(text) + ":00", nil
+		case offset == len("+05:30"):
+			return string(text), nil
+		}
+		return converted, err
+	}
 }
 
 func isoTimestamp(t time.Time, digits int) string {

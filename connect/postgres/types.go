@@ -19,7 +19,10 @@ import (
 // text, so one decoder per type serves both. The mapping follows Debezium, including its quirks, because existing
 // consumers and registered schemas depend on it.
 
-const unknownsAsTextProperty = "ottla.unknown.datatypes.as.text"
+const (
+	unknownsAsTextProperty = "ottla.unknown.datatypes.as.text"
+	verbatimProperty       = "ottla.verbatim.values"
+)
 
 // decoder converts PostgreSQL's text of a value. It does not retain the text, and its errors do not
 // contain it.
@@ -40,6 +43,7 @@ type typeMapper struct {
 	decimals, binaries, times         string
 	hstoreMap, intervalText, unknowns bool
 	unknownsAsText                    bool
+	verbatim                          bool // values keep what Debezium's forms of them drop
 	keepsMonths                       bool // approximating an interval's months is reported, unless the user chose the mode
 	moneyScale                        int
 	placeholder, placeholderUUID      string
@@ -57,6 +61,7 @@ func newTypeMapper(cfg connect.Config) (typeMapper, error) {
 		keepsMonths:     !cfg.IsSet("interval.handling.mode"),
 		unknowns:        cfg.Bool("include.unknown.datatypes") && !cfg.Bool(unknownsAsTextProperty),
 		unknownsAsText:  cfg.Bool(unknownsAsTextProperty),
+		verbatim:        cfg.Bool(verbatimProperty),
 		moneyScale:      int(cfg.Int("money.fraction.digits")),
 		placeholder:     placeholder.Text,
 		placeholderUUID: placeholder.UUID,
@@ -175,6 +180,9 @@ func (m typeMapper) builtin(name string, typmod int) codec {
 	case "bytea":
 		return m.bytea()
 	case "bit", "varbit":
+		if name == "varbit" && m.verbatim { // as a number, B'0010' would equal B'10'
+			return m.text(plain(connect.TypeString))
+		}
 		return bits(typmod)
 	case "date", "time", "timetz", "timestamp", "timestamptz", "interval":
 		return m.temporal(name, typmod)

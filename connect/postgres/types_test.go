@@ -52,6 +52,10 @@ func TestValues(t *testing.T) {
 		{"numeric", numeric12x2, "12345.67", `"EtaH"`, nil},
 		{"numeric", 30<<16 + 4, "123456789012345678901234567890", `"AY7pD/bDc+DuTj8K0g=="`, nil},
 		{"numeric", -1, "1.2500", `{"scale":2,"value":"fQ=="}`, nil},
+		// The next three values are Ottla's own.
+		{"numeric", -1, "1.20", `{"scale":2,"value":"eA=="}`, []string{verbatimProperty, "true"}},
+		{"varbit", -1, "0010", `"0010"`, []string{verbatimProperty, "true"}},
+		{"timetz", -1, "01:00:00.5+02", `"01:00:00.5+02:00"`, []string{verbatimProperty, "true"}},
 		{"numeric", -1, "0.000", `{"scale":0,"value":"AA=="}`, nil},
 		{"numeric", -1, "100", `{"scale":0,"value":"ZA=="}`, nil},
 		{"numeric", -1, "Infinity", `"POSITIVE_INFINITY"`, []string{decimals, "string"}},

@@ -32,6 +32,10 @@ func appendCanonical(dst []byte, schema *connect.Schema, value any) []byte {
 	}
 	switch v := value.(type) {
 	case string:
+		// MySQL's connector writes a TIMESTAMP(6) as 03.500000Z in a change event, and as 03.5Z in a snapshot.
+		if schema != nil && schema.Name == "io.debezium.time.ZonedTimestamp" && strings.HasSuffix(v, "Z") {
+			return append(append(dst, TrimFraction(v[:len(v)-1])...), 'Z')
+		}
 		return append(dst, v...)
 	case []byte:
 		return append(dst, v...)

@@ -294,6 +294,10 @@ func TestWidenedValuesAreEqual(t *testing.T) {
 			{Value: time.Unix(86_400, 0)},
 		},
 		{{Schema: debezium("time.MicroTimestamp"), Value: int64(86_400_000_001)}},
+		{
+			{Schema: debezium("time.ZonedTimestamp"), Value: "2024-02-29T01:02:30.500000Z"},
+			{Schema: debezium("time.ZonedTimestamp"), Value: "2024-02-29T01:02:30.5Z"},
+		},
 		{{Value: []any{"a", "b"}}},
 		{{Value: []any{"ab"}}},
 		{{Value: []any{"ab", nil}}},

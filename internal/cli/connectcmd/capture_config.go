@@ -90,8 +90,11 @@ func typePropagation(class string) map[string]string {
 	const property = "datatype.propagate.source.type"
 	switch class {
 	case postgresClass:
-		return map[string]string{property: ".+[.]_?(BPCHAR|VARCHAR|JSONB|HSTORE|CITEXT|INET|CIDR|MACADDR8?|.+RANGE|" +
-			"BIT|VARBIT|BOX|LSEG|PATH|POLYGON)"}
+		return map[string]string{
+			property: ".+[.]_?(BPCHAR|VARCHAR|JSONB|HSTORE|CITEXT|INET|CIDR|MACADDR8?|.+RANGE|" +
+				"BIT|VARBIT|BOX|LSEG|PATH|POLYGON)",
+			"ottla.verbatim.values": "true", // in a copy, B'0010' must not become B'10'
+		}
 	case mySQLClass, mariaDBClass:
 		return map[string]string{property: ".+[.](CHAR|VARCHAR|BIGINT UNSIGNED)"}
 	}

@@ -16,8 +16,9 @@ type Field struct {
 
 // Column is a column of a table.
 type Column struct {
-	Name string
-	Type string // in lower case, without a size; for a domain, its base type
+	Table TableID
+	Name  string
+	Type  string // in lower case, without a size; for a domain, its base type
 	// FullType is the type as SQL. In PostgreSQL it has no size, because a cast to a type with a
 	// size truncates silently, whereas an assignment fails.
 	FullType string
@@ -134,6 +135,7 @@ func (c *Conn) Describe(ctx context.Context, id TableID) (*Table, error) {
 	for _, r := range rows {
 		base, _, _ := strings.Cut(strings.ToLower(r[1]), "(")
 		column := Column{
+			Table:         id,
 			Name:          r[0],
 			Type:          strings.TrimSpace(base),
 			FullType:      r[2],

@@ -72,7 +72,8 @@ func (m mapper) codec(schema *connect.Schema, column *database.Column) (c codec,
 		var precision, scale int
 		_, _ = fmt.Sscanf(column.FullType, "decimal(%d,%d)", &precision, &scale) // the scale of a bigint stays 0
 		c.expr = fmt.Sprintf("CAST(? AS DECIMAL(65,%d))", scale)
-	case column.Type == "timestamp" && m.semantic(schema) == "time.ZonedTimestamp":
+	case m.takesUTC(column) && (m.semantic(schema) == "time.ZonedTimestamp" ||
+		m.unitOf(column) != 0 && m.timeKindOf(schema) == notTime):
 		// The value is encoded in UTC, but MySQL reads a timestamp in the session's time zone.
 		c.expr = "CONVERT_TZ(?, '+00:00', @@session.time_zone)"
 	case column.Type == "vector" && schema.Type == connect.TypeArray:
@@ -100,6 +101,12 @@ func (m mapper) encode(f *field, v any) (_ any, err error) {
 
 // encoder returns the encoder for a field and a column, or nil if the field's type cannot be written to the column.
 func (m mapper) encoder(schema *connect.Schema, column *database.Column) encoder {
+	if e := m.unitEncoder(schema, column); e != nil {
+		return e
+	}
+	if e := m.crossTypeEncoder(schema, column); e != nil {
+		return e
+	}
 	if e := m.temporalEncoder(schema, column); e != nil {
 		return e
 	}
@@ -205,23 +212,6 @@ func (m mapper) semanticEncoder(schema *connect.Schema, column *database.Column)
 			}
 			return connect.DecimalFromBytes(unscaled, int(scale)).String(), nil
 		})
-	case name == "data.Bits" && (column.Type == "bit" || column.Type == "varbit"):
-		length, _ := strconv.Atoi(schema.Parameter("length"))
-		return typed(func(littleEndian []byte) (any, error) {
-			b := append([]byte{}, littleEndian...)
-			slices.Reverse(b)
-			if m.target.Dialect != database.Postgres {
-				return b, nil
-			}
-			// PostgreSQL takes binary digits, exactly n of them for a bit(n). The leading zero byte keeps the number
-			// positive.
-			digits := connect.DecimalFromBytes(append([]byte{0}, b...), 0).Unscaled.Text(2)
-			// The length comes from the record's schema, so the limit keeps it from causing a huge allocation.
-			if column.Type == "bit" && length <= 1<<20 {
-				digits = strings.Repeat("0", max(0, length-len(digits))) + digits
-			}
-			return digits, nil
-		})
 	case name == "data.Json" && column.Type == "hstore":
 		return typed(jsonToHstore)
 	case strings.HasPrefix(name, "data.geometry.") && !m.isJSON(column):
@@ -230,16 +220,22 @@ func (m mapper) semanticEncoder(schema *connect.Schema, column *database.Column)
 	return nil
 }
 
-// arrayEncoder returns an encoder of PostgreSQL's array literals.
-func (m mapper) arrayEncoder(schema *connect.Schema, column *database.Column) encoder {
-	// Derive the column type of an element. PostgreSQL's catalog calls an array of int4 "_int4".
+// elementColumn returns the column for an element of an array.
+func elementColumn(array *connect.Schema, column *database.Column) *database.Column {
+	// PostgreSQL's catalog calls an array of int4 "_int4".
 	element := *column
 	element.Type = strings.TrimSuffix(strings.TrimPrefix(column.Type, "_"), "[]")
 	// In an array of arrays, the element keeps the brackets, so that it gets an array encoder too.
-	if schema.Value.Type != connect.TypeArray {
+	if array.Value.Type != connect.TypeArray {
 		element.FullType = strings.TrimRight(column.FullType, "[]")
 	}
-	encode := m.encoder(schema.Value, &element)
+	return &element
+}
+
+// arrayEncoder returns an encoder of PostgreSQL's array literals.
+func (m mapper) arrayEncoder(schema *connect.Schema, column *database.Column) encoder {
+	element := elementColumn(schema, column)
+	encode := m.encoder(schema.Value, element)
 	nested := schema.Value.Type == connect.TypeArray
 	if encode == nil {
 		return nil

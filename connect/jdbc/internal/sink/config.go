@@ -54,6 +54,7 @@ type settings struct {
 	julian                   bool
 	timestampFields          []string
 	timestampUnit            time.Duration
+	units                    map[string]time.Duration // by the rest of the properties' names after unitPrefix
 	placeholder, postgisHome string
 	mergesKeys               bool            // keys that a table considers equal are one key
 	replica                  bool            // the tables are copies, whose triggers and foreign keys must not fire
@@ -116,6 +117,13 @@ func commonProperties(batchSize string) connect.ConfigDef {
 			Group:   writes,
 			Doc: "Whether the tables are copies of other tables. The sink then turns off their foreign keys and " +
 				"triggers for its own writes, and creates a missing PostgreSQL schema with its first table.",
+		},
+		{
+			Name:  unitPrefix + "*",
+			Group: writes,
+			Doc: "For the column `TABLE.COLUMN` or `SCHEMA.TABLE.COLUMN` of the target, what a number counts if it " +
+				"is converted to or from a time type: `days`, `seconds`, `milliseconds`, `microseconds` or " +
+				"`nanoseconds`. Dates and timestamps count from 1970.",
 		},
 		badrecord.InexactValues(writes, "Whether a value that its column would round or cut is a bad record, "+
 			"or is written, as by the Java connectors. If it is not set, a column of the sink's own type only warns."),
@@ -510,10 +518,11 @@ func (s *settings) finish(cfg connect.Config, urlErr error) (problems []connect.
 	add := func(property, message string) {
 		problems = append(problems, connect.Problem{Property: property, Message: message})
 	}
+	s.units, problems = parseUnits(cfg)
 	if urlErr != nil {
 		add("connection.url", urlErr.Error())
 	} else {
-		problems = s.target.Problems()
+		problems = append(problems, s.target.Problems()...)
 	}
 	if urlErr == nil && s.target.ReadOnly() {
 		add("connection.url", "the driver parameter readOnly=true forbids a sink's writes; remove it")

@@ -78,7 +78,8 @@ func (m mapper) hasOtherKind(column *database.Column, f field, op database.Op) b
 	have := kindOfKey(stored)
 	want := kindOfKey(parseType(d, strings.ToLower(m.columnType(f.schema, true))))
 	switch {
-	case have == want || have == unknownKey || want == unknownKey:
+	case have == want || have == unknownKey || want == unknownKey,
+		m.semantic(f.schema) == "data.Bits" && keepsEventBits(column), m.unitOf(column) != 0:
 		return false
 	case column.Managed && op == database.Upsert:
 		return true

@@ -37,27 +37,65 @@ type roundingID struct {
 	message   string
 }
 
-// exactnessCheck returns the check for a field. It returns nil if the column keeps all values, or if the config allows
-// it to change them.
-func (s *sink) exactnessCheck(table database.TableID, f field, isKey bool) exactnessCheck {
+// exactnessCheck returns the check for a field, or nil if its values need none.
+func (s *sink) exactnessCheck(op database.Op, f field, isKey bool) exactnessCheck {
+	var checks []exactnessCheck
+	add := func(r misreading, onlyWarns bool) {
+		// A delete stores no value, and its key lacks the source's types.
+		if r.test != nil && op != database.Delete {
+			isMisread := func(_, encoded any) bool { return r.test(encoded) }
+			checks = append(checks, s.checkWith(isMisread, r.message(&f), onlyWarns))
+		}
+	}
+	// Confluent's sink writes an application's records, whose numbers may well be meant as the database reads them.
+	isStrict := s.debezium || s.env.Config.IsSet(badrecord.InexactProperty)
+	add(s.types.misreadingOf(f.schema, f.column), s.acceptsInexact || !isStrict)
+	if !s.acceptsInexact {
+		// The database's own comparisons ignore padding, so the copy is of use although it differs.
+		add(s.types.paddingOf(f.schema, f.column), !s.env.Config.IsSet(badrecord.InexactProperty))
+	}
+	if rounding := s.roundingCheck(f, isKey); rounding != nil {
+		checks = append(checks, rounding)
+	}
+	if checks == nil {
+		return nil
+	}
+	return func(r *connect.SinkRecord, value, encoded any) error {
+		for _, check := range checks {
+			if err := check(r, value, encoded); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+}
+
+// roundingCheck returns the check for values that a column would round or cut. It returns nil if the column keeps all
+// values, or if the config allows it to change them.
+func (s *sink) roundingCheck(f field, isKey bool) exactnessCheck {
 	isChanged := s.types.changeTest(&f)
 	if isChanged == nil || s.acceptsInexact || (isKey && s.mergesKeys) {
 		return nil
 	}
 	message := fmt.Sprintf("table %v: column %q has the type %s, which rounds or cuts a value of field %q; "+
 		"give the column a type that holds it, or set %s",
-		table, f.column.Name, cmp.Or(f.column.SizedType, f.column.FullType), f.name, badrecord.AcceptInexact)
+		f.column.Table, f.column.Name, cmp.Or(f.column.SizedType, f.column.FullType), f.name,
+		badrecord.AcceptInexact)
 
 	// A column that the sink has created and cannot widen must not stop the task. The database may simply have no type
 	// for nanoseconds, or for a number of any length.
 	_, wider := compare(s.target.Dialect, f.column.SizedType, s.types.columnType(f.schema, isKey), isKey)
 	onlyWarns := f.column.Managed && wider == "" && !isKey && !s.env.Config.IsSet(badrecord.InexactProperty)
+	return s.checkWith(isChanged, message, onlyWarns)
+}
 
+// checkWith returns a check that rejects the values for which isChanged is true, or warns of them.
+func (s *sink) checkWith(isChanged func(value, encoded any) bool, message string, onlyWarns bool) exactnessCheck {
 	return func(r *connect.SinkRecord, value, encoded any) error {
 		id := roundingID{r.Origin.TopicPartition, message}
 		switch {
-		// A warning is reported once per partition, with whose offset it is stored, so later values need no test.
-		case (onlyWarns && s.rounded[id]) || !isChanged(value, encoded):
+		// A warning is reported once per partition, with whose offset it is stored.
+		case !isChanged(value, encoded) || (onlyWarns && s.rounded[id]):
 		// With a cached catalog, the user may have widened the column meanwhile. The error makes Put read the catalog
 		// again before the sink warns.
 		case !onlyWarns, s.reused:

@@ -2,7 +2,6 @@ package sink
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -24,16 +23,13 @@ func intervalTest(sizedType string) func(any) bool {
 	if last < 0 {
 		last = len(fields) - 1
 	}
-	// The six groups of an ISO 8601 duration correspond to fields.
-	iso := regexp.MustCompile(
-		`^P(?:(-?\d+)Y)?(?:(-?\d+)M)?(?:(-?\d+)D)?(?:T(?:(-?\d+)H)?(?:(-?\d+)M)?(?:([-.\d]+)S)?)?$`)
 	isNonzero := func(number string) bool { return strings.ContainsAny(number, "123456789") }
 	return func(v any) bool {
 		text := microsecondsAsISO(database.Text(v))
 		if fractionDigits(text) > digits {
 			return true
 		}
-		if parts := iso.FindStringSubmatch(text); parts != nil {
+		if parts := isoInterval.FindStringSubmatch(text); parts != nil {
 			return slices.ContainsFunc(parts[1:][last+1:], isNonzero)
 		}
 		// Only the server can parse other forms, so assume a loss if the column drops any field.

@@ -185,7 +185,7 @@ func (s *sink) bindColumns(id shapeID, sh *shape) (err error) {
 	}
 	s.guardKeys(table, sh, id.op)
 	for i, f := range sh.fields {
-		sh.fields[i].checkExact = s.exactnessCheck(table.ID, f, i < sh.keys)
+		sh.fields[i].checkExact = s.exactnessCheck(id.op, f, i < sh.keys)
 		// A key must have the same text in all records, and a shortcut may encode differently from the codec. So among
 		// the key fields, only integers get a shortcut.
 		if i >= sh.keys || (isInteger(f.column.Type) && !f.losesZero) {

@@ -42,12 +42,7 @@ func (m mapper) temporalEncoder(schema *connect.Schema, column *database.Column)
 			return nil, fmt.Errorf("the value has the type %T, which does not match its schema", v)
 		}
 	}
-	unit := time.Millisecond
-	if strings.HasPrefix(name, "time.Micro") {
-		unit = time.Microsecond
-	} else if strings.HasPrefix(name, "time.Nano") {
-		unit = time.Nanosecond
-	}
+	unit := m.ownUnit(name)
 	switch name {
 	case "time.Date":
 		return ofInteger(func(days int64) (any, error) { return m.date(time.Unix(days*secondsPerDay, 0)), nil })
@@ -126,7 +121,7 @@ func (m mapper) isoEncoder(name string, column *database.Column) encoder {
 	case "time.ZonedTimestamp", "time.IsoTimestamp", "time.IsoDate":
 		zone := m.zone
 		// For MySQL's timestamp type, the statement itself converts from UTC; see mapper.codec.
-		if name != "time.ZonedTimestamp" || m.target.Dialect == database.MySQL && column.Type == "timestamp" {
+		if name != "time.ZonedTimestamp" || m.takesUTC(column) {
 			zone = time.UTC
 		}
 		return typed(func(text string) (any, error) {

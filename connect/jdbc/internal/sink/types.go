@@ -88,7 +88,7 @@ func (m mapper) defaultClause(f field, sqlType string) (string, error) {
 		return "", nil
 	}
 	d := m.target.Dialect
-	base, _, _ := strings.Cut(sqlType, "(")
+	base, _, _ := strings.Cut(strings.ToLower(sqlType), "(")
 	c, err := m.codec(f.schema, &database.Column{Type: base, FullType: sqlType})
 	var value any
 	if err == nil {
@@ -209,7 +209,7 @@ func propagateKeyTypes(key []field, row *connect.Schema) {
 func (m mapper) debeziumType(schema *connect.Schema, isKey bool) string {
 	source, _, _ := sourceColumn(schema)
 	// The specific mappings come first. Each returns "" if it does not apply or the dialect lacks the type.
-	if t := cmp.Or(m.temporalType(schema), m.semanticType(schema), m.propagatedType(schema, isKey)); t != "" {
+	if t := cmp.Or(m.temporalType(schema), m.semanticType(schema, isKey), m.propagatedType(schema, isKey)); t != "" {
 		return t
 	}
 	switch {
@@ -283,7 +283,7 @@ func (m mapper) temporalType(schema *connect.Schema) string {
 	return ""
 }
 
-func (m mapper) semanticType(schema *connect.Schema) string {
+func (m mapper) semanticType(schema *connect.Schema, isKey bool) string {
 	source, _, _ := sourceColumn(schema)
 	switch name := m.semantic(schema); name {
 	case "data.VariableScaleDecimal":
@@ -314,15 +314,20 @@ func (m mapper) semanticType(schema *connect.Schema) string {
 	case "data.Bits":
 		n, _ := strconv.Atoi(schema.Parameter("length"))
 		size := "(" + strconv.Itoa(n) + ")"
+		// A database without a type for the bit string stores its digits.
+		digits := "longtext"
+		if isKey {
+			digits = "varchar(255)"
+		}
 		switch {
 		// The source column has no limit on its length.
 		case n <= 0 || n == math.MaxInt32:
-			return m.pick("varbit", "", "")
+			return m.pick("varbit", digits, "TEXT")
 		// MySQL has no varying bit strings, and none with more than 64 bits.
 		case source == "varbit" || n > 64:
-			return m.pick(map[bool]string{true: "varbit", false: "bit"}[source == "varbit"]+size, "", "")
+			return m.pick(map[bool]string{true: "varbit", false: "bit"}[source == "varbit"]+size, digits, "TEXT")
 		default:
-			return m.pick("bit"+size, "bit"+size, "")
+			return m.pick("bit"+size, "bit"+size, "TEXT")
 		}
 	case "data.geometry.Point":
 		return m.pick("point", "point", "BLOB")
@@ -349,6 +354,9 @@ func (m mapper) propagatedType(schema *connect.Schema, isKey bool) string {
 	isString := schema.Type == connect.TypeString
 	size := "(" + strconv.Itoa(length) + ")"
 	switch {
+	// MySQL returns a CHAR without its padding, and PostgreSQL with it. PostgreSQL's own char has the name bpchar.
+	case isString && length > 0 && length <= 255 && is("char,nchar") && m.replica:
+		return m.pick("varchar", "char", "char") + size
 	case isString && length > 0 && length <= 255 && is("char,character,bpchar,nchar"):
 		return "char" + size
 	case isString && length > 0 && is("varchar,varchar2,character varying,nvarchar,nvarchar2"):
@@ -361,6 +369,10 @@ func (m mapper) propagatedType(schema *connect.Schema, isKey bool) string {
 		return "varchar" + size
 	case isString && is("inet,cidr,macaddr,macaddr8,citext,int4range,int8range,numrange,tsrange,tstzrange,daterange"),
 		is("money,oid"):
+		return m.pick(source, "", "")
+	case isString && is("varbit") && length > 0 && length < math.MaxInt32:
+		return m.pick(source+size, "", "")
+	case isString && is("varbit"):
 		return m.pick(source, "", "")
 	case schema.Type == connect.TypeBoolean && is("bit"):
 		return m.pick("bit", "", "")

@@ -381,7 +381,7 @@ func (v *verification) scan(ctx context.Context, c *verifiedTable) error {
 		forms[i] = v.types.formOf(column)
 	}
 	v.run.Begin("reading "+c.id.String(), 0)
-	if err := v.conn.BeginRead(ctx, ""); err != nil {
+	if err := v.beginRead(ctx); err != nil {
 		return err
 	}
 
@@ -459,9 +459,8 @@ func (v *verification) advice(c *verifiedTable, batch *versionBatch, result *con
 		return []string{"the table does not exist"}
 	}
 	if result.Different+result.Missing > 0 {
-		for _, name := range batch.unfit {
-			advice = append(advice, fmt.Sprintf("the table has no column that holds all values of field %q; "+
-				"add or widen it before a repair", name))
+		for _, f := range batch.unfit {
+			advice = append(advice, f.advice)
 		}
 	}
 	if result.Extra > 0 && !v.deletes && !v.keepsDeleted() && v.keyMode == keyKey {

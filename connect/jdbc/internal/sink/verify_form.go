@@ -1,6 +1,7 @@
 package sink
 
 import (
+	"encoding/hex"
 	"math"
 	"math/big"
 	"slices"
@@ -142,11 +143,11 @@ func plainUUID(text string) string {
 	if len(text) == 36 && text[8] == '-' && text[13] == '-' && text[18] == '-' && text[23] == '-' {
 		return strings.ToLower(text)
 	}
-	hex := strings.ToLower(strings.Trim(strings.ReplaceAll(text, "-", ""), "{}"))
-	if len(hex) != 32 {
-		return hex
+	digits := strings.ToLower(strings.Trim(strings.ReplaceAll(text, "-", ""), "{}"))
+	if len(digits) != 32 {
+		return digits
 	}
-	return strings.Join([]string{hex[:8], hex[8:12], hex[12:16], hex[16:20], hex[20:]}, "-")
+	return strings.Join([]string{digits[:8], digits[8:12], digits[12:16], digits[16:20], digits[20:]}, "-")
 }
 
 // skipDigits returns the text after the digits at its start.
@@ -202,7 +203,9 @@ func plainInstant(text string) string {
 	}
 	if !isPlainTime(utc) {
 		t, err := database.ParseTime(text, time.UTC)
-		if text == "" || err != nil { // such as infinity
+		if spelled, isDate := parseSpelledDate(text); isDate {
+			t = spelled
+		} else if text == "" || err != nil { // such as infinity
 			return text
 		}
 		utc = t.Format(time.DateTime + ".999999999")
@@ -260,6 +263,9 @@ func (m mapper) storedKey(column *database.Column, value any) any {
 		return []byte(text)
 	case m.target.Dialect == database.SQLite:
 		return value
+	case column.Type == "bytea":
+		stored, _ := hex.DecodeString(strings.TrimPrefix(text, `\x`)) // the scan has set bytea_output
+		return stored
 	case m.target.Dialect == database.MySQL && isNumber(column.Type): // MySQL would compare text as a double
 		if number, err := connect.ParseDecimal(text); err == nil {
 			return number

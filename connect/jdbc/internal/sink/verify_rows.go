@@ -3,6 +3,7 @@ package sink
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -13,7 +14,8 @@ import (
 )
 
 // `ottla connect verify` must know what each record should look like in its table. This file encodes the expected rows
-// as the sink would, and normalizes each value to the text that the scan of the table yields (see verify_form.go).
+// as the sink would, and normalizes each value to the text that the scan of the table yields (see verify_form.go). That
+// text is accepted only if it means the same as the record's value (see verify_meaning.go).
 //
 // For some types only the database knows that text: jsonb prints {"b":1,"a":2} as {"a": 2, "b": 1}. Such values are
 // sent through a cast in a SELECT, many per query, because a round trip for each value would be too slow.
@@ -41,6 +43,8 @@ type binding struct {
 	// cuts and rounds recognize values that the encoder or the cast would change just as the write did, which would
 	// hide the difference. Both may be nil.
 	cuts, rounds func(any) bool
+	pads         func(any) bool // recognizes a value whose padding changes, which the form ignores; may be nil
+	means        meaningTest    // may be nil
 }
 
 func (b *binding) isCompared() bool { return b.column != nil && !b.column.Generated }
@@ -67,6 +71,8 @@ func (v *verification) binding(c *verifiedTable, name string, schema *connect.Sc
 	if b.column.Type == "bool" && schema != nil && schema.Type == connect.TypeBoolean {
 		b.cast = "" // only text has spellings that the form does not know, such as "yes"
 	}
+	b.pads = v.types.paddingOf(schema, b.column).test
+	b.means = v.types.meaningTestOf(schema, b.column)
 	b.cuts = v.types.encodingLossTest(&b.field)
 	// Without a cast, the expected value keeps all its digits, and so differs from a rounded value by itself.
 	if b.cast != "" {
@@ -98,6 +104,11 @@ func (v *verification) convert(b *binding, f verify.Field) cell {
 		converted.text = b.form.ofBound(bound)
 	}
 	return converted
+}
+
+// isMisread reports whether the text of a cell means something else than the record's value.
+func (c *cell) isMisread(value any) bool {
+	return c.means != nil && c.bound != nil && value != nil && !c.means(value, c.text)
 }
 
 func (c *cell) needsCast() bool { return c.bound != nil && c.cast != "" }
@@ -156,7 +167,7 @@ func (v *verification) castQuery(cells []*cell) (query string, args []any) {
 func (v *verification) cast(ctx context.Context, cells []*cell) error {
 	query, args := v.castQuery(cells)
 	// The transaction has the same output settings as the transaction that scans the table.
-	if err := v.conn.BeginRead(ctx, ""); err != nil {
+	if err := v.beginRead(ctx); err != nil {
 		return err
 	}
 	err := v.conn.Query(ctx, query, args, func(values []any) error {
@@ -196,6 +207,9 @@ func (v *verification) keyOf(ctx context.Context, c *verifiedTable, id verify.Ro
 				return nil, err
 			}
 		}
+		if part.isMisread(f.Value) {
+			return nil, badRecordf("the key field %q has another meaning in its column", f.Name)
+		}
 		key = appendKeyPart(key, part.text, false)
 	}
 	return key, nil
@@ -225,7 +239,7 @@ type versionBatch struct {
 	*verification
 	copy *verifiedTable
 	// unfit has the fields that have had a value that the table cannot hold.
-	unfit []string
+	unfit []unfitField
 
 	versions []*verify.Version
 	cells    []cell     // of all versions
@@ -300,10 +314,10 @@ func (b *versionBatch) fillDigest(fields verify.Row, row []cell) {
 		switch {
 		case fields[i].Unknown:
 			b.digest.AddUnknown(name)
-		case c.unfit:
+		case c.unfit, c.isMisread(fields[i].Value), c.pads != nil && c.bound != nil && c.pads(c.bound):
 			b.digest.AddWrong(name)
-			if !slices.Contains(b.unfit, c.name) {
-				b.unfit = append(b.unfit, c.name)
+			if !slices.ContainsFunc(b.unfit, func(known unfitField) bool { return known.name == c.name }) {
+				b.unfit = append(b.unfit, unfitField{c.name, b.types.unfitAdvice(&c.field, c.bound)})
 			}
 		case c.bound != nil:
 			b.digest.AddText(name, c.text)
@@ -316,4 +330,27 @@ func (b *versionBatch) fillDigest(fields verify.Row, row []cell) {
 			b.digest.AddIgnored(scanned[i].Name)
 		}
 	}
+}
+
+type unfitField struct{ name, advice string }
+
+// unfitAdvice returns the remedy for a value that a table cannot hold. bound is the encoded value, or nil.
+func (m mapper) unfitAdvice(f *field, bound any) string {
+	if bound != nil {
+		for _, r := range []misreading{m.misreadingOf(f.schema, f.column), m.paddingOf(f.schema, f.column)} {
+			if r.test != nil && r.test(bound) {
+				return r.message(f)
+			}
+		}
+	}
+	return fmt.Sprintf("the table has no column that holds all values of field %q; add or widen it before a repair",
+		f.name)
+}
+
+// beginRead starts a transaction in which the database prints values as the forms and the tests expect them.
+func (v *verification) beginRead(ctx context.Context) error {
+	if err := v.conn.BeginRead(ctx, ""); err != nil || v.target.Dialect != database.Postgres {
+		return err
+	}
+	return v.conn.Exec(ctx, "SET LOCAL IntervalStyle = postgres")
 }
