@@ -20,6 +20,9 @@ type Verification struct {
 	// AwaitCommit waits until a sink has committed the records that its topics have now, unless it stops making
 	// progress. It returns the committed offsets, and how many of those records the sink has not reached.
 	AwaitCommit func(ctx context.Context) (committed map[TopicPartition]int64, behind int64, err error)
+	// PrecedesStart, if set, reports whether a record is from before the offset at which a sink was started. The sink has
+	// left it out, and later records repeat the rows that still exist.
+	PrecedesStart func(Origin) bool
 	// RoutedTopics returns the topics that a sink's records have after its transforms. It may have to read them all.
 	RoutedTopics func(ctx context.Context) ([]string, error)
 	// RouteTopic returns the topic that a sink's transforms give to an empty record of a topic.

@@ -118,7 +118,10 @@ func createTable(
 		return fmt.Errorf("it has no key to identify its rows; give it a primary key, or set %s in the sink",
 			tablePrefix+name+"."+idColumnsSetting)
 	case t.meta != nil:
-		return checkOrigin(t.meta, originOf(c))
+		if err := checkOrigin(t.meta, originOf(c)); err != nil || t.isEmpty() {
+			return err
+		}
+		return warning("rows", "table %s already has rows", name)
 	case !t.autoCreate:
 		return missingTable(settings.name)
 	}

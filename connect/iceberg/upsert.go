@@ -227,8 +227,9 @@ func (u *upserter) upsert(ctx context.Context, r *connect.SinkRecord, c *change,
 	// an envelope does not show whether it is an update, so it is always checked.
 	if !c.envelope || c.code.MayOmitValues(from.moved) {
 		err := u.inherit(ctx, &next, row.value, from)
-		if errors.Is(err, errNoPredecessor) && u.isRepeated(c) {
-			return nil // a repeated update of a row that a later event has deleted
+		_, rowFollows := header(r, rowchange.ReadingHeader)
+		if errors.Is(err, errNoPredecessor) && (rowFollows || u.isRepeated(c)) {
+			return nil // a later event has the whole row, or has deleted it
 		} else if err != nil {
 			return err
 		}

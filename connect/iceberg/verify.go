@@ -36,6 +36,8 @@ type verification struct {
 	verified  map[*table]*verifiedTable
 	committed map[connect.TopicPartition]int64 // the offsets of the group; nil without a name format
 	failed    map[string]error                 // by topic: why its table could not be compared
+
+	precedesStart func(connect.Origin) bool // may be nil
 }
 
 // A verifiedTable is a table together with the rows that it should have according to its topics.
@@ -80,6 +82,8 @@ func verifyIn(
 		run:      run,
 		verified: map[*table]*verifiedTable{},
 		failed:   map[string]error{},
+
+		precedesStart: worker.PrecedesStart,
 	}
 	return v.compareAll(ctx, worker)
 }
@@ -168,10 +172,16 @@ func (v *verification) add(ctx context.Context, r *connect.SinkRecord) error {
 	if err != nil {
 		return err
 	}
+	isLeftOut := v.precedesStart != nil && v.precedesStart(r.Origin) &&
+		r.Origin.Offset < v.committed[r.Origin.TopicPartition]
 	for _, t := range destinations {
 		c := v.verifiedTableOf(t)
+		// If all rows were deleted before the sink's start, no commit ever follows, and the empty table is complete.
+		if isLeftOut && t.meta != nil && len(c.idColumns()) > 0 {
+			c.limit = ""
+		}
 		pending := c.pending
-		if err := c.add(ctx, r, v.upserts.change.op); err != nil {
+		if err := c.add(ctx, r, v.upserts.change.op, isLeftOut); err != nil {
 			return err
 		}
 		// The delete of a key without a row needs no commit, so only the group's offset shows that it is done.
@@ -187,20 +197,21 @@ func (v *verification) add(ctx context.Context, r *connect.SinkRecord) error {
 	for i := 0; i < len(tables) && err == nil; i++ {
 		if c := v.verifiedTableOf(tables[i]); !slices.Contains(destinations, tables[i]) && !c.isOfOtherSource() {
 			pending := c.pending
-			err = c.add(ctx, r, opDelete)
+			err = c.add(ctx, r, opDelete, isLeftOut)
 			c.pending = pending // the table's offsets only follow the records that change it
 		}
 	}
 	return err
 }
 
-// add adds the task's current change to the table's history, with op as its operation.
-func (c *verifiedTable) add(ctx context.Context, r *connect.SinkRecord, op rowchange.Op) (err error) {
+// add adds the task's current change to the table's history, with op as its operation. isLeftOut is set if the sink has
+// passed the record without writing it, so that the table's offsets do not show it.
+func (c *verifiedTable) add(ctx context.Context, r *connect.SinkRecord, op rowchange.Op, isLeftOut bool) (err error) {
 	current := &c.task.change
 	parsed, _ := verify.Parse(r) // for its time and its source; the sink has read the rest
 	parsed.Op = op
 	// A record beyond the table's stored offsets is "recent": the table is not expected to have it yet.
-	parsed.Recent = !c.hasPassed()
+	parsed.Recent = !isLeftOut && !c.hasPassed()
 	parsed.Row = nil
 	if parsed.Recent {
 		c.pending++

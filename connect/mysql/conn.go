@@ -104,6 +104,7 @@ func dial(ctx context.Context, env connect.Env) (*conn, error) {
 			"sql_select_limit = 18446744073709551615, autocommit = 1, "+
 			"wait_timeout = 2147483, net_write_timeout = %d /*!50708 , max_execution_time = 0 */ /*!80030 , "+
 			"show_gipk_in_create_table_and_information_schema = ON */ "+
+			"/*!80003 , information_schema_stats_expiry = 0 */ "+ // or else a table's row count is up to a day old
 			"/*M!100300 , max_statement_time = 0, idle_transaction_timeout = 0, idle_readonly_transaction_timeout = 0 */",
 		writeTimeout,
 	)); err != nil {

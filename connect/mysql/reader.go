@@ -238,12 +238,11 @@ type scan struct {
 }
 
 func (r *reader) reportTable(id cdc.TableID) {
-	r.report(connect.Progress{
-		Activity: "snapshot of " + id.String(),
-		Done:     r.done,
-		Total:    max(r.total, r.done),
-		Unit:     "rows",
-	})
+	p := connect.Progress{Activity: "snapshot of " + id.String(), Done: r.done, Unit: "rows"}
+	if r.total >= r.done { // a total that has turned out too low would show a snapshot as complete
+		p.Total = r.total
+	}
+	r.report(p)
 }
 
 // begin prepares the reading of a table on a connection of the view.

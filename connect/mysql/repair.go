@@ -150,6 +150,16 @@ func (d repairSource) Inspect(ctx context.Context, id cdc.TableID) (facts cdc.Ta
 	return facts, err
 }
 
+// AwaitEnd implements cdc.Follower.
+func (d repairSource) AwaitEnd(ctx context.Context) (func() bool, error) {
+	c, err := d.session(ctx)
+	if err != nil {
+		return nil, err
+	}
+	end, err := c.logWritten()
+	return func() bool { return d.reached(end) }, err
+}
+
 func (d repairSource) Truncate(ctx context.Context, id cdc.TableID) error {
 	if d.catalog.Table(id) == nil {
 		return nil

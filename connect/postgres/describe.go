@@ -17,18 +17,21 @@ import (
 // task or changing the database. Callers use the list to prepare topics. For example, compaction is unsafe for a table
 // whose updates omit large (TOAST) values, because it would remove the only record that has the value.
 
-// contentsQuery reports whether a table is empty, and whether it or one of its partitions has values that updates do
-// not send. Its arguments are the table's OID and name.
+// contentsQuery reports whether a table is empty, whether it or one of its partitions has values that updates do not
+// send, and about how many rows it has. Its arguments are the table's OID, its name and the result of estimateOf.
 const contentsQuery = `SELECT %[1]d::oid, NOT EXISTS (SELECT FROM %[2]s), EXISTS (SELECT FROM pg_class
 	WHERE oid = ANY (array(SELECT relid::oid FROM pg_partition_tree(%[1]d::oid::regclass)) || %[1]d::oid)
-		AND relreplident <> 'f' AND reltoastrelid <> 0 AND pg_relation_size(reltoastrelid) > 0)`
+		AND relreplident <> 'f' AND reltoastrelid <> 0 AND pg_relation_size(reltoastrelid) > 0), %[3]s`
 
 // tablesPerQuery is how many tables one query inspects. A query locks each table and its indexes, and the server's lock
 // table has a limited size.
 const tablesPerQuery = 25
 
 // contents is the result of contentsQuery.
-type contents struct{ empty, omitsValues bool }
+type contents struct {
+	empty, omitsValues bool
+	rows               int64
+}
 
 // describeCaptured implements connect.Connector.Describe.
 func describeCaptured(ctx context.Context, env connect.Env) ([]connect.CapturedTable, error) {
@@ -84,12 +87,7 @@ func (c *catalog) describeTables(ctx context.Context, s *settings) (all []connec
 		if r.uniqueKey(info) != nil {
 			d.Key = t.Key
 		}
-		if info.partitioned { // only a manual ANALYZE gives a root an estimate
-			d.Rows = 0
-			for _, leaf := range p.descendants[info.oid] {
-				d.Rows += leaf.rows
-			}
-		}
+		d.Rows = found[info.oid].rows
 		if found[info.oid].omitsValues {
 			d.KeepHistory = "an update leaves out its unchanged large (TOAST) values; to have them sent, run: " +
 				p.fullIdentitySQL(info)
@@ -125,7 +123,7 @@ func (c *catalog) readContents(ctx context.Context, s *settings, tables []tableI
 	var queries []string
 	for _, t := range tables {
 		if t.readable || !s.SkipsUnfit { // a table that has lost its grant since its snapshot is still captured
-			queries = append(queries, fmt.Sprintf(contentsQuery, t.oid, publishedName(t)))
+			queries = append(queries, fmt.Sprintf(contentsQuery, t.oid, publishedName(t), estimateOf(t)))
 		}
 	}
 	found := map[uint32]contents{}
@@ -134,7 +132,7 @@ func (c *catalog) readContents(ctx context.Context, s *settings, tables []tableI
 			var oid uint32
 			var row contents
 			rows, _ := conn.Query(ctx, strings.Join(batch, " UNION ALL ")) // ForEachRow returns the error
-			_, err := pgx.ForEachRow(rows, []any{&oid, &row.empty, &row.omitsValues}, func() error {
+			_, err := pgx.ForEachRow(rows, []any{&oid, &row.empty, &row.omitsValues, &row.rows}, func() error {
 				found[oid] = row
 				return nil
 			})

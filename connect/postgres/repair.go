@@ -277,6 +277,13 @@ func (s repairSource) Tables(ctx context.Context) ([]cdc.TableID, error) {
 	}), err
 }
 
+// AwaitEnd implements cdc.Follower.
+func (s repairSource) AwaitEnd(ctx context.Context) (func() bool, error) {
+	var end lsn
+	err := s.with(ctx, func(conn *pgx.Conn) error { return conn.QueryRow(ctx, flushedLSN()).Scan(&end) })
+	return func() bool { return s.reached >= end }, err
+}
+
 // delaysRepair reports whether a table's repair must wait for the stream to reach the WAL position at which the repair
 // became due. A repair takes every record after its start as proof that the row exists, so changes from before the
 // fault must be emitted first.
@@ -336,7 +343,8 @@ func (s repairSource) Inspect(ctx context.Context, id cdc.TableID) (facts cdc.Ta
 	case info.rowSecurity:
 		facts.Obstacle = fmt.Sprintf("row-level security may hide its rows; run: ALTER ROLE %s BYPASSRLS;", role)
 	case repairKey(current) != nil:
-		// The estimate is missing before the first ANALYZE, and for a partitioned table.
+		facts.Rows = s.estimateRows(ctx, info)
+		// Without an estimate, a large table must not pass for a small one.
 		if limit := s.cfg.Int(cdc.MaxRowsProperty); limit > 0 && facts.Rows == 0 {
 			facts.Rows = s.countRows(ctx, id, limit+1)
 		}

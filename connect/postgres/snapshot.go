@@ -29,7 +29,9 @@ type snapshot struct {
 	*task
 	conn   *pgx.Conn
 	source sourceBlock
-	total  int64 // an estimate of the rows
+
+	counted []tableInfo // the tables of the progress, including those that an earlier run has completed
+	total   int64       // an estimate of their rows, or 0
 
 	definitions map[uint32]relation // of the captured tables
 
@@ -81,6 +83,10 @@ func (t *task) snapshot(ctx context.Context, p plan) (err error) {
 	t.advance(start)
 	if err := t.worker.Commit(ctx); err != nil {
 		return err
+	}
+	// The estimate of a root says nothing about the reading of one partition.
+	if !slices.ContainsFunc(readings, func(r reading) bool { return p.added && r.part != 0 }) {
+		s.total = t.estimateRows(ctx, s.counted...)
 	}
 	s.source.setTransaction(start.xid, start.micros)
 	if err := s.readAll(ctx, readings); err != nil {
@@ -245,7 +251,7 @@ func (s *snapshot) unfinished(srv *server) (tables []tableInfo) {
 		if s.streams() && (name.oid != t.oid || t.partitioned && !srv.viaRoot) {
 			continue
 		}
-		s.total += t.rows
+		s.counted = append(s.counted, t)
 		if _, begun := s.position.bookmark(t.oid); begun || !done[withTable("", t.oid)] {
 			tables = append(tables, t)
 		}
@@ -262,7 +268,7 @@ func (s *snapshot) arrange(unfinished []tableInfo, required []reading) (readings
 			isRequired[r.oid] = true
 		}
 		if s.position.snapshot.added {
-			s.total += r.rows
+			s.counted = append(s.counted, r.tableInfo)
 		}
 	}
 	for _, t := range unfinished {
@@ -420,8 +426,8 @@ func (s *snapshot) progress(activity string) {
 		Gauges:   s.gauges,
 		Warnings: s.statusWarnings(),
 	}
-	if s.total > 0 {
-		p.Total = max(s.total, p.Done)
+	if s.total >= p.Done { // a total that has turned out too low would show a snapshot as complete
+		p.Total = s.total
 	}
 	s.env.Host.Report(p)
 }

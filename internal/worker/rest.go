@@ -123,6 +123,7 @@ func (w *Worker) endpoints() map[string]map[string]endpoint {
 			"PUT": w.orForward(w.setTarget(store.Stopped, http.StatusNoContent), "/stop"),
 		},
 		connector + "/snapshot":     {"POST": w.either(w.postSnapshot, rejectJavaSnapshot)},
+		connector + "/starts":       {"POST": w.either(w.postStarts, rejectJavaSnapshot)},
 		connector + "/move":         {"POST": w.moveConnector},
 		connector + "/topics":       {"GET": w.orForward(w.getTopics, "/topics")},
 		connector + "/topics/reset": {"PUT": w.orForward(w.resetTopics, "/topics/reset")},

@@ -47,6 +47,17 @@ func (w *Worker) postSnapshot(r request) (int, any, error) {
 	return http.StatusAccepted, response, err
 }
 
+// postStarts serves POST /connectors/NAME/starts. The response follows once the source has caught up with its database,
+// and has a connectstatus.Start for each table that the request names.
+func (w *Worker) postStarts(r request) (int, any, error) {
+	var body SnapshotRequest
+	if err := r.decode(&body); err != nil {
+		return 0, nil, err
+	}
+	response, err := w.sendRequest(r, store.TaskRequest{Kind: store.StartRequest, Tables: body.Tables})
+	return http.StatusAccepted, response, err
+}
+
 func rejectJavaSnapshot(r request) (int, any, error) {
 	return 0, nil, reject(http.StatusBadRequest,
 		"connector %s runs on Kafka Connect, which has no such request; send it an execute-snapshot signal, "+

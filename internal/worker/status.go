@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/client/connectstatus"
+	"ottla.dev/ottla/internal/text/warnlist"
+	"ottla.dev/ottla/internal/worker/spec"
 	"ottla.dev/ottla/internal/worker/store"
 )
 
@@ -44,7 +46,20 @@ func (w *Worker) status(c store.Connector) Status {
 		}
 	}
 	s.Runtime = w.ownRuntime()
+	if pending := pendingWarnings(c.Config); pending != nil {
+		s.Connector.Details.Warnings = slices.Concat(s.Connector.Details.Warnings, pending)
+	}
 	return w.withWarnings(s)
+}
+
+// pendingWarnings describes the topics that a sink is meant to copy, but still excludes. No task reads these topics, so
+// no task can report them.
+func pendingWarnings(config map[string]string) (warnings []string) {
+	for _, topic := range spec.PendingStarts(config) {
+		warnings = append(warnings, spec.DescribePending(topic))
+	}
+	const most = 5
+	return warnlist.Limit(warnings, most, "topics are not copied yet")
 }
 
 // liveTasks returns the IDs of a connector's tasks that may run, because this worker holds them or the

@@ -124,6 +124,9 @@ func (r *Repairs) emit(ctx context.Context, id TableID, record *connect.SourceRe
 	}
 	p := r.chunk.pass
 	if p == nil {
+		if j := r.jobs[id]; j != nil {
+			r.markAwaited(j, record)
+		}
 		return r.emitter.task.Emit(ctx, record)
 	}
 	p.Rows++

@@ -32,8 +32,13 @@ func (r *Repairs) takeRequests(ctx context.Context, db Database) error {
 	for _, call := range r.worker.Calls() {
 		call(ctx, verifySource{r, db})
 	}
-	for _, request := range r.worker.Requests() {
-		if slices.ContainsFunc(r.state.Requests, func(a connectstatus.Request) bool { return a.ID == request.ID }) {
+	requests := r.worker.Requests()
+	if err := r.takeStarts(ctx, db, requests); err != nil {
+		return err
+	}
+	for _, request := range requests {
+		isAnswer := func(a connectstatus.Request) bool { return a.ID == request.ID }
+		if request.Start || slices.ContainsFunc(r.state.Requests, isAnswer) {
 			continue
 		}
 		known, err := db.Tables(ctx)
@@ -250,7 +255,7 @@ func (r *Repairs) report() {
 	for _, id := range r.SkippedTables() {
 		tables = append(tables, r.skippedStatus(id))
 	}
-	r.worker.Report(tables, r.answered)
+	r.worker.Report(tables, slices.Concat(r.answered, r.starts.answered))
 }
 
 func (j *job) status() connectstatus.Table {

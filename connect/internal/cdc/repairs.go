@@ -86,6 +86,8 @@ type need struct {
 	Stale     bool `json:"stale,omitempty"`  // it may even have keys that the table lacks
 	Requested bool `json:"requested,omitempty"`
 	Customary bool `json:"customary,omitempty"` // see Warning
+	Awaited   bool `json:"awaited,omitempty"`   // a new sink has left out the earlier records; see repair_start.go
+	Moved     bool `json:"moved,omitempty"`     // such a sink may lack a row whose key has changed
 }
 
 func (n need) and(other need) need {
@@ -94,6 +96,8 @@ func (n need) and(other need) need {
 		Stale:     n.Stale || other.Stale,
 		Requested: n.Requested || other.Requested,
 		Customary: n.Customary || other.Customary,
+		Awaited:   n.Awaited || other.Awaited,
+		Moved:     n.Moved || other.Moved,
 	}
 }
 
@@ -200,6 +204,7 @@ type Repairs struct {
 	chunk    chunk
 	marks    staleMarks
 	answered []connectstatus.Request // the requests in the committed offset
+	starts   startRequests
 
 	nextTopicCheck time.Time // zero before the first check
 
@@ -248,6 +253,10 @@ func (r *Repairs) Restore(stored string, hadOffset bool) error {
 		r.jobs[j.id()] = j
 		dismissed := ignores && !j.need().Requested && j.State != connectstatus.TableSuspended
 		switch {
+		// Only the job shows that a new sink lacks rows, so a failed job is attempted again.
+		case j.State == connectstatus.TableFailed && (j.need().Awaited || j.need().Moved):
+			j.Wanted.Requested = true
+			r.queue(j)
 		case dismissed, j.State == connectstatus.TableFailed && !j.need().Faulty:
 			r.remove(j)
 		case j.State == connectstatus.TableReading:

@@ -29,7 +29,9 @@ Without TABLE it takes the whole database. In TABLE, * stands for any text. Tabl
 created later are followed too, and a table that cannot be captured is named and left out.
 
 With --to, a second connector keeps the tables in another database, or in Iceberg, and creates
-the missing ones. The name of a materialized view may then stand in place of URL.
+the missing ones. The name of a materialized view may then stand in place of URL. A target that is
+added later starts from the current rows, for which the tables that have changed are read again.
+A sink that you create from the result of --print gets the topics' whole history instead.
 
 URL starts with postgres://, mysql://, mariadb://, mongodb:// or mongodb+srv://, and may have
 options such as sslmode. If it has no password, that comes from PGPASSWORD, MYSQL_PWD,
@@ -259,6 +261,11 @@ func (c *captureCommand) run(ctx context.Context) error {
 	if err := c.store(ctx, c.name, c.existing, c.config, nil); err != nil {
 		return err
 	}
+	if c.sink != nil {
+		if err := c.startLate(ctx, c.sink.late); err != nil {
+			return err
+		}
+	}
 	if err := c.updateOtherSinks(ctx, topics); err != nil {
 		return err
 	}
@@ -311,7 +318,14 @@ func (c *captureCommand) plan(ctx context.Context) (topics []string, err error) 
 	}
 	c.configureSink(false)
 	c.excludeRemoved(c.sink.config, topics)
-	return topics, c.validateSink(ctx)
+	if err := c.validateSink(ctx); err != nil {
+		return nil, err
+	}
+	// A user who sets or removes the property has chosen where the sink starts.
+	if _, isChosen := c.sink.chosen[spec.StartsProperty]; !isChosen {
+		c.sink.late, err = c.planStart(ctx, c.sink.name, c.sink.existing, c.sink.config)
+	}
+	return topics, err
 }
 
 // invalid returns the error for the faults that a check has found, or nil if there are none.

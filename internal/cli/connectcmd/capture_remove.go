@@ -54,6 +54,7 @@ func (c *captureCommand) topicNames(ctx context.Context) ([]string, error) {
 
 // excludeRemoved makes a sink's config exclude the topics of the tables that are removed, and no others of the source.
 func (c *captureCommand) excludeRemoved(sink map[string]string, topics []string) {
+	withdrawPending(sink) // of an interrupted command; planStart decides again
 	excluded := splitList(sink[excludedTopicsProperty])
 	reads := subscriptionOf(sink)
 	for _, topic := range topics {
@@ -88,10 +89,22 @@ func (c *captureCommand) updateOtherSinks(ctx context.Context, topics []string) 
 		config := maps.Clone(configs[name])
 		c.excludeRemoved(config, topics)
 		if err == nil && !maps.Equal(config, configs[name]) {
-			err = c.store(ctx, name, configs[name], config, nil)
+			err = c.updateOtherSink(ctx, name, configs[name], config)
 		}
 	}
 	return err
+}
+
+// updateOtherSink also handles a table that is captured again, and that was removed before the sink was created.
+func (c *captureCommand) updateOtherSink(ctx context.Context, name string, existing, config map[string]string) error {
+	late, err := c.planStart(ctx, name, existing, config)
+	if err == nil {
+		err = c.store(ctx, name, existing, config, nil)
+	}
+	if err != nil {
+		return err
+	}
+	return c.startLate(ctx, late)
 }
 
 func (c *captureCommand) printRemoved() {

@@ -32,6 +32,7 @@ type copySink struct {
 	config   map[string]string
 	// unfit has the topics whose tables the sink cannot keep equal. The command has printed the reasons.
 	unfit map[string]bool
+	late  lateStart
 }
 
 // configure sets the config that the sink is to have, except for its topics. With hide, it has no password.
@@ -170,15 +171,19 @@ func (c *captureCommand) reportTargetTables(results []restclient.CreatedTable, c
 			result.Error = fmt.Sprintf("its copy was dropped; to load it again, run `%s connect verify %s --repair`",
 				c.h.Name(), s.name)
 		}
+		isLate := s.late.has(t.Topic)
+		if isLate && result.Error == "" {
+			s.late.isEmpty[t.Topic] = result.Warning == "" || result.About == restclient.AboutTable
+		}
 		switch {
 		case result.Error != "":
 			s.unfit[t.Topic] = true
 			c.h.Warn("%s", rest.EscapeLines(t.Name+" cannot be copied yet: "+result.Error))
-		case s.existing != nil: // it has written the rows of its tables itself
+		case s.existing != nil && !isLate: // it has written the rows of its tables itself
 		case result.About == restclient.AboutSource && !c.shared:
 			return command.ExitError(exitInvalid, errors.New(rest.EscapeLines(t.Name+": "+result.Warning)+
 				"\nNo rows were written. Name another target, or if the sources are meant to share it, add --shared"))
-		case result.Warning != "" && result.About != restclient.AboutTable:
+		case result.Warning != "" && result.About != restclient.AboutTable && result.About != restclient.AboutRows:
 			tablesByWarning[result.Warning] = append(tablesByWarning[result.Warning], t.Name)
 		}
 	}

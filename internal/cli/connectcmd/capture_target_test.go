@@ -62,7 +62,7 @@ func TestATableIsCurrentOnlyIfBothConnectorsRun(t *testing.T) {
 	}{
 		{fine, fine, 10, "1 table: 1 current"},
 		{fine, fine, 4, "1 table: 1 behind; about 40% written"},
-		{status("RUNNING", "snapshot"), fine, 10, "1 table: 1 copying; about 25% written"},
+		{status("RUNNING", "snapshot"), fine, 10, "1 table: 1 copying"},
 		{with("public.other", "suspended"), fine, 10, "1 table: 1 current"},
 		{with("public.t", "suspended"), fine, 10, "1 table: 1 suspended"},
 		{fine, with("shop.public.t", "held"), 9, "1 table: 1 held; about 90% written"},

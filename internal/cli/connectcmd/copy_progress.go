@@ -22,6 +22,7 @@ import (
 	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/worker"
+	"ottla.dev/ottla/internal/worker/spec"
 )
 
 const progressLong = `Shows how far each table of a captured database has come: the records in its topic, and how many
@@ -167,7 +168,12 @@ func (c *copyClient) readSink(ctx context.Context, name string, config map[strin
 		return sinkState{}, err
 	}
 	status, err := c.worker.Connect().Status(ctx, name)
-	return sinkState{status: status, reads: subscriptionOf(config), committed: committed}, err
+	return sinkState{
+		status:    status,
+		reads:     subscriptionOf(config),
+		committed: committed,
+		unstarted: spec.PendingStarts(config),
+	}, err
 }
 
 // committedByTopic returns the result of sumOffsets for a sink's offsets.

@@ -9,6 +9,7 @@ import (
 	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/text/human"
 	"ottla.dev/ottla/internal/worker"
+	"ottla.dev/ottla/internal/worker/spec"
 )
 
 // This file derives the state of each table of a copy from the statuses and offsets of its connectors.
@@ -38,6 +39,7 @@ type sinkState struct {
 	status    worker.Status
 	reads     func(topic string) bool
 	committed map[string]int64 // like copyState.ends
+	unstarted []string         // the topics with spec.StartPending
 }
 
 // checkNoRowsWait fails if a JDBC sink has set rows aside, because they conflict with others in a unique index. The
@@ -64,6 +66,7 @@ type progressRow struct {
 	Detail  string `json:"detail" show:"if-set"`
 
 	ofConnector bool // State is that of a whole connector
+	reading     tableReading
 }
 
 func (r progressRow) isInOrder() bool {
@@ -73,9 +76,10 @@ func (r progressRow) isInOrder() bool {
 func (s copyState) rows() (rows []progressRow) {
 	for _, t := range s.tables {
 		inTopic := s.sourceRow(t)
+		inTopic.reading = s.readingOf(t.Name)
 		before := len(rows)
 		for _, sink := range s.sinks {
-			if sink.reads(t.Topic) {
+			if sink.reads(t.Topic) || slices.Contains(sink.unstarted, t.Topic) {
 				rows = append(rows, s.notePending(sink.extend(inTopic)))
 			}
 		}
@@ -114,6 +118,10 @@ func (s copyState) sourceRow(t worker.CapturedTable) progressRow {
 func (s sinkState) extend(row progressRow) progressRow {
 	row.Sink = s.status.Name
 	row.Lag = max(0, row.Records-s.committed[row.Topic])
+	if row.isInOrder() && slices.Contains(s.unstarted, row.Topic) {
+		row.State = connectstatus.TableBlocked
+		row.Detail = spec.DescribePending(row.Topic)
+	}
 	if row.isInOrder() && !row.noteTrouble(s.status, row.Topic) && row.State == stateCurrent && row.Lag > 0 {
 		row.State = stateBehind
 	}
@@ -161,10 +169,9 @@ func follows(status worker.Status) bool {
 	return details.Finished || strings.HasPrefix(details.Activity, "streaming")
 }
 
-// summarize returns a line such as "10 tables: 7 current, 3 behind; 85% written".
+// summarize returns a line such as "10 tables: 7 current, 3 behind; public.orders is about 85% written".
 func summarize(rows []progressRow) string {
 	var states []string
-	var written, expected int64
 	counts := map[string]int{}
 	tables := map[string]bool{}
 	for _, row := range rows {
@@ -173,11 +180,6 @@ func summarize(rows []progressRow) string {
 		}
 		counts[row.State]++
 		tables[row.Table] = true
-		written += row.Records - row.Lag
-		expected += row.Records
-		if row.State == stateCopying { // the database's estimate stands for the records that are yet to come
-			expected += max(0, row.Rows-row.Records)
-		}
 	}
 	for i, state := range states {
 		states[i] = fmt.Sprint(counts[state], " ", state)
@@ -186,10 +188,5 @@ func summarize(rows []progressRow) string {
 	if len(rows) > len(tables) { // there are several targets
 		text = fmt.Sprint(len(rows), " copies of ", text)
 	}
-	text = strings.TrimSuffix(text+": "+strings.Join(states, ", "), ": ")
-	if written < expected {
-		const percent = 100
-		text += fmt.Sprintf("; about %d%% written", percent*written/expected)
-	}
-	return text
+	return strings.TrimSuffix(text+": "+strings.Join(states, ", "), ": ") + describeShare(rows)
 }

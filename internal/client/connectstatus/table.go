@@ -89,4 +89,14 @@ type Request struct {
 	ID     string   `json:"id"`
 	Tables []string `json:"tables,omitempty"` // in full, if the request named any
 	Error  string   `json:"error,omitempty"`  // why the task has rejected it
+	Starts []Start  `json:"starts,omitempty"`
+}
+
+// Start is where a new sink can start in the topic of a table: the source writes all rows again after these offsets.
+type Start struct {
+	Table   string  `json:"table"`
+	TopicID string  `json:"topic_id,omitempty"` // in hexadecimal
+	Offsets []int64 `json:"offsets,omitempty"`  // by partition; none if the topic does not exist
+	// Obstacle is why the table is not read again, so that a sink needs the whole topic.
+	Obstacle string `json:"obstacle,omitempty"`
 }

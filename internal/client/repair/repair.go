@@ -67,7 +67,9 @@ type Users interface {
 // Request is a user's request to read tables again.
 type Request struct {
 	ID     string
-	Tables []string // none stands for all
+	Tables []string // none stands for all, unless Start is set
+	// Start is set if the sender needs a connectstatus.Start for each table, once the stream has caught up.
+	Start bool
 }
 
 // Route is what the transforms make of a table's records.

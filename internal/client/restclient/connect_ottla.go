@@ -27,6 +27,13 @@ func (c Connect) Snapshot(ctx context.Context, name string, tables []string) (co
 	return fetch[connectstatus.Request](ctx, c.Call, http.MethodPost, connectorPath(name, "/snapshot"), body)
 }
 
+// Starts waits until a connector has caught up with its database, and has it read these tables again for a new sink.
+func (c Connect) Starts(ctx context.Context, name string, tables []string) ([]connectstatus.Start, error) {
+	body := map[string][]string{"tables": tables}
+	response, err := fetch[connectstatus.Request](ctx, c.Call, http.MethodPost, connectorPath(name, "/starts"), body)
+	return response.Starts, err
+}
+
 // StartVerification has a connector compare its copy with the source.
 func (c Connect) StartVerification(ctx context.Context, name string, repair bool) (connectstatus.Verification, error) {
 	body := map[string]bool{"repair": repair}

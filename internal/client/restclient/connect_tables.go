@@ -9,6 +9,7 @@ import (
 const (
 	AboutTable  = "table"  // it does not exist, and is left to its first record
 	AboutSource = "source" // it has rows of another source
+	AboutRows   = "rows"   // it has rows, and the sink continues where it has left off
 )
 
 // A CreatedTable is what a sink reports about its table for one CapturedTable.

@@ -159,6 +159,13 @@ func Common(sink bool) connect.ConfigDef {
 				Doc:   "The source connector whose tables the sink copies. Specific to Ottla.",
 			},
 			{
+				Name:  StartsProperty,
+				Type:  connect.PropertyList,
+				Group: common,
+				Doc: "The offsets before which the sink leaves out change events, as `ottla connect capture` sets " +
+					"them for a target that is added later. Specific to Ottla.",
+			},
+			{
 				Name:    PartialProperty,
 				Type:    connect.PropertyBoolean,
 				Default: "false",

@@ -32,9 +32,10 @@ type Spec struct {
 
 	Key, Value, Header Instance[connect.Converter]
 	Steps              []Step
-	TopicsRegex        *regexp.Regexp  // of a sink; nil if it lists its topics
-	excluded           []string        // the value of ExcludeProperty
-	creation           []creationGroup // in the order of precedence; the last is the group "default"
+	TopicsRegex        *regexp.Regexp   // of a sink; nil if it lists its topics
+	excluded           []string         // the value of ExcludeProperty
+	starts             map[string]Start // the value of StartsProperty, by topic
+	creation           []creationGroup  // in the order of precedence; the last is the group "default"
 
 	// Def defines every property that applies to this config, with its full name.
 	Def      connect.ConfigDef
@@ -237,6 +238,7 @@ func (s *Spec) parseTopics() {
 	topics := s.Common.List("topics")
 	expr := s.Common.String("topics.regex")
 	deadLetters := s.Common.String("errors.deadletterqueue.topic.name")
+	s.parseStarts()
 	s.excluded = s.Common.List(ExcludeProperty)
 	if len(s.excluded) > 0 && expr == "" {
 		s.Warn(ExcludeProperty, "has no effect without topics.regex")

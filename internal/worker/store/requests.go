@@ -13,6 +13,9 @@ import (
 // SnapshotRequest is the kind of a request to read tables again.
 const SnapshotRequest = "snapshot"
 
+// StartRequest is the kind of a request to read tables again for a new sink.
+const StartRequest = "start"
+
 // SkipRequest is the kind of a request that a sink skip bad records. Its options are a connectstatus.Skip.
 const SkipRequest = "skip"
 

@@ -219,8 +219,9 @@ func (s *source) Requests() (snapshots []repair.Request) {
 	var handled []string
 	for _, r := range s.Config.Requests() {
 		switch {
-		case r.Kind == store.SnapshotRequest:
-			snapshots = append(snapshots, repair.Request{ID: r.ID, Tables: r.Tables})
+		case r.Kind == store.SnapshotRequest, r.Kind == store.StartRequest:
+			request := repair.Request{ID: r.ID, Tables: r.Tables, Start: r.Kind == store.StartRequest}
+			snapshots = append(snapshots, request)
 			continue
 		case slices.Contains(c.handled, r.ID):
 		case s.OnRequest == nil:

@@ -8,6 +8,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/worker/spec"
 )
 
 // Reread implements connect.Rereader. It lets a sink read an earlier range of a partition again, through the task's
@@ -36,9 +37,19 @@ func (s *sink) Reread(
 	if err != nil {
 		return 0, err
 	}
+	var topicID [16]byte
+	if p := s.partitions[tp]; p != nil {
+		topicID = p.assignment.TopicID
+	}
+	if start, mode := s.Spec.StartOf(tp.Topic, topicID, tp.Partition); mode != spec.StartDeletes {
+		from = max(from, min(start, to)) // this only saves fetching the records that are left out below
+	}
 	bounds := fetch.Range{From: fetch.At(max(from, logStart)), To: min(to, ends[tp])}
 	topic := fetch.NewTopic(fetch.Via(client), tp.Topic)
 	return logStart, fetch.ReadRange(ctx, topic, tp.Partition, bounds, fetch.Config{}, func(in *kgo.Record) error {
+		if s.precedesStart(ctx, in, topicID) {
+			return ctx.Err()
+		}
 		out, failure := s.decode(ctx, in, connect.Assignment{})
 		switch {
 		case failure != nil && isRetriable(failure.Err):

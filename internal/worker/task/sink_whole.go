@@ -35,7 +35,9 @@ func (s *sink) needsWholeTables() bool {
 
 // noteStart schedules the check of a topic in which a partition has no offset. The caller holds s.mu.
 func (s *sink) noteStart(topic string, offset int64) {
-	if offset >= 0 || !s.needsWholeTables() {
+	// A sink with a start needs no earlier record, and the source reports whether it has written the rows after it.
+	_, mode := s.Spec.StartOf(topic, [16]byte{}, 0)
+	if offset >= 0 || mode != "" || !s.needsWholeTables() {
 		return
 	}
 	if s.unchecked == nil {

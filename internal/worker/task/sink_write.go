@@ -33,7 +33,7 @@ func (s *sink) convert(ctx context.Context, batch []*kgo.Record) (records []*con
 		if i == 0 || batch[i-1].Partition != in.Partition || batch[i-1].Topic != in.Topic {
 			assignment = s.partitions[origin(in).TopicPartition].assignment
 		}
-		if in.Attrs.IsControl() {
+		if in.Attrs.IsControl() || s.precedesStart(ctx, in, assignment.TopicID) {
 			continue
 		}
 		out, failure := s.decode(ctx, in, assignment)

@@ -163,7 +163,7 @@ func headersOfDelete(ofRow []kgo.RecordHeader) (headers []kgo.RecordHeader) {
 		value := slices.Clone(h.Value)
 		switch h.Key {
 		case change.OldKeyHeader, change.OldValuesHeader, change.CompleteHeader, change.RepairHeader,
-			change.AutoRepairHeader:
+			change.AutoRepairHeader, change.ReadingHeader:
 			continue
 		// ExtractNewRecordState puts the operation (c, r or u) into these headers. The letter is the last of the text,
 		// apart from a closing quote.

@@ -63,6 +63,7 @@ func Verify(ctx context.Context, cfg Config, options VerifyOptions) (results []c
 		case err != nil:
 		case cfg.Spec.IsSink():
 			results, err = v.withAllTopics(ctx, hooks.Topics, results)
+			results = append(results, v.pendingStarts()...)
 		default:
 			results = v.withAbsentTables(results)
 		}
@@ -156,7 +157,7 @@ func (v *verifier) read(
 	ctx context.Context, offsets connect.PartitionRange, each func(*connect.SinkRecord) error,
 ) (rejected int64, _ error) {
 	topic := fetch.NewTopic(fetch.Via(v.client), offsets.Topic)
-	bounds := fetch.Range{From: fetch.At(offsets.Start), To: offsets.End}
+	bounds := fetch.Range{From: fetch.At(v.firstToVerify(offsets)), To: offsets.End}
 	cfg := fetch.Config{Timeout: verifyReadTimeout}
 	readRange := fetch.ReadRange
 	// ScanRange reuses its buffers, which is safe only if no decoded value refers to them.
@@ -188,10 +189,18 @@ func (v *verifier) describeSink(ctx context.Context, hooks *connect.Verification
 		}
 		hooks.Topics = slices.DeleteFunc(all.Names(), func(name string) bool { return !v.Spec.Selects(name) })
 	}
+	var err error
+	if hooks.Topics, err = v.withoutDropped(ctx, hooks.Topics); err != nil {
+		return err
+	}
 	hooks.AwaitCommit = func(ctx context.Context) (map[connect.TopicPartition]int64, int64, error) {
 		return v.awaitCommit(ctx, hooks.Topics)
 	}
 	hooks.RoutedTopics = func(ctx context.Context) ([]string, error) { return v.routedTopics(ctx, hooks.Topics) }
+	hooks.PrecedesStart = func(o connect.Origin) bool {
+		start, _ := v.Spec.StartOf(o.Topic, [16]byte{}, o.Partition)
+		return o.Offset < start
+	}
 	hooks.RouteTopic = v.routeTopic
 	hooks.OtherWriters = v.options.OtherWriters
 	return nil

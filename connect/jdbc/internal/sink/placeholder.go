@@ -78,6 +78,9 @@ func (s *sink) partialStatement(sh *shape, unavailable []int, created bool) *sta
 // skipMissing warns of an update whose row the table lacks. The record is not rejected, because after a restart an
 // update can be repeated for a row that a later record has deleted. That later record then ends the warning.
 func (s *sink) skipMissing(c change) {
+	if headerIndex(c.record, rowchange.ReadingHeader) >= 0 { // the source is about to send the whole row
+		return
+	}
 	s.losses.Outdate(c.record, lossUnchanged, fmt.Sprintf("table %v: an update of a missing row was skipped, because "+
 		"it leaves out an unchanged large value; unless a later record deletes the row, %s",
 		c.statement.Table, readAgain))
