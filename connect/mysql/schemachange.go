@@ -131,6 +131,9 @@ func (s *stream) noteChanges(changes []ddl.Change) {
 		}
 		s.noteForeignKeys(c)
 		s.unskipDropped(c)
+		if c.Previous.Name != "" && s.captures(c.Previous) {
+			s.emitter.Repairs.NoteRename(c.Previous, c.ID)
+		}
 	}
 }
 

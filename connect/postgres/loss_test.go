@@ -80,10 +80,9 @@ func newPartition(d *database) {
 	s := d.start(nil)
 	d.expect(s, "u r [1] last")
 	d.exec("CREATE TABLE t_new PARTITION OF t DEFAULT; INSERT INTO t VALUES (1)",
-		"INSERT INTO u VALUES (2)", "ALTER TABLE u RENAME TO v; INSERT INTO v VALUES (3)")
+		"INSERT INTO u VALUES (2)")
 	d.expect(s, "u c [2]")
 	d.awaitWarning("changes of public.t are not captured, because the server sends them as changes of public.t_new")
-	d.awaitWarning("renamed to public.v")
 }
 
 // While the snapshot is stopped, an update moves an unread row into space that has been read.

@@ -70,12 +70,8 @@ func (s *stream) firstChange(ctx context.Context, oid uint32) (*table, error) {
 		return nil, fmt.Errorf("the server sent a change of relation %d without describing it", oid)
 	}
 	seen := observedTable{name: sent.id.String(), oid: oid, captured: s.captures(sent.id)}
+	s.noteName(oid, sent.id)
 	if !seen.captured {
-		if former, fed := s.position.topicMap.names[oid]; fed && former != seen.name {
-			s.warn(fmt.Sprintf(
-				"changes of %s are no longer captured, because it was renamed to %s; capture that name too",
-				former, sent.id))
-		}
 		s.position.topicMap = s.position.topicMap.with(seen)
 		return nil, s.checkDropped(ctx, sent)
 	}
@@ -209,6 +205,9 @@ func (s *stream) sync(ctx context.Context, reached lsn) {
 	}
 	catalogSync := s.catalogSync(s.pendingCatalog)
 	s.pendingCatalog = nil
+	for _, t := range catalogSync.server.tables {
+		s.noteName(t.oid, t.id)
+	}
 	old := s.position.topicMap
 	s.position.topicMap = catalogSync.sync(old)
 	s.reconcile(ctx, catalogSync.server, old)

@@ -40,6 +40,8 @@ type task struct {
 
 	repairAfter map[cdc.TableID]lsn  // see delaysRepair
 	shaped      map[uint32]time.Time // when the stream, rather than a catalog sync, last recorded a table's shape
+	// dottedNames has the tables whose schemas have a dot, so that their qualified names cannot be split.
+	dottedNames map[string]cdc.TableID
 	// reconciledXID is the oldest transaction that was running when the catalog of the last reconcile was read, or 0.
 	reconciledXID uint32
 
@@ -62,6 +64,7 @@ func run(ctx context.Context, env connect.Env, worker connect.SourceTask) (err e
 		sourceSchema: sourceSchema(),
 		repairAfter:  map[cdc.TableID]lsn{},
 		shaped:       map[uint32]time.Time{},
+		dottedNames:  map[string]cdc.TableID{},
 	}
 	s.isTracked = func(oid uint32) bool { return t.position.topicMap.tracks(oid) }
 	t.messageTopic = newMessageTopic(s, t.sourceSchema)

@@ -26,8 +26,11 @@ const (
 	wholeSetup = 0
 	// allTopics is the key for the conditions about topics that are waiting for a snapshot.
 	allTopics = 1
-	// reviewInterval is how often a stream reviews a set-up that had no problem.
-	reviewInterval = 30 * time.Second
+	// reviewInterval is how often a stream reviews a set-up that had no problem. Only a review notices that a
+	// table was dropped or removed from the publication.
+	reviewInterval = 10 * time.Second
+	// setUpRetry is the pause after a failed change of the publication.
+	setUpRetry = 30 * time.Second
 	// reviewShare is the minimum ratio of the pause after a review to its duration. It keeps reviews to about 1% of the
 	// task's time.
 	reviewShare = 100
@@ -114,7 +117,7 @@ func (t *task) reviewAgain(ctx context.Context) error {
 			r.warn("publication.name",
 				"new tables are not published yet, so their rows are missing, and tables that have lost "+
 					"their replica identity are not withdrawn: %v", err)
-			took = max(took, reviewInterval/reviewShare) // each attempt may stall the stream
+			took = max(took, setUpRetry/reviewShare) // each attempt may stall the stream
 		} else {
 			r = inspect(ctx, t.settings, &t.catalog, true)
 		}

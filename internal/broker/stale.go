@@ -26,10 +26,10 @@ func (b *Broker) ServeStaleMarks(table *operation.Table) {
 	operation.Handle(table, stale.ChangeOperation, operation.CheckedByHandler, b.changeStaleMarks)
 }
 
-func (b *Broker) listStaleMarks(_ context.Context, caller operation.Caller, _ struct{}) (stale.Marks, error) {
+func (b *Broker) listStaleMarks(_ context.Context, caller operation.Caller, r stale.ListRequest) (stale.Marks, error) {
 	marks := stale.All(b.Image())
-	maps.DeleteFunc(marks, func(topic string, _ stale.Mark) bool {
-		return !caller.MaySee(acl.Describe, acl.Topic, topic)
+	maps.DeleteFunc(marks, func(topic string, mark stale.Mark) bool {
+		return mark.Ended() && !r.Ended || !caller.MaySee(acl.Describe, acl.Topic, topic)
 	})
 	return marks, nil
 }

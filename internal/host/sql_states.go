@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 
+	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/host/workcheck"
 	"ottla.dev/ottla/internal/metadata/operation"
@@ -37,9 +38,11 @@ func serveSQLStates(n local.Node) {
 // serveHaltedTopics makes the broker of a node serve session.HaltedOperation.
 func serveHaltedTopics(n local.Node, w *workcheck.Watcher) {
 	serve := func(_ context.Context, caller operation.Caller, _ struct{}) (session.HaltedTopics, error) {
-		causes, observer := w.HaltedTopics()
-		maps.DeleteFunc(causes, func(topic, _ string) bool { return !caller.MaySee(acl.Read, acl.Topic, topic) })
-		return session.HaltedTopics{Causes: causes, Observer: observer}, nil
+		lapses, observer := w.HaltedTopics()
+		maps.DeleteFunc(lapses, func(topic string, _ connectstatus.Lapse) bool {
+			return !caller.MaySee(acl.Read, acl.Topic, topic)
+		})
+		return lapses.Response(observer), nil
 	}
 	operation.Handle(n.Running.Operations(), session.HaltedOperation, operation.CheckedByHandler, serve)
 }

@@ -69,6 +69,12 @@ func TestSQLUserWithReadOnTheTopicsAlone(t *testing.T) {
 		t.Errorf("the PostgreSQL listener returned %v", err)
 	}
 
+	// The mark of an ended topic is only a warning, which does not name a topic that the user may not read.
+	ended := stale.Marks{"secret": {Connector: "shop", Cause: stale.Deleted}}
+	_, err = operation.Call[struct{}](t.Context(), n.root, stale.ChangeOperation, ended)
+	noError(t, err)
+	await("total", sql.Options{}, "<nil> [materialized view total is out of date: one of its tables is not updated;")
+
 	mark := stale.Mark{Connector: "shop", Cause: stale.Suspended}
 	both := stale.Marks{"stock": mark, "secret": mark}
 	_, err = operation.Call[struct{}](t.Context(), n.root, stale.ChangeOperation, both)

@@ -383,6 +383,10 @@ func (w *Worker) deleteConnector(r request) (int, any, error) {
 	}
 
 	// The connector is deleted, so nothing below may fail the request.
+	if err := w.markTopicsAsEnded(r.Context(), deleted); err != nil {
+		w.log.Warn("cannot mark the topics of a deleted connector, so SQL does not warn that they are not updated; "+
+			"the worker needs Write on them", "connector", deleted.Name, "error", err)
+	}
 	if err := w.statuses.ResetTopics(r.Context(), deleted.Name); err != nil {
 		w.log.Warn("cannot reset the topics of a deleted connector", "connector", deleted.Name, "error", err)
 	}

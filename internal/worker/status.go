@@ -111,6 +111,7 @@ func (w *Worker) localState(c store.Connector, r *runner) State {
 	state := r.status()
 	if !r.unit.IsTask() {
 		w.warnOfRestore(c, &state)
+		w.warnOfDeletedSource(c, &state)
 	}
 	return state
 }

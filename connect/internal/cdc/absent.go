@@ -12,7 +12,7 @@ import (
 // with a reason.
 //
 // Say a captured table is renamed. The database no longer lists it, so a verification of all tables would pass over its
-// outdated topic and report success. Only the table's warning and the include list still show that the user wants it.
+// outdated topic and report success. Only its topic, its warning and the include list show that the user wants it.
 func (s verifySource) Absent(captured []repair.Table) map[string]string {
 	settings := s.r.emitter.settings
 	properties := settings.cfg.Original()
@@ -26,6 +26,15 @@ func (s verifySource) Absent(captured []repair.Table) map[string]string {
 		if !slices.Contains(accounted, name) && settings.Tables.Match(name) {
 			accounted = append(accounted, name)
 			absent[name] = reason
+		}
+	}
+	for _, t := range s.r.endedStatus() {
+		add(t.Table, t.String())
+	}
+	// The database is ahead of the stream, which may not have reached the end of a table yet.
+	for topic, id := range s.r.ended.tables {
+		if _, exists := s.r.state.Topics.IDs[topic]; exists && s.r.ended.topics[topic].Cause == "" {
+			add(id.String(), "it was dropped or renamed, or its changes are no longer sent; see `ottla connect status`")
 		}
 	}
 	for _, w := range s.r.emitter.Warnings.list {

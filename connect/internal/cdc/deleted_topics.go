@@ -49,8 +49,7 @@ func (k knownTopics) next(cluster string, ids map[string]string) (next knownTopi
 
 // checkTopics adds a warning, and thus a repair, for each table whose topic was deleted.
 func (r *Repairs) checkTopics(ctx context.Context, db Database) error {
-	finder, ok := r.worker.(repair.TopicFinder)
-	if !ok || r.now().Before(r.nextTopicCheck) {
+	if _, ok := r.worker.(repair.TopicFinder); !ok || r.now().Before(r.nextTopicCheck) {
 		return nil
 	}
 	topics := r.watchedTopics()
@@ -59,7 +58,7 @@ func (r *Repairs) checkTopics(ctx context.Context, db Database) error {
 	}
 	isFirstCheck := r.nextTopicCheck.IsZero()
 	r.nextTopicCheck = r.now().Add(topicCheckInterval)
-	cluster, ids, err := finder.TopicIDs(ctx, topics)
+	cluster, ids, err := r.topicIDs(ctx, topics)
 	if err != nil {
 		r.log.Debug("cannot check whether a topic was deleted; retrying", "error", err)
 		r.nextTopicCheck = r.now().Add(markBackoff)
@@ -69,12 +68,19 @@ func (r *Repairs) checkTopics(ctx context.Context, db Database) error {
 	if maps.Equal(next.IDs, r.state.Topics.IDs) && (len(next.IDs) == 0 || cluster == r.state.Topics.Cluster) {
 		return nil
 	}
+	r.endDeletedAliases(deleted)
 	tables, err := r.warnOfDeletedTopics(ctx, db, deleted)
 	if err != nil {
 		return err
 	}
 	r.state.Topics = next
 	r.changed()
+	// The producer would also bring back the topic of a dropped table, with its next request for metadata.
+	for _, topic := range deleted {
+		if id, wasFollowed := r.ended.tables[topic]; wasFollowed && !slices.Contains(tables, id) {
+			tables = append(tables, id)
+		}
+	}
 	if len(tables) == 0 || isFirstCheck {
 		return nil
 	}
@@ -83,7 +89,15 @@ func (r *Repairs) checkTopics(ctx context.Context, db Database) error {
 	if err := r.commit(ctx, db); err != nil {
 		return err
 	}
-	return fmt.Errorf("the topic of %s was deleted; the task restarts to write a new topic", someOf(tables))
+	return fmt.Errorf("the topic of %s was deleted; the task restarts with a new producer", someOf(tables))
+}
+
+// topicIDs is repair.TopicFinder.TopicIDs. It returns no IDs if the worker is no TopicFinder.
+func (r *Repairs) topicIDs(ctx context.Context, topics []string) (cluster string, ids map[string]string, _ error) {
+	if finder, ok := r.worker.(repair.TopicFinder); ok {
+		return finder.TopicIDs(ctx, topics)
+	}
+	return "", nil, nil
 }
 
 // watchedTopics returns the known topics, and the topics of the tables that the task has seen since its start.
@@ -93,10 +107,11 @@ func (r *Repairs) watchedTopics() []string {
 		return topics
 	}
 	for id := range r.emitter.topics.claimed {
-		if route := r.route(id); !route.Scattered && !route.Outbox {
-			topics = append(topics, route.Topic)
+		if topic := r.copyTopic(id); topic != "" {
+			topics = append(topics, topic)
 		}
 	}
+	topics = slices.AppendSeq(topics, maps.Keys(r.ended.tables)) // includes new tables without rows
 	slices.Sort(topics)
 	return slices.Compact(topics)
 }

@@ -122,6 +122,13 @@ func FormatUUID(id [16]byte) string {
 // Change emits the records of a change. A delete produces an event and a tombstone, and an update of the key produces
 // both and then a create event. Other changes produce one event. The configuration can suppress any of them.
 func (e *Emitter) Change(ctx context.Context, c *Change) error {
+	if len(e.Repairs.state.Aliases) > 0 {
+		return e.changeWithAliases(ctx, c)
+	}
+	return e.change(ctx, c)
+}
+
+func (e *Emitter) change(ctx context.Context, c *Change) error {
 	t := c.Table
 	// If the key lacks a column, different rows can overwrite each other in the topic.
 	warning := Warning{Fault: StaleRows, Table: t.ID, Message: t.WrongKey, Incurable: true}

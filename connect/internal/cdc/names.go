@@ -36,6 +36,11 @@ func (s *Settings) Topic(parts ...string) string {
 	return string(name[:min(len(name), maxTopicLength)])
 }
 
+// DefaultTopic returns the topic of a table for a connector with the default topic.delimiter and no transforms.
+func DefaultTopic(prefix, namespace, table string) string {
+	return (&Settings{Prefix: prefix, delimiter: "."}).Topic(namespace, table)
+}
+
 // SchemaName applies schema.name.adjustment.mode.
 func (s *Settings) SchemaName(name string) string { return adjust(s.schemaAdjustment, name, true) }
 

@@ -26,7 +26,7 @@ import (
 func Properties() connect.ConfigDef {
 	return slices.Concat(
 		Group("Topics and records", slices.Concat(recordProperties(), policyProperties(), repairProperties())),
-		Group("Tables and columns", slices.Concat(filterProperties(), selectionProperties())),
+		Group("Tables and columns", slices.Concat(filterProperties(), selectionProperties(), aliasProperties())),
 		Group("Types", typeProperties()),
 		Group("Not supported", unsupportedProperties()),
 		IgnoredIntegers(

@@ -115,7 +115,7 @@ func (r *Repairs) obstacle(id TableID, facts TableFacts, n need) string {
 // start starts the reading of a job, or notes why it cannot.
 func (r *Repairs) start(ctx context.Context, db Database, j *job) error {
 	id := j.id()
-	facts, err := db.Inspect(ctx, id)
+	facts, err := r.inspect(ctx, db, id)
 	if err != nil {
 		return err
 	}
@@ -269,7 +269,8 @@ func (r *Repairs) truncate(ctx context.Context, db Database, j *job) error {
 			return err
 		}
 		r.truncating = true
-		err := db.Truncate(ctx, id)
+		r.truncatedTable = id
+		err := db.Truncate(ctx, r.aliasedTable(id))
 		r.truncating = false
 		if err != nil {
 			return err

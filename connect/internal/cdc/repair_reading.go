@@ -27,13 +27,21 @@ type Reading struct {
 
 // chunk describes the rows that are being emitted.
 type chunk struct {
-	pass  *pass // nil between chunks
+	pass  *pass   // nil between chunks
+	table TableID // whose topic gets the rows; see aliases.go
 	final bool
 	row   repair.Row
 }
 
 // Reading returns the table to read now. Whenever its ID is new, the source must start at the first row.
 func (r *Repairs) Reading() Reading {
+	reading := r.reader()
+	reading.Table = r.aliasedTable(reading.Table)
+	return reading
+}
+
+// reader returns the current reading with the name whose topic it is for, which may be an alias.
+func (r *Repairs) reader() Reading {
 	if v := r.visited(); v != nil {
 		return Reading{ID: v.pass.Reading, Table: TableID(v.Table)}
 	}
@@ -54,6 +62,7 @@ func (r *Repairs) BeginChunk(reading int64, final bool) {
 		return
 	}
 	r.chunk.final = final
+	r.chunk.table = r.reader().Table
 	if v := r.visited(); v != nil {
 		r.chunk.pass = &v.pass
 		r.chunk.row.Visited = true

@@ -41,7 +41,7 @@ func (r *Repairs) takeRequests(ctx context.Context, db Database) error {
 		if request.Start || slices.ContainsFunc(r.state.Requests, isAnswer) {
 			continue
 		}
-		known, err := db.Tables(ctx)
+		known, err := r.tables(ctx, db)
 		if err != nil {
 			return err
 		}
@@ -153,7 +153,7 @@ type verifySource struct {
 }
 
 func (s verifySource) Resolve(ctx context.Context, names []string) (tables []repair.Table, _ error) {
-	known, err := s.db.Tables(ctx)
+	known, err := s.r.tables(ctx, s.db)
 	if err != nil {
 		return nil, err
 	}
@@ -220,7 +220,7 @@ func (v *visit) end() {
 
 func (r *Repairs) startVisit(ctx context.Context, db Database, v *visit) error {
 	id := TableID(v.Table)
-	facts, err := db.Inspect(ctx, id)
+	facts, err := r.inspect(ctx, db, id)
 	if err != nil || facts.Later && facts.Obstacle == "" {
 		return err
 	}
@@ -250,12 +250,16 @@ func (r *Repairs) report() {
 	}
 	var tables []connectstatus.Table
 	for _, j := range r.state.Jobs {
-		tables = append(tables, j.status())
+		status := j.status()
+		if j.need().Faulty && !r.isDisplaced(j.id()) {
+			status.Topic = r.copyTopic(j.id())
+		}
+		tables = append(tables, status)
 	}
 	for _, id := range r.SkippedTables() {
 		tables = append(tables, r.skippedStatus(id))
 	}
-	r.worker.Report(tables, slices.Concat(r.answered, r.starts.answered))
+	r.worker.Report(slices.Concat(tables, r.endedStatus(), r.aliasStatus()), slices.Concat(r.answered, r.starts.answered))
 }
 
 func (j *job) status() connectstatus.Table {

@@ -90,6 +90,9 @@ type need struct {
 	Moved     bool `json:"moved,omitempty"`     // such a sink may lack a row whose key has changed
 }
 
+// wholeRepair is the need of a topic about whose rows nothing is known.
+var wholeRepair = need{Faulty: true, Stale: true}
+
 func (n need) and(other need) need {
 	return need{
 		Faulty:    n.Faulty || other.Faulty,
@@ -166,6 +169,7 @@ type repairState struct {
 	// given a different topic after a collision.
 	Owners   []storedTable `json:"owners,omitempty"`
 	Suffixed []storedTable `json:"suffixed,omitempty"`
+	Aliases  []alias       `json:"aliases,omitempty"`
 	// Requests are the latest requests that the task has accepted or rejected, so that it acts on none twice.
 	Requests []connectstatus.Request `json:"requests,omitempty"`
 	Topics   knownTopics             `json:"topics,omitzero"`
@@ -203,13 +207,15 @@ type Repairs struct {
 	visits   []*visit // the readings for verifications; only the first can be in progress
 	chunk    chunk
 	marks    staleMarks
+	ended    endings
 	answered []connectstatus.Request // the requests in the committed offset
 	starts   startRequests
 
 	nextTopicCheck time.Time // zero before the first check
 
-	truncating bool // a repair is emitting its own truncate event
-	truncated  bool // that event was written
+	truncating     bool    // a repair is emitting its own truncate event
+	truncatedTable TableID // of that event
+	truncated      bool    // that event was written
 }
 
 func newRepairs(e *Emitter, env connect.Env) *Repairs {
@@ -222,6 +228,7 @@ func newRepairs(e *Emitter, env connect.Env) *Repairs {
 		skipped:   map[TableID]string{},
 		paces:     map[TableID]pace{},
 		routes:    map[TableID]repair.Route{},
+		ended:     endings{tables: map[string]TableID{}, renames: map[string]rename{}},
 	}
 	r.worker, _ = e.task.(repair.Worker[*connect.SourceRecord])
 	r.hasOutbox = r.worker != nil && r.worker.HasOutbox()
@@ -266,6 +273,7 @@ func (r *Repairs) Restore(stored string, hadOffset bool) error {
 		}
 	}
 	r.restoreSelection()
+	r.restoreAliases()
 	// Schedule repairs for the warnings that have no job, as after a switch from manual to automatic repairs.
 	for _, w := range r.emitter.Warnings.list {
 		if id := w.id(); w.curable() && r.jobs[id] == nil {
@@ -330,6 +338,9 @@ func (r *Repairs) noteFault(w Warning) bool {
 
 // want adds a reason to read a table. It returns nil if there are too many tables.
 func (r *Repairs) want(id TableID, n need) *job {
+	for _, name := range r.aliasesOf(id) { // their topics have the same records
+		r.want(name, n)
+	}
 	j := r.jobs[id]
 	if j == nil {
 		if len(r.jobs) >= maxJobs {
@@ -424,7 +435,7 @@ func (r *Repairs) Suspend(id TableID, cause error) error {
 	if j == nil {
 		j = r.add(id)
 	}
-	j.Wanted = j.Wanted.and(need{Faulty: true, Stale: true})
+	j.Wanted = j.Wanted.and(wholeRepair)
 	r.stop(j, connectstatus.TableSuspended, cause.Error())
 	// Also store a warning. After a downgrade, a release that does not know suspensions still shows it.
 	r.emitter.Warnings.record(Warning{

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"ottla.dev/ottla/internal/client/repair"
@@ -15,7 +14,8 @@ import (
 
 // To a consumer, the topic of a suspended table looks like the topic of a table that does not change, so a SQL query
 // would silently return old rows. This file sets a "stale mark" on such a topic in the cluster's metadata (see package
-// stale). The mark lasts from when the table is suspended, skipped or excluded until its repair has ended.
+// stale). The mark lasts from when the table is suspended, skipped or excluded until its repair has ended. The
+// topics that have lost their tables get marks too; see ended.go.
 //
 // The marks are not in the offset. A task loads them from the cluster, so it also takes over the marks of a deleted
 // connector that it replaces.
@@ -47,10 +47,12 @@ func (r *Repairs) markStaleTopics(ctx context.Context, db Database) error {
 		return nil
 	}
 	m.due = r.now().Add(markInterval)
-	if m.stored == nil && !r.noteMarking(r.loadMarks(ctx, readers)) {
-		return nil
+	isLoaded := m.stored != nil || r.noteMarking(r.loadMarks(ctx, readers))
+	followed, err := r.reviewEndings(ctx, db) // the status needs them also in a cluster without marks
+	if err != nil || !isLoaded {
+		return err
 	}
-	changes, err := r.markChanges(ctx, db)
+	changes, err := r.markChanges(ctx, db, followed)
 	if err != nil || len(changes) == 0 {
 		return err
 	}
@@ -95,17 +97,15 @@ func (r *Repairs) loadMarks(ctx context.Context, readers repair.Readers) error {
 		// Adopt another connector's mark only on the table's default topic. A topic that transforms chose may be shared
 		// with a connector that is still running.
 		isOwn := mark.Connector == r.connector || topic == s.Topic(mark.Namespace, mark.Table)
-		if isOwn && r.route(markedTable(mark)).Topic == topic {
+		// The mark of an ended topic is only ever removed by a connector that follows the topic, so any may be loaded.
+		if mark.Ended() || isOwn && r.route(markedTable(mark)).Topic == topic {
 			r.marks.stored[topic] = mark
 		}
 	}
 	// A source does not list excluded tables, so derive their names from the existing topics.
 	r.marks.removed = nil
 	for _, topic := range topics {
-		qualified, isOwn := strings.CutPrefix(topic, s.Prefix+s.delimiter)
-		namespace, name, isTable := strings.Cut(qualified, s.delimiter)
-		id := TableID{Namespace: namespace, Name: name}
-		if isOwn && isTable && s.Removed.Match(id.String()) && r.route(id).Topic == topic {
+		if id, isTable := r.tableNamedBy(topic); isTable && s.Removed.Match(id.String()) {
 			r.marks.removed = append(r.marks.removed, id)
 		}
 	}
@@ -141,14 +141,24 @@ func (r *Repairs) uncaptured() stale.Marks {
 }
 
 // markChanges returns the marks to change, up to the limit of one request. A zero Mark removes a topic's mark.
-func (r *Repairs) markChanges(ctx context.Context, db Database) (changes stale.Marks, err error) {
+func (r *Repairs) markChanges(
+	ctx context.Context, db Database, followed map[string]TableID,
+) (changes stale.Marks, err error) {
 	wanted := r.uncaptured()
 	for topic, mark := range r.marks.stored {
 		if _, isUncaptured := wanted[topic]; isUncaptured {
 			continue
 		}
-		if wanted[topic], err = r.nextMark(ctx, db, mark); err != nil {
+		if mark.Ended() {
+			wanted[topic] = r.nextEnding(topic, mark, followed)
+		} else if wanted[topic], err = r.nextMark(ctx, db, mark); err != nil {
 			return nil, err
+		}
+	}
+	for topic, mark := range r.ended.topics {
+		// A topic that lacks changes from before its end keeps its mark.
+		if other := wanted[topic]; other == (stale.Mark{}) || other.Ended() {
+			wanted[topic] = mark
 		}
 	}
 	changes = stale.Marks{}

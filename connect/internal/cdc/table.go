@@ -57,7 +57,8 @@ type Table struct {
 	masks  []func(any) any // for each of values; may be nil
 	whole  bool            // no column is omitted or masked, so a row needs no copy
 
-	oldValues *connect.Header // the OldValuesHeader for the next row, or nil
+	oldValues *connect.Header    // the OldValuesHeader for the next row, or nil
+	aliases   map[TableID]*Table // the results of aliasOf
 }
 
 // NewTable returns a table with these columns. source is the schema of the envelope's source block.

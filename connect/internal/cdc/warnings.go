@@ -116,7 +116,7 @@ func (w *Warnings) Messages() (messages []string) {
 		messages = append(messages, fmt.Sprintf("%s%s. This warning ends with %s, or one start with %s=%s",
 			s.Message, obstacle, end, property, silent))
 	}
-	return slices.Concat(messages, w.repairs.unlisted(w.list), w.repairs.outdatedTopics())
+	return slices.Concat(messages, w.repairs.unlisted(w.list), w.repairs.outdatedTopics(), w.repairs.endedWarnings())
 }
 
 // Tolerate applies the policy to a fault. It returns false if the configuration asks the task to fail,

@@ -23,6 +23,7 @@ import (
 	"ottla.dev/ottla/connect/internal/incremental"
 	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/metadata/stale"
 	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
@@ -42,19 +43,21 @@ type rig struct {
 	mu       sync.Mutex
 	rows     map[string]map[int]string
 	log      []logEntry
+	dropped  string // the name of a table that the stream does not follow
 	textKeys bool
 	obstacle string
 	chunks   int    // how many more may be read; negative for no limit
 	decoding func() // runs once, when a sweep first decodes a value before the mark
 }
 
-// logEntry is a change, or a fault if it has no operation.
+// logEntry is a change. Without an operation, it is a rename or a fault.
 type logEntry struct {
-	table string
-	op    cdc.Op
-	id    int
-	value string
-	fault cdc.Fault
+	table   string
+	op      cdc.Op
+	id      int
+	value   string
+	fault   cdc.Fault
+	newName string
 }
 
 func newRig(t *testing.T, workerProps ...string) *rig {
@@ -286,7 +289,10 @@ func (s *memorySource) step(ctx context.Context) error {
 	defer s.rig.mu.Unlock()
 	for _, e := range s.rig.log[s.next:] {
 		s.next++
-		if e.op == 0 {
+		if e.newName != "" {
+			s.emitter.Repairs.NoteRename(tableID(e.table), tableID(e.newName))
+			s.rig.dropped = e.table
+		} else if e.op == 0 {
 			message := e.table + " has changed"
 			s.emitter.Warnings.Add(cdc.Warning{Fault: e.fault, Table: tableID(e.table), Message: message})
 			s.task.Advance(s.Position())
@@ -347,9 +353,15 @@ func (s *memorySource) emit(ctx context.Context, e logEntry) error {
 	})
 }
 
-func (*memorySource) Tables(context.Context) ([]cdc.TableID, error) {
-	return []cdc.TableID{tableID("a"), tableID("b")}, nil
+func (s *memorySource) Tables(context.Context) ([]cdc.TableID, error) { return s.Followed(), nil }
+
+func (s *memorySource) Followed() (ids []cdc.TableID) {
+	ids = []cdc.TableID{tableID("a"), tableID("b")}
+	s.rig.locked(func() { ids = slices.DeleteFunc(ids, func(id cdc.TableID) bool { return id.Name == s.rig.dropped }) })
+	return ids
 }
+
+func (*memorySource) Ending(cdc.TableID) string { return stale.Dropped }
 
 func (s *memorySource) Inspect(_ context.Context, id cdc.TableID) (facts cdc.TableFacts, _ error) {
 	s.rig.locked(func() { facts = cdc.TableFacts{Obstacle: s.rig.obstacle, Rows: int64(len(s.rig.rows[id.Name]))} })

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+
 	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/stale"
@@ -15,7 +17,8 @@ import (
 func (r *rig) expectMark(cause string) {
 	r.Helper()
 	wait.For(r.T, "the mark "+cause, func() error {
-		marks, err := operation.Call[stale.Marks](r.Context(), r.client, stale.ListOperation, struct{}{})
+		all := stale.ListRequest{Ended: true}
+		marks, err := operation.Call[stale.Marks](r.Context(), r.client, stale.ListOperation, all)
 		if marks[topicA].Cause != cause || len(marks) != min(len(cause), 1) {
 			return fmt.Errorf("the marks are %v", marks)
 		}
@@ -43,4 +46,20 @@ func TestTopicIsMarkedAsStaleUntilItsRepairHasEnded(t *testing.T) {
 
 	r.worker.Put("c", with(r.config, cdc.ExcludeProperty, "s[.]a"))
 	r.expectMark(stale.Removed)
+}
+
+func TestTopicOfADroppedTableIsReportedUntilItIsDeleted(t *testing.T) {
+	r := newRig(t)
+	r.startWithRows()
+	r.locked(func() { r.dropped = "a" })
+	r.expectMark(stale.Dropped)
+	r.expectStatus(`topic ` + topicA + ` is not updated, because the table "s.a" was dropped or renamed`)
+	// SQL would reject the table for a mark in this response, as that of an earlier release does.
+	marks, err := operation.Call[stale.Marks](r.Context(), r.client, stale.ListOperation, struct{}{})
+	if len(marks) > 0 || err != nil {
+		t.Errorf("the marks without the ended topics are %v, %v", marks, err)
+	}
+	_, err = kadm.NewClient(r.client).DeleteTopic(r.Context(), topicA)
+	r.check(err)
+	r.expectStatus()
 }

@@ -57,6 +57,7 @@ func captureDefaults(class, name, clusterID string) map[string]string {
 	if class != mongoClass {
 		config["snapshot.max.threads"] = "4"
 		config["ottla.exact.values"] = "true"
+		config["ottla.renamed.tables"] = "follow"
 	}
 	hash := crc32.ChecksumIEEE([]byte(clusterID + "/" + name))
 	switch class {

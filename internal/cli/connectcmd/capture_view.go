@@ -90,7 +90,7 @@ func (c *copyClient) checkViewRuns(ctx context.Context, name string, sinks map[s
 	for _, sink := range sinks {
 		err = errors.Join(err, checkSameView(sink, queries[i].ID))
 	}
-	if state := queries[i].State; err == nil && state != catalog.Running {
+	if state := queries[i].Shown().State; err == nil && state != catalog.Running {
 		err = fmt.Errorf("view %s has the state %q; see SHOW QUERIES", name, state)
 	}
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/cli/rest"
+	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/sys/retry"
@@ -154,5 +155,5 @@ func onlyStreams(status worker.Status) bool {
 		return false
 	}
 	details := status.Tasks[0].Details
-	return details.Finished || !slices.ContainsFunc(details.Tables, isBeingRead)
+	return details.Finished || !slices.ContainsFunc(details.Tables, connectstatus.Table.BeingRead)
 }

@@ -18,6 +18,7 @@ import (
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/cli/rest"
+	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/host/local"
@@ -51,7 +52,7 @@ func newProgress(h command.Host) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			rows := state.rows()
+			rows := state.withFormerTables().rows()
 			if err := format.Print(h.Out, rows); err != nil {
 				return err
 			}
@@ -114,10 +115,14 @@ func (c *copyClient) readCopy(ctx context.Context, name string) (state copyState
 	} else {
 		state, err = c.readSource(ctx, name)
 	}
+	if restclient.IsNotFound(err) && len(sinks) > 0 {
+		lapse := connectstatus.Orphan(slices.Sorted(maps.Keys(sinks))[0], name)
+		err = command.ExitError(exitNotInOrder, fmt.Errorf("the targets are not updated, because %v", lapse))
+	}
 	if err != nil {
 		return state, err
 	}
-	if state.ends, err = c.endOffsetsOf(ctx, state.tables); err != nil {
+	if state.ends, err = c.endOffsetsOf(ctx, state.withFormerTables().tables); err != nil {
 		return state, err
 	}
 	for _, sinkName := range slices.Sorted(maps.Keys(sinks)) {

@@ -73,6 +73,21 @@ func (r progressRow) isInOrder() bool {
 	return slices.Contains([]string{stateCopying, stateBehind, stateCurrent, statePending}, r.State)
 }
 
+// withFormerTables adds the names that the database no longer has, because their topics and their copies in the targets
+// remain. A command that waits for the database's tables does without them.
+func (s copyState) withFormerTables() copyState {
+	if s.source == nil {
+		return s
+	}
+	s.tables = slices.Clone(s.tables)
+	for _, former := range s.source.FormerTables() {
+		if !slices.ContainsFunc(s.tables, func(t worker.CapturedTable) bool { return t.Topic == former.Topic }) {
+			s.tables = append(s.tables, worker.CapturedTable{Name: former.Table, Topic: former.Topic})
+		}
+	}
+	return s
+}
+
 func (s copyState) rows() (rows []progressRow) {
 	for _, t := range s.tables {
 		inTopic := s.sourceRow(t)
@@ -110,6 +125,12 @@ func (s copyState) sourceRow(t worker.CapturedTable) progressRow {
 	case s.source == nil || row.noteTrouble(*s.source, t.Name):
 	case !follows(*s.source):
 		row.State = stateCopying
+	default:
+		for _, former := range s.source.FormerTables() {
+			if former.Table == t.Name { // an alias, because noteTrouble has found no ending
+				row.Detail = former.Detail
+			}
+		}
 	}
 	return row
 }
@@ -130,15 +151,12 @@ func (s sinkState) extend(row progressRow) progressRow {
 
 // noteTrouble takes the row's state from a connector's status, unless the connector runs and does not list the table.
 func (r *progressRow) noteTrouble(status worker.Status, table string) bool {
-	for _, task := range status.Tasks {
-		i := slices.IndexFunc(task.Details.Tables, func(t connectstatus.Table) bool { return t.Table == table })
-		if i < 0 {
-			continue
-		}
-		listed := task.Details.Tables[i]
+	halt := status.Halt()
+	// The status of a paused or failed task still lists the repair that it was running.
+	if listed, isListed := status.Listed(table); isListed && (halt.State == "" || !listed.BeingRead()) {
 		r.State = listed.State
 		r.Detail = cmp.Or(listed.Detail, listed.String())
-		if isBeingRead(listed) {
+		if listed.BeingRead() {
 			r.State = stateCopying
 		}
 		return true
@@ -153,11 +171,11 @@ func (r *progressRow) noteTrouble(status worker.Status, table string) bool {
 		r.State = "starting"
 	}
 	r.Detail = strings.TrimSuffix("connector "+status.Name+": "+total.Detail, ": ")
+	if halt.State != "" && total.State != connectstatus.Failed { // the detail of a failure has its error message
+		r.State = halt.State
+		r.Detail = halt.String()
+	}
 	return true
-}
-
-func isBeingRead(t connectstatus.Table) bool {
-	return !t.Stuck() && t.State != connectstatus.TableSkipped
 }
 
 // follows reports whether the task of a source follows the database's log, or has finished.

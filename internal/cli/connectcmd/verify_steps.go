@@ -131,7 +131,7 @@ func comparedTopics(steps ...*verifyStep) map[string]bool {
 // isReadingAgain reports whether a source has a repair under way.
 func isReadingAgain(ctx context.Context, c *rest.Client, source string) bool {
 	status, _ := c.Connect().Status(ctx, source) // startStep reports a worker's errors
-	return len(status.Tasks) > 0 && slices.ContainsFunc(status.Tasks[0].Details.Tables, isBeingRead)
+	return len(status.Tasks) > 0 && slices.ContainsFunc(status.Tasks[0].Details.Tables, connectstatus.Table.BeingRead)
 }
 
 // discountExtraRows corrects the sinks' results for topics that lack rows of the source, as after a topic was deleted.

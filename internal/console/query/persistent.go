@@ -33,7 +33,11 @@ func Persistent(r *web.Request, wait time.Duration) ([]session.Query, error) {
 		return nil, err
 	}
 	return web.Soon(r, "sql/queries", catalog.ReportInterval, wait, func(ctx context.Context) ([]session.Query, error) {
-		return connection(r).Queries(ctx)
+		all, err := connection(r).Queries(ctx)
+		for i, q := range all {
+			all[i] = q.Shown()
+		}
+		return all, err
 	})
 }
 

@@ -36,7 +36,7 @@ type connectReader struct {
 	missingSince time.Time // zero while they are running
 	searchedAt   time.Time
 
-	halted map[string]string // see Watcher.HaltedTopics; nil if the last observation has failed
+	sources sourceTopics // see Watcher.HaltedTopics; empty if the last observation has failed
 }
 
 func newConnectReader(topic string) *connectReader {
@@ -58,7 +58,7 @@ func isNamedLikeConfigTopic(name string) bool {
 }
 
 func (r *connectReader) observe(ctx context.Context, at cluster) ([]finding, error) {
-	r.halted = nil
+	r.sources = sourceTopics{}
 	if err := r.readConfigs(ctx, at); err != nil {
 		return nil, err
 	}
@@ -95,7 +95,7 @@ func (r *connectReader) observe(ctx context.Context, at cluster) ([]finding, err
 		javaNames:    r.stored.JavaNames(),
 		javaStatuses: r.stored.JavaStatuses(),
 	}
-	r.halted = observed.haltedTopics(r.stored.Topics)
+	r.sources = observed.sourceTopics(at.image, r.stored.Topics)
 	return observed.findings(time.Now()), nil
 }
 

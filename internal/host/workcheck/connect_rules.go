@@ -47,6 +47,7 @@ func (c connectCluster) findings(now time.Time) (found []finding) {
 		} else {
 			found = append(found, judgeConnector(c.statusOf(connector), connector.Config, now)...)
 		}
+		found = append(found, c.judgePausedCopy(connector)...)
 	}
 	return c.qualified(append(found, c.javaFindings(now)...))
 }
@@ -194,9 +195,7 @@ func suspendedTables(d connectstatus.Details) (descriptions []string) {
 
 // heldTopics describes the first topic that a sink does not write, and counts the others. It returns "" for none.
 func heldTopics(d connectstatus.Details) string {
-	held := slices.DeleteFunc(slices.Clone(d.Tables), func(t connectstatus.Table) bool {
-		return t.State != connectstatus.TableHeld
-	})
+	held := connectstatus.HeldOf(d.Tables)
 	switch len(held) {
 	case 0:
 		return ""

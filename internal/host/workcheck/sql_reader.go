@@ -62,7 +62,9 @@ func (r *sqlReader) observe(ctx context.Context, at cluster) (found []finding, _
 		r.reports.restart()
 		return nil, err
 	}
-	for _, q := range session.SummarizeAll(queries, reports) {
+	all := session.SummarizeAll(queries, reports)
+	session.NoteLapses(all, at.lapses(ctx))
+	for _, q := range all {
 		found = append(found, judgeQuery(q))
 	}
 	return found, nil

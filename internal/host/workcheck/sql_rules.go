@@ -64,6 +64,9 @@ func judgeResult(f finding, q session.Query) finding {
 	switch {
 	case q.DataLoss != "":
 		return f.with(condition.Degraded, "its result may be wrong: "+q.DataLoss, recreateAdvice)
+	case q.LapsedTopic != "":
+		cause := "its input, the topic " + q.LapsedTopic + ", is not updated, because " + q.Lapse.Cause
+		return f.degradedAfter(crashGrace, cause, q.Lapse.Remedy)
 	case q.Late > 0:
 		cause := human.Count(q.Late, "row came", "rows came") + " too late, and may be missing from its result"
 		fix := fmt.Sprintf(`see those of the last week with: ottla sql 'SELECT * FROM "%s"'; `+

@@ -20,7 +20,7 @@ type outcome struct {
 	leader    model.NodeID // of the first partition
 	electedAt time.Time    // zero unless this broker has seen the leader change
 
-	halted map[string]string // see Watcher.HaltedTopics
+	sources sourceTopics // see Watcher.HaltedTopics
 }
 
 // follow records the topic's current leader.

@@ -11,6 +11,7 @@ import (
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/sql/session"
 )
 
 const (
@@ -25,6 +26,7 @@ type cluster struct {
 	broker Broker
 	image  *image.Image
 	conn   *connection
+	halted func() (session.Lapses, model.NodeID) // Watcher.HaltedTopics
 }
 
 func (c cluster) hasTopic(name string) bool {

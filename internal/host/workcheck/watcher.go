@@ -113,7 +113,7 @@ func (w *Watcher) observeAll() {
 	if w.running.Err() != nil {
 		return
 	}
-	at := cluster{broker: w.broker, image: w.broker.Image(), conn: &w.conn}
+	at := cluster{broker: w.broker, image: w.broker.Image(), conn: &w.conn, halted: w.HaltedTopics}
 	w.scan(at.image)
 	topics := slices.SortedFunc(maps.Values(w.topics), func(a, b *watchedTopic) int {
 		return cmp.Or(cmp.Compare(a.name, b.name), cmp.Compare(a.purpose, b.purpose))
@@ -268,7 +268,7 @@ func (t *watchedTopic) observe(ctx context.Context, at cluster) {
 	defer cancel()
 	found, err := t.reader.observe(ctx, at)
 	if r, isConnect := t.reader.(*connectReader); isConnect {
-		t.halted = r.halted
+		t.sources = r.sources
 	}
 	switch {
 	case err == nil:

@@ -4,6 +4,13 @@
 // rows. So the connector's task sets a [Mark], and SQL rejects a table whose topic has one. Marks are in the metadata
 // log (docs/formats/ottla.md): a record in the topic would reach every consumer, and a config or another topic would
 // need further rights.
+//
+// A topic also stops growing if its table is dropped or renamed, or if its connector is deleted. Such a topic is right
+// up to that moment, so its mark (see [Mark.Ended]) leads only to a warning.
+//
+// To run the main tests of this package:
+//
+//	go test ./connect/internal/incremental ./internal/host
 package stale
 
 import (
@@ -20,7 +27,7 @@ import (
 )
 
 const (
-	// ListOperation responds with the Marks of the topics that the caller may describe.
+	// ListOperation takes a ListRequest, and responds with the Marks of the topics that the caller may describe.
 	ListOperation = "stale.list"
 	// ChangeOperation takes Marks, and needs Write on their topics. A zero Mark removes the mark of its topic.
 	ChangeOperation = "stale.change"
@@ -43,12 +50,37 @@ const (
 	Unrepaired = "unrepaired" // the table is captured again, but its topic still lacks the changes in between
 )
 
+// The values of Mark.Cause for a topic that has ended.
+const (
+	Dropped     = "dropped"     // or renamed, if the connector has not seen the new name
+	Renamed     = "renamed"     // or moved to another schema
+	Unpublished = "unpublished" // PostgreSQL's publication lacks the table
+	Deselected  = "deselected"  // the connector's filters no longer select the table
+	Deleted     = "deleted"     // the connector was deleted
+	Refilling   = "refilling"   // a table has the topic again, and its rows are being read
+)
+
+// ListRequest is the request of ListOperation.
+type ListRequest struct {
+	// Ended includes the marks of topics that have ended. SQL rejects a table for any mark in the response, so they are
+	// left out by default.
+	Ended bool `json:"ended,omitempty"`
+}
+
 // A Mark says why a topic is out of date. It has no error message, because that can quote rows.
 type Mark struct {
 	Connector string `json:"connector"`
 	Namespace string `json:"namespace"`
 	Table     string `json:"table"`
 	Cause     string `json:"cause"`
+	NewName   string `json:"new_name,omitempty"` // with its namespace, for Renamed
+	// Replacing is set if the new name had a topic before the rename, as when a migration swaps two tables.
+	Replacing bool `json:"replacing,omitempty"`
+}
+
+// Ended reports whether the topic has merely stopped, and lacks no change from before that.
+func (m Mark) Ended() bool {
+	return slices.Contains([]string{Dropped, Renamed, Unpublished, Deselected, Deleted, Refilling}, m.Cause)
 }
 
 // Marks maps topic names to their marks.

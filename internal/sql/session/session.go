@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/data/changetopic"
 	"ottla.dev/ottla/internal/data/sqlstate"
@@ -56,7 +57,7 @@ type Session struct {
 	samples   sampleCache
 	states    recent[InputState]
 	marks     recent[stale.Mark]
-	halted    recent[string]
+	halted    recent[connectstatus.Lapse]
 	origins   changetopic.Memo
 }
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql"
@@ -17,6 +18,8 @@ import (
 const (
 	StateDropping = "dropping"
 	StateNoRunner = "no runner"
+	// StateStale is only shown. It stands for a running query that has a lapse.
+	StateStale = "stale"
 )
 
 // A Query is a persistent query, with the sum of what its runners report.
@@ -25,10 +28,24 @@ type Query struct {
 	// Progress.State may also be StateDropping or StateNoRunner. Its counts mean nothing without runners.
 	catalog.Progress
 	Runners int
+	// LapsedTopic is a topic that no longer follows its table, and that the query reads, perhaps through views. It is
+	// "" if there is none. Lapse has the reason.
+	LapsedTopic string
+	Lapse       connectstatus.Lapse
 	// unattended means that no runner is running. The state is then StateNoRunner, unless the query had failed.
 	unattended bool
 	// incomplete means that the query is a view that has not been filled yet.
 	incomplete bool
+}
+
+// Shown returns the query with the state and the last error that users see. A query with a lapse runs, but would look
+// current in the state running.
+func (q Query) Shown() Query {
+	if q.State == catalog.Running && q.LapsedTopic != "" {
+		q.State = StateStale
+		q.LastError = q.Lapse.Describe(q.LapsedTopic)
+	}
+	return q
 }
 
 // LateTopic returns the topic that has the query's late rows. It exists if the query has a watermark.
@@ -82,6 +99,9 @@ func (c *call) summarize(ctx context.Context, entries []catalog.Entry) ([]Query,
 		return nil, err
 	}
 	all := SummarizeAll(entries, reports)
+	if len(all) > 0 {
+		NoteLapses(all, c.lapses(ctx))
+	}
 	if len(reports) == 0 && len(all) > 0 {
 		err = c.recallFailures(ctx, all)
 	}
@@ -253,6 +273,7 @@ func (c *call) show(ctx context.Context, open Opener) error {
 	text := textOrNull
 	var rows []value.Row
 	for _, q := range queries {
+		q = q.Shown()
 		var lag, watermark, late, bad, size, corrected, lateTopic value.Value
 		if q.Tasks > 0 {
 			lag = value.Int(q.Lag)

@@ -89,13 +89,13 @@ func (c *call) checkInputs(ctx context.Context, in inputs, accept bool, warn fun
 func (c *call) findInputProblems(ctx context.Context, in inputs, since time.Time) (found inputProblems) {
 	if len(in.tables) > 0 {
 		marks := c.staleTopics(ctx, since)
-		halted := c.haltedTopics(ctx)
+		lapses := c.lapses(ctx)
 		for _, topic := range in.tables {
 			if mark, isStale := marks.byName[topic]; isStale {
 				found.faults = append(found.faults, outdated(mark.Describe(topic)))
-			} else if cause := halted[topic]; cause != "" {
-				// The rows are only late, as in a view without a runner: the connector continues where it stopped.
-				found.warnf("topic %s is not updated, because %s; see `ottla connect status`", topic, cause)
+			} else if lapse, hasLapsed := lapses[topic]; hasLapsed {
+				// The rows are only old, as in a view without a runner.
+				found.warnf("%s", lapse.Describe(topic))
 			}
 		}
 		if marks.err != nil {
@@ -144,6 +144,8 @@ func (c *call) addViewProblems(ctx context.Context, in inputs, states *observed[
 			found.warnf("%s", describeFill(name, view))
 		case view.State == StateNoRunner:
 			found.warnf("materialized view %s is not updated, because no SQL runner is running", name)
+		case view.Lapsed:
+			found.warnf("%s", c.describeLapse(ctx, name, view))
 		}
 	}
 	switch {

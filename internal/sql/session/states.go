@@ -4,13 +4,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"maps"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"ottla.dev/ottla/internal/data/sqlstate"
-	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/stale"
 	"ottla.dev/ottla/internal/sql"
@@ -37,7 +35,11 @@ type InputState struct {
 	Lag        int64  `json:"lag,omitempty"`
 	Unattended bool   `json:"unattended,omitempty"`
 	Incomplete bool   `json:"incomplete,omitempty"`
-	lastError  string
+	// Lapsed means that the view reads a topic that no longer follows its table, perhaps through other views.
+	Lapsed bool `json:"lapsed,omitempty"`
+
+	lastError   string
+	lapsedTopic string
 }
 
 // States returns the current states by topic. The caller must not change the map.
@@ -96,13 +98,15 @@ func (c *call) statesInTopics(ctx context.Context) (map[string]InputState, error
 	for _, q := range queries {
 		if q.Kind == catalog.View {
 			states[q.Name] = InputState{
-				ID:         q.ID,
-				Kind:       q.Kind,
-				State:      q.State,
-				Lag:        q.Lag,
-				Unattended: q.unattended,
-				Incomplete: q.incomplete,
-				lastError:  q.LastError,
+				ID:          q.ID,
+				Kind:        q.Kind,
+				State:       q.State,
+				Lag:         q.Lag,
+				Unattended:  q.unattended,
+				Incomplete:  q.incomplete,
+				Lapsed:      q.LapsedTopic != "",
+				lastError:   q.LastError,
+				lapsedTopic: q.LapsedTopic,
 			}
 		}
 	}
@@ -122,32 +126,4 @@ func (c *call) staleTopics(ctx context.Context, since time.Time) *observed[stale
 	return c.marks.get(ctx, since, func(ctx context.Context) (map[string]stale.Mark, error) {
 		return kafka.StaleTopics(ctx, c.client)
 	})
-}
-
-// HaltedOperation responds with the HaltedTopics that the caller may read.
-const HaltedOperation = "sql.halted"
-
-// HaltedTopics lists the topics whose source connectors do not run.
-type HaltedTopics struct {
-	// Causes has a text such as `connector "shop" is paused` for each topic.
-	Causes map[string]string `json:"causes"`
-	// Observer is a broker that knows further connectors, or model.NoNode.
-	Observer model.NodeID `json:"observer"`
-}
-
-// haltedTopics returns recent HaltedTopics.Causes. They are only for a warning, so it ignores errors, such as the error
-// of a cluster that does not serve the operation.
-func (c *call) haltedTopics(ctx context.Context) map[string]string {
-	return c.halted.get(ctx, time.Time{}, func(ctx context.Context) (map[string]string, error) {
-		found, err := operation.Call[HaltedTopics](ctx, c.client, HaltedOperation, struct{}{})
-		if err != nil || found.Observer == model.NoNode {
-			return found.Causes, err
-		}
-		observer := c.client.Broker(int(found.Observer))
-		more, err := operation.Call[HaltedTopics](ctx, observer, HaltedOperation, struct{}{})
-		causes := map[string]string{}
-		maps.Copy(causes, found.Causes)
-		maps.Copy(causes, more.Causes)
-		return causes, err
-	}).byName
 }

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -52,6 +53,8 @@ type sink struct {
 	merge        *merge    // nil unless the sink has a Merger; guarded by mu
 	audit        *audit    // notices records that were deleted unread
 	holds        *holds    // the topics that wait after a failed write, while the others continue
+
+	hasConsumer atomic.Bool // the sink is opened first, so its own goroutines must check this before they call client
 
 	// These keep the errors out of the log that pass when the group's coordinator has moved.
 	commitOutage, sessionOutage statetopic.Outage
@@ -152,6 +155,7 @@ func runSink(ctx context.Context, cfg Config, p *pipeline) (err error) {
 	}
 	defer consumer.CloseAllowingRebalance()
 	s.idleMode.consumer = consumer
+	s.hasConsumer.Store(true)
 	defer s.idleMode.running.Wait()
 	var background sync.WaitGroup
 	defer background.Wait()

@@ -76,7 +76,7 @@ func newHolds(s *sink) *holds {
 		enabled:        canIsolate && isolating.IsolatesTopics() && !mustFail,
 		topics:         map[string]*hold{},
 		skips:          skips{allowed: map[connect.TopicPartition]span{}, done: map[connect.Origin]bool{}},
-		inherited:      slices.Clone(s.Meter.Details().Tables),
+		inherited:      connectstatus.HeldOf(s.Meter.Details().Tables),
 		inheritedUntil: time.Now().Add(settleTime),
 	}
 }

@@ -25,7 +25,7 @@ var _ repair.Readers = (*source)(nil)
 func (s *source) StaleTopics(ctx context.Context) (stale.Marks, error) {
 	ctx, cancel := context.WithTimeout(ctx, staleTimeout)
 	defer cancel()
-	return operation.Call[stale.Marks](ctx, s.producer, stale.ListOperation, struct{}{})
+	return operation.Call[stale.Marks](ctx, s.producer, stale.ListOperation, stale.ListRequest{Ended: true})
 }
 
 // MarkStale sends changes of the marks to the cluster.

@@ -181,6 +181,7 @@ type Meter struct {
 	topicIDs map[string][16]byte // the IDs of the topics that a sink has read
 
 	tables    []connectstatus.Table
+	target    []connectstatus.Table   // see sink.ReportTarget
 	requests  []connectstatus.Request // the source's own responses to requests
 	responses []connectstatus.Request // the responses from Capture.Acknowledge
 }
@@ -238,8 +239,8 @@ func (m *Meter) Details() store.Details {
 		Done:           m.progress.Done,
 		Total:          m.progress.Total,
 		Unit:           m.progress.Unit,
-		Warnings:       slices.Concat(m.losses, m.progress.Warnings),
-		Tables:         m.tables,
+		Warnings:       slices.Concat(m.losses, m.progress.Warnings, targetWarnings(m.target)),
+		Tables:         slices.Concat(m.tables, m.target),
 		Requests:       slices.Concat(m.requests, m.responses),
 	}
 	if len(m.progress.Gauges) > 0 {

@@ -14,13 +14,19 @@ var _ repair.TopicFinder = (*source)(nil)
 
 // TopicIDs implements repair.TopicFinder. It sends its own request, because kadm may use cached metadata.
 func (s *source) TopicIDs(ctx context.Context, topics []string) (cluster string, ids map[string]string, _ error) {
+	return topicIDs(ctx, s.producer, topics)
+}
+
+func topicIDs(
+	ctx context.Context, client kmsg.Requestor, topics []string,
+) (cluster string, ids map[string]string, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, staleTimeout)
 	defer cancel()
 	req := kmsg.NewPtrMetadataRequest()
 	for _, name := range topics {
 		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
 	}
-	resp, err := req.RequestWith(ctx, s.producer)
+	resp, err := req.RequestWith(ctx, client)
 	if err != nil {
 		return "", nil, err
 	}

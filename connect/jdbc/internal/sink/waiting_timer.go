@@ -7,6 +7,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/jdbc/internal/database"
+	"ottla.dev/ottla/internal/client/repair"
 )
 
 // The pause between the retries of an idle task doubles within these limits.
@@ -43,6 +44,9 @@ func newRetryingSink(ctx context.Context, s *sink) *retryingSink {
 			r.retryWaiting(ctx)
 			r.schedule(min(2*r.pause, maxRetryPause))
 		}
+	}
+	if reporter, ok := s.task.(repair.TargetReporter); ok && s.replica {
+		go r.watchTarget(ctx, reporter)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
