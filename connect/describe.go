@@ -17,4 +17,17 @@ type CapturedTable struct {
 	// Skipped is why the connector leaves the table out although its filters select it, with the remedy, or "".
 	// Such a table may have no Key and no Row.
 	Skipped string
+
+	// Unqualified is the schema of the table that the database finds by the name Table alone, or "".
+	Unqualified string
+	Comparisons []ColumnRule
+}
+
+// A ColumnRule is a column whose values are text in the change events, but which its database does not compare by the
+// bytes of that text.
+type ColumnRule struct {
+	Column string
+	Rule   string // such as "the type citext"
+	// OnlyOrder means that values are equal only if their bytes are.
+	OnlyOrder bool
 }

@@ -9,7 +9,7 @@ import (
 func TestCopyOfANewEmptyTableIsPending(t *testing.T) {
 	suite.Slow(t)
 	c := newCopyRig(t, "CREATE TABLE t (id int PRIMARY KEY)")
-	c.expect(c.capture+c.to, "0")
+	c.expect(c.capture+c.to+"--set ottla.new.tables=wait", "0")
 	c.pg.Exec("shop", "CREATE TABLE later (id int PRIMARY KEY)")
 	c.await("ottla connect progress shop", "2 tables: 1 pending, 1 current")
 	c.expect("ottla connect verify shop", "3", "public.later\tlimited", "public.later was not compared", "with --to")

@@ -101,5 +101,8 @@ func (s *settings) describeOne(c *conn, definitions *ddl.Catalog, id cdc.TableID
 	// The row count in the information schema is an estimate, which cannot show that a table is empty.
 	first, err := c.query("SELECT 1 FROM " + ddl.QuoteTable(id) + " LIMIT 1")
 	d = connect.CapturedTable{Key: t.Key, Row: t.Value, Empty: len(first) == 0}
+	if err == nil {
+		d.Comparisons, err = c.comparisons(id, t.Value)
+	}
 	return d, err
 }

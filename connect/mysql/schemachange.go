@@ -187,6 +187,9 @@ func (s *stream) rewind(change ddl.Change) {
 // cannot be applied is an error only if it concerns a captured table, and skip.unparseable.ddl is off.
 func (t *task) apply(ctx context.Context, statement ddl.Statement) ([]ddl.Change, error) {
 	changes, failure := t.catalog.Apply(statement)
+	if slices.ContainsFunc(changes, func(c ddl.Change) bool { return c.ID.Name != "" && t.captures(c.ID) }) {
+		t.emitter.Redefined()
+	}
 	switch {
 	case failure == nil:
 		t.skipChanged(changes)

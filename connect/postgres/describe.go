@@ -75,6 +75,10 @@ func (c *catalog) describeTables(ctx context.Context, s *settings) (all []connec
 	if err != nil {
 		return nil, err
 	}
+	rules, err := c.readRules(ctx, tables)
+	if err != nil {
+		return nil, err
+	}
 	var ids []cdc.TableID
 	for _, info := range tables {
 		t, err := c.schemasOf(ctx, s, info.id, srv.definitions[info.oid])
@@ -83,6 +87,10 @@ func (c *catalog) describeTables(ctx context.Context, s *settings) (all []connec
 		}
 		d := s.outline(info)
 		d.Row = t.Value
+		d.Unqualified = rules.schemaOf[d.Table]
+		if d.Comparisons, err = c.comparisons(ctx, rules, srv.definitions[info.oid], t.Value); err != nil {
+			return nil, fmt.Errorf("table %s: %w", info.id, err)
+		}
 		d.Empty = found[info.oid].empty
 		if r.uniqueKey(info) != nil {
 			d.Key = t.Key
@@ -120,14 +128,23 @@ func (s *settings) outline(info tableInfo) connect.CapturedTable {
 }
 
 func (c *catalog) readContents(ctx context.Context, s *settings, tables []tableInfo) (map[uint32]contents, error) {
+	hasRecords, inBackground := cdc.InBackground(c.env)
+	batchSize := tablesPerQuery
+	if inBackground {
+		batchSize = 1
+	}
 	var queries []string
 	for _, t := range tables {
+		// The topic of another name may have a suffix, which is not known yet.
+		if s.SpellsOut(t.id) && hasRecords(s.Topic(t.id.Namespace, t.id.Name)) {
+			continue
+		}
 		if t.readable || !s.SkipsUnfit { // a table that has lost its grant since its snapshot is still captured
 			queries = append(queries, fmt.Sprintf(contentsQuery, t.oid, publishedName(t), estimateOf(t)))
 		}
 	}
 	found := map[uint32]contents{}
-	for batch := range slices.Chunk(queries, tablesPerQuery) {
+	for batch := range slices.Chunk(queries, batchSize) {
 		err := c.with(ctx, func(conn *pgx.Conn) error {
 			var oid uint32
 			var row contents

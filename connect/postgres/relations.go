@@ -208,6 +208,10 @@ func (s *stream) sync(ctx context.Context, reached lsn) {
 	for _, t := range catalogSync.server.tables {
 		s.noteName(t.oid, t.id)
 	}
+	if sum := catalogSync.server.fingerprint(); sum != s.fingerprint {
+		s.fingerprint = sum
+		s.emitter.Redefined()
+	}
 	old := s.position.topicMap
 	s.position.topicMap = catalogSync.sync(old)
 	s.reconcile(ctx, catalogSync.server, old)

@@ -34,6 +34,7 @@ type task struct {
 	rewound    bool          // see cdc.Repairs.FollowsRewind
 
 	pendingCatalog *server // a review's catalog, until the stream has caught up with it
+	fingerprint    uint64  // of the last catalog that the stream has caught up with
 	fromStandby    bool    // the server's timeline can change without a new connection
 	withInserts    bool    // the stream also subscribes to the insert publication
 	findsTables    bool    // the task must publish new tables, so it reviews the catalog more often

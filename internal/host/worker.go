@@ -9,12 +9,17 @@ import (
 	"net/url"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/client/httpauth"
+	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/sql"
+	"ottla.dev/ottla/internal/sql/session"
 	"ottla.dev/ottla/internal/sys/build"
 	"ottla.dev/ottla/internal/worker"
 )
@@ -89,6 +94,7 @@ func (p Program) StartWorker(ctx context.Context, raw Properties, l Launch) (*Se
 				Iceberg:    SupervisedCatalog{tables},
 				Registry:   l.localRegistryFor(props).route(),
 
+				DeclareTables: declareCaptured,
 				ClientOptions: l.stateOptions(props),
 				Owners:        owners,
 				IsAnonymous:   anonymousCheck(l.node, props),
@@ -102,6 +108,19 @@ func (p Program) StartWorker(ctx context.Context, raw Properties, l Launch) (*Se
 	started.iceberg = own
 	started.files = files
 	return started, nil
+}
+
+// declareCaptured is worker.Config.DeclareTables.
+func declareCaptured(ctx context.Context, connect func(...kgo.Opt) (*kgo.Client, error), c restclient.Capture) error {
+	const requestTimeout = 30 * time.Second
+	s := &session.Session{Connect: connect, Timeout: requestTimeout}
+	declared, err := s.DeclareCaptured(ctx, c, sql.Options{}, nil)
+	for _, t := range declared {
+		if t.Err != nil && err == nil {
+			err = fmt.Errorf("%s: %w", t.Source.Name, t.Err)
+		}
+	}
+	return err
 }
 
 // defaultFiles returns the directory that connectors may use although no property names it, or "".

@@ -274,11 +274,13 @@ func (b *binder) selectList(s scope, list []syntax.Item) (all items) {
 			b.fail(e.Span, "* needs a table in FROM")
 		case e.Name.Text == "":
 			all = append(all, itemsOf(s.outputs(), e.Span)...)
-		case len(s.table(e.Name)) == 0:
+		case len(s.tableOfStar(e)) == 0:
 			b.failAs(sqlstate.UndefinedTable, e.Name.Span,
 				"unknown table %q: only a table can precede .*; name the members of an object one by one", e.Name.Text)
 		default:
-			all = append(all, itemsOf(s.table(e.Name).outputs(), e.Span)...)
+			table := s.tableOfStar(e)
+			b.checkOneSchema(table, e.Name)
+			all = append(all, itemsOf(table.outputs(), e.Span)...)
 		}
 		b.limitColumns(it.Expr.Span, len(all))
 	}

@@ -82,7 +82,7 @@ func (b *binder) namedTable(t *syntax.Table, visible *with) (node, relation) {
 			suggest(t.Name.Text, b.system.catalog().RelationNames(t.Schema)))
 		return &single{}, relation{}
 	}
-	return b.withSampledColumns(b.topic(t.Name, visible))
+	return b.withSampledColumns(b.topic(t.Qualifiers, t.Name, visible))
 }
 
 // systemRelation returns the relation of the catalog that a name means, or nil. Without a schema, a topic or table
@@ -144,7 +144,8 @@ func isFunctionRelation(t *syntax.Table) bool {
 }
 
 // withoutSchema returns table.column for public.table.column, and otherwise nil. The parser leaves that to the
-// binder, because public may also be a field.
+// binder, because public may also be a field. In archive.orders.id, the table gets the name "archive.orders", because a
+// subquery can have public.orders in its scope too.
 func (b *binder) withoutSchema(s scope, e *syntax.Expr) *syntax.Expr {
 	if e.Kind != syntax.Member || e.Args[0].Kind != syntax.Member {
 		return nil
@@ -154,15 +155,18 @@ func (b *binder) withoutSchema(s scope, e *syntax.Expr) *syntax.Expr {
 	// dbt writes every table with its database, as in ottla.public.table.column.
 	inDatabase := schema.Kind == syntax.Member && schema.Args[0].Kind == syntax.Column &&
 		schema.Args[0].Name.Folded() == syntax.Database
-	if schema.Kind != syntax.Column && !inDatabase || schema.Name.Folded() != syntax.PublicSchema {
+	if schema.Kind != syntax.Column && !inDatabase {
 		return nil
 	}
-	// Without such a table, public.a.b is a path into a field named public.
-	if !slices.ContainsFunc(b.scopes(s), func(s scope) bool { return len(s.table(table.Name)) > 0 }) {
-		return nil
+	visible := slices.Concat(b.scopes(s)...)
+	name := table.Name
+	if found := visible.inSchema(schema.Name.Text, name.Text); len(found) > 0 {
+		name = syntax.Name{Span: name.Span, Text: found[0].qualified, Quoted: true}
+	} else if schema.Name.Folded() != syntax.PublicSchema || len(visible.table(name)) == 0 {
+		return nil // without such a table, public.a.b is a path into a field named public
 	}
 	short := *e
-	short.Args = []*syntax.Expr{{Span: table.Span, Kind: syntax.Column, Name: table.Name}}
+	short.Args = []*syntax.Expr{{Span: table.Span, Kind: syntax.Column, Name: name}}
 	return &short
 }
 

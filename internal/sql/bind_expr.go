@@ -99,6 +99,7 @@ func (b *binder) expr(s scope, e *syntax.Expr) *expr {
 		// In a.b, a is a table if there is one of that name, and otherwise a column with the member b.
 		if first := e.Args[0]; first.Kind == syntax.Column {
 			if table := s.table(first.Name); len(table) > 0 {
+				b.checkOneSchema(table, first.Name)
 				return b.resolve(table, e.Name, e.Span)
 			}
 			// In FROM orders o JOIN …, orders.id would otherwise be reported as an ambiguous field named orders.

@@ -53,7 +53,10 @@ func (b *binder) from(t *syntax.Table, visible *with) (node, scope) {
 	default:
 		n, r = b.namedTable(t, visible)
 	}
-	r.name = cmp.Or(t.Alias.Text, r.name)
+	if t.Alias.Text != "" {
+		r.name = t.Alias.Text
+		r.qualified = ""
+	}
 	r.outputs = b.rename(r.outputs, t.Columns)
 	return n, scope{r}
 }
@@ -73,7 +76,7 @@ func (b *binder) rename(outputs []output, names []syntax.Name) []output {
 
 // topic binds a name in FROM: a query in WITH if there is one, or else a view or declared table, or else a
 // topic.
-func (b *binder) topic(name syntax.Name, visible *with) (node, relation) {
+func (b *binder) topic(qualifiers []syntax.Name, name syntax.Name, visible *with) (node, relation) {
 	var queries []*with
 	for w := visible; w != nil; w = w.outer {
 		queries = append(queries, w)
@@ -98,24 +101,32 @@ func (b *binder) topic(name syntax.Name, visible *with) (node, relation) {
 		}
 	}
 
-	current := b.currentName(name, tables)
-	found := b.topicNamed(current, all)
+	var found string
+	if current := b.currentName(qualifiers, name, tables); current != "" {
+		found = b.topicNamed(syntax.Name{Span: name.Span, Text: current, Quoted: true}, all)
+	} else {
+		found = b.relationNamed(qualifiers, name, all, tables)
+	}
+	written := writtenName(qualifiers, name)
 	if i := slices.IndexFunc(tables, func(t Table) bool { return t.Name == found }); i >= 0 {
 		if strings.EqualFold(found, name.Text) {
-			b.noteReference(found, tables[i])
+			b.noteReference(found, written, tables[i])
 		} else { // the statement has the name from before a rename
-			b.noteReference(name.Text, tables[i])
+			b.noteReference(name.Text, written, tables[i])
 		}
 		// Only a plain view has a statement. It has no topic, so its query is planned in place.
 		if tables[i].Statement != "" {
 			return b.plainView(tables[i], name)
 		}
 		n, r := b.table(tables[i], name)
+		if tables[i].Origin != nil {
+			r.qualified = qualifiedName(qualifiers, name, tables[i].Origin)
+		}
 		noteViewKey(n, tables[i], r.outputs)
 		b.noteKey(n, tables[i], r.scan)
 		return n, r
 	}
-	b.noteReference(found, Table{})
+	b.noteReference(found, written, Table{})
 	// A user who may not read the catalog gets no definitions, but the records still show whether the topic belongs to
 	// a view.
 	if b.hiddenView != nil && b.err == nil {

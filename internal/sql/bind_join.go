@@ -151,7 +151,11 @@ func (b *binder) afterJoin(j *join) node {
 // extend appends relations to a scope, and rejects a table name that occurs twice.
 func (b *binder) extend(s, more scope, at syntax.Span) scope {
 	for _, r := range more {
-		if r.name != "" && slices.ContainsFunc(s, func(o relation) bool { return o.name == r.name }) {
+		// As in PostgreSQL, public.orders and archive.orders need no aliases, because their schemas tell them apart.
+		clashes := func(o relation) bool {
+			return o.name == r.name && (o.qualified == "" || r.qualified == "" || o.qualified == r.qualified)
+		}
+		if r.name != "" && slices.ContainsFunc(s, clashes) {
 			b.failAs(sqlstate.DuplicateAlias, at, "table name %q is used twice; give each table its own alias", r.name)
 		}
 	}

@@ -1,6 +1,7 @@
 package sql
 
 import (
+	"cmp"
 	"slices"
 
 	"ottla.dev/ottla/internal/sql/syntax"
@@ -32,6 +33,9 @@ func (b *binder) union(q *syntax.Query, visible *with) plan {
 				u.columns = append(u.columns, o.col)
 			}
 		}
+		for j, e := range exprs[:min(len(exprs), len(u.columns))] {
+			u.columns[j].rule = cmp.Or(u.columns[j].rule, e.rule())
+		}
 		// The * of a topic is a single column that holds the whole record, so it can only be paired with another *.
 		if !slices.EqualFunc(outputs, p.outputs, func(a, b output) bool { return a.star == b.star }) {
 			b.fail(part.Span, "each part of a %s must have the same number of columns, and * in the same places",
@@ -44,6 +48,7 @@ func (b *binder) union(q *syntax.Query, visible *with) plan {
 	// Let an enclosing query read payload.id from a * whose records have Kafka Connect's envelope.
 	b.passEnvelopes(u, outputs)
 	if q.Operation != syntax.Union && b.err == nil {
+		b.noteEquality(itemsOf(outputs, q.Span).exprs()...)
 		return b.intersect(q, u, outputs)
 	}
 	if !q.Distinct {

@@ -21,6 +21,9 @@ type Reference struct {
 	Revision int64  `json:"revision,omitempty"` // see Table.Revision
 	// Indirect means that the name is not in the reader's statement, but in a plain view that the statement uses.
 	Indirect bool `json:"indirect,omitempty"`
+	// Written is the name in the statement, with its schema, if the input is a captured table. Earlier releases do not
+	// set it.
+	Written string `json:"written,omitempty"`
 }
 
 // statementText is the text that the spans of a plan refer to. Error messages and EXPLAIN quote expressions by their
@@ -31,6 +34,7 @@ type statementText struct {
 	end        int                         // of the statement, or of the last view that has been appended
 	plainViews map[string]syntax.Statement // by Table.ID
 	references []Reference
+	warnings   []string
 }
 
 // binderOf returns a binder that can only check a statement and report errors with positions. newQuery completes it for
@@ -64,15 +68,33 @@ func (t *statementText) parseView(view Table) (syntax.Statement, error) {
 
 // currentName follows a rename. dbt renames the view a to a__dbt_backup and creates a new a; as in PostgreSQL, a view
 // whose statement has FROM a then still reads the old one.
-func (b *binder) currentName(name syntax.Name, tables []Table) syntax.Name {
-	for _, ref := range named(b.knownNames, name, func(r Reference) string { return r.Name }) {
+// It returns "" if the name is not known from the statement's creation.
+func (b *binder) currentName(qualifiers []syntax.Name, name syntax.Name, tables []Table) string {
+	for _, ref := range referencesAs(b.knownNames, qualifiers, name) {
 		i := slices.IndexFunc(tables, func(t Table) bool { return t.ID == ref.ID })
 		// An indirect reference is a name in another view's statement, where the same name may mean another table.
 		if i >= 0 && ref.ID != "" && !ref.Indirect {
-			return syntax.Name{Span: name.Span, Text: tables[i].Name, Quoted: true}
+			return tables[i].Name
 		}
 	}
-	return name
+	return ""
+}
+
+// referencesAs returns the references that a name in their statement stands for.
+func referencesAs(reads []Reference, qualifiers []syntax.Name, name syntax.Name) []Reference {
+	written := writtenName(qualifiers, name)
+	var exact, unqualified []Reference
+	for _, r := range reads {
+		if r.Written == written {
+			exact = append(exact, r)
+		} else if r.Written == "" {
+			unqualified = append(unqualified, r)
+		}
+	}
+	if exact != nil || len(qualifiers) > 0 && !isPublic(qualifiers) {
+		return exact
+	}
+	return named(unqualified, name, func(r Reference) string { return r.Name })
 }
 
 // WithCurrentNames returns a stored statement with the names that its inputs have now, so that it means the same
@@ -86,8 +108,8 @@ func WithCurrentNames(statement string, reads []Reference, nameOf func(id string
 	if err != nil { // a newer release has written the statement
 		return statement
 	}
-	return s.WithRenamedTables(func(name syntax.Name) string {
-		for _, ref := range named(reads, name, func(r Reference) string { return r.Name }) {
+	return s.WithRenamedTables(func(qualifiers []syntax.Name, name syntax.Name) string {
+		for _, ref := range referencesAs(reads, qualifiers, name) {
 			if isRenamed(ref) {
 				return nameOf(ref.ID)
 			}
@@ -97,8 +119,12 @@ func WithCurrentNames(statement string, reads []Reference, nameOf func(id string
 }
 
 // noteReference records that a name in FROM means t.
-func (b *binder) noteReference(name string, t Table) {
+func (b *binder) noteReference(name, written string, t Table) {
 	ref := Reference{Name: name, ID: t.ID, Revision: t.Revision, Indirect: len(b.openViews) > 0}
+	if t.Origin != nil {
+		ref.Name = t.Name
+		ref.Written = written
+	}
 	if !slices.Contains(b.references, ref) {
 		b.references = append(b.references, ref)
 	}

@@ -45,7 +45,7 @@ func (c *correlation) parameter(v *expr, reference *syntax.Expr) *expr {
 	i := slices.IndexFunc(c.values, v.equal)
 	if i < 0 {
 		i = len(c.values)
-		c.parameters = append(c.parameters, &column{owner: noOwner, typ: v.typ})
+		c.parameters = append(c.parameters, &column{owner: noOwner, typ: v.typ, rule: v.rule()})
 		c.values = append(c.values, v)
 		c.references = append(c.references, nil)
 	}

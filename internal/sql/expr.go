@@ -19,10 +19,11 @@ type column struct {
 	owner int    // the ID of that node
 	label string // its name in a late row, unless it is the column of a scan
 
-	// These four are for planning, and not part of stored plans.
+	// These five are for planning, and not part of stored plans.
 	typ     value.Type
 	schemas versions
-	literal *expr // the literal that the column selects, whose type a UNION may still decide
+	rule    *ForeignRule // see bind_comparison.go
+	literal *expr        // the literal that the column selects, whose type a UNION may still decide
 	// envelope is set for a * above a UNION or DISTINCT, to read Kafka Connect's envelope; see bind_envelope.go.
 	envelope envelopeReader
 

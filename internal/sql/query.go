@@ -105,6 +105,7 @@ type Column struct {
 // Query is a statement that is ready to run once.
 type Query struct {
 	Columns []Column
+	Rules   map[string]*ForeignRule // by column; see Table.Rules
 	// Retracts reports whether rows of the result may be retracted.
 	Retracts bool
 	// Target is the topic that the statement writes, or "".
@@ -237,6 +238,11 @@ func (q *Query) prepare(ctx context.Context, b *binder, s syntax.Statement) erro
 	if b.err != nil {
 		return b.err
 	}
+	for _, text := range b.warnings {
+		if o.Warn != nil {
+			o.Warn(text)
+		}
+	}
 	if o.Session.Typed && o.Catalog != nil && (s.Kind == syntax.CreateView || s.Kind == syntax.Insert) {
 		b.warnOfDivisions(ctx, o)
 	}
@@ -343,6 +349,7 @@ func (q *Query) finish(b *binder, s syntax.Statement, outputs []output) {
 		exprs = append(exprs, ref(out.col, b.querySpan))
 	}
 	q.Columns = resultColumns(outputs)
+	q.Rules = rulesOf(outputs)
 	if d := b.destination; d != nil && d.table != nil {
 		q.assignment = newAssignment(d.table, q.Columns, b.zone)
 		q.Columns = q.assignment.columns

@@ -22,11 +22,13 @@ type output struct {
 
 // relation is an item in FROM.
 type relation struct {
-	name    string // "" if it has none
-	outputs []output
-	scan    *scan    // nil unless it has pseudo-columns
-	hidden  []output // the columns of a system catalog that * leaves out
-	scalar  bool     // it is a function with one column, to which the relation's name also refers
+	name string // "" if it has none
+	// qualified is the name of a captured table with its schema, unless the table has an alias.
+	qualified string
+	outputs   []output
+	scan      *scan    // nil unless it has pseudo-columns
+	hidden    []output // the columns of a system catalog that * leaves out
+	scalar    bool     // it is a function with one column, to which the relation's name also refers
 	// unlisted is the record of a topic whose outputs come from a sample. Other names are its fields.
 	unlisted *column
 	// marker is set if an outer join can leave the relation out. It returns a column that is NULL exactly then.
@@ -59,6 +61,9 @@ func named[T any](all []T, name syntax.Name, nameOf func(T) string) (found []T) 
 // table returns copies of the relations with a name, as the scope for a qualified column.
 func (s scope) table(name syntax.Name) scope {
 	found := named(s, name, func(r relation) string { return r.name })
+	if len(found) == 0 && name.Quoted { // see withoutSchema
+		found = named(s, name, func(r relation) string { return r.qualified })
+	}
 	for i := range found {
 		found[i].covered = false
 	}

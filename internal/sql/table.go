@@ -58,6 +58,13 @@ type Table struct {
 	Statement string      `json:"-"`
 	Reads     []Reference `json:"-"`
 
+	// Origin is set for a table of change events whose table in the database is known.
+	Origin *Origin `json:"-"`
+	// KeepsName means that a user has chosen the name, which then stays even if it means another table in the database.
+	KeepsName bool `json:"-"`
+	// Rules has the columns of a materialized view whose text a captured database compares in its own way.
+	Rules map[string]*ForeignRule `json:"-"`
+
 	// Current sets these from the newest schema. filled names the columns with a default or NOT NULL, and offsetless
 	// the timetz columns, whose change events lack the zone's offset.
 	filled, offsetless []string

@@ -47,10 +47,13 @@ func (b *binder) table(t Table, name syntax.Name) (node, relation) {
 	for _, c := range t.Columns {
 		// Only the columns of a declared table have a Type, so this is a column of a view.
 		if c.Type == "" {
-			r.outputs = append(r.outputs, output{c.Name, viewColumn(s, t, c), c.Star})
+			col := viewColumn(s, t, c)
+			col.rule = t.ruleOf(c.Name)
+			r.outputs = append(r.outputs, output{c.Name, col, c.Star})
 			continue
 		}
 		col := p.compute(b.declaredColumn(s, t, c))
+		col.rule = t.ruleOf(c.Name)
 		r.outputs = append(r.outputs, output{c.Name, col, false})
 		if slices.Contains(t.PrimaryKey, c.Name) {
 			keys = append(keys, ref(col, name.Span))

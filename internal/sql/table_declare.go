@@ -330,10 +330,3 @@ func (l *textLengths) add(v value.Value) {
 	l.vary = l.vary || length != l.first
 	l.padded = l.padded || strings.HasSuffix(v.S, " ")
 }
-
-// Named returns the element of all that the statement's name refers to: a topic, a view or a declared table.
-func Named(s syntax.Statement, all []string) (string, error) {
-	b := binderOf(s)
-	name := b.topicNamed(s.Name, all)
-	return name, b.err
-}

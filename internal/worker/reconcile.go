@@ -248,6 +248,7 @@ func (w *Worker) attempt(c store.Connector, u store.Unit, g goal) func(context.C
 			return waitingRequests(now)
 		}
 		r.onRequest = w.onTaskRequest
+		r.watchTables = w.watchTables
 		return r.runTask(ctx, owner, c.Tasks[u.Task], confirm, fenced)
 	}
 }

@@ -68,6 +68,10 @@ func newCapturedTable(t connect.CapturedTable) (out CapturedTable, err error) {
 	out = CapturedTable{
 		Name: t.Name, Topic: t.Topic, Empty: t.Empty, KeepHistory: t.KeepHistory,
 		Database: t.Database, Schema: t.Schema, Table: t.Table, Rows: t.Rows, Skipped: t.Skipped,
+		Unqualified: t.Unqualified,
+	}
+	for _, c := range t.Comparisons {
+		out.Comparisons = append(out.Comparisons, restclient.Comparison(c))
 	}
 	if t.Key != nil {
 		out.Key, err = convert.AppendJSONSchema(nil, t.Key)

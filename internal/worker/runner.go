@@ -49,6 +49,8 @@ type runner struct {
 	lastSkip int64
 	// onRequest handles the requests that the source does not handle itself. It is nil outside a group.
 	onRequest func(context.Context, *prepared, *task.Capture, store.TaskRequest)
+	// watchTables is Worker.watchTables. It is nil outside a group.
+	watchTables func(context.Context, *runner, *prepared, <-chan struct{})
 
 	mu           sync.Mutex
 	state        string
@@ -56,6 +58,7 @@ type runner struct {
 	trace        string
 	details      store.Details // only the members about failures and finishing
 	warnings     []string
+	tableWarning string              // of the tableWatch, or ""
 	redact       func(string) string // removes the secrets of the latest attempt's config
 }
 
@@ -203,6 +206,14 @@ func (r *runner) healthy() {
 	}
 }
 
+// setTableWarning replaces the warning about new tables. An empty text removes it.
+func (r *runner) setTableWarning(text string) {
+	defer r.notify()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.tableWarning = text
+}
+
 // status combines the meter's values with the runner's own. The meter holds texts as the connector
 // wrote them, so they are redacted here.
 func (r *runner) status() store.State {
@@ -216,6 +227,9 @@ func (r *runner) status() store.State {
 	d.LastError = fmt.Sprintf("%.*s", maxDetail, r.redact(d.LastError))
 	d.Activity = r.redact(d.Activity)
 	d.Warnings = slices.Concat(r.warnings, d.Warnings)
+	if r.tableWarning != "" {
+		d.Warnings = append(d.Warnings, r.tableWarning)
+	}
 	for i := range d.Warnings {
 		d.Warnings[i] = r.redact(d.Warnings[i])
 	}
@@ -297,6 +311,9 @@ func (r *runner) runPrepared(
 		cfg.OnRequest = func(ctx context.Context, c *task.Capture, sent store.TaskRequest) {
 			onRequest(ctx, p, c, sent)
 		}
+	}
+	if watch := r.watchTables; watch != nil && p.WatchesTables() {
+		cfg.WatchTables = func(ctx context.Context, changed <-chan struct{}) { watch(ctx, r, p, changed) }
 	}
 	for kind, c := range map[string]*task.Client{
 		"producer": &cfg.Producer, "consumer": &cfg.Consumer, "admin": &cfg.Admin,

@@ -59,6 +59,8 @@ type Config struct {
 	Registry RegistryRoute
 	// Iceberg is the catalog for Iceberg sinks that configure no catalog. It may be nil.
 	Iceberg Catalog
+	// DeclareTables gives the new tables of a change capture their SQL tables. It may be nil.
+	DeclareTables DeclareFunc
 	// Waiting, unless it is nil, receives each error after which a Worker retries to create its topics or to
 	// join its group.
 	Waiting func(error)

@@ -29,8 +29,8 @@ type storedTable struct {
 	Name      string `json:"table"`
 }
 
-// spellsOut reports whether a table's name appears unchanged and unambiguously in its topic's name.
-func (s *Settings) spellsOut(id TableID) bool {
+// SpellsOut reports whether a table's name appears unchanged and unambiguously in its topic's name.
+func (s *Settings) SpellsOut(id TableID) bool {
 	whole := strings.Join([]string{s.Prefix, id.Namespace, id.Name}, s.delimiter)
 	return s.Topic(id.Namespace, id.Name) == whole && !strings.Contains(id.Namespace, s.delimiter)
 }
@@ -66,7 +66,7 @@ func (e *Emitter) ClaimTopics(tables []TableID) error {
 	clear(e.topics.candidates)
 	var others []TableID
 	for _, id := range tables {
-		if !e.settings.spellsOut(id) {
+		if !e.settings.SpellsOut(id) {
 			others = append(others, id)
 		} else if err := e.claimTopic(id); err != nil {
 			return err
@@ -94,6 +94,7 @@ func (e *Emitter) claimTopic(id TableID) error {
 	if !seen {
 		other = e.assignTopic(id)
 		e.topics.claimed[id] = other
+		e.Redefined()
 	}
 	r := e.Repairs
 	if other == id || r.Suspended(id) {
@@ -127,7 +128,7 @@ func (e *Emitter) assignTopic(id TableID) TableID {
 		return candidates[slices.IndexFunc(candidates, func(candidate TableID) bool { return candidate != id })]
 	}
 	e.topics.owners[topic] = id
-	if r := e.Repairs; r.state.Strict && !e.settings.spellsOut(id) && len(r.state.Owners) < maxStoredTables {
+	if r := e.Repairs; r.state.Strict && !e.settings.SpellsOut(id) && len(r.state.Owners) < maxStoredTables {
 		r.state.Owners = append(r.state.Owners, storedTable(id))
 		r.changed()
 	}

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/client/repair"
 )
 
 // Connector.Describe lists the captured tables and their topics without running a task. A topic does not always follow
@@ -29,6 +30,24 @@ func StoredOffsets(ctx context.Context, env connect.Env) ([]json.RawMessage, err
 		return nil, fmt.Errorf("cannot read the connector's offsets: %w", err)
 	}
 	return offsets, nil
+}
+
+// InBackground reports whether the worker describes the tables by itself, while applications may be migrating them.
+// The description must then hold no lock on one table while it waits for another, or else the database might end a
+// deadlock by aborting the migration. It may report a table as not empty if hasRecords is true for its topic.
+func InBackground(env connect.Env) (hasRecords func(topic string) bool, ok bool) {
+	host, ok := env.Host.(interface{ HasRecords(topic string) bool })
+	if !ok {
+		return func(string) bool { return false }, false
+	}
+	return host.HasRecords, true
+}
+
+// Redefined reports to the worker that tables may have been created or altered, so that it describes them again.
+func (e *Emitter) Redefined() {
+	if worker, ok := e.task.(repair.TableWatcher); ok && e.Repairs.streaming {
+		worker.TablesChanged()
+	}
 }
 
 // AssignTopics gives described tables the topics that the connector's task would give them, which may have a suffix.

@@ -47,7 +47,10 @@ func (r *Repairs) Poll(ctx context.Context, db Database) error {
 		return nil
 	}
 	r.polled = now
-	r.streaming = true
+	if !r.streaming {
+		r.streaming = true
+		r.emitter.Redefined()
+	}
 	if err := r.checkTopics(ctx, db); err != nil {
 		return err
 	}

@@ -275,7 +275,7 @@ func (c *captureCommand) run(ctx context.Context) error {
 	}
 	var sqlNames []string
 	if !c.noSQL {
-		sqlNames = c.createSQLTables(ctx)
+		sqlNames = c.createSQLTables(ctx, missing)
 	}
 	if c.sink != nil {
 		return c.finishCopy(ctx)

@@ -42,6 +42,7 @@ func (c *captureCommand) newConfig(hide bool) map[string]string {
 	if c.isWide() {
 		config[skipUnfitProperty] = "true"
 	}
+	c.configureSQL(config)
 	return overridden(config, c.chosen)
 }
 

@@ -64,6 +64,12 @@ type Users interface {
 	Report(tables []connectstatus.Table, requests []connectstatus.Request)
 }
 
+// A TableWatcher is a worker that gives new tables their topics, SQL tables and copies.
+type TableWatcher interface {
+	// TablesChanged returns at once. A source calls it when it starts to stream, and after changes of definitions.
+	TablesChanged()
+}
+
 // Request is a user's request to read tables again.
 type Request struct {
 	ID     string

@@ -57,6 +57,8 @@ type CapturedTable struct {
 	Table       string          `json:"table,omitempty"`
 	Rows        int64           `json:"rows,omitempty"`    // an estimate
 	Skipped     string          `json:"skipped,omitempty"` // why the table is not captured, with the remedy
+	Unqualified string          `json:"unqualified,omitempty"`
+	Comparisons []Comparison    `json:"comparisons,omitempty"`
 }
 
 // Validation is a worker's verdict on a config.

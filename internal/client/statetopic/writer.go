@@ -273,7 +273,7 @@ type Connect = func(...kgo.Opt) (*kgo.Client, error)
 
 // Append writes a record to the first partition of its topic, without fencing. It is for a record that does not depend
 // on the state, or whose readers resolve conflicts.
-func Append(ctx context.Context, connect Connect, r *kgo.Record) error {
+func Append(ctx context.Context, connect Connect, r *kgo.Record, more ...*kgo.Record) error {
 	// The topic may be so new that the first brokers that the client asks do not know it.
 	producer, err := connect(append(producerOptions(), kgo.UnknownTopicRetries(-1))...)
 	if err != nil {
@@ -281,7 +281,7 @@ func Append(ctx context.Context, connect Connect, r *kgo.Record) error {
 	}
 	defer producer.Close()
 	defer context.AfterFunc(ctx, producer.Close)() // an idempotent producer does not give up on a record that it has sent
-	err = Produce(ctx, producer, r)
+	err = Produce(ctx, producer, append([]*kgo.Record{r}, more...)...)
 	if err != nil && ctx.Err() != nil {
 		return fmt.Errorf("cannot write to topic %s: %w", r.Topic, ctx.Err())
 	}

@@ -74,13 +74,17 @@ type Entry struct {
 	// Outdated is why a materialized view needs REFRESH, or "". Catalog.Entries sets it.
 	Outdated string `json:"-"`
 
+	KeepsName bool                        `json:"keeps_name,omitempty"` // see sql.Table.KeepsName
+	Rules     map[string]*sql.ForeignRule `json:"rules,omitempty"`      // see sql.Table.Rules
+
 	Ownership Ownership `json:"-"` // the signature is in a header of the record
 
-	first int64 // the offset at which the reader first saw it
+	first      int64  // the offset at which the reader first saw it
+	storedName string // see StoredName
 }
 
 // Key returns the key of the entry's records.
-func (e *Entry) Key() string { return e.Name + "/" + e.ID }
+func (e *Entry) Key() string { return e.StoredName() + "/" + e.ID }
 
 // IsQuery reports whether runners run the entry. An entry of an unknown kind counts, so that it is reported as failed.
 func (e *Entry) IsQuery() bool { return e.Kind != Table && e.Kind != PlainView }
@@ -96,6 +100,7 @@ type storedEntry struct {
 
 func (e *Entry) encode() ([]byte, error) {
 	stored := storedEntry{Entry: *e, IsPlainView: e.Kind == PlainView}
+	stored.Name = e.StoredName()
 	if stored.IsPlainView {
 		stored.Kind = Table
 	}
@@ -122,8 +127,9 @@ type Catalog struct {
 	Gap *statetopic.Gap
 
 	byKey   map[string]Entry
-	removed map[string]bool   // the keys that have had a tombstone
-	dropped map[string][]byte // topic IDs by name; see IsLeftOver
+	removed map[string]bool        // the keys that have had a tombstone
+	dropped map[string][]byte      // topic IDs by name; see IsLeftOver
+	origins map[string]*sql.Origin // by topic
 }
 
 // Apply applies a record. An invalid one removes its key, and is returned as an error.
@@ -139,8 +145,9 @@ func (c *Catalog) Apply(r *kgo.Record) error {
 		c.byKey = map[string]Entry{}
 		c.removed = map[string]bool{}
 		c.dropped = map[string][]byte{}
+		c.origins = map[string]*sql.Origin{}
 	}
-	if c.applyDropped(r) {
+	if c.applyDropped(r) || c.applyOrigin(r) {
 		return nil
 	}
 	key := string(r.Key)
@@ -162,6 +169,8 @@ func (c *Catalog) Apply(r *kgo.Record) error {
 	e.Table.View = e.Kind == View
 	e.Table.ID = e.ID
 	e.Table.Revision = e.Revision
+	e.Table.KeepsName = e.KeepsName
+	e.Table.Rules = e.Rules
 	if e.IsPlainView {
 		e.Kind = PlainView
 		e.Table.Statement = e.Text
@@ -184,12 +193,18 @@ func (c *Catalog) Entries() []Entry {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.first, b.first))
 	})
 	all = slices.CompactFunc(all, func(a, b Entry) bool { return a.Name == b.Name })
+	defaults := c.addOrigins(all)
+	defaults.yieldNames(all)
 	dependencies := DependenciesOf(all)
 	for i := range all {
 		if all[i].Kind == View {
 			all[i].Outdated = dependencies.outdated(&all[i])
 		}
+		if len(defaults) > 0 && (all[i].Kind == View || all[i].Kind == PlainView) {
+			defaults.correctReads(&all[i], dependencies)
+		}
 	}
+	slices.SortStableFunc(all, func(a, b Entry) int { return cmp.Compare(a.Name, b.Name) }) // some have new names
 	return all
 }
 

@@ -48,6 +48,8 @@ func (d Dependencies) references(e *Entry) (refs []sql.Reference) {
 		}
 		if input.Kind == View || mentions(e.Text, input.Name) {
 			refs = append(refs, sql.Reference{Name: input.Name})
+		} else if o := input.Table.Origin; o != nil && mentions(e.Text, PlainName(o.Table)) { // see yieldNames
+			refs = append(refs, sql.Reference{Name: PlainName(o.Table), ID: input.ID})
 		}
 	}
 	return refs

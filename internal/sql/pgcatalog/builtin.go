@@ -175,7 +175,7 @@ type namedOID struct {
 	oid  int64
 }
 
-func schemas() []namedOID {
+func builtinSchemas() []namedOID {
 	return []namedOID{
 		{syntax.CatalogSchema, catalogSchemaOID},
 		{syntax.PublicSchema, publicSchemaOID},

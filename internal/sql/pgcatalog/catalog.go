@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"hash/crc32"
 	"slices"
+	"strings"
 	"sync"
 
 	"ottla.dev/ottla/internal/sql/syntax"
@@ -52,10 +53,11 @@ const (
 // class is a row of pg_class: a table, a relation of the catalog, or the index of a primary key.
 type class struct {
 	Table
-	schema  string
-	oid     int64
-	kind    string
-	indexed *class // the table of an index
+	schema    string
+	schemaOID int64 // 0 for a relation of the catalog
+	oid       int64
+	kind      string
+	indexed   *class // the table of an index
 }
 
 // Each table has a block of OIDs, which depends only on its name unless two names have the same hash. So all servers
@@ -87,18 +89,21 @@ func (t *class) key() (columns []Column, numbers []int64, err error) {
 }
 
 type classes struct {
-	all    []*class
-	byOID  map[int64]*class
-	byName map[qualifiedName]*class
+	all     []*class
+	schemas []namedOID
+	byOID   map[int64]*class
+	byName  map[qualifiedName]*class
 }
 
 func newClasses(system []*class, tables []Table, showsMaterialized bool) *classes {
-	c := &classes{byOID: map[int64]*class{}, byName: map[qualifiedName]*class{}}
+	c := &classes{schemas: builtinSchemas(), byOID: map[int64]*class{}, byName: map[qualifiedName]*class{}}
 	for _, relation := range system {
 		c.add(relation)
 	}
 	for _, t := range tables {
-		table := &class{Table: t, schema: syntax.PublicSchema, oid: c.freeOID(t.Name), kind: tableKind}
+		table := &class{Table: t, schema: cmp.Or(t.Schema, syntax.PublicSchema), kind: tableKind}
+		table.oid = c.freeOID(strings.TrimPrefix(table.schema+".", syntax.PublicSchema+".") + t.Name)
+		table.schemaOID = c.addSchema(table.schema)
 		switch {
 		case t.View != nil && !t.View.Materialized:
 			table.kind = viewKind
@@ -114,6 +119,20 @@ func newClasses(system []*class, tables []Table, showsMaterialized bool) *classe
 		}
 	}
 	return c
+}
+
+// addSchema returns the OID of a schema. The OID of a captured schema is like that of a table with its name.
+func (c *classes) addSchema(name string) int64 {
+	if oidNamed(c.schemas, name) == 0 {
+		c.schemas = append(c.schemas, namedOID{name, c.freeOID(name + ".")})
+	}
+	return oidNamed(c.schemas, name)
+}
+
+// schemas returns the built-in schemas even if the tables cannot be listed. A query of tables reports that error.
+func (c *Catalog) schemas() []namedOID {
+	classes, _ := c.classes()
+	return classes.schemas
 }
 
 func (c *classes) add(relation *class) {
@@ -141,11 +160,12 @@ func indexOf(table *class) *class {
 		return Description{Columns: columns}, err
 	}
 	return &class{
-		Table:   Table{Name: table.keyName(), Describe: describe},
-		schema:  table.schema,
-		oid:     table.oid + indexOffset,
-		kind:    indexKind,
-		indexed: table,
+		Table:     Table{Name: table.keyName(), Describe: describe},
+		schema:    table.schema,
+		schemaOID: table.schemaOID,
+		oid:       table.oid + indexOffset,
+		kind:      indexKind,
+		indexed:   table,
 	}
 }
 

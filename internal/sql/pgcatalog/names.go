@@ -95,7 +95,7 @@ func (c *Catalog) find(typeName, text string) (int64, error) {
 	case "regclass":
 		return c.findClass(parts[:len(parts)-1], name)
 	case "regnamespace":
-		return oidNamed(schemas(), name), nil
+		return oidNamed(c.schemas(), name), nil
 	case "regrole":
 		return oidNamed([]namedOID{{c.session.User, userOID}}, name), nil
 	}
@@ -153,7 +153,7 @@ func (c *Catalog) NameOf(t value.Type, oid int64) (string, error) {
 	case "regtype":
 		name = c.typeWithOID(oid).sqlName
 	case "regnamespace":
-		name = nameOfOID(schemas(), oid)
+		name = nameOfOID(c.schemas(), oid)
 	case "regrole":
 		name = nameOfOID([]namedOID{{c.quote(c.session.User), userOID}}, oid)
 	default:
@@ -178,10 +178,12 @@ func (c *Catalog) visibleName(t *class) string {
 	case t.isVisible():
 		return c.quote(t.Name)
 	}
-	return t.schema + "." + c.quote(t.Name)
+	return c.quote(t.schema) + "." + c.quote(t.Name)
 }
 
-func (t *class) isVisible() bool { return t.schema != syntax.InformationSchema }
+func (t *class) isVisible() bool {
+	return t.schema == syntax.PublicSchema || t.schema == syntax.CatalogSchema
+}
 
 // formatType returns the name of a type in SQL. The modifier is NULL or as Modifier returns it.
 func (c *Catalog) formatType(oid int64, modifier value.Value) string {
@@ -229,7 +231,7 @@ func (c *Catalog) columnList(columns []Column) string {
 func (c *Catalog) indexDefinition(t *class, key []Column, qualified bool) string {
 	table := c.quote(t.Name)
 	if qualified {
-		table = t.schema + "." + table
+		table = c.quote(t.schema) + "." + table
 	}
 	return fmt.Sprintf("CREATE UNIQUE INDEX %s ON %s USING btree (%s)", c.quote(t.keyName()), table, c.columnList(key))
 }

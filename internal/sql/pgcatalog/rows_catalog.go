@@ -1,8 +1,9 @@
 package pgcatalog
 
 import (
+	"cmp"
+
 	"ottla.dev/ottla/internal/data/value"
-	"ottla.dev/ottla/internal/sql/syntax"
 )
 
 // catalogContents returns the rows of a relation in pg_catalog. Those that it does not name are empty.
@@ -66,7 +67,7 @@ func (c *Catalog) constantRows(relation string) (rows []cells) {
 	const noLimit = -1
 	switch relation {
 	case "pg_namespace":
-		for _, schema := range schemas() {
+		for _, schema := range c.schemas() {
 			rows = append(rows, cells{"oid": schema.oid, "nspname": schema.name, "nspowner": userOID})
 		}
 	case "pg_collation":
@@ -111,7 +112,7 @@ func classRow(t *class) cells {
 	row := cells{
 		"oid":            t.oid,
 		"relname":        t.Name,
-		"relnamespace":   oidNamed(schemas(), t.schema),
+		"relnamespace":   cmp.Or(t.schemaOID, oidNamed(builtinSchemas(), t.schema)),
 		"relowner":       userOID,
 		"reltuples":      value.Real(notAnalyzed),
 		"relhasindex":    t.Keyed,
@@ -143,7 +144,7 @@ func (c *Catalog) tableRow(t *class) cells {
 
 // statisticsRow leaves all counters NULL, because Ottla does not have them.
 func statisticsRow(t *class) cells {
-	if t.kind != tableKind || t.schema != syntax.PublicSchema {
+	if t.kind != tableKind || t.schemaOID == 0 {
 		return nil
 	}
 	return cells{"relid": t.oid, "schemaname": t.schema, "relname": t.Name}
@@ -209,7 +210,7 @@ func (c *Catalog) indexListRows(t *class, key []Column, _ []int64) []cells {
 
 func constraintShared(t *class) cells {
 	return cells{
-		"oid": t.oid + constraintOffset, "conname": t.keyName(), "connamespace": publicSchemaOID, "contype": "p",
+		"oid": t.oid + constraintOffset, "conname": t.keyName(), "connamespace": t.schemaOID, "contype": "p",
 		"convalidated": true, "conrelid": t.oid, "conindid": t.oid + indexOffset, "confrelid": 0,
 		"confupdtype": " ", "confdeltype": " ", "confmatchtype": " ", "conislocal": true, "connoinherit": true,
 	}

@@ -38,7 +38,7 @@ func yesOrNo(yes bool) string {
 }
 
 func (c *Catalog) schemaRows() (rows []cells) {
-	for _, schema := range schemas() {
+	for _, schema := range c.schemas() {
 		rows = append(rows, cells{
 			"catalog_name": c.session.Database, "schema_name": schema.name, "schema_owner": c.session.User,
 		})

@@ -20,6 +20,8 @@ import (
 // Table is a topic, a declared table or a view that the user may describe.
 type Table struct {
 	Name string
+	// Schema and SQLName are set for a captured table, which may be listed with the name that it has in its database.
+	Schema, SQLName string
 	// Readable and Writable are the user's permissions on the topic.
 	Readable, Writable bool
 	// Keyed means that Describe may return a key.

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"context"
 
 	"ottla.dev/ottla/internal/data/sqlstate"
@@ -22,7 +23,7 @@ func (s *Session) Columns(ctx context.Context, name string, o sql.Options) (pgca
 		return none, err
 	}
 	for _, t := range tables {
-		if t.Name != name {
+		if cmp.Or(t.SQLName, t.Name) != name {
 			continue
 		}
 		d, err := t.Describe()

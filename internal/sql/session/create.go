@@ -101,6 +101,7 @@ func (c *call) queryEntry(s syntax.Statement, q *sql.Query) (_ catalog.Entry, er
 		return e, err
 	}
 	e.AwaitsFill = e.Kind == catalog.View
+	e.Rules = q.Rules
 	if c.options.Strict {
 		return e, errors.New(
 			"--strict is not supported for a persistent query, because one bad record would stop it for good; " +

@@ -56,7 +56,9 @@ func (c *call) createTable(ctx context.Context, s syntax.Statement) (string, err
 	if _, err := c.prepareCatalog(ctx); err != nil {
 		return "", err
 	}
-	if err := c.register(ctx, c.newEntry(catalog.Table, s, t)); err != nil {
+	e := c.newEntry(catalog.Table, s, t)
+	e.KeepsName = t.Format == sql.FormatDebezium
+	if err := c.register(ctx, e); err != nil {
 		return "", err
 	}
 	if t.Format == sql.FormatDebezium && !t.Partial {
@@ -102,66 +104,6 @@ func (c *call) inspectTable(ctx context.Context, s syntax.Statement, t sql.Table
 		return t, nil
 	}
 	return inspected, err
-}
-
-// CreateTables runs statements CREATE TABLE over existing topics, and returns the error of each. Execute lists the
-// topics and reads the catalog twice for every statement, which for the 1,000 tables of a captured database takes
-// minutes. CreateTables does so once for all.
-func (s *Session) CreateTables(ctx context.Context, statements []syntax.Statement, o sql.Options) ([]error, error) {
-	c, err := s.begin(o)
-	if err != nil {
-		return nil, err
-	}
-	defer c.end()
-	topics, err := c.options.Source.Topics(ctx)
-	if err != nil {
-		return nil, err
-	}
-	existing, err := c.administer(ctx)
-	if err != nil {
-		return nil, err
-	}
-	if _, err := c.prepareCatalog(ctx); err != nil {
-		return nil, err
-	}
-	written := make([]catalog.Entry, len(statements))
-	results := make([]error, len(statements))
-	for i, statement := range statements {
-		if written[i], results[i] = c.planTable(ctx, statement, topics, existing); results[i] != nil {
-			continue
-		}
-		if _, err := c.write(ctx, written[i], false); err != nil {
-			return nil, err
-		}
-	}
-	found, err := c.readCatalog(ctx)
-	if err != nil {
-		return nil, err
-	}
-	existing = found.Entries()
-	for i, e := range written {
-		if results[i] == nil {
-			results[i] = c.confirm(ctx, e, existing)
-		}
-	}
-	return results, nil
-}
-
-// planTable returns the entry for a table over an existing topic. IF NOT EXISTS has no effect.
-func (c *call) planTable(
-	ctx context.Context, s syntax.Statement, topics []string, entries []catalog.Entry,
-) (catalog.Entry, error) {
-	t, err := sql.DeclareTable(s, topics)
-	if err = cmp.Or(err, checkName(s, t.Name), checkTopicOfTable(s, t, topics, entries)); err != nil {
-		return catalog.Entry{}, err
-	}
-	if e, found := find(entries, t.Name); found {
-		s.Conditional = false
-		_, err := exists(s, e)
-		return catalog.Entry{}, err
-	}
-	t, err = c.inspectTable(ctx, s, t)
-	return c.newEntry(catalog.Table, s, t), err
 }
 
 // checkTopicOfTable rejects a table over a view, and a table with the name of another topic.

@@ -88,6 +88,7 @@ func (c clusterCatalog) Relations(ctx context.Context) ([]pgcatalog.Table, error
 	stored := found.Entries()
 	entries := relationsAmong(names, stored)
 	dependencies := catalog.DependenciesOf(stored)
+	listings := sql.Listings(tablesOf(entries))
 	var tables []pgcatalog.Table
 	for _, name := range slices.Sorted(maps.Keys(entries)) {
 		e := entries[name]
@@ -97,7 +98,7 @@ func (c clusterCatalog) Relations(ctx context.Context) ([]pgcatalog.Table, error
 			continue
 		}
 		allowed.read = allowed.read || e.Kind == catalog.PlainView // a query checks the view's inputs
-		tables = append(tables, pgcatalog.Table{
+		table := pgcatalog.Table{
 			View:     viewOf(e, dependencies),
 			Name:     name,
 			Readable: allowed.read,
@@ -106,8 +107,18 @@ func (c clusterCatalog) Relations(ctx context.Context) ([]pgcatalog.Table, error
 			Describe: sync.OnceValues(func() (pgcatalog.Description, error) {
 				return c.description(ctx, e, allowed.read)
 			}),
-		})
+		}
+		if e.Table.Origin == nil {
+			tables = append(tables, table)
+		}
+		for _, l := range listings[name] {
+			table.Schema = l.Schema
+			table.Name = l.Name
+			table.SQLName = name
+			tables = append(tables, table)
+		}
 	}
+	slices.SortStableFunc(tables, func(a, b pgcatalog.Table) int { return cmp.Compare(a.Name, b.Name) })
 	return tables, nil
 }
 

@@ -42,6 +42,14 @@ func relationsAmong(topics []string, entries []catalog.Entry) map[string]catalog
 	return all
 }
 
+// tablesOf returns the definitions of relations, in the order of their names.
+func tablesOf(relations map[string]catalog.Entry) (tables []sql.Table) {
+	for _, name := range slices.Sorted(maps.Keys(relations)) {
+		tables = append(tables, relations[name].Table)
+	}
+	return tables
+}
+
 // isInternal reports whether lists leave out a relation. A query can still read it.
 func isInternal(e catalog.Entry) bool {
 	return e.Kind == plainTopic && (strings.HasPrefix(e.Name, "__") || strings.HasPrefix(e.Name, catalog.Topic))
@@ -85,7 +93,7 @@ func (c *call) describe(ctx context.Context, s syntax.Statement, open Opener) er
 	if err != nil {
 		return err
 	}
-	name, err := sql.Named(s, slices.Sorted(maps.Keys(all)))
+	name, err := sql.Named(s, slices.Sorted(maps.Keys(all)), tablesOf(all), c.options.Warn)
 	if err != nil {
 		return err
 	}

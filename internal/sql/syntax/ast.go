@@ -173,6 +173,7 @@ type Table struct {
 	Span
 	Kind                TableKind
 	Schema              string // of Name, or ""
+	Qualifiers          []Name // Schema as it is written, which a connector may precede
 	Name, Alias         Name
 	Columns             []Name // after the alias
 	Types               []Type // of the Columns of a function, if it declares them
@@ -199,7 +200,7 @@ const (
 	Param                    // Index, which is 1 for $1
 	Column                   // Name
 	Member                   // Name of Args[0], which may also be a table
-	Star                     // all columns, of the table Name if there is one
+	Star                     // all columns, of the table Name if there is one, in the schema Text
 	Cast                     // Args[0] to Type
 	Literal                  // Type, followed by the string Args[0]
 	// Call is the function Name. ARRAY[…] is a call of array, x AT TIME ZONE z is timezone(z, x), and

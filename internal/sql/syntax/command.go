@@ -187,7 +187,7 @@ func (p *parser) requireQuery(c Command, at Span) {
 // wholeTable reads a name, and returns SELECT * FROM that name.
 func (p *parser) wholeTable() Statement {
 	first := p.at
-	p.topic()
+	p.qualifiedTopic()
 	return p.statementOf([]string{"select", "*", "from"}, first)
 }
 

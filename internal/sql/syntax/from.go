@@ -98,8 +98,10 @@ func (p *parser) table() *Table {
 	case p.atFunction():
 		p.tableFunction(t)
 	default:
-		t.Schema = p.schema(PublicSchema, CatalogSchema, InformationSchema)
-		t.Name = p.unqualifiedTopic()
+		t.Qualifiers, t.Name = p.qualifiedTopic()
+		if n := len(t.Qualifiers); n > 0 {
+			t.Schema = t.Qualifiers[n-1].Folded()
+		}
 	}
 
 	// The standard puts the time before the alias, but it is clear in either place.
@@ -136,6 +138,35 @@ func (p *parser) systemTime() *Expr {
 func (p *parser) topic() Name {
 	p.schema(PublicSchema)
 	return p.unqualifiedTopic()
+}
+
+// qualifiedTopic reads the name of a table that is read, which may be the name of a captured table in its database:
+// schema.table or connector.schema.table.
+func (p *parser) qualifiedTopic() (qualifiers []Name, name Name) {
+	const maxQualifiers = 2
+	isName := func(offset int) bool {
+		return p.ahead(offset).kind == wordToken || p.ahead(offset).kind == quotedToken
+	}
+	dots := 0
+	for isName(2*dots) && p.ahead(2*dots+1).key == "." && isName(2*dots+2) {
+		dots++
+	}
+	if dots > 1 && p.isQualifier(0, Database) {
+		p.at += 2
+		dots--
+	}
+	last := p.ahead(2 * dots)
+	rest := p.source[last.End:]
+	continues := last.kind == wordToken && strings.IndexAny(rest, "-.") == 0 && !strings.HasPrefix(rest, "--")
+	if dots == 0 || dots > maxQualifiers || continues {
+		p.schema(PublicSchema)
+		return nil, p.unqualifiedTopic() // after a dot, it fails with the advice to quote the name
+	}
+	for range dots {
+		qualifiers = append(qualifiers, p.label())
+		p.next()
+	}
+	return qualifiers, p.label()
 }
 
 // unqualifiedTopic reads a name after its schema, if any. Dots and hyphens are common in topic names but end a word,

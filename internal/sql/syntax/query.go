@@ -207,14 +207,14 @@ func (p *parser) groupingElement() *Expr {
 
 func (p *parser) item() Item {
 	start := p.peek().Start
-	p.skipSchemaOfStar()
+	schema := p.schemaOfStar()
 	var table Name
 	if p.atName() && p.ahead(1).key == "." && p.ahead(2).key == "*" {
 		table = p.label()
 		p.next()
 	}
 	if p.accept("*") {
-		return Item{Expr: &Expr{Span: p.since(start), Kind: Star, Name: table}}
+		return Item{Expr: &Expr{Span: p.since(start), Kind: Star, Name: table, Text: schema}}
 	}
 	return Item{Expr: p.expr(), Alias: p.alias()}
 }

@@ -12,7 +12,7 @@ import (
 //
 // The old name becomes the alias, because columns may be qualified with it: SELECT v.id FROM v becomes
 // SELECT v.id FROM w AS v.
-func (s Statement) WithRenamedTables(newName func(Name) string) string {
+func (s Statement) WithRenamedTables(newName func(qualifiers []Name, name Name) string) string {
 	tables := tablesByPosition(s.Query)
 	queries := visibleQueries(s.Query)
 	var text strings.Builder
@@ -27,7 +27,7 @@ func (s Statement) WithRenamedTables(newName func(Name) string) string {
 		if meansQuery(t.Name) {
 			continue
 		}
-		name := newName(t.Name)
+		name := newName(t.Qualifiers, t.Name)
 		if name == "" {
 			continue
 		}
@@ -55,11 +55,16 @@ func (s Statement) WithRenamedTables(newName func(Name) string) string {
 func tablesByPosition(q *Query) map[int]Table {
 	tables := map[int]Table{}
 	walk(reflect.ValueOf(q), func(node any) {
-		if t, ok := node.(Table); ok && t.Kind == Topic && (t.Schema == "" || t.Schema == PublicSchema) {
+		if t, ok := node.(Table); ok && t.Kind == Topic && t.isInPublic() {
 			tables[t.Name.Start] = t
 		}
 	})
 	return tables
+}
+
+// isInPublic reports whether a table's name can be a SQL name, as opposed to a name in a captured database.
+func (t Table) isInPublic() bool {
+	return t.Schema == "" || t.Schema == PublicSchema && len(t.Qualifiers) == 1
 }
 
 // visibleQueries returns the names that WITH has defined at each position of tablesByPosition.

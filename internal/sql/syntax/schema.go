@@ -49,15 +49,20 @@ func (p *parser) schema(schemas ...string) string {
 // skipSystemSchema reads the schema of a built-in function, type, operator or collation. All have unique names.
 func (p *parser) skipSystemSchema() { p.schema(CatalogSchema, InformationSchema) }
 
-// skipSchemaOfStar reads the schema in schema.table.*, which the database may precede.
-func (p *parser) skipSchemaOfStar() {
-	star := 4
-	if p.isQualifier(0, Database) {
-		star += 2
+// schemaOfStar reads the schema in schema.table.*, which the database may precede. It returns "" if none is ahead.
+func (p *parser) schemaOfStar() string {
+	isAhead := func(at int) bool {
+		return p.ahead(at+1).key == "." && p.ahead(at+3).key == "." && p.ahead(at+4).key == "*"
 	}
-	if p.ahead(star-1).key == "." && p.ahead(star).key == "*" {
-		p.schema(PublicSchema, CatalogSchema, InformationSchema)
+	if p.isQualifier(0, Database) && isAhead(2) {
+		p.at += 2
 	}
+	if !isAhead(0) {
+		return ""
+	}
+	schema := p.label()
+	p.next()
+	return schema.Text
 }
 
 // atFunction reports whether a call is ahead, whose name may have a schema.

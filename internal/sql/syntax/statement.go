@@ -39,6 +39,7 @@ type Statement struct {
 	Explain bool
 	Params  int // the highest number of a parameter
 
+	Qualifiers   []Name // of the Name of a DESCRIBE; see Table
 	Name         Name
 	Columns, Key []Name
 	Types        []Type // of the columns
@@ -93,7 +94,7 @@ func (p *parser) statement() Statement {
 		s.Kind = ShowTables
 	case p.accept("describe"):
 		s.Kind = Describe
-		s.Name = p.topic()
+		s.Qualifiers, s.Name = p.qualifiedTopic()
 	case p.definition(&s):
 	default:
 		p.rejectOtherStatements()

@@ -24,8 +24,21 @@ const PartialProperty = "ottla.allow.partial.table"
 // ExcludeProperty lists the topics that a sink's topics.regex does not select.
 const ExcludeProperty = "ottla.topics.exclude"
 
-// CopyOfProperty names the source connector whose tables a sink copies. The worker itself does not use it.
+// CopyOfProperty names the source connector whose tables a sink copies.
 const CopyOfProperty = "ottla.copy.of"
+
+// NewTablesProperty chooses what a change capture does for a new table before its first row.
+const NewTablesProperty = "ottla.new.tables"
+
+// The values of NewTablesProperty.
+const (
+	NewTablesWait = "wait"
+	NewTablesCopy = "copy"
+	NewTablesSQL  = "sql"
+)
+
+// DefaultSchemaProperty names the schema whose tables SQL finds without it.
+const DefaultSchemaProperty = "ottla.default.schema"
 
 // Common returns the properties that the worker defines for every source or sink.
 func Common(sink bool) connect.ConfigDef {
@@ -207,6 +220,20 @@ func Common(sink bool) connect.ConfigDef {
 			Type:  connect.PropertyList,
 			Group: "Topic Creation",
 			Doc:   "The aliases of groups of settings for the topics that the connector creates.",
+		},
+		{
+			Name:   NewTablesProperty,
+			Values: []string{NewTablesWait, NewTablesCopy, NewTablesSQL},
+			Group:  "Topic Creation",
+			Doc: "What change capture without transforms does for a new table: `wait` for its first row, create its " +
+				"topic and its `copy` in each target, or also its `sql` table. The default is `wait`, unless " +
+				"`ottla connect capture` has made the config. Specific to Ottla.",
+		},
+		{
+			Name:  DefaultSchemaProperty,
+			Group: "Topic Creation",
+			Doc: "The schema, or MySQL database, whose captured tables SQL finds without it. The default follows " +
+				"PostgreSQL's search path, or else is the connector's name. Specific to Ottla.",
 		},
 		{
 			Name:    "exactly.once.support",

@@ -66,6 +66,21 @@ type Step struct {
 // IsSink reports whether the connector is a sink.
 func (s *Spec) IsSink() bool { return s.Connector.Sink != nil }
 
+// WatchesTables reports whether the worker prepares the new tables of a source; see NewTablesProperty. Transforms can
+// give the records other topics and columns than their tables have.
+func (s *Spec) WatchesTables() bool {
+	original := s.Common.Original()
+	if s.Connector.Describe == nil || s.IsSink() || len(s.Common.List("transforms")) > 0 {
+		return false
+	}
+	if mode := s.Common.String(NewTablesProperty); mode != "" {
+		return mode != NewTablesWait
+	}
+	// `ottla connect capture` wrote these settings before the property existed.
+	return original["snapshot.mode"] == "when_needed" && original["producer.override.compression.type"] == "zstd" &&
+		original["topic.creation.default.retention.bytes"] == "-1"
+}
+
 // Selects reports whether a sink consumes a topic.
 func (s *Spec) Selects(topic string) bool {
 	if s.TopicsRegex == nil {

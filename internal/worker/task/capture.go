@@ -259,6 +259,14 @@ func (s *source) Report(tables []connectstatus.Table, requests []connectstatus.R
 	}
 }
 
+// TablesChanged implements repair.TableWatcher.
+func (s *source) TablesChanged() {
+	select {
+	case s.tablesChanged <- struct{}{}:
+	default:
+	}
+}
+
 func (s *source) HasOutbox() bool { return slices.ContainsFunc(s.pipeline.steps, step.isOutbox) }
 
 // Rewound implements repair.Worker.

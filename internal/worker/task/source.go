@@ -59,8 +59,9 @@ type source struct {
 	onCommit atomic.Pointer[[]func(connect.Position)]
 	stopping atomic.Bool // the source has returned
 
-	capture    *Capture
-	background sync.WaitGroup // sweeps and requests
+	capture       *Capture
+	background    sync.WaitGroup // sweeps and requests
+	tablesChanged chan struct{}  // nil without Config.WatchTables
 
 	connected atomic.Bool
 	settled   *time.Timer // reports a connected source without work as healthy
@@ -119,6 +120,10 @@ func runSource(ctx context.Context, cfg Config, p *pipeline) error {
 		s.Connected()
 	}
 
+	if cfg.WatchTables != nil {
+		s.tablesChanged = make(chan struct{}, 1)
+		s.background.Go(func() { cfg.WatchTables(running, s.tablesChanged) })
+	}
 	var committer sync.WaitGroup
 	committer.Go(func() { s.commitPeriodically(running) })
 	err = Protect(func() error { return cfg.Spec.Connector.Source(running, cfg.Env, s) })

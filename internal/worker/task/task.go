@@ -76,6 +76,8 @@ type Config struct {
 	// OnRequest, if set, handles a request other than for a snapshot, on a goroutine of its own. ctx ends with the
 	// attempt.
 	OnRequest func(ctx context.Context, c *Capture, r store.TaskRequest)
+	// WatchTables, if set, runs next to a source until ctx ends. changed has the calls of repair.TableWatcher.
+	WatchTables func(ctx context.Context, changed <-chan struct{})
 }
 
 // Run runs a task until ctx ends, the task fails, or a source finishes.
