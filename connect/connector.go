@@ -2,6 +2,7 @@ package connect
 
 import (
 	"context"
+	"io"
 	"time"
 )
 
@@ -72,6 +73,9 @@ type Connector struct {
 	// Writes, if set, returns those of the tables that the sink writes. The worker calls it for
 	// [Verification.OtherWriters] of another connector, with this connector's env and topics.
 	Writes func(ctx context.Context, env Env, v *Verification, tables []TableRef) ([]TableRef, error)
+	// Cutover, if set, opens a session with the connector's database for `ottla connect cutover`. Only the built-in
+	// connectors can set it, because the session's other methods are not part of the SDK.
+	Cutover func(ctx context.Context, env Env) (io.Closer, error)
 }
 
 // KeepNulls returns the [Connector.PluginDefaults] with which a null in an optional field stays null

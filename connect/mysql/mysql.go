@@ -62,6 +62,7 @@ func newConnector(class, title, manual string, def connect.ConfigDef) connect.Co
 		Validate: validate,
 		Describe: describeCaptured,
 		Verify:   verify.Capture,
+		Cutover:  openCutover,
 		// Three settings rule out exactly-once delivery. With the mode always or a custom SELECT, a restart reads rows
 		// again. Without a lock, the stream can repeat changes that the snapshot saw.
 		ExactlyOnce: func(cfg connect.Config) bool {

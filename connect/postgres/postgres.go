@@ -55,6 +55,7 @@ func Plugins() connect.Plugins {
 		Validate: validate,
 		Describe: describeCaptured,
 		Verify:   verify.Capture,
+		Cutover:  openCutover,
 		// With snapshot.mode=always or a custom snapshot query, a restart emits rows a second time.
 		ExactlyOnce: func(cfg connect.Config) bool {
 			return cfg.String("snapshot.mode") != "always" && cfg.String("snapshot.select.statement.overrides") == ""

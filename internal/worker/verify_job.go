@@ -38,8 +38,12 @@ type verifyJob struct {
 	redact    func(string) string // nil until the config is resolved
 }
 
-// onTaskRequest runs a verification with the task of a source. ctx ends with the task's attempt.
+// onTaskRequest commits, or runs a verification with the task of a source. ctx ends with the task's attempt.
 func (w *Worker) onTaskRequest(ctx context.Context, p *prepared, capture *task.Capture, request store.TaskRequest) {
+	if request.Kind == commitKind {
+		commitOnRequest(ctx, capture, request)
+		return
+	}
 	var options verifyOptions
 	if request.Kind != verifyKind || json.Unmarshal(request.Options, &options) != nil || p.Connector.Verify == nil {
 		capture.Acknowledge(request.ID, nil, fmt.Errorf("the task does not support the request %.50q", request.Kind))

@@ -171,7 +171,7 @@ func (w *Worker) startSinkVerification(ctx context.Context, c store.Connector, j
 	}
 }
 
-// verifyLoop runs the verifications of sinks, which outlast their requests but not the worker.
+// verifyLoop runs the verifications and cut-overs of sinks, which outlast their requests but not the worker.
 func (w *Worker) verifyLoop(ctx context.Context) {
 	for {
 		select {

@@ -92,6 +92,7 @@ type Worker struct {
 	wake       chan struct{}              // wakes the reconcile loop
 	publish    chan struct{}              // wakes the status loop
 	verifyJobs chan func(context.Context) // see verifyLoop
+	cutovers   cutoverJobs
 	publishing statetopic.Outage
 	rehearsal  atomic.Bool // see rehearsal.go
 	// restoredRevision is the config topic's last revision from before the cluster was restored, or 0.

@@ -82,7 +82,15 @@ func (h Host) Interactive() bool {
 
 // Confirm asks whether to go on, and returns errNotConfirmed unless the answer is yes.
 func Confirm(ctx context.Context, in io.Reader, prompt io.Writer) error {
-	fmt.Fprint(prompt, "Continue? [y/N] ")
+	if !Ask(ctx, in, prompt, "Continue?") {
+		return errNotConfirmed
+	}
+	return nil
+}
+
+// Ask reports whether the answer to a question is yes.
+func Ask(ctx context.Context, in io.Reader, prompt io.Writer, question string) bool {
+	fmt.Fprint(prompt, question, " [y/N] ")
 	answers := make(chan string, 1)
 	go func() { // Ctrl-C cancels ctx, but does not interrupt the read
 		line, _ := bufio.NewReader(in).ReadString('\n') // the end of the input means no
@@ -90,11 +98,9 @@ func Confirm(ctx context.Context, in io.Reader, prompt io.Writer) error {
 	}()
 	select {
 	case answer := <-answers:
-		if answer == "y" || answer == "yes" {
-			return nil
-		}
+		return answer == "y" || answer == "yes"
 	case <-ctx.Done():
 		fmt.Fprintln(prompt)
+		return false
 	}
-	return errNotConfirmed
 }

@@ -72,8 +72,9 @@ func newDelete(h command.Host) *cobra.Command {
 		ctx := cmd.Context()
 		var warnings []string
 		for _, name := range names {
-			exists, err := c.Connect().Exists(ctx, name)
-			if exists || err != nil { // a user may be allowed to delete a connector, but not to read it
+			config, err := c.Connect().Config(ctx, name)
+			warnings = append(warnings, cutoverHint(h.Name(), config)...)
+			if !restclient.IsNotFound(err) { // a user may be allowed to delete a connector, but not to read it
 				warnings = append(warnings, fmt.Sprintf("this deletes the config of connector %s, and cannot be "+
 					"undone; `%s connect stop` would keep it", name, h.Name()))
 			}

@@ -298,6 +298,9 @@ func (c *captureCommand) plan(ctx context.Context) (topics []string, err error) 
 		if err := c.findSink(ctx); err != nil {
 			return nil, err
 		}
+		if err := c.checkNotCutOver(ctx); err != nil {
+			return nil, err
+		}
 	}
 	// `capture URL --remove a` must not add all other tables to a connector that captures a and b.
 	createsNothing := c.existing != nil && (c.sink == nil || c.sink.existing != nil)

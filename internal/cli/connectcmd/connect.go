@@ -19,7 +19,7 @@ configs, worker properties and the REST interface are those of Kafka Connect.
   ottla connect status
 
 The commands other than run and worker are clients of a worker's REST interface. Except for
-capture, move, progress, skip, snapshot and verify, they also work with Kafka Connect.`
+capture, cutover, move, progress, skip, snapshot and verify, they also work with Kafka Connect.`
 
 // New returns `ottla connect`. It calls plugins only for a subcommand that runs connectors.
 func New(h command.Host, plugins func() connect.Plugins) *cobra.Command {
@@ -30,7 +30,7 @@ func New(h command.Host, plugins func() connect.Plugins) *cobra.Command {
 	})
 	connectors.AddCommand(hostcmd.NewWorker(h, plugins), newRun(h, plugins), newCreate(h), newValidate(h), newList(h),
 		newStatus(h), newRestart(h), newOffsets(h), newMove(h), newSnapshot(h), newSkip(h), newVerify(h))
-	connectors.AddCommand(newCapture(h), newProgress(h))
+	connectors.AddCommand(newCapture(h), newProgress(h), newCutover(h))
 	connectors.AddCommand(newActions(h)...)
 	connectors.AddCommand(newMirror(h, plugins))
 	return connectors

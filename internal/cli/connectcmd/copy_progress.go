@@ -71,7 +71,7 @@ func newProgress(h command.Host) *cobra.Command {
 	return cmd
 }
 
-// A copyClient reaches both the cluster and its worker, for the commands capture and progress.
+// A copyClient reaches both the cluster and its worker, for the commands capture, progress and cutover.
 type copyClient struct {
 	h          command.Host
 	connection *command.Connection

@@ -23,7 +23,7 @@ internal/engine internal/sql/syntax internal/data/sqlstate internal/data/value i
 internal/kafka/rebalance internal/data/change internal/data/loss internal/data/twos internal/sql/snapshot
 internal/engine/store internal/engine/event internal/engine/topology internal/engine/task internal/engine/driver
 internal/client/apply/plan internal/client/apply/manifest internal/text/secret internal/text/warnlist
-internal/kafka/configcheck
+internal/kafka/configcheck internal/client/cutover
 `
 
 // A fence restricts the import of a dependency (or a part of the standard library) to a few

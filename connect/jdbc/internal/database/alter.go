@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+
+	"ottla.dev/ottla/connect/internal/inventory"
 )
 
 // ManagedMark is the comment of a column that the sink has created, and may therefore alter. It is
 // stored in users' databases, so it must not change.
-const ManagedMark = "managed by the Ottla JDBC sink"
+const ManagedMark = inventory.ManagedMark
 
 // Alter runs the DDL that decide returns for the current state of a table, unless that is empty.
 // Calls for the same table exclude each other, also across processes, so that none undoes another's

@@ -67,6 +67,7 @@ func connector(def connect.ConfigDef, parse func(connect.Config) (*settings, []c
 		Writes: writeChecker(parse),
 
 		CreateTables: tableCreator(parse),
+		Cutover:      cutoverOpener(parse),
 		Validate: func(ctx context.Context, env connect.Env) []connect.Problem {
 			cfg, problems := parse(env.Config)
 			if connect.Errors(problems) != nil {

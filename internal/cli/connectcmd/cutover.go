@@ -1,0 +1,287 @@
+package connectcmd
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"ottla.dev/ottla/internal/cli/command"
+	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/cli/rest"
+	"ottla.dev/ottla/internal/client/cutover"
+	"ottla.dev/ottla/internal/client/restclient"
+	"ottla.dev/ottla/internal/text/human"
+)
+
+const cutoverLong = `Ends the copy of a database, so that an application can move onto the target. NAME is the source
+connector. Stop the application first.
+
+The command shows its plan, and then checks that writes to the source have stopped, waits until
+the target has the last change, and verifies the copy. It advances the target's sequences and
+auto-increments, and gives a counter to each column that has one in the source. It then deletes
+the sink. The source connector and its replication slot go last, unless another sink or a SQL
+view needs them. The source's data is never changed.
+
+Between databases of one kind, --complete-schema also creates the indexes, constraints and defaults
+that the target lacks. Otherwise they are listed, like views, triggers and functions.
+
+After an interruption, repeat the command. The exit code is 3 if something prevents the cut-over,
+and 1 if the verification finds differences. The copy then goes on.`
+
+// cutoverCommand is one run of `ottla connect cutover`.
+type cutoverCommand struct {
+	copyClient
+	source string
+
+	// The flags.
+	sink                                          string
+	dryRun, yes, noVerify, complete, allowSkipped bool
+
+	configs map[string]map[string]string // of all connectors
+	tables  []cutover.Name               // that the sink copies
+	ends    map[string]int64             // of their topics, once the source has read its whole log
+	status  *statusLine
+}
+
+func newCutover(h command.Host) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "cutover NAME",
+		Short: "End the copy of a database, and prepare the target for its application",
+		Long:  cutoverLong,
+		Args:  command.Arguments(1, 1),
+		Example: "  ottla connect cutover shop --dry-run\n  ottla connect cutover shop --complete-schema\n" +
+			"  ottla connect cutover shop --sink shop-to-replica --no-verify --yes",
+	}
+	c := &cutoverCommand{copyClient: newCopyClient(h, cmd)}
+	flags := cmd.Flags()
+	flags.StringVar(&c.sink, "sink", "", "`name` of the target's connector, if there are several")
+	flags.BoolVar(&c.dryRun, "dry-run", false, "only show the plan")
+	flags.BoolVar(&c.noVerify, "no-verify", false, "do not compare the target with the source")
+	flags.BoolVar(&c.complete, "complete-schema", false, "create the missing indexes, constraints and defaults")
+	flags.BoolVar(&c.allowSkipped, "allow-skipped", false, "go on without the tables that cannot be captured")
+	command.YesFlag(cmd, &c.yes)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		c.source = args[0]
+		c.status = newStatusLine(h.Err)
+		defer c.status.clear()
+		err := c.with(func() error { return c.run(cmd.Context()) })
+		if err != nil && cmd.Context().Err() != nil {
+			return errors.New("interrupted; repeat the command to finish the cut-over")
+		}
+		return err
+	}
+	return cmd
+}
+
+func (c *cutoverCommand) run(ctx context.Context) (err error) {
+	if c.configs, err = c.worker.Connect().Configs(ctx); err != nil {
+		return err
+	}
+	ended, err := c.endedSinks(ctx)
+	if err != nil {
+		return err
+	}
+	if c.sink, err = chooseSink(c.source, c.sink, c.configs, ended); err != nil {
+		return err
+	}
+	// The application may already be writing to the target, which must therefore be neither compared nor changed.
+	if slices.Contains(ended, c.sink) {
+		return c.resume(ctx)
+	}
+
+	plan, err := c.propose(ctx)
+	if err != nil || c.dryRun {
+		return err
+	}
+	if err := c.confirm(ctx, plan); err != nil {
+		return err
+	}
+	if err := c.awaitLastChange(ctx); err != nil {
+		return err
+	}
+	if !c.noVerify {
+		if err := c.verify(ctx); err != nil {
+			return err
+		}
+	}
+	if err := c.prepareTarget(ctx); err != nil {
+		return err
+	}
+	if err := c.checkNoNewWrites(ctx); err != nil {
+		return err
+	}
+	if err := c.markEnded(ctx); err != nil {
+		return err
+	}
+	return c.deleteConnectors(ctx)
+}
+
+// chooseSink returns the sink whose target the application moves to. A sink whose cut-over has ended still counts, or
+// else repeating the command would end the copy to the next target.
+func chooseSink(source, chosen string, configs map[string]map[string]string, ended []string) (string, error) {
+	sinks := slices.Clone(ended)
+	for _, name := range slices.Sorted(maps.Keys(configs)) {
+		config := configs[name]
+		if config[copyOfProperty] == source && config["connection.url"] != "" && !slices.Contains(sinks, name) {
+			sinks = append(sinks, name)
+		}
+	}
+	name := output.Escape(source)
+	switch original := configs[source][copyOfProperty]; {
+	case original != "":
+		return "", command.UsageErrorf("connector %s is a sink; run `ottla connect cutover %s --sink %s`", name,
+			output.Escape(human.ShellWord(original)), human.ShellWord(name))
+	case chosen == "" && len(ended) > 0 && configs[source] == nil:
+		return ended[0], nil
+	case slices.Contains(ended, chosen):
+		return chosen, nil
+	case configs[source] == nil:
+		return "", fmt.Errorf("there is no source connector %s; `ottla connect list` shows the connectors", name)
+	case len(sinks) == 0:
+		return "", fmt.Errorf("connector %s has no sink that copies it to a database; see `ottla connect capture --to`",
+			name)
+	case slices.Contains(sinks, chosen):
+		return chosen, nil
+	case chosen == "" && len(sinks) == 1:
+		return sinks[0], nil
+	}
+	return "", command.UsageErrorf("name a sink of connector %s with --sink: %s", name,
+		output.Escape(strings.Join(sinks, ", ")))
+}
+
+// propose prints the plan, and fails if the cut-over cannot succeed.
+func (c *cutoverCommand) propose(ctx context.Context) (cutover.Plan, error) {
+	result, err := c.requestPlan(ctx, cutover.Request{})
+	if err != nil {
+		return cutover.Plan{}, err
+	}
+	state, err := c.readCopy(ctx, c.source)
+	if err != nil {
+		return cutover.Plan{}, err
+	}
+	readiness := c.assess(state)
+	c.tables = readiness.tables
+	if len(c.tables) == 0 {
+		return cutover.Plan{}, c.notReady("connector " + c.sink + " copies no table")
+	}
+	c.printPlan(result.Plan, c.usersOfSource(ctx))
+
+	// A table that is missing now may be created by a record that is on its way.
+	problems := readiness.problems
+	if c.dryRun || readiness.waitsFor == "" {
+		problems = append(problems, result.Plan.Problems...)
+	}
+	if len(problems) > 0 {
+		return cutover.Plan{}, c.notReady(problems...)
+	}
+	if c.dryRun {
+		fmt.Fprintln(c.h.Err, "dry run: nothing was changed")
+	}
+	return result.Plan, nil
+}
+
+func (c *cutoverCommand) confirm(ctx context.Context, plan cutover.Plan) error {
+	if c.yes || !c.h.Interactive() {
+		return nil
+	}
+	if len(plan.Offered) > 0 && !c.complete {
+		c.complete = command.Ask(ctx, c.h.In, c.h.Err, "Also create the missing indexes, constraints and defaults?")
+	}
+	return c.h.Confirm(ctx)
+}
+
+// notReady returns the error for a cut-over that has left the copy running.
+func (c *cutoverCommand) notReady(problems ...string) error {
+	return command.ExitError(exitNotInOrder, errors.New(rest.EscapeLines(strings.Join(problems, "\n"))+
+		"\nThe cut-over is not finished, and the copy goes on. Remove the cause, and repeat the command"))
+}
+
+// requestPlan has the worker make the plan, and apply it if the request says so.
+func (c *cutoverCommand) requestPlan(ctx context.Context, r cutover.Request) (cutover.Result, error) {
+	defer c.status.clear()
+	r.ID = rand.Text()
+	for {
+		result, err := c.worker.Connect().Cutover(ctx, c.sink, r) // it waits for a while
+		if restclient.IsNotFound(err) && strings.Contains(err.Error(), "HTTP 404") {
+			err = fmt.Errorf("%s has no cut-over: it is Kafka Connect, or an earlier release", c.worker.Base)
+		}
+		if err != nil || result.IsDone {
+			return result, err
+		}
+		c.status.show(result.Activity)
+	}
+}
+
+// prepareTarget plans again, because the counters have moved since the plan was shown.
+func (c *cutoverCommand) prepareTarget(ctx context.Context) error {
+	result, err := c.requestPlan(ctx, cutover.Request{Apply: true, Complete: c.complete})
+	if err != nil {
+		return err
+	}
+	printSection(c.h.Out, "Changed in the target:", result.Applied)
+	plan := result.Plan
+	if len(plan.Problems) > 0 && c.complete && len(plan.Required) == 0 && len(plan.Offered) > 0 {
+		plan.Problems = append(plan.Problems, "Without --complete-schema, the command only lists such statements")
+	}
+	if len(plan.Problems) > 0 {
+		return c.notReady(plan.Problems...)
+	}
+	if n := len(plan.Offered); n > 0 {
+		c.h.Warn("the target lacks indexes, constraints or defaults of the source; run the %s under "+
+			"\"Only with --complete-schema\" yourself", human.Count(n, "statement", "statements"))
+	}
+	if n := len(plan.NotCopied); n > 0 {
+		c.h.Warn("the target lacks the %s under \"Not copied\"", human.Count(n, "item", "items"))
+	}
+	return nil
+}
+
+func (c *cutoverCommand) printPlan(plan cutover.Plan, users []string) {
+	out := c.h.Out
+	steps := []string{
+		"check that writes to the source have stopped",
+		"wait until the target has the last change",
+	}
+	if !c.noVerify {
+		steps = append(steps, "verify the copy")
+	}
+	for _, step := range plan.Required {
+		steps = append(steps, step.Text)
+	}
+	var statements []string
+	for _, step := range plan.Offered {
+		if c.complete {
+			steps = append(steps, step.Text)
+		} else {
+			statements = append(statements, step.SQL+";")
+		}
+	}
+	steps = append(steps, "advance the target's sequences and auto-increments past the source's, and past the copied rows")
+	for _, step := range plan.Advances {
+		steps = append(steps, "  as of now: "+step.Text)
+	}
+	title := fmt.Sprintf("Cut-over of %s from %s to %s, through connector %s:",
+		human.Count(len(c.tables), "table", "tables"), plan.Source, plan.Target, c.sink)
+	printSection(out, title, append(steps, c.endingSteps(users)...))
+	printSection(out, "Only with --complete-schema:", statements)
+	printSection(out, "Not copied:", plan.NotCopied)
+}
+
+// printSection prints nothing if there are no lines.
+func printSection(out io.Writer, title string, lines []string) {
+	if len(lines) == 0 {
+		return
+	}
+	fmt.Fprintln(out, output.Escape(title))
+	for _, line := range lines {
+		fmt.Fprintln(out, " ", rest.EscapeLines(line))
+	}
+	fmt.Fprintln(out)
+}

@@ -1,0 +1,90 @@
+package cutover
+
+import (
+	"context"
+	"encoding/json"
+)
+
+// This file has what the worker needs from the connectors, and the bodies of its REST requests.
+
+// A Source is a session with a captured database. It changes no data.
+type Source interface {
+	// Catalog describes at least the tables, and lists the other objects of their databases.
+	Catalog(ctx context.Context, tables []Name) (*Catalog, error)
+	// Mark returns the open transactions that write to the tables, and then the end of the database's log.
+	Mark(ctx context.Context, tables []Name) (Mark, error)
+	// Backlog describes what a connector with this committed offset has yet to read before its topics have the tables
+	// as they were at a Mark's position. It returns "" if there is nothing.
+	Backlog(ctx context.Context, offset json.RawMessage, position string, tables []Name) (string, error)
+	// Release removes what a stopped connector keeps in the database, such as its replication slot.
+	Release(ctx context.Context) (Released, error)
+}
+
+// A Target is a session with the database that a sink writes.
+type Target interface {
+	// Locate returns the name of the table to which the sink writes a captured table.
+	Locate(ctx context.Context, t Captured) (Name, error)
+	// Catalog is as for a Source.
+	Catalog(ctx context.Context, tables []Name) (*Catalog, error)
+	// Unwritten returns the tables with rows that the sink has set aside, although it has committed their offsets.
+	Unwritten(ctx context.Context) ([]string, error)
+	// Value returns the only value of a query as text. NULL is empty.
+	Value(ctx context.Context, query string) (string, error)
+	// Exec runs a step of a plan, which may take any time.
+	Exec(ctx context.Context, statement string) error
+}
+
+// Captured identifies a captured table as its events do.
+type Captured struct{ Topic, Database, Schema, Table string }
+
+// Name returns the table's name in its database's catalog.
+func (c Captured) Name() Name {
+	if c.Schema == "" {
+		return Name{c.Database, c.Table}
+	}
+	return Name{c.Schema, c.Table}
+}
+
+// A Mark is the state of a source's database at one moment.
+type Mark struct {
+	// Position has a meaning only for the connector.
+	Position string   `json:"position"`
+	Writers  []string `json:"writers,omitempty"`
+	// Unknown is why Writers may be incomplete, with the remedy.
+	Unknown string `json:"unknown,omitempty"`
+}
+
+// Released is the result of Source.Release.
+type Released struct {
+	Dropped  []string `json:"dropped,omitempty"`
+	Warnings []string `json:"warnings,omitempty"`
+}
+
+// A DrainRequest is the body of POST /connectors/SOURCE/cutover/mark and of …/drain, which needs a position.
+type DrainRequest struct {
+	Tables   []Name `json:"tables"`
+	Position string `json:"position,omitempty"`
+}
+
+// Drained is the response to POST /connectors/SOURCE/cutover/drain.
+type Drained struct {
+	Backlog string `json:"backlog"`
+}
+
+// A Request is the body of POST /connectors/SINK/cutover. The sender repeats it until the Result is done.
+type Request struct {
+	ID string `json:"id"`
+	// Apply runs the required steps and the advances, and Complete also the offered steps.
+	Apply    bool `json:"apply,omitempty"`
+	Complete bool `json:"complete,omitempty"`
+}
+
+// A Result is the response to a Request.
+type Result struct {
+	IsDone   bool   `json:"done"`
+	Activity string `json:"activity,omitempty"` // until it is done
+	// Plan is what remains to do. Its problems include the steps that have failed.
+	Plan Plan `json:"plan"`
+	// Applied has the texts of the steps that have run.
+	Applied []string `json:"applied,omitempty"`
+}

@@ -1,0 +1,15 @@
+// Package cutover plans what the target of a copied database needs before an application can move onto it.
+//
+// A sink writes the rows of a table with their keys, so the target's sequence stays at 1, and the application's first
+// insert fails with a duplicate key. A table that the sink has created has no sequence at all, and lacks the source's
+// indexes and constraints. NewPlan compares the catalogs of both databases, and returns the statements that close these
+// gaps. It derives them only from what exists, so an interrupted cut-over is continued by planning again.
+//
+// The connectors implement Source and Target, the worker runs the plan, and `ottla connect cutover` decides when. The
+// package is pure.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/client/cutover
+//	./test ./compat/pipeline -run Cutover
+package cutover
