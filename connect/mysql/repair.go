@@ -150,7 +150,7 @@ func (d repairSource) Inspect(ctx context.Context, id cdc.TableID) (facts cdc.Ta
 	return facts, err
 }
 
-// AwaitEnd implements cdc.Follower.
+// AwaitEnd implements cdc.EndAwaiter.
 func (d repairSource) AwaitEnd(ctx context.Context) (func() bool, error) {
 	c, err := d.session(ctx)
 	if err != nil {

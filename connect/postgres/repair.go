@@ -277,7 +277,7 @@ func (s repairSource) Tables(ctx context.Context) ([]cdc.TableID, error) {
 	}), err
 }
 
-// AwaitEnd implements cdc.Follower.
+// AwaitEnd implements cdc.EndAwaiter.
 func (s repairSource) AwaitEnd(ctx context.Context) (func() bool, error) {
 	var end lsn
 	err := s.with(ctx, func(conn *pgx.Conn) error { return conn.QueryRow(ctx, flushedLSN()).Scan(&end) })

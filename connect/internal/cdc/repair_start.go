@@ -22,8 +22,8 @@ import (
 // maxStartResponses is how many responses to requests for starts the status keeps. No more requests can be waiting.
 const maxStartResponses = 4
 
-// A Follower is a Database that can tell when its stream has caught up.
-type Follower interface {
+// An EndAwaiter is a Database that can tell when its stream has caught up.
+type EndAwaiter interface {
 	// AwaitEnd returns a function that reports whether the stream has emitted all changes that are committed now.
 	AwaitEnd(ctx context.Context) (reached func() bool, _ error)
 }
@@ -72,8 +72,8 @@ func (r *Repairs) takeStarts(ctx context.Context, db Database, requests []repair
 
 func newWaitingStart(ctx context.Context, db Database) (w *waitingStart, err error) {
 	w = &waitingStart{reached: func() bool { return true }, facts: map[TableID]TableFacts{}}
-	if follower, ok := db.(Follower); ok {
-		w.reached, err = follower.AwaitEnd(ctx)
+	if awaiter, ok := db.(EndAwaiter); ok {
+		w.reached, err = awaiter.AwaitEnd(ctx)
 	}
 	return w, err
 }
