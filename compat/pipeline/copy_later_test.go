@@ -75,6 +75,24 @@ func TestLaterTargetsAfterNewKeysAndTypes(t *testing.T) {
 	c.expect(c.copied(columnsOf), "0")
 }
 
+func TestLaterTargetLacksTheFormerNameOfATable(t *testing.T) {
+	suite.Slow(t)
+	c := newCopyRig(t, "CREATE TABLE orders (id int PRIMARY KEY)", "INSERT INTO orders VALUES (1)")
+	c.expect(c.capture, "0")
+	c.pg.Exec("shop", "ALTER TABLE orders RENAME TO purchases", "INSERT INTO purchases VALUES (2)")
+	c.await("ottla sql 'SELECT count(*) FROM orders'", "2")
+	c.expect(c.capture+c.to, "0", "topic shop.public.orders is not copied")
+	c.pg.Exec("shop", "INSERT INTO purchases VALUES (3)")
+	c.await(c.copied("SELECT count(*) FROM purchases"), "[3]\n[3]")
+	c.expect("ottla connect verify shop", "0")
+	c.expect(c.copied(columnsOf), "0")
+
+	c.pg.Exec("shop", "CREATE TABLE orders (id int PRIMARY KEY)", "INSERT INTO orders VALUES (7)")
+	c.await("ottla connect progress shop | grep 'shop-to-replica.blocked'", "repeat it with --to")
+	c.expect(c.capture+c.to, "0")
+	c.expect(c.copied("SELECT * FROM orders"), "0", "[7]\n[7]")
+}
+
 func TestLaterTargetsFollowChangesDuringTheReading(t *testing.T) {
 	suite.Slow(t)
 	c := newCopyRig(t, "CREATE TABLE posts (id int PRIMARY KEY, title text, body text)",

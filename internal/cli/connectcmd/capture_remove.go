@@ -9,6 +9,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/worker"
+	"ottla.dev/ottla/internal/worker/spec"
 )
 
 // This file handles `ottla connect capture --remove`. The topic of a removed table stays, and still matches the pattern
@@ -55,6 +56,14 @@ func (c *captureCommand) topicNames(ctx context.Context) ([]string, error) {
 // excludeRemoved makes a sink's config exclude the topics of the tables that are removed, and no others of the source.
 func (c *captureCommand) excludeRemoved(sink map[string]string, topics []string) {
 	withdrawPending(sink) // of an interrupted command; planStart decides again
+	isCaptured := func(topic string) bool {
+		return slices.ContainsFunc(c.found, func(t worker.CapturedTable) bool { return t.Topic == topic })
+	}
+	for _, topic := range spec.RenamedStarts(sink) {
+		if isCaptured(topic) {
+			includeTopic(sink, topic, spec.StartRenamed)
+		}
+	}
 	excluded := splitList(sink[excludedTopicsProperty])
 	reads := subscriptionOf(sink)
 	for _, topic := range topics {
@@ -62,10 +71,7 @@ func (c *captureCommand) excludeRemoved(sink map[string]string, topics []string)
 			excluded = append(excluded, topic)
 		}
 	}
-	excluded = slices.DeleteFunc(excluded, func(topic string) bool {
-		return slices.ContainsFunc(c.found, func(t worker.CapturedTable) bool { return t.Topic == topic })
-	})
-	setList(sink, excludedTopicsProperty, excluded)
+	setList(sink, excludedTopicsProperty, slices.DeleteFunc(excluded, isCaptured))
 }
 
 func (c *captureCommand) isOfRemovedTable(topic string) bool {

@@ -30,6 +30,9 @@ import (
 // If the command is interrupted before step 3, the sink's status, progress and verify show the pending start, and the
 // command can be repeated. Nothing is left to do after step 3, so the command need not wait for the rows.
 
+// newTableDelay is how long the command waits for the source to notice a table that the database already has.
+const newTableDelay = 30 * time.Second
+
 // A lateStart has the tables for which a sink waits between steps 1 and 3.
 type lateStart struct {
 	sink   string
@@ -69,6 +72,9 @@ func (c *captureCommand) planStart(
 	if status, err := c.worker.Connect().Status(ctx, c.name); err == nil && follows(status) {
 		_, _ = c.worker.Connect().Starts(ctx, c.name, nil)
 	}
+	if topics = c.excludeAliases(ctx, config, topics); len(topics) == 0 {
+		return l, nil
+	}
 	bounds, err := c.boundsOf(ctx, topics)
 	if err != nil {
 		return l, fmt.Errorf("cannot list the offsets of the tables' topics: %w", err)
@@ -88,11 +94,30 @@ func (c *captureCommand) planStart(
 		}
 		if hasHistory {
 			l.tables = append(l.tables, t)
-			setStart(config, spec.Start{Topic: t.Topic, Mode: spec.StartPending})
-			setList(config, excludedTopicsProperty, append(splitList(config[excludedTopicsProperty]), t.Topic))
+			excludeTopic(config, t.Topic, spec.StartPending)
 		}
 	}
 	return l, c.skipDropped(ctx, config, bounds)
+}
+
+func excludeTopic(config map[string]string, topic, mode string) {
+	setStart(config, spec.Start{Topic: topic, Mode: mode})
+	setList(config, excludedTopicsProperty, append(splitList(config[excludedTopicsProperty]), topic))
+}
+
+// excludeAliases keeps the former names of renamed tables out of a target, and returns the other topics. The topic of
+// such a name still gets its table's changes, so starting at its end would give the target a part of the rows.
+func (c *captureCommand) excludeAliases(ctx context.Context, config map[string]string, topics []string) []string {
+	status, _ := c.worker.Connect().Status(ctx, c.name) // a source that does not exist yet has no former names
+	for _, former := range status.FormerTables() {
+		isCaptured := slices.ContainsFunc(c.found, func(t worker.CapturedTable) bool { return t.Topic == former.Topic })
+		if i := slices.Index(topics, former.Topic); i >= 0 && !isCaptured && !former.Ended() {
+			excludeTopic(config, former.Topic, spec.StartRenamed)
+			topics = slices.Delete(topics, i, i+1)
+			c.h.Warn("topic %s is not copied, because its table was renamed", former.Topic)
+		}
+	}
+	return topics
 }
 
 // newTopicsOf returns the topics that config selects, and that the existing sink has never been given.
@@ -167,13 +192,18 @@ func setStart(config map[string]string, start spec.Start) {
 // withdrawPending undoes step 1 in a sink's config.
 func withdrawPending(config map[string]string) {
 	for _, topic := range spec.PendingStarts(config) {
-		without := func(property, element string) {
-			isElement := func(e string) bool { return e == element }
-			setList(config, property, slices.DeleteFunc(splitList(config[property]), isElement))
-		}
-		without(excludedTopicsProperty, topic)
-		without(spec.StartsProperty, spec.Start{Topic: topic, Mode: spec.StartPending}.String())
+		includeTopic(config, topic, spec.StartPending)
 	}
+}
+
+// includeTopic undoes excludeTopic.
+func includeTopic(config map[string]string, topic, mode string) {
+	without := func(property, element string) {
+		isElement := func(e string) bool { return e == element }
+		setList(config, property, slices.DeleteFunc(splitList(config[property]), isElement))
+	}
+	without(excludedTopicsProperty, topic)
+	without(spec.StartsProperty, spec.Start{Topic: topic, Mode: mode}.String())
 }
 
 // startLate performs steps 2 and 3. The source must have its new config.
@@ -215,6 +245,8 @@ func (c *captureCommand) requestStarts(ctx context.Context, tables []string) ([]
 			return starts, nil
 		case restclient.Status(err) == http.StatusConflict && strings.Contains(err.Error(), "timeout waiting"):
 			c.h.Warn("still waiting for connector %s to catch up with its database", c.name)
+		// The source may notice a new table only at its next check of the catalog.
+		case strings.Contains(err.Error(), "captures no table") && time.Since(began) < newTableDelay:
 		case !isSettling:
 			return nil, err
 		}

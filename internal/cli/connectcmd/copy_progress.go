@@ -130,6 +130,11 @@ func (c *copyClient) readCopy(ctx context.Context, name string) (state copyState
 		if err != nil {
 			return state, err
 		}
+		for _, topic := range spec.RenamedStarts(sinks[sinkName]) {
+			if slices.ContainsFunc(state.tables, func(t worker.CapturedTable) bool { return t.Topic == topic }) {
+				sink.unstarted = append(sink.unstarted, topic) // a new table has taken the name
+			}
+		}
 		c.warnOf(sink.status)
 		state.sinks = append(state.sinks, sink)
 	}

@@ -39,7 +39,7 @@ type sinkState struct {
 	status    worker.Status
 	reads     func(topic string) bool
 	committed map[string]int64 // like copyState.ends
-	unstarted []string         // the topics with spec.StartPending
+	unstarted []string         // the topics that it excludes until `capture --to` is repeated
 }
 
 // checkNoRowsWait fails if a JDBC sink has set rows aside, because they conflict with others in a unique index. The

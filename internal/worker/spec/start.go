@@ -23,6 +23,9 @@ const (
 	// StartPending means that the source has yet to name the offsets, so the sink excludes the topic. The mode tells
 	// this exclusion from a table that the user has removed, whose absence from the target is no fault.
 	StartPending = "pending"
+	// StartRenamed means that the sink excludes the topic because it follows a table that has another name by now. If a
+	// new table takes the old name, the mode shows that the sink lacks that table.
+	StartRenamed = "renamed"
 )
 
 // A Start is where a sink starts in a topic of change events.
@@ -44,17 +47,19 @@ func (s Start) String() string {
 }
 
 // PendingStarts returns the topics that have StartPending in a sink's config.
-func PendingStarts(config map[string]string) (topics []string) {
+func PendingStarts(config map[string]string) []string { return topicsWithMode(config, StartPending) }
+
+// RenamedStarts returns the topics that have StartRenamed in a sink's config.
+func RenamedStarts(config map[string]string) []string { return topicsWithMode(config, StartRenamed) }
+
+// topicsWithMode is for the modes that have no offsets.
+func topicsWithMode(config map[string]string, mode string) (topics []string) {
 	for text := range strings.SplitSeq(config[StartsProperty], ",") {
-		if topic, isPending := pendingTopic(strings.TrimSpace(text)); isPending {
+		if topic, hasMode := strings.CutSuffix(strings.TrimSpace(text), Start{Mode: mode}.String()); hasMode {
 			topics = append(topics, topic)
 		}
 	}
 	return topics
-}
-
-func pendingTopic(text string) (topic string, isPending bool) {
-	return strings.CutSuffix(text, Start{Mode: StartPending}.String())
 }
 
 // DescribePending returns the cause and the remedy for a topic with StartPending.
@@ -64,8 +69,10 @@ func DescribePending(topic string) string {
 }
 
 func parseStart(text string) (Start, error) {
-	if topic, isPending := pendingTopic(text); isPending {
-		return Start{Topic: topic, Mode: StartPending}, nil
+	for _, mode := range []string{StartPending, StartRenamed} {
+		if topic, hasMode := strings.CutSuffix(text, Start{Mode: mode}.String()); hasMode {
+			return Start{Topic: topic, Mode: mode}, nil
+		}
 	}
 	invalid := fmt.Errorf("%.300q is not TOPIC/TOPIC_ID/OFFSETS/MODE", text)
 	parts := strings.Split(text, "/")
