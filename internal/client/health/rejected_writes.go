@@ -36,14 +36,16 @@ func checkRejectedWrites(ctx context.Context, c *admin.Client, s *admin.Cluster)
 }
 
 func rejectedWrites(all []activity.Rejection) (found []admin.Problem) {
-	// Producers retry these. Other checks report the causes that last.
-	retried := []string{
+	// Producers retry most of these, and other checks report the causes that last. An invalid epoch fences a producer
+	// that another has replaced, as after each change of a Connect leader or rebalance of a stream application.
+	expected := []string{
 		activity.Throttled, kerr.NotEnoughReplicas.Message, kerr.KafkaStorageError.Message,
 		kerr.UnknownTopicOrPartition.Message, kerr.UnknownTopicID.Message, kerr.OutOfOrderSequenceNumber.Message,
+		kerr.InvalidProducerEpoch.Message,
 	}
 	for _, r := range all {
 		if r.API != activity.Produce || r.Topic == "" || r.AgoMs > recentRejection.Milliseconds() ||
-			!r.Dropped && slices.Contains(retried, r.Reason) {
+			!r.Dropped && slices.Contains(expected, r.Reason) {
 			continue
 		}
 		if len(found) == namedRejections {
