@@ -112,8 +112,23 @@ func (r *reader) onTerminal(script string) (string, error) {
 	if err := terminal.SetReadDeadline(time.Now().Add(testbed.Timeout)); err != nil {
 		return "", err
 	}
-	printed, _ := io.ReadAll(terminal) // on Linux it ends with EIO when the script exits
-	return screen(string(printed)), cmd.Wait()
+	user := &confirmingUser{keyboard: terminal}
+	_, _ = io.Copy(user, terminal) // on Linux it ends with EIO when the script exits
+	return screen(user.printed.String()), cmd.Wait()
+}
+
+// A confirmingUser collects the output of a terminal, and answers each question with yes.
+type confirmingUser struct {
+	keyboard io.Writer
+	printed  strings.Builder
+}
+
+func (u *confirmingUser) Write(p []byte) (n int, err error) {
+	u.printed.Write(p)
+	if strings.HasSuffix(u.printed.String(), "[y/N] ") {
+		_, err = io.WriteString(u.keyboard, "y\n")
+	}
+	return len(p), err
 }
 
 var (

@@ -73,9 +73,11 @@ func TestATableIsCurrentOnlyIfBothConnectorsRun(t *testing.T) {
 			tables: []worker.CapturedTable{{Name: "public.t", Topic: "shop.public.t", Rows: 40}},
 			source: &c.source,
 			ends:   map[string]int64{"shop.public.t": 10},
-			sinks: []sinkState{
-				{c.sink, func(string) bool { return true }, map[string]int64{"shop.public.t": c.committed}},
-			},
+			sinks: []sinkState{{
+				status:    c.sink,
+				reads:     func(string) bool { return true },
+				committed: map[string]int64{"shop.public.t": c.committed},
+			}},
 		}
 		if got := summarize(state.rows()); got != c.want {
 			t.Errorf("got %q, want %q", got, c.want)

@@ -345,6 +345,7 @@ func TestLockout(t *testing.T) {
 	const (
 		alter   = "cluster: true, operations: alter"
 		lockout = "problem acl"
+		gain    = "note acl User:" // of the right to change all ACLs
 	)
 	as := func(open bool, super *bool) func(*plan.State) {
 		return func(s *plan.State) { s.Access = plan.Access{Principal: "User:me", MayBeOpen: open, IsSuperUser: super} }
@@ -374,7 +375,7 @@ func TestLockout(t *testing.T) {
 			want:  "acls:\n" + rule("me", "cluster: true, operations: all, host: 10.0.0.0/8"),
 			prune: "acls:*",
 			state: as(false, nil),
-			lines: []string{"create", "delete"},
+			lines: []string{"create", "delete", gain},
 		},
 		{
 			name:  "everyone denied",
@@ -387,16 +388,16 @@ func TestLockout(t *testing.T) {
 			name:  "first rule of an open cluster",
 			want:  others,
 			state: as(true, new(false)),
-			lines: []string{"create", lockout},
+			lines: []string{"create", lockout, gain},
 		},
-		{name: "hidden super users", want: others, state: as(true, nil), lines: []string{"create", "note"}},
-		{name: "first rule of a closed cluster", want: others, state: as(false, nil), lines: []string{"create"}},
+		{name: "hidden super users", want: others, state: as(true, nil), lines: []string{"create", "note", gain}},
+		{name: "first rule of a closed cluster", want: others, state: as(false, nil), lines: []string{"create", gain}},
 		{
 			name: "an open cluster is closed last",
 			want: mine + rule("other", "topic: t, operations: read") +
 				"connectors: [{name: c, config: {connector.class: C}}]",
 			state: as(true, new(false)),
-			lines: []string{"create connector", "create acl User:other", "create acl User:me"},
+			lines: []string{"create connector", "create acl User:other", "create acl User:me", gain},
 		},
 		{
 			name: "a connector gets its rights first, and exceptions precede them",

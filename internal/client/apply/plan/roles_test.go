@@ -95,7 +95,9 @@ func TestRolesThatCannotTakeEffect(t *testing.T) {
 			name:  "the switch is off",
 			want:  operators("you"),
 			state: func(s *plan.State) { s.Access.Roles = admin.RolesOff },
-			lines: []string{"create acl Group:ops", "create acl User:you", "note role ops: roles grant no rights"},
+			lines: []string{
+				"create acl Group:ops", "create acl User:you", "note role ops: roles grant no rights", "note acl Group:ops",
+			},
 		},
 	})
 }
