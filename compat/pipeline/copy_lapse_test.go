@@ -103,6 +103,17 @@ func TestNameFollowsTheTableThatAMigrationSwapsIn(t *testing.T) {
 	})
 }
 
+// The catalog lists the tables by name, so it shows the second rename first.
+func TestSwappedInTableIsNotTakenForTheSwappedOutTable(t *testing.T) {
+	forEachRenameRig(t, "", func(r renameRig) {
+		r.exec("CREATE TABLE orders_new (id int PRIMARY KEY)", "INSERT INTO orders_new VALUES (10)")
+		r.await("ottla sql 'SELECT id FROM orders_new'", "10")
+		r.exec(r.swap)
+		r.await(warningsOf("SELECT id FROM orders_new"), `was renamed to "`+r.namespace+`.orders"`)
+		r.expect(`echo "[$(ottla sql 'SELECT id FROM orders_new')]"`, "0", "[10]")
+	})
+}
+
 func TestRenamedTableThatIsNotFollowedIsReported(t *testing.T) {
 	forEachRenameRig(t, " --set ottla.renamed.tables=warn", func(r renameRig) {
 		name := r.name

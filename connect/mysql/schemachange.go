@@ -132,7 +132,7 @@ func (s *stream) noteChanges(changes []ddl.Change) {
 		s.noteForeignKeys(c)
 		s.unskipDropped(c)
 		if c.Previous.Name != "" && s.captures(c.Previous) {
-			s.emitter.Repairs.NoteRename(c.Previous, c.ID)
+			s.emitter.Repairs.NoteRename(c.Previous, c.ID, 0)
 		}
 	}
 }

@@ -19,7 +19,7 @@ func (t *task) noteName(oid uint32, id cdc.TableID) {
 		t.dottedNames[id.String()] = id
 	}
 	if former, fed := t.position.topicMap.names[oid]; fed && former != id.String() {
-		t.emitter.Repairs.NoteRename(t.idOf(former), id)
+		t.emitter.Repairs.NoteRename(t.idOf(former), id, oid)
 	}
 }
 

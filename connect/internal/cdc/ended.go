@@ -41,10 +41,15 @@ type endings struct {
 type rename struct {
 	name      string
 	replacing bool
+	identity  uint32 // see NoteRename
 }
 
 // NoteRename records the new name of a table. It must be called before Followed returns that name for the table.
-func (r *Repairs) NoteRename(former, current TableID) {
+//
+// identity is a number that the table keeps under any name. A source without such numbers passes 0, and must note
+// renames in their order. PostgreSQL's catalog has no order: after t has become t_old and t_new has become t, the names
+// alone could suggest that t_new has become t, and then t_old.
+func (r *Repairs) NoteRename(former, current TableID, identity uint32) {
 	if r.worker == nil {
 		return
 	}
@@ -52,9 +57,9 @@ func (r *Repairs) NoteRename(former, current TableID) {
 		clear(r.ended.renames) // the marks have the names of the earlier renames
 	}
 	_, hasTopic := r.state.Topics.IDs[r.copyTopic(current)]
-	next := rename{name: current.String(), replacing: hasTopic}
+	next := rename{name: current.String(), replacing: hasTopic, identity: identity}
 	for name, earlier := range r.ended.renames {
-		if earlier.name == former.String() {
+		if earlier.name == former.String() && earlier.identity == identity {
 			r.ended.renames[name] = next
 		}
 	}

@@ -259,7 +259,8 @@ func (r *Repairs) report() {
 	for _, id := range r.SkippedTables() {
 		tables = append(tables, r.skippedStatus(id))
 	}
-	r.worker.Report(slices.Concat(tables, r.endedStatus(), r.aliasStatus()), slices.Concat(r.answered, r.starts.answered))
+	tables = slices.Concat(tables, r.endedStatus(), r.aliasStatus())
+	r.worker.Report(tables, slices.Concat(r.answered, r.starts.answered))
 }
 
 func (j *job) status() connectstatus.Table {

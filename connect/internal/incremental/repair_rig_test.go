@@ -290,7 +290,7 @@ func (s *memorySource) step(ctx context.Context) error {
 	for _, e := range s.rig.log[s.next:] {
 		s.next++
 		if e.newName != "" {
-			s.emitter.Repairs.NoteRename(tableID(e.table), tableID(e.newName))
+			s.emitter.Repairs.NoteRename(tableID(e.table), tableID(e.newName), 0)
 			s.rig.dropped = e.table
 		} else if e.op == 0 {
 			message := e.table + " has changed"
