@@ -27,7 +27,8 @@ func TestSmokeCutover(t *testing.T) {
 	c.pg.Exec("shop", "UPDATE orders SET item = 'last' WHERE id = 2")
 	c.expect(cutover+"--complete-schema", "0", "shop-to-replica is equal", "the cut-over is finished")
 	c.expect(c.copied("SELECT * FROM orders ORDER BY id"), "0", "last")
-	c.expect(c.query("replica", "INSERT INTO orders (item) VALUES ('new') RETURNING id, at > '2000-01-01'"), "0", "[4|t]")
+	c.expect(c.query("replica", "INSERT INTO orders (item) VALUES ('new') RETURNING id, at > '2000-01-01'"),
+		"0", "[4|t]")
 	c.expect(c.query("replica", "INSERT INTO orders (item) VALUES ('new')"), "1", "orders_item_key")
 	c.expect(c.query("shop", "SELECT last_value, ("+countSlots+") FROM orders_id_seq"), "0", "[3|0]")
 	c.expect(cutover, "0", "has already ended the copy")
@@ -89,6 +90,28 @@ func TestCutoverKeepsTheSlotWhileItIsNeeded(t *testing.T) {
 	c.run("ottla sql 'DROP MATERIALIZED VIEW total'")
 	c.expect(cutover, "0", "dropped replication slot", "deleted connector shop\n")
 	c.expect(c.query("replica", "SELECT item, ("+countSlots+") FROM orders WHERE id = 1"), "0", "[mine|0]")
+}
+
+func TestCutoverIgnoresADroppedTable(t *testing.T) {
+	suite.Slow(t)
+	c := newCopyRig(t, ordersWithAGap, "CREATE TABLE gone (id int PRIMARY KEY)", "INSERT INTO gone VALUES (1)")
+	c.expect(c.capture+c.to, "0")
+	c.pg.Exec("shop", "DROP TABLE gone")
+	c.await("! ottla connect progress shop", "1 dropped")
+	c.expect(cutover, "0", "the cut-over is finished")
+}
+
+func TestCutoverNeedsTheRightToSeeMySQLsTransactions(t *testing.T) {
+	suite.Slow(t)
+	c := newCopyRig(t)
+	db := testbed.StartMariaDB(t)
+	db.Exec("", "CREATE DATABASE shop", "CREATE TABLE shop.t (id int PRIMARY KEY)",
+		"CREATE USER app IDENTIFIED BY 'pw'",
+		"GRANT SELECT, RELOAD, REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO app")
+	c.expect("ottla connect capture 'mariadb://app:pw@"+db.Host+":"+db.Port+"/shop' "+c.to, "0")
+	c.expect(cutover, "3", "GRANT PROCESS, LOCK TABLES", "the copy goes on")
+	db.Exec("", "GRANT PROCESS, LOCK TABLES ON *.* TO app")
+	c.expect(cutover, "0", "the cut-over is finished")
 }
 
 func TestCutoverReportsALaterWriteToTheSource(t *testing.T) {

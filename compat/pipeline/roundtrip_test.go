@@ -241,7 +241,8 @@ func (c trip) readsBack(columns []tripColumn) {
 			source := c.from.read(c.T, c.name, query)[1:]
 			for i, got := range c.to.read(c.T, c.name+"_copy", query)[1:] {
 				if want := cmp.Or(columns[i].want, source[i]); got != want {
-					c.Errorf("%s, c%d, %s to %q:\n got %q\nwant %q", query, i, columns[i].from, columns[i].to, got, want)
+					c.Errorf("%s, c%d, %s to %q:\n got %q\nwant %q",
+						query, i, columns[i].from, columns[i].to, got, want)
 				}
 			}
 		}

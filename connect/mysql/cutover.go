@@ -42,6 +42,7 @@ func (s cutoverSession) Mark(_ context.Context, tables []cutover.Name) (mark cut
 	if mark.Writers, mark.Unknown, err = s.writers(tables); err != nil {
 		return mark, fmt.Errorf("cannot list the open transactions: %w", err)
 	}
+	mark.IsDenied = mark.Unknown != ""
 	v, err := s.conn.variables()
 	if err != nil {
 		return mark, err

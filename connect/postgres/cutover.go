@@ -176,7 +176,8 @@ func (c cutoverSession) Release(ctx context.Context) (released cutover.Released,
 		if err == nil {
 			break
 		}
-		if sqlState(err) != objectInUse || time.Since(start) > slotReleaseTimeout || retry.Sleep(ctx, flushPoll) != nil {
+		if sqlState(err) != objectInUse || time.Since(start) > slotReleaseTimeout ||
+			retry.Sleep(ctx, flushPoll) != nil {
 			return released, fmt.Errorf("cannot drop replication slot %s: %w", s.slot, err)
 		}
 	}
@@ -188,8 +189,9 @@ func (c cutoverSession) Release(ctx context.Context) (released cutover.Released,
 	}
 	statement := "DROP PUBLICATION IF EXISTS " + quote(s.publication) + ", " + quote(s.insertPublication())
 	if _, err := c.conn.Exec(ctx, statement); err != nil { // the source may have been made read-only
-		released.Warnings = []string{fmt.Sprintf("the publication stays, and retains no WAL: %v; to remove it, run: %s;",
-			err, statement)}
+		released.Warnings = []string{
+			fmt.Sprintf("the publication stays, and retains no WAL: %v; to remove it, run: %s;", err, statement),
+		}
 	} else {
 		released.Dropped = append(released.Dropped, "publication "+s.publication)
 	}

@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/client/servicetopic"
 	"ottla.dev/ottla/internal/kafka/connecttopic"
@@ -62,7 +63,8 @@ func (c *cutoverCommand) endedSinks(ctx context.Context) (ended []string, _ erro
 	}
 	for _, g := range groups.Sorted() {
 		sink, isSink := strings.CutPrefix(g.Group, sinkGroupPrefix)
-		isOfSource := sink == c.sink || strings.HasPrefix(sink, c.source+"-") || c.configs[sink][copyOfProperty] == c.source
+		isOfSource := sink == c.sink || strings.HasPrefix(sink, c.source+"-") ||
+			c.configs[sink][copyOfProperty] == c.source
 		if !isSink || !isOfSource || g.State != "Empty" { // a sink that has been resumed copies again
 			continue
 		}
@@ -156,13 +158,25 @@ func (c *cutoverCommand) usersOfSource(ctx context.Context) (users []string) {
 	topics, err := c.admin.ListTopics(ctx)
 	var views []servicetopic.Job
 	if err == nil {
-		views, err = servicetopic.Queries(ctx, c.kafka, topics.Names())
+		views, err = c.readViews(ctx, topics.Names())
 	}
 	users = findUsers(c.source, c.sink, c.configs, topics.Names(), views)
 	if err != nil {
 		users = append(users, fmt.Sprintf("the SQL views that may read it (%v)", err))
 	}
 	return users
+}
+
+// readViews fails if the user may not see the catalog of SQL, which a list of topics then leaves out without an error.
+func (c *cutoverCommand) readViews(ctx context.Context, topics []string) ([]servicetopic.Job, error) {
+	catalog, err := admin.ReadTopicRights(ctx, c.kafka, servicetopic.SQLCatalog)
+	if err != nil {
+		return nil, err
+	}
+	if len(catalog) > 0 && errclass.Denied(catalog[0].Err) {
+		return nil, fmt.Errorf("only a user with Read on topic %s can rule them out", servicetopic.SQLCatalog)
+	}
+	return servicetopic.Queries(ctx, c.kafka, topics)
 }
 
 // findUsers is the decision of usersOfSource. A connector that is stopped counts too, because it can be resumed.

@@ -41,7 +41,8 @@ type readiness struct {
 }
 
 func (c *cutoverCommand) assess(state copyState) (r readiness) {
-	state.sinks = slices.DeleteFunc(slices.Clone(state.sinks), func(s sinkState) bool { return s.status.Name != c.sink })
+	isOther := func(s sinkState) bool { return s.status.Name != c.sink }
+	state.sinks = slices.DeleteFunc(slices.Clone(state.sinks), isOther)
 	reads := subscriptionOf(c.configs[c.sink])
 	for _, t := range state.tables {
 		if t.Skipped == "" && reads(t.Topic) {
@@ -122,6 +123,9 @@ func (c *cutoverCommand) drain(ctx context.Context) (ends map[string]int64, _ er
 	mark, err := c.worker.Connect().Mark(ctx, c.source, c.tables)
 	if err != nil {
 		return nil, err
+	}
+	if mark.IsDenied { // a transaction that commits after the cut-over would be lost
+		return nil, c.notReady(mark.Unknown)
 	}
 	if mark.Unknown != "" && c.ends == nil {
 		c.h.Warn("%s", output.Escape(mark.Unknown))
@@ -204,23 +208,24 @@ func (c *cutoverCommand) verify(ctx context.Context) error {
 		{connector: c.sink, reads: subscriptionOf(c.configs[c.sink])},
 	}
 	runSteps(ctx, c.worker, c.h, steps, false)
-	if c.allowSkipped {
-		tables, err := c.worker.Connect().Tables(ctx, c.source)
-		if err != nil {
-			return err
-		}
-		for _, t := range tables {
-			if t.Skipped != "" {
-				excuseTable(steps, t.Name)
-			}
+	quiet := c.copyClient
+	quiet.h.Err = io.Discard // propose has printed the warnings
+	state, err := quiet.readSource(ctx, c.source)
+	if err != nil {
+		return err
+	}
+	// The application no longer needs a table that the source has dropped.
+	for i, t := range state.withFormerTables().tables {
+		if isFormer := i >= len(state.tables); isFormer || t.Skipped != "" && c.allowSkipped {
+			excuseTable(steps, t.Name)
 		}
 	}
-	err := verdictOfSteps(c.h, steps)
+	err = verdictOfSteps(c.h, steps)
 	if err == nil {
 		return c.checkNoNewWrites(ctx)
 	}
-	rows := slices.DeleteFunc(rowsOfSteps(steps), func(r verifyRow) bool { return r.State == connectstatus.VerifyEqual })
-	if len(rows) > 0 {
+	isEqual := func(r verifyRow) bool { return r.State == connectstatus.VerifyEqual }
+	if rows := slices.DeleteFunc(rowsOfSteps(steps), isEqual); len(rows) > 0 {
 		_ = new(output.Format).Print(c.h.Out, rows) // the error has the summary
 	}
 	return fmt.Errorf("%w\nThe cut-over is not finished, and the copy goes on. Unless the application has written to "+

@@ -52,6 +52,8 @@ type Mark struct {
 	Writers  []string `json:"writers,omitempty"`
 	// Unknown is why Writers may be incomplete, with the remedy.
 	Unknown string `json:"unknown,omitempty"`
+	// IsDenied is set if a right would make Writers complete. The cut-over then waits for that right.
+	IsDenied bool `json:"denied,omitempty"`
 }
 
 // Released is the result of Source.Release.

@@ -167,7 +167,7 @@ func (l *losses) Resume(ctx context.Context, at connect.Resumption) error {
 	needs, err := tables.NeedsAllRows(ctx, at.Topic)
 	if needs {
 		l.add(at.TopicPartition, lossRecreated, "topic "+at.Topic+" was deleted and created again, and the target "+
-			"keeps the rows of the earlier topic")
+			"keeps the rows of the earlier topic; `ottla connect verify --repair` removes them from a database")
 	}
 	return err
 }

@@ -96,7 +96,8 @@ func TestRolesThatCannotTakeEffect(t *testing.T) {
 			want:  operators("you"),
 			state: func(s *plan.State) { s.Access.Roles = admin.RolesOff },
 			lines: []string{
-				"create acl Group:ops", "create acl User:you", "note role ops: roles grant no rights", "note acl Group:ops",
+				"create acl Group:ops", "create acl User:you", "note role ops: roles grant no rights",
+				"note acl Group:ops",
 			},
 		},
 	})
