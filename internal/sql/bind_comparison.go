@@ -74,11 +74,20 @@ func (e *expr) rule() *ForeignRule {
 	return nil
 }
 
+// doubt warns that the result may differ from the database's. A materialized view stores the warning, because the
+// readers of its rows have not seen its CREATE statement.
+func (t *statementText) doubt(text string) {
+	t.warn(text)
+	if !slices.Contains(t.doubts, text) {
+		t.doubts = append(t.doubts, text)
+	}
+}
+
 // noteEquality warns if the database would find other values equal than a test of the operands does.
 func (b *binder) noteEquality(operands ...*expr) {
 	for _, e := range operands {
 		if r := e.rule(); r != nil && !r.OnlyOrder {
-			b.warn(r.warning("compares"))
+			b.doubt(r.warning("compares"))
 		}
 	}
 }
@@ -87,7 +96,7 @@ func (b *binder) noteEquality(operands ...*expr) {
 func (b *binder) noteOrder(operands ...*expr) {
 	for _, e := range operands {
 		if r := e.rule(); r != nil && r.OnlyOrder {
-			b.warn(r.warning("sorts"))
+			b.doubt(r.warning("sorts"))
 		}
 	}
 	b.noteEquality(operands...)

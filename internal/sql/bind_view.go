@@ -35,6 +35,7 @@ type statementText struct {
 	plainViews map[string]syntax.Statement // by Table.ID
 	references []Reference
 	warnings   []string
+	doubts     []string // the warnings that also apply to a reader of the result
 }
 
 // binderOf returns a binder that can only check a statement and report errors with positions. newQuery completes it for

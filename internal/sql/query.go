@@ -106,6 +106,7 @@ type Column struct {
 type Query struct {
 	Columns []Column
 	Rules   map[string]*ForeignRule // by column; see Table.Rules
+	Doubts  []string                // see Table.Doubts
 	// Retracts reports whether rows of the result may be retracted.
 	Retracts bool
 	// Target is the topic that the statement writes, or "".
@@ -238,6 +239,7 @@ func (q *Query) prepare(ctx context.Context, b *binder, s syntax.Statement) erro
 	if b.err != nil {
 		return b.err
 	}
+	q.Doubts = b.doubts
 	for _, text := range b.warnings {
 		if o.Warn != nil {
 			o.Warn(text)

@@ -64,10 +64,14 @@ type Table struct {
 	KeepsName bool `json:"-"`
 	// Rules has the columns of a materialized view whose text a captured database compares in its own way.
 	Rules map[string]*ForeignRule `json:"-"`
+	// Doubts are the warnings that a materialized view's query, or that of a view which it reads, compares such text.
+	Doubts []string `json:"-"`
 
 	// Current sets these from the newest schema. filled names the columns with a default or NOT NULL, and offsetless
 	// the timetz columns, whose change events lack the zone's offset.
 	filled, offsetless []string
+	// columnsTime is the timestamp, in milliseconds, of the record from which Current has inferred the columns.
+	columnsTime int64
 }
 
 // FormatDebezium is the format of a table whose topic a change data capture connector writes.

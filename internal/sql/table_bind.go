@@ -30,6 +30,9 @@ func (b *binder) table(t Table, name syntax.Name) (node, relation) {
 		b.fail(name.Span, "%v", err)
 		return &single{}, relation{}
 	}
+	for _, text := range t.Doubts {
+		b.doubt(text)
+	}
 	s := newScan(b.base(name.Span), t.Topic)
 	s.view = t.View
 	s.tableID = t.ID
@@ -38,6 +41,9 @@ func (b *binder) table(t Table, name syntax.Name) (node, relation) {
 	r := relation{name: name.Text, scan: s}
 	if !t.Keyed && len(t.PrimaryKey) > 0 {
 		s.table = t.rowFormat()
+		if b.live { // any other query has the columns of the newest record that it reads
+			s.table.fixColumns(t.columnsTime)
+		}
 		// If retention has deleted change events, rows are missing. That is an error unless the table is declared
 		// partial.
 		s.whole = t.Format == FormatDebezium && !t.Partial

@@ -45,6 +45,9 @@ type rowFormat struct {
 	Spelled bool `json:"spelled,omitempty"`
 	// SpelledElements means the same for the elements of a json[].
 	SpelledElements bool `json:"spelled_elements,omitempty"`
+
+	// columnsTime is set if the columns are those of a past moment; see table_dropped.go.
+	columnsTime *int64
 }
 
 // UnmarshalJSON rejects the fields and types that this release does not know, because it would misread the records.
@@ -86,6 +89,7 @@ type tableDecoder struct {
 	exact         []bool    // the member that set the cell has exactly the column's name
 	members       int       // the number of members that have set a cell
 	keyIsRead     bool      // readKey has succeeded
+	isNewer       bool      // the record is from after columnsTime
 	markedDeleted bool      // the record is an unwrapped row that is marked as deleted
 	enc           encoding
 }
@@ -153,6 +157,7 @@ func (t *tableDecoder) decodeRow(d *decoder, r *kgo.Record, row value.Row) {
 func (t *tableDecoder) read(r *kgo.Record) (engine.TableEvent, error) {
 	e := plainEvent(r)
 	t.reset()
+	t.isNewer = t.columnsTime != nil && e.Version.Timestamp > *t.columnsTime
 	p, err := t.payloads.Value(r)
 	t.payload = p
 	t.enc = encoding{debezium: t.Debezium, exact: t.Exact, documents: t.Documents, hasSchema: p.Schema != nil}
@@ -320,9 +325,9 @@ func (t *tableDecoder) convertValues() (fault error) {
 			continue
 		}
 		if v.IsNull() {
-			// The record's schema may lack the column because it was renamed, or added with a default. NULL would then
-			// be wrong.
-			if lack := t.written[i].lack; lack != nil {
+			// The record's schema may lack the column because it was dropped, renamed, or added with a default. NULL
+			// would then be wrong.
+			if lack := t.lackOf(i); lack != nil {
 				t.cells[i] = lost(lack)
 			}
 			continue

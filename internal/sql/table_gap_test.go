@@ -145,6 +145,41 @@ func TestDefaultThatAColumnGetsLaterIsNoGap(t *testing.T) {
 	}
 }
 
+func TestDroppedColumnIsAGapOfAView(t *testing.T) {
+	const (
+		without = `{"field":"y","type":"int32","optional":true}`
+		with    = without + `,{"field":"x","type":"int32","optional":true}`
+	)
+	all := keyedTopic(
+		eventWithSchema(1, without, "c", `{"id":1,"y":1}`), // from before the column was added
+		eventWithSchema(2, with, "c", `{"id":2,"y":1,"x":7}`),
+		eventWithSchema(3, without, "c", `{"id":3,"y":1}`),
+	)
+	data := topics{"t": all[:2]}
+	table, _, err := createTable(t, data, "CREATE TABLE t WITH (format = 'debezium')")
+	must(t, err)
+	for _, column := range []string{"x", "y"} {
+		text := "SELECT sum(" + column + ") AS n FROM t"
+		v, err := planView(t, data, []sql.Table{table}, "CREATE MATERIALIZED VIEW v AS "+text)
+		must(t, err)
+		plan, err := sql.DecodePlan(v.Plan)
+		must(t, err)
+		plan.SetColumnTimes(nil, all[1].Timestamp.UnixMilli())
+		var gap string
+		options := sql.TaskOptions{Warn: func(string) {}, Gap: func(_ any, cause string) { gap = cause }}
+		d, err := driver.New(plan.Topology(options), driver.Config{DefaultPartitions: 1})
+		must(t, err)
+		defer d.Close()
+		for i, record := range all {
+			write(t, d, "t", record)
+			must(t, d.Commit())
+			if isGap := i == 2 && column == "x"; isGap != strings.Contains(gap, "no longer has the column x") {
+				t.Errorf("%s: after record %d, the view reports %q", text, i, gap)
+			}
+		}
+	}
+}
+
 func TestTimeWithTimeZoneIsAGapUnlessItIsDeclared(t *testing.T) {
 	const field = `{"field":"x","type":"string","optional":true,"name":"io.debezium.time.ZonedTime"}`
 	data := topics{"t": keyedTopic(eventWithSchema(1, field, "c", `{"id":1,"x":"23:30:00Z"}`))}

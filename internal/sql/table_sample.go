@@ -240,6 +240,7 @@ func (t Table) Current(ctx context.Context, o Options) (Table, error) {
 	}
 	if t.InferredColumns {
 		t.Columns = s.columns()
+		t.columnsTime = s.timestamp
 	}
 	if t.Format == FormatDebezium {
 		// Note the columns with a default or NOT NULL. In an older record that lacks them, they are unknown, and not

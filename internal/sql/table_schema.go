@@ -22,6 +22,8 @@ type written struct {
 	elementName string
 	// lack is the reason why the column is unknown, and not NULL, in a record of this schema.
 	lack error
+	// dropped takes the place of lack in a record that is newer than the table's columns.
+	dropped error
 }
 
 // useSchema sets t.written for the rows of a schema, which may be nil.
@@ -55,7 +57,10 @@ func (t *tableDecoder) useSchema(row *decode.Schema) {
 		if other := t.renamedFrom(i, fields); other != "" {
 			t.written[i].lack = faultf(lostValue, "the row's last record has the column %s in place of %s, which "+
 				"may have been renamed; %s, and create older views again", other, c.Name, snapshotAdvice)
-		} else if slices.Contains(t.Filled, c.Name) {
+			continue
+		}
+		t.written[i].dropped = lackOfDropped(c.Name)
+		if slices.Contains(t.Filled, c.Name) {
 			t.written[i].lack = lackOfFilled(c.Name)
 		}
 	}

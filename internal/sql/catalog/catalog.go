@@ -65,6 +65,9 @@ type Entry struct {
 	// WholeInputs are the inputs that must have all rows of their tables when the query starts to read them.
 	WholeInputs []string `json:"whole_inputs,omitempty"`
 
+	// ColumnTimes is sql.Query.ColumnTimes. It is not in the plan, because a runner rejects a plan with an unknown field.
+	ColumnTimes map[string]int64 `json:"columns_ms,omitempty"`
+
 	// AwaitsFill means that a view is incomplete until a runner reports it as filled. Earlier releases do not set it.
 	AwaitsFill bool `json:"awaits_fill,omitempty"`
 
@@ -76,6 +79,7 @@ type Entry struct {
 
 	KeepsName bool                        `json:"keeps_name,omitempty"` // see sql.Table.KeepsName
 	Rules     map[string]*sql.ForeignRule `json:"rules,omitempty"`      // see sql.Table.Rules
+	Doubts    []string                    `json:"doubts,omitempty"`     // see sql.Table.Doubts
 
 	Ownership Ownership `json:"-"` // the signature is in a header of the record
 
@@ -171,6 +175,7 @@ func (c *Catalog) Apply(r *kgo.Record) error {
 	e.Table.Revision = e.Revision
 	e.Table.KeepsName = e.KeepsName
 	e.Table.Rules = e.Rules
+	e.Table.Doubts = e.Doubts
 	if e.IsPlainView {
 		e.Kind = PlainView
 		e.Table.Statement = e.Text

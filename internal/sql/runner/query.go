@@ -329,6 +329,7 @@ func (q *query) open(shared *runtime.Shared) (_ *runtime.App, _ *topology.Topolo
 	if err != nil {
 		return nil, nil, err
 	}
+	plan.SetColumnTimes(q.ColumnTimes, q.Created)
 	q.watchTables(plan)
 	storage, err := q.runner.state.open(q.Application())
 	if err != nil {

@@ -266,4 +266,10 @@ func TestAComparisonThatDiffersFromTheDatabaseGetsAWarning(t *testing.T) {
 	u.expect("Created materialized view mails.", `CREATE MATERIALIZED VIEW mails AS SELECT id, name AS mail FROM users`)
 	u.expect("1|shop.public.users", `SELECT * FROM mails`)
 	u.expectWarning(citext, `SELECT id FROM mails WHERE mail = 'a'`)
+	u.expectWarning("", `SELECT * FROM mails`)
+
+	u.expectWarning(citext, `CREATE MATERIALIZED VIEW groups AS SELECT name, count(*) AS n FROM users GROUP BY name`)
+	u.expectWarning(citext, `SELECT n FROM groups`)
+	u.expectWarning(citext, `CREATE MATERIALIZED VIEW largest AS SELECT max(n) AS n FROM groups`)
+	u.expectWarning(citext, `SELECT n FROM largest`)
 }

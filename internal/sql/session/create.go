@@ -102,6 +102,8 @@ func (c *call) queryEntry(s syntax.Statement, q *sql.Query) (_ catalog.Entry, er
 	}
 	e.AwaitsFill = e.Kind == catalog.View
 	e.Rules = q.Rules
+	e.Doubts = q.Doubts
+	e.ColumnTimes = q.ColumnTimes()
 	if c.options.Strict {
 		return e, errors.New(
 			"--strict is not supported for a persistent query, because one bad record would stop it for good; " +

@@ -126,6 +126,9 @@ func (found *inputProblems) addHidden(topics []string, states *observed[InputSta
 		} else if state.Kind == catalog.Table {
 			found.warnf("table %s is read without its declared types; its definition needs Read on the topic %s",
 				topic, catalog.Topic)
+		} else if state.Doubtful {
+			found.warnf("the rows of materialized view %s may differ from the database's result, because its query "+
+				"compares text byte by byte, and the database does not", topic)
 		}
 	}
 	if len(topics) > 0 && states.err != nil {

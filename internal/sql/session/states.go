@@ -37,6 +37,8 @@ type InputState struct {
 	Incomplete bool   `json:"incomplete,omitempty"`
 	// Lapsed means that the view reads a topic that no longer follows its table, perhaps through other views.
 	Lapsed bool `json:"lapsed,omitempty"`
+	// Doubtful means that the view has sql.Table.Doubts.
+	Doubtful bool `json:"doubtful,omitempty"`
 
 	lastError   string
 	lapsedTopic string
@@ -97,6 +99,7 @@ func (c *call) statesInTopics(ctx context.Context) (map[string]InputState, error
 	queries, err := c.summarize(ctx, entries)
 	for _, q := range queries {
 		if q.Kind == catalog.View {
+			view, _ := find(entries, q.Name)
 			states[q.Name] = InputState{
 				ID:          q.ID,
 				Kind:        q.Kind,
@@ -105,6 +108,7 @@ func (c *call) statesInTopics(ctx context.Context) (map[string]InputState, error
 				Unattended:  q.unattended,
 				Incomplete:  q.incomplete,
 				Lapsed:      q.LapsedTopic != "",
+				Doubtful:    len(view.Doubts) > 0,
 				lastError:   q.LastError,
 				lapsedTopic: q.LapsedTopic,
 			}
