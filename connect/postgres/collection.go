@@ -60,15 +60,23 @@ func (m typeMapper) array(element *dataType, typmod int) codec {
 	return c
 }
 
+// errBounds is returned together with the elements of an array such as [0:1]={10,20}. A record has no bounds, so a[1]
+// would be 20 in the database and 10 in a copy.
+var errBounds = errors.New("an array does not start at index 1, and a record cannot keep its bounds; " +
+	"renumber the arrays of the column with an UPDATE such as SET a = a[:]")
+
 // parseArray parses a one-dimensional array. An element that is NaN or infinite and has no decimal value becomes null,
 // and parseArray then returns both the array and errNotFinite.
 func parseArray(text []byte, delimiter byte, decode decoder, nullable bool) (any, error) {
-	start := bytes.IndexByte(text, '{') // skips explicit bounds, as in [0:1]={1,2}
+	start := bytes.IndexByte(text, '{')
 	if start < 0 || text[len(text)-1] != '}' {
 		return nil, invalid("array")
 	}
 	values := []any{}
 	var inexact error
+	if start > 0 { // the server prints the bounds only if the lower bound is not 1
+		inexact = errBounds
+	}
 	for text = text[start+1 : len(text)-1]; len(text) > 0; text = text[min(1, len(text)):] {
 		var element []byte
 		switch text[0] {

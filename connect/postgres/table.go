@@ -236,6 +236,9 @@ func (t *table) replacement(column int, decoded any, cause error) (any, error) {
 	case errors.Is(cause, errMonths):
 		value = decoded
 		replacement = "approximations"
+	case errors.Is(cause, errBounds):
+		value = decoded
+		replacement = "arrays that start at index 1"
 	case notFinite && required && decoded != nil: // a NOT NULL array can still have null elements
 		value = decoded
 		replacement = "null elements"

@@ -323,7 +323,7 @@ func (m typeMapper) defaultValue(expression string, typ *dataType, c codec) any 
 		expression = strings.ReplaceAll(match[1], "''", "'")
 	}
 	value, err := c.decode([]byte(expression))
-	if err != nil && !errors.Is(err, errMonths) {
+	if err != nil && !errors.Is(err, errMonths) && !errors.Is(err, errBounds) {
 		return nil
 	}
 	return value

@@ -2,7 +2,9 @@ package postgres
 
 import (
 	"encoding/binary"
+	"fmt"
 	"maps"
+	"strings"
 	"testing"
 
 	"ottla.dev/ottla/connect/connecttest"
@@ -102,7 +104,6 @@ func TestValues(t *testing.T) {
 			[]string{"interval.handling.mode", "string"},
 		},
 		{"_text", -1, `{a,"b c","q\"\\","NULL",NULL,""}`, `["a","b c","q\"\\","NULL",null,""]`, nil},
-		{"_int4", -1, "[0:1]={7,8}", `[7,8]`, nil},
 		{
 			"pg_lsn", -1, "0/10", `"302f3130"`,
 			[]string{"include.unknown.datatypes", "true", "binary.handling.mode", "hex"},
@@ -118,6 +119,14 @@ func TestValues(t *testing.T) {
 		for end := range len(c.text) { // damaged text may fail, but must not panic
 			_, _ = codec.decode([]byte(c.text[:end]))
 		}
+	}
+}
+
+func TestArrayWithAnotherLowerBoundIsInexact(t *testing.T) {
+	codec := settingsWith(t).types.codec(typeNamed("_int4"), -1)
+	value, err := codec.decode([]byte("[0:1]={7,8}"))
+	if got := fmt.Sprint(value, " ", err); !strings.HasPrefix(got, "[7 8] an array does not start at index 1") {
+		t.Errorf("got %s", got)
 	}
 }
 

@@ -113,6 +113,12 @@ func TestAValueThatItsColumnWouldMisreadHasARemedy(t *testing.T) {
 		{pg, "interval", text, "1.5", "3 days", unit},
 		{my, "date", number, int64(101112), int64(20240229), unit},
 		{my, "bigint", debeziumSchema(connect.TypeString, "time.Interval"), "P3D", nil, unit},
+		{my, "int", debeziumSchema(connect.TypeInt32, "time.Date"), int32(18263), nil, unit},
+		{pg, "int8", clock, int64(36672e6), nil, unit},
+		{my, "int", text, "007", "7", "a text type"},
+		{pg, "numeric", text, "+49.5", "-0.50", "a text type"},
+		{pg, "timestamp", text, "2020-01-01 10:00+02", "2020-01-01T10:00:00.5Z", "the type timestamptz"},
+		{pg, "time", text, "10:00 PM PST", "10:00 PM", "the type timetz"},
 		{my, "date", clock, int64(36672e6), nil, theirs},
 		{my, "year", number, int64(5), int64(2005), theirs},
 		{my, "bit(8)", text, "1", nil, theirs},
@@ -144,6 +150,43 @@ func TestANumberWithoutAUnitEqualsNoInterval(t *testing.T) {
 	m, column := replicaColumn(t, database.Postgres, "interval", 0)
 	if m.meaningTestOf(required(connect.TypeInt64), column)(int64(259200e6), "72000000:00:00") {
 		t.Error("a verification takes the number for seconds")
+	}
+}
+
+func TestAVerificationFindsAValueThatItsColumnHasMisread(t *testing.T) {
+	text := required(connect.TypeString)
+	date := debeziumSchema(connect.TypeInt32, "time.Date")
+	for _, c := range []struct {
+		column    string
+		unit      time.Duration
+		isManaged bool
+		schema    *connect.Schema
+		value     any
+		stored    string
+		isEqual   bool
+	}{
+		{column: "int4", schema: date, value: int32(18263), stored: "18263"},
+		{column: "int4", unit: 24 * time.Hour, schema: date, value: int32(18263), stored: "18263", isEqual: true},
+		{column: "int4", isManaged: true, schema: date, value: int32(18263), stored: "18263", isEqual: true},
+		{column: "int4", schema: text, value: "007", stored: "7"},
+		{column: "int4", schema: text, value: "7", stored: "7", isEqual: true},
+		{column: "timestamp", schema: text, value: "2020-01-01 10:00+02", stored: "2020-01-01 10:00:00"},
+		{column: "timestamp", schema: text, value: "2020-01-01 10:00", stored: "2020-01-01 10:00:00", isEqual: true},
+	} {
+		m, column := replicaColumn(t, database.Postgres, c.column, c.unit)
+		column.Managed = c.isManaged
+		means := m.meaningTestOf(c.schema, column)
+		if isEqual := means == nil || means(c.value, c.stored); isEqual != c.isEqual {
+			t.Errorf("%+v: a verification finds the values equal: %v", c, isEqual)
+		}
+		converter, err := m.codec(c.schema, column)
+		check(t, err)
+		bound, err := converter.encode(c.value)
+		check(t, err)
+		rejects := func(r misreading) bool { return r.test != nil && r.test(bound) }
+		if (rejects(m.misreadingOf(c.schema, column)) || rejects(m.zoneOf(c.schema, column))) == c.isEqual {
+			t.Errorf("%+v: the sink and the verification disagree", c)
+		}
 	}
 }
 

@@ -3,6 +3,7 @@ package sink
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -40,7 +41,7 @@ func (m mapper) misreadingOf(schema *connect.Schema, column *database.Column) mi
 	switch name := column.Type; {
 	case d == database.SQLite: // it stores a value of another type as it is
 	case schema.Type == connect.TypeArray && strings.HasSuffix(column.FullType, "[]"):
-		if element := elementColumn(schema, column); timeKindOfColumn(element) != notTime {
+		if element := elementColumn(schema, column); timeKindOfColumn(element) != notTime || isNumber(element.Type) {
 			r := m.misreadingOf(schema.Value, element)
 			r.test = anyElement(r.test)
 			r.remedy = strings.Replace(r.remedy, "TYPE interval;", "TYPE interval[];", 1)
@@ -48,6 +49,12 @@ func (m mapper) misreadingOf(schema *connect.Schema, column *database.Column) mi
 		}
 	case timeKindOfColumn(column) != notTime || m.timeKindOf(schema) != notTime:
 		return m.timeMisreading(schema, column)
+	case m.keepsTextAsNumber(schema, column):
+		isRespelled := func(v any) bool { return losesSpelling(database.Text(v)) }
+		return misreading{
+			isRespelled, "would drop the leading zeros or other characters of a text",
+			"give the column a text type",
+		}
 	case name == "name" && d == database.Postgres:
 		const nameBytes = 63
 		isLong := func(v any) bool { return len(database.Text(v)) > nameBytes }
@@ -76,6 +83,8 @@ func (m mapper) timeMisreading(schema *connect.Schema, column *database.Column) 
 		// With a stated unit, the encoded value is a number no more.
 		isCount := func(v any) bool { return isBareNumber(database.Text(v), to) }
 		return misreading{isCount, "needs a unit for the number", unitRemedy(column)}
+	case m.countsWithoutUnit(schema, column):
+		return misreading{func(any) bool { return true }, "needs a unit for the time", unitRemedy(column)}
 	case isNumber(column.Type):
 		isTime := func(v any) bool {
 			text, isText := v.(string)
@@ -100,6 +109,63 @@ func (m mapper) timeMisreading(schema *connect.Schema, column *database.Column) 
 			d.QuoteTable(column.Table), d.Quote(column.Name))}
 	}
 	return misreading{}
+}
+
+// countsWithoutUnit reports whether a replica would store a date or a time in an application's integer column as the
+// event counts it, such as 18263 for 2020-01-02. The application may expect 20200102, or seconds. A column that the sink
+// has created is meant to have the event's number. A duration that the source has been told to write as a number is
+// too.
+func (m mapper) countsWithoutUnit(schema *connect.Schema, column *database.Column) bool {
+	kind := m.timeKindOf(schema)
+	return m.replica && (kind == momentKind || kind == clockKind) && isInteger(column.Type) && !column.Managed &&
+		m.unitOf(column) == 0 && m.target.Dialect != database.SQLite
+}
+
+// keepsTextAsNumber reports whether a replica stores a text field in a numeric column. Outside a replica, the user has
+// chosen that conversion. MySQL's zerofill restores leading zeros, and its year has a misreading of its own.
+func (m mapper) keepsTextAsNumber(schema *connect.Schema, column *database.Column) bool {
+	return m.replica && schema.Type == connect.TypeString && isNumber(column.Type) && column.Type != "year" &&
+		!strings.Contains(column.FullType, "zerofill") && m.target.Dialect != database.SQLite
+}
+
+// printedNumber matches a number as a database prints it.
+var printedNumber = regexp.MustCompile(`^-?(0|[1-9]\d*)(\.\d+)?([eE][-+]?\d+)?$`)
+
+// losesSpelling reports whether a text, such as the postal code 007 or the phone number +49301, would read back from a
+// numeric column as another text. Zeros at the end of a fraction do not count, because a source can write its decimals
+// as text. The database itself rejects a text without digits, or keeps it, as it does NaN.
+func losesSpelling(text string) bool {
+	return !printedNumber.MatchString(text) && strings.ContainsAny(text, "0123456789")
+}
+
+// zoneOf returns the misreading of a text with a time zone in PostgreSQL's timestamp or time, which ignore the zone:
+// 10:00+02 and 10:00-05 both become 10:00.
+func (m mapper) zoneOf(schema *connect.Schema, column *database.Column) misreading {
+	isPlainText := schema.Type == connect.TypeString && m.timeKindOf(schema) == notTime
+	// With a stated unit, the encoder adds the offset of the configured zone on purpose.
+	if !isPlainText || !m.ignoresZones(column) || m.unitOf(column) != 0 {
+		return misreading{}
+	}
+	hasZone := func(v any) bool { return namesOtherZone(database.Text(v)) }
+	return misreading{hasZone, "would drop the time zone of a value", "give the column the type " + column.Type + "tz"}
+}
+
+func (m mapper) ignoresZones(column *database.Column) bool {
+	return m.target.Dialect == database.Postgres && (column.Type == "timestamp" || column.Type == "time")
+}
+
+// afterClock matches the end of a text in upper case, from its time of day on. The group has what follows the time.
+var afterClock = regexp.MustCompile(`\d:\d\d(?::\d\d)?(?:\.\d+)? *(?:[AP]M\b)? *(.*?) *(?:BC|AD)? *$`)
+
+// namesOtherZone reports whether a text has a time of day with an offset or a zone other than UTC. A time in UTC loses
+// nothing, because a column without a zone has UTC by convention.
+func namesOtherZone(text string) bool {
+	match := afterClock.FindStringSubmatch(strings.ToUpper(text))
+	if match == nil {
+		return false
+	}
+	zone := strings.TrimLeft(match[1], "0123456789 ") // the year can follow the time
+	return strings.Trim(zone, "+-0:") != "" && !slices.Contains([]string{"Z", "UTC", "GMT"}, zone)
 }
 
 // isBareNumber reports whether a text is a number whose meaning in a column of a time type depends on a unit. A

@@ -50,6 +50,7 @@ func (s *sink) exactnessCheck(op database.Op, f field, isKey bool) exactnessChec
 	// Confluent's sink writes an application's records, whose numbers may well be meant as the database reads them.
 	isStrict := s.debezium || s.env.Config.IsSet(badrecord.InexactProperty)
 	add(s.types.misreadingOf(f.schema, f.column), s.acceptsInexact || !isStrict)
+	add(s.types.zoneOf(f.schema, f.column), s.acceptsInexact || !isStrict)
 	if !s.acceptsInexact {
 		// The database's own comparisons ignore padding, so the copy is of use although it differs.
 		add(s.types.paddingOf(f.schema, f.column), !s.env.Config.IsSet(badrecord.InexactProperty))

@@ -34,8 +34,12 @@ func (m mapper) meaningTestOf(schema *connect.Schema, column *database.Column) m
 	switch {
 	case schema.Type == connect.TypeArray:
 		return m.arrayMeaning(schema, column)
+	case m.countsWithoutUnit(schema, column): // the number in the table means no particular time
+		return func(any, string) bool { return false }
 	case m.timeKindOf(schema) != notTime:
 		return m.timeMeaning(schema, column)
+	case m.keepsTextAsNumber(schema, column):
+		return func(value any, _ string) bool { return !losesSpelling(database.Text(value)) }
 	case name == "data.Bits":
 		return m.bitsMeaning(column)
 	case name != "data.VariableScaleDecimal" && (schema.Type == connect.TypeStruct || schema.Type == connect.TypeMap):
@@ -329,11 +333,13 @@ func (m mapper) timeMeaning(schema *connect.Schema, column *database.Column) mea
 // there without a unit, whereas text such as "3 days" is in the type's own notation.
 func (m mapper) countMeaning(column *database.Column) meaningTest {
 	unit := m.unitOf(column)
+	ignoresZones := m.ignoresZones(column)
 	return func(value any, text string) bool {
 		number := numberOf(value)
 		switch {
 		case unit == 0:
-			return !isBareNumber(number, timeKindOfColumn(column))
+			losesZone := ignoresZones && namesOtherZone(number)
+			return !losesZone && !isBareNumber(number, timeKindOfColumn(column))
 		case exactNumber(number) == nil || m.shiftsTimes(column):
 			return true
 		}

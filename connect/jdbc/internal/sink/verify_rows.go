@@ -337,7 +337,9 @@ type unfitField struct{ name, advice string }
 // unfitAdvice returns the remedy for a value that a table cannot hold. bound is the encoded value, or nil.
 func (m mapper) unfitAdvice(f *field, bound any) string {
 	if bound != nil {
-		for _, r := range []misreading{m.misreadingOf(f.schema, f.column), m.paddingOf(f.schema, f.column)} {
+		for _, r := range []misreading{
+			m.misreadingOf(f.schema, f.column), m.zoneOf(f.schema, f.column), m.paddingOf(f.schema, f.column),
+		} {
 			if r.test != nil && r.test(bound) {
 				return r.message(f)
 			}
