@@ -185,6 +185,11 @@ func (r *reader) finish(ctx context.Context) error {
 			End:  func(err error) error { return r.end(ctx, s, err) },
 		}, nil
 	}
+	var ids []cdc.TableID
+	for _, l := range tables {
+		ids = append(ids, l.id)
+	}
+	r.emitter.Repairs.BeginSnapshot(ctx, ids, nil)
 	for group := range slices.Chunk(tables, maxTablesAhead) {
 		if err := cdc.RunScans(ctx, r.view.conns(), group, start); err != nil {
 			return err
@@ -196,6 +201,9 @@ func (r *reader) finish(ctx context.Context) error {
 	}
 	// A restart before this commit would read rows again.
 	if err := r.worker.Commit(ctx); err != nil {
+		return err
+	}
+	if err := r.emitter.Repairs.EndSnapshot(ctx); err != nil {
 		return err
 	}
 	return retry.Sleep(ctx, r.cfg.Millis("streaming.delay.ms"))

@@ -44,7 +44,7 @@ type awaitedDefinition struct {
 }
 
 func (a *awaitedDefinition) warning(id cdc.TableID) cdc.Warning {
-	w := cdc.Warning{Fault: cdc.MissingRows, Table: id}
+	w := cdc.Warning{Fault: cdc.MissingRows, Table: id, LacksRows: true}
 	w.Message = fmt.Sprintf("the topic of %s lacks rows from before its definition was read from the server, "+
 		"because %s", id, a.cause)
 	// Skipped changes can include deletes, so the topic may also have rows that the table no longer has.

@@ -89,8 +89,8 @@ func run(ctx context.Context, env connect.Env, worker connect.SourceTask) (err e
 		t.warn(p.Message)
 	}
 	if t.mode == "initial_only" && found && !t.position.snapshot {
-		t.report(connect.Progress{Activity: "snapshot completed"})
-		return nil
+		defer t.report(connect.Progress{Activity: "snapshot completed"})
+		return t.emitter.Repairs.EndSnapshot(ctx) // the last run may have ended just before that
 	}
 	if t.history, err = openHistory(env); err != nil {
 		return err

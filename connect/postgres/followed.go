@@ -11,7 +11,10 @@ import (
 // This file tells package cdc which tables the stream follows, so that it can report the topic of a table that was
 // dropped, renamed or removed from the publication. The offset's topic map has the answer.
 
-var _ cdc.Follower = repairSource{}
+var (
+	_ cdc.Follower = repairSource{}
+	_ cdc.Filler   = repairSource{}
+)
 
 // noteName is called with the name that a table has in the stream or in the catalog, before the topic map gets it.
 func (t *task) noteName(oid uint32, id cdc.TableID) {
@@ -43,6 +46,26 @@ func (s repairSource) Followed() (ids []cdc.TableID) {
 	}
 	return ids
 }
+
+// unfilled returns the tables whose topics lack rows until a snapshot. A topic with a checksum may well be complete.
+func (t *task) unfilled() (ids []cdc.TableID) {
+	if t.position.topicMap == nil { // the connector does not stream
+		return nil
+	}
+	for name, topic := range t.position.topicMap.Topics {
+		// The stream can meet a table with older rows before the catalog sync has scheduled its snapshot.
+		bringsRows := topic.Origin != "" && topic.Origin != originCreated
+		isUnread := bringsRows || topic.Unread != "" || len(topic.UnreadParts) > 0
+		if isUnread && !topic.Summed && !topic.Absent && !topic.isUnpublished() && t.mirrors(t.idOf(name)) {
+			ids = append(ids, t.idOf(name))
+		}
+	}
+	return ids
+}
+
+func (s repairSource) Unfilled() []cdc.TableID { return s.unfilled() }
+
+func (s repairSource) InSnapshot() bool { return s.position.inFullSnapshot() }
 
 func (s repairSource) Ending(id cdc.TableID) string {
 	topic, feeds := s.position.topicMap.Topics[id.String()]

@@ -204,9 +204,10 @@ func (t *task) delegateToRepair(topic topicState, info tableInfo, current relati
 		return topic
 	}
 	t.addCatalogWarning(cdc.Warning{
-		Fault:   cdc.StaleRows,
-		Table:   info.id,
-		Message: fmt.Sprintf("the topic may differ from the table for %s, because %s", info.id, topic.Stale.cause()),
+		Fault:     cdc.StaleRows,
+		Table:     info.id,
+		Message:   fmt.Sprintf("the topic may differ from the table for %s, because %s", info.id, topic.Stale.cause()),
+		LacksRows: topic.Unread != "" || len(topic.UnreadParts) > 0,
 	})
 	topic.Stale = ""
 	topic.Summed = false

@@ -89,13 +89,31 @@ func (t *task) snapshot(ctx context.Context, p plan) (err error) {
 		s.total = t.estimateRows(ctx, s.counted...)
 	}
 	s.source.setTransaction(start.xid, start.micros)
+	var tables []cdc.TableID
+	for _, r := range readings {
+		tables = append(tables, r.id)
+	}
+	t.emitter.Repairs.BeginSnapshot(ctx, tables, slices.Concat(t.unfilled(), emptiedBy(readings)))
 	if err := s.readAll(ctx, readings); err != nil {
 		return err
 	}
 	t.advance(t.position.completed())
+	if err := t.emitter.Repairs.EndSnapshot(ctx); err != nil {
+		return err
+	}
 	t.env.Log.Info("snapshot completed", "rows", t.position.rows)
 	s.progress("snapshot completed")
 	return nil
+}
+
+// emptiedBy returns the tables whose readings start with a truncate event.
+func emptiedBy(readings []reading) (ids []cdc.TableID) {
+	for _, r := range readings {
+		if r.truncate {
+			ids = append(ids, r.id)
+		}
+	}
+	return ids
 }
 
 // catchUp brings the stream and the topic map to the position of the snapshot's transaction, and

@@ -109,8 +109,8 @@ func run(ctx context.Context, env connect.Env, worker connect.SourceTask) (err e
 	}
 	// With snapshot.mode=initial_only, nothing remains to be done after the snapshot.
 	if !t.streams() && found && !t.position.inFullSnapshot() {
-		t.report("snapshot completed")
-		return nil
+		defer t.report("snapshot completed")
+		return t.emitter.Repairs.EndSnapshot(ctx) // the last run may have ended just before that
 	}
 	t.report("connecting to " + t.cfg.String("database.hostname"))
 	if err := t.prepare(ctx, found); err != nil {

@@ -196,6 +196,8 @@ func (r *Repairs) startReading(ctx context.Context, db Database, j *job, facts T
 	}
 
 	r.beginPass(j)
+	isEmpty := r.worker != nil && !slices.ContainsFunc(mark.Ends, func(end int64) bool { return end > 0 })
+	j.Pass.Need.Missing = j.Pass.Need.Missing || isEmpty || j.Pass.Truncated && r.truncated
 	j.Pass.Reading = r.newID()
 	j.Pass.Mark = mark
 	j.Pass.Rows = 0

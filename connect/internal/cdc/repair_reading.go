@@ -133,6 +133,9 @@ func (r *Repairs) emit(ctx context.Context, id TableID, record *connect.SourceRe
 	}
 	p := r.chunk.pass
 	if p == nil {
+		if len(r.marks.late) > 0 {
+			r.markLate(ctx, id)
+		}
 		if j := r.jobs[id]; j != nil {
 			r.markAwaited(j, record)
 		}

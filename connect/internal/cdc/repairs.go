@@ -82,8 +82,9 @@ type TableFacts struct {
 
 // need holds the reasons for reading a table again. The zero value means that there is none.
 type need struct {
-	Faulty    bool `json:"faulty,omitempty"` // the topic may differ from the table
-	Stale     bool `json:"stale,omitempty"`  // it may even have keys that the table lacks
+	Faulty    bool `json:"faulty,omitempty"`  // the topic may differ from the table
+	Stale     bool `json:"stale,omitempty"`   // it may even have keys that the table lacks
+	Missing   bool `json:"missing,omitempty"` // it lacks rows; see filling.go
 	Requested bool `json:"requested,omitempty"`
 	Customary bool `json:"customary,omitempty"` // see Warning
 	Awaited   bool `json:"awaited,omitempty"`   // a new sink has left out the earlier records; see repair_start.go
@@ -97,6 +98,7 @@ func (n need) and(other need) need {
 	return need{
 		Faulty:    n.Faulty || other.Faulty,
 		Stale:     n.Stale || other.Stale,
+		Missing:   n.Missing || other.Missing,
 		Requested: n.Requested || other.Requested,
 		Customary: n.Customary || other.Customary,
 		Awaited:   n.Awaited || other.Awaited,
@@ -325,7 +327,8 @@ func (r *Repairs) noteFault(w Warning) bool {
 	if !r.repairsWithoutRequest(w.Customary) || repeatsMessages {
 		return false
 	}
-	j := r.want(w.Table, need{Faulty: true, Stale: w.Fault == StaleRows, Customary: w.Customary})
+	lacksRows := w.Fault == MissingRows || w.LacksRows
+	j := r.want(w.Table, need{Faulty: true, Stale: w.Fault == StaleRows, Missing: lacksRows, Customary: w.Customary})
 	if j == nil {
 		return false
 	}

@@ -15,7 +15,7 @@ import (
 // To a consumer, the topic of a suspended table looks like the topic of a table that does not change, so a SQL query
 // would silently return old rows. This file sets a "stale mark" on such a topic in the cluster's metadata (see package
 // stale). The mark lasts from when the table is suspended, skipped or excluded until its repair has ended. The
-// topics that have lost their tables get marks too; see ended.go.
+// topics that have lost their tables or still lack their rows get marks too; see ended.go and filling.go.
 //
 // The marks are not in the offset. A task loads them from the cluster, so it also takes over the marks of a deleted
 // connector that it replaces.
@@ -31,8 +31,9 @@ const (
 
 // staleMarks is the task's cache of the marks on its topics.
 type staleMarks struct {
-	stored  stale.Marks // nil until they have been read
-	removed []TableID   // the tables of ExcludeProperty that have topics
+	stored  stale.Marks     // nil until they have been read
+	removed []TableID       // the tables of ExcludeProperty that have topics
+	late    map[TableID]int // the rows of a snapshot until markLate marks the table's new topic
 	due     time.Time
 	failing bool
 }
@@ -60,13 +61,25 @@ func (r *Repairs) markStaleTopics(ctx context.Context, db Database) error {
 	if err := r.commit(ctx, db); err != nil {
 		return err
 	}
-	if r.noteMarking(readers.MarkStale(ctx, changes)) {
-		maps.Copy(m.stored, changes)
-		maps.DeleteFunc(m.stored, func(_ string, mark stale.Mark) bool { return mark == stale.Mark{} })
-	} else {
-		m.stored = nil // the request may have been applied, so reload the marks
-	}
+	r.sendMarks(ctx, readers, changes)
 	return nil
+}
+
+// sendMarks applies changes to the cluster's marks and to their cache.
+func (r *Repairs) sendMarks(ctx context.Context, readers repair.Readers, changes stale.Marks) {
+	m := &r.marks
+	for topics := range slices.Chunk(slices.Sorted(maps.Keys(changes)), stale.MaxChanges) {
+		part := stale.Marks{}
+		for _, topic := range topics {
+			part[topic] = changes[topic]
+		}
+		if !r.noteMarking(readers.MarkStale(ctx, part)) {
+			m.stored = nil // the request may have been applied, so reload the marks
+			return
+		}
+		maps.Copy(m.stored, part)
+	}
+	maps.DeleteFunc(m.stored, func(_ string, mark stale.Mark) bool { return mark == stale.Mark{} })
 }
 
 // noteMarking reports whether a request for the marks succeeded, and starts the backoff if it did not.
@@ -140,7 +153,7 @@ func (r *Repairs) uncaptured() stale.Marks {
 	return marks
 }
 
-// markChanges returns the marks to change, up to the limit of one request. A zero Mark removes a topic's mark.
+// markChanges returns the marks to change. A zero Mark removes a topic's mark.
 func (r *Repairs) markChanges(
 	ctx context.Context, db Database, followed map[string]TableID,
 ) (changes stale.Marks, err error) {
@@ -155,6 +168,11 @@ func (r *Repairs) markChanges(
 			return nil, err
 		}
 	}
+	for topic, mark := range r.fillingMarks(ctx, db, followed) {
+		if other := wanted[topic]; other == (stale.Mark{}) || other.Ended() {
+			wanted[topic] = mark
+		}
+	}
 	for topic, mark := range r.ended.topics {
 		// A topic that lacks changes from before its end keeps its mark.
 		if other := wanted[topic]; other == (stale.Mark{}) || other.Ended() {
@@ -163,7 +181,7 @@ func (r *Repairs) markChanges(
 	}
 	changes = stale.Marks{}
 	for topic, mark := range wanted {
-		if mark != r.marks.stored[topic] && len(changes) < stale.MaxChanges {
+		if mark != r.marks.stored[topic] {
 			changes[topic] = mark
 		}
 	}

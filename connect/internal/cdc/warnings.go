@@ -35,6 +35,8 @@ type Warning struct {
 	// HasAllInserts is set if no insert is missing from the topic, which OutdatedRows implies. Such a fault is harmless
 	// for an outbox table, whose inserts are its messages.
 	HasAllInserts bool
+	// LacksRows is set if a topic with StaleRows is also known to lack rows, so that SQL warns during the repair.
+	LacksRows bool
 }
 
 // storedWarning is the form of a Warning in an offset. An entry without a table summarizes the warnings beyond

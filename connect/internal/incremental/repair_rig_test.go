@@ -48,6 +48,8 @@ type rig struct {
 	obstacle string
 	chunks   int    // how many more may be read; negative for no limit
 	decoding func() // runs once, when a sweep first decodes a value before the mark
+
+	snapshotEnd chan struct{} // if set, the source starts with a snapshot, which ends when the channel is closed
 }
 
 // logEntry is a change. Without an operation, it is a rename or a fault.
@@ -270,6 +272,9 @@ func (r *rig) capture(ctx context.Context, env connect.Env, task connect.SourceT
 	s.requests, err = incremental.ParseRequests(stored.Requests)
 	_, invalid := s.emitter.Warnings.Restore(stored.Warnings)
 	err = errors.Join(err, invalid, s.emitter.Repairs.Restore(stored.Repairs, found))
+	if err == nil && r.snapshotEnd != nil {
+		err = s.snapshot(ctx)
+	}
 	for err == nil {
 		if err = s.step(ctx); err == nil {
 			env.Host.Report(connect.Progress{Activity: "streaming", Warnings: s.emitter.Warnings.Messages()})
@@ -277,6 +282,19 @@ func (r *rig) capture(ctx context.Context, env connect.Env, task connect.SourceT
 		}
 	}
 	return err
+}
+
+// snapshot writes 200 rows of s.a.
+func (s *memorySource) snapshot(ctx context.Context) (err error) {
+	s.emitter.Repairs.BeginSnapshot(ctx, s.Followed(), nil)
+	for id := 0; id < 200 && err == nil; id++ {
+		s.rig.locked(func() { err = s.emit(ctx, logEntry{table: "a", op: cdc.Read, id: id}) })
+	}
+	select {
+	case <-s.rig.snapshotEnd:
+	case <-ctx.Done():
+	}
+	return errors.Join(err, s.emitter.Repairs.EndSnapshot(ctx))
 }
 
 // step streams the log to its end, and then reads a chunk of two rows.

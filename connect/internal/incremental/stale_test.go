@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/internal/metadata/operation"
@@ -46,6 +47,40 @@ func TestTopicIsMarkedAsStaleUntilItsRepairHasEnded(t *testing.T) {
 
 	r.worker.Put("c", with(r.config, cdc.ExcludeProperty, "s[.]a"))
 	r.expectMark(stale.Removed)
+}
+
+func TestTopicIsMarkedWhileARepairReadsTheRowsThatItLacks(t *testing.T) {
+	r := newRig(t)
+	r.startWithRows()
+	r.locked(func() { r.chunks = 1 })
+	r.replace("a", cdc.OutdatedRows, map[int]string{1: "y", 2: "y", 3: "y"})
+	r.expectStatus("reading s.a again: 2 of")
+	r.expectMark("")
+
+	r.replace("a", cdc.MissingRows, map[int]string{1: "y", 2: "y", 3: "y", 4: "y"})
+	r.expectMark(stale.Refilling)
+	r.locked(func() { r.chunks = -1 })
+	r.expectMark("")
+}
+
+func TestEmptyTopicIsMarkedDuringASnapshot(t *testing.T) {
+	for name, exists := range map[string]bool{"existing": true, "created by its first row": false} {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t)
+			if exists {
+				_, err := kadm.NewClient(r.client).CreateTopic(r.Context(), 1, 1, nil, topicA)
+				r.check(err)
+			}
+			_, err := kadm.NewClient(r.client).CreateTopic(r.Context(), 1, 1, nil, "p.s.b")
+			r.check(err)
+			r.check(r.client.ProduceSync(r.Context(), &kgo.Record{Topic: "p.s.b"}).FirstErr())
+			r.snapshotEnd = make(chan struct{})
+			r.start()
+			r.expectMark(stale.Refilling)
+			close(r.snapshotEnd)
+			r.expectMark("")
+		})
+	}
 }
 
 func TestTopicOfADroppedTableIsReportedUntilItIsDeleted(t *testing.T) {

@@ -12,5 +12,7 @@ type Readers interface {
 	// StaleTopics is stale.ListOperation, and MarkStale is stale.ChangeOperation.
 	StaleTopics(ctx context.Context) (stale.Marks, error)
 	MarkStale(ctx context.Context, changes stale.Marks) error
+	// HaveRecords reports for each of the topics that exists whether it has ever had a record.
+	HaveRecords(ctx context.Context, topics []string) (map[string]bool, error)
 	WritableTopics(ctx context.Context) ([]string, error)
 }

@@ -57,7 +57,7 @@ const (
 	Unpublished = "unpublished" // PostgreSQL's publication lacks the table
 	Deselected  = "deselected"  // the connector's filters no longer select the table
 	Deleted     = "deleted"     // the connector was deleted
-	Refilling   = "refilling"   // a table has the topic again, and its rows are being read
+	Refilling   = "refilling"   // the topic is new or has a table again, and the rows are being read
 )
 
 // ListRequest is the request of ListOperation.

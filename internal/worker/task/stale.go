@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/client/repair"
@@ -34,6 +35,23 @@ func (s *source) MarkStale(ctx context.Context, changes stale.Marks) error {
 	defer cancel()
 	_, err := operation.Call[struct{}](ctx, s.producer, stale.ChangeOperation, changes)
 	return err
+}
+
+// HaveRecords implements repair.Readers. A partition that has no leader yet counts as empty, because its topic is new.
+func (s *source) HaveRecords(ctx context.Context, topics []string) (map[string]bool, error) {
+	found := map[string]bool{}
+	if len(topics) == 0 { // a request without topics would list all
+		return found, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, staleTimeout)
+	defer cancel()
+	ends, err := kadm.NewClient(s.producer).ListEndOffsets(ctx, topics...)
+	ends.Each(func(end kadm.ListedOffset) {
+		if end.Partition >= 0 { // a missing topic is listed with the partition -1
+			found[end.Topic] = found[end.Topic] || end.Err == nil && end.Offset > 0
+		}
+	})
+	return found, err
 }
 
 // WritableTopics returns the topics on which the connector's principal has the Write permission.

@@ -154,6 +154,20 @@ func (e *emitter) position(at reader.Position) connect.Position {
 	return connect.Position{Partition: e.partition, Offset: p}
 }
 
+// BeginCopy implements reader.CopyHook.
+func (e *emitter) BeginCopy(ctx context.Context, collections []reader.Collection) {
+	var ids []cdc.TableID
+	for _, c := range collections {
+		if e.query(c.Namespace, false) != nil {
+			ids = append(ids, c.Namespace.Table())
+		}
+	}
+	e.out.Repairs.BeginSnapshot(ctx, ids, nil)
+}
+
+// EndCopy implements reader.CopyHook.
+func (e *emitter) EndCopy(ctx context.Context) error { return e.out.Repairs.EndSnapshot(ctx) }
+
 func (e *emitter) Document(ctx context.Context, name reader.Namespace, doc bson.Raw, at reader.Position) error {
 	mark := cdc.SnapshotTrue
 	if at.Copy == nil {

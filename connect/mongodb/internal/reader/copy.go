@@ -94,9 +94,16 @@ func (r *Reader) copy(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	collections = slices.DeleteFunc(collections, func(next Collection) bool {
+		return compare(next.Namespace, c.from.Namespace) < 0
+	})
+	hook, isHooked := r.Handler.(CopyHook)
+	if isHooked {
+		hook.BeginCopy(ctx, collections)
+	}
 	for _, next := range collections {
 		query := r.Query(next.Namespace, c.from.Only)
-		if query == nil || compare(next.Namespace, c.from.Namespace) < 0 {
+		if query == nil {
 			continue
 		}
 		if err := c.readAll(ctx, next, *query); err != nil {
@@ -108,7 +115,16 @@ func (r *Reader) copy(ctx context.Context) error {
 		return err
 	}
 	// Store the completion even if there was no document to carry it.
-	return r.Handler.Advance(ctx, r.at)
+	if err := r.Handler.Advance(ctx, r.at); err != nil || !isHooked {
+		return err
+	}
+	return hook.EndCopy(ctx)
+}
+
+// A CopyHook is a Handler that needs to know when the existing documents of collections are being read.
+type CopyHook interface {
+	BeginCopy(ctx context.Context, collections []Collection)
+	EndCopy(ctx context.Context) error
 }
 
 // flush passes the held document, if there is one, to the handler.
