@@ -92,7 +92,8 @@ func lapsedInput(q *Query, all []Query, lapses Lapses) string {
 		}
 	}
 	for i := range all {
-		if view := &all[i]; view.LapsedTopic != "" && view.Kind == catalog.View && slices.Contains(q.Inputs, view.Name) {
+		view := &all[i]
+		if view.LapsedTopic != "" && view.Kind == catalog.View && slices.Contains(q.Inputs, view.Name) {
 			return view.LapsedTopic
 		}
 	}

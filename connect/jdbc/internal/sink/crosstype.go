@@ -119,7 +119,8 @@ func (m mapper) bitsEncoder(schema *connect.Schema, column *database.Column) enc
 func (m mapper) jsonArrayEncoder(items *connect.Schema) encoder {
 	isDecimal := m.semantic(items) == "data.VariableScaleDecimal"
 	kind := m.timeKindOf(items)
-	if !isDecimal && (kind == notTime || kind == durationKind || !isIntegerType(items.Type) || m.semantic(items) == "") {
+	isCountedTime := (kind == momentKind || kind == clockKind) && isIntegerType(items.Type) && m.semantic(items) != ""
+	if !isDecimal && !isCountedTime {
 		return nil
 	}
 	encode := m.encoder(items, &database.Column{Type: "text"})

@@ -112,9 +112,8 @@ func (m mapper) timeMisreading(schema *connect.Schema, column *database.Column) 
 }
 
 // countsWithoutUnit reports whether a replica would store a date or a time in an application's integer column as the
-// event counts it, such as 18263 for 2020-01-02. The application may expect 20200102, or seconds. A column that the sink
-// has created is meant to have the event's number. A duration that the source has been told to write as a number is
-// too.
+// event counts it, such as 18263 for 2020-01-02. The application may expect 20200102, or seconds. The event's number is
+// intended in a column that the sink has created, and for a duration that the source is set to write as a number.
 func (m mapper) countsWithoutUnit(schema *connect.Schema, column *database.Column) bool {
 	kind := m.timeKindOf(schema)
 	return m.replica && (kind == momentKind || kind == clockKind) && isInteger(column.Type) && !column.Managed &&

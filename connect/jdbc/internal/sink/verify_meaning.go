@@ -307,7 +307,8 @@ func (m mapper) timeMeaning(schema *connect.Schema, column *database.Column) mea
 			return true
 		}
 		want, isValid := pointOf(value, own)
-		stored, isRead := point{}, false
+		var stored point
+		isRead := false
 		if !isTimeColumn {
 			stored, isRead = pointAfter(text, unit)
 		}
