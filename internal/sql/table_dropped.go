@@ -1,15 +1,15 @@
 package sql
 
-// A materialized view or a live query keeps the columns that its table had when it was planned. After ALTER TABLE t DROP
-// COLUMN x, a view of sum(x) would go on adding up the old values, although the database rejects that query. So x is a
-// gap (table_gap.go) in each record that lacks it and is newer than the plan.
+// A materialized view or a live query keeps the columns that its table had when it was planned. After ALTER TABLE t
+// DROP COLUMN x, a view of sum(x) would go on adding up the old values, although the database rejects that query. So x
+// is a gap (table_gap.go) in each record that lacks it and is newer than the plan.
 //
 // The record's schema alone cannot show that, because a record from before ADD COLUMN x lacks x too, and its x is NULL.
 // The plan therefore notes the timestamp of the record from which it has the columns. Both timestamps are from the
 // connector's clock.
 
-// fixColumns notes that the columns are those of a record with a timestamp. Columns that a user has declared need not be
-// in the records.
+// fixColumns notes that the columns are those of a record with a timestamp. Columns that a user has declared need not
+// be in the records.
 func (f *rowFormat) fixColumns(timestamp int64) {
 	if f.Inferred && f.Exact {
 		f.columnsTime = &timestamp

@@ -9,19 +9,20 @@ import (
 	"ottla.dev/ottla/internal/metadata/stale"
 )
 
-// While the 600,000 rows of a new table are being read, SELECT count(*) on its topic gives any smaller number. This file
-// gives such a topic the mark stale.Refilling, so that SQL warns until the topic has all rows. A topic that is merely
-// read again has its rows, and gets no mark.
+// While the 600,000 rows of a new table are being read, SELECT count(*) on its topic gives any smaller number. This
+// file gives such a topic the mark stale.Refilling, so that SQL warns until the topic has all rows. A topic that is
+// merely read again has its rows, and gets no mark.
 //
-// Rows are read in two ways. A repair runs between polls, so stale.go keeps its mark up to date. A source's own snapshot
-// does not poll, so the source calls BeginSnapshot and EndSnapshot around it.
+// Rows are read in two ways. A repair runs between polls, so stale.go keeps its mark up to date. A source's own
+// snapshot does not poll, so the source calls BeginSnapshot and EndSnapshot around it.
 
-// rowsBeforeLateMark is the number of rows after which a snapshot marks a topic that its first row has created. A smaller
-// table is complete before anyone has declared it in SQL, and thousands of them would each cost several requests.
+// rowsBeforeLateMark is the number of rows after which a snapshot marks a topic that its first row has created. A
+// smaller table is complete before anyone has declared it in SQL, and thousands of them would each cost several
+// requests.
 const rowsBeforeLateMark = 100
 
-// A Filler is a Database that can stream while its own snapshot is pending, as it does before it resumes a snapshot. The
-// methods do no I/O.
+// A Filler is a Database that can stream while its own snapshot is pending, as it does before it resumes a snapshot.
+// The methods do no I/O.
 type Filler interface {
 	// Unfilled returns the tables whose topics are known to lack rows until a snapshot.
 	Unfilled() []TableID
@@ -29,8 +30,9 @@ type Filler interface {
 	InSnapshot() bool
 }
 
-// BeginSnapshot marks the topics that lack rows before a source's own snapshot reads their tables. They are the topics of
-// unfilled, and the empty topics of tables. The marks only lead to warnings, so a failure does not stop the snapshot.
+// BeginSnapshot marks the topics that lack rows before a source's own snapshot reads their tables. They are the topics
+// of unfilled, and the empty topics of tables. The marks only lead to warnings, so a failure does not stop the
+// snapshot.
 func (r *Repairs) BeginSnapshot(ctx context.Context, tables, unfilled []TableID) {
 	readers, ok := r.readersWithMarks(ctx)
 	if !ok || len(tables) == 0 {
@@ -58,8 +60,8 @@ func (r *Repairs) BeginSnapshot(ctx context.Context, tables, unfilled []TableID)
 	r.sendMarks(ctx, readers, changes)
 }
 
-// markLate counts a row of a snapshot, and marks its topic if that did not exist at BeginSnapshot. A missing topic cannot
-// have a mark.
+// markLate counts a row of a snapshot, and marks its topic if that did not exist at BeginSnapshot. A missing topic
+// cannot have a mark.
 func (r *Repairs) markLate(ctx context.Context, id TableID) {
 	left, isAwaited := r.marks.late[id]
 	if left > 1 {

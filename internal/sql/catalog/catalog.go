@@ -38,8 +38,8 @@ const (
 	View   Kind = "view" // a materialized view
 	Insert Kind = "insert"
 	Table  Kind = "table" // it has no plan
-	// PlainView has neither a plan nor a topic. It is stored as a Table with the field plain_view, because a runner of an
-	// earlier release would try to run any other kind, and a client of one ignores a table without a topic.
+	// PlainView has neither a plan nor a topic. It is stored as a Table with the field plain_view, because a runner of
+	// an earlier release would try to run any other kind, and a client of one ignores a table without a topic.
 	PlainView Kind = "plain view"
 )
 
@@ -65,7 +65,8 @@ type Entry struct {
 	// WholeInputs are the inputs that must have all rows of their tables when the query starts to read them.
 	WholeInputs []string `json:"whole_inputs,omitempty"`
 
-	// ColumnTimes is sql.Query.ColumnTimes. It is not in the plan, because a runner rejects a plan with an unknown field.
+	// ColumnTimes is sql.Query.ColumnTimes. It is not in the plan, because a runner rejects a plan with an unknown
+	// field.
 	ColumnTimes map[string]int64 `json:"columns_ms,omitempty"`
 
 	// AwaitsFill means that a view is incomplete until a runner reports it as filled. Earlier releases do not set it.
