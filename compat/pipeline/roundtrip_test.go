@@ -61,8 +61,8 @@ func tripMySQL(scheme string, db *testbed.MySQL) tripServer {
 
 // tripSQLite returns a target for one copy. `ottla connect capture` takes no URL of SQLite, so it is given a database on
 // a server, which the sink's properties then replace.
-func tripSQLite(t *testing.T, server tripServer) tripServer {
-	path := filepath.Join(t.TempDir(), "copy.db")
+func tripSQLite(r *reader, file string, server tripServer) tripServer {
+	path := filepath.Join(r.dir, "ottla-files", file) // the directory that a worker may use by default
 	server.open = func(string) (*sql.DB, error) { return sql.Open("sqlite", path+"?_pragma=busy_timeout(10000)") }
 	server.sinkFlags = " --set-target connection.url=jdbc:sqlite:" + path +
 		" --set-target 'collection.name.format=${source.table}'"
@@ -282,8 +282,8 @@ func roundTrips(t *testing.T, pg, my tripServer, more ...tripColumn) {
 		{"my_my", my, my, slices.Concat(mysqlToAny(), mysqlToMySQL(), more), mysqlToMySQLHeld()},
 		{"pg_pg", pg, pg, slices.Concat(postgresToAny(), postgresToPostgres()), postgresToPostgresHeld()},
 		{"pg_my", pg, my, slices.Concat(postgresToAny(), postgresToMySQL()), postgresToMySQLHeld()},
-		{"my_lite", my, tripSQLite(t, my), inSQLite(slices.Concat(mysqlToAny(), mysqlToSQLite(), more)), nil},
-		{"pg_lite", pg, tripSQLite(t, my), inSQLite(slices.Concat(postgresToAny(), postgresToSQLite())), nil},
+		{"my_lite", my, tripSQLite(r, "my.db", my), inSQLite(slices.Concat(mysqlToAny(), mysqlToSQLite(), more)), nil},
+		{"pg_lite", pg, tripSQLite(r, "pg.db", my), inSQLite(slices.Concat(postgresToAny(), postgresToSQLite())), nil},
 	} {
 		t.Run(pair.name, func(t *testing.T) {
 			sub := *r

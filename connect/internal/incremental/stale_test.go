@@ -83,6 +83,17 @@ func TestEmptyTopicIsMarkedDuringASnapshot(t *testing.T) {
 	}
 }
 
+func TestSnapshotCreatesNoTopicForAnEmptyTable(t *testing.T) {
+	r := newRig(t)
+	r.snapshotEnd = make(chan struct{})
+	r.start()
+	r.expectMark(stale.Refilling)
+	topics, err := kadm.NewClient(r.client).ListTopics(r.Context())
+	if topics.Has("p.s.b") || err != nil {
+		t.Errorf("the topics are %v, %v", topics.Names(), err)
+	}
+}
+
 func TestTopicOfADroppedTableIsReportedUntilItIsDeleted(t *testing.T) {
 	r := newRig(t)
 	r.startWithRows()

@@ -2,6 +2,8 @@ package task
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -39,17 +41,26 @@ func (s *source) MarkStale(ctx context.Context, changes stale.Marks) error {
 
 // HaveRecords implements repair.Readers. A partition that has no leader yet counts as empty, because its topic is new.
 func (s *source) HaveRecords(ctx context.Context, topics []string) (map[string]bool, error) {
-	found := map[string]bool{}
 	if len(topics) == 0 { // a request without topics would list all
-		return found, nil
+		return nil, nil
+	}
+	// Listing the offsets of a missing topic through the producer would create the topic, with the broker's defaults in
+	// place of the connector's topic.creation properties.
+	_, ids, err := s.TopicIDs(ctx, topics)
+	found := map[string]bool{}
+	for topic, id := range ids {
+		if id != "" {
+			found[topic] = false
+		}
+	}
+	if err != nil || len(found) == 0 {
+		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, staleTimeout)
 	defer cancel()
-	ends, err := kadm.NewClient(s.producer).ListEndOffsets(ctx, topics...)
+	ends, err := kadm.NewClient(s.producer).ListEndOffsets(ctx, slices.Collect(maps.Keys(found))...)
 	ends.Each(func(end kadm.ListedOffset) {
-		if end.Partition >= 0 { // a missing topic is listed with the partition -1
-			found[end.Topic] = found[end.Topic] || end.Err == nil && end.Offset > 0
-		}
+		found[end.Topic] = found[end.Topic] || end.Err == nil && end.Offset > 0
 	})
 	return found, err
 }
