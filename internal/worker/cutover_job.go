@@ -2,6 +2,7 @@ package worker
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math/big"
@@ -39,9 +40,10 @@ type cutoverJob struct {
 	result   cutover.Result
 	err      error
 
-	source cutover.Source
-	target cutover.Target
-	copies []cutover.Copy
+	source  cutover.Source
+	target  cutover.Target
+	copies  []cutover.Copy
+	columns map[cutover.Name][]string // that the source captures
 }
 
 func (j *cutoverJob) isDone() bool {
@@ -141,6 +143,7 @@ func (w *Worker) runCutover(ctx context.Context, j *cutoverJob, source, sink *pr
 		return withCutover(ctx, w, sink, func(to cutover.Target) error {
 			j.source = from
 			j.target = to
+			j.columns = map[cutover.Name][]string{}
 			for _, t := range tables {
 				if t.Skipped != "" || !sink.Selects(t.Topic) {
 					continue
@@ -151,10 +154,21 @@ func (w *Worker) runCutover(ctx context.Context, j *cutoverJob, source, sink *pr
 					return fmt.Errorf("table %s: %w", t.Name, err)
 				}
 				j.copies = append(j.copies, cutover.Copy{From: captured.Name(), To: name})
+				j.columns[captured.Name()] = fieldNames(t.Row)
 			}
 			return j.run(ctx)
 		})
 	})
+}
+
+// fieldNames takes the JSON schema of a row. A table without a schema has no names.
+func fieldNames(row json.RawMessage) (names []string) {
+	var schema struct{ Fields []struct{ Field string } }
+	_ = json.Unmarshal(row, &schema)
+	for _, f := range schema.Fields {
+		names = append(names, f.Field)
+	}
+	return names
 }
 
 func (j *cutoverJob) report(activity string) { j.activity.Store(&activity) }
@@ -195,7 +209,12 @@ func (j *cutoverJob) run(ctx context.Context) error {
 }
 
 func (j *cutoverJob) replan(ctx context.Context) (err error) {
-	in := cutover.Input{Copies: j.copies, Extremes: map[string]*big.Int{}}
+	in := cutover.Input{
+		Copies:     j.copies,
+		Extremes:   map[string]*big.Int{},
+		Captured:   j.columns,
+		IsDeclined: j.Apply && !j.Complete,
+	}
 	var from, to []cutover.Name
 	for _, c := range j.copies {
 		from = append(from, c.From)

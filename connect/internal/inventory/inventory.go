@@ -1,5 +1,5 @@
 // Package inventory reads the catalog of PostgreSQL, MySQL or MariaDB for a cut-over: columns, counters, indexes,
-// constraints, and the names of other objects. The sources and the JDBC sink use different client libraries, and both
+// constraints, and other objects. The sources and the JDBC sink use different client libraries, and both
 // call this package, so that a plan compares descriptions of the same form. It changes nothing in the database.
 //
 // To run the main tests of this package:
@@ -13,9 +13,8 @@ import (
 	"ottla.dev/ottla/internal/client/cutover"
 )
 
-// ManagedMark is the comment of a column that the JDBC sink has created. It is stored in users' databases, so it must
-// not change.
-const ManagedMark = "managed by the Ottla JDBC sink"
+// ManagedMark is the comment of a column that the JDBC sink has created.
+const ManagedMark = cutover.ManagedMark
 
 // Query returns the rows of a statement as text. NULL is empty, and true is "t" in PostgreSQL.
 type Query func(sql string) ([][]string, error)

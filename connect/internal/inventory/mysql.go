@@ -25,6 +25,16 @@ type mysqlReader struct {
 // MySQL describes some tables, and lists the other objects of their databases. The session's sql_mode must not change
 // the output of SHOW CREATE TABLE, as ANSI_QUOTES does.
 func MySQL(query Query, tables []cutover.Name) (*cutover.Catalog, error) {
+	return readMySQL(query, tables, false)
+}
+
+// MySQLTarget is like MySQL, but describes the other tables of the databases too, because a table that the source has
+// renamed or dropped still has its foreign keys in a target.
+func MySQLTarget(query Query, tables []cutover.Name) (*cutover.Catalog, error) {
+	return readMySQL(query, tables, true)
+}
+
+func readMySQL(query Query, tables []cutover.Name, withOthers bool) (*cutover.Catalog, error) {
 	r := newMySQLReader(query)
 	for _, row := range r.rows("SELECT version()") {
 		if strings.Contains(row[0], "MariaDB") {
@@ -44,6 +54,12 @@ func MySQL(query Query, tables []cutover.Name) (*cutover.Catalog, error) {
 	}
 	if r.err != nil {
 		return nil, fmt.Errorf("cannot read the catalog: %w", r.err)
+	}
+	for _, t := range r.catalog.Tables {
+		if withOthers && t.Columns == nil {
+			r.readTable(t)
+			r.err = nil // the user need not have rights on a table that is no copy
+		}
 	}
 	return &r.catalog, nil
 }
@@ -73,7 +89,6 @@ func (r mysqlReader) readDatabase(database string) {
 		"WHERE table_schema" + is) {
 		switch row[2] {
 		case "VIEW":
-			r.catalog.Objects = append(r.catalog.Objects, cutover.Object{Kind: "view", Name: nameIn(row)})
 		case "SEQUENCE":
 			r.readSequence(nameIn(row))
 		default:
@@ -81,13 +96,17 @@ func (r mysqlReader) readDatabase(database string) {
 		}
 	}
 	for _, query := range []string{
-		"SELECT trigger_schema, trigger_name, 'trigger', event_object_table FROM information_schema.triggers " +
-			"WHERE trigger_schema",
-		"SELECT routine_schema, routine_name, 'function', '' FROM information_schema.routines WHERE routine_schema",
-		"SELECT event_schema, event_name, 'event', '' FROM information_schema.events WHERE event_schema",
+		"SELECT table_schema, table_name, 'view', '', view_definition FROM information_schema.views WHERE table_schema",
+		"SELECT trigger_schema, trigger_name, 'trigger', event_object_table, action_statement " +
+			"FROM information_schema.triggers WHERE trigger_schema",
+		"SELECT routine_schema, routine_name, 'function', '', routine_definition FROM information_schema.routines " +
+			"WHERE routine_schema",
+		"SELECT event_schema, event_name, 'event', '', event_definition FROM information_schema.events WHERE event_schema",
 	} {
 		for _, row := range r.rows(query + is) {
 			o := cutover.Object{Name: nameIn(row), Kind: row[2]}
+			// The target's database has another name. A user without the rights gets an empty definition.
+			o.Definition = strings.ReplaceAll(row[4], cutover.MySQL.Quote(row[0])+".", "")
 			if row[3] != "" {
 				o.Table = cutover.Name{Schema: row[0], Name: row[3]}
 			}
@@ -137,22 +156,19 @@ func (r mysqlReader) readTable(t *cutover.Table) {
 // column takes a row of the information schema.
 func (r mysqlReader) column(t *cutover.Table, row []string) *cutover.Column {
 	c := &cutover.Column{
-		Name:      row[0],
-		Type:      row[1],
-		Family:    mysqlFamily(row[2]),
-		Collation: row[3],
-		NotNull:   row[4] == "NO",
-		Default:   row[5],
-		IsManaged: row[7] == ManagedMark,
+		Name:        row[0],
+		Type:        row[1],
+		Family:      mysqlFamily(row[2]),
+		Collation:   row[3],
+		NotNull:     row[4] == "NO",
+		IgnoresCase: strings.HasSuffix(row[3], "_ci"),
+		IsManaged:   row[7] == ManagedMark,
 	}
 	extra := row[6]
-	switch {
-	case r.catalog.Product == cutover.MySQL:
-		c.IsComputed = strings.Contains(extra, "DEFAULT_GENERATED") || strings.HasPrefix(c.Default, "CURRENT_TIMESTAMP")
-	case c.Default == "NULL":
-		c.Default = ""
-	case c.Default != "": // MariaDB quotes a constant, unless it is a number
-		c.IsComputed = !strings.HasSuffix(c.Default, "'") && strings.Trim(c.Default, "-.0123456789") != ""
+	if r.catalog.Product == cutover.MySQL {
+		setMySQLDefault(c, row[5], strings.Contains(extra, "DEFAULT_GENERATED"))
+	} else {
+		setMariaDBDefault(c, row[5])
 	}
 	for _, s := range r.catalog.Sequences {
 		if c.IsComputed && s.Reference != "" && strings.Contains(c.Default, s.Reference) {
@@ -172,6 +188,11 @@ func (r mysqlReader) column(t *cutover.Table, row []string) *cutover.Column {
 		r.catalog.Sequences = append(r.catalog.Sequences, c.Counter)
 	}
 	c.IsFilled = c.Counter != nil
+	if row[2] == "enum" || row[2] == "set" {
+		for _, label := range mysqlString.FindAllString(c.Type, -1) {
+			c.Labels = append(c.Labels, unescape(label))
+		}
+	}
 	return c
 }
 
@@ -179,10 +200,13 @@ func mysqlFamily(dataType string) cutover.Family {
 	switch {
 	case slices.Contains([]string{"tinyint", "smallint", "mediumint", "int", "bigint"}, dataType):
 		return cutover.Integer
-	case strings.HasSuffix(dataType, "char"), strings.HasSuffix(dataType, "text"), dataType == "enum", dataType == "set":
+	case strings.HasSuffix(dataType, "char"), strings.HasSuffix(dataType, "text"),
+		dataType == "enum", dataType == "set":
 		return cutover.Text
 	case strings.HasSuffix(dataType, "binary"), strings.HasSuffix(dataType, "blob"):
 		return cutover.Binary
+	case dataType == "float", dataType == "double":
+		return cutover.Float
 	}
 	return cutover.Family(dataType)
 }
@@ -224,7 +248,7 @@ func (r mysqlReader) readLine(t *cutover.Table, line string) {
 	}
 	isVersioned := strings.HasPrefix(line, "/*!") // MySQL puts the clause into such a comment
 	if strings.HasPrefix(line, "PARTITION BY ") || isVersioned && strings.Contains(line, " PARTITION BY ") {
-		r.catalog.Objects = append(r.catalog.Objects, cutover.Object{Kind: "the partitioning", Table: t.Name})
+		r.catalog.Objects = append(r.catalog.Objects, cutover.Object{Kind: cutover.KindPartitioning, Table: t.Name})
 	}
 }
 
@@ -241,6 +265,10 @@ func (r mysqlReader) readAttributes(t *cutover.Table, line string) {
 	}
 	rest = r.collation.ReplaceAllString(rest, "")
 	c.Attributes = strings.Replace(rest, " COMMENT '"+ManagedMark+"'", "", 1)
+	// MySQL's information schema shows the default '' like no default.
+	if c.Default == "" && emptyDefault.MatchString(rest) {
+		c.Default = "''"
+	}
 	if strings.HasPrefix(rest, " GENERATED ALWAYS AS ") {
 		c.Generated = c.Attributes[1:]
 	}
@@ -250,6 +278,11 @@ func (r mysqlReader) parseConstraint(t *cutover.Table, name, definition string) 
 	i := cutover.Index{Name: name, Kind: cutover.Check, Definition: definition, IsConstraint: true}
 	m := r.foreignKey.FindStringSubmatch(definition)
 	if m == nil {
+		for _, c := range t.Columns {
+			if slices.Contains(r.names(definition), c.Name) {
+				i.Columns = append(i.Columns, c.Name)
+			}
+		}
 		return i
 	}
 	i.Kind = cutover.ForeignKey

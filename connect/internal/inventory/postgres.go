@@ -16,13 +16,20 @@ const (
 	userSchema = `n.nspname !~ '^pg_' AND n.nspname <> 'information_schema'`
 	ofTable    = ` JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.relkind IN ('r', 'p') AND ` + userSchema
 
-	pgTables = `SELECT n.nspname, c.relname, c.relispartition FROM pg_class c` + ofTable + ` ORDER BY 1, 2`
+	pgTables = `SELECT n.nspname, c.relname, c.relispartition,
+			(SELECT json_agg(DISTINCT ev_class::regclass::text) FROM pg_depend JOIN pg_rewrite r ON r.oid = objid
+				WHERE classid = r.tableoid AND refclassid = c.tableoid AND refobjid = c.oid AND ev_class <> c.oid)
+		FROM pg_class c` + ofTable + ` ORDER BY 1, 2`
 
 	pgColumns = `SELECT n.nspname, c.relname, a.attname, format_type(a.atttypid, a.atttypmod), b.typname, a.attnotnull,
 			pg_get_expr(d.adbin, d.adrelid), a.attidentity, a.attgenerated, col_description(c.oid, a.attnum),
 			(SELECT o.collnamespace::regnamespace || '.' || quote_ident(o.collname) FROM pg_collation o
 				WHERE o.oid = a.attcollation AND o.oid <> t.typcollation),
-			(SELECT nspname FROM pg_namespace WHERE oid = e.typnamespace), e.typname
+			(SELECT nspname FROM pg_namespace WHERE oid = e.typnamespace), e.typname,
+			(SELECT json_agg(enumlabel ORDER BY enumsortorder) FROM pg_enum WHERE enumtypid = e.oid),
+			b.typname = 'citext' OR (SELECT NOT collisdeterministic FROM pg_collation WHERE oid = a.attcollation),
+			EXISTS (SELECT FROM pg_depend WHERE refclassid = c.tableoid AND refobjid = c.oid AND refobjsubid = a.attnum
+				AND deptype = 'n' AND classid <> 'pg_constraint'::regclass)
 		FROM pg_attribute a JOIN pg_type t ON t.oid = a.atttypid
 		JOIN pg_type b ON b.oid = coalesce(nullif(t.typbasetype, 0), t.oid)
 		LEFT JOIN pg_type e ON e.oid = coalesce(nullif(t.typelem, 0), t.oid) AND e.typtype = 'e'
@@ -62,33 +69,49 @@ const (
 			) x (rel, name, kind, definition, keys, parent)
 		LEFT JOIN pg_class p ON p.oid = x.parent JOIN pg_class c ON c.oid = x.rel` + ofTable + ` ORDER BY 3`
 
-	// pgObjects returns a schema, a name, a kind, the object's table, and the statement that creates the object.
-	pgObjects = `SELECT n.nspname, o.name, o.kind, o.tab, o.creation FROM (
+	// pgObjects returns a schema, a name, a kind, the object's table, the statement that creates the object, its
+	// definition, and its labels. Overloaded functions share a row. The key of a partitioned table depends on the table
+	// itself, with a column's number, which does not make the table a part of another object.
+	pgObjects = `SELECT n.nspname, o.name, o.kind, o.tab, o.creation,
+			string_agg(o.definition, ' ' ORDER BY o.definition COLLATE "C"),
+			(SELECT json_agg(enumlabel ORDER BY enumsortorder) FROM pg_enum WHERE enumtypid = min(o.id) AND o.kind = 'type')
+		FROM (
 			SELECT tableoid, oid, relnamespace, relname::text,
-				CASE relkind WHEN 'v' THEN 'view' WHEN 'm' THEN 'materialized view' ELSE 'foreign table' END, '', ''
+				CASE relkind WHEN 'v' THEN 'view' WHEN 'm' THEN 'materialized view' ELSE 'foreign table' END, '', '',
+				pg_get_viewdef(oid)
 				FROM pg_class WHERE relkind IN ('v', 'm', 'f')
-			UNION ALL SELECT tableoid, oid, relnamespace, '', 'the partitioning', relname::text, ''
+			UNION ALL SELECT tableoid, oid, relnamespace, '', 'the partitioning', relname::text, '', pg_get_partkeydef(oid)
 				FROM pg_class WHERE relkind = 'p'
-			UNION ALL SELECT tableoid, oid, pronamespace, proname::text, 'function', '', '' FROM pg_proc
-			UNION ALL SELECT g.tableoid, g.oid, relnamespace, tgname::text, 'trigger', relname::text, ''
+			UNION ALL SELECT c.tableoid, c.oid, root.relnamespace, c.relname::text, 'partition', root.relname::text, '',
+				pg_get_expr(c.relpartbound, c.oid) FROM pg_class c JOIN pg_class root ON root.oid = pg_partition_root(c.oid)
+				WHERE c.relispartition AND c.relkind IN ('r', 'p')
+			UNION ALL SELECT tableoid, oid, pronamespace, proname::text, 'function', '', '',
+				encode(sha256(textsend(prosrc)), 'hex') FROM pg_proc
+			UNION ALL SELECT g.tableoid, g.oid, relnamespace, tgname::text, 'trigger', relname::text, '',
+				pg_get_triggerdef(g.oid)
 				FROM pg_trigger g JOIN pg_class c ON c.oid = tgrelid WHERE NOT tgisinternal
-			UNION ALL SELECT r.tableoid, r.oid, relnamespace, rulename::text, 'rule', relname::text, ''
+			UNION ALL SELECT r.tableoid, r.oid, relnamespace, rulename::text, 'rule', relname::text, '',
+				pg_get_ruledef(r.oid)
 				FROM pg_rewrite r JOIN pg_class c ON c.oid = ev_class WHERE ev_type <> '1'
-			UNION ALL SELECT p.tableoid, p.oid, relnamespace, polname::text, 'policy', relname::text, ''
+			UNION ALL SELECT p.tableoid, p.oid, relnamespace, polname::text, 'policy', relname::text, '',
+				concat_ws(' ', polcmd, pg_get_expr(polqual, polrelid), pg_get_expr(polwithcheck, polrelid))
 				FROM pg_policy p JOIN pg_class c ON c.oid = polrelid
 			UNION ALL SELECT tableoid, oid, typnamespace, typname::text, 'type', '',
 				CASE typtype WHEN 'e' THEN format('CREATE TYPE %s AS ENUM (%s)', oid::regtype, (SELECT
-					string_agg(quote_literal(enumlabel), ', ' ORDER BY enumsortorder) FROM pg_enum WHERE enumtypid = t.oid)) END
+					string_agg(quote_literal(enumlabel), ', ' ORDER BY enumsortorder) FROM pg_enum WHERE enumtypid = t.oid)) END,
+				concat_ws(' ', format_type(typbasetype, typtypmod), typnotnull, pg_get_expr(typdefaultbin, 0),
+					(SELECT string_agg(pg_get_constraintdef(oid), ' ' ORDER BY conname) FROM pg_constraint
+						WHERE contypid = t.oid AND contype = 'c'))
 				FROM pg_type t WHERE typtype IN ('e', 'd', 'r') OR typrelid IN (SELECT oid FROM pg_class WHERE relkind = 'c')
 			UNION ALL SELECT tableoid, oid, extnamespace, extname::text, 'extension', '',
 				(SELECT format('CREATE EXTENSION %I SCHEMA %s CASCADE', extname, extnamespace::regnamespace)
 					FROM pg_depend m JOIN pg_depend u ON u.refclassid = m.classid AND u.refobjid = m.objid
 					WHERE m.refclassid = x.tableoid AND m.refobjid = x.oid AND m.deptype = 'e' AND u.deptype = 'n'
-						AND u.classid IN ('pg_class'::regclass, 'pg_constraint'::regclass, 'pg_attrdef'::regclass) LIMIT 1)
+						AND u.classid IN ('pg_class'::regclass, 'pg_constraint'::regclass, 'pg_attrdef'::regclass) LIMIT 1), ''
 				FROM pg_extension x
-			) o (class, id, namespace, name, kind, tab, creation) JOIN pg_namespace n ON n.oid = o.namespace
+			) o (class, id, namespace, name, kind, tab, creation, definition) JOIN pg_namespace n ON n.oid = o.namespace
 		WHERE ` + userSchema + ` AND NOT EXISTS (
-			SELECT FROM pg_depend WHERE classid = o.class AND objid = o.id AND deptype IN ('e', 'i'))
+			SELECT FROM pg_depend WHERE classid = o.class AND objid = o.id AND objsubid = 0 AND deptype IN ('e', 'i'))
 		GROUP BY 1, 2, 3, 4, 5 ORDER BY 3, 1, 2`
 )
 
@@ -103,12 +126,21 @@ func Postgres(query Query) (*cutover.Catalog, error) {
 	r.rows("SET LOCAL search_path = ''")
 	r.rows("SET LOCAL standard_conforming_strings = on")
 	r.rows("SET LOCAL jit = off")
-	for _, row := range r.rows("SELECT nspname, quote_ident(current_user) FROM pg_namespace") {
+	// Both databases must spell a constant alike.
+	r.rows("SET LOCAL timezone = 'UTC'")
+	r.rows("SET LOCAL datestyle = ISO")
+	r.rows("SET LOCAL intervalstyle = postgres")
+	r.rows("SET LOCAL bytea_output = hex")
+	for _, row := range r.rows("SELECT nspname, quote_ident(current_user), " +
+		"current_setting('server_version_num')::int / 10000 FROM pg_namespace") {
+		r.catalog.Version = row[2]
 		r.catalog.Schemas = append(r.catalog.Schemas, row[0])
 		r.catalog.User = row[1]
 	}
 	for _, row := range r.rows(pgTables) {
-		r.addTable(nameIn(row)).IsPartition = row[2] == "t"
+		t := r.addTable(nameIn(row))
+		t.IsPartition = row[2] == "t"
+		t.Views = list(row[3])
 	}
 	r.readPostgresColumns()
 	r.readPostgresUses(r.readPostgresSequences())
@@ -117,7 +149,7 @@ func Postgres(query Query) (*cutover.Catalog, error) {
 		t.Indexes = append(t.Indexes, postgresIndex(row[2:]))
 	}
 	for _, row := range r.rows(pgObjects) {
-		o := cutover.Object{Name: nameIn(row), Kind: row[2], Create: row[4]}
+		o := cutover.Object{Name: nameIn(row), Kind: row[2], Create: row[4], Definition: row[5], Labels: list(row[6])}
 		if row[3] != "" {
 			o.Table = cutover.Name{Schema: row[0], Name: row[3]}
 		}
@@ -131,31 +163,35 @@ func Postgres(query Query) (*cutover.Catalog, error) {
 }
 
 func (r *reader) readPostgresColumns() {
-	constant := regexp.MustCompile(`^\(?(B?'([^']|'')*'|-?[0-9.]+|true|false|NULL)\)?(::[\w ."\[\]]+(\([0-9,]+\))?)*$`)
 	// The sink spells out the default precision of these types, which must not count as a difference.
 	defaultPrecision := regexp.MustCompile(`^(time|timestamp|interval)\(6\)`)
 	families := map[string]cutover.Family{
 		"int2": cutover.Integer, "int4": cutover.Integer, "int8": cutover.Integer, "numeric": cutover.Decimal,
+		"text": cutover.Text, "varchar": cutover.Text, "bpchar": cutover.Text, "bytea": cutover.Binary,
+		"float4": cutover.Float, "float8": cutover.Float,
 	}
 	for _, row := range r.rows(pgColumns) {
 		c := &cutover.Column{
-			Name:      row[2],
-			Type:      defaultPrecision.ReplaceAllString(row[3], "$1"),
-			Family:    cmp.Or(families[row[4]], cutover.Family(row[4])),
-			NotNull:   row[5] == "t",
-			IsAlways:  row[7] == "a",
-			IsManaged: row[9] == ManagedMark,
-			Collation: row[10],
-			Enum:      nameIn(row[11:]),
+			Name:        row[2],
+			Type:        defaultPrecision.ReplaceAllString(row[3], "$1"),
+			Family:      cmp.Or(families[row[4]], cutover.Family(row[4])),
+			NotNull:     row[5] == "t",
+			IsAlways:    row[7] == "a",
+			IsManaged:   row[9] == ManagedMark,
+			Collation:   row[10],
+			Enum:        nameIn(row[11:]),
+			Labels:      list(row[13]),
+			IgnoresCase: row[14] == "t",
+			IsPinned:    row[15] == "t",
 		}
-		switch expression := row[6]; row[8] {
+		expression := row[6]
+		switch row[8] {
 		case "s":
 			c.Generated = "GENERATED ALWAYS AS (" + expression + ") STORED"
 		case "v":
 			c.Generated = "GENERATED ALWAYS AS (" + expression + ") VIRTUAL"
 		default:
-			c.Default = expression
-			c.IsComputed = expression != "" && !constant.MatchString(expression)
+			setPostgresDefault(c, expression)
 		}
 		t := r.tables[nameIn(row)]
 		t.Columns = append(t.Columns, c)
@@ -220,6 +256,12 @@ func (r *reader) readPostgresUses(sequences map[cutover.Name]*cutover.Sequence) 
 	}
 }
 
+// list parses a JSON array of strings. NULL gives nil.
+func list(array string) (elements []string) {
+	_ = json.Unmarshal([]byte(array), &elements)
+	return elements
+}
+
 // postgresIndex takes a row of pgIndexes from the name of the index on.
 func postgresIndex(row []string) cutover.Index {
 	kinds := map[string]cutover.IndexKind{
@@ -227,7 +269,7 @@ func postgresIndex(row []string) cutover.Index {
 		"INDEX": cutover.PlainIndex, "UNIQUE INDEX": cutover.Unique,
 	}
 	i := cutover.Index{Name: row[0], Kind: kinds[row[1]], Definition: row[2], IsConstraint: len(row[1]) == 1}
-	_ = json.Unmarshal([]byte(row[3]), &i.Columns) // NULL leaves them nil
+	i.Columns = list(row[3])
 	switch {
 	case i.Kind == cutover.ForeignKey:
 		i.Parent = nameIn(row[4:])

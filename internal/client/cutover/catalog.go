@@ -37,6 +37,10 @@ func Literal(text string) string {
 	return text
 }
 
+// ManagedMark is the comment of a column that the JDBC sink has created. It is stored in users' databases, so it must
+// not change.
+const ManagedMark = "managed by the Ottla JDBC sink"
+
 // A Name identifies a table or another object. In MySQL and MariaDB, Schema is the database.
 type Name struct {
 	Schema string `json:"schema"`
@@ -48,6 +52,8 @@ func (n Name) String() string { return n.Schema + "." + n.Name }
 // A Catalog describes a database. Its SQL is in the dialect of Product, and has qualified names.
 type Catalog struct {
 	Product Product
+	// Version is the major version. It is set only for PostgreSQL.
+	Version string
 	// User is the session's user, as GRANT names it. It is set only for PostgreSQL.
 	User      string
 	Schemas   []string
@@ -63,6 +69,8 @@ type Table struct {
 	Indexes []Index
 	// IsPartition is set for a partition of PostgreSQL.
 	IsPartition bool
+	// Views has the views of PostgreSQL that read the table.
+	Views []string
 }
 
 // A Column is a column of a table.
@@ -75,12 +83,20 @@ type Column struct {
 	// Default is an expression, or empty. IsComputed is set unless it is a constant.
 	Default    string
 	IsComputed bool
+	// Constant is the value of a constant default, without quotes, escapes or casts. True is 1, and false is 0.
+	Constant string
+	// IgnoresCase is set if the column's type or collation makes 'a' equal to 'A'.
+	IgnoresCase bool
 	// Generated is the clause of a generated column, from GENERATED on.
 	Generated string
 	// Attributes is what follows the type and the collation in a column's definition in MySQL, without the sink's mark.
 	Attributes string
 	// Enum is the enum type of PostgreSQL that the column or its elements have.
 	Enum Name
+	// Labels has the values of an enum, or the members of a set of MySQL.
+	Labels []string
+	// IsPinned is set if PostgreSQL refuses to change the column's type, because an object such as a view uses it.
+	IsPinned bool
 	// IsManaged is set if the sink has created the column.
 	IsManaged bool
 
@@ -101,6 +117,7 @@ const (
 	Decimal Family = "decimal"
 	Text    Family = "text"
 	Binary  Family = "binary"
+	Float   Family = "float"
 )
 
 func (f Family) isNumber() bool { return f == Integer || f == Decimal }
@@ -143,7 +160,7 @@ const (
 type Index struct {
 	Name string
 	Kind IndexKind
-	// Columns is nil for an index that is partial or has expressions.
+	// Columns is nil for an index that is partial or has expressions. For a check, it has the columns that are checked.
 	Columns []string
 	// Definition has neither the name of the index nor that of its table. For a foreign key, it ends before REFERENCES.
 	Definition string
@@ -156,10 +173,13 @@ type Index struct {
 	AfterParent string
 }
 
-// The kinds of objects that a plan can create.
+// The kinds of objects that a plan treats in a way of their own.
 const (
-	KindType      = "type"
-	KindExtension = "extension"
+	KindType         = "type"
+	KindExtension    = "extension"
+	KindFunction     = "function"
+	KindPartitioning = "the partitioning"
+	KindPartition    = "partition"
 )
 
 // An Object is anything else that an application may rely on, such as a view or a trigger.
@@ -170,6 +190,10 @@ type Object struct {
 	Table Name
 	// Create is the statement that creates an enum type, or an extension that an index, a constraint or a default needs.
 	Create string
+	// Definition is what the object does, or a hash of that. It is empty if it is unknown.
+	Definition string
+	// Labels has the values of an enum type, in their order.
+	Labels []string
 }
 
 // sameName compares the names of tables or sequences. MySQL can be set up to store them in lower case.

@@ -2,8 +2,9 @@
 //
 // A sink writes the rows of a table with their keys, so the target's sequence stays at 1, and the application's first
 // insert fails with a duplicate key. A table that the sink has created has no sequence at all, and lacks the source's
-// indexes and constraints. NewPlan compares the catalogs of both databases, and returns the statements that close these
-// gaps. It derives them only from what exists, so an interrupted cut-over is continued by planning again.
+// indexes and constraints. A table from a dump lacks the migrations that have run since the dump. NewPlan compares the
+// definitions in the catalogs of both databases, and returns for each difference a statement or a description. It
+// derives them only from what exists, so an interrupted cut-over is continued by planning again.
 //
 // The connectors implement Source and Target, the worker runs the plan, and `ottla connect cutover` decides when. The
 // package is pure.

@@ -5,20 +5,19 @@ import (
 	"fmt"
 	"math/big"
 	"slices"
-	"strings"
 )
 
-// A Plan is what a target lacks.
+// A Plan is how a target differs from its source.
 type Plan struct {
 	Source Product `json:"source"`
 	Target Product `json:"target"`
-	// Required lets inserts work: it creates counters, and removes defaults that would store wrong values.
+	// Required lets inserts work: it creates counters, and corrects defaults that would store wrong values.
 	Required []Step `json:"required,omitempty"`
 	// Offered makes the tables like those of the source. It is empty unless the target can run the source's SQL.
 	Offered []Step `json:"offered,omitempty"`
 	// Advances moves the counters that exist. A counter that Required creates appears in the plan after that.
 	Advances []Step `json:"advances,omitempty"`
-	// NotCopied describes what the source has, and what no step gives to the target.
+	// NotCopied describes the differences that no step corrects.
 	NotCopied []string `json:"not_copied,omitempty"`
 	// Problems prevent the cut-over. Each has its remedy.
 	Problems []string `json:"problems,omitempty"`
@@ -39,6 +38,10 @@ type Input struct {
 	Copies         []Copy
 	// Extremes has the results of the queries of Probes. A missing entry stands for NULL.
 	Extremes map[string]*big.Int
+	// Captured has the columns that the connector reads of each table of the source. A missing entry stands for all.
+	Captured map[Name][]string
+	// IsDeclined is set if the plan is about to be applied without its offered steps.
+	IsDeclined bool
 }
 
 // A pair is a table of the source with its copy, both of which exist.
@@ -52,10 +55,25 @@ type planner struct {
 	created map[*Sequence]bool
 	// replaced has the sequences of the source in whose place a column of the target has, or gets, another counter.
 	replaced map[*Sequence]bool
+	// leftovers maps a table that only the target has to the copy that has replaced it.
+	leftovers map[*Table]*Table
+	// retyped has the columns of the target whose type an offered step changes.
+	retyped map[*Column]bool
+	// settled has the indexes of the source that a required step creates, and those of the target that a step drops.
+	settled map[*Index]bool
+	// drops has the offered steps that drop constraints. They run first, because a constraint can prevent other steps.
+	drops []Step
 }
 
 func newPlanner(in Input) *planner {
-	p := &planner{Input: in, created: map[*Sequence]bool{}, replaced: map[*Sequence]bool{}}
+	p := &planner{
+		Input:     in,
+		created:   map[*Sequence]bool{},
+		replaced:  map[*Sequence]bool{},
+		leftovers: map[*Table]*Table{},
+		retyped:   map[*Column]bool{},
+		settled:   map[*Index]bool{},
+	}
 	p.plan.Source = in.Source.Product
 	p.plan.Target = in.Target.Product
 	for _, c := range in.Copies {
@@ -77,11 +95,14 @@ func newPlanner(in Input) *planner {
 func NewPlan(in Input) Plan {
 	p := newPlanner(in)
 	p.planCounters()
+	p.planLeftovers()
 	p.planObjects()
 	for _, t := range p.pairs {
 		p.planColumns(t)
 	}
+	p.listCollations()
 	p.planIndexes()
+	p.plan.Offered = append(p.drops, p.plan.Offered...)
 	p.planAdvances()
 	return p.plan
 }
@@ -118,6 +139,14 @@ func (p *planner) copyOf(from Name) (to Name, isCopied bool) {
 	return Name{}, false
 }
 
+// pairOf returns the pair to which a table of the target belongs, or nil.
+func (p *planner) pairOf(to *Table) *pair {
+	if i := slices.IndexFunc(p.pairs, func(t pair) bool { return t.to == to }); i >= 0 {
+		return &p.pairs[i]
+	}
+	return nil
+}
+
 // inTarget returns the name that an object of the source has in the target. The object goes where the tables of its
 // schema have gone. If its schema has no copied table, it stays in that schema unless the other tables have moved.
 func (p *planner) inTarget(n Name) Name {
@@ -140,42 +169,4 @@ func (p *planner) createSchema(name string) string {
 		return ""
 	}
 	return "CREATE SCHEMA IF NOT EXISTS " + p.quote(name) + "; "
-}
-
-// planObjects lists the tables and the other objects that the target lacks, and offers the types and extensions that
-// later steps need.
-func (p *planner) planObjects() {
-	for _, t := range p.Source.Tables {
-		isCopied := slices.ContainsFunc(p.Copies, func(c Copy) bool { return c.From == t.Name })
-		if !isCopied && !t.IsPartition {
-			p.notCopied("table %s", t.Name)
-		}
-	}
-	for _, o := range p.Source.Objects {
-		table, isOfCopy := p.copyOf(o.Table)
-		isSame := func(other Object) bool {
-			// A column's type is qualified, so an enum type must be in the same schema.
-			return other.Kind == o.Kind && other.Table == table && strings.EqualFold(other.Name.Name, o.Name.Name) &&
-				(o.Kind != KindType || other.Name == o.Name)
-		}
-		switch {
-		case o.Table != Name{} && !isOfCopy, slices.ContainsFunc(p.Target.Objects, isSame):
-		case o.Create != "" && p.isSameProduct() && p.isNeeded(o):
-			p.offer(fmt.Sprintf("create %s %s", o.Kind, o.Name), p.createSchema(o.Name.Schema)+o.Create)
-		case isOfCopy:
-			p.notCopied("%s of %s", strings.TrimSpace(o.Kind+" "+o.Name.Name), o.Table)
-		default:
-			p.notCopied("%s %s", o.Kind, o.Name)
-		}
-	}
-}
-
-// isNeeded reports whether an offered step may need an object. A type is needed by a column that the sink has created.
-func (p *planner) isNeeded(o Object) bool {
-	return o.Kind != KindType || slices.ContainsFunc(p.pairs, func(t pair) bool {
-		return slices.ContainsFunc(t.from.Columns, func(from *Column) bool {
-			to := t.to.Column(from.Name)
-			return from.Enum == o.Name && to != nil && to.IsManaged
-		})
-	})
 }

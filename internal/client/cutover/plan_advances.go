@@ -107,6 +107,19 @@ func (p *planner) planAdvances() {
 		if isKnown {
 			p.planAdvance(a)
 		}
+		p.listSequenceOptions(a)
+	}
+}
+
+// listSequenceOptions lists a sequence that takes other steps than in the source, or ends earlier. The plan leaves the
+// sequence as it is, because the user may have divided the keys between the databases.
+func (p *planner) listSequenceOptions(a *advance) {
+	to := a.counter
+	for _, from := range a.sources {
+		if p.toPostgres() && p.isSameProduct() &&
+			(from.Increment.Cmp(to.Increment) != 0 || from.Cycles != to.Cycles || !to.contains(from.Max)) {
+			p.notCopied("the options of %s: %s", from.label(), sequenceOptions(from))
+		}
 	}
 }
 

@@ -2,126 +2,188 @@ package cutover
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 )
 
-// This file compares the columns of a table with those of its copy.
+// This file compares the columns of a table with those of its copy, and lists the differences that no step can correct.
+// plan_columns_postgres.go and plan_columns_mysql.go have the steps between databases of one kind.
 //
-// A change event cannot carry a default such as now(), so the schema of a NOT NULL column has a zero value in its place,
-// and the sink gives that default to the column that it creates. An application's insert would then store the year 1970
-// without an error. Such a default is always dropped, even if the user declines the offered steps.
+// A column that the user has created may differ on purpose, as when the copy serves to change a key from int to bigint.
+// A step therefore only widens the type of such a column.
 
 func (p *planner) planColumns(t pair) {
 	var changes []string // of a table in MySQL, which is rebuilt for each statement
 	for i, from := range t.from.Columns {
 		to := t.to.Column(from.Name)
-		if to != nil && to.IsManaged && to.Default != "" && !to.IsComputed && from.IsComputed && !from.IsFilled {
-			p.require(fmt.Sprintf("drop the sink's placeholder default of %s.%s", t.to.Name, to.Name),
-				p.alter(t.to)+"ALTER COLUMN "+p.quote(to.Name)+" DROP DEFAULT")
+		if to != nil {
+			to = p.correctSinkDefault(t, from, to)
 		}
 		switch {
 		case p.isSameProduct() && p.toPostgres() && from.Generated != "" && (to == nil || to.IsManaged):
 			p.offerGenerated(t, from, to)
+		case to == nil && !p.canAdd(t, from):
+		case to == nil && p.toPostgres():
+			p.addPostgresColumn(t, from)
 		case to == nil:
-			p.notCopied("column %s.%s", t.from.Name, from.Name)
-		case p.isSameProduct() && p.toPostgres():
+			changes = append(changes, p.addMySQLColumn(t, i)...)
+		case !p.isSameProduct():
+			p.listDifferences(t, from, to)
+		case !to.IsManaged && (from.Generated != "" || to.Generated != ""):
+			p.listGenerated(t, from, to)
+		case p.toPostgres():
 			p.offerPostgresColumn(t, from, to)
-		case p.isSameProduct() && to.IsManaged:
-			changes = append(changes, p.changeMySQLColumn(t, i, to)...)
 		default:
-			p.listAttributes(t, from, to)
+			changes = append(changes, p.changeMySQLColumn(t, i, to)...)
+		}
+	}
+	for _, to := range t.to.Columns {
+		if t.from.Column(to.Name) == nil {
+			changes = append(changes, p.planDroppedColumn(t, to)...)
 		}
 	}
 	if len(changes) > 0 {
-		p.offer(fmt.Sprintf("give the columns of %s their types and defaults", t.to.Name),
+		p.offer("give the columns of "+t.to.Name.String()+" their types and defaults",
 			p.alter(t.to)+strings.Join(changes, ", "))
 	}
 }
 
-// listAttributes lists what a column lacks, if the plan cannot offer it.
-func (p *planner) listAttributes(t pair, from, to *Column) {
-	name := t.from.Name.String() + "." + from.Name
-	hasDefault := to.Default != "" && (!to.IsManaged || to.IsComputed || !from.IsComputed)
+// canAdd reports whether a step can add a column that the target lacks, and otherwise lists the column.
+//
+// The connector copies a table again if a new column has values. So a captured column that the sink has never seen is
+// NULL in all rows. A column that the connector leaves out has values, which an empty column would hide.
+func (p *planner) canAdd(t pair, from *Column) bool {
+	switch captured := p.Captured[t.from.Name]; {
+	case captured != nil && !slices.Contains(captured, from.Name) && from.Generated == "":
+		p.notCopied("column %s.%s, which the connector leaves out", t.from.Name, from.Name)
+	case !p.isSameProduct() || from.Counter != nil:
+		p.notCopied("column %s.%s: %s; add it in the target, or statements that name it will fail",
+			t.from.Name, from.Name, from.Type)
+	default:
+		return true
+	}
+	return false
+}
+
+// planDroppedColumn lists a column that only the target has, and keeps it from rejecting the application's inserts. For
+// MySQL, it returns the clauses that do so.
+func (p *planner) planDroppedColumn(t pair, to *Column) (changes []string) {
+	name := t.to.Name.String() + "." + to.Name
+	isRequired := to.NotNull && to.Default == "" && !to.IsFilled && to.Generated == ""
 	switch {
-	case from.Generated != "" && to.Generated == "":
-		p.notCopied("the expression of %s: %s", name, from.Generated)
-	case from.Default != "" && !from.IsFilled && !hasDefault:
-		p.notCopied("the default of %s: %s", name, from.Default)
+	case !isRequired:
+	case !p.isSameProduct() || t.to.isInPrimaryKey(to):
+		p.notCopied("the removal of column %s, which is NOT NULL, so inserts will fail until you drop it", name)
+		return nil
+	case p.toPostgres():
+		p.offer("allow NULL in "+name, p.alter(t.to)+"ALTER COLUMN "+p.quote(to.Name)+" DROP NOT NULL")
+	default:
+		changes = []string{"MODIFY " + p.quote(to.Name) + " " + typeWithCollation(to.Type, to.Collation) +
+			strings.Replace(to.Attributes, " NOT NULL", " NULL", 1)}
+	}
+	p.notCopied("the removal of column %s, which only the target has", name)
+	return changes
+}
+
+func (t *Table) isInPrimaryKey(c *Column) bool {
+	return t.index(func(i *Index) bool { return i.Kind == PrimaryKey && slices.Contains(i.Columns, c.Name) }) != nil
+}
+
+// listDifferences compares two columns in databases of different kinds.
+func (p *planner) listDifferences(t pair, from, to *Column) {
+	name := t.from.Name.String() + "." + from.Name
+	if p.rejectsValues(from, to) {
+		p.listType(t, from, to)
+	}
+	if from.Generated != "" || to.Generated != "" {
+		p.listGenerated(t, from, to)
+		return
+	}
+	p.listDefault(name, from, to)
+	switch {
+	case from.NotNull && !to.NotNull && !from.IsFilled:
+		p.notCopied("NOT NULL of %s", name)
+	case !from.NotNull && to.NotNull:
+		p.notCopied("the removal of NOT NULL from %s, so the target rejects NULL", name)
 	}
 	const onUpdate = " ON UPDATE "
 	if strings.Contains(strings.ToUpper(from.Attributes), onUpdate) &&
 		!strings.Contains(strings.ToUpper(to.Attributes), onUpdate) {
 		p.notCopied("ON UPDATE of %s", name)
 	}
+	p.listColumnCheck(t, from, to)
 }
 
-// offerGenerated adds a generated column of PostgreSQL, which cannot give an expression to an existing column.
-func (p *planner) offerGenerated(t pair, from, to *Column) {
-	sql := p.alter(t.to)
-	if to != nil {
-		sql += "DROP COLUMN " + p.quote(to.Name) + ", "
+// listColumnCheck lists a check that MariaDB keeps in a column's definition. The check of a JSON column is a part of
+// its type.
+func (p *planner) listColumnCheck(t pair, from, to *Column) {
+	_, condition, hasCheck := strings.Cut(from.Attributes, " CHECK (")
+	isSame := func(i *Index) bool {
+		return i.Kind == Check && slices.Contains(i.Columns, to.Name) &&
+			slices.Equal(p.Target.Product.constants(i.Definition), p.Source.Product.constants(condition))
 	}
-	sql += "ADD COLUMN " + p.quote(from.Name) + " " + typeWithCollation(from.Type, from.Collation) + " " + from.Generated
-	if from.NotNull {
-		sql += " NOT NULL"
+	if hasCheck && !strings.HasPrefix(condition, "json_valid(") && t.to.index(isSame) == nil {
+		p.notCopied("the constraint of %s.%s: CHECK (%s", t.from.Name, from.Name, condition)
 	}
-	p.offer(fmt.Sprintf("add the generated column %s.%s", t.to.Name, from.Name), sql)
 }
 
-func (p *planner) offerPostgresColumn(t pair, from, to *Column) {
-	name := t.to.Name.String() + "." + to.Name
-	column := "ALTER COLUMN " + p.quote(to.Name)
-	wanted := typeWithCollation(from.Type, from.Collation)
-	isRetyped := false
-	switch {
-	case !to.IsManaged, from.Type == to.Type && from.Collation == to.Collation:
-	// The sink stores an enum as text, which neither sorts nor compares with the constants of an index or a check.
-	case from.Enum != Name{}, from.Type == to.Type:
-		isRetyped = true
-		sql := p.alter(t.to) + column + " TYPE " + wanted + " USING " + p.quote(to.Name) + "::text::" + from.Type
-		if to.Default != "" {
-			sql = p.alter(t.to) + column + " DROP DEFAULT; " + sql
+func (p *planner) listType(t pair, from, to *Column) {
+	describe := func(c *Column) string {
+		switch {
+		case !p.isSameProduct() && c.Enum != Name{}:
+			return c.Type + " (" + strings.Join(c.Labels, ", ") + ")"
+		case p.isSameProduct() && from.Collation != to.Collation:
+			return typeWithCollation(c.Type, c.Collation)
 		}
-		p.offer("give "+name+" the type "+wanted, sql)
-	default:
-		p.notCopied("the type of %s.%s: %s, which is %s in the target", t.from.Name, from.Name, wanted, to.Type)
+		return c.Type
 	}
-	lacksDefault := to.Default == "" && !to.IsFilled || to.IsManaged && (isRetyped || from.IsComputed && !to.IsComputed)
-	if from.Default != "" && !from.IsFilled && to.Generated == "" && lacksDefault {
-		p.offer("set the default of "+name, p.alter(t.to)+column+" SET DEFAULT "+p.withTargetSequences(from, from.Default))
+	effect := ""
+	if p.rejectsValues(from, to) {
+		effect = ", and cannot store all of the source's values"
 	}
-	if from.NotNull && !to.NotNull && to.IsManaged {
-		p.offer("make "+name+" NOT NULL", p.alter(t.to)+column+" SET NOT NULL")
-	}
-	if from.Generated != "" && to.Generated == "" {
-		p.listAttributes(t, from, to)
+	p.notCopied("the type of %s.%s: %s, which is %s in the target%s",
+		t.from.Name, from.Name, describe(from), describe(to), effect)
+}
+
+// listGenerated compares two columns of which at least one is generated. A step would have to drop the column, and its
+// indexes with it.
+func (p *planner) listGenerated(t pair, from, to *Column) {
+	switch {
+	case from.Generated == "":
+		p.notCopied("the removal of the expression of %s.%s, so the target rejects its values", t.from.Name, from.Name)
+	case to.Generated == "", p.isSameProduct() && !p.sameSQL(from.Generated, to.Generated):
+		p.notCopied("the expression of %s.%s: %s", t.from.Name, from.Name, from.Generated)
 	}
 }
 
-// changeMySQLColumn returns the clauses that give a column the definition of the source's column at a position.
-func (p *planner) changeMySQLColumn(t pair, position int, to *Column) []string {
-	from := t.from.Columns[position]
-	wanted := typeWithCollation(from.Type, from.Collation)
-	current := typeWithCollation(to.Type, to.Collation)
-	// A conversion between other types could change the values, such as by a time zone.
-	if from.Family != to.Family && !(from.Family.isNumber() && to.Family.isNumber()) {
-		p.notCopied("the type of %s.%s: %s, which is %s in the target", t.from.Name, from.Name, from.Type, to.Type)
-		wanted = current
+// listCollations lists the columns in which 'a' equals 'A' in only one of two kinds of databases. That is true of
+// nearly every text column of a copy from MySQL to PostgreSQL, so one line stands for all columns.
+func (p *planner) listCollations() {
+	var lost, gained []string
+	for _, t := range p.pairs {
+		for _, from := range t.from.Columns {
+			switch to := t.to.Column(from.Name); {
+			case p.isSameProduct(), to == nil, from.Family != Text && !from.IgnoresCase, to.Family != Text:
+			case from.IgnoresCase && !to.IgnoresCase:
+				lost = append(lost, t.from.Name.String()+"."+from.Name)
+			case to.IgnoresCase && !from.IgnoresCase:
+				gained = append(gained, t.from.Name.String()+"."+from.Name)
+			}
+		}
 	}
-	attributes := p.withTargetSequences(from, from.Attributes)
-	definition := p.quote(to.Name) + " " + wanted + attributes
-	switch {
-	case wanted == current && strings.TrimSuffix(attributes, " AUTO_INCREMENT") == to.Attributes:
-		return nil
-	case from.Generated == "":
-		return []string{"MODIFY " + definition}
+	if len(lost) > 0 {
+		p.notCopied("the case-insensitive collation of %s: in the target, 'a' and 'A' differ", firstOf(lost))
 	}
-	// An ordinary column cannot be changed into a virtual column.
-	place := " FIRST"
-	if position > 0 {
-		place = " AFTER " + p.quote(t.from.Columns[position-1].Name)
+	if len(gained) > 0 {
+		p.notCopied("the case-sensitive collation of %s: in the target, 'a' and 'A' are equal", firstOf(gained))
 	}
-	return []string{"DROP COLUMN " + p.quote(to.Name), "ADD COLUMN " + definition + place}
+}
+
+func firstOf(columns []string) string {
+	if len(columns) == 1 {
+		return columns[0]
+	}
+	return fmt.Sprintf("%d columns, such as %s", len(columns), columns[0])
 }
 
 func typeWithCollation(sqlType, collation string) string {

@@ -66,11 +66,7 @@ func (p *planner) addCounter(t pair, from, to *Column, hasAutoIncrement bool) (t
 		name := p.inTarget(own.Name)
 		p.require(text, p.createSequence(&own)+"; "+p.alter(t.to)+column+" SET DEFAULT "+p.nextValue(name))
 	case product != Postgres && canAutoIncrement && (product == MySQL || isPlain):
-		sql := p.alter(t.to) + "MODIFY " + p.quote(to.Name) + " " + to.Type + " NOT NULL AUTO_INCREMENT"
-		if !t.to.hasIndexStartingWith(to.Name) {
-			sql += ", ADD KEY (" + p.quote(to.Name) + ")"
-		}
-		p.require(text, sql)
+		p.require(text, p.autoIncrement(t, from, to))
 		p.replaced[s] = isOwn
 		return true
 	case product == MySQL || s.IsImplicit && p.Source.Product != Postgres:
@@ -82,10 +78,27 @@ func (p *planner) addCounter(t pair, from, to *Column, hasAutoIncrement bool) (t
 	return false
 }
 
-func (t *Table) hasIndexStartingWith(column string) bool {
-	return slices.ContainsFunc(t.Indexes, func(i Index) bool {
-		return !i.IsConstraint && len(i.Columns) > 0 && i.Columns[0] == column
-	})
+// autoIncrement returns the statement that makes a column of MySQL AUTO_INCREMENT, with the key that this needs.
+func (p *planner) autoIncrement(t pair, from, to *Column) string {
+	definition := to.Type + " NOT NULL AUTO_INCREMENT"
+	// MODIFY removes the sink's mark, without which no later step would give the column the source's type.
+	if p.isSameProduct() && to.IsManaged && from.Family == Integer && from.Counter.IsImplicit {
+		definition = from.Type + from.Attributes
+	}
+	sql := p.alter(t.to) + "MODIFY " + p.quote(to.Name) + " " + definition
+	if t.to.keyStartingWith(to.Name) != nil {
+		return sql
+	}
+	key := t.from.keyStartingWith(from.Name)
+	if key == nil || !p.sharesIndexSyntax() || key.Kind == PrimaryKey || t.to.namesake(key) != nil {
+		return sql + ", ADD KEY (" + p.quote(to.Name) + ")"
+	}
+	p.settled[key] = true
+	return sql + ", " + p.addKey(*key)
+}
+
+func (t *Table) keyStartingWith(column string) *Index {
+	return t.index(func(i *Index) bool { return !i.IsConstraint && len(i.Columns) > 0 && i.Columns[0] == column })
 }
 
 // identity returns the clause that makes a column of PostgreSQL an identity. The limits of an AUTO_INCREMENT column are

@@ -6,83 +6,165 @@ import (
 	"strings"
 )
 
-// planIndexes offers or lists the indexes and constraints that the target lacks. Foreign keys come last, because each
-// needs a unique index in its parent.
+// This file offers or lists the indexes and constraints in which the target differs from the source. A constraint that
+// the source has relaxed or dropped would reject the application's rows, so it is replaced or dropped too. A plain
+// index that only the target has rejects nothing, and stays.
+
+// planIndexes keeps the order that the databases need. MySQL drops the index of a foreign key only once another index
+// can serve that key, and a new foreign key needs a unique index in its parent.
 func (p *planner) planIndexes() {
-	for _, ofForeignKeys := range []bool{false, true} {
+	for _, phase := range []func(pair){p.dropConstraints, p.addIndexes, p.dropUniqueIndexes, p.addForeignKeys} {
 		for _, t := range p.pairs {
-			for _, index := range t.from.Indexes {
-				if (index.Kind == ForeignKey) == ofForeignKeys {
-					p.planIndex(t, index)
-				}
-			}
+			phase(t)
 		}
 	}
 }
 
-// sharesIndexSyntax reports whether the target can run the source's definitions. MySQL and MariaDB agree in them.
-func (p *planner) sharesIndexSyntax() bool { return (p.Source.Product == Postgres) == p.toPostgres() }
+func (p *planner) addIndexes(t pair)     { p.addMissing(t, false) }
+func (p *planner) addForeignKeys(t pair) { p.addMissing(t, true) }
 
-func (p *planner) planIndex(t pair, index Index) {
-	wanted := index
-	if index.Kind == ForeignKey {
-		// A parent that is not copied may exist in the target all the same.
-		wanted.Parent = p.inTarget(index.Parent)
-		if parent, isCopied := p.copyOf(index.Parent); isCopied {
-			wanted.Parent = parent
+func (p *planner) addMissing(t pair, foreignKeys bool) {
+	for i := range t.from.Indexes {
+		if index := &t.from.Indexes[i]; (index.Kind == ForeignKey) == foreignKeys && !p.settled[index] {
+			p.planIndex(t, *index)
 		}
 	}
+}
+
+// isWanted reports whether the source has an index that is like an index of the target.
+func (p *planner) isWanted(t pair, existing *Index) bool {
+	return t.from.index(func(i *Index) bool {
+		return i.isUnique() == existing.isUnique() && p.covers(*existing, p.translate(*i))
+	}) != nil
+}
+
+func (p *planner) dropConstraints(t pair) {
+	for i := range t.to.Indexes {
+		existing := &t.to.Indexes[i]
+		switch parent := p.intendedParent(t, *existing); {
+		case existing.Kind != ForeignKey && existing.Kind != Check:
+		case parent != Name{}:
+			repointed := *existing
+			repointed.Parent = parent
+			p.insistOnDrop(t.to, existing, fmt.Sprintf("foreign key %s of %s refers to %s instead of %s, and would "+
+				"reject new rows", existing.Name, t.to.Name, existing.Parent, parent), p.addIndex(t.to, repointed)+";")
+		case p.isWanted(t, existing) && !p.preventsRetyping(t.to, existing):
+		case p.isSameProduct(), p.sharesIndexSyntax() && t.from.namesake(existing) != nil:
+			p.offerDrop(t.to, existing)
+		case existing.Kind == ForeignKey || !isImpliedByColumn(t.from, existing):
+			p.listSurplus(t, existing)
+		}
+	}
+}
+
+// preventsRetyping reports whether MySQL refuses an offered change of a column because of a foreign key.
+func (p *planner) preventsRetyping(t *Table, key *Index) bool {
+	parent := p.Target.Table(key.Parent)
+	if key.Kind != ForeignKey || p.pairOf(parent) == nil {
+		return false
+	}
+	return slices.ContainsFunc(key.Columns, func(name string) bool { return p.retyped[t.Column(name)] }) ||
+		slices.ContainsFunc(parent.Columns, func(c *Column) bool {
+			return p.retyped[c] && strings.Contains(key.AfterParent, p.quote(c.Name))
+		})
+}
+
+// isImpliedByColumn reports whether a check may stand for a part of a column's definition in the source, as
+// CHECK (n >= 0) does for an unsigned column.
+func isImpliedByColumn(from *Table, check *Index) bool {
+	return slices.ContainsFunc(check.Columns, func(name string) bool {
+		c := from.Column(name)
+		return c != nil && (c.isUnsigned() || c.Labels != nil || strings.Contains(c.Attributes, " CHECK (") ||
+			strings.HasPrefix(string(c.Family), "json") || c.Family == "bool")
+	})
+}
+
+func (p *planner) dropUniqueIndexes(t pair) {
+	for i := range t.to.Indexes {
+		switch existing := &t.to.Indexes[i]; {
+		case !existing.isUnique() || p.settled[existing] || p.isWanted(t, existing):
+		case existing.Kind == Unique && p.isSameProduct():
+			p.offer(dropText(t.to, existing), p.dropIndex(t.to, existing))
+		default: // the sink needs the primary key until the copy has ended
+			p.listSurplus(t, existing)
+		}
+	}
+}
+
+func (p *planner) listSurplus(t pair, i *Index) {
+	p.notCopied("the removal of %s %s of %s, which can reject rows that the source accepts: %s",
+		i.Kind, i.Name, t.to.Name, i.definition(p.Target.Product))
+}
+
+func (p *planner) offerDrop(t *Table, i *Index) {
+	p.settled[i] = true
+	p.drops = append(p.drops, Step{dropText(t, i), p.dropIndex(t, i)})
+}
+
+func dropText(t *Table, i *Index) string {
+	return fmt.Sprintf("drop %s %s of %s", i.Kind, i.Name, t.Name)
+}
+
+func (p *planner) planIndex(t pair, index Index) {
+	wanted := p.translate(index)
 	_, hasParent := p.copyOf(index.Parent)
-	hasKey := slices.ContainsFunc(t.to.Indexes, func(i Index) bool { return i.Kind == PrimaryKey })
+	hasKey := t.to.index(func(i *Index) bool { return i.Kind == PrimaryKey }) != nil
 	isImpossible := index.Kind == ForeignKey && !hasParent || index.Kind == PrimaryKey && hasKey
 	switch {
-	case slices.ContainsFunc(t.to.Indexes, func(existing Index) bool { return p.covers(existing, wanted) }):
+	case t.to.index(func(i *Index) bool { return !p.settled[i] && p.covers(*i, wanted) }) != nil:
 	case !p.sharesIndexSyntax() || isImpossible || index.Definition == "":
 		text := fmt.Sprintf("%s %s of %s: %s", index.Kind, index.Name, t.from.Name, index.definition(p.Source.Product))
 		p.notCopied("%s", strings.TrimSuffix(text, ": "))
 	default:
-		p.offer(fmt.Sprintf("add %s %s to %s", index.Kind, index.Name, t.to.Name), p.addIndex(t.to, wanted))
+		p.offerIndex(t, wanted)
 	}
 }
 
-// covers reports whether an index of the target does the work of an index of the source. The names need not match, as
-// in a target that migrations have made. Nor need the definitions, which a dump and its restore can spell differently.
-func (p *planner) covers(existing, wanted Index) bool {
-	isUnique := func(i Index) bool { return i.Kind == Unique || i.Kind == PrimaryKey }
-	sameColumns := wanted.Columns != nil && slices.EqualFunc(existing.Columns, wanted.Columns, strings.EqualFold)
-	switch {
-	case isUnique(wanted) && isUnique(existing) && sameColumns:
-		return true
-	case wanted.Kind == PlainIndex && isUnique(existing):
-		return sameColumns && !p.sharesIndexSyntax()
-	case existing.Kind != wanted.Kind || wanted.Kind == PrimaryKey: // all primary keys of MySQL have one name
-		return false
-	case existing.Name == wanted.Name:
-		return true
-	case wanted.Kind == ForeignKey:
-		return sameColumns && p.Target.Product.sameName(existing.Parent, wanted.Parent)
-	// Two indexes of one column can differ in their method or operator class.
-	case p.sharesIndexSyntax():
-		return existing.Definition == wanted.Definition && existing.Keyword == wanted.Keyword
+// offerIndex adds an index, whose name another index may have taken. The source's name is preferred, because the
+// application's next migration may use it.
+func (p *planner) offerIndex(t pair, wanted Index) {
+	switch table, holder := p.holder(t.to, &wanted); {
+	case holder == nil:
+	// One step replaces the index, so that a failure does not leave the table without it.
+	case table == t.to && holder.Kind != PrimaryKey && !p.isWanted(t, holder):
+		p.settled[holder] = true
+		then := ", " + p.addKey(wanted)
+		if p.toPostgres() {
+			then = "; " + p.addIndex(t.to, wanted)
+		}
+		p.offer(fmt.Sprintf("replace %s %s of %s", holder.Kind, holder.Name, t.to.Name), p.dropIndex(t.to, holder)+then)
+		return
+	case p.toPostgres() && p.leftovers[table] != nil:
+		name := p.freeName(table, *holder, "_old")
+		p.offer(fmt.Sprintf("rename %s %s of %s to %s", holder.Kind, holder.Name, table.Name, name),
+			"ALTER INDEX "+p.quoteName(Name{table.Name.Schema, holder.Name})+" RENAME TO "+p.quote(name))
+	default:
+		wanted.Name = p.freeName(t.to, wanted, "_")
 	}
-	return sameColumns
+	p.offer(fmt.Sprintf("add %s %s to %s", wanted.Kind, wanted.Name, t.to.Name), p.addIndex(t.to, wanted))
 }
 
-func (i Index) definition(product Product) string {
-	if i.Kind != ForeignKey {
-		return i.Definition
+// holder returns the index that keeps a table of the target from using a name, with its table, or nil.
+func (p *planner) holder(t *Table, wanted *Index) (*Table, *Index) {
+	for _, other := range p.Target.Tables {
+		if other != t && (other.Name.Schema != t.Name.Schema || !p.isNamedInSchema(wanted)) {
+			continue
+		}
+		if i := other.namesake(wanted); i != nil && !p.settled[i] {
+			return other, i
+		}
 	}
-	return i.Definition + " REFERENCES " + product.QuoteName(i.Parent) + i.AfterParent
+	return nil, nil
 }
 
-func (p *planner) addIndex(t *Table, i Index) string {
-	switch {
-	case i.IsConstraint:
-		return p.alter(t) + "ADD CONSTRAINT " + p.quote(i.Name) + " " + i.definition(p.Target.Product)
-	case p.toPostgres():
-		return "CREATE " + i.Keyword + " " + p.quote(i.Name) + " ON " + p.quoteName(t.Name) + " " + i.Definition
-	case i.Kind == PrimaryKey:
-		return p.alter(t) + "ADD PRIMARY KEY " + i.Definition
+// freeName appends a suffix and a number to the name of an index. It shortens the name to fit the databases' limit.
+func (p *planner) freeName(t *Table, i Index, suffix string) string {
+	const longest = 63 - len("_old999")
+	stem := strings.ToValidUTF8(i.Name[:min(len(i.Name), longest)], "")
+	for n := 1; ; n++ {
+		i.Name = fmt.Sprint(stem, suffix, n)
+		if _, holder := p.holder(t, &i); holder == nil {
+			return i.Name
+		}
 	}
-	return p.alter(t) + "ADD " + i.Keyword + " " + p.quote(i.Name) + " " + i.Definition
 }

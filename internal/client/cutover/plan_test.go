@@ -153,10 +153,11 @@ func TestAPlaceholderDefaultIsAlwaysDropped(t *testing.T) {
 	expectLines(t, statements(plan.Offered), `"at" SET DEFAULT now()`)
 
 	plan = planOf(source, add(shop(MySQL, 1), placeholder), nil)
-	expectLines(t, statements(plan.Required), "`at` DROP DEFAULT")
+	expectLines(t, statements(plan.Required), "`at` SET DEFAULT NULL")
 	expectLines(t, plan.NotCopied, "the default of public.orders.at: now()")
 
 	placeholder.IsManaged = false // the user has chosen this default
 	plan = planOf(source, add(shop(Postgres, 1), placeholder), nil)
-	expectLines(t, statements(slices.Concat(plan.Required, plan.Offered)))
+	expectLines(t, statements(plan.Required))
+	expectLines(t, statements(plan.Offered), `"at" SET DEFAULT now()`)
 }

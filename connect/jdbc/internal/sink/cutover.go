@@ -71,7 +71,7 @@ func (c cutoverSession) Catalog(ctx context.Context, tables []cutover.Name) (*cu
 	if c.conn.Dialect == database.Postgres {
 		return inventory.Postgres(query)
 	}
-	return inventory.MySQL(query, tables)
+	return inventory.MySQLTarget(query, tables)
 }
 
 // Unwritten reads the sink's own table, because the status of a task is a few seconds old, and a stopped sink has none.
