@@ -103,7 +103,8 @@ func TestCutoverComparesSchemasOfMySQL(t *testing.T) {
 			schema := []string{
 				"CREATE TABLE users (id int unsigned AUTO_INCREMENT PRIMARY KEY, v varchar(5) DEFAULT 'old', " +
 					"d int DEFAULT 1, e varchar(5) DEFAULT '', s enum('a'), required int NOT NULL, u int UNIQUE, n int, " +
-					"CONSTRAINT small CHECK (n < 10))",
+					"seen timestamp NULL DEFAULT CURRENT_TIMESTAMP ON UPDATE CURRENT_TIMESTAMP, flag bit(1) DEFAULT 1, " +
+					"since timestamp NULL DEFAULT '2020-01-02', CONSTRAINT small CHECK (n < 10))",
 				"CREATE TABLE orders (code char(2) PRIMARY KEY, n int AUTO_INCREMENT UNIQUE, buyer int unsigned, " +
 					"CONSTRAINT bought FOREIGN KEY (buyer) REFERENCES users (id))",
 				"CREATE TABLE items (id int PRIMARY KEY, code char(2), FOREIGN KEY (code) REFERENCES orders (code))",
@@ -131,7 +132,8 @@ func TestCutoverComparesSchemasOfMySQL(t *testing.T) {
 			const insert = "INSERT INTO users (required) VALUES (1) RETURNING v, d IS NULL"
 			c.expect(c.query("replica", insert), "0", "[new|t]")
 			for _, to := range []string{"dumped", "fresh"} {
-				c.expect(cutover+to+" --complete-schema", "0", "removal of table "+to+".orders")
+				c.expect("out=$("+cutover+to+` --complete-schema 2>&1); echo "$out"; ! echo "$out" | grep 'Only with'`,
+					"0", "removal of table "+to+".orders", "the cut-over is finished")
 				const row = "('1234567', 'b', 1, 50, 'x')"
 				db.Exec(to, "INSERT INTO users (e, s, u, n, note) VALUES "+row+", "+row,
 					"INSERT INTO purchases (code) VALUES ('new')", "INSERT INTO items VALUES (1, 'new')",

@@ -30,12 +30,14 @@ func (p *planner) changeMySQLColumn(t pair, position int, to *Column) []string {
 	current := typeWithCollation(to.Type, to.Collation)
 	wanted := p.mysqlType(t, from, to)
 	attributes := p.withTargetSequences(from, from.Attributes)
+	// A timestamp stays the sink's datetime(6), whose CURRENT_TIMESTAMP must have the same precision.
+	if precision, isDatetime := strings.CutPrefix(to.Type, "datetime"); isDatetime && wanted == current {
+		attributes = currentTimestamp.ReplaceAllString(attributes, "${1}"+precision)
+	}
 	definition := p.quote(to.Name) + " " + wanted + attributes
-	// plan_counters.go decides about AUTO_INCREMENT.
-	withoutCounter := func(attributes string) string { return strings.Replace(attributes, " AUTO_INCREMENT", "", 1) }
 	p.retyped[t.to.Column(to.Name)] = wanted != current
 	switch {
-	case wanted == current && p.sameSQL(withoutCounter(attributes), withoutCounter(to.Attributes)):
+	case wanted == current && p.sameAttributes(from, to, attributes):
 		return nil
 	case from.Generated == "":
 		return []string{"MODIFY " + definition}
@@ -46,6 +48,24 @@ func (p *planner) changeMySQLColumn(t pair, position int, to *Column) []string {
 		place = " AFTER " + p.quote(t.from.Columns[position-1].Name)
 	}
 	return []string{"DROP COLUMN " + p.quote(to.Name), "ADD COLUMN " + definition + place}
+}
+
+var (
+	currentTimestamp = regexp.MustCompile(`(?i)((?:DEFAULT|ON UPDATE) CURRENT_TIMESTAMP)(?:\(\d?\))?`)
+	constantDefault  = regexp.MustCompile(` DEFAULT (?:b?'(?:[^'\\]|''|\\.)*'|-?[0-9.]+)`)
+)
+
+// sameAttributes reports whether a column has the wanted attributes. It ignores AUTO_INCREMENT, about which
+// plan_counters.go decides, and what each type spells in its own way: an explicit NULL, and the value of a default.
+func (p *planner) sameAttributes(from, to *Column, wanted string) bool {
+	essence := func(attributes string) string {
+		if from.hasConstant() && to.hasConstant() && sameConstant(from, to) {
+			attributes = constantDefault.ReplaceAllString(attributes, " DEFAULT")
+		}
+		attributes = strings.ReplaceAll(attributes, "current_timestamp()", "current_timestamp")
+		return strings.TrimPrefix(strings.Replace(attributes, " AUTO_INCREMENT", "", 1), " NULL")
+	}
+	return p.sameSQL(essence(wanted), essence(to.Attributes))
 }
 
 // mysqlType returns the type and the collation that a column should get. It lists a type that the column cannot get.
