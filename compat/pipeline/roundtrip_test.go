@@ -240,7 +240,10 @@ func (c trip) readsBack(columns []tripColumn) {
 			query := fmt.Sprintf("SELECT * FROM %s WHERE id %s %d ORDER BY id", table, comparison, firstChange)
 			source := c.from.read(c.T, c.name, query)[1:]
 			for i, got := range c.to.read(c.T, c.name+"_copy", query)[1:] {
-				if want := cmp.Or(columns[i].want, source[i]); got != want {
+				want := cmp.Or(columns[i].want, source[i])
+				// MySQL keeps no text of a JSON value. Its client prints spaces, and a change event has none.
+				isCompact := columns[i].from == "json" && !c.from.isPostgres && got == compactJSON.Replace(want)
+				if got != want && !isCompact {
 					c.Errorf("%s, c%d, %s to %q:\n got %q\nwant %q",
 						query, i, columns[i].from, columns[i].to, got, want)
 				}
@@ -249,6 +252,8 @@ func (c trip) readsBack(columns []tripColumn) {
 	}
 	c.expect("ottla connect verify "+c.name, "0")
 }
+
+var compactJSON = strings.NewReplacer(": ", ":", ", ", ",")
 
 // holds checks that no value of the columns reaches the target, and that the status has the remedy.
 func (c trip) holds(columns []heldColumn) {

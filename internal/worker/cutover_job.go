@@ -213,7 +213,7 @@ func (j *cutoverJob) replan(ctx context.Context) (err error) {
 		Copies:     j.copies,
 		Extremes:   map[string]*big.Int{},
 		Captured:   j.columns,
-		IsDeclined: j.Apply && !j.Complete,
+		IsDeclined: j.Declines || j.Apply && !j.Complete,
 	}
 	var from, to []cutover.Name
 	for _, c := range j.copies {

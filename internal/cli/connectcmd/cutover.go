@@ -29,8 +29,9 @@ auto-increments, and gives a counter to each column that has one in the source. 
 the sink. The source connector and its replication slot go last, unless another sink or a SQL
 view needs them. The source's data is never changed.
 
-Between databases of one kind, --complete-schema also creates the indexes, constraints and defaults
-that the target lacks. Otherwise they are listed, like views, triggers and functions.
+Between databases of one kind, --complete-schema also gives the target the source's columns,
+defaults, indexes and constraints, and drops the constraints that the source lacks. Otherwise the
+differences are listed, like those of views, triggers and functions.
 
 After an interruption, repeat the command. The exit code is 3 if something prevents the cut-over,
 and 1 if the verification finds differences. The copy then goes on.`
@@ -64,7 +65,8 @@ func newCutover(h command.Host) *cobra.Command {
 	flags.StringVar(&c.sink, "sink", "", "`name` of the target's connector, if there are several")
 	flags.BoolVar(&c.dryRun, "dry-run", false, "only show the plan")
 	flags.BoolVar(&c.noVerify, "no-verify", false, "do not compare the target with the source")
-	flags.BoolVar(&c.complete, "complete-schema", false, "create the missing indexes, constraints and defaults")
+	flags.BoolVar(&c.complete, "complete-schema", false,
+		"give the target the source's indexes, constraints and defaults")
 	flags.BoolVar(&c.allowSkipped, "allow-skipped", false, "go on without the tables that cannot be captured")
 	command.YesFlag(cmd, &c.yes)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -158,7 +160,8 @@ func chooseSink(source, chosen string, configs map[string]map[string]string, end
 
 // propose prints the plan, and fails if the cut-over cannot succeed.
 func (c *cutoverCommand) propose(ctx context.Context) (cutover.Plan, error) {
-	result, err := c.requestPlan(ctx, cutover.Request{})
+	willAsk := !c.yes && c.h.Interactive()
+	result, err := c.requestPlan(ctx, cutover.Request{Declines: !c.complete && !willAsk})
 	if err != nil {
 		return cutover.Plan{}, err
 	}
@@ -192,7 +195,7 @@ func (c *cutoverCommand) confirm(ctx context.Context, plan cutover.Plan) error {
 		return nil
 	}
 	if len(plan.Offered) > 0 && !c.complete {
-		c.complete = command.Ask(ctx, c.h.In, c.h.Err, "Also create the missing indexes, constraints and defaults?")
+		c.complete = command.Ask(ctx, c.h.In, c.h.Err, `Also run the statements under "Only with --complete-schema"?`)
 	}
 	return c.h.Confirm(ctx)
 }
@@ -234,11 +237,11 @@ func (c *cutoverCommand) prepareTarget(ctx context.Context) error {
 		return c.notReady(plan.Problems...)
 	}
 	if n := len(plan.Offered); n > 0 {
-		c.h.Warn("the target lacks indexes, constraints or defaults of the source; run the %s under "+
+		c.h.Warn("the target's schema differs from the source's; run the %s under "+
 			"\"Only with --complete-schema\" yourself", human.Count(n, "statement", "statements"))
 	}
 	if n := len(plan.NotCopied); n > 0 {
-		c.h.Warn("the target lacks the %s under \"Not copied\"", human.Count(n, "item", "items"))
+		c.h.Warn("the target differs from the source in the %s under \"Not copied\"", human.Count(n, "item", "items"))
 	}
 	return nil
 }

@@ -79,6 +79,8 @@ type Request struct {
 	// Apply runs the required steps and the advances, and Complete also the offered steps.
 	Apply    bool `json:"apply,omitempty"`
 	Complete bool `json:"complete,omitempty"`
+	// Declines asks for the problems of a plan without its offered steps, before the plan is applied.
+	Declines bool `json:"declines,omitempty"`
 }
 
 // A Result is the response to a Request.
