@@ -65,7 +65,7 @@ func TestCutoverDetachesTheFormerNameOfATable(t *testing.T) {
 	c.expect(c.capture+c.to, "0")
 	c.pg.Exec("shop", "ALTER TABLE orders RENAME TO purchases")
 	c.await(c.query("replica", "SELECT count(*) FROM purchases"), "[1]")
-	c.await(cutover+"--dry-run", "")
+	c.await(cutover+"--dry-run --complete-schema", "")
 
 	c.expect(cutover, "3", "refers to public.orders instead of public.purchases", "add --complete-schema")
 	c.expect(cutover+"--complete-schema", "0", "the removal of table public.orders")

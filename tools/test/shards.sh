@@ -24,6 +24,7 @@ libraries  |alone | 5|every version of each client
 kafka      |alone |11|the other tests with the clients and servers of Apache Kafka
 volume     |alone |11|pipelines with much data, through faults
 verify     |alone | 6|the comparison of a million captured rows with their source
+cutovers   |alone |15|renamed tables, targets that are added later, round trips of values, and cut-overs
 pipelines  |alone |16|the other pipelines, and the commands of the manual
 copies     |alone | 1|copies of tables through schema migrations
 spark      |alone | 6|Iceberg tables and JDBC in Spark
@@ -72,6 +73,7 @@ libraries   compat           ^TestClients|^TestLanguages|^TestTransactions
 kafka       compat
 volume      compat/pipeline  ThroughFaults|^TestGigabyte
 verify      compat/pipeline  ^TestSmokeVerify
+cutovers    compat/pipeline  Cutover|LaterTarget|Renamed|Swap|ValuesReadBack
 pipelines   compat/pipeline
 lifecycle   compat/company
 copies      compat/migrations
