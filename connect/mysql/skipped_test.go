@@ -87,11 +87,11 @@ func followsTables(p *pipeline) {
 	}
 	if p.server.mariaDB {
 		p.exec("CREATE TABLE versioned (id int PRIMARY KEY) WITH SYSTEM VERSIONING; INSERT INTO versioned VALUES (1)")
-		p.awaitTables("shop.versioned skipped")
+		p.awaitTables("shop.versioned skipped", "shop.denied dropped")
 		p.exec("ALTER TABLE versioned DROP SYSTEM VERSIONING")
 		p.awaitEqual("versioned")
 	}
-	p.awaitTables()
+	p.awaitTables("shop.denied dropped")
 }
 
 func repairsARemovedTable(p *pipeline) {
@@ -115,7 +115,7 @@ func convertsValuesAndIgnoresHeartbeats(p *pipeline) {
 	if warnings := p.awaitStatusWarning("column shop.zero.day"); strings.Contains(warnings, statementWarning) {
 		p.Errorf("the warnings are %s", warnings)
 	}
-	p.awaitTables()
+	p.awaitTables("shop.denied dropped")
 }
 
 // awaitStatusWarning returns the warnings in the status once they contain a text.
