@@ -42,7 +42,7 @@ export default {
     await tab.click("Produce");
     await tab.page.locator("#records").getByText(site.markup).first().waitFor();
     for (const [path, values, text, button] of [
-      ["configs/retention.ms", { Value: "3600000" }, "which records are kept", "Change config"],
+      ["configs/retention.ms", { Value: "3600000" }, "can delete the records", "Change config"],
       ["add-partitions", {}, "cannot be removed again", "Add partitions"],
       ["delete-records", { "First record to keep": "latest" }, "1 record will be deleted", "Delete records"],
     ]) {

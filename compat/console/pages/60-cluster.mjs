@@ -17,6 +17,11 @@ export default {
     await t.check("backups");
   },
 
+  async clients(t) {
+    await t.go("/clients", /rejected/i);
+    await t.check("clients");
+  },
+
   async standbys(t) {
     await t.go("/standbys", "No standby");
     await t.check("standbys-none");
@@ -79,7 +84,7 @@ export default {
     await t.page.getByRole("alert").waitFor();
     await t.fill({ Value: "999999999" });
     await t.click("Preview");
-    await t.see("which records are kept");
+    await t.see("Nothing changes until you confirm");
     await t.check("broker-config-preview");
     await t.click("Change config");
     await t.see("Source", "999999999");
