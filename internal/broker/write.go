@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"errors"
 	"sync/atomic"
 
@@ -108,7 +109,9 @@ func (p *Partition) Write(w *Write, records []byte, now int64) {
 		return
 	}
 	if w.Acks == AcksAll && !p.enoughISR() {
-		w.finish(ErrNotEnoughReplicas)
+		// The partition also has no ISR if its leadership or its disk was lost since the check above.
+		_, lost := p.Lead(model.NoEpoch)
+		w.finish(cmp.Or(lost, ErrNotEnoughReplicas))
 		return
 	}
 	if err := w.admit(p, s, records, now); err != nil {
