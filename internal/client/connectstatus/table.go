@@ -78,7 +78,7 @@ func HeldOf(tables []Table) (held []Table) {
 	return held
 }
 
-// FormerTables returns the names that a source has topics for, and that are no longer those of captured tables. The
+// FormerTables returns the names for which a source still has topics, but no longer has captured tables. The
 // topics have ended, or belong to aliases.
 func (s Status) FormerTables() (former []Table) {
 	for _, task := range s.Tasks {

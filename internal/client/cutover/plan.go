@@ -59,7 +59,7 @@ type planner struct {
 	leftovers map[*Table]*Table
 	// retyped has the columns of the target whose type an offered step changes.
 	retyped map[*Column]bool
-	// settled has the indexes of the source that a required step creates, and those of the target that a step drops.
+	// settled has the source's indexes that a required step creates, and the target's indexes that a step drops.
 	settled map[*Index]bool
 	// drops has the offered steps that drop constraints. They run first, because a constraint can prevent other steps.
 	drops []Step

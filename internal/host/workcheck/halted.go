@@ -115,7 +115,7 @@ func (c connectCluster) sourceTopics(img *image.Image, activeTopics func(connect
 	return found
 }
 
-// namedTopics returns the topics that are named like those of a connector's tables.
+// namedTopics returns the topics whose names have a connector's topic.prefix, a schema and a table.
 func namedTopics(img *image.Image, config map[string]string) (topics []string) {
 	if !connectstatus.CapturesTables(config) {
 		return nil
