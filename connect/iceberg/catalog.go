@@ -26,7 +26,7 @@ func catalogProperties() connect.ConfigDef {
 		{Name: "token", Type: connect.PropertyPassword, Doc: "A bearer token."},
 		{Name: "oauth2-server-uri", Doc: "The token endpoint, if it is not the catalog's."},
 		{Name: "scope", Doc: "The scope for OAuth2."},
-		{Name: "rest.auth.type", Doc: "`none`, `basic`, `oauth2` or `sigv4`."},
+		{Name: "rest.auth.type", Doc: "`none`, `basic`, `oauth2`, `google` or `sigv4`."},
 		{Name: "rest.signing-name", Doc: "The service for SigV4, such as `glue` or `s3tables`."},
 		{Name: "rest.signing-region", Doc: "The region for SigV4."},
 		{Name: "client.region", Doc: "The region of the bucket."},
@@ -37,6 +37,7 @@ func catalogProperties() connect.ConfigDef {
 		{Name: "s3.access-key-id", Doc: "The key for the bucket, unless the catalog or the worker provides one."},
 		{Name: "s3.secret-access-key", Type: connect.PropertyPassword, Doc: "The secret of that key."},
 		{Name: "gcs.credentials.json", Type: connect.PropertyPassword, Doc: "The key of a Google service account."},
+		{Name: "gcp.auth.credentials-json", Type: connect.PropertyPassword, Doc: "The key for Google's catalog."},
 		{Name: "gcs.oauth2.token", Type: connect.PropertyPassword, Doc: "An access token for Google Cloud Storage."},
 		{Name: "gcs.service.host", Doc: "The URL of a server other than Google's."},
 		{Name: "gcs.kms-key-name", Doc: "The Cloud KMS key for new files."},
@@ -102,7 +103,8 @@ func openRESTCatalog(host connect.Host, properties map[string]string) (iceberg.C
 	}
 	client, err := rest.New(properties, rest.Options{
 		Storage:        iceberg.Storage{OpenBucket: store.Open, AllowLocal: allowLocal},
-		AWSCredentials: awskeys.Keys(credentials(catalogPrefix + "rest.")),
+		AWSCredentials: machine.Keys(credentials(catalogPrefix + "rest.")),
+		GoogleTokens:   store.GoogleTokens,
 	})
 	if err != nil {
 		return nil, err

@@ -80,13 +80,12 @@ func newBucket(env connect.Env) (b *bucket, err error) {
 	if b.tags, err = fixedTags(cfg); err != nil {
 		return nil, err
 	}
-	machine := newProvider(env).machine
-	return b, b.connect(cfg, machine.Endpoint(machine.Getenv("AWS_ENDPOINT_URL_S3")))
+	return b, b.connect(cfg, newProvider(env).machine)
 }
 
-// connect creates the client. defaultURL is the endpoint in the worker's environment, if it has one.
-func (b *bucket) connect(cfg connect.Config, defaultURL string) error {
-	address := cmp.Or(cfg.String("store.url"), defaultURL, awskeys.Host("s3", cfg.String("s3.region")))
+// connect creates the client. The worker's machine supplies the endpoint if the connector names none.
+func (b *bucket) connect(cfg connect.Config, machine awskeys.Machine) error {
+	address := cmp.Or(cfg.String("store.url"), machine.S3Endpoint(), machine.Host("s3", cfg.String("s3.region")))
 	if !strings.Contains(address, "://") {
 		address = "https://" + address
 	}
@@ -101,6 +100,7 @@ func (b *bucket) connect(cfg connect.Config, defaultURL string) error {
 	}
 	b.transport = httptransport.New(httptransport.Options{
 		Proxy:       httptransport.Through(proxy),
+		TLS:         machine.TLS(),
 		IdleTimeout: 15 * time.Second,
 		IdlePerHost: parallelUploads,
 		RawBodies:   true,

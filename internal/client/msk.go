@@ -86,7 +86,8 @@ func newSigner(props map[string]string, fs vfs.FS) (signer, error) {
 	if err != nil {
 		return signer{}, fmt.Errorf("sasl.jaas.config: %w", err)
 	}
-	return signer{awskeys.Keys(source)}, nil
+	machine, _ := awsMachine(options, fs)
+	return signer{machine.Keys(source)}, nil
 }
 
 func (signer) Name() string { return mskIAM }
@@ -216,12 +217,13 @@ func awsMachine(options map[string]string, fs vfs.FS) (_ awskeys.Machine, isConf
 		value, _ := lookup(name)
 		return value
 	}
-	region := strings.Replace(options["awsStsRegion"], "aws-global", globalRegion, 1)
-	return awskeys.Machine{
+	machine := awskeys.Machine{
 		Getenv:   getenv,
 		ReadFile: func(name string) ([]byte, error) { return vfs.ReadFile(fs, name, config.MaxFile) },
-		Region:   cmp.Or(region, getenv("AWS_REGION"), getenv("AWS_DEFAULT_REGION"), globalRegion),
 
 		IsOperators: !isConfined,
-	}, isConfined
+	}
+	region := cmp.Or(options["awsStsRegion"], machine.ConfiguredRegion(), globalRegion)
+	machine.Region = strings.Replace(region, "aws-global", globalRegion, 1)
+	return machine, isConfined
 }

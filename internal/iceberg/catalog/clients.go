@@ -17,6 +17,8 @@ const (
 	gcpBundle      = "org.apache.iceberg:iceberg-gcp-bundle:" + icebergRelease
 	azureBundle    = "org.apache.iceberg:iceberg-azure-bundle:" + icebergRelease
 	icebergRelease = "1.12.0"
+
+	publicAzure = "core.windows.net"
 )
 
 // clientProperties returns what a client needs to reach the warehouse, other than credentials.
@@ -46,11 +48,15 @@ func (w *warehouse) clientProperties() map[string]string {
 // azureProperties states an endpoint for Java and for PyIceberg's two file systems, which share no property for it.
 func azureProperties(address objstore.Address, endpoint string) map[string]string {
 	properties := map[string]string{"adls.account-name": address.Account}
+	if endpoint != "" {
+		properties["adls.connection-string."+address.Account+".dfs."+address.Suffix] = endpoint
+	} else if address.Suffix != publicAzure { // Java takes the cloud from a file's location, but PyIceberg does not
+		endpoint = "https://" + address.Account + ".blob." + address.Suffix
+	}
 	u, err := url.Parse(endpoint)
 	if endpoint == "" || err != nil {
 		return properties
 	}
-	properties["adls.connection-string."+address.Account+".dfs."+address.Suffix] = endpoint
 	authority := u.Host // PyArrow puts the account before a leading dot, and otherwise in the path
 	if domain, found := strings.CutPrefix(u.Host, address.Account+"."); found {
 		authority = "." + domain

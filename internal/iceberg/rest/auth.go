@@ -12,6 +12,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"ottla.dev/ottla/internal/sys/objstore"
 )
 
 const (
@@ -39,7 +41,7 @@ func (c *Client) authenticate(req *http.Request, tableToken string, payload []by
 		req.Header.Set("Authorization", "Bearer "+tableToken)
 	case c.settings.auth == authBasic:
 		req.SetBasicAuth(c.properties["rest.auth.basic.username"], c.properties["rest.auth.basic.password"])
-	case c.settings.auth == authOAuth2:
+	case c.settings.auth == authOAuth2, c.settings.auth == authGoogle:
 		token, err := c.token(req.Context())
 		if err != nil {
 			return err
@@ -58,6 +60,13 @@ func (c *Client) authenticate(req *http.Request, tableToken string, payload []by
 }
 
 func (c *Client) token(ctx context.Context) (string, error) {
+	if c.google != nil {
+		token, err := c.google(ctx)
+		if err != nil {
+			return "", &requestError{transient: !objstore.IsPermanent(err), message: err.Error()}
+		}
+		return token, nil
+	}
 	if c.properties["credential"] == "" {
 		return c.properties["token"], nil
 	}

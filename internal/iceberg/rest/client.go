@@ -31,6 +31,8 @@ type Options struct {
 	Transport http.RoundTripper
 	// AWSCredentials returns the keys for SigV4 if the properties have none. It is called for each request.
 	AWSCredentials func(ctx context.Context) (id, secret, sessionToken string, err error)
+	// GoogleTokens returns the source of access tokens for rest.auth.type=google. New calls it with the properties.
+	GoogleTokens func(properties map[string]string) (func(context.Context) (string, error), error)
 }
 
 // A Client is an iceberg.Catalog. It is safe for concurrent use.
@@ -40,6 +42,7 @@ type Client struct {
 	options    Options
 	http       *http.Client
 	tokens     tokenCache
+	google     func(context.Context) (string, error) // nil unless the authentication type is google
 
 	mu     sync.Mutex
 	server *serverConfig           // nil until the first request
@@ -60,6 +63,12 @@ func New(properties map[string]string, o Options) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
+	var google func(context.Context) (string, error)
+	if s.auth == authGoogle {
+		if google, err = o.GoogleTokens(properties); err != nil {
+			return nil, err
+		}
+	}
 	transport := o.Transport
 	if transport == nil {
 		options := httptransport.Options{Proxy: httptransport.FromEnvironment, IdleTimeout: idleTimeout}
@@ -72,6 +81,7 @@ func New(properties map[string]string, o Options) (*Client, error) {
 		properties: maps.Clone(properties),
 		options:    o,
 		http:       client,
+		google:     google,
 		access:     map[string]*tableAccess{},
 	}, nil
 }

@@ -272,7 +272,7 @@ func TestValidateNamesWhatIsUnsupported(t *testing.T) {
 		"catalog-impl=a.GlueCatalog":   "a.GlueCatalog is not supported",
 		"uri=":                         "uri is missing",
 		"uri=https://hunter2@host":     "without credentials",
-		"rest.auth.type=google":        `"google" is not supported`,
+		"rest.auth.type=kerberos":      `"kerberos" is not supported`,
 		"rest.auth.type=basic":         "rest.auth.basic.username",
 		"s3.sse.type=custom":           "s3.sse.type=custom is not supported",
 		"rest.client.max-retries=-1":   "not a whole number",

@@ -22,13 +22,14 @@ const (
 	authNone   = "none"
 	authBasic  = "basic"
 	authOAuth2 = "oauth2"
+	authGoogle = "google"
 	authSigV4  = "sigv4"
 )
 
 // settings are the validated properties of a client.
 type settings struct {
 	uri      string // without a slash at the end
-	auth     string // of the Authorization header: authNone, authBasic or authOAuth2
+	auth     string // of the Authorization header: authNone, authBasic, authOAuth2 or authGoogle
 	sigV4    bool
 	tokenURL string
 	requestSettings
@@ -148,10 +149,10 @@ func (s *settings) parseAuth(properties map[string]string) error {
 		if properties["rest.auth.basic.username"] == "" || properties["rest.auth.basic.password"] == "" {
 			return errors.New("rest.auth.type=basic needs rest.auth.basic.username and rest.auth.basic.password")
 		}
-	case authNone:
+	case authNone, authGoogle:
 	default:
-		return fmt.Errorf("the catalog authentication type %q is not supported; use none, basic, oauth2 or sigv4",
-			s.auth)
+		return fmt.Errorf("the catalog authentication type %q is not supported; "+
+			"use none, basic, oauth2, google or sigv4", s.auth)
 	}
 	if strings.ContainsAny(properties["token"], "\r\n") {
 		return errors.New("invalid catalog property token: it has a line break")

@@ -1,21 +1,22 @@
 // Package awskeys finds and renews AWS credentials, for the S3 client and for Amazon MSK. Of minio-go it links only
 // the requests to the Security Token Service.
+//
+// The search has the order of botocore, the library of the aws command, and a test compares the two. If a profile is of
+// an unsupported kind, the search fails, because the next source would be another identity.
+//
+// Amazon's own module, aws-sdk-go-v2/config, cannot replace this package. That module reads the variables and files of
+// the process, whereas a connector may see only what its worker allows.
 package awskeys
 
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
 	"strings"
 	"time"
 
 	"github.com/minio/minio-go/v7/pkg/credentials"
-
-	"ottla.dev/ottla/internal/sys/httptransport"
 )
 
 const (
@@ -23,8 +24,6 @@ const (
 	// renewalRetry is the time between attempts to renew keys that still work. Requests wait during an attempt.
 	renewalRetry = time.Minute
 )
-
-var errInstanceRole = errors.New("cannot get the credentials of the instance role")
 
 // ErrNoSecretKey means that the environment has the ID of a key, but not its secret.
 var ErrNoSecretKey = errors.New("AWS_SECRET_ACCESS_KEY is not set")
@@ -109,7 +108,8 @@ type Machine struct {
 	Getenv   func(name string) string
 	ReadFile func(name string) ([]byte, error)
 	Region   string // of the Security Token Service
-	// IsOperators is false for a connector, whose profile may use the machine's role only with InstanceRoleVariable.
+	// IsOperators is false for a connector, whose profile may run no program, and may use the machine's role only
+	// with InstanceRoleVariable.
 	IsOperators bool
 }
 
@@ -118,7 +118,7 @@ func (m Machine) Variables(*credentials.CredContext) (credentials.Value, error) 
 	v := credentials.Value{
 		AccessKeyID:     cmp.Or(m.Getenv("AWS_ACCESS_KEY_ID"), m.Getenv("AWS_ACCESS_KEY")),
 		SecretAccessKey: cmp.Or(m.Getenv("AWS_SECRET_ACCESS_KEY"), m.Getenv("AWS_SECRET_KEY")),
-		SessionToken:    m.Getenv("AWS_SESSION_TOKEN"),
+		SessionToken:    cmp.Or(m.Getenv("AWS_SESSION_TOKEN"), m.Getenv("AWS_SECURITY_TOKEN")),
 	}
 	if v.AccessKeyID != "" && v.SecretAccessKey == "" {
 		return v, ErrNoSecretKey
@@ -126,41 +126,17 @@ func (m Machine) Variables(*credentials.CredContext) (credentials.Value, error) 
 	return v, nil
 }
 
-// Host returns the host name of one of Amazon's services in a region.
-func Host(service, region string) string {
-	if strings.HasPrefix(region, "cn-") {
-		return service + "." + region + ".amazonaws.com.cn"
-	}
-	if strings.HasPrefix(region, "eusc-") { // the European Sovereign Cloud
-		return service + "." + region + ".amazonaws.eu"
-	}
-	return service + "." + region + ".amazonaws.com"
-}
-
-// Endpoint returns the URL that the environment sets for a service, or "". own is the value of the service's own
-// variable.
-func (m Machine) Endpoint(own string) string {
-	if strings.EqualFold(m.Getenv("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS"), "true") {
-		return ""
-	}
-	return cmp.Or(own, m.Getenv("AWS_ENDPOINT_URL"))
-}
-
-// STSEndpoint returns the URL of the Security Token Service. It is never taken from a connector's properties,
-// which could otherwise send the worker's token anywhere.
-func (m Machine) STSEndpoint() string {
-	return cmp.Or(m.Endpoint(m.Getenv("AWS_ENDPOINT_URL_STS")), "https://"+Host("sts", m.Region))
-}
-
-// WebIdentity is the Source of the role that a token file gives access to, as on EKS.
+// WebIdentity is the Source of the role that a token file gives access to, as on EKS. The profile supplies what the
+// variables leave out.
 func (m Machine) WebIdentity(cc *credentials.CredContext) (v credentials.Value, _ error) {
 	name := m.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE")
 	if name == "" {
 		return v, nil
 	}
+	p := m.selected()
 	role := Role{
-		ARN:         m.Getenv("AWS_ROLE_ARN"),
-		SessionName: cmp.Or(m.Getenv("AWS_ROLE_SESSION_NAME"), defaultSessionName),
+		ARN:         cmp.Or(m.Getenv("AWS_ROLE_ARN"), p["role_arn"]),
+		SessionName: cmp.Or(m.Getenv("AWS_ROLE_SESSION_NAME"), p["role_session_name"], defaultSessionName),
 	}
 	return m.assumeWithToken(cc, name, role, "AWS_ROLE_ARN")
 }
@@ -206,76 +182,4 @@ func (m Machine) AssumeRole(cc *credentials.CredContext, key credentials.Value, 
 		return v, fmt.Errorf("cannot assume the role %s: %w", role.ARN, err)
 	}
 	return v, nil
-}
-
-// InstanceRole is the Source of the role of the container or the EC2 instance. It contacts a metadata service.
-func (m Machine) InstanceRole(cc *credentials.CredContext) (v credentials.Value, _ error) {
-	text, err := m.roleDocument(cc.Context)
-	if err != nil {
-		return v, fmt.Errorf("%w: %w", errInstanceRole, err)
-	}
-	var role struct {
-		AccessKeyID, SecretAccessKey, Token string
-		Expiration                          time.Time
-	}
-	if json.Unmarshal([]byte(text), &role) != nil || role.AccessKeyID == "" {
-		return v, fmt.Errorf("%w: the response has no access key", errInstanceRole)
-	}
-	return credentials.Value{
-		AccessKeyID:     role.AccessKeyID,
-		SecretAccessKey: role.SecretAccessKey,
-		SessionToken:    role.Token,
-		Expiration:      role.Expiration,
-	}, nil
-}
-
-func (m Machine) roleDocument(ctx context.Context) (string, error) {
-	address := m.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI")
-	if path := m.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"); path != "" {
-		address = "http://169.254.170.2" + path
-	}
-	if address != "" {
-		token := m.Getenv("AWS_CONTAINER_AUTHORIZATION_TOKEN")
-		if name := m.Getenv("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"); name != "" {
-			text, err := m.ReadFile(name)
-			if err != nil {
-				return "", err
-			}
-			token = strings.TrimSpace(string(text))
-		}
-		return metadata(ctx, http.MethodGet, address, "Authorization", token)
-	}
-	address = strings.TrimSuffix(cmp.Or(m.Getenv("AWS_EC2_METADATA_SERVICE_ENDPOINT"), "http://169.254.169.254"), "/")
-	token, err := metadata(ctx, http.MethodPut, address+"/latest/api/token", "X-Aws-Ec2-Metadata-Token-Ttl-Seconds",
-		"60")
-	if err != nil {
-		return "", err
-	}
-	address += "/latest/meta-data/iam/security-credentials/"
-	role, err := metadata(ctx, http.MethodGet, address, "X-Aws-Ec2-Metadata-Token", token)
-	if err != nil {
-		return "", err
-	}
-	return metadata(ctx, http.MethodGet, address+role, "X-Aws-Ec2-Metadata-Token", token)
-}
-
-// metadata sends a request to a metadata service, without a proxy and without following redirects.
-func metadata(ctx context.Context, method, address, header, value string) (string, error) {
-	req, err := http.NewRequestWithContext(ctx, method, address, nil)
-	if err != nil {
-		return "", err
-	}
-	if value != "" {
-		req.Header.Set(header, value)
-	}
-	resp, err := httptransport.New(httptransport.Options{Proxy: httptransport.Direct}).RoundTrip(req)
-	if err != nil {
-		return "", err
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		return "", fmt.Errorf("%s %s: %s", method, req.URL.Host, resp.Status)
-	}
-	text, err := io.ReadAll(io.LimitReader(resp.Body, 1<<20))
-	return strings.TrimSpace(string(text)), err
 }

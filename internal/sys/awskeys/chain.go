@@ -1,11 +1,9 @@
 package awskeys
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/minio/minio-go/v7/pkg/credentials"
@@ -14,18 +12,18 @@ import (
 	"ottla.dev/ottla/internal/sys/objstore"
 )
 
-// UsualChain looks for credentials in the order of Amazon's own libraries.
+// UsualChain looks for credentials in botocore's order.
 func (m Machine) UsualChain(cc *credentials.CredContext) (credentials.Value, error) {
 	const none = "no AWS credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or give the machine a role"
 	m.IsOperators = true
-	v, err := First(cc, m.Variables, m.WebIdentity, m.Profile)
+	v, err := First(cc, m.Variables, m.profileRole, m.WebIdentity, m.Profile)
 	if errors.Is(err, ErrNoSecretKey) {
 		return v, objstore.Permanent(err)
 	}
 	if err != nil || v.AccessKeyID != "" {
 		return v, err
 	}
-	if !m.hasMetadataService() {
+	if m.containerURL() == "" && !m.hasInstanceService() {
 		return v, objstore.Permanent(errors.New(none))
 	}
 	v, err = m.InstanceRole(cc)
@@ -35,18 +33,13 @@ func (m Machine) UsualChain(cc *credentials.CredContext) (credentials.Value, err
 	return v, nil
 }
 
-func (m Machine) hasMetadataService() bool {
-	container := cmp.Or(m.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI"),
-		m.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"))
-	return container != "" || !strings.EqualFold(m.Getenv("AWS_EC2_METADATA_DISABLED"), "true")
-}
-
 // InstanceRoleVariable is how a worker's operator lets connectors use the machine's role. No connector property
 // can do that.
 const InstanceRoleVariable = "OTTLA_S3_INSTANCE_ROLE"
 
 // ConnectorChain is the Source for a connector, whose Machine has only what the worker allows. keyProperties names
-// the connector's own properties for a key, for the error if there are no credentials.
+// the connector's own properties for a key, for the error if there are no credentials. The order is that of
+// Amazon's Java library, which Kafka's connectors use: a web identity precedes every profile.
 func (m Machine) ConnectorChain(keyProperties string) Source {
 	return func(cc *credentials.CredContext) (credentials.Value, error) {
 		sources := []Source{m.Variables, m.WebIdentity, m.Profile}
@@ -67,9 +60,9 @@ func (m Machine) ConnectorChain(keyProperties string) Source {
 }
 
 // Keys returns a function that yields the current key of a source, for signing requests to other services.
-func Keys(source Source) func(ctx context.Context) (id, secret, sessionToken string, err error) {
+func (m Machine) Keys(source Source) func(ctx context.Context) (id, secret, sessionToken string, err error) {
 	cache := NewCredentials(source, func() time.Duration { return objstore.DefaultPolicy().Timeout })
-	transport := httptransport.New(httptransport.Options{Proxy: httptransport.FromEnvironment})
+	transport := httptransport.New(httptransport.Options{Proxy: httptransport.FromEnvironment, TLS: m.TLS()})
 	sts := httptransport.NewClient(transport, 0, httptransport.NoRedirects)
 	return func(ctx context.Context) (id, secret, sessionToken string, err error) {
 		v, err := cache.GetWithContext(&credentials.CredContext{Client: sts, Context: ctx})
@@ -99,7 +92,7 @@ func (m Machine) AsRole(base Source, role Role) Source {
 func (m Machine) NamedProfile(cc *credentials.CredContext) (credentials.Value, error) {
 	v, err := m.Profile(cc)
 	if err == nil && v.AccessKeyID == "" {
-		return v, errors.New("cannot find the AWS credentials file: set AWS_SHARED_CREDENTIALS_FILE or HOME")
+		return v, fmt.Errorf("AWS profile %s has no key, role_arn or credential_process", m.profileName())
 	}
 	return v, err
 }

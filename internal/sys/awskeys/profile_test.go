@@ -52,6 +52,7 @@ func TestProfileAssumesItsRole(t *testing.T) {
 		{config: role + "web_identity_token_file=token", want: "jwt-r.ottla"},
 		{config: role + "credential_source=EcsContainer", want: "container-r.ottla"},
 		{config: role + "credential_source=EcsContainer", isConnector: true, wantErr: InstanceRoleVariable},
+		{config: "[default];credential_process=true", isConnector: true, wantErr: "may not run credential_process"},
 		{config: role + "source_profile=default", wantErr: "cycle"},
 		{config: role + "source_profile=a;[a];" + key, wantErr: "source_profile a has neither"},
 		{credentials: role + key + "source_profile=default;mfa_serial=1", wantErr: "mfa_serial"},
@@ -80,6 +81,17 @@ func TestProfileAssumesItsRole(t *testing.T) {
 		v, err := source(&credentials.CredContext{Client: server.Client(), Context: t.Context()})
 		if v.AccessKeyID != c.want || !strings.Contains(fmt.Sprint(err), c.wantErr) {
 			t.Errorf("%+v: got %q, %v", c, v.AccessKeyID, err)
+		}
+	}
+}
+
+func TestSplitWords(t *testing.T) {
+	for line, want := range map[string]string{
+		` a  "b c"d 'e\' "" f\ g "\"\n"`: `["a" "b cd" "e\\" "" "f g" "\"\\n"]`,
+		`a "b`:                           `[]`,
+	} {
+		if got := fmt.Sprintf("%q", splitWords(line)); got != want {
+			t.Errorf("%s: got %s, want %s", line, got, want)
 		}
 	}
 }

@@ -25,7 +25,7 @@ type Policy struct {
 
 const maxBackoff = time.Minute
 
-// DefaultPolicy returns the policy of the stores that Open returns. It outlasts a few seconds of
+// DefaultPolicy returns the policy of the stores that Open returns. It outlasts about ten seconds of
 // throttling. Longer outages are for the caller to report and to retry.
 func DefaultPolicy() Policy {
 	return Policy{Timeout: 20 * time.Second, Retries: 4, Backoff: 200 * time.Millisecond}
@@ -90,7 +90,7 @@ func (p Policy) afterFailure(ctx context.Context, failures int, err error) error
 	if ctx.Err() == nil && p.OnRetry != nil {
 		p.OnRetry(err)
 	}
-	if ctx.Err() == nil && p.Wait(ctx, failures) == nil {
+	if ctx.Err() == nil && p.waitAfter(ctx, failures, err) == nil {
 		return nil
 	}
 	if errors.Is(err, ctx.Err()) {

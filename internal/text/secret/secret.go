@@ -21,7 +21,7 @@ var (
 	strictNames = anyOf(
 		`(password|passwd|passphrase|secret|token|credentials?|authorization)$`,
 		`(secret|secret[._-]?access|keystore|api|private|master|account|sse\.customer)[._-]?key$`,
-		`(credentials\.json|keyfile|key\.pem)$`,           // the content of a key file
+		`(credentials[.-]json|keyfile|key\.pem)$`,         // the content of a key file
 		`adls\.(sas-token\..+|connection-string(\..+)?)$`, // Iceberg appends the storage account
 		`gcs\.(en|de)cryption-key$`,
 		`(jaas\.config|user\.info|external\.id|query\.masked|sensitive\.headers)$`,

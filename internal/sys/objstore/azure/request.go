@@ -57,7 +57,7 @@ func (c *container) send(ctx context.Context, r request) (*http.Response, error)
 	objstore.Progress(ctx)
 	if resp.StatusCode >= http.StatusMultipleChoices {
 		defer resp.Body.Close()
-		return nil, c.explain(req, readRefusal(req, resp))
+		return nil, objstore.Throttled(c.explain(req, readRefusal(req, resp)), resp.StatusCode, resp.Header)
 	}
 	return resp, nil
 }

@@ -18,6 +18,8 @@ import (
 // Azure. No connector property can do that.
 const identityVariable = "OTTLA_MACHINE_IDENTITY"
 
+const staysInCloud = "the worker's credentials are never sent to an endpoint outside their cloud"
+
 // A Connector opens the stores of Iceberg tables for a connector. Credentials in the storage properties come first.
 // Without them, it uses what the worker allows, and only for the cloud's own servers.
 type Connector struct {
@@ -47,7 +49,8 @@ func (c Connector) Open(loc objstore.Location, properties map[string]string) (ob
 		}
 		return openContainer(address, cfg)
 	default:
-		return s3.Options{Getenv: c.Getenv, Credentials: c.AWS}.OpenWithProperties(loc, properties)
+		options := s3.Options{Getenv: c.Getenv, ReadFile: c.ReadFile, Credentials: c.AWS}
+		return options.OpenWithProperties(loc, properties)
 	}
 }
 
@@ -60,8 +63,13 @@ func (c Connector) checkWorkerCredentials(address objstore.Address, endpoint, ow
 	remedy := fmt.Sprintf("no credentials for %s: let the catalog vend them, or set the catalog property %s",
 		loc.URL, own)
 	if loc.ExposesToken() {
-		return errors.New(remedy + "; the worker's credentials are never sent to an endpoint outside their cloud")
+		return errors.New(remedy + "; " + staysInCloud)
 	}
+	return c.checkOffered(remedy, variables...)
+}
+
+// checkOffered returns an error that starts with remedy, unless the worker offers credentials.
+func (c Connector) checkOffered(remedy string, variables ...string) error {
 	if c.mayUseMachine() || slices.ContainsFunc(variables, func(name string) bool { return c.Getenv(name) != "" }) {
 		return nil
 	}

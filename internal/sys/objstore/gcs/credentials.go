@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strings"
 	"time"
 
 	"golang.org/x/oauth2"
@@ -140,9 +141,9 @@ func (c *credentials) subjectFile() string {
 	return ""
 }
 
-// storageToken requests an access token for Cloud Storage.
-func (c *credentials) storageToken(ctx context.Context, client *http.Client) (bearer.Token, error) {
-	token, err := c.token(ctx, client, storageScope)
+// accessToken requests a token. Spaces separate several scopes.
+func (c *credentials) accessToken(ctx context.Context, client *http.Client, scope string) (bearer.Token, error) {
+	token, err := c.token(ctx, client, scope)
 	if err == nil && token.AccessToken == "" {
 		err = errors.New("the response has no token")
 	}
@@ -226,7 +227,7 @@ func (c *credentials) impersonate(ctx context.Context, client *http.Client, scop
 	body, err := json.Marshal(struct {
 		Scope     []string `json:"scope"`
 		Delegates []string `json:"delegates,omitempty"`
-	}{[]string{scope}, c.Delegates})
+	}{strings.Fields(scope), c.Delegates})
 	if err != nil {
 		return nil, err
 	}

@@ -60,6 +60,7 @@ type Config struct {
 	Policy     objstore.Policy // without a timeout, objstore.DefaultPolicy
 	ChunkBytes int64           // of a resumable upload, rounded up to a multiple of 256 KiB; 0 means 16 MiB
 
+	scope     string            // of the access tokens
 	transport http.RoundTripper // replaces every transport in tests
 }
 
@@ -69,18 +70,7 @@ func New(c Config) (objstore.Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	if c.ReadFile == nil {
-		c.ReadFile = func(name string) ([]byte, error) { return vfs.ReadFile(vfs.OS(), name, maxCredentialsBytes) }
-	}
-	if c.Getenv == nil {
-		c.Getenv = os.Getenv
-	}
-	if c.Policy.Timeout == 0 {
-		c.Policy = objstore.DefaultPolicy()
-	}
-	if c.ChunkBytes <= 0 {
-		c.ChunkBytes = defaultChunkBytes
-	}
+	c = c.withDefaults()
 	endpoint, err := c.endpoint()
 	if err != nil {
 		return nil, err
@@ -109,6 +99,23 @@ func New(c Config) (objstore.Store, error) {
 	// The timeout is longer than one request with the wait before its retry.
 	once := objstore.Policy{Timeout: c.Policy.Timeout + 2*time.Minute}
 	return objstore.Prefixed(store{Store: objstore.New(b, c.Policy), once: objstore.New(b, once)}, c.Prefix), nil
+}
+
+func (c Config) withDefaults() Config {
+	if c.ReadFile == nil {
+		c.ReadFile = func(name string) ([]byte, error) { return vfs.ReadFile(vfs.OS(), name, maxCredentialsBytes) }
+	}
+	if c.Getenv == nil {
+		c.Getenv = os.Getenv
+	}
+	if c.Policy.Timeout == 0 {
+		c.Policy = objstore.DefaultPolicy()
+	}
+	if c.ChunkBytes <= 0 {
+		c.ChunkBytes = defaultChunkBytes
+	}
+	c.scope = storageScope
+	return c
 }
 
 func (c Config) usesEmulator() bool { return c.Endpoint == "" && c.Getenv(emulatorVariable) != "" }

@@ -79,7 +79,7 @@ func (b *bucket) send(ctx context.Context, r request) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	return nil, b.explain(rejection)
+	return nil, objstore.Throttled(b.explain(rejection), resp.StatusCode, resp.Header)
 }
 
 // call is send for a request whose response is JSON. If result is nil, call discards the response.

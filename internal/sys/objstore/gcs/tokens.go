@@ -52,6 +52,19 @@ func (c Config) issuerClient() *http.Client {
 	return c.newClient(c.tokenTimeout(), httptransport.New(httptransport.Options{Proxy: proxyUnlessLinkLocal}))
 }
 
+// Tokens returns the access tokens of the credentials in c, for another service of Google than the store. Spaces
+// separate several scopes, and "" stands for all services. It does no I/O.
+func (c Config) Tokens(scope string) (func(context.Context) (string, error), error) {
+	c = c.withDefaults()
+	c.Endpoint = defaultEndpoint // an emulator of the store says nothing about the other service
+	c.scope = cmp.Or(scope, platformScope)
+	cache, err := c.tokens()
+	if err != nil {
+		return nil, err
+	}
+	return cache.Get, nil
+}
+
 // tokens chooses the credentials. It returns nil for anonymous requests.
 func (c Config) tokens() (*bearer.Cache, error) {
 	hasKey := len(c.Key) > 0
@@ -71,7 +84,9 @@ func (c Config) tokens() (*bearer.Cache, error) {
 		if err != nil {
 			return nil, fmt.Errorf("invalid Google key: %w", err)
 		}
-		fetch = func(ctx context.Context) (bearer.Token, error) { return key.storageToken(ctx, c.issuerClient()) }
+		fetch = func(ctx context.Context) (bearer.Token, error) {
+			return key.accessToken(ctx, c.issuerClient(), c.scope)
+		}
 	case c.NoAmbient:
 		return nil, errors.New("no Google credentials: configure a service account's key or an access token")
 	}
@@ -106,7 +121,7 @@ func (c Config) defaultToken(ctx context.Context) (bearer.Token, error) {
 		return bearer.Token{}, objstore.Permanent(fmt.Errorf(
 			"cannot use the Google credentials in %s: %w; correct the file or %s", path, err, credentialsVariable))
 	}
-	return key.storageToken(ctx, c.issuerClient())
+	return key.accessToken(ctx, c.issuerClient(), c.scope)
 }
 
 // gcloudFile returns the file that "gcloud auth application-default login" writes, or "" without a home directory.

@@ -281,3 +281,16 @@ func TestEndpointAndAddressing(t *testing.T) {
 		}
 	}
 }
+
+func TestFIPSEndpoint(t *testing.T) {
+	for _, region := range []string{"us-east-2", "us-gov-west-1"} {
+		f := new(fakeBucket)
+		env := map[string]string{"AWS_USE_FIPS_ENDPOINT": "true", "AWS_REGION": region}
+		store, err := f.options(env).Open(objstore.Location{URL: "s3://bucket"})
+		check(t, err)
+		check(t, objstore.PutBytes(t.Context(), store, "k", []byte("a")))
+		if got, want := f.last.URL.Host, "bucket.s3-fips."+region+".amazonaws.com"; got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}

@@ -32,9 +32,10 @@ const (
 
 // Options replaces the defaults of a store.
 type Options struct {
-	Getenv    func(name string) string // nil means the environment of the process
-	Policy    objstore.Policy          // without a timeout, objstore.DefaultPolicy
-	PartBytes int64                    // of a multipart upload; 0 means 16 MiB
+	Getenv    func(name string) string          // nil means the environment of the process
+	ReadFile  func(name string) ([]byte, error) // nil means the files of the machine
+	Policy    objstore.Policy                   // without a timeout, objstore.DefaultPolicy
+	PartBytes int64                             // of a multipart upload; 0 means 16 MiB
 	// Credentials replaces the search for credentials.
 	Credentials awskeys.Source
 
@@ -45,12 +46,12 @@ type Options struct {
 // settingNames are the names of a location's parts in the user's configuration, for error messages.
 type settingNames struct{ endpoint, region, encryption string }
 
-// Open returns the store at an s3:// location, with the credentials of the process. It does no I/O.
+// Open returns the store at an s3:// location, with the credentials of the process. It sends no request.
 func Open(loc objstore.Location) (objstore.Store, error) {
 	return Options{}.Open(loc)
 }
 
-// Open returns the store at an s3:// location. It does no I/O.
+// Open returns the store at an s3:// location. It sends no request.
 func (o Options) Open(loc objstore.Location) (objstore.Store, error) {
 	return o.open(loc, settingNames{
 		endpoint: "ottla.tier.endpoint",
@@ -71,16 +72,16 @@ func (o Options) open(loc objstore.Location, names settingNames) (objstore.Store
 	if o.Policy.Timeout == 0 {
 		o.Policy = objstore.DefaultPolicy()
 	}
-	machine := awskeys.Machine{
-		Getenv:   o.Getenv,
-		ReadFile: func(name string) ([]byte, error) { return vfs.ReadFile(vfs.OS(), name, maxCredentialsBytes) },
-		Region:   cmp.Or(loc.Region, o.Getenv("AWS_REGION"), o.Getenv("AWS_DEFAULT_REGION"), defaultRegion),
+	if o.ReadFile == nil {
+		o.ReadFile = func(name string) ([]byte, error) { return vfs.ReadFile(vfs.OS(), name, maxCredentialsBytes) }
 	}
+	machine := awskeys.Machine{Getenv: o.Getenv, ReadFile: o.ReadFile}
+	machine.Region = cmp.Or(loc.Region, machine.ConfiguredRegion(), defaultRegion)
 	if o.Credentials == nil {
 		o.Credentials = machine.UsualChain
 	}
 	if o.transport == nil {
-		o.transport = newTransport(o.Policy.Timeout)
+		o.transport = newTransport(o.Policy.Timeout, machine.TLS())
 	}
 	endpoint, lookup, err := chooseEndpoint(machine, loc.Endpoint, o.lookup)
 	if err != nil {
@@ -113,9 +114,10 @@ func (o Options) open(loc objstore.Location, names settingNames) (objstore.Store
 	return objstore.Prefixed(newStore(b), address.Prefix), nil
 }
 
-func newTransport(timeout time.Duration) *http.Transport {
+func newTransport(timeout time.Duration, trust httptransport.TLS) *http.Transport {
 	return httptransport.New(httptransport.Options{
 		Proxy:            httptransport.FromEnvironment,
+		TLS:              trust,
 		DialTimeout:      timeout,
 		HandshakeTimeout: timeout,
 		IdleTimeout:      idleTimeout,
@@ -164,5 +166,6 @@ func (b *bucket) explain(err error) error {
 	case "InvalidObjectState":
 		remedy = "; restore the object from its archive class, and remove the lifecycle rule that moved it there"
 	}
-	return fmt.Errorf("%s (HTTP %d): %w%s", r.Code, r.StatusCode, classify(err, b.keys), remedy)
+	err = fmt.Errorf("%s (HTTP %d): %w%s", r.Code, r.StatusCode, classify(err, b.keys), remedy)
+	return objstore.Throttled(err, r.StatusCode, nil)
 }
