@@ -26,8 +26,8 @@ import (
 // A checker finds the faults in a service's resolved properties, and returns the host:port of its listeners.
 type checker func(props Properties, l Launch) (addresses []string, err error)
 
-// Check returns the error that would end Embed, and a warning for each service that Embed would leave out. It needs
-// only the node's Settings, OpenBucket and DefaultHTTP.
+// Check returns the error that would end Embed, and a warning for each service that Embed would leave out and for each
+// setting that would not be obeyed. It needs only the node's Settings, OpenBucket and DefaultHTTP.
 func Check(n local.Node) (warnings []string, _ error) {
 	s := n.Settings
 	n.Log = slog.New(slog.DiscardHandler)
@@ -47,6 +47,7 @@ func Check(n local.Node) (warnings []string, _ error) {
 		if how == modeOff {
 			continue
 		}
+		warnings = append(warnings, row.kind.fileDifferences(s)...)
 		listens, err := row.checkProperties(n, how)
 		switch {
 		case err != nil && how == modeRequired:
@@ -60,6 +61,18 @@ func Check(n local.Node) (warnings []string, _ error) {
 		}
 	}
 	return warnings, errors.Join(errs...)
+}
+
+func (k Kind) fileDifferences(s *config.Config) (warnings []string) {
+	if k.differences == nil {
+		return nil
+	}
+	raw, _ := ReadProperties(s.String(k.file)) // checkProperties reports the errors
+	props, _ := raw.Resolved()
+	for _, warning := range k.differences(props) {
+		warnings = append(warnings, s.String(k.file)+": "+warning)
+	}
+	return warnings
 }
 
 func (row service) checkProperties(n local.Node, how mode) (addresses []string, err error) {

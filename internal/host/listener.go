@@ -34,6 +34,9 @@ type Kind struct {
 	own          []string // properties under the prefix that only this kind has
 	metricsOnly  bool     // it has no REST interface, and a listener only for metrics outside a node
 	actsAsCaller bool     // it has no principal, and identifies its callers itself
+	// differences warns of the properties that change what another product stores or delivers, and that this kind does
+	// not obey. It may be nil.
+	differences func(Properties) []string
 
 	hostKey, portKey, port string // the older way to set the listener, and the default port
 	advertisedKey          string

@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"ottla.dev/ottla/internal/client"
+	"ottla.dev/ottla/internal/client/clientfile"
 	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -21,6 +22,7 @@ func RegistryKind() Kind {
 		name: "registry", ClientPrefix: "kafkastore.", need: httpauth.RegistryPermission,
 		risk: "read, change and delete all schemas", portKey: "port", port: "8081", advertisedKey: "host.name",
 		Enable: config.OttlaRegistryEnable, file: config.OttlaRegistryConfig, listener: config.OttlaRegistryListener,
+		differences: registryDifferences,
 	}
 }
 
@@ -31,6 +33,9 @@ func StartRegistry(ctx context.Context, raw Properties, l Launch) (*Server, erro
 		return nil, err
 	}
 	k := RegistryKind()
+	for _, warning := range k.differences(props) {
+		l.Log.Warn(warning)
+	}
 	kafka := props.Under(k.ClientPrefix)
 	opts, err := client.Options(kafka, vfs.OS())
 	if err != nil {
@@ -62,4 +67,22 @@ func StartRegistry(ctx context.Context, raw Properties, l Launch) (*Server, erro
 func registryTopics(props Properties) []string {
 	topic := cmp.Or(strings.TrimSpace(props["kafkastore.topic"]), "_schemas")
 	return []string{topic, model.RegistryIDsPrefix + topic}
+}
+
+// registryDifferences warns of the properties with which Confluent's registry would store other schemas.
+func registryDifferences(props Properties) (warnings []string) {
+	const writes = "every instance writes to its own kafkastore.topic; to stop changes, set the mode READONLY"
+	for _, p := range []struct{ name, harmless, difference string }{
+		{"kafkastore.update.handlers", "", "Java classes cannot be loaded, so no handler sees a change"},
+		{"leader.eligibility", "true", writes},
+		{"master.eligibility", "true", writes},
+		{"schema.providers", "", "Java classes cannot be loaded, so the types are AVRO, JSON and PROTOBUF"},
+		{"schema.validate.fields", "false", "a schema may have a field that its metadata reserves"},
+		{"schema.validate.new.schemas", "true", "to accept invalid defaults, set validateNewSchemas with PUT /config"},
+	} {
+		if !strings.EqualFold(cmp.Or(props[p.name], p.harmless), p.harmless) {
+			warnings = append(warnings, clientfile.NotObeyed(p.name, p.difference))
+		}
+	}
+	return warnings
 }

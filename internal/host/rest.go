@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -31,6 +32,8 @@ func restKind() Kind {
 			"allowed.hosts", "authentication.cache.ms", "broker.listener", "dialect",
 			"max.callers", "max.consumers", "max.consumers.per.caller", "max.request.bytes", "request.timeout.ms",
 		},
+		differences: func(props Properties) []string { return readRESTClients(props).warnings },
+
 		Enable:   config.OttlaRESTEnable,
 		file:     config.OttlaRESTConfig,
 		listener: config.OttlaRESTListener,
@@ -62,7 +65,7 @@ func startREST(_ context.Context, raw Properties, l Launch) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, w := range listeners.Warnings() {
+	for _, w := range slices.Concat(k.differences(props), listeners.Warnings()) {
 		l.Log.Warn(w)
 	}
 

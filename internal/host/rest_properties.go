@@ -19,7 +19,7 @@ import (
 
 // This file reads the file of the REST proxy, which may be the kafka-rest.properties of Confluent's proxy.
 
-// restConfig returns the dialect and the limits.
+// restConfig returns the dialect, the limits and the defaults of requests.
 func restConfig(props Properties) (restproxy.Config, error) {
 	errs := []error{checkRESTRestrictions(props)}
 	number := func(name string) int { // 0 selects the default
@@ -34,6 +34,8 @@ func restConfig(props Properties) (restproxy.Config, error) {
 	}
 	millis := func(name string) time.Duration { return time.Duration(number(name)) * time.Millisecond }
 	cfg := restproxy.Config{
+		Defaults: readRESTClients(props).defaults,
+
 		MaxRequestBytes: int64(number("ottla.rest.max.request.bytes")),
 		SizeHint:        "raise ottla.rest.max.request.bytes in the file that ottla.rest.config names",
 		MaxCallers:      number("ottla.rest.max.callers"),
@@ -86,6 +88,7 @@ func ignoredRESTProperties(props Properties) []string {
 		"access.control.allow.origin", "access.control.allow.methods", "authentication.method",
 		"schema.registry.url", "schema.registry.ssl.truststore.", "consumer.instance.timeout.ms",
 	}
+	used = append(used, readRESTClients(props).handled...)
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(props)), func(name string) bool {
 		return slices.ContainsFunc(used, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
 	})

@@ -72,6 +72,7 @@ func (p *Proxy) createInstance(x *exchange) error {
 	if err != nil {
 		return err
 	}
+	p.cfg.Defaults.complete(&options)
 	cfg, err := options.config()
 	if err != nil {
 		return err

@@ -82,6 +82,9 @@ func (d *recordDecoder) appendPart(dst []byte, r *kgo.Record, part decode.Part) 
 		return append(dst, text...), nil
 	}
 	frame, ok := decode.FrameOf(r, part)
+	if !ok && part == decode.KeyPart && utf8.Valid(data) { // many producers pair StringSerializer with a schema
+		return rawjson.AppendString(dst, rawjson.View(data), rawjson.Go), nil
+	}
 	if !ok {
 		return dst, decode.ErrNoSchemaID
 	}

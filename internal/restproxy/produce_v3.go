@@ -29,6 +29,7 @@ type v3DataInfo struct {
 	ID      uint32 `json:"schema_id,omitempty"`
 	Version int    `json:"schema_version,omitempty"`
 	Size    int    `json:"size"` // -1 for null
+	Warning string `json:"warning,omitempty"`
 }
 
 // v3Data is the key or value in a request.
@@ -46,6 +47,7 @@ func encodeV3(x *exchange, text []byte, result *v3Result) (r record, err error) 
 		return r, err
 	}
 	r.timestamp = time.Now().UnixMilli()
+	r.ignoresKey = x.proxy.cfg.Defaults.ignoreKeys
 	var key, value *v3Data
 	p := newParser(text, http.StatusBadRequest)
 	for name := range p.members() {
@@ -155,7 +157,7 @@ func (d *v3Data) encode(ctx context.Context, x *exchange, memory int64) (data []
 		}
 		f = s.format()
 		info = &v3DataInfo{Subject: s.subject, ID: s.ID, Version: s.Version}
-		data, err = s.encode(d.raw)
+		data, info.Warning, err = s.encode(x, d.raw)
 	}
 	if err != nil {
 		return nil, nil, errorf(http.StatusBadRequest, "%s: %.1000v", d.part, err)

@@ -52,8 +52,9 @@ const (
 // Config configures a Proxy. Only Caller is required.
 type Config struct {
 	// Caller returns the authenticated sender of a request. An *Error selects the status of the response.
-	Caller  func(*http.Request) (Caller, error)
-	Dialect Dialect
+	Caller   func(*http.Request) (Caller, error)
+	Dialect  Dialect
+	Defaults Defaults
 
 	MaxRequestBytes int64         // of a body after decompression, or of one record in a v3 stream
 	SizeHint        string        // ends the message about MaxRequestBytes, and names the property that raises it

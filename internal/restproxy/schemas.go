@@ -1,6 +1,7 @@
 package restproxy
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -8,6 +9,7 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"ottla.dev/ottla/internal/client/restclient"
@@ -38,6 +40,7 @@ type schemaRef struct {
 type subjectSchema struct {
 	*lookup.Writer
 	subject string
+	logged  sync.Once // limits the log to one doubt for as long as the schema is cached
 }
 
 func (s *subjectSchema) format() format {
@@ -68,6 +71,7 @@ func (x *exchange) schema(ctx context.Context, ref schemaRef) (*subjectSchema, e
 	if err != nil {
 		return nil, err
 	}
+	ref.strategy = cmp.Or(ref.strategy, x.proxy.cfg.Defaults.strategies[ref.part])
 	key := ref
 	digest := sha256.Sum256([]byte(ref.text)) // the text is a view, and would keep the whole request in memory
 	key.text = string(digest[:])
@@ -114,7 +118,7 @@ func (ref schemaRef) resolve(ctx context.Context, registry restclient.Registry) 
 		}
 		return nil, fmt.Errorf("subject %q: %w", subject, err)
 	}
-	s := &subjectSchema{writer, subject}
+	s := &subjectSchema{Writer: writer, subject: subject}
 	if ref.format != "" && ref.format != s.format() {
 		return nil, fmt.Errorf("schema %d has the format %s, but the request has %s", s.ID, s.format(), ref.format)
 	}
@@ -186,16 +190,28 @@ func (ref schemaRef) versionIn(ctx context.Context, registry restclient.Registry
 	return "latest", nil
 }
 
-// encode converts JSON to the wire format. Null is a tombstone, whatever the schema allows.
-func (s *subjectSchema) encode(raw []byte) ([]byte, error) {
+// encode converts JSON to the wire format. Null is a tombstone, whatever the schema allows. The warning is for the
+// response, and is usually empty.
+func (s *subjectSchema) encode(x *exchange, raw []byte) (data []byte, warning string, err error) {
 	if raw == nil {
-		return nil, nil
+		return nil, "", nil
 	}
-	data, err := s.FromStandard(raw)
-	if err != nil {
-		return nil, fmt.Errorf("the data does not fit schema %d: %w", s.ID, err)
+	if s.Doubt != nil {
+		warning = s.Doubt(raw)
 	}
-	return s.Frame(data), nil
+	if data, err = s.FromStandard(raw); err != nil {
+		if warning != "" {
+			err = fmt.Errorf("%w; %s", err, warning)
+		}
+		return nil, "", fmt.Errorf("the data does not fit schema %d: %w", s.ID, err)
+	}
+	if warning != "" {
+		s.logged.Do(func() { // without the value, which may be confidential
+			x.proxy.cfg.Log.Warn("a REST client sends an Avro decimal as a number in quotes, which is stored as "+
+				"another number; omit the quotes", "subject", s.subject, "caller", x.caller.Identity)
+		})
+	}
+	return s.Frame(data), warning, nil
 }
 
 // encodingMemory estimates the memory of encode, whose libraries build a tree of the data.

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"ottla.dev/ottla/internal/data/decode"
 )
 
@@ -65,4 +67,36 @@ func TestUnquotedSchemaNamesItsField(t *testing.T) {
 	f := newFixture(t, Config{})
 	f.expect("POST /topics/t", `{"value_schema":{"type":"int"},"records":[{"value":1}]}`, 400,
 		"value_schema must be a string", sentAs(formatAvro))
+}
+
+func TestQuotedDecimalCausesAWarning(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, Config{})
+	f.startRegistry()
+	const (
+		schema  = `["null",{"type":"bytes","logicalType":"decimal","precision":9,"scale":2}]`
+		warning = `\"12.5\" means 8253722.13`
+	)
+	post := func(value, part string) {
+		t.Helper()
+		body := fmt.Sprintf(`{"value_schema":%q,"records":[{"value":{"bytes":%s}}]}`, schema, value)
+		f.expect("POST /topics/t", body, 200, part, sentAs(formatAvro))
+	}
+	post(`"12.5"`, warning)
+	post(`12.5`, `"value_schema_id":1}`)
+	post(`"12"`, `"value_schema_id":1}`)
+	f.expect("POST /v3/clusters/c/topics/t/records", `{"value":{"data":{"bytes":"12.5"}}}`, 200, warning)
+	const prefix = "\x00\x00\x00\x00\x01\x02"
+	f.expectStored("t", prefix+"\x0812.5", prefix+"\x04\x04\xe2", prefix+"\x0412", prefix+"\x0812.5")
+}
+
+func TestTextKeyBesideASchema(t *testing.T) {
+	decoder := newRecordDecoder(t.Context(), formatAvro, nil)
+	r := &kgo.Record{Key: []byte("ann"), Value: []byte("ann")}
+	if text, err := decoder.appendPart(nil, r, decode.KeyPart); err != nil || string(text) != `"ann"` {
+		t.Errorf("got the key %s, %v", text, err)
+	}
+	if text, err := decoder.appendPart(nil, r, decode.ValuePart); err == nil {
+		t.Errorf("got the value %s", text)
+	}
 }

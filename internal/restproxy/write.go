@@ -26,6 +26,7 @@ type record struct {
 	timestamp  int64 // in milliseconds
 	partition  int32
 	explicit   bool // the caller has chosen the partition
+	ignoresKey bool // the key does not select the partition
 
 	written bool
 	offset  int64
@@ -146,7 +147,7 @@ func (w *write) assign() error {
 			r.err = errorOf(err)
 			continue
 		case r.explicit:
-		case r.key == nil:
+		case r.key == nil, r.ignoresKey:
 			r.partition = keyless
 		default:
 			keyed.Key = r.key

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/client/clientfile"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/worker/spec"
@@ -247,13 +248,17 @@ func checkClient(kind string, props map[string]string) []connect.Problem {
 	def := task.ClientDef(kind)
 	_, problems := def.Parse(props)
 	for _, name := range slices.Sorted(maps.Keys(props)) {
+		p, known := def.Lookup(name)
+		differs := clientfile.Difference(clientfile.Role(kind), name, props[name])
 		// admin.listeners is a property of Java's REST server, which only shares the prefix of the admin client.
-		if _, known := def.Lookup(name); !known && name != "listeners" {
+		if !known && name != "listeners" {
 			problems = append(problems, connect.Problem{
 				Property: name,
 				Message:  "unknown client property; it has no effect",
 				Warning:  true,
 			})
+		} else if p.Ignored && differs != "" {
+			problems = append(problems, connect.Problem{Property: name, Message: differs, Warning: true})
 		}
 	}
 	return problems

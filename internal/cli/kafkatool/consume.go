@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/client/clientfile"
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/text/java"
 	"ottla.dev/ottla/internal/text/textfile"
@@ -88,7 +89,7 @@ func (c *call) startOffset() (kgo.Offset, error) {
 // consumerOptions returns the options of the consumer, and whether it commits offsets. Without a
 // group, Kafka's tool joins one with a random name and commits nothing; this one joins none.
 func (c *call) consumerOptions() (opts []kgo.Opt, commits bool, err error) {
-	props := c.target.Properties
+	props := c.recordProperties(clientfile.Consumer)
 	start, err := c.startOffset()
 	if err != nil {
 		return nil, false, err

@@ -15,6 +15,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/client/clientfile"
 	"ottla.dev/ottla/internal/text/java"
 	"ottla.dev/ottla/internal/text/textfile"
 )
@@ -40,8 +41,16 @@ func (c *call) ownProperties(kind string) (map[string]string, error) {
 
 func isTrue(value string) bool { return strings.EqualFold(strings.TrimSpace(value), "true") }
 
+// recordProperties returns the client properties, and warns of each that would change the records and is not obeyed.
+func (c *call) recordProperties(role clientfile.Role) map[string]string {
+	for _, warning := range clientfile.Differences(role, c.target.Properties) {
+		fmt.Fprintf(c.Err, "Warning: %s\n", warning)
+	}
+	return c.target.Properties
+}
+
 func (c *call) producerOptions() ([]kgo.Opt, error) {
-	props := c.target.Properties
+	props := c.recordProperties(clientfile.Producer)
 	name := cmp.Or(props["compression.type"], "none")
 	if c.has("compression-codec") {
 		name = cmp.Or(c.get("compression-codec"), "gzip")

@@ -16,6 +16,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/clientfile"
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -90,6 +91,9 @@ func NewConsume(h command.Host) *cobra.Command {
 			f.filterRegistry = c.Endpoint(cmd.Flag("registry").Value.String(), local.RegistryURLEnv)
 			if err := f.settle(c, cmd.Flags().Changed); err != nil {
 				return err
+			}
+			for _, warning := range f.applyFile(c.RecordProperties(clientfile.Consumer), cmd.Flags().Changed) {
+				h.Warn("%s", warning)
 			}
 			return c.Explain(consume(cmd.Context(), h, c, slices.Compact(slices.Sorted(slices.Values(args))), f))
 		},

@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/clientfile"
 	"ottla.dev/ottla/internal/text/human"
 	"ottla.dev/ottla/internal/text/textfile"
 )
@@ -97,6 +98,7 @@ func NewProduce(h command.Host) *cobra.Command {
 			if codec != "" && !cmd.Flags().Changed("compression") {
 				f.compression = codec
 			}
+			c.RecordProperties(clientfile.Producer) // for its warnings
 			f.nulls = cmd.Flags().Changed("null")
 			return c.Explain(produce(cmd.Context(), h, c, args[0], f))
 		},

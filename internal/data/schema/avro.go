@@ -32,6 +32,8 @@ type avroSchema struct {
 	typed  bool                        // writes typed JSON; see typed.go
 
 	standard bool // writes the JSON of Avro's specification
+
+	onQuotedDecimal func(n *avro.SchemaNode, text string) // is told by coerce; may be nil
 }
 
 // logical lists the logical types that the Avro library would otherwise convert to Go types when
@@ -406,6 +408,9 @@ func (s *avroSchema) coerce(n *avro.SchemaNode, v any) any {
 		}
 	case string:
 		if isDecimal(n) && strings.Trim(v, "-.0123456789") == "" && json.Valid([]byte(v)) {
+			if s.onQuotedDecimal != nil {
+				s.onQuotedDecimal(n, v)
+			}
 			return json.Number(v)
 		}
 	}

@@ -26,6 +26,8 @@ type Registered struct {
 	FromStandard func([]byte) ([]byte, error) // the inverse of Standard
 	// RecordName is the full name of the Avro type or first Protobuf message, or the title of a JSON Schema.
 	RecordName string
+	// Doubt explains a value that FromStandard reads otherwise than a person would, or returns "". It may be nil.
+	Doubt func(text []byte) string
 
 	source format.Schema
 	avro   *avroSchema // nil for the other formats
@@ -58,7 +60,8 @@ func registeredAvro(text string, deps []format.Dependency) (*Registered, error) 
 	if err != nil {
 		return nil, err
 	}
-	s, err := parseAvro(format.AppendTree(nil, selfContained(root, map[*format.Avro]bool{}, false)))
+	whole := format.AppendTree(nil, selfContained(root, map[*format.Avro]bool{}, false))
+	s, err := parseAvro(whole)
 	if err != nil {
 		return nil, err
 	}
@@ -67,6 +70,7 @@ func registeredAvro(text string, deps []format.Dependency) (*Registered, error) 
 	standard := *s
 	standard.standard = true
 	r := &Registered{FromJSON: s.fromJSON, FromStandard: s.fromStandardJSON, Fields: s.columns(), RecordName: root.Name}
+	r.Doubt = s.quotedDecimals(whole)
 	r.source = root
 	r.avro = s
 	r.Codec = decode.Codec{
