@@ -39,10 +39,12 @@ func (n node) create(tb testing.TB, validates bool, topics ...string) {
 }
 
 func (n node) python(t *testing.T, function string, args ...string) {
-	const script = "testdata/producers.py"
+	runPython(t, "testdata/producers.py", append([]string{function, n.Addr, n.registry}, args...)...)
+}
+
+func runPython(t *testing.T, script string, args ...string) {
 	testbed.Reads(t, script)
-	args = append([]string{script, function, n.Addr, n.registry}, args...)
-	testbed.Run(t, exec.Command(testbed.ConfluentPython(t), args...))
+	testbed.Run(t, exec.Command(testbed.ConfluentPython(t), append([]string{script}, args...)...))
 }
 
 func TestLibrdkafkaSerializers(t *testing.T) {

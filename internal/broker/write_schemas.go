@@ -8,7 +8,7 @@ import (
 // admitWithSchemas is the end of admit for a topic with schema validation. If a record has a schema ID that is not
 // cached, it blocks for a lookup, so that no later batch of the connection overtakes this batch.
 func (w *Write) admitWithSchemas(p *Partition, s *Settings, b batch.Batch, rules batch.Rules) error {
-	rules.Schemas = w.Schemas.Rules(p.Topic.Name, s.ValidateKeys, s.ValidateValues)
+	rules.Schemas = w.Schemas.Rules(p.Topic.Name, s.ValidateKeys, s.ValidateValues, s.Subjects)
 	err := w.validate(p, b, rules)
 	if err == nil || schemacheck.Faults(err) == 0 {
 		return err

@@ -19,9 +19,7 @@ func warnOfValidation(
 ) {
 	changed := map[string]string{}
 	for _, change := range changes {
-		if slices.ContainsFunc(config.SchemaSwitches(), func(s config.SchemaSwitch) bool {
-			return s.Name == change.Name
-		}) {
+		if slices.Contains(config.SchemaConfigs(), change.Name) {
 			changed[change.Name] = ptr.Deref(change.Value)
 		}
 	}

@@ -2,7 +2,6 @@ package host
 
 import (
 	"net/http"
-	"strings"
 
 	"ottla.dev/ottla/internal/host/local"
 )
@@ -16,8 +15,8 @@ func lendRegistry(n local.Node, registry *Server) {
 	handler := registry.backend.Handler()
 	n.Running.SetSchemaRegistry(InProcess{http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		// An unused registry would deny every subject because the node's metadata has no schema topic, although
-		// another node may just have stored the cluster's first schema.
-		if strings.HasPrefix(r.URL.Path, "/subjects/") {
+		// another node may just have stored the cluster's first schema. The broker's probe alone is no use.
+		if r.URL.Path != "/schemas/types" {
 			registry.supervisor.start()
 		}
 		handler.ServeHTTP(w, r)

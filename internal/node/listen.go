@@ -324,6 +324,7 @@ func (n *Node) ownFeatures() []image.FeatureRange {
 	own := []image.FeatureRange{
 		{Name: feature.Compaction, Max: 1},
 		{Name: feature.Operations, Max: 1},
+		{Name: feature.SchemaSubjects, Max: 1},
 		{Name: feature.SchemaValidation, Max: 1},
 		{Name: feature.Skips, Max: 1},
 		{Name: controller.CloudStoresFeature, Max: 1},

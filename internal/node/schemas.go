@@ -17,9 +17,9 @@ func (n *Node) startSchemaChecker(ctx context.Context) {
 		Enabled: func() bool {
 			return !strings.EqualFold(n.settings().String(config.EnableSchemaIDValidation), "none")
 		},
-		Subjects: func() []string { return controller.ValidatedSubjects(n.Image()) },
-		Metrics:  n.metrics,
-		Log:      n.log(apiLogger),
+		Rules:   func() []config.SchemaRule { return controller.SchemaRules(n.Image()) },
+		Metrics: n.metrics,
+		Log:     n.log(apiLogger),
 	})
 	n.maintainSchemas(ctx)
 }

@@ -130,7 +130,8 @@ func TestSchemaValidationConfigs(t *testing.T) {
 		v.expectHealth("")
 		v.c.alterTopic("t", "redpanda.key.subject.name.strategy", "TopicNameStrategy")
 		for _, c := range []struct{ topic, key, value, want string }{
-			{"u", "confluent.value.subject.name.strategy", "RecordNameStrategy", "only TopicNameStrategy"},
+			{"u", "confluent.value.subject.name.strategy", "com.acme.ByTenant", "Java classes"},
+			{"u", "confluent.schema.validation.context.name", ":.a:", ".staging"},
 			{"_schemas", validateValues, "true", "store their state"},
 		} {
 			req := kmsg.NewPtrCreateTopicsRequest()
@@ -181,7 +182,7 @@ func TestSchemaValidationSharesLookupsWithJunk(t *testing.T) {
 		v.registry.set(1, 2)
 		v.expect(withSchema(2), nil)
 		junk.Wait()
-		if n := v.registry.requests.Load(); n > 3*batches {
+		if n := v.registry.requests.Load(); n > 4*batches {
 			v.Errorf("the registry got %d requests", n)
 		}
 	})

@@ -7,6 +7,9 @@
 // The unit of a lookup is the subject, and not the ID. A producer that sends a million random IDs thus takes no memory,
 // causes one lookup per lookupInterval, and shares that lookup with the other producers instead of delaying theirs.
 //
+// A topic whose subjects are named after records can have any number of subjects. There the unit of a lookup is the
+// topic's keys or values, and the lookup requests a limited number of IDs (records.go).
+//
 // A failed lookup leaves the cached IDs in place, and fails the waiting batches with the retriable ErrUnavailable.
 //
 // To run the main tests of this package:
@@ -19,6 +22,8 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -26,6 +31,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/sys/metric"
 	"ottla.dev/ottla/internal/sys/retry"
 )
@@ -49,10 +55,10 @@ type Config struct {
 	Registry *Registry
 	// Enabled reports whether the broker validates at all. It is called for each batch of a validating topic.
 	Enabled func() bool
-	// Subjects returns the subjects of all validating topics, without I/O.
-	Subjects func() []string
-	Metrics  *metric.Registry // may be nil
-	Log      *slog.Logger
+	// Rules returns the rules of all validating topics, without I/O.
+	Rules   func() []config.SchemaRule
+	Metrics *metric.Registry // may be nil
+	Log     *slog.Logger
 }
 
 // Checker is a broker's cache of schema IDs. Its methods are safe for concurrent use.
@@ -68,39 +74,34 @@ type Checker struct {
 	lookups, rejections *prometheus.CounterVec
 
 	mu       sync.RWMutex
-	subjects map[subjectKey]*subject
+	subjects map[config.SchemaRule]*subject
 }
 
-// subjectKey names a subject without the allocation of a joined string.
-type subjectKey struct{ topic, suffix string }
-
-const (
-	keySuffix   = "-key"
-	valueSuffix = "-value"
-)
-
-// subject is the cache of one subject.
+// subject is the cache of the subjects of one rule.
 type subject struct {
-	name   string
+	rule   config.SchemaRule
+	name   string                   // for messages
 	latest atomic.Pointer[snapshot] // never nil; replaced only by Checker.run
 
 	mu      sync.Mutex
-	running bool          // a goroutine is in Checker.run
-	next    chan struct{} // closed after the lookup that starts next; nil if none is requested
+	running bool                    // a goroutine is in Checker.run
+	next    chan struct{}           // closed after the lookup that starts next; nil if none is requested
+	wanted  map[batch.SchemaID]bool // the IDs for the next lookup, with a strategy of record names
 }
 
 // snapshot is the immutable state of a subject after a lookup.
 type snapshot struct {
-	ids      map[batch.SchemaID]bool // never nil
-	versions map[int]version
-	loaded   time.Time // when all versions were last read
-	started  time.Time // when the lookup started
-	err      error     // why the lookup failed; the other fields are then from earlier lookups
+	ids      map[batch.SchemaID]bool    // never nil
+	versions map[string]map[int]version // by subject, with TopicNameStrategy
+	asked    map[batch.SchemaID]bool    // what the lookup has taken from subject.wanted
+	loaded   time.Time                  // when all versions were last read
+	started  time.Time                  // when the lookup started
+	err      error                      // why the lookup failed; the other fields are then from earlier lookups
 }
 
 // New returns a Checker. It starts no goroutine until a lookup is needed.
 func New(ctx context.Context, cfg Config) *Checker {
-	c := &Checker{cfg: cfg, ctx: ctx, subjects: make(map[subjectKey]*subject)}
+	c := &Checker{cfg: cfg, ctx: ctx, subjects: make(map[config.SchemaRule]*subject)}
 	c.registry.Store(cfg.Registry)
 	c.lookups = cfg.Metrics.Counter("ottla_schema_validation_lookups_total",
 		"Number of times that the broker has read a subject from the schema registry; result is ok or error.", "result")
@@ -118,8 +119,7 @@ func New(ctx context.Context, cfg Config) *Checker {
 // SetDefault sets the registry, unless Config has one.
 func (c *Checker) SetDefault(r *Registry) { c.registry.CompareAndSwap(nil, r) }
 
-func (c *Checker) subject(topic, suffix string) *subject {
-	key := subjectKey{topic, suffix}
+func (c *Checker) subject(key config.SchemaRule) *subject {
 	c.mu.RLock()
 	s := c.subjects[key]
 	c.mu.RUnlock()
@@ -129,7 +129,7 @@ func (c *Checker) subject(topic, suffix string) *subject {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.subjects[key] == nil {
-		s = &subject{name: topic + suffix}
+		s = &subject{rule: key, name: key.Subject()}
 		s.latest.Store(&snapshot{ids: map[batch.SchemaID]bool{}})
 		c.subjects[key] = s
 	}
@@ -137,10 +137,16 @@ func (c *Checker) subject(topic, suffix string) *subject {
 }
 
 // refresh returns a channel that is closed after a lookup that has not started yet. A running lookup may have missed
-// the caller's schema.
-func (c *Checker) refresh(s *subject) <-chan struct{} {
+// the caller's schema. The lookup includes as many of the IDs as it has room for.
+func (c *Checker) refresh(s *subject, ids ...batch.SchemaID) <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.wanted == nil {
+		s.wanted = map[batch.SchemaID]bool{}
+	}
+	for _, id := range ids[:min(len(ids), maxWanted-len(s.wanted))] {
+		s.wanted[id] = true
+	}
 	if s.next == nil {
 		s.next = make(chan struct{})
 	}
@@ -156,30 +162,42 @@ func (c *Checker) run(s *subject) {
 	for {
 		s.mu.Lock()
 		done := s.next
+		wanted := s.wanted
 		s.next = nil
+		s.wanted = nil
 		s.running = done != nil
 		s.mu.Unlock()
 		if done == nil {
 			return
 		}
-		s.latest.Store(c.lookUp(s.name, *s.latest.Load()))
+		s.latest.Store(c.lookUp(s.rule, *s.latest.Load(), wanted))
 		close(done)
 		_ = retry.Sleep(c.ctx, lookupInterval) // after the end of ctx, the remaining lookups fail at once
 	}
 }
 
 // lookUp returns the successor of a snapshot.
-func (c *Checker) lookUp(name string, s snapshot) *snapshot {
+func (c *Checker) lookUp(rule config.SchemaRule, s snapshot, wanted map[batch.SchemaID]bool) *snapshot {
 	s.started = time.Now()
+	s.asked = wanted
+	isOld := s.started.Sub(s.loaded) >= maxAge
 	known := s.versions
-	if s.started.Sub(s.loaded) >= maxAge {
+	if isOld {
 		known = nil
 	}
-	versions, err := c.registry.Load().versions(c.ctx, name, known)
+	var versions map[string]map[int]version
+	var ids map[batch.SchemaID]bool
+	var err error
+	if rule.Strategy == config.TopicName {
+		versions, err = c.registry.Load().versionsOfTopic(c.ctx, rule, known)
+		ids = idsOf(slices.Collect(maps.Values(versions))...)
+	} else {
+		ids, err = c.registry.Load().idsOfRecords(c.ctx, rule, s.ids, wanted, isOld)
+	}
 	if err != nil {
 		if s.err == nil && c.ctx.Err() == nil {
 			c.cfg.Log.Warn("schema validation cannot read a subject; accepting only its cached schema IDs",
-				"subject", name, "error", err)
+				"subject", rule.Subject(), "error", err)
 		}
 		c.lookups.WithLabelValues("error").Inc()
 		s.err = err
@@ -188,11 +206,11 @@ func (c *Checker) lookUp(name string, s snapshot) *snapshot {
 	c.lookups.WithLabelValues("ok").Inc()
 	c.hanging.Store(false)
 	c.probed.Store(new(error))
-	if known == nil {
+	if isOld {
 		s.loaded = s.started
 	}
 	s.err = nil
 	s.versions = versions
-	s.ids = idsOf(versions)
+	s.ids = ids
 	return &s
 }

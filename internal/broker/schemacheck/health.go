@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/kafka/config"
 )
 
 // MaintainInterval is the pause between two calls of Maintain.
@@ -16,14 +17,14 @@ const MaintainInterval = 15 * time.Second
 // Maintain drops the subjects that no topic needs, and reads the old and the failed subjects again. It also probes the
 // registry, so that an outage is reported before a producer needs a new ID. Without a validating topic it does no I/O.
 func (c *Checker) Maintain() {
-	needed := make(map[string]bool)
+	needed := make(map[config.SchemaRule]bool)
 	if c.cfg.Enabled() {
-		for _, name := range c.cfg.Subjects() {
-			needed[name] = true
+		for _, rule := range c.cfg.Rules() {
+			needed[rule] = true
 		}
 	}
 	c.mu.Lock()
-	maps.DeleteFunc(c.subjects, func(_ subjectKey, s *subject) bool { return !needed[s.name] })
+	maps.DeleteFunc(c.subjects, func(rule config.SchemaRule, _ *subject) bool { return !needed[rule] })
 	c.mu.Unlock()
 	if len(needed) == 0 {
 		c.probed.Store(nil)
@@ -51,7 +52,7 @@ func (c *Checker) cached() []*subject {
 
 // Parts describes schema validation for the node's health, if a topic validates. It does no I/O.
 func (c *Checker) Parts() []condition.Part {
-	needed := c.cfg.Subjects()
+	needed := c.cfg.Rules()
 	if len(needed) == 0 {
 		return nil
 	}
@@ -71,7 +72,7 @@ func (c *Checker) Parts() []condition.Part {
 		part.State = condition.Degraded // no producer is known to be affected yet
 	}
 	for _, s := range c.cached() {
-		if err := s.latest.Load().err; err != nil && slices.Contains(needed, s.name) {
+		if err := s.latest.Load().err; err != nil && slices.Contains(needed, s.rule) {
 			part.State = condition.Failed
 			problem = err
 			break

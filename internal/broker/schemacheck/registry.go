@@ -27,12 +27,14 @@ const (
 	// The registry's error codes.
 	subjectNotFound = 40401
 	versionNotFound = 40402
+	schemaNotFound  = 40403
 )
 
 var (
 	errNoRegistry = errors.New(
 		"the broker has no schema registry: set confluent.schema.registry.url or ottla.registry.enable=true")
-	errNotFound = errors.New("the schema registry has no such subject or version")
+	errNotFound = errors.New("the schema registry has no such subject, version or schema")
+	errDenied   = errors.New("check the broker's confluent.basic.auth.user.info")
 )
 
 // Registry reads subjects through Confluent's REST interface. All requests of a nil Registry fail.
@@ -56,14 +58,17 @@ type version struct {
 	GUID string `json:"guid"`
 }
 
-func idsOf(versions map[int]version) map[batch.SchemaID]bool {
-	ids := make(map[batch.SchemaID]bool, 2*len(versions))
-	for _, v := range versions {
-		ids[batch.SchemaID{Number: v.ID}] = true
-		var id batch.SchemaID
-		if guid, err := hex.DecodeString(strings.ReplaceAll(v.GUID, "-", "")); err == nil && len(guid) == len(id.GUID) {
-			copy(id.GUID[:], guid)
-			ids[id] = true
+func idsOf(subjects ...map[int]version) map[batch.SchemaID]bool {
+	ids := map[batch.SchemaID]bool{}
+	for _, versions := range subjects {
+		for _, v := range versions {
+			ids[batch.SchemaID{Number: v.ID}] = true
+			var id batch.SchemaID
+			guid, err := hex.DecodeString(strings.ReplaceAll(v.GUID, "-", ""))
+			if err == nil && len(guid) == len(id.GUID) {
+				copy(id.GUID[:], guid)
+				ids[id] = true
+			}
 		}
 	}
 	return ids
@@ -167,10 +172,10 @@ func responseError(status int, body []byte) error {
 	}
 	_ = json.Unmarshal(body, &failure) // a proxy's page has neither field
 	switch {
-	case failure.Code == subjectNotFound, failure.Code == versionNotFound:
+	case failure.Code == subjectNotFound, failure.Code == versionNotFound, failure.Code == schemaNotFound:
 		return errNotFound
 	case status == http.StatusUnauthorized, status == http.StatusForbidden:
-		return fmt.Errorf("HTTP %d; check the broker's confluent.basic.auth.user.info", status)
+		return fmt.Errorf("HTTP %d; %w", status, errDenied)
 	case failure.Message == "":
 		return fmt.Errorf("HTTP %d %s", status, http.StatusText(status))
 	}

@@ -10,14 +10,10 @@ import (
 	"ottla.dev/ottla/internal/kafka/config"
 )
 
-// ValidatedSubjects returns the subjects whose schema IDs a topic requires. It needs DescribeConfigs on the topic.
-func ValidatedSubjects(ctx context.Context, via kmsg.Requestor, topic string) ([]string, error) {
-	var keys []string
-	for _, s := range config.SchemaSwitches() {
-		keys = append(keys, s.Name)
-	}
-	values, err := ConfigValues(ctx, via, TopicResource(topic), keys...)
-	return config.ValidatedSubjects(topic, values), err
+// SchemaRules returns the rules for the schema IDs of a topic. It needs DescribeConfigs on the topic.
+func SchemaRules(ctx context.Context, via kmsg.Requestor, topic string) ([]config.SchemaRule, error) {
+	values, err := ConfigValues(ctx, via, TopicResource(topic), config.SchemaConfigs()...)
+	return config.SchemaRules(topic, values), err
 }
 
 // RecordRemedies are the ways in which the user of one producer can satisfy a topic.
@@ -32,17 +28,20 @@ type RecordRemedies struct {
 // message. Without configs, which a producer may not be allowed to read, it names each possible cause.
 func ExplainInvalidRecord(err error, topic string, configs map[string]string, remedies RecordRemedies) error {
 	remedy := func(part string) string { return strings.ReplaceAll(remedies.Schema, "PART", part) }
-	subjects := config.ValidatedSubjects(topic, configs)
+	rules := config.SchemaRules(topic, configs)
 	lines := []string{fmt.Sprintf("topic %s rejected a record: %v", topic, err)}
-	if len(subjects) > 0 {
+	if len(rules) > 0 {
 		lines[0] = fmt.Sprintf("topic %s validates schemas, and rejected a record (INVALID_RECORD)", topic)
 	}
-	for _, subject := range subjects {
-		part := strings.TrimPrefix(subject, topic+"-")
+	for _, rule := range rules {
+		fix := remedy(rule.Part)
+		if rule.Strategy != config.TopicName { // the remedies write with the subject TOPIC-key or TOPIC-value
+			fix = "write with a serializer that has the topic's subject name strategy"
+		}
 		lines = append(lines, fmt.Sprintf("Each %s needs a schema ID of the subject %s; %s",
-			part, subject, remedy(part)))
+			rule.Part, rule.Subject(), fix))
 	}
-	if remedies.Key != "" && (len(subjects) == 0 || policyOf(configs[cleanupPolicy]).compact) {
+	if remedies.Key != "" && (len(rules) == 0 || policyOf(configs[cleanupPolicy]).compact) {
 		lines = append(lines, "A topic with cleanup.policy=compact requires keys; "+remedies.Key)
 	}
 	if len(configs) == 0 {

@@ -18,8 +18,7 @@ func (c *Cluster) ValidationWarnings(ctx context.Context, topic string, changed 
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
 	warnings := c.stillValidated(ctx, topic, changed)
-	subjects := config.ValidatedSubjects(topic, changed)
-	if len(subjects) == 0 {
+	if len(config.SchemaRules(topic, changed)) == 0 {
 		return warnings
 	}
 	if query := c.writingQuery(ctx, topic); query != "" {
@@ -29,7 +28,14 @@ func (c *Cluster) ValidationWarnings(ctx context.Context, topic string, changed 
 	if c.Registry == nil { // the core build
 		return warnings
 	}
-	for _, subject := range subjects {
+	naming, _ := admin.ConfigValues(ctx, c.Client, admin.TopicResource(topic)) // only a warning depends on them
+	next := map[string]string{}
+	maps.Copy(next, naming)
+	for _, s := range config.SchemaSwitches() {
+		delete(next, s.Name) // a part that already validates needs no warning
+	}
+	maps.Copy(next, changed)
+	for _, subject := range config.ValidatedSubjects(topic, next) {
 		switch versions, err := (restclient.Registry{Call: c.Registry}).Versions(ctx, subject, false); {
 		case unlessNotFound(err) != nil:
 			warnings = append(warnings, fmt.Sprintf(plan.UnreadableSubjectNote, subject))

@@ -1,6 +1,10 @@
 // Package clientfile parses the files that hold a client's settings: Kafka's client properties, and the JSON that
 // `ottla app create` writes. It resolves references to secrets and relative paths. The commands and the public package
 // ottlaclient share it, so that a file means the same to both; package client then derives the options.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/client/clientfile ./ottlaclient ./internal/cli
 package clientfile
 
 import (

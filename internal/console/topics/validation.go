@@ -10,22 +10,23 @@ import (
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/console/ui"
+	kafkaconfig "ottla.dev/ottla/internal/kafka/config"
 )
 
-// validatedSubjects returns the subjects whose schema IDs the topic requires, as far as the user may know them.
-func (t *topic) validatedSubjects() []string {
+// schemaRules returns the rules for the schema IDs of the topic, as far as the user may know them.
+func (t *topic) schemaRules() []kafkaconfig.SchemaRule {
 	// A denied request would appear in the audit log. A read-only console reports every operation as denied.
 	if !t.r.ReadOnly && t.denied(kmsg.ACLOperationDescribeConfigs) != "" {
 		return nil
 	}
-	subjects, _ := admin.ValidatedSubjects(t.r.Ctx, t.r.Kafka, t.Name) // the tab of the configs shows the error
-	return subjects
+	rules, _ := admin.SchemaRules(t.r.Ctx, t.r.Kafka, t.Name) // the tab of the configs shows the error
+	return rules
 }
 
 func (t *topic) validationBadge() ui.Node {
 	var parts []string
-	for _, subject := range t.validatedSubjects() {
-		parts = append(parts, strings.TrimPrefix(subject, t.Name+"-")+"s")
+	for _, rule := range t.schemaRules() {
+		parts = append(parts, rule.Part+"s")
 	}
 	return ui.If(len(parts) > 0, ui.Badge(ui.Neutral, "Schema validation: "+strings.Join(parts, " and ")))
 }
@@ -33,7 +34,11 @@ func (t *topic) validationBadge() ui.Node {
 // explainRejection words the error of a write, since the Kafka client drops the broker's message.
 func (t *topic) explainRejection(err error) error {
 	if errors.Is(err, kerr.InvalidRecord) {
-		if subjects := t.validatedSubjects(); len(subjects) > 0 {
+		var subjects []string
+		for _, rule := range t.schemaRules() {
+			subjects = append(subjects, rule.Subject())
+		}
+		if len(subjects) > 0 {
 			return admin.WithMessage(err, fmt.Sprintf("topic %s rejected the record (INVALID_RECORD); "+
 				"it requires a schema of %s", t.Name, strings.Join(subjects, " and of ")))
 		}

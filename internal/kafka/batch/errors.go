@@ -43,6 +43,8 @@ type RecordErrors struct {
 	Total  int // number of invalid records, including those not listed
 
 	Schemas SchemaFaults // 0 unless a record violates Rules.Schemas
+	// UnknownKeys and UnknownValues have the first distinct IDs that Rules.Schemas lacks.
+	UnknownKeys, UnknownValues []SchemaID
 
 	timestamp bool
 }

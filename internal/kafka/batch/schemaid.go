@@ -3,6 +3,7 @@ package batch
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 	"strconv"
 )
 
@@ -55,8 +56,9 @@ func CutSchemaID(data []byte) (id SchemaID, rest []byte, ok bool) {
 // SchemaRules has the schema IDs that the records of a topic may have. A null key or value needs no ID.
 type SchemaRules struct {
 	Topic string
-	// Keys and Values have the IDs of the subjects TOPIC-key and TOPIC-value. A nil map turns its check off.
-	Keys, Values map[SchemaID]bool
+	// Keys and Values have the IDs of KeySubject and ValueSubject. A nil map turns its check off.
+	Keys, Values             map[SchemaID]bool
+	KeySubject, ValueSubject string // for messages
 }
 
 // SchemaFaults is the set of ways in which the records of a batch violate SchemaRules.
@@ -72,6 +74,9 @@ const (
 // maxSchemaErrors limits the records that get a message about their schema. A wrong serializer spoils every record, and
 // the response would otherwise be far larger than the request.
 const maxSchemaErrors = 100
+
+// maxUnknownIDs limits the IDs that one batch can make the broker look up at a time.
+const maxUnknownIDs = 16
 
 // idSource has the bytes that can name the schema of a key or value. data is nil for a null key or value.
 type idSource struct{ data, header []byte }
@@ -117,22 +122,30 @@ const SchemaRejection = " validates schemas, and the "
 
 func (k *check) rejectSchema(index int32, id SchemaID, hasID bool, fault SchemaFaults) {
 	part := "value"
+	subject := k.rules.Schemas.ValueSubject
 	if fault == UnknownKeySchema {
 		part = "key"
+		subject = k.rules.Schemas.KeySubject
 	}
 	topic := k.rules.Schemas.Topic
 	switch {
 	case k.errors != nil && k.errors.Total >= maxSchemaErrors:
 		k.errors.Total++
 	case hasID:
-		k.reject(index, "topic %[1]s"+SchemaRejection+"%[2]s's schema ID %[3]s is not registered under the "+
-			"subject %[1]s-%[2]s; register the schema there, in the registry that the brokers use", topic, part, id)
+		k.reject(index, "topic %s"+SchemaRejection+"%s's schema ID %s is not registered under the "+
+			"subject %s; register the schema there, in the registry that the brokers use", topic, part, id, subject)
 	default:
-		k.reject(index, "topic %[1]s"+SchemaRejection+"%[2]s has no schema ID; "+
-			"serialize it with a schema of the subject %[1]s-%[2]s", topic, part)
+		k.reject(index, "topic %s"+SchemaRejection+"%s has no schema ID; "+
+			"serialize it with a schema of the subject %s", topic, part, subject)
+	}
+	unknown := &k.errors.UnknownValues
+	if fault == UnknownKeySchema {
+		unknown = &k.errors.UnknownKeys
 	}
 	if !hasID {
 		fault = NoSchemaID
+	} else if len(*unknown) < maxUnknownIDs && !slices.Contains(*unknown, id) {
+		*unknown = append(*unknown, id)
 	}
 	k.errors.Schemas |= fault
 }

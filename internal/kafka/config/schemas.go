@@ -31,36 +31,19 @@ func SchemaSwitches() []SchemaSwitch {
 	}
 }
 
+// SchemaConfigs returns the names of all topic configs of schema validation.
+func SchemaConfigs() []string {
+	names := []string{SchemaContext}
+	for _, s := range SchemaSwitches() {
+		names = append(names, s.Strategy, s.Name)
+	}
+	return names
+}
+
 // IsOn reports whether the switch is true in a topic's configs.
 func (s SchemaSwitch) IsOn(configs map[string]string) bool {
 	return strings.EqualFold(strings.TrimSpace(configs[s.Name]), "true")
 }
 
-// ValidatedSubjects returns the subjects against which a topic with these configs validates its records.
-func ValidatedSubjects(topic string, configs map[string]string) (subjects []string) {
-	previous := ""
-	for _, s := range SchemaSwitches() {
-		if s.Part != previous && s.IsOn(configs) {
-			subjects = append(subjects, topic+"-"+s.Part)
-			previous = s.Part
-		}
-	}
-	return subjects
-}
-
 func setValidateKeys(t *Topic, v value)   { t.ValidateKeys = t.ValidateKeys || v.num != 0 }
 func setValidateValues(t *Topic, v value) { t.ValidateValues = t.ValidateValues || v.num != 0 }
-
-// setSubjectStrategy stores nothing, because checkSubjectStrategy accepts only one strategy.
-func setSubjectStrategy(*Topic, value) {}
-
-// checkSubjectStrategy rejects the strategies that name a subject after the record's type. It accepts other configs.
-func checkSubjectStrategy(key, val string) error {
-	simple := strings.TrimPrefix(strings.TrimSpace(val), "io.confluent.kafka.serializers.subject.")
-	if !strings.HasSuffix(key, ".subject.name.strategy") || simple == "TopicNameStrategy" {
-		return nil
-	}
-	return &ValueError{Key: key, Value: val, Want: "only TopicNameStrategy is supported, because brokers do not " +
-		"parse schemas; to allow several record types, also register their schemas under TOPIC-key or TOPIC-value, " +
-		"with the compatibility level NONE"}
-}

@@ -42,6 +42,7 @@ type TopicBatch struct {
 	DeadLetter         bool   // share groups may use the topic as a dead letter topic
 	ValidateKeys       bool   // keys need a schema ID of the topic's subject
 	ValidateValues     bool   // like ValidateKeys, for values
+	Subjects           SubjectNaming
 }
 
 // TopicRetention holds the configs for retention, compaction and tiered storage.
@@ -97,13 +98,14 @@ var topicFields = map[string]func(*Topic, value){
 	"errors.deadletterqueue.group.enable": func(t *Topic, v value) { t.DeadLetter = v.num != 0 },
 
 	"confluent.key.schema.validation":       setValidateKeys,
-	"confluent.key.subject.name.strategy":   setSubjectStrategy,
+	"confluent.key.subject.name.strategy":   setKeyStrategy,
+	SchemaContext:                           setSchemaContext,
 	"confluent.value.schema.validation":     setValidateValues,
-	"confluent.value.subject.name.strategy": setSubjectStrategy,
+	"confluent.value.subject.name.strategy": setValueStrategy,
 	"redpanda.key.schema.id.validation":     setValidateKeys,
-	"redpanda.key.subject.name.strategy":    setSubjectStrategy,
+	"redpanda.key.subject.name.strategy":    setKeyStrategy,
 	"redpanda.value.schema.id.validation":   setValidateValues,
-	"redpanda.value.subject.name.strategy":  setSubjectStrategy,
+	"redpanda.value.subject.name.strategy":  setValueStrategy,
 
 	"cleanup.policy":               setCleanupPolicy,
 	"retention.ms":                 func(t *Topic, v value) { t.RetentionMs = max(v.num, -1) },
@@ -252,7 +254,7 @@ func ValidateTopic(key, val string) error {
 	if p.Status == Rejected && !p.isDefault(v) {
 		return &ValueError{Key: key, Value: val, Want: "rejected: " + p.Why}
 	}
-	return checkSubjectStrategy(key, val)
+	return checkSubjectNaming(key, val)
 }
 
 // ValidateCompactionLags rejects a change of a topic's overrides that puts min.compaction.lag.ms above

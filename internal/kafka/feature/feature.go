@@ -42,6 +42,9 @@ const (
 	// SchemaValidation is an Ottla feature that is never finalized. A broker that registers it obeys the topic configs
 	// of schema validation.
 	SchemaValidation = "ottla.schema.validation"
+	// SchemaSubjects is an Ottla feature that is never finalized. A broker that registers it also obeys the subject name
+	// strategy and the context of a validating topic.
+	SchemaSubjects = "ottla.schema.subjects"
 )
 
 // DiskFullTag is an Ottla tagged field in BrokerHeartbeat, with no value. It means that the broker

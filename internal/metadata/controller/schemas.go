@@ -15,10 +15,20 @@ import (
 
 // Apache Kafka and Ottla 0.4 ignore the topic configs of schema validation. As the leader of a partition, such a broker
 // would accept every record while the topic looks protected. The checks in this file keep validating topics and such
-// brokers out of the same cluster.
+// brokers out of the same cluster. They do the same for Ottla 1.0 and a topic with a strategy or context that it lacks.
 
 // checkSchemaValidation validates the change of a topic's configs from old to next.
 func checkSchemaValidation(img *image.Image, topic string, old, next map[string]string) *apiError {
+	before := config.SchemaRules(topic, old)
+	for _, rule := range config.SchemaRules(topic, next) {
+		if rule.IsPlain() || slices.Contains(before, rule) {
+			continue
+		}
+		if ids := brokersWithout(img, feature.SchemaSubjects); len(ids) > 0 {
+			return reject(kerr.InvalidConfig, "Schema validation cannot use the subject %s: brokers %v run Apache "+
+				"Kafka or an earlier release of Ottla. Upgrade or unregister them first.", rule.Subject(), ids)
+		}
+	}
 	turnsOn := func(s config.SchemaSwitch) bool { return s.IsOn(next) && !s.IsOn(old) }
 	if !slices.ContainsFunc(config.SchemaSwitches(), turnsOn) {
 		return nil
@@ -48,21 +58,26 @@ func isStateTopic(img *image.Image, topic string) bool {
 // checkSchemaSupport rejects the registration of a broker that would not validate. During a migration, the configs are
 // from the other vendor's brokers, which must be able to restart.
 func (c *Controller) checkSchemaSupport(img *image.Image, have []kmsg.BrokerRegistrationRequestFeature) *kerr.Error {
-	validates := slices.ContainsFunc(have, func(f kmsg.BrokerRegistrationRequestFeature) bool {
-		return f.Name == feature.SchemaValidation
-	})
-	if validates || c.migrating() || len(ValidatedSubjects(img)) == 0 {
+	if c.migrating() {
 		return nil
 	}
-	return kerr.UnsupportedVersion
-}
-
-// ValidatedSubjects returns the subjects against which the cluster's topics validate their records, in any order.
-func ValidatedSubjects(img *image.Image) (subjects []string) {
-	for res, configs := range img.Configs() {
-		if res.Type == image.TopicConfig {
-			subjects = append(subjects, config.ValidatedSubjects(res.Name, configs)...)
+	has := func(name string) bool {
+		return slices.ContainsFunc(have, func(f kmsg.BrokerRegistrationRequestFeature) bool { return f.Name == name })
+	}
+	for _, rule := range SchemaRules(img) {
+		if !has(feature.SchemaValidation) || !rule.IsPlain() && !has(feature.SchemaSubjects) {
+			return kerr.UnsupportedVersion
 		}
 	}
-	return subjects
+	return nil
+}
+
+// SchemaRules returns the rules of the cluster's validating topics, in any order.
+func SchemaRules(img *image.Image) (rules []config.SchemaRule) {
+	for res, configs := range img.Configs() {
+		if res.Type == image.TopicConfig {
+			rules = append(rules, config.SchemaRules(res.Name, configs)...)
+		}
+	}
+	return rules
 }

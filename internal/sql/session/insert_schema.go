@@ -36,8 +36,12 @@ func (c *call) validatedParts(ctx context.Context, q *sql.Query) (keys, values b
 	if len(rights) != 1 || !rights[0].Allows(kmsg.ACLOperationDescribeConfigs) {
 		return false, false
 	}
-	subjects, _ := admin.ValidatedSubjects(ctx, c.client, q.Target)
-	return writesKeys(q) && slices.Contains(subjects, q.Target+"-key"), slices.Contains(subjects, q.Target+"-value")
+	rules, _ := admin.SchemaRules(ctx, c.client, q.Target)
+	for _, rule := range rules {
+		keys = keys || rule.Part == "key" && writesKeys(q)
+		values = values || rule.Part == "value"
+	}
+	return keys, values
 }
 
 func writesKeys(q *sql.Query) bool {

@@ -44,14 +44,13 @@ const (
 
 // copiedKeys returns the configs that applications rely on. The others depend on a cluster's brokers and disks.
 func copiedKeys() []string {
-	switches, _ := validationKeys()
 	return append([]string{
 		cleanupPolicy, retentionMs, retentionBytes,
 		deleteRetention, minLag, "max.compaction.lag.ms", "min.cleanable.dirty.ratio",
 		"max.message.bytes", "max.decompressed.message.bytes", "segment.bytes", "segment.ms", "compression.type",
 		"message.timestamp.type", maxBefore, maxAfter,
 		"errors.deadletterqueue.group.enable",
-	}, switches...)
+	}, config.SchemaConfigs()...)
 }
 
 // IsCopiedConfig reports whether a mirror topic follows a config of its source, unless the standby has its own value.
@@ -313,8 +312,7 @@ func (d description) configsToSet(want map[string]string) map[string]string {
 // describe returns the copied configs of topics. It treats a cluster that lacks DescribeConfigs, as Azure Event Hubs
 // can, like a cluster that denies it.
 func describe(ctx context.Context, client *kgo.Client, topics []string) (map[string]description, error) {
-	_, strategies := validationKeys()
-	keys := slices.Concat(copiedKeys(), strategies, []string{maxDifference})
+	keys := append(copiedKeys(), maxDifference)
 	all, err := describeAll(ctx, client, kmsg.ConfigResourceTypeTopic, topics, keys)
 	for _, d := range all {
 		d.addValidationDefaults()

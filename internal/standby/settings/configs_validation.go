@@ -5,27 +5,19 @@ import "ottla.dev/ottla/internal/kafka/config"
 // A mirror follows the schema validation of its source. The copied records are not checked, so the configs take effect
 // when the topic is promoted.
 
-// validationKeys returns the configs that turn validation on, and the configs for the names of the subjects.
-func validationKeys() (switches, strategies []string) {
-	for _, s := range config.SchemaSwitches() {
-		switches = append(switches, s.Name)
-		strategies = append(strategies, s.Strategy)
-	}
-	return switches, strategies
-}
-
-// addValidationDefaults adds the switches that a cluster describes only while they are set. A mirror would otherwise
-// follow neither the first setting of a switch nor its removal.
+// addValidationDefaults adds the configs that a cluster describes only while they are set. A mirror would otherwise
+// follow neither the first setting of such a config nor its removal.
 func (d description) addValidationDefaults() {
-	for _, s := range config.SchemaSwitches() {
-		if len(d.values) > 0 && d.values[s.Name] == "" {
-			d.values[s.Name] = "false"
+	for _, name := range config.SchemaConfigs() {
+		if len(d.values) > 0 && d.values[name] == "" {
+			property, _ := config.LookupTopic(name)
+			d.values[name] = property.Default
 		}
 	}
 }
 
-// dropUnsupportedValidation turns a copied switch off if the source names its subjects in another way. The promoted
-// topic would otherwise reject the records that the source accepts.
+// dropUnsupportedValidation turns a copied switch off if the source names its subjects with its own class. The
+// promoted topic would otherwise reject the records that the source accepts.
 func dropUnsupportedValidation(topic string, source, copied map[string]string, found findings) {
 	for _, s := range config.SchemaSwitches() {
 		strategy := source[s.Strategy]

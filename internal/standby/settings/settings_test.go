@@ -451,11 +451,14 @@ func TestConfigsOfOlderKafka(t *testing.T) {
 		"record names": {
 			source: props{
 				"confluent.key.schema.validation": "true", "confluent.value.schema.validation": "true",
-				"confluent.key.subject.name.strategy":   "io.confluent.kafka.serializers.subject.TopicNameStrategy",
-				"confluent.value.subject.name.strategy": "io.confluent.kafka.serializers.subject.RecordNameStrategy",
+				"confluent.key.subject.name.strategy":   "RecordNameStrategy",
+				"confluent.value.subject.name.strategy": "com.acme.ByTenant",
 			},
-			want:     props{"confluent.key.schema.validation": "true", "confluent.value.schema.validation": "false"},
-			warnings: 1,
+			want: props{
+				"confluent.key.schema.validation": "true", "confluent.value.schema.validation": "false",
+				"confluent.key.subject.name.strategy": "RecordNameStrategy",
+			},
+			warnings: 2,
 		},
 		"vendor": {source: props{"confluent.tier.enable": "true", "remote.storage.enable": "true"}},
 	} {

@@ -45,6 +45,8 @@ func (p *planner) checkValidation() {
 	for _, c := range p.Changes {
 		for _, subject := range c.ValidatedSubjects() {
 			switch latest, isKnown := p.have.Latest[subject]; {
+			case !slices.Contains(config.ValidatedSubjects(c.Name, texts(p.want.Topics[c.Name].Config)), subject):
+				// The topic already has another strategy or context.
 			case registers[subject]:
 				// An override that exempts the topic from a new default for retention must keep its place.
 				if c.Action == Update && (!altersDefaults || !slices.ContainsFunc(c.Details, altersRetention)) {
