@@ -1,5 +1,9 @@
+import java.io.FileReader;
+import java.io.IOException;
+import java.io.Reader;
 import java.nio.ByteBuffer;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -7,6 +11,7 @@ import java.util.Properties;
 import java.util.Random;
 import java.util.Scanner;
 import java.util.StringJoiner;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.locks.LockSupport;
 
@@ -44,7 +49,7 @@ public class Sustained {
             switch (command[0]) {
                 case "open" -> clients = new Load(command);
                 case "rate" -> ((Load) clients).rate = Integer.parseInt(command[1]);
-                case "mark" -> clients = new Backlog(command[1], command[2]);
+                case "mark" -> clients = new Backlog(connection(command[1], command[3]), command[2]);
                 case "catchup" -> ((Backlog) clients).reading.start();
                 case "close" -> clients.close();
                 case "sample" -> { }
@@ -61,31 +66,50 @@ public class Sustained {
         Runtime.getRuntime().halt(1);
     }
 
-    static KafkaConsumer<byte[], byte[]> newConsumer(String address, String group) {
+    /** Returns the properties that all clients share. The file has the login, and is "-" if there is none. */
+    static Properties connection(String address, String file) throws IOException {
         Properties properties = new Properties();
+        if (!file.equals("-")) {
+            try (Reader reader = new FileReader(file)) {
+                properties.load(reader);
+            }
+        }
         properties.put("bootstrap.servers", address);
+        return properties;
+    }
+
+    static KafkaConsumer<byte[], byte[]> newConsumer(Properties connection, String group, boolean commitsItself) {
+        Properties properties = (Properties) connection.clone();
         properties.put("group.id", group);
         properties.put("auto.offset.reset", "earliest");
+        properties.put("enable.auto.commit", String.valueOf(!commitsItself));
         return new KafkaConsumer<>(properties, new ByteArrayDeserializer(), new ByteArrayDeserializer());
     }
 }
 
-/** A producer and a group that tails its topic. */
+/** Producers and a group that tails their topic. */
 class Load implements Sustained.Clients {
     static final int UNLIMITED = -1;
     static final long MILLISECOND = 1_000_000;
     static final int SIGNIFICANT_DIGITS = 2;
+    static final int KEYS = 10_000;
+    static final int KEYED_CONSUMERS = 4;
+    /** The most unacknowledged records of all producers: about what the default buffer of one producer holds. */
+    static final long UNACKNOWLEDGED_LIMIT = 32_000;
 
-    final String address;
+    final Properties connection;
     final String topic;
     final int recordBytes;
     final long lagLimit;
+    final boolean keyed;
 
-    final KafkaProducer<byte[], byte[]> producer;
+    final List<KafkaProducer<byte[], byte[]>> producers = new ArrayList<>();
     final Thread producing = new Thread(this::produce);
-    final Thread tailing = new Thread(this::tail);
+    final List<Thread> tailing = new ArrayList<>();
+    final CountDownLatch assigned;
 
     final AtomicLong acknowledged = new AtomicLong();
+    final AtomicLong consumed = new AtomicLong();
     final Recorder produceMicros = new Recorder(SIGNIFICANT_DIGITS);
     final Recorder endToEndMicros = new Recorder(SIGNIFICANT_DIGITS);
 
@@ -93,25 +117,33 @@ class Load implements Sustained.Clients {
     volatile int rate;
     volatile boolean closed;
     volatile long sent;
-    volatile long consumed;
     volatile long heldNanos;
 
-    /** The command is: open ADDRESS TOPIC RECORD-BYTES LAG-LIMIT [PRODUCER-PROPERTY=VALUE]... */
-    Load(String[] command) {
-        address = command[1];
+    /** The command is: open ADDRESS TOPIC LOGIN-FILE RECORD-BYTES LAG-LIMIT PRODUCERS KEYED [PRODUCER-PROPERTY=VALUE]... */
+    Load(String[] command) throws IOException, InterruptedException {
+        connection = Sustained.connection(command[1], command[3]);
         topic = command[2];
-        recordBytes = Integer.parseInt(command[3]);
-        lagLimit = Long.parseLong(command[4]);
+        recordBytes = Integer.parseInt(command[4]);
+        lagLimit = Long.parseLong(command[5]);
+        keyed = Boolean.parseBoolean(command[7]);
 
-        Properties properties = new Properties();
-        properties.put("bootstrap.servers", address);
-        for (int i = 5; i < command.length; i++) {
+        Properties properties = (Properties) connection.clone();
+        for (int i = 8; i < command.length; i++) {
             String[] property = command[i].split("=", 2);
             properties.put(property[0], property[1]);
         }
-        producer = new KafkaProducer<>(properties, new ByteArraySerializer(), new ByteArraySerializer());
+        while (producers.size() < Integer.parseInt(command[6])) {
+            producers.add(new KafkaProducer<>(properties, new ByteArraySerializer(), new ByteArraySerializer()));
+            producers.get(producers.size() - 1).partitionsFor(topic);
+        }
+        int consumers = keyed ? KEYED_CONSUMERS : 1;
+        assigned = new CountDownLatch(consumers);
+        while (tailing.size() < consumers) {
+            tailing.add(new Thread(this::tail));
+        }
+        tailing.forEach(Thread::start);
+        assigned.await(); // a later rebalance would deliver some records twice
         producing.start();
-        tailing.start();
     }
 
     void produce() {
@@ -129,12 +161,15 @@ class Load implements Sustained.Clients {
     /** Sends one record, or waits for the consumer, so that the rate is one at which it keeps up. */
     void sendUnlessLagging(byte[] value) {
         long now = System.nanoTime();
-        if (acknowledged.get() - consumed < lagLimit) {
+        boolean lagging = acknowledged.get() - consumed.get() >= lagLimit;
+        if (!lagging && sent - acknowledged.get() < UNACKNOWLEDGED_LIMIT) {
             send(value, now);
             return;
         }
         LockSupport.parkNanos(MILLISECOND);
-        heldNanos += System.nanoTime() - now;
+        if (lagging) {
+            heldNanos += System.nanoTime() - now;
+        }
     }
 
     /**
@@ -157,8 +192,11 @@ class Load implements Sustained.Clients {
 
     void send(byte[] value, long due) {
         ByteBuffer.wrap(value).putLong(due); // the producer copies the value before it returns
+        // Each producer uses all keys in turn, and so writes to all partitions.
+        KafkaProducer<byte[], byte[]> producer = producers.get((int) (sent % producers.size()));
+        byte[] key = keyed ? ByteBuffer.allocate(Long.BYTES).putLong(sent / producers.size() % KEYS).array() : null;
         sent++;
-        producer.send(new ProducerRecord<>(topic, value), (metadata, error) -> {
+        producer.send(new ProducerRecord<>(topic, key, value), (metadata, error) -> {
             if (error != null) {
                 Sustained.fail(error);
             }
@@ -168,15 +206,26 @@ class Load implements Sustained.Clients {
     }
 
     void tail() {
-        try (KafkaConsumer<byte[], byte[]> consumer = Sustained.newConsumer(address, topic + "-tail")) {
+        try (KafkaConsumer<byte[], byte[]> consumer = Sustained.newConsumer(connection, topic + "-tail", keyed)) {
             consumer.subscribe(List.of(topic));
+            while (consumer.assignment().isEmpty()) {
+                consumer.poll(Sustained.POLL_TIMEOUT);
+            }
+            assigned.countDown();
             while (!closed) {
                 ConsumerRecords<byte[], byte[]> records = consumer.poll(Sustained.POLL_TIMEOUT);
                 long now = System.nanoTime();
                 for (ConsumerRecord<byte[], byte[]> record : records) {
                     endToEndMicros.recordValue((now - ByteBuffer.wrap(record.value()).getLong()) / 1000);
                 }
-                consumed += records.count();
+                consumed.addAndGet(records.count());
+                if (keyed && !records.isEmpty()) {
+                    consumer.commitAsync(records.nextOffsets(), (offsets, error) -> {
+                        if (error != null && !closed) {
+                            Sustained.fail(error);
+                        }
+                    });
+                }
             }
         }
     }
@@ -185,15 +234,17 @@ class Load implements Sustained.Clients {
     public void close() throws InterruptedException {
         closed = true;
         producing.join();
-        tailing.join();
-        producer.close();
+        for (Thread thread : tailing) {
+            thread.join();
+        }
+        producers.forEach(KafkaProducer::close);
     }
 
     @Override
     public String sample() {
         return "{\"Sent\":" + sent
             + ",\"Acknowledged\":" + acknowledged.get()
-            + ",\"Consumed\":" + consumed
+            + ",\"Consumed\":" + consumed.get()
             + ",\"Held\":" + heldNanos
             + ",\"Produce\":" + counts(produceMicros)
             + ",\"EndToEnd\":" + counts(endToEndMicros)
@@ -220,9 +271,9 @@ class Backlog implements Sustained.Clients {
     volatile long recordsRead;
     volatile boolean caughtUp;
 
-    Backlog(String address, String topic) {
+    Backlog(Properties connection, String topic) {
         this.topic = topic;
-        consumer = Sustained.newConsumer(address, topic + "-backlog");
+        consumer = Sustained.newConsumer(connection, topic + "-backlog", false);
         List<TopicPartition> partitions = consumer.partitionsFor(topic).stream()
             .map(info -> new TopicPartition(topic, info.partition()))
             .toList();

@@ -48,6 +48,7 @@ func (b *bench) measurePerfTest(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	p.times = phaseTimes{} // the tool has no phase with a CPU quota
 	if b.records <= 0 {
 		return errors.New("-records must be positive")
 	}

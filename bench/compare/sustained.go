@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -15,34 +14,45 @@ import (
 	"ottla.dev/ottla/bench/rig"
 )
 
-// This file schedules the sustained benchmark: a producer and a consumer group for minutes, on brokers
+// This file schedules the sustained benchmark: Java producers and a consumer group, on brokers
 // with their defaults. For each set-up, the sides alternate, and each run has the phases of
 // sustained_run.go. Every result is appended to a file, from which the page is made.
 
-// setup is an arrangement of brokers and their disk.
+// setup is an arrangement of brokers, their disk and their clients.
 type setup struct {
 	name, title string
-	replicas    int // also the number of nodes
+	replicas    int  // also the number of nodes
+	secured     bool // see sustained_secure.go
+	producers   int
+	keyed       bool    // the records have keys, and four consumers commit after each poll
+	cores       float64 // the CPU quota of all brokers together, in the phase that has one
 	limits      limits
+	fileSystem  string // of a limited disk
 }
 
 func (s setup) limited() bool { return s.limits != limits{} }
 
+// smallVolume has limits that two cores can reach.
+var smallVolume = limits{bytes: 60e6, operations: 1500}
+
+// setups lists the set-ups. Each quota is so low that the brokers are the bottleneck, and not the clients.
 var setups = []setup{
-	{name: "one", title: "One replica", replicas: 1},
-	{name: "three", title: "Three replicas", replicas: 3},
-	{name: "bandwidth", title: "One replica, 125 MB/s", replicas: 1, limits: limits{bytes: 125e6}},
-	{name: "operations", title: "One replica, 3,000 operations/s", replicas: 1, limits: limits{operations: 3000}},
+	{name: "one", title: "One node", replicas: 1, producers: 4, keyed: true, cores: 0.2},
+	{name: "fifty", title: "One node, 50 producers", replicas: 1, producers: 50, keyed: true, cores: 0.2},
+	{name: "secured", title: "Three nodes with TLS", replicas: 3, secured: true, producers: 4, keyed: true, cores: 0.6},
+	{name: "keyless", title: "One node, one producer without keys", replicas: 1, producers: 1, cores: 0.2},
 	{
-		name:     "both",
-		title:    "One replica, 125 MB/s and 3,000 operations/s",
-		replicas: 1,
-		limits:   limits{bytes: 125e6, operations: 3000},
+		name: "ext4", title: "One node on ext4 with 60 MB/s and 1,500 operations/s",
+		replicas: 1, producers: 4, keyed: true, limits: smallVolume, fileSystem: "ext4",
+	},
+	{
+		name: "xfs", title: "One node on XFS with 60 MB/s and 1,500 operations/s",
+		replicas: 1, producers: 4, keyed: true, limits: smallVolume, fileSystem: "xfs",
 	},
 }
 
 // phaseTimes holds the durations of a run's phases. All but the ramp may be 0, which skips the phase.
-type phaseTimes struct{ ramp, peak, steady, catchUp time.Duration }
+type phaseTimes struct{ ramp, peak, quota, steady, catchUp time.Duration }
 
 // sustainedFlags holds the flags of the sustained benchmark.
 type sustainedFlags struct {
@@ -54,16 +64,18 @@ type sustainedFlags struct {
 }
 
 func (f *sustainedFlags) register() {
-	flag.StringVar(&f.setups, "setups", "one,three,bandwidth",
-		"set-ups of sustained: one or three replicas, or one on a disk that limits bandwidth, operations or both")
+	flag.StringVar(&f.setups, "setups", "one,fifty,secured",
+		"set-ups of sustained: one, fifty, secured, keyless, or a limited disk with ext4 or xfs")
 	flag.StringVar(&f.brokers, "brokers", "kafka,ottla",
-		"sides of sustained and perftest: kafka, ottla or before, with any broker properties as in ottla+name=value")
+		"sides of sustained and perftest: kafka, kafka-flush, ottla, ottla-noflush or before, "+
+			"with any broker properties as in ottla+name=value")
 	flag.StringVar(&f.producer, "producer", "", "producer properties for sustained, separated by spaces")
 	flag.StringVar(&f.results, "results", "",
 		"file to which sustained appends each run; the runs that it already has are skipped")
 	flag.IntVar(&f.rate, "rate", 0, "records per second in -steady and -catchup (default: a third of Kafka's peak)")
 	flag.DurationVar(&f.times.ramp, "ramp", 20*time.Second, "unmeasured time at the highest rate in a sustained run")
 	flag.DurationVar(&f.times.peak, "peak", 2*time.Minute, "measured time at the highest rate; 0 skips it")
+	flag.DurationVar(&f.times.quota, "quota", 20*time.Second, "measured time under a CPU quota; 0 skips it")
 	flag.DurationVar(&f.times.steady, "steady", 20*time.Second, "measured time at -rate; 0 skips it")
 	flag.DurationVar(&f.times.catchUp, "catchup", 20*time.Second,
 		"longest time at -rate while a new group reads the backlog; 0 skips it")
@@ -127,7 +139,7 @@ func (s *sustained) selection() (selected []setup, sides []string, err error) {
 		kind, _ := parseSide(side)
 		hasBinary := kind == rig.Ottla || (kind == rig.Before && s.rig.Before != "")
 		if kind != rig.Kafka && !hasBinary {
-			return nil, nil, fmt.Errorf("invalid side %q in -brokers; use kafka, ottla or, with -before, before", side)
+			return nil, nil, fmt.Errorf("invalid side %q in -brokers; -help lists the sides", side)
 		}
 		sides = append(sides, side)
 	}
@@ -141,9 +153,20 @@ func (s *sustained) selection() (selected []setup, sides []string, err error) {
 	return selected, sides, nil
 }
 
+// ottlaUnsynced is the side on which Ottla does not sync. Like kafkaSynced, it differs only in a config of the topic.
+const ottlaUnsynced = "ottla-noflush"
+
+// flushMessages has the topic's flush.messages on the sides that do not use their product's default.
+var flushMessages = map[string]string{kafkaSynced: "1", ottlaUnsynced: "9223372036854775807"}
+
+// brokersOf returns the side whose brokers a side uses.
+func brokersOf(side string) string {
+	return strings.NewReplacer(kafkaSynced, rig.Kafka, ottlaUnsynced, rig.Ottla).Replace(side)
+}
+
 // parseSide splits a side into its kind of broker and its broker properties.
 func parseSide(side string) (kind string, properties []string) {
-	parts := strings.Split(side, "+")
+	parts := strings.Split(brokersOf(side), "+")
 	return parts[0], parts[1:]
 }
 
@@ -191,38 +214,31 @@ func (s *sustained) measureSetup(ctx context.Context, setup setup, runs []string
 	if !setup.limited() {
 		return s.alternate(ctx, setup, d, runs, s)
 	}
-	cgroup, err := blkioCgroup()
-	if err != nil {
-		return err
-	}
-	// Ottla syncs its own writes. Apache Kafka leaves them to the kernel, which only the root cgroup limits.
-	if cgroup != blkioRoot && slices.Contains(runs, rig.Kafka) && s.times.peak > 0 {
-		return errors.New(
-			"only the root blkio cgroup limits the writes of Apache Kafka; run there, or omit kafka from -brokers")
+	// Ottla syncs its own writes. Apache Kafka leaves them to the kernel, which cgroup v1 does not charge to a process.
+	if slices.ContainsFunc(runs, leavesWriteBack) {
+		return errors.New("a limited disk does not limit the kernel's write-back; set -brokers ottla")
 	}
 	free, err := d.freeBytes()
 	if err != nil {
 		return err
 	}
-	size := min(s.times.diskBytes(setup.limits, slices.Contains(runs, rig.Kafka)), free-2*reserveBytes)
+	size := min(s.times.diskBytes(setup.limits), free-2*reserveBytes)
 	s.progress("%s: writing a disk image of %d GB", setup.name, size/1e9)
-	return withLimitedDisk(ctx, dir, cgroup, size, setup.limits, func(limited disk) error {
+	return withLimitedDisk(ctx, dir, size, setup, func(limited disk) error {
 		return s.alternate(ctx, setup, limited, runs, s)
 	})
 }
 
+// leavesWriteBack reports whether a side leaves some of its writes to the kernel.
+func leavesWriteBack(side string) bool {
+	kind, _ := parseSide(side)
+	return kind == rig.Kafka || strings.HasPrefix(side, ottlaUnsynced)
+}
+
 // diskBytes returns the size of a limited disk on which no run should end early.
-func (t phaseTimes) diskBytes(l limits, withKafka bool) int64 {
-	const (
-		likelyRate     = 200e6   // bytes per second, if the disk does not limit them
-		mostDirtyBytes = 5 << 30 // which Apache Kafka accepts beyond the disk's rate
-	)
+func (t phaseTimes) diskBytes(l limits) int64 {
 	atFullRate := t.ramp + t.peak + t.atSteadyRate()/steadyDivisor
-	size := int64(atFullRate.Seconds()*float64(cmp.Or(l.bytes, likelyRate))) + reserveBytes
-	if withKafka {
-		size += mostDirtyBytes
-	}
-	return size
+	return int64(atFullRate.Seconds()*float64(l.bytes)) + reserveBytes
 }
 
 // clusterLoad is what alternate applies to each side's brokers.
@@ -239,16 +255,17 @@ func (s *sustained) alternate(ctx context.Context, setup setup, d disk, runs []s
 	running := map[string]*sustainedCluster{}
 	defer func() {
 		for _, cluster := range running {
-			rig.KillAll(cluster.nodes)
+			err = errors.Join(err, cluster.remove())
 		}
 	}()
 	for i, side := range runs {
-		cluster := running[side]
+		brokers := brokersOf(side)
+		cluster := running[brokers]
 		if cluster == nil {
-			if cluster, err = s.startCluster(ctx, setup, side, d); err != nil {
+			if cluster, err = s.startCluster(ctx, setup, brokers, d); err != nil {
 				return fmt.Errorf("%s: %w", side, err)
 			}
-			running[side] = cluster
+			running[brokers] = cluster
 			if cluster.kind == rig.Kafka {
 				err = load.warmUp(ctx, cluster)
 			}
@@ -257,13 +274,15 @@ func (s *sustained) alternate(ctx context.Context, setup setup, d disk, runs []s
 			}
 		}
 		s.progress("%s: run %d of %d: %s", setup.name, i+1, len(runs), side)
+		cluster.side = side
 		if err := load.runAndRecord(ctx, cluster); err != nil {
 			return fmt.Errorf("%s: %w", side, err)
 		}
-		if cluster.kind == rig.Kafka && slices.Contains(runs[i+1:], side) {
+		usedAgain := slices.ContainsFunc(runs[i+1:], func(later string) bool { return brokersOf(later) == brokers })
+		if cluster.kind == rig.Kafka && usedAgain {
 			err = cluster.deleteTopic(ctx)
 		} else {
-			delete(running, side)
+			delete(running, brokers)
 			err = cluster.remove()
 		}
 		if err != nil {

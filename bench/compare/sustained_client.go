@@ -30,6 +30,8 @@ const (
 	unlimited = -1
 	// lagLimit is the number of acknowledged, unconsumed records at which an unlimited producer waits.
 	lagLimit = 100_000
+	// noFile stands for the clients' properties file if the cluster needs no login.
+	noFile = "-"
 )
 
 // histogram counts records by their latency in microseconds.
@@ -98,8 +100,8 @@ func startJavaClients(ctx context.Context, classPath, dir string, launcher ...st
 	}
 	// A consumer holds fetch responses of up to 50 MB. The young generation has room for several, and
 	// a fixed heap is faulted in only once.
-	argv := append(launcher, "java", "-Xms1g", "-Xmx1g", "-Xmn600m", "-XX:+UseParallelGC", "-XX:+AlwaysPreTouch",
-		"-Dlog4j2.level=OFF", "-cp", classPath, source)
+	argv := append(launcher, "java", "-Xms1500m", "-Xmx1500m", "-Xmn600m", "-XX:+UseParallelGC",
+		"-XX:+AlwaysPreTouch", "-Dlog4j2.level=OFF", "-cp", classPath, source)
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
 	process.DieWithParent(cmd)
 	cmd.Stderr = os.Stderr

@@ -2,9 +2,12 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -13,6 +16,7 @@ import (
 
 	"ottla.dev/ottla/bench/rig"
 	"ottla.dev/ottla/internal/client/load"
+	"ottla.dev/ottla/internal/test/process"
 )
 
 const (
@@ -20,46 +24,99 @@ const (
 	topicTimeout        = 3 * time.Minute
 )
 
-// sustainedCluster is the brokers of one side, with their default durability.
+// sustainedCluster is the brokers of one product, with their default durability.
 type sustainedCluster struct {
 	setup      setup
-	side, kind string
+	side, kind string // side is that of the current run
 	disk       disk
 	dir        string
 	nodes      []*rig.Broker
-	topic      string // of the current run
+	security   *security // empty unless the set-up is secured
+	quota      cgroup    // has the brokers, if the runs have a phase with a CPU quota
+	topic      string    // of the current run
 }
 
-func (s *sustained) startCluster(ctx context.Context, setup setup, side string, d disk) (*sustainedCluster, error) {
+func (s *sustained) startCluster(
+	ctx context.Context, setup setup, side string, d disk,
+) (_ *sustainedCluster, err error) {
 	kind, properties := parseSide(side)
-	settings := []string{"log.flush.interval.messages=1"} // Ottla's default, which the rig overrides
-	if kind == rig.Kafka {
-		// Remove the files of a deleted topic immediately, and not during a later run.
-		settings = []string{"log.segment.delete.delay.ms=0", "log.initial.task.delay.ms=0"}
+	c := &sustainedCluster{setup: setup, side: side, kind: kind, disk: d, security: &security{}}
+	if c.dir, err = os.MkdirTemp(d.dir, kind); err != nil {
+		return nil, err
 	}
-	settings = append(settings, "group.initial.rebalance.delay.ms=0") // only shortens the unmeasured time
-	dir, err := os.MkdirTemp(d.dir, kind)
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, c.remove())
+		}
+	}()
+	internal := make([]string, setup.replicas)
+	if setup.secured {
+		c.security, err = s.newSecurity(ctx, c.dir)
+		for i := 0; err == nil && i < len(internal); i++ {
+			internal[i], err = process.FreeAddr()
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	c.nodes, err = s.rig.StartEach(ctx, kind, nodeDirs(c.dir, setup.replicas), func(n *process.Node) []string {
+		settings := slices.Concat(sustainedSettings(kind), c.security.shared, properties)
+		if setup.secured {
+			settings = append(settings, listeners(n, internal[n.ID-1]))
+		}
+		return settings
+	})
 	if err != nil {
 		return nil, err
 	}
-	nodes, err := s.rig.StartAll(ctx, kind, nodeDirs(dir, setup.replicas), append(settings, properties...)...)
-	return &sustainedCluster{setup: setup, side: side, kind: kind, disk: d, dir: dir, nodes: nodes}, err
+	if d.limiter != "" {
+		return c, d.limiter.add(c.nodes)
+	}
+	if s.times.quota == 0 || setup.cores == 0 {
+		return c, nil
+	}
+	if c.quota, err = newCgroup("cpu"); err != nil {
+		return nil, err
+	}
+	return c, c.quota.add(c.nodes)
+}
+
+// sustainedSettings returns the broker properties of a product.
+func sustainedSettings(kind string) []string {
+	const noDelay = "group.initial.rebalance.delay.ms=0" // only shortens the unmeasured time
+	if kind == rig.Kafka {
+		// Remove the files of a deleted topic immediately, and not during a later run.
+		return []string{noDelay, "log.segment.delete.delay.ms=0", "log.initial.task.delay.ms=0"}
+	}
+	return []string{noDelay, "log.flush.interval.messages=1"} // Ottla's default, which the rig overrides
 }
 
 // remove kills the brokers and deletes their data.
-func (c *sustainedCluster) remove() error {
+func (c *sustainedCluster) remove() (err error) {
 	rig.KillAll(c.nodes)
-	return os.RemoveAll(c.dir)
+	if c.quota != "" {
+		err = c.quota.remove()
+	}
+	return errors.Join(err, os.RemoveAll(c.dir))
 }
 
-// createTopic creates a topic with the default configs.
+func (c *sustainedCluster) options() []kgo.Opt {
+	return append(slices.Clip(c.security.admin), kgo.SeedBrokers(c.nodes[0].Addr))
+}
+
+// createTopic creates a topic with the default configs, except for the side's flush.messages.
 func (c *sustainedCluster) createTopic(ctx context.Context, name string) error {
 	ctx, cancel := context.WithTimeout(ctx, topicTimeout)
 	defer cancel()
 	c.topic = name
-	cluster := load.Cluster{Options: []kgo.Opt{kgo.SeedBrokers(c.nodes[0].Addr)}}
+	configs := map[string]*string{}
+	variant, _, _ := strings.Cut(c.side, "+")
+	if value, ok := flushMessages[variant]; ok {
+		configs["flush.messages"] = &value
+	}
+	cluster := load.Cluster{Options: c.options()}
 	return c.nodes[0].Poll(ctx, func() error { // the other brokers may not have registered yet
-		return cluster.Make(ctx, name, sustainedPartitions, int16(c.setup.replicas), nil)
+		return cluster.Make(ctx, name, sustainedPartitions, int16(c.setup.replicas), configs)
 	})
 }
 
@@ -67,7 +124,7 @@ func (c *sustainedCluster) createTopic(ctx context.Context, name string) error {
 func (c *sustainedCluster) deleteTopic(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, topicTimeout)
 	defer cancel()
-	admin, err := kadm.NewOptClient(kgo.SeedBrokers(c.nodes[0].Addr))
+	admin, err := kadm.NewOptClient(c.options()...)
 	if err != nil {
 		return err
 	}
@@ -105,6 +162,14 @@ func (c *sustainedCluster) evictTopic() error {
 func (c *sustainedCluster) cpu() (sum time.Duration) {
 	for _, node := range c.nodes {
 		sum += node.CPU()
+	}
+	return sum
+}
+
+// resident returns the resident memory of all brokers, in bytes.
+func (c *sustainedCluster) resident() (sum int64) {
+	for _, node := range c.nodes {
+		sum += node.Resident()
 	}
 	return sum
 }

@@ -19,8 +19,9 @@ import (
 
 // disk is a directory and the block device that holds it.
 type disk struct {
-	dir    string
-	device string // MAJOR:MINOR
+	dir     string
+	device  string // MAJOR:MINOR
+	limiter cgroup // whose processes are subject to the disk's limits; empty if the disk has none
 }
 
 func diskOf(dir string) (disk, error) {

@@ -7,13 +7,14 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 )
 
 // This file creates a disk with the limits of a cloud volume. It needs root, and cgroup v1 of Linux.
 //
-//	ext4 ─▶ upper loop device ─▶ limits ─▶ lower loop device ─▶ image file
+//	file system ─▶ upper loop device ─▶ limits ─▶ lower loop device ─▶ image file
 //
 // The kernel applies a device's limits before it merges requests, so it would count each block of an
 // ext4 commit as an operation. A volume counts merged requests, and the upper device merges them.
@@ -21,9 +22,21 @@ import (
 // limits holds a disk's rates per second, which apply to reads and to writes separately. 0 is no limit.
 type limits struct{ bytes, operations int }
 
+// formatCommands has the command that creates each file system. A discard would make holes in the image, and lazy
+// initialization would write during the runs.
+var formatCommands = map[string][]string{
+	"ext4": {"mkfs.ext4", "-q", "-m", "0", "-T", "largefile", "-E", "nodiscard,lazy_itable_init=0,lazy_journal_init=0"},
+	"xfs":  {"mkfs.xfs", "-q", "-K"},
+}
+
 // withLimitedDisk calls use with a new file system of the given size, whose image and mount point are in
-// dir, and then removes it. The limits hold for the processes of the cgroup.
-func withLimitedDisk(ctx context.Context, dir, cgroup string, size int64, l limits, use func(disk) error) (err error) {
+// dir, and then removes it. The set-up's limits hold for the processes of the disk's limiter.
+func withLimitedDisk(ctx context.Context, dir string, size int64, s setup, use func(disk) error) (err error) {
+	limiter, err := newCgroup("blkio")
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, limiter.remove()) }()
 	lower, err := attachImage(ctx, filepath.Join(dir, "image"), size)
 	if err != nil {
 		return err
@@ -35,9 +48,8 @@ func withLimitedDisk(ctx context.Context, dir, cgroup string, size int64, l limi
 	}
 	defer func() { err = errors.Join(err, detach(upper)) }()
 
-	// A discard would make holes in the image, and lazy initialization would write during the runs.
-	const options = "nodiscard,lazy_itable_init=0,lazy_journal_init=0"
-	if _, err := runToEnd("mkfs.ext4", "-q", "-m", "0", "-T", "largefile", "-E", options, upper); err != nil {
+	format := formatCommands[s.fileSystem]
+	if _, err := runToEnd(format[0], append(slices.Clip(format[1:]), upper)...); err != nil {
 		return err
 	}
 	mountPoint := filepath.Join(dir, "limited")
@@ -56,12 +68,16 @@ func withLimitedDisk(ctx context.Context, dir, cgroup string, size int64, l limi
 		return err
 	}
 
-	if err := chargeCommits(cgroup, upper); err != nil {
-		return err
+	d.limiter = limiter
+	// XFS writes its log from the kernel's shared workers. The disk's counters show whether the total is within the limits.
+	if s.fileSystem == "ext4" {
+		if err := chargeCommits(limiter, upper); err != nil {
+			return err
+		}
 	}
-	lift := sync.OnceValue(func() error { return limits{}.apply(cgroup, lower) })
+	lift := sync.OnceValue(func() error { return limits{}.apply(limiter, lower) })
 	defer func() { err = errors.Join(err, lift()) }()
-	if err := l.apply(cgroup, lower); err != nil {
+	if err := s.limits.apply(limiter, lower); err != nil {
 		return err
 	}
 	// An interrupt must not wait for a sync of gigabytes at the limited rate.
@@ -92,42 +108,24 @@ func detach(device string) error {
 	return err
 }
 
-// blkioRoot is the root of cgroup v1's blkio hierarchy, to which the kernel charges its own write-back.
-const blkioRoot = "/sys/fs/cgroup/blkio"
-
-// blkioCgroup returns the directory of the cgroup of this process, and so of the brokers.
-func blkioCgroup() (string, error) {
-	cgroups, err := os.ReadFile("/proc/self/cgroup")
-	if err != nil {
-		return "", err
-	}
-	for line := range strings.Lines(string(cgroups)) {
-		if _, path, found := strings.Cut(strings.TrimSpace(line), ":blkio:"); found {
-			return filepath.Join(blkioRoot, path), nil
-		}
-	}
-	return "", errors.New("a limited disk needs the blkio controller of cgroup v1")
-}
-
 // chargeCommits moves the kernel thread that writes the ext4 journal of a device into a cgroup, so that the commits
 // count against the cgroup's limits. The thread ends when the device is unmounted.
-func chargeCommits(cgroup, device string) error {
+func chargeCommits(limiter cgroup, device string) error {
 	thread, err := os.ReadFile(filepath.Join("/sys/fs/ext4", filepath.Base(device), "journal_task"))
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(filepath.Join(cgroup, "tasks"), thread, 0)
+	return limiter.set("tasks", strings.TrimSpace(string(thread)))
 }
 
 // apply sets the limits of a device for the processes of a cgroup.
-func (l limits) apply(cgroup, device string) error {
+func (l limits) apply(limiter cgroup, device string) error {
 	number, err := os.ReadFile(filepath.Join("/sys/block", filepath.Base(device), "dev"))
 	if err != nil {
 		return err
 	}
 	set := func(name string, limit int) error {
-		rule := fmt.Append(nil, strings.TrimSpace(string(number)), " ", limit)
-		return os.WriteFile(filepath.Join(cgroup, "blkio.throttle."+name), rule, 0)
+		return limiter.set("blkio.throttle."+name, strings.TrimSpace(string(number)), limit)
 	}
 	return errors.Join(
 		set("read_bps_device", l.bytes),

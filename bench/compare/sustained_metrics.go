@@ -28,6 +28,7 @@ func (m metric) values(results []runResult) (values []float64) {
 }
 
 func peakOf(r runResult) *phase    { return r.Peak }
+func quotaOf(r runResult) *phase   { return r.Quota }
 func steadyOf(r runResult) *phase  { return r.Steady }
 func catchUpOf(r runResult) *phase { return r.CatchUp }
 
@@ -61,6 +62,10 @@ func (r runResult) onLimitedDisk() bool {
 func (r runResult) producedBytes() float64 { return float64(r.Records * recordBytes) }
 
 var (
+	ratePerCore  = phaseMetric("Rate per core under the CPU quota, MB/s", quotaOf, (*phase).perCore)
+	brokerMemory = phaseMetric("Resident memory of the brokers, MB", peakOf, func(p *phase) float64 {
+		return float64(p.BrokerBytes) / 1e6
+	})
 	diskBytes = metric{name: "Disk bytes per byte produced", of: func(r runResult) float64 {
 		return float64(r.Disk.WrittenBytes) / r.producedBytes()
 	}}
@@ -88,6 +93,8 @@ func produceP99(p *phase) float64 { return p.Produce.P99 }
 // mainMetrics lists the results.
 var mainMetrics = []metric{
 	sustainedRate,
+	ratePerCore,
+	brokerMemory,
 	diskBytes,
 	endToEndP50,
 	endToEndP99,
@@ -122,6 +129,17 @@ var conditionMetrics = []metric{
 	phaseMetric("Peak: cores used by the clients", peakOf, func(p *phase) float64 {
 		return p.ClientCPUSeconds / p.Seconds
 	}),
+	phaseMetric("Peak: written to the disk, MB/s", peakOf, func(p *phase) float64 {
+		return float64(p.Disk.WrittenBytes) / 1e6 / p.Seconds
+	}),
+	phaseMetric("Peak: disk writes per second", peakOf, func(p *phase) float64 {
+		return float64(p.Disk.Writes) / p.Seconds
+	}),
+	phaseMetric("Quota: duration, s", quotaOf, func(p *phase) float64 { return p.Seconds }),
+	phaseMetric("Quota: cores used by the brokers", quotaOf, func(p *phase) float64 {
+		return p.BrokerCPUSeconds / p.Seconds
+	}),
+	phaseMetric("Steady: duration, s", steadyOf, func(p *phase) float64 { return p.Seconds }),
 	phaseMetric("Steady rate, MB/s", steadyOf, func(p *phase) float64 { return p.megabytesPerSecond(p.Consumed) }),
 	phaseMetric("Catch-up: duration, s", catchUpOf, func(p *phase) float64 { return p.Seconds }),
 	phaseMetric("Catch-up: disk bytes read per byte of backlog", catchUpOf, func(p *phase) float64 {

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -17,15 +16,14 @@ import (
 
 const sustainedIntroduction = `# Sustained load
 
-One producer writes 1 KB records to 100 partitions while a consumer group reads them. Each broker has its default durability: Ottla syncs
-every record on every replica before it acknowledges it, and Apache Kafka does not sync. The clients are Apache Kafka's Java producer and
-consumer. [A small class](../compare/Sustained.java) drives them, because none of Kafka's tools measures end-to-end latency under load.
-All brokers and clients share one machine and one disk; the group that catches up gets only idle CPU time.
+Apache Kafka's Java producers write 1 KB records to 100 partitions while a consumer group reads them. Unless a heading says otherwise, four
+producers write records with keys, and four consumers commit after each poll. With the defaults, Ottla syncs every record on every replica
+before it acknowledges it, and Apache Kafka does not sync. All brokers and clients share one machine and one disk.
 The steady rate is a third of Kafka's highest, unless the command has ` + "`-rate`" + `.
 Figures are the median and range of alternating runs, and ratios are computed within each pair of runs. See the
-[method](../README.md#benchcompare--what-sustained-producers-and-consumers-for-minutes).
+[method](../README.md#benchcompare--what-sustained-producers-and-consumers).
 
-![Throughput over time, and end-to-end latency by percentile](sustained.svg)
+![Ratios of Ottla's rates to Apache Kafka's](sustained.svg)
 `
 
 // report prints the page, and saves it with its picture if -out is set.
@@ -37,7 +35,7 @@ func (s *sustained) report() error {
 	}
 	return errors.Join(
 		s.file("sustained.md", []byte(page)),
-		s.file("sustained.svg", plot.SVG(sustainedCharts(s.done)...)),
+		s.file("sustained.svg", plot.Ranges("Ottla / Apache Kafka (higher is better)", sustainedRanges(s.done)...)),
 	)
 }
 
@@ -48,8 +46,9 @@ type column struct {
 }
 
 func (c column) title() string {
-	kind, properties := parseSide(c.side)
-	return strings.Join(append([]string{names[kind]}, properties...), ", ")
+	parts := strings.Split(c.side, "+")
+	parts[0] = names[parts[0]]
+	return strings.Join(parts, ", ")
 }
 
 // columnsOf returns the sides that have run in a set-up. The last is the reference for ratios: Apache Kafka
@@ -67,6 +66,33 @@ func columnsOf(all []runResult, setup string) (columns []column) {
 	i := max(0, slices.IndexFunc(columns, func(c column) bool { return c.side == rig.Kafka }))
 	reference := columns[i]
 	return append(slices.Delete(columns, i, i+1), reference)
+}
+
+// comparison is a pair of sides whose ratio is shown.
+type comparison struct {
+	name   string
+	of, to column
+}
+
+// comparisonsOf compares each side with the last column. Only Apache Kafka with fsync is a reference of its own, for
+// Ottla's default.
+func comparisonsOf(columns []column) (all []comparison) {
+	reference := columns[len(columns)-1]
+	ottla := slices.IndexFunc(columns, func(c column) bool { return c.side == rig.Ottla })
+	for _, c := range columns[:len(columns)-1] {
+		next := comparison{name: c.title() + " / " + reference.title(), of: c, to: reference}
+		switch {
+		case reference.side != rig.Kafka:
+		case c.side == rig.Ottla:
+			next.name = "Ratio, defaults"
+		case c.side == ottlaUnsynced:
+			next.name = "Ratio, neither syncs"
+		case c.side == kafkaSynced && ottla >= 0:
+			next = comparison{name: "Ratio, both sync", of: columns[ottla], to: c}
+		}
+		all = append(all, next)
+	}
+	return all
 }
 
 func sustainedPage(all []runResult) string {
@@ -101,16 +127,15 @@ func sustainedPage(all []runResult) string {
 	return page.String()
 }
 
-// writeMetrics writes a table with a figure for each side, and its ratio to that of the last side.
+// writeMetrics writes a table with a figure for each side, and the ratios of comparisonsOf.
 func writeMetrics(page io.Writer, heading string, metrics []metric, columns []column) {
-	compared := columns[:len(columns)-1]
-	reference := columns[len(columns)-1]
+	compared := comparisonsOf(columns)
 	header := []string{heading}
 	for _, c := range columns {
 		header = append(header, fmt.Sprintf("%s (runs: %d)", c.title(), len(c.runs)))
 	}
 	for _, c := range compared {
-		header = append(header, c.title()+" / "+reference.title())
+		header = append(header, c.name)
 	}
 	fmt.Fprintf(page, "| %s |\n|%s\n", strings.Join(header, " | "), strings.Repeat("---|", len(header)))
 
@@ -123,7 +148,7 @@ func writeMetrics(page io.Writer, heading string, metrics []metric, columns []co
 			continue
 		}
 		for _, c := range compared {
-			cells = append(cells, summary(m.ratios(c.runs, reference.runs)))
+			cells = append(cells, summary(m.ratios(c.of.runs, c.to.runs)))
 		}
 		fmt.Fprintf(page, "| %s | %s |\n", m.name, strings.Join(cells, " | "))
 	}
@@ -159,57 +184,26 @@ func medianAndRange(values []float64) plot.Range {
 	return plot.Range{Low: sorted[0], Mid: (sorted[last/2] + sorted[(last+1)/2]) / 2, High: sorted[last]}
 }
 
-// sustainedCharts returns two charts for each set-up: the rate over time, and the latency by percentile.
-func sustainedCharts(all []runResult) (charts []plot.Chart) {
-	for _, setup := range setups {
-		rate := plot.Chart{Title: setup.title + ": highest rate", X: "seconds, including the ramp", Y: "MB/s"}
-		latency := plot.Chart{
-			Title: setup.title + ": latency at the steady rate",
-			X:     "percentile",
-			Y:     "end to end, ms",
-			LogY:  true,
-			Ticks: []plot.Tick{{At: 0, Name: "50"}, {At: 1, Name: "99"}, {At: 2, Name: "99.9"}},
-		}
-		for _, c := range columnsOf(all, setup.name) {
-			if line := c.rateLine(); len(line.X) > 0 {
-				rate.Lines = append(rate.Lines, line)
+// sustainedRanges returns the rows of the picture: the ratios of the two rates, for each comparison with Apache Kafka.
+func sustainedRanges(all []runResult) (rows []plot.Range) {
+	for _, figure := range []struct {
+		name string
+		metric
+	}{{"Rate per core", ratePerCore}, {"Highest rate", sustainedRate}} {
+		for _, setup := range setups {
+			columns := columnsOf(all, setup.name)
+			if columns == nil {
+				continue
 			}
-			if line := c.latencyLine(); len(line.X) > 0 {
-				latency.Lines = append(latency.Lines, line)
+			for _, c := range comparisonsOf(columns) {
+				durability, ofProducts := strings.CutPrefix(c.name, "Ratio, ")
+				if ratios := figure.ratios(c.of.runs, c.to.runs); ofProducts && len(ratios) > 0 {
+					row := medianAndRange(ratios)
+					row.Name = fmt.Sprintf("%s. %s, %s", figure.name, setup.title, durability)
+					rows = append(rows, row)
+				}
 			}
 		}
-		charts = append(charts, rate, latency)
 	}
-	return slices.DeleteFunc(charts, func(c plot.Chart) bool { return len(c.Lines) == 0 })
-}
-
-// rateLine returns the median rate of the runs at each time.
-func (c column) rateLine() plot.Line {
-	var rates [][]float64 // by point, then run
-	for _, r := range c.runs {
-		for i, p := range slices.Concat(r.Ramp.Series, cmp.Or(r.Peak, &phase{}).Series) {
-			if i == len(rates) {
-				rates = append(rates, nil)
-			}
-			rates[i] = append(rates[i], p.MegabytesPerSecond)
-		}
-	}
-	line := plot.Line{Name: c.title()}
-	for i, values := range rates {
-		line.X = append(line.X, float64(i+1)*seriesInterval.Seconds())
-		line.Y = append(line.Y, medianAndRange(values).Mid)
-	}
-	return line
-}
-
-// latencyLine returns the median of the runs for each percentile.
-func (c column) latencyLine() plot.Line {
-	line := plot.Line{Name: c.title()}
-	for i, m := range []metric{endToEndP50, endToEndP99, endToEndP999} {
-		if values := m.values(c.runs); len(values) > 0 {
-			line.X = append(line.X, float64(i))
-			line.Y = append(line.Y, medianAndRange(values).Mid)
-		}
-	}
-	return line
+	return rows
 }

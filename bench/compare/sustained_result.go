@@ -19,7 +19,8 @@ type runResult struct {
 	MTU         int    // of the loopback interface
 
 	Ramp, Peak *phase
-	Records    int64        // produced in the ramp and the peak
+	Quota      *phase       // at the highest rate, with a CPU quota for the brokers
+	Records    int64        // produced in the three phases above
 	Disk       diskCounters // for those records, once all pages are written back
 
 	Rate            int // records per second that the next two phases request
@@ -39,6 +40,7 @@ type phase struct {
 	Series            []point
 
 	BrokerCPUSeconds, ClientCPUSeconds float64
+	BrokerBytes                        int64 // the highest resident memory of all brokers together
 	DirtyGrowth                        int64 // bytes
 	Disk                               diskCounters
 }
@@ -50,22 +52,27 @@ func (p *phase) megabytesPerSecond(records int64) float64 {
 	return float64(records) * recordBytes / 1e6 / p.Seconds
 }
 
+// perCore returns the megabytes that the group received for each second of the brokers' CPU time.
+func (p *phase) perCore() float64 {
+	return float64(p.Consumed) * recordBytes / 1e6 / p.BrokerCPUSeconds
+}
+
 func (p *phase) String() string {
 	return fmt.Sprintf("%.0f MB/s, backlog %.0f MB/s; p50/p99 in ms: produce %s/%s, end to end %s/%s; "+
-		"disk MB/s: %.0f written, %.0f read; cores: brokers %.2f, clients %.2f",
+		"disk MB/s: %.0f written, %.0f read; cores: brokers %.2f, clients %.2f; MB/s per core %.0f",
 		p.megabytesPerSecond(p.Consumed), p.megabytesPerSecond(p.BacklogRead),
 		short(p.Produce.P50), short(p.Produce.P99), short(p.EndToEnd.P50), short(p.EndToEnd.P99),
 		float64(p.Disk.WrittenBytes)/1e6/p.Seconds, float64(p.Disk.ReadBytes)/1e6/p.Seconds,
-		p.BrokerCPUSeconds/p.Seconds, p.ClientCPUSeconds/p.Seconds)
+		p.BrokerCPUSeconds/p.Seconds, p.ClientCPUSeconds/p.Seconds, p.perCore())
 }
 
 // observation holds all counters at one time.
 type observation struct {
 	clientSample
-	at                   time.Time
-	brokerCPU, clientCPU time.Duration
-	dirtyBytes           int64
-	disk                 diskCounters
+	at                      time.Time
+	brokerCPU, clientCPU    time.Duration
+	brokerBytes, dirtyBytes int64
+	disk                    diskCounters
 }
 
 // phaseRecorder computes a phase from consecutive observations.
@@ -97,6 +104,7 @@ func (r *phaseRecorder) add(now observation) (_ point, completed bool) {
 	p.HeldSeconds = (now.Held - r.start.Held).Seconds()
 	p.BrokerCPUSeconds = (now.brokerCPU - r.start.brokerCPU).Seconds()
 	p.ClientCPUSeconds = (now.clientCPU - r.start.clientCPU).Seconds()
+	p.BrokerBytes = max(p.BrokerBytes, now.brokerBytes)
 	p.DirtyGrowth = now.dirtyBytes - r.start.dirtyBytes
 	p.Disk = now.disk.since(r.start.disk)
 	r.produce.add(now.Produce)

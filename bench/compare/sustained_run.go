@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,14 +16,14 @@ import (
 
 // This file makes one run of the sustained benchmark. The tailing group consumes throughout.
 //
-//	ramp ─▶ peak ─▶ write back, evict ─▶ steady ─▶ catch-up
-//	└ highest rate ┘                     └ a third of Kafka's ┘
+//	ramp ─▶ peak ─▶ quota ─▶ write back, evict ─▶ steady ─▶ catch-up
+//	└──── highest rate ───┘                       └ a third of Kafka's ┘
 
 const (
 	sampleInterval = 200 * time.Millisecond
 	// seriesInterval is the time that each point of a phase's series covers.
 	seriesInterval = 5 * time.Second
-	// leadIn is the unmeasured time at the steady rate.
+	// leadIn is the unmeasured time at the steady rate, and under the CPU quota.
 	leadIn = 2 * time.Second
 	// stepTimeout bounds a group's first fetch, and the wait for the last records.
 	stepTimeout = time.Minute
@@ -62,7 +63,9 @@ func (r *sustainedRun) open(ctx context.Context) error {
 	if err := r.cluster.createTopic(ctx, fmt.Sprint("sustained", r.topics)); err != nil {
 		return err
 	}
-	_, err := r.clients.do("open", r.cluster.nodes[0].Addr, r.cluster.topic, recordBytes, lagLimit, r.producer)
+	c := r.cluster
+	_, err := r.clients.do("open", c.nodes[0].Addr, c.topic, cmp.Or(c.security.file, noFile),
+		recordBytes, lagLimit, c.setup.producers, c.setup.keyed, r.producer)
 	if err != nil {
 		return err
 	}
@@ -79,7 +82,7 @@ func (r *sustainedRun) open(ctx context.Context) error {
 	return r.cluster.disk.settle(ctx)
 }
 
-// atHighestRate runs the ramp and the peak, and counts what they write to the disk.
+// atHighestRate runs the ramp, the peak and the phase with a quota, and counts what they write to the disk.
 func (r *sustainedRun) atHighestRate(ctx context.Context) error {
 	before, err := r.cluster.disk.counters()
 	if err != nil {
@@ -95,6 +98,9 @@ func (r *sustainedRun) atHighestRate(ctx context.Context) error {
 	if r.result.Peak, err = r.measure(ctx, "peak", r.times.peak, r.diskIsFull); err != nil {
 		return err
 	}
+	if err := r.underQuota(ctx); err != nil {
+		return err
+	}
 	last, err := r.drain(ctx)
 	if err != nil {
 		return err
@@ -105,6 +111,21 @@ func (r *sustainedRun) atHighestRate(ctx context.Context) error {
 	r.result.Disk = after.since(before)
 	r.progress("  written back: %s disk bytes per byte, %s writes and %s flushes per MB",
 		short(diskBytes.of(r.result)), short(diskWrites.of(r.result)), short(diskFlushes.of(r.result)))
+	return err
+}
+
+// underQuota measures the highest rate while the brokers' CPU time is the bottleneck. Without a quota, the Java clients
+// take most of a small machine, and hide the difference between the brokers.
+func (r *sustainedRun) underQuota(ctx context.Context) (err error) {
+	quota := r.cluster.quota
+	if quota == "" || r.times.quota == 0 {
+		return nil
+	}
+	defer func() { err = errors.Join(err, quota.limitCores(0)) }()
+	if err := errors.Join(quota.limitCores(r.cluster.setup.cores), retry.Sleep(ctx, leadIn)); err != nil {
+		return err
+	}
+	r.result.Quota, err = r.measure(ctx, "quota", r.times.quota, r.diskIsFull)
 	return err
 }
 
@@ -126,8 +147,8 @@ func (r *sustainedRun) atSteadyRate(ctx context.Context) (err error) {
 	if r.times.steady == 0 && r.times.catchUp == 0 {
 		return nil
 	}
-	if r.times.catchUp > 0 {
-		if _, err := r.backlog.do("mark", r.cluster.nodes[0].Addr, r.cluster.topic); err != nil {
+	if c := r.cluster; r.times.catchUp > 0 {
+		if _, err := r.backlog.do("mark", c.nodes[0].Addr, c.topic, cmp.Or(c.security.file, noFile)); err != nil {
 			return err
 		}
 	}
@@ -241,6 +262,7 @@ func (r *sustainedRun) observe() (o observation, err error) {
 	}
 	o.at = time.Now()
 	o.brokerCPU = r.cluster.cpu()
+	o.brokerBytes = r.cluster.resident()
 	o.clientCPU = r.clients.cpu()
 	if r.catchingUp {
 		backlog, err := r.backlog.do("sample")

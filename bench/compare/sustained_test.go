@@ -60,8 +60,8 @@ func TestDirtyPagesDoNotCountOnTheLimitedDisk(t *testing.T) {
 		dirtyGrowth int64
 		want        float64
 	}{
-		{setup: "bandwidth", dirtyGrowth: 25e6 * recordBytes, want: 125},
-		{setup: "bandwidth", dirtyGrowth: -25e6 * recordBytes, want: 150},
+		{setup: "ext4", dirtyGrowth: 25e6 * recordBytes, want: 125},
+		{setup: "ext4", dirtyGrowth: -25e6 * recordBytes, want: 150},
 		{setup: "one", dirtyGrowth: 25e6 * recordBytes, want: 150},
 	} {
 		r := peakRun(c.setup, rig.Kafka, 150)
@@ -83,7 +83,7 @@ func TestSustainedPage(t *testing.T) {
 	all[3].Steady = &phase{Seconds: 10, Consumed: 9000, EndToEnd: percentiles{P50: 4}}
 	page := sustainedPage(all)
 	for _, want := range []string{
-		"| Result | Ottla (runs: 3) | Apache Kafka (runs: 3) | Ottla / Apache Kafka |\n",
+		"| Result | Ottla (runs: 3) | Apache Kafka (runs: 3) | Ratio, defaults |\n",
 		"keeps up, MB/s | 300 (100 to 400) | 200 (100 to 400) | 1 (0.5 to 3) |\n",
 		"| End-to-end p50 at the steady rate, ms | 4 | – | – |\n",
 		"**Run 1 of Apache Kafka:** the loopback MTU",
@@ -93,8 +93,23 @@ func TestSustainedPage(t *testing.T) {
 			t.Errorf("the page lacks %q:\n%s", want, page)
 		}
 	}
-	if strings.Contains(page, "Backlog") || strings.Contains(page, "Three replicas") {
+	if strings.Contains(page, "Backlog") || strings.Contains(page, "Three nodes") {
 		t.Errorf("the page shows what was not measured:\n%s", page)
+	}
+}
+
+func TestSyncedKafkaIsComparedWithOttlasDefault(t *testing.T) {
+	page := sustainedPage([]runResult{
+		peakRun("one", rig.Kafka, 100), peakRun("one", rig.Ottla, 120),
+		peakRun("one", kafkaSynced, 20), peakRun("one", ottlaUnsynced, 200),
+	})
+	for _, want := range []string{
+		"| Ratio, defaults | Ratio, both sync | Ratio, neither syncs |\n",
+		"keeps up, MB/s | 120 | 20.0 | 200 | 100 | 1.2 | 6 | 2 |\n",
+	} {
+		if !strings.Contains(page, want) {
+			t.Errorf("the page lacks %q:\n%s", want, page)
+		}
 	}
 }
 

@@ -51,11 +51,13 @@ func (t *table) addResults(s scenario, sides []*side) {
 }
 
 var names = map[string]string{
-	rig.Ottla:   "Ottla",
-	rig.Kafka:   "Apache Kafka",
-	rig.OneCore: "Ottla on one core",
-	rig.Before:  "the earlier binary",
-	baseline:    "the baseline",
+	rig.Ottla:     "Ottla",
+	rig.Kafka:     "Apache Kafka",
+	kafkaSynced:   "Apache Kafka with fsync",
+	ottlaUnsynced: "Ottla without fsync",
+	rig.OneCore:   "Ottla on one core",
+	rig.Before:    "the earlier binary",
+	baseline:      "the baseline",
 }
 
 // manyRuns is the number of runs from which a confidence interval replaces the minimum and maximum,

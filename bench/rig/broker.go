@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -66,10 +67,11 @@ func (g *Rig) StartEach(
 	}
 	var all []*Broker
 	for _, n := range cluster {
-		if err := n.Configure(cluster.Membership(n, slices.Concat(defaults, settings(n))...)...); err != nil {
+		properties := slices.Concat(defaults, settings(n))
+		if err := n.Configure(cluster.Membership(n, properties...)...); err != nil {
 			return nil, err
 		}
-		if err := g.prepare(ctx, kind, n); err != nil {
+		if err := g.prepare(ctx, kind, n, properties); err != nil {
 			return nil, err
 		}
 		all = append(all, &Broker{n})
@@ -97,7 +99,7 @@ func (g *Rig) Serve(ctx context.Context, dir string, argv ...string) (*Broker, e
 }
 
 // prepare sets a node's command line. For Apache Kafka, it also formats the log directory if necessary.
-func (g *Rig) prepare(ctx context.Context, kind string, n *process.Node) error {
+func (g *Rig) prepare(ctx context.Context, kind string, n *process.Node, properties []string) error {
 	n.Command = []string{g.Ottla, "serve", n.Properties, "--set", "ottla.http.listener="}
 	switch kind {
 	case OneCore:
@@ -114,6 +116,11 @@ func (g *Rig) prepare(ctx context.Context, kind string, n *process.Node) error {
 	}
 	format := exec.CommandContext(ctx, "java", "-Xmx128m", "-cp", g.Jars, "kafka.tools.StorageTool", "format",
 		"-t", "AAAAAAAAAAAAAAAAAAAAAA", "-c", n.Properties)
+	for _, property := range properties { // Apache Kafka takes its first users from the command that formats it
+		if user, ok := strings.CutPrefix(property, "ottla.initial.users="); ok {
+			format.Args = append(format.Args, "--add-scram", user)
+		}
+	}
 	if text, err := format.CombinedOutput(); err != nil {
 		return fmt.Errorf("formatting the log directory: %w\n%s", err, text)
 	}
