@@ -144,7 +144,7 @@ func (l *Log) publish() (flushed, sync bool) {
 		s.size += size
 		// A leader's new epoch is already in memory (setEpoch), but is checkpointed only with its first batch.
 		if l.epochs.assign(b.LeaderEpoch(), b.BaseOffset()) || l.epochs.beginsAt(b.BaseOffset()) {
-			l.sync.epochs = true
+			l.noteEpochLocked()
 		}
 		records += int64(b.LastOffsetDelta()) + 1
 	}

@@ -1,6 +1,8 @@
 package storage
 
 import (
+	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"time"
@@ -42,12 +44,13 @@ func (l *Log) markSynced(end model.Offset) error {
 	now := l.disk.now()
 	l.mu.Lock()
 	needed := l.journal.needsMark(end, now)
+	previous := l.journal.marked
 	l.mu.Unlock()
 	if !needed {
 		return nil
 	}
 
-	err := createEmpty(l.disk.fs, l.markPath(end))
+	err := l.moveMark(previous, end)
 	// On a full disk, do without the mark. Syncs must keep working there, because the deletions that free space need
 	// them.
 	if isNoSpace(err) {
@@ -73,10 +76,22 @@ func (l *Log) markSynced(end model.Offset) error {
 	l.journal.marked = max(other, end)
 	l.journal.markedAt = now.UnixMilli()
 	l.mu.Unlock()
-	if other == end {
+	if other == end || other == previous { // moveMark has left no file for the previous mark
 		return nil
 	}
 	return l.removeMark(min(other, end))
+}
+
+// moveMark creates the mark for the offset end from the mark for previous, which is 0 if there is none. A follower under
+// load needs two marks a second for each partition, and a rename costs a fraction of a new file. If a concurrent job has
+// already taken the previous mark, moveMark creates a file. It does not sync the directory.
+func (l *Log) moveMark(previous, end model.Offset) error {
+	if previous > 0 {
+		if err := l.disk.fs.Rename(l.markPath(previous), l.markPath(end)); !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	return createEmpty(l.disk.fs, l.markPath(end))
 }
 
 func (l *Log) markPath(end model.Offset) string { return filepath.Join(l.dir, format.SyncedName(end)) }

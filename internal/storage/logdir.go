@@ -110,7 +110,8 @@ type LogDir struct {
 	written map[string][sha256.Size]byte // hash of each checkpoint file, by name; guarded by writing
 
 	extents
-	trash Trash
+	trash  Trash
+	primer primer
 }
 
 // PartitionDir describes a partition directory in a LogDir.
@@ -387,6 +388,9 @@ func (f *LogDir) Open(tp model.TopicPartition, id model.UUID, o LogOptions) (*Lo
 	}
 	// The nil entry reserves the partition while its log is opened without the lock.
 	f.logs[tp] = nil
+	if len(f.logs) == primeFrom { // from here on, a burst of writes opens many segments at once
+		f.disk.scheduler.start(func() { vfs.ExpectDescriptors(f.disk.fs, f.disk.files.max) })
+	}
 	d := f.dirs[tp]
 	o = f.completeOptionsLocked(o, tp, id, d)
 	f.mu.Unlock()
@@ -426,6 +430,9 @@ func (f *LogDir) Open(tp model.TopicPartition, id model.UUID, o LogOptions) (*Lo
 			f.closeUnused(l)
 			return nil, err
 		}
+	}
+	if d == nil && f.disk.journal != nil {
+		f.primer.add(l)
 	}
 	return l, nil
 }

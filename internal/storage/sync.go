@@ -65,6 +65,10 @@ type syncState struct {
 	// their removal, so unlike the flags above, it does not keep writes out of the write-ahead journal.
 	trimmed bool
 
+	// priming means that the next job writes the checkpoint of the first leader epoch ahead of its records. primed means
+	// that a job has taken that work, and that the log has had no record and no other checkpoint since (prime.go).
+	priming, primed bool
+
 	waiters chan struct{} // closed when the current job finishes; nil if there are no waiters
 
 	// stuck is ErrFull while there is no disk space for the leader epoch checkpoint, without which
@@ -140,7 +144,7 @@ func (l *Log) takenLocked() bool { return l.sync.primary && len(l.sync.spares) =
 // segment's data.
 func (l *Log) exclusiveLocked() bool {
 	y := &l.sync
-	if y.epochs || y.trimmed || y.dir || y.fresh || y.full {
+	if y.epochs || y.trimmed || y.dir || y.fresh || y.full || y.priming {
 		return true
 	}
 	n := len(l.segments)
@@ -288,10 +292,11 @@ func (l *Log) takeJob(j *syncJob) bool {
 	}
 
 	// Move the pending metadata work to the job. Changes from now on set the flags again for the next job.
-	y.metadata = y.epochs || y.dir || y.fresh
+	y.metadata = y.epochs || y.dir || y.fresh || y.priming
 	if y.epochs || y.trimmed {
 		j.epochs = append(make([]format.EpochStart, 0, len(l.epochs)), l.epochs.begun(j.end)...)
 	}
+	l.takePrimingLocked(j)
 	j.dir = y.dir || y.fresh
 	j.fresh = y.fresh
 	j.full = y.full

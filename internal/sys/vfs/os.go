@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"math"
 	"os"
 	"path/filepath"
 	"sync"
@@ -60,17 +59,6 @@ func InMemory(fsys FS, path string) bool {
 		}
 		path = filepath.Dir(path)
 	}
-}
-
-// Descriptors returns the process's limit on open file descriptors, which covers both files and
-// connections. It returns 0 if the limit is unknown or if fsys is not the operating system's file
-// system.
-func Descriptors(fsys FS) int {
-	var limit syscall.Rlimit
-	if !isOS(fsys) || syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) != nil {
-		return 0
-	}
-	return int(min(limit.Cur, math.MaxInt32))
 }
 
 // osFile is an open operating system file. The *os.File pins the descriptor while a system call
