@@ -27,7 +27,7 @@ import (
 const kafkaSynced = "kafka-flush"
 
 // durableRows lists workloads with smaller and larger batches than those of the sustained benchmark.
-// The row with the most partitions is last, because its topic is slow to delete.
+// The rows with the most partitions are last, because their topics are slow to delete.
 var durableRows = []scenario{
 	durableRow("1kb-100", "produce, 1 KB batches, 100 partitions", 100, 1, 10),
 	durableRow("64kb-6", "produce, 64 KB batches, 6 partitions", 6, 64<<10, 6),
@@ -44,6 +44,13 @@ var durableRows = []scenario{
 		want: []want{{figure: tail}, {figure: median}, {figure: perRequest}},
 	},
 	durableRow("1kb-1000", "produce, 1 KB batches, 1,000 partitions", 1000, 1, 10),
+	onNewTopics(durableRow("new-300", "produce, 1 KB batches, 300 new partitions", 300, 1, 10)),
+	onNewTopics(durableRow("new-1000", "produce, 1 KB batches, 1,000 new partitions", 1000, 1, 10)),
+}
+
+func onNewTopics(s scenario) scenario {
+	s.newTopics = true
+	return s
 }
 
 func durableRow(name, title string, partitions int32, batch, connections int) scenario {
@@ -213,6 +220,14 @@ func (b *bench) durableRun(ctx context.Context, s scenario, d *durableSide, run 
 	l := s.workload(d.topic)
 	l.Warm = b.runWarmup
 	l.Time = b.time
+	if s.newTopics && run > 0 && d.cluster.Leaders == nil { // the run starts as soon as the partitions answer
+		d.topic = fmt.Sprint(s.name, "-", d.name, "-", run)
+		l.Topic = d.topic
+		l.Warm = 0
+		if err := d.createTopic(ctx, s); err != nil {
+			return err
+		}
+	}
 	switch {
 	case run == 0 && d.name == rig.Kafka && !d.warmed:
 		l.Warm = 0

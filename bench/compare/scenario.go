@@ -19,6 +19,7 @@ type scenario struct {
 	codec      string           // the topic's compression.type; if empty, the producer's codec is kept
 	tls        bool
 	cold       bool // the data is evicted from the page cache while it is read
+	newTopics  bool // each measured run of a durable row has a new topic, and no warm-up
 	want       []want
 }
 

@@ -67,7 +67,8 @@ type osFile struct {
 	f    *os.File
 	fsys *osFS
 	// raw runs a function on the pinned descriptor. It is cached because creating it allocates.
-	raw syscall.RawConn
+	raw     syscall.RawConn
+	locking readLocking
 }
 
 func (o *osFS) Open(name string) (File, error) { return o.OpenFile(name, os.O_RDONLY, 0) }
@@ -133,7 +134,6 @@ func (o *osFS) Space(name string) (total, usable int64, err error) {
 	return total, usable, nil
 }
 
-func (f *osFile) ReadAt(p []byte, off int64) (int, error)  { return f.f.ReadAt(p, off) }
 func (f *osFile) WriteAt(p []byte, off int64) (int, error) { return f.f.WriteAt(p, off) }
 func (f *osFile) Truncate(size int64) error                { return f.f.Truncate(size) }
 func (f *osFile) Close() error                             { return f.f.Close() }

@@ -79,3 +79,8 @@ func space(name string) (total, usable int64, err error) {
 }
 
 func startWriteback(*os.File) {}
+
+// readLocking is empty, because only XFS needs it (read_linux.go).
+type readLocking struct{}
+
+func (f *osFile) ReadAt(p []byte, off int64) (int, error) { return f.f.ReadAt(p, off) }
