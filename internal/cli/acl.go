@@ -155,7 +155,11 @@ func (e *entries) bindings() (out []acl.Binding, err error) {
 		return nil, command.UsageErrorf("--host is empty: expected an address, or * for all hosts")
 	}
 	for _, principal := range e.principals {
-		if _, err := model.ParsePrincipal(principal); err != nil {
+		_, err := model.ParsePrincipal(principal)
+		if err != nil && len(e.principals) > 1 {
+			err = fmt.Errorf(`%w; if the comma is part of a name, write --principal '"User:Doe, Jo"'`, err)
+		}
+		if err != nil {
 			return nil, command.UsageError(err)
 		}
 	}

@@ -45,6 +45,7 @@ func execute(ctx context.Context, h command.Host) error {
 	root.SetErr(h.Err)
 	if cmd, _, err := root.Find(h.Args); err == nil {
 		command.AcceptUnits(cmd)
+		command.AcceptDistinguishedNames(cmd)
 		acceptKafkaFlags(cmd)
 	}
 	cmd, err := root.ExecuteContextC(command.WithDial(ctx, h.Dial))

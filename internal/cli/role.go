@@ -25,7 +25,7 @@ func newRole(h command.Host) *cobra.Command {
 			"which 'ottla acl add' grants. Roles need ottla.acl.groups.enable=true.",
 	})
 	c.AddFlags(cmd)
-	cmd.AddCommand(newRoleAdd(h, c), newRoleList(h, c), newRoleRemove(h, c))
+	cmd.AddCommand(newRoleAdd(h, c), newRoleList(h, c), newRoleRemove(h, c), newRoleDelete(h, c))
 	return cmd
 }
 
@@ -178,11 +178,13 @@ func newRoleList(h command.Host, c *command.Cluster) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				roles := slices.DeleteFunc(admin.RolesIn(all), func(role admin.Role) bool {
-					return len(args) > 0 && role.Name != admin.RoleName(args[0])
-				})
-				if len(args) > 0 && len(roles) == 0 {
-					return fmt.Errorf("role %q has no members and no rights; `ottla role list` shows all", args[0])
+				roles := admin.RolesIn(all)
+				if len(args) > 0 {
+					role, err := admin.FindRole(all, args[0])
+					if err != nil {
+						return err
+					}
+					roles = []admin.Role{role}
 				}
 				var items []roleListed
 				for _, role := range roles {

@@ -87,4 +87,8 @@ func TestRolesAndTheAccessCheck(t *testing.T) {
 		t.Error("the filter does not keep the role")
 	}
 	s.Get(found.Find(`href="(/security/roles/remove[^"]+)"`)[0]).Confirm("").Has("Removed User:u6")
+
+	deletion := list.Find(`href="(/security/roles/delete[^"]+)"`)[0]
+	s.Get(deletion).Has("5 assigned members").Confirm("").Has("Deleted role", "No roles")
+	s.Get(deletion).Has("has no members and no rights")
 }

@@ -45,7 +45,8 @@ func rightsOf(cmd *cobra.Command) []right {
 		"cluster restart-check", "cluster voter list", "standby status", "role list":
 		return []right{onCluster("describe"), OnTopics("describe,describe-configs", nil)}
 	case "acl add", "acl remove", "app create", "user create", "user delete", "broker unregister", "cluster elect",
-		"cluster feature set", "cluster voter add", "cluster voter remove", "role add", "role remove":
+		"cluster feature set", "cluster voter add", "cluster voter remove", "role add", "role remove",
+		"role delete":
 		return []right{onCluster("alter")}
 	case "cluster add", "cluster drain", "cluster rebalance", "cluster reassign":
 		return []right{onCluster("alter,alter-configs")}

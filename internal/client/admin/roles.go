@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/internal/security/acl"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 // A Role is a group of users. It is not stored by itself: it exists while an ACL gives it a right or a member.
@@ -38,6 +39,30 @@ func RolesIn(bindings []acl.Binding) (roles []Role) {
 		roles = append(roles, role)
 	}
 	return roles
+}
+
+// FindRole returns a role that some ACLs define. It takes the name as RoleName does.
+func FindRole(bindings []acl.Binding, name string) (Role, error) {
+	for _, role := range RolesIn(bindings) {
+		if role.Name == RoleName(name) {
+			return role, nil
+		}
+	}
+	return Role{}, fmt.Errorf("role %q has no members and no rights; `ottla role list` shows all", name)
+}
+
+// ACLs returns the memberships and the rights of the role.
+func (r Role) ACLs() (all []acl.Binding) {
+	for _, member := range r.Members {
+		all = append(all, acl.Membership(member, r.Name))
+	}
+	return append(all, r.Rights...)
+}
+
+// DeletionWarning says what is lost with the role.
+func (r Role) DeletionWarning() string {
+	return fmt.Sprintf("role %s has %s and %s; users whose OAuth tokens name the role lose its rights too", r.Name,
+		human.Count(len(r.Members), "assigned member", "assigned members"), human.Count(len(r.Rights), "ACL", "ACLs"))
 }
 
 // RoleName returns the name of a role that a user has written as eng or as Group:eng.

@@ -136,6 +136,13 @@ func listRoles(r *web.Request) (*ui.Page, error) {
 						Href:     "/new/acl?principal=" + principal,
 						Disabled: denied,
 					},
+					ui.Button{
+						Label:    "Delete",
+						Small:    true,
+						Danger:   true,
+						Href:     rolesPath + "/delete?role=" + principal,
+						Disabled: denied,
+					},
 				)
 			}},
 		},
@@ -227,6 +234,38 @@ func planRemoveMember(r *web.Request) (*web.Plan, error) {
 			_, err := r.Admin.DeleteACLs(r.Ctx, []acl.Binding{b})
 			if err == nil {
 				settleACL(r, b, false)
+			}
+			return err
+		},
+	}, nil
+}
+
+func planDeleteRole(r *web.Request) (*web.Plan, error) {
+	all, err := r.Admin.ListACLs(r.Ctx)
+	if err != nil {
+		return nil, err
+	}
+	role, err := admin.FindRole(all, r.Value("role"))
+	if err != nil {
+		return nil, web.Errorf(http.StatusNotFound, "%w", err)
+	}
+	gone := role.ACLs()
+	return &web.Plan{
+		Title:   "Delete role " + role.Name,
+		Crumbs:  roleCrumbs(),
+		Button:  "Delete role",
+		Danger:  true,
+		Command: r.CommandOn("role delete", []string{role.Name}),
+		Done:    "Deleted role " + role.Name + ".",
+		Preview: []ui.Node{
+			roleWarning(role.DeletionWarning()),
+			findingNotices(r, aclcheck.Change{Removed: gone}),
+			ui.Facts("Rights of the role", rightsOf(role)),
+		},
+		Apply: func() error {
+			_, err := r.Admin.DeleteACLs(r.Ctx, gone)
+			if err == nil {
+				settleACL(r, gone[len(gone)-1], false)
 			}
 			return err
 		},

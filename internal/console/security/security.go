@@ -42,6 +42,7 @@ func Section() web.Section {
 		m.Page("GET "+membersPath, listMembers)
 		m.Change("/new/member", web.Change{Form: memberForm, Plan: planAddMember})
 		m.Change(rolesPath+"/remove", web.Change{Plan: planRemoveMember})
+		m.Change(rolesPath+"/delete", web.Change{Plan: planDeleteRole})
 		m.Page("GET "+checkPath, checkAccess)
 		m.Page("GET "+quotasPath, listQuotas)
 		m.Change("/new/quota", web.Change{Form: quotaForm, Plan: planSetQuota})

@@ -106,7 +106,7 @@ func otherCommands() map[string]string {
 			cluster elect, cluster feature set, cluster reassign, cluster rebalance, cluster voter add,
 			cluster voter remove, config delete, config set, connect create, connect delete, connect move,
 			connect pause, connect restart, connect resume, connect snapshot, connect stop, connect verify,
-			group delete, group delete-offsets, produce, role add, role remove,
+			group delete, group delete-offsets, produce, role add, role delete, role remove,
 			quota remove, quota set, schema delete, schema register, token create, token expire, token renew,
 			topic accept-loss, topic add-partitions, topic alter, topic create, topic delete, topic delete-records,
 			topic table, topic undelete, txn abort, user create, user delete, cluster end-rehearsal,
