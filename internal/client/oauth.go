@@ -25,10 +25,24 @@ import (
 // tokenTimeout bounds one request to the token endpoint.
 const tokenTimeout = 10 * time.Second
 
-// oauthBearer returns the OAUTHBEARER mechanism. The token is read from a file, or requested with
+// A TokenSource returns the current OAuth token of a client.
+type TokenSource func() (string, error)
+
+func oauthBearer(props map[string]string, fs vfs.FS) (sasl.Mechanism, error) {
+	current, err := Tokens(props, fs)
+	if err != nil {
+		return nil, err
+	}
+	return TokenMechanism(func(context.Context) (oauth.Auth, error) {
+		token, err := current()
+		return oauth.Auth{Token: token}, err
+	}), nil
+}
+
+// Tokens returns the tokens of a client with OAUTHBEARER. A token is read from a file, or requested with
 // the client credentials grant (RFC 6749, section 4.4). The client ID, secret and scope are
 // properties since Apache Kafka 4.1 (KIP-1139), and JAAS options in earlier versions.
-func oauthBearer(props map[string]string, fs vfs.FS) (sasl.Mechanism, error) {
+func Tokens(props map[string]string, fs vfs.FS) (TokenSource, error) {
 	const property = "sasl.oauthbearer.token.endpoint.url"
 	endpoint, err := url.Parse(props[property])
 	if err != nil || endpoint.Scheme != "file" && endpoint.Scheme != "https" && endpoint.Scheme != "http" ||
@@ -37,14 +51,14 @@ func oauthBearer(props map[string]string, fs vfs.FS) (sasl.Mechanism, error) {
 			property)
 	}
 	if endpoint.Scheme == "file" {
-		return TokenMechanism(func(context.Context) (oauth.Auth, error) {
+		return func() (string, error) {
 			// The file is read each time, because it is replaced before the token expires.
 			text, err := vfs.ReadFile(fs, filepath.FromSlash(endpoint.Path), config.MaxFile)
 			if err == nil {
 				text, err = textfile.Decode(text)
 			}
-			return oauth.Auth{Token: strings.TrimSpace(string(text))}, err
-		}), nil
+			return strings.TrimSpace(string(text)), err
+		}, nil
 	}
 	options := map[string]string{}
 	if text := props["sasl.jaas.config"]; text != "" {
@@ -72,13 +86,13 @@ func oauthBearer(props map[string]string, fs vfs.FS) (sasl.Mechanism, error) {
 	transport := httptransport.New(httptransport.Options{Proxy: httptransport.FromEnvironment, TLS: trust})
 	client := httptransport.NewClient(transport, tokenTimeout, httptransport.AllRedirects)
 	tokens := credentials.TokenSource(context.WithValue(context.Background(), oauth2.HTTPClient, client))
-	return TokenMechanism(func(context.Context) (oauth.Auth, error) {
+	return func() (string, error) {
 		token, err := tokens.Token()
 		if err != nil {
-			return oauth.Auth{}, fmt.Errorf("cannot obtain a token from %s: %v", endpoint.Redacted(), err) //nolint:errorlint // must not pass for a network error of the cluster
+			return "", fmt.Errorf("cannot obtain a token from %s: %v", endpoint.Redacted(), err) //nolint:errorlint // must not pass for a network error of the cluster
 		}
-		return oauth.Auth{Token: token.AccessToken}, nil
-	}), nil
+		return token.AccessToken, nil
+	}, nil
 }
 
 // tokenMechanism is franz-go's OAUTHBEARER mechanism, except that it reports the reason that a

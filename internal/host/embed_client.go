@@ -67,7 +67,7 @@ func (k Kind) embeddedProperties(n local.Node) (Properties, error) {
 		if err := k.checkPrincipal(s, protocol, kafka); err != nil {
 			return nil, err
 		}
-		if err := k.requirePasswords(n, protocol, props); err != nil && !k.metricsOnly {
+		if err := k.requireLogin(n, protocol, props); err != nil && !k.metricsOnly {
 			return nil, err
 		}
 		k.keepHTTPS(n, protocol, props)
@@ -110,8 +110,14 @@ func (k Kind) checkPrincipal(s *config.Config, protocol string, kafka Properties
 	return nil
 }
 
-// requirePasswords turns authentication on in props, and points it at a SASL listener of the node.
-func (k Kind) requirePasswords(n local.Node, protocol string, props Properties) error {
+// requireLogin turns authentication on in props, and points it at a SASL listener of the node.
+func (k Kind) requireLogin(n local.Node, protocol string, props Properties) error {
+	l, mechanisms, _ := loginListener(n, protocol)
+	return k.requireLoginOn(n, l, mechanisms, props)
+}
+
+// requireLoginOn is requireLogin for a listener and its mechanisms for passwords, of which it may have none.
+func (k Kind) requireLoginOn(n local.Node, l config.Listener, mechanisms []string, props Properties) error {
 	key := k.prefix() + "authentication"
 	if method := props[key]; method != "" && !strings.EqualFold(method, "basic") {
 		return fmt.Errorf("%s must be basic, because the node requires authentication", key)
@@ -120,8 +126,10 @@ func (k Kind) requirePasswords(n local.Node, protocol string, props Properties) 
 	if props[key+".bootstrap.servers"] != "" {
 		return nil
 	}
-	l, mechanisms, ok := passwordListener(n, protocol)
-	if !ok {
+	if _, takesTokens := tokenListener(n); takesTokens {
+		mechanisms = append(mechanisms, config.OAuthBearer)
+	}
+	if len(mechanisms) == 0 {
 		return errors.New(
 			"the node requires authentication, so REST requests need passwords, but no listener accepts them: " +
 				"add a SASL listener with SCRAM or PLAIN")
@@ -130,6 +138,15 @@ func (k Kind) requirePasswords(n local.Node, protocol string, props Properties) 
 	props[key+".security.protocol"] = l.Protocol
 	props[key+".sasl.mechanisms"] = cmp.Or(props[key+".sasl.mechanisms"], strings.Join(mechanisms, ","))
 	return nil
+}
+
+// loginListener is passwordListener, but falls back to a listener that takes only tokens.
+func loginListener(n local.Node, protocol string) (_ config.Listener, mechanisms []string, found bool) {
+	if l, mechanisms, found := passwordListener(n, protocol); found {
+		return l, mechanisms, true
+	}
+	l, found := tokenListener(n)
+	return l, nil, found
 }
 
 // passwordListener returns a listener that takes passwords, preferably with the given protocol, and its mechanisms.

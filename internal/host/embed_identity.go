@@ -60,24 +60,29 @@ func (k Kind) connectByDefault(n local.Node, props Properties) (viaNode bool, _ 
 	return false, nil
 }
 
-// connectViaNode also decides how callers log in: with passwords if a listener takes them, or else with certificates.
+// connectViaNode also prepares the logins of callers.
 func (k Kind) connectViaNode(n local.Node, props Properties) error {
 	props[k.ClientPrefix+viaNodeKey] = "true"
 	props[k.ClientPrefix+"bootstrap.servers"] = n.InterBrokerAddress()
-	passwords, _, takesPasswords := passwordListener(n, "")
+	passwords, mechanisms, takesPasswords := passwordListener(n, "")
 	// A password alone must not be enough where the brokers also require a certificate.
 	if takesPasswords && clientAuth(n, passwords) != tls.RequireAndVerifyClientCert {
 		k.trust(n, passwords, props)
-		k.offerHTTPS(n, passwords, "none", props)
-		return k.requirePasswords(n, "", props)
+		k.offerHTTPSForLogins(n, passwords, props)
+		return k.requireLoginOn(n, passwords, mechanisms, props)
 	}
 	certificates, readsCertificates := certificateListener(n)
+	tokens, takesTokens := tokenListener(n)
 	switch {
+	case takesTokens && !readsCertificates:
+		k.trust(n, tokens, props)
+		k.offerHTTPS(n, tokens, "none", props)
+		return k.requireLoginOn(n, tokens, nil, props)
 	case k.metricsOnly:
 	case !readsCertificates:
-		return fmt.Errorf("the node requires authentication, but no listener accepts a password or a certificate "+
-			"alone, so the service cannot know its callers: add a SASL listener with SCRAM or PLAIN, or give the "+
-			"service a principal of its own in %s", k.file)
+		return fmt.Errorf("the node requires authentication, but no listener accepts a password, a token or a "+
+			"certificate alone, so the service cannot know its callers: add a SASL listener with SCRAM or PLAIN, or "+
+			"give the service a principal of its own in %s", k.file)
 	default:
 		k.offerHTTPS(n, certificates, "requested", props) // probes have no certificate
 	}
@@ -117,38 +122,58 @@ func (k Kind) trust(n local.Node, l config.Listener, props Properties) {
 	}
 }
 
-// keepHTTPS is offerHTTPS for a service with credentials, whose callers log in with passwords. The nodes of `ottla init`
-// serve HTTPS with their own certificate, and a file that only adds credentials must not turn the service off. If the
-// file or the broker asks for client certificates, the file must name its own stores, so that no check is lost.
+// keepHTTPS is offerHTTPS for a service with credentials, whose callers log in. The nodes of `ottla init` serve HTTPS
+// with their own certificate, and a file that only adds credentials must not turn the service off. If the file or the
+// broker asks for client certificates, the file must name its own stores, so that no check is lost.
 func (k Kind) keepHTTPS(n local.Node, protocol string, props Properties) {
-	passwords, _, takesPasswords := passwordListener(n, protocol)
-	if !takesPasswords || !strings.Contains(props["listeners"], "https:") {
+	logins, _, takesLogins := loginListener(n, protocol)
+	if !takesLogins || !strings.Contains(props["listeners"], "https:") {
 		return
 	}
 	asksForCertificates := props["ssl.client.auth"] != "" || props["ssl.client.authentication"] != ""
-	if !asksForCertificates && clientAuth(n, passwords) != tls.RequireAndVerifyClientCert {
-		k.offerHTTPS(n, passwords, "none", props)
+	if !asksForCertificates && clientAuth(n, logins) != tls.RequireAndVerifyClientCert {
+		k.offerHTTPSForLogins(n, logins, props)
 	}
+}
+
+// offerHTTPSForLogins is offerHTTPS for the SASL listener on which callers log in. If users can also log in to the
+// node with a certificate, the service asks for one, and trusts the CAs of the listener that takes certificates.
+func (k Kind) offerHTTPSForLogins(n local.Node, logins config.Listener, props Properties) {
+	certificates := certificateListenersForUsers(n)
+	if len(certificates) == 0 || k.metricsOnly || hasOwnHTTPS(props) {
+		k.offerHTTPS(n, logins, "none", props)
+		return
+	}
+	k.offerHTTPS(n, logins, "requested", props)
+	k.offerHTTPS(n, certificates[0], "requested", props) // has an effect only if the SASL listener lacks TLS
+	maps.DeleteFunc(props, func(name, _ string) bool { return strings.HasPrefix(name, httpsPrefix+"ssl.truststore.") })
+	for name, value := range listenerSSL(n, certificates[0], "ssl.truststore.") {
+		props[httpsPrefix+name] = value
+	}
+}
+
+const httpsPrefix = "listeners.https."
+
+func hasOwnHTTPS(props Properties) bool {
+	return len(props.Under(httpsPrefix)) > 0 || len(props.Under("ssl.keystore.")) > 0
 }
 
 // offerHTTPS gives the service's https listeners the stores of a broker listener, unless they have their own.
 func (k Kind) offerHTTPS(n local.Node, l config.Listener, clientAuth string, props Properties) {
-	const prefix = "listeners.https."
 	stores := listenerSSL(n, l, "ssl.keystore.", "ssl.key.password", "ssl.truststore.")
-	hasOwn := len(props.Under(prefix)) > 0 || len(props.Under("ssl.keystore.")) > 0
-	if k.metricsOnly || hasOwn || len(stores) == 0 {
+	if k.metricsOnly || hasOwnHTTPS(props) || len(stores) == 0 {
 		return
 	}
 	for name, value := range stores {
-		props[prefix+name] = value
+		props[httpsPrefix+name] = value
 	}
-	props[prefix+"ssl.client.auth"] = clientAuth
+	props[httpsPrefix+"ssl.client.auth"] = clientAuth
 }
 
-// knowsCallersByCertificate reports whether a service that connects as its node takes no passwords.
+// knowsCallersByCertificate reports whether a service that connects as its node takes certificates and no passwords.
 func (k Kind) knowsCallersByCertificate(props Properties, n *local.Node) bool {
-	takesPasswords := strings.EqualFold(props[k.prefix()+"authentication"], "basic")
-	return isViaNode(n, props.Under(k.ClientPrefix)) && !k.metricsOnly && !takesPasswords
+	requiresLogin := strings.EqualFold(props[k.prefix()+"authentication"], "basic")
+	return isViaNode(n, props.Under(k.ClientPrefix)) && !k.metricsOnly && !requiresLogin
 }
 
 // withHTTPS returns a starter for which an address without a scheme in the property key means https.
@@ -170,32 +195,21 @@ func defaultToHTTPS(addresses []string) string {
 	return strings.Join(addresses, ",")
 }
 
-// certificateRights returns the rights of a caller of a service that knows its callers by certificate. It is decided
-// for each request, because ssl.client.auth is dynamic.
-func (n localACLs) certificateRights(_ context.Context, by httpauth.Caller, topics []string) (httpauth.Rights, error) {
-	who := n.principal(by)
-	if who == model.Anonymous() && RestrictionOf(&n.Node, nil) == byListener {
-		return httpauth.Rights{Anonymous: true}, nil // whatever its ACLs are, the brokers would not admit it
-	}
-	return n.rights(who, by, topics), nil
-}
-
 // withSender tells next who has sent each request. The listener must have authenticated the request.
-func (k Kind) withSender(props Properties, n *local.Node, next http.Handler) http.Handler {
+func (k Kind) withSender(props Properties, n *local.Node, users *httpauth.Users, next http.Handler) http.Handler {
 	if !isViaNode(n, props.Under(k.ClientPrefix)) {
 		return next
 	}
-	byCertificate := k.knowsCallersByCertificate(props, n)
+	certificates := k.certificateListeners(props, n)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		by := httpauth.GuestOf(r)
+		by := users.CallerOf(r)
 		sender := httpauth.Actor{Address: by.Address}
-		user, _, hasPassword := r.BasicAuth()
 		switch {
 		case k.need(r).Level == httpauth.Public: // the listener has checked nothing
-		case byCertificate:
-			sender.Principal = localACLs{*n}.principal(by)
-		case hasPassword:
-			sender.Principal = model.Principal{Type: model.UserPrincipal, Name: user}
+		case by.User != "":
+			sender.Principal = model.Principal{Type: model.UserPrincipal, Name: by.User}
+		case by.IsGuest() && len(certificates) > 0:
+			sender.Principal = localACLs{*n}.principalOn(certificates, by)
 		}
 		if sender.Principal != (model.Principal{}) {
 			r = r.WithContext(httpauth.WithActor(r.Context(), sender))

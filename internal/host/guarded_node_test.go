@@ -70,6 +70,7 @@ func securities() map[string]security {
 	closed := outcomes{rejects, rejects, rejects}
 	withoutPasswords := outcomes{rejects, notStart, rejects}
 	onlyConsole := outcomes{notStart, notStart, rejects}
+	withoutREST := outcomes{notStart, rejects, rejects}
 	ssl := []string{"SSL"}
 	mixed := []string{"SASL_PLAINTEXT", "PLAINTEXT"}
 	return map[string]security{
@@ -77,24 +78,24 @@ func securities() map[string]security {
 		"PLAINTEXT with ACLs":     {[]string{"PLAINTEXT"}, everyone, nil, outcomes{serves, serves, rejects}, open},
 		"SSL":                     {ssl, nil, nil, open, open},
 		"SSL requested":           {ssl, requested, certificate, open, outcomes{serves, notStart, rejects}},
-		"SSL requested with ACLs": {ssl, merged(requested, acls), certificate, withoutPasswords, withoutPasswords},
+		"SSL requested with ACLs": {ssl, merged(requested, acls), certificate, closed, withoutPasswords},
 		"SSL requested on one listener": {
 			[]string{"SSL", "PLAINTEXT"},
 			merged(acls, Properties{"listener.name.l0.ssl.client.auth": "requested"}),
-			certificate, withoutPasswords, withoutPasswords,
+			certificate, closed, withoutPasswords,
 		},
 		"SSL requested with method NONE": {
 			ssl, merged(requested, acls), merged(certificate, Properties{"authentication.method": "NONE"}),
-			withoutPasswords, withoutPasswords,
+			closed, withoutPasswords,
 		},
 		"SSL requested with everyone allowed": {
 			ssl, merged(requested, everyone), certificate,
-			outcomes{serves, notStart, rejects},
+			outcomes{serves, rejects, rejects},
 			outcomes{serves, notStart, rejects},
 		},
-		"SSL required": {ssl, required, certificate, onlyConsole, withoutPasswords},
+		"SSL required": {ssl, required, certificate, withoutREST, withoutPasswords},
 		"SSL required on one listener": {
-			ssl, Properties{"listener.name.l0.ssl.client.auth": "required"}, certificate, onlyConsole, withoutPasswords,
+			ssl, Properties{"listener.name.l0.ssl.client.auth": "required"}, certificate, withoutREST, withoutPasswords,
 		},
 		"PLAIN": {
 			[]string{"SASL_SSL"},
@@ -133,7 +134,7 @@ func securities() map[string]security {
 				"ottla.console.oidc.client.id":       "console",
 			}),
 			Properties{"sasl.mechanism": "OAUTHBEARER", "sasl.oauthbearer.token.endpoint.url": "file://DIR/token"},
-			outcomes{notStart, rejects, rejects},
+			closed,
 			closed,
 		},
 		"GSSAPI": {
@@ -148,7 +149,7 @@ func securities() map[string]security {
 				"sasl.kerberos.service.name": "kafka",
 				"sasl.jaas.config":           kerberosModule + `principal="service@HOME";`,
 			},
-			outcomes{notStart, rejects, rejects},
+			withoutREST,
 			closed,
 		},
 	}

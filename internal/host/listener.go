@@ -89,7 +89,7 @@ func (k Kind) listenerConfig(props Properties, l Launch) (cfg httpauth.Config, _
 	cfg = httpauth.Config{
 		Prefix: k.prefix(), Risk: k.risk, FS: vfs.OS(), Users: users, Need: k.need, Log: l.Log,
 		Notice:    k.notice(props, l.node, users),
-		Listeners: props.List("listeners"), SSL: props.Under("listeners.https."),
+		Listeners: props.List("listeners"), SSL: httpsProperties(props),
 		Hosts:   append(props.List(k.prefix()+"allowed.hosts"), props[k.advertisedKey], machine),
 		Origins: props.List("access.control.allow.origin"), Methods: props.List("access.control.allow.methods"),
 	}
@@ -102,13 +102,6 @@ func (k Kind) listenerConfig(props Properties, l Launch) (cfg httpauth.Config, _
 			net.JoinHostPort(cmp.Or(props[k.hostKey], "127.0.0.1"), cmp.Or(props[k.portKey], k.port)),
 		}
 	}
-	if len(cfg.SSL) == 0 { // as in Kafka Connect
-		cfg.SSL = props.Under("")
-	}
-	if auth := cmp.Or(cfg.SSL["ssl.client.authentication"], cfg.SSL["ssl.client.auth"]); auth != "" { // Confluent has both names
-		auth = strings.ToLower(auth)
-		cfg.SSL["ssl.client.auth"] = cmp.Or(map[string]string{"true": "required", "false": "none"}[auth], auth)
-	}
 	if len(cfg.Methods) == 0 {
 		cfg.Methods = []string{http.MethodGet, http.MethodPost, http.MethodHead}
 	}
@@ -120,6 +113,19 @@ func (k Kind) listenerConfig(props Properties, l Launch) (cfg httpauth.Config, _
 		return l.watch(socket, node.Watch{Name: name, Certificates: certificates, Usage: conns.Usage, Evicts: true})
 	}
 	return cfg, nil
+}
+
+// httpsProperties returns the ssl.* properties of a service's https listeners.
+func httpsProperties(props Properties) Properties {
+	ssl := props.Under(httpsPrefix)
+	if len(ssl) == 0 { // as in Kafka Connect
+		ssl = props.Under("")
+	}
+	if auth := cmp.Or(ssl["ssl.client.authentication"], ssl["ssl.client.auth"]); auth != "" { // Confluent has both names
+		auth = strings.ToLower(auth)
+		ssl["ssl.client.auth"] = cmp.Or(map[string]string{"true": "required", "false": "none"}[auth], auth)
+	}
+	return ssl
 }
 
 // watch adds a listener to the health of the node, if there is one. The server must accept from the result.
@@ -136,7 +142,7 @@ func (k Kind) notice(props Properties, n *local.Node, users *httpauth.Users) str
 	switch {
 	case k.actsAsCaller:
 		return ""
-	case k.metricsOnly, users.TakesPasswords(), RestrictionOf(n, props.Under(k.ClientPrefix)) < byCredentials:
+	case k.metricsOnly, users.TakesLogins(), RestrictionOf(n, props.Under(k.ClientPrefix)) < byCredentials:
 		return ""
 	case k.knowsCallersByCertificate(props, n):
 		return ""
@@ -167,8 +173,8 @@ func (k Kind) cacheTime(props Properties) (time.Duration, error) {
 	return time.Duration(millis) * time.Millisecond, nil
 }
 
-// usersConfig returns where and how the service's users log in to the cluster.
-func (k Kind) usersConfig(props Properties) (cfg httpauth.UsersConfig, err error) {
+// usersConfig returns where and how the service's users log in to the cluster. n is nil outside a node.
+func (k Kind) usersConfig(props Properties, n *local.Node) (cfg httpauth.UsersConfig, err error) {
 	own := props.Under(k.prefix() + "authentication.")
 	kafka := props.Under(k.ClientPrefix)
 	protocol := k.passwordProtocol(props)
@@ -179,9 +185,9 @@ func (k Kind) usersConfig(props Properties) (cfg httpauth.UsersConfig, err error
 	}
 	cfg = httpauth.UsersConfig{
 		Servers:    client.Servers(cmp.Or(own["bootstrap.servers"], kafka["bootstrap.servers"])),
-		Mechanisms: own.List("sasl.mechanisms"),
+		Mechanisms: slices.DeleteFunc(own.List("sasl.mechanisms"), isTokenMechanism),
 	}
-	if len(cfg.Mechanisms) == 0 {
+	if len(own.List("sasl.mechanisms")) == 0 {
 		cfg.Mechanisms = []string{config.ScramSHA256, config.ScramSHA512}
 		if strings.EqualFold(kafka["sasl.mechanism"], config.Plain) { // otherwise never, because it reveals the password
 			cfg.Mechanisms = slices.Insert(cfg.Mechanisms, 0, config.Plain)
@@ -192,5 +198,6 @@ func (k Kind) usersConfig(props Properties) (cfg httpauth.UsersConfig, err error
 	}
 	kafka["security.protocol"] = strings.TrimPrefix(protocol, "SASL_") // the transport, without the service's own credentials
 	cfg.Options, err = client.Options(kafka, vfs.OS())
+	cfg.Tokens = k.tokens(props, n, cfg)
 	return cfg, err
 }

@@ -156,7 +156,7 @@ func (k Kind) users(props Properties, n *local.Node) (*httpauth.Users, error) {
 	cfg := httpauth.UsersConfig{CacheTime: defaultCacheTime}
 	var err error
 	if method == "basic" || config.UsesSASL(k.passwordProtocol(props)) {
-		if cfg, err = k.usersConfig(props); err != nil {
+		if cfg, err = k.usersConfig(props, n); err != nil {
 			return nil, err
 		}
 	}
@@ -173,7 +173,10 @@ func (k Kind) users(props Properties, n *local.Node) (*httpauth.Users, error) {
 		if method == "basic" {
 			return nil, errors.New("no listener of the node accepts a password alone; use client certificates")
 		}
-		cfg.Guest = localACLs{*n}.certificateRights
+		cfg.Guest = localACLs{*n}.certificateRights(k.certificateListeners(props, n))
+		cfg.Tokens = k.nodeTokens(props, *n)
+	case len(k.certificateListeners(props, n)) > 0:
+		cfg.Guest = localACLs{*n}.certificateRights(k.certificateListeners(props, n))
 	case method == "basic", limit == byListener:
 	case hasLocalACLs:
 		cfg.Guest = localACLs{*n}.guestOf(kafka)
@@ -188,24 +191,24 @@ func (k Kind) users(props Properties, n *local.Node) (*httpauth.Users, error) {
 // localACLs takes the rights of callers from the node's own authorizer, which can apply them to any address.
 type localACLs struct{ local.Node }
 
-func (n localACLs) rights(who model.Principal, by httpauth.Caller, topics []string) httpauth.Rights {
+func (n localACLs) rights(who model.Principal, by httpauth.Caller, topics []string, groups ...string) httpauth.Rights {
 	rights := httpauth.Rights{
-		Cluster:   n.Running.AuthorizedOperations(who, by.Address, acl.Cluster, acl.ClusterName),
+		Cluster:   n.Running.AuthorizedOperations(who, by.Address, acl.Cluster, acl.ClusterName, groups...),
 		Topics:    map[string]int32{},
 		Anonymous: who == model.Anonymous(),
 	}
 	for _, topic := range topics {
-		rights.Topics[topic] = n.Running.AuthorizedOperations(who, by.Address, acl.Topic, topic)
+		rights.Topics[topic] = n.Running.AuthorizedOperations(who, by.Address, acl.Topic, topic, groups...)
 	}
 	return rights
 }
 
-func (n localACLs) byHost(by httpauth.Caller, topics []string) (_ httpauth.Rights, ok bool) {
+func (n localACLs) byHost(by httpauth.Caller, topics []string, groups ...string) (_ httpauth.Rights, ok bool) {
 	who := model.Principal{Type: model.UserPrincipal, Name: by.User}
-	if !n.Running.HasHostACLs(who) {
+	if !n.Running.HasHostACLs(who, groups...) {
 		return httpauth.Rights{}, false
 	}
-	return n.rights(who, by, topics), true
+	return n.rights(who, by, topics, groups...), true
 }
 
 // guestOf returns the rights of the guests of a service. One that the brokers cannot tell from the service may do

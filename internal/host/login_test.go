@@ -31,7 +31,8 @@ func checkSQL(t *testing.T, want outcome, servers []*Server, err error) {
 		return
 	}
 	_, err = logInSQL(t, servers[0].postgres.server.Addr().String(), "service", "", "require")
-	if want == serves && err != nil || want == rejects && sqlstate.Of(err) != sqlstate.InvalidPassword {
+	isRejected := sqlstate.Of(err) == sqlstate.InvalidPassword || sqlstate.Of(err) == sqlstate.InvalidAuthorization
+	if want == serves && err != nil || want == rejects && !isRejected {
 		t.Errorf("the PostgreSQL listener: want that it %s, but the error is %v", want, err)
 	}
 }

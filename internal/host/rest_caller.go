@@ -12,7 +12,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/golang-jwt/jwt/v5"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/httpauth"
@@ -42,6 +41,7 @@ type restUser struct {
 	principal model.Principal
 	groups    []string  // from its token
 	mechanism string    // that has accepted its password; "" for other credentials
+	expires   time.Time // of its token; zero for other credentials
 	options   []kgo.Opt // connect with its own credentials; nil for a certificate
 }
 
@@ -54,18 +54,26 @@ func (c *restCallers) identify(r *http.Request) (restproxy.Caller, error) {
 	return c.callerOf(r, user)
 }
 
-// identifyUntilRevoked is identify for the start of a request. For a GET request, it calls end if the user is deleted
-// meanwhile, because a poll that waits has no recheckedBody.
-func (c *restCallers) identifyUntilRevoked(r *http.Request, end func()) (restproxy.Caller, error) {
+// identifyUntilEnd is identify for the start of a request. It calls end with the response if the user is deleted or the
+// token expires meanwhile, because a poll or a stream that waits would not notice.
+func (c *restCallers) identifyUntilEnd(r *http.Request, end context.CancelCauseFunc) (restproxy.Caller, error) {
 	sessions := c.node.Running.Sessions()
 	mark := sessions.Mark()
 	user, err := c.authenticate(r, httpauth.GuestOf(r))
 	if err != nil {
 		return restproxy.Caller{}, err
 	}
-	if user.mechanism != "" && r.Method == http.MethodGet {
-		remove := sessions.Add(mark, revoke.Session{User: user.principal.Name, Mechanism: user.mechanism, End: end})
+	// Other requests are short, and are not worth the lock of the sessions.
+	waits := r.Method == http.MethodGet || r.ContentLength < 0
+	switch {
+	case waits && user.mechanism != "":
+		revoked := func() { end(unauthenticated("authentication failed: the user's credentials were revoked")) }
+		remove := sessions.Add(mark, revoke.Session{User: user.principal.Name, Mechanism: user.mechanism, End: revoked})
 		context.AfterFunc(r.Context(), remove)
+	case !user.expires.IsZero():
+		expired := func() { end(unauthenticated("authentication failed: " + httpauth.ErrExpired.Error())) }
+		timer := time.AfterFunc(time.Until(user.expires), expired)
+		context.AfterFunc(r.Context(), func() { timer.Stop() })
 	}
 	return c.callerOf(r, user)
 }
@@ -103,9 +111,8 @@ func (c *restCallers) authenticate(r *http.Request, by httpauth.Caller) (restUse
 	if name, password, ok := r.BasicAuth(); ok && c.passwords != nil {
 		return c.byPassword(r.Context(), by, name, password)
 	}
-	scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
-	if strings.EqualFold(scheme, "Bearer") && c.tokens != nil {
-		return c.byToken(r.Context(), by, strings.TrimSpace(token))
+	if token := httpauth.BearerOf(r); token != "" && c.tokens != nil {
+		return c.byToken(r.Context(), by, token)
 	}
 	// Where all clients have the same rights, a certificate is ignored, so that the node need not be a super user.
 	who := localACLs{c.node}.principalOn(c.listeners, by)
@@ -127,7 +134,7 @@ func (c *restCallers) byPassword(ctx context.Context, by httpauth.Caller, name, 
 	}
 	mechanism, err := c.passwords.PasswordLogin(ctx, name, password)
 	if err != nil {
-		return restUser{}, c.loginError(err, by, "invalid user name or password")
+		return restUser{}, c.loginError(err, by)
 	}
 	return restUser{
 		principal: model.Principal{Type: model.UserPrincipal, Name: name},
@@ -136,28 +143,19 @@ func (c *restCallers) byPassword(ctx context.Context, by httpauth.Caller, name, 
 	}, nil
 }
 
-func (c *restCallers) byToken(ctx context.Context, by httpauth.Caller, token string) (restUser, error) {
-	l := c.tokens.listener
-	if err := c.checkCertificate(l, by); err != nil {
+func (c *restCallers) byToken(ctx context.Context, by httpauth.Caller, text string) (restUser, error) {
+	if err := c.checkCertificate(c.tokens.listener, by); err != nil {
 		return restUser{}, err
 	}
-	claims := jwt.MapClaims{}
-	if _, _, err := jwt.NewParser().ParseUnverified(token, claims); err != nil { // the broker verifies it below
-		return restUser{}, c.loginError(httpauth.ErrCredentials, by, "the token is not a JWT")
-	}
-	if expires, _ := claims.GetExpirationTime(); expires != nil && time.Now().After(expires.Time) {
-		return restUser{}, c.loginError(httpauth.ErrCredentials, by, "the token has expired")
-	}
-	mechanism, err := c.tokens.TokenLogin(ctx, token)
+	token, err := c.tokens.TokenLogin(ctx, text)
 	if err != nil {
-		return restUser{}, c.loginError(err, by, "the broker has rejected the token; its log has the cause")
+		return restUser{}, c.loginError(err, by)
 	}
-	nameClaim := c.node.Settings.For(l.Name, config.OAuthBearer).String(config.SASLOAuthBearerSubClaimName)
-	name, _ := claims[nameClaim].(string) // the broker requires it
 	return restUser{
-		principal: model.Principal{Type: model.UserPrincipal, Name: name},
-		groups:    c.node.Running.TokenGroups(l.Name, token),
-		options:   append(slices.Clip(c.tokens.options), kgo.SASL(mechanism)),
+		principal: model.Principal{Type: model.UserPrincipal, Name: token.User},
+		groups:    token.Groups,
+		expires:   token.Expires,
+		options:   token.Options,
 	}, nil
 }
 
@@ -169,10 +167,10 @@ func (c *restCallers) checkCertificate(l config.Listener, by httpauth.Caller) er
 	return nil
 }
 
-func (c *restCallers) loginError(err error, by httpauth.Caller, rejection string) error {
+func (c *restCallers) loginError(err error, by httpauth.Caller) error {
 	if errors.Is(err, httpauth.ErrCredentials) {
 		c.log.Info("HTTP authentication failed", "client", by.Address) // the name may be a mistyped password
-		return unauthenticated("authentication failed: " + rejection)
+		return unauthenticated("authentication failed: " + err.Error())
 	}
 	c.log.Warn("cannot check credentials with the cluster", "client", by.Address, "error", err)
 	return &restproxy.Error{
@@ -193,12 +191,12 @@ func identifiedCaller(r *http.Request) (restproxy.Caller, error) {
 func (c *restCallers) identifying(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body := &recheckedBody{ReadCloser: r.Body, callers: c, request: r}
-		ctx, cancel := context.WithCancel(r.Context())
-		defer cancel()
+		ctx, cancel := context.WithCancelCause(r.Context())
+		defer cancel(nil)
 		inner := r.WithContext(context.WithValue(ctx, identifyKey{}, func() (restproxy.Caller, error) {
-			caller, err := c.identifyUntilRevoked(r, cancel)
+			caller, err := c.identifyUntilEnd(r, cancel)
 			if failure, ok := errors.AsType[*restproxy.Error](err); ok && failure.Code == restUnauthenticated {
-				c.challenge(w.Header())
+				httpauth.Challenge(w.Header(), c.passwords != nil, c.tokens != nil)
 			}
 			body.identity = caller.Identity
 			body.scope = caller.Scope
@@ -212,17 +210,8 @@ func (c *restCallers) identifying(next http.Handler) http.Handler {
 	})
 }
 
-func (c *restCallers) challenge(h http.Header) {
-	if c.passwords != nil {
-		h.Add("WWW-Authenticate", `Basic realm="ottla", charset="UTF-8"`)
-	}
-	if c.tokens != nil {
-		h.Add("WWW-Authenticate", `Bearer realm="ottla"`)
-	}
-}
-
 // A recheckedBody fails once its sender could no longer start the request. A v3 stream can stay open for days, and
-// must end when its user is deleted.
+// must end when its password is replaced.
 type recheckedBody struct {
 	io.ReadCloser
 	callers *restCallers

@@ -41,15 +41,29 @@ type guardedProxy struct {
 
 // startGuardedProxy adds an inter-broker listener to the listeners with the given protocols.
 func startGuardedProxy(t *testing.T, clientAuth string, protocols ...string) guardedProxy {
+	p := startGuardedCluster(t, Properties{"listener.name.l0.ssl.client.auth": clientAuth}, protocols...)
+	p.services = p.offer(merged(
+		Properties{"ottla.services.enable": "true", "ottla.connect.enable": "false", "ottla.sql.enable": "false"},
+		withRESTFile(t, p.guarded.placed(Properties{
+			"listeners":                          "https://127.0.0.1:0",
+			"ottla.rest.authentication.cache.ms": "100",
+			"client.security.protocol":           "SSL",
+			"client.ssl.keystore.type":           "PEM",
+			"client.ssl.keystore.location":       "DIR/service.pem", // a super user, whom the proxy must not use
+		}))))
+	return p
+}
+
+// startGuardedCluster is startGuardedProxy without the services, and with more properties of the node.
+func startGuardedCluster(t *testing.T, more Properties, protocols ...string) guardedProxy {
 	public, issuer, err := ed25519.GenerateKey(nil)
 	noError(t, err)
 	keys := filepath.Join(t.TempDir(), "keys.json")
 	noError(t, os.WriteFile(keys, fmt.Appendf(nil, `{"keys":[{"kty":"OKP","crv":"Ed25519","x":%q}]}`,
 		base64.RawURLEncoding.EncodeToString(public)), 0o600))
-	n := startGuardedNode(t, security{protocols: append(protocols, "SSL"), node: Properties{
+	n := startGuardedNode(t, security{protocols: append(protocols, "SSL"), node: merged(Properties{
 		"authorizer.class.name":              config.StandardAuthorizer,
 		"ssl.client.auth":                    "requested",
-		"listener.name.l0.ssl.client.auth":   clientAuth,
 		"sasl.enabled.mechanisms":            "SCRAM-SHA-512,SCRAM-SHA-256,OAUTHBEARER",
 		"sasl.oauthbearer.jwks.endpoint.url": "file://" + keys,
 		"sasl.oauthbearer.expected.issuer":   "issuer",
@@ -58,7 +72,7 @@ func startGuardedProxy(t *testing.T, clientAuth string, protocols ...string) gua
 		"group.initial.rebalance.delay.ms":   "0",
 		"group.min.session.timeout.ms":       "20000", // above the proxy's default
 		"ottla.acl.groups.enable":            "true",
-	}})
+	}, more)})
 	p := guardedProxy{offeringNode: &offeringNode{consoleNode: n.consoleNode}, guarded: n, issuer: issuer}
 	p.address = "127.0.0.1:0"
 	cl, err := kgo.NewClient(n.host.SelfOptions()...)
@@ -71,16 +85,6 @@ func startGuardedProxy(t *testing.T, clientAuth string, protocols ...string) gua
 	p.setPassword("bob", "b")
 	p.allowWrites("User:alice", "*")
 	p.allowWrites("User:bob", farAddress)
-
-	p.services = p.offer(merged(
-		Properties{"ottla.services.enable": "true", "ottla.connect.enable": "false", "ottla.sql.enable": "false"},
-		withRESTFile(t, n.placed(Properties{
-			"listeners":                          "https://127.0.0.1:0",
-			"ottla.rest.authentication.cache.ms": "100",
-			"client.security.protocol":           "SSL",
-			"client.ssl.keystore.type":           "PEM",
-			"client.ssl.keystore.location":       "DIR/service.pem", // a super user, whom the proxy must not use
-		}))))
 	return p
 }
 

@@ -79,13 +79,16 @@ func newRESTCallers(props Properties, l Launch) (_ *restCallers, err error) {
 // addSASL uses a listener for each kind of credentials that no earlier listener accepts.
 func (c *restCallers) addSASL(l config.Listener) error {
 	enabled := c.node.Settings.For(l.Name, "").List(config.SASLEnabledMechanisms)
+	// On a SASL listener, the node's certificate gives no principal. See checkCertificate.
+	needsCertificate := clientAuth(c.node, l) == tls.RequireAndVerifyClientCert
 	cfg := httpauth.UsersConfig{
-		Servers: []string{c.node.ClientAddress(l)},
-		// On a SASL listener, the node's certificate gives no principal. See checkCertificate.
-		Options:   listenerOptions(c.node, l, clientAuth(c.node, l) == tls.RequireAndVerifyClientCert),
-		Tokens:    slices.Contains(enabled, config.OAuthBearer),
+		Servers:   []string{c.node.ClientAddress(l)},
+		Options:   listenerOptions(c.node, l, needsCertificate),
 		CacheTime: c.cacheTime,
 		Sessions:  sessionsOf(c.node),
+	}
+	if slices.Contains(enabled, config.OAuthBearer) {
+		cfg.Tokens = tokensOn(c.node, l, needsCertificate)
 	}
 	// PLAIN is last, because it reveals the password.
 	for _, name := range []string{config.ScramSHA512, config.ScramSHA256, config.Plain} {
@@ -93,7 +96,7 @@ func (c *restCallers) addSASL(l config.Listener) error {
 			cfg.Mechanisms = append(cfg.Mechanisms, name)
 		}
 	}
-	if !cfg.Tokens && len(cfg.Mechanisms) == 0 {
+	if cfg.Tokens == nil && len(cfg.Mechanisms) == 0 {
 		return nil
 	}
 	users, err := httpauth.NewUsers(cfg)
@@ -104,7 +107,7 @@ func (c *restCallers) addSASL(l config.Listener) error {
 	if c.passwords == nil && users.TakesPasswords() {
 		c.passwords = login
 	}
-	if c.tokens == nil && cfg.Tokens {
+	if c.tokens == nil && users.TakesTokens() {
 		c.tokens = login
 	}
 	return nil
@@ -118,13 +121,8 @@ func (c *restCallers) readsCertificates(l config.Listener) bool {
 }
 
 // ways names the credentials that callers can send.
-func (c *restCallers) ways() (names []string) {
-	if c.passwords != nil {
-		names = append(names, "the name and password of a user of the cluster (HTTP Basic)")
-	}
-	if c.tokens != nil {
-		names = append(names, "an OAuth token (Bearer)")
-	}
+func (c *restCallers) ways() []string {
+	names := httpauth.Ways(c.passwords != nil, c.tokens != nil)
 	givesPrincipal := func(l config.Listener) bool { return l.Protocol == "SSL" && c.readsCertificates(l) }
 	if slices.ContainsFunc(c.listeners, givesPrincipal) {
 		names = append(names, "a client certificate (HTTPS)")

@@ -20,8 +20,8 @@ import (
 )
 
 // restRegistry is the schema registry of the REST proxy. The node's own registry is called in the process, after the
-// check that its listener would make, because that listener accepts no tokens and the proxy cannot present a caller's
-// certificate. Any other registry gets the caller's Authorization header.
+// check that its listener would make, because the proxy cannot present a caller's certificate. Any other
+// registry gets the caller's Authorization header.
 type restRegistry struct {
 	url     string            // "" if there is no registry
 	own     *Server           // nil for another registry

@@ -70,7 +70,7 @@ func TestADeletedUserLosesItsCachedHTTPLoginAndItsPoll(t *testing.T) {
 	noError(t, err)
 	request.SetBasicAuth("alice", "a")
 	ended := make(chan struct{})
-	_, err = callers.identifyUntilRevoked(request, func() { close(ended) })
+	_, err = callers.identifyUntilEnd(request, func(error) { close(ended) })
 	noError(t, err)
 
 	deleteUser(t, p.admin, "alice")

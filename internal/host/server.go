@@ -114,7 +114,7 @@ func (k Kind) start(
 	if err != nil {
 		return nil, errors.Join(err, listeners.Close(ctx))
 	}
-	rest := k.withSender(props, l.node, s.backend.Handler())
+	rest := k.withSender(props, l.node, listeners.Users(), s.backend.Handler())
 	for _, w := range listeners.Warnings() {
 		log.Warn(w)
 	}

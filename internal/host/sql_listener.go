@@ -11,22 +11,13 @@ import (
 	"net/netip"
 	"path/filepath"
 	"runtime/debug"
-	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kgo"
-	kafkasasl "github.com/twmb/franz-go/pkg/sasl"
-
-	"ottla.dev/ottla/internal/broker/api"
-	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/kafka/config"
-	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/node"
 	"ottla.dev/ottla/internal/security/cert"
-	"ottla.dev/ottla/internal/security/sasl"
 	"ottla.dev/ottla/internal/sql/index"
 	"ottla.dev/ottla/internal/sql/pgwire"
 	"ottla.dev/ottla/internal/sql/runner"
@@ -97,7 +88,7 @@ func listenSQL(props Properties, l Launch, run runner.Config) (*sqlListener, err
 	s := &sqlListener{server: serveWatched(listener, cfg, l, certificates), indexes: cfg.Indexes}
 	s.observer = cfg.Observer
 	at, _ := netip.ParseAddrPort(listener.Addr().String()) // a bound address is valid
-	if cfg.Cluster.Scram == nil && cfg.Cluster.Passwords == nil && !at.Addr().IsLoopback() {
+	if !cfg.Cluster.RequiresLogin() && !at.Addr().IsLoopback() {
 		s.warning = fmt.Sprintf("anyone who can reach %s may read and write all topics with SQL: "+
 			"the listener has no login, because the cluster has no authentication", at)
 		l.Log.Warn(s.warning)
@@ -167,7 +158,7 @@ func sqlListenerConfig(props Properties, l Launch, certificates *cert.Store) (cf
 		return cfg, fmt.Errorf("invalid %s.ssl.required %q: expected true or false", SQLListenerKey, required)
 	}
 	if certificates != nil {
-		cfg.TLS = certificates.Server().GetConfigForClient
+		cfg.TLS = sqlTLS(props, l.node, certificates)
 	}
 	cfg.Cluster, err = sqlCluster(props, l.node)
 	if err != nil {
@@ -184,8 +175,8 @@ func sqlListenerConfig(props Properties, l Launch, certificates *cert.Store) (cf
 	return cfg, nil
 }
 
-// sqlCertificates uses the listener's own keystore or else, in a node, that of a SASL_SSL listener. It returns nil
-// if there is neither.
+// sqlCertificates uses the listener's own keystore or else, in a node, that of a listener on which users log in.
+// It returns nil if there is neither.
 func sqlCertificates(props Properties, n *local.Node, log *slog.Logger) (*cert.Store, error) {
 	own := props.Under(SQLListenerKey + ".")
 	if own["ssl.keystore.location"] == "" {
@@ -195,6 +186,9 @@ func sqlCertificates(props Properties, n *local.Node, log *slog.Logger) (*cert.S
 		if l, ok := listenerWith(n.Settings, "SASL_SSL"); ok {
 			return certificatesOf(*n, l), nil
 		}
+		if listeners := sqlCertificateListeners(props, n); len(listeners) > 0 {
+			return certificatesOf(*n, listeners[0]), nil
+		}
 		return nil, nil
 	}
 	delete(own, "ssl.required")
@@ -203,68 +197,6 @@ func sqlCertificates(props Properties, n *local.Node, log *slog.Logger) (*cert.S
 		return nil, err
 	}
 	return cert.Follow(vfs.OS(), settings, "postgres", log)
-}
-
-// sqlCluster returns how the listener's users reach the brokers. They never get the runner's credentials, so they must
-// log in if the runner does. n is nil outside a node.
-func sqlCluster(props Properties, n *local.Node) (c pgwire.Cluster, err error) {
-	method := strings.ToLower(props[SQLListenerKey+".authentication"])
-	wantsLogin := method != "" || props["ottla.sql.authentication.security.protocol"] != ""
-	needsLogin := wantsLogin || RestrictionOf(n, props) >= byCredentials
-	if needsLogin {
-		c, err = sqlLogin(props, n, method)
-	} else {
-		c.Options, err = transportOf(props)
-	}
-	clientID := kgo.ClientID("ottla-sql-listener")
-	c.Options = append(c.Options, clientID)
-	if n == nil {
-		return c, err
-	}
-	principal := func(user string) model.Principal {
-		if !needsLogin {
-			return model.Anonymous()
-		}
-		return model.Principal{Type: model.UserPrincipal, Name: user}
-	}
-	c.Sessions = sessionsOf(*n)
-	c.ByHost = func(user string) bool { return n.Running.HasHostACLs(principal(user)) }
-	c.Assume = func(user string, host netip.Addr) []kgo.Opt {
-		return append(assume(*n, principal(user), host), clientID)
-	}
-	return c, err
-}
-
-// sqlLogin prefers SCRAM, which only a node can offer, because it needs the users' stored keys.
-func sqlLogin(props Properties, n *local.Node, method string) (c pgwire.Cluster, _ error) {
-	if method != "" && method != scramLogin && method != passwordLogin {
-		return c, fmt.Errorf("invalid %s.authentication %q: expected %s or %s",
-			SQLListenerKey, method, scramLogin, passwordLogin)
-	}
-	users, err := SQLKind().usersConfig(props)
-	if err != nil {
-		return c, err
-	}
-	if _, err := httpauth.NewUsers(users); err != nil { // checks the names of the mechanisms
-		return c, err
-	}
-	c.Options = append(users.Options, kgo.SeedBrokers(users.Servers...))
-	hasScram := n != nil && slices.Contains(users.Mechanisms, config.ScramSHA256)
-	switch {
-	case hasScram && method != passwordLogin:
-		c.Scram = sasl.NewScramProxy(&api.Users{Image: n.Running.Image})
-	case method == scramLogin:
-		return c, errors.New(
-			"SCRAM needs a node whose SASL listener has SCRAM-SHA-256; elsewhere, use " + passwordLogin)
-	default:
-		c.Passwords = func(user, password string) (mechanisms []kafkasasl.Mechanism) {
-			for _, name := range users.Mechanisms {
-				mechanisms = append(mechanisms, httpauth.Mechanism(name, user, password))
-			}
-			return mechanisms
-		}
-	}
-	return c, nil
 }
 
 func (s *sqlListener) printAddress(w io.Writer) {

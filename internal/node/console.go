@@ -70,8 +70,11 @@ func (n *Node) HasHostACLs(who model.Principal, groups ...string) bool {
 
 // AuthorizedOperations returns what the broker listeners allow a principal at an address to do with a resource, as a
 // bit set. The caller must have authenticated the principal.
-func (n *Node) AuthorizedOperations(who model.Principal, host netip.Addr, kind acl.ResourceType, name string) int32 {
-	return n.authority.Operations(acl.NewSubject(who.String(), acl.ParseHost(host.String())), kind, name)
+func (n *Node) AuthorizedOperations(
+	who model.Principal, host netip.Addr, kind acl.ResourceType, name string, tokenGroups ...string,
+) int32 {
+	subject := acl.NewSubject(who.String(), acl.ParseHost(host.String()))
+	return n.authority.Operations(subject.WithGroups(acl.NewTokenGroups(tokenGroups...)), kind, name)
 }
 
 // AuditLog returns the logger of the audit log.

@@ -67,7 +67,7 @@ func codeOf(err error) int {
 		return own.Code
 	case errors.As(err, new(*intake.Rejection)):
 		return intake.StatusOf(err)
-	case errors.Is(err, kerr.SaslAuthenticationFailed):
+	case errors.Is(err, kerr.SaslAuthenticationFailed), isTokenEnding(err):
 		return codeUnauthenticated
 	case errclass.Denied(err):
 		return codeDenied
@@ -86,3 +86,7 @@ func codeOf(err error) int {
 	}
 	return http.StatusInternalServerError
 }
+
+// isTokenEnding reports whether a request was not sent because the caller's token is in its last second. franz-go then
+// authenticates again before every request, which a broker allows only once a second on each connection.
+func isTokenEnding(err error) bool { return errors.Is(err, kerr.IllegalSaslState) }

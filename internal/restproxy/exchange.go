@@ -12,7 +12,9 @@ import (
 	"strconv"
 	"strings"
 
+	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/sys/intake"
+	"ottla.dev/ottla/internal/sys/listener"
 )
 
 const (
@@ -156,15 +158,27 @@ func (x *exchange) respondBytes(status int, body []byte) error {
 func (x *exchange) startResponse(status int) {
 	x.w.Header().Set("Content-Type", x.mediaType)
 	x.w.Header().Set("X-Content-Type-Options", "nosniff")
-	if status == http.StatusUnauthorized {
-		x.w.Header().Set("WWW-Authenticate", `Basic realm="ottla"`)
+	if status == http.StatusUnauthorized && x.w.Header().Get("WWW-Authenticate") == "" {
+		hasToken := httpauth.BearerOf(x.r) != ""
+		httpauth.Challenge(x.w.Header(), !hasToken, hasToken)
 	}
 	x.status = status
 	x.w.WriteHeader(status)
 }
 
+// loginEnd returns the error with which the host has ended the caller's login during the request, or nil.
+func (x *exchange) loginEnd() *Error {
+	ended, _ := errors.AsType[*Error](context.Cause(x.r.Context()))
+	return ended
+}
+
 func (x *exchange) fail(err error) {
-	failure := errorOf(err).in(x.proxy.cfg.Dialect)
+	failure := errorOf(err)
+	if ended := x.loginEnd(); ended != nil && failure.status() >= http.StatusInternalServerError {
+		failure = ended
+	}
+	failure = failure.in(x.proxy.cfg.Dialect)
+	listener.AnswerEarly(x.w, x.r)
 	x.proxy.cfg.Log.Debug("REST proxy request failed", "route", x.r.Pattern, "caller", x.caller.Identity, "error", err)
 	_ = x.respond(failure.status(), failure) // fails only if the client has disconnected
 }

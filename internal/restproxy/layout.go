@@ -113,6 +113,9 @@ func newBackoff() retry.Backoff {
 
 // canPass reports whether a request to the brokers is worth another attempt.
 func canPass(err error) bool {
+	if isTokenEnding(err) { // a new connection can finish a write that has started in time
+		return true
+	}
 	if errclass.HasCode(err) {
 		return errclass.Retriable(err)
 	}

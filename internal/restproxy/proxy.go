@@ -51,7 +51,8 @@ const (
 
 // Config configures a Proxy. Only Caller is required.
 type Config struct {
-	// Caller returns the authenticated sender of a request. An *Error selects the status of the response.
+	// Caller returns the authenticated sender of a request. An *Error selects the status of the response. If the
+	// login ends during the request, the host cancels the request's context with an *Error as the cause.
 	Caller   func(*http.Request) (Caller, error)
 	Dialect  Dialect
 	Defaults Defaults

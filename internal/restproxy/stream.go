@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/sys/intake"
+	"ottla.dev/ottla/internal/sys/listener"
 	"ottla.dev/ottla/internal/text/rawjson"
 )
 
@@ -55,18 +56,13 @@ func produceV3(x *exchange) error {
 		random:   randomIndex(),
 	}
 	_ = s.control.EnableFullDuplex() // only a writer without a connection lacks this and the deadlines
-	interrupted := make(chan struct{})
-	stop := context.AfterFunc(x.proxy.running, func() {
-		s.limitReading(0)
-		close(interrupted)
-	})
-	defer func() {
-		if !stop() {
-			<-interrupted // the controller is invalid once the handler has returned
-		}
-	}()
+	defer s.interruptAtEnd(x.proxy.running)()
+	if s.isOpenEnded() {
+		listener.AnswerEarly(x.w, x.r) // a connection is unusable after an interrupted read
+		defer s.interruptAtEnd(x.r.Context())()
+	}
 	// A streaming client may wait for the headers before it sends a record, unless it waits for 100 Continue.
-	if x.r.ContentLength < 0 && x.r.Header.Get("Expect") == "" {
+	if s.isOpenEnded() && x.r.Header.Get("Expect") == "" {
 		if err := s.send(http.StatusOK, nil); err != nil {
 			return err
 		}
@@ -74,9 +70,26 @@ func produceV3(x *exchange) error {
 	return s.run()
 }
 
+// isOpenEnded reports whether the client may keep the body open, and must then be told when its login ends.
+func (s *stream) isOpenEnded() bool { return s.r.ContentLength < 0 }
+
+// interruptAtEnd ends the wait for a record when ctx ends. The handler must call stop before it returns.
+func (s *stream) interruptAtEnd(ctx context.Context) (stop func()) {
+	interrupted := make(chan struct{})
+	cancel := context.AfterFunc(ctx, func() {
+		s.limitReading(0)
+		close(interrupted)
+	})
+	return func() {
+		if !cancel() {
+			<-interrupted // the controller is invalid once the handler has returned
+		}
+	}
+}
+
 func (s *stream) limitReading(d time.Duration) {
 	_ = s.control.SetReadDeadline(time.Now().Add(d))
-	if s.proxy.running.Err() != nil {
+	if s.proxy.running.Err() != nil || s.isOpenEnded() && s.loginEnd() != nil {
 		_ = s.control.SetReadDeadline(time.Now())
 	}
 }
@@ -206,16 +219,26 @@ func (s *stream) flush() error {
 func (s *stream) abort(err error) error {
 	if s.proxy.running.Err() != nil {
 		err = errorf(http.StatusServiceUnavailable, "the REST proxy is stopping")
+	} else if ended := s.loginEnd(); ended != nil {
+		err = ended
 	} else if !errors.As(err, new(*Error)) {
 		err = errorf(intake.StatusOf(err), "cannot read the next record: %v", err)
 	}
 	failure := errorOf(err)
 	err = s.send(failure.status(), appendV3Error(nil, failure))
 	if !s.ended { // closing a connection with unread data would reset it before the client has read the error
-		s.limitReading(time.Second)
+		s.limitDraining()
 		_, _ = io.Copy(io.Discard, s.r.Body)
 	}
 	return err
+}
+
+// limitDraining gives the client a second to stop sending, unless the proxy is stopping.
+func (s *stream) limitDraining() {
+	_ = s.control.SetReadDeadline(time.Now().Add(time.Second))
+	if s.proxy.running.Err() != nil {
+		s.limitReading(0)
+	}
 }
 
 // send uses the status only if the response has not started.

@@ -19,9 +19,11 @@ import (
 
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/host/local"
+	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/security/cert"
 	"ottla.dev/ottla/internal/sys/httptransport"
 	"ottla.dev/ottla/internal/sys/vfs"
@@ -85,11 +87,13 @@ type Client struct {
 
 // A connection is how requests reach one server.
 type connection struct {
-	Base      *url.URL // without credentials
-	anyScheme bool     // the address has no scheme, so the server decides
-	Transport http.RoundTripper
-	Login     *url.Userinfo // sent with every request
-	stored    *url.Userinfo // from the client properties
+	Base        *url.URL // without credentials
+	anyScheme   bool     // the address has no scheme, so the server decides
+	Transport   http.RoundTripper
+	Login       *url.Userinfo      // sent with every request
+	stored      *url.Userinfo      // from the client properties
+	token       client.TokenSource // sent with every request
+	storedToken client.TokenSource // from the client properties
 }
 
 // Fallback returns the login for a server that has asked for one, or nil. The password of the cluster must not cross
@@ -165,6 +169,9 @@ func (c *Client) open(e command.Endpoint, address string) (connection, error) {
 		}
 	}
 	to.stored = stored
+	if strings.EqualFold(props["sasl.mechanism"], config.OAuthBearer) {
+		to.storedToken, _ = client.Tokens(props, vfs.OS()) // the server may need no login; Kafka commands report the error
+	}
 	to.Transport = httptransport.New(options)
 	return to, nil
 }
@@ -180,6 +187,7 @@ func (c *Client) Do(ctx context.Context, method, path string, body, result any) 
 // exchange is Do for a server that has been located, and may be of any cluster.
 func (c *Client) exchange(ctx context.Context, method, path string, body, result any) (http.Header, error) {
 	server := restclient.Endpoint{URL: c.Base.String(), Transport: c.Transport, Timeout: c.Timeout, Login: c.Login}
+	server.Token = c.token
 	header, err := server.Call(ctx, method, path, body, result)
 	if errors.Is(err, restclient.ErrExpectsHTTPS) && c.anyScheme { // a command never changes from HTTPS to HTTP
 		c.Base.Scheme = "https"
@@ -189,6 +197,12 @@ func (c *Client) exchange(ctx context.Context, method, path string, body, result
 	if restclient.Status(err) == http.StatusUnauthorized && c.Login == nil && c.Fallback() != nil {
 		c.Login = c.Fallback()
 		server.Login = c.Login
+		header, err = server.Call(ctx, method, path, body, result)
+	}
+	mayUseToken := c.Login == nil && c.token == nil && c.storedToken != nil && c.IsPrivate()
+	if restclient.Status(err) == http.StatusUnauthorized && mayUseToken {
+		c.token = c.storedToken
+		server.Token = c.token
 		header, err = server.Call(ctx, method, path, body, result)
 	}
 	if response, ok := errors.AsType[*restclient.Error](err); ok {
@@ -239,7 +253,7 @@ func (c *Client) describe(e *restclient.Error) string {
 	if message == "" {
 		message = fmt.Sprintf("%s responded with %v", c.Base, e)
 	}
-	if e.Status == http.StatusUnauthorized && c.Login == nil {
+	if e.Status == http.StatusUnauthorized && c.Login == nil && c.token == nil {
 		message += "\nAdd user:password@ to the URL, or use --command-config with an https or loopback URL"
 	}
 	return EscapeLines(message)

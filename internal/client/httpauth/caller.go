@@ -5,11 +5,15 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"strings"
 )
 
 // Caller is the sender of a request, as far as the request and its connection show.
 type Caller struct {
-	User, Password string // empty for a guest, which is a caller without a password
+	// User and Password are empty for a guest, which is a caller without a password or a token. With a token, User is
+	// the name that the token claims.
+	User, Password string
+	Token          string // an OAuth token
 	Address        netip.Addr
 	// Local is set if Address is also the address at which the caller has reached the listener.
 	Local bool
@@ -17,8 +21,8 @@ type Caller struct {
 	TLS *tls.ConnectionState
 }
 
-// GuestOf returns the sender of a request without its password. X-Forwarded-For is ignored, because any client can
-// send it.
+// GuestOf returns the sender of a request without its password or token. X-Forwarded-For is ignored, because any
+// client can send it.
 func GuestOf(r *http.Request) Caller {
 	by := Caller{Address: addressOf(r.RemoteAddr)}
 	if listener, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr); ok {
@@ -30,18 +34,44 @@ func GuestOf(r *http.Request) Caller {
 	return by
 }
 
+// CallerOf returns the sender of a request, with credentials that have not been checked. It ignores a kind of
+// credentials that the cluster does not take, because a reverse proxy may have checked them. It is safe to call on nil.
+func (u *Users) CallerOf(r *http.Request) Caller {
+	by := GuestOf(r)
+	if token := BearerOf(r); token != "" && u.TakesTokens() {
+		claimed, _ := u.readToken(token) // Denied returns the error
+		by.User = claimed.User
+		by.Token = token
+	} else if u.TakesPasswords() {
+		by.User, by.Password, _ = r.BasicAuth()
+	}
+	return by
+}
+
+// BearerOf returns the bearer token of a request, or "".
+func BearerOf(r *http.Request) string {
+	scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+	if !strings.EqualFold(scheme, "Bearer") {
+		return ""
+	}
+	return strings.TrimSpace(token)
+}
+
 func addressOf(hostPort string) netip.Addr {
 	at, _ := netip.ParseAddrPort(hostPort) // the invalid address matches no ACL for a host
 	return at.Addr().Unmap()
 }
 
-// IsGuest reports whether the caller has sent neither a name nor a password.
-func (c Caller) IsGuest() bool { return c.User == "" && c.Password == "" }
+// IsGuest reports whether the caller has sent no name, password or token.
+func (c Caller) IsGuest() bool { return c.User == "" && c.Password == "" && c.Token == "" }
 
 // String returns the subject of a sentence about the caller.
 func (c Caller) String() string {
-	if c.IsGuest() {
+	switch {
+	case c.IsGuest():
 		return "A client without a password"
+	case c.User == "":
+		return "The user of the token"
 	}
 	return "User " + c.User
 }

@@ -10,12 +10,18 @@ import (
 )
 
 // Denied returns the permissions among needs that a caller lacks. It checks all of them with one login, and returns
-// ErrCredentials for a wrong password, or for a guest where passwords are required.
+// ErrCredentials for a wrong password or token, or for a guest where a login is required.
 func (u *Users) Denied(ctx context.Context, by Caller, needs []Permission) (map[Permission]bool, error) {
-	if !u.mayBeValid(by) {
+	if by.Token != "" {
+		token, err := u.readToken(by.Token) // before the cache, which can outlast the token
+		if err != nil {
+			return nil, err
+		}
+		by.User = token.User
+	} else if !u.mayBeValid(by) {
 		return nil, ErrCredentials
 	}
-	identity := []string{u.salt, by.User, by.Password, by.Address.String(), strconv.FormatBool(by.Local)}
+	identity := []string{u.salt, by.User, by.Password, by.Token, by.Address.String(), strconv.FormatBool(by.Local)}
 	if by.TLS != nil {
 		identity = append(identity, fmt.Sprintf("%x", sha256.Sum256(by.TLS.PeerCertificates[0].Raw)))
 	}
@@ -73,17 +79,23 @@ func (u *Users) mayBeValid(by Caller) bool {
 	return u.TakesPasswords() && isWellFormed && len(both) <= maxCredentialBytes
 }
 
-func (u *Users) rights(ctx context.Context, by Caller, topics []string) (Rights, error) {
+func (u *Users) rights(ctx context.Context, by Caller, topics []string) (granted Rights, err error) {
 	if by.IsGuest() {
 		ctx, cancel := context.WithTimeout(ctx, loginTimeout)
 		defer cancel()
 		return u.cfg.Guest(ctx, by, topics)
 	}
-	granted, _, err := u.login(ctx, u.mechanisms(by.User, by.Password), topics)
+	var groups []string
+	if by.Token != "" {
+		granted, err = u.tokenRights(ctx, by.Token, topics)
+		groups = u.cfg.Tokens.groupsOf(by.Token)
+	} else {
+		granted, _, err = u.login(ctx, u.cfg.Servers, u.cfg.Options, u.mechanisms(by.User, by.Password), topics)
+	}
 	if err != nil || u.cfg.ByHost == nil {
 		return granted, err
 	}
-	if atAddress, ok := u.cfg.ByHost(by, topics); ok {
+	if atAddress, ok := u.cfg.ByHost(by, topics, groups...); ok {
 		return atAddress, nil
 	}
 	return granted, nil

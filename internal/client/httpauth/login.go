@@ -18,15 +18,15 @@ func (u *Users) PasswordLogin(ctx context.Context, user, password string) (sasl.
 	if by := (Caller{User: user, Password: password}); by.IsGuest() || !u.mayBeValid(by) {
 		return nil, ErrCredentials
 	}
-	return u.accepted(ctx, "password\x00"+user+"\x00"+password, u.mechanisms(user, password))
-}
-
-// TokenLogin is PasswordLogin for an OAuth token.
-func (u *Users) TokenLogin(ctx context.Context, token string) (sasl.Mechanism, error) {
-	if !u.cfg.Tokens || token == "" {
-		return nil, ErrCredentials
+	candidates := u.mechanisms(user, password)
+	index, err := u.accepted(ctx, "password\x00"+user+"\x00"+password, func() (int, error) {
+		_, index, err := u.login(ctx, u.cfg.Servers, u.cfg.Options, candidates, nil)
+		return index, err
+	})
+	if err != nil {
+		return nil, err
 	}
-	return u.accepted(ctx, "token\x00"+token, []sasl.Mechanism{bearer(token)})
+	return candidates[index], nil
 }
 
 func (u *Users) mechanisms(user, password string) (all []sasl.Mechanism) {
@@ -36,30 +36,31 @@ func (u *Users) mechanisms(user, password string) (all []sasl.Mechanism) {
 	return all
 }
 
-// accepted returns the first of the candidates that the cluster accepts. The credentials are the key in the cache.
-func (u *Users) accepted(ctx context.Context, credentials string, candidates []sasl.Mechanism) (sasl.Mechanism, error) {
+// accepted calls login, unless it has succeeded for the same credentials within the cache time. Both return the index
+// of the mechanism that the cluster has accepted.
+func (u *Users) accepted(ctx context.Context, credentials string, login func() (int, error)) (int, error) {
 	key := sha256.Sum256([]byte(u.salt + credentials))
 	if g, ok := u.current(key); ok {
-		return candidates[g.mechanism], nil
+		return g.mechanism, nil
 	}
 	if err := u.beginLogin(ctx); err != nil {
-		return nil, err
+		return 0, err
 	}
 	defer u.endLogin()
 	if g, ok := u.current(key); ok { // by a request that was ahead of this one
-		return candidates[g.mechanism], nil
+		return g.mechanism, nil
 	}
 
 	expires := u.now().Add(u.cfg.CacheTime)
 	mark := u.cfg.Sessions.Mark()
-	_, index, err := u.login(ctx, candidates, nil)
+	index, err := login()
 	if err != nil {
-		return nil, err
+		return 0, err
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.remember(key, grant{expires: expires, mark: mark, mechanism: index})
-	return candidates[index], nil
+	return index, nil
 }
 
 // beginLogin waits until fewer than maxLogins are running.
@@ -75,20 +76,3 @@ func (u *Users) beginLogin(ctx context.Context) error {
 }
 
 func (u *Users) endLogin() { <-u.logins }
-
-// bearer is OAUTHBEARER with a fixed token. It acknowledges the broker's error challenge (RFC 7628, section 3.2.3), so
-// that a bad token ends in SASL_AUTHENTICATION_FAILED and can be told from an outage.
-type bearer string
-
-func (bearer) Name() string { return "OAUTHBEARER" }
-
-func (b bearer) Authenticate(context.Context, string) (sasl.Session, []byte, error) {
-	return b, []byte("n,,\x01auth=Bearer " + b + "\x01\x01"), nil
-}
-
-func (bearer) Challenge(failure []byte) (done bool, response []byte, _ error) {
-	if len(failure) > 0 {
-		return false, []byte{1}, nil
-	}
-	return true, nil, nil
-}

@@ -1,6 +1,7 @@
 package httpauth
 
 import (
+	"context"
 	"errors"
 	"net/http"
 	"slices"
@@ -67,32 +68,61 @@ func (s *Server) authorize(w http.ResponseWriter, r *http.Request) bool {
 	if need.Level == Public {
 		return true
 	}
+	users := s.cfg.Users
 	challenge := func(message string) bool {
-		w.Header().Set("WWW-Authenticate", `Basic realm="ottla", charset="UTF-8"`)
+		Challenge(w.Header(), users.TakesPasswords(), users.TakesTokens())
 		return reject(w, http.StatusUnauthorized, "%s", message)
 	}
-	by := GuestOf(r)
-	takesPasswords := s.cfg.Users.TakesPasswords()
-	if takesPasswords {
-		by.User, by.Password, _ = r.BasicAuth()
-	}
-	denied, err := s.cfg.Users.Denied(r.Context(), by, []Permission{need})
+	by := users.CallerOf(r)
+	denied, err := users.Denied(r.Context(), by, []Permission{need})
+	couldLogIn := users.TakesLogins() && by.IsGuest()
 	switch {
-	case takesPasswords && by.IsGuest() && (err != nil || denied[need]):
-		return challenge("Authentication is required: send the name and password of a user of the cluster (HTTP Basic)")
+	case couldLogIn && (err != nil || denied[need] && !users.knowsCertificate(r.Context(), by)):
+		ways := Ways(users.TakesPasswords(), users.TakesTokens())
+		return challenge("Authentication is required: send " + strings.Join(ways, ", or "))
 	case errors.Is(err, ErrCredentials):
 		s.cfg.Log.Info("HTTP authentication failed", "client", r.RemoteAddr) // the name may be a mistyped password
-		return challenge("Authentication failed: invalid user name or password")
+		return challenge("Authentication failed: " + err.Error())
 	case err != nil:
-		s.cfg.Log.Warn("cannot check a password with the cluster", "client", r.RemoteAddr, "error", err)
+		s.cfg.Log.Warn("cannot check credentials with the cluster", "client", r.RemoteAddr, "error", err)
 		return reject(w, http.StatusServiceUnavailable,
-			"Cannot check the password with the cluster; the server's log has the cause")
+			"Cannot check the credentials with the cluster; the server's log has the cause")
 	case denied[need]:
 		s.cfg.Log.Info("HTTP request denied", "user", by.User, "client", r.RemoteAddr, "method", r.Method,
 			"requires", need.String())
 		return reject(w, http.StatusForbidden, "%s is not authorized: the request requires %s", by, need)
 	}
 	return true
+}
+
+// knowsCertificate reports whether a guest's certificate has logged it in, so that a denial is not for lack of a login.
+func (u *Users) knowsCertificate(ctx context.Context, by Caller) bool {
+	if by.TLS == nil {
+		return false
+	}
+	denied, err := u.Denied(ctx, by, []Permission{{Level: AnyUser}})
+	return err == nil && len(denied) == 0
+}
+
+// Challenge adds the headers with which a response of status 401 offers ways to log in.
+func Challenge(h http.Header, passwords, tokens bool) {
+	if passwords {
+		h.Add("WWW-Authenticate", `Basic realm="ottla", charset="UTF-8"`)
+	}
+	if tokens {
+		h.Add("WWW-Authenticate", `Bearer realm="ottla"`)
+	}
+}
+
+// Ways names the credentials of a Challenge, for a message.
+func Ways(passwords, tokens bool) (names []string) {
+	if passwords {
+		names = append(names, "the name and password of a user of the cluster (HTTP Basic)")
+	}
+	if tokens {
+		names = append(names, "an OAuth token (Bearer)")
+	}
+	return names
 }
 
 // ConnectPermission returns what a request to Kafka Connect's REST interface requires. Configs may

@@ -2,9 +2,13 @@
 // registry. To package listener it adds their properties, CORS, and the authentication of requests
 // as users of the Kafka cluster.
 //
-// It has no users or rules of its own. To check a password it authenticates to the cluster as that
-// user, and the cluster reports which operations its ACLs allow (KIP-430). It therefore works with
+// It has no users or rules of its own. To check a password or a token it authenticates to the cluster as
+// that user, and the cluster reports which operations its ACLs allow (KIP-430). It therefore works with
 // Apache Kafka too, and needs no privileges.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/client/httpauth ./internal/host
 package httpauth
 
 import (
@@ -174,7 +178,7 @@ func (s *Server) Authenticates() bool {
 // Users returns what checks the callers, or nil.
 func (s *Server) Users() *Users { return s.cfg.Users }
 
-func (s *Server) takesPasswords() bool { return s.cfg.HandlerLogin || s.cfg.Users.TakesPasswords() }
+func (s *Server) takesLogins() bool { return s.cfg.HandlerLogin || s.cfg.Users.TakesLogins() }
 
 // Warnings describes each way in which the listeners are open to others.
 func (s *Server) Warnings() (all []string) {
@@ -187,7 +191,7 @@ func (s *Server) Warnings() (all []string) {
 	if s.cfg.Notice != "" {
 		all = append(all, s.cfg.Notice)
 	}
-	if !s.takesPasswords() && slices.Contains(s.cfg.Origins, "*") {
+	if !s.takesLogins() && slices.Contains(s.cfg.Origins, "*") {
 		all = append(all, "any web page that is opened in a browser on this network may "+s.cfg.Risk+
 			": access.control.allow.origin is * and there is no authentication. List the origins instead")
 	}
@@ -196,13 +200,13 @@ func (s *Server) Warnings() (all []string) {
 
 func (s *Server) exposure(scheme string, addr netip.AddrPort) string {
 	at := scheme + "://" + addr.String()
-	takesPasswords := s.takesPasswords()
+	takesLogins := s.takesLogins()
 	switch {
 	case addr.Addr().IsLoopback():
-	case takesPasswords && scheme == "http":
+	case takesLogins && scheme == "http":
 		return "passwords are sent unencrypted to " + at +
 			": anyone on the network path can read them. Use an https listener"
-	case !takesPasswords && (scheme == "http" || !strings.EqualFold(s.ssl.String(config.SSLClientAuth), "required")):
+	case !takesLogins && (scheme == "http" || !strings.EqualFold(s.ssl.String(config.SSLClientAuth), "required")):
 		return "anyone who can reach " + at + " may " + s.cfg.Risk + ": the listener has no authentication. " +
 			cmp.Or(s.cfg.Remedy, "Set "+s.cfg.Prefix+"authentication=basic") + ", or use a loopback address"
 	}
@@ -214,7 +218,9 @@ func (s *Server) exposure(scheme string, addr netip.AddrPort) string {
 func (s *Server) Serve(h http.Handler) {
 	s.ServePages(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Content-Type-Options", "nosniff")
+		listener.AnswerEarly(w, r)
 		if s.checkHost(w, r) && s.checkOrigin(w, r) && s.authorize(w, r) {
+			w.Header().Del("Connection") // the handler may read the whole body
 			h.ServeHTTP(w, r)
 		}
 	}))

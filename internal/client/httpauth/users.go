@@ -29,20 +29,21 @@ const (
 	maxCredentialBytes = 4096
 )
 
-// ErrCredentials means that the cluster has rejected a password.
+// ErrCredentials means that the cluster has rejected a password or a token.
 var ErrCredentials = errors.New("invalid user name or password")
 
 // UsersConfig configures Users.
 type UsersConfig struct {
 	Servers    []string  // SASL listeners of the cluster
 	Options    []kgo.Opt // such as a TLS dialer, but no SASL mechanism
-	Mechanisms []string  // PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512; tried in this order; none for only guests
-	Tokens     bool      // the listeners accept OAUTHBEARER; see TokenLogin
-	// Guest is nil if every caller needs a password.
+	Mechanisms []string  // PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512; tried in this order; none for no passwords
+	// Tokens is nil if callers cannot log in with OAuth tokens.
+	Tokens *TokenListener
+	// Guest is nil if every caller needs a password or a token.
 	Guest GuestRights
 	// ByHost, if not nil, returns the rights of a user who has logged in, if they depend on the caller's address.
 	// The brokers see only the address of the service.
-	ByHost func(by Caller, topics []string) (_ Rights, ok bool)
+	ByHost func(by Caller, topics []string, tokenGroups ...string) (_ Rights, ok bool)
 	// CacheTime is how long a granted request is granted again without the cluster. Failures and
 	// denials are not cached.
 	CacheTime time.Duration
@@ -51,10 +52,10 @@ type UsersConfig struct {
 	Sessions *revoke.Registry
 }
 
-// GuestRights returns the rights that the brokers give a caller without a password.
+// GuestRights returns the rights that the brokers give a caller without a password or a token.
 type GuestRights func(ctx context.Context, by Caller, topics []string) (Rights, error)
 
-// Users checks passwords and permissions with a Kafka cluster. It is safe for concurrent use.
+// Users checks passwords, tokens and permissions with a Kafka cluster. It is safe for concurrent use.
 type Users struct {
 	cfg    UsersConfig
 	salt   string
@@ -74,14 +75,15 @@ type grant struct {
 
 // NewUsers returns a Users. It does not connect.
 func NewUsers(cfg UsersConfig) (*Users, error) {
-	onlyGuests := cfg.Guest != nil && len(cfg.Mechanisms) == 0
-	if !onlyGuests && (len(cfg.Servers) == 0 || len(cfg.Mechanisms) == 0 && !cfg.Tokens) {
+	takesPasswords := len(cfg.Mechanisms) > 0
+	admitsNobody := !takesPasswords && cfg.Tokens == nil && cfg.Guest == nil
+	if admitsNobody || takesPasswords && len(cfg.Servers) == 0 || cfg.Tokens != nil && len(cfg.Tokens.Servers) == 0 {
 		return nil, errors.New("a SASL listener and a mechanism are required")
 	}
 	for _, name := range cfg.Mechanisms {
 		if Mechanism(name, "", "") == nil {
-			return nil, fmt.Errorf("unsupported mechanism %q: expected %s, %s or %s",
-				name, config.Plain, config.ScramSHA256, config.ScramSHA512)
+			return nil, fmt.Errorf("unsupported mechanism %q: expected %s, %s, %s or %s",
+				name, config.Plain, config.ScramSHA256, config.ScramSHA512, config.OAuthBearer)
 		}
 	}
 	return &Users{
@@ -109,6 +111,9 @@ func Mechanism(name, user, password string) sasl.Mechanism {
 // TakesPasswords reports whether callers can log in with a password. It is safe to call on nil.
 func (u *Users) TakesPasswords() bool { return u != nil && len(u.cfg.Mechanisms) > 0 }
 
+// TakesLogins reports whether callers can log in with a password or a token. It is safe to call on nil.
+func (u *Users) TakesLogins() bool { return u.TakesPasswords() || u.TakesTokens() }
+
 func (u *Users) cached(key [sha256.Size]byte, need Permission) bool {
 	g, ok := u.current(key)
 	return ok && g.allow(need)
@@ -131,12 +136,12 @@ func (u *Users) remember(key [sha256.Size]byte, g grant) {
 
 // login tries each mechanism on the first broker that responds, and returns the index of the accepted mechanism.
 func (u *Users) login(
-	ctx context.Context, mechanisms []sasl.Mechanism, topics []string,
+	ctx context.Context, servers []string, options []kgo.Opt, mechanisms []sasl.Mechanism, topics []string,
 ) (ops Rights, index int, err error) {
-	for _, server := range u.cfg.Servers {
+	for _, server := range servers {
 		rejected := false
 		for i, mechanism := range mechanisms {
-			if ops, err = u.describe(ctx, server, mechanism, topics); err == nil {
+			if ops, err = describe(ctx, server, options, mechanism, topics); err == nil {
 				return ops, i, nil
 			}
 			if errors.Is(err, kerr.SaslAuthenticationFailed) {
@@ -155,12 +160,12 @@ func (u *Users) login(
 }
 
 // describe authenticates to one broker and returns the user's authorized operations.
-func (u *Users) describe(
-	ctx context.Context, server string, m sasl.Mechanism, topics []string,
+func describe(
+	ctx context.Context, server string, options []kgo.Opt, m sasl.Mechanism, topics []string,
 ) (ops Rights, err error) {
 	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
 	defer cancel()
-	cl, err := kgo.NewClient(slices.Concat(u.cfg.Options, []kgo.Opt{
+	cl, err := kgo.NewClient(slices.Concat(options, []kgo.Opt{
 		kgo.SeedBrokers(server),
 		kgo.SASL(m),
 		kgo.ClientID("ottla-http-authentication"),

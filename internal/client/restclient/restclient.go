@@ -60,6 +60,8 @@ type Endpoint struct {
 	Transport http.RoundTripper
 	Timeout   time.Duration // of a request; 0 for none
 	Login     *url.Userinfo // may be nil
+	// Token, if not nil, returns an OAuth token, which is sent instead of Login.
+	Token func() (string, error)
 }
 
 // Call is a Call. It follows no redirect, so the password goes only to this URL, and a POST never turns into a GET.
@@ -76,7 +78,13 @@ func (e Endpoint) Call(ctx context.Context, method, path string, body, result an
 	}
 	req.Header.Set("Accept", "application/json")
 	req.Header.Set("Content-Type", "application/json")
-	if e.Login != nil {
+	if e.Token != nil {
+		token, err := e.Token()
+		if err != nil {
+			return nil, err
+		}
+		req.Header.Set("Authorization", "Bearer "+token)
+	} else if e.Login != nil {
 		password, _ := e.Login.Password()
 		req.SetBasicAuth(e.Login.Username(), password)
 	}

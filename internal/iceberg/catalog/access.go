@@ -35,10 +35,10 @@ func (c caller) denied(ctx context.Context, needs []httpauth.Permission) (map[ht
 	}
 	denied, err := c.users.Denied(ctx, c.Caller, needs)
 	if errors.Is(err, httpauth.ErrCredentials) {
-		return nil, fail(errUnauthenticated, "Authentication failed: invalid user name or password")
+		return nil, fail(errUnauthenticated, "Authentication failed: %s", err)
 	}
 	if err != nil {
-		return nil, unavailable(fmt.Errorf("cannot check the password with the cluster: %w", err))
+		return nil, unavailable(fmt.Errorf("cannot check the credentials with the cluster: %w", err))
 	}
 	return denied, nil
 }

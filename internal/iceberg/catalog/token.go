@@ -21,6 +21,8 @@ const (
 	clientCredentialsGrant = "client_credentials"
 	exchangeGrant          = "urn:ietf:params:oauth:grant-type:token-exchange"
 	accessType             = "urn:ietf:params:oauth:token-type:access_token"
+
+	useProvider = "set the client's oauth2-server-uri to the token endpoint of the cluster's identity provider"
 )
 
 // claims are the content of an access token. It holds the password, encrypted, because the brokers check each request
@@ -70,28 +72,37 @@ func (c *Catalog) authenticate(r *http.Request) (caller, error) {
 	if c.cfg.Users == nil {
 		return caller{}, nil
 	}
+	token := httpauth.BearerOf(r)
+	if token == "" || isJWT(token) && c.cfg.Users.TakesTokens() {
+		return c.admit(r, c.cfg.Users.CallerOf(r))
+	}
 	if !c.cfg.Users.TakesPasswords() {
 		return c.login(r, "", "")
 	}
-	if name, password, found := r.BasicAuth(); found {
-		return c.login(r, name, password)
-	}
-	scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
-	if strings.EqualFold(scheme, "Bearer") {
-		return c.loginWithToken(r, token)
-	}
-	return c.login(r, "", "")
+	return c.loginWithToken(r, token)
 }
+
+// isJWT tells the token of an identity provider from a token of the catalog, which has no dots.
+func isJWT(token string) bool { return strings.Contains(token, ".") }
 
 // login checks a password. Without a name and a password, the caller is a guest.
 func (c *Catalog) login(r *http.Request, name, password string) (caller, error) {
-	by := caller{users: c.cfg.Users, Caller: httpauth.GuestOf(r)}
+	by := httpauth.GuestOf(r)
 	by.User = name
 	by.Password = password
+	return c.admit(r, by)
+}
+
+// admit checks a caller's credentials with the cluster.
+func (c *Catalog) admit(r *http.Request, sender httpauth.Caller) (caller, error) {
+	by := caller{users: c.cfg.Users, Caller: sender}
 	err := by.require(r.Context(), httpauth.Permission{Level: httpauth.AnyUser})
 	if err != nil && by.IsGuest() && c.cfg.Users.TakesPasswords() {
 		return by, fail(errUnauthenticated,
 			"Authentication is required: set the client's credential to USER:PASSWORD of a user of the cluster")
+	}
+	if err != nil && by.IsGuest() && c.cfg.Users.TakesTokens() {
+		return by, fail(errUnauthenticated, "Authentication is required: %s", useProvider)
 	}
 	if errors.Is(err, errUnauthenticated) {
 		c.cfg.Log.Info("HTTP authentication failed", "client", r.RemoteAddr) // the name may be a mistyped password
@@ -100,6 +111,9 @@ func (c *Catalog) login(r *http.Request, name, password string) (caller, error) 
 }
 
 func (c *Catalog) loginWithToken(r *http.Request, token string) (caller, error) {
+	if isJWT(token) && c.cfg.Users.TakesTokens() { // only in a request to renew it
+		return caller{}, errForeignToken()
+	}
 	s := c.opened() // the key never changes, so the state need not be current
 	if s == nil {
 		var err error
@@ -112,6 +126,11 @@ func (c *Catalog) loginWithToken(r *http.Request, token string) (caller, error) 
 		return caller{}, err
 	}
 	return c.login(r, sealed.User, sealed.Password)
+}
+
+// errForeignToken rejects the renewal of an identity provider's token, which would let a login outlast its expiry.
+func errForeignToken() error {
+	return fail(errUnauthenticated, "The catalog cannot renew a token that it has not issued: %s", useProvider)
 }
 
 // grantee returns the user who requests a token.
@@ -161,6 +180,9 @@ func (c *Catalog) issueToken(r *http.Request) (string, error) {
 	by, err := c.grantee(r)
 	if err != nil {
 		return "", err
+	}
+	if by.Token != "" {
+		return "", errForeignToken()
 	}
 	s, err := c.session(r.Context())
 	if err != nil {

@@ -2,7 +2,6 @@ package consumer
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -11,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/retry"
@@ -145,7 +145,7 @@ func (t *trouble) note(err error, retriable bool) {
 	}
 	t.err = err
 	// A bearer token can expire between two requests, and the next request brings its successor.
-	t.permanent = !retriable && !errors.Is(err, kerr.SaslAuthenticationFailed)
+	t.permanent = !retriable && !errclass.Is(err, kerr.SaslAuthenticationFailed, kerr.IllegalSaslState)
 }
 
 // outage returns the last error if the failures have lasted for outageAfter.

@@ -3,6 +3,7 @@ package pgwire
 import (
 	"context"
 	"crypto/sha256"
+	"crypto/tls"
 	"errors"
 	"net/netip"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	kafkasasl "github.com/twmb/franz-go/pkg/sasl"
 
+	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/security/revoke"
 	"ottla.dev/ottla/internal/security/sasl"
@@ -22,7 +24,7 @@ import (
 
 const requestTimeout = 15 * time.Second
 
-// Cluster is how users reach the brokers. With neither Scram nor Passwords, any name may log in.
+// Cluster is how users reach the brokers. Without a kind of login, any name may log in.
 type Cluster struct {
 	// Options are the seed brokers and the transport, without credentials.
 	Options []kgo.Opt
@@ -30,17 +32,28 @@ type Cluster struct {
 	Scram *sasl.ScramProxy
 	// Passwords makes clients send their password, which needs TLS. It returns the mechanisms to try, in order.
 	Passwords func(user, password string) []kafkasasl.Mechanism
+	// Tokens, if not nil, checks the OAuth token that the user TokenUser sends as its password, which needs TLS.
+	Tokens *httpauth.Users
+	// Certificate, if not nil, returns the user of a client's certificate, which it must verify. It requires Assume.
+	Certificate func(*tls.ConnectionState) (user string, ok bool)
 
 	// ByHost reports whether a user's ACLs depend on the client's address. The brokers would see the server's address,
 	// so such a user's clients have the options that Assume returns. Both may be nil.
-	ByHost func(user string) bool
-	Assume func(user string, host netip.Addr) []kgo.Opt
+	ByHost func(user string, tokenGroups ...string) bool
+	Assume func(user string, host netip.Addr, tokenGroups ...string) []kgo.Opt
 
 	// Sessions, if not nil, ends the connections of a user who is deleted.
 	Sessions *revoke.Registry
 }
 
-func (c Cluster) byHost(user string) bool { return c.ByHost != nil && c.ByHost(user) }
+// RequiresLogin reports whether clients must prove who they are.
+func (c Cluster) RequiresLogin() bool {
+	return c.Scram != nil || c.Passwords != nil || c.Tokens != nil || c.Certificate != nil
+}
+
+func (c Cluster) byHost(user string, tokenGroups []string) bool {
+	return c.ByHost != nil && c.ByHost(user, tokenGroups...)
+}
 
 // errCredentials is the same for an unknown user and a wrong password.
 var errCredentials = errors.New("invalid user name or password")
@@ -84,7 +97,7 @@ func (m keyMechanism) Authenticate(context.Context, string) (kafkasasl.Session, 
 type identity struct {
 	user       string
 	credential [sha256.Size]byte // a hash, so that a session does not outlive a changed password for new logins
-	host       netip.Addr        // valid only if the user's ACLs depend on it
+	host       netip.Addr        // valid only if the node connects for the user; see Cluster.Assume
 }
 
 // sessions has one session for each identity that is logged in. Its connections share their broker connections, and
@@ -103,26 +116,20 @@ type sharedSession struct {
 	connections int
 }
 
-// acquire returns the session of a user who has logged in. mechanism is nil without authentication.
-func (s *sessions) acquire(who identity, mechanism kafkasasl.Mechanism) *session.Session {
+// acquire returns the session of a user who has logged in. options connect as that user.
+func (s *sessions) acquire(who identity, options []kgo.Opt) *session.Session {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	shared := s.shared[who]
 	if shared == nil {
-		shared = &sharedSession{Session: s.open(who, mechanism)}
+		shared = &sharedSession{Session: s.open(who, options)}
 		s.shared[who] = shared
 	}
 	shared.connections++
 	return shared.Session
 }
 
-func (s *sessions) open(who identity, mechanism kafkasasl.Mechanism) *session.Session {
-	options := s.cluster.Options
-	if who.host.IsValid() {
-		options = s.cluster.Assume(who.user, who.host)
-	} else if mechanism != nil {
-		options = slices.Concat(options, []kgo.Opt{kgo.SASL(mechanism)})
-	}
+func (s *sessions) open(who identity, options []kgo.Opt) *session.Session {
 	opened := session.New(options, requestTimeout)
 	opened.Owner = who.user
 	opened.KeepClient = true

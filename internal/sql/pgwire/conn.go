@@ -42,7 +42,7 @@ const (
 type conn struct {
 	transport
 	server *Server
-	ctx    context.Context // ends when the server closes or the user is deleted
+	ctx    context.Context // ends when the server closes, the user is deleted or its token expires
 	end    context.CancelCauseFunc
 	raw    net.Conn       // the socket below any TLS
 	ticket *intake.Ticket // of the current message
@@ -52,6 +52,7 @@ type conn struct {
 	who         identity
 	session     *session.Session
 	writer      *session.Writer
+	tokenGroups []string // of the user's OAuth token
 	hostChecked time.Time
 	settings    *settings
 

@@ -115,3 +115,11 @@ func (s *HTTP) Close() error {
 	defer s.serving.Wait()
 	return s.server.Close()
 }
+
+// AnswerEarly prepares a response that must reach a streaming client whose body is still open. Before it sends a
+// response, Go's server otherwise waits for the end of the body, so that it can use the connection again.
+func AnswerEarly(w http.ResponseWriter, r *http.Request) {
+	if r.ProtoMajor == 1 && r.ContentLength < 0 {
+		w.Header().Set("Connection", "close")
+	}
+}
