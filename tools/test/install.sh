@@ -41,6 +41,7 @@ debian_packages() {
     krb5kdc) echo krb5-kdc krb5-admin-server krb5-user libsasl2-modules-gssapi-mit ;;
     dnsmasq) echo dnsmasq-base ;; # this starts no service
     ip) echo iproute2 ;;
+    mkfs.xfs) echo xfsprogs ;;
     pg_ctlcluster) echo postgresql ;;
     mariadb-install-db) echo mariadb-server-core mariadb-client-core ;; # these start no service
     chromium) echo chromium fonts-dejavu-core ;;
