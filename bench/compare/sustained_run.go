@@ -147,7 +147,8 @@ func (r *sustainedRun) atSteadyRate(ctx context.Context) (err error) {
 	if r.times.steady == 0 && r.times.catchUp == 0 {
 		return nil
 	}
-	if c := r.cluster; r.times.catchUp > 0 {
+	if r.times.catchUp > 0 {
+		c := r.cluster
 		if _, err := r.backlog.do("mark", c.nodes[0].Addr, c.topic, cmp.Or(c.security.file, noFile)); err != nil {
 			return err
 		}

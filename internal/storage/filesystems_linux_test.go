@@ -98,9 +98,9 @@ func (v volume) boot(partitions int, flushMessages int64) (*LogDir, []*Log) {
 	return f, logs
 }
 
-// writeUntilPowerFails appends small and large batches from four goroutines, cuts the power, and remounts the volume.
-// It returns the batches that each log had reported as flushed.
-func (v volume) writeUntilPowerFails(f *LogDir, logs []*Log, epoch model.Epoch, after time.Duration) [][]batch.Batch {
+// writeUntilPowerFails appends small and large batches from four goroutines. When the first log has flushed more than
+// after new records, it cuts the power and remounts the volume. It returns each log's flushed batches.
+func (v volume) writeUntilPowerFails(f *LogDir, logs []*Log, epoch model.Epoch, after model.Offset) [][]batch.Batch {
 	const writers = 4
 	flushed := make([][]batch.Batch, len(logs))
 	for i, l := range logs {
@@ -127,8 +127,7 @@ func (v volume) writeUntilPowerFails(f *LogDir, logs []*Log, epoch model.Epoch, 
 			}
 		})
 	}
-	wait.Until(v.t, "a new record is flushed", func() bool { return logs[0].FlushedOffset() > start })
-	time.Sleep(after)
+	wait.Until(v.t, "new records are flushed", func() bool { return logs[0].FlushedOffset() > start+after })
 	v.cutPower()
 	running.Wait()
 	for i, l := range logs {
@@ -166,7 +165,7 @@ func TestPowerFailuresOfRealFileSystems(t *testing.T) {
 				}
 				return
 			}
-			flushed = v.writeUntilPowerFails(f, logs, model.Epoch(round/3), rand.N(time.Second))
+			flushed = v.writeUntilPowerFails(f, logs, model.Epoch(round/3), rand.N[model.Offset](30))
 		}
 	})
 }
