@@ -6,13 +6,25 @@ import json
 import sys
 import time
 
-from confluent_kafka import Producer
+from confluent_kafka import KafkaError, Producer
 from confluent_kafka.schema_registry import SchemaRegistryClient
 from confluent_kafka.schema_registry.avro import AvroSerializer
 from confluent_kafka.serialization import MessageField, SerializationContext
 
 bootstrap, url, endpoint, seconds = sys.argv[1:]
 errors = []
+
+
+def note(error: KafkaError) -> None:
+    """Ignores a rejected login, and the loss of the only connection that follows it.
+
+    With tokens of a few seconds, librdkafka can authenticate twice within a second, which a broker rejects. The client
+    then connects again, and no record may fail.
+    """
+    if error.code() not in (KafkaError._AUTHENTICATION, KafkaError._ALL_BROKERS_DOWN):
+        errors.append(error)
+
+
 producer = Producer({
     "bootstrap.servers": bootstrap,
     "security.protocol": "SASL_PLAINTEXT",
@@ -21,7 +33,7 @@ producer = Producer({
     "sasl.oauthbearer.token.endpoint.url": endpoint,
     "sasl.oauthbearer.client.id": "python",
     "sasl.oauthbearer.client.secret": "secret",
-    "error_cb": errors.append,
+    "error_cb": note,
 })
 registry = SchemaRegistryClient({
     "url": url,
