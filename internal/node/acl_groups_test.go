@@ -133,8 +133,12 @@ func (c *roleCluster) deleteACLsOf(principal string) {
 
 // present authenticates a connection as User:bob, and returns the token.
 func (c *roleCluster) present(conn client, groups ...string) string {
+	return c.presentUntil(conn, time.Now().Add(time.Hour), groups...)
+}
+
+func (c *roleCluster) presentUntil(conn client, expiry time.Time, groups ...string) string {
 	token, err := jwt.NewWithClaims(jwt.SigningMethodEdDSA, jwt.MapClaims{
-		"iss": "i", "aud": "a", "sub": "bob", "iat": time.Now().Unix(), "exp": time.Now().Add(time.Hour).Unix(),
+		"iss": "i", "aud": "a", "sub": "bob", "iat": time.Now().Unix(), "exp": expiry.Unix(),
 		"realm_access": map[string]any{"roles": groups},
 	}).SignedString(c.key)
 	if err != nil {

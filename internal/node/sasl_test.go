@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -232,5 +233,15 @@ func TestReauthenticationRequiresTheSamePrincipal(t *testing.T) {
 		if _, err := c.try(kmsg.NewPtrMetadataRequest(), 12); !errors.Is(err, wire.ErrBroken) {
 			t.Errorf("after that: %v", err)
 		}
+	})
+}
+
+func TestAClientWhoseTokenIsAboutToExpireMayLogInAgainAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startRoles(t, false)
+		bob := c.dial(c.broker.BrokerAddr())
+		c.present(bob, "eng")
+		c.presentUntil(bob, time.Now().Add(time.Second), "eng")
+		c.present(bob, "eng") // fails the test if the login is rejected
 	})
 }

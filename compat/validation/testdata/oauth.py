@@ -6,25 +6,14 @@ import json
 import sys
 import time
 
-from confluent_kafka import KafkaError, Producer
+from confluent_kafka import Producer
 from confluent_kafka.schema_registry import SchemaRegistryClient
 from confluent_kafka.schema_registry.avro import AvroSerializer
+from confluent_kafka.schema_registry.error import SchemaRegistryError
 from confluent_kafka.serialization import MessageField, SerializationContext
 
 bootstrap, url, endpoint, seconds = sys.argv[1:]
 errors = []
-
-
-def note(error: KafkaError) -> None:
-    """Ignores a rejected login, and the loss of the only connection that follows it.
-
-    With tokens of a few seconds, librdkafka can authenticate twice within a second, which a broker rejects. The client
-    then connects again, and no record may fail.
-    """
-    if error.code() not in (KafkaError._AUTHENTICATION, KafkaError._ALL_BROKERS_DOWN):
-        errors.append(error)
-
-
 producer = Producer({
     "bootstrap.servers": bootstrap,
     "security.protocol": "SASL_PLAINTEXT",
@@ -33,7 +22,7 @@ producer = Producer({
     "sasl.oauthbearer.token.endpoint.url": endpoint,
     "sasl.oauthbearer.client.id": "python",
     "sasl.oauthbearer.client.secret": "secret",
-    "error_cb": note,
+    "error_cb": errors.append,
 })
 registry = SchemaRegistryClient({
     "url": url,
@@ -46,10 +35,19 @@ registry = SchemaRegistryClient({
     "bearer.auth.identity.pool.id": "unused",
 })
 records = 0
+last_success = time.monotonic()
 end = time.monotonic() + float(seconds)
 while time.monotonic() < end:
     schema = {"type": "record", "name": "R", "fields": [{"name": f"f{records}", "type": "int", "default": 0}]}
-    value = AvroSerializer(registry, json.dumps(schema))({}, SerializationContext("python", MessageField.VALUE))
+    try:
+        value = AvroSerializer(registry, json.dumps(schema))({}, SerializationContext("python", MessageField.VALUE))
+    except SchemaRegistryError as error:
+        # The client renews a token after 80 % of its lifetime. With five seconds, that can be too late.
+        if error.http_status_code != 401 or time.monotonic() > last_success + 10:
+            raise
+        time.sleep(0.2)
+        continue
+    last_success = time.monotonic()
     producer.produce("python", value, on_delivery=lambda error, _: error and errors.append(error))
     assert producer.flush(30) == 0
     assert not errors, errors

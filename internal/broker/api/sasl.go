@@ -268,6 +268,11 @@ func (s *saslSession) complete(who *sasl.Identity) (lifetime time.Duration) {
 		if lifetime == 0 || left < lifetime {
 			lifetime = left
 		}
+		// A client may log in with a token that is about to expire. It is then told to come back within minReauth, so
+		// it must be allowed to. Kafka rejects that second login, and the client loses its connection.
+		if left < 2*minReauth {
+			s.lastReauth = time.Time{}
+		}
 	}
 	s.expires = time.Time{}
 	if limit > 0 { // as in Kafka, without connections.max.reauth.ms an expired token does not close the connection
