@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/internal/client/clientfile"
+	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/restproxy"
 )
 
@@ -49,11 +50,31 @@ func readRESTClients(props Properties) (c restClients) {
 			c.note(source.prefix+name, isDefault, difference)
 		}
 	}
+	c.noteSlips(props)
 	const v3Limit = "api.v3.produce.request.size.limit.max.bytes"
 	if limit, _ := strconv.Atoi(props[v3Limit]); limit > 0 {
 		c.note(v3Limit, false, "the limit is ottla.rest.max.request.bytes")
 	}
 	return c
+}
+
+// noteSlips warns of a property that would be obeyed with the right spelling or prefix, such as isolation.level.
+func (c *restClients) noteSlips(props Properties) {
+	known := restproxy.DefaultNames()
+	for _, name := range slices.Sorted(maps.Keys(props)) {
+		if slices.Contains(c.handled, name) {
+			continue
+		}
+		meant := config.NearMiss(name, known)
+		for _, prefixed := range []string{"consumer." + name, "producer." + name} {
+			if slices.Contains(known, prefixed) {
+				meant = prefixed
+			}
+		}
+		if meant != "" {
+			c.note(name, false, "did you mean "+meant+"?")
+		}
+	}
 }
 
 func (c *restClients) note(name string, isKnown bool, difference string) {

@@ -29,6 +29,17 @@ func TestRESTFileIsObeyedOrExplained(t *testing.T) {
 	}
 }
 
+func TestRESTFileWarnsOfAMisspeltOrUnprefixedProperty(t *testing.T) {
+	for name, warns := range map[string]bool{
+		"consumer.isolaton.level": true, "isolation.level": true, "consumer.fetch.min.bytes": false, "listeners": false,
+	} {
+		got := strings.Join(restKind().differences(Properties{name: "read_committed"}), "\n")
+		if strings.Contains(got, "did you mean consumer.isolation.level?") != warns || !warns && got != "" {
+			t.Errorf("%s: got %q", name, got)
+		}
+	}
+}
+
 func TestRegistryFileIsExplained(t *testing.T) {
 	warnings := RegistryKind().differences(Properties{"leader.eligibility": "false", "schema.validate.fields": "false"})
 	if len(warnings) != 1 || !strings.HasPrefix(warnings[0], "leader.eligibility") {

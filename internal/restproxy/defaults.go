@@ -15,6 +15,14 @@ type Defaults struct {
 	ignoreKeys bool      // a key does not select the partition
 }
 
+// DefaultNames returns the properties that Set applies, with the prefix that they have in the proxy's file.
+func DefaultNames() []string {
+	return []string{
+		"consumer.auto.offset.reset", "consumer.enable.auto.commit", "consumer.isolation.level",
+		"producer.key.subject.name.strategy", "producer.value.subject.name.strategy", "producer.partitioner.ignore.keys",
+	}
+}
+
 // Set applies a property, such as isolation.level, if it is one of the defaults. An error leaves d as it was.
 func (d *Defaults) Set(name, value string) (isDefault bool, err error) {
 	next := *d

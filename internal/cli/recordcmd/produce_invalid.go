@@ -12,7 +12,8 @@ import (
 func explainInvalid(ctx context.Context, client *kgo.Client, topic string, err error) error {
 	configs, _ := admin.ConfigValues(ctx, client, admin.TopicResource(topic)) // they only narrow down the cause
 	return admin.ExplainInvalidRecord(err, topic, configs, admin.RecordRemedies{
-		Schema: "use --PART-as registry",
-		Key:    "set them with --key or --separator",
+		Schema:  "use --PART-as registry",
+		Subject: "use --PART-as registry:SUBJECT",
+		Key:     "set them with --key or --separator",
 	})
 }

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -20,6 +21,8 @@ func SchemaRules(ctx context.Context, via kmsg.Requestor, topic string) ([]confi
 type RecordRemedies struct {
 	// Schema adds a schema ID. PART in it stands for "key" or "value".
 	Schema string
+	// Subject, if set, is Schema for a subject in another context. SUBJECT in it stands for that subject.
+	Subject string
 	// Key adds a key. It is empty if the record is known to have one.
 	Key string
 }
@@ -37,6 +40,9 @@ func ExplainInvalidRecord(err error, topic string, configs map[string]string, re
 		fix := remedy(rule.Part)
 		if rule.Strategy != config.TopicName { // the remedies write with the subject TOPIC-key or TOPIC-value
 			fix = "write with a serializer that has the topic's subject name strategy"
+		} else if subject := rule.Subject(); strings.HasPrefix(subject, ":") {
+			fix = cmp.Or(remedies.Subject, "write with a registry URL that ends with /contexts/"+rule.Context)
+			fix = strings.NewReplacer("PART", rule.Part, "SUBJECT", subject).Replace(fix)
 		}
 		lines = append(lines, fmt.Sprintf("Each %s needs a schema ID of the subject %s; %s",
 			rule.Part, rule.Subject(), fix))

@@ -68,6 +68,8 @@ func (c Caller) IsGuest() bool { return c.User == "" && c.Password == "" && c.To
 // String returns the subject of a sentence about the caller.
 func (c Caller) String() string {
 	switch {
+	case c.IsGuest() && c.TLS != nil:
+		return "The client with the certificate " + c.TLS.PeerCertificates[0].Subject.String()
 	case c.IsGuest():
 		return "A client without a password"
 	case c.User == "":

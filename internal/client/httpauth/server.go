@@ -229,6 +229,11 @@ func (s *Server) Serve(h http.Handler) {
 // ServePages is like Serve, for a handler that checks requests itself, as the web console does.
 func (s *Server) ServePages(h http.Handler) {
 	conns := listener.NewConns(listener.MaxConnections)
+	secure := (*cert.Store).Server
+	if s.certs != nil && s.cfg.Users.TakesLogins() { // an untrusted certificate must not lock out a password
+		secure = (*cert.Store).OptionalServer
+		h = s.withTrustedCertificate(h)
+	}
 	var sockets []net.Listener
 	for i, l := range s.sockets {
 		var certificates *cert.Store
@@ -240,11 +245,21 @@ func (s *Server) ServePages(h http.Handler) {
 			accepting = s.cfg.Watch(i, accepting, certificates, conns)
 		}
 		if certificates != nil {
-			accepting = tls.NewListener(accepting, certificates.Server())
+			accepting = tls.NewListener(accepting, secure(certificates))
 		}
 		sockets = append(sockets, accepting)
 	}
 	s.http = listener.ServeHTTP(h, conns, s.cfg.Log, sockets...)
+}
+
+func (s *Server) withTrustedCertificate(h http.Handler) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if state := s.certs.Trusted(r.TLS); state != r.TLS {
+			r = r.WithContext(r.Context()) // a copy
+			r.TLS = state
+		}
+		h.ServeHTTP(w, r)
+	}
 }
 
 // Failed delivers an error if a listener stops accepting connections. Before Serve, it returns nil.

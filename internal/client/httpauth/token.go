@@ -20,8 +20,8 @@ import (
 // the cluster.
 
 // expiryMargin is how long before its expiry a token is rejected. In a token's last second, franz-go authenticates
-// again before every request, and a broker allows that only once a second. The margin also lets an accepted write reach
-// the broker before connections.max.reauth.ms closes the connection.
+// again before every request, and Apache Kafka allows that only once a second. The margin also lets an accepted write
+// reach the broker before connections.max.reauth.ms closes the connection.
 const expiryMargin = time.Second
 
 // ErrExpired is the ErrCredentials of a token that has expired.

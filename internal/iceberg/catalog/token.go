@@ -76,7 +76,8 @@ func (c *Catalog) authenticate(r *http.Request) (caller, error) {
 	if token == "" || isJWT(token) && c.cfg.Users.TakesTokens() {
 		return c.admit(r, c.cfg.Users.CallerOf(r))
 	}
-	if !c.cfg.Users.TakesPasswords() {
+	// PyIceberg sends "Bearer None" if it has no token, also beside a client certificate.
+	if !c.cfg.Users.TakesPasswords() || token == "None" {
 		return c.login(r, "", "")
 	}
 	return c.loginWithToken(r, token)

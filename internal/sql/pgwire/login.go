@@ -139,7 +139,7 @@ func (c *conn) checkHost() error {
 func (c *conn) challenge(request pgproto3.BackendMessage, response pgproto3.FrontendMessage) error {
 	c.send(request)
 	c.flush()
-	kind, body, err := c.readMessage(maxLoginMessage)
+	kind, body, err := c.readMessage(maxSecretMessage)
 	if err != nil {
 		return err
 	}

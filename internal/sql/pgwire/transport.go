@@ -19,8 +19,10 @@ const (
 	maxMessage = 8 << 20
 	// messageMemory is what the parameters of a message of any size may take while they are decoded.
 	messageMemory = 32 << 20
-	// maxLoginMessage limits what a client can send before it has logged in.
-	maxLoginMessage = 10_000
+	// maxLoginMessage and maxSecretMessage limit what a client can send before it has logged in. As in PostgreSQL, a
+	// secret may be larger: an OAuth token with 200 groups has about 15 KB.
+	maxLoginMessage  = 10_000
+	maxSecretMessage = 65_535
 
 	readBufferSize = 4 << 10
 	// flushSize is how much output is collected before it is written. A larger buffer is not kept.
