@@ -20,6 +20,7 @@ import org.HdrHistogram.Recorder;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.ConsumerRecords;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.consumer.RetriableCommitFailedException;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.TopicPartition;
@@ -221,7 +222,8 @@ class Load implements Sustained.Clients {
                 consumed.addAndGet(records.count());
                 if (keyed && !records.isEmpty()) {
                     consumer.commitAsync(records.nextOffsets(), (offsets, error) -> {
-                        if (error != null && !closed) {
+                        // An overloaded broker lets commits time out. The next commit replaces them.
+                        if (error != null && !(error instanceof RetriableCommitFailedException) && !closed) {
                             Sustained.fail(error);
                         }
                     });

@@ -17,9 +17,9 @@
 //	go run ./bench/compare -what sustained -warm 90s -results sustained.jsonl -out bench/results
 //	go run ./bench/compare -what perftest -warm 90s -out bench/results
 //	go run ./bench/compare -what durable -warm 240s -again 500ms -time 3s
-//	go run ./bench/compare -what unsynced -out bench/results
-//	go run ./bench/compare -what survey -out bench/results/survey
-//	go run ./bench/compare -what unsynced,survey -profile -out bench/results
+//	go run ./bench/compare -what unsynced
+//	go run ./bench/compare -what survey
+//	go run ./bench/compare -what unsynced,survey -profile
 //
 // It uses the Kafka jars that the tests in compat download. One goroutine owns all state.
 package main

@@ -1,6 +1,6 @@
 // Package lookup_test measures lookups by key through the PostgreSQL protocol, in a materialized view of Ottla and in
 // an indexed table of PostgreSQL, while their rows are updated. It is a Go benchmark because it starts its servers
-// with internal/test/testbed. bench/results/sql.md has the command.
+// with internal/test/testbed. bench/README.md has the command.
 package lookup_test
 
 import (

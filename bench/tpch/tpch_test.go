@@ -1,6 +1,6 @@
 // Package tpch_test measures the queries of TPC-H through the PostgreSQL protocol, on tables with primary keys in Ottla
 // and in PostgreSQL. It is a Go benchmark because it starts its servers with internal/test/testbed.
-// bench/results/sql.md has the command. The results are not those of an audited TPC-H benchmark.
+// bench/README.md has the command. The results are not those of an audited TPC-H benchmark.
 package tpch_test
 
 import (

@@ -80,3 +80,10 @@ func TestPointsStayInsideImage(t *testing.T) {
 		}
 	})
 }
+
+func TestRangesHaveTicksOnlyWithinTheirAxis(t *testing.T) {
+	got := string(Ranges("title", Range{Name: "ratio", Low: 1.5, Mid: 2, High: 9}))
+	if strings.Contains(got, ">0.1<") || !strings.Contains(got, ">0.5<") || !strings.Contains(got, ">5<") {
+		t.Errorf("got the ticks of\n%s", got)
+	}
+}

@@ -28,7 +28,9 @@ func Ranges(title string, all ...Range) []byte {
 	return picture(end+bottom, func(b *bytes.Buffer) {
 		text(b, left, 18, `font-size="14" font-weight="bold"`, title)
 		for _, at := range []float64{0.001, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5, 10, 20, 50, 100, 1000} {
-			if place := x.place(at); place >= from-0.5 && place <= width-right+0.5 {
+			// A value outside the axis would be placed at its end, on top of other ticks.
+			if power := math.Log10(at); power >= x.low && power <= x.high {
+				place := x.place(at)
 				color := "#dddddd"
 				if at == 1 {
 					color = "#555555"
