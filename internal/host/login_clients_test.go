@@ -28,7 +28,8 @@ func TestACertificateOfAnotherCAIsIgnored(t *testing.T) {
 	secure := n.clientTLS("")
 	secure.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }
 	client := restClient{visitor: newVisitor(t, nearAddress, secure)}
-	for authorization, want := range map[string]string{basic("alice:a"): admitted, basic("bob:b"): denied, "": rejected} {
+	outcomes := map[string]string{basic("alice:a"): admitted, basic("bob:b"): denied, "": rejected}
+	for authorization, want := range outcomes {
 		c := client.with("Authorization", authorization)
 		if got := n.call("connect", c, http.MethodGet, "/connectors?expand=info", ""); got != want {
 			t.Errorf("with %q: got %s, want %s", authorization, got, want)

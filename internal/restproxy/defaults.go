@@ -19,7 +19,8 @@ type Defaults struct {
 func DefaultNames() []string {
 	return []string{
 		"consumer.auto.offset.reset", "consumer.enable.auto.commit", "consumer.isolation.level",
-		"producer.key.subject.name.strategy", "producer.value.subject.name.strategy", "producer.partitioner.ignore.keys",
+		"producer.key.subject.name.strategy", "producer.value.subject.name.strategy",
+		"producer.partitioner.ignore.keys",
 	}
 }
 

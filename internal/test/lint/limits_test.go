@@ -169,6 +169,7 @@ func limitsInTheCode(c constants, defaults *config.Config) map[string]string {
 		"PostgreSQL | Further connections":                    count("pgwire.spareSockets"),
 		"PostgreSQL | Time for a login":                       seconds("pgwire.loginTimeout"),
 		"PostgreSQL | A message before the login":             size("pgwire.maxLoginMessage"),
+		"PostgreSQL | A password or token":                    size("pgwire.maxSecretMessage"),
 		"PostgreSQL | A message":                              size("pgwire.maxMessage"),
 		"PostgreSQL | The parameters of a statement, decoded": parameters,
 		"PostgreSQL | Memory of all statements and queries":   "Up to " + size("pgwire.DefaultMemory"),

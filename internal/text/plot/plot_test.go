@@ -82,7 +82,7 @@ func TestPointsStayInsideImage(t *testing.T) {
 }
 
 func TestRangesHaveTicksOnlyWithinTheirAxis(t *testing.T) {
-	got := string(Ranges("title", Range{Name: "ratio", Low: 1.5, Mid: 2, High: 9}))
+	got := string(plot.Ranges("title", plot.Range{Name: "ratio", Low: 1.5, Mid: 2, High: 9}))
 	if strings.Contains(got, ">0.1<") || !strings.Contains(got, ">0.5<") || !strings.Contains(got, ">5<") {
 		t.Errorf("got the ticks of\n%s", got)
 	}
