@@ -386,6 +386,8 @@ var topicConfigs = map[string]struct {
 	"redpanda.key.subject.name.strategy":    {shown: "schemas_test.go: TestSchemaValidationConfigs"},
 	"redpanda.value.schema.id.validation":   {shown: "schemas_test.go: TestSchemaValidationConfigs"},
 	"redpanda.value.subject.name.strategy":  {shown: "schemas_test.go: TestSchemaValidationConfigs"},
+
+	config.SchemaContext: {shown: "../../compat/validation/subjects_test.go: TestStrategiesAndContexts"},
 }
 
 // bound checks that changing a timestamp limit takes effect.

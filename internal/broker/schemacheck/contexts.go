@@ -2,7 +2,6 @@ package schemacheck
 
 import (
 	"context"
-	"errors"
 	"net/url"
 	"strings"
 
@@ -41,7 +40,8 @@ func (r *Registry) subjectsOfTopic(ctx context.Context, rule config.SchemaRule) 
 	}
 	var listed []string
 	err := r.get(ctx, "/subjects?deleted=true&subjectPrefix="+url.QueryEscape(":*:"+subjects[0]), &listed)
-	if errors.Is(err, errDenied) { // the broker's user may be allowed to read only single subjects
+	// The registry may have no contexts, or the broker's user may be allowed to read only single subjects.
+	if isUnsupported(err) {
 		return subjects, nil
 	}
 	for _, subject := range listed {

@@ -177,7 +177,24 @@ func responseError(status int, body []byte) error {
 	case status == http.StatusUnauthorized, status == http.StatusForbidden:
 		return fmt.Errorf("HTTP %d; %w", status, errDenied)
 	case failure.Message == "":
-		return fmt.Errorf("HTTP %d %s", status, http.StatusText(status))
+		return statusError{status, http.StatusText(status)}
 	}
-	return fmt.Errorf("HTTP %d %.300q", status, failure.Message)
+	return statusError{status, fmt.Sprintf("%.300q", failure.Message)}
+}
+
+// statusError is a response with an unexpected status.
+type statusError struct {
+	status int
+	text   string
+}
+
+func (e statusError) Error() string { return fmt.Sprintf("HTTP %d %s", e.status, e.text) }
+
+// isUnsupported reports whether an error means that the registry will never serve a request, as opposed to an outage.
+func isUnsupported(err error) bool {
+	response, _ := errors.AsType[statusError](err)
+	return errors.Is(err, errNotFound) || errors.Is(err, errDenied) || slices.Contains([]int{
+		http.StatusBadRequest, http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusUnprocessableEntity,
+		http.StatusNotImplemented,
+	}, response.status)
 }
