@@ -2,6 +2,7 @@
 import itertools
 import json
 import sys
+from collections.abc import Callable
 
 from confluent_kafka import Producer, schema_registry as sr
 from confluent_kafka.admin import AdminClient, NewTopic
@@ -22,16 +23,16 @@ producer = Producer({"bootstrap.servers": broker, "linger.ms": 0})
 names = (f"R{i}" for i in itertools.count())
 
 
-def avro(client, conf):
+def avro(client: sr.SchemaRegistryClient, conf: dict) -> tuple:
     schema = {"type": "record", "namespace": "shop", "name": next(names), "fields": []}
     return AvroSerializer(client, json.dumps(schema), conf=conf), {}
 
 
-def json_schema(client, conf):
+def json_schema(client: sr.SchemaRegistryClient, conf: dict) -> tuple:
     return JSONSerializer(json.dumps({"title": next(names), "type": "object"}), client, conf=conf), {}
 
 
-def protobuf(client, conf):
+def protobuf(client: sr.SchemaRegistryClient, conf: dict) -> tuple:
     name = next(names)
     file = descriptor_pb2.FileDescriptorProto(
         name=name + ".proto", package="shop", syntax="proto3", message_type=[{"name": "First"}, {"name": name}])
@@ -41,7 +42,7 @@ def protobuf(client, conf):
     return ProtobufSerializer(message, client, conf), message()
 
 
-def create(topic, strategy, context):
+def create(topic: str, strategy: str, context: str) -> None:
     admin.create_topics([NewTopic(topic, 1, 1, config={
         "confluent.value.schema.validation": "true",
         "confluent.value.subject.name.strategy": "io.confluent.kafka.serializers.subject." + strategy,
@@ -49,7 +50,7 @@ def create(topic, strategy, context):
     })])[topic].result()
 
 
-def expect(accepted, topic, kind, strategy, path="", in_header=False):
+def expect(accepted: bool, topic: str, kind: Callable, strategy: str, path: str = "", in_header: bool = False) -> None:
     conf = {"subject.name.strategy": STRATEGIES[strategy]}
     if in_header:
         conf["schema.id.serializer"] = sr.header_schema_id_serializer
