@@ -170,6 +170,7 @@ type Broker struct {
 	scrubbed sync.Map
 
 	totals totals
+	load   loadExchange
 	events events
 
 	// failing lists the partitions whose writes are failing. WatchWrites replaces it.

@@ -25,10 +25,13 @@ import (
 func (b *Broker) ReportDisks(ctx context.Context, withSizes bool) (orders balance.Orders) {
 	ctx, cancel := context.WithTimeout(ctx, controller.ReportInterval)
 	defer cancel()
-	if err := b.askController(ctx, balance.ReportTag, b.MeasureDisks(withSizes), &orders); err != nil {
+	report := b.MeasureDisks(withSizes)
+	report.Samples, report.Sample = true, b.load.unsent.Swap(nil)
+	if err := b.askController(ctx, balance.ReportTag, report, &orders); err != nil {
 		// Failed heartbeats already warn of a lost controller.
 		b.cfg.Log.Debug("cannot report the disk usage to the controller", "error", err)
 	}
+	b.load.finding.Store(orders.Finding)
 	for _, m := range orders.Moves {
 		b.startOrderedMove(m)
 	}
@@ -105,9 +108,10 @@ func (b *Broker) largestReplicas(img *image.Image, dir *storage.LogDir) map[stri
 	return sizes
 }
 
-// ServePlacement adds the handler of balance.DescribeOperation.
+// ServePlacement adds the handlers of balance.DescribeOperation and balance.LoadOperation.
 func (b *Broker) ServePlacement(table *operation.Table) {
 	operation.Handle(table, balance.DescribeOperation, acl.Describe, b.describePlacement)
+	operation.Handle(table, balance.LoadOperation, acl.Describe, b.describeLoad)
 }
 
 // describePlacement returns the balancer's state for the topics that the caller may describe: which partitions are

@@ -112,18 +112,31 @@ type totals struct {
 type RecentTraffic struct {
 	Records           map[string]int64 // appended by this node as the leader, by topic
 	BytesIn, BytesOut int64
+
+	partitions map[*Partition]partitionTraffic // only the partitions that have had any
 }
 
-func (r *RecentTraffic) add(topic string, seen *traffic) {
+// partitionTraffic is the bytes from a partition's producers and to its consumers.
+type partitionTraffic struct{ in, out int64 }
+
+func (r *RecentTraffic) add(p *Partition, seen *traffic) {
+	if seen.bytesIn == 0 && seen.bytesOut == 0 {
+		return
+	}
 	r.BytesIn += seen.bytesIn
 	r.BytesOut += seen.bytesOut
+	if r.partitions == nil {
+		r.partitions = make(map[*Partition]partitionTraffic)
+	}
+	before := r.partitions[p]
+	r.partitions[p] = partitionTraffic{in: before.in + seen.bytesIn, out: before.out + seen.bytesOut}
 	if seen.records == 0 {
 		return
 	}
 	if r.Records == nil {
 		r.Records = make(map[string]int64)
 	}
-	r.Records[topic] += seen.records
+	r.Records[p.Topic.Name] += seen.records
 }
 
 // TakeTraffic returns the traffic since its last call.
@@ -166,7 +179,7 @@ func (t *totals) takeLocked(p *Partition) {
 	p.traffic = traffic{}
 	p.mu.Unlock()
 	p.Topic.total.add(&seen)
-	t.recent.add(p.Topic.Name, &seen)
+	t.recent.add(p, &seen)
 }
 
 // flush collects the final counts of a partition that leaves this node.

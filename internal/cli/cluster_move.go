@@ -62,35 +62,53 @@ func newClusterDrain(h command.Host, c *command.Cluster) *cobra.Command {
 }
 
 func newClusterRebalance(h command.Host, c *command.Cluster) *cobra.Command {
-	return newTask(h, c, admin.Fill, &cobra.Command{
+	cmd := &cobra.Command{
 		Use:   "rebalance",
-		Short: "Spread replicas and leaders evenly across all brokers",
+		Short: "Spread replicas and leaders evenly across all brokers, by number or by load",
 		Long: "Spreads replicas and leaders evenly across all brokers that are not being drained, in as\n" +
 			"few moves as possible, and moves replicas into racks that a partition lacks." +
-			fillLong,
-		Example: "  ottla cluster rebalance --execute",
+			fillLong + byLoadLong,
+		Example: "  ottla cluster rebalance --execute\n  ottla cluster rebalance --by-load",
 		Args:    command.Arguments(0, 0),
-	})
+	}
+	var f moveFlags
+	byLoad := cmd.Flags().Bool("by-load", false, "even out traffic and bytes instead of numbers")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if !*byLoad {
+			return runTask(cmd.Context(), h, c, f, admin.Fill, nil)
+		}
+		return c.WithState(cmd.Context(), func(ctx context.Context, a *admin.Client, s *admin.Cluster) error {
+			return rebalanceByLoad(ctx, h, a, s, f)
+		})
+	}
+	f.flags(cmd)
+	return cmd
 }
 
 // newTask configures cmd as a command that assigns a fill or drain task to brokers.
 func newTask(h command.Host, c *command.Cluster, task admin.Task, cmd *cobra.Command) *cobra.Command {
 	var f moveFlags
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return c.WithState(cmd.Context(), func(ctx context.Context, a *admin.Client, s *admin.Cluster) error {
-			ids, err := s.ParseBrokerIDs(args)
-			if err != nil {
-				return err
-			}
-			plan, err := a.PlanRebalance(ctx, s, task, ids)
-			if err != nil {
-				return err
-			}
-			return rebalance(ctx, h, a, f, plan)
-		})
+		return runTask(cmd.Context(), h, c, f, task, args)
 	}
 	f.flags(cmd)
 	return cmd
+}
+
+func runTask(
+	ctx context.Context, h command.Host, c *command.Cluster, f moveFlags, task admin.Task, brokers []string,
+) error {
+	return c.WithState(ctx, func(ctx context.Context, a *admin.Client, s *admin.Cluster) error {
+		ids, err := s.ParseBrokerIDs(brokers)
+		if err != nil {
+			return err
+		}
+		plan, err := a.PlanRebalance(ctx, s, task, ids)
+		if err != nil {
+			return err
+		}
+		return rebalance(ctx, h, a, f, plan)
+	})
 }
 
 // rebalance prints a plan and, with --execute, applies it.
@@ -146,6 +164,11 @@ func printMoves(ctx context.Context, h command.Host, a *admin.Client, f command.
 	if err := f.Print(h.Out, moves); err != nil {
 		return err
 	}
+	printMoveSize(h, size, sizeErr)
+	return nil
+}
+
+func printMoveSize(h command.Host, size admin.MoveBytes, sizeErr error) {
 	switch {
 	case sizeErr != nil:
 		command.Warning(h.Err, "the size of the moves is unknown: %v", sizeErr)
@@ -155,7 +178,6 @@ func printMoves(ctx context.Context, h command.Host, a *admin.Client, f command.
 	case size.Copied > 0:
 		fmt.Fprintf(h.Err, "the new replicas copy %s\n", output.Bytes(size.Copied))
 	}
-	return nil
 }
 
 // showMoves returns a progress callback that updates bar.

@@ -48,6 +48,9 @@ func (n *Node) startQuorum(context.Context) error {
 		UncleanEvery:       config.Span(s.Long(config.UncleanLeaderElectionIntervalMs), time.Millisecond),
 		Balance:            s.Bool(config.OttlaRebalanceEnable),
 		BalanceParallel:    int(s.Int(config.OttlaRebalanceParallel)),
+		LoadEnable:         s.String(config.OttlaRebalanceLoadEnable),
+		LoadLeaderDelay:    config.Span(s.Long(config.OttlaRebalanceLoadLeaderDelayMs), time.Millisecond),
+		LoadReplicaDelay:   config.Span(s.Long(config.OttlaRebalanceLoadReplicaDelayMs), time.Millisecond),
 		Tokens: controller.TokenConfig{
 			Secret:      token.Secret(s.String(config.DelegationTokenSecretKey)),
 			MaxLifetime: config.Span(s.Long(config.DelegationTokenMaxLifetimeMs), time.Millisecond),

@@ -45,7 +45,9 @@ func (m *sampleMeter) measure(ctx context.Context, b *broker.Broker, metrics *me
 	// brokers would count the partitions that it has taken over twice.
 	elapsed := max(time.Since(m.since), samples.Step)
 	m.since = time.Now()
-	values := m.countTraffic(b)
+	traffic := b.TakeTraffic()
+	b.SampleLoad(traffic, elapsed, m.restarted)
+	values := m.countTraffic(traffic)
 	m.countConnectorRecords(values)
 	for key := range values {
 		values[key] /= elapsed.Seconds()
@@ -67,8 +69,7 @@ func (m *sampleMeter) measure(ctx context.Context, b *broker.Broker, metrics *me
 }
 
 // countTraffic returns the records and bytes since the previous sample.
-func (m *sampleMeter) countTraffic(b *broker.Broker) map[samples.Key]float64 {
-	traffic := b.TakeTraffic()
+func (m *sampleMeter) countTraffic(traffic broker.RecentTraffic) map[samples.Key]float64 {
 	isServiceTopic := m.isServiceTopic.Load()
 	var records int64
 	for topic, count := range traffic.Records {

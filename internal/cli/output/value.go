@@ -75,22 +75,9 @@ func (r Rate) String() string {
 // 1.5 MB.
 type Bytes int64
 
-func (v Bytes) String() string {
-	size := float64(v)
-	unit := 0
-	for ; size >= 999.5 && unit < len(units)-1; unit++ {
-		size /= 1000
-	}
-	digits := 0
-	if unit > 0 && size < 99.95 {
-		digits = 1
-	}
-	return strconv.FormatFloat(size, 'f', digits, 64) + " " + units[unit]
-}
+func (v Bytes) String() string { return human.Bytes(int64(v)) }
 
 // ByteRate is a throughput in bytes per second, printed like Bytes.
 type ByteRate float64
 
 func (f ByteRate) String() string { return Bytes(f).String() }
-
-var units = [...]string{"B", "kB", "MB", "GB", "TB", "PB"}

@@ -23,6 +23,7 @@ type Task string
 const (
 	Fill  Task = balance.TaskFill  // receive an even share of replicas and leaders
 	Drain Task = balance.TaskDrain // give up all replicas
+	Even  Task = balance.TaskLoad  // get an even share of traffic and bytes
 )
 
 // Rebalance is the plan for assigning a task to brokers.
@@ -76,6 +77,9 @@ func (c *Client) PlanRebalance(ctx context.Context, s *Cluster, task Task, broke
 	plan.Moves = toMoves(moves)
 	plan.Stuck, _ = after.undrained(candidates, parts, moves)
 	plan.Warnings = s.moveWarnings(candidates, moves, task)
+	if task == Fill && len(brokers) == 0 {
+		plan.Warnings = append(plan.Warnings, c.loadWarnings(ctx, candidates, parts, moves)...)
+	}
 	if task == Drain {
 		for _, p := range after.ImpossibleFactors() {
 			plan.Warnings = append(plan.Warnings, "once the drain starts, "+p.What)

@@ -14,6 +14,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/balance"
 	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/text/human"
 )
@@ -22,7 +23,11 @@ import (
 // skew, disks, corruption, stalled groups and hanging transactions. Groups are sampled twice,
 // interval apart. A check that cannot run is among the problems, as skipped. The error is that of ctx.
 func Diagnose(ctx context.Context, c *admin.Client, s *admin.Cluster, interval time.Duration) ([]admin.Problem, error) {
-	found := slices.Concat(Problems(s), placement(s), s.ImpossibleFactors(), hiddenMinInsync(s))
+	found := slices.Concat(Problems(s), placement(s))
+	if uneven := unevenLeaders(s); len(uneven) > 0 && !trafficDecides(ctx, c) {
+		found = append(found, uneven...)
+	}
+	found = slices.Concat(found, s.ImpossibleFactors(), hiddenMinInsync(s))
 	if s.ControllerTime != 0 {
 		found = append(found, checkClockSkew(time.UnixMilli(s.ControllerTime).Sub(s.LocalTime))...)
 	}
@@ -47,7 +52,14 @@ func Diagnose(ctx context.Context, c *admin.Client, s *admin.Cluster, interval t
 	return found, ctx.Err()
 }
 
-// placement reports topics with replication factor 1, and leader imbalance between brokers.
+// trafficDecides reports whether the brokers' traffic is known and large enough to judge their leaderships by. A broker
+// that leads a few busy partitions then rightly leads fewer than the rest, and an overloaded broker reports that itself.
+func trafficDecides(ctx context.Context, c *admin.Client) bool {
+	view, err := c.ReadLoad(ctx, false)
+	return err == nil && balance.HasTraffic(view.Brokers)
+}
+
+// placement reports topics with replication factor 1.
 func placement(s *admin.Cluster) (found []admin.Problem) {
 	if len(s.Brokers) < 2 {
 		return nil
@@ -67,6 +79,14 @@ func placement(s *admin.Cluster) (found []admin.Problem) {
 			Fix: fmt.Sprintf("add replicas with `ottla cluster reassign %s --replication-factor %d --execute`",
 				single[0], min(3, len(s.Brokers))),
 		})
+	}
+	return found
+}
+
+// unevenLeaders reports brokers that lead very different numbers of partitions.
+func unevenLeaders(s *admin.Cluster) (found []admin.Problem) {
+	if len(s.Brokers) < 2 {
+		return nil
 	}
 	most := s.Brokers[0]
 	least := s.Brokers[0]

@@ -66,10 +66,10 @@ func TestDoctorChecks(t *testing.T) {
 		},
 		{
 			"uneven leaders",
-			placement((&admin.Cluster{Brokers: brokers(9, 2, 5)})),
+			unevenLeaders((&admin.Cluster{Brokers: brokers(9, 2, 5)})),
 			"broker 1 leads 9 partitions and broker 2 only 2",
 		},
-		{"leaders nearly even", placement((&admin.Cluster{Brokers: brokers(6, 3)})), ""},
+		{"leaders nearly even", unevenLeaders((&admin.Cluster{Brokers: brokers(6, 3)})), ""},
 		{"space", checkSpace("x", 1000, 101), ""},
 		{"little space", checkSpace("x", 1000, 99), "x has 9% free"},
 		{"unknown space", checkSpace("x", -1, -1), ""},

@@ -49,6 +49,9 @@ const (
 	ClockJumped Kind = "clock_jumped"
 	// TombstonesHeld means that compaction keeps expired tombstones for a replica that is out of sync.
 	TombstonesHeld Kind = "tombstones_held"
+	// Overloaded means that a broker has had too much of the traffic or the bytes for some time, and that moves would
+	// help which the cluster does not make by itself.
+	Overloaded Kind = "overloaded"
 	// DeadLettersFailing means that a share group has waited about 12 seconds for its dead-letter topic.
 	DeadLettersFailing Kind = "dead_letters_failing"
 	// UploadsStalled means that a tiered partition's uploads have failed for a minute or been due for 15 minutes. It
@@ -157,6 +160,12 @@ func Definitions() []Definition {
 			Kind:  TombstonesHeld,
 			Level: Warn,
 			Fix:   "start the absent brokers, or move their replicas with `ottla cluster reassign`",
+		},
+		{
+			Kind:  Overloaded,
+			Level: Warn,
+			Fix: "preview the moves with `ottla cluster rebalance --by-load`, or let the cluster make such moves " +
+				"by setting ottla.rebalance.load.enable to true",
 		},
 		{
 			Kind:  DeadLettersFailing,

@@ -25,6 +25,9 @@ var readByController = []string{
 	"min.insync.replicas",
 	"unclean.leader.election.enable",
 	"ottla.rebalance.enable",
+	"ottla.rebalance.load.enable",
+	"ottla.rebalance.load.leader.delay.ms",
+	"ottla.rebalance.load.replica.delay.ms",
 	"ottla.rebalance.parallel",
 	"ottla.rebalance.task",
 }

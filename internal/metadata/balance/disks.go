@@ -44,6 +44,9 @@ type Report struct {
 	// Sized is set if the disks have their Sizes.
 	Sized bool   `json:"sized,omitempty"`
 	Disks []Disk `json:"disks"`
+	// Samples is set by every release that measures the load. Sample is then set in one report of each minute.
+	Samples bool    `json:"samples,omitempty"`
+	Sample  *Sample `json:"sample,omitempty"`
 }
 
 // Orders is the controller's response to a Report.
@@ -54,6 +57,8 @@ type Orders struct {
 	// costs the broker time for each replica.
 	Sizes bool      `json:"sizes,omitempty"`
 	Moves []DirMove `json:"moves,omitempty"`
+	// Finding is an overload that the broker should report to health.
+	Finding *Finding `json:"finding,omitempty"`
 }
 
 // A DirMove moves a replica to another log directory of its broker.
@@ -94,6 +99,12 @@ func (d *Disk) fraction(bytes int64) float64 {
 		return 0
 	}
 	return float64(bytes) / float64(d.Total)
+}
+
+// spaceLimit returns the highest usage that a move for racks or load may cause on its target. Even if all disks are
+// above targetUsage, such moves should go on. So the target may become about as full as the disk that the replica leaves.
+func spaceLimit(sourceUsage float64) float64 {
+	return max(targetUsage, min(sourceUsage+sameUsage, criticalUsage))
 }
 
 // resembles reports whether two log directories may be on one file system. Containers and network file

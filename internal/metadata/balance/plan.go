@@ -4,7 +4,8 @@
 // can show what the controller will do.
 //
 // PlanRepairs corrects partitions that are narrow, which means in fewer racks than they could be, and disks that are
-// too full. A Pin protects an assignment that an operator has chosen. The package is pure.
+// too full. PlanLoad evens out traffic and bytes. A Pin protects an assignment that an operator has chosen. The
+// package is pure.
 package balance
 
 import (
@@ -14,11 +15,12 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
-// TaskKey is the broker config that holds a broker's rebalance task: TaskFill or TaskDrain.
+// TaskKey is the broker config that holds a broker's rebalance task: TaskFill, TaskDrain or TaskLoad.
 const (
 	TaskKey   = "ottla.rebalance.task"
 	TaskFill  = "fill"
 	TaskDrain = "drain"
+	TaskLoad  = "load"
 )
 
 // Plan returns up to most partition moves, chosen so that a filling broker gets its share of
@@ -36,7 +38,7 @@ const (
 //	lead    reorder a partition's replicas; no data moves
 //
 // A fill step never reduces the number of racks that a partition spans, and a drain step maximizes
-// it. Load is the number of replicas; only PlanRepairs considers their sizes.
+// it. Load is the number of replicas; PlanRepairs and PlanLoad consider their sizes.
 func Plan(brokers []Broker, parts []Placement, most int) []Move {
 	p := newPlan(brokers, parts)
 	// Each iteration takes the most urgent step that is possible. The loop runs until a partition beyond the limit is
@@ -68,6 +70,10 @@ type Broker struct {
 	Joining bool `json:"joining"`
 	// Widen is set if the broker should receive a replica of the narrow partitions that lack its rack.
 	Widen bool `json:"widen"`
+	// Even is set if an operator has asked that the broker get its share of the load, and Newcomer if it should get
+	// its share because it is new.
+	Even     bool `json:"even,omitempty"`
+	Newcomer bool `json:"newcomer,omitempty"`
 }
 
 // Placement is a partition with its replicas, the preferred leader first.
@@ -78,6 +84,7 @@ type Placement struct {
 	// being reassigned, or a replica on a registered broker is out of sync.
 	Fixed bool
 	Pin   Pin
+	Load  Load // set only for the functions that plan by load
 }
 
 // Move is a new replica list, or a new replica order, for a partition.

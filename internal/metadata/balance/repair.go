@@ -20,6 +20,7 @@ type Reason string
 const (
 	ForRacks Reason = "racks" // the partition is in fewer racks than it could be
 	ForSpace Reason = "disk"  // the replica's disk is filling
+	ForLoad  Reason = "load"  // the brokers' traffic or bytes are uneven
 )
 
 // A Repair moves one replica to a log directory. If that is on the same broker, From equals To.
@@ -165,15 +166,13 @@ func (p *repairPlan) mayMove(part *Placement, from, to model.NodeID) bool {
 func (p *repairPlan) widen(part *Placement) {
 	load := func(id model.NodeID) int { return p.loads[id] }
 	t := transfer{part: part, leaves: p.racks.surplus(part.Replicas, load), from: noDisk}
-	// Even if all disks are above targetUsage, the partition should get its rack. So the target may become about as
-	// full as the broker that the replica leaves.
 	limit := targetUsage
 	for i := range p.disks {
 		d := &p.disks[i]
 		if d.Broker != t.leaves {
 			continue
 		}
-		limit = max(limit, min(d.usageWith(0)+sameUsage, criticalUsage))
+		limit = max(limit, spaceLimit(d.usageWith(0)))
 		if bytes, listed := d.Sizes[part.Topic][part.Partition]; listed {
 			t.from = i
 			t.bytes = bytes
@@ -201,15 +200,23 @@ func (p *repairPlan) emptiest(id model.NodeID, bytes int64) int {
 	return best
 }
 
+// reserve adds a new replica to the expected usage of a disk.
+//
+// Say two brokers share a file system that has space for one more replica. Counted separately, each broker would be
+// given a replica. So the bytes count for every disk that resembles the target. If the disks are separate after all, the
+// next measurement shows it.
+func (p *repairPlan) reserve(to int, bytes int64) {
+	for i := range p.disks {
+		if p.measured[i].resembles(&p.measured[to]) {
+			p.disks[i].Used += bytes
+		}
+	}
+}
+
 // add plans a move, and updates the expected usage of the disks.
 func (p *repairPlan) add(t transfer, reason Reason) {
-	// Say two brokers share a file system that has space for one more replica. Counted separately, each broker would be
-	// given a replica. So the bytes count for every disk that resembles the source or the target. If the disks are
-	// separate after all, the next measurement shows it.
+	p.reserve(t.to, t.bytes)
 	for i := range p.disks {
-		if p.measured[i].resembles(&p.measured[t.to]) {
-			p.disks[i].Used += t.bytes
-		}
 		if t.from != noDisk && p.measured[i].resembles(&p.measured[t.from]) {
 			p.disks[i].Freeing += t.bytes
 		}

@@ -23,10 +23,12 @@ const (
 	pinnedPrefix = "ottla.pinned."
 	inheritedKey = "ottla.inherited"
 
-	// In the cluster's resource, trackedKey is permanent. Each of the other keys is a Note.
+	// In the cluster's resource, trackedKey and loadKey are permanent. Each of the other keys is a Note.
 	clusterResource = resourcePrefix + "cluster"
 	trackedKey      = "ottla.tracked"
+	loadKey         = "ottla.load"
 	joiningPrefix   = "ottla.joining."
+	newcomerPrefix  = "ottla.newcomer."
 	repairPrefix    = "ottla.repair."
 	throttlePrefix  = "ottla.throttle."
 )
@@ -38,9 +40,10 @@ const (
 	// Unpinned replicas were chosen by the cluster, or were released by an operator.
 	Unpinned Pin = iota
 	// Inherited replicas were assigned under Apache Kafka or a release that stored no pins, so an operator may have
-	// chosen them. They move when a broker is filled or drained, but PlanRepairs leaves them alone.
+	// chosen them. They move for a broker's task, but not for repairs or lasting overloads.
 	Inherited
-	// Pinned replicas were chosen by an operator. They move only in a fill or drain that an operator has requested.
+	// Pinned replicas were chosen by an operator. They move only in a fill or drain that an operator has requested,
+	// and never by load.
 	Pinned
 )
 
@@ -97,9 +100,9 @@ func PinnedTopic(res image.ConfigResource) (topic model.UUID, ok bool) {
 // Tracked reports whether the cluster has started to store pins. Until then, partitions are Inherited.
 func Tracked(img *image.Image) bool { return configsOf(img, clusterResource)[trackedKey] != "" }
 
-// IsTracking reports whether r is the record that makes Tracked true.
-func IsTracking(r *record.ConfigRecord) bool {
-	return r.ResourceName == clusterResource && r.Name == trackedKey
+// IsPermanent reports whether r is the record that makes Tracked or BornWithLoadMoves true.
+func IsPermanent(r *record.ConfigRecord) bool {
+	return r.ResourceName == clusterResource && (r.Name == trackedKey || r.Name == loadKey)
 }
 
 // Track returns the records that make Tracked true. The existing partitions stay Inherited, unless there
@@ -114,11 +117,21 @@ func Track(img *image.Image) (recs []record.Metadata) {
 	return append(recs, configRecord(clusterResource, trackedKey, new("true")))
 }
 
+// BornWithLoadMoves reports whether the cluster was created by a release that moves partitions by load. An upgraded
+// cluster must not begin such moves unless its operator asks for them.
+func BornWithLoadMoves(img *image.Image) bool { return configsOf(img, clusterResource)[loadKey] != "" }
+
+// BirthRecord returns the record that makes BornWithLoadMoves true.
+func BirthRecord() record.Metadata { return configRecord(clusterResource, loadKey, new("true")) }
+
 // A Note is the key of a fact about moves in progress. The controller removes it when they have ended.
 type Note string
 
 // JoiningNote states that the controller has set a broker's fill task, and not an operator.
 func JoiningNote(id model.NodeID) Note { return Note(joiningPrefix + strconv.Itoa(int(id))) }
+
+// NewcomerNote states that a new broker has its number of replicas, and waits for its share of the load.
+func NewcomerNote(id model.NodeID) Note { return Note(newcomerPrefix + strconv.Itoa(int(id))) }
 
 // RepairNote states that a partition's reassignment is a Repair. Its value is the Reason.
 func RepairNote(tp model.TopicIDPartition) Note {
@@ -138,7 +151,7 @@ func (n Note) Throttle() (t Throttle, ok bool) {
 // Notes returns the stored notes, in no order.
 func Notes(img *image.Image) (notes []Note) {
 	for key := range configsOf(img, clusterResource) {
-		for _, prefix := range []string{joiningPrefix, repairPrefix, throttlePrefix} {
+		for _, prefix := range []string{joiningPrefix, newcomerPrefix, repairPrefix, throttlePrefix} {
 			if strings.HasPrefix(key, prefix) {
 				notes = append(notes, Note(key))
 			}

@@ -22,6 +22,7 @@ import (
 //	                             broker first registers, deleted once it has its share
 //	ottla.rebalance.task=drain   the broker gives up all replicas and receives none, until
 //	                             the config is changed
+//	ottla.rebalance.task=load    the broker gets its share of traffic and bytes (balance_load.go)
 //
 // While any task exists, replicas on unregistered brokers are moved too, so a new broker replaces a permanently lost
 // broker. When the tasks leave nothing to do, the balancer moves replicas off full disks and into missing racks
@@ -53,6 +54,9 @@ type balancer struct {
 	moving map[model.TopicIDPartition]bool
 
 	repairs repairs
+	load    loadMoves
+	// again is set during a run if the next run should follow soon.
+	again bool
 }
 
 // scheduled reports whether the balancer runs periodically.
@@ -69,6 +73,7 @@ func (b *balancer) activate(env Env) {
 	b.tasks = hasTasks(env.Image)
 	b.at = env.Now
 	b.repairs = newRepairs(env.Now)
+	b.load = loadMoves{electing: map[model.TopicPartition]bool{}}
 	if !b.tasks && len(balance.Notes(env.Image)) == 0 {
 		return
 	}
@@ -171,16 +176,21 @@ func (c *Controller) balance(env Env) []Result {
 	}
 	brokers := PlanBrokers(env.Image)
 	parts, external := c.placements(env.Image)
+	if b.repairs.brokersChanged { // the fair shares have changed
+		b.load.dropPlan()
+	}
+	b.again = false
 	b.repairs.observe(env, external || len(b.moving) > 0)
+	c.observeLoad(env, brokers, parts)
 	// Obsolete bookkeeping (balance_notes.go) is removed even if the balancer may not move anything.
 	recs := append(c.sweepNotes(env, brokers, external), sweepPins(env.Image)...)
 	if allOttla(env.Image) {
 		recs = append(recs, c.nextMoves(env, brokers, parts, external)...)
 	}
 	switch {
-	case len(recs) > 0 || len(b.moving) > 0 || b.repairs.busy:
+	case len(recs) > 0 || len(b.moving) > 0 || b.repairs.busy || b.again:
 		b.at = env.Now.Add(balanceEvery)
-	case b.tasks || external:
+	case b.tasks || external || b.load.busy():
 		b.at = env.Now.Add(balanceIdle)
 	default:
 		b.at = env.Now.Add(ReportInterval)
@@ -200,7 +210,7 @@ func (c *Controller) nextMoves(
 	if len(recs) > 0 || external {
 		return recs
 	}
-	if enabled && c.balancer.tasks {
+	if recs = c.electMoved(env.Image); len(recs) == 0 && enabled && c.balancer.tasks {
 		recs = c.serveTasks(env.Image, brokers, parts)
 	}
 	if len(recs) > 0 || len(c.balancer.moving) > 0 {
@@ -276,7 +286,9 @@ func PlanBrokers(img *image.Image) []balance.Broker {
 			Down:  b.Fenced || b.InControlledShutdown,
 			Fill:  task == balance.TaskFill,
 			Drain: task == balance.TaskDrain,
+			Even:  task == balance.TaskLoad,
 		}
+		s.Newcomer = balance.NewcomerNote(b.ID).Value(img) != ""
 		s.Joining = s.Fill && balance.JoiningNote(b.ID).Value(img) != ""
 		s.Widen = s.Fill && !s.Joining && balance.Tracked(img)
 		if b.Rack != nil {
@@ -360,11 +372,11 @@ func (c *Controller) cancelStalled(img *image.Image) (recs []record.Metadata) {
 	return recs
 }
 
-// electFillingBrokers runs a preferred leader election for partitions whose preferred leader is a broker that is being
-// filled with replicas (ottla.rebalance.task=fill).
+// electFillingBrokers runs a preferred leader election for partitions whose preferred leader is a broker that is getting
+// its share of replicas or of load.
 func (c *Controller) electFillingBrokers(img *image.Image) (recs []record.Metadata) {
 	for b := range img.Brokers() {
-		if Task(img, b.ID) != balance.TaskFill {
+		if task := Task(img, b.ID); task != balance.TaskFill && task != balance.TaskLoad {
 			continue
 		}
 		for tp, p := range img.PartitionsOn(b.ID) {
@@ -395,7 +407,7 @@ func finished(brokers []balance.Broker, parts []balance.Placement) (recs []recor
 		if s.Fill && s.Open {
 			recs = append(recs, configRemoval(taskOf(s.ID), balance.TaskKey))
 			if s.Joining {
-				recs = append(recs, balance.JoiningNote(s.ID).Remove())
+				recs = append(recs, balance.JoiningNote(s.ID).Remove(), balance.NewcomerNote(s.ID).Set("true"))
 			}
 		}
 	}

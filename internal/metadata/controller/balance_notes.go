@@ -86,6 +86,7 @@ func (c *Controller) sweepNotes(env Env, brokers []balance.Broker, external bool
 	copying := map[string]bool{}
 	for _, b := range brokers {
 		needed[balance.JoiningNote(b.ID)] = b.Fill
+		needed[balance.NewcomerNote(b.ID)] = !b.Drain
 		copying[strconv.Itoa(int(b.ID))] = !c.balancer.repairs.quiet(env.Now, b.ID)
 	}
 	for tp := range c.balancer.moving {

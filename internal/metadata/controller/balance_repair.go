@@ -93,9 +93,13 @@ func (c *Controller) reportDisks(env Env, id model.NodeID, value []byte) Result 
 			r.filling[d.Dir] = env.Now
 		}
 	}
-	var orders balance.Orders
+	if report.Sample != nil {
+		c.addSample(env, id, report.Sample)
+		report.Sample = nil
+	}
+	orders := balance.Orders{Finding: c.balancer.load.watch.Finding(env.Now, id)}
 	if c.balances(env.Image) {
-		orders.Soon = r.busy
+		orders.Soon = r.busy || c.balancer.load.busy()
 		orders.Sizes = r.busy || slices.ContainsFunc(report.Disks, func(d balance.Disk) bool {
 			return d.Filling() || r.relieving[d.Dir]
 		})
@@ -188,6 +192,11 @@ func (c *Controller) repair(env Env, brokers []balance.Broker, parts []balance.P
 	// While a removed replica is being deleted, its disk can seem emptier than it will be.
 	if !r.busy && !slices.ContainsFunc(disks, func(d balance.Disk) bool { return d.Relieve && d.Freeing > 0 }) {
 		clear(r.relieving)
+	}
+	if !r.busy {
+		recs = c.moveLoad(env, brokers, parts, disks)
+		c.balancer.again = c.balancer.again || c.balancer.load.busy()
+		return recs
 	}
 	// Brokers report the sizes of replicas only on request. A plan without sizes only shows that there is work. r.busy
 	// requests the sizes, and a later run plans again.

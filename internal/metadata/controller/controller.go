@@ -81,6 +81,9 @@ type Config struct {
 	// away from draining ones. BalanceParallel is how many partitions move at a time; 0 means 1.
 	Balance         bool
 	BalanceParallel int
+	// These are the static values of ottla.rebalance.load.enable, and of the two delays with the same prefix.
+	LoadEnable                        string
+	LoadLeaderDelay, LoadReplicaDelay time.Duration
 
 	// SessionTimeout is broker.session.timeout.ms; 0 means 9 s. In a cluster of several brokers, FastSessionTimeout
 	// applies instead to the brokers that registered ottla.liveness, which send a heartbeat every

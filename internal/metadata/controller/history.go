@@ -21,7 +21,7 @@ func (c *Controller) startHistory(env Env, recs []record.Metadata) []record.Meta
 	recs = append(recs, history.New(c.cfg.Incarnation, env.Now).Record())
 	// A new cluster records every manual replica assignment from the start, so the balancer may move all other
 	// partitions.
-	return append(recs, balance.Track(env.Image)...)
+	return append(append(recs, balance.Track(env.Image)...), balance.BirthRecord())
 }
 
 // endsRehearsal reports whether a request has history.EndRehearsalTag.

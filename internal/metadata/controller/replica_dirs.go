@@ -36,6 +36,9 @@ func (c *Controller) assignReplicasToDirs(env Env, req *kmsg.AssignReplicasToDir
 	if report := tagged(req, balance.ReportTag); report != nil {
 		return c.reportDisks(env, b.ID, report)
 	}
+	if request := tagged(req, balance.LoadTag); request != nil {
+		return c.describeLoad(env, request)
+	}
 	if change := tagged(req, trash.ChangeTag); change != nil {
 		return c.changeTrash(env, change)
 	}

@@ -72,3 +72,18 @@ func OrDash(s string) string {
 	}
 	return s
 }
+
+// Bytes returns a size with a decimal unit, such as "1.5 MB".
+func Bytes(n int64) string {
+	units := [...]string{"B", "kB", "MB", "GB", "TB", "PB"}
+	size := float64(n)
+	unit := 0
+	for ; size >= 999.5 && unit < len(units)-1; unit++ {
+		size /= 1000
+	}
+	digits := 0
+	if unit > 0 && size < 99.95 {
+		digits = 1
+	}
+	return strconv.FormatFloat(size, 'f', digits, 64) + " " + units[unit]
+}

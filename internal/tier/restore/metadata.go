@@ -198,7 +198,7 @@ func (c *converter) config(r *record.ConfigRecord) record.Metadata {
 	_, isPin := balance.PinnedTopic(image.ConfigResource{Type: r.ResourceType, Name: r.ResourceName})
 	switch {
 	// Pins exclude partitions from balancing. They stay only in a cluster of the same size, which keeps the assignments.
-	case balance.IsTracking(r), isPin && !c.resized():
+	case balance.IsPermanent(r), isPin && !c.resized():
 	case strings.HasSuffix(r.Name, throttledSuffix), r.Name == balance.TaskKey:
 		return nil
 	case r.ResourceType == image.TopicConfig:

@@ -141,6 +141,12 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} keeps expired tombstones for absent replicas'
           description: 'Start the absent brokers, or move their replicas with `ottla cluster reassign`.'
+      - alert: OttlaOverloaded
+        expr: 'ottla_node_conditions{condition="overloaded"} > 0'
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} has much more traffic or bytes than its fair share'
+          description: 'Preview the moves with `ottla cluster rebalance --by-load`, or let the cluster make such moves by setting ottla.rebalance.load.enable to true.'
       # One alert for each listener, certificate, coordinator, service, connector, task, view or Iceberg table, however many
       # nodes report it. A component can fail for a moment while its node restarts.
       - alert: OttlaPartFailed
