@@ -26,7 +26,8 @@ func (b *Broker) ReportDisks(ctx context.Context, withSizes bool) (orders balanc
 	ctx, cancel := context.WithTimeout(ctx, controller.ReportInterval)
 	defer cancel()
 	report := b.MeasureDisks(withSizes)
-	report.Samples, report.Sample = true, b.load.unsent.Swap(nil)
+	report.Samples = true
+	report.Sample = b.load.unsent.Swap(nil)
 	if err := b.askController(ctx, balance.ReportTag, report, &orders); err != nil {
 		// Failed heartbeats already warn of a lost controller.
 		b.cfg.Log.Debug("cannot report the disk usage to the controller", "error", err)

@@ -119,7 +119,8 @@ func printLoadPlan(
 func loadResult(loads []balance.BrokerLoad) string {
 	remaining := balance.Deviations(loads)
 	if len(remaining) == 0 {
-		return fmt.Sprintf("the moves have ended: each broker is within %.0f%% of its fair share", 100*balance.Tolerance)
+		return fmt.Sprintf("the moves have ended: each broker is within %.0f%% of its fair share",
+			100*balance.Tolerance)
 	}
 	return fmt.Sprintf("the moves have ended, but broker %d %s; run the command again to see why",
 		remaining[0].Broker, remaining[0].Describe())

@@ -90,7 +90,9 @@ func (m *Meter) addMinute(samples []*Sample, partitions func(topic string) int) 
 	for _, list := range m.topics {
 		for i := range list {
 			h := &list[i]
-			h.in[slot], h.out[slot], h.size = 0, 0, 0
+			h.in[slot] = 0
+			h.out[slot] = 0
+			h.size = 0
 			h.dailyIn = fade(h.dailyIn, weight)
 			h.dailyOut = fade(h.dailyOut, weight)
 		}
@@ -103,7 +105,9 @@ func (m *Meter) addMinute(samples []*Sample, partitions func(topic string) int) 
 					continue
 				}
 				// If the leader has changed in this minute, two brokers have each counted a part of the traffic.
-				h, in, out := &list[p[0]], float32(p[1]), float32(p[2])
+				h := &list[p[0]]
+				in := float32(p[1])
+				out := float32(p[2])
 				h.in[slot] += in
 				h.out[slot] += out
 				h.dailyIn += weight * in

@@ -39,7 +39,8 @@ func TaskGoal(brokers []Broker, automatic bool) LoadGoal {
 			g.Brokers = append(g.Brokers, b.ID)
 		}
 		if b.Even {
-			g.Only, g.Floor = false, requestedFloor
+			g.Only = false
+			g.Floor = requestedFloor
 		}
 	}
 	return g
@@ -184,7 +185,8 @@ func (p *loadPlan) carried(s shift) Usage {
 
 // apply makes a shift. The same shift with from and to exchanged undoes it.
 func (p *loadPlan) apply(s shift) {
-	from, to := &p.brokers[s.from], &p.brokers[s.to]
+	from := &p.brokers[s.from]
+	to := &p.brokers[s.to]
 	for r, amount := range p.carried(s) {
 		from.Usage[r] -= amount
 		to.Usage[r] += amount
@@ -208,7 +210,8 @@ func (p *loadPlan) apply(s shift) {
 // mayRelocate reports whether a replica may be copied to another broker for the sake of resource r.
 func (p *loadPlan) mayRelocate(s shift, r Resource) bool {
 	part := &p.parts[s.part]
-	from, to := &p.brokers[s.from], &p.brokers[s.to]
+	from := &p.brokers[s.from]
+	to := &p.brokers[s.to]
 	if !to.open || slices.Contains(part.on, s.to) || to.disk.usageWith(part.Load.Size) > spaceLimit(from.fullest) {
 		return false
 	}
@@ -217,7 +220,8 @@ func (p *loadPlan) mayRelocate(s shift, r Resource) bool {
 	carried := p.carried(s)
 	for higher := range r {
 		amount := carried[higher]
-		left, received := from.Usage[higher]-amount, to.Usage[higher]+amount
+		left := from.Usage[higher] - amount
+		received := to.Usage[higher] + amount
 		stays := left >= (1-slack)*from.Fair[higher] && received <= (1+slack)*to.Fair[higher]
 		if p.matters[higher] && amount > 0 && !stays && received > from.Usage[higher] {
 			return false

@@ -103,7 +103,8 @@ func TestLeadershipsMoveBeforeReplicas(t *testing.T) {
 		c.parts[i].Load = Load{Out: c.parts[i].Load.In}
 	}
 	moves := c.request()
-	if c.parts = Moved(c.parts, moves); copies(moves) > 0 || c.spread(Led) > 2*goal {
+	c.parts = Moved(c.parts, moves)
+	if copies(moves) > 0 || c.spread(Led) > 2*goal {
 		t.Errorf("%d replicas are copied, and the loads are %v", copies(moves), c.loads())
 	}
 }
@@ -135,7 +136,10 @@ func TestUselessMovesAreNotPlanned(t *testing.T) {
 			}
 			c.parts[0].Load.Out = 10e6
 		},
-		"a trickle": func(c *loaded) { c.parts[0].Load.In, c.parts[6].Load.In = 100, 100 },
+		"a trickle": func(c *loaded) {
+			c.parts[0].Load.In = 100
+			c.parts[6].Load.In = 100
+		},
 		"a small disk with its share of the bytes": func(c *loaded) {
 			c.disks[0].Total /= 2
 			for i := range c.parts {
@@ -168,7 +172,8 @@ func TestLoadPlansKeepTheRulesAndEnd(t *testing.T) {
 				c.parts[i].Pin = Pinned
 			}
 		}
-		full, closed := model.NodeID(random.IntN(len(c.brokers))), model.NodeID(random.IntN(len(c.brokers)))
+		full := model.NodeID(random.IntN(len(c.brokers)))
+		closed := model.NodeID(random.IntN(len(c.brokers)))
 		c.disks[full].Used = c.disks[full].Total / 10 * 9
 		c.brokers[closed].Open = false
 		for round := 0; ; round++ {

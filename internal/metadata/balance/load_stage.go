@@ -78,7 +78,8 @@ func (s *stage) share(part, b int32) float64 {
 }
 
 func (s *stage) classify(b int32) {
-	off, involved := s.ratio(b)-1, s.brokers[b].involved
+	off := s.ratio(b) - 1
+	involved := s.brokers[b].involved
 	s.sheds[b] = off > goal && (s.sheds[b] || involved && off > s.kind.threshold())
 	s.takes[b] = off < -goal && (s.takes[b] || involved && s.goal.Raise && off < -s.kind.threshold())
 }
@@ -152,7 +153,8 @@ func (s *stage) receiver(kind moveKind, part, from int32, accept func(shift) boo
 	if kind == reorder {
 		for _, b := range on[1:] {
 			if (!found || s.ratio(b) < s.ratio(to)) && accept(shift{part, from, b}) {
-				to, found = b, true
+				to = b
+				found = true
 			}
 		}
 		return to, found

@@ -62,7 +62,8 @@ func (p *repairPlan) place(m Move, bytes int64) (r Repair, ok bool) {
 		}
 		p.reserve(to, bytes)
 		// A Repair names one directory. If a move adds a second replica, which is rare, that broker chooses by itself.
-		r.Broker, r.Dir = id, p.disks[to].Dir
+		r.Broker = id
+		r.Dir = p.disks[to].Dir
 	}
 	return r, true
 }

@@ -49,6 +49,8 @@ type Watch struct {
 type overload struct {
 	Imbalance
 	since time.Time
+	// mildAt is when the overload began, or when it was last within twice the Tolerance.
+	mildAt time.Time
 }
 
 func (w *Watch) find(i Imbalance) int {
@@ -59,9 +61,12 @@ func (w *Watch) find(i Imbalance) int {
 func (w *Watch) Observe(now time.Time, loads []BrokerLoad) {
 	var current []overload
 	for _, i := range Overloads(loads) {
-		o := overload{Imbalance: i, since: now}
+		o := overload{Imbalance: i, since: now, mildAt: now}
 		if at := w.find(i); at >= 0 {
 			o.since = w.overloads[at].since
+			if i.Amount > (1+2*Tolerance)*i.Fair {
+				o.mildAt = w.overloads[at].mildAt
+			}
 		}
 		current = append(current, o)
 	}
@@ -74,7 +79,8 @@ func (w *Watch) Finding(now time.Time, id model.NodeID) *Finding {
 	for _, f := range w.findings {
 		if f.Broker == id {
 			o := w.overloads[w.find(f.Imbalance)]
-			f.Imbalance, f.Lasted = o.Imbalance, now.Sub(o.since)
+			f.Imbalance = o.Imbalance
+			f.Lasted = now.Sub(o.since)
 			return &f
 		}
 	}
@@ -110,17 +116,18 @@ func (w *Watch) Plan(
 		}
 	}
 	m.Fill(parts, Recent)
-	lasting = withoutPeaks(lasting, daily)
+	lasting = w.withoutPeaks(now, lasting, daily)
 	w.findings = findingsOf(lasting, policy.Enabled, brokers, parts, disks)
 	return nil
 }
 
 // withoutPeaks removes the mild overloads of brokers that are not overloaded over the day. Such a broker has a few
 // topics that peak at the same hour. Moves would only give another broker a peak at another hour, day after day.
-func withoutPeaks(overloads []Imbalance, daily []BrokerLoad) []Imbalance {
+func (w *Watch) withoutPeaks(now time.Time, overloads []Imbalance, daily []BrokerLoad) []Imbalance {
 	return slices.DeleteFunc(overloads, func(i Imbalance) bool {
+		severe := now.Sub(w.overloads[w.find(i)].mildAt) >= w.policy.LeaderDelay
 		at := slices.IndexFunc(daily, func(b BrokerLoad) bool { return b.Broker == i.Broker })
-		return at < 0 || i.Amount <= (1+2*Tolerance)*i.Fair && daily[at].Ratio(i.Resource) <= 1+Tolerance
+		return at < 0 || !severe && daily[at].Ratio(i.Resource) <= 1+Tolerance
 	})
 }
 
@@ -128,7 +135,7 @@ func (w *Watch) planMoves(
 	now time.Time, m *Meter, daily []BrokerLoad, brokers []Broker, parts []Placement, disks []Disk,
 ) []Move {
 	led := slices.DeleteFunc(w.lasting(now, w.policy.LeaderDelay), func(i Imbalance) bool { return i.Resource != Led })
-	if led = withoutPeaks(led, daily); len(led) > 0 {
+	if led = w.withoutPeaks(now, led, daily); len(led) > 0 {
 		m.Fill(parts, Recent)
 		if moves := planShedding(shedGoal(led), daily, brokers, parts, disks); len(moves) > 0 {
 			return moves
@@ -181,7 +188,8 @@ func findingsOf(overloads []Imbalance, enabled bool, brokers []Broker, parts []P
 			continue
 		}
 		g := shedGoal(overloads)
-		g.Copy, g.Pin = true, pin
+		g.Copy = true
+		g.Pin = pin
 		moves := PlanLoad(brokers, parts, disks, g)
 		after := BrokerLoads(brokers, Moved(parts, moves), disks)
 		var relieved []model.NodeID
@@ -213,7 +221,8 @@ func heaviestPinned(parts []Placement, o Imbalance, pin Pin) (topic string) {
 			continue
 		}
 		if amount := part.Load.usage()[o.Resource]; amount > most {
-			topic, most = part.Topic, amount
+			topic = part.Topic
+			most = amount
 		}
 	}
 	return topic

@@ -23,7 +23,8 @@ type watched struct {
 }
 
 func newWatched(c *loaded) *watched {
-	return &watched{loaded: c, policy: LoadPolicy{Enabled: true, LeaderDelay: 10 * time.Minute, ReplicaDelay: time.Hour}}
+	policy := LoadPolicy{Enabled: true, LeaderDelay: 10 * time.Minute, ReplicaDelay: time.Hour}
+	return &watched{loaded: c, policy: policy}
 }
 
 func (w *watched) now() time.Time { return time.Unix(int64(w.minute)*60, 0) }
@@ -34,13 +35,15 @@ func (w *watched) step(of func(i int) Load) []Move {
 	sample := &Sample{Topics: map[string][]Sampled{}}
 	all := make([]Sampled, len(w.parts))
 	for i := range w.parts {
-		l, part := of(i), &w.parts[i]
+		l := of(i)
+		part := &w.parts[i]
 		all[i] = Sampled{int64(part.Partition), int64(l.In), int64(l.Out), l.Size}
 		if i == len(all)-1 || w.parts[i+1].Partition == 0 {
 			sample.Topics[part.Topic] = all[i-int(part.Partition) : i+1]
 		}
 	}
-	w.meter.Add(0, sample, slices.Values([]model.NodeID{0}), func(topic string) int { return len(sample.Topics[topic]) })
+	partitions := func(topic string) int { return len(sample.Topics[topic]) }
+	w.meter.Add(0, sample, slices.Values([]model.NodeID{0}), partitions)
 	w.meter.Fill(w.parts, Recent)
 	w.watch.Observe(w.now(), w.loads())
 	start := time.Now()
@@ -97,7 +100,8 @@ func TestAnOverloadIsReportedIfOnlyTheOperatorCanAllowTheMoves(t *testing.T) {
 		if early != nil || len(moves) > 0 || f == nil || f.Pin != test.pin || f.Lasted < 2*time.Hour {
 			t.Fatalf("%+v: the findings are %+v and %+v, after the moves %v", test, early, f, moves)
 		}
-		if w.run(RecentMinutes, 1); w.watch.Finding(w.now(), 0) != nil {
+		w.run(RecentMinutes, 1)
+		if w.watch.Finding(w.now(), 0) != nil {
 			t.Errorf("%+v: the finding has outlasted the overload", test)
 		}
 	}
@@ -174,7 +178,8 @@ func simulateWeek(t *testing.T, brokers, partitions int) {
 		}
 		w.meter.Fill(w.parts, Daily)
 		overloads := Overloads(w.loads())
-		t.Logf("day %d: %d moves, %d copies; the longest plan so far took %v", day+1, len(moves), copies(moves), w.longest)
+		t.Logf("day %d: %d moves, %d copies; the longest plan so far took %v",
+			day+1, len(moves), copies(moves), w.longest)
 		if len(overloads) > 0 || day == 0 && len(moves) == 0 || day >= 3 && len(moves) > 0 {
 			t.Errorf("day %d has %d moves, and its average has the overloads %v", day+1, len(moves), overloads)
 		}

@@ -49,7 +49,10 @@ type loadMoves struct {
 // busy reports whether the balancer should run again soon.
 func (l *loadMoves) busy() bool { return len(l.plan)+len(l.electing) > 0 || l.planned }
 
-func (l *loadMoves) dropPlan() { l.plan, l.planned = nil, false }
+func (l *loadMoves) dropPlan() {
+	l.plan = nil
+	l.planned = false
+}
 
 // loadPolicy returns the configs of the automatic moves by load.
 func (c *Controller) loadPolicy(img *image.Image) balance.LoadPolicy {
@@ -127,7 +130,8 @@ func (c *Controller) moveLoad(
 		goal.Brokers = nil
 	}
 	if !slices.Equal(goal.Brokers, l.tasks) {
-		l.tasks, l.tasksSince = goal.Brokers, env.Now
+		l.tasks = goal.Brokers
+		l.tasksSince = env.Now
 		l.dropPlan()
 	}
 	switch {
@@ -147,7 +151,8 @@ func (c *Controller) moveLoad(
 		return nil
 	case !l.planned:
 		l.meter.Fill(parts, balance.Recent)
-		l.plan, l.planned = balance.PlanLoad(brokers, parts, disks, goal), true
+		l.plan = balance.PlanLoad(brokers, parts, disks, goal)
+		l.planned = true
 	case len(l.plan)+len(l.electing) == 0:
 		l.planned = false
 		return c.endLoadTasks(env.Image, l.tasks)

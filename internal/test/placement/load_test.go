@@ -87,7 +87,8 @@ func TestAnOperatorEvensOutTheLoad(t *testing.T) {
 		c.Start(slices.DeleteFunc(slices.Clone(c.Nodes), func(n *memcluster.Node) bool { return n == late })...)
 		c.must("topic create orders --partitions 18 --replication-factor 2")
 		fractions := c.skew("orders", 0)
-		c.want("cluster rebalance --by-load", 0, "(?s)^waiting for the brokers.*\nbroker\t1\t.*\nmove\torders\t.*dry run")
+		c.want("cluster rebalance --by-load", 0,
+			"(?s)^waiting for the brokers.*\nbroker\t1\t.*\nmove\torders\t.*dry run")
 		c.stays(3 * time.Minute)
 		c.want("cluster health", 0, `broker 1: it leads 1\d\d kB/s of traffic, 180% of its fair share.*--by-load`)
 
@@ -108,7 +109,7 @@ func TestANewBrokerGetsItsShareOfTheLoadWithoutAutomaticMoves(t *testing.T) {
 		// By numbers alone, the new broker would get the first partitions, and none of the busy ones.
 		fractions := c.skew("orders", 12)
 		c.Start(c.Node(3))
-		c.await("the new broker's share", func() bool { return len(c.stored("ottla.newcomer|ottla.rebalance.task")) == 0 })
+		c.await("its share", func() bool { return len(c.stored("ottla.newcomer|ottla.rebalance.task")) == 0 })
 		if ratio := c.leads(3, "orders", fractions); ratio < 0.8 || ratio > 1.2 {
 			c.T.Errorf("the new broker leads %.2f times the mean", ratio)
 		}
