@@ -19,7 +19,7 @@ migrate    |alone | 8|migration from Apache Kafka in place
 migratetls |alone | 5|the same for a secured cluster with dedicated controllers
 interop    |alone | 4|Apache Kafka in the same cluster, on the same files, and as the source of a standby
 tools      |alone | 5|the command-line tools of Apache Kafka
-faults     |alone | 9|real processes that are killed or cut off under load
+faults     |alone |11|real processes that are killed, cut off or rebalanced under load
 libraries  |alone | 5|every version of each client
 kafka      |alone |11|the other tests with the clients and servers of Apache Kafka
 volume     |alone |11|pipelines with much data, through faults
