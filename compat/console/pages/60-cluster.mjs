@@ -107,5 +107,11 @@ export default {
     await t.check("brokers-rebalance");
     await t.click("Rebalance");
     await t.see("Controllers");
+
+    // The brokers must finish their task first. Whether they have measured their load depends on the cluster's age.
+    await t.page.getByText("Rebalancing", { exact: true }).first().waitFor({ state: "detached" });
+    await t.click("Rebalance by load");
+    await t.see(/After the moves|has not been measured yet/);
+    await t.check("brokers-rebalance-by-load");
   },
 };

@@ -1,5 +1,5 @@
 // Package brokers is the console's section on brokers: the brokers and controllers, each broker's log
-// directories and configs, and draining and rebalancing with a preview and progress.
+// directories and configs, their load, and draining and rebalancing with a preview and progress.
 //
 // The full state of a large cluster is slow to read and needs more rights, so the list first shows what
 // the metadata has. The only state is the number of moves that a session has seen, for the progress bar.
@@ -42,6 +42,7 @@ func Section() web.Section {
 		m.Change("/brokers/{id}/drain", web.Change{Plan: planTask(admin.Drain)})
 		m.Change("/brokers/{id}/fill", web.Change{Plan: planTask(admin.Fill)})
 		m.Change("/brokers/rebalance", web.Change{Plan: planTask(admin.Fill)})
+		m.Change("/brokers/rebalance-by-load", web.Change{Plan: planByLoad})
 	}}
 }
 
@@ -171,6 +172,8 @@ func (s state) badge(b admin.Broker) ui.Node {
 		return ui.Badge(ui.Warn, "Draining")
 	case b.Task == string(admin.Fill):
 		return ui.Badge(ui.Info, "Rebalancing")
+	case b.Task == string(admin.Even):
+		return ui.Badge(ui.Info, "Rebalancing by load")
 	}
 	return ui.Badge(ui.Good, "Live")
 }
@@ -194,29 +197,33 @@ func list(r *web.Request) (*ui.Page, error) {
 		}
 	}
 
+	load := readLoad(r, s)
+	denied := r.Denied(kmsg.ACLOperationAlterConfigs)
+
 	type row = admin.Broker
 	problems := s.problemNotices(slices.Sorted(maps.Keys(s.problems))...)
 	return &ui.Page{
 		Title:   "Brokers",
 		Refresh: 2 * time.Second,
-		Actions: ui.Button{
-			Label:    "Rebalance",
-			Icon:     "transactions",
-			Href:     "/brokers/rebalance",
-			Disabled: r.Denied(kmsg.ACLOperationAlterConfigs),
+		Actions: []ui.Node{
+			ui.Button{Label: "Rebalance", Icon: "transactions", Href: "/brokers/rebalance", Disabled: denied},
+			ui.If(!load.absent, ui.Button{
+				Label: "Rebalance by load", Icon: "overview", Href: "/brokers/rebalance-by-load", Disabled: denied,
+			}),
 		},
-		Body: []ui.Node{s.notice(), problems, progress(r, s), ui.Table[row]{
+		Body: []ui.Node{s.notice(), problems, progress(r, s, load.Pending), ui.Table[row]{
 			Label: "brokers",
 			URL:   r.URL,
 			Rows:  s.Brokers,
 			Key:   func(b row) string { return strconv.Itoa(int(b.ID)) },
-			Columns: []ui.Column[row]{
+			Columns: slices.Concat([]ui.Column[row]{
 				{
 					Title:   "Broker",
 					Compare: ui.By(func(b row) int32 { return b.ID }),
 					Cell:    func(b row) ui.Node { return ui.Link(ui.Path("brokers", b.ID), "Broker ", b.ID) },
 				},
 				{Title: "State", Cell: s.badge},
+			}, load.columns(), []ui.Column[row]{
 				{Title: "Address", Wide: true, Cell: func(b row) ui.Node { return ui.Mono(b.Address) }},
 				{
 					Title:   "Rack",
@@ -259,8 +266,8 @@ func list(r *web.Request) (*ui.Page, error) {
 					Wide:  true,
 					Cell:  func(b row) ui.Node { return disk(fullest[b.ID].Total, fullest[b.ID].Usable) },
 				},
-			},
-		}, ui.If(len(s.Controllers) > 0, ui.Card("Controllers", nil, controllers(s.Controllers)))},
+			}),
+		}, load.legend(), ui.If(len(s.Controllers) > 0, ui.Card("Controllers", nil, controllers(s.Controllers)))},
 	}, nil
 }
 

@@ -1,6 +1,7 @@
 package brokers
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -10,6 +11,7 @@ import (
 	"ottla.dev/ottla/internal/console/inventory"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
+	"ottla.dev/ottla/internal/metadata/balance"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -25,39 +27,52 @@ func stuckNotice(replicas int) ui.Node {
 		"There are too few other brokers, or a replica is out of sync. The drain continues when that changes."))
 }
 
-// progress shows the moves that are running or still to come, if there are any.
-func progress(r *web.Request, s state) ui.Node {
+// progress shows the moves that are running or still to come, if there are any. pending is the number of moves by
+// load that have not started, which only the controller knows.
+func progress(r *web.Request, s state, pending int) ui.Node {
 	if s.partial != nil {
 		return nil
 	}
-	if s.remaining == 0 {
+	remaining := int64(s.remaining + pending)
+	if remaining == 0 {
 		totalMoves(r).Store(0)
 		return stuckNotice(s.stuck)
 	}
-	total := max(totalMoves(r).Load(), int64(s.remaining))
+	total := max(totalMoves(r).Load(), remaining)
 	totalMoves(r).Store(total)
-	done := total - int64(s.remaining)
+	done := total - remaining
 
+	summary := ui.Muted(
+		ui.Int(done), " of ", ui.Count(total, "partition", "partitions"), " moved, ", ui.Int(len(s.Moves)),
+		" in progress", ui.If(pending > 0, ", ", ui.Int(pending), " waiting to move by load"),
+	)
+	return []ui.Node{
+		stuckNotice(s.stuck),
+		ui.Card("Moving replicas", summary, ui.Meter("Moved partitions", float64(done)/float64(total), ui.Neutral),
+			runningMoves(s.Moves[:min(len(s.Moves), listedMoves)])),
+	}
+}
+
+// runningMoves lists moves. Only the moves that the cluster has started by itself have a reason.
+func runningMoves(moves []admin.RunningMove) ui.Node {
+	titles := []string{"Partition", "Replicas", "Adding", "Removing"}
+	if slices.ContainsFunc(moves, func(m admin.RunningMove) bool { return m.Reason != "" }) {
+		titles = append(titles, "Reason")
+	}
+	reasons := map[balance.Reason]string{
+		balance.ForRacks: "Too few racks", balance.ForSpace: "Filling disk", balance.ForLoad: "Uneven load",
+	}
 	var rows [][]ui.Node
-	for _, m := range s.Moves[:min(len(s.Moves), listedMoves)] {
+	for _, m := range moves {
 		rows = append(rows, []ui.Node{
 			partition(m.Topic, m.Partition),
 			human.IDs(m.Replicas),
 			human.OrDash(human.IDs(m.Adding)),
 			human.OrDash(human.IDs(m.Removing)),
+			cmp.Or(reasons[balance.Reason(m.Reason)], human.OrDash(m.Reason)),
 		})
 	}
-	summary := ui.Muted(
-		ui.Int(done), " of ", ui.Count(total, "partition", "partitions"), " moved, ", ui.Int(len(s.Moves)),
-		" in progress",
-	)
-	return []ui.Node{
-		stuckNotice(s.stuck),
-		ui.Card("Moving replicas", summary, ui.Meter("Moved partitions", float64(done)/float64(total), ui.Neutral),
-			ui.If(
-				len(rows) > 0, ui.Rows("running moves", []string{"Partition", "Replicas", "Adding", "Removing"}, rows),
-			)),
-	}
+	return ui.If(len(rows) > 0, ui.Rows("running moves", titles, rows))
 }
 
 func partition(topic string, p int32) ui.Node {
@@ -112,24 +127,33 @@ func planTask(task admin.Task) func(*web.Request) (*web.Plan, error) {
 
 		p.Preview = preview(r, s, plan)
 		p.Next = "/brokers"
-		p.Apply = func() error {
-			if err := r.Admin.StartRebalance(r.Ctx, plan); err != nil {
-				return err
-			}
-			totalMoves(r).Store(int64(len(plan.Moves)))
-			r.Settle(func() bool {
-				now, err := r.Admin.DescribeCluster(r.Ctx)
-				if err != nil || len(plan.Moves) == 0 && task == admin.Fill {
-					return true // there is nothing to wait for
-				}
-				return slices.ContainsFunc(now.Brokers, func(b admin.Broker) bool {
-					return b.ID == plan.Brokers[0] && b.Task == string(task)
-				})
-			})
-			return nil
-		}
+		p.Apply = func() error { return start(r, plan) }
 		return p, nil
 	}
+}
+
+// start gives the brokers their task, and waits briefly until the list of brokers can show the task.
+func start(r *web.Request, plan *admin.Rebalance) error {
+	if err := r.Admin.StartRebalance(r.Ctx, plan); err != nil {
+		return err
+	}
+	totalMoves(r).Store(int64(len(plan.Moves)))
+	r.Settle(func() bool {
+		now, err := r.Admin.DescribeCluster(r.Ctx)
+		if err != nil || len(plan.Moves) == 0 && plan.Task != admin.Drain {
+			return true // there is nothing to wait for
+		}
+		return slices.ContainsFunc(now.Brokers, func(b admin.Broker) bool {
+			return b.ID == plan.Brokers[0] && b.Task == string(plan.Task)
+		})
+	})
+	return nil
+}
+
+func planWarnings(texts []string) ui.Node {
+	return ui.Map(texts, func(text string) ui.Node {
+		return ui.Notice(ui.Warn, "Check the plan.", ui.E("p.sentence", ui.Prose(text)))
+	})
 }
 
 func preview(r *web.Request, s *admin.Cluster, plan *admin.Rebalance) ui.Node {
@@ -183,12 +207,8 @@ func preview(r *web.Request, s *admin.Cluster, plan *admin.Rebalance) ui.Node {
 		orphans = ui.Notice(ui.Warn, "Some replicas will remain on unregistered brokers.",
 			ui.E("p.sentence", ui.Prose(plan.Orphans.Error())))
 	}
-	var warnings []ui.Node
-	for _, text := range plan.Warnings {
-		warnings = append(warnings, ui.Notice(ui.Warn, "Check the plan.", ui.E("p.sentence", ui.Prose(text))))
-	}
 	return []ui.Node{
-		warnings,
+		planWarnings(plan.Warnings),
 		ui.If(len(moves) > 0 || plan.Stuck == 0 && plan.Orphans == nil, summary), stuckNotice(plan.Stuck), orphans,
 		ui.If(plan.Task == admin.Drain, ui.E("p", "The broker gets no new replicas until you cancel the drain.")),
 		ui.Rows("brokers", []string{"Broker", "Replicas", "Preferred leaders"}, brokers),

@@ -39,6 +39,8 @@ type Plan struct {
 	// Immediate skips the preview of a POST. It is for changes that destroy nothing.
 	Immediate bool
 
+	// Apply is nil if there is nothing to apply now, such as before the cluster has measured its load. Preview then
+	// says why, and the user can check again.
 	Apply func() error
 	Done  string // the message after success; Apply may set it and Next
 	Next  string // the page after success; the default is the last crumb
@@ -85,6 +87,8 @@ func (c Change) serve(w http.ResponseWriter, r *Request) error {
 		return c.showForm(w, r, err)
 	}
 	switch {
+	case p.Apply == nil:
+		return c.showPreview(w, r, p, nil)
 	case post && p.Immediate:
 	case step != "apply":
 		return c.showPreview(w, r, p, nil)
@@ -181,8 +185,14 @@ func (c Change) showPreview(w http.ResponseWriter, r *Request, p *Plan, problem 
 		ui.If(p.Confirm != "", confirm),
 	)
 	danger := ui.If(p.Danger, ui.A("class", "danger"))
+	action := ui.Node(ui.E("button.button.primary", danger, step("apply"), cmp.Or(p.Button, "Apply")))
+	lead := ui.Node("Nothing changes until you confirm.")
+	if p.Apply == nil {
+		action = ui.Button{Label: "Check again", Icon: "refresh", Href: r.URL.RequestURI()}
+		lead = nil
+	}
 	footer := ui.E("footer",
-		ui.E("button.button.primary", danger, step("apply"), cmp.Or(p.Button, "Apply")),
+		action,
 		ui.If(c.Form != nil, ui.E("button.button", step("edit"), ui.A("formnovalidate", ""), "Back")),
 		ui.Button{Label: "Cancel", Href: back(p.Crumbs)},
 	)
@@ -190,7 +200,7 @@ func (c Change) showPreview(w http.ResponseWriter, r *Request, p *Plan, problem 
 	r.writePage(w, http.StatusOK, &ui.Page{
 		Title:  p.Title,
 		Crumbs: p.Crumbs,
-		Lead:   "Nothing changes until you confirm.",
+		Lead:   lead,
 		Body: ui.E("form.sheet", ui.A("method", "post"), ui.A("autocomplete", "off"),
 			ui.Hidden(previewedForm, r.Form.Encode()), ui.Hidden("_plan", p.digest()), fields, footer),
 	})
