@@ -283,6 +283,7 @@ func (b *Broker) applyRole(p *Partition, part *image.Partition) {
 		Dirs:       part.Dirs,
 		Recovering: part.RecoveryState == recovering,
 		Moving:     len(part.Adding)+len(part.Removing) > 0,
+		joining:    joiningReplicas(part),
 		awaited:    awaitedReplicas(part),
 	}
 	if r.Leader == b.cfg.NodeID { // stop the fetcher before the log fences its appends
@@ -305,7 +306,7 @@ func (b *Broker) applyRole(p *Partition, part *image.Partition) {
 		if ready && r.Leader == b.cfg.NodeID && !p.leadsIn(r) {
 			ready = b.mayLead(p, r, handover)
 		}
-		p.setRole(r, int(p.Topic.Settings().MinInsync), ready)
+		p.setRole(r, r.MinInsync(p.Topic.Settings().MinInsync), ready)
 	}
 
 	// Start the background work that the role needs. A leader that was elected uncleanly reports that it has recovered.

@@ -8,6 +8,7 @@ import (
 
 	"ottla.dev/ottla/internal/broker/replication"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/sys/iolock"
 )
@@ -36,7 +37,9 @@ type Role struct {
 	// records, and has not yet reported that it has recovered (KIP-704).
 	Recovering bool
 	// Moving is set while a reassignment is in progress.
-	Moving   bool
+	Moving bool
+	// joining is the number of Replicas that do not count for MinInsync yet.
+	joining  int
 	Replicas []model.NodeID
 	ISR      []model.NodeID
 	Dirs     []model.UUID // log directory of each replica, in the order of Replicas
@@ -296,6 +299,23 @@ func (p *Partition) fence(log *storage.Log, r *Role) error {
 		return log.SetLeaderEpoch(r.Epoch)
 	}
 	return log.SetFollowerEpoch(r.Epoch)
+}
+
+// MinInsync returns how many replicas must be in sync, given the topic's min.insync.replicas. It is capped at the
+// replication factor.
+func (r *Role) MinInsync(configured int32) int {
+	return min(int(configured), len(r.Replicas)-r.joining)
+}
+
+// joiningReplicas returns Role.joining. Say a topic with one replica inherits min.insync.replicas=2, and the balancer
+// moves that replica. If the new replica counted, as in Kafka, all writes would fail until the copy is complete.
+func joiningReplicas(part *image.Partition) int {
+	// The controller does count the new replicas. If it has made a replica eligible to lead, it relies on the high
+	// watermark standing still (KIP-966).
+	if len(part.ELR) > 0 {
+		return 0
+	}
+	return len(part.Adding)
 }
 
 // setRole applies a role from the metadata, after fence. If ready is false, the log has not been

@@ -26,13 +26,16 @@ func (b *Broker) ReportDisks(ctx context.Context, withSizes bool) (orders balanc
 	ctx, cancel := context.WithTimeout(ctx, controller.ReportInterval)
 	defer cancel()
 	report := b.MeasureDisks(withSizes)
-	report.Samples = true
 	report.Sample = b.load.unsent.Swap(nil)
 	if err := b.askController(ctx, balance.ReportTag, report, &orders); err != nil {
 		// Failed heartbeats already warn of a lost controller.
 		b.cfg.Log.Debug("cannot report the disk usage to the controller", "error", err)
 	}
 	b.load.finding.Store(orders.Finding)
+	if r := orders.Relief; r != nil {
+		b.cfg.Log.Info("the controller moves load off this broker, because of a lasting overload in the cluster",
+			"leaderships", r.Leaderships, "replicas", r.Replicas)
+	}
 	for _, m := range orders.Moves {
 		b.startOrderedMove(m)
 	}

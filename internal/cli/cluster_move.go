@@ -73,16 +73,41 @@ func newClusterRebalance(h command.Host, c *command.Cluster) *cobra.Command {
 	}
 	var f moveFlags
 	byLoad := cmd.Flags().Bool("by-load", false, "even out traffic and bytes instead of numbers")
+	cancel := cmd.Flags().Bool("cancel", false,
+		"end a rebalance that continues after Ctrl-C or --detach; the moves in progress finish")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if !*byLoad {
+		if !*byLoad && !*cancel {
 			return runTask(cmd.Context(), h, c, f, admin.Fill, nil)
 		}
 		return c.WithState(cmd.Context(), func(ctx context.Context, a *admin.Client, s *admin.Cluster) error {
+			if *cancel {
+				return cancelRebalance(ctx, h, a, s, f)
+			}
 			return rebalanceByLoad(ctx, h, a, s, f)
 		})
 	}
 	f.flags(cmd)
 	return cmd
+}
+
+func cancelRebalance(ctx context.Context, h command.Host, a *admin.Client, s *admin.Cluster, f moveFlags) error {
+	brokers := s.Rebalancing()
+	switch {
+	case s.TasksErr != nil:
+		return s.TasksErr
+	case len(brokers) == 0:
+		fmt.Fprintln(h.Err, "no broker has a rebalance task; to stop the moves that the cluster makes by itself, run "+
+			"`ottla config set cluster ottla.rebalance.enable=false`")
+	case !f.execute:
+		fmt.Fprintf(h.Err, "this would end the tasks of broker %s\n", human.IDs(brokers))
+		h.PrintDryRun()
+	default:
+		if err := a.EndTasks(ctx, brokers); err != nil {
+			return err
+		}
+		fmt.Fprintf(h.Err, "ended the tasks of broker %s; the moves in progress finish\n", human.IDs(brokers))
+	}
+	return nil
 }
 
 // newTask configures cmd as a command that assigns a fill or drain task to brokers.

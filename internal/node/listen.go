@@ -323,6 +323,7 @@ func (n *Node) registration() *kmsg.BrokerRegistrationRequest {
 func (n *Node) ownFeatures() []image.FeatureRange {
 	own := []image.FeatureRange{
 		{Name: feature.Compaction, Max: 1},
+		{Name: feature.Load, Max: 1},
 		{Name: feature.Operations, Max: 1},
 		{Name: feature.SchemaSubjects, Max: 1},
 		{Name: feature.SchemaValidation, Max: 1},

@@ -49,7 +49,11 @@ func rightsOf(cmd *cobra.Command) []right {
 		"role delete":
 		return []right{onCluster("alter")}
 	case "cluster add", "cluster drain", "cluster rebalance", "cluster reassign":
-		return []right{onCluster("alter,alter-configs")}
+		needed := []right{onCluster("describe,describe-configs"), OnTopics("describe,describe-configs", nil)}
+		if cmd.Flags().Changed("execute") {
+			needed[0] = onCluster("alter,alter-configs")
+		}
+		return needed
 	case "backup", "cluster backup":
 		if cmd.Flags().Changed("list") {
 			return []right{onCluster("describe")}

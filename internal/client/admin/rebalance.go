@@ -77,7 +77,7 @@ func (c *Client) PlanRebalance(ctx context.Context, s *Cluster, task Task, broke
 	plan.Moves = toMoves(moves)
 	plan.Stuck, _ = after.undrained(candidates, parts, moves)
 	plan.Warnings = s.moveWarnings(candidates, moves, task)
-	if task == Fill && len(brokers) == 0 {
+	if task == Fill {
 		plan.Warnings = append(plan.Warnings, c.loadWarnings(ctx, candidates, parts, moves)...)
 	}
 	if task == Drain {
@@ -94,16 +94,39 @@ func (c *Client) StartRebalance(ctx context.Context, plan *Rebalance) error {
 	if len(plan.Brokers) == 0 {
 		return ArgumentError{errors.New("the rebalance plan has no brokers")}
 	}
-	results, err := AlterConfigs(ctx, c.cl, AlterOptions{}, taskChanges(plan.Brokers, string(plan.Task)))
+	return c.alterTasks(ctx, plan.Brokers, taskChanges(plan.Brokers, string(plan.Task)))
+}
+
+func (c *Client) alterTasks(ctx context.Context, brokers []int32, changes ConfigChanges) error {
+	results, err := AlterConfigs(ctx, c.cl, AlterOptions{}, changes)
 	if err != nil {
 		return err
 	}
-	for _, id := range plan.Brokers {
+	for _, id := range brokers {
 		if err := results[BrokerResource(id)]; err != nil {
 			return fmt.Errorf("broker %d: %w", id, err)
 		}
 	}
 	return nil
+}
+
+// Rebalancing returns the brokers that have the task Fill or Even.
+func (s *Cluster) Rebalancing() (brokers []int32) {
+	for _, b := range s.Brokers {
+		if b.Task == string(Fill) || b.Task == string(Even) {
+			brokers = append(brokers, b.ID)
+		}
+	}
+	return brokers
+}
+
+// EndTasks removes the tasks of brokers, so that the controller starts no further moves for them.
+func (c *Client) EndTasks(ctx context.Context, brokers []int32) error {
+	changes := ConfigChanges{}
+	for _, id := range brokers {
+		changes[BrokerResource(id)] = []kadm.AlterConfig{{Op: kadm.DeleteConfig, Name: balance.TaskKey}}
+	}
+	return c.alterTasks(ctx, brokers, changes)
 }
 
 func taskChanges(brokers []int32, task string) ConfigChanges {

@@ -266,7 +266,8 @@ func (c *Client) loadWarnings(
 	disks := view.AllDisks()
 	before := balance.Overloads(balance.BrokerLoads(brokers, parts, disks))
 	for _, o := range balance.Overloads(balance.BrokerLoads(brokers, balance.Moved(parts, moves), disks)) {
-		if !slices.ContainsFunc(before, o.Continues) {
+		const noise = 1.05
+		if at := slices.IndexFunc(before, o.Continues); at < 0 || o.Amount > noise*before[at].Amount {
 			return []string{fmt.Sprintf("this plan counts replicas and leaders, and afterwards broker %d %s; "+
 				"`ottla cluster rebalance --by-load` plans by traffic and bytes", o.Broker, o.Describe())}
 		}

@@ -165,7 +165,7 @@ func Definitions() []Definition {
 			Kind:  Overloaded,
 			Level: Warn,
 			Fix: "preview the moves with `ottla cluster rebalance --by-load`, or let the cluster make such moves " +
-				"by setting ottla.rebalance.load.enable to true",
+				"with `ottla config set cluster ottla.rebalance.load.enable=true`",
 		},
 		{
 			Kind:  DeadLettersFailing,

@@ -18,6 +18,9 @@ func (r *report) checkBroker(c Change) {
 			r.add(Risk, name, "the change of %s %s", name, backupsEnd)
 		}
 		value, isSet := c.After[name]
+		if isSet && c.Name != "" && config.IsClusterOnly(name) {
+			r.add(Note, name, "%s has no effect on a single broker; set it with `ottla config set cluster`", name)
+		}
 		if isSet && config.WithoutListener(name) == string(config.SSLClientAuth) && value != "required" {
 			r.add(Caution, name, "%s=%s lets clients connect without a certificate", name, value)
 		}

@@ -39,6 +39,8 @@ const (
 	// Skips is an Ottla feature that is never finalized. Brokers that register it compare the offsets whose loss
 	// was accepted before one follows the other.
 	Skips = "ottla.skips"
+	// Load is an Ottla feature that is never finalized. A broker that registers it reports the load of its partitions.
+	Load = "ottla.load"
 	// SchemaValidation is an Ottla feature that is never finalized. A broker that registers it obeys the topic configs
 	// of schema validation.
 	SchemaValidation = "ottla.schema.validation"

@@ -44,9 +44,8 @@ type Report struct {
 	// Sized is set if the disks have their Sizes.
 	Sized bool   `json:"sized,omitempty"`
 	Disks []Disk `json:"disks"`
-	// Samples is set by every release that measures the load. Sample is then set in one report of each minute.
-	Samples bool    `json:"samples,omitempty"`
-	Sample  *Sample `json:"sample,omitempty"`
+	// Sample is set in one report of each minute.
+	Sample *Sample `json:"sample,omitempty"`
 }
 
 // Orders is the controller's response to a Report.
@@ -59,6 +58,8 @@ type Orders struct {
 	Moves []DirMove `json:"moves,omitempty"`
 	// Finding is an overload that the broker should report to health.
 	Finding *Finding `json:"finding,omitempty"`
+	// Relief is set once when the controller has planned to move load off the broker by itself.
+	Relief *Relief `json:"relief,omitempty"`
 }
 
 // A DirMove moves a replica to another log directory of its broker.

@@ -34,8 +34,10 @@ type LoadGoal struct {
 // are none. Unless the cluster makes automatic moves by load, a new broker causes no moves among the other brokers.
 func TaskGoal(brokers []Broker, automatic bool) LoadGoal {
 	g := LoadGoal{Raise: true, Only: !automatic, Copy: true, Pin: Inherited, Floor: automaticFloor}
+	// The new broker has taken its number of replicas without regard to their load, which may have left a gap anywhere.
+	all := automatic && slices.ContainsFunc(brokers, func(b Broker) bool { return b.Newcomer && b.carries() })
 	for _, b := range brokers {
-		if (b.Even || b.Newcomer) && b.carries() {
+		if (all || b.Even || b.Newcomer) && b.carries() {
 			g.Brokers = append(g.Brokers, b.ID)
 		}
 		if b.Even {

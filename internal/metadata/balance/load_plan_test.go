@@ -233,3 +233,17 @@ func BenchmarkPlanLoad(b *testing.B) {
 	b.ReportMetric(float64(len(moves)), "moves")
 	b.ReportMetric(100*max(c.spread(Led), c.spread(Written), c.spread(Stored)), "%off")
 }
+
+// Moving the nearly idle partitions of __consumer_offsets would change the coordinators of groups for no gain.
+func TestNearlyIdlePartitionsStay(t *testing.T) {
+	c := newLoaded(3, 1, 60, 60, 3)
+	for i := range c.parts {
+		c.parts[i].Load.Out = 500
+	}
+	for _, i := range []int{0, 3, 6, 9} {
+		c.parts[i].Load.Out = 1e6
+	}
+	if moves := c.request(); len(moves) != 2 {
+		t.Errorf("the plan is %v", moves)
+	}
+}

@@ -28,8 +28,8 @@ func (k moveKind) threshold() float64 {
 const (
 	// maxPasses bounds the time of a stage. Each pass can hand load on by one more broker.
 	maxPasses = 24
-	// negligible is the fraction of a fair share below which a partition is not worth a move.
-	negligible = 1e-4
+	// negligible is a fraction of a fair share. A broker's lightest partitions that add up to less are not worth moves.
+	negligible = goal / 2
 )
 
 type stage struct {
@@ -100,15 +100,23 @@ func (s *stage) collect() {
 	}
 	for _, part := range s.byWeight(s.resource) {
 		on := s.parts[part].on
-		if s.share(part, on[0]) < negligible {
-			continue
-		}
 		if s.resource == Led {
 			on = on[:1]
 		}
 		for _, b := range on {
 			s.held[b] = append(s.held[b], part)
 		}
+	}
+	for b, held := range s.held {
+		var lightest float64
+		for len(held) > 0 {
+			lightest += s.share(held[len(held)-1], int32(b))
+			if lightest >= negligible {
+				break
+			}
+			held = held[:len(held)-1]
+		}
+		s.held[b] = held
 	}
 }
 

@@ -87,6 +87,35 @@ func (w *Watch) Finding(now time.Time, id model.NodeID) *Finding {
 	return nil
 }
 
+// Reconsider makes the next call of Plan plan again, because moves may have become possible.
+func (w *Watch) Reconsider() { w.planAt = time.Time{} }
+
+// A Relief counts what a plan takes off a broker.
+type Relief struct {
+	Leaderships int `json:"leaderships"`
+	Replicas    int `json:"replicas"`
+}
+
+// ReliefsOf returns the relief of each broker that a plan takes anything from.
+func ReliefsOf(plan []Move) map[model.NodeID]*Relief {
+	reliefs := map[model.NodeID]*Relief{}
+	of := func(id model.NodeID) *Relief {
+		if reliefs[id] == nil {
+			reliefs[id] = new(Relief)
+		}
+		return reliefs[id]
+	}
+	for _, m := range plan {
+		if m.From[0] != m.To[0] {
+			of(m.From[0]).Leaderships++
+		}
+		for _, id := range without(m.From, m.To...) {
+			of(id).Replicas++
+		}
+	}
+	return reliefs
+}
+
 // lasting returns the overloads that have lasted for a time.
 func (w *Watch) lasting(now time.Time, delay time.Duration) (found []Imbalance) {
 	for _, o := range w.overloads {

@@ -95,6 +95,12 @@ func (b *balancer) replay(d *image.Delta) {
 			break
 		}
 	}
+	for res := range d.Configs {
+		if _, hasPins := balance.PinnedTopic(res); hasPins { // the operator may have followed the advice of health
+			b.load.watch.Reconsider()
+			b.at = time.Unix(0, 0)
+		}
+	}
 	if len(d.Brokers) > 0 { // a target broker may have become available
 		b.repairs.brokersChanged = true
 		if b.tasks || len(b.moving) > 0 {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/balance"
@@ -42,6 +43,8 @@ type loadMoves struct {
 	// planned is set once plan serves the tasks. They are complete when plan is empty.
 	planned bool
 	plan    []balance.Move // the moves that have not started
+	// reliefs holds what each broker is told of the last automatic plan with its next report, for its log.
+	reliefs map[model.NodeID]*balance.Relief
 	// electing holds the partitions that the plan has changed, until their preferred leader leads.
 	electing map[model.TopicPartition]bool
 }
@@ -144,6 +147,9 @@ func (c *Controller) moveLoad(
 		}
 		if len(l.plan) == 0 {
 			l.plan = l.watch.Plan(env.Now, policy, &l.meter, brokers, parts, disks)
+			if len(l.plan) > 0 {
+				l.reliefs = balance.ReliefsOf(l.plan)
+			}
 		}
 	// A command sets the task with one request for each broker. Wait for all, so that the plan is what it has shown.
 	case env.Now.Sub(l.tasksSince) < balanceEvery:
@@ -224,21 +230,15 @@ func (c *Controller) describeLoad(env Env, value []byte) Result {
 	if l.brokers != nil {
 		view.Minutes = min(l.meter.Minutes(), balance.RecentMinutes)
 	}
+	view.Old = slices.DeleteFunc(brokersWithout(env.Image, feature.Load), func(id model.NodeID) bool {
+		return !active(env.Image, id)
+	})
 	if req.Partitions {
 		view.Topics = l.meter.Loads()
 		view.Disks = map[model.NodeID][]balance.Disk{}
-	}
-	for b := range env.Image.Brokers() {
-		report, reported := c.balancer.repairs.reports[b.ID]
-		if !b.Fenced && (reported && !report.Samples || !fastHeartbeats(b)) {
-			view.Old = append(view.Old, b.ID)
-		}
-		if !req.Partitions {
-			continue
-		}
-		for _, d := range report.Disks {
+		for _, d := range c.balancer.repairs.disksOf(PlanBrokers(env.Image)) {
 			d.Sizes = nil // they name topics, which the client may not be allowed to see
-			view.Disks[b.ID] = append(view.Disks[b.ID], d)
+			view.Disks[d.Broker] = append(view.Disks[d.Broker], d)
 		}
 	}
 	return Result{Response: taggedResponse(balance.LoadTag, view)}

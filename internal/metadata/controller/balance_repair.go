@@ -97,9 +97,11 @@ func (c *Controller) reportDisks(env Env, id model.NodeID, value []byte) Result 
 		c.addSample(env, id, report.Sample)
 		report.Sample = nil
 	}
-	orders := balance.Orders{Finding: c.balancer.load.watch.Finding(env.Now, id)}
+	load := &c.balancer.load
+	orders := balance.Orders{Finding: load.watch.Finding(env.Now, id), Relief: load.reliefs[id]}
+	delete(load.reliefs, id)
 	if c.balances(env.Image) {
-		orders.Soon = r.busy || c.balancer.load.busy()
+		orders.Soon = r.busy || load.busy()
 		orders.Sizes = r.busy || slices.ContainsFunc(report.Disks, func(d balance.Disk) bool {
 			return d.Filling() || r.relieving[d.Dir]
 		})

@@ -39,7 +39,7 @@ func replicaOf(img *image.Image, p *broker.Partition) replica {
 	r := replica{
 		leads:  true,
 		isr:    len(role.ISR),
-		minISR: min(int(p.Topic.Settings().MinInsync), len(role.Replicas)),
+		minISR: role.MinInsync(p.Topic.Settings().MinInsync),
 		factor: len(role.Replicas),
 	}
 	if topic, ok := img.TopicByID(p.Topic.ID); ok && role.Moving {

@@ -92,6 +92,7 @@ func TestAnOperatorEvensOutTheLoad(t *testing.T) {
 		c.stays(3 * time.Minute)
 		c.want("cluster health", 0, `broker 1: it leads 1\d\d kB/s of traffic, 180% of its fair share.*--by-load`)
 
+		c.want("config set broker 1 ottla.rebalance.load.enable=true", 0, "has no effect on a single broker")
 		c.want("cluster rebalance --by-load --execute", 0, "each broker is within 20%")
 		if tasks := c.stored("ottla.rebalance.task"); !c.even("orders", fractions) || len(tasks) > 0 {
 			c.T.Fatalf("the command has left\n%s", c.must("cluster rebalance --by-load"))
@@ -120,6 +121,11 @@ func TestANewClusterMovesLoadByItselfUnlessItIsPinned(t *testing.T) {
 	run(t, "- - -", func(c cluster) {
 		c.Start(c.Nodes...)
 		c.must(setForAll + "ottla.rebalance.load.leader.delay.ms=60000")
+		c.must("config set broker 2 ottla.rebalance.task=load") // it waits for the first sample
+		c.want("cluster rebalance --cancel --execute", 0, "ended the tasks of broker 2")
+		if tasks := c.stored("ottla.rebalance.task"); len(tasks) > 0 {
+			c.T.Fatal("the task remains")
+		}
 		c.must("kafka-topics --create --topic orders --replica-assignment " +
 			strings.Repeat("1:2:3,2:3:1,3:1:2,", 5) + "1:2:3,2:3:1,3:1:2")
 		fractions := c.skew("orders", 0)
@@ -131,5 +137,24 @@ func TestANewClusterMovesLoadByItselfUnlessItIsPinned(t *testing.T) {
 		c.await("the moves", func() bool { return c.even("orders", fractions) })
 		c.stays(2 * time.Minute)
 		c.want("cluster rebalance", 0, "counts replicas and leaders, and afterwards broker . leads.*--by-load")
+	})
+}
+
+// A topic with one replica accepts writes despite min.insync.replicas=2, and a move must not change that.
+func TestASingleReplicaAcceptsWritesWhileItMoves(t *testing.T) {
+	run(t, "- -", func(c cluster) {
+		c.Props["ottla.rebalance.rate"] = "1000"
+		c.Start(c.Nodes...)
+		c.must("kafka-topics --create --topic single --replica-assignment 1 --config min.insync.replicas=2")
+		producer := c.producer()
+		c.fill(producer, "single", 0, 20_000_000)
+		c.must("cluster drain 1 --execute --detach")
+		c.settle()
+		ctx, cancel := context.WithTimeout(c.Context(), 10*time.Second)
+		defer cancel()
+		if err := producer.ProduceSync(ctx, &kgo.Record{Topic: "single"}).FirstErr(); err != nil {
+			c.T.Error(err)
+		}
+		c.want("cluster status", 0, "move\tsingle")
 	})
 }

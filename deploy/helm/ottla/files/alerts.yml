@@ -146,7 +146,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} has much more traffic or bytes than its fair share'
-          description: 'Preview the moves with `ottla cluster rebalance --by-load`, or let the cluster make such moves by setting ottla.rebalance.load.enable to true.'
+          description: 'Preview the moves with `ottla cluster rebalance --by-load`, or let the cluster make such moves with `ottla config set cluster ottla.rebalance.load.enable=true`.'
       # One alert for each listener, certificate, coordinator, service, connector, task, view or Iceberg table, however many
       # nodes report it. A component can fail for a moment while its node restarts.
       - alert: OttlaPartFailed
