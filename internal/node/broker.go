@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/sharewait"
 	"ottla.dev/ottla/internal/metadata/balance"
 	"ottla.dev/ottla/internal/metadata/controller"
 	"ottla.dev/ottla/internal/metadata/gap"
@@ -31,6 +32,7 @@ func (n *Node) startBroker(ctx context.Context) error {
 	n.broker = n.newBroker(lease)
 	n.broker.ServeFeatures(&n.operations)
 	n.queue = n.newQueue()
+	operation.Handle(&n.operations, sharewait.Operation, operation.CheckedByHandler, n.queue.DescribeWaits)
 	n.kafkaNames.SetBroker(n.broker)
 	n.newTier()
 	n.serveImports()

@@ -327,6 +327,7 @@ func (n *Node) ownFeatures() []image.FeatureRange {
 		{Name: feature.Operations, Max: 1},
 		{Name: feature.SchemaSubjects, Max: 1},
 		{Name: feature.SchemaValidation, Max: 1},
+		{Name: feature.ShareWaits, Max: 1},
 		{Name: feature.Skips, Max: 1},
 		{Name: controller.CloudStoresFeature, Max: 1},
 		{Name: trash.Feature, Max: 1},

@@ -26,9 +26,10 @@ type BatchRead struct {
 
 // BatchSummary describes one batch of a chunk.
 type BatchSummary struct {
-	First, Last model.Offset
-	Empty       bool // it is a control batch, or has no records left
-	Aborted     bool // it belongs to an aborted transaction
+	First, Last  model.Offset
+	Empty        bool // it is a control batch, or has no records left
+	Aborted      bool // it belongs to an aborted transaction
+	MaxTimestamp int64
 
 	producer int64 // -1 unless the batch is transactional
 }
@@ -71,10 +72,11 @@ func (l *Log) narrow(c *Chunk, r BatchRead) (batches []BatchSummary, _ error) {
 			return false
 		}
 		s := BatchSummary{
-			First:    b.BaseOffset(),
-			Last:     b.LastOffset(),
-			Empty:    b.Control() || b.Count() == 0,
-			producer: -1,
+			First:        b.BaseOffset(),
+			Last:         b.LastOffset(),
+			Empty:        b.Control() || b.Count() == 0,
+			MaxTimestamp: b.MaxTimestamp(),
+			producer:     -1,
 		}
 		if b.Transactional() {
 			s.producer = b.Producer().ID

@@ -118,13 +118,13 @@ func (p *Partition) Acknowledge(member string, list []Acks, rules Rules, now tim
 			p.set(s, share.Acknowledged)
 		case Release:
 			p.Stats.Released += s.len()
-			p.release(s, rules)
+			p.release(s, rules, now)
 		case Reject:
 			p.Stats.Rejected += s.len()
 			p.giveUp(s, rules, true)
 		case Renew:
 			p.Stats.Renewed += s.len()
-			s.until = p.lockEnd(rules, now)
+			s.at = p.lockEnd(rules, now)
 		}
 	})
 	p.normalize()
@@ -172,10 +172,11 @@ func (p *Partition) checkHeld(member string, edits []edit, rules Rules) error {
 	return nil
 }
 
-// release makes records available again, unless they have reached the delivery limit.
-func (p *Partition) release(s *span, rules Rules) {
+// release makes records available again after the back-off, unless they have reached the delivery limit.
+func (p *Partition) release(s *span, rules Rules, now time.Time) {
 	if int(s.count) < rules.Limit {
 		p.set(s, share.Available)
+		p.hold(s, p.elapsed(now), rules, now)
 		return
 	}
 	p.Stats.Exhausted += s.len()
@@ -194,27 +195,37 @@ func (p *Partition) giveUp(s *span, rules Rules, rejected bool) {
 }
 
 // ReleaseAll releases the records that a member holds, when its session ends.
-func (p *Partition) ReleaseAll(member string, rules Rules) {
+func (p *Partition) ReleaseAll(member string, rules Rules, now time.Time) {
 	for i := range p.spans {
 		if s := &p.spans[i]; s.status == share.Acquired && s.owner == member {
 			p.Stats.Released += s.len()
-			p.release(s, rules)
+			p.release(s, rules, now)
 		}
 	}
 	p.normalize()
 }
 
-// Expire releases the records whose locks have timed out. It returns the time at which the next lock expires, or the
-// zero time if no lock remains.
+// Expire releases the records whose locks have timed out, and ends the waits that are over. It returns the time at
+// which the next lock or wait ends, or the zero time if none remains.
 func (p *Partition) Expire(rules Rules, now time.Time) (next time.Time) {
+	elapsed := p.elapsed(now)
 	for i := range p.spans {
-		switch s := &p.spans[i]; {
-		case s.status != share.Acquired:
-		case s.until <= now.Sub(p.origin):
+		s := &p.spans[i]
+		if s.status == share.Acquired && s.at <= elapsed {
 			p.Stats.Expired += s.len()
-			p.release(s, rules)
-		case next.IsZero() || s.until < next.Sub(p.origin):
-			next = p.origin.Add(s.until)
+			p.release(s, rules, now)
+		}
+		end := s.at
+		if s.waiting {
+			end += rules.wait(s.count)
+		}
+		switch {
+		case s.waiting && end <= elapsed:
+			s.waiting = false
+			s.at = 0
+		case !s.waiting && s.status != share.Acquired:
+		case next.IsZero() || end < next.Sub(p.origin):
+			next = p.origin.Add(end)
 		}
 	}
 	p.normalize()

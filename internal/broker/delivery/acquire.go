@@ -27,12 +27,13 @@ type Want struct {
 // Batch describes a record batch in the log.
 type Batch struct {
 	First, Last model.Offset
-	Skip        bool // it has nothing to deliver, like a transaction marker or an aborted batch
+	Skip        bool  // it has nothing to deliver, like a transaction marker or an aborted batch
+	Timestamp   int64 // the latest of its records, in Unix milliseconds; -1 if they have none
 }
 
 // acquirable reports whether the records can be delivered now. A released record must wait until the release, with its
 // delivery count, is durable. Otherwise a leader change could forget any number of its deliveries.
-func (s *span) acquirable() bool { return s.status == share.Available && s.write == 0 }
+func (s *span) acquirable() bool { return s.status == share.Available && s.write == 0 && !s.waiting }
 
 // suspect reports whether records with this delivery count have failed so often that one of them may be crashing its
 // consumers.
@@ -90,11 +91,16 @@ func (p *Partition) plan(lowest model.Offset, records int64, rules Rules) (from,
 	// Then add new records, as far as the window (share.partition.max.record.locks) allows. The window starts at the
 	// durable start offset, which bounds the records that are delivered again after a leader change. The last condition
 	// guards against an overflow of the offset.
-	room := int64(rules.Window) - p.Gaps.Count(int64(p.durable), int64(p.end))
+	room := p.room(rules)
 	if records > 0 && room > 0 && !exact && p.end+model.Offset(room) > p.end {
 		take(p.end, p.end+model.Offset(room)-1)
 	}
 	return from, through, exact
+}
+
+// room returns how many more records may be in flight.
+func (p *Partition) room(rules Rules) int64 {
+	return int64(rules.Window) - p.Gaps.Count(int64(p.durable), int64(p.end))
 }
 
 // suspectLimit returns how many suspect records with the given delivery count to deliver together: half of all suspect
@@ -142,6 +148,9 @@ func (p *Partition) Acquire(
 	}
 	p.extend(last)
 	p.archiveAvailable(skipped)
+	if rules.Delay > 0 {
+		p.holdDelayed(batches, rules, now)
+	}
 
 	// Lock the range, except for records that are not available, and suspect records that only the rounding to a whole
 	// batch has included.
@@ -150,9 +159,9 @@ func (p *Partition) Acquire(
 		switch {
 		case !s.acquirable() || !exact && rules.suspect(s.count):
 		case int(s.count) >= rules.Limit: // the limit was lowered, so release gives up on these records
-			p.release(s, rules)
+			p.release(s, rules, now)
 		default:
-			s.state = state{status: share.Acquired, count: s.count + 1, owner: want.Member, until: until}
+			s.state = state{status: share.Acquired, count: s.count + 1, owner: want.Member, at: until}
 			acquired = share.Append(acquired, s.export())
 			p.Stats.Acquired += s.len()
 		}

@@ -24,21 +24,24 @@ type fixture struct {
 	rules Rules
 	now   time.Time
 	end   model.Offset
+	// stamps has the timestamps of the batches, by their first offsets.
+	stamps map[model.Offset]time.Time
 }
 
 func newFixture(t *testing.T) *fixture {
 	rules := Rules{Lock: time.Minute, Limit: 5, Window: 100, Renew: true}
-	return &fixture{New(share.State{}, 0, rules), t, rules, time.Unix(1000, 0), 1000}
+	return &fixture{New(share.State{}, 0, rules), t, rules, time.Unix(1000, 0), 1000, map[model.Offset]time.Time{}}
 }
 
 func (f *fixture) acquire(member string, n int64, strict bool) []share.Range {
+	f.SawEnd(f.end, f.rules, f.now)
 	from, through, ok := f.Next(n, f.rules)
 	if !ok || from >= f.end {
 		return nil
 	}
 	var batches []Batch
 	for at := from / 10 * 10; at <= through && at < f.end; at += 10 {
-		batches = append(batches, Batch{First: at, Last: at + 9})
+		batches = append(batches, Batch{First: at, Last: at + 9, Timestamp: max(-1, f.stamps[at].UnixMilli())})
 	}
 	return f.Acquire(Want{member, n, strict}, from, batches, f.rules, f.now)
 }
@@ -121,7 +124,7 @@ func TestAPoisonRecordTakesNoOtherWithIt(t *testing.T) {
 				f.want(f.ack("a", r.First, r.Last, Accept), "<nil>")
 			}
 		}
-		f.ReleaseAll("a", f.rules)
+		f.ReleaseAll("a", f.rules, f.now)
 		f.flush()
 	}
 	f.want(f.DeadLetters(), "[{{17 17 3 5} false}]")
@@ -131,8 +134,8 @@ func TestAPoisonRecordTakesNoOtherWithIt(t *testing.T) {
 
 func TestOffsetsWithoutRecordsAreArchived(t *testing.T) {
 	f := newFixture(t)
-	f.want(f.Acquire(Want{"a", 100, false}, 0, []Batch{{5, 6, false}, {7, 7, true}, {20, 21, false}}, f.rules, f.now),
-		"[{5 6 1 1} {20 21 1 1}]")
+	batches := []Batch{{5, 6, false, 0}, {7, 7, true, 0}, {20, 21, false, 0}}
+	f.want(f.Acquire(Want{"a", 100, false}, 0, batches, f.rules, f.now), "[{5 6 1 1} {20 21 1 1}]")
 	f.Truncate(1 << 40)
 	f.want(f.ack("a", 5, 6, Accept), "<nil>")
 	f.want(f.ack("a", 20, 21, Release), "<nil>")
@@ -145,7 +148,8 @@ func TestGapOfARestoreDoesNotFillTheWindow(t *testing.T) {
 	f := newFixture(t)
 	f.Gaps = gap.List{{First: 10, End: end}}
 	f.want(f.acquire("slow", 10, true), "[{0 9 1 1}]")
-	f.want(f.Acquire(Want{"a", 1, true}, 10, []Batch{{10, 10, true}, {end - 1, end - 1, true}}, f.rules, f.now), "[]")
+	batches := []Batch{{10, 10, true, 0}, {end - 1, end - 1, true, 0}}
+	f.want(f.Acquire(Want{"a", 1, true}, 10, batches, f.rules, f.now), "[]")
 	from, through, _ := f.Next(500, f.rules)
 	f.want([]model.Offset{from - end, through - end}, "[0 89]")
 }
@@ -165,6 +169,8 @@ func TestRandomHistories(t *testing.T) {
 		f.end = 300
 		f.rules.Limit = 2 + rng.IntN(4)
 		f.rules.DeadLetters = true
+		f.rules.Backoff = time.Duration(rng.IntN(2)) * time.Minute
+		f.rules.Delay = time.Duration(rng.IntN(2)) * time.Minute
 		stored := make([]share.Range, f.end)
 		start := model.Offset(0)
 		deliveries := make([]int, f.end)
@@ -216,6 +222,7 @@ func TestRandomHistories(t *testing.T) {
 				f.Expire(f.rules, f.now)
 			default:
 				f.Partition = New(share.State{Start: start, Ranges: stored}, 0, f.rules)
+				f.RestartBackoffs(f.rules, f.now)
 				held = nil
 				for o := range changes {
 					changes[o] += min(1, deliveries[o])

@@ -14,6 +14,8 @@
 //	                                                  ▼
 //	                       Archived ◀──dead letter── Archiving (only with a dead-letter topic)
 //
+// An Available record may first have to wait for a back-off or a fixed delay (wait.go).
+//
 // A Partition keeps ranges of records that are in the same state, so its work and memory depend on
 // the number of requests in flight, not on the number of records. In the worst case each record in
 // flight is a range of 56 bytes.
@@ -42,6 +44,10 @@ type Rules struct {
 	Window      int           // share.partition.max.record.locks
 	Renew       bool          // share.renew.acknowledge.enable
 	DeadLetters bool          // the group has a dead-letter topic
+
+	Backoff    time.Duration // ottla.share.retry.backoff.ms
+	MaxBackoff time.Duration // ottla.share.retry.backoff.max.ms
+	Delay      time.Duration // ottla.share.delivery.delay.ms
 }
 
 // span is a range of records in flight.
@@ -53,11 +59,12 @@ type span struct {
 // state is the delivery state that the records of a span have in common. The zero value means never delivered.
 type state struct {
 	owner    string        // the member that holds the lock, if Acquired
-	until    time.Duration // when the lock expires, counted from Partition.origin
+	at       time.Duration // when the lock expires or the wait began, counted from Partition.origin
 	write    uint64        // number of the write that makes this state durable; 0 if no write is outstanding
 	count    int16         // the delivery count
 	status   share.Status
 	rejected bool // Archiving because of a rejection, not the delivery limit
+	waiting  bool // Available, but only after a back-off or a fixed delay
 }
 
 func (s *span) len() int64 { return int64(s.last-s.first) + 1 }
@@ -92,17 +99,27 @@ type Partition struct {
 	written uint64       // number of the last write that is durable
 	dirty   bool         // something has changed since the last TakeWrite
 
-	// origin is the time of the first lock. Unlike Unix times, durations since origin use the monotonic
+	// origin is the time of the first lock or wait. Unlike Unix times, durations since origin use the monotonic
 	// clock, so a jump of the wall clock neither ends nor extends a lock.
 	origin time.Time
+
+	// These fields are used only if records wait.
+	alarm     time.Time    // see TakeAlarm
+	waitedEnd model.Offset // the offset after the last record that has waited
+	arrivals  []arrival    // ascending
 }
 
-// lockEnd returns state.until for a lock that starts now.
-func (p *Partition) lockEnd(rules Rules, now time.Time) time.Duration {
+// elapsed returns a time as a duration since origin.
+func (p *Partition) elapsed(now time.Time) time.Duration {
 	if p.origin.IsZero() {
 		p.origin = now
 	}
-	return now.Sub(p.origin) + rules.Lock
+	return now.Sub(p.origin)
+}
+
+// lockEnd returns state.at for a lock that starts now.
+func (p *Partition) lockEnd(rules Rules, now time.Time) time.Duration {
+	return p.elapsed(now) + rules.Lock
 }
 
 // New returns the Partition for a state that the share coordinator has stored. If the state has no start offset yet,

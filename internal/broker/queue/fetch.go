@@ -122,7 +122,10 @@ func (x *Exchange) next(r *Result, records int64) (read storage.BatchRead, ok bo
 		p.mu.Unlock()
 		return read, false
 	}
-	p.rules = x.settings.rules
+	p.applyRulesLocked(x.settings.rules)
+	if p.rules.Delay > 0 {
+		p.state.SawEnd(r.saw.High, p.rules, time.Now())
+	}
 	p.state.Truncate(start)
 	read.From, read.Through, ok = p.state.Next(records, x.settings.rules)
 	p.commitLocked() // releases mu
@@ -203,7 +206,7 @@ func (x *Exchange) acquireFrom(r *Result, records, bytes int64, first bool) {
 	}
 	batches := make([]delivery.Batch, len(summaries))
 	for i, b := range summaries {
-		batches[i] = delivery.Batch{First: b.First, Last: b.Last, Skip: b.Empty || b.Aborted}
+		batches[i] = delivery.Batch{First: b.First, Last: b.Last, Skip: b.Empty || b.Aborted, Timestamp: b.MaxTimestamp}
 	}
 	now := time.Now()
 	rules := x.settings.rules
@@ -217,6 +220,11 @@ func (x *Exchange) acquireFrom(r *Result, records, bytes int64, first bool) {
 		r.Acquired = p.state.Acquire(delivery.Want{Member: x.req.Member, Records: records, Strict: x.req.Strict},
 			read.From, batches, rules, now)
 		p.armLocked(now.Add(rules.Lock))
+		// If these batches have to wait, later batches with older timestamps may be due.
+		if at := p.state.TakeAlarm(); !at.IsZero() {
+			p.armLocked(at)
+			p.changes++
+		}
 	}
 	p.commitLocked()
 	if len(r.Acquired) == 0 {

@@ -53,6 +53,8 @@ func (s *Service) registerMetrics() {
 	sessions := t.Gauge("ottla_share_sessions", "Number of open share sessions.")
 	partitions := t.Gauge("ottla_share_partitions", "Number of share-partitions that this node has in memory.")
 	locked := t.Gauge("ottla_share_records_acquired", "Number of records that members of share groups hold.")
+	waiting := t.Gauge("ottla_share_records_waiting",
+		"Number of records in flight that share groups do not get yet, by reason: backoff or delay.", "reason")
 	t.Register(func(scrape metric.Scrape) {
 		for event, n := range map[string]*atomic.Int64{
 			"acquired": &c.acquired, "accepted": &c.accepted, "released": &c.released, "rejected": &c.rejected,
@@ -69,8 +71,11 @@ func (s *Service) registerMetrics() {
 		open := len(s.sessions)
 		s.mu.Unlock()
 		all := s.loaded()
-		held := int64(0)
+		var held, retrying, delayed int64
 		for _, p := range all {
+			waits, _ := p.waits()
+			retrying += waits.Retrying
+			delayed += waits.Delayed
 			p.mu.Lock()
 			if p.state != nil { // nil while the share-partition is loading
 				held += p.state.Count(share.Acquired)
@@ -80,5 +85,7 @@ func (s *Service) registerMetrics() {
 		sessions(scrape, float64(open))
 		partitions(scrape, float64(len(all)))
 		locked(scrape, float64(held))
+		waiting(scrape, float64(retrying), "backoff")
+		waiting(scrape, float64(delayed), "delay")
 	})
 }

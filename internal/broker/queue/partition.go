@@ -57,8 +57,9 @@ type partition struct {
 	changes uint64
 	// waiters maps each waiting request to the write that it waits for, or to 0 if it waits for records.
 	waiters        map[wakeup.Signal]uint64
-	timer          *time.Timer // expires locks
+	timer          *time.Timer // ends locks and waits
 	timerAt        time.Time   // zero if timer is not armed
+	usedAt         time.Time   // when a session last stopped using it
 	writingLetters bool        // a goroutine writes dead letters
 	// checks counts the calls of recheck, and verified is the number of the last completed check. A goroutine runs
 	// verify while they differ.
@@ -97,9 +98,16 @@ func (s *Service) use(key share.Key, local *broker.Partition) (*partition, error
 
 // unuse ends a session's use of the share-partition.
 func (p *partition) unuse() {
+	p.mu.Lock()
+	p.usedAt = time.Now()
+	p.mu.Unlock()
 	p.sessions.Add(-1)
 	p.evictIfIdle()
 }
+
+// keepWaited is how long an unused share-partition stays in memory because its records have waited. The limit frees the
+// memory of a deleted group, of which the leader is not told.
+const keepWaited = 8 * 24 * time.Hour
 
 // evictIfIdle discards a share-partition that is unused and has nothing left to do.
 func (p *partition) evictIfIdle() {
@@ -110,6 +118,10 @@ func (p *partition) evictIfIdle() {
 	p.mu.Lock()
 	// Check the sessions again under Service.mu, which keeps use from adding one.
 	idle := p.sessions.Load() == 0 && (p.state == nil || p.state.Idle())
+	if until := p.usedAt.Add(keepWaited); idle && p.state != nil && p.state.HasWaited() && time.Now().Before(until) {
+		idle = false
+		p.armLocked(until)
+	}
 	if idle {
 		p.failLocked(broker.ErrNotLeader)
 		p.forgetLocked()
@@ -219,6 +231,7 @@ func (p *partition) load() {
 	}
 	p.mu.Lock()
 	p.state = delivery.New(r.State, initial, settings.rules)
+	p.state.RestartBackoffs(settings.rules, time.Now())
 	p.state.Gaps = p.local.Gaps()
 	p.stateEpoch = r.StateEpoch
 	p.rules = settings.rules
@@ -330,6 +343,7 @@ func (p *partition) progressLocked() {
 // commitLocked ends a change of the state: it releases mu, and starts a write if one is due.
 func (p *partition) commitLocked() {
 	p.s.counts.add(&p.state.Stats)
+	p.armLocked(p.state.TakeAlarm())
 	w, due := p.state.TakeWrite()
 	// Unlock first: the write's callback takes mu, and may run on this goroutine.
 	p.mu.Unlock()
@@ -378,13 +392,22 @@ func (p *partition) armLocked(at time.Time) {
 	}
 }
 
-// expire releases the records whose locks have timed out.
+// applyRulesLocked notes the rules of a fetch. If the operator has changed a delay, waits may be over or end sooner.
+func (p *partition) applyRulesLocked(rules delivery.Rules) {
+	if rules != p.rules {
+		p.rules = rules
+		p.armLocked(time.Now())
+	}
+}
+
+// expire releases the records whose locks have timed out, and ends the waits that are over.
 func (p *partition) expire() {
 	rules := p.s.settings(p.s.cfg.Broker.Image(), p.key.Group).rules
 	p.mu.Lock()
 	p.timerAt = time.Time{}
+	p.rules = rules
 	p.armLocked(p.state.Expire(rules, time.Now()))
-	p.commitLocked()
+	p.progressLocked()
 }
 
 // acknowledge applies a member's acknowledgements, and returns the write to wait for, or 0.
@@ -406,7 +429,7 @@ func (p *partition) release(member string, rules delivery.Rules) {
 		p.mu.Unlock()
 		return
 	}
-	p.state.ReleaseAll(member, rules)
+	p.state.ReleaseAll(member, rules, time.Now())
 	p.commitLocked()
 }
 

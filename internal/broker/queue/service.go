@@ -145,6 +145,9 @@ func (s *Service) settings(img *image.Image, group string) *settings {
 		Window:      g.Share.PartitionMaxRecords,
 		Renew:       g.Share.RenewAcknowledge,
 		DeadLetters: g.DeadLetterTopic != "" && img.Feature(feature.ShareVersion) >= deadLettersFrom,
+		Backoff:     g.Share.Backoff,
+		MaxBackoff:  g.Share.MaxBackoff,
+		Delay:       g.Share.Delay,
 	}}
 }
 

@@ -18,7 +18,9 @@ func GroupProblems(
 	why := Stuck(now, was)
 	switch {
 	case now.Type == admin.ShareGroup:
-		why = shareStall(ctx, c, was, now)
+		if why != "" {
+			why = shareStall(ctx, c, was, now, c.ReadShareWaits(ctx, now.Group))
+		}
 	case now.State == "Stable":
 		var stalls stallReport
 		neglected := neglected(now, was)

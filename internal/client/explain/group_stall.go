@@ -208,8 +208,12 @@ func judgeEmpty(
 }
 
 // shareStall is Group.stuck for a share group, which has no commits to judge by. A worker may take
-// its time over a record, so finishing none counts only once the oldest has waited defaultStallTimeout.
-func shareStall(ctx context.Context, c *admin.Client, was, now *admin.Group) string {
+// its time over a record, so finishing none counts only once the oldest has waited defaultStallTimeout
+// longer than the group's back-off and fixed delay demand.
+func shareStall(ctx context.Context, c *admin.Client, was, now *admin.Group, waits admin.ShareWaits) string {
+	if now.State == "Stable" {
+		now = withoutWaiting(now, waits)
+	}
 	why := Stuck(now, was)
 	if why == "" || now.State != "Stable" {
 		return why
@@ -220,7 +224,8 @@ func shareStall(ctx context.Context, c *admin.Client, was, now *admin.Group) str
 	times := c.RecordTimes(ctx, positions)
 	overdue := slices.ContainsFunc(positions, func(p admin.Position) bool {
 		written, known := times[p]
-		return !known || !written.IsZero() && at.Sub(written) >= defaultStallTimeout
+		allowed := time.Duration(waits.Partitions[p.TopicPartition].OldestAllowanceMs) * time.Millisecond
+		return !known || !written.IsZero() && at.Sub(written) >= defaultStallTimeout+max(allowed, waits.Delay)
 	})
 	if !overdue {
 		return ""

@@ -32,11 +32,17 @@ func beyondEndProblems(g *admin.Group) []admin.Problem {
 }
 
 // ShareProblems reports a share group whose members get no partitions, that is about to skip records,
-// or whose dead-letter topic cannot be used.
-func ShareProblems(ctx context.Context, c *admin.Client, was, now *admin.Group) (found []admin.Problem) {
+// whose waits do harm, or whose dead-letter topic cannot be used.
+func ShareProblems(ctx context.Context, c *admin.Client, was, now *admin.Group) []admin.Problem {
 	if now.Type != admin.ShareGroup {
 		return nil
 	}
+	return shareProblems(ctx, c, was, now, c.ReadShareWaits(ctx, now.Group))
+}
+
+func shareProblems(
+	ctx context.Context, c *admin.Client, was, now *admin.Group, waits admin.ShareWaits,
+) (found []admin.Problem) {
 	idle := func(g *admin.Group) bool {
 		return len(g.Members) > 0 && len(g.Partitions) > 0 &&
 			!slices.ContainsFunc(g.Partitions, func(p admin.GroupPartition) bool {
@@ -53,7 +59,7 @@ func ShareProblems(ctx context.Context, c *admin.Client, was, now *admin.Group) 
 				"`; share.coordinator.state.topic.replication.factor must not exceed the number of brokers",
 		})
 	}
-	found = append(found, beyondEndProblems(now)...)
+	found = slices.Concat(found, beyondEndProblems(now), waitProblems(ctx, c, now, waits))
 	topic, _ := c.ShareSettings(ctx, now.Group)
 	return append(found, c.DeadLetterProblems(ctx, now.Group, topic)...)
 }
@@ -61,10 +67,12 @@ func ShareProblems(ctx context.Context, c *admin.Client, was, now *admin.Group) 
 // explainShare returns the findings from two samples of a share group.
 func explainShare(ctx context.Context, c *admin.Client, was, now *admin.Group) []admin.Finding {
 	found := topicFindings(now)
-	for _, p := range ShareProblems(ctx, c, was, now) {
+	waits := c.ReadShareWaits(ctx, now.Group)
+	for _, p := range shareProblems(ctx, c, was, now, waits) {
 		found = append(found, admin.Finding{What: "The " + p.What + ".", Fix: p.Fix})
 	}
-	switch why := shareStall(ctx, c, was, now); {
+	waiting := waitFindings(waits)
+	switch why := shareStall(ctx, c, was, now, waits); {
 	case len(now.Members) == 0:
 		found = append(found, stateFindings(now, false, 0, nil)...)
 	case why != "":
@@ -74,12 +82,17 @@ func explainShare(ctx context.Context, c *admin.Client, was, now *admin.Group) [
 				"at most share.partition.max.record.locks records follow the oldest unfinished one, " +
 				"which is delivered again after share.record.lock.duration.ms",
 		})
-	case now.Lag > 0:
+	case now.Lag > 0 && len(waiting) == 0:
 		found = append(found, admin.Finding{
 			What: fmt.Sprintf("The group is making progress, and has %s left.",
 				human.Count(now.Lag, "record", "records")),
 			Fix: "add consumers to finish sooner; they may outnumber the partitions",
 		})
+	}
+	found = append(found, waiting...)
+	if waits.Configured && len(waits.Unknown) > 0 {
+		found = append(found, admin.Finding{What: fmt.Sprintf(
+			"Broker %s has not said which of its records are waiting.", human.IDs(waits.Unknown))})
 	}
 	if len(found) == 0 {
 		return []admin.Finding{{What: fmt.Sprintf("No problems found: the group is %s and has no lag.", now.State)}}

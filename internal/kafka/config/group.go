@@ -41,7 +41,17 @@ type ShareGroup struct {
 	RecordLock          time.Duration // how long a member holds a record's lock
 	DeliveryLimit       int           // maximum delivery attempts per record
 	PartitionMaxRecords int           // maximum in-flight records per partition
+	// Backoff is the wait after a record's first failed attempt, which doubles up to MaxBackoff. Delay is the wait
+	// before its first attempt.
+	Backoff, MaxBackoff, Delay time.Duration
 }
+
+// The group configs that make the records of a share group wait.
+const (
+	ShareBackoffKey    = "ottla.share.retry.backoff.ms"
+	ShareMaxBackoffKey = "ottla.share.retry.backoff.max.ms"
+	ShareDelayKey      = "ottla.share.delivery.delay.ms"
+)
 
 // OffsetReset is the initial position of a share group: the earliest offset, the offset at the time
 // Back before now, or, for the zero value, the latest offset.
@@ -79,6 +89,10 @@ var groupFields = map[string]func(*Group, value){
 	"share.record.lock.duration.ms":    func(g *Group, v value) { g.Share.RecordLock = v.millis() },
 	"share.delivery.count.limit":       func(g *Group, v value) { g.Share.DeliveryLimit = int(v.num) },
 	"share.partition.max.record.locks": func(g *Group, v value) { g.Share.PartitionMaxRecords = int(v.num) },
+
+	ShareBackoffKey:    func(g *Group, v value) { g.Share.Backoff = v.millis() },
+	ShareMaxBackoffKey: func(g *Group, v value) { g.Share.MaxBackoff = v.millis() },
+	ShareDelayKey:      func(g *Group, v value) { g.Share.Delay = v.millis() },
 
 	"errors.deadletterqueue.topic.name":         func(g *Group, v value) { g.DeadLetterTopic = v.text },
 	"errors.deadletterqueue.copy.record.enable": func(g *Group, v value) { g.DeadLetterCopy = v.num != 0 },
@@ -230,13 +244,13 @@ func (c *Config) ValidateGroupTimings(overrides map[string]string) error {
 	return nil
 }
 
-// GroupEntries returns the 21 configs of a group with the given overrides, sorted by name. An
-// internal config is included only if it is overridden.
+// GroupEntries returns the configs of a group with the given overrides, sorted by name. A config
+// that is internal, or that Kafka lacks, is included only if it is overridden.
 func (c *Config) GroupEntries(overrides map[string]string) []Entry {
 	var entries []Entry
 	for _, p := range groupTable().rows {
 		given, ok := overrides[p.Name]
-		if p.Internal && !ok {
+		if (p.Internal || p.Undefined) && !ok {
 			continue
 		}
 		e := Entry{Name: p.Name, Type: p.Type, Doc: p.Doc, Source: SourceDefault, Synonyms: c.groupSynonyms(p)}

@@ -47,6 +47,9 @@ const (
 	// SchemaSubjects is an Ottla feature that is never finalized. A broker that registers it also obeys the subject name
 	// strategy and the context of a validating topic.
 	SchemaSubjects = "ottla.schema.subjects"
+	// ShareWaits is an Ottla feature that is never finalized. A broker that registers it obeys the back-off and the fixed
+	// delay of a share group.
+	ShareWaits = "ottla.share.waits"
 )
 
 // DiskFullTag is an Ottla tagged field in BrokerHeartbeat, with no value. It means that the broker

@@ -368,6 +368,11 @@ func (c *Controller) configChanges(
 			return recs, e
 		}
 	}
+	if res.Type == image.GroupConfig {
+		if e := checkShareWaits(img, old, next); e != nil {
+			return recs, e
+		}
+	}
 	if check := c.cfg.Configs.CheckGroupTimings; res.Type == image.GroupConfig && check != nil {
 		if err := check(next); err != nil {
 			return recs, reject(kerr.InvalidConfig, "%s", reply(err))

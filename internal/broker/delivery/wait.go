@@ -1,0 +1,176 @@
+package delivery
+
+import (
+	"time"
+
+	"ottla.dev/ottla/internal/coord/share"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/sharewait"
+)
+
+// Kafka delivers a released record again at once, so a job whose database is down uses up its attempts within
+// milliseconds. This file lets an Available record wait: for a back-off after a failed attempt, or for a fixed delay
+// before its first attempt. A waiting record is in flight, but has no owner, and the wait uses no attempt.
+//
+// A span stores when its wait began, and not when it ends, so that a change of the group's configs also applies to the
+// records that are waiting. Waits are not written to the share coordinator, whose format is Kafka's. A new leader
+// derives the fixed delays from the timestamps again, and starts the back-offs again.
+
+// waitStep is the precision of waits. The records whose waits begin in one step share a span and a run of the timer.
+const waitStep = 10 * time.Millisecond
+
+// roundUp returns the next multiple of step. It never shortens a wait.
+func roundUp(d, step time.Duration) time.Duration {
+	if rest := d % step; rest > 0 {
+		return d - rest + step
+	}
+	return d
+}
+
+// wait returns how long a record with a delivery count waits. The back-off doubles with each failed attempt.
+func (r Rules) wait(count int16) time.Duration {
+	if count == 0 {
+		return r.Delay
+	}
+	limit := max(r.Backoff, r.MaxBackoff)
+	wait := r.Backoff
+	for ; count > 1 && wait < limit; count-- {
+		wait *= 2
+	}
+	return min(wait, limit)
+}
+
+// hold makes a span wait from a time on, unless the wait would be over already.
+func (p *Partition) hold(s *span, since time.Duration, rules Rules, now time.Time) {
+	since = roundUp(since, waitStep)
+	wait := rules.wait(s.count)
+	if wait == 0 || since+wait <= p.elapsed(now) {
+		return
+	}
+	s.waiting = true
+	s.at = since
+	p.waitedEnd = max(p.waitedEnd, s.last+1)
+	if end := p.origin.Add(since + wait); p.alarm.IsZero() || end.Before(p.alarm) {
+		p.alarm = end
+	}
+}
+
+// TakeAlarm returns the earliest end of the waits that have begun since its last call, or the zero time. The caller
+// must call Expire at that time.
+func (p *Partition) TakeAlarm() time.Time {
+	at := p.alarm
+	p.alarm = time.Time{}
+	return at
+}
+
+// HasWaited reports whether an unfinished record is waiting or has waited. If the Partition were discarded and loaded
+// again, that wait could begin anew, and a worker that connects briefly each hour would never get the record.
+func (p *Partition) HasWaited() bool { return p.start < p.waitedEnd }
+
+// RestartBackoffs makes the released records of a Partition that has just been loaded wait. Their release times are
+// lost. Without the new wait, a change of leader during an outage could spend a record's last attempt.
+func (p *Partition) RestartBackoffs(rules Rules, now time.Time) {
+	for i := range p.spans {
+		if s := &p.spans[i]; s.status == share.Available && s.count > 0 {
+			p.hold(s, p.elapsed(now), rules, now)
+		}
+	}
+}
+
+// An arrival says that the records below an offset were in the log at a time, counted from Partition.origin.
+type arrival struct {
+	below model.Offset
+	at    time.Duration
+}
+
+// SawEnd notes that the log has the records below end. A producer whose clock is an hour ahead would otherwise prolong
+// the fixed delay by an hour. With these notes, the delay begins at the latest when the leader first sees a record,
+// even if the record is still beyond the window.
+func (p *Partition) SawEnd(end model.Offset, rules Rules, now time.Time) {
+	const most = 1000 // notes, which together span one delay
+	elapsed := p.elapsed(now)
+	for len(p.arrivals) > 1 && p.arrivals[1].at+rules.Delay <= elapsed {
+		p.arrivals = p.arrivals[1:]
+	}
+	seen := arrival{below: end, at: roundUp(elapsed, max(waitStep, rules.Delay/most))}
+	switch n := len(p.arrivals); {
+	case n > 0 && end <= p.arrivals[n-1].below:
+	case n > 0 && seen.at <= p.arrivals[n-1].at:
+		p.arrivals[n-1].below = end
+	default:
+		p.arrivals = append(p.arrivals, seen)
+	}
+}
+
+// delayStart returns when the fixed delay of a batch begins: at its latest timestamp, or at its arrival if that is
+// earlier or the batch has no timestamp.
+func (p *Partition) delayStart(b Batch, now time.Time) time.Duration {
+	start := p.elapsed(now)
+	if age := now.UnixMilli() - b.Timestamp; b.Timestamp >= 0 && age > 0 {
+		start -= time.Duration(age) * time.Millisecond
+	}
+	// Both times are upper bounds of the arrival, so the notes are searched only while they can be the earlier one.
+	for _, a := range p.arrivals {
+		if a.at >= start {
+			break
+		}
+		if b.Last < a.below {
+			return a.at
+		}
+	}
+	return start
+}
+
+// holdDelayed makes the undelivered records of the batches wait, if their fixed delay has not passed.
+func (p *Partition) holdDelayed(batches []Batch, rules Rules, now time.Time) {
+	var edits []edit
+	var starts []time.Duration
+	for _, b := range batches {
+		if start := p.delayStart(b, now); start+rules.Delay > p.elapsed(now) {
+			edits = append(edits, edit{first: b.First, last: b.Last})
+			starts = append(starts, start)
+		}
+	}
+	next := 0
+	p.update(edits, func(s *span, _ Ack) {
+		for edits[next].last < s.first {
+			next++
+		}
+		if s.state == (state{}) {
+			p.hold(s, starts[next], rules, now)
+		}
+	})
+}
+
+// Waits describes the waiting records. end is the offset up to which the log has records to deliver.
+func (p *Partition) Waits(end model.Offset, rules Rules, now time.Time) (w sharewait.Waits) {
+	for i := range p.spans {
+		s := &p.spans[i]
+		if !s.waiting {
+			continue
+		}
+		left := max(0, s.at+rules.wait(s.count)-now.Sub(p.origin)).Milliseconds()
+		if w.Retrying+w.Delayed == 0 || left < w.NextMs {
+			w.NextMs = left
+		}
+		if s.count > 0 {
+			w.Retrying += s.len()
+		} else {
+			w.Delayed += s.len()
+		}
+	}
+	var oldest state
+	if len(p.spans) > 0 {
+		oldest = p.spans[0].state
+	}
+	w.OldestWaits = oldest.waiting
+	w.Blocked = oldest.waiting && oldest.count > 0 && p.room(rules) <= 0 && p.end < end
+	failed := oldest.count
+	if oldest.status == share.Acquired { // its current attempt has not failed
+		failed--
+	}
+	for count := range failed + 1 {
+		w.OldestAllowanceMs += rules.wait(count).Milliseconds()
+	}
+	return w
+}

@@ -1,0 +1,97 @@
+package delivery
+
+import (
+	"testing"
+	"time"
+
+	"ottla.dev/ottla/internal/coord/share"
+	"ottla.dev/ottla/internal/kafka/model"
+)
+
+func (f *fixture) pass(d time.Duration) {
+	f.now = f.now.Add(d)
+	f.Expire(f.rules, f.now)
+}
+
+// dueIn checks that nothing can be acquired until a time has passed, and what can be acquired then.
+func (f *fixture) dueIn(wait time.Duration, want string) {
+	f.t.Helper()
+	f.want(f.acquire("a", 100, false), "[]")
+	f.pass(wait - waitStep)
+	f.want(f.acquire("a", 100, false), "[]")
+	f.pass(waitStep)
+	f.want(f.acquire("a", 100, false), want)
+}
+
+func TestTheBackoffDoublesAndUsesNoAttempt(t *testing.T) {
+	f := newFixture(t)
+	f.end = 10
+	f.rules.Backoff = 5 * time.Second
+	f.rules.MaxBackoff = 15 * time.Second
+	f.acquire("a", 10, false)
+	f.want(f.ack("a", 1, 9, Accept), "<nil>")
+	f.want(f.ack("a", 0, 0, Release), "<nil>")
+	f.want(f.TakeAlarm().Sub(f.now), "5s")
+	f.flush()
+	f.dueIn(5*time.Second, "[{0 0 1 2}]")
+
+	f.ReleaseAll("a", f.rules, f.now)
+	f.flush()
+	f.dueIn(10*time.Second, "[{0 0 1 3}]")
+
+	f.pass(f.rules.Lock)
+	stored := f.flush().State
+	f.dueIn(15*time.Second, "[{0 0 1 4}]")
+
+	f.Partition = New(stored, 0, f.rules) // a new leader
+	f.RestartBackoffs(f.rules, f.now)
+	f.want(f.acquire("a", 1, true), "[{1 1 1 1}]") // the last write alone lacks the accepted records
+	f.want(f.Waits(f.end, f.rules, f.now), "{1 0 15000 true 30000 false}")
+}
+
+func TestRecordsPassAWaitingRecordUntilTheWindowIsFull(t *testing.T) {
+	f := newFixture(t)
+	f.rules.Backoff = time.Hour
+	f.acquire("a", 1, true)
+	f.want(f.ack("a", 0, 0, Release), "<nil>")
+	f.flush()
+	f.want(f.Waits(f.end, f.rules, f.now).Blocked, "false")
+	f.want(f.acquire("a", 500, true), "[{1 99 1 1}]")
+	f.want(f.ack("a", 1, 99, Accept), "<nil>")
+	f.flush()
+	f.want(f.Waits(f.end, f.rules, f.now).Blocked, "true")
+
+	f.rules.Backoff = time.Second // the operator corrects a slip
+	f.dueIn(time.Second, "[{0 0 1 2}]")
+}
+
+func TestTheFixedDelayCountsFromTheTimestamp(t *testing.T) {
+	f := newFixture(t)
+	f.end = 30
+	f.rules.Delay = time.Minute
+	f.stamps[0] = f.now.Add(-10 * time.Second)
+	f.stamps[10] = f.now.Add(-time.Minute)
+	f.stamps[20] = f.now.Add(-40 * time.Second)
+	f.want(f.acquire("a", 100, false), "[{10 19 1 1}]")
+	f.want(f.ack("a", 10, 19, Accept), "<nil>")
+	stored := f.flush().State
+	f.dueIn(20*time.Second, "[{20 29 1 1}]")
+
+	f.Partition = New(stored, 0, f.rules) // a new leader
+	f.want(f.acquire("a", 100, false), "[{20 29 1 1}]")
+	f.dueIn(30*time.Second, "[{0 9 1 1}]")
+}
+
+func TestTimestampsInTheFutureDoNotProlongTheDelay(t *testing.T) {
+	f := newFixture(t)
+	f.rules.Delay = time.Minute
+	for at := model.Offset(0); at < f.end; at += 20 { // the other batches have no timestamp
+		f.stamps[at] = f.now.Add(time.Hour)
+	}
+	f.dueIn(time.Minute, "[{0 99 1 1}]")
+	// The records beyond the window have waited meanwhile.
+	f.want(f.ack("a", 0, 99, Accept), "<nil>")
+	f.flush()
+	f.want(f.acquire("a", 100, false), "[{100 199 1 1}]")
+	f.want(f.Count(share.Available), "0")
+}

@@ -1,0 +1,46 @@
+package queue
+
+import (
+	"context"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"ottla.dev/ottla/internal/kafka/sharewait"
+	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/security/acl"
+)
+
+// This file tells `ottla group explain` which records wait for a back-off or a fixed delay. Package delivery has the
+// rules for the waits.
+
+// DescribeWaits handles sharewait.Operation.
+func (s *Service) DescribeWaits(
+	_ context.Context, caller operation.Caller, req sharewait.Request,
+) (resp sharewait.Response, _ error) {
+	if !caller.May(acl.Describe, acl.Group, req.Group) {
+		return resp, operation.Errorf(kerr.GroupAuthorizationFailed, "a group's waits require DESCRIBE on the group")
+	}
+	for _, p := range s.loaded() {
+		name := p.local.Name()
+		if p.key.Group != req.Group || !caller.MaySee(acl.Describe, acl.Topic, name.Topic) {
+			continue
+		}
+		if waits, ok := p.waits(); ok {
+			described := sharewait.Partition{Topic: name.Topic, Partition: name.Partition, Waits: waits}
+			resp.Partitions = append(resp.Partitions, described)
+		}
+	}
+	return resp, nil
+}
+
+// waits describes the waiting records. ok is false while the share-partition is loading.
+func (p *partition) waits() (_ sharewait.Waits, ok bool) {
+	high := p.local.High()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.state == nil {
+		return sharewait.Waits{}, false
+	}
+	return p.state.Waits(high, p.rules, time.Now()), true
+}

@@ -1,0 +1,98 @@
+package explain
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/text/human"
+)
+
+// A share group whose records wait for a back-off or a fixed delay has lag and finishes nothing, but it is not stuck.
+// This file describes such waits, and the problems that only they cause.
+
+// waitFindings describes the records that are waiting.
+func waitFindings(waits admin.ShareWaits) (found []admin.Finding) {
+	var retrying, delayed int64
+	next := time.Duration(-1)
+	for _, w := range waits.Partitions {
+		retrying += w.Retrying
+		delayed += w.Delayed
+		if left := time.Duration(w.NextMs) * time.Millisecond; w.Retrying+w.Delayed > 0 && (next < 0 || left < next) {
+			next = left
+		}
+	}
+	due := fmt.Sprintf("The next record is due in %v.", max(time.Second, next.Round(time.Second)))
+	if retrying > 0 {
+		found = append(found, admin.Finding{
+			What: fmt.Sprintf("The group is waiting to retry %s that failed. %s",
+				human.Count(retrying, "record", "records"), due),
+			Fix: "its consumers have released the records or lost their locks, so check their logs; " +
+				config.ShareBackoffKey + " sets the wait",
+		})
+	}
+	if delayed > 0 {
+		what := fmt.Sprintf("The group is waiting for the fixed delay (%s) of at least %s.",
+			config.ShareDelayKey, human.Count(delayed, "record", "records"))
+		if retrying == 0 {
+			what += " " + due
+		}
+		found = append(found, admin.Finding{What: what})
+	}
+	return found
+}
+
+// waitProblems reports waits that hold up other records, that a broker ignores, or that outlast a topic's records.
+func waitProblems(ctx context.Context, c *admin.Client, g *admin.Group, waits admin.ShareWaits) (found []admin.Problem) {
+	var blocked, topics []string
+	for _, p := range g.Partitions {
+		if waits.Partitions[model.TopicPartition{Topic: p.Topic, Partition: p.Partition}].Blocked {
+			blocked = append(blocked, p.Name())
+		}
+		if waits.Delay > 0 && !slices.Contains(topics, p.Topic) {
+			topics = append(topics, p.Topic)
+		}
+	}
+	if len(blocked) > 0 {
+		found = append(found, admin.Problem{
+			Level: admin.Warn,
+			What: fmt.Sprintf("share group %s gets no new records from %s (first: %s): the window of records in "+
+				"flight is full, and its oldest record waits for a retry",
+				g.Group, human.Count(len(blocked), "partition", "partitions"), blocked[0]),
+			Fix: "during an outage, wait; if single records fail, have the consumers reject them, " +
+				"lower " + config.ShareMaxBackoffKey + ", or raise share.partition.max.record.locks",
+		})
+	}
+	if waits.Configured && len(waits.Unsupported) > 0 {
+		found = append(found, admin.Problem{
+			Level: admin.Warn,
+			What: fmt.Sprintf("share group %s gets records without its back-off or delay from broker %s, "+
+				"which runs Apache Kafka or an earlier release", g.Group, human.IDs(waits.Unsupported)),
+			Fix: "upgrade the broker",
+		})
+	}
+	for _, topic := range topics {
+		if retention, limited := c.Retention(ctx, topic); limited && retention <= waits.Delay {
+			found = append(found, admin.Problem{
+				Level: admin.Bad,
+				What: fmt.Sprintf("share group %s can lose the records of topic %s: it delays them by %v, "+
+					"but retention deletes them after %v", g.Group, topic, waits.Delay, retention),
+				Fix: "raise the topic's retention.ms, or lower the group's " + config.ShareDelayKey,
+			})
+		}
+	}
+	return found
+}
+
+// withoutWaiting returns a copy of a group without the partitions whose oldest record is waiting.
+func withoutWaiting(g *admin.Group, waits admin.ShareWaits) *admin.Group {
+	rest := *g
+	rest.Partitions = slices.DeleteFunc(slices.Clone(g.Partitions), func(p admin.GroupPartition) bool {
+		return waits.Partitions[model.TopicPartition{Topic: p.Topic, Partition: p.Partition}].OldestWaits
+	})
+	return &rest
+}
