@@ -224,7 +224,8 @@ func shareStall(ctx context.Context, c *admin.Client, was, now *admin.Group, wai
 	times := c.RecordTimes(ctx, positions)
 	overdue := slices.ContainsFunc(positions, func(p admin.Position) bool {
 		written, known := times[p]
-		allowed := time.Duration(waits.Partitions[p.TopicPartition].OldestAllowanceMs) * time.Millisecond
+		tp := model.TopicPartition{Topic: p.Topic, Partition: p.Partition}
+		allowed := time.Duration(waits.Partitions[tp].OldestAllowanceMs) * time.Millisecond
 		return !known || !written.IsZero() && at.Sub(written) >= defaultStallTimeout+max(allowed, waits.Delay)
 	})
 	if !overdue {

@@ -47,7 +47,9 @@ func waitFindings(waits admin.ShareWaits) (found []admin.Finding) {
 }
 
 // waitProblems reports waits that hold up other records, that a broker ignores, or that outlast a topic's records.
-func waitProblems(ctx context.Context, c *admin.Client, g *admin.Group, waits admin.ShareWaits) (found []admin.Problem) {
+func waitProblems(
+	ctx context.Context, c *admin.Client, g *admin.Group, waits admin.ShareWaits,
+) (found []admin.Problem) {
 	var blocked, topics []string
 	for _, p := range g.Partitions {
 		if waits.Partitions[model.TopicPartition{Topic: p.Topic, Partition: p.Partition}].Blocked {

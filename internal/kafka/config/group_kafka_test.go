@@ -99,7 +99,8 @@ var groupOthers = map[string]string{
 
 func TestGroupConfigsHaveKafkasDefaultsAndBounds(t *testing.T) {
 	c := mustLoad(t, profile())
-	if got, want := len(groupTable().rows), len(groupNumbers)+len(groupOthers); got != want {
+	const ottlasOwn = 3
+	if got, want := len(groupTable().rows), len(groupNumbers)+len(groupOthers)+ottlasOwn; got != want {
 		t.Errorf("%d group configs, want %d", got, want)
 	}
 	for key, want := range groupOthers {

@@ -41,7 +41,7 @@ func TestGroupOverridesTakePrecedenceWithinBrokerBounds(t *testing.T) {
 func TestEveryGroupConfigHasAField(t *testing.T) {
 	shown := 0
 	for p := range GroupProperties() {
-		if !p.Internal {
+		if !p.Internal && !p.Undefined {
 			shown++
 		}
 		if (groupFields[p.Name] == nil) != slices.Contains(harmlessGroups, p.Name) {

@@ -125,6 +125,7 @@ func (r *headerReader) at(position int64) (header, error) {
 	h := header{size: int64(size), producer: noProducer}
 	h.First = b.BaseOffset()
 	h.Last = b.LastOffset()
+	h.MaxTimestamp = b.MaxTimestamp()
 	h.Empty = b.Control() || b.Count() == 0
 	if b.Transactional() {
 		h.producer = b.Producer().ID

@@ -1,0 +1,114 @@
+package explain_test
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"regexp"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/cli"
+	"ottla.dev/ottla/internal/cli/command"
+	"ottla.dev/ottla/internal/test/memcluster"
+)
+
+// jobs is a cluster in fake time, with a topic "jobs" of one partition and a share group "workers".
+type jobs struct{ *memcluster.Cluster }
+
+func runJobs(t *testing.T, configs string, test func(c jobs)) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := jobs{memcluster.Start(t, 3, memcluster.Props{"share.coordinator.state.topic.num.partitions": "1"})}
+		c.want("topic create jobs --partitions 1 --replication-factor 3", "")
+		c.want("config set group workers share.auto.offset.reset=earliest "+configs, "")
+		test(c)
+	})
+}
+
+// want runs a command, and checks that it prints a pattern.
+func (c jobs) want(line, pattern string) string {
+	c.T.Helper()
+	var out bytes.Buffer
+	cli.RunContext(c.Context(), command.Host{
+		Args: append(strings.Fields(line), "--bootstrap-server", c.Running().BrokerAddr()),
+		In:   strings.NewReader(""),
+		Out:  &out,
+		Err:  &out,
+		Dial: memcluster.Paced(c.Net.Dialer(memcluster.ClientHost)),
+	})
+	if !regexp.MustCompile(pattern).Match(out.Bytes()) {
+		c.T.Fatalf("%s printed\n%s\nwant %s", line, &out, pattern)
+	}
+	return out.String()
+}
+
+func (c jobs) produce(value string, timestamp time.Time) {
+	r := &kgo.Record{Topic: "jobs", Value: []byte(value), Timestamp: timestamp}
+	if err := c.Client().ProduceSync(c.Context(), r).FirstErr(); err != nil {
+		c.T.Fatal(err)
+	}
+}
+
+// work runs a worker for a time. It returns the deliveries with their counts and their times since start, which are
+// rounded down to five seconds.
+func (c jobs) work(period time.Duration, start time.Time, decide func() kgo.AckStatus) (got []string) {
+	worker := c.Client(kgo.ShareGroup("workers"), kgo.ConsumeTopics("jobs"))
+	defer worker.Close()
+	ctx, cancel := context.WithTimeout(c.T.Context(), period)
+	defer cancel()
+	for ctx.Err() == nil {
+		for r := range worker.PollFetches(ctx).RecordsAll() {
+			got = append(got, fmt.Sprint(string(r.Value), "/", r.DeliveryCount(), "@",
+				time.Since(start).Truncate(5*time.Second)))
+			r.Ack(decide())
+			_ = worker.FlushAcks(ctx) // a lost acknowledgement shows as another delivery
+		}
+	}
+	return got
+}
+
+func accept() kgo.AckStatus { return kgo.AckAccept }
+
+func TestAGroupThatBacksOffIsWaitingAndNotStalled(t *testing.T) {
+	runJobs(t, "ottla.share.retry.backoff.ms=60000", func(c jobs) {
+		c.produce("job", time.Now().Add(-time.Hour))
+		done := make(chan []string, 1)
+		go func() { done <- c.work(3*time.Minute, time.Now(), func() kgo.AckStatus { return kgo.AckRelease }) }()
+		time.Sleep(100 * time.Second)
+		c.want("group explain workers", `^The group is waiting to retry 1 record that failed.* is due in 1m`)
+		if printed := c.want("doctor", "checked"); strings.Contains(printed, "workers") {
+			c.T.Errorf("doctor printed\n%s", printed)
+		}
+		c.want("config set group workers ottla.share.retry.backoff.ms=0", "")
+		if got := <-done; len(got) != 5 {
+			c.T.Errorf("the deliveries are %v", got)
+		}
+	})
+}
+
+func TestTheFixedDelayHoldsAcrossLeadersAndWorkers(t *testing.T) {
+	runJobs(t, "ottla.share.delivery.delay.ms=120000", func(c jobs) {
+		start := time.Now()
+		c.produce("now", start)
+		c.produce("future", start.Add(50*time.Minute))
+		c.produce("past", start.Add(-time.Hour))
+		got := c.work(30*time.Second, start, accept)
+		c.want("group explain workers", `waiting for the fixed delay \S+ of at least 2 records`)
+		c.Stop(c.Leader("jobs", 0))
+		got = append(got, c.work(100*time.Second, start, accept)...)
+		// No worker is connected when the last wait ends, but the leader must not start it again.
+		time.Sleep(time.Until(start.Add(5 * time.Minute)))
+		got = append(got, c.work(20*time.Second, start, accept)...)
+		if !regexp.MustCompile(`^\[past/1@\d+s now/1@2m0s future/1@5m\d+s\]$`).MatchString(fmt.Sprint(got)) {
+			c.T.Errorf("the deliveries are %v", got)
+		}
+
+		c.want("config set topic jobs retention.ms=60000 --yes", "")
+		c.want("group explain workers", "delays them by 2m0s, but retention deletes them after 1m0s")
+	})
+}
