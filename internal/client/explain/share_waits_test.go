@@ -23,7 +23,11 @@ type jobs struct{ *memcluster.Cluster }
 func runJobs(t *testing.T, configs string, test func(c jobs)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := jobs{memcluster.Start(t, 3, memcluster.Props{"share.coordinator.state.topic.num.partitions": "1"})}
+		c := jobs{memcluster.Start(t, 3, memcluster.Props{
+			"offsets.topic.replication.factor":                 "3",
+			"share.coordinator.state.topic.num.partitions":     "1",
+			"share.coordinator.state.topic.replication.factor": "3",
+		})}
 		c.want("topic create jobs --partitions 1 --replication-factor 3", "")
 		c.want("config set group workers share.auto.offset.reset=earliest "+configs, "")
 		test(c)
