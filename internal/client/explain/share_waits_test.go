@@ -97,7 +97,7 @@ func TestAGroupThatBacksOffIsWaitingAndNotStalled(t *testing.T) {
 
 func TestTheFixedDelayHoldsAcrossLeadersAndWorkers(t *testing.T) {
 	runJobs(t, "ottla.share.delivery.delay.ms=120000", func(c jobs) {
-		start := time.Now()
+		start := time.Now().Truncate(time.Millisecond) // as a timestamp is
 		c.produce("now", start)
 		c.produce("future", start.Add(50*time.Minute))
 		c.produce("past", start.Add(-time.Hour))
