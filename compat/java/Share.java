@@ -15,6 +15,10 @@ public class Share {
         p.put("bootstrap.servers", args[0]);
         p.put("group.id", args[1]);
         p.put("share.acknowledgement.mode", "explicit");
+        if (args[3].equals("work")) {
+            work(p, args[2]);
+            return;
+        }
         boolean renewed = false;
         try (var consumer = new KafkaShareConsumer<>(p, new StringDeserializer(), new StringDeserializer())) {
             consumer.subscribe(List.of(args[2]));
@@ -38,6 +42,25 @@ public class Share {
                         throw failure.get();
                     }
                 }
+            }
+        }
+    }
+
+    private static void work(Properties p, String topic) {
+        try (var consumer = new KafkaShareConsumer<>(p, new StringDeserializer(), new StringDeserializer())) {
+            consumer.subscribe(List.of(topic));
+            while (true) {
+                StringBuilder lines = new StringBuilder();
+                for (ConsumerRecord<String, String> r : consumer.poll(Duration.ofMillis(200))) {
+                    long now = System.currentTimeMillis();
+                    boolean fails = now < Long.parseLong(r.value().split("@")[1]);
+                    consumer.acknowledge(r, fails ? AcknowledgeType.RELEASE : AcknowledgeType.ACCEPT);
+                    lines.append("delivery " + r.value() + " " + r.deliveryCount().orElseThrow() + " " + now + "\n");
+                }
+                for (Optional<KafkaException> failure : consumer.commitSync().values()) {
+                    failure.ifPresent(e -> lines.append("failed acknowledgement: " + e + "\n"));
+                }
+                System.out.print(lines);
             }
         }
     }
