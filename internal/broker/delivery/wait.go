@@ -40,6 +40,14 @@ func (r Rules) wait(count int16) time.Duration {
 	return min(wait, limit)
 }
 
+// TotalWait returns the sum of the fixed delay and the back-offs after a number of failed attempts.
+func (r Rules) TotalWait(failed int) (total time.Duration) {
+	for count := range int16(failed) + 1 {
+		total += r.wait(count)
+	}
+	return total
+}
+
 // hold makes a span wait from a time on, unless the wait would be over already.
 func (p *Partition) hold(s *span, since time.Duration, rules Rules, now time.Time) {
 	since = roundUp(since, waitStep)
@@ -169,8 +177,6 @@ func (p *Partition) Waits(end model.Offset, rules Rules, now time.Time) (w share
 	if oldest.status == share.Acquired { // its current attempt has not failed
 		failed--
 	}
-	for count := range failed + 1 {
-		w.OldestAllowanceMs += rules.wait(count).Milliseconds()
-	}
+	w.OldestAllowanceMs = rules.TotalWait(int(failed)).Milliseconds()
 	return w
 }

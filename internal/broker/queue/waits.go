@@ -21,6 +21,12 @@ func (s *Service) DescribeWaits(
 	if !caller.May(acl.Describe, acl.Group, req.Group) {
 		return resp, operation.Errorf(kerr.GroupAuthorizationFailed, "a group's waits require DESCRIBE on the group")
 	}
+	rules := s.settings(s.cfg.Broker.Image(), req.Group).rules
+	resp.DelayMs = rules.Delay.Milliseconds()
+	resp.LongestMs = rules.TotalWait(rules.Limit - 1).Milliseconds()
+	if resp.LongestMs == 0 {
+		return resp, nil
+	}
 	for _, p := range s.loaded() {
 		name := p.local.Name()
 		if p.key.Group != req.Group || !caller.MaySee(acl.Describe, acl.Topic, name.Topic) {

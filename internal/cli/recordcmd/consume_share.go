@@ -111,6 +111,12 @@ func (w *shareWorker) run(ctx context.Context, c *command.Cluster, f *consumeFla
 		var deadLetters string
 		deadLetters, w.limit = a.ShareSettings(ctx, w.group)
 		command.WarnDeadLetters(ctx, w.h, a, w.group, deadLetters)
+		if f.end {
+			if longest := a.ReadShareWaits(ctx, w.group).Longest; longest > 0 {
+				command.Warning(w.h.Err, "share group %s makes a record wait for up to %v, and --end waits for it too",
+					w.group, longest)
+			}
+		}
 		opts := []kgo.Opt{
 			kgo.ShareGroup(w.group),
 			kgo.ConsumeTopics(w.topic),

@@ -19,29 +19,19 @@ import (
 
 // ShareWaits is what the leaders know of the records that wait for a share group's back-off or fixed delay.
 type ShareWaits struct {
-	// Configured is set if the group is known to have a back-off or a delay, and Delay is its fixed delay if known.
-	Configured bool
-	Delay      time.Duration
-	Partitions map[model.TopicPartition]sharewait.Waits
+	// Delay is the group's fixed delay. Longest also has the back-offs of a record that needs every attempt, so it is 0
+	// if no record waits.
+	Delay, Longest time.Duration
+	Partitions     map[model.TopicPartition]sharewait.Waits
 	// Unsupported lists the brokers that ignore these configs, and Unknown the brokers that have not responded.
 	Unsupported, Unknown []int32
 }
 
-// ReadShareWaits asks each live broker for the waiting records of a share group, unless the group's configs show that
-// none can wait.
+// ReadShareWaits asks each live broker for the waiting records of a share group. It does not read the group's configs,
+// because a broker of an earlier release would leave out the waits.
 func (c *Client) ReadShareWaits(ctx context.Context, group string) (all ShareWaits) {
 	ctx, cancel := context.WithTimeout(ctx, c.timeout/ProbeShare)
 	defer cancel()
-	values := c.configValues(ctx, kmsg.ConfigResourceTypeGroupConfig, group)
-	millis := func(key string) time.Duration {
-		ms, _ := strconv.ParseInt(values[key], 10, 64) // a config that is not set is not listed
-		return config.Span(ms, time.Millisecond)
-	}
-	all.Delay = millis(config.ShareDelayKey)
-	all.Configured = all.Delay > 0 || millis(config.ShareBackoffKey) > 0
-	if len(values) > 0 && !all.Configured { // a user who may not read the configs may still describe the group
-		return all
-	}
 	brokers, _, _ := readBrokers(ctx, AnyBroker(c.cl)) // without brokers, no wait is known
 	brokers = slices.DeleteFunc(brokers, func(b Broker) bool { return b.State != "live" })
 	responses := make([]sharewait.Response, len(brokers))
@@ -62,6 +52,8 @@ func (c *Client) ReadShareWaits(ctx context.Context, group string) (all ShareWai
 		} else if errs[i] != nil {
 			all.Unknown = append(all.Unknown, brokers[i].ID)
 		}
+		all.Delay = max(all.Delay, config.Span(resp.DelayMs, time.Millisecond))
+		all.Longest = max(all.Longest, config.Span(resp.LongestMs, time.Millisecond))
 		for _, p := range resp.Partitions {
 			all.Partitions[model.TopicPartition{Topic: p.Topic, Partition: p.Partition}] = p.Waits
 		}

@@ -71,7 +71,7 @@ func explainShare(ctx context.Context, c *admin.Client, was, now *admin.Group) [
 	for _, p := range shareProblems(ctx, c, was, now, waits) {
 		found = append(found, admin.Finding{What: "The " + p.What + ".", Fix: p.Fix})
 	}
-	waiting := waitFindings(waits)
+	waiting := waitFindings(now, waits)
 	switch why := shareStall(ctx, c, was, now, waits); {
 	case len(now.Members) == 0:
 		found = append(found, stateFindings(now, false, 0, nil)...)
@@ -80,7 +80,14 @@ func explainShare(ctx context.Context, c *admin.Client, was, now *admin.Group) [
 			What: "The group " + why + ".",
 			Fix: "its consumers may be slow, or hold records without acknowledging them; " +
 				"at most share.partition.max.record.locks records follow the oldest unfinished one, " +
-				"which is delivered again after share.record.lock.duration.ms",
+				"which is delivered again after share.record.lock.duration.ms " +
+				"unless its consumer renews the lock",
+		})
+	case len(waiting) == 0 && Stuck(now, was) != "":
+		found = append(found, admin.Finding{
+			What: fmt.Sprintf("The group has %s left, and some partitions have finished none just now.",
+				human.Count(now.Lag, "record", "records")),
+			Fix: "that is normal for records that take long; if it lasts, this command reports a stall",
 		})
 	case now.Lag > 0 && len(waiting) == 0:
 		found = append(found, admin.Finding{
@@ -90,7 +97,7 @@ func explainShare(ctx context.Context, c *admin.Client, was, now *admin.Group) [
 		})
 	}
 	found = append(found, waiting...)
-	if waits.Configured && len(waits.Unknown) > 0 {
+	if waits.Longest > 0 && len(waits.Unknown) > 0 {
 		found = append(found, admin.Finding{What: fmt.Sprintf(
 			"Broker %s has not said which of its records are waiting.", human.IDs(waits.Unknown))})
 	}

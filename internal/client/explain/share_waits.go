@@ -16,7 +16,11 @@ import (
 // This file describes such waits, and the problems that only they cause.
 
 // waitFindings describes the records that are waiting.
-func waitFindings(waits admin.ShareWaits) (found []admin.Finding) {
+func waitFindings(g *admin.Group, waits admin.ShareWaits) (found []admin.Finding) {
+	if waits.Longest > 0 && g.Lag > 0 && len(waits.Partitions) == 0 {
+		return []admin.Finding{{What: fmt.Sprintf("The group makes a record wait for up to %v. "+
+			"Which records are waiting is known only once a consumer has connected.", waits.Longest)}}
+	}
 	var retrying, delayed int64
 	next := time.Duration(-1)
 	for _, w := range waits.Partitions {
@@ -55,7 +59,7 @@ func waitProblems(
 		if waits.Partitions[model.TopicPartition{Topic: p.Topic, Partition: p.Partition}].Blocked {
 			blocked = append(blocked, p.Name())
 		}
-		if waits.Delay > 0 && !slices.Contains(topics, p.Topic) {
+		if waits.Longest > 0 && !slices.Contains(topics, p.Topic) {
 			topics = append(topics, p.Topic)
 		}
 	}
@@ -69,7 +73,7 @@ func waitProblems(
 				"lower " + config.ShareMaxBackoffKey + ", or raise share.partition.max.record.locks",
 		})
 	}
-	if waits.Configured && len(waits.Unsupported) > 0 {
+	if waits.Longest > 0 && len(waits.Unsupported) > 0 {
 		found = append(found, admin.Problem{
 			Level: admin.Warn,
 			What: fmt.Sprintf("share group %s gets records without its back-off or delay from broker %s, "+
@@ -78,14 +82,25 @@ func waitProblems(
 		})
 	}
 	for _, topic := range topics {
-		if retention, limited := c.Retention(ctx, topic); limited && retention <= waits.Delay {
-			found = append(found, admin.Problem{
+		retention, limited := c.Retention(ctx, topic)
+		if !limited || retention > waits.Longest {
+			continue
+		}
+		p := admin.Problem{
+			Level: admin.Warn,
+			What: fmt.Sprintf("share group %s can lose the records of topic %s that fail: they wait for up to %v, "+
+				"but retention deletes them after %v", g.Group, topic, waits.Longest, retention),
+			Fix: "raise the topic's retention.ms, or lower the group's " + config.ShareBackoffKey,
+		}
+		if retention <= waits.Delay {
+			p = admin.Problem{
 				Level: admin.Bad,
 				What: fmt.Sprintf("share group %s can lose the records of topic %s: it delays them by %v, "+
 					"but retention deletes them after %v", g.Group, topic, waits.Delay, retention),
 				Fix: "raise the topic's retention.ms, or lower the group's " + config.ShareDelayKey,
-			})
+			}
 		}
+		found = append(found, p)
 	}
 	return found
 }

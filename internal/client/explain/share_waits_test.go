@@ -88,6 +88,8 @@ func TestAGroupThatBacksOffIsWaitingAndNotStalled(t *testing.T) {
 		if printed := c.want("doctor", "checked"); strings.Contains(printed, "workers") {
 			c.T.Errorf("doctor printed\n%s", printed)
 		}
+		c.want("config set topic jobs retention.ms=600000 --yes", "")
+		c.want("group explain workers", "wait for up to 15m0s, but retention deletes them after 10m0s")
 		c.want("config set group workers ottla.share.retry.backoff.ms=0", "")
 		if got := <-done; len(got) != 5 {
 			c.T.Errorf("the deliveries are %v", got)

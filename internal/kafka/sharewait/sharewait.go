@@ -14,6 +14,10 @@ type Request struct {
 
 // Response has the partitions that the broker leads, and that members of the group have fetched.
 type Response struct {
+	// DelayMs is the group's fixed delay. LongestMs is how long a record waits in all if it needs every attempt.
+	DelayMs   int64 `json:"delay_ms"`
+	LongestMs int64 `json:"longest_ms"`
+
 	Partitions []Partition `json:"partitions"`
 }
 
