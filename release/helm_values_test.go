@@ -29,6 +29,9 @@ func TestChartRejectsWrongValues(t *testing.T) {
 	const (
 		secure = "tls: {enabled: true}\nauth: {enabled: true, secret: s}\n"
 		open   = "enabled: true, allowUnauthenticated: true"
+		routed = secure + "external: {enabled: true, type: TLSRoute, "
+		hosts  = "bootstrapHost: k.example.com, host: 'k{id}.example.com', "
+		class  = "gateway: {className: c}}"
 	)
 	for _, tc := range []struct{ values, want string }{
 		{"replicas: 2", "controllers (3) exceeds replicas (2)"},
@@ -60,6 +63,20 @@ func TestChartRejectsWrongValues(t *testing.T) {
 		{"external: {" + open + ", addresses: [a, b]}", "2 addresses for 3 brokers"},
 		{"external: {" + open + ", addresses: [a, b, 'A:9094']}", "two brokers would advertise a:9094"},
 		{"external: {" + open + ", type: NodePort, loadBalancerSourceRanges: [10.0.0.0/8]}", "require external.type"},
+
+		{"external: {" + open + ", type: TLSRoute, " + hosts + class, "requires tls.enabled or external.tlsSecret"},
+		{"external: {" + open + ", " + hosts + class, "requires external.type=TLSRoute"},
+		{routed + hosts + "}", "set either external.gateway.className"},
+		{routed + hosts + "gateway: {className: c, name: g}}", "set either external.gateway.className"},
+		{routed + hosts + "gateway: {className: c, namespace: g}}", "require external.gateway.name"},
+		{routed + hosts + "gateway: {name: g, annotations: {a: b}}}", "requires external.gateway.className"},
+		{routed + hosts + "gateway: {class: c}}", "class"},
+		{routed + hosts + "externalTrafficPolicy: Local, " + class, "brokers see the gateway's address"},
+		{routed + "host: 'k{id}.example.com', " + class, "requires external.bootstrapHost"},
+		{routed + "bootstrapHost: 192.0.2.1, host: 'k{id}.example.com', " + class, "cannot route 192.0.2.1"},
+		{routed + "bootstrapHost: k.example.com, host: 'k{id}', " + class, "cannot route k0"},
+		{routed + "bootstrapHost: k1.example.com, host: 'k{id}.example.com', " + class, "would lead to two Services"},
+		{routed + "bootstrapHost: k.io, addresses: [a.io, b.io, 'c.io:443'], " + class, "listens on external.port"},
 
 		{"tieredStorage: {url: bucket}", "url"},
 		{"tieredStorage: {region: eu-west-1}", "tieredStorage.url is required"},

@@ -57,7 +57,7 @@ tls:
   caSecret: ""
   # If set, cert-manager fills the Secret, for example {name: internal-ca, kind: ClusterIssuer}.
   issuerRef: {}
-  # Further names for that certificate, such as that of the external bootstrap Service.
+  # Further names for that certificate.
   extraDNSNames: []
 
 # SCRAM for clients, passwords between nodes, and ACLs. It requires tls.enabled.
@@ -77,7 +77,7 @@ auth:
 # A listener for clients outside Kubernetes, with a Service for each broker and one for bootstrapping.
 external:
   enabled: false
-  # LoadBalancer, NodePort, or ClusterIP for a proxy of your own.
+  # LoadBalancer, NodePort, TLSRoute for one gateway that routes by TLS server name, or ClusterIP for a proxy of your own.
   type: LoadBalancer
   # The host that each broker advertises, with {id} for its ID, for example kafka-{id}.example.com.
   # With NodePort, empty means the IP address of the pod's Kubernetes node.
@@ -85,8 +85,20 @@ external:
   host: ""
   # Instead of host: the host or host:port of each broker, in the order of their IDs. A change restarts the pods.
   addresses: []
-  # The port of the Services.
+  # The host at which clients start. The certificate from tls.issuerRef covers it. TLSRoute requires it.
+  bootstrapHost: ""
+  # The port of the Services and, with TLSRoute, of the gateway.
   port: 9094
+  # With TLSRoute, set either className or name.
+  gateway:
+    # The GatewayClass of a Gateway that the chart creates, and the annotations of that Gateway and of its load balancer.
+    className: ""
+    annotations: {}
+    # An existing Gateway. It needs a listener on the port above with protocol TLS and tls.mode Passthrough, which allows
+    # routes from this namespace. sectionName is the name of that listener.
+    name: ""
+    namespace: ""
+    sectionName: ""
   # With NodePort: the node port of the bootstrap Service. Broker N has nodePort + 1 + N.
   nodePort: 31090
   # A Secret with tls.key and tls.crt for this listener only, for example from a public CA.

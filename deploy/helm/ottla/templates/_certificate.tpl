@@ -5,11 +5,8 @@
 {{- range $name, $_ := include "ottla.endpoints" . | fromYaml }}
   {{- $hosts = concat $hosts (include "ottla.serviceHosts" (list $ (print "-" $name)) | splitList ",") }}
 {{- end }}
-{{- if and (.Values.external).enabled (not .Values.external.tlsSecret) (or .Values.external.host .Values.external.addresses) }}
-  {{- range until (int .Values.replicas) }}
-    {{- $address := include "ottla.externalAddress" (list $ .) }}
-    {{- $hosts = append $hosts (regexReplaceAll ":[0-9]+$" $address "" | trimAll "[]") }}
-  {{- end }}
+{{- if and (.Values.external).enabled (not .Values.external.tlsSecret) }}
+  {{- $hosts = concat $hosts (include "ottla.externalHosts" . | fromJsonArray) }}
 {{- end }}
 {{- concat $hosts (.Values.tls.extraDNSNames | default list) | uniq | toJson }}
 {{- end }}

@@ -13,6 +13,7 @@
 {{- include "ottla.checkExposure" . }}
 {{- if (.Values.external).enabled }}
   {{- include "ottla.checkAddresses" . }}
+  {{- include "ottla.checkGateway" . }}
 {{- end }}
 {{- with .Values.tieredStorage }}
   {{- if and (not .url) (or .endpoint .region .credentialsSecret) }}
@@ -96,6 +97,52 @@
 {{- end }}
 {{- if and (ne $external.type "LoadBalancer") (or $external.loadBalancerSourceRanges $external.loadBalancerClass) }}
   {{- fail "external.loadBalancerSourceRanges and external.loadBalancerClass require external.type=LoadBalancer" }}
+{{- end }}
+{{- end }}
+
+{{- define "ottla.checkGateway" -}}
+{{- $external := .Values.external }}
+{{- $gateway := $external.gateway | default dict }}
+{{- if ne $external.type "TLSRoute" }}
+  {{- if or $gateway.className $gateway.name }}
+    {{- fail "external.gateway requires external.type=TLSRoute" }}
+  {{- end }}
+{{- else }}
+  {{- if not (or (.Values.tls).enabled $external.tlsSecret) }}
+    {{- fail "external.type=TLSRoute requires tls.enabled or external.tlsSecret: the gateway finds the broker by the server name in the TLS handshake" }}
+  {{- end }}
+  {{- if eq (empty $gateway.className) (empty $gateway.name) }}
+    {{- fail "set either external.gateway.className for a new Gateway, or external.gateway.name for an existing one" }}
+  {{- end }}
+  {{- if and $gateway.className (or $gateway.namespace $gateway.sectionName) }}
+    {{- fail "external.gateway.namespace and external.gateway.sectionName require external.gateway.name" }}
+  {{- end }}
+  {{- if and $gateway.name $gateway.annotations }}
+    {{- fail "external.gateway.annotations requires external.gateway.className: the chart does not change an existing Gateway" }}
+  {{- end }}
+  {{- if eq $external.externalTrafficPolicy "Local" }}
+    {{- fail "external.externalTrafficPolicy=Local cannot preserve the clients' addresses with external.type=TLSRoute: brokers see the gateway's address" }}
+  {{- end }}
+  {{- if not $external.bootstrapHost }}
+    {{- fail "external.type=TLSRoute requires external.bootstrapHost, the host at which clients start" }}
+  {{- end }}
+  {{- $seen := list }}
+  {{- range include "ottla.externalHosts" . | fromJsonArray }}
+    {{- /* Java sends no server name for an IP address or a name without a dot. */}}
+    {{- if or (regexMatch "^[0-9.]+$" .) (not (regexMatch "^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)+$" .)) }}
+      {{- fail (printf "a gateway cannot route %s: external.type=TLSRoute requires full DNS names in lower case, such as kafka-0.example.com" .) }}
+    {{- end }}
+    {{- if has . $seen }}
+      {{- fail (printf "%s would lead to two Services: external.type=TLSRoute requires a different host for each broker, and another for external.bootstrapHost" .) }}
+    {{- end }}
+    {{- $seen = append $seen . }}
+  {{- end }}
+  {{- range until (int .Values.replicas) }}
+    {{- $address := include "ottla.externalAddress" (list $ .) }}
+    {{- if and $gateway.className (not (hasSuffix (printf ":%d" (int $external.port)) $address)) }}
+      {{- fail (printf "a broker would advertise %s, but the gateway listens on external.port (%d)" $address (int $external.port)) }}
+    {{- end }}
+  {{- end }}
 {{- end }}
 {{- end }}
 

@@ -16,9 +16,54 @@
 {{- regexMatch ":[0-9]+$" $host | ternary $host (printf "%s:%d" $host $port) }}
 {{- end }}
 
+{{/* The host of that address. The argument is (list ROOT ID). */}}
+{{- define "ottla.externalHost" -}}
+{{- regexReplaceAll ":[0-9]+$" (include "ottla.externalAddress" .) "" | trimAll "[]" }}
+{{- end }}
+
+{{/* The hosts at which clients outside Kubernetes connect, as far as the values name them, as a JSON array. */}}
+{{- define "ottla.externalHosts" -}}
+{{- $hosts := compact (list .Values.external.bootstrapHost) }}
+{{- if or .Values.external.host .Values.external.addresses }}
+  {{- range until (int .Values.replicas) }}
+    {{- $hosts = append $hosts (include "ottla.externalHost" (list $ .)) }}
+  {{- end }}
+{{- end }}
+{{- toJson $hosts }}
+{{- end }}
+
+{{/* The TLSRoute from a host to a Service of the external listener. The argument is a dict of root, host and service. */}}
+{{- define "ottla.route" -}}
+{{- $external := .root.Values.external }}
+{{- /* Before release 1.5 of the Gateway API, TLSRoute was experimental. */}}
+{{- $versions := .root.Capabilities.APIVersions }}
+{{- $version := "gateway.networking.k8s.io/v1" }}
+{{- if and (not ($versions.Has (print $version "/TLSRoute"))) ($versions.Has (print $version "alpha2/TLSRoute")) }}
+  {{- $version = print $version "alpha2" }}
+{{- end -}}
+apiVersion: {{ $version }}
+kind: TLSRoute
+metadata:
+  name: {{ .service }}
+  labels: {{- include "ottla.labels" .root | nindent 4 }}
+spec:
+  parentRefs:
+    - name: {{ $external.gateway.name | default (include "ottla.name" .root) | quote }}
+      {{- with $external.gateway.namespace }}
+      namespace: {{ quote . }}
+      {{- end }}
+      {{- with $external.gateway.sectionName }}
+      sectionName: {{ quote . }}
+      {{- end }}
+  hostnames: [{{ quote .host }}]
+  rules:
+    - backendRefs: [{name: {{ .service }}, port: {{ int $external.port }}}]
+{{- end }}
+
 {{/* A Service of the external listener. The argument is a dict of root, name, annotations, nodePort and, for one broker, pod. */}}
 {{- define "ottla.externalService" -}}
-{{- $external := .root.Values.external -}}
+{{- $external := .root.Values.external }}
+{{- $type := ternary "ClusterIP" $external.type (eq $external.type "TLSRoute") -}}
 apiVersion: v1
 kind: Service
 metadata:
@@ -28,8 +73,8 @@ metadata:
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
 spec:
-  type: {{ $external.type }}
-  {{- if ne $external.type "ClusterIP" }}
+  type: {{ $type }}
+  {{- if ne $type "ClusterIP" }}
   externalTrafficPolicy: {{ $external.externalTrafficPolicy | default "Cluster" }}
   {{- end }}
   {{- with $external.loadBalancerClass }}
