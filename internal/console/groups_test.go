@@ -146,6 +146,26 @@ func TestShareGroupHasLagAndCanBeReset(t *testing.T) {
 	s.Await("/groups", "jobs Stable share 1 1")
 }
 
+func TestShareGroupOffersItsConfigs(t *testing.T) {
+	s := newShop(t, "share.coordinator.state.topic.num.partitions", "1")
+	s.client(kgo.ShareGroup("jobs"), kgo.ConsumeTopics("orders"))
+	const (
+		table   = "/groups/jobs/configs"
+		backoff = "ottla.share.retry.backoff.ms"
+	)
+	s.Await(table, backoff+" 0 Default Wait after the first failed attempt", "share.delivery.count.limit 5")
+	s.Get(table + "/consumer.session.timeout.ms").Has("group jobs has no config")
+
+	preview := s.Post(table+"/"+backoff, "value", "5s").Has("config set group jobs " + backoff + "=5000")
+	s.Get(table).Has(backoff + " 0 Default")
+	preview.Confirm("").Has(backoff + " 5000 (5 s) Group")
+	s.Post(table+"/"+backoff, "remove", "true").Has("After 0 by default").Confirm("").Has(backoff + " 0 Default")
+	s.Post(table+"/errors.deadletterqueue.topic.name", "value", "dlq.jobs").Has("Warning", "does not exist")
+
+	s.commit("billing", 4)
+	s.Get("/groups/billing/configs").Has("A classic group has no configs")
+}
+
 func TestOffsetsChangeOnlyAfterThePreview(t *testing.T) {
 	s := newShop(t)
 	name := "-" + consoletest.Markup

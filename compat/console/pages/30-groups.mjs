@@ -47,6 +47,17 @@ export default {
     await t.see("consume 70 records again");
     await t.click("Reset offsets");
     await t.see("it is 100 records behind");
+
+    await t.click("Configs");
+    await t.see("ottla.share.delivery.delay.ms");
+    await t.click("Edit", t.page.getByRole("row", { name: /^ottla\.share\.retry\.backoff\.ms / }));
+    await t.fill({ Value: "5s" });
+    await t.click("Preview");
+    await t.see("ottla.share.retry.backoff.ms=5000");
+    await t.check("group-config-preview");
+    await t.click("Change config");
+    await t.see(/^Group$/, "(5 s)");
+    await t.check("group-configs");
   },
 
   async groupChanges(t) {

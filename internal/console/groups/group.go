@@ -147,7 +147,11 @@ func tab(body func(*web.Request, *snapshot) ui.Node) func(*web.Request) (*ui.Pag
 			},
 			Refresh: 2 * time.Second,
 			Figures: s.figures(),
-			Tabs:    []ui.Ref{{Label: "Offsets", Href: path}, {Label: "Members", Href: path + "/members"}},
+			Tabs: []ui.Ref{
+				{Label: "Offsets", Href: path},
+				{Label: "Members", Href: path + "/members"},
+				{Label: "Configs", Href: path + "/configs"},
+			},
 			Actions: []ui.Node{
 				ui.Button{
 					Label:    "Reset offsets",

@@ -1,5 +1,5 @@
 // Package groups is the console's section on groups of all types: the list, each group's lag in records
-// and in time, its members, the reason why it is stuck, and the changes to its offsets.
+// and in time, its members, its configs, the reason why it is stuck, and the changes to its offsets.
 //
 // The list takes the lag of all groups from package inventory, and reads members and record times only
 // for the rows that it shows. The only state is a session's history of the groups that it has opened.
@@ -33,6 +33,8 @@ func Section() web.Section {
 			m.Page("GET /groups", list)
 			m.Page("GET /groups/{group}", tab(offsetsTab))
 			m.Page("GET /groups/{group}/members", tab(membersTab))
+			m.Page("GET /groups/{group}/configs", tab(configsTab))
+			m.Change("/groups/{group}/configs/{config}", web.Change{Form: configForm, Plan: planConfig})
 			m.Fragment("GET /groups/{group}/explain", explainGroup)
 			m.Change("/groups/{group}/reset", web.Change{Form: resetForm, Plan: planReset})
 			m.Change("/groups/{group}/delete-offsets", web.Change{Form: deleteOffsetsForm, Plan: planDeleteOffsets})

@@ -1,0 +1,181 @@
+// Package configs shows the configs of a topic or a group in the console, and changes one of them after a preview.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/console ./internal/console/topics
+package configs
+
+import (
+	"cmp"
+	"errors"
+	"net/http"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/console/ui"
+	"ottla.dev/ottla/internal/console/web"
+	kafkaconfig "ottla.dev/ottla/internal/kafka/config"
+)
+
+// Editor serves one request for the configs of a topic or a group.
+type Editor struct {
+	Request  *web.Request
+	Resource admin.Resource
+	Noun     string   // "topic" or "group"
+	Path     string   // of the table; the form of a config is at Path/{config}
+	Crumbs   []ui.Ref // up to the page of the resource
+	// Offer, if not nil, returns the configs to show, given the configs that the broker has described.
+	Offer func(described []admin.ConfigEntry) []admin.ConfigEntry
+}
+
+// read returns the resource's configs, its own first.
+func (e Editor) read() (configs []config, err error) {
+	query := admin.ConfigQuery{Synonyms: true, Documentation: true}
+	described, err := admin.ConfigsOf(e.Request.Ctx, e.Request.Kafka, query, e.Resource)
+	if errors.Is(err, kerr.TopicAuthorizationFailed) || errors.Is(err, kerr.GroupAuthorizationFailed) {
+		return nil, web.Errorf(http.StatusForbidden,
+			"reading configs requires DESCRIBE_CONFIGS on %s %s", e.Noun, e.Resource.Name)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if e.Offer != nil {
+		described.Entries = e.Offer(described.Entries)
+	}
+	for _, c := range described.Entries {
+		configs = append(configs, config(c))
+	}
+	slices.SortFunc(configs, func(a, b config) int {
+		return cmp.Or(cmp.Compare(a.precedence(), b.precedence()), cmp.Compare(a.Name, b.Name))
+	})
+	return configs, nil
+}
+
+// Table returns the table of the configs. If denied is not empty, it says why the user cannot edit them.
+func (e Editor) Table(denied string) ui.Node {
+	configs, err := e.read()
+	if err != nil {
+		return ui.Error(err)
+	}
+	return ui.Table[config]{
+		Label: "configs",
+		URL:   e.Request.URL,
+		Rows:  configs,
+		Text:  func(c config) string { return c.Name + " " + c.doc() },
+		Columns: []ui.Column[config]{
+			{
+				Title:   "Config",
+				Compare: ui.By(func(c config) string { return c.Name }),
+				Cell:    func(c config) ui.Node { return ui.Mono(c.Name) },
+			},
+			{Title: "Value", Cell: func(c config) ui.Node { return configValue(c.Name, text(c.Value)) }},
+			{Title: "Source", Wide: true, Compare: ui.By(config.source), Cell: func(c config) ui.Node {
+				if c.own() {
+					return ui.Badge(ui.Info, c.source())
+				}
+				return ui.Muted(c.source())
+			}},
+			{
+				Title: "Explanation",
+				Wide:  true,
+				Wrap:  true,
+				Cell:  func(c config) ui.Node { return ui.Muted(ui.Prose(c.doc())) },
+			},
+			{Cell: func(c config) ui.Node {
+				return ui.Button{Label: "Edit", Small: true, Href: e.Path + ui.Path(c.Name), Disabled: denied}
+			}},
+		},
+	}
+}
+
+// named returns the config that the request names.
+func (e Editor) named() (config, error) {
+	name := e.Request.Name("config")
+	configs, err := e.read()
+	i := slices.IndexFunc(configs, func(c config) bool { return c.Name == name })
+	if i < 0 {
+		return config{}, cmp.Or(err,
+			web.Errorf(http.StatusNotFound, "%s %s has no config %s", e.Noun, e.Resource.Name, name))
+	}
+	return configs[i], nil
+}
+
+func (e Editor) crumbs() []ui.Ref {
+	return append(slices.Clip(e.Crumbs), ui.Ref{Label: "Configs", Href: e.Path})
+}
+
+// Form returns the form of the config that the request names.
+func (e Editor) Form() (*ui.Form, error) {
+	c, err := e.named()
+	f := &ui.Form{
+		Title:  "Edit " + c.Name,
+		Crumbs: e.crumbs(),
+		Fields: []ui.Field{{Name: "value", Label: "Value", Value: text(c.Value), Help: ui.Prose(c.doc())}},
+	}
+	if c.own() {
+		f.Fields = append(f.Fields, ui.Field{
+			Name:  "remove",
+			Type:  "checkbox",
+			Label: "Remove the " + e.Noun + "'s value, and use that of the brokers",
+		})
+	}
+	return f, err
+}
+
+// Plan returns the plan for the submitted form, and the change that the plan applies. The caller adds the plan's
+// Command, which differs between topics and groups.
+func (e Editor) Plan() (*web.Plan, kadm.AlterConfig, error) {
+	r := e.Request
+	c, err := e.named()
+	if err != nil {
+		return nil, kadm.AlterConfig{}, err
+	}
+	value := kafkaconfig.WithoutUnit(c.Name, r.Value("value"))
+	change := kadm.AlterConfig{Name: c.Name, Value: &value}
+	after := configValue(c.Name, value)
+	if r.Value("remove") != "" {
+		change = kadm.AlterConfig{Op: kadm.DeleteConfig, Name: c.Name}
+		after = "the default"
+
+		// The synonyms are in the order of precedence, and the first is the resource's own value.
+		if len(c.ConfigSynonyms) > 1 {
+			inherited := c.ConfigSynonyms[1]
+			origin := " from " + inherited.Name
+			if inherited.Name == c.Name {
+				origin = " by default"
+			}
+			after = []ui.Node{configValue(inherited.Name, text(inherited.Value)), ui.Muted(origin)}
+		}
+	}
+
+	err = admin.AlterConfigsOf(r.Ctx, r.Kafka, admin.AlterOptions{ValidateOnly: true}, e.Resource, change)
+	if err != nil {
+		return nil, kadm.AlterConfig{}, err
+	}
+
+	plan := &web.Plan{
+		Title:   "Change " + c.Name + " of " + e.Resource.Name,
+		Crumbs:  e.crumbs(),
+		Button:  "Change config",
+		Done:    "Changed " + c.Name + ".",
+		Preview: ui.Facts("Before", configValue(c.Name, text(c.Value)), "After", after),
+		Apply: func() error {
+			err := admin.AlterConfigsOf(r.Ctx, r.Kafka, admin.AlterOptions{}, e.Resource, change)
+			r.Settle(func() bool {
+				now, failed := e.named()
+				if err != nil || failed != nil {
+					return true // there is nothing to wait for
+				}
+				if change.Value == nil {
+					return !now.own()
+				}
+				return now.own() && text(now.Value) == value
+			})
+			return err
+		},
+	}
+	return plan.WithFindings(r.Admin.ConfigFindings(r.Ctx, e.Resource, []kadm.AlterConfig{change})), change, nil
+}
