@@ -73,8 +73,8 @@ func TestBalancingByLoadLosesNothing(t *testing.T) {
 	t.Logf("broker 7 took %v, and the brokers copied %.0f MB", since(began), (copiedBytes(t, nodes)-copied)/1e6)
 	after = ledShares(t, nodes)
 	t.Logf("with broker 7, the brokers lead %.2f times the mean", after)
-	if unfair(after[6]) {
-		t.Error("broker 7 is not within 20% of the mean")
+	if slices.ContainsFunc(after, unfair) {
+		t.Error("with broker 7, a broker is not within 20% of the mean")
 	}
 	stop()
 }

@@ -98,3 +98,14 @@ func BenchmarkIdleBalancer(b *testing.B) {
 	}
 	b.ReportMetric(100*b.Elapsed().Seconds()/float64(b.N)/ReportInterval.Seconds(), "%core")
 }
+
+func TestOnlyANewClusterMovesLoadByDefault(t *testing.T) {
+	for _, isNew := range []bool{true, false} {
+		// Without RecordHistory, the first records lack what this release adds to a new cluster.
+		w := newWorld(Config{Balance: true, LoadEnable: "auto", RecordHistory: isNew})
+		w.play(t, "activate")
+		if got := w.c.loadPolicy(w.img).Enabled; got != isNew {
+			t.Errorf("the cluster is new: %v; it moves load: %v", isNew, got)
+		}
+	}
+}

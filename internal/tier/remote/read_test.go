@@ -87,6 +87,11 @@ func TestReadSelectsLikeALocalLog(t *testing.T) {
 			if !slices.Equal(bases, want) || q.Summarize && len(got.Batches) != len(want) {
 				t.Fatalf("%+v: got the batches %v and %d summaries, want %v", q, bases, len(got.Batches), want)
 			}
+			for i, b := range got.Batches { // a share group's fixed delay counts from the timestamp
+				if stored := used[first+i].MaxTimestamp(); b.MaxTimestamp != stored {
+					t.Fatalf("%+v: batch %d has the timestamp %d, want %d", q, i, b.MaxTimestamp, stored)
+				}
+			}
 		}
 	})
 }
