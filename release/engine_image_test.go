@@ -99,6 +99,7 @@ func TestEngineImage(t *testing.T) {
 	p := startPodman(t)
 	t.Run("version and the README's commands", p.testQuickStart)
 	t.Run("data outlasts the container", p.testVolumes)
+	t.Run("user and group of Apache's image", p.testAppUser)
 	t.Run("data outside a volume", p.testMissingVolumes)
 	t.Run("volume of another user", p.testForeignVolume)
 	t.Run("start script with its own cluster ID", p.testStartScripts)
@@ -133,6 +134,21 @@ func (p *podman) testVolumes(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// The directories of the image belong to group 0, which a container loses when it names the group appuser.
+func (p *podman) testAppUser(t *testing.T) {
+	const user = "--user appuser:appuser "
+	id := p.must(t, "run --rm --pull=never --network=none "+user+"ottla id")
+	contains(t, "the output of id", id, "uid=1000(appuser) gid=1000(appuser)")
+	for _, flags := range []string{
+		"",
+		kafkaVariables,
+		hardened + "-v " + p.newVolume(t, "own:/data"),
+		hardened + kafkaVariables + "-v " + p.newVolume(t, "apache:/var/lib/kafka/data"),
+	} {
+		p.useNode(t, 0, user+flags+" ottla")
 	}
 }
 

@@ -139,15 +139,22 @@ func (s *apiServer) installCRDs(t *testing.T) {
 		{prometheus, "example/prometheus-operator-crd", "monitoring.coreos.com", "prometheusrule"},
 		{certManager, "deploy/crds", "cert-manager.io", "certificate"},
 	} {
-		var module struct{ Dir string }
-		out := mustRun(t, t.TempDir(), nil, "go", "mod", "download", "-json", crd.module)
-		check(t, json.Unmarshal([]byte(out), &module))
-		definition := parseObjects(t, readFile(t, module.Dir, crd.dir, crd.group+"_"+crd.kind+"s.yaml"))[0]
-		check(t, s.request(http.MethodPost, "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition.text))
-		wait.For(t, "the definition of "+crd.kind, func() error {
-			return s.request(http.MethodGet, collection(crd.group+"/v1", crd.kind), nil)
-		})
+		s.installCRD(t, crd.module, crd.dir+"/"+crd.group+"_"+crd.kind+"s.yaml", "v1")
 	}
+}
+
+// installCRD installs the definition in a file of a Go module, and waits until the server offers a version of it.
+func (s *apiServer) installCRD(t *testing.T, module, file, version string) {
+	t.Helper()
+	var download struct{ Dir string }
+	out := mustRun(t, t.TempDir(), nil, "go", "mod", "download", "-json", module)
+	check(t, json.Unmarshal([]byte(out), &download))
+	definition := parseObjects(t, readFile(t, download.Dir, file))[0]
+	check(t, s.request(http.MethodPost, "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition.text))
+	plural, group, _ := strings.Cut(definition.Metadata.Name, ".")
+	wait.For(t, "the definition of "+plural, func() error {
+		return s.request(http.MethodGet, "/apis/"+group+"/"+version+"/"+plural, nil)
+	})
 }
 
 // validate has the server check a new object, and reject unknown fields.
@@ -196,11 +203,17 @@ func (s *apiServer) mustHelm(t *testing.T, command string, values ...string) str
 // planUpgrade returns the objects and hooks of an upgrade of the release "prod".
 func (s *apiServer) planUpgrade(t *testing.T, values ...string) *chart {
 	t.Helper()
+	return s.plan(t, "upgrade prod", values...)
+}
+
+// plan returns the objects and hooks of a command such as "install prod".
+func (s *apiServer) plan(t *testing.T, command string, values ...string) *chart {
+	t.Helper()
 	var plan struct {
 		Manifest string
 		Hooks    []struct{ Manifest string }
 	}
-	out := s.mustHelm(t, "upgrade prod "+chartDir+" --dry-run=server --output json", values...)
+	out := s.mustHelm(t, command+" "+chartDir+" --dry-run=server --output json", values...)
 	check(t, json.Unmarshal([]byte(out), &plan))
 	for _, hook := range plan.Hooks {
 		plan.Manifest += "\n---\n" + hook.Manifest

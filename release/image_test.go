@@ -65,6 +65,7 @@ func TestImageScripts(t *testing.T) {
 	run("serve", "/ottla serve 4")
 	run("/opt/bitnami/scripts/kafka/run.sh --override a=b",
 		"/ottla serve /opt/bitnami/kafka/config/server.properties --override a=b 4")
+	contains(t, "/etc/group", "\n"+readFile(t, root, "etc/group"), "\nappuser:x:1000:")
 	for dir, want := range map[string]uint32{"var/lib/kafka/data": 1000, "bitnami/kafka/data": 1001, "data": 0} {
 		info, err := os.Stat(filepath.Join(root, dir))
 		check(t, err)

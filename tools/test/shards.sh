@@ -143,6 +143,7 @@ run_shard() {
   plan=$(shard_plan "$step") || return 1
   [ -n "$plan" ] || { say "no package matches the rules of this shard in tools/test/shards.sh"; return 1; }
   if [ "$step" = containers ]; then install "${container_engine[@]}" || return; fi
+  if [ "$step" = chart ] && [[ $OSTYPE == linux* ]]; then install haproxy || return; fi
   if [ "$step" = storage ] && [[ $OSTYPE == linux* ]]; then install mkfs.xfs || return; fi
   while read -r run skip packages; do
     # With -p 1, go test would also compile on one core.

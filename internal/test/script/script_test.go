@@ -22,7 +22,7 @@ const basicTools = "awk bash cat cksum cp cut date diff dirname echo env find ge
 
 // stubbedPrograms succeed and do nothing, unless a test replaces them.
 const stubbedPrograms = "chromium gcc ip javac kcat krb5kdc mariadb-install-db micromamba mvn node npm " +
-	"pg_ctlcluster pgbouncer podman runc netavark aardvark-dns catatonit iptables dnsmasq"
+	"pg_ctlcluster pgbouncer podman runc netavark aardvark-dns catatonit iptables dnsmasq haproxy"
 
 // stubbedGo builds an empty program, whose build ID ends with $CODE.
 const stubbedGo = `case "$1 $2" in

@@ -48,11 +48,11 @@ metadata:
   labels: {{- include "ottla.labels" .root | nindent 4 }}
 spec:
   parentRefs:
-    - name: {{ $external.gateway.name | default (include "ottla.name" .root) | quote }}
-      {{- with $external.gateway.namespace }}
+    - name: {{ ($external.gateway).name | default (include "ottla.name" .root) | quote }}
+      {{- with ($external.gateway).namespace }}
       namespace: {{ quote . }}
       {{- end }}
-      {{- with $external.gateway.sectionName }}
+      {{- with ($external.gateway).sectionName }}
       sectionName: {{ quote . }}
       {{- end }}
   hostnames: [{{ quote .host }}]

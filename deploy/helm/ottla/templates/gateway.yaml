@@ -14,19 +14,19 @@ the gateway passes the connection on to that broker's Service without decrypting
   "service" (printf "%s-broker-%d" $name $id)
   "host" (include "ottla.externalHost" (list $ $id))) }}
 {{- end }}
-{{- with $external.gateway.className }}
+{{- with ($external.gateway).className }}
 ---
 apiVersion: gateway.networking.k8s.io/v1
 kind: Gateway
 metadata:
   name: {{ $name }}
   labels: {{- include "ottla.labels" $ | nindent 4 }}
-  {{- with $external.gateway.annotations }}
+  {{- with ($external.gateway).annotations }}
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
 spec:
   gatewayClassName: {{ quote . }}
-  {{- with $external.gateway.annotations }}
+  {{- with ($external.gateway).annotations }}
   infrastructure:
     annotations: {{- toYaml . | nindent 6 }}
   {{- end }}
