@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/client/errclass"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // franz-go does not survive every failure of a single broker. It waits for a silent broker until the request times
@@ -34,6 +35,10 @@ const (
 
 // errSilent is not a timeout, after which franz-go would try the same broker again.
 var errSilent = errors.New("the broker does not respond")
+
+// errHungUp replaces io.EOF, which franz-go takes for a wrong security protocol and does not retry.
+var errHungUp = errors.New("the connection was closed during the TLS handshake, " +
+	"as a gateway does if it has no route to a running broker for that name")
 
 // Failover dials the brokers of one cluster. If a broker fails while another one responds, the error is an
 // *errclass.DownError. If none responds, the errors are those of the underlying dialer.
@@ -95,7 +100,10 @@ func (f *Failover) Dial(ctx context.Context, network, addr string) (net.Conn, er
 	if redundant && f.isSilent(ctx, addr) && f.anotherResponds(ctx, addr) {
 		return nil, &errclass.DownError{Err: &net.OpError{Op: "dial", Net: network, Err: errSilent}}
 	}
-	conn, err := repeatingLogins(f.dial)(ctx, network, addr)
+	conn, err := f.dialPastGateway(ctx, network, addr)
+	if errors.Is(err, io.EOF) && f.anotherResponds(ctx, addr) {
+		return nil, &errclass.DownError{Err: &net.OpError{Op: "dial", Net: network, Err: errHungUp}}
+	}
 	if errclass.Untrusted(err) && f.anotherResponds(ctx, addr) {
 		// franz-go tries another broker only after a *net.OpError.
 		return nil, &errclass.DownError{Err: &net.OpError{Op: "dial", Net: network, Err: err}}
@@ -110,6 +118,22 @@ func (f *Failover) Dial(ctx context.Context, network, addr string) (net.Conn, er
 	}
 	f.remember(addr)
 	return &watchedConn{Conn: conn, failover: f, addr: addr}, nil
+}
+
+// dialPastGateway dials, and repeats that for a bootstrap server that hangs up in the TLS handshake. A gateway does that
+// if it has chosen a broker that has just stopped, and it gives the next connection to another broker.
+func (f *Failover) dialPastGateway(ctx context.Context, network, addr string) (net.Conn, error) {
+	const (
+		attempts = 4
+		pause    = 100 * time.Millisecond
+	)
+	for attempt := 1; ; attempt++ {
+		conn, err := repeatingLogins(f.dial)(ctx, network, addr)
+		again := errors.Is(err, io.EOF) && slices.Contains(f.servers, addr) && attempt < attempts
+		if !again || retry.Sleep(ctx, pause) != nil {
+			return conn, err
+		}
+	}
 }
 
 func (f *Failover) remember(addr string) {

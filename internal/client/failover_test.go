@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -60,7 +61,15 @@ func withServers(t *testing.T, test func(t *testing.T, dial Dial)) {
 				}
 			}()
 		}
+		var turn atomic.Int32
 		test(t, func(ctx context.Context, kind, addr string) (net.Conn, error) {
+			// One of the gateway's two brokers has stopped.
+			if addr == "gateway:1" && turn.Add(1)%2 == 0 {
+				addr = "up:1"
+			}
+			if addr == "gateway:1" || addr == "unrouted:1" {
+				return nil, io.EOF
+			}
 			if addr == "untrusted:1" {
 				return nil, &tls.CertificateVerificationError{Err: errors.New("unknown authority")}
 			}
@@ -136,6 +145,20 @@ func TestLiveLeavesOutServersOnlyIfOneResponds(t *testing.T) {
 		up := []string{"up:1", "up:2"}
 		if got := NewFailover(slices.Concat(down, up), dial).Live(time.Minute); !slices.Equal(got, up) {
 			t.Errorf("two respond: %v", got)
+		}
+	})
+}
+
+func TestAGatewayThatHangsUpIsTriedAgain(t *testing.T) {
+	withServers(t, func(t *testing.T, dial Dial) {
+		conn, err := NewFailover([]string{"gateway:1"}, dial).Dial(t.Context(), "tcp", "gateway:1")
+		if err != nil {
+			t.Fatalf("the bootstrap server: %v", err)
+		}
+		conn.Close()
+		_, err = NewFailover([]string{"up:1"}, dial).Dial(t.Context(), "tcp", "unrouted:1")
+		if !errors.As(err, new(*errclass.DownError)) || errors.Is(err, io.EOF) {
+			t.Errorf("a broker behind the gateway: %v", err)
 		}
 	})
 }

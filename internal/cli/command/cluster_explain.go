@@ -90,8 +90,7 @@ func (c *Cluster) explainConnection(err error) error {
 			"cannot reach %s: %w\nIs the node running? Start one with `ottla serve`, or specify another address with -b",
 			c.Servers, op.Err)
 	case errors.As(err, new(*kgo.ErrFirstReadEOF)):
-		return fmt.Errorf("%s closed the connection without a response\nA broker does this while it stops "+
-			"or is at its connection limit; check its log", c.Servers)
+		return c.explainHangUp()
 	case errors.Is(err, kerr.SaslAuthenticationFailed):
 		return c.explainLogin(err)
 	case errors.Is(err, kerr.UnknownTopicID):
@@ -115,6 +114,18 @@ func (c *Cluster) explainConnection(err error) error {
 			"check `ottla cluster health`, or increase --timeout to wait longer", c.Servers, c.Timeout, err)
 	}
 	return err
+}
+
+// explainHangUp describes a connection that was closed before its first response.
+func (c *Cluster) explainHangUp() error {
+	addr := c.Servers
+	var gateway string
+	if away := c.unreachable.Load(); away != nil && errors.Is(away.Err, io.EOF) { // during the TLS handshake
+		addr = away.Address
+		gateway = "\nA gateway that routes by TLS server name does this for an IP address, or a name without a route"
+	}
+	return fmt.Errorf("%s closed the connection without a response\nA broker does this while it stops "+
+		"or is at its connection limit; check its log%s", addr, gateway)
 }
 
 // explainLogin rewords a failed SASL authentication. A broker gives the same response for an unknown user and a wrong
