@@ -120,6 +120,14 @@
   {{- if and $gateway.name $gateway.annotations }}
     {{- fail "external.gateway.annotations requires external.gateway.className: the chart does not change an existing Gateway" }}
   {{- end }}
+  {{- /* After a switch from LoadBalancer, an annotation that made the load balancers private would be lost silently. */}}
+  {{- range $value := list "annotations" "bootstrapAnnotations" "brokerAnnotations" }}
+    {{- range $key, $_ := get $external $value | default dict }}
+      {{- if regexMatch "load-?balancer|external-dns" (lower $key) }}
+        {{- fail (printf "external.%s has %s, which has no effect with external.type=TLSRoute: remove it, and annotate the gateway instead, as with external.gateway.annotations" $value $key) }}
+      {{- end }}
+    {{- end }}
+  {{- end }}
   {{- if eq $external.externalTrafficPolicy "Local" }}
     {{- fail "external.externalTrafficPolicy=Local cannot preserve the clients' addresses with external.type=TLSRoute: brokers see the gateway's address" }}
   {{- end }}

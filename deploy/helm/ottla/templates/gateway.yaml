@@ -4,6 +4,8 @@ all brokers' names resolve to one gateway. Kafka's clients send the name that th
 the gateway passes the connection on to that broker's Service without decrypting it.
 */}}
 {{- if and (.Values.external).enabled (eq .Values.external.type "TLSRoute") }}
+{{- /* Helm may render this file first, and then the routes would fail with a less helpful error. */}}
+{{- include "ottla.checkAddresses" . }}
 {{- $name := include "ottla.name" . }}
 {{- $external := .Values.external }}
 {{- include "ottla.route" (dict "root" . "service" (print $name "-external") "host" $external.bootstrapHost) }}
