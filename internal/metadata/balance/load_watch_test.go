@@ -124,7 +124,7 @@ func TestAMinuteCountsOnlyIfEveryBrokerHasMeasuredIt(t *testing.T) {
 		s := &Sample{Topics: map[string][]Sampled{"t": {{0, in, 0, in}, {7, in, 0, 0}}}, Partial: partial}
 		return m.Add(id, s, slices.Values([]model.NodeID{1, 2}), func(string) int { return 1 })
 	}
-	if add(1, 900, false) || add(1, 900, false) || add(2, 900, true) {
+	if add(1, 800, false) || add(1, 900, false) || add(2, 900, true) {
 		t.Fatal("a minute counts without the whole sample of broker 2")
 	}
 	// The leader changes in this minute.
