@@ -117,7 +117,7 @@ func (p *Partition) delayStart(b Batch, now time.Time) time.Duration {
 	if age := now.UnixMilli() - b.Timestamp; b.Timestamp >= 0 && age > 0 {
 		start -= time.Duration(age) * time.Millisecond
 	}
-	// Both times are upper bounds of the arrival, so the notes are searched only while they can be the earlier one.
+	// The notes ascend in time, so the search ends at the first note that is later than the timestamp.
 	for _, a := range p.arrivals {
 		if a.at >= start {
 			break

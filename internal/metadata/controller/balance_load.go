@@ -24,7 +24,7 @@ import (
 //	a lasting overload      only with ottla.rebalance.load.enable; otherwise the broker reports the overload to health
 //
 // The moves run in the rounds of the repairs (balance_repair.go), whenever no repair is due. So they pause for the same
-// reasons, and never delay the relief of a full disk.
+// reasons, and the relief of a full disk waits for one round at most.
 
 // loadMoves is the in-memory state of the moves by load. A new active controller starts without it, and plans again for
 // the tasks once it has measured a minute.
