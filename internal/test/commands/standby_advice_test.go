@@ -132,6 +132,7 @@ func TestAClusterThatWasPromotedEarlierPointsToTheOther(t *testing.T) {
 		r.omits(failover+west, "start the applications")
 		r.must(failback+" --exclude-topics clash", "")
 		r.omits(failover+west+" --topics orders --keep-all", "nothing was changed")
+		r.await("standby status" + west) // the standby is starting until it has checked its source
 		r.expect("standby status"+west, 0, "filters:    --exclude-topics clash")
 	})
 }
