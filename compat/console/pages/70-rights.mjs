@@ -114,5 +114,10 @@ export default {
     await admin.click("Remove member");
     await admin.see("Assigned members", "User:service-5");
     assert.equal(await admin.page.getByText("All 6 members").count(), 0);
+
+    await admin.go(`/security/roles/delete?role=${encodeURIComponent(markup)}`, `Delete role ${markup}`);
+    await admin.check("role-delete");
+    await admin.click("Delete role");
+    await admin.see("No roles");
   },
 };
