@@ -72,7 +72,7 @@ func (p *Partition) TakeAlarm() time.Time {
 }
 
 // HasWaited reports whether an unfinished record is waiting or has waited. If the Partition were discarded and loaded
-// again, that wait could begin anew, and a worker that connects briefly each hour would never get the record.
+// again, that wait could start over, and a worker that connects briefly each hour would never get the record.
 func (p *Partition) HasWaited() bool { return p.start < p.waitedEnd }
 
 // RestartBackoffs makes the released records of a Partition that has just been loaded wait. Their release times are

@@ -48,7 +48,7 @@ const (
 	goal = 0.05
 )
 
-// A resource is ignored while no broker has this much of it, because an uneven trickle harms nobody.
+// A resource is ignored while no broker has this much of it, because so little load overloads no broker.
 var (
 	// automaticFloor applies to health, and to the moves that the cluster starts by itself.
 	automaticFloor = Usage{Led: 100e3, Written: 100e3, Stored: 1e9}
@@ -151,8 +151,8 @@ func capacitiesOf(brokers []Broker, disks []Disk) []float64 {
 	return capacities
 }
 
-// isSameAs reports whether two log directories of one broker are on one file system. Unlike resembles, it must tell
-// equally full disks apart, which it can because a broker measures its directories at almost the same moment.
+// isSameAs reports whether two log directories of one broker are on one file system. The test is stricter than
+// Disk.resembles, so that equally full disks count separately. A broker measures its directories at almost one moment.
 func (d *Disk) isSameAs(other *Disk) bool {
 	const drift = 1 << 20
 	return d.Total == other.Total && max(d.Used-other.Used, other.Used-d.Used) < drift
@@ -181,7 +181,7 @@ func Moved(parts []Placement, moves []Move) []Placement {
 	return after
 }
 
-// An Imbalance is a broker's load of one resource that is outside the Tolerance.
+// An Imbalance says that a broker's amount of a Resource is further from its fair share than the Tolerance allows.
 type Imbalance struct {
 	Broker   model.NodeID `json:"broker"`
 	Resource Resource     `json:"resource"`

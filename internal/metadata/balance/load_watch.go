@@ -18,7 +18,7 @@ const (
 	LoadReplicaDelayKey = "ottla.rebalance.load.replica.delay.ms"
 )
 
-// LoadPolicy holds the values of those configs.
+// LoadPolicy holds the values of the ottla.rebalance.load.* configs.
 type LoadPolicy struct {
 	Enabled bool
 	// LeaderDelay and ReplicaDelay are how long a broker must be overloaded before leaderships and replicas move.
@@ -186,7 +186,7 @@ func (w *Watch) planMoves(
 }
 
 // planShedding plans for the overloaded brokers of a goal. If moves help them, the plan also relieves the brokers that
-// are halfway to an overload over the day. Otherwise noise would push each of these over the limit on another day.
+// are halfway to an overload in the daily average, because noise could make each such broker cause a plan of its own.
 func planShedding(g LoadGoal, daily []BrokerLoad, brokers []Broker, parts []Placement, disks []Disk) []Move {
 	if len(PlanLoad(brokers, parts, disks, g)) == 0 {
 		return nil
