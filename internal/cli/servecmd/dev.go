@@ -168,17 +168,19 @@ func (d *devCluster) printf(format string, args ...any) {
 	fmt.Fprintf(d.Out, format, args...)
 }
 
+// freePorts lives as long as the process, so that a node's port stays claimed while the node is stopped.
+var freePorts loopback.Addrs
+
 // addresses chooses the listen addresses of the nodes.
 func (d *devCluster) addresses() error {
 	for i := range d.count {
 		d.members = append(d.members, member{name: fmt.Sprintf("node-%d", i+1), data: d.file(i, "")})
 	}
-	var free loopback.Addrs
 	for i := range 2 * d.count {
 		addr := net.JoinHostPort("127.0.0.1", strconv.Itoa(d.port+i%d.count+100*(i/d.count)))
 		if d.port == 0 {
 			var err error
-			if addr, err = free.Free(); err != nil {
+			if addr, err = freePorts.Free(); err != nil {
 				return err
 			}
 		} else if l, err := net.Listen("tcp", addr); err != nil { // otherwise the readiness check could reach another cluster

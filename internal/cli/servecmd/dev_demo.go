@@ -17,7 +17,6 @@ import (
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/sys/build"
-	"ottla.dev/ottla/internal/sys/loopback"
 )
 
 const devDemoLong = `Runs a node with a Connect worker, a schema registry and generated data, and prints the address of
@@ -70,9 +69,8 @@ func demoAddresses(free bool) (d command.Demo, err error) {
 		l, err := net.Listen("tcp", *all[i])
 		free = err != nil || l.Close() != nil
 	}
-	var ports loopback.Addrs
 	for i := 0; i < len(all) && free && err == nil; i++ {
-		*all[i], err = ports.Free()
+		*all[i], err = freePorts.Free()
 	}
 	return d, err
 }

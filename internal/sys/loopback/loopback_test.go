@@ -1,6 +1,7 @@
 package loopback
 
 import (
+	"errors"
 	"net"
 	"testing"
 )
@@ -22,5 +23,38 @@ func TestAddressesAreFreeAndUnique(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer l.Close()
+	}
+}
+
+// A test stops its node and starts it again on the same port. A test of another package, which has its own Addrs,
+// must not get the port in between, although nothing listens on it.
+func TestTwoAllocatorsNeverShareAnAddress(t *testing.T) {
+	var allocators [2]Addrs
+	owners := map[string]int{}
+	for i := range 400 {
+		addr, err := allocators[i%2].Free()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if owner, given := owners[addr]; given {
+			t.Fatalf("allocator %d has returned %s, which allocator %d had returned", i%2, addr, owner)
+		}
+		owners[addr] = i % 2
+	}
+}
+
+func TestALongRunGivesItsOldestBlocksBack(t *testing.T) {
+	var a Addrs
+	var oldest net.PacketConn
+	for range (maxClaims + 1) * blockSize {
+		if _, err := a.Free(); err != nil {
+			t.Fatal(err)
+		}
+		if oldest == nil {
+			oldest = a.claims[0]
+		}
+	}
+	if err := oldest.Close(); !errors.Is(err, net.ErrClosed) || len(a.claims) != maxClaims {
+		t.Errorf("%d blocks are claimed, and closing the oldest claim returned %v", len(a.claims), err)
 	}
 }
