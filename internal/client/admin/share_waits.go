@@ -2,11 +2,8 @@ package admin
 
 import (
 	"context"
-	"errors"
-	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -14,7 +11,6 @@ import (
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/sharewait"
-	"ottla.dev/ottla/internal/metadata/operation"
 )
 
 // ShareWaits is what the leaders know of the records that wait for a share group's back-off or fixed delay.
@@ -23,35 +19,17 @@ type ShareWaits struct {
 	// if no record waits.
 	Delay, Longest time.Duration
 	Partitions     map[model.TopicPartition]sharewait.Waits
-	// Unsupported lists the brokers that ignore these configs, and Unknown the brokers that have not responded.
-	Unsupported, Unknown []int32
+	Unanswered     // a broker that is Unsupported ignores these configs
 }
 
 // ReadShareWaits asks each live broker for the waiting records of a share group. It does not read the group's configs,
 // because a broker of an earlier release would leave out the waits.
 func (c *Client) ReadShareWaits(ctx context.Context, group string) (all ShareWaits) {
-	ctx, cancel := context.WithTimeout(ctx, c.timeout/ProbeShare)
-	defer cancel()
-	brokers, _, _ := readBrokers(ctx, AnyBroker(c.cl)) // without brokers, no wait is known
-	brokers = slices.DeleteFunc(brokers, func(b Broker) bool { return b.State != "live" })
-	responses := make([]sharewait.Response, len(brokers))
-	errs := make([]error, len(brokers))
-	var wg sync.WaitGroup
-	for i, b := range brokers {
-		wg.Go(func() {
-			to := c.cl.Broker(int(b.ID))
-			req := sharewait.Request{Group: group}
-			responses[i], errs[i] = operation.Call[sharewait.Response](ctx, to, sharewait.Operation, req)
-		})
-	}
-	wg.Wait()
+	// If the brokers cannot be listed, no wait is known.
+	responses, missing, _ := askLive[sharewait.Response](ctx, c, sharewait.Operation, sharewait.Request{Group: group})
+	all.Unanswered = missing
 	all.Partitions = map[model.TopicPartition]sharewait.Waits{}
-	for i, resp := range responses {
-		if errors.Is(errs[i], operation.ErrUnsupported) {
-			all.Unsupported = append(all.Unsupported, brokers[i].ID)
-		} else if errs[i] != nil {
-			all.Unknown = append(all.Unknown, brokers[i].ID)
-		}
+	for _, resp := range responses {
 		all.Delay = max(all.Delay, config.Span(resp.DelayMs, time.Millisecond))
 		all.Longest = max(all.Longest, config.Span(resp.LongestMs, time.Millisecond))
 		for _, p := range resp.Partitions {

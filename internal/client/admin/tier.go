@@ -7,36 +7,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"ottla.dev/ottla/internal/metadata/backupop"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/status"
 )
-
-// An BrokerResponse is one broker's result of an operation.
-type BrokerResponse[T any] struct {
-	Broker int32
-	Value  T
-	Err    error
-}
-
-// AskEach runs an operation on some brokers at once.
-func AskEach[T any](ctx context.Context, c *Client, brokers []int32, name string, req any) []BrokerResponse[T] {
-	ctx, cancel := c.Step(ctx)
-	defer cancel()
-	answers := make([]BrokerResponse[T], len(brokers))
-	var wg sync.WaitGroup
-	for i, id := range brokers {
-		wg.Go(func() {
-			value, err := operation.Call[T](ctx, c.cl.Broker(int(id)), name, req)
-			answers[i] = BrokerResponse[T]{Broker: id, Value: value, Err: err}
-		})
-	}
-	wg.Wait()
-	return answers
-}
 
 // TieredPartitions returns the tiered partitions of topics, or of all topics, that the given brokers lead. They
 // are sorted. With an error, it returns those of the other brokers. Apache Kafka reports none.

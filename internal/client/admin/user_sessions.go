@@ -5,11 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/security/revoke"
 	"ottla.dev/ottla/internal/security/sasl"
 )
@@ -21,34 +19,14 @@ var ErrCannotDisconnect = errors.New("the password has been changed, but the use
 // Sessions is the sum of what the live brokers know about the sessions of a user.
 type Sessions struct {
 	revoke.Use
-	Unsupported []int32 // the brokers that do not end sessions
-	Unknown     []int32 // the brokers that have not responded, or have denied the request
+	Unanswered // a broker that is Unsupported does not end sessions
 }
 
 // DescribeSessions asks each live broker for the sessions of a user.
 func (c *Client) DescribeSessions(ctx context.Context, user string) (all Sessions, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, c.timeout/ProbeShare)
-	defer cancel()
-	brokers, err := hedge(ctx, func(ctx context.Context) ([]Broker, error) {
-		brokers, _, err := readBrokers(ctx, AnyBroker(c.cl))
-		return slices.DeleteFunc(brokers, func(b Broker) bool { return b.State != "live" }), err
-	})
-	uses := make([]revoke.Use, len(brokers))
-	errs := make([]error, len(brokers))
-	var wg sync.WaitGroup
-	for i, b := range brokers {
-		wg.Go(func() {
-			to := c.cl.Broker(int(b.ID))
-			uses[i], errs[i] = operation.Call[revoke.Use](ctx, to, revoke.DescribeOperation, revoke.Query{User: user})
-		})
-	}
-	wg.Wait()
-	for i, use := range uses {
-		if errors.Is(errs[i], operation.ErrUnsupported) {
-			all.Unsupported = append(all.Unsupported, brokers[i].ID)
-		} else if errs[i] != nil {
-			all.Unknown = append(all.Unknown, brokers[i].ID)
-		}
+	uses, missing, err := askLive[revoke.Use](ctx, c, revoke.DescribeOperation, revoke.Query{User: user})
+	all.Unanswered = missing
+	for _, use := range uses {
 		all.Revocable += use.Revocable
 		all.OfNodes += use.OfNodes
 		all.OtherLogins = append(all.OtherLogins, use.OtherLogins...)

@@ -15,13 +15,16 @@ import (
 func GroupProblems(
 	ctx context.Context, c *admin.Client, was, now *admin.Group, interval time.Duration, sampled time.Time,
 ) []admin.Problem {
-	why := Stuck(now, was)
-	switch {
-	case now.Type == admin.ShareGroup:
-		if why != "" {
-			why = shareStall(ctx, c, was, now, c.ReadShareWaits(ctx, now.Group))
+	if now.Type == admin.ShareGroup {
+		waits := c.ReadShareWaits(ctx, now.Group)
+		found := shareProblems(ctx, c, was, now, waits)
+		if why := shareStall(ctx, c, was, now, waits); why != "" && copiedBy(ctx, c, now) == "" {
+			found = append(found, stuckProblem(now, why))
 		}
-	case now.State == "Stable":
+		return found
+	}
+	why := Stuck(now, was)
+	if now.State == "Stable" {
 		var stalls stallReport
 		neglected := neglected(now, was)
 		if why != "" || len(neglected) > 0 { // an idle partition without a committed offset is not worth a read of the log
@@ -35,16 +38,20 @@ func GroupProblems(
 	if why == "" || copiedBy(ctx, c, now) != "" {
 		return nil
 	}
-	if now.State == "Empty" && now.Type != admin.ShareGroup {
+	if now.State == "Empty" {
 		if stalls := judgeEmpty(ctx, c, was, now, interval, sampled); stalls.selfAssigned {
 			return measurePace(ctx, c, was, now, interval, stalls).problems()
 		}
 	}
-	fix := GroupHint(now.Group)
-	if len(now.Members) == 0 {
+	return []admin.Problem{stuckProblem(now, why)}
+}
+
+func stuckProblem(g *admin.Group, why string) admin.Problem {
+	fix := GroupHint(g.Group)
+	if len(g.Members) == 0 {
 		fix = "start its consumers, or delete the group if it is unused; " + fix
 	}
-	return []admin.Problem{{Level: admin.Warn, What: fmt.Sprintf("group %s %s", now.Group, why), Fix: fix}}
+	return admin.Problem{Level: admin.Warn, What: fmt.Sprintf("group %s %s", g.Group, why), Fix: fix}
 }
 
 // GroupHint returns the advice to run `ottla group explain`, for the fix of a problem.

@@ -31,15 +31,8 @@ func beyondEndProblems(g *admin.Group) []admin.Problem {
 	return []admin.Problem{{Level: admin.Bad, What: what, Fix: fix}}
 }
 
-// ShareProblems reports a share group whose members get no partitions, that is about to skip records,
+// shareProblems reports a share group whose members get no partitions, that is about to skip records,
 // whose waits do harm, or whose dead-letter topic cannot be used.
-func ShareProblems(ctx context.Context, c *admin.Client, was, now *admin.Group) []admin.Problem {
-	if now.Type != admin.ShareGroup {
-		return nil
-	}
-	return shareProblems(ctx, c, was, now, c.ReadShareWaits(ctx, now.Group))
-}
-
 func shareProblems(
 	ctx context.Context, c *admin.Client, was, now *admin.Group, waits admin.ShareWaits,
 ) (found []admin.Problem) {

@@ -28,7 +28,6 @@ func checkGroups(ctx context.Context, c *admin.Client, interval time.Duration) (
 		sampled := time.Now()
 		for _, g := range listed {
 			if was, now := before[g.Group], after[g.Group]; was != nil && now != nil {
-				found = append(found, explain.ShareProblems(ctx, c, was, now)...)
 				found = append(found, explain.GroupProblems(ctx, c, was, now, interval, sampled)...)
 			}
 		}
