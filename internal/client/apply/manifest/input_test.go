@@ -71,6 +71,27 @@ func TestApplyReadsAThousandsPoint(t *testing.T) {
 	mustLoad(t, `quotas: [{user: u, config: {request_percentage: "12.125", controller_mutation_rate: 0.125}}]`)
 }
 
+func TestValuesTakeTheUnitsOfConfigSet(t *testing.T) {
+	set := mustLoad(t, `
+topics: [{name: t, config: {retention.ms: 7d, segment.bytes: 1MiB, retention.bytes: -1}}]
+groups: [{name: g, config: {ottla.share.delivery.delay.ms: 10m}}]
+quotas: [{user: u, config: {producer_byte_rate: 5MB/s}}]
+connectors: [{name: c, config: {connector.class: C, poll.interval.ms: 5s}}]`)
+	got := fmt.Sprint(texts(set.Topics["t"].Config), texts(set.Groups["g"]), texts(set.Quotas["user=u"].Config),
+		texts(set.Connectors["c"].Config))
+	const want = "map[retention.bytes:-1 retention.ms:604800000 segment.bytes:1048576] " +
+		"map[ottla.share.delivery.delay.ms:600000] map[producer_byte_rate:5000000] " +
+		"map[connector.class:C poll.interval.ms:5s]"
+	if got != want {
+		t.Errorf("got %s", got)
+	}
+	mustReject(t, "whole number",
+		"topics: [{name: t, config: {retention.ms: 10GB}}]",
+		"topics: [{name: t, config: {retention.bytes: '1,5GB'}}]",
+		"topics: [{name: t, config: {min.insync.replicas: 2k}}]",
+	)
+}
+
 func TestApplyGarblesCyrillic(t *testing.T) {
 	const moscow = "groups: [{name: \xcc\xee\xf1\xea\xe2\xe0}]"
 	mustReject(t, "--encoding", moscow, "groups: [{name: \xe4\xe0}]")

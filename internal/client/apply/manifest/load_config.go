@@ -49,12 +49,17 @@ func (f *file) configValue(entry field, kind Kind) Value {
 	if !ok {
 		return Value{}
 	}
+	if propertyType != 0 { // a connector may parse a unit itself
+		text = config.WithoutUnit(entry.key.Value, text)
+	}
 	isInteger := propertyType == config.Int || propertyType == config.Short || propertyType == config.Long
 	if isInteger || propertyType == 0 && isTemplateFloat(n) {
 		if number, ok := wholeNumber(text); ok {
 			text = strconv.FormatInt(number, 10)
 		} else if isInteger && !config.HasReference(text) {
-			f.fail(n, "invalid %s %q: expected a whole number, without a unit or thousands separators", name, text)
+			f.fail(n, "invalid %s %q: expected a whole number without thousands separators; "+
+				"a config that ends in .ms also takes a duration such as 7d, and one in .bytes a size such as 10GB",
+				name, text)
 		}
 	}
 	if propertyType == config.Double {
@@ -110,7 +115,7 @@ func (o object) quotaValue(key string) Value {
 	if text == "" {
 		return Value{}
 	}
-	limit, err := strconv.ParseFloat(strings.ReplaceAll(text, "_", ""), 64)
+	limit, err := strconv.ParseFloat(strings.ReplaceAll(config.WithoutUnit(key, text), "_", ""), 64)
 	if err != nil || limit <= 0 || math.IsNaN(limit) || math.IsInf(limit, 0) {
 		o.fail(o.values[key], "invalid %s %q: expected a number greater than 0", key, text)
 	}

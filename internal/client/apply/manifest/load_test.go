@@ -117,7 +117,7 @@ func TestMistakesHaveTheirLine(t *testing.T) {
 		{"acls: [{principal: 'User:a', topic: a, operations: [any]}]", `"any"`},
 		{"acls: [{principal: 'User:a', topic: a, operations: []}]", `at least one operation`},
 		{"acls: [{principal: 'User:a', topic: a, operations: read, permission: denied}]", `invalid permission`},
-		{"quotas: [{user: a, config: {producer_byte_rate: 1MB}}]", `expected a number`},
+		{"quotas: [{user: a, config: {producer_byte_rate: 1Mbit}}]", `expected a number`},
 		{"schemas: [{subject: s, versions: [{schema: {type: int}}]}]", `schema must be text`},
 		{"schemas: [{subject: s, versions: [{schema: a}, {schema: a}]}]", `duplicate version`},
 		{
