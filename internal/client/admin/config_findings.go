@@ -43,6 +43,8 @@ func (c *Client) ConfigFindings(ctx context.Context, of Resource, changes []kadm
 	switch {
 	case err != nil:
 		state.Unreadable = err
+	case level == config.GroupLevel:
+		state.Groups = c.GroupsToCheck(ctx, map[string][]string{of.Name: change.Altered})
 	case !configcheck.NeedsDefaults(level, change.Altered):
 	case level == config.TopicLevel:
 		state.Brokers, state.Unreadable = c.brokerDefaults(ctx, func(int32) Resource { return of }, inheritedDefaults)

@@ -54,6 +54,7 @@ func (c *Cluster) Prepare(ctx context.Context, want *manifest.Set, options plan.
 		}
 	}
 	r.readValidatedSubjects(ctx, draft.Changes)
+	r.readGroupUses(ctx, draft.Changes)
 
 	run := &Run{Plan: plan.Make(want, r.have, options), cluster: c, want: want, have: r.have}
 	run.Refused = len(run.Risks) > 0 && !options.AcceptLoss

@@ -98,3 +98,14 @@ func (r *reader) readAllOverrides(ctx context.Context) error {
 	}
 	return err
 }
+
+// readGroupUses reads the types of the groups whose configs change, and the retention of their topics.
+func (r *reader) readGroupUses(ctx context.Context, changes []*plan.Change) {
+	altered := map[string][]string{}
+	for _, change := range changes {
+		if change.Kind == manifest.Groups && len(change.Set) > 0 {
+			altered[change.Name] = change.Set
+		}
+	}
+	r.have.GroupUses = r.admin().GroupsToCheck(ctx, altered)
+}

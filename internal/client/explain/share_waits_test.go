@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -116,5 +118,46 @@ func TestTheFixedDelayHoldsAcrossLeadersAndWorkers(t *testing.T) {
 
 		c.want("config set topic jobs retention.ms=60000 --yes", "")
 		c.want("group explain workers", "delays them by 2m0s, but retention deletes them after 1m0s")
+	})
+}
+
+func TestAWaitBeyondTheRetentionIsReportedBeforeItIsSet(t *testing.T) {
+	runJobs(t, "", func(c jobs) {
+		c.want("config set topic jobs retention.ms=1h --yes", "")
+		c.produce("job", time.Now())
+		c.work(20*time.Second, time.Now(), accept)
+
+		const set = "config set group workers --dry-run "
+		const delay = "ottla.share.delivery.delay.ms"
+		c.want(set+delay+"=2h", "delays records by 2h0m0s, but topic jobs can delete them after 1h0m0s")
+		c.want(set+delay+"=40m ottla.share.retry.backoff.ms=30m", "retried after 1h10m0s, but topic jobs")
+		c.want(set+delay+"=40m", "^group workers: the changes are valid")
+
+		apply := func(text string) string {
+			path := filepath.Join(c.T.TempDir(), "cluster.yaml")
+			if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+				c.T.Fatal(err)
+			}
+			return "apply --execute " + path
+		}
+		const group = "groups: [{name: workers, config: {" + delay + ": 3h}}]\n"
+		c.want(apply(group), "(?s)risk: group workers: .*delays records by 3h0m0s.*--accept-loss")
+		const topic = "topics: [{name: jobs, config: {retention.ms: 1d}}]"
+		if printed := c.want(apply(group+topic), ""); strings.Contains(printed, "risk") {
+			c.T.Errorf("a plan that also lengthens the retention printed\n%s", printed)
+		}
+
+		c.want("config set topic jobs retention.ms=1h --yes", "")
+		c.want(set+delay+"=2h", "^group workers: the changes are valid") // a shorter delay than before
+	})
+}
+
+func TestAConfigForAnotherTypeOfGroupIsReported(t *testing.T) {
+	runJobs(t, "", func(c jobs) {
+		c.produce("job", time.Now())
+		c.Client(kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("jobs")).PollFetches(c.Context())
+		c.want("config set group billing ottla.share.delivery.delay.ms=1m",
+			"no effect, because it is for groups of type share, and this group has type classic")
+		c.want("config set group future ottla.share.delivery.delay.ms=1m", "^group future: ")
 	})
 }

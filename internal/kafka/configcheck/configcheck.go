@@ -43,6 +43,8 @@ type State struct {
 	Topics map[string]Topic
 	// MayHideTopics means that some topics may be missing.
 	MayHideTopics bool
+	// Groups has the changed group, if it exists.
+	Groups map[string]Group
 	// Unreadable is the reason why Change.Before or Brokers is unknown, or nil.
 	Unreadable error
 }
@@ -101,11 +103,15 @@ func Check(c Change, s State) []Finding {
 }
 
 // CheckWithoutLosses is Check for a caller that makes several changes. One of them may make up for another, so such a
-// caller finds the losses itself, with a Transition for each step.
+// caller finds the losses by retention itself, with a Transition for each step.
 func CheckWithoutLosses(c Change, s State) []Finding {
 	var r report
 	if c.Level == config.BrokerLevel {
 		r.checkBroker(c)
+	}
+	if c.Level == config.GroupLevel {
+		r.checkWaits(c, s.Groups[c.Name])
+		r.checkGroupType(c, s.Groups[c.Name])
 	}
 	c = c.withoutInvalid()
 	r.checkNames(c, s)

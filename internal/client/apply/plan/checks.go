@@ -58,6 +58,7 @@ func (p *planner) checkACLs() {
 func (p *planner) checkConfigs() {
 	for _, c := range p.Changes {
 		change := configcheck.Change{Level: c.Kind.Level(), Name: c.Name, Altered: slices.Concat(c.Set, c.Unset)}
+		state := configcheck.State{Brokers: p.have.Defaults}
 		var have, want manifest.Config
 		switch c.Kind {
 		case manifest.Topics:
@@ -67,6 +68,7 @@ func (p *planner) checkConfigs() {
 		case manifest.Groups:
 			have = p.have.Groups[c.Name]
 			want = p.want.Groups[c.Name]
+			state.Groups = map[string]configcheck.Group{c.Name: p.plannedGroup(c.Name)}
 		case manifest.Brokers:
 			have = p.have.Brokers[c.Name]
 			want = p.want.Brokers[c.Name]
@@ -78,7 +80,7 @@ func (p *planner) checkConfigs() {
 		}
 		change.Before = texts(have)
 		change.After = texts(want)
-		for _, f := range configcheck.CheckWithoutLosses(change, configcheck.State{Brokers: p.have.Defaults}) {
+		for _, f := range configcheck.CheckWithoutLosses(change, state) {
 			if f.Severity >= configcheck.Risk {
 				p.risk(c.Key, "%s", f.Text)
 			} else {
@@ -86,4 +88,15 @@ func (p *planner) checkConfigs() {
 			}
 		}
 	}
+}
+
+// plannedGroup returns a group with the configs that the files give its topics, so that one plan can lengthen both a
+// delay and the retention that the delay needs.
+func (p *planner) plannedGroup(name string) configcheck.Group {
+	now := p.have.GroupUses[name]
+	planned := configcheck.Group{Type: now.Type, Topics: map[string]configcheck.Values{}}
+	for topic, values := range now.Topics {
+		planned.Topics[topic] = values.With(ValuesOf(manifest.Topics, p.want.Topics[topic].Config))
+	}
+	return planned
 }
