@@ -200,12 +200,27 @@ func (f *reassignFlags) run(
 			return err
 		}
 	}
-	if err := a.StartReassignment(ctx, plan); err != nil || f.detach {
+	err := a.StartReassignment(ctx, plan)
+	printPinned(h, plan.Pinned)
+	if err != nil || f.detach {
 		return err
 	}
 	bar := output.NewBar(h.Err)
 	defer bar.End()
 	return a.AwaitReassignment(ctx, plan, showMoves(bar))
+}
+
+// printPinned tells an operator who has only meant to stop a move that the partitions now stay where they are.
+func printPinned(h command.Host, pinned []admin.Move) {
+	if len(pinned) == 0 {
+		return
+	}
+	topic := human.ShellWord(pinned[0].Topic)
+	if slices.ContainsFunc(pinned, func(m admin.Move) bool { return m.Topic != pinned[0].Topic }) {
+		topic = "TOPIC"
+	}
+	fmt.Fprintf(h.Err, "pinned %s, which automatic rebalancing leaves alone until "+
+		"`ottla cluster reassign %s --unpin --execute`\n", human.Count(len(pinned), "partition", "partitions"), topic)
 }
 
 // runUnpin prints the pinned partitions and, with --execute, unpins them.

@@ -37,6 +37,8 @@ type Reassignment struct {
 	// DirBytes is what moves between log directories copy. PlanLogDirs sets it.
 	DirBytes int64
 	Warnings []string
+	// Pinned has the partitions that StartReassignment has taken out of automatic rebalancing.
+	Pinned []Move
 
 	cancel    bool
 	continues bool // see ReassignSpec.Continue
@@ -145,6 +147,9 @@ func (c *Client) StartReassignment(ctx context.Context, plan *Reassignment) erro
 	})
 	if err := c.submit(ctx, plan, moves); err != nil {
 		return err
+	}
+	if plan.understood && !plan.intent.Computed {
+		plan.Pinned = moves
 	}
 	return c.startDirMoves(ctx, plan, false)
 }

@@ -49,7 +49,8 @@ func TestAThrottleLastsAsLongAsTheMove(t *testing.T) {
 
 				c.must(reassign + move.there + " --detach")
 				c.settle()
-				if printed := c.must("cluster reassign orders --cancel --execute"); strings.Contains(printed, "copy") {
+				printed := c.want("cluster reassign orders --cancel --execute", 0, "pinned .* orders --unpin")
+				if strings.Contains(printed, "copy") {
 					c.T.Errorf("a cancellation copies nothing, but prints\n%s", printed)
 				}
 				c.await("the removal of the throttle", func() bool { return c.stored(throttleKeys) == nil })
