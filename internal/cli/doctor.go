@@ -89,6 +89,10 @@ func doctor(ctx context.Context, h command.Host, c *command.Cluster, f doctorFla
 		checked = fmt.Sprintf("%s, %s, %s", s.CountBrokers(),
 			human.Count(len(s.Partitions), "partition", "partitions"), checked)
 		reported = s.PartList()
+		if silent := health.SilentBrokers(s); len(silent) > 0 && f.form.IsText() {
+			fmt.Fprintf(h.Err, "broker %s cannot be reached, so some checks wait for a timeout; "+
+				"`ottla cluster health` shows the cause at once\n", human.IDs(silent))
+		}
 		found, err = health.Diagnose(ctx, a, s, f.over)
 		inStore, hasStore := health.CheckStore(ctx, a, s)
 		found = append(found, inStore...)

@@ -63,6 +63,7 @@ type Cluster struct {
 
 	unreachable atomic.Pointer[admin.UnreachableError] // the most recent connection failure
 	suspect     atomic.Pointer[string]                 // the address of the last failed connection that was not probed yet
+	misrouted   atomic.Pointer[time.Time]              // when another node last responded at a broker's address
 	resolved    atomic.Pointer[ClientConfig]           // the settings of the most recent client
 }
 
@@ -185,6 +186,7 @@ func (c *Cluster) Client(opts ...kgo.Opt) (*kgo.Client, error) {
 		kgo.RetryTimeout(c.Timeout),
 		kgo.MetadataMinAge(250 * time.Millisecond), // discover new topics quickly
 		kgo.WithHooks(c, &c.Repeats),
+		kgo.OnRebootstrapRequired(c.onMisrouted),
 		client.RefreshOnFailure(),
 	}
 	dial := []kgo.Opt{kgo.Dialer(failover.Dial)}

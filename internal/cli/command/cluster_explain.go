@@ -49,6 +49,22 @@ func (c *Cluster) OnBrokerRead(from kgo.BrokerMetadata, _ int16, _ int, _, _ tim
 	}
 }
 
+// onMisrouted records that a node has rejected a connection that was meant for another broker (KIP-1242), as behind a
+// gateway with swapped routes. franz-go reports only that a connection has died. The error keeps the client's seeds.
+func (c *Cluster) onMisrouted() (seeds []string, _ error) {
+	c.misrouted.Store(new(time.Now()))
+	return nil, kerr.RebootstrapRequired
+}
+
+// misroutedHint names no broker, because franz-go closes its connections to all brokers after the rejection.
+const misroutedHint = "Another node responds at a broker's advertised address; `ottla cluster health` names the broker"
+
+// wasMisrouted ignores an earlier rejection, because addresses also change hands while brokers restart.
+func (c *Cluster) wasMisrouted() bool {
+	at := c.misrouted.Load()
+	return at != nil && time.Since(*at) <= c.Timeout
+}
+
 // Explain adds the likely cause and a fix to connection and authentication errors.
 func (c *Cluster) Explain(err error) error {
 	err = c.explainConnection(err)
@@ -66,6 +82,12 @@ func (c *Cluster) explainConnection(err error) error {
 	unanswered := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded) ||
 		errors.Is(err, kgo.ErrClientClosed)
 	late := unanswered || errors.Is(err, kgo.ErrRecordTimeout)
+	if (late || errclass.BrokerDown(err)) && c.wasMisrouted() {
+		if strings.Contains(err.Error(), misroutedHint) { // an error can pass through Explain twice
+			return err
+		}
+		return fmt.Errorf("%w\n%s", err, misroutedHint)
+	}
 	if late || isProtocolError(err) {
 		if mismatch := c.probe(); mismatch != nil {
 			return admin.MismatchError{Err: mismatch}

@@ -129,6 +129,17 @@ func responsive(s *admin.Cluster) (ids []int32) {
 	return ids
 }
 
+// SilentBrokers returns the live brokers that have not responded at their addresses.
+func SilentBrokers(s *admin.Cluster) (ids []int32) {
+	for _, b := range s.Brokers {
+		isSilent := slices.ContainsFunc(s.Nodes, func(n admin.NodeState) bool { return n.ID == b.ID && n.Silent() })
+		if b.State == "live" && isSilent {
+			ids = append(ids, b.ID)
+		}
+	}
+	return ids
+}
+
 // InspectNodes returns the problems of single nodes, by node ID. Problems returns them too,
 // and those of the whole cluster, such as a failed connector. It reads no metadata of partitions.
 func InspectNodes(ctx context.Context, c *admin.Client) (map[int32][]admin.Problem, error) {
