@@ -43,6 +43,8 @@ linters:
           msg: wait for what you wait for; tests are held by internal/test/lint
         - pattern: ^fmt\.Print(f|ln)?$
           msg: the core logs through slog; commands write to their own stdout
+        - pattern: ^kadm\.Client\.Fetch(Many)?Offsets$
+          msg: the result can lack a topic without an error; use package groupoffset
     gosec:
       # Not: errors (G104, errcheck's), numbers that change their type (G115) and files' names and modes (G30x), which are a
       # broker's daily work, and what follows values through the program (G6xx, G7xx), which takes minutes.

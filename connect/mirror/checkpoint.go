@@ -15,6 +15,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/client/errclass"
+	"ottla.dev/ottla/internal/client/groupoffset"
 	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/text/human"
 )
@@ -88,7 +89,7 @@ func (f *flow) fetchOffsets(
 	ctx context.Context, side string, groups []string,
 ) (offsets kadm.FetchOffsetsResponses, _ error) {
 	err := f.withAdmin(ctx, side, func(ctx context.Context, cl *kgo.Client) error {
-		offsets = kadm.NewClient(cl).FetchManyOffsets(ctx, groups...)
+		offsets = groupoffset.FetchMany(ctx, kadm.NewClient(cl), groups...)
 		if !offsets.AllFailed() {
 			return nil
 		}
@@ -375,7 +376,7 @@ func (t *checkpointTask) syncGroups(ctx context.Context) error {
 func (t *checkpointTask) syncGroup(ctx context.Context, group string) error {
 	return t.withAdmin(ctx, target, func(ctx context.Context, cl *kgo.Client) error {
 		admin := kadm.NewClient(cl)
-		committed, err := admin.FetchOffsets(ctx, group)
+		committed, err := groupoffset.Fetch(ctx, admin, group)
 		if err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
 			return err
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/groupoffset"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/lag"
 	"ottla.dev/ottla/internal/sys/ptr"
@@ -48,7 +49,7 @@ func (l *topSample) queryLags(ctx context.Context, adm *kadm.Client, a *admin.Cl
 			}
 		}
 	}
-	committed := adm.FetchManyOffsets(ctx, names...)
+	committed := groupoffset.FetchMany(ctx, adm, names...)
 	members := a.DescribeMemberships(ctx, running)
 
 	l.lags = make(map[string]topLag, len(l.groups))

@@ -11,6 +11,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/client/groupoffset"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/metadata/standbyop"
@@ -376,7 +377,7 @@ func (c *creation) planGroups(ctx context.Context) error {
 	if len(all) == 0 && len(unused) == 0 {
 		c.warnf("the source has no group whose offsets could be copied; %s", hint)
 	}
-	for name, fetched := range kadm.NewClient(c.source).FetchManyOffsets(ctx, c.plan.Groups...) {
+	for name, fetched := range groupoffset.FetchMany(ctx, kadm.NewClient(c.source), c.plan.Groups...) {
 		if errclass.Denied(fetched.Err) {
 			c.problemf("group %s: the source denies the right Describe on it; grant that, or exclude the group", name)
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/client/groupoffset"
 	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/worker/store"
@@ -108,7 +109,7 @@ func (rt *runtime) readOffsets(ctx context.Context, p *prepared) ([]store.Offset
 
 	all := []store.Offset{}
 	err := rt.withGroup(p, func(admin *kadm.Client, group string) error {
-		committed, err := admin.FetchOffsets(ctx, group)
+		committed, err := groupoffset.Fetch(ctx, admin, group)
 		for _, o := range committed.Sorted() {
 			partition, _ := json.Marshal(map[string]any{"kafka_topic": o.Topic, "kafka_partition": o.Partition}) // cannot fail
 			all = append(all, store.Offset{Partition: partition, Offset: fmt.Appendf(nil, `{"kafka_offset":%d}`, o.At)})

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"ottla.dev/ottla/internal/client/connectstatus"
+	"ottla.dev/ottla/internal/client/groupoffset"
 	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/worker/store"
 )
@@ -114,7 +115,7 @@ func (w *Worker) awaitSkipped(r request, admin *kadm.Client, group string, recor
 		if err != nil {
 			return err
 		}
-		committed, err := admin.FetchOffsets(r.Context(), group)
+		committed, err := groupoffset.Fetch(r.Context(), admin, group)
 		if ignoreMissingGroup(err) != nil {
 			return err
 		}

@@ -15,6 +15,7 @@ import (
 	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/errclass"
+	"ottla.dev/ottla/internal/client/groupoffset"
 	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/client/servicetopic"
 	"ottla.dev/ottla/internal/kafka/connecttopic"
@@ -40,7 +41,7 @@ func (c *copyClient) markedOffsets(ctx context.Context, source, sink string) (ma
 	ctx, cancel := context.WithTimeout(ctx, c.connection.Timeout())
 	defer cancel()
 	fetched, err := admin.Retry(ctx, func() (kadm.OffsetResponses, error) {
-		return c.admin.FetchOffsets(ctx, sinkGroupPrefix+sink)
+		return groupoffset.Fetch(ctx, c.admin, sinkGroupPrefix+sink)
 	})
 	for _, o := range fetched.Sorted() {
 		if o.Metadata == cutoverMark+source {

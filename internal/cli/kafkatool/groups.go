@@ -14,6 +14,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli/deletion"
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/groupoffset"
 )
 
 const groupOptions = connection + `list describe delete reset-offsets delete-offsets group= all-groups topic= all-topics timeout=
@@ -164,7 +165,7 @@ func (c *call) printLag(ctx context.Context, g *admin.Group) error {
 	defer cancel()
 	// The offsets are fetched again for their leader epochs.
 	committed, err := admin.Retry(ctx, func() (kadm.OffsetResponses, error) {
-		return c.adm.FetchOffsets(ctx, g.Group)
+		return groupoffset.Fetch(ctx, c.adm, g.Group)
 	})
 	if err != nil {
 		return err

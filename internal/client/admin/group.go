@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/client/groupoffset"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/rebalance"
 	"ottla.dev/ottla/internal/metadata/gap"
@@ -294,7 +295,7 @@ func (c *Client) readOffsets(ctx context.Context, g *Group) error {
 		return err
 	}
 	pending, err := Retry(ctx, func() (kadm.OffsetResponses, error) {
-		return c.adm.FetchOffsets(kadm.RequireStable(ctx), g.Group)
+		return groupoffset.Fetch(kadm.RequireStable(ctx), c.adm, g.Group)
 	})
 	if err != nil && !errors.Is(err, kerr.UnstableOffsetCommit) {
 		return err

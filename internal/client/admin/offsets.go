@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/client/groupoffset"
 	"ottla.dev/ottla/internal/metadata/gap"
 )
 
@@ -150,7 +151,7 @@ func ListOffsetRanges(ctx context.Context, adm *kadm.Client, topics []string) (e
 // topic fails the whole call, because that partition would otherwise appear to have no committed
 // offset.
 func CommittedOffsets(ctx context.Context, adm *kadm.Client, group string) (kadm.OffsetResponses, error) {
-	committed, err := Retry(ctx, func() (kadm.OffsetResponses, error) { return adm.FetchOffsets(ctx, group) })
+	committed, err := Retry(ctx, func() (kadm.OffsetResponses, error) { return groupoffset.Fetch(ctx, adm, group) })
 	for _, o := range committed.Sorted() {
 		if o.Err != nil && !errors.Is(o.Err, kerr.UnknownTopicOrPartition) && !errors.Is(o.Err, kerr.UnknownTopicID) {
 			return nil, fmt.Errorf("cannot fetch the committed offset of %s-%d: %w", o.Topic, o.Partition, o.Err)

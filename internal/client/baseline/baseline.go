@@ -18,6 +18,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/client/groupoffset"
 	"ottla.dev/ottla/internal/metadata/migrate"
 	"ottla.dev/ottla/internal/sys/ptr"
 )
@@ -431,7 +432,7 @@ func surveyGroups(ctx context.Context, c *admin.Client, s *survey) error {
 			return err
 		}
 	}
-	for group, r := range c.Kadm().FetchManyOffsets(ctx, committing...) {
+	for group, r := range groupoffset.FetchMany(ctx, c.Kadm(), committing...) {
 		if err := errors.Join(r.Err, s.addOffsets(group, r.Fetched)); err != nil {
 			return err
 		}

@@ -24,6 +24,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/client/groupoffset"
 	"ottla.dev/ottla/internal/data/change"
 	"ottla.dev/ottla/internal/data/decode"
 )
@@ -170,7 +171,7 @@ func (s *search) groupResumes(ctx context.Context, admin *kadm.Client) (bool, er
 	if s.Group == "" {
 		return false, nil
 	}
-	committed, err := admin.FetchOffsets(ctx, s.Group)
+	committed, err := groupoffset.Fetch(ctx, admin, s.Group)
 	if errors.Is(err, kerr.GroupIDNotFound) {
 		return false, nil
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/groupoffset"
 	"ottla.dev/ottla/internal/engine/topology"
 )
 
@@ -65,7 +66,7 @@ func PlanReset(ctx context.Context, cl *kgo.Client, id string) (ResetPlan, error
 	if err != nil {
 		return plan, fmt.Errorf("cannot list the groups: %w", err)
 	}
-	offsets, err := adm.FetchOffsets(ctx, id)
+	offsets, err := groupoffset.Fetch(ctx, adm, id)
 	if err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
 		return plan, fmt.Errorf("cannot read the offsets of group %q: %w", id, err)
 	}

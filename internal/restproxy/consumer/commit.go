@@ -14,6 +14,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/client/groupoffset"
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
@@ -36,7 +37,7 @@ func (c *Consumer) Committed(
 		if _, err := c.describe(ctx, topicsOf(names)); err != nil {
 			return err
 		}
-		all, err := kadm.NewClient(c.client.Load()).FetchOffsets(ctx, c.cfg.Group)
+		all, err := groupoffset.Fetch(ctx, kadm.NewClient(c.client.Load()), c.cfg.Group)
 		if err != nil {
 			return c.explain("", err)
 		}

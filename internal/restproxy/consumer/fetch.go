@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/client/groupoffset"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/retry"
 )
@@ -108,7 +109,7 @@ func (c *Consumer) prepare(ctx context.Context, unlocated []*partition) {
 }
 
 func (c *Consumer) loadCommitted(ctx context.Context, added []*partition) {
-	offsets, err := kadm.NewClient(c.client.Load()).FetchOffsets(kadm.RequireStable(ctx), c.cfg.Group)
+	offsets, err := groupoffset.Fetch(kadm.RequireStable(ctx), kadm.NewClient(c.client.Load()), c.cfg.Group)
 	for _, p := range added {
 		stored, found := offsets.Lookup(p.name.Topic, p.name.Partition)
 		switch {

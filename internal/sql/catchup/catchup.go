@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/client/groupoffset"
 	"ottla.dev/ottla/internal/engine/topology"
 	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/sys/retry"
@@ -34,7 +35,7 @@ var errBehind = errors.New("the query has not reached the offsets")
 func Await(ctx context.Context, client *kgo.Client, view catalog.Entry, t *topology.Topology, onRetry func(error)) {
 	admin := kadm.NewClient(client)
 	committed := func(ctx context.Context) (kadm.Offsets, error) {
-		fetched, err := admin.FetchOffsets(ctx, view.Application())
+		fetched, err := groupoffset.Fetch(ctx, admin, view.Application())
 		return fetched.Offsets(), err
 	}
 	// An open transaction of another client may last, so an input counts up to its last stable offset. The transactions

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/client/groupoffset"
 )
 
 // noOffset is an offset that is unknown.
@@ -131,7 +132,7 @@ func (a *audit) newPartition(stored kgo.EpochOffset, metadata string) *auditedPa
 }
 
 func (s *sink) groupOffsets(ctx context.Context) (kadm.OffsetResponses, error) {
-	return kadm.NewClient(s.client()).FetchOffsets(ctx, ConsumerGroup(s.Env.Connector, s.Consumer.Config))
+	return groupoffset.Fetch(ctx, kadm.NewClient(s.client()), ConsumerGroup(s.Env.Connector, s.Consumer.Config))
 }
 
 // revoke forgets partitions that the task no longer owns.

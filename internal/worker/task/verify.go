@@ -13,6 +13,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/client/groupoffset"
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
@@ -277,7 +278,7 @@ func (v *verifier) committed(
 	ctx context.Context, ranges []connect.PartitionRange,
 ) (committed map[connect.TopicPartition]int64, behind int64, _ error) {
 	group := ConsumerGroup(v.Env.Connector, v.Consumer.Config)
-	offsets, err := v.admin.FetchOffsets(ctx, group)
+	offsets, err := groupoffset.Fetch(ctx, v.admin, group)
 	if err == nil {
 		err = offsets.Error()
 	}

@@ -1,0 +1,64 @@
+// Package groupoffset fetches all committed offsets of groups. Use it instead of kadm's FetchOffsets and
+// FetchManyOffsets, whose result can lack a topic although they return no error.
+//
+// From version 10, an OffsetFetch response has topic IDs instead of names, and franz-go looks the names up with a
+// Metadata request. If that request fails, for example because its broker stops, franz-go lists the offsets under the
+// name "". A caller would conclude that the group has committed nothing, and skip or repeat records.
+package groupoffset
+
+import (
+	"context"
+	"maps"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"ottla.dev/ottla/internal/sys/retry"
+)
+
+const (
+	// attempts also covers a topic that was deleted between the two requests, which the next response omits.
+	attempts = 3
+	pause    = 200 * time.Millisecond
+)
+
+// errUnnamed is retriable. It is not kerr.UnknownTopicID, which callers take for a deleted topic.
+var errUnnamed = &kerr.Error{
+	Message:     kerr.UnknownTopicID.Message,
+	Code:        kerr.UnknownTopicID.Code,
+	Retriable:   true,
+	Description: "No broker has returned the name of a topic for which the group has offsets; try again.",
+}
+
+// Fetch returns the committed offsets of a group.
+func Fetch(ctx context.Context, adm *kadm.Client, group string) (kadm.OffsetResponses, error) {
+	for attempt := 1; ; attempt++ {
+		offsets, err := adm.FetchOffsets(ctx, group) //nolint:forbidigo // the result is checked
+		if _, unnamed := offsets[""]; !unnamed {
+			return offsets, err
+		}
+		if attempt == attempts || retry.Sleep(ctx, pause) != nil {
+			return nil, errUnnamed
+		}
+	}
+}
+
+// FetchMany returns the committed offsets of several groups, or an error for each.
+func FetchMany(ctx context.Context, adm *kadm.Client, groups ...string) kadm.FetchOffsetsResponses {
+	all := kadm.FetchOffsetsResponses{}
+	for attempt := 1; ; attempt++ {
+		fetched := adm.FetchManyOffsets(ctx, groups...) //nolint:forbidigo // the result is checked
+		maps.Copy(all, fetched)
+		groups = nil
+		for group, resp := range fetched {
+			if _, unnamed := resp.Fetched[""]; unnamed {
+				all[group] = kadm.FetchOffsetsResponse{Group: group, Err: errUnnamed}
+				groups = append(groups, group)
+			}
+		}
+		if len(groups) == 0 || attempt == attempts || retry.Sleep(ctx, pause) != nil {
+			return all
+		}
+	}
+}
