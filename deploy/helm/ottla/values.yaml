@@ -95,7 +95,8 @@ external:
     className: ""
     annotations: {}
     # An existing Gateway. It needs a listener on the port above with protocol TLS and tls.mode Passthrough, which allows
-    # routes from this namespace. sectionName is the name of that listener.
+    # routes from this namespace. sectionName is the name of that listener; without it, the routes attach to every
+    # listener that allows them.
     name: ""
     namespace: ""
     sectionName: ""
