@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"strings"
+	"sync"
 	"testing"
 
 	"ottla.dev/ottla/internal/cli"
@@ -42,5 +43,37 @@ func TestErrorNamesUnresponsiveNode(t *testing.T) {
 				t.Errorf("%s ends with %d and says %q, want an error and %q or %q", line, code, got, waited, again)
 			}
 		})
+	}
+}
+
+// Traefik closes a TLS handshake for a name without a route, but responds to plain HTTP on the same port.
+func TestAGatewayWithoutARouteIsNotTakenForAnHTTPPort(t *testing.T) {
+	t.Parallel()
+	var lc net.ListenConfig
+	l, err := lc.Listen(t.Context(), "tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var served sync.WaitGroup
+	t.Cleanup(served.Wait)
+	t.Cleanup(func() { l.Close() })
+	served.Go(func() {
+		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
+			request := make([]byte, 1<<14)
+			if n, _ := conn.Read(request); bytes.HasPrefix(request[:n], []byte("HEAD")) {
+				io.WriteString(conn, "HTTP/1.0 404 Not Found\r\n\r\n")
+			}
+			conn.Close()
+		}
+	})
+	var errOutput bytes.Buffer
+	cli.RunContext(t.Context(), command.Host{
+		Args: []string{"topic", "list", "-b", l.Addr().String(), "-X", "security.protocol=SSL"},
+		In:   strings.NewReader(""),
+		Out:  io.Discard,
+		Err:  &errOutput,
+	})
+	if got := errOutput.String(); !strings.Contains(got, "a name without a route") {
+		t.Errorf("the command printed %q", got)
 	}
 }

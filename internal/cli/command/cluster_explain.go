@@ -138,11 +138,19 @@ func (c *Cluster) explainConnection(err error) error {
 	return err
 }
 
+// hungUpHandshake returns the last failure to connect, if the server closed the connection during the TLS handshake.
+func (c *Cluster) hungUpHandshake() *admin.UnreachableError {
+	if away := c.unreachable.Load(); away != nil && errors.Is(away.Err, io.EOF) {
+		return away
+	}
+	return nil
+}
+
 // explainHangUp describes a connection that was closed before its first response.
 func (c *Cluster) explainHangUp() error {
 	addr := c.Servers
 	var gateway string
-	if away := c.unreachable.Load(); away != nil && errors.Is(away.Err, io.EOF) { // during the TLS handshake
+	if away := c.hungUpHandshake(); away != nil {
 		addr = away.Address
 		gateway = "\nA gateway that routes by TLS server name does this for an IP address, or a name without a route"
 	}
@@ -209,6 +217,9 @@ func (c *Cluster) probe() error {
 	hasKey := file.Props["ssl.keystore.location"]+file.Props["ssl.keystore.key"] != ""
 	protocol := cmp.Or(strings.ToUpper(file.Props["security.protocol"]), "PLAINTEXT")
 	listener := client.Probe(ctx, *addr, strings.HasSuffix(protocol, "SSL"))
+	if listener.HTTP && c.hungUpHandshake() != nil { // Traefik also responds to plain HTTP on the port of its TLS routes
+		return nil
+	}
 	err := mismatch(*addr, listener, protocol, hasKey)
 	isSecured := listener.TLS || len(listener.Mechanisms) > 0
 	if name := c.bypassedProfile(); err != nil && isSecured && name != "" {
