@@ -30,6 +30,7 @@ type BatchSummary struct {
 	Empty        bool // it is a control batch, or has no records left
 	Aborted      bool // it belongs to an aborted transaction
 	MaxTimestamp int64
+	Size         int64 // in bytes
 
 	producer int64 // -1 unless the batch is transactional
 }
@@ -76,6 +77,7 @@ func (l *Log) narrow(c *Chunk, r BatchRead) (batches []BatchSummary, _ error) {
 			Last:         b.LastOffset(),
 			Empty:        b.Control() || b.Count() == 0,
 			MaxTimestamp: b.MaxTimestamp(),
+			Size:         after - at,
 			producer:     -1,
 		}
 		if b.Transactional() {
@@ -117,6 +119,19 @@ func (l *Log) narrow(c *Chunk, r BatchRead) (batches []BatchSummary, _ error) {
 	}
 	l.mu.Unlock()
 	return batches, nil
+}
+
+// Keep shortens a chunk that ReadBatches has returned to the batches that overlap the offsets from first to last.
+func (c *Chunk) Keep(batches []BatchSummary, first, last model.Offset) {
+	for _, b := range batches {
+		if b.Last < first {
+			c.off += b.Size
+			c.n -= b.Size
+		} else if b.First > last {
+			c.n -= b.Size
+			c.next = min(c.next, b.First)
+		}
+	}
 }
 
 // markAborted marks the batches of aborted transactions.

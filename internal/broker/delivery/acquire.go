@@ -29,6 +29,7 @@ type Batch struct {
 	First, Last model.Offset
 	Skip        bool  // it has nothing to deliver, like a transaction marker or an aborted batch
 	Timestamp   int64 // the latest of its records, in Unix milliseconds; -1 if they have none
+	Size        int64 // in bytes
 }
 
 // acquirable reports whether the records can be delivered now. A released record must wait until the release, with its
@@ -70,11 +71,19 @@ func (p *Partition) plan(lowest model.Offset, records int64, rules Rules) (from,
 	}
 
 	// First take the available records among the records in flight.
+	var passed int64 // the waiting records after through
 	for i := 0; i < len(p.spans) && records > 0; i++ {
 		s := &p.spans[i]
+		if s.waiting && from <= through {
+			// Without this limit, each fetch would read the headers of all waiting batches on its way to new records.
+			if passed += s.len(); passed > maxPassedRecords {
+				return from, through, exact
+			}
+		}
 		if !s.acquirable() || s.last < lowest {
 			continue
 		}
+		passed = 0
 		switch started := from <= through; {
 		case started && (rules.lastAttempt(s.count) || rules.suspect(s.count) != exact):
 			// Do not mix suspect records with other records, and add no record that is on its last attempt.
@@ -150,6 +159,9 @@ func (p *Partition) Acquire(
 	p.archiveAvailable(skipped)
 	if rules.Delay > 0 {
 		p.holdDelayed(batches, rules, now)
+	}
+	if rules.Delay > 0 || rules.Backoff > 0 {
+		through = min(through, p.denseEnd(batches))
 	}
 
 	// Lock the range, except for records that are not available, and suspect records that only the rounding to a whole

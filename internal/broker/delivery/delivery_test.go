@@ -41,7 +41,8 @@ func (f *fixture) acquire(member string, n int64, strict bool) []share.Range {
 	}
 	var batches []Batch
 	for at := from / 10 * 10; at <= through && at < f.end; at += 10 {
-		batches = append(batches, Batch{First: at, Last: at + 9, Timestamp: max(-1, f.stamps[at].UnixMilli())})
+		timestamp := max(-1, f.stamps[at].UnixMilli())
+		batches = append(batches, Batch{First: at, Last: at + 9, Timestamp: timestamp, Size: 10_000})
 	}
 	return f.Acquire(Want{member, n, strict}, from, batches, f.rules, f.now)
 }
@@ -134,7 +135,7 @@ func TestAPoisonRecordTakesNoOtherWithIt(t *testing.T) {
 
 func TestOffsetsWithoutRecordsAreArchived(t *testing.T) {
 	f := newFixture(t)
-	batches := []Batch{{5, 6, false, 0}, {7, 7, true, 0}, {20, 21, false, 0}}
+	batches := []Batch{{5, 6, false, 0, 0}, {7, 7, true, 0, 0}, {20, 21, false, 0, 0}}
 	f.want(f.Acquire(Want{"a", 100, false}, 0, batches, f.rules, f.now), "[{5 6 1 1} {20 21 1 1}]")
 	f.Truncate(1 << 40)
 	f.want(f.ack("a", 5, 6, Accept), "<nil>")
@@ -148,7 +149,7 @@ func TestGapOfARestoreDoesNotFillTheWindow(t *testing.T) {
 	f := newFixture(t)
 	f.Gaps = gap.List{{First: 10, End: end}}
 	f.want(f.acquire("slow", 10, true), "[{0 9 1 1}]")
-	batches := []Batch{{10, 10, true, 0}, {end - 1, end - 1, true, 0}}
+	batches := []Batch{{10, 10, true, 0, 0}, {end - 1, end - 1, true, 0, 0}}
 	f.want(f.Acquire(Want{"a", 1, true}, 10, batches, f.rules, f.now), "[]")
 	from, through, _ := f.Next(500, f.rules)
 	f.want([]model.Offset{from - end, through - end}, "[0 89]")

@@ -150,6 +150,37 @@ func (p *Partition) holdDelayed(batches []Batch, rules Rules, now time.Time) {
 	})
 }
 
+// A response has one range of the log for each partition. Say record 0 is due for its retry, records 1 to 999 wait or
+// are finished, and record 1000 is new. A response with both due records would carry all the others too, so the member
+// gets record 1000 with its next fetch. Small gaps are sent along, because a fetch costs more than they do.
+const (
+	maxPassedRecords = 64
+	maxPassedBytes   = 16 << 10
+)
+
+// denseEnd returns the last offset up to which the batches without an acquirable record have at most maxPassedBytes more
+// than the other batches. Batches before the first acquirable record do not count, because they are not sent.
+func (p *Partition) denseEnd(batches []Batch) model.Offset {
+	var useful, passed int64
+	end := batches[len(batches)-1].Last
+	spans := p.spans
+	for _, b := range batches {
+		for len(spans) > 0 && (spans[0].last < b.First || !spans[0].acquirable()) {
+			spans = spans[1:]
+		}
+		switch isUseful := len(spans) > 0 && spans[0].first <= b.Last; {
+		case isUseful && passed > useful+maxPassedBytes:
+			return end
+		case isUseful:
+			useful += b.Size
+			end = b.Last
+		case useful > 0:
+			passed += b.Size
+		}
+	}
+	return end
+}
+
 // Waits describes the waiting records. end is the offset up to which the log has records to deliver.
 func (p *Partition) Waits(end model.Offset, rules Rules, now time.Time) (w sharewait.Waits) {
 	for i := range p.spans {

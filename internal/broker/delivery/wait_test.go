@@ -1,6 +1,7 @@
 package delivery
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -63,6 +64,25 @@ func TestRecordsPassAWaitingRecordUntilTheWindowIsFull(t *testing.T) {
 
 	f.rules.Backoff = time.Second // the operator corrects a slip
 	f.dueIn(time.Second, "[{0 0 1 2}]")
+}
+
+func TestAFetchPassesOnlyFewWaitingRecords(t *testing.T) {
+	for lastWaiting, want := range map[model.Offset]string{
+		29: "0 99 [{0 9 1 2} {30 99 1 1}] []",
+		39: "0 99 [{0 9 1 2}] [{40 99 1 1}]", // too many bytes to send
+		79: "0 9 [{0 9 1 2}] [{80 99 1 1}]",  // too many records even to read
+	} {
+		f := newFixture(t)
+		f.rules.Backoff = time.Minute
+		f.acquire("a", int64(lastWaiting)+1, true)
+		f.want(f.ack("a", 0, 9, Release), "<nil>")
+		f.pass(time.Second)
+		f.want(f.ack("a", 10, lastWaiting, Release), "<nil>")
+		f.flush()
+		f.pass(time.Minute - time.Second)
+		from, through, _ := f.Next(100, f.rules)
+		f.want(fmt.Sprint(from, through, f.acquire("a", 100, false), f.acquire("a", 100, false)), want)
+	}
 }
 
 func TestTheFixedDelayCountsFromTheTimestamp(t *testing.T) {

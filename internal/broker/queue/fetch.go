@@ -206,7 +206,9 @@ func (x *Exchange) acquireFrom(r *Result, records, bytes int64, first bool) {
 	}
 	batches := make([]delivery.Batch, len(summaries))
 	for i, b := range summaries {
-		batches[i] = delivery.Batch{First: b.First, Last: b.Last, Skip: b.Empty || b.Aborted, Timestamp: b.MaxTimestamp}
+		batches[i] = delivery.Batch{
+			First: b.First, Last: b.Last, Skip: b.Empty || b.Aborted, Timestamp: b.MaxTimestamp, Size: b.Size,
+		}
 	}
 	now := time.Now()
 	rules := x.settings.rules
@@ -232,6 +234,8 @@ func (x *Exchange) acquireFrom(r *Result, records, bytes int64, first bool) {
 		return
 	}
 	r.Chunk = got.Chunk
+	// The read can begin or end with batches that have turned out to wait.
+	r.Chunk.Keep(summaries, r.Acquired[0].First, r.Acquired[len(r.Acquired)-1].Last)
 	if !x.req.Strict && x.req.BatchSize > 0 {
 		r.Acquired = divide(r.Acquired, batches, x.req.BatchSize)
 	}

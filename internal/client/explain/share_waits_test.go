@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -160,4 +161,55 @@ func TestAConfigForAnotherTypeOfGroupIsReported(t *testing.T) {
 			"no effect, because it is for groups of type share, and this group has type classic")
 		c.want("config set group future ottla.share.delivery.delay.ms=1m", "^group future: ")
 	})
+}
+
+// receivedBytes is a hook of franz-go.
+type receivedBytes struct{ atomic.Int64 }
+
+func (n *receivedBytes) OnBrokerRead(_ kgo.BrokerMetadata, _ int16, bytes int, _, _ time.Duration, _ error) {
+	n.Add(int64(bytes))
+}
+
+func TestWaitingRecordsAreNotSentAlong(t *testing.T) {
+	const records = 200
+	const size = 4000
+	for configs, attempts := range map[string]int32{
+		"ottla.share.delivery.delay.ms=3s":                                 1,
+		"ottla.share.retry.backoff.ms=3s":                                  2,
+		"ottla.share.delivery.delay.ms=9s ottla.share.retry.backoff.ms=3s": 2,
+	} {
+		t.Run(configs, func(t *testing.T) {
+			runJobs(t, configs, func(c jobs) {
+				producer := c.Client(kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(0))
+				go func() {
+					for i := range records {
+						time.Sleep(100 * time.Millisecond)
+						value := fmt.Appendf(nil, "%*d", size, i)
+						producer.ProduceSync(c.T.Context(), &kgo.Record{Topic: "jobs", Value: value})
+					}
+				}()
+				var received receivedBytes
+				worker := c.Client(kgo.ShareGroup("workers"), kgo.ConsumeTopics("jobs"), kgo.WithHooks(&received))
+				ctx, cancel := context.WithTimeout(c.T.Context(), 2*time.Minute)
+				defer cancel()
+				accepted := map[string]bool{}
+				for len(accepted) < records && ctx.Err() == nil {
+					for r := range worker.PollFetches(ctx).RecordsAll() {
+						if r.DeliveryCount() < attempts {
+							r.Ack(kgo.AckRelease)
+						} else {
+							r.Ack(kgo.AckAccept)
+							accepted[string(r.Value)] = true
+						}
+					}
+					time.Sleep(250 * time.Millisecond) // new records arrive while earlier records become due
+				}
+				factor := float64(received.Load()) / float64(records*size*attempts)
+				if len(accepted) < records || factor > 2 { // a response may have as many other bytes as due bytes
+					c.T.Errorf("%d records were accepted, for %.1f times the bytes of their deliveries",
+						len(accepted), factor)
+				}
+			})
+		})
+	}
 }

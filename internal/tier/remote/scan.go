@@ -30,7 +30,6 @@ type selection struct {
 // header has the fields of a batch that a read needs.
 type header struct {
 	storage.BatchSummary
-	size     int64
 	producer int64 // noProducer unless the batch is transactional
 }
 
@@ -49,7 +48,7 @@ func selectBatches(src io.ReaderAt, at *place, from model.Offset, q *broker.Remo
 			return selection{}, err
 		}
 		if h.Last < from {
-			s.position += h.size
+			s.position += h.Size
 			continue
 		}
 		// After a truncation, the object can have batches that no longer belong to the log.
@@ -58,12 +57,12 @@ func selectBatches(src io.ReaderAt, at *place, from model.Offset, q *broker.Remo
 		}
 		wanted := h.Last < q.Limit && (s.size == 0 || s.next <= q.Through)
 		// With MinOne the first batch is returned even if it exceeds MaxBytes, so that the consumer makes progress.
-		s.more = wanted && s.size+h.size > q.MaxBytes && (s.size > 0 || !q.MinOne)
+		s.more = wanted && s.size+h.Size > q.MaxBytes && (s.size > 0 || !q.MinOne)
 		if !wanted || s.more {
 			s.atEnd = false
 			break
 		}
-		s.size += h.size
+		s.size += h.Size
 		s.next = h.Last + 1
 		if q.Summarize {
 			s.batches = append(s.batches, h)
@@ -122,7 +121,8 @@ func (r *headerReader) at(position int64) (header, error) {
 		return header{}, fmt.Errorf("%w: the batch at byte %d exceeds its cached chunk", batch.ErrCorrupt, position)
 	}
 	r.small = size < smallBatch
-	h := header{size: int64(size), producer: noProducer}
+	h := header{producer: noProducer}
+	h.Size = int64(size)
 	h.First = b.BaseOffset()
 	h.Last = b.LastOffset()
 	h.MaxTimestamp = b.MaxTimestamp()
