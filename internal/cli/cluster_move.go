@@ -105,7 +105,8 @@ func cancelRebalance(ctx context.Context, h command.Host, a *admin.Client, s *ad
 		if err := a.EndTasks(ctx, brokers); err != nil {
 			return err
 		}
-		fmt.Fprintf(h.Err, "ended the tasks of broker %s; the moves in progress finish\n", human.IDs(brokers))
+		fmt.Fprintf(h.Err, "ended the tasks of broker %s; the moves in progress finish, "+
+			"unless you run `ottla cluster reassign TOPIC --cancel --execute`\n", human.IDs(brokers))
 	}
 	return nil
 }

@@ -180,6 +180,10 @@ func (f *reassignFlags) run(
 	} else if err := printMoves(ctx, h, a, f.Output, plan.Moves); err != nil {
 		return err
 	}
+	if brokers := s.Rebalancing(); f.spec.Cancel && len(brokers) > 0 {
+		command.Warning(h.Err, "the rebalance of broker %s can start further moves; "+
+			"`ottla cluster rebalance --cancel --execute` ends it", human.IDs(brokers))
+	}
 	if plan.DirBytes > 0 {
 		fmt.Fprintf(h.Err, "the moves between log directories copy %s\n", output.Bytes(plan.DirBytes))
 	}

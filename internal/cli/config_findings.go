@@ -2,11 +2,14 @@ package cli
 
 import (
 	"context"
+	"fmt"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/configcheck"
 )
 
@@ -30,4 +33,18 @@ func printFindings(h command.Host, subject string, findings []configcheck.Findin
 	for _, f := range findings {
 		command.Warning(h.Err, "%s: %s", subject, f.Text)
 	}
+}
+
+// withConfigHint adds the remedy to a rejection in Kafka's wording, which knows neither units nor Ottla's own configs.
+func withConfigHint(err error, changes []kadm.AlterConfig) error {
+	for _, change := range changes {
+		_, isOfGroup := config.LookupGroup(change.Name)
+		switch text := err.Error(); {
+		case strings.Contains(text, " "+change.Name+": Not a number"):
+			return fmt.Errorf("%w%s", err, config.UnitHint(change.Name))
+		case isOfGroup && strings.Contains(text, "Unknown group config name: "+change.Name):
+			return fmt.Errorf("%w; a node runs Apache Kafka or an earlier release, so upgrade all nodes first", err)
+		}
+	}
+	return err
 }

@@ -244,7 +244,7 @@ func alterConfigs(
 		return err
 	}
 	if err := results[e.resource()]; err != nil {
-		return e.explain(err)
+		return withConfigHint(e.explain(err), changes)
 	}
 	for _, c := range changes {
 		if e.kind == kmsg.ConfigResourceTypeGroupConfig && c.Name == admin.DeadLetterTopicKey && c.Value != nil {

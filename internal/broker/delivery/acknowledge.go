@@ -217,7 +217,7 @@ func (p *Partition) Expire(rules Rules, now time.Time) (next time.Time) {
 		}
 		end := s.at
 		if s.waiting {
-			end += rules.wait(s.count)
+			end += rules.Schedule().Wait(s.count)
 		}
 		switch {
 		case s.waiting && end <= elapsed:

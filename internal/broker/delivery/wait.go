@@ -27,31 +27,15 @@ func roundUp(d, step time.Duration) time.Duration {
 	return d
 }
 
-// wait returns how long a record with a delivery count waits. The back-off doubles with each failed attempt.
-func (r Rules) wait(count int16) time.Duration {
-	if count == 0 {
-		return r.Delay
-	}
-	limit := max(r.Backoff, r.MaxBackoff)
-	wait := r.Backoff
-	for ; count > 1 && wait < limit; count-- {
-		wait *= 2
-	}
-	return min(wait, limit)
-}
-
-// TotalWait returns the sum of the fixed delay and the back-offs after a number of failed attempts.
-func (r Rules) TotalWait(failed int) (total time.Duration) {
-	for count := range int16(failed) + 1 {
-		total += r.wait(count)
-	}
-	return total
+// Schedule returns the rules for waits.
+func (r Rules) Schedule() sharewait.Schedule {
+	return sharewait.Schedule{Delay: r.Delay, Backoff: r.Backoff, MaxBackoff: r.MaxBackoff}
 }
 
 // hold makes a span wait from a time on, unless the wait would be over already.
 func (p *Partition) hold(s *span, since time.Duration, rules Rules, now time.Time) {
 	since = roundUp(since, waitStep)
-	wait := rules.wait(s.count)
+	wait := rules.Schedule().Wait(s.count)
 	if wait == 0 || since+wait <= p.elapsed(now) {
 		return
 	}
@@ -188,7 +172,7 @@ func (p *Partition) Waits(end model.Offset, rules Rules, now time.Time) (w share
 		if !s.waiting {
 			continue
 		}
-		left := max(0, s.at+rules.wait(s.count)-now.Sub(p.origin)).Milliseconds()
+		left := max(0, s.at+rules.Schedule().Wait(s.count)-now.Sub(p.origin)).Milliseconds()
 		if w.Retrying+w.Delayed == 0 || left < w.NextMs {
 			w.NextMs = left
 		}
@@ -208,6 +192,6 @@ func (p *Partition) Waits(end model.Offset, rules Rules, now time.Time) (w share
 	if oldest.status == share.Acquired { // its current attempt has not failed
 		failed--
 	}
-	w.OldestAllowanceMs = rules.TotalWait(int(failed)).Milliseconds()
+	w.OldestAllowanceMs = rules.Schedule().Total(int(failed)).Milliseconds()
 	return w
 }

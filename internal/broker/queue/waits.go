@@ -23,7 +23,7 @@ func (s *Service) DescribeWaits(
 	}
 	rules := s.settings(s.cfg.Broker.Image(), req.Group).rules
 	resp.DelayMs = rules.Delay.Milliseconds()
-	resp.LongestMs = rules.TotalWait(rules.Limit - 1).Milliseconds()
+	resp.LongestMs = rules.Schedule().Total(rules.Limit - 1).Milliseconds()
 	if resp.LongestMs == 0 {
 		return resp, nil
 	}

@@ -207,6 +207,9 @@ func (s *Cluster) readTasks(ctx context.Context, adm *kadm.Client, ids []int32) 
 	if err != nil {
 		s.TasksErr = fmt.Errorf("cannot determine which brokers are being drained: %w", Unshard(err))
 	}
+	if errclass.Unlisted(s.TasksErr) {
+		s.TasksErr = fmt.Errorf("a broker has just left the cluster, so try again: %w", s.TasksErr)
+	}
 	s.Factors = make(map[string]int)
 	for _, r := range configs {
 		b := s.parseBroker(r.Name)

@@ -19,9 +19,11 @@ func (c *Client) GroupsToCheck(ctx context.Context, altered map[string][]string)
 	listing, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	// Describing a group would make a new cluster create __consumer_offsets. Listing the groups creates nothing.
-	listed, _ := c.GroupsInTime(listing)
+	listed, err := c.GroupsInTime(listing)
 	groups := map[string]configcheck.Group{}
+	var existing []string
 	for _, g := range listed {
+		existing = append(existing, g.Group)
 		names, isAltered := altered[g.Group]
 		if !isAltered {
 			continue
@@ -29,8 +31,14 @@ func (c *Client) GroupsToCheck(ctx context.Context, altered map[string][]string)
 		group := configcheck.Group{Type: g.Type}
 		if g.Type == ShareGroup && configcheck.AltersWaits(names) {
 			group.Topics = c.valuesOfTopics(ctx, g.Group)
+			_, group.Attempts = c.ShareSettings(ctx, g.Group)
 		}
 		groups[g.Group] = group
+	}
+	for name := range altered {
+		if _, exists := groups[name]; !exists && err == nil {
+			groups[name] = configcheck.Group{Similar: configcheck.SimilarGroup(name, existing)}
+		}
 	}
 	return groups
 }

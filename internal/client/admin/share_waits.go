@@ -39,12 +39,12 @@ func (c *Client) ReadShareWaits(ctx context.Context, group string) (all ShareWai
 	return all
 }
 
-// Retention returns how long a topic keeps its records. ok is false if that is unknown, or if age deletes no record.
-func (c *Client) Retention(ctx context.Context, topic string) (_ time.Duration, ok bool) {
+// Retention returns how long a topic keeps its records. limited is false if age deletes no record.
+func (c *Client) Retention(ctx context.Context, topic string) (_ time.Duration, limited bool, _ error) {
 	ctx, cancel := c.Step(ctx)
 	defer cancel()
-	values := c.configValues(ctx, kmsg.ConfigResourceTypeTopic, topic)
-	ms, err := strconv.ParseInt(values["retention.ms"], 10, 64)
+	values, err := ConfigValues(ctx, Once(c.cl), Resource{kmsg.ConfigResourceTypeTopic, topic})
+	ms, invalid := strconv.ParseInt(values["retention.ms"], 10, 64)
 	deletes := strings.Contains(values["cleanup.policy"], "delete")
-	return config.Span(ms, time.Millisecond), err == nil && ms >= 0 && deletes
+	return config.Span(ms, time.Millisecond), invalid == nil && ms >= 0 && deletes, err
 }

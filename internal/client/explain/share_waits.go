@@ -2,9 +2,12 @@ package explain
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/config"
@@ -76,13 +79,17 @@ func waitProblems(
 	if waits.Longest > 0 && len(waits.Unsupported) > 0 {
 		found = append(found, admin.Problem{
 			Level: admin.Warn,
-			What: fmt.Sprintf("share group %s gets records without its back-off or delay from broker %s, "+
-				"which runs Apache Kafka or an earlier release", g.Group, human.IDs(waits.Unsupported)),
+			What: fmt.Sprintf("back-offs and delays of share groups do not apply in the partitions that broker %s "+
+				"leads, because it runs Apache Kafka or an earlier release", human.IDs(waits.Unsupported)),
 			Fix: "upgrade the broker",
 		})
 	}
 	for _, topic := range topics {
-		retention, limited := c.Retention(ctx, topic)
+		retention, limited, err := c.Retention(ctx, topic)
+		check := admin.Check{Subject: "retention of topic " + topic, Right: "DescribeConfigs on the topics"}
+		if !errors.Is(err, kerr.UnknownTopicOrPartition) {
+			found = append(found, check.Skipped(err)...)
+		}
 		if !limited || retention > waits.Longest {
 			continue
 		}

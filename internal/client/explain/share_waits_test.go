@@ -13,10 +13,12 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/cli/command"
+	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/test/memcluster"
 )
 
@@ -24,14 +26,18 @@ import (
 type jobs struct{ *memcluster.Cluster }
 
 func runJobs(t *testing.T, configs string, test func(c jobs)) {
+	runJobsOn(t, 3, memcluster.Props{}, configs, test)
+}
+
+func runJobsOn(t *testing.T, nodes int, props memcluster.Props, configs string, test func(c jobs)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		c := jobs{memcluster.Start(t, 3, memcluster.Props{
-			"offsets.topic.replication.factor":                 "3",
-			"share.coordinator.state.topic.num.partitions":     "1",
-			"share.coordinator.state.topic.replication.factor": "3",
-		})}
-		c.want("topic create jobs --partitions 1 --replication-factor 3", "")
+		factor := fmt.Sprint(nodes)
+		props["offsets.topic.replication.factor"] = factor
+		props["share.coordinator.state.topic.num.partitions"] = "1"
+		props["share.coordinator.state.topic.replication.factor"] = factor
+		c := jobs{memcluster.Start(t, nodes, props)}
+		c.want("topic create jobs --partitions 1 --replication-factor "+factor, "")
 		c.want("config set group workers share.auto.offset.reset=earliest "+configs, "")
 		test(c)
 	})
@@ -131,7 +137,8 @@ func TestAWaitBeyondTheRetentionIsReportedBeforeItIsSet(t *testing.T) {
 		const set = "config set group workers --dry-run "
 		const delay = "ottla.share.delivery.delay.ms"
 		c.want(set+delay+"=2h", "delays records by 2h0m0s, but topic jobs can delete them after 1h0m0s")
-		c.want(set+delay+"=40m ottla.share.retry.backoff.ms=30m", "retried after 1h10m0s, but topic jobs")
+		c.want(set+delay+"=40m ottla.share.retry.backoff.ms=2m", "waits for 1h9m0s, but topic jobs") // 2, 4, 8 and 15
+		c.want(set+delay+"=40m ottla.share.retry.backoff.ms=2m share.delivery.count.limit=4", "^group workers: the")
 		c.want(set+delay+"=40m", "^group workers: the changes are valid")
 
 		apply := func(text string) string {
@@ -149,17 +156,40 @@ func TestAWaitBeyondTheRetentionIsReportedBeforeItIsSet(t *testing.T) {
 		}
 
 		c.want("config set topic jobs retention.ms=1h --yes", "")
-		c.want(set+delay+"=2h", "^group workers: the changes are valid") // a shorter delay than before
+		const shorter = "groups: [{name: workers, config: {" + delay + ": 2h}}]"
+		c.want(apply(shorter), "(?s)note: group workers: .*delays records by 2h0m0s.*applied 1 change")
 	})
 }
 
-func TestAConfigForAnotherTypeOfGroupIsReported(t *testing.T) {
+func TestARetentionThatCannotBeReadIsReportedAsUnchecked(t *testing.T) {
+	props := memcluster.Props{
+		"authorizer.class.name": config.StandardAuthorizer, "allow.everyone.if.no.acl.found": "true",
+	}
+	runJobsOn(t, 1, props, "ottla.share.retry.backoff.ms=1s", func(c jobs) {
+		c.produce("job", time.Now())
+		c.work(20*time.Second, time.Now(), accept)
+		onlyRead := kadm.NewACLs().Allow("User:*").Topics("jobs").ResourcePatternType(kadm.ACLPatternLiteral).
+			Operations(kadm.OpRead)
+		if _, err := c.Admin().CreateACLs(c.Context(), onlyRead); err != nil {
+			c.T.Fatal(err)
+		}
+		time.Sleep(time.Second) // the ACL reaches the broker
+		c.want("group explain workers", "(?s)retention of topic jobs could not be checked.*DescribeConfigs")
+		c.want("config set group workers ottla.share.delivery.delay.ms=1h", "topic jobs keeps them that long could not")
+	})
+}
+
+func TestSlipsInAGroupsConfigsAreReported(t *testing.T) {
 	runJobs(t, "", func(c jobs) {
 		c.produce("job", time.Now())
 		c.Client(kgo.ConsumerGroup("billing"), kgo.ConsumeTopics("jobs")).PollFetches(c.Context())
 		c.want("config set group billing ottla.share.delivery.delay.ms=1m",
 			"no effect, because it is for groups of type share, and this group has type classic")
 		c.want("config set group future ottla.share.delivery.delay.ms=1m", "^group future: ")
+		c.want("config set group billing2 ottla.share.delivery.delay.ms=1m", "^group billing2: ")
+		c.want("config set group biling ottla.share.delivery.delay.ms=1m", "not exist yet; did you mean billing")
+		c.want("config set group future ottla.share.delivery.delay.ms=5min", "Not a number.* unit ms, s, m, h or d")
+		c.want("config set group future share.delivery.delay.ms=1m", "did you mean ottla.share.delivery.delay.ms")
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -28,7 +29,9 @@ func checkGroups(ctx context.Context, c *admin.Client, interval time.Duration) (
 		sampled := time.Now()
 		for _, g := range listed {
 			if was, now := before[g.Group], after[g.Group]; was != nil && now != nil {
-				found = append(found, explain.GroupProblems(ctx, c, was, now, interval, sampled)...)
+				// Many groups can have the same problem, such as a broker that ignores their waits.
+				found = append(found, slices.DeleteFunc(explain.GroupProblems(ctx, c, was, now, interval, sampled),
+					func(p admin.Problem) bool { return slices.Contains(found, p) })...)
 			}
 		}
 	}

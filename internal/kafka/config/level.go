@@ -60,7 +60,8 @@ func (p *Property) DefaultFrom() string {
 // a properties file, or log.retention.hours for a topic.
 func otherLevelHint(key string, t *table) string {
 	for _, p := range t.rows {
-		if slices.ContainsFunc(p.from, func(rule synonymRule) bool { return rule.name == key }) {
+		isSynonym := slices.ContainsFunc(p.from, func(rule synonymRule) bool { return rule.name == key })
+		if isSynonym || p.Name == "ottla."+key && t == groupTable() {
 			return "; did you mean " + p.Name + "?"
 		}
 	}

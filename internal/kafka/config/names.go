@@ -181,6 +181,9 @@ func NearMiss(key string, known []string) (best string) {
 	return best
 }
 
+// IsOneEditAway reports whether two names differ by one typing mistake.
+func IsOneEditAway(a, b string) bool { return distance(a, b, 1) == 1 }
+
 // distance returns the edit distance between a and b, counting insertions, deletions, substitutions
 // and adjacent transpositions (optimal string alignment). A result above limit only means that the
 // distance exceeds limit.

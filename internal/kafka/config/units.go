@@ -62,3 +62,14 @@ func parseSize(text string) (bytes string, ok bool) {
 	}
 	return new(big.Int).Quo(size.Num(), size.Denom()).String(), true
 }
+
+// UnitHint returns what to append to the message about a value that is no number, or "" if the config takes no unit.
+func UnitHint(name string) string {
+	switch {
+	case strings.HasSuffix(name, ".ms"):
+		return "; a duration has the unit ms, s, m, h or d, as in 90m or 1d12h"
+	case countsBytes(name):
+		return "; a size has a unit such as kB, MB, GB or MiB"
+	}
+	return ""
+}

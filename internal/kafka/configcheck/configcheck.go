@@ -43,7 +43,7 @@ type State struct {
 	Topics map[string]Topic
 	// MayHideTopics means that some topics may be missing.
 	MayHideTopics bool
-	// Groups has the changed group, if it exists.
+	// Groups has the changed group, if anything is known of it.
 	Groups map[string]Group
 	// Unreadable is the reason why Change.Before or Brokers is unknown, or nil.
 	Unreadable error

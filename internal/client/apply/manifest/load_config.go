@@ -57,9 +57,8 @@ func (f *file) configValue(entry field, kind Kind) Value {
 		if number, ok := wholeNumber(text); ok {
 			text = strconv.FormatInt(number, 10)
 		} else if isInteger && !config.HasReference(text) {
-			f.fail(n, "invalid %s %q: expected a whole number without thousands separators; "+
-				"a config that ends in .ms also takes a duration such as 7d, and one in .bytes a size such as 10GB",
-				name, text)
+			f.fail(n, "invalid %s %q: expected a whole number without thousands separators%s",
+				name, text, config.UnitHint(entry.key.Value))
 		}
 	}
 	if propertyType == config.Double {

@@ -94,7 +94,8 @@ func (p *planner) checkConfigs() {
 // delay and the retention that the delay needs.
 func (p *planner) plannedGroup(name string) configcheck.Group {
 	now := p.have.GroupUses[name]
-	planned := configcheck.Group{Type: now.Type, Topics: map[string]configcheck.Values{}}
+	planned := now
+	planned.Topics = map[string]configcheck.Values{}
 	for topic, values := range now.Topics {
 		planned.Topics[topic] = values.With(ValuesOf(manifest.Topics, p.want.Topics[topic].Config))
 	}

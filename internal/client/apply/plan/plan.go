@@ -30,7 +30,7 @@ type State struct {
 	// Overrides has those of all topics, if a change alters a default. MayHideTopics means that some may be missing.
 	Overrides     map[string]configcheck.Values
 	MayHideTopics bool
-	// GroupUses has the existing groups whose configs change.
+	// GroupUses has the groups whose configs change.
 	GroupUses map[string]configcheck.Group
 	// Internal says what each internal topic holds. They are neither changed nor deleted.
 	Internal map[string]string
