@@ -172,7 +172,7 @@ func TestARunningReassignmentIsSeen(t *testing.T) {
 	s.stop(2) // so that the reassignment cannot complete
 	s.eventually("broker list -o {state}", "live\nfenced\n")
 
-	s.want("cluster reassign t --to 2,1 --execute --detach", 0, "t\t0\t1\t2,1\n", "")
+	s.want("cluster reassign t --to 2,1 --execute --detach", 0, "t\t0\t1\t2,1\n", "pinned 1 partition.*")
 	s.want("cluster status", 0, ".*\nmove\tt\t0\t1\t2\t-\n", "")
 	s.want("cluster restart-check 2",
 		3, ".*target of a running reassignment of 1 partition .first: t-0.; wait until .*\n", ".*")
@@ -187,7 +187,7 @@ func TestARunningReassignmentIsSeen(t *testing.T) {
 		stderr <- e
 	}()
 	s.eventually("cluster status", ".*\nmove\tt.*")
-	s.want("cluster reassign t --cancel --execute --detach", 0, ".*", "")
+	s.want("cluster reassign t --cancel --execute --detach", 0, ".*", "pinned 1 partition.*")
 	if e := <-stderr; !strings.Contains(e, "ottla: ") || strings.Contains(e, "1 of 1") {
 		t.Errorf("the cancelled move: %s", e)
 	}
