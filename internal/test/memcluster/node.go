@@ -245,3 +245,14 @@ func (n *Node) ISR(topic string, partition int32) []model.NodeID {
 	p, _ := t.Partition(partition)
 	return slices.Sorted(slices.Values(p.ISR))
 }
+
+// IsReplicaLost reports whether the controller knows that this node's replica of a partition is lost or incomplete.
+func (n *Node) IsReplicaLost(topic string, partition int32) bool {
+	t, ok := n.Image().Topic(topic)
+	if !ok {
+		return false
+	}
+	p, _ := t.Partition(partition)
+	at := slices.Index(p.Replicas, model.NodeID(n.ID))
+	return at >= 0 && at < len(p.Dirs) && p.Dirs[at] == model.DirLost
+}

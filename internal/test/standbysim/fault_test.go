@@ -181,6 +181,12 @@ func (w *world) electUncleanly(s *site) {
 		if follower.LeaderOf(p.Topic, p.Partition) == model.NodeID(follower.ID) {
 			return nil
 		}
+		// A failback can rewind a compacted log so far that the follower must copy it again. Such a replica cannot be
+		// elected, and waits for the old leader, which starts below.
+		if follower.IsReplicaLost(p.Topic, p.Partition) {
+			w.note("%s has no complete replica of %v", follower.Host, p)
+			return nil
+		}
 		results, err := admin.ElectLeaders(w.ctx, kadm.ElectLiveReplica, kadm.TopicsSet{p.Topic: {p.Partition: {}}})
 		return fmt.Errorf("%v, %w", results, err)
 	})
