@@ -18,6 +18,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/wire"
 	"ottla.dev/ottla/internal/metadata/controller"
+	"ottla.dev/ottla/internal/metadata/defaults"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/metadata/quorum"
@@ -270,13 +271,13 @@ func (n *Node) boundPort(l config.Listener) uint16 {
 	return uint16(port)
 }
 
-// features returns the supported feature ranges that this node registers.
+// features returns the feature ranges that this node registers, as a broker and as a controller.
 func features() []image.FeatureRange {
 	var out []image.FeatureRange
 	for _, f := range feature.Supported() {
 		out = append(out, image.FeatureRange{Name: f.Name, Min: f.Min, Max: f.Max})
 	}
-	return out
+	return append(out, image.FeatureRange{Name: defaults.Feature, Max: 1})
 }
 
 // registration builds the broker's BrokerRegistration request.

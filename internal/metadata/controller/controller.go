@@ -54,7 +54,8 @@ type Config struct {
 	// Bootstrap, if set, replaces Features. It holds the records that kafka-storage format wrote,
 	// including the feature levels.
 	Bootstrap []record.Metadata
-	// RecordHistory gives an empty cluster a history ID (package history), which Apache Kafka does not.
+	// RecordHistory gives an empty cluster a history ID (package history), and lets a cluster adopt Ottla's defaults
+	// (package defaults). Apache Kafka does neither.
 	RecordHistory bool
 
 	NumPartitions     int32 // num.partitions, 0 means 1
@@ -147,7 +148,9 @@ type Env struct {
 	KRaft int16
 	// OtherVoters is set for Tick if the quorum has another voter that could take over.
 	OtherVoters bool
-	Rand        *rand.Rand
+	// Voters are the IDs of the quorum's voters. They are set for Tick.
+	Voters []model.NodeID
+	Rand   *rand.Rand
 }
 
 // Requester identifies the sender of a request. The API layer has already authorized it. The
@@ -215,6 +218,8 @@ type Controller struct {
 	sweepAt    time.Time
 	// trashAt is when the entries of deleted topics are next checked for expiry; zero if there are none.
 	trashAt time.Time
+	// adoptAt is when the nodes are next checked for the defaults of this release; zero once they are adopted.
+	adoptAt time.Time
 	// mutations enforces the controller mutation quotas.
 	mutations mutations
 	stale     staleReplicas
@@ -258,6 +263,7 @@ func (c *Controller) Activate(env Env) Result {
 	c.sweepAt = env.Now.Add(c.cfg.Tokens.Sweep)
 	c.balancer.activate(env)
 	c.watchTrash(env)
+	c.watchDefaults(env.Image, env.Now)
 	c.inheritDeletions(env)
 	// Heartbeats went to the previous controller. Give each unfenced broker a session, so that it is fenced if it never
 	// makes contact.

@@ -5,6 +5,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/balance"
+	"ottla.dev/ottla/internal/metadata/defaults"
 	"ottla.dev/ottla/internal/metadata/history"
 )
 
@@ -18,7 +19,7 @@ func (c *Controller) startHistory(env Env, recs []record.Metadata) []record.Meta
 	if !c.cfg.RecordHistory {
 		return recs
 	}
-	recs = append(recs, history.New(c.cfg.Incarnation, env.Now).Record())
+	recs = append(recs, history.New(c.cfg.Incarnation, env.Now).Record(), defaults.Record())
 	// A new cluster records every manual replica assignment from the start, so the balancer may move all other
 	// partitions.
 	return append(append(recs, balance.Track(env.Image)...), balance.BirthRecord())

@@ -163,6 +163,9 @@ func (c *Controller) Next() time.Time {
 	if !c.trashAt.IsZero() {
 		next = sooner(next, c.trashAt)
 	}
+	if !c.adoptAt.IsZero() {
+		next = sooner(next, c.adoptAt)
+	}
 	if c.balancer.scheduled() {
 		next = sooner(next, c.balancer.at)
 	}
@@ -195,6 +198,9 @@ func sooner(a, b time.Time) time.Time {
 // is not after now.
 func (c *Controller) Tick(env Env) []Result {
 	if r := c.expire(env); r != nil {
+		return r
+	}
+	if r := c.adoptDefaults(env); r != nil {
 		return r
 	}
 	if r := c.balance(env); r != nil {

@@ -214,7 +214,10 @@ func (q *Quorum) Drain(ctx context.Context) {
 func (q *Quorum) env() controller.Env {
 	l := q.core.leading
 	env := controller.Env{Now: q.cfg.Now(), Image: l.img, Next: l.next, KRaft: q.core.kraft, Rand: q.cfg.Rand}
-	env.OtherVoters = len(q.status.Load().Voters) > 1
+	for _, voter := range q.status.Load().Voters {
+		env.Voters = append(env.Voters, voter.ID)
+	}
+	env.OtherVoters = len(env.Voters) > 1
 	if q.cfg.Expiry != nil {
 		env.Expiry = q.cfg.Expiry()
 	}

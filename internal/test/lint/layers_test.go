@@ -13,7 +13,7 @@ var innerLayers = map[string]string{
 	"internal/kafka": "model < config feature condition connecttopic activity rebalance sharewait < " +
 		"batch record configcheck < quota txnlog < wire",
 	"internal/storage": "scan < format < producer < . < check dump",
-	"internal/metadata": "image operation migrate status samples reportop < trash history gap backupop balance integrity " +
+	"internal/metadata": "image operation migrate status samples reportop < trash history defaults gap backupop balance integrity " +
 		"mirror < stale < lag standbyop controller < quorum < link",
 	"internal/coord": ". group/assign < group txn share chain < sharegroup streamsgroup",
 	"internal/broker": "delivery telemetry replication audit schemacheck < . < " +

@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/balance"
+	"ottla.dev/ottla/internal/metadata/defaults"
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
@@ -197,6 +198,7 @@ func (c *converter) replicationFactor(topic string, factor int) int {
 func (c *converter) config(r *record.ConfigRecord) record.Metadata {
 	_, isPin := balance.PinnedTopic(image.ConfigResource{Type: r.ResourceType, Name: r.ResourceName})
 	switch {
+	case defaults.IsRecord(r):
 	// Pins exclude partitions from balancing. They stay only in a cluster of the same size, which keeps the assignments.
 	case balance.IsPermanent(r), isPin && !c.resized():
 	case strings.HasSuffix(r.Name, throttledSuffix), r.Name == balance.TaskKey:

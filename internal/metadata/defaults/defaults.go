@@ -1,0 +1,67 @@
+// Package defaults tells whether a cluster has adopted the defaults of release 1.2. It is pure.
+//
+// Some of these defaults work only if every node obeys them. During a rolling upgrade, for example, a topic must not be
+// secret on one broker and readable on the next. Others would stop or delete something that was set up under the
+// earlier default. So the active controller adopts them all in one step, once every node supports them. The same step
+// stores the earlier values that must stay, as ordinary configs and ACLs. A new cluster adopts them when it forms.
+//
+// The record is a config of a topic whose name is invalid (docs/formats/ottla.md). Apache Kafka and earlier releases
+// replay and snapshot such records, and otherwise ignore them. No client can alter them.
+package defaults
+
+import (
+	"slices"
+
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/metadata/image"
+)
+
+// Feature is registered by the brokers and controllers that obey the defaults. It is never finalized, so that a node of
+// the previous release can still join after a rollback.
+const Feature = "ottla.safe.defaults"
+
+const (
+	resourceName = "cluster:defaults" // no topic name contains a colon
+	releaseKey   = "ottla.defaults"
+	release      = "1.2"
+)
+
+// Adopted reports whether the cluster has adopted the defaults. Once true, it stays true.
+func Adopted(img *image.Image) bool {
+	return img.Config(image.ConfigResource{Type: image.TopicConfig, Name: resourceName})[releaseKey] != ""
+}
+
+// Record returns the record with which a cluster adopts the defaults.
+func Record() record.Metadata {
+	return &record.ConfigRecord{
+		ResourceType: image.TopicConfig, ResourceName: resourceName, Name: releaseKey, Value: new(release),
+	}
+}
+
+// IsRecord reports whether r is the record that Record returns.
+func IsRecord(r *record.ConfigRecord) bool {
+	return r.ResourceType == image.TopicConfig && r.ResourceName == resourceName
+}
+
+// Lacking returns the sorted IDs of the registered brokers and of the voters that run Apache Kafka or an earlier
+// release. A fenced broker counts, because it can return. A controller that is not among the voters does not: its
+// registration outlives its removal from the quorum.
+func Lacking(img *image.Image, voters []model.NodeID) []model.NodeID {
+	supports := func(features []image.FeatureRange) bool {
+		return slices.ContainsFunc(features, func(f image.FeatureRange) bool { return f.Name == Feature })
+	}
+	var ids []model.NodeID
+	for b := range img.Brokers() {
+		if !supports(b.Features) {
+			ids = append(ids, b.ID)
+		}
+	}
+	for _, id := range voters {
+		if c, ok := img.Controller(id); ok && !supports(c.Features) {
+			ids = append(ids, id)
+		}
+	}
+	slices.Sort(ids)
+	return slices.Compact(ids)
+}
