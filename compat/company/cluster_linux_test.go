@@ -58,6 +58,7 @@ func startProduction(t *testing.T, bucket testbed.Bucket, properties ...string) 
 	testbed.Require(t)
 	c := &cluster{t: t, name: "prod", bucket: bucket, program: testbed.OttlaAt(t, testbed.LatestRelease())}
 	c.prepare(productionPorts, properties)
+	c.giveServicesALogin()
 	c.start(c.nodes...)
 	return c
 }
@@ -84,7 +85,11 @@ func (c *cluster) prepare(firstPort int, properties []string) {
 		}
 	}
 	c.run(args...)
-	// A standby cannot verify the owners of connectors and views, so the manual gives the services a login.
+}
+
+// giveServicesALogin follows the manual for a cluster with a standby, which cannot verify the owners of connectors and
+// views.
+func (c *cluster) giveServicesALogin() {
 	for _, n := range c.nodes {
 		appendLines(c.t, n.file("services.properties"), readFile(c.t, c.settings(admin)))
 		appendLines(c.t, n.properties(), "ottla.connect.config=services.properties",

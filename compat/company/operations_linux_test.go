@@ -36,13 +36,19 @@ func (c *cluster) upgradeCommands() {
 	c.program = testbed.Ottla(c.t)
 }
 
-// upgradeNode returns when the node has caught up, so that the next node could stop.
 func (c *cluster) upgradeNode(n *node, properties ...string) {
+	c.t.Helper()
+	c.replaceNode(n, testbed.Ottla(c.t), properties...)
+}
+
+// replaceNode restarts a node with another program. It returns when the node has caught up, so that the next node could
+// stop.
+func (c *cluster) replaceNode(n *node, program string, properties ...string) {
 	c.t.Helper()
 	c.await("", "cluster", "restart-check", strconv.Itoa(n.id))
 	testbed.Stop(c.t, n.Process)
 	check(c.t, n.Wait())
-	n.program = testbed.Ottla(c.t)
+	n.program = program
 	appendLines(c.t, n.properties(), properties...)
 	c.start(n)
 	c.await("", "cluster", "restart-check", strconv.Itoa(n.id%len(c.nodes)+1))
@@ -89,6 +95,7 @@ func (c *cluster) startStandby(properties []string) *cluster {
 	c.t.Helper()
 	standby := &cluster{t: c.t, name: "west", bucket: c.bucket, program: c.nodes[0].program}
 	standby.prepare(standbyPorts, properties)
+	standby.giveServicesALogin()
 	standby.start(standby.nodes...)
 	standby.run(
 		"standby", "create", standbyName, "--execute",

@@ -15,14 +15,16 @@ import (
 
 const (
 	// orderIDs bounds the table, so that its compacted topic and the state of the view stop growing.
-	orderIDs  = 1000
-	viewQuery = "SELECT customer, count(*) AS orders, sum(amount) AS total FROM orders GROUP BY customer"
+	orderIDs   = 1000
+	tableQuery = "SELECT id, customer, amount FROM orders"
+	viewQuery  = "SELECT customer, count(*) AS orders, sum(amount) AS total FROM orders GROUP BY customer"
 )
 
 // A database is the PostgreSQL database shop, whose table is captured for a view and for a sink to the database replica.
 type database struct {
 	*soak
 	shop, replica *pgx.Conn
+	random        *rand.Rand
 	transactions  atomic.Int64
 }
 
@@ -35,7 +37,7 @@ func (s *soak) captureDatabase() *database {
 		s.t.Cleanup(func() { _ = conn.Close(context.Background()) })
 		return conn
 	}
-	db := &database{soak: s, shop: connect("shop"), replica: connect("replica")}
+	db := &database{soak: s, shop: connect("shop"), replica: connect("replica"), random: rand.New(rand.NewPCG(1, 1))}
 	server.Exec("shop", "CREATE TABLE orders (id int PRIMARY KEY, customer int NOT NULL, amount int NOT NULL)",
 		fmt.Sprintf("INSERT INTO orders SELECT i, i %% 50, i FROM generate_series(1, %d) i", orderIDs))
 	s.prod.run("connect", "capture", server.URL("shop"), "orders", "--to", server.URL("replica"))
@@ -43,19 +45,21 @@ func (s *soak) captureDatabase() *database {
 	return db
 }
 
-func (db *database) start(load *tasks) {
-	random := rand.New(rand.NewPCG(1, 1))
-	load.every(time.Second, func() error {
-		var transaction pgx.Batch
-		for range 3 {
-			transaction.Queue("INSERT INTO orders VALUES ($1, $2, $3) "+
-				"ON CONFLICT (id) DO UPDATE SET customer = $2, amount = $3",
-				random.IntN(orderIDs), random.IntN(50), random.IntN(1000))
-		}
-		transaction.Queue("DELETE FROM orders WHERE id = $1", random.IntN(orderIDs))
-		db.transactions.Add(1)
-		return db.shop.SendBatch(db.t.Context(), &transaction).Close()
-	})
+func (db *database) start(load *tasks) { load.every(time.Second, db.transact) }
+
+// change commits a transaction, in a test that has not called start.
+func (db *database) change() { check(db.t, db.transact()) }
+
+func (db *database) transact() error {
+	var transaction pgx.Batch
+	for range 3 {
+		transaction.Queue("INSERT INTO orders VALUES ($1, $2, $3) "+
+			"ON CONFLICT (id) DO UPDATE SET customer = $2, amount = $3",
+			db.random.IntN(orderIDs), db.random.IntN(50), db.random.IntN(1000))
+	}
+	transaction.Queue("DELETE FROM orders WHERE id = $1", db.random.IntN(orderIDs))
+	db.transactions.Add(1)
+	return db.shop.SendBatch(db.t.Context(), &transaction).Close()
 }
 
 // rows returns a query's result as `ottla sql` prints it in a pipe.
@@ -66,23 +70,32 @@ func (db *database) rows(conn *pgx.Conn, query string) (text string) {
 	return text
 }
 
-// verify runs when the load has stopped.
-func (db *database) verify() {
-	db.figure("database transactions", db.transactions.Load())
-	const table = "SELECT id, customer, amount FROM orders"
+// awaitCopies waits until the view and the target equal the database, which must not change meanwhile. It returns the
+// view's rows.
+func (db *database) awaitCopies() string {
 	want := db.rows(db.shop, viewQuery)
 	db.prod.eventually(func() error {
-		if got := db.prod.run("sql", "SELECT * FROM totals ORDER BY customer"); got != want {
+		got, err := db.prod.try("sql", "SELECT * FROM totals ORDER BY customer")
+		if err != nil {
+			return err
+		}
+		if got != want {
 			return fmt.Errorf("the view has\n%s\nbut PostgreSQL computes\n%s", got, want)
 		}
-		if db.rows(db.replica, table) != db.rows(db.shop, table) {
-			return fmt.Errorf("%s differs between the source and the target", table)
+		if db.rows(db.replica, tableQuery) != db.rows(db.shop, tableQuery) {
+			return fmt.Errorf("%s differs between the source and the target", tableQuery)
 		}
 		return nil
 	})
-	db.figure("rows of the view that equal PostgreSQL's", strings.Count(want, "\n"))
+	return want
+}
 
-	rows := strings.Count(db.rows(db.shop, table), "\n")
+// verify runs when the load has stopped.
+func (db *database) verify() {
+	db.figure("database transactions", db.transactions.Load())
+	db.figure("rows of the view that equal PostgreSQL's", strings.Count(db.awaitCopies(), "\n"))
+
+	rows := strings.Count(db.rows(db.shop, tableQuery), "\n")
 	for _, connector := range []string{"shop", "shop-to-replica"} {
 		out := db.prod.run("connect", "verify", connector, "-o", "json")
 		tables, err := decodeRows[struct{ Equal int }](out)
