@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
 )
 
@@ -32,7 +33,7 @@ func handOverJournal(t *testing.T, other string, kill bool) {
 	const settings = "ottla.log.journal.mode=on\nottla.log.journal.min.partitions=1"
 	var exe string
 	if other == "ottla" {
-		exe = oldProgram(t)
+		exe = testbed.OttlaAt(t, "0.1.0") // it has no journal
 	}
 	b := newBrokerOf(t, "ottla", "log.retention.ms=-1", settings)
 	b.createTopic(t, "orders", 1)

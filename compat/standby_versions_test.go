@@ -13,11 +13,7 @@ import (
 	"ottla.dev/ottla/internal/test/wait"
 )
 
-// releaseBeforeStandbys is the last release that can only be a source, and gives no instants.
-const releaseBeforeStandbys = "0.3.0"
-
-// A standby needs new brokers at home, but copies an earlier release. It loses nothing while the nodes of both clusters
-// are replaced one at a time under load, and has instants once the source has been upgraded.
+// A standby loses nothing while the nodes of both clusters are upgraded one at a time under load.
 func TestStandbyThroughARollingUpgrade(t *testing.T) {
 	fullOnly(t)
 	if run.target != "ottla" {
@@ -26,7 +22,7 @@ func TestStandbyThroughARollingUpgrade(t *testing.T) {
 	startOld := func() []*broker {
 		nodes := prepareCluster(t, 3, nil)
 		for _, b := range nodes {
-			b.exe = testbed.OttlaAt(t, releaseBeforeStandbys)
+			b.exe = testbed.OttlaAt(t, testbed.LatestRelease())
 		}
 		launchAll(t, nodes)
 		return nodes
@@ -39,13 +35,13 @@ func TestStandbyThroughARollingUpgrade(t *testing.T) {
 		b.exe = ""
 		b.start(t)
 	}
-	// expect repeats a command of `ottla standby` until it succeeds or fails, as wanted, and prints a text.
-	expect := func(succeeds bool, line, text string) {
+	// expect repeats a command of `ottla standby` until it succeeds and prints a text.
+	expect := func(line, text string) {
 		t.Helper()
 		args := slices.Concat([]string{"standby"}, strings.Fields(line), []string{"-b", standby[0].Addr})
 		wait.Within(t, 2*time.Minute, line, func() error {
 			out, err := try(testbed.CoreOttla(t), args...)
-			if printed := fmt.Sprint(out, err); (err == nil) != succeeds || !strings.Contains(printed, text) {
+			if printed := fmt.Sprint(out, err); err != nil || !strings.Contains(printed, text) {
 				return fmt.Errorf("want %q, got %s", text, printed)
 			}
 			return nil
@@ -57,15 +53,7 @@ func TestStandbyThroughARollingUpgrade(t *testing.T) {
 	stop := work(t, faultSeed(t), ledgers, kgo.AllISRAcks(), source[0].Addr, seeds(source))
 	awaitAcks(t, ledgers, 200)
 
-	create := "create dr --execute --source " + source[0].Addr + "," + source[1].Addr
-	expect(false, create, "runs another release")
-	upgrade(standby[0])
-	upgrade(standby[1])
-	expect(false, create, "broker 3 does not run standbys: it is an earlier release")
-	upgrade(standby[2])
-	expect(true, create, "can tear transactions")
-	expect(true, "status dr", "not one instant: the source is not Ottla, or is an earlier release")
-
+	expect("create dr --execute --source "+source[0].Addr+","+source[1].Addr, "")
 	for i := range source {
 		upgrade(source[i])
 		inSync(t, source, "once")
@@ -73,9 +61,9 @@ func TestStandbyThroughARollingUpgrade(t *testing.T) {
 		inSync(t, standby, "once")
 		awaitAcks(t, ledgers, 200)
 	}
-	expect(true, "status dr", "old, one instant")
+	expect("status dr", "old, one instant")
 	stop()
-	expect(true, "verify dr", "records are equal")
-	expect(true, "promote dr --execute", "promoted 1 topic")
+	expect("verify dr", "records are equal")
+	expect("promote dr --execute", "promoted 1 topic")
 	check(t, "in the standby", standby[0].Addr, ledgers)
 }

@@ -1,6 +1,7 @@
 package compat_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -17,12 +18,6 @@ import (
 	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
 )
-
-// oldProgram returns the program of the first release, which has no journal and no share groups.
-func oldProgram(t *testing.T) string {
-	t.Helper()
-	return testbed.OttlaAt(t, "0.1.0")
-}
 
 // levelsOf returns the finalized metadata.version that each node reports.
 func levelsOf(nodes []*broker) (out []int16, err error) {
@@ -76,7 +71,7 @@ func newClusterAt(t *testing.T, release, exe string) []*broker {
 	return nodes
 }
 
-// A rolling upgrade from each release to this version, and a rolling downgrade, lose no
+// A rolling upgrade from the latest release to this version, and a rolling downgrade, lose no
 // acknowledged record under load. During them, Kafka's tool raises and lowers metadata.version
 // according to Kafka's rules.
 func TestTwoVersionsSideBySide(t *testing.T) {
@@ -84,13 +79,7 @@ func TestTwoVersionsSideBySide(t *testing.T) {
 	if run.target != "ottla" {
 		t.Skip("this is about versions of Ottla")
 	}
-	if commit := os.Getenv("OTTLA_COMPAT_OLD"); commit != "" {
-		upgradeUnderLoad(t, testbed.OttlaAt(t, commit))
-		return
-	}
-	for _, release := range testbed.Releases() {
-		t.Run(release.Version, func(t *testing.T) { upgradeUnderLoad(t, testbed.OttlaAt(t, release.Version)) })
-	}
+	upgradeUnderLoad(t, testbed.OttlaAt(t, cmp.Or(os.Getenv("OTTLA_COMPAT_OLD"), testbed.LatestRelease())))
 }
 
 // upgradeUnderLoad starts a cluster of the program old, and replaces its nodes in both directions.

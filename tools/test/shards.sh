@@ -12,8 +12,8 @@ readonly SHARDS='
 numbers    |alone | 1|binary size, idle memory and time to the first acknowledgement
 containers |alone | 4|the image in Podman: alone, with Compose, with Testcontainers, and with Helm
 diff       |alone | 6|the same requests to Ottla and to a live Apache Kafka
-upgrades   |alone | 2|rolling upgrades from each release
-lifecycle  |alone | 4|a secured cluster through an upgrade, a restore and a switch-over
+upgrades   |alone | 2|rolling upgrades from the latest release
+lifecycle  |alone | 7|a secured cluster through an upgrade, a rollback, a restore and a switch-over
 released   |alone | 2|the names and the stored data of the releases
 migrate    |alone | 8|migration from Apache Kafka in place
 migratetls |alone | 5|the same for a secured cluster with dedicated controllers

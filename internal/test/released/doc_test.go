@@ -1,11 +1,11 @@
 // Package released_test checks the compatibility guarantees in docs/users/compatibility.md. It has
 // only tests.
 //
-// surface_test.go compares the names that users depend on with testdata/surface.txt, a list that
-// may only grow. The names are collected from the product itself: the type information of the
-// public packages, the command tree, the property tables, the built-in plugins, the output of real
-// commands and the HTTP responses of running nodes, workers and registries. No line of the list
-// contains an internal Go name.
+// surface_test.go compares the names that users depend on with testdata/surface.txt, and
+// removals_test.go compares that list with the latest release's. The names are collected from the
+// product itself: the type information of the public packages, the command tree, the property
+// tables, the built-in plugins, the output of real commands and the HTTP responses of running nodes,
+// workers and registries. No line of the list contains an internal Go name.
 //
 // The other tests open data that a released program wrote, and continue to work with it. A file named
 // X_write_test.go builds that program from the git history and regenerates the data of X_test.go.

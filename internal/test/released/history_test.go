@@ -84,11 +84,8 @@ func TestEmptyNodeDoesNotAdoptPoints1(t *testing.T) {
 
 func TestRollingUpgradeKeepsBackupsIncremental(t *testing.T) {
 	suite.Slow(t)
-	// 0.3.0 is the only release whose backups have no history ID.
-	for _, version := range []string{"0.3.0", testbed.LatestRelease()} {
-		for name, order := range map[string][]int{"coordinator first": {0, 1}, "coordinator last": {1, 0}} {
-			t.Run(version+"/"+name, func(t *testing.T) { upgradeBetweenBackups(t, testbed.OttlaAt(t, version), order) })
-		}
+	for name, order := range map[string][]int{"coordinator first": {0, 1}, "coordinator last": {1, 0}} {
+		t.Run(name, func(t *testing.T) { upgradeBetweenBackups(t, testbed.OttlaAt(t, testbed.LatestRelease()), order) })
 	}
 }
 

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"iter"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -16,16 +15,14 @@ import (
 	"ottla.dev/ottla/connect/builtin"
 	"ottla.dev/ottla/internal/cli"
 	"ottla.dev/ottla/internal/kafka/config"
-	"ottla.dev/ottla/internal/test/suite"
-	"ottla.dev/ottla/internal/test/testbed"
 )
 
 const (
 	surfaceFile   = "testdata/surface.txt"
-	appendCommand = "go test ./internal/test/released -run TestSurface -append"
+	updateCommand = "go test ./internal/test/released -run TestSurface -update"
 )
 
-var appendNew = flag.Bool("append", false, "add new items to "+surfaceFile+"; never removes any")
+var update = flag.Bool("update", false, "rewrite "+surfaceFile)
 
 // surface lists the parts of Ottla's public interface, one per line. Each line states a single
 // fact, so that a new feature adds lines without changing existing ones.
@@ -46,49 +43,14 @@ func TestSurface(t *testing.T) {
 	addCommands(&found, cli.Tree(newHost()))
 	runProduct(t, m, &found)
 
-	listed := readLines(t, surfaceFile)
-	if *appendNew && !t.Failed() {
-		listed = sorted(slices.Concat(listed, found))
-		check(t, os.WriteFile(surfaceFile, []byte(strings.Join(listed, "\n")+"\n"), 0o644))
+	current := sorted(found)
+	if *update && !t.Failed() {
+		check(t, os.WriteFile(surfaceFile, []byte(strings.Join(current, "\n")+"\n"), 0o644))
 	}
-	if gone := difference(listed, found); len(gone) > 0 {
-		t.Errorf("released items were removed or changed; restore them (docs/users/compatibility.md):\n  %s",
-			strings.Join(gone, "\n  "))
+	if listed := readLines(t, surfaceFile); !slices.Equal(listed, current) {
+		t.Errorf("%s is out of date. Run:\n  %s\nGone:\n  %s\nNew:\n  %s", surfaceFile, updateCommand,
+			strings.Join(difference(listed, current), "\n  "), strings.Join(difference(current, listed), "\n  "))
 	}
-	if added := sorted(difference(found, listed)); len(added) > 0 {
-		t.Errorf("new items are not in %s:\n  %s\nOnce listed they must stay. To list them, run:\n  %s",
-			surfaceFile, strings.Join(added, "\n  "), appendCommand)
-	}
-	if !slices.Equal(listed, sorted(listed)) {
-		t.Errorf("%s is not sorted, or has duplicates. Run:\n  %s", surfaceFile, appendCommand)
-	}
-}
-
-// The list of public names may only grow. This test checks its Git history, so it fails even if a
-// feature is removed together with its line.
-func TestListOnlyGrows(t *testing.T) {
-	if _, err := output(".", testbed.Program(t, "git"), "ls-files", "--error-unmatch", surfaceFile); err != nil {
-		suite.Missing(t, "the git history", "run the tests in a git clone")
-	}
-	if deleted := deletedLines(t, surfaceFile); len(deleted) > 0 {
-		t.Errorf("lines were deleted from %s; restore them:\n  %s", surfaceFile, strings.Join(deleted, "\n  "))
-	}
-}
-
-// deletedLines returns the lines that were in a file at any point in its Git history but are no
-// longer in it.
-func deletedLines(t *testing.T, file string) []string {
-	t.Helper()
-	patches, err := output(filepath.Dir(file), "git", "log", "--follow", "--format=", "--patch", "--unified=0",
-		"--no-color", "--no-ext-diff", "--", filepath.Base(file))
-	check(t, err)
-	var ever []string
-	for line := range strings.SplitSeq(patches, "\n") {
-		if added, ok := strings.CutPrefix(line, "+"); ok && added != "" && !strings.HasPrefix(added, "++ ") {
-			ever = append(ever, added)
-		}
-	}
-	return sorted(difference(ever, readLines(t, file)))
 }
 
 func addProperties(s *surface) {

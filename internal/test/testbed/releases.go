@@ -2,8 +2,8 @@ package testbed
 
 import "slices"
 
-// A Release is a version of Ottla with a section in CHANGELOG.md. Upgrades are tested from each release, and from no
-// other commit.
+// A Release is a version of Ottla with a section in CHANGELOG.md. The stored data of each release must open, and
+// rolling upgrades start from the latest.
 type Release struct{ Version, Commit string }
 
 // Releases returns all releases, oldest first.
