@@ -9,6 +9,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/defaults"
 	"ottla.dev/ottla/internal/metadata/gap"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/mirror"
@@ -151,18 +152,18 @@ func (b *Broker) Apply(img *image.Image, d *image.Delta) {
 		b.reconfigure(topic, img)
 	}
 	for res := range d.Configs {
-		switch res.Type {
-		case image.TopicConfig:
-			if topic, ok := t.byName.Get(res.Name); ok {
-				b.reconfigure(topic, img)
-			}
-		case image.BrokerConfig:
+		switch {
+		case res.Type == image.BrokerConfig, defaults.AffectsAllTopics(res):
 			// Broker configs are the defaults of all topic configs.
 			b.reconfigured(img)
 			t.byName.Scan(func(_ string, topic *Topic) bool {
 				b.reconfigure(topic, img)
 				return true
 			})
+		case res.Type == image.TopicConfig:
+			if topic, ok := t.byName.Get(res.Name); ok {
+				b.reconfigure(topic, img)
+			}
 		}
 	}
 
@@ -199,6 +200,8 @@ func (b *Broker) newTopic(img *image.Image, name string, id model.UUID) *Topic {
 // settingsOf returns the settings that a topic has in an image.
 func (b *Broker) settingsOf(topic *Topic, img *image.Image) *Settings {
 	s := newSettings(b.effective(img, topic.Name), b.cfg.NodeID)
+	overrides := img.Config(image.ConfigResource{Type: image.TopicConfig, Name: topic.Name})
+	s.minInsyncUnstated = defaults.MinInsyncApplies(img, overrides, b.Settings().StatesMinInsync())
 	s.gaps = gap.OfTopic(img, topic.ID)
 	s.mirror = mirror.OfTopic(img, topic.ID)
 	s.readOnly = readOnlyError(topic.Name, s.mirror)
@@ -284,6 +287,7 @@ func (b *Broker) applyRole(p *Partition, part *image.Partition) {
 		Recovering: part.RecoveryState == recovering,
 		Moving:     len(part.Adding)+len(part.Removing) > 0,
 		joining:    joiningReplicas(part),
+		byDefault:  defaults.MinInsync(len(part.Replicas), len(part.Adding), len(part.Removing)),
 		awaited:    awaitedReplicas(part),
 	}
 	if r.Leader == b.cfg.NodeID { // stop the fetcher before the log fences its appends
@@ -306,7 +310,7 @@ func (b *Broker) applyRole(p *Partition, part *image.Partition) {
 		if ready && r.Leader == b.cfg.NodeID && !p.leadsIn(r) {
 			ready = b.mayLead(p, r, handover)
 		}
-		p.setRole(r, r.MinInsync(p.Topic.Settings().MinInsync), ready)
+		p.setRole(r, r.MinInsync(p.Topic.Settings()), ready)
 	}
 
 	// Start the background work that the role needs. A leader that was elected uncleanly reports that it has recovered.

@@ -139,7 +139,7 @@ func (r *replicas) add(p *Partition) (missing int) {
 	if missing = len(role.Replicas) - len(role.ISR); missing > 0 {
 		r.missing++
 	}
-	switch least := role.MinInsync(p.Topic.Settings().MinInsync); {
+	switch least := role.MinInsync(p.Topic.Settings()); {
 	case len(role.ISR) < least:
 		r.underMin++
 	case len(role.ISR) == least:

@@ -39,11 +39,13 @@ type Role struct {
 	// Moving is set while a reassignment is in progress.
 	Moving bool
 	// joining is the number of Replicas that do not count for MinInsync yet.
-	joining  int
-	Replicas []model.NodeID
-	ISR      []model.NodeID
-	Dirs     []model.UUID // log directory of each replica, in the order of Replicas
-	Dead     error        // if set, the replica is deleted or offline and all operations fail with this error
+	joining int
+	// byDefault is the partition's min.insync.replicas if none is stated.
+	byDefault int
+	Replicas  []model.NodeID
+	ISR       []model.NodeID
+	Dirs      []model.UUID // log directory of each replica, in the order of Replicas
+	Dead      error        // if set, the replica is deleted or offline and all operations fail with this error
 
 	awaited []model.NodeID // the incomplete replicas that a partition without a leader waits for (catchup.go)
 }
@@ -301,10 +303,13 @@ func (p *Partition) fence(log *storage.Log, r *Role) error {
 	return log.SetFollowerEpoch(r.Epoch)
 }
 
-// MinInsync returns how many replicas must be in sync, given the topic's min.insync.replicas. It is capped at the
+// MinInsync returns how many replicas must be in sync, given the topic's settings. It is capped at the
 // replication factor.
-func (r *Role) MinInsync(configured int32) int {
-	return min(int(configured), len(r.Replicas)-r.joining)
+func (r *Role) MinInsync(s *Settings) int {
+	if s.minInsyncUnstated {
+		return r.byDefault
+	}
+	return min(int(s.MinInsync), len(r.Replicas)-r.joining)
 }
 
 // joiningReplicas returns Role.joining. Say a topic with one replica inherits min.insync.replicas=2, and the balancer

@@ -127,6 +127,7 @@ func (b *Broker) describePlacement(_ context.Context, caller operation.Caller, _
 		Tracked: balance.Tracked(img),
 		Brokers: controller.PlanBrokers(img),
 		Pins:    map[string][]balance.Pin{},
+		Elastic: map[string]bool{},
 		Repairs: map[string]balance.Reason{},
 	}
 	for t := range img.Topics() {
@@ -134,6 +135,9 @@ func (b *Broker) describePlacement(_ context.Context, caller operation.Caller, _
 			continue
 		}
 		pins := balance.PinsOf(img, t)
+		if pins.Elastic() {
+			view.Elastic[t.Name] = true
+		}
 		var list []balance.Pin
 		for index, p := range t.Partitions() {
 			list = append(list, pins.Of(index))

@@ -99,6 +99,9 @@ type Settings struct {
 	// apply on this node.
 	leaderThrottled, followerThrottled throttled
 
+	// minInsyncUnstated is set if the default of each partition applies instead of MinInsync.
+	minInsyncUnstated bool
+
 	// gaps has the ranges of offsets that restores and failovers have skipped (gaps.go).
 	gaps gap.Topic
 

@@ -27,7 +27,8 @@ func lacksSharedWarehouse(n local.Node, props Properties) error {
 	}
 	// While a cluster starts for the first time, only the settings show that more brokers will register.
 	for _, key := range []config.IntKey{config.DefaultReplicationFactor, config.TransactionStateLogReplicationFactor} {
-		if replicas := n.Settings.Int(key); replicas > 1 {
+		applies := n.Settings.IsSet(string(key)) || !n.Settings.MayBeAlone()
+		if replicas := n.Settings.Int(key); applies && replicas > 1 {
 			return fmt.Errorf("%s=%d expects several brokers, which have no default warehouse, so %w",
 				key, replicas, catalog.ErrNoCatalog)
 		}

@@ -25,21 +25,21 @@ func TestAClusterGrownFromOnePodGetsItsMinInsyncReplicas(t *testing.T) {
 	const key = "min.insync.replicas"
 	rejected := kerr.NotEnoughReplicas.Code
 	for name, tc := range map[string]struct {
-		noOrigin     bool // as in a cluster of an earlier release
+		unstated     bool // the first properties have no value
 		operator     bool // has set the cluster-wide value to 1
 		restartFirst bool // the controller gets its new properties before the other brokers join
 		want         int16
 	}{
-		"rolling update":                  {want: rejected},
-		"restart":                         {restartFirst: true, want: rejected},
-		"operator's value":                {operator: true, restartFirst: true},
-		"unknown origin, one broker":      {noOrigin: true, restartFirst: true, want: rejected},
-		"unknown origin, several brokers": {noOrigin: true},
+		"rolling update":           {want: rejected},
+		"restart":                  {restartFirst: true, want: rejected},
+		"operator's value":         {operator: true, restartFirst: true},
+		"unstated, restart":        {unstated: true, restartFirst: true, want: rejected},
+		"unstated, rolling update": {unstated: true, want: rejected},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newClusterOf(t, 1, map[string]string{"ottla.rebalance.enable": "false"}, func(m *memcluster.Node) {
-					if !tc.noOrigin {
+					if !tc.unstated {
 						m.Props[key] = "1"
 					}
 				})

@@ -13,6 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/broker/api"
 	"ottla.dev/ottla/internal/broker/forward"
 	"ottla.dev/ottla/internal/coord"
 	"ottla.dev/ottla/internal/coord/group"
@@ -23,6 +24,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/quota"
 	"ottla.dev/ottla/internal/kafka/wire"
 	"ottla.dev/ottla/internal/metadata/controller"
+	"ottla.dev/ottla/internal/metadata/defaults"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/security/acl"
 	"ottla.dev/ottla/internal/sys/vfs"
@@ -46,9 +48,12 @@ func (n *Node) configs() controller.Configs {
 		CheckTiering: func(img *image.Image, old, next map[string]string) error {
 			return n.dynamic.settings(s, img).ValidateTiering(old, next)
 		},
-		Topic: func(img *image.Image, overrides map[string]string) []kmsg.CreateTopicsResponseTopicConfig {
+		Topic: func(img *image.Image, overrides map[string]string, replicas int) []kmsg.CreateTopicsResponseTopicConfig {
+			current := n.dynamic.settings(s, img)
+			entries := current.TopicEntries(overrides)
+			minimum := defaults.MinInsync(replicas, 0, 0)
 			var out []kmsg.CreateTopicsResponseTopicConfig
-			for _, e := range n.dynamic.settings(s, img).TopicEntries(overrides) {
+			for _, e := range api.WithTopicMinInsync(entries, current, img, overrides, minimum) {
 				c := kmsg.NewCreateTopicsResponseTopicConfig()
 				c.Name = e.Name
 				c.ReadOnly = e.ReadOnly

@@ -55,7 +55,11 @@ func (k coordinatorKind) part(img *image.Image, s *config.Config) condition.Part
 	topic, exists := img.Topic(k.topic)
 	if !exists {
 		p.State = condition.Idle
-		if obstacle := k.creationObstacle(img, int(s.Int(k.factor))); obstacle != "" {
+		factor := controller.ElasticFactor(img)
+		if s.IsSet(string(k.factor)) {
+			factor = int(s.Int(k.factor))
+		}
+		if obstacle := k.creationObstacle(img, factor); obstacle != "" {
 			p.State = k.withoutTopic
 			p.Cause = fmt.Sprintf("%s: %s cannot be created, so the %s coordinator is unavailable",
 				obstacle, k.topic, k.name)

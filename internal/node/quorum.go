@@ -36,6 +36,7 @@ func (n *Node) startQuorum(context.Context) error {
 		Bootstrap:          bootstrap,
 		NumPartitions:      s.Int(config.NumPartitions),
 		ReplicationFactor:  int16(s.Int(config.DefaultReplicationFactor)),
+		ElasticByDefault:   !s.IsSet(string(config.DefaultReplicationFactor)),
 		MinInsync:          s.Int(config.MinInsyncReplicas),
 		MinInsyncSet:       s.IsSet(string(config.MinInsyncReplicas)),
 		UncleanElection:    s.Bool(config.UncleanLeaderElectionEnable),

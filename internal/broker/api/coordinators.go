@@ -339,7 +339,7 @@ func EnsureTopic(
 	req := kmsg.NewPtrCreateTopicsRequest()
 	req.SetVersion(7)
 	req.TimeoutMillis = int32(autoCreateWait / time.Millisecond)
-	internalTopic(c, &t)
+	internalTopic(c, img, &t)
 	req.Topics = append(req.Topics, t)
 	resp, err := controller.Do(ctx, req)
 	if err != nil {

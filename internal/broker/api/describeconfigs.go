@@ -8,6 +8,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/defaults"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/security/acl"
 )
@@ -56,20 +57,21 @@ func (c call) entries(img *image.Image, rr kmsg.DescribeConfigsRequestResource) 
 		if err := model.CheckTopicName(rr.ResourceName); err != nil {
 			return nil, reject(kerr.InvalidTopicException, "%s", model.TopicNameReply(rr.ResourceName))
 		}
-		if _, ok := img.Topic(rr.ResourceName); !ok {
+		topic, ok := img.Topic(rr.ResourceName)
+		if !ok {
 			return nil, reject(kerr.UnknownTopicOrPartition, "This server does not host this topic-partition.")
 		}
-		return s.TopicEntries(set), nil
+		return WithTopicMinInsync(s.TopicEntries(set), s, img, set, defaults.TopicMinInsync(topic)), nil
 	case kmsg.ConfigResourceTypeBroker:
 		// An empty name selects the cluster-wide defaults. Otherwise a broker can describe only itself, because it does
 		// not know the files of other brokers.
 		if rr.ResourceName == "" {
-			return s.ClusterEntries(), nil
+			return withReplicaDefaults(s.ClusterEntries(), s, img), nil
 		}
 		if err := c.checkNodeID(rr.ResourceName); err != nil {
 			return nil, err
 		}
-		return s.BrokerEntries(), nil
+		return withReplicaDefaults(s.BrokerEntries(), s, img), nil
 	case kmsg.ConfigResourceTypeBrokerLogger:
 		if err := c.checkNodeID(rr.ResourceName); err != nil {
 			return nil, err

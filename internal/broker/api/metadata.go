@@ -4,7 +4,6 @@ import (
 	"context"
 	"math"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -315,7 +314,7 @@ func (c call) autoCreate(names []string, resp *kmsg.MetadataResponse) {
 		if own := s.cfg.Settings; own.IsSet(string(config.DefaultReplicationFactor)) {
 			t.ReplicationFactor = int16(own.Int(config.DefaultReplicationFactor))
 		}
-		internalTopic(s.cfg.Settings, &t)
+		internalTopic(s.cfg.Settings, c.image(), &t)
 		req.Topics = append(req.Topics, t)
 	}
 	response, err := s.cfg.Controller.Forward(ctx, req, c.requester())
@@ -336,66 +335,3 @@ func (c call) autoCreate(names []string, resp *kmsg.MetadataResponse) {
 	}
 	_ = s.cfg.Controller.WaitCaughtUp(ctx) // on timeout the client retries, as it always must with Kafka
 }
-
-// The layout of model.TierTopic, which lists the segments in tiered storage. Its own segments are small, because the
-// active segment is never compacted, and a coordinator reads all of it when it loads.
-const (
-	tierPartitions   = 8
-	tierSegmentBytes = 2 << 20
-)
-
-// internalTopic applies this node's settings for an internal topic to a creation request. It leaves any other topic
-// unchanged.
-func internalTopic(c *config.Config, t *kmsg.CreateTopicsRequestTopic) {
-	var configs [][2]string
-	switch t.Topic {
-	case model.OffsetsTopic:
-		t.NumPartitions = c.Int(config.OffsetsTopicNumPartitions)
-		t.ReplicationFactor = int16(c.Int(config.OffsetsTopicReplicationFactor))
-		configs = [][2]string{
-			{"cleanup.policy", "compact"},
-			{"compression.type", "producer"},
-			{"segment.bytes", itoa(c.Int(config.OffsetsTopicSegmentBytes))},
-		}
-	case model.TxnTopic:
-		t.NumPartitions = c.Int(config.TransactionStateLogNumPartitions)
-		t.ReplicationFactor = int16(c.Int(config.TransactionStateLogReplicationFactor))
-		configs = [][2]string{
-			{"cleanup.policy", "compact"},
-			{"compression.type", "uncompressed"},
-			{"min.insync.replicas", itoa(c.Int(config.TransactionStateLogMinISR))},
-			{"segment.bytes", itoa(c.Int(config.TransactionStateLogSegmentBytes))},
-			{"unclean.leader.election.enable", "false"},
-		}
-	case model.ShareStateTopic:
-		// The share coordinator prunes its own log, so the topic has neither compaction nor a retention time.
-		t.NumPartitions = c.Int(config.ShareCoordinatorStateTopicNumPartitions)
-		t.ReplicationFactor = int16(c.Int(config.ShareCoordinatorStateTopicReplicationFactor))
-		configs = [][2]string{
-			{"cleanup.policy", "delete"},
-			{"compression.type", "producer"},
-			{"min.insync.replicas", itoa(c.Int(config.ShareCoordinatorStateTopicMinISR))},
-			{"retention.ms", "-1"},
-			{"segment.bytes", itoa(c.Int(config.ShareCoordinatorStateTopicSegmentBytes))},
-		}
-	case model.TierTopic:
-		replicas := c.Int(config.OffsetsTopicReplicationFactor)
-		t.NumPartitions = tierPartitions
-		t.ReplicationFactor = int16(replicas)
-		configs = [][2]string{
-			{"cleanup.policy", "compact"},
-			{"compression.type", "producer"},
-			{"min.insync.replicas", itoa((replicas + 1) / 2)},
-			{"segment.bytes", itoa(tierSegmentBytes)},
-			{"unclean.leader.election.enable", "false"},
-		}
-	}
-	for _, kv := range configs {
-		entry := kmsg.NewCreateTopicsRequestTopicConfig()
-		entry.Name = kv[0]
-		entry.Value = &kv[1]
-		t.Configs = append(t.Configs, entry)
-	}
-}
-
-func itoa(n int32) string { return strconv.FormatInt(int64(n), 10) }

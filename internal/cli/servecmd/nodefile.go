@@ -3,6 +3,8 @@ package servecmd
 import (
 	"fmt"
 	"strings"
+
+	"ottla.dev/ottla/internal/metadata/defaults"
 )
 
 // This file generates the properties files that `tls init` and `dev cluster` write.
@@ -34,17 +36,20 @@ func memberFile(members []member, i int, protocol string) []string {
 	}, replicationProperties(len(members))...)
 }
 
-// replicationProperties returns the replication factors for a cluster of so many brokers.
+// replicationProperties returns the replication factors for a cluster of so many brokers. With three, a topic waits
+// for all of them. A smaller cluster states none, so that its topics gain replicas when it grows.
 func replicationProperties(brokers int) []string {
-	copies := min(brokers, 3)
+	if brokers < defaults.FullReplicas {
+		return nil
+	}
 	return []string{
-		fmt.Sprintf("default.replication.factor=%d", copies),
-		fmt.Sprintf("min.insync.replicas=%d", max(1, copies-1)),
-		fmt.Sprintf("offsets.topic.replication.factor=%d", copies),
-		fmt.Sprintf("transaction.state.log.replication.factor=%d", copies),
-		fmt.Sprintf("transaction.state.log.min.isr=%d", max(1, copies-1)),
-		fmt.Sprintf("share.coordinator.state.topic.replication.factor=%d", copies),
-		fmt.Sprintf("share.coordinator.state.topic.min.isr=%d", max(1, copies-1)),
+		"default.replication.factor=3",
+		"min.insync.replicas=2",
+		"offsets.topic.replication.factor=3",
+		"transaction.state.log.replication.factor=3",
+		"transaction.state.log.min.isr=2",
+		"share.coordinator.state.topic.replication.factor=3",
+		"share.coordinator.state.topic.min.isr=2",
 	}
 }
 

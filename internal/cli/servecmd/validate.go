@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"strings"
 	"time"
 
@@ -83,12 +82,11 @@ func logFindings(log *slog.Logger, s *config.Config) {
 
 // warnSingleNode warns of internal topics that need more brokers, if the node may be the whole cluster.
 func warnSingleNode(h command.Host, s *config.Config) {
-	if !s.IsController() || !slices.Contains(s.List(config.ProcessRoles), "broker") || len(s.Voters()) > 1 ||
-		len(s.BootstrapServers()) > 1 {
+	if !s.MayBeAlone() {
 		return
 	}
 	check := func(key config.IntKey, feature string) {
-		if n := s.Int(key); n > 1 {
+		if n := s.Int(key); n > 1 && s.IsSet(string(key)) {
 			command.Warning(h.Err,
 				"%s is %d, so %s do not work until the cluster has %d brokers; for a single node, set it to 1",
 				key, n, feature, n)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/balance"
@@ -77,6 +78,7 @@ type Partition struct {
 	Adding, Removing []int32
 	assigned         []int32 // all replicas in assignment order, including those being added
 	MinISR           int
+	MinISRSource     kmsg.ConfigSource `json:"-" show:"-"`
 }
 
 // Voter describes a voting member of the controller quorum.

@@ -20,6 +20,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/balance"
+	"ottla.dev/ottla/internal/metadata/defaults"
 	"ottla.dev/ottla/internal/sys/ptr"
 )
 
@@ -128,7 +129,7 @@ func readBrokers(ctx context.Context, cl kmsg.Requestor) (brokers []Broker, hide
 
 func (s *Cluster) addPartitions(
 	meta kadm.Metadata,
-	minISR map[string]int,
+	minISR map[string]topicMinimum,
 	moves map[model.TopicPartition]kmsg.ListPartitionReassignmentsResponseTopicPartition,
 ) error {
 	for _, t := range meta.Topics.Sorted() {
@@ -138,7 +139,7 @@ func (s *Cluster) addPartitions(
 		for _, p := range t.Partitions.Sorted() {
 			st := Partition{
 				TopicPartition: model.TopicPartition{Topic: t.Topic, Partition: p.Partition},
-				Replicas:       p.Replicas, ISR: p.ISR, Leader: p.Leader, MinISR: minISR[t.Topic],
+				Replicas:       p.Replicas, ISR: p.ISR, Leader: p.Leader,
 			}
 			if m, ok := moves[st.TopicPartition]; ok {
 				st.assigned = m.Replicas
@@ -148,6 +149,8 @@ func (s *Cluster) addPartitions(
 					return slices.Contains(m.AddingReplicas, id)
 				})
 			}
+			st.MinISR = minISR[t.Topic].of(&st)
+			st.MinISRSource = minISR[t.Topic].source
 			s.Partitions = append(s.Partitions, st)
 		}
 	}
@@ -172,21 +175,37 @@ func (s *Cluster) addPartitions(
 	return nil
 }
 
+// A topicMinimum is the min.insync.replicas that DescribeConfigs reports for a topic.
+type topicMinimum struct {
+	value  int
+	source kmsg.ConfigSource
+}
+
+// of returns the minimum of a partition. A default above 1 is that of the topic's partition with the most replicas.
+func (m topicMinimum) of(p *Partition) int {
+	if m.source != kmsg.ConfigSourceDefaultConfig {
+		return m.value
+	}
+	return min(m.value, defaults.MinInsync(len(p.Replicas)+len(p.Adding), len(p.Adding), len(p.Removing)))
+}
+
 // minISRs returns the min.insync.replicas of each topic. With an error, it returns the values that it could read.
-func minISRs(ctx context.Context, cl kmsg.Requestor, topics []string) (map[string]int, error) {
+func minISRs(ctx context.Context, cl kmsg.Requestor, topics []string) (map[string]topicMinimum, error) {
 	const key = "min.insync.replicas"
 	described, err := Configs(ctx, cl, ConfigQuery{Keys: []string{key}},
 		Resources(kmsg.ConfigResourceTypeTopic, topics)...)
 	if err != nil {
 		return nil, fmt.Errorf("reading %s: %w", key, err)
 	}
-	out := make(map[string]int)
+	out := make(map[string]topicMinimum)
 	for _, r := range described {
 		if r.Err != nil && !errors.Is(r.Err, kerr.UnknownTopicOrPartition) { // it may have been deleted since it was listed
 			err = cmp.Or(err, fmt.Errorf("reading %s of topic %s: %w", key, r.Name, r.Err))
 		}
-		if n, invalid := strconv.Atoi(r.Values()[key]); invalid == nil {
-			out[r.Name] = n
+		for _, c := range r.Entries {
+			if n, invalid := strconv.Atoi(ptr.Deref(c.Value)); invalid == nil && c.Name == key {
+				out[r.Name] = topicMinimum{n, c.Source}
+			}
 		}
 	}
 	return out, err

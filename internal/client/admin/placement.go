@@ -47,12 +47,25 @@ func (s *Cluster) ImpossibleFactors() (found []Problem) {
 	} {
 		exists := slices.ContainsFunc(s.Partitions, func(p Partition) bool { return p.Topic == c.topic })
 		reported := c.topic != "" && s.reportsCoordinators()
-		if n := s.Factors[c.property]; n > usable && !exists && !reported {
+		if n := s.Factors[c.property]; n > usable && !exists && !reported && !s.followsBrokers(c.property) {
 			what := fmt.Sprintf("%s=%d exceeds the %s: %s", c.property, n, brokers, c.effect)
 			found = append(found, Problem{c.level, what, fix})
 		}
 	}
 	return found
+}
+
+// followsBrokers reports whether a replication factor in the brokers' properties adapts to the number of brokers.
+func (s *Cluster) followsBrokers(property string) bool {
+	return s.Balancer.Elastic != nil && !slices.ContainsFunc(s.Brokers, func(b Broker) bool {
+		return b.Configs[property].Source == kmsg.ConfigSourceStaticBrokerConfig
+	})
+}
+
+// Resizable reports whether the balancer adapts the number of a partition's replicas to the number of brokers.
+func (s *Cluster) Resizable(tp model.TopicPartition) bool {
+	placed := balance.Placement{Elastic: s.Balancer.Elastic[tp.Topic], Pin: s.Pin(tp)}
+	return placed.Resizable()
 }
 
 // readBalancer reads the pins, and what else the balancer knows. Apache Kafka and earlier releases have
@@ -105,14 +118,22 @@ func (s *Cluster) placeableBrokers() int {
 // moveWarnings returns what an operator should know before the planned moves of a task start.
 func (s *Cluster) moveWarnings(brokers []balance.Broker, moves []balance.Move, task Task) (warnings []string) {
 	racks := balance.NewRacks(brokers)
-	var narrowed, pinned []balance.Move
+	var shrunk, narrowed, pinned []balance.Move
 	for _, m := range moves {
-		if racks.Narrows(m) {
+		if len(m.To) < len(m.From) {
+			shrunk = append(shrunk, m)
+		} else if racks.Narrows(m) {
 			narrowed = append(narrowed, m)
 		}
 		if task == Fill && s.Pin(m.TopicPartition) == balance.Pinned {
 			pinned = append(pinned, m)
 		}
+	}
+	if len(shrunk) > 0 {
+		first := shrunk[0]
+		warnings = append(warnings, fmt.Sprintf("the plan leaves %s with fewer replicas (first: %s, with %d "+
+			"instead of %d) until a broker joins; to avoid that, add a broker first",
+			human.Count(len(shrunk), "partition", "partitions"), first.TopicPartition, len(first.To), len(first.From)))
 	}
 	if len(narrowed) > 0 {
 		first := narrowed[0]

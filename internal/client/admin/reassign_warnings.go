@@ -4,9 +4,20 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"ottla.dev/ottla/internal/metadata/balance"
+	"ottla.dev/ottla/internal/metadata/defaults"
 	"ottla.dev/ottla/internal/text/human"
 )
+
+// minISR returns the min.insync.replicas of the partition after the move. The default falls with the replicas.
+func (m Move) minISR() int {
+	if m.partition.MinISRSource == kmsg.ConfigSourceDefaultConfig {
+		return min(m.partition.MinISR, defaults.MinInsync(len(m.To), 0, 0))
+	}
+	return m.partition.MinISR
+}
 
 // reassignmentWarnings names the moves that the controller accepts, but that are often a slip of the operator.
 func (s *Cluster) reassignmentWarnings(plan *Reassignment) (warnings []string) {
@@ -25,10 +36,10 @@ func (s *Cluster) reassignmentWarnings(plan *Reassignment) (warnings []string) {
 	warn("the plan leaves %s in fewer racks than possible (first: %s), so the loss of one zone takes several replicas",
 		func(m Move) bool { return racks.Narrow(NodeIDs(m.To)) })
 	warn("the plan leaves %s with fewer replicas than min.insync.replicas (first: %s)",
-		func(m Move) bool { return len(m.To) < m.partition.MinISR })
+		func(m Move) bool { return len(m.To) < m.minISR() })
 	warn("the plan leaves %s with no more replicas than min.insync.replicas (first: %s), "+
 		"so stopping one broker blocks writes with acks=all",
-		func(m Move) bool { return len(m.To) > 1 && len(m.To) == m.partition.MinISR })
+		func(m Move) bool { return len(m.To) > 1 && len(m.To) == m.minISR() })
 	for _, b := range s.Brokers {
 		if b.Task != balance.TaskDrain {
 			continue

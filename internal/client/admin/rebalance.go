@@ -216,6 +216,9 @@ func (s *Cluster) OrphanFix(p *Partition) string {
 	if p.Leader < 0 {
 		return FixOffline
 	}
+	if s.Resizable(p.TopicPartition) {
+		gone -= balance.Surplus(s.PlannerBrokers(), len(target))
+	}
 	for _, b := range s.Brokers {
 		if b.State == "live" && b.Task != balance.TaskDrain && !slices.Contains(target, b.ID) {
 			gone--
@@ -313,6 +316,7 @@ func (s *Cluster) plannerInput() (candidates []balance.Broker, parts []balance.P
 			TopicPartition: p.TopicPartition,
 			Replicas:       NodeIDs(p.Target()),
 			Pin:            s.Pin(p.TopicPartition),
+			Elastic:        s.Balancer.Elastic[p.Topic],
 			Fixed: p.Reassigning() || p.Leader < 0 || slices.ContainsFunc(p.Replicas, func(id int32) bool {
 				return !slices.Contains(p.ISR, id) && s.Broker(id) != nil
 			}),

@@ -23,7 +23,7 @@ import (
 // skew, disks, corruption, stalled groups and hanging transactions. Groups are sampled twice,
 // interval apart. A check that cannot run is among the problems, as skipped. The error is that of ctx.
 func Diagnose(ctx context.Context, c *admin.Client, s *admin.Cluster, interval time.Duration) ([]admin.Problem, error) {
-	found := slices.Concat(Problems(s), placement(s))
+	found := slices.Concat(Problems(s), singleReplicas(s), singleAcknowledgements(s))
 	if uneven := unevenLeaders(s); len(uneven) > 0 && !trafficDecides(ctx, c) {
 		found = append(found, uneven...)
 	}
@@ -57,30 +57,6 @@ func Diagnose(ctx context.Context, c *admin.Client, s *admin.Cluster, interval t
 func trafficDecides(ctx context.Context, c *admin.Client) bool {
 	view, err := c.ReadLoad(ctx, false)
 	return err == nil && balance.HasTraffic(view.Brokers)
-}
-
-// placement reports topics with replication factor 1.
-func placement(s *admin.Cluster) (found []admin.Problem) {
-	if len(s.Brokers) < 2 {
-		return nil
-	}
-	var single []string
-	for _, p := range s.Partitions {
-		if len(p.Target()) == 1 && !slices.Contains(single, p.Topic) {
-			single = append(single, p.Topic)
-		}
-	}
-	if len(single) > 0 {
-		found = append(found, admin.Problem{
-			Level: admin.Warn,
-			What: fmt.Sprintf(
-				"%s with replication factor 1 (first: %s): a broker outage makes partitions unavailable, "+
-					"and a disk failure loses their records", human.Count(len(single), "topic", "topics"), single[0]),
-			Fix: fmt.Sprintf("add replicas with `ottla cluster reassign %s --replication-factor %d --execute`",
-				single[0], min(3, len(s.Brokers))),
-		})
-	}
-	return found
 }
 
 // unevenLeaders reports brokers that lead very different numbers of partitions.

@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/explain"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -48,21 +50,28 @@ func TestDoctorChecks(t *testing.T) {
 	}{
 		{
 			"replicas",
-			placement((&admin.Cluster{Brokers: brokers(1, 1, 1), Partitions: []admin.Partition{part("a", 1, 2)}})),
+			singleReplicas((&admin.Cluster{Brokers: brokers(1, 1, 1), Partitions: []admin.Partition{part("a", 1, 2)}})),
 			"",
 		},
 		{
 			"one replica",
-			placement((&admin.Cluster{
+			singleReplicas((&admin.Cluster{
 				Brokers:    brokers(1, 1, 1),
 				Partitions: []admin.Partition{part("a", 1, 2), part("b", 1), part("b", 2)},
 			})),
-			"1 topic with replication factor 1 (first: b)",
+			"1 topic with replication factor 1 (b)",
 		},
 		{
 			"one broker",
-			placement((&admin.Cluster{Brokers: brokers(1), Partitions: []admin.Partition{part("b", 1)}})),
+			singleReplicas((&admin.Cluster{Brokers: brokers(1), Partitions: []admin.Partition{part("b", 1)}})),
 			"",
+		},
+		{
+			"own minimum of one",
+			singleAcknowledgements(&admin.Cluster{Partitions: []admin.Partition{
+				ownMinimum(part("a", 1, 2), 1), ownMinimum(part("b", 1, 2, 3), 1), ownMinimum(part("c", 1, 2, 3), 2),
+			}}),
+			"1 topic with three or more replicas and min.insync.replicas=1 (b)",
 		},
 		{
 			"uneven leaders",
@@ -136,4 +145,10 @@ func TestAQuorumThatCannotLoseAVoterIsBad(t *testing.T) {
 			t.Errorf("%d of %d voters down: %v", c.down, c.voters, found)
 		}
 	}
+}
+
+func ownMinimum(p admin.Partition, minimum int) admin.Partition {
+	p.MinISR = minimum
+	p.MinISRSource = kmsg.ConfigSourceDynamicTopicConfig
+	return p
 }

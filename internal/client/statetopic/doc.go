@@ -9,8 +9,8 @@
 // # Replicas
 //
 // A new topic gets the replicas that its [Spec] names. Otherwise it gets three, or one on each broker of a smaller
-// cluster. A cluster that is starting looks like a smaller one, so the brokers' own settings are the minimum, and
-// creation waits until enough brokers are up; see replicas.go.
+// cluster, which Ottla's controller raises as brokers join. A cluster that is starting looks like a smaller one, so the
+// brokers' stated settings are the minimum, and creation waits until enough brokers are up; see replicas.go.
 //
 // # Fencing
 //

@@ -10,7 +10,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -19,11 +18,12 @@ import (
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/balance"
+	"ottla.dev/ottla/internal/metadata/defaults"
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // UsualReplicas is the replication factor of a topic on a cluster with enough brokers, unless another is configured.
-const UsualReplicas = 3
+const UsualReplicas = defaults.FullReplicas
 
 const (
 	brokersDefault = -1
@@ -41,6 +41,8 @@ const (
 type factor struct {
 	count   int16
 	setting string
+	// elastic is set if only the number of brokers limits count. Ottla's controller then adds replicas as brokers join.
+	elastic bool
 }
 
 // chooseReplicas returns the factor of a new topic. It has the setting also after kerr.InvalidReplicationFactor.
@@ -64,12 +66,13 @@ func chooseReplicas(ctx context.Context, cl *kgo.Client, spec Spec) (factor, err
 		return own, err
 	}
 	if available == spec.Replicas {
+		own.elastic = wanted == UsualReplicas
 		return own, nil
 	}
 
 	// A trial shows the default without the right to describe the cluster, and fails until the brokers for it are up.
 	chosen := factor{setting: defaultSetting}
-	chosen.count, err = requestTopic(ctx, kadm.NewClient(cl).ValidateCreateTopics, spec, brokersDefault)
+	chosen.count, err = requestTopic(ctx, cl, spec, factor{count: brokersDefault}, trial)
 	if errors.Is(err, kerr.PolicyViolation) { // a policy may reject the default, and still allow the chosen number
 		err = nil
 	}
@@ -94,6 +97,7 @@ func chooseReplicas(ctx context.Context, cl *kgo.Client, spec Spec) (factor, err
 	if spec.Replicas > 0 {
 		chosen.count = min(chosen.count, spec.Replicas)
 	}
+	chosen.elastic = wanted == UsualReplicas && chosen.count == available
 	return chosen, err
 }
 
@@ -103,7 +107,7 @@ func chooseReplicas(ctx context.Context, cl *kgo.Client, spec Spec) (factor, err
 // topic would keep too few replicas for good. It includes a broker that is draining, so the creation would fail.
 func placeableReplicas(ctx context.Context, cl *kgo.Client, spec Spec, wanted int16) (int16, error) {
 	for n := wanted; n > 1; n-- {
-		_, err := requestTopic(ctx, kadm.NewClient(cl).ValidateCreateTopics, spec, n)
+		_, err := requestTopic(ctx, cl, spec, factor{count: n}, trial)
 		if !errors.Is(err, kerr.InvalidReplicationFactor) {
 			return n, err
 		}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -17,11 +18,15 @@ import (
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/errclass"
+	"ottla.dev/ottla/internal/metadata/balance"
+	"ottla.dev/ottla/internal/sys/ptr"
 )
 
 const (
 	// creationTimeout limits the wait for brokers and for a controller.
 	creationTimeout = time.Minute
+	// requestTimeoutMillis limits one request within that time.
+	requestTimeoutMillis = 15_000
 	// segmentBytes bounds the uncompacted part of a topic, which an instance reads when it starts.
 	segmentBytes = "16777216"
 )
@@ -168,7 +173,7 @@ func Create(ctx context.Context, cl *kgo.Client, spec Spec) (created bool, _ err
 	err := repeat(ctx, again, func() error {
 		replicas, err := chooseReplicas(ctx, cl, spec)
 		if err == nil {
-			_, err = requestTopic(ctx, kadm.NewClient(cl).CreateTopics, spec, replicas.count)
+			_, err = requestTopic(ctx, cl, spec, replicas, !trial)
 		}
 		if !errors.Is(err, kerr.InvalidReplicationFactor) {
 			return explainCreation(spec.Name, err)
@@ -193,25 +198,39 @@ func Create(ctx context.Context, cl *kgo.Client, spec Spec) (created bool, _ err
 	return err == nil, err
 }
 
-// A creation is kadm.Client.CreateTopics or ValidateCreateTopics. Unlike admin.CreateTopic, they keep the broker's
-// message apart from the error code, and a service's error shows both.
-type creation func(context.Context, int32, int16, map[string]*string, ...string) (kadm.CreateTopicResponses, error)
+// trial makes requestTopic only validate the creation.
+const trial = true
 
 // requestTopic returns the replication factor of the topic, or -1 if the controller does not reveal it.
-func requestTopic(ctx context.Context, send creation, spec Spec, replicas int16) (int16, error) {
-	configs := map[string]*string{}
-	for name, value := range spec.Configs {
-		configs[name] = &value
+func requestTopic(ctx context.Context, cl *kgo.Client, spec Spec, replicas factor, validateOnly bool) (int16, error) {
+	topic := kmsg.NewCreateTopicsRequestTopic()
+	topic.Topic = spec.Name
+	topic.NumPartitions = cmp.Or(spec.Partitions, 1)
+	topic.ReplicationFactor = replicas.count
+	if replicas.elastic {
+		balance.RequestElastic(&topic.UnknownTags)
 	}
-	responses, err := send(ctx, cmp.Or(spec.Partitions, 1), replicas, configs, spec.Name)
+	for _, name := range slices.Sorted(maps.Keys(spec.Configs)) {
+		entry := kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: new(spec.Configs[name])}
+		topic.Configs = append(topic.Configs, entry)
+	}
+	req := kmsg.NewPtrCreateTopicsRequest()
+	req.TimeoutMillis = requestTimeoutMillis
+	req.ValidateOnly = validateOnly
+	req.Topics = append(req.Topics, topic)
+	resp, err := req.RequestWith(ctx, cl)
 	if err != nil {
 		return 0, err
 	}
-	resp, err := responses.On(spec.Name, nil)
-	if resp.Err != nil && resp.ErrMessage != "" {
-		return 0, fmt.Errorf("%w %s", resp.Err, resp.ErrMessage)
+	if len(resp.Topics) != 1 {
+		return 0, admin.ErrNoResult
 	}
-	return resp.ReplicationFactor, cmp.Or(err, resp.Err)
+	result := resp.Topics[0]
+	err = kerr.ErrorForCode(result.ErrorCode)
+	if message := ptr.Deref(result.ErrorMessage); err != nil && message != "" {
+		return 0, fmt.Errorf("%w %s", err, message)
+	}
+	return result.ReplicationFactor, err
 }
 
 func explainCreation(topic string, err error) error {

@@ -61,6 +61,7 @@ func runningMoves(moves []admin.RunningMove) ui.Node {
 	}
 	reasons := map[balance.Reason]string{
 		balance.ForRacks: "Too few racks", balance.ForSpace: "Filling disk", balance.ForLoad: "Uneven load",
+		balance.ForReplicas: "Too few replicas",
 	}
 	var rows [][]ui.Node
 	for _, m := range moves {

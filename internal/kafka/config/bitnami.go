@@ -109,12 +109,8 @@ func (r *envReader) bitnamiMounted() bool {
 // bitnami applies the variables as Bitnami's image does.
 func (r *envReader) bitnami() {
 	r.bitnamiProperties(false)
-	// The image starts from Kafka's sample file, which is written for one broker.
-	for _, key := range []string{
-		"offsets.topic.replication.factor", "transaction.state.log.replication.factor", "transaction.state.log.min.isr",
-		"share.coordinator.state.topic.replication.factor", "share.coordinator.state.topic.min.isr",
-	} {
-		r.fallback(key, "1")
+	for key, value := range smallMinISRs(r.Properties) {
+		r.fallback(key, value)
 	}
 	r.JAASFile = r.bitnamiFile("kafka_jaas.conf")
 	protocols := make(map[string]string)

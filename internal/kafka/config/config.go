@@ -314,6 +314,14 @@ func (c *Config) given(name string) bool {
 	return false
 }
 
+// StatesMinInsync reports whether the node has a value of min.insync.replicas, in its properties or as a dynamic config.
+func (c *Config) StatesMinInsync() bool { return c.given(string(MinInsyncReplicas)) }
+
+// MayBeAlone reports whether the node may be the whole cluster: it has both roles, and knows of no other controller.
+func (c *Config) MayBeAlone() bool {
+	return c.isBroker && c.isController && len(c.voters) <= 1 && len(c.BootstrapServers()) <= 1
+}
+
 // Static returns a copy of the static properties as they were set.
 func (c *Config) Static() map[string]string { return maps.Clone(c.static) }
 

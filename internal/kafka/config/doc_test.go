@@ -159,7 +159,7 @@ func documentation() []byte {
 			fmt.Fprintf(&b, "%s=%s\n", p.Name, v)
 		}
 	}
-	b.WriteString("```\n\nEach `min.isr` is 2 instead if you set its topic's replication factor to 3 or more.\n")
+	b.WriteString("```\n\nIf you set an internal topic's replication factor to 1 or 2, its `min.isr` is 1.\n")
 	b.WriteString("\n## Brokers and controllers\n")
 	section := ""
 	for p := range Properties() {

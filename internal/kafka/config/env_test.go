@@ -100,7 +100,7 @@ func TestEnvironmentOfEachImage(t *testing.T) {
 				"listener.name.sasl_ssl.x":         "1",
 				"num.partitions":                   "3",
 				"min.insync.replicas":              unset,
-				"offsets.topic.replication.factor": "1",
+				"offsets.topic.replication.factor": unset,
 			},
 			"ignoring KAFKA_MIN_INSYNC_REPLICAS",
 		},

@@ -3,13 +3,13 @@ package config
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"strconv"
 	"strings"
 )
 
 // Default returns the built-in profile that `ottla serve` uses without a properties file: one node
-// with both roles, listening on loopback only, with its data in ./ottla-data. It overrides the
-// Kafka defaults that assume three brokers.
+// with both roles, listening on loopback only, with its data in ./ottla-data.
 func Default() map[string]string {
 	return map[string]string{
 		"process.roles":             "broker,controller",
@@ -19,17 +19,25 @@ func Default() map[string]string {
 		"log.dirs":                  "./ottla-data",
 		"ottla.http.listener":       "127.0.0.1:8080",
 
-		"offsets.topic.replication.factor":                 "1",
-		"transaction.state.log.replication.factor":         "1",
-		"transaction.state.log.min.isr":                    "1",
-		"share.coordinator.state.topic.replication.factor": "1",
-		"share.coordinator.state.topic.min.isr":            "1",
-		"group.initial.rebalance.delay.ms":                 "0",
+		"group.initial.rebalance.delay.ms": "0",
 	}
 }
 
 // faultTolerantReplicas is the smallest replication factor that has two in-sync replicas after a failure.
 const faultTolerantReplicas = 3
+
+// smallMinISRs returns a minimum of 1 for the coordinators' topics whose stated replication factor is below three. With
+// Kafka's default, a topic with two replicas could not be written while a broker restarts.
+func smallMinISRs(props map[string]string) map[string]string {
+	found := map[string]string{}
+	for _, topic := range []string{"transaction.state.log", "share.coordinator.state.topic"} {
+		replicas, err := strconv.Atoi(props[topic+".replication.factor"])
+		if err == nil && replicas < faultTolerantReplicas {
+			found[topic+".min.isr"] = "1"
+		}
+	}
+	return found
+}
 
 // AddDefaults adds the properties of Default that are not set, and returns their keys. If public
 // is set, a node whose listeners are not set accepts clients on all interfaces.
@@ -39,13 +47,7 @@ func AddDefaults(props map[string]string, public bool) (added map[string]bool) {
 	if props["broker.id"] != "" {
 		delete(defaults, "node.id")
 	}
-	// A replicated topic gets Kafka's default, so that one disk never has the only copy of a commit.
-	for _, topic := range []string{"transaction.state.log", "share.coordinator.state.topic"} {
-		replicas, err := strconv.Atoi(props[topic+".replication.factor"])
-		if err == nil && replicas >= faultTolerantReplicas {
-			delete(defaults, topic+".min.isr")
-		}
-	}
+	maps.Copy(defaults, smallMinISRs(props))
 	if public && props["listeners"] == "" {
 		defaults["listeners"] = "PLAINTEXT://0.0.0.0:9092,CONTROLLER://127.0.0.1:9093"
 		defaults["advertised.listeners"] = "PLAINTEXT://localhost:9092"

@@ -10,7 +10,7 @@ func TestAReplicatedStateTopicDoesNotInheritTheMinISROfOneNode(t *testing.T) {
 			props map[string]string
 			want  int32
 		}{
-			"one node":       {map[string]string{}, 1},
+			"one replica":    {map[string]string{factor: "1"}, 1},
 			"two replicas":   {map[string]string{factor: "2"}, 1},
 			"three replicas": {map[string]string{factor: "3"}, 2},
 			"explicit":       {map[string]string{factor: "3", minISR: "1"}, 1},

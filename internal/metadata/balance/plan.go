@@ -32,7 +32,8 @@ const (
 // that partitions lack, the sum of squares of the brokers' replica counts, and the sum of squares of
 // their preferred leader counts. So planning terminates, and a balanced cluster stays unchanged.
 //
-//	drain   from a draining or unregistered broker to the broker with the fewest replicas
+//	drain   from a draining or unregistered broker to the broker with the fewest replicas; an
+//	        elastic partition drops the replica if too few brokers remain
 //	widen   from a rack with several replicas of a partition to a rack with none
 //	fill    directly from a broker with at least two more replicas; no replica moves twice
 //	lead    reorder a partition's replicas; no data moves
@@ -85,6 +86,8 @@ type Placement struct {
 	Fixed bool
 	Pin   Pin
 	Load  Load // set only for the functions that plan by load
+	// Elastic is set if nobody has stated the topic's replication factor (grow.go).
+	Elastic bool
 }
 
 // Move is a new replica list, or a new replica order, for a partition.
@@ -165,6 +168,9 @@ func (p *plan) absent(brokers []Broker) (out []Broker) {
 				takers++
 			}
 		}
+		if part.Resizable() {
+			gone -= Surplus(brokers, len(part.Replicas))
+		}
 		p.parts[i].Fixed = part.Fixed || takers < gone
 	}
 	slices.SortStableFunc(out, byID)
@@ -193,6 +199,9 @@ func (p *plan) drain() bool {
 				p.move(i, from.ID, to)
 				return true
 			}
+			if p.shrink(i) {
+				return true
+			}
 			// Remember the failure, so that later steps do not search for a target again.
 			if p.stuck[i] == nil {
 				p.stuck[i] = make(map[model.NodeID]bool)
@@ -201,6 +210,29 @@ func (p *plan) drain() bool {
 		}
 	}
 	return false
+}
+
+// shrink drops the replicas of an elastic partition for which no broker remains, and reports whether there were any.
+// Those on unregistered brokers go first, because a new assignment must not include them.
+func (p *plan) shrink(i int) bool {
+	if !p.parts[i].Resizable() {
+		return false
+	}
+	surplus := Surplus(p.brokers, len(p.replicas[i]))
+	dropped := 0
+	for _, b := range p.brokers {
+		if dropped == surplus || !b.Drain || !slices.Contains(p.replicas[i], b.ID) {
+			continue
+		}
+		p.leads[p.replicas[i][0]]--
+		p.replicas[i] = without(p.replicas[i], b.ID)
+		p.leads[p.replicas[i][0]]++
+		p.on[b.ID] = slices.DeleteFunc(p.on[b.ID], func(j int) bool { return j == i })
+		p.topics[topicOn{p.parts[i].Topic, b.ID}]--
+		p.touch(i)
+		dropped++
+	}
+	return dropped > 0
 }
 
 // target chooses the destination for a replica on a draining broker. It prefers the widest rack

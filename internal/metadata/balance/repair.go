@@ -21,6 +21,8 @@ const (
 	ForRacks Reason = "racks" // the partition is in fewer racks than it could be
 	ForSpace Reason = "disk"  // the replica's disk is filling
 	ForLoad  Reason = "load"  // the brokers' traffic or bytes are uneven
+
+	ForReplicas Reason = "replicas" // an elastic partition has fewer replicas than it could have
 )
 
 // A Repair moves one replica to a log directory. If that is on the same broker, From equals To.

@@ -89,6 +89,9 @@ type View struct {
 	Brokers []Broker `json:"brokers"`
 	// Pins has the pin of each partition, for the topics that have any.
 	Pins map[string][]Pin `json:"pins,omitempty"`
+	// Elastic has the topics whose number of replicas follows the number of brokers. It is nil for a release without
+	// such topics, whose default replication factors are Kafka's.
+	Elastic map[string]bool `json:"elastic"`
 	// Repairs has the reasons of the running repairs, by the partition's name.
 	Repairs map[string]Reason `json:"repairs,omitempty"`
 }

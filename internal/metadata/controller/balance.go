@@ -26,7 +26,7 @@ import (
 //
 // While any task exists, replicas on unregistered brokers are moved too, so a new broker replaces a permanently lost
 // broker. When the tasks leave nothing to do, the balancer moves replicas off full disks and into missing racks
-// (balance_repair.go).
+// (balance_repair.go). Before all of that, it adds the replicas that elastic topics lack (balance_grow.go).
 //
 // balance.Plan chooses the moves. The balancer starts a few at a time as ordinary reassignments, so the new
 // replica is in sync before the old one is removed. It starts none while a user's reassignment is
@@ -96,16 +96,14 @@ func (b *balancer) replay(d *image.Delta) {
 		}
 	}
 	for res := range d.Configs {
-		if _, hasPins := balance.PinnedTopic(res); hasPins { // the operator may have followed the advice of health
+		if balance.HoldsPins(d.To, res) { // the operator may have followed the advice of health
 			b.load.watch.Reconsider()
 			b.at = time.Unix(0, 0)
 		}
 	}
 	if len(d.Brokers) > 0 { // a target broker may have become available
 		b.repairs.brokersChanged = true
-		if b.tasks || len(b.moving) > 0 {
-			b.at = time.Unix(0, 0)
-		}
+		b.at = time.Unix(0, 0)
 	}
 
 	// A move that has completed, was cancelled or has lost its topic makes room for the next move.
@@ -204,13 +202,15 @@ func (c *Controller) balance(env Env) []Result {
 	return results(recs)
 }
 
-// nextMoves cancels stalled moves, or else serves the brokers' tasks, or else starts repairs.
+// nextMoves cancels stalled moves, or else adds missing replicas, or else serves the brokers' tasks, or else starts
+// repairs.
 func (c *Controller) nextMoves(
 	env Env, brokers []balance.Broker, parts []balance.Placement, external bool,
 ) (recs []record.Metadata) {
 	enabled := c.balances(env.Image)
-	if enabled {
-		recs = c.cancelStalled(env.Image)
+	recs = c.cancelStalled(env.Image, enabled)
+	if len(recs) == 0 && !external {
+		recs = c.grow(env.Image, brokers, parts)
 	}
 	// Every stage works from the same image, so a stage that produces records ends the run.
 	if len(recs) > 0 || external {
@@ -236,7 +236,7 @@ func (c *Controller) serveTasks(
 	}
 	racks := balance.NewRacks(brokers)
 	for _, m := range balance.Plan(brokers, parts, free) {
-		r, e := c.reassign(img, m.TopicPartition, ids(m.To), true)
+		r, e := c.reassign(img, m.TopicPartition, ids(m.To), false)
 		if e != nil || r == nil {
 			continue
 		}
@@ -320,6 +320,7 @@ func (c *Controller) placements(img *image.Image) (parts []balance.Placement, ex
 				TopicPartition: model.TopicPartition{Topic: t.Name, Partition: id},
 				Replicas:       p.Replicas,
 				Pin:            pins.Of(id),
+				Elastic:        pins.Elastic(),
 			}
 			// An under-replicated partition must not move. A replica on an unregistered broker is the exception,
 			// because it can never catch up.
@@ -358,12 +359,16 @@ func Balances(img *image.Image, tp model.TopicIDPartition, p *image.Partition) b
 }
 
 // cancelStalled cancels replica moves to brokers that are no longer active. The next plan can choose other targets, and
-// the inactive brokers receive their share when they return.
-func (c *Controller) cancelStalled(img *image.Image) (recs []record.Metadata) {
+// the inactive brokers receive their share when they return. Unless all is set, it cancels only the growth of elastic
+// partitions.
+func (c *Controller) cancelStalled(img *image.Image, all bool) (recs []record.Metadata) {
 	for _, tp := range slices.SortedFunc(maps.Keys(c.balancer.moving), compareIDs) {
 		t, ok := img.TopicByID(tp.ID)
 		if !ok {
 			delete(c.balancer.moving, tp)
+			continue
+		}
+		if !all && balance.RepairNote(tp).Value(img) != string(balance.ForReplicas) {
 			continue
 		}
 		p, ok := t.Partition(tp.Partition)

@@ -34,7 +34,7 @@ func pinRecords(topic model.UUID, first, count int) (recs []record.Metadata) {
 func (c *Controller) reassignForClient(
 	img *image.Image, tp model.TopicPartition, target []int32, sameFactor bool, intent balance.Intent,
 ) (recs []record.Metadata, e *apiError) {
-	t, _, e := findPartition(img, tp)
+	t, p, e := findPartition(img, tp)
 	if e != nil {
 		return nil, e
 	}
@@ -55,6 +55,9 @@ func (c *Controller) reassignForClient(
 	// If a program has computed the brokers, there is no operator's choice to protect.
 	if !intent.Computed && pin != balance.Pinned {
 		recs = append(recs, balance.PinRecord(t.ID, tp.Partition, true))
+	}
+	if intent.Computed {
+		recs = append(recs, endElastic(img, t, p, target)...)
 	}
 	// The move is now the client's, so the balancer must not cancel it.
 	delete(c.balancer.moving, model.TopicIDPartition{ID: t.ID, Partition: tp.Partition})

@@ -219,14 +219,15 @@ func (c *Controller) repair(env Env, brokers []balance.Broker, parts []balance.P
 
 // startRepair returns the records that start a move to another broker.
 func (c *Controller) startRepair(img *image.Image, m balance.Repair) []record.Metadata {
-	r, _ := c.reassign(img, m.TopicPartition, ids(m.To), true) // a rejected move is planned again
+	r, _ := c.reassign(img, m.TopicPartition, ids(m.To), false) // a rejected move is planned again
 	change, ok := r.(*record.PartitionChangeRecord)
 	if !ok {
 		return nil
 	}
 	// Left to itself, the broker would choose the log directory with the fewest partitions, however full.
-	target, _ := img.Broker(m.Broker)
-	if at := slices.Index(m.To, m.Broker); at < len(change.Directories) && slices.Contains(target.Dirs, m.Dir) {
+	target, isChosen := img.Broker(m.Broker)
+	at := slices.Index(m.To, m.Broker)
+	if isChosen && at < len(change.Directories) && slices.Contains(target.Dirs, m.Dir) {
 		change.Directories[at] = m.Dir
 	}
 	tp := model.TopicIDPartition{ID: change.TopicID, Partition: m.Partition}

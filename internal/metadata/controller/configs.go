@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/metadata/defaults"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/mirror"
 )
@@ -353,7 +354,7 @@ func (c *Controller) configChanges(
 		out = append(out, r)
 		// Record that an operator chose this 1, so that the controller never raises it by itself (mininsync.go).
 		if setsMinInsyncToOne(r) {
-			out = append(out, configRecord(originResource(), originKey, originOperator))
+			out = append(out, originRecord(defaults.OriginOperator))
 		}
 	}
 

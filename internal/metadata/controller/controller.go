@@ -60,6 +60,7 @@ type Config struct {
 
 	NumPartitions     int32 // num.partitions, 0 means 1
 	ReplicationFactor int16 // default.replication.factor, 0 means 1
+	ElasticByDefault  bool  // the properties lack default.replication.factor (balance_grow.go)
 	MinInsync         int32 // static min.insync.replicas, 0 means 1
 	MinInsyncSet      bool  // the properties have min.insync.replicas
 	UncleanElection   bool  // static unclean.leader.election.enable
@@ -129,8 +130,8 @@ type Configs struct {
 	// List reports whether a key of a resource type has the list type, which APPEND and SUBTRACT
 	// require, and returns its default value.
 	List func(resourceType int8, key string) (list bool, def string)
-	// Topic lists all configs of a topic with the given overrides, for CreateTopics v5+ responses.
-	Topic func(img *image.Image, overrides map[string]string) []kmsg.CreateTopicsResponseTopicConfig
+	// Topic lists all configs of a topic with the given overrides and replicas, for CreateTopics v5+ responses.
+	Topic func(img *image.Image, overrides map[string]string, replicas int) []kmsg.CreateTopicsResponseTopicConfig
 }
 
 // Env holds every input of a handler other than the request.

@@ -20,7 +20,9 @@ type keeper func(c *Controller, env Env) []record.Metadata
 
 // keepers returns a keeper for each default that needs one.
 func keepers() []keeper {
-	return []keeper{}
+	return []keeper{
+		keepMinInsync,
+	}
 }
 
 // watchDefaults schedules the first check of a new active controller.

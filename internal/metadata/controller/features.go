@@ -193,6 +193,7 @@ func (c *Controller) levelRecords(img *image.Image, name string, level int16) []
 	if _, set := img.Config(all)[minInsyncKey]; !set {
 		recs = append(recs, configRecord(all, minInsyncKey, fmt.Sprint(c.cfg.MinInsync)))
 	}
+	recs = append(recs, c.originWithELR(img)...)
 	for res, configs := range img.Configs() {
 		if _, set := configs[minInsyncKey]; set && res.Type == image.BrokerConfig && res.Name != "" {
 			gone := configRecord(res, minInsyncKey, "")

@@ -118,7 +118,7 @@ func (c *Controller) dispensable(img *image.Image, t *image.Topic, p *image.Part
 			members[c.impairment(p, r)]++
 		}
 	}
-	if members[Unimpaired] >= min(c.minISR(img, t.Name), len(p.Replicas)) {
+	if members[Unimpaired] >= c.minISR(img, t, p) {
 		return Unreliable, true
 	}
 	return Stalled, members[Unimpaired]+members[Unreliable] > 0
@@ -184,7 +184,7 @@ func (c *Controller) replaceable(img *image.Image, id model.NodeID) bool {
 			}
 		}
 		t, _ := img.TopicByID(tp.ID)
-		if others < min(c.minISR(img, t.Name), len(p.Replicas)) {
+		if others < c.minISR(img, t, p) {
 			return false
 		}
 	}

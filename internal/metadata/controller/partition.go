@@ -2,7 +2,6 @@ package controller
 
 import (
 	"slices"
-	"strings"
 
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -58,10 +57,9 @@ type change struct {
 	election election
 	// candidates are tried first in an unclean election.
 	candidates []model.NodeID
-	// elr is set when eligible leader replicas are enabled. minISR is the topic's
-	// min.insync.replicas.
+	// elr is set when eligible leader replicas are enabled.
 	elr    bool
-	minISR int
+	minISR minimum
 
 	// The target state, initially equal to the current state.
 	isr, replicas, removing, adding []model.NodeID
@@ -84,7 +82,7 @@ func (c *Controller) newChange(img *image.Image, t *image.Topic, id int32, p *im
 		topic: t.ID, id: id, p: p,
 		election:  online,
 		elr:       img.Feature(feature.EligibleLeaderVersion) > 0,
-		minISR:    c.minISR(img, t.Name),
+		minISR:    c.minimumOf(img, t).obeyedBy(img, p.Replicas),
 		isr:       p.ISR,
 		replicas:  p.Replicas,
 		removing:  p.Removing,
@@ -287,7 +285,7 @@ func (g *change) eligible() {
 	}
 	// With a large enough ISR, the high watermark advances again, so replicas outside the ISR no longer have every
 	// committed record. After an unclean election, their logs may diverge from the leader's.
-	if g.uncleanly || len(g.isr) >= min(g.minISR, len(g.replicas)) {
+	if g.uncleanly || len(g.isr) >= g.minISR.of(g.replicas, g.adding, g.removing) {
 		g.elrNew = nil
 		g.lastKnown = nil
 		return
@@ -297,15 +295,6 @@ func (g *change) eligible() {
 		// The ISR has just become empty, so remember the last leader.
 		g.lastKnown = []model.NodeID{g.p.Leader}
 	}
-}
-
-// minISR returns a topic's effective min.insync.replicas.
-func (c *Controller) minISR(img *image.Image, topic string) int {
-	n, ok := parseInt(strings.TrimSpace(topicSetting(img, topic, minInsyncKey)))
-	if !ok {
-		n = int64(c.cfg.MinInsync)
-	}
-	return int(max(1, min(n, 1<<31-1)))
 }
 
 // uncleanAllowed returns a topic's effective unclean.leader.election.enable.

@@ -11,6 +11,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/metadata/balance"
 	"ottla.dev/ottla/internal/metadata/gap"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/mirror"
@@ -131,13 +132,16 @@ func (t *creation) topic(
 	}
 	// Pin manually assigned partitions, so that the balancer leaves them where the client put them.
 	t.recs = append(t.recs, pinRecords(id, 0, len(want.ReplicaAssignment))...)
+	if t.c.isElastic(want) {
+		t.recs = append(t.recs, balance.ElasticRecord(id, true))
+	}
 	t.taken[model.CollisionKey(want.Topic)] = want.Topic
 
 	resp.TopicID = id
 	resp.NumPartitions = int32(len(assigned))
 	resp.ReplicationFactor = int16(len(assigned[0]))
 	if f := t.c.cfg.Configs.Topic; f != nil {
-		resp.Configs = f(t.env.Image, configs)
+		resp.Configs = f(t.env.Image, configs, len(assigned[0]))
 	}
 	return resp, nil
 }
@@ -185,14 +189,16 @@ func (t *creation) assignments(want *kmsg.CreateTopicsRequestTopic) ([][]model.N
 	if n < -1 || n == 0 {
 		return nil, reject(kerr.InvalidPartitions, "Number of partitions was set to an invalid non-positive value.")
 	}
-	if rf == -1 {
-		rf = t.c.cfg.ReplicationFactor
-	}
 	if n == -1 {
 		n = t.c.cfg.NumPartitions
 	}
 	if t.place == nil {
 		t.place = newPlacer(t.env.Image, t.env.Rand)
+	}
+	if t.c.isElastic(want) {
+		rf = int16(ElasticFactor(t.env.Image))
+	} else if rf == -1 {
+		rf = t.c.cfg.ReplicationFactor
 	}
 	if err := t.place.check(int(rf)); err != nil {
 		return nil, reject(kerr.InvalidReplicationFactor, "Unable to replicate the partition %d time(s): %v", rf, err)
@@ -569,6 +575,10 @@ func addPartitions(env Env, t *image.Topic, want *kmsg.CreatePartitionsRequestTo
 	rf := len(without(first.Replicas, first.Adding...))
 	var place *placer
 	if want.Assignment == nil {
+		// Partition 0 of an elastic topic may have yet to grow or shrink.
+		if pins := balance.PinsOf(env.Image, t); pins.Elastic() && pins.Of(0) != balance.Pinned {
+			rf = ElasticFactor(env.Image)
+		}
 		place = newPlacer(env.Image, env.Rand)
 		if err := place.check(rf); err != nil {
 			return nil, reject(kerr.InvalidReplicationFactor, "Unable to replicate the partition %d time(s): %v",

@@ -48,9 +48,6 @@ func IsRecord(r *record.ConfigRecord) bool {
 // release. A fenced broker counts, because it can return. A controller that is not among the voters does not: its
 // registration outlives its removal from the quorum.
 func Lacking(img *image.Image, voters []model.NodeID) []model.NodeID {
-	supports := func(features []image.FeatureRange) bool {
-		return slices.ContainsFunc(features, func(f image.FeatureRange) bool { return f.Name == Feature })
-	}
 	var ids []model.NodeID
 	for b := range img.Brokers() {
 		if !supports(b.Features) {
@@ -64,4 +61,8 @@ func Lacking(img *image.Image, voters []model.NodeID) []model.NodeID {
 	}
 	slices.Sort(ids)
 	return slices.Compact(ids)
+}
+
+func supports(features []image.FeatureRange) bool {
+	return slices.ContainsFunc(features, func(f image.FeatureRange) bool { return f.Name == Feature })
 }

@@ -49,8 +49,8 @@ type Cluster struct {
 	// Nodes has the nodes in the order in which they were added, whether they run or not.
 	Nodes []*Node
 
-	// Defaults are the properties of lowest precedence, at first those of config.Default. Without
-	// them, a node has Apache Kafka's defaults.
+	// Defaults are the properties of lowest precedence, at first those of config.Default and a single replica for the
+	// coordinators' topics. Without them, a node has the defaults of a properties file.
 	Defaults Props
 	// Props are the properties of all nodes. See Node.Properties.
 	Props Props
@@ -84,7 +84,7 @@ func New(t *testing.T, n int, props Props) *Cluster {
 		T:        t,
 		Net:      memnet.New(),
 		Store:    objstore.NewMemory(),
-		Defaults: config.Default(),
+		Defaults: smallDefaults(),
 		Props:    Props{},
 		starts:   map[int32]uint64{},
 	}
@@ -97,6 +97,17 @@ func New(t *testing.T, n int, props Props) *Cluster {
 	maps.Copy(c.Props, props)
 	t.Cleanup(c.close)
 	return c
+}
+
+// smallDefaults gives the coordinators' topics one replica, because their 150 partitions would slow down every test.
+func smallDefaults() Props {
+	props := Props{
+		"offsets.topic.replication.factor":                 "1",
+		"transaction.state.log.replication.factor":         "1",
+		"share.coordinator.state.topic.replication.factor": "1",
+	}
+	config.AddDefaults(props, false)
+	return props
 }
 
 // Voters returns the value of controller.quorum.voters that lists all controllers.
