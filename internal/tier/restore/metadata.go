@@ -181,6 +181,9 @@ func (c *converter) replicas(topic string, old []int32) (replicas []int32) {
 
 // replicationFactor returns the new replication factor of a partition that had the given factor.
 func (c *converter) replicationFactor(topic string, factor int) int {
+	if t, ok := c.old.Topic(topic); ok && c.resized() && balance.PinsOf(c.old, t).Elastic() {
+		return defaults.Replicas(len(c.Brokers))
+	}
 	// A partition that was on all old brokers may have been limited by their number, so it grows to the configured
 	// default.
 	if factor >= len(c.oldBrokers) {
@@ -198,7 +201,9 @@ func (c *converter) replicationFactor(topic string, factor int) int {
 func (c *converter) config(r *record.ConfigRecord) record.Metadata {
 	_, isPin := balance.PinnedTopic(image.ConfigResource{Type: r.ResourceType, Name: r.ResourceName})
 	switch {
-	case defaults.IsRecord(r):
+	case defaults.IsRecord(r), balance.IsElasticRecord(r):
+	// A cluster of another size gets its min.insync.replicas from its properties, so an operator's choice ends there.
+	case r.Name == defaults.OriginKey && (!c.resized() || defaults.Origin(c.old) == defaults.OriginDefault):
 	// Pins exclude partitions from balancing. They stay only in a cluster of the same size, which keeps the assignments.
 	case balance.IsPermanent(r), isPin && !c.resized():
 	case strings.HasSuffix(r.Name, throttledSuffix), r.Name == balance.TaskKey:

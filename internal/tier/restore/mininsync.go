@@ -7,6 +7,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/metadata/defaults"
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
@@ -68,7 +69,11 @@ func parseMinInsync(value string) int {
 
 // minInsyncOf returns the min.insync.replicas that the metadata has for a topic.
 func minInsyncOf(img *image.Image, topic string) int {
-	value, own := img.Config(image.ConfigResource{Type: image.TopicConfig, Name: topic})[minInsyncKey]
+	overrides := img.Config(image.ConfigResource{Type: image.TopicConfig, Name: topic})
+	if t, exists := img.Topic(topic); exists && defaults.MinInsyncApplies(img, overrides, false) {
+		return defaults.TopicMinInsync(t)
+	}
+	value, own := overrides[minInsyncKey]
 	if !own {
 		value = img.Config(image.ConfigResource{Type: image.BrokerConfig})[minInsyncKey]
 	}
