@@ -14,6 +14,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/metadata/balance"
 	"ottla.dev/ottla/internal/metadata/gap"
 )
 
@@ -227,6 +228,17 @@ func (f *flow) createTopics(
 	return failed, nil
 }
 
+// topicRequest describes a new topic whose replication factor is in a property. If that is not set, an Ottla cluster
+// gives the topic a replica on each broker, up to three, and any other cluster MirrorMaker's default.
+func (f *flow) topicRequest(name string, partitions int32, property string) kmsg.CreateTopicsRequestTopic {
+	t := kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: partitions}
+	t.ReplicationFactor = int16(f.Config.Int(property))
+	if !f.Config.IsSet(property) {
+		balance.RequestElastic(&t.UnknownTags)
+	}
+	return t
+}
+
 // createInternalTopic creates a compacted topic of one partition unless it exists. property has its
 // replication factor. Missing permission is only a warning: the broker may create the topic itself.
 func (f *flow) createInternalTopic(ctx context.Context, side, name, property string) error {
@@ -234,10 +246,9 @@ func (f *flow) createInternalTopic(ctx context.Context, side, name, property str
 	if err != nil || topics[name].partitions > 0 {
 		return err
 	}
-	failed, err := f.createTopics(ctx, side, []kmsg.CreateTopicsRequestTopic{{
-		Topic: name, NumPartitions: 1, ReplicationFactor: int16(f.Config.Int(property)),
-		Configs: []kmsg.CreateTopicsRequestTopicConfig{{Name: "cleanup.policy", Value: new("compact")}},
-	}})
+	request := f.topicRequest(name, 1, property)
+	request.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "cleanup.policy", Value: new("compact")}}
+	failed, err := f.createTopics(ctx, side, []kmsg.CreateTopicsRequestTopic{request})
 	switch cause := failed[name]; {
 	case cause == nil:
 		return err

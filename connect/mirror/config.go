@@ -55,7 +55,8 @@ func replicas(name, value, of string) connect.Property {
 		Name:    name,
 		Type:    connect.PropertyInt,
 		Default: value,
-		Doc:     "The replication factor of " + of + "; -1 is the broker's default.",
+		Doc: "The replication factor of " + of + "; -1 is the broker's default. " +
+			"If it is not set, an Ottla cluster keeps a replica on each broker, up to three.",
 		Check: func(value string) error {
 			if n, err := strconv.ParseInt(value, 10, 16); err != nil || n < -1 || n == 0 {
 				return errors.New("must be between 1 and 32767, or -1 for the broker's default")

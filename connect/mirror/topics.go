@@ -180,11 +180,7 @@ func (f *flow) createRemoteTopics(
 			failed[topic] = fmt.Errorf("cannot read its configs: %w", err)
 			continue
 		}
-		t := kmsg.CreateTopicsRequestTopic{
-			Topic:             f.remote(topic),
-			NumPartitions:     partitions[topic],
-			ReplicationFactor: int16(f.Config.Int("replication.factor")),
-		}
+		t := f.topicRequest(f.remote(topic), partitions[topic], "replication.factor")
 		for _, change := range rule.changes(configs[topic].entries, nil) {
 			t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: change.Name, Value: change.Value})
 		}
