@@ -43,8 +43,6 @@ Renders a properties file. The argument is a dict of:
 {{- range $id, $address := include "ottla.bootstrapServers" (list . 9093) | splitList "," }}
   {{- $voters = append $voters (printf "%d@%s" $id $address) }}
 {{- end }}
-{{- $factor := min 3 (int .Values.replicas) }}
-{{- $minISR := max 1 (sub $factor 1) }}
 {{- $file := dict "config" $config "path" "config" "lists" dict }}
 {{- $_ := set $file "fixed" (dict
   "controller.quorum.voters" (join "," $voters)
@@ -56,14 +54,18 @@ Renders a properties file. The argument is a dict of:
   "config.providers.env.class" "org.apache.kafka.common.config.provider.EnvVarConfigProvider"
   "config.providers.directory.class" "org.apache.kafka.common.config.provider.DirectoryConfigProvider"
   "inter.broker.listener.name" "BROKER"
-  "listener.security.protocol.map" (include "ottla.protocolMap" .)
-  "default.replication.factor" $factor
-  "min.insync.replicas" $minISR
-  "offsets.topic.replication.factor" $factor
-  "share.coordinator.state.topic.replication.factor" $factor
-  "share.coordinator.state.topic.min.isr" $minISR
-  "transaction.state.log.replication.factor" $factor
-  "transaction.state.log.min.isr" $minISR) }}
+  "listener.security.protocol.map" (include "ottla.protocolMap" .)) }}
+{{- /* With fewer brokers nothing is stated, so that the topics gain replicas when the cluster grows. */}}
+{{- if ge (int .Values.replicas) 3 }}
+  {{- $_ := merge $file.defaults (dict
+    "default.replication.factor" 3
+    "min.insync.replicas" 2
+    "offsets.topic.replication.factor" 3
+    "share.coordinator.state.topic.replication.factor" 3
+    "share.coordinator.state.topic.min.isr" 2
+    "transaction.state.log.replication.factor" 3
+    "transaction.state.log.min.isr" 2) }}
+{{- end }}
 {{- include "ottla.addNodeSecurity" (list . $file) }}
 {{- include "ottla.addFeatures" (list . $file) }}
 {{- include "ottla.propertiesFile" $file }}
