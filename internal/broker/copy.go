@@ -45,7 +45,7 @@ func (p *Partition) CanCopy(epoch model.Epoch) error {
 //
 // The caller must call Broker.FlushJournals soon afterwards, so that the copies to many partitions share one sync.
 func (p *Partition) Copy(epoch model.Epoch, batches []batch.Batch) (Copied, error) {
-	return p.appendCopied(epoch, batches, func() error { return p.CanCopy(epoch) })
+	return p.appendCopied(epoch, batches, false, func() error { return p.CanCopy(epoch) })
 }
 
 // leadForCopy is Lead with the checks of a write with acks=all.
@@ -60,8 +60,11 @@ func (p *Partition) leadForCopy(epoch model.Epoch) (*Role, error) {
 	return role, err
 }
 
-// appendCopied writes batches at the offsets that they carry, unless admit returns an error.
-func (p *Partition) appendCopied(epoch model.Epoch, batches []batch.Batch, admit func() error) (Copied, error) {
+// appendCopied writes batches at the offsets that they carry, unless admit returns an error. If restored is set, their
+// retention counts from this call.
+func (p *Partition) appendCopied(
+	epoch model.Epoch, batches []batch.Batch, restored bool, admit func() error,
+) (Copied, error) {
 	// Only the last batch gets a Write that waits for replication. If an earlier batch fails, the last one fails too.
 	committed := make(chan error, 1)
 	last := NewWrite(func(w *Write) { committed <- w.Err })
@@ -90,6 +93,7 @@ func (p *Partition) appendCopied(epoch model.Epoch, batches []batch.Batch, admit
 		a.Batch = b
 		a.Epoch = epoch
 		a.Copied = true
+		a.Restored = restored
 		a.Leap = true
 		a.More = true
 		appends[i] = a

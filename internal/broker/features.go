@@ -116,6 +116,8 @@ func (b *Broker) ServeFeatures(table *operation.Table) {
 	operation.Handle(table, skipsOperation, acl.ClusterAction, b.repairer.serveSkips)
 	operation.Handle(table, rewindableOperation, acl.ClusterAction, b.rewinder.serveRewindable)
 	operation.Handle(table, unreadOperation, acl.ClusterAction, b.lag.serveUnread)
+	operation.Handle(table, listArrivalsOperation, acl.ClusterAction, b.serveListArrivals)
+	operation.Handle(table, adoptArrivalsOperation, acl.ClusterAction, b.serveAdoptArrivals)
 }
 
 // Trash returns the feature that keeps the logs of deleted topics.

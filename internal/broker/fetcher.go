@@ -65,6 +65,8 @@ type fetcher struct {
 	touched   []*followed                          // partitions in the last response
 	starts    []*storage.LogDir                    // log directories in which the current response advanced a log start offset
 	appends   []storage.Append
+
+	arrivalsAfter time.Time // like followed.arrivalsAfter, for all partitions
 }
 
 // followed is a fetcher's state for one partition. after and failures are owned by the fetcher's
@@ -91,6 +93,8 @@ type followed struct {
 	err    error // first append error of the current round
 	seeded bool  // the leader has named the offset at which this replica starts (seed.go)
 	behind bool  // the leader's high watermark is above the local log end offset, or is unknown
+
+	arrivalsAfter time.Time // do not ask for the leader's list of late records before this time (arrivals.go)
 }
 
 // interruptDelay is how long a request in flight may continue after new partitions are added.

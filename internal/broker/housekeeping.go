@@ -37,6 +37,10 @@ func (b *Broker) Housekeep(ctx context.Context, f *storage.LogDir) error {
 			},
 		},
 		{
+			every: ms(s.Long(config.LogRetentionCheckIntervalMs)),
+			do:    func() error { return b.saveArrivals(f) },
+		},
+		{
 			every: ms(int64(s.Int(config.LogFlushOffsetCheckpointIntervalMs))),
 			do:    func() error { return f.Checkpoint() },
 		},

@@ -26,6 +26,7 @@ func (p *Partition) Import(ctx context.Context, batches []batch.Batch, retry boo
 	if err != nil || len(batches) == 0 {
 		return err
 	}
+	defer p.sendArrivals(ctx, role)
 	end := p.Log().EndOffset()
 	// The earlier attempt has appended everything. Report success only once that is replicated.
 	if retry && batches[len(batches)-1].NextOffset() == end {
@@ -38,7 +39,9 @@ func (p *Partition) Import(ctx context.Context, batches []batch.Batch, retry boo
 	for retry && len(batches) > 1 && batches[0].NextOffset() <= end {
 		batches = batches[1:]
 	}
-	copied, err := p.appendCopied(role.Epoch, batches, func() error { return p.Topic.Settings().readOnly })
+	settings := p.Topic.Settings()
+	expires := settings.Delete && settings.RetentionMs >= 0
+	copied, err := p.appendCopied(role.Epoch, batches, expires, func() error { return p.Topic.Settings().readOnly })
 	p.isrs.b.FlushJournals()
 	if err != nil {
 		return err

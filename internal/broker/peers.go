@@ -33,8 +33,8 @@ type peers struct {
 	shares *wire.Conns
 	// operations is for Ottla's own requests (package operation).
 	operations *wire.Conns
-	// lookups is for unreadOperation, which reads logs for the lag metrics. It must not delay an urgent operation, such
-	// as the end of a backup's write freeze.
+	// lookups is for the operations that wait for a disk: unreadOperation and adoptArrivalsOperation. They must not
+	// delay an urgent operation, such as the end of a backup's write freeze.
 	lookups *wire.Conns
 
 	negotiator *wire.Negotiator // shared with the replica fetchers

@@ -24,6 +24,8 @@ var errReplicated = errors.New("corrupt data from the leader")
 // append appends a response's batches to all partitions concurrently. It returns only when every
 // append is written or rejected, because the bytes belong to the connection's buffer.
 func (f *fetcher) append(resp *kmsg.FetchResponse, ready map[model.TopicIDPartition]*followed) {
+	f.copyArrivals(resp, ready)
+
 	// Count the batches first, so that their requests fit in one slice that is reused for every response.
 	batches := 0
 	for i := range resp.Topics {

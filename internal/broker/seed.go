@@ -34,6 +34,8 @@ type (
 		Start model.Offset `json:"start"`
 		// Producers is a producer snapshot.
 		Producers []byte `json:"producers"`
+		// Arrivals includes the late records in the object store, which the follower will never see.
+		Arrivals storage.Arrivals `json:"arrivals"`
 	}
 )
 
@@ -62,16 +64,18 @@ func (b *Broker) serveSeed(_ context.Context, _ operation.Caller, req seedReques
 	}
 	base := p.seedSegments()[0].Base
 	start := max(base, p.Log().StartOffset()) // a repair may have moved the local start into the segment
+	result := seed{Start: start, Producers: format.AppendSnapshot(nil, nil), Arrivals: p.Log().Arrivals()}
 	if p.StartOffset() > base {
 		// DeleteRecords has moved the start into the segment. As without tiering, the state of the
 		// producers of deleted records is not copied.
-		return seed{Start: start, Producers: format.AppendSnapshot(nil, nil)}, nil
+		return result, nil
 	}
 	producers, err := p.Log().ProducersAt(start)
 	if err != nil {
 		return seed{}, err
 	}
-	return seed{Start: start, Producers: format.AppendSnapshot(nil, producers)}, nil
+	result.Producers = format.AppendSnapshot(nil, producers)
+	return result, nil
 }
 
 // seedSegments returns the leader's segments that a new replica copies, of which there is at least one.
@@ -117,6 +121,9 @@ func (f *fetcher) seed(it *followed) error {
 	}
 	producers, err := format.ParseSnapshot(got.Producers)
 	if err != nil {
+		return err
+	}
+	if err := p.Log().AdoptArrivals(it.epoch, got.Arrivals); err != nil {
 		return err
 	}
 	if got.Start > p.Log().EndOffset() {

@@ -205,6 +205,7 @@ func logConfig(t config.Topic, producerExpireMs int64) storage.LogConfig {
 		DeleteDelayMs:    explicitZero(t.FileDeleteDelayMs),
 		Compact:          t.Compact,
 		Tiered:           t.RemoteStorage,
+		RetentionMs:      lateAfterMs(t),
 	}
 }
 

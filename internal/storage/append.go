@@ -60,6 +60,9 @@ type Append struct {
 	// set too.
 	Copied bool
 
+	// Restored means that the batch comes from a backup, so its retention counts from this append (arrival.go).
+	Restored bool
+
 	// FetchOffset is the offset at which a follower fetched the batch. If the log has since been
 	// truncated below that offset, the append fails with ErrFenced, because the batch would leave a
 	// gap.
@@ -106,6 +109,8 @@ type Append struct {
 	AppendTime int64        // in milliseconds with LogAppendTime, otherwise -1
 	Err        error
 
+	late bool // the batch's retention counts from this append
+
 	next *Append
 	op   func(*Log) // if set, the entry is an operation to run on the log instead of an append
 
@@ -123,6 +128,7 @@ type writer struct {
 	next   model.Offset
 	txns   []format.AbortedTxn     // added to the transaction index by this write
 	done   []producer.CompletedTxn // transactions to publish after this write
+	late   Arrival                 // the offsets of the late batches in vecs; To is 0 if there are none
 
 	unsynced      int64 // records written since the last sync request
 	unsyncedBytes int64 // bytes written since the last sync request
@@ -251,7 +257,8 @@ func (l *Log) accept(a *Append) error {
 
 	// Roll before checking the producer. Rolling writes the staged batches, and a failure of that write rolls back the
 	// producer state on which the check would have relied.
-	if l.mustRoll(b, last) {
+	a.late = a.Restored || l.isLate(b)
+	if l.mustRoll(b, last, a.late) {
 		if len(l.writer.staged) > 0 {
 			l.commit()
 			l.begin()
@@ -302,6 +309,9 @@ func (l *Log) place(a *Append) {
 		}
 	}
 	a.End = b.NextOffset()
+	if a.late {
+		l.stageLate(a)
+	}
 	w.next = a.End
 	w.vecs = append(w.vecs, b)
 	w.bytes += int64(len(b))

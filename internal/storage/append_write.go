@@ -69,6 +69,11 @@ func (l *Log) write() error {
 	if err := l.disk.admit(w.bytes, l.mayUseReserve()); err != nil {
 		return err
 	}
+	if w.late.To > 0 {
+		if err := l.announceLate(); err != nil {
+			return err
+		}
+	}
 	// The segment has to be opened, so wait if the log directory has reached its limit of descriptors.
 	if s.file.Load() == nil {
 		l.disk.files.await()
@@ -151,6 +156,9 @@ func (l *Log) publish() (flushed, sync bool) {
 	if len(w.txns) > 0 {
 		s.txns.count += int32(len(w.txns))
 		l.hasTxns = true
+	}
+	if w.late.To > 0 {
+		l.publishLateLocked()
 	}
 	l.done = append(l.done, w.done...)
 	l.publishOpenTxns()
@@ -236,6 +244,7 @@ func (l *Log) report() {
 	w.bytes = 0
 	w.txns = w.txns[:0]
 	w.done = w.done[:0]
+	w.late = Arrival{}
 	for i, a := range w.staged {
 		w.staged[i] = nil
 		if a.Done != nil {

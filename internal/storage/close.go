@@ -27,7 +27,7 @@ func (l *Log) Close() error {
 		}
 		err := l.disk.Failed()
 		if err == nil {
-			err = l.writeOut(true)
+			err = cmp.Or(l.writeOut(true), l.flushArrivals(noLimit))
 		}
 		err = cmp.Or(l.leaveJournal(false), err)
 		l.mu.Lock()

@@ -58,14 +58,15 @@ func (l *Log) viewOf(base model.Offset) (view, error) {
 	return view{}, fmt.Errorf("segment %d of %s: %w", base, l.dir, errMoved)
 }
 
-// SegmentTime returns the largest timestamp of a segment in milliseconds, or the modification time of
-// its file if its records have no timestamps.
+// SegmentTime returns the time in milliseconds from which a segment ages: its largest timestamp, or the modification
+// time of its file if its records have no timestamps, or the arrival of a late record if that is later.
 func (l *Log) SegmentTime(base model.Offset) (int64, error) {
 	v, err := l.viewOf(base)
 	if err != nil {
 		return 0, err
 	}
-	return l.newest(v.s)
+	newest, err := l.newest(v.s)
+	return max(newest, l.ArrivalTime(base, v.next)), err
 }
 
 // SegmentModified returns the time of the last write to a segment's file.

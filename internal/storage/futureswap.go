@@ -117,7 +117,7 @@ func (c *Future) swap(o LogOptions, max int64) (*Log, error) {
 // Successor returns the Log that has replaced l after a move or a repair, or nil.
 func (l *Log) Successor() *Log { return l.next.Load() }
 
-// inherit gives the copy the log's producer state, epochs, transactions and list of accepted losses (skipped.go).
+// inherit gives the copy the log's producer state, epochs, transactions, late records and accepted losses.
 func (c *Future) inherit() error {
 	l := c.src
 	return c.log.do(func(t *Log) error {
@@ -126,6 +126,9 @@ func (c *Future) inherit() error {
 			t.snapshot = model.NoOffset // forces a snapshot on close
 		}
 		t.inheritFrom(l)
+		if err := t.replaceArrivals(l.Arrivals().List); err != nil {
+			return err
+		}
 		return t.repair.replaceSkips(l.repair.Skips())
 	})
 }

@@ -51,6 +51,10 @@ type LogConfig struct {
 	DeleteDelayMs    int64 // file.delete.delay.ms
 	Compact          bool  // cleanup.policy has compact: offsets may have gaps between segments
 	Tiered           bool  // remote.storage.enable: the producers' state outlives their batches; see tiered.go
+
+	// RetentionMs is the age beyond which a batch is late when it is appended (arrival.go). If it is not positive, no
+	// batch is late.
+	RetentionMs int64
 }
 
 func (c LogConfig) withDefaults() LogConfig {
@@ -221,6 +225,8 @@ type guarded struct {
 	sync     syncState
 	journal  journalUse
 	aux      []auxFile // files to sync before the recovery point advances (invariant D2)
+
+	arrivals *arrivalState // nil unless the log has had late records, or has adopted its leader's list of them
 
 	truncating *model.Offset // target end offset of a truncation in progress (invariant D10)
 }

@@ -70,6 +70,9 @@ func openAfter(
 		ld := loader{log: l, options: o, check: q, wasCut: attempt > 1}
 		err := ld.open()
 		if err == nil {
+			err = ld.loadArrivals()
+		}
+		if err == nil {
 			l.notify = o.Notify
 			// The existing records count as old, so that fetches verify them (Log.Cold).
 			l.cold.Store(l.end.Load())

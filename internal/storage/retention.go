@@ -186,7 +186,7 @@ func (l *Log) expired(c Cleanup, now time.Time, high model.Offset) (plan, error)
 		old := false
 		if !large && c.RetentionMs >= 0 {
 			newest, err := l.newest(v.s)
-			old = now.UnixMilli()-newest > c.RetentionMs
+			old = now.UnixMilli()-max(newest, l.ArrivalTime(v.s.base, v.next)) > c.RetentionMs
 			// The timestamp comes from the time index, which has no checksum. Check the batches before deleting them.
 			if err == nil && old && v.size > 0 {
 				err = l.confirmAge(v)

@@ -31,8 +31,8 @@ const (
 )
 
 // mustRoll reports whether a new segment must be rolled before appending b, whose last offset would
-// be last. It is called by the writer.
-func (l *Log) mustRoll(b batch.Batch, last model.Offset) bool {
+// be last. late means that b's retention counts from its arrival. It is called by the writer.
+func (l *Log) mustRoll(b batch.Batch, last model.Offset, late bool) bool {
 	s := l.active()
 	w := l.writer
 	size := s.size + w.bytes
@@ -51,14 +51,15 @@ func (l *Log) mustRoll(b batch.Batch, last model.Offset) bool {
 		return true
 	}
 
-	// As in Kafka, a segment's age is measured with the timestamps of its batches. The clock is used only if the first
-	// batch has no timestamp.
+	// As in Kafka, a segment's age is measured with the timestamps of its batches. The clock is used if the first
+	// batch has no timestamp, and for a late batch. By their timestamps, a backfill of years would roll thousands of
+	// segments, and records with timestamps in seconds would never roll one.
 	first := s.firstTime
 	if s.size == 0 {
 		first = batch.Batch(w.vecs[0]).MaxTimestamp()
 	}
 	age := b.MaxTimestamp() - first
-	if first < 0 {
+	if first < 0 || late {
 		age = l.disk.now().UnixMilli() - s.created
 	}
 	return age > l.cfg.SegmentMs-l.jitter(s.base)

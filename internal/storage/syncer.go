@@ -96,6 +96,7 @@ type Syncer struct {
 
 	rounds   rounds
 	lastSync atomic.Int64 // when a segment or the journal was last synced, in Unix nanoseconds
+	horizon  atomic.Int64 // see advanceHorizon
 
 	pool
 	members
@@ -387,6 +388,7 @@ func (s *Syncer) unregister(l *Log) {
 
 // activate records that a log has a writer, so that sweep checks it for idleness.
 func (s *Syncer) activate(l *Log) {
+	s.advanceHorizon()
 	s.logsMu.Lock()
 	s.active[l] = struct{}{}
 	s.logsMu.Unlock()
@@ -407,6 +409,7 @@ func (s *Syncer) sweepLater() {
 // sweep releases the writers of logs that had no appends since the last sweep, and closes unused
 // files.
 func (s *Syncer) sweep() {
+	s.advanceHorizon()
 	s.logsMu.Lock()
 	var idle []*Log
 	for l := range s.active {

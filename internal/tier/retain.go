@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"ottla.dev/ottla/internal/broker"
@@ -76,7 +77,7 @@ func (s *Service) expire(t *term) error {
 	log := t.p.Log()
 	c := *t.p.Chain()
 	now := s.cfg.Broker.Clock().Earliest()
-	start := remoteExpired(c, log.Segments(), settings, now.UnixMilli())
+	start := remoteExpired(withArrivals(c, log), log.Segments(), settings, now.UnixMilli())
 	var localErr error
 	// Records expire oldest first, so local segments are considered only once the whole chain has expired.
 	if start == c.End {
@@ -85,6 +86,15 @@ func (s *Service) expire(t *term) error {
 		start = max(start, local)
 	}
 	return errors.Join(localErr, s.advance(t.ctx, t.p, t.epoch, start))
+}
+
+// withArrivals returns a copy of a chain in which the entries with late records age from their arrival.
+func withArrivals(c chain.Chain, log *storage.Log) chain.Chain {
+	c.Entries = slices.Clone(c.Entries)
+	for i, e := range c.Entries {
+		c.Entries[i].MaxTime = max(newestTime(e), log.ArrivalTime(e.Start, e.End))
+	}
+	return c
 }
 
 // advance raises the log start offset: first in the chain, and then in the local log.

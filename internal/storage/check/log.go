@@ -144,7 +144,7 @@ func (w *logWalk) name(e fs.DirEntry) {
 	name := e.Name()
 	_, ok := leftover(name)
 	recordsLoss := name == format.LostName || name == format.SkippedName || name == format.QuarantineDir
-	if ok || recordsLoss || format.KindOf(name) != format.OtherFile {
+	if ok || recordsLoss || name == format.ArrivalName || format.KindOf(name) != format.OtherFile {
 		return
 	}
 	if _, ok := format.ParseGap(name); ok {

@@ -52,6 +52,9 @@ func (k *Checker) changes(over *vfs.Overlay, t checkTask, s storage.Recovered, r
 		case format.IsGuard(name):
 			x.Severity = Note
 			x.What = "is removed: it marks the log's entries in the journal as valid until they have been replayed"
+		case name == format.ArrivalName:
+			x.Severity = Note
+			x.What = "is updated: it lists the records whose retention counts from their arrival"
 		case name == format.LostName:
 			x.What = "lists the lost offsets"
 		case name == format.SkippedName:

@@ -45,6 +45,7 @@ const (
 	TopicIDName   = "partition.metadata"
 	LostName      = "ottla-lost-offsets"
 	SkippedName   = "ottla-skipped-offsets"
+	ArrivalName   = "ottla-late-offsets"
 	QuarantineDir = "quarantine"
 )
 

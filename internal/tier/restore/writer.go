@@ -154,6 +154,12 @@ func (w *writer) writeLog(ctx context.Context, r *replica) error {
 		return err
 	}
 	r.end = a.log.EndOffset()
+	// By their timestamps, the records of an old backup would expire as soon as the node starts.
+	if topic.Delete && topic.RetentionMs >= 0 && r.Start < r.End {
+		if err := a.log.MarkRestored(r.Start); err != nil {
+			return err
+		}
+	}
 	return a.log.Sync(ctx)
 }
 
@@ -187,7 +193,6 @@ func (w *writer) settle(r *replica, a *appender, changes []change) error {
 		} else {
 			w.aborted.Add(1)
 		}
-		// The marker has the point's time, because the current time would extend the retention of the last segment.
 		marker := endMarker(producer, commits, w.Manifest.Time.UnixMilli())
 		a.addNext(marker, r.Epoch)
 	}
