@@ -120,13 +120,13 @@ func TestSwitchOverFromKafka(t *testing.T) {
 	eachClient(t, "copy", func(t *testing.T, name string, c movingClient) {
 		c.copier.run(t, "copy", source.Addr, name, name, name, name+"-copy", strconv.Itoa(copiedFirst))
 	})
-	plan := m.standby.command(t, 0, "standby promote kafka")
+	plan := m.standby.command(t, 0, "standby promote kafka --accept-rights")
 	mustContain(t, plan, "have members at the source: counter", "--topic TOPIC -b "+source.Addr)
 	counter.send(t, source) // it stops while it processes these
 	counter.stop()
 	counter.send(t, source)
 	source.command(t, 0, "acl add"+deny+"*")
-	m.standby.command(t, 0, "standby promote kafka --execute")
+	m.standby.command(t, 0, "standby promote kafka --accept-rights --execute")
 
 	counter.start(t, m.standby)
 	eachClient(t, "continue", func(t *testing.T, name string, c movingClient) {

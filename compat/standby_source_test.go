@@ -375,7 +375,7 @@ func (m mirroredPair) mustKeepARecreatedTopic(t *testing.T, hasTopicIDs bool) {
 	if kept := readPartition(t, m.standby, earlier); len(kept) != 2 || string(kept[0].Value) != "first" {
 		t.Errorf("the mirror has %v", showRecords(kept...))
 	}
-	m.standby.command(t, 0, "standby resync kafka --execute")
+	m.standby.command(t, 0, "standby resync kafka --no-save --execute")
 	m.mustBeEqual(t, topic)
 	m.standby.awaitOutput(t, 0, "standby status kafka")
 }

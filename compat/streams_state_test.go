@@ -34,7 +34,7 @@ func TestStreamsRebuildsKeptStateAfterAFailover(t *testing.T) {
 	counter.countLost(t, source)
 	source.Kill()
 	standby.start(t)
-	standby.command(t, 0, "standby failover dr --to-checkpoint --execute")
+	standby.command(t, 0, "standby failover dr --to-checkpoint --no-save --execute")
 
 	counter.start(t, standby)
 	counter.count(t, standby)

@@ -34,7 +34,7 @@ func (p *promotion) previewEffects(ctx context.Context, plan *standbyop.PromoteP
 }
 
 // checkEffects adds the effects as of the last copy of the settings, so it works without the source. It rejects an
-// execution with losses that the request has not accepted.
+// execution with losses or an excess of rights that the request has not accepted.
 func (p *promotion) checkEffects(ctx context.Context, plan *standbyop.PromotePlan) (err error) {
 	plan.Effects, err = settings.StoredEffects(ctx, p.settingsConfig(p.mirrors()), p.promotedSettings())
 	if err != nil {
@@ -42,6 +42,9 @@ func (p *promotion) checkEffects(ctx context.Context, plan *standbyop.PromotePla
 	}
 	if p.req.Execute && p.req.Refuses(plan.Effects) {
 		return invalidf("%s; add --keep-retention to keep the source's values, or --accept-loss", plan.Refusal())
+	}
+	if p.req.Execute && p.req.RefusesRights(plan.Effects) {
+		return invalidf("%s; correct that, or add --accept-rights", plan.RightsRefusal())
 	}
 	return nil
 }

@@ -195,11 +195,13 @@ func (f failover) obstaclesOfLogs(t topic) []string {
 	if len(others.partitions) == len(t.partitions) {
 		return reasons
 	}
-	// Some partitions would be promoted while offline. They may have copied records until just now, so the whole age of
-	// the checkpoint counts against the limit on how much a failover discards unasked.
-	if limit := f.req.MaxHeldBackMs; limit > 0 && f.now.Sub(f.last.Time).Milliseconds() > limit {
+	// Some partitions would be promoted while offline, so their records after the checkpoint cannot be saved. They may
+	// have copied until just now, so the whole age of the checkpoint counts against the limit on how much a failover
+	// discards unasked.
+	limit := f.req.MaxHeldBackMs
+	if f.req.Save || limit > 0 && f.now.Sub(f.last.Time).Milliseconds() > limit {
 		reasons = append(reasons, listed(offlineOf([]topic{t}))+": it has no leader, so it is unknown what it has "+
-			"copied after the checkpoint (--to-checkpoint discards that, and does not wait for it)")
+			"copied after the checkpoint (--to-checkpoint --no-save discards that, and does not wait for it)")
 	}
 	return reasons
 }

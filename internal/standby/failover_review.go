@@ -8,12 +8,12 @@ import (
 	"ottla.dev/ottla/internal/metadata/standbyop"
 )
 
-// This file has the last checks between planning a failover and executing it, mainly for --save.
+// This file has the last checks between planning a failover and executing it, mainly for saved records.
 //
 // A failover that returns to a checkpoint at offset 100 discards the copied records after it, say up to 120. That range
-// is the partition's tail. With --save, the command gets the tails from a dry run, writes their records to a file, and
-// lists them in the request that executes. If the copy or the checkpoint has moved in between, the file no longer
-// matches, and the execution is rejected.
+// is the partition's tail. The command gets the tails from a dry run, writes their records to a file, and lists them in
+// the request that executes. If the copy or the checkpoint has moved in between, the file does not
+// match, and the execution is rejected.
 
 // review applies the options --rehearse and --save to a planned failover, and checks its effects on retention. It
 // returns an error if the failover must not be executed.
@@ -50,13 +50,9 @@ func (f failover) tails(order mirror.Promotion) (tails []standbyop.Tail) {
 	return tails
 }
 
-// checkSaved rejects a failover that would remove records that its command has not saved.
+// checkSaved rejects a failover that would remove records that its command has not saved. A topic with an
+// offline partition has no tails, because such a failover leaves it a mirror (failover_left.go).
 func (f failover) checkSaved(tails []standbyop.Tail) error {
-	// tails has no entry for a partition without a leader, so its records would be discarded without being saved.
-	if offline := offlineOf(f.mirrors()); len(offline) > 0 {
-		return invalidf("the records of %s cannot be saved without a leader; leave out --save, or choose the other "+
-			"topics with --topics", listed(offline))
-	}
 	for _, t := range tails {
 		covers := func(saved standbyop.Tail) bool {
 			isSame := saved.Partition == t.Partition && saved.Topic == t.Topic
@@ -65,7 +61,8 @@ func (f failover) checkSaved(tails []standbyop.Tail) error {
 		// A dry run only lists the tails, so nothing has been saved yet.
 		if f.req.Execute && !slices.ContainsFunc(f.req.Saved, covers) {
 			return invalidf("%s-%d has records that were not there to save; if the source still works, use "+
-				"`ottla standby promote`, and otherwise run the command again with another file", t.Topic, t.Partition)
+				"`ottla standby promote` or add --no-save, and otherwise run the command again, with another file if "+
+				"you have named one", t.Topic, t.Partition)
 		}
 	}
 	return nil

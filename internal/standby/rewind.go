@@ -133,6 +133,9 @@ func (s *Service) resync(ctx context.Context, req standbyop.ResyncRequest) (plan
 	if err != nil || !req.Execute {
 		return plan, withTransientCode(err)
 	}
+	if err := checkDiscardsSaved(plan.Partitions, req.Saved); err != nil {
+		return plan, err
+	}
 	return plan, c.preempt(ctx, def, func(ctx context.Context) error {
 		if err := w.rewindCheckpoint(ctx, change); err != nil {
 			return during("moving back the checkpoint and the offsets of groups", err)
@@ -140,6 +143,21 @@ func (s *Service) resync(ctx context.Context, req standbyop.ResyncRequest) (plan
 		c.log.Info("resynchronizing a standby", "partitions", len(change.Rewinds), "dropped", plan.Dropped)
 		return c.changeLast(ctx, change)
 	})
+}
+
+// checkDiscardsSaved rejects a resync that would discard more than its command has saved, as when another partition has
+// stopped meanwhile. saved is nil if the command saves nothing.
+func checkDiscardsSaved(discards, saved []standbyop.Discard) error {
+	for _, d := range discards {
+		covers := func(s standbyop.Discard) bool {
+			return s.Topic == d.Topic && s.Partition == d.Partition && s.First <= d.First && s.End >= d.End
+		}
+		if saved != nil && d.End > d.First && !slices.ContainsFunc(saved, covers) {
+			return invalidf("%s-%d has records that were not there to save; run the command again, with another file "+
+				"if you have named one", d.Topic, d.Partition)
+		}
+	}
+	return nil
 }
 
 // pollForResync polls until the leader of each stopped partition has reported its open transactions, which agreedAfter

@@ -16,13 +16,20 @@ import (
 // maxEffectLines is how many effects of one kind the text of a plan lists.
 const maxEffectLines = 20
 
-func acceptLossFlag(cmd *cobra.Command, accept *bool) {
-	cmd.Flags().BoolVar(accept, "accept-loss", false, "go on although topics would keep their records for less time")
+// rightsRemedy follows a standbyctl.RightsError.
+const rightsRemedy = "Correct that, or add --accept-rights"
+
+// acceptFlags adds the flags that accept the effects of a promotion.
+func acceptFlags(cmd *cobra.Command, loss, rights *bool) {
+	cmd.Flags().BoolVar(loss, "accept-loss", false, "go on although topics would keep their records for less time")
+	cmd.Flags().BoolVar(rights, "accept-rights", false,
+		"go on although clients would have rights that the source denies or has revoked")
 }
 
 // printStandbyEffects prints the effects of a plan to standard error, like its warnings. where is the cluster that they apply to.
 func printStandbyEffects(h command.Host, effects standbyop.Effects, where string) {
 	printEffectLines(h.Err, "rights "+where, effects.Rights)
+	printEffectLines(h.Err, "rights "+where, effects.Excess)
 	printEffectLines(h.Err, "retention "+where, effects.Losses)
 }
 
@@ -44,15 +51,21 @@ func printEffectLines[T any](w io.Writer, label string, effects []T) {
 	}
 }
 
-func isLossRefusal(err error) bool { return errors.As(err, new(*standbyctl.LossError)) }
+// isRefusal reports whether a promotion has ended because the user has not accepted its effects.
+func isRefusal(err error) bool {
+	return errors.As(err, new(*standbyctl.LossError)) || errors.As(err, new(*standbyctl.RightsError))
+}
 
-// refuseLoss prints the plan of a promotion or failover that a standbyctl.LossError has ended, and adds the remedy.
-func (p *standbyPromotion) refuseLoss(err error, printPlan func() error) error {
+// refuse prints the plan of a promotion or failover whose error isRefusal, and adds the remedy.
+func (p *standbyPromotion) refuse(err error, printPlan func() error) error {
 	if !p.req.Execute || !p.form.IsText() {
 		if printErr := printPlan(); printErr != nil {
 			return printErr
 		}
 	}
-	return command.ExitError(3, fmt.Errorf("nothing was changed, because %w\n"+
-		"Add --keep-retention to give the topics the source's values, or --accept-loss", err))
+	remedy := "Add --keep-retention to give the topics the source's values, or --accept-loss"
+	if errors.As(err, new(*standbyctl.RightsError)) {
+		remedy = rightsRemedy
+	}
+	return command.ExitError(3, fmt.Errorf("nothing was changed, because %w\n%s", err, remedy))
 }

@@ -20,7 +20,7 @@ const standbyFailbackLong = `Returns promoted topics to their source, which must
 the source is back. Its steps are:
 
   1. Make the topics read-only in the source, and end their open transactions.
-  2. Save the committed records that only the source has to --save, and sync that file.
+  2. Save the committed records that only the source has in a file, and sync that file.
   3. Remove those from the source, and make it the standby of this cluster. It copies what it lacks.
   4. Switch over to the source, as ottla standby promote does. This cluster is the standby again.
 
@@ -47,29 +47,29 @@ type standbyFailback struct {
 func newStandbyFailback(h command.Host, c *command.Cluster) *cobra.Command {
 	b := &standbyFailback{h: h, cluster: c}
 	cmd := &cobra.Command{
-		Use:   "failback NAME --save FILE",
+		Use:   "failback NAME",
 		Short: "Return to the source after a failover, and save what only it has",
 		Long:  standbyFailbackLong,
-		Example: `  ottla standby failback main --save unreplicated.json --no-switch --execute
+		Example: `  ottla standby failback main --no-switch --execute
   ottla standby failback main --save unreplicated.json --source-profile east --execute`,
 		Args: command.Arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if b.file.path == "" {
-				return command.UsageErrorf("--save is required: the file for the records that only the source has")
+			if err := b.file.choose(args[0], "failback"); err != nil {
+				return err
 			}
 			b.pair.Name = args[0]
 			return withStandby(cmd.Context(), c, b.run)
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&b.file.path, "save", "", "`file` for the records that only the source has")
+	b.file.addFlags(cmd, "the records that only the source has")
 	flags.StringArrayVar(&b.req.Exclude, "exclude-topics", nil,
 		"leave the topics that match this `regexp` as they are in both clusters")
 	flags.BoolVar(&b.req.NoSwitch, "no-switch", false, "stop when the source has caught up as the standby")
 	flags.DurationVar(&b.pair.Wait, "wait", defaultStandbyWait,
 		"maximum `time` to wait for transactions, and for groups")
 	flags.BoolVar(&b.req.StopWrites, "stop-writes", false, "go on although producers still write to the source")
-	acceptLossFlag(cmd, &b.req.AcceptLoss)
+	acceptFlags(cmd, &b.req.AcceptLoss, &b.req.AcceptRights)
 	b.source.flags(cmd)
 	command.ExecuteFlag(cmd, &b.req.Execute)
 	b.form.AddFlag(cmd)
@@ -131,7 +131,9 @@ func (b *standbyFailback) explain(result standbyctl.Failback, source string, err
 			fmt.Errorf("nothing was changed, because %w\nA failback removes all that the source has got "+
 				"since the failover. Move its producers here, or add --stop-writes. If the source has the records that count, "+
 				"run `%s standby discard %s` instead", err, b.h.Name(), b.pair.Name))
-	case isLossRefusal(err):
+	case errors.As(err, new(*standbyctl.RightsError)):
+		return command.ExitError(3, fmt.Errorf("the source stays the standby, because %w\n%s", err, rightsRemedy))
+	case isRefusal(err):
 		return command.ExitError(3, fmt.Errorf("the source stays the standby, because %w\nAdd --accept-loss, or run "+
 			"`%s standby promote %s --keep-retention` on the source", err, b.h.Name(), b.pair.Name))
 	case !errors.As(err, &reverse):
@@ -182,6 +184,7 @@ func (b *standbyFailback) print(result standbyctl.Failback, complete bool) error
 		out := failbackOutput{Failback: result}
 		if b.file.committed {
 			out.Saved = &b.file.count
+			b.file.report(b.h.Err)
 		}
 		if !complete && !result.Needed {
 			return nil
@@ -206,9 +209,7 @@ func (b *standbyFailback) print(result standbyctl.Failback, complete bool) error
 		return err
 	}
 	printRemoved(b.h.Out, result.Removed)
-	if b.file.committed {
-		fmt.Fprintf(b.h.Out, "saved %s in %s\n", human.Count(b.file.count, "record", "records"), b.file.path)
-	}
+	b.file.report(b.h.Out)
 	if complete {
 		b.printOutcome(rewinds)
 	}
@@ -236,10 +237,13 @@ func (b *standbyFailback) printOutcome(rewinds int) {
 		fmt.Fprintln(w,
 			"the source has the topics again, and this cluster is its standby; start the applications there")
 	default:
-		if rewinds > 0 {
+		topics := human.Count(rewinds, "topic", "topics")
+		if rewinds > 0 && b.file.declined {
+			fmt.Fprintf(w, "would make %s read-only in the source, and remove what only it has\n", topics)
+		} else if rewinds > 0 {
 			fmt.Fprintf(w,
 				"would make %s read-only in the source, save what only it has in %s, and remove that there\n",
-				human.Count(rewinds, "topic", "topics"), b.file.path)
+				topics, b.file.path)
 		}
 		fmt.Fprintln(w, "would wait until the source has caught up as the standby of this cluster")
 		if !b.req.NoSwitch {

@@ -26,6 +26,9 @@ instead. Otherwise all copied records stay, and a transaction can be incomplete.
 for more than 30 seconds after the checkpoint, or that is unknown, you must choose --keep-all or
 --to-checkpoint.
 
+The committed records that the failover discards are first saved in a file, which ottla produce
+-i records reads. A rehearsal saves them only with --save, because the source keeps them.
+
 A topic that needs an offline partition of this cluster stays a standby topic, and the others fail
 over. The command waits for it until --wait has passed. A later run returns it to the same checkpoint.
 
@@ -54,7 +57,13 @@ func newStandbyFailover(h command.Host, c *command.Cluster) *cobra.Command {
 		if p.req.Rehearse && (len(p.req.Topics) > 0 || p.pair.KeepRetention) {
 			return command.UsageErrorf("--rehearse excludes --topics and --keep-retention")
 		}
-		p.req.Save = p.file.path != ""
+		if p.req.Rehearse && p.file.path == "" {
+			p.file.declined = true
+		}
+		if err := p.file.choose(p.pair.Name, "failover"); err != nil {
+			return err
+		}
+		p.req.Save = !p.file.declined
 		p.pair.Saver = &p.file
 		defer p.file.discard()
 		if !toCheckpoint && !p.req.KeepAll {
@@ -68,7 +77,7 @@ func newStandbyFailover(h command.Host, c *command.Cluster) *cobra.Command {
 		"keep the records after the checkpoint, even of incomplete transactions")
 	cmd.Flags().BoolVar(&p.req.ReuseOffsets, "reuse-offsets", false, "continue without a gap in the offsets")
 	cmd.Flags().BoolVar(&p.req.Rehearse, "rehearse", false, "fail over for a test, which ottla standby discard ends")
-	cmd.Flags().StringVar(&p.file.path, "save", "", "`file` for the committed records that the failover discards")
+	p.file.addFlags(cmd, "the committed records after the checkpoint")
 	return cmd
 }
 
@@ -89,11 +98,9 @@ func (p *standbyPromotion) failover(ctx context.Context, status standbyop.Status
 	}
 	result, err := p.run(ctx)
 	printWarnings(p.h, result.Warnings)
-	if p.file.committed {
-		fmt.Fprintf(p.h.Err, "saved %s in %s\n", human.Count(p.file.count, "record", "records"), p.file.path)
-	}
-	if isLossRefusal(err) {
-		return p.refuseLoss(err, func() error { return p.printFailover(status, result) })
+	p.file.report(p.h.Err)
+	if isRefusal(err) {
+		return p.refuse(err, func() error { return p.printFailover(status, result) })
 	}
 	if err != nil {
 		return p.explainIncomplete(status, result, err)

@@ -66,7 +66,7 @@ func (p *standbyPromotion) command(
 	}
 	topicsFlag(cmd, &p.req.Topics)
 	cmd.Flags().DurationVar(&p.pair.Wait, "wait", defaultStandbyWait, "maximum `time` to wait before giving up")
-	acceptLossFlag(cmd, &p.req.AcceptLoss)
+	acceptFlags(cmd, &p.req.AcceptLoss, &p.req.AcceptRights)
 	cmd.Flags().BoolVar(&p.pair.KeepRetention, "keep-retention", false,
 		"replace the standby's own topic configs with the source's where they keep less")
 	command.ExecuteFlag(cmd, &p.req.Execute)
@@ -109,8 +109,8 @@ func (p *standbyPromotion) promote(ctx context.Context, status standbyop.Status)
 	}
 	result, err := p.run(ctx)
 	printWarnings(p.h, result.Warnings)
-	if isLossRefusal(err) {
-		return p.refuseLoss(err, func() error { return p.print(status, result, false) })
+	if isRefusal(err) {
+		return p.refuse(err, func() error { return p.print(status, result, false) })
 	}
 	if standbyctl.MayBePromoted(err) {
 		return errors.Join(p.explain(err, "the topics may have been promoted"), p.printUncertain(result))
@@ -203,6 +203,7 @@ func printHowToStopWrites(w io.Writer, source string) {
 		"this command does not stop writes to the source: stop the producers, or add this ACL there for each topic:")
 	fmt.Fprintf(w, "  ottla acl add --deny --principal 'User:*' --operation write --topic TOPIC -b %s\n", source)
 	fmt.Fprintln(w, "on a topic that has no ACL yet, that also denies reads; see docs/users/standby.md")
+	fmt.Fprintln(w, "the promoted topics do not get that ACL, so the command then needs --accept-rights")
 }
 
 // explain adds the remedy to an error of a promotion. outcome is how far that has come.

@@ -17,21 +17,34 @@ import (
 func newStandbyResync(h command.Host, c *command.Cluster) *cobra.Command {
 	var f command.Output
 	var req standbyop.ResyncRequest
+	var file savedRecords
 	cmd := &cobra.Command{
 		Use:   "resync NAME",
 		Short: "Make stopped partitions follow the source again, discarding what only the standby has",
 		Long: `A partition stops if the source loses records, or deletes its topic, because the standby may then have
-the only copy. Read what you need with ottla consume first: the plan lists the offsets that are
-discarded. A topic that the source has deleted is deleted here.`,
+the only copy. The plan lists the offsets that are discarded. Their committed records are first saved
+in a file, which ottla produce -i records reads; with --all, that needs --save. A topic that the
+source has deleted is deleted here.`,
 		Example: "  ottla standby resync main\n  ottla standby resync main --topics orders --all --execute",
 		Args:    command.Arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			req.Name = args[0]
 			if req.All && len(req.Topics) == 0 {
 				return command.UsageErrorf("--all needs --topics, since it discards their whole copy")
 			}
+			if req.All && file.path == "" {
+				file.declined = true
+			}
+			if err := file.choose(args[0], "resync"); err != nil {
+				return err
+			}
+			defer file.discard()
 			return withStandby(cmd.Context(), c, func(ctx context.Context, standby *standbyctl.Cluster) error {
-				plan, err := standby.Resync(ctx, req)
+				pair := standbyctl.Pair{Name: args[0], Standby: standby}
+				if !file.declined {
+					pair.Saver = &file
+				}
+				plan, err := pair.Resync(ctx, req)
+				file.report(h.Err)
 				if err != nil {
 					return err
 				}
@@ -42,6 +55,7 @@ discarded. A topic that the source has deleted is deleted here.`,
 	topicsFlag(cmd, &req.Topics)
 	cmd.Flags().BoolVar(&req.All, "all", false,
 		"copy all partitions of --topics again, also those that are not stopped")
+	file.addFlags(cmd, "the committed records that only the standby has")
 	command.ExecuteFlag(cmd, &req.Execute)
 	f.AddFlag(cmd)
 	return cmd

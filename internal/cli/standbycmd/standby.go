@@ -81,6 +81,7 @@ func withEscapedNames(err error) error {
 	text := escapePart[*operation.Error](err.Error(), err)
 	text = escapePart[*standbyctl.GaveUpError](text, err)
 	text = escapePart[*standbyctl.FailedError](text, err)
+	text = escapePart[*standbyctl.RightsError](text, err)
 	text = escapePart[standbyctl.ProblemsError](text, err)
 	return admin.WithMessage(err, text)
 }

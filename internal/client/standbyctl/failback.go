@@ -11,7 +11,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/standbyop"
 )
 
-// A Saver keeps the records that a failback removes from the former source, or a failover from the copy.
+// A Saver keeps the records that a failback removes from the former source, or a failover or resync from the copy.
 type Saver interface {
 	// Add gets the records by topic, partition and offset. A run that repeats an interrupted one adds the same again.
 	Add(*kgo.Record) error
@@ -29,6 +29,8 @@ type FailbackRequest struct {
 	StopWrites bool
 	// AcceptLoss goes on although topics would keep their records for less time.
 	AcceptLoss bool
+	// AcceptRights goes on although clients would have rights that this cluster denies.
+	AcceptRights bool
 	// Saver is needed only with Execute.
 	Saver   Saver
 	Execute bool
@@ -83,7 +85,8 @@ func (p *Pair) Failback(ctx context.Context, req FailbackRequest) (result Failba
 	if _, err := p.Source.AwaitCopy(ctx, p.Name, p.Observe); err != nil || req.NoSwitch {
 		return result, err
 	}
-	promotion, err := p.switched().Promote(ctx, standbyop.PromoteRequest{AcceptLoss: req.AcceptLoss, Execute: true})
+	switchBack := standbyop.PromoteRequest{AcceptLoss: req.AcceptLoss, AcceptRights: req.AcceptRights, Execute: true}
+	promotion, err := p.switched().Promote(ctx, switchBack)
 	result.Switch = &promotion
 	return result, err
 }

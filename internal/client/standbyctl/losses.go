@@ -15,6 +15,11 @@ type LossError struct{ standbyop.Effects }
 
 func (e *LossError) Error() string { return e.Refusal() }
 
+// RightsError means that a promotion is refused, because clients would have rights that the source denies.
+type RightsError struct{ standbyop.Effects }
+
+func (e *RightsError) Error() string { return e.RightsRefusal() }
+
 // keepRetention gives mirrors the source's values of the configs that would cause some losses.
 func (c *Cluster) keepRetention(ctx context.Context, losses []standbyop.Loss) error {
 	byTopic := map[string][]kadm.AlterConfig{}

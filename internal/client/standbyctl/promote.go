@@ -32,7 +32,7 @@ type Pair struct {
 
 	// KeepRetention gives the mirrors the source's values of the configs that would keep records for less time.
 	KeepRetention bool
-	// Saver is needed for a failover with Save.
+	// Saver is needed for a failover with Save, and optional for a resync.
 	Saver Saver
 
 	// Wait limits each wait for clients, transactions and leaders. It does not limit copying and saving.
@@ -100,6 +100,9 @@ func (p *Pair) Promote(ctx context.Context, req standbyop.PromoteRequest) (resul
 		if err := run.prepare(ctx, &result); err != nil {
 			return result, err
 		}
+	}
+	if req.RefusesRights(result.Effects) {
+		return result, &RightsError{result.Effects}
 	}
 	if err := run.avoidLosses(ctx, &result, execute); err != nil || !execute {
 		return result, err

@@ -11,6 +11,9 @@ import "fmt"
 type Effects struct {
 	// Rights has a sentence for each right that a principal gains or loses.
 	Rights []string `json:"rights,omitempty"`
+	// Excess has a sentence for each denial or revocation of the source that does not apply here. A promotion with any is
+	// executed only with AcceptRights.
+	Excess []string `json:"excess_rights,omitempty"`
 	// Losses has the records that would be kept for less time. A request with losses is executed only with AcceptLoss.
 	Losses []Loss `json:"losses,omitempty"`
 }
@@ -38,6 +41,15 @@ func (e Effects) Refusal() string {
 	text := "records would be kept for less time: " + e.Losses[0].String()
 	if len(e.Losses) > 1 {
 		text += fmt.Sprintf(" (and %d more)", len(e.Losses)-1)
+	}
+	return text
+}
+
+// RightsRefusal returns the message for a plan that is not executed because of its Excess, which must not be empty.
+func (e Effects) RightsRefusal() string {
+	text := "clients would have rights that the source denies: " + e.Excess[0]
+	if len(e.Excess) > 1 {
+		text += fmt.Sprintf(" (and %d more)", len(e.Excess)-1)
 	}
 	return text
 }

@@ -137,7 +137,9 @@ type PromoteRequest struct {
 	Preview bool `json:"preview,omitempty"`
 	// AcceptLoss allows the losses of the plan.
 	AcceptLoss bool `json:"accept_loss,omitempty"`
-	Execute    bool `json:"execute,omitempty"`
+	// AcceptRights allows the plan's Excess of rights.
+	AcceptRights bool `json:"accept_rights,omitempty"`
+	Execute      bool `json:"execute,omitempty"`
 }
 
 // Operation returns the name under which the request is sent.
@@ -155,6 +157,12 @@ func (r PromoteRequest) Operation() string {
 // because no retention applies in it.
 func (r PromoteRequest) Refuses(e Effects) bool {
 	return len(e.Losses) > 0 && !r.AcceptLoss && !r.Rehearse
+}
+
+// RefusesRights reports whether the effects have an excess of rights that the request has not accepted. A rehearsal
+// needs no acceptance, because the applications stay with the source.
+func (r PromoteRequest) RefusesRights(e Effects) bool {
+	return len(e.Excess) > 0 && !r.AcceptRights && !r.Rehearse
 }
 
 // PromotePlan describes a promotion.
@@ -214,8 +222,10 @@ type ResyncRequest struct {
 	Name   string   `json:"name"`
 	Topics []string `json:"topics,omitempty"` // regular expressions; none means all that are stopped
 	// All copies all partitions of the topics again from their start, even if they are not stopped.
-	All     bool `json:"all,omitempty"`
-	Execute bool `json:"execute,omitempty"`
+	All bool `json:"all,omitempty"`
+	// Saved, unless it is nil, has the ranges that the command has saved. A resync that discards more is rejected.
+	Saved   []Discard `json:"saved,omitzero"`
+	Execute bool      `json:"execute,omitempty"`
 }
 
 // ResyncPlan lists what a resync discards.

@@ -69,6 +69,7 @@ func (r *run) followACLs(ctx context.Context) error {
 	}
 
 	want, administrative, stops := s.choose(source)
+	r.noteRestrictions(want, stops)
 	if isOpen {
 		r.warn("ACLs are not copied, and every client of this cluster can read the mirror topics: %v",
 			admin.ErrNoAuthorizer)
@@ -134,6 +135,7 @@ func (r *run) explainUnreadACLs(err error, isOpen bool) error {
 	case errclass.Denied(err):
 		r.warn("ACLs are not copied, because the source denies Describe on the cluster")
 	case errors.Is(err, admin.ErrNoAuthorizer) || errclass.Unsupported(err):
+		r.noteRestrictions(nil, nil)
 		if !isOpen {
 			r.warn("the source has no authorizer, but this cluster has one: create ACLs for the source's clients here")
 		}

@@ -53,7 +53,7 @@ func CurrentEffects(ctx context.Context, cfg Config, p Promoted) (effects standb
 	if err := r.copyConfigs(ctx); err != nil {
 		return effects, err
 	}
-	if r.Authorizer == nil { // Sync warns that every client has every right here
+	if r.Authorizer == nil { // every client has every right here, which excessRights reports
 		return r.effects(p, nil, nil)
 	}
 	source, err := adminOf(r.Source).ListACLs(ctx)
@@ -83,6 +83,7 @@ func (r *run) effects(p Promoted, source, local []acl.Binding) (effects standbyo
 			effects.Losses = append(effects.Losses, lossesOf(topic, overlay(here, uncopied), here)...)
 		}
 	}
+	effects.Excess = r.excessRights(p.Topics, local)
 	s, err := r.scope()
 	if err != nil {
 		return effects, err

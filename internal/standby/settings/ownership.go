@@ -33,7 +33,7 @@ const (
 	foreign   kind = ".foreign"   // the source has it, but it is not copied
 	late      kind = ".late"      // this cluster got it as the source, after the other cluster's last copy
 	inherited kind = ".inherited" // the other cluster's shared section, until a run has merged it
-	orphaned  kind = ".orphaned"  // it is own, and was shared until the source removed it; only for a warning about ACLs
+	orphaned  kind = ".orphaned"  // it is own, and was shared until the source removed it; only for ACLs
 )
 
 const (

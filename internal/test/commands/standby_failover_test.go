@@ -60,7 +60,8 @@ func TestAFailoverInADegradedClusterSaysWhatIsLeft(t *testing.T) {
 			"--to-checkpoint", "run `ottla standby failover dr` again")
 		r.must("produce other"+west, "new")
 		r.expect("standby status dr"+west, 3, "a failover is incomplete")
-		r.expect(failover+" --wait 10s --to-checkpoint"+west, 1, "offline: orders", "2 of 2 topics failed over",
+		r.expect(failover+" --wait 10s --to-checkpoint"+west, 1, "1 of 2 topics failed over", "--no-save")
+		r.expect(failover+" --wait 10s --to-checkpoint --no-save"+west, 1, "offline: orders", "2 of 2 topics failed over",
 			"as soon as they have a leader")
 	})
 }
@@ -174,7 +175,7 @@ func TestASwitchOverWhoseLeadersAreLateSaysThatTheTopicsArePromoted(t *testing.T
 func TestAnInterruptedFailoverSaysThatAllTopicsHaveFailedOver(t *testing.T) {
 	inRegions(t, func(t *testing.T, r regions) {
 		r.loseBrokerOfOrders()
-		code, text := r.runUntil(failover+" --to-checkpoint"+west, "waiting: ")
+		code, text := r.runUntil(failover+" --to-checkpoint --no-save"+west, "waiting: ")
 		if code != 1 || !strings.Contains(text, "2 of 2 topics failed over. Their partitions accept writes") {
 			t.Errorf("exit code %d after an interrupt:\n%s", code, text)
 		}

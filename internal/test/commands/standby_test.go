@@ -35,6 +35,7 @@ const (
 // inEmptyRegions runs a test on fake time.
 func inEmptyRegions(t *testing.T, nodes int, props memcluster.Props, test func(t *testing.T, r regions)) {
 	dir := t.TempDir()
+	t.Chdir(dir) // the commands save discarded records there
 	props["offsets.topic.num.partitions"] = "1"
 	props["transaction.state.log.num.partitions"] = "1"
 	synctest.Test(t, func(t *testing.T) {

@@ -121,7 +121,7 @@ func TestCaptureReplacesTheChangesThatAFailoverLoses(t *testing.T) {
 	standby.End(syscall.SIGTERM)
 	d.changeBeforeLoss(source)
 	testbed.StartNodes(t, standby.Node)
-	standby.run("standby", "failover", name, "--to-checkpoint", "--execute")
+	standby.run("standby", "failover", name, "--to-checkpoint", "--no-save", "--execute")
 	d.checkRecovery(standby)
 }
 

@@ -61,7 +61,7 @@ func TestServicesContinueAfterAFailover(t *testing.T) {
 	source.Kill()
 	standby.Resume()
 	standby.appendLines(21, 30)
-	standby.run("standby", "failover", name, "--execute")
+	standby.run("standby", "failover", name, "--no-save", "--execute")
 
 	if id, err := standby.register("first-value", "a"); err != nil || id != 1 {
 		t.Errorf("the first schema has the ID %d, %v", id, err)

@@ -27,7 +27,7 @@ func TestAChangedViewIsCopiedAgainAndContinuesAfterAFailover(t *testing.T) {
 	mentions(t, standby.run("standby", "status"), "working", "old, one instant", "created totals again")
 
 	source.Kill()
-	standby.run("standby", "failover", name, "--execute")
+	standby.run("standby", "failover", name, "--no-save", "--execute")
 	standby.appendLines(11, 20)
 	awaitCount(standby, "20")
 }
