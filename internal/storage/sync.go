@@ -44,7 +44,7 @@ type syncState struct {
 
 	// running is the number of jobs in progress. Jobs that sync only the active segment's data run concurrently,
 	// because the file system journal commits them together. A job that does more runs alone, and sets exclusive.
-	running   int
+	running   int32
 	exclusive bool
 
 	// metadata means that a running job has yet to sync metadata that new records need (invariant D1).
