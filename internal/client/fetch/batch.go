@@ -170,7 +170,7 @@ func (t *transactions) classify(b batch.Batch) Kind {
 	producer := b.Producer().ID
 	switch {
 	case b.Control():
-		if t.aborting[producer] && isAbortMarker(b) {
+		if t.aborting[producer] && isMarker(b, batch.Abort) {
 			delete(t.aborting, producer)
 		}
 		return Control
@@ -184,14 +184,14 @@ func (t *transactions) classify(b batch.Batch) Kind {
 	return Committed
 }
 
-func isAbortMarker(b batch.Batch) bool {
+func isMarker(b batch.Batch, want batch.ControlType) bool {
 	if b.Codec() != batch.None {
 		return false
 	}
 	var noCodecs *batch.Codecs // an uncompressed batch needs none
 	for record, err := range noCodecs.Records(b, 0) {
 		kind, keyErr := batch.ParseControlKey(record.Key)
-		return err == nil && keyErr == nil && kind == batch.Abort
+		return err == nil && keyErr == nil && kind == want
 	}
 	return false
 }

@@ -10,6 +10,7 @@
 // Use the highest layer that fits:
 //
 //   - [Follow] and [ReadRange] pass the records of a topic, or of a range of offsets, to a function.
+//   - [ReadPastOpen] does so for the committed records that an open transaction holds back.
 //   - A [Reader] polls the partitions of a topic, with one request to each leader at a time.
 //   - [Topic.Fetch] fetches once at any offset, with retries.
 //   - [Cluster.Fetch] is one attempt with one leader, for a caller that schedules its own requests.
