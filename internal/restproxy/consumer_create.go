@@ -124,9 +124,9 @@ func (o *consumerOptions) config() (cfg consumer.Config, _ error) {
 	}
 	cfg.AutoCommit = autoCommit == "true"
 	switch o.Isolation.lower() {
-	case "", "read_uncommitted":
+	case "read_uncommitted":
 		cfg.Isolation = fetch.ReadUncommitted
-	case "read_committed":
+	case "", "read_committed": // unlike Kafka's default, because a client cannot tell that a record was aborted
 		cfg.Isolation = fetch.ReadCommitted
 	default:
 		return cfg, errorf(codeConsumerOption,

@@ -28,6 +28,9 @@ type instance struct {
 	renewal sync.Mutex // held while login changes; guards scope
 	scope   *instanceScope
 	login   atomic.Pointer[instanceLogin]
+	// reclaimed is set if a client has tried to create the instance again since the last poll. That client has probably
+	// restarted, and deletes the instance without having read its last response.
+	reclaimed atomic.Bool
 
 	// The table's mutex guards these fields.
 	requests int
@@ -57,6 +60,7 @@ func (t *instanceTable) add(in *instance, caller Caller, cfg consumer.Config) (e
 	case t.instances == nil:
 		return errorf(http.StatusServiceUnavailable, "the REST proxy is stopping")
 	case t.instances[in.key] != nil:
+		t.instances[in.key].reclaimed.Store(true)
 		return errorf(codeInstanceExists,
 			"a consumer instance with the name %q already exists in this group; delete it or use another name",
 			in.key.name)

@@ -58,6 +58,7 @@ func (in *instance) getRecords(x *exchange) error {
 	if maxBytes <= 0 {
 		maxBytes = math.MaxInt64
 	}
+	in.reclaimed.Store(false)
 	return in.Poll(x.r.Context(), wait, &pollResponse{
 		x:         x,
 		mediaType: mediaType,

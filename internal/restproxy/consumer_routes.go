@@ -90,6 +90,9 @@ func (p *Proxy) consumerError(err error) error {
 }
 
 func (in *instance) remove(x *exchange) error {
+	if !in.reclaimed.Load() {
+		in.Confirm()
+	}
 	x.proxy.instances.removeIf(in, func() bool { return true })
 	return x.noContent(nil)
 }

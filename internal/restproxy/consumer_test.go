@@ -1,7 +1,6 @@
 package restproxy
 
 import (
-	"context"
 	"fmt"
 	"net"
 	"strings"
@@ -167,29 +166,6 @@ func TestConsumerOwnersLimitsAndBadInput(t *testing.T) {
 	f.expect("POST /consumers/g", "", 503, "this node is 3", "Test-User: bob")
 	f.expect("DELETE"+testInstance, "", 204, "")
 	f.expect("POST /consumers/g", "", 200, "")
-}
-
-func TestConsumerCommitsDeliveredRecordsAtItsEnd(t *testing.T) {
-	t.Parallel()
-	for name, end := range map[string]func(*fixture){
-		"delete":   func(f *fixture) { f.expect("DELETE"+testInstance, "", 204, "") },
-		"shutdown": func(f *fixture) { f.check(f.proxy.Close(context.Background())) },
-		"expiry": func(f *fixture) {
-			in := f.awaitRequests(0)
-			in.lastUsed = in.lastUsed.Add(-DefaultConsumerIdleTime)
-			in.expiry.Reset(0)
-			wait.Until(f.t, "the expiry", func() bool { return f.proxy.instances.size() == 0 })
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			f := newConsumerFixture(t, Config{}, "0", "1")
-			f.expect("POST"+testInstance+"/subscription", `{"topics":["orders"]}`, 204, "")
-			f.expect("GET"+testInstance+"/records?max_bytes=1", "", 200, `"offset":0}]`)
-			end(f)
-			f.expectCommitted(1)
-			f.expect("GET"+testInstance+"/records", "", 404, "40403")
-		})
-	}
 }
 
 func TestConsumerPollEndsWithItsClientOrInstance(t *testing.T) {

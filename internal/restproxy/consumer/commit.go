@@ -66,6 +66,11 @@ func (c *Consumer) Commit(ctx context.Context, offsets map[model.TopicPartition]
 		}
 		c.mu.Lock()
 		request := c.newCommit(c.member)
+		for name, offset := range offsets {
+			if p := c.partitions[name]; p != nil && p.unconfirmed != nil {
+				request.positions[p] = fetch.At(offset.At) // or an expiry would move the group back
+			}
+		}
 		c.mu.Unlock()
 		for name, offset := range offsets {
 			request.add(name, metadata.Topic(name.Topic).ID, fetch.At(offset.At), offset.Metadata)
@@ -90,10 +95,10 @@ func (c *Consumer) betweenRebalances(ctx context.Context, commit func(context.Co
 }
 
 // commitCurrent commits the positions of the assigned partitions. The caller holds c.turn.
-func (c *Consumer) commitCurrent(ctx context.Context, unmovedToo bool) error {
+func (c *Consumer) commitCurrent(ctx context.Context, requested bool) error {
 	var request *commit
 	if err := c.ifAssigned(nil, func() {
-		request = c.positionsCommit(c.member, c.partitions, unmovedToo)
+		request = c.positionsCommit(c.member, c.partitions, requested)
 	}); err != nil {
 		return err
 	}
@@ -149,12 +154,15 @@ func (c *Consumer) logCommit(err error) {
 // A commit is an OffsetCommit request, with the positions that it stores.
 type commit struct {
 	*kmsg.OffsetCommitRequest
-	positions map[*partition]int64
+	positions map[*partition]fetch.Position
 }
 
 // newCommit returns a commit without offsets, in the generation of m unless m is nil. The caller holds c.mu.
 func (c *Consumer) newCommit(m *member) *commit {
-	request := &commit{OffsetCommitRequest: kmsg.NewPtrOffsetCommitRequest(), positions: map[*partition]int64{}}
+	request := &commit{
+		OffsetCommitRequest: kmsg.NewPtrOffsetCommitRequest(),
+		positions:           map[*partition]fetch.Position{},
+	}
 	request.Group = c.cfg.Group
 	if m != nil && m.client != nil {
 		request.MemberID, request.Generation = m.client.GroupMetadata()
@@ -162,14 +170,19 @@ func (c *Consumer) newCommit(m *member) *commit {
 	return request
 }
 
-// positionsCommit returns a commit of positions. Automatic commits leave out the unmoved ones, so that an abandoned
-// consumer does not undo its successor's commits when it expires. The caller holds c.mu.
-func (c *Consumer) positionsCommit(m *member, of partitions, unmovedToo bool) *commit {
+// positionsCommit returns a commit of positions. Unless the client has requested it, the commit has the confirmed
+// positions. It then also leaves out the unmoved ones, so that an abandoned consumer does not undo its successor's
+// commits when it expires. The caller holds c.mu.
+func (c *Consumer) positionsCommit(m *member, of partitions, requested bool) *commit {
 	request := c.newCommit(m)
 	for name, p := range of {
-		if p.stage == positioned && (unmovedToo || p.position.Offset != p.committed) {
-			request.add(name, p.cursor.TopicID, p.position, "")
-			request.positions[p] = p.position.Offset
+		at := p.confirmed()
+		if requested {
+			at = p.position
+		}
+		if p.stage == positioned && (requested || at.Offset != p.committed) {
+			request.add(name, p.cursor.TopicID, at, "")
+			request.positions[p] = at
 		}
 	}
 	return request
@@ -225,8 +238,11 @@ func (c *Consumer) send(ctx context.Context, request *commit) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for p, offset := range request.positions {
-		p.committed = offset
+	for p, at := range request.positions {
+		p.committed = at.Offset
+		if p.unconfirmed != nil {
+			p.unconfirmed = &at
+		}
 	}
 	return nil
 }

@@ -2,13 +2,18 @@
 //
 // A fetched record has not reached the application yet: the response can be full, the record may not fit the format,
 // or the client can disconnect. A partition's position therefore moves only after Response.Send has succeeded, and
-// only positions are committed, unless the caller lists offsets itself.
+// only positions are committed, unless the caller lists offsets itself. An automatic commit also waits until the client
+// has confirmed the response; see confirm.go.
 //
 // franz-go keeps the membership of the group, in the background, so an idle consumer never delays a rebalance. Package
 // fetch reads the records, and only on behalf of a poll. franz-go's own fetching would limit only the compressed size
 // of what it buffers, and ignores a seek in a partition that has neither a committed offset nor a polled record.
 //
 // A Consumer is safe for concurrent use. Its locks are taken in the order control, turn, mu.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/restproxy/...
 package consumer
 
 import (
@@ -127,7 +132,7 @@ func New(cfg Config) (*Consumer, error) {
 // Close ends the waiting operations, makes the last automatic commit and leaves the group.
 func (c *Consumer) Close() {
 	c.cancel()
-	c.Unsubscribe()
+	c.releaseAll()
 	c.client.Load().Close()
 	c.jobs.Wait()
 }
@@ -148,6 +153,7 @@ func (c *Consumer) Assign(ctx context.Context, names []model.TopicPartition) err
 	}
 	c.control.Lock()
 	defer c.control.Unlock()
+	c.Confirm()
 	former, err := c.replaceAssignment(names)
 	if err == nil {
 		c.autoCommit(nil, former)

@@ -118,9 +118,9 @@ func TestOnlySentRecordsAreCommitted(t *testing.T) {
 		next := f.subscribe(Config{Reset: ResetNone})
 		_, err := next.Assignment(f.Context())
 		f.check(err)
-		f.expectCommitted(c, 3)
+		f.expectCommitted(c, 1)
 		c.Close()
-		f.expect(next, 3, 4)
+		f.expect(next, 1, 2, 3, 4)
 	})
 }
 

@@ -95,6 +95,12 @@ func (c *Consumer) Subscription(ctx context.Context) ([]string, error) {
 
 // Unsubscribe gives up all partitions, also manually assigned ones, after an automatic commit.
 func (c *Consumer) Unsubscribe() {
+	c.Confirm()
+	c.releaseAll()
+}
+
+// releaseAll is Unsubscribe without the application's request.
+func (c *Consumer) releaseAll() {
 	c.control.Lock()
 	defer c.control.Unlock()
 	c.release(nil)
@@ -132,6 +138,7 @@ func (c *Consumer) join(m *member) error {
 	case current != nil && slices.Equal(current.topics, m.topics):
 		return nil // some clients subscribe before every poll
 	}
+	c.Confirm()
 	c.release(m)
 	return c.startMember(m)
 }

@@ -64,7 +64,7 @@ func (c *Consumer) Shutdown() {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), releaseTimeout)
 	defer cancel()
-	c.Unsubscribe()
+	c.releaseAll()
 	for c.groupRebalances(ctx) {
 		if retry.Sleep(ctx, describeInterval) != nil {
 			return

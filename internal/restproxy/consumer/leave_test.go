@@ -48,7 +48,7 @@ func TestMemberLeavesDuringItsJoin(t *testing.T) {
 
 func TestShutdownCommitsAndAwaitsTheRebalance(t *testing.T) {
 	run(t, 1, nil, func(f fixture) {
-		f.write(f.Client(), "t", 2, 1)
+		f.write(f.Client(), "t", 3, 1)
 		reader, other := f.pair(Config{Reset: ResetEarliest, AutoCommit: true})
 		assigned, err := reader.Assignment(f.Context())
 		f.check(err)
@@ -56,9 +56,10 @@ func TestShutdownCommitsAndAwaitsTheRebalance(t *testing.T) {
 			reader, other = other, reader
 		}
 		f.expect(reader, 0)
+		f.expect(reader, 1)
 		reader.Shutdown()
 		f.expectGroup("Stable", 1)
-		f.expect(other, 1)
+		f.expect(other, 1, 2) // the reader has not confirmed its last response
 	})
 }
 

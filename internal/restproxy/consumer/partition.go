@@ -24,6 +24,8 @@ type partition struct {
 	committed int64 // the offset that this consumer last loaded or committed as its position, or -1
 	busy      bool  // a job is working on a copy of progress
 	served    int64 // Consumer.deliveries when the partition last had records in a response
+	// unconfirmed is the position before the responses that the client has yet to confirm, or nil.
+	unconfirmed *fetch.Position
 }
 
 // progress is the part of a partition that a job changes.
@@ -88,6 +90,9 @@ func (p *partition) fail(err error) {
 
 // delivered moves the position past the first n records of the queue.
 func (p *partition) delivered(n int) {
+	if p.unconfirmed == nil {
+		p.unconfirmed = new(p.position)
+	}
 	if n == len(p.queue) {
 		// The cursor has also passed transaction markers, so a group that has read everything shows no lag.
 		p.position = p.cursor.Position()
@@ -111,6 +116,7 @@ func (ps partitions) restart() {
 			p.cursor.TopicID = former.cursor.TopicID
 			p.leader = former.leader
 			p.moveTo(former.position)
+			p.unconfirmed = former.unconfirmed
 		}
 		ps[name] = p
 	}

@@ -24,6 +24,7 @@ type Response interface {
 // record or a seek passes it.
 func (c *Consumer) Poll(ctx context.Context, timeout time.Duration, response Response) error {
 	start := time.Now()
+	c.Confirm()
 	return c.untilClosed(ctx, func(ctx context.Context) error {
 		if err := c.commitIfDue(ctx); err != nil {
 			return err
