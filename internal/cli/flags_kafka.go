@@ -64,7 +64,7 @@ func kafkaFlags() []kafkaFlag {
 		{command: "consume", options: "max-messages", same: "count"},
 		{command: "consume", options: "offset", hint: "use --from"},
 		{command: "consume", options: "timeout-ms", hint: "use --end to stop after the last record"},
-		{command: "consume", options: "isolation-level", hint: "use --read-committed"},
+		{command: "consume", options: "isolation-level", hint: "use --read-uncommitted; the default is read_committed"},
 		{command: "consume", options: "include", hint: "name the topics in the arguments"},
 		{command: "consume", options: "property formatter formatter-property", hint: "use --output, as in -o json"},
 		{command: "consume", options: "key-deserializer value-deserializer", hint: "use --key-as or --value-as"},

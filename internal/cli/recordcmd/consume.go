@@ -21,7 +21,6 @@ import (
 	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/gap"
-	"ottla.dev/ottla/internal/text/human"
 )
 
 const consumeLong = `Prints the records of topics from the beginning, and waits for more.
@@ -29,6 +28,10 @@ const consumeLong = `Prints the records of topics from the beginning, and waits 
 With --group the command joins a consumer group: it shares the partitions with the other
 members, starts at the group's committed offsets, and commits the records that it has printed.
 --from then applies only to partitions without a committed offset, and is committed for them.
+
+Only committed records are printed. With --end or --until, the command does not wait for an open
+transaction, but leaves out its records and prints the committed ones after it. A group's offset
+stays before the transaction.
 
 By default each record's value is printed on one line. -o wide adds partition, offset, time,
 key and headers; json and yaml include all fields. A layout prints the fields that it names:
@@ -57,13 +60,12 @@ type consumeFlags struct {
 	count          int
 	end            bool
 	partitions     []int32
-	committed      bool
+	committed      bool // --read-committed
+	uncommitted    bool // --read-uncommitted, and after settle, the isolation level that applies
 	group          string
 	beginning      bool
 	where          string
 	filterRegistry command.Endpoint
-
-	held int64 // offsets between the last stable offset and the high watermark; set by spans
 }
 
 // NewConsume returns `ottla consume`.
@@ -112,7 +114,9 @@ func NewConsume(h command.Host) *cobra.Command {
 	cmd.Flags().IntVarP(&f.count, "count", "n", 0, "stop after this `number` of records")
 	cmd.Flags().BoolVarP(&f.end, "end", "e", false, "stop at the current end of the topic; same as --until latest")
 	cmd.Flags().Int32SliceVarP(&f.partitions, "partition", "p", nil, "consume only these `partitions`, as in 0,2")
-	cmd.Flags().BoolVar(&f.committed, "read-committed", false, "use the read_committed isolation level")
+	cmd.Flags().BoolVar(&f.committed, "read-committed", false, "print only committed records, which is the default")
+	cmd.Flags().BoolVar(&f.uncommitted, "read-uncommitted", false,
+		"also print the records of aborted and open transactions")
 	cmd.Flags().StringVar(&f.where, "where", "", "print only the records that match this `filter`, see above")
 	addShareFlags(cmd, h, c, &f, registry)
 	return cmd
@@ -128,8 +132,12 @@ func (f *consumeFlags) settle(c *command.Cluster, changed func(flag string) bool
 	switch level := c.Take("isolation.level"); {
 	case level != "" && level != "read_committed" && level != "read_uncommitted":
 		return command.UsageErrorf("invalid isolation.level %q: expected read_committed or read_uncommitted", level)
-	case !changed("read-committed"):
-		f.committed = level == "read_committed"
+	case changed("read-committed") && changed("read-uncommitted"):
+		return command.UsageErrorf("--read-committed and --read-uncommitted cannot be combined")
+	case changed("read-committed"):
+		f.uncommitted = !f.committed
+	case !changed("read-uncommitted"):
+		f.uncommitted = level == "read_uncommitted"
 	}
 	switch reset := c.Take("auto.offset.reset"); reset {
 	case "", "earliest", "smallest", "beginning":
@@ -195,7 +203,7 @@ func consume(ctx context.Context, h command.Host, c *command.Cluster, topics []s
 	if p.filter, err = newConsumeFilter(ctx, h, p); err != nil {
 		return err
 	}
-	first, err := c.Client()
+	first, err := c.Client(kgo.BrokerMaxReadBytes(2 * command.MaxRequestBytes))
 	if err != nil {
 		return err
 	}
@@ -218,11 +226,7 @@ func consume(ctx context.Context, h command.Host, c *command.Cluster, topics []s
 		}
 	}
 	err = errors.Join(r.run(ctx), p.finish())
-	if err == nil && f.held > 0 && (f.until == "latest" || f.until == "end") {
-		fmt.Fprintf(h.Err,
-			"not read: %s at the end, blocked by an open transaction; `ottla txn list --state ongoing` shows it\n",
-			human.Count(f.held, "record", "records"))
-	}
+	r.reportOpenTransactions()
 	return err
 }
 
@@ -234,14 +238,10 @@ func (f *consumeFlags) spans(
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
 	ends, err := admin.ListOffsets(ctx, adm.ListEndOffsets, topic, f.partitions)
-	if err == nil && f.committed {
-		all := ends
-		ends, err = admin.ListOffsets(ctx, adm.ListCommittedOffsets, topic, f.partitions)
-		for p, e := range ends {
-			if len(f.partitions) == 0 || slices.Contains(f.partitions, p) {
-				f.held += max(0, all[p]-e)
-			}
-		}
+	latest := ends
+	// As in Java's consumer, the latest position is before the open transactions, so that none is printed in part.
+	if err == nil && !f.uncommitted && (f.from == "latest" || f.from == "end") {
+		latest, err = admin.ListOffsets(ctx, adm.ListCommittedOffsets, topic, f.partitions)
 	}
 	if err != nil {
 		return nil, err
@@ -273,7 +273,7 @@ func (f *consumeFlags) spans(
 		longest = max(longest, e)
 		out[p] = span{
 			start: starts[p],
-			begin: min(e, gaps[p].Skip(begin(p, starts[p], e))),
+			begin: min(e, gaps[p].Skip(begin(p, starts[p], latest[p]))),
 			end:   until(p, starts[p], e),
 			gaps:  gaps[p],
 		}

@@ -13,8 +13,8 @@ import (
 func (f *consumeFlags) applyFile(props map[string]string, changed func(flag string) bool) (warnings []string) {
 	is := func(name, value string) bool { return strings.EqualFold(props[name], value) }
 	warn := func(name, difference string) { warnings = append(warnings, clientfile.NotObeyed(name, difference)) }
-	if is("isolation.level", "read_committed") && !changed("read-committed") {
-		f.committed = true
+	if is("isolation.level", "read_uncommitted") && !changed("read-committed") && !changed("read-uncommitted") {
+		f.uncommitted = true
 	}
 	if props["group.id"] != "" && f.group == "" {
 		warn("group.id", "without --group, the command joins no group and commits no offsets")

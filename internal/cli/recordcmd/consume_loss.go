@@ -21,15 +21,15 @@ import (
 // stallAfter is how long consume waits for records before it checks for a stalled partition.
 const stallAfter = time.Second
 
-// pollOrStall polls for records, and reports whether none arrived within stallAfter.
-func pollOrStall(ctx context.Context, cl *kgo.Client) (fetches kgo.Fetches, stalled bool) {
+// pollBriefly polls for records, and returns nil if none arrive within stallAfter.
+func pollBriefly(ctx context.Context, cl *kgo.Client) kgo.Fetches {
 	ctx, cancel := context.WithTimeout(ctx, stallAfter)
 	defer cancel()
-	fetches = cl.PollFetches(ctx)
+	fetches := cl.PollFetches(ctx)
 	if errors.Is(fetches.Err0(), context.DeadlineExceeded) {
-		return nil, true
+		return nil
 	}
-	return fetches, false
+	return fetches
 }
 
 // lostAfter is the number of consecutive stalls without a response after which a broker is reported.
@@ -56,6 +56,11 @@ func (r *reader) checkStalls(ctx context.Context, cl *kgo.Client) error {
 		}
 		if err := r.checkStall(ctx, tp, next); err != nil {
 			return err
+		}
+		if next, unfinished := r.position(tp); unfinished && next != unknownOffset && !r.printer.uncommitted {
+			if err := r.passOpenTransaction(ctx, tp, next); err != nil {
+				return err
+			}
 		}
 	}
 	if len(silent) == 0 {
@@ -118,9 +123,7 @@ func (r *reader) checkStall(ctx context.Context, tp model.TopicPartition, next i
 // reportDeleted warns if a partition's log now starts after the next offset to print. franz-go
 // continues at the new start without an error.
 func (r *reader) reportDeleted(tp model.TopicPartition, logStart int64) {
-	r.mu.Lock()
-	next, unfinished := r.left[tp]
-	r.mu.Unlock()
+	next, unfinished := r.position(tp)
 	if unfinished && next != unknownOffset && r.spans[tp].gaps.Count(next, logStart) > 0 {
 		command.Warning(r.printer.errs, "%s: offsets %d to %d were deleted before they were read",
 			tp, next, min(logStart, r.end(tp))-1)

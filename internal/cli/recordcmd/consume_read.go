@@ -8,6 +8,7 @@ import (
 	"math"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -31,6 +32,9 @@ type reader struct {
 	topics  []string
 	spans   map[model.TopicPartition]span
 
+	progressed time.Time // when an unfinished partition last had records, or was checked for a stall
+	open       openTransactions
+
 	failures int  // consecutive checks in which a broker did not respond
 	lost     bool // an outage has been reported, and its end has not
 
@@ -48,7 +52,7 @@ type reader struct {
 func (r *reader) run(ctx context.Context) error {
 	p := r.printer
 	opts := []kgo.Opt{kgo.KeepControlRecords(), kgo.BrokerMaxReadBytes(2 * command.MaxRequestBytes)}
-	if p.committed {
+	if !p.uncommitted {
 		opts = append(opts, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	}
 	client, err := r.cluster.Client(append(opts, r.subscription()...)...)
@@ -56,16 +60,18 @@ func (r *reader) run(ctx context.Context) error {
 		return err
 	}
 	defer client.CloseAllowingRebalance()
+	r.progressed = time.Now()
 	for err == nil && !r.finished() {
-		fetches, stalled := pollOrStall(ctx, client)
+		fetches := pollBriefly(ctx, client)
 		if ctx.Err() != nil {
 			break
 		}
 		err = r.print(client, fetches)
 		client.AllowRebalance()
-		if stalled && err == nil {
+		if err == nil && time.Since(r.progressed) >= stallAfter { // finished partitions may still get records
 			p.warnMissing()
 			err = r.checkStalls(ctx, client)
+			r.progressed = time.Now()
 		}
 		r.watchBrokers()
 		if r.outside && r.member.Load() != nil {
@@ -207,6 +213,14 @@ func (r *reader) advance(tp model.TopicPartition, next int64) {
 	}
 }
 
+// position returns the next offset of a partition, unless that is finished.
+func (r *reader) position(tp model.TopicPartition) (next int64, unfinished bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	next, unfinished = r.left[tp]
+	return next, unfinished
+}
+
 func (r *reader) finished() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -234,6 +248,9 @@ func (r *reader) print(client *kgo.Client, fetches kgo.Fetches) (err error) {
 			return
 		}
 		tp := model.TopicPartition{Topic: f.Topic, Partition: f.Partition}
+		if _, unfinished := r.position(tp); !unfinished {
+			return
+		}
 		r.reportDeleted(tp, min(f.LogStartOffset, f.Records[0].Offset))
 		var last *kgo.Record
 		if last, err = r.printPartition(f.Records, r.end(tp)); last != nil {
@@ -243,6 +260,9 @@ func (r *reader) print(client *kgo.Client, fetches kgo.Fetches) (err error) {
 	})
 	if failed := p.out.Flush(); failed != nil {
 		return failed
+	}
+	if len(done) > 0 {
+		r.progressed = time.Now()
 	}
 	if len(done) > 0 && r.failures < lostAfter {
 		r.failures = 0

@@ -77,9 +77,9 @@ func addShareFlags(
 				flag, w.group)
 		case isSet("where"):
 			return command.UsageErrorf("--where cannot be used with --share, which would accept the other records")
-		case isSet("read-committed"):
-			return command.UsageErrorf(
-				"--read-committed cannot be used with --share; set the group config share.isolation.level")
+		case isSet("read-committed") || isSet("read-uncommitted"):
+			return command.UsageErrorf("--read-uncommitted and --read-committed cannot be used with --share; " +
+				"set the group config share.isolation.level")
 		case isSet("until") || isSet("partition"):
 			return command.UsageErrorf(
 				"--until and --partition cannot be used with --share, because the group chooses the records")

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -32,6 +33,7 @@ func Kafka(cl *kgo.Client, t *inventory.Topic) Fetch {
 		described: t,
 		topic:     fetch.NewTopic(cluster, t.Name),
 		furthest:  map[int32]fetch.Position{},
+		outcomes:  map[int32]*fetch.Outcomes{},
 	}
 	return f.fetch
 }
@@ -43,6 +45,9 @@ type fetcher struct {
 
 	mu       sync.Mutex
 	furthest map[int32]fetch.Position // that a fetch has reached, by partition
+
+	deciding sync.Mutex                // guards outcomes and its values
+	outcomes map[int32]*fetch.Outcomes // of the records after the last stable offset, by partition
 }
 
 func (f *fetcher) fetch(ctx context.Context, partition int32, from int64, maxBytes int) ([]*Record, int64, error) {
@@ -94,7 +99,31 @@ func (f *fetcher) read(
 			records = append(records, &Record{Record: *r, State: stateOf(kind)})
 		}
 	})
+	if err := f.decide(ctx, partition, records); err != nil {
+		result.Err = err
+	}
 	return records, result
+}
+
+// decide sets the states of records after the last stable offset, whose own transactions may have ended.
+func (f *fetcher) decide(ctx context.Context, partition int32, records []*Record) error {
+	first := slices.IndexFunc(records, func(r *Record) bool { return r.State == Undecided })
+	if first < 0 {
+		return nil
+	}
+	f.deciding.Lock()
+	defer f.deciding.Unlock()
+	if f.outcomes[partition] == nil {
+		f.outcomes[partition] = f.topic.NewOutcomes(partition)
+	}
+	outcomes := f.outcomes[partition]
+	if err := outcomes.Cover(ctx, records[first].Offset, records[len(records)-1].Offset+1); err != nil {
+		return err
+	}
+	for _, r := range records[first:] {
+		r.State = stateOf(outcomes.KindOf(&r.Record))
+	}
+	return nil
 }
 
 func stateOf(kind fetch.Kind) State {

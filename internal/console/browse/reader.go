@@ -27,7 +27,7 @@ type State string
 const (
 	Committed State = "committed"
 	Aborted   State = "aborted"
-	Undecided State = "undecided" // at or after the last stable offset
+	Undecided State = "undecided" // the transaction is open
 )
 
 // Record is a record with the state of its transaction.
@@ -50,6 +50,14 @@ func (r *Record) Size() int {
 type Fetch func(
 	ctx context.Context, partition int32, from int64, maxBytes int,
 ) (records []*Record, next int64, err error)
+
+// Without returns a Fetch that leaves out the records with some states.
+func (f Fetch) Without(states ...State) Fetch {
+	return func(ctx context.Context, partition int32, from int64, maxBytes int) ([]*Record, int64, error) {
+		records, next, err := f(ctx, partition, from, maxBytes)
+		return slices.DeleteFunc(records, func(r *Record) bool { return slices.Contains(states, r.State) }), next, err
+	}
+}
 
 // Reader returns the records of a Cursor in order.
 type Reader struct {

@@ -22,8 +22,8 @@ import (
 // skipUnchecked is the parameter with which the user accepts an export without the records that cannot be checked.
 const skipUnchecked = "skip-unchecked"
 
-// export downloads the records that match a query, oldest first and without aborted ones, so that
-// producing the file again keeps the order of each partition. Records of open transactions are included.
+// export downloads the records that match a query, oldest first, so that producing the file again keeps the order of
+// each partition.
 //
 // JSON lines has the original bytes, in the form that `ottla produce --input records` reads. CSV has the decoded values.
 func export(w http.ResponseWriter, r *web.Request) error {
@@ -99,7 +99,7 @@ func (q *query) writeAll(reader *browse.Reader, write func(*browse.Record, *payl
 		if record == nil {
 			return n, err
 		}
-		if record.State == browse.Aborted || !q.inTime(record) {
+		if !q.inTime(record) {
 			continue
 		}
 		var m *payload.Message

@@ -83,6 +83,8 @@ func (q *query) toolbar() ui.Node {
 		ui.If(!live, ui.Select("order", "Order", r.Value("order"), orders...)),
 		ui.Select("key-format", "Key format", string(q.formats.Key), formatOptions("Key")...),
 		ui.Select("value-format", "Value format", string(q.formats.Value), formatOptions("Value")...),
+		ui.Select("uncommitted", "Transactions", r.Value("uncommitted"),
+			ui.Option{Label: "Committed"}, ui.Option{Value: "true", Label: "Also uncommitted"}),
 		ui.If(live, ui.Hidden("live", "true")),
 		ui.Map(q.columns, func(name string) ui.Node { return ui.Hidden("column", name) }),
 		ui.E("button.button", "Apply"), toggle)

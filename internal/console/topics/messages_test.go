@@ -149,10 +149,25 @@ func TestTransactionStates(t *testing.T) {
 			must(t, clienttest.End(t.Context(), cl, value == "kept"))
 		}
 	}
-	b.Await("/topics/orders", "0 4 null undecided open", "0 2 null aborted undone", "0 0 null kept")
+	b.Await("/topics/orders?uncommitted=true", "0 4 null undecided open", "0 2 null aborted undone", "0 0 null kept")
 	b.Get("/topics/orders/records/0/0").Has("Transaction committed")
 	b.Get("/topics/orders/records/0/1").Has("has no record at offset 1")
-	b.Get("/topics/orders/export").Has("kept").Lacks("undone")
+	b.Get("/topics/orders/export").Has("kept").Lacks("undone", `"open"`)
+
+	// Other transactions end while the last one stays open.
+	other, err := kgo.NewClient(kgo.SeedBrokers(bootstrap...), kgo.TransactionalID("y"),
+		kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	must(t, err)
+	defer other.Close()
+	for _, value := range []string{"retracted", "confirmed"} {
+		must(t, other.BeginTransaction())
+		must(t, other.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Value: []byte(value)}).FirstErr())
+		must(t, clienttest.End(t.Context(), other, value == "confirmed"))
+	}
+	b.Await("/topics/orders", "0 7 null confirmed", "0 0 null kept")
+	b.Get("/topics/orders").Lacks("undone", "retracted", "undecided")
+	b.Get("/topics/orders/export").Has("kept", "confirmed").Lacks("undone", "retracted", `"open"`)
+	b.Get("/topics/orders/records/0/5").Has("Transaction aborted")
 }
 
 func TestProduceInspectAndExport(t *testing.T) {

@@ -33,14 +33,23 @@ type query struct {
 	formats  payload.Formats
 	columns  []string // fields that have a column of their own
 	decoder  payload.Decoder
-	fetch    browse.Fetch
-	gaps     gap.Topic // set by cursor
+	fetchAll browse.Fetch // returns the records of all transactions
+	fetch    browse.Fetch // returns those that the user has chosen
+	gaps     gap.Topic    // set by cursor
 }
 
 // query parses the URL. The result can show the toolbar even if there is an error.
 func (t *topic) query() (*query, error) {
 	r := t.r
-	q := &query{topic: t, fetch: browse.Kafka(r.Kafka, t.Topic)}
+	q := &query{topic: t, fetchAll: browse.Kafka(r.Kafka, t.Topic)}
+	switch {
+	case r.Value("uncommitted") != "":
+		q.fetch = q.fetchAll
+	case r.Value("live") != "": // the view passes each offset once, and so would miss what commits a moment later
+		q.fetch = q.fetchAll.Without(browse.Aborted)
+	default:
+		q.fetch = q.fetchAll.Without(browse.Aborted, browse.Undecided)
+	}
 
 	// Without an explicit order, a start position means reading forwards from it.
 	q.newest = r.Value("order") == "newest" || r.Value("order") == "" && r.Value("from") == "" || r.Value("live") != ""

@@ -37,9 +37,8 @@ func (q *query) read(partition, offset string) (*browse.Record, error) {
 		return nil, web.Errorf(http.StatusNotFound, "invalid record %s/%s: expected a partition and an offset",
 			partition, offset)
 	}
-	record, err := browse.NewReader(
-		q.fetch, browse.Cursor{Ranges: []browse.Range{{Partition: int32(p), Low: int64(o), High: int64(o) + 1}}}, false,
-	).Next(q.r.Ctx)
+	only := browse.Range{Partition: int32(p), Low: int64(o), High: int64(o) + 1}
+	record, err := browse.NewReader(q.fetchAll, browse.Cursor{Ranges: []browse.Range{only}}, false).Next(q.r.Ctx)
 	if record == nil && err == nil || errors.Is(err, browse.ErrBeyondEnd) {
 		err = web.Errorf(http.StatusNotFound,
 			"%s-%d has no record at offset %d: it was deleted or compacted, is a transaction marker, or does not exist yet",

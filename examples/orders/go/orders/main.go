@@ -83,7 +83,12 @@ func produce(ctx context.Context, c cluster, o order) error {
 }
 
 func consume(ctx context.Context, c cluster) error {
-	options := []kgo.Opt{kgo.ConsumerGroup(c.group), kgo.ConsumeTopics(topic), kgo.AutoCommitMarks()}
+	options := []kgo.Opt{
+		kgo.ConsumerGroup(c.group),
+		kgo.ConsumeTopics(topic),
+		kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+		kgo.AutoCommitMarks(),
+	}
 	client, err := kgo.NewClient(append(options, c.options...)...)
 	if err != nil {
 		return err
