@@ -112,6 +112,7 @@ func newTopicAddPartitions(h command.Host, c *command.Cluster) *cobra.Command {
 		Short: "Add partitions to a topic",
 		Long: "Adds NUMBER partitions to a topic. Existing records are not moved, so a key may map to a\n" +
 			"different partition than before. The number of partitions cannot be reduced.\n\n" +
+			"A compacted topic with records needs --split-keys, because its deleted keys can come back.\n" +
 			"Internal topics such as __consumer_offsets lose their state that way, and need --internal.",
 		Example: "  ottla topic add-partitions orders 3",
 		Args:    command.Arguments(2, 2),

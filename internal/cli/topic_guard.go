@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -23,8 +24,9 @@ const configGuardLong = "The command warns if the change has no effect, can dele
 
 // A topicGuard holds the flags of a command that can delete records or harm an internal topic.
 type topicGuard struct {
-	yes      bool
-	internal bool // allows added partitions
+	yes       bool
+	internal  bool // allows added partitions in an internal topic
+	splitKeys bool // allows them in a compacted topic with records
 }
 
 func (g *topicGuard) flags(cmd *cobra.Command) {
@@ -35,6 +37,8 @@ func (g *topicGuard) flags(cmd *cobra.Command) {
 func (g *topicGuard) resizeFlags(cmd *cobra.Command) {
 	g.flags(cmd)
 	cmd.Flags().BoolVar(&g.internal, "internal", false, "allow adding partitions to an internal topic")
+	cmd.Flags().BoolVar(&g.splitKeys, "split-keys", false,
+		"allow adding partitions to a compacted topic with records, whose deleted keys can then come back")
 }
 
 // check warns of what a change would cost, and returns nil if the command may go on. It has a client of
@@ -44,8 +48,10 @@ func (g *topicGuard) check(
 ) error {
 	var risks []admin.TopicRisk
 	err := c.WithAdmin(ctx, func(ctx context.Context, a *admin.Client) (err error) {
-		risks, err = a.TopicRisks(ctx, change, topics...)
-		return err
+		if risks, err = a.TopicRisks(ctx, change, topics...); err != nil {
+			return err
+		}
+		return g.checkKeys(ctx, a, change, topics, risks)
 	})
 	if err != nil {
 		return err
@@ -65,6 +71,27 @@ func (g *topicGuard) check(
 		harmful = warnOfFindings(ctx, h, c, entity{kmsg.ConfigResourceTypeTopic, topic}, change.Configs) || harmful
 	}
 	return g.confirm(ctx, h, harmful)
+}
+
+// checkKeys refuses to add partitions to a compacted topic with records. An internal topic has its own risk and flag.
+func (g *topicGuard) checkKeys(
+	ctx context.Context, a *admin.Client, change admin.TopicChange, topics []string, risks []admin.TopicRisk,
+) error {
+	for _, topic := range topics {
+		isInternal := slices.ContainsFunc(risks, func(r admin.TopicRisk) bool { return r.Resize && r.Topic == topic })
+		if g.splitKeys || isInternal {
+			continue
+		}
+		splits, err := a.SplitsKeys(ctx, change, topic)
+		if err != nil {
+			return fmt.Errorf("cannot tell whether the topic has records; --split-keys skips this check: %w", err)
+		}
+		if splits {
+			return fmt.Errorf("topic %s has records, and is compacted or its configs are hidden; %s. Copy it to a new "+
+				"topic with more partitions, or use --split-keys to add them anyway", topic, admin.SplitKeysEffect)
+		}
+	}
+	return nil
 }
 
 // checkDeletion is check for the deletion of topics or records. review returns the warnings on what users lose.

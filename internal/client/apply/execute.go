@@ -47,6 +47,7 @@ func (c *Cluster) Prepare(ctx context.Context, want *manifest.Set, options plan.
 	}{
 		{"which topics are internal", r.protectServiceTopics},
 		{"which records would be kept", r.readRetention},
+		{"which compacted topics have records", r.readGrowth},
 		{"who would lose access", r.readAccess},
 	} {
 		if err := r.retry(ctx, func() error { return step.read(ctx, draft.Changes) }); err != nil {

@@ -53,7 +53,7 @@ func (t *topic) planAddPartitions() (*web.Plan, error) {
 	if err := result(t.r.Kadm.ValidateUpdatePartitions(t.r.Ctx, total, t.Name)); err != nil {
 		return nil, err
 	}
-	return t.guard(admin.TopicChange{AddPartitions: true}, &web.Plan{
+	return t.guardGrowth(&web.Plan{
 		Title:   "Add partitions to " + t.Name,
 		Crumbs:  crumbs(t.Name),
 		Button:  "Add partitions",

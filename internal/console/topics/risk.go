@@ -34,3 +34,23 @@ func (t *topic) guard(change admin.TopicChange, plan *web.Plan) (*web.Plan, erro
 	plan.Confirm = t.Name
 	return plan, nil
 }
+
+// guardGrowth is guard for added partitions, which also harm a compacted topic with records.
+func (t *topic) guardGrowth(plan *web.Plan) (*web.Plan, error) {
+	change := admin.TopicChange{AddPartitions: true}
+	plan, err := t.guard(change, plan)
+	if err != nil || plan.Danger {
+		return plan, err
+	}
+	splits, err := t.r.Admin.SplitsKeys(t.r.Ctx, change, t.Name)
+	if err != nil || !splits {
+		return plan, err
+	}
+	effect := strings.ToUpper(admin.SplitKeysEffect[:1]) + admin.SplitKeysEffect[1:] + "."
+	notice := ui.Notice(ui.Bad, "This topic has records, and is compacted or its configs are hidden.", effect)
+	plan.Preview = []ui.Node{notice, plan.Preview}
+	plan.Command = strings.Replace(plan.Command, "add-partitions", "add-partitions --split-keys", 1)
+	plan.Danger = true
+	plan.Confirm = t.Name
+	return plan, nil
+}

@@ -34,6 +34,8 @@ type State struct {
 	GroupUses map[string]configcheck.Group
 	// Internal says what each internal topic holds. They are neither changed nor deleted.
 	Internal map[string]string
+	// SplitKeys has the effect on each compacted topic with records that a change adds partitions to.
+	SplitKeys map[string]string
 	// Mirrors has the standby of each mirror topic, which is neither changed nor deleted either.
 	Mirrors map[string]string
 	// Awaited has the standby that selects the name of a wanted topic that is missing.

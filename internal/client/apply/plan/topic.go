@@ -93,7 +93,9 @@ func (p *planner) updateTopic(name string) {
 		p.problem(c.Key, "%s differs, but the topic is internal: it holds %s", c.Details[0].Property, holds)
 		return
 	}
-	if c.AddsPartitions {
+	if effect, splits := p.have.SplitKeys[name]; splits {
+		p.risk(c.Key, "it is compacted and has records; %s", effect)
+	} else if c.AddsPartitions {
 		p.note(c.Key, "with more partitions, producers send most keys to another partition than before")
 	}
 	p.add(c)
