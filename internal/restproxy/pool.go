@@ -19,6 +19,7 @@ type callerKey struct{ identity, scope, credentials string }
 type callerClient struct {
 	kafka     *kgo.Client
 	topics    cache[string, *topicLayout]
+	keys      cache[string, *keyIndex] // by topic
 	schemas   cache[schemaRef, *subjectSchema]
 	producers chan *producer // the idle ones
 	builders  sync.Pool      // of *batch.Builder

@@ -52,6 +52,10 @@ type write struct {
 	layout   *topicLayout
 	producer *producer
 	queues   []*partitionQueue // that still have records
+
+	// holders has the partitions that hold the key of a tombstone, and copies its records for all but the first.
+	holders map[*record][]int32
+	copies  map[*record][]*record
 }
 
 // run gives each pending record an offset or an error.
@@ -67,6 +71,7 @@ func (w *write) run(ctx context.Context, m *metrics) {
 		w.removeFinished()
 		w.client.returnProducer(w.producer)
 	}
+	w.failIncompleteTombstones()
 	written := 0
 	for i := range w.records {
 		if r := &w.records[i]; r.written {
@@ -89,6 +94,9 @@ func (w *write) sendAll(ctx context.Context) (err error) {
 		if w.layout, err = w.client.loadLayout(ctx, w.topic); err != nil {
 			return err
 		}
+	}
+	if err := w.locateTombstones(ctx); err != nil {
+		return err
 	}
 	if w.producer, err = w.client.takeProducer(ctx); err != nil {
 		return err
@@ -121,6 +129,8 @@ func (w *write) refreshLayout(ctx context.Context) error {
 	recreated := layout.id != w.layout.id
 	w.layout = layout
 	if recreated { // the new topic has none of the pending records, and may have other partitions
+		w.holders = nil
+		w.copies = nil
 		return w.assign()
 	}
 	return nil
@@ -134,6 +144,13 @@ func (w *write) assign() error {
 	keyless := w.layout.keylessPartition(w.random)
 	murmur2 := kgo.StickyKeyPartitioner(nil).ForTopic(w.topic)
 	var keyed kgo.Record
+	enqueue := func(r *record) {
+		if byPartition[r.partition] == nil {
+			byPartition[r.partition] = w.addQueue(r.partition)
+		}
+		q := byPartition[r.partition]
+		q.records = append(q.records, r)
+	}
 	for i := range w.records {
 		r := &w.records[i]
 		switch {
@@ -153,11 +170,10 @@ func (w *write) assign() error {
 			keyed.Key = r.key
 			r.partition = int32(murmur2.Partition(&keyed, count))
 		}
-		if byPartition[r.partition] == nil {
-			byPartition[r.partition] = w.addQueue(r.partition)
+		for _, further := range w.spread(r) {
+			enqueue(further)
 		}
-		q := byPartition[r.partition]
-		q.records = append(q.records, r)
+		enqueue(r)
 	}
 	return nil
 }

@@ -16,7 +16,6 @@ import (
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/admin"
-	"ottla.dev/ottla/internal/client/clientfile"
 	"ottla.dev/ottla/internal/text/human"
 	"ottla.dev/ottla/internal/text/textfile"
 )
@@ -34,6 +33,11 @@ const produceLong = `Reads records from standard input and writes them to a topi
 
 The key chooses a record's partition. But a record that "ottla standby" has saved, which has
 "keep_partition":true, returns to its partition in its own topic, unless you pass --key or --partition.
+Keys are hashed as in Java; -X partitioner=consistent_random hashes them as librdkafka does.
+
+A tombstone goes to the partitions that hold its key, which the command finds by reading the topic.
+Without the right to read, it goes to all partitions with records. --partition and a stated
+partitioner turn this off.
 
 --key and --value build keys and values from the input's fields: {customer.id} for json and parquet,
 {Order ID} for a csv column, {line} for lines. In a layout that is JSON, a field between
@@ -65,6 +69,7 @@ type produceFlags struct {
 	compression, acks string
 	headers           []string
 	partition         int32
+	partitioner       partitioner
 
 	highestPartition int32 // that a record has been addressed to
 }
@@ -98,7 +103,10 @@ func NewProduce(h command.Host) *cobra.Command {
 			if codec != "" && !cmd.Flags().Changed("compression") {
 				f.compression = codec
 			}
-			c.RecordProperties(clientfile.Producer) // for its warnings
+			var err error
+			if f.partitioner, err = newPartitioner(c); err != nil {
+				return err
+			}
 			f.nulls = cmd.Flags().Changed("null")
 			return c.Explain(produce(cmd.Context(), h, c, args[0], f))
 		},
@@ -145,6 +153,7 @@ func (f *produceFlags) options(topic string) ([]kgo.Opt, error) {
 	opts := []kgo.Opt{
 		kgo.DefaultProduceTopic(topic),
 		kgo.AllowAutoTopicCreation(),
+		kgo.RecordPartitioner(f.partitioner),
 		kgo.ProducerBatchCompression(map[string]kgo.CompressionCodec{
 			"none":   kgo.NoCompression(),
 			"gzip":   kgo.GzipCompression(),
@@ -161,11 +170,6 @@ func (f *produceFlags) options(topic string) ([]kgo.Opt, error) {
 		opts = append(opts, kgo.RequiredAcks(kgo.NoAck()), kgo.DisableIdempotentWrite())
 	default:
 		return nil, command.UsageErrorf("invalid --acks %q: expected all, 1 or 0", f.acks)
-	}
-	if f.partition >= 0 {
-		opts = append(opts, kgo.RecordPartitioner(kgo.ManualPartitioner()))
-	} else if f.input == "records" {
-		opts = append(opts, kgo.RecordPartitioner(savedPartitioner{}))
 	}
 	return opts, nil
 }
@@ -194,6 +198,16 @@ func produce(ctx context.Context, h command.Host, c *command.Cluster, topic stri
 		return err
 	}
 	defer p.close()
+	return f.sendAll(ctx, h, f.newRouter(ctx, p, topic, c.Timeout, h.Err), next, fixed, typed)
+}
+
+// sendAll writes the records of the input with some fixed headers. typed is set if the input is a terminal.
+func (f *produceFlags) sendAll(
+	ctx context.Context, h command.Host, to *router,
+	next func() (*kgo.Record, error), fixed []kgo.RecordHeader, typed bool,
+) error {
+	p := to.producer
+	topic := to.topic
 	var inputErr error
 	var oldest time.Time
 	interrupted := false
@@ -210,7 +224,13 @@ func produce(ctx context.Context, h command.Host, c *command.Cluster, topic stri
 		if oldest.IsZero() || !r.Timestamp.IsZero() && r.Timestamp.Before(oldest) {
 			oldest = r.Timestamp
 		}
-		p.send(r)
+		if err = f.partitioner.check(r); err == nil {
+			err = to.send(ctx, r)
+		}
+		if err != nil {
+			inputErr = fmt.Errorf("record %d of the input: %w", n, err)
+			break
+		}
 		p.reportCreated(ctx, h, topic)
 	}
 	// Ctrl-C is the normal way to end an idle input. Interrupting a file or a busy pipe leaves

@@ -257,18 +257,14 @@ func (t *topic) planProduce() (*web.Plan, error) {
 	m := q.decoder.Message(record, payload.Formats{})
 	flags := []string{"--input", "records"}
 	where := "chosen by the key, as a Java producer would"
-	options := []kgo.Opt{
-		kgo.ProducerBatchMaxBytes(32 << 20),
-		kgo.RecordDeliveryTimeout(20 * time.Second),
-		kgo.ProducerLinger(0),
-		kgo.ProducerBatchCompression(kgo.NoCompression()),
-	}
-	if record.Partition >= 0 {
+	switch {
+	case record.Partition >= 0:
 		where = itoa(record.Partition)
 		flags = append(flags, "--partition", where)
-		options = append(options, kgo.RecordPartitioner(kgo.ManualPartitioner()))
-	} else if record.Key == nil {
+	case record.Key == nil:
 		where = "any"
+	case record.Value == nil:
+		where = "in a compacted topic, each that holds the key; otherwise " + where
 	}
 
 	p := &web.Plan{
@@ -287,17 +283,39 @@ func (t *topic) planProduce() (*web.Plan, error) {
 		p.Command = `printf '%s\n' ` + strings.TrimPrefix(ui.Shell(line), "ottla ") + " | " +
 			t.r.CommandOn("produce", []string{t.Name}, flags...)
 	}
-	p.Apply = func() error {
-		cl, err := t.r.NewClient(options...)
-		if err != nil {
-			return err
-		}
-		defer cl.Close()
-		if err := cl.ProduceSync(t.r.Ctx, record).FirstErr(); err != nil {
-			return t.explainRejection(err)
-		}
-		p.Done = fmt.Sprintf("Produced a record to partition %d at offset %d.", record.Partition, record.Offset)
-		return nil
+	p.Apply = func() (err error) {
+		p.Done, err = t.produce(record)
+		return err
 	}
 	return p, nil
+}
+
+// produce writes a record, and says where it is.
+func (t *topic) produce(record *kgo.Record) (done string, _ error) {
+	records, err := t.addressed(record)
+	if err != nil {
+		return "", err
+	}
+	options := []kgo.Opt{
+		kgo.ProducerBatchMaxBytes(32 << 20),
+		kgo.RecordDeliveryTimeout(20 * time.Second),
+		kgo.ProducerLinger(0),
+		kgo.ProducerBatchCompression(kgo.NoCompression()),
+	}
+	if records[0].Partition >= 0 {
+		options = append(options, kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	}
+	cl, err := t.r.NewClient(options...)
+	if err != nil {
+		return "", err
+	}
+	defer cl.Close()
+	if err := cl.ProduceSync(t.r.Ctx, records...).FirstErr(); err != nil {
+		return "", t.explainRejection(err)
+	}
+	var places []string
+	for _, r := range records {
+		places = append(places, fmt.Sprintf("to partition %d at offset %d", r.Partition, r.Offset))
+	}
+	return "Produced a record " + strings.Join(places, ", and ") + ".", nil
 }

@@ -3,11 +3,10 @@ package task
 import (
 	"fmt"
 	"hash/crc32"
-	"hash/fnv"
-	"math"
 	"slices"
 
 	"ottla.dev/ottla/internal/engine/topology"
+	"ottla.dev/ottla/internal/kafka/keyhash"
 )
 
 // If a Java producer writes the orders and a librdkafka producer the customers, the same key usually lands in different
@@ -26,38 +25,12 @@ const (
 	maxSampled = 10_000
 )
 
-type partitioner struct {
-	name      string
-	partition func(key []byte, count int32) int32
-}
-
-func commonPartitioners() []partitioner {
-	fnv1a := func(key []byte) int32 {
-		h := fnv.New32a()
-		_, _ = h.Write(key) // it never fails
-		return int32(h.Sum32())
-	}
-	return []partitioner{
-		{"murmur2, as in Java and franz-go", topology.PartitionOf},
-		{"CRC-32, as in librdkafka", func(key []byte, count int32) int32 {
-			return int32(crc32.ChecksumIEEE(key) % uint32(count))
-		}},
-		{"FNV-1a, as in sarama", func(key []byte, count int32) int32 {
-			remainder := fnv1a(key) % count
-			return max(remainder, -remainder)
-		}},
-		{"FNV-1a, as in sarama's reference partitioner", func(key []byte, count int32) int32 {
-			return (fnv1a(key) & math.MaxInt32) % count
-		}},
-	}
-}
-
 // A keySample is the state of the test for one input.
 //
 // Keys that were written before a topic got more partitions may fit no partitioner, and the input then goes unchecked.
 type keySample struct {
-	fitting []partitioner       // the partitioners that map all keys so far to the task's partition
-	hashes  map[uint32]struct{} // the hashes of the distinct keys; nil once the test has ended
+	fitting []keyhash.Partitioner // the partitioners that map all keys so far to the task's partition
+	hashes  map[uint32]struct{}   // the hashes of the distinct keys; nil once the test has ended
 	records int
 	proven  bool
 }
@@ -68,7 +41,7 @@ func (t *Task) sampleKeys() {
 	for _, i := range slices.Concat(t.spec.Copartitioned...) {
 		// With a single partition, all partitioners agree.
 		if t.inputs[i].topic.Partitions > 1 {
-			t.samples[i] = keySample{fitting: commonPartitioners(), hashes: map[uint32]struct{}{}}
+			t.samples[i] = keySample{fitting: keyhash.Common(), hashes: map[uint32]struct{}{}}
 		}
 	}
 }
@@ -76,8 +49,8 @@ func (t *Task) sampleKeys() {
 func (s *keySample) add(key []byte, partition, count int32) {
 	s.records++
 	if len(key) > 0 { // clients differ in how they place null and empty keys
-		s.fitting = slices.DeleteFunc(s.fitting, func(p partitioner) bool {
-			return p.partition(key, count) != partition
+		s.fitting = slices.DeleteFunc(s.fitting, func(p keyhash.Partitioner) bool {
+			return p.Partition(key, count) != partition
 		})
 		s.hashes[crc32.ChecksumIEEE(key)] = struct{}{}
 	}
@@ -89,8 +62,8 @@ func (s *keySample) add(key []byte, partition, count int32) {
 
 // contradicts reports whether two inputs certainly have different partitioners.
 func (s *keySample) contradicts(other *keySample) bool {
-	fitsOther := func(p partitioner) bool {
-		return slices.ContainsFunc(other.fitting, func(q partitioner) bool { return q.name == p.name })
+	fitsOther := func(p keyhash.Partitioner) bool {
+		return slices.ContainsFunc(other.fitting, func(q keyhash.Partitioner) bool { return q.Name == p.Name })
 	}
 	return s.proven && other.proven && !slices.ContainsFunc(s.fitting, fitsOther)
 }
@@ -111,7 +84,7 @@ func (t *Task) checkPartitioner(input int, batch []topology.Record) error {
 			if slices.Contains(group, input) && s.contradicts(&t.samples[other]) {
 				return fmt.Errorf("topics %q and %q are not co-partitioned: their keys are hashed with %s, "+
 					"and with %s; repartition each that does not use murmur2",
-					topic.Name, t.inputs[other].topic.Name, s.fitting[0].name, t.samples[other].fitting[0].name)
+					topic.Name, t.inputs[other].topic.Name, s.fitting[0].Name, t.samples[other].fitting[0].Name)
 			}
 		}
 	}

@@ -1,6 +1,10 @@
 package task
 
-import "slices"
+import (
+	"slices"
+
+	"ottla.dev/ottla/internal/kafka/keyhash"
+)
 
 // Say a topic grows from two partitions to four. The old records of a key stay in partition 1, and its new records go
 // to partition 3. An application that then reads the topic from its start counts the key in two tasks, and neither
@@ -32,8 +36,8 @@ func (p Placement) SplitKey() (first, second int, found bool) {
 // EarlierCount returns the lower partition count for which the first records were placed, or 0 if the sample shows
 // none.
 func (p Placement) EarlierCount() int {
-	partitioners := commonPartitioners()
-	if slices.ContainsFunc(partitioners, func(by partitioner) bool { return p.fitsFrom(by, 0) }) {
+	partitioners := keyhash.Common()
+	if slices.ContainsFunc(partitioners, func(by keyhash.Partitioner) bool { return p.fitsFrom(by, 0) }) {
 		return 0
 	}
 	for _, by := range partitioners {
@@ -49,10 +53,10 @@ func (p Placement) EarlierCount() int {
 }
 
 // fitsFrom reports whether a partitioner explains all keys from a partition on with the present count.
-func (p Placement) fitsFrom(by partitioner, first int) bool {
+func (p Placement) fitsFrom(by keyhash.Partitioner, first int) bool {
 	for partition := first; partition < len(p); partition++ {
 		for _, key := range p[partition] {
-			if int(by.partition(key, int32(len(p)))) != partition {
+			if int(by.Partition(key, int32(len(p)))) != partition {
 				return false
 			}
 		}
@@ -61,13 +65,13 @@ func (p Placement) fitsFrom(by partitioner, first int) bool {
 }
 
 // moved counts the keys at the starts of the partitions that fit an earlier count, and now belong elsewhere.
-func (p Placement) moved(by partitioner, count int) (n int) {
+func (p Placement) moved(by keyhash.Partitioner, count int) (n int) {
 	for partition, keys := range p[:count] {
 		for _, key := range keys {
-			if int(by.partition(key, int32(count))) != partition {
+			if int(by.Partition(key, int32(count))) != partition {
 				break
 			}
-			if int(by.partition(key, int32(len(p)))) != partition {
+			if int(by.Partition(key, int32(len(p)))) != partition {
 				n++
 			}
 		}

@@ -3,6 +3,8 @@ package task
 import (
 	"fmt"
 	"testing"
+
+	"ottla.dev/ottla/internal/kafka/keyhash"
 )
 
 func TestPlacement(t *testing.T) {
@@ -13,19 +15,19 @@ func TestPlacement(t *testing.T) {
 			p[partition(key, count)] = append(p[partition(key, count)], key)
 		}
 	}
-	for _, by := range commonPartitioners() {
+	for _, by := range keyhash.Common() {
 		for _, c := range [][2]int32{{1, 2}, {2, 3}, {2, 4}, {4, 8}, {12, 16}, {6, 6}} {
 			p := make(Placement, c[1])
-			place(p, by.partition, c[0], 0, 200)
+			place(p, by.Partition, c[0], 0, 200)
 			for _, newKeys := range []int{0, 200} {
-				place(p, by.partition, c[1], 200, 200+newKeys)
+				place(p, by.Partition, c[1], 200, 200+newKeys)
 				if got := p.EarlierCount(); got != int(c[0]%c[1]) {
 					t.Errorf("%s, from %d to %d partitions, %d new keys: earlier count %d",
-						by.name, c[0], c[1], newKeys, got)
+						by.Name, c[0], c[1], newKeys, got)
 				}
 			}
 			if _, _, found := p.SplitKey(); found {
-				t.Errorf("%s: distinct keys were found in two partitions", by.name)
+				t.Errorf("%s: distinct keys were found in two partitions", by.Name)
 			}
 		}
 	}

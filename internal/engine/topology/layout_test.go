@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"math"
 	"strings"
 	"testing"
 )
@@ -9,8 +10,8 @@ func TestPartitionOfIsThatOfKafka(t *testing.T) {
 	for key, want := range map[string]int32{
 		"21": -973932308, "abc": 479470107, "foobar": -790332482, "a-little-bit-long-string": -985981536,
 	} {
-		if got := int32(murmur2([]byte(key))); got != want {
-			t.Errorf("murmur2(%q) = %d, want %d", key, got, want)
+		if got := PartitionOf([]byte(key), math.MaxInt32); got != want&math.MaxInt32 {
+			t.Errorf("PartitionOf(%q) = %d, want the hash %d without its sign bit", key, got, want)
 		}
 	}
 }

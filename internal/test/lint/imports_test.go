@@ -23,7 +23,7 @@ internal/engine internal/sql/syntax internal/data/sqlstate internal/data/value i
 internal/kafka/rebalance internal/kafka/sharewait internal/data/change internal/data/loss internal/data/twos internal/sql/snapshot
 internal/engine/store internal/engine/event internal/engine/topology internal/engine/task internal/engine/driver
 internal/client/apply/plan internal/client/apply/manifest internal/text/secret internal/text/warnlist
-internal/kafka/configcheck internal/client/cutover
+internal/kafka/configcheck internal/client/cutover internal/kafka/keyhash
 `
 
 // A fence restricts the import of a dependency (or a part of the standard library) to a few
@@ -44,7 +44,7 @@ const kafkaClients = "internal/client/admin internal/client internal/client/http
 	"internal/sql/catalog internal/sql/index internal/sql/session internal/sql/runner internal/sql/pgwire " +
 	"internal/console/... internal/sql internal/sql/kafka ottlaclient streams/... examples/... " +
 	"internal/client/aclcheck internal/client/groupoffset internal/standby/... internal/test/... connect/... " +
-	"compat bench/..."
+	"internal/client/tombstone compat bench/..."
 
 // serviceCommands lists the commands and the host of the services, which the core build does not link.
 const serviceCommands = "internal/host internal/host/workcheck internal/cli/services internal/cli/rest " +
