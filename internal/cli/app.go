@@ -31,9 +31,10 @@ names of librdkafka, for Python, Go and other languages. The format librdkafka i
 has no group or registry, and puts the CA certificate into a second file, FILE.ca.pem.
 
 For an application of the Go package streams, pass its Config.ID to --streams, its inputs and
-global tables to --consume, and its outputs and dead letter topic to --produce. The user can then
-run and reset the application. It may write and delete every topic whose name starts with "ID-",
-so choose an ID with which no other topic starts.
+global tables to --consume, and its outputs and dead letter topic to --produce. Pass its
+internal topics to --internal-topics: ID-NAME-changelog for each store that Builder.Describe lists,
+and ID-NAME-repartition for each repartition topic. The user can then run and reset the application.
+If the application is denied another topic, as after a change, add it with --keep-password.
 
 A name that ends in * is a prefix. A producer may register the schemas of its topics, and every
 user may read schemas. Topics are not created. To take rights away, use "ottla acl remove" and
@@ -69,7 +70,8 @@ func newAppCreate(c *appCommand) *cobra.Command {
 		Long:  appCreateLong,
 		Example: `  ottla app create shop --produce orders --file shop.properties
   ottla app create billing --consume orders --produce 'invoices.*' --format json
-  ottla app create turnover --streams turnover --consume orders --produce totals,rejected
+  ottla app create turnover --streams turnover --consume orders --produce totals,rejected \
+    --internal-topics turnover-totals-changelog
   ottla app create shop --consume payments --keep-password`,
 		Args: command.Arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -90,6 +92,8 @@ func newAppCreate(c *appCommand) *cobra.Command {
 	flags.StringSliceVar(&c.rights.transactionalIDs, "transactional-id", nil, "transactional `IDs` that it uses")
 	flags.StringSliceVar(&c.rights.streams, "streams", nil,
 		"`IDs` of the stream processing applications that it runs and resets")
+	flags.StringSliceVar(&c.rights.internalTopics, "internal-topics", nil,
+		"with --streams, the internal `topics` that it may create, write and delete, or "+noInternalTopics)
 	flags.StringVar(&c.file, "file", "",
 		"write the settings to a `file` that only you can read, instead of printing them")
 	flags.StringVar(&c.format, "format", "",
@@ -140,7 +144,9 @@ func (c *appCommand) run(ctx context.Context, a *admin.Client, bindings []acl.Bi
 		return err
 	}
 	stored := state.ACLs // they only add warnings and a default
-	c.warnOfSharedPrefixes(ctx, a, stored)
+	if err := c.checkStreams(ctx, a, stored); err != nil {
+		return err
+	}
 	stored = slices.DeleteFunc(stored, func(b acl.Binding) bool { return b.Principal != "User:"+c.name })
 	if len(existing) == 0 {
 		c.warnOfLeftovers(stored, bindings)

@@ -11,8 +11,8 @@ import (
 // appRights are what an application does. A name that ends in * is a prefix.
 type appRights struct {
 	produce, consume, groups, transactionalIDs []string
-	// streams has the IDs of stream processing applications.
-	streams []string
+	// streams has the IDs of stream processing applications, and internalTopics their changelogs and repartition topics.
+	streams, internalTopics []string
 }
 
 // A grant allows operations on the resources that a flag names.

@@ -72,6 +72,13 @@ func (n securedNode) login(user string) []kgo.Opt {
 }
 
 func TestAppCreateAllowsARunAndAReset(t *testing.T) {
+	t.Run("names", func(t *testing.T) { runAndReset(t, "words-by-word-repartition,words-joined-changelog") })
+	t.Run("prefix", func(t *testing.T) {
+		runAndReset(t, "words-*", `start with "words-": words-out`, "the ACLs of User:europe")
+	})
+}
+
+func runAndReset(t *testing.T, internalTopics string, wantWarnings ...string) {
 	n := newSecuredNode(t)
 	n.run("admin", "topic create lines words-out words-eu-counts-changelog")
 	n.run("admin", "produce lines")
@@ -88,8 +95,8 @@ func TestAppCreateAllowsARunAndAReset(t *testing.T) {
 	}
 
 	_, report := n.run("admin", "app create counter --streams words --consume lines --produce words-out",
-		"--registry", "http://127.0.0.1:1", "--file", n.settings("counter"))
-	for _, want := range []string{`start with "words-": words-out`, "the ACLs of User:europe"} {
+		"--internal-topics", internalTopics, "--registry", "http://127.0.0.1:1", "--file", n.settings("counter"))
+	for _, want := range wantWarnings {
 		if !strings.Contains(report, want) {
 			t.Errorf("no warning %q in:\n%s", want, report)
 		}
