@@ -25,7 +25,7 @@ const (
 // appliedResources has every kind that a broker stores, with values that brokers report in another spelling.
 const appliedResources = `brokers:
   - id: default
-    config: {log.retention.ms: 8.64e+08, log.cleaner.min.cleanable.ratio: 0.40}
+    config: {log.retention.ms: 8.64e+08, log.cleaner.min.cleanable.ratio: 0.40, min.insync.replicas: 2}
   - id: 1
     config: {log.cleaner.threads: 2, log.roll.ms: 86400000}
 groups:
@@ -44,6 +44,7 @@ quotas:
 topics:
   - name: 010
     partitions: 3
+    replicationFactor: 1
     config: {cleanup.policy: "compact, delete", min.cleanable.dirty.ratio: 0.00010, preallocate: no, retention.bytes: -1}
 `
 
@@ -137,7 +138,8 @@ func TestApplyCopiesACluster(t *testing.T) {
 	var text strings.Builder
 	text.WriteString(appliedResources)
 	for i := 1; i < appliedTopics; i++ {
-		fmt.Fprintf(&text, "  - {name: t-%d, partitions: 1, config: {retention.ms: %d}}\n", i, 1_000_000+i)
+		const topic = "  - {name: t-%d, partitions: 1, replicationFactor: 1, config: {retention.ms: %d}}\n"
+		fmt.Fprintf(&text, topic, i, 1_000_000+i)
 	}
 	file := writeResources(t, text.String())
 	var pruneAll []string

@@ -9,6 +9,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/balance"
 	"ottla.dev/ottla/internal/metadata/controller"
+	"ottla.dev/ottla/internal/metadata/defaults"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/security/acl"
@@ -130,6 +131,7 @@ func (b *Broker) describePlacement(_ context.Context, caller operation.Caller, _
 		Elastic: map[string]bool{},
 		Repairs: map[string]balance.Reason{},
 	}
+	view.MinInsyncUnstated = defaults.MinInsyncApplies(img, nil, b.Settings().StatesMinInsync())
 	for t := range img.Topics() {
 		if !caller.MaySee(acl.Describe, acl.Topic, t.Name) {
 			continue

@@ -11,6 +11,8 @@ import (
 	"ottla.dev/ottla/internal/client/apply/manifest"
 	"ottla.dev/ottla/internal/client/apply/plan"
 	"ottla.dev/ottla/internal/client/restclient"
+	"ottla.dev/ottla/internal/metadata/balance"
+	"ottla.dev/ottla/internal/metadata/operation"
 )
 
 // An Export holds the resources of a cluster.
@@ -41,6 +43,7 @@ func (c *Cluster) Export(ctx context.Context, scope plan.Scope) (*Export, error)
 	for _, topic := range e.Topics {
 		dropOperations(topic.Config)
 	}
+	c.dropUnstated(ctx, e.Set)
 	for _, config := range e.Brokers {
 		dropOperations(config)
 	}
@@ -62,6 +65,24 @@ func (c *Cluster) Export(ctx context.Context, scope plan.Scope) (*Export, error)
 	}
 	referToEntries(e.Subjects)
 	return e, nil
+}
+
+// dropUnstated leaves out the replication factors and the min.insync.replicas that nobody has stated. Otherwise the
+// export of a single node would weaken a cluster of three. Apache Kafka does not answer, and has no such defaults.
+func (c *Cluster) dropUnstated(ctx context.Context, set *manifest.Set) {
+	if len(set.Topics)+len(set.Brokers) == 0 {
+		return
+	}
+	view, _ := operation.Call[balance.View](ctx, c.via(anyBroker), balance.DescribeOperation, struct{}{})
+	for name, topic := range set.Topics {
+		if view.Elastic[name] {
+			topic.ReplicationFactor = 0
+			set.Topics[name] = topic
+		}
+	}
+	if view.MinInsyncUnstated {
+		delete(set.Brokers[manifest.DefaultBroker], "min.insync.replicas")
+	}
 }
 
 func dropOperations(config manifest.Config) {

@@ -92,6 +92,8 @@ type View struct {
 	// Elastic has the topics whose number of replicas follows the number of brokers. It is nil for a release without
 	// such topics, whose default replication factors are Kafka's.
 	Elastic map[string]bool `json:"elastic"`
+	// MinInsyncUnstated is set if the cluster has no stated min.insync.replicas, although it may list a value.
+	MinInsyncUnstated bool `json:"min_insync_unstated,omitempty"`
 	// Repairs has the reasons of the running repairs, by the partition's name.
 	Repairs map[string]Reason `json:"repairs,omitempty"`
 }
