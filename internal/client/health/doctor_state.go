@@ -37,7 +37,9 @@ func checkStateTopics(ctx context.Context, c *admin.Client, s *admin.Cluster) []
 	found := make([][]admin.Problem, len(topics))
 	var wg sync.WaitGroup
 	for i, topic := range topics {
-		found[i] = FewStateReplicas(topic, replicas[topic], configured, len(s.Brokers))
+		if !s.Balancer.Elastic[topic] { // otherwise the controller adds them
+			found[i] = FewStateReplicas(topic, replicas[topic], configured, len(s.Brokers))
+		}
 		wg.Go(func() {
 			found[i] = append(found[i], stateRetention(ctx, c, topic)...)
 			// The registry writes lost IDs again.

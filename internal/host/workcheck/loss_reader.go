@@ -17,6 +17,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/balance"
 	"ottla.dev/ottla/internal/metadata/gap"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/sql/catalog"
@@ -241,7 +242,8 @@ func (c cluster) risksOf(name string) (found []finding) {
 	}
 
 	fewest := statetopic.UsualReplicas
-	if topic, exists := c.image.Topic(name); exists {
+	// The controller adds the replicas of an elastic topic.
+	if topic, exists := c.image.Topic(name); exists && !balance.PinsOf(c.image, topic).Elastic() {
 		for _, p := range topic.Partitions() {
 			fewest = min(fewest, len(p.Replicas)-len(p.Removing))
 		}
