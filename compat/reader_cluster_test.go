@@ -38,6 +38,7 @@ func newReaderCluster(t *testing.T, kind string) *readerCluster {
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
 		"allow.everyone.if.no.acl.found=true",
 		"auto.leader.rebalance.enable=false",
+		"min.insync.replicas=1",
 		"broker.heartbeat.interval.ms=250",
 		"broker.session.timeout.ms=6000",
 		"replica.fetch.backoff.ms=100",

@@ -108,6 +108,8 @@ func (c *cluster) start(exe, protocol string, properties []string, opts ...kgo.O
 		n.Data = c.logDirs()
 		props := append(nodes.Membership(n,
 			"inter.broker.listener.name="+protocol,
+			"default.replication.factor=1",
+			"offsets.topic.replication.factor=3", // which a drain cannot move
 			fmt.Sprintf("listener.security.protocol.map=%s:%[1]s,CONTROLLER:PLAINTEXT", protocol),
 		), properties...)
 		if i == 0 {

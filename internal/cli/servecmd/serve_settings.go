@@ -121,7 +121,7 @@ func (src *SettingsSource) Properties(log *slog.Logger) (props map[string]string
 		}
 	}
 	// A file, or variables that set process.roles, describe a whole node. Kafka's defaults then
-	// apply, so that a cluster never inherits a single node's replication factors.
+	// apply, so that a cluster never inherits a single node's listeners and log directory.
 	whole := !withoutFile || props["process.roles"] != ""
 	for _, kv := range src.set {
 		key, value, ok := strings.Cut(kv, "=")

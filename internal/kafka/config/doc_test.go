@@ -121,7 +121,7 @@ the reference when it starts and whenever its dynamic configs are set; set the s
 When eligible leader replicas are enabled, as they are in a new cluster, ` + "`min.insync.replicas`" +
 	` always has a cluster-wide value. That
 value cannot be deleted or overridden per broker. It starts as a copy of the first controller's property, and hides later changes of the
-property. Unlike Kafka, Ottla [replaces a copied 1](kubernetes.md#grow-from-one-pod) when the property is raised.
+property. Unlike Kafka, Ottla replaces a copied 1 when the property is raised or removed.
 
 ### Log levels
 
