@@ -49,8 +49,8 @@ type Controller interface {
 	Do(ctx context.Context, req kmsg.Request) (kmsg.Response, error)
 }
 
-// Config configures a Broker. Memory, Offline, Dial, Txns, Effect, AddGroupProgress, Applied, Reconfigured, Progress,
-// Metrics, CutOff and Clock are optional; all other fields are required.
+// Config configures a Broker. Memory, Offline, Dial, Txns, Effect, AddGroupProgress, ShareStarts, AwaitsJobs, Applied,
+// Reconfigured, Progress, Metrics, CutOff and Clock are optional; all other fields are required.
 type Config struct {
 	NodeID     model.NodeID
 	Settings   *config.Config
@@ -87,6 +87,11 @@ type Config struct {
 	// AddGroupProgress adds the positions of share groups, which commit no offsets, to their summaries for the lag
 	// metrics.
 	AddGroupProgress func(ctx context.Context, groups []group.Summary)
+	// ShareStarts calls add with the first offset that a share group has not finished with, for each of its partitions.
+	// It is required if Machines has share groups.
+	ShareStarts func(ctx context.Context, group string, add func(model.TopicPartition, model.Offset)) error
+	// AwaitsJobs makes retention wait until the tracker from Readers has a source of jobs.
+	AwaitsJobs bool
 
 	// Txns, if not nil, receives transaction verification requests instead of the real transaction
 	// coordinators.
@@ -161,6 +166,7 @@ type Broker struct {
 	sealer      *sealer
 	trash       *Trash
 	lag         *LagMeter
+	retainer    *Retainer
 
 	assigns assigner
 	moves   moves

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/coord"
+	"ottla.dev/ottla/internal/coord/group"
 	"ottla.dev/ottla/internal/coord/txn"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/config"
@@ -191,6 +192,8 @@ func (b *Broker) effect(tp model.TopicPartition, epoch model.Epoch, e any) {
 		if b.Coordinates(tp, epoch) {
 			b.markers.take(tp, epoch, e)
 		}
+	case group.Expiry:
+		go b.confirmExpiry(tp, e) // it uses no log, and ends with the broker
 	default:
 		if b.cfg.Effect == nil || !b.cfg.Effect(tp, epoch, e) {
 			panic(fmt.Sprintf("BUG: broker: the coordinator of %s requested an effect of unknown type %T", tp, e))

@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/broker/readers"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/operation"
@@ -108,10 +109,18 @@ func (b *Broker) wireFeatures() {
 		metrics:     b.cfg.Metrics,
 		codecs:      b.cfg.Codecs,
 	}
+	b.retainer = &Retainer{
+		env:         shared,
+		meta:        b,
+		settings:    b.Settings,
+		readers:     readers.New(readersHost{b}, b.cfg.AwaitsJobs),
+		firstUnread: b.lag.firstUnread,
+	}
 }
 
 // ServeFeatures adds the operations with which the features of other brokers query this broker.
 func (b *Broker) ServeFeatures(table *operation.Table) {
+	b.retainer.readers.Serve(table)
 	operation.Handle(table, outcomesOperation, acl.ClusterAction, b.txnRecovery.outcomes.serve)
 	operation.Handle(table, skipsOperation, acl.ClusterAction, b.repairer.serveSkips)
 	operation.Handle(table, rewindableOperation, acl.ClusterAction, b.rewinder.serveRewindable)
@@ -125,3 +134,9 @@ func (b *Broker) Trash() *Trash { return b.trash }
 
 // Lag returns the feature that computes the lag of groups.
 func (b *Broker) Lag() *LagMeter { return b.lag }
+
+// Retainer returns the feature that makes retention wait for readers.
+func (b *Broker) Retainer() *Retainer { return b.retainer }
+
+// Readers returns the broker's view of the cluster's sinks, views and share groups.
+func (b *Broker) Readers() *readers.Tracker { return b.retainer.readers }

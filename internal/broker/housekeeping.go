@@ -105,7 +105,7 @@ func (b *Broker) retain(f *storage.LogDir) error {
 	var errs error
 	for p := range b.hosted(f) {
 		start := p.StartOffset()
-		err := p.expire(now)
+		err := b.retainer.expire(p, now)
 		if p.StartOffset() != start {
 			// Followers delete only when they learn of the new log start offset.
 			p.notifyWatchers()
@@ -114,7 +114,9 @@ func (b *Broker) retain(f *storage.LogDir) error {
 			errs = errors.Join(errs, err)
 		}
 	}
-	return errors.Join(errs, f.Trim())
+	errs = errors.Join(errs, f.Trim())
+	b.retainer.reviewHolds(now)
+	return errs
 }
 
 // expirable returns the offset below which retention may delete records. Only the leader advances the
@@ -217,6 +219,7 @@ func (b *Broker) cleanRound(ctx context.Context, f *storage.LogDir, c *storage.C
 				continue
 			}
 			x := storage.Candidate{Log: p.Log(), Cleanup: s.cleanup, Stable: p.Final(), Replicas: otherReplicas{b, p}}
+			x.Awaited = b.retainer.awaitsTombstones(ctx, p)
 			// Check the pin after reading the stable offset. If a backup pins the replica later, the offset at which it
 			// ends is at least that stable offset, so no record in the backup is replaced by a record beyond it.
 			if !p.Pinned() && !yield(x) {

@@ -60,7 +60,7 @@ func (m *LagMeter) serveUnread(ctx context.Context, _ operation.Caller, list []u
 		}
 		for j, from := range query.Offsets {
 			p := m.meta.partition(model.TopicPartition{Topic: query.Topic, Partition: query.Partitions[j]})
-			search := func() { times[i] = min(times[i], m.unreadTime(ctx, p, from)) }
+			search := func() { times[i] = min(times[i], m.findUnread(ctx, p, from).timestamp) }
 			switch {
 			case p == nil || p.Log() == nil:
 				times[i] = unknownTime
@@ -78,15 +78,29 @@ func (m *LagMeter) serveUnread(ctx context.Context, _ operation.Caller, list []u
 	return times, nil
 }
 
-// unreadTime returns the timestamp of the first record from an offset on, or nothingUnread, or unknownTime.
-func (m *LagMeter) unreadTime(ctx context.Context, p *Partition, from model.Offset) int64 {
+// firstUnread returns an offset below which a group at the offset from has no record left to read.
+func (m *LagMeter) firstUnread(ctx context.Context, p *Partition, from model.Offset) model.Offset {
+	ctx, cancel := context.WithTimeout(ctx, unreadTimeout)
+	defer cancel()
+	m.unread.expire(time.Now())
+	high := p.High()
+	search := m.findUnread(ctx, p, from)
+	if search.timestamp == nothingUnread && !search.found {
+		return max(from, high)
+	}
+	return search.next
+}
+
+// findUnread searches for the first record from an offset on. The timestamp of the result may be nothingUnread or
+// unknownTime.
+func (m *LagMeter) findUnread(ctx context.Context, p *Partition, from model.Offset) unreadSearch {
 	role, err := p.Lead(model.NoEpoch)
 	if err != nil || !p.Settled() {
-		return unknownTime
+		return unreadSearch{next: from, timestamp: unknownTime}
 	}
 	start, err := p.ExactStart()
 	if err != nil {
-		return unknownTime
+		return unreadSearch{next: from, timestamp: unknownTime}
 	}
 	key := unreadKey{topic: p.Topic.ID, partition: p.Index, epoch: role.Epoch, from: max(from, start)}
 	search := m.unread.get(key)
@@ -100,7 +114,7 @@ func (m *LagMeter) unreadTime(ctx context.Context, p *Partition, from model.Offs
 		search.final = search.found && search.next < stable
 	}
 	m.unread.put(key, search)
-	return search.timestamp
+	return search
 }
 
 // unreadSearch is the progress of the search for a record.

@@ -18,6 +18,8 @@ type spaces struct {
 	running map[*storage.LogDir]*measurement
 	// exhausted holds the directories that had no space for appends at their last measurement.
 	exhausted map[*storage.LogDir]bool
+	// used holds how many percent of each disk were in use at its last measurement.
+	used map[*storage.LogDir]int64
 }
 
 // measurement is one call of statfs. Its results are valid once done is closed.
@@ -53,6 +55,7 @@ func (s *spaces) measure(dir *storage.LogDir) *measurement {
 	if s.running == nil {
 		s.running = make(map[*storage.LogDir]*measurement)
 		s.exhausted = make(map[*storage.LogDir]bool)
+		s.used = make(map[*storage.LogDir]int64)
 	}
 	m := &measurement{deadline: time.Now().Add(spaceTimeout), done: make(chan struct{})}
 	s.running[dir] = m
@@ -61,10 +64,20 @@ func (s *spaces) measure(dir *storage.LogDir) *measurement {
 		s.mu.Lock()
 		delete(s.running, dir)
 		s.exhausted[dir] = m.err == nil && dir.InReserve(m.total, m.usable)
+		if m.err == nil && m.total > 0 {
+			s.used[dir] = int64(100 * float64(m.total-m.usable) / float64(m.total))
+		}
 		s.mu.Unlock()
 		close(m.done)
 	}()
 	return m
+}
+
+// usedPercent returns how much of a directory's disk was in use a few seconds ago, or 0 if that is unknown.
+func (s *spaces) usedPercent(dir *storage.LogDir) int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.used[dir]
 }
 
 // OutOfSpace reports whether a log directory had no space for appends a few seconds ago. Unlike

@@ -56,12 +56,9 @@ func (p *Partition) ExpiredLocally(now time.Time) (model.Offset, error) {
 	return p.Log().Expired(p.Topic.Settings().cleanup, now, p.expirable())
 }
 
-// expire applies retention to the local log. For a tiered partition it only notes that local retention is due,
-// because package tier first has to find the records in the store.
-func (p *Partition) expire(now time.Time) error {
-	if !p.Tiered() {
-		return p.Log().Expire(p.Topic.Settings().cleanup, now, p.expirable())
-	}
+// noteLocalExpiry is the retention check of a tiered partition. It only notes that local retention is due, because
+// package tier first has to find the records in the store.
+func (p *Partition) noteLocalExpiry() error {
 	end, err := p.LocalExpiry()
 	p.remote.expiryDue.Store(end != model.NoOffset)
 	return err

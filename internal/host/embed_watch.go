@@ -21,6 +21,7 @@ func watchStoredWork(n local.Node) *workcheck.Watcher {
 		ClientOptions: n.SelfOptions(),
 	})
 	n.Running.AddParts(w.Parts)
+	n.Running.Broker().Readers().SetJobSource(w.Jobs)
 	serveHaltedTopics(n, w)
 	return w
 }

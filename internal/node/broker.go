@@ -97,9 +97,13 @@ func (n *Node) newBroker(lease *link.Lease) *broker.Broker {
 			return n.queue.Effect(tp, epoch, e)
 		},
 		AddGroupProgress: func(ctx context.Context, groups []group.Summary) { n.queue.FillOffsets(ctx, groups) },
-		Applied:          n.applied,
-		Reconfigured:     n.reconfigured,
-		Progress:         n.cfg.Progress,
+		ShareStarts: func(ctx context.Context, id string, add func(model.TopicPartition, model.Offset)) error {
+			return n.queue.Starts(ctx, id, add)
+		},
+		AwaitsJobs:   n.cfg.AwaitsJobs,
+		Applied:      n.applied,
+		Reconfigured: n.reconfigured,
+		Progress:     n.cfg.Progress,
 	})
 }
 

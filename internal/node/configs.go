@@ -227,6 +227,7 @@ func (n *Node) groups() func() coord.Machine {
 		OffsetsRetention: config.Span(int64(s.Int(config.OffsetsRetentionMinutes)), time.Minute),
 		OffsetsCheck:     config.Span(s.Long(config.OffsetsRetentionCheckIntervalMs), time.Millisecond),
 
+		ConfirmsExpiry:     true,
 		StandbyCoordinator: forward.Coordinator,
 	}
 	if n.authority != nil {

@@ -75,6 +75,9 @@ type Config struct {
 	HTTPFallback string
 	// Progress, if not nil, is called during startup with the number of logs opened so far.
 	Progress func(open, total int)
+	// AwaitsJobs means that the caller will give the broker a source of sinks and views (readers.JobSource).
+	// Until then, they count as unknown, and retention waits.
+	AwaitsJobs bool
 	// WallClock returns the time of day, which may jump; nil means time.Now. Tests set it to give a node
 	// a wrong clock. Durations are always measured with package time.
 	WallClock func() time.Time

@@ -107,6 +107,9 @@ type Candidate struct {
 	// Replicas reports how far the other replicas have compacted, which delays the removal of tombstones and
 	// transaction markers (cleanlimit.go). If Replicas is nil, both are removed as soon as they expire.
 	Replicas Replicas
+	// Awaited, if not nil, is called for each batch whose tombstones could be removed, with the batch's last offset and
+	// its delete horizon. It reports whether they must stay for a reader.
+	Awaited func(last model.Offset, horizon time.Time) bool
 }
 
 // now returns the time against which expiry is checked. After a jump of the wall clock, it is the earlier of the times
@@ -133,6 +136,7 @@ func (c *Cleaner) Round(ctx context.Context, logs iter.Seq[Candidate]) (more boo
 		dirtiest = max(dirtiest, d.Ratio)
 		if d.Due {
 			d.replicas = x.Replicas
+			d.awaited = x.Awaited
 			due = append(due, job{x, d})
 		}
 	}
@@ -158,6 +162,7 @@ type Dirtiness struct {
 	first, uncleanable model.Offset
 	gen                uint32 // Log.gen at the time of inspection
 	replicas           Replicas
+	awaited            func(model.Offset, time.Time) bool
 }
 
 // Inspect returns how much the log needs compaction. stable is its last stable offset. A log whose
@@ -270,6 +275,7 @@ func (l *Log) firstTimeOf(s *segment) (ts int64, err error) {
 func (c *Cleaner) Clean(ctx context.Context, l *Log, p Cleanup, d Dirtiness, now time.Time) (more bool, err error) {
 	began := time.Now()
 	run := &cleaning{c: c, l: l, p: p, now: now, gen: d.gen, from: d.first, to: d.uncleanable, replicas: d.replicas}
+	run.awaited = d.awaited
 	l.compacting.Store(true)
 	err = run.do(ctx)
 	l.compacting.Store(false)

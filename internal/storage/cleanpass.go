@@ -30,8 +30,9 @@ type cleaning struct {
 	l        *Log
 	p        Cleanup
 	now      time.Time
-	from, to model.Offset // the dirty offsets that may be compacted
-	replicas Replicas     // may be nil
+	from, to model.Offset                       // the dirty offsets that may be compacted
+	replicas Replicas                           // may be nil
+	awaited  func(model.Offset, time.Time) bool // see Candidate.Awaited
 
 	rules
 	builder *batch.Builder
@@ -146,7 +147,7 @@ func (r *cleaning) prepare() error {
 	codecs := r.l.disk.codecs
 	r.rules = rules{
 		codecs: codecs, end: r.to, keys: newKeyMap(r.c.cfg.Memory, r.c.cfg.Load), now: r.now.UnixMilli(),
-		deleteRetention: r.p.DeleteRetentionMs, last: make(map[int64]producerTail),
+		deleteRetention: r.p.DeleteRetentionMs, last: make(map[int64]producerTail), readerAwaits: r.awaited,
 	}
 	if c := r.c.cfg.Clock; c != nil {
 		r.horizonFrom = c.Latest().UnixMilli()

@@ -1,6 +1,8 @@
 package storage
 
 import (
+	"time"
+
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
@@ -19,7 +21,7 @@ import (
 //   - The first compaction that keeps a tombstone (a null value) writes a delete horizon into its
 //     batch, in place of the base timestamp. The tombstone may be removed after that time. The same
 //     applies to a transaction marker once no data of its transaction remains. Both also wait for the
-//     other replicas (cleanlimit.go).
+//     other replicas (cleanlimit.go), and a tombstone for readers (Candidate.Awaited).
 //   - Data of aborted transactions is removed immediately. Abort markers are treated like other
 //     markers.
 //   - The last batch of each producer is kept, empty if necessary, because producer state is
@@ -45,8 +47,9 @@ type rules struct {
 	now             int64        // milliseconds; decides which delete horizons have passed
 	horizonFrom     int64        // milliseconds; new delete horizons count from here if it is later than now
 	limit           removalLimit
-	deleteRetention int64                  // delete.retention.ms
-	last            map[int64]producerTail // by producer ID
+	readerAwaits    func(model.Offset, time.Time) bool // Candidate.Awaited; may be nil
+	deleteRetention int64                              // delete.retention.ms
+	last            map[int64]producerTail             // by producer ID
 	txns            txnRules
 
 	keep    []bool // which records of the current batch are kept
@@ -101,6 +104,10 @@ func (r *rules) records(b batch.Batch) (kept int, tombstones bool, err error) {
 	r.keep = r.keep[:0]
 	expired := !b.Control() && r.expired(b)
 	dropTombstones := expired && r.limit.allows(b) // the batch's tombstones are removed
+	if dropTombstones && r.readerAwaits != nil && r.readerAwaits(b.LastOffset(), time.UnixMilli(b.BaseTimestamp())) {
+		expired = false // r.held counts only what waits for replicas
+		dropTombstones = false
+	}
 	for rec, err := range r.codecs.Records(b, 0) {
 		if err != nil {
 			return 0, false, err

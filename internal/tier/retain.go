@@ -75,17 +75,18 @@ func (s *Service) expire(t *term) error {
 		return nil
 	}
 	log := t.p.Log()
-	c := *t.p.Chain()
-	now := s.cfg.Broker.Clock().Earliest()
-	start := remoteExpired(withArrivals(c, log), log.Segments(), settings, now.UnixMilli())
-	var localErr error
-	// Records expire oldest first, so local segments are considered only once the whole chain has expired.
-	if start == c.End {
-		var local model.Offset
-		local, localErr = t.p.ExpiredLocally(now)
-		start = max(start, local)
+	c := withArrivals(*t.p.Chain(), log)
+	expired := func(now time.Time, through model.Offset) (model.Offset, error) {
+		start := remoteExpired(c, log.Segments(), settings, now.UnixMilli())
+		// Records expire oldest first, so local segments are considered only once the whole chain has expired.
+		if start != c.End || through < c.End {
+			return start, nil
+		}
+		local, err := t.p.ExpiredLocally(now)
+		return max(start, local), err
 	}
-	return errors.Join(localErr, s.advance(t.ctx, t.p, t.epoch, start))
+	start, err := s.cfg.Broker.Retainer().Limit(t.ctx, t.p, s.cfg.Broker.Clock().Earliest(), expired)
+	return errors.Join(err, s.advance(t.ctx, t.p, t.epoch, start))
 }
 
 // withArrivals returns a copy of a chain in which the entries with late records age from their arrival.

@@ -141,6 +141,12 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} keeps expired tombstones for absent replicas'
           description: 'Start the absent brokers, or move their replicas with `ottla cluster reassign`.'
+      - alert: OttlaRetentionWaits
+        expr: 'ottla_node_conditions{condition="retention_waits"} > 0'
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} keeps expired records for a sink, a view or a share group that is behind'
+          description: '`ottla doctor` shows when the records will be deleted. Let the sink, view or share group catch up before that date, or delete it if it is not needed.'
       - alert: OttlaOverloaded
         expr: 'ottla_node_conditions{condition="overloaded"} > 0'
         labels: {severity: warning}

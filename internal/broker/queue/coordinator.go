@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,7 +28,7 @@ import (
 //
 // It has three users: a partition's leader, which reads and writes its delivery state (partition.go); the group
 // coordinator, which initializes and deletes that state (Effect); and the queries for a group's offsets and lag
-// (Positions and FillOffsets).
+// (Positions, Starts and FillOffsets).
 
 func unavailable(why error) *share.Response {
 	return &share.Response{
@@ -301,6 +302,16 @@ func (s *Service) starts(ctx context.Context, id string, list []model.TopicParti
 		p.Start = model.Offset(p.gaps.Skip(int64(p.Start)))
 	}
 	return out
+}
+
+// Starts calls add with a group's start offset in each of its partitions, for retention. It passes 0 if the group has
+// not chosen a start yet, or if the start is unknown. This node must be the group's coordinator.
+func (s *Service) Starts(ctx context.Context, id string, add func(model.TopicPartition, model.Offset)) error {
+	list, err := s.Partitions(ctx, id)
+	for _, p := range s.starts(ctx, id, list) {
+		add(p.TopicPartition, max(p.Start, 0))
+	}
+	return cmp.Or(err, ctx.Err())
 }
 
 // Positions returns the progress of a group in each of the listed partitions.

@@ -130,6 +130,7 @@ func serve(ctx context.Context, h command.Host, self local.Node, quiet bool) err
 	s := self.Settings
 	log := self.Log
 	cfg := node.Config{Settings: s, Log: log, OpenBucket: h.OpenBucket, Progress: recoveryProgress(h.Err, began)}
+	cfg.AwaitsJobs = h.Services != nil
 	if self.DefaultHTTP {
 		cfg.HTTPFallback = local.FreeAddress
 	}

@@ -43,8 +43,8 @@ import (
 	"ottla.dev/ottla/internal/metadata/trash"
 )
 
-// Config is the static configuration of a Machine. All fields except CanDescribe, Undeleting and Kinds are
-// required.
+// Config is the static configuration of a Machine. All fields except ConfirmsExpiry, CanDescribe,
+// Undeleting and Kinds are required.
 type Config struct {
 	InitialDelay     time.Duration // group.initial.rebalance.delay.ms
 	MinSession       time.Duration // group.min.session.timeout.ms
@@ -57,6 +57,9 @@ type Config struct {
 	MaxMetadata      int           // offset.metadata.max.bytes
 	OffsetsRetention time.Duration // offsets.retention.minutes
 	OffsetsCheck     time.Duration // offsets.retention.check.interval.ms
+
+	// ConfirmsExpiry makes offsets and groups expire only through an ExpireRequest (expiry.go).
+	ConfirmsExpiry bool
 
 	// Settings converts a group's config overrides (nil if it has none) to effective settings
 	// within the broker's bounds.
@@ -297,7 +300,9 @@ func (m *Machine) Handle(env coord.Env, t coord.Token, req kmsg.Request, sender 
 	case *kmsg.DeleteGroupsRequest:
 		return m.delete(env, t, req)
 	case *SummaryRequest:
-		return m.summarize()
+		return m.summarize(req)
+	case *ExpireRequest:
+		return m.expireConfirmed(env, req)
 	}
 	return m.handleOther(env, t, req, sender)
 }

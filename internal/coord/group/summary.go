@@ -11,9 +11,12 @@ import (
 )
 
 // SummaryRequest is an internal request for a summary of every group in the partition, for the
-// node's metrics. The response is a SummaryResponse.
+// node's metrics and for retention. The response is a SummaryResponse.
 type SummaryRequest struct {
 	kmsg.Request // always nil; embedded only to satisfy the interface, because this type is never encoded
+
+	// Only, if not nil, selects the groups by their ID and their type.
+	Only func(id, kind string) bool
 }
 
 // SummaryResponse is the response to a SummaryRequest.
@@ -44,9 +47,12 @@ type Committed struct {
 	Offset model.Offset
 }
 
-func (m *Machine) summarize() coord.Result {
-	all := make([]Summary, 0, len(m.groups))
+func (m *Machine) summarize(req *SummaryRequest) coord.Result {
+	var all []Summary
 	for id, g := range m.groups {
+		if req.Only != nil && !req.Only(id, g.kind()) {
+			continue
+		}
 		s := Summary{ID: id, Kind: g.kind(), State: g.state(), Members: len(g.classic.members)}
 		if g.consumer != nil {
 			s.Members = len(g.consumer.members)

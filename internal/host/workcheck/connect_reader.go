@@ -37,6 +37,7 @@ type connectReader struct {
 	searchedAt   time.Time
 
 	sources sourceTopics // see Watcher.HaltedTopics; empty if the last observation has failed
+	jobs    *storedJobs  // nil before the first observation
 }
 
 func newConnectReader(topic string) *connectReader {
@@ -59,8 +60,13 @@ func isNamedLikeConfigTopic(name string) bool {
 
 func (r *connectReader) observe(ctx context.Context, at cluster) ([]finding, error) {
 	r.sources = sourceTopics{}
-	if err := r.readConfigs(ctx, at); err != nil {
+	err := r.readConfigs(ctx, at)
+	r.jobs = &storedJobs{err: err}
+	if err != nil {
 		return nil, err
+	}
+	if r.group != "" || !isMirrored(r.configs.name, at.hasTopic) { // a copy's connectors read another cluster
+		r.jobs.connectors = r.stored.Connectors()
 	}
 	if !r.hasConnectors() {
 		return nil, nil

@@ -7,6 +7,8 @@
 // It also reports a service's topic that has lost records or can lose them (loss_reader.go), or that no instance reads
 // (unserved.go).
 //
+// The same list tells the brokers for which sinks and views they must keep records and offsets (jobs.go).
+//
 // Work whose topics a standby copies is paused, and those topics are not checked (paused.go).
 //
 // The rules are pure functions from one observation to findings (the files *_rules.go). A history turns

@@ -21,6 +21,7 @@ type sqlReader struct {
 	entries, reports tail
 	catalog          catalog.Catalog
 	recent           []arrival
+	jobs             *storedJobs // nil before the first observation
 }
 
 // An arrival is a report with the time at which it was read. The runner's own clock may be wrong.
@@ -43,10 +44,12 @@ func (r *sqlReader) observe(ctx context.Context, at cluster) (found []finding, _
 		_ = r.catalog.Apply(record) // the runners log an invalid record
 		return nil
 	})
+	r.jobs = &storedJobs{err: err}
 	if err != nil {
 		return nil, err
 	}
 	queries := slices.DeleteFunc(r.catalog.Entries(), func(e catalog.Entry) bool { return !e.IsQuery() })
+	r.jobs.queries = queries
 	if len(queries) == 0 {
 		r.reports.restart()
 		return nil, nil

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/sync/errgroup"
 
+	"ottla.dev/ottla/internal/broker/readers"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/kafka/condition"
@@ -67,6 +68,7 @@ type Watcher struct {
 
 	mu       sync.Mutex
 	outcomes []outcome
+	stored   map[model.UUID]*storedJobs // by state topic; replaced, never modified
 }
 
 // Watch starts a watcher, which must be closed.
@@ -131,6 +133,12 @@ func (w *Watcher) observeAll() {
 	_ = g.Wait() // no goroutine returns an error
 	w.conn.closeIfUnused()
 
+	stored := map[model.UUID]*storedJobs{}
+	for key, t := range w.topics {
+		if key.purpose == forWork {
+			stored[key.topic] = t.storedJobs()
+		}
+	}
 	var outcomes []outcome
 	for _, t := range topics {
 		t.follow(at.image)
@@ -140,6 +148,7 @@ func (w *Watcher) observeAll() {
 	}
 	w.mu.Lock()
 	w.outcomes = outcomes
+	w.stored = stored
 	w.mu.Unlock()
 	w.timer.Reset(interval)
 }
@@ -184,27 +193,16 @@ func roleByName(img *image.Image, topic string) admin.TopicRole {
 	return admin.RoleByName(topic, cluster{image: img}.hasTopic)
 }
 
-// stateTopics returns the topics that a broker replicates and that may define work. A config topic can have any name,
-// but workers accept only one that is compacted and has a single partition. Its first records decide.
-func stateTopics(img *image.Image, broker model.NodeID) (topics []*image.Topic) {
-	names := []string{catalog.Topic, defaultConfigTopic}
-	for resource, configs := range img.Configs() {
-		compacted := resource.Type == image.TopicConfig && configs["cleanup.policy"] == "compact"
-		if compacted && roleByName(img, resource.Name) == admin.UserTopic {
-			names = append(names, resource.Name)
-		}
-	}
-	for _, name := range names {
-		t, found := img.Topic(name)
-		if !found {
-			continue
-		}
-		fits := t.NumPartitions() == 1 || name == catalog.Topic || name == defaultConfigTopic
-		if fits && hasFirstPartition(broker, t) {
-			topics = append(topics, t)
-		}
-	}
-	return topics
+// stateTopics returns the topics that a broker replicates and that may define work.
+func stateTopics(img *image.Image, broker model.NodeID) []*image.Topic {
+	return slices.DeleteFunc(readers.StateTopics(img), func(t *image.Topic) bool {
+		return !mayDefineWork(img, t.Name) || !hasFirstPartition(broker, t)
+	})
+}
+
+// mayDefineWork rules out those of readers.StateTopics whose names show another purpose.
+func mayDefineWork(img *image.Image, topic string) bool {
+	return topic == catalog.Topic || topic == defaultConfigTopic || roleByName(img, topic) == admin.UserTopic
 }
 
 // A reader follows one state topic, and whatever shows that its work runs.

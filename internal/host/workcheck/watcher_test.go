@@ -65,6 +65,7 @@ func (c *watchedCluster) watch(n *memcluster.Node, dial dialer) {
 		Unread:        n.Node.Unread,
 		ClientOptions: []kgo.Opt{kgo.SeedBrokers(n.BrokerAddr()), kgo.Dialer(counted)},
 	})
+	n.Broker().Readers().SetJobSource(c.watchers[n].Jobs)
 	c.T.Cleanup(c.watchers[n].Close)
 }
 

@@ -49,6 +49,9 @@ const (
 	ClockJumped Kind = "clock_jumped"
 	// TombstonesHeld means that compaction keeps expired tombstones for a replica that is out of sync.
 	TombstonesHeld Kind = "tombstones_held"
+	// RetentionWaits means that a default retention keeps expired records or tombstones for a sink, a view or a share
+	// group that has not processed them.
+	RetentionWaits Kind = "retention_waits"
 	// Overloaded means that a broker has had too much of the traffic or the bytes for some time, and that moves would
 	// help which the cluster does not make by itself.
 	Overloaded Kind = "overloaded"
@@ -160,6 +163,11 @@ func Definitions() []Definition {
 			Kind:  TombstonesHeld,
 			Level: Warn,
 			Fix:   "start the absent brokers, or move their replicas with `ottla cluster reassign`",
+		},
+		{
+			Kind:  RetentionWaits,
+			Level: Warn,
+			Fix:   "let the sink, view or share group catch up before that date, or delete it if it is not needed",
 		},
 		{
 			Kind:  Overloaded,

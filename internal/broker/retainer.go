@@ -1,0 +1,175 @@
+package broker
+
+import (
+	"context"
+	"math"
+	"slices"
+	"sort"
+	"sync"
+	"time"
+
+	"ottla.dev/ottla/internal/broker/readers"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/image"
+)
+
+// Say a topic has the default retention of seven days, and its sink has been stopped for eight. This file makes
+// retention and compaction wait for such a reader, which package readers finds.
+//
+// Only the leader applies retention, and its followers copy its log start offset. But each replica compacts on its own,
+// so each asks for the readers before it removes a tombstone.
+
+// The topic configs whose defaults wait for readers.
+const (
+	retentionConfig = "retention.ms"
+	tombstoneConfig = "delete.retention.ms"
+)
+
+// A Retainer decides how far retention may go, given the progress of sinks, views and share groups.
+type Retainer struct {
+	env
+
+	meta     metadataView
+	settings func() *config.Config
+	readers  *readers.Tracker
+	// firstUnread skips the offsets that a reader never commits, such as a transaction marker at the end of the log.
+	firstUnread func(ctx context.Context, p *Partition, from model.Offset) model.Offset
+}
+
+// Expired returns the offset below which a partition's records breach its retention at a time, or model.NoOffset. It
+// need not check the segments after the one that contains the offset through.
+type Expired func(now time.Time, through model.Offset) (model.Offset, error)
+
+// Limit returns the offset below which the leader of a partition may delete records, or model.NoOffset.
+func (r *Retainer) Limit(ctx context.Context, p *Partition, now time.Time, expired Expired) (model.Offset, error) {
+	// Checking a segment reads from it, so the segments that must stay are not checked again and again.
+	start := p.StartOffset()
+	if due, err := expired(now, start); err != nil || due <= start {
+		return due, err
+	}
+	wait, waits := r.waitOf(ctx, p, retentionConfig)
+	if !waits || wait.DiskFull {
+		due, err := expired(now, math.MaxInt64)
+		// Records that are only in the object store take no disk space, so they wait on a full disk too.
+		if chain := p.Chain(); !waits || !p.Tiered() || chain == nil || due > chain.End {
+			return due, err
+		}
+	}
+
+	// An earlier time changes only the effect of retention.ms, so retention.bytes never waits.
+	overdue, err := expired(now.Add(-readers.MaxWait), math.MaxInt64)
+	if err != nil {
+		return overdue, err
+	}
+	from := max(start, overdue, wait.Offset)
+	if wait.Unknown == nil {
+		if due, err := expired(now, from); err != nil || due <= from {
+			return due, err
+		}
+		from = r.firstUnread(ctx, p, from)
+	}
+	due, err := expired(now, from)
+	if err != nil || due <= from {
+		return min(due, from), err
+	}
+
+	const day = 24 * time.Hour
+	daysLeft := sort.Search(readers.MaxWaitDays, func(days int) bool {
+		then, _ := expired(now.Add(time.Duration(days)*day-readers.MaxWait), from)
+		return then > from
+	})
+	r.readers.Note(readers.Hold{
+		ID:    p.ID(),
+		Topic: p.Topic.Name,
+		From:  from,
+		Until: now.Add(time.Duration(daysLeft) * day),
+		Wait:  wait,
+	})
+	return from, nil
+}
+
+// expire applies retention to a replica. Package tier calls Limit for the partitions that it manages.
+func (r *Retainer) expire(p *Partition, now time.Time) error {
+	if p.Tiered() {
+		return p.noteLocalExpiry()
+	}
+	log := p.Log()
+	cleanup := p.Topic.Settings().cleanup
+	high := p.expirable()
+	if high > log.StartOffset() && cleanup.Delete && cleanup.RetentionMs >= 0 {
+		segments := log.Segments()
+		limit, err := r.Limit(r.ctx, p, now, func(now time.Time, through model.Offset) (model.Offset, error) {
+			last := sort.Search(len(segments)-1, func(i int) bool { return segments[i].End > through })
+			return log.Expired(cleanup, now, min(high, segments[last].End))
+		})
+		if err != nil {
+			return err
+		}
+		high = max(limit, log.StartOffset())
+	}
+	return log.Expire(cleanup, now, high)
+}
+
+// awaitsTombstones returns the function storage.Candidate.Awaited for one compaction of a replica.
+func (r *Retainer) awaitsTombstones(ctx context.Context, p *Partition) func(model.Offset, time.Time) bool {
+	waitOf := sync.OnceValues(func() (readers.Wait, bool) { return r.waitOf(ctx, p, tombstoneConfig) })
+	noted := false
+	return func(last model.Offset, horizon time.Time) bool {
+		until := horizon.Add(readers.MaxWait)
+		if !r.clock.Earliest().Before(until) {
+			return false
+		}
+		wait, waits := waitOf()
+		if !waits || wait.DiskFull || last < wait.Offset {
+			return false
+		}
+		if !noted && p.Role().Leading {
+			noted = true
+			r.readers.Note(readers.Hold{
+				ID:         p.ID(),
+				Topic:      p.Topic.Name,
+				Tombstones: true,
+				From:       last,
+				Until:      until,
+				Wait:       wait,
+			})
+		}
+		return true
+	}
+}
+
+// reviewHolds ends the holds that are over, and updates the reader of the others. The next compaction may be days away,
+// and a report must not outlast its cause.
+func (r *Retainer) reviewHolds(now time.Time) {
+	for _, h := range r.readers.Holds() {
+		p := r.meta.partition(model.TopicPartition{Topic: h.Topic, Partition: h.ID.Partition})
+		lasts := p != nil && p.ID() == h.ID && p.Log() != nil && p.Role().Leading &&
+			p.StartOffset() <= h.From && now.Before(h.Until)
+		if lasts && h.Tombstones {
+			h.Wait, lasts = r.waitOf(r.ctx, p, tombstoneConfig)
+			lasts = lasts && !h.Wait.DiskFull
+		} else if lasts {
+			h.Wait, lasts = r.waitOf(r.ctx, p, retentionConfig)
+			lasts = lasts && p.Topic.Settings().Expires()
+		}
+		if lasts && h.Wait.Offset <= h.From {
+			r.readers.Note(h)
+		} else {
+			r.readers.End(h)
+		}
+	}
+}
+
+// waitOf returns what a topic config waits for. A value that is stated for the topic, the broker or the cluster waits
+// for nothing.
+func (r *Retainer) waitOf(ctx context.Context, p *Partition, name string) (_ readers.Wait, waits bool) {
+	overrides := r.meta.Image().Config(image.ConfigResource{Type: image.TopicConfig, Name: p.Topic.Name})
+	isDefault := slices.ContainsFunc(r.settings().TopicEntries(overrides), func(e config.Entry) bool {
+		return e.Name == name && e.Source == config.SourceDefault
+	})
+	if !isDefault {
+		return readers.Wait{}, false
+	}
+	return r.readers.Slowest(ctx, p.ID())
+}
