@@ -425,7 +425,9 @@ func TestConverterHasOnlyItsPrincipalsRightsInTheRegistry(t *testing.T) {
 		remote = http.StatusAccepted
 	)
 	registry := &localRegistry{node: n.host, urls: []string{"http://127.0.0.1:1"}, handler: respond(local)}
-	writesMine := func(_ context.Context, need httpauth.Permission) (bool, error) { return need.Topic == "mine", nil }
+	writesMine := &httpauth.Sender{Rights: func(context.Context, []string) (httpauth.Rights, error) {
+		return httpauth.Rights{Topics: map[string]int32{"mine": 1 << kadm.OpWrite}}, nil
+	}}
 	transport := registry.route()(InProcess{respond(remote)}, writesMine) // nothing is dialed
 	cases := map[string]int{
 		"http://127.0.0.1:1/subjects/mine-value/versions":     local,

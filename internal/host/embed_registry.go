@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/data/decode"
@@ -24,6 +26,7 @@ type localRegistry struct {
 	node    local.Node
 	urls    []string // as its listeners are bound
 	handler http.Handler
+	isOpen  bool // its listener shows all schemas to every caller that it accepts
 }
 
 // localRegistryFor returns nil for a service that must use the registry's listener. An anonymous service is a guest
@@ -32,11 +35,16 @@ func (l Launch) localRegistryFor(kafka Properties) *localRegistry {
 	if l.schemas == nil || !l.schemas.ofNode {
 		return nil
 	}
-	isOfNode := isClientOf(*l.node, kafka) && kafka["producer.bootstrap.servers"] == ""
+	isOfNode := isClientOf(*l.node, kafka) && kafka["producer.bootstrap.servers"]+kafka["consumer.bootstrap.servers"] == ""
 	if !isOfNode || RestrictionOf(l.node, kafka) < byCredentials {
 		return nil
 	}
-	return &localRegistry{node: *l.node, urls: l.schemas.http.URLs(), handler: l.schemas.backend.Handler()}
+	return &localRegistry{
+		node:    *l.node,
+		urls:    l.schemas.http.URLs(),
+		handler: l.schemas.backend.Handler(),
+		isOpen:  l.schemas.http.Users() == nil,
+	}
 }
 
 // isAt reports whether a request from this machine to a URL would reach the registry.
@@ -68,7 +76,18 @@ func (r *localRegistry) namesOf(bound *url.URL) []string {
 	return names
 }
 
-// reader returns the schemas for SQL, whose users have all logged in and may therefore read them. It returns nil if
+// readerAs is reader for the users of the PostgreSQL listener, who each read only the schemas of their topics.
+func (r *localRegistry) readerAs(ctx context.Context, address string) func([]kgo.Opt) decode.Registry {
+	if r.reader(ctx, address) == nil || r.isOpen {
+		return nil
+	}
+	return func(options []kgo.Opt) decode.Registry {
+		user := httpauth.SenderWith(func() ([]kgo.Opt, error) { return options, nil })
+		return r.reader(httpauth.WithSender(ctx, user), address)
+	}
+}
+
+// reader returns the schemas for SQL, with the rights of the httpauth.Sender of ctx if it has one. It returns nil if
 // address names another registry, or has credentials. It is safe to call on nil.
 func (r *localRegistry) reader(ctx context.Context, address string) decode.Registry {
 	if r == nil {
@@ -81,7 +100,7 @@ func (r *localRegistry) reader(ctx context.Context, address string) decode.Regis
 	endpoint := restclient.Endpoint{URL: base.String(), Transport: InProcess{r.handler}}
 	return lookup.Registry(func(ctx context.Context, path string, into any) error {
 		err := restclient.Call(endpoint.Call).Get(ctx, path, into)
-		if err != nil && !lookup.Rejected(restclient.Status(err)) {
+		if status := restclient.Status(err); err != nil && !lookup.Rejected(status) && status != http.StatusForbidden {
 			return decode.Unavailable(err)
 		}
 		return err
@@ -93,16 +112,16 @@ func (r *localRegistry) route() worker.RegistryRoute {
 	if r == nil {
 		return nil
 	}
-	return func(network http.RoundTripper, allowed worker.PermissionCheck) http.RoundTripper {
-		return converterTransport{registry: r, network: network, allowed: allowed}
+	return func(network http.RoundTripper, connector *httpauth.Sender) http.RoundTripper {
+		return converterTransport{registry: r, network: network, connector: connector}
 	}
 }
 
 // converterTransport makes the check that the registry's listener would, for the principal of a connector.
 type converterTransport struct {
-	registry *localRegistry
-	network  http.RoundTripper
-	allowed  worker.PermissionCheck
+	registry  *localRegistry
+	network   http.RoundTripper
+	connector *httpauth.Sender
 }
 
 func (t converterTransport) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -110,12 +129,14 @@ func (t converterTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 		return t.network.RoundTrip(r)
 	}
 	need := httpauth.RegistryPermission(r)
-	isAllowed, err := t.allowed(r.Context(), need)
+	isAllowed, err := t.connector.Allowed(r.Context(), need)
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("cannot check the connector's permissions with the cluster: %w", err)
-	case isAllowed:
+	case isAllowed && t.registry.isOpen:
 		return InProcess{t.registry.handler}.RoundTrip(r)
+	case isAllowed:
+		return InProcess{t.registry.handler}.RoundTrip(r.WithContext(httpauth.WithSender(r.Context(), t.connector)))
 	case RestrictionOf(&t.registry.node, nil) != byListener:
 		return t.network.RoundTrip(r) // a guest may have the permission
 	}

@@ -90,11 +90,23 @@ func (t callerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 		return nil, fmt.Errorf("cannot check the caller's permissions with the cluster: %w", err)
 	}
 	if isAllowed {
+		r = r.WithContext(httpauth.WithSender(r.Context(), t.sender()))
 		return InProcess{t.registry.own.backend.Handler()}.RoundTrip(r)
 	}
 	denial := errorReply(http.StatusForbidden, restDenied,
 		fmt.Sprintf("%s is not authorized: the request requires %s", t.user.principal, need))
 	return InProcess{http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { denial.write(w) })}.RoundTrip(r)
+}
+
+// sender returns nil if the registry's listener would not restrict the caller.
+func (t callerTransport) sender() *httpauth.Sender {
+	switch users := t.registry.own.http.Users(); {
+	case users == nil:
+		return nil
+	case t.user.principal == model.Anonymous():
+		return users.Sender(httpauth.Caller{Address: t.by.Address, Local: t.by.Local})
+	}
+	return httpauth.SenderWith(func() ([]kgo.Opt, error) { return t.user.options, nil })
 }
 
 func (t callerTransport) allowed(ctx context.Context, need httpauth.Permission) (bool, error) {

@@ -114,7 +114,7 @@ func (p Program) StartSQL(ctx context.Context, raw Properties, l Launch) (*Serve
 	if cfg.Registry == nil {
 		cfg.Registry = p.Registry(requests, l.registry.url, l.registry.clientFile)
 	}
-	s.postgres, err = listenSQL(props, l, cfg)
+	s.postgres, err = listenSQL(requests, props, l, cfg)
 	if err != nil {
 		cancel()
 		return nil, errors.Join(fmt.Errorf("%s: %w", SQLListenerKey, err), s.closeListeners(ctx))

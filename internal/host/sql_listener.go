@@ -2,6 +2,7 @@ package host
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -54,8 +55,8 @@ type sqlListener struct {
 	warning  string
 }
 
-// listenSQL starts the listener, or returns nil if props have none.
-func listenSQL(props Properties, l Launch, run runner.Config) (*sqlListener, error) {
+// listenSQL starts the listener, or returns nil if props have none. ctx ends its requests to the registry.
+func listenSQL(ctx context.Context, props Properties, l Launch, run runner.Config) (*sqlListener, error) {
 	if props[SQLListenerKey] == "" {
 		return nil, nil //nolint:nilnil // no listener is a valid setting
 	}
@@ -72,6 +73,9 @@ func listenSQL(props Properties, l Launch, run runner.Config) (*sqlListener, err
 		return nil, err
 	}
 	cfg.Registry = run.Registry
+	if cfg.Cluster.RequiresLogin() {
+		cfg.RegistryAs = l.localRegistryFor(props).readerAs(ctx, l.registry.url)
+	}
 	cfg.Metrics = run.Metrics
 	cfg.SpillDir = filepath.Join(run.StateDir, "spill")
 	cfg.Indexes, err = sqlIndexes(props, run.StateDir)

@@ -69,7 +69,8 @@ func (n securedNode) listen(more Properties) string {
 	props, err := SQLKind().embeddedProperties(n.host)
 	noError(n.t, err)
 	maps.Copy(props, more)
-	l, err := listenSQL(props, Launch{node: &n.host, Log: n.host.Log}, runner.Config{StateDir: n.t.TempDir()})
+	launch := Launch{node: &n.host, Log: n.host.Log}
+	l, err := listenSQL(n.t.Context(), props, launch, runner.Config{StateDir: n.t.TempDir()})
 	noError(n.t, err)
 	n.t.Cleanup(func() { noError(n.t, l.close()) })
 	return l.server.Addr().String()

@@ -9,13 +9,11 @@ import (
 
 // referrers returns the versions that refer to v.
 func (s *state) referrers(v *version, deleted bool) (list []*version) {
-	for _, versions := range s.subjects {
-		for _, from := range versions {
-			if (deleted || !from.Deleted) && slices.ContainsFunc(from.References, func(r reference) bool {
-				return r.Version == v.Version && r.Target(from.Subject) == v.Subject
-			}) {
-				list = append(list, from)
-			}
+	for _, from := range s.referencing[v.Subject] {
+		if (deleted || !from.Deleted) && slices.ContainsFunc(from.References, func(r reference) bool {
+			return r.Version == v.Version && r.Target(from.Subject) == v.Subject
+		}) {
+			list = append(list, from)
 		}
 	}
 	return list

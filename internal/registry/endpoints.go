@@ -161,6 +161,10 @@ func getSchema(s *state, q *request) (any, error) {
 		response.Subject = v.Subject
 		response.Version = v.Version
 	}
+	if q.anonymous && response.Subject != "" { // a client needs only the context
+		response.Subject = contextOf(v.Subject) + baseName(q.hint().subject)
+		response.Version = 0
+	}
 	if q.flag("fetchMaxId") {
 		response.MaxID = s.highestID[contextOf(v.Subject)]
 	}

@@ -5,6 +5,7 @@ import "fmt"
 // Confluent's error codes. The first three digits are the HTTP status.
 const (
 	codeBadRequest        = 400
+	codeDenied            = 40301
 	codeNoSubject         = 40401
 	codeNoVersion         = 40402
 	codeNoSchema          = 40403
@@ -26,6 +27,7 @@ const (
 	codeTooLarge          = 42209
 	codeStore             = 50001
 	codeTimeout           = 50002
+	codeSearching         = 50301 // Ottla's own
 )
 
 // An apiError is the body of an error response.

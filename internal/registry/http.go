@@ -34,6 +34,8 @@ type request struct {
 	query       url.Values
 	version     int // 0 if the path has none
 	body        []byte
+	// anonymous is set if the response about an ID must not name the subject that has it.
+	anonymous bool
 }
 
 func (q *request) flag(name string) bool { return strings.EqualFold(q.query.Get(name), "true") }
@@ -72,24 +74,24 @@ func (r *Registry) handlers(clusterID string) map[string]handler {
 		"POST /restore":                  r.restore,
 		"GET /schemas/types":             constant([]string{"JSON", "PROTOBUF", "AVRO"}),
 		"GET /v1/metadata/id":            constant(Identity(clusterID)),
-		"GET /contexts":                  r.read(listContexts),
-		"GET /schemas":                   r.read(listSchemas),
+		"GET /contexts":                  r.read(everySubject, listContexts),
+		"GET /schemas":                   r.read(everySubject, listSchemas),
 		"GET /schemas/ids/{id}":          r.readImmutable(getSchema),
 		"GET /schemas/guids/{guid}":      r.readImmutable(getSchema),
 		"GET /schemas/ids/{id}/schema":   r.readImmutable(textOf(getSchema)),
-		"GET /schemas/ids/{id}/subjects": r.read(schemaSubjects),
-		"GET /schemas/ids/{id}/versions": r.read(schemaVersions),
-		"GET /schemas/guids/{guid}/ids":  r.read(schemaIDs),
+		"GET /schemas/ids/{id}/subjects": r.read(subjectsWithID, schemaSubjects),
+		"GET /schemas/ids/{id}/versions": r.read(subjectsWithID, schemaVersions),
+		"GET /schemas/guids/{guid}/ids":  r.read(subjectsWithID, schemaIDs),
 
-		"GET /subjects":                                             r.read(listSubjects),
-		"POST /subjects/{subject}":                                  r.read(lookupSchema),
-		"GET /subjects/{subject}/versions":                          r.read(listVersions),
-		"GET /subjects/{subject}/versions/{version}":                r.read(getVersion),
-		"GET /subjects/{subject}/versions/{version}/schema":         r.read(textOf(getVersion)),
-		"GET /subjects/{subject}/versions/{version}/referencedby":   r.read(referencedBy),
-		"POST /compatibility/subjects/{subject}/versions":           r.read(checkCompatibility),
-		"POST /compatibility/subjects/{subject}/versions/{version}": r.read(checkCompatibility),
-		"POST /subjects/{subject}/versions":                         r.write(registerSchema),
+		"GET /subjects":                                             r.read(everySubject, listSubjects),
+		"POST /subjects/{subject}":                                  r.read(presentedSchema, lookupSchema),
+		"GET /subjects/{subject}/versions":                          r.read(namedSubject, listVersions),
+		"GET /subjects/{subject}/versions/{version}":                r.read(namedSubject, getVersion),
+		"GET /subjects/{subject}/versions/{version}/schema":         r.read(namedSubject, textOf(getVersion)),
+		"GET /subjects/{subject}/versions/{version}/referencedby":   r.read(referrersOfSubject, referencedBy),
+		"POST /compatibility/subjects/{subject}/versions":           r.read(comparedSubject, checkCompatibility),
+		"POST /compatibility/subjects/{subject}/versions/{version}": r.read(comparedSubject, checkCompatibility),
+		"POST /subjects/{subject}/versions":                         r.write(r.registerAllowed),
 		"DELETE /subjects/{subject}": r.write(func(s *state, q *request) (any, []*kgo.Record, error) {
 			return s.deleteSubject(q.subject, q.flag("permanent"))
 		}),
@@ -99,14 +101,14 @@ func (r *Registry) handlers(clusterID string) map[string]handler {
 			}),
 	}
 	for _, scope := range []string{"", "/{subject}"} {
-		handlers["GET /config"+scope] = r.read(func(s *state, q *request) (any, error) {
+		handlers["GET /config"+scope] = r.read(namedSubject, func(s *state, q *request) (any, error) {
 			return s.config(q.subject, q.flag("defaultToGlobal"))
 		})
 		handlers["PUT /config"+scope] = r.write(putConfig)
 		handlers["DELETE /config"+scope] = r.write(func(s *state, q *request) (any, []*kgo.Record, error) {
 			return s.deleteConfig(q.subject)
 		})
-		handlers["GET /mode"+scope] = r.read(getMode)
+		handlers["GET /mode"+scope] = r.read(namedSubject, getMode)
 		handlers["PUT /mode"+scope] = r.write(r.changeMode)
 		handlers["DELETE /mode"+scope] = r.write(r.changeMode)
 	}
@@ -244,20 +246,22 @@ func (s *store) evaluate(f query, q *request) (any, error) {
 	return response, err
 }
 
-// evaluateFinal evaluates a query for an ID or GUID, and reports whether a newer state has the same result.
-func (s *store) evaluateFinal(f query, q *request) (response any, ok bool) {
+var errNotFinal = errors.New("a newer state may have another result")
+
+// evaluateFinal evaluates a query for an ID or GUID. If that succeeds, a newer state has the same result.
+func (s *store) evaluateFinal(f query, q *request) (any, error) {
 	current := s.snapshot()
 	defer current.release()
 	if !isFinal(current.state, q) {
-		return nil, false
+		return nil, errNotFinal
 	}
-	response, err := f(current.state, q)
-	return response, err == nil
+	return f(current.state, q)
 }
 
 // read evaluates a query on the current state. While the cluster is unreachable or the topic is lost,
 // it serves what it has, but never claims that something does not exist.
-func (r *Registry) read(f query) handler {
+func (r *Registry) read(check accessRule, f query) handler {
+	f = r.guarded(check, f)
 	return func(q *request) (any, error) {
 		s := r.store()
 		stale := s.refresh(q.Context())
@@ -272,11 +276,14 @@ func (r *Registry) read(f query) handler {
 // readImmutable is read for a schema by its ID or GUID. That never changes, and so needs the cluster only on
 // a miss, or if the context is in doubt.
 func (r *Registry) readImmutable(f query) handler {
+	current := r.read(schemaWithID, f)
+	f = r.guarded(schemaWithID, f)
 	return func(q *request) (any, error) {
-		if response, ok := r.store().evaluateFinal(f, q); ok {
-			return response, nil
+		response, err := r.store().evaluateFinal(f, q)
+		if e, ok := errors.AsType[*apiError](err); err == nil || ok && e.Code == codeSearching {
+			return response, err
 		}
-		return r.read(f)(q)
+		return current(q)
 	}
 }
 

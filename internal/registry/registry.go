@@ -11,6 +11,8 @@
 // There is no leader. The instances fence each other as package statetopic describes, so no schema ID is
 // assigned twice. See docs/formats/registry.md.
 //
+// A request with an httpauth.Sender sees only the schemas that the sender's topics use (access.go).
+//
 // Records outlive the topic, so an ID must not be assigned again even if the topic is lost. An instance
 // that detects a loss keeps its state, serves it, and rejects changes until an operator restores the
 // topic from that state (loss.go, restore.go). An instance that starts later learns of the loss from a
@@ -113,6 +115,7 @@ type Registry struct {
 	requests   *prometheus.CounterVec
 	metrics    prometheus.Registerer
 	collectors []prometheus.Collector
+	carried    carriedIDs
 
 	running context.Context // ends when the registry closes
 	stop    context.CancelFunc

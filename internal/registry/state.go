@@ -128,14 +128,16 @@ type state struct {
 	defaultLevel string
 	parseText    func(schemaType, text string, deps []format.Dependency) (format.Schema, error)
 
-	subjects  map[string][]*version // in order, including soft-deleted versions
-	ids       map[schemaID][]*version
-	guids     map[string][]*version
-	outlines  map[outline][]*version
-	highestID highestIDs
-	firstID   int                // the lowest ID to assign; lower ones may have been assigned before a restore or a failover
-	configs   map[string]members // by subject; "" is global
-	modes     map[string]members
+	subjects map[string][]*version // in order, including soft-deleted versions
+	ids      map[schemaID][]*version
+	guids    map[string][]*version
+	outlines map[outline][]*version
+	// referencing has the versions that reference any version of a subject.
+	referencing map[string][]*version
+	highestID   highestIDs
+	firstID     int                // the lowest ID to assign; lower ones may have been assigned before a restore or a failover
+	configs     map[string]members // by subject; "" is global
+	modes       map[string]members
 	// spellings are the other bytes under which other registries have written the value of a key.
 	spellings map[recordKey][]string
 	// duplicates has the subjects whose last SCHEMA record was skipped, because its ID belongs to another schema.
@@ -152,6 +154,7 @@ func newState(level string) *state {
 		ids:          map[schemaID][]*version{},
 		guids:        map[string][]*version{},
 		outlines:     map[outline][]*version{},
+		referencing:  map[string][]*version{},
 		highestID:    highestIDs{},
 		configs:      map[string]members{},
 		modes:        map[string]members{},
@@ -169,6 +172,7 @@ func (s *state) clone() *state {
 		ids:          maps.Clone(s.ids),
 		guids:        maps.Clone(s.guids),
 		outlines:     maps.Clone(s.outlines),
+		referencing:  maps.Clone(s.referencing),
 		highestID:    maps.Clone(s.highestID),
 		firstID:      s.firstID,
 		configs:      maps.Clone(s.configs),
@@ -343,6 +347,9 @@ func (s *state) add(v *version) {
 	s.ids[id] = append(s.ids[id], v)
 	s.guids[v.GUID] = append(s.guids[v.GUID], v)
 	s.outlines[v.outline] = append(s.outlines[v.outline], v)
+	for _, target := range v.targets() {
+		s.referencing[target] = append(s.referencing[target], v)
+	}
 	s.highestID[id.context] = max(s.highestID[id.context], v.ID)
 }
 
@@ -351,6 +358,9 @@ func (s *state) remove(v *version) {
 	removeFrom(s.ids, v.schemaID(), v)
 	removeFrom(s.guids, v.GUID, v)
 	removeFrom(s.outlines, v.outline, v)
+	for _, target := range v.targets() {
+		removeFrom(s.referencing, target, v)
+	}
 }
 
 func removeFrom[K, V comparable](index map[K][]V, key K, v V) {

@@ -165,14 +165,5 @@ func (p *prepared) failIfAnonymous(ctx context.Context, run func(context.Context
 
 // allowed reports whether the brokers give the connector's principal a permission.
 func (h host) allowed(ctx context.Context, need httpauth.Permission) (bool, error) {
-	options, err := h.KafkaOptions(nil)
-	if err != nil {
-		return false, err
-	}
-	cl, err := kgo.NewClient(options...)
-	if err != nil {
-		return false, err
-	}
-	defer cl.Close()
-	return httpauth.Allowed(ctx, cl, need)
+	return httpauth.SenderWith(func() ([]kgo.Opt, error) { return h.KafkaOptions(nil) }).Allowed(ctx, need)
 }

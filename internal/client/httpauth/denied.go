@@ -2,10 +2,7 @@ package httpauth
 
 import (
 	"context"
-	"crypto/sha256"
-	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 )
 
@@ -21,13 +18,7 @@ func (u *Users) Denied(ctx context.Context, by Caller, needs []Permission) (map[
 	} else if !u.mayBeValid(by) {
 		return nil, ErrCredentials
 	}
-	identity := []string{u.salt, by.User, by.Password, by.Token, by.Address.String(), strconv.FormatBool(by.Local)}
-	if by.TLS != nil {
-		identity = append(identity, fmt.Sprintf("%x", sha256.Sum256(by.TLS.PeerCertificates[0].Raw)))
-	}
-	keyOf := func(topic string) [sha256.Size]byte {
-		return sha256.Sum256([]byte(strings.Join(identity, "\x00") + "\x00" + topic))
-	}
+	keyOf := u.cacheKeys(by)
 	uncached := func(need Permission) bool { return !u.cached(keyOf(need.Topic), need) }
 	if !slices.ContainsFunc(needs, uncached) {
 		return nil, nil

@@ -95,6 +95,14 @@ func (s *Server) authorize(w http.ResponseWriter, r *http.Request) bool {
 	return true
 }
 
+// withSender lets the handler of an authorized request check further rights.
+func (s *Server) withSender(r *http.Request) *http.Request {
+	if s.cfg.Users == nil {
+		return r
+	}
+	return r.WithContext(WithSender(r.Context(), s.cfg.Users.Sender(s.cfg.Users.CallerOf(r))))
+}
+
 // knowsCertificate reports whether a guest's certificate has logged it in, so that a denial is not for lack of a login.
 func (u *Users) knowsCertificate(ctx context.Context, by Caller) bool {
 	if by.TLS == nil {
@@ -146,8 +154,8 @@ func ConnectPermission(r *http.Request) Permission {
 	return Permission{}
 }
 
-// RegistryPermission returns what a request to the schema registry requires. Every user may read,
-// because consumers fetch schemas by ID, and an ID belongs to no topic.
+// RegistryPermission returns what a request to the schema registry requires. Every user may send a read, and the
+// registry then decides by the request's Sender which schemas it shows.
 func RegistryPermission(r *http.Request) Permission {
 	path := segments(r)
 	post := r.Method == http.MethodPost

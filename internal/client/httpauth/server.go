@@ -221,7 +221,7 @@ func (s *Server) Serve(h http.Handler) {
 		listener.AnswerEarly(w, r)
 		if s.checkHost(w, r) && s.checkOrigin(w, r) && s.authorize(w, r) {
 			w.Header().Del("Connection") // the handler may read the whole body
-			h.ServeHTTP(w, r)
+			h.ServeHTTP(w, s.withSender(r))
 		}
 	}))
 }

@@ -181,11 +181,8 @@ func describe(
 
 // Allowed reports whether the user that cl is authenticated as has a permission.
 func Allowed(ctx context.Context, cl kmsg.Requestor, need Permission) (bool, error) {
-	if need.Level == Public || need.Level == AnyUser {
-		return true, nil
-	}
-	ops, err := RightsOf(ctx, cl, topicsOf([]Permission{need}))
-	return err == nil && ops.on(need.Topic).allow(need), err
+	rights := func(ctx context.Context, topics []string) (Rights, error) { return RightsOf(ctx, cl, topics) }
+	return (&Sender{Rights: rights}).Allowed(ctx, need)
 }
 
 // RightsOf returns the rights of the principal that a client is authenticated as.

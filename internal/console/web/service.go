@@ -79,6 +79,7 @@ func (c caller) call(ctx context.Context, method, path string, body, result any)
 			Principal: model.Principal{Type: model.UserPrincipal, Name: user},
 			Address:   clientAddress(c.request.http),
 		})
+		ctx = httpauth.WithSender(ctx, httpauth.SenderOn(c.request.Kafka))
 	}
 	login, err := c.authorize(ctx, method, path)
 	if err != nil {

@@ -15,6 +15,7 @@ import (
 	kafkasasl "github.com/twmb/franz-go/pkg/sasl"
 
 	"ottla.dev/ottla/internal/client/httpauth"
+	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/security/revoke"
 	"ottla.dev/ottla/internal/security/sasl"
@@ -106,6 +107,7 @@ type sessions struct {
 	cluster  Cluster
 	indexes  *index.Store
 	observer *session.Session
+	registry func(options []kgo.Opt) decode.Registry
 
 	mu     sync.Mutex
 	shared map[identity]*sharedSession
@@ -113,20 +115,21 @@ type sessions struct {
 
 type sharedSession struct {
 	*session.Session
+	registry    decode.Registry
 	connections int
 }
 
-// acquire returns the session of a user who has logged in. options connect as that user.
-func (s *sessions) acquire(who identity, options []kgo.Opt) *session.Session {
+// acquire returns the session and the schemas of a user who has logged in. options connect as that user.
+func (s *sessions) acquire(who identity, options []kgo.Opt) (*session.Session, decode.Registry) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	shared := s.shared[who]
 	if shared == nil {
-		shared = &sharedSession{Session: s.open(who, options)}
+		shared = &sharedSession{Session: s.open(who, options), registry: s.registry(options)}
 		s.shared[who] = shared
 	}
 	shared.connections++
-	return shared.Session
+	return shared.Session, shared.registry
 }
 
 func (s *sessions) open(who identity, options []kgo.Opt) *session.Session {

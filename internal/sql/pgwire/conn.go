@@ -12,6 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgproto3"
 
+	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/sql/session"
 	"ottla.dev/ottla/internal/sql/syntax"
@@ -51,6 +52,7 @@ type conn struct {
 
 	who         identity
 	session     *session.Session
+	registry    decode.Registry
 	writer      *session.Writer
 	tokenGroups []string // of the user's OAuth token
 	hostChecked time.Time

@@ -154,7 +154,7 @@ func (c *conn) options(query *syntax.Command) sql.Options {
 	cfg := &c.server.cfg
 	isPersistent := query.Statement.Kind == syntax.Insert && c.settings.isOn(ottlaFollow)
 	return sql.Options{
-		Registry: cfg.Registry,
+		Registry: c.registry,
 		Session: sql.Session{
 			User:           c.who.user,
 			Database:       Database,

@@ -55,7 +55,7 @@ func (c *conn) login(user string) error {
 		session := revoke.Session{User: user, Mechanism: proof.mechanism, End: func() { c.end(errRevoked) }}
 		context.AfterFunc(c.ctx, cluster.Sessions.Add(mark, session))
 	}
-	c.session = c.server.sessions.acquire(c.who, proof.options)
+	c.session, c.registry = c.server.sessions.acquire(c.who, proof.options)
 	c.writer = c.session.NewWriter()
 	return nil
 }

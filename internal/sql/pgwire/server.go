@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/sync/semaphore"
 
 	"ottla.dev/ottla/internal/data/decode"
@@ -48,6 +49,8 @@ type Config struct {
 	Cluster Cluster
 	// Registry has the schemas of records. It may be nil.
 	Registry decode.Registry
+	// RegistryAs, if not nil, replaces Registry with the schemas that a user may read. options connect as that user.
+	RegistryAs func(options []kgo.Opt) decode.Registry
 	// Indexes serve the lookups of all users. It may be nil. The caller closes it after the server.
 	Indexes *index.Store
 	// Observer is session.Session.Observer for all users. It may be nil. The caller closes it after the server.
@@ -114,6 +117,7 @@ func Serve(socket net.Listener, cfg Config) *Server {
 			cluster:  cfg.Cluster,
 			indexes:  cfg.Indexes,
 			observer: cfg.Observer,
+			registry: cfg.registryOf,
 			shared:   map[identity]*sharedSession{},
 		},
 		spill:    spillSpace{dir: cfg.SpillDir, limit: cfg.SpillBytes},
@@ -216,4 +220,11 @@ func (s *Server) cancel(pid uint32, secret []byte) {
 	if c != nil && subtle.ConstantTimeCompare(c.secret[:], secret) == 1 {
 		c.interrupt(errCanceled)
 	}
+}
+
+func (cfg Config) registryOf(options []kgo.Opt) decode.Registry {
+	if cfg.RegistryAs == nil {
+		return cfg.Registry
+	}
+	return cfg.RegistryAs(options)
 }
