@@ -171,7 +171,7 @@ func (s *settings) addHeaders(into http.Header, property string, lines []string,
 			s.warn(property, "the value of "+name+" is sent as it is: headers have no placeholders")
 		}
 		into.Add(name, value)
-		if property == "sensitive.headers" || secret.GuardedHeader(name) || secret.Cautious(name) {
+		if property == "sensitive.headers" || secret.Header(name) || secret.Cautious(name) {
 			s.secrets = append(s.secrets, value)
 		}
 	}

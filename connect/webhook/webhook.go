@@ -222,7 +222,7 @@ func checkCombinations(c connect.Config, secure bool) (problems []connect.Proble
 		for _, name := range c.List(property) {
 			add(!httpclient.ValidHeaderName(name) || strings.Contains(name, "*"), fails, property,
 				strconv.Quote(name)+" is not the name of a header")
-			add(secret.GuardedHeader(name) || strings.EqualFold(name, c.String("auth.header")), fails, property,
+			add(secret.Header(name) || strings.EqualFold(name, c.String("auth.header")), fails, property,
 				"the header "+name+" may hold a credential, so it cannot be written to records")
 		}
 	}

@@ -36,6 +36,8 @@ type prepared struct {
 	// cluster cannot be created while it is the zero value.
 	owner httpauth.Actor
 	abort func(cause error) // ends the task's attempt; set by failIfAnonymous
+	// unresolved are errors for validate, and otherwise warnings.
+	unresolved []connect.Problem
 }
 
 // prepare resolves and parses a config. It returns an error only if the connector's class is missing or unknown. All
@@ -54,7 +56,15 @@ func (rt *runtime) prepare(raw map[string]string) (*prepared, error) {
 func (rt *runtime) prepareAs(class connect.Connector, raw map[string]string) *prepared {
 	props, secrets, problems := rt.resolve(raw)
 	p := &prepared{Spec: spec.Parse(rt.cfg.Plugins, class, props, rt.settings.props), name: raw["name"]}
-	problems = append(problems, rt.checkSecretReferences(p.Def, raw)...)
+	// A password that the plugin defines may guard the connector itself, as a webhook's does. Any other secret is a
+	// guess, which rejects a new config, but must not stop a connector that is running.
+	for _, problem := range rt.checkSecretReferences(p.Def, raw) {
+		if def, _ := p.Def.Lookup(problem.Property); def.Type == connect.PropertyPassword {
+			problems = append(problems, problem)
+		} else {
+			p.unresolved = append(p.unresolved, problem)
+		}
+	}
 	problems = append(problems, checkLeftOutSecrets(raw)...)
 
 	// A property with an unresolved reference reports only that, and not that "${…}" is an invalid value.
@@ -90,7 +100,7 @@ func (rt *runtime) checkSecretReferences(def connect.ConfigDef, raw map[string]s
 		for _, ref := range config.IntendedReferences(raw[name]) {
 			marked := map[string]string{name: strings.ReplaceAll(raw[name], ref.Text, marker)}
 			isDeclared := slices.Contains(rt.settings.List("config.providers"), ref.Provider)
-			if !isDeclared && slices.ContainsFunc(spec.GuardedSecrets(def, marked), hasMarker) {
+			if !isDeclared && slices.ContainsFunc(spec.Secrets(def, marked), hasMarker) {
 				problems = append(problems, connect.Problem{
 					Property: name,
 					Message: fmt.Sprintf("cannot resolve a reference: add %s to the worker's config.providers, "+
@@ -215,6 +225,7 @@ func (rt *runtime) env(p *prepared, taskID int, meter *task.Meter) connect.Env {
 // contact its system. It acts with the rights of the request's sender, and removes secrets from all problems.
 func (rt *runtime) validate(ctx context.Context, p *prepared) {
 	p.owner = httpauth.ActorOf(ctx)
+	p.Problems = append(p.Problems, p.unresolved...)
 	ctx, cancel := context.WithTimeout(ctx, validateTimeout)
 	defer cancel()
 	add := func(err error) {
@@ -264,6 +275,9 @@ func (p *prepared) warnings() (all []string) {
 		if problem.Warning {
 			all = append(all, p.redact(problem.Error()))
 		}
+	}
+	for _, problem := range p.unresolved {
+		all = append(all, problem.Error())
 	}
 	return all
 }

@@ -25,7 +25,7 @@ type Run struct {
 	Failures []plan.Note
 
 	// redactor is made on first use.
-	redactor *strings.Replacer
+	redactor func(string) string
 
 	cluster *Cluster
 	want    *manifest.Set

@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/internal/client/apply/manifest"
 	"ottla.dev/ottla/internal/client/apply/plan"
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/text/secret"
 )
 
 // A reader collects the state of the resources that are wanted or in a scope.
@@ -33,6 +34,9 @@ func (c *Cluster) newReader(broker int32, want *manifest.Set, scope plan.Scope) 
 
 // read reads only the kinds that are needed, so that it needs no rights to others.
 func (r *reader) read(ctx context.Context) error {
+	if err := r.checkUnmasked(); err != nil {
+		return err
+	}
 	r.markBrokerSecrets()
 	steps := []struct {
 		kind   manifest.Kind
@@ -133,7 +137,7 @@ func overrides(key manifest.Key, entries []configEntry) manifest.Config {
 			value.Hidden = true
 		} else if entry.Value != nil {
 			value.Text = *entry.Value
-			value.Secret = containsSecret(value.Text)
+			value.Secret = secret.Contains(value.Text)
 		}
 		all[entry.Name] = value
 	}

@@ -5,37 +5,18 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"net/url"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 
 	"ottla.dev/ottla/internal/client/apply/manifest"
-	"ottla.dev/ottla/internal/client/apply/plan"
 	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/text/secret"
 )
 
 // The patterns are compiled on first use, so that they cost an idle node no memory.
 var (
-	// providerReference matches a reference that a worker resolves, such as ${env:PASSWORD}.
-	providerReference = pattern(`\$\{[^}:\s]+:[^}]*\}`)
-
-	// azureContainer matches the start of abfss://container@account, where the user part is no token.
-	azureContainer = pattern(`^(abfs|wasb)s?://[a-z0-9-]+@`)
-
-	secretInValue = pattern(`(?i)` + strings.Join([]string{
-		`://[^/\s:@]*:[^\s]+@`, // user:password@host; the password may have any character
-		`://[^/\s:@]+@`,        // a token in place of a user
-		`(password|passwd|pwd|secret|token|[?&;]key|(api|access|account)[_-]?key|sig|signature|credential)["']?\s*[=:]\s*["']?[^\s"'&;]`,
-		`:[^\s/:@]+/[^\s/@]+@`, // Oracle's user/password@host
-		`private[ _]key`,
-		`\b(bearer|basic) [\w+/.=-]{8}`,
-		`://[^\s]*hooks?[./][^\s]{16}`, // the path of a webhook is its password
-	}, "|"))
-
 	// jaasWithoutSecret matches a JAAS line from which the references are removed, if only a user name is left.
 	jaasWithoutSecret = pattern(`^[\w.]+\s+\w+(\s+(username="[^"]*"|\w+=(""|'')?))*\s*;$`)
 
@@ -59,18 +40,33 @@ func pattern(expression string) func() *regexp.Regexp {
 	return sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(expression) })
 }
 
-// containsSecret reports whether a value has a password in it, as a URL or a JAAS line may.
-func containsSecret(value string) bool {
-	value = azureContainer().ReplaceAllString(value, "")
-	// "://user:${env:X}@" becomes "://user:@", which matches no pattern.
-	return secretInValue().MatchString(providerReference().ReplaceAllString(value, ""))
+// checkUnmasked rejects a wanted config that was copied from an output without secrets. Ottla's servers reject it too,
+// but Kafka's would store the placeholder.
+func (r *reader) checkUnmasked() (err error) {
+	for _, config := range configsOf(r.want) {
+		for _, name := range names(config) {
+			err = cmp.Or(err, secret.CheckUnmasked(name, config[name].Text))
+		}
+	}
+	return err
+}
+
+func configsOf(set *manifest.Set) []manifest.Config {
+	configs := slices.Concat(slices.Collect(maps.Values(set.Brokers)), slices.Collect(maps.Values(set.Groups)))
+	for _, topic := range set.Topics {
+		configs = append(configs, topic.Config)
+	}
+	for _, connector := range set.Connectors {
+		configs = append(configs, connector.Config)
+	}
+	return configs
 }
 
 // markBrokerSecrets keeps a plan from printing a wanted value such as a store's URL with a shared access signature.
 func (r *reader) markBrokerSecrets() {
 	for _, config := range r.want.Brokers {
 		for name, value := range config {
-			if containsSecret(value.Text) {
+			if secret.Contains(value.Text) || secret.Strict(name) && !secret.RevealsNothing(value.Text) {
 				value.Secret = true
 				config[name] = value
 			}
@@ -96,14 +92,13 @@ func (c *Cluster) markSecrets(ctx context.Context, config manifest.Config) error
 }
 
 func isSecret(name, value, propertyType string) bool {
-	literal := strings.TrimSpace(providerReference().ReplaceAllString(value, ""))
 	switch {
-	case literal == "", literal == "true", literal == "false":
+	case secret.RevealsNothing(value):
 		return false
-	case containsSecret(value):
+	case secret.Contains(value):
 		return true
 	case strings.HasSuffix(name, "jaas.config"):
-		return !jaasWithoutSecret().MatchString(literal)
+		return !jaasWithoutSecret().MatchString(secret.WithoutReferences(value))
 	case propertyType == "INT", propertyType == "LONG", propertyType == "SHORT", propertyType == "CLASS":
 		return strings.HasSuffix(name, "pin")
 	}
@@ -144,10 +139,6 @@ func (c *Cluster) definition(ctx context.Context, plugin string) (map[string]str
 	return types, nil
 }
 
-// minRedacted is the length below which a secret is not replaced in a message. It would match parts of ordinary words,
-// and the pattern of the matches would reveal it.
-const minRedacted = 4
-
 // redactedError has the text of an error without the secrets.
 type redactedError struct {
 	cause error
@@ -162,41 +153,22 @@ func (r *Run) redact(err error) error {
 	if r.redactor == nil {
 		r.redactor = newRedactor(r.want, r.have.Set)
 	}
-	return redactedError{cause: err, text: r.redactor.Replace(err.Error())}
+	return redactedError{cause: err, text: r.redactor(err.Error())}
 }
 
-func newRedactor(sets ...*manifest.Set) *strings.Replacer {
-	var forms []string
-	add := func(secret string) {
-		if secret = strings.TrimSpace(secret); len(secret) >= minRedacted {
-			quoted := strconv.Quote(secret)
-			forms = append(forms, secret, quoted[1:len(quoted)-1], url.QueryEscape(secret))
-		}
-	}
+func newRedactor(sets ...*manifest.Set) func(string) string {
+	var secrets []string
 	for _, set := range sets {
-		configs := slices.Concat(slices.Collect(maps.Values(set.Brokers)), slices.Collect(maps.Values(set.Groups)))
-		for _, topic := range set.Topics {
-			configs = append(configs, topic.Config)
-		}
-		for _, connector := range set.Connectors {
-			configs = append(configs, connector.Config)
-		}
-		for _, config := range configs {
+		for _, config := range configsOf(set) {
 			for _, value := range config {
 				if value.Secret {
-					add(value.Text)
+					secrets = append(append(secrets, value.Text), secret.Within(value.Text)...)
 				}
 			}
 		}
 		for _, user := range set.Users {
-			add(user.Password)
+			secrets = append(secrets, user.Password)
 		}
 	}
-	// Longest first, or a secret that starts with another would be only partly replaced.
-	slices.SortFunc(forms, func(a, b string) int { return cmp.Compare(len(b), len(a)) })
-	var pairs []string
-	for _, form := range forms {
-		pairs = append(pairs, form, plan.Hidden)
-	}
-	return strings.NewReplacer(pairs...)
+	return secret.Redactor(secrets)
 }

@@ -13,7 +13,7 @@ import (
 // This file keeps secrets and records out of a report. It runs in the command and not in the nodes, so that it also
 // covers the nodes of earlier releases and Apache Kafka.
 
-const hidden = "[hidden]"
+const hidden = secret.Hidden
 
 func lazyPattern(text string) func() *regexp.Regexp {
 	return sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(text) })
@@ -38,13 +38,15 @@ func redactURLs(text string) string {
 }
 
 // redactText hides the secrets that a value or a message quotes.
-func redactText(text string) string {
-	return assignment().ReplaceAllStringFunc(redactURLs(text), func(match string) string {
+func redactText(text string) string { return secret.Mask(redactAssignments(redactURLs(text))) }
+
+func redactAssignments(text string) string {
+	return assignment().ReplaceAllStringFunc(text, func(match string) string {
 		parts := assignment().FindStringSubmatch(match)
-		if secret.Cautious(parts[1]) || secret.GuardedInJAAS(parts[1]) {
+		if secret.Cautious(parts[1]) {
 			return parts[1] + parts[2] + hidden
 		}
-		return parts[1] + parts[2] + redactText(parts[3]) // as in options=a,password=b
+		return parts[1] + parts[2] + redactAssignments(parts[3]) // as in options=a,password=b
 	})
 }
 

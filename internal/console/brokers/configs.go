@@ -13,6 +13,7 @@ import (
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
 	kafkaconfig "ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/text/secret"
 )
 
 type config kmsg.DescribeConfigsResponseResourceConfig
@@ -64,7 +65,7 @@ func (c config) show(value *string) ui.Node {
 	case *value == "":
 		return ui.Muted("empty")
 	}
-	return ui.Mono(*value)
+	return ui.Mono(secret.Mask(*value))
 }
 
 func configsTab(r *web.Request, b admin.Broker) ui.Node {
@@ -127,7 +128,7 @@ func configCrumbs(id string) []ui.Ref {
 
 func configForm(r *web.Request) (*ui.Form, error) {
 	_, c, err := namedConfig(r)
-	value := ui.Field{Name: "value", Label: "Value", Value: orEmpty(c.Value), Help: c.doc()}
+	value := ui.Field{Name: "value", Label: "Value", Value: secret.Mask(orEmpty(c.Value)), Help: c.doc()}
 	if c.IsSensitive {
 		value.Type = "password"
 	}
@@ -171,7 +172,7 @@ func planConfig(r *web.Request) (*web.Plan, error) {
 		change = kadm.AlterConfig{Op: kadm.DeleteConfig, Name: c.Name}
 		command = r.CommandOn("config delete", append(target, c.Name))
 		after = "the inherited value"
-	} else if c.IsSensitive { // the command would put the secret in the audit log
+	} else if c.IsSensitive || secret.Contains(value) { // the command would put the secret in the audit log
 		command = ""
 	}
 

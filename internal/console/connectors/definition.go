@@ -9,7 +9,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/console/web"
-	"ottla.dev/ottla/internal/worker/spec"
+	"ottla.dev/ottla/internal/text/secret"
 )
 
 type property = restclient.Property
@@ -48,20 +48,8 @@ func (d definition) masked(config map[string]string) map[string]string {
 	}
 	shown := make(map[string]string, len(config))
 	for name, value := range config {
-		// A value that is only a reference to a config provider is no secret.
-		reference := strings.HasPrefix(value, "${") && strings.IndexByte(value, '}') == len(value)-1
-		if !reference {
-			for _, secret := range spec.Secrets(types, map[string]string{name: value}) {
-				// A secret such as "hid" is a part of the replacement, so the whole value is hidden
-				// instead.
-				if secret != "" && !strings.Contains(spec.Hidden, secret) {
-					value = strings.ReplaceAll(value, secret, spec.Hidden)
-				} else if secret != "" {
-					value = spec.Hidden
-				}
-			}
-		}
-		shown[name] = value
+		p, _ := types.Lookup(name)
+		shown[name] = secret.Shown(name, value, p.Type == connect.PropertyPassword)
 	}
 	return shown
 }

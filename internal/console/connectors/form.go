@@ -10,6 +10,7 @@ import (
 
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
+	"ottla.dev/ottla/internal/text/secret"
 	"ottla.dev/ottla/internal/worker/spec"
 )
 
@@ -277,7 +278,7 @@ func (e *editor) config(r *web.Request) (map[string]string, error) {
 	for name, value := range config {
 		if shown, ok := e.shown[name]; ok && (value == shown || value == strings.ReplaceAll(shown, "\r\n", "\n")) {
 			config[name] = e.stored[name]
-		} else if strings.Contains(value, spec.Hidden) {
+		} else if secret.CheckUnmasked(name, value) != nil {
 			return nil, web.FieldErrors{
 				e.fieldOf(name): "To change " + name + ", also replace " + spec.Hidden + " with the secret.",
 			}

@@ -6,6 +6,7 @@ import (
 
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
+	"ottla.dev/ottla/internal/text/secret"
 	"ottla.dev/ottla/internal/worker/spec"
 )
 
@@ -56,7 +57,7 @@ func planPasted(r *web.Request) (*web.Plan, error) {
 	}
 	// The preview of another connector shows such JSON, so users copy it from there.
 	for name, value := range c.Config {
-		if strings.Contains(value, spec.Hidden) {
+		if secret.CheckUnmasked(name, value) != nil {
 			return nil, invalid("In " + name + ", replace " + spec.Hidden + " with the secret.")
 		}
 	}

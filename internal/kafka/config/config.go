@@ -144,7 +144,7 @@ func (l *loader) warn(key, text string, note bool) {
 // looksSecret guesses from its name whether an unknown key holds a secret.
 func looksSecret(key string) bool {
 	// The options of sasl.jaas.config are parsed as keys if the previous line lacks its continuation backslash.
-	return secret.Cautious(key) || secret.GuardedInJAAS(key)
+	return secret.Cautious(key)
 }
 
 // aliasBrokerID treats broker.id as an alias of node.id: setting either one sets both.

@@ -20,7 +20,7 @@ func builtInProviders() map[string]string {
 
 // isSecret reports whether a property of a node, a client or a service holds a secret, under any prefix.
 func isSecret(key string) bool {
-	return secret.GuardedInNode(key) ||
+	return secret.Strict(key) ||
 		slices.ContainsFunc(brokerTable().rows, func(p *Property) bool {
 			return p.Sensitive() && strings.HasSuffix(key, p.Name)
 		})
@@ -102,7 +102,7 @@ func unresolvedOption(options map[string]string) error {
 	for _, name := range slices.Sorted(maps.Keys(options)) {
 		value := options[name]
 		isWholeReference := strings.HasPrefix(value, "${") && strings.IndexByte(value, '}') == len(value)-1
-		if secret.GuardedInJAAS(name) && (isWholeReference || len(IntendedReferences(value)) > 0) {
+		if secret.Cautious(name) && (isWholeReference || len(IntendedReferences(value)) > 0) {
 			return fmt.Errorf("option %s of the JAAS file has an unresolved reference; for ${name}, set -Dname in "+
 				"KAFKA_OPTS, and for a config provider, use sasl.jaas.config instead of the file", name)
 		}

@@ -11,10 +11,3 @@ func TestSecretsWithoutADefinitionAreFoundByName(t *testing.T) {
 		}
 	}
 }
-
-func TestAHiddenPropertyNeedNotBeGuarded(t *testing.T) {
-	got := GuardedSecrets(nil, map[string]string{"db.password": "guarded", "sftp.passphrase": "only hidden"})
-	if len(got) != 1 || got[0] != "guarded" {
-		t.Errorf("got %q", got)
-	}
-}

@@ -19,6 +19,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/apply/manifest"
 	"ottla.dev/ottla/internal/kafka/configcheck"
+	"ottla.dev/ottla/internal/text/secret"
 )
 
 // State is what a cluster has. It must include every wanted resource that exists, and all that may be pruned.
@@ -114,7 +115,7 @@ type Detail struct {
 }
 
 // Hidden replaces a secret in a Detail.
-const Hidden = "[hidden]"
+const Hidden = secret.Hidden
 
 // A Phase is a part of a plan.
 type Phase int
