@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"unicode"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -51,10 +50,8 @@ func (c call) alterConfigs() {
 	// Split the resources: rejections go into here, and the rest into requested.
 	for r, count := range controller.Distinct(req.Resources, key) {
 		err := c.authorizeAlter(key(r), count)
-		for _, e := range r.Configs {
-			if err == nil {
-				err = c.authorizeDeadLetters(r.ResourceType, e.Name, e.Value)
-			}
+		if err == nil {
+			err = c.checkChange(key(r), replacingChange(r))
 		}
 		if err == nil {
 			err = c.validateReplace(r)
@@ -119,23 +116,6 @@ func (c call) authorizeConfig(op acl.Operation, kind kmsg.ConfigResourceType, na
 	return nil
 }
 
-// authorizeDeadLetters returns an error if a config gives a share group a dead-letter topic that the
-// client may not write. Brokers write dead letters with their own rights, so Kafka, which has no such
-// check, lets the administrator of any group write to every dead-letter topic. Like the resource
-// itself, the topic is authorized by the controller.
-func (c call) authorizeDeadLetters(kind kmsg.ConfigResourceType, key string, value *string) error {
-	if !c.onController() || kind != kmsg.ConfigResourceTypeGroupConfig || key != "errors.deadletterqueue.topic.name" ||
-		value == nil {
-		return nil
-	}
-	// Surrounding white space is not part of the name, and must not make the check miss the topic's ACLs.
-	topic := strings.TrimFunc(*value, func(r rune) bool { return r <= ' ' || unicode.IsSpace(r) })
-	if topic != "" && !c.may(acl.Write, acl.Topic, topic) {
-		return reject(denied(acl.Topic), "%s requires the permission Write on the topic %.300s", key, topic)
-	}
-	return nil
-}
-
 // validateReplace performs a broker's checks of one AlterConfigs resource.
 func (c call) validateReplace(r *kmsg.AlterConfigsRequestResource) error {
 	switch {
@@ -179,10 +159,8 @@ func (c call) incrementalAlterConfigs() {
 	// Split the resources: log levels and rejections get their results in here, and the rest go into requested.
 	for r, count := range controller.Distinct(req.Resources, key) {
 		may := c.authorizeAlter(key(r), count)
-		for _, e := range r.Configs {
-			if may == nil && e.Op != kmsg.IncrementalAlterConfigOpDelete {
-				may = c.authorizeDeadLetters(r.ResourceType, e.Name, e.Value)
-			}
+		if may == nil {
+			may = c.checkChange(key(r), incrementalChange(r))
 		}
 		if r.ResourceType == kmsg.ConfigResourceTypeBrokerLogger {
 			err := may

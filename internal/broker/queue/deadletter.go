@@ -140,10 +140,13 @@ func (p *partition) sendDeadLetters(letters []delivery.DeadLetter) ([]delivery.D
 	// After a jump of the wall clock, this node has two candidates for the time, and cannot tell which is right. If the
 	// topic's leader rejects the first timestamp, try the second.
 	now := p.s.cfg.Broker.Clock().Read()
+	// Whoever has turned copies on was allowed to read only these topics.
+	sources := settings.DeadLetterSources
+	copies := settings.DeadLetterCopy && (len(sources) == 0 || slices.Contains(sources, p.local.Topic.Name))
 	var done []delivery.DeadLetter
 	for _, at := range []time.Time{now.Latest, now.Earliest} {
 		var b batch.Batch
-		b, done, err = p.buildDeadLetters(letters, settings.DeadLetterCopy, limit, at)
+		b, done, err = p.buildDeadLetters(letters, copies, limit, at)
 		if err != nil {
 			return letters, err
 		}

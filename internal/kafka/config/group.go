@@ -23,6 +23,8 @@ type Group struct {
 	// DeadLetterCopy is set, it receives full copies instead of references.
 	DeadLetterTopic string
 	DeadLetterCopy  bool
+	// DeadLetterSources, unless it is empty, limits the copies to the records of these topics.
+	DeadLetterSources []string
 }
 
 // GroupTimings holds the timeouts and intervals that all group types share.
@@ -94,8 +96,9 @@ var groupFields = map[string]func(*Group, value){
 	ShareMaxBackoffKey: func(g *Group, v value) { g.Share.MaxBackoff = v.millis() },
 	ShareDelayKey:      func(g *Group, v value) { g.Share.Delay = v.millis() },
 
-	"errors.deadletterqueue.topic.name":         func(g *Group, v value) { g.DeadLetterTopic = v.text },
-	"errors.deadletterqueue.copy.record.enable": func(g *Group, v value) { g.DeadLetterCopy = v.num != 0 },
+	DeadLetterTopicKey:   func(g *Group, v value) { g.DeadLetterTopic = v.text },
+	DeadLetterCopyKey:    func(g *Group, v value) { g.DeadLetterCopy = v.num != 0 },
+	DeadLetterSourcesKey: func(g *Group, v value) { g.DeadLetterSources = v.list },
 
 	"streams.session.timeout.ms":         func(g *Group, v value) { g.Streams.SessionTimeout = v.millis() },
 	"streams.heartbeat.interval.ms":      func(g *Group, v value) { g.Streams.HeartbeatInterval = v.millis() },
@@ -108,6 +111,13 @@ var groupFields = map[string]func(*Group, value){
 	"streams.rack.aware.assignment.tags": func(g *Group, v value) { g.Streams.RackTags = v.list },
 	"streams.assignor.name":              func(g *Group, v value) { g.Streams.Assignor = v.text },
 }
+
+// The group configs of dead letters.
+const (
+	DeadLetterTopicKey   = "errors.deadletterqueue.topic.name"
+	DeadLetterCopyKey    = "errors.deadletterqueue.copy.record.enable"
+	DeadLetterSourcesKey = "ottla.deadletter.copy.topics"
+)
 
 // harmlessGroups lists the group configs that have no field.
 var harmlessGroups = []string{

@@ -99,7 +99,7 @@ var groupOthers = map[string]string{
 
 func TestGroupConfigsHaveKafkasDefaultsAndBounds(t *testing.T) {
 	c := mustLoad(t, profile())
-	const ottlasOwn = 3
+	const ottlasOwn = 4
 	if got, want := len(groupTable().rows), len(groupNumbers)+len(groupOthers)+ottlasOwn; got != want {
 		t.Errorf("%d group configs, want %d", got, want)
 	}
