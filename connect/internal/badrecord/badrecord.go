@@ -60,12 +60,23 @@ func (h *Handler) Skip(ctx context.Context, r *connect.SinkRecord, cause error, 
 			return err
 		}
 	}
+	message := Message(h.task, r, cause)
 	if log {
-		h.env.Log.Warn("skipping a record", "record", r.Origin.String(), "error", cause)
+		h.env.Log.Warn("skipping a record", "record", r.Origin.String(), "error", message)
 	}
 	h.skipped++
-	h.last = fmt.Sprintf("%v: %.500s", r.Origin, cause)
+	h.last = fmt.Sprintf("%v: %.500s", r.Origin, message)
 	return nil
+}
+
+// Message returns the error about a record for a log or a status, whose readers may not see the record's values.
+func Message(task connect.SinkTask, r *connect.SinkRecord, cause error) string {
+	if worker, ok := task.(interface {
+		HideValues(*connect.SinkRecord, error) string
+	}); ok {
+		return worker.HideValues(r, cause)
+	}
+	return cause.Error()
 }
 
 // Progress returns the gauge of skipped records and, if they are stored nowhere, a warning.

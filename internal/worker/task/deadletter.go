@@ -31,6 +31,8 @@ func (s *sink) Reject(ctx context.Context, r *connect.SinkRecord, cause error) e
 	in := s.index[r.Origin]
 	s.rejects.Unlock()
 	failure := &RecordError{Position: r.Origin.String(), Stage: "TASK_PUT", Class: s.Spec.Connector.Class, Err: cause}
+	failure.key = r.Key
+	failure.value = r.Value
 	if in == nil {
 		// The record is not from the current Put, so its bytes are no longer available for a dead letter.
 		return failure
@@ -74,7 +76,7 @@ func (s *sink) skip(ctx context.Context, in *kgo.Record, failure *RecordError) e
 			{"class.name", failure.Class},
 			{"exception.class.name", "org.apache.kafka.connect.errors.DataException"},
 			{"exception.message", fmt.Sprintf("%.4000s", s.Redact(failure.Err.Error()))},
-			{"exception.stacktrace", fmt.Sprintf("%.4000s", s.Redact(failure.Error()))},
+			{"exception.stacktrace", fmt.Sprintf("%.4000s", s.Redact(failure.withCause(failure.Err.Error())))},
 		} {
 			letter.Headers = append(letter.Headers, kgo.RecordHeader{
 				Key:   "__connect.errors." + h[0],

@@ -257,17 +257,25 @@ func (p *pipeline) retry(
 // Even errors.tolerance=all skips only a record that is itself bad. An outage (a retriable error)
 // or a stop would otherwise discard every record that arrives during it.
 func (p *pipeline) tolerate(ctx context.Context, failure *RecordError, key, value any) error {
+	common := p.cfg.Spec.Common
+	log := func(message string) {
+		args := []any{"record", failure.Position, "stage", failure.Stage, "class", failure.Class}
+		if common.Bool("errors.log.include.messages") {
+			args = append(args, "error", failure.Err, "key", excerpt(key), "value", excerpt(value))
+		} else {
+			args = append(args, "error", failure.cause())
+		}
+		p.cfg.Env.Log.Error(message, args...)
+	}
 	if !p.tolerant || isRetriable(failure.Err) || ctx.Err() != nil {
+		if common.Bool("errors.log.include.messages") && ctx.Err() == nil {
+			log("a record has failed")
+		}
 		return failure
 	}
 	p.cfg.Meter.SetError(failure.Error())
-	common := p.cfg.Spec.Common
 	if first := p.cfg.Meter.skipped.Add(1) == 1; first || common.Bool("errors.log.enable") {
-		args := []any{"record", failure.Position, "stage", failure.Stage, "class", failure.Class, "error", failure.Err}
-		if common.Bool("errors.log.include.messages") {
-			args = append(args, "key", excerpt(key), "value", excerpt(value))
-		}
-		p.cfg.Env.Log.Error("skipping a record because errors.tolerance=all", args...)
+		log("skipping a record because errors.tolerance=all")
 	}
 	return nil
 }

@@ -77,7 +77,7 @@ func (h *holds) bypassesTolerance(ctx context.Context, at connect.Origin, failur
 	s.Meter.SetError(failure.Error())
 	s.ReportLoss(at.TopicPartition, lossSkipped, fmt.Sprintf("record %v was skipped on request (%.200s), so the "+
 		"target may lack its change. Once the cause is removed, run `ottla connect verify %s --repair`",
-		at, s.Redact(failure.Err.Error()), human.ShellWord(s.Env.Connector)))
+		at, s.Redact(failure.cause()), human.ShellWord(s.Env.Connector)))
 	return true
 }
 

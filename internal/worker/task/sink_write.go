@@ -65,6 +65,10 @@ func (s *sink) decode(
 			return s.pipeline.decode(ctx, in, out)
 		})
 	}
+	if failure != nil {
+		failure.key = out.Key
+		failure.value = out.Value
+	}
 	if failure != nil || !keep {
 		return nil, failure
 	}
@@ -157,7 +161,7 @@ func (s *sink) keepWritten(records []*connect.SinkRecord, err error) int {
 
 func (s *sink) put(ctx context.Context, records []*connect.SinkRecord) error {
 	defer s.Meter.await(waitingForSink)()
-	return s.sink.Put(ctx, records)
+	return withoutValues(s.sink.Put(ctx, records), records)
 }
 
 // CountPartitions implements connect.PartitionCounter.

@@ -290,6 +290,8 @@ func (s *source) emit(ctx context.Context, r *connect.SourceRecord, row *readRow
 			return nil
 		}
 		failure.Position = describe(r.Position, original.Topic)
+		failure.key = original.Key
+		failure.value = original.Value
 		if r.Rejected != nil && !isRetriable(failure.Err) && ctx.Err() == nil {
 			s.Meter.SetError(failure.Error())
 			failure.key = original.Key
@@ -461,7 +463,7 @@ func (s *source) Reject(where string, cause error) error {
 	if rejected, ok := errors.AsType[*RecordError](cause); ok { // from SourceRecord.Rejected
 		failure = *rejected
 	}
-	failure.Position = where
+	failure.Position = hideRow(where, nil, nil) // it may be the row's key
 	return s.pipeline.tolerate(s.graceCtx, &failure, failure.key, failure.value)
 }
 

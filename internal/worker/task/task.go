@@ -150,12 +150,15 @@ type RecordError struct {
 	Class    string
 	Err      error
 
-	key, value any         // a source's data, for the log if the connector passes the error to Reject
+	key, value any         // as far as they are known; for the log, and to remove them from the message
 	fetched    *kgo.Record // a sink's record as it was fetched
 }
 
-func (e *RecordError) Error() string {
-	return fmt.Sprintf("record %s failed in stage %s (%s): %v", e.Position, e.Stage, e.Class, e.Err)
+// Error leaves out the record's values; see values.go.
+func (e *RecordError) Error() string { return e.withCause(e.cause()) }
+
+func (e *RecordError) withCause(cause string) string {
+	return fmt.Sprintf("record %s failed in stage %s (%s): %s", e.Position, e.Stage, e.Class, cause)
 }
 
 func (e *RecordError) Unwrap() error { return e.Err }

@@ -8,6 +8,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/jdbc/internal/database"
+	"ottla.dev/ottla/internal/text/secret"
 )
 
 // If a user drops a target table, the next record would create it again with a single row, and the copy would look
@@ -102,7 +103,8 @@ type reloader struct {
 // Reject skips a record instead of failing the load, because the user has probably skipped it the first time too.
 func (l *reloader) Reject(_ context.Context, r *connect.SinkRecord, cause error) error {
 	if !l.rejected {
-		l.sink.env.Log.Warn("cannot load a record again", "record", r.Origin, "error", cause)
+		l.sink.env.Log.Warn("cannot load a record again", "record", r.Origin,
+			"error", secret.HideRow(cause.Error(), nil))
 	}
 	l.rejected = true
 	return nil

@@ -10,6 +10,7 @@ import (
 
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 	"ottla.dev/ottla/internal/text/human"
+	"ottla.dev/ottla/internal/text/secret"
 )
 
 // A row that conflicts with another row in a unique index waits in the sink's own table (see waiting.go). This file
@@ -84,7 +85,8 @@ func (s *sink) retryTables(ctx context.Context) (warnings []string, _ error) {
 func (s *sink) waitingWarning(target string, rows []waitingRow) string {
 	return fmt.Sprintf("%v; %s until the conflict ends; unless later records end it, drop the index or remove the "+
 		"other row; to give up instead, run: DELETE FROM %s WHERE kind = '%s' AND scope = '%s'",
-		rows[0].cause, human.Count(int64(len(rows)), "row waits", "rows wait"), stateTable, kindWaiting, digest(target))
+		secret.HideRow(fmt.Sprint(rows[0].cause), nil), human.Count(int64(len(rows)), "row waits", "rows wait"),
+		stateTable, kindWaiting, digest(target))
 }
 
 // retryTable retries the rows of one table in a transaction, and returns the rows that still wait.

@@ -193,7 +193,7 @@ func (s *settings) numericType(f database.Field) (*connect.Schema, decoder) {
 		}
 		d, exact := d.Rescale(scale)
 		if !exact {
-			return nil, fmt.Errorf("%.60s has more than %d decimal places; round the column in a view or in query",
+			return nil, fmt.Errorf("%.60q has more than %d decimal places; round the column in a view or in query",
 				text, scale)
 		}
 		return d, nil
