@@ -23,6 +23,9 @@ type Connector struct {
 	// worker's consumer.* and the connector's consumer.override.* take precedence.
 	ConsumerDefaults map[string]string
 
+	// EarlierDefaults keep the connectors that were created before a default changed as they are.
+	EarlierDefaults []EarlierDefault
+
 	// Source runs a source task until ctx ends or the task fails. If it returns nil earlier, the
 	// task has finished: the worker commits its offsets and does not restart it.
 	Source func(ctx context.Context, env Env, task SourceTask) error

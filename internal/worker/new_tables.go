@@ -262,7 +262,7 @@ func (t *tableWatch) declare(
 // no rows.
 func (t *tableWatch) copyTo(ctx context.Context, c store.Connector, empty []connect.CapturedTable) error {
 	key := func(table connect.CapturedTable) copiedTable { return copiedTable{c.Name, c.Revision, table.Topic} }
-	sink, err := t.w.prepare(c.Config)
+	sink, err := t.w.prepareConnector(c)
 	if err != nil || connect.Errors(sink.Problems) != nil || sink.Connector.CreateTables == nil {
 		return nil // the sink's own status shows what is wrong with its config
 	}

@@ -249,7 +249,7 @@ func (w *Worker) attempt(c store.Connector, u store.Unit, g goal) func(context.C
 		}
 		r.onRequest = w.onTaskRequest
 		r.watchTables = w.watchTables
-		return r.runTask(ctx, owner, c.Tasks[u.Task], confirm, fenced)
+		return r.runTask(ctx, owner, w.withEarlierDefaults(c, c.Tasks[u.Task]), confirm, fenced)
 	}
 }
 
@@ -326,7 +326,9 @@ func (w *Worker) runConnector(
 	if err != nil {
 		return err
 	}
-	p, err := r.prepare(owner, c.Config)
+	w.storeEarlierDefaults(ctx, c) // a worker of an earlier release may have stored it after this one started
+	config := w.withEarlierDefaults(c, c.Config)
+	p, err := r.prepare(owner, config)
 	if err != nil {
 		return err
 	}
@@ -335,7 +337,7 @@ func (w *Worker) runConnector(
 	}
 
 	for {
-		tasks, err := w.divide(ctx, p, c.Config, &r.meter)
+		tasks, err := w.divide(ctx, p, config, &r.meter)
 		if err == nil {
 			err = w.putTasks(ctx, c, tasks, confirm)
 		}

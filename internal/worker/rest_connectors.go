@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/client/restclient"
+	"ottla.dev/ottla/internal/text/secret"
 	"ottla.dev/ottla/internal/worker/store"
 	"ottla.dev/ottla/internal/worker/task"
 )
@@ -180,6 +181,9 @@ func (c rawConfig) over(base map[string]string, patch bool) (map[string]string, 
 		case value[0] == '"':
 			_ = json.Unmarshal(value, &text) // cannot fail, because the text is valid JSON
 		}
+		if err := secret.CheckUnmasked(name, text); err != nil {
+			return nil, reject(http.StatusBadRequest, "%v", err)
+		}
 		config[name] = text
 	}
 	return config, nil
@@ -268,7 +272,7 @@ func (w *Worker) createConnector(r request) (int, any, error) {
 			if target != store.Started {
 				b.PutTarget(name, target)
 			}
-			b.PutConfig(name, config, signature)
+			b.PutConfig(name, w.storedConfig(config, signature))
 			if owner := w.owner(name); owner != "" {
 				return nameTaken(name, owner)
 			}
@@ -317,7 +321,7 @@ func (w *Worker) putConfig(r request) (int, any, error) {
 			// the sender becomes the connector's new owner.
 			c, existed = w.configs.Get(name)
 			if !maps.Equal(c.Config, config) || !w.isSendersOwn(r.Context(), c) {
-				b.PutConfig(name, config, signature)
+				b.PutConfig(name, w.storedConfig(config, signature))
 			}
 			return w.checkOttlaMayWrite(name)
 		})
@@ -351,7 +355,7 @@ func (w *Worker) patchConfig(r request) (int, any, error) {
 		if _, err := w.configOwner(c); err != nil {
 			return 0, nil, reject(http.StatusConflict, "%v", err)
 		}
-		if c.Config, err = body.over(c.Config, true); err != nil {
+		if c.Config, err = body.over(w.withEarlierDefaults(c, c.Config), true); err != nil {
 			return 0, nil, err
 		}
 		signature, err := w.accept(r.Context(), c.Name, c.Config)
@@ -362,7 +366,7 @@ func (w *Worker) patchConfig(r request) (int, any, error) {
 		var current bool
 		err = w.change(r, func(now store.Connector, b *store.Batch) error {
 			if current = now.Revision == c.Revision; current && !maps.Equal(now.Config, c.Config) {
-				b.PutConfig(c.Name, c.Config, signature)
+				b.PutConfig(c.Name, w.storedConfig(c.Config, signature))
 			}
 			return nil
 		})
@@ -395,7 +399,7 @@ func (w *Worker) deleteConnector(r request) (int, any, error) {
 	}
 	w.forgetWitnesses(r.Context(), deleted.Name)
 	// Tell the user what remains in the other system, such as a replication slot.
-	if p, err := w.prepare(deleted.Config); err == nil && p.Connector.Leftovers != nil {
+	if p, err := w.prepareConnector(deleted); err == nil && p.Connector.Leftovers != nil {
 		var notice string
 		_ = task.Protect(func() error {
 			notice = p.redact(p.Connector.Leftovers(p.Config))

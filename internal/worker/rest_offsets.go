@@ -47,7 +47,7 @@ func (w *Worker) withConnector(r request, f func(store.Connector, *prepared) err
 	if _, err := w.configOwner(c); err != nil {
 		return reject(http.StatusConflict, "%v", err)
 	}
-	p, err := w.prepare(c.Config)
+	p, err := w.prepareConnector(c)
 	if err != nil {
 		return reject(http.StatusBadRequest, "%v", err)
 	}

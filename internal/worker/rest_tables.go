@@ -35,7 +35,7 @@ func (w *Worker) prepareStored(r request) (*prepared, error) {
 	if err != nil {
 		return nil, err
 	}
-	p, err := w.prepare(c.Config)
+	p, err := w.prepareConnector(c)
 	if err != nil {
 		return nil, err
 	}

@@ -53,11 +53,14 @@ func (w *Worker) detectRestore(ctx context.Context, configTopic string) error {
 // warnOfRestore adds a warning to a sink that has not been changed or restarted since a restore. Most targets do not
 // show which records they have, so only a user can decide whether the target is correct.
 func (w *Worker) warnOfRestore(c store.Connector, s *State) {
-	isUntouched := max(c.Revision, c.Restart.Revision) <= w.restoredRevision
-	if w.restoredRevision == 0 || !isUntouched || w.kind(c.Config) != "sink" {
+	if !w.isUntouchedSinceRestore(c) || w.kind(c.Config) != "sink" {
 		return
 	}
 	s.Details.Warnings = append(slices.Clip(s.Details.Warnings),
 		"the cluster was restored to an earlier state, so the target may be ahead of the topics: it keeps what it "+
 			"got after the restore point; load it again or accept that, and restart the connector to end this warning")
+}
+
+func (w *Worker) isUntouchedSinceRestore(c store.Connector) bool {
+	return w.restoredRevision != 0 && max(c.Revision, c.Restart.Revision) <= w.restoredRevision
 }

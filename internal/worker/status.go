@@ -46,6 +46,7 @@ func (w *Worker) status(c store.Connector) Status {
 		}
 	}
 	s.Runtime = w.ownRuntime()
+	s.Connector.Details.EarlierDefaults = w.statedEarlierDefaults(c.Config)
 	if pending := pendingWarnings(c.Config); pending != nil {
 		s.Connector.Details.Warnings = slices.Concat(s.Connector.Details.Warnings, pending)
 	}

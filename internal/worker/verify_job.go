@@ -70,7 +70,7 @@ func (w *Worker) onTaskRequest(ctx context.Context, p *prepared, capture *task.C
 // runSink verifies a sink with the rights of its owner. The job stops if the sink's config changes.
 func (j *verifyJob) runSink(ctx context.Context, c store.Connector) {
 	w := j.w
-	p, err := w.prepare(c.Config)
+	p, err := w.prepareConnector(c)
 	if err == nil {
 		j.redact = p.redact
 		p.owner, err = w.configOwner(c)

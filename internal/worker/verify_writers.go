@@ -26,7 +26,7 @@ func (j *verifyJob) otherWriters(
 		if other.Name == j.connector || err != nil || class.Writes == nil {
 			continue
 		}
-		p := j.w.prepareAs(class, other.Config)
+		p := j.w.prepareAs(class, j.w.withEarlierDefaults(other, other.Config))
 		j.meter.Report(connect.Progress{Activity: "finding the tables of connector " + other.Name})
 		written, err := j.w.tablesWritten(ctx, other, p, tables)
 		if err != nil {

@@ -135,6 +135,7 @@ func Open(ctx context.Context, cfg Config) (*Worker, error) {
 	if w.configs.LastUsedByJava() {
 		w.background.Go(func() { w.recordTakeover(lifetime) })
 	}
+	w.background.Go(func() { w.storeAllEarlierDefaults(lifetime) })
 	w.background.Go(func() { w.reconcileLoop(lifetime) })
 	w.background.Go(func() { w.awaitRehearsalEnd(lifetime) })
 	w.background.Go(func() { w.statusLoop(lifetime) })

@@ -94,7 +94,7 @@ func openConnect(r *rig) (instance, error) {
 				if _, taken := configs.Get(name); taken {
 					return errors.New("the connector exists")
 				}
-				b.PutConfig(name, map[string]string{}, "")
+				b.PutConfig(name, store.Config{Properties: map[string]string{}})
 				return nil
 			})
 		},

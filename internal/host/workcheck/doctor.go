@@ -27,6 +27,13 @@ func ConnectorProblems(
 			problems = append(problems, problem)
 		}
 	}
+	for _, stated := range s.Connector.Details.EarlierDefaults {
+		problems = append(problems, admin.Problem{
+			Level: admin.Warn,
+			What:  "connector " + s.Name + " keeps the default of an earlier release: " + stated,
+			Fix:   "remove the property from its config",
+		})
+	}
 	return problems
 }
 

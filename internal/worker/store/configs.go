@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -34,6 +35,9 @@ type Connector struct {
 	Name     string
 	Config   map[string]string
 	Revision int64
+
+	// DefaultsVersion is that of the plugin when Config was stored, or 0; see connect.EarlierDefault.
+	DefaultsVersion int
 
 	Target         string
 	TargetRevision int64
@@ -152,7 +156,8 @@ type configValue struct {
 	Requests  []TaskRequest `json:"requests"`
 	Restart
 
-	signature string // from servicetopic.OwnerHeader
+	signature       string // from servicetopic.OwnerHeader
+	defaultsVersion int    // from defaultsHeader
 }
 
 // apply updates the state with the next record of the topic. It runs with c.mu held.
@@ -180,8 +185,11 @@ func (c *Configs) apply(r *kgo.Record) {
 	}
 
 	for _, header := range r.Headers {
-		if header.Key == servicetopic.OwnerHeader {
+		switch header.Key {
+		case servicetopic.OwnerHeader:
 			v.signature = string(header.Value)
+		case defaultsHeader:
+			v.defaultsVersion, _ = strconv.Atoi(string(header.Value)) // a malformed one counts as missing
 		}
 	}
 	next := c.connectors[name].with(kind, task, v, r.Value == nil, c.revision)
@@ -209,6 +217,7 @@ func (c Connector) with(kind string, task int, v configValue, deleted bool, revi
 	case kind == connecttopic.KeyConnector:
 		c.Config = v.Properties
 		c.Signature = v.signature
+		c.DefaultsVersion = v.defaultsVersion
 		c.Revision = revision
 	case kind == connecttopic.KeyTask:
 		c.staged = withEntry(c.staged, task, v.Properties)
@@ -257,18 +266,31 @@ func (b *Batch) add(key string, value any) {
 	b.records = append(b.records, r)
 }
 
-// signLast adds a signature, unless it is empty, to the last record.
-func (b *Batch) signLast(signature string) {
-	if signature != "" {
-		header := kgo.RecordHeader{Key: servicetopic.OwnerHeader, Value: []byte(signature)}
-		b.records[len(b.records)-1].Headers = []kgo.RecordHeader{header}
+// addHeader adds a header, unless its value is empty, to the last record.
+func (b *Batch) addHeader(key, value string) {
+	if value != "" {
+		last := b.records[len(b.records)-1]
+		last.Headers = append(last.Headers, kgo.RecordHeader{Key: key, Value: []byte(value)})
 	}
 }
 
-// PutConfig sets a connector's config. The signature may be empty.
-func (b *Batch) PutConfig(name string, config map[string]string, signature string) {
-	b.add(connecttopic.KeyConnector+name, connecttopic.Config{Properties: config})
-	b.signLast(signature)
+// defaultsHeader has Config.DefaultsVersion. Unlike a member of the value, it stays when a backup leaves out secrets.
+const defaultsHeader = "ottla_defaults"
+
+// Config is a connector's config, with the fields of Connector that are stored in the same record.
+type Config struct {
+	Properties      map[string]string
+	Signature       string // may be empty
+	DefaultsVersion int
+}
+
+// PutConfig sets a connector's config.
+func (b *Batch) PutConfig(name string, config Config) {
+	b.add(connecttopic.KeyConnector+name, connecttopic.Config{Properties: config.Properties})
+	b.addHeader(servicetopic.OwnerHeader, config.Signature)
+	if config.DefaultsVersion > 0 {
+		b.addHeader(defaultsHeader, strconv.Itoa(config.DefaultsVersion))
+	}
 }
 
 // PutTarget sets a connector's target state.
@@ -282,7 +304,7 @@ func (b *Batch) PutTasks(name string, tasks []map[string]string, signature strin
 		b.add(connecttopic.TaskKey(connecttopic.KeyTask, name, i), connecttopic.Config{Properties: config})
 	}
 	b.add(connecttopic.KeyCommit+name, map[string]int{"tasks": len(tasks)})
-	b.signLast(signature)
+	b.addHeader(servicetopic.OwnerHeader, signature)
 }
 
 // PutFenced records that the producers of earlier tasks are fenced, and how many tasks follow.

@@ -1,0 +1,71 @@
+package worker_test
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/test/wait"
+	"ottla.dev/ottla/internal/test/workertest"
+)
+
+func TestExistingConnectorsKeepAnEarlierDefault(t *testing.T) {
+	r := newRig(t)
+	var modes sync.Map // has NAME=MODE for each task that has started
+	release := func(mode string, earlier ...connect.EarlierDefault) *workertest.Worker {
+		return workertest.Start(t, r.props, connect.Plugins{Connectors: []connect.Connector{{
+			Class:           "Moded",
+			Config:          connect.ConfigDef{{Name: "mode", Default: mode}, {Name: "local"}},
+			EarlierDefaults: earlier,
+			Source: func(ctx context.Context, env connect.Env, _ connect.SourceTask) error {
+				modes.Store(env.Connector+"="+env.Config.String("mode"), true)
+				<-ctx.Done()
+				return nil
+			},
+		}}})
+	}
+	awaitMode := func(text string) {
+		wait.Until(t, text, func() bool { _, ok := modes.Load(text); return ok })
+	}
+	config := props{"connector.class": "Moded"}
+	old := release("lax")
+	old.Put("running", config)
+	old.Put("stopped", config)
+	old.Do("PUT", "/connectors/stopped/stop", nil, nil)
+	old.Put("stated", with(config, "mode", "own"))
+	old.Put("local", with(config, "local", "true"))
+	old.Stop()
+
+	w := release("strict", connect.EarlierDefault{
+		Version: 1, Property: "mode", Value: "lax", Risk: "it is lax",
+		Applies: func(cfg connect.Config) bool { return !cfg.IsSet("local") },
+	})
+	for _, name := range []string{"running", "stopped"} {
+		awaitBody(t, w.URL, "/connectors/"+name+"/config", `"mode":"lax"`)
+		equal(t, w.Status(name).Connector.Details.EarlierDefaults, []string{"mode=lax, so it is lax"})
+	}
+	w.Put("new", config)
+	for _, text := range []string{"new=strict", "local=strict", "stated=own", "running=lax"} {
+		awaitMode(text)
+	}
+
+	// A worker of the earlier release can still store configs.
+	old = release("lax")
+	old.Put("late", config)
+	old.Stop()
+	awaitBody(t, w.URL, "/connectors/late/config", `"mode":"lax"`)
+	modes.Range(func(text, _ any) bool {
+		name, mode, _ := strings.Cut(fmt.Sprint(text), "=")
+		if mode == "strict" && name != "new" && name != "local" {
+			t.Errorf("%s has run with the new default", name)
+		}
+		return true
+	})
+
+	// The property is added only once.
+	w.Put("running", config)
+	awaitMode("running=strict")
+}
