@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/connect/internal/verify"
 	"ottla.dev/ottla/connect/mongodb/internal/capture"
+	"ottla.dev/ottla/connect/mongodb/internal/client"
 	"ottla.dev/ottla/connect/mongodb/internal/sink"
 	"ottla.dev/ottla/connect/mongodb/internal/source"
 )
@@ -34,36 +35,39 @@ var sinkDoc string
 func Plugins() connect.Plugins {
 	return connect.Plugins{Connectors: []connect.Connector{
 		{
-			Class:          "io.debezium.connector.mongodb.MongoDbConnector",
-			Title:          "MongoDB change capture",
-			Doc:            captureDoc,
-			Config:         capture.Properties(),
-			Source:         capture.Run,
-			Connects:       true,
-			Validate:       capture.Validate,
-			Describe:       capture.Describe,
-			Verify:         verify.Capture,
-			CheckOffset:    capture.CheckOffset,
-			PluginDefaults: cdc.PluginDefaults(),
+			Class:           "io.debezium.connector.mongodb.MongoDbConnector",
+			Title:           "MongoDB change capture",
+			Doc:             captureDoc,
+			Config:          capture.Properties(),
+			EarlierDefaults: capture.EarlierDefaults(),
+			Source:          capture.Run,
+			Connects:        true,
+			Validate:        capture.Validate,
+			Describe:        capture.Describe,
+			Verify:          verify.Capture,
+			CheckOffset:     capture.CheckOffset,
+			PluginDefaults:  cdc.PluginDefaults(),
 		},
 		{
-			Class:       "com.mongodb.kafka.connect.MongoSourceConnector",
-			Title:       "MongoDB source",
-			Doc:         sourceDoc,
-			Config:      source.Properties(),
-			Source:      source.Run,
-			Connects:    true,
-			Validate:    source.Validate,
-			CheckOffset: source.CheckOffset,
+			Class:           "com.mongodb.kafka.connect.MongoSourceConnector",
+			Title:           "MongoDB source",
+			Doc:             sourceDoc,
+			Config:          source.Properties(),
+			EarlierDefaults: client.EarlierDefaults(client.TLSProperty, client.FromProperties),
+			Source:          source.Run,
+			Connects:        true,
+			Validate:        source.Validate,
+			CheckOffset:     source.CheckOffset,
 		},
 		{
-			Class:          "com.mongodb.kafka.connect.MongoSinkConnector",
-			Title:          "MongoDB sink",
-			Doc:            sinkDoc,
-			Config:         sink.Properties(),
-			Sink:           sink.Open,
-			PluginDefaults: connect.KeepNulls(),
-			Validate:       sink.Validate,
+			Class:           "com.mongodb.kafka.connect.MongoSinkConnector",
+			Title:           "MongoDB sink",
+			Doc:             sinkDoc,
+			Config:          sink.Properties(),
+			EarlierDefaults: client.EarlierDefaults(client.TLSProperty, client.FromProperties),
+			Sink:            sink.Open,
+			PluginDefaults:  connect.KeepNulls(),
+			Validate:        sink.Validate,
 		},
 	}}
 }

@@ -71,16 +71,27 @@ func dial(ctx context.Context, env connect.Env) (*conn, error) {
 	cfg := env.Config
 	host := strings.Trim(cfg.String("database.hostname"), "[]")
 	address := net.JoinHostPort(host, cfg.String("database.port"))
-	secure, err := tlsOptions(cfg).Config(env.Host, host)
-	if err != nil {
-		return nil, err
+	remedy := "database.ssl.truststore, or accept an unverified server with database.ssl.mode=required or preferred"
+	if isMariaDB(cfg) {
+		remedy = "database.ssl.truststore, or accept an unverified server with database.ssl.mode=trust or disable"
 	}
-	c, err := handshake(ctx, cfg, address, secure)
-	// Only the mode preferred may fall back to an unencrypted connection.
-	if err != nil && sslMode(cfg) == "preferred" &&
-		strings.Contains(err.Error(), "does not support TLS") {
-		c, err = handshake(ctx, cfg, address, nil)
+	attempt := func(verify bool, control keystore.Control) (*conn, error) {
+		options := tlsOptions(cfg)
+		if verify {
+			options.Mode = keystore.VerifyFull
+		}
+		secure, err := options.Config(env.Host, host)
+		if err != nil {
+			return nil, err
+		}
+		c, err := handshake(ctx, cfg, address, secure, control)
+		// Only the mode preferred may fall back to an unencrypted connection.
+		if err != nil && !verify && sslMode(cfg) == "preferred" && strings.Contains(err.Error(), "does not support TLS") {
+			return handshake(ctx, cfg, address, nil, control)
+		}
+		return c, err
 	}
+	c, err := keystore.Connect(env.Host, statesTLS(cfg), remedy, attempt)
 	if err != nil &&
 		(strings.Contains(err.Error(), "protocol version") || strings.Contains(err.Error(), "handshake failure")) &&
 		strings.Contains(err.Error(), "tls: ") {
@@ -115,9 +126,11 @@ func dial(ctx context.Context, env connect.Env) (*conn, error) {
 }
 
 // handshake connects and authenticates. secure is nil for a connection without TLS.
-func handshake(ctx context.Context, cfg connect.Config, address string, secure *tls.Config) (*conn, error) {
+func handshake(
+	ctx context.Context, cfg connect.Config, address string, secure *tls.Config, control keystore.Control,
+) (*conn, error) {
 	c := &conn{socket: socket{timeout: cfg.Millis("connect.timeout.ms"), property: "connect.timeout.ms"}}
-	raw, err := (&net.Dialer{Timeout: c.socket.timeout}).DialContext(ctx, "tcp", address)
+	raw, err := (&net.Dialer{Timeout: c.socket.timeout, Control: control}).DialContext(ctx, "tcp", address)
 	if err != nil {
 		return nil, err
 	}
@@ -197,6 +210,21 @@ func tlsOptions(cfg connect.Config) keystore.Database {
 		d.Mode = keystore.VerifyCA
 	}
 	return d
+}
+
+// statesTLS reports whether the user has chosen the TLS mode, in the property or with an option of the JDBC driver.
+func statesTLS(cfg connect.Config) bool {
+	return slices.ContainsFunc(driverOptions(cfg), func(o driverOption) bool {
+		modes := []string{"ssl.mode", "sslmode", "usessl", "verifyservercertificate"}
+		return slices.Contains(modes, o.name) || o.neededSSLMode(cfg) != ""
+	})
+}
+
+func earlierDefaults(def connect.ConfigDef) []connect.EarlierDefault {
+	mode, _ := def.Lookup("database.ssl.mode")
+	return []connect.EarlierDefault{keystore.EarlierTLS(mode.Name, mode.Default, func(cfg connect.Config) bool {
+		return !statesTLS(cfg) && keystore.MayBePublic(cfg.String("database.hostname"))
+	})}
 }
 
 func tlsWarnings(cfg connect.Config) []connect.Problem {

@@ -53,16 +53,17 @@ func Plugins() connect.Plugins {
 
 func newConnector(class, title, manual string, def connect.ConfigDef) connect.Connector {
 	return connect.Connector{
-		Class:    class,
-		Title:    title,
-		Doc:      manual,
-		Config:   def,
-		Source:   run,
-		Connects: true,
-		Validate: validate,
-		Describe: describeCaptured,
-		Verify:   verify.Capture,
-		Cutover:  openCutover,
+		Class:           class,
+		Title:           title,
+		Doc:             manual,
+		EarlierDefaults: earlierDefaults(def),
+		Config:          def,
+		Source:          run,
+		Connects:        true,
+		Validate:        validate,
+		Describe:        describeCaptured,
+		Verify:          verify.Capture,
+		Cutover:         openCutover,
 		// Three settings rule out exactly-once delivery. With the mode always or a custom SELECT, a restart reads rows
 		// again. Without a lock, the stream can repeat changes that the snapshot saw.
 		ExactlyOnce: func(cfg connect.Config) bool {

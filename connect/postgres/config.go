@@ -57,7 +57,7 @@ func connectionProperties() connect.ConfigDef {
 			Name:    "database.sslmode",
 			Default: "prefer",
 			Values:  []string{"disable", "allow", "prefer", "require", "verify-ca", "verify-full"},
-			Doc:     "Whether to use TLS and to verify the server's certificate, as in libpq.",
+			Doc:     "As in libpq. For a [public address](../connect.md#tls-to-databases), the default is `verify-full`.",
 		},
 		{
 			Name: "database.sslrootcert",

@@ -35,8 +35,8 @@ const (
 	replicationTimeout = "replication.timeout.ms"
 )
 
-// connConfig returns the connection parameters for the connector's configuration.
-func connConfig(env connect.Env) (*pgx.ConnConfig, error) {
+// connConfig returns the connection parameters for the connector's configuration. verify replaces its TLS mode.
+func connConfig(env connect.Env, verify bool) (*pgx.ConnConfig, error) {
 	// pgx takes defaults from PG* environment variables and from files in the home directory. A connector must not
 	// inherit them from the worker, so this string overrides them with fixed values.
 	c, err := pgx.ParseConfig(
@@ -56,10 +56,15 @@ func connConfig(env connect.Env) (*pgx.ConnConfig, error) {
 	c.RuntimeParams = map[string]string{"application_name": "Ottla " + env.Connector, "client_encoding": "UTF8"}
 	applyDriverProperties(&c.Config, cfg)
 	mode := sslMode(cfg)
+	secure := tlsOptions(cfg)
+	if verify {
+		mode = "verify-full"
+		secure.Mode = keystore.VerifyFull
+	}
 	if mode == "disable" {
 		return c, nil
 	}
-	if c.TLSConfig, err = tlsOptions(cfg).Config(env.Host, c.Host); err != nil {
+	if c.TLSConfig, err = secure.Config(env.Host, c.Host); err != nil {
 		return nil, err
 	}
 	if c.SSLNegotiation == "direct" {
@@ -74,6 +79,38 @@ func connConfig(env connect.Env) (*pgx.ConnConfig, error) {
 		c.TLSConfig = nil
 	}
 	return c, nil
+}
+
+// dial calls open with the parameters of a connection. timeout is the property that limits the server's silence.
+func dial[T any](env connect.Env, timeout string, open func(*pgx.ConnConfig) (T, error)) (T, error) {
+	const remedy = "database.sslrootcert, or accept an unverified server with database.sslmode=require or prefer"
+	attempt := func(verify bool, control keystore.Control) (conn T, _ error) {
+		config, err := connConfig(env, verify)
+		if err != nil {
+			return conn, err
+		}
+		network := config.DialFunc
+		config.DialFunc = func(ctx context.Context, kind, address string) (net.Conn, error) {
+			if err := control(kind, address, nil); err != nil { // pgx has resolved the name
+				return nil, err
+			}
+			return network(ctx, kind, address)
+		}
+		limitSilence(&config.Config, env.Config, timeout)
+		return open(config)
+	}
+	return keystore.Connect(env.Host, statesTLS(env.Config), remedy, attempt)
+}
+
+// statesTLS reports whether the user has chosen the TLS mode.
+func statesTLS(cfg connect.Config) bool {
+	return cfg.IsSet("database.ssl") || strings.TrimSpace(cfg.Original()["database.sslmode"]) != ""
+}
+
+func earlierDefaults() []connect.EarlierDefault {
+	return []connect.EarlierDefault{keystore.EarlierTLS("database.sslmode", "prefer", func(cfg connect.Config) bool {
+		return !statesTLS(cfg) && keystore.MayBePublic(cfg.String("database.hostname"))
+	})}
 }
 
 // tlsOptions reads the TLS properties, which have the names of the JDBC driver's parameters.
@@ -133,11 +170,10 @@ func (c *watchedConn) Read(p []byte) (int, error) {
 
 // open returns a connection for queries.
 func open(ctx context.Context, env connect.Env) (*pgx.Conn, error) {
-	config, err := connConfig(env)
-	if err != nil {
-		return nil, err
-	}
-	limitSilence(&config.Config, env.Config, queryTimeout)
+	return dial(env, queryTimeout, func(config *pgx.ConnConfig) (*pgx.Conn, error) { return openWith(ctx, env, config) })
+}
+
+func openWith(ctx context.Context, env connect.Env, config *pgx.ConnConfig) (*pgx.Conn, error) {
 	conn, err := pgx.ConnectConfig(ctx, config)
 	if err != nil {
 		return nil, connectError(err)
@@ -214,11 +250,12 @@ func initialize(ctx context.Context, conn *pgx.Conn, cfg connect.Config) error {
 
 // openReplication returns a connection for replication commands. timeout is the name of a property.
 func openReplication(ctx context.Context, env connect.Env, timeout string) (*pgconn.PgConn, error) {
-	config, err := connConfig(env)
-	if err != nil {
-		return nil, err
-	}
-	limitSilence(&config.Config, env.Config, timeout)
+	return dial(env, timeout, func(config *pgx.ConnConfig) (*pgconn.PgConn, error) {
+		return openReplicationWith(ctx, env, config)
+	})
+}
+
+func openReplicationWith(ctx context.Context, env connect.Env, config *pgx.ConnConfig) (*pgconn.PgConn, error) {
 	config.RuntimeParams["replication"] = "database"
 	conn, err := pgconn.ConnectConfig(ctx, &config.Config)
 	if err != nil {

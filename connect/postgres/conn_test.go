@@ -11,7 +11,7 @@ func TestEnvironmentIsIgnored(t *testing.T) {
 	for _, name := range []string{"PGHOST", "PGPASSWORD", "PGOPTIONS", "PGSSLROOTCERT", "PGSSLMODE", "PGAPPNAME"} {
 		t.Setenv(name, "from-the-environment")
 	}
-	c := must(connConfig(connect.Env{Config: settingsWith(t).cfg}))
+	c := must(connConfig(connect.Env{Config: settingsWith(t).cfg}, false))
 	if c.Host != "db" || c.Password != "" || c.RuntimeParams["options"] != "" || c.TLSConfig.RootCAs != nil ||
 		len(c.Fallbacks) != 1 {
 		t.Errorf("got %+v", c.Config)
@@ -27,7 +27,7 @@ func TestTLS(t *testing.T) {
 			"database.hostname", s.Server, "database.sslmode", modes[s.Check], "database.sslrootcert", s.Roots,
 			"database.sslkey", s.Keys, "database.sslpassword", s.KeysPassword, "database.sslcert", s.Certificate,
 		).cfg
-		c, err := connConfig(connect.Env{Config: cfg, Host: s.Host})
+		c, err := connConfig(connect.Env{Config: cfg, Host: s.Host}, false)
 		if err != nil {
 			return dbtls.Result{Err: err}
 		}

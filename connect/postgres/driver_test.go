@@ -15,7 +15,7 @@ func TestDriverPropertiesAreAppliedOrRejected(t *testing.T) {
 		{"driver.sslmode", "verify-full"},
 		{"database.sslmode", "verify-ca"},
 	} {
-		c := must(connConfig(connect.Env{Config: settingsWith(t, pair...).cfg}))
+		c := must(connConfig(connect.Env{Config: settingsWith(t, pair...).cfg}, false))
 		if c.TLSConfig.InsecureSkipVerify || len(c.Fallbacks) > 0 {
 			t.Errorf("%q does not verify the certificate", pair)
 		}

@@ -46,16 +46,17 @@ var doc string
 // Plugins returns the PostgreSQL change-capture connector.
 func Plugins() connect.Plugins {
 	return connect.Plugins{Connectors: []connect.Connector{{
-		Class:    "io.debezium.connector.postgresql.PostgresConnector",
-		Title:    "PostgreSQL change capture",
-		Doc:      doc,
-		Config:   properties(),
-		Source:   run,
-		Connects: true,
-		Validate: validate,
-		Describe: describeCaptured,
-		Verify:   verify.Capture,
-		Cutover:  openCutover,
+		Class:           "io.debezium.connector.postgresql.PostgresConnector",
+		Title:           "PostgreSQL change capture",
+		Doc:             doc,
+		EarlierDefaults: earlierDefaults(),
+		Config:          properties(),
+		Source:          run,
+		Connects:        true,
+		Validate:        validate,
+		Describe:        describeCaptured,
+		Verify:          verify.Capture,
+		Cutover:         openCutover,
 		// With snapshot.mode=always or a custom snapshot query, a restart emits rows a second time.
 		ExactlyOnce: func(cfg connect.Config) bool {
 			return cfg.String("snapshot.mode") != "always" && cfg.String("snapshot.select.statement.overrides") == ""

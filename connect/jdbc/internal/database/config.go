@@ -39,11 +39,12 @@ func ConfluentProperties() connect.ConfigDef {
 		URLProperty(),
 		{Name: "connection.user", Group: group, Doc: "The database user."},
 		{Name: "connection.password", Type: connect.PropertyPassword, Group: group, Doc: "The user's password."},
+		TLSProperty("connection."),
 		{
 			Name:  "connection.*",
 			Type:  connect.PropertyPassword,
 			Group: group,
-			Doc:   "A driver parameter, as in the URL: for example, `connection.sslmode`.",
+			Doc:   "A driver parameter, as in the URL.",
 		},
 		{Name: "connection.attempts", Type: connect.PropertyInt, Ignored: true, Group: group, Doc: restarts},
 		{Name: "connection.backoff.ms", Type: connect.PropertyLong, Ignored: true, Group: group, Doc: restarts},

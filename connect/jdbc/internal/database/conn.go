@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/keystore"
 )
 
 // Dialect is a kind of database.
@@ -113,9 +114,9 @@ func (t *Target) Open(ctx context.Context, env connect.Env, access Access) (*Con
 	var err error
 	switch t.Dialect {
 	case Postgres:
-		s, err = t.openPostgres(ctx, env)
+		s, err = t.withTLS(env.Host, func(t *Target) (session, error) { return t.openPostgres(ctx, env) })
 	case MySQL:
-		s, err = t.openMySQL(ctx, env, access)
+		s, err = t.withTLS(env.Host, func(t *Target) (session, error) { return t.openMySQL(ctx, env, access) })
 	case SQLite:
 		s, err = t.openSQLite(ctx, env, access)
 	}
@@ -192,6 +193,7 @@ func Text(v any) string {
 // link is the TCP connection of a session. Each read and write has a deadline, and a context that
 // ends closes the socket, so that no call waits for a silent server without limit.
 type link struct {
+	control keystore.Control
 	timeout time.Duration
 	untimed atomic.Bool // a statement runs that may take any time; TCP keep-alive still detects a lost server
 
@@ -201,7 +203,7 @@ type link struct {
 }
 
 func (l *link) dial(ctx context.Context, _, addr string) (net.Conn, error) {
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
+	conn, err := (&net.Dialer{Control: l.control}).DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return nil, err
 	}

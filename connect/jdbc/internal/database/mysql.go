@@ -60,7 +60,7 @@ func (t *Target) openMySQL(ctx context.Context, env connect.Env, access Access) 
 func (t *Target) openMySQLHost(
 	ctx context.Context, env connect.Env, address string, access Access,
 ) (_ session, err error) {
-	l := &link{timeout: t.timeout}
+	l := &link{timeout: t.timeout, control: t.control}
 	// The driver's AllowAllFiles stays off and no file is registered, so LOAD DATA LOCAL fails.
 	c := mysql.NewConfig()
 	c.User = t.params["user"]

@@ -64,7 +64,7 @@ func (t *Target) openPostgresServer(ctx context.Context, env connect.Env, server
 	if err != nil {
 		return nil, err
 	}
-	l := &link{timeout: t.timeout}
+	l := &link{timeout: t.timeout, control: t.control}
 	c.User = t.params["user"]
 	c.Password = t.params["password"]
 	c.Database = t.Database

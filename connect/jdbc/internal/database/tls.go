@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/keystore"
 )
 
@@ -23,11 +24,58 @@ const (
 // tlsOptions is what the parameters specify about TLS.
 type tlsOptions struct {
 	tlsMode string
+	control keystore.Control  // of the connections that a session opens; set by withTLS
 	secure  keystore.Database // its Mode follows from tlsMode
 }
 
 func (o *tlsOptions) verifies() bool { return o.tlsMode == tlsVerifyCA || o.tlsMode == tlsVerifyFull }
 func (o *tlsOptions) encrypts() bool { return o.tlsMode == tlsRequire || o.verifies() }
+
+// statesTLS reports whether the user has chosen the TLS mode.
+func (t *Target) statesTLS() bool {
+	if t.Dialect == Postgres {
+		return t.param("sslmode", "ssl", "sslfactory") != "" || t.tlsMode != tlsPrefer
+	}
+	return t.param("sslMode", "useSSL", "verifyServerCertificate") != "" || t.tlsMode != tlsPrefer
+}
+
+// withTLS calls open with a copy of the target that has the TLS mode for the server's address.
+func (t *Target) withTLS(host connect.Host, open func(*Target) (session, error)) (session, error) {
+	remedy := "sslrootcert in the URL, or accept an unverified server with sslmode=require or prefer"
+	if t.Dialect == MySQL {
+		remedy = "sslrootcert in the URL, or accept an unverified server with sslMode=REQUIRED or PREFERRED"
+	}
+	return keystore.Connect(host, t.statesTLS(), remedy, func(verify bool, control keystore.Control) (session, error) {
+		attempt := *t
+		attempt.control = control
+		if verify {
+			attempt.tlsMode = tlsVerifyFull
+			attempt.secure.Mode = keystore.VerifyFull
+		}
+		return open(&attempt)
+	})
+}
+
+// TLSProperty defines the driver parameter sslmode, which is no secret, unlike others with its prefix.
+func TLSProperty(prefix string) connect.Property {
+	return connect.Property{
+		Name:  prefix + "sslmode",
+		Group: "Connection",
+		Doc:   "The [TLS mode](../connect.md#tls-to-databases), unless the URL has one.",
+	}
+}
+
+// EarlierDefaults returns those of a connector whose driver parameters have a prefix.
+func EarlierDefaults(prefix string) []connect.EarlierDefault {
+	of := func(dialect Dialect, mode string) connect.EarlierDefault {
+		return keystore.EarlierTLS(prefix+"sslmode", mode, func(cfg connect.Config) bool {
+			parameters := cfg.WithPrefix(prefix)
+			t, err := ParseURL(cfg.String("connection.url"), parameters, 0)
+			return err == nil && t.Dialect == dialect && !t.statesTLS() && keystore.MayBePublic(t.hosts...)
+		})
+	}
+	return []connect.EarlierDefault{of(Postgres, tlsPrefer), of(MySQL, "preferred")}
+}
 
 func (t *Target) setting(name string) keystore.Setting {
 	return keystore.Setting{Name: name, Value: t.param(name)}

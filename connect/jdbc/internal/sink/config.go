@@ -234,7 +234,7 @@ func ConfluentProperties() connect.ConfigDef {
 			Type:    connect.PropertyBoolean,
 			Default: "false",
 			Group:   retries,
-			Doc:     "Whether the error of a bad record omits the database's message, which can quote a value.",
+			Doc:     "Whether the error of a bad record omits the database's message, also in a dead letter.",
 		},
 	})
 }
@@ -245,6 +245,7 @@ func DebeziumProperties() connect.ConfigDef {
 		database.URLProperty(),
 		{Name: "connection.username", Group: connection, Doc: "The database user."},
 		{Name: "connection.password", Type: connect.PropertyPassword, Group: connection, Doc: "The user's password."},
+		database.TLSProperty("hibernate.connection."),
 		{
 			Name:  "hibernate.connection.*",
 			Type:  connect.PropertyPassword,

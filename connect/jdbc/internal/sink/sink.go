@@ -40,15 +40,23 @@ const (
 )
 
 // Confluent returns Confluent's sink without its names and documentation.
-func Confluent() connect.Connector { return connector(ConfluentProperties(), confluentSettings) }
+func Confluent() connect.Connector {
+	return connector(ConfluentProperties(), "connection.", confluentSettings)
+}
 
 // Debezium returns Debezium's sink without its names and documentation.
-func Debezium() connect.Connector { return connector(DebeziumProperties(), debeziumSettings) }
+func Debezium() connect.Connector {
+	return connector(DebeziumProperties(), "hibernate.connection.", debeziumSettings)
+}
 
-func connector(def connect.ConfigDef, parse func(connect.Config) (*settings, []connect.Problem)) connect.Connector {
+// connector returns a sink whose driver parameters have a prefix.
+func connector(
+	def connect.ConfigDef, prefix string, parse func(connect.Config) (*settings, []connect.Problem),
+) connect.Connector {
 	return connect.Connector{
-		Config:         def,
-		PluginDefaults: connect.KeepNulls(),
+		EarlierDefaults: database.EarlierDefaults(prefix),
+		Config:          def,
+		PluginDefaults:  connect.KeepNulls(),
 		Sink: func(ctx context.Context, env connect.Env, task connect.SinkTask) (connect.Sink, error) {
 			cfg, problems := parse(env.Config)
 			if err := connect.Errors(problems); err != nil {

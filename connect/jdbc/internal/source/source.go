@@ -29,8 +29,9 @@ func Connector() connect.Connector {
 	return connect.Connector{
 		Config: properties(), Source: run, Connects: true,
 		Validate: validate, Tasks: tasks, CheckOffset: checkOffset,
-		PluginDefaults: cdc.PluginDefaults(),
-		TasksInterval:  func(cfg connect.Config) time.Duration { return cfg.Millis("table.poll.interval.ms") },
+		PluginDefaults:  cdc.PluginDefaults(),
+		EarlierDefaults: database.EarlierDefaults("connection."),
+		TasksInterval:   func(cfg connect.Config) time.Duration { return cfg.Millis("table.poll.interval.ms") },
 		// A timestamp alone does not identify a row.
 		ExactlyOnce: func(cfg connect.Config) bool { return strings.HasSuffix(cfg.String("mode"), "incrementing") },
 	}
@@ -219,7 +220,7 @@ func (p *poller) checkTimestamps(ctx context.Context, t *table) error {
 	return p.conn.Query(ctx, sql, nil, func(values []any) error {
 		count, err := toInt(values[0], 64)
 		if err == nil && count > t.untimed {
-			err = p.task.Reject("a row of "+t.label(), fmt.Errorf("its timestamp %.40s is not ISO 8601, so it is "+
+			err = p.task.Reject("a row of "+t.label(), fmt.Errorf("its timestamp %.40q is not ISO 8601, so it is "+
 				"never read (%d such rows); give it the current time, or set validate.non.null=false",
 				database.Text(values[1]), count))
 		}

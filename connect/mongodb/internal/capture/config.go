@@ -190,6 +190,7 @@ func (s *settings) connection() client.Settings {
 		URI:         s.uri(),
 		Base:        base,
 		TLS:         cfg.Bool("mongodb.ssl.enabled"),
+		StatesTLS:   cfg.IsSet("mongodb.ssl.enabled"),
 		AnyHostName: cfg.Bool("mongodb.ssl.invalid.hostname.allowed"),
 		Truststore:  store("mongodb.ssl.truststore"),
 		Keystore:    store("mongodb.ssl.keystore"),
@@ -327,4 +328,11 @@ func (s *settings) formats() (document, updatedFields bsondoc.Format) {
 		return document, bsondoc.Format{Mode: bsondoc.Relaxed, SignedExponent: true}
 	}
 	return document, document
+}
+
+// EarlierDefaults returns those of change capture.
+func EarlierDefaults() []connect.EarlierDefault {
+	return client.EarlierDefaults("mongodb.ssl.enabled", func(cfg connect.Config) client.Settings {
+		return (&settings{cfg: cfg}).connection()
+	})
 }

@@ -73,7 +73,7 @@ func connectionProperties() connect.ConfigDef {
 		{Name: "mongodb.user", Doc: "The user, unless the connection string has one."},
 		{Name: "mongodb.password", Type: password, Doc: "The user's password."},
 		{Name: "mongodb.authsource", Default: "admin", Doc: "The database that defines the user."},
-		client.Flag("mongodb.ssl.enabled", false, "Whether connections use TLS."),
+		client.Flag("mongodb.ssl.enabled", false, client.TLSDoc),
 		client.Flag("mongodb.ssl.invalid.hostname.allowed", false,
 			"Whether a certificate may be for another host. Its chain is still verified."),
 		{

@@ -43,6 +43,7 @@ type Settings struct {
 	Base *options.ClientOptions
 
 	TLS         bool
+	StatesTLS   bool // the user has set TLS, so it applies to public addresses too
 	AnyHostName bool // verify the certificate's chain, but not its host name
 	Truststore  Store
 	Keystore    Store
@@ -66,7 +67,7 @@ func Open(ctx context.Context, host connect.Host, s Settings) (*Client, error) {
 		return nil, err
 	}
 	opts := s.Base.SetAppName("Ottla").ApplyURI(uri.forDriver())
-	d, err := newDialer(host, s.tlsOptions(uri))
+	d, err := newDialer(host, s, uri)
 	if err != nil {
 		return nil, err
 	}

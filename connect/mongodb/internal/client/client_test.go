@@ -29,7 +29,7 @@ func TestEachConnectionUsesTheCurrentTruststore(t *testing.T) {
 	check(err)
 	file := filepath.Join(t.TempDir(), "ca.pem")
 	check(os.WriteFile(file, old.CertificatePEM(), 0o600))
-	d, err := newDialer(new(connecttest.Host), Settings{}.tlsOptions(&URI{caFile: file}))
+	d, err := newDialer(new(connecttest.Host), Settings{}, &URI{caFile: file})
 	check(err)
 	if _, err := d.DialContext(t.Context(), "tcp", server.Listener.Addr().String()); err == nil {
 		t.Fatal("an unknown issuer is trusted")

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -63,18 +64,35 @@ func (s Settings) Warnings(property string) []connect.Problem {
 	return s.tlsOptions(uri).Warnings(property, "tls=true in the connection string")
 }
 
-// dialer opens a connection and performs the TLS handshake. The driver calls it from several goroutines.
-type dialer struct {
-	host    connect.Host
-	secure  keystore.Database
-	reading sync.Mutex                 // held while the TLS files are read
-	latest  atomic.Pointer[tls.Config] // from the last valid state of the files; nil without TLS
-	revoked ocsp.Cache
+// statesTLS reports whether the user has turned TLS on or off.
+func (s Settings) statesTLS(uri *URI) bool { return s.StatesTLS || uri.tls != "" || uri.usesTLS(s.TLS) }
+
+// EarlierDefaults returns those of a connector. property turns its TLS on or off.
+func EarlierDefaults(property string, settings func(connect.Config) Settings) []connect.EarlierDefault {
+	return []connect.EarlierDefault{keystore.EarlierTLS(property, "false", func(cfg connect.Config) bool {
+		s := settings(cfg)
+		uri, err := ParseURI(s.URI)
+		return err != nil || !s.statesTLS(uri) && keystore.MayBePublic(uri.hosts...)
+	})}
 }
 
-func newDialer(host connect.Host, secure keystore.Database) (*dialer, error) {
-	d := &dialer{host: host, secure: secure, revoked: ocsp.NewCache()}
-	if err := d.reload(); err != nil {
+// dialer opens a connection and performs the TLS handshake. The driver calls it from several goroutines.
+type dialer struct {
+	host     connect.Host
+	secure   keystore.Database // of a connection with TLS
+	usesTLS  bool              // for every address
+	isStated bool
+	reading  sync.Mutex                 // held while the TLS files are read
+	latest   atomic.Pointer[tls.Config] // from the last valid state of the files; nil if they have had none
+	revoked  ocsp.Cache
+}
+
+func newDialer(host connect.Host, s Settings, uri *URI) (*dialer, error) {
+	d := &dialer{host: host, usesTLS: uri.usesTLS(s.TLS), isStated: s.statesTLS(uri), revoked: ocsp.NewCache()}
+	s.TLS = true
+	d.secure = s.tlsOptions(uri)
+	// Without TLS, the files matter only once an address turns out to be public.
+	if err := d.reload(); err != nil && d.usesTLS {
 		return nil, fmt.Errorf("cannot load the TLS keys and certificates: %w", err)
 	}
 	return d, nil
@@ -95,16 +113,25 @@ func (d *dialer) reload() error {
 }
 
 func (d *dialer) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
-	checked := &net.Dialer{Control: func(network, address string, _ syscall.RawConn) error {
-		return checkAddress(network, address)
-	}}
-	if d.secure.Mode == keystore.Plaintext {
-		return checked.DialContext(ctx, network, address)
-	}
+	const remedy = "tlsCAFile in the connection string, or accept plain text with tls=false"
+	return keystore.Connect(d.host, d.isStated, remedy, func(verify bool, control keystore.Control) (net.Conn, error) {
+		checked := &net.Dialer{Control: func(network, address string, conn syscall.RawConn) error {
+			return cmp.Or(checkAddress(network, address), control(network, address, conn))
+		}}
+		if !d.usesTLS && !verify {
+			return checked.DialContext(ctx, network, address)
+		}
+		return d.dialTLS(ctx, checked, network, address)
+	})
+}
 
+func (d *dialer) dialTLS(ctx context.Context, checked *net.Dialer, network, address string) (net.Conn, error) {
 	// The driver opens connections at any time, also while the files are being replaced. If they are invalid, try the
 	// last valid configuration, and mention the error only if the connection fails.
 	stale := d.reload()
+	if stale != nil && d.latest.Load() == nil {
+		return nil, stale
+	}
 	// The dialer takes the server's name from the address.
 	conn, err := (&tls.Dialer{NetDialer: checked, Config: d.latest.Load()}).DialContext(ctx, network, address)
 	if err != nil && stale != nil {

@@ -17,6 +17,12 @@ const NoClasses = "Java classes cannot be loaded"
 // URIProperty is the name of the property with the connection string.
 const URIProperty = "connection.uri"
 
+// TLSProperty turns TLS on or off, unless the connection string does.
+const TLSProperty = "connection.ssl.enabled"
+
+// TLSDoc describes TLSProperty, and its counterpart in change capture.
+const TLSDoc = "Whether to use TLS. For a [public address](../connect.md#tls-to-databases), the default is `true`."
+
 // Properties returns the connection properties that MongoDB's source and sink share.
 func Properties() connect.ConfigDef {
 	return cdc.Group("Connection", connect.ConfigDef{
@@ -28,6 +34,7 @@ func Properties() connect.ConfigDef {
 			Check:    CheckURI,
 			Doc:      "The [connection string](mongodb.md#connection-strings).",
 		},
+		Flag(TLSProperty, false, TLSDoc),
 		{
 			Name: "connection.ssl.truststore",
 			Path: true,
@@ -78,6 +85,8 @@ func FromProperties(cfg connect.Config) Settings {
 	return Settings{
 		URI:        cfg.String(URIProperty),
 		Base:       base,
+		TLS:        cfg.Bool(TLSProperty),
+		StatesTLS:  cfg.IsSet(TLSProperty),
 		Truststore: store("connection.ssl.truststore"),
 		Keystore:   store("connection.ssl.keystore"),
 	}
