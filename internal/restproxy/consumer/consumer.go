@@ -13,7 +13,7 @@
 //
 // To run the main tests of this package:
 //
-//	go test ./internal/restproxy/...
+//	go test ./internal/restproxy/consumer ./internal/restproxy
 package consumer
 
 import (
