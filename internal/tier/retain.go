@@ -164,8 +164,10 @@ func (s *Service) watchPending(t *term) error {
 		return err
 	}
 	localMs := settings.LocalCleanup().RetentionMs
-	outlived := localMs >= 0 && age.Milliseconds() > localMs
-	if !outlived && time.Since(since).Milliseconds() < s.cfg.Broker.Settings().Long(config.OttlaTierRollMs) {
+	// By their age alone, records with old timestamps would roll a tiny segment at every check.
+	waited := time.Since(since)
+	outlived := localMs >= 0 && min(age, waited).Milliseconds() > localMs
+	if !outlived && waited.Milliseconds() < s.cfg.Broker.Settings().Long(config.OttlaTierRollMs) {
 		return nil
 	}
 	if err := log.Roll(active); err != nil {

@@ -192,6 +192,25 @@ func TestAQuietPartitionIsRolledAndUploaded(t *testing.T) {
 	})
 }
 
+// Without a limit on the whole log no record is late, but an old timestamp is past the local retention at once.
+func TestOldTimestampsDoNotRollEachRecordIntoItsOwnSegment(t *testing.T) {
+	configs := tiertest.Props{"remote.storage.enable": "true", "retention.ms": "-1", "local.retention.ms": "30000"}
+	withUploads(t, 1, nil, configs, func(t *testing.T, u uploads) {
+		old := &kgo.Record{Topic: "t", Timestamp: time.UnixMilli(time.Now().Unix())}
+		if err := u.Client().ProduceSync(u.Context(), old).FirstErr(); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(20 * time.Second)
+		if s := u.status(); s.RemoteEnd != 0 {
+			t.Errorf("before local.retention.ms has passed: %+v", s)
+		}
+		time.Sleep(20 * time.Second)
+		if s := u.status(); s.RemoteEnd != 1 {
+			t.Errorf("after local.retention.ms: %+v", s)
+		}
+	})
+}
+
 func TestAnOpenTransactionDelaysTheUploadAndItsAbortIsStored(t *testing.T) {
 	withUploads(t, 1, nil, nil, func(t *testing.T, u uploads) {
 		producer := u.Client(kgo.TransactionalID("x"), kgo.TransactionTimeout(time.Minute))
