@@ -21,7 +21,6 @@ import (
 func (b *Broker) Housekeep(ctx context.Context, f *storage.LogDir) error {
 	s := b.cfg.Settings
 	ms := func(n int64) time.Duration { return config.Span(n, time.Millisecond) }
-	producerCheckInterval := ms(int64(s.Int(config.ProducerIDExpirationCheckIntervalMs)))
 	tasks := []*periodicTask{
 		{
 			every: ms(s.Long(config.LogRetentionCheckIntervalMs)),
@@ -53,9 +52,9 @@ func (b *Broker) Housekeep(ctx context.Context, f *storage.LogDir) error {
 			do:    func() error { return f.CheckpointHighWatermarks(b.highWatermarks(f)) },
 		},
 		{
-			every: producerCheckInterval,
+			every: ms(int64(s.Int(config.ProducerIDExpirationCheckIntervalMs))),
 			do: func() error {
-				b.expireProducers(f, producerCheckInterval)
+				b.expireProducers(f)
 				return nil
 			},
 		},
@@ -132,14 +131,13 @@ func (p *Partition) expirable() model.Offset {
 }
 
 // expireProducers removes the state of idle producers from the logs of a log directory. A producer that imports old
-// records looks idle at once, because its age comes from the records' timestamps. Kafka first checks a log one interval
-// after opening it, and so a log that was opened more recently is skipped here.
-func (b *Broker) expireProducers(f *storage.LogDir, interval time.Duration) {
+// records looks idle at once, because its age comes from the records' timestamps, and without its state a retry would be
+// appended twice. So a producer stays if it has written since the previous call.
+func (b *Broker) expireProducers(f *storage.LogDir) {
 	now := b.cfg.Clock.Earliest()
 	for p := range b.hosted(f) {
-		if time.Since(p.opened) >= interval {
-			p.Log().ExpireProducers(now)
-		}
+		recent := p.checkedEnd.Swap(int64(p.Log().EndOffset()))
+		p.Log().ExpireProducers(now, model.Offset(recent))
 	}
 }
 

@@ -65,7 +65,7 @@ type Partition struct {
 
 	outbound *quota // the broker's quota for bytes sent to throttled followers
 
-	opened time.Time // when this process began to host the replica
+	checkedEnd atomic.Int64 // the log end offset at the latest call of expireProducers
 
 	// log is nil if it could not be opened. A move to another log directory replaces it.
 	log atomic.Pointer[storage.Log]

@@ -134,7 +134,6 @@ func (b *Broker) open(topic *Topic, index int32, part *image.Partition) *Partiti
 		isrs:     &b.isrs,
 		verifier: &b.verifier,
 		outbound: b.outbound,
-		opened:   time.Now(),
 	}
 	p.role.Store(&Role{Leader: model.NoNode, Epoch: model.NoEpoch})
 	b.openLater(p, part)

@@ -43,7 +43,7 @@ func TestTombstonesAndMarkersWaitForTheOtherReplicas(t *testing.T) {
 	put(l, &Append{Batch: keyed(batch.Plain(0, 0), 1, kv{"a", "1"})})
 	put(l, &Append{Batch: keyed(batch.Plain(0, 0), 1, kv{"a", ""})})
 	put(l, &Append{Batch: batch.EndTxnMarker(model.Producer{ID: 3}, false, 0, 1)})
-	l.ExpireProducers(time.UnixMilli(1 << 40)) // or its marker would remain as an empty batch
+	l.ExpireProducers(time.UnixMilli(1<<40), noLimit) // or its marker would remain as an empty batch
 	for i, step := range []struct {
 		others model.Offset
 		want   []string

@@ -113,7 +113,7 @@ func TestRejectedOrExpiredVerificationIsInvalid(t *testing.T) {
 		t.Errorf("refused: %v", a.Err)
 	}
 	g = verified(l, 0, 0, 0, false).Guard
-	l.ExpireProducers(now.Add(2 * time.Second))
+	l.ExpireProducers(now.Add(2*time.Second), noLimit)
 	if a := verified(l, 0, 0, g, false); !errors.Is(a.Err, producer.ErrUnverified) {
 		t.Errorf("forgotten: %v", a.Err)
 	}

@@ -448,7 +448,7 @@ func TestProducersExpireButNotInsideOfATransaction(t *testing.T) {
 	lead(t, l, produced(1, 0, 0, 1, 5000))
 	lead(t, l, transacted(2, 0, 0, 1, 5000))
 	lead(t, l, produced(3, 0, 0, 1, 5500))
-	l.ExpireProducers(time.UnixMilli(6000))
+	l.ExpireProducers(time.UnixMilli(6000), noLimit)
 	var ids []int64
 	for _, p := range l.Producers() {
 		ids = append(ids, p.Producer.ID)

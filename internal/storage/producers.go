@@ -27,10 +27,10 @@ func (l *Log) Producers() []producer.Info {
 }
 
 // ExpireProducers removes the producers that have no open transaction and have not written for
-// producer.id.expiration.ms.
-func (l *Log) ExpireProducers(now time.Time) {
+// producer.id.expiration.ms. A producer with a batch from the offset recent on stays, whatever its timestamps are.
+func (l *Log) ExpireProducers(now time.Time, recent model.Offset) {
 	_ = l.do(func(l *Log) error {
-		l.producers.Expire(now.UnixMilli() - l.cfg.ProducerExpireMs)
+		l.producers.Expire(now.UnixMilli()-l.cfg.ProducerExpireMs, recent)
 		return nil
 	})
 }

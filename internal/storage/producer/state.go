@@ -327,10 +327,12 @@ func (ps *State) Unstable() model.Offset {
 }
 
 // Expire removes the producers that have no open transaction and whose last write is older than the
-// given time (Unix milliseconds). It also removes verifications older than that.
-func (ps *State) Expire(before int64) {
+// given time (Unix milliseconds), unless they have a batch from the offset recent on. It also removes verifications
+// older than that time.
+func (ps *State) Expire(before int64, recent model.Offset) {
 	for id, p := range ps.byID {
-		if p.txn == model.NoOffset && p.timestamp <= before {
+		last := p.lastSpan()
+		if p.txn == model.NoOffset && p.timestamp <= before && (last == nil || last.last < recent) {
 			delete(ps.byID, id)
 		}
 	}

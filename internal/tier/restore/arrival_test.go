@@ -202,6 +202,27 @@ func TestALowerRetentionFreesLateRecords(t *testing.T) {
 	})
 }
 
+// By its timestamps, such a producer has been idle for decades. Without its state, a retry would be a duplicate.
+func TestAProducerOfOldRecordsKeepsItsStateWhileItWrites(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := tiertest.Start(t, 1, tiertest.Props{"producer.id.expiration.check.interval.ms": "10000"})
+		c.CreateTopic("t", 1, nil)
+		client := c.Client()
+		isKnown := func() bool {
+			found := must(c.Admin().DescribeProducers(c.Context(), kadm.TopicsSet{"t": {0: {}}}))
+			return len(found.SortedProducers()) > 0
+		}
+		for range 10 {
+			check(t, client.ProduceSync(c.Context(), &kgo.Record{Topic: "t", Timestamp: time.UnixMilli(1)}).FirstErr())
+			time.Sleep(4 * time.Second)
+			if !isKnown() {
+				t.Fatal("the state of an active producer has expired")
+			}
+		}
+		wait.Until(t, "the expiry of the idle producer", func() bool { return !isKnown() })
+	})
+}
+
 func TestARestoreDeletesNothingForARetentionPeriod(t *testing.T) {
 	for name, x := range map[string]struct {
 		configs tiertest.Props
