@@ -6,7 +6,6 @@ import (
 	"io"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
@@ -36,8 +35,8 @@ func (c *restoreCommand) outlookOf(ctx context.Context, p *restore.Plan) (o outl
 		isOfView := strings.HasPrefix(t.Name, "_ottla_sql-")
 		o.hasChangelogs = o.hasChangelogs || strings.HasSuffix(t.Name, "-changelog") && !isOfView
 	}
-	o.Expiring, err = p.Expiries(ctx)
-	return o, err
+	o.Expiring = p.Expiries()
+	return o, ctx.Err()
 }
 
 // loss returns a line for each of the first topics whose records retention is about to delete.
@@ -45,15 +44,8 @@ func (o outlook) loss() (lines []string) {
 	const shown = 10
 	for _, e := range o.Expiring[:min(shown, len(o.Expiring))] {
 		where := human.Count(len(e.Partitions), "partition", "partitions") + " of " + e.Topic
-		if !e.Before.IsZero() {
-			lines = append(lines, fmt.Sprintf("the records from %s to %s in %s: retention.ms lets them expire within "+
-				"an hour, unless you add --no-expiry",
-				e.Oldest.Format(time.RFC3339), e.Before.Format(time.RFC3339), where))
-		}
-		if e.ExcessBytes > 0 {
-			lines = append(lines, fmt.Sprintf("the oldest %s in %s, which exceed retention.bytes",
-				output.Bytes(e.ExcessBytes), where))
-		}
+		lines = append(lines, fmt.Sprintf("the oldest %s in %s, which exceed retention.bytes",
+			output.Bytes(e.ExcessBytes), where))
 	}
 	if more := len(o.Expiring) - shown; more > 0 {
 		lines = append(lines, "retention also deletes records of "+human.Count(more, "other topic", "other topics")+
@@ -104,7 +96,6 @@ func effectiveRetention(created kadm.CreateTopicResponse) (t config.Topic) {
 	}
 	policy := created.Configs["cleanup.policy"]
 	t.Delete = strings.Contains(policy.MaybeValue(), "delete")
-	t.RetentionMs = number("retention.ms")
 	t.RetentionBytes = number("retention.bytes")
 	t.SegmentBytes = int32(number("segment.bytes"))
 	return t

@@ -130,7 +130,6 @@ func (r *topicRestore) open(ctx context.Context) (p *point.Point, err error) {
 
 // plan checks that the cluster accepts the new topic, and prints the plan.
 func (r *topicRestore) plan(ctx context.Context, p *point.Point) error {
-	reading := ctx // the cluster's timeout does not apply to the store
 	ctx, cancel := context.WithTimeout(ctx, r.running.Timeout)
 	defer cancel()
 	plan := restorePlan{
@@ -153,9 +152,7 @@ func (r *topicRestore) plan(ctx context.Context, p *point.Point) error {
 	if err != nil {
 		return err
 	}
-	if plan.Outlook.Expiring, err = r.topic.Expiries(reading, effectiveRetention(created)); err != nil {
-		return err
-	}
+	plan.Outlook.Expiring = r.topic.Expiries(effectiveRetention(created))
 	plan.Loss = append(plan.Loss, plan.Outlook.loss()...)
 	plan.Loss = append(plan.Loss, describeLosses(r.topic.KnownDamage())...)
 	if r.topic.Redacted() {

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -14,38 +13,29 @@ import (
 
 func TestPlanNamesRestoredRecordsThatExpireAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const week = 7 * 24 * time.Hour
 		const reports = "_ottla_sql_status" // of the SQL runners
 		old := tiertest.Start(t, 1, nil)
-		aged := time.Now().Add(time.Minute - week).Truncate(time.Second)
-		client := old.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()))
 		for topic, configs := range map[string]tiertest.Props{
-			"orders":    nil,
-			"compacted": {"cleanup.policy": "compact"},
-			"kept":      {"retention.ms": "-1"},
-			reports:     {"retention.ms": "600000"},
+			"orders": nil,
+			"kept":   {"retention.bytes": "-1"},
+			reports:  {"retention.ms": "600000"},
 		} {
 			old.CreateTopic(topic, 3, configs)
-			check(t, client.ProduceSync(old.Context(),
-				&kgo.Record{Topic: topic, Partition: 0, Key: []byte("new")},
-				&kgo.Record{Topic: topic, Partition: 1, Key: []byte("aged"), Timestamp: aged},
-			).FirstErr())
+			old.Produce(topic, 0, 0, 1)
+			old.Produce(topic, 1, 0, 1100)
 		}
 		backUp(old)
 
-		c := replace(old, 1, nil)
+		c := replace(old, 1, tiertest.Props{"log.retention.bytes": "2000", "log.segment.bytes": "1048576"})
 		req := request(c, c.Nodes[0])
-		got := must(must(restore.NewPlan(c.Context(), req)).Expiries(c.Context()))
-		if len(got) != 1 || got[0].Topic != "orders" {
-			t.Fatalf("the plan expects these to expire: %+v", got)
-		}
-		if !slices.Equal(got[0].Partitions, []int32{1}) || !got[0].Oldest.Equal(aged) {
-			t.Errorf("got %+v, want partition 1 from %v", got[0], aged)
+		got := must(restore.NewPlan(c.Context(), req)).Expiries()
+		if len(got) != 1 || got[0].Topic != "orders" || !slices.Equal(got[0].Partitions, []int32{1}) {
+			t.Fatalf("the plan expects these to expire: %+v, want partition 1 of orders", got)
 		}
 		req.NoExpiry = true
 		plan := must(restore.NewPlan(c.Context(), req))
-		if got := must(plan.Expiries(c.Context())); len(got) > 0 {
-			t.Errorf("without expiry, the plan expects these to expire: %+v", got)
+		if plan.TopicConfig("orders").RetentionMs >= 0 {
+			t.Error("without expiry, orders still has a retention")
 		}
 		if plan.TopicConfig(reports).RetentionMs < 0 {
 			t.Error("the reports of the SQL runners would grow for ever")

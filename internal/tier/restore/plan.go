@@ -59,7 +59,7 @@ type Request struct {
 	Download bool
 	// WithoutSecrets accepts that encrypted secrets are not restored.
 	WithoutSecrets bool
-	// NoExpiry sets retention.ms=-1 on the topics, so that the records of an old point are not deleted.
+	// NoExpiry sets retention.ms=-1 on the topics, so that their records outlast a retention period.
 	NoExpiry bool
 	// SkipDamaged accepts the loss of what is missing or corrupt in the store. Each node needs it for its own losses.
 	SkipDamaged bool
