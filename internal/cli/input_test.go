@@ -80,7 +80,7 @@ func TestProduceReadsInputAsItIsSaved(t *testing.T) {
 			"-i|records",
 			`{"ts":1600000000000,"key":"k","payload":"v","headers":["h","1","h",null]}`,
 			`{"timestamp":"2020-09-13T12:26:40.000Z","key":"k","value":"v","headers":[{"key":"h","value":"1"},{"key":"h","value":null}]`,
-			"are past the retention of topic",
+			"",
 			0,
 		},
 		{
