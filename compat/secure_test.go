@@ -89,6 +89,7 @@ func newSecureBroker(t *testing.T) *secureBroker {
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
 		"super.users=User:ANONYMOUS",
 		"allow.everyone.if.no.acl.found=true",
+		"ottla.security.open=metrics",
 		"listener.name.mutual.ssl.client.auth=required", "ssl.principal.mapping.rules=RULE:^CN=(.*)$/$1/",
 		"listener.name.login.sasl.enabled.mechanisms=PLAIN",
 		"listener.name.login.plain.sasl.jaas.config=" + jaas,

@@ -189,7 +189,7 @@ func (s *soak) verifyStandby(apps *applications) {
 func (s *soak) verifyStore() {
 	total := map[string]float64{}
 	for _, n := range s.prod.nodes {
-		metrics, err := scrape(s.t.Context(), s.prod.httpClient(), n)
+		metrics, err := scrape(s.t.Context(), s.prod.scraper(), n)
 		check(s.t, err)
 		for series, value := range metrics {
 			total[series] += value

@@ -52,7 +52,7 @@ type usage struct {
 // watchUsage samples all nodes. The result is valid when the tasks have stopped.
 func (s *soak) watchUsage(sampling *tasks) (all []*usage) {
 	for _, c := range s.clusters() {
-		client := c.httpClient()
+		client := c.scraper()
 		for _, n := range c.nodes {
 			u := &usage{node: n, samples: map[string][]float64{}}
 			all = append(all, u)
@@ -62,7 +62,7 @@ func (s *soak) watchUsage(sampling *tasks) (all []*usage) {
 	return all
 }
 
-func (u *usage) sample(ctx context.Context, client *http.Client) error {
+func (u *usage) sample(ctx context.Context, client scraper) error {
 	metrics, err := scrape(ctx, client, u.node)
 	if err != nil {
 		return err
@@ -101,12 +101,21 @@ func (s *soak) checkUsage(all []*usage) {
 	}
 }
 
+// A scraper reads metrics as the administrator.
+type scraper struct {
+	*http.Client
+	password string
+}
+
+func (c *cluster) scraper() scraper { return scraper{c.httpClient(), c.password("admin")} }
+
 // scrape returns a node's metrics, by their names with labels.
-func scrape(ctx context.Context, client *http.Client, n *node) (map[string]float64, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.address(httpPort)+"/metrics", nil)
+func scrape(ctx context.Context, client scraper, n *node) (map[string]float64, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+n.address(httpPort)+"/metrics", nil)
 	if err != nil {
 		return nil, err
 	}
+	req.SetBasicAuth("admin", client.password)
 	resp, err := client.Do(req)
 	if err != nil {
 		return nil, err

@@ -40,7 +40,8 @@ apart. Rejected clients are those with errors in the last ten minutes, except er
 routine, as after a change of the leader. --clients shows only these tables, with more rows.
 
 Connections, requests, CPU and memory are not available through the Kafka protocol. To show
-them, pass the metrics URLs of Ottla nodes (ottla.http.listener) with --metrics.`
+them, pass the metrics URLs of Ottla nodes (ottla.http.listener) with --metrics. If the metrics
+need a login, top sends that of the cluster, over HTTPS.`
 
 // top holds the options of `ottla top`.
 type top struct {
@@ -199,7 +200,7 @@ func (t *top) sample(ctx context.Context, client *kgo.Client, lister *admin.Clie
 		l.gaps = append(l.gaps, clients.Caveats()...)
 	}
 	for _, page := range t.metrics {
-		n, err := scrapeMetrics(ctx, page)
+		n, err := scrapeMetrics(ctx, page, t.Resolved().Props)
 		if err != nil {
 			return nil, err
 		}

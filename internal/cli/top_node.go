@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"strings"
 	"time"
 
 	dto "github.com/prometheus/client_model/go"
@@ -12,7 +13,12 @@ import (
 	"github.com/prometheus/common/model"
 
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/client"
+	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/security/cert"
 	"ottla.dev/ottla/internal/sys/httptransport"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // topNode is a row of the node table, computed from the node's metrics.
@@ -30,14 +36,54 @@ type nodeMetrics struct {
 	connections, requests, cpu, memory float64 // cpu in seconds
 }
 
-// scrapeMetrics reads the metrics endpoint of a node.
-func scrapeMetrics(ctx context.Context, page string) (n nodeMetrics, err error) {
+// requestMetrics sends the login in some client properties only if the node asks for one, and then only over HTTPS,
+// which a node takes on the same port, or within this machine.
+func requestMetrics(ctx context.Context, page string, props map[string]string) (*http.Response, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, page, nil)
 	if err != nil {
-		return n, fmt.Errorf("--metrics: %w", err)
+		return nil, err
 	}
-	transport := httptransport.New(httptransport.Options{Proxy: httptransport.FromEnvironment})
-	resp, err := httptransport.NewClient(transport, 0, httptransport.AllRedirects).Do(req)
+	options := httptransport.Options{Proxy: httptransport.FromEnvironment}
+	if options.TLS, err = cert.FollowHTTPS(vfs.OS(), props); err != nil {
+		return nil, err
+	}
+	web := httptransport.NewClient(httptransport.New(options), 0, httptransport.AllRedirects)
+	resp, err := web.Do(req)
+	if err != nil || resp.StatusCode != http.StatusUnauthorized {
+		return resp, err
+	}
+	resp.Body.Close()
+
+	req = req.Clone(ctx)
+	if !admin.IsLoopback(req.URL.Hostname()) || strings.EqualFold(props["security.protocol"], "SSL") {
+		req.URL.Scheme = "https"
+	}
+	if err := addLogin(req, props); err != nil {
+		return nil, err
+	}
+	web.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	return web.Do(req)
+}
+
+func addLogin(req *http.Request, props map[string]string) error {
+	if strings.EqualFold(props["sasl.mechanism"], config.OAuthBearer) {
+		tokens, err := client.Tokens(props, vfs.OS())
+		if err != nil {
+			return err
+		}
+		token, err := tokens()
+		req.Header.Set("Authorization", "Bearer "+token)
+		return err
+	}
+	if m, invalid := config.ParseJAAS(props["sasl.jaas.config"]); invalid == nil && m.Options["username"] != "" {
+		req.SetBasicAuth(m.Options["username"], m.Options["password"])
+	}
+	return nil
+}
+
+// scrapeMetrics reads the metrics endpoint of a node. props are the command's client properties.
+func scrapeMetrics(ctx context.Context, page string, props map[string]string) (n nodeMetrics, err error) {
+	resp, err := requestMetrics(ctx, page, props)
 	if err != nil {
 		return n, fmt.Errorf("--metrics: %w", err)
 	}

@@ -18,7 +18,7 @@ import (
 
 func TestConsoleActsForAUserOnlyAsASuperUserWithoutAnAuthorizer(t *testing.T) {
 	for super, allowed := range map[string]bool{"User:admin": false, "User:ANONYMOUS": true} {
-		n := startConsoleNode(t, map[string]string{"super.users": super})
+		n := startConsoleNode(t, map[string]string{"super.users": super, "ottla.security.open": "acls"})
 		dial := link.Assume(
 			new(net.Dialer).DialContext,
 			model.Principal{Type: model.UserPrincipal, Name: "admin"},

@@ -184,6 +184,7 @@ func startGuardedNode(t *testing.T, s security) guardedNode {
 		"ssl.keystore.location":                    "DIR/node.pem",
 		"ssl.principal.mapping.rules":              "RULE:^CN=(.*)$/$1/",
 		"super.users":                              "User:node;User:service",
+		"ottla.security.open":                      "acls", // some securities have no authorizer
 		"group.initial.rebalance.delay.ms":         "0",
 		"offsets.topic.num.partitions":             "1",
 		"transaction.state.log.num.partitions":     "1",

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/client"
+	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/kafka/config"
@@ -97,6 +98,11 @@ func (k Kind) listenerConfig(props Properties, l Launch) (cfg httpauth.Config, _
 		cfg.HandlerLogin = RestrictionOf(l.node, nil) == byListener
 		cfg.Remedy = "Add a SASL listener to the node"
 	}
+	if cfg.HandlerLogin || users.TakesLogins() {
+		if err := checkSchemes(cfg.Listeners); err != nil {
+			return cfg, err
+		}
+	}
 	if len(cfg.Listeners) == 0 {
 		cfg.Listeners = []string{
 			net.JoinHostPort(cmp.Or(props[k.hostKey], "127.0.0.1"), cmp.Or(props[k.portKey], k.port)),
@@ -113,6 +119,19 @@ func (k Kind) listenerConfig(props Properties, l Launch) (cfg httpauth.Config, _
 		return l.watch(socket, node.Watch{Name: name, Certificates: certificates, Usage: conns.Usage, Evicts: true})
 	}
 	return cfg, nil
+}
+
+// checkSchemes rejects an address on the network that would get its callers' passwords over plain HTTP only because
+// it has no scheme.
+func checkSchemes(addresses []string) error {
+	for _, address := range addresses {
+		host, _, err := net.SplitHostPort(address)
+		if err == nil && !strings.Contains(address, "://") && !admin.IsLoopback(host) {
+			return fmt.Errorf("callers would send their passwords unencrypted to %[1]s: write https://%[1]s, or "+
+				"http://%[1]s behind a proxy that encrypts (%[2]s)", address, config.UpgradeStep("Open access"))
+		}
+	}
+	return nil
 }
 
 // httpsProperties returns the ssl.* properties of a service's https listeners.

@@ -135,6 +135,12 @@ func (k Kind) lends(props Properties, n *local.Node) bool {
 	return n == nil && isOff && RestrictionOf(n, props.Under(k.ClientPrefix)) != Unrestricted
 }
 
+// opensMetrics reports whether the file of a service that serves only metrics states, as a node's would, that they
+// need no login.
+func (k Kind) opensMetrics(props Properties) bool {
+	return k.metricsOnly && slices.Contains(props.List(string(config.OttlaSecurityOpen)), string(config.OpenMetrics))
+}
+
 // users returns what checks the callers of a service's HTTP listeners, or nil if all may do everything.
 func (k Kind) users(props Properties, n *local.Node) (*httpauth.Users, error) {
 	if k.actsAsCaller {
@@ -147,8 +153,7 @@ func (k Kind) users(props Properties, n *local.Node) (*httpauth.Users, error) {
 	}
 	kafka := props.Under(k.ClientPrefix)
 	limit := RestrictionOf(n, kafka)
-	// Metrics are public, as those of a node are.
-	isOpen := limit == Unrestricted || k.metricsOnly || k.lends(props, n)
+	isOpen := limit == Unrestricted || k.opensMetrics(props) || k.lends(props, n)
 	if method == "none" && isOpen {
 		return nil, nil //nolint:nilnil // no authentication is a valid setting
 	}

@@ -43,7 +43,11 @@ func CheckEveryRouteWithoutCredentials(t *testing.T, consoleAlone func(*testing.
 		t.Run(name+"/in a node", func(t *testing.T) {
 			n := startGuardedNode(t, s)
 			guest := n.visitor("127.0.0.1", "")
-			guest.walk(rejects, site{"node", "http://" + n.HTTPAddr(), n.HTTPRoutes()})
+			metrics := s.inNode.rest // where the services cannot start, the brokers demand a login
+			if metrics == notStart {
+				metrics = rejects
+			}
+			guest.walk(metrics, site{"node", "http://" + n.HTTPAddr(), n.HTTPRoutes()})
 			if n.console.server != nil {
 				guest.walk(s.inNode.console, site{"console", n.console.url, n.console.server.Routes()})
 			} else if s.inNode.console == serves {

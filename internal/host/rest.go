@@ -80,7 +80,8 @@ func startREST(_ context.Context, raw Properties, l Launch) (*Server, error) {
 	})
 	metrics := metric.New()
 	metrics.Collector(own)
-	listeners.Serve(withMetrics(metrics.Handler(), callers.identifying(supervised.Handler())))
+	scrape := l.node.Running.WithMetricsLogin(metrics.Handler())
+	listeners.Serve(withMetrics(scrape, callers.identifying(supervised.Handler())))
 	return &Server{kind: k, http: listeners, backend: supervised, supervisor: supervised}, nil
 }
 

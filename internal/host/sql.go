@@ -29,9 +29,14 @@ func SQLKind() Kind {
 	return Kind{
 		name: "sql", metricsOnly: true,
 		own:  append([]string{"memory.bytes", "state.dir", "threads"}, sqlListenerProperties()...),
-		need: httpauth.RegistryPermission, risk: "read the names and metrics of the queries",
+		need: metricsPermission, risk: "read the names and metrics of the queries",
 		Enable: config.OttlaSQLEnable, file: config.OttlaSQLConfig,
 	}
+}
+
+// metricsPermission requires what a node requires for its metrics.
+func metricsPermission(*http.Request) httpauth.Permission {
+	return httpauth.Permission{Level: httpauth.DescribeCluster}
 }
 
 // A registryAddress holds the arguments of Program.Registry.

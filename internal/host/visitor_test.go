@@ -22,7 +22,7 @@ var publicRoutes = map[string][]string{
 	"connect":  {"GET /health"},
 	"iceberg":  {"GET /health"},
 	"registry": {"/{$}", "GET /health"},
-	"node":     {"GET /healthz", "GET /metrics", "GET /readyz"},
+	"node":     {"GET /healthz", "GET /readyz"},
 	"console":  {"GET /static/{name}", "GET /login", "POST /login", "GET /login/oidc", "GET /login/callback"},
 }
 

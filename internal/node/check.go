@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -20,7 +21,7 @@ import (
 // start, or could not join its cluster. Check writes nothing and does not use the network.
 func Check(fsys vfs.FS, s *config.Config, openBucket objstore.Opener, now time.Time) (warnings []string, _ error) {
 	_, invalidUsers := initialUsers(s)
-	errs := []error{invalidUsers}
+	errs := []error{invalidUsers, cmp.Or(s.CheckOpenings(), checkACLsOnDisk(fsys, s))}
 	if s.IsBroker() && s.HasOwnStore() {
 		if _, err := objstore.Open(fsys, objstore.Location(s.Store()), openBucket); err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", config.OttlaTierURL, err))
@@ -49,7 +50,8 @@ func Check(fsys vfs.FS, s *config.Config, openBucket objstore.Opener, now time.T
 			certificates.checkListener(fsys, name)
 		}
 	}
-	return append(certificates.warnings(), checkLogDirs(fsys, s)...), errors.Join(append(errs, certificates.err())...)
+	warnings = slices.Concat(certificates.warnings(), checkLogDirs(fsys, s), checkMetricsLogin(s))
+	return warnings, errors.Join(append(errs, certificates.err())...)
 }
 
 // checkLogDirs returns only warnings, because the properties may belong to another machine with the same paths.

@@ -92,10 +92,11 @@ func (h *httpServer) route(monitoring http.Handler) http.HandlerFunc {
 	}
 }
 
-// consoleTLS returns nil while the listener speaks only plain HTTP.
-func (h *httpServer) consoleTLS() *tls.Config {
-	if c := h.console.Load(); c != nil {
+// tls returns the console's configuration, or else that for the metrics' logins. It is nil while the listener speaks
+// only plain HTTP.
+func (h *httpServer) tls() *tls.Config {
+	if c := h.console.Load(); c != nil && c.tls != nil {
 		return c.tls
 	}
-	return nil
+	return h.loginTLS
 }

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"crypto/tls"
 	"maps"
 	"net"
 	"net/http"
@@ -15,15 +16,17 @@ import (
 // httpServer serves the monitoring endpoints: /metrics for Prometheus, and for orchestrators
 // /healthz (the process is alive) and /readyz (see serveReadiness). All methods are safe to call on nil.
 type httpServer struct {
-	ready   atomic.Bool
-	caught  atomic.Bool // all replicas have been in sync at some point since startup
-	console atomic.Pointer[console]
-	socket  net.Listener
-	server  *listener.HTTP
+	ready    atomic.Bool
+	caught   atomic.Bool // all replicas have been in sync at some point since startup
+	console  atomic.Pointer[console]
+	loginTLS *tls.Config // nil if the metrics are open, or the node has no certificate
+	socket   net.Listener
+	server   *listener.HTTP
 }
 
 // listenHTTP opens ottla.http.listener, unless it is empty.
 func (n *Node) listenHTTP() error {
+	n.metricsLogins = n.newHTTPLogins() // the REST proxy needs them too
 	addr := n.cfg.Settings.String(config.OttlaHTTPListener)
 	if addr == "" {
 		return nil
@@ -37,13 +40,13 @@ func (n *Node) listenHTTP() error {
 	}
 	conns := listener.NewConns(n.shares.http)
 	socket = n.WatchListener(socket, Watch{Name: "http", Usage: conns.Usage, Evicts: true})
-	h := &httpServer{socket: socket}
+	h := &httpServer{socket: socket, loginTLS: n.metricsTLS()}
 	mux := http.NewServeMux()
 	for pattern, handler := range n.monitoringRoutes(h) {
 		mux.Handle(pattern, handler)
 	}
 	mistakes := newMistakeLog(n.log(wireLogger), string(config.OttlaHTTPListener), "HTTP")
-	clients := listener.OptionalTLS(httpOnly{socket, mistakes, h.consoleTLS}, h.consoleTLS)
+	clients := listener.OptionalTLS(httpOnly{socket, mistakes, h.tls}, h.tls)
 	h.server = listener.ServeHTTP(h.route(mux), conns, n.log(nodeLogger), clients)
 	n.http = h
 	return nil
@@ -51,7 +54,7 @@ func (n *Node) listenHTTP() error {
 
 func (n *Node) monitoringRoutes(h *httpServer) map[string]http.HandlerFunc {
 	return map[string]http.HandlerFunc{
-		"GET /metrics": n.metrics.Handler().ServeHTTP,
+		"GET /metrics": n.WithMetricsLogin(n.metrics.Handler()),
 		"GET /healthz": func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("ok\n")) },
 		"GET /readyz":  func(w http.ResponseWriter, r *http.Request) { n.serveReadiness(h, w, r) },
 	}

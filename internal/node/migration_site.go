@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -143,6 +144,9 @@ func (s *Site) Obstacles() (found []error) {
 	log, err := quorum.ReadKafkaLog(n.cfg.FS, n.metaDir, n.codecs)
 	if err != nil {
 		return append(found, err)
+	}
+	if err := cmp.Or(n.cfg.Settings.CheckOpenings(), checkACLs(n.cfg.Settings, log.Image)); err != nil {
+		found = append(found, err)
 	}
 	if n.cfg.Settings.IsController() {
 		if _, err := n.metadataFiles().checkKafkaVoters(); err != nil {

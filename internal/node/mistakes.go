@@ -133,7 +133,7 @@ func (g *controllerHandler) admit(r *wire.Request) bool {
 type httpOnly struct {
 	net.Listener
 	mistakes *mistakeLog
-	tls      func() *tls.Config // nil unless the console also accepts HTTPS
+	tls      func() *tls.Config // nil unless the listener also accepts HTTPS
 }
 
 func (l httpOnly) Accept() (net.Conn, error) {

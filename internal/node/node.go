@@ -127,6 +127,7 @@ type Node struct {
 	failedDirs     chan *storage.LogDir // directories that fail at run time; has capacity for all
 	ports          []*port
 	http           *httpServer
+	metricsLogins  *httpLogins         // nil if the metrics are open
 	budget         *wire.Budget        // request memory, shared by all listeners
 	quotas         *quota.Meters       // client quotas of the broker
 	limits         [2]*wire.Limits     // connection limits of all broker listeners, and of all controller listeners
@@ -216,6 +217,7 @@ func newNode(cfg Config) *Node {
 	n.registerKafkaNames()
 	n.registerConditionMetrics()
 	n.registerPartMetrics()
+	n.AddParts(n.ignoredACLParts)
 	n.budget = wire.NewBudget(n.cfg.Memory.Requests(s))
 	n.quotas = quota.NewMeters(clientRates(s))
 	for i := range n.limits {
@@ -228,6 +230,7 @@ func newNode(cfg Config) *Node {
 func (n *Node) steps() []func(context.Context) error {
 	s := n.cfg.Settings
 	steps := []func(context.Context) error{
+		n.checkOpenings,   // fails early on a file that looks secure, and is not
 		n.checkRestore,    // an incomplete restore must not start
 		n.findMetadata,    // locates the metadata log
 		n.findMigration,   // fails early on the directory of an Apache Kafka voter
@@ -243,18 +246,17 @@ func (n *Node) steps() []func(context.Context) error {
 		n.resumeClock,     // before anything can expire
 	}
 	if s.IsController() {
-		steps = append(steps, n.startController) // opens the metadata log
+		steps = append(steps,
+			n.startController, // opens the metadata log
+			n.checkStoredACLs) // in that log
 	} else {
 		steps = append(steps, n.startReplica) // opens a copy of the metadata log
 	}
-	if s.IsController() && s.IsBroker() {
-		// In combined mode too, the broker is unfenced before the first client is served.
-		return append(steps, n.startBroker, n.unfence, n.serve)
-	}
 	if s.IsBroker() {
 		steps = append(steps,
-			n.startBroker, // registers, replays the metadata and opens the partitions
-			n.unfence)     // waits until the controller has unfenced the broker
+			n.startBroker,     // registers, replays the metadata and opens the partitions
+			n.checkStoredACLs, // in the cluster's current metadata
+			n.unfence)         // waits until the controller has unfenced the broker, also in combined mode
 	}
 	return append(steps, n.serve) // serves clients
 }

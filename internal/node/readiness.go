@@ -25,7 +25,8 @@ import (
 const peerReportTimeout = 2 * time.Second
 
 // serveReadiness handles /readyz, which fails if this node cannot serve clients. Problems that other nodes may share do
-// not count, because they would take all nodes out of a load balancer at once. The body lists them.
+// not count, because they would take all nodes out of a load balancer at once. The body lists them. Their texts
+// name topics and groups, so a caller who may not read the metrics gets only their kinds.
 //
 // With ?check=restart it also fails while the node could not take over from another. The parameter exclude, which an
 // earlier release needed for routing clients, is ignored.
@@ -47,9 +48,17 @@ func (n *Node) serveReadiness(h *httpServer, w http.ResponseWriter, r *http.Requ
 		status = http.StatusOK
 		verdict = "ready"
 	}
+	hidesNames := n.metricsLogins.check(r) != nil
+	if hidesNames {
+		verdict, _, _ = strings.Cut(verdict, ": ")
+	}
 	lines := []string{verdict}
 	for _, c := range conditions {
-		lines = append(lines, fmt.Sprintf("%s: node %d: %s; %s", c.Level, n.cfg.Settings.NodeID(), c.What, c.Fix))
+		text := c.What + "; " + c.Fix
+		if hidesNames {
+			text = string(c.Kind) + "; `ottla cluster health` has the details"
+		}
+		lines = append(lines, fmt.Sprintf("%s: node %d: %s", c.Level, n.cfg.Settings.NodeID(), text))
 	}
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.Header().Set("X-Content-Type-Options", "nosniff")

@@ -200,6 +200,7 @@ func (n *Node) reconfigureSecurity(s *config.Config) {
 		}
 	}
 	n.security.reloadCertificates()
+	n.security.peers.closeDenied(n.security.log)
 }
 
 // dialTo returns a dialer for the named listener on other nodes, with its TLS and SASL settings.
@@ -293,11 +294,15 @@ func (n *Node) applySecurity(p *port, h handler, cfg *wire.Config) {
 	g := n.security.listeners[p.Name]
 	mistakes := newMistakeLog(n.log(wireLogger), p.Name, g.protocol)
 	login := n.authenticator(p, h, mistakes)
-	cfg.Opened = login.Opened
+	cfg.Opened = func(c *wire.Conn) error {
+		n.security.peers.add(c, g.certs) // first, so that no denial can fall between the check and this
+		return login.Opened(c)
+	}
 	cfg.MaxRequest = login.MaxRequest
 	cfg.TLS = g.tls()
 	cfg.Closed = func(c *wire.Conn, cause error) {
 		login.Closed(c, cause)
+		n.security.peers.remove(c)
 		mistakes.closed(c, cause, h)
 	}
 	cfg.Handler = h

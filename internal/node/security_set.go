@@ -21,6 +21,7 @@ type securitySet struct {
 	listeners map[string]*listenerSecurity // by name; it does not change after startup
 	replays   kerberos.ReplayCache
 	revoker   revoker
+	peers     certificatePeers
 	log       *slog.Logger
 }
 
@@ -32,6 +33,11 @@ func newSecuritySet(log *slog.Logger) *securitySet {
 // set. It skips the other listeners, whose files may be in the middle of an update.
 func (set *securitySet) checkKeys(then *config.Config, changed []string) error {
 	for _, g := range set.listeners {
+		if g.certs != nil && slices.Contains(changed, string(config.OttlaSSLDeniedCertificates)) {
+			if err := g.certs.CheckOwn(then); err != nil {
+				return fmt.Errorf("listener %s: %w", g.name, err)
+			}
+		}
 		of := "listener.name." + strings.ToLower(g.name) + ".ssl."
 		isOwn := func(key string) bool { return strings.HasPrefix(key, of) }
 		if g.certs == nil || !slices.ContainsFunc(changed, isOwn) {

@@ -9,6 +9,10 @@ rule_files:
 
 scrape_configs:
   - job_name: ottla
+    # For a secured cluster, with User:prometheus in the nodes' ottla.metrics.users:
+    # scheme: https
+    # tls_config: {ca_file: ca.pem}
+    # basic_auth: {username: prometheus, password_file: password}
     static_configs:
       - targets: ["node-1:8080", "node-2:8080", "node-3:8080"]
   # Each further cluster, such as a standby, has its own job:

@@ -105,6 +105,7 @@ type restorePlan struct {
 
 func (c *restoreCommand) printPlan(ctx context.Context, p *restore.Plan) error {
 	c.warnUnreadable(p.Unreadable)
+	c.warnOfIgnoredACLs(p.New)
 	after, err := c.outlookOf(ctx, p)
 	if err != nil {
 		return err

@@ -1,6 +1,7 @@
 package restorecmd
 
 import (
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/metadata/image"
@@ -21,4 +22,14 @@ func ignoredRoles(restored *image.Image, node *config.Config) []string {
 		}
 	}
 	return nil
+}
+
+// warnOfIgnoredACLs gives the error of the node's start before the restore, which can take hours.
+func (c *restoreCommand) warnOfIgnoredACLs(restored *image.Image) {
+	for range restored.ACLs() {
+		if err := c.request.Settings.CheckAuthorizer("the backup has ACLs"); err != nil {
+			command.Warning(c.Err, "the node will not start: %v", err)
+		}
+		return
+	}
 }

@@ -212,8 +212,11 @@ func printReady(
 	for _, l := range s.ControllerListeners() {
 		fmt.Fprintf(w, "  controller  %s (%s)\n", n.Addr(l.Name), l.Name)
 	}
-	if addr := n.HTTPAddr(); addr != "" {
-		fmt.Fprintf(w, "  http        http://%s/metrics, /healthz, /readyz\n", addr)
+	if url := n.MetricsURL(); url != "" {
+		if s.MetricsNeedLogin() {
+			url += " (with a login)"
+		}
+		fmt.Fprintf(w, "  http        %s, /healthz, /readyz\n", url)
 	}
 	if services != nil {
 		services.PrintAddresses(w)

@@ -50,6 +50,10 @@ It opens no port, contacts no cluster and writes nothing.`,
 			warnSingleNode(h, s)
 			fmt.Fprintf(h.Out, "valid: node %d, process.roles=%s\n",
 				s.NodeID(), strings.Join(s.List(config.ProcessRoles), ","))
+			if s.MetricsNeedLogin() && s.String(config.OttlaHTTPListener) != "" {
+				fmt.Fprintf(h.Out, "The metrics need a login. For a scraper without one, %s.\n",
+					s.HowToOpen(config.OpenMetrics))
+			}
 			return nil
 		},
 	}

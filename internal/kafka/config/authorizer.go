@@ -74,16 +74,18 @@ func ParseSuperUsers(text string) ([]string, error) {
 	return out, nil
 }
 
-// authorizer validates authorizer.class.name, super.users, the groups claim and ottla.audit.topic. As in Kafka,
-// super.users and allow.everyone.if.no.acl.found have no effect without an authorizer.
+// authorizer validates authorizer.class.name, super.users, the groups claim, ottla.metrics.users and
+// ottla.audit.topic.
 func (l *loader) authorizer() {
 	if class := l.c.String(AuthorizerClassName); class != "" && class != StandardAuthorizer {
 		l.fail(string(AuthorizerClassName), class,
 			"rejected: Java authorizer classes cannot be loaded, so their rules would not be enforced; use %s",
 			StandardAuthorizer)
 	}
-	if _, err := ParseSuperUsers(l.c.String(SuperUsers)); err != nil {
-		l.fail(string(SuperUsers), l.c.String(SuperUsers), "%v", err)
+	for _, key := range []StringKey{SuperUsers, OttlaMetricsUsers} {
+		if _, err := ParseSuperUsers(l.c.String(key)); err != nil {
+			l.fail(string(key), l.c.String(key), "%v", err)
+		}
 	}
 	if _, err := ParseClaimPath(l.c.String(OttlaOAuthGroupsClaim)); err != nil {
 		l.fail(string(OttlaOAuthGroupsClaim), l.c.String(OttlaOAuthGroupsClaim), "%v", err)

@@ -267,16 +267,28 @@ func (r *envReader) bitnamiTLS() {
 	}
 }
 
-// bitnamiPassword returns a password variable, or Bitnami's default with a warning.
+// missingPassword starts the stand-in for a password whose variable is not set. No variable can contain it.
+const missingPassword = "\x00"
+
+// bitnamiPassword returns a password variable, or a stand-in that rejectMissingPasswords finds.
 func (r *envReader) bitnamiPassword(name string) string {
-	if password := r.vars[name]; password != "" {
-		return password
+	return cmp.Or(r.vars[name], missingPassword+name)
+}
+
+// rejectMissingPasswords fails where Bitnami's image would give a user its publicly known default password. A variable
+// that the node does not need, as with a mounted JAAS file, may be missing.
+func (r *envReader) rejectMissingPasswords() {
+	inUse := slices.Collect(maps.Values(r.Properties))
+	for _, u := range r.Users {
+		inUse = append(inUse, u.Password)
 	}
-	if text := name +
-		" is not set, so the publicly known default password of Bitnami's image applies"; !slices.Contains(r.Warnings, text) {
-		r.Warnings = append(r.Warnings, text)
+	for name := range strings.FieldsSeq(bitnamiSettings) {
+		name = "KAFKA_" + name
+		if slices.ContainsFunc(inUse, func(text string) bool { return strings.Contains(text, missingPassword+name) }) {
+			r.errs = append(r.errs, fmt.Errorf("%s is not set, and the default password of Bitnami's image is "+
+				"publicly known; set the variable (%s)", name, UpgradeStep("Bitnami's passwords")))
+		}
 	}
-	return "bitnami"
 }
 
 // bitnamiClients returns the users in KAFKA_CLIENT_USERS.

@@ -75,6 +75,7 @@ func ReadEnvironment(
 		r.bitnamiOverFile()
 	default:
 		r.bitnami()
+		r.rejectMissingPasswords()
 	}
 	return r.result()
 }

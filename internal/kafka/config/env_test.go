@@ -126,7 +126,20 @@ func TestEnvironmentOfEachImage(t *testing.T) {
 			"Bitnami's default password",
 			bitnami + "KAFKA_CFG_LISTENERS=SASL_PLAINTEXT://:1",
 			nil,
-			"publicly known default password",
+			"KAFKA_CLIENT_PASSWORDS is not set, and the default password",
+		},
+		{
+			"Bitnami's default password of the controllers",
+			bitnami + "KAFKA_CFG_CONTROLLER_LISTENER_NAMES=SASL_PLAINTEXT KAFKA_CLIENT_PASSWORDS=x " +
+				"KAFKA_CFG_SASL_MECHANISM_CONTROLLER_PROTOCOL=PLAIN",
+			nil,
+			"KAFKA_CONTROLLER_PASSWORD is not set, and the default password",
+		},
+		{
+			"Bitnami's password, stated",
+			bitnami + "KAFKA_CFG_LISTENERS=SASL_PLAINTEXT://:1 KAFKA_CLIENT_PASSWORDS=bitnami",
+			nil,
+			"",
 		},
 		{
 			"a missing password file",

@@ -301,7 +301,7 @@ func (c *Config) Exposed(w human.Wording) (all []Warning) {
 		}
 	}
 	at := c.String(OttlaHTTPListener)
-	if host, _, err := net.SplitHostPort(at); err == nil && !loopback(host) {
+	if host, _, err := net.SplitHostPort(at); err == nil && !loopback(host) && !c.MetricsNeedLogin() {
 		all = append(all, Warning{
 			Key: "ottla.http.listener",
 			Text: "anyone who can reach " + at + " may read the metrics, " + w.Pick(

@@ -32,6 +32,7 @@ const (
 	servers    // host:port
 	replicas   // partition:broker, or one *
 	counts     // address:count
+	denials    // serial or host@time
 	deadletter // a topic name that is not internal
 	reset      // share.auto.offset.reset, see parseReset
 )
@@ -64,6 +65,8 @@ func (v Validator) String() string {
 		return "partition:broker, … or *"
 	case counts:
 		return "address:count, …"
+	case denials:
+		return "serial number or host@time, …"
 	case deadletter:
 		return "does not start with __"
 	case reset:
@@ -96,6 +99,8 @@ func parseValidator(s string) (Validator, error) {
 		v.kind = replicas
 	case s == "counts":
 		v.kind = counts
+	case s == "denials":
+		v.kind = denials
 	case s == "deadletter":
 		v.kind = deadletter
 	case s == "reset":
@@ -158,6 +163,9 @@ func (v Validator) check(got value) string {
 		}
 	case counts:
 		_, err := parseCounts(got.text)
+		return text(err)
+	case denials:
+		_, err := parseDenials(got.list)
 		return text(err)
 	case deadletter:
 		if strings.HasPrefix(got.text, "__") {

@@ -59,13 +59,9 @@ func (r *report) checkFileLosses(e edit) {
 	}
 }
 
-// checkAuthorizer finds a file that looks as if it restricted access, but does not.
+// checkAuthorizer finds a file that has an authorizer, but restricts little.
 func (r *report) checkAuthorizer(s *config.Config) {
-	switch a, enabled := s.Authorizer(); {
-	case !enabled && strings.TrimSpace(s.String(config.SuperUsers)) != "":
-		r.add(Caution, string(config.SuperUsers), "%s is set, but %s is not, so ACLs do not apply and every user may "+
-			"read, change and delete everything", config.SuperUsers, config.AuthorizerClassName)
-	case a.AllowEveryone:
+	if a, _ := s.Authorizer(); a.AllowEveryone {
 		r.add(Caution, string(config.AllowEveryoneIfNoACLFound),
 			"%s=true lets every user read, change and delete all that has no ACL", config.AllowEveryoneIfNoACLFound)
 	}

@@ -43,6 +43,8 @@ type Store struct {
 	current  atomic.Pointer[material]
 	failure  atomic.Pointer[error] // why the inputs last read are not in use; nil if they are
 
+	denied atomic.Pointer[[]config.Denial] // apart from current, so that an invalid keystore cannot delay a denial
+
 	initial *material // what Open has loaded
 	opened  time.Time
 
@@ -91,6 +93,7 @@ func (s *Store) Refresh(settings *config.Config) (renewed bool, err error) {
 }
 
 func (s *Store) refreshLocked(own *config.Config) (renewed bool, err error) {
+	s.denied.Store(new(own.DeniedCertificates()))
 	in, err := s.read(own)
 	if err != nil && s.current.Load() == nil {
 		return false, err
@@ -129,6 +132,8 @@ func (s *Store) next(own *config.Config, in *inputs) (*material, error) {
 	if err != nil {
 		return nil, err
 	}
+	s.rejectDenied(m.server)
+	s.rejectDenied(m.client)
 	if old := s.current.Load(); old != nil && !s.anyOwner {
 		if err := sameOwners(own, old.chains, m.chains); err != nil {
 			return nil, ownerError{error: err, next: m}
@@ -163,6 +168,9 @@ func (s *Store) Client(host string) *tls.Config {
 func (s *Store) Principal(state *tls.ConnectionState) (model.Principal, error) {
 	if len(state.PeerCertificates) == 0 {
 		return model.Anonymous(), nil
+	}
+	if err := s.CheckPeer(state); err != nil {
+		return model.Principal{}, err
 	}
 	dn, err := distinguishedName(state.PeerCertificates[0].RawSubject)
 	if err != nil {

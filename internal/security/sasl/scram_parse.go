@@ -16,6 +16,10 @@ import (
 //	SCRAM-SHA-256=[name=alice,password=secret]
 //	SCRAM-SHA-512=[name=alice,iterations=8192,salt="base64",saltedpassword="base64"]
 //
+// A salted password is enough to log in. Ottla therefore also takes the two keys that a server stores, which are not:
+//
+//	SCRAM-SHA-512=[name=alice,salt="base64",storedkey="base64",serverkey="base64"]
+//
 // Its errors include names only, never passwords or salts.
 func ParseUser(text string) (*record.UserScramCredentialRecord, error) {
 	mechanism, rest, ok := strings.Cut(text, "=")
@@ -33,7 +37,7 @@ func ParseUser(text string) (*record.UserScramCredentialRecord, error) {
 		key, val, ok := strings.Cut(part, "=")
 		key = strings.ToLower(strings.TrimSpace(key))
 		switch key {
-		case "name", "password", "iterations", "salt", "saltedpassword":
+		case "name", "password", "iterations", "salt", "saltedpassword", "storedkey", "serverkey":
 		default:
 			ok = false
 		}
@@ -45,6 +49,7 @@ func ParseUser(text string) (*record.UserScramCredentialRecord, error) {
 	}
 	_, byPassword := given["password"]
 	_, salted := given["saltedpassword"]
+	salted = salted || given["storedkey"]+given["serverkey"] != ""
 	if given["name"] == "" || byPassword == salted || salted && given["salt"] == "" {
 		return nil, errors.New("expected a name, and either a password or a saltedpassword with its salt")
 	}
@@ -77,8 +82,28 @@ func givenCredential(mechanism string, given map[string]string, iterations int) 
 		}
 		return CredentialOf(mechanism, salted, salt, iterations), nil
 	}
+	if given["storedkey"]+given["serverkey"] != "" {
+		return storedCredential(mechanism, given, Credential{Salt: salt, Iterations: iterations})
+	}
 	if given["password"] == "" {
 		return c, errors.New("the password is empty")
 	}
 	return NewCredential(mechanism, given["password"], salt, iterations), nil
+}
+
+func storedCredential(mechanism string, given map[string]string, c Credential) (_ Credential, err error) {
+	for name, key := range map[string]*[]byte{"storedkey": &c.StoredKey, "serverkey": &c.ServerKey} {
+		*key, err = base64.StdEncoding.DecodeString(given[name])
+		if err != nil || len(*key) != scramHash(mechanism)().Size() {
+			return c, errors.New("storedkey and serverkey must both be digests of the mechanism, in base64")
+		}
+	}
+	return c, nil
+}
+
+// FormatUser returns the text from which ParseUser gets a credential. Nobody can log in with it.
+func FormatUser(name, mechanism string, c Credential) string {
+	encode := base64.StdEncoding.EncodeToString
+	return fmt.Sprintf("%s=[name=%s,iterations=%d,salt=%s,storedkey=%s,serverkey=%s]",
+		mechanism, name, c.Iterations, encode(c.Salt), encode(c.StoredKey), encode(c.ServerKey))
 }

@@ -112,6 +112,12 @@ func (n *Node) Properties() Props {
 
 	maps.Copy(all, n.Cluster.Props)
 	maps.Copy(all, n.Props)
+
+	// Only the test reaches this network, so a test of logins need not secure the controllers and the metrics too.
+	const open = "ottla.security.open"
+	if _, isStated := all[open]; !isStated && all["listener.security.protocol.map"]+all["authorizer.class.name"] != "" {
+		all[open] = "controller,metrics"
+	}
 	return all
 }
 
