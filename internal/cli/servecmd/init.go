@@ -25,8 +25,8 @@ import (
 )
 
 const initLong = `Prepares a cluster with TLS, passwords, ACLs and all services, with one node on each HOST. It
-changes no machine. DIR gets a directory for each node, which works wherever you copy it, and
-the settings of the user admin, which are also saved as a profile.
+changes no machine. DIR gets a directory for each node, which works wherever you copy it, the
+settings of the user admin, which are also saved as a profile, and a directory for Prometheus.
 
 HOST is the name or IP address at which clients and the other nodes reach a node. The first
 three nodes are also the controllers. A node listens on these ports of all its interfaces or,
@@ -45,8 +45,11 @@ another machine.
 Make your edits in the nodes' files in DIR, and copy them to the hosts. A new node then gets the
 edits that all files share, and --replace keeps them. NODE is a node's ID or its HOST.
 
-Only --reset-password contacts the cluster. It logs in on the nodes' port with a certificate, so
-DIR may also be the directory of one node, such as /etc/ottla.`
+--remove and --replace deny the old host in the nodes' files and, if its node has stopped, in the
+running cluster. Otherwise stop the node, and run --deny-removed.
+
+--reset-password logs in on the nodes' port with a certificate, so DIR may also be the directory
+of one node, such as /etc/ottla.`
 
 // initCommand holds the options and state of `ottla init`.
 type initCommand struct {
@@ -60,13 +63,15 @@ type initCommand struct {
 	replace, remove       string // a node
 	addNames, removeNames []string
 	resetPassword         bool
+	denyRemoved, offline  bool
 
-	plan          clusterPlan
-	adminPassword string // "" unless the cluster is new
-	authority     certificates
-	files         []nodeFile  // read only by the runs that need them
-	change        *hostChange // nil without --replace and --remove
-	readdressed   []int       // the nodes whose files the change has edited
+	plan            clusterPlan
+	adminPassword   string // "" unless the cluster is new
+	scraperPassword string // likewise
+	authority       certificates
+	files           []nodeFile  // read only by the runs that need them
+	change          *hostChange // nil without --replace and --remove
+	readdressed     []int       // the nodes whose files the change has edited
 }
 
 // NewInit returns `ottla init`.
@@ -104,6 +109,9 @@ func NewInit(h command.Host) *cobra.Command {
 	flags.BoolVar(&c.renew, "renew", false, "replace the certificates of all nodes")
 	flags.StringVar(&c.replace, "replace", "", "move this `node` to HOST, with its ID and your edits")
 	flags.StringVar(&c.remove, "remove", "", "remove this `node`, which must not be a controller, from DIR")
+	flags.BoolVar(&c.denyRemoved, "deny-removed", false,
+		"deny the removed and replaced hosts in the running cluster, and each further HOST that has left it")
+	flags.BoolVar(&c.offline, "offline", false, "with --remove, --replace or --deny-removed, change only the files")
 	flags.StringSliceVar(&c.addNames, "add-name", nil,
 		"add a DNS `name` or IP address to the certificate of each HOST, or of all nodes (may be repeated)")
 	flags.StringSliceVar(&c.removeNames, "remove-name", nil, "remove a `name` that --add-name has added")
@@ -143,6 +151,9 @@ func (c *initCommand) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := c.denyInCluster(ctx); err != nil {
+		return err
+	}
 	isDefault, err := c.saveProfile()
 	if err != nil {
 		return fmt.Errorf("the files are complete, but the profile is not saved: %w", err)
@@ -176,6 +187,8 @@ func (c *initCommand) parseOptions() error {
 				"--set applies to all nodes, but %s differs between them; edit a node's file instead", key)
 		case key == "super.users": // without the nodes, the cluster would not start
 			value = plannedSuperUsers + ";" + value
+		case key == string(config.OttlaMetricsUsers):
+			value = "User:" + scraper + ";" + value
 		}
 		c.options.Set[key] = value
 	}
@@ -186,11 +199,11 @@ func (c *initCommand) renames() bool { return len(c.addNames)+len(c.removeNames)
 
 // checkAction allows one of the flags that give the HOST arguments a meaning.
 func (c *initCommand) checkAction() error {
-	actions := []bool{c.add, c.replace != "", c.remove != "", c.renames(), c.resetPassword}
+	actions := []bool{c.add, c.replace != "", c.remove != "", c.renames(), c.resetPassword, c.denyRemoved}
 	switch {
 	case len(slices.DeleteFunc(actions, func(isGiven bool) bool { return !isGiven })) > 1:
 		return command.UsageErrorf(
-			"use only one of --add, --replace, --remove, --add-name and --reset-password at a time")
+			"use only one of --add, --replace, --remove, --add-name, --reset-password and --deny-removed at a time")
 	case c.resetPassword && (c.renew || len(c.hosts) > 0):
 		return command.UsageErrorf("--reset-password takes neither a host nor --renew")
 	}
@@ -221,7 +234,7 @@ func (c *initCommand) newPlan() error {
 	if !command.IsMissing(c.path(serverFile)) && !command.IsMissing(c.path("..", planFile)) {
 		return command.UsageErrorf("%s is the directory of one node; specify the cluster's, %s", c.dir, c.path(".."))
 	}
-	if len(c.hosts) == 0 || c.add || c.renew || c.replace+c.remove != "" || len(c.removeNames) > 0 {
+	if len(c.hosts) == 0 || c.add || c.renew || c.denies() || len(c.removeNames) > 0 {
 		return command.UsageErrorf("%s has no cluster; prepare one with `ottla init DIR HOST1 HOST2 HOST3`", c.dir)
 	}
 	nodes, err := firstNodes(c.hosts)
@@ -233,14 +246,16 @@ func (c *initCommand) newPlan() error {
 		return err
 	}
 	c.adminPassword = rand.Text()
+	c.scraperPassword = rand.Text()
 	c.plan = clusterPlan{
-		Version:         planVersion,
-		Profile:         filepath.Base(dir),
-		Nodes:           nodes,
-		planOptions:     c.options,
-		AdminCredential: saltedCredential(administrator, c.adminPassword),
-		BackupKey:       rand.Text(),
-		Roles:           true,
+		Version:           planVersion,
+		Profile:           filepath.Base(dir),
+		Nodes:             nodes,
+		planOptions:       c.options,
+		AdminCredential:   saltedCredential(administrator, c.adminPassword),
+		ScraperCredential: scraperCredential(c.scraperPassword),
+		BackupKey:         rand.Text(),
+		Roles:             true,
 	}
 	if err := c.plan.rename(nil, c.addNames, nil); err != nil {
 		return err
@@ -269,7 +284,10 @@ func (c *initCommand) checkProperties() error {
 	if slices.ContainsFunc(c.set, config.HasReference) {
 		return nil // only a node has the variable or the file
 	}
-	_, warnings, err := config.Load(props)
+	s, warnings, err := config.Load(props)
+	if err == nil {
+		err = s.CheckOpenings()
+	}
 	for _, w := range warnings {
 		if _, isOwn := c.options.Set[w.Key]; isOwn && !w.Note {
 			c.Warn("%s", w.String())
@@ -309,6 +327,8 @@ func (c *initCommand) extendPlan() (err error) {
 			return err
 		}
 		return c.changeHost()
+	case c.denyRemoved:
+		return c.denyHosts()
 	case c.renames():
 		return c.plan.rename(c.hosts, c.addNames, c.removeNames)
 	}

@@ -17,6 +17,8 @@ import (
 type hostChange struct {
 	before clusterPlan
 	node   plannedNode // as it was before
+	// pending is why the running cluster still admits the old host, or nil.
+	pending error
 }
 
 // changeHost changes the plan for --replace or --remove.
@@ -34,9 +36,15 @@ func (c *initCommand) changeHost() error {
 	c.change = &hostChange{before: c.plan, node: c.plan.Nodes[at]}
 	c.plan.Nodes = slices.Clone(c.plan.Nodes)
 	if c.remove != "" {
-		return c.plan.remove(at)
+		err = c.plan.remove(at)
+	} else {
+		err = c.plan.replace(at, c.hosts[0])
 	}
-	return c.plan.replace(at, c.hosts[0])
+	if err != nil {
+		return err
+	}
+	c.denyOldHost()
+	return nil
 }
 
 // readdressFiles puts the new addresses into the nodes' files and the administrator's. It writes only when all files
@@ -96,15 +104,33 @@ func (c *initCommand) isReplaced(n plannedNode) bool {
 	return c.replace != "" && c.change.node.ID == n.ID
 }
 
-const eraseFiles = "its certificate is a super user's until it expires, and its properties hold the backup key"
+const eraseFiles = "its properties hold the backup key"
+
+// denialSteps returns the step that is left if the running cluster still admits the old host.
+func (c *initCommand) denialSteps() []string {
+	if c.change.pending == nil {
+		return nil
+	}
+	return []string{fmt.Sprintf("The old host is still a super user, because %v. Deny it: %s init %s --deny-removed",
+		c.change.pending, c.Name(), human.ShellWord(c.dir))}
+}
+
+func (c *initCommand) printSteps(steps []string) {
+	fmt.Fprint(c.Out, "\nNext:\n\n")
+	for i, step := range steps {
+		fmt.Fprintf(c.Out, "  %d. %s\n", i+1, step)
+	}
+}
 
 func (c *initCommand) printRemoval() {
 	n := c.change.node
-	fmt.Fprintf(c.Out, "\nNode %[1]d is no longer in %[2]s, but the running cluster has not changed. Next:\n\n"+
-		"  1. Move its replicas away: %[3]s cluster drain %[1]d --execute\n"+
-		"  2. Stop the node, and run: %[3]s broker unregister %[1]d --execute\n"+
-		"  3. Delete %[4]s and its copy on %[5]s: %[6]s.\n",
-		n.ID, c.path(planFile), c.Name(), c.path(n.name()), n.Host, eraseFiles)
+	fmt.Fprintf(c.Out, "\nNode %d is no longer in %s.\n", n.ID, c.path(planFile))
+	steps := []string{
+		fmt.Sprintf("If it has replicas, move them away: %s cluster drain %d --execute", c.Name(), n.ID),
+		fmt.Sprintf("If it is registered, stop it, and run: %s broker unregister %d --execute", c.Name(), n.ID),
+	}
+	erase := fmt.Sprintf("Delete %s and its copy on %s: %s.", c.path(n.name()), n.Host, eraseFiles)
+	c.printSteps(slices.Concat(steps, c.denialSteps(), []string{erase}))
 }
 
 func (c *initCommand) printReplacement() {
@@ -130,11 +156,9 @@ func (c *initCommand) printReplacement() {
 		steps = append(steps, fmt.Sprintf("The other nodes' %s has the new controller.quorum.voters. Copy it to each, "+
 			"and restart them one at a time; `%s cluster health` lists the nodes that are left.", serverFile, c.Name()))
 	}
+	steps = append(steps, c.denialSteps()...)
 	if old.Host != n.Host && !c.plan.isLocal() {
 		steps = append(steps, fmt.Sprintf("Erase the node's files on %s: %s.", old.Host, eraseFiles))
 	}
-	fmt.Fprint(c.Out, "\nThe running cluster has not changed. Next:\n\n")
-	for i, step := range steps {
-		fmt.Fprintf(c.Out, "  %d. %s\n", i+1, step)
-	}
+	c.printSteps(steps)
 }

@@ -71,7 +71,10 @@ func (c *initCommand) writeFiles() (created []plannedNode, err error) {
 	if err == nil && c.change != nil {
 		err = c.readdressFiles() // before the plan, so that a run that fails here can be repeated
 	}
-	if err == nil && (c.adminPassword != "" || c.add || c.change != nil || c.renames()) {
+	if err == nil && c.denies() {
+		err = c.denyInFiles()
+	}
+	if err == nil && (c.adminPassword != "" || c.add || c.denies() || c.renames()) {
 		err = c.writePlan()
 	}
 	isMissing := func(n plannedNode) bool { return command.IsMissing(c.path(n.name(), serverFile)) }
@@ -100,7 +103,7 @@ func (c *initCommand) writeFiles() (created []plannedNode, err error) {
 		}
 		fmt.Fprintf(c.Out, "%s: the files of the node at %s%s\n", c.path(n.name()), n.address(clientPort), note)
 	}
-	return created, nil
+	return created, c.writeScraper()
 }
 
 func (c *initCommand) writePlan() error {

@@ -29,6 +29,11 @@ type clusterPlan struct {
 	// Roles is false in the plan of an earlier release, so that a node that is added later agrees with the others.
 	Roles bool `json:"roles,omitempty"`
 
+	// ScraperCredential is as in ottla.initial.users. It is "" in the plan of an earlier release.
+	ScraperCredential string `json:"scraper_credential,omitempty"`
+	// Denied has the entries of ottla.ssl.denied.certificates for the hosts that were removed or replaced.
+	Denied []string `json:"denied,omitempty"`
+
 	Names   []string `json:"names,omitempty"`   // further names in all certificates
 	Removed []int    `json:"removed,omitempty"` // the IDs of removed nodes
 }

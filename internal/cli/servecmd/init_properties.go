@@ -95,7 +95,13 @@ func (p *clusterPlan) securityLines() []string {
 		"listener.name.client.scram-sha-512.sasl.jaas.config=" + command.ScramModule + " required;",
 		"authorizer.class.name=" + config.StandardAuthorizer,
 		"super.users=" + plannedSuperUsers,
-		"ottla.initial.users=" + p.AdminCredential,
+		"ottla.initial.users=" + strings.TrimSpace(p.AdminCredential+" "+p.ScraperCredential),
+	}
+	if p.ScraperCredential != "" {
+		lines = append(lines, scraperProperty)
+	}
+	if len(p.Denied) > 0 {
+		lines = append(lines, deniedKey+"="+strings.Join(p.Denied, ","))
 	}
 	if p.Roles {
 		lines = append(lines, string(config.OttlaACLGroupsEnable)+"=true")

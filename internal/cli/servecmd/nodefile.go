@@ -67,7 +67,8 @@ func (c *certificates) mutualTLSProperties(members []member, i int) []string {
 		"ssl.client.auth=required",
 		"ssl.principal.mapping.rules=RULE:^CN=(.*)$/$1/",
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-		"super.users="+super)
+		"super.users="+super,
+		scraperProperty)
 }
 
 // identity returns the keystore and truststore properties of a node or client.

@@ -42,7 +42,8 @@ hosts. Each client gets the same without hosts. The subject of each certificate 
 With a new CA, the nodes form a new cluster that uses mutual TLS and ACLs. Each node gets a
 NAME.properties for "ottla serve", with ports 9092 and 9093 on the node's first host. The
 client admin is a super user. Each client gets a NAME.properties that works as
---command-config for ottla and for Kafka's own tools.
+--command-config for ottla and for Kafka's own tools. The directory prometheus has a scrape
+configuration, with a certificate that may read only the metrics.
 
 If DIR already has a CA, that CA signs the certificates. Existing files are never overwritten,
 except certificates with --renew. Running nodes reload changed certificates within seconds.
@@ -160,6 +161,9 @@ func (c *certificates) describe(h command.Host, members []member, createsCluster
 			c.servers += "," + m.clients
 		}
 		c.servers = c.servers[1:]
+		if err := c.writeScraper(h, members); err != nil {
+			return err
+		}
 	}
 	if c.servers == "" {
 		if known, err := os.ReadFile(c.path(administrator + ".properties")); err == nil {
