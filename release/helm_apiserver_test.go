@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"os/exec"
 	"path/filepath"
+	"reflect"
 	"strings"
 	"testing"
 
@@ -227,6 +228,27 @@ func TestChartOnAPIServer(t *testing.T) {
 	s.installCRDs(t)
 	t.Run("objects are valid", s.testObjects)
 	t.Run("upgrades", s.testUpgrades)
+	t.Run("generated credentials last", s.testGeneratedCredentials)
+}
+
+func (s *apiServer) testGeneratedCredentials(t *testing.T) {
+	generated := func() (all []map[string]string) {
+		for _, o := range list[kubeObject](t, s, collection("v1", "Secret")) {
+			if strings.HasPrefix(o.Metadata.Name, "new-ottla-generated-") {
+				all = append(all, o.Data)
+			}
+		}
+		return all
+	}
+	s.mustHelm(t, "install new "+chartDir)
+	first := generated()
+	s.mustHelm(t, "upgrade new "+chartDir, "sql: {enabled: true}\nmonitoring: {serviceMonitor: true}")
+	s.mustHelm(t, "upgrade new "+chartDir+" --reuse-values")
+	_, err := s.helm(t, "upgrade new "+chartDir, "auth: {users: [alice]}")
+	contains(t, "the error", fmt.Sprint(err), "cannot get a password for alice")
+	if len(first) != 2 || !reflect.DeepEqual(first, generated()) {
+		t.Errorf("the %d generated Secrets have changed", len(first))
+	}
 }
 
 func (s *apiServer) testObjects(t *testing.T) {
@@ -267,7 +289,10 @@ func (s *apiServer) testUpgrades(t *testing.T) {
 	const upgrade = "upgrade prod " + chartDir
 	production := productionValues(t)
 	s.mustHelm(t, "install latest "+releasedChart(t, testbed.LatestRelease()), "config: {num.partitions: 2}")
+	_, err := s.helm(t, "upgrade latest "+chartDir, "config: {num.partitions: 2}")
+	contains(t, "the upgrade of an open release", fmt.Sprint(err), "set auth.enabled=false")
 	s.mustHelm(t, "upgrade latest "+chartDir+" --reuse-values")
+	s.mustHelm(t, "upgrade latest "+chartDir, openValues)
 
 	s.mustHelm(t, "install prod "+releasedChart(t, "0.2.0"), "config: {num.partitions: 2}")
 	s.mustHelm(t, upgrade+" --reuse-values")
@@ -293,15 +318,15 @@ func (s *apiServer) testUpgrades(t *testing.T) {
 func TestChartScaleDown(t *testing.T) {
 	slowReleaseTest(t)
 	s := startAPIServer(t)
-	s.mustHelm(t, "install prod "+chartDir, "replicas: 4")
+	s.mustHelm(t, "install prod "+chartDir, openValues, "replicas: 4")
 	for _, values := range []string{"replicas: 4", "replicas: 5", "drainOnScaleDown: false"} {
-		if jobs := s.planUpgrade(t, values).jobs; len(jobs) > 0 {
+		if jobs := s.planUpgrade(t, openValues, values).jobs; len(jobs) > 0 {
 			t.Errorf("%s: unexpected jobs %v", values, jobs)
 		}
 	}
-	smaller := s.planUpgrade(t, "replicas: 3")
+	smaller := s.planUpgrade(t, openValues, "replicas: 3")
 
-	c := render(t, "replicas: 4")
+	c := render(t, openValues, "replicas: 4")
 	e := newEngine(t, append(c.hosts(4), "job"))
 	pods := c.startPods(t, e)
 	runner := e.create(t, 4)

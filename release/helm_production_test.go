@@ -100,7 +100,7 @@ func deploy(t *testing.T) *deployment {
 	d.serveS3(t)
 
 	passwords := files{}
-	for _, user := range []string{"node", "admin", "alice", "connect", "registry", "sql"} {
+	for _, user := range []string{"node", "admin", "alice", "connect", "registry", "sql", "metrics"} {
 		passwords[user] = []byte(awkwardPassword(user) + "\n") // as in a file that echo wrote
 	}
 	d.secrets = map[string]files{
@@ -362,7 +362,7 @@ func (d *deployment) testNodeRotation(t *testing.T) {
 // This test adds node ports and the services to a running cluster without security.
 func TestChartAddsFeaturesToARunningCluster(t *testing.T) {
 	slowReleaseTest(t)
-	c := render(t)
+	c := render(t, openValues)
 	e := newEngine(t, append(c.hosts(3), "job"))
 	pods := c.startPods(t, e)
 
@@ -410,7 +410,7 @@ apply: {resources: {topics: [{name: orders, partitions: 6}]}}
 // This test turns on TLS, and then passwords, by restarting all pods together.
 func TestChartSecuresAnExistingCluster(t *testing.T) {
 	slowReleaseTest(t)
-	c := render(t)
+	c := render(t, openValues)
 	e := newEngine(t, append(c.hosts(3), "job"))
 	pods := c.startPods(t, e)
 	runner := e.create(t, 3)

@@ -21,6 +21,9 @@ import (
 const (
 	chartDir  = "../deploy/helm/ottla"
 	namespace = "streams"
+
+	// openValues turn off TLS and passwords.
+	openValues = "auth: {enabled: false}\n"
 )
 
 // The types below hold the fields of Kubernetes objects that the tests use.
@@ -115,7 +118,7 @@ type chart struct {
 	configMaps map[string]map[string]string
 	jobs       map[string]podTemplate
 
-	secrets map[string]files // those of the user, by name
+	secrets map[string]files // those of the chart and of the user, by name
 }
 
 // renderTest marks a test that needs Helm and the chart, but no release.
@@ -200,6 +203,7 @@ func parseChart(t *testing.T, manifest string) *chart {
 		services:   map[string]service{},
 		configMaps: map[string]map[string]string{},
 		jobs:       map[string]podTemplate{},
+		secrets:    map[string]files{},
 	}
 	for _, o := range c.objects {
 		name := o.Metadata.Name
@@ -215,6 +219,10 @@ func parseChart(t *testing.T, manifest string) *chart {
 			c.services[name] = s
 		case "ConfigMap":
 			c.configMaps[name] = o.Data
+		case "Secret":
+			var secret struct{ Data files }
+			check(t, json.Unmarshal(o.text, &secret))
+			c.secrets[name] = secret.Data
 		case "Job":
 			var job struct{ Template podTemplate }
 			check(t, json.Unmarshal(o.Spec, &job))

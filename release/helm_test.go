@@ -3,8 +3,10 @@
 package main
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
+	"maps"
 	"reflect"
 	"slices"
 	"testing"
@@ -36,6 +38,23 @@ func TestChartObjects(t *testing.T) {
 	}
 }
 
+func TestChartGeneratesCredentials(t *testing.T) {
+	renderTest(t)
+	c := render(t)
+	contains(t, "the node's properties", c.configMaps[c.name][c.name+"-0.properties"],
+		"BROKER:SASL_SSL,CONTROLLER:SASL_SSL", "authorizer.class.name=")
+	for _, volume := range c.set.Template.Spec.Volumes {
+		c.contentOf(t, volume) // fails if the chart lacks the Secret
+	}
+	passwords := c.name + "-generated-passwords"
+	if bytes.Equal(c.secret(t, passwords, "admin"), render(t).secret(t, passwords, "admin")) {
+		t.Error("two releases have the same password")
+	}
+	if own := render(t, "tls: {secret: a}\nauth: {secret: b}"); len(own.secrets) > 0 {
+		t.Errorf("the chart generates Secrets that the values replace: %v", slices.Collect(maps.Keys(own.secrets)))
+	}
+}
+
 func TestChartWorkloadIdentity(t *testing.T) {
 	renderTest(t)
 	c := render(t, codeBlocks(t, "docs/users/cloud-storage.md", "Identity", "yaml")[0])
@@ -56,7 +75,7 @@ func TestChartWorkloadIdentity(t *testing.T) {
 // simulating the StatefulSet controller.
 func TestChartCluster(t *testing.T) {
 	slowReleaseTest(t)
-	c := render(t, "")
+	c := render(t, openValues)
 	e := newEngine(t, c.hosts(4))
 	pods := []*container{c.startPod(t, e, 0)}
 	check(t, c.probe(e, pods[0], c.container().LivenessProbe))
@@ -73,7 +92,7 @@ func TestChartCluster(t *testing.T) {
 	}
 
 	// A rolling update goes from the highest ordinal down and waits only for the readiness probe.
-	const changed = "config: {log.retention.bytes: 10737418240}\n"
+	const changed = openValues + "config: {log.retention.bytes: 10737418240}\n"
 	c = render(t, changed)
 	observer := e.client(t, seeds)
 	slices.Reverse(pods)
@@ -112,9 +131,14 @@ controllers: 1
 config: {num.partitions: "${env:PARTITIONS}", auto.create.topics.enable: false}
 extraEnv: [{name: PARTITIONS, value: "5"}]
 `)
-	e := newEngine(t, c.hosts(1))
+	e := newEngine(t, append(c.hosts(1), "job"))
 	pod := c.startPod(t, e, 0)
 	c.awaitReady(t, e, pod)
+	_, err := c.runJob(t, e.create(t, 1), "users") // with the generated passwords and certificate
+	check(t, err)
+	if httpGet(e.bridge, "http://"+pod.ip+":8080/metrics") == nil {
+		t.Error("the metrics need no login")
+	}
 	contains(
 		t,
 		"the new topic",

@@ -45,17 +45,17 @@ func TestChartRejectsWrongValues(t *testing.T) {
 		{"config: {node.id: 7}", "config.node.id cannot be set"},
 		{"config: {log.dirs: /other}", "config.log.dirs cannot be set"},
 
-		{"tls: {secret: mine}", "tls.enabled is false"},
-		{"auth: {secret: mine}", "auth.enabled is false"},
-		{"auth: {enabled: true, secret: s}", "requires tls.enabled"},
-		{"tls: {enabled: true}\nauth: {enabled: true}", "requires auth.secret"},
+		{openValues + "tls: {secret: mine}", "tls.enabled is false"},
+		{"auth: {enabled: false, secret: mine}", "auth.enabled is false"},
+		{"tls: {enabled: false}", "requires tls.enabled"},
+		{"external: {enabled: true, host: 'k{id}'}", "only names inside Kubernetes"},
 		{"tls: {enabled: true}\nauth: {enabled: true, secret: s, users: [node]}", "also in auth.nodeUsers"},
 		{"auth: {admin: 'a;User:b'}", "admin"},
 		{secure + "config: {listener.security.protocol.map: 'BROKER:PLAINTEXT'}", "cannot be set"},
 		{secure + "connect: {enabled: true, config: {sasl.jaas.config: x}}", "connect.config.sasl.jaas.config"},
 
-		{"external: {enabled: true, host: 'k{id}'}", "full access"},
-		{"console: {enabled: true, service: {type: LoadBalancer}}", "console.service.type would give full access"},
+		{openValues + "external: {enabled: true, host: 'k{id}'}", "full access"},
+		{openValues + "console: {enabled: true, service: {type: LoadBalancer}}", "console.service.type would give"},
 		{"console: {service: {typ: NodePort}}", "typ"},
 		{"external: {" + open + "}", "external.host or external.addresses is required"},
 		{"external: {" + open + ", host: kafka.example.com}", "two brokers would advertise"},
@@ -246,17 +246,11 @@ func TestChartRejectsMisspeltKeysInEverySection(t *testing.T) {
 	}
 }
 
-// An upgrade of the chart changes nothing in the pods but the readiness probe, which has to name the check for rolling
-// restarts.
+// With the changelog's upgrade steps, an upgrade from the last release changes nothing in the pods.
 func TestChartRendersReleasedValuesAsBefore(t *testing.T) {
 	renderTest(t)
-	for _, release := range testbed.Releases()[1:] { // 0.1.0 has no chart
-		t.Run(release.Version, func(t *testing.T) { rendersAsBefore(t, releasedChart(t, release.Version)) })
-	}
-}
-
-func rendersAsBefore(t *testing.T, released string) {
-	for _, values := range []string{"", `
+	released := releasedChart(t, testbed.LatestRelease())
+	for _, values := range []string{openValues, "tls: {enabled: true}\nauth: {enabled: true, secret: s}", `
 replicas: 5
 image: {tag: 7}
 storage: {size: 1Ti, className: fast}
@@ -280,9 +274,7 @@ extraVolumeMounts: [{name: tls, mountPath: /tls}]
 			t.Errorf("the properties changed from\n%v\nto\n%v", before.configMaps, after.configMaps)
 		}
 		var was, is struct{ Template, Selector, ServiceName, PodManagementPolicy, VolumeClaimTemplates any }
-		withCheck := regexp.MustCompile(`/readyz[^"]*`).
-			ReplaceAllLiteralString(string(before.spec(t, "StatefulSet")), "/readyz?check=restart&exclude=writes")
-		check(t, json.Unmarshal([]byte(withCheck), &was))
+		check(t, json.Unmarshal(before.spec(t, "StatefulSet"), &was))
 		check(t, json.Unmarshal(after.spec(t, "StatefulSet"), &is))
 		if !reflect.DeepEqual(was, is) {
 			t.Errorf("the pods changed from\n%v\nto\n%v", was, is)

@@ -2,4 +2,4 @@ apiVersion: v2
 name: ottla
 description: A cluster of Ottla, a Kafka-compatible event streaming platform
 type: application
-version: 1.0.0
+version: 1.2.0

@@ -50,7 +50,8 @@ resources:
 # TLS on all Kafka listeners, and for Connect, the registry, REST and SQL. Renewed certificates need no restart.
 # Without auth.enabled, traffic is encrypted but every client has full access.
 tls:
-  enabled: false
+  # Empty follows auth.enabled, with a generated certificate for ten years unless secret or issuerRef is set.
+  enabled:
   # A Secret with tls.key, tls.crt and ca.crt. Empty means NAME-tls, where NAME is that of the StatefulSet.
   secret: ""
   # Another Secret to take ca.crt from, such as a bundle of the old and the new CA.
@@ -62,8 +63,12 @@ tls:
 
 # SCRAM for clients, passwords between nodes, and ACLs. It requires tls.enabled.
 auth:
-  enabled: false
-  # A Secret with a key for each user below, and for those of connect, registry and sql. The value is the password.
+  # With false, every pod that reaches the cluster has full access. Empty means true, unless config sets
+  # listener.security.protocol.map, or external.allowUnauthenticated is set.
+  enabled:
+  # A Secret with a key for each user below, for those of connect, registry and sql, and with monitoring for metrics.
+  # The value is the password. Empty generates the immutable Secret NAME-generated-passwords.
+  # Tools that only render the chart, such as Argo CD, cannot keep generated Secrets: set this, and a certificate.
   secret: ""
   # The nodes log in as the first of these users, and accept all of them. Add a second one to rotate the password.
   # After a change in place, a restarted pod cannot log in to the others: restore the old password and delete the pod.
@@ -192,6 +197,7 @@ serviceAccount:
 
 # Objects for the Prometheus operator.
 monitoring:
+  # With auth.enabled, Prometheus logs in as the user metrics. Its password must not end with a line feed.
   serviceMonitor: false
   # A PrometheusRule with Ottla's alert rules. It requires serviceMonitor.
   alerts: false

@@ -44,11 +44,22 @@
   {{- end }}
 {{- end }}
 {{- if (.Values.auth).enabled }}
-  {{- if not (.Values.tls).enabled }}
-    {{- fail "auth.enabled requires tls.enabled: the nodes and the REST interfaces receive passwords" }}
+  {{- $installed := include "ottla.installed" . | fromYaml }}
+  {{- if and .Values.auth.byDefault $installed.brokers (not $installed.auth) }}
+    {{- fail "this release has no passwords, and its clients would be locked out: set auth.enabled=false to keep it open, or auth.enabled=true and restart all pods together" }}
   {{- end }}
-  {{- if not .Values.auth.secret }}
-    {{- fail "auth.enabled requires auth.secret, the name of a Secret with a password for each user" }}
+  {{- if not (.Values.tls).enabled }}
+    {{- fail "auth.enabled requires tls.enabled: the nodes and the REST interfaces receive passwords. For a cluster that is open to its network, set auth.enabled=false" }}
+  {{- end }}
+  {{- if and .Values.tls.generated (.Values.external).enabled (not .Values.external.tlsSecret) }}
+    {{- fail "the generated certificate has only names inside Kubernetes: external.enabled requires tls.issuerRef, tls.secret or external.tlsSecret" }}
+  {{- end }}
+  {{- $passwords := dict }}
+  {{- if and (include "ottla.metricsUser" .) (not .Values.auth.generated) }}
+    {{- $passwords = (lookup "v1" "Secret" .Release.Namespace .Values.auth.secret).data | default dict }}
+  {{- end }}
+  {{- if and $passwords (not (hasKey $passwords "metrics")) }}
+    {{- fail (printf "Prometheus logs in as the user metrics: add that key to the Secret %s, or set config.ottla.security.open to metrics" .Values.auth.secret) }}
   {{- end }}
   {{- range include "ottla.scramUsers" . | fromJsonArray }}
     {{- if has . $.Values.auth.nodeUsers }}

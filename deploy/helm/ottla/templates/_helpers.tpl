@@ -107,15 +107,17 @@ catalog uses those of Connect, even if no worker runs. The REST proxy is not lis
 {{- end }}
 
 {{/*
-The roles of the pods in the installed release, as a YAML map with the numbers of brokers and controllers.
-Both are 0 before the installation, and where Helm does not contact the cluster, as in helm template.
+The roles of the pods in the installed release, as a YAML map with the numbers of brokers and controllers, and
+whether it has auth.enabled. The numbers are 0 before the installation, and where Helm does not contact the cluster, as in helm template.
 */}}
 {{- define "ottla.installed" -}}
 {{- $brokers := 0 }}
 {{- $controllers := 0 }}
+{{- $auth := false }}
 {{- range (lookup "v1" "ConfigMap" .Release.Namespace (include "ottla.name" .)).data }}
   {{- if hasPrefix "node.id=" . }}
     {{- $brokers = add1 $brokers }}
+    {{- $auth = contains "REPLICATION://" . }}
     {{- if contains "\nprocess.roles=broker,controller\n" . }}
       {{- $controllers = add1 $controllers }}
     {{- end }}
@@ -123,4 +125,5 @@ Both are 0 before the installation, and where Helm does not contact the cluster,
 {{- end -}}
 brokers: {{ $brokers }}
 controllers: {{ $controllers }}
+auth: {{ $auth }}
 {{- end }}

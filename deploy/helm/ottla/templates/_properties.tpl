@@ -100,7 +100,9 @@ Renders a properties file. The argument is a dict of:
   {{- if and ($values.tls).enabled (ne $name "sql") }}
     {{- $listener = print "https://" $listener }}
   {{- end }}
-  {{- $_ := set $file.fixed (printf "ottla.%s.listener" $name) $listener }}
+  {{- /* With its own security, config must be able to choose the scheme. */}}
+  {{- $properties := empty (include "ottla.ownSecurity" $root) | ternary $file.fixed $file.defaults }}
+  {{- $_ := set $properties (printf "ottla.%s.listener" $name) $listener }}
   {{- if ne $name "iceberg" }}
     {{- $_ := set $file.fixed (printf "ottla.%s.enable" $name) true }}
   {{- end }}

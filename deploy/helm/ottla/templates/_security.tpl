@@ -32,7 +32,7 @@ BROKER:{{ $protocol }},CONTROLLER:{{ $protocol }}
 {{- range $name := include "ottla.embedded" . | fromJsonArray }}
   {{- $users = append $users (index $.Values $name).user }}
 {{- end }}
-{{- uniq $users | toJson }}
+{{- append $users (include "ottla.metricsUser" .) | compact | uniq | toJson }}
 {{- end }}
 
 {{/* A reference to the password of a user, for use between the quotes of a JAAS option. */}}
@@ -94,6 +94,9 @@ org.apache.kafka.common.security.plain.PlainLoginModule required username="{{ $o
     {{- $_ := set $file.fixed (printf "listener.name.%s.plain.sasl.jaas.config" .) (include "ottla.nodeLogin" $root) }}
   {{- end }}
   {{- $_ := set $file.fixed "authorizer.class.name" "org.apache.kafka.metadata.authorizer.StandardAuthorizer" }}
+  {{- with include "ottla.metricsUser" $root }}
+    {{- $_ := set $file.defaults "ottla.metrics.users" (print "User:" .) }}
+  {{- end }}
   {{- /* super.users is no ordinary list: its separator is a semicolon, and its names may have commas and spaces. */}}
   {{- $superUsers := list (get $file.config "super.users") }}
   {{- range append $values.auth.nodeUsers $values.auth.admin }}

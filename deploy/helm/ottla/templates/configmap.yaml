@@ -1,3 +1,4 @@
+{{- include "ottla.securityDefaults" . -}}
 {{- include "ottla.check" . }}
 {{- /* One file per pod, so that no script has to derive a node's settings from its name. */ -}}
 apiVersion: v1

@@ -1,3 +1,4 @@
+{{- include "ottla.securityDefaults" . -}}
 {{- $afterChanges := "post-install,post-upgrade,post-rollback" }}
 {{- $connection := list "--bootstrap-server" (include "ottla.bootstrapServers" (list . 9092)) }}
 {{- if (.Values.tls).enabled }}
@@ -47,7 +48,7 @@
 {{- end }}
 
 {{- /* The job has no credentials for listeners that were secured through config. */}}
-{{- $ownSecurity := hasKey (.Values.config | default dict) "listener.security.protocol.map" }}
+{{- $ownSecurity := include "ottla.ownSecurity" . }}
 {{- $removed := untilStep (int .Values.replicas) (int (include "ottla.installed" . | fromYaml).brokers) 1 }}
 {{- if and $removed (not $ownSecurity) (ne (toString .Values.drainOnScaleDown) "false") }}
 {{- $args := concat (list "cluster" "drain") (toStrings $removed) (list "--execute") $connection }}

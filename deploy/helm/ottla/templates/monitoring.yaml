@@ -1,3 +1,4 @@
+{{- include "ottla.securityDefaults" . -}}
 {{- if (.Values.monitoring).serviceMonitor }}
 {{- $labels := merge (include "ottla.labels" . | fromYaml) (.Values.monitoring.labels | default dict) -}}
 apiVersion: monitoring.coreos.com/v1
@@ -14,6 +15,17 @@ spec:
   endpoints:
     - port: http
       path: /metrics
+      {{- with include "ottla.metricsUser" . }}
+      scheme: https
+      tlsConfig:
+        # Prometheus connects to the pods' addresses, which are in no certificate.
+        serverName: {{ include "ottla.name" $ }}-0.{{ include "ottla.domain" $ }}
+        ca:
+          secret: {name: {{ $.Values.tls.caSecret | default (include "ottla.tlsSecret" $) | quote }}, key: ca.crt}
+      basicAuth:
+        username: {name: {{ include "ottla.name" $ }}-metrics-user, key: username}
+        password: {name: {{ quote $.Values.auth.secret }}, key: {{ . }}}
+      {{- end }}
       {{- with .Values.monitoring.interval }}
       interval: {{ . }}
       {{- end }}
@@ -26,6 +38,17 @@ spec:
         - {action: replace, targetLabel: kubernetes_pod_name, sourceLabels: [__meta_kubernetes_pod_name]}
         - {action: replace, targetLabel: strimzi_io_cluster, replacement: {{ include "ottla.name" . | quote }}}
         - {action: replace, targetLabel: strimzi_io_name, replacement: {{ print (include "ottla.name" .) "-kafka" | quote }}}
+{{- with include "ottla.metricsUser" . }}
+---
+# A ServiceMonitor takes even the name of a user only from a Secret.
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ include "ottla.name" $ }}-metrics-user
+  labels: {{- include "ottla.labels" $ | nindent 4 }}
+data:
+  username: {{ b64enc . }}
+{{- end }}
 {{- if .Values.monitoring.alerts }}
 {{- $service := print (include "ottla.name" .) "-nodes" }}
 {{- $scope := printf "namespace=%q,service=%q" .Release.Namespace $service }}

@@ -1,3 +1,4 @@
+{{- include "ottla.securityDefaults" . -}}
 # The bootstrap address for clients: any ready pod.
 apiVersion: v1
 kind: Service

@@ -1,3 +1,4 @@
+{{- include "ottla.securityDefaults" . -}}
 {{- $embedded := include "ottla.embedded" . | fromJsonArray }}
 {{- $zoneLabel := "topology.kubernetes.io/zone" -}}
 apiVersion: apps/v1
