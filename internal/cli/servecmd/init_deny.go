@@ -1,7 +1,6 @@
 package servecmd
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,6 +17,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/security/cert"
 	"ottla.dev/ottla/internal/security/sasl"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // A host leaves the cluster, and its disk still has two logins of super users: the node's certificate, and the salted
@@ -122,9 +122,12 @@ func (c *initCommand) sendDenials(ctx context.Context) (password string, _ error
 	cluster := &command.Cluster{
 		Servers: c.plan.addresses("", clientPort), Config: c.path(adminFile), ConfigDir: c.dir, Timeout: resetTimeout,
 	}
+	if len(c.plan.Denied) == 0 {
+		return "", fmt.Errorf("%s lacks its certificate, whose serial number belongs in %s", c.dir, deniedKey)
+	}
 	var obstacle error
 	err := cluster.WithState(ctx, func(ctx context.Context, a *admin.Client, s *admin.Cluster) error {
-		if obstacle = cmp.Or(c.checkStopped(s), checkObeyed(s)); obstacle != nil {
+		if obstacle = c.checkStopped(s); obstacle != nil {
 			return nil
 		}
 		login, err := config.ParseJAAS(cluster.Resolved().Props["sasl.jaas.config"])
@@ -139,6 +142,9 @@ func (c *initCommand) sendDenials(ctx context.Context) (password string, _ error
 		denials := kadm.AlterConfig{Op: kadm.AppendConfig, Name: deniedKey, Value: &entries}
 		if err := admin.AlterConfigsOf(step, a.Kafka(), admin.AlterOptions{}, all, denials); err != nil {
 			return err
+		}
+		if obstacle = awaitDenials(step, a, s, c.plan.Denied); obstacle != nil {
+			return nil
 		}
 		return a.SetPassword(ctx, admin.Credential{
 			User: administrator, Mechanism: config.ScramSHA512, Iterations: sasl.MinIterations,
@@ -167,12 +173,24 @@ func (c *initCommand) checkStopped(s *admin.Cluster) error {
 	return nil
 }
 
-// checkObeyed finds a broker that would store the denials, and ignore them. Such a broker lists any stored key, so the
-// check looks for another property of the same release.
-func checkObeyed(s *admin.Cluster) error {
+// awaitDenials waits until each live broker has the last of the entries. A broker of an earlier release stores a config
+// that it does not know, ignores it, and reports it as sensitive.
+func awaitDenials(ctx context.Context, a *admin.Client, s *admin.Cluster, entries []string) error {
+	const pause = 50 * time.Millisecond
 	for _, b := range s.Brokers {
-		if _, isKnown := b.Configs[string(config.OttlaSecurityOpen)]; b.Configs != nil && !isKnown {
-			return fmt.Errorf("node %d must be upgraded first", b.ID)
+		for b.State == "live" {
+			configs, err := admin.ConfigsOf(ctx, a.Kafka(), admin.ConfigQuery{}, admin.BrokerResource(b.ID))
+			if err != nil {
+				return fmt.Errorf("node %d has not confirmed the denial (%w)", b.ID, err)
+			}
+			at := slices.IndexFunc(configs.Entries, func(e admin.ConfigEntry) bool { return e.Name == deniedKey })
+			if at >= 0 && configs.Entries[at].Value == nil {
+				return fmt.Errorf("node %d must be upgraded first", b.ID)
+			}
+			if at >= 0 && strings.Contains(*configs.Entries[at].Value, entries[len(entries)-1]) {
+				break
+			}
+			_ = retry.Sleep(ctx, pause) // the next request reports the timeout
 		}
 	}
 	return nil
