@@ -35,8 +35,8 @@ func databases(t *testing.T) map[string]dbtls.Database {
 			}
 		}
 		capture := func(protocol dbtls.Protocol, unverified string, more ...string) {
-			add("", protocol, unverified, append(more, "database.hostname=HOST", "database.port=PORT", "database.user=u",
-				"database.password=p", "topic.prefix=t")...)
+			add("", protocol, unverified, append(more, "database.hostname=HOST", "database.port=PORT",
+				"database.user=u", "database.password=p", "topic.prefix=t")...)
 		}
 		jdbc := func(prefix string, more ...string) {
 			more = slices.Clip(append(more, prefix+"sslrootcert=ROOTS"))

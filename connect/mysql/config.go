@@ -81,8 +81,8 @@ func connectionProperties() connect.ConfigDef {
 			Name:    "database.ssl.mode",
 			Default: "preferred",
 			Values:  []string{"disabled", "preferred", "required", "verify_ca", "verify_identity"},
-			Doc: "Whether to use TLS, and what to verify. Unless it or an option such as `database.requireSSL` is set, " +
-				"a [public address](../connect.md#tls-to-databases) is verified.",
+			Doc: "Whether to use TLS, and what to verify. Unless it or an option such as " +
+				"`database.requireSSL` is set, a [public address](../connect.md#tls-to-databases) is verified.",
 		},
 		{
 			Name: "database.ssl.truststore",

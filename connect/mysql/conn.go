@@ -86,7 +86,8 @@ func dial(ctx context.Context, env connect.Env) (*conn, error) {
 		}
 		c, err := handshake(ctx, cfg, address, secure, control)
 		// Only the mode preferred may fall back to an unencrypted connection.
-		if err != nil && !verify && sslMode(cfg) == "preferred" && strings.Contains(err.Error(), "does not support TLS") {
+		mayFallBack := !verify && sslMode(cfg) == "preferred"
+		if err != nil && mayFallBack && strings.Contains(err.Error(), "does not support TLS") {
 			return handshake(ctx, cfg, address, nil, control)
 		}
 		return c, err

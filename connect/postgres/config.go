@@ -57,7 +57,8 @@ func connectionProperties() connect.ConfigDef {
 			Name:    "database.sslmode",
 			Default: "prefer",
 			Values:  []string{"disable", "allow", "prefer", "require", "verify-ca", "verify-full"},
-			Doc:     "As in libpq. For a [public address](../connect.md#tls-to-databases), the default is `verify-full`.",
+			Doc: "As in libpq. For a [public address](../connect.md#tls-to-databases), " +
+				"the default is `verify-full`.",
 		},
 		{
 			Name: "database.sslrootcert",

@@ -170,7 +170,9 @@ func (c *watchedConn) Read(p []byte) (int, error) {
 
 // open returns a connection for queries.
 func open(ctx context.Context, env connect.Env) (*pgx.Conn, error) {
-	return dial(env, queryTimeout, func(config *pgx.ConnConfig) (*pgx.Conn, error) { return openWith(ctx, env, config) })
+	return dial(env, queryTimeout, func(config *pgx.ConnConfig) (*pgx.Conn, error) {
+		return openWith(ctx, env, config)
+	})
 }
 
 func openWith(ctx context.Context, env connect.Env, config *pgx.ConnConfig) (*pgx.Conn, error) {

@@ -35,7 +35,8 @@ func (l Launch) localRegistryFor(kafka Properties) *localRegistry {
 	if l.schemas == nil || !l.schemas.ofNode {
 		return nil
 	}
-	isOfNode := isClientOf(*l.node, kafka) && kafka["producer.bootstrap.servers"]+kafka["consumer.bootstrap.servers"] == ""
+	namesServers := kafka["producer.bootstrap.servers"] != "" || kafka["consumer.bootstrap.servers"] != ""
+	isOfNode := isClientOf(*l.node, kafka) && !namesServers
 	if !isOfNode || RestrictionOf(l.node, kafka) < byCredentials {
 		return nil
 	}

@@ -44,7 +44,8 @@ func newTeam(t *testing.T) *team {
 		stored("a.orders-value", 4, named("Order", `{"name":"item","type":"Item"}`), refersTo("Item", "item", 1)),
 		stored("a.orders-com.acme.Refund", 5, named("Refund")),
 		stored(":.eu:a.orders-value", 1, named("Europe")),
-		stored("0.secret-value", 66, named("Secret", `{"name":"secret","type":"Money"}`), refersTo("Money", "money", 1)),
+		stored("0.secret-value", 66, named("Secret", `{"name":"secret","type":"Money"}`),
+			refersTo("Money", "money", 1)),
 		stored(":.secret:b-value", 67, named("Secret")),
 		stored("com.acme.Event", 70, named("Event", `{"name":"part","type":"Part"}`), refersTo("Part", "part", 1)),
 		stored("part", 71, named("Part")),
@@ -155,7 +156,8 @@ func TestEveryRouteHidesTheSchemasOfOtherTopics(t *testing.T) {
 			t.Errorf("%s has no rule in this test", route)
 		case want[0] == needsAlter:
 			method, path, _ := strings.Cut(own.Replace(route), " ")
-			if need := httpauth.RegistryPermission(httptest.NewRequest(method, path, nil)); need.Level != httpauth.AlterCluster {
+			need := httpauth.RegistryPermission(httptest.NewRequest(method, path, nil))
+			if need.Level != httpauth.AlterCluster {
 				t.Errorf("%s requires only %s", route, need)
 			}
 		case want[0] == hasNoSchemas:

@@ -12,7 +12,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"ottla.dev/ottla/internal/client/fetch"
-	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/kafka/batch"
 )
 
@@ -69,11 +68,16 @@ func (t *topicIDs) has(id batch.SchemaID) bool {
 func (t *topicIDs) note(r *kgo.Record) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, part := range []decode.Part{decode.KeyPart, decode.ValuePart} {
-		// Binary keys look like countless IDs, and must not leave the values without room.
-		hasRoom := len(t.ids) < maxCarriedIDs/2 || part == decode.ValuePart && len(t.ids) < maxCarriedIDs
-		if frame, ok := decode.FrameOf(r, part); ok && hasRoom {
-			t.ids[frame.ID] = true
+	add := func(data []byte, limit int) {
+		if id, _, ok := batch.CutSchemaID(data); ok && len(t.ids) < limit {
+			t.ids[id] = true
+		}
+	}
+	add(r.Key, maxCarriedIDs/2) // binary keys look like countless IDs, and must leave room for those of the values
+	add(r.Value, maxCarriedIDs)
+	for _, h := range r.Headers {
+		if h.Key == batch.KeySchemaHeader || h.Key == batch.ValueSchemaHeader {
+			add(h.Value, maxCarriedIDs)
 		}
 	}
 	return nil

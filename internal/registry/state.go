@@ -135,9 +135,10 @@ type state struct {
 	// referencing has the versions that reference any version of a subject.
 	referencing map[string][]*version
 	highestID   highestIDs
-	firstID     int                // the lowest ID to assign; lower ones may have been assigned before a restore or a failover
-	configs     map[string]members // by subject; "" is global
-	modes       map[string]members
+	// firstID is the lowest ID to assign. Lower ones may have been assigned before a restore or a failover.
+	firstID int
+	configs map[string]members // by subject; "" is global
+	modes   map[string]members
 	// spellings are the other bytes under which other registries have written the value of a key.
 	spellings map[recordKey][]string
 	// duplicates has the subjects whose last SCHEMA record was skipped, because its ID belongs to another schema.

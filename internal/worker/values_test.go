@@ -64,7 +64,7 @@ func TestErrorsHideTheValuesOfRecords(t *testing.T) {
 func TestNoWriteAcceptsThePlaceholderOfASecret(t *testing.T) {
 	w := newRig(t).start()
 	w.Put("c", counter("pass", "hunter2"))
-	const config = `{"connector.class":"Counter","topic":"out","pass":"db://u:[hidden]@host"}`
+	const config = `{"connector.class":"Counter","topic":"out","pass":"db://host?password=[hidden]"}`
 	for _, request := range [][3]string{
 		{http.MethodPut, "/connectors/c/config", config},
 		{http.MethodPatch, "/connectors/c/config", `{"pass":"[hidden]"}`},

@@ -18,7 +18,7 @@ import (
 // on the internet. So unless a config states its TLS mode, a connection to a public address is encrypted and verified.
 // A host name does not show which it is, so this file decides on the address that is dialled.
 
-// A Control is net.Dialer.Control. It must be called with the IP address and port of each connection, before it is made.
+// A Control is net.Dialer.Control. It must be called with the IP address and port before each connection.
 type Control func(network, address string, conn syscall.RawConn) error
 
 var errPublic = errors.New("the address is public")

@@ -23,6 +23,7 @@ var uncommittedReaders = map[string]string{
 	"internal/cli/recordcmd":     "it probes a stalled partition",
 	"internal/client/admin":      "it reads only timestamps",
 	"internal/client/tombstone":  "it reads only keys, and those of an open transaction need their tombstones too",
+	"internal/registry":          "it reads only schema IDs, which consumers of uncommitted records need too",
 	"internal/client/explain":    "it reads the coordinators' records",
 	"internal/client/statetopic": "it waits for the writers of a service's own topic",
 	"internal/worker/store":      "it waits for the writers of a service's own topic",

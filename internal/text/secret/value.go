@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// This file finds the secrets within a value, such as the password of a URL, and has the placeholder that replaces them.
+// This file finds the secrets within a value, such as the password of a URL, and replaces them.
 
 // Hidden takes the place of a secret, as in Kafka.
 const Hidden = "[hidden]"

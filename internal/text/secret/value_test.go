@@ -43,13 +43,13 @@ func TestHideRow(t *testing.T) {
 	values := []string{"ann@example.com", "12.345", "1", `say "hi" now`}
 	for _, marked := range []string{
 		`ERROR: invalid input syntax for type integer: "<abc>" (SQLSTATE 22P02)`,
-		`null value in column "name" of relation "users" violates not-null constraint: Failing row contains (<1, (x)>).`,
+		`null value in column "name" of relation "users": Failing row contains (<1, (x)>).`,
 		`violates unique constraint "users_mail": Key (mail)=(<a (b)>) already exists.`,
 		`Error 1062 (23000): Duplicate entry '<O'Neil>' for key 'users.PRIMARY'`,
 		`Incorrect integer value: '<x>' for column 'age' at row 1`,
 		`E11000 duplicate key error collection: shop.users index: mail_1 dup key: { <mail: 7> }`,
 		`failed to parse field [age] of type [long]. Preview of field's value: '<old>'`,
-		`field "price": its column would round <12.345>; run ALTER TABLE "public"."t" ALTER COLUMN "price" TYPE numeric`,
+		`field "price": <12.345> is rounded; run ALTER TABLE "public"."t" ALTER COLUMN "price" TYPE numeric`,
 		`HTTP 400: {"error":"unknown address <ann@example.com>","input":"<Ann>"}`,
 		`column "a": invalid value "<x>": expected a number`,
 		`the record's value isn't valid: <say "hi" now>`,

@@ -52,7 +52,12 @@ func hideRow(message string, key, value any) string {
 }
 
 // cause returns the message of Err without the record's values.
-func (e *RecordError) cause() string { return hideRow(e.Err.Error(), e.key, e.value) }
+func (e *RecordError) cause() string {
+	if e.Stage == "KAFKA_PRODUCE" { // these messages are about the topic and the record's size
+		return e.Err.Error()
+	}
+	return hideRow(e.Err.Error(), e.key, e.value)
+}
 
 // HideValues returns the message of an error about a record, for a sink that reports such errors itself.
 func (*sink) HideValues(r *connect.SinkRecord, cause error) string {
