@@ -103,7 +103,7 @@ func (s *testCluster) eventually(line, out string) {
 func TestClusterCommands(t *testing.T) {
 	s := &testCluster{t: t, nodes: map[int]*ottla.Node{}}
 	s.start(1)
-	s.run("topic create orders --partitions 6")
+	s.run("topic create orders --partitions 6 --replication-factor 1")
 	s.want(
 		"cluster status",
 		0,

@@ -32,7 +32,7 @@ func TestOnlyASingleNodeGetsSingleNodeDefaults(t *testing.T) {
 	}
 	t.Setenv("KAFKA_ADVERTISED_LISTENERS", "PLAINTEXT://host:9093")
 	if s := load(); s.Listeners()[0].String() != "PLAINTEXT://0.0.0.0:9093" ||
-		s.Int(config.OffsetsTopicReplicationFactor) != 1 || s.String(config.OttlaHTTPListener) != "0.0.0.0:8080" {
+		s.Int(config.GroupInitialRebalanceDelayMs) != 0 || s.String(config.OttlaHTTPListener) != "0.0.0.0:8080" {
 		t.Errorf("with an advertised listener: %v", s.Static())
 	}
 	for name, value := range map[string]string{
@@ -44,7 +44,7 @@ func TestOnlyASingleNodeGetsSingleNodeDefaults(t *testing.T) {
 		t.Setenv("KAFKA_"+name, value)
 	}
 	s := load()
-	if s.Int(config.OffsetsTopicReplicationFactor) != 3 || s.String(config.OttlaHTTPListener) != "" {
+	if s.Int(config.GroupInitialRebalanceDelayMs) == 0 || s.String(config.OttlaHTTPListener) != "" {
 		t.Errorf("a broker of a cluster: %v", s.Static())
 	}
 	for _, step := range []struct{ id, want string }{
