@@ -13,6 +13,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/client/errclass"
+	"ottla.dev/ottla/internal/metadata/secrettopic"
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
@@ -92,6 +93,7 @@ func (r configRule) changes(from, remote []configEntry) (changes []configChange)
 	for _, e := range from {
 		current, overridden := overrides[e.Name]
 		switch {
+		case e.Name == secrettopic.Key: // the mark could lock the mirror out of its copy, and Apache Kafka rejects it
 		case e.ReadOnly, e.IsSensitive, e.Source == kmsg.ConfigSourceStaticBrokerConfig, r.excluded(e.Name):
 		case e.Value == nil, (e.Source == kmsg.ConfigSourceDefaultConfig || e.IsDefault) && !r.sourceDefaults:
 			if overridden {

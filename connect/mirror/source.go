@@ -115,9 +115,6 @@ func (t *sourceTask) load(ctx context.Context) error {
 		p.position = positionOf(stored)
 		t.openLosses(p, stored)
 		t.partitions[tp] = p
-		if namedLikeConfigTopic(tp.Topic) {
-			t.warnOfConfigTopic(p)
-		}
 	}
 	// A remote topic may have been deleted since the connector created it. The producer would let the
 	// broker create it again, with the wrong partitions and configs.

@@ -103,11 +103,15 @@ func (f *flow) findTopics(ctx context.Context) (map[string]int32, error) {
 	if err != nil {
 		return nil, err
 	}
+	secret, err := f.secretTopics(ctx, topics)
+	if err != nil {
+		return nil, err
+	}
 	selected := f.selector(f.Config)
 	wanted := map[string]int32{}
 	for name, t := range topics {
 		switch {
-		case !selected(name), errors.Is(t.err, kerr.UnknownTopicOrPartition):
+		case !selected(name), slices.Contains(secret, name), errors.Is(t.err, kerr.UnknownTopicOrPartition):
 		case t.partitions == 0:
 			return nil, fmt.Errorf("%s: cannot describe topic %s: %w",
 				f.cluster(source), name, errors.Join(t.err, errors.New("it has no partitions")))

@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/aclcheck"
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/userdelete"
 	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/security/acl"
@@ -138,6 +139,9 @@ func (c *appCommand) run(ctx context.Context, a *admin.Client, bindings []acl.Bi
 		return fmt.Errorf("user %s does not exist; create it without --keep-password and --new-password%s",
 			c.name, aclcheck.ReadLogins(ctx, a).SimilarUser(c.name))
 	}
+	if err := userdelete.CheckNew(ctx, a, c.name, bindings); err != nil { // an existing user has no leftovers
+		return err
+	}
 	change := aclcheck.Change{Added: bindings, NewUsers: []string{c.name}}
 	state := aclcheck.Read(ctx, a, change)
 	if err := confirmAccess(ctx, c.Host, aclcheck.Check(change, state), c.yes); err != nil {
@@ -172,7 +176,7 @@ func (c *appCommand) run(ctx context.Context, a *admin.Client, bindings []acl.Bi
 	})
 }
 
-// warnOfLeftovers names the ACLs that a new user inherits. As in Kafka, the deletion of a user leaves its ACLs.
+// warnOfLeftovers names the ACLs that the name of a new user already has, and that no deleted user is known to have had.
 func (c *appCommand) warnOfLeftovers(stored, wanted []acl.Binding) {
 	for _, b := range stored {
 		if role, isMembership := b.MemberOf(); isMembership {

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -117,21 +118,26 @@ func (a *applyCommand) run(ctx context.Context, paths []string) error {
 		a.host.Warn("%s not validated, because the user may not make them; the first is %v",
 			human.Count(len(run.Denied), "change was", "changes were"), run.Denied[0])
 	}
-	if len(run.Problems) > 0 {
-		return problemsError(run.Problems)
+	users := &appliedUsers{Host: a.host, admin: a.target.Admin(cluster.Client), want: want, changes: run.Changes}
+	inherited, err := users.checkNew(ctx)
+	if err != nil {
+		return err
 	}
-	return a.finish(ctx, cluster, run)
+	if problems := append(run.Problems, inherited...); len(problems) > 0 {
+		return problemsError(problems)
+	}
+	return a.finish(ctx, cluster, run, users)
 }
 
 // finish prints a valid plan, and executes it if that is requested and allowed.
-func (a *applyCommand) finish(ctx context.Context, cluster *apply.Cluster, run *apply.Run) error {
+func (a *applyCommand) finish(ctx context.Context, cluster *apply.Cluster, run *apply.Run, users *appliedUsers) error {
 	if a.form.IsText() {
 		printPlan(a.host.Out, run)
 	}
-	warnOfDeletedUsers(ctx, a.host, a.target.Admin(cluster.Client), run.Changes)
+	users.review(ctx)
 	warnOfDeletedTopics(ctx, a.host, a.target.Admin(cluster.Client), run.Changes)
 	if a.execute && len(run.Changes) > 0 && !run.Refused {
-		return a.executePlan(ctx, cluster, run)
+		return a.executePlan(ctx, cluster, run, users)
 	}
 	if !a.form.IsText() {
 		if err := a.form.Print(a.host.Out, planRows(run, nil)); err != nil {
@@ -189,7 +195,9 @@ func (a *applyCommand) prepare(
 // progressThreshold is the number of changes from which their progress is shown.
 const progressThreshold = 100
 
-func (a *applyCommand) executePlan(ctx context.Context, cluster *apply.Cluster, run *apply.Run) error {
+func (a *applyCommand) executePlan(
+	ctx context.Context, cluster *apply.Cluster, run *apply.Run, users *appliedUsers,
+) (err error) {
 	bar := output.NewBar(a.host.Err)
 	if len(run.Changes) >= progressThreshold {
 		shown := 0
@@ -204,6 +212,9 @@ func (a *applyCommand) executePlan(ctx context.Context, cluster *apply.Cluster, 
 	planned := len(run.Notes)
 	outcomes := run.Execute(ctx)
 	bar.End()
+	// The plan's own error comes first, because it has the exit code.
+	removalErr := users.removeRights(ctx, outcomes)
+	defer func() { err = cmp.Or(err, removalErr) }()
 
 	counts := map[apply.Status]int{}
 	for change, outcome := range outcomes {

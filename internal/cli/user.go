@@ -66,7 +66,7 @@ func secret(ctx context.Context, h command.Host) (string, error) {
 func newUserCreate(h command.Host, c *command.Cluster) *cobra.Command {
 	var mechanism string
 	var iterations int32
-	var disconnect, yes bool
+	var disconnect, keepRights, yes bool
 	cmd := &cobra.Command{
 		Use:   "create USER",
 		Short: "Create a user or change a user's password",
@@ -90,6 +90,7 @@ func newUserCreate(h command.Host, c *command.Cluster) *cobra.Command {
 					credentials: []admin.Credential{{User: args[0], Mechanism: m, Iterations: iterations}},
 					password:    password,
 					disconnect:  disconnect,
+					keepRights:  keepRights,
 				}, yes)
 			})
 		},
@@ -99,6 +100,7 @@ func newUserCreate(h command.Host, c *command.Cluster) *cobra.Command {
 	cmd.Flags().Int32Var(&iterations, "iterations", sasl.MinIterations,
 		"`number` of password hashing iterations: 4096 to 16384")
 	cmd.Flags().BoolVar(&disconnect, "disconnect", false, disconnectUsage)
+	cmd.Flags().BoolVar(&keepRights, "keep-rights", false, "give a new user the rights that a deleted user has left")
 	cmd.Flags().BoolVar(&yes, "yes", false, accessYesUsage)
 	return cmd
 }

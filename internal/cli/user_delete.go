@@ -8,11 +8,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/internal/cli/command"
-	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/admin"
-	"ottla.dev/ottla/internal/client/apply/manifest"
-	"ottla.dev/ottla/internal/client/apply/plan"
 	"ottla.dev/ottla/internal/client/userdelete"
+	"ottla.dev/ottla/internal/security/acl"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -20,22 +18,27 @@ const userDeleteLong = `Deletes a user's credentials for all mechanisms, or for 
 the user's connections, sessions and delegation tokens end within seconds, on all nodes.
 Connections between nodes stay open.
 
-The user's ACLs, roles, connectors and views remain. The command first warns of them, and of a
-login that you or the nodes would lose. At a terminal, it then asks for confirmation.`
+The user's connectors and views then stop until another user takes them over, and the command
+removes the user's allow ACLs, roles and quotas. These stay if the name is also logged in with a
+certificate, OAuth, Kerberos or PLAIN; if such a client is not connected, add --keep-rights.
+For a user who has been deleted already, the command removes the rights that remain.
+
+The command first warns of what depends on the user. At a terminal, it then asks for confirmation.`
 
 // userDeletion holds the options of `ottla user delete`.
 type userDeletion struct {
 	command.Host
-	cluster   *command.Cluster
-	mechanism string // "" for all
-	yes       bool
+	cluster    *command.Cluster
+	mechanism  string // "" for all
+	keepRights bool
+	yes        bool
 }
 
 func newUserDelete(h command.Host, c *command.Cluster) *cobra.Command {
 	d := &userDeletion{Host: h, cluster: c}
 	cmd := &cobra.Command{
 		Use:     "delete USER",
-		Short:   "Delete a user's SCRAM credentials, and end the user's connections",
+		Short:   "Delete a user's SCRAM credentials and rights, and end the user's connections",
 		Long:    userDeleteLong,
 		Example: "  ottla user delete alice",
 		Args:    command.Arguments(1, 1),
@@ -51,6 +54,7 @@ func newUserDelete(h command.Host, c *command.Cluster) *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVarP(&d.mechanism, "mechanism", "m", "", "delete only the credential for this `mechanism`")
+	cmd.Flags().BoolVar(&d.keepRights, "keep-rights", false, "keep the ACLs, roles and quotas of the name")
 	command.YesFlag(cmd, &d.yes)
 	return cmd
 }
@@ -64,12 +68,22 @@ func (d *userDeletion) run(ctx context.Context, a *admin.Client, user string) er
 	if err != nil {
 		return err
 	}
+	if len(have) == 0 && d.mechanism == "" && !d.keepRights {
+		left, err := userdelete.Leftovers(ctx, a, user)
+		if err != nil {
+			return err
+		}
+		if len(left[user]) > 0 {
+			return d.deleteLeftovers(ctx, a, user, left[user])
+		}
+	}
 	kept := slices.DeleteFunc(slices.Clone(have), func(c admin.Credential) bool { return d.deletes(c.Mechanism) })
 	var facts userdelete.Facts
 	if len(kept) < len(have) { // otherwise DeleteCredentials names what is missing
 		facts = userdelete.Find(ctx, a, user)
 		_, login := identity(d.cluster.Resolved().Props)
 		facts.IsOperator = login.User == user && d.deletes(login.Mechanism)
+		facts.KeepRights = d.keepRights || len(kept) > 0
 		warnings := facts.Warnings()
 		if len(kept) > 0 {
 			warnings = facts.LoginWarnings()
@@ -89,22 +103,26 @@ func (d *userDeletion) run(ctx context.Context, a *admin.Client, user string) er
 	case open > 0:
 		fmt.Fprintf(d.Err, "ending %s\n", human.Count(open, "connection or session", "connections and sessions"))
 	}
-	return nil
+	done, err := facts.RemoveRights(ctx, a)
+	printRemovals(d.Host, done)
+	return err
 }
 
-// warnOfDeletedUsers says what depends on the users that `ottla apply` prunes. The plan itself shows their ACLs.
-func warnOfDeletedUsers(ctx context.Context, h command.Host, a *admin.Client, changes []*plan.Change) {
-	const most = 20 // each review reads the topics of Connect and SQL
-	deleted := slices.DeleteFunc(slices.Clone(changes), func(c *plan.Change) bool {
-		return c.Kind != manifest.Users || c.Action != plan.Delete
-	})
-	for _, change := range deleted[:min(most, len(deleted))] {
-		facts := userdelete.Find(ctx, a, change.Name)
-		for _, w := range facts.WarningsWithoutACLs() {
-			h.Warn("%s", output.Escape(w))
-		}
+// deleteLeftovers removes the rights that a user has kept at its deletion, as it does with Kafka's tools.
+func (d *userDeletion) deleteLeftovers(ctx context.Context, a *admin.Client, user string, left []acl.Binding) error {
+	sessions := userdelete.FindSessions(ctx, a, user).Sessions
+	var warnings []string
+	if len(sessions.OtherLogins) > 0 || sessions.IsNodeLogin || sessions.OfNodes > 0 {
+		warnings = append(warnings, fmt.Sprintf("the name %q is still logged in, and those clients lose the rights", user))
 	}
-	if len(deleted) > most {
-		h.Warn("only the first %d of the %d deleted users were checked for what they own", most, len(deleted))
+	if err := d.WarnAndConfirm(ctx, warnings, d.yes); err != nil {
+		return err
 	}
+	isNewer := func(b acl.Binding) bool { return !slices.Contains(left, b) }
+	done, err := userdelete.Removal{Users: []string{user}, KeepsACL: isNewer}.Run(ctx, a)
+	printRemovals(d.Host, done)
+	if err == nil {
+		fmt.Fprintf(d.Out, "deleted the remaining rights of %s\n", user)
+	}
+	return err
 }

@@ -20,6 +20,7 @@ type passwordChange struct {
 	password    string
 	replaces    bool // an old password stops working
 	disconnect  bool
+	keepRights  bool // a new user may inherit the rights of a deleted one
 	isNew       bool // the user has had no credential
 }
 
@@ -93,6 +94,11 @@ func setUserPassword(ctx context.Context, h command.Host, a *admin.Client, chang
 	if len(existing) > 0 && userdelete.IsOwnerKey(wanted.User) {
 		facts := userdelete.Find(ctx, a, wanted.User)
 		if err := h.WarnAndConfirm(ctx, facts.LoginWarnings(), yes); err != nil {
+			return err
+		}
+	}
+	if len(existing) == 0 && !change.keepRights {
+		if err := userdelete.CheckNew(ctx, a, wanted.User, nil); err != nil {
 			return err
 		}
 	}

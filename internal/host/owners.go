@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -24,8 +25,10 @@ import (
 	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/metadata/deleteduser"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
 const (
@@ -49,6 +52,8 @@ type nodeOwners struct {
 	runsQueries atomic.Bool
 	// runsConnectors is the same for the Connect worker.
 	runsConnectors atomic.Bool
+	// deletions is raised when a user may have been deleted.
+	deletions wakeup.Signal
 }
 
 // describeChecks serves servicetopic.OwnersOperation.
@@ -60,31 +65,77 @@ func (o *nodeOwners) ClientOptions(owner httpauth.Actor) []kgo.Opt {
 	return assume(o.node, owner.Principal, owner.Address)
 }
 
-// Sign returns "KEY MAC ADDRESS PRINCIPAL".
+func (o *nodeOwners) Deletions() <-chan struct{} { return o.deletions }
+
+// A claim is the parsed form of a signature, "KEY MAC[.DELETIONS] ADDRESS PRINCIPAL".
+type claim struct {
+	key, mac string
+	// deletions is how often the owner's name had been deleted when it signed. It tells the users of one name apart.
+	deletions int
+	owner     string // "ADDRESS PRINCIPAL"
+}
+
+func parseClaim(signature string) (c claim) {
+	var rest, count string
+	c.key, rest, _ = strings.Cut(signature, " ")
+	c.mac, c.owner, _ = strings.Cut(rest, " ")
+	c.mac, count, _ = strings.Cut(c.mac, ".")
+	c.deletions, _ = strconv.Atoi(count) // 0 without a count
+	return c
+}
+
+func (c claim) String() string {
+	if c.deletions > 0 {
+		c.mac += "." + strconv.Itoa(c.deletions)
+	}
+	return c.key + " " + c.mac + " " + c.owner
+}
+
+// macOf covers the count too. Content is a JSON array, so the digits cannot be mistaken for its start.
+func (c claim) macOf(key *record.UserScramCredentialRecord, content []byte) string {
+	if c.deletions != 0 {
+		content = append(strconv.AppendInt(nil, int64(c.deletions), 10), content...)
+	}
+	return ownerMAC(key, c.owner, content)
+}
+
+func (o *nodeOwners) IsDeleted(signature string) bool {
+	c := parseClaim(signature)
+	who, _, isValid := feature.ParseAssume([]byte(c.owner))
+	return isValid && c.deletions < deleteduser.Deletions(o.node.Running.Image(), who.String())
+}
+
 func (o *nodeOwners) Sign(ctx context.Context, owner httpauth.Actor, content []byte) (string, error) {
 	key, err := o.signingKey(ctx)
 	if err != nil {
 		return "", fmt.Errorf("cannot create the key that signs owners: %w", err)
 	}
-	named := string(feature.FormatAssume(owner.Principal, owner.Address))
-	return key.Name + " " + ownerMAC(key, named, content) + " " + named, nil
+	c := claim{
+		key:       key.Name,
+		deletions: deleteduser.Deletions(o.node.Running.Image(), owner.Principal.String()),
+		owner:     string(feature.FormatAssume(owner.Principal, owner.Address)),
+	}
+	c.mac = c.macOf(key, content)
+	return c.String(), nil
 }
 
 func (o *nodeOwners) Verify(signature string, content []byte) (httpauth.Actor, error) {
-	name, rest, _ := strings.Cut(signature, " ")
-	mac, named, _ := strings.Cut(rest, " ")
-	who, host, isValid := feature.ParseAssume([]byte(named))
+	c := parseClaim(signature)
+	who, host, isValid := feature.ParseAssume([]byte(c.owner))
 	// A user knows the keys of their own password.
-	if !isValid || !strings.HasPrefix(name, apply.OwnerKeyPrefix) {
+	if !isValid || !strings.HasPrefix(c.key, apply.OwnerKeyPrefix) {
 		return httpauth.Actor{}, errSignature
 	}
-	key, exists := o.node.Running.Image().ScramUser(name, int8(ownerKeyMechanism))
+	key, exists := o.node.Running.Image().ScramUser(c.key, int8(ownerKeyMechanism))
 	if !exists {
 		return httpauth.Actor{}, fmt.Errorf("the cluster lacks the key of its signature, the SCRAM user %.100q, "+
-			"which a standby cannot copy from its source", name)
+			"which a standby cannot copy from its source", c.key)
 	}
-	if !hmac.Equal([]byte(mac), []byte(ownerMAC(key, named, content))) {
+	if !hmac.Equal([]byte(c.mac), []byte(c.macOf(key, content))) {
 		return httpauth.Actor{}, errSignature
+	}
+	if o.IsDeleted(signature) {
+		return httpauth.Actor{}, fmt.Errorf("its owner %.200s %w", who, servicetopic.ErrOwnerDeleted)
 	}
 	address, err := netip.ParseAddr(host)
 	return httpauth.Actor{Principal: who, Address: address}, err

@@ -13,11 +13,13 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/sql/runner"
+	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
 // ownersOf makes the broker of a node sign the owners of queries, and report which of its services need owners.
 func ownersOf(n local.Node) *nodeOwners {
-	o := &nodeOwners{node: n}
+	o := &nodeOwners{node: n, deletions: wakeup.New()}
+	n.Running.WatchMetadata(o.deletions.Raise)
 	operation.Handle(n.Running.Operations(), catalog.SignOperation, operation.CheckedByHandler, o.signQuery)
 	operation.Handle(n.Running.Operations(), servicetopic.OwnersOperation, acl.ClusterAction, o.describeChecks)
 	return o

@@ -17,6 +17,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/sharewait"
 	"ottla.dev/ottla/internal/metadata/balance"
 	"ottla.dev/ottla/internal/metadata/controller"
+	"ottla.dev/ottla/internal/metadata/deleteduser"
 	"ottla.dev/ottla/internal/metadata/gap"
 	"ottla.dev/ottla/internal/metadata/link"
 	"ottla.dev/ottla/internal/metadata/operation"
@@ -45,6 +46,8 @@ func (n *Node) startBroker(ctx context.Context) error {
 	report := selfReport{settings: n.settings, metrics: n.metrics, image: n.Image, dialControllers: n.dialControllers()}
 	operation.Handle(&n.operations, reportop.Operation, operation.CheckedByHandler, report.serveClient)
 	n.link = n.newLink(lease)
+	n.broker.ServeSecretTopics(&n.operations, n.link.WaitCaughtUp)
+	operation.Handle(&n.operations, deleteduser.LeftoversOperation, acl.Describe, n.describeLeftovers)
 	undelete.Service{Broker: n.broker, CatchUp: n.link.WaitCaughtUp}.Register(&n.operations)
 	readonly.Service{Broker: n.broker, CatchUp: n.link.WaitCaughtUp, Watch: n.WatchMetadata}.Register(&n.operations)
 	run, cancel := context.WithCancel(context.Background())

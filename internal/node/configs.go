@@ -25,6 +25,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/wire"
 	"ottla.dev/ottla/internal/metadata/controller"
 	"ottla.dev/ottla/internal/metadata/defaults"
+	"ottla.dev/ottla/internal/metadata/deleteduser"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/security/acl"
 	"ottla.dev/ottla/internal/sys/vfs"
@@ -122,7 +123,7 @@ func (n *Node) applied(img *image.Image, d *image.Delta) {
 	if d != nil {
 		n.queue.Changed(d)
 	}
-	if d == nil || len(d.Topics) > 0 || changesStandbys(d) {
+	if d == nil || len(d.Topics) > 0 || changesStandbys(d) || deleteduser.Changed(d) {
 		n.watchers.notify()
 	}
 	if s := n.store.services.Load(); s != nil {

@@ -48,15 +48,23 @@ func (n *Node) newControllerHandler() *controllerHandler {
 	return g
 }
 
-// newAuthority returns an authorizer that uses the ACLs of the image that img returns, or nil if no
-// authorizer is configured.
-func (n *Node) newAuthority(img func() *image.Image) *api.Authorizer {
+// authorizerSettings returns nil if no authorizer is configured.
+func (n *Node) authorizerSettings() *acl.Config {
 	cfg, ok := n.cfg.Settings.Authorizer()
 	if !ok {
 		return nil
 	}
-	rules := acl.Config{SuperUsers: cfg.SuperUsers, AllowEveryone: cfg.AllowEveryone, Groups: cfg.Groups}
-	authority := api.NewAuthorizer(rules, img, n.auditLog())
+	return &acl.Config{SuperUsers: cfg.SuperUsers, AllowEveryone: cfg.AllowEveryone, Groups: cfg.Groups}
+}
+
+// newAuthority returns an authorizer that uses the ACLs of the image that img returns, or nil if no
+// authorizer is configured.
+func (n *Node) newAuthority(img func() *image.Image) *api.Authorizer {
+	rules := n.authorizerSettings()
+	if rules == nil {
+		return nil
+	}
+	authority := api.NewAuthorizer(*rules, img, n.auditLog())
 	hasClaim := n.cfg.Settings.HasGroupsClaim()
 	// A node that is both broker and controller has two authorizers with the same ACLs, and reports only the later.
 	n.partSources.set(condition.Authorizer, "", func() []condition.Part {

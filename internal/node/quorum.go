@@ -41,6 +41,7 @@ func (n *Node) startQuorum(context.Context) error {
 		MinInsyncSet:       s.IsSet(string(config.MinInsyncReplicas)),
 		UncleanElection:    s.Bool(config.UncleanLeaderElectionEnable),
 		ACLGroups:          s.Bool(config.OttlaACLGroupsEnable),
+		Authorizer:         n.authorizerSettings(),
 		TopicDeletionOff:   !s.Bool(config.DeleteTopicEnable),
 		SessionTimeout:     millis(s.Int(config.BrokerSessionTimeoutMs)),
 		FastSessionTimeout: n.shortSession(),

@@ -5,12 +5,14 @@ import (
 	"log/slog"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/broker/api"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/deleteduser"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/link"
 	"ottla.dev/ottla/internal/metadata/operation"
@@ -120,6 +122,24 @@ func (set *securitySet) describeUser(_ context.Context, by operation.Caller, q r
 		}
 	}
 	return use, nil
+}
+
+// describeLeftovers serves deleteduser.LeftoversOperation.
+func (n *Node) describeLeftovers(
+	ctx context.Context, _ operation.Caller, users []string,
+) (map[string][]acl.Binding, error) {
+	const catchUpTimeout = 2 * time.Second
+	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
+	defer cancel()
+	_ = n.link.WaitCaughtUp(ctx) // for a deletion through another broker; without a controller, none can have happened
+	img := n.Image()
+	found := map[string][]acl.Binding{}
+	for _, user := range users {
+		if left := deleteduser.Leftovers(img, "User:"+user); len(left) > 0 {
+			found[user] = left
+		}
+	}
+	return found, nil
 }
 
 func (g *listenerSecurity) hasPlainUser(name string) bool {

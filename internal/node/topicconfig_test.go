@@ -377,6 +377,9 @@ var topicConfigs = map[string]struct {
 	"remote.log.delete.on.disable": {shown: "../tier/upload_test.go: TestSwitchingOffDeletesAndOnBeginsAGeneration"},
 	"remote.storage.enable":        {shown: "../tier/upload_test.go: TestClosedSegmentsMoveToTheStore"},
 	"ottla.backup.enable":          {shown: "../tier/backup/cluster_test.go: TestPointsAreCompleteAndIncremental"},
+	"ottla.secret": {
+		shown: "../host/secret_topics_test.go: TestAnAllowOnAllTopicsDoesNotReachTheConnectorsConfigs",
+	},
 
 	"confluent.key.schema.validation":       {shown: "schemas_test.go: TestSchemaValidationConfigs"},
 	"confluent.key.subject.name.strategy":   {shown: "schemas_test.go: TestSchemaValidationConfigs"},

@@ -13,8 +13,8 @@ type metadataWatchers struct {
 	all []func()
 }
 
-// WatchMetadata calls changed now, and again whenever the topics or the standbys in Image have changed. The calls may
-// be concurrent. The function must not block, because the next image waits for it.
+// WatchMetadata calls changed now, and again whenever the topics, the standbys or the deleted users in Image have
+// changed. The calls may be concurrent. The function must not block, because the next image waits for it.
 func (n *Node) WatchMetadata(changed func()) {
 	n.watchers.mu.Lock()
 	n.watchers.all = append(n.watchers.all, changed)

@@ -211,6 +211,9 @@ func (c *creation) check(ctx context.Context) error {
 	c.checkFilter(selected)
 	atSource := func(topic string) bool { return len(source.topics[topic].leaders) > 0 }
 	c.plan.Warnings = append(c.plan.Warnings, splitServices(sourceNames(selected), atSource)...)
+	if err := reportHiddenTopics(ctx, c.source, source, c.def.Topics, c.problems); err != nil {
+		return err
+	}
 	if err := c.planTopics(ctx, selected, all); err != nil {
 		return err
 	}

@@ -235,6 +235,9 @@ func (w *work) addTopics(ctx context.Context, source sourceMetadata) error {
 	}
 	img := w.broker.Image()
 	skipped := map[string]string{}
+	if err := reportHiddenTopics(ctx, w.source, source, w.def.Topics, skipped); err != nil {
+		return err
+	}
 	var fresh []sourceTopic
 	for _, theirs := range selected {
 		action, problem := actionFor(w.name, theirs, topicNamed(img, theirs.name))

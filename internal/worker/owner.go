@@ -14,6 +14,7 @@ import (
 
 	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/client/httpauth"
+	"ottla.dev/ottla/internal/client/servicetopic"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/worker/store"
 )
@@ -29,6 +30,10 @@ type Owners interface {
 	Sign(ctx context.Context, owner httpauth.Actor, content []byte) (string, error)
 	// Verify returns the owner for whom Sign has returned a signature of content, on any worker.
 	Verify(signature string, content []byte) (httpauth.Actor, error)
+	// IsDeleted reports whether the owner in a signature has been deleted, so that Verify rejects the signature.
+	IsDeleted(signature string) bool
+	// Deletions returns a channel that receives when IsDeleted may have changed.
+	Deletions() <-chan struct{}
 	// ClientOptions returns the seed brokers and the dialer of a client that has the rights of an owner.
 	ClientOptions(owner httpauth.Actor) []kgo.Opt
 }
@@ -98,6 +103,11 @@ func (rt *runtime) verify(connector, signature string, content []byte) (owner ht
 		err = errors.New("it was not stored by a worker that records owners")
 	default:
 		owner, err = rt.cfg.Owners.Verify(signature, content)
+	}
+	if errors.Is(err, servicetopic.ErrOwnerDeleted) {
+		return owner, fmt.Errorf("connector %s waits for a new owner, because %w. Review its config, and store it "+
+			"again with `ottla connect create FILE --replace` or PUT /connectors/%[1]s/config; it then continues as "+
+			"your user", connector, err)
 	}
 	if err != nil {
 		return owner, fmt.Errorf("connector %s has no valid owner: %w. Review its config and store it with "+

@@ -40,6 +40,7 @@ type goal struct {
 	target   int64  // the revision of its target state
 	state    string // Running, Paused, Stopped, or Unassigned for a task that may not start yet
 	lease    int64  // changes when the worker has lost its group membership
+	orphaned bool   // the connector's owner has been deleted, so each attempt fails
 }
 
 func unitsOf(connectors []store.Connector) (units []store.Unit) {
@@ -81,6 +82,7 @@ func (w *Worker) needsFencing(c store.Connector) bool {
 // goalOf returns what a unit of c should do. The caller holds w.mu.
 func (w *Worker) goalOf(c store.Connector, u store.Unit) goal {
 	g := goal{revision: c.Revision, target: c.TargetRevision, state: store.Running, lease: w.plan.Lease}
+	g.orphaned = w.cfg.Owners != nil && w.cfg.Owners.IsDeleted(c.Signature)
 	if u.IsTask() {
 		g.revision = max(c.Revision, c.TasksRevision)
 	}
@@ -147,6 +149,10 @@ func (w *Worker) runners() (all []*runner) {
 
 // reconcileLoop is the only goroutine that adds runners to w.local and removes them.
 func (w *Worker) reconcileLoop(ctx context.Context) {
+	var deletions <-chan struct{}
+	if w.cfg.Owners != nil {
+		deletions = w.cfg.Owners.Deletions()
+	}
 	for {
 		changed := w.configs.Changed() // taken first, so that a change during reconcile is not missed
 		if generation, rebalance := w.reconcile(); rebalance {
@@ -157,6 +163,7 @@ func (w *Worker) reconcileLoop(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-changed:
+		case <-deletions:
 		case <-w.wake:
 		}
 	}

@@ -323,6 +323,10 @@ func (r *runner) runPrepared(
 		}
 	}
 
+	if err := rt.skipSecretTopics(ctx, p, cfg.Consumer); err != nil {
+		return err
+	}
+
 	// A sink needs the connections that it shares while it is idle, and a source needs its offsets topic.
 	var release func()
 	if p.IsSink() {

@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/kafka/wire"
 	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/secrettopic"
 	"ottla.dev/ottla/internal/security/acl"
 )
 
@@ -80,6 +81,9 @@ func (y *Authorizer) current() *acl.Authorizer {
 	if !img.SameACLs(have.img) {
 		added, removed := img.ACLsSince(have.img)
 		next.update(bindings(added), bindings(removed))
+	}
+	if !secrettopic.Same(img, have.img) {
+		next.acl = next.acl.WithSecretTopics(secrettopic.Of(img).Protected())
 	}
 	y.index.Store(next)
 	return next.acl

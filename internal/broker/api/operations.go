@@ -43,7 +43,8 @@ type caller struct{ c call }
 
 func (x caller) Identity() operation.Identity {
 	address, _ := netip.ParseAddr(x.c.host()) // zero for a connection in memory
-	return operation.Identity{Principal: x.c.principal(), Address: address, ByToken: x.c.peer().token}
+	from := x.c.peer()
+	return operation.Identity{Principal: x.c.principal(), Address: address, ByToken: from.token, Groups: from.groups}
 }
 
 func (x caller) May(op acl.Operation, kind acl.ResourceType, name string) bool {

@@ -115,6 +115,11 @@ func (c *call) alterCredential(ctx context.Context, user, name string, value *st
 }
 
 func (c *call) warnOfPasswords(ctx context.Context, user string, mechanisms []string, changes map[string]*string) {
+	// Kafka's script has no option that could confirm the inheritance, so this one only warns.
+	if left, _ := userdelete.Leftovers(ctx, c.admin, user); len(left[user]) > 0 {
+		fmt.Fprintln(c.Err, "WARN", output.Escape(fmt.Sprintf("%q inherits the rights of a deleted user of that name; "+
+			"see `ottla acl list`", user)))
+	}
 	var findings []aclcheck.Finding
 	for _, mechanism := range mechanisms {
 		if changes[mechanism] != nil {
@@ -131,6 +136,7 @@ func (c *call) warnOfDeletion(ctx context.Context, user string) {
 		return
 	}
 	facts := userdelete.Find(ctx, c.admin, user)
+	facts.KeepRights = true // as with Kafka's script, with which a password may be deleted and added again
 	for _, w := range facts.Warnings() {
 		fmt.Fprintln(c.Err, "WARN", output.Escape(w))
 	}

@@ -34,6 +34,8 @@ type State struct {
 	ACLs []acl.Binding
 	// Authorizer has the brokers' settings, as far as the brokers reveal them.
 	Authorizer acl.Config
+	// MayBeOpen is set unless the brokers are known to deny access to a resource without ACLs.
+	MayBeOpen bool
 
 	Credentials      []admin.Credential
 	KnowsCredentials bool

@@ -5,6 +5,8 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/security/acl"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 // A PasswordChange sets the password of a user, who need not exist.
@@ -30,6 +32,12 @@ func CheckPassword(change PasswordChange, state State) []Finding {
 		case hint != "":
 			r.add(Notice, principal, "%q is a new user, so no old password stops working%s", change.User, hint)
 		}
+	}
+	// The cluster may not know that these ACLs were a deleted user's, or they may be meant for the new user.
+	isOther := func(b acl.Binding) bool { return b.Principal != principal || b.Permission != acl.Allow }
+	if n := len(slices.DeleteFunc(slices.Clone(state.ACLs), isOther)); n > 0 && state.IsNewUser(change.User) {
+		r.add(Notice, principal, "the new user %q gets the %s that the name already has; see `ottla acl list`",
+			change.User, human.Count(n, "ACL", "ACLs"))
 	}
 	if len(state.Mechanisms) > 0 && !slices.Contains(state.Mechanisms, change.Mechanism) {
 		r.add(Notice, principal, "%q cannot log in with %s yet, because no listener enables it; "+

@@ -35,11 +35,11 @@ func (c *checker) checkReach(b acl.Binding) {
 // _ottla_sql on purpose.
 func mayReachServices(b acl.Binding) bool {
 	return b.Type == acl.Topic && b.Permission == acl.Allow &&
-		(isForAll(b) || b.Pattern == acl.Prefixed && !strings.HasPrefix(b.Name, admin.SQLCatalogName))
+		(b.IsForAll() || b.Pattern == acl.Prefixed && !strings.HasPrefix(b.Name, admin.SQLCatalogName))
 }
 
 func (c *checker) checkServiceTopics(b acl.Binding) {
-	who := acl.NewSubject(b.Principal, hostOf(b))
+	who := acl.NewSubject(b.Principal, acl.SampleHost(b.Host))
 	harmful := slices.DeleteFunc(slices.Clone(operationsOf(b)), func(op acl.Operation) bool {
 		return op == acl.Describe || op == acl.DescribeConfigs || op == acl.Create
 	})
@@ -49,7 +49,7 @@ func (c *checker) checkServiceTopics(b acl.Binding) {
 		if topic == b.Name || !covers(b, topic) || !slices.ContainsFunc(harmful, isAllowed) {
 			continue
 		}
-		if c.ServiceTopics[topic] == admin.ConnectConfigsTopic {
+		if c.ServiceTopics[topic].IsSecret() {
 			topic += " (which holds the connectors' secrets)"
 		}
 		reached = append(reached, topic)
@@ -76,13 +76,25 @@ func (c *checker) checkRemoval(b acl.Binding) {
 		return
 	}
 	// If the cluster allows everyone a resource without ACLs, the removal of the last ACL opens the resource.
-	if d := c.after.Explain(acl.Subject{}, acl.Describe, b.Type, sampleOf(b)); d.Allowed && d.Rule == acl.NoBindings {
+	if c.Authorizer.AllowEveryone && !isCovered(c.after, b) {
 		c.add(Opening, acl.Everyone, "%s to every user: no ACL covers %s %s %q any more, "+
 			"and allow.everyone.if.no.acl.found is set", BecomesOpen, b.Pattern, b.Type, b.Name)
 	} else if b.Permission == acl.Allow {
 		c.checkRemaining(b)
+		c.checkRemainingSecrets(b)
 	} else {
 		c.checkUncovered(b)
+	}
+}
+
+// checkRemainingSecrets names the secret topics that a principal keeps without its ACL for all topics. The controller may
+// have stored a literal ACL beside that one.
+func (c *checker) checkRemainingSecrets(lost acl.Binding) {
+	if lost.Type != acl.Topic || !lost.IsForAll() {
+		return
+	}
+	for _, lost.Name = range c.Authorizer.SecretTopics {
+		c.checkRemaining(lost)
 	}
 }
 
@@ -97,7 +109,7 @@ func (c *checker) checkUncovered(deny acl.Binding) {
 	}
 	for _, principal := range principals {
 		for _, op := range operationsOf(deny) {
-			d := c.after.Explain(acl.NewSubject(principal, hostOf(deny)), op, deny.Type, sampleOf(deny))
+			d := c.after.Explain(acl.NewSubject(principal, acl.SampleHost(deny.Host)), op, deny.Type, sampleOf(deny))
 			if d.Allowed && d.Binding != nil {
 				c.add(Mistake, principal, "without the deny ACL, %s gains access to %s %s %q: %s",
 					principal, deny.Pattern, deny.Type, deny.Name, d.String())
@@ -108,7 +120,7 @@ func (c *checker) checkUncovered(deny acl.Binding) {
 
 // checkRemaining names what still gives a principal the right that it is meant to lose.
 func (c *checker) checkRemaining(lost acl.Binding) {
-	hosts := []acl.Host{hostOf(lost)}
+	hosts := []acl.Host{acl.SampleHost(lost.Host)}
 	if lost.Host == acl.Wildcard {
 		hosts = append(hosts, c.hosts...)
 	}
@@ -157,16 +169,8 @@ func hostsIn(bindings []acl.Binding) (hosts []acl.Host) {
 	for _, b := range bindings {
 		if !seen[b.Host] {
 			seen[b.Host] = true
-			hosts = append(hosts, hostOf(b))
+			hosts = append(hosts, acl.SampleHost(b.Host))
 		}
 	}
 	return hosts
-}
-
-// hostOf returns a host that an ACL applies to.
-func hostOf(b acl.Binding) acl.Host {
-	if hosts, err := acl.ParseRange(b.Host); err == nil {
-		return acl.ParseHost(hosts.Addr().String())
-	}
-	return acl.ParseHost(b.Host)
 }

@@ -30,6 +30,7 @@ func Read(ctx context.Context, a *admin.Client, change Change) (s State) {
 		return s
 	}
 	s.readBrokers(ctx, a)
+	s.readSecretTopics(ctx, a)
 	if len(change.Added) > 0 {
 		s.readCredentials(ctx, a)
 	}
@@ -50,9 +51,23 @@ func Read(ctx context.Context, a *admin.Client, change Change) (s State) {
 func ReadLogins(ctx context.Context, a *admin.Client) (s State) {
 	s.readCredentials(ctx, a)
 	if s.KnowsCredentials {
+		s.ACLs, _ = a.ListACLs(ctx) // a cluster without an authorizer has none
 		s.readBrokers(ctx, a)
 	}
 	return s
+}
+
+// readSecretTopics also counts the topics that the services of the nodes will mark when they create them.
+func (s *State) readSecretTopics(ctx context.Context, a *admin.Client) {
+	ctx, cancel := context.WithTimeout(ctx, brokersTimeout)
+	defer cancel()
+	marks, _ := admin.ReadSecretTopics(ctx, a.Kafka()) // without them, the checks assume more access
+	s.Authorizer.SecretTopics = marks.Protected()
+	for topic, role := range s.ServiceTopics {
+		if _, isStated := marks.Stated[topic]; role.IsSecret() && marks.Enforced && !isStated {
+			s.Authorizer.SecretTopics = append(s.Authorizer.SecretTopics, topic)
+		}
+	}
 }
 
 func (s *State) readCredentials(ctx context.Context, a *admin.Client) {
@@ -83,10 +98,14 @@ func (s *State) readBrokers(ctx context.Context, a *admin.Client) {
 	}
 	described = slices.DeleteFunc(described, func(r kadm.ResourceConfig) bool { return r.Err != nil })
 	s.Authorizer.Groups = len(described) == 0 // roles may be enabled
+	s.MayBeOpen = len(described) == 0
 	knowsMechanisms := err == nil && len(described) == len(brokers)
 	for _, broker := range described {
 		for _, c := range broker.Configs {
 			if config.WithoutListener(c.Key) != string(config.SASLEnabledMechanisms) {
+				// Apache Kafka lists the property if it is set, but hides its value.
+				s.MayBeOpen = s.MayBeOpen || c.Key == string(config.AllowEveryoneIfNoACLFound) &&
+					(c.Sensitive || strings.EqualFold(strings.TrimSpace(c.MaybeValue()), "true"))
 				s.addSetting(c.Key, strings.TrimSpace(c.MaybeValue()))
 				continue
 			}

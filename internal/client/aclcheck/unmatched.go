@@ -83,7 +83,7 @@ func (c *checker) checkResource(b acl.Binding) {
 		c.unmatched(b, "%v", err)
 	}
 	switch {
-	case isForAll(b), b.Type == acl.Cluster, b.Type == acl.User:
+	case b.IsForAll(), b.Type == acl.Cluster, b.Type == acl.User:
 	case b.Name == acl.Wildcard:
 		c.unmatched(b, `the prefix "*" is no wildcard; for all names, use the literal name "*"`)
 	case strings.Contains(b.Name, "*"):
@@ -127,8 +127,6 @@ func (c *checker) checkDeniedName(b acl.Binding) {
 	}
 }
 
-func isForAll(b acl.Binding) bool { return b.Pattern == acl.Literal && b.Name == acl.Wildcard }
-
 func covers(b acl.Binding, name string) bool {
-	return isForAll(b) || b.Name == name || b.Pattern == acl.Prefixed && strings.HasPrefix(name, b.Name)
+	return b.IsForAll() || b.Name == name || b.Pattern == acl.Prefixed && strings.HasPrefix(name, b.Name)
 }

@@ -21,7 +21,8 @@ type Policy struct {
 	roles      []Role
 }
 
-// ReadPolicy reads the ACLs, and whether roles are enabled. If it cannot read the latter, it assumes that they are.
+// ReadPolicy reads the ACLs, the secret topics, and whether roles are enabled. If it cannot read the latter, it assumes
+// that they are.
 func (c *Client) ReadPolicy(ctx context.Context, settings acl.Config) (*Policy, error) {
 	all, err := c.ListACLs(ctx)
 	if err != nil {
@@ -33,6 +34,13 @@ func (c *Client) ReadPolicy(ctx context.Context, settings acl.Config) (*Policy, 
 		settings.Groups = state != RolesOff
 		p.Warning = state.Warning()
 	}
+	ctx, cancel := c.Step(ctx)
+	defer cancel()
+	marks, err := ReadSecretTopics(ctx, c.cl)
+	if err != nil {
+		return nil, err
+	}
+	settings.SecretTopics = marks.Protected()
 	p.authorizer = acl.New(settings).Update(all, nil)
 	return p, nil
 }

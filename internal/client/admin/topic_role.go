@@ -31,6 +31,8 @@ const (
 	TierTopic
 	IcebergTopic
 	CheckpointsTopic
+
+	topicRoles // their number
 )
 
 // roleFacts are the texts of a role, as parts of sentences.
@@ -42,10 +44,12 @@ type roleFacts struct {
 	resize string
 	// plain is set if the topic must not be compacted.
 	plain bool
+	// secret is set if the records contain passwords or keys.
+	secret bool
 }
 
 func (r TopicRole) facts() roleFacts {
-	return [...]roleFacts{
+	return [topicRoles]roleFacts{
 		UserTopic: {},
 		GroupOffsetsTopic: {
 			holds: "the committed offsets of all consumer groups",
@@ -78,6 +82,7 @@ func (r TopicRole) facts() roleFacts {
 			holds:  "the connector configs of Connect",
 			loss:   "connectors stop, and their configs are lost",
 			resize: "workers no longer start, because they need exactly one partition",
+			secret: true,
 		},
 		ConnectOffsetsTopic: {
 			holds: "the source offsets of Connect",
@@ -131,6 +136,9 @@ func (r TopicRole) facts() roleFacts {
 
 // Holds describes the contents of a topic with the role, such as "the schemas of a schema registry".
 func (r TopicRole) Holds() string { return r.facts().holds }
+
+// IsSecret reports whether the service marks a topic with the role as secret; see statetopic.KeepSecret.
+func (r TopicRole) IsSecret() bool { return r.facts().secret }
 
 // SQLCatalogName is catalog.Topic, which the core build does not have. The names of SQL's topics are fixed.
 const SQLCatalogName = "_ottla_sql"

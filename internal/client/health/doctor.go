@@ -45,6 +45,7 @@ func Diagnose(ctx context.Context, c *admin.Client, s *admin.Cluster, interval t
 	own := withoutCopiedServices(s, c.StandbyStatesOrNone(ctx))
 	ofServices := slices.Concat(checkSchemaTopics(ctx, c, own), checkStateTopics(ctx, c, own))
 	found = slices.Concat(found, withoutReported(s, ofServices), checkGroups(ctx, c, interval))
+	found = append(found, checkSecretTopics(ctx, c)...)
 	run(openTxnCheck, checkTransactions)
 	if c.IsHidden(model.OffsetsTopic) { // the listing of the groups has tried it; other topics are omitted silently
 		found = append(found, hiddenTopicCheck.Denied()...)

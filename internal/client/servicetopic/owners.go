@@ -1,6 +1,7 @@
 package servicetopic
 
 import (
+	"errors"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -10,6 +11,9 @@ import (
 // it runs. The signature is not in the record's value, because a backup removes a connector's secrets only from values
 // that have exactly Kafka Connect's form. The name is a stored format; see docs/formats/connect.md.
 const OwnerHeader = "ottla_owner"
+
+// ErrOwnerDeleted means that a signature is valid, but its owner has been deleted since.
+var ErrOwnerDeleted = errors.New("has been deleted")
 
 // OwnersOperation responds with the OwnerChecks of a broker's node. A node of the core build does not serve it.
 const OwnersOperation = "services.owners"

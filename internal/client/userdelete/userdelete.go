@@ -1,6 +1,6 @@
-// Package userdelete finds out what the deletion of a user would break, and what it would leave in place. For example,
-// a connector that the user has created goes on running with the user's ACLs. The commands and the console show these
-// warnings before they delete a user.
+// Package userdelete has what the commands and the console do around the deletion of a user. Before it, they warn of
+// what it breaks, such as the connectors that run as the user (warnings.go). After it, they remove the user's rights
+// (rights.go). And they create no user who would inherit the rights that another tool has left (leftovers.go).
 //
 // To run the main tests of this package:
 //
@@ -33,14 +33,16 @@ type Facts struct {
 	User string
 	// IsOperator is for the caller to set. It means that the operator has logged in with a credential that is deleted.
 	IsOperator bool
+	// KeepRights is for the caller to set. It means that the ACLs, roles and quotas stay.
+	KeepRights bool
 	Sessions   admin.Sessions
 
-	acls      []acl.Binding
-	tokens    int      // that the user owns
-	requested int      // tokens that the user has created for other owners
-	owned     []string // connectors and views that run as the user
-	signed    []string // connectors and views whose owner the user's key has signed
-	loggingIn []string // connectors that have the user's password
+	acls      []acl.Binding // that allow
+	tokens    int           // that the user owns
+	requested int           // tokens that the user has created for other owners
+	owned     []string      // connectors and views that run as the user
+	signed    []string      // connectors and views whose owner the user's key has signed
+	loggingIn []string      // connectors that have the user's password
 	unknown   []unknown
 }
 
@@ -72,11 +74,28 @@ func Find(ctx context.Context, a *admin.Client, user string) Facts {
 	return f
 }
 
-func (f *Facts) principal() string { return "User:" + f.User }
+// FindSessions is a faster Find that learns only what KeepsRights needs.
+func FindSessions(ctx context.Context, a *admin.Client, user string) Facts {
+	f := Facts{User: user}
+	var err error
+	if f.Sessions, err = a.DescribeSessions(ctx, user); err != nil {
+		f.unknown = []unknown{{"connections", err}}
+	}
+	return f
+}
+
+// IgnoreACLs keeps the warnings from counting the ACLs that the caller manages itself.
+func (f *Facts) IgnoreACLs(isManaged func(acl.Binding) bool) {
+	f.acls = slices.DeleteFunc(f.acls, isManaged)
+}
+
+func (f *Facts) principal() string { return principalOf(f.User) }
 
 func (f *Facts) findACLs(ctx context.Context, a *admin.Client) error {
 	all, err := a.ListACLs(ctx)
-	f.acls = slices.DeleteFunc(all, func(b acl.Binding) bool { return b.Principal != f.principal() })
+	f.acls = slices.DeleteFunc(all, func(b acl.Binding) bool {
+		return b.Principal != f.principal() || b.Permission != acl.Allow
+	})
 	if errors.Is(err, admin.ErrNoAuthorizer) {
 		return nil
 	}
@@ -106,7 +125,7 @@ func (f *Facts) findJobs(ctx context.Context, a *admin.Client) error {
 		return err
 	}
 	add := func(name, owner, key string) {
-		if owner == f.principal() {
+		if owner != "" && owner == f.principal() {
 			f.owned = append(f.owned, name)
 		}
 		if key == f.User {

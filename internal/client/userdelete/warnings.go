@@ -21,15 +21,12 @@ func (w *warnings) addIf(applies bool, format string, a ...any) {
 }
 
 // Warnings describes the deletion of all of the user's credentials, the worst consequence first.
-func (f *Facts) Warnings() []string { return append(f.WarningsWithoutACLs(), f.keptRights()...) }
-
-// WarningsWithoutACLs is Warnings for a caller that manages the user's ACLs and roles too.
-func (f *Facts) WarningsWithoutACLs() []string {
+func (f *Facts) Warnings() []string {
 	w := warnings(f.LoginWarnings())
 	w.addIf(f.Sessions.OwnsCallersToken, "you are logged in with a delegation token of %q, which ends too", f.User)
 	w = append(w, SessionWarnings(f.User, f.Sessions)...)
-	w.addIf(len(f.owned) > 0, "%q owns %s; each goes on running with the ACLs of that name, until you delete it "+
-		"or create it again as another user", f.User, list(f.owned))
+	w.addIf(len(f.owned) > 0, "%q owns %s; each stops until another user takes it over, as its status explains",
+		f.User, list(f.owned))
 	w.addIf(f.tokens > 0, "%q owns %s, which Ottla 1.1 and later end with the user",
 		f.User, human.Count(f.tokens, "delegation token", "delegation tokens"))
 	w.addIf(f.requested > 0,
@@ -38,6 +35,8 @@ func (f *Facts) WarningsWithoutACLs() []string {
 	for _, u := range f.unknown {
 		w.addIf(true, "cannot tell which %s %q has: %v", u.what, f.User, u.cause)
 	}
+	w.addIf(f.KeepsRights() && len(f.acls) > 0, "the name %q keeps %s; `ottla user delete %s` removes them when you "+
+		"run it after this deletion", f.User, f.rights(), human.ShellWord(f.User))
 	return w
 }
 
@@ -68,21 +67,28 @@ func SessionWarnings(user string, s admin.Sessions) []string {
 	return w
 }
 
-func (f *Facts) keptRights() (w warnings) {
-	var roles []string
+// LostRights returns a sentence about the ACLs and roles that RemoveRights takes, or "" if there are none.
+func (f *Facts) LostRights() string {
+	if f.KeepsRights() || len(f.acls) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("the deletion of %q also removes %s", f.User, f.rights())
+}
+
+func (f *Facts) rights() string {
+	var roles, parts []string
 	for _, b := range f.acls {
 		if role, isMembership := b.MemberOf(); isMembership {
 			roles = append(roles, role)
 		}
 	}
-	rules := len(f.acls) - len(roles)
-	principal := human.ShellWord(f.principal())
-	w.addIf(rules > 0, "the name %q keeps %s, which a new user of that name would get; "+
-		"see `ottla acl list --principal %s`", f.User, human.Count(rules, "ACL", "ACLs"), principal)
-	slices.Sort(roles)
-	w.addIf(len(roles) > 0, "the name %q keeps its roles (%s); to end a membership, run `ottla role remove ROLE %s`",
-		f.User, strings.Join(slices.Compact(roles), ", "), principal)
-	return w
+	if rules := len(f.acls) - len(roles); rules > 0 {
+		parts = append(parts, human.Count(rules, "ACL", "ACLs"))
+	}
+	if len(roles) > 0 {
+		parts = append(parts, "its roles ("+list(roles)+")")
+	}
+	return strings.Join(parts, " and ")
 }
 
 func list(names []string) string {

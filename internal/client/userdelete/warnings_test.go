@@ -17,7 +17,7 @@ func TestEachFactHasOneWarning(t *testing.T) {
 	for want, facts := range map[string]Facts{
 		"the key that signs":            {User: "ottla-owner-key-abc"},
 		"signed connector a, view b":    {signed: []string{"view b", "connector a"}},
-		"j and 2 more; each goes on":    {owned: strings.Split("abcdefghijkl", "")},
+		"j and 2 more; each stops":      {owned: strings.Split("abcdefghijkl", "")},
 		"in the config of connector a":  {loggingIn: []string{"connector a"}},
 		"2 delegation tokens for other": {requested: 2},
 		"restart these brokers: 2,3":    {Sessions: admin.Sessions{Unanswered: earlier}},

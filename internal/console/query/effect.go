@@ -38,6 +38,10 @@ func effectOf(s syntax.Statement, live bool) effect {
 			title: "Rename the view",
 			text:  "The views that read this view keep reading it.",
 		},
+		syntax.TakeOver: {
+			title: "Take over",
+			text:  "The view or query then reads and writes with your rights.",
+		},
 		syntax.Refresh: {
 			title: "Refresh the view",
 			text:  "This waits until the view is up to date. An outdated view is rebuilt, with a new topic.",

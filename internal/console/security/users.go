@@ -174,6 +174,9 @@ func planUser(r *web.Request) (*web.Plan, error) {
 	case created && err == nil:
 		return nil, web.FieldErrors{"name": "This user already exists."}
 	case created && web.Status(err) == http.StatusNotFound:
+		if err := userdelete.CheckNew(r.Ctx, r.Admin, name, nil); err != nil {
+			return nil, web.FieldErrors{"name": err.Error()}
+		}
 		mechanisms = []string{r.Value("mechanism")}
 		plan.Title = "Create user " + name
 		plan.Done = "Created user " + name + "."
@@ -213,6 +216,11 @@ func planDeleteUser(r *web.Request) (*web.Plan, error) {
 		return nil, err
 	}
 	facts := userdelete.Find(r.Ctx, r.Admin, name)
+	facts.IsOperator = name == r.User
+	warnings := facts.Warnings()
+	if lost := facts.LostRights(); lost != "" {
+		warnings = append(warnings, lost)
+	}
 	return &web.Plan{
 		Title:   "Delete user " + name,
 		Crumbs:  userCrumbs(),
@@ -225,7 +233,7 @@ func planDeleteUser(r *web.Request) (*web.Plan, error) {
 				"This deletes the user's credentials for "+strings.Join(mechanisms, " and ")+".",
 				" The user's connections and sessions end within seconds.",
 			),
-			ui.Map(facts.Warnings(), func(w string) ui.Node {
+			ui.Map(warnings, func(w string) ui.Node {
 				return ui.Notice(ui.Warn, ui.E("div.sentence", ui.Prose(w)))
 			}),
 		},
@@ -237,6 +245,9 @@ func planDeleteUser(r *web.Request) (*web.Plan, error) {
 				_, missing := mechanismsOf(r, name)
 				return err != nil || missing != nil
 			})
+			if err == nil {
+				_, err = facts.RemoveRights(r.Ctx, r.Admin)
+			}
 			return err
 		},
 	}, nil

@@ -62,6 +62,7 @@ type TopicRetention struct {
 	RemoteCopyLagMs     int64
 	RemoteCopyLagBytes  int64
 	Backup              bool // restore points include the records
+	Secret              bool // ottla.secret
 }
 
 // TopicReplica holds the replication configs.
@@ -122,6 +123,7 @@ var topicFields = map[string]func(*Topic, value){
 	"remote.copy.lag.ms":           func(t *Topic, v value) { t.RemoteCopyLagMs = v.num },
 	"remote.copy.lag.bytes":        func(t *Topic, v value) { t.RemoteCopyLagBytes = v.num },
 	"ottla.backup.enable":          func(t *Topic, v value) { t.Backup = v.num != 0 },
+	"ottla.secret":                 func(t *Topic, v value) { t.Secret = v.num != 0 },
 
 	"min.insync.replicas":                     func(t *Topic, v value) { t.MinInsync = int32(v.num) },
 	"unclean.leader.election.enable":          func(t *Topic, v value) { t.UncleanElection = v.num != 0 },

@@ -38,6 +38,7 @@ func safeguards() []safeguard {
 			"turns off the fsync before each acknowledgement, so a power failure can lose acknowledged records",
 		},
 		{"ottla.backup.enable", turnsOff, "leaves the topic's records out of the backups"},
+		{"ottla.secret", turnsOff, "lets every ACL for all topics apply to the topic and to the passwords in it"},
 		{
 			"remote.log.copy.disable", turnsOn,
 			"ends the copying to remote storage, so all new segments stay on the brokers' disks",

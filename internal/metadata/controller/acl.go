@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/metadata/deleteduser"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/security/acl"
 )
@@ -47,10 +48,12 @@ func (c *Controller) createACLs(env Env, req *kmsg.CreateACLsRequest) Result {
 		have[acl.FromRecord(&entries[i])] = false
 	}
 	// The image has no index by content, so look for all requested ACLs in one pass.
+	var confirmed []record.Metadata // adding a deleted user's ACL again shows that it is meant for a new user
 	for a := range env.Image.ACLs() {
 		b := acl.FromRecord(a)
 		if _, wanted := have[b]; wanted {
 			have[b] = true
+			confirmed = append(confirmed, deleteduser.Forget(env.Image, a)...)
 		}
 	}
 	var recs []record.Metadata
@@ -76,9 +79,9 @@ func (c *Controller) createACLs(env Env, req *kmsg.CreateACLsRequest) Result {
 			r.ErrorCode = kerr.PolicyViolation.Code
 			r.ErrorMessage = text("Unable to perform excessively large batch operation.")
 		}
-		recs = nil
+		return Result{Response: resp}
 	}
-	return Result{Records: recs, Response: resp}
+	return Result{Records: append(recs, confirmed...), Response: resp}
 }
 
 // checkACL validates a new ACL. Like Kafka, it does not check that the operation applies to the
@@ -163,7 +166,7 @@ func (c *Controller) deleteACLs(env Env, req *kmsg.DeleteACLsRequest) Result {
 			if b := acl.FromRecord(a); !f.Finds(&b) {
 				continue
 			}
-			if len(recs) == MaxACLs {
+			if len(gone) == MaxACLs {
 				return Result{Response: tooManyACLs(req)}
 			}
 			m := kmsg.NewDeleteACLsResponseResultMatchingACL()
@@ -180,7 +183,7 @@ func (c *Controller) deleteACLs(env Env, req *kmsg.DeleteACLsRequest) Result {
 				gone[a.ID] = true
 				r := record.NewRemoveAccessControlEntryRecord()
 				r.ID = a.ID
-				recs = append(recs, r)
+				recs = append(append(recs, r), deleteduser.Forget(env.Image, a)...)
 			}
 		}
 		// The image yields ACLs in the order of their random IDs.

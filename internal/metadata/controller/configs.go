@@ -19,6 +19,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/defaults"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/metadata/secrettopic"
 )
 
 // This file handles AlterConfigs and IncrementalAlterConfigs. Some configs are valid only in combination: a new
@@ -107,7 +108,11 @@ func (c *Controller) alterConfigs(env Env, req *kmsg.AlterConfigsRequest) Result
 		rr.ResourceType = want.ResourceType
 		rr.ResourceName = want.ResourceName
 		if e == nil {
-			// This request also deletes every existing key that it does not list.
+			// This request also deletes every existing key that it does not list. A tool that manages a topic with it
+			// does not know the mark of a secret topic, which therefore stays.
+			if mark := env.Image.Config(res)[secrettopic.Key]; mark != "" && next[secrettopic.Key] == "" {
+				next[secrettopic.Key] = mark
+			}
 			named := slices.Sorted(maps.Keys(next))
 			for _, k := range slices.Sorted(maps.Keys(env.Image.Config(res))) {
 				if _, kept := next[k]; !kept {

@@ -67,6 +67,9 @@ type Config struct {
 	TopicDeletionOff  bool  // delete.topic.enable=false
 	ACLGroups         bool  // static ottla.acl.groups.enable
 
+	// Authorizer has the settings of the authorizer, or is nil without one.
+	Authorizer *acl.Config
+
 	// Undelete returns ottla.topic.undelete.ms: how long a deleted topic can come back. nil means not at all.
 	Undelete func(*image.Image) time.Duration
 

@@ -22,6 +22,7 @@ type keeper func(c *Controller, env Env) []record.Metadata
 func keepers() []keeper {
 	return []keeper{
 		keepMinInsync,
+		keepSecretTopicAccess,
 	}
 }
 

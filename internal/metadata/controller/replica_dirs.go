@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/balance"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/metadata/secrettopic"
 	"ottla.dev/ottla/internal/metadata/stale"
 	"ottla.dev/ottla/internal/metadata/trash"
 )
@@ -44,6 +45,9 @@ func (c *Controller) assignReplicasToDirs(env Env, req *kmsg.AssignReplicasToDir
 	}
 	if change := tagged(req, stale.ChangeTag); change != nil {
 		return changeStaleMarks(env, change)
+	}
+	if change := tagged(req, secrettopic.MarkTag); change != nil {
+		return c.markSecret(env, change)
 	}
 	if change := tagged(req, mirror.ChangeTag); change != nil {
 		return c.changeMirror(env, change)

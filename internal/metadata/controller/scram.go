@@ -5,6 +5,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/metadata/defaults"
+	"ottla.dev/ottla/internal/metadata/deleteduser"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/security/revoke"
 	"ottla.dev/ottla/internal/security/sasl"
@@ -68,6 +70,7 @@ func (c *Controller) alterScram(env Env, req *kmsg.AlterUserSCRAMCredentialsRequ
 	// Write a user's records only if none of that user's changes has failed. Other users are unaffected.
 	var out []record.Metadata
 	revoked := map[string]bool{} // by principal
+	var deleted []string         // principals
 	disconnects := asksToDisconnect(req)
 	if disconnects {
 		resp.UnknownTags.Set(revoke.DisconnectTag, nil)
@@ -84,8 +87,16 @@ func (c *Controller) alterScram(env Env, req *kmsg.AlterUserSCRAMCredentialsRequ
 			if revokes {
 				revoked["User:"+user] = true
 			}
+			if _, isUpsert := recs[user][0].(*record.UserScramCredentialRecord); isUpsert {
+				out = append(out, deleteduser.ForgetAll(env.Image, "User:"+user)...)
+			} else if revokes {
+				deleted = append(deleted, "User:"+user)
+			}
 		}
 		resp.Results = append(resp.Results, rr)
+	}
+	if defaults.Adopted(env.Image) { // a node of the previous release would go on running the users' connectors
+		out = append(out, deleteduser.Delete(env.Image, deleted)...)
 	}
 	return Result{Records: append(out, removeTokensOf(env.Image, revoked)...), Response: resp}
 }

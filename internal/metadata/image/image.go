@@ -32,6 +32,8 @@ import (
 	"bytes"
 	"cmp"
 	"iter"
+	"maps"
+	"slices"
 	"strconv"
 
 	"ottla.dev/ottla/internal/kafka/model"
@@ -227,6 +229,16 @@ func (i *Image) BrokerConfigs(id model.NodeID) (all, own map[string]string) {
 
 // Configs yields all resources that have configs set, by type and name.
 func (i *Image) Configs() iter.Seq2[ConfigResource, map[string]string] { return entries(i.configs) }
+
+// TouchesConfigKey reports whether a resource that has a key, or had it in an earlier image, has changed since. Like
+// ACLsSince, it skips the entries that the images share.
+func (i *Image) TouchesConfigKey(earlier *Image, key string) bool {
+	added, removed := difference(i.configs, earlier.configs, maps.Equal)
+	return slices.ContainsFunc(append(added, removed...), func(configs map[string]string) bool {
+		_, has := configs[key]
+		return has
+	})
+}
 
 // Feature returns the finalized level of a feature, or 0 if it is disabled.
 func (i *Image) Feature(name string) int16 {

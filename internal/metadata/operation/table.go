@@ -34,7 +34,8 @@ type Caller interface {
 type Identity struct {
 	Principal model.Principal
 	Address   netip.Addr
-	ByToken   bool // it has authenticated with a delegation token
+	ByToken   bool             // it has authenticated with a delegation token
+	Groups    *acl.TokenGroups // of its OAuth token
 }
 
 // CheckedByHandler can be passed to Handle in place of a right on the cluster. The table then checks nothing, and the

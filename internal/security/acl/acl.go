@@ -10,7 +10,8 @@
 //	no binding's pattern matches the resource     allow.everyone.if.no.acl.found
 //	otherwise                                     denied
 //
-// Beyond Kafka's rules, a binding can apply to the members of a group of users (groups.go).
+// Beyond Kafka's rules, a binding can apply to the members of a group of users (groups.go), and an Allow on all topics
+// does not reach a secret topic (secret.go).
 //
 // An Authorizer is an index in which a check takes a few map lookups, regardless of the number of
 // bindings. It is copy-on-write: Update returns a new Authorizer and leaves the old one unchanged.

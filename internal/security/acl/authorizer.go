@@ -6,8 +6,9 @@ type Authorizer struct {
 	super   map[string]struct{}
 	open    bool
 	groups  bool
-	members *members      // nil until the first membership; also maintained while groups are disabled
-	indexes [types]*index // by type; nil where there are no bindings
+	secret  map[string]bool // by topic
+	members *members        // nil until the first membership; also maintained while groups are disabled
+	indexes [types]*index   // by type; nil where there are no bindings
 }
 
 // Config holds the settings of an Authorizer other than its bindings.
@@ -15,6 +16,7 @@ type Config struct {
 	SuperUsers    []string // super.users, which are allowed every operation
 	AllowEveryone bool     // allow.everyone.if.no.acl.found
 	Groups        bool     // ottla.acl.groups.enable: a binding for Group:NAME applies to the group's members
+	SecretTopics  []string // the topics that an Allow on Wildcard does not reach (secret.go)
 }
 
 // New returns an Authorizer without bindings.
@@ -23,7 +25,7 @@ func New(cfg Config) *Authorizer {
 	for _, who := range cfg.SuperUsers {
 		a.super[who] = struct{}{}
 	}
-	return a
+	return a.WithSecretTopics(cfg.SecretTopics)
 }
 
 // Update returns a new Authorizer with the given bindings added and removed. Bindings with an
@@ -102,10 +104,11 @@ type Rule int8
 
 // Rules, in the order in which they are evaluated.
 const (
-	SuperUser  Rule = iota // the principal is a super user
-	ByBinding              // a binding allows or denies the operation
-	NoBindings             // no binding's pattern matches the resource
-	NoMatch                // the resource has bindings, but for other principals, hosts or operations
+	SuperUser   Rule = iota // the principal is a super user
+	ByBinding               // a binding allows or denies the operation
+	NoBindings              // no binding's pattern matches the resource
+	NoMatch                 // the resource has bindings, but for other principals, hosts or operations
+	SecretTopic             // only a rule for all topics would allow the operation, and the topic is secret
 )
 
 // Decision is the result of an authorization check, with its reason.
@@ -122,6 +125,8 @@ func (d Decision) String() string {
 		return "super.users: the principal may do everything"
 	case ByBinding:
 		return d.Binding.String()
+	case SecretTopic:
+		return SecretAdvice
 	case NoBindings:
 		if d.Allowed {
 			return "no ACL covers the resource, and allow.everyone.if.no.acl.found is set"
@@ -142,6 +147,15 @@ func (a *Authorizer) Explain(who Subject, op Operation, t ResourceType, name str
 	if _, ok := a.super[who.principal]; ok {
 		return Decision{Allowed: true, Rule: SuperUser}
 	}
+	d := a.match(who, op, t, name, true)
+	if d.Allowed && t == Topic && (d.Binding == nil || d.Binding.IsForAll()) && a.secret[name] {
+		return a.explainSecret(who, op, name, d)
+	}
+	return d
+}
+
+// match evaluates the bindings that cover a resource, with or without those for all resources.
+func (a *Authorizer) match(who Subject, op Operation, t ResourceType, name string, withWildcard bool) Decision {
 	if Operations(t) == nil || a.indexes[t] == nil {
 		return Decision{Allowed: a.open, Rule: NoBindings}
 	}
@@ -151,7 +165,9 @@ func (a *Authorizer) Explain(who Subject, op Operation, t ResourceType, name str
 		q.assigned = a.members.of(who.principal, who.hash)
 		q.hasGroups = len(q.assigned) > 0 || who.token != nil
 	}
-	q.checkPattern(pattern{Wildcard, false}, wildcardHash)
+	if withWildcard {
+		q.checkPattern(pattern{Wildcard, false}, wildcardHash)
+	}
 	h := noHash
 	done := 0
 	for _, l := range x.lengths {

@@ -112,3 +112,11 @@ func decimal(s string, most int) (int, error) {
 	}
 	return strconv.Atoi(s)
 }
+
+// SampleHost returns a host to which a binding with the given Host applies.
+func SampleHost(text string) Host {
+	if hosts, err := ParseRange(text); err == nil {
+		return ParseHost(hosts.Addr().String())
+	}
+	return ParseHost(text)
+}

@@ -203,6 +203,8 @@ func writeName(kind syntax.StatementKind) string {
 		return "DROP VIEW"
 	case syntax.RenameView:
 		return "ALTER VIEW"
+	case syntax.TakeOver:
+		return "ALTER MATERIALIZED VIEW"
 	case syntax.Truncate:
 		return "TRUNCATE TABLE"
 	case syntax.Refresh:

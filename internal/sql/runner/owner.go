@@ -8,15 +8,19 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/httpauth"
+	"ottla.dev/ottla/internal/client/servicetopic"
 	"ottla.dev/ottla/internal/client/statetopic"
 	"ottla.dev/ottla/internal/engine/runtime"
 	"ottla.dev/ottla/internal/sql/catalog"
+	"ottla.dev/ottla/internal/sql/syntax"
 )
 
 // Owners lets a runner run each query as the principal that created it; see catalog.Sign.
 type Owners interface {
 	// Verify returns the owner that a valid signature of content names.
 	Verify(signature string, content []byte) (httpauth.Actor, error)
+	// IsDeleted reports whether the owner in a signature has been deleted, so that Verify rejects the signature.
+	IsDeleted(signature string) bool
 	// ClientOptions returns the seed brokers and the dialer of a client that has the rights of an owner.
 	ClientOptions(owner httpauth.Actor) []kgo.Opt
 }
@@ -56,12 +60,37 @@ func (c *connections) ownerOf(e catalog.Entry) (owner httpauth.Actor, err error)
 	default:
 		owner, err = c.owners.Verify(claim.Signature, claim.Digest.Content())
 	}
+	if errors.Is(err, servicetopic.ErrOwnerDeleted) {
+		return httpauth.Actor{}, fmt.Errorf("the query waits for a new owner, because %w. To continue it as your "+
+			"user, run ALTER QUERY %s OWNER TO CURRENT_USER", err, syntax.Quote(e.Name))
+	}
 	if err != nil {
 		return httpauth.Actor{}, fmt.Errorf("the query has no valid owner: %w. To continue it, put credentials in "+
 			"ottla.sql.config, or leave it to another runner with ottla.sql.enable=false. To run it as your user, "+
 			"drop it and create it again; it then processes its inputs from their start", err)
 	}
 	return owner, nil
+}
+
+// checkOwnerExists returns an error if the owner of a running query has been deleted.
+func (c *connections) checkOwnerExists(e catalog.Entry) error {
+	if c.owners == nil || !c.owners.IsDeleted(e.Ownership.Signature) {
+		return nil
+	}
+	_, err := c.ownerOf(e)
+	return err
+}
+
+// passTo stops a query if its entry has got another valid owner. The runner then starts the successor, which continues
+// with the same state.
+func (q *query) passTo(e catalog.Entry) {
+	if q.runner.shared.owners == nil || e.Ownership == q.Ownership {
+		return
+	}
+	if _, err := q.runner.shared.ownerOf(e); err == nil {
+		q.successor.Store(&e)
+		q.cancel(nil)
+	}
 }
 
 // acquire returns the connections for a result of ownerOf. The query calls release when it has stopped.

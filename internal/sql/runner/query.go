@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/client/httpauth"
+	"ottla.dev/ottla/internal/client/servicetopic"
 	"ottla.dev/ottla/internal/data/changetopic"
 	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/engine/runtime"
@@ -50,6 +51,8 @@ type query struct {
 	log    *slog.Logger
 	ctx    context.Context
 	cancel context.CancelCauseFunc
+	// successor is the entry with a new owner that replaces the query once it has stopped; see passTo.
+	successor atomic.Pointer[catalog.Entry]
 
 	mu        sync.Mutex
 	app       *runtime.App   // nil between attempts
@@ -97,7 +100,10 @@ func newQuery(ctx context.Context, r *Runner, e catalog.Entry) *query {
 	return q
 }
 
-func (q *query) drop() { q.cancel(errDropped) }
+func (q *query) drop() {
+	q.successor.Store(nil)
+	q.cancel(errDropped)
+}
 
 // run runs the query until it is dropped or the runner stops.
 func (q *query) run() {
@@ -214,24 +220,31 @@ type (
 
 func (e topicError) Unwrap() error { return e.error }
 
-// runWatched runs the application until it ends or loses a topic, for which it would wait forever.
+// runWatched runs the application until it ends, loses its owner, or loses a topic, for which it would wait forever.
 func (q *query) runWatched(app *runtime.App, t *topology.Topology, shared clients) error {
 	ctx, cancel := context.WithCancel(q.ctx)
 	var lost error
+	stop := func(cause error) {
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		lost = cause
+		q.failure = cause
+		q.stopping = true
+	}
 	var watcher sync.WaitGroup
 	watcher.Go(func() {
 		defer cancel()
 		for ; ctx.Err() == nil; _ = retry.Sleep(ctx, shared.UntilNext(checkInterval)) {
+			if err := q.runner.shared.checkOwnerExists(q.Entry); err != nil {
+				stop(err)
+				return
+			}
 			if !errors.As(q.checkTopics(ctx, shared.Metadata()), new(topicError)) {
 				continue
 			}
 			_ = retry.Sleep(ctx, confirmAfter)
 			if err := q.checkTopics(ctx, shared.direct); errors.As(err, new(topicError)) {
-				q.mu.Lock()
-				lost = err
-				q.failure = err
-				q.stopping = true
-				q.mu.Unlock()
+				stop(err)
 				return
 			}
 		}
@@ -245,7 +258,7 @@ func (q *query) runWatched(app *runtime.App, t *topology.Topology, shared client
 	if lost == nil && err != nil {
 		lost = q.checkTopics(q.ctx, shared.direct)
 	}
-	if errors.As(lost, new(topicError)) {
+	if errors.As(lost, new(topicError)) || errors.Is(lost, servicetopic.ErrOwnerDeleted) {
 		return lost
 	}
 	return err

@@ -173,7 +173,9 @@ func (r *Runner) apply(ctx context.Context, c revision, running *sync.WaitGroup)
 		// A query whose entry has been lost goes on until an operator accepts the loss, or reuses its name.
 		hasName := func(e catalog.Entry) bool { return e.Name == q.Name }
 		isLost := c.incomplete && !c.removed[q.Key()] && !slices.ContainsFunc(c.entries, hasName)
-		if _, ok := wanted[q.Key()]; !ok && !isLost {
+		if e, ok := wanted[q.Key()]; ok {
+			q.passTo(e)
+		} else if !isLost {
 			q.drop()
 		}
 		delete(wanted, q.Key())
@@ -195,17 +197,32 @@ func (r *Runner) apply(ctx context.Context, c revision, running *sync.WaitGroup)
 		q.gaps.last, _ = failures.Of(key)
 		q.filled = !q.AwaitsFill || failures.WasFilled(key)
 		r.queries[key] = q
-		running.Go(func() {
-			q.run()
-			r.mu.Lock()
-			delete(r.queries, key)
-			r.mu.Unlock()
-			r.requestReport()
-		})
+		running.Go(func() { r.runQuery(ctx, q) })
 	}
 	r.applied = c.next
 	r.mu.Unlock()
 	r.requestReport()
+}
+
+// runQuery runs a query, and after it each successor with a new owner.
+func (r *Runner) runQuery(ctx context.Context, q *query) {
+	for q != nil {
+		q.run()
+		r.mu.Lock()
+		ended := q
+		q = nil
+		delete(r.queries, ended.Key())
+		if e := ended.successor.Load(); e != nil && ctx.Err() == nil {
+			q = newQuery(ctx, r, *e)
+			ended.gaps.mu.Lock()
+			q.gaps.last = ended.gaps.last
+			ended.gaps.mu.Unlock()
+			q.filled = ended.isFilled()
+			r.queries[q.Key()] = q
+		}
+		r.mu.Unlock()
+		r.requestReport()
+	}
 }
 
 func (r *Runner) requestReport() {

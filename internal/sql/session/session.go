@@ -210,6 +210,8 @@ func (c *call) run(ctx context.Context, statement syntax.Statement, open Opener)
 		result.Done, err = c.createPlainView(ctx, statement)
 	case syntax.RenameView:
 		result.Done, err = c.renameView(ctx, statement)
+	case syntax.TakeOver:
+		result.Done, err = c.takeOver(ctx, statement)
 	case syntax.Truncate:
 		result.Done, err = c.truncate(ctx, statement)
 	case syntax.Refresh:

@@ -26,6 +26,8 @@ func (p *parser) definition(s *Statement) bool {
 		p.drop(s, DropQuery)
 	case p.accept("alter", "view"), p.accept("alter", "table"): // PostgreSQL renames a view with either
 		p.rename(s)
+	case p.accept("alter", "query"), p.accept("alter", "materialized", "view"):
+		p.takeOver(s)
 	case p.accept("truncate"):
 		p.truncate(s)
 	case p.accept("refresh", "materialized", "view"):
@@ -86,6 +88,15 @@ func (p *parser) rename(s *Statement) {
 		p.fail(p.peek().Span, "ALTER %s is not supported, except for RENAME TO on a view", object)
 	}
 	s.NewName = p.unqualifiedTopic()
+}
+
+// takeOver accepts no other new owner than the session's user, because a query has the rights of its owner.
+func (p *parser) takeOver(s *Statement) {
+	s.Kind = TakeOver
+	s.Name = p.topic()
+	if !p.accept("owner", "to", "current_user") {
+		p.fail(p.peek().Span, "ALTER of a materialized view or query is not supported, except for OWNER TO CURRENT_USER")
+	}
 }
 
 func (p *parser) truncate(s *Statement) {

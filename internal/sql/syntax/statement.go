@@ -25,6 +25,7 @@ const (
 	RenameView // Name and NewName
 	Truncate   // Name
 	Refresh    // Name
+	TakeOver   // Name, of a materialized view or a persistent query
 )
 
 // Lists reports whether a statement of this kind has rows without a query, and changes nothing.

@@ -19,6 +19,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/metadata/secrettopic"
 )
 
 // This file copies topic configs: TopicConfigs computes them for a new mirror, and copyConfigs keeps them up to date.
@@ -49,7 +50,7 @@ func copiedKeys() []string {
 		deleteRetention, minLag, "max.compaction.lag.ms", "min.cleanable.dirty.ratio",
 		"max.message.bytes", "max.decompressed.message.bytes", "segment.bytes", "segment.ms", "compression.type",
 		"message.timestamp.type", maxBefore, maxAfter,
-		"errors.deadletterqueue.group.enable",
+		"errors.deadletterqueue.group.enable", secrettopic.Key,
 	}, config.SchemaConfigs()...)
 }
 

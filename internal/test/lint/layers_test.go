@@ -14,7 +14,7 @@ var innerLayers = map[string]string{
 		"batch record configcheck < quota txnlog < wire",
 	"internal/storage": "scan < format < producer < . < check dump",
 	"internal/metadata": "image operation migrate status samples reportop < trash history defaults gap backupop balance integrity " +
-		"mirror < stale < lag standbyop controller < quorum < link",
+		"mirror deleteduser < secrettopic stale < lag standbyop controller < quorum < link",
 	"internal/coord": ". group/assign < group txn share chain < sharegroup streamsgroup",
 	"internal/broker": "delivery telemetry replication audit schemacheck readers < . < " +
 		"queue undelete readonly cut forward < api",

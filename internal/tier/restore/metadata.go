@@ -13,6 +13,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/balance"
 	"ottla.dev/ottla/internal/metadata/defaults"
+	"ottla.dev/ottla/internal/metadata/deleteduser"
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
@@ -204,6 +205,7 @@ func (c *converter) config(r *record.ConfigRecord) record.Metadata {
 	case defaults.IsRecord(r), balance.IsElasticRecord(r):
 	// A cluster of another size gets its min.insync.replicas from its properties, so an operator's choice ends there.
 	case r.Name == defaults.OriginKey && (!c.resized() || defaults.Origin(c.old) == defaults.OriginDefault):
+	case deleteduser.IsResource(image.ConfigResource{Type: r.ResourceType, Name: r.ResourceName}):
 	// Pins exclude partitions from balancing. They stay only in a cluster of the same size, which keeps the assignments.
 	case balance.IsPermanent(r), isPin && !c.resized():
 	case strings.HasSuffix(r.Name, throttledSuffix), r.Name == balance.TaskKey:

@@ -89,6 +89,12 @@ func (s *Spec) Selects(topic string) bool {
 	return s.TopicsRegex.MatchString(topic) && !slices.Contains(s.excluded, topic)
 }
 
+// Excluded returns the topics that a sink's topics.regex does not select.
+func (s *Spec) Excluded() []string { return s.excluded }
+
+// Exclude adds to Excluded. Call it before the task starts.
+func (s *Spec) Exclude(topics []string) { s.excluded = slices.Concat(s.excluded, topics) }
+
 // Fail adds a problem.
 func (s *Spec) Fail(property, format string, args ...any) {
 	s.Problems = append(s.Problems, connect.Problem{Property: property, Message: fmt.Sprintf(format, args...)})

@@ -5,17 +5,21 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
+	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
 	"strconv"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/servicetopic"
 	"ottla.dev/ottla/internal/client/statetopic"
 	"ottla.dev/ottla/internal/kafka/connecttopic"
+	"ottla.dev/ottla/internal/security/acl"
 )
 
 // The target states of a connector.
@@ -83,6 +87,8 @@ func (c Connector) TasksCurrent() bool {
 // again and repeats its decision, so only one of the two finds the name free; see Update.
 type Configs struct {
 	log
+	stopMarking func() // nil until the topic has been read
+
 	writer  *statetopic.Writer
 	logger  *slog.Logger
 	onLevel func(logger, level string)
@@ -107,6 +113,9 @@ func OpenConfigs(
 	spec.Ordered = true // revisions are offsets, so all records need one order
 	spec.Log = logger
 	if err := c.open(ctx, opts, spec, c.apply); err != nil {
+		if errors.Is(err, kerr.TopicAuthorizationFailed) {
+			err = fmt.Errorf("%w; in an Ottla cluster, %s", err, acl.SecretAdvice)
+		}
 		return nil, err
 	}
 	c.writer = c.follower.NewWriter(statetopic.WriterConfig{
@@ -120,6 +129,8 @@ func OpenConfigs(
 		c.Close()
 		return nil, err
 	}
+	_, revision := c.All()
+	c.stopMarking = statetopic.KeepSecret(ctx, c.currentClient, t.Name, revision > 0, logger)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.loaded = true
@@ -354,6 +365,9 @@ func (c *Configs) Update(ctx context.Context, decide func(*Batch) error) error {
 
 // Close stops reading and writing.
 func (c *Configs) Close() {
+	if c.stopMarking != nil {
+		c.stopMarking()
+	}
 	c.log.Close()
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()

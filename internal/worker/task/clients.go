@@ -199,7 +199,7 @@ func consumerOptions(c Config) []kgo.Opt {
 		opts = append(opts, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	}
 	if c.Spec.TopicsRegex != nil {
-		for _, topic := range c.Spec.Common.List(spec.ExcludeProperty) {
+		for _, topic := range c.Spec.Excluded() {
 			opts = append(opts, kgo.ConsumeExcludeTopics("^"+regexp.QuoteMeta(topic)+"$"))
 		}
 		return append(opts, kgo.ConsumeRegex(), kgo.ConsumeTopics(c.Spec.TopicsRegex.String()))

@@ -95,13 +95,18 @@ func (r Right) takes(operation acl.Operation, t acl.ResourceType, name string) b
 
 // changedRights compares two sets of ACLs under each setting that the brokers may have.
 func changedRights(access Access, before, after ruleSet) []Right {
+	settings := acl.Config{
+		SuperUsers:    access.SuperUsers,
+		AllowEveryone: access.IsOpen,
+		SecretTopics:  access.Checked.Authorizer.SecretTopics,
+	}
 	if access.IsOpen || !access.MayBeOpen {
-		return compareACLs(acl.Config{SuperUsers: access.SuperUsers, AllowEveryone: access.IsOpen}, before, after)
+		return compareACLs(settings, before, after)
 	}
 	var all []Right
 	index := map[string]int{}
 	for _, open := range []bool{false, true} {
-		settings := acl.Config{SuperUsers: access.SuperUsers, AllowEveryone: open}
+		settings.AllowEveryone = open
 		for _, right := range compareACLs(settings, before, after) {
 			if i, inBoth := index[right.identity()]; inBoth {
 				all[i].IfOpen = nil
