@@ -37,7 +37,7 @@ func TestUsersACLsAndQuotas(t *testing.T) {
 	s.Get(remove).Confirm("").Has("Removed the ACL.", "DESCRIBE_CONFIGS").Lacks("operation=READ")
 	s.Get(remove).Has("the ACL does not exist")
 
-	preview := s.Get("/security/users/alice/delete").Has("keeps 1 ACL")
+	preview := s.Get("/security/users/alice/delete").Has("also removes 1 ACL")
 	preview.Confirm("bob").Has("does not match")
 	preview.Confirm("alice").Has("No SCRAM users")
 

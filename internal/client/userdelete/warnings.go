@@ -35,8 +35,8 @@ func (f *Facts) Warnings() []string {
 	for _, u := range f.unknown {
 		w.addIf(true, "cannot tell which %s %q has: %v", u.what, f.User, u.cause)
 	}
-	w.addIf(f.KeepsRights() && len(f.acls) > 0, "the name %q keeps %s; `ottla user delete %s` removes them when you "+
-		"run it after this deletion", f.User, f.rights(), human.ShellWord(f.User))
+	w.addIf(f.KeepsRights() && len(f.acls) > 0, "the name %q keeps %s; to remove what it keeps, "+
+		"run `ottla user delete %s` after this deletion", f.User, f.rights(), human.ShellWord(f.User))
 	return w
 }
 
