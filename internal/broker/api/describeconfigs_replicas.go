@@ -10,8 +10,8 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
-// The defaults of the replication factors and of min.insync.replicas depend on the cluster, which package config does not
-// know. This file puts the values that are in effect into the responses, because tools decide by them.
+// The defaults of the replication factors and of min.insync.replicas depend on the cluster, which package config does
+// not know. This file puts the values that are in effect into the responses, because tools decide by them.
 
 // WithTopicMinInsync corrects the entries of a topic whose default min.insync.replicas is minimum. Clients tell from the
 // source that nobody has stated a value above 1.

@@ -318,8 +318,7 @@ func (c *initCommand) extendPlan() (err error) {
 			err = c.plan.add(c.hosts)
 		}
 		if err == nil && len(c.plan.controllers()) == 1 {
-			c.Warn(
-				"the cluster keeps its single controller and its replication factor of 1, so it stops if node 1 fails")
+			c.Warn("the cluster keeps its single controller, so it stops if node 1 fails")
 		}
 		return err
 	case c.replace+c.remove != "":

@@ -137,8 +137,8 @@ func (c *initCommand) printReplacement() {
 	old := c.change.node
 	n := c.plan.Nodes[slices.IndexFunc(c.plan.Nodes, c.isReplaced)]
 	if len(c.plan.controllers()) == 1 {
-		c.Warn("the cluster has a replication factor of 1: copy the log directory of node %d to %s, or restore a "+
-			"backup, because no other node has its data", n.ID, n.Host)
+		c.Warn("the cluster has a single controller: copy the log directory of node %d to %s, or restore a "+
+			"backup, because it may have the only copy of its data", n.ID, n.Host)
 	}
 	if !c.plan.isLocal() && slices.ContainsFunc(c.plan.Nodes, n.sharesMachine) {
 		c.Warn("%s has another node; give node %d its own log.dirs and ottla.sql.state.dir", n.Host, n.ID)
