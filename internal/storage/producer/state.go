@@ -331,8 +331,11 @@ func (ps *State) Unstable() model.Offset {
 // older than that time.
 func (ps *State) Expire(before int64, recent model.Offset) {
 	for id, p := range ps.byID {
-		last := p.lastSpan()
-		if p.txn == model.NoOffset && p.timestamp <= before && (last == nil || last.last < recent) {
+		var last model.Offset // 0 if the producer has only a marker in its epoch
+		if s := p.lastSpan(); s != nil {
+			last = s.last
+		}
+		if p.txn == model.NoOffset && p.timestamp <= before && last < recent {
 			delete(ps.byID, id)
 		}
 	}
