@@ -84,6 +84,9 @@ func checkOffset(members []string, numbered bool, highest int64) func(connect.Co
 		if err := json.Unmarshal(partition, &p); err != nil {
 			return fmt.Errorf("invalid source partition: %w", err)
 		}
+		if _, listsACLs := p[aclsMember]; listsACLs { // as when a connector moves to another worker with its offsets
+			return json.Unmarshal(offset, new(copiedACLs))
+		}
 		for _, name := range members {
 			if _, ok := p[name].(string); !ok {
 				return fmt.Errorf("the source partition must have the string member %q", name)

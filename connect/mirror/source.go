@@ -41,6 +41,7 @@ type sourceTask struct {
 	committed  bool // the consumer reads only committed records
 	partitions map[topicPartition]*partition
 	syncs      *syncWriter
+	hasRun     bool // a partition has a stored offset
 
 	mu      sync.Mutex
 	replace context.CancelFunc // ends the current consumer
@@ -54,8 +55,11 @@ func runSource(ctx context.Context, env connect.Env, task connect.SourceTask) er
 	if err := t.load(ctx); err != nil {
 		return err
 	}
+	acls, err := loadACLSync(ctx, t.flow, task, t.hasRun)
+	if err != nil {
+		return err
+	}
 	connect.Connected(task)
-	var err error
 	if t.syncs, err = newSyncWriter(t.flow); err != nil {
 		return err
 	}
@@ -71,7 +75,7 @@ func runSource(ctx context.Context, env connect.Env, task connect.SourceTask) er
 	})
 	if env.Task == 0 {
 		background.Go(func() { t.repeat(running, "sync.topic.configs", t.syncConfigs) })
-		background.Go(func() { t.repeat(running, "sync.topic.acls", t.syncACLs) })
+		background.Go(func() { t.repeat(running, "sync.topic.acls", acls.sync) })
 	}
 	for err == nil {
 		if err = t.consume(running); err == nil && retry.Sleep(running, minInterval) != nil {
@@ -109,9 +113,11 @@ func (t *sourceTask) load(ctx context.Context) error {
 			}),
 		}
 		stored := storedOffset{Offset: -1}
-		if _, err := t.task.Offset(ctx, p.key, &stored); err != nil {
+		found, err := t.task.Offset(ctx, p.key, &stored)
+		if err != nil {
 			return err
 		}
+		t.hasRun = t.hasRun || found
 		p.position = positionOf(stored)
 		t.openLosses(p, stored)
 		t.partitions[tp] = p
