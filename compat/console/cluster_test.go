@@ -140,7 +140,7 @@ func startOpenCluster(t *testing.T, exe string) *cluster {
 		"group.streams.session.timeout.ms=3600000",
 		"group.streams.max.session.timeout.ms=3600000",
 		"group.streams.initial.rebalance.delay.ms=0",
-		"ottla.tier.url=file://" + t.TempDir(),
+		"ottla.tier.url=file://" + t.TempDir(), "ottla.backup.omit=secrets,warehouse",
 		"remote.log.storage.system.enable=true",
 		"remote.log.manager.task.interval.ms=500",
 	})

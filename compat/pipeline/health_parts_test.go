@@ -351,7 +351,7 @@ func startSecured(t *testing.T) *secured {
 		"default.replication.factor=3", "min.insync.replicas=2", "leader.imbalance.check.interval.seconds=1",
 		"offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=3",
 		"group.initial.rebalance.delay.ms=0",
-		"ottla.tier.url=file://" + c.path("backups"), "ottla.backup.interval.ms=5000",
+		"ottla.tier.url=file://" + c.path("backups"), "ottla.backup.interval.ms=5000", "ottla.backup.omit=warehouse",
 		"ottla.backup.key=the key of this test's backups", "remote.log.storage.system.enable=true",
 	})
 	for _, n := range nodes {

@@ -41,7 +41,7 @@ func TestClusterBackup(t *testing.T) {
 func TestPointWithAReferenceAsItsKeyOpensWithAWarning(t *testing.T) {
 	dir := t.TempDir()
 	s := &testCluster{t: t, nodes: map[int]*ottla.Node{}}
-	s.start(1, "ottla.tier.url", "file://"+dir)
+	s.start(1, "ottla.tier.url", "file://"+dir, "ottla.backup.omit", "secrets")
 	createUser := []string{"user", "create", "ann", "-b", s.nodes[1].Addr("PLAINTEXT")}
 	if cli.Run(command.Host{
 		Args: createUser,

@@ -38,6 +38,7 @@ func TestTheACLsThatADenialSuggestsMakeTheCommandWork(t *testing.T) {
 		"super.users":                          "User:admin;User:ANONYMOUS",
 		"group.initial.rebalance.delay.ms":     "0",
 		"ottla.tier.url":                       "s3://bucket",
+		"ottla.backup.omit":                    "secrets",
 
 		"listener.name.plaintext.plain.sasl.jaas.config": "org.apache.kafka.common.security.plain.PlainLoginModule " +
 			"required " + users + ";",

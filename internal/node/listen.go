@@ -17,6 +17,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/wire"
+	"ottla.dev/ottla/internal/metadata/backupop"
 	"ottla.dev/ottla/internal/metadata/controller"
 	"ottla.dev/ottla/internal/metadata/defaults"
 	"ottla.dev/ottla/internal/metadata/image"
@@ -344,6 +345,9 @@ func (n *Node) ownFeatures() []image.FeatureRange {
 	}
 	if n.cfg.Settings.TiersInClusterStore() {
 		own = append(own, image.FeatureRange{Name: feature.ClusterTiering, Max: 1})
+	}
+	for _, omission := range backupop.UnstatedOmissions(n.cfg.Settings) {
+		own = append(own, image.FeatureRange{Name: omission.Feature(), Max: 1})
 	}
 	return own
 }

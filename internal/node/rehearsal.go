@@ -35,18 +35,7 @@ func (n *Node) endRehearsal(ctx context.Context, _ operation.Caller, _ struct{})
 	}
 	ctx, cancel := context.WithTimeout(ctx, endRehearsalTimeout)
 	defer cancel()
-	req := kmsg.NewPtrAssignReplicasToDirsRequest()
-	req.BrokerID = int32(n.broker.NodeID())
-	req.BrokerEpoch = int64(n.broker.Epoch())
-	req.UnknownTags.Set(clusterhistory.EndRehearsalTag, nil)
-	reply, err := n.link.Do(ctx, req)
-	if err != nil {
-		return false, err
-	}
-	if err := kerr.ErrorForCode(reply.(*kmsg.AssignReplicasToDirsResponse).ErrorCode); err != nil {
-		return false, err
-	}
-	if err := n.link.WaitCaughtUp(ctx); err != nil {
+	if err := n.tellController(ctx, clusterhistory.EndRehearsalTag, nil); err != nil {
 		return false, err
 	}
 	if n.isRehearsal() {
@@ -54,4 +43,21 @@ func (n *Node) endRehearsal(ctx context.Context, _ operation.Caller, _ struct{})
 	}
 	n.log(nodeLogger).Info("the rehearsal has ended; connectors and backups start")
 	return true, nil
+}
+
+// tellController sends one of Ottla's own requests to the controller, in a tagged field, and waits until the broker's
+// metadata shows its outcome. A controller of an earlier release skips a tag that it does not know.
+func (n *Node) tellController(ctx context.Context, tag uint32, value []byte) error {
+	req := kmsg.NewPtrAssignReplicasToDirsRequest()
+	req.BrokerID = int32(n.broker.NodeID())
+	req.BrokerEpoch = int64(n.broker.Epoch())
+	req.UnknownTags.Set(tag, value)
+	reply, err := n.link.Do(ctx, req)
+	if err != nil {
+		return err
+	}
+	if err := kerr.ErrorForCode(reply.(*kmsg.AssignReplicasToDirsResponse).ErrorCode); err != nil {
+		return err
+	}
+	return n.link.WaitCaughtUp(ctx)
 }

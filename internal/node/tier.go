@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	mathrand "math/rand/v2"
@@ -19,6 +20,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/controller"
 	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/metadata/storemark"
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/tier"
 	"ottla.dev/ottla/internal/tier/backup"
@@ -35,6 +37,7 @@ const storeCatchUp = 2 * time.Second
 // another store gets new ones.
 type storeServices struct {
 	operations operation.Table
+	marker     *tier.Marker
 	tier       *tier.Service
 	reader     *remote.Reader
 	backup     *backup.Service
@@ -108,7 +111,7 @@ func (n *Node) useStore(location config.Store) {
 		n.broker.SetTier(nil)
 		return
 	}
-	w.services.Store(n.newStoreServices(store))
+	w.services.Store(n.newStoreServices(store, location))
 	if w.run != nil {
 		n.log(nodeLogger).Info("using a new object store", "url", location.URL)
 		n.runStoreLocked()
@@ -116,13 +119,25 @@ func (n *Node) useStore(location config.Store) {
 }
 
 // newStoreServices builds the components for a store, and connects the broker to them.
-func (n *Node) newStoreServices(store objstore.Store) *storeServices {
+func (n *Node) newStoreServices(unchecked objstore.Store, location config.Store) *storeServices {
 	metrics := n.metrics.NewPart(storeMetrics)
 	var dirs []remote.LogDir
 	for _, dir := range n.broker.LogDirs() {
 		dirs = append(dirs, dir)
 	}
 	s := new(storeServices)
+	s.marker = tier.NewMarker(tier.MarkerConfig{
+		Broker:     n.broker,
+		Store:      unchecked,
+		Location:   location,
+		Catalog:    n.store.catalog,
+		ClusterID:  n.clusterID,
+		Operations: &s.operations,
+		Change:     n.changeStoreMark,
+		Rand:       split(n.store.rand),
+		Log:        n.log(brokerLogger),
+	})
+	store := s.marker.Store()
 	s.reader = remote.New(remote.Config{
 		Store:    store,
 		Settings: n.broker.Settings,
@@ -152,6 +167,7 @@ func (n *Node) newStoreServices(store objstore.Store) *storeServices {
 	s.tier = tier.New(tier.Config{
 		Broker:     n.broker,
 		Store:      store,
+		CheckStore: s.marker.Check,
 		Catalog:    n.store.catalog,
 		ClusterID:  n.clusterID,
 		Operations: &s.operations,
@@ -161,6 +177,12 @@ func (n *Node) newStoreServices(store objstore.Store) *storeServices {
 		Log:        n.log(brokerLogger),
 	})
 	return s
+}
+
+// changeStoreMark implements tier.MarkerConfig.Change.
+func (n *Node) changeStoreMark(ctx context.Context, change storemark.Change) error {
+	value, _ := json.Marshal(change) // strings cannot fail to encode
+	return n.tellController(ctx, storemark.ChangeTag, value)
 }
 
 // runStoreLocked runs the current storeServices, once their predecessors have ended.
@@ -177,7 +199,7 @@ func (n *Node) runStoreLocked() {
 		if previous != nil {
 			<-previous
 		}
-		runs := []func(context.Context) error{s.tier.Run, s.reader.Run, s.backup.Run}
+		runs := []func(context.Context) error{s.marker.Run, s.tier.Run, s.reader.Run, s.backup.Run}
 		errs := make([]error, len(runs))
 		var running sync.WaitGroup
 		for i, run := range runs {
@@ -248,6 +270,10 @@ func (n *Node) storeConditions() (found []condition.Condition) {
 		found = append(found, condition.New(condition.BackupFailing, what))
 	}
 	if s := n.store.services.Load(); s != nil {
+		// The other components report only the consequences of a refused store.
+		if refused := s.marker.Conditions(); refused != nil {
+			return append(found, refused...)
+		}
 		found = append(found, s.backup.Conditions()...)
 		found = append(found, s.tier.Conditions()...)
 		found = append(found, s.reader.Conditions()...)

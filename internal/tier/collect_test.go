@@ -33,16 +33,16 @@ func TestObjectsOutlastTheUndeletePeriod(t *testing.T) {
 	withUploads(t, 1, tiertest.Props{"ottla.topic.undelete.ms": "600000"}, nil, func(t *testing.T, u uploads) {
 		u.Produce("t", 0, 0, 50)
 		u.drained()
-		want := u.Store.Keys("")
+		want := u.ObjectKeys()
 		u.deleteTopic()
 		bubble.Elapse(5 * time.Minute)
 		u.Nodes[0].Kill()
 		u.Start(u.Nodes[0])
 		bubble.Elapse(4 * time.Minute)
-		if got := u.Store.Keys(""); !slices.Equal(got, want) {
+		if got := u.ObjectKeys(); !slices.Equal(got, want) {
 			t.Fatalf("%d of %d objects are left before the period ends", len(got), len(want))
 		}
-		wait.Until(u.T, "the deletion of the objects", func() bool { return len(u.Store.Keys("")) == 0 })
+		wait.Until(u.T, "the deletion of the objects", func() bool { return len(u.ObjectKeys()) == 0 })
 	})
 }
 

@@ -187,6 +187,10 @@ func (s *Service) trim() {
 
 // Secure makes sure that the store has a replica's local records below end, and uploads them again if need be.
 func (s *Service) Secure(ctx context.Context, p *broker.Partition, end model.Offset) error {
+	// A directory that only this broker has can hold intact objects, which no other replica could read.
+	if err := s.cfg.CheckStore(ctx); err != nil {
+		return err
+	}
 	damaged, err := s.checkLocal(ctx, p, end)
 	if err != nil || len(damaged) == 0 {
 		return err

@@ -54,7 +54,7 @@ func objectFaults() map[string]func(uploads) {
 		"no log":     func(u uploads) { u.Store.Drop(u.objects(segment.LogSuffix)[1]) },
 		"no meta":    func(u uploads) { u.Store.Drop(u.objects(segment.MetaSuffix)[indexed]) },
 		"no index":   func(u uploads) { u.Store.Drop(u.objects(segment.IndexSuffix)[0]) },
-		"nothing":    func(u uploads) { u.Store.Drop(u.Store.Keys("")...) },
+		"nothing":    func(u uploads) { u.Store.Drop(u.ObjectKeys()...) },
 		"short log":  func(u uploads) { u.resize(u.objects(segment.LogSuffix)[1], -1) },
 		"short meta": func(u uploads) { u.resize(u.objects(segment.MetaSuffix)[1], -1) },
 		"long and locked log": func(u uploads) {
@@ -103,7 +103,7 @@ func TestReplicasShareOneReadOfEachSegment(t *testing.T) {
 	withLocalCopies(t, 3, func(t *testing.T, u uploads) {
 		const replicas = 3
 		var logs, others int64
-		for _, key := range u.Store.Keys("") {
+		for _, key := range u.ObjectKeys() {
 			data, _ := u.Store.Bytes(key)
 			if strings.HasSuffix(key, segment.LogSuffix) {
 				logs += int64(len(data))
@@ -321,7 +321,7 @@ func TestAVanishedStoreShowsBeforeTheNextBackup(t *testing.T) {
 		expect("with the store down", 1)
 		up()
 		expect("after the outage", 0)
-		u.Store.Drop(u.Store.Keys("")...)
+		u.Store.Drop(u.ObjectKeys()...)
 		expect("with an empty store", 1)
 		u.backup()
 		expect("after a backup", 0)

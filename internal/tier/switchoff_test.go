@@ -118,7 +118,7 @@ func TestObjectsAreDeletedAlthoughNoConfigShowsTheSwitchOff(t *testing.T) {
 		u.Stop(u.Nodes[0])
 		up()
 		u.Start(u.Nodes[0])
-		wait.Until(u.T, "the deletion of the objects", func() bool { return len(u.Store.Keys("")) == 0 })
+		wait.Until(u.T, "the deletion of the objects", func() bool { return len(u.ObjectKeys()) == 0 })
 	})
 }
 

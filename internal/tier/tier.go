@@ -28,10 +28,12 @@ import (
 
 // Config holds the dependencies of a Service.
 type Config struct {
-	Broker    *broker.Broker
-	Store     objstore.Store
-	Catalog   *Catalog
-	ClusterID model.ClusterID
+	Broker *broker.Broker
+	Store  objstore.Store
+	// CheckStore returns an error unless Store is the cluster's.
+	CheckStore func(context.Context) error
+	Catalog    *Catalog
+	ClusterID  model.ClusterID
 	// Operations is the table to which New adds the service's handlers.
 	Operations *operation.Table
 	// Held returns which of the objects a restore point (a backup) needs, so that they are not deleted. If Held is nil,

@@ -87,7 +87,7 @@ func (u uploads) check() status.CheckResponse {
 
 // objects returns the keys in the store that have a suffix.
 func (u uploads) objects(suffix string) []string {
-	return slices.DeleteFunc(u.Store.Keys(""), func(key string) bool { return !strings.HasSuffix(key, suffix) })
+	return slices.DeleteFunc(u.ObjectKeys(), func(key string) bool { return !strings.HasSuffix(key, suffix) })
 }
 
 // expectStored checks that the store's .log objects have exactly the offsets from start to end, each once.
@@ -354,7 +354,7 @@ func TestDeleteRecordsMovesTheStartAtOnce(t *testing.T) {
 			time.Sleep(5 * time.Second)
 		}
 		up()
-		wait.Until(u.T, "the deletion of the objects", func() bool { return len(u.Store.Keys("")) == 0 })
+		wait.Until(u.T, "the deletion of the objects", func() bool { return len(u.ObjectKeys()) == 0 })
 	})
 }
 
@@ -374,13 +374,13 @@ func TestSwitchingOffDeletesAndOnBeginsAGeneration(t *testing.T) {
 		leader.Kill()
 		u.configure(tiertest.Props{"remote.storage.enable": "false", "remote.log.delete.on.disable": "true"})
 		u.Start(leader) // its successor has to learn which records it had
-		wait.Until(u.T, "the deletion of the objects", func() bool { return len(u.Store.Keys("")) == 0 })
+		wait.Until(u.T, "the deletion of the objects", func() bool { return len(u.ObjectKeys()) == 0 })
 		on := tiertest.Tiered()
 		on["remote.log.copy.disable"] = "false"
 		u.configure(on)
 		s := u.drained()
-		if s.Start > first.RemoteEnd || !strings.Contains(u.Store.Keys("")[0], "/0/1/") {
-			t.Errorf("got %+v and %v, want all local records in generation 1", s, u.Store.Keys(""))
+		if s.Start > first.RemoteEnd || !strings.Contains(u.ObjectKeys()[0], "/0/1/") {
+			t.Errorf("got %+v and %v, want all local records in generation 1", s, u.ObjectKeys())
 		}
 		u.expectStored(s.Start, s.RemoteEnd)
 	})
@@ -396,7 +396,7 @@ func TestTheObjectsOfADeletedTopicAreDeleted(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		up()
-		wait.Until(u.T, "the deletion of the objects", func() bool { return len(u.Store.Keys("")) == 0 })
+		wait.Until(u.T, "the deletion of the objects", func() bool { return len(u.ObjectKeys()) == 0 })
 	})
 }
 
@@ -459,16 +459,16 @@ func TestTheSweepKeepsWhatIsInUse(t *testing.T) {
 		u.await("the uploads", func(s status.Partition) bool { return s.LocalBytes <= 4096 })
 		u.Leader("t", 0).Kill()
 		u.status()
-		key, _ := segment.EntryKey(u.Store.Keys("")[0])
+		key, _ := segment.EntryKey(u.ObjectKeys()[0])
 		unused, _ := segment.ParseKey(key)
 		unused.Random++
 		later := unused
 		later.Epoch = 99
 		u.Store.Set(later.Key()+segment.LogSuffix, nil)
-		want := u.Store.Keys("")
+		want := u.ObjectKeys()
 		u.Store.Set(unused.Key()+segment.LogSuffix, nil)
 		time.Sleep(130 * time.Second)
-		if got := u.Store.Keys(""); !slices.Equal(got, want) {
+		if got := u.ObjectKeys(); !slices.Equal(got, want) {
 			t.Errorf("%d objects are left, want %d", len(got), len(want))
 		}
 		u.Expect("t", 0, 0, 200)
@@ -484,7 +484,7 @@ func TestAnUploadThatEndsAfterTheSwitchOffIsDeleted(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		heal()
 		time.Sleep(10 * time.Second)
-		if keys := u.Store.Keys(""); len(keys) > 0 || u.Store.Counts().BytesPut == 0 {
+		if keys := u.ObjectKeys(); len(keys) > 0 || u.Store.Counts().BytesPut == 0 {
 			t.Errorf("the store has %v after %+v", keys, u.Store.Counts())
 		}
 		u.Expect("t", 0, 0, 50)

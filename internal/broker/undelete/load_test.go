@@ -198,7 +198,7 @@ func TestATieredTopicComesBackWhole(t *testing.T) {
 
 		c.remove("old")
 		const limit = 5 * time.Minute // the objects outlast the undelete period
-		isEmpty := func() bool { return len(c.Store.Keys("")) == 0 }
+		isEmpty := func() bool { return len(c.ObjectKeys()) == 0 }
 		wait.Within(c.T, limit, "the deletion of the objects", wait.True(isEmpty))
 	})
 }

@@ -38,6 +38,9 @@ A backup is complete or it does not exist: if a partition has no leader or the s
 command fails. An interrupted command does not stop the backup. --timeout applies to each
 request, not to the backup.
 
+The command also fails if the backup would lack the passwords, for want of ottla.backup.key, or an
+Iceberg warehouse in a directory, unless ottla.backup.omit states that.
+
 Set the store with: ottla config set cluster ottla.tier.url=file:///path, or an s3://, gs:// or abfss:// URL.
 With ottla.backup.interval.ms the cluster writes backups by itself. ottla restore reads them.`,
 		Example: "  ottla backup\n  ottla backup --list -o json",
@@ -159,12 +162,6 @@ func writePoint(ctx context.Context, h command.Host, f command.Output, to kmsg.R
 	if p.Excluded > 0 {
 		command.Warning(h.Err, "the backup lacks the records of %s with ottla.backup.enable=false",
 			human.Count(p.Excluded, "topic", "topics"))
-	}
-	if p.Secrets == backupop.SecretsLeftOut {
-		command.Warning(h.Err,
-			"the backup leaves out %s (SCRAM credentials, delegation tokens, passwords of brokers and "+
-				"connectors); set ottla.backup.key on all brokers to store secrets encrypted",
-			human.Count(p.SecretCount, "secret", "secrets"))
 	}
 	if err := printBackups(h, f, p); err != nil || p.LostSegments == 0 {
 		return err

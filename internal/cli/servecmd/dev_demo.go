@@ -92,7 +92,7 @@ func runDemo(ctx context.Context, d command.Demo, h command.Host, dir string) er
 		"ottla.iceberg.listener=" + d.Iceberg,
 		"ottla.rest.listener=" + d.REST,
 		"ottla.tier.url=" + (&url.URL{Scheme: "file", Path: filepath.Join(dir, "backups")}).String(),
-		"ottla.backup.interval.ms=300000", "ottla.backup.retention.ms=3600000",
+		"ottla.backup.interval.ms=300000", "ottla.backup.retention.ms=3600000", "ottla.backup.omit=secrets,warehouse",
 		"offsets.topic.num.partitions=3", "transaction.state.log.num.partitions=3",
 	}}
 	s, err := src.Load(log)

@@ -1,27 +1,41 @@
 package health
 
 import (
-	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/metadata/backupop"
 )
 
-// missingBackupKey reports a cluster that has secrets, as its newest backup shows, while no broker has the key that
-// encrypts them. That backup may still have been written with the key. settingsHealth reports brokers that disagree.
-func missingBackupKey(s *admin.Cluster, last *backupop.Point) []admin.Problem {
-	const key = string(config.OttlaBackupKey)
-	isKnown := slices.ContainsFunc(s.Brokers, func(b admin.Broker) bool { return b.Configs != nil })
-	hasKey := slices.ContainsFunc(s.Brokers, func(b admin.Broker) bool { return isSet(b, key) })
-	if last == nil || last.Secrets == backupop.SecretsNone || !isKnown || hasKey {
-		return nil
+// backupOmissions lists what ottla.backup.omit lets the backups lack, because an upgrade may have set it and not the
+// user. A value in the brokers' properties is the user's.
+func backupOmissions(s *admin.Cluster) []admin.Problem {
+	const key = string(config.OttlaBackupOmit)
+	for _, b := range s.Brokers {
+		c := b.Configs[key]
+		value := c.MaybeValue()
+		if c.Source != kmsg.ConfigSourceDynamicDefaultBrokerConfig || value == "" {
+			continue
+		}
+		var omitted backupop.Incomplete
+		for _, o := range backupop.Omissions() {
+			// The secrets are not omitted once the brokers have a key.
+			if strings.Contains(value, string(o)) && (o != backupop.OmitSecrets || !isSet(b, string(config.OttlaBackupKey))) {
+				omitted.Unstated = append(omitted.Unstated, o)
+			}
+		}
+		if len(omitted.Unstated) == 0 {
+			continue
+		}
+		return []admin.Problem{{
+			Level: admin.Warn,
+			What:  omitted.Cause() + "; the cluster-wide " + key + " allows that",
+			Fix: omitted.Remedies() + "; to confirm the omission, put " + key + "=" + value +
+				" into the brokers' properties, and delete the cluster-wide value",
+		}}
 	}
-	return []admin.Problem{{
-		Level: admin.Warn,
-		What: "no broker has " + key + ", so backups leave out the secrets, and a restored cluster has no SCRAM " +
-			"users and no passwords of connectors",
-		Fix: "give all brokers the same " + key + " in their properties, restart them one at a time, and run " +
-			"`ottla backup`",
-	}}
+	return nil
 }

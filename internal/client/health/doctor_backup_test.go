@@ -7,25 +7,30 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/client/admin"
-	"ottla.dev/ottla/internal/metadata/backupop"
 )
 
-func TestMissingBackupKey(t *testing.T) {
+func TestDoctorListsTheStoredOmissionsOfBackups(t *testing.T) {
+	const (
+		omit = "ottla.backup.omit"
+		key  = "ottla.backup.key"
+	)
 	type configs = map[string]kadm.Config
-	withKey := configs{"ottla.backup.key": {Source: kmsg.ConfigSourceStaticBrokerConfig}}
+	stored := func(value string) kadm.Config {
+		return kadm.Config{Source: kmsg.ConfigSourceDynamicDefaultBrokerConfig, Value: &value}
+	}
+	inFile := kadm.Config{Source: kmsg.ConfigSourceStaticBrokerConfig, Value: new("secrets")}
 	for name, c := range map[string]struct {
 		configs configs
-		secrets string
 		want    int
 	}{
-		"removed since the last backup": {configs{}, backupop.SecretsEncrypted, 1},
-		"never set":                     {configs{}, backupop.SecretsLeftOut, 1},
-		"set since the last backup":     {withKey, backupop.SecretsLeftOut, 0},
-		"no secrets":                    {configs{}, backupop.SecretsNone, 0},
-		"unreadable configs":            {nil, backupop.SecretsEncrypted, 0},
+		"stored":                 {configs{omit: stored("secrets")}, 1},
+		"a key since then":       {configs{omit: stored("secrets"), key: inFile}, 0},
+		"a key, and a warehouse": {configs{omit: stored("secrets,warehouse"), key: inFile}, 1},
+		"in the properties":      {configs{omit: inFile}, 0},
+		"unreadable configs":     {nil, 0},
 	} {
 		s := &admin.Cluster{Brokers: []admin.Broker{{Configs: c.configs}}}
-		if found := missingBackupKey(s, &backupop.Point{Secrets: c.secrets}); len(found) != c.want {
+		if found := backupOmissions(s); len(found) != c.want {
 			t.Errorf("%s: got %+v, want %d problems", name, found, c.want)
 		}
 	}

@@ -30,8 +30,7 @@ func CheckStore(ctx context.Context, c *admin.Client, s *admin.Cluster) (found [
 		found = append(found, checkSharing(ctx, c, working[0], working[1:])...)
 	}
 	if checked {
-		backups, _ := c.BackupStatus(ctx) // without it, there is no point to judge
-		found = append(found, missingBackupKey(s, backups.Last)...)
+		found = append(found, backupOmissions(s)...)
 	}
 	return found, checked
 }

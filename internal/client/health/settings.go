@@ -47,7 +47,8 @@ func sharedSettings() []sharedSetting {
 		}},
 		{"which data can be read or restored later depends on the broker", []string{
 			"remote.log.storage.system.enable", "ottla.tier.url", "ottla.tier.sse.algorithm",
-			"ottla.backup.interval.ms", "ottla.backup.retention.ms", "ottla.backup.key", "ottla.topic.undelete.ms",
+			"ottla.backup.interval.ms", "ottla.backup.retention.ms", "ottla.backup.key", "ottla.backup.omit",
+			"ottla.topic.undelete.ms",
 		}},
 		{"who has access depends on the broker", []string{
 			"authorizer.class.name", "allow.everyone.if.no.acl.found", "super.users", "sasl.enabled.mechanisms",

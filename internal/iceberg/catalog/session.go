@@ -198,6 +198,9 @@ func (s *session) checkShared(ctx context.Context, h header) error {
 		return mismatch("this machine does not see the catalog's files: %s is missing. All nodes and workers must "+
 			"share the warehouse; mount the same file system on each, or use a bucket", claim)
 	}
+	if err == nil {
+		s.warehouse.seenClaim.Store(&claim)
+	}
 	return err
 }
 

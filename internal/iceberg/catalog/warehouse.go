@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"unicode"
 
 	"ottla.dev/ottla/internal/iceberg"
@@ -32,6 +33,8 @@ type warehouse struct {
 	location objstore.Location
 	storage  iceberg.Storage
 	files    *iceberg.FileIO
+	// seenClaim is the location of the claim, once this instance has found it.
+	seenClaim atomic.Pointer[string]
 
 	mu     sync.Mutex
 	cached map[string]*iceberg.Table // the version that was last used, by the table's directory
@@ -59,6 +62,7 @@ func newWarehouse(location objstore.Location, storage iceberg.Storage) (*warehou
 			return nil, fmt.Errorf("ottla.iceberg.warehouse: %w", err)
 		}
 	}
+	storage.AllowLocal = w.allowLocal
 	if open := storage.OpenBucket; open != nil {
 		storage.OpenBucket = func(bucket objstore.Location, properties map[string]string) (objstore.Store, error) {
 			bucket.Endpoint = location.Endpoint // a FileIO knows only the endpoint of S3
@@ -67,6 +71,25 @@ func newWarehouse(location objstore.Location, storage iceberg.Storage) (*warehou
 	}
 	w.files = iceberg.NewFileIO(storage, w.clientProperties())
 	return w, nil
+}
+
+// allowLocal checks each use of a local file. If the warehouse's file system is unmounted, a sink would write into the
+// empty mount point and commit, and maintenance would take files for missing. The periodic check of the claim is too
+// late for that.
+func (w *warehouse) allowLocal(path string) error {
+	if allow := w.storage.AllowLocal; allow != nil {
+		if err := allow(path); err != nil {
+			return err
+		}
+	}
+	claim := w.seenClaim.Load()
+	if claim == nil || within(path, w.root+"/"+ownDirectory) {
+		return nil
+	}
+	if _, err := w.storage.FS.Stat(strings.TrimPrefix(*claim, "file://")); err != nil {
+		return fmt.Errorf("%w: cannot find the catalog's files; mount the warehouse: %w", iceberg.ErrUnavailable, err)
+	}
+	return nil
 }
 
 // A checkpoint is what the warehouse knows of the topic. It may lag behind the topic, but is never ahead of it.

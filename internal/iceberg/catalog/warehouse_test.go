@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"os"
 	"strings"
 	"testing"
 
@@ -21,6 +22,19 @@ func TestNoDefaultDirectoryEndsWithADot(t *testing.T) {
 			t.Errorf("%q: got %s, want the directory %s", namespace, got, want)
 		}
 	}
+}
+
+func TestNothingIsWrittenToAnUnmountedWarehouse(t *testing.T) {
+	dir := t.TempDir() + "/warehouse"
+	check(t, os.Mkdir(dir, 0o750))
+	c := start(t, configFor(dir, newCluster(t).Bootstrap()...))
+	c.expect("POST /v1/namespaces", `{"namespace":["n"]}`, 200, "")
+	check(t, os.Rename(dir, dir+".unmounted"))
+	check(t, os.Mkdir(dir, 0o750))
+	c.expect("POST /v1/namespaces/n/tables", table("t"), 503, "mount")
+	check(t, os.Remove(dir)) // it is still empty
+	check(t, os.Rename(dir+".unmounted", dir))
+	c.expect("POST /v1/namespaces/n/tables", table("t"), 200, "")
 }
 
 // Release 0.4.0 kept a namespace's last dot in the default location.

@@ -202,6 +202,7 @@ const (
 	OttlaAuditTopic                                      StringKey = "ottla.audit.topic"
 	OttlaBackupIntervalMs                                LongKey   = "ottla.backup.interval.ms"
 	OttlaBackupKey                                       StringKey = "ottla.backup.key"
+	OttlaBackupOmit                                      ListKey   = "ottla.backup.omit"
 	OttlaBackupRetentionMs                               LongKey   = "ottla.backup.retention.ms"
 	OttlaClockJumpWaitMs                                 LongKey   = "ottla.clock.jump.wait.ms"
 	OttlaConnectAllowedPaths                             ListKey   = "ottla.connect.allowed.paths"

@@ -68,13 +68,14 @@ func (r *report) checkAuthorizer(s *config.Config) {
 }
 
 // checkBackupKey finds scheduled backups from which a restore would have no users. A cluster without logins may have no
-// secrets at all, so it is left to `ottla doctor`, which reads what the newest backup lacks.
+// secrets at all, which only its first backup shows.
 func (r *report) checkBackupKey(s *config.Config) {
 	hasLogins := slices.ContainsFunc(s.Listeners(), func(l config.Listener) bool { return config.UsesSASL(l.Protocol) })
 	hasBackups := s.IsBroker() && s.Long(config.OttlaBackupIntervalMs) > 0
-	if key := config.OttlaBackupKey; hasLogins && hasBackups && s.String(key) == "" {
-		r.add(Caution, string(key), "%s is not set, so backups leave out the secrets, and a restored cluster has no "+
-			"SCRAM users and no passwords of connectors; set the same key on all brokers", key)
+	isStated := slices.Contains(s.List(config.OttlaBackupOmit), "secrets")
+	if key := config.OttlaBackupKey; hasLogins && hasBackups && !isStated && s.String(key) == "" {
+		r.add(Caution, string(key), "%s is not set, so a new backup schedule fails; set the same key on all brokers, "+
+			"or %s=secrets for backups without passwords", key, config.OttlaBackupOmit)
 	}
 }
 

@@ -373,6 +373,9 @@ func (c *Controller) configChanges(
 		if e := cmp.Or(c.checkStore(img, next), c.checkGroupsSwitch(img, next)); e != nil {
 			return recs, e
 		}
+		if e := checkBackupSchedule(img, old, next); e != nil {
+			return recs, e
+		}
 	}
 	if res.Type == image.GroupConfig {
 		if e := checkShareWaits(img, old, next); e != nil {

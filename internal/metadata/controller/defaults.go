@@ -21,6 +21,8 @@ type keeper func(c *Controller, env Env) []record.Metadata
 // keepers returns a keeper for each default that needs one.
 func keepers() []keeper {
 	return []keeper{
+		noteInheritedStore,
+		keepBackupOmissions,
 		keepMinInsync,
 		keepSecretTopicAccess,
 	}

@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/metadata/secrettopic"
 	"ottla.dev/ottla/internal/metadata/stale"
+	"ottla.dev/ottla/internal/metadata/storemark"
 	"ottla.dev/ottla/internal/metadata/trash"
 )
 
@@ -33,6 +34,9 @@ func (c *Controller) assignReplicasToDirs(env Env, req *kmsg.AssignReplicasToDir
 	// send it, and without replicas it has no effect on a controller that skips the tag.
 	if endsRehearsal(req) {
 		return endRehearsal(env)
+	}
+	if change := tagged(req, storemark.ChangeTag); change != nil {
+		return changeStoreMark(env, change)
 	}
 	if report := tagged(req, balance.ReportTag); report != nil {
 		return c.reportDisks(env, b.ID, report)

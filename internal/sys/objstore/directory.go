@@ -104,7 +104,7 @@ func (d *directory) notFound() error {
 }
 
 func missingDirectory(dir string) error {
-	return Permanent(fmt.Errorf("there is no directory %s; create or mount it, or correct the store's URL", dir))
+	return Permanent(fmt.Errorf("%w %s; create or mount it, or correct the store's URL", ErrNoDirectory, dir))
 }
 
 func (d *directory) Put(ctx context.Context, key string, body io.ReaderAt, size int64) error {

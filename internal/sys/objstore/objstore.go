@@ -51,6 +51,8 @@ var (
 	// ErrNotFound means that the store answered and has no such key. A missing bucket or directory, and a
 	// denied request, are other errors.
 	ErrNotFound = errors.New("no such object")
+	// ErrNoDirectory means that the directory of a file:// store does not exist.
+	ErrNoDirectory = errors.New("there is no directory")
 	// ErrRange means that an object is shorter than the range that was asked for.
 	ErrRange = errors.New("the object is shorter than the requested range")
 	// ErrStalled means that a call made no progress for the timeout of its Policy.

@@ -13,8 +13,8 @@ var innerLayers = map[string]string{
 	"internal/kafka": "model keyhash < config feature condition connecttopic activity rebalance sharewait < " +
 		"batch record configcheck < quota txnlog < wire",
 	"internal/storage": "scan < format < producer < . < check dump",
-	"internal/metadata": "image operation migrate status samples reportop < trash history defaults gap backupop balance integrity " +
-		"mirror deleteduser < secrettopic stale < lag standbyop controller < quorum < link",
+	"internal/metadata": "image operation migrate status samples reportop < trash history storemark defaults gap " +
+		"backupop balance integrity mirror deleteduser < secrettopic stale < lag standbyop controller < quorum < link",
 	"internal/coord": ". group/assign < group txn share chain < sharegroup streamsgroup",
 	"internal/broker": "delivery telemetry replication audit schemacheck readers < . < " +
 		"queue undelete readonly cut forward < api",

@@ -30,6 +30,7 @@ import (
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/test/memnet"
 	"ottla.dev/ottla/internal/test/wait"
+	"ottla.dev/ottla/internal/tier"
 )
 
 // timeout limits a start, a stop and a Context. It only ends a test that hangs.
@@ -108,6 +109,11 @@ func smallDefaults() Props {
 	}
 	config.AddDefaults(props, false)
 	return props
+}
+
+// ObjectKeys returns the keys in Store, without the marker that identifies it.
+func (c *Cluster) ObjectKeys() []string {
+	return slices.DeleteFunc(c.Store.Keys(""), func(key string) bool { return strings.Contains(key, tier.MarkerPrefix) })
 }
 
 // Voters returns the value of controller.quorum.voters that lists all controllers.

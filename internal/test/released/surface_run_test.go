@@ -88,6 +88,7 @@ func (p *product) open(properties string) *ottla.Node {
 		"broker.session.timeout.ms":    "120000",
 
 		"ottla.tier.url":                      p.store,
+		"ottla.backup.omit":                   "secrets,warehouse",
 		"remote.log.storage.system.enable":    "true",
 		"remote.log.manager.task.interval.ms": "100",
 	}

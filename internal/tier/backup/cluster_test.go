@@ -146,7 +146,7 @@ func (x content) table() map[string]string {
 }
 
 func (c cluster) keysWith(text string) []string {
-	return slices.DeleteFunc(c.Store.Keys(""), func(key string) bool { return !strings.Contains(key, text) })
+	return slices.DeleteFunc(c.ObjectKeys(), func(key string) bool { return !strings.Contains(key, text) })
 }
 
 func failing(n *memcluster.Node) bool {
@@ -346,7 +346,7 @@ func TestPartitionWithoutLeaderFailsTheBackup(t *testing.T) {
 			t.Errorf("%v", err)
 		}
 		if points := c.points(); len(points) != 1 || len(c.keysWith("/begun/")) > 0 {
-			t.Errorf("%v, %v", points, c.Store.Keys(""))
+			t.Errorf("%v, %v", points, c.ObjectKeys())
 		}
 		optOut := []kadm.AlterConfig{{Name: "ottla.backup.enable", Value: new("false")}}
 		must(c.Admin().AlterTopicConfigs(c.Context(), optOut, "single"))
@@ -436,7 +436,7 @@ func TestScheduleAndRetention(t *testing.T) {
 
 func TestSecretsAreSealedOrLeftOut(t *testing.T) {
 	const password = "hunter2-hunter2"
-	inCluster(t, 1, nil, func(t *testing.T, c cluster) {
+	inCluster(t, 1, props{"ottla.backup.omit": "secrets"}, func(t *testing.T, c cluster) {
 		c.CreateTopic("configs", 1, props{"cleanup.policy": "compact"})
 		c.write("configs", "connector-a", `{"properties":{"connector.class":"X","db.password":"`+password+`"}}`)
 		user := kadm.UpsertSCRAM{User: "alice", Mechanism: kadm.ScramSha256, Iterations: 4096, Password: password}
@@ -453,7 +453,7 @@ func TestSecretsAreSealedOrLeftOut(t *testing.T) {
 				t.Errorf("key %q: %+v, %s", key, p, config)
 			}
 		}
-		for _, key := range c.Store.Keys("") {
+		for _, key := range c.ObjectKeys() {
 			if data, _ := c.Store.Bytes(key); bytes.Contains(data, []byte(password)) {
 				t.Errorf("%s has the password", key)
 			}

@@ -27,6 +27,9 @@ func (s *Service) Conditions() (found []condition.Condition) {
 			found = append(found, condition.New(condition.BackupFailing, what))
 		}
 	}
+	if omitted, isFound := s.omissionCondition(); isFound {
+		found = append(found, omitted)
+	}
 	return append(found, s.coordinator.emptyStarts()...)
 }
 
@@ -42,6 +45,11 @@ func (s *Service) Parts() []condition.Part {
 	}
 	if cause := cmp.Or(s.lossProblem(), s.keyProblem()); cause != "" {
 		return []condition.Part{ProblemPart(condition.Degraded, cause)}
+	}
+	if omitted, isFound := s.omissionCondition(); isFound {
+		p := ProblemPart(condition.Degraded, omitted.What)
+		p.Fix = omitted.Fix
+		return []condition.Part{p}
 	}
 	// Only the coordinator knows that backups succeed.
 	if !s.coordinates() {

@@ -78,7 +78,7 @@ type coordinator struct {
 
 // job is one backup.
 type job struct {
-	token    string
+	token    string // is empty for a scheduled backup
 	progress backupop.Progress
 }
 
@@ -246,7 +246,7 @@ func (c *coordinator) dueLocked() bool {
 
 // runJob writes one restore point, and publishes the result to clients, metrics and the log.
 func (c *coordinator) runJob(ctx context.Context, j *job) {
-	p, err := c.write(ctx, func(change func(*backupop.Progress)) {
+	p, err := c.write(ctx, j.token == "", func(change func(*backupop.Progress)) {
 		c.update(func() { change(&j.progress) })
 	})
 	c.ended = time.Now()
@@ -262,7 +262,10 @@ func (c *coordinator) runJob(ctx context.Context, j *job) {
 	}
 	c.update(func() {
 		c.running = false
-		c.err = err
+		// A client's backup that is refused as incomplete says nothing about the schedule.
+		if j.token == "" || !errors.As(err, new(*backupop.Incomplete)) {
+			c.err = err
+		}
 		if err != nil {
 			j.progress.Error = err.Error()
 			return

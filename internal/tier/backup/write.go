@@ -35,17 +35,21 @@ const (
 // reporter applies a change to the progress that clients see.
 type reporter func(change func(*backupop.Progress))
 
-// write stores one restore point.
-func (c *coordinator) write(ctx context.Context, report reporter) (*point.Point, error) {
+// write stores one restore point. isDue means that the schedule has asked for it, and no client.
+func (c *coordinator) write(ctx context.Context, isDue bool, report reporter) (*point.Point, error) {
 	key, err := c.key()
 	if err != nil {
 		return nil, err
 	}
-	p, err := c.begin(ctx)
+	p, base, err := c.begin(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("the object store failed: %w", err)
 	}
 	err = c.fill(ctx, p, key, report)
+	continuesSchedule := isDue && base != nil && !base.Unscheduled
+	if err == nil && !continuesSchedule {
+		err = c.checkComplete(p)
+	}
 	if err == nil {
 		err = c.checkMarker(ctx, p.ID)
 	}
@@ -63,33 +67,33 @@ func (c *coordinator) write(ctx context.Context, report reporter) (*point.Point,
 }
 
 // begin stores the marker of a new point, and chooses its base: the previous point, whose data it can reuse.
-func (c *coordinator) begin(ctx context.Context) (*point.Point, error) {
+func (c *coordinator) begin(ctx context.Context) (p, base *point.Point, _ error) {
 	found, err := c.history.list(ctx)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	p := &point.Point{Cluster: c.cfg.ClusterID, History: c.history.self()}
+	p = &point.Point{Cluster: c.cfg.ClusterID, History: c.history.self(), Unscheduled: c.intervalMs() == 0}
 	c.update(func() { p.ID = point.NewID(found.nextSequence(), c.cfg.Rand.Uint32()) })
 	// Several incarnations (histories) of a cluster can share the prefix, and each deletes only its own objects. So the
 	// owner of the ID is recorded before any other object has that ID.
 	if !found.owns(p.ID) {
 		owner := point.OwnerKey(p.Cluster, p.ID, found.self)
 		if err := objstore.PutBytes(ctx, c.cfg.Store, owner, []byte(found.self)); err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 	}
 	if err := objstore.PutBytes(ctx, c.cfg.Store, c.markerKey(p.ID), []byte(p.ID)); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	base, err := c.history.newest(ctx, found.points)
+	base, err = c.history.newest(ctx, found.points)
 	if err != nil {
 		c.discard(ctx, p.ID)
-		return nil, err
+		return nil, nil, err
 	}
 	if base != nil {
 		p.Base = base.ID
 	}
-	return p, nil
+	return p, base, nil
 }
 
 // checkMarker returns an error unless the marker still exists. If another coordinator has removed it as abandoned,

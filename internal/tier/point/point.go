@@ -54,6 +54,8 @@ type Point struct {
 	Base ID `json:"base,omitempty"`
 	// Time is the instant of the cut, at which all brokers noted their log end offsets.
 	Time time.Time `json:"time"`
+	// Unscheduled means that the cluster had no backup schedule.
+	Unscheduled bool `json:"unscheduled,omitempty"`
 
 	Totals
 	Topics int `json:"topics"`

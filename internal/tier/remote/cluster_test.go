@@ -196,7 +196,7 @@ func TestMissingObjectIsAnErrorAndNoReset(t *testing.T) {
 	runCluster(t, 1, 1, func(t *testing.T, c *cluster) {
 		c.Net.SetDelay(nil) // the test compares the broker's waits exactly
 		c.fill(0)
-		keys := c.Store.Keys("")
+		keys := c.ObjectKeys()
 		isLog := func(key string) bool { return strings.HasSuffix(key, segment.LogSuffix) }
 		first := keys[slices.IndexFunc(keys, isLog)]
 		data, _ := c.Store.Bytes(first)
@@ -499,7 +499,7 @@ func TestShareGroupNeitherSkipsNorSpinsAtAMissingObject(t *testing.T) {
 	runCluster(t, 1, 1, func(t *testing.T, c *cluster) {
 		c.configureGroup(tiertest.Props{"share.auto.offset.reset": "earliest"})
 		c.fill(0)
-		c.Store.Drop(c.Store.Keys("")...)
+		c.Store.Drop(c.ObjectKeys()...)
 		requests := requestCounter{key: kmsg.ShareFetch.Int16()}
 		worker := c.Client(kgo.ShareGroup(shareGroup), kgo.ConsumeTopics(topic), kgo.WithHooks(&requests))
 		ctx, cancel := context.WithTimeout(c.Context(), time.Minute)

@@ -377,7 +377,7 @@ func TestSegmentWithoutMetaIsIntactAcrossEpochs(t *testing.T) {
 		wait.Until(t, "uploads", func() bool { return old.Offset("t", 0, tiertest.EarliestLocal) > gap.MinSize })
 		backUp(old)
 		c := replace(old, 1, nil)
-		for _, key := range c.Store.Keys("") {
+		for _, key := range c.ObjectKeys() {
 			if strings.HasSuffix(key, ".meta") {
 				c.Store.Drop(key)
 			}

@@ -59,7 +59,7 @@ func TestNothingHasTwoMeaningsAfterRepeatedRestores(t *testing.T) {
 				lost := used()
 				time.Sleep(5 * time.Second)
 				c = replace(c, 1, nil)
-				for _, key := range c.Store.Keys("") {
+				for _, key := range c.ObjectKeys() {
 					if !recorded && strings.Contains(key, "/restore/") {
 						c.Store.Drop(key)
 					}

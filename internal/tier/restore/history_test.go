@@ -55,11 +55,11 @@ func TestEmptyStartDoesNotReplaceTheBackups(t *testing.T) {
 		c.Store.Set(point.OwnerKey(id, unfinished, lost), nil)
 		c.Store.Set(point.BegunPrefix(id)+string(unfinished), nil)
 		c.Store.Set(point.Object(unfinished+"/metadata").Key(id), nil)
-		before := c.Store.Keys("")
+		before := c.ObjectKeys()
 		c.Start(c.Nodes...)
 		time.Sleep(2 * time.Minute)
 
-		after := c.Store.Keys("")
+		after := c.ObjectKeys()
 		for _, key := range before {
 			if !slices.Contains(after, key) {
 				t.Errorf("the empty cluster has deleted %s", key)

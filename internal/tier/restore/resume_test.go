@@ -224,7 +224,7 @@ func restoreThroughPowerFailures(t *testing.T, random *rand.Rand) {
 	old := withMixedTransactions(t, random)
 	before := committed(old, "t")
 	c := replace(old, 2, nil)
-	for _, key := range c.Store.Keys("") {
+	for _, key := range c.ObjectKeys() {
 		if strings.Contains(key, "/t-0.") && random.IntN(12) == 0 {
 			c.Store.Drop(key)
 		}

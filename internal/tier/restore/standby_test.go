@@ -86,7 +86,7 @@ func TestTopicRestoreOfAMirror(t *testing.T) {
 func TestNeitherStoreNorConfigRequestsRevealAStandby(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := backedUpStandby(t)
-		for _, key := range c.Store.Keys("") {
+		for _, key := range c.ObjectKeys() {
 			if data, _ := c.Store.Bytes(key); bytes.Contains(data, []byte(sourcePassword)) {
 				t.Errorf("%s has the password", key)
 			}

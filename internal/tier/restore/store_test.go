@@ -118,14 +118,14 @@ func TestStoreIsChangedAndRemovedWhileNothingIsTiered(t *testing.T) {
 		c.Produce("t", 0, 0, 10)
 		check(t, setStore(c, productionURL))
 		first := must(backupop.Run(c.Context(), c.Client(), nil))
-		objects := c.Store.Keys("")
+		objects := c.ObjectKeys()
 
 		check(t, setStore(c, "file:///second"))
 		second := must(backupop.Run(c.Context(), c.Client(), nil))
 		if first.NewBytes == 0 || second.NewBytes != first.NewBytes {
 			t.Errorf("the first point in each store has %d and %d new bytes", first.NewBytes, second.NewBytes)
 		}
-		if now := c.Store.Keys(""); !slices.Equal(now, objects) {
+		if now := c.ObjectKeys(); !slices.Equal(now, objects) {
 			t.Errorf("the old store has changed from %q to %q", objects, now)
 		}
 
@@ -226,10 +226,10 @@ func TestPropertiesTakePrecedenceOverTheClusterStore(t *testing.T) {
 		backUp(c)
 		wantError(t, tryTieredTopic(c), "Tiered storage is disabled on brokers [1]")
 
-		objects := c.Store.Keys("")
+		objects := c.ObjectKeys()
 		restartWith(tiertest.Props{urlKey: "file:///own"})
 		backUp(c)
-		if now := c.Store.Keys(""); !slices.Equal(now, objects) {
+		if now := c.ObjectKeys(); !slices.Equal(now, objects) {
 			t.Errorf("the cluster's store has changed from %q to %q", objects, now)
 		}
 		wantError(t, setStore(c, "s3://other"), "brokers [1] would ignore")
