@@ -27,6 +27,9 @@ var (
 			`property|file|user|role|function|trigger|encoding|transform|to|on|post|put|get) $`,
 		`"(error|message|reason|code|type|\$oid)": ?$`,
 	)
+	// statement matches the advice to change a table's definition. A user pastes it, so it must stay whole, with the
+	// labels of an enum.
+	statement = anyOf(`\brun: ((?:ALTER|GRANT) .*;)$`)
 	// betweenNames matches what joins the parts of a name, or the names of a list.
 	betweenNames = anyOf(`^(\.|, | and | or )$`)
 )
@@ -36,7 +39,7 @@ var (
 func HideRow(message string, values []string) string {
 	const shortest = 3 // a shorter number is more likely a length or a position
 	spans := slices.Concat(find(message, rowParts()), occurrences(message, values, shortest))
-	return hide(message, append(spans, quotedValues(message)...))
+	return hideOutsideStatement(message, append(spans, quotedValues(message)...))
 }
 
 // HideValues is for an error that may have another cause than the records, such as an unreachable host. It hides only
@@ -50,6 +53,13 @@ func HideValues(message string, values []string) string {
 		}) {
 			spans = append(spans, at)
 		}
+	}
+	return hideOutsideStatement(message, spans)
+}
+
+func hideOutsideStatement(message string, spans []span) string {
+	for _, kept := range find(message, statement()) {
+		spans = slices.DeleteFunc(spans, func(at span) bool { return at.start >= kept.start })
 	}
 	return hide(message, spans)
 }

@@ -50,6 +50,7 @@ func TestHideRow(t *testing.T) {
 		`E11000 duplicate key error collection: shop.users index: mail_1 dup key: { <mail: 7> }`,
 		`failed to parse field [age] of type [long]. Preview of field's value: '<old>'`,
 		`field "price": <12.345> is rounded; run ALTER TABLE "public"."t" ALTER COLUMN "price" TYPE numeric`,
+		`invalid input value for enum state: "<open>"; or run: ALTER TYPE state ADD VALUE 'open';`,
 		`HTTP 400: {"error":"unknown address <ann@example.com>","input":"<Ann>"}`,
 		`column "a": invalid value "<x>": expected a number`,
 		`the record's value isn't valid: <say "hi" now>`,

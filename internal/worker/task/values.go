@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/text/secret"
@@ -32,16 +33,25 @@ func appendTexts(texts []string, v any, depth int) []string {
 	case float64:
 		return append(texts, fmt.Sprint(v), strconv.FormatFloat(v, 'f', -1, 64))
 	case *connect.Struct:
-		if v != nil {
-			return appendTexts(texts, v.Values, depth+1)
+		if v == nil || v.Schema == nil {
+			break
 		}
+		fields := map[string]any{}
+		for i, field := range v.Schema.Fields[:min(len(v.Schema.Fields), len(v.Values))] {
+			fields[field.Name] = v.Values[i]
+		}
+		return appendTexts(texts, fields, depth)
 	case []any:
 		for _, element := range v {
 			texts = appendTexts(texts, element, depth+1)
 		}
 	case map[string]any:
-		for _, member := range v {
-			texts = appendTexts(texts, member, depth+1)
+		// A change event also has the name of its table, which an error must keep. So have fields such as __table.
+		isEvent := v["op"] != nil && v["source"] != nil
+		for name, member := range v {
+			if isMetadata := isEvent && name == "source" || strings.HasPrefix(name, "__"); !isMetadata {
+				texts = appendTexts(texts, member, depth+1)
+			}
 		}
 	}
 	return texts
