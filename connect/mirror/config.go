@@ -176,7 +176,8 @@ func commonProperties() connect.ConfigDef {
 // mirroringProperties are those of the source and checkpoint connectors.
 func mirroringProperties() connect.ConfigDef {
 	return slices.Concat(commonProperties(), grouped("Topics",
-		patterns("topics", ".*", "Names or regular expressions of the topics to mirror. A secret topic needs its name."),
+		patterns("topics", ".*",
+			"Names or regular expressions of the topics to mirror. A secret topic needs its name."),
 		patterns("topics.exclude", `mm2.*\.internal,.*\.replica,__.*`,
 			"Names or regular expressions of topics to leave out.", "topics.blacklist"),
 		fixedClass("topic.filter.class", javaPackage+"DefaultTopicFilter", "; use topics and topics.exclude"),

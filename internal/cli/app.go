@@ -176,7 +176,7 @@ func (c *appCommand) run(ctx context.Context, a *admin.Client, bindings []acl.Bi
 	})
 }
 
-// warnOfLeftovers names the ACLs that the name of a new user already has, and that no deleted user is known to have had.
+// warnOfLeftovers names the ACLs that a new user's name already has, and that no deleted user is known to have had.
 func (c *appCommand) warnOfLeftovers(stored, wanted []acl.Binding) {
 	for _, b := range stored {
 		if role, isMembership := b.MemberOf(); isMembership {

@@ -113,7 +113,8 @@ func (d *userDeletion) deleteLeftovers(ctx context.Context, a *admin.Client, use
 	sessions := userdelete.FindSessions(ctx, a, user).Sessions
 	var warnings []string
 	if len(sessions.OtherLogins) > 0 || sessions.IsNodeLogin || sessions.OfNodes > 0 {
-		warnings = append(warnings, fmt.Sprintf("the name %q is still logged in, and those clients lose the rights", user))
+		warnings = append(warnings,
+			fmt.Sprintf("the name %q is still logged in, and those clients lose the rights", user))
 	}
 	if err := d.WarnAndConfirm(ctx, warnings, d.yes); err != nil {
 		return err

@@ -22,14 +22,16 @@ func TestASecretTopicIsCopiedWithItsMarkOrReportedAsHidden(t *testing.T) {
 		p.A.CreateTopic("connect-offsets", 1, nil)
 		p.A.CreateTopic("connect-status", 1, nil)
 		grant(p.A, "copier", kadm.NewACLs().Topics("*"), kadm.OpRead, kadm.OpDescribeConfigs)
+		login := fmt.Sprintf(`%s username="copier" password=%q;`, plainModule, passwordOf("copier"))
 		create := func() (problems []string) {
 			req := standbyop.CreateRequest{Execute: true, Standby: mirror.Standby{Name: name, Client: map[string]string{
 				"bootstrap.servers": "a1" + saslPort,
 				"security.protocol": "SASL_PLAINTEXT",
 				"sasl.mechanism":    config.Plain,
-				"sasl.jaas.config":  fmt.Sprintf(`%s username="copier" password=%q;`, plainModule, passwordOf("copier")),
+				"sasl.jaas.config":  login,
 			}}}
-			plan, err := operation.Call[struct{ Problems []string }](p.B.Context(), producer(p.B), standbyop.Create, req)
+			type response struct{ Problems []string }
+			plan, err := operation.Call[response](p.B.Context(), producer(p.B), standbyop.Create, req)
 			must(t, err)
 			return plan.Problems
 		}

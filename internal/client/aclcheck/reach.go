@@ -87,8 +87,8 @@ func (c *checker) checkRemoval(b acl.Binding) {
 	}
 }
 
-// checkRemainingSecrets names the secret topics that a principal keeps without its ACL for all topics. The controller may
-// have stored a literal ACL beside that one.
+// checkRemainingSecrets names the secret topics that a principal keeps without its ACL for all topics. The controller
+// may have stored a literal ACL beside that one.
 func (c *checker) checkRemainingSecrets(lost acl.Binding) {
 	if lost.Type != acl.Topic || !lost.IsForAll() {
 		return

@@ -51,8 +51,9 @@ func keptSecretAccess(topics []string, all []acl.Binding) (found []admin.Problem
 			Level: admin.Warn,
 			What: fmt.Sprintf("besides all other topics, %s may read the passwords in the secret topic %s",
 				strings.Join(slices.Compact(readers), ", "), topic),
-			Fix: fmt.Sprintf("remove the ACLs that `ottla acl list --topic %s` shows, except for workers and standbys; "+
-				"confirm each of these with `ottla acl add --principal PRINCIPAL --operation read --topic %[1]s --prefix`",
+			Fix: fmt.Sprintf("remove the ACLs that `ottla acl list --topic %s` shows, except for workers and "+
+				"standbys; confirm each of these with "+
+				"`ottla acl add --principal PRINCIPAL --operation read --topic %[1]s --prefix`",
 				topic),
 		})
 	}

@@ -39,7 +39,8 @@ func CheckNew(ctx context.Context, a *admin.Client, user string, wanted []acl.Bi
 	if err != nil {
 		return err
 	}
-	return Inherited(user, slices.DeleteFunc(left[user], func(b acl.Binding) bool { return slices.Contains(wanted, b) }))
+	isWanted := func(b acl.Binding) bool { return slices.Contains(wanted, b) }
+	return Inherited(user, slices.DeleteFunc(left[user], isWanted))
 }
 
 // Inherited returns the error for a new user with some leftovers, or nil if there are none.

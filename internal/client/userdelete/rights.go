@@ -12,8 +12,8 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
-// This file removes the rights of deleted users, so that a new user of the same name starts without them. Deny ACLs stay,
-// because the name may also log in with a certificate or a token, and their removal would give that login more access.
+// This file removes the rights of deleted users, so that a new user of the same name starts without them. Deny ACLs
+// stay, because the name may also log in with a certificate or a token, which would gain access without them.
 
 // A Removal takes the allow ACLs, the roles and the quotas from users whose credentials have been deleted.
 type Removal struct {
@@ -110,5 +110,6 @@ func (f *Facts) RemoveRights(ctx context.Context, a *admin.Client) (done []strin
 // a login of another kind, by the nodes, or by the operator, who can send no request after the deletion.
 func (f *Facts) KeepsRights() bool {
 	s := f.Sessions
-	return f.KeepRights || f.IsOperator || s.OwnsCallersToken || s.IsNodeLogin || s.OfNodes > 0 || len(s.OtherLogins) > 0
+	return f.KeepRights || f.IsOperator || s.OwnsCallersToken ||
+		s.IsNodeLogin || s.OfNodes > 0 || len(s.OtherLogins) > 0
 }

@@ -57,7 +57,8 @@ func upgradedWithTopics(t *testing.T, authorizer *acl.Config, topics ...string) 
 	w.play(t, "beat 1")
 	req := kmsg.NewPtrCreateTopicsRequest()
 	for _, name := range topics {
-		req.Topics = append(req.Topics, kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: 1, ReplicationFactor: 1})
+		req.Topics = append(req.Topics,
+			kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: 1, ReplicationFactor: 1})
 	}
 	w.handle(req)
 	if w.img.NumTopics() != len(topics) {
@@ -121,7 +122,9 @@ func TestAMarkKeepsANewTopicOnlyForItsSender(t *testing.T) {
 	w.wantLiteral("used", "User:one READ", "User:one WRITE", "User:two READ", "User:two WRITE")
 
 	replace := kmsg.NewPtrAlterConfigsRequest()
-	replace.Resources = []kmsg.AlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "new"}}
+	replace.Resources = []kmsg.AlterConfigsRequestResource{
+		{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "new"},
+	}
 	w.handle(replace)
 	if !secrettopic.Of(w.img).Stated["new"] {
 		t.Error("AlterConfigs has removed a mark that it does not name")

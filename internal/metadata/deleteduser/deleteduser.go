@@ -1,12 +1,12 @@
 // Package deleteduser remembers the SCRAM users that have been deleted. It is pure.
 //
-// ACLs, connectors and views refer to a user by name, and a name can be given to somebody else. So when a user loses the
-// last credential, through any tool, the controller records two things for the name:
+// ACLs, connectors and views refer to a user by name, and a name can be given to somebody else. So when a user loses
+// the last credential, through any tool, the controller records two things for the name:
 //
 //   - How often it has been deleted. The signature of a connector's or view's owner has that count, so the work of a
 //     deleted user does not run for a new user of the name.
-//   - The allow ACLs that it has at that time. Ottla's commands create no user who would inherit such a leftover. An ACL
-//     that is added after the deletion is meant for the new user, and is no leftover.
+//   - The allow ACLs that it has at that time. Ottla's commands create no user who would inherit such a leftover. An
+//     ACL that is added after the deletion is meant for the new user, and is no leftover.
 //
 // The records are configs of a topic whose name is invalid (docs/formats/ottla.md), which other programs ignore.
 package deleteduser

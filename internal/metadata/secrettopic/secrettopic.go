@@ -32,7 +32,7 @@ const (
 // A Request marks a topic, unless somebody has set its Key.
 type Request struct {
 	Topic string `json:"topic"`
-	// InUse means that other workers and standbys may already rely on an ACL for all topics, and must keep their access.
+	// InUse means that other workers and standbys may rely on an ACL for all topics, and must keep their access.
 	InUse bool `json:"in_use"`
 }
 
@@ -77,8 +77,9 @@ func (m Marks) Protected() []string {
 // patterns, or an alternative in one.
 func (m Marks) Skipped(patterns []string, unmarked ...string) []string {
 	named := map[string]bool{}
+	isOperator := func(r rune) bool { return strings.ContainsRune("|()^$", r) }
 	for _, pattern := range patterns {
-		for word := range strings.FieldsFuncSeq(pattern, func(r rune) bool { return strings.ContainsRune("|()^$", r) }) {
+		for word := range strings.FieldsFuncSeq(pattern, isOperator) {
 			named[strings.ReplaceAll(strings.TrimSpace(word), `\`, "")] = true
 		}
 	}

@@ -95,7 +95,8 @@ func (p *parser) takeOver(s *Statement) {
 	s.Kind = TakeOver
 	s.Name = p.topic()
 	if !p.accept("owner", "to", "current_user") {
-		p.fail(p.peek().Span, "ALTER of a materialized view or query is not supported, except for OWNER TO CURRENT_USER")
+		p.fail(p.peek().Span,
+			"ALTER of a materialized view or query is not supported, except for OWNER TO CURRENT_USER")
 	}
 }
 
