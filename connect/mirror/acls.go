@@ -43,8 +43,8 @@ type aclSync struct {
 	// created has the digests in the offset, and isStored means that the offset exists.
 	created  map[string]bool
 	isStored bool
-	// adopts means that the flow has run without storing digests, as Java's MirrorMaker does. The remote ACLs that equal
-	// the source's are then taken for its copies.
+	// adopts means that the flow has run without storing digests, as Java's MirrorMaker does. The remote ACLs that
+	// equal the source's are then taken for its copies.
 	adopts bool
 }
 
@@ -137,7 +137,8 @@ func (s *aclSync) apply(ctx context.Context, missing, revoked []acl.Binding) err
 		{"create", (*admin.Client).CreateACLs, missing, acl.Allow},
 		{"delete", (*admin.Client).DeleteACLs, revoked, acl.Deny},
 	} {
-		some := slices.DeleteFunc(slices.Clone(step.all), func(b acl.Binding) bool { return b.Permission != step.permission })
+		isOther := func(b acl.Binding) bool { return b.Permission != step.permission }
+		some := slices.DeleteFunc(slices.Clone(step.all), isOther)
 		for chunk := range slices.Chunk(some, requestItems) {
 			err := s.withAdmin(ctx, target, func(ctx context.Context, cl *kgo.Client) error {
 				_, err := step.send(s.lister(cl), ctx, chunk)
@@ -177,8 +178,8 @@ func (p policy) remoteACLs(from []acl.Binding, selected func(topic string) bool)
 		if allows && b.Operation == acl.All {
 			b.Operation = acl.Read
 		}
-		// A denial for a prefix or for all topics is not copied as such, because it would reach the target's own topics.
-		// But it must limit a copied Allow as it does in the source.
+		// A denial for a prefix or for all topics is not copied as such, because it would reach the target's own
+		// topics. But it must limit a copied Allow as it does in the source.
 		for _, denial := range patterns {
 			if allows && limits(denial, b) {
 				denial.Name = p.remote(b.Name)

@@ -70,7 +70,7 @@ func (m *Marker) claim(ctx context.Context, why purpose) error {
 // create writes a new marker, and records it in the place of old.
 func (m *Marker) create(ctx context.Context, old storemark.Mark) error {
 	id := model.RandomUUID(m.cfg.Rand.Uint64).String()
-	text := fmt.Sprintf("This object identifies the store of the Ottla cluster %s. Do not delete it.\n", m.cfg.ClusterID)
+	text := fmt.Sprintf("This object identifies the store of Ottla cluster %s. Do not delete it.\n", m.cfg.ClusterID)
 	if err := objstore.PutBytes(ctx, m.cfg.Store, MarkerPrefix+id, []byte(text)); err != nil {
 		return err
 	}

@@ -23,7 +23,8 @@ func backupOmissions(s *admin.Cluster) []admin.Problem {
 		var omitted backupop.Incomplete
 		for _, o := range backupop.Omissions() {
 			// The secrets are not omitted once the brokers have a key.
-			if strings.Contains(value, string(o)) && (o != backupop.OmitSecrets || !isSet(b, string(config.OttlaBackupKey))) {
+			isSealed := o == backupop.OmitSecrets && isSet(b, string(config.OttlaBackupKey))
+			if strings.Contains(value, string(o)) && !isSealed {
 				omitted.Unstated = append(omitted.Unstated, o)
 			}
 		}

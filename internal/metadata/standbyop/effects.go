@@ -11,8 +11,8 @@ import "fmt"
 type Effects struct {
 	// Rights has a sentence for each right that a principal gains or loses.
 	Rights []string `json:"rights,omitempty"`
-	// Excess has a sentence for each denial or revocation of the source that does not apply here. A promotion with any is
-	// executed only with AcceptRights.
+	// Excess has a sentence for each denial or revocation of the source that does not apply here. A promotion with any
+	// is executed only with AcceptRights.
 	Excess []string `json:"excess_rights,omitempty"`
 	// Losses has the records that would be kept for less time. A request with losses is executed only with AcceptLoss.
 	Losses []Loss `json:"losses,omitempty"`

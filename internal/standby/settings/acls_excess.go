@@ -18,7 +18,7 @@ const (
 	restrictedKind kind = "restricted"
 )
 
-// noteRestrictions records the source's ACLs that are copied, or would be with an authorizer, and those that stop writes.
+// noteRestrictions records whether the source has ACLs for the standby, and which of them stop writes.
 func (r *run) noteRestrictions(want, stops []acl.Binding) {
 	replace(r.inventory, stoppedKind, aclItems(stops))
 	r.inventory.remove(restrictedKind, aclKind)

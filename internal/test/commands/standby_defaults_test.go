@@ -87,7 +87,9 @@ func TestAPromotionThatWidensRightsNeedsAChoice(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			props := memcluster.Props{"authorizer.class.name": config.StandardAuthorizer, "super.users": "User:ANONYMOUS"}
+			props := memcluster.Props{
+				"authorizer.class.name": config.StandardAuthorizer, "super.users": "User:ANONYMOUS",
+			}
 			inEmptyRegions(t, 1, props, func(_ *testing.T, r regions) {
 				r.must("topic create orders"+east, "")
 				settle()

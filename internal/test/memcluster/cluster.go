@@ -113,7 +113,8 @@ func smallDefaults() Props {
 
 // ObjectKeys returns the keys in Store, without the marker that identifies it.
 func (c *Cluster) ObjectKeys() []string {
-	return slices.DeleteFunc(c.Store.Keys(""), func(key string) bool { return strings.Contains(key, tier.MarkerPrefix) })
+	isMarker := func(key string) bool { return strings.Contains(key, tier.MarkerPrefix) }
+	return slices.DeleteFunc(c.Store.Keys(""), isMarker)
 }
 
 // Voters returns the value of controller.quorum.voters that lists all controllers.

@@ -23,7 +23,8 @@ func (s *Service) incomplete(lacksSecrets bool) *backupop.Incomplete {
 	settings := s.cfg.Broker.Settings()
 	_, hasCatalog := img.Topic(model.IcebergTopic)
 	has := map[backupop.Omission]bool{backupop.OmitSecrets: lacksSecrets, backupop.OmitWarehouse: hasCatalog}
-	unstated := slices.DeleteFunc(backupop.UnstatedOmissions(settings), func(o backupop.Omission) bool { return !has[o] })
+	isAbsent := func(o backupop.Omission) bool { return !has[o] }
+	unstated := slices.DeleteFunc(backupop.UnstatedOmissions(settings), isAbsent)
 	// The adoption of the defaults states the omissions of an upgraded cluster.
 	if len(unstated) == 0 || !defaults.Adopted(img) {
 		return nil
