@@ -167,7 +167,8 @@ func Definitions() []Definition {
 		{
 			Kind:  RetentionWaits,
 			Level: Warn,
-			Fix:   "let the sink, view or share group catch up before that date, or delete it if it is not needed",
+			Fix: "let the sink, view or share group catch up before that date, or delete it if it is not needed; " +
+				"to keep the records for longer, set retention.ms=-1, because any stated retention ends the wait",
 		},
 		{
 			Kind:  Overloaded,
