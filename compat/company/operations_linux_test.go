@@ -97,10 +97,8 @@ func (c *cluster) startStandby(properties []string) *cluster {
 	standby.prepare(standbyPorts, properties)
 	standby.giveServicesALogin()
 	standby.start(standby.nodes...)
-	standby.run(
-		"standby", "create", standbyName, "--execute",
-		"--source", strings.Join(c.brokers(), ","), "--source-config", c.settings(admin),
-	)
+	standby.run("standby", "create", standbyName, "--execute", "--source", strings.Join(c.brokers(), ","),
+		"--source-config", c.settings(admin))
 	return standby
 }
 

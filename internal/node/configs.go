@@ -49,7 +49,9 @@ func (n *Node) configs() controller.Configs {
 		CheckTiering: func(img *image.Image, old, next map[string]string) error {
 			return n.dynamic.settings(s, img).ValidateTiering(old, next)
 		},
-		Topic: func(img *image.Image, overrides map[string]string, replicas int) []kmsg.CreateTopicsResponseTopicConfig {
+		Topic: func(
+			img *image.Image, overrides map[string]string, replicas int,
+		) []kmsg.CreateTopicsResponseTopicConfig {
 			current := n.dynamic.settings(s, img)
 			entries := current.TopicEntries(overrides)
 			minimum := defaults.MinInsync(replicas, 0, 0)

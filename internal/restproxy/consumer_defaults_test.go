@@ -28,7 +28,10 @@ func TestConsumerSkipsAbortedRecordsByDefault(t *testing.T) {
 }
 
 func TestLastResponseIsCommittedOnlyAtTheClientsRequest(t *testing.T) {
-	const confirmed, all = 1, 2
+	const (
+		confirmed = 1
+		all       = 2
+	)
 	remove := func(f *fixture) { f.expect("DELETE"+testInstance, "", 204, "") }
 	expire := func(f *fixture) {
 		in := f.awaitRequests(0)

@@ -142,15 +142,7 @@ func (l *Log) publish() (flushed, sync bool) {
 	records := int64(0)
 	for _, v := range w.vecs {
 		b := batch.Batch(v)
-		size := int64(len(b))
-		last := b.LastOffset()
-		s.noteTime(b.MaxTimestamp(), last)
-		s.addIndexLocked(last, s.size, size, int64(l.cfg.IndexInterval))
-		s.size += size
-		// A leader's new epoch is already in memory (setEpoch), but is checkpointed only with its first batch.
-		if l.epochs.assign(b.LeaderEpoch(), b.BaseOffset()) || l.epochs.beginsAt(b.BaseOffset()) {
-			l.noteEpochLocked()
-		}
+		l.indexLocked(s, b)
 		records += int64(b.LastOffsetDelta()) + 1
 	}
 	if len(w.txns) > 0 {
@@ -206,6 +198,19 @@ func (l *Log) publish() (flushed, sync bool) {
 		l.reserveAhead(s)
 	}
 	return flushed, sync
+}
+
+// indexLocked adds a written batch to the active segment's indexes and size, and to the leader epochs.
+func (l *Log) indexLocked(s *segment, b batch.Batch) {
+	size := int64(len(b))
+	last := b.LastOffset()
+	s.noteTime(b.MaxTimestamp(), last)
+	s.addIndexLocked(last, s.size, size, int64(l.cfg.IndexInterval))
+	s.size += size
+	// A leader's new epoch is already in memory (setEpoch), but is checkpointed only with its first batch.
+	if l.epochs.assign(b.LeaderEpoch(), b.BaseOffset()) || l.epochs.beginsAt(b.BaseOffset()) {
+		l.noteEpochLocked()
+	}
 }
 
 // spillActive writes the active segment's buffered index entries to disk. An error loses no records

@@ -28,7 +28,10 @@ func TestExistingConnectorsKeepAnEarlierDefault(t *testing.T) {
 		}}})
 	}
 	awaitMode := func(text string) {
-		wait.Until(t, text, func() bool { _, ok := modes.Load(text); return ok })
+		wait.Until(t, text, func() bool {
+			_, ok := modes.Load(text)
+			return ok
+		})
 	}
 	config := props{"connector.class": "Moded"}
 	old := release("lax")

@@ -196,7 +196,8 @@ func (s *Service) runTask(tp model.TopicPartition, epoch model.Epoch, t *sharegr
 	if err := s.cfg.CreateTopic(ctx, kmsg.CreateTopicsRequestTopic{Topic: model.ShareStateTopic}); err != nil {
 		s.stateLog.Do(func() {
 			s.cfg.Log.Warn("share coordinator not available: cannot create its internal topic; "+
-				"share.coordinator.state.topic.replication.factor must not exceed the number of brokers", "topic", model.ShareStateTopic,
+				"share.coordinator.state.topic.replication.factor must not exceed the number of brokers",
+				"topic", model.ShareStateTopic,
 				"error", err)
 		})
 		for range t.Requests {

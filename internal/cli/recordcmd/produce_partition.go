@@ -34,7 +34,11 @@ type partitioner struct {
 
 // newPartitioner returns the partitioner of -X, or else of the client file. Its names are librdkafka's.
 func newPartitioner(c *command.Cluster) (partitioner, error) {
-	const nameKey, classKey, ignoreKey = "partitioner", "partitioner.class", "partitioner.ignore.keys"
+	const (
+		nameKey   = "partitioner"
+		classKey  = "partitioner.class"
+		ignoreKey = "partitioner.ignore.keys"
+	)
 	isOverridden := c.Take(nameKey, classKey, ignoreKey) != ""
 	props := c.RecordProperties(clientfile.Producer, nameKey, classKey, ignoreKey)
 	value := func(key string) string {

@@ -15,7 +15,10 @@ import (
 )
 
 func TestPartitionsOfAKey(t *testing.T) {
-	const count, keys = 4, 2000
+	const (
+		count = 4
+		keys  = 2000
+	)
 	crc := func(key []byte) int32 { return keyhash.CRC32(key, count) }
 	fewer := func(key []byte) int32 { return keyhash.Murmur2(key, count-1) }
 	custom := func(key []byte) int32 { return int32(key[len(key)-1]) % count }
@@ -35,7 +38,8 @@ func TestPartitionsOfAKey(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				cluster := memcluster.Start(t, 1, nil)
 				cluster.CreateTopic("t", count, memcluster.Props{"cleanup.policy": "compact"})
-				client := cluster.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchMaxBytes(8192))
+				client := cluster.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()),
+					kgo.ProducerBatchMaxBytes(8192))
 				var records []*kgo.Record
 				for i := range keys {
 					key := fmt.Appendf(nil, "k%d", i)

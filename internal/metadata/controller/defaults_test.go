@@ -64,7 +64,8 @@ func TestAnUpgradedClusterAdoptsTheDefaultsWithItsLastNode(t *testing.T) {
 	if !w.checkDefaults() {
 		t.Fatal("not adopted after the last upgrade")
 	}
-	if w.checkDefaults(); !w.c.adoptAt.IsZero() {
+	w.checkDefaults()
+	if !w.c.adoptAt.IsZero() {
 		t.Error("the checks go on after the adoption")
 	}
 }

@@ -49,15 +49,7 @@ func (c *Controller) alterScram(env Env, req *kmsg.AlterUserSCRAMCredentialsRequ
 	}
 	for _, d := range req.Deletions {
 		k := credential{d.Name, d.Mechanism}
-		e := checkCredential(k)
-		if e == nil {
-			if _, ok := env.Image.ScramUser(d.Name, d.Mechanism); !ok {
-				e = reject(kerr.ResourceNotFound, "Attempt to delete a user credential that does not exist")
-			}
-		}
-		r := record.NewRemoveUserScramCredentialRecord()
-		r.Name = d.Name
-		r.Mechanism = d.Mechanism
+		r, e := removeCredential(env.Image, k)
 		add(k, r, e)
 	}
 	for i := range req.Upsertions {
@@ -99,6 +91,18 @@ func (c *Controller) alterScram(env Env, req *kmsg.AlterUserSCRAMCredentialsRequ
 		out = append(out, deleteduser.Delete(env.Image, deleted)...)
 	}
 	return Result{Records: append(out, removeTokensOf(env.Image, revoked)...), Response: resp}
+}
+
+// removeCredential returns the record that removes a credential, and an error if there is no such credential.
+func removeCredential(img *image.Image, k credential) (record.Metadata, *apiError) {
+	r := record.NewRemoveUserScramCredentialRecord()
+	r.Name = k.user
+	r.Mechanism = k.mechanism
+	e := checkCredential(k)
+	if _, exists := img.ScramUser(k.user, k.mechanism); e == nil && !exists {
+		e = reject(kerr.ResourceNotFound, "Attempt to delete a user credential that does not exist")
+	}
+	return r, e
 }
 
 func asksToDisconnect(req *kmsg.AlterUserSCRAMCredentialsRequest) (asks bool) {

@@ -61,8 +61,8 @@ func TestAFailoverInADegradedClusterSaysWhatIsLeft(t *testing.T) {
 		r.must("produce other"+west, "new")
 		r.expect("standby status dr"+west, 3, "a failover is incomplete")
 		r.expect(failover+" --wait 10s --to-checkpoint"+west, 1, "1 of 2 topics failed over", "--no-save")
-		r.expect(failover+" --wait 10s --to-checkpoint --no-save"+west, 1, "offline: orders", "2 of 2 topics failed over",
-			"as soon as they have a leader")
+		r.expect(failover+" --wait 10s --to-checkpoint --no-save"+west, 1, "offline: orders",
+			"2 of 2 topics failed over", "as soon as they have a leader")
 	})
 }
 

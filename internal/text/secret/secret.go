@@ -36,8 +36,7 @@ var (
 	)
 	credentialHeaders = anyOf(
 		`auth$|authorization|authentication|cookie|token|secret|password|signature|hmac|jwt|credential`,
-		`(api|access|auth)key`,
-	)
+		`(api|access|auth)key`)
 )
 
 // Strict reports whether a name almost certainly belongs to a secret. Only the end of the name counts, in any case:
