@@ -89,6 +89,7 @@ func (p *product) open(properties string) *ottla.Node {
 
 		"ottla.tier.url":                      p.store,
 		"ottla.backup.omit":                   "secrets,warehouse",
+		"ottla.security.open":                 "acls,metrics", // only the first node has an authorizer
 		"remote.log.storage.system.enable":    "true",
 		"remote.log.manager.task.interval.ms": "100",
 	}
