@@ -61,11 +61,13 @@ func (s *spaces) measure(dir *storage.LogDir) *measurement {
 	s.running[dir] = m
 	go func() {
 		m.total, m.usable, m.err = dir.Space()
+		// As in df, the blocks that a file system reserves are not in use. If they are unknown, they count as used.
+		reserved, _ := dir.Reserved()
 		s.mu.Lock()
 		delete(s.running, dir)
 		s.exhausted[dir] = m.err == nil && dir.InReserve(m.total, m.usable)
-		if m.err == nil && m.total > 0 {
-			s.used[dir] = int64(100 * float64(m.total-m.usable) / float64(m.total))
+		if m.err == nil && m.total > reserved {
+			s.used[dir] = int64(100 * float64(m.total-reserved-m.usable) / float64(m.total-reserved))
 		}
 		s.mu.Unlock()
 		close(m.done)

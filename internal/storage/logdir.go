@@ -291,6 +291,9 @@ func (f *LogDir) ID() model.UUID { return f.meta.DirectoryID }
 // Space returns the total and usable bytes of the log directory's file system.
 func (f *LogDir) Space() (total, usable int64, err error) { return f.disk.fs.Space(f.path) }
 
+// Reserved returns the free bytes of the log directory's file system that only its administrator may use.
+func (f *LogDir) Reserved() (int64, error) { return f.disk.fs.Reserved(f.path) }
+
 // Path returns the path of the log directory.
 func (f *LogDir) Path() string { return f.path }
 

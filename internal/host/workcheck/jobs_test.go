@@ -292,7 +292,8 @@ func TestRetentionDoesNotWaitForATransactionMarker(t *testing.T) {
 
 func TestRetentionStopsWaitingWhenTheDiskOfAFollowerFills(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := startAging(t, 2, memcluster.Props{"ottla.log.dir.reserve.bytes": "0"})
+		// The days pass only on the wall clock, and do not roll the tiered segment.
+		c := startAging(t, 2, memcluster.Props{"ottla.log.dir.reserve.bytes": "0", "ottla.tier.roll.ms": "1000"})
 		c.createFilled("t", nil)
 		c.createFilled("tiered", tiertest.Tiered())
 		c.storeSink("out", `"topics":"t,tiered"`)
@@ -310,6 +311,10 @@ func TestRetentionStopsWaitingWhenTheDiskOfAFollowerFills(t *testing.T) {
 		fill(75)
 		c.pass(0)
 		c.wantStart("at 75 %", "t", 0)
+		follower.Disk.SetReserved(1 << 30)
+		c.pass(0)
+		c.wantStart("at 75 % beside blocks that are reserved for root", "t", 0)
+		follower.Disk.SetReserved(0)
 		fill(85)
 		c.pass(0)
 		c.wantStart("at 85 %", "t", 2)

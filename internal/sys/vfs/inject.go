@@ -272,6 +272,8 @@ func (in *Injected) Space(name string) (total, usable int64, err error) {
 	return in.fsys.Space(name)
 }
 
+func (in *Injected) Reserved(name string) (int64, error) { return in.fsys.Reserved(name) }
+
 func (in *Injected) Chmod(name string, perm fs.FileMode) error {
 	if err := in.fail(Op{Kind: OpChmod, Path: name}); err != nil {
 		return err

@@ -30,6 +30,8 @@ type Mem struct {
 	hook  atomic.Pointer[func(Op)]
 	used  atomic.Int64 // bytes in allocated or reserved pages
 	total atomic.Int64
+	// withheld is the value of SetReserved.
+	withheld atomic.Int64
 
 	mu   sync.RWMutex
 	root *dirNode
@@ -70,8 +72,14 @@ func (m *Mem) Space(name string) (total, usable int64, err error) {
 		return 0, 0, err
 	}
 	total = m.total.Load()
-	return total, max(0, total-m.used.Load()), nil
+	return total + m.withheld.Load(), max(0, total-m.used.Load()), nil
 }
+
+// SetReserved adds bytes to the capacity that no write can use.
+func (m *Mem) SetReserved(n int64) { m.withheld.Store(n) }
+
+// Reserved returns the value of SetReserved.
+func (m *Mem) Reserved(string) (int64, error) { return m.withheld.Load(), nil }
 
 // reserve claims n bytes of free space and reports whether they were available.
 func (m *Mem) reserve(n int64) bool {

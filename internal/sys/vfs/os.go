@@ -124,7 +124,7 @@ func (o *osFS) Lock(name string) (io.Closer, error) {
 }
 
 func (o *osFS) Space(name string) (total, usable int64, err error) {
-	total, usable, err = space(name)
+	total, usable, _, err = space(name)
 	if errors.Is(err, errors.ErrUnsupported) || err == nil && (total <= 0 || usable < 0) {
 		return 0, 0, nil // capacity unknown: some FUSE and network file systems report none, or the value overflowed
 	}
@@ -132,6 +132,14 @@ func (o *osFS) Space(name string) (total, usable int64, err error) {
 		return 0, 0, &fs.PathError{Op: "statfs", Path: name, Err: err}
 	}
 	return total, usable, nil
+}
+
+func (o *osFS) Reserved(name string) (int64, error) {
+	_, usable, free, err := space(name)
+	if err != nil {
+		return 0, &fs.PathError{Op: "statfs", Path: name, Err: err}
+	}
+	return max(0, free-usable), nil
 }
 
 func (f *osFile) WriteAt(p []byte, off int64) (int, error) { return f.f.WriteAt(p, off) }

@@ -70,12 +70,13 @@ func bootID() string {
 	return id
 }
 
-func space(name string) (total, usable int64, err error) {
+func space(name string) (total, usable, free int64, err error) {
 	var st unix.Statfs_t
 	if err := unix.Statfs(name, &st); err != nil {
-		return 0, 0, err
+		return 0, 0, 0, err
 	}
-	return int64(st.Blocks) * int64(st.Bsize), int64(st.Bavail) * int64(st.Bsize), nil
+	block := int64(st.Bsize)
+	return int64(st.Blocks) * block, int64(st.Bavail) * block, int64(st.Bfree) * block, nil
 }
 
 func startWriteback(*os.File) {}

@@ -332,14 +332,15 @@ func bootID() string {
 	return strings.TrimSpace(string(text))
 }
 
-func space(name string) (total, usable int64, err error) {
+func space(name string) (total, usable, free int64, err error) {
 	var st unix.Statfs_t
 	if err := ignoringEINTR(func() error { return unix.Statfs(name, &st) }); err != nil {
-		return 0, 0, err
+		return 0, 0, 0, err
 	}
 	unit := st.Frsize
 	if unit == 0 {
 		unit = st.Bsize
 	}
-	return int64(st.Blocks) * int64(unit), int64(st.Bavail) * int64(unit), nil
+	block := int64(unit)
+	return int64(st.Blocks) * block, int64(st.Bavail) * block, int64(st.Bfree) * block, nil
 }

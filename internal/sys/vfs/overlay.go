@@ -293,6 +293,9 @@ func (o *Overlay) Lock(string) (io.Closer, error) { return io.NopCloser(nil), ni
 // Space returns the capacity and free space of the base file system.
 func (o *Overlay) Space(name string) (total, usable int64, err error) { return o.base.Space(name) }
 
+// Reserved returns the reserved space of the base file system.
+func (o *Overlay) Reserved(name string) (int64, error) { return o.base.Reserved(name) }
+
 // Chmod sets permission bits.
 func (o *Overlay) Chmod(name string, perm fs.FileMode) error {
 	return o.change("chmod", name, func(n *overNode) { n.mode = n.mode&^fs.ModePerm | perm })

@@ -116,6 +116,10 @@ func (r *retryFS) Lock(name string) (io.Closer, error) {
 	return retryValue(r, name, func() (io.Closer, error) { return r.base.Lock(name) })
 }
 
+func (r *retryFS) Reserved(name string) (int64, error) {
+	return retryValue(r, name, func() (int64, error) { return r.base.Reserved(name) })
+}
+
 func (r *retryFS) Space(name string) (total, usable int64, err error) {
 	err = r.do(name, func() error {
 		total, usable, err = r.base.Space(name)

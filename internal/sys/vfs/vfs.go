@@ -62,6 +62,9 @@ type FS interface {
 	// an unprivileged user. A total of 0 means that the file system does not report its capacity,
 	// not that it is full.
 	Space(name string) (total, usable int64, err error)
+	// Reserved returns the free bytes that are not available to an unprivileged user. They are part of
+	// the capacity, and neither usable nor in use.
+	Reserved(name string) (int64, error)
 	// Chmod sets permission bits (snapshots are 0400).
 	Chmod(name string, perm fs.FileMode) error
 	// Chtimes sets a file's modification time.

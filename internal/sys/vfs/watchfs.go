@@ -94,6 +94,11 @@ func (f *watchedFS) Space(name string) (total, usable int64, err error) {
 	return f.FS.Space(name)
 }
 
+func (f *watchedFS) Reserved(name string) (int64, error) {
+	defer f.w.start().end()
+	return f.FS.Reserved(name)
+}
+
 func (f *watchedFS) Chmod(name string, perm fs.FileMode) error {
 	defer f.w.start().end()
 	return f.FS.Chmod(name, perm)
