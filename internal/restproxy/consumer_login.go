@@ -3,6 +3,7 @@ package restproxy
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync"
 )
 
@@ -30,7 +31,7 @@ func newInstanceScope(name string) *instanceScope {
 // serve calls a handler while the consumer has the rights of the request's caller.
 func (in *instance) serve(x *exchange, handler func(*instance, *exchange) error) error {
 	request := x.r
-	scope, err := in.actAs(request.Context(), x.caller)
+	scope, err := in.actAs(request.Context(), x.caller, strings.HasSuffix(request.URL.Path, pollPath))
 	if err != nil {
 		return err
 	}
@@ -50,13 +51,17 @@ func (in *instance) serve(x *exchange, handler func(*instance, *exchange) error)
 
 // actAs adopts the owner's credentials, which change when a bearer token is renewed. It adds the request to the scope
 // that it returns.
-func (in *instance) actAs(ctx context.Context, caller Caller) (*instanceScope, error) {
+func (in *instance) actAs(ctx context.Context, caller Caller, isPoll bool) (*instanceScope, error) {
 	in.renewal.Lock()
 	defer in.renewal.Unlock()
 	switch {
 	case in.scope.name != caller.Scope || in.scope.current.Err() != nil: // it has ended if the last Rejoin has failed
 		in.scope.end()
 		in.scope.requests.Wait()
+		// A poll confirms the response before it. The new credentials may lack the right to commit that.
+		if isPoll {
+			in.Confirm()
+		}
 		if err := in.Rejoin(ctx, caller.Options); err != nil {
 			return nil, err
 		}

@@ -22,6 +22,9 @@ const (
 	codeConsumerOption  = 42204
 )
 
+// pollPath is the route of a poll, below an instance's base_uri.
+const pollPath = "/records"
+
 // serveConsumers adds the table of instances, with its routes and metrics.
 func (p *Proxy) serveConsumers() {
 	p.instances = &instanceTable{
@@ -51,7 +54,7 @@ func (p *Proxy) serveConsumers() {
 	p.handleInstance("POST", "/positions/end", seekToEdge(fetch.Latest))
 	p.handleInstance("POST", "/offsets", (*instance).postOffsets)
 	p.handleInstance("GET", "/offsets", (*instance).getOffsets)
-	p.handleInstance("GET", "/records", (*instance).getRecords)
+	p.handleInstance("GET", pollPath, (*instance).getRecords)
 }
 
 // handleInstance adds a route below an instance's base_uri.
