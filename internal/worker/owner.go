@@ -106,8 +106,8 @@ func (rt *runtime) verify(connector, signature string, content []byte) (owner ht
 	}
 	if errors.Is(err, servicetopic.ErrOwnerDeleted) {
 		return owner, fmt.Errorf("connector %s waits for a new owner, because %w. Review its config, and store it "+
-			"again with `ottla connect create FILE --replace` or PUT /connectors/%[1]s/config; it then continues as "+
-			"your user", connector, err)
+			"again with `ottla connect create FILE --replace`, its `ottla connect capture` command or "+
+			"PUT /connectors/%[1]s/config; it then continues as your user", connector, err)
 	}
 	if err != nil {
 		return owner, fmt.Errorf("connector %s has no valid owner: %w. Review its config and store it with "+

@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/cli/rest"
+	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/worker"
 	"ottla.dev/ottla/internal/worker/spec"
 )
@@ -346,6 +347,12 @@ func (c *captureCommand) warnOnce(text string) {
 	c.h.Warn("%s", rest.EscapeLines(text))
 }
 
+// hasFailed reports whether a connector itself has failed, as opposed to one of its tasks.
+func (c *captureCommand) hasFailed(ctx context.Context, name string) bool {
+	status, err := c.worker.Connect().Status(ctx, name)
+	return err == nil && status.Connector.State == connectstatus.Failed
+}
+
 // store creates or updates a connector. beforeStart may be nil, and is called only for a new connector.
 func (c *captureCommand) store(
 	ctx context.Context, name string, existing, config map[string]string, beforeStart func() error,
@@ -356,7 +363,8 @@ func (c *captureCommand) store(
 		// The offsets of a deleted connector with this name would leave out the first copy.
 		err = createPrepared(ctx, c.worker, name, config, beforeStart)
 		outcome = "created connector %s\n"
-	case !maps.Equal(existing, config):
+	// A connector whose owner was deleted fails until somebody stores its config again.
+	case !maps.Equal(existing, config) || c.hasFailed(ctx, name):
 		err = c.worker.Connect().PutConfig(ctx, name, config)
 		outcome = "updated connector %s\n"
 	}
