@@ -119,6 +119,7 @@ func TestPermissions(t *testing.T) {
 		"GET /":                  {Level: Public},
 		"GET /health":            {Level: Public},
 		"POST /":                 {},
+		"GET /metrics":           {Level: DescribeCluster},
 		"GET /schemas/ids/1":     {Level: AnyUser},
 		"POST /subjects/a-value": {Level: AnyUser},
 		"POST /compatibility/subjects/a/versions/1": {Level: AnyUser},

@@ -167,6 +167,8 @@ func RegistryPermission(r *http.Request) Permission {
 	switch {
 	case reads && !inContext && (path.is("") || path.is("health")): // probes have no credentials
 		return Permission{Level: Public}
+	case reads && !inContext && path.is("metrics"): // as for the metrics of a node
+		return Permission{Level: DescribeCluster}
 	case reads, post && path.is("subjects", "*"),
 		post &&
 			(path.is("compatibility", "subjects", "*", "versions") ||
