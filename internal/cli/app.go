@@ -37,8 +37,8 @@ internal topics to --internal-topics: ID-NAME-changelog for each store that Buil
 and ID-NAME-repartition for each repartition topic. The user can then run and reset the application.
 If the application is denied another topic, as after a change, add it with --keep-password.
 
-A name that ends in * is a prefix. A producer may register the schemas of its topics, and every
-user may read schemas. Topics are not created. To take rights away, use "ottla acl remove" and
+A name that ends in * is a prefix. A user may read the schemas of its topics, and a producer may
+register them. Topics are not created. To take rights away, use "ottla acl remove" and
 "ottla user delete".`
 
 // appCommand holds the options of `ottla app create`.

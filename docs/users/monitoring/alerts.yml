@@ -146,7 +146,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} keeps expired records for a sink, a view or a share group that is behind'
-          description: '`ottla doctor` shows when the records will be deleted. Let the sink, view or share group catch up before that date, or delete it if it is not needed.'
+          description: '`ottla doctor` shows when the records will be deleted. Let the sink, view or share group catch up before that date, or delete it if it is not needed; to keep the records for longer, set retention.ms=-1, because any stated retention ends the wait.'
       - alert: OttlaOverloaded
         expr: 'ottla_node_conditions{condition="overloaded"} > 0'
         labels: {severity: warning}
