@@ -102,18 +102,28 @@ func TestDoctorFindsBrokersWithOtherStores(t *testing.T) {
 	store := t.TempDir()
 	s.startWithStore(1, store)
 	s.startWithStore(2, store)
-	s.startWithStore(3, t.TempDir())
+	other := t.TempDir()
+	s.startWithStore(3, other)
 	s.startWithStore(4, filepath.Join(store, "not", "mounted"))
 	s.until("cluster status", `(?s)(broker\t.*live.*){4}`)
 	out, _, code := s.run("doctor --for 1ms " + t.TempDir())
 	for _, want := range []string{
-		"what broker 1 writes is missing for broker 3,",
-		"broker 4 cannot use the object store: cannot write",
-		"create or mount it",
+		"brokers 3,4 cannot use the object store",
+		"lacks the cluster's marker, so broker 4 does not use it",
+		"mount the same file system on each",
 	} {
 		if code != 3 || !strings.Contains(out, want) {
 			t.Errorf("exit code %d, and no %q in\n%s", code, want, out)
 		}
+	}
+
+	// A copy of the store has the marker too.
+	if err := os.CopyFS(other, os.DirFS(store)); err != nil {
+		t.Fatal(err)
+	}
+	out, _, code = s.run("doctor --for 1ms " + t.TempDir())
+	if code != 3 || !strings.Contains(out, "what broker 1 writes is missing for broker 3,") {
+		t.Errorf("with a copy of the store: exit code %d and\n%s", code, out)
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 func TestTheOverviewCountsAFencedBrokerAndShowsItsFullDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		t.Cleanup(func() { time.Sleep(time.Minute) }) // the checks of silent brokers must end within the bubble
-		c := memcluster.Start(t, 1, memcluster.Props{"ottla.rebalance.enable": "false"})
+		c := memcluster.Start(t, 1, memcluster.Props{"ottla.rebalance.enable": "false", "min.insync.replicas": "1"})
 		c.Start(c.Add(2, memcluster.Broker), c.Add(3, memcluster.Broker))
 		for topic, partitions := range map[string]int32{"orders": 3, "_ottla_sql": 5} {
 			if _, err := c.Admin().CreateTopic(c.Context(), partitions, 3, nil, topic); err != nil {

@@ -445,8 +445,8 @@ func TestEveryTopicConfigIsObeyedWhileTheTopicIsInUse(t *testing.T) {
 		})
 	}
 	n := len(topicConfigs)
-	if n != 48 {
-		t.Errorf("%d rows, there are 37 topic configs, internal.segment.bytes and 10 that Kafka lacks", n)
+	if n != 49 {
+		t.Errorf("%d rows, there are 37 topic configs, internal.segment.bytes and 11 that Kafka lacks", n)
 	}
 }
 
