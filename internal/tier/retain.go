@@ -156,6 +156,9 @@ func (s *Service) watchPending(t *term) error {
 
 	// Only closed segments are uploaded, so decide whether to close the active segment.
 	since, pending := written[active]
+	if log.StartOffset() == log.EndOffset() { // all its records are deleted, and only a closed segment leaves the disk
+		return log.Roll(active)
+	}
 	if !pending || settings.RemoteCopyDisable {
 		return nil
 	}
