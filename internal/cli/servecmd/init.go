@@ -318,7 +318,8 @@ func (c *initCommand) extendPlan() (err error) {
 			err = c.plan.add(c.hosts)
 		}
 		if err == nil && len(c.plan.controllers()) == 1 {
-			c.Warn("the cluster keeps its single controller, so it stops if node 1 fails")
+			c.Warn("the cluster keeps its single controller, so it stops if node 1 fails, and must be restored from a " +
+				"backup if node 1 loses its disk")
 		}
 		return err
 	case c.replace+c.remove != "":
