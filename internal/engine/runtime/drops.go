@@ -68,6 +68,7 @@ func (a *App) dropGlobal(topic string, offset int64, logged *time.Time) {
 // warnExpired logs, once for each topic, that a result is older than its topic's retention. Results have the times of
 // their input, so after a replay of last month's orders, a topic with the default retention deletes them within minutes.
 func (a *App) warnExpired(topic string) {
-	a.warnOnce("results have times from before their topic's retention.ms, so the broker can delete them at once; "+
-		"raise retention.ms, or set message.timestamp.type=LogAppendTime", "topic", topic)
+	a.warnOnce("results have times from before their topic's retention.ms; Apache Kafka can delete them at once, "+
+		"and so can Ottla if the topic is compacted: raise retention.ms, or set message.timestamp.type=LogAppendTime",
+		"topic", topic)
 }
