@@ -242,7 +242,7 @@ func (l *Log) SaveArrivals(start model.Offset) error {
 		l.setArrivals(list)
 
 		// While late batches keep arriving, the file stays prepared for more, so that no write has to wait for it.
-		unsavedFrom := model.Offset(noLimit)
+		unsavedFrom := noLimit
 		if l.arrivals.arriving {
 			unsavedFrom = l.EndOffset()
 		}
