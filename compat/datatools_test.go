@@ -23,7 +23,8 @@ func TestDataTools(t *testing.T) {
 	trim := file("trim.json",
 		`{"version":1,"partitions":[{"topic":"data","partition":0,"offset":3},{"topic":"data","partition":1,"offset":-1}]}`)
 	wrong := file("wrong.json", `{"version":1,"partitions":[{"topic":"data","partition":0,"offset":99}]}`)
-	kafka, ottla := startPeers(t, quickIdle)
+	// The first retention check removes the segment that DeleteRecords has emptied. It must not run on only one side.
+	kafka, ottla := startPeers(t, quickIdle, "log.initial.task.delay.ms=3600000")
 	const (
 		server  = " --bootstrap-server $broker "
 		consume = "consumer.ConsoleConsumer" + server +
