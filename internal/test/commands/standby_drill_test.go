@@ -274,7 +274,8 @@ func TestAReversalRefusesALoginThatCannotReadTheTopics(t *testing.T) {
 		r.must("acl add"+readRight("analyst")+west, "")
 		r.expect(promoteNow+west, 1, "lacks the right Read on topic ledger")
 		r.must("produce ledger"+east, "second")
-		r.must("standby failover dr --execute"+west, "")
+		// The record may have been copied after the checkpoint, and this login could not save it.
+		r.must("standby failover dr --execute --no-save"+west, "")
 		r.expect(failback, 1, "lacks the right Read on topic ledger")
 	})
 }
