@@ -36,6 +36,7 @@ import (
 	"ottla.dev/ottla/internal/coord/group"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/storage"
@@ -68,6 +69,8 @@ type Config struct {
 	Rand    *rand.Rand       // used by the metadata goroutine only
 	Metrics *metric.Registry // may be nil
 	Log     *slog.Logger
+	// Events records the removal and loss of records. It may be nil. For an open log, Log.Record does the same.
+	Events *destructive.Recorder
 	// Clock provides the time of day for timestamps and expiry. nil means the system's clock.
 	Clock *clock.Clock
 	// FirstRun is set if the logs may last have been used by Apache Kafka, or by a version of Ottla

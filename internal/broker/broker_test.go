@@ -12,6 +12,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/image"
@@ -237,7 +238,7 @@ func TestFollowersOfATruncatedLeaderAreWoken(t *testing.T) {
 		w.write(p)
 	}
 	w.lead(id, 2)
-	if err := p.Log().Truncate(p.Role().Epoch, 1); err != nil {
+	if err := p.Log().Truncate(p.Role().Epoch, 1, destructive.Truncation.Because("a test")); err != nil {
 		t.Fatal(err)
 	}
 	w.lead(id, 1)

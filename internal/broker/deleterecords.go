@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage"
 )
@@ -15,6 +16,7 @@ import (
 type Deletion struct {
 	Partition *Partition
 	To        model.Offset // delete the records below this offset; -1 means the high watermark
+	By        string       // the principal that asks for the deletion
 
 	// The following fields hold the result of the deletion.
 	Low model.Offset // low watermark: the lowest log start offset of the live replicas; -1 on error
@@ -31,7 +33,8 @@ func (b *Broker) DeleteRecords(ctx context.Context, list []*Deletion) {
 	for _, d := range list {
 		// A backup may be copying the records, and pins the replica meanwhile (freeze.go).
 		if d.Err = d.Partition.AwaitUnpinned(ctx); d.Err == nil {
-			d.Low, d.Err = b.raiseStart(ctx, d.Partition, d.To)
+			cause := destructive.Cause{Kind: destructive.DeleteRecords, By: d.By}
+			d.Low, d.Err = b.raiseStart(ctx, d.Partition, d.To, cause)
 		}
 		if d.Err != nil {
 			d.Low = model.NoOffset
@@ -72,7 +75,9 @@ func (b *Broker) DeleteRecords(ctx context.Context, list []*Deletion) {
 
 // raiseStart checks that the records below to may be deleted, raises the leader's log start offset, and returns the new
 // start.
-func (b *Broker) raiseStart(ctx context.Context, p *Partition, to model.Offset) (low model.Offset, err error) {
+func (b *Broker) raiseStart(
+	ctx context.Context, p *Partition, to model.Offset, cause destructive.Cause,
+) (low model.Offset, err error) {
 	role, err := p.Lead(model.NoEpoch)
 	if err != nil {
 		return 0, err
@@ -92,21 +97,21 @@ func (b *Broker) raiseStart(ctx context.Context, p *Partition, to model.Offset) 
 	if to < 0 || to > high {
 		return 0, &storage.RangeError{Offset: to, Start: p.StartOffset(), End: high}
 	}
-	return b.advanceStart(ctx, p, role.Epoch, to)
+	return b.advanceStart(ctx, p, role.Epoch, to, cause)
 }
 
 // advanceStart raises the log start offset of a leader to an offset that is not above the high watermark.
 func (b *Broker) advanceStart(
-	ctx context.Context, p *Partition, epoch model.Epoch, to model.Offset,
+	ctx context.Context, p *Partition, epoch model.Epoch, to model.Offset, cause destructive.Cause,
 ) (low model.Offset, err error) {
 	// A tiered partition's log start offset is stored with its list of remote segments, and must be committed there
 	// first.
 	if tier := b.tiering.tier.Load(); p.Tiered() && tier != nil {
-		err := tier.DeleteRecords(ctx, p, epoch, to)
+		err := tier.DeleteRecords(ctx, p, epoch, to, cause)
 		return p.StartOffset(), err
 	}
 	if to > p.Log().StartOffset() {
-		if err := p.RaiseStart(to); err != nil {
+		if err := p.RaiseStart(to, cause); err != nil {
 			return 0, err
 		}
 	}
@@ -114,9 +119,9 @@ func (b *Broker) advanceStart(
 }
 
 // RaiseStart raises the start offset of a leader's local log, and passes that on to the followers.
-func (p *Partition) RaiseStart(to model.Offset) error {
+func (p *Partition) RaiseStart(to model.Offset, cause destructive.Cause) error {
 	defer p.notifyWatchers()
-	return p.Log().RaiseStart(to)
+	return p.Log().RaiseStart(to, cause)
 }
 
 // awaitLowWatermark waits until the log start offset of every live replica is at least to, and

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/broker/replication"
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage"
 )
@@ -136,7 +137,7 @@ func (f *fetcher) realign(it *followed) error {
 	if end < p.Log().EndOffset() {
 		f.b.cfg.Log.Warn("truncating log to the leader's log end offset, which is below the local one",
 			"partition", p.Name().String(), "leader", f.leader, "offset", end, "end", p.Log().EndOffset())
-		err = p.Log().Truncate(it.epoch, end)
+		err = p.Log().Truncate(it.epoch, end, p.truncationCause(end))
 		p.lowerHigh()
 		return err
 	}
@@ -148,7 +149,7 @@ func (f *fetcher) realign(it *followed) error {
 	if p.mayRebuild(start) {
 		f.b.cfg.Log.Info("copying the log again, because it starts above the leader's and is no longer tiered",
 			"partition", p.Name().String(), "leader", f.leader, "offset", start, "start", p.Log().StartOffset())
-		err = p.Log().Restart(it.epoch, start)
+		err = p.Log().Restart(it.epoch, start, destructive.CopiedAgain.Because("the topic is no longer tiered"))
 		p.lowerHigh()
 		return err
 	}
@@ -159,7 +160,7 @@ func (f *fetcher) realign(it *followed) error {
 	f.b.cfg.Log.Info(
 		"discarding log and restarting it at the leader's log start offset, which is above the local log end offset",
 		"partition", p.Name().String(), "leader", f.leader, "offset", start, "end", p.Log().EndOffset())
-	return p.Log().Restart(it.epoch, start)
+	return p.Log().Restart(it.epoch, start, followedStart())
 }
 
 // The timestamps with which ListOffsets requests the log end offset and the log start offset.

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/defaults"
 	"ottla.dev/ottla/internal/metadata/gap"
@@ -255,7 +256,7 @@ func (b *Broker) change(t *table, img *image.Image, topic *image.Topic, index in
 		if p != nil {
 			hosted.setPartition(index, nil)
 			b.stop(p, ErrNotLeader) // reassigned to other brokers
-			b.deleteLog(p)
+			b.deleteLog(p, destructive.ReplicaRemoved.Because("the partition was reassigned to other brokers"))
 		}
 		return
 	}
@@ -370,7 +371,7 @@ func (b *Broker) drop(t *table, topic *Topic, keep bool) (kept []*Partition) {
 		if keep {
 			kept = append(kept, p)
 		} else {
-			b.deleteLog(p)
+			b.deleteLog(p, destructive.TopicErased.Because("the topic was deleted, and cannot be undeleted"))
 		}
 		b.partitionChanges.Add(1)
 	}

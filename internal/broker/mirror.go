@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/gap"
 	"ottla.dev/ottla/internal/metadata/image"
@@ -127,6 +128,6 @@ func (b *Broker) RaiseMirrorStart(ctx context.Context, p *Partition, to model.Of
 	if _, err := p.Lead(role.Epoch); err != nil { // the log may have been rewound during the wait
 		return ErrNotLeader
 	}
-	_, err = b.advanceStart(ctx, p, role.Epoch, to)
+	_, err = b.advanceStart(ctx, p, role.Epoch, to, destructive.StartFollowed.Because("the source's log start offset"))
 	return err
 }

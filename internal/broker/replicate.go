@@ -161,7 +161,7 @@ func (it *followed) restartAtBatch(data []byte) error {
 	if err != nil {
 		return err
 	}
-	if err := it.p.Log().Restart(it.epoch, b.BaseOffset()); err != nil {
+	if err := it.p.Log().Restart(it.epoch, b.BaseOffset(), followedStart()); err != nil {
 		return err
 	}
 	it.err = nil
@@ -195,7 +195,7 @@ func (p *Partition) follow(epoch model.Epoch, high, start model.Offset) (advance
 	if start <= p.Log().StartOffset() || start > end {
 		return false
 	}
-	return p.Log().RaiseStart(start) == nil
+	return p.Log().RaiseStart(start, followedStart()) == nil
 }
 
 // lowerHigh lowers the high watermark to the log end offset after a truncation.

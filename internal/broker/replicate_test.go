@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage"
 )
@@ -44,7 +45,7 @@ func TestAResponseToAFetchFromBeforeATruncationIsNotAppended(t *testing.T) {
 		t.Fatal(err)
 	}
 	request()
-	if err := log.Truncate(0, 4); err != nil {
+	if err := log.Truncate(0, 4, destructive.Truncation.Because("a test")); err != nil {
 		t.Fatal(err)
 	}
 	if err := respond(6, 8); !errors.Is(err, storage.ErrFenced) || log.EndOffset() != 4 {

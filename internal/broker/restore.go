@@ -48,7 +48,7 @@ func (r *repair) fromLeader(log *storage.Log, part *image.Partition) (progress b
 	// Lost records that the leader has deleted need no repair, so adopt its log start offset. A log that ends below
 	// that offset is truncated and fetched again instead, because its real end may have been lost.
 	if err == nil && start > log.StartOffset() && start < log.EndOffset() {
-		err = log.RaiseStart(start)
+		err = log.RaiseStart(start, followedStart())
 	}
 	loss := log.Loss()
 	if err != nil || loss == nil || len(loss.Holes) == 0 {

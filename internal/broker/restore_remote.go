@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/coord/chain"
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/storage"
@@ -84,7 +85,10 @@ func (r *repair) skipUploaded(log *storage.Log) error {
 	}
 	r.logger.Warn("removing corrupt local records that are in the object store",
 		"partition", r.p.Name().String(), "local_start", start)
-	if err := log.AdvanceStart(start); err != nil {
+	if err := log.RaiseStart(start, destructive.LocalRetention.Because("the local copy is corrupt")); err != nil {
+		return err
+	}
+	if err := log.LogDir().Trim(log); err != nil {
 		return err
 	}
 	r.logs.reapplyRole(r.p)

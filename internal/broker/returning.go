@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
@@ -99,7 +100,7 @@ func (f *fetcher) truncate(it *followed, to, leaderStart model.Offset) error {
 		}
 		return f.discard(it, start, "it has been compacted with records that the leader lacks")
 	}
-	if err := log.Truncate(it.epoch, to); err != nil {
+	if err := log.Truncate(it.epoch, to, it.p.truncationCause(to)); err != nil {
 		return err
 	}
 	it.p.lowerHigh()
@@ -117,7 +118,7 @@ func (f *fetcher) discard(it *followed, start model.Offset, why string) error {
 	p := it.p
 	f.b.cfg.Log.Warn("discarding a compacted log to copy it again, because "+why,
 		"partition", p.Name().String(), "leader", f.leader, "end", p.Log().EndOffset())
-	if err := p.Log().Restart(it.epoch, start); err != nil {
+	if err := p.Log().Restart(it.epoch, start, destructive.CopiedAgain.Because(why)); err != nil {
 		return err
 	}
 	p.behindSince.Store(fromScratch)

@@ -149,10 +149,10 @@ func (rw *rewinder) takeStep(p *Partition, r *Role, step replication.RewindStep,
 	switch step {
 	case replication.Truncate:
 		defer rw.dirs[p.Log().LogDir()].acquireSlot()()
-		return p.Log().Truncate(r.Epoch, to)
+		return p.Log().Truncate(r.Epoch, to, p.rewindCause())
 	case replication.Restart:
 		defer rw.dirs[p.Log().LogDir()].acquireSlot()()
-		return p.Log().Restart(r.Epoch, to)
+		return p.Log().Restart(r.Epoch, to, p.rewindCause())
 	case replication.CopyAgain:
 		return rw.copyAgain(p, r, to)
 	}
@@ -186,7 +186,7 @@ func (rw *rewinder) copyAgain(p *Partition, r *Role, to model.Offset) error {
 		}
 	}
 	p.behindSince.Store(fromScratch)
-	return log.Restart(r.Epoch, start)
+	return log.Restart(r.Epoch, start, p.rewindCause())
 }
 
 // clampHigh moves the high watermark between the log's start and end offsets, unless the epoch is over.

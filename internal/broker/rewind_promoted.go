@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/metadata/operation"
@@ -97,8 +98,9 @@ func (rw *rewinder) rewindInexactly(p *Partition, r *Role, to model.Offset) erro
 	}
 	rw.logger.Error("compaction or local retention has passed the offset of a promotion on all replicas in the ISR; "+
 		"keys that were written again after it may be lost", "partition", p.Name().String(), "offset", to)
+	cause := destructive.Rewind.Because("a promotion to an offset that compaction or local retention has passed")
 	if p.Log().StartOffset() > to {
-		return p.Log().Restart(r.Epoch, to)
+		return p.Log().Restart(r.Epoch, to, cause)
 	}
 	// Compaction may have removed the batches just below the offset, and a follower cannot fetch up to a log end that
 	// no batch reaches. So truncate after the last remaining batch. seal.go fills the rest with empty batches.
@@ -106,7 +108,7 @@ func (rw *rewinder) rewindInexactly(p *Partition, r *Role, to model.Offset) erro
 	if err != nil {
 		return err
 	}
-	return p.Log().Truncate(r.Epoch, end)
+	return p.Log().Truncate(r.Epoch, end, cause)
 }
 
 // endOfBatches returns the offset after the last batch that ends by a limit, or else the log's start.

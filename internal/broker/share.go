@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/coord/share"
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage"
 )
@@ -69,7 +70,8 @@ func (b *Broker) Prune(ctx context.Context, tp model.TopicPartition, epoch model
 	if !b.Coordinates(tp, epoch) {
 		return ErrNotLeader
 	}
-	if _, err := b.raiseStart(ctx, p, e.Before); err != nil {
+	cause := destructive.Compaction.Because("newer snapshots replace the state of share groups")
+	if _, err := b.raiseStart(ctx, p, e.Before, cause); err != nil {
 		return err
 	}
 	log := p.Log()

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"time"
 
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/trash"
@@ -166,7 +167,7 @@ func (b *Broker) openLater(p *Partition, part *image.Partition) {
 			b.trash.keepLogs([]*Partition{p})
 		case log != nil: // deleted meanwhile
 			p.log.Store(log)
-			b.deleteLog(p)
+			b.deleteLog(p, destructive.ReplicaRemoved.Because("it was deleted or reassigned while its log was opened"))
 		}
 	}) {
 		b.opened(p, part, log, err)
@@ -200,7 +201,7 @@ func (b *Broker) opened(p *Partition, part *image.Partition, log *storage.Log, e
 // deleteLog deletes the log of a removed partition, and any logs that replaced it during a move to
 // another log directory. If a slow deletion prevented a new partition with the same name from
 // opening, the broker opens the new partition once the deletion finishes.
-func (b *Broker) deleteLog(p *Partition) {
+func (b *Broker) deleteLog(p *Partition, cause destructive.Cause) {
 	first := p.Log()
 	if first == nil {
 		return
@@ -208,7 +209,7 @@ func (b *Broker) deleteLog(p *Partition) {
 	name := p.Name()
 	b.withDiskTimeout(first.LogDir(), func() {
 		for log := first; log != nil; log = log.Successor() {
-			err := log.LogDir().Delete(log)
+			err := log.LogDir().Delete(log, cause)
 			if err != nil && log.Successor() == nil {
 				b.cfg.Log.Error("cannot delete the log", "partition", name.String(), "error", err)
 			}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/storage"
@@ -18,7 +19,9 @@ import (
 type Tier struct {
 	// DeleteRecords commits a higher log start offset for a tiered partition that this node leads in the given epoch,
 	// and then raises the start of the local log to that offset.
-	DeleteRecords func(ctx context.Context, p *Partition, epoch model.Epoch, start model.Offset) error
+	DeleteRecords func(
+		ctx context.Context, p *Partition, epoch model.Epoch, start model.Offset, cause destructive.Cause,
+	) error
 	// Secure returns an error unless the store has the replica's local records below end.
 	Secure func(ctx context.Context, p *Partition, end model.Offset) error
 }
@@ -41,6 +44,7 @@ func (s *Settings) Expires() bool {
 func (s *Settings) LocalCleanup() storage.Cleanup {
 	const sameAsTotal = -2
 	c := s.cleanup
+	c.Local = true
 	if s.LocalRetentionMs != sameAsTotal {
 		c.RetentionMs = s.LocalRetentionMs
 	}

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/trash"
@@ -91,7 +92,8 @@ func (t *Trash) keepLog(log *storage.Log, high model.Offset, suspect bool) {
 	name := log.TopicPartition().String()
 	t.logger.Warn("cannot keep the log of a deleted topic; undeleting it needs another replica",
 		"partition", name, "error", err)
-	if err := log.LogDir().Delete(log); err != nil && !errors.Is(err, storage.ErrClosed) {
+	cause := destructive.ErasedEarly.Because("the log cannot be kept")
+	if err := log.LogDir().Delete(log, cause); err != nil && !errors.Is(err, storage.ErrClosed) {
 		t.logger.Error("cannot delete the log", "partition", name, "error", err)
 	}
 }

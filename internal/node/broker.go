@@ -88,6 +88,7 @@ func (n *Node) newBroker(lease *link.Lease) *broker.Broker {
 		Rand:       n.source(),
 		Metrics:    n.metrics,
 		Log:        n.log(brokerLogger),
+		Events:     n.events,
 		Clock:      n.clock,
 		FirstRun:   !n.clockResumed, // earlier versions wrote no clock file
 		Machines: map[string]func() coord.Machine{

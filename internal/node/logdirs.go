@@ -118,6 +118,7 @@ func (n *Node) openLogDir(path string) (*storage.LogDir, error) {
 		Codecs:       n.codecs,
 		Metrics:      n.metrics,
 		Log:          n.log(storageLogger),
+		Events:       n.events,
 		Now:          n.clock.Latest,
 		StallTimeout: millis(n.cfg.Settings.Int(config.OttlaLogDirStallTimeoutMs)),
 		Probing:      n.probeMetadataDir,

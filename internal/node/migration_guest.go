@@ -30,6 +30,7 @@ func (n *Node) newGuest(rand *mathrand.Rand) *guestNode {
 		metrics:     n.metrics.NewPart("guest"),
 		codecs:      n.codecs,
 		clock:       n.clock,
+		events:      n.events,
 		clusterID:   n.clusterID,
 		metaDir:     n.metaDir,
 		history:     n.history,

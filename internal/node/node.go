@@ -32,6 +32,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/activity"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/quota"
 	"ottla.dev/ottla/internal/kafka/wire"
@@ -120,6 +121,7 @@ type Node struct {
 	last        lastBroker
 	watchers    metadataWatchers
 	sampler     sampler
+	events      *destructive.Recorder
 
 	logDirs        []*storage.LogDir // entries of log.dirs that could be opened, in order
 	meta           *storage.LogDir   // metadata.log.dir; may be one of logDirs
@@ -210,6 +212,7 @@ func newNode(cfg Config) *Node {
 	}
 	n.cfg.Settings = cfg.Settings.WithSources(providerSources())
 	n.defaults()
+	n.events = destructive.NewRecorder(n.log(storageLogger), n.clock.Latest)
 	n.security = newSecuritySet(n.log(nodeLogger))
 	s := cfg.Settings
 	n.metrics.SetBound(int(s.Int(config.OttlaMetricsSeries)))
@@ -243,6 +246,7 @@ func (n *Node) steps() []func(context.Context) error {
 		n.findControllers, // forms or finds the quorum
 		n.checkMetadata,   // the last step that leaves the directories unchanged
 		n.openLogDirs,     // locks the directories and checks their identities
+		n.openEvents,      // before recovery, which may crash
 		n.resumeClock,     // before anything can expire
 	}
 	if s.IsController() {
@@ -551,6 +555,9 @@ func (n *Node) close(ctx context.Context) error {
 	n.runs.Wait()
 	if n.started.Load() {
 		n.saveForNextRun()
+	}
+	if n.host == nil {
+		n.events.Close()
 	}
 	if n.active != nil {
 		n.active.Close()

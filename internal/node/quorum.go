@@ -138,6 +138,7 @@ func (n *Node) quorumConfig(ctl *controller.Controller) quorum.Config {
 		Voters:           n.voters,
 		Join:             true,
 		Reached:          n.history.reached(),
+		Events:           n.events,
 		Self:             n.asVoter(n.meta.ID()),
 		Transport:        n.peers,
 		Controller:       ctl,

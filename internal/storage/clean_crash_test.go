@@ -158,7 +158,7 @@ func (c *cleanCrash) step() {
 	case r < 18:
 		start := c.l.StartOffset()
 		to := start + model.Offset(c.rng.Int64N(int64(c.l.EndOffset()-start)/3+1))
-		c.moveStart(to, func() error { return errors.Join(c.l.RaiseStart(to), c.f.Trim(c.l)) })
+		c.moveStart(to, func() error { return errors.Join(c.l.RaiseStart(to, testCause), c.f.Trim(c.l)) })
 	case r < 19:
 		c.watch(true)
 		closeLogDir(c.t, c.f)

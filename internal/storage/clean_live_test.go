@@ -219,7 +219,7 @@ func TestACheckpointDuringARemovalKeepsTheStart(t *testing.T) {
 	for i := range 10 {
 		lead(t, l, plain(1, int64(i), "text"))
 	}
-	if err := l.RaiseStart(5); err != nil {
+	if err := l.RaiseStart(5, testCause); err != nil {
 		t.Fatal(err)
 	}
 	var removed atomic.Int64
@@ -297,10 +297,10 @@ func TestUnlimitedDeleteHorizon(t *testing.T) {
 // before compaction. The compaction is then abandoned and leaves no files.
 func TestALogThatChangesDuringItsCompaction(t *testing.T) {
 	for what, change := range map[string]func(f *LogDir, l *Log) error{
-		"records deleted": func(f *LogDir, l *Log) error { return errors.Join(l.RaiseStart(3), f.Trim(l)) },
+		"records deleted": func(f *LogDir, l *Log) error { return errors.Join(l.RaiseStart(3, testCause), f.Trim(l)) },
 		"cut":             func(_ *LogDir, l *Log) error { return l.TruncateTo(2) },
 		"begun anew":      func(_ *LogDir, l *Log) error { return l.TruncateAll(50) },
-		"topic deleted":   func(f *LogDir, l *Log) error { return f.Delete(l) },
+		"topic deleted":   func(f *LogDir, l *Log) error { return f.Delete(l, testCause) },
 		"closed":          func(_ *LogDir, l *Log) error { return l.Close() },
 		"no longer to be compacted": func(_ *LogDir, l *Log) error {
 			l.SetConfig(LogConfig{SegmentBytes: 200, DeleteDelayMs: -1})

@@ -442,7 +442,7 @@ func (m *cleanModel) deleteRecords(rt *rapid.T) {
 		return
 	}
 	to := model.Offset(rapid.Int64Range(int64(m.start), int64(m.start+(m.stable()-m.start)/2)).Draw(rt, "to"))
-	must(rt, m.l.RaiseStart(to))
+	must(rt, m.l.RaiseStart(to, testCause))
 	m.start = max(m.start, to)
 	must(rt, m.f.Trim(m.l))
 	m.trimmed(rt)

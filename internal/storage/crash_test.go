@@ -402,7 +402,7 @@ func (c *crashTest) recreate() {
 	c.oldID = c.id
 	c.id = model.UUID{0: c.id[0] + 1, 1: 5}
 	c.mu.Unlock()
-	if err := c.f.Delete(c.l); err != nil {
+	if err := c.f.Delete(c.l, testCause); err != nil {
 		c.t.Fatal(err)
 	}
 	l, err := c.f.Open(testPart, c.id, LogOptions{Config: c.cfg})

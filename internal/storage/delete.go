@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
 )
@@ -21,7 +22,7 @@ import (
 // Delete closes a log and deletes its partition directory, which is renamed immediately and removed
 // after file.delete.delay.ms. A crash may undo the rename, in which case applying the cluster
 // metadata deletes the directory again.
-func (f *LogDir) Delete(l *Log) error {
+func (f *LogDir) Delete(l *Log, cause destructive.Cause) error {
 	l.mu.Lock()
 	delay := l.cfg.deleteDelay()
 	l.mu.Unlock()
@@ -34,6 +35,7 @@ func (f *LogDir) Delete(l *Log) error {
 	if err := l.deleteDir(l.dir, delay); err != nil {
 		return fmt.Errorf("deleting log %s: %w", l.dir, f.disk.writeError(err))
 	}
+	l.recordWhole(cause)
 	return nil
 }
 
@@ -75,6 +77,8 @@ func (f *LogDir) MarkStray(tp model.TopicPartition) error {
 	if err != nil {
 		return fmt.Errorf("marking %s as a stray: %w", tp, err)
 	}
+	cause := destructive.Stray.Because("the partition is not assigned to this log directory; its files stay on the disk")
+	f.disk.events.Record(cause.In(tp, 0, 0, 0))
 	f.mu.Lock()
 	f.strays = append(f.strays, PartitionDir{TopicPartition: tp, TopicID: d.TopicID, Path: to, Stray: true})
 	f.mu.Unlock()

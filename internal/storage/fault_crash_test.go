@@ -412,7 +412,7 @@ func (r *faultRun) deleteRecords() error {
 	start := r.l.StartOffset()
 	end := r.l.EndOffset()
 	to := start + model.Offset(r.rng.Int64N(int64(end-start)+1))
-	return r.raise(to, true, func() error { return errors.Join(r.l.RaiseStart(to), r.l.logDir.Trim(r.l)) })
+	return r.raise(to, true, func() error { return errors.Join(r.l.RaiseStart(to, testCause), r.l.logDir.Trim(r.l)) })
 }
 
 func (r *faultRun) compact() error {
@@ -493,7 +493,7 @@ func (r *faultRun) deleteTopic() error {
 	r.mu.Lock()
 	r.meant().deleted = true
 	r.mu.Unlock()
-	if err := f.Delete(r.l); err != nil {
+	if err := f.Delete(r.l, testCause); err != nil {
 		return err
 	}
 	id := r.meant().id

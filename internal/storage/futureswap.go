@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
@@ -236,7 +237,7 @@ func OpenOne(
 			"other_end", int64(l.EndOffset()), "other_marked_stray", !whole)
 		var err error
 		if whole {
-			err = l.logDir.Delete(l)
+			err = l.logDir.Delete(l, destructive.ReplicaRemoved.Because("another log directory has its records"))
 		} else {
 			err = l.logDir.MarkStray(tp)
 		}

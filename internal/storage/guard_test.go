@@ -182,7 +182,7 @@ func TestStableIsNotBeforeTheStart(t *testing.T) {
 	if got := l.LastStable(3); got != 0 {
 		t.Errorf("stable %d", got)
 	}
-	if err := l.RaiseStart(2); err != nil {
+	if err := l.RaiseStart(2, testCause); err != nil {
 		t.Fatal(err)
 	}
 	if got := l.LastStable(3); got != 2 {

@@ -356,7 +356,7 @@ func (c *journalCrash) recreate(i int) {
 		p.deleted = p.batches
 		p.batches = nil
 	})
-	c.must(old.logDir.Delete(old))
+	c.must(old.logDir.Delete(old, testCause))
 	l, err := old.logDir.Open(old.tp, testTopic, journalOptions(i))
 	c.must(err)
 	c.change(i, func(p *journalPart) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/producer"
 	"ottla.dev/ottla/internal/sys/iolock"
@@ -423,25 +424,25 @@ func (l *Log) setEpoch(e model.Epoch, leads bool) error {
 	return nil
 }
 
-// Truncate is like TruncateTo, for a follower in the given leader epoch. It returns ErrFenced if
-// the log has moved on to a newer epoch.
-func (l *Log) Truncate(e model.Epoch, off model.Offset) error {
+// Truncate is like TruncateTo, for a follower in the given leader epoch, and records the event. It returns
+// ErrFenced if the log has moved on to a newer epoch.
+func (l *Log) Truncate(e model.Epoch, off model.Offset, cause destructive.Cause) error {
 	return l.do(func(l *Log) error {
 		if e < l.term {
 			return ErrFenced
 		}
-		return l.truncateTo(off)
+		return l.recordTruncation(cause, func() error { return l.truncateTo(off) })
 	})
 }
 
-// Restart is like TruncateAll, for a follower in the given leader epoch. It returns ErrFenced if
-// the log has moved on to a newer epoch.
-func (l *Log) Restart(e model.Epoch, start model.Offset) error {
+// Restart is like TruncateAll, for a follower in the given leader epoch, and records the event. It returns
+// ErrFenced if the log has moved on to a newer epoch.
+func (l *Log) Restart(e model.Epoch, start model.Offset, cause destructive.Cause) error {
 	return l.do(func(l *Log) error {
 		if e < l.term {
 			return ErrFenced
 		}
-		return l.truncateAll(start)
+		return l.recordTruncation(cause, func() error { return l.truncateAll(start) })
 	})
 }
 

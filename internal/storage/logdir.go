@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/iolock"
@@ -66,6 +67,9 @@ type LogDirConfig struct {
 	Metrics *metric.Registry // may be nil
 	Log     *slog.Logger     // nil = discard
 	Now     func() time.Time // nil = time.Now
+
+	// Events records the removal of records (events.go). It may be nil.
+	Events *destructive.Recorder
 
 	// Failed is called once if the log directory fails while in use (invariant D4), after its logs have
 	// been notified. It must not block. May be nil.
@@ -173,6 +177,7 @@ func OpenLogDir(c LogDirConfig) (*LogDir, error) {
 	f.disk = NewSyncer(SyncerConfig{
 		FS: c.FS, Path: c.Path, Syncs: c.Syncs, Scans: c.Scans, Open: c.Open, Files: c.Files, Reserve: c.Reserve,
 		Codecs: c.Codecs, Metrics: c.Metrics, Log: c.Log, Now: c.Now, Failed: c.Failed, Mark: suspectFile,
+		Events: c.Events,
 	})
 	f.disk.journal = newJournal(c, f.disk)
 	f.disk.corruptions.Add(float64(f.corruptJournal))

@@ -131,7 +131,7 @@ func TestDeletedLogsAreUnlinkedAfterTheDelay(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := f.Delete(l); err != nil {
+		if err := f.Delete(l, testCause); err != nil {
 			t.Fatal(err)
 		}
 		if n, err := c.ReadAt(make([]byte, 61), 0); n != 61 {
@@ -164,7 +164,7 @@ func TestDeletedLogsAreUnlinkedAfterTheDelay(t *testing.T) {
 		if n := gone(); len(n) != 0 {
 			t.Errorf("still there: %q", n)
 		}
-		if err := f.Delete(l); err != nil {
+		if err := f.Delete(l, testCause); err != nil {
 			t.Fatal(err)
 		}
 		closeLogDir(t, f)
@@ -222,7 +222,7 @@ func TestALongTopicNameCanBeDeleted(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := f.Delete(l); err != nil {
+	if err := f.Delete(l, testCause); err != nil {
 		t.Fatal(err)
 	}
 	for _, n := range fileNames(t, f.disk.fs, testRoot) {
@@ -591,7 +591,7 @@ func TestLogDirFailsIfDeletedLogCannotBeRenamed(t *testing.T) {
 		Path: testRoot + "/*-delete",
 		Err:  syscall.EACCES,
 	}))
-	if err := f.Delete(openPart(t, f, LogConfig{})); !errors.Is(err, ErrFailed) {
+	if err := f.Delete(openPart(t, f, LogConfig{}), testCause); !errors.Is(err, ErrFailed) {
 		t.Errorf("%v, and the folder counts as usable", err)
 	}
 	_ = f.Close(1)

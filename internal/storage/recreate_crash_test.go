@@ -20,7 +20,7 @@ func TestRepairGivesARecreatedTopicNothingOfTheDeletedOne(t *testing.T) {
 	c.openAll()
 	defer c.closeAll()
 	c.append(3)
-	if err := errors.Join(c.l.Sync(t.Context()), c.f.SaveExtents(), c.f.Delete(c.l)); err != nil {
+	if err := errors.Join(c.l.Sync(t.Context()), c.f.SaveExtents(), c.f.Delete(c.l, testCause)); err != nil {
 		t.Fatal(err)
 	}
 	if err := c.mem.SyncDir(testRoot); err != nil {

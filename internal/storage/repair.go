@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/vfs"
@@ -190,7 +191,8 @@ func (r *Repair) Refill(e model.Epoch, from, leaderEnd model.Offset) error {
 			return x, l.writeError(err)
 		}
 		defer r.refills.Add(1)
-		return Loss{Refill: x.Refill}, l.truncateTo(from)
+		cause := destructive.CopiedAgain.Because("the log is incomplete, or differs from the leader's")
+		return Loss{Refill: x.Refill}, l.recordTruncation(cause, func() error { return l.truncateTo(from) })
 	})
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/metric"
@@ -35,6 +36,22 @@ type Cleanup struct {
 	MinLagMs          int64   // min.compaction.lag.ms
 	MaxLagMs          int64   // max.compaction.lag.ms
 	MinDirtyRatio     float64 // min.cleanable.dirty.ratio
+
+	// Local means that the limits are local.retention.ms and local.retention.bytes, and that the object store keeps the
+	// records.
+	Local bool
+}
+
+// cause returns the cause of a deletion by size or by age.
+func (c Cleanup) cause(bySize bool) destructive.Cause {
+	limit := "retention.ms"
+	if bySize {
+		limit = "retention.bytes"
+	}
+	if c.Local {
+		return destructive.LocalRetention.Because("local." + limit)
+	}
+	return destructive.Retention.Because(limit)
 }
 
 // removed holds the metrics for deleted segments.
@@ -56,7 +73,7 @@ func newRemoved(r *metric.Registry, logDir string) removed {
 // RaiseStart advances the log start offset to off. Records below it become unreadable, and Trim
 // deletes them. It is a no-op if the start offset is already at or above off, and returns a
 // *RangeError if off is above the log end offset.
-func (l *Log) RaiseStart(off model.Offset) error {
+func (l *Log) RaiseStart(off model.Offset, cause destructive.Cause) error {
 	return l.do(func(l *Log) error {
 		if err := l.usable(); err != nil {
 			return err
@@ -64,31 +81,40 @@ func (l *Log) RaiseStart(off model.Offset) error {
 		if off > l.EndOffset() {
 			return &RangeError{Offset: off, Start: l.StartOffset(), End: l.EndOffset()}
 		}
-		l.raiseStart(off)
+		l.raiseStart(off, cause)
 		return nil
 	})
 }
 
 // raiseStart implements RaiseStart. It runs on the writer.
-func (l *Log) raiseStart(off model.Offset) {
-	if off <= l.StartOffset() {
+func (l *Log) raiseStart(off model.Offset, cause destructive.Cause) {
+	from := l.StartOffset()
+	if off <= from {
 		return
 	}
+	var bytes int64 // of the segments that Trim can delete as a result
 	l.mu.Lock()
-	defer l.mu.Unlock()
+	for _, s := range l.segments[l.findLocked(from):l.findLocked(off)] {
+		bytes += s.size
+	}
 	l.start.Store(int64(off))
 	if l.epochs.cutStart(off) {
 		l.sync.trimmed = true
+	}
+	l.mu.Unlock()
+	if cause.Kind != "" {
+		l.Record(cause, from, off, bytes)
 	}
 }
 
 // AdvanceStart calls RaiseStart and deletes the segments entirely below the new start offset,
 // except the active one. If the log belongs to a LogDir, the new start offset is durable on return.
+// It records no event, so it is not for a replica's log.
 func (l *Log) AdvanceStart(off model.Offset) error {
 	if off <= l.StartOffset() {
 		return l.usable()
 	}
-	if err := l.RaiseStart(off); err != nil {
+	if err := l.RaiseStart(off, destructive.Cause{}); err != nil {
 		return err
 	}
 	if l.logDir != nil {
@@ -142,7 +168,7 @@ func (l *Log) Expire(c Cleanup, now time.Time, high model.Offset) error {
 				p.to = base // no space to roll, but the older segments can still be deleted
 			}
 		}
-		l.raiseStart(p.to)
+		l.raiseStart(p.to, c.cause(p.large))
 		return nil
 	})
 }
@@ -151,6 +177,8 @@ func (l *Log) Expire(c Cleanup, now time.Time, high model.Offset) error {
 type plan struct {
 	gen uint32
 	to  model.Offset // the new start offset, or NoOffset for no change; the log end offset if the active segment expired
+
+	large bool // the last expired segment has breached retention.bytes
 }
 
 // expired computes the new log start offset without blocking appends. It checks the segments from the oldest on, and
@@ -204,6 +232,7 @@ func (l *Log) expired(c Cleanup, now time.Time, high model.Offset) (plan, error)
 		}
 		excess -= v.size
 		p.to = v.next
+		p.large = large
 	}
 	return p, nil
 }

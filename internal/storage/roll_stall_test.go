@@ -26,7 +26,7 @@ func TestAppendsDoNotWaitForTheEpochCheckpointAfterRetention(t *testing.T) {
 	l := r.logs[0]
 	hung := r.fs.Add(vfs.Rule{Kind: vfs.OpSync, Path: "leader-epoch-checkpoint*", Hang: true})
 	defer hung.Remove()
-	r.must(l.RaiseStart(1))
+	r.must(l.RaiseStart(1, testCause))
 	l.wantSync(false)
 	wait.Until(t, "the checkpoint is being rewritten", func() bool { return hung.Hits() > 0 })
 	r.round()

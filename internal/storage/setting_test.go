@@ -314,7 +314,7 @@ func TestAnEmptyPolicyKeepsEverythingButWhatIsDeleted(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantBases(t, l, 0, 2, 4)
-	if err := l.RaiseStart(3); err != nil {
+	if err := l.RaiseStart(3, testCause); err != nil {
 		t.Fatal(err)
 	}
 	if err := f.Trim(l); err != nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/sys/metric"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
@@ -56,6 +57,9 @@ type SyncerConfig struct {
 	Log     *slog.Logger     // nil = discard
 	Now     func() time.Time // nil = time.Now
 
+	// Events records the removal of records. It may be nil.
+	Events *destructive.Recorder
+
 	// Failed, if not nil, is called once when the disk has failed permanently, after the logs have
 	// been notified. It must not block.
 	Failed func(error)
@@ -73,6 +77,7 @@ type Syncer struct {
 	path      string
 	codecs    *batch.Codecs
 	log       *slog.Logger
+	events    *destructive.Recorder
 	now       func() time.Time
 	files     files
 	scheduler scheduler
@@ -157,7 +162,7 @@ func (s *Syncer) shared(c LogConfig) *LogConfig {
 // NewSyncer returns a new Syncer. Call Close after closing its logs.
 func NewSyncer(c SyncerConfig) *Syncer {
 	s := &Syncer{
-		fs: c.FS, path: c.Path, codecs: c.Codecs, log: c.Log, now: c.Now, failed: c.Failed,
+		fs: c.FS, path: c.Path, codecs: c.Codecs, log: c.Log, now: c.Now, failed: c.Failed, events: c.Events,
 		files: files{fs: c.FS, max: c.Open, limit: c.Files, left: make(chan struct{}, 1)},
 		pool:  pool{syncs: c.Syncs},
 	}

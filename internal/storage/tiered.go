@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/vfs"
@@ -73,7 +74,8 @@ func (l *Log) RestartWith(e model.Epoch, start model.Offset, producers []format.
 		if start <= l.EndOffset() {
 			return &RangeError{Offset: start, Start: l.StartOffset(), End: l.EndOffset()}
 		}
-		if err := l.truncateAll(l.segments[0].base); err != nil {
+		cause := destructive.CopiedAgain.Because("the replica starts after the records that are in the object store")
+		if err := l.recordTruncation(cause, func() error { return l.truncateAll(l.segments[0].base) }); err != nil {
 			return err
 		}
 		snapshot := format.AppendSnapshot(nil, producers)

@@ -198,7 +198,7 @@ func TestLargeSegmentsAreFreedInSteps(t *testing.T) {
 		x.wantRemoved(2*testStep, testStep)
 	})
 	withLargeLog(t, "deleted log", func(x *largeLog) {
-		x.must(x.dir.Delete(x.log))
+		x.must(x.dir.Delete(x.log, testCause))
 		x.wantRemoved(2*testStep, testStep)
 	})
 	withLargeLog(t, "kept log", func(x *largeLog) {

@@ -217,12 +217,12 @@ func everyStep(t *testing.T, try func(v *vanishing, step int) bool) {
 
 // removals are the ways in which the broker removes the log of a deleted topic.
 var removals = map[string]func(*LogDir, *Log) error{
-	"delete": (*LogDir).Delete,
+	"delete": func(f *LogDir, l *Log) error { return f.Delete(l, testCause) },
 	"keep": func(f *LogDir, l *Log) error {
 		if f.Trash().Keep(l, 0, false) == nil {
 			return nil
 		}
-		return f.Delete(l)
+		return f.Delete(l, testCause)
 	},
 }
 

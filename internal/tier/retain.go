@@ -10,6 +10,7 @@ import (
 	"ottla.dev/ottla/internal/broker"
 	"ottla.dev/ottla/internal/coord/chain"
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/sys/retry"
@@ -86,7 +87,8 @@ func (s *Service) expire(t *term) error {
 		return max(start, local), err
 	}
 	start, err := s.cfg.Broker.Retainer().Limit(t.ctx, t.p, s.cfg.Broker.Clock().Earliest(), expired)
-	return errors.Join(err, s.advance(t.ctx, t.p, t.epoch, start))
+	cause := destructive.Retention.Because("retention.ms or retention.bytes of a tiered topic")
+	return errors.Join(err, s.advance(t.ctx, t.p, t.epoch, start, cause))
 }
 
 // withArrivals returns a copy of a chain in which the entries with late records age from their arrival.
@@ -99,32 +101,56 @@ func withArrivals(c chain.Chain, log *storage.Log) chain.Chain {
 }
 
 // advance raises the log start offset: first in the chain, and then in the local log.
-func (s *Service) advance(ctx context.Context, p *broker.Partition, epoch model.Epoch, start model.Offset) error {
+func (s *Service) advance(
+	ctx context.Context, p *broker.Partition, epoch model.Epoch, start model.Offset, cause destructive.Cause,
+) error {
+	var old *chain.Chain
 	err := s.commit(ctx, p, epoch, func(c chain.Chain) (chain.Chain, error) {
 		if start <= c.Start {
 			return c, errUnchanged
 		}
+		old = &c
 		return c.Advance(start, s.nowMs()), nil
 	})
 	if err != nil {
 		return err
 	}
+	if old != nil {
+		recordRemote(p.Log(), *old, start, cause)
+	}
 	if start = p.Chain().Start; start <= p.Log().StartOffset() {
 		return nil
 	}
-	return p.RaiseStart(start)
+	return p.RaiseStart(start, cause)
+}
+
+// recordRemote records the deletion of a chain's records below start. It leaves out the records that the local log has
+// too, because the log records their deletion itself.
+func recordRemote(log *storage.Log, c chain.Chain, start model.Offset, cause destructive.Cause) {
+	to := min(start, log.StartOffset())
+	var bytes int64
+	for _, e := range c.Entries {
+		if e.End <= to {
+			bytes += e.Bytes
+		}
+	}
+	if c.Start < to {
+		log.Record(cause, c.Start, to, bytes)
+	}
 }
 
 // deleteRecords raises the log start offset of a tiered partition for a DeleteRecords request. It retries
 // until ctx ends, because the catalog is briefly unavailable whenever one of its leaders changes.
-func (s *Service) deleteRecords(ctx context.Context, p *broker.Partition, epoch model.Epoch, to model.Offset) error {
+func (s *Service) deleteRecords(
+	ctx context.Context, p *broker.Partition, epoch model.Epoch, to model.Offset, cause destructive.Cause,
+) error {
 	for {
 		if _, err := p.Lead(epoch); err != nil {
 			return broker.ErrNotLeader
 		}
 		// A new leader can change the chain only after the scheduler has committed it in the new epoch.
 		if c := p.Chain(); c != nil && c.LeaderEpoch == epoch {
-			if s.advance(ctx, p, epoch, to) == nil {
+			if s.advance(ctx, p, epoch, to, cause) == nil {
 				return nil
 			}
 		}

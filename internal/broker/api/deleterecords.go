@@ -52,7 +52,7 @@ func (c call) deleteRecords() {
 				results[tp] = response{err: err}
 				continue
 			}
-			d := &broker.Deletion{Partition: p, To: model.Offset(rp.Offset)}
+			d := &broker.Deletion{Partition: p, To: model.Offset(rp.Offset), By: c.principal().String()}
 			list = append(list, d)
 			results[tp] = response{Deletion: d}
 		}

@@ -10,6 +10,7 @@ import (
 	"ottla.dev/ottla/internal/broker"
 	"ottla.dev/ottla/internal/broker/replication"
 	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
 )
@@ -136,11 +137,12 @@ func TestAPipelineCorrectsALateRequestOfAnEarlierConnection(t *testing.T) {
 
 func TestAnIdleFollowerLearnsOfANewLogStartOffset(t *testing.T) {
 	const start = model.Offset(1)
+	requested := destructive.Cause{Kind: destructive.DeleteRecords}
 	for name, raise := range map[string]func(*idleFollower) error{
-		"with a notification": func(f *idleFollower) error { return f.first.RaiseStart(start) },
+		"with a notification": func(f *idleFollower) error { return f.first.RaiseStart(start, requested) },
 		"without": func(f *idleFollower) error {
 			defer time.Sleep(sweepEvery)
-			return f.first.Log().RaiseStart(start)
+			return f.first.Log().RaiseStart(start, requested)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -91,6 +91,7 @@ import (
 	"go.etcd.io/raft/v3"
 
 	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/controller"
 	"ottla.dev/ottla/internal/storage"
@@ -220,6 +221,7 @@ type Config struct {
 	Codecs  *batch.Codecs    // nil means a new set of codecs
 	Metrics *metric.Registry
 	Log     *slog.Logger
+	Events  *destructive.Recorder // may be nil
 }
 
 func (c *Config) complete() error {

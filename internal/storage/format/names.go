@@ -81,6 +81,8 @@ const (
 	ClockFile = ".ottla_clock"
 	// SamplesFile holds the last day of the figures in the console's charts.
 	SamplesFile = ".ottla_samples"
+	// EventsFile holds the history of the events in which the node deleted, truncated or lost records.
+	EventsFile = ".ottla_events"
 	// TuningFile records whether the journal or direct syncs were faster on the log directory's disk.
 	TuningFile = ".ottla_tuning"
 )

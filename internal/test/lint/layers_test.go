@@ -11,7 +11,7 @@ import (
 // The table is policy: if the test fails, fix the import, not the table.
 var innerLayers = map[string]string{
 	"internal/kafka": "model keyhash < config feature condition connecttopic activity rebalance sharewait < " +
-		"batch record configcheck < quota txnlog < wire",
+		"batch record configcheck destructive < quota txnlog < wire",
 	"internal/storage": "scan < format < producer < . < check dump",
 	"internal/metadata": "image operation migrate status samples reportop < trash history storemark defaults gap " +
 		"backupop balance integrity mirror deleteduser < secrettopic stale < lag standbyop controller < quorum < link",

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/tier/point"
 )
@@ -103,7 +104,7 @@ func (c *logCopy) truncate() error {
 		return nil
 	}
 	r := c.replica
-	if err := r.dir.Delete(c.log); err != nil {
+	if err := r.dir.Delete(c.log, destructive.CopiedAgain.Because("a restore resumes")); err != nil {
 		return err
 	}
 	log, err := r.dir.Open(r.Name(), r.TopicID, c.options)
