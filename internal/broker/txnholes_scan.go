@@ -7,6 +7,7 @@ import (
 	"ottla.dev/ottla/internal/coord/txn"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/producerepoch"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/storage/format"
 )
@@ -72,7 +73,7 @@ func (t *txnAtHole) observeMarker(epoch int16, commit, beyondNextHole bool) {
 	// Records of one epoch on both sides of the hole then belong together, and no marker is missing. Without records
 	// after the hole, the marker may belong to a later transaction that began within the hole.
 	ofItsRecords := t.resumed && !beyondNextHole
-	if commit && ofItsRecords && epoch == t.Producer.Epoch+1 && !t.superseded {
+	if commit && ofItsRecords && producerepoch.Previous(epoch) == t.Producer.Epoch && !t.superseded {
 		t.intact = true
 	}
 }

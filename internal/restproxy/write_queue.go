@@ -13,6 +13,7 @@ import (
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/producerepoch"
 )
 
 // batchBytes fits the default of max.message.bytes. A larger record is sent alone, and the broker decides.
@@ -107,7 +108,8 @@ func (q *partitionQueue) handleError(err error) {
 		q.drop(1)
 	case lostSequence(err) && !q.restarted:
 		// The log no longer has the producer's last batch, as after a truncation. A new epoch starts at 0 (KIP-360).
-		*q.sequence = sequence{epoch: q.sequence.epoch + 1}
+		// The producer is retired after this write, so it never gets near the last epoch.
+		*q.sequence = sequence{epoch: producerepoch.Next(q.sequence.epoch)}
 		q.restarted = true
 		q.drop(0)
 	default:

@@ -95,7 +95,7 @@ func (m *Machine) mayAdd(t *transaction, a addition) int16 {
 		return kerr.ConcurrentTransactions.Code
 	case t == nil || t.producer != a.by.ID:
 		return kerr.InvalidProducerIDMapping.Code
-	case t.epoch != a.by.Epoch:
+	case t.epoch != a.by.Epoch, t.state.idle() && !t.mayBegin():
 		return kerr.ProducerFenced.Code
 	case t.state.prepared():
 		return kerr.ConcurrentTransactions.Code

@@ -8,6 +8,7 @@ import (
 
 	"ottla.dev/ottla/internal/coord"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/producerepoch"
 )
 
 // BenchmarkTransaction measures the state machine's cost for one transaction, from the first
@@ -39,7 +40,7 @@ func BenchmarkTransaction(b *testing.B) {
 	end.Version = 5
 	b.ReportAllocs()
 	for b.Loop() {
-		if exhausted(by.Epoch) {
+		if by.Epoch == producerepoch.Last {
 			w.play("init a") // reinitializing is rare enough not to affect the result
 			by = w.producers["a"]
 			end.ProducerID = by.ID

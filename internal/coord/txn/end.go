@@ -53,7 +53,7 @@ func (op *operation) endPlain(req *End, t *transaction) int16 {
 	case t.epoch != req.ProducerEpoch:
 		return fenced(req.Version >= 2)
 	case t.state == ongoing:
-		op.prepare(t, prepared, 0, none)
+		op.prepare(t, prepared, 0, t.producer)
 		return 0
 	case t.state.prepared():
 		return kerr.ConcurrentTransactions.Code
@@ -85,38 +85,37 @@ func (op *operation) endPlain(req *End, t *transaction) int16 {
 //	Prepare…       51       51         51     51
 func (op *operation) endBumping(req *End, t *transaction, r *kmsg.EndTxnResponse) int16 {
 	prepared, complete := outcome(req.Commit)
-	current := req.ProducerEpoch == t.epoch
-	// rolled is a retry of the request that used up the last epoch, after which the producer ID has changed.
-	rolled := t.ended() && t.previous == req.ProducerID && t.epoch == 0 && req.ProducerEpoch == maxEpoch-1
-	retry := rolled || t.ended() && req.ProducerEpoch == t.last && t.last < t.epoch
+	by := model.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}
+	retry := t.ended() && by == t.last
+	next := t.bumped()
 	switch {
 	case t.state.prepared():
 		return kerr.ConcurrentTransactions.Code
-	case t.producer != req.ProducerID && !rolled:
+	case !retry && by.ID != t.producer:
 		return kerr.InvalidProducerIDMapping.Code
-	case !current && !retry:
+	case !retry && by.Epoch != t.epoch:
 		return fenced(true)
 	case retry && t.state == complete:
-		r.ProducerID = t.producer
-		r.ProducerEpoch = t.epoch
-		return 0
+		next = t.by()
 	case retry || t.state != ongoing && req.Commit:
 		// The retry has the opposite outcome, or there is no transaction to commit.
 		return kerr.InvalidTxnState.Code
-	case exhausted(t.epoch) && req.Fresh == none:
-		op.Response = &NeedProducerID{}
+	}
+	next, ok := op.grant(next, req.Fresh)
+	switch {
+	case !ok:
 		return 0
+	case !retry:
+		op.prepare(t, prepared, bumps, next.ID)
+	case next != t.by():
+		// The coordinator has aborted the transaction of the last epoch, which assigns no new producer ID.
+		to := *t
+		to.setProducer(next)
+		to.updated = op.now()
+		op.write(t.producer, &to)
 	}
-
-	// The markers still use the old producer ID, with the reserved maximum epoch. If the epochs are exhausted, the new
-	// ID takes effect when the transaction completes.
-	next := int64(none)
-	if exhausted(t.epoch) {
-		next = req.Fresh
-	}
-	to := op.prepare(t, prepared, bumps, next)
-	r.ProducerID = to.producer
-	r.ProducerEpoch = to.epoch
+	r.ProducerID = next.ID
+	r.ProducerEpoch = next.Epoch
 	return 0
 }
 
@@ -130,48 +129,42 @@ func outcome(commit bool) (prepared, complete state) {
 
 // fence aborts an open transaction on the coordinator's initiative and bumps the producer's epoch.
 // With transaction.version 2 this is an ordinary abort: the producer may send its own abort and
-// continue, unless another producer has taken over the ID. fresh is the producer ID to use if the
-// epochs are exhausted. If it is none, the epoch stays at the maximum, which no client is ever
-// given.
-func (op *operation) fence(t *transaction, fresh int64) {
+// continue, unless another producer has taken over the ID.
+func (op *operation) fence(t *transaction) {
 	if op.serverVersion() >= bumps {
-		next := int64(none)
-		if exhausted(t.epoch) {
-			next = fresh
-		}
-		op.prepare(t, prepareAbort, bumps, next)
+		op.prepare(t, prepareAbort, bumps, t.producer)
 		return
 	}
 	// Before transaction.version 2, prepare does not bump the epoch, so it is bumped here. Clearing last keeps the old
 	// producer's next request from passing as a retry.
 	from := *t
-	if from.epoch < maxEpoch {
-		from.epoch++
-	}
-	from.last = none
-	op.prepare(&from, prepareAbort, 0, none)
+	from.setProducer(t.bumped())
+	from.last = model.NoProducer
+	op.prepare(&from, prepareAbort, 0, t.producer)
 }
 
 // prepare writes the transaction's PrepareCommit or PrepareAbort record and emits its markers. next is the producer ID
-// to switch to afterwards, or none. prepare returns the state that the transaction will have once the markers are
-// written.
-func (op *operation) prepare(t *transaction, as state, version int16, next int64) transaction {
+// with which the producer continues. A new ID takes effect when the transaction completes, because the markers must
+// have the ID of the records.
+func (op *operation) prepare(t *transaction, as state, version int16, next int64) {
 	to := *t
 	if t.state != ongoing { // aborting an empty transaction
 		to.started = op.now()
 	}
-	if version >= bumps && to.epoch < maxEpoch {
-		to.epoch++
+	if version >= bumps {
+		to.setProducer(t.bumped())
 	}
 	to.state = as
 	to.version = version
-	to.next = next
+	to.next = none
+	if next != t.producer {
+		to.next = next
+	}
 	to.updated = op.now()
 	op.write(t.producer, &to)
 	to.left = to.parts
 	op.markers(&to)
 	op.watchExpiry()
-	return to.complete(op.now())
 }
 
 // markers emits the Markers effect for the partitions that still need one, or completes the

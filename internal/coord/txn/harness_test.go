@@ -265,8 +265,8 @@ func (w *harness) check() {
 func hard(m *Machine) (out []string) {
 	for _, id := range slices.Sorted(maps.Keys(m.all)) {
 		t := *m.all[id]
-		t.last = 0
-		t.carried = 0
+		t.last = model.NoProducer
+		t.carried = model.NoProducer
 		t.left = nil
 		t.history = outcomeHistory{}
 		t.began = time.Time{}

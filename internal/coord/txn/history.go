@@ -1,6 +1,10 @@
 package txn
 
-import "slices"
+import (
+	"slices"
+
+	"ottla.dev/ottla/internal/kafka/producerepoch"
+)
 
 // After an unclean election, a partition may have the records of producer 7 in epoch 12 but not their marker. Its
 // leader asks the coordinator for the outcome (resolve.go). By then the producer may be in epoch 20, and the current
@@ -35,16 +39,35 @@ type outcomeHistory struct {
 	from  int32  // the first epoch of which all transactions are known
 	gaps  uint32 // Machine.gaps at the last record
 	spans []span // ascending; the last span has a single epoch
+
+	// replaced is the history of the previous producer ID, if that ID has used up its epochs. Otherwise it is nil.
+	replaced *replacedHistory
+}
+
+// replacedHistory is the final history of a producer ID that a new ID has replaced.
+type replacedHistory struct {
+	outcomeHistory
+
+	producer int64
 }
 
 // historyAfter returns the history of a transactional ID whose state changes from was, which may be nil, to t.
 func (m *Machine) historyAfter(was, t *transaction) outcomeHistory {
-	// Start over for a new producer ID, or if the log lacks any record since this ID's previous record. The missing
-	// record may have ended one of its transactions.
-	if was == nil || was.producer != t.producer || was.history.gaps != m.gaps {
+	// Start over if the log lacks any record since this ID's previous record. The missing record may have ended one of
+	// its transactions.
+	if was == nil || was.history.gaps != m.gaps {
 		return startHistory(t, m.gaps)
 	}
 	h := was.history
+	if was.producer != t.producer {
+		next := startHistory(t, m.gaps)
+		// A restore also replaces producer IDs, but it ends their open transactions without a record in this log.
+		if was.usedUp() {
+			h.replaced = nil
+			next.replaced = &replacedHistory{outcomeHistory: h, producer: was.producer}
+		}
+		return next
+	}
 	switch {
 	case was.state != ongoing || t.state == ongoing: // no transaction ends with this record
 	case t.state == prepareCommit:
@@ -64,7 +87,7 @@ func startHistory(t *transaction, gaps uint32) outcomeHistory {
 	// because the coordinator also uses it to fence older clients, which have many transactions in one epoch.
 	case t.ended() && committed && t.epoch > 0:
 		h.from--
-		h.add(t.epoch-1, someCommitted)
+		h.add(producerepoch.Previous(t.epoch), someCommitted)
 	case t.state != empty && t.version < bumps: // the epoch may have had earlier transactions
 		h.from++
 	}

@@ -61,3 +61,18 @@ func TestTheHistoryProvesOnlyWhatItHasSeen(t *testing.T) {
 		}
 	}
 }
+
+// A restore replaces a producer ID and aborts its open transaction without a record of the outcome. The earlier commits
+// of that epoch then prove nothing about records without a marker.
+func TestAProducerIDThatIsReplacedInATransactionLeavesNoHistory(t *testing.T) {
+	w := newHarness(t)
+	script := []string{"init a", "epoch a 32766", "add a t/0 v=3", "commit a v=4", "marked", "add a t/0 v=3"}
+	for _, line := range script {
+		w.play(line)
+	}
+	restored := transaction{id: "a", producer: 5000, previous: none, next: none}
+	w.log = append(w.log, coord.Record{Key: appendKey("a"), Value: appendValue(&restored, 0)})
+	if old := w.replayed().all["a"].history.replaced; old != nil {
+		t.Errorf("the history of the old producer ID is %+v", *old)
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/coord"
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 // An application that restarts calls InitProducerId with its transactional ID, while its old instance may still be
@@ -24,7 +25,7 @@ func (m *Machine) init(env coord.Env, req *Init) coord.Result {
 	op := m.begin(env, id)
 	op.Response = r
 	t := m.all[id]
-	known := req.ProducerID != none // the request includes its current producer ID
+	by := model.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}
 	switch {
 	case req.TransactionTimeoutMillis <= 0 || int64(req.TransactionTimeoutMillis) > m.cfg.MaxTimeout.Milliseconds():
 		r.ErrorCode = kerr.InvalidTransactionTimeout.Code
@@ -33,16 +34,14 @@ func (m *Machine) init(env coord.Env, req *Init) coord.Result {
 	// This case precedes the check of the producer ID, since the current producer may already be using its next ID.
 	case t.state.prepared():
 		r.ErrorCode = kerr.ConcurrentTransactions.Code
-	// The previous producer ID is accepted only with an exhausted epoch, as in a retry of the request that replaced it.
-	case known && req.ProducerID != t.producer && (req.ProducerID != t.previous || !exhausted(req.ProducerEpoch)):
+	// The previous producer ID is accepted only in a retry of the request that replaced it.
+	case by.ID != none && by.ID != t.producer && by != t.last:
 		r.ErrorCode = fenced(req.Version >= 4)
-	case t.state == ongoing && exhausted(t.epoch) && op.serverVersion() >= bumps && req.Fresh == none:
-		op.Response = &NeedProducerID{}
 	case t.state == ongoing:
-		op.fence(t, req.Fresh)
+		op.fence(t)
 		r.ErrorCode = kerr.ConcurrentTransactions.Code // the client retries once the abort is complete
 	default:
-		op.initAgain(req, t, known)
+		op.initAgain(req, t, by)
 	}
 	return op.Result
 }
@@ -53,39 +52,32 @@ func (op *operation) initNew(req *Init) {
 		op.Response = &NeedProducerID{}
 		return
 	}
-	op.initialize(req, req.Fresh, &transaction{id: *req.TransactionalID, producer: req.Fresh, next: none, last: none})
+	t := transaction{id: *req.TransactionalID, producer: req.Fresh, next: none, last: model.NoProducer}
+	op.initialize(req, req.Fresh, &t)
 }
 
-// initAgain bumps the epoch, or switches to a new producer ID if the epochs are exhausted.
-func (op *operation) initAgain(req *Init, t *transaction, known bool) {
+// initAgain bumps the epoch, unless the request is a retry. by is the producer ID and epoch in the request.
+func (op *operation) initAgain(req *Init, t *transaction, by model.Producer) {
 	to := *t
+	next := t.bumped()
 	switch {
-	case exhausted(t.epoch) && (!known || req.ProducerEpoch == t.epoch):
-		if req.Fresh == none {
-			op.Response = &NeedProducerID{}
-			return
-		}
-		to.producer = req.Fresh
-		to.epoch = 0
-		to.last = none
-		if known {
-			to.last = req.ProducerEpoch
-		}
-	case !known:
+	case by.ID == none:
 		// A new instance takes over. Clearing last keeps the old instance from passing as a retry.
-		to.epoch = t.epoch + 1
-		to.last = none
-	case req.ProducerEpoch == t.epoch:
+		to.last = model.NoProducer
+	case by == t.by():
 		// The current producer bumps its own epoch. Remember the old epoch, to recognize a retry.
-		to.epoch = t.epoch + 1
-		to.last = t.epoch
-	case req.ProducerEpoch == t.last && t.epoch < maxEpoch:
+		to.last = by
+	case by == t.last:
 		// The request is a retry, so the producer epoch has already been bumped.
+		next = t.by()
 	default:
 		op.Response.(*kmsg.InitProducerIDResponse).ErrorCode = fenced(req.Version >= 4)
 		return
 	}
-	op.initialize(req, t.producer, &to)
+	if next, ok := op.grant(next, req.Fresh); ok {
+		to.setProducer(next)
+		op.initialize(req, t.producer, &to)
+	}
 }
 
 // initialize writes the Empty state of a transactional ID, and puts its producer ID and epoch in

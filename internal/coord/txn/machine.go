@@ -2,7 +2,6 @@ package txn
 
 import (
 	"maps"
-	"math"
 	"slices"
 	"time"
 
@@ -12,8 +11,6 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
 )
-
-const maxEpoch = math.MaxInt16
 
 // Config is the static configuration of a Machine. All fields are required.
 type Config struct {

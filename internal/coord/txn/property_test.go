@@ -11,6 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/producerepoch"
 )
 
 // client simulates a transactional producer. It occasionally misses a response and retries, as real
@@ -187,7 +188,10 @@ func checkLog(w *harness) {
 			w.t.Fatalf("record %d cannot be read", i)
 		}
 		if was := last[id]; was != nil {
-			if !slices.Contains(follows[was.state], t.state) {
+			// After the coordinator's abort in the last epoch, a record of its own replaces the producer ID.
+			replaces := was.state == completeAbort && t.state == completeAbort &&
+				was.epoch == producerepoch.Reserved && t.epoch == 0
+			if !slices.Contains(follows[was.state], t.state) && !replaces {
 				w.t.Errorf("record %d: %s after %s", i, t.state, was.state)
 			}
 			if was.producer == t.producer && t.epoch < was.epoch || t.producer < was.producer {
@@ -225,10 +229,11 @@ func transactions(t *rapid.T) {
 		case 1:
 			w.advance(time.Duration(rapid.IntRange(1, 70).Draw(t, "seconds")) * time.Second)
 		case 2: // jump close to epoch exhaustion, which is otherwise too rare
+			const near = producerepoch.Last - 2
 			for _, c := range h.clients {
 				tx := w.m.all[c.id]
-				if tx != nil && tx.by() == c.by && tx.state == empty && tx.epoch < maxEpoch-3 && c.retry == nil {
-					w.play(fmt.Sprintf("epoch %s %d", c.id, rapid.IntRange(maxEpoch-3, maxEpoch-1).Draw(t, "epoch")))
+				if tx != nil && tx.by() == c.by && tx.state == empty && tx.epoch < near && c.retry == nil {
+					w.play(fmt.Sprintf("epoch %s %d", c.id, rapid.IntRange(near, producerepoch.Last).Draw(t, "epoch")))
 					c.by.Epoch = w.m.all[c.id].epoch
 					h.given(c, c.by)
 					break

@@ -81,7 +81,8 @@ func parseValue(id string, b []byte) (t transaction, ok bool) {
 	t = transaction{
 		id: id, producer: v.ProducerID, epoch: v.ProducerEpoch, previous: v.PreviousProducerID, next: v.NextProducerID,
 		timeout: v.TransactionTimeoutMs, state: state(v.TransactionStatus), version: v.ClientTransactionVersion,
-		started: v.TransactionStartTimestampMs, updated: v.TransactionLastUpdateTimestampMs, last: none,
+		started: v.TransactionStartTimestampMs, updated: v.TransactionLastUpdateTimestampMs,
+		last: model.NoProducer,
 	}
 	for _, topic := range v.TransactionPartitions {
 		for _, p := range topic.PartitionIDs {
@@ -127,7 +128,7 @@ func (m *Machine) replay(r coord.Record) {
 	}
 	switch {
 	case t.state == empty && !m.live:
-		t.last = none // the log does not record whether the same producer bumped the epoch
+		t.last = model.NoProducer // the log does not record whether the same producer bumped the epoch
 	case t.ended():
 		t.last = t.before()
 	}

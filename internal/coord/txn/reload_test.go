@@ -21,7 +21,7 @@ func TestAReportFromBeforeAReloadCompletesNothing(t *testing.T) {
 		id:       "a",
 		producer: 7,
 		next:     none,
-		last:     none,
+		last:     model.NoProducer,
 		state:    prepareCommit,
 		parts:    parts,
 		left:     parts,

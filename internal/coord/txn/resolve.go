@@ -61,14 +61,20 @@ func (m *Machine) resolve(env coord.Env, req *Resolve) coord.Result {
 	for _, d := range req.Txns {
 		byProducer[d.ProducerID] = append(byProducer[d.ProducerID], d)
 	}
+	resp := &Resolved{Outcomes: make(map[Unresolved]Outcome)}
 	var ids []string
 	for id, t := range m.all {
 		if byProducer[t.producer] != nil {
 			ids = append(ids, id)
 		}
+		// All transactions of a replaced producer ID have ended, so their outcomes need no record.
+		if old := t.history.replaced; old != nil {
+			for _, d := range byProducer[old.producer] {
+				resp.Outcomes[d] = outcomeOf(old.of(d.Epoch), false)
+			}
+		}
 	}
 	slices.Sort(ids)
-	resp := &Resolved{Outcomes: make(map[Unresolved]Outcome)}
 	op := m.begin(env, "")
 	op.Response = resp
 	// The records of different transactional IDs are independent, and need not share a batch.
@@ -94,7 +100,7 @@ func (op *operation) resolve(t *transaction, txns []Unresolved, found map[Unreso
 	case mustAbort:
 		// A partition will abort records that may belong to the open transaction. That transaction must not commit on
 		// its other partitions, so abort it and fence the producer.
-		op.fence(t, none)
+		op.fence(t)
 	case mustConfirm:
 		// This coordinator may have been replaced by another that knows more about the epoch, or its Prepare record may
 		// not be committed yet. Writing the unchanged state rules out both, because the response waits until that

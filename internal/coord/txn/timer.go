@@ -57,7 +57,7 @@ func (m *Machine) Timeout(env coord.Env, key string) coord.Result {
 			case t.timedOut(env):
 				// The abort also bumps the epoch, so that a producer which was only slow cannot continue the
 				// transaction.
-				op.fence(t, none)
+				op.fence(t)
 			default:
 				op.watchTimeouts()
 			}

@@ -2,7 +2,6 @@ package txn
 
 import (
 	"cmp"
-	"math"
 	"slices"
 	"time"
 
@@ -51,10 +50,6 @@ const none = -1
 // bumps is the first transaction.version in which ending a transaction bumps the epoch (KIP-890).
 const bumps = 2
 
-// exhausted reports whether epoch is the last epoch that a client may be given. The maximum epoch is
-// reserved for fencing.
-func exhausted(epoch int16) bool { return epoch >= math.MaxInt16-1 }
-
 // transaction is the state of a transactional ID, as of its last record.
 type transaction struct {
 	id string
@@ -77,11 +72,11 @@ type transaction struct {
 
 	// The remaining fields are soft state, which the log does not store.
 
-	// last is the previous producer epoch, or -1. If a commit in epoch 4 has bumped the epoch to 5 and its response was
-	// lost, last identifies the repeated request with epoch 4 as a retry. carried is the new value for last, which
-	// takes effect only when the next record is replayed. An operation that is rejected before its record is written
-	// therefore changes nothing.
-	last, carried int16
+	// last is the producer ID and epoch before the last bump, or NoProducer. If a commit in epoch 4 has bumped the epoch
+	// to 5 and its response was lost, last identifies the repeated request with epoch 4 as a retry. carried is the new
+	// value for last, which takes effect only when the next record is replayed. An operation that is rejected before its
+	// record is written therefore changes nothing.
+	last, carried model.Producer
 	// left lists the partitions that have no marker yet, sorted. It is valid in the Prepare states.
 	left []model.TopicPartition
 	// began is the start of the open transaction on the monotonic clock, so that a jump of the wall
@@ -94,22 +89,15 @@ type transaction struct {
 // by returns the current producer ID and epoch.
 func (t *transaction) by() model.Producer { return model.Producer{ID: t.producer, Epoch: t.epoch} }
 
+// setProducer changes the producer ID and epoch.
+func (t *transaction) setProducer(by model.Producer) {
+	t.producer = by.ID
+	t.epoch = by.Epoch
+}
+
 // ended reports whether the last transition ended a transaction and bumped the epoch.
 func (t *transaction) ended() bool {
 	return t.version >= bumps && t.state != ongoing && t.state != empty
-}
-
-// before returns the epoch that the producer had before its last transaction ended. After a
-// rollover that is the last epoch of the previous producer ID. If a transaction timed out in the
-// last epoch, no new ID was allocated, and the result is an epoch that no client has.
-func (t *transaction) before() int16 {
-	switch {
-	case t.epoch == 0:
-		return maxEpoch - 1
-	case t.epoch == maxEpoch && t.next == none:
-		return maxEpoch
-	}
-	return t.epoch - 1
 }
 
 // timedOut reports whether an open transaction has exceeded its timeout.
@@ -131,8 +119,7 @@ func (t *transaction) complete(now int64) transaction {
 		c.state = completeCommit
 	}
 	if t.version >= bumps && t.next != none {
-		c.producer = t.next
-		c.epoch = 0
+		c.setProducer(model.Producer{ID: t.next})
 	}
 	c.next = none
 	c.parts = []model.TopicPartition{}

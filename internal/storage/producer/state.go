@@ -8,6 +8,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/producerepoch"
 	"ottla.dev/ottla/internal/storage/format"
 )
 
@@ -264,7 +265,8 @@ func (ps *State) CheckMarker(by model.Producer, coordinatorEpoch int32, txnVersi
 		return nil
 	// With transaction.version 2, a marker has a higher epoch than its transaction's records. If its epoch already has
 	// records, it is a late marker of the previous transaction, and must not end the current transaction (KIP-1228).
-	case by.Epoch < p.epoch, txnVersion >= 2 && by.Epoch == p.epoch && p.count > 0:
+	// No epoch is higher than the reserved one, so a marker in that epoch ends its records, as in Kafka.
+	case by.Epoch < p.epoch, txnVersion >= 2 && p.count > 0 && by.Epoch < producerepoch.Next(p.epoch):
 		return fmt.Errorf("%w: producer %d has current epoch %d, but the marker has epoch %d",
 			ErrProducerEpoch, by.ID, p.epoch, by.Epoch)
 	case coordinatorEpoch < p.coordinator:

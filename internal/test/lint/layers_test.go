@@ -10,8 +10,8 @@ import (
 // import only those before a "<". A package without an entry has the place of its parent directory.
 // The table is policy: if the test fails, fix the import, not the table.
 var innerLayers = map[string]string{
-	"internal/kafka": "model keyhash < config feature condition connecttopic activity rebalance sharewait < " +
-		"batch record configcheck destructive < quota txnlog < wire",
+	"internal/kafka": "model keyhash producerepoch < config feature condition connecttopic activity rebalance " +
+		"sharewait < batch record configcheck destructive < quota txnlog < wire",
 	"internal/storage": "scan < format < producer < . < check dump",
 	"internal/metadata": "image operation migrate status samples reportop < trash history storemark defaults gap " +
 		"backupop balance integrity mirror deleteduser < secrettopic stale < lag standbyop controller < quorum < link",

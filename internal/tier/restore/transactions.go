@@ -3,11 +3,11 @@ package restore
 import (
 	"encoding/binary"
 	"maps"
-	"math"
 	"slices"
 
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/producerepoch"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/kafka/txnlog"
 	"ottla.dev/ottla/internal/storage/producer"
@@ -125,8 +125,6 @@ func (ts *transactions) fences(firstID, now int64) map[int32][]change {
 // endMarker returns the marker that ends a producer's open transaction in a partition.
 func endMarker(open producer.Info, commit bool, now int64) batch.Batch {
 	by := open.Producer
-	if by.Epoch < math.MaxInt16 {
-		by.Epoch++
-	}
+	by.Epoch = producerepoch.Next(by.Epoch)
 	return batch.EndTxnMarker(by, commit, max(open.CoordinatorEpoch, 0), now)
 }
