@@ -73,6 +73,11 @@ func (b *Broker) Load(img *image.Image) error {
 		})
 	}
 	wg.Wait()
+	for _, f := range b.cfg.LogDirs {
+		if err := f.EndOtherHistory(); err != nil { // the next start then makes the replicas compare their logs again
+			b.cfg.Log.Warn("cannot remove the mark of another history", "log_dir", f.Path(), "error", err)
+		}
+	}
 	for i := 0; i < len(parts); { // set all partitions of a topic at once, because each call copies the slice
 		topic := topics[i]
 		first := i

@@ -145,6 +145,9 @@ func (f *LogDir) forgetPredecessor(tp model.TopicPartition, id model.UUID) error
 			return err
 		}
 	}
+	if err := f.forgetHigh(tp); err != nil {
+		return err
+	}
 	return f.forget(tp)
 }
 

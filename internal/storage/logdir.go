@@ -91,6 +91,8 @@ type LogDir struct {
 	last  *incarnation      // the broker process that used the directory before; nil = unknown
 	boot  string
 
+	otherHistory atomic.Bool // the directory has the mark of MarkOtherHistory
+
 	summarizeFrom  int // Close writes a summary (summary.go) if there are at least this many logs
 	corruptJournal int // number of corrupt journal files at startup
 
@@ -112,6 +114,8 @@ type LogDir struct {
 	// writing serializes writes of the checkpoint files, so it is held across their I/O.
 	writing iolock.Mutex
 	written map[string][sha256.Size]byte // hash of each checkpoint file, by name; guarded by writing
+	// savedHighs is the content of the high watermark checkpoint, and is guarded by writing.
+	savedHighs map[model.TopicPartition]model.Offset
 
 	extents
 	trash  Trash
@@ -233,6 +237,8 @@ func (f *LogDir) open(c LogDirConfig) error {
 	for _, e := range entries {
 		if e.IsDir() {
 			f.note(c.FS, e.Name())
+		} else if e.Name() == format.OtherHistoryFile {
+			f.otherHistory.Store(true)
 		}
 	}
 	dirs := slices.Collect(maps.Values(f.dirs))
@@ -251,6 +257,7 @@ func (f *LogDir) open(c LogDirConfig) error {
 		}
 	}
 	f.compacted = len(f.points.cleaned) > 0
+	f.savedHighs = maps.Clone(f.highs)
 	return nil
 }
 
@@ -439,6 +446,10 @@ func (f *LogDir) Open(tp model.TopicPartition, id model.UUID, o LogOptions) (*Lo
 			return nil, err
 		}
 	}
+	if err := f.skipOtherHistory(l); err != nil {
+		f.closeUnused(l)
+		return nil, err
+	}
 	if d == nil && f.disk.journal != nil {
 		f.primer.add(l)
 	}
@@ -457,6 +468,9 @@ func (f *LogDir) completeOptionsLocked(
 	o.Cleaned = 0
 	o.partition = true
 	o.sameBoot = f.sameBoot
+	if f.otherHistory.Load() { // the metadata's leader epoch is no limit for the epochs of another history
+		o.EpochLimit = 0
+	}
 	if e := f.unopened[tp]; e.id == id {
 		o.recorded = e
 	}

@@ -185,7 +185,32 @@ func (f *LogDir) CheckpointHighWatermarks(highs iter.Seq2[model.TopicPartition, 
 	offsets := maps.Collect(highs)
 	f.writing.Lock()
 	defer f.writing.Unlock()
-	return f.writeOffsets(format.HighWatermarkName, offsets)
+	return f.writeHighs(offsets)
+}
+
+// forgetHigh removes the high watermark of an earlier log with the same name from the checkpoint. After a crash, it
+// would make the new log's records count as committed.
+func (f *LogDir) forgetHigh(tp model.TopicPartition) error {
+	f.writing.Lock()
+	defer f.writing.Unlock()
+	if f.savedHighs[tp] == 0 {
+		return nil
+	}
+	// The entries of all logs that are gone are removed together, because a topic's partitions are recreated together.
+	offsets := maps.Clone(f.savedHighs)
+	f.mu.Lock()
+	maps.DeleteFunc(offsets, func(tp model.TopicPartition, _ model.Offset) bool { return f.dirs[tp] == nil })
+	f.mu.Unlock()
+	return f.writeHighs(offsets)
+}
+
+// writeHighs replaces the high watermark checkpoint. The caller holds f.writing.
+func (f *LogDir) writeHighs(offsets map[model.TopicPartition]model.Offset) error {
+	err := f.writeOffsets(format.HighWatermarkName, offsets)
+	if err == nil {
+		f.savedHighs = offsets
+	}
+	return err
 }
 
 // writeOffsets durably replaces one checkpoint file. The caller holds f.writing.

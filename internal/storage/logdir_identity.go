@@ -66,7 +66,7 @@ func identify(c LogDirConfig, entries []fs.DirEntry) (format.Meta, error) {
 		reservedFile, format.BallastFile, format.MetadataMarkFile, format.MetadataMarkFile + format.TmpSuffix,
 		format.ClockFile, format.ClockFile + format.TmpSuffix, format.ProbeFile,
 		format.SamplesFile, format.SamplesFile + format.TmpSuffix,
-		format.EventsFile, format.EventsFile + format.TmpSuffix,
+		format.EventsFile, format.EventsFile + format.TmpSuffix, format.OtherHistoryFile,
 		format.TuningFile, format.TuningFile + format.TmpSuffix,
 	} {
 		delete(names, name)

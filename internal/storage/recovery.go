@@ -176,6 +176,11 @@ func (ld *loader) open() error {
 	if err != nil {
 		return err
 	}
+	for _, s := range l.repair.Skips() {
+		if q.EpochLimit > 0 { // a skip can have a later epoch than the metadata (otherhistory.go)
+			q.EpochLimit = max(q.EpochLimit, s.Epoch+1)
+		}
+	}
 	if err := q.compare(l); err != nil {
 		return err
 	}

@@ -39,6 +39,8 @@ type Repair struct {
 	// refills counts the calls of Refill. A copy to another log directory starts over when it changes (future.go).
 	refills atomic.Uint32
 
+	hasSetAside atomic.Bool // the log may have records that are set aside (setaside.go)
+
 	needsRetry  bool // Recover closed the log but did not finish, and must be retried; owned by the log's writer
 	quarantined bool // the log had a quarantine directory when it was opened
 }
@@ -54,6 +56,7 @@ func (r *Repair) load(names map[string]bool, known []Skip) (unknown bool, err er
 		return false, err
 	}
 	r.quarantined = names[format.QuarantineDir]
+	r.hasSetAside.Store(names[format.SetAsideDir])
 	if !names[format.LostName] {
 		return false, nil
 	}

@@ -143,7 +143,8 @@ func (w *logWalk) path(name string) string { return filepath.Join(w.task.dir, na
 func (w *logWalk) name(e fs.DirEntry) {
 	name := e.Name()
 	_, ok := leftover(name)
-	recordsLoss := name == format.LostName || name == format.SkippedName || name == format.QuarantineDir
+	recordsLoss := name == format.LostName || name == format.SkippedName || name == format.QuarantineDir ||
+		name == format.SetAsideDir
 	if ok || recordsLoss || name == format.ArrivalName || format.KindOf(name) != format.OtherFile {
 		return
 	}

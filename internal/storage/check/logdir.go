@@ -245,7 +245,7 @@ func (k *Checker) file(r *LogDir, path string) {
 		name == format.DurableName, name == format.SummaryName, name == format.BallastFile, name == format.SamplesFile,
 		name == format.ProbeFile, name == format.MetadataMarkFile, format.KindOf(path) == format.OffsetFile,
 		format.KindOf(path) == format.MetaFile, format.KindOf(path) == format.CleanFile, name == format.TuningFile,
-		name == format.EventsFile:
+		name == format.EventsFile, name == format.OtherHistoryFile:
 		if s, ok := leftover(name); ok {
 			k.addNote(r, path, "temporary file of "+strings.TrimSuffix(name, s)+", left by an interrupted write")
 		}

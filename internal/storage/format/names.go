@@ -47,6 +47,7 @@ const (
 	SkippedName   = "ottla-skipped-offsets"
 	ArrivalName   = "ottla-late-offsets"
 	QuarantineDir = "quarantine"
+	SetAsideDir   = "set-aside"
 )
 
 // Names in a log directory that Apache Kafka uses too.
@@ -83,6 +84,8 @@ const (
 	SamplesFile = ".ottla_samples"
 	// EventsFile holds the history of the events in which the node deleted, truncated or lost records.
 	EventsFile = ".ottla_events"
+	// OtherHistoryFile marks a log directory whose node has given up its metadata, until the next start.
+	OtherHistoryFile = ".ottla_other_history"
 	// TuningFile records whether the journal or direct syncs were faster on the log directory's disk.
 	TuningFile = ".ottla_tuning"
 )
