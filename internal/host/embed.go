@@ -151,6 +151,7 @@ func (e *embedded) add(ctx context.Context, row service, how mode, l Launch) err
 		l.Log.Warn("listener " + problem.Name + ": " + problem.Cause + "; " + problem.Fix)
 		e.listeners = append(e.listeners, *problem)
 	}
+	row.reportTrust(n, props)
 	e.servers = append(e.servers, started)
 	return nil
 }

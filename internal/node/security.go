@@ -92,6 +92,7 @@ func (n *Node) loadListenerSecurity(name string, local bool) error {
 		}
 		g.certs = store
 		n.watchKafkaCertificates(name, store)
+		n.ReportTrust("listener "+name, store)
 		n.security.warnSkipped(g)
 	}
 	if local && config.UsesSASL(g.protocol) {

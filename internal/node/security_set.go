@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"ottla.dev/ottla/internal/kafka/config"
@@ -22,6 +23,7 @@ type securitySet struct {
 	replays   kerberos.ReplayCache
 	revoker   revoker
 	peers     certificatePeers
+	reported  sync.Map // the *cert.Store of each condition.Trust, by its name
 	log       *slog.Logger
 }
 

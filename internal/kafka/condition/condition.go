@@ -247,6 +247,8 @@ type Report struct {
 	Conditions     []Condition `json:"conditions,omitempty"`
 	// Parts lists what should run. Those that are problems are also among the Conditions.
 	Parts []Part `json:"parts,omitempty"`
+	// Trust is empty without TLS, and in earlier releases.
+	Trust []Trust `json:"trust,omitempty"`
 	// MetadataBlocked means that the node cannot append to its metadata log: the disk is full or stalled.
 	MetadataBlocked bool `json:"metadata_blocked,omitempty"`
 	// NotReady means that the node's /readyz fails, or that its logins have not worked since it started.

@@ -1,9 +1,11 @@
 package cert
 
 import (
+	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
+	"math/big"
 	"net"
 	"slices"
 	"strings"
@@ -32,9 +34,28 @@ func DenyKeystore(keystore []byte) (config.Denial, error) {
 	return config.Denial{Serial: chains[0].Leaf.SerialNumber}, nil
 }
 
-func checkDenials(denials []config.Denial, c *x509.Certificate) error {
+// DenyCA returns the denial of all certificates that depend on a CA. A serial number would not do, because a small one
+// may also belong to a certificate of another CA. So the entry is the CA's fingerprint, which is longer than any serial
+// number.
+func DenyCA(ca *x509.Certificate) config.Denial { return config.Denial{Serial: digest(ca.Raw)} }
+
+func digest(der []byte) *big.Int {
+	sum := sha256.Sum256(der)
+	return new(big.Int).SetBytes(sum[:])
+}
+
+// checkDenials gets a certificate, and the DER of each certificate in its chains.
+func checkDenials(denials []config.Denial, c *x509.Certificate, chains [][]byte) error {
+	if len(denials) == 0 {
+		return nil
+	}
+	numbers := []*big.Int{c.SerialNumber}
+	for _, der := range chains {
+		numbers = append(numbers, digest(der))
+	}
 	for _, d := range denials {
-		if d.Serial != nil && d.Serial.Cmp(c.SerialNumber) == 0 || c.NotBefore.Before(d.Before) && names(c, d.Host) {
+		isListed := d.Serial != nil && slices.ContainsFunc(numbers, func(n *big.Int) bool { return d.Serial.Cmp(n) == 0 })
+		if isListed || c.NotBefore.Before(d.Before) && names(c, d.Host) {
 			return fmt.Errorf("%w, as %s", ErrDenied, d)
 		}
 	}
@@ -54,13 +75,18 @@ func (s *Store) CheckPeer(state *tls.ConnectionState) error {
 	if len(state.PeerCertificates) == 0 {
 		return nil
 	}
-	return checkDenials(*s.denied.Load(), state.PeerCertificates[0])
+	// A peer can leave its CA out of the chain that it sends, but not out of the verified chains.
+	var chains [][]byte
+	for _, c := range slices.Concat(state.PeerCertificates, slices.Concat(state.VerifiedChains...)) {
+		chains = append(chains, c.Raw)
+	}
+	return checkDenials(*s.denied.Load(), state.PeerCertificates[0], chains)
 }
 
 // CheckOwn returns an error if some settings would deny the Store's own certificate, which cuts the node off.
 func (s *Store) CheckOwn(settings *config.Config) error {
 	for _, chain := range s.current.Load().chains {
-		if err := checkDenials(settings.DeniedCertificates(), chain.Leaf); err != nil {
+		if err := checkDenials(settings.DeniedCertificates(), chain.Leaf, chain.Certificate); err != nil {
 			return fmt.Errorf("node %d would be cut off: %w; stop the node, or give it a new certificate",
 				settings.NodeID(), err)
 		}

@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"math/big"
 	"net"
+	"slices"
 	"time"
 )
 
@@ -19,6 +20,7 @@ import (
 type CA struct {
 	Certificate *x509.Certificate
 	key         crypto.Signer
+	issuers     []*x509.Certificate // of an intermediate CA
 }
 
 // NewCA creates a self-signed CA with the given name and lifetime.
@@ -44,7 +46,7 @@ func NewCA(name string, now time.Time, lifetime time.Duration) (*CA, error) {
 // backdated is how long before its creation a certificate becomes valid, to tolerate clock skew.
 const backdated = time.Hour
 
-// ParseCA parses the output of CertificatePEM and KeyPEM.
+// ParseCA parses the output of CertificatePEM and KeyPEM. Among several certificates, the key selects the CA.
 func ParseCA(certificate, key []byte) (*CA, error) {
 	certs, err := pemCertificates(certificate)
 	if err != nil {
@@ -55,16 +57,25 @@ func ParseCA(certificate, key []byte) (*CA, error) {
 		return nil, err
 	}
 	signer, ok := private.(crypto.Signer)
-	if !ok || !matches(private, certs[0]) || !certs[0].IsCA {
+	at := slices.IndexFunc(certs, func(c *x509.Certificate) bool { return c.IsCA && matches(private, c) })
+	if !ok || at < 0 {
 		return nil, fmt.Errorf("%s is not a CA certificate, or does not match the private key", certs[0].Subject)
 	}
-	return &CA{Certificate: certs[0], key: signer}, nil
+	return &CA{Certificate: certs[at], key: signer, issuers: Chain(certs[at], certs)[1:]}, nil
 }
 
-// CertificatePEM returns the CA's certificate, for use in truststores.
-func (ca *CA) CertificatePEM() []byte {
-	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: ca.Certificate.Raw})
+// Chain returns the CA's certificate, and its issuers if the file had any.
+func (ca *CA) Chain() []*x509.Certificate {
+	return append([]*x509.Certificate{ca.Certificate}, ca.issuers...)
 }
+
+// NotAfter returns when the first certificate of the CA's chain expires.
+func (ca *CA) NotAfter() time.Time {
+	return slices.MinFunc(ca.Chain(), func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) }).NotAfter
+}
+
+// CertificatePEM returns the CA's chain, for use in truststores.
+func (ca *CA) CertificatePEM() []byte { return EncodePEM(ca.Chain()...) }
 
 // KeyPEM returns the CA's private key.
 func (ca *CA) KeyPEM() ([]byte, error) { return keyPEM(ca.key) }
@@ -100,8 +111,7 @@ func (ca *CA) Issue(subject pkix.Name, hosts []string, now time.Time, lifetime t
 	if err != nil {
 		return nil, err
 	}
-	out = append(out, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: c.Raw})...)
-	return append(out, ca.CertificatePEM()...), nil
+	return slices.Concat(out, EncodePEM(c), ca.CertificatePEM()), nil
 }
 
 func sign(template, parent *x509.Certificate, public crypto.PublicKey, key crypto.Signer) (*x509.Certificate, error) {

@@ -27,9 +27,10 @@ const (
 )
 
 const (
-	fixRenew  = "replace the certificate; the listener loads the new one without a restart"
-	fixClock  = "check the node's clock, or install a certificate that is already valid"
-	fixCA     = "add the CA's successor, and remove this certificate once nothing depends on it"
+	fixRenew = "replace the certificate; the listener loads the new one without a restart"
+	fixClock = "check the node's clock, or install a certificate that is already valid"
+	fixCA    = "add the CA's successor, and remove this certificate once nothing depends on it; " +
+		"for a cluster from `ottla init`, start with `ottla init DIR --replace-ca trust`"
 	fixReload = "correct the file or the property"
 	fixPeers  = "install a certificate for this node's advertised host, from a CA that is in every node's truststore"
 	fixTrust  = "add the issuer to this node's truststore; if that CA is retired, replace the certificate instead"
