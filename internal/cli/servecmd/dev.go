@@ -222,7 +222,7 @@ func (d *devCluster) issueCertificates() error {
 	for _, m := range d.members {
 		d.tls.nodes = append(d.tls.nodes, m.name+"=127.0.0.1,localhost")
 	}
-	return d.tls.make(command.Host{Out: io.Discard})
+	return d.tls.make(command.Host{Out: io.Discard, Err: io.Discard})
 }
 
 // file returns the path of node i's file with the given suffix in the cluster directory.

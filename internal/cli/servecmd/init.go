@@ -48,6 +48,10 @@ edits that all files share, and --replace keeps them. NODE is a node's ID or its
 --remove and --replace deny the old host in the nodes' files and, if its node has stopped, in the
 running cluster. Otherwise stop the node, and run --deny-removed.
 
+--replace-ca changes to another CA in the stages trust, issue and drop. Each stage prints what to
+copy, and the last two first check the running nodes. To use your own CA, put new-ca.pem and
+new-ca.key into DIR. A stage also edits the CAs in the client files that you list after DIR.
+
 --reset-password logs in on the nodes' port with a certificate, so DIR may also be the directory
 of one node, such as /etc/ottla.`
 
@@ -64,6 +68,7 @@ type initCommand struct {
 	addNames, removeNames []string
 	resetPassword         bool
 	denyRemoved, offline  bool
+	caStage               string // of --replace-ca, for which hosts has files
 
 	plan            clusterPlan
 	adminPassword   string // "" unless the cluster is new
@@ -88,6 +93,7 @@ func NewInit(h command.Host) *cobra.Command {
   ottla init prod --replace n2.example.com n5.example.com
   ottla init prod --remove n4.example.com
   ottla init prod --add-name kafka.example.com
+  ottla init prod --replace-ca trust shop.properties
   ottla init prod --reset-password`,
 		Args: command.Arguments(1, -1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -111,7 +117,8 @@ func NewInit(h command.Host) *cobra.Command {
 	flags.StringVar(&c.remove, "remove", "", "remove this `node`, which must not be a controller, from DIR")
 	flags.BoolVar(&c.denyRemoved, "deny-removed", false,
 		"deny the removed and replaced hosts in the running cluster, and each further HOST that has left it")
-	flags.BoolVar(&c.offline, "offline", false, "with --remove, --replace or --deny-removed, change only the files")
+	flags.BoolVar(&c.offline, "offline", false, "change only the files, and neither check nor change the running cluster")
+	flags.StringVar(&c.caStage, "replace-ca", "", "take this `stage` in the replacement of the CA: trust, issue or drop")
 	flags.StringSliceVar(&c.addNames, "add-name", nil,
 		"add a DNS `name` or IP address to the certificate of each HOST, or of all nodes (may be repeated)")
 	flags.StringSliceVar(&c.removeNames, "remove-name", nil, "remove a `name` that --add-name has added")
@@ -138,6 +145,9 @@ func (c *initCommand) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if c.caStage != "" {
+		return c.replaceCA(ctx)
+	}
 	c.plan.Profile = cmp.Or(c.profile, c.plan.Profile)
 	if err := c.checkProfile(); err != nil {
 		return err
@@ -146,7 +156,7 @@ func (c *initCommand) run(ctx context.Context) error {
 	if c.resetPassword {
 		err = c.resetInCluster(ctx)
 	} else {
-		created, err = c.writeFiles()
+		created, err = c.writeFiles(ctx)
 	}
 	if err != nil {
 		return err
@@ -170,6 +180,7 @@ func (c *initCommand) parseOptions() error {
 		return err
 	}
 	c.authority.dir = c.dir
+	c.authority.replacement = c.stageCommand(stageTrust)
 	if c.options.DataDir != "" {
 		c.options.DataDir = filepath.Clean(c.options.DataDir)
 	}
@@ -201,6 +212,10 @@ func (c *initCommand) renames() bool { return len(c.addNames)+len(c.removeNames)
 func (c *initCommand) checkAction() error {
 	actions := []bool{c.add, c.replace != "", c.remove != "", c.renames(), c.resetPassword, c.denyRemoved}
 	switch {
+	case !slices.Contains([]string{"", stageTrust, stageIssue, stageDrop}, c.caStage):
+		return command.UsageErrorf("invalid --replace-ca %s: expected trust, issue or drop", c.caStage)
+	case c.caStage != "" && (c.renew || slices.Contains(actions, true)):
+		return command.UsageErrorf("--replace-ca cannot be combined with another change")
 	case len(slices.DeleteFunc(actions, func(isGiven bool) bool { return !isGiven })) > 1:
 		return command.UsageErrorf(
 			"use only one of --add, --replace, --remove, --add-name, --reset-password and --deny-removed at a time")
@@ -234,7 +249,7 @@ func (c *initCommand) newPlan() error {
 	if !command.IsMissing(c.path(serverFile)) && !command.IsMissing(c.path("..", planFile)) {
 		return command.UsageErrorf("%s is the directory of one node; specify the cluster's, %s", c.dir, c.path(".."))
 	}
-	if len(c.hosts) == 0 || c.add || c.renew || c.denies() || len(c.removeNames) > 0 {
+	if len(c.hosts) == 0 || c.add || c.renew || c.denies() || len(c.removeNames) > 0 || c.caStage != "" {
 		return command.UsageErrorf("%s has no cluster; prepare one with `ottla init DIR HOST1 HOST2 HOST3`", c.dir)
 	}
 	nodes, err := firstNodes(c.hosts)
@@ -311,6 +326,8 @@ func (c *initCommand) extendPlan() (err error) {
 		return fmt.Errorf(
 			"%s was prepared with another --backup, --data-dir or --set, and its files are never replaced\n"+
 				"Edit the nodes' files, or use `ottla config set cluster`. %s", c.dir, startOver)
+	case c.caStage != "":
+		return nil
 	case c.add && len(c.hosts) == 0:
 		return command.UsageErrorf("--add needs the host of the new node")
 	case c.add:

@@ -84,7 +84,7 @@ func (c *initCommand) denyInFiles() error {
 		}
 		path := c.path(f.node.name(), serverFile)
 		changes := propertyChanges{deniedKey: new(strings.Join(entries, ","))}
-		text, err := changes.apply(f.text, "The certificates of hosts that have left the cluster.")
+		text, err := changes.apply(f.text, "The certificates of hosts that have left the cluster, and replaced CAs.")
 		if err == nil {
 			err = create(path, text, 0o600, true)
 		}
@@ -119,9 +119,7 @@ func (c *initCommand) denyInCluster(ctx context.Context) error {
 
 // sendDenials returns the administrator's password, which the cluster then stores with a new salt.
 func (c *initCommand) sendDenials(ctx context.Context) (password string, _ error) {
-	cluster := &command.Cluster{
-		Servers: c.plan.addresses("", clientPort), Config: c.path(adminFile), ConfigDir: c.dir, Timeout: resetTimeout,
-	}
+	cluster := c.cluster()
 	if len(c.plan.Denied) == 0 {
 		return "", fmt.Errorf("%s lacks its certificate, whose serial number belongs in %s", c.dir, deniedKey)
 	}
@@ -137,10 +135,7 @@ func (c *initCommand) sendDenials(ctx context.Context) (password string, _ error
 		password = login.Options["password"]
 		step, cancel := a.Step(ctx)
 		defer cancel()
-		all := admin.Resource{Type: kmsg.ConfigResourceTypeBroker}
-		entries := strings.Join(c.plan.Denied, ",")
-		denials := kadm.AlterConfig{Op: kadm.AppendConfig, Name: deniedKey, Value: &entries}
-		if err := admin.AlterConfigsOf(step, a.Kafka(), admin.AlterOptions{}, all, denials); err != nil {
+		if err := appendDenials(step, a, c.plan.Denied); err != nil {
 			return err
 		}
 		if obstacle = awaitDenials(step, a, s, c.plan.Denied); obstacle != nil {
@@ -154,6 +149,19 @@ func (c *initCommand) sendDenials(ctx context.Context) (password string, _ error
 		return "", fmt.Errorf("a request to the cluster has failed (%w)", err)
 	}
 	return password, obstacle
+}
+
+// cluster returns the administrator's connection.
+func (c *initCommand) cluster() *command.Cluster {
+	return &command.Cluster{
+		Servers: c.plan.addresses("", clientPort), Config: c.path(adminFile), ConfigDir: c.dir, Timeout: resetTimeout,
+	}
+}
+
+func appendDenials(ctx context.Context, a *admin.Client, entries []string) error {
+	all := admin.Resource{Type: kmsg.ConfigResourceTypeBroker}
+	denials := kadm.AlterConfig{Op: kadm.AppendConfig, Name: deniedKey, Value: new(strings.Join(entries, ","))}
+	return admin.AlterConfigsOf(ctx, a.Kafka(), admin.AlterOptions{}, all, denials)
 }
 
 // checkStopped keeps --remove and --replace from cutting off a node whose replicas the cluster may still need. That

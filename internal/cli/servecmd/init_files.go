@@ -2,7 +2,7 @@ package servecmd
 
 import (
 	"cmp"
-	"crypto/x509/pkix"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -11,7 +11,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"time"
 
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/kafka/config"
@@ -61,12 +60,10 @@ func (c *initCommand) checkEmpty() error {
 }
 
 // writeFiles returns the nodes that had no properties before.
-func (c *initCommand) writeFiles() (created []plannedNode, err error) {
-	switch {
-	case c.adminPassword != "":
+func (c *initCommand) writeFiles(ctx context.Context) (created []plannedNode, err error) {
+	err = c.checkIssue(ctx) // before the plan lists a node or a name that cannot get a certificate
+	if err == nil && c.adminPassword != "" {
 		err = c.writeSecrets()
-	case c.add, c.replace != "", c.renames():
-		err = c.loadCA() // before the plan lists a node or a name that cannot get a certificate
 	}
 	if err == nil && c.change != nil {
 		err = c.readdressFiles() // before the plan, so that a run that fails here can be repeated
@@ -152,8 +149,8 @@ func (c *initCommand) writeSecrets() error {
 func (c *initCommand) loadCA() error {
 	for _, name := range []string{caFile, caKeyFile} {
 		if command.IsMissing(c.path(name)) {
-			return fmt.Errorf("%s is missing; put it back, because only the cluster's CA can issue certificates",
-				c.path(name))
+			return fmt.Errorf("%s is missing; put it back, because only the cluster's CA can issue certificates, or %s",
+				c.path(name), c.authority.remedy())
 		}
 	}
 	_, err := c.authority.loadOrCreateCA(c.Host)
@@ -193,8 +190,7 @@ func (c *initCommand) issue(n plannedNode) ([]byte, error) {
 	if err := c.loadCA(); err != nil {
 		return nil, err
 	}
-	hosts := c.plan.certificateNames(n)
-	return c.authority.ca.Issue(pkix.Name{CommonName: nodeSubject}, hosts, time.Now(), c.authority.validity())
+	return c.authority.sign(nodeSubject, c.plan.certificateNames(n), c.authority.validity())
 }
 
 func (c *initCommand) adminProfile() (command.Profile, error) {

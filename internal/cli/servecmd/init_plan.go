@@ -31,8 +31,11 @@ type clusterPlan struct {
 
 	// ScraperCredential is as in ottla.initial.users. It is "" in the plan of an earlier release.
 	ScraperCredential string `json:"scraper_credential,omitempty"`
-	// Denied has the entries of ottla.ssl.denied.certificates for the hosts that were removed or replaced.
+	// Denied has the entries of ottla.ssl.denied.certificates for the hosts that were removed or replaced, and for
+	// the CAs that were replaced.
 	Denied []string `json:"denied,omitempty"`
+
+	CAReplacement caReplacement `json:"ca_replacement,omitzero"`
 
 	Names   []string `json:"names,omitempty"`   // further names in all certificates
 	Removed []int    `json:"removed,omitempty"` // the IDs of removed nodes

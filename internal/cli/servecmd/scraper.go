@@ -1,7 +1,6 @@
 package servecmd
 
 import (
-	"crypto/x509/pkix"
 	"errors"
 	"fmt"
 	"net"
@@ -9,7 +8,6 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"time"
 
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/kafka/config"
@@ -82,7 +80,7 @@ func (c *initCommand) writeScraper() error {
 // as the CA, because alerts could not report its expiry.
 func (c *certificates) writeScraper(h command.Host, members []member) error {
 	const keystore = scraper + ".pem"
-	certificate, err := c.ca.Issue(pkix.Name{CommonName: scraper}, nil, time.Now(), caValidity)
+	certificate, err := c.sign(scraper, nil, caValidity)
 	if err != nil {
 		return err
 	}

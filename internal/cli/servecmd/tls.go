@@ -1,7 +1,6 @@
 package servecmd
 
 import (
-	"crypto/x509/pkix"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -24,6 +23,9 @@ const (
 	caValidity = 10 * 365 * 24 * time.Hour
 	leafDays   = 365
 )
+
+// caName is the common name of a generated CA.
+const caName = "Ottla private CA"
 
 // NewTLS returns `ottla tls`.
 func NewTLS(h command.Host) *cobra.Command {
@@ -61,6 +63,8 @@ type certificates struct {
 	ca             *cert.CA
 	// servers holds the bootstrap addresses for clients; "" until they are known.
 	servers string
+	// replacement is the command that starts to replace the CA; "" if there is none.
+	replacement string
 }
 
 func newTLSInit(h command.Host) *cobra.Command {
@@ -127,6 +131,9 @@ func (c *certificates) make(h command.Host) error {
 	if err := os.MkdirAll(c.dir, 0o755); err != nil {
 		return err
 	}
+	if err := c.checkSameCA(); err != nil && c.servers == "" { // `ottla dev` renews all certificates at once
+		return err
+	}
 	fresh, err := c.loadOrCreateCA(h)
 	if err != nil {
 		return err
@@ -144,6 +151,9 @@ func (c *certificates) make(h command.Host) error {
 		if err := c.issue(h, name, nil); err != nil {
 			return err
 		}
+	}
+	if !fresh {
+		c.warnOfExpiry(h)
 	}
 	return c.describe(h, members, createsCluster)
 }
@@ -213,21 +223,11 @@ func (c *certificates) path(name string) string { return filepath.Join(c.dir, na
 // loadOrCreateCA loads the CA from the directory or creates one. fresh reports whether it was
 // created.
 func (c *certificates) loadOrCreateCA(h command.Host) (fresh bool, err error) {
-	certificate, err := os.ReadFile(c.path("ca.pem"))
-	if err == nil {
-		key, err := os.ReadFile(c.path("ca.key"))
-		if err != nil {
-			return false, fmt.Errorf("reading the CA key: %w", err)
-		}
-		if c.ca, err = cert.ParseCA(certificate, key); err != nil {
-			return false, fmt.Errorf("%s: %w", c.path("ca.pem"), err)
-		}
-		return false, nil
-	}
-	if !errors.Is(err, fs.ErrNotExist) {
+	if !command.IsMissing(c.path(caFile)) {
+		c.ca, err = readCA(c.path(caFile), c.path(caKeyFile))
 		return false, err
 	}
-	if c.ca, err = cert.NewCA("Ottla private CA", time.Now(), caValidity); err != nil {
+	if c.ca, err = cert.NewCA(caName, time.Now(), caValidity); err != nil {
 		return false, err
 	}
 	key, err := c.ca.KeyPEM()
@@ -247,7 +247,7 @@ func (c *certificates) loadOrCreateCA(h command.Host) (fresh bool, err error) {
 }
 
 func (c *certificates) issue(h command.Host, name string, hosts []string) error {
-	pem, err := c.ca.Issue(pkix.Name{CommonName: name}, hosts, time.Now(), c.validity())
+	pem, err := c.sign(name, hosts, c.validity())
 	if err != nil {
 		return err
 	}

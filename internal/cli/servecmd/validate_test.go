@@ -15,7 +15,6 @@ import (
 
 // A single node starts with an expired certificate, but a node with peers never joins them.
 func TestValidateFindsAnExpiredCertificate(t *testing.T) {
-	const day = 24 * time.Hour
 	issued := time.Now().Add(-2 * day)
 	ca, err := cert.NewCA("ca", issued, 1000*day)
 	if err != nil {
