@@ -213,6 +213,7 @@ func testDebService(t *testing.T) {
 	one(t, root, "var/lib/"+unit["StateDirectory"]+"/orders-0/*.log")
 	one(t, root, "var/lib/ottla-files")
 	one(t, root, "var/lib/ottla-warehouse")
+	one(t, root, "var/lib/ottla-node")
 }
 
 // lookupID returns the numeric ID of a name in a passwd or group file. The ID must not be root's.

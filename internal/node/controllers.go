@@ -266,17 +266,21 @@ func (n *Node) metadataDirID() (model.UUID, error) {
 // formQuorum forms a quorum with the controllers of controller.quorum.voters, or joins the one that
 // they already have.
 func (n *Node) formQuorum(ctx context.Context) error {
-	form := quorum.Form
+	permit := n.guard.Permit
 	if n.history.usedDir != "" {
-		form = quorum.Find
+		permit = nil // a new quorum would be an empty cluster with the old cluster ID
 	}
-	voters, cluster, err := form(ctx, n.raftHandler, n.peers, n.staticVoters())
+	voters, cluster, err := quorum.Form(ctx, n.raftHandler, n.peers, n.staticVoters(), permit)
+	if err := n.guard.CheckDir(); err != nil { // the result is about a directory that the node no longer has
+		return err
+	}
 	if errors.Is(err, quorum.ErrNoQuorum) {
 		return fmt.Errorf("%w, and %w", err, n.metadataMissing())
 	}
 	if errors.Is(err, quorum.ErrNotVoter) {
 		n.log(nodeLogger).Warn(
-			"the quorum does not have this node's directory ID as a voter; joining it to replace the previous voter with this node ID",
+			"the quorum does not have this node's directory ID as a voter; joining it, "+
+				"in the place of any previous voter with this node ID",
 			"error", err)
 		n.joins = true
 		err = nil
@@ -292,6 +296,18 @@ func (n *Node) formQuorum(ctx context.Context) error {
 	n.voters = voters
 	n.clusterID = cluster
 	return nil
+}
+
+// dropBrokerMetadata lets a broker that has got the controller role join the quorum that formQuorum has found.
+func (n *Node) dropBrokerMetadata(context.Context) error {
+	if !n.joins || !n.hasOtherVoters() {
+		return nil
+	}
+	dropped, err := quorum.DropCopy(n.cfg.FS, n.metaDir)
+	if dropped {
+		n.log(nodeLogger).Info("this broker has become a controller; fetching the metadata log from the quorum again")
+	}
+	return err
 }
 
 // serveControllers starts the controller listeners.

@@ -8,6 +8,7 @@ import (
 	mathrand "math/rand/v2"
 	"slices"
 	"sync"
+	"time"
 
 	"ottla.dev/ottla/internal/broker"
 	"ottla.dev/ottla/internal/kafka/config"
@@ -228,7 +229,7 @@ func (n *Node) findClusterID(ctx context.Context, metaPath string, paths []strin
 	}
 	if !n.cfg.Settings.IsController() { // a broker fetches the metadata log from the controllers, and a new broker also the cluster ID
 		if from == "" {
-			return link.ClusterID(ctx, n.dialControllers(), n.controllers(), quorumTimeouts(n.cfg.Settings))
+			return n.awaitClusterID(ctx, n.controllers())
 		}
 		return id, nil
 	}
@@ -241,11 +242,21 @@ func (n *Node) findClusterID(ctx context.Context, metaPath string, paths []strin
 	}
 	if from == "" && !n.hasOtherVoters() {
 		if servers := n.otherBootstrapServers(); len(servers) > 0 {
-			return link.ClusterID(ctx, n.dialControllers(), servers, quorumTimeouts(n.cfg.Settings))
+			return n.awaitClusterID(ctx, servers)
 		}
 		id = model.ClusterID(model.RandomUUID(n.rand.Uint64).String())
 	}
 	return id, nil
+}
+
+// awaitClusterID requests the cluster ID for a node with empty log directories.
+func (n *Node) awaitClusterID(ctx context.Context, controllers []string) (model.ClusterID, error) {
+	slow := time.AfterFunc(waitLogInterval, func() {
+		n.log(nodeLogger).Warn("waiting for a controller that has a cluster, because the log directories are empty; "+
+			"if a disk is not mounted, mount it, and check the controllers' logs", "controllers", controllers)
+	})
+	defer slow.Stop()
+	return link.ClusterID(ctx, n.dialControllers(), controllers, quorumTimeouts(n.cfg.Settings))
 }
 
 // metadataInLogDirs reports whether the metadata log is in one of log.dirs.

@@ -196,7 +196,8 @@ func (m *migrator) openGuest(ctx context.Context) error {
 		// A sealed voter is in neither quorum, but must respond to the other voters' queries.
 		steps = append(steps, guest.serveWitness)
 	default:
-		steps = append(steps, guest.findControllers, guest.checkMetadata, guest.startQuorum, guest.startDiskMonitor)
+		steps = append(steps,
+			guest.newGuard, guest.findControllers, guest.checkMetadata, guest.startQuorum, guest.startDiskMonitor)
 	}
 	for _, step := range steps {
 		if err := step(ctx); err != nil {

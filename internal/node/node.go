@@ -41,6 +41,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/link"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/quorum"
+	"ottla.dev/ottla/internal/node/forming"
 	"ottla.dev/ottla/internal/node/kafkanames"
 	"ottla.dev/ottla/internal/security/token"
 	"ottla.dev/ottla/internal/storage"
@@ -82,6 +83,11 @@ type Config struct {
 	// WallClock returns the time of day, which may jump; nil means time.Now. Tests set it to give a node
 	// a wrong clock. Durations are always measured with package time.
 	WallClock func() time.Time
+	// Membership, if not nil, is where a controller records its cluster, so that it never forms a second one.
+	Membership *forming.Membership
+	// IgnoreBackups lets a new cluster form beside its predecessor's backups. Tests set it to get the cluster that
+	// results if the store is configured only later.
+	IgnoreBackups bool
 }
 
 // Node is a running node.
@@ -100,6 +106,7 @@ type Node struct {
 	incarnation model.UUID     // incarnation ID of this process as a controller
 	voters      []quorum.Voter // initial voters of a new quorum, or the configured voters
 	joins       bool           // this controller joins an existing quorum
+	guard       *forming.Guard // decides whether a new cluster may form
 
 	// A controller that is being migrated from Apache Kafka consists of two Nodes; see migrator.
 	migration *migrator       // set in the host
@@ -171,6 +178,15 @@ type Node struct {
 // Open starts a node and returns when it serves clients. ctx applies only to the startup. After an
 // error, nothing is left running, listening or locked.
 func Open(ctx context.Context, cfg Config) (*Node, error) {
+	for {
+		n, err := open(ctx, cfg)
+		if !errors.Is(err, forming.ErrDirChanged) {
+			return n, err
+		}
+	}
+}
+
+func open(ctx context.Context, cfg Config) (*Node, error) {
 	n := newNode(cfg)
 	defer context.AfterFunc(ctx, n.shortages.end)()
 	for _, step := range n.steps() {
@@ -236,6 +252,7 @@ func (n *Node) steps() []func(context.Context) error {
 		n.checkOpenings,   // fails early on a file that looks secure, and is not
 		n.checkRestore,    // an incomplete restore must not start
 		n.findMetadata,    // locates the metadata log
+		n.newGuard,        // notes the identity of its directory
 		n.findMigration,   // fails early on the directory of an Apache Kafka voter
 		n.loadSecurity,    // fails early on a wrong password or certificate
 		n.checkOwnStore,   // fails early on a malformed URL
@@ -244,23 +261,27 @@ func (n *Node) steps() []func(context.Context) error {
 		n.monitorLogins,   // before the first connection to another node
 		n.findCluster,     // determines the cluster ID
 		n.findControllers, // forms or finds the quorum
-		n.checkMetadata,   // the last step that leaves the directories unchanged
+		n.checkMetadata,   // fails if the metadata log is missing or outdated
+		n.checkOnlyVoter,  // the last step that leaves the directories unchanged
 		n.openLogDirs,     // locks the directories and checks their identities
 		n.openEvents,      // before recovery, which may crash
 		n.resumeClock,     // before anything can expire
 	}
 	if s.IsController() {
 		steps = append(steps,
-			n.startController, // opens the metadata log
-			n.checkStoredACLs) // in that log
+			n.dropBrokerMetadata, // if the node was only a broker
+			n.startController,    // opens the metadata log
+			n.recordMembership,   // outside the log directories
+			n.checkStoredACLs)    // in that log
 	} else {
 		steps = append(steps, n.startReplica) // opens a copy of the metadata log
 	}
 	if s.IsBroker() {
 		steps = append(steps,
-			n.startBroker,     // registers, replays the metadata and opens the partitions
-			n.checkStoredACLs, // in the cluster's current metadata
-			n.unfence)         // waits until the controller has unfenced the broker, also in combined mode
+			n.checkFirstBroker, // a new cluster must not take the place of a lost one
+			n.startBroker,      // registers, replays the metadata and opens the partitions
+			n.checkStoredACLs,  // in the cluster's current metadata
+			n.unfence)          // waits until the controller has unfenced the broker, also in combined mode
 	}
 	return append(steps, n.serve) // serves clients
 }

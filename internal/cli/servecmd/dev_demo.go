@@ -104,7 +104,7 @@ func runDemo(ctx context.Context, d command.Demo, h command.Host, dir string) er
 	nodeCtx, stopNode := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopNode()
 	g, running := errgroup.WithContext(ctx)
-	g.Go(func() error { return serve(nodeCtx, h, local.Node{Settings: s, Log: log}, true) })
+	g.Go(func() error { return serve(nodeCtx, h, local.Node{Settings: s, Log: log}, nil, true) })
 	g.Go(func() error {
 		defer stopNode()
 		err := h.Services.Demo(running, d, func() { printDemoReady(d, h, time.Since(began)) })

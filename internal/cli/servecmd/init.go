@@ -29,8 +29,9 @@ changes no machine. DIR gets a directory for each node, which works wherever you
 settings of the user admin, which are also saved as a profile, and a directory for Prometheus.
 
 HOST is the name or IP address at which clients and the other nodes reach a node. The first
-three nodes are also the controllers. A node listens on these ports of all its interfaces or,
-with HOST:PORT, on PORT and the next eight:
+three nodes are also the controllers; a cluster of one node gets them when --add brings its
+third node. A node listens on these ports of all its interfaces or, with HOST:PORT, on PORT and
+the next eight:
 
   9092 clients    9093 controller   9094 other nodes       8080 console and metrics
   8081 registry   8083 Connect      8181 Iceberg catalog   5433 PostgreSQL clients
@@ -77,6 +78,8 @@ type initCommand struct {
 	files           []nodeFile  // read only by the runs that need them
 	change          *hostChange // nil without --replace and --remove
 	readdressed     []int       // the nodes whose files the change has edited
+
+	beforeGrowth *clusterPlan // nil unless --add gives the cluster three controllers
 }
 
 // NewInit returns `ottla init`.
@@ -334,9 +337,8 @@ func (c *initCommand) extendPlan() (err error) {
 		if c.files, err = c.readNodeFiles(); err == nil { // before the plan lists a node that cannot get the edits
 			err = c.plan.add(c.hosts)
 		}
-		if err == nil && len(c.plan.controllers()) == 1 {
-			c.Warn("the cluster keeps its single controller, so it stops if node 1 fails, and must be restored from a " +
-				"backup if node 1 loses its disk")
+		if err == nil {
+			c.growQuorum()
 		}
 		return err
 	case c.replace+c.remove != "":
@@ -376,6 +378,9 @@ func (c *initCommand) printNextSteps(created []plannedNode, isDefault bool) {
 		c.printRemoval()
 	case len(created) > 0:
 		c.printStart(created, isDefault)
+	}
+	if c.beforeGrowth != nil {
+		c.printGrowth()
 	}
 }
 

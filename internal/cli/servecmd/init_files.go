@@ -68,6 +68,9 @@ func (c *initCommand) writeFiles(ctx context.Context) (created []plannedNode, er
 	if err == nil && c.change != nil {
 		err = c.readdressFiles() // before the plan, so that a run that fails here can be repeated
 	}
+	if err == nil && c.beforeGrowth != nil {
+		err = c.growFiles()
+	}
 	if err == nil && c.denies() {
 		err = c.denyInFiles()
 	}
@@ -100,7 +103,7 @@ func (c *initCommand) writeFiles(ctx context.Context) (created []plannedNode, er
 		}
 		fmt.Fprintf(c.Out, "%s: the files of the node at %s%s\n", c.path(n.name()), n.address(clientPort), note)
 	}
-	return created, c.writeScraper()
+	return created, cmp.Or(c.recordOnlyController(), c.writeScraper())
 }
 
 func (c *initCommand) writePlan() error {

@@ -28,6 +28,8 @@ type clusterPlan struct {
 	BackupKey       string `json:"backup_key"`
 	// Roles is false in the plan of an earlier release, so that a node that is added later agrees with the others.
 	Roles bool `json:"roles,omitempty"`
+	// Grown means that the cluster has started with one controller, and has got the other two from --add.
+	Grown bool `json:"grown,omitempty"`
 
 	// ScraperCredential is as in ottla.initial.users. It is "" in the plan of an earlier release.
 	ScraperCredential string `json:"scraper_credential,omitempty"`
@@ -214,11 +216,12 @@ func (p *clusterPlan) controllers() []plannedNode {
 	return slices.DeleteFunc(slices.Clone(p.Nodes), func(n plannedNode) bool { return !n.Controller })
 }
 
-// hasAdded reports whether a HOST or HOST:PORT is a broker that is no controller, so that --add can be repeated.
+// hasAdded reports whether a HOST or HOST:PORT is a node that --add may have added, so that --add can be repeated.
 func (p *clusterPlan) hasAdded(host string) bool {
 	n, err := parseNode(host)
 	return err == nil && slices.ContainsFunc(p.Nodes, func(known plannedNode) bool {
-		return !known.Controller && known.Host == n.Host && known.Port == cmp.Or(n.Port, usualPort)
+		isAdded := !known.Controller || p.Grown && known.ID != p.Nodes[0].ID
+		return isAdded && known.Host == n.Host && known.Port == cmp.Or(n.Port, usualPort)
 	})
 }
 

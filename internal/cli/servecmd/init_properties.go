@@ -61,6 +61,10 @@ func (p *clusterPlan) identityLines(n plannedNode) []string {
 	for _, voter := range p.controllers() {
 		voters = append(voters, fmt.Sprintf("%d@%s", voter.ID, voter.address(controllerPort)))
 	}
+	replication := replicationProperties(len(voters))
+	if p.Grown { // the files of the first node state none, and its topics gain replicas by themselves
+		replication = nil
+	}
 	data, _ := p.directories(n)
 	return append([]string{
 		"process.roles=" + roles,
@@ -73,7 +77,7 @@ func (p *clusterPlan) identityLines(n plannedNode) []string {
 		"ottla.paths.base=file",
 		"log.dirs=" + config.EscapeValue(data),
 		"",
-	}, replicationProperties(len(voters))...)
+	}, replication...)
 }
 
 // securityLines has the nodes use certificates among themselves, so that they can start while the cluster has no

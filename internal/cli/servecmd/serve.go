@@ -18,6 +18,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/node"
+	"ottla.dev/ottla/internal/node/forming"
 	"ottla.dev/ottla/internal/standby"
 	"ottla.dev/ottla/internal/sys/build"
 	"ottla.dev/ottla/internal/sys/logwriter"
@@ -90,8 +91,10 @@ func New(h command.Host) *cobra.Command {
 				return err
 			}
 			logFindings(configLog, s)
+			var container mounts
 			if InContainer() {
-				warnOutsideVolumes(s, readMounts(), configLog)
+				container = readMounts()
+				warnOutsideVolumes(s, container, configLog)
 				defer func() {
 					if failure != nil {
 						failure = explainVolumeAccess(s, failure)
@@ -116,7 +119,7 @@ func New(h command.Host) *cobra.Command {
 				Log:         log,
 				DefaultHTTP: src.defaultHTTP,
 			}
-			return serve(cmd.Context(), h, self, quiet)
+			return serve(cmd.Context(), h, self, src.membership(s, container), quiet)
 		},
 	}
 	src.AddFlags(cmd)
@@ -125,12 +128,13 @@ func New(h command.Host) *cobra.Command {
 	return cmd
 }
 
-func serve(ctx context.Context, h command.Host, self local.Node, quiet bool) error {
+func serve(ctx context.Context, h command.Host, self local.Node, membership *forming.Membership, quiet bool) error {
 	began := time.Now()
 	s := self.Settings
 	log := self.Log
 	cfg := node.Config{Settings: s, Log: log, OpenBucket: h.OpenBucket, Progress: recoveryProgress(h.Err, began)}
 	cfg.AwaitsJobs = h.Services != nil
+	cfg.Membership = membership
 	if self.DefaultHTTP {
 		cfg.HTTPFallback = local.FreeAddress
 	}

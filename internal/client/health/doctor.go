@@ -23,7 +23,7 @@ import (
 // skew, disks, corruption, stalled groups and hanging transactions. Groups are sampled twice,
 // interval apart. A check that cannot run is among the problems, as skipped. The error is that of ctx.
 func Diagnose(ctx context.Context, c *admin.Client, s *admin.Cluster, interval time.Duration) ([]admin.Problem, error) {
-	found := slices.Concat(Problems(s), singleReplicas(s), singleAcknowledgements(s))
+	found := slices.Concat(Problems(s), singleReplicas(s), singleAcknowledgements(s), singleController(s))
 	if uneven := unevenLeaders(s); len(uneven) > 0 && !trafficDecides(ctx, c) {
 		found = append(found, uneven...)
 	}

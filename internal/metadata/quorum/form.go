@@ -38,6 +38,17 @@ const (
 	formMaxPause = 500 * time.Millisecond
 )
 
+// ErrNoQuorum is returned by Form without a Permit when all controllers respond and none has a metadata log.
+var ErrNoQuorum = errors.New("none of the controllers has a metadata log")
+
+// findTimeout is how long Form without a Permit waits for a reachable controller to open its metadata log.
+const findTimeout = 30 * time.Second
+
+// A Permit reports whether this controller agrees to a new quorum. Form calls it after each poll that has found no
+// quorum. cluster is the ID with which any controller was formatted, or "". allEmpty means that all have responded. An
+// error ends Form.
+type Permit func(ctx context.Context, cluster model.ClusterID, allEmpty bool) (bool, error)
+
 // Form bootstraps a quorum from controllers that know only each other's addresses
 // (controller.quorum.voters). It discovers their directory IDs, which identify voters (invariant
 // Q2), and the cluster ID. It returns when this node may call Open with the returned voters.
@@ -53,29 +64,11 @@ const (
 // stays the same after a crash during formation.
 //
 // If no controller has a cluster ID, one is derived from the directory IDs.
+//
+// A new quorum forms only while the permit of every controller agrees. With a nil permit, Form only looks for an existing
+// quorum, and returns ErrNoQuorum if there is none.
 func Form(
-	ctx context.Context, d *PeerHandler, p *Peers, static []Voter,
-) (voters []Voter, cluster model.ClusterID, err error) {
-	return form(ctx, d, p, static, true)
-}
-
-// ErrNoQuorum is returned by Find when all controllers respond and none has a metadata log.
-var ErrNoQuorum = errors.New("none of the controllers has a metadata log")
-
-// findTimeout is how long Find waits for a reachable controller to open its metadata log.
-const findTimeout = 30 * time.Second
-
-// Find is like Form, for a node whose directories have already been part of a cluster. It never
-// forms a new quorum, because that would create an empty cluster with the old cluster ID.
-func Find(
-	ctx context.Context, d *PeerHandler, p *Peers, static []Voter,
-) (voters []Voter, cluster model.ClusterID, err error) {
-	return form(ctx, d, p, static, false)
-}
-
-// form polls the controllers in static until the voters are known. mayCreate distinguishes Form from Find.
-func form(
-	ctx context.Context, d *PeerHandler, p *Peers, static []Voter, mayCreate bool,
+	ctx context.Context, d *PeerHandler, p *Peers, static []Voter, permit Permit,
 ) (voters []Voter, cluster model.ClusterID, err error) {
 	incomplete := time.Now() // when a controller last did not respond
 	// The controllers compare their lists of directory IDs, so all must use the same order.
@@ -100,10 +93,10 @@ func form(
 			return voters, cluster, err
 		}
 		switch {
-		case mayCreate:
-			// Publish the directory IDs of this round in this node's hello. Find never publishes them, which also keeps
-			// the other controllers from forming a quorum.
-			d.saw(f.seen())
+		case permit != nil:
+			if err := f.publish(ctx, d, cluster, permit); err != nil {
+				return nil, cluster, err
+			}
 		case f.seen() == nil:
 			incomplete = time.Now()
 		case time.Since(incomplete) > findTimeout:
@@ -125,6 +118,18 @@ type formRound struct {
 	me    hello
 	found []hello // in the order of the static voters
 	why   []error // why each controller could not be reached
+}
+
+// publish puts the directory IDs of this round into this node's hello, if permit agrees. A controller that does not
+// publish them keeps all controllers from forming a quorum.
+func (f *formRound) publish(ctx context.Context, d *PeerHandler, cluster model.ClusterID, permit Permit) error {
+	seen := f.seen()
+	agrees, err := permit(ctx, cluster, seen != nil)
+	if !agrees || err != nil {
+		seen = nil
+	}
+	d.saw(seen)
+	return err
 }
 
 // decide returns the voters, or nil if they cannot be determined yet.
@@ -205,7 +210,7 @@ func (f *formRound) missing(static []Voter) string {
 		}
 	}
 	if out == nil {
-		return "none, but the controllers have not agreed on the voters yet"
+		return "none, but the controllers have not agreed to form a cluster; check the log of each"
 	}
 	return strings.Join(out, ", ")
 }

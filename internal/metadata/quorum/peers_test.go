@@ -115,7 +115,7 @@ func formed(t *testing.T, n int, tune func(*Config)) []*netNode {
 		nodes[i].listen()
 		results[i] = make(chan result, 1)
 		go func() {
-			v, c, err := Form(t.Context(), nodes[i].door, nodes[i].peers, static(n))
+			v, c, err := Form(t.Context(), nodes[i].door, nodes[i].peers, static(n), always)
 			results[i] <- result{v, c, err}
 		}()
 		time.Sleep(time.Second) // fake time: the nodes start one after another
@@ -240,7 +240,7 @@ func TestAControllerWithANewDiskIsNotTakenForAnEmptyOne(t *testing.T) {
 		lost.dir = model.UUID{9, 9}
 		lost.fs = vfs.NewMem()
 		lost.listen()
-		_, cluster, err := Form(t.Context(), lost.door, lost.peers, static(3))
+		_, cluster, err := Form(t.Context(), lost.door, lost.peers, static(3), always)
 		if !errors.Is(err, ErrNotVoter) {
 			t.Fatalf("got %v, want ErrNotVoter", err)
 		}
@@ -261,7 +261,7 @@ func TestFormStopsWithItsContextAndListsMissingControllers(t *testing.T) {
 		n.listen()
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		defer cancel()
-		_, _, err := Form(ctx, n.door, n.peers, static(2))
+		_, _, err := Form(ctx, n.door, n.peers, static(2), always)
 		if err == nil || !errors.Is(err, context.DeadlineExceeded) {
 			t.Fatalf("got %v", err)
 		}
@@ -367,3 +367,6 @@ func TestFollowersWaitForTheFetchTimeoutButElectionsDoNot(t *testing.T) {
 		}
 	})
 }
+
+// always is the Permit of a controller that has no objection to a new quorum.
+func always(context.Context, model.ClusterID, bool) (bool, error) { return true, nil }

@@ -73,6 +73,7 @@ func (w *world) newCluster(hostName string) *cluster {
 // startEmpty starts a cluster with the given ID, or a random one, and gives it the topics that the applications need.
 func (w *world) startEmpty(id model.ClusterID) *cluster {
 	c := w.newCluster("n")
+	c.IgnoreBackups = true // as if the store were configured only after the start
 	if id != "" {
 		for _, n := range c.Nodes {
 			w.format(n, id)

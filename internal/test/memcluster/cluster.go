@@ -57,6 +57,8 @@ type Cluster struct {
 	Props Props
 	// Seed determines the nodes' IDs and random choices. Clusters with equal seeds have equal cluster IDs.
 	Seed uint64
+	// IgnoreBackups lets the cluster form although the Store has backups of its predecessor.
+	IgnoreBackups bool
 	// Log, if not nil, receives the nodes' log, which the cluster then does not keep.
 	Log slog.Handler
 	// IsExpected, if not nil, accepts errors of stopping a node, such as those of an injected fault.

@@ -15,6 +15,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/node"
+	"ottla.dev/ottla/internal/node/forming"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
@@ -50,6 +51,8 @@ type Node struct {
 	FS vfs.FS
 	// WallClock, if not nil, returns the machine's time of day.
 	WallClock func() time.Time
+	// Membership, if not nil, makes the node a controller as from `ottla init`.
+	Membership *forming.Membership
 
 	roles     Roles
 	faults    *vfs.Injected
@@ -155,6 +158,9 @@ func (n *Node) Config() (node.Config, error) {
 		Log:        n.logger(),
 		Seed:       c.nextSeed(n.ID),
 		WallClock:  n.WallClock,
+
+		Membership:    n.Membership,
+		IgnoreBackups: c.IgnoreBackups,
 	}, nil
 }
 

@@ -2,7 +2,9 @@ package point
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"ottla.dev/ottla/internal/kafka/model"
@@ -54,4 +56,39 @@ func SurvivedName(cluster model.ClusterID, survivor history.ID, restored model.C
 // last. If the history writes a later point, the note no longer applies.
 func RetiredName(cluster model.ClusterID, last ID) string {
 	return fmt.Sprintf("%s/backup/retired/%s", cluster, last)
+}
+
+// Unretired returns the newest readable point of each history with a cluster ID, unless a user has retired the history.
+// Unlike List, it reads about one manifest for each history.
+func Unretired(ctx context.Context, store objstore.Store, cluster model.ClusterID) (newest []*Point, _ error) {
+	ids, err := IDs(ctx, store, cluster)
+	if err != nil {
+		return nil, err
+	}
+	owners, err := Owners(ctx, store, cluster)
+	if err != nil {
+		return nil, err
+	}
+	seen := make(map[history.ID]bool)
+	for _, id := range slices.Backward(ids) {
+		if seen[owners[id]] {
+			continue
+		}
+		p, err := Load(ctx, store, cluster, id)
+		if Unreadable(err) || errors.Is(err, objstore.ErrNotFound) {
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		seen[owners[id]] = true
+		isRetired, err := HasNote(ctx, store, RetiredName(cluster, id))
+		if err != nil {
+			return nil, err
+		}
+		if !isRetired {
+			newest = append(newest, p)
+		}
+	}
+	return newest, nil
 }

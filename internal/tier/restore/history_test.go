@@ -51,6 +51,7 @@ func TestEmptyStartDoesNotReplaceTheBackups(t *testing.T) {
 		id := old.Running().ClusterID()
 		// The same seed gives the same cluster ID.
 		c := replace(old, 1, tiertest.Props{"ottla.backup.interval.ms": "3000", "ottla.backup.retention.ms": "5000"})
+		c.IgnoreBackups = true
 		unfinished := point.NewID(2, 0)
 		c.Store.Set(point.OwnerKey(id, unfinished, lost), nil)
 		c.Store.Set(point.BegunPrefix(id)+string(unfinished), nil)
@@ -200,6 +201,7 @@ func TestCorruptManifestOfAnotherHistoryIsNoLoss(t *testing.T) {
 		old := backedUp(t, nil)
 		lost := historyOf(old).ID
 		empty := replace(old, 1, nil)
+		empty.IgnoreBackups = true
 		empty.Start(empty.Nodes...)
 		backUp(empty)
 		corruptNewestManifest(empty)
