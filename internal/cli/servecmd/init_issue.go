@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -136,12 +135,16 @@ func (c *initCommand) checkRunningCA(ctx context.Context, cas []*x509.Certificat
 	return nil
 }
 
-// presentedAt returns a server's certificate, or nil. The client trusts no CA, so its error has the certificate.
+// presentedAt returns a server's certificate, or nil. It completes the handshake, because a node logs an aborted one.
 func presentedAt(ctx context.Context, address string) *x509.Certificate {
-	dialer := tls.Dialer{Config: &tls.Config{RootCAs: x509.NewCertPool(), MinVersion: tls.VersionTLS12}}
-	_, err := dialer.DialContext(ctx, "tcp", address)
-	if rejected, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-		return rejected.UnverifiedCertificates[0]
+	dialer := tls.Dialer{Config: &tls.Config{
+		InsecureSkipVerify: true, //nolint:gosec // nothing is sent, and the caller checks the certificate
+		MinVersion:         tls.VersionTLS12,
+	}}
+	conn, err := dialer.DialContext(ctx, "tcp", address)
+	if err != nil {
+		return nil
 	}
-	return nil
+	defer conn.Close()
+	return conn.(*tls.Conn).ConnectionState().PeerCertificates[0]
 }
