@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/storage"
@@ -26,6 +27,9 @@ import (
 // errDirMissing is why a partition's only replica has no log.
 var errDirMissing = errors.New("the log directory of the only replica is missing")
 
+// startsEmpty describes the accepted loss of a replica whose log directory is missing.
+const startsEmpty = "the partition starts empty, and reuses its offsets"
+
 // dirMissing reports whether the metadata places the local replica in a log directory that this broker does not have,
 // or marks the replica's directory as lost.
 func (b *Broker) dirMissing(part *image.Partition) bool {
@@ -35,8 +39,12 @@ func (b *Broker) dirMissing(part *image.Partition) bool {
 
 // checkNewLog returns an error if a new, empty log would take the place of a partition's only replica.
 func (b *Broker) checkNewLog(p *Partition, part *image.Partition) error {
-	lossAccepted := p.mayStartEmpty.Load() || p.Topic.Settings().UncleanElection
-	if !b.dirMissing(part) || !p.sole(part) || lossAccepted {
+	if !b.dirMissing(part) || !p.sole(part) || p.mayStartEmpty.Load() {
+		return nil
+	}
+	if p.Topic.Settings().UncleanElection {
+		cause := destructive.LossAccepted.Because("unclean.leader.election.enable=true, so " + startsEmpty)
+		b.Record(cause.In(p.Name(), 0, 0, 0))
 		return nil
 	}
 	return fmt.Errorf("%w; mount its disk and restart this node, or start the partition empty with "+
@@ -108,7 +116,7 @@ func (b *Broker) markLeftoverIncomplete(p *Partition, part *image.Partition, log
 func (p *Partition) awaitsDir() bool { return errors.Is(p.Role().Dead, errDirMissing) }
 
 // startEmpty accepts the loss of a replica that awaits its log directory.
-func (b *Broker) startEmpty(p *Partition) error {
+func (b *Broker) startEmpty(p *Partition, by string) error {
 	b.applying.Lock()
 	defer b.applying.Unlock()
 	part, ok := b.current(p)
@@ -118,8 +126,8 @@ func (b *Broker) startEmpty(p *Partition) error {
 	if p.awaitsDir() { // otherwise another request was faster
 		p.mayStartEmpty.Store(true)
 		b.events.accepted.Add(1)
-		b.cfg.Log.Error("data loss accepted: the partition starts empty, and reuses its offsets",
-			"partition", p.Name().String())
+		cause := destructive.Cause{Kind: destructive.LossAccepted, Why: startsEmpty, By: by}
+		b.Record(cause.In(p.Name(), 0, 0, 0))
 		b.openAgain(p, part)
 		b.coordinateDue()
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/broker/replication"
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/storage"
@@ -346,6 +347,8 @@ func (p *Partition) setRole(r *Role, minISR int, ready bool) {
 	case r.Leading:
 		if r.Recovering {
 			events.unclean.Add(1)
+			// Deferred, because the event is logged, and p.mu is not held across I/O.
+			defer p.Log().Record(destructive.Cause{Kind: destructive.UncleanElection}, local.End, local.End, 0)
 		}
 		p.lead = replication.NewLeader(p.self, state, local, p.High(), p.isrs.lag, time.Now())
 		p.notifiedEnd = local.End // after a truncation, the log may end below the previous value

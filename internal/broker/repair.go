@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/storage"
@@ -248,7 +249,8 @@ func (r *repair) step() (progress bool, err error) {
 		return false, storeErr
 	}
 	if p.Topic.Settings().UncleanElection && (p.sole(part) || time.Since(r.since) >= uncleanGrace) {
-		return true, r.acceptLoss(p, "unclean.leader.election.enable=true")
+		const why = "unclean.leader.election.enable=true, so readers skip the lost offsets"
+		return true, r.acceptLoss(p, destructive.LossAccepted.Because(why))
 	}
 	return false, err
 }
@@ -312,23 +314,24 @@ func (rp *repairer) recoverLog(p *Partition, part *image.Partition) error {
 // its previous eligibility for leadership, and readers skip the lost offsets.
 //
 // It returns ErrNoPartition if there is no local replica, and ErrRepairable if another replica
-// leads.
-func (b *Broker) AcceptLoss(tp model.TopicPartition) error {
+// leads. by is the principal that asks for it.
+func (b *Broker) AcceptLoss(tp model.TopicPartition, by string) error {
 	p := b.partition(tp)
 	if p == nil {
 		return ErrNoPartition
 	}
 	if p.awaitsDir() {
-		return b.startEmpty(p)
+		return b.startEmpty(p, by)
 	}
 	if err := p.Role().Dead; err != nil {
 		return err
 	}
-	return b.repairer.acceptLoss(p, "an administrator's request")
+	cause := destructive.Cause{Kind: destructive.LossAccepted, Why: "readers skip the lost offsets", By: by}
+	return b.repairer.acceptLoss(p, cause)
 }
 
-// acceptLoss turns the replica's lost offsets into offsets that readers skip. reason is for the log message.
-func (rp *repairer) acceptLoss(p *Partition, reason string) error {
+// acceptLoss turns the replica's lost offsets into offsets that readers skip.
+func (rp *repairer) acceptLoss(p *Partition, cause destructive.Cause) error {
 	part, ok := rp.meta.current(p)
 	x := p.Log().Loss()
 	switch {
@@ -352,8 +355,7 @@ func (rp *repairer) acceptLoss(p *Partition, reason string) error {
 		return err
 	}
 	rp.events.accepted.Add(1)
-	rp.logger.Error("data loss accepted: readers skip the lost offsets",
-		"partition", p.Name().String(), "lost_offsets", describeLoss(x), "reason", reason)
+	recordAccepted(p.Log(), x, cause)
 	rp.logs.reapplyRole(p)
 	return nil
 }

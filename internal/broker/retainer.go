@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"fmt"
 	"math"
 	"slices"
 	"sort"
@@ -10,6 +11,7 @@ import (
 
 	"ottla.dev/ottla/internal/broker/readers"
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
 )
@@ -53,6 +55,9 @@ func (r *Retainer) Limit(ctx context.Context, p *Partition, now time.Time, expir
 		due, err := expired(now, math.MaxInt64)
 		// Records that are only in the object store take no disk space, so they wait on a full disk too.
 		if chain := p.Chain(); !waits || !p.Tiered() || chain == nil || due > chain.End {
+			if waits && err == nil {
+				r.recordOvertaken(ctx, p, wait, due, expired)
+			}
 			return due, err
 		}
 	}
@@ -62,6 +67,7 @@ func (r *Retainer) Limit(ctx context.Context, p *Partition, now time.Time, expir
 	if err != nil {
 		return overdue, err
 	}
+	r.recordOvertaken(ctx, p, wait, overdue, expired)
 	from := max(start, overdue, wait.Offset)
 	if wait.Unknown == nil {
 		if due, err := expired(now, from); err != nil || due <= from {
@@ -87,6 +93,37 @@ func (r *Retainer) Limit(ctx context.Context, p *Partition, now time.Time, expir
 		Wait:  wait,
 	})
 	return from, nil
+}
+
+// recordOvertaken records the end of a wait, if the reader has not processed some records below the offset up to which
+// retention is about to delete. While the progress is unknown, it records nothing: every partition then counts as read,
+// so a restart on a full disk would report them all.
+func (r *Retainer) recordOvertaken(
+	ctx context.Context, p *Partition, wait readers.Wait, to model.Offset, expired Expired,
+) {
+	from := max(p.StartOffset(), wait.Offset)
+	if wait.Unknown != nil || to <= from {
+		return
+	}
+	// No record is too old in 1970, so this is the effect of retention.bytes, which the user has stated.
+	if bySize, err := expired(time.UnixMilli(0), to); err == nil {
+		from = max(from, bySize)
+	}
+	if from < to {
+		from = r.firstUnread(ctx, p, from)
+	}
+	if from < to {
+		p.Log().Record(waitEnded("retention", wait), from, to, 0)
+	}
+}
+
+// waitEnded returns the cause for which retention or compaction stops waiting for a reader.
+func waitEnded(waiter string, wait readers.Wait) destructive.Cause {
+	limit := fmt.Sprintf("after %d days", readers.MaxWaitDays)
+	if wait.DiskFull {
+		limit = fmt.Sprintf("because a disk is %d%% full", readers.MaxDiskPercent)
+	}
+	return destructive.ReaderOvertaken.Because(fmt.Sprintf("%s stopped waiting for %s %s", waiter, wait.Reader, limit))
 }
 
 // expire applies retention to a replica. Package tier calls Limit for the partitions that it manages.
@@ -115,13 +152,18 @@ func (r *Retainer) expire(p *Partition, now time.Time) error {
 func (r *Retainer) awaitsTombstones(ctx context.Context, p *Partition) func(model.Offset, time.Time) bool {
 	waitOf := sync.OnceValues(func() (readers.Wait, bool) { return r.waitOf(ctx, p, tombstoneConfig) })
 	noted := false
+	recorded := false
 	return func(last model.Offset, horizon time.Time) bool {
 		until := horizon.Add(readers.MaxWait)
-		if !r.clock.Earliest().Before(until) {
+		wait, waits := waitOf()
+		if !waits || last < wait.Offset {
 			return false
 		}
-		wait, waits := waitOf()
-		if !waits || wait.DiskFull || last < wait.Offset {
+		if wait.DiskFull || !r.clock.Earliest().Before(until) {
+			if !recorded && wait.Unknown == nil && p.Role().Leading {
+				recorded = true
+				p.Log().Record(waitEnded("the removal of tombstones", wait), last, last, 0)
+			}
 			return false
 		}
 		if !noted && p.Role().Leading {

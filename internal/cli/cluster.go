@@ -22,7 +22,7 @@ func newCluster(h command.Host) *cobra.Command {
 	})
 	c.AddFlags(cmd)
 	cmd.AddCommand(newClusterStatus(h, c), newClusterHealth(h, c), newClusterAdd(h, c), newClusterDrain(h, c),
-		newClusterRebalance(h, c), newClusterReassign(h, c), newRestartCheck(h, c))
+		newClusterRebalance(h, c), newClusterReassign(h, c), newRestartCheck(h, c), newClusterEvents(h, c))
 	cmd.AddCommand(newClusterElect(h, c), newClusterFeature(h, c), newClusterVoter(h, c))
 	cmd.AddCommand(secondName(restorecmd.BackupCommand(h, c), "backup"))
 	cmd.AddCommand(secondName(restorecmd.NewEndRehearsal(h, c), "restore end-rehearsal"))

@@ -43,8 +43,15 @@ func (n *Node) startBroker(ctx context.Context) error {
 	n.serveRehearsal()
 	operation.Handle(&n.operations, gap.Operation, operation.CheckedByHandler, n.describeGaps)
 	operation.Handle(&n.operations, revoke.DescribeOperation, acl.Describe, n.security.describeUser)
-	report := selfReport{settings: n.settings, metrics: n.metrics, image: n.Image, dialControllers: n.dialControllers()}
+	report := selfReport{
+		settings:        n.settings,
+		metrics:         n.metrics,
+		events:          n.events,
+		image:           n.Image,
+		dialControllers: n.dialControllers(),
+	}
 	operation.Handle(&n.operations, reportop.Operation, operation.CheckedByHandler, report.serveClient)
+	operation.Handle(&n.operations, reportop.EventsOperation, acl.Describe, report.serveEvents)
 	n.link = n.newLink(lease)
 	n.broker.ServeSecretTopics(&n.operations, n.link.WaitCaughtUp)
 	operation.Handle(&n.operations, deleteduser.LeftoversOperation, acl.Describe, n.describeLeftovers)

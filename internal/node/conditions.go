@@ -49,6 +49,7 @@ func (n *Node) conditionsWith(parts []condition.Part) (found []condition.Conditi
 	if n.migration == nil {
 		found = append(found, outdatedVoters(n.staticVoters(), n.currentVoters())...)
 	}
+	found = append(found, n.events.Conditions()...)
 	for _, part := range parts {
 		if c, isProblem := part.Condition(); isProblem {
 			found = append(found, c)

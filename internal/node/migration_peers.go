@@ -109,8 +109,9 @@ func (n *Node) controllerOperations() *operation.Table {
 	table := new(operation.Table)
 	n.logins.serve(table, n.cfg.Settings.Controllers())
 	settings := func() *config.Config { return n.dynamic.settings(n.cfg.Settings, n.knownImage()) }
-	self := selfReport{settings: settings, metrics: n.metrics}
+	self := selfReport{settings: settings, metrics: n.metrics, events: n.events}
 	operation.Handle(table, reportop.Operation, acl.ClusterAction, self.serve)
+	operation.Handle(table, reportop.EventsOperation, acl.ClusterAction, self.serveOwnEvents)
 	operation.Handle(table, reportOperation, acl.ClusterAction,
 		func(context.Context, operation.Caller, reportRequest) (migrate.Report, error) {
 			report := n.identity().report(record)

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/link"
@@ -28,10 +29,11 @@ import (
 // relayTimeout is how long a dedicated controller may take to respond, in addition to the time of a CPU profile.
 const relayTimeout = 10 * time.Second
 
-// A selfReport serves reportop.Operation.
+// A selfReport serves reportop.Operation and reportop.EventsOperation.
 type selfReport struct {
 	settings func() *config.Config
 	metrics  *metric.Registry
+	events   *destructive.Recorder
 	// A broker also has these, to reach the dedicated controllers.
 	image           func() *image.Image
 	dialControllers link.Dial
@@ -54,25 +56,29 @@ func (s selfReport) serveClient(
 			"the request requires the right %v on the cluster", right)
 	}
 	if model.NodeID(req.Node) != s.settings().NodeID() {
-		return s.relay(ctx, req)
+		takes := min(req.CPUTime, reportop.MaxCPUTime)
+		return relay[reportop.Response](ctx, s, req.Node, takes, reportop.Operation, req)
 	}
 	return s.serve(ctx, by, req)
 }
 
-func (s selfReport) relay(ctx context.Context, req reportop.Request) (reportop.Response, error) {
+// relay passes an operation on to a dedicated controller. takes is how long its work lasts.
+func relay[Response any](
+	ctx context.Context, s selfReport, node int32, takes time.Duration, name string, req any,
+) (resp Response, err error) {
 	var endpoints []image.Endpoint
-	if c, ok := s.image().Controller(model.NodeID(req.Node)); ok {
+	if c, ok := s.image().Controller(model.NodeID(node)); ok {
 		endpoints = c.Endpoints
 	}
 	listener := s.settings().Controllers()
 	at := slices.IndexFunc(endpoints, func(e image.Endpoint) bool { return e.Name == listener })
 	if at < 0 {
-		return reportop.Response{}, fmt.Errorf("no controller %d has registered the listener %s", req.Node, listener)
+		return resp, fmt.Errorf("no controller %d has registered the listener %s", node, listener)
 	}
-	ctx, cancel := context.WithTimeout(ctx, relayTimeout+min(req.CPUTime, reportop.MaxCPUTime))
+	ctx, cancel := context.WithTimeout(ctx, relayTimeout+takes)
 	defer cancel()
 	to := oneRequest{dial: s.dialControllers, addr: endpoints[at].Address()}
-	return operation.Call[reportop.Response](ctx, to, reportop.Operation, req)
+	return operation.Call[Response](ctx, to, name, req)
 }
 
 // oneRequest is requestOnce as a kmsg.Requestor.
@@ -85,10 +91,18 @@ func (o oneRequest) Request(ctx context.Context, req kmsg.Request) (kmsg.Respons
 	return requestOnce(ctx, o.dial, o.addr, req)
 }
 
+// checkNode returns an error if a request for another node has reached this one.
+func (s selfReport) checkNode(node int32) error {
+	if own := s.settings().NodeID(); own != model.NodeID(node) {
+		return fmt.Errorf("node %d has the address of node %d", own, node)
+	}
+	return nil
+}
+
 // serve responds to a request that has been authorized.
 func (s selfReport) serve(ctx context.Context, _ operation.Caller, req reportop.Request) (reportop.Response, error) {
-	if own := s.settings().NodeID(); own != model.NodeID(req.Node) {
-		return reportop.Response{}, fmt.Errorf("node %d has the address of node %d", own, req.Node)
+	if err := s.checkNode(req.Node); err != nil {
+		return reportop.Response{}, err
 	}
 	var out bytes.Buffer
 	var err error

@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/clock"
@@ -276,6 +277,7 @@ func (c *Cleaner) Clean(ctx context.Context, l *Log, p Cleanup, d Dirtiness, now
 	began := time.Now()
 	run := &cleaning{c: c, l: l, p: p, now: now, gen: d.gen, from: d.first, to: d.uncleanable, replicas: d.replicas}
 	run.awaited = d.awaited
+	size := l.sizeBelow(run.to)
 	l.compacting.Store(true)
 	err = run.do(ctx)
 	l.compacting.Store(false)
@@ -283,6 +285,10 @@ func (c *Cleaner) Clean(ctx context.Context, l *Log, p Cleanup, d Dirtiness, now
 	c.readBytes.Add(float64(run.read))
 	c.writtenBytes.Add(float64(run.written))
 	c.seconds.Observe(time.Since(began).Seconds())
+	// A compaction that has failed may have replaced its first segments.
+	if freed := size - l.sizeBelow(run.to); run.dropped > 0 && (err == nil || freed > 0) {
+		l.Record(destructive.Cause{Kind: destructive.Compaction}, l.StartOffset(), run.to, max(freed, 0))
+	}
 	log := l.disk.log.With("log", l.dir)
 	if run.keyless > 0 {
 		log.Warn("compaction dropped records without a key", "records", run.keyless)
@@ -290,7 +296,7 @@ func (c *Cleaner) Clean(ctx context.Context, l *Log, p Cleanup, d Dirtiness, now
 	result := "done"
 	switch {
 	case err == nil:
-		log.Info("log compacted", "to", int64(run.to), "read", run.read, "written", run.written, "dropped", run.dropped,
+		log.Debug("log compacted", "to", int64(run.to), "read", run.read, "written", run.written, "dropped", run.dropped,
 			"took", time.Since(began))
 		if d.replicas != nil {
 			d.replicas.Held(run.held)

@@ -1,8 +1,12 @@
 package storage
 
 import (
+	"path/filepath"
+	"strings"
+
 	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/storage/format"
 )
 
 // This file puts the removal of a partition's records on record (package destructive). The exported methods that a
@@ -32,6 +36,25 @@ func (l *Log) recordTruncation(cause destructive.Cause, truncate func() error) e
 		l.Record(cause, from, end, bytes)
 	}
 	return err
+}
+
+// sizeBelow returns the size of the segments that start below an offset.
+func (l *Log) sizeBelow(off model.Offset) (bytes int64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, s := range l.segments {
+		if s.base < off {
+			bytes += s.size
+		}
+	}
+	return bytes
+}
+
+// record records the erasure of a kept log. Only the directory's name has the topic's, which may be shortened there.
+func (tr *Trash) record(k keptLog, cause destructive.Cause) {
+	name := filepath.Base(k.path)
+	tp, _ := format.ParsePartition(strings.TrimSuffix(name, filepath.Ext(name)))
+	tr.dir.disk.events.Record(cause.In(tp, k.note.start, k.note.end, k.note.size))
 }
 
 // LastStop reports whether the process that last used the log directory left the marker of a clean shutdown, and

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/vfs"
@@ -386,11 +387,14 @@ func (f *LogDir) replay(c LogDirConfig) error {
 		c.Log.Error(
 			"corrupt journal; if the machine lost power, acknowledged records may be missing from this log directory",
 			"file", name, "position", fault.Pos, "error", fault.What)
+		c.Events.Record(destructive.Event{Cause: destructive.Corruption.Because("the journal " + name + " is corrupt")})
 	}
 	if r.Unreplayed > 0 {
 		c.Log.Warn("another program opened this log directory before its journal was replayed; "+
 			"if the machine had lost power, acknowledged records are missing from it",
 			"log_dir", c.Path, "bytes", r.Unreplayed)
+		cause := destructive.TornTail.Because("another program opened " + c.Path + " before its journal was replayed")
+		c.Events.Record(destructive.Event{Cause: cause, Bytes: int64(r.Unreplayed)})
 	}
 	for _, name := range r.Quarantined {
 		c.Log.Warn(

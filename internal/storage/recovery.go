@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/vfs"
@@ -511,6 +512,7 @@ func (ld *loader) dropFrom(i int) error {
 		if err := l.discard(s); err != nil {
 			return err
 		}
+		l.Record(destructive.TornTail.Because("a whole segment follows it"), s.base, s.base, s.size)
 	}
 	return nil
 }

@@ -13,6 +13,7 @@ import (
 	"slices"
 
 	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/storage/scan"
@@ -305,6 +306,8 @@ func (sv *salvager) quarantine(f logFault) error {
 	l.disk.log.Error("corrupt log segment: intact batches are kept and invalid bytes are quarantined",
 		"log", l.dir, "segment", int64(base), "position", f.pos, "bytes", f.size, "lost_offsets", lost,
 		"quarantine", dir, "error", f.cause)
+	cause := destructive.Corruption.Because("the partition's quarantine directory has a report")
+	l.Record(cause, f.hole.From, f.hole.To, f.size)
 	return nil
 }
 

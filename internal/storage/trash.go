@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/iolock"
@@ -120,6 +121,7 @@ func (tr *Trash) Keep(l *Log, high model.Offset, suspect bool) error {
 	if err := f.moveAside(l.tp, l.dir, k.path); err != nil {
 		return l.writeError(err)
 	}
+	l.recordWhole(destructive.TopicDeleted.Because("the log is kept for `ottla topic undelete`"))
 	tr.mu.Lock()
 	tr.addKeptLocked(k)
 	tr.mu.Unlock()
@@ -352,11 +354,12 @@ func (tr *Trash) revive(tp model.TopicPartition, k keptLog) error {
 
 // Erase removes the selected kept logs of a topic. The space of large logs is freed in the background.
 func (tr *Trash) Erase(topic model.UUID, selected func(partition int32) bool) {
+	cause := destructive.TopicErased.Because("no undelete can use the log any more")
 	for _, k := range tr.keptLogs(topic) {
 		if selected(k.note.partition) {
 			tr.moving.Lock() // for one log at a time, so that a large topic does not delay another's revival
-			if !tr.eraseLaterLocked(k) {
-				tr.eraseLocked(k)
+			if !tr.eraseLaterLocked(k, cause) {
+				tr.eraseLocked(k, cause)
 			}
 			tr.moving.Unlock()
 		}
@@ -365,7 +368,7 @@ func (tr *Trash) Erase(topic model.UUID, selected func(partition int32) bool) {
 
 // eraseLaterLocked turns a large kept log into an ordinary deleted log, and reports whether it did. Such a log is
 // removed gradually, so that it does not delay syncs (unlink.go). The caller must hold tr.moving.
-func (tr *Trash) eraseLaterLocked(k keptLog) bool {
+func (tr *Trash) eraseLaterLocked(k keptLog, cause destructive.Cause) bool {
 	f := tr.dir
 	if k.note.size <= largeSegment || !f.disk.mayShrink() || !tr.Keeps(k.note.topic, k.note.partition) {
 		return false
@@ -379,12 +382,13 @@ func (tr *Trash) eraseLaterLocked(k keptLog) bool {
 	tr.mu.Lock()
 	tr.removeKeptLocked(k)
 	tr.mu.Unlock()
+	tr.record(k, cause)
 	f.disk.eraseDir(to)
 	return true
 }
 
 // eraseLocked removes a log if it is still kept. The caller must hold tr.moving.
-func (tr *Trash) eraseLocked(k keptLog) {
+func (tr *Trash) eraseLocked(k keptLog, cause destructive.Cause) {
 	f := tr.dir
 	if !tr.Keeps(k.note.topic, k.note.partition) {
 		return
@@ -392,6 +396,7 @@ func (tr *Trash) eraseLocked(k keptLog) {
 	tr.mu.Lock()
 	tr.removeKeptLocked(k)
 	tr.mu.Unlock()
+	tr.record(k, cause)
 	// Remove the note first. If a crash interrupts the rest, the next start removes the directory.
 	err := errors.Join(removeFile(f.disk.fs, filepath.Join(k.path, keptNoteName)), f.disk.fs.RemoveAll(k.path))
 	if err != nil {

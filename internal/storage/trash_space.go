@@ -3,6 +3,7 @@ package storage
 import (
 	"time"
 
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
@@ -95,14 +96,9 @@ func (tr *Trash) reclaim() bool {
 	if !ok {
 		return true
 	}
-	var bytes int64
 	for _, k := range tr.keptLogs(topic) {
-		tr.eraseLocked(k)
-		bytes += k.note.size
+		tr.eraseLocked(k, destructive.ErasedEarly.Because("the disk is short of space"))
 	}
-	f := tr.dir
-	f.disk.log.Warn("erased the logs of a deleted topic early to free disk space; undeleting it needs another replica",
-		"log_dir", f.path, "topic_id", topic.String(), "bytes", bytes)
 	return true
 }
 

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 
 	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/storage/scan"
@@ -116,6 +117,7 @@ func (ld *loader) endWalk(i int, h *handle, r *scan.Scanner, cause error) (actio
 	if err := oldMessage(h.f, d.Pos, d.Pos+d.Left); err != nil {
 		return accept, err
 	}
+	end := r.End()
 	// Find out whether an intact batch follows the invalid bytes.
 	damaged, err := nextRange(r)
 	if err != nil {
@@ -127,6 +129,7 @@ func (ld *loader) endWalk(i int, h *handle, r *scan.Scanner, cause error) (actio
 	}
 	l.disk.log.Warn("truncating the torn tail of a segment",
 		"log", l.dir, "segment", int64(l.segments[i].base), "at", d.Pos, "bytes", d.Left, "error", cause)
+	l.Record(destructive.Cause{Kind: destructive.TornTail}, end, end, d.Left)
 	return act, nil
 }
 

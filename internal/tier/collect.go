@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/coord/chain"
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/trash"
 	"ottla.dev/ottla/internal/sys/objstore"
@@ -80,7 +81,20 @@ func (s *Service) deleteObjects(ctx context.Context, id model.TopicIDPartition, 
 		return held, err
 	}
 	s.counters.deleted.Add(float64(len(keys)))
+	s.recordDeleted(id)
 	return held, nil
+}
+
+// recordDeleted records the deletion of a partition's objects. The event that made them unused has their offsets.
+func (s *Service) recordDeleted(id model.TopicIDPartition) {
+	topic, exists := s.cfg.Broker.Image().TopicByID(id.ID)
+	if !exists {
+		cause := destructive.ObjectsDeleted.Because("the topic with the ID " + id.ID.String() + " is deleted")
+		s.cfg.Broker.Record(destructive.Event{Cause: cause})
+		return
+	}
+	tp := model.TopicPartition{Topic: topic.Name, Partition: id.Partition}
+	s.cfg.Broker.Record(destructive.Cause{Kind: destructive.ObjectsDeleted}.In(tp, 0, 0, 0))
 }
 
 // purgeDeleted deletes the objects of the deleted topics whose chains this broker coordinates, once the

@@ -60,6 +60,8 @@ func (s *Service) reachLocalStart(t *term) error {
 	if err == nil && lost.Key != "" {
 		s.cfg.Log.Error("records are neither in the local log nor in the object store",
 			"partition", t.p.Name().String(), "from", int64(lost.Start), "to", int64(lost.End-1))
+		cause := destructive.Corruption.Because("they are neither in the local log nor in the object store")
+		t.p.Log().Record(cause, lost.Start, lost.End, 0)
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		t.missing.add(t.p, lost, lost.Key)

@@ -68,6 +68,8 @@ export default {
   },
 
   async brokers(t, { markup }) {
+    await t.go("/brokers/events?routine=true", "What has deleted");
+    await t.check("brokers-events");
     await t.go("/brokers", markup, "Active", /free$/);
     await t.check("brokers");
     await t.click("Broker 3");

@@ -37,12 +37,18 @@ func (c call) forward(timeout int32, failed func(code int16, why *string) kmsg.R
 
 // forwardAs is like forward, for requests that need permission for op on the cluster.
 func (c call) forwardAs(op acl.Operation, timeout int32, failed func(code int16, why *string) kmsg.Response) {
+	c.reply(c.forwardAsOrFail(op, timeout, failed))
+}
+
+// forwardAsOrFail is like forwardAs, but returns the response.
+func (c call) forwardAsOrFail(
+	op acl.Operation, timeout int32, failed func(code int16, why *string) kmsg.Response,
+) kmsg.Response {
 	if c.onController() && !c.mayCluster(op) {
 		why := denied(acl.Cluster)
-		c.reply(failed(why.Code, errorMessage(why)))
-		return
+		return failed(why.Code, errorMessage(why))
 	}
-	c.forward(timeout, failed)
+	return c.forwardOrFail(timeout, failed)
 }
 
 // forwardOrFail is like forward, but returns the response, so that the handler can add results of its own.

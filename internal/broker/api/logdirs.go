@@ -55,7 +55,7 @@ func (c call) alterReplicaLogDirs() {
 		p.Partition = tp.Partition
 		p.ErrorCode = denied(acl.Cluster).Code
 		if may && tagged(&req.UnknownTags, feature.AcceptLossTag, feature.AcceptLoss) {
-			p.ErrorCode = code(c.s.cfg.Broker.AcceptLoss(tp))
+			p.ErrorCode = code(c.s.cfg.Broker.AcceptLoss(tp, c.principal().String()))
 		} else if may {
 			p.ErrorCode = code(c.s.cfg.Broker.MoveReplica(tp, dirs[tp]))
 		}

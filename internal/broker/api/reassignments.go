@@ -63,7 +63,7 @@ func (c call) listReassignments() {
 // elections or, from v1, unclean elections (KIP-460).
 func (c call) electLeaders() {
 	req := c.msg.(*kmsg.ElectLeadersRequest)
-	c.forwardAs(acl.Alter, req.TimeoutMillis, func(code int16, why *string) kmsg.Response {
+	resp := c.forwardAsOrFail(acl.Alter, req.TimeoutMillis, func(code int16, why *string) kmsg.Response {
 		r := kmsg.NewPtrElectLeadersResponse()
 		// Version 0 does not have this field, so its clients see only the errors of the partitions.
 		r.ErrorCode = code
@@ -81,4 +81,6 @@ func (c call) electLeaders() {
 		}
 		return r
 	})
+	c.recordUncleanElections(req, resp.(*kmsg.ElectLeadersResponse))
+	c.reply(resp)
 }

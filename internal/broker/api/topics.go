@@ -102,6 +102,7 @@ func (c call) deleteTopics() {
 			return r
 		}).(*kmsg.DeleteTopicsResponse)
 	}
+	c.recordDeletedTopics(resp)
 	resp.Topics = append(resp.Topics, rejected...)
 	c.reply(resp)
 }

@@ -25,6 +25,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/operation"
@@ -275,6 +276,8 @@ func (s Service) erase(
 		if _, err := s.change(ctx, trash.Change{ID: e.ID, Erase: true}); err != nil {
 			return resp, err
 		}
+		cause := destructive.Cause{Kind: destructive.TopicErased, By: caller.Identity().Principal.String()}
+		s.Broker.Record(destructive.Event{Cause: cause, Topic: req.Name})
 		resp.Topics = append(resp.Topics, describe(e))
 	}
 	return resp, nil

@@ -59,6 +59,8 @@ func rightsOf(cmd *cobra.Command) []right {
 			return []right{onCluster("describe")}
 		}
 		return []right{onCluster("alter")}
+	case "cluster events":
+		return []right{onCluster("describe")}
 	case "quota list":
 		return []right{onCluster("describe-configs")}
 	case "quota set", "quota remove":

@@ -12,6 +12,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/record"
@@ -228,5 +229,7 @@ func recoverQuorum(h command.Host, s *config.Config, accept bool) error {
 		),
 		r.Epoch,
 	)
-	return nil
+	history := destructive.File{FS: vfs.OS(), Dir: path, Cluster: meta.ClusterID.String()}
+	cause := destructive.LossAccepted.Because("`ottla storage recover` made this controller the only voter")
+	return history.Append(time.Now(), cause.In(model.TopicPartition{Topic: model.MetadataTopic}, r.End, r.End, 0))
 }

@@ -1,5 +1,6 @@
 // Package brokers is the console's section on brokers: the brokers and controllers, each broker's log
-// directories and configs, their load, and draining and rebalancing with a preview and progress.
+// directories and configs, their load, the events that removed records, and draining and rebalancing with a
+// preview and progress.
 //
 // The full state of a large cluster is slow to read and needs more rights, so the list first shows what
 // the metadata has. The only state is the number of moves that a session has seen, for the progress bar.
@@ -36,6 +37,7 @@ var style string
 func Section() web.Section {
 	return web.Section{Name: "Brokers", Path: "/brokers", Icon: "brokers", Style: style, Routes: func(m *web.Mux) {
 		m.Page("GET /brokers", list)
+		m.Page("GET "+eventsPath, events)
 		m.Page("GET /brokers/{id}", tab(storageTab))
 		m.Page("GET /brokers/{id}/configs", tab(configsTab))
 		m.Change("/brokers/{id}/configs/{config}", web.Change{Form: configForm, Plan: planConfig})
@@ -206,6 +208,7 @@ func list(r *web.Request) (*ui.Page, error) {
 		Title:   "Brokers",
 		Refresh: 2 * time.Second,
 		Actions: []ui.Node{
+			ui.Button{Label: "Events", Href: eventsPath},
 			ui.Button{Label: "Rebalance", Icon: "transactions", Href: "/brokers/rebalance", Disabled: denied},
 			ui.If(!load.absent, ui.Button{
 				Label: "Rebalance by load", Icon: "overview", Href: "/brokers/rebalance-by-load", Disabled: denied,

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -16,7 +17,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/groupoffset"
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/storage"
@@ -147,6 +150,22 @@ func (c *agingCluster) waits() (all string) {
 	return all
 }
 
+// wantOvertaken checks the causes for which the nodes have deleted records of a topic that a reader had not processed.
+func (c *agingCluster) wantOvertaken(topic string, want ...string) {
+	c.T.Helper()
+	events, err := admin.New(c.Client(), admin.Options{}).Events(c.Context())
+	c.check(err)
+	var got []string
+	for _, e := range events {
+		if e.Kind == destructive.ReaderOvertaken && e.Topic == topic {
+			got = append(got, e.Why)
+		}
+	}
+	if !slices.Equal(got, want) {
+		c.T.Errorf("the readers of %s were overtaken for the causes %q, want %q", topic, got, want)
+	}
+}
+
 // A readerCase sets up one reader of a topic with two records, of which the reader has processed the first at most.
 type readerCase struct {
 	topic   string
@@ -248,6 +267,13 @@ func TestDefaultRetentionWaitsForSinksViewsAndQueues(t *testing.T) {
 		if waits := c.waits(); waits != "" {
 			t.Errorf("after 37 days, the conditions are\n%s", waits)
 		}
+		for _, x := range readerCases() {
+			var want []string
+			if x.holder != "" && x.topic != "sink" && x.topic != "uncommitted" {
+				want = []string{"retention stopped waiting for " + x.holder + " after 30 days"}
+			}
+			c.wantOvertaken(x.topic, want...)
+		}
 	})
 }
 
@@ -318,6 +344,8 @@ func TestRetentionStopsWaitingWhenTheDiskOfAFollowerFills(t *testing.T) {
 		fill(85)
 		c.pass(0)
 		c.wantStart("at 85 %", "t", 2)
+		c.wantOvertaken("t", "retention stopped waiting for sink out because a disk is 80% full")
+		c.wantOvertaken("tiered")
 		c.wantStart("at 85 %, with the records in the object store", "tiered", 0)
 	})
 }
@@ -408,6 +436,9 @@ func TestEachReplicaKeepsTombstonesForASink(t *testing.T) {
 		}
 		compactAfter(30 * day)
 		wantTombstones("after 32 days", "")
+		c.wantOvertaken("behind", "the removal of tombstones stopped waiting for sink out after 30 days")
+		c.wantOvertaken("done")
+		c.wantOvertaken("stated")
 		if waits := c.waits(); waits != "" {
 			t.Errorf("after 32 days, the conditions are %q", waits)
 		}

@@ -69,6 +69,10 @@ const (
 	BackupFailing Kind = "backup_failing"
 	// CatalogUnavailable means that the node's Iceberg catalog cannot use its topic or its warehouse.
 	CatalogUnavailable Kind = "catalog_unavailable"
+	// CrashLoop means that the node has stopped uncleanly three times within 24 hours, and once in the last hour.
+	CrashLoop Kind = "crash_loop"
+	// AbnormalEvent means that an event of the last 24 hours may have lost records, such as an unclean election.
+	AbnormalEvent Kind = "abnormal_event"
 	// PartFailed means that a component has failed, and no other kind reports the failure.
 	PartFailed Kind = "part_failed"
 	// PartDegraded means that a component is degraded, and no other kind reports the problem.
@@ -209,6 +213,18 @@ func Definitions() []Definition {
 			Level: Bad,
 			Fix: "remove the cause, which `ottla cluster health` shows; " +
 				"until then, Iceberg tables can be neither read nor written through this node",
+		},
+		{
+			Kind:  CrashLoop,
+			Level: Warn,
+			Fix: "look for the cause in the node's log and in the kernel log, which reports a kill for lack of " +
+				"memory; this warning ends an hour after the last crash",
+		},
+		{
+			Kind:  AbnormalEvent,
+			Level: Warn,
+			Fix: "list the topics and offsets with `ottla cluster events --class abnormal`, and check the " +
+				"applications that use them; this warning ends 24 hours after the event",
 		},
 		{
 			Kind:  PartFailed,

@@ -37,6 +37,7 @@ const (
 	Truncation     Kind = "truncation"
 	CopiedAgain    Kind = "copied_again"
 	Rewind         Kind = "rewind"
+	ElectionForced Kind = "election_forced"
 
 	UncleanStop  Kind = "unclean_stop"
 	TornTail     Kind = "torn_tail"
@@ -68,6 +69,9 @@ const (
 	Abnormal Class = "abnormal"
 )
 
+// Classes returns the classes, from the least to the most serious.
+func Classes() []Class { return []Class{Routine, Expected, Unexpected, Abnormal} }
+
 // Definition holds what all events of one kind have in common.
 type Definition struct {
 	Kind  Kind
@@ -93,6 +97,7 @@ func Definitions() []Definition {
 		{Truncation, Expected, "truncated records that the leader lacks"},
 		{CopiedAgain, Expected, "discarded records to copy the log again"},
 		{Rewind, Expected, "rewound a standby topic"},
+		{ElectionForced, Expected, "elected a leader on a request that allows an unclean election"},
 
 		{UncleanStop, Unexpected, "the node did not stop cleanly"},
 		{TornTail, Unexpected, "recovery truncated an incomplete write"},
@@ -102,7 +107,7 @@ func Definitions() []Definition {
 
 		{ReaderOvertaken, Abnormal, "deleted records that a sink, a view or a share group had not processed"},
 		{Corruption, Abnormal, "found corrupt or missing records"},
-		{LossAccepted, Abnormal, "data loss accepted: readers skip the lost offsets"},
+		{LossAccepted, Abnormal, "data loss accepted"},
 		{UncleanElection, Abnormal, "unclean leader election: records may be lost"},
 		{CommittedTruncated, Abnormal, "truncated committed records that the leader lacks"},
 		{TruncationRefused, Abnormal, "refused to truncate committed records that the leader lacks"},
@@ -110,7 +115,7 @@ func Definitions() []Definition {
 	}
 }
 
-// Definition returns the definition of the kind. The history may have kinds of a later release, which count as Expected.
+// Definition returns the definition of the kind. A kind of a later release counts as Expected.
 func (k Kind) Definition() Definition {
 	all := Definitions()
 	if i := slices.IndexFunc(all, func(d Definition) bool { return d.Kind == k }); i >= 0 {
@@ -131,7 +136,7 @@ type Cause struct {
 // Because returns a cause of the kind that no client has asked for.
 func (k Kind) Because(why string) Cause { return Cause{Kind: k, Why: why} }
 
-// A Range is the offsets [From, To) of a partition. It is empty if the offsets are unknown.
+// A Range is the offsets [From, To) of a partition. It is empty if its end is unknown, and zero if both ends are.
 type Range struct {
 	Partition int32        `json:"partition"`
 	From      model.Offset `json:"from"`

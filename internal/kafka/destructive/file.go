@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"path/filepath"
+	"time"
 
 	"ottla.dev/ottla/internal/sys/vfs"
 )
@@ -16,6 +18,9 @@ import (
 // has a flag, Running, which a run clears if it stops in order and may write no such marker. Other runs leave the flag
 // set, so that an ordinary restart writes nothing.
 
+// FileName is the name of the history's file in a directory of the node.
+const FileName = ".ottla_events"
+
 const (
 	fileVersion = 1
 	maxFileSize = 32 << 20 // more than a full history with the longest names
@@ -24,9 +29,9 @@ const (
 // File says where a Recorder saves its history.
 type File struct {
 	FS      vfs.FS
-	Path    string
+	Dir     string
 	Cluster string // the cluster's ID; the history of another cluster is ignored
-	// Usable returns an error while the disk must not be written to.
+	// Usable, if not nil, returns an error while the disk must not be written to.
 	Usable func() error
 
 	// CleanStop means that the file's directory had the marker of a clean shutdown when the node started.
@@ -44,9 +49,11 @@ type stored struct {
 	Entries []Entry `json:"entries"`
 }
 
+func (f *File) path() string { return filepath.Join(f.Dir, FileName) }
+
 func (f *File) read() (stored, error) {
 	var content stored
-	data, err := vfs.ReadFile(f.FS, f.Path, maxFileSize)
+	data, err := vfs.ReadFile(f.FS, f.path(), maxFileSize)
 	if errors.Is(err, fs.ErrNotExist) {
 		return stored{}, nil
 	}
@@ -65,8 +72,10 @@ func (f *File) read() (stored, error) {
 }
 
 func (f *File) write(content stored) error {
-	if err := f.Usable(); err != nil {
-		return err
+	if f.Usable != nil {
+		if err := f.Usable(); err != nil {
+			return err
+		}
 	}
 	content.Version = fileVersion
 	content.Cluster = f.Cluster
@@ -74,7 +83,40 @@ func (f *File) write(content stored) error {
 	if err != nil {
 		return err
 	}
-	return vfs.WriteFileSync(f.FS, f.Path, data, 0o644)
+	return vfs.WriteFileSync(f.FS, f.path(), data, 0o644)
+}
+
+// Append adds events to the file. It is for a command that changes the directory of a stopped node, and holds its lock.
+func (f *File) Append(now time.Time, events ...Event) error {
+	if len(events) == 0 {
+		return nil
+	}
+	content, _ := f.read() // an unreadable history is replaced, as a start of the node would do
+	var h History
+	h.insertAll(content.Entries)
+	for _, e := range events {
+		h.Add(e, now)
+	}
+	content.Entries = h.Entries()
+	if err := f.write(content); err != nil {
+		return fmt.Errorf("adding to the history of destructive events: %w", err)
+	}
+	return nil
+}
+
+// Absorb moves the entries of another file into the history. A command knows only the log directory that it repairs,
+// and so may have written them there instead of to the metadata directory.
+func (r *Recorder) Absorb(other File) {
+	content, _ := other.read()
+	if len(content.Entries) == 0 {
+		return
+	}
+	r.mu.Lock()
+	r.history.insertAll(content.Entries)
+	r.unsaved = true
+	r.mu.Unlock()
+	r.Flush()
+	_ = other.FS.Remove(other.path()) // after a failure, the next start only adds the entries again
 }
 
 // Open loads the history of the node's earlier runs, and records an unclean stop of the last. It keeps the events that
@@ -82,14 +124,12 @@ func (f *File) write(content stored) error {
 func (r *Recorder) Open(f File) {
 	content, err := f.read()
 	if err != nil {
-		r.log.Warn("cannot read the history of destructive events; starting a new one", "file", f.Path, "error", err)
+		r.log.Warn("cannot read the history of destructive events; starting a new one", "file", f.path(), "error", err)
 	}
 	r.mu.Lock()
 	entries := append(content.Entries, r.history.Entries()...)
 	r.history = History{}
-	for _, x := range entries {
-		r.history.insert(x)
-	}
+	r.history.insertAll(entries)
 	r.file = &f
 	r.running = true
 	if r.unsaved || !content.Running {

@@ -26,9 +26,7 @@ type Entry struct {
 	First time.Time `json:"first"`
 	Last  time.Time `json:"last"`
 	Count int64     `json:"count"`
-	// Offsets and Bytes are the totals of all events. An offset need not have had a record.
-	Offsets int64 `json:"offsets,omitempty"`
-	Bytes   int64 `json:"bytes,omitempty"`
+	Bytes int64     `json:"bytes,omitempty"` // of all events
 	// Ranges has, for the first MaxRanges partitions, the smallest range that covers their events.
 	Ranges []Range `json:"ranges,omitempty"`
 	// MorePartitions means that Ranges is incomplete.
@@ -85,7 +83,6 @@ func (x *Entry) fold(e Event, now time.Time) {
 		return
 	}
 	r := *e.Range
-	x.Offsets += int64(max(0, r.To-r.From))
 	i := slices.IndexFunc(x.Ranges, func(old Range) bool { return old.Partition == r.Partition })
 	switch {
 	case i >= 0:
@@ -116,6 +113,12 @@ func (h *History) insert(entry Entry) {
 		entries = slices.Delete(entries, drop, drop+1)
 	}
 	h.byKind[entry.Kind] = entries
+}
+
+func (h *History) insertAll(entries []Entry) {
+	for _, x := range entries {
+		h.insert(x)
+	}
 }
 
 // Entries returns a copy of all entries, in the order of Compare.

@@ -94,8 +94,11 @@ func (e Event) attributes() []any {
 	switch r := e.Range; {
 	case r != nil:
 		attrs = append(attrs, "partition", model.TopicPartition{Topic: e.Topic, Partition: r.Partition}.String())
+		if r.To > 0 {
+			attrs = append(attrs, "first_offset", int64(r.From))
+		}
 		if r.To > r.From {
-			attrs = append(attrs, "first_offset", int64(r.From), "last_offset", int64(r.To-1))
+			attrs = append(attrs, "last_offset", int64(r.To-1))
 		}
 	case e.Topic != "":
 		attrs = append(attrs, "topic", e.Topic)
@@ -166,7 +169,7 @@ func (r *Recorder) Flush() {
 	}
 	if err := file.write(*content); err != nil {
 		// The node reports a full or failing disk itself.
-		r.log.Debug("cannot save the history of destructive events", "file", file.Path, "error", err)
+		r.log.Debug("cannot save the history of destructive events", "file", file.path(), "error", err)
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.unsaved = true

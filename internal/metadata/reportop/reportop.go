@@ -1,5 +1,6 @@
 // Package reportop defines the operation with which `ottla bug-report` reads the version, settings, metrics and
-// profiles of a node. It travels over the Kafka listeners, so it needs no port of its own and the ACLs apply.
+// profiles of a node, and the one with which `ottla cluster events` reads its history. They travel over the Kafka
+// listeners, so they need no port of their own and the ACLs apply.
 //
 // To run the main tests of this package:
 //

@@ -13,8 +13,10 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/storage/format"
@@ -399,6 +401,7 @@ func (k *Checker) Repair(ctx context.Context, r *LogDir, cut bool) error {
 		}
 	}
 	errs := make([]error, len(r.Logs))
+	events := make([][]destructive.Event, len(r.Logs))
 	each(k.Workers, len(r.Logs), func(i int) {
 		c := r.Logs[i]
 		plan := c.Repair
@@ -410,12 +413,38 @@ func (k *Checker) Repair(ctx context.Context, r *LogDir, cut bool) error {
 		}
 		if errs[i] = ctx.Err(); errs[i] == nil {
 			errs[i] = k.repair(ctx, c, plan)
+			events[i] = eventsOf(c, plan)
 		}
 	})
-	if err := errors.Join(errs...); err != nil {
+	err := errors.Join(errs...)
+	if err == nil {
+		err = k.lowerPoints(r)
+	}
+	if k.alone { // the path is a single log, which may be a copy outside any node
 		return err
 	}
-	return k.lowerPoints(r)
+	history := destructive.File{FS: k.disk, Dir: k.Path, Cluster: r.Meta.ClusterID.String()}
+	return errors.Join(err, history.Append(time.Now(), slices.Concat(events...)...))
+}
+
+// eventsOf returns the event for the node's history, if a repair discards any bytes of a log.
+func eventsOf(c *Log, plan *Repair) []destructive.Event {
+	var bytes int64
+	for _, x := range plan.Changes {
+		bytes += x.Bytes
+	}
+	switch {
+	case plan == c.Cut:
+		cause := destructive.LossAccepted.Because("`ottla log check --repair --cut` truncated the log")
+		return []destructive.Event{cause.In(c.TopicPartition, plan.End, max(plan.End, c.Found), bytes)}
+	case bytes > 0 && c.Loss != nil:
+		cause := destructive.Corruption.Because("`ottla log check --repair` quarantined the invalid bytes")
+		return []destructive.Event{cause.In(c.TopicPartition, 0, 0, bytes)}
+	case bytes > 0:
+		cause := destructive.TornTail.Because("`ottla log check --repair`")
+		return []destructive.Event{cause.In(c.TopicPartition, plan.End, plan.End, bytes)}
+	}
+	return nil
 }
 
 // repair applies a repair plan to one log on disk.

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
@@ -83,7 +84,7 @@ const (
 	// SamplesFile holds the last day of the figures in the console's charts.
 	SamplesFile = ".ottla_samples"
 	// EventsFile holds the history of the events in which the node deleted, truncated or lost records.
-	EventsFile = ".ottla_events"
+	EventsFile = destructive.FileName
 	// OtherHistoryFile marks a log directory whose node has given up its metadata, until the next start.
 	OtherHistoryFile = ".ottla_other_history"
 	// TuningFile records whether the journal or direct syncs were faster on the log directory's disk.

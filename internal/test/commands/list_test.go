@@ -41,6 +41,7 @@ func clusterReads() []read {
 		{command: "broker describe", args: "2", shows: "n2:"},
 		{command: "broker list", shows: "n3:"},
 		{command: "cluster backup", args: "--list"},
+		{command: "cluster events"},
 		{command: "cluster feature list", shows: "metadata.version"},
 		{command: "cluster health", code: reportsProblems},
 		{command: "cluster restart-check", args: "1", code: reportsProblems},

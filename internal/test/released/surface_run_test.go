@@ -239,7 +239,8 @@ func (p *product) records() {
 		bench produce --warmup 0s --time 50ms --rate 100
 		bench latency --warmup 0s --time 50ms --rate 100
 		bench consume orders --warmup 0s --time 50ms
-		topic delete-records orders:0 --before 1`) {
+		topic delete-records orders:0 --before 1
+		cluster events --class expected`) {
 		p.json(line)
 	}
 	throttled := c.with(kgo.ClientID("throttled"))

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/tier/point"
 )
 
@@ -88,6 +89,8 @@ func (c *coordinator) expire(ctx context.Context, found listing, newest point.ID
 		if err := c.cfg.Store.Delete(ctx, point.ManifestKey(c.cfg.ClusterID, id)); err != nil {
 			return err
 		}
+		cause := destructive.BackupExpired.Because(string(id) + " is older than ottla.backup.retention.ms")
+		c.cfg.Broker.Record(destructive.Event{Cause: cause})
 		c.collected = ""
 	}
 	return nil

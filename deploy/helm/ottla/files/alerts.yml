@@ -147,6 +147,18 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} keeps expired records for a sink, a view or a share group that is behind'
           description: '`ottla doctor` shows when the records will be deleted. Let the sink, view or share group catch up before that date, or delete it if it is not needed; to keep the records for longer, set retention.ms=-1, because any stated retention ends the wait.'
+      - alert: OttlaCrashLoop
+        expr: 'ottla_node_conditions{condition="crash_loop"} > 0'
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} has crashed at least three times within 24 hours'
+          description: 'Look for the cause in the node''s log and in the kernel log, which reports a kill for lack of memory; this warning ends an hour after the last crash.'
+      - alert: OttlaAbnormalEvent
+        expr: 'ottla_node_conditions{condition="abnormal_event"} > 0'
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} may have lost records, or deleted them before they were processed'
+          description: 'List the topics and offsets with `ottla cluster events --class abnormal`, and check the applications that use them; this warning ends 24 hours after the event.'
       - alert: OttlaOverloaded
         expr: 'ottla_node_conditions{condition="overloaded"} > 0'
         labels: {severity: warning}

@@ -1,0 +1,41 @@
+package api
+
+import (
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/kafka/destructive"
+	"ottla.dev/ottla/internal/kafka/model"
+)
+
+// The replicas record what they remove, but they learn of a deleted topic or a new leader from the metadata, which does
+// not say who has asked for it. The broker that has forwarded the request therefore records the principal.
+
+// requested returns the cause for an event that this request has asked for.
+func (c call) requested(kind destructive.Kind) destructive.Cause {
+	return destructive.Cause{Kind: kind, By: c.principal().String()}
+}
+
+// recordDeletedTopics records the topics that the controller has deleted.
+func (c call) recordDeletedTopics(resp *kmsg.DeleteTopicsResponse) {
+	for _, t := range resp.Topics {
+		if !c.onController() && t.ErrorCode == 0 && t.Topic != nil {
+			c.s.cfg.Broker.Record(destructive.Event{Cause: c.requested(destructive.TopicDeleted), Topic: *t.Topic})
+		}
+	}
+}
+
+// recordUncleanElections records the elections in which the request has allowed a leader that lacks records.
+func (c call) recordUncleanElections(req *kmsg.ElectLeadersRequest, resp *kmsg.ElectLeadersResponse) {
+	const unclean = 1
+	if c.onController() || req.ElectionType != unclean {
+		return
+	}
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			if p.ErrorCode == 0 {
+				tp := model.TopicPartition{Topic: t.Topic, Partition: p.Partition}
+				c.s.cfg.Broker.Record(c.requested(destructive.ElectionForced).In(tp, 0, 0, 0))
+			}
+		}
+	}
+}
