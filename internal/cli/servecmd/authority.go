@@ -63,7 +63,8 @@ func (c *certificates) remedy() string {
 // warnOfExpiry reports certificates that are shorter than --days.
 func (c *certificates) warnOfExpiry(h command.Host) {
 	if end := c.ca.NotAfter(); time.Until(end) < c.validity() {
-		h.Warn("the certificates end with their CA, on %s; before then, %s", end.UTC().Format(time.DateOnly), c.remedy())
+		h.Warn("the certificates end with their CA, on %s; before then, %s",
+			end.UTC().Format(time.DateOnly), c.remedy())
 	}
 }
 

@@ -120,8 +120,8 @@ func NewInit(h command.Host) *cobra.Command {
 	flags.StringVar(&c.remove, "remove", "", "remove this `node`, which must not be a controller, from DIR")
 	flags.BoolVar(&c.denyRemoved, "deny-removed", false,
 		"deny the removed and replaced hosts in the running cluster, and each further HOST that has left it")
-	flags.BoolVar(&c.offline, "offline", false, "change only the files, and neither check nor change the running cluster")
-	flags.StringVar(&c.caStage, "replace-ca", "", "take this `stage` in the replacement of the CA: trust, issue or drop")
+	flags.BoolVar(&c.offline, "offline", false, "change only the files, without contacting the running cluster")
+	flags.StringVar(&c.caStage, "replace-ca", "", "take this `stage` in replacing the CA: trust, issue or drop")
 	flags.StringSliceVar(&c.addNames, "add-name", nil,
 		"add a DNS `name` or IP address to the certificate of each HOST, or of all nodes (may be repeated)")
 	flags.StringSliceVar(&c.removeNames, "remove-name", nil, "remove a `name` that --add-name has added")

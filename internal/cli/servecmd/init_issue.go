@@ -107,8 +107,8 @@ func (c *initCommand) checkTruststores(keystore []byte) error {
 
 // exchangedCA returns the advice for a directory whose ca.pem is not the cluster's.
 func (c *initCommand) exchangedCA() string {
-	return fmt.Sprintf("Put the cluster's %s and %s back. To change to this CA instead, rename its files to %s and %s, "+
-		"and run `%s`", caFile, caKeyFile, newCAFile, newCAKeyFile, c.stageCommand(stageTrust))
+	return fmt.Sprintf("Put the cluster's %s and %s back. To change to this CA instead, rename its files to %s and "+
+		"%s, and run `%s`", caFile, caKeyFile, newCAFile, newCAKeyFile, c.stageCommand(stageTrust))
 }
 
 // checkRunningCA fails if a node presents a certificate of `ottla init` that none of the CAs has signed. It needs no
@@ -127,8 +127,8 @@ func (c *initCommand) checkRunningCA(ctx context.Context, cas []*x509.Certificat
 	probes.Wait()
 	for i, leaf := range presented {
 		if leaf != nil && leaf.Subject.CommonName == nodeSubject && !isSignedByAny(cas, leaf) {
-			return fmt.Errorf("the node at %s has a certificate of another CA, %s, so the cluster may reject the files "+
-				"of %s\nUse the current copy of the directory. If the nodes trust this CA, add --offline",
+			return fmt.Errorf("the node at %s has a certificate of another CA, %s, so the cluster may reject the "+
+				"files of %s\nUse the current copy of the directory. If the nodes trust this CA, add --offline",
 				c.plan.Nodes[i].address(clientPort), leaf.Issuer, c.dir)
 		}
 	}

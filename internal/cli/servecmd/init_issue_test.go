@@ -44,7 +44,8 @@ func newOwnCA(parent *ownCA, change func(*x509.Certificate)) *ownCA {
 	if parent == nil {
 		parent = ca
 	}
-	der := must(x509.CreateCertificate(rand.Reader, ca.Certificate, parent.Certificate, ca.signer.Public(), parent.signer))
+	public := ca.signer.Public()
+	der := must(x509.CreateCertificate(rand.Reader, ca.Certificate, parent.Certificate, public, parent.signer))
 	ca.Certificate = must(x509.ParseCertificate(der))
 	ca.chain = append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), parent.chain...)
 	ca.key = pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: must(x509.MarshalPKCS8PrivateKey(ca.signer))})
@@ -54,13 +55,15 @@ func newOwnCA(parent *ownCA, change func(*x509.Certificate)) *ownCA {
 // unusableCAs are trusted everywhere, and their certificates are rejected nevertheless.
 func unusableCAs() map[string]*ownCA {
 	expire := func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-day) }
+	restrict := func(c *x509.Certificate) { c.PermittedDNSDomains = []string{"example.org"} }
+	forServers := func(c *x509.Certificate) { c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth} }
 	return map[string]*ownCA{
 		"expired":          newOwnCA(nil, expire),
 		"expired root":     newOwnCA(newOwnCA(nil, expire), nil),
 		"not valid yet":    newOwnCA(nil, func(c *x509.Certificate) { c.NotBefore = time.Now().Add(day) }),
-		"for other names":  newOwnCA(nil, func(c *x509.Certificate) { c.PermittedDNSDomains = []string{"example.org"} }),
+		"for other names":  newOwnCA(nil, restrict),
 		"may not sign":     newOwnCA(nil, func(c *x509.Certificate) { c.KeyUsage = x509.KeyUsageCRLSign }),
-		"only for servers": newOwnCA(nil, func(c *x509.Certificate) { c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth} }),
+		"only for servers": newOwnCA(nil, forServers),
 	}
 }
 
@@ -98,7 +101,8 @@ func (d initDir) contents() map[string]string {
 }
 
 func (d initDir) write(path string, content []byte) {
-	if err := writeDirectory(filepath.Dir(filepath.Join(d.dir, path)), map[string][]byte{filepath.Base(path): content}); err != nil {
+	dir, name := filepath.Split(filepath.Join(d.dir, path))
+	if err := writeDirectory(dir, map[string][]byte{name: content}); err != nil {
 		d.t.Fatal(err)
 	}
 }

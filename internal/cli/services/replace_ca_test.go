@@ -173,7 +173,8 @@ func dial(listener, address string, client *tls.Config) (*tls.Conn, error) {
 
 // ask sends a request, because a client of TLS 1.3 learns only from the response that its certificate is rejected.
 func ask(conn *tls.Conn) error {
-	if _, err := conn.Write(kmsg.NewRequestFormatter().AppendRequest(nil, kmsg.NewPtrApiVersionsRequest(), 1)); err != nil {
+	request := kmsg.NewRequestFormatter().AppendRequest(nil, kmsg.NewPtrApiVersionsRequest(), 1)
+	if _, err := conn.Write(request); err != nil {
 		return err
 	}
 	_, err := conn.Read(make([]byte, 1<<16))
@@ -203,7 +204,7 @@ func (p *production) roots(path string) *x509.CertPool {
 	return roots
 }
 
-// failOnConnect fails the test for a connection that fails, although the client would try again.
+// failOnConnect fails the test for a connection whose certificate the client rejects, although it would try again.
 type failOnConnect struct{ t *testing.T }
 
 func (f failOnConnect) OnBrokerConnect(b kgo.BrokerMetadata, _ time.Duration, _ net.Conn, err error) {

@@ -54,8 +54,8 @@ func checkDenials(denials []config.Denial, c *x509.Certificate, chains [][]byte)
 		numbers = append(numbers, digest(der))
 	}
 	for _, d := range denials {
-		isListed := d.Serial != nil && slices.ContainsFunc(numbers, func(n *big.Int) bool { return d.Serial.Cmp(n) == 0 })
-		if isListed || c.NotBefore.Before(d.Before) && names(c, d.Host) {
+		isEntry := func(n *big.Int) bool { return d.Serial != nil && d.Serial.Cmp(n) == 0 }
+		if slices.ContainsFunc(numbers, isEntry) || c.NotBefore.Before(d.Before) && names(c, d.Host) {
 			return fmt.Errorf("%w, as %s", ErrDenied, d)
 		}
 	}

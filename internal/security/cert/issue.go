@@ -71,7 +71,8 @@ func (ca *CA) Chain() []*x509.Certificate {
 
 // NotAfter returns when the first certificate of the CA's chain expires.
 func (ca *CA) NotAfter() time.Time {
-	return slices.MinFunc(ca.Chain(), func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) }).NotAfter
+	byExpiry := func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) }
+	return slices.MinFunc(ca.Chain(), byExpiry).NotAfter
 }
 
 // CertificatePEM returns the CA's chain, for use in truststores.

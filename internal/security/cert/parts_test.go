@@ -66,6 +66,15 @@ func TestCertificatesAreJudgedByTheirLifetime(t *testing.T) {
 	}
 }
 
+func TestAnExpiringCANamesTheCommandThatReplacesIt(t *testing.T) {
+	ca := caFor(t, "ca", time.Now().Add(-3640*day), 3650*day)
+	files := map[string][]byte{"/node.pem": keystoreFor(t, ca, "node", day), "/ca.pem": ca.CertificatePEM()}
+	p := open(t, disk(t, files), nil).Parts(time.Now())[1]
+	if p.State != condition.Degraded || !strings.Contains(p.Fix, "ottla init DIR --replace-ca trust") {
+		t.Errorf("the CA is %s, with the fix %q", p.State, p.Fix)
+	}
+}
+
 func TestOnlyTheCAsThatMatterAreListed(t *testing.T) {
 	now := time.Now()
 	own := caFor(t, "own", now, 100*day)
