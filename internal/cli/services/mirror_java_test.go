@@ -124,6 +124,10 @@ func (p mirrorPair) state() (lines []string) {
 	for i := range lines {
 		lines[i] = topicID.ReplaceAllString(lines[i], "")
 	}
+	// Only Ottla keeps the config topic secret, and stores which ACLs it has copied.
+	lines = slices.DeleteFunc(lines, func(line string) bool {
+		return strings.HasSuffix(line, " ottla.secret=true") || strings.Contains(line, `,"acls":`)
+	})
 	lines = slices.DeleteFunc(lines, func(line string) bool { // the number of heartbeats differs
 		return strings.Contains(line, `"topic":"heartbeats"`) || strings.Contains(line, `\nheartbeats`)
 	})
