@@ -165,6 +165,8 @@ type Broker struct {
 	preparer    *preparer
 	txnRecovery *txnRecovery
 	repairer    *repairer
+	tails       *tailGuard
+	yielder     *yielder
 	rewinder    *rewinder
 	sealer      *sealer
 	trash       *Trash

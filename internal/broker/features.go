@@ -84,6 +84,21 @@ func (b *Broker) wireFeatures() {
 		txnRecovery: b.txnRecovery,
 		slots:       make(chan struct{}, repairsAtOnce),
 	}
+	b.tails = &tailGuard{
+		env:   shared,
+		meta:  b,
+		host:  b,
+		slots: make(chan struct{}, tailsAtOnce),
+		cases: make(map[*Partition]tailCase),
+	}
+	b.yielder = &yielder{
+		env:           shared,
+		meta:          b,
+		eligible:      b.isrs.eligible,
+		askController: b.askController,
+		ending:        make(map[leadership]bool),
+		staying:       make(map[leadership]bool),
+	}
 	b.rewinder = &rewinder{
 		env:      shared,
 		meta:     b,
@@ -123,6 +138,7 @@ func (b *Broker) ServeFeatures(table *operation.Table) {
 	b.retainer.readers.Serve(table)
 	operation.Handle(table, outcomesOperation, acl.ClusterAction, b.txnRecovery.outcomes.serve)
 	operation.Handle(table, skipsOperation, acl.ClusterAction, b.repairer.serveSkips)
+	operation.Handle(table, tailOperation, acl.ClusterAction, b.yielder.serveTail)
 	operation.Handle(table, rewindableOperation, acl.ClusterAction, b.rewinder.serveRewindable)
 	operation.Handle(table, unreadOperation, acl.ClusterAction, b.lag.serveUnread)
 	operation.Handle(table, listArrivalsOperation, acl.ClusterAction, b.serveListArrivals)

@@ -70,9 +70,6 @@ func (f *fetcher) applyPartition(it *followed, rp *kmsg.FetchResponseTopicPartit
 		end := model.Offset(rp.DivergingEpoch.EndOffset)
 		own, ownEnd := p.Log().EpochEnd(epoch)
 		to := replication.TruncationOffset(epoch, end, own, ownEnd, p.Log().EndOffset())
-		f.b.cfg.Log.Info("truncating log to the offset where it diverges from the leader",
-			"partition", p.Name().String(), "leader", f.leader, "epoch", epoch, "offset", to,
-			"end", p.Log().EndOffset())
 		err = f.truncate(it, to, model.Offset(rp.LogStartOffset))
 	case err == nil:
 		f.followOffsets(it, rp)
@@ -103,7 +100,7 @@ func (f *fetcher) applyPartition(it *followed, rp *kmsg.FetchResponseTopicPartit
 		// A Kafka error code or a fenced log concerns only this partition. Any other error makes the whole fetcher back
 		// off.
 		var e *kerr.Error
-		if err != nil && !errors.As(err, &e) && !errors.Is(err, storage.ErrFenced) {
+		if err != nil && !errors.As(err, &e) && !errors.Is(err, storage.ErrFenced) && !errors.Is(err, errTailKept) {
 			return err
 		}
 	}
@@ -135,11 +132,7 @@ func (f *fetcher) realign(it *followed) error {
 		return err
 	}
 	if end < p.Log().EndOffset() {
-		f.b.cfg.Log.Warn("truncating log to the leader's log end offset, which is below the local one",
-			"partition", p.Name().String(), "leader", f.leader, "offset", end, "end", p.Log().EndOffset())
-		err = p.Log().Truncate(it.epoch, end, p.truncationCause(end))
-		p.lowerHigh()
-		return err
+		return f.truncate(it, end, model.NoOffset)
 	}
 
 	start, err := f.leaderOffset(it, earliestTimestamp)

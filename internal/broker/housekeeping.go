@@ -48,10 +48,6 @@ func (b *Broker) Housekeep(ctx context.Context, f *storage.LogDir) error {
 			do:    func() error { return f.SaveStarts() },
 		},
 		{
-			every: ms(s.Long(config.ReplicaHighWatermarkCheckpointIntervalMs)),
-			do:    func() error { return f.CheckpointHighWatermarks(b.highWatermarks(f)) },
-		},
-		{
 			every: ms(int64(s.Int(config.ProducerIDExpirationCheckIntervalMs))),
 			do: func() error {
 				b.expireProducers(f)
@@ -63,6 +59,14 @@ func (b *Broker) Housekeep(ctx context.Context, f *storage.LogDir) error {
 	for _, c := range tasks {
 		c.next = start
 	}
+	// This task does not wait for the initial delay, because a replica needs the checkpoint to know after a crash which
+	// of its records are committed (tail.go).
+	every := ms(s.Long(config.ReplicaHighWatermarkCheckpointIntervalMs))
+	tasks = append(tasks, &periodicTask{
+		every: every,
+		next:  time.Now().Add(every),
+		do:    func() error { return f.CheckpointHighWatermarks(b.highWatermarks(f)) },
+	})
 
 	// Sleep until the earliest task is due, and run it. A failed task is tried again at its next interval.
 	for {
@@ -104,7 +108,7 @@ func (b *Broker) retain(f *storage.LogDir) error {
 	var errs error
 	for p := range b.hosted(f) {
 		start := p.StartOffset()
-		err := b.retainer.expire(p, now)
+		err := errors.Join(b.retainer.expire(p, now), p.expireSetAside(now))
 		if p.StartOffset() != start {
 			// Followers delete only when they learn of the new log start offset.
 			p.notifyWatchers()

@@ -34,7 +34,11 @@ func (b *Broker) Integrity(tp model.TopicPartition) *integrity.Report {
 	switch p := b.partition(tp); {
 	case p == nil:
 	case p.Log() != nil:
-		return integrityOf(p.Log())
+		in := integrityOf(p.Log())
+		if from, found := b.tails.conflict(p); found {
+			in.ConflictFrom = &from
+		}
+		return in
 	case p.awaitsDir():
 		return new(integrity.OfMissingDir())
 	}

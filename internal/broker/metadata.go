@@ -296,6 +296,9 @@ func (b *Broker) applyRole(p *Partition, part *image.Partition) {
 		byDefault:  defaults.MinInsync(len(part.Replicas), len(part.Adding), len(part.Removing)),
 		awaited:    awaitedReplicas(part),
 	}
+	inSync := r.Leader != model.NoNode && r.Leader != p.self && contains(r.ISR, p.self)
+	r.unverified = b.loading || p.Role().unverified && !inSync
+	r.awaitsEligible = r.unverified && len(part.ELR) > 0
 	if r.Leader == b.cfg.NodeID { // stop the fetcher before the log fences its appends
 		b.fetchers.unfollow(p)
 	}
@@ -351,7 +354,7 @@ func (b *Broker) mayFence(p *Partition, r *Role, part *image.Partition, handover
 		return true
 	}
 	// An incomplete replica must not start to lead, or followers would truncate to its log.
-	return !p.ineligible(part) && !b.awaitsChain(p, r, handover)
+	return !p.ineligible(part) && !b.yielder.awaitsLaterEpoch(p, r) && !b.awaitsChain(p, r, handover)
 }
 
 // mayLead reports whether a new leader, whose log is fenced, may serve clients. It may not while it has yet to append

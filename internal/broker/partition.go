@@ -49,6 +49,10 @@ type Role struct {
 	Dead      error        // if set, the replica is deleted or offline and all operations fail with this error
 
 	awaited []model.NodeID // the incomplete replicas that a partition without a leader waits for (catchup.go)
+
+	// unverified means that the replica has not been in sync with another leader since this node started, so its disk
+	// may have gone back to an earlier moment (tail.go). awaitsEligible means that an eligible replica may yet show that.
+	unverified, awaitsEligible bool
 }
 
 // Partition is a replica on this node: its log, its role, and the requests that wait on it.

@@ -204,8 +204,7 @@ func (p *Partition) TakeConsumed() bool { return p.consumed.Swap(false) }
 func (p *Partition) outOfRange(r *Read, start, end model.Offset) (*Pending, error) {
 	seen := p.Chain()
 	switch {
-	case r.Offset > end && r.Broker != restoring && p.HistoryIncomplete():
-		// This replica has lost records, and the next leader may have the offset.
+	case r.Offset > end && p.mayLackHistoryOf(r):
 		return nil, ErrNotLeader
 	case r.Offset > end && r.Replica < 0 && p.awaitsGapTo(end, r.Offset):
 		return nil, ErrNotLeader
@@ -214,6 +213,13 @@ func (p *Partition) outOfRange(r *Read, start, end model.Offset) (*Pending, erro
 		return p.awaitChain(seen), nil
 	}
 	return nil, &storage.RangeError{Offset: r.Offset, Start: start, End: end}
+}
+
+// mayLackHistoryOf reports whether a reader that is ahead of this replica must wait for the next leader, instead of
+// truncating its log or resetting its position. A follower is told to truncate by a leader that has merely restarted,
+// because it then shows its records to that leader (tail.go).
+func (p *Partition) mayLackHistoryOf(r *Read) bool {
+	return r.Broker != restoring && p.HistoryIncomplete() || r.Replica < 0 && p.Role().awaitsEligible
 }
 
 // awaitsGapTo reports whether a standby's mirror ends in a range of skipped offsets (a gap) that reaches the given
@@ -243,8 +249,7 @@ func (p *Partition) checkHistory(r *Read, start, end model.Offset, s *Slice) {
 		s.Err = ErrNotLeader // the follower tries again
 	case err != nil:
 		s.Pending = p.awaitChain(seen)
-	case (unknown || diverges) && r.Broker != restoring && p.HistoryIncomplete():
-		// A leader that has lost records must not make a reader truncate what may be the last good copy.
+	case (unknown || diverges) && p.mayLackHistoryOf(r):
 		s.Err = ErrNotLeader
 	case unknown:
 		s.Err = &storage.RangeError{Offset: r.Offset, Start: start, End: end}

@@ -69,7 +69,7 @@ func (r *repair) fromLeader(log *storage.Log, part *image.Partition) (progress b
 }
 
 // refill truncates the log at an offset, to fetch the rest from the leader again. It first verifies the leader's
-// copy, except for the ranges in exempt. why is the message to log.
+// copy, except for the ranges in exempt, and sets the records aside that this copy lacks. why is the message to log.
 func (r *repair) refill(
 	log *storage.Log, part *image.Partition, from model.Offset, exempt []storage.Hole, why string,
 ) error {
@@ -81,6 +81,10 @@ func (r *repair) refill(
 	}
 	end, err := r.leaderOffset(part, -1)
 	if err != nil {
+		return err
+	}
+	differs := r.verified.unmatched.with(max(from, end), log.EndOffset())
+	if err := setAsideIfRoom(log, differs.from, differs.to, "the leader's copy of the log lacks them"); err != nil {
 		return err
 	}
 	r.logger.Warn(why,
@@ -97,6 +101,22 @@ func (r *repair) refill(
 type verified struct {
 	epoch    model.Epoch
 	from, to model.Offset
+	// unmatched covers the local records in that range which the other replica lacks. Only verifyLeader sets it.
+	unmatched span
+}
+
+// span is a range of offsets, [from, to).
+type span struct{ from, to model.Offset }
+
+// with returns the smallest span that covers s and [from, to), which must not begin before s.
+func (s span) with(from, to model.Offset) span {
+	switch {
+	case from >= to:
+		return s
+	case s.from >= s.to:
+		return span{from, to}
+	}
+	return span{s.from, max(s.to, to)}
 }
 
 // verifyLeader reads the leader's copy of the batches that are intact locally, starting at an
@@ -113,7 +133,7 @@ func (r *repair) verifyLeader(log *storage.Log, part *image.Partition, from mode
 	}
 	v := &r.verified
 	if v.epoch != part.LeaderEpoch || from < v.from || from >= v.to {
-		*v = verified{part.LeaderEpoch, from, from}
+		*v = verified{epoch: part.LeaderEpoch, from: from, to: from}
 	}
 	for {
 		// Nothing local is at stake in a hole, so the leader's copy of it need not be read.
@@ -133,12 +153,25 @@ func (r *repair) verifyLeader(log *storage.Log, part *image.Partition, from mode
 			}
 		}
 		if err == nil {
-			v.to, err = checkBatches(data, v.to)
+			err = r.compare(log, data)
 		}
 		if err != nil {
 			return fmt.Errorf("verifying offset %d on leader %d before a refill: %w", v.to, part.Leader, err)
 		}
 	}
+}
+
+// compare extends r.verified by the leader's batches that a fetch at its end has returned.
+func (r *repair) compare(log *storage.Log, data []byte) error {
+	v := &r.verified
+	next, invalid := checkBatches(data, v.to)
+	first, end, err := log.Repair().Unmatched(data, v.to, next, r.p.Topic.Settings().Compact)
+	if err != nil {
+		return err
+	}
+	v.to = next
+	v.unmatched = v.unmatched.with(first, end)
+	return invalid
 }
 
 // checkBatches verifies the batches that a fetch at an offset returned, and returns the offset

@@ -90,6 +90,13 @@ func hasGap(data []byte, next model.Offset) bool {
 // if it is unknown.
 func (f *fetcher) truncate(it *followed, to, leaderStart model.Offset) error {
 	log := it.p.Log()
+	if !f.b.tails.mayTruncate(it.p, it.epoch, to) {
+		return errTailKept
+	}
+	// After a crash, the old high watermark would make the records that replace the truncated ones count as committed.
+	if to < it.p.High() {
+		defer f.b.rewinder.checkpointHighs(log.LogDir())
+	}
 	// After an unclean election, the truncation can reach into the compacted part. Compaction may have removed a key's
 	// earlier record in favor of a record that is now truncated. Only the leader still has the earlier record, so the
 	// whole log is copied again.

@@ -130,19 +130,15 @@ func (rw *rewinder) rewind(p *Partition, r *Role) error {
 // describeFor returns the facts about the local log from which replication.PlanRewind chooses a step.
 func (p *Partition) describeFor(order *mirror.Rewind) replication.Replica {
 	log := p.Log()
-	r := replication.Replica{
+	return replication.Replica{
 		Start:     log.StartOffset(),
 		End:       log.EndOffset(),
 		Cleaned:   log.CleanedOffset(),
-		LastEpoch: model.NoEpoch,
+		LastEpoch: lastRecordEpoch(log),
 		Applied:   p.rewinds.hasApplied(order),
 		Mirror:    p.Topic.isMirror(),
 		Tiered:    p.Tiered(),
 	}
-	if last := log.EpochStarts(1); len(last) > 0 {
-		r.LastEpoch = model.Epoch(last[0][0])
-	}
-	return r
 }
 
 func (rw *rewinder) takeStep(p *Partition, r *Role, step replication.RewindStep, to model.Offset) error {

@@ -25,14 +25,19 @@ the command refuses to give them up without --discard-intact.
 A partition whose only replica was on a lost disk starts empty. --broker selects all such
 partitions of one broker.
 
+After a node has returned from an older snapshot of its disk, replicas can have different
+acknowledged records at the same offsets. The command prints both sides, and --keep chooses
+one. Without arguments, --keep selects all partitions with such a conflict.
+
 Without --execute the command only prints what would be lost. A partition that has a
-complete leader is left unchanged.`
+complete leader and no conflict is left unchanged.`
 
 // lossOptions holds the flags of accept-loss.
 type lossOptions struct {
 	execute       bool
 	discardIntact bool
 	broker        int32
+	keep          string
 }
 
 func newTopicAcceptLoss(h command.Host, c *command.Cluster) *cobra.Command {
@@ -42,10 +47,14 @@ func newTopicAcceptLoss(h command.Host, c *command.Cluster) *cobra.Command {
 		Short: "Accept the loss of records and make a partition available again",
 		Long:  acceptLossLong,
 		Example: "  ottla topic accept-loss orders-0\n  ottla topic accept-loss orders-0 --execute\n" +
-			"  ottla topic accept-loss orders-{0..99}\n  ottla topic accept-loss --broker 2",
+			"  ottla topic accept-loss orders-{0..99}\n  ottla topic accept-loss --broker 2\n" +
+			"  ottla topic accept-loss --keep leader",
 		Args: func(cmd *cobra.Command, names []string) error {
 			if cmd.Flags().Changed("broker") {
 				return command.Arguments(0, 0)(cmd, names)
+			}
+			if cmd.Flags().Changed("keep") {
+				return checkKeep(opts.keep)
 			}
 			return command.Arguments(1, -1)(cmd, names)
 		},
@@ -55,13 +64,12 @@ func newTopicAcceptLoss(h command.Host, c *command.Cluster) *cobra.Command {
 					return acceptLostDirs(ctx, h, a, opts)
 				})
 			}
-			var parts []model.TopicPartition
-			for _, name := range names {
-				topic, p, ok := admin.ParsePartition(name)
-				if !ok {
-					return command.UsageErrorf("invalid partition %q: expected TOPIC-PARTITION, as in orders-0", name)
-				}
-				parts = append(parts, model.TopicPartition{Topic: topic, Partition: p})
+			parts, err := parsePartitions(names)
+			if len(names) == 0 {
+				parts, err = listConflicts(cmd.Context(), h, c)
+			}
+			if err != nil {
+				return err
 			}
 			var errs []error
 			for _, tp := range parts {
@@ -77,7 +85,21 @@ func newTopicAcceptLoss(h command.Host, c *command.Cluster) *cobra.Command {
 		"also give up records that another running replica still has")
 	cmd.Flags().Int32Var(&opts.broker, "broker", 0,
 		"instead of named partitions, all whose only replica is in a missing log directory of this broker")
+	cmd.Flags().StringVar(&opts.keep, "keep", "",
+		"in a conflict, continue with the records of this `broker`, or of the leader with \"leader\"")
+	cmd.MarkFlagsMutuallyExclusive("broker", "keep")
 	return cmd
+}
+
+func parsePartitions(names []string) (parts []model.TopicPartition, _ error) {
+	for _, name := range names {
+		topic, p, ok := admin.ParsePartition(name)
+		if !ok {
+			return nil, command.UsageErrorf("invalid partition %q: expected TOPIC-PARTITION, as in orders-0", name)
+		}
+		parts = append(parts, model.TopicPartition{Topic: topic, Partition: p})
+	}
+	return parts, nil
 }
 
 // acceptLostDirs is acceptLoss for each partition that awaits a log directory of a broker.
@@ -100,6 +122,12 @@ func acceptLoss(ctx context.Context, h command.Host, a *admin.Client, tp model.T
 	plan, err := a.PlanLoss(ctx, tp)
 	if err != nil {
 		return err
+	}
+	if plan.Conflict != nil {
+		return settleConflict(ctx, h, a, plan.Conflict, opts)
+	}
+	if plan.Needed && opts.keep != "" {
+		return fmt.Errorf("%s: nothing was changed, because the partition has no conflict; run the command without --keep", tp)
 	}
 	if !plan.Needed {
 		fmt.Fprintf(h.Out,
@@ -162,7 +190,7 @@ func printLoss(h command.Host, plan *admin.Loss) {
 		fmt.Fprintf(h.Out, "%s: the replica on broker %d is unavailable and may have more records\n", tp, id)
 	}
 	if len(plan.Unavailable) > 0 {
-		fmt.Fprintf(h.Err, "%s: a replica that returns later discards the records that broker %d lacks\n",
+		fmt.Fprintf(h.Err, "%s: a replica that returns later sets aside the records that broker %d lacks\n",
 			tp, best.Broker)
 	}
 }

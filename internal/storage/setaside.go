@@ -26,12 +26,12 @@ import (
 // setAsideRead is the size of one read of the records.
 const setAsideRead = 4 << 20
 
-// SetAside durably copies the batches from an offset to the log's end, and records the event with the reason why. It
+// SetAside durably copies the batches of the offsets [from, end), and records the event with the reason why. It
 // returns ErrFull if the copy would take more than half of the free space.
-func (r *Repair) SetAside(from model.Offset, why string) error {
+func (r *Repair) SetAside(from, end model.Offset, why string) error {
 	l := r.log
 	from = max(from, l.StartOffset())
-	end := l.EndOffset()
+	end = min(end, l.EndOffset())
 	var size int64
 	err := l.eachChunk(from, end, func(c *Chunk) error {
 		size += c.Len()

@@ -143,11 +143,11 @@ func (c call) missingDir(want func(model.TopicPartition) bool) []broker.LogDirSt
 	return []broker.LogDirState{missing}
 }
 
-// addIntegrity adds a report on a replica's corruption to tags. With onlyAffected, it skips a replica that has neither
-// lost records nor quarantined files, which keeps a listing of all partitions small.
+// addIntegrity adds a report on a replica's corruption to tags. With onlyAffected, it skips a replica that has no
+// lost records, quarantined files or conflict, which keeps a listing of all partitions small.
 func (c call) addIntegrity(tags *kmsg.Tags, tp model.TopicPartition, onlyAffected bool) {
 	in := c.s.cfg.Broker.Integrity(tp)
-	if in == nil || onlyAffected && in.Lost == nil && in.Quarantine == "" {
+	if in == nil || onlyAffected && in.Lost == nil && in.Quarantine == "" && in.ConflictFrom == nil {
 		return
 	}
 	if text, err := json.Marshal(in); err == nil {

@@ -20,6 +20,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/gap"
 	"ottla.dev/ottla/internal/metadata/integrity"
+	"ottla.dev/ottla/internal/metadata/succession"
 	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/text/human"
 )
@@ -28,6 +29,9 @@ import (
 type Loss struct {
 	Leader int32 // the current leader, or -1
 	Needed bool  // false if the leader has lost no records; the fields below are then unset
+
+	// Conflict is set, with Needed false, if a replica has committed records that the leader lacks.
+	Conflict *Conflict
 
 	Best        Replica   // the replica that becomes the leader
 	Replicas    []Replica // all replicas that responded
@@ -61,8 +65,10 @@ func (c *Client) PlanLoss(ctx context.Context, tp model.TopicPartition) (*Loss, 
 	}
 	best := slices.IndexFunc(plan.Replicas, func(r Replica) bool { return r.Broker == meta.Leader })
 	switch {
-	case meta.Leader >= 0 && (best < 0 || len(plan.Replicas[best].Lost) == 0):
+	case meta.Leader >= 0 && best < 0:
 		return &Loss{Leader: meta.Leader}, nil
+	case best >= 0 && len(plan.Replicas[best].Lost) == 0:
+		return &Loss{Leader: meta.Leader, Conflict: conflictOf(plan.Replicas[best], meta.ISR, plan.Replicas)}, nil
 	case best >= 0 && len(meta.ISR) > 1:
 		return nil, fmt.Errorf(
 			"%s: the leadership is moving from broker %d to a complete replica; retry in a few seconds",
@@ -155,7 +161,7 @@ func (r Replica) LostOffsets() string {
 }
 
 // ReadIntegrity returns a broker's integrity report for one partition or, if only is nil, for all
-// of its replicas that are or were corrupt. Apache Kafka brokers return no reports.
+// of its replicas that are or were corrupt, or have a conflict. Apache Kafka brokers return no reports.
 func ReadIntegrity(
 	ctx context.Context, cl *kgo.Client, id int32, only *model.TopicPartition,
 ) (found []Replica, err error) {
@@ -248,7 +254,10 @@ func makeLeader(ctx context.Context, cl *kgo.Client, r Replica) (int32, error) {
 			return meta.Leader, err
 		}
 		if !elected && !slices.Contains(meta.OfflineReplicas, r.Broker) {
-			if elected, err = electUnclean(ctx, cl, r); err != nil {
+			err := electUnclean(ctx, cl, r, false)
+			elected = err == nil || errors.Is(err, kerr.ElectionNotNeeded)
+			// With the last error, the controller does not see the replica as online yet.
+			if !elected && !errors.Is(err, kerr.EligibleLeadersNotAvailable) {
 				return -1, err
 			}
 		}
@@ -258,25 +267,22 @@ func makeLeader(ctx context.Context, cl *kgo.Client, r Replica) (int32, error) {
 	}
 }
 
-// electUnclean requests an unclean election of a replica and reports whether there is a leader.
-func electUnclean(ctx context.Context, cl *kgo.Client, r Replica) (bool, error) {
+// electUnclean requests an unclean election of a replica. With replace, the partition may have a leader.
+func electUnclean(ctx context.Context, cl *kgo.Client, r Replica, replace bool) error {
 	req := kmsg.NewPtrElectLeadersRequest()
 	req.ElectionType = int8(kadm.ElectLiveReplica)
 	req.Topics = []kmsg.ElectLeadersRequestTopic{{Topic: r.Topic, Partitions: []int32{r.Partition}}}
 	req.UnknownTags.Set(feature.CandidateTag, strconv.AppendInt(nil, int64(r.Broker), 10))
+	if replace {
+		req.UnknownTags.Set(succession.ReplaceTag, nil)
+	}
 	resp, err := req.RequestWith(ctx, cl)
 	if err != nil {
-		return false, err
+		return err
 	}
 	code := resp.ErrorCode
 	if code == 0 && len(resp.Topics) == 1 && len(resp.Topics[0].Partitions) == 1 {
 		code = resp.Topics[0].Partitions[0].ErrorCode
 	}
-	switch code {
-	case 0, kerr.ElectionNotNeeded.Code:
-		return true, nil
-	case kerr.EligibleLeadersNotAvailable.Code: // the controller does not see the replica as online yet
-		return false, nil
-	}
-	return false, kerr.ErrorForCode(code)
+	return kerr.ErrorForCode(code)
 }

@@ -199,7 +199,7 @@ func checkCorruption(ctx context.Context, c *admin.Client, s *admin.Cluster) (fo
 		replicas, failed := admin.ReadIntegrity(ctx, c.Kafka(), id, nil)
 		err = errors.Join(err, failed)
 		for _, r := range replicas {
-			if r.DirMissing { // the broker reports one condition for all of these
+			if r.DirMissing || r.ConflictFrom != nil && r.Lost == nil { // the broker reports one condition for all of these
 				continue
 			}
 			leader := int32(-1)

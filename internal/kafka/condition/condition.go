@@ -45,6 +45,8 @@ const (
 	// WritesFailing means that a partition has rejected all writes or completed none for 15 seconds, for a reason that
 	// no other kind covers. Invalid batches do not count.
 	WritesFailing Kind = "writes_failing"
+	// ReplicaConflict means that a replica keeps committed records in place of which its leader has others.
+	ReplicaConflict Kind = "replica_conflict"
 	// ClockJumped means that retention and expiry are ignoring a sudden change of the time.
 	ClockJumped Kind = "clock_jumped"
 	// TombstonesHeld means that compaction keeps expired tombstones for a replica that is out of sync.
@@ -156,6 +158,12 @@ func Definitions() []Definition {
 			Kind:  WritesFailing,
 			Level: Bad,
 			Fix:   "check the node's disk and log; if the cause remains, stop the node to move its leaderships",
+		},
+		{
+			Kind:  ReplicaConflict,
+			Level: Bad,
+			Fix: "a node has probably returned from an older snapshot of its disk; both sides keep their records " +
+				"until you choose one with `ottla topic accept-loss`",
 		},
 		{
 			Kind:  ClockJumped,

@@ -180,7 +180,7 @@ func (c *Controller) electLeaders(env Env, req *kmsg.ElectLeadersRequest) Result
 	}
 	var recs []record.Metadata
 	elect := func(t *image.Topic, rt *kmsg.ElectLeadersResponseTopic, id int32, all bool) {
-		r, e := c.electOne(env.Image, t, id, kind, candidates(req)...)
+		r, e := c.electAsRequested(env.Image, t, id, kind, req)
 		if r != nil {
 			recs = append(recs, r)
 		}
@@ -232,6 +232,16 @@ func (c *Controller) electLeaders(env Env, req *kmsg.ElectLeadersRequest) Result
 		resp.Topics = append(resp.Topics, rt)
 	}
 	return Result{Records: recs, Response: resp}
+}
+
+// electAsRequested elects the leader of one partition of a request.
+func (c *Controller) electAsRequested(
+	img *image.Image, t *image.Topic, id int32, kind election, req *kmsg.ElectLeadersRequest,
+) (record.Metadata, *apiError) {
+	if replacesLeader(req) {
+		return c.replaceLeader(img, t, id, candidates(req)[0])
+	}
+	return c.electOne(img, t, id, kind, candidates(req)...)
 }
 
 // candidates returns the replica that an unclean election should try first, if the request names one. `ottla topic

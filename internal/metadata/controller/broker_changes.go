@@ -107,7 +107,9 @@ func (m *brokerChanges) touches(p *image.Partition) bool {
 func (m *brokerChanges) change(t *image.Topic, id int32, p *image.Partition) *record.PartitionChangeRecord {
 	g := m.c.newChange(m.img, t, id, p)
 	g.accept = func(r model.NodeID) bool { return m.accepts(p, r) }
-	g.lost = m.lost(p)
+	if lost := m.lost(p); lost != model.NoNode {
+		g.lost = []model.NodeID{lost}
+	}
 	if m.c.uncleanAllowed(m.img, t.Name) {
 		g.election = unclean
 	}

@@ -379,6 +379,8 @@ func (c *Controller) Handle(env Env, req kmsg.Request, requester Requester) (Res
 	default:
 		return Result{}, &UnsupportedError{req.Key()}
 	}
+	election, _ := req.(*kmsg.ElectLeadersRequest)
+	r.Records = c.withOrders(env.Image, r.Records, election != nil && election.ElectionType == 1)
 	r.Txn = len(r.Records) > maxRecords
 	// A BeginTransactionRecord would shift a registration away from the offset that is its broker epoch.
 	if r.Txn && holdsOffset(r.Records) {

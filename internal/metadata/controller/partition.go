@@ -65,8 +65,8 @@ type change struct {
 	isr, replicas, removing, adding []model.NodeID
 	recovery                        int8
 	dirs                            []model.UUID
-	// lost is a replica that may have lost acknowledged records, or NoNode. It leaves the ELR.
-	lost model.NodeID
+	// lost holds the replicas that may have lost acknowledged records. They leave the ELR.
+	lost []model.NodeID
 	// lastKnown is the last known leader, which is elected once the ISR and the ELR are empty.
 	lastKnown []model.NodeID
 
@@ -89,7 +89,6 @@ func (c *Controller) newChange(img *image.Image, t *image.Topic, id int32, p *im
 		adding:    p.Adding,
 		recovery:  p.RecoveryState,
 		dirs:      p.Dirs,
-		lost:      model.NoNode,
 		lastKnown: p.LastKnownELR,
 	}
 }
@@ -270,7 +269,8 @@ func (g *change) eligibleNow() []model.NodeID {
 	var out []model.NodeID
 	for _, list := range [2][]model.NodeID{g.p.ELR, g.p.ISR} {
 		for _, r := range list {
-			if !slices.Contains(g.isr, r) && !slices.Contains(out, r) && r != g.lost && slices.Contains(g.replicas, r) {
+			if !slices.Contains(g.isr, r) && !slices.Contains(out, r) && !slices.Contains(g.lost, r) &&
+				slices.Contains(g.replicas, r) {
 				out = append(out, r)
 			}
 		}

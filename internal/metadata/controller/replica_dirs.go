@@ -15,6 +15,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/secrettopic"
 	"ottla.dev/ottla/internal/metadata/stale"
 	"ottla.dev/ottla/internal/metadata/storemark"
+	"ottla.dev/ottla/internal/metadata/succession"
 	"ottla.dev/ottla/internal/metadata/trash"
 )
 
@@ -52,6 +53,9 @@ func (c *Controller) assignReplicasToDirs(env Env, req *kmsg.AssignReplicasToDir
 	}
 	if change := tagged(req, secrettopic.MarkTag); change != nil {
 		return c.markSecret(env, change)
+	}
+	if request := tagged(req, succession.RequestTag); request != nil {
+		return c.succeed(env, b.ID, request)
 	}
 	if change := tagged(req, mirror.ChangeTag); change != nil {
 		return c.changeMirror(env, change)
@@ -132,7 +136,7 @@ func (c *Controller) assignDir(
 			return nil, nil
 		}
 		// The broker has a different log in another directory, which must not inherit the eligibility.
-		g.lost = b.ID
+		g.lost = []model.NodeID{b.ID}
 		if len(p.Replicas) > 1 { // a sole replica stays electable, because no other replica could lead
 			g.lastKnown = without(g.lastKnown, b.ID)
 		}

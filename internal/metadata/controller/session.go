@@ -197,6 +197,16 @@ func sooner(a, b time.Time) time.Time {
 // elections. Every result is computed from env, so Tick returns at most one. Call it again while Next
 // is not after now.
 func (c *Controller) Tick(env Env) []Result {
+	due := c.runDue(env)
+	for i, r := range due {
+		due[i].Records = c.withOrders(env.Image, r.Records, false)
+		due[i].Txn = r.Txn || len(due[i].Records) > max(len(r.Records), maxRecords)
+	}
+	return due
+}
+
+// runDue runs the first periodic task that has a result.
+func (c *Controller) runDue(env Env) []Result {
 	if r := c.expire(env); r != nil {
 		return r
 	}

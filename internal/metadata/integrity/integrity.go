@@ -30,6 +30,9 @@ type Report struct {
 	// Quarantine is the directory with the reports of past corruption, if there are any.
 	Quarantine string `json:"quarantine,omitempty"`
 
+	// ConflictFrom is set if the replica keeps committed records that its leader lacks. It is their first offset.
+	ConflictFrom *model.Offset `json:"conflict_from,omitempty"`
+
 	// DirMissing means that the replica has no log, because its log directory is missing.
 	DirMissing bool `json:"dir_missing,omitempty"`
 }

@@ -135,6 +135,12 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} has an outdated address of a controller in its properties'
           description: 'Set controller.quorum.voters to the value that `ottla cluster health` shows, and restart the node.'
+      - alert: OttlaReplicaConflict
+        expr: 'ottla_node_conditions{condition="replica_conflict"} > 0'
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.instance }} has acknowledged records that their leader lacks'
+          description: 'A node has probably returned from an older snapshot. Choose a side with `ottla topic accept-loss`.'
       - alert: OttlaTombstonesHeld
         expr: 'ottla_node_conditions{condition="tombstones_held"} > 0'
         labels: {severity: warning}
