@@ -252,8 +252,8 @@ func (n *Node) findClusterID(ctx context.Context, metaPath string, paths []strin
 // awaitClusterID requests the cluster ID for a node with empty log directories.
 func (n *Node) awaitClusterID(ctx context.Context, controllers []string) (model.ClusterID, error) {
 	slow := time.AfterFunc(waitLogInterval, func() {
-		n.log(nodeLogger).Warn("waiting for a controller that has a cluster, because the log directories are empty; "+
-			"if a disk is not mounted, mount it, and check the controllers' logs", "controllers", controllers)
+		n.log(nodeLogger).Warn("waiting for a controller that has a cluster, because the log directories are "+
+			"empty; if a disk is not mounted, mount it, and check the controllers' logs", "controllers", controllers)
 	})
 	defer slow.Stop()
 	return link.ClusterID(ctx, n.dialControllers(), controllers, quorumTimeouts(n.cfg.Settings))

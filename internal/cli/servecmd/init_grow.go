@@ -88,8 +88,9 @@ func (c *initCommand) printGrowth() {
 	for _, n := range c.plan.controllers() {
 		ids = append(ids, int32(n.ID))
 	}
-	fmt.Fprintf(c.Out, "\nNodes %s are the controllers, and must reach each other's controller ports. A new controller "+
-		"joins the quorum when it starts; `%s cluster voter list` shows the voters.\n", human.IDs(ids), c.Name())
+	fmt.Fprintf(c.Out, "\nNodes %s are the controllers, and must reach each other's controller ports. A new "+
+		"controller joins the quorum when it starts; `%s cluster voter list` shows the voters.\n",
+		human.IDs(ids), c.Name())
 	if len(c.readdressed) == 0 {
 		return
 	}
@@ -99,7 +100,8 @@ func (c *initCommand) printGrowth() {
 		names = append(names, plannedNode{ID: id}.name())
 	}
 	fmt.Fprintf(c.Out, "Once the new nodes run, copy the changed %s to each of these nodes, and restart them one at a "+
-		"time, in this order: %s. A broker that becomes a controller must run this release.\n", serverFile, strings.Join(names, ", "))
+		"time, in this order: %s. A broker that becomes a controller must run this release.\n",
+		serverFile, strings.Join(names, ", "))
 }
 
 // recordOnlyController puts a membership record into the directory of a cluster's only controller, after --add or

@@ -54,7 +54,8 @@ func TestRecordIsOnlyWhereItOutlastsTheLogDirectory(t *testing.T) {
 	if len(files) < 2 || !isOwn(files[0]) {
 		t.Errorf("on a host, the places are %q", files)
 	}
-	if other := newInitDir(t, "localhost").recordFiles("node-1", nil); filepath.Base(other[0]) == filepath.Base(files[0]) {
+	other := newInitDir(t, "localhost").recordFiles("node-1", nil)
+	if filepath.Base(other[0]) == filepath.Base(files[0]) {
 		t.Errorf("two clusters share the record %s", other[0])
 	}
 	if files := d.recordFiles("node-1", mounts{{target: own}}); len(files) != 1 || !isOwn(files[0]) {

@@ -2,7 +2,6 @@ package forming_test
 
 import (
 	"errors"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -43,8 +42,10 @@ func must[T any](value T, err error) T {
 
 // layouts has each way in which nodes with empty disks can become a cluster. Each adds its nodes to a cluster.
 var layouts = map[string]func(*memcluster.Cluster){
-	"one node":    func(c *memcluster.Cluster) { addNodes(c, memcluster.Combined) },
-	"three nodes": func(c *memcluster.Cluster) { addNodes(c, slices.Repeat([]memcluster.Roles{memcluster.Combined}, 3)...) },
+	"one node": func(c *memcluster.Cluster) { addNodes(c, memcluster.Combined) },
+	"three nodes": func(c *memcluster.Cluster) {
+		addNodes(c, memcluster.Combined, memcluster.Combined, memcluster.Combined)
+	},
 	"dedicated controller": func(c *memcluster.Cluster) {
 		addNodes(c, memcluster.Controller, memcluster.Broker)
 	},
@@ -59,9 +60,9 @@ var layouts = map[string]func(*memcluster.Cluster){
 		levels := []feature.Level{{Name: feature.MetadataVersion, Level: feature.MetadataDirs}}
 		var voters []quorum.Voter
 		for _, n := range c.Nodes {
-			dir := format(n, "pinned")
-			voters = append(voters,
-				quorum.Voter{ID: model.NodeID(n.ID), DirectoryID: dir, Listener: "CONTROLLER", Host: n.Host, Port: 9093})
+			v := quorum.Voter{ID: model.NodeID(n.ID), Listener: "CONTROLLER", Host: n.Host, Port: 9093}
+			v.DirectoryID = format(n, "pinned")
+			voters = append(voters, v)
 		}
 		for _, n := range c.Nodes {
 			check(c.T, quorum.Format(n.Disk, memcluster.DataDir, voters, levels, nil, 0))
@@ -119,7 +120,9 @@ func wantRejected(c *memcluster.Cluster, texts ...string) {
 	}
 }
 
-func withStore(t *testing.T, store *objstore.Memory, seed uint64, layout func(*memcluster.Cluster)) *memcluster.Cluster {
+func withStore(
+	t *testing.T, store *objstore.Memory, seed uint64, layout func(*memcluster.Cluster),
+) *memcluster.Cluster {
 	c := memcluster.New(t, 0, memcluster.Props{"ottla.tier.url": "s3://backups"})
 	c.Store = store
 	c.Seed = seed

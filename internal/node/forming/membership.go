@@ -66,8 +66,8 @@ func (m *Membership) check(fsys vfs.FS, dir string, formatted model.ClusterID) e
 	format := fmt.Sprintf("run `ottla storage format --config %s --cluster-id $(ottla storage random-uuid)` on one "+
 		"controller", config)
 	const mount = "If the disk is not mounted, mount it"
-	restore := fmt.Sprintf("If the disks of all controllers are lost, run `ottla restore STORE --config %s` on each node",
-		config)
+	restore := fmt.Sprintf("If the disks of all controllers are lost, run `ottla restore STORE --config %s` on "+
+		"each node", config)
 	switch {
 	// A start script may format empty directories with the old ID, so only a new ID shows the operator's choice.
 	case formatted != "" && !slices.Contains(clusters, formatted):
@@ -77,8 +77,8 @@ func (m *Membership) check(fsys vfs.FS, dir string, formatted model.ClusterID) e
 			"If other controllers have the metadata, start them; controller.quorum.voters must list them. %s. "+
 			"To start without the data, %s", ErrRejected, dir, found, mount, restore, format)
 	case !slices.ContainsFunc(m.Files, func(file string) bool { return canWrite(fsys, file) }):
-		return fmt.Errorf("%w: %s has no metadata, and this node cannot tell whether it has run before, because it has "+
-			"no writable, persistent directory for that record%s. %s. %s. For the cluster's first start, %s",
+		return fmt.Errorf("%w: %s has no metadata, and this node cannot tell whether it has run before, because "+
+			"it has no writable, persistent directory for that record%s. %s. %s. For the cluster's first start, %s",
 			ErrRejected, dir, m.tried(), mount, restore, format)
 	}
 	return nil
