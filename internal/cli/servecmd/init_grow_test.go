@@ -37,9 +37,9 @@ func (d initDir) recordFiles(name string, container mounts) []string {
 }
 
 func TestFreshCopyOfTheOnlyControllerHasARecordOnceTheClusterHasChanged(t *testing.T) {
-	for _, change := range [][]string{{"--renew"}, {"--add", "n2"}, {"--replace", "1", "n2", "--offline"}} {
+	for _, change := range [][]string{{"--renew"}, {"--add", "n2"}, {"--replace", "1", "n2"}} {
 		d := newInitDir(t, "n1")
-		d.run(change...)
+		d.run(append(change, "--offline")...)
 		if _, err := os.Stat(d.recordFiles("node-1", nil)[0]); (err == nil) != (change[0] != "--renew") {
 			t.Errorf("%s: the record: %v", change[0], err)
 		}

@@ -173,6 +173,7 @@ func dial(listener, address string, client *tls.Config) (*tls.Conn, error) {
 
 // ask sends a request, because a client of TLS 1.3 learns only from the response that its certificate is rejected.
 func ask(conn *tls.Conn) error {
+	conn.SetDeadline(time.Now().Add(time.Minute))
 	request := kmsg.NewRequestFormatter().AppendRequest(nil, kmsg.NewPtrApiVersionsRequest(), 1)
 	if _, err := conn.Write(request); err != nil {
 		return err
