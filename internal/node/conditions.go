@@ -50,6 +50,9 @@ func (n *Node) conditionsWith(parts []condition.Part) (found []condition.Conditi
 		found = append(found, outdatedVoters(n.staticVoters(), n.currentVoters())...)
 	}
 	found = append(found, n.events.Conditions()...)
+	if n.quorum != nil {
+		found = append(found, n.quorum.Conditions()...)
+	}
 	for _, part := range parts {
 		if c, isProblem := part.Condition(); isProblem {
 			found = append(found, c)

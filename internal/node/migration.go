@@ -263,7 +263,7 @@ func (n *Node) startMigration(ctx context.Context) error {
 	cfg.NodeID = model.NoNode // Kafka would take a Fetch with this node's ID as the voter's acknowledgement
 	n.remote = link.NewRemote(cfg)
 	var err error
-	if n.replica, err = n.openMemoryReplica(n.remote); err != nil {
+	if n.replica, err = n.openMemoryReplica(n.remote, quorum.History{}); err != nil {
 		return err
 	}
 	n.route = link.NewSwitch(n.remote, n.replica.Metadata())

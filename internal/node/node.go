@@ -180,7 +180,12 @@ type Node struct {
 func Open(ctx context.Context, cfg Config) (*Node, error) {
 	for {
 		n, err := open(ctx, cfg)
-		if !errors.Is(err, forming.ErrDirChanged) {
+		switch {
+		case errors.Is(err, quorum.ErrLossAccepted): // Rejoin needs the log directories closed
+			if _, err := quorum.Rejoin(cmp.Or(cfg.FS, vfs.OS()), cfg.Settings, time.Now(), true); err != nil {
+				return nil, fmt.Errorf("setting aside the metadata whose loss was accepted: %w", err)
+			}
+		case !errors.Is(err, forming.ErrDirChanged):
 			return n, err
 		}
 	}

@@ -167,6 +167,7 @@ func (n *Node) startReplica(context.Context) error {
 		FS:            n.ballast.forMetadata(n.meta),
 		Dir:           n.meta.Path(),
 		Upstream:      n.remote,
+		Events:        n.events,
 		SnapshotBytes: s.Long(config.MetadataLogMaxRecordBytesBetweenSnapshots),
 		SegmentBytes:  s.Int(config.MetadataLogSegmentBytes),
 		Codecs:        n.codecs,

@@ -65,7 +65,7 @@ func (n *Node) startStandIn(ctx context.Context) *standIn {
 	log := n.log(linkLogger)
 	s := &standIn{remote: link.NewRemote(cfg)}
 	var err error
-	s.replica, err = n.openMemoryReplica(s.remote)
+	s.replica, err = n.openMemoryReplica(s.remote, n.metadata().History())
 	if err != nil {
 		log.Error("cannot create a copy of the metadata log in memory", "error", err)
 		return nil
@@ -77,12 +77,14 @@ func (n *Node) startStandIn(ctx context.Context) *standIn {
 	return s
 }
 
-// openMemoryReplica returns an empty copy of the metadata log in memory.
-func (n *Node) openMemoryReplica(upstream quorum.Upstream) (*quorum.Replica, error) {
+// openMemoryReplica returns an empty copy of the metadata log in memory. It follows only a leader that has the history
+// continues.
+func (n *Node) openMemoryReplica(upstream quorum.Upstream, continues quorum.History) (*quorum.Replica, error) {
 	return quorum.OpenReplica(quorum.ReplicaConfig{
 		FS:           vfs.NewMem(),
 		Dir:          "/metadata",
 		Upstream:     upstream,
+		Continues:    continues,
 		SegmentBytes: standInSegmentBytes,
 		Codecs:       n.codecs,
 		Log:          n.log(linkLogger),
@@ -92,7 +94,9 @@ func (n *Node) openMemoryReplica(upstream quorum.Upstream) (*quorum.Replica, err
 // runStandIn starts the goroutines that fill the stand-in and switch the broker to it.
 func (n *Node) runStandIn(ctx context.Context, s *standIn) {
 	s.running.Go(func() {
-		if err := s.replica.Run(ctx); err != nil {
+		if err := s.replica.Run(ctx); errors.Is(err, quorum.ErrTwoHistories) {
+			n.run(ctx, "metadata log", func(context.Context) error { return err }) // fails the node
+		} else if err != nil {
 			n.log(linkLogger).Error("cannot follow the metadata log in memory", "error", err)
 		}
 	})

@@ -45,6 +45,7 @@ func (c call) fetchMetadata() {
 		rt.TopicID = model.OneUUID
 		rt.Partitions = append(rt.Partitions, c.fetchLog(req, &req.Topics[0].Partitions[0]))
 		resp.Topics = append(resp.Topics, rt)
+		c.exchangeHistories(req, resp)
 		for _, v := range c.leaderVoter(17) {
 			b := kmsg.NewFetchResponseBroker()
 			b.NodeID = int32(v.ID)
@@ -54,6 +55,19 @@ func (c call) fetchMetadata() {
 		}
 	}
 	c.reply(resp)
+}
+
+// exchangeHistories lets the leader and an Ottla broker find out whether their metadata has the same history. It must
+// follow the read, so that the leader's history covers the records in the response.
+func (c call) exchangeHistories(req *kmsg.FetchRequest, resp *kmsg.FetchResponse) {
+	q := c.s.cfg.Quorum
+	other, found := quorum.HistoryIn(&req.UnknownTags)
+	// This node may have lost the leadership since it served the request.
+	isServed := resp.Topics[0].Partitions[0].ErrorCode == 0
+	if found && (isServed || q.Status().Leader == c.s.cfg.NodeID) {
+		q.CompareObserver(model.NodeID(req.ReplicaState.ID), other)
+		q.Metadata().History().AddTo(&resp.UnknownTags)
+	}
 }
 
 // fetchLog reads the metadata log for one observer, waiting for new records if necessary.

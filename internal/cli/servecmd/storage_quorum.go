@@ -8,18 +8,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/spf13/cobra"
-
-	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/kafka/config"
-	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/quorum"
 	"ottla.dev/ottla/internal/security/sasl"
-	"ottla.dev/ottla/internal/storage"
-	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
@@ -150,86 +144,4 @@ func (b *quorumBootstrap) write(dir model.UUID) error {
 		return nil // a broker fetches its metadata from the controllers
 	}
 	return quorum.Format(vfs.OS(), s.MetadataLogDir(), voters, b.levels, b.users, time.Now().UnixMilli())
-}
-
-func newStorageRecover(h command.Host) *cobra.Command {
-	var src SettingsSource
-	var accept bool
-	cmd := &cobra.Command{
-		Use:   "recover",
-		Short: "Rebuild the quorum from one controller after the majority is permanently lost",
-		Long: `Makes one surviving controller the only voter of its quorum, after a majority of the
-controllers has permanently lost its disks. Stop this node first. Metadata that only the lost
-controllers had is lost, so choose the survivor whose last Raft entry has the highest term,
-and among those the highest index. Without --accept-loss the command only prints the term and
-index, and changes nothing.
-
-Never start the lost controllers with their old directories: they could form a majority of the
-old quorum and cause a split brain. Empty the metadata.log.dir of each one before it
-returns; it then joins as a new controller.
-
-The command also lets a single controller with unrepairable metadata continue with the intact
-part. Partitions that are missing from that part get the suffix -stray at the next start.`,
-		Example: `  ottla storage recover --config server.properties
-  ottla storage recover --config server.properties --accept-loss`,
-		Args: command.Arguments(0, 0),
-		RunE: func(*cobra.Command, []string) error {
-			s, err := StorageSettings(&src)
-			if err != nil {
-				return err
-			}
-			return recoverQuorum(h, s, accept)
-		},
-	}
-	src.envFlag(cmd)
-	cmd.Flags().StringVarP(&src.File, "config", "c",
-		"", "`file` with the node's properties (default: the defaults of ottla serve)")
-	cmd.Flags().BoolVar(&accept, "accept-loss", false,
-		"perform the recovery, accepting the loss of metadata that only the other controllers had")
-	return cmd
-}
-
-func recoverQuorum(h command.Host, s *config.Config, accept bool) error {
-	if !s.IsController() {
-		return errors.New("this node is not a controller: process.roles does not include controller")
-	}
-	path, err := quorum.Locate(vfs.OS(), s)
-	if err != nil {
-		return err
-	}
-	meta, err := format.PeekMeta(vfs.OS(), path)
-	if err != nil {
-		return fmt.Errorf("metadata.log.dir: %w", err)
-	}
-	lock, err := storage.Lock(vfs.OS(), path)
-	if err != nil {
-		return fmt.Errorf("metadata.log.dir: %w; stop the node first", err)
-	}
-	defer lock.Close()
-	r, err := quorum.Recover(vfs.OS(), path, quorum.Voter{ID: meta.NodeID, DirectoryID: meta.DirectoryID}, accept)
-	if err != nil {
-		return err
-	}
-	fmt.Fprintf(h.Out, "node %d of cluster %s: last entry %d of term %d, metadata up to offset %d\n",
-		meta.NodeID, meta.ClusterID, r.Entry, r.Term, r.End)
-	for _, v := range r.Voters {
-		fmt.Fprintf(h.Out, "  voter %d at %s, directory %s\n", v.ID, v.Address(), v.DirectoryID)
-	}
-	if !accept {
-		return errors.New(
-			"nothing was changed; compare the last entries of all survivors, and run with --accept-loss on the most up-to-date one")
-	}
-	fmt.Fprintf(
-		h.Out,
-		h.Wording().Pick(
-			"this node is now the only voter, starting at epoch %d\n"+
-				"NEVER start the other voters with their old directories: empty their metadata.log.dir first\n",
-			"this node is the only voter now, from epoch %d on\nNEVER start the other voters with their old directories: "+
-				"empty their metadata.log.dir first\n",
-		),
-		r.Epoch,
-	)
-	history := destructive.File{FS: vfs.OS(), Dir: path, Cluster: meta.ClusterID.String()}
-	cause := destructive.LossAccepted.Because("`ottla storage recover` made this controller the only voter")
-	return history.Append(time.Now(), cause.In(model.TopicPartition{Topic: model.MetadataTopic}, r.End, r.End, 0))
 }

@@ -36,6 +36,8 @@ const (
 	ControllerUnreachable Kind = "controller_unreachable"
 	// VotersOutdated means that controller.quorum.voters has another address for a controller than the quorum has.
 	VotersOutdated Kind = "voters_outdated"
+	// MetadataConflict means that another node's committed metadata differs from this controller's.
+	MetadataConflict Kind = "metadata_conflict"
 	// BrokerUnreachable means that an unfenced broker has not responded to this node for about 10 seconds.
 	BrokerUnreachable Kind = "broker_unreachable"
 	// BelowMinISR means that a partition that this node leads has had too few in-sync replicas for 15 seconds.
@@ -136,6 +138,12 @@ func Definitions() []Definition {
 			Kind:  VotersOutdated,
 			Level: Warn,
 			Fix:   "set controller.quorum.voters to the value that `ottla cluster health` shows, and restart the node",
+		},
+		{
+			Kind:  MetadataConflict,
+			Level: Bad,
+			Fix: "choose a history, and run `ottla storage recover --rejoin` on each node that has the other; " +
+				"without --execute it only lists the node's topics",
 		},
 		{
 			Kind:  BrokerUnreachable,

@@ -205,3 +205,7 @@ const OperationTag = 10_070
 // and holds a sequence of replication.Ack. A leader that agrees sets it, with no value, in its first
 // response. See docs/internals/replication.md.
 const FetchPipelineTag = 10_012
+
+// MetadataHistoryTag is an Ottla tagged field of Fetch requests for the metadata log, and of the leader's
+// responses to such requests. It holds the sender's quorum.History.
+const MetadataHistoryTag = 10_013

@@ -335,14 +335,16 @@ func IsNotController(resp kmsg.Response) bool {
 }
 
 // Fetch implements quorum.Upstream.
-func (r *Remote) Fetch(ctx context.Context, from model.Offset, epoch model.Epoch) (got quorum.Fetched, err error) {
+func (r *Remote) Fetch(
+	ctx context.Context, from model.Offset, epoch model.Epoch, own quorum.History,
+) (got quorum.Fetched, err error) {
 	c, err := r.fetcher(ctx)
 	if err != nil {
 		return got, err
 	}
 	reqCtx, cancel := context.WithTimeout(ctx, max(fetchTimeout, r.cfg.Timeouts.Fetch, r.cfg.Timeouts.Request))
 	defer cancel()
-	resp, err := c.Do(reqCtx, r.fetchRequest(from, epoch))
+	resp, err := c.Do(reqCtx, r.fetchRequest(from, epoch, own))
 	if err != nil {
 		r.dropFetches()
 		// The other connections may be dead too, but closing them would resend requests that may still succeed. Mark
@@ -355,6 +357,8 @@ func (r *Remote) Fetch(ctx context.Context, from model.Offset, epoch model.Epoch
 		return got, err
 	}
 	f := resp.(*kmsg.FetchResponse)
+	// A leader of another history may have a lower epoch, and then rejects every fetch.
+	got.History, _ = quorum.HistoryIn(&f.UnknownTags)
 	if err := kerr.ErrorForCode(f.ErrorCode); err != nil {
 		addr := r.addr
 		r.dropFetches()
@@ -427,7 +431,7 @@ func (r *Remote) currentEpoch() int32 {
 	return r.leader.epoch
 }
 
-func (r *Remote) fetchRequest(from model.Offset, epoch model.Epoch) *kmsg.FetchRequest {
+func (r *Remote) fetchRequest(from model.Offset, epoch model.Epoch, own quorum.History) *kmsg.FetchRequest {
 	current := r.currentEpoch()
 	req := kmsg.NewPtrFetchRequest()
 	req.SetVersion(17) // the first version with directory IDs
@@ -435,6 +439,7 @@ func (r *Remote) fetchRequest(from model.Offset, epoch model.Epoch) *kmsg.FetchR
 	req.ClusterID = &cluster
 	req.ReplicaState.ID = int32(r.cfg.NodeID)
 	req.ReplicaState.Epoch = -1
+	own.AddTo(&req.UnknownTags)
 	req.MaxWaitMillis = observerWait
 	req.MaxBytes = observerMax
 	t := kmsg.NewFetchRequestTopic()

@@ -103,14 +103,14 @@ func withAddresses(voters, current []Voter) []Voter {
 // its log only when it has found the leader, so Voters alone would have only the snapshot's addresses.
 func (r *Replica) KnownVoters() []Voter { return slices.Concat(r.Voters(), r.votersAtOpen) }
 
-// votersAtEnd returns the last voters in the log after the snapshot. They are only a hint, so it stops at an error,
-// which the replica reports when it applies the same batch.
-func (r *Replica) votersAtEnd() []Voter {
-	var logged loggedQuorum
+// scanLog returns the quorum configuration at the end of the log, and that end. It stops at an error, which the replica
+// reports when it applies the same batch.
+func (r *Replica) scanLog() (logged loggedQuorum, next model.Offset) {
+	logged.epochs = r.logged.epochs
 	log := r.meta.log
-	for next, end := r.applied, log.EndOffset(); next < end; {
+	for next = r.applied; next < log.EndOffset(); {
 		from := next
-		err := readLog(log, from, end, 4<<20, func(b batch.Batch) error {
+		err := readLog(log, from, log.EndOffset(), 4<<20, func(b batch.Batch) error {
 			next = b.NextOffset()
 			if !b.Control() {
 				return nil
@@ -121,5 +121,5 @@ func (r *Replica) votersAtEnd() []Voter {
 			break
 		}
 	}
-	return logged.voters
+	return logged, next
 }

@@ -165,6 +165,7 @@ func (q *Quorum) learnVoters(b batch.Batch) error {
 	if err := c.logged.learn(q.cfg.Codecs, b); err != nil {
 		return err
 	}
+	q.meta.setLineage(c.logged.epochs)
 	m := c.members
 	// Other goroutines read the current slice, so the addresses change in a copy.
 	m.voters = slices.Clone(m.voters)

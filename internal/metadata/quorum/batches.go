@@ -189,12 +189,17 @@ func decodeBatch(c *batch.Codecs, b batch.Batch) ([]record.Metadata, error) {
 type loggedQuorum struct {
 	kraft  int16
 	voters []Voter
+	epochs lineage
 }
 
 // learn updates the quorum configuration from the records of a control batch.
 func (m *loggedQuorum) learn(codecs *batch.Codecs, b batch.Batch) error {
 	return eachControl(codecs, b, func(t batch.ControlType, value []byte) (err error) {
 		switch t {
+		case batch.LeaderChange:
+			m.epochs = m.epochs.with(b)
+		case batch.SnapshotHeader:
+			m.epochs = headerLineage(value)
 		case batch.KRaftVersion:
 			var v record.KRaftVersionRecord
 			err = v.Read(value, 0)

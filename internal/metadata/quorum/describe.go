@@ -33,9 +33,8 @@ type contact struct {
 // recordContact records that a message arrived from a member, and whether that member is caught up.
 func (q *Quorum) recordContact(m *pb.Message) {
 	c := &q.core
-	// Only a leader sends these types. StayJoined searches for the leader when they stop arriving.
-	switch m.GetType() {
-	case pb.MsgApp, pb.MsgHeartbeat, pb.MsgSnap:
+	// StayJoined searches for the leader when its messages stop arriving.
+	if isFromLeader(m) {
 		q.leaderContact.Store(q.cfg.Now().UnixNano())
 	}
 	if c.leading == nil || m.GetType() != pb.MsgAppResp && m.GetType() != pb.MsgHeartbeatResp {
@@ -131,8 +130,8 @@ func (q *Quorum) describeLog(rp *kmsg.DescribeQuorumResponseTopicPartition) {
 		} else {
 			k := c.contacts[v.raftID()]
 			s.LogEndOffset = int64(q.endAt(match[v.raftID()]))
-			s.LastFetchTimestamp = stamp(k.lastContact)
-			s.LastCaughtUpTimestamp = stamp(k.caughtUp)
+			s.LastFetchTimestamp = millisOrNone(k.lastContact)
+			s.LastCaughtUpTimestamp = millisOrNone(k.caughtUp)
 		}
 		rp.CurrentVoters = append(rp.CurrentVoters, s)
 	}
@@ -143,8 +142,8 @@ func (q *Quorum) describeLog(rp *kmsg.DescribeQuorumResponseTopicPartition) {
 		s.ReplicaID = int32(v.ID)
 		s.ReplicaDirectoryID = v.DirectoryID
 		s.LogEndOffset = int64(q.endAt(match[v.raftID()]))
-		s.LastFetchTimestamp = stamp(k.lastContact)
-		s.LastCaughtUpTimestamp = stamp(k.caughtUp)
+		s.LastFetchTimestamp = millisOrNone(k.lastContact)
+		s.LastCaughtUpTimestamp = millisOrNone(k.caughtUp)
 		rp.Observers = append(rp.Observers, s)
 	}
 	for _, o := range q.Observers() {
@@ -152,8 +151,8 @@ func (q *Quorum) describeLog(rp *kmsg.DescribeQuorumResponseTopicPartition) {
 		s.ReplicaID = int32(o.ID)
 		s.ReplicaDirectoryID = o.DirectoryID
 		s.LogEndOffset = int64(o.Offset)
-		s.LastFetchTimestamp = stamp(o.Fetched)
-		s.LastCaughtUpTimestamp = stamp(o.CaughtUp)
+		s.LastFetchTimestamp = millisOrNone(o.Fetched)
+		s.LastCaughtUpTimestamp = millisOrNone(o.CaughtUp)
 		rp.Observers = append(rp.Observers, s)
 	}
 	slices.SortStableFunc(rp.Observers, func(a, b kmsg.DescribeQuorumResponseTopicPartitionReplicaState) int {
@@ -161,8 +160,8 @@ func (q *Quorum) describeLog(rp *kmsg.DescribeQuorumResponseTopicPartition) {
 	})
 }
 
-// stamp returns t in Unix milliseconds, or -1 for the zero time.
-func stamp(t time.Time) int64 {
+// millisOrNone returns t in Unix milliseconds, or -1 for the zero time.
+func millisOrNone(t time.Time) int64 {
 	if t.IsZero() {
 		return -1
 	}

@@ -43,7 +43,7 @@ func FuzzRaftEntry(f *testing.F) {
 
 func FuzzFrame(f *testing.F) {
 	key := clusterKey(testCluster)
-	q := &Quorum{self: voter(1), cfg: testConfig(nil, 1, 1), cluster: key}
+	q := &Quorum{self: voter(1), cfg: testConfig(nil, 1, 1), cluster: key, meta: &MetadataLog{}}
 	q.inbox.ready = make(chan struct{}, 1)
 	q.addresses.Store(&members{voters: []Voter{voter(1), voter(2)}})
 	frame := append([]byte{frameVersion}, key[:]...)

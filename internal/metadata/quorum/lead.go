@@ -141,6 +141,9 @@ func (q *Quorum) lead(g *errgroup.Group) error {
 	if err := q.begin(); err != nil || l.phase != active {
 		return err
 	}
+	if err := q.skipProducerIDs(); err != nil {
+		return err
+	}
 	now := q.cfg.Now()
 	for len(c.waiting) > 0 && l.bytes < flightBytes && c.leading == l {
 		first := c.waiting[0]

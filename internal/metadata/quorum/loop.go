@@ -65,6 +65,8 @@ type core struct {
 	drained func()
 
 	refilling    refilling
+	evidence     evidence
+	refusals     refusals
 	snapshots    snapshotting
 	fetching     bool           // a snapshot is being copied from another voter
 	incoming     *incoming      // a downloaded snapshot that Raft is processing, or nil
@@ -143,6 +145,10 @@ func (q *Quorum) loop(ctx context.Context, g *errgroup.Group) (err error) {
 	ticking := true
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
+	// Apply what the state file calls committed, so that the first message is compared with all of it.
+	if err := q.ready(ctx); err != nil {
+		return err
+	}
 	for {
 		q.makeUpTicks()
 		if err := q.process(ctx, g); err != nil {
@@ -173,6 +179,7 @@ func (q *Quorum) loop(ctx context.Context, g *errgroup.Group) (err error) {
 			} else {
 				q.tick()
 			}
+			q.saveEvidence()
 			q.watchSnapshots()
 			if err := q.watchLearners(); err != nil {
 				return err
@@ -202,16 +209,13 @@ func (q *Quorum) process(ctx context.Context, g *errgroup.Group) error {
 		}
 	}
 	for _, msg := range m.peers {
-		if ok, err := q.admit(msg); err != nil {
+		if ok, err := q.screen(msg); err != nil {
 			return err
 		} else if !ok {
 			continue
 		}
 		if msg.GetType() == pb.MsgSnap && q.fetchSnapshot(ctx, g, msg) {
 			continue
-		}
-		if err := q.checkRollback(msg); err != nil {
-			return err
 		}
 		if err := q.step(msg); err != nil {
 			return err
@@ -236,23 +240,11 @@ func (q *Quorum) process(ctx context.Context, g *errgroup.Group) error {
 			break
 		}
 	}
-	q.endRefill()
+	q.publishStamp()
 	if i := c.incoming; i != nil && i.offered && !i.installing {
 		c.incoming = nil // Raft ignored the snapshot
 	}
-	return nil
-}
-
-// checkRollback returns an error if the leader's heartbeat shows that this node acknowledged
-// entries that its log lacks. Raft would panic on such a message.
-func (q *Quorum) checkRollback(m *pb.Message) error {
-	// A leader never sends a follower a commit index above the last entry that the follower has acknowledged.
-	last, err := q.rlog.LastIndex()
-	if err != nil || m.GetType() != pb.MsgHeartbeat || m.GetTerm() < q.core.term || m.GetCommit() <= last {
-		return err
-	}
-	return fmt.Errorf("%w: the Raft log in %s ends at entry %d, but this voter has acknowledged entry %d",
-		ErrRolledBack, q.dir, last, m.GetCommit())
+	return q.endRefill(ctx)
 }
 
 // step passes a message to Raft. Raft's rejection of a message from the network is not an error for
@@ -361,6 +353,7 @@ func (q *Quorum) publishStatus() {
 func (q *Quorum) ready(ctx context.Context) error {
 	c := &q.core
 	for c.node.HasReady() {
+		q.publishStamp()
 		rd := c.node.Ready()
 		holdVotes(rd.Messages)
 		for _, m := range rd.Messages {

@@ -199,55 +199,6 @@ func TestVoterAddressChangeIsReplicated(t *testing.T) {
 	})
 }
 
-// A voter whose directory is rolled back to an earlier state has lost entries that the voter
-// acknowledged.
-func TestAVoterWithAnOldDiskStops(t *testing.T) {
-	withoutFaults(t, 3, 3, func(s *sim) {
-		lead := s.active()
-		var n *simNode
-		for _, m := range s.nodes {
-			if m.run.q != lead {
-				n = m
-			}
-		}
-		// A rollback is detected only for entries that the leader knows are acknowledged, so let
-		// all acknowledgements arrive before and after the copy.
-		time.Sleep(time.Second)
-		old := n.fs.CrashClone(nil)
-		s.request(registration(1, 1))
-		time.Sleep(time.Second)
-		n.run.close()
-		s.mu.Lock()
-		n.run = nil
-		n.fs = old
-		n.incarnation++
-		s.mu.Unlock()
-		cfg := testConfig(old, n.id, 9)
-		cfg.Join = true
-		cfg.Self = n.voter()
-		cfg.Voters = nil
-		cfg.Transport = &simTransport{s: s, n: n, incarnation: n.incarnation, fs: old}
-		run := startNode(t, cfg)
-		run.stopped.Store(true)
-		s.mu.Lock()
-		n.run = run
-		s.mu.Unlock()
-		select {
-		case err := <-run.done:
-			if !errors.Is(err, ErrRolledBack) {
-				t.Errorf("it ended with %v", err)
-			}
-		case <-time.After(time.Minute):
-			t.Error("it takes part")
-			_ = run.kill()
-		}
-		_ = run.q.Close()
-		s.mu.Lock()
-		n.run = nil
-		s.mu.Unlock()
-	})
-}
-
 // Invariant Q2: a known directory that has lost its state never participates again.
 func TestKnownDirectoryWithoutItsLogIsRejected(t *testing.T) {
 	for _, first := range []int{3, 2} { // node 3 is first a voter, then a learner

@@ -52,6 +52,9 @@ type MetadataLog struct {
 	changed  chan struct{}
 	snapshot SnapshotID
 	kraft    int16 // kraft.version level; set only on a node outside the quorum
+	// epochs is set before the records that it describes are published.
+	epochs        lineage
+	producerFloor int64 // constant; see producerfloor.go
 }
 
 // A step is the transition from one committed image to the next.
@@ -270,6 +273,19 @@ func (m *MetadataLog) KRaft() int16 {
 func (m *MetadataLog) setKRaft(level int16) {
 	m.mu.Lock()
 	m.kraft = level
+	m.mu.Unlock()
+}
+
+// History identifies the committed records.
+func (m *MetadataLog) History() History {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return History{end: m.last, epochs: m.epochs, producerFloor: m.producerFloor}
+}
+
+func (m *MetadataLog) setLineage(epochs lineage) {
+	m.mu.Lock()
+	m.epochs = epochs
 	m.mu.Unlock()
 }
 

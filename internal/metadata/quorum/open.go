@@ -43,6 +43,7 @@ func Open(cfg Config) (*Quorum, error) {
 		cfg: cfg, dir: join(cfg.Dir, metadataDirName), cluster: clusterKey(cfg.ClusterID),
 		done:      make(chan struct{}),
 		observers: make(map[observerKey]Observer),
+		conflicts: conflictReports{nodes: map[model.NodeID]conflictReport{}},
 	}
 	q.inbox.ready = make(chan struct{}, 1)
 	if err := q.open(); err != nil {
@@ -77,6 +78,8 @@ func (q *Quorum) open() error {
 		file:               file,
 		inbox:              &q.inbox,
 		log:                cfg.Log,
+		events:             cfg.Events,
+		now:                cfg.Now,
 		send:               q.send,
 		onInstall:          q.onInstall,
 		onSnapshotRecorded: q.onSnapshotRecorded,
@@ -226,11 +229,15 @@ func logOptions(segment int32) storage.LogOptions {
 func openMetadata(fsys vfs.FS, dir string, segment int32, disk *storage.Syncer) (*MetadataLog, error) {
 	o := logOptions(segment)
 	o.TopicID = model.OneUUID // the topic ID in Kafka's partition.metadata
+	floor, err := readProducerFloor(fsys, dir)
+	if err != nil {
+		return nil, err
+	}
 	log, err := storage.OpenLog(dir, o, disk)
 	if err != nil {
 		return nil, err
 	}
-	return &MetadataLog{log: log, fs: fsys, dir: dir, changed: make(chan struct{})}, nil
+	return &MetadataLog{log: log, fs: fsys, dir: dir, changed: make(chan struct{}), producerFloor: floor}, nil
 }
 
 // load initializes core and the logs' in-memory state from disk. It corrects the term and commit
@@ -272,6 +279,7 @@ func (q *Quorum) load(st *state) error {
 	}
 	q.meta.img = c.img
 	q.meta.last = c.end
+	q.meta.epochs = c.logged.epochs
 	q.meta.snapshot = st.snapshot
 	return nil
 }
@@ -294,6 +302,7 @@ func (q *Quorum) loadMetadata(st *state) error {
 	c := &q.core
 	log := q.meta.log
 	c.img = image.Empty()
+	c.logged = loggedQuorum{}
 	c.end = st.snapshot.End
 	if st.snapshot.End > 0 {
 		img, logged, err := loadSnapshot(q.cfg.FS, snapshotName(q.dir, st.snapshot), q.cfg.Codecs, st.snapshot)
@@ -454,7 +463,11 @@ func endOf(data []byte) (model.Offset, error) {
 func (q *Quorum) start(st *state) error {
 	c := &q.core
 	c.snapshotWait = map[uint64]int{}
-	c.refilling = refilling{refill: st.refill, terms: map[uint64]uint64{}}
+	c.refilling = newRefilling(st.refill)
+	c.evidence = newEvidence(st.held)
+	q.producerFloor.Store(q.meta.producerFloor)
+	q.writer.inherited = q.rlog.last
+	expireTails(q.cfg.FS, q.dir, q.cfg.Now())
 	q.writer.st = *st
 	q.writer.self = q.self.raftID()
 	q.blank.Store(st.blank)
@@ -480,6 +493,7 @@ func (q *Quorum) start(st *state) error {
 	}
 	c.node = node
 	c.term = st.term
+	q.publishStamp()
 	q.publishStatus()
 	q.registerMetrics()
 	return nil

@@ -33,7 +33,7 @@ import (
 //	+------------+---------------+-------------------+-----------------+--------------------+
 //
 // The IDs are checked before the message is decoded. A frame from another cluster, or for a voter
-// that previously had this address, is rejected.
+// that previously had this address, is rejected. The message ends with a stamp (stamp.go).
 const (
 	frameVersion = 1
 	frameHead    = 1 + 3*16
@@ -43,7 +43,9 @@ const (
 
 // send passes a Raft message to the transport. A message to an unknown member is dropped, like any lost message. The
 // loop and the writer both call send.
-func (q *Quorum) send(m *pb.Message) {
+func (q *Quorum) send(m *pb.Message) { q.sendStamped(m, q.stampFor(m)) }
+
+func (q *Quorum) sendStamped(m *pb.Message, s stamp) {
 	to, ok := q.addresses.Load().byRaft(m.GetTo())
 	if !ok || q.cfg.Transport == nil {
 		return
@@ -57,7 +59,7 @@ func (q *Quorum) send(m *pb.Message) {
 	if err != nil {
 		panic(fmt.Sprintf("BUG: raft message %s cannot be encoded: %v", m.GetType(), err))
 	}
-	q.cfg.Transport.Send(to, b, urgent(m.GetType()))
+	q.cfg.Transport.Send(to, appendStamp(b, s), urgent(m.GetType()))
 }
 
 // urgent reports whether a message type must not be queued behind entries.
@@ -249,7 +251,8 @@ func (q *Quorum) maybeSnapshot(g *errgroup.Group) {
 	}
 	j := &snapshotJob{
 		id: SnapshotID{c.end, c.img.Epoch()}, at: c.applied, img: c.img,
-		members: c.members, kraft: c.kraft, last: c.last, now: now.UnixMilli(), replace: s.replace,
+		members: c.members, epochs: c.logged.epochs, kraft: c.kraft,
+		last: c.last, now: now.UnixMilli(), replace: s.replace,
 	}
 	s.running = true
 	s.replace = false
@@ -326,6 +329,7 @@ func (q *Quorum) onInstall(id SnapshotID, at position, m members) {
 	}
 	img := c.incoming.img
 	c.logged = c.incoming.loggedQuorum
+	q.meta.setLineage(c.logged.epochs)
 	c.incoming = nil
 	c.conf = m.conf() // Raft restored this configuration from the snapshot
 	q.setMembers(m)

@@ -27,13 +27,15 @@ import (
 // if no other controller can supply their entries.
 
 // quarantineDirName is the directory in __cluster_metadata-0 that keeps corrupt files, in one
-// subdirectory per repair. Ottla never deletes these files.
+// subdirectory per repair. Ottla never deletes these subdirectories.
 const quarantineDirName = "quarantine"
 
 // Quarantined returns the directory with the corrupt metadata files of a log directory, or "" if it has none.
 func Quarantined(fsys vfs.FS, logDir string) string {
 	dir := filepath.Join(logDir, model.MetadataTopic+"-0", quarantineDirName)
-	if _, err := fsys.Stat(dir); err != nil {
+	list, _ := fsys.ReadDir(dir)
+	// A truncated tail is no sign of corruption, and expires by itself.
+	if !slices.ContainsFunc(list, func(e fs.DirEntry) bool { return !strings.HasPrefix(e.Name(), tailPrefix) }) {
 		return ""
 	}
 	return dir
@@ -142,8 +144,13 @@ func (q *quarantine) mkdir(sub string) error {
 	return err
 }
 
-// takeAll moves all files of a subdirectory into the quarantine.
-func (q *quarantine) takeAll(sub string) error { return q.take(sub, func(string) bool { return true }) }
+// restartRaft writes a state that describes an empty Raft log, and then moves the Raft log into the quarantine.
+func (q *quarantine) restartRaft(st *state) error {
+	if err := replaceState(q.fs, q.from, st); err != nil {
+		return err
+	}
+	return q.take(raftDirName, func(string) bool { return true })
+}
 
 // takeLogs moves the metadata log and all snapshots except keep into the quarantine.
 func (q *quarantine) takeLogs(keep SnapshotID) error {

@@ -24,7 +24,7 @@
 //	quorum-state                   Kafka's file, written for its tools
 //	ottla-quorum-state             Raft's persistent state (state.go)
 //	raft/                          the Raft log (entry.go)
-//	quarantine/                    files that repairs have replaced (repair.go)
+//	quarantine/                    files that repairs have replaced (repair.go, rejoin.go, tail.go)
 //
 // raft/ is inside the partition directory because Kafka treats every directory in log.dirs as a
 // partition, and takes the whole log directory offline if a name is invalid. Inside a partition
@@ -54,6 +54,8 @@
 //	    is above all epochs in Ottla's files, and is detected (adopt.go).
 //	Q9  A voter that has lost durable data does not stand for election, and votes
 //	    only as it would have with its log, until it has caught up (refill.go).
+//	Q10 A node never replaces or continues its committed metadata with that of
+//	    another history. Only an operator gives a history up (conflict.go).
 //
 // Idle cost: Kafka appends a NoOpRecord every 500 ms to advance the high watermark. Only its lag
 // metrics need that, and here each record would cost a sync, so Ottla writes them only while a node
@@ -104,11 +106,6 @@ var (
 	ErrCorrupt = errors.New("corrupt quorum data")
 	// ErrUnknownLog is returned when the directory has a metadata log in an unrecognized format.
 	ErrUnknownLog = errors.New("not an Ottla or Apache Kafka metadata log")
-	// ErrRolledBack is returned when the directory lacks entries that this node has acknowledged:
-	// it was restored from a backup, or the disk lost synced writes. Its votes may be lost too.
-	ErrRolledBack = errors.New("the metadata log was rolled back to an earlier state; " +
-		"delete everything in metadata.log.dir, including meta.properties, so that this controller rejoins as a new voter" +
-		checkReplicasFirst)
 	// ErrBusy is returned when the controller's request queue is full.
 	ErrBusy = errors.New("controller queue is full")
 	// ErrClosed is returned after the quorum has stopped.
@@ -281,7 +278,10 @@ type Quorum struct {
 	successor        atomic.Pointer[successor] // the newest leader that has contacted this node; may be nil
 	leaderContact    atomic.Int64              // time of the last message from a leader, in Unix ns
 	blank            atomic.Bool               // mirrors state.blank; frames are rejected while it is set
-	core             core                      // owned by the loop goroutine
+	stamp            atomic.Pointer[stamp]     // see publishStamp
+	producerFloor    atomic.Int64              // the highest floor that any node has reported (producerfloor.go)
+	conflicts        conflictReports
+	core             core // owned by the loop goroutine
 	done             chan struct{}
 	otherClusterOnce sync.Once // logs once that another cluster considers this node a member
 

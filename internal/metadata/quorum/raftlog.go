@@ -84,6 +84,26 @@ func (l *raftLog) LastIndex() (uint64, error) {
 	return l.last, nil
 }
 
+// end returns the position of the last entry.
+func (l *raftLog) end() position {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	term, _ := l.termLocked(l.last) // the last entry's term is always known
+	return position{l.last, term}
+}
+
+// entry returns one entry, or nil if the log lacks it or cannot read it.
+func (l *raftLog) entry(index uint64) *pb.Entry {
+	if index > l.end().index {
+		return nil
+	}
+	entries, err := l.Entries(index, index+1, 0)
+	if err != nil {
+		return nil
+	}
+	return entries[0]
+}
+
 // Term implements raft.Storage.
 func (l *raftLog) Term(i uint64) (uint64, error) {
 	l.mu.Lock()

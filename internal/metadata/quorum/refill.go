@@ -1,6 +1,8 @@
 package quorum
 
 import (
+	"context"
+	"math"
 	"slices"
 
 	"go.etcd.io/raft/v3"
@@ -9,12 +11,12 @@ import (
 
 // Voters A and B have stored entry 10, which commits it, while C is still at entry 9. Then B's Raft log is corrupted.
 // If B simply restarted with an empty log, it would vote for C, and C would overwrite the committed entry. This file
-// restricts B until it has fetched the log again. repair.go decides at startup that such a refill is needed, and the
-// numbered invariants are in quorum.go.
+// restricts B until it has fetched the log again. repair.go, rollback.go and rejoin.go decide that such a refill is
+// needed, and the numbered invariants are in quorum.go.
 
 // A refill is the state of a member that has lost Raft entries that it may have acknowledged, and
-// is fetching them again from a leader (invariant Q9). The member starts with an empty log. Until
-// it has applied an entry from a leader that was elected after the loss:
+// is fetching them again from a leader (invariant Q9). The member starts with an empty or outdated
+// log. Until it has applied an entry from a leader that was elected after the loss:
 //
 //   - It never stands for election.
 //   - It votes only for a candidate whose log is at least as up to date as the log that it lost, so
@@ -25,10 +27,13 @@ import (
 //
 // A member that has also lost its term and vote first polls all other voters for their terms, and
 // ignores every other message. A candidate's term is durable before it requests votes (invariant
-// Q1), so the member cannot have voted in a term above theirs.
+// Q1), so the member cannot have voted in a term above theirs. If the member's disk went back, or the operator has
+// discarded its log, it also responds to such polls: it has no files with more entries, so several
+// such members need not wait for an operator. The most up-to-date log among all voters then stands for
+// the lost log.
 type refill struct {
 	since      uint64   // the first term after the loss; 0 if nothing is lost
-	need       position // the last entry that was durable here
+	need       position // the last entry that was durable here; zero if only the poll can tell
 	votesLost  bool     // the term and vote were lost, and the other voters' terms are not all known yet
 	quarantine string   // name of the directory with the old files
 }
@@ -39,18 +44,33 @@ func (r *refill) active() bool { return r.since > 0 }
 type refilling struct {
 	refill
 	terms  map[uint64]uint64 // the current term that each voter has reported, by Raft ID
+	newest position          // the most up-to-date log that a voter has reported
 	silent int               // ticks since a leader's last message
 	ticks  int
 }
 
+func newRefilling(r refill) refilling { return refilling{refill: r, terms: map[uint64]uint64{}} }
+
+// pollTerm is the term of a poll. A voter responds to a pre-vote of a past term with its own term.
+const pollTerm = 1
+
+// unknownLog stands for the log of a voter that has responded to a poll without a stamp.
+var unknownLog = position{term: math.MaxUint64}
+
 // admit reports whether a peer's message may be passed to Raft.
-func (q *Quorum) admit(m *pb.Message) (bool, error) {
+func (q *Quorum) admit(m *pb.Message, s stamp) (bool, error) {
 	r := &q.core.refilling
 	switch t := m.GetType(); {
 	case !r.active():
 	case r.votesLost && t == pb.MsgPreVoteResp:
 		r.terms[m.GetFrom()] = max(r.terms[m.GetFrom()], m.GetTerm())
+		r.newest = later(r.newest, s.last)
+		if !s.present {
+			r.newest = unknownLog
+		}
 		return false, q.endPoll()
+	case r.votesLost && t == pb.MsgPreVote && m.GetTerm() == pollTerm:
+		return r.need == position{}, nil
 	case r.votesLost, t == pb.MsgTimeoutNow:
 		// A node that may have voted in this term takes part in nothing. MsgTimeoutNow, a leadership transfer, would
 		// make the node campaign.
@@ -94,18 +114,24 @@ func (q *Quorum) endPoll() error {
 	term++
 	r.votesLost = false
 	r.since = term
-	// The end of the lost log is unknown. Only a candidate with an entry of the new term, or of a later term, is
-	// certain to have every committed entry.
-	r.need = position{term: term}
+	if r.need == (position{}) && r.newest != unknownLog {
+		r.need = later(r.newest, q.rlog.end())
+	} else {
+		// The end of the lost log is unknown. Only a candidate with an entry of the new term, or of a later term, is
+		// certain to have every committed entry.
+		r.need = position{term: term}
+	}
+	return q.enterRefillTerm()
+}
+
+// enterRefillTerm persists the refill, and makes this node a follower in the refill's first term.
+func (q *Quorum) enterRefillTerm() error {
+	r := &q.core.refilling
 	q.writer.submit(job{refill: new(r.refill)})
-	// Raft has no call that sets the term, but it adopts a higher term from a message. A follower otherwise ignores a
-	// heartbeat response.
-	return q.step(&pb.Message{
-		Type: pb.MsgHeartbeatResp.Enum(),
-		From: new(c.voters[0].raftID()),
-		To:   new(q.self.raftID()),
-		Term: new(term),
-	})
+	// Raft has no call that sets the term, but it adopts a higher term from any message.
+	err := q.step(&pb.Message{Type: pb.MsgForgetLeader.Enum(), To: new(q.self.raftID()), Term: new(r.since)})
+	q.updateRole()
+	return err
 }
 
 // refillWarnTicks is the number of ticks between two warnings that this node has not finished
@@ -124,12 +150,12 @@ func (q *Quorum) tickRefill() {
 	if r.votesLost {
 		missing = q.unpolled()
 	}
-	for _, v := range missing { // a voter responds to a pre-vote of a past term with its own term
+	for _, v := range missing {
 		q.send(&pb.Message{
 			Type: pb.MsgPreVote.Enum(),
 			From: new(q.self.raftID()),
 			To:   new(v.raftID()),
-			Term: new(uint64(1)),
+			Term: new(uint64(pollTerm)),
 		})
 	}
 	if r.ticks++; r.ticks%refillWarnTicks == 0 && c.lead == raft.None {
@@ -143,13 +169,25 @@ func (q *Quorum) tickRefill() {
 
 // endRefill returns a member that was refetching lost entries to normal operation once it has
 // caught up.
-func (q *Quorum) endRefill() {
+func (q *Quorum) endRefill(ctx context.Context) error {
 	c := &q.core
+	r := &c.refilling
 	// A leader elected after the loss has every committed entry, and they all precede the entries of its own term.
-	if r := &c.refilling; r.active() && !r.votesLost && c.applied.term >= r.since {
-		*r = refilling{}
-		q.writer.submit(job{refill: &refill{}})
-		q.cfg.Log.Info("finished refilling the metadata log from the leader", "offset", int64(c.end), "epoch", c.term)
-		q.publishStatus()
+	if !r.active() || r.votesLost || c.applied.term < r.since {
+		return nil
 	}
+	// No entry lists the initial voters. If the leader's log has never changed them, this node may still have the voters
+	// of a history that it has given up.
+	if logged := c.logged.voters; c.changed == 0 && len(logged) > 0 && !slices.Equal(keys(logged), keys(c.voters)) {
+		initial := &members{voters: logged}
+		if err := q.persistMembers(ctx, initial); err != nil {
+			return err
+		}
+		q.applyMembers(initial)
+	}
+	*r = refilling{}
+	q.writer.submit(job{refill: &refill{}})
+	q.cfg.Log.Info("finished refilling the metadata log from the leader", "offset", int64(c.end), "epoch", c.term)
+	q.publishStatus()
+	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
@@ -159,6 +160,7 @@ func (st *state) restartAt(at position, id SnapshotID) {
 	st.at = at
 	st.snapshot = id
 	st.synced = synced{last: at, end: id.End}
+	st.held = nil
 }
 
 // apply reports the corrupt files and carries out the repair.
@@ -185,6 +187,7 @@ func (s *dirCheck) apply(r repair) error {
 			id:      v.id(),
 			img:     v.img,
 			members: members{voters: voters},
+			epochs:  v.epochs,
 			kraft:   v.kraft,
 			last:    v.last,
 			now:     cfg.Now().UnixMilli(),
@@ -199,14 +202,12 @@ func (s *dirCheck) apply(r repair) error {
 		r.state.refill.quarantine = q.name
 	}
 	if r.state != nil {
-		if err := replaceState(cfg.FS, s.dir, r.state); err != nil {
-			return err
-		}
-		if err := q.takeAll(raftDirName); err != nil {
+		if err := q.restartRaft(r.state); err != nil {
 			return err
 		}
 	}
 	if r.restart {
+		cfg.Events.Record(metadataEvent(destructive.Corruption, "moved the logs to the quarantine; "+action))
 		return q.takeLogs(r.state.snapshot)
 	}
 	return truncateAt(cfg.FS, s.dir, s.meta.damage)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/storage"
@@ -49,6 +50,8 @@ type Replica struct {
 	// committedQuorum is a copy of logged for other goroutines. It is set before an image is published.
 	committedQuorum atomic.Pointer[loggedQuorum]
 	votersAtOpen    []Voter // at the end of the log, which may not be committed
+	// inherited is the history that this node had before the Replica was opened. It counts until the image has reached it.
+	inherited History
 }
 
 // ErrOtherCluster is returned when the controllers and this node's log directories have different cluster IDs.
@@ -58,8 +61,8 @@ var ErrOtherCluster = errors.New("the controllers belong to a different cluster 
 type Upstream interface {
 	// Fetch requests batches starting at from. epoch is the leader epoch of the preceding record, or 0 if there is
 	// none. Fetch may wait for data. Errors are retriable, except for ErrOtherCluster before the first successful
-	// fetch.
-	Fetch(ctx context.Context, from model.Offset, epoch model.Epoch) (Fetched, error)
+	// fetch. own is the caller's history, for the leader's information.
+	Fetch(ctx context.Context, from model.Offset, epoch model.Epoch, own History) (Fetched, error)
 	// Snapshot opens a snapshot whose ID Fetch returned.
 	Snapshot(ctx context.Context, id SnapshotID) (io.ReadCloser, error)
 }
@@ -70,6 +73,8 @@ type Fetched struct {
 	Data  []byte
 	// HighWatermark is -1 while the leader does not know it.
 	HighWatermark model.Offset
+	// History is the leader's, and covers Data. It may be set together with an error. Apache Kafka sends none.
+	History History
 }
 
 // ReplicaConfig configures a Replica. FS, Dir and Upstream must be set.
@@ -84,6 +89,9 @@ type ReplicaConfig struct {
 	Codecs        *batch.Codecs
 	Metrics       *metric.Registry
 	Log           *slog.Logger
+	Events        *destructive.Recorder // may be nil
+	// Continues is the history of another copy that the node has been using, if this copy is to take its place.
+	Continues History
 }
 
 // OpenReplica loads the local files. The image stays at the newest snapshot until Run learns how
@@ -149,7 +157,12 @@ func (r *Replica) open() error {
 			return err
 		}
 	}
-	r.votersAtOpen = r.votersAtEnd()
+	atEnd, end := r.scanLog()
+	r.votersAtOpen = atEnd.voters
+	r.inherited = History{end: end, epochs: atEnd.epochs}
+	if cfg.Continues.end > end {
+		r.inherited = cfg.Continues
+	}
 	return cleanSnapshots(cfg.FS, r.dir, r.newest)
 }
 
@@ -200,6 +213,7 @@ func (r *Replica) begin(id SnapshotID, img *image.Image, logged loggedQuorum) {
 
 func (r *Replica) publishQuorum() {
 	r.meta.setKRaft(r.logged.kraft)
+	r.meta.setLineage(r.logged.epochs)
 	r.committedQuorum.Store(new(r.logged))
 }
 
@@ -213,7 +227,7 @@ func (r *Replica) Full() bool { return r.disk.Full() }
 const fetchPause = 100 * time.Millisecond
 
 // Run follows the leader until ctx is done, when it returns nil. It returns an error if the disk
-// fails or the first controllers that it reaches belong to another cluster.
+// fails, the first controllers that it reaches belong to another cluster, or the leader has another history.
 func (r *Replica) Run(ctx context.Context) error {
 	for fetched := false; ctx.Err() == nil; {
 		from := r.meta.log.EndOffset()
@@ -225,7 +239,11 @@ func (r *Replica) Run(ctx context.Context) error {
 		} else if r.newest.End == from {
 			epoch = r.newest.Epoch
 		}
-		got, err := r.cfg.Upstream.Fetch(ctx, from, epoch)
+		own := r.history()
+		got, err := r.cfg.Upstream.Fetch(ctx, from, epoch, own)
+		if own.conflicts(got.History) {
+			return r.conflict(got.History)
+		}
 		if err == nil {
 			fetched = true
 			err = r.handleFetch(ctx, got)
@@ -247,6 +265,29 @@ func (r *Replica) Run(ctx context.Context) error {
 	return nil
 }
 
+// history returns what this node knows to be committed. After a restart that is the whole log, because only Ottla's
+// controllers send a history to compare it with, and they serve only committed records. A broker that was down for a
+// whole migration may have uncommitted records from Apache Kafka, and then stops needlessly.
+func (r *Replica) history() History {
+	h := r.meta.History()
+	if r.inherited.end > h.end {
+		h.end = r.inherited.end
+		h.epochs = r.inherited.epochs
+	}
+	return h
+}
+
+// conflict returns the error with which the replica stops at a leader of another history (invariant Q10).
+func (r *Replica) conflict(leader History) error {
+	own := r.history()
+	// Only a recovery skips that many epochs. Its leap starts from a controller that may have been some epochs behind.
+	if leader.epoch() >= max(own.epoch(), r.img.Epoch())+epochLeap/2 {
+		return fmt.Errorf("%w: %w; the broker sets that metadata aside when it starts", ErrTwoHistories, ErrLossAccepted)
+	}
+	r.cfg.Events.Record(metadataEvent(destructive.TruncationRefused, ErrTwoHistories.Error()))
+	return &conflictError{own, leader, "the active controller"}
+}
+
 // finalError is an error that a retry cannot fix: a disk failure, or records that do not apply to
 // the image.
 type finalError struct{ err error }
@@ -260,7 +301,7 @@ func (r *Replica) handleFetch(ctx context.Context, got Fetched) error {
 	case got.Snapshot != SnapshotID{}:
 		return r.fetchSnapshot(ctx, got.Snapshot)
 	case got.Diverges:
-		return r.truncate(got.Place)
+		return r.truncate(got)
 	}
 	if len(got.Data) > 0 {
 		if err := r.append(ctx, got.Data); err != nil {
@@ -359,18 +400,18 @@ func (r *Replica) apply(high model.Offset) error {
 
 // truncate removes the records that diverge from the leader's log. It never removes committed
 // records.
-func (r *Replica) truncate(p Place) error {
+func (r *Replica) truncate(got Fetched) error {
+	p := got.Place
 	// The logs agree at most up to where the epoch ends in the shorter of them.
 	end := p.End
 	if own, until := r.meta.log.EpochEnd(p.Epoch); own == p.Epoch {
 		end = min(end, until)
 	}
 	if end < r.applied {
-		return &finalError{
-			fmt.Errorf("%w: the leader's log ends at offset %d in epoch %d, but offset %d was already committed; "+
-				"the leader may belong to another cluster", ErrCorrupt, p.End, p.Epoch, r.applied),
-		}
+		got.History.end = max(got.History.end, got.HighWatermark, p.End)
+		return &finalError{r.conflict(got.History)}
 	}
+	r.inherited = History{}
 	if err := r.meta.log.TruncateTo(end); err != nil {
 		return &finalError{err}
 	}
@@ -408,6 +449,7 @@ func (r *Replica) snapshot() error {
 		id:      id,
 		img:     r.img,
 		members: members{voters: r.logged.voters},
+		epochs:  r.logged.epochs,
 		kraft:   r.logged.kraft,
 		last:    r.last,
 		now:     r.cfg.Now().UnixMilli(),

@@ -31,7 +31,7 @@ type upstream struct {
 	asked int
 }
 
-func (u *upstream) Fetch(ctx context.Context, from model.Offset, epoch model.Epoch) (Fetched, error) {
+func (u *upstream) Fetch(ctx context.Context, from model.Offset, epoch model.Epoch, _ History) (Fetched, error) {
 	u.asked++
 	got := Fetched{HighWatermark: u.high}
 	if u.place != nil {
@@ -205,7 +205,7 @@ func TestReplicaTruncatesDivergentRecords(t *testing.T) {
 						t.Errorf("after %d cuts the log ends at %d", cuts, r.meta.log.EndOffset())
 					}
 				})
-				if test.bad != errors.Is(err, ErrCorrupt) {
+				if test.bad != errors.Is(err, ErrTwoHistories) {
 					t.Errorf("run: %v", err)
 				}
 			})

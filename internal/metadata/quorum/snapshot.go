@@ -79,9 +79,10 @@ type snapshotJob struct {
 	at  position
 	img *image.Image
 	members
-	kraft int16 // level of kraft.version
-	last  int64 // timestamp of the last batch covered
-	now   int64
+	epochs lineage
+	kraft  int16 // level of kraft.version
+	last   int64 // timestamp of the last batch covered
+	now    int64
 	// replace is set if the log before this snapshot must no longer be served.
 	replace bool
 }
@@ -159,7 +160,7 @@ func writeImage(f vfs.File, codecs *batch.Codecs, job *snapshotJob) (int64, erro
 	}
 	header := record.NewSnapshotHeaderRecord()
 	header.LastContainedLogTimestamp = job.last
-	head := append([]controlRecord{{batch.SnapshotHeader, header.Append(nil, 0)}},
+	head := append([]controlRecord{{batch.SnapshotHeader, withLineage(header.Append(nil, 0), job.epochs)}},
 		votersRecords(job.voters, job.kraft)...)
 	if err := w.controls(head...); err != nil {
 		return 0, err

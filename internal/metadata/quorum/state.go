@@ -56,7 +56,11 @@ import (
 //
 //	trailer: | index 8B | term 8B | end 8B | closed 8B | CRC-32C 4B of sequence and these |
 //
-// Releases that predate the trailer ignore it, and invalidate it when they write the slot.
+// If the other members are known to have stored entries (rollback.go), a second trailer follows:
+//
+//	| count 2B | for each: Raft ID 8B, index 8B, 0 8B | CRC-32C 4B of sequence and these |
+//
+// Releases that predate a trailer ignore it, and invalidate it when they write the slot.
 const (
 	trailerSize = 4*8 + 4
 
@@ -97,6 +101,7 @@ type state struct {
 
 	synced synced
 	refill refill
+	held   []holding
 }
 
 // synced records how much of the logs is known to be durable, so that startup can distinguish corruption from a torn
@@ -179,6 +184,7 @@ func readState(f vfs.File) (stateRead, error) {
 			r.slot = slot
 			r.seq = seq
 			r.synced, r.tracked = parseTrailer(rest, seq)
+			r.held = parseHeld(rest[min(len(rest), trailerSize):], seq)
 		}
 	}
 	return r, nil
@@ -224,6 +230,20 @@ func parseTrailer(b []byte, seq uint64) (y synced, ok bool) {
 	return y, true
 }
 
+// appendHeld appends the second trailer, whose checksum also includes the slot's sequence number.
+func appendHeld(b []byte, seq uint64, held []holding) []byte {
+	sum := appendHoldings(binary.BigEndian.AppendUint64(nil, seq), held)
+	return binary.BigEndian.AppendUint32(append(b, sum[8:]...), crc32.Checksum(sum, castagnoli))
+}
+
+func parseHeld(b []byte, seq uint64) []holding {
+	f := &fields{b: b}
+	if held := f.holdings(); bytes.HasPrefix(b, appendHeld(nil, seq, held)) {
+		return held
+	}
+	return nil
+}
+
 // appendSlot encodes a slot into an empty b.
 func appendSlot(b []byte, seq uint64, st *state) ([]byte, error) {
 	b = append(b, stateMagic[:]...)
@@ -237,7 +257,11 @@ func appendSlot(b []byte, seq uint64, st *state) ([]byte, error) {
 	}
 	binary.BigEndian.PutUint32(b[4:], uint32(len(b)-slotHead))
 	binary.BigEndian.PutUint32(b[8:], crc32.Checksum(b[12:], castagnoli))
-	return appendTrailer(b, seq, st.synced), nil
+	b = appendTrailer(b, seq, st.synced)
+	if full := appendHeld(b, seq, st.held); len(st.held) > 0 && len(full) <= slotSize {
+		return full, nil
+	}
+	return b, nil
 }
 
 // write writes st to the slot that was not synced last. If durable is set, it syncs, then writes

@@ -31,7 +31,7 @@ func (q *Quorum) noteSuccessor(m *pb.Message) {
 	if known := q.successor.Load(); known != nil && known.epoch >= epoch {
 		return
 	}
-	if id := q.nodeOf(m.GetFrom()); id != model.NoNode {
+	if id := q.nodeOf(m.GetFrom()); id != model.NoNode && !q.meta.History().conflicts(stampOf(m).history) {
 		q.successor.Store(&successor{id, epoch})
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
@@ -106,6 +107,7 @@ func (r *Replica) repairCopy() error {
 }
 
 func (r *Replica) quarantine(f finding) error {
+	r.cfg.Events.Record(metadataEvent(destructive.CopiedAgain, "the broker's copy is corrupt"))
 	return newQuarantine(r.cfg.FS, r.dir, r.cfg.Now(), r.cfg.Log, r.cfg.Metrics).
 		report(f, "fetching it again from the controllers")
 }

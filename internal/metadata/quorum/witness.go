@@ -110,13 +110,13 @@ type syncingUpstream struct {
 }
 
 // Fetch syncs the log (W1), and then fetches.
-func (a syncingUpstream) Fetch(ctx context.Context, from model.Offset, epoch model.Epoch) (Fetched, error) {
+func (a syncingUpstream) Fetch(ctx context.Context, from model.Offset, epoch model.Epoch, own History) (Fetched, error) {
 	w := a.w
 	log := w.replica.meta.log
 	if err := whileFull(ctx, w.replica.cfg.Log, func() error { return log.Sync(ctx) }); err != nil {
 		return Fetched{}, &finalError{err}
 	}
-	got, err := a.Upstream.Fetch(ctx, from, epoch)
+	got, err := a.Upstream.Fetch(ctx, from, epoch, own)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.contact = time.Time{}

@@ -58,7 +58,7 @@ type fetchFunc struct {
 	fetch func(from model.Offset) Fetched
 }
 
-func (f fetchFunc) Fetch(_ context.Context, from model.Offset, _ model.Epoch) (Fetched, error) {
+func (f fetchFunc) Fetch(_ context.Context, from model.Offset, _ model.Epoch, _ History) (Fetched, error) {
 	return f.fetch(from), nil
 }
 

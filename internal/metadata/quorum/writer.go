@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/raft/v3"
 	pb "go.etcd.io/raft/v3/raftpb"
 
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/sys/retry"
@@ -40,22 +41,28 @@ type job struct {
 	done    chan struct{}
 	// refill is the new state to persist for a member that is refetching lost entries (refill.go).
 	refill *refill
+	// held is what the other members are known to have stored (rollback.go).
+	held *[]holding
 }
 
 // writer is the goroutine that writes Raft's state to disk. Jobs that queue up during a sync are
 // written with a single sync (group commit).
 type writer struct {
-	fs    vfs.FS
-	dir   string
-	rlog  *raftLog
-	meta  *MetadataLog
-	file  *stateFile
-	st    state // the current or pending content of file
-	send  func(*pb.Message)
-	inbox *inbox
-	self  uint64
-	keep  uint64 // Config.KeepEntries
-	log   *slog.Logger
+	fs     vfs.FS
+	dir    string
+	rlog   *raftLog
+	meta   *MetadataLog
+	file   *stateFile
+	st     state // the current or pending content of file
+	send   func(*pb.Message)
+	inbox  *inbox
+	self   uint64
+	keep   uint64 // Config.KeepEntries
+	log    *slog.Logger
+	events *destructive.Recorder
+	now    func() time.Time
+	// inherited is the last entry that has been in the Raft log since Open (tail.go).
+	inherited uint64
 	// onInstall runs on the loop goroutine after both logs have been reset to a received snapshot.
 	onInstall func(SnapshotID, position, members)
 	// onSnapshotRecorded runs on the loop goroutine after a local snapshot is recorded in the state file.
@@ -147,6 +154,10 @@ func (w *writer) doSingle(j job) error {
 			w.log.Warn("cannot write Kafka's quorum-state file", "error", err)
 		}
 		return nil
+	}
+	if j.held != nil {
+		w.st.held = *j.held
+		return w.file.write(&w.st, false)
 	}
 	if j.refill != nil {
 		w.st.refill = *j.refill
@@ -276,6 +287,7 @@ func (w *writer) append(ctx context.Context, entries []*pb.Entry) error {
 		if err != nil {
 			return err
 		}
+		w.setTailAside(keep)
 		w.st.synced = synced{last: position{keep, term}, end: model.NoOffset}
 		if err := w.file.write(&w.st, true); err != nil {
 			return err
@@ -364,6 +376,7 @@ func (w *writer) install(s *pb.Snapshot) (func(), error) {
 		return nil, err
 	}
 	at := position{s.GetMetadata().GetIndex(), s.GetMetadata().GetTerm()}
+	w.setTailAside(w.st.commit)
 	w.st.snapshot = id
 	w.st.at = at
 	w.st.trim = at

@@ -129,6 +129,12 @@ groups:
         annotations:
           summary: 'a share group on {{ $labels.instance }} waits for its dead-letter topic'
           description: 'Create or correct the dead-letter topic; to go on without dead letters, remove errors.deadletterqueue.topic.name from the group.'
+      - alert: OttlaMetadataConflict
+        expr: 'ottla_node_conditions{condition="metadata_conflict"} > 0'
+        labels: {severity: critical}
+        annotations:
+          summary: '{{ $labels.instance }} has met a node with another history of the metadata'
+          description: 'Choose a history, and run `ottla storage recover --rejoin` on each node that has the other; without --execute it only lists the node''s topics.'
       - alert: OttlaVotersOutdated
         expr: 'ottla_node_conditions{condition="voters_outdated"} > 0'
         labels: {severity: warning}
