@@ -62,6 +62,10 @@ func (tr *txnRecovery) awaitsOutcomes(p *Partition, r *Role) bool {
 	case p.txns.started == r.Epoch || tr.ctx.Err() != nil:
 		return true
 	}
+	if r.Recovering {
+		tr.logger.Warn("unclean leader election: any records from this replica's end offset on are lost",
+			"partition", p.Name().String(), "end_offset", p.Log().EndOffset())
+	}
 	// A standby's mirror gets its markers from the source cluster.
 	if _, open := p.Log().UnstableOffset(); !open || p.Topic.isMirror() {
 		return false

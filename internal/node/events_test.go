@@ -142,6 +142,10 @@ func TestEventsReportAnUncleanElection(t *testing.T) {
 		c.write("t", "b", "c")
 		c.Stop(first)
 		c.Start(second)
+		_, err = admin.New(c.Client(), admin.Options{}).Events(c.Context())
+		if err == nil || !strings.Contains(err.Error(), "broker 2: it does not respond") {
+			t.Errorf("while a broker is down, listing the events returns %v", err)
+		}
 		_, err = c.Admin().ElectLeaders(c.Context(), kadm.ElectLiveReplica, kadm.TopicsSet{"t": {0: {}}})
 		must(c.T, err)
 		c.Start(first)

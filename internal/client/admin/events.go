@@ -57,8 +57,8 @@ func (c *Client) eventsOf(ctx context.Context, s *Cluster, n NodeState) (_ []des
 		return resp.Entries, err
 	}
 	switch {
-	case n.Silent():
-		return nil, n.Err
+	case n.Silent(): // n.Err is not wrapped, because a command would take it for a failure of its bootstrap server
+		return nil, errors.New("it does not respond; `ottla cluster health` shows why")
 	case n.Fenced: // the client does not know the address of a fenced broker
 		direct, err := c.DirectClient(*s.Broker(n.ID))
 		if err != nil {
