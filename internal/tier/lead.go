@@ -9,6 +9,7 @@ import (
 
 	"ottla.dev/ottla/internal/broker"
 	"ottla.dev/ottla/internal/coord/chain"
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage"
 )
@@ -42,6 +43,15 @@ type change func(chain.Chain) (chain.Chain, error)
 
 // commit applies a change to the claimed chain of a partition that this broker leads in the given epoch.
 func (s *Service) commit(ctx context.Context, p *broker.Partition, epoch model.Epoch, apply change) error {
+	// Such a change should keep all records. If it does not, the loss is on record.
+	cause := destructive.Corruption.Because("the list of remote segments has dropped them")
+	return s.commitRemoval(ctx, p, epoch, cause, apply)
+}
+
+// commitRemoval is commit for a change that may raise the log start offset, and records that with the given cause.
+func (s *Service) commitRemoval(
+	ctx context.Context, p *broker.Partition, epoch model.Epoch, cause destructive.Cause, apply change,
+) error {
 	base := *p.Chain()
 	for attempt := 1; ; attempt++ {
 		if _, err := p.Lead(epoch); err != nil || base.LeaderEpoch != epoch {
@@ -58,6 +68,8 @@ func (s *Service) commit(ctx context.Context, p *broker.Partition, epoch model.E
 		next, err = s.cfg.Catalog.Put(ctx, p.ID(), next)
 		if err == nil {
 			p.SetChain(next)
+			// The local log records the deletion of its own records.
+			recordRemote(p, base, base.Start, min(next.Start, base.End, p.Log().StartOffset()), cause)
 			return nil
 		}
 		if attempt == commitAttempts {
@@ -69,6 +81,20 @@ func (s *Service) commit(ctx context.Context, p *broker.Partition, epoch model.E
 			return err
 		}
 	}
+}
+
+// recordRemote records the removal of the offsets [from, to) from a chain, unless that range is empty.
+func recordRemote(p *broker.Partition, c chain.Chain, from, to model.Offset, cause destructive.Cause) {
+	if from >= to {
+		return
+	}
+	var bytes int64
+	for _, e := range c.Entries {
+		if e.End > from && e.End <= to {
+			bytes += e.Bytes
+		}
+	}
+	p.Log().Record(cause, from, to, bytes)
 }
 
 // loadChain reads a partition's chain from the catalog, and publishes it.
@@ -131,20 +157,20 @@ func (s *Service) claim(t *term, create bool) error {
 		return err
 	}
 	next := chain.Chain{Start: log.start, End: log.start, FirstEpoch: t.epoch}
+	rewound := old
 	if old.Version > 0 {
 		// Remove the offsets that a pending rewind (an ordered truncation) deletes, and then the diverging offsets.
-		next = t.p.Rewound(old, s.nowMs())
-		next = next.Cut(commonEnd(next, log), s.nowMs())
+		rewound = t.p.Rewound(old, s.nowMs())
+		next = rewound.Cut(commonEnd(rewound, log), s.nowMs())
 	}
 	next.LeaderEpoch = t.epoch
 	if next, err = s.cfg.Catalog.Put(t.ctx, t.p.ID(), next); err != nil {
 		return fmt.Errorf("claiming the remote state: %w", err)
 	}
 	t.p.SetChain(next)
-	if next.End < old.End {
-		s.cfg.Log.Warn("truncating the remote log to the offset where it diverges from the leader's",
-			"partition", t.p.Name().String(), "from", int64(old.End), "to", int64(next.End))
-	}
+	const why = "in the object store"
+	recordRemote(t.p, old, max(rewound.End, old.Start), old.End, destructive.Rewind.Because(why))
+	recordRemote(t.p, old, max(next.End, rewound.Start), rewound.End, destructive.CommittedTruncated.Because(why))
 	return nil
 }
 

@@ -106,39 +106,19 @@ func withArrivals(c chain.Chain, log *storage.Log) chain.Chain {
 func (s *Service) advance(
 	ctx context.Context, p *broker.Partition, epoch model.Epoch, start model.Offset, cause destructive.Cause,
 ) error {
-	var old *chain.Chain
-	err := s.commit(ctx, p, epoch, func(c chain.Chain) (chain.Chain, error) {
+	err := s.commitRemoval(ctx, p, epoch, cause, func(c chain.Chain) (chain.Chain, error) {
 		if start <= c.Start {
 			return c, errUnchanged
 		}
-		old = &c
 		return c.Advance(start, s.nowMs()), nil
 	})
 	if err != nil {
 		return err
 	}
-	if old != nil {
-		recordRemote(p.Log(), *old, start, cause)
-	}
 	if start = p.Chain().Start; start <= p.Log().StartOffset() {
 		return nil
 	}
 	return p.RaiseStart(start, cause)
-}
-
-// recordRemote records the deletion of a chain's records below start. It leaves out the records that the local log has
-// too, because the log records their deletion itself.
-func recordRemote(log *storage.Log, c chain.Chain, start model.Offset, cause destructive.Cause) {
-	to := min(start, log.StartOffset())
-	var bytes int64
-	for _, e := range c.Entries {
-		if e.End <= to {
-			bytes += e.Bytes
-		}
-	}
-	if c.Start < to {
-		log.Record(cause, c.Start, to, bytes)
-	}
 }
 
 // deleteRecords raises the log start offset of a tiered partition for a DeleteRecords request. It retries

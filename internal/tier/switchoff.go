@@ -9,6 +9,7 @@ import (
 	"ottla.dev/ottla/internal/broker"
 	"ottla.dev/ottla/internal/coord/chain"
 	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/status"
@@ -33,7 +34,8 @@ func (s *Service) switchOff(t *term) error {
 	// This leader's disk determines what is kept only if it has led since before the switch and is the preferred
 	// leader. Another leader may have just the tail of the records that the preferred leader has.
 	ownStartCounts := t.sawTiered && slices.Index(t.p.Role().Replicas, s.cfg.Broker.NodeID()) == 0
-	err := s.commit(t.ctx, t.p, t.epoch, func(c chain.Chain) (chain.Chain, error) {
+	cause := destructive.DeleteRecords.Because("tiering was switched off, and only the object store had the records")
+	err := s.commitRemoval(t.ctx, t.p, t.epoch, cause, func(c chain.Chain) (chain.Chain, error) {
 		return switchedOff(c, starts, ownStartCounts, s.nowMs())
 	})
 	if err != nil || !t.p.Tiered() {
