@@ -11,6 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/metadata/quorum"
 	"ottla.dev/ottla/internal/sys/metric"
@@ -38,6 +40,9 @@ func newForkedController(t *testing.T, props memcluster.Props, elections int) fo
 		c.Start(f.controller)
 	}
 	c.CreateTopic("later", 1, nil)
+	if err := c.Client().ProduceSync(c.Context(), &kgo.Record{Topic: "later"}).FirstErr(); err != nil {
+		t.Fatal(err)
+	}
 	c.Stop(f.controller)
 	f.controller.Disk = snapshot
 	return f
@@ -104,9 +109,12 @@ func TestABrokerWithAnotherHistoryStartsOnlyAfterARejoin(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := newForkedController(t, props, 1)
-				f.Stop(f.broker)
+				f.broker.Kill()
 				other := f.Add(3, memcluster.Broker)
 				f.Start(f.controller, other)
+				if _, err := other.Broker().NewProducerID(context.Background()); err != nil { // takes a block
+					t.Fatal(err)
+				}
 				time.Sleep(time.Minute) // NoOp records lengthen the log
 				if err := f.broker.Open(); !errors.Is(err, quorum.ErrTwoHistories) || !f.hasDir("later-0", "-0") {
 					t.Fatalf("the start gave %v, or the topic is lost", err)
@@ -117,10 +125,12 @@ func TestABrokerWithAnotherHistoryStartsOnlyAfterARejoin(t *testing.T) {
 					t.Fatalf("%+v, %v", old, err)
 				}
 				f.Start(f.broker)
+				if quorum.Quarantined(f.broker.Disk, memcluster.DataDir) != "" {
+					t.Error("the old metadata counts as corrupt")
+				}
 				if !f.hasDir("later-0", "-stray") || !f.hasDir("common-0", "-0") {
 					t.Error("a partition's log is lost")
 				}
-				// The other broker must discard the block of IDs that it may have.
 				if id, err := other.Broker().NewProducerID(context.Background()); err != nil || id < 1<<32 {
 					t.Errorf("producer ID %d may be in use; %v", id, err)
 				}
@@ -135,7 +145,8 @@ func TestABrokerFollowsAnAcceptedLossByItself(t *testing.T) {
 		f.Stop(f.broker)
 		f.acceptLoss()
 		f.Start(f.controller, f.broker)
-		if !f.hasDir("later-0", "-stray") || quorum.Quarantined(f.broker.Disk, memcluster.DataDir) == "" {
+		kept, _ := vfs.Names(f.broker.Disk, memcluster.DataDir+"/__cluster_metadata-0/quarantine")
+		if !f.hasDir("later-0", "-stray") || len(kept) != 1 {
 			t.Error("the topic's log or the old metadata is lost")
 		}
 	})

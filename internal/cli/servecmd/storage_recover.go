@@ -66,7 +66,7 @@ its partitions stay. Use it when a node stops because the metadata has two histo
 	cmd.Flags().BoolVar(&accept, "accept-loss", false,
 		"perform the recovery, accepting the loss of metadata that only the other controllers had")
 	cmd.Flags().BoolVar(&rejoins, "rejoin", false, "give up this node's metadata in favor of the other controllers'")
-	cmd.Flags().BoolVar(&execute, "execute", false, "with --rejoin, make the change instead of listing the node's topics")
+	cmd.Flags().BoolVar(&execute, "execute", false, "with --rejoin, make the change instead of a preview")
 	cmd.MarkFlagsMutuallyExclusive("accept-loss", "rejoin")
 	return cmd
 }
@@ -86,15 +86,16 @@ func recoverQuorum(h command.Host, s *config.Config, accept bool) error {
 	}
 	if !accept {
 		return errors.New(
-			"nothing was changed; compare the last entries of all survivors, and run with --accept-loss on the most up-to-date one")
+			"nothing was changed; compare the last entries of all survivors, " +
+				"and run with --accept-loss on the most up-to-date one")
 	}
 	fmt.Fprintf(
 		h.Out,
 		h.Wording().Pick(
 			"this node is now the only voter, starting at epoch %d\n"+
 				"NEVER start the other voters with their old directories: empty their metadata.log.dir first\n",
-			"this node is the only voter now, from epoch %d on\nNEVER start the other voters with their old directories: "+
-				"empty their metadata.log.dir first\n",
+			"this node is the only voter now, from epoch %d on\n"+
+				"NEVER start the other voters with their old directories: empty their metadata.log.dir first\n",
 		),
 		r.Epoch,
 	)

@@ -554,6 +554,7 @@ func (q *Quorum) closeFiles() error {
 			// Record where the metadata log ends after a clean stop. The next start then knows that a shorter log is
 			// corruption, not a lost unsynced write.
 			if q.core.node != nil && q.disk.Failed() == nil {
+				q.writer.st.held = q.holdings()
 				q.writer.st.synced.closed = q.meta.log.EndOffset()
 				errs = append(errs, q.writer.file.write(&q.writer.st, true))
 			}

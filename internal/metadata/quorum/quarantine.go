@@ -34,8 +34,10 @@ const quarantineDirName = "quarantine"
 func Quarantined(fsys vfs.FS, logDir string) string {
 	dir := filepath.Join(logDir, model.MetadataTopic+"-0", quarantineDirName)
 	list, _ := fsys.ReadDir(dir)
-	// A truncated tail is no sign of corruption, and expires by itself.
-	if !slices.ContainsFunc(list, func(e fs.DirEntry) bool { return !strings.HasPrefix(e.Name(), tailPrefix) }) {
+	isRepair := func(e fs.DirEntry) bool {
+		return !strings.HasPrefix(e.Name(), tailPrefix) && !strings.HasPrefix(e.Name(), rejoinPrefix)
+	}
+	if !slices.ContainsFunc(list, isRepair) {
 		return ""
 	}
 	return dir
@@ -51,14 +53,19 @@ type quarantine struct {
 }
 
 func newQuarantine(fsys vfs.FS, from string, now time.Time, log *slog.Logger, metrics *metric.Registry) *quarantine {
-	stamp := now.UTC().Format("20060102T150405Z")
-	q := &quarantine{fs: fsys, from: from, name: stamp, log: log, metrics: metrics}
+	q := &quarantine{fs: fsys, from: from, log: log, metrics: metrics}
+	return q.named(now.UTC().Format("20060102T150405Z"))
+}
+
+// named gives the quarantine an unused name that starts with stem.
+func (q *quarantine) named(stem string) *quarantine {
+	q.name = stem
 	// Two repairs within one second must not overwrite each other's files.
 	for i := 2; ; i++ {
-		if _, err := fsys.Stat(q.dir()); err != nil {
+		if _, err := q.fs.Stat(q.dir()); err != nil {
 			return q
 		}
-		q.name = fmt.Sprint(stamp, "-", i)
+		q.name = fmt.Sprint(stem, "-", i)
 	}
 }
 

@@ -72,6 +72,9 @@ func (n *stoppedNode) recordLoss(why string, end model.Offset, now time.Time) er
 	return events.Append(now, cause.In(model.TopicPartition{Topic: model.MetadataTopic}, end, end, 0))
 }
 
+// rejoinPrefix starts the name of a quarantine whose files are not corrupt, but were given up.
+const rejoinPrefix = "rejoin-"
+
 // Surrendered describes the metadata that Rejoin sets aside.
 type Surrendered struct {
 	Image *image.Image
@@ -104,6 +107,7 @@ func Rejoin(fsys vfs.FS, s *config.Config, now time.Time, commit bool) (Surrende
 		return Surrendered{}, err
 	}
 	box := newQuarantine(fsys, n.dir, now, n.cfg.Log, nil)
+	box.named(rejoinPrefix + box.name)
 	if next != nil {
 		next.refill.quarantine = box.name // AcceptLoss can bring the files back until the refill is complete
 		if err := box.restartRaft(next); err != nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -30,8 +31,8 @@ import (
 //	applied ≤ high watermark ≤ log end offset
 //
 // Kafka's controllers also serve uncommitted records. Records above the high watermark are
-// therefore stored but not applied, and are truncated if the log diverges. The log needs no sync:
-// records lost in a crash are fetched again.
+// therefore stored but not applied, and are truncated if the log diverges. Nothing waits for a sync,
+// because records lost in a crash are fetched again.
 //
 // Concurrency: Run owns everything except the MetadataLog.
 type Replica struct {
@@ -50,8 +51,9 @@ type Replica struct {
 	// committedQuorum is a copy of logged for other goroutines. It is set before an image is published.
 	committedQuorum atomic.Pointer[loggedQuorum]
 	votersAtOpen    []Voter // at the end of the log, which may not be committed
-	// inherited is the history that this node had before the Replica was opened. It counts until the image has reached it.
+	// inherited is the history that this node had before OpenReplica. It counts until the image has reached it.
 	inherited History
+	changed   chan struct{} // capacity 1; signals that a change of the image is not synced yet
 }
 
 // ErrOtherCluster is returned when the controllers and this node's log directories have different cluster IDs.
@@ -109,7 +111,7 @@ func OpenReplica(cfg ReplicaConfig) (*Replica, error) {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	r := &Replica{cfg: cfg, dir: join(cfg.Dir, metadataDirName), img: image.Empty()}
+	r := &Replica{cfg: cfg, dir: join(cfg.Dir, metadataDirName), img: image.Empty(), changed: make(chan struct{}, 1)}
 	if err := r.open(); err != nil {
 		return nil, fmt.Errorf("metadata log in %s: %w", r.dir, errors.Join(err, r.Close()))
 	}
@@ -229,6 +231,11 @@ const fetchPause = 100 * time.Millisecond
 // Run follows the leader until ctx is done, when it returns nil. It returns an error if the disk
 // fails, the first controllers that it reaches belong to another cluster, or the leader has another history.
 func (r *Replica) Run(ctx context.Context) error {
+	var syncing sync.WaitGroup
+	defer syncing.Wait()
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	syncing.Go(func() { r.syncChanges(ctx) })
 	for fetched := false; ctx.Err() == nil; {
 		from := r.meta.log.EndOffset()
 		// The leader detects divergence from the epoch of the last record. If the log is empty, that record is in the
@@ -263,6 +270,19 @@ func (r *Replica) Run(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// syncChanges syncs the log in the background after each change of the image. A broker that forgot a change in a power
+// failure could not recognize controllers that lack it too.
+func (r *Replica) syncChanges(ctx context.Context) {
+	for {
+		select {
+		case <-r.changed:
+			_ = r.meta.log.Sync(ctx) // the next append reports a failed disk
+		case <-ctx.Done():
+			return
+		}
+	}
 }
 
 // history returns what this node knows to be committed. After a restart that is the whole log, because only Ottla's
@@ -394,6 +414,9 @@ func (r *Replica) apply(high model.Offset) error {
 		r.img = img
 		r.publishQuorum()
 		r.meta.publish(img, sum, r.applied)
+		if !sum.Empty() && len(r.changed) == 0 { // only this goroutine sends
+			r.changed <- struct{}{}
+		}
 	}
 	return nil
 }

@@ -137,5 +137,7 @@ func (q *Quorum) mayElect(m *pb.Message) bool {
 // isOutdated reports whether a log that ends at last is older than an entry that a voter has committed.
 func (q *Quorum) isOutdated(last position) bool {
 	c := &q.core
-	return slices.ContainsFunc(c.voters, func(v Voter) bool { return last.compare(c.evidence.committed[v.raftID()]) < 0 })
+	return slices.ContainsFunc(c.voters, func(v Voter) bool {
+		return last.compare(c.evidence.committed[v.raftID()]) < 0
+	})
 }

@@ -6,10 +6,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	pb "go.etcd.io/raft/v3/raftpb"
+
 	"ottla.dev/ottla/internal/kafka/config"
-	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/controller"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/vfs"
@@ -17,7 +19,10 @@ import (
 )
 
 // quiet waits until every message has arrived, and every state file is synced.
-func quiet() { time.Sleep(3 * time.Second) }
+func quiet() {
+	time.Sleep(3 * time.Second)
+	synctest.Wait()
+}
 
 // restore replaces the disk of a stopped node.
 func (s *sim) restore(n *simNode, disk *vfs.Mem) {
@@ -178,7 +183,8 @@ func (s *sim) rejoin(n *simNode) {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	meta := format.Meta{Version: 1, ClusterID: testCluster, NodeID: model.NodeID(n.id), DirectoryID: n.voter().DirectoryID}
+	v := n.voter()
+	meta := format.Meta{Version: 1, ClusterID: testCluster, NodeID: v.ID, DirectoryID: v.DirectoryID}
 	text := format.AppendMeta(nil, meta, time.Now())
 	if err := vfs.WriteFileSync(n.fs, "/data/meta.properties", text, 0o644); err != nil {
 		s.t.Fatal(err)
@@ -259,6 +265,34 @@ func TestTwoHistoriesAreKeptUntilTheOperatorChooses(t *testing.T) {
 			})
 		}
 	}
+}
+
+// The entries are the only evidence if the leader has committed nothing yet, or sends no stamps.
+func TestALeadersEntriesRevealAnotherHistory(t *testing.T) {
+	withoutFaults(t, 3, 3, func(s *sim) {
+		_, follower, _ := s.roles()
+		quiet()
+		q := follower.run.q
+		s.halt(follower)
+		last := q.rlog.end()
+		own := q.rlog.entry(last.index).GetData()
+		for name, test := range map[string]struct {
+			position
+			data []byte
+			want bool
+		}{
+			"the same entry":                {last, own, false},
+			"a new entry":                   {position{last.index + 1, last.term + 1}, nil, false},
+			"another term at a known index": {position{last.index, last.term + 1}, nil, true},
+			"other data in the same term":   {last, []byte("other"), true},
+		} {
+			entry := &pb.Entry{Index: new(test.index), Term: new(test.term), Data: test.data}
+			m := &pb.Message{Type: pb.MsgApp.Enum(), From: new(uint64(7)), Term: entry.Term, Entries: []*pb.Entry{entry}}
+			if got := q.contradicts(m, stamp{}); got != test.want {
+				t.Errorf("%s: contradicts is %t", name, got)
+			}
+		}
+	})
 }
 
 func TestARejoinedVoterForgetsTheVotersOfItsOldHistory(t *testing.T) {

@@ -110,7 +110,9 @@ type syncingUpstream struct {
 }
 
 // Fetch syncs the log (W1), and then fetches.
-func (a syncingUpstream) Fetch(ctx context.Context, from model.Offset, epoch model.Epoch, own History) (Fetched, error) {
+func (a syncingUpstream) Fetch(
+	ctx context.Context, from model.Offset, epoch model.Epoch, own History,
+) (Fetched, error) {
 	w := a.w
 	log := w.replica.meta.log
 	if err := whileFull(ctx, w.replica.cfg.Log, func() error { return log.Sync(ctx) }); err != nil {

@@ -153,7 +153,8 @@ func (w *logWalk) name(e fs.DirEntry) {
 	}
 	// The metadata log's directory also contains the Raft quorum's files.
 	if w.task.options.NoProducers &&
-		(name == raftDir || strings.Contains(name, "quorum-state") || strings.Contains(name, ".checkpoint")) {
+		(name == raftDir || strings.HasPrefix(name, "ottla-") ||
+			strings.Contains(name, "quorum-state") || strings.Contains(name, ".checkpoint")) {
 		return
 	}
 	w.add(
