@@ -187,6 +187,7 @@ type Broker struct {
 	// failing lists the partitions whose writes are failing. WatchWrites replaces it.
 	failing atomic.Pointer[[]failingPartition]
 	spaces  spaces
+	loaded  atomic.Bool // Load has opened the partitions
 
 	// applying is held while metadata is applied to partitions: by the metadata goroutine, or by a goroutine that
 	// applies a role again after slow work (stuck.go, prepare.go, repair.go). It guards loading (set while Load runs)
@@ -329,7 +330,16 @@ func (b *Broker) Close() error {
 			_ = f.Close(b.Epoch())
 			continue
 		}
-		errs = append(errs, f.CheckpointHighWatermarks(b.highWatermarks(f)), f.Close(b.Epoch()))
+		// A start can end before Load, as when the node is stopped while it waits for the controllers. The directory then
+		// keeps what the previous run has stored.
+		if b.loaded.Load() {
+			errs = append(errs, f.CheckpointHighWatermarks(b.highWatermarks(f)))
+		}
+		if b.Epoch() == 0 {
+			errs = append(errs, f.CloseUnused())
+		} else {
+			errs = append(errs, f.Close(b.Epoch()))
+		}
 	}
 	return errors.Join(errs...)
 }

@@ -93,6 +93,7 @@ func (b *Broker) Load(img *image.Image) error {
 
 	// Publish the topics. The remaining steps clean up after the last run, and look partitions up in the table.
 	b.topics.Store(t)
+	b.loaded.Store(true)
 	b.forgetMissing()
 	b.trash.reviewKept(img)
 	b.moves.resume(img)

@@ -246,7 +246,6 @@ func (s *Site) forgetMigration() error {
 func (s *Site) settle(ctx context.Context, force bool) (err error) {
 	n := newNode(s.n.cfg)
 	defer func() { err = errors.Join(err, n.Close(context.WithoutCancel(ctx))) }()
-	n.closeEpoch = s.cleanEpoch()
 	steps := []func(context.Context) error{n.findMetadata, n.findMigration, n.loadSecurity, n.findCluster}
 	for _, step := range steps {
 		if err := step(ctx); err != nil {
@@ -285,11 +284,4 @@ func (s *Site) settle(ctx context.Context, force bool) (err error) {
 		// ruled that out.
 		return migrate.MayRelease(self, peers.reports, force || peers.kafka > 0)
 	})
-}
-
-// cleanEpoch returns the broker epoch of the last clean shutdown. With it, the next registration
-// proves that the broker has lost no records (KIP-966).
-func (s *Site) cleanEpoch() model.BrokerEpoch {
-	_, epoch, _ := format.ReadClean(s.n.cfg.FS, s.dirs[len(s.dirs)-1]) // -1 if it cannot be read
-	return epoch
 }

@@ -114,8 +114,6 @@ type Node struct {
 	witness   *quorum.Witness // set in a guest that follows Kafka's quorum
 	migrated  bool            // an ordinary controller, whose migration was finished before it started
 
-	closeEpoch model.BrokerEpoch // for the clean shutdown marker, if no broker has run
-
 	metaDir   string      // the directory of the metadata log
 	history   history     // earlier runs, as recorded in a controller's directories
 	shares    descriptors // how the open file limit is divided among the components
@@ -596,7 +594,7 @@ func (n *Node) close(ctx context.Context) error {
 		errs = append(errs, n.broker.Close())
 	} else {
 		for _, f := range n.logDirs {
-			errs = append(errs, f.Close(n.closeEpoch))
+			errs = append(errs, f.CloseUnused())
 		}
 	}
 	if n.quorum != nil {

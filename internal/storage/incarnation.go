@@ -148,3 +148,10 @@ func (f *LogDir) Complete() (whole bool, epoch model.BrokerEpoch) {
 	}
 	return true, l.BrokerEpoch
 }
+
+// CloseUnused is Close for a run in which no broker has registered. The directory keeps the epoch of the previous
+// incarnation, with which the next registration shows that its replicas are still eligible to lead.
+func (f *LogDir) CloseUnused() error {
+	_, epoch := f.Complete()
+	return f.Close(epoch)
+}
