@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -25,7 +26,8 @@ A row stands for the events of one node with the same cause and topic: those of 
 routine, and otherwise those of a minute. 2:100-199 means the offsets 100 to 199 of partition 2.
 A node keeps 200 rows of each kind, also across restarts.
 
-The command needs Describe on the cluster, and omits the topics that you may not describe.`
+The command needs Describe on the cluster, and omits the topics that you may not describe. It
+warns of each broker whose events it cannot read.`
 
 // eventRow is a line of `ottla cluster events`.
 type eventRow struct {
@@ -63,6 +65,14 @@ func newClusterEvents(h command.Host, c *command.Cluster) *cobra.Command {
 			}
 			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
 				all, err := a.Events(ctx)
+				// The list is most needed while a node is down, so that is no failure.
+				missing, isPartial := errors.AsType[admin.MissingEventsError](err)
+				if err != nil && !isPartial {
+					return err
+				}
+				for _, why := range missing {
+					command.Warning(h.Err, "%v", why)
+				}
 				rows := []eventRow{}
 				for _, e := range all {
 					row := newEventRow(e)
@@ -70,7 +80,7 @@ func newClusterEvents(h command.Host, c *command.Cluster) *cobra.Command {
 						rows = append(rows, row)
 					}
 				}
-				return f.PrintPartial(h.Out, rows, err)
+				return f.Print(h.Out, rows)
 			})
 		},
 	}

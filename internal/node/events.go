@@ -41,14 +41,14 @@ func (s selfReport) serveEvents(
 ) (resp reportop.EventsResponse, err error) {
 	if model.NodeID(req.Node) == s.settings().NodeID() {
 		resp.Entries = s.events.Entries()
-	} else if resp, err = relay[reportop.EventsResponse](ctx, s, req.Node, 0, reportop.EventsOperation, req); err != nil {
-		return resp, err
+	} else {
+		resp, err = relay[reportop.EventsResponse](ctx, s, req.Node, 0, reportop.EventsOperation, req)
 	}
 	resp.Entries = slices.DeleteFunc(resp.Entries, func(x destructive.Entry) bool {
 		ofCluster := x.Topic == "" || x.Topic == model.MetadataTopic
 		return !ofCluster && !by.MaySee(acl.Describe, acl.Topic, x.Topic)
 	})
-	return resp, nil
+	return resp, err
 }
 
 // serveOwnEvents serves reportop.EventsOperation on a controller listener, for a broker that passes the request on.

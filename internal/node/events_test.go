@@ -143,7 +143,8 @@ func TestEventsReportAnUncleanElection(t *testing.T) {
 		c.Stop(first)
 		c.Start(second)
 		_, err = admin.New(c.Client(), admin.Options{}).Events(c.Context())
-		if err == nil || !strings.Contains(err.Error(), "broker 2: it does not respond") {
+		if !errors.As(err, new(admin.MissingEventsError)) ||
+			!strings.Contains(err.Error(), "broker 2: it does not respond") {
 			t.Errorf("while a broker is down, listing the events returns %v", err)
 		}
 		_, err = c.Admin().ElectLeaders(c.Context(), kadm.ElectLiveReplica, kadm.TopicsSet{"t": {0: {}}})
@@ -151,7 +152,8 @@ func TestEventsReportAnUncleanElection(t *testing.T) {
 		c.Start(first)
 		time.Sleep(time.Minute)
 
-		c.wantEvents("t", "3 election_forced 0 User:ANONYMOUS", "3 unclean_election 0:1-", "2 committed_truncated 0:1-2")
+		c.wantEvents("t",
+			"3 election_forced 0 User:ANONYMOUS", "3 unclean_election 0:1-", "2 committed_truncated 0:1-2")
 		c.wantWarnings("broker 3: unclean leader election", 1)
 		c.wantWarnings("broker 2: truncated committed records", 1)
 	})

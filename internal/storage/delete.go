@@ -77,7 +77,7 @@ func (f *LogDir) MarkStray(tp model.TopicPartition) error {
 	if err != nil {
 		return fmt.Errorf("marking %s as a stray: %w", tp, err)
 	}
-	cause := destructive.Stray.Because("the partition is not assigned to this log directory; its files stay on the disk")
+	cause := destructive.Stray.Because("it is not assigned to this log directory; its files stay on the disk")
 	f.disk.events.Record(cause.In(tp, 0, 0, 0))
 	f.mu.Lock()
 	f.strays = append(f.strays, PartitionDir{TopicPartition: tp, TopicID: d.TopicID, Path: to, Stray: true})

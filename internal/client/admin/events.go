@@ -20,14 +20,19 @@ type NodeEvent struct {
 	Node int32
 }
 
-// Events returns the histories of all brokers and of the running dedicated controllers, oldest first. If some nodes
-// fail, it returns the entries of the others together with the error.
+// MissingEventsError has an error for each node whose history could not be read, while that of another node could.
+type MissingEventsError []error
+
+func (e MissingEventsError) Error() string { return errors.Join(e...).Error() }
+
+// Events returns the histories of all brokers and of the running dedicated controllers, oldest first. If only some
+// nodes fail, it returns the entries of the others together with a MissingEventsError.
 func (c *Client) Events(ctx context.Context) ([]NodeEvent, error) {
 	s, err := c.DescribeNodes(ctx)
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := c.Step(ctx)
+	ctx, cancel := context.WithTimeout(ctx, c.timeout/2) // a node may have stopped since DescribeNodes
 	defer cancel()
 	histories := make([][]destructive.Entry, len(s.Nodes))
 	errs := make([]error, len(s.Nodes))
@@ -38,16 +43,20 @@ func (c *Client) Events(ctx context.Context) ([]NodeEvent, error) {
 	wg.Wait()
 
 	var all []NodeEvent
+	var missing MissingEventsError
 	for i, n := range s.Nodes {
 		for _, x := range histories[i] {
 			all = append(all, NodeEvent{Entry: x, Node: n.ID})
 		}
 		if errs[i] != nil {
-			errs[i] = fmt.Errorf("cannot read the events of %s: %w", n.Name(), errs[i])
+			missing = append(missing, fmt.Errorf("cannot read the events of %s: %w", n.Name(), errs[i]))
 		}
 	}
 	slices.SortStableFunc(all, func(a, b NodeEvent) int { return destructive.Compare(a.Entry, b.Entry) })
-	return all, errors.Join(errs...)
+	if len(missing) == 0 || len(missing) == len(s.Nodes) {
+		return all, errors.Join(missing...)
+	}
+	return all, missing
 }
 
 func (c *Client) eventsOf(ctx context.Context, s *Cluster, n NodeState) (_ []destructive.Entry, err error) {
@@ -57,7 +66,7 @@ func (c *Client) eventsOf(ctx context.Context, s *Cluster, n NodeState) (_ []des
 		return resp.Entries, err
 	}
 	switch {
-	case n.Silent(): // n.Err is not wrapped, because a command would take it for a failure of its bootstrap server
+	case n.Silent():
 		return nil, errors.New("it does not respond; `ottla cluster health` shows why")
 	case n.Fenced: // the client does not know the address of a fenced broker
 		direct, err := c.DirectClient(*s.Broker(n.ID))

@@ -2,8 +2,8 @@ package brokers
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"time"
 
@@ -25,7 +25,7 @@ func events(r *web.Request) (*ui.Page, error) {
 		}
 		return a.Events(ctx)
 	})
-	if len(all) == 0 && web.Status(err) == http.StatusForbidden {
+	if err != nil && !errors.As(err, new(admin.MissingEventsError)) {
 		return nil, err
 	}
 	withRoutine := r.Value("routine") != ""

@@ -21,8 +21,9 @@ func event(k destructive.Kind, topic string, partition int32, from, to model.Off
 func TestHistoryFoldsADayOfRetention(t *testing.T) {
 	var h destructive.History
 	for check := range model.Offset(25) {
+		now := noon.Add(time.Duration(check) * time.Hour)
 		for partition := range int32(100) {
-			h.Add(event(destructive.Retention, "t", partition, check*10, check*10+10), noon.Add(time.Duration(check)*time.Hour))
+			h.Add(event(destructive.Retention, "t", partition, check*10, check*10+10), now)
 		}
 	}
 	all := h.Entries()
