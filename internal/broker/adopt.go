@@ -83,7 +83,11 @@ func (b *Broker) continueChain(p *Partition, epoch model.Epoch, began time.Time)
 	if c.End < stored.End && p.Topic.isMirror() {
 		c = c.Cut(c.Start, 0)
 	}
-	if c.End <= p.Log().EndOffset() {
+	// A complete log with records from after the chain's last commit has diverged from it, and an operator has chosen
+	// this side of the conflict (tail.go).
+	log := p.Log()
+	diverged := lastRecordEpoch(log) > stored.LeaderEpoch && log.Loss() == nil && len(log.Repair().Skips()) == 0
+	if c.End <= log.EndOffset() || diverged {
 		return nil
 	}
 	open, err := b.txnRecovery.txnsAtEnd(p, c, began)

@@ -16,9 +16,10 @@ import (
 // k=1 and, after delete.retention.ms, the tombstone too. If the follower then just continued, it would keep k for ever.
 //
 // Normally the other replicas keep their tombstones for an absent replica (tombstones.go). But Apache Kafka and earlier
-// versions of Ottla do not, and no broker does for a replica that was reassigned away and later added again. In these
-// cases a returning follower discards its log and copies the leader's, if it may have missed a tombstone or a marker:
-// its last record is older than delete.retention.ms, and the leader has compacted records that it lacks. Such a
+// versions of Ottla do not, and no broker does for a replica that was reassigned away and later added again. And after
+// any restart, the disk may have gone back to a time before tombstones that the others know this replica to have had.
+// In these cases a returning follower discards its log and copies the leader's, if it may have missed a tombstone or a
+// marker: its last record is older than delete.retention.ms, and the leader has compacted records that it lacks. Such a
 // follower is below the high watermark, so no election relies on its log.
 
 // errMissedTombstones means that a follower must discard its log.
@@ -55,7 +56,8 @@ func (f *fetcher) missedTombstones(p *Partition, rp *kmsg.FetchResponseTopicPart
 		p.behindSince.Store(since)
 	}
 	away := f.b.cfg.Clock.Latest().UnixMilli() - p.behindSince.Load()
-	return away >= s.cleanup.DeleteRetentionMs && !f.b.tombstonesKeptFor(p) && hasGap(rp.RecordBatches, end)
+	kept := !p.Role().unverified && f.b.tombstonesKeptFor(p)
+	return away >= s.cleanup.DeleteRetentionMs && !kept && hasGap(rp.RecordBatches, end)
 }
 
 // tombstonesKeptFor reports whether all other replicas have kept their tombstones for the local replica.

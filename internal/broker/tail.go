@@ -15,6 +15,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/defaults"
+	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/succession"
 	"ottla.dev/ottla/internal/storage"
@@ -148,7 +149,7 @@ func (g *tailGuard) run(p *Partition, role *Role, tail replication.Tail, before 
 func (g *tailGuard) examine(p *Partition, role *Role, tail replication.Tail) (replication.Verdict, error) {
 	verdict := replication.Uncommitted
 	why := "their loss was accepted, or the cluster is being upgraded"
-	if !g.lossAccepted(p, tail) {
+	if !p.lossAccepted(g.meta.Image(), tail.LastEpoch) {
 		var err error
 		if verdict, err = g.askLeader(p, role, tail); err != nil {
 			return "", err
@@ -175,16 +176,22 @@ func setAsideIfRoom(log *storage.Log, from, end model.Offset, why string) error 
 	return nil
 }
 
-// lossAccepted reports whether an unclean election or an accepted loss has given up the records of a tail.
-func (g *tailGuard) lossAccepted(p *Partition, tail replication.Tail) bool {
-	img := g.meta.Image()
+// lossAccepted reports whether an unclean election or an accepted loss has given up the records that the leader lacks,
+// up to and including a leader epoch.
+func (p *Partition) lossAccepted(img *image.Image, last model.Epoch) bool {
 	// Apache Kafka's controllers and those of release 1.1 store no orders, so any election may have been unclean.
 	if !defaults.Adopted(img) {
 		return true
 	}
 	// A follower has its leader's skips by the time it fetches.
-	later := func(s storage.Skip) bool { return s.Epoch >= tail.LastEpoch }
-	return succession.Ordered(img, p.id()) > tail.LastEpoch || slices.ContainsFunc(p.Log().Repair().Skips(), later)
+	return succession.Ordered(img, p.id()) > last || p.Log().Repair().SkipEpoch() >= last
+}
+
+// MayDropRemote reports whether a leader may remove the remote segments that its log lacks. last is the leader epoch of
+// their last commit. The store can have the only copy of these records, and an absent replica may yet show that the
+// leader's disk has gone back.
+func (b *Broker) MayDropRemote(p *Partition, last model.Epoch) bool {
+	return len(p.Role().absent()) == 0 || p.Topic.isMirror() || p.lossAccepted(b.incomingImage(), last)
 }
 
 // askLeader returns the leader's verdict on a tail.

@@ -129,10 +129,7 @@ func (p *Partition) judge(role *Role, tail replication.Tail, ready bool) (replic
 // awaitsLaterEpoch reports whether a new leader's log has used a later epoch under other metadata
 // (storage.MarkOtherHistory). If so, it asks the controller for an epoch above that one.
 func (y *yielder) awaitsLaterEpoch(p *Partition, r *Role) bool {
-	used := model.NoEpoch
-	for _, s := range p.Log().Repair().Skips() {
-		used = max(used, s.Epoch)
-	}
+	used := p.Log().Repair().SkipEpoch()
 	if used <= r.Epoch {
 		return false
 	}

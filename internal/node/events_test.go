@@ -152,8 +152,8 @@ func TestEventsReportAnUncleanElection(t *testing.T) {
 		c.Start(first)
 		time.Sleep(time.Minute)
 
-		c.wantEvents("t",
-			"3 election_forced 0 User:ANONYMOUS", "3 unclean_election 0:1-", "2 committed_truncated 0:1-2")
+		c.wantEvents("t", "3 election_forced 0 User:ANONYMOUS", "3 unclean_election 0:1-",
+			"2 committed_truncated 0:1-2", "2 tail_set_aside 0:1-2")
 		c.wantWarnings("broker 3: unclean leader election", 1)
 		c.wantWarnings("broker 2: truncated committed records", 1)
 	})

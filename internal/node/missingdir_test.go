@@ -272,8 +272,8 @@ func TestTheOnlyReplicaStartsEmptyOnceTheLossOfItsDiskIsAccepted(t *testing.T) {
 	}
 }
 
-// This shows a limit in docs/users/guarantees.md. The disk loses a synced write together with the record of it.
-func TestADiskThatDropsItsLastSyncedWritesGoesUnnoticed(t *testing.T) {
+// The disk loses a synced write together with the record of it, so only the other replica can show the loss.
+func TestAReplicaTakesOverFromADiskThatDroppedItsLastSyncedWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newDiskBed(t, 2)
 		first := c.Leader("t", 0)
@@ -290,6 +290,6 @@ func TestADiskThatDropsItsLastSyncedWritesGoesUnnoticed(t *testing.T) {
 		c.Start(first)
 		c.Leader("t", 0)
 		c.Start(c.brokers[2-first.ID])
-		c.expect("before", "after")
+		c.expect("before", "dropped", "after")
 	})
 }

@@ -10,7 +10,6 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
-	"ottla.dev/ottla/internal/storage/format"
 )
 
 const heldWarning = "compaction keeps expired tombstones"
@@ -122,9 +121,6 @@ func TestAKeyStaysDeletedOnAReplicaThatWasAway(t *testing.T) {
 		c.churn()
 		c.wantCommitted()
 		f.lead("t", 1, 2, 3).wantCommitted()
-		if f.brokers[3].logged("discarding") {
-			t.Error("the replica was copied again, although the others had kept the tombstone")
-		}
 	})
 }
 
@@ -166,25 +162,6 @@ func TestTransactionsKeepTheirOutcomeOnAReplicaThatWasAway(t *testing.T) {
 	})
 }
 
-// The other replicas may have run an earlier version for most of the time that this one was away.
-func TestAReplicaThatIsUpgradedOnItsReturnStartsOver(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f, c := compactedFleet(t)
-		c.putKey("anna", "address")
-		f.halt(3)
-		c.churn()
-		if err := f.brokers[3].Disk.Remove("/data/" + format.ClockFile); err != nil {
-			t.Fatal(err)
-		}
-		f.start(3)
-		f.isr(c, "t", 1, 2, 3)
-		f.lead("t", 3, 1, 2).wantCommitted("address")
-		if !f.brokers[3].logged("discarding a compacted log") {
-			t.Error("the replica has kept its log")
-		}
-	})
-}
-
 // Reassigning the partition releases the tombstones. The replica's log is then useless.
 func TestAReplicaThatIsRemovedAndAddedAgainStartsOver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -205,5 +182,23 @@ func TestAReplicaThatIsRemovedAndAddedAgainStartsOver(t *testing.T) {
 		if !f.brokers[3].logged("discarding a compacted log") {
 			t.Error("the replica does not warn")
 		}
+	})
+}
+
+// The others have removed the tombstone, because this replica had compacted past it before its disk went back.
+func TestAKeyStaysDeletedOnAnOlderDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, c := compactedFleet(t)
+		c.putKey("anna", "address")
+		snapshot := f.brokers[3].Disk.CrashClone(nil)
+		c.putKey("anna", "")
+		c.churn()
+		c.wantCommitted()
+
+		f.halt(3)
+		f.brokers[3].Disk = snapshot
+		f.start(3)
+		f.isr(c, "t", 1, 2, 3)
+		f.lead("t", 3, 1, 2).wantCommitted()
 	})
 }

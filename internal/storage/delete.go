@@ -162,6 +162,7 @@ func (f *LogDir) unlist(tp model.TopicPartition) {
 	defer f.mu.Unlock()
 	delete(f.logs, tp)
 	delete(f.dirs, tp)
+	f.staleHighs = true
 	delete(f.unopened, tp)
 	f.disk.changed.Store(true)
 	// The checkpoints keep their entries for the partition until they are next written. Creating a

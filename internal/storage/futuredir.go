@@ -145,7 +145,7 @@ func (f *LogDir) forgetPredecessor(tp model.TopicPartition, id model.UUID) error
 			return err
 		}
 	}
-	if err := f.forgetHigh(tp); err != nil {
+	if err := f.forgetHighs(); err != nil {
 		return err
 	}
 	return f.forget(tp)

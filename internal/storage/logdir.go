@@ -109,13 +109,12 @@ type LogDir struct {
 	found    map[model.TopicPartition]PartitionDir // future replicas on disk that are not open
 	obsolete []string                              // found at startup: deleted logs and unusable future replicas
 
-	compacted bool // some log has been compacted, so the cleaner checkpoint is needed
+	compacted  bool // some log has been compacted, so the cleaner checkpoint is needed
+	staleHighs bool // the high watermark checkpoint may have an entry of a log that is gone
 
 	// writing serializes writes of the checkpoint files, so it is held across their I/O.
 	writing iolock.Mutex
 	written map[string][sha256.Size]byte // hash of each checkpoint file, by name; guarded by writing
-	// savedHighs is the content of the high watermark checkpoint, and is guarded by writing.
-	savedHighs map[model.TopicPartition]model.Offset
 
 	extents
 	trash  Trash
@@ -257,7 +256,9 @@ func (f *LogDir) open(c LogDirConfig) error {
 		}
 	}
 	f.compacted = len(f.points.cleaned) > 0
-	f.savedHighs = maps.Clone(f.highs)
+	for tp := range f.highs {
+		f.staleHighs = f.staleHighs || f.dirs[tp] == nil
+	}
 	return nil
 }
 

@@ -185,32 +185,33 @@ func (f *LogDir) CheckpointHighWatermarks(highs iter.Seq2[model.TopicPartition, 
 	offsets := maps.Collect(highs)
 	f.writing.Lock()
 	defer f.writing.Unlock()
-	return f.writeHighs(offsets)
+	return f.writeOffsets(format.HighWatermarkName, offsets)
 }
 
-// forgetHigh removes the high watermark of an earlier log with the same name from the checkpoint. After a crash, it
-// would make the new log's records count as committed.
-func (f *LogDir) forgetHigh(tp model.TopicPartition) error {
-	f.writing.Lock()
-	defer f.writing.Unlock()
-	if f.savedHighs[tp] == 0 {
+// forgetHighs removes the logs that are gone from the high watermark checkpoint. After a crash, such an entry would make
+// the records of a new log with the same name count as committed.
+func (f *LogDir) forgetHighs() error {
+	f.mu.Lock()
+	stale := f.staleHighs
+	f.mu.Unlock()
+	if !stale {
 		return nil
 	}
-	// The entries of all logs that are gone are removed together, because a topic's partitions are recreated together.
-	offsets := maps.Clone(f.savedHighs)
+	f.writing.Lock()
+	defer f.writing.Unlock()
+	offsets, err := readOffsets(LogDirConfig{FS: f.disk.fs, Path: f.path, Log: f.disk.log}, format.HighWatermarkName)
+	if err != nil {
+		return err
+	}
+	listed := len(offsets)
 	f.mu.Lock()
 	maps.DeleteFunc(offsets, func(tp model.TopicPartition, _ model.Offset) bool { return f.dirs[tp] == nil })
+	f.staleHighs = len(offsets) < listed // the next call then finds the file in order, unless this write fails
 	f.mu.Unlock()
-	return f.writeHighs(offsets)
-}
-
-// writeHighs replaces the high watermark checkpoint. The caller holds f.writing.
-func (f *LogDir) writeHighs(offsets map[model.TopicPartition]model.Offset) error {
-	err := f.writeOffsets(format.HighWatermarkName, offsets)
-	if err == nil {
-		f.savedHighs = offsets
+	if len(offsets) == listed {
+		return nil
 	}
-	return err
+	return f.writeOffsets(format.HighWatermarkName, offsets)
 }
 
 // writeOffsets durably replaces one checkpoint file. The caller holds f.writing.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"path/filepath"
 	"runtime"
 	"slices"
@@ -621,4 +622,21 @@ func TestTwoLogsOfOnePartitionOnAFullDisk(t *testing.T) {
 	}
 	closeLogDir(t, a)
 	closeLogDir(t, b)
+}
+
+func TestANewLogDoesNotInheritTheHighWatermarkOfADeletedOne(t *testing.T) {
+	disk := vfs.NewMem()
+	f := openLogDir(t, disk)
+	l := openPart(t, f, LogConfig{})
+	tp := l.TopicPartition()
+	if err := f.CheckpointHighWatermarks(maps.All(map[model.TopicPartition]model.Offset{tp: 600})); err != nil {
+		t.Fatal(err)
+	}
+	if err := f.Delete(l, testCause); err != nil {
+		t.Fatal(err)
+	}
+	openPart(t, f, LogConfig{})
+	if high, ok := openLogDir(t, disk.CrashClone(nil)).TakeHighWatermark(tp); ok {
+		t.Errorf("the new log has the high watermark %d after a crash", high)
+	}
 }

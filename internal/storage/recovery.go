@@ -177,10 +177,9 @@ func (ld *loader) open() error {
 	if err != nil {
 		return err
 	}
-	for _, s := range l.repair.Skips() {
-		if q.EpochLimit > 0 { // a skip can have a later epoch than the metadata (otherhistory.go)
-			q.EpochLimit = max(q.EpochLimit, s.Epoch+1)
-		}
+	// A log of another history can have later epochs than the metadata (otherhistory.go).
+	if leaderEpoch := l.repair.SkipEpoch(); q.EpochLimit > 0 {
+		q.EpochLimit = max(q.EpochLimit, leaderEpoch+1)
 	}
 	if err := q.compare(l); err != nil {
 		return err

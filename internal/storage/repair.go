@@ -39,8 +39,7 @@ type Repair struct {
 	// refills counts the calls of Refill. A copy to another log directory starts over when it changes (future.go).
 	refills atomic.Uint32
 
-	hasSetAside atomic.Bool // the log may have records that are set aside (setaside.go)
-
+	hasSetAside bool // the log may have records that are set aside (setaside.go); guarded by Log.mu
 	needsRetry  bool // Recover closed the log but did not finish, and must be retried; owned by the log's writer
 	quarantined bool // the log had a quarantine directory when it was opened
 }
@@ -56,7 +55,7 @@ func (r *Repair) load(names map[string]bool, known []Skip) (unknown bool, err er
 		return false, err
 	}
 	r.quarantined = names[format.QuarantineDir]
-	r.hasSetAside.Store(names[format.SetAsideDir])
+	r.hasSetAside = names[format.SetAsideDir]
 	if !names[format.LostName] {
 		return false, nil
 	}

@@ -48,7 +48,9 @@ func (r *Repair) SetAside(from, end model.Offset, why string) error {
 		return fmt.Errorf("%w: no room to set %d bytes of %s aside", ErrFull, size, l.dir)
 	}
 
-	r.hasSetAside.Store(true)
+	l.mu.Lock()
+	r.hasSetAside = true
+	l.mu.Unlock()
 	dir := filepath.Join(l.dir, format.SetAsideDir, strconv.FormatInt(l.disk.now().UnixMilli(), 10))
 	err = l.copyToFile(format.SegmentPath(dir, from, format.LogSuffix), from, end)
 	if isNoSpace(err) {
@@ -111,10 +113,13 @@ func (l *Log) eachChunk(from, end model.Offset, use func(*Chunk) error) error {
 
 // ExpireSetAside deletes the copies that SetAside made before a time. It does no I/O for a log without any.
 func (r *Repair) ExpireSetAside(before time.Time) error {
-	if !r.hasSetAside.Load() {
+	l := r.log
+	l.mu.Lock()
+	has := r.hasSetAside
+	l.mu.Unlock()
+	if !has {
 		return nil
 	}
-	l := r.log
 	dir := filepath.Join(l.dir, format.SetAsideDir)
 	names, err := vfs.Names(l.disk.fs, dir)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -54,6 +54,15 @@ func (r *Repair) Skips() []Skip {
 	return nil
 }
 
+// SkipEpoch returns the latest leader epoch of the log's skips, or NoEpoch.
+func (r *Repair) SkipEpoch() model.Epoch {
+	latest := model.NoEpoch
+	for _, s := range r.Skips() {
+		latest = max(latest, s.Epoch)
+	}
+	return latest
+}
+
 // AddSkip durably adds a skip. Call it before giving up the records. In the other order, a crash in between would leave
 // a changed log without a skip that shows it.
 func (r *Repair) AddSkip(s Skip) error {

@@ -19,7 +19,8 @@ import (
 // A deposed leader may still be finishing an upload. So the new leader first claims the chain: it commits the chain
 // with its own leader epoch, after which the catalog rejects commits from older epochs. The claim also handles unclean
 // elections. If the chain ends at offset 100 and the new leader's log agrees with it only up to 70, the chain is
-// truncated at 70, so that no offset has different records on the disk and in the store.
+// truncated at 70, so that no offset has different records on the disk and in the store. Unless that loss was
+// accepted, the claim waits for the absent replicas, one of which may take over.
 
 // Errors with which a change declines to produce a new chain.
 var (
@@ -161,7 +162,12 @@ func (s *Service) claim(t *term, create bool) error {
 	if old.Version > 0 {
 		// Remove the offsets that a pending rewind (an ordered truncation) deletes, and then the diverging offsets.
 		rewound = t.p.Rewound(old, s.nowMs())
-		next = rewound.Cut(commonEnd(rewound, log), s.nowMs())
+		end := commonEnd(rewound, log)
+		if max(end, rewound.Start) < rewound.End && !s.cfg.Broker.MayDropRemote(t.p, old.LeaderEpoch) {
+			return fmt.Errorf("the store has the offsets %d to %d, which the leader's log lacks; "+
+				"they are kept until all replicas are back, so start their brokers", end, rewound.End-1)
+		}
+		next = rewound.Cut(end, s.nowMs())
 	}
 	next.LeaderEpoch = t.epoch
 	if next, err = s.cfg.Catalog.Put(t.ctx, t.p.ID(), next); err != nil {

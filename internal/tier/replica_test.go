@@ -57,9 +57,16 @@ func awaitUploadsTo(c *tiertest.Cluster, offset int64) int64 {
 }
 
 // moveTo makes a node the only replica of t-0.
-func moveTo(c *tiertest.Cluster, n *memcluster.Node) {
+func moveTo(c *tiertest.Cluster, n *memcluster.Node) { assign(c, n) }
+
+// assign gives t-0 other replicas, of which the first must become the leader.
+func assign(c *tiertest.Cluster, n *memcluster.Node, followers ...*memcluster.Node) {
+	ids := []int32{n.ID}
+	for _, f := range followers {
+		ids = append(ids, f.ID)
+	}
 	var req kadm.AlterPartitionAssignmentsReq
-	req.Assign("t", 0, []int32{n.ID})
+	req.Assign("t", 0, ids)
 	resp, err := c.Admin().AlterPartitionAssignments(c.Context(), req)
 	if err != nil || resp.Error() != nil {
 		c.T.Fatal(err, resp.Error())
@@ -67,7 +74,7 @@ func moveTo(c *tiertest.Cluster, n *memcluster.Node) {
 	wait.Until(c.T, "the move", func() bool {
 		topic, _ := n.Image().Topic("t")
 		p, _ := topic.Partition(0)
-		return slices.Equal(p.Replicas, []model.NodeID{model.NodeID(n.ID)}) && int32(p.Leader) == n.ID
+		return fmt.Sprint(p.Replicas) == fmt.Sprint(ids) && int32(p.Leader) == n.ID
 	})
 }
 

@@ -11,7 +11,7 @@ import "ottla.dev/ottla/internal/kafka/model"
 type Tail struct {
 	From model.Offset `json:"from"`
 	End  model.Offset `json:"end"`
-	// EpochBefore is the leader epoch of the record before From, and LastEpoch that of the last record.
+	// EpochBefore is the leader epoch of the record before From, or NoEpoch. LastEpoch is that of the last record.
 	EpochBefore model.Epoch `json:"epoch_before"`
 	LastEpoch   model.Epoch `json:"last_epoch"`
 	// High is the highest high watermark that the follower knows. After a restart it is some seconds old.
@@ -49,7 +49,9 @@ const (
 // Judge decides what becomes of a follower's tail.
 func Judge(t Tail, l LeaderLog) Verdict {
 	// If the follower has the leader's whole log, an exchange of roles costs no record, so a suspicion is enough.
-	isPrefix := l.End == t.From && (l.LastEpoch == model.NoEpoch || l.LastEpoch == t.EpochBefore)
+	// Retention may have removed the last common record from either log.
+	isPrefix := l.End == t.From && (l.LastEpoch == t.EpochBefore || l.LastEpoch == model.NoEpoch ||
+		t.EpochBefore == model.NoEpoch && l.LastEpoch <= t.LastEpoch)
 	// Otherwise the leader may have records that it had never committed when the snapshot was taken. They are older than
 	// the follower's. A record of a later epoch is a write that the leader has taken since.
 	isObsolete := l.LastEpoch < t.LastEpoch && l.High <= t.From

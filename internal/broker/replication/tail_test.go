@@ -11,6 +11,8 @@ func TestJudge(t *testing.T) {
 	unknown := Tail{From: 300, End: 600, EpochBefore: 3, LastEpoch: 5, High: 300}
 	committed := unknown
 	committed.High = 301
+	expired := committed
+	expired.EpochBefore = model.NoEpoch
 	incomplete := committed
 	incomplete.CannotLead = true
 	for name, c := range map[string]struct {
@@ -24,6 +26,7 @@ func TestJudge(t *testing.T) {
 		"a restarted leader with new ones":  {unknown, LeaderLog{End: 310, LastEpoch: 6, Unverified: true}, Doubtful},
 		"older records may be committed":    {unknown, LeaderLog{End: 310, LastEpoch: 3, Unverified: true}, Doubtful},
 		"any leader with a prefix":          {committed, LeaderLog{End: 300, High: 300, LastEpoch: 3}, Yield},
+		"a snapshot older than retention":   {expired, LeaderLog{End: 300, LastEpoch: 5}, Yield},
 		"an empty log":                      {Tail{End: 9, High: 1}, LeaderLog{LastEpoch: model.NoEpoch}, Yield},
 		"older records, never committed":    {committed, LeaderLog{End: 310, High: 300, LastEpoch: 3}, Yield},
 		"older records, committed since":    {committed, LeaderLog{End: 310, High: 310, LastEpoch: 3}, Conflict},

@@ -342,7 +342,13 @@ func (w *world) request(t tb, name string, a args) (kmsg.Request, Requester) {
 			topic, p, _ := strings.Cut(word, "/")
 			req.Topics = append(req.Topics, kmsg.ElectLeadersRequestTopic{Topic: topic, Partitions: ints(p)})
 		}
+		for _, id := range a.keys["keep"] {
+			req.UnknownTags.Set(feature.CandidateTag, []byte(id))
+			req.UnknownTags.Set(succession.ReplaceTag, nil)
+		}
 		return req, requester
+	case "yield":
+		return w.yield(a), requester
 	case "reassign":
 		req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
 		req.Version = 1
@@ -363,6 +369,27 @@ func (w *world) request(t tb, name string, a args) (kmsg.Request, Requester) {
 	}
 	t.Fatalf("unknown command %s", name)
 	return nil, requester
+}
+
+// yield returns a broker's request to end its leader epoch of t/0.
+func (w *world) yield(a args) kmsg.Request {
+	topic, _ := w.img.Topic("t")
+	p, _ := topic.Partition(0)
+	yield := succession.Request{
+		Partition:      model.TopicIDPartition{ID: topic.ID},
+		Epoch:          model.Epoch(a.num("in", int64(p.LeaderEpoch))),
+		Successor:      model.NodeID(a.num("to", -1)),
+		LacksCommitted: a.has("lacking"),
+		Above:          model.Epoch(a.num("above", 0)),
+	}
+	if successor, ok := w.img.Broker(yield.Successor); ok {
+		yield.SuccessorEpoch = model.BrokerEpoch(a.num("of", int64(successor.Epoch)))
+	}
+	req := kmsg.NewPtrAssignReplicasToDirsRequest()
+	req.BrokerID = int32(a.broker())
+	req.BrokerEpoch = w.epoch(a)
+	req.UnknownTags.Set(succession.RequestTag, must(json.Marshal(yield)))
+	return req
 }
 
 // epoch returns the epoch= argument, or else the broker's current epoch.
