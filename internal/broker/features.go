@@ -40,6 +40,14 @@ type metadataView interface {
 	reportsDirs() bool
 }
 
+// hostedReplica returns the local replica of a partition, or nil.
+func hostedReplica(meta metadataView, tp model.TopicIDPartition) *Partition {
+	if t := meta.TopicByID(tp.ID); t != nil {
+		return t.Partition(tp.Partition)
+	}
+	return nil
+}
+
 // logOwner is for the features that rewrite a partition's log. replaced and reapplyRole take Broker.applying, so
 // their callers must not hold it.
 type logOwner interface {
@@ -74,6 +82,13 @@ func (b *Broker) wireFeatures() {
 		tiering:  &b.tiering,
 		outcomes: outcomeQueries{env: shared, cluster: b},
 	}
+	b.tails = &tailGuard{
+		env:   shared,
+		meta:  b,
+		host:  b,
+		slots: make(chan struct{}, tailsAtOnce),
+		cases: make(map[*Partition]tailCase),
+	}
 	b.repairer = &repairer{
 		env:         shared,
 		meta:        b,
@@ -82,20 +97,17 @@ func (b *Broker) wireFeatures() {
 		peers:       &b.peers,
 		tiering:     &b.tiering,
 		txnRecovery: b.txnRecovery,
+		tails:       b.tails,
 		slots:       make(chan struct{}, repairsAtOnce),
-	}
-	b.tails = &tailGuard{
-		env:   shared,
-		meta:  b,
-		host:  b,
-		slots: make(chan struct{}, tailsAtOnce),
-		cases: make(map[*Partition]tailCase),
 	}
 	b.yielder = &yielder{
 		env:           shared,
 		meta:          b,
 		eligible:      b.isrs.eligible,
 		askController: b.askController,
+		peer:          b.Peer,
+		preparer:      b.preparer,
+		comparisons:   make(map[*Partition]*preparation),
 		ending:        make(map[leadership]bool),
 		staying:       make(map[leadership]bool),
 	}
@@ -138,6 +150,7 @@ func (b *Broker) ServeFeatures(table *operation.Table) {
 	b.retainer.readers.Serve(table)
 	operation.Handle(table, outcomesOperation, acl.ClusterAction, b.txnRecovery.outcomes.serve)
 	operation.Handle(table, skipsOperation, acl.ClusterAction, b.repairer.serveSkips)
+	operation.Handle(table, compareOperation, acl.ClusterAction, b.tails.serveCompare)
 	operation.Handle(table, tailOperation, acl.ClusterAction, b.yielder.serveTail)
 	operation.Handle(table, rewindableOperation, acl.ClusterAction, b.rewinder.serveRewindable)
 	operation.Handle(table, unreadOperation, acl.ClusterAction, b.lag.serveUnread)

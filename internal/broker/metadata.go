@@ -355,7 +355,10 @@ func (b *Broker) mayFence(p *Partition, r *Role, part *image.Partition, handover
 		return true
 	}
 	// An incomplete replica must not start to lead, or followers would truncate to its log.
-	return !p.ineligible(part) && !b.yielder.awaitsLaterEpoch(p, r) && !b.awaitsChain(p, r, handover)
+	if p.ineligible(part) || b.yielder.awaitsLaterEpoch(p, r) || b.yielder.awaitsComparison(p, r) {
+		return false
+	}
+	return !b.awaitsChain(p, r, handover)
 }
 
 // mayLead reports whether a new leader, whose log is fenced, may serve clients. It may not while it has yet to append

@@ -61,6 +61,7 @@ type repairer struct {
 	peers       peerCaller
 	tiering     *tiering
 	txnRecovery *txnRecovery
+	tails       *tailGuard
 
 	slots chan struct{} // a semaphore with the capacity repairsAtOnce
 }

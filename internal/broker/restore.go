@@ -64,30 +64,43 @@ func (r *repair) fromLeader(log *storage.Log, part *image.Partition) (progress b
 			return progress, err
 		}
 	}
-	err = r.refill(log, part, from, loss.Holes, "truncating an incomplete replica to refill it from the leader")
+	const why = "truncating an incomplete replica to refill it from the leader"
+	err = r.refill(log, part, refillPlan{from: from, exempt: loss.Holes, why: why})
 	return err == nil, err
 }
 
-// refill truncates the log at an offset, to fetch the rest from the leader again. It first verifies the leader's
-// copy, except for the ranges in exempt, and sets the records aside that this copy lacks. why is the message to log.
-func (r *repair) refill(
-	log *storage.Log, part *image.Partition, from model.Offset, exempt []storage.Hole, why string,
-) error {
+// refillPlan describes a refill.
+type refillPlan struct {
+	from    model.Offset   // where the log is truncated
+	exempt  []storage.Hole // ranges in which the leader's copy is not verified
+	guarded bool           // records that the leader lacks need its verdict (tail.go)
+	why     string         // the message to log
+}
+
+// refill truncates the log, to fetch the rest from the leader again. It first verifies the leader's copy, and sets the
+// records aside that this copy lacks.
+func (r *repair) refill(log *storage.Log, part *image.Partition, plan refillPlan) error {
+	from := plan.from
 	if r.p.Topic.Settings().Compact { // the leader may have removed the tombstones of records that are still here
 		from = log.StartOffset()
 	}
-	if err := r.verifyLeader(log, part, from, exempt); err != nil {
+	if err := r.verifyLeader(log, part, from, plan.exempt); err != nil {
 		return err
 	}
 	end, err := r.leaderOffset(part, -1)
 	if err != nil {
 		return err
 	}
-	differs := r.verified.unmatched.with(max(from, end), log.EndOffset())
-	if err := setAsideIfRoom(log, differs.from, differs.to, "the leader's copy of the log lacks them"); err != nil {
+	switch differs := r.verified.unmatched.with(max(from, end), log.EndOffset()); {
+	case !plan.guarded:
+		err = setAsideIfRoom(log, differs.from, differs.to, "the leader's copy of the log lacks them")
+	case differs.from < differs.to && !r.tails.mayTruncate(r.p, part.LeaderEpoch, differs.from):
+		err = errTailKept
+	}
+	if err != nil {
 		return err
 	}
-	r.logger.Warn(why,
+	r.logger.Warn(plan.why,
 		"partition", r.p.Name().String(), "leader", part.Leader, "offset", from, "end", log.EndOffset())
 	err = log.Repair().Refill(part.LeaderEpoch, from, end)
 	r.verified = verified{}

@@ -60,10 +60,7 @@ func (req *skipsRequest) confirms(epoch model.Epoch, skips []storage.Skip) bool 
 
 // serveSkips records a follower's list for checkFollower, and responds with the leader's list.
 func (rp *repairer) serveSkips(_ context.Context, _ operation.Caller, req skipsRequest) (skipsResponse, error) {
-	var p *Partition
-	if t := rp.meta.TopicByID(req.Partition.ID); t != nil {
-		p = t.Partition(req.Partition.Partition)
-	}
+	p := hostedReplica(rp.meta, req.Partition)
 	if p == nil {
 		return skipsResponse{}, kerr.UnknownTopicID
 	}
@@ -171,10 +168,13 @@ func (r *repair) compareSkips() (progress bool, err error) {
 func (r *repair) adoptSkips(log *storage.Log, part *image.Partition, leader skipsResponse) (progress bool, err error) {
 	start := max(log.StartOffset(), leader.Start)
 	if from, differs := storage.FirstDifference(log.Repair().Skips(), leader.Skips, start, log.EndOffset()); differs {
-		// The leader cannot serve the offsets below its local log, so they are exempt from the verification.
-		onlyInStore := []storage.Hole{{To: leader.LocalStart}}
-		const why = "truncating a replica to refill it from the leader, because only one of them has accepted a loss"
-		if err := r.refill(log, part, from, onlyInStore, why); err != nil {
+		err := r.refill(log, part, refillPlan{
+			from:    from,
+			exempt:  []storage.Hole{{To: leader.LocalStart}}, // the leader cannot serve the offsets below its local log
+			guarded: !givesUpRecords(log.Repair().Skips(), leader.Skips),
+			why:     "truncating a replica to refill it from the leader, because only one of them has accepted a loss",
+		})
+		if err != nil {
 			return false, err
 		}
 	}
@@ -184,6 +184,15 @@ func (r *repair) adoptSkips(log *storage.Log, part *image.Partition, leader skip
 	}
 	r.logs.reapplyRole(r.p)
 	return true, nil
+}
+
+// givesUpRecords reports whether two lists of skips differ by one that makes a follower give up the records which its
+// leader lacks: the leader's accepted loss, or the mark of another history (storage.MarkOtherHistory) on the follower's
+// log. Such a mark on the leader's log does not.
+func givesUpRecords(own, leaders []storage.Skip) bool {
+	accepted := func(s storage.Skip) bool { return s.Accepted() && !slices.Contains(own, s) }
+	marked := func(s storage.Skip) bool { return !s.Accepted() && !slices.Contains(leaders, s) }
+	return slices.ContainsFunc(leaders, accepted) || slices.ContainsFunc(own, marked)
 }
 
 // addSkip records that the log is about to change in [from, to) in a way that other replicas cannot see.

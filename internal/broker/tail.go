@@ -184,7 +184,8 @@ func (p *Partition) lossAccepted(img *image.Image, last model.Epoch) bool {
 		return true
 	}
 	// A follower has its leader's skips by the time it fetches.
-	return succession.Ordered(img, p.id()) > last || p.Log().Repair().SkipEpoch() >= last
+	later := func(s storage.Skip) bool { return s.Accepted() && s.Epoch >= last }
+	return succession.Ordered(img, p.id()) > last || slices.ContainsFunc(p.Log().Repair().Skips(), later)
 }
 
 // MayDropRemote reports whether a leader may remove the remote segments that its log lacks. last is the leader epoch of
@@ -214,11 +215,16 @@ func (g *tailGuard) askLeader(p *Partition, role *Role, tail replication.Tail) (
 	case err != nil:
 		return "", err
 	}
-	// As the leader, this replica would otherwise bring back the records that were deleted while it was away.
-	if resp.Start > req.Start && resp.Start <= tail.From {
-		err = errors.Join(log.RaiseStart(resp.Start, followedStart()), log.LogDir().SaveStarts())
+	return resp.Verdict, adoptStart(log, resp.Start, tail)
+}
+
+// adoptStart raises a log's start offset to the leader's, unless that would delete a part of the tail. As the next
+// leader, the replica would otherwise bring back the records that were deleted while it was away.
+func adoptStart(log *storage.Log, start model.Offset, tail replication.Tail) error {
+	if start <= log.StartOffset() || start > tail.From || tail.From >= tail.End {
+		return nil
 	}
-	return resp.Verdict, err
+	return errors.Join(log.RaiseStart(start, followedStart()), log.LogDir().SaveStarts())
 }
 
 // conflict returns the offset from which a replica keeps records that conflict with its leader's.

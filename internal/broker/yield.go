@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/broker/replication"
 	"ottla.dev/ottla/internal/kafka/destructive"
@@ -49,6 +50,10 @@ type yielder struct {
 	meta          metadataView
 	eligible      func(id model.NodeID, epoch model.BrokerEpoch) bool
 	askController func(ctx context.Context, tag uint32, request, response any) error
+	peer          func(node model.NodeID) kmsg.Requestor
+	preparer      *preparer
+
+	comparisons map[*Partition]*preparation // of yield_compare.go; guarded by Broker.applying
 
 	mu     sync.Mutex
 	ending map[leadership]bool // the requests in progress
@@ -64,10 +69,7 @@ type leadership struct {
 
 // serveTail handles tailOperation. The follower keeps asking while the verdict is Yield.
 func (y *yielder) serveTail(_ context.Context, _ operation.Caller, req tailRequest) (tailResponse, error) {
-	var p *Partition
-	if t := y.meta.TopicByID(req.Partition.ID); t != nil {
-		p = t.Partition(req.Partition.Partition)
-	}
+	p := hostedReplica(y.meta, req.Partition)
 	if p == nil {
 		return tailResponse{}, kerr.UnknownTopicID
 	}
@@ -94,18 +96,24 @@ func (y *yielder) serveTail(_ context.Context, _ operation.Caller, req tailReque
 	if resp.Verdict, err = p.judge(role, req.Tail, ready); resp.Verdict != replication.Yield || !ready {
 		return resp, err
 	}
+	y.yieldLocked(at, req)
+	return resp, nil
+}
 
-	if req.Tail.Committed() {
+// yieldLocked asks the controller to elect the replica that has shown a tail, unless a request is in progress.
+func (y *yielder) yieldLocked(at leadership, req tailRequest) {
+	switch p := at.p; {
+	case y.ending[at]:
+	case req.Tail.Committed():
 		why := fmt.Sprintf("it lacks committed records that broker %d has, and gives up the leadership", req.Replica)
 		p.Log().Record(destructive.OlderDisk.Because(why), req.Tail.From, req.Tail.End, 0)
-	} else {
+	default:
 		y.logger.Info("handing the leadership to a replica with a longer log",
 			"partition", p.Name().String(), "successor", req.Replica, "offset", req.Tail.From, "end", req.Tail.End)
 	}
 	y.endLocked(at, succession.Request{
 		Successor: req.Replica, SuccessorEpoch: req.Broker, LacksCommitted: req.Tail.Committed(),
 	})
-	return resp, nil
 }
 
 // judge returns the verdict on a follower's tail. If the leader must yield and the follower is ready, it also stops the

@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"path/filepath"
 
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
@@ -29,7 +30,7 @@ func (f *LogDir) skipOtherHistory(l *Log) error {
 	if !f.otherHistory.Load() || !ok || l.StartOffset() == l.EndOffset() {
 		return nil
 	}
-	return l.repair.AddSkip(Skip{From: l.StartOffset(), To: l.EndOffset(), Node: f.meta.NodeID, Epoch: last})
+	return l.repair.AddSkip(Skip{From: l.StartOffset(), To: l.EndOffset(), Node: model.NoNode, Epoch: last})
 }
 
 // EndOtherHistory removes the mark, unless a log has not been opened and therefore lacks its skip. The broker calls it

@@ -30,6 +30,9 @@ type Skip struct {
 	Epoch model.Epoch  `json:"epoch"`
 }
 
+// Accepted reports whether a node has given up the records. Any other skip only says that replicas may differ.
+func (s Skip) Accepted() bool { return s.Node != model.NoNode }
+
 // Overlaps reports whether the skip has an offset in [from, to).
 func (s Skip) Overlaps(from, to model.Offset) bool { return max(s.From, from) < min(s.To, to) }
 

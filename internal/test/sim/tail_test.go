@@ -106,6 +106,36 @@ func TestTheMostCompleteLogLeadsAfterAllWereDown(t *testing.T) {
 	}
 }
 
+func TestALeaderThatWritesAloneFirstAsksTheRunningReplicas(t *testing.T) {
+	runScenario(t, singleCopy(), func(s *scenario) {
+		s.goBack(10 * time.Second)
+		old := s.replicas[0]
+		s.replicas[1].open(startLimit)
+		s.setSlow(s.replicas[1], 20*time.Millisecond)
+		old.open(startLimit)
+		_, _ = s.admin.request(old.name+":9092", 11, s.produceRequest(s.p, 1, build(batch.Plain(0, model.NoEpoch),
+			[]rec{plainRecord("early")})))
+		s.startAll()
+		s.intact()
+	})
+}
+
+func TestALeaderOfAnotherHistoryErasesNothing(t *testing.T) {
+	runScenario(t, singleCopy(), func(s *scenario) {
+		s.goBack(10 * time.Second)
+		old := s.replicas[0]
+		for dir := range strings.SplitSeq(s.props["log.dirs"], ",") {
+			if err := storage.MarkOtherHistory(old.disk, dir); err != nil {
+				s.t.Fatal(err)
+			}
+		}
+		old.open(startLimit)
+		s.awaitISROf(1)
+		s.startAll()
+		s.intact()
+	})
+}
+
 func TestAnOlderDiskWaitsForTheEligibleReplica(t *testing.T) {
 	runScenario(t, nil, func(s *scenario) {
 		old := s.replicas[0]
