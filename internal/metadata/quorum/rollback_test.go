@@ -12,6 +12,7 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/controller"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/vfs"
@@ -161,6 +162,9 @@ func (s *sim) mustStop(n *simNode) {
 	case <-time.After(time.Minute):
 		s.t.Errorf("node %d takes part", n.id)
 		_ = run.kill()
+	}
+	if leader := run.q.Status().Leader; leader != model.NoNode { // its broker would register there
+		s.t.Errorf("node %d has accepted node %d as the leader", n.id, leader)
 	}
 	s.mu.Lock()
 	n.run = nil
@@ -320,7 +324,7 @@ func TestARejoinedVoterForgetsTheVotersOfItsOldHistory(t *testing.T) {
 
 func TestATruncatedTailIsKeptForAWeek(t *testing.T) {
 	withoutFaults(t, 3, 3, func(s *sim) {
-		lead, b, _ := s.roles()
+		lead, _, _ := s.roles()
 		s.create("common")
 		quiet()
 		s.isolate(lead, true)
@@ -332,9 +336,7 @@ func TestATruncatedTailIsKeptForAWeek(t *testing.T) {
 		s.heal()
 		wait.Until(t, "a leader", func() bool { return s.active() != nil })
 		s.start(lead)
-		wait.Until(t, "the truncation", func() bool {
-			return lead.run.q.Metadata().HighWatermark() == b.run.q.Metadata().HighWatermark()
-		})
+		quiet()
 		dir := join(lead.run.q.dir, quarantineDirName)
 		names, _ := vfs.Names(lead.fs, dir)
 		if len(names) != 1 || Quarantined(lead.fs, "/data") != "" {

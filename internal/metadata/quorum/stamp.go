@@ -59,11 +59,12 @@ func (q *Quorum) stampFor(m *pb.Message) stamp {
 	s := *q.stamp.Load()
 	s.history = q.meta.History()
 	s.last = later(s.last, q.rlog.end())
-	switch m.GetType() {
-	case pb.MsgHeartbeat, pb.MsgHeartbeatResp, pb.MsgAppResp:
-		// These messages are frequent, and a leader sends each follower a MsgApp too, which has the whole lineage.
+	switch t := m.GetType(); {
+	case t == pb.MsgHeartbeat && m.GetCommit() > 0, t == pb.MsgHeartbeatResp, t == pb.MsgAppResp:
+		// These messages are frequent, and follow a message with the leader's whole lineage. A heartbeat has no commit
+		// index until the follower has acknowledged something.
 		s.history.epochs = s.history.epochs.newest(1)
-	case pb.MsgApp:
+	case t == pb.MsgApp:
 		if e := q.rlog.entry(m.GetIndex()); e != nil && e.GetTerm() == m.GetLogTerm() {
 			s.previous = checksum(e)
 		}
