@@ -122,11 +122,9 @@ func (f *fetcher) startOver(it *followed, leaderStart model.Offset) error {
 	return f.discard(it, leaderStart, why)
 }
 
-// discard empties the follower's log and restarts it at an offset. why completes the log message.
+// discard empties the follower's log and restarts it at an offset. why is for the event.
 func (f *fetcher) discard(it *followed, start model.Offset, why string) error {
 	p := it.p
-	f.b.cfg.Log.Warn("discarding a compacted log to copy it again, because "+why,
-		"partition", p.Name().String(), "leader", f.leader, "end", p.Log().EndOffset())
 	if err := p.Log().Restart(it.epoch, start, destructive.CopiedAgain.Because(why)); err != nil {
 		return err
 	}

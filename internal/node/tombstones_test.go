@@ -179,8 +179,8 @@ func TestAReplicaThatIsRemovedAndAddedAgainStartsOver(t *testing.T) {
 		f.start(3)
 		f.isr(c, "t", 1, 2, 3)
 		f.lead("t", 3, 1, 2).wantCommitted("kept")
-		if !f.brokers[3].logged("discarding a compacted log") {
-			t.Error("the replica does not warn")
+		if !f.brokers[3].logged("may have missed tombstones") {
+			t.Error("the replica does not log the event")
 		}
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/health"
@@ -112,9 +113,14 @@ func TestALeaderThatWritesAloneFirstAsksTheRunningReplicas(t *testing.T) {
 		old := s.replicas[0]
 		s.replicas[1].open(startLimit)
 		s.setSlow(s.replicas[1], 20*time.Millisecond)
+		write := s.produceRequest(s.p, 1, build(batch.Plain(0, model.NoEpoch), []rec{plainRecord("early")}))
 		old.open(startLimit)
-		_, _ = s.admin.request(old.name+":9092", 11, s.produceRequest(s.p, 1, build(batch.Plain(0, model.NoEpoch),
-			[]rec{plainRecord("early")})))
+		for range 100 {
+			resp, err := one[*kmsg.ProduceResponse](s.admin, old.name+":9092", 11, write)
+			if err == nil && resp.Topics[0].Partitions[0].ErrorCode == 0 {
+				s.t.Fatal("the leader has taken a write before it compared its log")
+			}
+		}
 		s.startAll()
 		s.intact()
 	})
