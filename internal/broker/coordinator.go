@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/succession"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/storage/producer"
 )
@@ -118,7 +119,7 @@ func (b *Broker) coordinate(p *Partition) {
 	}
 	if r.Leading {
 		b.coord.shards[p.Name()] = &shard{p: p, epoch: r.Epoch, Shard: coord.NewShard(coord.ShardConfig{
-			Machine:    machine,
+			Machine:    func() coord.Machine { return b.withLoss(machine(), p) },
 			Log:        shardLog{p},
 			Epoch:      r.Epoch,
 			Image:      b.Image,
@@ -141,6 +142,21 @@ func (b *Broker) coordinate(p *Partition) {
 	if have != nil {
 		have.Close()
 	}
+}
+
+// withLoss tells a transaction coordinator that is about to load where its log may have lost records: before the epoch
+// of the latest unclean election, and in each skip.
+func (b *Broker) withLoss(m coord.Machine, p *Partition) coord.Machine {
+	transactions, ok := m.(*txn.Machine)
+	if !ok {
+		return m
+	}
+	_, end := p.Log().EpochEnd(succession.LastUnclean(b.Image(), p.id()) - 1) // NoOffset without such an election
+	for _, s := range p.Log().Repair().Skips() {
+		end = max(end, s.To)
+	}
+	transactions.SetLoss(end)
+	return m
 }
 
 // coordinatorSequence is the sequence number that Apache Kafka gives the batches of a

@@ -111,6 +111,7 @@ func (op *operation) endBumping(req *End, t *transaction, r *kmsg.EndTxnResponse
 		// The coordinator has aborted the transaction of the last epoch, which assigns no new producer ID.
 		to := *t
 		to.setProducer(next)
+		to.stale = false
 		to.updated = op.now()
 		op.write(t.producer, &to)
 	}
@@ -159,6 +160,7 @@ func (op *operation) prepare(t *transaction, as state, version int16, next int64
 	to.next = none
 	if next != t.producer {
 		to.next = next
+		to.stale = false
 	}
 	to.updated = op.now()
 	op.write(t.producer, &to)

@@ -49,4 +49,6 @@ func (t *transaction) before() model.Producer {
 func (t *transaction) mayBegin() bool { return t.epoch != producerepoch.Reserved }
 
 // usedUp reports whether the producer ID has no further epoch for a client, and no open transaction.
-func (t *transaction) usedUp() bool { return t.epoch >= producerepoch.Last && t.state != ongoing }
+func (t *transaction) usedUp() bool {
+	return (t.epoch >= producerepoch.Last || t.stale) && t.state != ongoing
+}

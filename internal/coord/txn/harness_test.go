@@ -39,6 +39,8 @@ type harness struct {
 	fresh  int64 // last producer ID allocated
 	few    bool  // too few replicas are in sync, so Rejectable requests fail
 
+	lossEnd model.Offset // the log's end after its last loss
+
 	pending   []Markers                         // effects that have not been carried out yet
 	marked    map[string][]model.TopicPartition // partitions with a marker since each ID's transaction was prepared
 	producers map[string]model.Producer         // producer ID and epoch last returned for each transactional ID
@@ -87,6 +89,7 @@ func (w *harness) load() {
 
 func (w *harness) replayed() *Machine {
 	m := New(w.cfg)
+	m.SetLoss(w.lossEnd)
 	for i, r := range w.log {
 		m.Replay(model.Offset(i), 0, model.NoProducer, r)
 	}
@@ -236,13 +239,13 @@ func (w *harness) check() {
 	if live, log := hard(w.m), hard(w.replayed()); !reflect.DeepEqual(live, log) {
 		w.t.Errorf("the machine has\n%s\nits log gives\n%s", strings.Join(live, "\n"), strings.Join(log, "\n"))
 	}
-	latest := map[string]coord.Record{} // the records that compaction retains
-	for _, r := range w.log {
-		latest[string(r.Key)] = r
+	latest := map[string]model.Offset{} // the records that compaction retains
+	for i, r := range w.log {
+		latest[string(r.Key)] = model.Offset(i)
 	}
 	compacted := New(w.cfg)
-	for _, r := range latest {
-		compacted.replay(r)
+	for _, at := range latest {
+		compacted.replay(w.log[at], at < w.lossEnd)
 	}
 	if live, log := hard(w.m), hard(compacted); !reflect.DeepEqual(live, log) {
 		w.t.Errorf("the machine has\n%s\nits compacted log gives\n%s",

@@ -74,8 +74,9 @@ func (op *operation) initAgain(req *Init, t *transaction, by model.Producer) {
 		op.Response.(*kmsg.InitProducerIDResponse).ErrorCode = fenced(req.Version >= 4)
 		return
 	}
-	if next, ok := op.grant(next, req.Fresh); ok {
+	if next, ok := op.grant(t.unlessStale(next), req.Fresh); ok {
 		to.setProducer(next)
+		to.stale = false
 		op.initialize(req, t.producer, &to)
 	}
 }

@@ -46,6 +46,8 @@ type Machine struct {
 	// compaction. The history of a producer's outcomes (history.go) starts over after each gap.
 	next model.Offset
 	gaps uint32
+
+	lossEnd model.Offset // see SetLoss
 }
 
 // New returns an empty state machine.
@@ -109,7 +111,7 @@ func (m *Machine) Replay(offset model.Offset, _ int64, _ model.Producer, r coord
 		m.gaps++
 	}
 	m.next = offset + 1
-	m.replay(r)
+	m.replay(r, m.precedesLoss(offset))
 }
 
 // EndTxn implements coord.Machine. It does nothing, because __transaction_state has no

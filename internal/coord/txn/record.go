@@ -15,7 +15,7 @@ import (
 //	   │ version 1: tags 0 previous producer id: int64, 1 next producer id: int64, 2 transaction.version: int16 │
 //
 // Version 1 is the flexible form of version 0, and is used from transaction.version 1. The
-// partition list is null in the Empty state only.
+// partition list is null in the Empty state only. Only staleMark is not Kafka's.
 const lastValueVersion = 1
 
 func appendKey(id string) []byte {
@@ -27,11 +27,14 @@ func appendKey(id string) []byte {
 func appendValue(t *transaction, serverVersion int16) []byte {
 	v := record.NewTransactionLogValue()
 	version := int16(0)
-	if serverVersion >= 1 || t.version >= bumps {
+	if serverVersion >= 1 || t.version >= bumps || t.stale {
 		version = lastValueVersion
 		v.PreviousProducerID = t.previous
 		v.NextProducerID = t.next
 		v.ClientTransactionVersion = t.version
+	}
+	if t.stale {
+		v.PreviousProducerID = staleMark
 	}
 	v.ProducerID = t.producer
 	v.ProducerEpoch = t.epoch
@@ -82,7 +85,7 @@ func parseValue(id string, b []byte) (t transaction, ok bool) {
 		id: id, producer: v.ProducerID, epoch: v.ProducerEpoch, previous: v.PreviousProducerID, next: v.NextProducerID,
 		timeout: v.TransactionTimeoutMs, state: state(v.TransactionStatus), version: v.ClientTransactionVersion,
 		started: v.TransactionStartTimestampMs, updated: v.TransactionLastUpdateTimestampMs,
-		last: model.NoProducer,
+		last: model.NoProducer, stale: v.PreviousProducerID == staleMark,
 	}
 	for _, topic := range v.TransactionPartitions {
 		for _, p := range topic.PartitionIDs {
@@ -98,7 +101,7 @@ func parseValue(id string, b []byte) (t transaction, ok bool) {
 
 // replay applies a record, both during a load and after this state machine has produced it. It skips a record that it
 // cannot decode, which a newer version may have written.
-func (m *Machine) replay(r coord.Record) {
+func (m *Machine) replay(r coord.Record, precedesLoss bool) {
 	id, ok := parseKey(r.Key)
 	if !ok {
 		return
@@ -119,6 +122,7 @@ func (m *Machine) replay(r coord.Record) {
 	// Derive the fields that the record does not store. Among them is last, the previous epoch, by which a client's
 	// retry is recognized.
 	have := m.all[id]
+	t.stale = t.stale || precedesLoss
 	t.history = m.historyAfter(have, &t)
 	if have != nil {
 		t.last = have.carried

@@ -70,7 +70,7 @@ func TestRecordsAreKafkas(t *testing.T) {
 func TestUndecodableRecordsAreSkipped(t *testing.T) {
 	m := New(Config{})
 	good := &transaction{id: "a", producer: 1, next: none, previous: none, state: empty}
-	m.replay(coord.Record{Key: appendKey("a"), Value: appendValue(good, 2)})
+	m.replay(coord.Record{Key: appendKey("a"), Value: appendValue(good, 2)}, false)
 	newer := appendValue(good, 2)
 	newer[1] = 2
 	odd := appendValue(good, 2)
@@ -85,14 +85,14 @@ func TestUndecodableRecordsAreSkipped(t *testing.T) {
 		{Key: appendKey("a"), Value: newer},
 		{Key: appendKey("a"), Value: odd},
 	} {
-		m.replay(r)
+		m.replay(r, false)
 	}
 	if got := m.all["a"]; len(m.all) != 1 || got == nil || got.producer != 1 || got.state != empty {
 		t.Errorf("the machine has %v", m.all)
 	}
 	gone := *good
 	gone.state = dead
-	m.replay(coord.Record{Key: appendKey("a"), Value: appendValue(&gone, 2)})
+	m.replay(coord.Record{Key: appendKey("a"), Value: appendValue(&gone, 2)}, false)
 	if len(m.all) != 0 {
 		t.Errorf("a dead id is still there: %v", m.all)
 	}
@@ -127,7 +127,7 @@ func FuzzRecord(f *testing.F) {
 	f.Add([]byte{0, 0, 255, 255}, []byte{0, 0})
 	f.Fuzz(func(t *testing.T, key, value []byte) {
 		m := New(Config{})
-		m.replay(coord.Record{Key: key, Value: value})
+		m.replay(coord.Record{Key: key, Value: value}, false)
 		for id, tx := range m.all {
 			if !slices.IsSortedFunc(tx.parts, compare) {
 				t.Errorf("partitions %v", tx.parts)

@@ -146,6 +146,10 @@ func (w *harness) play(line string) {
 		w.advance(must(time.ParseDuration(a.id)))
 	case "reload":
 		w.load()
+	case "lose": // lose N: reload without the last N records
+		w.log = w.log[:len(w.log)-must(strconv.Atoi(a.id))]
+		w.lossEnd = model.Offset(len(w.log))
+		w.load()
 	case "level": // level N: set the cluster's transaction.version
 		w.level(int16(must(strconv.Atoi(a.id))))
 	case "epoch": // epoch ID N: set the producer epoch directly

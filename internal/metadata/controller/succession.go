@@ -126,8 +126,15 @@ func (c *Controller) withOrders(img *image.Image, recs []record.Metadata, reques
 			}
 			tp := model.TopicIDPartition{ID: r.TopicID, Partition: r.PartitionID}
 			t, p, ok := partitionByID(img, tp)
-			if ok && electsUncleanly(r, p) && (requested || c.uncleanAllowed(img, t.Name)) {
+			if !ok || !electsUncleanly(r, p) {
+				continue
+			}
+			if requested || c.uncleanAllowed(img, t.Name) {
 				recs = append(recs, succession.Order(tp, p.LeaderEpoch+1))
+			}
+			// Every later transaction coordinator must know of a possible loss, whether or not it was accepted.
+			if t.Name == model.TxnTopic {
+				recs = append(recs, succession.Unclean(tp, p.LeaderEpoch+1))
 			}
 		}
 	}

@@ -55,16 +55,33 @@ func resource(topic model.UUID) image.ConfigResource {
 
 func key(partition int32) string { return "ottla.unclean." + strconv.Itoa(int(partition)) }
 
+func electionKey(partition int32) string { return "ottla.elected." + strconv.Itoa(int(partition)) }
+
 // Ordered returns the leader epoch that the partition's latest ordered loss began, or 0. A replica gives up the records
 // of earlier epochs that its leader lacks.
 func Ordered(img *image.Image, tp model.TopicIDPartition) model.Epoch {
-	epoch, _ := strconv.ParseInt(img.Config(resource(tp.ID))[key(tp.Partition)], 10, 32) // 0 without an order
+	return storedEpoch(img, tp.ID, key(tp.Partition))
+}
+
+func storedEpoch(img *image.Image, topic model.UUID, name string) model.Epoch {
+	epoch, _ := strconv.ParseInt(img.Config(resource(topic))[name], 10, 32) // 0 without a record
 	return model.Epoch(epoch)
 }
 
 // Order returns the record that stores an order for a leader epoch.
 func Order(tp model.TopicIDPartition, epoch model.Epoch) record.Metadata {
 	return configRecord(tp.ID, key(tp.Partition), new(strconv.Itoa(int(epoch))))
+}
+
+// LastUnclean returns the leader epoch that the latest unclean election of a partition of __transaction_state began,
+// with or without an order. It returns 0 if there was none.
+func LastUnclean(img *image.Image, tp model.TopicIDPartition) model.Epoch {
+	return storedEpoch(img, tp.ID, electionKey(tp.Partition))
+}
+
+// Unclean returns the record that stores an epoch for LastUnclean.
+func Unclean(tp model.TopicIDPartition, epoch model.Epoch) record.Metadata {
+	return configRecord(tp.ID, electionKey(tp.Partition), new(strconv.Itoa(int(epoch))))
 }
 
 // Forget returns the records that remove a topic's orders.
