@@ -89,17 +89,6 @@ func (b *Broker) wireFeatures() {
 		slots: make(chan struct{}, tailsAtOnce),
 		cases: make(map[*Partition]tailCase),
 	}
-	b.repairer = &repairer{
-		env:         shared,
-		meta:        b,
-		logs:        b,
-		host:        b,
-		peers:       &b.peers,
-		tiering:     &b.tiering,
-		txnRecovery: b.txnRecovery,
-		tails:       b.tails,
-		slots:       make(chan struct{}, repairsAtOnce),
-	}
 	b.yielder = &yielder{
 		env:           shared,
 		meta:          b,
@@ -110,6 +99,18 @@ func (b *Broker) wireFeatures() {
 		comparisons:   make(map[*Partition]*preparation),
 		ending:        make(map[leadership]bool),
 		staying:       make(map[leadership]bool),
+	}
+	b.repairer = &repairer{
+		env:         shared,
+		meta:        b,
+		logs:        b,
+		host:        b,
+		peers:       &b.peers,
+		tiering:     &b.tiering,
+		txnRecovery: b.txnRecovery,
+		tails:       b.tails,
+		yielder:     b.yielder,
+		slots:       make(chan struct{}, repairsAtOnce),
 	}
 	b.rewinder = &rewinder{
 		env:      shared,

@@ -355,10 +355,10 @@ func (b *Broker) mayFence(p *Partition, r *Role, part *image.Partition, handover
 		return true
 	}
 	// An incomplete replica must not start to lead, or followers would truncate to its log.
-	if p.ineligible(part) || b.yielder.awaitsLaterEpoch(p, r) || b.yielder.awaitsComparison(p, r) {
+	if p.ineligible(part) || b.yielder.awaitsLaterEpoch(p, r, p.Log().Repair().Skips()) {
 		return false
 	}
-	return !b.awaitsChain(p, r, handover)
+	return !b.yielder.awaitsComparison(p, r) && !b.awaitsChain(p, r, handover)
 }
 
 // mayLead reports whether a new leader, whose log is fenced, may serve clients. It may not while it has yet to append

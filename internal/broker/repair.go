@@ -62,6 +62,7 @@ type repairer struct {
 	tiering     *tiering
 	txnRecovery *txnRecovery
 	tails       *tailGuard
+	yielder     *yielder
 
 	slots chan struct{} // a semaphore with the capacity repairsAtOnce
 }

@@ -72,6 +72,10 @@ func (rp *repairer) serveSkips(_ context.Context, _ operation.Caller, req skipsR
 	if p.HistoryIncomplete() || !contains(role.Replicas, req.Replica) {
 		return skipsResponse{}, kerr.NotLeaderForPartition
 	}
+	// The leader epoch is also a coordinator's epoch, which other partitions remember from its transaction markers.
+	if rp.yielder.awaitsLaterEpoch(p, role, req.Skips) {
+		return skipsResponse{}, kerr.NotLeaderForPartition
+	}
 
 	p.mu.Lock()
 	if p.skips.reported == nil {

@@ -15,6 +15,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/succession"
+	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
@@ -134,10 +135,13 @@ func (p *Partition) judge(role *Role, tail replication.Tail, ready bool) (replic
 	return verdict, nil
 }
 
-// awaitsLaterEpoch reports whether a new leader's log has used a later epoch under other metadata
-// (storage.MarkOtherHistory). If so, it asks the controller for an epoch above that one.
-func (y *yielder) awaitsLaterEpoch(p *Partition, r *Role) bool {
-	used := p.Log().Repair().SkipEpoch()
+// awaitsLaterEpoch reports whether the skips of a leader or of its follower show that a later epoch has been used under
+// other metadata (storage.MarkOtherHistory). If so, it asks the controller for an epoch above that one.
+func (y *yielder) awaitsLaterEpoch(p *Partition, r *Role, skips []storage.Skip) bool {
+	used := model.NoEpoch
+	for _, s := range skips {
+		used = max(used, s.Epoch)
+	}
 	if used <= r.Epoch {
 		return false
 	}

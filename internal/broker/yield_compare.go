@@ -11,6 +11,7 @@ import (
 	"ottla.dev/ottla/internal/broker/replication"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/storage"
 )
 
 // Say a partition has two replicas, and only the last one to stop is eligible. Its disk goes back, and it is elected
@@ -31,6 +32,7 @@ type compareRequest struct {
 	Start     model.Offset           `json:"start"`
 	End       model.Offset           `json:"end"`
 	LastEpoch model.Epoch            `json:"last_epoch"`
+	Skips     []storage.Skip         `json:"skips"`
 }
 
 // errYielding keeps an elected replica from leading until the controller has elected its successor.
@@ -69,6 +71,7 @@ func (y *yielder) compare(at leadership, others []model.NodeID) error {
 	own := replication.LeaderLog{End: p.Log().EndOffset(), High: p.High(), LastEpoch: lastRecordEpoch(p.Log())}
 	own.Unverified = true
 	req := compareRequest{Partition: p.id(), Start: p.StartOffset(), End: own.End, LastEpoch: own.LastEpoch}
+	req.Skips = p.Log().Repair().Skips()
 	ctx, cancel := context.WithTimeout(y.ctx, compareTimeout)
 	defer cancel()
 	var best *tailRequest
@@ -100,8 +103,9 @@ func (g *tailGuard) serveCompare(_ context.Context, _ operation.Caller, req comp
 	}
 	log := p.Log()
 	// This log has no tail if it ends in an earlier epoch than the leader's. EpochEnd would then return no epoch.
+	// It has none either if an operator has given up what the leader lacks.
 	from := log.EndOffset()
-	if lastRecordEpoch(log) >= req.LastEpoch {
+	if lastRecordEpoch(log) >= req.LastEpoch && !givesUpRecords(log.Repair().Skips(), req.Skips) {
 		own, ownEnd := log.EpochEnd(req.LastEpoch)
 		from = replication.TruncationOffset(req.LastEpoch, req.End, own, ownEnd, from)
 	}

@@ -259,50 +259,81 @@ func TestALossThatWasAcceptedMeanwhileIsSetAside(t *testing.T) {
 	})
 }
 
-// The controller's disk goes back here, so that two leaders use the same epoch for different records.
-func TestLogsOfAnotherHistoryAreComparedByContent(t *testing.T) {
-	runScenario(t, singleCopy(), func(s *scenario) {
+// forkHistory lets all disks go back, so that two leaders use the same epoch for different records. One broker keeps
+// its logs and gives up its metadata. forkHistory returns that broker and the last epoch in its log, with all nodes
+// stopped.
+func (s *scenario) forkHistory() (other *host, lostEpoch model.Epoch) {
+	for _, h := range slices.Backward(s.hosts) {
+		h.stop()
+	}
+	var snapshots []*vfs.Mem
+	for _, h := range s.hosts {
+		snapshots = append(snapshots, h.disk.CrashClone(nil))
+	}
+	write := func(key string) {
+		s.startAll()
+		s.awaitISROf(3)
+		s.appendKey(batch.Plain(0, model.NoEpoch), key, "value")
 		for _, h := range slices.Backward(s.hosts) {
 			h.stop()
 		}
-		var snapshots []*vfs.Mem
-		for _, h := range s.hosts {
-			snapshots = append(snapshots, h.disk.CrashClone(nil))
-		}
-		write := func(key string) {
-			s.startAll()
-			s.awaitISROf(3)
-			s.appendKey(batch.Plain(0, model.NoEpoch), key, "value")
-			for _, h := range slices.Backward(s.hosts) {
-				h.stop()
-			}
-		}
-		for range 3 {
-			write("lost")
-		}
+	}
+	for range 3 {
+		write("lost")
+	}
 
-		// This broker keeps its logs, and gives up its metadata.
-		other := s.replicas[1]
-		kept := other.disk
-		for i, h := range s.hosts {
-			h.setDisk(snapshots[i])
+	other = s.replicas[1]
+	kept := other.disk
+	for i, h := range s.hosts {
+		h.setDisk(snapshots[i])
+	}
+	write("kept")
+	other.setDisk(kept)
+	for dir := range strings.SplitSeq(s.props["log.dirs"], ",") {
+		if err := kept.RemoveAll(path.Join(dir, model.MetadataTopic+"-0")); err != nil {
+			s.t.Fatal(err)
 		}
-		write("kept")
-		other.setDisk(kept)
-		for dir := range strings.SplitSeq(s.props["log.dirs"], ",") {
-			if err := kept.RemoveAll(path.Join(dir, model.MetadataTopic+"-0")); err != nil {
-				s.t.Fatal(err)
-			}
-			if err := storage.MarkOtherHistory(kept, dir); err != nil {
-				s.t.Fatal(err)
-			}
+		if err := storage.MarkOtherHistory(kept, dir); err != nil {
+			s.t.Fatal(err)
 		}
+	}
+	return other, s.batches(kept, s.p)[s.lastBatch(other)].LeaderEpoch()
+}
+
+func TestLogsOfAnotherHistoryAreComparedByContent(t *testing.T) {
+	runScenario(t, singleCopy(), func(s *scenario) {
+		other, _ := s.forkHistory()
 		s.startAll()
 		s.awaitISROf(3)
 		if got := s.setAside(other); got != 3 {
 			s.t.Errorf("%d records are set aside, want 3", got)
 		}
 		s.compareReplicas([]part{s.p})
+	})
+}
+
+func TestALeaderDoesNotYieldToTheLongerLogOfAnotherHistory(t *testing.T) {
+	runScenario(t, singleCopy(), func(s *scenario) {
+		other, _ := s.forkHistory()
+		s.hosts[0].open(startLimit)
+		other.open(startLimit)
+		s.startAll()
+		s.awaitISROf(3)
+		if got := s.latestValues(); got["kept"] == "" || got["lost"] != "" {
+			s.t.Errorf("the values are %v", got)
+		}
+	})
+}
+
+// A partition rejects the markers of a transaction coordinator whose epoch is below that of an earlier marker.
+func TestALeaderLeadsAboveTheEpochsOfAFollowersHistory(t *testing.T) {
+	runScenario(t, singleCopy(), func(s *scenario) {
+		_, lostEpoch := s.forkHistory()
+		s.startAll()
+		s.awaitISROf(3)
+		if got := s.partition(s.p).LeaderEpoch; got < lostEpoch {
+			s.t.Errorf("the leader epoch is %d, and the other history had reached %d", got, lostEpoch)
+		}
 	})
 }
 
