@@ -11,7 +11,7 @@
 //
 // To run the main tests of this package:
 //
-//	go test ./internal/metadata/controller ./internal/node -run 'Succe|OlderDisk'
+//	go test ./internal/metadata/controller ./internal/test/sim -run 'Scripts|Older|Choose'
 package succession
 
 import (

@@ -14,7 +14,7 @@ var innerLayers = map[string]string{
 		"sharewait < batch record configcheck destructive < quota txnlog < wire",
 	"internal/storage": "scan < format < producer < . < check dump",
 	"internal/metadata": "image operation migrate status samples reportop < trash history storemark defaults gap " +
-		"backupop balance integrity mirror deleteduser < secrettopic stale < lag standbyop controller < quorum < link",
+		"backupop balance integrity mirror deleteduser < secrettopic stale succession < lag standbyop controller < quorum < link",
 	"internal/coord": ". group/assign < group txn share chain < sharegroup streamsgroup",
 	"internal/broker": "delivery telemetry replication audit schemacheck readers < . < " +
 		"queue undelete readonly cut forward < api",

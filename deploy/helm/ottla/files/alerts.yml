@@ -146,7 +146,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: '{{ $labels.instance }} has acknowledged records that their leader lacks'
-          description: 'A node has probably returned from an older snapshot. Choose a side with `ottla topic accept-loss`.'
+          description: 'A node has probably returned from an older snapshot of its disk; both sides keep their records until you choose one with `ottla topic accept-loss`.'
       - alert: OttlaTombstonesHeld
         expr: 'ottla_node_conditions{condition="tombstones_held"} > 0'
         labels: {severity: warning}
