@@ -51,7 +51,9 @@ func (s *Service) reachLocalStart(t *term) error {
 		if c.End >= local {
 			return c, errUnchanged
 		}
-		if len(c.Entries) == 0 {
+		// A log of another history may have uploaded segments that only that history's __ottla_tier has listed.
+		isMarked := func(skip storage.Skip) bool { return !skip.Accepted() && skip.From > c.End }
+		if len(c.Entries) == 0 && !slices.ContainsFunc(t.p.Log().Repair().Skips(), isMarked) {
 			return c.Advance(local, s.nowMs()), nil
 		}
 		lost = chain.Entry{Key: s.newKey(t, c, c.End), Start: c.End, End: local, MaxTime: -1, Uploaded: s.nowMs()}
