@@ -139,10 +139,14 @@ func (p *Partition) judge(role *Role, tail replication.Tail, ready bool) (replic
 // other metadata (storage.MarkOtherHistory). If so, it asks the controller for an epoch above that one.
 func (y *yielder) awaitsLaterEpoch(p *Partition, r *Role, skips []storage.Skip) bool {
 	used := model.NoEpoch
+	// A transaction coordinator learns of the other history from the controller's record of the new epoch.
+	isUnknown := false
 	for _, s := range skips {
 		used = max(used, s.Epoch)
+		isUnknown = isUnknown || p.Topic.Name == model.TxnTopic && !s.Accepted() &&
+			s.Epoch >= succession.LastUnclean(y.meta.incomingImage(), p.id())
 	}
-	if used <= r.Epoch {
+	if used <= r.Epoch && !isUnknown {
 		return false
 	}
 	y.mu.Lock()

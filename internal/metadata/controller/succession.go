@@ -41,12 +41,17 @@ func (c *Controller) succeed(env Env, sender model.NodeID, value []byte) Result 
 		return result
 	}
 	// Each record that names a leader adds one to the epoch. The sender repeats its request if these are too few.
-	for range min(max(req.Above-p.LeaderEpoch, 0)+1, maxRecords) {
+	for range min(max(req.Above-p.LeaderEpoch, 0)+1, maxRecords-1) {
 		r := record.NewPartitionChangeRecord()
 		r.TopicID = t.ID
 		r.PartitionID = req.Partition.Partition
 		r.Leader = int32(sender)
 		result.Records = append(result.Records, r)
+	}
+	// Producers may have advanced in the other history, of which the transaction coordinator has no record.
+	if t.Name == model.TxnTopic && req.Successor == model.NoNode {
+		epoch := p.LeaderEpoch + model.Epoch(len(result.Records))
+		result.Records = append(result.Records, succession.Unclean(req.Partition, epoch))
 	}
 	return result
 }

@@ -45,7 +45,7 @@ type Request struct {
 	// LacksCommitted means that the sender, and therefore the whole ISR, is known to lack committed records.
 	LacksCommitted bool `json:"lacks_committed,omitempty"`
 
-	// Above is an epoch that the sender's log has used under other metadata. The sender leads again in a later one.
+	// Above is an epoch that a replica's log has used under other metadata. The sender leads again in a later one.
 	Above model.Epoch `json:"above,omitempty"`
 }
 
@@ -74,7 +74,8 @@ func Order(tp model.TopicIDPartition, epoch model.Epoch) record.Metadata {
 }
 
 // LastUnclean returns the leader epoch that the latest unclean election of a partition of __transaction_state began,
-// with or without an order. It returns 0 if there was none.
+// with or without an order. The return of a log from another history counts as such an election. It returns 0 if there
+// was none.
 func LastUnclean(img *image.Image, tp model.TopicIDPartition) model.Epoch {
 	return storedEpoch(img, tp.ID, electionKey(tp.Partition))
 }

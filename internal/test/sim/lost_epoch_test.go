@@ -2,6 +2,7 @@ package sim
 
 import (
 	"context"
+	"strings"
 	"testing"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
@@ -107,6 +109,30 @@ func (s *scenario) loseProducerEpochs(fault func(*loss, *vfs.Mem)) {
 			s.t.Errorf("read_committed returns %q: %t", value, !want)
 		}
 	}
+}
+
+// Only a follower shows here that __transaction_state has had another history, in which producers may have advanced.
+func TestRestartedProducerAfterAFollowerHasGivenUpItsHistory(t *testing.T) {
+	runScenario(t, map[string]string{"transaction.state.log.num.partitions": "1"}, func(s *scenario) {
+		x := &transactor{w: s.world, c: s.admin, name: "t"}
+		initialize := func() int64 {
+			s.must("all in sync", s.inSync)
+			s.must("a producer epoch", func() string { return x.unless(x.initProducer()) })
+			return x.producer.ID
+		}
+		old := initialize()
+		follower := s.host(s.partition(txnStatePart).Replicas[1])
+		follower.stop()
+		for dir := range strings.SplitSeq(s.props["log.dirs"], ",") {
+			if err := storage.MarkOtherHistory(follower.disk, dir); err != nil {
+				s.t.Fatal(err)
+			}
+		}
+		s.ensureRunning()
+		if initialize() == old {
+			s.t.Errorf("the producer keeps the ID %d", old)
+		}
+	})
 }
 
 // abortHanging aborts the transaction that `ottla doctor` must report as hanging.
