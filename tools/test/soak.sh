@@ -54,6 +54,7 @@ step_clusters() {
   histories ./internal/test/sim '^TestPartialFailures$' 2000 -overlay "$overlay" || rc=1
   histories ./internal/test/sim '^TestOrdinaryDays$' 1000 -overlay "$overlay" || rc=1
   histories ./internal/test/sim '^TestTieredClusters$' 2000 -overlay "$overlay" || rc=1
+  histories ./internal/test/sim '^TestOldDisks$' 2000 -overlay "$overlay" || rc=1
   return $rc
 }
 

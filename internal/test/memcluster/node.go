@@ -178,6 +178,13 @@ func (n *Node) Open() error { return n.OpenWithin(timeout) }
 
 // OpenWithin is like Open, but gives up after limit.
 func (n *Node) OpenWithin(limit time.Duration) error {
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
+	defer cancel()
+	return n.OpenContext(ctx)
+}
+
+// OpenContext is like Open, but gives up when ctx ends.
+func (n *Node) OpenContext(ctx context.Context) error {
 	cfg, err := n.Config()
 	if err != nil {
 		return err
@@ -191,8 +198,6 @@ func (n *Node) OpenWithin(limit time.Duration) error {
 		}
 		return dial(ctx, network, addr)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), limit)
-	defer cancel()
 	n.Node, err = node.Open(ctx, cfg)
 	if err == nil && n.Cluster.Companion != nil {
 		n.stopCompanion = n.Cluster.Companion(n, cfg)

@@ -151,21 +151,30 @@ func (w *world) batches(disk *vfs.Mem, p part) (all []stored) {
 			if path.Ext(e.Name()) != ".log" {
 				continue
 			}
-			file := path.Join(dir, p.String(), e.Name())
-			text, _ := vfs.ReadFile(disk, file, 1<<30)
-			for pos := 0; ; {
-				n, err := batch.Peek(text[pos:])
-				if err != nil || n > len(text)-pos {
-					break
-				}
-				if b := batch.Batch(text[pos : pos+n]); b.Check() == nil && b.Count() > 0 {
-					all = append(all, stored{file, pos, b})
-				}
-				pos += n
-			}
+			all = append(all, batchesIn(disk, path.Join(dir, p.String(), e.Name()))...)
 		}
 	}
 	return all
+}
+
+// batchesIn returns the valid, non-empty batches of a segment file.
+func batchesIn(disk *vfs.Mem, file string) []stored {
+	text, _ := vfs.ReadFile(disk, file, 1<<30)
+	return batchesOf(file, text)
+}
+
+// batchesOf is batchesIn for a file or an object that has been read.
+func batchesOf(file string, text []byte) (all []stored) {
+	for pos := 0; ; {
+		n, err := batch.Peek(text[pos:])
+		if err != nil || n > len(text)-pos {
+			return all
+		}
+		if b := batch.Batch(text[pos : pos+n]); b.Check() == nil && b.Count() > 0 {
+			all = append(all, stored{file, pos, b})
+		}
+		pos += n
+	}
 }
 
 // corruptReplica injects one fault into a replica: it corrupts a batch below the offset limit, or

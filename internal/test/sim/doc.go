@@ -75,6 +75,23 @@
 //	    of Kafka's admin client, also at the moment at which a node stops or starts
 //	S23 every producer, consumer, transaction and share group makes progress while the node is away
 //
+// # Old disks
+//
+// In TestOldDisks, one node returns from a snapshot of its disk. The other nodes, which are called sound, keep
+// running, or are stopped in turn, or lose power. The nodes then start in a random order, and clients may write
+// between the starts. A record that the rollback takes from the only disk that had it is exempt from these invariants,
+// and so is the outcome of a transaction whose marker only that disk had:
+//
+//	S24 every acknowledged record stays on a disk: in its log, in a stray directory or set aside; or it is
+//	    in the object store
+//	S25 the cluster serves again, by itself or after an operator has followed the remedy of a finding or
+//	    of a node's error, for either side of a conflict; S7 and S21 hold afterwards
+//	S26 every acknowledged record can be read, unless the operator has chosen a side that lacks it, or
+//	    the events of a node name its offset
+//	S27 a partition needs no operator and loses nothing if a sound in-sync replica keeps running or is one of
+//	    the first two brokers to start, no record is acknowledged and no marker written before that replica is up,
+//	    and no majority of the controllers lacks committed metadata
+//
 // # Reproducibility
 //
 // On the seeded runtime of tools/seeded, a seed determines a run completely. This command, from the

@@ -23,7 +23,7 @@ func (b *history) noteChangeLocked(p part, meta *image.Partition) {
 // noteRecords writes the records of every replica to the journal. The nodes' logs do not show what
 // they stored.
 func (w *world) noteRecords() {
-	parts := append(w.parts(), part{model.TxnTopic, 0}, part{model.TxnTopic, 1}, part{"lossy", 0})
+	parts := append(w.parts(), part{model.TxnTopic, 0}, part{model.TxnTopic, 1}, part{"lossy", 0}, part{txnTopic, 0})
 	codecs := batch.NewCodecs()
 	for _, p := range parts {
 		for _, h := range w.hosts {

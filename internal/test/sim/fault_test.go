@@ -247,6 +247,15 @@ func (w *world) startAll() {
 	wg.Wait()
 }
 
+// stopAtOnce stops all running nodes cleanly and concurrently.
+func (w *world) stopAtOnce() {
+	var wg sync.WaitGroup
+	for _, h := range w.hosts {
+		wg.Go(h.stop)
+	}
+	wg.Wait()
+}
+
 // wipe replaces a broker's disk with an empty one, after waiting until the other replicas have all
 // of its data.
 func (w *world) wipe() {

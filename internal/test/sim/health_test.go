@@ -28,6 +28,7 @@ const (
 
 // A diagnosis is the result of `ottla cluster health`.
 type diagnosis struct {
+	cluster  *admin.Cluster // nil after an error
 	problems []admin.Problem
 	err      error
 }
@@ -37,8 +38,8 @@ func (d diagnosis) failed() bool { return d.err != nil || admin.AnyBad(d.problem
 
 func (d diagnosis) String() string { return fmt.Sprintf("%v, error %v", d.problems, d.err) }
 
-// health does what `ottla cluster health` does, with a new client as the command has.
-func (w *world) health() diagnosis {
+// operatorClient returns a new client, as each command has.
+func (w *world) operatorClient() *kgo.Client {
 	var seeds []string
 	for _, h := range w.hosts {
 		if h.broker() {
@@ -49,11 +50,18 @@ func (w *world) health() diagnosis {
 	if err != nil {
 		w.t.Fatal(err)
 	}
+	return cl
+}
+
+// health does what `ottla cluster health` does.
+func (w *world) health() diagnosis {
+	cl := w.operatorClient()
 	defer cl.Close()
 	var d diagnosis
 	cluster, err := admin.New(cl, admin.Options{}).InspectCluster(context.Background())
 	d.err = err
 	if err == nil {
+		d.cluster = cluster
 		d.problems = health.Problems(cluster)
 	}
 	w.note("HEALTH %v", d)

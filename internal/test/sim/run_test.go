@@ -8,7 +8,6 @@ import (
 	"path"
 	"runtime"
 	"runtime/debug"
-	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -52,11 +51,7 @@ func (r *seedRun) run(t *testing.T, simulate func(*world)) {
 	w.admin = w.client(context.Background(), "admin")
 	defer w.admin.close()
 	simulate(w)
-	var wg sync.WaitGroup
-	for _, h := range w.hosts {
-		wg.Go(h.stop)
-	}
-	wg.Wait()
+	w.stopAtOnce()
 	// On the seeded runtime, this value shows a difference between two runs even if no other line does.
 	w.note("the end; the runtime's next random number is %x", rand.Uint64())
 	if t.Failed() {

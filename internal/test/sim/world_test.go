@@ -121,24 +121,14 @@ func (w *world) build() {
 		{controllers: 3, brokers: 3},
 		{combined: 3, brokers: 1},
 	}[w.rng.IntN(5)]
-	add := func(id int, roles memcluster.Roles) {
-		machine := w.cluster.Add(int32(id), roles)
-		h := &host{w: w, id: id, name: machine.Host, roles: string(roles), machine: machine}
-		h.setDisk(machine.Disk)
-		machine.WallClock = h.wallClock
-		// With 1, the node replicates with Kafka's protocol, so about half of the clusters mix both protocols.
-		inFlight := []string{"1", "2", "2", "4"}[w.stream("pipeline", h.name).IntN(4)]
-		machine.Props["ottla.replica.fetch.max.in.flight"] = inFlight
-		w.hosts = append(w.hosts, h)
-	}
 	for i := range topo.controllers {
-		add(101+i, memcluster.Controller)
+		w.addHost(101+i, memcluster.Controller)
 	}
 	for i := range topo.combined {
-		add(1+i, memcluster.Combined)
+		w.addHost(1+i, memcluster.Combined)
 	}
 	for i := range topo.brokers {
-		add(1+topo.combined+i, memcluster.Broker)
+		w.addHost(1+topo.combined+i, memcluster.Broker)
 	}
 
 	pick := func(of ...string) string { return of[w.rng.IntN(len(of))] }
@@ -168,6 +158,18 @@ func (w *world) build() {
 	w.props["ottla.log.journal.bytes"] = []string{"65536", "131072", "1048576"}[wal.IntN(3)]
 	w.props["ottla.log.journal.min.partitions"] = []string{"1", "1", "2"}[wal.IntN(3)]
 	w.note("seed %d: %+v, %v", w.seed, topo, w.props)
+}
+
+// addHost adds a host with an empty disk.
+func (w *world) addHost(id int, roles memcluster.Roles) {
+	machine := w.cluster.Add(int32(id), roles)
+	h := &host{w: w, id: id, name: machine.Host, roles: string(roles), machine: machine}
+	h.setDisk(machine.Disk)
+	machine.WallClock = h.wallClock
+	// With 1, the node replicates with Kafka's protocol, so about half of the clusters mix both protocols.
+	inFlight := []string{"1", "2", "2", "4"}[w.stream("pipeline", h.name).IntN(4)]
+	machine.Props["ottla.replica.fetch.max.in.flight"] = inFlight
+	w.hosts = append(w.hosts, h)
 }
 
 // stream returns a random number generator that depends only on the seed and on key, and not on
@@ -255,9 +257,7 @@ func (w *world) brokers() (out []*host) {
 	return out
 }
 
-// inSync returns "" if all nodes are running and each of them sees every partition with a leader, a
-// full ISR and no reassignment. Otherwise it describes the first problem. It also lets the
-// simulated operator intervene (see operate).
+// inSync is replicated, but first lets the simulated operator intervene (see operate).
 func (w *world) inSync() (missing string) {
 	for _, h := range w.hosts {
 		if h.node.Load() == nil {
@@ -269,9 +269,18 @@ func (w *world) inSync() (missing string) {
 			w.operate(part{topic.Name, i}, p)
 		}
 	}
+	return w.replicated()
+}
+
+// replicated returns "" if all nodes are running and each of them sees every partition with a leader, a
+// full ISR and no reassignment. Otherwise it describes the first problem.
+func (w *world) replicated() (missing string) {
 	for _, h := range w.hosts {
-		img := h.node.Load().Image()
-		for topic := range img.Topics() {
+		n := h.node.Load()
+		if n == nil {
+			return fmt.Sprintf("node %d is down", h.id)
+		}
+		for topic := range n.Image().Topics() {
 			for i, p := range topic.Partitions() {
 				if len(p.ISR) < len(p.Replicas) || len(p.Adding)+len(p.Removing) > 0 || p.Leader == model.NoNode {
 					return fmt.Sprintf("on node %d, %s-%d has leader %d, ISR %v, replicas %v, adding %v, removing %v",
