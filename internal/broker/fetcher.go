@@ -92,6 +92,7 @@ type followed struct {
 
 	err    error // first append error of the current round
 	seeded bool  // the leader has named the offset at which this replica starts (seed.go)
+	begun  bool  // a response in this epoch has had records
 	behind bool  // the leader's high watermark is above the local log end offset, or is unknown
 
 	arrivalsAfter time.Time // do not ask for the leader's list of late records before this time (arrivals.go)

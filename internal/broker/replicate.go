@@ -56,8 +56,8 @@ func (f *fetcher) append(resp *kmsg.FetchResponse, ready map[model.TopicIDPartit
 				it.err = storage.ErrFenced
 				continue
 			}
-			// In two cases the log must start over instead of taking these records: a compacted log may have missed
-			// tombstones (returning.go), or a new tiered replica starts after the remote segments (seed.go).
+			// The log must start over instead of taking these records if it may have missed tombstones, if its deleted
+			// records differ from the leader's (returning.go), or if it starts after the remote segments (seed.go).
 			if rp.ErrorCode == 0 && f.missedTombstones(it.p, rp) {
 				it.err = errMissedTombstones
 				continue
@@ -67,6 +67,11 @@ func (f *fetcher) append(resp *kmsg.FetchResponse, ready map[model.TopicIDPartit
 				continue
 			}
 			if rp.ErrorCode == 0 && len(rp.RecordBatches) > 0 {
+				if !it.begun && hidesLaterEpoch(it.p.Log(), rp.RecordBatches) {
+					it.err = errHidesLaterEpoch
+					continue
+				}
+				it.begun = true
 				free = free[it.append(rp.RecordBatches, free, &written, true):]
 			}
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/batch"
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
@@ -75,6 +76,9 @@ type refillPlan struct {
 	exempt  []storage.Hole // ranges in which the leader's copy is not verified
 	guarded bool           // records that the leader lacks need its verdict (tail.go)
 	why     string         // the message to log
+	// whole describes the leader's log if the two logs may have different histories. The local log then restarts at the
+	// leader's start offset.
+	whole *skipsResponse
 }
 
 // refill truncates the log, to fetch the rest from the leader again. It first verifies the leader's copy, and sets the
@@ -91,18 +95,32 @@ func (r *repair) refill(log *storage.Log, part *image.Partition, plan refillPlan
 	if err != nil {
 		return err
 	}
-	switch differs := r.verified.unmatched.with(max(from, end), log.EndOffset()); {
+	differs := r.verified.unmatched.with(max(from, end), log.EndOffset())
+	switch {
 	case !plan.guarded:
 		err = setAsideIfRoom(log, differs.from, differs.to, "the leader's copy of the log lacks them")
 	case differs.from < differs.to && !r.tails.mayTruncate(r.p, part.LeaderEpoch, differs.from):
 		err = errTailKept
+	}
+	if err == nil && plan.whole != nil {
+		const why = "they cannot be compared with the leader's, whose log may have another history"
+		err = setAsideIfRoom(log, log.StartOffset(), plan.whole.LocalStart, why)
 	}
 	if err != nil {
 		return err
 	}
 	r.logger.Warn(plan.why,
 		"partition", r.p.Name().String(), "leader", part.Leader, "offset", from, "end", log.EndOffset())
-	err = log.Repair().Refill(part.LeaderEpoch, from, end)
+	if plan.whole == nil {
+		err = log.Repair().Refill(part.LeaderEpoch, from, end)
+	} else {
+		err = log.Repair().RefillWhole(part.LeaderEpoch, plan.whole.Start, end)
+	}
+	// The operator has given up a history of the metadata, and may not have known that it had records of its own here.
+	if err == nil && plan.whole != nil && !plan.guarded && differs.from < differs.to {
+		cause := destructive.LossAccepted.Because("only a history that was given up has them; they are set aside if they fit")
+		log.Record(cause, differs.from, differs.to, 0)
+	}
 	r.verified = verified{}
 	r.p.lowerHigh()
 	r.logs.reapplyRole(r.p)

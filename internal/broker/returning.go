@@ -10,6 +10,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/storage"
 )
 
 // Say a follower of a compacted topic has k=1 and goes down. The leader gets a tombstone for k, and compaction removes
@@ -86,6 +87,17 @@ func hasGap(data []byte, next model.Offset) bool {
 		next = b.NextOffset()
 	}
 	return false
+}
+
+// errHidesLaterEpoch means that a follower must discard its deleted batches.
+var errHidesLaterEpoch = errors.New("the deleted records have a later leader epoch than the leader's next record")
+
+// hidesLaterEpoch reports whether a log has only deleted batches, and the last has a later leader epoch than the fetched
+// data. That happens after an unclean election: the check for diverging logs does not look below the log start offset,
+// but recovery reads the whole segment and takes a decreasing epoch for corruption.
+func hidesLaterEpoch(log *storage.Log, data []byte) bool {
+	next, err := batch.First(data)
+	return err == nil && log.StartOffset() == log.EndOffset() && log.LastStoredEpoch() > next.LeaderEpoch()
 }
 
 // truncate removes the follower's records from an offset on. leaderStart is the leader's log start offset, or negative

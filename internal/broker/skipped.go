@@ -170,15 +170,23 @@ func (r *repair) compareSkips() (progress bool, err error) {
 
 // adoptSkips truncates the log where it may differ from the leader's, and then takes the leader's skips.
 func (r *repair) adoptSkips(log *storage.Log, part *image.Partition, leader skipsResponse) (progress bool, err error) {
+	own := log.Repair().Skips()
 	start := max(log.StartOffset(), leader.Start)
-	if from, differs := storage.FirstDifference(log.Repair().Skips(), leader.Skips, start, log.EndOffset()); differs {
-		err := r.refill(log, part, refillPlan{
-			from:    from,
-			exempt:  []storage.Hole{{To: leader.LocalStart}}, // the leader cannot serve the offsets below its local log
-			guarded: !givesUpRecords(log.Repair().Skips(), leader.Skips),
-			why:     "truncating a replica to refill it from the leader, because only one of them has accepted a loss",
-		})
-		if err != nil {
+	from, differs := storage.FirstDifference(own, leader.Skips, start, log.EndOffset())
+	plan := refillPlan{
+		from:    from,
+		exempt:  []storage.Hole{{To: leader.LocalStart}}, // the leader cannot serve the offsets below its local log
+		guarded: !givesUpRecords(own, leader.Skips),
+		why:     "truncating a replica to refill it from the leader, because only one of them has accepted a loss",
+	}
+	if log.EndOffset() > 0 && storage.DifferFromZero(own, leader.Skips) {
+		differs = true
+		plan.from = start
+		plan.whole = &leader
+		plan.why = "copying the leader's log again, because one of the two logs may have another history"
+	}
+	if differs {
+		if err := r.refill(log, part, plan); err != nil {
 			return false, err
 		}
 	}

@@ -92,6 +92,35 @@ func (e *epochs) cutStart(start model.Offset) bool {
 	return true
 }
 
+// LastStoredEpoch returns the leader epoch of the last batch in the log's files, even if that batch is below the log
+// start offset. It returns NoEpoch if there is no batch, or if it cannot be read.
+func (l *Log) LastStoredEpoch() model.Epoch {
+	var v view
+	l.mu.Lock()
+	for i, s := range l.segments {
+		if s.size > 0 {
+			v = view{s: s, size: s.size, next: min(l.limit(i), l.EndOffset())}
+		}
+	}
+	l.mu.Unlock()
+	if v.s == nil {
+		return model.NoEpoch
+	}
+	h, err := l.acquire(&v.s.file, v.s.base, format.LogSuffix, 0)
+	if err != nil {
+		return model.NoEpoch
+	}
+	defer h.unpin()
+	last := model.NoEpoch
+	if pos, err := l.indexed(v, v.next-1); err == nil {
+		_ = l.scan(h, pos, v.size, func(b batch.Batch, _ int64) bool {
+			last = b.LeaderEpoch()
+			return true
+		})
+	}
+	return last
+}
+
 // refillEpochs scans the log for epochs that precede the checkpoint's first entry. Retention removes the entries below
 // the log start offset. If a crash then rolls back the start offset, the log again has records whose epochs are not
 // listed.

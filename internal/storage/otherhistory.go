@@ -15,7 +15,7 @@ import (
 // for diverging logs cannot see.
 //
 // A node that gives up its metadata therefore marks its log directories. At the next start, each log gets a skip
-// (skipped.go) that covers all its records. That skip makes followers copy their leader's log again, and its epoch
+// (skipped.go) that covers all its offsets. That skip makes followers copy their leader's log again, and its epoch
 // tells the broker above which epoch the log may lead.
 
 // MarkOtherHistory durably marks a log directory whose logs may have been written under metadata that the cluster does
@@ -26,11 +26,12 @@ func MarkOtherHistory(fsys vfs.FS, logDir string) error {
 
 // skipOtherHistory adds the skip to a log of a marked directory.
 func (f *LogDir) skipOtherHistory(l *Log) error {
-	last, ok := l.LatestEpoch()
-	if !f.otherHistory.Load() || !ok || l.StartOffset() == l.EndOffset() {
+	if !f.otherHistory.Load() || l.EndOffset() == 0 {
 		return nil
 	}
-	return l.repair.AddSkip(Skip{From: l.StartOffset(), To: l.EndOffset(), Node: model.NoNode, Epoch: last})
+	// The skip starts at 0, because the log start offset and the deleted batches below it are of that history too.
+	last, _ := l.LatestEpoch()
+	return l.repair.AddSkip(Skip{To: l.EndOffset(), Node: model.NoNode, Epoch: last})
 }
 
 // EndOtherHistory removes the mark, unless a log has not been opened and therefore lacks its skip. The broker calls it

@@ -181,6 +181,16 @@ func (r *Repair) AcceptLoss() error {
 // Refill truncates a follower's log at the offset from, so that it can fetch the rest again from the leader of epoch e.
 // from must not be above the first lost offset. The log counts as incomplete until Refilled marks it complete.
 func (r *Repair) Refill(e model.Epoch, from, leaderEnd model.Offset) error {
+	return r.refill(e, leaderEnd, func() error { return r.log.truncateTo(from) })
+}
+
+// RefillWhole is like Refill, but restarts the log at the leader's start offset. It thus also discards what a truncation
+// keeps: the log's own start offset, the deleted batches below it, and the producer state that they have left.
+func (r *Repair) RefillWhole(e model.Epoch, leaderStart, leaderEnd model.Offset) error {
+	return r.refill(e, leaderEnd, func() error { return r.log.truncateAll(leaderStart) })
+}
+
+func (r *Repair) refill(e model.Epoch, leaderEnd model.Offset, truncate func() error) error {
 	l := r.log
 	return r.changeLoss(func(x Loss) (Loss, error) {
 		if e < l.term {
@@ -194,7 +204,7 @@ func (r *Repair) Refill(e model.Epoch, from, leaderEnd model.Offset) error {
 		}
 		defer r.refills.Add(1)
 		cause := destructive.CopiedAgain.Because("the log is incomplete, or differs from the leader's")
-		return Loss{Refill: x.Refill}, l.recordTruncation(cause, func() error { return l.truncateTo(from) })
+		return Loss{Refill: x.Refill}, l.recordTruncation(cause, truncate)
 	})
 }
 

@@ -115,7 +115,8 @@ func rejoin(h command.Host, s *config.Config, execute bool) error {
 	}
 	if !execute {
 		return errors.New("nothing was changed; add --execute to give up this metadata, " +
-			"after which the topics that the other history lacks remain only as -stray directories")
+			"after which the topics that the other history lacks remain only as -stray directories, " +
+			"and the records that it lacks in the other topics are set aside for 7 days")
 	}
 	fmt.Fprintf(h.Out, "moved the metadata to %s; start the node to fetch the other controllers' metadata\n", old.Dir)
 	return nil
