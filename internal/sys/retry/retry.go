@@ -1,16 +1,21 @@
-// Package retry pauses between the attempts of an operation. What is worth another attempt is the caller's decision;
+// Package retry repeats an operation, or polls for a condition. What is worth another attempt is the caller's decision;
 // for Kafka's errors, package errclass has the classes.
 //
-// Sleep is a pause that ends with a context, also for a loop that polls. Backoff makes the pauses of a loop grow:
+// A Policy has the pauses and limits, and its Loop is the only retry loop. Do and Until are short forms of it.
 //
-//	backoff := retry.Backoff{First: 10 * time.Millisecond, Max: time.Second}
-//	for attempt() != nil {
-//		if err := backoff.Wait(ctx); err != nil {
+//	for attempt := range (retry.Policy{First: 10 * time.Millisecond, Max: time.Second, Attempts: 5}).Loop(ctx) {
+//		err := send()
+//		if !errclass.Retriable(err) || attempt.IsLast() {
 //			return err
 //		}
+//		log.Warn("cannot send; retrying", "error", err, "wait", attempt.Pause())
 //	}
+//	return ctx.Err()
 //
-// Both work on the fake time of testing/synctest. The seed of the cluster simulation also determines the jitter.
+// Sleep is a single pause, or the condition of a loop that does periodic work. Backoff is for a state machine that
+// computes the time of its next attempt, and does not wait for it.
+//
+// All work on the fake time of testing/synctest. The seed of the cluster simulation also determines the jitter.
 //
 // A Streak tells a caller when the failures have lasted long enough to report them, or to give up.
 package retry
