@@ -19,7 +19,7 @@ import (
 // primary key could get one record key from the snapshot and another from the stream.
 //
 // The Unicode encodings, latin1 and ascii have fixed decoders. For any other character set, loadCodeTable has the
-// server convert every possible byte sequence, and keeps the results as a lookup table. dictionary.go caches these
+// server convert every possible byte sequence, and keeps the results as a lookup table. charset_lookup.go caches these
 // tables.
 
 // decoder converts text in one character set to the UTF-8 string that a query would return for it.

@@ -15,7 +15,7 @@ import (
 
 // This file interleaves incremental snapshots with the stream. Such a snapshot reads a table in chunks, at the request
 // of a signal or a repair, without locking rows or writing to the server. Package incremental describes the general
-// method, and chunk.go has the queries.
+// method, and incremental_chunk.go has the queries.
 //
 // A query and the stream see a row at different times. Say a chunk has v=2 while the stream has yet to emit the update
 // to v=1: emitting the chunk at once would make the row go back in time. So the chunk is held until the stream reaches

@@ -1,19 +1,3 @@
-// Package mysql captures the changes of a MySQL or MariaDB server from its binary log. It has the configuration,
-// records, schema history and offsets of Debezium's connectors for them. The code that is specific to MariaDB is in the
-// files mariadb*.go and gtid.go.
-//
-// A task takes a snapshot of the table definitions and rows, and then follows the binary log as a
-// replica. Row events carry no column names, so the task tracks each table's definition through the
-// DDL statements in the log (package ddl), and stores the versions in the schema history topic. From
-// there it restores the definitions that were valid at its offset.
-//
-// The server changes some rows without logging row events, for example in a cascading delete. The task then adds a
-// warning about the table to its offset, and cdc.Repairs "repairs" the topic: it reads the table again while the stream
-// continues, and deletes the keys that no longer exist.
-//
-// The library go-mysql provides connections, authentication and GTID sets. Events are decoded here, straight from the
-// connection, so that a task holds one event at a time even in a compressed transaction. A task's state belongs to one
-// goroutine. Start reading at task.go, snapshot.go and stream.go.
 package mysql
 
 import (

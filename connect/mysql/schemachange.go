@@ -17,9 +17,9 @@ import (
 //
 // After ALTER TABLE orders ADD note text, the row events of orders have one more column. The stream applies the
 // statement to the catalog, its own copy of the table definitions, and checks whether the statement has changed
-// existing rows (unlogged.go). It then writes to two topics. The schema history is the connector's own, and restores
-// the catalog after a restart. The optional schema change topic tells consumers about the statement, in Debezium's
-// format.
+// existing rows (unlogged_rows.go). It then writes to two topics. The schema history is the connector's own, and
+// restores the catalog after a restart. The optional schema change topic tells consumers about the statement, in
+// Debezium's format.
 
 // statement handles a query event that neither begins nor ends a transaction.
 func (s *stream) statement(ctx context.Context, e event, q query) error {
@@ -110,7 +110,7 @@ func (s *stream) dataStatement(ctx context.Context, statement ddl.Statement) err
 // definitionStatement applies a DDL statement to the catalog, and to the state that the stream derives from it.
 func (s *stream) definitionStatement(ctx context.Context, statement ddl.Statement) ([]ddl.Change, error) {
 	changes, err := s.apply(ctx, statement)
-	// If the statement cannot be applied, the definitions of its tables are read from the server (redefine.go).
+	// If the statement cannot be applied, the definitions of its tables are read from the server (table_reload.go).
 	if failure, ok := errors.AsType[*ddl.Error](err); ok && !s.failsAtStatement() {
 		changes = s.forget(statement, failure)
 		err = s.skipAfterFailure(ctx, failure)

@@ -16,7 +16,7 @@ import (
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
-// This file sets up the initial snapshot; reader.go emits its rows.
+// This file sets up the initial snapshot; snapshot_rows.go emits its rows.
 //
 // The stream must start exactly where the snapshot's state ends. If a transaction committed after the snapshot's
 // transaction began but before the log position was read, neither the snapshot nor the stream would contain it. So the

@@ -41,7 +41,7 @@ type stream struct {
 	nextReview time.Time // see reviewTables
 	chunks     chunkReader
 	cascades   cascades
-	awaited    map[cdc.TableID]*awaitedDefinition // see redefine.go
+	awaited    map[cdc.TableID]*awaitedDefinition // see table_reload.go
 	adopted    map[cdc.TableID]*ddl.Table         // the last definition that was read from the server
 
 	// The remaining fields describe the current event group: a transaction or a single statement, from its GTID event

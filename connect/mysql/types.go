@@ -23,8 +23,8 @@ import (
 //
 // A value can arrive in three forms. The DECIMAL 1.50 is packed digits in a row event, text in a snapshot's result, and
 // perhaps the literal 1.5 in a column's default. All three must yield the same Connect value, so each column has a
-// single converter, a field. Its entry points are stored (rows.go), queried (reader.go) and parseDefault, which share
-// methods such as integer and decimal.
+// single converter, a field. Its entry points are stored (rows.go), queried (snapshot_rows.go) and parseDefault, which
+// share methods such as integer and decimal.
 
 // kind is a group of column types that are converted alike.
 type kind int8
@@ -82,7 +82,7 @@ type field struct {
 	used     bool // the column is in the record's key or value
 	inKey    bool
 	labels   []string                  // of an ENUM or SET
-	lookUp   func(int) (string, error) // resolves an ambiguous label (labels.go); nil if the column has none
+	lookUp   func(int) (string, error) // resolves an ambiguous label (enum_labels.go); nil if the column has none
 	decode   decoder                   // of text in the column's character set
 
 	table    cdc.TableID

@@ -94,7 +94,7 @@ func (p *Partition) appendCopied(
 		a.Epoch = epoch
 		a.Copied = true
 		a.Restored = restored
-		a.Leap = true
+		a.SkipOffsets = true
 		a.More = true
 		appends[i] = a
 	}

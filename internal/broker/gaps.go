@@ -68,6 +68,6 @@ func (p *Partition) passGaps(gaps gap.List, epoch model.Epoch) {
 	// placeholders for its own final batches.
 	placeholders := storage.AppendPlaceholders(nil, end, beyond+1, epoch)
 	for b := range slices.Chunk(placeholders, batch.HeaderSize) {
-		p.Log().Append(&storage.Append{Batch: b, Epoch: epoch, Leap: true})
+		p.Log().Append(&storage.Append{Batch: b, Epoch: epoch, SkipOffsets: true})
 	}
 }

@@ -115,7 +115,7 @@ func (it *followed) append(data []byte, free []storage.Append, written *sync.Wai
 		if n == 0 && b.Count() == 0 {
 			b = it.trim(b)
 		}
-		leaps = leaps || storage.IsLeap(it.fetchedEnd, b.BaseOffset())
+		leaps = leaps || storage.IsWideGap(it.fetchedEnd, b.BaseOffset())
 		it.fetchedEnd = b.NextOffset()
 		a := &free[n]
 		n++

@@ -95,7 +95,11 @@ func (s *sealer) sealGap(log *storage.Log, h mirror.Handover, epoch model.Epoch)
 		placeholders := storage.AppendPlaceholders(nil, log.EndOffset(), to, epoch)
 		for placeholder := range slices.Chunk(placeholders, batch.HeaderSize) {
 			// Wait for each placeholder, because the next must not be written after a failure.
-			if err := appendAndWait(log, &storage.Append{Batch: placeholder, Epoch: epoch, Leap: true}); err != nil {
+			if err := appendAndWait(log, &storage.Append{
+				Batch:       placeholder,
+				Epoch:       epoch,
+				SkipOffsets: true,
+			}); err != nil {
 				return fmt.Errorf("writing the gap of a failover: %w", err)
 			}
 		}

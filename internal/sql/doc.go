@@ -24,19 +24,20 @@
 //
 // The files, in the order in which a query passes through them:
 //
-//	entry        query.go, persistent.go
+//	entry        query.go, persistent.go, settings.go, condition.go
 //	binding      bind*.go, scope.go, expr.go
-//	tables       table*.go, latest.go
-//	nodes        node.go, scan*.go, window.go, aggregate*.go, combine.go, join*.go, sort.go, exchange.go
+//	tables       table*.go, latest.go, origin.go, catalog*.go
+//	nodes        node.go, scan*.go, window.go, aggregate*.go, combine.go, join*.go, sort.go, exchange.go, values.go
 //	indexes      lookup*.go
 //	cache        cache*.go
-//	keys         key*.go, round.go
+//	keys         key*.go, round.go, ties.go
 //	late rows    correct.go, late.go
 //	analytic     correlate*.go, intersect.go, over*.go, aging.go
-//	expressions  eval*.go, function*.go, problem*.go, guard.go
-//	in a client  run.go, input.go, watermark.go, source.go
+//	expressions  eval*.go, function*.go, problem*.go, guard*.go
+//	in a client  run*.go, input.go, watermark*.go, source.go, pool.go
 //	in a runner  plan.go, topology.go, task*.go
-//	records      decode*.go, encode.go, spelling.go
+//	records      decode*.go, encode.go, spelling.go, shadowed.go
+//	errors       state.go, batch_error.go
 //
 // An expression for which PostgreSQL has an error ends a query, and fails a view; see problem_raise.go.
 // For any other value that it cannot use it is NULL, and the problem is counted and reported.

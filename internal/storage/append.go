@@ -51,16 +51,16 @@ type Append struct {
 	// The caller has verified its CRC. Offsets may have gaps.
 	Replica bool
 
-	// Leap lets a leader skip offsets: if the batch's base offset is beyond the log end offset, the batch keeps it. A
-	// restore from a backup leaves such a gap (leap.go).
-	Leap bool
+	// SkipOffsets lets a leader skip offsets: if the batch's base offset is beyond the log end offset, the batch keeps
+	// it. A restore from a backup leaves such a gap (offset_gap.go).
+	SkipOffsets bool
 
 	// Copied means that a leader appends a batch which another log has already accepted, so neither the batch's size
-	// nor its producer is checked. The batch must continue the log at its own base offset (see Continues). Leap must be
-	// set too.
+	// nor its producer is checked. The batch must continue the log at its own base offset (see Continues). SkipOffsets
+	// must be set too.
 	Copied bool
 
-	// Restored means that the batch comes from a backup, so its retention counts from this append (arrival.go).
+	// Restored means that the batch comes from a backup, so its retention counts from this append (retention_late.go).
 	Restored bool
 
 	// FetchOffset is the offset at which a follower fetched the batch. If the log has since been
@@ -246,7 +246,7 @@ func (l *Log) accept(a *Append) error {
 	}
 	b := a.Batch
 	a.Base = l.writer.next
-	if a.Replica || a.Leap && b.BaseOffset() > a.Base {
+	if a.Replica || a.SkipOffsets && b.BaseOffset() > a.Base {
 		a.Base = b.BaseOffset()
 	}
 	last := a.Base + model.Offset(b.LastOffsetDelta())

@@ -114,7 +114,7 @@ func (f *LogDir) closeUnused(l *Log) {
 	defer f.mu.Unlock()
 	if f.logs[l.tp] == l {
 		delete(f.logs, l.tp)
-		// Keep the log's offset range and size, with which the next Open detects missing data (durable.go).
+		// Keep the log's offset range and size, with which the next Open detects missing data (extent.go).
 		if e := l.extent(); e != (extent{}) {
 			f.unopened[l.tp] = e
 		}

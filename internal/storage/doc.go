@@ -34,11 +34,33 @@
 //	D9  Compaction output is durable before it is committed (.swap), and the recovery
 //	    point is above all that it replaces: gaps between segments are not data loss.
 //	D10 The extent that the log directory records for a log never exceeds the log, so
-//	    a log that opens with less has lost data (durable.go, lost.go).
+//	    a log that opens with less has lost data (extent.go, lost_offsets.go).
 //
 // A log's extent is its offset range and size. A loader opens a log (recovery.go). Repair deals with corruption in an
 // open log, a Cleaner compacts it, a Future moves it to another log directory, and Trash keeps it after its topic is
 // deleted.
+//
+// The files:
+//
+//	a log                 log.go, segment.go, index.go, txnindex.go, epoch.go, close.go
+//	appending             queue.go, append*.go, roll.go, offset_gap.go
+//	syncing               sync*.go, presync.go
+//	write-ahead journal   journal*.go
+//	reading               read*.go
+//	producer state        producers*.go
+//	retention             retention*.go, unlink.go
+//	compaction            compaction*.go
+//	truncation            truncate.go, setaside*.go, epoch_reused.go
+//	opening a log         recovery*.go
+//	detecting lost data   extent.go, incarnation.go, failure_marker.go, scrub.go
+//	corruption            repair*.go, salvage.go, lost*.go
+//	tiered storage        tiered*.go
+//	a log directory       logdir*.go, file_cache.go, scheduler.go, throttle.go
+//	full or stalled disk  space.go, stall.go
+//	moving between disks  future*.go
+//	deleted topics        delete.go, trash*.go
+//	migration from Kafka  migration*.go
+//	errors and events     errors*.go, events.go
 //
 // An idle partition costs a Log of under 1 KB, with no goroutine, timer, open file or buffer.
 // Descriptors are opened on use and evicted with the clock algorithm. The log directory's

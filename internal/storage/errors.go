@@ -58,7 +58,7 @@ var (
 	ErrOldFormat = errors.New("messages of format v0 or v1")
 
 	// ErrCorrupt means that a read found corruption in the log's files, or that the records at an
-	// offset are lost (lost.go).
+	// offset are lost (lost_offsets.go).
 	ErrCorrupt = errors.New("corrupt log")
 )
 

@@ -22,8 +22,8 @@ import (
 	"ottla.dev/ottla/internal/test/wait"
 )
 
-// The other tests of power failures use a model of a file system (vfs.Mem). These tests check that the real ext4 and XFS
-// keep what the model promises.
+// The other tests of power failures use a model of a file system (vfs.Mem). These tests check that the real ext4 and
+// XFS keep what the model promises.
 
 // volume is a file system in an image file.
 type volume struct {
@@ -151,11 +151,11 @@ func (v volume) lost(logs []*Log, flushed [][]batch.Batch) (n int) {
 
 func TestPowerFailuresOfRealFileSystems(t *testing.T) {
 	eachFileSystem(t, func(t *testing.T, v volume) {
-		// Each round adds enough partitions that they are primed while their first records arrive.
+		// Each round adds enough partitions that they are presynced while their first records arrive.
 		const rounds = 8
 		var flushed [][]batch.Batch
 		for round := range rounds + 1 {
-			f, logs := v.boot(primeFrom*min(round+1, 3), 1)
+			f, logs := v.boot(presyncFrom*min(round+1, 3), 1)
 			if n := v.lost(logs[:len(flushed)], flushed); n > 0 {
 				t.Errorf("after power failure %d, %d logs have lost flushed records", round, n)
 			}

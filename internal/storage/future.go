@@ -21,7 +21,7 @@ import (
 //	T-P.HEX-delete      the old log after the swap
 //
 // Copying runs concurrently with appends, truncation and retention. The copy can always be
-// truncated to the common prefix or restarted, so it has no effect before the swap (futureswap.go).
+// truncated to the common prefix or restarted, so it has no effect before the swap (future_swap.go).
 // Compaction of the log pauses until the move ends. Otherwise the copy could receive a value but
 // miss the tombstone that compaction removed, which would resurrect the value.
 //

@@ -16,7 +16,7 @@ import (
 // This file reads and writes a segment's indexes. Without them, a fetch from the middle of a 1 GB segment would have to
 // read every batch header before that point. The indexes are sparse: they get an entry for about every
 // index.interval.bytes. A lookup returns the last entry at or before its target, and the caller scans the segment from
-// there (locate.go, times.go).
+// there (read_position.go, read_timestamp.go).
 
 // A table is an index file of fixed-size entries in ascending order. Its last entries may exist
 // only in memory. They are written in blocks, because an index write per append would double the

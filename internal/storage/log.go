@@ -51,10 +51,10 @@ type LogConfig struct {
 	ProducerExpireMs int64 // producer.id.expiration.ms
 	DeleteDelayMs    int64 // file.delete.delay.ms
 	Compact          bool  // cleanup.policy has compact: offsets may have gaps between segments
-	Tiered           bool  // remote.storage.enable: the producers' state outlives their batches; see tiered.go
+	Tiered           bool  // remote.storage.enable: the producers' state outlives their batches; see tiered_producers.go
 
-	// RetentionMs is the age beyond which a batch is late when it is appended (arrival.go). If it is not positive, no
-	// batch is late.
+	// RetentionMs is the age beyond which a batch is late when it is appended (retention_late.go). If it is not
+	// positive, no batch is late.
 	RetentionMs int64
 }
 
@@ -126,7 +126,7 @@ type LogOptions struct {
 	// found is the topic ID that the LogDir read from partition.metadata, or zero.
 	found model.UUID
 
-	// summary, if not nil, is the log's state at the last clean shutdown (summary.go).
+	// summary, if not nil, is the log's state at the last clean shutdown (logdir_summary.go).
 	summary *logSummary
 
 	// partition is set for a partition's log, whose intact batches are salvaged after corruption (salvage.go). recorded
@@ -160,8 +160,8 @@ type Log struct {
 	// queue holds appends and operations until the writer takes them.
 	queue queue
 
-	// next is the Log that has taken over after a move (futureswap.go) or a repair (reopen.go). It is nil while this
-	// Log is current.
+	// next is the Log that has taken over after a move (future_swap.go) or a repair (repair_reopen.go). It is nil while
+	// this Log is current.
 	next atomic.Pointer[Log]
 
 	// copying counts the future replicas being copied from this log. Compaction skips the log while

@@ -93,7 +93,7 @@ type LogDir struct {
 
 	otherHistory atomic.Bool // the directory has the mark of MarkOtherHistory
 
-	summarizeFrom  int // Close writes a summary (summary.go) if there are at least this many logs
+	summarizeFrom  int // Close writes a summary (logdir_summary.go) if there are at least this many logs
 	corruptJournal int // number of corrupt journal files at startup
 
 	// mu guards the following fields.
@@ -117,8 +117,8 @@ type LogDir struct {
 	written map[string][sha256.Size]byte // hash of each checkpoint file, by name; guarded by writing
 
 	extents
-	trash  Trash
-	primer primer
+	trash     Trash
+	presyncer presyncer
 }
 
 // PartitionDir describes a partition directory in a LogDir.
@@ -404,7 +404,7 @@ func (f *LogDir) Open(tp model.TopicPartition, id model.UUID, o LogOptions) (*Lo
 	}
 	// The nil entry reserves the partition while its log is opened without the lock.
 	f.logs[tp] = nil
-	if len(f.logs) == primeFrom { // from here on, a burst of writes opens many segments at once
+	if len(f.logs) == presyncFrom { // from here on, a burst of writes opens many segments at once
 		f.disk.scheduler.start(func() { vfs.ExpectDescriptors(f.disk.fs, f.disk.files.max) })
 	}
 	d := f.dirs[tp]
@@ -452,7 +452,7 @@ func (f *LogDir) Open(tp model.TopicPartition, id model.UUID, o LogOptions) (*Lo
 		return nil, err
 	}
 	if d == nil && f.disk.journal != nil {
-		f.primer.add(l)
+		f.presyncer.add(l)
 	}
 	return l, nil
 }

@@ -19,7 +19,7 @@ import (
 //   - An empty directory, which it formats by writing the marker file .ottla and meta.properties.
 //   - A directory with the marker, whose meta.properties has this node's cluster ID and node ID.
 //   - A directory with these IDs but without the marker. It was written by Apache Kafka, and is used only if
-//     LogDirConfig.Adopt agrees (adopt.go).
+//     LogDirConfig.Adopt agrees (migration_adopt.go).
 
 // markerText is the content of the file format.MarkerName until the directory first uses a journal.
 const markerText = "version=1\n"

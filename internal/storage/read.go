@@ -226,7 +226,7 @@ func (l *Log) read(from, limit model.Offset, maxBytes int64, minOne bool) (Chunk
 		return l.readFrom(gen, i, from, limit, maxBytes, minOne)
 	}
 
-	// The log has lost records to corruption (lost.go). Stop before the empty batches that stand in for them.
+	// The log has lost records to corruption (lost_offsets.go). Stop before the empty batches that stand in for them.
 	intact, err := loss.readable(from, limit)
 	if err != nil {
 		return Chunk{}, err

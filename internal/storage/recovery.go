@@ -23,13 +23,13 @@ import (
 //
 // Opening a log has five steps:
 //
-//  1. Complete or roll back the operations that a crash interrupted (leftovers.go).
+//  1. Complete or roll back the operations that a crash interrupted (compaction_recovery.go).
 //  2. After an unclean shutdown, scan every batch, starting with the segment that contains the
 //     recovery point, and check its magic, size, CRC, and that offsets and epochs ascend. The scan
 //     rebuilds indexes, leader epochs and producer state. A torn tail is truncated. Any other fault
 //     is corruption (recovery_table.go): a partition's log is then salvaged (salvage.go) and opened again.
 //  3. Also scan any segment whose index files are missing or corrupt, and any log that is smaller
-//     than its recorded extent (durable.go).
+//     than its recorded extent (extent.go).
 //  4. Sync the scanned segments, which may be only in the page cache (invariant D3). After a failed
 //     sync that is not enough, so they are rewritten first (failure_marker.go).
 //  5. Load the producer state from the newest snapshot at or below the log end offset, and replay
@@ -127,7 +127,7 @@ func (ld *loader) open() error {
 	l := ld.log
 	o := &ld.options
 	q := ld.check
-	// The summary of a clean shutdown makes it unnecessary to read the log's files (summary.go).
+	// The summary of a clean shutdown makes it unnecessary to read the log's files (logdir_summary.go).
 	if ld.restore() {
 		return nil
 	}
@@ -177,7 +177,7 @@ func (ld *loader) open() error {
 	if err != nil {
 		return err
 	}
-	// A log of another history can have later epochs than the metadata (otherhistory.go).
+	// A log of another history can have later epochs than the metadata (epoch_reused.go).
 	if leaderEpoch := l.repair.SkipEpoch(); q.EpochLimit > 0 {
 		q.EpochLimit = max(q.EpochLimit, leaderEpoch+1)
 	}

@@ -42,7 +42,7 @@ type recoveryCheck struct {
 	refill   model.Offset // the log was being refetched from the leader up to this offset
 	cleaned  model.Offset // the log was compacted below this offset
 	epochsTo model.Offset // the leader epoch checkpoint must cover the offsets below epochsTo
-	skips    []Skip       // during the repair of an open log: its accepted losses (skipped.go)
+	skips    []Skip       // during the repair of an open log: its accepted losses (lost_accepted.go)
 
 	// The following fields are set by each attempt to open the log.
 	unsyncedFrom model.Offset // segments with at least this base offset may have been torn by a crash
@@ -194,7 +194,7 @@ func (q *recoveryCheck) atRange(l *Log, i int, r scan.Range) (e evidence, err er
 	if !e.gap() || !e.partition {
 		return e, nil
 	}
-	e.leap = l.leapsAfter(i, e.end)
+	e.skipped = l.hasWideGapAfter(i, e.end)
 	if !e.settled {
 		e.intactLater, err = q.validLater(l, i)
 	}

@@ -15,8 +15,8 @@ import (
 // replica.
 //
 // Recovery gathers the evidence about one place in a log (recovery_check.go), decide finds the first row of the table
-// that applies, and recovery (recovery.go, walk.go) or salvage (salvage.go) carries out its action. Both use the same
-// table, so salvage removes exactly the faults that make recovery fail.
+// that applies, and recovery (recovery.go, recovery_scan.go) or salvage (salvage.go) carries out its action. Both use
+// the same table, so salvage removes exactly the faults that make recovery fail.
 
 // A place is where in a log recovery has a decision to make.
 type place int8
@@ -39,7 +39,7 @@ type evidence struct {
 	invalid     bool         // invalid bytes follow end
 	wholeLast   model.Offset // if the invalid bytes are a full-length batch that ends the file, its number of offsets
 	intactLater bool         // a later segment has an intact batch; not looked for if settled
-	leap        bool         // the offsets from end to next were skipped on purpose (leap.go)
+	skipped     bool         // the offsets from end to next were skipped on purpose (offset_gap.go)
 
 	// These fields come from other files. An offset is 0 if it is unknown.
 	start        model.Offset // the log start offset in .ottla_durable
@@ -143,9 +143,9 @@ var recoveryTable = [...]row{
 	// A restart must not make an incomplete log complete.
 	{"log ends below a reported loss", evidence.endsBelowReported, salvageHole, evidence.upToLastKnown},
 
-	// The offsets were skipped on purpose, for example by a restore from a backup (leap.go). The empty batches on both
-	// sides show that nothing is missing.
-	{"gap is a leap", evidence.gapIsLeap, accept, nil},
+	// The offsets were skipped on purpose, for example by a restore from a backup (offset_gap.go). The empty batches on
+	// both sides show that nothing is missing.
+	{"gap was skipped", evidence.gapIsSkipped, accept, nil},
 	// The log rolled to keep relative offsets from overflowing.
 	{"gap is too wide for a segment", evidence.gapIsWide, accept, nil},
 	// Compaction leaves gaps, and only the recorded size tells them from a missing segment.
@@ -173,7 +173,7 @@ func (e evidence) overlaps() bool        { return e.at == segmentStart && e.next
 func (e evidence) overlapsDurable() bool { return e.overlaps() && e.partition && e.end <= e.durable }
 
 func (e evidence) followsLostTail() bool {
-	explained := IsLeap(e.end, e.next) || e.next <= e.gapsUpTo || e.compacted
+	explained := IsWideGap(e.end, e.next) || e.next <= e.gapsUpTo || e.compacted
 	return e.at == segmentStart && e.next > e.end && !explained && !e.syncsOnRoll
 }
 
@@ -191,7 +191,7 @@ func (e evidence) endsBelowReported() bool { return e.at == logEnd && e.end < e.
 // gap reports whether a segment's intact batches end before the next segment starts.
 func (e evidence) gap() bool { return e.at == segmentEnd && e.end < e.next }
 
-func (e evidence) gapIsLeap() bool { return e.gap() && !e.invalid && e.leap }
+func (e evidence) gapIsSkipped() bool { return e.gap() && !e.invalid && e.skipped }
 
 func (e evidence) gapIsWide() bool {
 	return e.gap() && !e.invalid && !e.shrunk && e.next-e.end > math.MaxInt32/2

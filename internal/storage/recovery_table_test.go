@@ -15,7 +15,7 @@ import (
 func TestRecoveryTable(t *testing.T) {
 	const (
 		wide = 10 + math.MaxInt32/2 + 1
-		leap = 10 + math.MaxInt32 + 1
+		far  = 10 + math.MaxInt32 + 1
 		fine = "nothing is wrong"
 	)
 	does := func(rule string, a action) decision { return decision{rule: rule, action: a} }
@@ -41,7 +41,7 @@ func TestRecoveryTable(t *testing.T) {
 		{evidence{at: segmentStart, next: 20, gapsUpTo: 20}, does(fine, accept)},
 		{evidence{at: segmentStart, next: 20, compacted: true}, does(fine, accept)},
 		{evidence{at: segmentStart, next: 20, syncsOnRoll: true}, does(fine, accept)},
-		{evidence{at: segmentStart, next: leap}, does(fine, accept)},
+		{evidence{at: segmentStart, next: far}, does(fine, accept)},
 
 		{evidence{at: midSegment, next: 12, invalid: true}, loses("intact batch follows invalid bytes", 12)},
 
@@ -58,7 +58,7 @@ func TestRecoveryTable(t *testing.T) {
 
 		{evidence{at: segmentEnd, next: 10, settled: true}, does(fine, accept)},
 		{evidence{at: segmentEnd, next: 20}, does(fine, accept)},
-		{evidence{at: segmentEnd, next: leap, leap: true, shrunk: true}, does("gap is a leap", accept)},
+		{evidence{at: segmentEnd, next: far, skipped: true, shrunk: true}, does("gap was skipped", accept)},
 		{evidence{at: segmentEnd, next: wide, settled: true}, does("gap is too wide for a segment", accept)},
 		{evidence{at: segmentEnd, next: wide, settled: true, shrunk: true}, loses("synced segment ends early", wide)},
 		{evidence{at: segmentEnd, next: 20, settled: true, compacted: true}, does("gap is from compaction", accept)},

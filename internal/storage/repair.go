@@ -19,10 +19,11 @@ import (
 // wrong CRC in the batch with the offsets 100 to 109:
 //
 //  1. The operation calls suspect, which records the segment and notifies the broker. It repairs nothing itself.
-//  2. The broker calls Recover (reopen.go), which removes the batch and records its offsets as a hole, a range of lost
-//     offsets.
-//  3. The broker restores the records from another replica, either in place (patch.go) or by truncating the log and
-//     fetching the rest again (Refill). If no replica has them, an operator can give them up (AcceptLoss, skipped.go).
+//  2. The broker calls Recover (repair_reopen.go), which removes the batch and records its offsets as a hole, a range
+//     of lost offsets.
+//  3. The broker restores the records from another replica, either in place (repair_patch.go) or by truncating the log
+//     and fetching the rest again (Refill). If no replica has them, an operator can give them up (AcceptLoss,
+//     lost_accepted.go).
 //
 // The exported methods are safe for concurrent use, because they change the log only through its append queue. A Log
 // that replaces another Log has a new Repair.
@@ -184,8 +185,9 @@ func (r *Repair) Refill(e model.Epoch, from, leaderEnd model.Offset) error {
 	return r.refill(e, leaderEnd, func() error { return r.log.truncateTo(from) })
 }
 
-// RefillWhole is like Refill, but restarts the log at the leader's start offset. It thus also discards what a truncation
-// keeps: the log's own start offset, the deleted batches below it, and the producer state that they have left.
+// RefillWhole is like Refill, but restarts the log at the leader's start offset. It thus also discards what a
+// truncation keeps: the log's own start offset, the deleted batches below it, and the producer state that they have
+// left.
 func (r *Repair) RefillWhole(e model.Epoch, leaderStart, leaderEnd model.Offset) error {
 	return r.refill(e, leaderEnd, func() error { return r.log.truncateAll(leaderStart) })
 }

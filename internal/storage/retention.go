@@ -200,7 +200,7 @@ func (l *Log) expired(c Cleanup, now time.Time, high model.Offset) (plan, error)
 	l.mu.Unlock()
 	for i, v := range views {
 		// The active segment stays if it is empty or has only one empty batch. Such a batch follows a range of skipped
-		// offsets (leap.go), and a consumer needs it to advance past that range.
+		// offsets (offset_gap.go), and a consumer needs it to advance past that range.
 		if v.next > high || i == len(views)-1 && v.size <= batch.HeaderSize {
 			break
 		}

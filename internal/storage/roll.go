@@ -81,7 +81,7 @@ func (l *Log) jitter(base model.Offset) int64 {
 //
 //   - With flush.messages=1, the old segment is synced before the new file is created, because a lost tail would look
 //     like an offset gap. With other settings, recovery detects the gap (recovery_table.go). It cannot do that before a
-//     range of offsets that is skipped on purpose (leap.go), so such a roll always syncs.
+//     range of offsets that is skipped on purpose (offset_gap.go), so such a roll always syncs.
 //   - The sync pool syncs the indexes, the producer snapshot and the directory. Until then the
 //     recovery point does not pass the old segment (invariant D2), and no record in the new segment
 //     counts as flushed before its directory entry is durable (invariant D1).
@@ -117,7 +117,7 @@ func (l *Log) startSegment(base, last model.Offset) error {
 	if l.logDir != nil {
 		l.logDir.FlushJournal()
 	}
-	syncs := l.cfg.FlushMessages == 1 || IsLeap(end, base)
+	syncs := l.cfg.FlushMessages == 1 || IsWideGap(end, base)
 	// Sync before seal. The files that seal creates would add a sync of the directory to this wait.
 	if syncs && old.size > 0 {
 		if err := l.release(old); err != nil {

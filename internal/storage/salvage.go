@@ -23,7 +23,7 @@ import (
 // Salvage turns a corrupt log into a valid log without giving up any intact batch. Say that a bad sector destroys the
 // offsets 100 to 109 of 5000. Truncating at 100 would discard records of which this replica may have the only copy.
 // Salvage replaces just the invalid bytes with a placeholder, an empty batch with the same offsets. It records these
-// offsets as a hole (lost.go), which the broker can then restore from another replica.
+// offsets as a hole (lost_offsets.go), which the broker can then restore from another replica.
 //
 // Salvage runs between two attempts to open the log (recovery.go), in an order that is safe to repeat after a crash:
 //
@@ -164,7 +164,8 @@ func (sv *salvager) findFaults(i int) (faults []logFault, err error) {
 			sv.last = lastIntact{r.To, r.Batch.LeaderEpoch()}
 			continue
 		}
-		// Messages in format v0 or v1 are valid data that Ottla cannot read, and must not be removed (adopt.go).
+		// Messages in format v0 or v1 are valid data that Ottla cannot read, and must not be removed
+		// (migration_adopt.go).
 		if err := oldMessage(h.f, r.Pos, size); err != nil {
 			return nil, err
 		}
@@ -363,8 +364,8 @@ func (sv *salvager) rewrite(faults []logFault) error {
 			return err
 		}
 		// A very wide hole would need thousands of segments. Cover only its two ends, and leave a gap between them
-		// (leap.go).
-		if lastBase := end - math.MaxInt32; IsLeap(last.hole.To, lastBase) {
+		// (offset_gap.go).
+		if lastBase := end - math.MaxInt32; IsWideGap(last.hole.To, lastBase) {
 			last.hole.To = lastBase
 		}
 	}

@@ -12,9 +12,9 @@ import (
 // offset 100 consists of 00000000000000000100.log and up to three index files with the same number.
 //
 // This file defines a segment's state in memory. A node may have hundreds of thousands of segments, so that state is
-// loaded lazily: files are opened on use through the descriptor cache (file.go), and the index sizes and timestamps are
-// unknown until they are first needed. The log's writer, mentioned below, is the goroutine that currently drains the
-// append queue.
+// loaded lazily: files are opened on use through the descriptor cache (file_cache.go), and the index sizes and
+// timestamps are unknown until they are first needed. The log's writer, mentioned below, is the goroutine that
+// currently drains the append queue.
 
 // noTime is the largest timestamp of a segment without records.
 const noTime = -1

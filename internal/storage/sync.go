@@ -65,9 +65,10 @@ type syncState struct {
 	// their removal, so unlike the flags above, it does not keep writes out of the write-ahead journal.
 	trimmed bool
 
-	// priming means that the next job writes the checkpoint of the first leader epoch ahead of its records. primed means
-	// that a job has taken that work, and that the log has had no record and no other checkpoint since (prime.go).
-	priming, primed bool
+	// presyncing means that the next job writes the checkpoint of the first leader epoch ahead of its records.
+	// presynced means that a job has taken that work, and that the log has had no record and no other checkpoint since
+	// (presync.go).
+	presyncing, presynced bool
 
 	waiters chan struct{} // closed when the current job finishes; nil if there are no waiters
 
@@ -144,7 +145,7 @@ func (l *Log) takenLocked() bool { return l.sync.primary && len(l.sync.spares) =
 // segment's data.
 func (l *Log) exclusiveLocked() bool {
 	y := &l.sync
-	if y.epochs || y.trimmed || y.dir || y.fresh || y.full || y.priming {
+	if y.epochs || y.trimmed || y.dir || y.fresh || y.full || y.presyncing {
 		return true
 	}
 	n := len(l.segments)
@@ -292,11 +293,11 @@ func (l *Log) takeJob(j *syncJob) bool {
 	}
 
 	// Move the pending metadata work to the job. Changes from now on set the flags again for the next job.
-	y.metadata = y.epochs || y.dir || y.fresh || y.priming
+	y.metadata = y.epochs || y.dir || y.fresh || y.presyncing
 	if y.epochs || y.trimmed {
 		j.epochs = append(make([]format.EpochStart, 0, len(l.epochs)), l.epochs.begun(j.end)...)
 	}
-	l.takePrimingLocked(j)
+	l.takePresyncingLocked(j)
 	j.dir = y.dir || y.fresh
 	j.fresh = y.fresh
 	j.full = y.full

@@ -24,8 +24,8 @@ import (
 // invariants that the comments cite.
 
 // TruncateTo removes the batch that contains off and all later batches. The log end offset becomes off, or the start of
-// the batch or of the skipped range (leap.go) that contained off. A follower uses it to remove records that diverge
-// from the leader, and Raft to remove conflicting entries.
+// the batch or of the skipped range (offset_gap.go) that contained off. A follower uses it to remove records that
+// diverge from the leader, and Raft to remove conflicting entries.
 //
 // If off is at or beyond the log end offset, no batch is removed, but any leader epoch without
 // records at the end of the log is dropped. The leader's history lacks that epoch, so it would
@@ -196,9 +196,9 @@ func (l *Log) boundary(r *readCheck, h *handle, v view, off model.Offset) (end m
 			return min(off, b.BaseOffset()), pos, nil
 		}
 	}
-	// off is in a wide range of skipped offsets (leap.go). No file could record an end offset inside that range, so
-	// recovery would see a loss. End the log after the last batch instead.
-	if IsLeap(r.End(), v.next) {
+	// off is in a wide range of skipped offsets (offset_gap.go). No file could record an end offset inside that range,
+	// so recovery would see a loss. End the log after the last batch instead.
+	if IsWideGap(r.End(), v.next) {
 		return min(off, r.End()), r.Pos(), nil
 	}
 	return off, r.Pos(), nil

@@ -86,7 +86,8 @@ func (l *Log) ReadCommitted(from, limit model.Offset, maxBytes int64, minOne boo
 		if next := l.next.Load(); next != nil {
 			return next.ReadCommitted(from, limit, maxBytes, minOne)
 		}
-		// If the log has lost records, stop before any transaction whose marker may be among them (undecided.go).
+		// If the log has lost records, stop before any transaction whose marker may be among them
+		// (lost_transactions.go).
 		decided, err := l.undecided.decidedLimit(l, from, limit)
 		if err != nil && from >= l.StartOffset() { // below the start, Read reports the range
 			return Chunk{}, nil, err

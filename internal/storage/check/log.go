@@ -248,7 +248,7 @@ func (w *logWalk) walk(base model.Offset, i int) {
 // gap compares a segment's base offset with the end offset of the previous segment.
 func (w *logWalk) gap(base model.Offset, i int) {
 	switch {
-	case i == 0, storage.IsLeap(w.next, base): // a gap that is too wide for a segment is left on purpose, by a restore
+	case i == 0, storage.IsWideGap(w.next, base): // a gap that is too wide for a segment is left on purpose, by a restore
 	case base < w.next:
 		w.add(
 			Corrupt,

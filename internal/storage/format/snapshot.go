@@ -26,9 +26,9 @@ import (
 //	   38  txnFirstOffset   int64   -1 = no open transaction
 //
 // A snapshot normally has only the last batch of each producer. A retry of an older batch is recognized as a duplicate
-// only if more of the log is replayed (see replay.go in package storage), and is rejected otherwise. A tiered log may
-// no longer have these batches locally, so its snapshots have an entry for each recent batch of a producer, oldest
-// first.
+// only if more of the log is replayed (see producers_replay.go in package storage), and is rejected otherwise. A tiered
+// log may no longer have these batches locally, so its snapshots have an entry for each recent batch of a producer,
+// oldest first.
 //
 // A snapshot is not synced until the recovery point is about to pass it (invariant D2 of package storage). If a crash
 // leaves it half written, it fails its checksum, and an older snapshot is used instead.

@@ -80,8 +80,8 @@ func (s *Scanner) misplaced(b batch.Batch) bool {
 
 	// Some batch ended exactly at the durable offset. So b cannot be the next batch and end beyond that offset, unless
 	// the batch that ended there is among the unread bytes.
-	leaps := s.end < known.Durable && b.NextOffset() > known.Durable
-	if active && leaps && (!unread || known.Exact) {
+	jumps := s.end < known.Durable && b.NextOffset() > known.Durable
+	if active && jumps && (!unread || known.Exact) {
 		return true
 	}
 	if s.header(s.pos+sizeOf(b)) != nil {

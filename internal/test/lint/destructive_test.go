@@ -21,14 +21,14 @@ var silentRemovers = set(`TruncateTo TruncateAll AdvanceStart RemoveAll
 // removingFiles lists the files that call one of the silentRemovers or delete objects, by the reason why the history of
 // destructive events misses nothing there.
 var removingFiles = map[string]string{
-	"the file records the event": `internal/storage/log.go internal/storage/tiered.go internal/storage/repair.go
+	"the file records the event": `internal/storage/log.go internal/storage/tiered_producers.go internal/storage/repair.go
 		internal/storage/delete.go internal/storage/trash.go internal/storage/setaside.go
 		internal/tier/collect.go internal/tier/backup/expire.go`,
 	"it implements or finishes a recorded removal": `internal/storage/truncate.go internal/storage/unlink.go
 		internal/storage/logdir.go`,
-	"it removes an unfinished copy": `internal/storage/future.go internal/storage/futuredir.go
+	"it removes an unfinished copy": `internal/storage/future.go internal/storage/future_dir.go
 		internal/tier/restore/appender.go internal/tier/restore/logcopy.go internal/tier/restore/directories.go`,
-	"the records have moved to another log directory": `internal/storage/futureswap.go`,
+	"the records have moved to another log directory": `internal/storage/future_swap.go`,
 	"it removes no records": `internal/node/migration_site.go internal/tier/restore/resume.go
 		internal/tier/point/note.go internal/tier/marker_claim.go internal/tier/shared.go`,
 	"it wraps the object store": `internal/tier/marked.go internal/tier/restore/outage.go`,

@@ -162,10 +162,10 @@ func (c cluster) store(p *broker.Partition, batches ...batch.Batch) {
 	for _, b := range batches {
 		written := make(chan error, 1)
 		p.Log().Append(&storage.Append{
-			Batch: b,
-			Epoch: p.Role().Epoch,
-			Leap:  true,
-			Done:  func(a *storage.Append) { written <- a.Err },
+			Batch:       b,
+			Epoch:       p.Role().Epoch,
+			SkipOffsets: true,
+			Done:        func(a *storage.Append) { written <- a.Err },
 		})
 		if err := <-written; err != nil {
 			c.T.Fatal(err)

@@ -50,7 +50,7 @@ func FirstDifference(a, b []Skip, from, to model.Offset) (model.Offset, bool) {
 }
 
 // DifferFromZero reports whether logs with the skips a and b may differ from the offset 0 on, even below their start
-// offsets, because one of them has another history (otherhistory.go).
+// offsets, because one of them has another history (epoch_reused.go).
 func DifferFromZero(a, b []Skip) bool {
 	return slices.ContainsFunc(slices.Concat(a, b), func(s Skip) bool {
 		return !s.Accepted() && s.From == 0 && slices.Contains(a, s) != slices.Contains(b, s)

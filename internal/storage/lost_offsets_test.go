@@ -33,14 +33,14 @@ func TestATimestampLookupDoesNotSkipLostOffsets(t *testing.T) {
 	}
 }
 
-func TestAReadInALeapReportsTheLostOffsetsAfterIt(t *testing.T) {
+func TestAReadInAWideGapReportsTheLostOffsetsAfterIt(t *testing.T) {
 	r := usingJournal(t, 1, 1<<20)
 	l := r.logs[0]
 	from := l.EndOffset()
 	to := from + 1<<40
 	epoch, _ := l.EpochOf(from - 1)
 	for b := range slices.Chunk(AppendPlaceholders(nil, from, to, epoch), batch.HeaderSize) {
-		l.Append(&Append{Batch: b, Epoch: epoch, Leap: true})
+		l.Append(&Append{Batch: b, Epoch: epoch, SkipOffsets: true})
 	}
 	r.write("j")
 	r.must(l.repair.changeLoss(func(Loss) (Loss, error) {

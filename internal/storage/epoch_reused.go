@@ -15,8 +15,8 @@ import (
 // for diverging logs cannot see.
 //
 // A node that gives up its metadata therefore marks its log directories. At the next start, each log gets a skip
-// (skipped.go) that covers all its offsets. That skip makes followers copy their leader's log again, and its epoch
-// tells the broker above which epoch the log may lead.
+// (lost_accepted.go) that covers all its offsets. That skip makes followers copy their leader's log again, and its
+// epoch tells the broker above which epoch the log may lead.
 
 // MarkOtherHistory durably marks a log directory whose logs may have been written under metadata that the cluster does
 // not have. The directory must not be open.

@@ -19,8 +19,8 @@ import (
 // This file reads and emits the rows of the initial snapshot, from the consistent view that snapshot.go has opened.
 //
 // Each table is read by one streaming query in primary key order, and each record's offset has the key of its row
-// (cursor.go). If the task stops after the row with id 5000, the next run continues with WHERE id > 5000. A table
-// without a suitable key is read again from its start. Several tables can be queried at once, on goroutines of
+// (snapshot_cursor.go). If the task stops after the row with id 5000, the next run continues with WHERE id > 5000. A
+// table without a suitable key is read again from its start. Several tables can be queried at once, on goroutines of
 // cdc.RunScans, but only the task's goroutine emits records and adds warnings.
 
 // reportRows is how many rows a snapshot reads between two reports.
@@ -170,7 +170,7 @@ func (r *reader) finish(ctx context.Context) error {
 	tables := r.unfinished()
 	start := func(c *conn, l listedTable) (*cdc.Scan[scannedRow], error) {
 		// Leave a table without a definition to the stream, which requests the definition and has the rows read
-		// (redefine.go).
+		// (table_reload.go).
 		if r.catalog.Table(l.id) == nil && r.mode != "initial_only" {
 			return nil, r.pass(l.id, nil)
 		}

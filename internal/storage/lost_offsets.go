@@ -19,7 +19,7 @@ import (
 // destroyed batch (salvage.go), so that the segments stay valid for any reader.
 //
 // Consumers would skip that empty batch without noticing. The range, called a hole, is therefore listed in the file
-// ottla-lost-offsets, and reading it fails until the records are restored from another replica (patch.go,
+// ottla-lost-offsets, and reading it fails until the records are restored from another replica (repair_patch.go,
 // Repair.Refill) or an operator accepts the loss.
 
 // Hole is a range of offsets, [From, To), whose records a log has lost.

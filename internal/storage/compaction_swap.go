@@ -22,7 +22,7 @@ import (
 //
 //	1. B.log.cleaned …    written; the files and then the directory are synced
 //	2. B.log.swap …       renamed and synced. This is the commit point: after a crash,
-//	                      opening the log completes the swap (leftovers.go)
+//	                      opening the log completes the swap (compaction_recovery.go)
 //	3. old files          renamed to .deleted and synced; unlinked later
 //	4. B.log, then B.index, B.timeindex, B.txnindex
 //

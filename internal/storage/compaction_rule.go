@@ -8,8 +8,8 @@ import (
 	"ottla.dev/ottla/internal/storage/format"
 )
 
-// This file decides which batches and records compaction keeps. It does no I/O: cleanpass.go passes it each batch in
-// log order, after it has filled the key map with the newest offset of each key.
+// This file decides which batches and records compaction keeps. It does no I/O: compaction_pass.go passes it each batch
+// in log order, after it has filled the key map with the newest offset of each key.
 //
 // Keeping only the newest value of each key is not enough. For example, a consumer that has read k=1 must get time to
 // read the tombstone for k, and a replica that rebuilds its producer state must still find each producer's last
@@ -21,7 +21,7 @@ import (
 //   - The first compaction that keeps a tombstone (a null value) writes a delete horizon into its
 //     batch, in place of the base timestamp. The tombstone may be removed after that time. The same
 //     applies to a transaction marker once no data of its transaction remains. Both also wait for the
-//     other replicas (cleanlimit.go), and a tombstone for readers (Candidate.Awaited).
+//     other replicas (compaction_limit.go), and a tombstone for readers (Candidate.Awaited).
 //   - Data of aborted transactions is removed immediately. Abort markers are treated like other
 //     markers.
 //   - The last batch of each producer is kept, empty if necessary, because producer state is

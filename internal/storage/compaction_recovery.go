@@ -13,7 +13,7 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
-// Compaction replaces several segments with one, in steps (cleanswap.go). If the node crashes in between, a log's
+// Compaction replaces several segments with one, in steps (compaction_swap.go). If the node crashes in between, a log's
 // directory may contain 0.log, 100.log and also 0.log.swap, which covers the same offsets. Before recovery lists the
 // segments, this file brings the directory to the state before or after such an operation. The suffixes decide which.
 // If any file of the output is still named .cleaned, the compaction was not committed, and the whole output is removed.

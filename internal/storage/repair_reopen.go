@@ -16,7 +16,7 @@ import (
 // Removing the batch affects the indexes, the leader epochs and the producer state, all of which startup recovery
 // already knows how to rebuild. Recover therefore closes the log and opens its directory again as a new Log, with the
 // reported segments marked for a scan. It runs as an operation in the log's append queue, so appends wait and then
-// continue in the new Log, as after a move to another log directory (futureswap.go).
+// continue in the new Log, as after a move to another log directory (future_swap.go).
 
 // Recover verifies and salvages the segments in which corruption was found. It closes the log and
 // opens a replacement with the options o and the same offsets, producers and leader epoch, which it

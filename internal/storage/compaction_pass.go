@@ -18,7 +18,7 @@ import (
 // This file runs one compaction of one log, for Cleaner.Clean. A record can be dropped only if its key occurs again
 // later, so there are two passes. For the records a=1, b=2, a=3 at offsets 0 to 2, the first pass (fill) learns that
 // the newest offsets of a and b are 2 and 1. The second pass (rewrite) copies the segments without offset 0, and swaps
-// the copies in (cleanswap.go). cleanrule.go decides about each batch.
+// the copies in (compaction_swap.go). compaction_rule.go decides about each batch.
 //
 // Both passes run while the log is in use. If a truncation removed a=3 in the meantime, dropping a=1 would lose the
 // key. A compaction therefore remembers Log.gen, which changes whenever segments are removed or truncated, and gives up

@@ -13,16 +13,16 @@ import (
 // offset, so that new records do not reuse offsets that other systems remember from the lost cluster. Recovery would
 // report such a gap as lost records, so the gap is covered with placeholders: empty batches that only occupy offsets.
 //
-// A segment can span only 2^31 offsets, so covering a gap of 2^40 would take 512 segments. A gap that is too wide for a
-// segment is called a leap, and is left open between two segments. It gets a placeholder of one offset on each side, by
+// A segment can span only 2^31 offsets, so covering a gap of 2^40 would take 512 segments. A wide gap, one that is too
+// wide for a segment, is left open between two segments. It gets a placeholder of one offset on each side, by
 // which recovery knows that nothing is missing there.
 
-// IsLeap reports whether the offsets in [from, to) are too many for a segment.
-func IsLeap(from, to model.Offset) bool { return to > from && to-from > math.MaxInt32 }
+// IsWideGap reports whether the offsets in [from, to) are too many for a segment.
+func IsWideGap(from, to model.Offset) bool { return to > from && to-from > math.MaxInt32 }
 
 // AppendPlaceholders appends the empty batches that move the end of a log from one offset to another.
 func AppendPlaceholders(dst []byte, from, to model.Offset, epoch model.Epoch) []byte {
-	if IsLeap(from+1, to-1) {
+	if IsWideGap(from+1, to-1) {
 		dst = append(dst, Placeholder(from, from+1, epoch)...)
 		from = to - 1
 	}
@@ -35,17 +35,17 @@ func AppendPlaceholders(dst []byte, from, to model.Offset, epoch model.Epoch) []
 }
 
 // Continues reports whether b may be the next batch of a log that ends at the offset end and is not compacted. b must
-// start at end, unless it is the empty batch after a leap.
+// start at end, unless it is the empty batch after a wide gap.
 func Continues(end model.Offset, b batch.Batch) bool {
-	return b.BaseOffset() == end || b.Count() == 0 && IsLeap(end, b.BaseOffset())
+	return b.BaseOffset() == end || b.Count() == 0 && IsWideGap(end, b.BaseOffset())
 }
 
-// leapsAfter reports whether the i-th segment, whose batches end at the offset end, is followed by a leap that has both
-// its placeholders. No records are missing at such a gap, even if the log is smaller than its recorded size.
-func (l *Log) leapsAfter(i int, end model.Offset) bool {
+// hasWideGapAfter reports whether the i-th segment, whose batches end at the offset end, is followed by a wide gap that
+// has both its placeholders. No records are missing at such a gap, even if the log is smaller than its recorded size.
+func (l *Log) hasWideGapAfter(i int, end model.Offset) bool {
 	before := l.segments[i]
 	after := l.segments[i+1]
-	return IsLeap(end, after.base) &&
+	return IsWideGap(end, after.base) &&
 		l.hasPlaceholder(before, before.size-batch.HeaderSize, end-1) && l.hasPlaceholder(after, 0, after.base)
 }
 

@@ -12,23 +12,23 @@ import (
 	"ottla.dev/ottla/internal/test/wait"
 )
 
-// primedRig returns a rig with enough new logs to be primed, once they are. Only the last log has had records, which
-// have started the journal.
-func primedRig(t *testing.T) *journalRig {
-	r := newJournalRig(t, primeFrom, JournalConfig{Bytes: 1 << 20, MinPartitions: 1})
-	wait.Until(t, "the logs are primed", func() bool {
-		r.f.primer.mu.Lock()
-		defer r.f.primer.mu.Unlock()
-		return !r.f.primer.running
+// presyncedRig returns a rig with enough new logs to be presynced, once they are. Only the last log has had records,
+// which have started the journal.
+func presyncedRig(t *testing.T) *journalRig {
+	r := newJournalRig(t, presyncFrom, JournalConfig{Bytes: 1 << 20, MinPartitions: 1})
+	wait.Until(t, "the logs are presynced", func() bool {
+		r.f.presyncer.mu.Lock()
+		defer r.f.presyncer.mu.Unlock()
+		return !r.f.presyncer.running
 	})
-	lead(t, r.logs[primeFrom-1], plain(1, 1000, "small"))
-	awaitFlushed(t, r.logs[primeFrom-1])
+	lead(t, r.logs[presyncFrom-1], plain(1, 1000, "small"))
+	awaitFlushed(t, r.logs[presyncFrom-1])
 	wait.Until(t, "the journal is on", func() bool { return r.state() == journalOn })
 	return r
 }
 
-func TestFirstRecordOfAPrimedLogNeedsOnlyTheJournal(t *testing.T) {
-	r := primedRig(t)
+func TestFirstRecordOfAPresyncedLogNeedsOnlyTheJournal(t *testing.T) {
+	r := presyncedRig(t)
 	segments := r.segmentSyncs.Load()
 	dirs := r.dirSyncs.Load()
 	lead(t, r.logs[0], plain(1, 1000, "first"))
@@ -39,9 +39,9 @@ func TestFirstRecordOfAPrimedLogNeedsOnlyTheJournal(t *testing.T) {
 	r.survives()
 }
 
-func TestPrimedLogCheckpointsTheEpochOfItsFirstRecord(t *testing.T) {
+func TestPresyncedLogCheckpointsTheEpochOfItsFirstRecord(t *testing.T) {
 	for _, epoch := range []model.Epoch{0, 3} {
-		r := primedRig(t)
+		r := presyncedRig(t)
 		l := r.logs[0]
 		r.must(l.SetLeaderEpoch(epoch))
 		r.must(put(l, &Append{Batch: plain(1, 1000, "first"), Epoch: epoch}).Err)
@@ -53,8 +53,9 @@ func TestPrimedLogCheckpointsTheEpochOfItsFirstRecord(t *testing.T) {
 	}
 }
 
-// The first record arrives before each disk operation of the priming in turn. The power fails before every operation.
-func TestPowerFailureWhileALogIsPrimed(t *testing.T) {
+// The first record arrives before each disk operation of the presyncing in turn. The power fails before every
+// operation.
+func TestPowerFailureWhileALogIsPresynced(t *testing.T) {
 	type failure struct {
 		disk    *vfs.Mem
 		flushed model.Offset
@@ -79,7 +80,7 @@ func TestPowerFailureWhileALogIsPrimed(t *testing.T) {
 				l.Append(&Append{Batch: plain(1, 1000, "first")})
 			}
 		})
-		l.prime()
+		l.presync()
 		r.must(l.do(func(*Log) error { return nil })) // an append that has arrived is now written
 		arrived = l.EndOffset() > 0
 		awaitFlushed(t, l)

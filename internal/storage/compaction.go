@@ -31,8 +31,8 @@ import (
 //	                 firstDirty      uncleanable
 //
 // The first pass reads the dirty section into a keyMap until the map is full. The second pass
-// rewrites the segments up to that offset (see cleanrule.go for the rules), merging adjacent
-// segments (cleanswap.go). Then firstDirty advances in the log directory's cleaner checkpoint.
+// rewrites the segments up to that offset (see compaction_rule.go for the rules), merging adjacent
+// segments (compaction_swap.go). Then firstDirty advances in the log directory's cleaner checkpoint.
 //
 // Crash safety (invariant D9): before the second pass, the recovery point is made durable above the whole range, so
 // recovery never mistakes the gaps for data loss. An interrupted pass has compacted older groups of segments but not
@@ -106,7 +106,7 @@ type Candidate struct {
 	Cleanup Cleanup
 	Stable  model.Offset // the last stable offset
 	// Replicas reports how far the other replicas have compacted, which delays the removal of tombstones and
-	// transaction markers (cleanlimit.go). If Replicas is nil, both are removed as soon as they expire.
+	// transaction markers (compaction_limit.go). If Replicas is nil, both are removed as soon as they expire.
 	Replicas Replicas
 	// Awaited, if not nil, is called for each batch whose tombstones could be removed, with the batch's last offset and
 	// its delete horizon. It reports whether they must stay for a reader.
@@ -171,7 +171,7 @@ type Dirtiness struct {
 // moved since it was listed, and that directory's cleaner handles it.
 func (c *Cleaner) Inspect(l *Log, p Cleanup, stable model.Offset, now time.Time) (Dirtiness, error) {
 	// Compaction also waits while the log is being copied to another log directory (future.go), and while it has lost
-	// records that a repair may restore (lost.go).
+	// records that a repair may restore (lost_offsets.go).
 	if !p.Compact || l.logDir != c.f || c.bad[l] != nil || l.usable() != nil || l.copying.Load() > 0 ||
 		l.Loss() != nil {
 		return Dirtiness{}, nil
@@ -296,8 +296,8 @@ func (c *Cleaner) Clean(ctx context.Context, l *Log, p Cleanup, d Dirtiness, now
 	result := "done"
 	switch {
 	case err == nil:
-		log.Debug("log compacted", "to", int64(run.to), "read", run.read, "written", run.written, "dropped", run.dropped,
-			"took", time.Since(began))
+		log.Debug("log compacted", "to", int64(run.to), "read", run.read, "written", run.written,
+			"dropped", run.dropped, "took", time.Since(began))
 		if d.replicas != nil {
 			d.replicas.Held(run.held)
 		}

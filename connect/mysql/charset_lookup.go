@@ -13,7 +13,7 @@ var errUnknownCharset = errors.New("the character set is not supported; add the 
 // dictionary fetches from the server the information that is needed to decode text, but that neither the binary log nor
 // a table's definition contains. For example, a row event has the raw bytes of an sjis column, and only the server
 // knows which Unicode characters it maps them to (charset.go). The exact labels of some ENUM and SET columns are the
-// other case (labels.go). A character set is loaded at its first use, and cached until the task ends.
+// other case (enum_labels.go). A character set is loaded at its first use, and cached until the task ends.
 type dictionary struct {
 	dial     func() (*conn, error)
 	decoders map[string]decoder // of the character sets that have been loaded

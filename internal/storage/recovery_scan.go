@@ -113,7 +113,8 @@ func (ld *loader) endWalk(i int, h *handle, r *scan.Scanner, cause error) (actio
 	if !ok {
 		return accept, l.disk.readError(cause)
 	}
-	// Messages in format v0 or v1 are valid data that Ottla cannot read, and must not be truncated (adopt.go).
+	// Messages in format v0 or v1 are valid data that Ottla cannot read, and must not be truncated
+	// (migration_adopt.go).
 	if err := oldMessage(h.f, d.Pos, d.Pos+d.Left); err != nil {
 		return accept, err
 	}

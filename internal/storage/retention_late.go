@@ -14,8 +14,8 @@ import (
 // retention counts from its arrival. A restored batch counts as late whatever its timestamp is.
 //
 // Kafka's formats have no place for the time of arrival, so a log keeps a list of its late offsets, in memory and in a
-// file (arrival_file.go). Most logs never have one. The list holds only times, so a change of retention.ms applies to
-// late records as it does to all others.
+// file (retention_late_file.go). Most logs never have one. The list holds only times, so a change of retention.ms
+// applies to late records as it does to all others.
 //
 // Each replica notes the late batches that it appends. A follower that catches up would also take ordinary old records
 // for late, and a new replica of a tiered log never sees the remote records. Such followers adopt the leader's list.

@@ -9,9 +9,9 @@ import (
 )
 
 // To drop the record a=1 at offset 5, compaction must know that the key a occurs again at offset 90. Its first pass
-// (cleanpass.go) therefore enters the keys of the uncompacted records in a keyMap, and its second pass looks up each
-// record. The map is limited to log.cleaner.dedupe.buffer.size. If it fills up, the rest of the log is left for the
-// next compaction.
+// (compaction_pass.go) therefore enters the keys of the uncompacted records in a keyMap, and its second pass looks up
+// each record. The map is limited to log.cleaner.dedupe.buffer.size. If it fills up, the rest of the log is left for
+// the next compaction.
 
 // keyMap maps each key to the offset of its newest record, for compaction. It stores only 128-bit
 // hashes, so an entry takes 24 bytes regardless of key length, and colliding keys would count as

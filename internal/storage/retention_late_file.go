@@ -10,7 +10,7 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
-// This file stores a log's list of late records (arrival.go) in format.ArrivalName, which docs/formats/ottla.md
+// This file stores a log's list of late records (retention_late.go) in format.ArrivalName, which docs/formats/ottla.md
 // describes.
 //
 // Saving the list for each late write would add two syncs to the write. The file instead names an offset from which it

@@ -80,7 +80,7 @@ func (p *Patch) Add(h Hole, b batch.Batch) error {
 	inSegment := b.BaseOffset() >= s.base && b.NextOffset() <= limit
 	ascends := n == 0 || b.BaseOffset() >= p.ranges[n-1].to
 	// An index entry has 32 bits each for the relative offset and the position.
-	indexable := !IsLeap(s.base, b.LastOffset()) && size+p.size+int64(len(b)) <= math.MaxInt32
+	indexable := !IsWideGap(s.base, b.LastOffset()) && size+p.size+int64(len(b)) <= math.MaxInt32
 	if !inHole || !inSegment || !ascends || !indexable {
 		return fmt.Errorf("%w: offsets %d to %d of epoch %d",
 			ErrMisfit, b.BaseOffset(), b.LastOffset(), b.LeaderEpoch())
