@@ -73,8 +73,8 @@ type Config struct {
 	Events *destructive.Recorder
 	// Clock provides the time of day for timestamps and expiry. nil means the system's clock.
 	Clock *clock.Clock
-	// FirstRun is set if the logs may last have been used by Apache Kafka, or by a version of Ottla
-	// that did not keep tombstones for other replicas.
+	// FirstRun is set if the logs may last have been used by a program that did not keep tombstones for other replicas,
+	// such as Apache Kafka.
 	FirstRun bool
 
 	// Operations serves Ottla's own requests (package operation) when this broker sends one to itself; see Peer.

@@ -72,8 +72,8 @@ type unacked struct {
 
 var errLeaderSilent = errors.New("no fetch response within replica.socket.timeout.ms")
 
-// negotiatePipeline reports whether the leader serves a pipeline on the new connection. Apache Kafka and
-// earlier releases skip the tag, and see an empty request without a session.
+// negotiatePipeline reports whether the leader serves a pipeline on the new connection. Apache Kafka skips the tag, and
+// sees an empty request without a session.
 func (f *fetcher) negotiatePipeline(ctx context.Context) (bool, error) {
 	s := f.b.cfg.Settings
 	if s.Int(config.OttlaReplicaFetchMaxInFlight) == 1 || s.Int(config.ReplicaFetchMinBytes) > 1 {

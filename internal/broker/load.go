@@ -91,7 +91,7 @@ func (b *Broker) describeLoad(
 	defer cancel()
 	switch err := b.askController(ctx, balance.LoadTag, req, &view); {
 	case errors.Is(err, ErrOldController):
-		return view, operation.Errorf(kerr.UnsupportedVersion, "the active controller runs an earlier release")
+		return view, operation.Errorf(kerr.UnsupportedVersion, "the active controller runs Apache Kafka")
 	case err != nil:
 		return view, fmt.Errorf("asking the active controller: %w", err)
 	}

@@ -40,40 +40,20 @@ func (b *Broker) registerMetrics() {
 	b.lag.registerGroupMetrics(m.NewCollector())
 }
 
-// logDirGauge registers a gauge under two names: the current name, and the deprecated name that
-// earlier releases used. If perDir is set, the gauge has one series per log directory.
-func logDirGauge(t *metric.Collector, name, deprecated, help string, perDir bool) metric.Emit {
-	var labels, oldLabels []string
-	if perDir {
-		labels = []string{"log_dir"}
-		oldLabels = []string{"folder"}
-	}
-	emit := t.Gauge(name, help, labels...)
-	emitOld := t.Gauge(deprecated, "Deprecated: use "+name+". "+help, oldLabels...)
-	return func(s metric.Scrape, value float64, labels ...string) {
-		emit(s, value, labels...)
-		emitOld(s, value, labels...)
-	}
-}
-
 func (b *Broker) registerLogDirMetrics(t *metric.Collector) {
-	offline := logDirGauge(t, "ottla_log_dirs_offline", "ottla_log_folders_offline",
-		"Number of offline log directories.", false)
-	cordoned := logDirGauge(t, "ottla_log_dirs_cordoned",
-		"ottla_log_folders_cordoned", "Number of cordoned log directories, which accept no new replicas.", false)
-	lost := logDirGauge(t, "ottla_log_dir_offline", "ottla_log_folder_offline",
-		"1 if the log directory is offline, otherwise 0.", true)
-	total := logDirGauge(t, "ottla_log_dir_total_bytes",
-		"ottla_log_folder_total_bytes", "Size in bytes of the log directory's file system.", true)
-	usable := logDirGauge(t, "ottla_log_dir_usable_bytes",
-		"ottla_log_folder_usable_bytes", "Bytes available to Ottla on the log directory's file system.", true)
-	partitions := logDirGauge(t, "ottla_log_dir_partitions",
-		"ottla_log_folder_partitions", "Number of partitions in the log directory, including future replicas.", true)
+	offline := t.Gauge("ottla_log_dirs_offline", "Number of offline log directories.")
+	cordoned := t.Gauge("ottla_log_dirs_cordoned", "Number of cordoned log directories, which accept no new replicas.")
+	lost := t.Gauge("ottla_log_dir_offline", "1 if the log directory is offline, otherwise 0.", "log_dir")
+	total := t.Gauge("ottla_log_dir_total_bytes", "Size in bytes of the log directory's file system.", "log_dir")
+	usable := t.Gauge("ottla_log_dir_usable_bytes",
+		"Bytes available to Ottla on the log directory's file system.", "log_dir")
+	partitions := t.Gauge("ottla_log_dir_partitions",
+		"Number of partitions in the log directory, including future replicas.", "log_dir")
 	logs := t.Gauge("ottla_log_recovery_remaining_logs",
-		"Number of logs in the log directory that are not open yet.", "folder")
+		"Number of logs in the log directory that are not open yet.", "log_dir")
 	segments := t.Gauge("ottla_log_recovery_remaining_segments",
 		"Number of segments still to be recovered after an unclean shutdown, in the logs that are being opened.",
-		"folder")
+		"log_dir")
 	deleted := t.Gauge("ottla_log_dir_deleted_bytes",
 		"Size of the logs that are kept so that their topics can be undeleted.", "log_dir")
 	moves := t.Gauge("ottla_log_moves", "Number of replicas that are being moved to another log directory.")

@@ -16,12 +16,12 @@ import (
 // Say a follower of a compacted topic has k=1 and goes down. The leader gets a tombstone for k, and compaction removes
 // k=1 and, after delete.retention.ms, the tombstone too. If the follower then just continued, it would keep k for ever.
 //
-// Normally the other replicas keep their tombstones for an absent replica (tombstones.go). But Apache Kafka and earlier
-// versions of Ottla do not, and no broker does for a replica that was reassigned away and later added again. And after
-// any restart, the disk may have gone back to a time before tombstones that the others know this replica to have had.
-// In these cases a returning follower discards its log and copies the leader's, if it may have missed a tombstone or a
-// marker: its last record is older than delete.retention.ms, and the leader has compacted records that it lacks. Such a
-// follower is below the high watermark, so no election relies on its log.
+// Normally the other replicas keep their tombstones for an absent replica (tombstones.go). But Apache Kafka does not,
+// and no broker does for a replica that was reassigned away and later added again. And after any restart, the disk may
+// have gone back to a time before tombstones that the others know this replica to have had. In these cases a returning
+// follower discards its log and copies the leader's, if it may have missed a tombstone or a marker: its last record is
+// older than delete.retention.ms, and the leader has compacted records that it lacks. Such a follower is below the high
+// watermark, so no election relies on its log.
 
 // errMissedTombstones means that a follower must discard its log.
 var errMissedTombstones = errors.New("the leader may have removed tombstones that this replica lacks")

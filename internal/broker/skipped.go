@@ -87,7 +87,7 @@ func (rp *repairer) serveSkips(_ context.Context, _ operation.Caller, req skipsR
 	return skipsResponse{Skips: skips, Start: p.StartOffset(), LocalStart: p.Log().StartOffset()}, nil
 }
 
-// comparesSkips reports whether a broker supports the comparison. Apache Kafka and earlier releases do not.
+// comparesSkips reports whether a broker supports the comparison. Apache Kafka does not.
 func comparesSkips(img *image.Image, id model.NodeID) bool {
 	m, ok := img.Broker(id)
 	return ok && slices.ContainsFunc(m.Features, func(f image.FeatureRange) bool { return f.Name == feature.Skips })

@@ -98,8 +98,8 @@ func (o otherReplicas) Held(records int64) {
 	}
 }
 
-// coordinatesCompaction reports whether a broker keeps tombstones for other replicas, and reports
-// its cleaned offsets. Apache Kafka and earlier versions of Ottla do neither.
+// coordinatesCompaction reports whether a broker keeps tombstones for other replicas, and reports its cleaned offsets.
+// Apache Kafka does neither.
 func coordinatesCompaction(img *image.Image, id model.NodeID) bool {
 	m, ok := img.Broker(id)
 	return ok && slices.ContainsFunc(m.Features, func(f image.FeatureRange) bool {

@@ -65,7 +65,7 @@ func (t *Trash) recordOutcome(ids []model.UUID, m coord.Marker) error {
 	for _, id := range ids {
 		result, err := t.Change(ctx, trash.Change{ID: id, Ended: ended})
 		switch {
-		case errors.Is(err, ErrOldController): // waiting for an upgrade would block the producer
+		case errors.Is(err, ErrOldController): // waiting for the end of a migration would block the producer
 			t.logger.Warn("cannot record the end of a transaction; it will hang if its deleted topic is undeleted",
 				"topic_id", id.String(), "producer_id", m.Producer.ID, "error", err)
 		case err != nil:

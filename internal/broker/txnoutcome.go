@@ -254,7 +254,7 @@ func (q *outcomeQueries) askBroker(ctx context.Context, leader model.NodeID, req
 	resp, err := operation.Call[outcomesResponse](ctx, q.cluster.Peer(leader), outcomesOperation, req)
 	switch {
 	case errors.Is(err, operation.ErrUnsupported):
-		// Apache Kafka and earlier releases remember no outcomes, so a retry would not help.
+		// Apache Kafka remembers no outcomes, so a retry would not help.
 		return outcomesResult{}
 	case err != nil:
 		return outcomesResult{err: fmt.Errorf("%s on broker %d: %w", model.TxnTopic, leader, err)}

@@ -97,7 +97,7 @@ func (n *Node) newBroker(lease *link.Lease) *broker.Broker {
 		Log:        n.log(brokerLogger),
 		Events:     n.events,
 		Clock:      n.clock,
-		FirstRun:   !n.clockResumed, // earlier versions wrote no clock file
+		FirstRun:   !n.clockResumed, // Apache Kafka writes no clock file
 		Machines: map[string]func() coord.Machine{
 			model.OffsetsTopic:    n.groups(),
 			model.TxnTopic:        n.transactions(),

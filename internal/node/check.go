@@ -26,6 +26,7 @@ func Check(fsys vfs.FS, s *config.Config, openBucket objstore.Opener, now time.T
 		if _, err := objstore.Open(fsys, objstore.Location(s.Store()), openBucket); err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", config.OttlaTierURL, err))
 		}
+		errs = append(errs, checkStoreDir(s, s.Store(), absolute))
 	}
 	names := dialedListeners(s)
 	for _, name := range names {

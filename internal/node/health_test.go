@@ -95,15 +95,13 @@ func (c *inspected) wantHealth(pattern string) {
 }
 
 // wantCondition checks that the body of /readyz and the metric of a host report a bad condition, and
-// that the host stays reachable with the probes of all releases.
+// that the host stays reachable.
 func (c *inspected) wantCondition(host string, kind condition.Kind) {
 	c.T.Helper()
 	addr := c.hosts[host].HTTPAddr()
-	for _, probe := range []string{"/readyz", "/readyz?exclude=writes"} {
-		status, text := get(c.T, c.Net, addr, probe)
-		if status != http.StatusOK || !strings.Contains(text, condition.New(kind, "").Fix) {
-			c.T.Errorf("%s of %s is %d, want 200 with the fix for %s: %s", probe, host, status, kind, text)
-		}
+	status, text := get(c.T, c.Net, addr, "/readyz")
+	if status != http.StatusOK || !strings.Contains(text, condition.New(kind, "").Fix) {
+		c.T.Errorf("/readyz of %s is %d, want 200 with the fix for %s: %s", host, status, kind, text)
 	}
 	series := fmt.Sprintf(`ottla_node_conditions{condition=%q,level="bad"}`, kind)
 	if v := scrape(c.T, c.Net, addr).value(series); v == "0" || v == "" {

@@ -366,7 +366,7 @@ func TestSeriesWithClientChosenLabelsAreBounded(t *testing.T) {
 	}
 }
 
-func TestLogDirMetricsAreAlsoServedUnderTheirDeprecatedNames(t *testing.T) {
+func TestLogDirMetricsAreServed(t *testing.T) {
 	f := start(t, nil, map[string]string{"ottla.http.listener": "127.0.0.1:8080"})
 	f.dial().create("t", 3)
 	p := scrape(t, f.net, f.node.HTTPAddr())
@@ -377,14 +377,8 @@ func TestLogDirMetricsAreAlsoServedUnderTheirDeprecatedNames(t *testing.T) {
 		`ottla_log_dir_partitions{log_dir="/data"}`,
 		`ottla_log_dir_total_bytes{log_dir="/data"}`, `ottla_log_dir_usable_bytes{log_dir="/data"}`,
 	} {
-		old := strings.NewReplacer("ottla_log_dir", "ottla_log_folder", "log_dir=", "folder=").Replace(series)
-		if v := p.value(series); v == "" || v != p.value(old) {
-			t.Errorf("%s is %q, %s is %q", series, v, old, p.value(old))
-		}
-		name, _, _ := strings.Cut(series, "{")
-		oldName, _, _ := strings.Cut(old, "{")
-		if help := "# HELP " + oldName + " Deprecated: use " + name + "."; !strings.Contains(string(p), help) {
-			t.Errorf("the page lacks %q", help)
+		if p.value(series) == "" {
+			t.Errorf("the page lacks %s", series)
 		}
 	}
 }

@@ -280,8 +280,8 @@ func (s *Site) settle(ctx context.Context, force bool) (err error) {
 		return err
 	}
 	return m.run(ctx, func(self migrate.Report, peers voterReports) bool {
-		// A silent voter may still need this voter's snapshot. If any voter already runs Kafka, an earlier release has
-		// ruled that out.
+		// A silent voter may still need this voter's snapshot. If any voter already runs Kafka, it has left in an
+		// earlier step of the hand-over, which has ruled that out.
 		return migrate.MayRelease(self, peers.reports, force || peers.kafka > 0)
 	})
 }

@@ -28,8 +28,7 @@ const peerReportTimeout = 2 * time.Second
 // not count, because they would take all nodes out of a load balancer at once. The body lists them. Their texts
 // name topics and groups, so a caller who may not read the metrics gets only their kinds.
 //
-// With ?check=restart it also fails while the node could not take over from another. The parameter exclude, which an
-// earlier release needed for routing clients, is ignored.
+// With ?check=restart it also fails while the node could not take over from another.
 func (n *Node) serveReadiness(h *httpServer, w http.ResponseWriter, r *http.Request) {
 	check := r.URL.Query().Get("check")
 	if check != "" && check != "restart" {

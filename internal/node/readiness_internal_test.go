@@ -21,7 +21,7 @@ func TestABrokerThatIsOutOfSyncPassesOnlyIfNoOtherDoes(t *testing.T) {
 	}{
 		"it is the only broker":          {nil, true},
 		"another is in sync":             {[]peerReport{down, {Report: condition.Report{Node: 3}}}, false},
-		"another is an earlier release":  {[]peerReport{outOfSync(3), {}}, false},
+		"another sends an empty report":  {[]peerReport{outOfSync(3), {}}, false},
 		"a lower ID passes instead":      {[]peerReport{outOfSync(1), outOfSync(3)}, false},
 		"it has the lowest ID that runs": {[]peerReport{starting, outOfSync(3)}, true},
 		"one is down":                    {[]peerReport{down, silent}, true},

@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -38,15 +37,12 @@ func (n *Node) endRehearsal(ctx context.Context, _ operation.Caller, _ struct{})
 	if err := n.tellController(ctx, clusterhistory.EndRehearsalTag, nil); err != nil {
 		return false, err
 	}
-	if n.isRehearsal() {
-		return false, errors.New("the active controller runs an earlier release of Ottla; upgrade it")
-	}
 	n.log(nodeLogger).Info("the rehearsal has ended; connectors and backups start")
 	return true, nil
 }
 
 // tellController sends one of Ottla's own requests to the controller, in a tagged field, and waits until the broker's
-// metadata shows its outcome. A controller of an earlier release skips a tag that it does not know.
+// metadata shows its outcome. A controller skips a tag that it does not know.
 func (n *Node) tellController(ctx context.Context, tag uint32, value []byte) error {
 	req := kmsg.NewPtrAssignReplicasToDirsRequest()
 	req.BrokerID = int32(n.broker.NodeID())

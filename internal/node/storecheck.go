@@ -15,28 +15,21 @@ import (
 // storeProbeTimeout limits the test of a store that a client proposes.
 const storeProbeTimeout = 5 * time.Second
 
-// checkOwnStore fails the startup of a broker whose properties have a malformed store. It does no I/O, so a store
-// that is down does not keep the node from starting.
+// checkOwnStore fails the startup of a broker whose properties have a malformed store, or one inside a log directory.
+// It does no I/O, so a store that is down does not keep the node from starting.
 func (n *Node) checkOwnStore(context.Context) error {
 	s := n.cfg.Settings
 	if !s.IsBroker() || !s.HasOwnStore() {
 		return nil
 	}
-	if _, err := n.openStore(s.Store()); err != nil {
-		return err
-	}
-	if err := n.checkStoreDir(s.Store(), absolute); err != nil { // earlier releases have accepted it
-		n.log(nodeLogger).Warn("unsafe object store", "error", err)
-	}
-	return nil
+	_, err := n.openStore(s.Store())
+	return err
 }
 
 // openStore opens a store without I/O.
 func (n *Node) openStore(location config.Store) (objstore.Store, error) {
-	if !n.cfg.Settings.HasOwnStore() {
-		if err := n.checkStoreDir(location, absolute); err != nil {
-			return nil, err
-		}
+	if err := checkStoreDir(n.cfg.Settings, location, absolute); err != nil {
+		return nil, err
 	}
 	if err := n.checkStoreEndpoint(location); err != nil {
 		return nil, err
@@ -61,7 +54,7 @@ func (n *Node) checkStoreEndpoint(location config.Store) error {
 // checkNewStore returns an error if the cluster must not change to a store, or if this broker could not use it.
 func (n *Node) checkNewStore(ctx context.Context, next config.Store) error {
 	if !next.SamePlace(n.settings().Store()) {
-		// The active controller repeats this check, unless it runs an earlier release.
+		// The active controller repeats this check, unless it runs Apache Kafka.
 		if err := controller.CheckStoreChange(n.Image(), next); err != nil {
 			return err
 		}
@@ -72,7 +65,7 @@ func (n *Node) checkNewStore(ctx context.Context, next config.Store) error {
 	if next.URL == "" {
 		return nil
 	}
-	if err := n.checkStoreDir(next, withoutLinks); err != nil {
+	if err := checkStoreDir(n.cfg.Settings, next, withoutLinks); err != nil {
 		return err
 	}
 	store, err := n.openStore(next)
@@ -101,12 +94,11 @@ func checkStoreSyntax(location config.Store) (err error) {
 
 // checkStoreDir returns an error if a store is inside one of the node's directories. It compares the paths that
 // normalize returns.
-func (n *Node) checkStoreDir(location config.Store, normalize func(string) string) error {
+func checkStoreDir(s *config.Config, location config.Store, normalize func(string) string) error {
 	address, _ := objstore.ParseLocation(objstore.Location(location)) // openStore reports the error
 	if address.Dir == "" {
 		return nil
 	}
-	s := n.cfg.Settings
 	for _, dir := range append([]string{s.MetadataLogDir()}, s.LogDirs()...) {
 		relative, err := filepath.Rel(normalize(dir), normalize(address.Dir))
 		if err == nil && filepath.IsLocal(relative) {

@@ -65,7 +65,7 @@ type Cleaner struct {
 func (f *LogDir) NewCleaner(c CleanerConfig) *Cleaner {
 	r := c.Metrics
 	runs := r.Counter("ottla_log_compactions_total",
-		"Number of log compactions, by result: done, put_off (postponed) or failed.", "folder", "result")
+		"Number of log compactions, by result: done, put_off (postponed) or failed.", "log_dir", "result")
 	for _, result := range []string{"done", "put_off", "failed"} {
 		runs.WithLabelValues(f.path, result) // export the series even while it is 0
 	}
@@ -73,17 +73,17 @@ func (f *LogDir) NewCleaner(c CleanerConfig) *Cleaner {
 		f: f, bad: make(map[*Log]error),
 		runs: runs,
 		readBytes: r.Counter("ottla_log_compaction_read_bytes_total",
-			"Segment bytes read by compaction.", "folder").WithLabelValues(f.path),
+			"Segment bytes read by compaction.", "log_dir").WithLabelValues(f.path),
 		writtenBytes: r.Counter("ottla_log_compaction_written_bytes_total",
-			"Segment bytes written by compaction.", "folder").WithLabelValues(f.path),
+			"Segment bytes written by compaction.", "log_dir").WithLabelValues(f.path),
 		seconds: r.Histogram("ottla_log_compaction_seconds", "Duration of one log compaction, in seconds.",
-			[]float64{.01, .1, 1, 10, 60, 600, 3600}, "folder").WithLabelValues(f.path),
+			[]float64{.01, .1, 1, 10, 60, 600, 3600}, "log_dir").WithLabelValues(f.path),
 		uncleanable: r.Gauge("ottla_log_uncleanable_partitions",
 			"Number of partitions that cannot be compacted. The node's log reports the cause.",
-			"folder").WithLabelValues(f.path),
+			"log_dir").WithLabelValues(f.path),
 		dirtiest: r.Gauge("ottla_log_max_dirty_ratio",
 			"Highest dirty ratio of any log: uncompacted bytes divided by cleanable bytes.",
-			"folder").WithLabelValues(f.path),
+			"log_dir").WithLabelValues(f.path),
 	}
 	cleaner.Set(c)
 	return cleaner

@@ -63,10 +63,10 @@ func newRemoved(r *metric.Registry, logDir string) removed {
 	return removed{
 		removedSegments: r.Counter("ottla_log_removed_segments_total",
 			"Number of segments deleted because they were below the log start offset.",
-			"folder").WithLabelValues(logDir),
+			"log_dir").WithLabelValues(logDir),
 		removedBytes: r.Counter("ottla_log_removed_bytes_total",
 			"Total size in bytes of the segments deleted because they were below the log start offset.",
-			"folder").WithLabelValues(logDir),
+			"log_dir").WithLabelValues(logDir),
 	}
 }
 

@@ -206,9 +206,9 @@ func NewSyncer(c SyncerConfig) *Syncer {
 	s.work = s.run
 	s.files.opened = s.sweepLater
 	s.syncSeconds = c.Metrics.Histogram("ottla_log_sync_seconds",
-		"Duration of a sync of a log's unsynced data, in seconds.", syncBuckets(), "folder").WithLabelValues(c.Path)
+		"Duration of a sync of a log's unsynced data, in seconds.", syncBuckets(), "log_dir").WithLabelValues(c.Path)
 	s.bytesOut = c.Metrics.Counter("ottla_log_written_bytes_total",
-		"Bytes of record batches written to logs.", "folder").WithLabelValues(c.Path)
+		"Bytes of record batches written to logs.", "log_dir").WithLabelValues(c.Path)
 	s.corruptions = c.Metrics.Counter("ottla_log_corruptions_total",
 		"Number of corrupt or missing ranges and checkpoints found in logs.", "log_dir").WithLabelValues(c.Path)
 	s.scrubbed = c.Metrics.Counter("ottla_log_scrubbed_bytes_total",

@@ -21,8 +21,8 @@ import (
 // awaitsHeldTopics reports whether this listener does the retrying.
 //
 // Normally the client's broker does, because a wait on the controller would block the connection that carries the
-// forwarded requests of all the broker's clients. But brokers of Apache Kafka and of earlier Ottla releases would pass
-// the error on. While such a broker is running, the controller's listener retries forwarded requests itself.
+// forwarded requests of all the broker's clients. But Apache Kafka's brokers would pass the error on. While such a
+// broker is running, the controller's listener retries forwarded requests itself.
 func (c call) awaitsHeldTopics() bool {
 	forwarded := c.sender != nil
 	return !c.onController() || forwarded && !controller.AllBrokersAwaitNames(c.image())

@@ -88,7 +88,8 @@ func (u *Users) Token(id string) (sasl.Token, bool) {
 	if !ok || !u.Secret.On() {
 		return sasl.Token{}, false
 	}
-	// Apache Kafka and earlier releases issue tokens to any principal, but no client may log in as a group.
+	// A stored token may have any principal as its owner, because Apache Kafka issues such tokens. But no client may
+	// log in as a group.
 	if _, isGroup := acl.GroupName(t.Owner); isGroup {
 		return sasl.Token{}, false
 	}

@@ -142,8 +142,7 @@ func (s *service) broadcast(
 	case i < 0:
 		return parts, nil
 	case errors.Is(errs[i], operation.ErrUnsupported):
-		return nil, operation.Errorf(kerr.UnsupportedVersion,
-			"broker %d runs Apache Kafka or an earlier release of Ottla", nodes[i])
+		return nil, operation.Errorf(kerr.UnsupportedVersion, "broker %d runs Apache Kafka", nodes[i])
 	}
 	return nil, fmt.Errorf("broker %d: %w", nodes[i], errs[i])
 }

@@ -19,8 +19,8 @@ const idleTimeout = 2 * time.Second
 
 // Configured returns the registry that a broker's confluent.* properties name, or nil if they name none.
 //
-// A mistake in these properties fails the lookups, and not the node: files from Confluent Server often have them although
-// no topic validates, and earlier releases have ignored them.
+// A mistake in these properties fails the lookups, and not the node: files from Confluent Server often have them
+// although no topic validates.
 func Configured(s *config.Config, fs vfs.FS) *Registry {
 	urls, err := registryURLs(s)
 	if err != nil {

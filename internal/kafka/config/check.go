@@ -285,11 +285,6 @@ func (l *loader) limits() {
 			false,
 		)
 	}
-	// Kafka's broker does not start with such a pair, but earlier releases of Ottla did.
-	if maxLag := c.Long(LogCleanerMaxCompactionLagMs); c.Long(LogCleanerMinCompactionLagMs) > maxLag {
-		text := fmt.Sprintf("should not exceed %s=%d; the minimum applies", LogCleanerMaxCompactionLagMs, maxLag)
-		l.warn(string(LogCleanerMinCompactionLagMs), text, false)
-	}
 	l.order("replica.fetch.wait.max.ms", "replica.socket.timeout.ms")
 	l.order("replica.fetch.wait.max.ms", "replica.lag.time.max.ms")
 	l.groups()

@@ -99,6 +99,8 @@ func load(props map[string]string, jvm JVM, offline bool) (*Config, []Warning, e
 		l.network()
 	}
 	l.limits()
+	// This is not part of limits, which also checks the dynamic configs, because a stored pair must stay in effect.
+	l.order(string(LogCleanerMinCompactionLagMs), string(LogCleanerMaxCompactionLagMs))
 	l.objectStore()
 	slices.SortStableFunc(l.warnings, func(a, b Warning) int { return strings.Compare(a.Key, b.Key) })
 	if len(l.errs) > 0 {

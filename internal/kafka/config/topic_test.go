@@ -2,7 +2,6 @@ package config
 
 import (
 	"errors"
-	"fmt"
 	"strings"
 	"testing"
 )
@@ -144,9 +143,12 @@ func TestCompactionLagsMustNotBecomeCrossed(t *testing.T) {
 	const minLag = "min.compaction.lag.ms"
 	const maxLag = "max.compaction.lag.ms"
 	ordinary := mustLoad(t, profile("log.cleaner."+maxLag, "100"))
-	crossed, warnings, err := Load(profile("log.cleaner."+minLag, "10", "log.cleaner."+maxLag, "5"))
-	if err != nil || !strings.Contains(fmt.Sprint(warnings), "the minimum applies") {
-		t.Fatalf("crossed defaults: %v, %v", warnings, err)
+	if _, _, err := Load(profile("log.cleaner."+minLag, "10", "log.cleaner."+maxLag, "5")); err == nil {
+		t.Error("a properties file with crossed defaults is accepted")
+	}
+	crossed, err := ordinary.Dynamic(configs{"log.cleaner." + minLag: "10", "log.cleaner." + maxLag: "5"}, nil)
+	if err != nil {
+		t.Fatalf("stored crossed defaults: %v", err)
 	}
 	stored := configs{minLag: "10", maxLag: "5"}
 	for name, c := range map[string]struct {

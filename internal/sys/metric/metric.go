@@ -123,7 +123,7 @@ func (r *Registry) Handler() http.Handler {
 }
 
 func (r *Registry) gatherWithDerived() ([]*dto.MetricFamily, error) {
-	families, err := r.gather()
+	families, err := r.Gather()
 	if r.derive != nil {
 		families = merge(families, r.derive(families))
 	}
@@ -131,7 +131,10 @@ func (r *Registry) gatherWithDerived() ([]*dto.MetricFamily, error) {
 }
 
 // Gather returns the current value of every metric, except the derived ones.
-func (r *Registry) Gather() ([]*dto.MetricFamily, error) { return r.gather() }
+func (r *Registry) Gather() ([]*dto.MetricFamily, error) {
+	families, err := r.reg.Gather()
+	return r.withParts(families), err
+}
 
 // check panics if a name lacks Ottla's prefix. Names are literals, so this is a programming error.
 func check(name string) {

@@ -104,17 +104,3 @@ func TestRegistrationErrorsPanic(t *testing.T) {
 		})
 	}
 }
-
-func TestTheFolderLabelIsAlsoServedAsLogDir(t *testing.T) {
-	r := New()
-	r.Counter("ottla_runs_total", "Runs.", "folder", "result").WithLabelValues("/a", "done").Inc()
-	r.Histogram("ottla_sync_seconds", "Syncs.", []float64{1}, "folder").WithLabelValues("/a").Observe(2)
-	r.Gauge("ottla_log_folder_offline", "Deprecated.", "folder").WithLabelValues("/a").Set(1)
-	for range 2 { // the first scrape must not modify the metrics
-		mustShow(t, scrape(t, r),
-			`ottla_runs_total{folder="/a",log_dir="/a",result="done"} 1`,
-			`ottla_sync_seconds_bucket{folder="/a",log_dir="/a",le="+Inf"} 1`,
-			`ottla_log_folder_offline{folder="/a"} 1`,
-		)
-	}
-}

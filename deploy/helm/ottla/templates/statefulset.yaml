@@ -168,9 +168,9 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 6
           # This fails while the node is out of sync, so that no second pod is evicted. It never fails on all pods
-          # that can serve, which would empty the Services. An earlier image needs exclude=writes for that.
+          # that can serve, which would empty the Services.
           readinessProbe:
-            httpGet: {path: "/readyz?check=restart&exclude=writes", port: http}
+            httpGet: {path: "/readyz?check=restart", port: http}
             periodSeconds: 2
             timeoutSeconds: 5
           securityContext: {{- toYaml .Values.securityContext | nindent 12 }}
