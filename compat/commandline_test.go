@@ -98,18 +98,18 @@ func TestCommandLineWorksWithKafka(t *testing.T) {
 		{"./ottla txn abort payer", "payer"},
 		{"./ottla txn explain people-0", "people-0 has no open transaction"},
 
-		{"./ottla topic alter orders --config retention.ms=86400000", "topic orders: retention.ms is 86400000\n"},
+		{"./ottla topic alter orders --config retention.ms=86400000", "topic orders: set retention.ms to 86400000\n"},
 		{
 			"./ottla topic describe orders",
 			"config\torders\tretention.ms\t86400000\ttopic\t604800000\npartition\torders\t0\t1\t",
 		},
-		{"./ottla config set cluster log.cleaner.threads=2", "cluster: log.cleaner.threads is 2\n"},
+		{"./ottla config set cluster log.cleaner.threads=2", "cluster: set log.cleaner.threads to 2\n"},
 		{"./ottla config describe broker 1 log.cleaner.threads", "log.cleaner.threads\t2\tcluster\t"},
 		{"./ottla cluster status", "broker\t1\t" + b.Addr + "\t-\tlive\t"},
 		{"./ottla cluster status", "\ncontroller\t1\tactive\t"},
 		{"./ottla broker list", "1\t" + b.Addr + "\t-\tlive\t"},
 		{"./ottla broker describe 1", "config\tnode.id\t1\tfile\t"},
-		{"./ottla cluster health", "all is well: 1 broker, "},
+		{"./ottla cluster health", "the cluster is healthy: 1 broker, "},
 
 		{"echo 'wonder land' | ./ottla user create alice", "alice can log in with SCRAM-SHA-512\n"},
 		{"./ottla user list", "alice\tSCRAM-SHA-512\t4096\n"},

@@ -301,7 +301,7 @@ func TestFailoverFromKafka(t *testing.T) {
 	m.standby.start(t)
 	m.standby.awaitOutput(t, problemCode, "standby status kafka", "lag:        unknown")
 	m.standby.command(t, 0, "standby failover kafka")
-	mustContain(t, m.standby.command(t, 0, "standby failover kafka --execute"), "transactions can be torn")
+	mustContain(t, m.standby.command(t, 0, "standby failover kafka --execute"), "transactions can be incomplete")
 
 	produceWords(t, m.standby, topic, "x y z")
 	eachClient(t, "read", func(t *testing.T, name string, c movingClient) {

@@ -61,7 +61,7 @@ func TestStandbyThroughARollingUpgrade(t *testing.T) {
 		inSync(t, standby, "once")
 		awaitAcks(t, ledgers, 200)
 	}
-	expect("status dr", "old, one instant")
+	expect("status dr", "old, transactionally consistent")
 	stop()
 	expect("verify dr", "records are equal")
 	expect("promote dr --execute", "promoted 1 topic")

@@ -78,7 +78,7 @@ func (o *operator) awaitHealth(patterns ...string) {
 	o.await([]string{"cluster", "health"}, patterns...)
 }
 
-const healthy = "^all is well"
+const healthy = "^the cluster is healthy"
 
 // importLines creates the connector "importer", which copies a file of JSON lines to the topic "lines".
 func (o *operator) importLines(file string, properties ...string) {

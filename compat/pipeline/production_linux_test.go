@@ -101,7 +101,7 @@ func TestProductionClusterLater(t *testing.T) {
 	const certificates = "ottla cluster health --all | grep CN=ottla-node | grep -o 'valid until .*'"
 	u.run(certificates + " >expiry; ottla init prod --renew --days 30")
 	u.await(certificates+" >renewed && ! grep -Ff expiry renewed", "")
-	u.await("ottla cluster health", "all is well")
+	u.await("ottla cluster health", "the cluster is healthy")
 	u.run("ottla backup")
 
 	u.run("ottla init prod --add " + u.address(4) + "; cp -r prod/node-4 'another place'")

@@ -22,7 +22,7 @@ func TestClusterBackup(t *testing.T) {
 	s := &testCluster{t: t, nodes: map[int]*ottla.Node{}}
 	s.start(1)
 	s.want("backup", 1, "", "ottla: backups require ottla.tier.url .*`ottla config set cluster ottla.tier.url=.*")
-	s.want("config set cluster ottla.tier.url=file://"+t.TempDir(), 0, "cluster: ottla.tier.url is .*", "")
+	s.want("config set cluster ottla.tier.url=file://"+t.TempDir(), 0, "cluster: set ottla.tier.url to .*", "")
 	s.want("cluster backup --list", 0, "", "the cluster has no backups\n")
 	s.run("topic create orders --partitions 3")
 	s.run("topic create scratch --config ottla.backup.enable=false")

@@ -17,7 +17,6 @@ import (
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/load"
-	"ottla.dev/ottla/internal/text/human"
 	"ottla.dev/ottla/internal/text/plot"
 )
 
@@ -156,7 +155,7 @@ func (b *bench) run(ctx context.Context, args []string) error {
 		}
 	}
 	if b.IsText() {
-		output.Table(b.host.Out, []string{"metric", "value"}, benchLines(r, b.host.Wording()))
+		output.Table(b.host.Out, []string{"metric", "value"}, benchLines(r))
 		return nil
 	}
 	return b.Print(b.host.Out, []load.Result{*r})
@@ -208,7 +207,7 @@ func (b *bench) title() string {
 }
 
 // benchLines formats a result as rows of a human-readable table.
-func benchLines(r *load.Result, w human.Wording) [][]string {
+func benchLines(r *load.Result) [][]string {
 	ms := func(v float64) string { return strconv.FormatFloat(v, 'f', 3, 64) + " ms" }
 	lines := [][]string{
 		{"throughput", fmt.Sprintf("%.1f MB/s", r.Throughput())},
@@ -227,9 +226,8 @@ func benchLines(r *load.Result, w human.Wording) [][]string {
 	}
 	if r.Unanswered > 0 {
 		lines = append(lines, []string{
-			w.Pick("no response", "unanswered"),
-			fmt.Sprintf(w.Pick("%d requests: the target rate was not sustained", "%d requests: the rate was not held"),
-				r.Unanswered),
+			"no response",
+			fmt.Sprintf("%d requests: the target rate was not sustained", r.Unanswered),
 		})
 	}
 	cost := func(who string, c load.Cost) {

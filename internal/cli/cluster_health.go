@@ -53,8 +53,7 @@ func newClusterHealth(h command.Host, c *command.Cluster) *cobra.Command {
 				case all:
 					err = printParts(h, f, s)
 				case len(found) == 0 && f.IsText():
-					fmt.Fprintf(h.Out, h.Wording().Pick("the cluster is healthy: %s, %s\n", "all is well: %s, %s\n"),
-						s.CountBrokers(),
+					fmt.Fprintf(h.Out, "the cluster is healthy: %s, %s\n", s.CountBrokers(),
 						human.Count(len(s.Partitions), "partition", "partitions"))
 				default:
 					err = command.PrintProblems(h.Out, f, found)

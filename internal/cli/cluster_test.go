@@ -110,7 +110,7 @@ func TestClusterCommands(t *testing.T) {
 		`broker\t1\t127\.0\.0\.1:\d+\track-1\tlive\t-\t6\t6\t6\t0\ncontroller\t1\tactive\t0\t0\n`,
 		"",
 	)
-	s.want("cluster health", 0, `all is well: 1 broker, 6 partitions\n`, "")
+	s.want("cluster health", 0, `the cluster is healthy: 1 broker, 6 partitions\n`, "")
 	s.eventually("cluster health --all",
 		`(working\tlistener\t\w+\t1\t127\.0\.0\.1:\d+\n){2,3}(idle\tcoordinator\t\w+\t1\t__\w+\n){3}`)
 	s.want(

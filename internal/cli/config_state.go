@@ -252,27 +252,19 @@ func alterConfigs(
 		}
 	}
 	if try {
-		fmt.Fprintf(
-			h.Out,
-			h.Wording().Pick("%s: the changes are valid; nothing was changed\n",
-				"%s: the changes are valid; nothing is changed\n"),
-			e,
-		)
+		fmt.Fprintf(h.Out, "%s: the changes are valid; nothing was changed\n", e)
 		return nil
 	}
 	for _, c := range changes {
 		switch c.Op {
 		case kadm.DeleteConfig:
-			fmt.Fprintf(h.Out, h.Wording().Pick("%s: removed the override of %s\n", "%s: %s has its default again\n"),
-				e, c.Name)
+			fmt.Fprintf(h.Out, "%s: removed the override of %s\n", e, c.Name)
 		case kadm.AppendConfig:
-			fmt.Fprintf(h.Out, h.Wording().Pick("%s: appended %s to %s\n", "%[1]s: %[3]s has %[2]s too\n"), e, *c.Value,
-				c.Name)
+			fmt.Fprintf(h.Out, "%s: appended %s to %s\n", e, *c.Value, c.Name)
 		case kadm.SubtractConfig:
-			fmt.Fprintf(h.Out, h.Wording().Pick("%s: removed %s from %s\n", "%[1]s: %[3]s has %[2]s no more\n"), e,
-				*c.Value, c.Name)
+			fmt.Fprintf(h.Out, "%s: removed %s from %s\n", e, *c.Value, c.Name)
 		default:
-			fmt.Fprintf(h.Out, h.Wording().Pick("%s: set %s to %s\n", "%s: %s is %s\n"), e, c.Name, *c.Value)
+			fmt.Fprintf(h.Out, "%s: set %s to %s\n", e, c.Name, *c.Value)
 		}
 	}
 	return nil

@@ -93,7 +93,7 @@ func tryDevCluster(t *testing.T, login string, args ...string) {
 	if err := syscall.Kill(pids["2"], syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	await("node 2 has ended (signal: killed)")
+	await("node 2 exited (signal: killed)")
 	r.run(t, "echo two | ./ottla produce hello"+login)
 	if got := r.run(t, "./ottla consume hello --end"+login); got != "one\ntwo\n" {
 		t.Errorf("without node 2 the topic has %q", got)

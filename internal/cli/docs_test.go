@@ -118,7 +118,7 @@ func TestBackupPageIsTrue(t *testing.T) {
 	out := r.follow(t, strings.ReplaceAll(restore, " --execute", listeners+" --execute"))
 	r.run(t, "./ottla serve")
 	out += r.follow(t, restored)
-	for _, want := range []string{"all nodes are prepared", "1000\nRestore point", "as orders-restored: "} {
+	for _, want := range []string{"all nodes are prepared", "1000\nBackup", "as orders-restored: "} {
 		if !strings.Contains(out, want) {
 			t.Errorf("%q is not in what the commands print:\n%s", want, out)
 		}

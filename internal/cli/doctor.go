@@ -119,7 +119,7 @@ func doctor(ctx context.Context, h command.Host, c *command.Cluster, f doctorFla
 	}
 	found = admin.Summarize(append(found, machine.Problems...))
 	if len(found) == 0 && f.form.IsText() {
-		fmt.Fprintln(h.Out, h.Wording().Pick("no problems found", "all is well"))
+		fmt.Fprintln(h.Out, "no problems found")
 	} else if err := command.PrintProblems(h.Out, f.form, found); err != nil {
 		return err
 	}

@@ -45,9 +45,7 @@ func newDump(h command.Host) *cobra.Command {
 			if format != "text" && format != "json" {
 				return command.UsageErrorf("invalid --output %q: expected text or json", format)
 			}
-			if opts.JSON = format == "json"; !opts.JSON {
-				opts.Wording = h.Wording()
-			}
+			opts.JSON = format == "json"
 			return runDump(h, args, opts)
 		},
 	}

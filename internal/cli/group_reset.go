@@ -170,8 +170,7 @@ func newGroupDeleteOffsets(h command.Host, c *command.Cluster) *cobra.Command {
 				}
 				deleted, err := a.DeleteOffsets(ctx, args[0], selection)
 				for _, tp := range deleted {
-					fmt.Fprintf(h.Out,
-						h.Wording().Pick("%s: deleted the offset of %s\n", "%s has no offset of %s now\n"), args[0], tp)
+					fmt.Fprintf(h.Out, "%s: deleted the offset of %s\n", args[0], tp)
 				}
 				return err
 			})

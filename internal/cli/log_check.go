@@ -32,8 +32,6 @@ consequence, and one of three grades:
   recoverable  recovered at the next start, such as a torn write after a crash
   damaged      corruption that a start does not recover from
 
-In a pipe and in JSON, the grades are named remark, mended and damaged.
-
 --repair runs the recovery of the next start, and rebuilds the files that are derived from
 the records: indexes, leader epochs and snapshots. It keeps every record that a start would.
 --repair --cut also truncates logs at corrupt records, so this replica loses all later
@@ -50,7 +48,6 @@ const (
 
 type logCheck struct {
 	command.Host
-	words                 human.Wording // terminal or piped wording for the text output
 	repair, truncate, all bool
 	workers               int
 	output                string
@@ -58,7 +55,7 @@ type logCheck struct {
 }
 
 func newLogCheck(h command.Host) *cobra.Command {
-	c := logCheck{Host: h, words: h.Wording()}
+	c := logCheck{Host: h}
 	cmd := &cobra.Command{
 		Use:   "check DIR…",
 		Short: "Check log directories for corruption, and optionally repair them",
@@ -107,7 +104,7 @@ func (c *logCheck) run(ctx context.Context, paths []string) error {
 		logs = logs + len(r.Logs)
 	}
 	if c.output == "text" && worst == check.Note {
-		fmt.Fprintf(c.out, c.words.Pick("%s: no problems found\n", "%s: sound\n"), human.Count(logs, "log", "logs"))
+		fmt.Fprintf(c.out, "%s: no problems found\n", human.Count(logs, "log", "logs"))
 	}
 	switch worst {
 	case check.Recoverable:
@@ -255,10 +252,9 @@ func (c *logCheck) report(r *check.LogDir) error {
 			return err
 		}
 	} else {
-		how := c.words.Pick("unclean shutdown: the next start will run log recovery",
-			"not closed in order: the next start walks over the ends of the logs")
+		how := "unclean shutdown: the next start will run log recovery"
 		if r.Clean {
-			how = c.words.Pick("clean shutdown", "closed in order")
+			how = "clean shutdown"
 		}
 		fmt.Fprintf(c.out, "%s: %s, %s\n", r.Path, human.Count(len(r.Logs), "log", "logs"), how)
 	}
@@ -289,7 +285,7 @@ func (c *logCheck) log(l *check.Log) error {
 			return err
 		}
 	} else {
-		fmt.Fprintf(c.out, "%s: %s, %s in %s, offsets %d to %d after the next start\n", l.Dir, c.logLabel(l.Severity()),
+		fmt.Fprintf(c.out, "%s: %s, %s in %s, offsets %d to %d after the next start\n", l.Dir, logLabel(l.Severity()),
 			human.Count(l.Records, "record", "records"),
 			human.Count(int64(l.Segments), "segment", "segments"),
 			l.Start,
@@ -311,10 +307,7 @@ func (c *logCheck) log(l *check.Log) error {
 		n, bytes := lost(l.Cut)
 		fmt.Fprintf(
 			c.out,
-			c.words.Pick(
-				"  --repair --cut truncates the log at offset %d and discards %d bytes, including %s still intact\n",
-				"  a repair with --cut ends it at offset %d and loses %d bytes, with %s that are whole\n",
-			),
+			"  --repair --cut truncates the log at offset %d and discards %d bytes, including %s still intact\n",
 			l.Cut.End,
 			bytes,
 			human.Count(n, "record", "records"),
@@ -333,20 +326,14 @@ func lost(r *check.Repair) (records, bytes int64) {
 }
 
 // logLabel returns the label of a log's severity in the text output.
-func (c *logCheck) logLabel(g check.Severity) string {
+func logLabel(g check.Severity) string {
 	switch g {
 	case check.Note:
-		return c.words.Pick("healthy", "sound")
+		return "healthy"
 	case check.Recoverable:
-		return c.words.Pick("recoverable", "to be mended")
+		return "recoverable"
 	}
 	return "DAMAGED"
-}
-
-// findingLabel returns the label of a finding's severity in the text output.
-func (c *logCheck) findingLabel(g check.Severity) string {
-	return c.words.Pick([...]string{check.Note: "note", check.Recoverable: "recoverable", check.Corrupt: "damaged"}[g],
-		g.String())
 }
 
 // PrintFindings prints findings and changes. In the text output, file names are relative to dir.
@@ -373,7 +360,7 @@ func (c *logCheck) printFindings(dir string, findings []check.Finding, changes [
 			}
 			continue
 		}
-		fmt.Fprintf(c.out, "  %s %s: %s\n", c.findingLabel(f.Severity), below(dir, f.File), f.CorruptionError.Error())
+		fmt.Fprintf(c.out, "  %s %s: %s\n", f.Severity, below(dir, f.File), f.CorruptionError.Error())
 		if f.Repair != "" {
 			fmt.Fprintf(c.out, "    %s\n", f.Repair)
 		}

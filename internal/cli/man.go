@@ -27,7 +27,7 @@ func newMan(h command.Host) *cobra.Command {
 			}
 			n, err := writeManuals(cmd.Root(), args[0])
 			if err == nil {
-				fmt.Fprintf(h.Out, h.Wording().Pick("wrote %d man pages to %s\n", "%d pages are in %s\n"), n, args[0])
+				fmt.Fprintf(h.Out, "wrote %d man pages to %s\n", n, args[0])
 			}
 			return err
 		},

@@ -126,14 +126,12 @@ func newProfileUse(h command.Host) *cobra.Command {
 		RunE: func(_ *cobra.Command, args []string) error {
 			return command.ChangeProfiles(func(all *command.Profiles) error {
 				if all.Used = strings.Join(args, ""); all.Used == "" {
-					fmt.Fprintln(h.Out, h.Wording().Pick("no default profile; commands connect to ", "commands mean ")+
-						command.DefaultServer)
+					fmt.Fprintln(h.Out, "no default profile; commands connect to", command.DefaultServer)
 					return nil
 				}
 				_, err := all.Find(all.Used)
 				if err == nil {
-					fmt.Fprintf(h.Out, h.Wording().Pick("the default profile is now %s\n", "commands mean %s\n"),
-						all.Used)
+					fmt.Fprintf(h.Out, "the default profile is now %s\n", all.Used)
 				}
 				return err
 			})

@@ -54,5 +54,5 @@ func TestCommandsRetryTheTransientErrorOfOneItem(t *testing.T) {
 	failTwice(p, func(r *kmsg.DescribeQuorumResponse) {
 		r.Topics[0].Partitions[0].ErrorCode = kerr.NotLeaderForPartition.Code
 	})
-	want("cluster health", "all is well.*")
+	want("cluster health", "the cluster is healthy.*")
 }

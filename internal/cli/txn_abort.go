@@ -27,11 +27,6 @@ epoch, start offset, time of the last record, reason.
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
 				hanging, err := a.FindHanging(ctx, topics, older)
-				if f.IsText() {
-					for i := range hanging {
-						hanging[i].Hanging = hanging[i].HangingReason(h.Wording())
-					}
-				}
 				return f.PrintPartial(h.Out, hanging, err)
 			})
 		},
@@ -83,10 +78,7 @@ func newTxnAbort(h command.Host, c *command.Cluster) *cobra.Command {
 				if err == nil {
 					fmt.Fprintf(
 						h.Out,
-						h.Wording().Pick(
-							"aborted the transaction of producer %d epoch %d in %s-%d, which started at offset %d\n",
-							"aborted what producer %d epoch %d has open in %s-%d from offset %d on\n",
-						),
+						"aborted the transaction of producer %d epoch %d in %s-%d, which started at offset %d\n",
 						o.Producer,
 						o.Epoch,
 						topic,

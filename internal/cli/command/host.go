@@ -8,10 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/sys/objstore"
-	"ottla.dev/ottla/internal/text/human"
 )
 
 // Host is the environment that a command runs in.
@@ -48,14 +46,6 @@ func (h Host) Name() string {
 		return h.Program
 	}
 	return "ottla"
-}
-
-// Wording returns the wording of text output on h.Out. JSON and YAML always use human.Piped.
-func (h Host) Wording() human.Wording {
-	if output.IsTerminal(h.Out) {
-		return human.Terminal
-	}
-	return human.Piped
 }
 
 // Warning prints a non-fatal problem to w.

@@ -90,7 +90,7 @@ func (c *restoreCommand) printDamage(damage []point.Damage) error {
 	if len(damage) == 0 {
 		return nil
 	}
-	fmt.Fprintf(c.report(), "\nmissing or corrupt in the %s:\n", c.Host.Wording().Pick("backup", "restore point"))
+	fmt.Fprintln(c.report(), "\nmissing or corrupt in the backup:")
 	for _, d := range damage {
 		fmt.Fprintln(c.report(), " ", output.Escape(d.String()))
 	}

@@ -7,7 +7,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/internal/metadata/history"
-	"ottla.dev/ottla/internal/text/human"
 	"ottla.dev/ottla/internal/tier/restore"
 )
 
@@ -27,13 +26,12 @@ func (c *restoreCommand) historyFlags(cmd *cobra.Command) {
 
 func (c *restoreCommand) printHistory(p *restore.Plan) {
 	// A person needs the history only after choosing it, or if the backup is of a cluster that was itself restored.
-	w := c.Host.Wording()
-	if w == human.Piped || c.history != "" || p.Manifest.History.Parent != "" {
+	if c.history != "" || p.Manifest.History.Parent != "" {
 		printFact(c.Out, "History", restore.DescribeHistory(p.Manifest.History))
 	}
 	if p.Rehearsal {
 		printFact(c.Out, "Rehearsal",
-			"the new cluster runs no connector or Iceberg catalog, and writes no "+w.Pick("backup", "restore point"),
+			"the new cluster runs no connector or Iceberg catalog, and writes no backup",
 			fmt.Sprintf("`%s restore end-rehearsal` ends that", c.Name()))
 	}
 }
@@ -47,8 +45,8 @@ func (c *restoreCommand) retireHistory(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(c.Out, "retire history %s; its %s stay, and --history still selects them\n",
-		restore.DescribeHistory(last.History), c.Host.Wording().Pick("backups", "points"))
+	fmt.Fprintf(c.Out, "retire history %s; its backups stay, and --history still selects them\n",
+		restore.DescribeHistory(last.History))
 	if !c.execute {
 		c.Host.PrintDryRun()
 		return nil

@@ -55,8 +55,7 @@ func (o outlook) loss() (lines []string) {
 }
 
 // printOtherSystems names what the restore does not turn back.
-func (o outlook) printOtherSystems(w io.Writer, wording human.Wording) {
-	backup := wording.Pick("backup", "point")
+func (o outlook) printOtherSystems(w io.Writer) {
 	var sinks, sources []string
 	for _, c := range o.Connectors {
 		if c.Sink {
@@ -67,18 +66,18 @@ func (o outlook) printOtherSystems(w io.Writer, wording human.Wording) {
 	}
 	if len(sinks) > 0 {
 		printFact(w, "Sinks", strings.Join(sinks, ", "),
-			"their targets may be ahead of the topics: they keep what they got after the "+backup)
+			"their targets may be ahead of the topics: they keep what they got after the backup")
 	}
 	if len(sources) > 0 {
 		printFact(w, "Sources", strings.Join(sources, ", "),
-			"they continue at their positions in the "+backup+", which their systems must still have")
+			"they continue at their positions in the backup, which their systems must still have")
 	}
 	if o.hasChangelogs {
 		printFact(w, "Streams", "the state directories of Kafka Streams applications may be ahead of the topics",
 			"delete them, or see in docs/users/standby-reference.md#applications which applications rebuild their state")
 	}
 	if o.hasCatalog {
-		printFact(w, "Iceberg", "the "+backup+" has the catalog but not the tables' files, so the warehouse must be "+
+		printFact(w, "Iceberg", "the backup has the catalog but not the tables' files, so the warehouse must be "+
 			"at its old path or URL")
 	}
 }

@@ -139,7 +139,7 @@ func (c *restoreCommand) printPlan(ctx context.Context, p *restore.Plan) error {
 	if !c.IsText() {
 		return c.Print(c.Out, []restorePlan{plan})
 	}
-	printFact(c.Out, c.Host.Wording().Pick("Backup", "Restore point"), describePoint(p.Manifest))
+	printFact(c.Out, "Backup", describePoint(p.Manifest))
 	c.printHistory(p)
 	if p.Joins {
 		printFact(c.Out, "Started", p.Created.UTC().Format(time.RFC3339)+"; this run continues that restore")
@@ -149,7 +149,7 @@ func (c *restoreCommand) printPlan(ctx context.Context, p *restore.Plan) error {
 	printFact(c.Out, "This node", fmt.Sprintf("node %d copies %s into %s",
 		p.Node, output.Bytes(p.LocalBytes()), strings.Join(c.request.Settings.LogDirs(), ", ")))
 	printFact(c.Out, "Metadata", describeMetadata(p))
-	printFact(c.Out, "New records", describeLeap(p.Leap, c.Host.Wording())...)
+	printFact(c.Out, "New records", describeLeap(p.Leap)...)
 	if p.Store != nil {
 		printFact(c.Out, "Store", "the new cluster uses "+p.Store.URL+", under its own ID",
 			"for a read-only store, add --no-store")
@@ -159,7 +159,7 @@ func (c *restoreCommand) printPlan(ctx context.Context, p *restore.Plan) error {
 		}
 	}
 	printFact(c.Out, "Tiered records", c.describeTiered(p)...)
-	after.printOtherSystems(c.Out, c.Host.Wording())
+	after.printOtherSystems(c.Out)
 	printFact(c.Out, "Loss", plan.Loss...)
 	fmt.Fprintln(c.Out)
 	if c.String() == "wide" {
@@ -181,10 +181,10 @@ func describePoint(p *point.Point) string {
 		pointTime(p), time.Since(p.Time).Round(time.Second), p.ID, p.Cluster)
 }
 
-func describeLeap(leap *gap.Leap, w human.Wording) []string {
+func describeLeap(leap *gap.Leap) []string {
 	if leap == nil {
-		return []string{"reuse the offsets and schema IDs that followed the " + w.Pick("backup", "point") +
-			"; sinks and other systems may skip them"}
+		return []string{"reuse the offsets and schema IDs that followed the backup; " +
+			"sinks and other systems may skip them"}
 	}
 	return withGapAdvice(fmt.Sprintf("follow a gap, at offset %d or later; schema IDs continue at %d or later",
 		leap.Offset, leap.SchemaID))
@@ -216,8 +216,7 @@ func (c *restoreCommand) describeTiered(p *restore.Plan) []string {
 		return []string{
 			fmt.Sprintf("stay in the store under %s/topics/; do not delete them", p.Source),
 			"they are read once to check them, unless --trust-tiered is set",
-			c.Host.Wording().Pick("the backup does not expire", "the restore point is pinned") +
-				", so that the old cluster keeps them if it still runs",
+			"the backup does not expire, so that the old cluster keeps them if it still runs",
 		}
 	case !p.Tiering:
 		return []string{"are copied to the disks, and the topics are no longer tiered: " +

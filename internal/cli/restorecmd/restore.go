@@ -365,7 +365,7 @@ func (c *restoreCommand) verifyPoint(ctx context.Context) error {
 	if !c.IsText() {
 		return c.Print(c.Out, []pointRow{newPointRow(p)})
 	}
-	fmt.Fprintf(c.Out, "%s %s of %s is intact: %s, %s\n", c.Host.Wording().Pick("backup", "restore point"),
+	fmt.Fprintf(c.Out, "backup %s of %s is intact: %s, %s\n",
 		p.ID, pointTime(p), human.Count(p.Topics, "topic", "topics"), output.Bytes(total))
 	return nil
 }
@@ -393,8 +393,7 @@ func (c *restoreCommand) releasePins(ctx context.Context) error {
 		return fmt.Errorf("cluster %s has pinned no backup; --list shows the pins", by)
 	}
 	for _, pin := range pins {
-		fmt.Fprintf(c.Out, "release %s %s of cluster %s\n", c.Host.Wording().Pick("backup", "point"),
-			pin.Point, pin.Cluster)
+		fmt.Fprintf(c.Out, "release backup %s of cluster %s\n", pin.Point, pin.Cluster)
 	}
 	command.Warning(c.Err, "cluster %s and its backups can then lose the tiered records from before its restore", by)
 	if !c.execute {

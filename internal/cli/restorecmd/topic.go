@@ -164,7 +164,7 @@ func (r *topicRestore) plan(ctx context.Context, p *point.Point) error {
 	if !r.IsText() {
 		return r.Print(r.Out, []restorePlan{plan})
 	}
-	printFact(r.Out, r.Host.Wording().Pick("Backup", "Restore point"), describePoint(p))
+	printFact(r.Out, "Backup", describePoint(p))
 	replicas := "the default number of replicas"
 	if r.topic.ReplicationFactor > 0 {
 		replicas = human.Count(r.topic.ReplicationFactor, "replica", "replicas")

@@ -265,13 +265,7 @@ func (d *devCluster) supervise(ctx context.Context, i int) error {
 		if served = served || up; !served {
 			return fmt.Errorf("node %d failed to start (%w): %s", i+1, err, lastLine(d.file(i, ".log")))
 		}
-		d.printf(
-			d.Wording().Pick("node %d exited (%v); restarting it in %v\n",
-				"node %d has ended (%v); it is started again in %v\n"),
-			i+1,
-			err,
-			restartDelay,
-		)
+		d.printf("node %d exited (%v); restarting it in %v\n", i+1, err, restartDelay)
 		if retry.Sleep(ctx, restartDelay) != nil {
 			return nil
 		}
@@ -312,7 +306,7 @@ func (d *devCluster) runOnce(ctx context.Context, i int) (served bool, err error
 	err = cmd.Wait()
 	stop()
 	if err == nil {
-		err = errors.New(d.Wording().Pick("clean shutdown", "in order"))
+		err = errors.New("clean shutdown")
 	}
 	return <-up, err
 }

@@ -23,7 +23,6 @@ import (
 	"ottla.dev/ottla/internal/sys/build"
 	"ottla.dev/ottla/internal/sys/logwriter"
 	"ottla.dev/ottla/internal/sys/vfs"
-	"ottla.dev/ottla/internal/text/human"
 )
 
 const serveLong = `Runs a node until it receives SIGTERM or Ctrl-C.
@@ -225,8 +224,8 @@ func printReady(
 	if services != nil {
 		services.PrintAddresses(w)
 	}
-	fmt.Fprintf(w, "  data        %s (%s)\n", strings.Join(s.LogDirs(), ", "), durability(s, h.Wording()))
-	for _, e := range s.Exposed(h.Wording()) { // also logged, but the log level may hide it
+	fmt.Fprintf(w, "  data        %s (%s)\n", strings.Join(s.LogDirs(), ", "), durability(s))
+	for _, e := range s.Exposed() { // also logged, but the log level may hide it
 		fmt.Fprintf(w, "\nWARNING: %s.\n", e.Text)
 	}
 	for _, part := range moved {
@@ -270,15 +269,14 @@ func reachable(addr string) string {
 }
 
 // durability describes when records are flushed relative to their acknowledgement.
-func durability(s *config.Config, w human.Wording) string {
+func durability(s *config.Config) string {
 	switch n := s.Long(config.LogFlushIntervalMessages); {
 	case n == 1:
 		return "every record is on disk before its ack"
 	case n < 1<<40:
 		return fmt.Sprintf("flushed every %d records; an ack may come before the flush", n)
 	}
-	return w.Pick("flushed by the operating system, as in Apache Kafka; an ack comes before the flush",
-		"flushed by the operating system, as Apache Kafka does; an ack comes before that")
+	return "flushed by the operating system, as in Apache Kafka; an ack comes before the flush"
 }
 
 // startStandbys lets a broker take part in the standbys of its cluster.

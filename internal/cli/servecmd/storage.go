@@ -119,8 +119,7 @@ func formatLogDirs(h command.Host, begin *quorumBootstrap, id model.ClusterID, i
 		case err == nil && meta.ClusterID != id:
 			return fmt.Errorf("%s belongs to cluster %s, not to %s", path, meta.ClusterID, id)
 		case err == nil:
-			fmt.Fprintf(h.Out,
-				h.Wording().Pick("%s: already formatted, skipped\n", "%s: formatted before, left alone\n"), path)
+			fmt.Fprintf(h.Out, "%s: already formatted, skipped\n", path)
 			continue
 		case !errors.Is(err, fs.ErrNotExist):
 			return err

@@ -89,16 +89,8 @@ func recoverQuorum(h command.Host, s *config.Config, accept bool) error {
 			"nothing was changed; compare the last entries of all survivors, " +
 				"and run with --accept-loss on the most up-to-date one")
 	}
-	fmt.Fprintf(
-		h.Out,
-		h.Wording().Pick(
-			"this node is now the only voter, starting at epoch %d\n"+
-				"NEVER start the other voters with their old directories: empty their metadata.log.dir first\n",
-			"this node is the only voter now, from epoch %d on\n"+
-				"NEVER start the other voters with their old directories: empty their metadata.log.dir first\n",
-		),
-		r.Epoch,
-	)
+	fmt.Fprintf(h.Out, "this node is now the only voter, starting at epoch %d\n"+
+		"NEVER start the other voters with their old directories: empty their metadata.log.dir first\n", r.Epoch)
 	return nil
 }
 

@@ -221,13 +221,10 @@ func (s *standbyCreation) print(plan standbyop.CreatePlan) error {
 	fmt.Fprintf(s.h.Out, "also copied: the offsets of %s, %s and %s\n",
 		human.Count(len(plan.Groups), "group", "groups"), human.Count(plan.ACLs, "ACL", "ACLs"),
 		human.Count(plan.Quotas, "quota", "quotas"))
-	wording := s.h.Wording()
 	if plan.Instant {
-		fmt.Fprintln(s.h.Out, wording.Pick("a failover is transactionally consistent",
-			"a failover returns to one instant, with whole transactions"))
+		fmt.Fprintln(s.h.Out, "a failover is transactionally consistent")
 	} else {
-		fmt.Fprintln(s.h.Out, "a failover keeps all copied records, and",
-			wording.Pick("is not transactionally consistent", "can tear transactions"))
+		fmt.Fprintln(s.h.Out, "a failover keeps all copied records, and is not transactionally consistent")
 	}
 	return nil
 }

@@ -191,7 +191,7 @@ func failoverRows(topics []standbyop.PromotedTopic) []failoverRow {
 		case len(t.Offline) > 0:
 			rows[i].Note = "offline: " + human.Partitions(map[string][]int32{t.Name: t.Offline})
 		case t.Torn:
-			rows[i].Note = "transactions can be torn"
+			rows[i].Note = "transactions can be incomplete"
 		}
 	}
 	return rows
@@ -264,15 +264,14 @@ func printFailoverChoices(h command.Host, status standbyop.Status, plan standbyo
 		next = max(next, int64(t.NextOffset))
 	}
 	offsets := human.Count(discarded, "offset", "offsets")
-	incomplete := h.Wording().Pick("incomplete", "torn")
-	fmt.Fprintf(w, "checkpoint: %s\n", output.Escape(describeCheckpoint(status.Checkpoint, h.Wording())))
+	fmt.Fprintf(w, "checkpoint: %s\n", output.Escape(describeCheckpoint(status.Checkpoint)))
 	switch {
 	case plan.Instant:
 		fmt.Fprintf(w,
 			"would return to the checkpoint: transactions stay whole, and %s copied after it would be discarded\n",
 			offsets)
-		fmt.Fprintln(w, "--keep-all would keep those, but groups would read them again, and transactions could be",
-			incomplete)
+		fmt.Fprintln(w,
+			"--keep-all would keep those, but groups would read them again, and transactions could be incomplete")
 	case status.Checkpoint == nil:
 		fmt.Fprintln(w, "would keep all copied records: topics can be incomplete, and no group offsets are copied")
 	case hasInstant(status) && !keepAll:
@@ -282,12 +281,12 @@ func printFailoverChoices(h command.Host, status standbyop.Status, plan standbyo
 		if len(plan.Apart) > 0 {
 			others = "the topics promoted earlier"
 		}
-		fmt.Fprintf(w, "the result would not be %s: transactions with %s can be %s\n",
-			consistent(h.Wording()), others, incomplete)
+		fmt.Fprintf(w, "the result would not be transactionally consistent: transactions with %s can be incomplete\n",
+			others)
 	default:
 		fmt.Fprintf(w,
-			"would keep the %s copied after the checkpoint: groups read them again, and transactions can be %s\n",
-			human.Count(beyond, "offset", "offsets"), incomplete)
+			"would keep the %s copied after the checkpoint: groups read them again, and transactions can be incomplete\n",
+			human.Count(beyond, "offset", "offsets"))
 		// This plan does not show whether all topics can return to the instant, so it promises nothing for that.
 		if hasInstant(status) {
 			fmt.Fprintln(w, "the plan without --keep-all shows the result of a return to the checkpoint")

@@ -82,7 +82,7 @@ func printStandbys(h command.Host, f command.Output, all []standbyop.Status, wit
 		if i > 0 {
 			fmt.Fprintln(h.Out)
 		}
-		printStandby(h.Out, s, h.Wording())
+		printStandby(h.Out, s)
 		if !withTopics || len(s.Topics) == 0 {
 			continue
 		}
@@ -102,7 +102,7 @@ func countMirrors(s standbyop.Status) (n int) {
 	return n
 }
 
-func printStandby(w io.Writer, s standbyop.Status, wording human.Wording) {
+func printStandby(w io.Writer, s standbyop.Status) {
 	line := func(label, text string) {
 		if text != "" {
 			fmt.Fprintf(w, "%-12s%s\n", label+":", output.Escape(text))
@@ -115,11 +115,10 @@ func printStandby(w io.Writer, s standbyop.Status, wording human.Wording) {
 	line("source", s.Source)
 	line("filters", describeFilters(s.Definition))
 	mirrors := countMirrors(s)
-	kind := wording.Pick("standby", "mirrored")
-	line("topics", fmt.Sprintf("%d %s, %d promoted", mirrors, kind, len(s.Topics)-mirrors))
+	line("topics", fmt.Sprintf("%d standby, %d promoted", mirrors, len(s.Topics)-mirrors))
 	if !s.Definition.Ended {
 		line("groups", strconv.Itoa(len(s.Groups)))
-		line("checkpoint", describeCheckpoint(s.Checkpoint, wording))
+		line("checkpoint", describeCheckpoint(s.Checkpoint))
 		if s.Checkpoint != nil {
 			line("left out", strings.Join(s.Checkpoint.LeftOut, ", "))
 		}
@@ -157,19 +156,16 @@ func describeFilters(d mirror.Standby) string {
 	return strings.Join(flags, " ")
 }
 
-// consistent returns the term for a state in which every transaction is whole.
-func consistent(w human.Wording) string { return w.Pick("transactionally consistent", "one instant") }
-
-func describeCheckpoint(c *standbyop.Checkpoint, w human.Wording) string {
+func describeCheckpoint(c *standbyop.Checkpoint) string {
 	switch {
 	case c == nil:
 		return "none yet"
 	case c.Instant:
-		return checkpointAge(c) + " old, " + consistent(w)
+		return checkpointAge(c) + " old, transactionally consistent"
 	case c.NotInstant != "":
-		return checkpointAge(c) + " old, not " + consistent(w) + ": " + c.NotInstant
+		return checkpointAge(c) + " old, not transactionally consistent: " + c.NotInstant
 	}
-	return checkpointAge(c) + " old, not " + consistent(w)
+	return checkpointAge(c) + " old, not transactionally consistent"
 }
 
 func checkpointAge(c *standbyop.Checkpoint) string {

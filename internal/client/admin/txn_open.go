@@ -77,22 +77,21 @@ func (c *Client) OpenTransactionsIn(ctx context.Context, scope kadm.TopicsSet) (
 // Classify sets Txn and Hanging from the coordinator's state t.
 func (o *OpenTransaction) Classify(t *Transaction) {
 	o.Txn = t
-	o.Hanging = o.HangingReason(human.Piped)
+	o.Hanging = o.hangingReason()
 }
 
-// HangingReason returns why the transaction is hanging. It returns "" if the coordinator has an
+// hangingReason returns why the transaction is hanging. It returns "" if the coordinator has an
 // open or completing transaction that includes the partition.
-func (o *OpenTransaction) HangingReason(w human.Wording) string {
+func (o *OpenTransaction) hangingReason() string {
 	switch {
 	case o.Hidden:
 		return "it may be running: to tell, this user needs " + HangingTxnCheck.Right
 	case o.Txn == nil:
 		return "no coordinator knows its producer id"
 	case o.Txn.Started == nil:
-		return w.Pick("its transactional id has no open transaction", "its transactional id has no transaction open")
+		return "its transactional id has no open transaction"
 	case !o.Txn.Partitions.Has(o.Topic, o.Partition):
-		return w.Pick("the current transaction of its transactional id does not include this partition",
-			"the transaction of its transactional id does not have this partition in it")
+		return "the current transaction of its transactional id does not include this partition"
 	}
 	return ""
 }

@@ -132,7 +132,7 @@ func explainOpen(o *admin.OpenTransaction, now time.Time) admin.Finding {
 	}
 	if o.Hanging != "" {
 		return admin.Finding{
-			What: head + " The transaction is hanging: " + o.HangingReason(human.Terminal) +
+			What: head + " The transaction is hanging: " + o.Hanging +
 				", so it will never complete.",
 			Fix: fmt.Sprintf("abort it with `ottla txn abort %s-%d --start-offset %d`, which discards its records; "+
 				"if the producer is still writing, stop it first", o.Topic, o.Partition, o.Start),

@@ -174,7 +174,7 @@ func checkTransactions(ctx context.Context, c *admin.Client, s *admin.Cluster) (
 		case o.Hanging != "":
 			found = append(found, admin.Problem{
 				Level: admin.Bad,
-				What:  fmt.Sprintf("hanging transaction: %s, because %s", held, o.HangingReason(human.Terminal)),
+				What:  fmt.Sprintf("hanging transaction: %s, because %s", held, o.Hanging),
 				Fix:   fmt.Sprintf("abort it with `ottla txn abort %s --start-offset %d`", name, o.Start),
 			})
 		case o.Txn.Started != nil && time.Since(time.UnixMilli(int64(*o.Txn.Started))) > longTxn:

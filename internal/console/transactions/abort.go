@@ -10,7 +10,6 @@ import (
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
-	"ottla.dev/ottla/internal/text/human"
 )
 
 const discards = "The transaction's records will never be visible to read_committed consumers."
@@ -77,7 +76,7 @@ func planAbortHanging(r *web.Request) (*web.Plan, error) {
 				"Last record",
 				ui.Time(time.UnixMilli(int64(o.Last))),
 				"Cause",
-				ui.E("p.sentence", o.HangingReason(human.Terminal))),
+				ui.E("p.sentence", o.Hanging)),
 		},
 		Command: r.CommandOn("txn abort", []string{partition(o)}, "--start-offset", strconv.FormatInt(start, 10)),
 		Done:    "Aborted the transaction.",

@@ -205,7 +205,7 @@ func hanging(r *web.Request) (ui.Node, error) {
 					Title: "Cause",
 					Wide:  true,
 					Wrap:  true,
-					Cell:  func(o row) ui.Node { return ui.E("p.sentence", o.HangingReason(human.Terminal)) },
+					Cell:  func(o row) ui.Node { return ui.E("p.sentence", o.Hanging) },
 				},
 				{Cell: func(o row) ui.Node {
 					query := url.Values{"partition": {partition(o)}, "offset": {strconv.FormatInt(o.Start, 10)}}

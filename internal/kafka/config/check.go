@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/internal/kafka/model"
-	"ottla.dev/ottla/internal/text/human"
 )
 
 // network parses the roles, listeners and voters, and validates them against each other.
@@ -43,7 +42,7 @@ func (l *loader) network() {
 		l.security(protocols)
 	}
 	l.authorizer()
-	for _, w := range l.c.Exposed(human.Terminal) {
+	for _, w := range l.c.Exposed() {
 		l.warn(w.Key, w.Text, false)
 	}
 }

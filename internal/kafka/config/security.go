@@ -5,8 +5,6 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
-
-	"ottla.dev/ottla/internal/text/human"
 )
 
 // loginClasses maps each SASL mechanism to the login module class that its JAAS configuration must
@@ -280,33 +278,28 @@ func (c *Config) authenticates(at Listener) bool {
 // Exposed returns a warning for each non-loopback listener that is insecure: it has no
 // authentication, so anyone who can reach it can read, change and delete everything, or it receives
 // passwords unencrypted. Load includes these warnings in its result.
-func (c *Config) Exposed(w human.Wording) (all []Warning) {
+func (c *Config) Exposed() (all []Warning) {
 	for _, at := range c.listeners {
 		switch {
 		case loopback(at.Host):
 		case !c.authenticates(at):
 			all = append(all, Warning{
 				Key: "listeners",
-				Text: "anyone who can reach " + at.String() + " may read, change and delete everything: " + w.Pick(
-					"the listener has no authentication. Enable authentication (SASL_SSL, "+
-						"or SSL with ssl.client.auth=required), use a loopback address, or restrict it to a private network",
-					"it does not ask who they are. Let clients log in (SASL_SSL, or SSL with ssl.client.auth=required), "+
-						"use a loopback address, or let a private network stand before it"),
+				Text: "anyone who can reach " + at.String() + " may read, change and delete everything: " +
+					"the listener has no authentication. Enable authentication (SASL_SSL, " +
+					"or SSL with ssl.client.auth=required), use a loopback address, or restrict it to a private network",
 			})
 		case at.Protocol == "SASL_PLAINTEXT" && slices.Contains(c.For(at.Name, "").List(SASLEnabledMechanisms), Plain):
-			all = append(all, Warning{Key: "listeners", Text: w.Pick(
-				"passwords are sent unencrypted to "+at.String()+": anyone on the network path",
-				"passwords travel unencrypted to "+at.String()+": anyone on the way") +
-				" can read them. Use SASL_SSL, or SCRAM instead of PLAIN"})
+			all = append(all, Warning{Key: "listeners", Text: "passwords are sent unencrypted to " + at.String() +
+				": anyone on the network path can read them. Use SASL_SSL, or SCRAM instead of PLAIN"})
 		}
 	}
 	at := c.String(OttlaHTTPListener)
 	if host, _, err := net.SplitHostPort(at); err == nil && !loopback(host) && !c.MetricsNeedLogin() {
 		all = append(all, Warning{
 			Key: "ottla.http.listener",
-			Text: "anyone who can reach " + at + " may read the metrics, " + w.Pick(
+			Text: "anyone who can reach " + at + " may read the metrics, " +
 				"including topic and group names: the HTTP listener has no authentication",
-				"names of topics and groups among them: it does not ask who they are"),
 		})
 	}
 	return all

@@ -42,7 +42,7 @@ const (
 )
 
 // String returns the name that `ottla log check` prints for the severity.
-func (g Severity) String() string { return [...]string{"remark", "mended", "damaged"}[g] }
+func (g Severity) String() string { return [...]string{"note", "recoverable", "damaged"}[g] }
 
 // Finding is a problem or note that a check reports.
 type Finding struct {

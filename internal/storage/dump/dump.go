@@ -12,7 +12,6 @@ import (
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/vfs"
-	"ottla.dev/ottla/internal/text/human"
 )
 
 // This file is the entry point of `ottla dump`. It walks the given paths, and chooses a printer for each file by its
@@ -26,8 +25,6 @@ type Options struct {
 	Verify   bool   // check indexes against their segments, and decode every batch
 	JSON     bool   // print one JSON object per line instead of text
 	Encoding string // encoding of keys and values: "text", "hex" or "json"
-
-	Wording human.Wording // wording of headings and notes; must be human.Piped with JSON
 }
 
 // Result summarizes a call of Files.

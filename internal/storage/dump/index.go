@@ -20,7 +20,7 @@ func (d *dumper) index(path string, size int64, kind format.FileKind, base model
 	switch kind {
 	case format.IndexFile:
 		return d.table(
-			d.opts.Wording.Pick("offset index", "index of offsets"),
+			"offset index",
 			path,
 			size,
 			8,
@@ -29,7 +29,7 @@ func (d *dumper) index(path string, size int64, kind format.FileKind, base model
 		)
 	case format.TimeIndexFile:
 		return d.table(
-			d.opts.Wording.Pick("time index", "index of times"),
+			"time index",
 			path,
 			size,
 			12,
@@ -38,7 +38,7 @@ func (d *dumper) index(path string, size int64, kind format.FileKind, base model
 		)
 	}
 	return d.table(
-		d.opts.Wording.Pick("transaction index", "index of aborted transactions"),
+		"transaction index",
 		path,
 		size,
 		34,
@@ -106,7 +106,7 @@ func (d *dumper) table(what, path string, size, entry int64, rows iter.Seq2[row,
 	}
 	// An index may have been copied without its segment.
 	if segment := segmentOf(path); !d.exists(segment) {
-		return d.note(d.opts.Wording.Pick("not verified: %s does not exist", "not verified: %s is not there"), segment)
+		return d.note("not verified: %s does not exist", segment)
 	}
 	for err := range verify {
 		if err := d.reportCorruption(err); err != nil {
@@ -114,7 +114,7 @@ func (d *dumper) table(what, path string, size, entry int64, rows iter.Seq2[row,
 		}
 	}
 	if !d.corrupt {
-		return d.note("%s", d.opts.Wording.Pick("consistent with its segment", "agrees with its segment"))
+		return d.note("consistent with its segment")
 	}
 	return nil
 }

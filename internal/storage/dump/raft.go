@@ -11,7 +11,6 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/vfs"
-	"ottla.dev/ottla/internal/text/human"
 )
 
 // This file prints a controller's Raft log and its election state for `ottla dump`.
@@ -48,7 +47,7 @@ func (p *logPrinter) raftEntry(h batch.Batch, r *batch.Record, show bool) error 
 	case len(r.Key) > 0:
 		row.What = "membership"
 	case len(r.Value) == 0:
-		row.What = p.opts.Wording.Pick("start of a term", "begin of a term")
+		row.What = "start of a term"
 	default:
 		row.What = "metadata"
 	}
@@ -178,8 +177,7 @@ func (r raftStateRow) text() string {
 // raftState prints the two slots of ottla-quorum-state. The file is corrupt only if neither is
 // readable, because a crash can leave one slot with a torn write.
 func (d *dumper) raftState(path string, size int64) error {
-	if err := d.heading(d.opts.Wording.Pick("Raft state (the slot with the higher sequence number is current)",
-		"Raft state, of the two slots the one with the larger number counts"), size); err != nil {
+	if err := d.heading("Raft state (the slot with the higher sequence number is current)", size); err != nil {
 		return err
 	}
 	all, err := vfs.ReadFile(d.fs, path, maxStateFile)
@@ -189,7 +187,7 @@ func (d *dumper) raftState(path string, size int64) error {
 	const slot = 16 << 10
 	good := false
 	for i := range 2 {
-		row, err := raftSlot(i, all[min(i*slot, len(all)):min((i+1)*slot, len(all))], d.opts.Wording)
+		row, err := raftSlot(i, all[min(i*slot, len(all)):min((i+1)*slot, len(all))])
 		if err == nil {
 			good = true
 			err = d.emit(1, "raft", row)
@@ -211,7 +209,7 @@ func (d *dumper) raftState(path string, size int64) error {
 }
 
 // raftSlot decodes b, the i-th slot of ottla-quorum-state.
-func raftSlot(i int, b []byte, w human.Wording) (raftStateRow, error) {
+func raftSlot(i int, b []byte) (raftStateRow, error) {
 	const (
 		head    = 20 // bytes of the magic, length, CRC and sequence number
 		numbers = 24 // bytes of the term, vote and commit index
@@ -234,7 +232,7 @@ func raftSlot(i int, b []byte, w human.Wording) (raftStateRow, error) {
 		Slot:     i,
 		Sequence: be.Uint64(b[12:]),
 		Term:     be.Uint64(b[20:]),
-		Vote:     w.Pick("none", "nobody"),
+		Vote:     "none",
 		Commit:   be.Uint64(b[36:]),
 	}
 	if v := be.Uint64(b[28:]); v != 0 {

@@ -57,7 +57,7 @@ func (d *dumper) segment(path string, size int64, snapshot bool) error {
 	what := "segment"
 	switch base, ok := format.BaseOf(path); {
 	case snapshot:
-		what = d.opts.Wording.Pick("metadata snapshot", "snapshot of the metadata")
+		what = "metadata snapshot"
 	case p.kind == raftLog:
 		what = fmt.Sprintf("segment of the Raft log from offset %d", base)
 	case ok:
@@ -183,11 +183,8 @@ func (p *logPrinter) checkContinuity(b *format.BatchAt) error {
 		return p.note("gap between segments: offset %s; a restore skips that many offsets",
 			formatRange(int64(was.next), int64(first-1)))
 	case first > was.next:
-		return p.note(
-			p.opts.Wording.Pick("gap between segments: offset %s; the records were removed by compaction, or lost",
-				"missing between the segments: offset %s; compacted away, or lost"),
-			formatRange(int64(was.next), int64(first-1)),
-		)
+		return p.note("gap between segments: offset %s; the records were removed by compaction, or lost",
+			formatRange(int64(was.next), int64(first-1)))
 	}
 	return nil
 }
@@ -207,8 +204,7 @@ func (p *logPrinter) body(b *format.BatchAt, show bool) error {
 	for r, err := range p.codecs.Records(all, maxDumpBody) {
 		switch {
 		case errors.Is(err, batch.ErrTooLarge):
-			return p.note(p.opts.Wording.Pick("the batch at position %d: %v: its remaining records are not shown",
-				"the batch at position %d: %v: its other records are not shown"), b.Pos, err)
+			return p.note("the batch at position %d: %v: its remaining records are not shown", b.Pos, err)
 		case err != nil && !b.GoodCRC: // expected after a CRC mismatch, which is already reported
 			return p.note("its records cannot be read: %v", err)
 		case err != nil:

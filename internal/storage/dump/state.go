@@ -13,9 +13,6 @@ import (
 // partition.metadata, meta.properties and the clean shutdown marker. Most of them are text, but they are parsed by
 // package format instead of being copied to the output, so that a file which a node could not read is reported as
 // corrupt.
-//
-// Wording.Pick chooses between two wordings of a line. The second is for piped output, which stays the same across
-// releases because scripts may match it.
 
 // producers prints a producer snapshot.
 func (d *dumper) producers(path string, size int64) error {
@@ -110,20 +107,10 @@ func (r epochRow) text() string { return fmt.Sprintf("epoch %d begins at offset 
 func (d *dumper) offsets(path string, size int64) error {
 	// The four checkpoints have the same format, so only the file name tells what the offsets mean.
 	what := map[string]string{
-		"recovery-point-offset-checkpoint": d.opts.Wording.Pick(
-			"recovery points: records below these offsets are flushed to disk",
-			"recovery points: what is below is on disk",
-		),
-		"replication-offset-checkpoint": d.opts.Wording.Pick(
-			"high watermarks: records below these offsets are on all in-sync replicas",
-			"high watermarks: what is below is on all replicas in sync",
-		),
-		"log-start-offset-checkpoint": d.opts.Wording.Pick("log start offsets: records below these offsets are deleted",
-			"log starts: what is below is deleted"),
-		"cleaner-offset-checkpoint": d.opts.Wording.Pick(
-			"cleaner offsets: records below these offsets have been compacted",
-			"compaction: what is below has been cleaned",
-		),
+		"recovery-point-offset-checkpoint": "recovery points: records below these offsets are flushed to disk",
+		"replication-offset-checkpoint":    "high watermarks: records below these offsets are on all in-sync replicas",
+		"log-start-offset-checkpoint":      "log start offsets: records below these offsets are deleted",
+		"cleaner-offset-checkpoint":        "cleaner offsets: records below these offsets have been compacted",
 	}[filepath.Base(path)]
 	if err := d.heading(what, size); err != nil {
 		return err
@@ -155,9 +142,7 @@ func (r offsetRow) text() string {
 
 // topicID prints a partition.metadata file.
 func (d *dumper) topicID(path string, size int64) error {
-	if err := d.heading(
-		d.opts.Wording.Pick("topic id of the partition", "which topic the partition is of"), size,
-	); err != nil {
+	if err := d.heading("topic id of the partition", size); err != nil {
 		return err
 	}
 	id, err := format.InspectTopicID(d.fs, path)
@@ -175,9 +160,7 @@ func (r topicRow) text() string { return "topic id " + r.TopicID }
 
 // meta prints a meta.properties file.
 func (d *dumper) meta(path string, size int64) error {
-	if err := d.heading(
-		d.opts.Wording.Pick("identity of the log directory", "identity of the log folder"), size,
-	); err != nil {
+	if err := d.heading("identity of the log directory", size); err != nil {
 		return err
 	}
 	m, err := format.InspectMeta(d.fs, path)
@@ -199,26 +182,23 @@ func (r metaRow) text() string {
 
 // clean prints a .kafka_cleanshutdown file.
 func (d *dumper) clean(path string, size int64) error {
-	if err := d.heading(
-		d.opts.Wording.Pick("the log directory was shut down cleanly", "the folder was closed in order"), size,
-	); err != nil {
+	if err := d.heading("the log directory was shut down cleanly", size); err != nil {
 		return err
 	}
 	epoch, err := format.InspectClean(d.fs, path)
 	if err != nil {
 		return d.reportCorruption(err)
 	}
-	return d.emit(1, "clean", cleanRow{int64(epoch), d.opts.Wording})
+	return d.emit(1, "clean", cleanRow{int64(epoch)})
 }
 
 type cleanRow struct {
 	BrokerEpoch int64 `json:"broker_epoch"`
-	wording     human.Wording
 }
 
 func (r cleanRow) text() string {
 	if r.BrokerEpoch < 0 {
-		return r.wording.Pick("the broker epoch is not recorded", "the broker's epoch is not in it")
+		return "the broker epoch is not recorded"
 	}
 	return fmt.Sprintf("by the broker that had epoch %d", r.BrokerEpoch)
 }

@@ -121,7 +121,7 @@ func TestAFailoverAfterThatOfAViewsInputIsNotOneInstant(t *testing.T) {
 		r.must("produce orders"+east, "only-east")
 		r.copyLate("totals")
 		const view = "create them again: totals"
-		r.expect("standby failover dr"+west, 0, "would not be one instant", "discard 1 offset", view)
+		r.expect("standby failover dr"+west, 0, "would not be transactionally consistent", "discard 1 offset", view)
 		r.omits("standby failover dr --keep-all"+west, "stay whole", "would return")
 		r.expect(failover+west, 0, "is not one instant", "or repeat: orders", view)
 	})
@@ -133,7 +133,7 @@ func TestAFailoverAfterOneThatHasKeptAllPromisesNoWholeTransactions(t *testing.T
 		r.follow()
 		r.copyLate("orders", "other")
 		r.must(failover+" --topics orders --keep-all"+west, "")
-		r.expect("standby failover dr"+west, 0, "would not be one instant", "or repeat: orders")
+		r.expect("standby failover dr"+west, 0, "would not be transactionally consistent", "or repeat: orders")
 		r.omits("standby failover dr --keep-all"+west, "stay whole")
 	})
 }
@@ -153,7 +153,7 @@ func TestAFailoverPromisesNothingForATopicThatIsNewerThanTheCheckpoint(t *testin
 		bubble.Elapse(15 * time.Second)
 		r.Cut(true)
 		r.omits("standby failover dr --keep-all"+west, "stay whole")
-		r.expect("standby failover dr --to-checkpoint"+west, 0, "discard 1 offset copied", "would not be one instant")
+		r.expect("standby failover dr --to-checkpoint"+west, 0, "discard 1 offset copied", "would not be transactionally consistent")
 		r.expect("standby failover dr --keep-all"+west, 0, "would keep the 2 offsets")
 	})
 }

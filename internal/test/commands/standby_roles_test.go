@@ -194,7 +194,7 @@ func TestAnEndedStandbyReportsThatLaterWritesAreUnknown(t *testing.T) {
 		r.expect("standby status dr"+west, 3, "are unknown")
 		r.expect(renew+"new --execute"+west, 0, "stored the login")
 		bubble.Elapse(time.Minute)
-		r.expect("standby status dr"+west, 3, "1 offset of orders", "--exclude-groups x", "0 mirrored")
+		r.expect("standby status dr"+west, 3, "1 offset of orders", "--exclude-groups x", "0 standby,")
 	})
 }
 

@@ -252,7 +252,7 @@ func TestASwitchOverThatDoesNotHappenLeavesTheSourceWritable(t *testing.T) {
 			t.Errorf("exit code %d after an interrupt:\n%s", code, text)
 		}
 		r.must("produce orders"+east, "third")
-		r.expect("standby status dr"+west, 0, "1 mirrored, 0 promoted")
+		r.expect("standby status dr"+west, 0, "1 standby, 0 promoted")
 	})
 }
 
@@ -285,7 +285,7 @@ func TestTopicsSwitchOverOneByOne(t *testing.T) {
 		r.expect("standby promote dr --execute"+west, 0, "the source is now the standby")
 		r.must("produce refunds"+west, "fourth")
 		time.Sleep(time.Minute)
-		r.expect("standby status dr"+east, 0, "3 mirrored")
+		r.expect("standby status dr"+east, 0, "3 standby,")
 		r.equal("orders", r.committed("orders", east), "second")
 		r.equal("payments", r.committed("payments", west), "first", "third")
 	})
@@ -332,7 +332,7 @@ func TestAFailbackLosesNothingWhereverItIsInterrupted(t *testing.T) {
 		r.equal("the file", r.saved(), "added", "late", "torn")
 		r.must("produce orders"+east, "newer")
 		time.Sleep(time.Minute)
-		r.expect("standby status dr"+west, 0, "4 mirrored")
+		r.expect("standby status dr"+west, 0, "4 standby,")
 		r.expect("standby verify dr"+west, 0)
 		for _, cluster := range []string{east, west} {
 			r.equal("orders", r.committed("orders", cluster), "new", "newer")

@@ -24,7 +24,7 @@ func TestAChangedViewIsCopiedAgainAndContinuesAfterAFailover(t *testing.T) {
 	source.run("sql", "CREATE MATERIALIZED VIEW totals AS SELECT k, count(*) AS c FROM lines GROUP BY k")
 	awaitCount(standby, "10")
 	standby.awaitCheckpoint()
-	mentions(t, standby.run("standby", "status"), "working", "old, one instant", "created totals again")
+	mentions(t, standby.run("standby", "status"), "working", "old, transactionally consistent", "created totals again")
 
 	source.Kill()
 	standby.run("standby", "failover", name, "--no-save", "--execute")
