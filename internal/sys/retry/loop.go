@@ -20,6 +20,9 @@ type Policy struct {
 	hasTimeout bool
 }
 
+// Doubling returns a policy whose pauses double from first up to longest, with jitter.
+func Doubling(first, longest time.Duration) Policy { return Policy{First: first, Max: longest} }
+
 // Every returns a policy whose pauses all have one length.
 func Every(pause time.Duration) Policy { return Policy{First: pause, Max: pause, Exact: true} }
 

@@ -3,7 +3,7 @@
 //
 // A Policy has the pauses and limits, and its Loop is the only retry loop. Do and Until are short forms of it.
 //
-//	for attempt := range (retry.Policy{First: 10 * time.Millisecond, Max: time.Second, Attempts: 5}).Loop(ctx) {
+//	for attempt := range retry.Doubling(10*time.Millisecond, time.Second).Times(5).Loop(ctx) {
 //		err := send()
 //		if !errclass.Retriable(err) || attempt.IsLast() {
 //			return err
