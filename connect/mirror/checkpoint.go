@@ -140,7 +140,7 @@ func runCheckpoints(ctx context.Context, env connect.Env, task connect.SourceTas
 		{every: interval(t.Config, "emit.checkpoints"), run: t.translate},
 		{every: interval(t.Config, "sync.group.offsets"), run: t.syncGroups},
 	}
-	for {
+	for round := range retry.Every(minInterval).Loop(ctx) {
 		now := time.Now()
 		wait := time.Hour
 		for i := range steps {
@@ -160,10 +160,9 @@ func runCheckpoints(ctx context.Context, env connect.Env, task connect.SourceTas
 			Activity: "translating the offsets of " + human.Count(int64(len(t.current)), "group", "groups"),
 			Gauges:   map[string]float64{"groups": float64(len(t.current))},
 		})
-		if retry.Sleep(ctx, max(minInterval, wait-time.Since(now))) != nil {
-			return ctx.Err()
-		}
+		round.SetPause(max(minInterval, wait-time.Since(now)))
 	}
+	return ctx.Err()
 }
 
 // tolerate turns the error of a step into a warning if a part of a cluster is unavailable, as during

@@ -26,14 +26,15 @@ func heartbeatTasks(ctx context.Context, env connect.Env, _ int) ([]map[string]s
 func runHeartbeats(ctx context.Context, env connect.Env, task connect.SourceTask) error {
 	f := newFlow(env)
 	partition := map[string]any{"sourceClusterAlias": f.sourceAlias, "targetClusterAlias": f.targetAlias}
-	for every := interval(f.Config, "emit.heartbeats"); every > 0; {
+	every := interval(f.Config, "emit.heartbeats")
+	if every <= 0 {
+		return ctx.Err()
+	}
+	for range retry.Every(every).Loop(ctx) {
 		now := time.Now()
 		key, value := encodeHeartbeat(f.sourceAlias, f.targetAlias, now.UnixMilli())
 		if err := f.emitInternal(ctx, task, heartbeatsTopic, partition, now, key, value); err != nil {
 			return err
-		}
-		if retry.Sleep(ctx, every) != nil {
-			break
 		}
 	}
 	return ctx.Err()

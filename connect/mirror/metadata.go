@@ -30,7 +30,11 @@ type topicConfigs struct {
 // repeat performs the step whose properties start with name, now and at its interval. Its problems
 // are warnings, because they do not keep records from being copied.
 func (f *flow) repeat(ctx context.Context, name string, step func(context.Context) (problems []string, _ error)) {
-	for every := interval(f.Config, name); every > 0; {
+	every := interval(f.Config, name)
+	if every <= 0 {
+		return
+	}
+	for range retry.Every(every).Loop(ctx) {
 		problems, err := step(ctx)
 		if ctx.Err() != nil {
 			return
@@ -39,9 +43,6 @@ func (f *flow) repeat(ctx context.Context, name string, step func(context.Contex
 			problems = append(problems, fmt.Sprintf("%v; correct that, or set %s.enabled=false", err, name))
 		}
 		f.warn(name, problems...)
-		if retry.Sleep(ctx, every) != nil {
-			return
-		}
 	}
 }
 

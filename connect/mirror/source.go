@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -77,11 +78,12 @@ func runSource(ctx context.Context, env connect.Env, task connect.SourceTask) er
 		background.Go(func() { t.repeat(running, "sync.topic.configs", t.syncConfigs) })
 		background.Go(func() { t.repeat(running, "sync.topic.acls", acls.sync) })
 	}
-	for err == nil {
-		if err = t.consume(running); err == nil && retry.Sleep(running, minInterval) != nil {
-			err = running.Err()
+	for range retry.Every(minInterval).Loop(running) {
+		if err = t.consume(running); err != nil {
+			break
 		}
 	}
+	err = cmp.Or(err, running.Err())
 	stop(err)
 	if errors.Is(err, context.Canceled) {
 		err = context.Cause(running)

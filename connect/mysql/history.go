@@ -180,7 +180,8 @@ func (h *history) produce(ctx context.Context, batch ...*kgo.Record) error {
 func (h *history) bounds(ctx context.Context) (start, end int64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, historyTimeout)
 	defer cancel()
-	for admin := kadm.NewClient(h.client); ; {
+	admin := kadm.NewClient(h.client)
+	for range retry.Every(100 * time.Millisecond).Loop(ctx) {
 		starts, err1 := admin.ListStartOffsets(ctx, h.topic)
 		ends, err2 := admin.ListEndOffsets(ctx, h.topic)
 		first, ok1 := starts.Lookup(h.topic, 0)
@@ -188,11 +189,11 @@ func (h *history) bounds(ctx context.Context) (start, end int64, err error) {
 		if err = cmp.Or(err1, err2, first.Err, last.Err); err == nil && ok1 && ok2 {
 			return first.Offset, last.Offset, nil
 		}
-		// A new topic has no leader at first.
-		if err != nil && !errclass.Retriable(err) || retry.Sleep(ctx, 100*time.Millisecond) != nil {
-			return 0, 0, fmt.Errorf("cannot read the schema history topic %s: %w", h.topic, cmp.Or(err, ctx.Err()))
+		if err != nil && !errclass.Retriable(err) { // a new topic has no leader at first
+			break
 		}
 	}
+	return 0, 0, fmt.Errorf("cannot read the schema history topic %s: %w", h.topic, cmp.Or(err, ctx.Err()))
 }
 
 // read passes all records of the topic to r. If records are missing, r's catalog may be outdated, and hole describes

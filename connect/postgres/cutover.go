@@ -114,10 +114,10 @@ func (c cutoverSession) endOfCommits(ctx context.Context) (flushed lsn, isStandb
 		(CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END)::text
 		FROM pg_settings WHERE name = 'wal_writer_delay'`
 	var goal lsn
-	for start := time.Now(); ; {
+	for attempt := range retry.Every(flushPoll).Loop(ctx) {
 		var inserted lsn
 		var delayMillis int64
-		waited := time.Since(start)
+		waited := attempt.Elapsed()
 		if err := c.conn.QueryRow(ctx, query).Scan(&inserted, &isStandby, &delayMillis, &flushed); err != nil {
 			return 0, false, fmt.Errorf("cannot read the end of the WAL: %w", err)
 		}
@@ -127,10 +127,8 @@ func (c cutoverSession) endOfCommits(ctx context.Context) (flushed lsn, isStandb
 		if flushed >= goal || waited.Milliseconds() > flushDelays*delayMillis {
 			return min(flushed, goal), isStandby, nil
 		}
-		if err := retry.Sleep(ctx, flushPoll); err != nil {
-			return 0, false, err
-		}
 	}
+	return 0, false, ctx.Err()
 }
 
 func (c cutoverSession) Backlog(
@@ -168,18 +166,15 @@ func (c cutoverSession) Release(ctx context.Context) (released cutover.Released,
 	s := c.settings
 	const drop = `SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots
 		WHERE slot_name = $1 AND database = current_database()`
-	for start := time.Now(); ; {
+	err := retry.Every(flushPoll).Within(slotReleaseTimeout).Do(ctx, isInUse, func() error {
 		result, err := c.conn.Exec(ctx, drop, s.slot)
 		if err == nil && result.RowsAffected() > 0 {
 			released.Dropped = append(released.Dropped, "replication slot "+s.slot)
 		}
-		if err == nil {
-			break
-		}
-		if sqlState(err) != objectInUse || time.Since(start) > slotReleaseTimeout ||
-			retry.Sleep(ctx, flushPoll) != nil {
-			return released, fmt.Errorf("cannot drop replication slot %s: %w", s.slot, err)
-		}
+		return err
+	})
+	if err != nil {
+		return released, fmt.Errorf("cannot drop replication slot %s: %w", s.slot, err)
 	}
 
 	// `ottla connect capture` names a publication like the slot. Any other publication may have other subscribers.

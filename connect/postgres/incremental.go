@@ -183,7 +183,10 @@ func (s *stream) nextChunk(ctx context.Context) error {
 
 // awaitVisible reports whether queries see the transactions that have been streamed.
 func (n *chunkReader) awaitVisible(ctx context.Context, conn *pgx.Conn) (bool, error) {
-	for start := time.Now(); len(n.recent) > 0; {
+	if len(n.recent) == 0 {
+		return true, nil
+	}
+	for range retry.Every(2 * time.Millisecond).Within(maxChunkWait).Loop(ctx) {
 		var next int64
 		var running []int64
 		err := conn.QueryRow(
@@ -198,11 +201,11 @@ func (n *chunkReader) awaitVisible(ctx context.Context, conn *pgx.Conn) (bool, e
 			return xid-uint32(next) > 1<<24 &&
 				!slices.ContainsFunc(running, func(r int64) bool { return uint32(r) == xid })
 		})
-		if len(n.recent) > 0 && (time.Since(start) > maxChunkWait || retry.Sleep(ctx, 2*time.Millisecond) != nil) {
-			return false, ctx.Err()
+		if len(n.recent) == 0 {
+			return true, nil
 		}
 	}
-	return true, nil
+	return false, ctx.Err()
 }
 
 // readChunk starts a transaction and reads the rows after q.After.

@@ -85,10 +85,13 @@ func (t *task) startReplication(ctx context.Context) (*pgconn.PgConn, error) {
 	if name, value, ok := strings.Cut(t.cfg.String("slot.stream.params"), "="); ok {
 		args = append(args, name+" "+literal(value))
 	}
-	start := time.Now()
 	timeoutSeconds := float64(t.cfg.Int("slot.max.retries")) * t.cfg.Millis("slot.retry.delay.ms").Seconds()
-	backoff := retry.Backoff{First: 20 * time.Millisecond, Max: 2 * time.Second}
-	for {
+	for attempt := range retry.Doubling(20*time.Millisecond, 2*time.Second).Loop(ctx) {
+		if attempt.Number > 1 { // the other connection may have consumed changes
+			if err := t.checkSlotAgain(ctx); err != nil {
+				return nil, err
+			}
+		}
 		conn, err := openReplication(ctx, t.env, replicationTimeout)
 		if err != nil {
 			return nil, err
@@ -106,18 +109,12 @@ func (t *task) startReplication(ctx context.Context) (*pgconn.PgConn, error) {
 		if sqlState(err) != objectInUse {
 			return nil, fmt.Errorf("cannot start replication from slot %s: %w", t.slot, err)
 		}
-		if time.Since(start).Seconds() > max(timeoutSeconds, 1) {
+		if attempt.Elapsed().Seconds() > max(timeoutSeconds, 1) {
 			return nil, fmt.Errorf("%w; stop the other connector, or give each its own slot.name", err)
 		}
 		t.report("waiting for replication slot " + t.slot + ", which another connection is using")
-		if err := backoff.Wait(ctx); err != nil {
-			return nil, err
-		}
-		// The other connection may have consumed changes.
-		if err := t.checkSlotAgain(ctx); err != nil {
-			return nil, err
-		}
 	}
+	return nil, ctx.Err()
 }
 
 // sendStatus confirms the stored position to the server. It runs beside the reader, so that the

@@ -254,15 +254,15 @@ func (t *task) dropSlotOnStop(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 	defer cancel()
-	err := t.exec(ctx, dropSlotSQL(t.slot))
 	// The server releases the slot a moment after the replication connection has closed.
-	for sqlState(err) == objectInUse && retry.Sleep(ctx, 50*time.Millisecond) == nil {
-		err = t.exec(ctx, dropSlotSQL(t.slot))
-	}
+	err := retry.Every(50*time.Millisecond).Do(ctx, isInUse, func() error { return t.exec(ctx, dropSlotSQL(t.slot)) })
 	if err != nil {
 		t.env.Log.Warn("cannot drop the replication slot", "slot", t.slot, "error", err)
 	}
 }
+
+// isInUse reports whether another connection has the replication slot.
+func isInUse(err error) bool { return sqlState(err) == objectInUse }
 
 // at returns an offset as a position for the worker, with the current warnings and repairs.
 func (t *task) at(o offset) connect.Position {

@@ -178,7 +178,7 @@ func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) error {
 	}()
 	mode := batched
 	failures := 0
-	for {
+	for attempt := range retry.Every(0).Loop(ctx) {
 		reused := s.conn != nil
 		err := s.attempt(ctx, records, mode)
 		if err == nil {
@@ -204,9 +204,7 @@ func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) error {
 			failures++
 			s.env.Log.Warn("cannot write to the database; retrying", "attempt", failures, "error", err)
 			s.report(fmt.Sprintf("retry %d of %d: %v", failures, s.retries, err))
-			if err := retry.Sleep(ctx, s.backoff); err != nil {
-				return err
-			}
+			attempt.SetPause(s.backoff)
 		case !transient && mode == batched:
 			mode = isolating
 		case mode == isolating && atCommit && database.IsBadRow(err) && s.target.Dialect == database.Postgres:
@@ -216,6 +214,7 @@ func (s *sink) Put(ctx context.Context, records []*connect.SinkRecord) error {
 			return err
 		}
 	}
+	return ctx.Err()
 }
 
 // reset undoes a failed attempt. It keeps the connection only if the cause is a record.

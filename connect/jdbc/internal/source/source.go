@@ -71,15 +71,13 @@ func run(ctx context.Context, env connect.Env, task connect.SourceTask) error {
 	if len(p.tables) == 0 { // it needs no connection
 		connect.Connected(task)
 	}
-	for {
+	for range retry.Every(max(time.Millisecond, s.Millis("poll.interval.ms"))).Loop(ctx) {
 		if err := p.round(ctx); err != nil {
 			return err
 		}
 		p.report("", 0)
-		if err := retry.Sleep(ctx, max(time.Millisecond, s.Millis("poll.interval.ms"))); err != nil {
-			return err
-		}
 	}
+	return ctx.Err()
 }
 
 // assignment returns the task's tables. A task configuration that a Java worker wrote has none of
