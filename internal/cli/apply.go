@@ -166,11 +166,10 @@ const waitPause = time.Second
 // prepare repeats the planning for the time of --wait while the cluster cannot be read, or lacks brokers.
 func (a *applyCommand) prepare(
 	ctx context.Context, cluster *apply.Cluster, want *manifest.Set, options plan.Options,
-) (*apply.Run, error) {
-	deadline := time.Now().Add(a.wait)
+) (run *apply.Run, err error) {
 	reported := ""
-	for {
-		run, err := cluster.Prepare(ctx, want, options)
+	for attempt := range retry.Every(waitPause).Within(a.wait).Loop(ctx) {
+		run, err = cluster.Prepare(ctx, want, options)
 		err = a.target.Explain(err)
 		obstacle := err
 		if err == nil {
@@ -179,17 +178,15 @@ func (a *applyCommand) prepare(
 				obstacle = run.Problems[i]
 			}
 		}
-		if obstacle == nil || !time.Now().Before(deadline) {
-			return run, err
+		if obstacle == nil || attempt.IsLast() {
+			break
 		}
 		if obstacle.Error() != reported {
 			reported = obstacle.Error()
 			fmt.Fprintf(a.host.Err, "waiting: %s\n", reported)
 		}
-		if retry.Sleep(ctx, waitPause) != nil {
-			return run, err
-		}
 	}
+	return run, err
 }
 
 // progressThreshold is the number of changes from which their progress is shown.

@@ -67,14 +67,13 @@ func (c *Cluster) dialer(file *ClientConfig, seeds []string) client.Dial {
 // retryRefused returns a dial function that retries refused connections to one address until a
 // given time.
 func retryRefused(dial client.Dial, seed string, until time.Time) client.Dial {
-	return func(ctx context.Context, network, addr string) (net.Conn, error) {
-		for {
-			conn, err := dial(ctx, network, addr)
-			starting := addr == seed && errors.Is(err, syscall.ECONNREFUSED) && time.Now().Before(until)
-			if !starting || retry.Sleep(ctx, redialPause) != nil {
-				return conn, err
-			}
-		}
+	return func(ctx context.Context, network, addr string) (conn net.Conn, err error) {
+		isStarting := func(err error) bool { return addr == seed && errors.Is(err, syscall.ECONNREFUSED) }
+		err = retry.Every(redialPause).Within(time.Until(until)).Do(ctx, isStarting, func() error {
+			conn, err = dial(ctx, network, addr)
+			return err
+		})
+		return conn, err
 	}
 }
 

@@ -68,11 +68,10 @@ func (c *captureCommand) finishCopy(ctx context.Context) error {
 func (w *targetWait) run(ctx context.Context) error {
 	defer w.progress.Clear()
 	var failures retry.Streak
-	for {
+	for range retry.Every(BackfillPoll).Loop(ctx) {
 		done, err := w.poll(ctx)
 		switch {
-		case ctx.Err() != nil:
-			return fmt.Errorf("interrupted; the copy continues, see `%s connect progress %s`", w.h.Name(), w.name)
+		case ctx.Err() != nil: // the loop ends
 		case done:
 			return nil
 		case err == nil:
@@ -83,8 +82,8 @@ func (w *targetWait) run(ctx context.Context) error {
 		case failures.Fail(time.Now()) > copyPatience:
 			return err
 		}
-		_ = retry.Sleep(ctx, BackfillPoll)
 	}
+	return fmt.Errorf("interrupted; the copy continues, see `%s connect progress %s`", w.h.Name(), w.name)
 }
 
 func (w *targetWait) poll(ctx context.Context) (done bool, err error) {

@@ -229,7 +229,7 @@ func (c *captureCommand) startLate(ctx context.Context, l lateStart) error {
 // requestStarts returns starts that are parallel to tables. It waits while the source takes a snapshot or catches up.
 func (c *captureCommand) requestStarts(ctx context.Context, tables []string) ([]connectstatus.Start, error) {
 	began := time.Now()
-	for {
+	for range retry.Every(BackfillPoll).Loop(ctx) {
 		starts, err := c.worker.Connect().Starts(ctx, c.name, tables)
 		// For a moment, the task and the status may be those of the source's earlier config.
 		isSettling := !maps.Equal(c.existing, c.config) && time.Since(began) < StatusDelay
@@ -250,8 +250,8 @@ func (c *captureCommand) requestStarts(ctx context.Context, tables []string) ([]
 		case !isSettling:
 			return nil, err
 		}
-		_ = retry.Sleep(ctx, BackfillPoll)
 	}
+	return nil, ctx.Err()
 }
 
 func (c *captureCommand) storeStarts(ctx context.Context, l lateStart, starts []connectstatus.Start) error {

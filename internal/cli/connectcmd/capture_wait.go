@@ -40,16 +40,12 @@ func (c *captureCommand) newSnapshotWait() *snapshotWait {
 func (c *captureCommand) awaitSnapshot(ctx context.Context) error {
 	w := c.newSnapshotWait()
 	defer w.progress.Clear()
-	for {
-		done, err := w.poll(ctx)
-		if ctx.Err() != nil {
-			return fmt.Errorf("interrupted; connector %s continues to copy the tables", c.name)
-		}
-		if done || err != nil {
+	for range retry.Every(BackfillPoll).Loop(ctx) {
+		if done, err := w.poll(ctx); ctx.Err() == nil && (done || err != nil) {
 			return err
 		}
-		_ = retry.Sleep(ctx, BackfillPoll)
 	}
+	return fmt.Errorf("interrupted; connector %s continues to copy the tables", c.name)
 }
 
 func (w *snapshotWait) poll(ctx context.Context) (done bool, _ error) {

@@ -85,7 +85,7 @@ func (c *cutoverCommand) poll(ctx context.Context, before func() (string, error)
 	quiet.h.Err = io.Discard // propose has printed the warnings
 	last := ""
 	movedAt := time.Now()
-	for {
+	for range retry.Every(BackfillPoll).Loop(ctx) {
 		backlog, err := before()
 		if err != nil {
 			return err
@@ -112,10 +112,8 @@ func (c *cutoverCommand) poll(ctx context.Context, before func() (string, error)
 			return c.notReady(fmt.Sprintf("no progress for %v, while waiting for %s", cutoverPatience, backlog))
 		}
 		c.status.show("waiting for " + backlog)
-		if err := retry.Sleep(ctx, BackfillPoll); err != nil {
-			return err
-		}
 	}
+	return ctx.Err()
 }
 
 // drain waits until the topics have all changes that the source has now, and returns their ends by table.

@@ -160,8 +160,7 @@ type mirrorRunner struct {
 
 // run returns when ctx ends or the flow's config is rejected.
 func (r *mirrorRunner) run(ctx context.Context) error {
-	backoff := retry.Backoff{First: time.Second, Max: host.MaxBackoff}
-	for {
+	for range retry.Doubling(time.Second, host.MaxBackoff).Loop(ctx) {
 		err := r.attempt(ctx)
 		if errors.As(err, &invalidFlow{}) {
 			return err
@@ -170,10 +169,8 @@ func (r *mirrorRunner) run(ctx context.Context) error {
 			r.failure = err
 			r.progress.unavailable(err, time.Now())
 		}
-		if backoff.Wait(ctx) != nil {
-			return r.failure
-		}
 	}
+	return r.failure
 }
 
 // attempt starts a worker, stores the connectors' configs, and shows their status until ctx ends or

@@ -91,7 +91,7 @@ func (s *snapshotWatch) explainNotFound(ctx context.Context) error {
 }
 
 func (s *snapshotWatch) wait(ctx context.Context) error {
-	for {
+	for range retry.Every(snapshotPoll).Loop(ctx) {
 		all, _, err := Statuses(ctx, s.client, []string{s.connector})
 		if err != nil {
 			return err
@@ -99,10 +99,8 @@ func (s *snapshotWatch) wait(ctx context.Context) error {
 		if done, err := s.observe(all[0]); done {
 			return err
 		}
-		if err := retry.Sleep(ctx, snapshotPoll); err != nil {
-			return err
-		}
 	}
+	return ctx.Err()
 }
 
 // observe shows a status, and reports whether there is no more to wait for.

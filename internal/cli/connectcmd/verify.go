@@ -167,7 +167,7 @@ func awaitVerification(
 		defer fmt.Fprint(h.Err, output.ClearLine)
 	}
 	loggedAt := time.Now()
-	for {
+	for range retry.Every(verifyPoll).Loop(ctx) {
 		all, err := c.Connect().Verifications(ctx, name)
 		if err != nil {
 			return nil, err
@@ -187,10 +187,8 @@ func awaitVerification(
 			loggedAt = time.Now()
 			fmt.Fprintln(h.Err, output.Escape(latest.Progress()))
 		}
-		if err := retry.Sleep(ctx, verifyPoll); err != nil {
-			return nil, err
-		}
 	}
+	return nil, ctx.Err()
 }
 
 // verdict prints what the rows do not show, and returns an error unless the copy is equal.

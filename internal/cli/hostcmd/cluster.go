@@ -42,7 +42,7 @@ func (f *Flags) Reach(ctx context.Context, h command.Host, props host.Properties
 	ctx, cancel := context.WithTimeout(ctx, f.Timeout())
 	defer cancel()
 	drops := 0
-	for first := true; ; first = false {
+	for attempt := range retry.Every(200 * time.Millisecond).Loop(ctx) {
 		if err = cl.Ping(ctx); err == nil {
 			return localLogDirs(ctx, cl), nil
 		}
@@ -55,13 +55,11 @@ func (f *Flags) Reach(ctx context.Context, h command.Host, props host.Properties
 		default:
 			return nil, f.Explain(err)
 		}
-		if first && drops == 0 {
+		if attempt.Number == 1 && drops == 0 {
 			fmt.Fprintf(h.Err, "waiting up to %v for %s\n", f.Timeout(), props["bootstrap.servers"])
 		}
-		if retry.Sleep(ctx, 200*time.Millisecond) != nil {
-			return nil, f.Explain(err)
-		}
 	}
+	return nil, f.Explain(err)
 }
 
 // Endpoint is that of the connection flags, for the cluster that Reach has checked. The flags alone lack the

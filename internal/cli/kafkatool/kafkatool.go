@@ -193,7 +193,8 @@ func (c *call) step(ctx context.Context) (context.Context, context.CancelFunc) {
 func (c *call) await(ctx context.Context, wait time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
-	for warned, last := false, error(nil); ; warned = true {
+	var last error
+	for attempt := range retry.Every(100 * time.Millisecond).Loop(ctx) {
 		err := c.client.Ping(ctx)
 		if ctx.Err() != nil && last != nil {
 			return last
@@ -210,14 +211,12 @@ func (c *call) await(ctx context.Context, wait time.Duration) error {
 			}
 		}
 		last = err
-		if !warned {
+		if attempt.Number == 1 {
 			fmt.Fprintf(c.Err, "WARN Connection to %s could not be established; retrying for up to %v.\n",
 				c.get("bootstrap-server"), wait)
 		}
-		if retry.Sleep(ctx, 100*time.Millisecond) != nil {
-			return err
-		}
 	}
+	return last
 }
 
 // printf prints a line to standard output.

@@ -244,21 +244,18 @@ func (m *migration) until(ctx context.Context, attempt func(context.Context) (wa
 func (m *migration) poll(
 	ctx context.Context, interval time.Duration, attempt func(context.Context) (waitingFor string, _ error),
 ) error {
-	began := time.Now()
-	reported := began.Add(time.Second - migrateProgress) // short waits are not worth a line
-	for {
+	reported := time.Now().Add(time.Second - migrateProgress) // short waits are not worth a line
+	for round := range retry.Every(interval).Within(m.wait).Loop(ctx) {
 		waitingFor, err := attempt(ctx)
 		switch {
 		case err != nil || waitingFor == "":
 			return err
-		case time.Since(began) > m.wait:
+		case round.IsLast():
 			return fmt.Errorf("after %v: %s", m.wait, waitingFor)
 		case time.Since(reported) >= migrateProgress:
 			fmt.Fprintf(m.h.Err, "  waiting: %s\n", waitingFor)
 			reported = time.Now()
 		}
-		if err := retry.Sleep(ctx, interval); err != nil {
-			return err
-		}
 	}
+	return ctx.Err()
 }

@@ -151,15 +151,13 @@ func (d *devCluster) ready(ctx context.Context) error {
 	defer client.Close()
 	req := kmsg.NewPtrMetadataRequest()
 	req.Topics = []kmsg.MetadataRequestTopic{}
-	for {
+	for range retry.Every(50 * time.Millisecond).Loop(ctx) {
 		m, err := req.RequestWith(ctx, client) // kadm would return cached metadata
 		if err == nil && len(m.Brokers) == d.count {
 			return nil
 		}
-		if err := retry.Sleep(ctx, 50*time.Millisecond); err != nil {
-			return err
-		}
 	}
+	return ctx.Err()
 }
 
 func (d *devCluster) printf(format string, args ...any) {
@@ -257,7 +255,7 @@ func (d *devCluster) write(i int) error {
 func (d *devCluster) supervise(ctx context.Context, i int) error {
 	runtime.LockOSThread() // required by exitWithParent; the thread exits with this goroutine
 	served := false
-	for {
+	for range retry.Every(restartDelay).Loop(ctx) {
 		up, err := d.runOnce(ctx, i)
 		if ctx.Err() != nil {
 			return nil
@@ -266,10 +264,8 @@ func (d *devCluster) supervise(ctx context.Context, i int) error {
 			return fmt.Errorf("node %d failed to start (%w): %s", i+1, err, lastLine(d.file(i, ".log")))
 		}
 		d.printf("node %d exited (%v); restarting it in %v\n", i+1, err, restartDelay)
-		if retry.Sleep(ctx, restartDelay) != nil {
-			return nil
-		}
 	}
+	return nil
 }
 
 // runOnce runs a node until it exits. served reports whether the node accepted a connection.
@@ -314,16 +310,14 @@ func (d *devCluster) runOnce(ctx context.Context, i int) (served bool, err error
 // listening waits until addr accepts a connection. It returns false if ctx is canceled first.
 func listening(ctx context.Context, addr string) bool {
 	var dialer net.Dialer
-	for {
+	for range retry.Every(20 * time.Millisecond).Loop(ctx) {
 		c, err := dialer.DialContext(ctx, "tcp", addr)
 		if err == nil {
 			_ = c.Close() // nothing was sent, so a close error does not matter
 			return true
 		}
-		if retry.Sleep(ctx, 20*time.Millisecond) != nil {
-			return false
-		}
 	}
+	return false
 }
 
 // lastLine returns the last line of a log file, for use in an error message.

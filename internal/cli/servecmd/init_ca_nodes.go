@@ -77,18 +77,17 @@ func (s *caStage) awaitNodes(ctx context.Context) error {
 	}
 	var obstacles []string
 	err := s.cluster().WithAdmin(ctx, func(ctx context.Context, a *admin.Client) error {
-		const pause = 200 * time.Millisecond
-		for deadline := time.Now().Add(reloadWait); ; {
+		for attempt := range retry.Every(200 * time.Millisecond).Within(reloadWait).Loop(ctx) {
 			cluster, err := a.DescribeNodes(ctx)
 			if err != nil {
 				return err
 			}
 			obstacles = s.obstacles(cluster)
-			if len(obstacles) == 0 || time.Now().After(deadline) {
+			if len(obstacles) == 0 || attempt.IsLast() {
 				return nil
 			}
-			_ = retry.Sleep(ctx, pause) // the next request reports the end of ctx
 		}
+		return ctx.Err()
 	})
 	const skip = "If the hosts have the files of the previous stage, --offline skips this check"
 	switch {

@@ -184,9 +184,12 @@ func (c *initCommand) checkStopped(s *admin.Cluster) error {
 // awaitDenials waits until each live broker has the last of the entries. A broker of an earlier release stores a config
 // that it does not know, ignores it, and reports it as sensitive.
 func awaitDenials(ctx context.Context, a *admin.Client, s *admin.Cluster, entries []string) error {
-	const pause = 50 * time.Millisecond
 	for _, b := range s.Brokers {
-		for b.State == "live" {
+		if b.State != "live" {
+			continue
+		}
+		// The requests report the end of ctx.
+		for range retry.Every(50 * time.Millisecond).Loop(context.WithoutCancel(ctx)) {
 			configs, err := admin.ConfigsOf(ctx, a.Kafka(), admin.ConfigQuery{}, admin.BrokerResource(b.ID))
 			if err != nil {
 				return fmt.Errorf("node %d has not confirmed the denial (%w)", b.ID, err)
@@ -198,7 +201,6 @@ func awaitDenials(ctx context.Context, a *admin.Client, s *admin.Cluster, entrie
 			if at >= 0 && strings.Contains(*configs.Entries[at].Value, entries[len(entries)-1]) {
 				break
 			}
-			_ = retry.Sleep(ctx, pause) // the next request reports the timeout
 		}
 	}
 	return nil

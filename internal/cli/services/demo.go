@@ -167,12 +167,10 @@ func createDemoView(ctx context.Context, broker string) error {
 
 // awaitList retries a request until it succeeds.
 func awaitList[T any](ctx context.Context, list func() ([]T, error)) error {
-	for {
+	return retry.Every(50*time.Millisecond).Do(ctx, func(error) bool { return true }, func() error {
 		_, err := list()
-		if err == nil || retry.Sleep(ctx, 50*time.Millisecond) != nil {
-			return err
-		}
-	}
+		return err
+	})
 }
 
 func createDemoTopics(ctx context.Context, broker string) error {
@@ -203,15 +201,13 @@ func (c demoConsumer) run(ctx context.Context, client *kgo.Client) {
 		cycleSeconds   = 3600
 		catchUpSeconds = 10
 	)
-	for second := 0; ; second++ {
+	for round := range retry.Every(time.Second).Loop(ctx) {
+		second := round.Number - 1
 		limit := 0 // none
 		if c.slow && second%cycleSeconds < cycleSeconds-catchUpSeconds {
 			limit = slowRate
 		}
 		client.PollRecords(ctx, limit)
 		_ = client.CommitUncommittedOffsets(ctx) // the next commit makes up for a failed one
-		if retry.Sleep(ctx, time.Second) != nil {
-			return
-		}
 	}
 }

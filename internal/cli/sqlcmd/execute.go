@@ -221,13 +221,13 @@ func (c *invocation) registryDecoder(ctx context.Context, fail context.CancelCau
 		} else if err != nil {
 			return nil, sql.NoRegistry(err)
 		}
-		codec, err := registry(lookup)
-		for start := time.Now(); err != nil && decode.IsTemporary(err) && ctx.Err() == nil; {
-			if time.Since(start) >= c.connection.Timeout() {
-				fail(fmt.Errorf("%w: %w", sql.ErrRegistry, err))
-			}
-			_ = retry.Sleep(ctx, registryBackoff)
+		var codec *decode.Codec
+		err = retry.Every(registryBackoff).Within(c.connection.Timeout()).Do(ctx, decode.IsTemporary, func() error {
 			codec, err = registry(lookup)
+			return err
+		})
+		if err != nil && decode.IsTemporary(err) && ctx.Err() == nil {
+			fail(fmt.Errorf("%w: %w", sql.ErrRegistry, err))
 		}
 		return codec, err
 	}

@@ -38,10 +38,10 @@ func (b *backfill) run(ctx context.Context) error {
 	b.started = time.Now()
 	b.progress = &connectcmd.Progress{Out: b.h.Err, Terminal: output.IsTerminal(b.h.Err), Now: time.Now}
 	defer b.progress.Clear()
-	for {
+	for range retry.Every(connectcmd.BackfillPoll).Loop(ctx) {
 		status, done, err := b.poll(ctx)
 		if ctx.Err() != nil {
-			return fmt.Errorf("interrupted; connector %s continues to write the table", b.connector)
+			break
 		}
 		if err != nil {
 			return err
@@ -49,8 +49,8 @@ func (b *backfill) run(ctx context.Context) error {
 		if done {
 			return b.checkComplete(ctx, status)
 		}
-		_ = retry.Sleep(ctx, connectcmd.BackfillPoll)
 	}
+	return fmt.Errorf("interrupted; connector %s continues to write the table", b.connector)
 }
 
 // poll shows the progress, and reports whether the connector runs and has committed the end offsets.
