@@ -122,18 +122,13 @@ func (f *Failover) Dial(ctx context.Context, network, addr string) (net.Conn, er
 
 // dialPastGateway dials, and repeats that for a bootstrap server that hangs up in the TLS handshake. A gateway does that
 // if it has chosen a broker that has just stopped, and it gives the next connection to another broker.
-func (f *Failover) dialPastGateway(ctx context.Context, network, addr string) (net.Conn, error) {
-	const (
-		attempts = 4
-		pause    = 100 * time.Millisecond
-	)
-	for attempt := 1; ; attempt++ {
-		conn, err := repeatingLogins(f.dial)(ctx, network, addr)
-		again := errors.Is(err, io.EOF) && slices.Contains(f.servers, addr) && attempt < attempts
-		if !again || retry.Sleep(ctx, pause) != nil {
-			return conn, err
-		}
-	}
+func (f *Failover) dialPastGateway(ctx context.Context, network, addr string) (conn net.Conn, err error) {
+	again := func(err error) bool { return errors.Is(err, io.EOF) && slices.Contains(f.servers, addr) }
+	err = retry.Every(100*time.Millisecond).Times(4).Do(ctx, again, func() error {
+		conn, err = repeatingLogins(f.dial)(ctx, network, addr)
+		return err
+	})
+	return conn, err
 }
 
 func (f *Failover) remember(addr string) {

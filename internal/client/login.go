@@ -108,8 +108,8 @@ func (c *loginConn) finish(l *login) ([]byte, error) {
 	}
 	ctx, cancel := context.WithTimeout(l.ctx, throttledLoginTimeout)
 	defer cancel()
-	backoff := retry.Backoff{First: firstLoginPause, Max: maxLoginPause}
-	for isThrottled(response) && backoff.Wait(ctx) == nil {
+	policy := retry.Policy{First: firstLoginPause, Max: maxLoginPause, PauseFirst: true}
+	for range policy.Loop(ctx) {
 		conn, next, err := l.repeat(ctx)
 		if err != nil && ctx.Err() != nil {
 			break // the rejection names the cause, which a timeout would hide
@@ -124,6 +124,9 @@ func (c *loginConn) finish(l *login) ([]byte, error) {
 			return nil, net.ErrClosed
 		}
 		response = next
+		if !isThrottled(response) {
+			break
+		}
 	}
 	return response, nil
 }

@@ -248,7 +248,8 @@ func makeLeader(ctx context.Context, cl *kgo.Client, r Replica) (int32, error) {
 			return -1, err
 		}
 	}
-	for elected := false; ; {
+	elected := false
+	for range retry.Every(100 * time.Millisecond).Loop(ctx) {
 		meta, _, err := partitionMetadata(ctx, cl, r.TopicPartition)
 		if err != nil || meta.Leader >= 0 {
 			return meta.Leader, err
@@ -261,10 +262,8 @@ func makeLeader(ctx context.Context, cl *kgo.Client, r Replica) (int32, error) {
 				return -1, err
 			}
 		}
-		if err := retry.Sleep(ctx, 100*time.Millisecond); err != nil {
-			return -1, fmt.Errorf("waiting for a leader: %w", err)
-		}
 	}
+	return -1, fmt.Errorf("waiting for a leader: %w", ctx.Err())
 }
 
 // electUnclean requests an unclean election of a replica. With replace, the partition may have a leader.

@@ -62,7 +62,8 @@ var ErrInterrupted = errors.New(
 func (c *Client) poll(
 	ctx context.Context, total int, progress func(Progress), remaining func(*Cluster) (int, bool),
 ) (*Cluster, error) {
-	for wasDone := false; ; {
+	wasDone := false
+	for range retry.Every(pollInterval).Loop(ctx) {
 		s, err := c.DescribeCluster(ctx)
 		if ctx.Err() != nil {
 			return nil, ErrInterrupted
@@ -83,10 +84,8 @@ func (c *Client) poll(
 			return s, nil
 		}
 		wasDone = done
-		if retry.Sleep(ctx, pollInterval) != nil {
-			return nil, ErrInterrupted
-		}
 	}
+	return nil, ErrInterrupted
 }
 
 // reassigning returns the number of partitions with a running reassignment.

@@ -57,25 +57,25 @@ func (c *Client) ReadLoad(ctx context.Context, partitions bool) (balance.LoadVie
 
 // AwaitLoadPlan is PlanLoadRebalance, but waits if the load has not been measured yet. It then calls waiting once.
 func (c *Client) AwaitLoadPlan(ctx context.Context, s *Cluster, waiting func()) (*LoadRebalance, error) {
-	const limit = 3 * time.Minute
-	for start, told := time.Now(), false; ; told = true {
+	for attempt := range retry.Every(2 * time.Second).Within(3 * time.Minute).Loop(ctx) {
+		if attempt.Number > 1 {
+			var err error
+			if s, err = c.DescribeCluster(ctx); err != nil {
+				return nil, err
+			}
+		}
 		plan, err := c.PlanLoadRebalance(ctx, s)
 		if !errors.Is(err, ErrLoadUnmeasured) {
 			return plan, err
 		}
-		if time.Since(start) > limit {
+		if attempt.IsLast() {
 			return nil, fmt.Errorf("%w; a broker may not reach the controller, which `ottla cluster health` shows", err)
 		}
-		if !told {
+		if attempt.Number == 1 {
 			waiting()
 		}
-		if err := retry.Sleep(ctx, 2*time.Second); err != nil {
-			return nil, err
-		}
-		if s, err = c.DescribeCluster(ctx); err != nil {
-			return nil, err
-		}
 	}
+	return nil, ctx.Err()
 }
 
 // PlanLoadRebalance previews the moves that even out the load of all brokers that are not being drained.

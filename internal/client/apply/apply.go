@@ -110,13 +110,7 @@ const (
 
 // poll calls done until it returns true, the limit has passed, or ctx ends.
 func poll(ctx context.Context, limit time.Duration, done func() bool) {
-	deadline := time.Now().Add(limit)
-	backoff := retry.Backoff{First: firstPause, Max: maxPause}
-	for !done() && time.Now().Before(deadline) {
-		if backoff.Wait(ctx) != nil {
-			return
-		}
-	}
+	retry.Doubling(firstPause, maxPause).Within(limit).Until(ctx, done)
 }
 
 // retry repeats a read while it fails with a retriable code, as for a topic that another client has just deleted,

@@ -69,16 +69,14 @@ func openReplica(c *admin.Client, s *survey, p migrate.PartitionState, broker in
 		ctx, cancel := c.Step(ctx)
 		defer cancel()
 		at := fetch.Stored{Topic: p.Topic, TopicID: s.topics[p.Topic].ID, Partition: p.Partition, Offset: offset}
-		for {
+		for range retry.Every(followerPause).Loop(ctx) {
 			data, err := fetch.ReadStored(ctx, c.Kafka().Broker(int(broker)), at, maxBytes)
 			s.advance(0, len(data))
 			if err != nil || firstWholeBatch(data) != nil {
 				return data, err
 			}
-			if retry.Sleep(ctx, followerPause) != nil {
-				return nil, fmt.Errorf("broker %d does not serve offset %d", broker, offset)
-			}
 		}
+		return nil, fmt.Errorf("broker %d does not serve offset %d", broker, offset)
 	}
 	start := func(ctx context.Context) (int64, error) {
 		ctx, cancel := c.Step(ctx)

@@ -74,16 +74,17 @@ func (t *Topic) Refresh(ctx context.Context) error {
 // Fetch fetches a partition from a position. It makes a few attempts, over about a second, and so
 // suits a caller for whom a user is waiting. A result without an error has advanced, unless the
 // position is at or after Result.End.
-func (t *Topic) Fetch(ctx context.Context, partition int32, from Position, opts Options) Result {
+func (t *Topic) Fetch(ctx context.Context, partition int32, from Position, opts Options) (result Result) {
 	cursor := NewCursor(t.name, [16]byte{}, partition, from)
-	for attempt := 1; ; attempt++ {
-		result := t.attempt(ctx, cursor, opts, attempt > 1)
-		cursor = result.Cursor
-		final := !Retriable(result.Err) || attempt == fetchAttempts
-		if final || retry.Sleep(ctx, time.Duration(attempt)*fetchBackoff) != nil {
-			return result
+	for attempt := range retry.Every(fetchBackoff).Times(fetchAttempts).Loop(ctx) {
+		result = t.attempt(ctx, cursor, opts, attempt.Number > 1)
+		if !Retriable(result.Err) {
+			break
 		}
+		cursor = result.Cursor
+		attempt.SetPause(time.Duration(attempt.Number) * fetchBackoff)
 	}
+	return result
 }
 
 func (t *Topic) attempt(ctx context.Context, cursor Cursor, opts Options, retry bool) Result {

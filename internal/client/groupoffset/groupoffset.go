@@ -33,21 +33,19 @@ var errUnnamed = &kerr.Error{
 
 // Fetch returns the committed offsets of a group.
 func Fetch(ctx context.Context, adm *kadm.Client, group string) (kadm.OffsetResponses, error) {
-	for attempt := 1; ; attempt++ {
+	for range retry.Every(pause).Times(attempts).Loop(ctx) {
 		offsets, err := adm.FetchOffsets(ctx, group) //nolint:forbidigo // the result is checked
 		if _, unnamed := offsets[""]; !unnamed {
 			return offsets, err
 		}
-		if attempt == attempts || retry.Sleep(ctx, pause) != nil {
-			return nil, errUnnamed
-		}
 	}
+	return nil, errUnnamed
 }
 
 // FetchMany returns the committed offsets of several groups, or an error for each.
 func FetchMany(ctx context.Context, adm *kadm.Client, groups ...string) kadm.FetchOffsetsResponses {
 	all := kadm.FetchOffsetsResponses{}
-	for attempt := 1; ; attempt++ {
+	for range retry.Every(pause).Times(attempts).Loop(ctx) {
 		fetched := adm.FetchManyOffsets(ctx, groups...) //nolint:forbidigo // the result is checked
 		maps.Copy(all, fetched)
 		groups = nil
@@ -57,8 +55,9 @@ func FetchMany(ctx context.Context, adm *kadm.Client, groups ...string) kadm.Fet
 				groups = append(groups, group)
 			}
 		}
-		if len(groups) == 0 || attempt == attempts || retry.Sleep(ctx, pause) != nil {
-			return all
+		if len(groups) == 0 {
+			break
 		}
 	}
+	return all
 }

@@ -118,15 +118,13 @@ func (c *Cluster) Make(
 	if _, err := admin.CreateTopic(ctx, client, admin.CreateOptions{}, spec); err != nil {
 		return fmt.Errorf("topic %s: %w", name, err)
 	}
-	for {
-		topics, err := adm.ListTopics(ctx, name)
+	for range retry.Every(5 * time.Millisecond).Loop(ctx) {
+		topics, err = adm.ListTopics(ctx, name)
 		if err == nil && hasLeaders(topics[name]) {
 			return nil
 		}
-		if retry.Sleep(ctx, 5*time.Millisecond) != nil {
-			return errors.Join(ctx.Err(), err)
-		}
 	}
+	return errors.Join(ctx.Err(), err)
 }
 
 // hasLeaders reports whether every partition of t has a leader.

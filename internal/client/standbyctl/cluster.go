@@ -151,20 +151,19 @@ func (c *Cluster) Login(ctx context.Context, req standbyop.CreateRequest) (stand
 }
 
 // define repeats a request while its plan has transient problems, for the timeout.
-func (c *Cluster) define(ctx context.Context, op string, req standbyop.CreateRequest) (standbyop.CreatePlan, error) {
-	deadline := time.Now().Add(c.timeout)
-	for {
-		plan, err := call[standbyop.CreatePlan](ctx, c, WorkTime, op, req)
+func (c *Cluster) define(
+	ctx context.Context, op string, req standbyop.CreateRequest,
+) (plan standbyop.CreatePlan, err error) {
+	for attempt := range retry.Every(pollInterval).Within(c.timeout).Loop(ctx) {
+		plan, err = call[standbyop.CreatePlan](ctx, c, WorkTime, op, req)
 		switch {
 		case err != nil || len(plan.Problems) == 0:
 			return plan, err
-		case !plan.Transient || time.Now().After(deadline):
+		case !plan.Transient || attempt.IsLast():
 			return plan, ProblemsError(plan.Problems)
 		}
-		if err := retry.Sleep(ctx, pollInterval); err != nil {
-			return plan, err
-		}
 	}
+	return plan, ctx.Err()
 }
 
 // Promote sends one request. Pair.Promote repeats it until it is done.

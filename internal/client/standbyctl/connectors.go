@@ -2,7 +2,6 @@ package standbyctl
 
 import (
 	"context"
-	"time"
 
 	"ottla.dev/ottla/internal/client/servicetopic"
 	"ottla.dev/ottla/internal/sys/retry"
@@ -34,8 +33,7 @@ func (r *promotion) stopSourceConnectors(ctx context.Context, topics []string) e
 }
 
 func (r *promotion) awaitConnectors(ctx context.Context, workers []servicetopic.Workers, includePausing bool) error {
-	deadline := time.Now().Add(r.Wait)
-	for {
+	for attempt := range retry.Every(pollInterval).Within(r.Wait).Loop(ctx) {
 		running, err := request(ctx, r.Source, 0, func(ctx context.Context) (servicetopic.Sources, error) {
 			return servicetopic.RunningSources(ctx, r.Source.client, workers)
 		})
@@ -47,11 +45,9 @@ func (r *promotion) awaitConnectors(ctx context.Context, workers []servicetopic.
 			return err
 		}
 		r.Observe.report(Progress{Step: StopWrites, Waiting: waiting})
-		if time.Now().After(deadline) {
+		if attempt.IsLast() {
 			return &GaveUpError{After: r.Wait, Waiting: waiting}
 		}
-		if err := retry.Sleep(ctx, pollInterval); err != nil {
-			return err
-		}
 	}
+	return ctx.Err()
 }

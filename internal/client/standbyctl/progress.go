@@ -74,11 +74,11 @@ func (e *FailedError) Error() string {
 
 // AwaitCopy returns the status of a standby once it has a checkpoint of all its mirror topics. It waits for as long as
 // that takes, unless the standby has failed.
-func (c *Cluster) AwaitCopy(ctx context.Context, name string, observe Observer) (standbyop.Status, error) {
+func (c *Cluster) AwaitCopy(ctx context.Context, name string, observe Observer) (status standbyop.Status, err error) {
 	progress := Progress{Step: Copy}
 	lastAlive := time.Now()
-	for {
-		status, err := c.Status(ctx, name)
+	for range retry.Every(pollInterval).Loop(ctx) {
+		status, err = c.Status(ctx, name)
 		if err != nil {
 			return status, err
 		}
@@ -104,10 +104,8 @@ func (c *Cluster) AwaitCopy(ctx context.Context, name string, observe Observer) 
 			progress.Waiting = []string{status.HeldBy}
 		}
 		observe.report(progress)
-		if err := retry.Sleep(ctx, pollInterval); err != nil {
-			return status, err
-		}
 	}
+	return status, ctx.Err()
 }
 
 // isCopied reports whether the last checkpoint was taken after each mirror topic became one.

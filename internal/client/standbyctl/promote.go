@@ -211,7 +211,10 @@ func (r *promotion) prepare(ctx context.Context, result *Promotion) error {
 // almost all the time, that the topics have not been promoted.
 func (r *promotion) await(ctx context.Context) error {
 	r.deadline = time.Now().Add(r.Wait)
-	for !r.plan.Done {
+	for range retry.Every(pollInterval).Loop(ctx) {
+		if r.plan.Done {
+			return nil
+		}
 		if err := r.stopWrites(ctx); err != nil {
 			return err
 		}
@@ -226,11 +229,8 @@ func (r *promotion) await(ctx context.Context) error {
 			}
 			return &GaveUpError{After: r.Wait, Waiting: waiting}
 		}
-		if err := retry.Sleep(ctx, pollInterval); err != nil {
-			return err
-		}
 	}
-	return nil
+	return ctx.Err()
 }
 
 func (r *promotion) attempt(ctx context.Context) error {

@@ -40,8 +40,7 @@ func (p *Pair) settle(ctx context.Context, topics []string) ([]sourceLog, error)
 	if len(topics) == 0 {
 		return nil, nil
 	}
-	began := time.Now()
-	for {
+	for attempt := range retry.Every(pollInterval).Within(p.Wait).Loop(ctx) {
 		logs, err := p.Source.logs(ctx, topics)
 		if err != nil && !errclass.Retriable(err) {
 			return nil, err
@@ -51,19 +50,17 @@ func (p *Pair) settle(ctx context.Context, topics []string) ([]sourceLog, error)
 			return logs, nil
 		}
 		p.Observe.report(Progress{Step: EndTransactions, Waiting: waiting})
-		if time.Since(began) >= min(commitGrace, p.Wait/2) {
+		if attempt.Elapsed() >= min(commitGrace, p.Wait/2) {
 			// Other errors, such as that of a transaction that has just begun to commit, end by themselves.
 			if err := p.Source.abortTransactions(ctx, topics); errclass.Denied(err) {
 				return nil, fmt.Errorf("cannot abort the source's open transactions: %w", err)
 			}
 		}
-		if time.Since(began) > p.Wait {
+		if attempt.IsLast() {
 			return nil, &GaveUpError{After: p.Wait, Waiting: waiting}
 		}
-		if err := retry.Sleep(ctx, pollInterval); err != nil {
-			return nil, err
-		}
 	}
+	return nil, ctx.Err()
 }
 
 // unsettled returns what the result of Cluster.logs leaves to wait for.

@@ -220,16 +220,12 @@ func (f *Follower) logGap() {
 
 // watch calls inspect until ctx ends.
 func (f *Follower) watch(ctx context.Context) {
-	for {
+	for round := range retry.Every(verifyInterval).Loop(ctx) {
 		if f.inspect(ctx) == nil { // handle logs that the topic cannot be read
 			f.logGap()
 		}
-		pause := verifyInterval
 		if problem := f.Problem(); problem != nil && !errclass.Denied(problem) { // the brokers log each denial
-			pause = recheckInterval
-		}
-		if retry.Sleep(ctx, pause) != nil {
-			return
+			round.SetPause(recheckInterval)
 		}
 	}
 }

@@ -40,9 +40,8 @@ func Retry(ctx context.Context, try func() error) error {
 
 // repeat calls try while it returns an error for which again is true.
 func repeat(ctx context.Context, again func(error) bool, try func() error) error {
-	backoff := retry.Backoff{First: firstPause, Max: maxPause}
 	var last error
-	for {
+	for range retry.Doubling(firstPause, maxPause).Loop(ctx) {
 		err := try()
 		switch {
 		case err == nil:
@@ -54,8 +53,6 @@ func repeat(ctx context.Context, again func(error) bool, try func() error) error
 		default:
 			last = err
 		}
-		if backoff.Wait(ctx) != nil {
-			return fmt.Errorf("%w; last error: %w", context.Cause(ctx), last)
-		}
 	}
+	return fmt.Errorf("%w; last error: %w", context.Cause(ctx), last)
 }

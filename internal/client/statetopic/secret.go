@@ -48,12 +48,8 @@ func KeepSecret(
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		backoff := retry.Backoff{First: firstMarkPause, Max: maxMarkPause}
-		for backoff.Wait(ctx) == nil {
-			if isSettled(ctx, true) {
-				return
-			}
-		}
+		policy := retry.Policy{First: firstMarkPause, Max: maxMarkPause, PauseFirst: true}
+		policy.Until(ctx, func() bool { return isSettled(ctx, true) })
 	}()
 	return func() {
 		cancel()

@@ -30,28 +30,28 @@ func (f *Follower) Ends(ctx context.Context, isolation fetch.Isolation) (map[int
 func (f *Follower) list(
 	ctx context.Context, list func(context.Context, ...string) (kadm.ListedOffsets, error),
 ) (map[int32]kadm.ListedOffset, error) {
-	backoff := retry.Backoff{First: firstPause, Max: maxPause}
-	for {
-		offsets, err := list(ctx, f.cfg.Topic)
+	var offsets kadm.ListedOffsets
+	again := func(err error) bool { return errclass.Retriable(err) && f.Err() == nil }
+	err := retry.Doubling(firstPause, maxPause).Do(ctx, again, func() (err error) {
+		offsets, err = list(ctx, f.cfg.Topic)
 		err = cmp.Or(err, offsets.Error())
 		if err == nil && len(offsets[f.cfg.Topic]) == 0 {
-			err = kerr.UnknownTopicOrPartition
+			return kerr.UnknownTopicOrPartition
 		}
-		if err == nil {
-			return offsets[f.cfg.Topic], nil
-		}
-		if !errclass.Retriable(err) || !f.pause(ctx, &backoff) {
-			return nil, cmp.Or(f.Err(), err)
-		}
+		return err
+	})
+	if err != nil {
+		return nil, cmp.Or(f.Err(), err)
 	}
+	return offsets[f.cfg.Topic], nil
 }
 
 // Sync is a read barrier: when it returns nil, the state has everything that was written before the call, and nothing
 // that a truncation has removed. With fetch.ReadUncommitted it also waits for the outcome of the transactions that
 // were open then.
 func (f *Follower) Sync(ctx context.Context, isolation fetch.Isolation) error {
-	backoff := retry.Backoff{First: firstPause, Max: maxPause}
-	for {
+	var unconfirmed error
+	for range retry.Doubling(firstPause, maxPause).Loop(ctx) {
 		ends, err := f.Ends(ctx, isolation)
 		if err != nil {
 			return err
@@ -61,17 +61,18 @@ func (f *Follower) Sync(ctx context.Context, isolation fetch.Isolation) error {
 				return f.explain(err)
 			}
 		}
-		err = f.confirm(ctx, ends)
-		if err == nil {
+		unconfirmed = f.confirm(ctx, ends)
+		if unconfirmed == nil {
 			f.reading.Note(nil)
 			return f.Err()
 		}
 		// If records are lost, the follower is about to find that out too, and to stop.
-		again := fetch.Retriable(err) || fetch.IsLoss(err)
-		if !again || !f.pause(ctx, &backoff) {
-			return cmp.Or(f.Err(), f.explain(errors.Join(ctx.Err(), err)))
+		again := fetch.Retriable(unconfirmed) || fetch.IsLoss(unconfirmed)
+		if !again || f.Err() != nil {
+			break
 		}
 	}
+	return cmp.Or(f.Err(), f.explain(errors.Join(ctx.Err(), unconfirmed)))
 }
 
 // explain adds the topic and the remedy to an error of reading.
@@ -135,9 +136,4 @@ func (f *Follower) confirm(ctx context.Context, ends map[int32]kadm.ListedOffset
 		}
 	}
 	return nil
-}
-
-// pause waits before a retry, and reports whether both ctx and the follower are still active.
-func (f *Follower) pause(ctx context.Context, backoff *retry.Backoff) bool {
-	return backoff.Wait(ctx) == nil && f.Err() == nil
 }
