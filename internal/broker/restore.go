@@ -118,7 +118,8 @@ func (r *repair) refill(log *storage.Log, part *image.Partition, plan refillPlan
 	}
 	// The operator has given up a history of the metadata, and may not have known that it had records of its own here.
 	if err == nil && plan.whole != nil && !plan.guarded && differs.from < differs.to {
-		cause := destructive.LossAccepted.Because("only a history that was given up has them; they are set aside if they fit")
+		cause := destructive.LossAccepted.Because(
+			"only a history that was given up has them; they are set aside if they fit")
 		log.Record(cause, differs.from, differs.to, 0)
 	}
 	r.verified = verified{}
@@ -257,8 +258,7 @@ func (r *repair) canCopyFrom(id model.NodeID) bool {
 // patchable reports whether a broker runs Ottla. Apache Kafka rejects the special Fetch that reads
 // lost records from any replica.
 func (r *repair) patchable(id model.NodeID) bool {
-	m, ok := r.meta.Image().Broker(id)
-	return ok && slices.ContainsFunc(m.Features, func(f image.FeatureRange) bool { return f.Name == feature.Liveness })
+	return r.meta.Image().BrokerHas(id, feature.Liveness)
 }
 
 // patch restores the log's lost records from one other replica. If it restores nothing, it returns

@@ -89,8 +89,7 @@ func (rp *repairer) serveSkips(_ context.Context, _ operation.Caller, req skipsR
 
 // comparesSkips reports whether a broker supports the comparison. Apache Kafka does not.
 func comparesSkips(img *image.Image, id model.NodeID) bool {
-	m, ok := img.Broker(id)
-	return ok && slices.ContainsFunc(m.Features, func(f image.FeatureRange) bool { return f.Name == feature.Skips })
+	return img.BrokerHas(id, feature.Skips)
 }
 
 // checkFollower returns an error if the leader must not serve a follower's fetch.

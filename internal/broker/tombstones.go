@@ -101,10 +101,7 @@ func (o otherReplicas) Held(records int64) {
 // coordinatesCompaction reports whether a broker keeps tombstones for other replicas, and reports its cleaned offsets.
 // Apache Kafka does neither.
 func coordinatesCompaction(img *image.Image, id model.NodeID) bool {
-	m, ok := img.Broker(id)
-	return ok && slices.ContainsFunc(m.Features, func(f image.FeatureRange) bool {
-		return f.Name == feature.Compaction
-	})
+	return img.BrokerHas(id, feature.Compaction)
 }
 
 // cleanedQuery returns the value of feature.CleanedOffsetTag in a request: the topic ID and the partition epoch. A

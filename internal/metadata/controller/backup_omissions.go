@@ -54,7 +54,7 @@ func knownOmissions(img *image.Image, hasSecrets bool) []backupop.Omission {
 	_, hasCatalog := img.Topic(model.IcebergTopic)
 	has := map[backupop.Omission]bool{backupop.OmitSecrets: hasSecrets, backupop.OmitWarehouse: hasCatalog}
 	return slices.DeleteFunc(backupop.Omissions(), func(o backupop.Omission) bool {
-		return !has[o] || len(brokersWithout(img, o.Feature())) == img.NumBrokers()
+		return !has[o] || len(img.BrokersWithout(o.Feature())) == img.NumBrokers()
 	})
 }
 

@@ -230,7 +230,7 @@ func (c *Controller) describeLoad(env Env, value []byte) Result {
 	if l.brokers != nil {
 		view.Minutes = min(l.meter.Minutes(), balance.RecentMinutes)
 	}
-	view.Old = slices.DeleteFunc(brokersWithout(env.Image, feature.Load), func(id model.NodeID) bool {
+	view.Old = slices.DeleteFunc(env.Image.BrokersWithout(feature.Load), func(id model.NodeID) bool {
 		return !active(env.Image, id)
 	})
 	if req.Partitions {

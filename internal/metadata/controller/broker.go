@@ -74,10 +74,7 @@ func (c *Controller) registerBroker(env Env, req *kmsg.BrokerRegistrationRequest
 		}
 		recs = m.appendTo(recs)
 	}
-	ours := slices.ContainsFunc(req.Features, func(f kmsg.BrokerRegistrationRequestFeature) bool {
-		return f.Name == feature.Liveness
-	})
-	s := c.touch(env, id, model.BrokerEpoch(r.BrokerEpoch), ours)
+	s := c.touch(env, id, model.BrokerEpoch(r.BrokerEpoch), requestedFeatures(req).Has(feature.Liveness))
 	s.registered = env.Next
 	resp.BrokerEpoch = r.BrokerEpoch
 	return Result{Records: recs, Response: resp}
@@ -112,16 +109,17 @@ func (c *Controller) checkRegistration(env Env, req *kmsg.BrokerRegistrationRequ
 			return e
 		}
 	}
-	if e := checkTieringSupport(env.Image, req.Features); e != nil {
+	have := requestedFeatures(req)
+	if e := checkTieringSupport(env.Image, have); e != nil {
 		return e
 	}
-	if e := c.checkSchemaSupport(env.Image, req.Features); e != nil {
+	if e := c.checkSchemaSupport(env.Image, have); e != nil {
 		return e
 	}
-	if e := checkMirrorSupport(env.Image, req.Features); e != nil {
+	if e := checkMirrorSupport(env.Image, have); e != nil {
 		return e
 	}
-	return checkFeatures(env.Image, req.Features)
+	return checkFeatures(env.Image, have)
 }
 
 func sharesDir(b *image.Broker, dirs [][16]byte) bool {
@@ -158,9 +156,17 @@ func reservedDir(d [16]byte) bool {
 	return d[15] < 100
 }
 
+// requestedFeatures returns the features with which a broker asks to register.
+func requestedFeatures(req *kmsg.BrokerRegistrationRequest) (have image.FeatureRanges) {
+	for _, f := range req.Features {
+		have = append(have, image.FeatureRange{Name: f.Name, Min: f.MinSupportedVersion, Max: f.MaxSupportedVersion})
+	}
+	return have
+}
+
 // checkFeatures checks that a broker supports every finalized feature level. An unlisted feature
 // has the range 0 to 0, except for metadata.version, which defaults to its minimum level.
-func checkFeatures(img *image.Image, have []kmsg.BrokerRegistrationRequestFeature) *kerr.Error {
+func checkFeatures(img *image.Image, have image.FeatureRanges) *kerr.Error {
 	for name, level := range img.Features() {
 		var lo, hi int16
 		if name == feature.MetadataVersion {
@@ -169,8 +175,8 @@ func checkFeatures(img *image.Image, have []kmsg.BrokerRegistrationRequestFeatur
 		}
 		for _, f := range have {
 			if f.Name == name {
-				lo = f.MinSupportedVersion
-				hi = f.MaxSupportedVersion
+				lo = f.Min
+				hi = f.Max
 			}
 		}
 		if level < lo || level > hi {

@@ -125,7 +125,7 @@ func (m *mirrorChange) checkSupport() *apiError {
 	if m.c.migrating() {
 		return reject(kerr.InvalidRequest, "Standbys cannot be used yet. %s", finishMigrationFirst)
 	}
-	if ids := brokersWithout(m.env.Image, mirror.Feature); len(ids) > 0 {
+	if ids := m.env.Image.BrokersWithout(mirror.Feature); len(ids) > 0 {
 		return reject(kerr.InvalidRequest, "brokers %v run Apache Kafka or an earlier release of Ottla, and would "+
 			"accept writes to standby and read-only topics; upgrade or unregister them first", ids)
 	}

@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/record"
@@ -114,7 +113,7 @@ func restoreRole(img *image.Image, entry trash.Entry, name string, partitions in
 			needsSupport = true
 		}
 	}
-	if ids := brokersWithout(img, mirror.Feature); needsSupport && len(ids) > 0 {
+	if ids := img.BrokersWithout(mirror.Feature); needsSupport && len(ids) > 0 {
 		return nil, reject(kerr.InvalidRequest,
 			"brokers %v run Apache Kafka or an earlier release of Ottla, and would "+
 				"ignore that the topic is read-only or is being promoted; upgrade or unregister them first", ids)
@@ -124,9 +123,8 @@ func restoreRole(img *image.Image, entry trash.Entry, name string, partitions in
 
 // checkMirrorSupport rejects the registration of a broker that runs Apache Kafka or an earlier release, if it would
 // ignore that a topic rejects writes or that a log must be truncated.
-func checkMirrorSupport(img *image.Image, have []kmsg.BrokerRegistrationRequestFeature) *kerr.Error {
-	isMirror := func(f kmsg.BrokerRegistrationRequestFeature) bool { return f.Name == mirror.Feature }
-	if slices.ContainsFunc(have, isMirror) {
+func checkMirrorSupport(img *image.Image, have image.FeatureRanges) *kerr.Error {
+	if have.Has(mirror.Feature) {
 		return nil
 	}
 	for t := range img.Topics() {

@@ -249,7 +249,7 @@ func (m *mirrorChange) promote() *apiError {
 	if e != nil {
 		return e
 	}
-	if ids := brokersWithout(m.env.Image, mirror.RehearsalFeature); m.Promote.Rehearsal && len(ids) > 0 {
+	if ids := m.env.Image.BrokersWithout(mirror.RehearsalFeature); m.Promote.Rehearsal && len(ids) > 0 {
 		return reject(kerr.InvalidRequest, "brokers %v are of a release without rehearsals, and would start the "+
 			"source's connectors here; upgrade or unregister them first", ids)
 	}

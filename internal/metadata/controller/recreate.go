@@ -144,5 +144,5 @@ func (c *Controller) checkRecreation(env Env, name string, undeleted model.UUID)
 
 // AllBrokersAwaitNames reports whether all running brokers have LeaseFeature.
 func AllBrokersAwaitNames(img *image.Image) bool {
-	return withoutFeature(img, LeaseFeature) == model.NoNode
+	return len(img.UnfencedBrokersWithout(LeaseFeature)) == 0
 }

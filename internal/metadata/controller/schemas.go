@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/feature"
@@ -24,7 +23,7 @@ func checkSchemaValidation(img *image.Image, topic string, old, next map[string]
 		if rule.IsPlain() || slices.Contains(before, rule) {
 			continue
 		}
-		if ids := brokersWithout(img, feature.SchemaSubjects); len(ids) > 0 {
+		if ids := img.BrokersWithout(feature.SchemaSubjects); len(ids) > 0 {
 			return reject(kerr.InvalidConfig, "Schema validation cannot use the subject %s: brokers %v run Apache "+
 				"Kafka or an earlier release of Ottla. Upgrade or unregister them first.", rule.Subject(), ids)
 		}
@@ -37,7 +36,7 @@ func checkSchemaValidation(img *image.Image, topic string, old, next map[string]
 		return reject(kerr.InvalidConfig, "Schema validation cannot be enabled for %s: the brokers or a service "+
 			"store their state in this topic, without schema IDs.", topic)
 	}
-	if ids := brokersWithout(img, feature.SchemaValidation); len(ids) > 0 {
+	if ids := img.BrokersWithout(feature.SchemaValidation); len(ids) > 0 {
 		return reject(kerr.InvalidConfig, "Schema validation cannot be enabled: brokers %v run Apache Kafka or an "+
 			"earlier release of Ottla, and would accept any record. Upgrade or unregister them first.", ids)
 	}
@@ -57,15 +56,12 @@ func isStateTopic(img *image.Image, topic string) bool {
 
 // checkSchemaSupport rejects the registration of a broker that would not validate. During a migration, the configs are
 // from the other vendor's brokers, which must be able to restart.
-func (c *Controller) checkSchemaSupport(img *image.Image, have []kmsg.BrokerRegistrationRequestFeature) *kerr.Error {
+func (c *Controller) checkSchemaSupport(img *image.Image, have image.FeatureRanges) *kerr.Error {
 	if c.migrating() {
 		return nil
 	}
-	has := func(name string) bool {
-		return slices.ContainsFunc(have, func(f kmsg.BrokerRegistrationRequestFeature) bool { return f.Name == name })
-	}
 	for _, rule := range SchemaRules(img) {
-		if !has(feature.SchemaValidation) || !rule.IsPlain() && !has(feature.SchemaSubjects) {
+		if !have.Has(feature.SchemaValidation) || !rule.IsPlain() && !have.Has(feature.SchemaSubjects) {
 			return kerr.UnsupportedVersion
 		}
 	}

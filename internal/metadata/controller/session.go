@@ -90,9 +90,7 @@ func (c *Controller) sessionTimeout(img *image.Image, id model.NodeID, fast bool
 
 // fastHeartbeats reports whether a broker registered ottla.liveness, and so sends frequent
 // heartbeats.
-func fastHeartbeats(b *image.Broker) bool {
-	return slices.ContainsFunc(b.Features, func(f image.FeatureRange) bool { return f.Name == feature.Liveness })
-}
+func fastHeartbeats(b *image.Broker) bool { return b.Features.Has(feature.Liveness) }
 
 // inherit starts a session for a broker that was unfenced under the previous controller.
 func (c *Controller) inherit(env Env, b *image.Broker) {

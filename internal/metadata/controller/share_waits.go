@@ -17,7 +17,7 @@ func checkShareWaits(img *image.Image, old, next map[string]string) *apiError {
 		if ms, _ := parseInt(strings.TrimSpace(next[key])); ms == 0 || next[key] == old[key] {
 			continue
 		}
-		if ids := brokersWithout(img, feature.ShareWaits); len(ids) > 0 {
+		if ids := img.BrokersWithout(feature.ShareWaits); len(ids) > 0 {
 			return reject(kerr.InvalidConfig, "%s cannot be set: brokers %v run Apache Kafka or an earlier release "+
 				"of Ottla, and would deliver the records at once. Upgrade or unregister them first.", key, ids)
 		}

@@ -45,4 +45,4 @@ func noteInheritedStore(_ *Controller, env Env) []record.Metadata {
 func hasStore(img *image.Image) bool { return ClusterStore(img).URL != "" || hasOwnStores(img) }
 
 // hasOwnStores reports whether the properties of any broker name an object store.
-func hasOwnStores(img *image.Image) bool { return len(brokersWithout(img, feature.ClusterStore)) > 0 }
+func hasOwnStores(img *image.Image) bool { return len(img.BrokersWithout(feature.ClusterStore)) > 0 }

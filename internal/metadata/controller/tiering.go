@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/feature"
@@ -50,7 +49,7 @@ func (c *Controller) checkTiering(img *image.Image, topic string, old, next map[
 	if ClusterStore(img).URL != "" {
 		enabling = append(enabling, feature.ClusterTiering)
 	}
-	if ids := brokersWithout(img, enabling...); len(ids) > 0 {
+	if ids := img.BrokersWithout(enabling...); len(ids) > 0 {
 		return reject(kerr.InvalidConfig, "Tiered storage is disabled on brokers %v. %s", ids, tieringRemedy(img))
 	}
 	return nil
@@ -60,12 +59,12 @@ func (c *Controller) checkTiering(img *image.Image, topic string, old, next map[
 // because it needs no restart, but a broker's properties can overrule it.
 func tieringRemedy(img *image.Image) string {
 	const setStore = "Set a store with `ottla config set cluster ottla.tier.url=URL`."
-	overruling := brokersWithout(img, feature.ClusterTiering)
+	overruling := img.BrokersWithout(feature.ClusterTiering)
 	if len(overruling) == 0 {
 		return setStore
 	}
 	// A broker has its own store or runs an earlier release, so CheckStoreChange rejects a cluster-wide store.
-	if len(brokersWithout(img, feature.ClusterStore)) > 0 {
+	if len(img.BrokersWithout(feature.ClusterStore)) > 0 {
 		return "Restart them with remote.log.storage.system.enable=true and ottla.tier.url in their properties. " +
 			"All brokers must use the same store."
 	}
@@ -102,12 +101,12 @@ func (c *Controller) checkStore(img *image.Image, configs map[string]string) *ap
 // CheckStoreChange returns an error if the cluster's object store must not be replaced with next, which may be none.
 func CheckStoreChange(img *image.Image, next config.Store) error {
 	const shown = 5
-	others := brokersWithout(img, feature.ClusterStore)
+	others := img.BrokersWithout(feature.ClusterStore)
 	if next.URL != "" && len(others) > 0 {
 		return fmt.Errorf("brokers %v would ignore a cluster-wide ottla.tier.url: they have one in their properties, "+
 			"or run Apache Kafka or an earlier release of Ottla", others)
 	}
-	if old := brokersWithout(img, CloudStoresFeature); len(old) > 0 && needsCloudStores(next) {
+	if old := img.BrokersWithout(CloudStoresFeature); len(old) > 0 && needsCloudStores(next) {
 		return fmt.Errorf("brokers %v run an earlier release of Ottla, which cannot use Google Cloud Storage or "+
 			"Azure Blob Storage; upgrade them first", old)
 	}
@@ -160,30 +159,15 @@ func checkCatalogUnused(img *image.Image, t *image.Topic) *apiError {
 
 // checkTieringSupport keeps Apache Kafka and earlier releases out of a cluster that has tiered topics.
 // A current release that is not configured for them stops by itself, with a message that names the remedy.
-func checkTieringSupport(img *image.Image, have []kmsg.BrokerRegistrationRequestFeature) *kerr.Error {
-	current := slices.ContainsFunc(have, func(f kmsg.BrokerRegistrationRequestFeature) bool {
-		return f.Name == feature.Operations
-	})
-	if current || len(TieredTopics(img)) == 0 {
+func checkTieringSupport(img *image.Image, have image.FeatureRanges) *kerr.Error {
+	if have.Has(feature.Operations) || len(TieredTopics(img)) == 0 {
 		return nil
 	}
 	return kerr.UnsupportedVersion
 }
 
 // ForeignBrokers returns the registered brokers that run Apache Kafka.
-func ForeignBrokers(img *image.Image) []model.NodeID { return brokersWithout(img, feature.Liveness) }
-
-// brokersWithout returns the registered brokers that have none of the features.
-func brokersWithout(img *image.Image, names ...string) []model.NodeID {
-	wanted := func(f image.FeatureRange) bool { return slices.Contains(names, f.Name) }
-	var ids []model.NodeID
-	for b := range img.Brokers() {
-		if !slices.ContainsFunc(b.Features, wanted) {
-			ids = append(ids, b.ID)
-		}
-	}
-	return ids
-}
+func ForeignBrokers(img *image.Image) []model.NodeID { return img.BrokersWithout(feature.Liveness) }
 
 // TieredTopics returns the sorted names of the topics that have remote.storage.enable=true.
 func TieredTopics(img *image.Image) []string {

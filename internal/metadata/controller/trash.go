@@ -44,7 +44,8 @@ func (c *Controller) keepDeleted(env Env, t *image.Topic, atLeast time.Duration)
 			period = max(period, time.Duration(p.Stop.KeepMs)*time.Millisecond)
 		}
 	}
-	if period <= 0 || model.InternalTopic(t.Name) || withoutUndelete(env.Image) != model.NoNode {
+	// A running broker without the feature would discard the topic's offsets and the outcomes of its transactions.
+	if period <= 0 || model.InternalTopic(t.Name) || len(env.Image.UnfencedBrokersWithout(trash.Feature)) > 0 {
 		if old, ok := trash.Find(env.Image, t.ID); ok { // the topic has been undeleted before
 			return old.Remove()
 		}
@@ -52,21 +53,6 @@ func (c *Controller) keepDeleted(env Env, t *image.Topic, atLeast time.Duration)
 	}
 	c.trashAt = sooner(c.trashAt, env.Now.Add(min(period, trashSweepMax)))
 	return append(trash.Keep(env.Image, t, env.Now, period), trash.KeepRole(t.ID, mirror.RoleOf(env.Image, t.ID))...)
-}
-
-// withoutUndelete returns a running broker that would discard a deleted topic's offsets and the outcomes
-// of its transactions, or model.NoNode if there is none.
-func withoutUndelete(img *image.Image) model.NodeID { return withoutFeature(img, trash.Feature) }
-
-// withoutFeature returns a running broker that has not registered a feature, or model.NoNode if there is none.
-func withoutFeature(img *image.Image, name string) model.NodeID {
-	for b := range img.Brokers() {
-		has := slices.ContainsFunc(b.Features, func(f image.FeatureRange) bool { return f.Name == name })
-		if !has && !b.Fenced {
-			return b.ID
-		}
-	}
-	return model.NoNode
 }
 
 // watchTrash schedules the removal of the entries that an earlier controller has left.
@@ -203,9 +189,9 @@ func (c *Controller) checkUndelete(env Env, entry trash.Entry, req *trash.Undele
 	if e := (&creation{env: env}).checkName(req.Name); e != nil {
 		return e
 	}
-	if id := withoutUndelete(env.Image); id != model.NoNode {
+	if ids := env.Image.UnfencedBrokersWithout(trash.Feature); len(ids) > 0 {
 		return reject(kerr.InvalidRequest,
-			"broker %d runs Apache Kafka or an earlier release of Ottla; upgrade or stop it first", id)
+			"broker %d runs Apache Kafka or an earlier release of Ottla; upgrade or stop it first", ids[0])
 	}
 	if e := checkSchemaValidation(env.Image, req.Name, nil, entry.Configs()); e != nil {
 		return e

@@ -48,21 +48,12 @@ func IsRecord(r *record.ConfigRecord) bool {
 // release. A fenced broker counts, because it can return. A controller that is not among the voters does not: its
 // registration outlives its removal from the quorum.
 func Lacking(img *image.Image, voters []model.NodeID) []model.NodeID {
-	var ids []model.NodeID
-	for b := range img.Brokers() {
-		if !supports(b.Features) {
-			ids = append(ids, b.ID)
-		}
-	}
+	ids := img.BrokersWithout(Feature)
 	for _, id := range voters {
-		if c, ok := img.Controller(id); ok && !supports(c.Features) {
+		if c, ok := img.Controller(id); ok && !c.Features.Has(Feature) {
 			ids = append(ids, id)
 		}
 	}
 	slices.Sort(ids)
 	return slices.Compact(ids)
-}
-
-func supports(features []image.FeatureRange) bool {
-	return slices.ContainsFunc(features, func(f image.FeatureRange) bool { return f.Name == Feature })
 }

@@ -7,9 +7,9 @@ import (
 )
 
 // Apache Kafka gives a topic one replica, and acknowledges a write that one replica has, unless its properties state
-// more. Three nodes then lose records with one disk. This file has the values that apply instead where nobody has stated
-// any. The controller, the brokers and the health checks all use it: if the controller assumed a higher minimum than a
-// leader, it would elect a replica that lacks committed records (KIP-966).
+// more. Three nodes then lose records with one disk. This file has the values that apply instead where nobody has
+// stated any. The controller, the brokers and the health checks all use it: if the controller assumed a higher minimum
+// than a leader, it would elect a replica that lacks committed records (KIP-966).
 
 // FullReplicas is the smallest replication factor that has two in-sync replicas after a failure.
 const FullReplicas = 3
@@ -72,4 +72,4 @@ func AffectsAllTopics(res image.ConfigResource) bool {
 }
 
 // ObeyedBy reports whether a broker obeys the defaults. A broker of Apache Kafka may join after their adoption.
-func ObeyedBy(b *image.Broker) bool { return supports(b.Features) }
+func ObeyedBy(b *image.Broker) bool { return b.Features.Has(Feature) }

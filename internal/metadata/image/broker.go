@@ -20,7 +20,7 @@ type Broker struct {
 	Epoch       model.BrokerEpoch // offset of the registration record
 	Incarnation model.UUID        // random ID that the process generates at startup
 	Endpoints   []Endpoint        // advertised listeners, in the broker's order
-	Features    []FeatureRange    // supported feature levels
+	Features    FeatureRanges     // supported feature levels
 	Rack        *string           // nil if the broker has no rack
 	Dirs        []model.UUID      // usable log directories
 	Cordoned    []model.UUID      // the Dirs that get no new replicas; nil if not reported
@@ -35,7 +35,7 @@ type Controller struct {
 	ID               model.NodeID
 	Incarnation      model.UUID
 	Endpoints        []Endpoint
-	Features         []FeatureRange
+	Features         FeatureRanges
 	ZKMigrationReady bool // legacy field from Kafka's ZooKeeper migration
 }
 
@@ -49,19 +49,18 @@ type Endpoint struct {
 // Address returns the endpoint as host:port.
 func (e Endpoint) Address() string { return net.JoinHostPort(e.Host, strconv.Itoa(int(e.Port))) }
 
-// A FeatureRange is the range of levels that a node supports for one feature.
-type FeatureRange struct {
-	Name     string
-	Min, Max int16
-}
+// Endpoint returns the listener with the given name.
+func (b *Broker) Endpoint(name string) (Endpoint, bool) { return findEndpoint(b.Endpoints, name) }
 
 // Endpoint returns the listener with the given name.
-func (b *Broker) Endpoint(name string) (Endpoint, bool) {
-	i := slices.IndexFunc(b.Endpoints, func(e Endpoint) bool { return e.Name == name })
+func (c *Controller) Endpoint(name string) (Endpoint, bool) { return findEndpoint(c.Endpoints, name) }
+
+func findEndpoint(endpoints []Endpoint, name string) (Endpoint, bool) {
+	i := slices.IndexFunc(endpoints, func(e Endpoint) bool { return e.Name == name })
 	if i < 0 {
 		return Endpoint{}, false
 	}
-	return b.Endpoints[i], true
+	return endpoints[i], true
 }
 
 // equal reports whether two registrations are equal in every field, and so have equal records.
