@@ -190,9 +190,9 @@ type Broker struct {
 	loaded  atomic.Bool // Load has opened the partitions
 
 	// applying is held while metadata is applied to partitions: by the metadata goroutine, or by a goroutine that
-	// applies a role again after slow work (stuck.go, prepare.go, repair.go). It guards loading (set while Load runs)
-	// and stuck (the number of outstanding operations in each unresponsive log directory). It is held across I/O,
-	// except for I/O in an unresponsive directory.
+	// applies a role again after slow work (logdir_stalled.go, prepare.go, repair.go). It guards loading (set while
+	// Load runs) and stuck (the number of outstanding operations in each unresponsive log directory). It is held across
+	// I/O, except for I/O in an unresponsive directory.
 	applying iolock.Mutex
 	loading  bool
 	stuck    map[*storage.LogDir]int
@@ -330,8 +330,8 @@ func (b *Broker) Close() error {
 			_ = f.Close(b.Epoch())
 			continue
 		}
-		// A start can end before Load, as when the node is stopped while it waits for the controllers. The directory then
-		// keeps what the previous run has stored.
+		// A start can end before Load, as when the node is stopped while it waits for the controllers. The directory
+		// then keeps what the previous run has stored.
 		if b.loaded.Load() {
 			errs = append(errs, f.CheckpointHighWatermarks(b.highWatermarks(f)))
 		}

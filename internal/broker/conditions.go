@@ -13,7 +13,7 @@ import (
 
 // A condition is a problem that a node reports about itself to `ottla doctor`, the console and the metrics, such as
 // "writes fail on 40 partitions (first: orders-0): the ISR (1) is smaller than min.insync.replicas". This file samples
-// each partition's write counters, lets progress.go decide whether the writes are failing, and then looks for the
+// each partition's write counters, lets write_health.go decide whether the writes are failing, and then looks for the
 // cause.
 //
 // Nothing in this file waits for I/O or takes a lock that is held across I/O, so the conditions are available while a

@@ -91,11 +91,11 @@ type followed struct {
 	appliedAll bool // the latest response had no error or divergence, and all its bytes were appended
 
 	err    error // first append error of the current round
-	seeded bool  // the leader has named the offset at which this replica starts (seed.go)
+	seeded bool  // the leader has named the offset at which this replica starts (tier_follower.go)
 	begun  bool  // a response in this epoch has had records
 	behind bool  // the leader's high watermark is above the local log end offset, or is unknown
 
-	arrivalsAfter time.Time // do not ask for the leader's list of late records before this time (arrivals.go)
+	arrivalsAfter time.Time // do not ask for the leader's list of late records before this time (arrival_times.go)
 }
 
 // interruptDelay is how long a request in flight may continue after new partitions are added.

@@ -95,7 +95,7 @@ func (f *fetcher) applyPartition(it *followed, rp *kmsg.FetchResponseTopicPartit
 	case errors.Is(err, errHidesLaterEpoch):
 		err = f.discard(it, p.Log().EndOffset(), errHidesLaterEpoch.Error())
 	case errors.Is(err, ErrMovedToTier), errors.Is(err, kerr.OffsetMovedToTieredStorage):
-		// The records are only in the object store, and a follower starts after them (seed.go).
+		// The records are only in the object store, and a follower starts after them (tier_follower.go).
 		err = f.seed(it)
 	case errors.Is(err, kerr.OffsetOutOfRange):
 		err = f.realign(it)
@@ -126,7 +126,7 @@ func (f *fetcher) followOffsets(it *followed, rp *kmsg.FetchResponseTopicPartiti
 
 // realign handles OFFSET_OUT_OF_RANGE. If the local log ends after the leader's log, realign
 // truncates it. If the local log ends before the leader's log start offset, realign restarts it at
-// that offset. It does the same for a replica that must be rebuilt (untiered.go).
+// that offset. It does the same for a replica that must be rebuilt (tier_switchoff.go).
 func (f *fetcher) realign(it *followed) error {
 	p := it.p
 	end, err := f.leaderOffset(it, latestTimestamp)

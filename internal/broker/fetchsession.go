@@ -53,8 +53,8 @@ func (f *fetcher) emptyRequest() *kmsg.FetchRequest {
 	req.ReplicaState.Epoch = int64(f.b.Epoch())
 	req.MinBytes = s.Int(config.ReplicaFetchMinBytes)
 	req.MaxBytes = s.Int(config.ReplicaFetchResponseMaxBytes)
-	// Tell the leader not to wait for this follower: its disk is impaired (impaired.go), or the controller keeps it out
-	// of the ISRs because of a broken link (unreachable.go).
+	// Tell the leader not to wait for this follower: its disk is impaired (logdir_impaired.go), or the controller keeps
+	// it out of the ISRs because of a broken link (unreachable.go).
 	if f.impaired() || f.b.probes.cutOff.Load() {
 		req.UnknownTags.Set(feature.ImpairedFollowerTag, nil)
 	}

@@ -178,7 +178,7 @@ func (b *Broker) openLog(p *Partition, part *image.Partition, logDirs []*storage
 
 func (b *Broker) openIn(p *Partition, part *image.Partition, logDirs []*storage.LogDir) (*storage.Log, error) {
 	o := b.logOptions(p, part)
-	// A log that is created in place of a lost one is marked as incomplete, so that it cannot lead (missingdir.go).
+	// A log that is created in place of a lost one is marked as incomplete, so that it cannot lead (logdir_missing.go).
 	o.Incomplete = b.startsIncomplete(p, part)
 	if len(logDirs) == 1 {
 		if err := b.trash.revive(p, logDirs[0]); err != nil {

@@ -122,7 +122,7 @@ func (b *Broker) assignedIn(img *image.Image) (all []assignedPartition) {
 }
 
 // Apply applies the next metadata image. The metadata goroutine calls it in order. It does not wait
-// for an unresponsive disk (stuck.go).
+// for an unresponsive disk (logdir_stalled.go).
 func (b *Broker) Apply(img *image.Image, d *image.Delta) {
 	b.applying.Lock()
 	defer b.applying.Unlock()
@@ -242,7 +242,7 @@ func (b *Broker) reconfigure(topic *Topic, img *image.Image) {
 		switch part, exists := it.Partition(p.Index); {
 		case !exists:
 		case p.awaitsDir() && s.UncleanElection:
-			// Enabling unclean elections accepts the loss of a missing log directory (missingdir.go).
+			// Enabling unclean elections accepts the loss of a missing log directory (logdir_missing.go).
 			b.openAgain(p, part)
 		case p.Log() != nil: // min.insync.replicas may have changed
 			b.applyRole(p, part)

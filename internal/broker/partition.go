@@ -51,7 +51,8 @@ type Role struct {
 	awaited []model.NodeID // the incomplete replicas that a partition without a leader waits for (catchup.go)
 
 	// unverified means that the replica has not been in sync with another leader since this node started, so its disk
-	// may have gone back to an earlier moment (tail.go). awaitsEligible means that an eligible replica may yet show that.
+	// may have gone back to an earlier moment (tail.go). awaitsEligible means that an eligible replica may yet show
+	// that.
 	unverified, awaitsEligible bool
 }
 
@@ -108,7 +109,7 @@ type Partition struct {
 	txns preparation
 
 	// rewinds tracks the truncations that a standby has ordered (rewind.go). sealing tracks the appends that complete
-	// the promotion of a mirror (seal.go).
+	// the promotion of a mirror (promotion.go).
 	rewinds rewinds
 	sealing preparation
 
@@ -122,7 +123,7 @@ type Partition struct {
 	polls, followerPolls map[*Poll]struct{}
 	notifiedEnd          model.Offset
 
-	// watchers holds the fetch pipelines of followers (watch.go).
+	// watchers holds the fetch pipelines of followers (read_pipeline.go).
 	watchers []Watcher
 	// batching counts the calls of Write with More, and the copies, that are in progress. While it is above zero, new
 	// records do not wake the watchers at once.
@@ -146,7 +147,7 @@ type Partition struct {
 	heldTombstones atomic.Int64
 
 	// behindSince is, for a follower of a compacted topic, the timestamp of its last record when it
-	// found itself below the high watermark (returning.go).
+	// found itself below the high watermark (fetchtruncate.go).
 	behindSince atomic.Int64
 	caughtUp    atomic.Bool // the follower has reached the high watermark since the node started
 
@@ -156,7 +157,7 @@ type Partition struct {
 	// traffic holds the counts that have not been added to the topic's totals yet.
 	traffic traffic
 
-	// outcomes counts the writes. history belongs to the monitor that samples them (progress.go).
+	// outcomes counts the writes. history belongs to the monitor that samples them (write_health.go).
 	outcomes outcomes
 	history  writeHistory
 

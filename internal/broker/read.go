@@ -37,7 +37,7 @@ type Read struct {
 	// CachedOnly means that the read must start no download from the object store.
 	CachedOnly bool
 
-	// ForStore means that Kafka Streams reads the records into a state store; see gaps_store.go.
+	// ForStore means that Kafka Streams reads the records into a state store; see gaps_streams.go.
 	ForStore bool
 
 	// At is the consumer's rack. It is nil if the consumer sent none or replica selection is
@@ -99,7 +99,8 @@ func (p *Partition) Read(r Read) (s Slice) {
 	}
 
 	// Two readers must start over although their offsets are in range: a follower that lacks the beginning of a
-	// formerly tiered log (untiered.go), and a Kafka Streams store that has applied lost records (gaps_store.go).
+	// formerly tiered log (tier_switchoff.go), and a Kafka Streams store that has applied lost records
+	// (gaps_streams.go).
 	if follows && p.mustRebuild(&r, start) || r.ForStore && p.isStoreAhead(&r, start) {
 		s.Err = &storage.RangeError{Offset: r.Offset, Start: start, End: end}
 		return s
@@ -129,7 +130,7 @@ func (p *Partition) Read(r Read) (s Slice) {
 		return s
 	}
 	beforeGap := p.hideGaps(&r, limit)
-	// An empty response would keep the consumer at a leader that has probably been replaced (deposed.go).
+	// An empty response would keep the consumer at a leader that has probably been replaced (stale_leader.go).
 	if r.Offset >= limit && r.Replica < 0 && p.ProbablyDeposed() {
 		s.Err = ErrNotLeader
 		return s

@@ -21,7 +21,7 @@ import (
 // (storage.Loss) is therefore called incomplete, and each lost range a hole. Unless it is the partition's only replica:
 //
 //   - It never starts to lead, whatever the controller decides (mayFence).
-//   - It reports its log directory as lost (assign.go, KIP-858). The controller removes it from the ISR and does not
+//   - It reports its log directory as lost (logdir_assign.go, KIP-858). The controller removes it from the ISR and does not
 //     elect it, but it stays among the eligible leader replicas.
 //   - It restores the records from other replicas (restore.go) or the object store (restore_remote.go), and then
 //     reports its real directory again.

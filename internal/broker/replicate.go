@@ -57,7 +57,8 @@ func (f *fetcher) append(resp *kmsg.FetchResponse, ready map[model.TopicIDPartit
 				continue
 			}
 			// The log must start over instead of taking these records if it may have missed tombstones, if its deleted
-			// records differ from the leader's (returning.go), or if it starts after the remote segments (seed.go).
+			// records differ from the leader's (fetchtruncate.go), or if it starts after the remote segments
+			// (tier_follower.go).
 			if rp.ErrorCode == 0 && f.missedTombstones(it.p, rp) {
 				it.err = errMissedTombstones
 				continue

@@ -103,7 +103,7 @@ func (rw *rewinder) rewindInexactly(p *Partition, r *Role, to model.Offset) erro
 		return p.Log().Restart(r.Epoch, to, cause)
 	}
 	// Compaction may have removed the batches just below the offset, and a follower cannot fetch up to a log end that
-	// no batch reaches. So truncate after the last remaining batch. seal.go fills the rest with empty batches.
+	// no batch reaches. So truncate after the last remaining batch. promotion.go fills the rest with empty batches.
 	end, err := endOfBatches(p.Log(), to)
 	if err != nil {
 		return err

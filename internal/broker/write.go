@@ -35,8 +35,8 @@ type Write struct {
 	// Append.Verify and Append.Bumps determine how the transaction is verified.
 	TxnID string
 
-	// Schemas checks the batch if its topic has schema validation, and may block Partition.Write for a lookup. It is nil
-	// for the broker's own records, such as the dead letters of share groups.
+	// Schemas checks the batch if its topic has schema validation, and may block Partition.Write for a lookup. It is
+	// nil for the broker's own records, such as the dead letters of share groups.
 	Schemas *schemacheck.Request
 
 	// Finish is called exactly once per Partition.Write, from any goroutine, and must not block.
@@ -183,7 +183,7 @@ func (w *Write) written(*storage.Append) {
 		w.p.isrs.b.FlushJournals()
 	}
 	// The first batch of a transaction comes here twice: the log rejects it as unverified, and gets it again after the
-	// coordinator's confirmation (hold.go).
+	// coordinator's confirmation (txn_verify_write.go).
 	if w.verification != nil && w.p.resent(w) {
 		return
 	}

@@ -10,7 +10,7 @@ import (
 
 // A transaction ends with a commit or abort marker in each of its partitions, and read_committed consumers cannot pass
 // its records until then. This file is the partition leader's side: it appends one marker and waits for its
-// replication. markers.go is the coordinator's side, which sends the markers and retries them.
+// replication. txn_marker_send.go is the coordinator's side, which sends the markers and retries them.
 
 // WriteMarker ends a producer's transaction on a partition that this node leads. done is called
 // once, from any goroutine, when the marker is below the high watermark or has been rejected. A

@@ -98,7 +98,7 @@ func (p *Partition) appendCopied(
 		a.More = true
 		appends[i] = a
 	}
-	// While batching is raised, the followers are not woken until the caller's FlushJournals (watch.go).
+	// While batching is raised, the followers are not woken until the caller's FlushJournals (read_pipeline.go).
 	p.batching.Add(1)
 	p.Log().AppendAll(appends...)
 	err := <-written

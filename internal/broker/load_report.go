@@ -19,7 +19,7 @@ import (
 )
 
 // The controller can move load off a busy broker only if it knows which partitions are busy. This file takes that
-// sample once a minute, for the next disk report (placement.go). It also passes on what the controller concludes: a
+// sample once a minute, for the next disk report (logdir_usage.go). It also passes on what the controller concludes: a
 // lasting overload of this broker to health, and the load of all brokers to clients.
 
 // loadExchange is what a broker has to tell the controller about load, and what it was told last.

@@ -18,7 +18,7 @@ import (
 // Moving a 100 GB replica to another disk takes minutes, and producers cannot wait for that long. So the log is copied
 // while it stays in use. When only a little is left, appends are blocked briefly, the rest is copied, and the copy
 // replaces the log. Moves are requested by administrators (MoveReplica) and by the controller's balancer
-// (placement.go).
+// (logdir_usage.go).
 
 // Errors returned by MoveReplica.
 var (

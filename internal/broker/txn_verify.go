@@ -14,8 +14,8 @@ import (
 
 // Before a leader appends the first batch of a transaction, it asks the transaction's coordinator whether the partition
 // belongs to an open transaction (KIP-890). Otherwise a delayed batch could open a transaction that no marker ever
-// ends. This file sends these requests, while hold.go queues the writes. A Produce request that starts a transaction on
-// 50 partitions does not cause 50 requests, because the checks are batched.
+// ends. This file sends these requests, while txn_verify_write.go queues the writes. A Produce request that starts a
+// transaction on 50 partitions does not cause 50 requests, because the checks are batched.
 
 // TxnCoordinator sends requests to the coordinator of a transactional ID.
 type TxnCoordinator interface {

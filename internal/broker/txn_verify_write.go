@@ -10,7 +10,7 @@ import (
 // open a transaction that no coordinator ever ends, and read_committed consumers would be stuck behind it. The log
 // therefore rejects the first batch of each transaction, and returns a guard: a token that a marker of the producer
 // invalidates. This file holds the batch, and the producer's later ones, until the coordinator has confirmed the
-// transaction (verify.go), and then appends them with the guard.
+// transaction (txn_verify.go), and then appends them with the guard.
 
 // verification tracks a producer that is starting a transaction on a partition, and the writes that
 // wait while the transaction coordinator verifies it (KIP-890).

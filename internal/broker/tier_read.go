@@ -21,7 +21,8 @@ import (
 
 // Errors of reads below the local start.
 var (
-	// ErrMovedToTier is the response to a follower, which does not copy remote records but starts after them (seed.go).
+	// ErrMovedToTier is the response to a follower, which does not copy remote records but starts after them
+	// (tier_follower.go).
 	ErrMovedToTier = errors.New("the offset has moved to tiered storage")
 	// ErrRemote means that the store is unavailable, and a later attempt may succeed.
 	ErrRemote = errors.New("the records cannot be read from the object store now")

@@ -23,8 +23,8 @@ import (
 //     appends them, and so before it can join the ISR.
 //   - A follower cannot tell the records of a restored topic from others. The leader sends its list to the ISR.
 //
-// A new replica of a tiered partition gets the list with its seed (seed.go). If a follower gets no list, it still notes
-// every record that is past the retention, and only keeps some records for longer than the leader would.
+// A new replica of a tiered partition gets the list with its seed (tier_follower.go). If a follower gets no list, it
+// still notes every record that is past the retention, and only keeps some records for longer than the leader would.
 
 const (
 	// listArrivalsOperation takes a list of arrivalReport, and returns those whose partitions the broker leads, with

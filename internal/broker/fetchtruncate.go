@@ -92,9 +92,9 @@ func hasGap(data []byte, next model.Offset) bool {
 // errHidesLaterEpoch means that a follower must discard its deleted batches.
 var errHidesLaterEpoch = errors.New("the deleted records have a later leader epoch than the leader's next record")
 
-// hidesLaterEpoch reports whether a log has only deleted batches, and the last has a later leader epoch than the fetched
-// data. That happens after an unclean election: the check for diverging logs does not look below the log start offset,
-// but recovery reads the whole segment and takes a decreasing epoch for corruption.
+// hidesLaterEpoch reports whether a log has only deleted batches, and the last has a later leader epoch than the
+// fetched data. That happens after an unclean election: the check for diverging logs does not look below the log start
+// offset, but recovery reads the whole segment and takes a decreasing epoch for corruption.
 func hidesLaterEpoch(log *storage.Log, data []byte) bool {
 	next, err := batch.First(data)
 	return err == nil && log.StartOffset() == log.EndOffset() && log.LastStoredEpoch() > next.LeaderEpoch()

@@ -30,7 +30,8 @@ import (
 const (
 	markerPause    = 20 * time.Millisecond
 	markerPauseMax = time.Second
-	// markerWarnAfter is how long a transaction's markers may fail without a warning. They fail whenever a leader moves.
+	// markerWarnAfter is how long a transaction's markers may fail without a warning. They fail whenever a leader
+	// moves.
 	markerWarnAfter = 15 * time.Second
 )
 

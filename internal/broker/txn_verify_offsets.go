@@ -12,7 +12,7 @@ import (
 
 // Say a TxnOffsetCommit is delayed in the network, and arrives after its transaction was aborted. Appending its offsets
 // would open a transaction in __consumer_offsets that no marker ever ends. The broker therefore asks the transaction
-// coordinator first, as hold.go does for produced records.
+// coordinator first, as txn_verify_write.go does for produced records.
 
 // CommitTxn passes a TxnOffsetCommit to the group coordinator once the group's __consumer_offsets
 // partition is known to be part of the transaction (KIP-890). From version 5 the partition is added
