@@ -62,6 +62,7 @@ type Problem struct {
 	Property string
 	Message  string // the cause, then the fix
 	Warning  bool   // the configuration can still run
+	Code     string // optional; identifies the problem for programs, which must not rely on Message
 }
 
 func (p Problem) Error() string { return p.Property + ": " + p.Message }

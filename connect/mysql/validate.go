@@ -10,6 +10,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/connect/mysql/internal/ddl"
+	"ottla.dev/ottla/internal/text/errcode"
 )
 
 // This file checks that a server is set up for change capture. Several mistakes would otherwise show only as missing
@@ -67,7 +68,11 @@ func inspect(s *settings, c *conn) (variables, []connect.Problem) {
 	case err != nil:
 		in.fail("database.hostname", "%v", err)
 	case v.isMariaDB() && !s.mariaDB:
-		in.fail("database.hostname", "the server is MariaDB (%s); set connector.class=%s", v["version"], mariaDBClass)
+		in.problems = append(in.problems, connect.Problem{
+			Property: "database.hostname",
+			Message:  fmt.Sprintf("the server is MariaDB (%s); set connector.class=%s", v["version"], mariaDBClass),
+			Code:     string(errcode.IsMariaDB),
+		})
 	case !v.isMariaDB() && s.mariaDB:
 		in.fail("database.hostname", "the server is MySQL (%s); set connector.class=%s", v["version"], mySQLClass)
 	case v["log_bin"] != "ON":

@@ -10,6 +10,7 @@ import (
 	"ottla.dev/ottla/internal/client/statetopic"
 	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/text/errcode"
 )
 
 // A service is paused while its topics belong to another cluster (standbyop.Pause). Its backend is then closed, so it
@@ -176,7 +177,7 @@ func (t *term) Handler() http.Handler {
 	}
 	var rest http.Handler = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		const code = http.StatusServiceUnavailable
-		errorReply(code, code, PausedPrefix+t.pause.Error()).write(w)
+		reply{code, errorBody{code, PausedPrefix + t.pause.Error(), errcode.ServicePaused}}.write(w)
 	})
 	if t.backend != nil {
 		rest = t.backend.Handler()

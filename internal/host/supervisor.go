@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/backupop"
 	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/text/errcode"
 )
 
 const (
@@ -343,9 +344,15 @@ type reply struct {
 	body   any
 }
 
-// errorReply has the format that Connect and the registry share.
-func errorReply(status, code int, message string) reply {
-	return reply{status, map[string]any{"error_code": code, "message": message}}
+// An errorBody has the format that Connect and the registry share, and Ottla's code if a client needs one.
+type errorBody struct {
+	Number  int          `json:"error_code"`
+	Message string       `json:"message"`
+	Code    errcode.Code `json:"code,omitempty"`
+}
+
+func errorReply(status, number int, message string) reply {
+	return reply{status, errorBody{Number: number, Message: message}}
 }
 
 func (r reply) write(w http.ResponseWriter) {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/sys/intake"
+	"ottla.dev/ottla/internal/text/errcode"
 	"ottla.dev/ottla/internal/worker/remote"
 	"ottla.dev/ottla/internal/worker/store"
 )
@@ -35,29 +36,36 @@ const (
 // restError is the body of an error response. An endpoint returns a restError to choose the status code; see
 // asRestError for other errors.
 type restError struct {
-	Code    int    `json:"error_code"`
+	Status  int    `json:"error_code"`
 	Message string `json:"message"`
+	// Code is "" if the message is from the Java cluster, or from a task of release 1.1.0. The client then reads it.
+	Code errcode.Code `json:"code,omitempty"`
 }
 
 func (e restError) Error() string { return e.Message }
 
 // asRestError returns the response for an error. The default is a 500.
 func asRestError(err error) restError {
-	e := restError{Code: http.StatusInternalServerError}
+	e := restError{Status: http.StatusInternalServerError, Code: errcode.Of(err)}
 	var rejection remote.Rejection
 	switch {
 	case errors.As(err, &e):
 	case errors.As(err, &rejection):
-		e.Code = rejection.Code
+		e = restError{Status: rejection.Code}
 	case errors.As(err, new(remote.Unavailable)):
-		e.Code = http.StatusServiceUnavailable
+		e.Status = http.StatusServiceUnavailable
 	}
 	e.Message = err.Error()
 	return e
 }
 
-func reject(code int, format string, args ...any) error {
-	return restError{code, fmt.Sprintf(format, args...)}
+func reject(status int, format string, args ...any) error {
+	return rejectAs(errcode.Other, status, format, args...)
+}
+
+// rejectAs is reject for a failure that a client must tell from others with the same status.
+func rejectAs(code errcode.Code, status int, format string, args ...any) error {
+	return restError{status, fmt.Sprintf(format, args...), code}
 }
 
 // request is an HTTP request with the headers of its response.
@@ -175,7 +183,7 @@ func serve(gate *intake.Gate, methods map[string]endpoint) http.HandlerFunc {
 
 		code := 0
 		body := any(nil)
-		err := reject(http.StatusNotFound, "HTTP 404 Not Found")
+		err := rejectAs(errcode.UnknownRoute, http.StatusNotFound, "HTTP 404 Not Found")
 		// An Ottla worker has forwarded this request, so its ottla.connect.java.url points here by mistake.
 		if r.Header.Get(remote.ForwardedHeader) != "" {
 			err = reject(http.StatusLoopDetected, "an Ottla worker cannot be the Java cluster of another")
@@ -188,7 +196,7 @@ func serve(gate *intake.Gate, methods map[string]endpoint) http.HandlerFunc {
 
 		if err != nil {
 			e := asRestError(err)
-			code = e.Code
+			code = e.Status
 			body = e
 		}
 

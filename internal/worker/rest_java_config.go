@@ -54,7 +54,7 @@ func handedOver(reason string, err error) error {
 	case err == nil || reason == "":
 		return err
 	case errors.As(err, &rejection):
-		return reject(rejection.Code, "%s, and the Java cluster responded: %s", reason, rejection.Message)
+		return restError{Status: rejection.Code, Message: reason + ", and the Java cluster responded: " + rejection.Message}
 	case errors.As(err, new(remote.Unavailable)):
 		return fmt.Errorf("%s, and %w", reason, err)
 	}

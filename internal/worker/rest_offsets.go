@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/internal/client/groupoffset"
 	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/text/errcode"
 	"ottla.dev/ottla/internal/worker/store"
 	"ottla.dev/ottla/internal/worker/task"
 )
@@ -65,7 +66,8 @@ func (p *prepared) protect(f func() error) error {
 		return nil
 	}
 	e := asRestError(err)
-	return restError{e.Code, p.redact(e.Message)}
+	e.Message = p.redact(e.Message)
+	return e
 }
 
 // withGroup calls f with the consumer group of a sink, and a client with its consumer's principal.
@@ -177,7 +179,7 @@ func (w *Worker) awaitStopped(ctx context.Context, name string) error {
 	if err != nil || stopped {
 		return err
 	}
-	return reject(http.StatusBadRequest,
+	return rejectAs(errcode.NotStopped, http.StatusBadRequest,
 		"Connectors must be in the STOPPED state before their offsets can be modified: call PUT /connectors/%s/stop first",
 		name)
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/internal/text/errcode"
 	"ottla.dev/ottla/internal/worker/spec"
 )
 
@@ -175,6 +176,7 @@ type ValidatedProperty struct {
 		Errors      []string `json:"errors"`
 		Visible     bool     `json:"visible"`
 		Warnings    []string `json:"warnings,omitempty"` // only Ottla has them
+		Codes       []string `json:"codes,omitempty"`    // only Ottla has them: an errcode.Code for each of Errors
 	} `json:"value"`
 }
 
@@ -193,12 +195,12 @@ func (w *Worker) validateConfig(r request) (int, any, error) {
 		return http.StatusOK, v, err
 	}
 	if unknown != nil {
-		return 0, nil, reject(http.StatusBadRequest, "%v", unknown)
+		return 0, nil, rejectAs(errcode.UnknownClass, http.StatusBadRequest, "%v", unknown)
 	}
 	p, err := w.prepare(config)
 	if err != nil || p.Connector.Class != class.Class {
-		return 0, nil, reject(http.StatusBadRequest, "connector.class %s does not match the class %s in the path",
-			config["connector.class"], r.PathValue("class"))
+		return 0, nil, rejectAs(errcode.UnknownClass, http.StatusBadRequest,
+			"connector.class %s does not match the class %s in the path", config["connector.class"], r.PathValue("class"))
 	}
 	w.validate(r.Context(), p)
 	var tables []CapturedTable
@@ -245,6 +247,7 @@ func validation(p *prepared, raw map[string]string) Validation {
 				c.Value.Warnings = append(c.Value.Warnings, problem.Message)
 			} else if problem.Property == d.Name {
 				c.Value.Errors = append(c.Value.Errors, problem.Message)
+				c.Value.Codes = append(c.Value.Codes, cmp.Or(problem.Code, string(errcode.Other)))
 				v.ErrorCount++
 			}
 		}

@@ -10,6 +10,7 @@ import (
 	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/client/repair"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/text/errcode"
 	"ottla.dev/ottla/internal/worker/spec"
 	"ottla.dev/ottla/internal/worker/store"
 )
@@ -73,7 +74,7 @@ func (w *Worker) sendRequest(r request, sent store.TaskRequest) (connectstatus.R
 	defer withdraw()
 	response, err := w.awaitResponse(r, id)
 	if response.Error != "" {
-		err = reject(http.StatusBadRequest, "%s", response.Error)
+		err = rejectAs(response.Code, http.StatusBadRequest, "%s", response.Error)
 	}
 	return response, err
 }
@@ -161,7 +162,7 @@ func (w *Worker) awaitResponse(r request, id string) (connectstatus.Request, err
 			return connectstatus.Request{}, err
 		}
 		if time.Now().After(deadline) {
-			return connectstatus.Request{}, reject(http.StatusConflict,
+			return connectstatus.Request{}, rejectAs(errcode.TaskTimeout, http.StatusConflict,
 				"timeout waiting for the task of connector %s, which takes requests only while it follows the "+
 					"database's log; it is %s: %s", c.Name, state.State, state.Detail())
 		}

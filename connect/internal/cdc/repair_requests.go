@@ -10,6 +10,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/client/repair"
+	"ottla.dev/ottla/internal/text/errcode"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -97,7 +98,7 @@ func (r *Repairs) accept(request repair.Request, known []TableID) connectstatus.
 		err = fmt.Errorf("more than %d tables would wait; name fewer at a time", maxJobs)
 	}
 	if err != nil {
-		answer.Error = err.Error()
+		answer.Reject(err)
 		return answer
 	}
 	for _, id := range tables {
@@ -112,7 +113,7 @@ func (r *Repairs) accept(request repair.Request, known []TableID) connectstatus.
 // resolve returns the tables with the given names, which may omit the namespace. An empty list selects all tables.
 func resolve(names []string, known []TableID) (tables []TableID, _ error) {
 	if len(known) == 0 {
-		return nil, errors.New("the connector captures no tables")
+		return nil, errcode.Errorf(errcode.NotCaptured, "the connector captures no tables")
 	}
 	if len(names) == 0 {
 		return known, nil
@@ -124,7 +125,8 @@ func resolve(names []string, known []TableID) (tables []TableID, _ error) {
 		}
 		switch {
 		case len(found) == 0:
-			return nil, fmt.Errorf("the connector captures no table %.200q; it has %s", name, someOf(known))
+			return nil, errcode.Errorf(errcode.NotCaptured, "the connector captures no table %.200q; it has %s",
+				name, someOf(known))
 		case len(found) > 1:
 			return nil, fmt.Errorf("the name %.200q is ambiguous: it can be %s", name, someOf(found))
 		case !slices.Contains(tables, found[0]):

@@ -107,9 +107,7 @@ func (r *Repairs) continueStart(ctx context.Context, db Database, request repair
 	if rejection == nil {
 		answer.Starts, rejection = r.scheduleStarts(ctx, tables, w.facts)
 	}
-	if rejection != nil {
-		answer.Error = rejection.Error()
-	}
+	answer.Reject(rejection)
 	return r.answerStart(ctx, db, answer)
 }
 

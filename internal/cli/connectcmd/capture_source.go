@@ -7,11 +7,11 @@ import (
 	"maps"
 	"os"
 	"slices"
-	"strings"
 
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/client/restclient"
+	"ottla.dev/ottla/internal/text/errcode"
 	"ottla.dev/ottla/internal/worker"
 )
 
@@ -97,7 +97,7 @@ func (c *captureCommand) validate(ctx context.Context) error {
 		return err
 	}
 	// Providers and frameworks write mysql:// for MariaDB too.
-	namesMariaDB := func(p problemRow) bool { return strings.Contains(p.Message, "connector.class="+mariaDBClass) }
+	namesMariaDB := func(p problemRow) bool { return p.code == errcode.IsMariaDB }
 	if c.url.class == mySQLClass && c.existing == nil && slices.ContainsFunc(problems, namesMariaDB) {
 		c.url.class = mariaDBClass
 		return c.validate(ctx)

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -13,6 +11,7 @@ import (
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/client/restclient"
+	"ottla.dev/ottla/internal/text/errcode"
 	"ottla.dev/ottla/internal/text/human"
 	"ottla.dev/ottla/internal/worker"
 )
@@ -103,6 +102,7 @@ type problemRow struct {
 	Level    string `json:"level"` // "error" or "warning"
 	Property string `json:"property"`
 	Message  string `json:"message"`
+	code     errcode.Code
 }
 
 func validate(ctx context.Context, c *rest.Client, file connectorFile) ([]problemRow, error) {
@@ -115,16 +115,15 @@ func validateWith(
 	ctx context.Context, c *rest.Client, file connectorFile, withTables bool,
 ) (problems []problemRow, tables []worker.CapturedTable, err error) {
 	result, err := c.Connect().Validate(ctx, file.Config, withTables)
-	// The class is unknown or ambiguous.
-	if restclient.Status(err) == http.StatusBadRequest && strings.Contains(err.Error(), "class") {
-		return []problemRow{{"error", "connector.class", err.Error()}}, nil, nil
+	if errors.Is(err, errcode.UnknownClass) {
+		return []problemRow{{"error", "connector.class", err.Error(), errcode.UnknownClass}}, nil, nil
 	}
 	for _, p := range result.Configs {
-		for _, message := range p.Value.Errors {
-			problems = append(problems, problemRow{"error", p.Value.Name, message})
+		for i, message := range p.Value.Errors {
+			problems = append(problems, problemRow{"error", p.Value.Name, message, p.Code(i)})
 		}
 		for _, message := range p.Value.Warnings {
-			problems = append(problems, problemRow{"warning", p.Value.Name, message})
+			problems = append(problems, problemRow{Level: "warning", Property: p.Value.Name, Message: message})
 		}
 	}
 	return problems, result.Tables, err

@@ -16,7 +16,7 @@ import (
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/client/cutover"
-	"ottla.dev/ottla/internal/client/restclient"
+	"ottla.dev/ottla/internal/text/errcode"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -212,7 +212,7 @@ func (c *cutoverCommand) requestPlan(ctx context.Context, r cutover.Request) (cu
 	r.ID = rand.Text()
 	for {
 		result, err := c.worker.Connect().Cutover(ctx, c.sink, r) // it waits for a while
-		if restclient.IsNotFound(err) && strings.Contains(err.Error(), "HTTP 404") {
+		if errors.Is(err, errcode.UnknownRoute) {
 			err = fmt.Errorf("%s has no cut-over: it is Kafka Connect, or an earlier release", c.worker.Base)
 		}
 		if err != nil || result.IsDone {

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -15,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/client/restclient"
+	"ottla.dev/ottla/internal/text/errcode"
 )
 
 const offsetsLong = `Shows the offsets of a connector, or changes them. A source's partitions and offsets are JSON
@@ -117,7 +117,7 @@ func offsets(ctx context.Context, c *rest.Client, h command.Host, name string, f
 	} else {
 		message, err = c.Connect().SetOffsets(ctx, name, list.request())
 	}
-	if err != nil && strings.Contains(err.Error(), "STOPPED state") { // also the words of Kafka Connect
+	if errors.Is(err, errcode.NotStopped) {
 		return fmt.Errorf(
 			"connector %s is not stopped: run `ottla connect stop %[1]s` first, and `ottla connect resume %[1]s` afterwards",
 			output.Escape(name))

@@ -2,15 +2,15 @@ package connectcmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/cli/rest"
-	"ottla.dev/ottla/internal/client/restclient"
+	"ottla.dev/ottla/internal/text/errcode"
 )
 
 const skipLong = `Lets a JDBC or Iceberg sink with upserts go on without a record that it cannot write. Such a sink holds
@@ -42,8 +42,7 @@ func newSkip(h command.Host) *cobra.Command {
 
 func skip(ctx context.Context, c *rest.Client, h command.Host, name, topic string, all bool) error {
 	skipped, err := c.Connect().Skip(ctx, name, topic, all)
-	// The message for a missing connector names it.
-	if restclient.IsNotFound(err) && strings.Contains(err.Error(), "HTTP 404") {
+	if errors.Is(err, errcode.UnknownRoute) {
 		return fmt.Errorf("%s cannot skip records: it is Kafka Connect, or an earlier release", c.Base)
 	}
 	if err != nil {

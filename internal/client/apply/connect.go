@@ -3,6 +3,7 @@ package apply
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	"ottla.dev/ottla/internal/client/apply/plan"
 	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/client/restclient"
+	"ottla.dev/ottla/internal/text/errcode"
 )
 
 // worker returns a client of Connect that repeats a request while the workers rebalance.
@@ -19,7 +21,7 @@ func (c *Cluster) worker() restclient.Connect {
 	call := func(ctx context.Context, method, path string, body, result any) (header http.Header, err error) {
 		poll(ctx, c.StallTimeout, func() bool {
 			header, err = c.Connect(ctx, method, path, body, result)
-			return !restclient.IsRebalancing(err)
+			return !errors.Is(err, errcode.Rebalancing)
 		})
 		return header, err
 	}

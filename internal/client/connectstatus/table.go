@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"ottla.dev/ottla/internal/metadata/stale"
+	"ottla.dev/ottla/internal/text/errcode"
 )
 
 // The states of a Table.
@@ -145,10 +146,19 @@ func (t Table) String() string {
 
 // Request is a task's response to a request, such as that for a snapshot.
 type Request struct {
-	ID     string   `json:"id"`
-	Tables []string `json:"tables,omitempty"` // in full, if the request named any
-	Error  string   `json:"error,omitempty"`  // why the task has rejected it
-	Starts []Start  `json:"starts,omitempty"`
+	ID     string       `json:"id"`
+	Tables []string     `json:"tables,omitempty"` // in full, if the request named any
+	Error  string       `json:"error,omitempty"`  // why the task has rejected it
+	Code   errcode.Code `json:"code,omitempty"`   // of Error
+	Starts []Start      `json:"starts,omitempty"`
+}
+
+// Reject records why the task has rejected the request. It does nothing if err is nil.
+func (r *Request) Reject(err error) {
+	if err != nil {
+		r.Error = err.Error()
+		r.Code = errcode.Of(err)
+	}
 }
 
 // Start is where a new sink can start in the topic of a table: the source writes all rows again after these offsets.

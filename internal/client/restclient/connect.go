@@ -7,7 +7,6 @@ import (
 	"maps"
 	"net/http"
 	"slices"
-	"strings"
 
 	"ottla.dev/ottla/internal/client/connectstatus"
 )
@@ -21,16 +20,6 @@ const NoticeHeader = "Ottla-Notice"
 type Connect struct{ Call Call }
 
 func connectorPath(name, resource string) string { return "/connectors/" + segment(name) + resource }
-
-// IsRebalancing reports whether a worker has rejected a request for a conflict that passes by itself.
-func IsRebalancing(err error) bool {
-	if Status(err) != http.StatusConflict {
-		return false
-	}
-	text := strings.ToLower(err.Error())
-	return strings.Contains(text, "rebalanc") || strings.Contains(text, "stale") ||
-		strings.Contains(text, "conflicting")
-}
 
 // JavaCluster describes the Java cluster of an Ottla worker. It is the zero value if there is none.
 func (c Connect) JavaCluster(ctx context.Context) (connectstatus.JavaCluster, error) {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
+
+	"ottla.dev/ottla/internal/text/errcode"
 )
 
 func pluginPath(class, resource string) string {
@@ -41,7 +43,16 @@ type Property struct {
 		Name             string
 		Recommended      []string `json:"recommended_values"`
 		Errors, Warnings []string
+		Codes            []errcode.Code // of Errors; only Ottla's worker reports them
 	}
+}
+
+// Code returns the code of the error with an index in Value.Errors, or "".
+func (p Property) Code(i int) errcode.Code {
+	if i < len(p.Value.Codes) {
+		return p.Value.Codes[i]
+	}
+	return errcode.OfRelease110(p.Value.Errors[i])
 }
 
 // CapturedTable is a table that a config of change capture selects. The schemas have the form of JsonConverter.

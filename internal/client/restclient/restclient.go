@@ -11,6 +11,7 @@ package restclient
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -22,6 +23,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/sys/httptransport"
+	"ottla.dev/ottla/internal/text/errcode"
 )
 
 const maxResponseBytes = 64 << 20
@@ -109,9 +111,12 @@ func (e Endpoint) Call(ctx context.Context, method, path string, body, result an
 
 func read(status int, text []byte, result any) error {
 	if status/100 != 2 {
-		var failure struct{ Message string }
-		_ = json.Unmarshal(text, &failure) // a proxy's page has no message
-		return &Error{Status: status, Message: failure.Message}
+		var failure struct {
+			Message string
+			Code    errcode.Code
+		}
+		_ = json.Unmarshal(text, &failure) // a proxy's page has no message, and its code may be a number
+		return &Error{Status: status, Message: failure.Message, Code: failure.Code}
 	}
 	if result == nil {
 		return nil
@@ -132,6 +137,8 @@ type Error struct {
 	Status int
 	// Message is the server's explanation, if it has one. It may contain control characters.
 	Message string
+	// Code is "" unless the server is Ottla. Test it with errors.Is, which also knows the messages of other servers.
+	Code errcode.Code
 	// Malformed is set if the status is 2xx, but the body is not the expected JSON.
 	Malformed error
 }
@@ -144,6 +151,11 @@ func (e *Error) Error() string {
 		return e.Message
 	}
 	return fmt.Sprintf("HTTP %d %s", e.Status, http.StatusText(e.Status))
+}
+
+// Is reports whether target is the errcode.Code of the response.
+func (e *Error) Is(target error) bool {
+	return target == cmp.Or(e.Code, errcode.OfRelease110(e.Message), codeOfKafkaConnect(e.Status, e.Message))
 }
 
 // Reword returns an error that wraps e, with another text.

@@ -11,10 +11,10 @@
 package backupop
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -22,6 +22,7 @@ import (
 
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/text/errcode"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -54,8 +55,15 @@ type Progress struct {
 	// Retry is the cause for which the last attempt failed.
 	Retry string `json:"retry,omitempty"`
 
-	Point *Point `json:"point,omitempty"`
-	Error string `json:"error,omitempty"`
+	Point *Point       `json:"point,omitempty"`
+	Error string       `json:"error,omitempty"`
+	Code  errcode.Code `json:"code,omitempty"` // of Error
+}
+
+// Fail ends the backup with an error.
+func (p *Progress) Fail(err error) {
+	p.Error = err.Error()
+	p.Code = errcode.Of(err)
 }
 
 // The values of Point.Secrets, which says how a restore point stores the cluster's secrets.
@@ -130,10 +138,6 @@ const (
 	failoverTimeout = 30 * time.Second
 )
 
-// Deposed is in the Error of a Progress if the backup has ended because the role of the coordinator has moved. Brokers
-// of all releases report that only with this text, so it must not change.
-const Deposed = "another broker has become the coordinator of backups; run the backup again"
-
 // Run writes a restore point with everything that was committed before the call, and waits until it is
 // stored. progress may be nil. If ctx ends first, the backup goes on.
 func Run(ctx context.Context, to kmsg.Requestor, progress func(Progress)) (Point, error) {
@@ -142,7 +146,7 @@ func Run(ctx context.Context, to kmsg.Requestor, progress func(Progress)) (Point
 	const maxAttempts = 4
 	for attempt := 1; ; attempt++ {
 		p, err := runOnce(ctx, to, progress)
-		moved := err != nil && strings.Contains(err.Error(), Deposed)
+		moved := errors.Is(err, errcode.CoordinatorMoved)
 		if !moved || attempt == maxAttempts || retry.Sleep(ctx, lastPoll) != nil {
 			return p, err
 		}
@@ -162,7 +166,8 @@ func runOnce(ctx context.Context, to kmsg.Requestor, progress func(Progress)) (P
 		case err != nil:
 			return Point{}, fmt.Errorf("the result of the backup is unknown: %w", err)
 		case state.Error != "":
-			return Point{}, fmt.Errorf("the backup failed: %s", state.Error)
+			code := cmp.Or(state.Code, errcode.OfRelease110(state.Error), errcode.Other)
+			return Point{}, errcode.Errorf(code, "the backup failed: %s", state.Error)
 		case state.Point != nil:
 			return *state.Point, nil
 		case progress != nil:

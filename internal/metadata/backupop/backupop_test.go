@@ -8,16 +8,20 @@ import (
 	"ottla.dev/ottla/internal/metadata/backupop"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/security/acl"
+	"ottla.dev/ottla/internal/text/errcode"
 )
 
 func TestABackupStartsAgainOnlyIfItsCoordinatorHasMoved(t *testing.T) {
+	const movedIn110 = "another broker has become the coordinator of backups; run the backup again"
 	for _, c := range []struct {
-		failure          string
+		failure          backupop.Progress
 		failures, starts int
 	}{
-		{backupop.Deposed, 1, 2},
-		{backupop.Deposed, 100, 4},
-		{"the store is full", 1, 1},
+		{backupop.Progress{Error: "any words", Code: errcode.CoordinatorMoved}, 1, 2},
+		{backupop.Progress{Error: "any words", Code: errcode.CoordinatorMoved}, 100, 4},
+		{backupop.Progress{Error: movedIn110}, 1, 2},
+		{backupop.Progress{Error: movedIn110, Code: errcode.Other}, 1, 1},
+		{backupop.Progress{Error: "the store is full"}, 1, 1},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			starts := 0
@@ -30,7 +34,7 @@ func TestABackupStartsAgainOnlyIfItsCoordinatorHasMoved(t *testing.T) {
 			operation.Handle(table, backupop.Poll, acl.Describe,
 				func(context.Context, operation.Caller, backupop.Ticket) (backupop.Progress, error) {
 					if starts <= c.failures {
-						return backupop.Progress{Error: c.failure}, nil
+						return c.failure, nil
 					}
 					return backupop.Progress{Point: new(backupop.Point)}, nil
 				})

@@ -23,7 +23,7 @@ internal/kafka/txnlog internal/security/acl internal/security/token internal/sec
 internal/engine internal/sql/syntax internal/data/sqlstate internal/data/value internal/client/connectstatus internal/data/exact internal/sql/function
 internal/kafka/rebalance internal/kafka/sharewait internal/data/change internal/data/loss internal/data/twos internal/sql/snapshot
 internal/engine/store internal/engine/event internal/engine/topology internal/engine/task internal/engine/driver
-internal/client/apply/plan internal/client/apply/manifest internal/text/secret internal/text/warnlist
+internal/client/apply/plan internal/client/apply/manifest internal/text/secret internal/text/warnlist internal/text/errcode
 internal/kafka/configcheck internal/client/cutover internal/kafka/keyhash
 internal/metadata/secrettopic internal/metadata/deleteduser internal/text/finding
 `

@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/metadata/backupop"
 	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/text/errcode"
 	"ottla.dev/ottla/internal/tier/point"
 )
 
@@ -40,7 +41,8 @@ const (
 	jobsKept = 64
 )
 
-var errDeposed = errors.New(backupop.Deposed)
+var errDeposed = errcode.Errorf(errcode.CoordinatorMoved,
+	"another broker has become the coordinator of backups; run the backup again")
 
 // coordinator runs backups and expiry, one at a time, while this broker has that role.
 type coordinator struct {
@@ -188,7 +190,7 @@ func (c *coordinator) resign() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.pending != nil {
-		c.pending.progress.Error = errDeposed.Error()
+		c.pending.progress.Fail(errDeposed)
 		c.pending = nil
 	}
 	c.loaded = false
@@ -255,7 +257,7 @@ func (c *coordinator) runJob(ctx context.Context, j *job) {
 	if err != nil && (ctx.Err() != nil || !c.coordinates()) {
 		c.update(func() {
 			c.running = false
-			j.progress.Error = err.Error()
+			j.progress.Fail(err)
 		})
 		c.cfg.Log.Info("backup interrupted, because this broker no longer coordinates backups", "cause", err)
 		return
@@ -267,7 +269,7 @@ func (c *coordinator) runJob(ctx context.Context, j *job) {
 			c.err = err
 		}
 		if err != nil {
-			j.progress.Error = err.Error()
+			j.progress.Fail(err)
 			return
 		}
 		c.setLastLocked(p)

@@ -60,9 +60,7 @@ type ReadOptions struct {
 // Acknowledge responds to a request in the task's status.
 func (c *Capture) Acknowledge(id string, tables []string, rejection error) {
 	response := connectstatus.Request{ID: id, Tables: tables}
-	if rejection != nil {
-		response.Error = rejection.Error()
-	}
+	response.Reject(rejection)
 	m := c.Meter
 	m.mu.Lock()
 	m.responses = append(slices.Clone(m.responses[max(0, len(m.responses)-maxResponses+1):]), response)

@@ -1,0 +1,30 @@
+package restclient
+
+import (
+	"errors"
+	"testing"
+
+	"ottla.dev/ottla/internal/text/errcode"
+)
+
+func TestOnlyAResponseWithoutACodeIsJudgedByItsMessage(t *testing.T) {
+	for _, c := range []struct {
+		status int
+		body   string
+		want   errcode.Code
+	}{
+		{409, `{"message": "any words", "code": "task_timeout"}`, errcode.TaskTimeout},
+		{409, `{"message": "connector stale-rows is paused", "code": "other"}`, errcode.Other},
+		{409, `{"message": "Cannot complete request because a rebalance is expected"}`, errcode.Rebalancing},
+		{404, `{"message": "HTTP 404 Not Found"}`, errcode.UnknownRoute},
+		{404, `{"code": 404, "message": "HTTP 404 Not Found"}`, errcode.UnknownRoute},
+		{404, `<html>Not Found</html>`, errcode.UnknownRoute},
+		{404, `{"message": "Connector c not found"}`, ""},
+		{503, `{"message": "The service is paused: topic connect-offsets is a mirror"}`, errcode.ServicePaused},
+		{400, `{"message": "the connector captures no table \"class\""}`, errcode.NotCaptured},
+	} {
+		if err := read(c.status, []byte(c.body), nil); !errors.Is(err, c.want) {
+			t.Errorf("%d %s does not have the code %q", c.status, c.body, c.want)
+		}
+	}
+}
