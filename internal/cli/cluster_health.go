@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/health"
 	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -56,9 +57,9 @@ func newClusterHealth(h command.Host, c *command.Cluster) *cobra.Command {
 					fmt.Fprintf(h.Out, "the cluster is healthy: %s, %s\n", s.CountBrokers(),
 						human.Count(len(s.Partitions), "partition", "partitions"))
 				default:
-					err = command.PrintProblems(h.Out, f, found)
+					err = command.PrintFindings(h.Out, f, command.AsProblems, found)
 				}
-				if err == nil && admin.AnyBad(found) {
+				if err == nil && finding.AnyBad(found) {
 					problems := human.Count(len(found), "problem", "problems")
 					return command.ExitError(3, fmt.Errorf("the cluster is unhealthy: found %s", problems))
 				}
@@ -124,7 +125,7 @@ wait for 0 before it stops each node.`,
 					fmt.Fprintf(h.Out, "node %d may be stopped\n", id)
 					return nil
 				}
-				err = command.PrintProblems(h.Out, f, found)
+				err = command.PrintFindings(h.Out, f, command.AsProblems, found)
 				if err == nil && len(found) > 0 {
 					return command.ExitError(3, fmt.Errorf("node %d should not be stopped now", id))
 				}

@@ -13,6 +13,7 @@ import (
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/health"
 	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -83,7 +84,7 @@ func doctor(ctx context.Context, h command.Host, c *command.Cluster, f doctorFla
 	if machine.Fsync > 0 {
 		checked += fmt.Sprintf(" (a 4 KB fsync takes %v)", machine.Fsync.Round(10*time.Microsecond))
 	}
-	var found []admin.Problem
+	var found []finding.Finding
 	var reported []condition.Entry
 	err = c.WithHealth(ctx, func(ctx context.Context, a *admin.Client, s *admin.Cluster) (err error) {
 		checked = fmt.Sprintf("%s, %s, %s", s.CountBrokers(),
@@ -106,8 +107,8 @@ func doctor(ctx context.Context, h command.Host, c *command.Cluster, f doctorFla
 	}
 	if err != nil {
 		what := strings.ReplaceAll(err.Error(), "\n", "; ")
-		if !slices.ContainsFunc(found, func(p admin.Problem) bool { return p.What == what }) {
-			found = append(found, admin.Problem{Level: admin.Bad, What: what})
+		if !slices.ContainsFunc(found, func(p finding.Finding) bool { return p.What == what }) {
+			found = append(found, finding.Finding{Level: finding.Bad, What: what})
 		}
 	}
 	if err == nil && h.Services != nil {
@@ -120,13 +121,13 @@ func doctor(ctx context.Context, h command.Host, c *command.Cluster, f doctorFla
 	found = admin.Summarize(append(found, machine.Problems...))
 	if len(found) == 0 && f.form.IsText() {
 		fmt.Fprintln(h.Out, "no problems found")
-	} else if err := command.PrintProblems(h.Out, f.form, found); err != nil {
+	} else if err := command.PrintFindings(h.Out, f.form, command.AsProblems, found); err != nil {
 		return err
 	}
 	if f.form.IsText() {
 		fmt.Fprintf(h.Err, "checked: %s\n", checked)
 	}
-	if admin.AnyBad(found) {
+	if finding.AnyBad(found) {
 		return command.ExitError(3, fmt.Errorf("doctor found %s", human.Count(len(found), "problem", "problems")))
 	}
 	return nil

@@ -2,15 +2,11 @@ package cli
 
 import (
 	"context"
-	"fmt"
-	"strings"
 	"time"
-	"unicode"
 
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/internal/cli/command"
-	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/explain"
 )
@@ -45,33 +41,11 @@ func newGroupExplain(h command.Host, c *command.Cluster) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				if f.IsText() && output.IsTerminal(h.Out) {
-					found = shortenFindings(found)
-				}
-				return command.PrintFindings(h.Out, f, found)
+				return command.PrintFindings(h.Out, f, command.AsExplanation, found)
 			})
 		},
 	}
 	cmd.Flags().DurationVar(&over, "for", 2*time.Second, "`time` between the two samples")
 	f.AddFlag(cmd)
 	return cmd
-}
-
-// shortenFindings keeps the first few of the findings that differ only in their numbers. A frozen member with 300
-// partitions would otherwise push every other finding off the screen.
-func shortenFindings(all []admin.Finding) (kept []admin.Finding) {
-	const maxAlike = 6
-	seen := make(map[string]int)
-	for _, f := range all {
-		pattern := strings.Join(strings.FieldsFunc(f.What, unicode.IsDigit), "")
-		seen[pattern]++
-		if seen[pattern] <= maxAlike {
-			kept = append(kept, f)
-		}
-	}
-	if omitted := len(all) - len(kept); omitted > 0 {
-		rest := fmt.Sprintf("And %d more of the same kinds; -o json prints all.", omitted)
-		kept = append(kept, admin.Finding{What: rest})
-	}
-	return kept
 }

@@ -31,7 +31,7 @@ func newTxnExplain(h command.Host, c *command.Cluster) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return command.PrintFindings(h.Out, f, found)
+				return command.PrintFindings(h.Out, f, command.AsExplanation, found)
 			})
 		},
 	}

@@ -20,6 +20,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/reportop"
 	"ottla.dev/ottla/internal/test/memcluster"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 type eventCluster struct{ *memcluster.Cluster }
@@ -30,7 +31,8 @@ func (c eventCluster) write(topic string, keys ...string) {
 	client := c.Client()
 	defer client.Close()
 	for _, key := range keys {
-		must(c.T, client.ProduceSync(c.Context(), &kgo.Record{Topic: topic, Key: []byte(key), Value: []byte("v")}).FirstErr())
+		must(c.T,
+			client.ProduceSync(c.Context(), &kgo.Record{Topic: topic, Key: []byte(key), Value: []byte("v")}).FirstErr())
 	}
 }
 
@@ -43,7 +45,8 @@ func (c eventCluster) wantEvents(topic string, want ...string) {
 	var got []string
 	for _, e := range all {
 		if e.Topic == topic {
-			got = append(got, strings.Join(strings.Fields(fmt.Sprint(e.Node, " ", e.Kind, " ", e.Offsets(3), " ", e.By)), " "))
+			got = append(got, strings.Join(
+				strings.Fields(fmt.Sprint(e.Node, " ", e.Kind, " ", e.Offsets(3), " ", e.By)), " "))
 		}
 	}
 	slices.Sort(got)
@@ -60,7 +63,7 @@ func (c eventCluster) wantWarnings(text string, want int) {
 	must(c.T, err)
 	found := health.Problems(s)
 	got := strings.Count(fmt.Sprint(found), text)
-	if got != want || admin.AnyBad(found) || strings.Contains(fmt.Sprint(health.RestartCheck(s, 1)), text) {
+	if got != want || finding.AnyBad(found) || strings.Contains(fmt.Sprint(health.RestartCheck(s, 1)), text) {
 		c.T.Errorf("health reports %v, want %q %d times", found, text, want)
 	}
 }

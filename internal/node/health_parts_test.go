@@ -23,6 +23,7 @@ import (
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/wait"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 const (
@@ -170,7 +171,7 @@ func partFaults() map[string]partFault {
 	}
 }
 
-func lines(problems []admin.Problem) (all []string) {
+func lines(problems []finding.Finding) (all []string) {
 	for _, p := range problems {
 		all = append(all, fmt.Sprintf("%s: %s", p.Level, p.What))
 	}
@@ -182,6 +183,7 @@ func TestHealthNamesABrokenPartOnceUntilItIsRepaired(t *testing.T) {
 		c := newChecked(t, map[string]string{
 			"listener.name.secure.max.connections":     "10",
 			"listener.name.controller.max.connections": "30",
+
 			"ottla.tier.url":           "s3://bucket",
 			"ottla.backup.interval.ms": "5000",
 		})

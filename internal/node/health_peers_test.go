@@ -19,6 +19,7 @@ import (
 	"ottla.dev/ottla/internal/client/health"
 	"ottla.dev/ottla/internal/security/cert"
 	"ottla.dev/ottla/internal/test/memcluster"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // newPeered is newChecked with mutual TLS between the brokers, or between the controllers.
@@ -55,7 +56,7 @@ func (c checked) install(m *memcluster.Node, ca *cert.CA, host string) {
 
 // wantProblem allows other problems: a request to the controller fails if it needs a new connection to or from a
 // node that is rejected.
-func wantProblem(t *testing.T, problems []admin.Problem, text string) {
+func wantProblem(t *testing.T, problems []finding.Finding, text string) {
 	t.Helper()
 	if got := lines(problems); strings.Count(fmt.Sprint(got), text) != 1 {
 		t.Errorf("the problems are %q, want one with %q", got, text)
@@ -136,7 +137,7 @@ func TestHealthReportsWhileOneBrokerResponds(t *testing.T) {
 			cl := c.Client(kgo.SeedBrokers(c.Node(1).BrokerAddr()), kgo.RequestRetries(0))
 			wg.Go(func() {
 				s, err := admin.New(cl, admin.Options{}).InspectCluster(t.Context())
-				if err != nil || !admin.AnyBad(health.Problems(s)) {
+				if err != nil || !finding.AnyBad(health.Problems(s)) {
 					t.Errorf("the outage is not reported; the error is %v", err)
 				}
 			})

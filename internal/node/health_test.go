@@ -19,6 +19,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/memcluster"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 const (
@@ -272,7 +273,7 @@ func TestAVoterThatCannotWriteDoesNotCountTowardTheMajority(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer cl.Close()
-		obstacles := func() []admin.Problem {
+		obstacles := func() []finding.Finding {
 			s, err := admin.New(cl, admin.Options{Timeout: healthTimeout}).InspectCluster(t.Context())
 			if err != nil {
 				t.Fatal(err)

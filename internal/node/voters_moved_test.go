@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/wait"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // moveController restarts a controller on another host. The other nodes' properties keep the old address.
@@ -29,18 +30,18 @@ func (c *cluster) moveController(m *memcluster.Node, keepsDisk bool) {
 }
 
 // problems returns what `ottla cluster health` finds.
-func (c *cluster) problems() []admin.Problem {
+func (c *cluster) problems() []finding.Finding {
 	client := c.Client()
 	defer client.Close()
 	s, err := admin.New(client, admin.Options{Timeout: 15 * time.Second}).InspectCluster(c.Context())
 	if err != nil {
-		return []admin.Problem{{What: err.Error()}}
+		return []finding.Finding{{What: err.Error()}}
 	}
 	return health.Problems(s)
 }
 
 func (c *cluster) reports(text string) bool {
-	return slices.ContainsFunc(c.problems(), func(p admin.Problem) bool { return strings.Contains(p.What, text) })
+	return slices.ContainsFunc(c.problems(), func(p finding.Finding) bool { return strings.Contains(p.What, text) })
 }
 
 func TestRestartedNodesFindControllersThatHaveMoved(t *testing.T) {

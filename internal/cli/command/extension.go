@@ -11,12 +11,12 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/apply"
 	"ottla.dev/ottla/internal/client/apply/manifest"
 	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/textfile"
 )
 
@@ -44,12 +44,14 @@ type Services interface {
 	Demo(ctx context.Context, d Demo, ready func()) error
 	// Diagnose adds the problems of the connectors of a worker's group to those of the cluster, and
 	// corrects the fixes for their consumer groups. It does not repeat what the nodes have reported.
-	Diagnose(ctx context.Context, worker Endpoint, cluster []admin.Problem, reported []condition.Entry) []admin.Problem
+	Diagnose(
+		ctx context.Context, worker Endpoint, cluster []finding.Finding, reported []condition.Entry,
+	) []finding.Finding
 	// DiagnoseQueries returns the problems of the persistent SQL queries, unless the nodes have reported those.
 	DiagnoseQueries(
 		ctx context.Context, connect func(...kgo.Opt) (*kgo.Client, error), timeout time.Duration,
 		reported []condition.Entry,
-	) []admin.Problem
+	) []finding.Finding
 	Codecs
 }
 

@@ -3,7 +3,6 @@ package command
 import (
 	"context"
 	"fmt"
-	"io"
 
 	"github.com/spf13/cobra"
 
@@ -20,35 +19,6 @@ func (f *Output) AddFlag(cmd *cobra.Command) {
 		"output `format`: text, wide, json, yaml, or a layout such as '{topic} {partition}'")
 }
 
-// PrintFindings prints each finding, followed by its fix on an indented line.
-func PrintFindings(w io.Writer, f Output, all []admin.Finding) error {
-	if !f.IsText() {
-		return f.Print(w, all)
-	}
-	for _, x := range all {
-		fmt.Fprintln(w, x.What)
-		if x.Fix != "" {
-			fmt.Fprintf(w, "  → %s\n", x.Fix)
-		}
-	}
-	return nil
-}
-
-// problemRow is an admin.Problem as it is printed: the fix follows the description in one column.
-type problemRow struct {
-	Level admin.Level `json:"level"`
-	What  string      `json:"what" head:"problem"`
-}
-
-// PrintProblems prints a table of problems, each with its fix.
-func PrintProblems(w io.Writer, f Output, problems []admin.Problem) error {
-	rows := make([]problemRow, len(problems))
-	for i, p := range problems {
-		rows[i] = problemRow{p.Level, p.String()}
-	}
-	return f.Print(w, rows)
-}
-
 // ExecuteFlag adds --execute to a command that previews its changes by default.
 func ExecuteFlag(cmd *cobra.Command, execute *bool) {
 	cmd.Flags().BoolVar(execute, "execute", false, "apply the plan instead of only printing it")
@@ -62,7 +32,7 @@ func (h Host) PrintDryRun() {
 // WarnDeadLetters warns if a share group cannot use a dead-letter topic, which brokers accept all the same.
 func WarnDeadLetters(ctx context.Context, h Host, a *admin.Client, group, topic string) {
 	for _, p := range a.DeadLetterProblems(ctx, group, topic) {
-		Warning(h.Err, "%s; %s", p.What, p.Fix)
+		Warning(h.Err, "%s", p)
 	}
 }
 

@@ -23,13 +23,14 @@ import (
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/sql/session"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/worker"
 )
 
 // Diagnose adds the problems of the connectors of a worker's group to those of the cluster.
 func (services) Diagnose(
-	ctx context.Context, e command.Endpoint, cluster []admin.Problem, reported []condition.Entry,
-) []admin.Problem {
+	ctx context.Context, e command.Endpoint, cluster []finding.Finding, reported []condition.Entry,
+) []finding.Finding {
 	found := slices.Clone(cluster)
 	c := rest.WorkerPeer("--connect-url").Client(e)
 	all, outage, err := connectcmd.Statuses(ctx, c, nil)
@@ -41,8 +42,8 @@ func (services) Diagnose(
 		return append(found, check.Skipped(err)...)
 	}
 	if err != nil {
-		return append(found, admin.Problem{
-			Level: admin.Bad,
+		return append(found, finding.Finding{
+			Level: finding.Bad,
 			What:  "Connect: " + strings.ReplaceAll(err.Error(), "\n", "; "),
 		})
 	}
@@ -65,7 +66,7 @@ func (services) Diagnose(
 func (services) DiagnoseQueries(
 	ctx context.Context, connect func(...kgo.Opt) (*kgo.Client, error), timeout time.Duration,
 	reported []condition.Entry,
-) []admin.Problem {
+) []finding.Finding {
 	if slices.ContainsFunc(reported, func(p condition.Entry) bool { return p.Kind == condition.View }) {
 		return nil
 	}
@@ -87,7 +88,7 @@ func (services) DiagnoseQueries(
 }
 
 // javaOutage is the one problem for an unreachable Java cluster and all its connectors.
-func javaOutage(outage string, all []worker.Status) admin.Problem {
+func javaOutage(outage string, all []worker.Status) finding.Finding {
 	var names []string
 	for _, s := range all {
 		if s.Connector.Details.Unreachable {
@@ -98,15 +99,15 @@ func javaOutage(outage string, all []worker.Status) admin.Problem {
 	if len(names) > 0 {
 		what += "; the state of its connectors is unknown: " + strings.Join(names, ", ")
 	}
-	return admin.Problem{
-		Level: admin.Bad,
+	return finding.Finding{
+		Level: finding.Bad,
 		What:  output.Escape(what),
 		Fix:   "check the Java workers, and the ottla.connect.java.* properties of Ottla's workers",
 	}
 }
 
 // explainSinkGroup replaces the advice to delete an empty group, if that group has the offsets of a sink.
-func explainSinkGroup(problems []admin.Problem, sink string, config map[string]string) {
+func explainSinkGroup(problems []finding.Finding, sink string, config map[string]string) {
 	group := cmp.Or(config["consumer.override.group.id"], "connect-"+sink)
 	for i, p := range problems {
 		if strings.HasPrefix(p.What, "group "+group+" has no members") {

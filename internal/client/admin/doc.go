@@ -10,7 +10,7 @@
 //		fmt.Println(p.Level, p.What, p.Fix)
 //	}
 //
-// The package prints nothing and knows no flags. Results are structs, and a Problem or Finding
+// The package prints nothing and knows no flags. Results are structs, and a finding.Finding
 // carries its suggested fix in a separate field. Fixes and errors may quote an ottla command.
 // The JSON names of result fields are a released interface, because the commands print them;
 // the show and head tags are read by package output.

@@ -10,12 +10,13 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/balance"
 	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
 )
 
 // ImpossibleFactors reports topics that cannot be created on first use because their replication
 // factor exceeds the brokers that take replicas. Ottla's nodes report the topics of the coordinators themselves.
-func (s *Cluster) ImpossibleFactors() (found []Problem) {
+func (s *Cluster) ImpossibleFactors() (found []finding.Finding) {
 	usable := s.placeableBrokers()
 	brokers := human.Count(usable, "live broker", "live brokers")
 	fix := "start more brokers, or lower it in the brokers' properties and restart them"
@@ -28,28 +29,33 @@ func (s *Cluster) ImpossibleFactors() (found []Problem) {
 	}
 	for _, c := range []struct {
 		property, topic string
-		level           Level
+		level           finding.Level
 		effect          string
 	}{
 		{
 			"offsets.topic.replication.factor",
 			model.OffsetsTopic,
-			Bad,
+			finding.Bad,
 			model.OffsetsTopic + " cannot be created, so consumer groups are unavailable",
 		},
 		{
 			"transaction.state.log.replication.factor",
 			model.TxnTopic,
-			Warn,
+			finding.Warn,
 			model.TxnTopic + " cannot be created, so transactions are unavailable",
 		},
-		{"default.replication.factor", "", Warn, "a topic can be created only with an explicit replication factor"},
+		{
+			"default.replication.factor",
+			"",
+			finding.Warn,
+			"a topic can be created only with an explicit replication factor",
+		},
 	} {
 		exists := slices.ContainsFunc(s.Partitions, func(p Partition) bool { return p.Topic == c.topic })
 		reported := c.topic != "" && s.reportsCoordinators()
 		if n := s.Factors[c.property]; n > usable && !exists && !reported && !s.followsBrokers(c.property) {
 			what := fmt.Sprintf("%s=%d exceeds the %s: %s", c.property, n, brokers, c.effect)
-			found = append(found, Problem{c.level, what, fix})
+			found = append(found, finding.Finding{Level: c.level, What: what, Fix: fix})
 		}
 	}
 	return found

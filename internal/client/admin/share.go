@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // A share group (KIP-932) has no committed offsets. Its start offset, below which it has finished
@@ -292,7 +293,7 @@ func (c *Client) ShareSettings(ctx context.Context, group string) (deadLetterTop
 }
 
 // DeadLetterProblems returns the reason, if one is known, why a share group cannot use a dead-letter topic.
-func (c *Client) DeadLetterProblems(ctx context.Context, group, topic string) (found []Problem) {
+func (c *Client) DeadLetterProblems(ctx context.Context, group, topic string) (found []finding.Finding) {
 	if topic == "" {
 		return nil
 	}
@@ -319,9 +320,9 @@ func (c *Client) DeadLetterProblems(ctx context.Context, group, topic string) (f
 	default:
 		return found
 	}
-	return append(found, Problem{
-		Bad,
-		fmt.Sprintf("share group %s cannot write dead letters: its dead-letter topic %s %s", group, topic, why),
-		fix,
+	return append(found, finding.Finding{
+		Level: finding.Bad,
+		What:  fmt.Sprintf("share group %s cannot write dead letters: its dead-letter topic %s %s", group, topic, why),
+		Fix:   fix,
 	})
 }

@@ -2,20 +2,19 @@ package admin
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 
 	"ottla.dev/ottla/internal/client/errclass"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // An application's user runs doctor, and may not describe the cluster. That is no fault of the cluster, but silence
 // would pass for health. So a check that cannot run becomes a warning that names it, and the other checks go on.
-// Scripts know only the levels bad and warn, so a fixed wording marks these warnings instead of a third level.
-const (
-	NotChecked    = " could not be checked"
-	deniedSuffix  = NotChecked + ": access is denied"
-	SkippedPrefix = "skipped: "
-)
+
+// NotChecked follows the subject in the description of a skipped check.
+const NotChecked = " could not be checked"
+
+const deniedSuffix = NotChecked + ": access is denied"
 
 // A Check describes a health check, for the report that it was skipped.
 type Check struct {
@@ -28,7 +27,7 @@ type Check struct {
 var HangingTxnCheck = Check{Subject: "hanging transactions", Right: "Describe on all transactional IDs"}
 
 // Skipped returns the warning that err has kept the check from running, or nothing if err is nil.
-func (c Check) Skipped(err error) []Problem {
+func (c Check) Skipped(err error) []finding.Finding {
 	switch {
 	case err == nil:
 		return nil
@@ -40,46 +39,40 @@ func (c Check) Skipped(err error) []Problem {
 		remedy = "run this again, or raise --timeout"
 	}
 	cause := strings.ReplaceAll(Unshard(err).Error(), "\n", "; ")
-	return []Problem{{Warn, c.Subject + NotChecked + ": " + cause, SkippedPrefix + remedy}}
+	return []finding.Finding{SkippedCheck(c.Subject+NotChecked+": "+cause, remedy)}
 }
 
 // Denied returns the warning that the user lacks the check's right.
-func (c Check) Denied() []Problem {
-	return []Problem{{Warn, c.Subject + deniedSuffix, SkippedPrefix + "this needs " + c.Right}}
+func (c Check) Denied() []finding.Finding {
+	f := SkippedCheck(c.Subject+deniedSuffix, "this needs "+c.Right)
+	f.Kind = finding.Denied
+	f.Subject = c.Subject
+	return []finding.Finding{f}
 }
 
-// IsSkipped reports whether p only says that a check did not run.
-func (p Problem) IsSkipped() bool { return strings.HasPrefix(p.Fix, SkippedPrefix) }
+// SkippedCheck returns the warning that a check did not run. In a table, only the start of its fix marks it.
+func SkippedCheck(what, remedy string) finding.Finding {
+	return finding.Finding{Kind: finding.Skipped, Level: finding.Warn, What: what, Fix: "skipped: " + remedy}
+}
 
-// IsDenied reports whether p only says that the user lacks the right for a check.
-func (p Problem) IsDenied() bool { return p.IsSkipped() && strings.HasSuffix(p.What, deniedSuffix) }
-
-// Summarize orders problems for a reader: bad ones, warnings, and then skipped checks. The checks that lack the same
-// right become one line.
-func Summarize(problems []Problem) []Problem {
-	var bad, warnings, skipped []Problem
+// Summarize orders problems worst first, and makes one line of the checks that lack the same right.
+func Summarize(problems []finding.Finding) (summary []finding.Finding) {
 	subjects := make(map[string][]string) // by fix, which names the right
-	for _, p := range problems {
-		switch {
-		case p.Level == Bad:
-			bad = append(bad, p)
-		case !p.IsSkipped():
-			warnings = append(warnings, p)
-		case !p.IsDenied():
-			skipped = append(skipped, p)
-		default:
-			if subjects[p.Fix] == nil {
-				skipped = append(skipped, p)
-			}
-			subjects[p.Fix] = append(subjects[p.Fix], strings.TrimSuffix(p.What, deniedSuffix))
+	for _, p := range finding.WorstFirst(problems) {
+		if p.Kind != finding.Denied || subjects[p.Fix] == nil {
+			summary = append(summary, p)
+		}
+		if p.Kind == finding.Denied {
+			subjects[p.Fix] = append(subjects[p.Fix], p.Subject)
 		}
 	}
-	for i, p := range skipped {
-		if p.IsDenied() {
-			skipped[i].What = listSubjects(subjects[p.Fix]) + deniedSuffix
+	for i, p := range summary {
+		if p.Kind == finding.Denied {
+			summary[i].Subject = listSubjects(subjects[p.Fix])
+			summary[i].What = summary[i].Subject + deniedSuffix
 		}
 	}
-	return slices.Concat(bad, warnings, skipped)
+	return summary
 }
 
 func listSubjects(subjects []string) string {

@@ -11,6 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // A member of a streams group (KIP-1071) has tasks. Its assignment is given as the partitions that its
@@ -106,16 +108,16 @@ func (c *Client) streamsMembers(ctx context.Context, name string) (*Group, error
 }
 
 // NotReady explains the state NotReady of a streams group.
-func (g *Group) NotReady() Finding {
+func (g *Group) NotReady() finding.Finding {
 	if len(g.missing) > 0 {
-		return Finding{
-			fmt.Sprintf("The group gets no tasks, because its topology reads topics that do not exist: %s.",
+		return finding.Finding{
+			What: fmt.Sprintf("The group gets no tasks, because its topology reads topics that do not exist: %s.",
 				strings.Join(g.missing, ", ")),
-			"create the source topics; the broker creates internal topics if the application is authorized to create them",
+			Fix: "create the source topics; the broker creates internal topics if the application is authorized to create them",
 		}
 	}
-	return Finding{
-		"The group gets no tasks, because a changelog topic is missing or its topics have the wrong numbers of partitions.",
-		"the application's log has the broker's status, which names the topic",
+	return finding.Finding{
+		What: "The group gets no tasks, because a changelog topic is missing or its topics have the wrong numbers of partitions.",
+		Fix:  "the application's log has the broker's status, which names the topic",
 	}
 }

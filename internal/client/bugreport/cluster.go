@@ -11,6 +11,7 @@ import (
 	"ottla.dev/ottla/internal/client/health"
 	"ottla.dev/ottla/internal/client/servicetopic"
 	"ottla.dev/ottla/internal/sys/ptr"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // This file collects what belongs to the whole cluster.
@@ -28,7 +29,7 @@ func (c *collector) collectHealth(ctx context.Context) {
 	defer cancel()
 	found, err := health.Diagnose(ctx, c.admin, c.cluster, c.CPUTime)
 	c.miss("some health checks", err)
-	c.addJSON("cluster/health.json", append([]admin.Problem{}, admin.Summarize(found)...))
+	c.addJSON("cluster/health.json", append([]finding.Finding{}, admin.Summarize(found)...))
 }
 
 func (c *collector) topicNames(ctx context.Context) ([]string, error) {

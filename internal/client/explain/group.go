@@ -17,6 +17,7 @@ import (
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -24,7 +25,7 @@ import (
 // timeout applies to each sample separately.
 func Group(
 	ctx context.Context, c *admin.Client, name string, interval time.Duration,
-) (found []admin.Finding, err error) {
+) (found []finding.Finding, err error) {
 	var first, second *admin.Group
 	for i := range 2 {
 		first = second
@@ -35,13 +36,13 @@ func Group(
 				"group %s does not exist: no consumer has joined it or committed offsets for it, or its offsets expired "+
 					"(offsets.retention.minutes) after its last member left; list groups with `ottla group list`", name)
 		case errors.Is(err, kerr.CoordinatorLoadInProgress):
-			return []admin.Finding{{
+			return []finding.Finding{{
 				What: "The group's coordinator has just started or changed, and is loading the group's offsets from the log.",
 				Fix: "wait for the load to finish: it takes seconds or, with a large " + model.OffsetsTopic +
 					", minutes",
 			}}, nil
 		case errors.Is(err, kerr.CoordinatorNotAvailable):
-			return []admin.Finding{{
+			return []finding.Finding{{
 				What: "The group has no coordinator: the partition of " + model.OffsetsTopic +
 					" that stores it has no leader, or that topic cannot be created.",
 				Fix: "check with `ottla topic describe " + model.OffsetsTopic +
@@ -57,13 +58,13 @@ func Group(
 		}
 	}
 	if standby := copiedBy(ctx, c, second); standby != "" {
-		return []admin.Finding{explainCopiedGroup(standby)}, nil
+		return []finding.Finding{explainCopiedGroup(standby)}, nil
 	}
 	if second.Type == admin.ShareGroup {
 		return explainShare(ctx, c, first, second), nil
 	}
 	if second.State == "NotReady" {
-		return []admin.Finding{second.NotReady()}, nil
+		return []finding.Finding{second.NotReady()}, nil
 	}
 	return explainConsumers(ctx, c, first, second, interval)
 }
@@ -71,7 +72,7 @@ func Group(
 // explainConsumers explains two samples of a group whose consumers commit offsets.
 func explainConsumers(
 	ctx context.Context, c *admin.Client, first, second *admin.Group, interval time.Duration,
-) ([]admin.Finding, error) {
+) ([]finding.Finding, error) {
 	unasked := c.ReadRebalance(ctx, second)
 	var unread error
 	var stalls stallReport
@@ -94,13 +95,13 @@ func explainConsumers(
 	found = append(found, remarks...)
 	found = append(found, uncommittedFindings(second)...)
 	if unasked != nil && !isConsuming(second) {
-		found = append(found, admin.Finding{
+		found = append(found, finding.Finding{
 			What: fmt.Sprintf("The coordinator has not reported which members it waits for: %v.", unasked),
 			Fix:  "run this command again",
 		})
 	}
 	if unread != nil {
-		found = append(found, admin.Finding{
+		found = append(found, finding.Finding{
 			What: fmt.Sprintf("The time of the last rebalance is unknown, because %s cannot be read: %v.",
 				model.OffsetsTopic, unread),
 			Fix: "run this command as a user with Read permission on that topic; if the topic is large, raise --timeout",
@@ -110,13 +111,15 @@ func explainConsumers(
 	defer cancel()
 	pending, err := pendingFindings(ctx, c, first, second)
 	if found = append(pending, found...); len(found) == 0 {
-		found = []admin.Finding{{What: fmt.Sprintf("No problems found: the group is %s and has no lag.", second.State)}}
+		found = []finding.Finding{
+			{What: fmt.Sprintf("No problems found: the group is %s and has no lag.", second.State)},
+		}
 	}
 	return found, err
 }
 
 // splitByFix separates the findings that need action from remarks, such as that a partition is progressing.
-func splitByFix(all []admin.Finding) (faults, remarks []admin.Finding) {
+func splitByFix(all []finding.Finding) (faults, remarks []finding.Finding) {
 	for _, f := range all {
 		if f.Fix != "" {
 			faults = append(faults, f)
@@ -131,7 +134,7 @@ func splitByFix(all []admin.Finding) (faults, remarks []admin.Finding) {
 // apart. readLog reads the coordinator's log, which can be slow, so it is called only when needed.
 func compareSamples(
 	g *admin.Group, now *admin.Group, interval time.Duration, stalls stallReport, readLog func() *groupLog,
-) []admin.Finding {
+) []finding.Finding {
 	found := stateFindings(now, g.State == now.State && g.Epoch == now.Epoch, interval, readLog)
 	if now.State == "Empty" {
 		found = stalls.emptyGroupFindings(now, found)
@@ -154,7 +157,7 @@ func compareSamples(
 
 // stateFindings explains the state of the group as a whole. still is true if the previous sample
 // had the same state and epoch.
-func stateFindings(g *admin.Group, still bool, interval time.Duration, readLog func() *groupLog) []admin.Finding {
+func stateFindings(g *admin.Group, still bool, interval time.Duration, readLog func() *groupLog) []finding.Finding {
 	long := ""
 	if still {
 		long = fmt.Sprintf(" (for at least %v)", interval)
@@ -169,7 +172,7 @@ func stateFindings(g *admin.Group, still bool, interval time.Duration, readLog f
 			what += "; it is " + behind(g)
 		}
 		if g.Type == admin.ShareGroup {
-			return []admin.Finding{
+			return []finding.Finding{
 				{
 					What: what + ".",
 					Fix: "start its share consumers, such as `ottla consume TOPIC --share " + human.ShellWord(g.Group) +
@@ -177,7 +180,7 @@ func stateFindings(g *admin.Group, still bool, interval time.Duration, readLog f
 				},
 			}
 		}
-		return []admin.Finding{
+		return []finding.Finding{
 			{
 				What: what + ".",
 				Fix: "start its consumers, with group.id=" + g.Group +
@@ -185,7 +188,7 @@ func stateFindings(g *admin.Group, still bool, interval time.Duration, readLog f
 			},
 		}
 	case "PreparingRebalance":
-		return []admin.Finding{{
+		return []finding.Finding{{
 			What: fmt.Sprintf(
 				"The group is rebalancing%s: it is waiting for its members to rejoin, and consumption is paused. %s",
 				long, describeAwaited(g, readLog(), time.Now())),
@@ -193,14 +196,14 @@ func stateFindings(g *admin.Group, still bool, interval time.Duration, readLog f
 				"it is removed after the group's longest max.poll.interval.ms (the rebalance timeout)",
 		}}
 	case "CompletingRebalance":
-		return []admin.Finding{{
+		return []finding.Finding{{
 			What: fmt.Sprintf(
 				"The group is rebalancing%s: all members have joined and are waiting for the group leader's assignment. Members: %s.",
 				long, memberNames(g)),
 			Fix: "if this persists, the group leader is stuck; it is removed after its session timeout",
 		}}
 	case "Assigning":
-		return []admin.Finding{
+		return []finding.Finding{
 			{
 				What: fmt.Sprintf("The coordinator is computing the assignment for epoch %d%s.", g.Epoch, long),
 				Fix:  "wait; no action is needed",
@@ -243,7 +246,7 @@ func memberName(m *admin.Member) string {
 }
 
 // topicFindings reports subscribed topics that do not exist.
-func topicFindings(g *admin.Group) (found []admin.Finding) {
+func topicFindings(g *admin.Group) (found []finding.Finding) {
 	missing := make(map[string]bool)
 	for _, m := range g.Members {
 		for _, t := range m.Subscribed {
@@ -253,7 +256,7 @@ func topicFindings(g *admin.Group) (found []admin.Finding) {
 		}
 	}
 	for _, t := range slices.Sorted(maps.Keys(missing)) {
-		found = append(found, admin.Finding{
+		found = append(found, finding.Finding{
 			What: fmt.Sprintf("Members are subscribed to topic %s, which does not exist.", t),
 			Fix: fmt.Sprintf("create it with `ottla topic create %s`, or correct the subscription",
 				human.ShellWord(t)),
@@ -263,7 +266,7 @@ func topicFindings(g *admin.Group) (found []admin.Finding) {
 }
 
 // memberFindings reports members that have not reached their target assignment, and idle members.
-func memberFindings(g *admin.Group) (found []admin.Finding) {
+func memberFindings(g *admin.Group) (found []finding.Finding) {
 	if !isConsuming(g) {
 		return nil // assignments are not meaningful in other states
 	}
@@ -273,7 +276,7 @@ func memberFindings(g *admin.Group) (found []admin.Finding) {
 		missing := minus(m.Target, m.Assigned)
 		switch {
 		case g.Type != admin.ClassicGroup && count(surplus) > 0:
-			found = append(found, admin.Finding{
+			found = append(found, finding.Finding{
 				What: fmt.Sprintf(
 					"Member %s has not yet revoked %s, which the target assignment gives to other members: "+
 						"its epoch is %d, and the group's is %d.", memberName(m), surplus, m.Epoch, g.Epoch),
@@ -281,7 +284,7 @@ func memberFindings(g *admin.Group) (found []admin.Finding) {
 					"it is removed after its max.poll.interval.ms (the rebalance timeout)",
 			})
 		case g.Type != admin.ClassicGroup && count(missing) > 0:
-			found = append(found, admin.Finding{
+			found = append(found, finding.Finding{
 				What: fmt.Sprintf("Member %s is waiting for other members to revoke %s.", memberName(m), missing),
 				Fix:  "",
 			})
@@ -293,7 +296,7 @@ func memberFindings(g *admin.Group) (found []admin.Finding) {
 }
 
 // idleFinding explains why a member has no assigned partitions.
-func idleFinding(g *admin.Group, m *admin.Member) admin.Finding {
+func idleFinding(g *admin.Group, m *admin.Member) finding.Finding {
 	mine := 0
 	for _, p := range g.Partitions {
 		if m.Regex != "" || slices.Contains(m.Subscribed, p.Topic) {
@@ -301,12 +304,12 @@ func idleFinding(g *admin.Group, m *admin.Member) admin.Finding {
 		}
 	}
 	if mine == 0 {
-		return admin.Finding{
+		return finding.Finding{
 			What: fmt.Sprintf("Member %s has no partitions: none of its subscribed topics exists.", memberName(m)),
 			Fix:  "check its subscription",
 		}
 	}
-	return admin.Finding{
+	return finding.Finding{
 		What: fmt.Sprintf("Member %s has no partitions: its subscribed topics have %s for %s.", memberName(m),
 			human.Count(mine, "partition", "partitions"), human.Count(len(g.Members), "member", "members")),
 		Fix: "this is fine for a standby consumer; otherwise add partitions to the topic",
@@ -328,23 +331,23 @@ func minus(a, b admin.PartitionSet) admin.PartitionSet {
 
 // partitionFindings explains the offsets of partition p. was is the same partition in the previous
 // sample, or nil.
-func partitionFindings(g *admin.Group, was, p *admin.GroupPartition, stalls stallReport) []admin.Finding {
+func partitionFindings(g *admin.Group, was, p *admin.GroupPartition, stalls stallReport) []finding.Finding {
 	switch {
 	case p.End == nil:
-		return []admin.Finding{{
+		return []finding.Finding{{
 			What: fmt.Sprintf("%s: the end offset is unknown: the topic was deleted, or the partition has no leader.",
 				p.Name()),
 			Fix: fmt.Sprintf("check with `ottla topic describe %s`", human.ShellWord(p.Topic)),
 		}}
 	case p.Committed != nil && p.Start != nil && *p.Committed < *p.Start:
-		return []admin.Finding{{
+		return []finding.Finding{{
 			What: fmt.Sprintf("%s: the committed offset %d is before the log start offset %d: "+
 				"the records in between were deleted before they were consumed.", p.Name(), *p.Committed, *p.Start),
 			Fix: "consumers reset their position according to auto.offset.reset, or fail if it is none; " +
 				"increase the retention to keep unconsumed records longer",
 		}}
 	case p.Committed != nil && *p.Committed > *p.End:
-		return []admin.Finding{{
+		return []finding.Finding{{
 			What: fmt.Sprintf(
 				"%s: the committed offset %d is past the end offset %d: the topic was recreated or has lost records.",
 				p.Name(), *p.Committed, *p.End),
@@ -359,7 +362,7 @@ func partitionFindings(g *admin.Group, was, p *admin.GroupPartition, stalls stal
 }
 
 // lagFindings explains the lag of a partition that has records after the group's committed offset.
-func lagFindings(g *admin.Group, was, p *admin.GroupPartition, stalls stallReport) []admin.Finding {
+func lagFindings(g *admin.Group, was, p *admin.GroupPartition, stalls stallReport) []finding.Finding {
 	begin := p.Start
 	if p.Committed != nil {
 		begin = p.Committed
@@ -372,14 +375,14 @@ func lagFindings(g *admin.Group, was, p *admin.GroupPartition, stalls stallRepor
 	hasReadAll := stalls.verdicts[partitionID(p)].progress == nothingToRead
 	switch {
 	case p.Stable != nil && *p.Stable < *p.End && (*begin >= *p.Stable || hasReadAll):
-		return []admin.Finding{{
+		return []finding.Finding{{
 			What: fmt.Sprintf(
 				"%s: read_committed consumers are blocked at offset %d by an open transaction; the end offset is %d.",
 				p.Name(), *p.Stable, *p.End),
 			Fix: fmt.Sprintf("run `ottla txn explain %s` to identify its producer", p.Name()),
 		}}
 	case moved && was.Committed == nil:
-		return []admin.Finding{
+		return []finding.Finding{
 			{
 				What: fmt.Sprintf("%s is progressing: its first committed offset is %d, with a lag of %s.",
 					p.Name(), *begin, human.Count(p.RecordsFrom(*begin), "record", "records")),
@@ -387,17 +390,19 @@ func lagFindings(g *admin.Group, was, p *admin.GroupPartition, stalls stallRepor
 			},
 		}
 	case moved: // one commit covers a whole commit interval, so its size would suggest a wrong rate
-		return []admin.Finding{{
+		return []finding.Finding{{
 			What: fmt.Sprintf("%s is progressing: its committed offset has advanced to %d, with a remaining lag of %d.",
 				p.Name(), *begin, p.RecordsFrom(*begin)),
 			Fix: "",
 		}}
 	case hasReadAll:
-		return []admin.Finding{{What: fmt.Sprintf("%s has no committed record left to read: its lag of %d counts only "+
-			"transaction markers, aborted records or offsets that compaction has removed.",
-			p.Name(), p.RecordsFrom(*begin))}}
+		return []finding.Finding{
+			{What: fmt.Sprintf("%s has no committed record left to read: its lag of %d counts only "+
+				"transaction markers, aborted records or offsets that compaction has removed.",
+				p.Name(), p.RecordsFrom(*begin))},
+		}
 	case i < 0:
-		return []admin.Finding{{
+		return []finding.Finding{{
 			What: fmt.Sprintf("%s has a lag of %s and is not assigned to any member.",
 				p.Name(), human.Count(p.RecordsFrom(*begin), "record", "records")),
 			Fix: "if a rebalance is in progress, it will assign the partition; otherwise no member subscribes to the topic any more",
@@ -405,7 +410,7 @@ func lagFindings(g *admin.Group, was, p *admin.GroupPartition, stalls stallRepor
 	case stalls.isOfMember(p):
 		return nil
 	}
-	return []admin.Finding{stalls.finding(p, &g.Members[i], *begin)}
+	return []finding.Finding{stalls.finding(p, &g.Members[i], *begin)}
 }
 
 // isConsuming reports whether the group is in a state in which its members own partitions.
@@ -413,7 +418,7 @@ func isConsuming(g *admin.Group) bool { return g.State == "Stable" || g.State ==
 
 // pendingFindings reports offset commits that are pending in open transactions, and explains those
 // transactions.
-func pendingFindings(ctx context.Context, c *admin.Client, was, g *admin.Group) ([]admin.Finding, error) {
+func pendingFindings(ctx context.Context, c *admin.Client, was, g *admin.Group) ([]finding.Finding, error) {
 	pending := make(admin.PartitionSet)
 	samples := groupEvidence{group: g, before: byID(was)}
 	for _, p := range g.Partitions {
@@ -424,7 +429,7 @@ func pendingFindings(ctx context.Context, c *admin.Client, was, g *admin.Group) 
 	if len(pending) == 0 {
 		return nil, nil
 	}
-	found := []admin.Finding{{
+	found := []finding.Finding{{
 		What: fmt.Sprintf("Offset commits for %s are pending in an open transaction: they are not in effect yet, "+
 			"and a consumer that starts now waits for them.", pending),
 		Fix: "the transaction must commit or abort; see the following findings",

@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/ptr"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -285,7 +286,7 @@ func lagAt(g *admin.Group, point checkpoint) (lag int64) {
 }
 
 // findings explains the pace of the group.
-func (r paceReport) findings() []admin.Finding {
+func (r paceReport) findings() []finding.Finding {
 	g := r.group
 	if g == nil {
 		return nil
@@ -303,23 +304,23 @@ func (r paceReport) findings() []admin.Finding {
 		if r.pace.gaining() {
 			fix = ""
 		}
-		return []admin.Finding{{What: what, Fix: fix}}
+		return []finding.Finding{{What: what, Fix: fix}}
 	case r.slow:
-		return []admin.Finding{{
+		return []finding.Finding{{
 			What: fmt.Sprintf("The group is too slow, so its lag of %d is growing: %v%s.%s", g.Lag, r.pace, skew, age),
 			Fix:  fix,
 		}}
 	case r.pace.gaining():
-		return []admin.Finding{{What: fmt.Sprintf("%s and is catching up: %v.%s", state, r.pace, age)}}
+		return []finding.Finding{{What: fmt.Sprintf("%s and is catching up: %v.%s", state, r.pace, age)}}
 	case r.pace.over > 0:
-		return []admin.Finding{
+		return []finding.Finding{
 			{What: fmt.Sprintf("%s and is not catching up: %v%s.%s", state, r.pace, skew, age), Fix: fix},
 		}
 	case errclass.Denied(r.unmeasured) && !r.stallReported:
 		what := fmt.Sprintf("%s.%s Whether the lag is growing is unknown, because %v.", state, age, r.unmeasured)
-		return []admin.Finding{{What: what, Fix: fixUndecided}}
+		return []finding.Finding{{What: what, Fix: fixUndecided}}
 	case !r.stallReported: // a stall already explains why the pace is unknown
-		return []admin.Finding{{
+		return []finding.Finding{{
 			What: fmt.Sprintf("%s.%s Whether the lag is growing is unknown, because %v; "+
 				"`ottla group explain %s --for 90s` measures it.", state, age, r.unmeasured, human.ShellWord(g.Group)),
 			Fix: "",
@@ -340,7 +341,7 @@ func (r paceReport) pastTrend() string {
 }
 
 // problems returns doctor's summary of the pace of the group.
-func (r paceReport) problems() []admin.Problem {
+func (r paceReport) problems() []finding.Finding {
 	g := r.group
 	if r.pace.over == 0 && r.unmeasured != nil && !errclass.Is(r.unmeasured, errFewCommits, errOldTimestamps) {
 		return progressCheck(g).Skipped(r.unmeasured)
@@ -355,5 +356,5 @@ func (r paceReport) problems() []admin.Problem {
 			"it was too slow: %v%s", g.Group, g.Lag, r.silence, r.pace, skew)
 		fix += "; " + GroupHint(g.Group)
 	}
-	return []admin.Problem{{Level: admin.Warn, What: what, Fix: fix}}
+	return []finding.Finding{{Level: finding.Warn, What: what, Fix: fix}}
 }

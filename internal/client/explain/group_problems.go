@@ -8,13 +8,14 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
 )
 
 // GroupProblems judges two samples of a group. Its arguments are those of judgeStalls.
 func GroupProblems(
 	ctx context.Context, c *admin.Client, was, now *admin.Group, interval time.Duration, sampled time.Time,
-) []admin.Problem {
+) []finding.Finding {
 	if now.Type == admin.ShareGroup {
 		waits := c.ReadShareWaits(ctx, now.Group)
 		found := shareProblems(ctx, c, was, now, waits)
@@ -43,15 +44,15 @@ func GroupProblems(
 			return measurePace(ctx, c, was, now, interval, stalls).problems()
 		}
 	}
-	return []admin.Problem{stuckProblem(now, why)}
+	return []finding.Finding{stuckProblem(now, why)}
 }
 
-func stuckProblem(g *admin.Group, why string) admin.Problem {
+func stuckProblem(g *admin.Group, why string) finding.Finding {
 	fix := GroupHint(g.Group)
 	if len(g.Members) == 0 {
 		fix = "start its consumers, or delete the group if it is unused; " + fix
 	}
-	return admin.Problem{Level: admin.Warn, What: fmt.Sprintf("group %s %s", g.Group, why), Fix: fix}
+	return finding.Finding{Level: finding.Warn, What: fmt.Sprintf("group %s %s", g.Group, why), Fix: fix}
 }
 
 // GroupHint returns the advice to run `ottla group explain`, for the fix of a problem.

@@ -6,6 +6,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/rebalance"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -19,13 +20,13 @@ const (
 
 // rebalanceFindings explains the rebalance of a classic group whose coordinator has reported what it waits for. long
 // says for how long the state has lasted, and may be empty.
-func rebalanceFindings(g *admin.Group, long string) (found []admin.Finding) {
+func rebalanceFindings(g *admin.Group, long string) (found []finding.Finding) {
 	w := g.Rebalance
 	left := wholeSeconds(w.RemainingMs)
 	state := "The group is rebalancing" + long
 	switch w.Phase {
 	case rebalance.Delay:
-		return []admin.Finding{{
+		return []finding.Finding{{
 			What: fmt.Sprintf(
 				"%s: it is new, and waits another %v for more members (group.initial.rebalance.delay.ms).",
 				state, left),
@@ -41,20 +42,20 @@ func rebalanceFindings(g *admin.Group, long string) (found []admin.Finding) {
 		state = ""
 	default:
 		if g.State != "Stable" {
-			return []admin.Finding{{What: "The group has just completed a rebalance."}}
+			return []finding.Finding{{What: "The group has just completed a rebalance."}}
 		}
 	}
 	for _, m := range w.Members[:min(len(w.Members), namedAwaited)] {
 		found = append(found, awaitedFinding(w, m))
 	}
 	if more := len(w.Members) - namedAwaited; more > 0 {
-		found = append(found, admin.Finding{
+		found = append(found, finding.Finding{
 			What: fmt.Sprintf("The rebalance also waits for %s.", human.Count(more, "more member", "more members")),
 			Fix:  "look for a cause that the members share, such as a slow system that they call",
 		})
 	}
 	if w.Pending > 0 {
-		found = append(found, admin.Finding{
+		found = append(found, finding.Finding{
 			What: fmt.Sprintf(
 				"The rebalance waits at most another %v for %s that asked for a member ID and did not join.",
 				left, human.Count(w.Pending, "new client", "new clients")),
@@ -69,7 +70,7 @@ func rebalanceFindings(g *admin.Group, long string) (found []admin.Finding) {
 }
 
 // awaitedFinding names one member that delays a rebalance.
-func awaitedFinding(w *rebalance.Wait, m rebalance.Member) admin.Finding {
+func awaitedFinding(w *rebalance.Wait, m rebalance.Member) finding.Finding {
 	lacks := "has not rejoined"
 	then := "removes the member"
 	switch {
@@ -83,7 +84,7 @@ func awaitedFinding(w *rebalance.Wait, m rebalance.Member) admin.Finding {
 		then = "goes on without this static member, which stays in the group"
 	}
 	name := memberName(&admin.Member{ID: m.ID, Client: m.Client, Host: m.Host})
-	f := admin.Finding{
+	f := finding.Finding{
 		What: fmt.Sprintf("The rebalance waits for member %s, which %s. ", name, lacks),
 		Fix: "a member rejoins on its next poll, so check what that consumer is doing, or stop it; " +
 			"if its batches take too long, lower its max.poll.records",

@@ -8,6 +8,7 @@ import (
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -25,7 +26,7 @@ func progressCheck(g *admin.Group) admin.Check {
 
 // problems returns doctor's summary of the verdicts. Of the partitions without a committed offset it
 // considers only the neglected ones.
-func (r stallReport) problems(g *admin.Group, neglected []admin.GroupPartition) []admin.Problem {
+func (r stallReport) problems(g *admin.Group, neglected []admin.GroupPartition) []finding.Finding {
 	neglected = slices.DeleteFunc(neglected, func(p admin.GroupPartition) bool {
 		return !r.verdicts[partitionID(&p)].isOverdue()
 	})
@@ -61,7 +62,7 @@ func (r stallReport) problems(g *admin.Group, neglected []admin.GroupPartition) 
 	default:
 		return nil
 	}
-	return []admin.Problem{{Level: admin.Warn, What: "group " + g.Group + " " + what, Fix: GroupHint(g.Group)}}
+	return []finding.Finding{{Level: finding.Warn, What: "group " + g.Group + " " + what, Fix: GroupHint(g.Group)}}
 }
 
 const causesOfSetAside = "the application has paused there, or cannot finish the next record"
@@ -94,7 +95,7 @@ func (r stallReport) isOfMember(p *admin.GroupPartition) bool {
 
 // memberFindings returns one finding for each member that is busy with other partitions or may be stalled, with the
 // figures of the partition that has waited longest.
-func (r stallReport) memberFindings(g *admin.Group) (found []admin.Finding) {
+func (r stallReport) memberFindings(g *admin.Group) (found []finding.Finding) {
 	owned := byMember(g)
 	for _, m := range g.Members {
 		waiting := make(admin.PartitionSet)
@@ -116,19 +117,19 @@ func (r stallReport) memberFindings(g *admin.Group) (found []admin.Finding) {
 	return found
 }
 
-func (v verdict) memberFinding(state string) admin.Finding {
+func (v verdict) memberFinding(state string) finding.Finding {
 	switch v.progress {
 	case busyElsewhere:
-		return admin.Finding{What: state + ", but is advancing other partitions. " +
+		return finding.Finding{What: state + ", but is advancing other partitions. " +
 			"Most clients work through what they have fetched of one partition before they turn to the next."}
 	case late:
 		remaining := max(time.Second, (v.timeout - v.waited).Round(time.Second))
-		return admin.Finding{
+		return finding.Finding{
 			What: fmt.Sprintf("%s. It may be stalled: it %s.", state, v.overdue()),
 			Fix:  fmt.Sprintf("check again in %v; until then it may only be a pause", remaining),
 		}
 	}
-	return admin.Finding{
+	return finding.Finding{
 		What: fmt.Sprintf("%s. It may be stalled: it %s. That is not certain, because %s.",
 			state, v.overdue(), v.doubt),
 		Fix: "check this client's log, or check again in a few minutes",
@@ -137,7 +138,7 @@ func (v verdict) memberFinding(state string) admin.Finding {
 
 // finding explains the standstill of a partition that a member owns, unless memberFindings does. begin is its
 // first unconsumed offset.
-func (r stallReport) finding(p *admin.GroupPartition, owner *admin.Member, begin int64) admin.Finding {
+func (r stallReport) finding(p *admin.GroupPartition, owner *admin.Member, begin int64) finding.Finding {
 	v := r.verdicts[partitionID(p)]
 	records := human.Count(p.RecordsFrom(begin), "record", "records")
 	state := fmt.Sprintf("%s: member %s owns it and is %s behind the end, at the committed offset %d",
@@ -150,30 +151,30 @@ func (r stallReport) finding(p *admin.GroupPartition, owner *admin.Member, begin
 	switch {
 	// Without the history, notDue only means that the records have waited less than the slowest common consumers take.
 	case v.progress == undecided, v.progress == notDue && v.usual == 0 && r.missing != nil:
-		return admin.Finding{
+		return finding.Finding{
 			What: fmt.Sprintf("%s. Whether a commit is overdue is unknown, because %v.", state, r.missing),
 			Fix:  fixUndecided,
 		}
 	case v.progress == notDue && v.usual > 0:
-		return admin.Finding{What: fmt.Sprintf("%s. It commits about every %v, and the next commit is not overdue.",
+		return finding.Finding{What: fmt.Sprintf("%s. It commits about every %v, and the next commit is not overdue.",
 			state, roundInterval(v.usual))}
 	case v.progress == notDue:
-		return admin.Finding{
+		return finding.Finding{
 			What: fmt.Sprintf("%s. A commit is not overdue yet; check again in %v.", state, minStallTimeout),
 		}
 	case p.Committed == nil:
-		return admin.Finding{
+		return finding.Finding{
 			What: state + ".",
 			Fix: "with auto.offset.reset=latest it reads only new records; " +
 				"otherwise it is stuck on the first records, or does not commit (enable.auto.commit=false)",
 		}
 	case v.progress == lastRecord:
-		return admin.Finding{
+		return finding.Finding{
 			What: state + ". Only the record at that offset is left. The offsets do not show whether " +
 				"the application has yet to finish it, or commits the offset of its last record instead of the next one.",
 		}
 	case v.progress == setAside:
-		return admin.Finding{
+		return finding.Finding{
 			What: fmt.Sprintf("%s. The member is running, but has not advanced this partition for %v: %s.",
 				state, v.waited.Round(time.Second), causesOfSetAside),
 			Fix: "unless the pause is intended, check this client's log; " + show,
@@ -184,14 +185,14 @@ func (r stallReport) finding(p *admin.GroupPartition, owner *admin.Member, begin
 	if v.repeating {
 		causes = "it keeps committing the same offset, so " + causesOfSetAside
 	}
-	return admin.Finding{
+	return finding.Finding{
 		What: fmt.Sprintf("%s. It is stalled: it %s.", state, v.overdue()),
 		Fix:  "check this client: " + causes + "; " + show,
 	}
 }
 
 // emptyGroupFindings corrects the usual findings about a group without members, if consumers may use it all the same.
-func (r stallReport) emptyGroupFindings(g *admin.Group, usual []admin.Finding) []admin.Finding {
+func (r stallReport) emptyGroupFindings(g *admin.Group, usual []finding.Finding) []finding.Finding {
 	switch {
 	case r.selfAssigned:
 		what := "The group has no members, but its offsets are committed all the same, as by consumers that " +
@@ -199,9 +200,9 @@ func (r stallReport) emptyGroupFindings(g *admin.Group, usual []admin.Finding) [
 		if !r.lastCommit.IsZero() {
 			what += fmt.Sprintf("; the last commit was at %s", human.Timestamp(r.lastCommit.UnixMilli()))
 		}
-		return []admin.Finding{{What: what + ". It is " + behind(g) + "."}}
+		return []finding.Finding{{What: what + ". It is " + behind(g) + "."}}
 	case errclass.Denied(r.missing):
-		return append(usual, admin.Finding{
+		return append(usual, finding.Finding{
 			What: fmt.Sprintf("Consumers that assign partitions themselves are not members. "+
 				"Whether any use this group is unknown, because %v.", r.missing),
 		})

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -52,13 +53,13 @@ func describeUncommitted(partitions []admin.GroupPartition) string {
 }
 
 // uncommittedFindings is Uncommitted for an explanation.
-func uncommittedFindings(g *admin.Group) []admin.Finding {
+func uncommittedFindings(g *admin.Group) []finding.Finding {
 	what := Uncommitted(g)
 	switch {
 	case what == "":
 		return nil
 	case len(g.Members) > 0: // the findings about the partitions have the fixes
-		return []admin.Finding{{What: what + "."}}
+		return []finding.Finding{{What: what + "."}}
 	}
 	var flags strings.Builder
 	var topic string
@@ -70,7 +71,7 @@ func uncommittedFindings(g *admin.Group) []admin.Finding {
 		}
 		topic = p.Topic
 	}
-	return []admin.Finding{{
+	return []finding.Finding{{
 		What: what + ".",
 		Fix: fmt.Sprintf("a consumer reads such records with auto.offset.reset=earliest, and skips them with latest; "+
 			"to decide now, run `ottla group reset-offsets %s%s --to-earliest --execute`, or the same with --to-latest",

@@ -7,11 +7,12 @@ import (
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
 )
 
 // beyondEndProblems reports a share group whose start offset is beyond the log end offset.
-func beyondEndProblems(g *admin.Group) []admin.Problem {
+func beyondEndProblems(g *admin.Group) []finding.Finding {
 	var ahead []admin.GroupPartition
 	for _, p := range g.Partitions {
 		if p.Committed != nil && p.End != nil && *p.Committed > *p.End {
@@ -28,14 +29,14 @@ func beyondEndProblems(g *admin.Group) []admin.Problem {
 	fix := fmt.Sprintf("the log was truncated, or the offset was reset too far; stop the group's members, and run "+
 		"`ottla group reset-offsets %s --topic %s:%d --to-offset OFFSET --execute` with the first unprocessed offset",
 		human.ShellWord(g.Group), p.Topic, p.Partition)
-	return []admin.Problem{{Level: admin.Bad, What: what, Fix: fix}}
+	return []finding.Finding{{Level: finding.Bad, What: what, Fix: fix}}
 }
 
 // shareProblems reports a share group whose members get no partitions, that is about to skip records,
 // whose waits do harm, or whose dead-letter topic cannot be used.
 func shareProblems(
 	ctx context.Context, c *admin.Client, was, now *admin.Group, waits admin.ShareWaits,
-) (found []admin.Problem) {
+) (found []finding.Finding) {
 	idle := func(g *admin.Group) bool {
 		return len(g.Members) > 0 && len(g.Partitions) > 0 &&
 			!slices.ContainsFunc(g.Partitions, func(p admin.GroupPartition) bool {
@@ -43,8 +44,8 @@ func shareProblems(
 			})
 	}
 	if idle(was) && idle(now) {
-		found = append(found, admin.Problem{
-			Level: admin.Warn,
+		found = append(found, finding.Finding{
+			Level: finding.Warn,
 			What: fmt.Sprintf(
 				"share group %s has members but no assigned partitions: its state cannot be initialized in %s",
 				now.Group, model.ShareStateTopic),
@@ -58,18 +59,18 @@ func shareProblems(
 }
 
 // explainShare returns the findings from two samples of a share group.
-func explainShare(ctx context.Context, c *admin.Client, was, now *admin.Group) []admin.Finding {
+func explainShare(ctx context.Context, c *admin.Client, was, now *admin.Group) []finding.Finding {
 	found := topicFindings(now)
 	waits := c.ReadShareWaits(ctx, now.Group)
 	for _, p := range shareProblems(ctx, c, was, now, waits) {
-		found = append(found, admin.Finding{What: "The " + p.What + ".", Fix: p.Fix})
+		found = append(found, finding.Finding{What: "The " + p.What + ".", Fix: p.Fix})
 	}
 	waiting := waitFindings(now, waits)
 	switch why := shareStall(ctx, c, was, now, waits); {
 	case len(now.Members) == 0:
 		found = append(found, stateFindings(now, false, 0, nil)...)
 	case why != "":
-		found = append(found, admin.Finding{
+		found = append(found, finding.Finding{
 			What: "The group " + why + ".",
 			Fix: "its consumers may be slow, or hold records without acknowledging them; " +
 				"at most share.partition.max.record.locks records follow the oldest unfinished one, " +
@@ -77,13 +78,13 @@ func explainShare(ctx context.Context, c *admin.Client, was, now *admin.Group) [
 				"unless its consumer renews the lock",
 		})
 	case len(waiting) == 0 && Stuck(now, was) != "":
-		found = append(found, admin.Finding{
+		found = append(found, finding.Finding{
 			What: fmt.Sprintf("The group has %s left, and some partitions have finished none just now.",
 				human.Count(now.Lag, "record", "records")),
 			Fix: "that is normal for records that take long; if it lasts, this command reports a stall",
 		})
 	case now.Lag > 0 && len(waiting) == 0:
-		found = append(found, admin.Finding{
+		found = append(found, finding.Finding{
 			What: fmt.Sprintf("The group is making progress, and has %s left.",
 				human.Count(now.Lag, "record", "records")),
 			Fix: "add consumers to finish sooner; they may outnumber the partitions",
@@ -91,11 +92,11 @@ func explainShare(ctx context.Context, c *admin.Client, was, now *admin.Group) [
 	}
 	found = append(found, waiting...)
 	if waits.Longest > 0 && len(waits.Unknown) > 0 {
-		found = append(found, admin.Finding{What: fmt.Sprintf(
+		found = append(found, finding.Finding{What: fmt.Sprintf(
 			"Broker %s has not said which of its records are waiting.", human.IDs(waits.Unknown))})
 	}
 	if len(found) == 0 {
-		return []admin.Finding{{What: fmt.Sprintf("No problems found: the group is %s and has no lag.", now.State)}}
+		return []finding.Finding{{What: fmt.Sprintf("No problems found: the group is %s and has no lag.", now.State)}}
 	}
 	return found
 }

@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -19,9 +20,9 @@ import (
 // This file describes such waits, and the problems that only they cause.
 
 // waitFindings describes the records that are waiting.
-func waitFindings(g *admin.Group, waits admin.ShareWaits) (found []admin.Finding) {
+func waitFindings(g *admin.Group, waits admin.ShareWaits) (found []finding.Finding) {
 	if waits.Longest > 0 && g.Lag > 0 && len(waits.Partitions) == 0 {
-		return []admin.Finding{{What: fmt.Sprintf("The group makes a record wait for up to %v. "+
+		return []finding.Finding{{What: fmt.Sprintf("The group makes a record wait for up to %v. "+
 			"Which records are waiting is known only once a consumer has connected.", waits.Longest)}}
 	}
 	var retrying, delayed int64
@@ -35,7 +36,7 @@ func waitFindings(g *admin.Group, waits admin.ShareWaits) (found []admin.Finding
 	}
 	due := fmt.Sprintf("The next record is due in %v.", max(time.Second, next.Round(time.Second)))
 	if retrying > 0 {
-		found = append(found, admin.Finding{
+		found = append(found, finding.Finding{
 			What: fmt.Sprintf("The group is waiting to retry %s that failed. %s",
 				human.Count(retrying, "record", "records"), due),
 			Fix: "its consumers have released the records or lost their locks, so check their logs; " +
@@ -48,7 +49,7 @@ func waitFindings(g *admin.Group, waits admin.ShareWaits) (found []admin.Finding
 		if retrying == 0 {
 			what += " " + due
 		}
-		found = append(found, admin.Finding{What: what})
+		found = append(found, finding.Finding{What: what})
 	}
 	return found
 }
@@ -56,7 +57,7 @@ func waitFindings(g *admin.Group, waits admin.ShareWaits) (found []admin.Finding
 // waitProblems reports waits that hold up other records, that a broker ignores, or that outlast a topic's records.
 func waitProblems(
 	ctx context.Context, c *admin.Client, g *admin.Group, waits admin.ShareWaits,
-) (found []admin.Problem) {
+) (found []finding.Finding) {
 	var blocked, topics []string
 	for _, p := range g.Partitions {
 		if waits.Partitions[model.TopicPartition{Topic: p.Topic, Partition: p.Partition}].Blocked {
@@ -67,8 +68,8 @@ func waitProblems(
 		}
 	}
 	if len(blocked) > 0 {
-		found = append(found, admin.Problem{
-			Level: admin.Warn,
+		found = append(found, finding.Finding{
+			Level: finding.Warn,
 			What: fmt.Sprintf("share group %s gets no new records from %s (first: %s): the window of records in "+
 				"flight is full, and its oldest record waits for a retry",
 				g.Group, human.Count(len(blocked), "partition", "partitions"), blocked[0]),
@@ -77,8 +78,8 @@ func waitProblems(
 		})
 	}
 	if waits.Longest > 0 && len(waits.Unsupported) > 0 {
-		found = append(found, admin.Problem{
-			Level: admin.Warn,
+		found = append(found, finding.Finding{
+			Level: finding.Warn,
 			What: fmt.Sprintf("back-offs and delays of share groups do not apply in the partitions that broker %s "+
 				"leads, because it runs Apache Kafka or an earlier release", human.IDs(waits.Unsupported)),
 			Fix: "upgrade the broker",
@@ -93,15 +94,15 @@ func waitProblems(
 		if !limited || retention > waits.Longest {
 			continue
 		}
-		p := admin.Problem{
-			Level: admin.Warn,
+		p := finding.Finding{
+			Level: finding.Warn,
 			What: fmt.Sprintf("share group %s can lose the records of topic %s that fail: they wait for up to %v, "+
 				"but retention deletes them after %v", g.Group, topic, waits.Longest, retention),
 			Fix: "raise the topic's retention.ms, or lower the group's " + config.ShareBackoffKey,
 		}
 		if retention <= waits.Delay {
-			p = admin.Problem{
-				Level: admin.Bad,
+			p = finding.Finding{
+				Level: finding.Bad,
 				What: fmt.Sprintf("share group %s can lose the records of topic %s: it delays them by %v, "+
 					"but retention deletes them after %v", g.Group, topic, waits.Delay, retention),
 				Fix: "raise the topic's retention.ms, or lower the group's " + config.ShareDelayKey,

@@ -8,6 +8,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // copiedBy returns the standby of a group that has no members, and reads only mirror topics. Otherwise it returns "".
@@ -29,16 +30,17 @@ func copiedBy(ctx context.Context, c *admin.Client, g *admin.Group) (standby str
 }
 
 // explainCopiedGroup is the finding of a group for which copiedBy has returned a standby.
-func explainCopiedGroup(standby string) admin.Finding {
-	return admin.Finding{
+func explainCopiedGroup(standby string) finding.Finding {
+	return finding.Finding{
 		What: fmt.Sprintf("The group has no members here, and reads only topics of the standby %s, which "+
-			"copies the offsets of its source's groups. `ottla standby status %[1]s` shows how recent they are.", standby),
+			"copies the offsets of its source's groups. `ottla standby status %[1]s` shows how recent they are.",
+			standby),
 	}
 }
 
 // explainCopiedTransaction is the finding of a mirror's partition in which a transaction is open.
-func explainCopiedTransaction(partition string, stable int64, standby string) admin.Finding {
-	return admin.Finding{
+func explainCopiedTransaction(partition string, stable int64, standby string) finding.Finding {
+	return finding.Finding{
 		What: fmt.Sprintf(
 			"%s is a standby topic: read_committed consumers are blocked at offset %d by a transaction of the source, "+
 				"until its end has been copied or the topic is promoted.", partition, stable),

@@ -12,17 +12,18 @@ import (
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
 )
 
 // Transaction explains the open transactions of name, which is a partition such as orders-0,
 // a transactional ID, or both.
-func Transaction(ctx context.Context, c *admin.Client, name string) ([]admin.Finding, error) {
+func Transaction(ctx context.Context, c *admin.Client, name string) ([]finding.Finding, error) {
 	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	adm := c.Kadm()
 	now := time.Now()
-	var found []admin.Finding
+	var found []finding.Finding
 	known := false
 	if topic, p, ok := admin.ParsePartition(name); ok {
 		details, err := adm.ListTopicsWithInternal(ctx, topic)
@@ -46,7 +47,7 @@ func Transaction(ctx context.Context, c *admin.Client, name string) ([]admin.Fin
 		more, err := explainID(ctx, adm, t, now)
 		return append(found, more...), err
 	case errors.Is(err, kerr.CoordinatorLoadInProgress):
-		return append(found, admin.Finding{
+		return append(found, finding.Finding{
 			What: "The coordinator of transactional id " + name +
 				" has just started or changed, and is loading its transactions from the log.",
 			Fix: "wait; no action is needed",
@@ -63,10 +64,10 @@ func Transaction(ctx context.Context, c *admin.Client, name string) ([]admin.Fin
 // explainPartition explains which transactions block the read_committed consumers of a partition.
 func explainPartition(
 	ctx context.Context, c *admin.Client, d kadm.PartitionDetail, now time.Time,
-) ([]admin.Finding, error) {
+) ([]finding.Finding, error) {
 	name := fmt.Sprintf("%s-%d", d.Topic, d.Partition)
 	if d.Leader < 0 {
-		return []admin.Finding{{
+		return []finding.Finding{{
 			What: name + " has no leader, so it cannot be read or written.",
 			Fix: fmt.Sprintf(
 				"start one of the brokers that hold its replicas (%s); `ottla topic describe %s` shows which are in sync",
@@ -83,7 +84,7 @@ func explainPartition(
 		return nil, fmt.Errorf("cannot list the offsets of %s", name)
 	}
 	if t := c.StandbyStatesOrNone(ctx, d.Topic).Topics[d.Topic]; t.State == mirror.Mirroring && *stable < *end {
-		return []admin.Finding{explainCopiedTransaction(name, *stable, t.Standby)}, nil
+		return []finding.Finding{explainCopiedTransaction(name, *stable, t.Standby)}, nil
 	}
 	scope := make(kadm.TopicsSet)
 	scope.Add(d.Topic, d.Partition)
@@ -92,21 +93,21 @@ func explainPartition(
 	case err != nil:
 		return nil, err
 	case len(open) == 0 && *stable >= *end:
-		return []admin.Finding{{
+		return []finding.Finding{{
 			What: fmt.Sprintf(
 				"%s has no open transaction: all records before offset %d are visible, including to read_committed consumers.",
 				name, *end),
 			Fix: "if a record is still missing, its transaction was aborted, or it was deleted by retention or compaction",
 		}}, nil
 	case len(open) == 0:
-		return []admin.Finding{{
+		return []finding.Finding{{
 			What: fmt.Sprintf(
 				"%s: the last stable offset was %d and the end offset %d, but no transaction is open now: one has just completed.",
 				name, *stable, *end),
 			Fix: "run the command again",
 		}}, nil
 	}
-	found := []admin.Finding{
+	found := []finding.Finding{
 		{
 			What: fmt.Sprintf("%s: read_committed consumers are blocked at offset %d (the last stable offset); "+
 				"the end offset is %d, so %s not visible yet.",
@@ -121,17 +122,17 @@ func explainPartition(
 }
 
 // explainOpen describes the producer of an open transaction, and how the transaction will complete.
-func explainOpen(o *admin.OpenTransaction, now time.Time) admin.Finding {
+func explainOpen(o *admin.OpenTransaction, now time.Time) finding.Finding {
 	head := fmt.Sprintf("Producer %d epoch %d has an open transaction that starts at offset %d; its last record was written at %s (%s).",
 		o.Producer, o.Epoch, o.Start, o.Last, ago(o.Last, now))
 	if o.Hidden {
-		return admin.Finding{
+		return finding.Finding{
 			What: head,
 			Fix:  "to see whether it is running or hanging, run this with " + admin.HangingTxnCheck.Right,
 		}
 	}
 	if o.Hanging != "" {
-		return admin.Finding{
+		return finding.Finding{
 			What: head + " The transaction is hanging: " + o.Hanging +
 				", so it will never complete.",
 			Fix: fmt.Sprintf("abort it with `ottla txn abort %s-%d --start-offset %d`, which discards its records; "+
@@ -139,7 +140,7 @@ func explainOpen(o *admin.OpenTransaction, now time.Time) admin.Finding {
 		}
 	}
 	what, fix := explainState(o.Txn, now)
-	return admin.Finding{What: head + " " + what, Fix: fix}
+	return finding.Finding{What: head + " " + what, Fix: fix}
 }
 
 // explainState describes the state of the transaction and suggests an action.
@@ -180,9 +181,9 @@ func explainState(t *admin.Transaction, now time.Time) (what, fix string) {
 }
 
 // explainID explains the state of a transactional ID and which partitions its transaction blocks.
-func explainID(ctx context.Context, adm *kadm.Client, t *admin.Transaction, now time.Time) ([]admin.Finding, error) {
+func explainID(ctx context.Context, adm *kadm.Client, t *admin.Transaction, now time.Time) ([]finding.Finding, error) {
 	if t.Started == nil {
-		return []admin.Finding{{
+		return []finding.Finding{{
 			What: fmt.Sprintf(
 				"Transactional id %s has no open transaction: its state is %s, with producer %d epoch %d.",
 				t.ID, t.State, t.Producer, t.Epoch),
@@ -191,7 +192,7 @@ func explainID(ctx context.Context, adm *kadm.Client, t *admin.Transaction, now 
 		}}, nil
 	}
 	what, fix := explainState(t, now)
-	found := []admin.Finding{
+	found := []finding.Finding{
 		{What: fmt.Sprintf("Producer %d epoch %d has a transaction. %s", t.Producer, t.Epoch, what), Fix: fix},
 	}
 	var topics []string
@@ -212,20 +213,20 @@ func explainID(ctx context.Context, adm *kadm.Client, t *admin.Transaction, now 
 			end := admin.LookupOffset(listed.Ends, topic.Topic, p)
 			switch {
 			case topic.Topic == model.OffsetsTopic:
-				found = append(found, admin.Finding{
+				found = append(found, finding.Finding{
 					What: fmt.Sprintf("%s-%d: the transaction's offset commits for a group are pending.",
 						topic.Topic, p),
 					Fix: "",
 				})
 			case stable == nil || end == nil:
-				found = append(found, admin.Finding{
+				found = append(found, finding.Finding{
 					What: fmt.Sprintf(
 						"%s-%d: the offsets are unknown: the topic was deleted, or the partition has no leader.",
 						topic.Topic, p),
 					Fix: fmt.Sprintf("check with `ottla topic describe %s`", topic.Topic),
 				})
 			default:
-				found = append(found, admin.Finding{
+				found = append(found, finding.Finding{
 					What: fmt.Sprintf(
 						"%s-%d: read_committed consumers can read the records before offset %d; the end offset is %d.",
 						topic.Topic, p, *stable, *end),

@@ -9,6 +9,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -20,7 +21,7 @@ const fixAddress = "give each broker an address of its own in advertised.listene
 
 // addressHealth reports the addresses that live brokers share. Only the listener that this client uses is known to be
 // in use, so a shared address of another listener is a warning.
-func addressHealth(s *admin.Cluster) (out []admin.Problem) {
+func addressHealth(s *admin.Cluster) (out []finding.Finding) {
 	used := map[string][]int32{}
 	others := map[string][]int32{}
 	for _, b := range s.Brokers {
@@ -33,18 +34,18 @@ func addressHealth(s *admin.Cluster) (out []admin.Problem) {
 			others[other] = append(others[other], b.ID)
 		}
 	}
-	report := func(level admin.Level, brokers map[string][]int32) {
+	report := func(level finding.Level, brokers map[string][]int32) {
 		for _, address := range slices.Sorted(maps.Keys(brokers)) {
 			if ids := brokers[address]; len(ids) > 1 {
-				out = append(out, admin.Problem{Level: level, Fix: fixAddress, What: fmt.Sprintf(
+				out = append(out, finding.Finding{Level: level, Fix: fixAddress, What: fmt.Sprintf(
 					"brokers %s advertise the same address, %s, so clients cannot choose which of them they reach",
 					human.IDs(ids), address)})
 			}
 		}
 	}
-	report(admin.Bad, used)
+	report(finding.Bad, used)
 	maps.DeleteFunc(others, func(address string, _ []int32) bool { return len(used[address]) > 1 })
-	report(admin.Warn, others)
+	report(finding.Warn, others)
 	return out
 }
 
@@ -73,9 +74,9 @@ func sharesAddress(s *admin.Cluster, b admin.Broker) bool {
 }
 
 // misroutedBroker describes a live broker at whose address another node responds.
-func misroutedBroker(b admin.Broker, found *admin.MisroutedError) []admin.Problem {
-	return []admin.Problem{{
-		Level: admin.Bad,
+func misroutedBroker(b admin.Broker, found *admin.MisroutedError) []finding.Finding {
+	return []finding.Finding{{
+		Level: finding.Bad,
 		What: fmt.Sprintf("broker %d advertises %s, but %v, so clients do not reach broker %[1]d",
 			b.ID, b.Address, found),
 		Fix: fixAddress,

@@ -1,5 +1,5 @@
 // Package health finds the problems of a cluster, for `ottla cluster health`, `ottla doctor` and the console. Each
-// result is an admin.Problem with a level and a suggested fix.
+// result is a finding.Finding with a level and a suggested fix.
 //
 // [Problems] and [RestartCheck] send no requests: they judge the snapshot that admin.Client.InspectCluster has read.
 // [Diagnose] adds the slower checks in doctor*.go, which read disks, groups, transactions and the topics of the

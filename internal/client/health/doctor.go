@@ -16,13 +16,16 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/balance"
 	"ottla.dev/ottla/internal/metadata/standbyop"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
 )
 
 // Diagnose returns the problems of s, a result of InspectCluster, and those of further checks: replica placement, clock
 // skew, disks, corruption, stalled groups and hanging transactions. Groups are sampled twice,
 // interval apart. A check that cannot run is among the problems, as skipped. The error is that of ctx.
-func Diagnose(ctx context.Context, c *admin.Client, s *admin.Cluster, interval time.Duration) ([]admin.Problem, error) {
+func Diagnose(
+	ctx context.Context, c *admin.Client, s *admin.Cluster, interval time.Duration,
+) ([]finding.Finding, error) {
 	found := slices.Concat(Problems(s), singleReplicas(s), singleAcknowledgements(s), singleController(s))
 	if uneven := unevenLeaders(s); len(uneven) > 0 && !trafficDecides(ctx, c) {
 		found = append(found, uneven...)
@@ -31,7 +34,9 @@ func Diagnose(ctx context.Context, c *admin.Client, s *admin.Cluster, interval t
 	if s.ControllerTime != 0 {
 		found = append(found, checkClockSkew(time.UnixMilli(s.ControllerTime).Sub(s.LocalTime))...)
 	}
-	run := func(check admin.Check, find func(context.Context, *admin.Client, *admin.Cluster) ([]admin.Problem, error)) {
+	run := func(
+		check admin.Check, find func(context.Context, *admin.Client, *admin.Cluster) ([]finding.Finding, error),
+	) {
 		problems, err := find(ctx, c, s)
 		found = slices.Concat(found, problems, check.Skipped(err))
 	}
@@ -61,7 +66,7 @@ func trafficDecides(ctx context.Context, c *admin.Client) bool {
 }
 
 // unevenLeaders reports brokers that lead very different numbers of partitions.
-func unevenLeaders(s *admin.Cluster) (found []admin.Problem) {
+func unevenLeaders(s *admin.Cluster) (found []finding.Finding) {
 	if len(s.Brokers) < 2 {
 		return nil
 	}
@@ -79,8 +84,8 @@ func unevenLeaders(s *admin.Cluster) (found []admin.Problem) {
 		}
 	}
 	if most.Leaders > 2*least.Leaders+2 {
-		found = append(found, admin.Problem{
-			Level: admin.Warn,
+		found = append(found, finding.Finding{
+			Level: finding.Warn,
 			What: fmt.Sprintf("leader imbalance: broker %d leads %s and broker %d only %d",
 				most.ID, human.Count(most.Leaders, "partition", "partitions"), least.ID, least.Leaders),
 			Fix: "preview a fix with `ottla cluster rebalance`, or with Apache Kafka use `ottla cluster reassign`",
@@ -91,11 +96,11 @@ func unevenLeaders(s *admin.Cluster) (found []admin.Problem) {
 
 // checkDisks reports log directories that are nearly full. Problems reports those that are full or
 // offline.
-func checkDisks(ctx context.Context, c *admin.Client, s *admin.Cluster) ([]admin.Problem, error) {
+func checkDisks(ctx context.Context, c *admin.Client, s *admin.Cluster) ([]finding.Finding, error) {
 	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	brokers := responsive(s)
-	found := make([][]admin.Problem, len(brokers))
+	found := make([][]finding.Finding, len(brokers))
 	errs := make([]error, len(brokers))
 	var wg sync.WaitGroup
 	for i, id := range brokers {
@@ -116,22 +121,22 @@ func checkDisks(ctx context.Context, c *admin.Client, s *admin.Cluster) ([]admin
 
 // reportsFull reports whether Problems already lists a log directory as full.
 func reportsFull(s *admin.Cluster, broker int32, dir string) bool {
-	return slices.ContainsFunc(problemsOf(s, s.Node(broker)), func(p admin.Problem) bool {
+	return slices.ContainsFunc(problemsOf(s, s.Node(broker)), func(p finding.Finding) bool {
 		return strings.Contains(p.What, dir+" is full")
 	})
 }
 
 // checkSpace reports a disk with at most 10% free space; below 2% the level is Bad. It reports
 // nothing if the sizes are unknown (total < 1 or usable < 0).
-func checkSpace(where string, total, usable int64) []admin.Problem {
+func checkSpace(where string, total, usable int64) []finding.Finding {
 	if total < 1 || usable < 0 || usable*10 > total {
 		return nil
 	}
-	level := admin.Warn
+	level := finding.Warn
 	if usable*50 < total {
-		level = admin.Bad
+		level = finding.Bad
 	}
-	return []admin.Problem{{
+	return []finding.Finding{{
 		Level: level,
 		What: fmt.Sprintf("low disk space: %s has %d%% free (%d MB), and writes are rejected when it is full",
 			where, usable*100/total, usable/1e6),
@@ -144,7 +149,7 @@ func checkSpace(where string, total, usable int64) []admin.Problem {
 const longTxn = 5 * time.Minute
 
 // checkTransactions reports hanging and long-running transactions.
-func checkTransactions(ctx context.Context, c *admin.Client, s *admin.Cluster) (found []admin.Problem, err error) {
+func checkTransactions(ctx context.Context, c *admin.Client, s *admin.Cluster) (found []finding.Finding, err error) {
 	scope := make(kadm.TopicsSet)
 	for _, p := range s.Partitions {
 		if p.Leader >= 0 {
@@ -172,14 +177,14 @@ func checkTransactions(ctx context.Context, c *admin.Client, s *admin.Cluster) (
 		held := fmt.Sprintf("read_committed consumers of %s are blocked at offset %d", name, o.Start)
 		switch {
 		case o.Hanging != "":
-			found = append(found, admin.Problem{
-				Level: admin.Bad,
+			found = append(found, finding.Finding{
+				Level: finding.Bad,
 				What:  fmt.Sprintf("hanging transaction: %s, because %s", held, o.Hanging),
 				Fix:   fmt.Sprintf("abort it with `ottla txn abort %s --start-offset %d`", name, o.Start),
 			})
 		case o.Txn.Started != nil && time.Since(time.UnixMilli(int64(*o.Txn.Started))) > longTxn:
-			found = append(found, admin.Problem{
-				Level: admin.Warn,
+			found = append(found, finding.Finding{
+				Level: finding.Warn,
 				What: fmt.Sprintf(
 					"long-running transaction: transactional id %s has been in a transaction since %s, and %s",
 					o.Txn.ID, o.Txn.Started, held),
@@ -192,7 +197,7 @@ func checkTransactions(ctx context.Context, c *admin.Client, s *admin.Cluster) (
 
 // checkCorruption finds replicas that have lost records, and quarantined files. It asks only brokers, so the quarantine
 // of a dedicated controller is left to the alert rules.
-func checkCorruption(ctx context.Context, c *admin.Client, s *admin.Cluster) (found []admin.Problem, err error) {
+func checkCorruption(ctx context.Context, c *admin.Client, s *admin.Cluster) (found []finding.Finding, err error) {
 	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	for _, id := range responsive(s) {
@@ -215,33 +220,33 @@ func checkCorruption(ctx context.Context, c *admin.Client, s *admin.Cluster) (fo
 	return found, err
 }
 
-func corruptionProblem(r admin.Replica, leader int32) admin.Problem {
+func corruptionProblem(r admin.Replica, leader int32) finding.Finding {
 	what := fmt.Sprintf("corrupt replica: %s on broker %d has lost offsets %s",
 		r.TopicPartition, r.Broker, r.LostOffsets())
 	command := fmt.Sprintf("`ottla topic accept-loss %s`", r.TopicPartition)
 	switch {
 	case len(r.Lost) == 0:
-		return admin.Problem{
-			Level: admin.Warn,
+		return finding.Finding{
+			Level: finding.Warn,
 			What: fmt.Sprintf("corruption was found in %s on broker %d, which is back in service",
 				r.TopicPartition, r.Broker),
 			Fix: "check the disk, then delete " + r.Quarantine,
 		}
 	case leader == r.Broker:
-		return admin.Problem{
-			Level: admin.Bad,
+		return finding.Finding{
+			Level: finding.Bad,
 			What:  what + ", and reading them fails",
 			Fix:   "`ottla restore --topic` copies those of a backup into a new topic; skip them here with " + command,
 		}
 	case leader < 0:
-		return admin.Problem{
-			Level: admin.Bad,
+		return finding.Finding{
+			Level: finding.Bad,
 			What:  what + ", and no complete replica is available",
 			Fix:   "start the other replicas' brokers, or accept the loss with " + command,
 		}
 	}
-	return admin.Problem{
-		Level: admin.Warn,
+	return finding.Finding{
+		Level: finding.Warn,
 		What:  fmt.Sprintf("%s and is being repaired from broker %d", what, leader),
 		Fix:   "check the disk",
 	}

@@ -8,11 +8,12 @@ import (
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/metadata/backupop"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // backupOmissions lists what ottla.backup.omit lets the backups lack, because an upgrade may have set it and not the
 // user. A value in the brokers' properties is the user's.
-func backupOmissions(s *admin.Cluster) []admin.Problem {
+func backupOmissions(s *admin.Cluster) []finding.Finding {
 	const key = string(config.OttlaBackupOmit)
 	for _, b := range s.Brokers {
 		c := b.Configs[key]
@@ -31,8 +32,8 @@ func backupOmissions(s *admin.Cluster) []admin.Problem {
 		if len(omitted.Unstated) == 0 {
 			continue
 		}
-		return []admin.Problem{{
-			Level: admin.Warn,
+		return []finding.Finding{{
+			Level: finding.Warn,
 			What:  omitted.Cause() + "; the cluster-wide " + key + " allows that",
 			Fix: omitted.Remedies() + "; to confirm the omission, put " + key + "=" + value +
 				" into the brokers' properties, and delete the cluster-wide value",

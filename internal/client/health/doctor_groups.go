@@ -13,11 +13,12 @@ import (
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/client/explain"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
 )
 
 // checkGroups samples all groups twice, interval apart, and reports the groups that make too little progress.
-func checkGroups(ctx context.Context, c *admin.Client, interval time.Duration) (found []admin.Problem) {
+func checkGroups(ctx context.Context, c *admin.Client, interval time.Duration) (found []finding.Finding) {
 	listed, err := c.ListGroups(ctx)             // after an error, it has the groups of the brokers that responded
 	if !errors.Is(err, admin.ErrNoCoordinator) { // Problems reports that
 		found = groupListCheck.Skipped(err)
@@ -31,7 +32,7 @@ func checkGroups(ctx context.Context, c *admin.Client, interval time.Duration) (
 			if was, now := before[g.Group], after[g.Group]; was != nil && now != nil {
 				// Many groups can have the same problem, such as a broker that ignores their waits.
 				found = append(found, slices.DeleteFunc(explain.GroupProblems(ctx, c, was, now, interval, sampled),
-					func(p admin.Problem) bool { return slices.Contains(found, p) })...)
+					func(p finding.Finding) bool { return slices.Contains(found, p) })...)
 			}
 		}
 	}
@@ -61,7 +62,7 @@ func sampleGroups(
 }
 
 // skippedGroups reports the groups that could not be described.
-func skippedGroups(listed []admin.ListedGroup, unread map[string]error) (found []admin.Problem) {
+func skippedGroups(listed []admin.ListedGroup, unread map[string]error) (found []finding.Finding) {
 	var failed []string
 	for _, g := range listed {
 		if err := unread[g.Group]; errclass.Denied(err) {
@@ -77,9 +78,5 @@ func skippedGroups(listed []admin.ListedGroup, unread map[string]error) (found [
 	first := failed[0]
 	what := fmt.Sprintf("%s%s (first: %s): %v",
 		human.Count(len(failed), "group", "groups"), admin.NotChecked, first, unread[first])
-	return append(found, admin.Problem{
-		Level: admin.Warn,
-		What:  what,
-		Fix:   admin.SkippedPrefix + explain.GroupHint(first),
-	})
+	return append(found, admin.SkippedCheck(what, explain.GroupHint(first)))
 }

@@ -4,16 +4,17 @@ import (
 	"fmt"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // hiddenMinInsync reports a min.insync.replicas in the properties that a lower cluster-wide value hides.
-func hiddenMinInsync(s *admin.Cluster) []admin.Problem {
+func hiddenMinInsync(s *admin.Cluster) []finding.Finding {
 	v := s.MinInsync
 	if len(s.Brokers) < 2 || v.ClusterWide == 0 || v.ClusterWide >= v.Property {
 		return nil
 	}
-	return []admin.Problem{{
-		Level: admin.Warn,
+	return []finding.Finding{{
+		Level: finding.Warn,
 		What: fmt.Sprintf(
 			"min.insync.replicas=%d in the brokers' properties has no effect: the cluster-wide value is %d",
 			v.Property, v.ClusterWide),

@@ -4,15 +4,16 @@ import (
 	"fmt"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // singleController reports a cluster of several brokers whose metadata has a single voter.
-func singleController(s *admin.Cluster) []admin.Problem {
+func singleController(s *admin.Cluster) []finding.Finding {
 	if len(s.Voters) != 1 || len(s.Brokers) < 2 {
 		return nil
 	}
-	return []admin.Problem{{
-		Level: admin.Warn,
+	return []finding.Finding{{
+		Level: finding.Warn,
 		What: fmt.Sprintf("node %d is the only controller of %d brokers: the cluster stops if that node fails, "+
 			"and must be restored from a backup if that node loses its disk", s.Voters[0].ID, len(s.Brokers)),
 		Fix: "run three controllers: `ottla init DIR --add HOST` prepares them, with a third host or one that it has " +

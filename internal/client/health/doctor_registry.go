@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/client/statetopic"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // markerOffsets is how far from the end of a registry's topic its loss marker is looked for. The registry
@@ -21,7 +22,7 @@ import (
 const markerOffsets = 64
 
 // checkSchemaTopics reports each schema registry whose topic has lost records; see docs/formats/registry.md.
-func checkSchemaTopics(ctx context.Context, c *admin.Client, s *admin.Cluster) (found []admin.Problem) {
+func checkSchemaTopics(ctx context.Context, c *admin.Client, s *admin.Cluster) (found []finding.Finding) {
 	var idTopics []string
 	for _, p := range s.Partitions {
 		if strings.HasPrefix(p.Topic, model.RegistryIDsPrefix) && !slices.Contains(idTopics, p.Topic) {

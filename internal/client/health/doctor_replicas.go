@@ -9,6 +9,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/metadata/defaults"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -19,13 +20,13 @@ import (
 const listedTopics = 10
 
 // singleReplicas reports the topics that have a single replica in a cluster of several brokers.
-func singleReplicas(s *admin.Cluster) []admin.Problem {
+func singleReplicas(s *admin.Cluster) []finding.Finding {
 	single := topicsWith(s, func(p *admin.Partition) bool { return len(p.Target()) == 1 })
 	if len(s.Brokers) < 2 || len(single) == 0 {
 		return nil
 	}
-	return []admin.Problem{{
-		Level: admin.Warn,
+	return []finding.Finding{{
+		Level: finding.Warn,
 		What: fmt.Sprintf("%s with replication factor 1 (%s): a broker outage makes partitions unavailable, "+
 			"and a disk failure loses their records", human.Count(len(single), "topic", "topics"), someOf(single)),
 		Fix: fmt.Sprintf("add replicas with `ottla cluster reassign %s --replication-factor %d --execute`%s",
@@ -34,7 +35,7 @@ func singleReplicas(s *admin.Cluster) []admin.Problem {
 }
 
 // singleAcknowledgements reports the topics whose own min.insync.replicas is below the default.
-func singleAcknowledgements(s *admin.Cluster) []admin.Problem {
+func singleAcknowledgements(s *admin.Cluster) []finding.Finding {
 	lowered := topicsWith(s, func(p *admin.Partition) bool {
 		isOwn := p.MinISRSource == kmsg.ConfigSourceDynamicTopicConfig
 		return isOwn && p.MinISR < defaults.MinInsync(len(p.Target()), 0, 0)
@@ -42,8 +43,8 @@ func singleAcknowledgements(s *admin.Cluster) []admin.Problem {
 	if len(lowered) == 0 {
 		return nil
 	}
-	return []admin.Problem{{
-		Level: admin.Warn,
+	return []finding.Finding{{
+		Level: finding.Warn,
 		What: fmt.Sprintf("%s with three or more replicas and min.insync.replicas=1 (%s): while the other replicas "+
 			"are out of sync, a disk failure loses acknowledged records",
 			human.Count(len(lowered), "topic", "topics"), someOf(lowered)),

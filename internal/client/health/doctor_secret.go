@@ -8,12 +8,13 @@ import (
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/security/acl"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // checkSecretTopics lists the literal ACLs that the controller has stored so that workers and standbys keep a secret
 // topic. It has judged by their rights, so an application with the same rights has got them too. The check is silent
 // for a user who may not list the ACLs.
-func checkSecretTopics(ctx context.Context, c *admin.Client) []admin.Problem {
+func checkSecretTopics(ctx context.Context, c *admin.Client) []finding.Finding {
 	ctx, cancel := c.Step(ctx)
 	defer cancel()
 	marks, _ := admin.ReadSecretTopics(ctx, c.Kafka()) // the cluster's checks report an outage
@@ -26,7 +27,7 @@ func checkSecretTopics(ctx context.Context, c *admin.Client) []admin.Problem {
 
 // keptSecretAccess knows a stored ACL by its form: it allows exactly Read, to all users or to a principal that also has
 // an ACL for all topics. An operator confirms it by allowing the topic as a prefix, which has the same effect.
-func keptSecretAccess(topics []string, all []acl.Binding) (found []admin.Problem) {
+func keptSecretAccess(topics []string, all []acl.Binding) (found []finding.Finding) {
 	allows := func(principal, name string, pattern acl.Pattern) bool {
 		return slices.ContainsFunc(all, func(b acl.Binding) bool {
 			return b.Type == acl.Topic && b.Permission == acl.Allow &&
@@ -47,8 +48,8 @@ func keptSecretAccess(topics []string, all []acl.Binding) (found []admin.Problem
 			continue
 		}
 		slices.Sort(readers)
-		found = append(found, admin.Problem{
-			Level: admin.Warn,
+		found = append(found, finding.Finding{
+			Level: finding.Warn,
 			What: fmt.Sprintf("besides all other topics, %s may read the passwords in the secret topic %s",
 				strings.Join(slices.Compact(readers), ", "), topic),
 			Fix: fmt.Sprintf("remove the ACLs that `ottla acl list --topic %s` shows, except for workers and "+

@@ -14,10 +14,11 @@ import (
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/client/statetopic"
 	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // checkStateTopics reports the topics of services that have too few replicas, can lose records, or have lost some.
-func checkStateTopics(ctx context.Context, c *admin.Client, s *admin.Cluster) []admin.Problem {
+func checkStateTopics(ctx context.Context, c *admin.Client, s *admin.Cluster) []finding.Finding {
 	replicas := map[string]int{} // the fewest of any partition
 	for _, p := range s.Partitions {
 		if n, found := replicas[p.Topic]; !found || len(p.Target()) < n {
@@ -34,7 +35,7 @@ func checkStateTopics(ctx context.Context, c *admin.Client, s *admin.Cluster) []
 	defer cancel()
 	readable, denied := c.SplitByRight(ctx, kmsg.ACLOperationRead, topics)
 	configured := max(s.Factors["default.replication.factor"], s.Factors["transaction.state.log.replication.factor"])
-	found := make([][]admin.Problem, len(topics))
+	found := make([][]finding.Finding, len(topics))
 	var wg sync.WaitGroup
 	for i, topic := range topics {
 		if !s.Balancer.Elastic[topic] { // otherwise the controller adds them
@@ -62,17 +63,17 @@ func checkStateTopics(ctx context.Context, c *admin.Client, s *admin.Cluster) []
 }
 
 // withoutReported removes the problems that Problems has from a node. The fix names the topic, and nodes shorten a cause.
-func withoutReported(s *admin.Cluster, problems []admin.Problem) []admin.Problem {
+func withoutReported(s *admin.Cluster, problems []finding.Finding) []finding.Finding {
 	parts := s.PartList()
-	return slices.DeleteFunc(problems, func(p admin.Problem) bool {
+	return slices.DeleteFunc(problems, func(p finding.Finding) bool {
 		return slices.ContainsFunc(parts, func(e condition.Entry) bool {
 			c, isProblem := e.Condition()
-			return isProblem && c.Fix == p.Fix && admin.Level(c.Level) == p.Level
+			return isProblem && c.Fix == p.Fix && finding.Level(c.Level) == p.Level
 		})
 	})
 }
 
-func stateRetention(ctx context.Context, c *admin.Client, topic string) []admin.Problem {
+func stateRetention(ctx context.Context, c *admin.Client, topic string) []finding.Finding {
 	_, err := statetopic.Check(ctx, c.Kafka(), StateSpec(topic))
 	if errclass.Denied(err) {
 		return admin.Check{Subject: "the retention of topic " + topic, Right: minISRCheck.Right}.Denied()
@@ -81,19 +82,19 @@ func stateRetention(ctx context.Context, c *admin.Client, topic string) []admin.
 	if !isInvalid { // the cluster's checks report an outage
 		return nil
 	}
-	return []admin.Problem{InvalidStateTopic(topic, invalid)}
+	return []finding.Finding{InvalidStateTopic(topic, invalid)}
 }
 
-func stateGap(ctx context.Context, c *admin.Client, topic string) []admin.Problem {
+func stateGap(ctx context.Context, c *admin.Client, topic string) []finding.Finding {
 	gap, _ := statetopic.Read(ctx, c.Kafka(), topic, admin.RoleTimeout, func(*kgo.Record) {}) // as in stateRetention
 	if gap == nil {
 		return nil
 	}
-	return []admin.Problem{StateGap(gap)}
+	return []finding.Finding{StateGap(gap)}
 }
 
 // deletedSQLCatalog is for a cluster that lists only the reports of the SQL runners, who write none without a catalog.
-func deletedSQLCatalog(ctx context.Context, c *admin.Client) []admin.Problem {
+func deletedSQLCatalog(ctx context.Context, c *admin.Client) []finding.Finding {
 	_, err := statetopic.Check(ctx, c.Kafka(), statetopic.Spec{Name: admin.SQLCatalogName, AnyPolicy: true})
 	if !errors.Is(err, statetopic.ErrMissing) { // the ACLs hide it
 		return nil
@@ -103,5 +104,5 @@ func deletedSQLCatalog(ctx context.Context, c *admin.Client) []admin.Problem {
 	if err != nil || listed.Gaps.Of(reports, 0).Count(0, listed.Stable[reports][0].Offset) == 0 {
 		return nil
 	}
-	return []admin.Problem{DeletedSQLCatalog()}
+	return []finding.Finding{DeletedSQLCatalog()}
 }

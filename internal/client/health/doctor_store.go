@@ -10,13 +10,14 @@ import (
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/status"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
 )
 
 // CheckStore has each broker probe its object store and look for missing objects, and checks that all use the
 // same store. It also returns whether there is a store. Unlike Diagnose it causes requests that a store may
 // bill, so it should not be polled. Stalled uploads are among the problems of Problems.
-func CheckStore(ctx context.Context, c *admin.Client, s *admin.Cluster) (found []admin.Problem, checked bool) {
+func CheckStore(ctx context.Context, c *admin.Client, s *admin.Cluster) (found []finding.Finding, checked bool) {
 	answers := admin.AskEach[status.CheckResponse](ctx, c, responsive(s), status.Check, status.Request{})
 	found = storeProblems(answers)
 	var working []int32
@@ -35,18 +36,18 @@ func CheckStore(ctx context.Context, c *admin.Client, s *admin.Cluster) (found [
 	return found, checked
 }
 
-func checkSharing(ctx context.Context, c *admin.Client, writer int32, readers []int32) []admin.Problem {
+func checkSharing(ctx context.Context, c *admin.Client, writer int32, readers []int32) []finding.Finding {
 	a := admin.AskEach[status.SharedResponse](ctx, c, []int32{writer}, status.Shared,
 		status.SharedRequest{Brokers: readers})[0]
 	if a.Err != nil {
 		what := fmt.Sprintf("broker %d could not check that all brokers use the same object store: %v", writer, a.Err)
-		return []admin.Problem{{Level: admin.Warn, What: what, Fix: admin.SkippedPrefix + "run `ottla doctor` again"}}
+		return []finding.Finding{admin.SkippedCheck(what, "run `ottla doctor` again")}
 	}
 	if len(a.Value.Apart) == 0 {
 		return nil
 	}
-	return []admin.Problem{{
-		Level: admin.Bad,
+	return []finding.Finding{{
+		Level: finding.Bad,
 		What: fmt.Sprintf("the brokers use different object stores: what broker %d writes is missing for %s, "+
 			"so remote records cannot be read after a change of leader, and backups are incomplete",
 			writer, brokerNames(a.Value.Apart)),
@@ -63,7 +64,7 @@ func brokerNames(ids []int32) string {
 }
 
 // storeProblems reports each kind of finding once, with the first broker's details.
-func storeProblems(answers []admin.BrokerResponse[status.CheckResponse]) (found []admin.Problem) {
+func storeProblems(answers []admin.BrokerResponse[status.CheckResponse]) (found []finding.Finding) {
 	where := func(match func(admin.BrokerResponse[status.CheckResponse]) bool) (
 		first admin.BrokerResponse[status.CheckResponse], ids []int32,
 	) {
@@ -78,8 +79,8 @@ func storeProblems(answers []admin.BrokerResponse[status.CheckResponse]) (found 
 	if a, ids := where(func(a admin.BrokerResponse[status.CheckResponse]) bool {
 		return a.Value.ProbeError != ""
 	}); ids != nil {
-		found = append(found, admin.Problem{
-			Level: admin.Bad,
+		found = append(found, finding.Finding{
+			Level: finding.Bad,
 			What:  fmt.Sprintf("%s cannot use the object store: %s", brokerNames(ids), a.Value.ProbeError),
 			Fix:   "check ottla.tier.url, the store and the credentials; uploads, remote reads and backups wait meanwhile",
 		})
@@ -87,8 +88,8 @@ func storeProblems(answers []admin.BrokerResponse[status.CheckResponse]) (found 
 	if a, ids := where(func(a admin.BrokerResponse[status.CheckResponse]) bool {
 		return a.Value.DeleteError != ""
 	}); ids != nil {
-		found = append(found, admin.Problem{
-			Level: admin.Warn,
+		found = append(found, finding.Finding{
+			Level: finding.Warn,
 			What: fmt.Sprintf("%s may not delete objects, so the store only grows: %s",
 				brokerNames(ids), a.Value.DeleteError),
 			Fix: "grant the right to delete objects, and protect the backups with a retention rule instead",
@@ -97,8 +98,8 @@ func storeProblems(answers []admin.BrokerResponse[status.CheckResponse]) (found 
 	if a, ids := where(func(a admin.BrokerResponse[status.CheckResponse]) bool {
 		return a.Value.UploadsError != ""
 	}); ids != nil {
-		found = append(found, admin.Problem{
-			Level: admin.Warn,
+		found = append(found, finding.Finding{
+			Level: finding.Warn,
 			What: fmt.Sprintf("%s cannot list unfinished multipart uploads, so they stay in the store: %s",
 				brokerNames(ids), a.Value.UploadsError),
 			Fix: "grant s3:ListBucketMultipartUploads on the bucket, without the condition s3:prefix",
@@ -119,11 +120,7 @@ func storeProblems(answers []admin.BrokerResponse[status.CheckResponse]) (found 
 	}); ids != nil {
 		what := fmt.Sprintf("%s did not look for the objects of every tiered partition: %s",
 			brokerNames(ids), a.Value.Error)
-		found = append(found, admin.Problem{
-			Level: admin.Warn,
-			What:  what,
-			Fix:   admin.SkippedPrefix + "run `ottla doctor` again",
-		})
+		found = append(found, admin.SkippedCheck(what, "run `ottla doctor` again"))
 	}
 	if a, ids := where(func(a admin.BrokerResponse[status.CheckResponse]) bool {
 		return len(a.Value.Missing) > 0
@@ -142,7 +139,7 @@ func storeProblems(answers []admin.BrokerResponse[status.CheckResponse]) (found 
 			first.Partition)
 		fix := "a broker that still has the records now uploads them again; if the next `ottla doctor` still " +
 			"reports this, " + condition.New(condition.RemoteDataLost, what).Fix
-		found = append(found, admin.Problem{Level: admin.Bad, What: what, Fix: fix})
+		found = append(found, finding.Finding{Level: finding.Bad, What: what, Fix: fix})
 	}
 	return found
 }

@@ -10,6 +10,7 @@ import (
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/explain"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 func TestDoctorChecks(t *testing.T) {
@@ -37,15 +38,15 @@ func TestDoctorChecks(t *testing.T) {
 			},
 		}
 	}
-	stuck := func(was, now *admin.Group) []admin.Problem {
+	stuck := func(was, now *admin.Group) []finding.Finding {
 		if why := explain.Stuck(now, was); why != "" {
-			return []admin.Problem{{Level: admin.Warn, What: why}}
+			return []finding.Finding{{Level: finding.Warn, What: why}}
 		}
 		return nil
 	}
 	for _, c := range []struct {
 		name  string
-		found []admin.Problem
+		found []finding.Finding
 		want  string // "" if no problem is expected
 	}{
 		{
@@ -141,7 +142,7 @@ func TestAQuorumThatCannotLoseAVoterIsBad(t *testing.T) {
 			}
 			s.Voters = append(s.Voters, v)
 		}
-		if found := Problems(s); admin.AnyBad(found) != c.want {
+		if found := Problems(s); finding.AnyBad(found) != c.want {
 			t.Errorf("%d of %d voters down: %v", c.down, c.voters, found)
 		}
 	}

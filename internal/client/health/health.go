@@ -8,6 +8,7 @@ import (
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/metadata/balance"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -20,12 +21,12 @@ const (
 
 // Problems checks the nodes, partitions, brokers, controller quorum and PartList, and returns the
 // problems found. The nodes' own conditions, such as a full disk, are known only after InspectCluster.
-func Problems(s *admin.Cluster) []admin.Problem {
+func Problems(s *admin.Cluster) []finding.Finding {
 	return append(ProblemsWithoutParts(s), partHealth(s)...)
 }
 
 // ProblemsWithoutParts is Problems for a caller that shows the PartList itself.
-func ProblemsWithoutParts(s *admin.Cluster) []admin.Problem {
+func ProblemsWithoutParts(s *admin.Cluster) []finding.Finding {
 	return slices.Concat(addressHealth(s), nodeHealth(s), partitionHealth(s), placementHealth(s), brokerHealth(s),
 		quorumHealth(s), roleHealth(s), settingsHealth(s))
 }
@@ -37,7 +38,7 @@ func belowMinISR(p *admin.Partition) bool {
 
 // partitionCheck is one check that Problems applies to every partition.
 type partitionCheck struct {
-	level    admin.Level
+	level    finding.Level
 	affected func(*admin.Partition) bool
 	format   string // of the number of affected partitions and the name of the first
 	fix      string
@@ -49,27 +50,27 @@ func partitionChecks(s *admin.Cluster) []partitionCheck {
 	const unreplaceable = "%s with replicas on unregistered brokers that a rebalance cannot replace (first: %s)"
 	return []partitionCheck{
 		{
-			level:    admin.Bad,
+			level:    finding.Bad,
 			affected: func(p *admin.Partition) bool { return p.Leader < 0 },
 			format:   "%s without a leader (first: %s)",
 			fix:      "start the brokers that hold the replicas; `ottla topic describe` lists them",
 		},
 		{
-			level:        admin.Bad,
+			level:        finding.Bad,
 			affected:     belowMinISR,
 			format:       "%s below min.insync.replicas (first: %s): writes with acks=all are rejected",
 			fix:          "start or repair the brokers whose replicas are out of sync",
 			namesBrokers: true,
 		},
 		{
-			level:        admin.Warn,
+			level:        finding.Warn,
 			affected:     func(p *admin.Partition) bool { return p.Leader >= 0 && p.OutOfSync() > 0 },
 			format:       "%s under-replicated (first: %s)",
 			fix:          "if this persists, check the brokers whose replicas are out of sync",
 			namesBrokers: true,
 		},
 		{
-			level: admin.Warn,
+			level: finding.Warn,
 			affected: func(p *admin.Partition) bool {
 				return s.OrphanFix(p) == "" &&
 					slices.ContainsFunc(p.Replicas, func(id int32) bool { return s.Broker(id) == nil })
@@ -78,26 +79,26 @@ func partitionChecks(s *admin.Cluster) []partitionCheck {
 			fix:    "run `ottla cluster rebalance --execute` to reassign them",
 		},
 		{
-			level:    admin.Warn,
+			level:    finding.Warn,
 			affected: func(p *admin.Partition) bool { return s.OrphanFix(p) == admin.FixOffline },
 			format:   unreplaceable,
 			fix:      admin.FixOffline,
 		},
 		{
-			level:    admin.Warn,
+			level:    finding.Warn,
 			affected: func(p *admin.Partition) bool { return s.OrphanFix(p) == admin.FixTooFew },
 			format:   unreplaceable,
 			fix:      admin.FixTooFew,
 		},
 		{
-			level:    admin.Warn,
+			level:    finding.Warn,
 			affected: func(p *admin.Partition) bool { return len(p.Replicas) > 1 && p.MinISR >= len(p.Replicas) },
 			format: "%s with min.insync.replicas at or above the replication factor (first: %s): " +
 				"stopping any replica's broker blocks writes with acks=all",
 			fix: "add replicas with `ottla cluster reassign`, or lower the topic's min.insync.replicas",
 		},
 		{
-			level: admin.Warn,
+			level: finding.Warn,
 			affected: func(p *admin.Partition) bool {
 				return p.Leader >= 0 && p.OutOfSync() == 0 && !p.Reassigning() && len(p.Replicas) > 0 &&
 					p.Leader != p.Replicas[0]
@@ -109,7 +110,7 @@ func partitionChecks(s *admin.Cluster) []partitionCheck {
 	}
 }
 
-func partitionHealth(s *admin.Cluster) (out []admin.Problem) {
+func partitionHealth(s *admin.Cluster) (out []finding.Finding) {
 	for _, check := range partitionChecks(s) {
 		var affected []*admin.Partition
 		for i := range s.Partitions {
@@ -125,7 +126,7 @@ func partitionHealth(s *admin.Cluster) (out []admin.Problem) {
 		if check.namesBrokers {
 			fix += ": " + human.IDs(outOfSyncBrokers(affected))
 		}
-		out = append(out, admin.Problem{Level: check.level, What: what, Fix: fix})
+		out = append(out, finding.Finding{Level: check.level, What: what, Fix: fix})
 	}
 	return out
 }
@@ -142,19 +143,19 @@ func outOfSyncBrokers(partitions []*admin.Partition) (ids []int32) {
 	return ids
 }
 
-func brokerHealth(s *admin.Cluster) (out []admin.Problem) {
+func brokerHealth(s *admin.Cluster) (out []finding.Finding) {
 	for _, b := range s.Brokers {
 		if b.State != "live" {
-			out = append(out, admin.Problem{
-				Level: admin.Warn,
+			out = append(out, finding.Finding{
+				Level: finding.Warn,
 				What: fmt.Sprintf("broker %d at %s is fenced: it is registered but not serving clients",
 					b.ID, b.Address),
 				Fix: fencedFix(s, b.ID),
 			})
 		}
 		if b.Task == balance.TaskDrain && b.Replicas > 0 {
-			out = append(out, admin.Problem{
-				Level: admin.Warn,
+			out = append(out, finding.Finding{
+				Level: finding.Warn,
 				What: fmt.Sprintf("broker %d is being drained: it receives no new replicas and still has %s",
 					b.ID, human.Count(b.Replicas, "replica", "replicas")),
 				Fix: fmt.Sprintf("to cancel the drain, run `ottla cluster add %d --execute`", b.ID),
@@ -172,20 +173,20 @@ func fencedFix(s *admin.Cluster, id int32) string {
 }
 
 // quorumHealth checks the controller quorum.
-func quorumHealth(s *admin.Cluster) (out []admin.Problem) {
+func quorumHealth(s *admin.Cluster) (out []finding.Finding) {
 	if unreachable := (*admin.UnreachableError)(nil); errors.As(s.QuorumErr, &unreachable) {
-		out = append(out, admin.Problem{Level: admin.Bad, What: unreachable.Error(), Fix: fixSilent})
+		out = append(out, finding.Finding{Level: finding.Bad, What: unreachable.Error(), Fix: fixSilent})
 	} else if s.QuorumErr != nil {
-		out = append(out, admin.Problem{
-			Level: admin.Bad,
+		out = append(out, finding.Finding{
+			Level: finding.Bad,
 			What: fmt.Sprintf("no active controller (%v): metadata changes and leader elections are not possible",
 				s.QuorumErr),
 			Fix: fixControllers,
 		})
 	}
 	if len(s.Voters) > 0 && s.ActiveController < 0 {
-		out = append(out, admin.Problem{
-			Level: admin.Bad,
+		out = append(out, finding.Finding{
+			Level: finding.Bad,
 			What:  "the controller quorum has no leader: metadata changes are not possible",
 			Fix:   fixControllers,
 		})
@@ -201,8 +202,8 @@ func quorumHealth(s *admin.Cluster) (out []admin.Problem) {
 		if up < majority {
 			state = "it has no majority"
 		}
-		out = append(out, admin.Problem{
-			Level: admin.Bad,
+		out = append(out, finding.Finding{
+			Level: finding.Bad,
 			What: fmt.Sprintf(
 				"the controller quorum has %d of %d voters up, and %s; down, lagging or unable to write: %s",
 				up, len(s.Voters), state, human.IDs(down)),
@@ -211,25 +212,25 @@ func quorumHealth(s *admin.Cluster) (out []admin.Problem) {
 	}
 	for _, v := range s.Voters {
 		if v.Silent < 0 {
-			out = append(out, admin.Problem{
-				Level: admin.Warn,
+			out = append(out, finding.Finding{
+				Level: finding.Warn,
 				What: fmt.Sprintf("controller %d has not contacted the active controller since the last election",
 					v.ID),
 				Fix: fixController,
 			})
 		} else if v.Dead() {
-			out = append(out, admin.Problem{
-				Level: admin.Warn,
+			out = append(out, finding.Finding{
+				Level: finding.Warn,
 				What: fmt.Sprintf("controller %d does not respond, and has stopped contacting the active controller",
 					v.ID),
 				Fix: fixController,
 			})
 		} else if !v.CaughtUp() && v.Lag == 0 {
 			what := fmt.Sprintf("controller %d is silent; its last contact was %d ms ago", v.ID, v.Silent)
-			out = append(out, admin.Problem{Level: admin.Warn, What: what, Fix: fixController})
+			out = append(out, finding.Finding{Level: finding.Warn, What: what, Fix: fixController})
 		} else if !v.CaughtUp() {
-			out = append(out, admin.Problem{
-				Level: admin.Warn,
+			out = append(out, finding.Finding{
+				Level: finding.Warn,
 				What: fmt.Sprintf("controller %d is %d records behind; its last contact was %d ms ago",
 					v.ID, v.Lag, v.Silent),
 				Fix: fixController,
@@ -240,7 +241,7 @@ func quorumHealth(s *admin.Cluster) (out []admin.Problem) {
 }
 
 // RestartCheck returns the reasons why a broker or controller should not be stopped now.
-func RestartCheck(s *admin.Cluster, id int32) (out []admin.Problem) {
+func RestartCheck(s *admin.Cluster, id int32) (out []finding.Finding) {
 	var offline, belowMinISR, adding []string
 	for _, p := range s.Partitions {
 		if slices.Contains(p.Adding, id) {
@@ -262,8 +263,8 @@ func RestartCheck(s *admin.Cluster, id int32) (out []admin.Problem) {
 	}
 	add := func(names []string, format, fix string) {
 		if len(names) > 0 {
-			out = append(out, admin.Problem{
-				Level: admin.Bad,
+			out = append(out, finding.Finding{
+				Level: finding.Bad,
 				What:  fmt.Sprintf(format, human.Count(len(names), "partition", "partitions"), names[0]),
 				Fix:   fix,
 			})
@@ -275,22 +276,22 @@ func RestartCheck(s *admin.Cluster, id int32) (out []admin.Problem) {
 	add(adding, "the broker is the target of a running reassignment of %s (first: %s)",
 		"wait until it completes; `ottla cluster status` shows it")
 	if s.QuorumErr != nil {
-		out = append(out, admin.Problem{
-			Level: admin.Bad,
+		out = append(out, finding.Finding{
+			Level: finding.Bad,
 			What:  fmt.Sprintf("the state of the controller quorum is unknown: %v", s.QuorumErr),
 			Fix:   fixRetryLater,
 		})
 	} else if errclass.Denied(s.ReassignmentsErr) {
-		out = append(out, admin.Problem{
-			Level: admin.Bad,
+		out = append(out, finding.Finding{
+			Level: finding.Bad,
 			What:  s.ReassignmentsErr.Error(),
 			Fix:   "run this as a user with " + describeCluster,
 		})
 	} else if s.ReassignmentsErr != nil {
-		out = append(out, admin.Problem{Level: admin.Bad, What: s.ReassignmentsErr.Error(), Fix: fixRetryLater})
+		out = append(out, finding.Finding{Level: finding.Bad, What: s.ReassignmentsErr.Error(), Fix: fixRetryLater})
 	}
 	for _, unknown := range minISRCheck.Skipped(s.MinISRErr) { // so the stop may block writes
-		out = append(out, admin.Problem{Level: admin.Bad, What: unknown.What, Fix: unknown.Fix})
+		out = append(out, finding.Finding{Level: finding.Bad, What: unknown.What, Fix: unknown.Fix})
 	}
 	for _, n := range s.Nodes {
 		// Its replicas may still be listed as in sync, but cannot take over.
@@ -309,8 +310,8 @@ func RestartCheck(s *admin.Cluster, id int32) (out []admin.Problem) {
 		}
 	}
 	if isVoter(s, id) && len(s.Voters) > 1 && 2*up <= len(s.Voters) {
-		out = append(out, admin.Problem{
-			Level: admin.Bad,
+		out = append(out, finding.Finding{
+			Level: finding.Bad,
 			What: fmt.Sprintf(
 				"the controller quorum would lose its majority: only %d of the %d other voters are caught up",
 				up, len(s.Voters)-1),

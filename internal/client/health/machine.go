@@ -11,6 +11,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // Thresholds for the machine checks.
@@ -22,7 +23,7 @@ const (
 
 // Machine is the result of CheckMachine.
 type Machine struct {
-	Problems []admin.Problem
+	Problems []finding.Finding
 	Fsync    time.Duration // the median time to write and fsync 4 KB; 0 if it could not be measured
 }
 
@@ -55,8 +56,8 @@ func checkMachine(fs vfs.FS, dir string) (Machine, error) {
 		found = append(found, checkFileLimit(limit.Max)...)
 	}
 	if !clockSynchronized() {
-		found = append(found, admin.Problem{
-			Level: admin.Warn,
+		found = append(found, finding.Finding{
+			Level: finding.Warn,
 			What:  "this machine's clock is not synchronized: retention, timestamps and token expiry depend on it",
 			Fix:   "run chrony or systemd-timesyncd",
 		})
@@ -89,12 +90,12 @@ func timeFlush(fs vfs.FS, dir string) (time.Duration, error) {
 	return took[len(took)/2], nil
 }
 
-func checkFsync(dir string, took time.Duration) []admin.Problem {
+func checkFsync(dir string, took time.Duration) []finding.Finding {
 	if took < slowFlush {
 		return nil
 	}
-	return []admin.Problem{{
-		Level: admin.Warn,
+	return []finding.Finding{{
+		Level: finding.Warn,
 		What: fmt.Sprintf("slow fsync: it takes %v in %s, and every acknowledgement waits for one",
 			took.Round(time.Millisecond), dir),
 		Fix: "use a disk with a power-protected cache (under 1 ms), " +
@@ -102,12 +103,12 @@ func checkFsync(dir string, took time.Duration) []admin.Problem {
 	}}
 }
 
-func checkFileLimit(limit uint64) []admin.Problem {
+func checkFileLimit(limit uint64) []finding.Finding {
 	if limit >= wantedFiles {
 		return nil
 	}
-	return []admin.Problem{{
-		Level: admin.Warn,
+	return []finding.Finding{{
+		Level: finding.Warn,
 		What: fmt.Sprintf(
 			"the open file limit on this machine is %d, too low for a node with many partitions or clients", limit),
 		Fix: fmt.Sprintf("set LimitNOFILE=%d in the systemd unit, or raise ulimit -n", wantedFiles),
@@ -116,7 +117,7 @@ func checkFileLimit(limit uint64) []admin.Problem {
 
 // checkClockSkew reports a clock skew of maxClockSkew or more. ahead is the active controller's
 // time minus the local time.
-func checkClockSkew(ahead time.Duration) []admin.Problem {
+func checkClockSkew(ahead time.Duration) []finding.Finding {
 	if ahead.Abs() < maxClockSkew {
 		return nil
 	}
@@ -124,8 +125,8 @@ func checkClockSkew(ahead time.Duration) []admin.Problem {
 	if ahead < 0 {
 		which = "behind"
 	}
-	return []admin.Problem{{
-		Level: admin.Warn,
+	return []finding.Finding{{
+		Level: finding.Warn,
 		What: fmt.Sprintf(
 			"clock skew: the active controller's clock is %v %s this machine's, which affects timestamps and retention",
 			ahead.Abs().Round(100*time.Millisecond), which),

@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/sys/ptr"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // largeBatch is about the size of the largest batch that the defaults allow. A disk without space
@@ -21,7 +22,7 @@ import (
 const largeBatch = 1 << 20
 
 // nodeHealth returns the problems of all nodes, and the checks for which they have not provided the input.
-func nodeHealth(s *admin.Cluster) (out []admin.Problem) {
+func nodeHealth(s *admin.Cluster) (out []finding.Finding) {
 	for _, n := range s.Nodes {
 		if n.Misrouted() == nil || !sharesAddress(s, ptr.Deref(s.Broker(n.ID))) { // addressHealth reports that once
 			out = append(out, problemsOf(s, n)...)
@@ -31,7 +32,7 @@ func nodeHealth(s *admin.Cluster) (out []admin.Problem) {
 }
 
 // problemsOf returns the problems of a node, without those of its parts.
-func problemsOf(s *admin.Cluster, n admin.NodeState) (out []admin.Problem) {
+func problemsOf(s *admin.Cluster, n admin.NodeState) (out []finding.Finding) {
 	name := n.Name()
 	b := ptr.Deref(s.Broker(n.ID))
 	conditions := ownConditions(n)
@@ -52,12 +53,12 @@ func problemsOf(s *admin.Cluster, n admin.NodeState) (out []admin.Problem) {
 	}
 	for _, c := range conditions {
 		if !repeatsClusterProblem(s, c) {
-			out = append(out, admin.Problem{Level: admin.Level(c.Level), What: name + ": " + c.What, Fix: c.Fix})
+			out = append(out, finding.Finding{Level: finding.Level(c.Level), What: name + ": " + c.What, Fix: c.Fix})
 		}
 	}
 	if n.StaleAt > 0 {
-		out = append(out, admin.Problem{
-			Level: admin.Bad,
+		out = append(out, finding.Finding{
+			Level: finding.Bad,
 			What: fmt.Sprintf("%s has stopped applying metadata at offset %d of %d, so it misses changes of leaders",
 				name, n.Report.MetadataOffset, n.StaleAt),
 			Fix: "check the broker's disk and log, and the network between it and the active controller",
@@ -73,7 +74,7 @@ func repeatsClusterProblem(s *admin.Cluster, c condition.Condition) bool {
 }
 
 // silentBroker describes a live broker that has sent no response.
-func silentBroker(s *admin.Cluster, b admin.Broker, err error) []admin.Problem {
+func silentBroker(s *admin.Cluster, b admin.Broker, err error) []finding.Finding {
 	if unreachable := (*admin.UnreachableError)(nil); errors.As(s.QuorumErr, &unreachable) &&
 		unreachable.Broker == b.ID {
 		return nil // quorumHealth reports it
@@ -91,9 +92,9 @@ func silentBroker(s *admin.Cluster, b admin.Broker, err error) []admin.Problem {
 		what = fmt.Sprintf("%s: %v", what, err)
 	}
 	if errclass.Untrusted(err) {
-		return []admin.Problem{{Level: admin.Bad, What: what, Fix: fixUntrusted}}
+		return []finding.Finding{{Level: finding.Bad, What: what, Fix: fixUntrusted}}
 	}
-	return []admin.Problem{{Level: admin.Bad, What: what, Fix: fixSilent}}
+	return []finding.Finding{{Level: finding.Bad, What: what, Fix: fixSilent}}
 }
 
 const fixUntrusted = "replace the broker's certificate, or add its CA to this client's truststore"
@@ -142,12 +143,12 @@ func SilentBrokers(s *admin.Cluster) (ids []int32) {
 
 // InspectNodes returns the problems of single nodes, by node ID. Problems returns them too,
 // and those of the whole cluster, such as a failed connector. It reads no metadata of partitions.
-func InspectNodes(ctx context.Context, c *admin.Client) (map[int32][]admin.Problem, error) {
+func InspectNodes(ctx context.Context, c *admin.Client) (map[int32][]finding.Finding, error) {
 	s, err := c.DescribeNodes(ctx)
 	if err != nil {
 		return nil, err
 	}
-	found := make(map[int32][]admin.Problem)
+	found := make(map[int32][]finding.Finding)
 	for _, n := range s.Nodes {
 		found[n.ID] = append(problemsOf(s, n), partProblems(n, func(condition.Part) bool { return true })...)
 	}

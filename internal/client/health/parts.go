@@ -8,6 +8,7 @@ import (
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/sys/ptr"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -26,7 +27,7 @@ func ownConditions(n admin.NodeState) []condition.Condition {
 }
 
 // partHealth returns the problems of the parts.
-func partHealth(s *admin.Cluster) (out []admin.Problem) {
+func partHealth(s *admin.Cluster) (out []finding.Finding) {
 	for _, e := range s.PartList() {
 		c, isProblem := e.Condition()
 		if !isProblem {
@@ -40,16 +41,20 @@ func partHealth(s *admin.Cluster) (out []admin.Problem) {
 		default:
 			c.What = fmt.Sprintf("nodes %s: %s", human.IDs(e.Nodes), c.What)
 		}
-		out = append(out, admin.Problem{Level: admin.Level(c.Level), What: c.What, Fix: c.Fix})
+		out = append(out, finding.Finding{Level: finding.Level(c.Level), What: c.What, Fix: c.Fix})
 	}
 	return out
 }
 
 // partProblems returns the problems of those of the node's own parts that selected accepts.
-func partProblems(n admin.NodeState, selected func(condition.Part) bool) (out []admin.Problem) {
+func partProblems(n admin.NodeState, selected func(condition.Part) bool) (out []finding.Finding) {
 	for _, p := range n.OwnParts() {
 		if c, isProblem := p.Condition(); isProblem && selected(p) {
-			out = append(out, admin.Problem{Level: admin.Level(c.Level), What: n.Name() + ": " + c.What, Fix: c.Fix})
+			out = append(out, finding.Finding{
+				Level: finding.Level(c.Level),
+				What:  n.Name() + ": " + c.What,
+				Fix:   c.Fix,
+			})
 		}
 	}
 	return out
@@ -57,19 +62,19 @@ func partProblems(n admin.NodeState, selected func(condition.Part) bool) (out []
 
 // partObstacles returns the parts because of which a node should not be stopped. Services and their work are never
 // among them, because they move to other nodes or wait.
-func partObstacles(s *admin.Cluster, id int32) (out []admin.Problem) {
+func partObstacles(s *admin.Cluster, id int32) (out []finding.Finding) {
 	stopping := s.Node(id)
 	isLogin := func(p condition.Part) bool { return p.Kind == condition.Login }
 	for _, p := range partProblems(stopping, func(p condition.Part) bool { return p.BlocksStart && !isLogin(p) }) {
-		out = append(out, admin.Problem{
-			Level: admin.Bad,
+		out = append(out, finding.Finding{
+			Level: finding.Bad,
 			What:  p.What + "; the node would not start again",
 			Fix:   p.Fix,
 		})
 	}
 	for _, p := range partProblems(stopping, func(p condition.Part) bool { return p.BlocksStart && isLogin(p) }) {
-		out = append(out, admin.Problem{
-			Level: admin.Bad,
+		out = append(out, finding.Finding{
+			Level: finding.Bad,
 			What:  p.What + "; unless the restart repairs that, the node would not rejoin",
 			Fix:   p.Fix,
 		})
@@ -77,7 +82,7 @@ func partObstacles(s *admin.Cluster, id int32) (out []admin.Problem) {
 	// Such a node still replicates on its open connections, but its report is out of reach.
 	if errclass.Untrusted(stopping.Err) && !stopping.Fenced {
 		what := fmt.Sprintf("%s may be unable to rejoin the cluster: %v", stopping.Name(), stopping.Err)
-		out = append(out, admin.Problem{Level: admin.Bad, What: what, Fix: fixUntrusted})
+		out = append(out, finding.Finding{Level: finding.Bad, What: what, Fix: fixUntrusted})
 	}
 
 	isDown := func(p condition.Part) bool { return p.Essential && p.State == condition.Failed }

@@ -6,6 +6,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // clusterWithParts returns brokers that replicate one partition, with the parts of each.
@@ -78,7 +79,7 @@ func TestTheClustersPartsAreJudgedByBrokersWithCurrentMetadata(t *testing.T) {
 	}
 }
 
-func descriptions(problems []admin.Problem) (all []string) {
+func descriptions(problems []finding.Finding) (all []string) {
 	for _, p := range problems {
 		all = append(all, p.What)
 	}

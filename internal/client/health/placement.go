@@ -6,16 +6,17 @@ import (
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/metadata/balance"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
 )
 
 // placementHealth reports partitions in too few racks, and brokers that are still drained.
-func placementHealth(s *admin.Cluster) (out []admin.Problem) {
+func placementHealth(s *admin.Cluster) (out []finding.Finding) {
 	brokers := s.PlannerBrokers()
 	racks := balance.NewRacks(brokers)
 	if len(racks.Missing) > 0 {
-		out = append(out, admin.Problem{
-			Level: admin.Warn,
+		out = append(out, finding.Finding{
+			Level: finding.Warn,
 			What: fmt.Sprintf("broker.rack is not set on %s (%s) but on the others, "+
 				"so the spread of replicas across racks is not checked",
 				human.Count(len(racks.Missing), "broker", "brokers"), human.IDs(racks.Missing)),
@@ -34,7 +35,7 @@ func placementHealth(s *admin.Cluster) (out []admin.Problem) {
 			what := fmt.Sprintf("%s with replicas in fewer racks than possible (first: %s on brokers %s): "+
 				"the loss of one zone takes several replicas",
 				human.Count(len(found), "partition", "partitions"), found[0], human.IDs(found[0].Replicas))
-			out = append(out, admin.Problem{Level: admin.Warn, What: what, Fix: narrowFix(s, found[0].Topic, pin)})
+			out = append(out, finding.Finding{Level: finding.Warn, What: what, Fix: narrowFix(s, found[0].Topic, pin)})
 		}
 	}
 	for i, b := range s.Brokers {
@@ -74,12 +75,12 @@ func lackingRack(s *admin.Cluster, brokers []balance.Broker, drained int) (n int
 	return n
 }
 
-func drainedProblem(b admin.Broker, lackingRack int) admin.Problem {
+func drainedProblem(b admin.Broker, lackingRack int) finding.Finding {
 	what := fmt.Sprintf("broker %d is still drained: it has no replicas and receives none", b.ID)
 	if lackingRack > 0 {
 		what += fmt.Sprintf(", which leaves %s in fewer racks", human.Count(lackingRack, "partition", "partitions"))
 	}
 	fix := fmt.Sprintf("to use it again, run `ottla cluster add %d --execute`; "+
 		"to remove it, stop it and run `ottla broker unregister %d --execute`", b.ID, b.ID)
-	return admin.Problem{Level: admin.Warn, What: what, Fix: fix}
+	return finding.Finding{Level: finding.Warn, What: what, Fix: fix}
 }

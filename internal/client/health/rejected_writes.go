@@ -10,6 +10,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/activity"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -23,7 +24,7 @@ var rejectedWritesCheck = admin.Check{Subject: "rejected writes", Right: describ
 
 // checkRejectedWrites reports the producers whose records have just been lost or rejected for good. That is a fault of
 // an application, so it is not a condition of a node, which would raise the cluster's alerts.
-func checkRejectedWrites(ctx context.Context, c *admin.Client, s *admin.Cluster) ([]admin.Problem, error) {
+func checkRejectedWrites(ctx context.Context, c *admin.Client, s *admin.Cluster) ([]finding.Finding, error) {
 	// Apache Kafka counts no clients, and other checks report a missing right or a silent broker.
 	if !slices.ContainsFunc(s.Nodes, func(n admin.NodeState) bool { return n.Report != nil }) {
 		return nil, nil
@@ -35,7 +36,7 @@ func checkRejectedWrites(ctx context.Context, c *admin.Client, s *admin.Cluster)
 	return rejectedWrites(clients.Rejections), nil
 }
 
-func rejectedWrites(all []activity.Rejection) (found []admin.Problem) {
+func rejectedWrites(all []activity.Rejection) (found []finding.Finding) {
 	// Producers retry most of these, and other checks report the causes that last. An invalid epoch fences a producer
 	// that another has replaced, as after each change of a Connect leader or rebalance of a stream application.
 	expected := []string{
@@ -58,8 +59,8 @@ func rejectedWrites(all []activity.Rejection) (found []admin.Problem) {
 			fate = "dropped (acks=0)"
 			remedy = "set acks=all in the producer, which then retries or reports the error"
 		}
-		found = append(found, admin.Problem{
-			Level: admin.Warn,
+		found = append(found, finding.Finding{
+			Level: finding.Warn,
 			What: fmt.Sprintf("%s of client %q (%s at %s) to topic %q %s, the last within a minute: %s: %s",
 				human.Count(r.Count, "write", "writes"), r.ID, r.User, r.Address, r.Topic, fate, r.Reason, r.Message),
 			Fix: remedy + "; `ottla top --clients` lists the rejections",

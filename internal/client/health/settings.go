@@ -12,6 +12,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -61,7 +62,7 @@ func sharedSettings() []sharedSetting {
 }
 
 // settingsHealth reports each shared setting on which the live brokers disagree.
-func settingsHealth(s *admin.Cluster) (out []admin.Problem) {
+func settingsHealth(s *admin.Cluster) (out []finding.Finding) {
 	for _, group := range sharedSettings() {
 		for _, key := range group.keys {
 			if values := differingValues(s, key); values != "" {
@@ -72,7 +73,7 @@ func settingsHealth(s *admin.Cluster) (out []admin.Problem) {
 	return append(out, protocolHealth(s)...)
 }
 
-func settingProblem(s *admin.Cluster, key, values, effect string) admin.Problem {
+func settingProblem(s *admin.Cluster, key, values, effect string) finding.Finding {
 	name := key
 	if key == retentionKey {
 		name += " (or log.retention.minutes, or log.retention.hours)"
@@ -89,8 +90,8 @@ func settingProblem(s *admin.Cluster, key, values, effect string) admin.Problem 
 			break
 		}
 	}
-	return admin.Problem{
-		Level: admin.Warn,
+	return finding.Finding{
+		Level: finding.Warn,
 		What:  fmt.Sprintf("%s differs between brokers (%s), so %s", name, values, effect),
 		Fix:   fix,
 	}
@@ -212,7 +213,7 @@ func withoutCredentials(url string) string {
 
 // protocolHealth reports a listener that has different security protocols on different brokers. Brokers need not have
 // the same listeners.
-func protocolHealth(s *admin.Cluster) (out []admin.Problem) {
+func protocolHealth(s *admin.Cluster) (out []finding.Finding) {
 	var names []string
 	protocols := map[string]*brokersByValue{}
 	for _, b := range s.Brokers {

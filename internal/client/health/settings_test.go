@@ -11,6 +11,7 @@ import (
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // describedBroker returns a live broker with the configs that a node would describe. Each line is a property of its
@@ -84,7 +85,8 @@ func TestBrokersAreComparedByTheirEffectiveSettings(t *testing.T) {
 			t.Errorf("%s: found %v", name, found)
 		}
 		for _, p := range found {
-			if !strings.Contains(p.String(), c.want) || strings.Contains(p.String(), secret) || p.Level != admin.Warn {
+			if !strings.Contains(p.String(), c.want) || strings.Contains(p.String(), secret) ||
+				p.Level != finding.Warn {
 				t.Errorf("%s: found %s: %v, want %q", name, p.Level, p, c.want)
 			}
 		}

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 const describeCluster = "Describe on the cluster"
@@ -32,7 +33,7 @@ var (
 )
 
 // skippedHealth returns the checks of Problems whose input could not be read.
-func skippedHealth(s *admin.Cluster) (out []admin.Problem) {
+func skippedHealth(s *admin.Cluster) (out []finding.Finding) {
 	if nodesDenied(s) {
 		out = nodeCheck.Denied()
 	}

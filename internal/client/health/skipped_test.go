@@ -12,6 +12,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 func TestSkippedChecksComeLastWithOneLineForEachRight(t *testing.T) {
@@ -21,7 +22,7 @@ func TestSkippedChecksComeLastWithOneLineForEachRight(t *testing.T) {
 		openTxnCheck.Skipped(errors.New("timeout")),
 		minISRCheck.Skipped(nil),
 		corruptionCheck.Denied(),
-		[]admin.Problem{{Level: admin.Warn, What: "slow"}, {Level: admin.Bad, What: "broken"}},
+		[]finding.Finding{{Level: finding.Warn, What: "slow"}, {Level: finding.Bad, What: "broken"}},
 	)) {
 		got = append(got, p.String())
 	}
@@ -39,10 +40,10 @@ func TestSkippedChecksComeLastWithOneLineForEachRight(t *testing.T) {
 
 func TestAnUnknownMinISRIsNoFaultButStopsARestart(t *testing.T) {
 	s := &admin.Cluster{MinISRErr: kerr.TopicAuthorizationFailed}
-	if found := Problems(s); len(found) != 1 || !found[0].IsDenied() || admin.AnyBad(found) {
+	if found := Problems(s); len(found) != 1 || found[0].Kind != finding.Denied || finding.AnyBad(found) {
 		t.Errorf("health: %v", found)
 	}
-	if found := RestartCheck(s, 1); !admin.AnyBad(found) {
+	if found := RestartCheck(s, 1); !finding.AnyBad(found) {
 		t.Errorf("the restart check: %v", found)
 	}
 }
@@ -50,7 +51,7 @@ func TestAnUnknownMinISRIsNoFaultButStopsARestart(t *testing.T) {
 func TestAReadOnlyDirectorySkipsOnlyItsOwnCheck(t *testing.T) {
 	readOnly := vfs.Inject(vfs.OS(), vfs.Rule{Kind: vfs.OpAny, Mutating: true, Err: syscall.EROFS})
 	machine, err := checkMachine(readOnly, t.TempDir())
-	if err != nil || len(machine.Problems) == 0 || admin.AnyBad(machine.Problems) {
+	if err != nil || len(machine.Problems) == 0 || finding.AnyBad(machine.Problems) {
 		t.Fatal(machine, err)
 	}
 	if p := machine.Problems[0]; !p.IsSkipped() || !strings.Contains(p.What, "read-only file system") {

@@ -9,18 +9,19 @@ import (
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/statetopic"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
 )
 
 // This file has the problems of the services' topics. Both Diagnose and the brokers look for them.
 
 // StateGap is the problem of a loss that has not been accepted.
-func StateGap(gap *statetopic.Gap) admin.Problem {
-	level := admin.Warn
+func StateGap(gap *statetopic.Gap) finding.Finding {
+	level := finding.Warn
 	if gap.Witnessed != "" {
-		level = admin.Bad
+		level = finding.Bad
 	}
-	return admin.Problem{Level: level, What: gap.Problem(), Fix: gap.Remedy()}
+	return finding.Finding{Level: level, What: gap.Problem(), Fix: gap.Remedy()}
 }
 
 // StateSpec returns the retention that a service's topic needs, both to keep its records and for the service to start.
@@ -30,19 +31,19 @@ func StateSpec(topic string) statetopic.Spec {
 }
 
 // InvalidStateTopic is the problem of a topic that cannot keep a state.
-func InvalidStateTopic(topic string, invalid *statetopic.InvalidError) admin.Problem {
-	return admin.Problem{Level: admin.Warn, What: "topic " + topic + ": " + invalid.Problem, Fix: invalid.Remedy}
+func InvalidStateTopic(topic string, invalid *statetopic.InvalidError) finding.Finding {
+	return finding.Finding{Level: finding.Warn, What: "topic " + topic + ": " + invalid.Problem, Fix: invalid.Remedy}
 }
 
 // FewStateReplicas reports a topic that has fewer replicas than the brokers' settings give a new one. Earlier releases
 // created such topics while a cluster was starting.
-func FewStateReplicas(topic string, replicas, configured, brokers int) []admin.Problem {
+func FewStateReplicas(topic string, replicas, configured, brokers int) []finding.Finding {
 	want := min(configured, statetopic.UsualReplicas, brokers)
 	if replicas >= want {
 		return nil
 	}
-	return []admin.Problem{{
-		Level: admin.Warn,
+	return []finding.Finding{{
+		Level: finding.Warn,
 		What: fmt.Sprintf("topic %s holds the state of a service, but has %s where the brokers are configured for %d",
 			topic, human.Count(replicas, "replica", "replicas"), configured),
 		Fix: fmt.Sprintf("add replicas with `ottla cluster reassign %s --replication-factor %d --execute`",
@@ -51,13 +52,13 @@ func FewStateReplicas(topic string, replicas, configured, brokers int) []admin.P
 }
 
 // DeletedSQLCatalog is the problem of a cluster that has reports of SQL runners, but no catalog.
-func DeletedSQLCatalog() admin.Problem {
+func DeletedSQLCatalog() finding.Finding {
 	lost := statetopic.LostError{
 		Topic: admin.SQLCatalogName,
 		Err:   errors.New("it went missing after SQL runners had read it"),
 	}
-	return admin.Problem{
-		Level: admin.Bad,
+	return finding.Finding{
+		Level: finding.Bad,
 		What:  lost.Error(),
 		Fix: "restore it with `ottla topic undelete " + admin.SQLCatalogName + "`; " +
 			"if SQL is no longer in use, run `ottla topic delete " + admin.SQLCatalogName + "_status`",
@@ -65,9 +66,9 @@ func DeletedSQLCatalog() admin.Problem {
 }
 
 // MissingSchemas is the problem of a registry whose ID topic has records, while its own topic has none.
-func MissingSchemas(topic string) admin.Problem {
-	return admin.Problem{
-		Level: admin.Bad,
+func MissingSchemas(topic string) finding.Finding {
+	return finding.Finding{
+		Level: finding.Bad,
 		What:  "the schema registry has assigned IDs, but its topic " + topic + " is missing or empty",
 		Fix: "do not restart the registry, and send it POST /restore; " +
 			"if it is no longer in use, run `ottla topic delete " + model.RegistryIDsPrefix + topic + "`",
@@ -75,9 +76,9 @@ func MissingSchemas(topic string) admin.Problem {
 }
 
 // LostSchemas is the problem of a registry whose topic ends in its loss marker.
-func LostSchemas(topic string) admin.Problem {
-	return admin.Problem{
-		Level: admin.Bad,
+func LostSchemas(topic string) finding.Finding {
+	return finding.Finding{
+		Level: finding.Bad,
 		What:  "the schema registry rejects changes, because its topic " + topic + " has lost records",
 		Fix:   "do not restart the registry, and send it POST /restore to repair topic " + topic,
 	}

@@ -28,6 +28,7 @@ import (
 	"ottla.dev/ottla/internal/console/inventory"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 //go:embed brokers.css
@@ -59,9 +60,9 @@ func crumbs(id ...string) []ui.Ref {
 // state is what is known of the brokers.
 type state struct {
 	admin.Status
-	remaining, stuck int                       // see admin.Cluster.Remaining
-	problems         map[int32][]admin.Problem // by node; nil until they are known
-	partial          error                     // why there are only the live brokers, without their tasks
+	remaining, stuck int                         // see admin.Cluster.Remaining
+	problems         map[int32][]finding.Finding // by node; nil until they are known
+	partial          error                       // why there are only the live brokers, without their tasks
 }
 
 // read returns the full state or, while that is loading or denied, what the metadata has. It fails
@@ -154,7 +155,7 @@ func (s state) notice() ui.Node {
 // problemNotices shows the problems of the given nodes.
 func (s state) problemNotices(ids ...int32) ui.Node {
 	return ui.Map(ids, func(id int32) ui.Node {
-		return ui.Map(s.problems[id], func(p admin.Problem) ui.Node {
+		return ui.Map(s.problems[id], func(p finding.Finding) ui.Node {
 			return ui.Notice(
 				ui.Tone(p.Level), ui.E("div.sentence", ui.Prose(p.What)), ui.E("p.sentence", ui.Prose(p.Fix)),
 			)
@@ -166,7 +167,7 @@ func (s state) badge(b admin.Broker) ui.Node {
 	switch {
 	case b.State != "live":
 		return ui.Badge(ui.Bad, "Fenced")
-	case admin.AnyBad(s.problems[b.ID]):
+	case finding.AnyBad(s.problems[b.ID]):
 		return ui.Badge(ui.Bad, "Failing")
 	case b.Task == string(admin.Drain) && b.Replicas == 0:
 		return ui.Badge(ui.Info, "Drained")

@@ -15,6 +15,7 @@ import (
 	"ottla.dev/ottla/internal/console/web"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/metadata/migrate"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // configPrefixes has the beginnings of the names of the configs that apply to each type of group. A broker describes
@@ -110,7 +111,7 @@ func planConfig(r *web.Request) (*web.Plan, error) {
 
 	// Brokers accept the name of a dead-letter topic that the group cannot use.
 	if change.Name == admin.DeadLetterTopicKey {
-		warnings := ui.Map(r.Admin.DeadLetterProblems(r.Ctx, name, *change.Value), func(p admin.Problem) ui.Node {
+		warnings := ui.Map(r.Admin.DeadLetterProblems(r.Ctx, name, *change.Value), func(p finding.Finding) ui.Node {
 			return ui.Notice(ui.Warn, "Warning", ui.Prose("The "+p.String()+"."))
 		})
 		plan.Preview = []ui.Node{warnings, plan.Preview}

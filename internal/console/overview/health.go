@@ -19,6 +19,7 @@ import (
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
 	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -31,8 +32,8 @@ const (
 )
 
 type diagnosis struct {
-	problems []admin.Problem // the bad ones first
-	skipped  []admin.Problem // the checks that could not run
+	problems []finding.Finding // the bad ones first
+	skipped  []finding.Finding // the checks that could not run
 	moves    []admin.RunningMove
 	parts    []condition.Entry
 }
@@ -72,12 +73,12 @@ func diagnose(r *web.Request) (diagnosis, error) {
 // whereas the diagnosis takes seconds, and much longer while a broker hangs.
 func (d *diagnosis) addNodeProblems(r *web.Request) {
 	nodes, _ := inventory.NodeProblems(r)
-	var missing []admin.Problem
+	var missing []finding.Finding
 	for _, id := range slices.Sorted(maps.Keys(nodes)) {
 		for _, p := range nodes[id] {
 			// The descriptions of one problem differ in their durations, but the fix is the same.
-			listed := slices.ContainsFunc(d.problems, func(q admin.Problem) bool { return q.Fix == p.Fix })
-			if p.Level == admin.Bad && !listed {
+			listed := slices.ContainsFunc(d.problems, func(q finding.Finding) bool { return q.Fix == p.Fix })
+			if p.Level == finding.Bad && !listed {
 				missing = append(missing, p)
 			}
 		}
@@ -88,14 +89,14 @@ func (d *diagnosis) addNodeProblems(r *web.Request) {
 // failedConnectors returns the failures that a worker reports and the nodes do not, as with Apache Kafka.
 func failedConnectors(
 	ctx context.Context, connect restclient.Connect, parts []condition.Entry,
-) (found []admin.Problem) {
+) (found []finding.Finding) {
 	all, _, err := connect.Statuses(ctx)
 	if err != nil {
 		return nil // there is no worker, or its own page reports the error
 	}
 	if outage := connectors.JavaOutage(ctx, connect); outage != "" {
-		found = append(found, admin.Problem{
-			Level: admin.Bad,
+		found = append(found, finding.Finding{
+			Level: finding.Bad,
 			What:  "Connect: " + outage,
 			Fix:   "check the Java workers; Connectors lists the connectors that they have",
 		})
@@ -104,8 +105,8 @@ func failedConnectors(
 	for _, s := range all {
 		failed := s.Connector.State == connectstatus.Failed || slices.ContainsFunc(s.Tasks, isFailed)
 		if failed && !listsFailure(parts, s.Name) {
-			found = append(found, admin.Problem{
-				Level: admin.Bad,
+			found = append(found, finding.Finding{
+				Level: finding.Bad,
 				What:  connectorPrefix + s.Name + failedSuffix,
 				Fix:   "its page shows the error, and restarts it",
 			})
@@ -166,19 +167,19 @@ func sentence(n totals, d diagnosis, err error) ui.Node {
 	state := func(tone ui.Tone, word, rest string) ui.Node {
 		return []ui.Node{ui.E("strong", ui.A("class", string(tone)), word), " ", rest}
 	}
-	checkFailed := slices.ContainsFunc(d.skipped, func(p admin.Problem) bool { return !p.IsDenied() })
+	checkFailed := slices.ContainsFunc(d.skipped, func(p finding.Finding) bool { return p.Kind != finding.Denied })
 	switch {
 	case n.offline > 0:
 		return state(ui.Bad, "Partly unavailable:",
 			n.ofPartitions(n.offline, "has", "have")+" no leader, and "+live+".")
 	case n.underReplicated > 0:
 		tone := ui.Warn
-		if admin.AnyBad(d.problems) {
+		if finding.AnyBad(d.problems) {
 			tone = ui.Bad
 		}
 		return state(tone, "Degraded:",
 			n.ofPartitions(n.underReplicated, "is", "are")+" under-replicated, and "+live+".")
-	case admin.AnyBad(d.problems):
+	case finding.AnyBad(d.problems):
 		return state(ui.Bad, "Needs attention:",
 			"the checks have "+ui.Count(len(d.problems), "finding", "findings")+".")
 	case len(d.problems) > 0:
@@ -195,7 +196,7 @@ func sentence(n totals, d diagnosis, err error) ui.Node {
 }
 
 func findings(d diagnosis, known subjects, err error) ui.Node {
-	all := ui.Map(d.problems[:min(maxFindings, len(d.problems))], func(p admin.Problem) ui.Node {
+	all := ui.Map(d.problems[:min(maxFindings, len(d.problems))], func(p finding.Finding) ui.Node {
 		links := ui.Map(known.pages(p.What), func(page ui.Ref) ui.Node { return ui.Link(page.Href, page.Label) })
 		return ui.Notice(ui.Tone(p.Level),
 			ui.E("div.sentence", ui.Prose(p.What)),
@@ -212,7 +213,7 @@ func findings(d diagnosis, known subjects, err error) ui.Node {
 			),
 		))
 	}
-	reasons := ui.Map(d.skipped[:min(maxFindings, len(d.skipped))], func(p admin.Problem) ui.Node {
+	reasons := ui.Map(d.skipped[:min(maxFindings, len(d.skipped))], func(p finding.Finding) ui.Node {
 		return ui.E("p.sentence", ui.Prose(p.String()))
 	})
 	if err != nil && !errors.Is(err, web.ErrPending) {

@@ -10,12 +10,13 @@ import (
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 func TestTheMetadataAloneIsNoSignOfHealth(t *testing.T) {
 	for word, c := range map[string]struct {
-		problems []admin.Problem
-		skipped  []admin.Problem
+		problems []finding.Finding
+		skipped  []finding.Finding
 		err      error
 		good     bool
 	}{
@@ -25,7 +26,7 @@ func TestTheMetadataAloneIsNoSignOfHealth(t *testing.T) {
 		"Unknown:":        {skipped: admin.Check{}.Skipped(context.DeadlineExceeded)},
 		"Checking":        {err: web.ErrPending},
 		"Unknown":         {err: context.DeadlineExceeded},
-		"Needs attention": {problems: []admin.Problem{{Level: admin.Bad}}, err: web.ErrPending},
+		"Needs attention": {problems: []finding.Finding{{Level: finding.Bad}}, err: web.ErrPending},
 	} {
 		checks := diagnosis{problems: c.problems, skipped: c.skipped}
 		got := string(ui.Render(sentence(totals{live: 3}, checks, c.err), ""))

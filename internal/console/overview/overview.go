@@ -20,6 +20,7 @@ import (
 	"ottla.dev/ottla/internal/console/inventory"
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 const (
@@ -99,7 +100,7 @@ func badge(r *web.Request) (ui.Node, error) {
 	nodes, err := inventory.NodeProblemsWithin(r, badgeWait)
 	failing := 0
 	for _, problems := range nodes {
-		if admin.AnyBad(problems) {
+		if finding.AnyBad(problems) {
 			failing++
 		}
 	}

@@ -1,10 +1,10 @@
 package ui
 
-import "ottla.dev/ottla/internal/client/admin"
+import "ottla.dev/ottla/internal/text/finding"
 
 // Findings shows an explanation: first what has a remedy, in the given tone, then the observations. All
 // but the given number are folded away.
-func Findings(found []admin.Finding, tone Tone, shown int) Node {
+func Findings(found []finding.Finding, tone Tone, shown int) Node {
 	var problems, others []Node
 	for _, f := range found {
 		if f.Fix == "" {

@@ -58,7 +58,7 @@ func isNamedLikeConfigTopic(name string) bool {
 		strings.Contains(name, "connect") && strings.Contains(name, "config")
 }
 
-func (r *connectReader) observe(ctx context.Context, at cluster) ([]finding, error) {
+func (r *connectReader) observe(ctx context.Context, at cluster) ([]assessment, error) {
 	r.sources = sourceTopics{}
 	err := r.readConfigs(ctx, at)
 	r.jobs = &storedJobs{err: err}
@@ -74,7 +74,7 @@ func (r *connectReader) observe(ctx context.Context, at cluster) ([]finding, err
 
 	if pause := at.pauseOf(r.configs.name); pause.Err() != nil {
 		observed := connectCluster{topic: r.configs.name, connectors: r.stored.Connectors()}
-		return observed.pausedFindings(pause), nil
+		return observed.pausedAssessments(pause), nil
 	}
 	running, err := r.findWorkers(ctx, at)
 	// Kafka Connect's workers do not announce their topics, and the workers of a mirrored topic are in another cluster.
@@ -102,7 +102,7 @@ func (r *connectReader) observe(ctx context.Context, at cluster) ([]finding, err
 		javaStatuses: r.stored.JavaStatuses(),
 	}
 	r.sources = observed.sourceTopics(at.image, r.stored.Topics)
-	return observed.findings(time.Now()), nil
+	return observed.assessments(time.Now()), nil
 }
 
 func (r *connectReader) hasConnectors() bool {

@@ -33,8 +33,8 @@ type connectCluster struct {
 	javaStatuses map[string]store.JavaStatus
 }
 
-// findings judges all connectors with their tasks and tables.
-func (c connectCluster) findings(now time.Time) (found []finding) {
+// assessments judges all connectors with their tasks and tables.
+func (c connectCluster) assessments(now time.Time) (found []assessment) {
 	for _, connector := range c.connectors {
 		if c.rehearsal && connector.Target == store.Started {
 			connector.Target = store.Paused
@@ -43,27 +43,27 @@ func (c connectCluster) findings(now time.Time) (found []finding) {
 			// Its tasks are left out, because each would repeat the cause.
 			absent := c.withoutWorker(connector.Name)
 			found = append(found, absent)
-			found = append(found, judgeTables(connector.Name, connector.Config, []finding{absent}, nil)...)
+			found = append(found, judgeTables(connector.Name, connector.Config, []assessment{absent}, nil)...)
 		} else {
 			found = append(found, judgeConnector(c.statusOf(connector), connector.Config, now)...)
 		}
 		found = append(found, c.judgePausedCopy(connector)...)
 	}
-	return c.qualified(append(found, c.javaFindings(now)...))
+	return c.qualified(append(found, c.javaAssessments(now)...))
 }
 
-// pausedFindings is findings for connectors that another cluster runs.
-func (c connectCluster) pausedFindings(pause standbyop.Pause) (found []finding) {
+// pausedAssessments is assessments for connectors that another cluster runs.
+func (c connectCluster) pausedAssessments(pause standbyop.Pause) (found []assessment) {
 	for _, connector := range c.connectors {
 		own := paused(condition.Connector, connector.Name, pause)
 		found = append(found, own)
-		found = append(found, judgeTables(connector.Name, connector.Config, []finding{own}, nil)...)
+		found = append(found, judgeTables(connector.Name, connector.Config, []assessment{own}, nil)...)
 	}
 	return c.qualified(found)
 }
 
 // qualified adds the config topic to the names, because another group of workers may have the same ones.
-func (c connectCluster) qualified(found []finding) []finding {
+func (c connectCluster) qualified(found []assessment) []assessment {
 	if c.topic != defaultConfigTopic {
 		for i := range found {
 			found[i].Name += "@" + c.topic
@@ -72,7 +72,7 @@ func (c connectCluster) qualified(found []finding) []finding {
 	return found
 }
 
-func (c connectCluster) withoutWorker(name string) finding {
+func (c connectCluster) withoutWorker(name string) assessment {
 	const cause = "no Connect worker is running, so it copies nothing"
 	f := working(condition.Connector, name)
 	otherwise := "; if its connectors are no longer needed, delete topic " + c.topic
@@ -127,9 +127,9 @@ func (c connectCluster) stateOf(connector store.Connector, task int) connectstat
 	return status.State
 }
 
-// judgeConnector returns the findings of a connector, its tasks and its tables. config is nil if it is not known.
-func judgeConnector(s connectstatus.Status, config map[string]string, now time.Time) []finding {
-	units := []finding{judgeUnit(working(condition.Connector, s.Name), s, s.Connector, now)}
+// judgeConnector returns the assessments of a connector, its tasks and its tables. config is nil if it is not known.
+func judgeConnector(s connectstatus.Status, config map[string]string, now time.Time) []assessment {
+	units := []assessment{judgeUnit(working(condition.Connector, s.Name), s, s.Connector, now)}
 	var ofTables []tableWarning
 	for _, task := range s.Tasks {
 		state := task.State
@@ -144,8 +144,8 @@ func judgeConnector(s connectstatus.Status, config map[string]string, now time.T
 	return slices.Concat(units, judgeTables(s.Name, config, units, ofTables))
 }
 
-// judgeUnit completes the finding of a connector or task from its state.
-func judgeUnit(f finding, of connectstatus.Status, state connectstatus.State, now time.Time) finding {
+// judgeUnit completes the assessment of a connector or task from its state.
+func judgeUnit(f assessment, of connectstatus.Status, state connectstatus.State, now time.Time) assessment {
 	d := state.Details
 	f.crashes = d.Failures
 	f.lastError = d.LastError

@@ -11,8 +11,8 @@
 //
 // Work whose topics a standby copies is paused, and those topics are not checked (paused.go).
 //
-// The rules are pure functions from one observation to findings (the files *_rules.go). A history turns
-// successive findings into parts, and so hides the gaps of a normal restart or rebalance (history.go).
+// The rules are pure functions from one observation to assessments (the files *_rules.go). A history turns
+// successive assessments into parts, and so hides the gaps of a normal restart or rebalance (history.go).
 //
 // A [Watcher] runs in each broker. The leader of a state topic's first partition reports its parts. The in-sync
 // followers observe the work too, so that its history outlasts the leader (standby.go). A watcher only reads, with the

@@ -6,17 +6,17 @@ import (
 	"strings"
 	"time"
 
-	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/sql/session"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // ConnectorProblems returns the problems of a connector whose status is from a worker's REST interface, except those
 // that the nodes have reported. config is nil if it is not known.
 func ConnectorProblems(
 	s connectstatus.Status, config map[string]string, reported []condition.Entry, now time.Time,
-) (problems []admin.Problem) {
+) (problems []finding.Finding) {
 	for _, f := range judgeConnector(s, config, now) {
 		// One observation cannot show whether a task keeps restarting, so any restart is worth a warning.
 		if f.State == condition.Working && f.crashes > 0 && f.Kind != condition.Table {
@@ -28,8 +28,8 @@ func ConnectorProblems(
 		}
 	}
 	for _, stated := range s.Connector.Details.EarlierDefaults {
-		problems = append(problems, admin.Problem{
-			Level: admin.Warn,
+		problems = append(problems, finding.Finding{
+			Level: finding.Warn,
 			What:  "connector " + s.Name + " keeps the default of an earlier release: " + stated,
 			Fix:   "remove the property from its config",
 		})
@@ -38,7 +38,7 @@ func ConnectorProblems(
 }
 
 // QueryProblems returns the problems of persistent queries, for a cluster whose nodes report none.
-func QueryProblems(queries []session.Query) (problems []admin.Problem) {
+func QueryProblems(queries []session.Query) (problems []finding.Finding) {
 	for _, q := range queries {
 		if problem, ok := judgeQuery(q).problem(); ok {
 			problems = append(problems, problem)
@@ -48,17 +48,17 @@ func QueryProblems(queries []session.Query) (problems []admin.Problem) {
 }
 
 // problem returns what a single observation shows. A handover is then only a warning, because it may have just begun.
-func (f finding) problem() (admin.Problem, bool) {
+func (f assessment) problem() (finding.Finding, bool) {
 	c, isProblem := f.Condition()
-	problem := admin.Problem{Level: admin.Level(c.Level), What: c.What, Fix: f.Fix}
+	problem := finding.Finding{Level: finding.Level(c.Level), What: c.What, Fix: f.Fix}
 	if f.grace == handoverGrace {
-		problem.Level = admin.Warn
+		problem.Level = finding.Warn
 	}
 	return problem, isProblem
 }
 
-// isReportedAs reports whether a node's part is the same one, and at least as bad as the finding.
-func (f finding) isReportedAs(p condition.Entry) bool {
+// isReportedAs reports whether a node's part is the same one, and at least as bad as the assessment.
+func (f assessment) isReportedAs(p condition.Entry) bool {
 	same := p.Kind == f.Kind && (p.Name == f.Name || strings.HasPrefix(p.Name, f.Name+"@"))
 	return same && (p.State == condition.Failed || p.State == f.State)
 }

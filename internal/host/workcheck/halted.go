@@ -140,7 +140,7 @@ func (c connectCluster) haltOf(connector store.Connector) connectstatus.Lapse {
 
 // judgePausedCopy returns a warning about the tables of a paused or stopped connector that captures or copies a
 // database. The connector itself is no problem, because a user has asked for its state.
-func (c connectCluster) judgePausedCopy(connector store.Connector) []finding {
+func (c connectCluster) judgePausedCopy(connector store.Connector) []assessment {
 	isCopy := connectstatus.CapturesTables(connector.Config) || connectstatus.CopiedSource(connector.Config) != ""
 	if !isCopy || c.rehearsal || connector.Target == store.Started {
 		return nil
@@ -148,5 +148,5 @@ func (c connectCluster) judgePausedCopy(connector store.Connector) []finding {
 	lapse := c.haltOf(connector)
 	f := working(condition.Table, connector.Name+".*")
 	fix := lapse.Remedy + ", or delete the connector if its copy has ended"
-	return []finding{f.degradedAfter(restartGrace, "the tables are not updated, because "+lapse.Cause, fix)}
+	return []assessment{f.degradedAfter(restartGrace, "the tables are not updated, because "+lapse.Cause, fix)}
 }

@@ -26,9 +26,9 @@ type history map[partID]track
 // A track is the history of one part.
 type track struct {
 	shown        condition.Part
-	troubleSince time.Time // zero unless the last finding had a grace period
+	troubleSince time.Time // zero unless the last assessment had a grace period
 
-	crashed   bool  // as in the last finding
+	crashed   bool  // as in the last assessment
 	crashes   int64 // likewise
 	relapses  int
 	lastCrash time.Time
@@ -36,7 +36,7 @@ type track struct {
 }
 
 // next returns the history after an observation, and the parts to report, in the order of their kinds and names.
-func (h history) next(found []finding, now time.Time) (history, []condition.Part) {
+func (h history) next(found []assessment, now time.Time) (history, []condition.Part) {
 	after := make(history, len(found))
 	parts := make([]condition.Part, 0, len(found))
 	for _, f := range worstOfEach(found) {
@@ -53,15 +53,15 @@ func (h history) next(found []finding, now time.Time) (history, []condition.Part
 	return after, parts
 }
 
-// worstOfEach returns one finding for each part. Several connectors may write one table.
-func worstOfEach(found []finding) []finding {
-	byPart := func(a, b finding) int { return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name)) }
+// worstOfEach returns one assessment for each part. Several connectors may write one table.
+func worstOfEach(found []assessment) []assessment {
+	byPart := func(a, b assessment) int { return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name)) }
 	sorted := slices.Clone(found)
-	slices.SortStableFunc(sorted, func(a, b finding) int { return cmp.Or(byPart(a, b), worstFirst(a, b)) })
-	return slices.CompactFunc(sorted, func(a, b finding) bool { return byPart(a, b) == 0 })
+	slices.SortStableFunc(sorted, func(a, b assessment) int { return cmp.Or(byPart(a, b), worstFirst(a, b)) })
+	return slices.CompactFunc(sorted, func(a, b assessment) bool { return byPart(a, b) == 0 })
 }
 
-func (t *track) countCrashes(f finding, now time.Time) {
+func (t *track) countCrashes(f assessment, now time.Time) {
 	// The count starts again when a user restarts or reconfigures the part.
 	startedOver := f.crashes < t.crashes || f.State == condition.Paused
 	if startedOver || now.Sub(t.lastCrash) >= recoveredAfter {
@@ -81,7 +81,7 @@ func (t *track) countCrashes(f finding, now time.Time) {
 }
 
 // withRelapses makes a part that keeps restarting a failed one, also in the moments in which it runs.
-func (t *track) withRelapses(f finding) finding {
+func (t *track) withRelapses(f assessment) assessment {
 	switch {
 	case t.relapses < maxRelapses:
 		return f
@@ -93,7 +93,7 @@ func (t *track) withRelapses(f finding) finding {
 }
 
 // show decides what to report. A problem does not end because another trouble has taken its place.
-func (t *track) show(f finding, now time.Time) {
+func (t *track) show(f assessment, now time.Time) {
 	if f.grace == 0 {
 		t.troubleSince = time.Time{}
 		t.shown = f.Part

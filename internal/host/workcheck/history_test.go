@@ -10,11 +10,11 @@ import (
 
 // Each letter is one observation, and they are five seconds apart.
 //
-// Findings: w working, d degraded, p paused, n no worker, h handover, c crashed, and + for a part that is working,
+// Assessments: w working, d degraded, p paused, n no worker, h handover, c crashed, and + for a part that is working,
 // but whose count of crashes has risen. r is working with a count of 0, as after a user's restart.
 // Parts: the first letter of the state.
 func TestHistoryHidesOnlyWhatPasses(t *testing.T) {
-	for name, c := range map[string]struct{ findings, want string }{
+	for name, c := range map[string]struct{ assessments, want string }{
 		"a restart":                         {"wnnnhw", "wssssw"},
 		"no worker returns":                 {"wnnnnnw", "wsssffw"},
 		"no worker from the start":          {"nnnn", "sssf"},
@@ -35,7 +35,7 @@ func TestHistoryHidesOnlyWhatPasses(t *testing.T) {
 		var got strings.Builder
 		var crashes int64
 		now := time.Now()
-		for _, letter := range c.findings {
+		for _, letter := range c.assessments {
 			f := working(condition.Task, "out-0")
 			switch letter {
 			case 'd':
@@ -56,19 +56,19 @@ func TestHistoryHidesOnlyWhatPasses(t *testing.T) {
 			}
 			f.crashes = crashes
 			var parts []condition.Part
-			h, parts = h.next([]finding{f}, now)
+			h, parts = h.next([]assessment{f}, now)
 			got.WriteByte(parts[0].State[0])
 			now = now.Add(5 * time.Second)
 		}
 		if got.String() != c.want {
-			t.Errorf("%s: %s gives %s, want %s", name, c.findings, got.String(), c.want)
+			t.Errorf("%s: %s gives %s, want %s", name, c.assessments, got.String(), c.want)
 		}
 	}
 }
 
 func TestATableWithTwoSinksIsListedOnce(t *testing.T) {
 	table := working(condition.Table, "db.a")
-	_, parts := history{}.next([]finding{table, table.failedAfter(0, "broken", ""), table}, time.Now())
+	_, parts := history{}.next([]assessment{table, table.failedAfter(0, "broken", ""), table}, time.Now())
 	if err := match(describe(parts), "table db.a failed broken"); err != nil {
 		t.Error(err)
 	}

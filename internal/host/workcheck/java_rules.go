@@ -9,8 +9,8 @@ import (
 	"ottla.dev/ottla/internal/worker/store"
 )
 
-// javaFindings judges the connectors of the Java cluster by the statuses that Ottla's workers publish.
-func (c connectCluster) javaFindings(now time.Time) (found []finding) {
+// javaAssessments judges the connectors of the Java cluster by the statuses that Ottla's workers publish.
+func (c connectCluster) javaAssessments(now time.Time) (found []assessment) {
 	for name, record := range c.javaNames {
 		status, isCurrent := c.javaStatus(name)
 		f := working(condition.Connector, name)
@@ -45,7 +45,7 @@ func (c connectCluster) javaStatus(name string) (_ connectstatus.Status, isCurre
 }
 
 // judgeMove keeps a connector that a move has stopped from passing for one that a user has.
-func (c connectCluster) judgeMove(f finding, move store.Move, now time.Time) finding {
+func (c connectCluster) judgeMove(f assessment, move store.Move, now time.Time) assessment {
 	_, hasWorker := c.workers.plan.Workers[move.Lease.Member]
 	if hasWorker && now.UnixMilli() < move.Lease.Until {
 		return f.with(condition.Starting, "it is being moved to the runtime "+move.To, "")
@@ -55,7 +55,7 @@ func (c connectCluster) judgeMove(f finding, move store.Move, now time.Time) fin
 }
 
 // judgeUnreported is for a connector without a current status. It may be running, so that is only a warning.
-func (c connectCluster) judgeUnreported(f finding, record store.JavaName, now time.Time) finding {
+func (c connectCluster) judgeUnreported(f assessment, record store.JavaName, now time.Time) assessment {
 	const unknown = "its state on the Java cluster is unknown, because "
 	switch {
 	case c.workers.members == 0:

@@ -21,6 +21,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/gap"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/sql/catalog"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/worker/store"
 )
 
@@ -75,7 +76,7 @@ func newLossReader(topic string) *lossReader { return &lossReader{first: tail{na
 
 func (r *lossReader) expectsWork() bool { return r.isState }
 
-func (r *lossReader) observe(ctx context.Context, at cluster) ([]finding, error) {
+func (r *lossReader) observe(ctx context.Context, at cluster) ([]assessment, error) {
 	name := r.first.name
 	role := roleByName(at.image, name)
 	r.isState = r.isState || role != admin.UserTopic
@@ -96,12 +97,12 @@ func (r *lossReader) observe(ctx context.Context, at cluster) ([]finding, error)
 	if err != nil || !r.isState {
 		return nil, err
 	}
-	var found []finding
+	var found []assessment
 	if r.schemasLost {
-		found = append(found, topicFinding(name, health.LostSchemas(name), 0))
+		found = append(found, topicAssessment(name, health.LostSchemas(name), 0))
 	}
 	if lost := r.marks.Gap(name, removed); lost != nil {
-		found = append(found, topicFinding(name, health.StateGap(lost), 0))
+		found = append(found, topicAssessment(name, health.StateGap(lost), 0))
 	}
 	return slices.Concat(found, at.risksOf(name), at.unserved(name, role)), nil
 }
@@ -157,17 +158,17 @@ func (r *lossReader) sampleOtherPartitions(ctx context.Context, at cluster, remo
 }
 
 // checkCatalogExists is for the topic of the SQL runners' reports. They write none without a catalog.
-func (r *lossReader) checkCatalogExists(at cluster) []finding {
+func (r *lossReader) checkCatalogExists(at cluster) []assessment {
 	tp := model.TopicPartition{Topic: r.first.name}
 	end, _ := at.broker.HighWatermark(tp)
 	if gap.OfPartition(at.image, tp).Count(0, int64(end)) == 0 || at.hasTopic(catalog.Topic) {
 		return nil
 	}
-	return []finding{topicFinding(catalog.Topic, health.DeletedSQLCatalog(), crashGrace)}
+	return []assessment{topicAssessment(catalog.Topic, health.DeletedSQLCatalog(), crashGrace)}
 }
 
 // checkSchemasExist is for the ID topic of a registry.
-func (r *lossReader) checkSchemasExist(ctx context.Context, at cluster) ([]finding, error) {
+func (r *lossReader) checkSchemasExist(ctx context.Context, at cluster) ([]assessment, error) {
 	if ids, _ := at.localExtent(r.first.name); ids.isEmpty() {
 		return nil, nil
 	}
@@ -177,7 +178,7 @@ func (r *lossReader) checkSchemasExist(ctx context.Context, at cluster) ([]findi
 		return nil, err
 	}
 	// The extent may be from before the first registration.
-	return []finding{topicFinding(topic, health.MissingSchemas(topic), restartGrace)}, nil
+	return []assessment{topicAssessment(topic, health.MissingSchemas(topic), restartGrace)}, nil
 }
 
 // extentOf sends requests only if this broker lacks a replica, and then once in slowInterval. A reader always passes
@@ -228,7 +229,7 @@ func (c cluster) localExtent(name string) (sum extent, complete bool) {
 
 // risksOf reports the configs and the replicas of a service's topic, if they can make it lose records or stop the
 // service.
-func (c cluster) risksOf(name string) (found []finding) {
+func (c cluster) risksOf(name string) (found []assessment) {
 	settings := c.broker.Settings()
 	t := settings.Topic(c.image.Config(image.ConfigResource{Type: image.TopicConfig, Name: name}))
 	unlimited := t.RetentionMs < 0 && t.RetentionBytes < 0
@@ -237,7 +238,7 @@ func (c cluster) risksOf(name string) (found []finding) {
 		statetopic.CheckMessageLimit(name, int(t.MaxMessageBytes)),
 	} {
 		if invalid != nil {
-			found = append(found, topicFinding(name, health.InvalidStateTopic(name, invalid), 0))
+			found = append(found, topicAssessment(name, health.InvalidStateTopic(name, invalid), 0))
 		}
 	}
 
@@ -251,7 +252,7 @@ func (c cluster) risksOf(name string) (found []finding) {
 	configured := max(
 		settings.Int(config.DefaultReplicationFactor), settings.Int(config.TransactionStateLogReplicationFactor))
 	for _, few := range health.FewStateReplicas(name, fewest, int(configured), c.image.NumBrokers()) {
-		found = append(found, topicFinding(name, few, restartGrace)) // a registry adds replicas by itself
+		found = append(found, topicAssessment(name, few, restartGrace)) // a registry adds replicas by itself
 	}
 	return found
 }
@@ -267,10 +268,10 @@ func cleanupPolicy(t config.Topic) string {
 	return strings.Join(policies, ",")
 }
 
-// topicFinding returns a problem of a topic that counts once it has outlasted the grace period.
-func topicFinding(topic string, p admin.Problem, grace time.Duration) finding {
+// topicAssessment returns a problem of a topic that counts once it has outlasted the grace period.
+func topicAssessment(topic string, p finding.Finding, grace time.Duration) assessment {
 	state := condition.Degraded
-	if p.Level == admin.Bad {
+	if p.Level == finding.Bad {
 		state = condition.Failed
 	}
 	f := working(condition.Service, "topic "+topic).with(state, p.What, p.Fix)

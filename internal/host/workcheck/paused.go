@@ -12,7 +12,7 @@ func (c cluster) pauseOf(topic string) standbyop.Pause {
 	return standbyop.StatesIn(c.image, topics).Pause(topics)
 }
 
-// paused returns the finding of stored work that another cluster runs.
-func paused(kind condition.PartKind, name string, pause standbyop.Pause) finding {
+// paused returns the assessment of stored work that another cluster runs.
+func paused(kind condition.PartKind, name string, pause standbyop.Pause) assessment {
 	return working(kind, name).with(condition.Paused, pause.Error(), "")
 }

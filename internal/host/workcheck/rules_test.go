@@ -7,12 +7,12 @@ import (
 	"testing"
 	"time"
 
-	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/sql/session"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/worker/group"
 	"ottla.dev/ottla/internal/worker/store"
 )
@@ -34,7 +34,7 @@ func match(text string, lines ...string) error {
 	return nil
 }
 
-func partsOf(found []finding) (parts []condition.Part) {
+func partsOf(found []assessment) (parts []condition.Part) {
 	for _, f := range worstOfEach(found) {
 		parts = append(parts, f.Part)
 	}
@@ -239,7 +239,7 @@ func TestStoredConnectorsAreJudged(t *testing.T) {
 	} {
 		s := newSinkScene()
 		c.change(s)
-		if err := match(describe(partsOf(s.findings(now))), c.want...); err != nil {
+		if err := match(describe(partsOf(s.assessments(now))), c.want...); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -288,7 +288,7 @@ func TestQueriesAreJudged(t *testing.T) {
 	}
 }
 
-func describeProblems(problems []admin.Problem) string {
+func describeProblems(problems []finding.Finding) string {
 	var lines []string
 	for _, p := range problems {
 		lines = append(lines, string(p.Level)+" "+p.What)

@@ -39,7 +39,7 @@ func newSQLReader() *sqlReader {
 
 func (r *sqlReader) expectsWork() bool { return true }
 
-func (r *sqlReader) observe(ctx context.Context, at cluster) (found []finding, _ error) {
+func (r *sqlReader) observe(ctx context.Context, at cluster) (found []assessment, _ error) {
 	err := r.entries.readFirst(ctx, at, func(record *kgo.Record) error {
 		_ = r.catalog.Apply(record) // the runners log an invalid record
 		return nil

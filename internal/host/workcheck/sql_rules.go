@@ -11,8 +11,8 @@ import (
 	"ottla.dev/ottla/internal/text/human"
 )
 
-// judgeQuery returns the finding of a materialized view or another persistent query.
-func judgeQuery(q session.Query) finding {
+// judgeQuery returns the assessment of a materialized view or another persistent query.
+func judgeQuery(q session.Query) assessment {
 	f := working(condition.View, q.Name)
 	lastError := withoutRows(q.LastError)
 	switch q.State {
@@ -59,8 +59,8 @@ func withoutRows(text string) string {
 
 const recreateAdvice = "to compute the result from what the topics have now, drop it and create it again"
 
-// judgeResult completes the finding of a running query from what its result may lack.
-func judgeResult(f finding, q session.Query) finding {
+// judgeResult completes the assessment of a running query from what its result may lack.
+func judgeResult(f assessment, q session.Query) assessment {
 	switch {
 	case q.DataLoss != "":
 		return f.with(condition.Degraded, "its result may be wrong: "+q.DataLoss, recreateAdvice)

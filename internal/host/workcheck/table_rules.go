@@ -30,13 +30,13 @@ func cutTableWarnings(warnings []string) (ofTables []tableWarning, others []stri
 	return ofTables, others
 }
 
-// judgeTables returns the findings of the tables that a connector writes. units are those of the connector and its
+// judgeTables returns the assessments of the tables that a connector writes. units are those of the connector and its
 // tasks. A table that is named only by records is known while it has a warning.
-func judgeTables(connector string, config map[string]string, units []finding, warnings []tableWarning) []finding {
+func judgeTables(connector string, config map[string]string, units []assessment, warnings []tableWarning) []assessment {
 	if !isIcebergSink(config) {
 		return nil
 	}
-	var found []finding
+	var found []assessment
 	for name := range strings.SplitSeq(config["iceberg.tables"], ",") {
 		if name = strings.TrimSpace(name); name != "" {
 			found = append(found, judgeWriters(name, connector, units))
@@ -55,7 +55,7 @@ func judgeTables(connector string, config map[string]string, units []finding, wa
 }
 
 // judgeWriters returns what the state of a sink means for a table. The sink's own warnings are not the table's.
-func judgeWriters(table, connector string, units []finding) finding {
+func judgeWriters(table, connector string, units []assessment) assessment {
 	f := working(condition.Table, table)
 	for _, unit := range units {
 		f.crashes += unit.crashes

@@ -12,7 +12,7 @@ import (
 //
 // A stopped service goes unnoticed while another client, such as MirrorMaker, fetches its topic. It also goes unnoticed
 // if replica.selector.class lets followers serve consumers, because the leader does not see their fetches.
-func (c cluster) unserved(topic string, role admin.TopicRole) []finding {
+func (c cluster) unserved(topic string, role admin.TopicRole) []assessment {
 	var cause, fix string
 	switch ids := model.RegistryIDsPrefix + topic; {
 	case role == admin.SchemasTopic && c.hasTopic(ids): // otherwise it may be a copy, or a user's topic
@@ -30,5 +30,5 @@ func (c cluster) unserved(topic string, role admin.TopicRole) []finding {
 	if end, _ := c.broker.HighWatermark(first); end == 0 || !c.broker.Unread(first) {
 		return nil
 	}
-	return []finding{working(condition.Service, "reader of "+topic).degradedAfter(handoverGrace, cause, fix)}
+	return []assessment{working(condition.Service, "reader of "+topic).degradedAfter(handoverGrace, cause, fix)}
 }

@@ -208,7 +208,7 @@ func mayDefineWork(img *image.Image, topic string) bool {
 // A reader follows one state topic, and whatever shows that its work runs.
 type reader interface {
 	// observe returns errForeign if the topic turns out not to be a state topic.
-	observe(ctx context.Context, at cluster) ([]finding, error)
+	observe(ctx context.Context, at cluster) ([]assessment, error)
 	// expectsWork reports whether the topic probably belongs to a service, so that a failure to observe it matters.
 	expectsWork() bool
 }

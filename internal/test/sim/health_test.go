@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/internal/client/health"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 const (
@@ -29,12 +30,12 @@ const (
 // A diagnosis is the result of `ottla cluster health`.
 type diagnosis struct {
 	cluster  *admin.Cluster // nil after an error
-	problems []admin.Problem
+	problems []finding.Finding
 	err      error
 }
 
 // failed reports whether the command exits with an error.
-func (d diagnosis) failed() bool { return d.err != nil || admin.AnyBad(d.problems) }
+func (d diagnosis) failed() bool { return d.err != nil || finding.AnyBad(d.problems) }
 
 func (d diagnosis) String() string { return fmt.Sprintf("%v, error %v", d.problems, d.err) }
 

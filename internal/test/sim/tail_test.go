@@ -19,6 +19,7 @@ import (
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // These scripted tests have a leader whose log is shorter than a follower's, because its disk has gone back.
@@ -74,8 +75,8 @@ func (s *scenario) reportsConflict() (found bool) {
 		if err != nil {
 			s.t.Fatal(err)
 		}
-		found = slices.ContainsFunc(health.Problems(cluster), func(p admin.Problem) bool {
-			return p.Level == admin.Bad && strings.Contains(p.Fix, "`ottla topic accept-loss p-0`")
+		found = slices.ContainsFunc(health.Problems(cluster), func(p finding.Finding) bool {
+			return p.Level == finding.Bad && strings.Contains(p.Fix, "`ottla topic accept-loss p-0`")
 		})
 	})
 	return found

@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/standbytest"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 func startPair(t *testing.T) *standbytest.Pair {
@@ -22,7 +23,7 @@ func startPair(t *testing.T) *standbytest.Pair {
 	})
 }
 
-func diagnose(t *testing.T, s *standbytest.Site) []admin.Problem {
+func diagnose(t *testing.T, s *standbytest.Site) []finding.Finding {
 	c := admin.New(s.Client(), admin.Options{})
 	cluster, err := c.InspectCluster(s.Context())
 	must(t, err)

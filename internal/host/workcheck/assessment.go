@@ -25,8 +25,8 @@ const (
 // maxCause is the most characters of a cause. A node's report has those of all its parts.
 const maxCause = 1000
 
-// A finding is what one observation shows of a part.
-type finding struct {
+// An assessment is what one observation shows of a part.
+type assessment struct {
 	condition.Part
 	// grace is the grace period: how long the state must last before it is reported.
 	grace time.Duration
@@ -37,26 +37,26 @@ type finding struct {
 	lastError string
 }
 
-func working(kind condition.PartKind, name string) finding {
-	return finding{Part: condition.Part{Kind: kind, Name: name, State: condition.Working}}
+func working(kind condition.PartKind, name string) assessment {
+	return assessment{Part: condition.Part{Kind: kind, Name: name, State: condition.Working}}
 }
 
-// with returns the finding with another state.
-func (f finding) with(state condition.State, cause, fix string) finding {
+// with returns the assessment with another state.
+func (f assessment) with(state condition.State, cause, fix string) assessment {
 	f.State = state
 	f.Cause = presentable(cause)
 	f.Fix = fix
 	return f
 }
 
-// failedAfter returns the finding with a failure that counts once it has outlasted the grace period.
-func (f finding) failedAfter(grace time.Duration, cause, fix string) finding {
+// failedAfter returns the assessment with a failure that counts once it has outlasted the grace period.
+func (f assessment) failedAfter(grace time.Duration, cause, fix string) assessment {
 	f.grace = grace
 	return f.with(condition.Failed, cause, fix)
 }
 
 // degradedAfter is failedAfter for a warning.
-func (f finding) degradedAfter(grace time.Duration, cause, fix string) finding {
+func (f assessment) degradedAfter(grace time.Duration, cause, fix string) assessment {
 	f.grace = grace
 	return f.with(condition.Degraded, cause, fix)
 }
@@ -71,8 +71,8 @@ func presentable(cause string) string {
 	return fmt.Sprintf("%.*s", maxCause, connectstatus.Cause(redact(cause)))
 }
 
-// worstFirst orders findings by their states, and then by how soon they are reported.
-func worstFirst(a, b finding) int {
+// worstFirst orders assessments by their states, and then by how soon they are reported.
+func worstFirst(a, b assessment) int {
 	order := []condition.State{
 		condition.Failed, condition.Degraded, condition.Starting, condition.Working, condition.Paused,
 	}
