@@ -117,20 +117,17 @@ func send[Response kmsg.Response](ctx context.Context, to kmsg.Requestor, req km
 
 // retry calls f until it succeeds, its error is not retriable, or ctx ends.
 func (c *conn) retry(ctx context.Context, f func() error) error {
-	backoff := retry.Backoff{First: minRetryDelay, Max: maxRetryDelay}
-	began := time.Now()
-	for {
-		err := f()
+	var err error
+	for attempt := range retry.Doubling(minRetryDelay, maxRetryDelay).Loop(ctx) {
+		err = f()
 		if err == nil || !retriable(err) {
 			return err
 		}
-		if ctx.Err() == nil && time.Since(began) > retry.QuietTime {
+		if ctx.Err() == nil && attempt.Elapsed() > retry.QuietTime {
 			c.report(err)
 		}
-		if stopped := backoff.Wait(ctx); stopped != nil {
-			return fmt.Errorf("%w (%w)", err, stopped)
-		}
 	}
+	return fmt.Errorf("%w (%w)", err, ctx.Err())
 }
 
 // refresh loads the metadata of the application's topics. Concurrent calls share a request.

@@ -69,7 +69,7 @@ func (m *member) explain(err error) error {
 func (m *member) join(ctx context.Context, s subscription) (a assignment, own workerTasks, continuous bool, err error) {
 	previous := m.generation
 	continuous = true
-	for {
+	for range retry.Every(5 * time.Millisecond).Loop(ctx) {
 		s.Nonce = rand.Text()
 		a, err = m.joinOnce(ctx, &s)
 		switch {
@@ -88,10 +88,8 @@ func (m *member) join(ctx context.Context, s subscription) (a assignment, own wo
 				return a, a.Workers[i], continuous && m.generation == previous+1, nil
 			}
 		}
-		if err := retry.Sleep(ctx, 5*time.Millisecond); err != nil {
-			return a, own, false, err
-		}
 	}
+	return a, own, false, ctx.Err()
 }
 
 // joinOnce sends one JoinGroup and the SyncGroup that follows it.

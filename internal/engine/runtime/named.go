@@ -61,18 +61,19 @@ func (p *producer) Lookup(name string) (topic int, partitions int32, err error) 
 func (p *producer) describe(name string) (partitions int32, err error) {
 	c := p.conn
 	metadata := fetch.NewMetadata(c.cluster, name)
-	for attempt := 0; attempt < lookupAttempts && partitions == 0; attempt++ {
-		if err := retry.Sleep(c.ctx, time.Duration(attempt)*lookupPause); err != nil {
-			return 0, err
-		}
+	for attempt := range retry.Every(lookupPause).Times(lookupAttempts).Loop(c.ctx) {
 		if err := c.retry(c.ctx, func() error { return needs("Write", metadata.Refresh(c.ctx)) }); err != nil {
 			return 0, err
 		}
 		partitions = int32(len(metadata.Topic(name).Leaders))
+		if partitions > 0 {
+			c.metadata.Add(name)
+			return partitions, c.retry(c.ctx, c.refresh)
+		}
+		attempt.SetPause(time.Duration(attempt.Number) * lookupPause)
 	}
-	if partitions > 0 {
-		c.metadata.Add(name)
-		return partitions, c.retry(c.ctx, c.refresh)
+	if err := c.ctx.Err(); err != nil {
+		return 0, err
 	}
 	const maxMissing = 1000
 	if p.named.missing == nil || len(p.named.missing) == maxMissing {

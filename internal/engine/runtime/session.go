@@ -275,7 +275,7 @@ func (s *session) uses(id storeID) bool {
 // claim waits until no other worker of the instance has the slot's task, and then claims the task. It runs in the
 // background.
 func (s *session) claim(sl *slot) error {
-	for {
+	for range retry.Every(5 * time.Millisecond).Loop(sl.ctx) {
 		s.mu.Lock()
 		// A slot that has been closed must not take a claim, which would never be released.
 		free := s.claims[sl.id] == nil && sl.ctx.Err() == nil
@@ -286,10 +286,8 @@ func (s *session) claim(sl *slot) error {
 		if free {
 			return nil
 		}
-		if err := retry.Sleep(sl.ctx, 5*time.Millisecond); err != nil {
-			return err
-		}
 	}
+	return sl.ctx.Err()
 }
 
 func (s *session) unclaim(sl *slot) {

@@ -89,13 +89,13 @@ func awaitEnds(
 // Poll calls done until it returns true, or ctx is done. Its pauses are a tenth of the time so far.
 func Poll(ctx context.Context, done func(context.Context) bool) {
 	const share = 10
-	for start := time.Now(); ctx.Err() == nil; {
+	for attempt := range retry.Every(minPause).Loop(ctx) {
 		limited, cancel := context.WithTimeout(ctx, requestTimeout)
 		isDone := done(limited)
 		cancel()
 		if isDone {
 			return
 		}
-		_ = retry.Sleep(ctx, min(max(time.Since(start)/share, minPause), maxPause))
+		attempt.SetPause(min(max(attempt.Elapsed()/share, minPause), maxPause))
 	}
 }

@@ -109,8 +109,10 @@ type round struct {
 func (r *round) run(ctx context.Context) error {
 	refresh := len(r.metadata.Topic(r.topic).Leaders) == 0
 	var failures retry.Streak
-	for {
-		done, err := r.step(ctx, refresh)
+	var err error
+	for attempt := range retry.Every(0).Loop(ctx) {
+		var done bool
+		done, err = r.step(ctx, refresh)
 		refresh = err != nil
 		switch {
 		case done:
@@ -124,9 +126,10 @@ func (r *round) run(ctx context.Context) error {
 		case failures.Fail(time.Now()) >= r.timeout:
 			return fmt.Errorf("cannot read topic %s: %w", r.topic, err)
 		default:
-			_ = retry.Sleep(ctx, retryBackoff)
+			attempt.SetPause(retryBackoff)
 		}
 	}
+	return cmp.Or(err, ctx.Err())
 }
 
 func isRetriable(err error) bool {

@@ -42,7 +42,7 @@ type catalogWatch struct {
 }
 
 func (w *catalogWatch) run(ctx context.Context) {
-	for {
+	for round := range retry.Every(pollInterval).Loop(ctx) {
 		err := w.follow(ctx)
 		if lost, isLost := errors.AsType[*statetopic.LostError](err); isLost {
 			w.lost = lost
@@ -55,12 +55,8 @@ func (w *catalogWatch) run(ctx context.Context) {
 			}
 		}
 		w.report(ctx, err)
-		pause := pollInterval
 		if err != nil {
-			pause += minBackoff
-		}
-		if retry.Sleep(ctx, pause) != nil {
-			return
+			round.SetPause(pollInterval + minBackoff)
 		}
 	}
 }

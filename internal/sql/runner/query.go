@@ -109,8 +109,10 @@ func (q *query) drop() {
 func (q *query) run() {
 	defer q.cancel(nil)
 	q.log.Info("starting the query")
-	backoff := retry.Backoff{First: minBackoff, Max: maxBackoff}
-	for q.ctx.Err() == nil {
+	for attempt := range retry.Doubling(minBackoff, maxBackoff).Loop(q.ctx) {
+		if q.ctx.Err() != nil {
+			break
+		}
 		start := time.Now()
 		err := q.attempt()
 		if q.ctx.Err() != nil {
@@ -120,15 +122,14 @@ func (q *query) run() {
 			q.log.Warn("the query is waiting for the schema registry", "error", err)
 			q.runner.requestReport()
 			q.awaitRegistry()
+			attempt.SetPause(0)
 			continue
 		}
 		if time.Since(start) > maxBackoff {
-			backoff.Reset()
+			attempt.Reset()
 		}
-		pause := backoff.Next()
-		q.log.Error("the query failed; retrying", "error", err, "backoff", pause)
+		q.log.Error("the query failed; retrying", "error", err, "backoff", attempt.Pause())
 		q.runner.requestReport()
-		_ = retry.Sleep(q.ctx, pause)
 	}
 	if errors.Is(context.Cause(q.ctx), errDropped) {
 		q.log.Info("stopped the query, which was dropped")

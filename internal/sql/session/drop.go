@@ -141,35 +141,41 @@ func (c *call) stop(ctx context.Context, e catalog.Entry) error {
 	if err != nil {
 		return err
 	}
-	var plan runtime.ResetPlan
-	for start, warned := time.Now(), false; ; {
+	plan, err := c.awaitStop(ctx, e, offset)
+	if err != nil {
+		return err
+	}
+	if err := runtime.Reset(ctx, c.client, plan); err != nil || e.Kind != catalog.View {
+		return err
+	}
+	return c.deleteTopic(ctx, e)
+}
+
+// awaitStop waits until all runners have applied the catalog's record at offset, and the query's group is empty.
+func (c *call) awaitStop(ctx context.Context, e catalog.Entry, offset int64) (plan runtime.ResetPlan, _ error) {
+	warned := false
+	for attempt := range retry.Every(pollInterval).Within(stopTimeout).Loop(ctx) {
 		reports, err := c.reports(ctx)
 		if err != nil {
-			return err
+			return plan, err
 		}
 		if slices.ContainsFunc(reports, func(r catalog.Report) bool {
 			return r.Applied <= offset || r.Queries[e.Key()].State != ""
 		}) {
 			err = errors.New("a runner has not stopped the query")
 		} else if plan, err = runtime.PlanReset(ctx, c.client, e.Application()); err == nil {
-			break
+			return plan, nil
 		}
 		final := errclass.HasCode(err) && !errclass.Retriable(err) && !errors.Is(err, kerr.NonEmptyGroup)
-		if final || time.Since(start) >= stopTimeout {
-			return err
+		if final || attempt.IsLast() {
+			return plan, err
 		}
-		if !warned && time.Since(start) >= 5*time.Second {
+		if !warned && attempt.Elapsed() >= 5*time.Second {
 			warned = true
 			c.options.Warn(fmt.Sprintf("waiting up to %v for the runners to stop %s", stopTimeout, e.Name))
 		}
-		if err := retry.Sleep(ctx, pollInterval); err != nil {
-			return err
-		}
 	}
-	if err := runtime.Reset(ctx, c.client, plan); err != nil || e.Kind != catalog.View {
-		return err
-	}
-	return c.deleteTopic(ctx, e)
+	return plan, ctx.Err()
 }
 
 // deleteTopic deletes the topic of a view by its ID, because another topic may have taken its name.

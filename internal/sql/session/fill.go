@@ -63,7 +63,8 @@ func (c *call) isFilled(ctx context.Context, name, id string) bool {
 // statement's timeout limits that wait.
 func (c *call) awaitFill(ctx context.Context, name string, started time.Time) error {
 	var lag int64
-	for since := started; ; {
+	since := started
+	for range retry.Every(fillPoll).Loop(ctx) {
 		view := c.observer().inputStates(ctx, since).byName[name]
 		if c.options.Session.Typed && view.State == catalog.Running && view.Lag != lag {
 			lag = view.Lag
@@ -82,10 +83,8 @@ func (c *call) awaitFill(ctx context.Context, name string, started time.Time) er
 			return staleError(outdated(describeFill(name, view)))
 		}
 		since = time.Now() // queries that wait together share the states that any of them reads
-		if err := retry.Sleep(ctx, fillPoll); err != nil {
-			return err
-		}
 	}
+	return ctx.Err()
 }
 
 // fillOrDrop ends CREATE MATERIALIZED VIEW as PostgreSQL does: with a filled view, or with an error and no view if its

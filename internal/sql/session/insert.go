@@ -52,13 +52,9 @@ func (c *call) checkInsert(ctx context.Context, s syntax.Statement, q *sql.Query
 // the partitions. The rows are inserted either way, so a failure only ends the wait.
 func awaitMarkers(ctx context.Context, client *kgo.Client) {
 	id, _ := client.OptValue(kgo.TransactionalID).(string)
-	backoff := retry.Backoff{First: time.Millisecond, Max: pollInterval}
-	for {
+	for range retry.Doubling(time.Millisecond, pollInterval).Loop(ctx) {
 		described, err := kadm.NewClient(client).DescribeTransactions(ctx, id)
 		if err != nil || described[id].State != "PrepareCommit" {
-			return
-		}
-		if backoff.Wait(ctx) != nil {
 			return
 		}
 	}

@@ -332,12 +332,10 @@ const pollInterval = 200 * time.Millisecond
 
 // retry calls f until the timeout while it returns a retriable error of Kafka, as for a new topic.
 func (c *call) retry(ctx context.Context, f func() error) error {
-	for start := time.Now(); ; {
-		if err := f(); !errclass.Retriable(err) || time.Since(start) >= c.Timeout {
-			return err
-		}
-		if err := retry.Sleep(ctx, pollInterval); err != nil {
+	for attempt := range retry.Every(pollInterval).Within(c.Timeout).Loop(ctx) {
+		if err := f(); !errclass.Retriable(err) || attempt.IsLast() {
 			return err
 		}
 	}
+	return ctx.Err()
 }

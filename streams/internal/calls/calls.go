@@ -145,20 +145,17 @@ func (r *Runner) runFrom(c *Call) {
 }
 
 func (r *Runner) attempts(c *Call) (any, error) {
-	backoff := retry.Backoff{First: r.cfg.Backoff, Max: r.cfg.MaxBackoff}
-	for attempt := 1; ; attempt++ {
+	for attempt := range retry.Doubling(r.cfg.Backoff, r.cfg.MaxBackoff).Times(r.cfg.Attempts).Loop(r.ctx) {
 		result, err := r.attempt(c)
 		switch {
 		case err == nil || r.ctx.Err() != nil || errors.As(err, new(permanent)) || errors.As(err, new(Panic)):
 			return result, err
-		case attempt == r.cfg.Attempts:
-			return nil, fmt.Errorf("attempt %d of %[1]d: %w", attempt, err)
+		case attempt.IsLast():
+			return nil, fmt.Errorf("attempt %d of %[1]d: %w", attempt.Number, err)
 		}
-		r.cfg.Report(fmt.Errorf("%v: attempt %d: %w", c.Label, attempt, err))
-		if err := backoff.Wait(r.ctx); err != nil {
-			return nil, err
-		}
+		r.cfg.Report(fmt.Errorf("%v: attempt %d: %w", c.Label, attempt.Number, err))
 	}
+	return nil, r.ctx.Err()
 }
 
 // attempt holds a slot only while the function runs, so that keys which keep failing do not starve other keys.
