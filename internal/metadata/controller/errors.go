@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"ottla.dev/ottla/internal/kafka/model"
 )
 
 // This file has the error type that the request handlers share, and two parsers for config values. Kafka reports errors
@@ -36,4 +38,9 @@ func IsTrue(s string) bool { return strings.EqualFold(strings.TrimSpace(s), "tru
 func parseInt(s string) (int64, bool) {
 	n, err := strconv.ParseInt(s, 10, 64)
 	return n, err == nil
+}
+
+// listed formats broker IDs for error messages.
+func listed(list []model.NodeID) string {
+	return "[" + strings.Trim(strings.ReplaceAll(fmt.Sprint(list), " ", ", "), "[]") + "]"
 }
