@@ -206,17 +206,15 @@ func (c *coordinator) reread(topics []topic) (now []topic) {
 }
 
 // awaitCopy polls the brokers until this cluster has committed all records of a checkpoint, and returns the last poll.
-func (w *work) awaitCopy(ctx context.Context, cp *checkpoint.Checkpoint, topics []topic) (polled, error) {
+func (w *work) awaitCopy(ctx context.Context, cp *checkpoint.Checkpoint, topics []topic) (all polled, _ error) {
 	req := holdsFor(cp, w.store.Last(w.name))
-	began := time.Now()
-	backoff := retry.Backoff{First: 5 * firstPoll, Max: lastPoll}
-	for {
-		all := w.pollReports(ctx, req)
+	for attempt := range retry.Doubling(5*firstPoll, lastPoll).Loop(ctx) {
+		all = w.pollReports(ctx, req)
 		now := w.reread(topics)
 		reason, never := whyIncomplete(cp, now, all)
 		// A source that has lost records may never reach the checkpoint's end again. Judge that only after some time,
 		// when the copier has seen an end of the source that is newer than the checkpoint.
-		if time.Since(began) > checkpointInterval && reason != "" && !never && hasShrunk(cp, all) {
+		if attempt.Elapsed() > checkpointInterval && reason != "" && !never && hasShrunk(cp, all) {
 			return all, outdated("the source has lost records of the checkpoint")
 		}
 		switch {
@@ -226,10 +224,8 @@ func (w *work) awaitCopy(ctx context.Context, cp *checkpoint.Checkpoint, topics 
 			return all, nil
 		}
 		w.noteWaitReason(reason)
-		if err := backoff.Wait(ctx); err != nil {
-			return all, err
-		}
 	}
+	return all, ctx.Err()
 }
 
 // holdsFor returns a poll request that stops the replicas from compacting or uploading beyond the next checkpoint,
@@ -332,19 +328,15 @@ func addPositions(cp *checkpoint.Checkpoint, all polled) *checkpoint.Checkpoint 
 // not expire.
 func (w *work) renewOffsets(ctx context.Context) {
 	failures := problemLog{log: w.log, message: "a standby cannot apply its last checkpoint"}
-	for {
-		pause := renewInterval
+	for attempt := range retry.Every(renewInterval).Loop(ctx) {
 		if applied := w.observed().applied; applied == nil || time.Since(applied.Time) > renewInterval {
 			round, cancel := w.untilInterrupted(ctx)
 			err := w.writeFor(round, w.def, w.applyLast)
 			failures.note(round, err)
 			cancel()
 			if err != nil {
-				pause = checkpointInterval
+				attempt.SetPause(checkpointInterval)
 			}
-		}
-		if retry.Sleep(ctx, pause) != nil {
-			return
 		}
 	}
 }

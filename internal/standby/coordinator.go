@@ -311,14 +311,18 @@ func (w *work) close() {
 func (c *coordinator) run(ctx context.Context, def mirror.Standby) {
 	c.observe(func(o *observations) { o.since = time.Now() })
 	failures := problemLog{log: c.log, message: "cannot connect to the source of a standby"}
-	w, err := c.open(ctx, def)
-	for err != nil { // a file that the properties name may appear later
-		failures.note(ctx, err)
-		c.observe(func(o *observations) { o.sourceErr = err })
-		if retry.Sleep(ctx, checkpointInterval) != nil {
-			return
+	var w *work
+	isOpen := retry.Every(checkpointInterval).Until(ctx, func() bool { // a file that the properties name may appear
+		opened, err := c.open(ctx, def)
+		if err != nil {
+			failures.note(ctx, err)
+			c.observe(func(o *observations) { o.sourceErr = err })
 		}
-		w, err = c.open(ctx, def)
+		w = opened
+		return err == nil
+	})
+	if !isOpen {
+		return
 	}
 	defer w.close()
 	var running sync.WaitGroup
@@ -336,7 +340,7 @@ func (c *coordinator) run(ctx context.Context, def mirror.Standby) {
 // status current while a checkpoint waits.
 func (w *work) watch(ctx context.Context) {
 	failures := problemLog{log: w.log, message: "cannot check the source of a standby"}
-	for {
+	for range retry.Every(checkpointInterval / 2).Loop(ctx) {
 		if time.Since(w.observed().polledAt) > checkpointInterval && !w.def.Ended {
 			w.pollReports(ctx, pollRequest{})
 		}
@@ -347,9 +351,6 @@ func (w *work) watch(ctx context.Context) {
 			}
 		} else {
 			failures.note(ctx, nil) // takeCheckpoints has reached the source, which ends an outage
-		}
-		if retry.Sleep(ctx, checkpointInterval/2) != nil {
-			return
 		}
 	}
 }

@@ -111,10 +111,10 @@ func (p *promotion) awaitLastSync(ctx context.Context, final *checkpoint.Checkpo
 	if !p.req.Execute {
 		return nil
 	}
-	deadline := time.Now().Add(syncWait)
-	for {
+	var seen observations
+	for range retry.Every(syncPoll).Within(syncWait).Loop(ctx) {
 		d := p.requestSync(final, topics)
-		seen := p.observed()
+		seen = p.observed()
 		if seen.syncs.ended >= d.next {
 			// A blocker, such as a missing schema or denial, holds up the promotion. Any other problem is retried, and
 			// is only a warning after the last attempt.
@@ -129,14 +129,12 @@ func (p *promotion) awaitLastSync(ctx context.Context, final *checkpoint.Checkpo
 			p.changeSyncRequest(func(d *syncRequest, _ int) { d.next = seen.syncs.ended + 1 })
 			p.settingsDue.Raise()
 		}
-		if time.Now().After(deadline) || retry.Sleep(ctx, syncPoll) != nil {
-			waiting := "the settings are being copied"
-			if seen.syncs.progress != "" {
-				waiting += ": " + seen.syncs.progress
-			}
-			return append(seen.blockers(), waiting)
-		}
 	}
+	waiting := "the settings are being copied"
+	if seen.syncs.progress != "" {
+		waiting += ": " + seen.syncs.progress
+	}
+	return append(seen.blockers(), waiting)
 }
 
 // blockers returns why the last synchronization does not allow a switch-over.

@@ -187,14 +187,11 @@ func (p *promotion) pollUntilReady(ctx context.Context, check func([]topic, poll
 
 // awaitNone repeats check until it returns no reason to wait, or for settleTimeout. It returns the last result.
 func awaitNone(ctx context.Context, check func() []string) (waiting []string) {
-	deadline := time.Now().Add(settleTimeout)
-	backoff := retry.Backoff{First: firstPoll, Max: lastPoll / 5}
-	for {
+	retry.Doubling(firstPoll, lastPoll/5).Within(settleTimeout).Until(ctx, func() bool {
 		waiting = check()
-		if len(waiting) == 0 || time.Now().After(deadline) || backoff.Wait(ctx) != nil {
-			return waiting
-		}
-	}
+		return len(waiting) == 0
+	})
+	return waiting
 }
 
 // waitingFor calls check for each partition, and returns one line for each reason to wait, with the partitions that

@@ -162,17 +162,15 @@ func checkDiscardsSaved(discards, saved []standbyop.Discard) error {
 
 // pollForResync polls until the leader of each stopped partition has reported its open transactions, which agreedAfter
 // needs unless everything is copied again.
-func (c *coordinator) pollForResync(ctx context.Context, topics []topic, everything bool) (polled, error) {
-	for {
-		all := c.poll(ctx, pollRequest{Standby: c.name, Replicas: idsOf(topics)})
+func (c *coordinator) pollForResync(ctx context.Context, topics []topic, everything bool) (all polled, _ error) {
+	for range retry.Every(stopPollInterval).Loop(ctx) {
+		all = c.poll(ctx, pollRequest{Standby: c.name, Replicas: idsOf(topics)})
 		isPending := func(t topic) bool { return slices.ContainsFunc(t.partitions, all.lacksUnstable) }
 		if everything || !slices.ContainsFunc(topics, isPending) {
 			return all, nil
 		}
-		if err := retry.Sleep(ctx, stopPollInterval); err != nil {
-			return all, awaiting("the leaders to find the open transactions of the stopped partitions", err)
-		}
 	}
+	return all, awaiting("the leaders to find the open transactions of the stopped partitions", ctx.Err())
 }
 
 // lacksUnstable reports whether a leader has yet to find the transactions that are open where its stopped log diverges

@@ -92,31 +92,25 @@ func (s *Service) runSession(ctx context.Context) {
 func (s *Service) openStore(ctx context.Context) *checkpoint.Store {
 	defer s.sessionError.Store(nil)
 	failures := problemLog{log: s.cfg.Log, message: "cannot read the checkpoints of standbys"}
-	backoff := retry.Backoff{First: 10 * firstPoll, Max: lastPoll}
-	for {
+	for range retry.Doubling(10*firstPoll, lastPoll).Loop(ctx) {
 		store, err := checkpoint.OpenStore(ctx, s.localOptions(), s.cfg.Log)
 		if err == nil {
 			return store
 		}
 		s.sessionError.Store(&err)
 		failures.note(ctx, err)
-		if backoff.Wait(ctx) != nil {
-			return nil
-		}
 	}
+	return nil
 }
 
 // awaitSession waits for the session of a cluster that has a standby.
 func (s *Service) awaitSession(ctx context.Context) (*session, error) {
-	backoff := retry.Backoff{First: firstPoll, Max: 10 * firstPoll}
-	for {
+	for range retry.Doubling(firstPoll, 10*firstPoll).Loop(ctx) {
 		if current := s.session.Load(); current != nil {
 			return current, nil
 		}
-		if backoff.Wait(ctx) != nil {
-			return nil, operation.Errorf(kerr.CoordinatorLoadInProgress, "%s", s.whyNoSession())
-		}
 	}
+	return nil, operation.Errorf(kerr.CoordinatorLoadInProgress, "%s", s.whyNoSession())
 }
 
 func (s *Service) whyNoSession() string {

@@ -104,8 +104,8 @@ func (r *readRun) readStable(ctx context.Context, consumers []string, into group
 	// A busy group may never be stable in all partitions at once, and need not be. So wait only for the partitions that
 	// have been unstable in every response so far.
 	var awaited map[groupPartition]bool
-	backoff := retry.Backoff{First: firstPause, Max: longestPause}
-	for {
+	var reason string
+	for range retry.Doubling(firstPause, longestPause).Loop(ctx) {
 		query := offsetQuery{groups: consumers, topics: r.topics, stable: true}
 		unstable, err := readOffsets(ctx, r.client, query, into)
 		if err != nil {
@@ -125,11 +125,10 @@ func (r *readRun) readStable(ctx context.Context, consumers []string, into group
 		}
 		consumers = slices.Sorted(maps.Keys(groups))
 		first := unstable[0]
-		reason := fmt.Sprintf("an open transaction has an offset of group %s for %s", first.group, first.TopicPartition)
-		if err := r.pause(ctx, &backoff, reason); err != nil {
-			return err
-		}
+		reason = fmt.Sprintf("an open transaction has an offset of group %s for %s", first.group, first.TopicPartition)
+		r.reportWait(reason)
 	}
+	return fmt.Errorf("%s: %w", reason, ctx.Err())
 }
 
 // readMarks returns the ends of Connect's offsets topics, and the high watermarks of all partitions, read in that
@@ -156,10 +155,9 @@ func (r *readRun) readMarks(ctx context.Context, all []model.TopicPartition) (ke
 // awaitStable waits until the last stable offset of each partition has reached its mark, and returns these offsets.
 func (r *readRun) awaitStable(ctx context.Context, open []model.TopicPartition, marks logOffsets) (logOffsets, error) {
 	stable := make(logOffsets, len(open))
-	began := time.Now()
 	names := map[transactionStart]string{}
-	backoff := retry.Backoff{First: firstPause, Max: longestPause}
-	for {
+	var reason string
+	for attempt := range retry.Doubling(firstPause, longestPause).Loop(ctx) {
 		listed, err := r.logs.list(ctx, open, fetch.Latest, fetch.ReadCommitted)
 		if err != nil {
 			return nil, err
@@ -172,16 +170,16 @@ func (r *readRun) awaitStable(ctx context.Context, open []model.TopicPartition, 
 		}
 		first := transactionStart{open[0], stable[open[0]]}
 		// Most transactions end within moments. Spend further requests only on a transaction that lasts, and only once.
-		if _, asked := names[first]; !asked && time.Since(began) >= nameAfter {
+		if _, asked := names[first]; !asked && attempt.Elapsed() >= nameAfter {
 			if err := r.checkNotTruncated(ctx, first.TopicPartition, marks); err != nil {
 				return nil, err
 			}
 			names[first] = r.nameTransaction(ctx, first)
 		}
-		if err := r.pause(ctx, &backoff, first.describe(names[first], len(open)-1)); err != nil {
-			return nil, err
-		}
+		reason = first.describe(names[first], len(open)-1)
+		r.reportWait(reason)
 	}
+	return nil, fmt.Errorf("%s: %w", reason, ctx.Err())
 }
 
 // checkNotTruncated returns an error if a partition's high watermark has fallen below its mark. Waiting for
@@ -194,15 +192,11 @@ func (r *readRun) checkNotTruncated(ctx context.Context, tp model.TopicPartition
 	return err
 }
 
-// pause reports the reason for a wait to the caller of Read, and sleeps. If ctx ends, the error includes the reason.
-func (r *readRun) pause(ctx context.Context, backoff *retry.Backoff, reason string) error {
+// reportWait passes the reason for a wait to the caller of Read.
+func (r *readRun) reportWait(reason string) {
 	if r.waiting != nil {
 		r.waiting(reason)
 	}
-	if err := backoff.Wait(ctx); err != nil {
-		return fmt.Errorf("%s: %w", reason, err)
-	}
-	return nil
 }
 
 // A transactionStart is the first record of an open transaction in a partition.

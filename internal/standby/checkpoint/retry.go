@@ -20,25 +20,21 @@ const (
 	longestPause = 500 * time.Millisecond
 )
 
-// retryForResult calls try until it succeeds, fails with an error that is not transient, or stepTimeout has passed.
-// After a timeout it returns try's last error, which names the cause.
-func retryForResult[T any](ctx context.Context, try func(context.Context) (T, error)) (T, error) {
+// retryStep calls try until it succeeds, fails with an error that is not transient, or stepTimeout has passed. After a
+// timeout it returns try's last error, which names the cause.
+func retryStep(ctx context.Context, try func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	backoff := retry.Backoff{First: firstPause, Max: longestPause}
-	for {
-		result, err := try(ctx)
-		// nil is not transient, so a success returns here too. Wait fails when ctx ends.
-		if !isTransient(err) || backoff.Wait(ctx) != nil {
-			return result, err
-		}
-	}
+	return retry.Doubling(firstPause, longestPause).Do(ctx, isTransient, func() error { return try(ctx) })
 }
 
-// retryStep is like retryForResult, for a request without a result.
-func retryStep(ctx context.Context, try func(context.Context) error) error {
-	_, err := retryForResult(ctx, func(ctx context.Context) (struct{}, error) { return struct{}{}, try(ctx) })
-	return err
+// retryForResult is like retryStep, for a request with a result.
+func retryForResult[T any](ctx context.Context, try func(context.Context) (T, error)) (result T, err error) {
+	err = retryStep(ctx, func(ctx context.Context) error {
+		result, err = try(ctx)
+		return err
+	})
+	return result, err
 }
 
 // isTransient reports whether an error is likely to end by itself, as when a leader or a coordinator moves, or a broker

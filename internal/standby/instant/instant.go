@@ -123,13 +123,12 @@ func (f *Follower) Unavailable() string {
 }
 
 // Take returns the state of the topics at an instant during the call. It is valid until the next call.
-func (f *Follower) Take(ctx context.Context, topics []string) (*State, error) {
+func (f *Follower) Take(ctx context.Context, topics []string) (state *State, err error) {
 	if reason := f.Unavailable(); reason != "" {
 		return nil, &UnavailableError{Reason: reason}
 	}
-	backoff := retry.Backoff{First: firstPause, Max: longestPause}
-	for cuts := 1; ; cuts++ {
-		state, err := f.attempt(ctx, topics)
+	for range retry.Doubling(firstPause, longestPause).Times(maxCuts).Loop(ctx) {
+		state, err = f.attempt(ctx, topics)
 		if reason := lastingReason(err); reason != "" {
 			f.unavailable = reason
 			f.recheckAt = time.Now().Add(recheckInterval)
@@ -137,11 +136,11 @@ func (f *Follower) Take(ctx context.Context, topics []string) (*State, error) {
 		}
 		// A new Follower's first cut is normally unusable, because the leaders must be known before the cut (see
 		// logs.setEnds).
-		again := errors.Is(err, errUnusableCut) || errclass.Retriable(err)
-		if !again || cuts == maxCuts || backoff.Wait(ctx) != nil {
-			return state, err
+		if !errors.Is(err, errUnusableCut) && !errclass.Retriable(err) {
+			break
 		}
 	}
+	return state, err
 }
 
 // attempt takes one cut, and reads the coordinators' topics up to it.
