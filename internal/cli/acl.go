@@ -14,6 +14,8 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
+const accessYesUsage = "do not ask for confirmation after a warning"
+
 func newACL(h command.Host) *cobra.Command {
 	c := new(command.Cluster)
 	cmd := command.Group(&cobra.Command{
@@ -99,7 +101,7 @@ func newACLAdd(h command.Host, c *command.Cluster) *cobra.Command {
 			}
 			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
 				findings := aclcheck.Find(ctx, a, aclcheck.Change{Added: add})
-				if err := confirmAccess(ctx, h, findings, yes); err != nil {
+				if err := h.ConfirmFindings(ctx, findings, yes); err != nil {
 					return err
 				}
 				added, err := a.CreateACLs(ctx, add)
@@ -269,7 +271,7 @@ func newACLRemove(h command.Host, c *command.Cluster) *cobra.Command {
 			}
 			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
 				findings := aclcheck.Find(ctx, a, aclcheck.Change{Removed: gone})
-				if err := confirmAccess(ctx, h, findings, yes); err != nil {
+				if err := h.ConfirmFindings(ctx, findings, yes); err != nil {
 					return err
 				}
 				removed, err := a.DeleteACLs(ctx, gone)

@@ -144,7 +144,7 @@ func (c *appCommand) run(ctx context.Context, a *admin.Client, bindings []acl.Bi
 	}
 	change := aclcheck.Change{Added: bindings, NewUsers: []string{c.name}}
 	state := aclcheck.Read(ctx, a, change)
-	if err := confirmAccess(ctx, c.Host, aclcheck.Check(change, state), c.yes); err != nil {
+	if err := c.ConfirmFindings(ctx, aclcheck.Check(change, state), c.yes); err != nil {
 		return err
 	}
 	stored := state.ACLs // they only add warnings and a default

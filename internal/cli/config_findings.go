@@ -10,7 +10,7 @@ import (
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/config"
-	"ottla.dev/ottla/internal/kafka/configcheck"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // warnOfFindings prints the findings on changes to an entity, and reports whether a user should confirm them.
@@ -20,19 +20,13 @@ func warnOfFindings(
 	if len(changes) == 0 {
 		return false
 	}
-	var findings []configcheck.Finding
+	var findings []finding.Finding
 	_ = c.WithAdmin(ctx, func(ctx context.Context, a *admin.Client) error { // the change reports the same error
 		findings = a.ConfigFindings(ctx, e.resource(), changes)
 		return nil
 	})
-	printFindings(h, e.String(), findings)
-	return configcheck.NeedsConfirmation(findings)
-}
-
-func printFindings(h command.Host, subject string, findings []configcheck.Finding) {
-	for _, f := range findings {
-		command.Warning(h.Err, "%s: %s", subject, f.Text)
-	}
+	h.WarnOf(e.String()+": ", findings)
+	return finding.NeedsConfirmation(findings)
 }
 
 // withConfigHint adds the remedy to a rejection in Kafka's wording, which knows neither units nor Ottla's own configs.

@@ -53,7 +53,7 @@ func newRoleAdd(h command.Host, c *command.Cluster) *cobra.Command {
 				return command.UsageError(err)
 			}
 			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
-				warnOfAccess(h, aclcheck.Find(ctx, a, aclcheck.Change{Added: memberships}))
+				h.WarnOf("", aclcheck.Find(ctx, a, aclcheck.Change{Added: memberships}))
 				added, err := a.CreateACLs(ctx, memberships)
 				printMemberships(h, "%s is a member of %s\n", added)
 				if err != nil {
@@ -119,7 +119,7 @@ func newRoleRemove(h command.Host, c *command.Cluster) *cobra.Command {
 				return command.UsageError(err)
 			}
 			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
-				warnOfAccess(h, aclcheck.Find(ctx, a, aclcheck.Change{Removed: memberships}))
+				h.WarnOf("", aclcheck.Find(ctx, a, aclcheck.Change{Removed: memberships}))
 				removed, err := a.RemoveMembers(ctx, memberships)
 				printMemberships(h, "removed %s from %s\n", removed)
 				return err

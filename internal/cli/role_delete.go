@@ -31,7 +31,7 @@ func newRoleDelete(h command.Host, c *command.Cluster) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				warnOfAccess(h, aclcheck.Find(ctx, a, aclcheck.Change{Removed: role.ACLs()}))
+				h.WarnOf("", aclcheck.Find(ctx, a, aclcheck.Change{Removed: role.ACLs()}))
 				if err := h.WarnAndConfirm(ctx, []string{role.DeletionWarning()}, yes); err != nil {
 					return err
 				}

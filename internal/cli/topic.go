@@ -77,7 +77,7 @@ func newTopicCreate(h command.Host, c *command.Cluster) *cobra.Command {
 				}
 				if len(created) > 0 {
 					findings := c.Admin(client).NewTopicFindings(ctx, settings)
-					printFindings(h, "topic "+strings.Join(created, ", "), findings)
+					h.WarnOf("topic "+strings.Join(created, ", ")+": ", findings)
 				}
 				return errors.Join(errs...)
 			})

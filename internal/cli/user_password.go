@@ -107,7 +107,7 @@ func setUserPassword(ctx context.Context, h command.Host, a *admin.Client, chang
 	for _, c := range change.credentials {
 		checked.AlsoChanged = append(checked.AlsoChanged, c.Mechanism)
 	}
-	if err := confirmAccess(ctx, h, aclcheck.CheckPassword(checked, state), yes); err != nil {
+	if err := h.ConfirmFindings(ctx, aclcheck.CheckPassword(checked, state), yes); err != nil {
 		return err
 	}
 	change.isNew = len(existing) == 0

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"context"
 	"fmt"
 	"io"
 
@@ -66,4 +67,22 @@ func (l FindingLayout) print(w io.Writer, f Output, all []finding.Finding) error
 		}
 	}
 	return nil
+}
+
+// WarnOf prints the findings on a change as warnings, each after prefix. It folds none, because the user is about to
+// decide on all of them.
+func (h Host) WarnOf(prefix string, all []finding.Finding) {
+	for _, f := range all {
+		h.Warn("%s", output.Escape(prefix+f.String()))
+	}
+}
+
+// ConfirmFindings prints the findings on a change. After a probable mistake, it asks a user at a terminal whether to go
+// on.
+func (h Host) ConfirmFindings(ctx context.Context, all []finding.Finding, isConfirmed bool) error {
+	h.WarnOf("", all)
+	if isConfirmed || !finding.NeedsConfirmation(all) {
+		return nil
+	}
+	return h.Confirm(ctx)
 }

@@ -31,9 +31,7 @@ func (h Host) PrintDryRun() {
 
 // WarnDeadLetters warns if a share group cannot use a dead-letter topic, which brokers accept all the same.
 func WarnDeadLetters(ctx context.Context, h Host, a *admin.Client, group, topic string) {
-	for _, p := range a.DeadLetterProblems(ctx, group, topic) {
-		Warning(h.Err, "%s", p)
-	}
+	h.WarnOf("", a.DeadLetterProblems(ctx, group, topic))
 }
 
 // OutputFlag adds the -o flag to cmd.

@@ -11,13 +11,6 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 )
 
-// warnOfAccess leaves stdout as Kafka's scripts have it, and asks nothing.
-func (c *call) warnOfAccess(findings []aclcheck.Finding) {
-	for _, f := range findings {
-		fmt.Fprintln(c.Err, "WARN", output.Escape(f.Text))
-	}
-}
-
 func (r resource) binding(e entry) acl.Binding {
 	return acl.Binding{
 		Type: acl.ResourceType(r.kind), Name: r.name, Pattern: acl.Pattern(r.pattern),
@@ -33,7 +26,7 @@ func (c *call) warnOfAdditions(ctx context.Context, resources []resource) {
 			change.Added = append(change.Added, r.binding(e))
 		}
 	}
-	c.warnOfAccess(aclcheck.Find(ctx, c.admin, change))
+	c.warnOfFindings(aclcheck.Find(ctx, c.admin, change))
 }
 
 // warnOfRemovals reports the filters that have matched nothing, on which Kafka's script is silent, and the access that
@@ -54,7 +47,7 @@ func (c *call) warnOfRemovals(req *kmsg.DeleteACLsRequest, resp *kmsg.DeleteACLs
 				output.Escape(describeFilter(req.Filters[i])))
 		}
 	}
-	c.warnOfAccess(aclcheck.Check(change, before))
+	c.warnOfFindings(aclcheck.Check(change, before))
 }
 
 func describeFilter(f kmsg.DeleteACLsRequestFilter) string {

@@ -12,8 +12,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/admin"
-	"ottla.dev/ottla/internal/kafka/configcheck"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 const configOptions = connection + `alter describe all entity-type= entity-name= entity-default add-config= add-config-file= delete-config= force
@@ -181,9 +182,9 @@ func (c *call) alterResource(
 }
 
 // warnOfFindings leaves stdout as Kafka's scripts have it, and asks nothing.
-func (c *call) warnOfFindings(findings []configcheck.Finding) {
+func (c *call) warnOfFindings(findings []finding.Finding) {
 	for _, f := range findings {
-		fmt.Fprintf(c.Err, "WARN %s\n", f.Text)
+		fmt.Fprintln(c.Err, "WARN", output.Escape(f.String()))
 	}
 }
 

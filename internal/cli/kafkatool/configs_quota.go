@@ -18,6 +18,7 @@ import (
 	"ottla.dev/ottla/internal/client/aclcheck"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/userdelete"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/java"
 )
 
@@ -120,14 +121,14 @@ func (c *call) warnOfPasswords(ctx context.Context, user string, mechanisms []st
 		fmt.Fprintln(c.Err, "WARN", output.Escape(fmt.Sprintf("%q inherits the rights of a deleted user of that name; "+
 			"see `ottla acl list`", user)))
 	}
-	var findings []aclcheck.Finding
+	var findings []finding.Finding
 	for _, mechanism := range mechanisms {
 		if changes[mechanism] != nil {
 			change := aclcheck.PasswordChange{User: user, Mechanism: mechanism, AlsoChanged: mechanisms}
 			findings = append(findings, aclcheck.CheckPassword(change, aclcheck.ReadLogins(ctx, c.admin))...)
 		}
 	}
-	c.warnOfAccess(slices.Compact(findings))
+	c.warnOfFindings(slices.Compact(findings))
 }
 
 // warnOfDeletion says what depends on a user who is about to lose the last credential.

@@ -15,6 +15,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/configcheck"
 	"ottla.dev/ottla/internal/node"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // NewConfigValidate returns `ottla config validate`.
@@ -39,7 +40,7 @@ It opens no port, contacts no cluster and writes nothing.`,
 			}
 			warnings, err := checkStart(h, &src, s)
 			for _, f := range configcheck.File(s) {
-				warnings = append(warnings, f.Text)
+				warnings = append(warnings, f.String())
 			}
 			for _, text := range warnings {
 				command.Warning(h.Err, "%s", text)
@@ -76,10 +77,10 @@ func checkStart(h command.Host, src *SettingsSource, s *config.Config) (warnings
 // purpose, and the startup summary says whether fsync is off, so neither is a warning here.
 func logFindings(log *slog.Logger, s *config.Config) {
 	for _, f := range configcheck.File(s) {
-		if f.Severity == configcheck.DataLoss || f.Config == string(config.LogFlushIntervalMessages) {
-			log.Info(f.Text)
+		if f.Level == finding.Bad || f.Subject == string(config.LogFlushIntervalMessages) {
+			log.Info(f.String())
 		} else {
-			log.Warn(f.Text)
+			log.Warn(f.String())
 		}
 	}
 }

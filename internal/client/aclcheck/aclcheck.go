@@ -2,7 +2,8 @@
 //
 // Brokers store a deny ACL for the topic "log*" without complaint, although it matches no topic. The commands, Kafka's
 // scripts, `ottla apply` and the console all show the findings of this package, so each of them warns of that ACL in
-// the same words. A finding never rejects a change.
+// the same words. A finding never rejects a change. Its subject is a principal, and its level is Warn if the change
+// probably leaves access that the user does not intend, and Risk if everyone gains a right.
 //
 // Check and CheckPassword are pure. read.go has the requests that fill a State.
 //
@@ -20,6 +21,7 @@ import (
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/security/acl"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // A Change adds and removes ACLs. The membership in a role is an ACL too.
@@ -49,32 +51,7 @@ type State struct {
 	ServiceTopics map[string]admin.TopicRole
 }
 
-// Severity says how a finding is shown.
-type Severity int
-
-// The severities. A command at a terminal asks for confirmation from Mistake on.
-const (
-	// Notice is a fact that the user should know, about a change that is probably right.
-	Notice Severity = iota
-	// Mistake means that the change probably leaves access that the user does not intend.
-	Mistake
-	// Opening means that everyone gains a right.
-	Opening
-)
-
-// A Finding is a warning about a change.
-type Finding struct {
-	Severity  Severity
-	Principal string
-	Text      string
-}
-
-// NeedsConfirmation reports whether a user at a terminal should confirm a change with these findings.
-func NeedsConfirmation(findings []Finding) bool {
-	return slices.ContainsFunc(findings, func(f Finding) bool { return f.Severity >= Mistake })
-}
-
-// BecomesOpen starts the text of each Opening.
+// BecomesOpen starts the description of each finding with the level Risk.
 const BecomesOpen = "a resource becomes open"
 
 // anonymous is the principal of every client that does not log in.
@@ -85,11 +62,11 @@ func IsPublic(principal string) bool { return principal == acl.Everyone || princ
 
 // report collects findings. The ACLs of one command often differ only in their operation, so it drops repeated texts.
 type report struct {
-	findings []Finding
+	findings []finding.Finding
 	seen     map[string]bool
 }
 
-func (r *report) add(severity Severity, principal, format string, a ...any) {
+func (r *report) add(level finding.Level, principal, format string, a ...any) {
 	text := fmt.Sprintf(format, a...)
 	if r.seen[text] {
 		return
@@ -98,7 +75,7 @@ func (r *report) add(severity Severity, principal, format string, a ...any) {
 		r.seen = map[string]bool{}
 	}
 	r.seen[text] = true
-	r.findings = append(r.findings, Finding{Severity: severity, Principal: principal, Text: text})
+	r.findings = append(r.findings, finding.Finding{Level: level, Subject: principal, What: text})
 }
 
 type checker struct {
@@ -113,7 +90,7 @@ type checker struct {
 }
 
 // Check returns the findings on a change of ACLs.
-func Check(change Change, state State) []Finding {
+func Check(change Change, state State) []finding.Finding {
 	c := checker{Change: change, State: state}
 	stored := map[acl.Binding]bool{}
 	for _, b := range state.ACLs {

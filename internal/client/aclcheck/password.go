@@ -6,6 +6,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/security/acl"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -21,33 +22,33 @@ type PasswordChange struct {
 }
 
 // CheckPassword returns the findings on a new password.
-func CheckPassword(change PasswordChange, state State) []Finding {
+func CheckPassword(change PasswordChange, state State) []finding.Finding {
 	var r report
 	principal := "User:" + change.User
 	if state.IsNewUser(change.User) {
 		switch hint := state.SimilarUser(change.User); {
 		case change.Disconnect:
-			r.add(Mistake, principal, "%q is a new user, so no old password stops working and no connection ends%s",
-				change.User, hint)
+			r.add(finding.Warn, principal,
+				"%q is a new user, so no old password stops working and no connection ends%s", change.User, hint)
 		case hint != "":
-			r.add(Notice, principal, "%q is a new user, so no old password stops working%s", change.User, hint)
+			r.add(finding.Note, principal, "%q is a new user, so no old password stops working%s", change.User, hint)
 		}
 	}
 	// The cluster may not know that these ACLs were a deleted user's, or they may be meant for the new user.
 	isOther := func(b acl.Binding) bool { return b.Principal != principal || b.Permission != acl.Allow }
 	if n := len(slices.DeleteFunc(slices.Clone(state.ACLs), isOther)); n > 0 && state.IsNewUser(change.User) {
-		r.add(Notice, principal, "the new user %q gets the %s that the name already has; see `ottla acl list`",
+		r.add(finding.Note, principal, "the new user %q gets the %s that the name already has; see `ottla acl list`",
 			change.User, human.Count(n, "ACL", "ACLs"))
 	}
 	if len(state.Mechanisms) > 0 && !slices.Contains(state.Mechanisms, change.Mechanism) {
-		r.add(Notice, principal, "%q cannot log in with %s yet, because no listener enables it; "+
+		r.add(finding.Note, principal, "%q cannot log in with %s yet, because no listener enables it; "+
 			"the brokers' sasl.enabled.mechanisms has %s", change.User, change.Mechanism,
 			strings.Join(state.Mechanisms, ", "))
 	}
 	for _, c := range state.Credentials {
 		isChanged := c.Mechanism == change.Mechanism || slices.Contains(change.AlsoChanged, c.Mechanism)
 		if c.User == change.User && !isChanged {
-			r.add(Notice, principal, "the %s password of %q stays valid; if it has leaked, "+
+			r.add(finding.Note, principal, "the %s password of %q stays valid; if it has leaked, "+
 				"`ottla user create --disconnect` replaces the passwords of all mechanisms", c.Mechanism, c.User)
 		}
 	}

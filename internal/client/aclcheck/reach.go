@@ -8,6 +8,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/security/acl"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // This file finds the access that a new ACL gives beyond its purpose, and the access that remains after a removal.
@@ -18,13 +19,13 @@ func (c *checker) checkReach(b acl.Binding) {
 	}
 	switch b.Principal {
 	case acl.Everyone:
-		c.add(Opening, b.Principal, "%s to every user: %s", BecomesOpen, b.String())
+		c.add(finding.Risk, b.Principal, "%s to every user: %s", BecomesOpen, b.String())
 	case anonymous:
-		c.add(Opening, b.Principal, "%s to every client that does not log in: %s", BecomesOpen, b.String())
+		c.add(finding.Risk, b.Principal, "%s to every client that does not log in: %s", BecomesOpen, b.String())
 	}
 	if b.Type == acl.Cluster && slices.Contains(operationsOf(b), acl.Alter) {
-		c.add(Mistake, b.Principal, "ALTER on the cluster lets %s change all ACLs and passwords, and so gain any right",
-			b.Principal)
+		c.add(finding.Warn, b.Principal,
+			"ALTER on the cluster lets %s change all ACLs and passwords, and so gain any right", b.Principal)
 	}
 	if mayReachServices(b) {
 		c.checkServiceTopics(b)
@@ -61,7 +62,7 @@ func (c *checker) checkServiceTopics(b acl.Binding) {
 	if b.Pattern == acl.Prefixed {
 		scope = fmt.Sprintf("the topics that start with %q", b.Name)
 	}
-	c.add(Mistake, b.Principal, "the rights of %s to %s include internal topics of the services: %s; "+
+	c.add(finding.Warn, b.Principal, "the rights of %s to %s include internal topics of the services: %s; "+
 		"name the topics more narrowly, or deny the internal topics", b.Principal, scope, strings.Join(reached, ", "))
 }
 
@@ -77,7 +78,7 @@ func (c *checker) checkRemoval(b acl.Binding) {
 	}
 	// If the cluster allows everyone a resource without ACLs, the removal of the last ACL opens the resource.
 	if c.Authorizer.AllowEveryone && !isCovered(c.after, b) {
-		c.add(Opening, acl.Everyone, "%s to every user: no ACL covers %s %s %q any more, "+
+		c.add(finding.Risk, acl.Everyone, "%s to every user: no ACL covers %s %s %q any more, "+
 			"and allow.everyone.if.no.acl.found is set", BecomesOpen, b.Pattern, b.Type, b.Name)
 	} else if b.Permission == acl.Allow {
 		c.checkRemaining(b)
@@ -111,7 +112,7 @@ func (c *checker) checkUncovered(deny acl.Binding) {
 		for _, op := range operationsOf(deny) {
 			d := c.after.Explain(acl.NewSubject(principal, acl.SampleHost(deny.Host)), op, deny.Type, sampleOf(deny))
 			if d.Allowed && d.Binding != nil {
-				c.add(Mistake, principal, "without the deny ACL, %s gains access to %s %s %q: %s",
+				c.add(finding.Warn, principal, "without the deny ACL, %s gains access to %s %s %q: %s",
 					principal, deny.Pattern, deny.Type, deny.Name, d.String())
 			}
 		}
@@ -134,7 +135,7 @@ func (c *checker) checkRemaining(lost acl.Binding) {
 			if role := d.Group(); role != "" && d.Binding.Principal != lost.Principal {
 				why += ", and " + lost.Principal + " is a member"
 			}
-			c.add(Notice, lost.Principal, "%s keeps access to %s %s %q: %s",
+			c.add(finding.Note, lost.Principal, "%s keeps access to %s %s %q: %s",
 				lost.Principal, lost.Pattern, lost.Type, lost.Name, why)
 		}
 	}

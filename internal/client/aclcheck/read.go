@@ -12,13 +12,14 @@ import (
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/security/acl"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // brokersTimeout limits the wait for the brokers' configs, so that a broker that is down delays a change little.
 const brokersTimeout = 3 * time.Second
 
 // Find reads what the checks of a change need, and returns their findings.
-func Find(ctx context.Context, a *admin.Client, change Change) []Finding {
+func Find(ctx context.Context, a *admin.Client, change Change) []finding.Finding {
 	return Check(change, Read(ctx, a, change))
 }
 

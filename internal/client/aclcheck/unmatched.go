@@ -6,6 +6,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/security/acl"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // This file finds new ACLs that match no request. A client soon reports an allow ACL of that kind, because it is
@@ -13,9 +14,9 @@ import (
 
 func (c *checker) unmatched(b acl.Binding, format string, a ...any) {
 	if b.Permission == acl.Deny {
-		c.add(Mistake, b.Principal, "the deny ACL may have no effect: "+format, a...)
+		c.add(finding.Warn, b.Principal, "the deny ACL may have no effect: "+format, a...)
 	} else {
-		c.add(Notice, b.Principal, format, a...)
+		c.add(finding.Note, b.Principal, format, a...)
 	}
 }
 

@@ -17,11 +17,12 @@ import (
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/configcheck"
 	"ottla.dev/ottla/internal/sys/ptr"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // ConfigFindings returns what a user should know before changing the configs of a resource. It never fails: the change
 // itself reports a resource that is missing, and a finding says so if the present values cannot be read.
-func (c *Client) ConfigFindings(ctx context.Context, of Resource, changes []kadm.AlterConfig) []configcheck.Finding {
+func (c *Client) ConfigFindings(ctx context.Context, of Resource, changes []kadm.AlterConfig) []finding.Finding {
 	level, own, isChecked := levelOf(of)
 	if !isChecked || len(changes) == 0 {
 		return nil
@@ -59,7 +60,7 @@ func (c *Client) ConfigFindings(ctx context.Context, of Resource, changes []kadm
 }
 
 // NewTopicFindings is ConfigFindings for the configs of a topic that is being created.
-func (c *Client) NewTopicFindings(ctx context.Context, configs map[string]*string) []configcheck.Finding {
+func (c *Client) NewTopicFindings(ctx context.Context, configs map[string]*string) []finding.Finding {
 	change := configcheck.Change{Level: config.TopicLevel, After: map[string]string{}, Creates: true}
 	for _, name := range slices.Sorted(maps.Keys(configs)) {
 		change.Altered = append(change.Altered, name)

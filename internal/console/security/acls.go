@@ -15,6 +15,7 @@ import (
 	"ottla.dev/ottla/internal/console/web"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/security/acl"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 func aclCrumbs() []ui.Ref { return []ui.Ref{{Label: "ACLs", Href: aclsPath}} }
@@ -301,8 +302,8 @@ func settleACL(r *web.Request, b acl.Binding, listed bool) {
 
 // findingNotices shows the warnings that the commands have for the same change.
 func findingNotices(r *web.Request, change aclcheck.Change) ui.Node {
-	return ui.Map(aclcheck.Find(r.Ctx, r.Admin, change), func(f aclcheck.Finding) ui.Node {
-		return ui.Notice(ui.Warn, ui.E("div.sentence", f.Text))
+	return ui.Map(aclcheck.Find(r.Ctx, r.Admin, change), func(f finding.Finding) ui.Node {
+		return ui.Notice(ui.Warn, ui.E("div.sentence", f.String()))
 	})
 }
 

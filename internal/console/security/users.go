@@ -182,7 +182,7 @@ func planUser(r *web.Request) (*web.Plan, error) {
 		plan.Done = "Created user " + name + "."
 		change := aclcheck.PasswordChange{User: name, Mechanism: mechanisms[0]}
 		for _, f := range aclcheck.CheckPassword(change, aclcheck.ReadLogins(r.Ctx, r.Admin)) {
-			plan.Done += " Warning: " + strings.Replace(f.Text+".", "?.", "?", 1)
+			plan.Done += " Warning: " + strings.Replace(f.String()+".", "?.", "?", 1)
 		}
 	case err != nil:
 		return nil, err

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // checkBroker finds the changes to brokers that may shut out nodes and services, let in strangers, or end the backups.
@@ -13,16 +14,18 @@ func (r *report) checkBroker(c Change) {
 	for _, name := range c.Altered {
 		switch {
 		case decidesLogins(name, c.After), rejectsConnections(name, c.After):
-			r.add(Risk, name, "after the change of %s, nodes and services may no longer be able to log in", name)
+			r.add(finding.Risk, name, "after the change of %s, nodes and services may no longer be able to log in",
+				name)
 		case endsBackups(name, c.Before, c.After):
-			r.add(Risk, name, "the change of %s %s", name, backupsEnd)
+			r.add(finding.Risk, name, "the change of %s %s", name, backupsEnd)
 		}
 		value, isSet := c.After[name]
 		if isSet && c.Name != "" && config.IsClusterOnly(name) {
-			r.add(Note, name, "%s has no effect on a single broker; set it with `ottla config set cluster`", name)
+			r.add(finding.Note, name, "%s has no effect on a single broker; set it with `ottla config set cluster`",
+				name)
 		}
 		if isSet && config.WithoutListener(name) == string(config.SSLClientAuth) && value != "required" {
-			r.add(Caution, name, "%s=%s lets clients connect without a certificate", name, value)
+			r.add(finding.Warn, name, "%s=%s lets clients connect without a certificate", name, value)
 		}
 	}
 }

@@ -5,6 +5,10 @@
 // scripts, from `ottla apply` and from the console. Each of them therefore describes its change as a Change, reads a
 // State from the cluster, and shows what Check returns. File applies the same rules to a node's properties.
 //
+// The subject of a finding is the config that causes it, or the first of several. Its description is a sentence without
+// its capital and period, which names the config but not the changed resource. Only a change that can delete records has
+// the level Bad. `ottla apply` needs --accept-loss from the level Risk on.
+//
 // The package rejects nothing, because brokers validate the values. The caller decides whether a finding is a warning
 // or a question. No finding contains a secret.
 //
@@ -20,6 +24,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // A Change alters the overrides of one topic, group or broker, or the cluster-wide defaults.
@@ -56,47 +61,18 @@ type Topic struct {
 	Internal bool
 }
 
-// A Severity says how much a finding matters.
-type Severity int
-
-// The severities, in ascending order.
-const (
-	// Note means that the change does less than the user may expect, and no harm.
-	Note Severity = iota
-	// Caution means that the change looks like a slip, or turns off a safeguard.
-	Caution
-	// Risk means that the change can lock out nodes or end the backups. `ottla apply` needs --accept-loss for it.
-	Risk
-	// DataLoss means that the change can delete records. `ottla apply` needs --accept-loss for it.
-	DataLoss
-)
-
-// A Finding is something that the user should know before making a change.
-type Finding struct {
-	Severity Severity
-	// Config is the name of the config that causes the finding, or of the first of several.
-	Config string
-	// Text is a sentence without its capital and period. It names the config, but not the changed resource.
-	Text string
-}
-
-// NeedsConfirmation reports whether a user who can be asked should be asked before the change is made.
-func NeedsConfirmation(findings []Finding) bool {
-	return slices.ContainsFunc(findings, func(f Finding) bool { return f.Severity > Note })
-}
-
-type report struct{ findings []Finding }
+type report struct{ findings []finding.Finding }
 
 // add ignores a repeated text, as from brokers that have the same defaults.
-func (r *report) add(severity Severity, name, format string, a ...any) {
-	f := Finding{Severity: severity, Config: name, Text: fmt.Sprintf(format, a...)}
-	if !slices.ContainsFunc(r.findings, func(other Finding) bool { return other.Text == f.Text }) {
+func (r *report) add(level finding.Level, name, format string, a ...any) {
+	f := finding.Finding{Level: level, Subject: name, What: fmt.Sprintf(format, a...)}
+	if !slices.ContainsFunc(r.findings, func(other finding.Finding) bool { return other.What == f.What }) {
 		r.findings = append(r.findings, f)
 	}
 }
 
 // Check returns all findings on a change, the losses first.
-func Check(c Change, s State) []Finding {
+func Check(c Change, s State) []finding.Finding {
 	var r report
 	r.checkLosses(c.withoutInvalid(), s)
 	return append(r.findings, CheckWithoutLosses(c, s)...)
@@ -104,7 +80,7 @@ func Check(c Change, s State) []Finding {
 
 // CheckWithoutLosses is Check for a caller that makes several changes. One of them may make up for another, so such a
 // caller finds the losses by retention itself, with a Transition for each step.
-func CheckWithoutLosses(c Change, s State) []Finding {
+func CheckWithoutLosses(c Change, s State) []finding.Finding {
 	var r report
 	if c.Level == config.BrokerLevel {
 		r.checkBroker(c)

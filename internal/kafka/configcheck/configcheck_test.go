@@ -9,6 +9,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/configcheck"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 type configs = map[string]string
@@ -88,8 +89,8 @@ func TestCheck(t *testing.T) {
 		},
 	} {
 		got := configcheck.Check(c.change, c.state)
-		ends := func(f configcheck.Finding, end string) bool { return strings.HasSuffix(f.Text, end) }
-		if !slices.EqualFunc(got, c.want, ends) || configcheck.NeedsConfirmation(got) != c.asks {
+		ends := func(f finding.Finding, end string) bool { return strings.HasSuffix(f.What, end) }
+		if !slices.EqualFunc(got, c.want, ends) || finding.NeedsConfirmation(got) != c.asks {
 			t.Errorf("%s: got %v, want %q and a question: %t", c.name, got, c.want, c.asks)
 		}
 	}

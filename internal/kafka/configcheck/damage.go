@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // A Damage collects the losses that one change causes, in all topics and on all brokers.
@@ -72,7 +73,7 @@ func (r *report) checkLosses(c Change, s State) {
 		return
 	}
 	if s.Unreadable != nil {
-		r.add(DataLoss, c.Altered[0], "the change of %s may delete records; the present values cannot be read: %v",
+		r.add(finding.Bad, c.Altered[0], "the change of %s may delete records; the present values cannot be read: %v",
 			strings.Join(c.Altered, " and "), s.Unreadable)
 		return
 	}
@@ -105,7 +106,7 @@ func (r *report) checkLosses(c Change, s State) {
 	}
 	if len(remarks) > 0 {
 		first := slices.Min(slices.Collect(maps.Keys(remarks)))
-		r.add(DataLoss, first, "%s", d.Text(func(name string) string { return remarks[name] }))
+		r.add(finding.Bad, first, "%s", d.Text(func(name string) string { return remarks[name] }))
 	}
 }
 

@@ -6,12 +6,13 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // File returns the findings on a node's properties, in addition to the warnings of config.Load, which cover the names.
-// Nothing records what the file held before, so File compares it with the built-in values. A finding of the severity
-// DataLoss therefore matters only to a node that has kept more records so far.
-func File(s *config.Config) []Finding {
+// Nothing records what the file held before, so File compares it with the built-in values. A finding of the level Bad
+// therefore matters only to a node that has kept more records so far.
+func File(s *config.Config) []finding.Finding {
 	var r report
 	if s.IsBroker() {
 		e := editOf(s)
@@ -20,7 +21,7 @@ func File(s *config.Config) []Finding {
 		r.checkSmallLimits(e)
 	}
 	if key := config.OttlaBackupIntervalMs; s.IsSet(string(key)) && s.Long(key) == 0 && s.HasOwnStore() {
-		r.add(Caution, string(key), "%s=0 %s, unless it is also set cluster-wide", key, backupsEnd)
+		r.add(finding.Warn, string(key), "%s=0 %s, unless it is also set cluster-wide", key, backupsEnd)
 	}
 	r.checkBackupKey(s)
 	r.checkAuthorizer(s)
@@ -54,7 +55,7 @@ func (r *report) checkFileLosses(e edit) {
 		causes[l.config] = l.records
 	}
 	for _, key := range slices.Sorted(maps.Keys(causes)) {
-		r.add(DataLoss, e.names[key], "compared with the default, the change of %s%s can delete %s",
+		r.add(finding.Bad, e.names[key], "compared with the default, the change of %s%s can delete %s",
 			e.names[key], e.fromTo(key), causes[key])
 	}
 }
@@ -62,7 +63,7 @@ func (r *report) checkFileLosses(e edit) {
 // checkAuthorizer finds a file that has an authorizer, but restricts little.
 func (r *report) checkAuthorizer(s *config.Config) {
 	if a, _ := s.Authorizer(); a.AllowEveryone {
-		r.add(Caution, string(config.AllowEveryoneIfNoACLFound),
+		r.add(finding.Warn, string(config.AllowEveryoneIfNoACLFound),
 			"%s=true lets every user read, change and delete all that has no ACL", config.AllowEveryoneIfNoACLFound)
 	}
 }
@@ -74,8 +75,9 @@ func (r *report) checkBackupKey(s *config.Config) {
 	hasBackups := s.IsBroker() && s.Long(config.OttlaBackupIntervalMs) > 0
 	isStated := slices.Contains(s.List(config.OttlaBackupOmit), "secrets")
 	if key := config.OttlaBackupKey; hasLogins && hasBackups && !isStated && s.String(key) == "" {
-		r.add(Caution, string(key), "%s is not set, so a new backup schedule fails; set the same key on all brokers, "+
-			"or %s=secrets for backups without passwords", key, config.OttlaBackupOmit)
+		r.add(finding.Warn, string(key),
+			"%s is not set, so a new backup schedule fails; set the same key on all brokers, "+
+				"or %s=secrets for backups without passwords", key, config.OttlaBackupOmit)
 	}
 }
 
@@ -92,8 +94,10 @@ func (r *report) checkAnonymousPeers(s *config.Config) {
 		isForPeers := s.IsBroker() && l.Name == s.InterBroker() || slices.Contains(s.ControllerListeners(), l)
 		if isForPeers && l.Protocol == "SSL" && s.For(l.Name, "").String(config.SSLClientAuth) == "none" {
 			key := "listener.name." + strings.ToLower(l.Name) + "." + string(config.SSLClientAuth)
-			r.add(Caution, key, "listener %s asks for no certificate, so the other nodes are %s there, and this node "+
-				"denies their requests unless an ACL allows them to everyone; set %s=required", l.Name, anonymous, key)
+			r.add(finding.Warn, key,
+				"listener %s asks for no certificate, so the other nodes are %s there, and this node "+
+					"denies their requests unless an ACL allows them to everyone; set %s=required",
+				l.Name, anonymous, key)
 		}
 	}
 }

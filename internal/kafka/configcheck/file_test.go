@@ -29,7 +29,7 @@ func TestLinesThatASecuredNodeNeeds(t *testing.T) {
 		}
 		var got, want []string
 		for _, f := range configcheck.File(s) {
-			got = append(got, f.Config)
+			got = append(got, f.Subject)
 		}
 		if removed != "" {
 			want = []string{removed}

@@ -11,6 +11,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/sharewait"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // This file finds the slips in the configs of a group: a misspelt group, a config for another type of group, and a
@@ -63,13 +64,14 @@ func groupTypeOf(name string) string {
 // checkGroupType finds a config that brokers store and never read, such as a delivery delay on a consumer group.
 func (r *report) checkGroupType(c Change, g Group) {
 	if g.Similar != "" && len(c.Before) == 0 && len(c.After) > 0 {
-		r.add(Note, c.Altered[0], "the group does not exist yet; did you mean %s?", g.Similar)
+		r.add(finding.Note, c.Altered[0], "the group does not exist yet; did you mean %s?", g.Similar)
 	}
 	for _, name := range c.Altered {
 		_, isSet := c.After[name]
 		_, known := c.Level.Lookup(name)
 		if needed := groupTypeOf(name); isSet && known && needed != "" && g.Type != "" && g.Type != needed {
-			r.add(Note, name, "%s has no effect, because it is for groups of type %s, and this group has type %s",
+			r.add(finding.Note, name,
+				"%s has no effect, because it is for groups of type %s, and this group has type %s",
 				name, needed, g.Type)
 		}
 	}
@@ -82,23 +84,24 @@ func (r *report) checkWaits(c Change, g Group) {
 		return
 	}
 	// A change that shortens the waits is a step of the remedy, so it needs no confirmation.
-	severity := Note
+	level := finding.Note
 	if delayBefore, longestBefore := g.waits(c.Before); delay > delayBefore || longest > longestBefore {
-		severity = DataLoss
+		level = finding.Bad
 	}
 	for _, topic := range slices.Sorted(maps.Keys(g.Topics)) {
 		values := g.Topics[topic]
 		retention := config.Span(number(values[retentionMs]), time.Millisecond)
 		switch {
 		case values[retentionMs] == "":
-			r.add(Note, config.ShareDelayKey, "records wait for up to %v, and whether topic %s keeps them that long "+
-				"could not be checked; that needs DescribeConfigs on the topic", longest, topic)
+			r.add(finding.Note, config.ShareDelayKey,
+				"records wait for up to %v, and whether topic %s keeps them that long "+
+					"could not be checked; that needs DescribeConfigs on the topic", longest, topic)
 		case retention < 0 || !values.hasPolicy("delete", true):
 		case delay >= retention:
-			r.add(severity, config.ShareDelayKey, "%s delays records by %v, but topic %s can delete them after %v; "+
+			r.add(level, config.ShareDelayKey, "%s delays records by %v, but topic %s can delete them after %v; "+
 				"raise its retention.ms first", config.ShareDelayKey, delay, topic, retention)
 		case longest >= retention:
-			r.add(severity, config.ShareBackoffKey, "with %s, a record that keeps failing waits for %v, but topic %s "+
+			r.add(level, config.ShareBackoffKey, "with %s, a record that keeps failing waits for %v, but topic %s "+
 				"can delete it after %v; raise its retention.ms first",
 				config.ShareBackoffKey, longest, topic, retention)
 		}

@@ -1,6 +1,9 @@
 package configcheck
 
-import "ottla.dev/ottla/internal/kafka/config"
+import (
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/text/finding"
+)
 
 // A retention below these limits is more often a number in the wrong unit than a wish: 30 days in seconds are 43
 // minutes in milliseconds. No segment is as small as the limit for bytes.
@@ -25,7 +28,7 @@ func (r *report) checkSmallLimits(e edit) {
 			continue
 		}
 		if small.key == backupMs || e.After.hasPolicy("delete", true) {
-			r.add(Caution, name, "%s keeps only %s of %s; check its unit",
+			r.add(finding.Warn, name, "%s keeps only %s of %s; check its unit",
 				name, readable(small.key, e.After[small.key]), small.kept)
 		}
 	}
@@ -41,7 +44,7 @@ func (r *report) checkRetentionApplies(e edit, c Change) {
 		case !isSet || limit == unlimited:
 		case !e.After.hasPolicy("delete", true):
 			if c.Level == config.TopicLevel {
-				r.add(Note, name, "%s has no effect, because cleanup.policy does not include delete", name)
+				r.add(finding.Note, name, "%s has no effect, because cleanup.policy does not include delete", name)
 			}
 		case key == retentionBytes && limit < e.After.limit(segmentBytes, 0):
 			remedy := "lower " + nameAt(c.Level, segmentBytes) + " too"
@@ -53,7 +56,7 @@ func (r *report) checkRetentionApplies(e edit, c Change) {
 				remedy += ". That affects only new segments; to free space now, lower " + nameAt(c.Level, retentionMs) +
 					", or delete all records with `ottla topic delete-records " + topic + " --before latest`"
 			}
-			r.add(Note, name, "a partition can exceed %s by a whole segment of %s; %s",
+			r.add(finding.Note, name, "a partition can exceed %s by a whole segment of %s; %s",
 				name, readable(segmentBytes, e.After[segmentBytes]), remedy)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // Misspelt returns the config that a name is probably a misspelling of, or "".
@@ -45,17 +46,17 @@ func (r *report) checkNames(c Change, s State) {
 		switch {
 		case !isSet && (wasSet || s.Unreadable != nil):
 		case !isSet:
-			r.add(Note, name, "%s is not set here, so removing it has no effect%s", name, hint(c.Level, name))
+			r.add(finding.Note, name, "%s is not set here, so removing it has no effect%s", name, hint(c.Level, name))
 		case !known:
 			hasPrefix := strings.HasPrefix(name, "listener.name.") || strings.HasPrefix(name, "config.providers.")
 			if c.Level == config.BrokerLevel && !hasPrefix && c.validate(name, value) == nil {
-				r.add(Caution, name, "%s is an unknown property, which Ottla ignores%s", name, hint(c.Level, name))
+				r.add(finding.Warn, name, "%s is an unknown property, which Ottla ignores%s", name, hint(c.Level, name))
 			}
 		case p.Status == config.Harmless || p.Status == config.Later:
-			r.add(Note, name, "%s has no effect in Ottla: %s", name, p.Why)
+			r.add(finding.Note, name, "%s has no effect in Ottla: %s", name, p.Why)
 		case c.Level == config.TopicLevel && strings.HasPrefix(name, "local.retention."):
 			if s.Unreadable == nil && !isTrue(c.After[remoteStorage]) {
-				r.add(Note, name, "%s has no effect without %s=true", name, remoteStorage)
+				r.add(finding.Note, name, "%s has no effect without %s=true", name, remoteStorage)
 			}
 		}
 	}
@@ -76,7 +77,7 @@ func (r *report) checkOverruled(c Change, s State) {
 		}
 		slices.Sort(ids)
 		if len(ids) > 0 {
-			r.add(Note, altered[key], "the change of %s has no effect where a broker has its own value: %s",
+			r.add(finding.Note, altered[key], "the change of %s has no effect where a broker has its own value: %s",
 				altered[key], abridged(ids))
 		}
 	}

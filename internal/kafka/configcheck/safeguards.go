@@ -1,6 +1,9 @@
 package configcheck
 
-import "ottla.dev/ottla/internal/kafka/config"
+import (
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/text/finding"
+)
 
 // flushMessages is the key of the config that decides whether a record is on disk before it is acknowledged.
 const flushMessages = "flush.messages"
@@ -54,7 +57,7 @@ func safeguards() []safeguard {
 func (r *report) checkSafeguards(e edit) {
 	for _, s := range safeguards() {
 		if name := e.names[s.key]; name != "" && s.isWeaker(e.Before[s.key], e.After[s.key]) {
-			r.add(Caution, name, "the change of %s %s", name, s.effect)
+			r.add(finding.Warn, name, "the change of %s %s", name, s.effect)
 		}
 	}
 }

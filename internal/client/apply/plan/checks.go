@@ -6,6 +6,7 @@ import (
 	"ottla.dev/ottla/internal/client/aclcheck"
 	"ottla.dev/ottla/internal/client/apply/manifest"
 	"ottla.dev/ottla/internal/kafka/configcheck"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // ValuesOf returns the part of a topic's or a broker's overrides that package configcheck tracks.
@@ -47,8 +48,8 @@ func ACLChange(changes []*Change, want, have *manifest.Set) aclcheck.Change {
 func (p *planner) checkACLs() {
 	change := ACLChange(p.Changes, p.want, p.have.Set)
 	for _, f := range aclcheck.Check(change, p.have.Access.Checked) {
-		if f.Severity != aclcheck.Opening {
-			p.note(manifest.Key{Kind: manifest.ACLs, Name: f.Principal}, "%s", f.Text)
+		if f.Level != finding.Risk {
+			p.note(manifest.Key{Kind: manifest.ACLs, Name: f.Subject}, "%s", f)
 		}
 	}
 }
@@ -81,10 +82,10 @@ func (p *planner) checkConfigs() {
 		change.Before = texts(have)
 		change.After = texts(want)
 		for _, f := range configcheck.CheckWithoutLosses(change, state) {
-			if f.Severity >= configcheck.Risk {
-				p.risk(c.Key, "%s", f.Text)
+			if f.Level.AtLeast(finding.Risk) {
+				p.risk(c.Key, "%s", f)
 			} else {
-				p.note(c.Key, "%s", f.Text)
+				p.note(c.Key, "%s", f)
 			}
 		}
 	}
