@@ -152,8 +152,8 @@ func commonDef(spool bool) connect.ConfigDef {
 func charsetProperty(name string) connect.Property {
 	return connect.Property{
 		Name: name,
-		Doc: "The encoding, such as `windows-1251`. By default UTF-8, UTF-16, UTF-32 and Windows-1252 are detected. " +
-			"A byte-order mark takes precedence.",
+		Doc: "The encoding, such as `windows-1251`. The default is UTF-8. " +
+			"A byte-order mark of UTF-8 or UTF-16 takes precedence.",
 		Check: func(value string) error {
 			if strings.EqualFold(value, textfile.Binary) {
 				return errors.New("the files must be text")

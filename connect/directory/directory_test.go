@@ -5,8 +5,10 @@ import (
 	"compress/gzip"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -41,7 +43,7 @@ func TestFilesAsUsersSaveThem(t *testing.T) {
 		"UPPER.CSV":     "\ufeff" + strings.ReplaceAll(table, "\n", "\r\n"),
 		"cr.csv":        strings.ReplaceAll(table, "\n", "\r"),
 		"wide.tsv":      wide("id\tname\r\n1\tZoë\r\n2\ta,b"),
-		"excel.csv":     "sep=;\nID;name\n1.0;Zo\xeb\n;\n2;a,b\n",
+		"excel.csv":     "sep=;\nID;name\n1.0;Zoë\n;\n2;a,b\n",
 		"packed.csv.gz": gzipped(table),
 		"title.csv":     "Export\n\n" + table, "joined.csv": "id,name\n1,Zoë\nid,name\n2,\"a,b\"\n",
 		"clean.jsonl": lines, "wide.ndjson": wide(strings.ReplaceAll(lines, "\n", "\r\n\r\n")), "lines.json": lines,
@@ -102,6 +104,22 @@ func TestResumeAfterEveryRecord(t *testing.T) {
 			return nil
 		}
 		r.equal(strings.ReplaceAll(r.run()+r.run()+r.run(), "error: stop", "")+r.run(), whole)
+	}
+}
+
+func TestAWrongCharsetKeepsTheOffset(t *testing.T) {
+	const text = "1\n\"Zo\xeb\"\n3\n"
+	first := newRig(t, own, "file.charset", "windows-1252", "cleanup.policy", "NONE")
+	first.write("a.jsonl", text)
+	first.run()
+	for charset, want := range map[string]string{"": "line 2 is not UTF-8 (see file.charset)", "windows-1252": "=4"} {
+		r := newRig(t, own, "file.charset", charset, "cleanup.policy", "NONE")
+		r.stored = maps.Clone(first.stored)
+		r.write("a.jsonl", text+"4\n")
+		r.contains(r.run(), want)
+		if len(r.records) > 1 || charset == "" && (len(r.records) > 0 || !reflect.DeepEqual(r.stored, first.stored)) {
+			t.Errorf("charset %q: %d records, and the offset %v", charset, len(r.records), r.stored)
+		}
 	}
 }
 

@@ -241,7 +241,11 @@ func (f *file) resume(ctx context.Context, stored offset) (reader, error) {
 			err = ctx.Err()
 		}
 	}
+	p, isProblem := errors.AsType[*textfile.Problem](err)
 	switch {
+	case isProblem && p.Remedy == textfile.SetEncoding:
+		// The offset may belong to this file and to another charset. Reading from the start would replace it.
+		return nil, err
 	case err != nil && !errors.Is(err, io.EOF) && (f.at.Offset == 0 || f.ioErr != nil || ctx.Err() != nil):
 		return nil, err
 	case err == nil && stored.Sum == 0:

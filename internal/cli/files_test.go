@@ -129,12 +129,15 @@ func TestIgnoredVariablesAreThoseOfProperties(t *testing.T) {
 
 func TestPasswordsAndProfilesAsTheyAreSaved(t *testing.T) {
 	for _, in := range []string{
-		"\ufeffsecret é\r\n", "secret \xe9\r\n", "secret é\rmore\r", asUTF16("secret ") + "\xe9\x00\r\x00\n\x00",
+		"\ufeffsecret é\r\n", "secret é\rmore\r", asUTF16("secret ") + "\xe9\x00\r\x00\n\x00",
 	} {
 		got, err := secret(t.Context(), command.Host{In: strings.NewReader(in), Err: io.Discard})
 		if err != nil || got != "secret é" {
 			t.Errorf("%q: %q, %v", in, got, err)
 		}
+	}
+	if got, err := secret(t.Context(), command.Host{In: strings.NewReader("secret \xe9\r\n")}); err == nil {
+		t.Errorf("a password that is not UTF-8 was read as %q", got)
 	}
 	t.Setenv("HOME", t.TempDir())
 	t.Setenv("XDG_CONFIG_HOME", t.TempDir())

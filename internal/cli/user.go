@@ -46,10 +46,7 @@ const maxPassword = 64 << 10
 
 // secret reads a password from the first line of standard input.
 func secret(ctx context.Context, h command.Host) (string, error) {
-	lines, err := textfile.NewLines(command.CancelableReader(ctx, h.In), textfile.Options{
-		MaxRecord: maxPassword,
-		Warn:      func(err error) { command.Warning(h.Err, "password: %v", err) },
-	})
+	lines, err := textfile.NewLines(command.CancelableReader(ctx, h.In), textfile.Options{MaxRecord: maxPassword})
 	if err != nil {
 		return "", err
 	}
@@ -58,7 +55,7 @@ func secret(ctx context.Context, h command.Host) (string, error) {
 	case len(line) > 0:
 		return string(line), nil
 	case err != nil && !errors.Is(err, io.EOF):
-		return "", fmt.Errorf("reading the password: %w", err)
+		return "", fmt.Errorf("reading the password, which must be UTF-8: %w", err)
 	}
 	return "", errors.New("missing password: pass it as the first line of standard input")
 }

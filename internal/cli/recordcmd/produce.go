@@ -43,9 +43,9 @@ partitioner turn this off.
 {Order ID} for a csv column, {line} for lines. In a layout that is JSON, a field between
 quotes is escaped. A backslash before a brace makes it literal.
 
-Text may be UTF-8 or UTF-16, with or without a byte-order mark, and lines may end in LF, CR LF
-or CR. Other json and csv input is read as Windows-1252, with a warning, if it appears to be.
-Other lines keep their bytes. --encoding binary splits at LF and changes nothing.
+Text is UTF-8, or UTF-16 with a byte-order mark, unless --encoding names another encoding. Lines
+may end in LF, CR LF or CR. Invalid bytes are an error in json and csv input.
+Lines keep such bytes, with a warning. --encoding binary splits at LF and changes nothing.
 
 In csv, the separator (comma, semicolon, tab or bar) is detected, and a sep= line, title rows
 and empty rows are skipped. Spaces around cells are kept, unless the header is written like
@@ -123,7 +123,7 @@ func NewProduce(h command.Host) *cobra.Command {
 	cmd.Flags().StringVar(&f.null, "null", "",
 		"send values equal to this `text` as null (a tombstone in a compacted topic)")
 	cmd.Flags().StringVar(&f.encoding, "encoding", "",
-		"`name` of the input's encoding: "+strings.Join(textfile.Encodings(), ", ")+" (default: detected)")
+		"`name` of the input's encoding: "+strings.Join(textfile.Encodings(), ", ")+" (default: utf-8)")
 	cmd.Flags().StringVar(&f.arrays, "json-array", "auto",
 		"`mode` for top-level JSON arrays: split into records, keep whole, or auto")
 	cmd.Flags().StringArrayVar(&f.csv.types, "column-type", nil,

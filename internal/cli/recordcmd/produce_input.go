@@ -106,7 +106,7 @@ func withRemedy(err error) error {
 		return err
 	}
 	return fmt.Errorf("%w; %s", err, map[textfile.Remedy]string{
-		textfile.SetEncoding:   "--encoding specifies the encoding",
+		textfile.SetEncoding:   "--encoding specifies the encoding, such as windows-1252 or utf-16le",
 		textfile.SetSeparator:  "--separator specifies the separator",
 		textfile.SetHeaderLine: "--header-line specifies the line with the column names",
 		textfile.SetColumnType: fmt.Sprintf(
@@ -165,9 +165,7 @@ func (f *inputFlags) open(h command.Host, valueAs coding, text bool) (input, err
 		}
 		return f.parquet.rows(h), nil
 	case "lines":
-		if !text {
-			o.Invalid = textfile.Keep
-		}
+		o.KeepInvalid = !text
 		in, err := textfile.NewLines(h.In, o)
 		return lines(in, separator), err
 	case "json":
@@ -177,7 +175,6 @@ func (f *inputFlags) open(h command.Host, valueAs coding, text bool) (input, err
 		in, err := textfile.NewValues(h.In, o, arrays)
 		return jsonValues(in), err
 	case "records":
-		o.Invalid = textfile.Reject // kcat prints binary payloads unescaped; guessing an encoding would corrupt them
 		in, err := textfile.NewValues(h.In, o, arrays)
 		return records(in), err
 	case "csv":

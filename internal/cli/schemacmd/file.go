@@ -11,7 +11,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
@@ -108,8 +107,7 @@ func (f *schemaFile) read(
 	return s, nil
 }
 
-// readSchemaText returns a file as UTF-8, and warns if it has to guess the encoding. Bytes in Shift JIS are also valid
-// in Windows-1252, and a default with the wrong letters would reach every consumer.
+// readSchemaText returns a file as UTF-8.
 func readSchemaText(h command.Host, name string) ([]byte, error) {
 	file, err := command.ReadInput(h, name)
 	if err != nil {
@@ -118,11 +116,6 @@ func readSchemaText(h command.Host, name string) ([]byte, error) {
 	text, err := textfile.Decode(file)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
-	}
-	guessed := slices.IndexFunc(bytes.Split(file, []byte("\n")), func(line []byte) bool { return !utf8.Valid(line) })
-	if guessed >= 0 && !textfile.IsWide(file) {
-		h.Warn("%s: line %d is not UTF-8, and was read as Windows-1252; if the file has another encoding, "+
-			"the schema has wrong letters, so save it as UTF-8 and repeat the command", name, guessed+1)
 	}
 	return text, nil
 }

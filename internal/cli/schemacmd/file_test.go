@@ -60,23 +60,19 @@ func TestReferenceFlags(t *testing.T) {
 	}
 }
 
-func TestSchemaFileWithAGuessedEncodingGetsAWarning(t *testing.T) {
+func TestSchemaFileInALegacyEncodingIsRejected(t *testing.T) {
 	for name, c := range map[string]struct {
 		file  string
-		warns bool
+		fails bool
 	}{
 		"Shift JIS": {"{\"type\": \"long\",\n\"doc\": \"\x93\x8c\x8b\x9e\"}", true},
 		"UTF-8":     {"{\"type\": \"long\",\n\"doc\": \"東京\"}", false},
 		"UTF-16":    {"\xff\xfe\"\x00\xe9\x00\"\x00", false},
 	} {
-		var said strings.Builder
-		h := command.Host{In: strings.NewReader(c.file), Err: &said}
+		h := command.Host{In: strings.NewReader(c.file), Err: new(strings.Builder)}
 		_, err := new(schemaFile).read(t.Context(), h, schemaClient{}, "s", "-")
-		if err != nil {
-			t.Fatal(err)
-		}
-		if (said.Len() > 0) != c.warns || c.warns && !strings.Contains(said.String(), "line 2 is not UTF-8") {
-			t.Errorf("%s: the warning is %q", name, said.String())
+		if (err != nil) != c.fails || c.fails && !strings.Contains(err.Error(), "line 2 is not UTF-8; save the file") {
+			t.Errorf("%s: %v", name, err)
 		}
 	}
 }

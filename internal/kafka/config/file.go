@@ -1,6 +1,7 @@
 package config
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"strconv"
@@ -18,8 +19,8 @@ const MaxFile = 4 << 20
 // ParseProperties parses a Java properties file: key=value, key:value or "key value", comments that
 // start with # or !, backslash line continuations and \uXXXX escapes. As in Java, the last value of
 // a duplicate key wins. ${…} references are left for Resolve. A line that is valid UTF-8 is
-// decoded as UTF-8, and any other as Latin-1, which Java uses for all lines. UTF-16 and byte-order
-// marks are detected. A lone backslash at the end of the file, which Java parses as an empty key,
+// decoded as UTF-8, and any other as Latin-1, which Java uses for all lines. A byte-order mark
+// selects UTF-16. A lone backslash at the end of the file, which Java parses as an empty key,
 // is ignored.
 //
 // The parser is hand-written because the available library differs from Java on continued lines
@@ -29,7 +30,10 @@ func ParseProperties(text []byte) (map[string]string, error) {
 		return nil, fmt.Errorf("properties: file too large: %d bytes, the limit is %d", len(text), MaxFile)
 	}
 	wide := textfile.IsWide(text)
-	text, err := textfile.DecodeLatin1(text)
+	if !wide {
+		text = fromLatin1(text)
+	}
+	text, err := textfile.Decode(text)
 	if err != nil {
 		return nil, fmt.Errorf("properties: %w", err)
 	}
@@ -58,6 +62,20 @@ func ParseProperties(text []byte) (map[string]string, error) {
 		}
 		props[key] = val
 	}
+}
+
+// fromLatin1 converts the lines that are not UTF-8, so that a file that Kafka reads keeps its meaning.
+func fromLatin1(file []byte) (text []byte) {
+	for line := range bytes.Lines(file) {
+		if utf8.Valid(line) {
+			text = append(text, line...)
+			continue
+		}
+		for _, c := range bytes.TrimPrefix(line, []byte("\ufeff")) {
+			text = utf8.AppendRune(text, rune(c))
+		}
+	}
+	return text
 }
 
 const blanks = " \t\f"

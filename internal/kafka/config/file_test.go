@@ -141,11 +141,13 @@ func TestPropertiesFilesInEveryEncoding(t *testing.T) {
 		"Latin-1":                  "rack=Gen\xe8ve\nn=1",
 		"UTF-8, a Latin-1 comment": "# \xe8\nrack=Genève\nn=1",
 		"UTF-16":                   utf16LE("rack=Genève\r\nn=1\r\n"),
-		"UTF-16 without a mark":    utf16LE("rack=Genève\nn=1")[2:],
 	} {
 		if got, err := ParseProperties([]byte(in)); err != nil || !maps.Equal(got, want) {
 			t.Errorf("%s: %q, %v", name, got, err)
 		}
+	}
+	if got, err := ParseProperties([]byte(utf16LE("n=1")[2:])); err == nil {
+		t.Errorf("UTF-16 without a mark: %q", got)
 	}
 	for _, in := range []string{
 		"n=1\n" + utf16LE("password=hunter2\n"),

@@ -1,220 +1,188 @@
 package textfile
 
 import (
+	"bufio"
 	"bytes"
 	"errors"
+	"fmt"
 	"io"
-	"slices"
 	"strings"
-	"unicode/utf16"
 	"unicode/utf8"
 
-	"golang.org/x/text/encoding/charmap"
+	"golang.org/x/text/encoding"
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
-// maxLegacyRun is the longest run of non-ASCII bytes that is still accepted as Western European
-// (Windows-1252) text. Text in Cyrillic, Greek and East Asian encodings has longer runs.
-const maxLegacyRun = 3
+// The byte-order marks that unicode.BOMOverride knows.
+const (
+	markUTF8    = "\xef\xbb\xbf"
+	markUTF16LE = "\xff\xfe"
+	markUTF16BE = "\xfe\xff"
+)
 
-// decoder converts a stream to UTF-8. It returns the available input immediately, and waits for
-// more only to complete a partial character.
-type decoder struct {
-	src  io.Reader
-	opts Options
-
-	enc      encoding
-	started  bool
-	verbatim bool // pass bytes through without conversion
-	unicode  bool // the input is known to be UTF-8, so nothing is guessed
-	guessed  bool // the input is assumed to be Windows-1252
-	run      int  // number of consecutive non-ASCII bytes; counted only while Windows-1252 is assumed
-
-	in      []byte // input that has been read but not yet converted
-	out     []byte // converted output; out[off:] has not been returned yet
-	off     int
-	lines   int   // number of line endings converted so far
-	last    rune  // the last character converted
-	readErr error // error from reading src
-	err     error // error to return once out has been consumed
+// IsWide reports whether a file starts with the byte-order mark of UTF-16.
+func IsWide(file []byte) bool {
+	return bytes.HasPrefix(file, []byte(markUTF16LE)) || bytes.HasPrefix(file, []byte(markUTF16BE))
 }
 
-func newDecoder(src io.Reader, o Options) (d *decoder, err error) {
-	d = &decoder{src: src, opts: o}
-	if o.Encoding != "" {
-		d.enc, err = lookupEncoding(o.Encoding)
+// Decode returns a whole file as UTF-8 without byte-order marks. The file must be UTF-8, or UTF-16 with a byte-order
+// mark. Line ends are unchanged.
+func Decode(file []byte) ([]byte, error) {
+	text, err := DecodeAs(file, "")
+	if err != nil {
+		return nil, fmt.Errorf("%w; save the file as UTF-8", err)
 	}
-	return d, err
+	return text, nil
+}
+
+// DecodeAs is Decode for a caller whose users can name an encoding. The caller adds the name of its option to an error.
+func DecodeAs(file []byte, encodingName string) ([]byte, error) {
+	d, err := newDecoder(bytes.NewReader(file), Options{Encoding: encodingName})
+	if err != nil {
+		return nil, err
+	}
+	d.check.allowsNUL = false
+	return io.ReadAll(d)
+}
+
+// decoder converts a stream to UTF-8. It returns the available input immediately, and waits for more only to complete
+// a character.
+type decoder struct {
+	src     io.Reader
+	opts    Options
+	charset charset
+	check   checker
+	text    io.Reader // nil until the first Read
+}
+
+func newDecoder(src io.Reader, o Options) (*decoder, error) {
+	c, err := lookupCharset(o.Encoding)
+	check := checker{name: c.name, allowsNUL: o.Encoding != "" && c.name == utf8Name}
+	return &decoder{src: src, opts: o, charset: c, check: check}, err
 }
 
 func (d *decoder) Read(p []byte) (int, error) {
-	for d.off == len(d.out) {
-		if d.err != nil {
-			return 0, d.err
-		}
-		d.out = d.out[:0]
-		d.off = 0
-		d.fill()
-		if !d.started {
-			d.err = d.start()
-		}
-		if d.err == nil {
-			d.err = d.convert()
-		}
-		if d.err == nil {
-			d.err = d.readErr
-		}
+	if d.text == nil {
+		d.text = d.open()
 	}
-	n := copy(p, d.out[d.off:])
-	d.off += n
-	return n, nil
+	n, err := d.text.Read(p)
+	if errors.Is(err, encoding.ErrInvalidUTF8) {
+		err = d.check.invalid()
+	}
+	return n, err
 }
 
-func (d *decoder) fill() {
-	d.in = slices.Grow(d.in, bufferSize)
-	n, err := d.src.Read(d.in[len(d.in):cap(d.in)])
-	d.in = d.in[:len(d.in)+n]
-	d.readErr = err
-}
-
-// needMore reports whether head, the start of the input, is too short to detect the encoding. A
-// complete line is always enough, so that reading from a pipe or terminal does not stall.
-func needMore(head []byte) bool {
-	ascii := func(c byte) bool { return c > 0 && c < utf8.RuneSelf }
-	return len(head) < 8 && bytes.IndexByte(head, '\n') < 0 &&
-		(len(head) < 2 || !ascii(head[0]) || !ascii(head[1]) || bytes.HasPrefix([]byte("PK\x03"), head))
-}
-
-// start chooses the encoding. A byte-order mark overrides the encoding that was specified.
-func (d *decoder) start() error {
-	d.started = true
-	if d.verbatim = d.enc.name == Binary; d.verbatim {
-		return nil
+// open returns the reader of the text. A byte-order mark overrides the encoding that was specified.
+func (d *decoder) open() io.Reader {
+	if d.charset.name == Binary {
+		return d.src
 	}
-	for d.readErr == nil && needMore(d.in) {
-		d.fill()
-	}
-	keep := d.enc.name == "" && d.opts.Invalid == Keep
-	if e, ok := sniff(d.in, keep); ok {
-		if rest, marked := bytes.CutPrefix(d.in, []byte(e.mark)); marked || d.enc.name == "" {
-			d.enc = e
-			d.in = rest
-			if keep && !marked {
-				d.opts.Warn(problem(1, SetBinary,
-					"looks like %s without a byte-order mark; converting the input to UTF-8", strings.ToUpper(e.name)))
-			}
+	head, src := peekSignature(d.src)
+	d.check.archive = archives()[string(head)]
+	keep := d.opts.KeepInvalid && d.opts.Encoding == ""
+
+	var decode transform.Transformer = d.charset.NewDecoder()
+	switch {
+	case strings.HasPrefix(d.charset.name, "utf-32"):
+		// The mark of UTF-32LE starts with that of UTF-16LE, so this decoder reads its mark itself.
+	case IsWide(head):
+		if keep {
+			d.opts.Warn(problem(1, SetBinary, "starts with the byte-order mark of UTF-16; converting the input to UTF-8"))
 		}
+		keep = false
+		d.check.name = "utf-16"
+		d.check.allowsNUL = false
+		decode = unicode.BOMOverride(decode)
+	case string(head) == markUTF8:
+		d.check.name = utf8Name
+		decode = unicode.BOMOverride(decode)
 	}
-	d.unicode = d.enc.name != "" || d.opts.Invalid == Reject
-	d.verbatim = keep && d.enc.unit == 0
-	for magic, what := range map[string]string{
+	if !keep {
+		// BOMOverride does not validate what follows the mark of UTF-8, so the validator comes after it.
+		decode = transform.Chain(decode, encoding.UTF8Validator, &d.check)
+	}
+	return transform.NewReader(src, decode)
+}
+
+// archives describes, by their first bytes, the files that users mistake for text.
+func archives() map[string]string {
+	return map[string]string{
 		"PK\x03\x04":       "a ZIP archive or an Excel workbook",
 		"\xd0\xcf\x11\xe0": "an Excel workbook",
 		"\x1f\x8b":         "compressed with gzip",
-	} {
-		if !keep && bytes.HasPrefix(d.in, []byte(magic)) {
-			return problem(0, NoRemedy, "the input is %s, not text: export or unpack it first", what)
-		}
 	}
-	return nil
 }
 
-// convert converts all complete characters in the input buffer to UTF-8 and moves them to the
-// output buffer.
-func (d *decoder) convert() error {
-	if d.verbatim {
-		d.out, d.in = d.in, d.out
-		return nil
+// peekSignature returns the byte-order mark or the signature of an archive with which src starts, if any, and a reader
+// of all of src. BOMOverride alone waits for three bytes, which would delay a short first line from a terminal.
+func peekSignature(src io.Reader) (signature []byte, all io.Reader) {
+	signatures := []string{markUTF8, markUTF16LE, markUTF16BE}
+	for s := range archives() {
+		signatures = append(signatures, s)
 	}
-	in := d.in
-	for len(in) > 0 {
-		r := rune(in[0])
-		size := 1
-		if r < utf8.RuneSelf && d.enc.unit == 0 {
-			d.run = 0
-		} else {
-			var err error
-			if r, size, err = d.character(in); err != nil {
-				return err
+	buffered := bufio.NewReaderSize(src, bufferSize)
+	for _, s := range signatures {
+		for n := 1; ; n++ {
+			head, err := buffered.Peek(n)
+			if err != nil { // Peek has consumed the error, and a terminal would not repeat its EOF
+				return nil, io.MultiReader(bytes.NewReader(head), failedReader{err})
 			}
-			if size == 0 {
+			if string(head) == s {
+				return []byte(s), buffered
+			}
+			if string(head) != s[:n] {
 				break
 			}
 		}
-		in = in[size:]
-		if r == '\ufeff' && (d.last == '\n' || d.last == '\r') { // concatenated files can have a byte-order mark at the start of any line
+	}
+	return nil, buffered
+}
+
+type failedReader struct{ err error }
+
+func (r failedReader) Read([]byte) (int, error) { return 0, r.err }
+
+// checker is the last step of decoding. It rejects the characters that show a wrong encoding, counts lines for the
+// errors, and removes the byte-order marks that concatenated files have at the start of a line.
+type checker struct {
+	transform.NopResetter
+	name      string // of the encoding that is being decoded
+	archive   string // what the input is, if it is an archive
+	allowsNUL bool   // the user has said that the input is UTF-8, so NUL is no sign of UTF-16
+
+	lines int  // number of line ends so far
+	last  rune // the last character that was passed on
+}
+
+func (c *checker) Transform(dst, src []byte, _ bool) (nDst, nSrc int, _ error) {
+	for nSrc < len(src) {
+		r, size := utf8.DecodeRune(src[nSrc:])
+		switch {
+		case r == utf8.RuneError && c.name != utf8Name: // the decoders replace invalid input with this character
+			return nDst, nSrc, c.invalid()
+		case r == 0 && !c.allowsNUL:
+			return nDst, nSrc, c.problem("contains a NUL byte, as UTF-16 without a byte-order mark and binary data do")
+		case r == '\ufeff' && (c.last == '\n' || c.last == '\r'):
+			nSrc += size
 			continue
+		case nDst+size > len(dst):
+			return nDst, nSrc, transform.ErrShortDst
+		case r == '\r' || r == '\n' && c.last != '\r':
+			c.lines++
 		}
-		if r == '\r' || r == '\n' && d.last != '\r' {
-			d.lines++
-		}
-		d.out = utf8.AppendRune(d.out, r)
-		d.last = r
+		c.last = r
+		nDst += utf8.EncodeRune(dst[nDst:], r)
+		nSrc += size
 	}
-	d.in = d.in[:copy(d.in, in)]
-	return nil
+	return nDst, nSrc, nil
 }
 
-// character decodes the first character of b. size is 0 if that character is incomplete.
-func (d *decoder) character(b []byte) (r rune, size int, err error) {
-	atEnd := errors.Is(d.readErr, io.EOF)
-	switch {
-	case d.enc.table != nil:
-		if r = d.enc.table.DecodeByte(b[0]); r == utf8.RuneError {
-			return 0, 0, d.invalid()
-		}
-		return r, 1, nil
-	case d.enc.unit > 0:
-		return d.wide(b, atEnd)
-	case !utf8.FullRune(b) && !atEnd:
-		return 0, 0, nil
-	}
-	r, size = utf8.DecodeRune(b)
-	switch valid := size > 1; {
-	case valid && !d.guessed:
-		d.unicode = true
-		return r, size, nil
-	case d.unicode:
-		return 0, 0, d.invalid()
-	case valid && (b[0] == 0xc2 || b[0] == 0xc3 || b[0] == 0xe2): // other valid UTF-8 sequences can occur by chance in Windows-1252 text, as in „Gruß“
-		return 0, 0, problem(d.lines+1, SetEncoding, "is UTF-8, but earlier text is not: the input mixes encodings")
-	}
-	r = charmap.Windows1252.DecodeByte(b[0])
-	if d.run++; d.run > maxLegacyRun || r == utf8.RuneError {
-		return 0, 0, problem(d.lines+1, SetEncoding, "is not UTF-8 and does not look like Windows-1252")
-	}
-	if !d.guessed {
-		d.guessed = true
-		d.opts.Warn(problem(d.lines+1, SetEncoding, "is not UTF-8; reading the input as Windows-1252"))
-	}
-	return r, 1, nil
-}
+func (c *checker) invalid() error { return c.problem("is not " + strings.ToUpper(c.name)) }
 
-func (d *decoder) wide(b []byte, atEnd bool) (r rune, size int, err error) {
-	size = d.enc.unit
-	if size == 2 && len(b) >= 2 && utf16.IsSurrogate(d.enc.codeUnit(b)) {
-		size = 4
+func (c *checker) problem(text string) error {
+	if c.archive != "" {
+		return problem(0, NoRemedy, "the input is %s, not text: export or unpack it first", c.archive)
 	}
-	switch {
-	case len(b) < size && atEnd:
-		return 0, 0, d.invalid()
-	case len(b) < size:
-		return 0, 0, nil
-	}
-	r = d.enc.codeUnit(b)
-	if size > d.enc.unit {
-		if r = utf16.DecodeRune(r, d.enc.codeUnit(b[2:])); r == utf8.RuneError {
-			return 0, 0, d.invalid()
-		}
-	}
-	if !utf8.ValidRune(r) {
-		return 0, 0, d.invalid()
-	}
-	return r, size, nil
-}
-
-func (d *decoder) invalid() error {
-	if d.enc.unit == 0 && d.enc.table == nil {
-		return problem(d.lines+1, SetEncoding, "is not UTF-8")
-	}
-	return problem(d.lines+1, SetEncoding, "is not valid %s", strings.ToUpper(d.enc.name))
+	return problem(c.lines+1, SetEncoding, "%s", text)
 }

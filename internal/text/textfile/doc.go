@@ -10,6 +10,9 @@
 // rejected with an error that names the line. Errors and warnings about encodings never
 // contain the text, which may be a password.
 //
+// The package never guesses an encoding, because most bytes are valid in most of them, and a
+// wrong guess would store wrong letters.
+//
 // # Limits
 //
 // The stream readers hold one record (at most Options.MaxRecord bytes) and the look-ahead
@@ -44,12 +47,13 @@ const (
 	bufferSize = 64 << 10
 )
 
-// Options are common to the stream readers. The zero value detects the encoding.
+// Options are common to the stream readers.
 type Options struct {
-	// Encoding is one of Encodings(), or "" to detect it.
+	// Encoding is one of Encodings(), or "" for UTF-8. A byte-order mark of UTF-8 or UTF-16 takes precedence.
 	Encoding string
-	// Invalid is the policy for bytes that are not UTF-8 when Encoding is "".
-	Invalid Invalid
+	// KeepInvalid passes bytes that are not UTF-8 through unchanged, with a warning, when Encoding is "". It is for
+	// lines that may be binary.
+	KeepInvalid bool
 	// MaxRecord is the size limit of a record in bytes; 0 means DefaultMaxRecord.
 	MaxRecord int
 	// Wait limits how long a reader waits for more input while it detects the input's structure.
@@ -60,20 +64,6 @@ type Options struct {
 	// never called concurrently.
 	Warn func(error)
 }
-
-// Invalid is a policy for input that is not UTF-8 and has no byte-order mark.
-type Invalid int
-
-const (
-	// Guess reads input that is not UTF-8 as Windows-1252, with a warning, if it looks like Western
-	// European text.
-	Guess Invalid = iota
-	// Reject returns an error for input that is not UTF-8.
-	Reject
-	// Keep passes bytes that are not UTF-8 through unchanged, with a warning. It is for lines that
-	// may be binary.
-	Keep
-)
 
 // Remedy identifies the setting that resolves a Problem, so that a caller can name its own
 // flag or property.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strconv"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -45,13 +44,16 @@ func findSyntaxError(text []byte) (_ *json.SyntaxError, at int) {
 	if !found {
 		return nil, 0
 	}
-	// Offset counts the wrong byte. At the end of the text, the parser reports a space that it has added itself.
-	at = int(syntax.Offset) - 1
-	isAddedSpace := at >= 0 && text[at] != ' ' && strings.HasPrefix(syntax.Error(), "invalid character ' '")
-	if isAddedSpace || !strings.HasPrefix(syntax.Error(), "invalid character") {
-		at++
+	if startsJSON(text, "") {
+		return syntax, len(text)
 	}
-	return syntax, at
+	return syntax, int(syntax.Offset) - 1 // Offset counts the wrong byte
+}
+
+// startsJSON reports whether text followed by more is the start of a JSON value that has not ended yet.
+func startsJSON(text []byte, more string) bool {
+	err := json.NewDecoder(io.MultiReader(bytes.NewReader(text), strings.NewReader(more))).Decode(new(json.RawMessage))
+	return errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.EOF)
 }
 
 // explain is JSONError for an error of the stream's decoder. It has no column, because the start of the line is gone.
@@ -65,9 +67,9 @@ func (v *Values) explain(err error) error {
 	}
 	// The decoder's Offset leaves out some of the stream, but its buffer still starts with the value that has failed.
 	rest, _ := io.ReadAll(v.dec.Buffered())
-	again, at := findSyntaxError(rest)
-	if again == nil || again.Error() != syntax.Error() { // the fault precedes the value, as a missing comma does
-		at = 0
+	at := 0
+	if !v.lacksComma {
+		_, at = findSyntaxError(rest)
 	}
 	line := 1 + v.src.newlines - bytes.Count(rest[at:], []byte("\n"))
 	return fmt.Errorf("invalid JSON in line %d: %s", line, explainSyntax(syntax, rest, at))
@@ -81,22 +83,23 @@ func explainSyntax(syntax *json.SyntaxError, text []byte, at int) string {
 	message := syntax.Error()
 	wrong, _ := utf8.DecodeRune(text[at:])
 	if wrong >= utf8.RuneSelf && wrong != utf8.RuneError { // the parser quotes only its first byte, as if it were Latin-1
-		message = strings.Replace(message, strconv.QuoteRune(rune(text[at])), strconv.QuoteRune(wrong), 1)
+		message = fmt.Sprintf("invalid character %q", wrong)
 	}
-	if cause := likelyCause(message, wrong, wordAround(text, at)); cause != "" {
+	if cause := likelyCause(text[:at], wrong, wordAround(text, at)); cause != "" {
 		return message + ": " + cause
 	}
 	return message
 }
 
-// likelyCause recognizes what word processors, chats and other languages do to JSON.
-func likelyCause(message string, wrong rune, word string) string {
-	wantsName := strings.HasSuffix(message, "beginning of object key string")
-	wantsValue := strings.HasSuffix(message, "beginning of value")
+// likelyCause recognizes what word processors, chats and other languages do to JSON. It learns what the parser has
+// expected from what could follow the text before the wrong character.
+func likelyCause(before []byte, wrong rune, word string) string {
+	wantsName := startsJSON(before, `"":`)
+	wantsValue := startsJSON(before, "[")
 	switch {
-	case strings.HasSuffix(message, "in string literal"):
+	case startsJSON(before, "?"): // only in a string
 		return `a string lacks its closing quote, or has a line break or a tab that must be written as \n or \t`
-	case strings.Contains(message, "escape"):
+	case startsJSON(before, "bbbb?"): // completes each kind of escape
 		return `write a backslash in a string as \\`
 	case strings.ContainsRune("“”„‘’«»", wrong):
 		return "replace the typographic quotes with straight double quotes"
@@ -114,7 +117,7 @@ func likelyCause(message string, wrong rune, word string) string {
 		return "a value is missing, or a comma separates values outside an array"
 	case wantsName && word != "":
 		return "the names of JSON members need double quotes"
-	case wrong == '"' && strings.HasSuffix(message, "key:value pair"):
+	case wrong == '"' && startsJSON(before, `,"":`):
 		return "a comma is missing"
 	}
 	switch strings.ToLower(word) {

@@ -9,8 +9,8 @@ import (
 
 func TestJSONErrorsHaveTheirPositionAndCause(t *testing.T) {
 	for _, c := range []struct{ text, position, cause string }{
-		{"{\n\"é\": “b”}", "line 2, column 6", "'“' looking for beginning of value: replace the typographic quotes"},
-		{"{\"a\":\u00a01}", "line 1, column 6", `'\u00a0' looking for beginning of value: delete this invisible`},
+		{"{\n\"é\": “b”}", "line 2, column 6", "'“': replace the typographic quotes"},
+		{"{\"a\":\u00a01}", "line 1, column 6", `'\u00a0': delete this invisible`},
 		{"[1,\n\n NaN]", "line 3, column 2", "JSON has no NaN"},
 		{"[nan]", "line 1, column 3", "JSON has no NaN"},
 		{"[-Infinity]", "line 1, column 3", "JSON has no NaN or Infinity"},
@@ -21,6 +21,9 @@ func TestJSONErrorsHaveTheirPositionAndCause(t *testing.T) {
 		{`["C:\data"]`, "line 1, column 6", "write a backslash"},
 		{"{\"a\": [1,\n]}", "line 2, column 1", "no trailing comma"},
 		{"{\n\"a\": 1", "line 2, column 7", "ends inside a value"},
+		{`["\u12x"]`, "line 1, column 7", "write a backslash"},
+		{"[tru ", "line 1, column 5", "invalid character ' '"},
+		{"{} x", "line 1, column 4", "invalid character 'x'"},
 		{"[tru", "line 1, column 5", "ends inside a value"},
 		{"", "line 1, column 1", "ends inside a value"},
 	} {
@@ -38,6 +41,7 @@ func TestAStreamsJSONErrorHasItsLineInTheInput(t *testing.T) {
 		manyLines + "{\"a\":\nNaN}\n" +
 			manyLines: "line 10002: invalid character 'N' looking for beginning of value: JSON has no",
 		"[\n{},\n{}\n{}\n]\n": "line 4: expected comma after array element",
+		"[\n{},\n{\n\nx}]":    "line 5: invalid character 'x'",
 		"[\n{},\n{}\n}\n\n":   "line 4: invalid character '}'",
 	} {
 		values, err := textfile.NewValues(strings.NewReader(input), textfile.Options{}, textfile.SplitArrays)

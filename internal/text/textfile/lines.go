@@ -81,7 +81,7 @@ func (s *scanner) next() (line []byte, end byte, err error) {
 // Lines reads lines that end in LF or CR LF. A lone CR is treated as a line ending only if no LF
 // occurs in the first 64 KiB of text, or before the input ends or pauses.
 //
-// With the policy Keep, a line's final CR is preserved where it is probably data: in a line with
+// With KeepInvalid, a line's final CR is preserved where it is probably data: in a line with
 // control characters, and in every line once the input has had both a bare LF and a line that is
 // not UTF-8 text. With the encoding Binary, it is always preserved.
 type Lines struct {
@@ -101,7 +101,7 @@ func NewLines(src io.Reader, o Options) (*Lines, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Lines{scan: newScanner(d, o.MaxRecord), opts: o, binary: d.enc.name == Binary}, nil
+	return &Lines{scan: newScanner(d, o.MaxRecord), opts: o, binary: d.charset.name == Binary}, nil
 }
 
 // Next returns the next line without its line end, or io.EOF. The caller may keep the line.
@@ -109,7 +109,7 @@ func (l *Lines) Next() ([]byte, error) {
 	if !l.started && !l.binary {
 		l.started = true
 		l.scan.cr = l.endsInCR()
-		if l.scan.cr && l.opts.Invalid == Keep {
+		if l.scan.cr && l.opts.KeepInvalid {
 			l.opts.Warn(problem(1, SetBinary, "ends in CR without LF; reading every CR as a line end"))
 		}
 	}
@@ -117,12 +117,13 @@ func (l *Lines) Next() ([]byte, error) {
 	if err != nil || l.binary {
 		return line, err
 	}
-	if l.opts.Invalid == Keep && !l.warned && !utf8.Valid(line) {
+	// NUL is valid UTF-8, but it is the only sign of UTF-16 without a byte-order mark.
+	if l.opts.KeepInvalid && l.opts.Encoding == "" && !l.warned && (!utf8.Valid(line) || slices.Contains(line, 0)) {
 		l.warned = true
-		l.opts.Warn(problem(l.scan.line, SetEncoding, "is not UTF-8; its bytes are kept unchanged"))
+		l.opts.Warn(problem(l.scan.line, SetEncoding, "is not UTF-8 text; its bytes are kept unchanged"))
 	}
 	text, cr := bytes.CutSuffix(line, []byte("\r"))
-	if l.opts.Invalid == Keep {
+	if l.opts.KeepInvalid {
 		l.bareLF = l.bareLF || !cr
 		l.notText = l.notText || l.warned || hasControl(text)
 		if l.bareLF && l.notText || cr && hasControl(text) {
@@ -174,4 +175,11 @@ func (l *Lines) endsInCR() bool {
 			return cr
 		}
 	}
+}
+
+// hasControl reports whether b has a control character that text files do not have.
+func hasControl(b []byte) bool {
+	return slices.ContainsFunc(b, func(c byte) bool {
+		return c < ' ' && c != '\t' && c != '\n' && c != '\r' && c != '\f' && c != '\x1b'
+	})
 }

@@ -79,6 +79,10 @@ func (q *quoteState) scan(line []byte, seps string) {
 
 // split returns the cells of a row. Spaces around a cell are trimmed unless they are quoted or
 // keepSpaces is set.
+//
+// encoding/csv cannot do this. It accepts a quote in an unquoted cell, as in 24" monitor, only with LazyQuotes, which
+// also reads all rows after an unclosed quote as one cell, without an error. It also rejects spaces after a closing
+// quote, and does not end a row at a lone CR.
 func (r rawRow) split(sep string, keepSpaces bool) (row, error) {
 	out := row{line: r.line}
 	pad := " "

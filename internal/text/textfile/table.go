@@ -81,7 +81,7 @@ func NewTable(src io.Reader, o TableOptions) (*Table, error) {
 	switch {
 	case err != nil:
 		return nil, err
-	case d.enc.name == Binary:
+	case d.charset.name == Binary:
 		return nil, errors.New("the binary encoding is supported only for line input, not for CSV")
 	case utf8.RuneCountInString(o.Separator) > 1 || strings.ContainsAny(o.Separator, "\"\r\n"):
 		return nil, fmt.Errorf("invalid separator %q: expected one character other than a quote or a line break",

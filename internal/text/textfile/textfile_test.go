@@ -32,8 +32,8 @@ func utf32(s string, order binary.AppendByteOrder) string {
 	return string(b)
 }
 
-// encodedVariants returns the given text in each encoding that editors and shells commonly use. The
-// text's only non-ASCII character must be é.
+// encodedVariants returns the given text in each encoding that editors and shells commonly use. A name
+// ends with the value of Options.Encoding after a colon if it needs one. The text's only non-ASCII character must be é.
 func encodedVariants(text string) map[string]string {
 	all := map[string]string{}
 	for name, end := range map[string]string{"LF": "\n", "CRLF": "\r\n", "CR": "\r"} {
@@ -41,11 +41,11 @@ func encodedVariants(text string) map[string]string {
 		all[name] = s
 		all[name+" unterminated"] = strings.TrimSuffix(s, end)
 		all[name+" BOM"] = "\ufeff" + s
-		all[name+" Windows-1252"] = strings.ReplaceAll(s, "é", "\xe9")
-		for _, order := range []binary.AppendByteOrder{binary.LittleEndian, binary.BigEndian} {
-			all[fmt.Sprint(name, " UTF-16 ", order)] = wide("\ufeff"+s, order)
-			all[fmt.Sprint(name, " UTF-16 unmarked ", order)] = wide(s, order)
-			all[fmt.Sprint(name, " UTF-32 ", order)] = utf32("\ufeff"+s, order)
+		all[name+":windows-1252"] = strings.ReplaceAll(s, "é", "\xe9")
+		for suffix, order := range map[string]binary.AppendByteOrder{"le": binary.LittleEndian, "be": binary.BigEndian} {
+			all[name+" UTF-16"+suffix] = wide("\ufeff"+s, order)
+			all[name+":utf-16"+suffix] = wide(s, order)
+			all[name+":utf-32"+suffix] = utf32("\ufeff"+s, order)
 		}
 	}
 	return all
@@ -123,37 +123,48 @@ func TestEveryEncodingReadsAlike(t *testing.T) {
 		},
 	} {
 		for name, saved := range encodedVariants(c.text) {
-			message := ""
-			if strings.Contains(name, "1252") {
-				message = "is not UTF-8; reading the input as Windows-1252"
+			_, encoding, named := strings.Cut(name, ":")
+			check(t, name, c.open, textfile.Options{Encoding: encoding}, saved, c.want, "")
+			if _, messages := readAll(c.open, strings.NewReader(saved), textfile.Options{}); named &&
+				!strings.Contains(messages, "error: line ") {
+				t.Errorf("%s without its encoding: %q", name, messages)
 			}
-			check(t, name, c.open, textfile.Options{}, saved, c.want, message)
 		}
 	}
 	for name, saved := range encodedVariants("a=café\nb=2\n") {
-		got, err := textfile.Decode([]byte(saved))
+		_, encoding, _ := strings.Cut(name, ":")
+		got, err := textfile.DecodeAs([]byte(saved), encoding)
 		if fields := strings.Fields(string(got)); err != nil || strings.Join(fields, "|") != "a=café|b=2" {
-			t.Errorf("Decode, %s: %q, %v", name, got, err)
+			t.Errorf("DecodeAs, %s: %q, %v", name, got, err)
 		}
 	}
 }
 
-func TestEncodingsThatCannotBeGuessedAreErrors(t *testing.T) {
+func TestInvalidBytesAreErrors(t *testing.T) {
+	many := strings.Repeat("é€😀\n", 5000) // more than the buffers of the decoding steps
+	manyRead := strings.TrimSuffix(strings.ReplaceAll(many, "\n", "|"), "|")
 	for _, c := range []struct{ encoding, in, want, message string }{
-		{"", "ok\n\xcf\xf0\xe8\xe2\xe5\xf2\n", "ok", "error: line 2 is not UTF-8 and does not look like Windows-1252"},
+		{"", "ok\n\xcf\xf0\xe8\xe2\xe5\xf2\n", "ok", "error: line 2 is not UTF-8"},
 		{"cp1251", "\xcf\xf0\xe8\xe2\xe5\xf2\n", "Привет", ""},
-		{"latin1", "\ufeffé\n", "é", ""},
-		{"", "\x84Gru\xdf\x93 5 \x80\n", "„Gruß“ 5 €", "warning: line 1"},
+		{"latin1", "\ufeffé\ufffd\n", "é\ufffd", ""},
+		{"cp1252", "\x84Gru\xdf\x93 5 \x80\n\x81\n", "„Gruß“ 5 €", "error: line 2 is not WINDOWS-1252"},
 		{"", "é\r\n\xe9\r\n", "é", "error: line 2 is not UTF-8"},
-		{"", "\xe9\né\n", "é", "error: line 2 is UTF-8, but earlier text is not"},
+		{"", "\ufeffa\n\xe9\n", "a", "error: line 2 is not UTF-8"},
+		{"", "a\n\xc3", "a", "error: line 2 is not UTF-8"},
+		{"", many + "\xe9\n" + many, manyRead, "error: line 5001 is not UTF-8"},
+		{"", wide("\ufeff"+many+"\x00"+many, binary.BigEndian), manyRead, "error: line 5001 contains a NUL byte"},
 		{"utf-8", "\xe9\n", "", "error: line 1 is not UTF-8"},
-		{"", wide("\ufeff😀\nab", binary.LittleEndian) + "c", "😀", "error: line 2 is not valid UTF-16LE"},
-		{"", "\xff\xfea\x00\x00\xd8a\x00", "", "error: line 1 is not valid UTF-16LE"},
+		{"utf-8", "a\x00\n", "a\x00", ""},
+		{"cp1252", wide("a\n", binary.LittleEndian), "", "error: line 1 contains a NUL byte"},
+		{"", wide("\ufeff😀\nab", binary.LittleEndian) + "c", "😀", "error: line 2 is not UTF-16"},
+		{"", "\xff\xfea\x00\x00\xd8a\x00", "", "error: line 1 is not UTF-16"},
 		{"", "a\n\ufeffb\n", "a|b", ""},
+		{"", "P", "P", ""},
+		{"", "\xff\xfe", "", ""},
 		{"", "PK\x03\x04\x14\x00\x06\x00", "", "Excel workbook"},
 		{"ebcdic", "", "", "unsupported encoding"},
 	} {
-		check(t, fmt.Sprintf("%q", c.in), lines, textfile.Options{Encoding: c.encoding}, c.in, c.want, c.message)
+		check(t, fmt.Sprintf("%.80q", c.in), lines, textfile.Options{Encoding: c.encoding}, c.in, c.want, c.message)
 	}
 	_, err := textfile.Decode([]byte("a=1\n" + wide("secret=hunter2\n", binary.LittleEndian)))
 	if err == nil || !strings.HasPrefix(err.Error(), "line 2 contains a NUL byte") {
@@ -163,17 +174,20 @@ func TestEncodingsThatCannotBeGuessedAreErrors(t *testing.T) {
 
 func TestBinaryLinesKeepTheirBytes(t *testing.T) {
 	for _, in := range []string{
-		"\xff\xfe\x00\x01\x02\n\x80", "a\x00b\x00\nc", "\x08\x0d\n\x08\x0d", "\x1f\x8b\x08\r\x00", "10%\r20%\ndone",
+		"\xff\x00\x01\x02\n\x80", "a\x00b\x00\nc", "\x08\x0d\n\x08\x0d", "\x1f\x8b\x08\r\x00", "10%\r20%\ndone",
 		"\x80\n\x90\r\nA\r", "\x01\n\r\nA", "\x00\n\x01\nA",
 	} {
-		got, _ := readAll(lines, strings.NewReader(in), textfile.Options{Invalid: textfile.Keep})
+		got, _ := readAll(lines, strings.NewReader(in), textfile.Options{KeepInvalid: true})
 		if got != strings.ReplaceAll(in, "\n", "|") {
 			t.Errorf("%q became %q", in, got)
 		}
 	}
-	check(t, "CR", lines, textfile.Options{Invalid: textfile.Keep}, "a\rb\r", "a|b", "reading every CR as a line end")
-	check(t, "Latin-1", lines, textfile.Options{Invalid: textfile.Keep}, "a\r\n\xe9\r\n", "a|\xe9",
-		"line 2 is not UTF-8; its bytes are kept")
+	check(t, "CR", lines, textfile.Options{KeepInvalid: true}, "a\rb\r", "a|b", "reading every CR as a line end")
+	check(t, "Latin-1", lines, textfile.Options{KeepInvalid: true}, "a\r\n\xe9\r\n", "a|\xe9",
+		"line 2 is not UTF-8 text; its bytes are kept")
+	check(t, "unmarked UTF-16", lines, textfile.Options{KeepInvalid: true}, "a\x00", "a\x00", "its bytes are kept")
+	check(t, "marked UTF-16", lines, textfile.Options{KeepInvalid: true}, "\xff\xfea\x00", "a", "warning: line 1 starts")
+	check(t, "binary after a mark", lines, textfile.Options{KeepInvalid: true}, "\xff\xfe\x00\x01\x02", "", "error: ")
 	for name, in := range encodedVariants("café\nb\n") {
 		check(t, name, lines, textfile.Options{Encoding: textfile.Binary}, in,
 			strings.ReplaceAll(strings.TrimSuffix(in, "\n"), "\n", "|"), "")

@@ -32,8 +32,10 @@ type Values struct {
 	err    error  // error to return once queue is empty
 
 	// The following fields are accessed only by the read method.
-	inArray bool
-	opened  bool // an array or a value has been read
+	inArray    bool
+	opened     bool // an array or a value has been read
+	wantsComma bool // an element of the current array has been read
+	lacksComma bool // no comma follows that element
 }
 
 // item is a value, an element of an array, or the end of an array.
@@ -177,6 +179,8 @@ func (v *Values) read() (item, error) {
 	}
 	var it item
 	var err error
+	v.lacksComma = more && v.wantsComma && v.peek() != ','
+	v.wantsComma = more
 	if more {
 		it, err = v.readWhole()
 		it.element = true

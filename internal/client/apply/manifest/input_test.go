@@ -94,8 +94,7 @@ connectors: [{name: c, config: {connector.class: C, poll.interval.ms: 5s}}]`)
 
 func TestApplyGarblesCyrillic(t *testing.T) {
 	const moscow = "groups: [{name: \xcc\xee\xf1\xea\xe2\xe0}]"
-	mustReject(t, "--encoding", moscow, "groups: [{name: \xe4\xe0}]")
-	mustLoad(t, "groups: [{name: g}] # Zo\xeb")
+	mustReject(t, "--encoding", moscow, "groups: [{name: \xe4\xe0}]", "groups: [{name: g}] # Zo\xeb", "g\x00:\x00")
 
 	loader := manifest.NewLoader(manifest.Sources{Encoding: "windows-1251"})
 	loader.Load("old", []byte(moscow))

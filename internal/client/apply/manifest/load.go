@@ -11,8 +11,6 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
-
-	"ottla.dev/ottla/internal/text/textfile"
 )
 
 // Sources is what a Loader needs to read what files refer to.
@@ -54,7 +52,7 @@ func (l *Loader) Load(name string, content []byte) {
 
 // load returns the errors after which the rest of the file cannot be read.
 func (f *file) load(content []byte) error {
-	text, guessed, err := f.decode(content, textfile.Guess)
+	text, err := f.decode(content)
 	if err != nil {
 		return fmt.Errorf("%s: %w", f.name, err)
 	}
@@ -75,9 +73,6 @@ func (f *file) load(content []byte) error {
 		}
 		if _, err := aliases.measure(&document); err != nil {
 			return err
-		}
-		if guessed {
-			f.requireASCII(&document)
 		}
 		for _, root := range document.Content {
 			f.document(root)
@@ -246,7 +241,7 @@ func (f *file) readTextAt(path string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	text, _, err := f.decode(content, textfile.Reject)
+	text, err := f.decode(content)
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", path, err)
 	}

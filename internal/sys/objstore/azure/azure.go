@@ -1,6 +1,10 @@
 // Package azure is the object store back end for Azure Blob Storage, on net/http. It uses the Blob API for every
 // account, including an account with a hierarchical namespace (Data Lake Storage Gen2).
 //
+// Microsoft's libraries, azblob 1.8 and azidentity 1.15, add 9 MB to a program that already has net/http. The core build
+// has room for half of that. azidentity also reads the variables and files of the process itself, which a connector must
+// not see (Config.Getenv).
+//
 // The tests use the emulator Azurite, which has no roles, immutability policies or hierarchical namespace. For these
 // features, the tests replay the responses that Microsoft documents.
 package azure
