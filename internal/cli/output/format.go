@@ -8,6 +8,8 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+
+	"ottla.dev/ottla/internal/text/yamltext"
 )
 
 // Format is the value of the -o flag. The zero value is the text format.
@@ -89,7 +91,11 @@ func (f *Format) Append(dst []byte, item reflect.Value) ([]byte, error) {
 		return nil, fmt.Errorf("BUG: cannot encode %s as JSON: %w", item.Type(), err)
 	}
 	if f.kind == "yaml" {
-		return appendYAML(dst, object), nil
+		list, err := yamltext.FromJSON(json.NewDecoder(strings.NewReader("[" + string(object) + "]")))
+		if err != nil {
+			return nil, err
+		}
+		return yamltext.Append(dst, list)
 	}
 	return append(append(dst, object...), '\n'), nil
 }

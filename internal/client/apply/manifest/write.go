@@ -1,7 +1,6 @@
 package manifest
 
 import (
-	"bytes"
 	"fmt"
 	"maps"
 	"slices"
@@ -13,6 +12,7 @@ import (
 
 	"ottla.dev/ottla/internal/security/acl"
 	"ottla.dev/ottla/internal/security/sasl"
+	"ottla.dev/ottla/internal/text/yamltext"
 )
 
 // A Writer writes the resources of a Set as YAML, in the order of their names. It replaces each secret by a reference
@@ -39,14 +39,11 @@ func (w *Writer) Write(kind Kind) ([]byte, error) {
 		add(document, string(kind), &yaml.Node{Kind: yaml.SequenceNode, Content: w.items(kind)})
 	}
 
-	var out bytes.Buffer
-	encoder := yaml.NewEncoder(&out)
-	encoder.SetIndent(2)
-	if err := encoder.Encode(document); err != nil {
+	out, err := yamltext.Append(nil, document)
+	if err != nil {
 		return nil, fmt.Errorf("writing the %s: %w", kind, err)
 	}
-	err := encoder.Close()
-	return out.Bytes(), err
+	return out, nil
 }
 
 func (w *Writer) items(kind Kind) []*yaml.Node {
@@ -98,7 +95,7 @@ func (w *Writer) topic(name string, t Topic) *yaml.Node {
 func (w *Writer) connector(name string, c Connector) *yaml.Node {
 	item := mapping("name", name)
 	if c.State == Paused || c.State == Stopped {
-		add(item, "state", text(c.State))
+		add(item, "state", yamltext.String(c.State))
 	}
 	return w.withConfig(item, Key{Connectors, name}, c.Config)
 }
@@ -177,20 +174,20 @@ func aclItem(rule acl.Binding, operations []string) *yaml.Node {
 	item := mapping("principal", rule.Principal)
 	for _, r := range resourceKeys() {
 		if r.kind == rule.Type && r.kind == acl.Cluster {
-			add(item, r.key, plain("true"))
+			add(item, r.key, yamltext.Plain("true"))
 		} else if r.kind == rule.Type {
-			add(item, r.key, text(rule.Name))
+			add(item, r.key, yamltext.String(rule.Name))
 		}
 	}
 	if rule.Pattern == acl.Prefixed {
-		add(item, "pattern", text("prefixed"))
+		add(item, "pattern", yamltext.String("prefixed"))
 	}
 	add(item, "operations", textList(operations))
 	if rule.Permission == acl.Deny {
-		add(item, "permission", text("deny"))
+		add(item, "permission", yamltext.String("deny"))
 	}
 	if rule.Host != acl.Wildcard {
-		add(item, "host", text(rule.Host))
+		add(item, "host", yamltext.String(rule.Host))
 	}
 	return item
 }
@@ -205,7 +202,7 @@ func subjectItem(name string, s Subject) *yaml.Node {
 			add(version, "references", referenceList(schema.References))
 		}
 		if schema.Unchecked {
-			add(version, "unchecked", plain("true"))
+			add(version, "unchecked", yamltext.Plain("true"))
 		}
 		versions.Content = append(versions.Content, version)
 	}
@@ -229,17 +226,19 @@ func mapping(pairs ...string) *yaml.Node {
 	m := &yaml.Node{Kind: yaml.MappingNode}
 	for pair := range slices.Chunk(pairs, 2) {
 		if pair[1] != "" {
-			add(m, pair[0], text(pair[1]))
+			add(m, pair[0], yamltext.String(pair[1]))
 		}
 	}
 	return m
 }
 
-func add(m *yaml.Node, key string, value *yaml.Node) { m.Content = append(m.Content, text(key), value) }
+func add(m *yaml.Node, key string, value *yaml.Node) {
+	m.Content = append(m.Content, yamltext.String(key), value)
+}
 
 func addCount(m *yaml.Node, key string, n int) {
 	if n != 0 {
-		add(m, key, plain(strconv.Itoa(n)))
+		add(m, key, yamltext.Plain(strconv.Itoa(n)))
 	}
 }
 
@@ -251,35 +250,18 @@ func flow(n *yaml.Node) *yaml.Node {
 func textList(items []string) *yaml.Node {
 	list := flow(&yaml.Node{Kind: yaml.SequenceNode})
 	for _, item := range items {
-		list.Content = append(list.Content, text(item))
+		list.Content = append(list.Content, yamltext.String(item))
 	}
 	return list
 }
 
-func plain(value string) *yaml.Node { return &yaml.Node{Kind: yaml.ScalarNode, Value: value} }
-
-// text returns a scalar that every YAML parser reads as this string.
-func text(value string) *yaml.Node {
-	n := &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: value}
-	_, isBoolean := truth(value)
-	unprintable := strings.ContainsFunc(value, func(r rune) bool { return r != '\n' && !unicode.IsPrint(r) })
-	switch {
-	case isBoolean, value == "<<", strings.EqualFold(value, "y"), strings.EqualFold(value, "n"), unprintable:
-		n.Style = yaml.DoubleQuotedStyle
-	case strings.Contains(value, "\n") && (value[0] == ' ' || value[0] == '\n' || strings.HasSuffix(value, "\n\n")):
-		// The library writes some of these as blocks that it cannot read back.
-		n.Style = yaml.DoubleQuotedStyle
-	}
-	return n
-}
-
-// configScalar is like text, but leaves the quotes out for booleans, and for integers that a float64 holds exactly.
+// configScalar is like yamltext.String, but leaves the quotes out for booleans, and for integers that a float64 holds exactly.
 func configScalar(value string) *yaml.Node {
 	const maxExact = 1 << 53
 	n, err := strconv.ParseInt(value, 10, 64)
 	isExact := err == nil && strconv.FormatInt(n, 10) == value && n > -maxExact && n < maxExact
 	if isExact || value == "true" || value == "false" {
-		return plain(value)
+		return yamltext.Plain(value)
 	}
-	return text(value)
+	return yamltext.String(value)
 }
