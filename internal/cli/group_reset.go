@@ -64,7 +64,7 @@ func newGroupResetOffsets(h command.Host, c *command.Cluster) *cobra.Command {
 	cmd.Flags().Int64Var(&f.offset, "to-offset", 0, "reset to this `offset`")
 	cmd.Flags().StringVar(&f.at, "to-time", "",
 		"reset to the first record at or after this `time`, such as "+command.TimeExamples+" (UTC by default)")
-	cmd.Flags().Var((*command.DayDuration)(&f.back), "by-duration",
+	cmd.Flags().DurationVar(&f.back, "by-duration", 0,
 		"reset to the first record within this `duration` before now, as in 90m or 7d")
 	cmd.Flags().Int64Var(&f.shift, "shift-by", 0,
 		"shift the offsets by this `number` of records; negative values move back")

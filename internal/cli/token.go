@@ -126,7 +126,7 @@ func newTokenCreate(h command.Host, c *command.Cluster) *cobra.Command {
 	cmd.Flags().StringVar(&owner, "owner", "", "owner of the token, as `Type:name` (default: the authenticated user)")
 	cmd.Flags().StringSliceVar(&renewers, "renewer", nil,
 		"additional principal that may renew or expire the token, as `Type:name` (may be repeated)")
-	cmd.Flags().Var((*command.DayDuration)(&life), "max-life",
+	cmd.Flags().DurationVar(&life, "max-life", 0,
 		"maximum `lifetime` of the token; 0 uses the cluster's maximum")
 	f.AddFlag(cmd)
 	return cmd
@@ -210,7 +210,7 @@ func newTokenRenew(h command.Host, c *command.Cluster) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().Var((*command.DayDuration)(&period), "period",
+	cmd.Flags().DurationVar(&period, "period", 0,
 		"`time` until the token must be renewed again; 0 uses the cluster default")
 	return cmd
 }
@@ -240,7 +240,7 @@ func newTokenExpire(h command.Host, c *command.Cluster) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().Var((*command.DayDuration)(&period), "in", "`time` until the token expires; 0 expires it now")
+	cmd.Flags().DurationVar(&period, "in", 0, "`time` until the token expires; 0 expires it now")
 	return cmd
 }
 

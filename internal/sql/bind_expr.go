@@ -9,6 +9,7 @@ import (
 	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/function"
 	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 // This file is the entry point for binding expressions. binder.expr turns syntax such as price * (1 + 2) into an expr,
@@ -216,10 +217,7 @@ func suggest(name string, candidates []string) string {
 	best := ""
 	least := min(3, len(name)/2+1) // the distance must be below it
 	for _, c := range candidates {
-		if len(name) >= len(c)+least { // the distance is at least the difference of the lengths
-			continue
-		}
-		if d := editDistance(strings.ToLower(name), strings.ToLower(c)); d < least {
+		if d := human.EditDistance(strings.ToLower(name), strings.ToLower(c), least); d < least {
 			best = c
 			least = d
 		}
@@ -228,23 +226,4 @@ func suggest(name string, candidates []string) string {
 		return ""
 	}
 	return fmt.Sprintf("; did you mean %s?", syntax.Quote(best))
-}
-
-// editDistance returns the Levenshtein distance in bytes, and keeps only one row of the table.
-func editDistance(a, b string) int {
-	row := make([]int, len(b)+1)
-	for j := range row {
-		row[j] = j
-	}
-	for i := range len(a) {
-		diagonal := row[0]
-		row[0]++
-		for j := range len(b) {
-			if a[i] != b[j] {
-				diagonal++
-			}
-			diagonal, row[j+1] = row[j+1], min(diagonal, row[j]+1, row[j+1]+1)
-		}
-	}
-	return row[len(b)]
 }

@@ -6,11 +6,11 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/text/human"
 	"ottla.dev/ottla/internal/text/timetext"
 )
 
@@ -52,12 +52,11 @@ func (f durationFlag) Set(text string) error {
 type byteRateFlag struct{ pflag.Value }
 
 func (f byteRateFlag) Set(text string) error {
-	// The parser drops commas, and would take 1,5MB for 15 MB.
-	bytes, err := humanize.ParseBytes(strings.TrimSuffix(text, "/s"))
-	if err != nil || strings.Contains(text, ",") {
+	bytes, ok := human.ParseBytes(strings.TrimSuffix(text, "/s"))
+	if !ok {
 		return errors.New("expected bytes per second, such as 50000000 or 50MB")
 	}
-	return f.Value.Set(strconv.FormatUint(bytes, 10))
+	return f.Value.Set(strconv.FormatInt(bytes, 10))
 }
 
 type propertyFlag struct{ pflag.Value }

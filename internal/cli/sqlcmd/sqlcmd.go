@@ -12,7 +12,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -117,11 +116,11 @@ func New(h command.Host) *cobra.Command {
 	flags.Var(&c.zone, "time-zone", "the `zone`, such as Europe/Oslo, of days and of times without an offset")
 	flags.StringVar(&c.registry, "registry", "",
 		"`URL` of the schema registry (default: the profile's or the cluster's; environment: "+registryEnv+")")
-	command.DurationFlag(cmd, &c.grace, "grace",
+	flags.DurationVar(&c.grace, "grace", c.grace,
 		"with --follow, how long in event `time` to wait for records that are out of order")
-	command.DurationFlag(cmd, &c.idle, "idle",
+	flags.DurationVar(&c.idle, "idle", c.idle,
 		"with --follow, the `time` after which a silent partition stops holding back windows; 0 for never")
-	command.DurationFlag(cmd, &c.corrections, "corrections",
+	flags.DurationVar(&c.corrections, "corrections", c.corrections,
 		"with --follow, the `time` for which late rows correct a closed window; rows then have the column _op")
 	if h.Services != nil {
 		cmd.AddCommand(h.Services.SQLServe(h))
@@ -235,14 +234,10 @@ func (s *size) Set(text string) error {
 		least = 16e3
 		most  = 1 << 50
 	)
-	unit := strings.TrimLeft(text, "0123456789.")
-	n, err := strconv.ParseFloat(strings.TrimSuffix(text, unit), 64)
-	n *= map[string]float64{
-		"": 1, "k": 1e3, "m": 1e6, "g": 1e9, "t": 1e12, "ki": 1 << 10, "mi": 1 << 20, "gi": 1 << 30, "ti": 1 << 40,
-	}[strings.TrimSuffix(strings.ToLower(strings.TrimSpace(unit)), "b")]
-	if err != nil || n < least || n > most {
+	n, ok := human.ParseBytes(text)
+	if !ok || n < least || n > most {
 		return errors.New("expected a size of at least 16kB, such as 64MB or 2GiB")
 	}
-	*s = size{int64(n), text}
+	*s = size{n, text}
 	return nil
 }

@@ -3,6 +3,8 @@ package config
 import (
 	"slices"
 	"strings"
+
+	"ottla.dev/ottla/internal/text/human"
 )
 
 // removed maps the properties that Kafka has removed to advice for the user. A key that ends in a
@@ -148,7 +150,7 @@ func suggest(key string, t *table) string {
 		if p.Internal {
 			continue
 		}
-		if d := distance(key, p.Name, limit); d <= limit {
+		if d := human.EditDistance(key, p.Name, limit); d <= limit {
 			best = p.Name
 			limit = d - 1
 		}
@@ -169,7 +171,7 @@ func NearMiss(key string, known []string) (best string) {
 		if name == key {
 			return ""
 		}
-		d := distance(plain, name, limit)
+		d := human.EditDistance(plain, name, limit)
 		if strings.HasSuffix(plain, name) {
 			d = 0
 		}
@@ -182,34 +184,4 @@ func NearMiss(key string, known []string) (best string) {
 }
 
 // IsOneEditAway reports whether two names differ by one typing mistake.
-func IsOneEditAway(a, b string) bool { return distance(a, b, 1) == 1 }
-
-// distance returns the edit distance between a and b, counting insertions, deletions, substitutions
-// and adjacent transpositions (optimal string alignment). A result above limit only means that the
-// distance exceeds limit.
-func distance(a, b string, limit int) int {
-	if len(a)-len(b) > limit || len(b)-len(a) > limit {
-		return limit + 1
-	}
-	before := make([]int, len(b)+1)
-	row := make([]int, len(b)+1)
-	next := make([]int, len(b)+1)
-	for j := range row {
-		row[j] = j
-	}
-	for i := 1; i <= len(a); i++ {
-		next[0] = i
-		for j := 1; j <= len(b); j++ {
-			cost := 1
-			if a[i-1] == b[j-1] {
-				cost = 0
-			}
-			next[j] = min(row[j]+1, next[j-1]+1, row[j-1]+cost)
-			if i > 1 && j > 1 && a[i-1] == b[j-2] && a[i-2] == b[j-1] {
-				next[j] = min(next[j], before[j-2]+1)
-			}
-		}
-		before, row, next = row, next, before
-	}
-	return row[len(b)]
-}
+func IsOneEditAway(a, b string) bool { return human.EditDistance(a, b, 1) == 1 }

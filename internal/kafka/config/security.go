@@ -5,6 +5,8 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+
+	"ottla.dev/ottla/internal/text/human"
 )
 
 // loginClasses maps each SASL mechanism to the login module class that its JAAS configuration must
@@ -92,7 +94,9 @@ func (l *loader) overrides(protocols map[string]string) {
 		if _, known := Lookup(o.property); !ok || !known || protocols[o.listener] != "" {
 			continue
 		}
-		near := slices.IndexFunc(l.c.listeners, func(at Listener) bool { return distance(o.listener, at.Name, 2) <= 2 })
+		near := slices.IndexFunc(l.c.listeners, func(at Listener) bool {
+			return human.EditDistance(o.listener, at.Name, 2) <= 2
+		})
 		if near >= 0 && o.property == string(SSLClientAuth) && strings.TrimSpace(val) != "none" {
 			l.fail(key, val, "unknown listener %s; did you mean %s?", o.listener, l.c.listeners[near].Name)
 			continue

@@ -1,12 +1,11 @@
 package config
 
 import (
-	"math/big"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
 
+	"ottla.dev/ottla/internal/text/human"
 	"ottla.dev/ottla/internal/text/timetext"
 )
 
@@ -21,8 +20,8 @@ func WithoutUnit(name, value string) string {
 			return strconv.FormatInt(d.Milliseconds(), 10)
 		}
 	} else if countsBytes(name) {
-		if bytes, ok := parseSize(strings.TrimSuffix(text, "/s")); ok {
-			return bytes
+		if bytes, ok := human.ParseBytes(strings.TrimSuffix(text, "/s")); ok {
+			return strconv.FormatInt(bytes, 10)
 		}
 	}
 	return value
@@ -39,28 +38,6 @@ func countsBytes(name string) bool {
 		}
 	}
 	return false
-}
-
-// sizePattern takes at most two decimals, because the point in 1.000MB may separate thousands.
-const sizePattern = `^(\d+(?:\.\d\d?)?) ?(?:([kmgtp])(i?)b?|b)$`
-
-// parseSize returns the bytes of a size with a unit, rounded down. 1kB is 1000 bytes, and 1KiB is 1024.
-func parseSize(text string) (bytes string, ok bool) {
-	m := regexp.MustCompile(sizePattern).FindStringSubmatch(strings.ToLower(text))
-	if m == nil {
-		return "", false
-	}
-	size, _ := new(big.Rat).SetString(m[1]) // the pattern admits only decimals
-	factor := big.NewRat(1000, 1)
-	if m[3] != "" {
-		factor = big.NewRat(1024, 1)
-	}
-	if m[2] != "" {
-		for range strings.Index("kmgtp", m[2]) + 1 {
-			size.Mul(size, factor)
-		}
-	}
-	return new(big.Int).Quo(size.Num(), size.Denom()).String(), true
 }
 
 // UnitHint returns what to append to the message about a value that is no number, or "" if the config takes no unit.

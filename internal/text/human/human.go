@@ -1,5 +1,5 @@
-// Package human formats counts, timestamps and ID lists as text. Packages admin, dump and cli
-// share it, so that a value looks the same in every command. Scripts parse these formats.
+// Package human formats counts, sizes, timestamps and ID lists as text, so that a value looks the same in every
+// command. Scripts parse these formats. It also reads what people type: sizes with units, and misspelled names.
 package human
 
 import (
@@ -71,19 +71,4 @@ func OrDash(s string) string {
 		return "-"
 	}
 	return s
-}
-
-// Bytes returns a size with a decimal unit, such as "1.5 MB".
-func Bytes(n int64) string {
-	units := [...]string{"B", "kB", "MB", "GB", "TB", "PB"}
-	size := float64(n)
-	unit := 0
-	for ; size >= 999.5 && unit < len(units)-1; unit++ {
-		size /= 1000
-	}
-	digits := 0
-	if unit > 0 && size < 99.95 {
-		digits = 1
-	}
-	return strconv.FormatFloat(size, 'f', digits, 64) + " " + units[unit]
 }

@@ -25,3 +25,29 @@ func TestFormats(t *testing.T) {
 		}
 	}
 }
+
+func TestParseBytes(t *testing.T) {
+	for text, want := range map[string]int64{
+		"0": 0, "512B": 512, "8.2MB": 8_200_000, "1.5 GiB": 3 << 29, "100m": 1e8, "010k": 10_000, "1.01Ki": 1034,
+		"9007199254740993": 1<<53 + 1, "8191PiB": 8191 << 50,
+	} {
+		if got, ok := ParseBytes(text); !ok || got != want {
+			t.Errorf("%q: got %d, %v; want %d", text, got, ok, want)
+		}
+	}
+	for _, text := range []string{"", "1.5", "1,5MB", "1.000MB", "-1", "-1GB", "1XB", "8192PiB", "9223372036854775808"} {
+		if got, ok := ParseBytes(text); ok {
+			t.Errorf("%q is accepted as %d", text, got)
+		}
+	}
+}
+
+func TestEditDistance(t *testing.T) {
+	for pair, want := range map[[2]string]int{
+		{"", "ab"}: 2, {"length", "length"}: 0, {"lenght", "length"}: 1, {"kitten", "sitting"}: 3, {"a", "abcdefg"}: 4,
+	} {
+		if got := EditDistance(pair[0], pair[1], 3); got != want {
+			t.Errorf("%q: got %d, want %d", pair, got, want)
+		}
+	}
+}
