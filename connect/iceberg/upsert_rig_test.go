@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/uuid"
+
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/connecttest"
 	"ottla.dev/ottla/connect/convert"
@@ -85,7 +87,7 @@ func (r *rig) wantLive(name string, want ...string) {
 
 // storeLike stores a file of another engine in the partition of a data file.
 func (r *rig) storeLike(t *iceberg.Table, file iceberg.DataFile, content []byte, like iceberg.Entry) iceberg.DataFile {
-	file.Path = t.Metadata.Location + "/data/" + iceberg.NewUUID() + ".parquet"
+	file.Path = t.Metadata.Location + "/data/" + uuid.NewString() + ".parquet"
 	file.SpecID = like.File.SpecID
 	file.Partition = like.File.Partition
 	must(r.tb, t.IO.WriteFile(r.tb.Context(), file.Path, content))

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/google/uuid"
+
 	"ottla.dev/ottla/connect/iceberg/internal/rows"
 	"ottla.dev/ottla/connect/internal/verify"
 	"ottla.dev/ottla/internal/iceberg"
@@ -78,7 +80,7 @@ func shownValue(value any) any {
 	case nil, int32, int64, string, []byte:
 		return v
 	case [16]byte:
-		return fmt.Sprintf("%x-%x-%x-%x-%x", v[:4], v[4:6], v[6:8], v[8:10], v[10:])
+		return uuid.UUID(v).String()
 	}
 	return fmt.Sprint(value)
 }

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strconv"
 
+	"github.com/google/uuid"
+
 	"ottla.dev/ottla/connect/internal/cdc"
 )
 
@@ -25,7 +27,7 @@ func (g gtid) String() string {
 	if g.origin != nil {
 		return fmt.Sprintf("%d-%d-%d", g.origin.domain, g.origin.server, g.number)
 	}
-	text := cdc.FormatUUID(g.source) + ":"
+	text := uuid.UUID(g.source).String() + ":"
 	if g.tag != "" {
 		text += g.tag + ":"
 	}
@@ -38,7 +40,7 @@ func (g gtid) matches(sources cdc.Filter) bool {
 	case sources.Include == nil && sources.Exclude == nil:
 		return true
 	case g.origin == nil:
-		return sources.Match(cdc.FormatUUID(g.source))
+		return sources.Match(uuid.UUID(g.source).String())
 	}
 	// For MariaDB, a pattern can name a whole domain, or one server in a domain.
 	named := func(p cdc.Patterns) bool {

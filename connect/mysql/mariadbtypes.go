@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/go-mysql-org/go-mysql/mysql"
+	"github.com/google/uuid"
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/cdc"
@@ -90,7 +91,7 @@ func (f *field) address(data []byte) (any, error) {
 	}
 	switch f.column.Base() {
 	case "UUID":
-		return cdc.FormatUUID(padded), nil
+		return uuid.UUID(padded).String(), nil
 	case "INET4":
 		return netip.AddrFrom4([4]byte(padded[:4])).String(), nil
 	}

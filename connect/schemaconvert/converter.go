@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/google/uuid"
 	"github.com/twmb/franz-go/pkg/sr"
 
 	"ottla.dev/ottla/connect"
@@ -303,7 +304,7 @@ func (c *converter) newDecoder(ctx context.Context, key decoderKey) (decode code
 	name := fmt.Sprint(binary.BigEndian.Uint32(id[1:]))
 	path := "/schemas/ids/"
 	if id[0] != 0 {
-		name = fmt.Sprintf("%x-%x-%x-%x-%x", id[1:5], id[5:7], id[7:9], id[9:11], id[11:])
+		name = uuid.UUID(id[1:]).String()
 		path = "/schemas/guids/"
 	}
 	var subject string // the other strategies need the schema's name, which is not known yet

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/google/uuid"
 )
 
 // A Table is one version of a table. It is not modified; a commit returns the next.
@@ -112,7 +114,7 @@ func (c *MemoryCatalog) CreateTable(ctx context.Context, namespace []string, req
 	if req.Location == "" {
 		req.Location = c.warehouse + "/" + strings.Join(namespace, "/") + "/" + req.Name
 	}
-	m, err := NewMetadata(req, NewUUID(), time.Now())
+	m, err := NewMetadata(req, uuid.NewString(), time.Now())
 	if err != nil {
 		return nil, err
 	}

@@ -14,6 +14,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/google/uuid"
+
 	"ottla.dev/ottla/internal/sys/objstore"
 )
 
@@ -32,18 +34,6 @@ func randomBytes(n int) []byte {
 	b := make([]byte, n)
 	_, _ = rand.Read(b) // never fails
 	return b
-}
-
-// NewUUID returns a random UUID.
-func NewUUID() string {
-	b := randomBytes(uuidBytes)
-	b[6] = b[6]&0x0f | 0x40 // version 4
-	b[8] = b[8]&0x3f | 0x80 // the variant of RFC 9562
-	return formatUUID(b)
-}
-
-func formatUUID(b []byte) string {
-	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:])
 }
 
 // NewSnapshotID returns a random positive ID.
@@ -87,7 +77,7 @@ func NextMetadataLocation(m *Metadata, previous string) string {
 	if last, err := strconv.Atoi(digits); err == nil {
 		version = last + 1
 	}
-	return fmt.Sprintf("%s/%05d-%s.metadata.json", m.MetadataDir(), version, NewUUID())
+	return fmt.Sprintf("%s/%05d-%s.metadata.json", m.MetadataDir(), version, uuid.NewString())
 }
 
 // NewDataLocation returns a new location for a Parquet file. partitionPath is empty or from [Partitioner.Path].

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/google/uuid"
+
 	"ottla.dev/ottla/internal/data/exact"
 )
 
@@ -255,7 +257,7 @@ func (f boundField) format(value any) string {
 		}
 	case []byte:
 		if f.result.Kind == UUID && len(value) == uuidBytes {
-			return formatUUID(value)
+			return uuid.UUID(value).String()
 		}
 		return base64.StdEncoding.EncodeToString(value)
 	case *big.Int:

@@ -5,10 +5,11 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"encoding/json"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/google/uuid"
 )
 
 // guid hashes the same bytes as Confluent's registry, because records carry the result.
@@ -79,7 +80,7 @@ func formatGUID(sum []byte) string {
 	if len(sum) != md5.Size {
 		return ""
 	}
-	return fmt.Sprintf("%x-%x-%x-%x-%x", sum[:4], sum[4:6], sum[6:8], sum[8:10], sum[10:])
+	return uuid.UUID(sum).String()
 }
 
 // parseGUID is the inverse of formatGUID.

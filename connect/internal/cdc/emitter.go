@@ -2,13 +2,13 @@ package cdc
 
 import (
 	"context"
-	"crypto/rand"
-	"fmt"
 	"math"
 	"reflect"
 	"slices"
 	"strconv"
 	"time"
+
+	"github.com/google/uuid"
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/data/change"
@@ -94,16 +94,11 @@ func NewEmitter(s *Settings, connector string, env connect.Env, task connect.Sou
 	e.Warnings.repairs = e.Repairs
 	e.trackTopics()
 	if s.cfg.Bool("extended.headers.enabled") {
-		var id [16]byte
-		_, _ = rand.Read(id[:]) // never fails
-		// Set the version and variant bits of a random UUID.
-		id[6] = id[6]&0x0f | 0x40
-		id[8] = id[8]&0x3f | 0x80
 		for _, h := range [][2]string{
 			{"connectorLogicalName", s.Prefix},
 			{"taskId", strconv.Itoa(env.Task)},
 			{"connectorName", connector},
-			{"runId", FormatUUID(id)},
+			{"runId", uuid.NewString()},
 		} {
 			header := connect.Header{Name: "__debezium.context." + h[0], Schema: e.text, Value: h[1]}
 			e.headers = append(e.headers, header)
@@ -112,11 +107,6 @@ func NewEmitter(s *Settings, connector string, env connect.Env, task connect.Sou
 		e.headers = slices.Clip(e.headers)
 	}
 	return e
-}
-
-// FormatUUID returns the usual text of a UUID.
-func FormatUUID(id [16]byte) string {
-	return fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:])
 }
 
 // Change emits the records of a change. A delete produces an event and a tombstone, and an update of the key produces

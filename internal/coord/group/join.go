@@ -3,9 +3,9 @@ package group
 import (
 	"encoding/base64"
 	"encoding/binary"
-	"fmt"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -159,7 +159,7 @@ func (op *operation) joinNew(t coord.Token, req *kmsg.JoinGroupRequest, sender c
 
 // newID generates a member ID as Kafka does: a name followed by a random UUID.
 func (op *operation) newID(name string) string {
-	var b [16]byte
+	var b uuid.UUID
 	binary.BigEndian.PutUint64(b[:], op.Rand.Uint64())
 	binary.BigEndian.PutUint64(b[8:], op.Rand.Uint64())
 	b[6] = b[6]&0x0f | 0x40
@@ -167,7 +167,7 @@ func (op *operation) newID(name string) string {
 	if name == "" {
 		return base64.RawURLEncoding.EncodeToString(b[:])
 	}
-	return fmt.Sprintf("%s-%x-%x-%x-%x-%x", name, b[:4], b[4:6], b[6:8], b[8:10], b[10:])
+	return name + "-" + b.String()
 }
 
 func (op *operation) addMember(id string, t coord.Token, req *kmsg.JoinGroupRequest, sender coord.Client) {

@@ -5,9 +5,10 @@ import (
 	"encoding/base64"
 	"encoding/hex"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/google/uuid"
 )
 
 // DefaultPlaceholder is the default of Debezium's unavailable.value.placeholder.
@@ -56,7 +57,7 @@ func nameUUID(name string) string {
 	id := md5.Sum([]byte(name)) //nolint:gosec // see the import
 	id[6] = id[6]&0x0f | 0x30   // the version
 	id[8] = id[8]&0x3f | 0x80   // the variant
-	return fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:])
+	return uuid.UUID(id).String()
 }
 
 // IsUnchanged reports whether the value of a column is the placeholder, whose form depends on the column's type.

@@ -13,6 +13,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/google/uuid"
 	"github.com/parquet-go/parquet-go"
 	"github.com/parquet-go/parquet-go/deprecated"
 	"github.com/parquet-go/parquet-go/format"
@@ -73,8 +74,8 @@ func logicalScalar(logical format.LogicalTypeValue, kind parquet.Kind) scalar {
 		return func(dst []byte, _ parquet.Value) ([]byte, error) { return append(dst, "null"...), nil }
 	case *format.UUIDType:
 		return func(dst []byte, v parquet.Value) ([]byte, error) {
-			b := v.ByteArray()
-			return fmt.Appendf(dst, `"%x-%x-%x-%x-%x"`, b[:4], b[4:6], b[6:8], b[8:10], b[10:]), nil
+			id, err := uuid.FromBytes(v.ByteArray())
+			return strconv.AppendQuote(dst, id.String()), err
 		}
 	case *format.Float16Type:
 		return appendFloat16

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/google/uuid"
+
 	"ottla.dev/ottla/internal/data/exact"
 )
 
@@ -283,9 +285,7 @@ func parseBoolean(s string) (Value, error) {
 
 // UUIDFromBytes returns a UUID.
 func UUIDFromBytes(b [16]byte) Value {
-	digits := hex.EncodeToString(b[:])
-	text := digits[:8] + "-" + digits[8:12] + "-" + digits[12:16] + "-" + digits[16:20] + "-" + digits[20:]
-	return Value{Kind: UUID, S: text}
+	return Value{Kind: UUID, S: uuid.UUID(b).String()}
 }
 
 // parseUUID reads 32 hexadecimal digits, with or without hyphens and braces.

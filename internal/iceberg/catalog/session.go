@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"log/slog"
 
+	"github.com/google/uuid"
+
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/client/statetopic"
 	"ottla.dev/ottla/internal/iceberg"
@@ -116,7 +118,7 @@ func (s *session) join(ctx context.Context, cfg Config, known checkpoint) (err e
 // create writes the first header, unless another instance is faster. The claim precedes it, so that every instance
 // that reads the header can check whether it sees the same files.
 func (s *session) create(ctx context.Context) error {
-	id := iceberg.NewUUID()
+	id := uuid.NewString()
 	if err := s.warehouse.claim(ctx, id); err != nil {
 		return err
 	}

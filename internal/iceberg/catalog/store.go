@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/admin"
@@ -198,7 +199,7 @@ func (s *store) prepare(decide decision) ([]*kgo.Record, error) {
 	}
 	next.Version = formatVersion
 	next.Sequence++
-	next.Change = iceberg.NewUUID()
+	next.Change = uuid.NewString()
 	next.Entries = s.state.entriesAfter(edits)
 	if next.Entries > maxEntries {
 		return nil, invalid("the catalog is full: it has %d namespaces and tables", maxEntries)

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/client/httpauth"
@@ -105,11 +106,11 @@ func (s *session) createTable(
 	if err := checkIdentifier(id); err != nil {
 		return nil, err
 	}
-	uuid := iceberg.NewUUID()
+	tableUUID := uuid.NewString()
 	if req.Location == "" {
-		req.Location = s.warehouse.defaultLocation(id, uuid)
+		req.Location = s.warehouse.defaultLocation(id, tableUUID)
 	}
-	m, err := iceberg.NewMetadata(req, uuid, time.Now())
+	m, err := iceberg.NewMetadata(req, tableUUID, time.Now())
 	if err != nil {
 		return nil, err
 	}

@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"unicode"
 
+	"github.com/google/uuid"
+
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/sys/vfs"
@@ -208,14 +210,14 @@ func (w *warehouse) checkNoLinks(dir string) error {
 }
 
 // defaultLocation has the table's UUID, so that a table never gets the files of a renamed or dropped one.
-func (w *warehouse) defaultLocation(id iceberg.Identifier, uuid string) string {
-	return w.root + "/" + namespaceDirectory(id.Namespace) + "/" + directoryName(id.Name) + "-" + uuid
+func (w *warehouse) defaultLocation(id iceberg.Identifier, tableUUID string) string {
+	return w.root + "/" + namespaceDirectory(id.Namespace) + "/" + directoryName(id.Name) + "-" + tableUUID
 }
 
 // isDefaultLocation reports whether dir is the default location of a table with any UUID.
 func (w *warehouse) isDefaultLocation(id iceberg.Identifier, dir string) bool {
-	uuid, found := strings.CutPrefix(dir, w.defaultLocation(id, ""))
-	return found && len(uuid) == len(iceberg.NewUUID()) && !strings.Contains(uuid, "/")
+	suffix, found := strings.CutPrefix(dir, w.defaultLocation(id, ""))
+	return found && len(suffix) == len(uuid.Nil.String()) && !strings.Contains(suffix, "/")
 }
 
 // namespaceDirectory returns the directory for the new tables of a namespace. An existing table keeps the location in

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/google/uuid"
+
 	"ottla.dev/ottla/internal/iceberg"
 )
 
@@ -43,7 +45,7 @@ func TestATableBelowADirectoryWithADotKeepsItsLocation(t *testing.T) {
 	dir := t.TempDir()
 	c := start(t, configFor(dir, newCluster(t).Bootstrap()...))
 	c.expect("POST /v1/namespaces", `{"namespace":["sales."]}`, 200, "")
-	location := "file://" + dir + "/sales./t-" + iceberg.NewUUID()
+	location := "file://" + dir + "/sales./t-" + uuid.NewString()
 	c.expect("POST "+path, table("t", `"location":"`+location+`"`), 200, "")
 	m := c.table("POST "+path+"/t", setProperty("k", "v")).Metadata
 	if m.Location != location || len(metadataFiles(t, m)) != 2 {

@@ -2,9 +2,10 @@ package batch
 
 import (
 	"encoding/binary"
-	"fmt"
 	"slices"
 	"strconv"
+
+	"github.com/google/uuid"
 )
 
 // The serializers of a schema registry name the schema of a key or value in a prefix, or in a header with the same
@@ -36,8 +37,7 @@ func (id SchemaID) IsGUID() bool { return id.GUID != [guidSize]byte{} }
 // String returns the ID as it appears in the registry's URLs.
 func (id SchemaID) String() string {
 	if id.IsGUID() {
-		b := id.GUID
-		return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:])
+		return uuid.UUID(id.GUID).String()
 	}
 	return strconv.FormatUint(uint64(id.Number), 10)
 }

@@ -2,18 +2,17 @@ package sink
 
 import (
 	"cmp"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/google/uuid"
 	"go.mongodb.org/mongo-driver/v2/bson"
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/bsondoc"
-	"ottla.dev/ottla/connect/internal/cdc"
 	"ottla.dev/ottla/connect/mongodb/internal/client"
 	"ottla.dev/ottla/internal/text/java"
 )
@@ -76,14 +75,11 @@ func (r *record) coordinates(separator string) string {
 }
 
 func randomUUID(format string) any {
-	var id [16]byte
-	_, _ = rand.Read(id[:])   // never fails
-	id[6] = id[6]&0x0f | 0x40 // version 4
-	id[8] = id[8]&0x3f | 0x80 // the variant of RFC 9562
+	id := uuid.New()
 	if format == "binary" {
 		return bson.Binary{Subtype: bson.TypeBinaryUUID, Data: id[:]}
 	}
-	return cdc.FormatUUID(id)
+	return id.String()
 }
 
 func partialID(cfg connect.Config, part string) (idStrategy, error) {
