@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/coord/chain"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/mirror"
@@ -28,24 +29,24 @@ func (b *Broker) SetChains(c Chains) { b.tiering.chains = c }
 // awaitsChain reports whether a newly elected leader must first compare its log with the chain. If so, it starts the
 // comparison in the background, and the role is applied again when that has succeeded. handover is nil unless the
 // partition was promoted from a standby's mirror. The caller holds b.applying.
-func (b *Broker) awaitsChain(p *Partition, r *Role, handover *mirror.Handover) bool {
+func (b *Broker) awaitsChain(p *Partition, r *replica.Role, handover *mirror.Handover) bool {
 	// In epoch 0 there has been no earlier leader that could have uploaded anything.
-	if b.tiering.chains == nil || !p.TieringEnabled() || r.Epoch == 0 || p.remote.comparison.finished == r.Epoch {
+	if b.tiering.chains == nil || !p.TieringEnabled() || r.Epoch == 0 || b.tiering.comparisons.Finished(asReplica{p}, r.Epoch) {
 		return false
 	}
 	// Most leaders have a complete log and need not wait for the catalog. A partition's only replica is always checked
 	// when it returns, because no other replica can show whether it lost the end of its log while it was down.
 	returnsAlone := len(r.Replicas) == 1 && !p.Role().Leading
-	// A standby's rewind order may have emptied the log (rewind.go).
-	mayHaveRestarted := p.rewinds.order.Load() != nil && p.Log().StartOffset() == p.Log().EndOffset()
+	// A standby's rewind order may have emptied the log (package rewind).
+	mayHaveRestarted := b.rewinder.Pending(asReplica{p}) && p.Log().StartOffset() == p.Log().EndOffset()
 	mayHaveLost := r.Recovering || returnsAlone || mayHaveRestarted || p.Log().EndOffset() == 0
 	if !mayHaveLost && !p.showsLostMarker(handover) {
 		return false
 	}
 	began := time.Now()
-	b.preparer.prepare(p, &p.remote.comparison, r.Epoch, preparatoryWork{
-		what: "compare its log with its remote segments",
-		try:  func() error { return b.continueChain(p, r.Epoch, began) },
+	b.preparer.Prepare(asReplica{p}, &b.tiering.comparisons, r.Epoch, replica.Work{
+		What: "compare its log with its remote segments",
+		Try:  func() error { return b.continueChain(p, r.Epoch, began) },
 	})
 	return true
 }
@@ -86,7 +87,7 @@ func (b *Broker) continueChain(p *Partition, epoch model.Epoch, began time.Time)
 	// A complete log with records from after the chain's last commit has diverged from it, and an operator has chosen
 	// this side of the conflict (tail.go).
 	log := p.Log()
-	diverged := lastRecordEpoch(log) > stored.LeaderEpoch && log.Loss() == nil && len(log.Repair().Skips()) == 0
+	diverged := replica.LastRecordEpoch(log) > stored.LeaderEpoch && log.Loss() == nil && len(log.Repair().Skips()) == 0
 	if c.End <= log.EndOffset() || diverged {
 		return nil
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -142,7 +143,7 @@ func (b *Broker) serveAdoptArrivals(_ context.Context, _ operation.Caller, repor
 }
 
 // sendArrivals gives a leader's list to its followers in the ISR. The other followers ask for it when they catch up.
-func (p *Partition) sendArrivals(ctx context.Context, role *Role) {
+func (p *Partition) sendArrivals(ctx context.Context, role *replica.Role) {
 	b := p.isrs.b
 	report := arrivalReport{Partition: p.id(), Epoch: role.Epoch, Arrivals: p.Log().Arrivals()}
 	if len(report.Arrivals.List) == 0 {

@@ -32,6 +32,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/broker/pin"
+	"ottla.dev/ottla/internal/broker/replica"
+	"ottla.dev/ottla/internal/broker/rewind"
 	"ottla.dev/ottla/internal/coord"
 	"ottla.dev/ottla/internal/coord/group"
 	"ottla.dev/ottla/internal/kafka/batch"
@@ -162,12 +165,14 @@ type Broker struct {
 
 	// The features that own their state. wireFeatures builds them.
 	tiering     tiering
-	preparer    *preparer
+	preparer    *replica.Preparer
 	txnRecovery *txnRecovery
 	repairer    *repairer
 	tails       *tailGuard
 	yielder     *yielder
-	rewinder    *rewinder
+	rewinder    *rewind.Rewinder
+	disks       *replica.Disks
+	pins        pin.Set
 	sealer      *sealer
 	trash       *Trash
 	lag         *LagMeter
@@ -190,9 +195,9 @@ type Broker struct {
 	loaded  atomic.Bool // Load has opened the partitions
 
 	// applying is held while metadata is applied to partitions: by the metadata goroutine, or by a goroutine that
-	// applies a role again after slow work (logdir_stalled.go, prepare.go, repair.go). It guards loading (set while
-	// Load runs) and stuck (the number of outstanding operations in each unresponsive log directory). It is held across
-	// I/O, except for I/O in an unresponsive directory.
+	// applies a role again after slow work (logdir_stalled.go, replica.Preparer, repair.go). It guards loading (set
+	// while Load runs) and stuck (the number of outstanding operations in each unresponsive log directory). It is held
+	// across I/O, except for I/O in an unresponsive directory.
 	applying iolock.Mutex
 	loading  bool
 	stuck    map[*storage.LogDir]int

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
@@ -39,7 +40,7 @@ func awaitedReplicas(part *image.Partition) (awaited []model.NodeID) {
 // mayCatchUp reports whether the partition has no leader because it waits for other, incomplete replicas, which may
 // have newer records than the local replica.
 func (p *Partition) mayCatchUp() bool {
-	awaited := p.Role().awaited
+	awaited := p.Role().Awaited
 	return len(awaited) > 0 && !contains(awaited, p.self)
 }
 
@@ -50,7 +51,7 @@ func (r *repair) catchUp(log *storage.Log) (progress bool, err error) {
 		return false, nil
 	}
 	role := r.p.Role()
-	for _, source := range role.awaited {
+	for _, source := range role.Awaited {
 		if !r.canCopyFrom(source) {
 			continue
 		}
@@ -94,7 +95,7 @@ func (r *repair) extend(log *storage.Log, source model.NodeID, epoch model.Epoch
 	if err != nil {
 		return err
 	}
-	if err := r.p.noteCopy(log, fetched.RecordBatches, end, noEnd); err != nil {
+	if err := r.p.noteCopy(log, fetched.RecordBatches, end, replica.NoEnd); err != nil {
 		return err
 	}
 
@@ -146,7 +147,7 @@ type catchUpRule struct {
 // check returns the number of whole batches in data, which was fetched at the given offset. It returns
 // storage.ErrMisfit if any of them must not be copied.
 func (rule catchUpRule) check(data []byte, from model.Offset) (count int, err error) {
-	if !rule.gaps && hasGap(data, from) {
+	if !rule.gaps && replica.HasGap(data, from) {
 		return 0, storage.ErrMisfit
 	}
 	for b, err := range batch.All(data) {

@@ -163,13 +163,13 @@ func (b *Broker) causeOf(p *Partition, h writeHistory) (condition.Kind, string) 
 	role := p.Role()
 	awaited := p.awaitedFollowers()
 	rejection := p.outcomes.lastRejection.Load()
-	prepareErr := p.prepareErr.Load()
+	prepareErr := p.broker().preparer.Failure(asReplica{p})
 	// Several causes can apply at once, so the specific causes come before the symptoms.
 	switch {
 	case role.Dead != nil:
 		return condition.WritesFailing, role.Dead.Error()
 	case prepareErr != nil:
-		return condition.WritesFailing, (*prepareErr).Error()
+		return condition.WritesFailing, prepareErr.Error()
 	case role.Leading && !p.enoughISR():
 		return condition.BelowMinISR, fmt.Sprintf("the ISR (%s) is smaller than min.insync.replicas",
 			human.IDs(role.ISR))

@@ -8,6 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/broker/readers"
+	"ottla.dev/ottla/internal/broker/replica"
+	"ottla.dev/ottla/internal/broker/rewind"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/operation"
@@ -48,6 +50,18 @@ func hostedReplica(meta metadataView, tp model.TopicIDPartition) *Partition {
 	return nil
 }
 
+// findReplica returns the local replica of a partition for a feature.
+func (b *Broker) findReplica(tp model.TopicIDPartition) (_ asReplica, found bool) {
+	p := hostedReplica(b, tp)
+	return asReplica{p}, p != nil
+}
+
+// cluster implements replica.Cluster.
+type cluster struct{ *Broker }
+
+func (c cluster) IncomingImage() *image.Image { return c.incomingImage() }
+func (c cluster) ReportsDirs() bool           { return c.reportsDirs() }
+
 // logOwner is for the features that rewrite a partition's log. replaced and reapplyRole take Broker.applying, so
 // their callers must not hold it.
 type logOwner interface {
@@ -73,7 +87,23 @@ func (b *Broker) wireFeatures() {
 		events: &b.events,
 	}
 	b.tiering = tiering{ctx: b.ctx, image: b.Image}
-	b.preparer = &preparer{env: shared, applying: &b.applying, reapplyRole: b.reapplyRole}
+	common := replica.Env{
+		Self:    b.cfg.NodeID,
+		Ctx:     b.ctx,
+		Tasks:   &b.tasks,
+		Logger:  b.cfg.Log,
+		Clock:   b.cfg.Clock,
+		Cluster: cluster{b},
+	}
+	b.preparer = &replica.Preparer{Env: common, Applying: &b.applying}
+	b.disks = replica.NewDisks(b.cfg.LogDirs, b.highWatermarks, b.cfg.Log)
+	b.rewinder = &rewind.Rewinder{
+		Env:          common,
+		Preparer:     b.preparer,
+		Disks:        b.disks,
+		Hosted:       func(tp model.TopicIDPartition) (rewind.Replica, bool) { return b.findReplica(tp) },
+		ChangeMirror: b.ChangeMirror,
+	}
 	b.txnRecovery = &txnRecovery{
 		env:      shared,
 		meta:     b,
@@ -96,7 +126,6 @@ func (b *Broker) wireFeatures() {
 		askController: b.askController,
 		peer:          b.Peer,
 		preparer:      b.preparer,
-		comparisons:   make(map[*Partition]*preparation),
 		ending:        make(map[leadership]bool),
 		staying:       make(map[leadership]bool),
 	}
@@ -112,20 +141,12 @@ func (b *Broker) wireFeatures() {
 		yielder:     b.yielder,
 		slots:       make(chan struct{}, repairsAtOnce),
 	}
-	b.rewinder = &rewinder{
-		env:      shared,
-		meta:     b,
-		host:     b,
-		peers:    &b.peers,
-		preparer: b.preparer,
-		dirs:     newDirRewinds(b.cfg.LogDirs),
-	}
 	b.sealer = &sealer{
 		env:          shared,
 		preparer:     b.preparer,
 		txnRecovery:  b.txnRecovery,
 		changeMirror: b.ChangeMirror,
-		dirs:         b.rewinder.dirs,
+		disks:        b.disks,
 	}
 	b.trash = &Trash{env: shared, meta: b, host: b, logDirs: b.cfg.LogDirs}
 	b.lag = &LagMeter{
@@ -153,7 +174,7 @@ func (b *Broker) ServeFeatures(table *operation.Table) {
 	operation.Handle(table, skipsOperation, acl.ClusterAction, b.repairer.serveSkips)
 	operation.Handle(table, compareOperation, acl.ClusterAction, b.tails.serveCompare)
 	operation.Handle(table, tailOperation, acl.ClusterAction, b.yielder.serveTail)
-	operation.Handle(table, rewindableOperation, acl.ClusterAction, b.rewinder.serveRewindable)
+	b.rewinder.Serve(table)
 	operation.Handle(table, unreadOperation, acl.ClusterAction, b.lag.serveUnread)
 	operation.Handle(table, listArrivalsOperation, acl.ClusterAction, b.serveListArrivals)
 	operation.Handle(table, adoptArrivalsOperation, acl.ClusterAction, b.serveAdoptArrivals)

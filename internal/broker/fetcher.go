@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/wire"
@@ -253,8 +254,8 @@ func (f *fetcher) run() {
 // backoff returns the pause after a number of failures in a row. It has no jitter, so that partitions that failed
 // together return in one request.
 func (f *fetcher) backoff(failures int) time.Duration {
-	longest := max(minBackoff, f.millis(config.ReplicaFetchBackoffMs))
-	backoff := retry.Backoff{First: minBackoff, Max: longest, Exact: true}
+	longest := max(replica.MinBackoff, f.millis(config.ReplicaFetchBackoffMs))
+	backoff := retry.Backoff{First: replica.MinBackoff, Max: longest, Exact: true}
 	return backoff.After(failures)
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/broker/replication"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/feature"
@@ -171,7 +172,7 @@ func (p *pipeline) plan() (requests []plannedRequest, next time.Time, err error)
 	}
 	maxWait := f.millis(config.ReplicaFetchWaitMaxMs)
 	// A round waits only this long for its syncs, so that one log that cannot be synced does not stop the others.
-	syncLimit := max(maxWait, minBackoff)
+	syncLimit := max(maxWait, replica.MinBackoff)
 	p.acknowledgeSynced(now.Add(-syncLimit))
 
 	first := plannedRequest{req: f.pipelineRequest(p.acks), round: new(round)}

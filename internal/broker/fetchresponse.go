@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/broker/replication"
 	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -129,7 +130,7 @@ func (f *fetcher) followOffsets(it *followed, rp *kmsg.FetchResponseTopicPartiti
 // that offset. It does the same for a replica that must be rebuilt (tier_switchoff.go).
 func (f *fetcher) realign(it *followed) error {
 	p := it.p
-	end, err := f.leaderOffset(it, latestTimestamp)
+	end, err := p.leaderOffset(f.leader, it.epoch, replica.Latest)
 	if err != nil {
 		return err
 	}
@@ -137,13 +138,11 @@ func (f *fetcher) realign(it *followed) error {
 		return f.truncate(it, end, model.NoOffset)
 	}
 
-	start, err := f.leaderOffset(it, earliestTimestamp)
+	start, err := p.leaderOffset(f.leader, it.epoch, replica.Earliest)
 	if err != nil {
 		return err
 	}
 	if p.mayRebuild(start) {
-		f.b.cfg.Log.Info("copying the log again, because it starts above the leader's and is no longer tiered",
-			"partition", p.Name().String(), "leader", f.leader, "offset", start, "start", p.Log().StartOffset())
 		err = p.Log().Restart(it.epoch, start, destructive.CopiedAgain.Because("the topic is no longer tiered"))
 		p.lowerHigh()
 		return err
@@ -152,25 +151,42 @@ func (f *fetcher) realign(it *followed) error {
 		return nil // the fetch offset is in range by now
 	}
 	// Retention or DeleteRecords has passed this replica while it was away. It loses only records that were deleted.
-	f.b.cfg.Log.Info(
-		"discarding log and restarting it at the leader's log start offset, which is above the local log end offset",
-		"partition", p.Name().String(), "leader", f.leader, "offset", start, "end", p.Log().EndOffset())
-	return p.Log().Restart(it.epoch, start, followedStart())
+	return p.Log().Restart(it.epoch, start, replica.FollowedStart())
 }
 
-// The timestamps with which ListOffsets requests the log end offset and the log start offset.
-const (
-	latestTimestamp   = -1
-	earliestTimestamp = -2
-)
-
-// leaderOffset requests the leader's offset for latestTimestamp or earliestTimestamp.
-func (f *fetcher) leaderOffset(it *followed, which int64) (model.Offset, error) {
+// leaderOffset requests the leader's offset for replica.Latest or replica.Earliest.
+func (p *Partition) leaderOffset(leader model.NodeID, epoch model.Epoch, which int64) (model.Offset, error) {
 	// Use another connection. In a pipeline the caller is the goroutine that reads the fetcher's connection, so it
 	// could never receive the response there.
-	resp, err := f.b.peers.call(f.leader, it.p.offsetRequest(it.epoch, which))
+	resp, err := p.broker().peers.call(leader, p.offsetRequest(epoch, which))
 	if err != nil {
 		return model.NoOffset, err
 	}
 	return listedOffset(resp)
+}
+
+// offsetRequest is a follower's ListOffsets request for one offset of the partition.
+func (p *Partition) offsetRequest(epoch model.Epoch, which int64) kmsg.Request {
+	req := kmsg.NewPtrListOffsetsRequest()
+	req.SetVersion(7)
+	req.ReplicaID = int32(p.self)
+	t := kmsg.NewListOffsetsRequestTopic()
+	t.Topic = p.Topic.Name
+	rp := kmsg.NewListOffsetsRequestTopicPartition()
+	rp.Partition = p.Index
+	rp.CurrentLeaderEpoch = int32(epoch)
+	rp.Timestamp = which
+	t.Partitions = append(t.Partitions, rp)
+	req.Topics = append(req.Topics, t)
+	return req
+}
+
+// listedOffset returns the offset from the response to an offsetRequest.
+func listedOffset(resp kmsg.Response) (model.Offset, error) {
+	topics := resp.(*kmsg.ListOffsetsResponse).Topics
+	if len(topics) != 1 || len(topics[0].Partitions) != 1 {
+		return model.NoOffset, kerr.UnknownServerError
+	}
+	p := topics[0].Partitions[0]
+	return model.Offset(p.Offset), kerr.ErrorForCode(p.ErrorCode)
 }

@@ -118,7 +118,8 @@ func (p *Partition) awaitDurable(at model.Offset, pending *pendingSyncs) {
 	}
 }
 
-// wakeDurableLocked releases the waiters for offsets up to flushed. A role change passes noEnd to release all of them.
+// wakeDurableLocked releases the waiters for offsets up to flushed. A role change passes replica.NoEnd to release all
+// of them.
 func (p *Partition) wakeDurableLocked(flushed model.Offset) {
 	p.durable = slices.DeleteFunc(p.durable, func(d durable) bool {
 		if d.at > flushed {

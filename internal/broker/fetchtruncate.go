@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -57,8 +58,8 @@ func (f *fetcher) missedTombstones(p *Partition, rp *kmsg.FetchResponseTopicPart
 		p.behindSince.Store(since)
 	}
 	away := f.b.cfg.Clock.Latest().UnixMilli() - p.behindSince.Load()
-	kept := !p.Role().unverified && f.b.tombstonesKeptFor(p)
-	return away >= s.cleanup.DeleteRetentionMs && !kept && hasGap(rp.RecordBatches, end)
+	kept := !p.Role().Unverified && f.b.tombstonesKeptFor(p)
+	return away >= s.cleanup.DeleteRetentionMs && !kept && replica.HasGap(rp.RecordBatches, end)
 }
 
 // tombstonesKeptFor reports whether all other replicas have kept their tombstones for the local replica.
@@ -73,20 +74,6 @@ func (b *Broker) tombstonesKeptFor(p *Partition) bool {
 		!slices.ContainsFunc(part.Replicas, func(id model.NodeID) bool {
 			return id != p.self && !coordinatesCompaction(img, id)
 		})
-}
-
-// hasGap reports whether fetched batches lack any record from the offset next on.
-func hasGap(data []byte, next model.Offset) bool {
-	for b, err := range batch.All(data) {
-		if err != nil {
-			break
-		}
-		if b.BaseOffset() > next || b.Count() <= b.LastOffsetDelta() {
-			return b.Check() == nil // a corrupt header proves nothing
-		}
-		next = b.NextOffset()
-	}
-	return false
 }
 
 // errHidesLaterEpoch means that a follower must discard its deleted batches.
@@ -109,7 +96,7 @@ func (f *fetcher) truncate(it *followed, to, leaderStart model.Offset) error {
 	}
 	// After a crash, the old high watermark would make the records that replace the truncated ones count as committed.
 	if to < it.p.High() {
-		defer f.b.rewinder.checkpointHighs(log.LogDir())
+		defer f.b.disks.CheckpointHighs(log.LogDir())
 	}
 	// After an unclean election, the truncation can reach into the compacted part. Compaction may have removed a key's
 	// earlier record in favor of a record that is now truncated. Only the leader still has the earlier record, so the

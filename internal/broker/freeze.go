@@ -2,8 +2,8 @@ package broker
 
 import (
 	"context"
-	"sync/atomic"
 
+	"ottla.dev/ottla/internal/broker/pin"
 	"ottla.dev/ottla/internal/broker/replication"
 	"ottla.dev/ottla/internal/kafka/model"
 )
@@ -14,7 +14,7 @@ import (
 //
 // Package cut therefore freezes all partitions for about one round trip. A frozen leader acknowledges no new write and
 // shows consumers no new record, so no client can act on a record above the cut. For a backup's restore point, the
-// replica is also pinned: nothing may remove its records until they have been copied.
+// replica is also pinned: nothing may remove its records until they have been copied (package pin).
 
 // Cut has the offsets of a leader at the moment of Freeze.
 type Cut struct {
@@ -73,49 +73,17 @@ func (p *Partition) acknowledgedLocked() model.Offset {
 	return p.Log().FlushedOffset()
 }
 
-// Pin keeps compaction, retention and DeleteRecords from removing a replica's records.
-type Pin struct {
-	p        *Partition
-	released chan struct{}
-	awaited  atomic.Bool
-}
+// Pin keeps compaction, retention and DeleteRecords from removing the replica's records; see pin.Set.Add.
+func (p *Partition) Pin() *pin.Pin { return p.broker().pins.Add(asReplica{p}) }
 
-// Pin pins the replica, and releases an earlier pin. A compaction or deletion that has already begun goes on. It chose
-// its records before the pin, and so before any cut that the caller takes afterwards.
-func (p *Partition) Pin() *Pin {
-	pin := &Pin{p: p, released: make(chan struct{})}
-	if old := p.pin.Swap(pin); old != nil {
-		close(old.released)
-	}
-	return pin
-}
-
-// Release ends the pin. It may be called more than once.
-func (pin *Pin) Release() {
-	if pin.p.pin.CompareAndSwap(pin, nil) {
-		close(pin.released)
-	}
-}
-
-// Awaited reports whether a request waits for Release.
-func (pin *Pin) Awaited() bool { return pin.awaited.Load() }
-
-// Pinned reports whether compaction and retention must leave the replica alone. A full disk overrides a
-// pin, because producers come before a backup.
-func (p *Partition) Pinned() bool { return p.pin.Load() != nil && !p.Log().LogDir().Full() }
+// Pinned reports whether compaction and retention must leave the replica alone.
+func (p *Partition) Pinned() bool { return p.broker().pins.Holds(asReplica{p}) }
 
 // AwaitUnpinned waits for the release of the current pin, if there is one. It returns ErrTimeout if ctx
 // ends first.
 func (p *Partition) AwaitUnpinned(ctx context.Context) error {
-	pin := p.pin.Load()
-	if pin == nil || !p.Pinned() {
-		return nil
-	}
-	pin.awaited.Store(true)
-	select {
-	case <-pin.released:
-		return nil
-	case <-ctx.Done():
+	if !p.broker().pins.Await(ctx, asReplica{p}) {
 		return ErrTimeout
 	}
+	return nil
 }

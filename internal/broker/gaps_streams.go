@@ -3,6 +3,7 @@ package broker
 import (
 	"slices"
 
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/gap"
@@ -90,7 +91,7 @@ func (p *Partition) readForStore(r *Read, limit model.Offset, s *Slice) {
 
 // mayHaveBatches is false if it is certain that the log has no batch between a read's offset and a limit. The result of
 // the read itself would not show that, because it is also empty if other partitions have filled the response.
-func (p *Partition) mayHaveBatches(probe Read, limit model.Offset, role *Role) bool {
+func (p *Partition) mayHaveBatches(probe Read, limit model.Offset, role *replica.Role) bool {
 	probe.MinOne = true
 	probe.Committed = false
 	found := Slice{Role: role}

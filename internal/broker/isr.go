@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/broker/replication"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/retry"
@@ -21,9 +22,6 @@ import (
 
 // recovering is LeaderRecoveryState 1 (KIP-704).
 const recovering = 1
-
-// alterTimeout is the timeout of one AlterPartition request.
-const alterTimeout = 30 * time.Second
 
 // isrs sends ISR changes to the controller (AlterPartition, KIP-497) for all partitions that this
 // node leads. An accepted change takes effect when it arrives as metadata, so the response matters
@@ -68,7 +66,7 @@ func (i *isrs) live(id model.NodeID) bool {
 
 // run sends pending changes until there are none.
 func (i *isrs) run() {
-	backoff := retry.Backoff{First: minBackoff, Max: maxBackoff}
+	backoff := retry.Backoff{First: replica.MinBackoff, Max: replica.MaxBackoff}
 	for {
 		i.mu.Lock()
 		if len(i.pending) == 0 || i.b.ctx.Err() != nil {
@@ -88,12 +86,6 @@ func (i *isrs) run() {
 	}
 }
 
-// Bounds of the backoff before a failed request to another node is retried.
-const (
-	minBackoff = 20 * time.Millisecond
-	maxBackoff = time.Second
-)
-
 // send sends one request for all parts. If some must be retried later, it queues them again and
 // returns false.
 func (i *isrs) send(parts map[*Partition]struct{}) bool {
@@ -101,7 +93,7 @@ func (i *isrs) send(parts map[*Partition]struct{}) bool {
 	if len(requested) == 0 {
 		return true
 	}
-	ctx, cancel := context.WithTimeout(i.b.ctx, alterTimeout)
+	ctx, cancel := context.WithTimeout(i.b.ctx, replica.ControllerTimeout)
 	defer cancel()
 	resp, err := i.b.cfg.Controller.Do(ctx, req)
 	if err == nil {
@@ -196,7 +188,7 @@ func (i *isrs) request(parts map[*Partition]struct{}) (
 }
 
 // propose returns the ISR to request from the controller, and whether a request is needed.
-func (p *Partition) propose() (replication.Proposal, *Role, bool) {
+func (p *Partition) propose() (replication.Proposal, *replica.Role, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	role := p.role.Load()

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
@@ -49,7 +50,7 @@ func (a *assigner) check(p *Partition, part *image.Partition) {
 	want := log.LogDir().ID()
 	// A replica that has lost records reports its directory as lost. The controller then removes it from the ISR and
 	// does not elect it until it has been repaired (repair.go).
-	if p.ineligible(part) {
+	if replica.Ineligible(asReplica{p}, part) {
 		want = model.DirLost
 	}
 	if id, _ := a.b.assigned(part); id != want {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -39,7 +40,7 @@ func (b *Broker) dirMissing(part *image.Partition) bool {
 
 // checkNewLog returns an error if a new, empty log would take the place of a partition's only replica.
 func (b *Broker) checkNewLog(p *Partition, part *image.Partition) error {
-	if !b.dirMissing(part) || !p.sole(part) || p.mayStartEmpty.Load() {
+	if !b.dirMissing(part) || !replica.Sole(asReplica{p}, part) || p.mayStartEmpty.Load() {
 		return nil
 	}
 	if p.Topic.Settings().UncleanElection {
@@ -53,7 +54,7 @@ func (b *Broker) checkNewLog(p *Partition, part *image.Partition) error {
 
 // startsIncomplete reports whether a new log of a replicated partition must be kept from leading.
 func (b *Broker) startsIncomplete(p *Partition, part *image.Partition) bool {
-	if p.sole(part) {
+	if replica.Sole(asReplica{p}, part) {
 		return false
 	}
 	// Without the directory's ID the controller cannot tell that it was replaced, and would elect the
@@ -84,7 +85,7 @@ func (b *Broker) eligible(part *image.Partition) bool {
 // been moved to a directory that is now missing. The metadata can be outdated, because the broker reports a move only
 // after it has ended.
 func (b *Broker) mayHaveMoved(p *Partition, part *image.Partition, dir *storage.LogDir) bool {
-	if _, exists := dir.Partition(p.Name()); exists || p.sole(part) || !b.eligible(part) {
+	if _, exists := dir.Partition(p.Name()); exists || replica.Sole(asReplica{p}, part) || !b.eligible(part) {
 		return false
 	}
 	// Directories that were last used together have recorded the same broker epoch. A directory with another epoch may
@@ -101,7 +102,7 @@ func (b *Broker) mayHaveMoved(p *Partition, part *image.Partition, dir *storage.
 // directory. An earlier start without the disk may have created that log under the mount point, so it can lack any
 // number of records, and must not lead.
 func (b *Broker) markLeftoverIncomplete(p *Partition, part *image.Partition, log *storage.Log) {
-	if log.Loss() != nil || p.sole(part) || !b.eligibleInMissingDir(part) {
+	if log.Loss() != nil || replica.Sole(asReplica{p}, part) || !b.eligibleInMissingDir(part) {
 		return
 	}
 	end := log.EndOffset()

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/storage"
@@ -82,7 +83,7 @@ func (b *Broker) reopen() bool {
 // openAgain opens the log of a partition that has none. The caller must hold applying.
 func (b *Broker) openAgain(p *Partition, part *image.Partition) {
 	// Clear the role's Dead error, because applyRole ignores a dead replica.
-	p.role.Store(&Role{Leader: model.NoNode, Epoch: model.NoEpoch})
+	p.role.Store(&replica.Role{Leader: model.NoNode, Epoch: model.NoEpoch})
 	b.openLater(p, part)
 	b.applyRole(p, part)
 	b.assigns.check(p, part)

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"time"
 
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
@@ -103,7 +104,7 @@ func (b *Broker) current(p *Partition) (*image.Partition, bool) {
 
 // fence sets the role's epoch on the log. If a write is in progress, it waits for the write; ready
 // is false if that times out.
-func (b *Broker) fence(p *Partition, r *Role) (ready bool, err error) {
+func (b *Broker) fence(p *Partition, r *replica.Role) (ready bool, err error) {
 	if !p.mustFence(r) { // most changes affect only the ISR
 		return true, nil
 	}
@@ -136,7 +137,7 @@ func (b *Broker) open(topic *Topic, index int32, part *image.Partition) *Partiti
 		verifier: &b.verifier,
 		outbound: b.outbound,
 	}
-	p.role.Store(&Role{Leader: model.NoNode, Epoch: model.NoEpoch})
+	p.role.Store(&replica.Role{Leader: model.NoNode, Epoch: model.NoEpoch})
 	b.openLater(p, part)
 	return p
 }
@@ -155,7 +156,7 @@ func (b *Broker) openLater(p *Partition, part *image.Partition) {
 		part, ok := b.current(p)
 		switch {
 		case ok && p.role.Load().Dead != nil:
-			p.role.Store(&Role{Leader: model.NoNode, Epoch: model.NoEpoch})
+			p.role.Store(&replica.Role{Leader: model.NoNode, Epoch: model.NoEpoch})
 			b.opened(p, part, log, err)
 			if log != nil { // the topic's config may have changed meanwhile
 				log.SetConfigLater(b.logConfig(p.Topic.Settings().Topic))
@@ -174,7 +175,7 @@ func (b *Broker) openLater(p *Partition, part *image.Partition) {
 		return
 	}
 	// The open has timed out. The replica is offline until the callback above runs.
-	p.role.Store(&Role{
+	p.role.Store(&replica.Role{
 		Leader: model.NoNode,
 		Epoch:  part.LeaderEpoch,
 		Dead:   fmt.Errorf("%w: %s is unresponsive", ErrLogDir, logDirs[0].Path()),
@@ -185,7 +186,7 @@ func (b *Broker) openLater(p *Partition, part *image.Partition) {
 func (b *Broker) opened(p *Partition, part *image.Partition, log *storage.Log, err error) {
 	if err != nil {
 		b.cfg.Log.Error("cannot open log; the replica is offline", "partition", p.Name().String(), "error", err)
-		p.role.Store(&Role{Leader: model.NoNode, Epoch: part.LeaderEpoch, Dead: fmt.Errorf("%w: %w", ErrLogDir, err)})
+		p.role.Store(&replica.Role{Leader: model.NoNode, Epoch: part.LeaderEpoch, Dead: fmt.Errorf("%w: %w", ErrLogDir, err)})
 		if errors.Is(err, storage.ErrFull) {
 			b.reopenLater(p)
 		}

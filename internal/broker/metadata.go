@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -23,8 +24,8 @@ import (
 // and starts to fetch from broker 2. Load does that for the first image, and Apply for each change.
 //
 // applyRole is the center. A replica may need slow work before it can take its role, such as restoring lost transaction
-// markers. That work runs in the background (prepare.go) and ends with reapplyRole, so it does not delay the metadata
-// of other partitions.
+// markers. That work runs in the background (replica.Preparer) and ends with reapplyRole, so it does not delay the
+// metadata of other partitions.
 
 // openersPerScan is the number of logs opened concurrently for each recovery thread.
 const openersPerScan = 16
@@ -284,29 +285,29 @@ func (b *Broker) applyRole(p *Partition, part *image.Partition) {
 	if p.role.Load().Dead != nil {
 		return
 	}
-	r := &Role{
-		Leader:     part.Leader,
-		Epoch:      part.LeaderEpoch,
-		Version:    part.PartitionEpoch,
-		Replicas:   part.Replicas,
-		ISR:        part.ISR,
-		Dirs:       part.Dirs,
-		Recovering: part.RecoveryState == recovering,
-		Moving:     len(part.Adding)+len(part.Removing) > 0,
-		joining:    joiningReplicas(part),
-		byDefault:  defaults.MinInsync(len(part.Replicas), len(part.Adding), len(part.Removing)),
-		awaited:    awaitedReplicas(part),
+	r := &replica.Role{
+		Leader:           part.Leader,
+		Epoch:            part.LeaderEpoch,
+		Version:          part.PartitionEpoch,
+		Replicas:         part.Replicas,
+		ISR:              part.ISR,
+		Dirs:             part.Dirs,
+		Recovering:       part.RecoveryState == recovering,
+		Moving:           len(part.Adding)+len(part.Removing) > 0,
+		Joining:          joiningReplicas(part),
+		DefaultMinInsync: defaults.MinInsync(len(part.Replicas), len(part.Adding), len(part.Removing)),
+		Awaited:          awaitedReplicas(part),
 	}
 	inSync := r.Leader != model.NoNode && r.Leader != p.self && contains(r.ISR, p.self)
-	r.unverified = b.loading || p.Role().unverified && !inSync
-	r.awaitsEligible = r.unverified && len(part.ELR) > 0
+	r.Unverified = b.loading || p.Role().Unverified && !inSync
+	r.AwaitsEligible = r.Unverified && len(part.ELR) > 0
 	if r.Leader == b.cfg.NodeID { // stop the fetcher before the log fences its appends
 		b.fetchers.unfollow(p)
 	}
 
 	// Fence the log, and publish the role. A replica that is not ready gets the role too, but neither leads nor fetches
 	// until the role is applied again.
-	handover := b.rewinder.noteOrders(p)
+	handover := b.rewinder.NoteOrders(asReplica{p})
 	ready := false
 	err := error(nil)
 	if b.mayFence(p, r, part, handover) {
@@ -320,22 +321,22 @@ func (b *Broker) applyRole(p *Partition, part *image.Partition) {
 		if ready && r.Leader == b.cfg.NodeID && !p.leadsIn(r) {
 			ready = b.mayLead(p, r, handover)
 		}
-		p.setRole(r, r.MinInsync(p.Topic.Settings()), ready)
+		p.setRole(r, p.MinInsync(r), ready)
 	}
 
 	// Start the background work that the role needs. A leader that was elected uncleanly reports that it has recovered.
 	if r.Leading && r.Recovering {
 		b.isrs.enqueue(p)
 	}
-	if r.Leading && p.rewinds.order.Load() != nil {
-		b.rewinder.watchOrder(p)
+	if r.Leading && b.rewinder.Pending(asReplica{p}) {
+		b.rewinder.WatchOrder(asReplica{p})
 	}
 	if p.needsRepair() {
 		b.repairer.start(p)
 	}
 	// A fetch claims that the follower has the leader's records below its offset. It must wait while the log has lost
 	// records, or may differ after an accepted loss (skipped.go).
-	if ready && !p.hasHoles() && !p.mustCompareSkips() {
+	if ready && !replica.HasHoles(asReplica{p}) && !p.mustCompareSkips() {
 		b.fetchers.follow(p)
 	} else {
 		b.fetchers.unfollow(p)
@@ -345,17 +346,17 @@ func (b *Broker) applyRole(p *Partition, part *image.Partition) {
 
 // mayFence reports whether the log can enter the role's epoch at its current end offset. It cannot if it must first be
 // rewound, repaired or moved to the end of its remote segments. That work applies the role again when it is done.
-func (b *Broker) mayFence(p *Partition, r *Role, part *image.Partition, handover *mirror.Handover) bool {
+func (b *Broker) mayFence(p *Partition, r *replica.Role, part *image.Partition, handover *mirror.Handover) bool {
 	switch {
 	case p.leadsIn(r):
 		return true
-	case b.rewinder.awaitsRewind(p, r):
+	case b.rewinder.AwaitsRewind(asReplica{p}, r):
 		return false
 	case r.Leader != b.cfg.NodeID:
 		return true
 	}
 	// An incomplete replica must not start to lead, or followers would truncate to its log.
-	if p.ineligible(part) || b.yielder.awaitsLaterEpoch(p, r, p.Log().Repair().Skips()) {
+	if replica.Ineligible(asReplica{p}, part) || b.yielder.awaitsLaterEpoch(p, r, p.Log().Repair().Skips()) {
 		return false
 	}
 	return !b.yielder.awaitsComparison(p, r) && !b.awaitsChain(p, r, handover)
@@ -363,7 +364,7 @@ func (b *Broker) mayFence(p *Partition, r *Role, part *image.Partition, handover
 
 // mayLead reports whether a new leader, whose log is fenced, may serve clients. It may not while it has yet to append
 // the batches that complete a standby's promotion, or transaction markers that its log has lost.
-func (b *Broker) mayLead(p *Partition, r *Role, handover *mirror.Handover) bool {
+func (b *Broker) mayLead(p *Partition, r *replica.Role, handover *mirror.Handover) bool {
 	// The order matters. The last step aborts any transaction whose outcome the coordinators do not know, so the other
 	// sources of outcomes come first.
 	if b.sealer.awaitsSeal(p, r, handover) || b.txnRecovery.awaitsTieredMarkers(p, r) {

@@ -119,7 +119,7 @@ func (r *replicas) add(p *Partition) (missing int) {
 	if missing = len(role.Replicas) - len(role.ISR); missing > 0 {
 		r.missing++
 	}
-	switch least := role.MinInsync(p.Topic.Settings()); {
+	switch least := p.MinInsync(role); {
 	case len(role.ISR) < least:
 		r.underMin++
 	case len(role.ISR) == least:

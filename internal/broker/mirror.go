@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"ottla.dev/ottla/internal/coord/chain"
 	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/gap"
@@ -78,22 +79,15 @@ func (b *Broker) restrict(topic *Topic, img *image.Image) {
 
 // SetRewindLimit keeps the compaction, the uploads and the local retention of a mirror's replica below an offset, so
 // that the log can still be rewound to that offset. The limit is 0 until the first call. math.MaxInt64 means no limit.
-func (p *Partition) SetRewindLimit(to model.Offset) { p.rewinds.limit.Store(int64(to)) }
+func (p *Partition) SetRewindLimit(to model.Offset) { p.broker().rewinder.SetLimit(asReplica{p}, to) }
 
 // rewindLimit returns the lowest offset to which the replica may yet have to rewind.
-func (p *Partition) rewindLimit() model.Offset {
-	// Load the state before the order. A promotion stores them in the opposite order, so a reader that sees the
-	// promoted state also sees its rewind order.
-	topic := &p.Topic.Settings().mirror
-	order := p.rewinds.order.Load()
-	switch {
-	case order != nil && !p.rewinds.hasApplied(order), topic.State == mirror.ReadOnly, topic.Rehearsal:
-		// A rewind is pending, or may follow when a read-only or rehearsed topic becomes a mirror. Keep everything.
-		return 0
-	case topic.State == mirror.Mirroring:
-		return model.Offset(p.rewinds.limit.Load())
-	}
-	return noEnd
+func (p *Partition) rewindLimit() model.Offset { return p.broker().rewinder.Limit(asReplica{p}) }
+
+// Rewound returns a chain, the list of a partition's remote segments, without the offsets that the pending rewind
+// orders remove. now is in milliseconds since the Unix epoch.
+func (p *Partition) Rewound(c chain.Chain, now int64) chain.Chain {
+	return p.broker().rewinder.Rewound(asReplica{p}, c, now)
 }
 
 // Final returns the offset below which records may be compacted or uploaded, because neither a transaction's outcome

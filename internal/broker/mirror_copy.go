@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage"
@@ -49,7 +50,7 @@ func (p *Partition) Copy(epoch model.Epoch, batches []batch.Batch) (Copied, erro
 }
 
 // leadForCopy is Lead with the checks of a write with acks=all.
-func (p *Partition) leadForCopy(epoch model.Epoch) (*Role, error) {
+func (p *Partition) leadForCopy(epoch model.Epoch) (*replica.Role, error) {
 	role, err := p.Lead(epoch)
 	if err == nil {
 		err = p.writable()

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/broker/replication"
 	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -27,34 +28,6 @@ var (
 	ErrTooLarge          = errors.New("the batch is larger than max.message.bytes")
 	ErrPolicy            = errors.New("records of a topic whose cleanup.policy is compact cannot be deleted by offset")
 )
-
-// Role is a partition's state according to the metadata. It is immutable.
-type Role struct {
-	Leader  model.NodeID
-	Epoch   model.Epoch
-	Version int32 // partition epoch
-	Leading bool  // Leader is this node and its log is ready for the epoch
-	// Recovering is set if the leader was elected uncleanly, so that it may lack acknowledged
-	// records, and has not yet reported that it has recovered (KIP-704).
-	Recovering bool
-	// Moving is set while a reassignment is in progress.
-	Moving bool
-	// joining is the number of Replicas that do not count for MinInsync yet.
-	joining int
-	// byDefault is the partition's min.insync.replicas if none is stated.
-	byDefault int
-	Replicas  []model.NodeID
-	ISR       []model.NodeID
-	Dirs      []model.UUID // log directory of each replica, in the order of Replicas
-	Dead      error        // if set, the replica is deleted or offline and all operations fail with this error
-
-	awaited []model.NodeID // the incomplete replicas that a partition without a leader waits for (catchup.go)
-
-	// unverified means that the replica has not been in sync with another leader since this node started, so its disk
-	// may have gone back to an earlier moment (tail.go). awaitsEligible means that an eligible replica may yet show
-	// that.
-	unverified, awaitsEligible bool
-}
 
 // Partition is a replica on this node: its log, its role, and the requests that wait on it.
 //
@@ -81,10 +54,10 @@ type Partition struct {
 
 	// role is replaced by the goroutine that applies metadata. It changes together with the lead
 	// field, while mu is held.
-	role atomic.Pointer[Role]
+	role atomic.Pointer[replica.Role]
 
 	// deposed is the role in which this node has probably been replaced as the leader, or nil.
-	deposed atomic.Pointer[Role]
+	deposed atomic.Pointer[replica.Role]
 
 	// high is a copy of the high watermark that can be read without a lock. On a follower it is the
 	// high watermark that the leader reported.
@@ -104,18 +77,6 @@ type Partition struct {
 	verifying map[int64]*verification
 	verifies  atomic.Int32
 	verifier  *verifier // shared by the broker's partitions
-
-	// txns tracks the recovery of transactions after an unclean election (txnrecovery.go).
-	txns preparation
-
-	// rewinds tracks the truncations that a standby has ordered (rewind.go). sealing tracks the appends that complete
-	// the promotion of a mirror (promotion.go).
-	rewinds rewinds
-	sealing preparation
-
-	// prepareErr is the last error of the work that keeps the replica from taking its role (prepare.go), or nil. The
-	// health report names it as the cause.
-	prepareErr atomic.Pointer[error]
 
 	// polls holds the parked fetches of consumers, in no order. followerPolls holds the parked fetches of followers,
 	// which wait for the log end offset instead of the high watermark. notifiedEnd is the log end offset for which
@@ -138,9 +99,6 @@ type Partition struct {
 	patching iolock.Mutex
 	// skips tracks which replicas agree on the accepted losses (skipped.go).
 	skips skipComparisons
-
-	// pin is set while a backup needs the replica's records (freeze.go).
-	pin atomic.Pointer[Pin]
 
 	// heldTombstones is the number of expired tombstones and markers that the last compaction kept for
 	// other replicas (tombstones.go).
@@ -178,11 +136,14 @@ func (p *Partition) id() model.TopicIDPartition {
 	return model.TopicIDPartition{ID: p.Topic.ID, Partition: p.Index}
 }
 
+// broker returns the broker that hosts the replica.
+func (p *Partition) broker() *Broker { return p.isrs.b }
+
 // Log returns the partition's log, or nil if it is not open. It does not check the role.
 func (p *Partition) Log() *storage.Log { return p.log.Load() }
 
 // Role returns the partition's current role.
-func (p *Partition) Role() *Role { return p.role.Load() }
+func (p *Partition) Role() *replica.Role { return p.role.Load() }
 
 // High returns the high watermark.
 func (p *Partition) High() model.Offset { return model.Offset(p.high.Load()) }
@@ -200,7 +161,7 @@ func (p *Partition) Stable() model.Offset { return p.Log().LastStable(p.High()) 
 
 // Lead returns the role, and an error unless this node leads the partition and clientEpoch matches
 // the leader epoch. A clientEpoch of -1 is not checked.
-func (p *Partition) Lead(clientEpoch model.Epoch) (*Role, error) {
+func (p *Partition) Lead(clientEpoch model.Epoch) (*replica.Role, error) {
 	r := p.role.Load()
 	switch {
 	case r.Dead != nil:
@@ -287,13 +248,13 @@ func (p *Partition) wakeAndUnlock(moved bool) {
 }
 
 // leadsIn reports whether this node is already the leader in the role's epoch.
-func (p *Partition) leadsIn(r *Role) bool {
+func (p *Partition) leadsIn(r *replica.Role) bool {
 	old := p.role.Load()
 	return old != nil && old.Leading && r.Leader == p.self && old.Epoch == r.Epoch
 }
 
 // mustFence reports whether the role's epoch must be set on the partition's log.
-func (p *Partition) mustFence(r *Role) bool {
+func (p *Partition) mustFence(r *replica.Role) bool {
 	if r.Leader == p.self {
 		return !p.leadsIn(r)
 	}
@@ -302,23 +263,23 @@ func (p *Partition) mustFence(r *Role) bool {
 }
 
 // fence sets the role's epoch on the log, which then rejects appends from earlier epochs.
-func (p *Partition) fence(log *storage.Log, r *Role) error {
+func (p *Partition) fence(log *storage.Log, r *replica.Role) error {
 	if r.Leader == p.self {
 		return log.SetLeaderEpoch(r.Epoch)
 	}
 	return log.SetFollowerEpoch(r.Epoch)
 }
 
-// MinInsync returns how many replicas must be in sync, given the topic's settings. It is capped at the
-// replication factor.
-func (r *Role) MinInsync(s *Settings) int {
+// MinInsync returns how many replicas must be in sync in a role. It is capped at the replication factor.
+func (p *Partition) MinInsync(r *replica.Role) int {
+	s := p.Topic.Settings()
 	if s.minInsyncUnstated {
-		return r.byDefault
+		return r.DefaultMinInsync
 	}
-	return min(int(s.MinInsync), len(r.Replicas)-r.joining)
+	return min(int(s.MinInsync), len(r.Replicas)-r.Joining)
 }
 
-// joiningReplicas returns Role.joining. Say a topic with one replica inherits min.insync.replicas=2, and the balancer
+// joiningReplicas returns Role.Joining. Say a topic with one replica inherits min.insync.replicas=2, and the balancer
 // moves that replica. If the new replica counted, as in Kafka, all writes would fail until the copy is complete.
 func joiningReplicas(part *image.Partition) int {
 	// The controller does count the new replicas. If it has made a replica eligible to lead, it relies on the high
@@ -331,7 +292,7 @@ func joiningReplicas(part *image.Partition) int {
 
 // setRole applies a role from the metadata, after fence. If ready is false, the log has not been
 // fenced yet and the partition does not lead. It is called by the metadata goroutine.
-func (p *Partition) setRole(r *Role, minISR int, ready bool) {
+func (p *Partition) setRole(r *replica.Role, minISR int, ready bool) {
 	sameTerm := p.leadsIn(r)
 	r.Leading = r.Leader == p.self && ready
 	goesOn := r.Leading && p.role.Load().Leading
@@ -365,7 +326,7 @@ func (p *Partition) setRole(r *Role, minISR int, ready bool) {
 	}
 	// A fetcher that waits for a sync in the old epoch has nothing left to acknowledge.
 	if old := p.role.Swap(r); old.Epoch != r.Epoch || r.Leading {
-		p.wakeDurableLocked(noEnd)
+		p.wakeDurableLocked(replica.NoEnd)
 	}
 
 	// Every parked fetch reads again under the new role. Waiting writes fail unless this node remains the leader.
@@ -405,9 +366,6 @@ func (w *waiters) wake(why error) {
 	firePolls(w.deletePolls)
 }
 
-// noEnd is greater than every offset.
-const noEnd = model.Offset(1<<63 - 1)
-
 // retire takes the replica out of service. Waiting and later requests fail with the given error.
 func (p *Partition) retire(why error) {
 	p.mu.Lock()
@@ -416,7 +374,7 @@ func (p *Partition) retire(why error) {
 	r.Dead = why
 	p.role.Store(&r)
 	p.lead = nil
-	p.wakeDurableLocked(noEnd)
+	p.wakeDurableLocked(replica.NoEnd)
 	w := p.takeWaitersLocked()
 	w.writes = p.takeWritesLocked()
 	p.mu.Unlock()

@@ -4,9 +4,9 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/coord/txn"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -27,17 +27,18 @@ import (
 type sealer struct {
 	env
 
-	preparer     *preparer
+	preparer     *replica.Preparer
 	txnRecovery  *txnRecovery
 	changeMirror func(context.Context, mirror.Change) error
-	dirs         map[*storage.LogDir]*dirRewinds // shared with the rewinder, for its limit on concurrent disk work
+	disks        *replica.Disks
+	promotions   replica.Preparations
 }
 
 // awaitsSeal reports whether a new leader must seal its log before it serves. If so, it starts that in the background,
 // and the role is applied again afterwards. h is nil unless the partition was promoted. The caller holds
 // Broker.applying, and has fenced the log.
-func (s *sealer) awaitsSeal(p *Partition, r *Role, h *mirror.Handover) bool {
-	if h == nil || p.sealing.finished == r.Epoch {
+func (s *sealer) awaitsSeal(p *Partition, r *replica.Role, h *mirror.Handover) bool {
+	if h == nil || s.promotions.Finished(asReplica{p}, r.Epoch) {
 		return false
 	}
 	unstable, open := p.Log().UnstableOffset()
@@ -64,7 +65,7 @@ func (s *sealer) awaitsSeal(p *Partition, r *Role, h *mirror.Handover) bool {
 		}
 		return s.sealTxns(p, *h, copied, r.Epoch)
 	}
-	s.preparer.prepare(p, &p.sealing, r.Epoch, preparatoryWork{what: "finish its promotion", try: seal})
+	s.preparer.Prepare(asReplica{p}, &s.promotions, r.Epoch, replica.Work{What: "finish its promotion", Try: seal})
 	return true
 }
 
@@ -76,7 +77,7 @@ func (s *sealer) recordLoss(p *Partition, h mirror.Handover, epoch model.Epoch) 
 	if end >= h.LostRange().First {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(s.ctx, alterTimeout)
+	ctx, cancel := context.WithTimeout(s.ctx, replica.ControllerTimeout)
 	defer cancel()
 	leader := mirror.PartitionEpoch{TopicIDPartition: p.id(), LeaderEpoch: epoch}
 	change := mirror.Change{Lost: []mirror.PartitionLoss{{PartitionEpoch: leader, From: end}}}
@@ -89,13 +90,13 @@ func (s *sealer) recordLoss(p *Partition, h mirror.Handover, epoch model.Epoch) 
 // sealGap appends placeholders until the log reaches h.Next. They need no sync here: they are replicated and committed
 // like any other batches, ahead of the first new record.
 func (s *sealer) sealGap(log *storage.Log, h mirror.Handover, epoch model.Epoch) error {
-	defer s.dirs[log.LogDir()].acquireSlot()()
+	defer s.disks.AcquireSlot(log.LogDir())()
 	// After an unclean election the log may end below End. The gap still gets a placeholder at its first offset.
 	for _, to := range []model.Offset{h.End, h.Next} {
 		placeholders := storage.AppendPlaceholders(nil, log.EndOffset(), to, epoch)
 		for placeholder := range slices.Chunk(placeholders, batch.HeaderSize) {
 			// Wait for each placeholder, because the next must not be written after a failure.
-			if err := appendAndWait(log, &storage.Append{
+			if err := replica.AppendAndWait(log, &storage.Append{
 				Batch:       placeholder,
 				Epoch:       epoch,
 				SkipOffsets: true,
@@ -110,7 +111,7 @@ func (s *sealer) sealGap(log *storage.Log, h mirror.Handover, epoch model.Epoch)
 // sealTxns writes markers for the open transactions that were copied from the source. copied is the offset up to which
 // this log has the source's records.
 func (s *sealer) sealTxns(p *Partition, h mirror.Handover, copied model.Offset, epoch model.Epoch) error {
-	defer s.dirs[p.Log().LogDir()].acquireSlot()()
+	defer s.disks.AcquireSlot(p.Log().LogDir())()
 	now := s.clock.Read().Steady.UnixMilli()
 	var markers []*storage.Append
 	for _, t := range p.openTxns() {
@@ -124,7 +125,7 @@ func (s *sealer) sealTxns(p *Partition, h mirror.Handover, copied model.Offset, 
 		}
 		markers = append(markers, &storage.Append{Batch: t.marker(outcome == txn.Committed, now), Epoch: epoch})
 	}
-	if err := appendAndWait(p.Log(), markers...); err != nil {
+	if err := replica.AppendAndWait(p.Log(), markers...); err != nil {
 		return fmt.Errorf("ending the copied transactions: %w", err)
 	}
 	return nil
@@ -146,21 +147,4 @@ func sealedOutcome(h mirror.Handover, copied model.Offset, t openTxn) txn.Outcom
 		return txn.Unknown
 	}
 	return txn.Aborted
-}
-
-// appendAndWait returns when the batches have been written, with the first error.
-func appendAndWait(log *storage.Log, appends ...*storage.Append) error {
-	var written sync.WaitGroup
-	written.Add(len(appends))
-	for _, a := range appends {
-		a.Done = func(*storage.Append) { written.Done() }
-	}
-	log.AppendAll(appends...)
-	written.Wait()
-	for _, a := range appends {
-		if a.Err != nil {
-			return a.Err
-		}
-	}
-	return nil
 }

@@ -3,10 +3,10 @@ package broker
 import (
 	"context"
 	"errors"
-	"slices"
 	"sync/atomic"
 	"time"
 
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/broker/replication"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage"
@@ -61,7 +61,7 @@ type Slice struct {
 	Diverges bool                // the reader must truncate its log; see DivergeEpoch and DivergeEnd
 	Remote   bool                // the read is below the local start
 	Pending  *Pending            // if not nil, the chunk is empty because the read has to wait
-	Role     *Role
+	Role     *replica.Role
 	Nearest  model.NodeID // preferred read replica, or NoNode; if set, there is no chunk
 
 	DivergeEpoch model.Epoch
@@ -190,8 +190,8 @@ func (r *Read) normalizeEpochs() {
 	r.LastEpoch = max(r.LastEpoch, model.NoEpoch)
 }
 
-func (p *Partition) noteReader(replica model.NodeID) {
-	if replica < 0 && !p.consumed.Load() { // the load spares concurrent fetches a write
+func (p *Partition) noteReader(reader model.NodeID) {
+	if reader < 0 && !p.consumed.Load() { // the load spares concurrent fetches a write
 		p.consumed.Store(true)
 	}
 }
@@ -220,7 +220,7 @@ func (p *Partition) outOfRange(r *Read, start, end model.Offset) (*Pending, erro
 // truncating its log or resetting its position. A follower is told to truncate by a leader that has merely restarted,
 // because it then shows its records to that leader (tail.go).
 func (p *Partition) mayLackHistoryOf(r *Read) bool {
-	return r.Broker != restoring && p.HistoryIncomplete() || r.Replica < 0 && p.Role().awaitsEligible
+	return r.Broker != restoring && p.HistoryIncomplete() || r.Replica < 0 && p.Role().AwaitsEligible
 }
 
 // awaitsGapTo reports whether a standby's mirror ends in a range of skipped offsets (a gap) that reaches the given
@@ -297,7 +297,7 @@ func (p *Partition) Unchanged(r *Read, saw *Slice) bool {
 }
 
 // serve returns the role, and an error unless this replica may serve the read.
-func (p *Partition) serve(r Read) (*Role, error) {
+func (p *Partition) serve(r Read) (*replica.Role, error) {
 	role, err := p.Lead(r.Epoch)
 	// Any replica serves a fetch for lost records.
 	if r.Replica >= 0 && r.Broker == restoring && errors.Is(err, ErrNotLeader) && role.Dead == nil && p.Log() != nil {
@@ -376,8 +376,8 @@ func (p *Partition) Park(poll *Poll, saw *Slice, follower bool) {
 // fetched records a follower's fetch position, which was read under the given role. It ignores the position if the
 // leader epoch has changed since, because the follower may have truncated its log. idle means that the follower is in
 // the ISR and has the whole log, all of it committed.
-func (p *Partition) fetched(r *Read, role *Role, now time.Time) (idle bool) {
-	eligible := contains(role.ISR, r.Replica) || p.isrs.eligible(r.Replica, r.Broker) && !role.offline(r.Replica)
+func (p *Partition) fetched(r *Read, role *replica.Role, now time.Time) (idle bool) {
+	eligible := contains(role.ISR, r.Replica) || p.isrs.eligible(r.Replica, r.Broker) && !role.Offline(r.Replica)
 	p.mu.Lock()
 	if p.lead == nil || p.role.Load().Epoch != role.Epoch {
 		p.mu.Unlock()
@@ -406,12 +406,6 @@ func (p *Partition) fetched(r *Read, role *Role, now time.Time) (idle bool) {
 		p.isrs.enqueue(p)
 	}
 	return idle
-}
-
-// offline reports whether a replica has declared itself incomplete (repair.go).
-func (r *Role) offline(id model.NodeID) bool {
-	i := slices.Index(r.Replicas, id)
-	return i >= 0 && i < len(r.Dirs) && r.Dirs[i] == model.DirLost
 }
 
 // WakePolls wakes every parked fetch, so that the node can shut down without waiting for them.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/sys/retry"
@@ -50,7 +51,7 @@ func (b *Broker) AwaitQuiet(ctx context.Context, topic *Topic) error {
 // the topic's settings. A write therefore either sees the read-only state and is rejected, or is seen here and waited
 // for.
 func (p *Partition) awaitQuiet(ctx context.Context) error {
-	backoff := retry.Backoff{First: time.Millisecond, Max: maxBackoff / 10}
+	backoff := retry.Backoff{First: time.Millisecond, Max: replica.MaxBackoff / 10}
 	end := model.NoOffset
 	for {
 		readOnly := p.Topic.Settings().readOnly

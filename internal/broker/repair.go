@@ -3,12 +3,12 @@ package broker
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
@@ -79,34 +79,11 @@ type repairHost interface {
 // needs recovery.
 func (p *Partition) Corrupt(*storage.Log) { p.isrs.b.repairer.start(p) }
 
-// sole reports whether the local replica is effectively the partition's only replica, in which case
-// lost records cannot be restored from another. A replica that a reassignment is adding counts only
-// after it has caught up.
-func (p *Partition) sole(part *image.Partition) bool {
-	return !slices.ContainsFunc(part.Replicas, func(id model.NodeID) bool {
-		return id != p.self && (!contains(part.Adding, id) || contains(part.ISR, id) || contains(part.ELR, id))
-	})
-}
-
-// ineligible reports whether the replica must not lead because it has lost records.
-func (p *Partition) ineligible(part *image.Partition) bool {
-	x := p.Log().Loss()
-	// A partition's only replica leads despite its holes, but not while it is truncated for a refill.
-	return x != nil && (x.Refill > 0 || !p.sole(part))
-}
-
 // HistoryIncomplete reports whether the replica has lost records that other replicas may have. A
 // leader in that state serves its intact batches until the controller moves the leadership, but
 // its leader epochs and end offset must not make any reader truncate.
 func (p *Partition) HistoryIncomplete() bool {
 	return p.Log().Loss() != nil && len(p.Role().Replicas) > 1
-}
-
-// hasHoles reports whether the log has lost records below its end offset. Such a replica does not
-// fetch as a follower, because its fetch offset would acknowledge the lost records.
-func (p *Partition) hasHoles() bool {
-	x := p.Log().Loss()
-	return x != nil && len(x.Holes) > 0
 }
 
 // start starts the replica's repair unless it is running.
@@ -135,10 +112,10 @@ type repair struct {
 // run repeats attempt until the replica needs no more repair or is removed.
 func (r *repair) run() {
 	p := r.p
-	damaged := p.damaged()
-	backoff := retry.Backoff{First: minBackoff, Max: maxBackoff}
+	damaged := replica.Damaged(asReplica{p})
+	backoff := retry.Backoff{First: replica.MinBackoff, Max: replica.MaxBackoff}
 	for p.Role().Dead == nil {
-		damaged = damaged || p.damaged()
+		damaged = damaged || replica.Damaged(asReplica{p})
 		progress, err := r.attempt()
 		if err != nil {
 			r.logger.Debug("repair of a replica failed; retrying", "partition", p.Name().String(), "error", err)
@@ -149,10 +126,10 @@ func (r *repair) run() {
 		}
 		// Stop as soon as the log is complete, even if other work remains, so that the controller learns of the repair
 		// first.
-		if !p.needsRepair() || damaged && !p.damaged() {
+		if !p.needsRepair() || damaged && !replica.Damaged(asReplica{p}) {
 			break
 		}
-		if p.damaged() {
+		if replica.Damaged(asReplica{p}) {
 			r.logWaiting(err)
 		}
 		if backoff.Wait(r.ctx) != nil {
@@ -173,7 +150,7 @@ func (r *repair) run() {
 
 // attempt takes the next step of the repair, and reports whether it made progress.
 func (r *repair) attempt() (progress bool, err error) {
-	if r.p.mustCompareSkips() && !r.p.Log().Repair().Suspect() && !r.p.hasHoles() {
+	if r.p.mustCompareSkips() && !r.p.Log().Repair().Suspect() && !replica.HasHoles(asReplica{r.p}) {
 		r.since = time.Now()
 		return r.compareSkips() // a failover waits for this, so it does not queue behind other repairs
 	}
@@ -191,10 +168,9 @@ func (r *repair) withSlot(work func() (bool, error)) (progress bool, err error) 
 	return work()
 }
 
-func (p *Partition) needsRepair() bool { return p.damaged() || p.mayCatchUp() || p.mustCompareSkips() }
-
-// damaged reports whether the replica is corrupt or incomplete.
-func (p *Partition) damaged() bool { return p.Log().Repair().Suspect() || p.Log().Loss() != nil }
+func (p *Partition) needsRepair() bool {
+	return replica.Damaged(asReplica{p}) || p.mayCatchUp() || p.mustCompareSkips()
+}
 
 // step makes one repair attempt and reports whether the log has changed.
 func (r *repair) step() (progress bool, err error) {
@@ -209,7 +185,7 @@ func (r *repair) step() (progress bool, err error) {
 	}
 	log := p.Log()
 	// If the log was truncated to be fetched again (a refill), check whether the fetcher has completed that.
-	if err := log.Repair().Refilled(noEnd); err != nil {
+	if err := log.Repair().Refilled(replica.NoEnd); err != nil {
 		return false, err
 	}
 	loss := log.Loss()
@@ -226,7 +202,7 @@ func (r *repair) step() (progress bool, err error) {
 	}
 	led := part.Leader != model.NoNode && part.Leader != p.self
 	switch {
-	case p.sole(part) && loss.Refill > 0: // the other replicas were removed, so the records still to be refetched are lost
+	case replica.Sole(asReplica{p}, part) && loss.Refill > 0: // the other replicas were removed, so the records still to be refetched are lost
 		return true, r.recoverLog(p, part)
 	case led:
 		// A loss is never accepted while another replica leads, so the grace period starts again.
@@ -237,7 +213,7 @@ func (r *repair) step() (progress bool, err error) {
 			progress = err == nil
 		}
 		return progress, err
-	case p.sole(part):
+	case replica.Sole(asReplica{p}, part):
 	case p.Role().Leading && r.meta.reportsDirs(): // the controller is about to move the leadership
 		return false, nil
 	default:
@@ -250,7 +226,7 @@ func (r *repair) step() (progress bool, err error) {
 	if uploaded {
 		return false, storeErr
 	}
-	if p.Topic.Settings().UncleanElection && (p.sole(part) || time.Since(r.since) >= uncleanGrace) {
+	if p.Topic.Settings().UncleanElection && (replica.Sole(asReplica{p}, part) || time.Since(r.since) >= uncleanGrace) {
 		const why = "unclean.leader.election.enable=true, so readers skip the lost offsets"
 		return true, r.acceptLoss(p, destructive.LossAccepted.Because(why))
 	}
@@ -275,7 +251,7 @@ func (r *repair) logWaiting(err error) {
 	case errors.Is(err, ErrRemote):
 		log.Error("lost records are in the object store, which cannot be read now; retrying",
 			"lost_offsets", describeLoss(x), "error", err)
-	case p.sole(part):
+	case replica.Sole(asReplica{p}, part):
 		log.Error("records are lost on the only replica, and reading them fails; "+
 			"`ottla restore --topic` copies those of a backup into a new topic; skip them here with `"+
 			command+"`", "lost_offsets", describeLoss(x))

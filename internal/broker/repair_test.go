@@ -3,6 +3,7 @@ package broker
 import (
 	"testing"
 
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
 )
@@ -19,7 +20,7 @@ func TestAnAddedReplicaThatHasCaughtUpCanRepairTheOriginalOne(t *testing.T) {
 		{elr: ids{1, 2}},
 	} {
 		part := &image.Partition{Replicas: ids{1, 2, 3}, Adding: ids{2, 3}, ISR: c.isr, ELR: c.elr}
-		if got := (&Partition{self: 1}).sole(part); got != c.sole {
+		if got := replica.Sole(asReplica{&Partition{self: 1}}, part); got != c.sole {
 			t.Errorf("ISR %v, ELR %v: sole is %v, want %v", c.isr, c.elr, got, c.sole)
 		}
 	}

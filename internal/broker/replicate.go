@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage"
@@ -141,10 +142,10 @@ func (it *followed) append(data []byte, free []storage.Append, written *sync.Wai
 	return n
 }
 
-// appendWithSlot appends within the log directory's limit on concurrent disk work (diskSlots).
+// appendWithSlot appends within the log directory's limit on concurrent disk work (replica.Disks).
 func (p *Partition) appendWithSlot(appends []*storage.Append) {
 	log := p.Log()
-	defer p.isrs.b.rewinder.dirs[log.LogDir()].acquireSlot()()
+	defer p.broker().disks.AcquireSlot(log.LogDir())()
 	log.AppendAll(appends...)
 }
 
@@ -167,7 +168,7 @@ func (it *followed) restartAtBatch(data []byte) error {
 	if err != nil {
 		return err
 	}
-	if err := it.p.Log().Restart(it.epoch, b.BaseOffset(), followedStart()); err != nil {
+	if err := it.p.Log().Restart(it.epoch, b.BaseOffset(), replica.FollowedStart()); err != nil {
 		return err
 	}
 	it.err = nil
@@ -201,7 +202,7 @@ func (p *Partition) follow(epoch model.Epoch, high, start model.Offset) (advance
 	if start <= p.Log().StartOffset() || start > end {
 		return false
 	}
-	return p.Log().RaiseStart(start, followedStart()) == nil
+	return p.Log().RaiseStart(start, replica.FollowedStart()) == nil
 }
 
 // lowerHigh lowers the high watermark to the log end offset after a truncation.

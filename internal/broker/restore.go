@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/feature"
@@ -38,7 +39,7 @@ const restoreBytes = 4 << 20
 func (r *repair) fromLeader(log *storage.Log, part *image.Partition) (progress bool, err error) {
 	// Without holes, a refill is in progress and the replica fetcher does the copying. Only check whether it has
 	// reached the leader's end.
-	if !r.p.hasHoles() {
+	if !replica.HasHoles(asReplica{r.p}) {
 		end, err := r.leaderOffset(part, -1)
 		if err != nil {
 			return false, err
@@ -49,7 +50,7 @@ func (r *repair) fromLeader(log *storage.Log, part *image.Partition) (progress b
 	// Lost records that the leader has deleted need no repair, so adopt its log start offset. A log that ends below
 	// that offset is truncated and fetched again instead, because its real end may have been lost.
 	if err == nil && start > log.StartOffset() && start < log.EndOffset() {
-		err = log.RaiseStart(start, followedStart())
+		err = log.RaiseStart(start, replica.FollowedStart())
 	}
 	loss := log.Loss()
 	if err != nil || loss == nil || len(loss.Holes) == 0 {
@@ -408,30 +409,4 @@ func (r *repair) leaderOffset(part *image.Partition, which int64) (model.Offset,
 		return model.NoOffset, err
 	}
 	return listedOffset(resp)
-}
-
-// offsetRequest is a follower's ListOffsets request for one offset of the partition.
-func (p *Partition) offsetRequest(epoch model.Epoch, which int64) kmsg.Request {
-	req := kmsg.NewPtrListOffsetsRequest()
-	req.SetVersion(7)
-	req.ReplicaID = int32(p.self)
-	t := kmsg.NewListOffsetsRequestTopic()
-	t.Topic = p.Topic.Name
-	rp := kmsg.NewListOffsetsRequestTopicPartition()
-	rp.Partition = p.Index
-	rp.CurrentLeaderEpoch = int32(epoch)
-	rp.Timestamp = which
-	t.Partitions = append(t.Partitions, rp)
-	req.Topics = append(req.Topics, t)
-	return req
-}
-
-// listedOffset returns the offset from the response to an offsetRequest.
-func listedOffset(resp kmsg.Response) (model.Offset, error) {
-	topics := resp.(*kmsg.ListOffsetsResponse).Topics
-	if len(topics) != 1 || len(topics[0].Partitions) != 1 {
-		return model.NoOffset, kerr.UnknownServerError
-	}
-	p := topics[0].Partitions[0]
-	return model.Offset(p.Offset), kerr.ErrorForCode(p.ErrorCode)
 }

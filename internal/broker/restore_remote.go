@@ -6,6 +6,7 @@ import (
 	"io"
 	"time"
 
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/coord/chain"
 	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -25,7 +26,7 @@ const storeReadTimeout = 10 * time.Second
 // fromStore makes one attempt to restore a tiered partition's lost records from the object store. pending means that
 // the store has, or may have, a copy of the lost records, so their loss must not be accepted.
 func (r *repair) fromStore(log *storage.Log, part *image.Partition) (progress, pending bool, err error) {
-	if r.tiering.chains == nil || !r.p.Tiered() || !r.p.hasHoles() {
+	if r.tiering.chains == nil || !r.p.Tiered() || !replica.HasHoles(asReplica{r.p}) {
 		return false, false, nil
 	}
 	// The real log is on a missing disk, and continues after the uploaded records. The store cannot make this

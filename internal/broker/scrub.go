@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/sys/retry"
@@ -93,7 +94,7 @@ func (b *Broker) scrubPass(ctx context.Context, f *storage.LogDir, pace *storage
 			// fails the whole log directory, with all its other replicas. Any other error is only counted and logged.
 			// The partition's only replica causes no such failure, and keeps serving the records that are still
 			// readable.
-			if part, ok := b.current(p); ok && !p.sole(part) {
+			if part, ok := b.current(p); ok && !replica.Sole(asReplica{p}, part) {
 				log.Repair().FailUnreadable(err)
 			}
 		}
@@ -156,8 +157,8 @@ func (p *Partition) checkRead(log *storage.Log, r *Read, s *Slice) {
 
 // ReadError wraps err in ErrLost if only an operator can resolve the loss. Corruption that is being
 // repaired is returned unchanged, since a retry will succeed.
-func (p *Partition) ReadError(role *Role, err error) error {
-	if errors.Is(err, storage.ErrCorrupt) && len(role.Replicas) == 1 && !p.Log().Repair().Suspect() && p.hasHoles() {
+func (p *Partition) ReadError(role *replica.Role, err error) error {
+	if errors.Is(err, storage.ErrCorrupt) && len(role.Replicas) == 1 && !p.Log().Repair().Suspect() && replica.HasHoles(asReplica{p}) {
 		return fmt.Errorf("%w: %w", ErrLost, err)
 	}
 	return err

@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -93,7 +94,7 @@ func comparesSkips(img *image.Image, id model.NodeID) bool {
 }
 
 // checkFollower returns an error if the leader must not serve a follower's fetch.
-func (p *Partition) checkFollower(r *Read, role *Role) error {
+func (p *Partition) checkFollower(r *Read, role *replica.Role) error {
 	if r.Replica == role.Leader || !contains(role.Replicas, r.Replica) {
 		return ErrNotLeader
 	}

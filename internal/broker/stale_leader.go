@@ -3,6 +3,8 @@ package broker
 import (
 	"fmt"
 	"time"
+
+	"ottla.dev/ottla/internal/broker/replica"
 )
 
 // A leader that loses contact with the other nodes does not learn that it has been replaced (deposed). Its producers
@@ -27,7 +29,7 @@ func (b *Broker) CutOff() bool { return b.cfg.CutOff != nil && b.cfg.CutOff() }
 
 // markDeposed records whether this node has probably been replaced as the partition's leader.
 func (b *Broker) markDeposed(p *Partition, now time.Time) {
-	var deposed *Role
+	var deposed *replica.Role
 	if heard := b.probes.controllerHeard.Load(); heard != nil && now.Sub(*heard) >= deposedAfter {
 		p.mu.Lock()
 		// A follower's fetch pipeline does not visit idle partitions, so first collect the times of its requests.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/broker/replication"
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/destructive"
@@ -98,9 +99,9 @@ func (g *tailGuard) mayTruncate(p *Partition, epoch model.Epoch, to model.Offset
 // tailFrom describes the local log's records from an offset on.
 func (p *Partition) tailFrom(from model.Offset) replication.Tail {
 	log := p.Log()
-	tail := replication.Tail{From: from, End: log.EndOffset(), High: p.High(), CannotLead: p.damaged()}
+	tail := replication.Tail{From: from, End: log.EndOffset(), High: p.High(), CannotLead: replica.Damaged(asReplica{p})}
 	tail.EpochBefore, _ = log.EpochOf(from - 1)
-	tail.LastEpoch = lastRecordEpoch(log)
+	tail.LastEpoch = replica.LastRecordEpoch(log)
 	// Offsets below the log's start have no records to keep.
 	if log.StartOffset() >= tail.End {
 		tail.End = from
@@ -108,16 +109,8 @@ func (p *Partition) tailFrom(from model.Offset) replication.Tail {
 	return tail
 }
 
-// lastRecordEpoch returns the leader epoch of a log's last record, or NoEpoch.
-func lastRecordEpoch(log *storage.Log) model.Epoch {
-	if last := log.EpochStarts(1); len(last) > 0 {
-		return model.Epoch(last[0][0])
-	}
-	return model.NoEpoch
-}
-
 // run examines a tail once, and stores the result. before is the previous result.
-func (g *tailGuard) run(p *Partition, role *Role, tail replication.Tail, before tailCase) {
+func (g *tailGuard) run(p *Partition, role *replica.Role, tail replication.Tail, before tailCase) {
 	select {
 	case g.slots <- struct{}{}:
 		defer func() { <-g.slots }()
@@ -146,7 +139,7 @@ func (g *tailGuard) run(p *Partition, role *Role, tail replication.Tail, before 
 }
 
 // examine gets the verdict on a tail, and sets the tail aside if it is to be truncated.
-func (g *tailGuard) examine(p *Partition, role *Role, tail replication.Tail) (replication.Verdict, error) {
+func (g *tailGuard) examine(p *Partition, role *replica.Role, tail replication.Tail) (replication.Verdict, error) {
 	verdict := replication.Uncommitted
 	why := "their loss was accepted, or the cluster is being upgraded"
 	if !p.lossAccepted(g.meta.Image(), tail.LastEpoch) {
@@ -167,8 +160,8 @@ func (g *tailGuard) examine(p *Partition, role *Role, tail replication.Tail) (re
 	return "", fmt.Errorf("unknown verdict %q", verdict)
 }
 
-// setAsideIfRoom sets records aside that the cluster has given up. A full disk is no error, because a replica that is in
-// sync is worth more than their copy.
+// setAsideIfRoom sets records aside that the cluster has given up. A full disk is no error, because a replica that is
+// in sync is worth more than their copy.
 func setAsideIfRoom(log *storage.Log, from, end model.Offset, why string) error {
 	if err := log.Repair().SetAside(from, end, why); !errors.Is(err, storage.ErrFull) {
 		return err
@@ -192,11 +185,11 @@ func (p *Partition) lossAccepted(img *image.Image, last model.Epoch) bool {
 // their last commit. The store can have the only copy of these records, and an absent replica may yet show that the
 // leader's disk has gone back.
 func (b *Broker) MayDropRemote(p *Partition, last model.Epoch) bool {
-	return len(p.Role().absent()) == 0 || p.Topic.isMirror() || p.lossAccepted(b.incomingImage(), last)
+	return len(p.Role().Absent()) == 0 || p.Topic.isMirror() || p.lossAccepted(b.incomingImage(), last)
 }
 
 // askLeader returns the leader's verdict on a tail.
-func (g *tailGuard) askLeader(p *Partition, role *Role, tail replication.Tail) (replication.Verdict, error) {
+func (g *tailGuard) askLeader(p *Partition, role *replica.Role, tail replication.Tail) (replication.Verdict, error) {
 	// The order of this epoch's election may be in the image that is still being applied.
 	if part, ok := g.meta.current(p); !ok || part.LeaderEpoch != role.Epoch {
 		return "", ErrUnknownEpoch
@@ -224,7 +217,7 @@ func adoptStart(log *storage.Log, start model.Offset, tail replication.Tail) err
 	if start <= log.StartOffset() || start > tail.From || tail.From >= tail.End {
 		return nil
 	}
-	return errors.Join(log.RaiseStart(start, followedStart()), log.LogDir().SaveStarts())
+	return errors.Join(log.RaiseStart(start, replica.FollowedStart()), log.LogDir().SaveStarts())
 }
 
 // conflict returns the offset from which a replica keeps records that conflict with its leader's.

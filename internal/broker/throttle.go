@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/broker/replication"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -100,7 +101,7 @@ func (t *throttled) has(partition int32) bool {
 }
 
 // throttlesFollower reports whether a follower must wait for the leader's replication quota.
-func (p *Partition) throttlesFollower(role *Role, follower model.NodeID) bool {
+func (p *Partition) throttlesFollower(role *replica.Role, follower model.NodeID) bool {
 	return p.outbound.bounded.Load() && !contains(role.ISR, follower) &&
 		p.Topic.Settings().leaderThrottled.has(p.Index) && p.outbound.exceeded(time.Now())
 }

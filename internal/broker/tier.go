@@ -5,6 +5,7 @@ import (
 	"iter"
 	"sync/atomic"
 
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/coord/chain"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
@@ -27,10 +28,6 @@ type remote struct {
 	expiryDue atomic.Bool
 	// leaderStart is, on a follower, the log start offset that a leader has last reported.
 	leaderStart atomic.Int64
-	// comparison tracks a new leader's check that its log does not end before the chain (adopt.go).
-	comparison preparation
-	// markers tracks the writing of lost transaction markers whose outcomes the store has (txntier.go).
-	markers preparation
 }
 
 // Partitions yields all partitions that have a replica on this node.
@@ -98,8 +95,9 @@ func (p *Partition) StartOffset() model.Offset {
 
 // tiering is the broker's access to tiered storage. Package tier imports this package, so its parts are set after New.
 type tiering struct {
-	ctx   context.Context
-	image func() *image.Image
+	comparisons replica.Preparations
+	ctx         context.Context
+	image       func() *image.Image
 
 	chains     Chains                     // nil without tiered storage
 	remoteLogs atomic.Pointer[RemoteLogs] // nil until the broker has an object store, and never again

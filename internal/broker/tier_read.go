@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/coord/chain"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage"
@@ -150,7 +151,7 @@ func (p *Partition) fetchRemote(r *Read, limit model.Offset, s *Slice) {
 	got, s.Pending = p.readRemote(RemoteRead{
 		BatchRead: storage.BatchRead{
 			From:      r.Offset,
-			Through:   noEnd,
+			Through:   replica.NoEnd,
 			Limit:     limit,
 			MaxBytes:  r.MaxBytes,
 			MinOne:    r.MinOne,

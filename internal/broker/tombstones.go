@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
@@ -64,7 +65,7 @@ func (o otherReplicas) CleanedOffset(ctx context.Context) model.Offset {
 
 // lowestCleaned returns the lowest cleaned offset of the given replicas, or model.NoOffset unless
 // all of them report one.
-func (o otherReplicas) lowestCleaned(ctx context.Context, ids []model.NodeID, role *Role) model.Offset {
+func (o otherReplicas) lowestCleaned(ctx context.Context, ids []model.NodeID, role *replica.Role) model.Offset {
 	offsets := make(chan model.Offset, len(ids))
 	for _, id := range ids {
 		o.b.peers.do(id, o.p.cleanedRequest(role), func(resp kmsg.Response, err error) {
@@ -91,7 +92,7 @@ func (o otherReplicas) lowestCleaned(ctx context.Context, ids []model.NodeID, ro
 // when a partition starts to keep them for absent replicas.
 func (o otherReplicas) Held(records int64) {
 	before := o.p.heldTombstones.Swap(records)
-	if absent := o.p.Role().absent(); records > 0 && before == 0 && len(absent) > 0 {
+	if absent := o.p.Role().Absent(); records > 0 && before == 0 && len(absent) > 0 {
 		o.b.cfg.Log.Warn("compaction keeps expired tombstones and transaction markers until all replicas are back; "+
 			"start their brokers, or reassign the partition",
 			"partition", o.p.Name().String(), "absent", absent, "records", records)
@@ -107,7 +108,7 @@ func coordinatesCompaction(img *image.Image, id model.NodeID) bool {
 // cleanedQuery returns the value of feature.CleanedOffsetTag in a request: the topic ID and the partition epoch. A
 // replica responds only if it has the same ID and epoch, so a broker with stale metadata cannot overlook a replica that
 // has been added.
-func (p *Partition) cleanedQuery(role *Role) []byte {
+func (p *Partition) cleanedQuery(role *replica.Role) []byte {
 	return binary.BigEndian.AppendUint32(slices.Clone(p.Topic.ID[:]), uint32(role.Version))
 }
 
@@ -115,7 +116,7 @@ func (p *Partition) cleanedQuery(role *Role) []byte {
 const taggedEpochVersion = 4
 
 // cleanedRequest returns the query for a cleaned offset, which travels in a tagged field of OffsetForLeaderEpoch.
-func (p *Partition) cleanedRequest(role *Role) kmsg.Request {
+func (p *Partition) cleanedRequest(role *replica.Role) kmsg.Request {
 	part := kmsg.NewOffsetForLeaderEpochRequestTopicPartition()
 	part.Partition = p.Index
 	part.CurrentLeaderEpoch = int32(role.Epoch)
@@ -167,11 +168,6 @@ func cleanedTag(tags *kmsg.Tags) (value []byte) {
 	return value
 }
 
-// absent returns the replicas that are not in the ISR.
-func (r *Role) absent() []model.NodeID {
-	return slices.DeleteFunc(slices.Clone(r.Replicas), func(id model.NodeID) bool { return contains(r.ISR, id) })
-}
-
 // HeldTombstones describes a partition that grows because it keeps expired tombstones and
 // transaction markers for replicas outside the ISR.
 type HeldTombstones struct {
@@ -190,7 +186,7 @@ func (b *Broker) HeldTombstones() []HeldTombstones {
 		if records == 0 || !role.Leading || !p.Topic.Settings().Compact {
 			continue
 		}
-		if absent := role.absent(); len(absent) > 0 {
+		if absent := role.Absent(); len(absent) > 0 {
 			held = append(held, HeldTombstones{Partition: p.Name(), Records: records, Absent: absent})
 		}
 	}

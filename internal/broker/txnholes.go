@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/coord/txn"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -109,7 +110,7 @@ func (tr *txnRecovery) awaitOutcomes(p *Partition, open []*txnAtHole) (txnOutcom
 		})
 	}
 	began := time.Now()
-	backoff := retry.Backoff{First: minBackoff, Max: maxBackoff}
+	backoff := retry.Backoff{First: replica.MinBackoff, Max: replica.MaxBackoff}
 	for {
 		found, err := tr.outcomes.askOutcomes(p, txns)
 		overdue := time.Since(began) >= outcomeGrace
@@ -153,7 +154,7 @@ func (m *markerPlan) abort(t *txnAtHole, outcome txn.Outcome) {
 		return
 	}
 	marker := t.open().marker(false, t.Timestamp)
-	if at, ok := m.takeOffset(noEnd); ok {
+	if at, ok := m.takeOffset(replica.NoEnd); ok {
 		m.add(marker, at)
 		return
 	}

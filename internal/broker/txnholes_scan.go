@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/coord/txn"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -27,7 +28,7 @@ const scanBytes = 1 << 20
 type txnAtHole struct {
 	format.ProducerEntry
 
-	// abortedAt is the offset of the transaction's abort marker according to the transaction index, or noEnd.
+	// abortedAt is the offset of the transaction's abort marker according to the transaction index, or replica.NoEnd.
 	abortedAt model.Offset
 	// inherits is the outcome that readers would see if no marker were added, or "" if the transaction would stay open.
 	inherits txn.Outcome
@@ -58,7 +59,7 @@ func (t *txnAtHole) observeRecords(b batch.Batch, hole storage.Hole, beyondNextH
 
 // observeMarker notes the producer's first marker after the hole.
 func (t *txnAtHole) observeMarker(epoch int16, commit, beyondNextHole bool) {
-	switch indexed := t.abortedAt != noEnd; {
+	switch indexed := t.abortedAt != replica.NoEnd; {
 	// The later hole may get the marker of a later transaction, which would then apply to these records instead.
 	case beyondNextHole:
 		t.inherits = txn.Unknown
@@ -89,7 +90,7 @@ func (p *Partition) txnsAtHole(holes []storage.Hole, aborted []format.AbortedTxn
 		if entry.TxnStart == model.NoOffset {
 			continue
 		}
-		t := &txnAtHole{ProducerEntry: entry, abortedAt: noEnd}
+		t := &txnAtHole{ProducerEntry: entry, abortedAt: replica.NoEnd}
 		for _, a := range aborted {
 			if a.Producer == entry.Producer.ID && a.First <= entry.TxnStart {
 				t.abortedAt = a.Last

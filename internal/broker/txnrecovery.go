@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/coord/txn"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -33,10 +34,12 @@ type txnRecovery struct {
 
 	meta     metadataView
 	logs     logOwner
-	preparer *preparer
+	preparer *replica.Preparer
 	tiering  *tiering
 
 	outcomes outcomeQueries
+
+	resolutions, tieredMarkers replica.Preparations
 }
 
 // openTxn is a transaction that has records in a log, and may have lost its marker.
@@ -55,11 +58,11 @@ func (t openTxn) marker(commit bool, timestamp int64) batch.Batch {
 // awaitsOutcomes reports whether a new leader must resolve its open transactions before it serves. If so, it starts
 // that in the background, and the role is applied again afterwards. The caller holds Broker.applying, and has fenced
 // the log.
-func (tr *txnRecovery) awaitsOutcomes(p *Partition, r *Role) bool {
+func (tr *txnRecovery) awaitsOutcomes(p *Partition, r *replica.Role) bool {
 	switch {
-	case p.txns.finished == r.Epoch, !r.Recovering && !p.justAcceptedLoss():
+	case tr.resolutions.Finished(asReplica{p}, r.Epoch), !r.Recovering && !p.justAcceptedLoss():
 		return false
-	case p.txns.started == r.Epoch || tr.ctx.Err() != nil:
+	case tr.resolutions.Started(asReplica{p}, r.Epoch) || tr.ctx.Err() != nil:
 		return true
 	}
 	if r.Recovering {
@@ -71,10 +74,10 @@ func (tr *txnRecovery) awaitsOutcomes(p *Partition, r *Role) bool {
 		return false
 	}
 	began := time.Now()
-	tr.preparer.prepare(p, &p.txns, r.Epoch, preparatoryWork{
-		what:     "resolve its open transactions",
-		maxPause: maxBackoff / 4, // coordinators are often still loading
-		try: func() error {
+	tr.preparer.Prepare(asReplica{p}, &tr.resolutions, r.Epoch, replica.Work{
+		What:     "resolve its open transactions",
+		MaxPause: replica.MaxBackoff / 4, // coordinators are often still loading
+		Try: func() error {
 			// A topic that allows unclean elections prefers availability. Any other topic waits for its coordinators
 			// without a limit.
 			overdue := time.Since(began) >= outcomeGrace
@@ -136,7 +139,7 @@ func (tr *txnRecovery) writeLostMarkers(p *Partition, epoch model.Epoch, open []
 			continue
 		}
 		marker := t.marker(outcome == txn.Committed, tr.clock.Read().Steady.UnixMilli())
-		if err := appendAndWait(log, &storage.Append{Batch: marker, Epoch: epoch}); err != nil {
+		if err := replica.AppendAndWait(log, &storage.Append{Batch: marker, Epoch: epoch}); err != nil {
 			return fmt.Errorf("writing a lost transaction marker: %w", err)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/coord/chain"
 	"ottla.dev/ottla/internal/coord/txn"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -26,20 +27,19 @@ import (
 // awaitsTieredMarkers reports whether a new leader must restore markers from the object store before it serves. If so,
 // it starts that in the background, and the role is applied again afterwards. The caller holds Broker.applying, and has
 // fenced the log.
-func (tr *txnRecovery) awaitsTieredMarkers(p *Partition, r *Role) bool {
-	step := &p.remote.markers
-	if step.finished == r.Epoch {
+func (tr *txnRecovery) awaitsTieredMarkers(p *Partition, r *replica.Role) bool {
+	if tr.tieredMarkers.Finished(asReplica{p}, r.Epoch) {
 		return false
 	}
 	c, mayLackMarkers := p.chainOfLostMarkers(r.Epoch)
 	// Running work may have appended its markers without having synced them yet, so keep waiting for it.
-	if !mayLackMarkers && step.started != r.Epoch {
+	if !mayLackMarkers && !tr.tieredMarkers.Started(asReplica{p}, r.Epoch) {
 		return false
 	}
 	began := time.Now()
-	tr.preparer.prepare(p, step, r.Epoch, preparatoryWork{
-		what: "resolve its tiered transactions",
-		try:  func() error { return tr.endTieredTxns(p, c, r.Epoch, began) },
+	tr.preparer.Prepare(asReplica{p}, &tr.tieredMarkers, r.Epoch, replica.Work{
+		What: "resolve its tiered transactions",
+		Try:  func() error { return tr.endTieredTxns(p, c, r.Epoch, began) },
 	})
 	return true
 }
@@ -50,7 +50,7 @@ func (p *Partition) chainOfLostMarkers(epoch model.Epoch) (c chain.Chain, found 
 	unstable, hasOpenTxn := p.Log().UnstableOffset()
 	loaded := p.Chain()
 	// Only a leader that may have lost records has compared its log with the chain in this epoch (adopt.go).
-	isCompared := loaded != nil && epoch > 0 && p.remote.comparison.finished == epoch
+	isCompared := loaded != nil && epoch > 0 && p.broker().tiering.comparisons.Finished(asReplica{p}, epoch)
 	if !hasOpenTxn || !isCompared || p.Topic.isMirror() { // a mirror gets its markers from the source
 		return c, false
 	}

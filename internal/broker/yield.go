@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/broker/replication"
 	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -20,9 +21,9 @@ import (
 )
 
 // This file is the leader's side of tail.go. Say a follower reports that it has the offsets up to 599, and the leader's
-// log ends at 300 after a restart. The leader stops its high watermark, so that it acknowledges nothing that the follower
-// lacks, and asks the controller to elect the follower. After all replicas were down, the most complete log thus leads,
-// although no election has waited for it.
+// log ends at 300 after a restart. The leader stops its high watermark, so that it acknowledges nothing that the
+// follower lacks, and asks the controller to elect the follower. After all replicas were down, the most complete log
+// thus leads, although no election has waited for it.
 
 const (
 	tailOperation = "replica.tail"
@@ -52,9 +53,9 @@ type yielder struct {
 	eligible      func(id model.NodeID, epoch model.BrokerEpoch) bool
 	askController func(ctx context.Context, tag uint32, request, response any) error
 	peer          func(node model.NodeID) kmsg.Requestor
-	preparer      *preparer
+	preparer      *replica.Preparer
 
-	comparisons map[*Partition]*preparation // of yield_compare.go; guarded by Broker.applying
+	comparisons replica.Preparations
 
 	mu     sync.Mutex
 	ending map[leadership]bool // the requests in progress
@@ -92,7 +93,7 @@ func (y *yielder) serveTail(_ context.Context, _ operation.Caller, req tailReque
 	}
 	req.Tail.CannotLead = req.Tail.CannotLead || y.staying[at]
 	// The follower asks again once it is unfenced and has the leader's log start offset.
-	ready := y.eligible(req.Replica, req.Broker) && !role.offline(req.Replica) &&
+	ready := y.eligible(req.Replica, req.Broker) && !role.Offline(req.Replica) &&
 		(req.Start >= resp.Start || resp.Start > req.Tail.From)
 	if resp.Verdict, err = p.judge(role, req.Tail, ready); resp.Verdict != replication.Yield || !ready {
 		return resp, err
@@ -119,9 +120,9 @@ func (y *yielder) yieldLocked(at leadership, req tailRequest) {
 
 // judge returns the verdict on a follower's tail. If the leader must yield and the follower is ready, it also stops the
 // high watermark for the rest of the epoch. Both happen under the lock, so that no write is acknowledged in between.
-func (p *Partition) judge(role *Role, tail replication.Tail, ready bool) (replication.Verdict, error) {
+func (p *Partition) judge(role *replica.Role, tail replication.Tail, ready bool) (replication.Verdict, error) {
 	log := p.Log()
-	own := replication.LeaderLog{End: log.EndOffset(), LastEpoch: lastRecordEpoch(log), Unverified: role.unverified}
+	own := replication.LeaderLog{End: log.EndOffset(), LastEpoch: replica.LastRecordEpoch(log), Unverified: role.Unverified}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.lead == nil || p.Role().Epoch != role.Epoch || p.lead.High() > own.End { // own is outdated
@@ -137,7 +138,7 @@ func (p *Partition) judge(role *Role, tail replication.Tail, ready bool) (replic
 
 // awaitsLaterEpoch reports whether the skips of a leader or of its follower show that a later epoch has been used under
 // other metadata (storage.MarkOtherHistory). If so, it asks the controller for an epoch above that one.
-func (y *yielder) awaitsLaterEpoch(p *Partition, r *Role, skips []storage.Skip) bool {
+func (y *yielder) awaitsLaterEpoch(p *Partition, r *replica.Role, skips []storage.Skip) bool {
 	used := model.NoEpoch
 	// A transaction coordinator learns of the other history from the controller's record of the new epoch.
 	isUnknown := false
@@ -180,7 +181,7 @@ func (y *yielder) endLocked(at leadership, req succession.Request) {
 // repeat sends a request until the replica has a role of a later epoch. It returns ErrOldController if the
 // replica must go on leading instead of a successor.
 func (y *yielder) repeat(at leadership, req succession.Request) error {
-	backoff := retry.Backoff{First: minBackoff, Max: maxBackoff}
+	backoff := retry.Backoff{First: replica.MinBackoff, Max: replica.MaxBackoff}
 	for role := at.p.Role(); role.Dead == nil && role.Epoch <= at.epoch; role = at.p.Role() {
 		ctx, cancel := context.WithTimeout(y.ctx, yieldTimeout)
 		err := y.askController(ctx, succession.RequestTag, req, &struct{}{})

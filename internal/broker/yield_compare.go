@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/broker/replication"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/operation"
@@ -40,35 +41,30 @@ var errYielding = errors.New("a replica with a more complete log is taking over"
 
 // awaitsComparison reports whether a new leader must first compare its log with the other replicas. If so, it starts
 // that in the background, and the role is applied again afterwards. The caller holds Broker.applying.
-func (y *yielder) awaitsComparison(p *Partition, r *Role) bool {
-	writesAlone := r.Recovering || r.MinInsync(p.Topic.Settings()) == 1
+func (y *yielder) awaitsComparison(p *Partition, r *replica.Role) bool {
+	writesAlone := r.Recovering || p.MinInsync(r) == 1
 	// The replicas of a standby's topic may have records that they have yet to rewind.
-	if !r.unverified || !writesAlone || p.Topic.isMirror() || p.rewinds.order.Load() != nil {
+	if !r.Unverified || !writesAlone || p.Topic.isMirror() || p.broker().rewinder.Pending(asReplica{p}) {
 		return false
 	}
-	others := slices.DeleteFunc(r.absent(), func(id model.NodeID) bool {
+	others := slices.DeleteFunc(r.Absent(), func(id model.NodeID) bool {
 		m, ok := y.meta.incomingImage().Broker(id)
 		return !ok || m.Fenced
 	})
 	if len(others) == 0 {
 		return false
 	}
-	step := y.comparisons[p]
-	if step == nil {
-		step = new(preparation)
-		y.comparisons[p] = step
-	}
-	y.preparer.prepare(p, step, r.Epoch, preparatoryWork{
-		what: "compare its log with the other replicas",
-		try:  func() error { return y.compare(leadership{p, r.Epoch}, others) },
+	y.preparer.Prepare(asReplica{p}, &y.comparisons, r.Epoch, replica.Work{
+		What: "compare its log with the other replicas",
+		Try:  func() error { return y.compare(leadership{p, r.Epoch}, others) },
 	})
-	return step.finished != r.Epoch
+	return !y.comparisons.Finished(asReplica{p}, r.Epoch)
 }
 
 // compare returns errYielding if one of the other replicas should lead, and asks the controller for that.
 func (y *yielder) compare(at leadership, others []model.NodeID) error {
 	p := at.p
-	own := replication.LeaderLog{End: p.Log().EndOffset(), High: p.High(), LastEpoch: lastRecordEpoch(p.Log())}
+	own := replication.LeaderLog{End: p.Log().EndOffset(), High: p.High(), LastEpoch: replica.LastRecordEpoch(p.Log())}
 	own.Unverified = true
 	req := compareRequest{Partition: p.id(), Start: p.StartOffset(), End: own.End, LastEpoch: own.LastEpoch}
 	req.Skips = p.Log().Repair().Skips()
@@ -105,7 +101,7 @@ func (g *tailGuard) serveCompare(_ context.Context, _ operation.Caller, req comp
 	// This log has no tail if it ends in an earlier epoch than the leader's. EpochEnd would then return no epoch.
 	// It has none either if an operator has given up what the leader lacks.
 	from := log.EndOffset()
-	if lastRecordEpoch(log) >= req.LastEpoch && !givesUpRecords(log.Repair().Skips(), req.Skips) {
+	if replica.LastRecordEpoch(log) >= req.LastEpoch && !givesUpRecords(log.Repair().Skips(), req.Skips) {
 		own, ownEnd := log.EpochEnd(req.LastEpoch)
 		from = replication.TruncationOffset(req.LastEpoch, req.End, own, ownEnd, from)
 	}

@@ -145,7 +145,7 @@ func describeReplica(p *broker.Partition) replica {
 	r.Stable = p.Stable()
 	r.High = p.High()
 	r.End = p.Log().EndOffset()
-	r.LacksReplicas = len(role.ISR) < role.MinInsync(p.Topic.Settings())
+	r.LacksReplicas = len(role.ISR) < p.MinInsync(role)
 	// The values count only if the epoch has not changed while they were read.
 	r.Leads = p.Role().Epoch == role.Epoch
 	return r

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/broker/replica"
 )
 
 // Idle sessions must be evicted when session memory is exhausted, even if slots are still free.
@@ -29,7 +30,7 @@ func TestIdleSessionsAreEvicted(t *testing.T) {
 func TestASessionSkipsOnlyPartitionsThatItHasRecentlyReadToTheEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := sessionReader{t, newCache(10)}
-		role := new(broker.Role)
+		role := new(replica.Role)
 		f := r.do(sessionFetch(12, 0, 0, "end", "unreplicated", "moved"), nil)
 		id := f.session.id
 		epoch := int32(0)

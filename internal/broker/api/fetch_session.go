@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
@@ -75,8 +76,8 @@ type sessionPart struct {
 	elem  *list.Element
 	high  model.Offset // high watermark last sent; NoOffset forces the partition into the next response
 	start model.Offset
-	idle  *broker.Role // the replica's role if the last read was at the end of a fully stable log; otherwise nil
-	known bool         // the topic ID has been resolved at least once
+	idle  *replica.Role // the replica's role if the last read was at the end of a fully stable log; otherwise nil
+	known bool          // the topic ID has been resolved at least once
 }
 
 func newSessions(slots int, memory int64, random func() uint64) *sessions {

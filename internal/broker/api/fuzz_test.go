@@ -20,6 +20,7 @@ import (
 
 	"ottla.dev/ottla/internal/broker"
 	"ottla.dev/ottla/internal/broker/api/codec"
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/record"
@@ -341,7 +342,7 @@ func (e *encoder) item(r *rapid.T, topic int) fetchItem {
 	s.High = model.Offset(rapid.Int64().Draw(r, "high"))
 	s.Stable = model.Offset(rapid.Int64().Draw(r, "stable"))
 	s.Start = model.Offset(rapid.Int64().Draw(r, "start"))
-	s.Role = &broker.Role{
+	s.Role = &replica.Role{
 		Leader: model.NodeID(rapid.IntRange(-1, 4).Draw(r, "leader")),
 		Epoch:  model.Epoch(rapid.Int32Range(0, 99).Draw(r, "epoch")),
 	}

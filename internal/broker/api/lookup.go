@@ -4,6 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
 )
@@ -64,7 +65,7 @@ func missing(img *image.Image, topic *broker.Topic, index int32) error {
 
 // leaderOf returns a partition's leader and leader epoch. role is the state of the local replica, or nil.
 func leaderOf(
-	img *image.Image, role *broker.Role, name string, id model.UUID, index int32,
+	img *image.Image, role *replica.Role, name string, id model.UUID, index int32,
 ) (model.NodeID, model.Epoch) {
 	// Prefer a live replica's role, which changes before the new metadata image is published.
 	if role != nil && role.Dead == nil {

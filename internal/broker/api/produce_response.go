@@ -8,6 +8,7 @@ import (
 
 	"ottla.dev/ottla/internal/broker"
 	"ottla.dev/ottla/internal/broker/api/codec"
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/broker/schemacheck"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -102,7 +103,7 @@ func (p *produce) encodePart(w *codec.Writer, t *produceTopic, part *producePart
 		w.NoTags()
 		return hints
 	}
-	var role *broker.Role
+	var role *replica.Role
 	if part.local != nil {
 		role = part.local.Role()
 	}

@@ -11,6 +11,7 @@ import (
 	"ottla.dev/ottla/internal/broker/api/codec"
 	"ottla.dev/ottla/internal/broker/delivery"
 	"ottla.dev/ottla/internal/broker/queue"
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/quota"
@@ -254,7 +255,7 @@ func (c call) shareLeader(img *image.Image, r *queue.Result, hints *[]leaderNode
 	if moved := kerr.NotLeaderForPartition.Code; code(r.Err) != moved && code(r.AckErr) != moved {
 		return 0, 0
 	}
-	var role *broker.Role
+	var role *replica.Role
 	if r.Local != nil {
 		role = r.Local.Role()
 	}

@@ -39,7 +39,7 @@ func replicaOf(img *image.Image, p *broker.Partition) replica {
 	r := replica{
 		leads:  true,
 		isr:    len(role.ISR),
-		minISR: role.MinInsync(p.Topic.Settings()),
+		minISR: p.MinInsync(role),
 		factor: len(role.Replicas),
 	}
 	if topic, ok := img.TopicByID(p.Topic.ID); ok && role.Moving {

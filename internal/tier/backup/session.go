@@ -10,6 +10,7 @@ import (
 
 	"ottla.dev/ottla/internal/broker"
 	"ottla.dev/ottla/internal/broker/cut"
+	"ottla.dev/ottla/internal/broker/pin"
 	"ottla.dev/ottla/internal/coord/chain"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/objstore"
@@ -59,7 +60,7 @@ const (
 // member is a partition that this broker leads.
 type member struct {
 	replica *broker.Partition
-	pin     *broker.Pin // nil if the topic has opted out
+	pin     *pin.Pin // nil if the topic has opted out
 	tiered  bool
 	// Partition is the entry for the restore point. The freeze sets its offsets, and the copy its pieces.
 	point.Partition

@@ -1,10 +1,11 @@
-package broker
+package rewind
 
 import (
 	"context"
 	"sync"
 	"time"
 
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/sys/retry"
 )
@@ -26,35 +27,35 @@ const (
 // there are any.
 type pendingOrders struct {
 	mu      sync.Mutex
-	parts   map[*Partition]struct{}
+	parts   map[Replica]struct{}
 	running bool
 	added   bool // a partition was added since the last round
 }
 
-// watchOrder starts to watch a partition that this node leads, so that its order is removed once all replicas have
+// WatchOrder starts to watch a partition that this node leads, so that its order is removed once all replicas have
 // applied it.
-func (rw *rewinder) watchOrder(p *Partition) {
+func (rw *Rewinder) WatchOrder(p Replica) {
 	o := &rw.orders
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.parts == nil {
-		o.parts = make(map[*Partition]struct{})
+		o.parts = make(map[Replica]struct{})
 	}
 	_, known := o.parts[p]
 	o.added = o.added || !known
 	o.parts[p] = struct{}{}
-	if !o.running && rw.ctx.Err() == nil {
+	if !o.running && rw.Ctx.Err() == nil {
 		o.running = true
-		rw.tasks.Go(rw.reportDone)
+		rw.Tasks.Go(rw.reportDone)
 	}
 }
 
 // reportDone reports the completed rewinds until none is pending. It polls, so that serving a follower's fetch needs no
 // check for orders. A report is repeated until the metadata no longer has the order.
-func (rw *rewinder) reportDone() {
-	backoff := retry.Backoff{First: rewindReportPause, Max: maxBackoff}
-	for backoff.Wait(rw.ctx) == nil {
-		done, added, more := rw.orders.nextRound()
+func (rw *Rewinder) reportDone() {
+	backoff := retry.Backoff{First: rewindReportPause, Max: replica.MaxBackoff}
+	for backoff.Wait(rw.Ctx) == nil {
+		done, added, more := rw.nextRound()
 		if !more {
 			return
 		}
@@ -65,9 +66,9 @@ func (rw *rewinder) reportDone() {
 		if added || len(done) == 0 {
 			continue
 		}
-		ctx, cancel := context.WithTimeout(rw.ctx, alterTimeout)
-		if err := rw.host.ChangeMirror(ctx, mirror.Change{Rewound: done}); err != nil {
-			rw.logger.Debug("cannot report that rewinds are done; retrying", "partitions", len(done), "error", err)
+		ctx, cancel := context.WithTimeout(rw.Ctx, replica.ControllerTimeout)
+		if err := rw.ChangeMirror(ctx, mirror.Change{Rewound: done}); err != nil {
+			rw.Logger.Debug("cannot report that rewinds are done; retrying", "partitions", len(done), "error", err)
 		}
 		cancel()
 	}
@@ -75,18 +76,19 @@ func (rw *rewinder) reportDone() {
 
 // nextRound returns the partitions whose rewind is done, and whether any partition was added since the last call. If
 // more is false, nothing is pending and the goroutine must exit.
-func (o *pendingOrders) nextRound() (done []mirror.PartitionEpoch, added, more bool) {
+func (rw *Rewinder) nextRound() (done []mirror.PartitionEpoch, added, more bool) {
+	o := &rw.orders
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for p := range o.parts {
-		order := p.rewinds.order.Load()
+		order := rw.order(p)
 		role := p.Role()
 		switch {
 		case order == nil || !role.Leading:
 			// The controller has removed the order, or reporting it is now another leader's job.
 			delete(o.parts, p)
-		case len(done) < maxRewindsPerReport && order.Epoch <= role.Epoch && p.rewindDone(role):
-			done = append(done, mirror.PartitionEpoch{TopicIDPartition: p.id(), LeaderEpoch: role.Epoch})
+		case len(done) < maxRewindsPerReport && order.Epoch <= role.Epoch && rewindDone(p, role):
+			done = append(done, mirror.PartitionEpoch{TopicIDPartition: p.ID(), LeaderEpoch: role.Epoch})
 		}
 	}
 	added = o.added
@@ -97,12 +99,7 @@ func (o *pendingOrders) nextRound() (done []mirror.PartitionEpoch, added, more b
 
 // rewindDone reports whether every replica has applied the rewind. A follower truncates before it fetches in the new
 // epoch, so one fetch from each is proof.
-func (p *Partition) rewindDone(role *Role) bool {
+func rewindDone(p Replica, role *replica.Role) bool {
 	// The leader of a tiered partition must also have committed its shortened list of remote segments in this epoch.
-	if !p.StartKnown() {
-		return false
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.lead != nil && p.Role().Epoch == role.Epoch && p.lead.AllFetched()
+	return p.StartKnown() && p.AllFetched(role.Epoch)
 }

@@ -1,0 +1,91 @@
+// Package replica is what package broker shares with the features that work on its replicas, such as repairs and the
+// rewinds of a standby.
+//
+// Each feature is a package that the broker imports, so a feature cannot name broker.Partition. It extends the
+// interface Replica with the few methods by which it changes a replica, and keeps its own state of each replica in a
+// Table. A feature never holds the partition's lock: a check that must be atomic with the replication state is one
+// method of its interface.
+package replica
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/storage"
+	"ottla.dev/ottla/internal/sys/clock"
+)
+
+// Replica is a partition's replica on this node. Two values are equal if they are the same replica.
+type Replica interface {
+	Key() Key
+	Self() model.NodeID
+	Name() model.TopicPartition
+	ID() model.TopicIDPartition
+
+	// Log returns the log, or nil if it is not open. A repair or a move to another log directory replaces it.
+	Log() *storage.Log
+	High() model.Offset
+	// StartOffset returns the log start offset, which for a tiered partition may be in the object store.
+	StartOffset() model.Offset
+
+	// Config returns the topic's configs, which must not be modified.
+	Config() *config.Topic
+	// IsMirror reports whether a standby copies the topic from another cluster.
+	IsMirror() bool
+	// Tiered reports whether a part of the log may be in the object store.
+	Tiered() bool
+
+	Role() *Role
+	// Assignment returns the partition's state in Cluster.Image. It returns false if the replica has been removed, or
+	// the image that adds it is still being applied.
+	Assignment() (*image.Partition, bool)
+	// ReapplyRole applies the role again after a feature has changed what the replica may do. The caller must not hold
+	// Preparer.Applying.
+	ReapplyRole()
+}
+
+// Env is the part of the broker that every feature embeds: its identity, its lifetime, and where to report.
+type Env struct {
+	Self    model.NodeID
+	Ctx     context.Context // canceled when the broker closes
+	Tasks   *sync.WaitGroup // the goroutines that the broker waits for when it closes
+	Logger  *slog.Logger
+	Clock   *clock.Clock
+	Cluster Cluster
+}
+
+// Cluster is the broker's view of the cluster. No method takes a lock.
+type Cluster interface {
+	// Image returns the latest metadata that the broker has applied.
+	Image() *image.Image
+	// IncomingImage returns the metadata that the broker is applying, or else the same as Image.
+	IncomingImage() *image.Image
+	// Epoch returns this broker's epoch.
+	Epoch() model.BrokerEpoch
+	// ReportsDirs reports whether the controller learns of the replicas that are incomplete (KIP-858).
+	ReportsDirs() bool
+	// Peer returns the target for operation.Call that reaches a broker.
+	Peer(node model.NodeID) kmsg.Requestor
+}
+
+const (
+	// ControllerTimeout limits one request to the controller.
+	ControllerTimeout = 30 * time.Second
+
+	// MinBackoff and MaxBackoff bound the pauses between the attempts of a broker's background work.
+	MinBackoff = 20 * time.Millisecond
+	MaxBackoff = time.Second
+)
+
+// The timestamps with which ListOffsets requests the log end offset and the log start offset.
+const (
+	Latest   = -1
+	Earliest = -2
+)
