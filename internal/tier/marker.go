@@ -95,16 +95,13 @@ func (m *Marker) Check(ctx context.Context) error { return m.check(ctx, forReadi
 
 // Run marks a new store, and watches an idle store, until ctx ends.
 func (m *Marker) Run(ctx context.Context) error {
-	for {
+	for round := range retry.Every(markerInterval).Loop(ctx) {
 		err := m.check(ctx, forReading)
-		wait := markerInterval
 		if err != nil && m.found.Load() == nil && m.refused.Load() == nil {
-			wait = markerRetry
-		}
-		if retry.Sleep(ctx, wait) != nil {
-			return nil //nolint:nilerr // the end of ctx is no failure
+			round.SetPause(markerRetry)
 		}
 	}
+	return nil
 }
 
 // Conditions reports a store that is refused. It does no I/O.

@@ -125,16 +125,16 @@ func (s *Service) hasRecords(ctx context.Context, p *broker.Partition, key strin
 	}
 
 	req := readBackRequest{Object: objectVersion{Key: key, ModifiedNs: object.Modified.UnixNano()}}
-	backoff := retry.Backoff{First: 10 * time.Millisecond, Max: time.Second}
-	state := s.callLeader(ctx, p, req)
 	// If the reading replica dies, its lease expires and another replica gets readNeeded.
-	for state == readRunning {
-		if err := backoff.Wait(ctx); err != nil {
-			return false, err
-		}
+	state := readRunning
+	retry.Doubling(10*time.Millisecond, time.Second).Until(ctx, func() bool {
 		state = s.callLeader(ctx, p, req)
-	}
-	if state == readIntact {
+		return state != readRunning
+	})
+	switch state {
+	case readRunning:
+		return false, ctx.Err()
+	case readIntact:
 		return true, nil
 	}
 

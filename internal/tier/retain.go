@@ -128,7 +128,7 @@ func (s *Service) advance(
 func (s *Service) deleteRecords(
 	ctx context.Context, p *broker.Partition, epoch model.Epoch, to model.Offset, cause destructive.Cause,
 ) error {
-	for {
+	for range retry.Every(retryInterval).Loop(ctx) {
 		if _, err := p.Lead(epoch); err != nil {
 			return broker.ErrNotLeader
 		}
@@ -138,10 +138,8 @@ func (s *Service) deleteRecords(
 				return nil
 			}
 		}
-		if retry.Sleep(ctx, retryInterval) != nil {
-			return broker.ErrTimeout
-		}
 	}
+	return broker.ErrTimeout
 }
 
 // watchPending notes since when records wait for their upload, and rolls the active segment once its

@@ -108,18 +108,17 @@ func CheckUnused(ctx context.Context, b *broker.Broker) error {
 	if _, used := b.Image().Topic(model.TierTopic); !used {
 		return nil
 	}
-	deadline := time.Now().Add(switchOffWait)
-	for {
-		user, found := findUser(ctx, b)
+	var user status.Partition
+	for range retry.Every(retryInterval).Within(switchOffWait).Loop(ctx) {
+		var found bool
+		user, found = findUser(ctx, b)
 		if !found {
 			return nil
 		}
-		if time.Now().After(deadline) || retry.Sleep(ctx, retryInterval) != nil {
-			return fmt.Errorf("the object store cannot be changed or removed yet: tiering is switched off for %s-%d, "+
-				"but not all replicas have copied its records; try again later, and see `ottla cluster health`",
-				user.Topic, user.Partition)
-		}
 	}
+	return fmt.Errorf("the object store cannot be changed or removed yet: tiering is switched off for %s-%d, "+
+		"but not all replicas have copied its records; try again later, and see `ottla cluster health`",
+		user.Topic, user.Partition)
 }
 
 // findUser returns a partition that has a remote part, from the brokers that respond.

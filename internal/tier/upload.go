@@ -172,15 +172,14 @@ type copyQuota struct {
 
 // take waits until the earlier uploads are covered by the rate, and charges n bytes.
 func (q *copyQuota) take(ctx context.Context, n int64) error {
-	for {
+	for attempt := range retry.Every(0).Loop(ctx) {
 		wait := q.try(n)
 		if wait == 0 {
 			return nil
 		}
-		if retry.Sleep(ctx, wait) != nil {
-			return fmt.Errorf("waiting for the upload quota: %w", ctx.Err())
-		}
+		attempt.SetPause(wait)
 	}
+	return fmt.Errorf("waiting for the upload quota: %w", ctx.Err())
 }
 
 // try charges n bytes and returns 0, or returns how long to wait. The wait is at most a second, so that a raised quota

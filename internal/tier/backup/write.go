@@ -122,11 +122,11 @@ func (c *coordinator) discard(ctx context.Context, id point.ID) {
 // fill stores all objects that the manifest names, and completes p. It makes another attempt after a retriable error,
 // such as a change of leader.
 func (c *coordinator) fill(ctx context.Context, p *point.Point, key *point.Key, report reporter) error {
-	backoff := retry.Backoff{First: firstBackoff, Max: lastBackoff, Exact: true}
-	for number := 1; ; number++ {
+	policy := retry.Policy{First: firstBackoff, Max: lastBackoff, Exact: true, Attempts: maxAttempts}
+	for try := range policy.Loop(ctx) {
 		a := &attempt{
 			Service: c.Service,
-			step:    step{Point: p.ID, Attempt: number, Base: p.Base, Key: keyInfo(key)},
+			step:    step{Point: p.ID, Attempt: try.Number, Base: p.Base, Key: keyInfo(key)},
 			report:  report,
 		}
 		err := a.run(ctx)
@@ -136,15 +136,13 @@ func (c *coordinator) fill(ctx context.Context, p *point.Point, key *point.Key, 
 		if !errors.As(err, new(retriable)) {
 			return err
 		}
-		if number == maxAttempts {
-			return fmt.Errorf("%w (after %d attempts)", err, number)
+		if try.IsLast() {
+			return fmt.Errorf("%w (after %d attempts)", err, try.Number)
 		}
-		c.cfg.Log.Info("retrying a backup", "id", p.ID, "attempt", number, "cause", err)
+		c.cfg.Log.Info("retrying a backup", "id", p.ID, "attempt", try.Number, "cause", err)
 		report(func(progress *backupop.Progress) { progress.Retry = err.Error() })
-		if backoff.Wait(ctx) != nil {
-			return context.Cause(ctx)
-		}
 	}
+	return context.Cause(ctx)
 }
 
 // complete stores the metadata of a successful attempt, and fills in the manifest.

@@ -52,8 +52,7 @@ type Result struct {
 func Claim(ctx context.Context, req *Request) (*Plan, error) {
 	req = new(*req)
 	req.Store = Retrying(req.Store, DefaultStoreTimeout, nil)
-	backoff := retry.Backoff{First: claimBackoff, Max: time.Minute}
-	for round := 1; ; round++ {
+	for round := range retry.Doubling(claimBackoff, time.Minute).Times(claimRounds).Loop(ctx) {
 		p, err := NewPlan(ctx, req)
 		if err != nil {
 			return nil, err
@@ -68,13 +67,11 @@ func Claim(ctx context.Context, req *Request) (*Plan, error) {
 		if !errors.Is(err, errRival) {
 			return p, err
 		}
-		if round == claimRounds {
+		if round.IsLast() {
 			return nil, fmt.Errorf("%w; cancel both with --abandon, and try again", err)
 		}
-		if err := backoff.Wait(ctx); err != nil {
-			return nil, err
-		}
 	}
+	return nil, ctx.Err()
 }
 
 // checkSkipped returns a *LossError if a new restore passes over a later point whose manifest is unreadable, unless the

@@ -121,14 +121,13 @@ func (h *holder) startRenewing(ctx context.Context, last error) (stop func()) {
 
 // keep renews the hold until ctx ends. last is the result of the previous renewal.
 func (h *holder) keep(ctx context.Context, last error) {
-	for {
-		pause := holdRenew
+	pause := func() time.Duration {
 		if last != nil {
-			pause = holdRetry
+			return holdRetry
 		}
-		if retry.Sleep(ctx, pause) != nil {
-			return
-		}
+		return holdRenew
+	}
+	for retry.Sleep(ctx, pause()) == nil {
 		last = h.renew(ctx)
 	}
 }

@@ -175,23 +175,19 @@ func (im *importer) flush(ctx context.Context) error {
 // withLeader runs call with a connection to the leader. After a network error or a retriable error it finds the leader
 // again and repeats the call, for up to importTimeout.
 func (im *importer) withLeader(ctx context.Context, call func(repeated bool) error) error {
-	deadline := time.Now().Add(importTimeout)
-	backoff := retry.Backoff{First: firstImportPause, Max: maxImportPause}
-	for {
+	for attempt := range retry.Doubling(firstImportPause, maxImportPause).Within(importTimeout).Loop(ctx) {
 		err := im.connect(ctx)
 		if err == nil {
-			err = call(backoff.Failures() > 0)
+			err = call(attempt.Number > 1)
 		}
 		_, answered := errors.AsType[*operation.Error](err)
 		final := err == nil || errors.Is(err, operation.ErrUnsupported) || (answered && !kerr.IsRetriable(err))
-		if final || time.Now().After(deadline) {
+		if final || attempt.IsLast() {
 			return err
 		}
 		im.leader = nil
-		if err := backoff.Wait(ctx); err != nil {
-			return err
-		}
 	}
+	return ctx.Err()
 }
 
 // connect connects to the partition's leader if necessary. It requests the position from each new leader, since brokers

@@ -52,12 +52,11 @@ type retryingStore struct {
 
 // do repeats a call with back-off until it succeeds, fails permanently, or has failed for the timeout.
 func (s *retryingStore) do(ctx context.Context, call func() error) error {
-	began := time.Now()
-	backoff := retry.Backoff{First: firstStorePause, Max: maxStorePause}
-	for {
+	var err error
+	for attempt := range retry.Doubling(firstStorePause, maxStorePause).Within(s.timeout).Loop(ctx) {
 		// A call that hangs has no error yet, but the user should see why nothing advances.
 		notice := time.AfterFunc(silenceNotice, func() { s.waiting(errSilent) })
-		err := call()
+		err = call()
 		notice.Stop()
 		if err == nil || objstore.IsPermanent(err) {
 			s.gaveUp.Store(false)
@@ -66,15 +65,13 @@ func (s *retryingStore) do(ctx context.Context, call func() error) error {
 		if ctx.Err() != nil || s.timeout <= 0 {
 			return err
 		}
-		if time.Since(began) >= s.timeout || s.gaveUp.Load() {
+		if attempt.IsLast() || s.gaveUp.Load() {
 			s.gaveUp.Store(true)
 			return fmt.Errorf("the store is still unavailable after %v (--store-timeout): %w", s.timeout, err)
 		}
 		s.waiting(err)
-		if stopped := backoff.Wait(ctx); stopped != nil {
-			return fmt.Errorf("%w, after: %w", stopped, err)
-		}
 	}
+	return fmt.Errorf("%w, after: %w", ctx.Err(), err)
 }
 
 func (s *retryingStore) Put(ctx context.Context, key string, body io.ReaderAt, size int64) error {
