@@ -83,8 +83,7 @@ func withoutStackTraces(s Status) Status {
 // recordTakeover marks a config topic of Kafka Connect as Ottla's. The brokers then report its connectors whenever no
 // worker runs, even if they have never seen a worker of the group.
 func (w *Worker) recordTakeover(ctx context.Context) {
-	backoff := retry.Backoff{First: javaRetryInterval, Max: requestTimeout}
-	for {
+	for range retry.Doubling(javaRetryInterval, requestTimeout).Loop(ctx) {
 		err := w.update(ctx, func(_ context.Context, b *store.Batch) error {
 			b.PutTakeover(w.settings.String("group.id"))
 			return nil
@@ -93,8 +92,5 @@ func (w *Worker) recordTakeover(ctx context.Context) {
 			return
 		}
 		w.log.Warn("cannot record the takeover from Kafka Connect; retrying", "error", err)
-		if backoff.Wait(ctx) != nil {
-			return
-		}
 	}
 }

@@ -183,11 +183,11 @@ func (w *Worker) listJava(ctx context.Context, withStatus bool) (map[string]remo
 // watchJava notices connectors that are created or deleted directly on the Java cluster, and its outages.
 // It publishes their statuses.
 func (w *Worker) watchJava(ctx context.Context) {
-	for down := false; ; {
+	down := false
+	for round := range retry.Every(javaRetryInterval).Loop(ctx) {
 		v := javaListing{before: w.configs.JavaNames(), withStatus: true}
 		// This bypasses javaSide.ready, because it is the call that detects the end of an outage.
 		err := w.java.cluster.Read(ctx, v.fetch)
-		interval := javaRetryInterval
 		switch {
 		case ctx.Err() != nil:
 			return
@@ -196,7 +196,7 @@ func (w *Worker) watchJava(ctx context.Context) {
 				w.log.Info("the Java cluster is reachable again")
 			}
 			w.recordJavaNames(ctx, v)
-			interval = javaPollInterval
+			round.SetPause(javaPollInterval)
 		case !down:
 			w.log.Warn("cannot list the connectors of the Java cluster", "error", err)
 		}
@@ -205,9 +205,6 @@ func (w *Worker) watchJava(ctx context.Context) {
 			v.connectors = w.unreachableConnectors(err)
 		}
 		w.publishJava(ctx, v.connectors)
-		if retry.Sleep(ctx, interval) != nil {
-			return
-		}
 	}
 }
 

@@ -243,7 +243,7 @@ func (e javaRuntime) Stop(ctx context.Context) error {
 	if err := e.SetTarget(ctx, store.Stopped); err != nil {
 		return err
 	}
-	for {
+	for range retry.Every(javaStopInterval).Loop(ctx) {
 		c, err := e.observe(ctx)
 		state := c.Status.Connector.State
 		// A failed connector keeps the state FAILED when it is stopped.
@@ -251,10 +251,8 @@ func (e javaRuntime) Stop(ctx context.Context) error {
 		if err != nil || idle && len(c.Info.Tasks) == 0 && len(c.Status.Tasks) == 0 {
 			return err
 		}
-		if retry.Sleep(ctx, javaStopInterval) != nil {
-			return fmt.Errorf("timeout waiting for the tasks of connector %s to stop on the Java cluster", e.name)
-		}
 	}
+	return fmt.Errorf("timeout waiting for the tasks of connector %s to stop on the Java cluster", e.name)
 }
 
 func (e javaRuntime) Create(ctx context.Context, config map[string]string) error {

@@ -281,19 +281,18 @@ func (w *Worker) awaitEarlierTasks(ctx context.Context, r *runner, c store.Conne
 		return nil
 	}
 	timeout := w.settings.Millis("task.shutdown.graceful.timeout.ms") + w.settings.Millis("session.timeout.ms")
-	deadline := time.Now().Add(timeout)
-	for w.hasEarlierTask(c) {
-		if time.Now().After(deadline) {
+	for attempt := range retry.Every(stopCheckInterval).Within(timeout).Loop(ctx) {
+		if !w.hasEarlierTask(c) {
+			return nil
+		}
+		if attempt.IsLast() {
 			r.log().Warn(
 				"starting although a task of the previous config may not have stopped; records may be repeated")
 			return nil
 		}
 		r.meter.Report(connect.Progress{Activity: "waiting for the tasks of the previous config to stop"})
-		if retry.Sleep(ctx, stopCheckInterval) != nil {
-			return ctx.Err()
-		}
 	}
-	return nil
+	return ctx.Err()
 }
 
 // hasEarlierTask reports whether a task of an earlier config than c may be running. On another
@@ -343,7 +342,7 @@ func (w *Worker) runConnector(
 		r.log().Warn("connector property " + warning)
 	}
 
-	for {
+	for range retry.Every(p.tasksInterval()).Loop(ctx) {
 		tasks, err := w.divide(ctx, p, config, &r.meter)
 		if err == nil {
 			err = w.putTasks(ctx, c, tasks, confirm)
@@ -355,10 +354,11 @@ func (w *Worker) runConnector(
 			return err
 		}
 		r.healthy()
-		if interval := p.tasksInterval(); interval == 0 || retry.Sleep(ctx, interval) != nil {
-			return nil
+		if p.tasksInterval() == 0 {
+			break
 		}
 	}
+	return nil
 }
 
 // putTasks stores task configs, unless they are stored already or c is outdated.

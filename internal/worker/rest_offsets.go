@@ -186,17 +186,15 @@ func (w *Worker) awaitStopped(ctx context.Context, name string) error {
 
 // awaitLastCommits reports whether a connector is stopped. If so, it first waits until its tasks have ended.
 func (w *Worker) awaitLastCommits(ctx context.Context, name string) (stopped bool, _ error) {
-	for {
+	for range retry.Every(stopCheckInterval).Loop(ctx) {
 		if c, _ := w.configs.Get(name); c.Target != store.Stopped {
 			return false, nil
 		}
 		if tasks, known := w.liveTasks(name); known && len(tasks) == 0 {
 			return true, nil
 		}
-		if retry.Sleep(ctx, stopCheckInterval) != nil {
-			return false, fmt.Errorf("timeout waiting for the tasks of connector %s to stop", name)
-		}
 	}
+	return false, fmt.Errorf("timeout waiting for the tasks of connector %s to stop", name)
 }
 
 // alterSource stores changes, or resets all offsets if there are none. With exactly-once support,

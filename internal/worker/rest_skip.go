@@ -109,8 +109,7 @@ func recordsToSkip(status Status, topic string) (records []connectstatus.Record,
 
 // awaitSkipped waits until the group has passed the records, and the status no longer lists them.
 func (w *Worker) awaitSkipped(r request, admin *kadm.Client, group string, records []connectstatus.Record) error {
-	deadline := time.Now().Add(responseTimeout)
-	for {
+	for attempt := range retry.Every(skipPoll).Within(responseTimeout).Loop(r.Context()) {
 		c, err := w.connector(r)
 		if err != nil {
 			return err
@@ -128,12 +127,10 @@ func (w *Worker) awaitSkipped(r request, admin *kadm.Client, group string, recor
 		if waiting < 0 {
 			return nil
 		}
-		if time.Now().After(deadline) {
+		if attempt.IsLast() {
 			return reject(http.StatusConflict, "timeout waiting for connector %s to get past record %v; it is %s: %s",
 				c.Name, records[waiting], status.Total().State, status.Total().Detail)
 		}
-		if err := retry.Sleep(r.Context(), skipPoll); err != nil {
-			return err
-		}
 	}
+	return r.Context().Err()
 }

@@ -145,8 +145,7 @@ func (w *Worker) checkTakesRequests(c store.Connector) error {
 
 // awaitResponse polls the status of task 0, the only task of a change capture source, for the response to a request.
 func (w *Worker) awaitResponse(r request, id string) (connectstatus.Request, error) {
-	deadline := time.Now().Add(responseTimeout)
-	for {
+	for attempt := range retry.Every(responsePoll).Within(responseTimeout).Loop(r.Context()) {
 		c, err := w.connector(r)
 		if err != nil {
 			return connectstatus.Request{}, err
@@ -161,13 +160,11 @@ func (w *Worker) awaitResponse(r request, id string) (connectstatus.Request, err
 		if err := w.checkTakesRequests(c); err != nil {
 			return connectstatus.Request{}, err
 		}
-		if time.Now().After(deadline) {
+		if attempt.IsLast() {
 			return connectstatus.Request{}, rejectAs(errcode.TaskTimeout, http.StatusConflict,
 				"timeout waiting for the task of connector %s, which takes requests only while it follows the "+
 					"database's log; it is %s: %s", c.Name, state.State, state.Detail())
 		}
-		if err := retry.Sleep(r.Context(), responsePoll); err != nil {
-			return connectstatus.Request{}, err
-		}
 	}
+	return connectstatus.Request{}, r.Context().Err()
 }

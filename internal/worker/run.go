@@ -175,7 +175,7 @@ func (f *foreground) runConnector(ctx context.Context, r *runner) error {
 	if err != nil {
 		return err
 	}
-	for {
+	for range retry.Every(p.tasksInterval()).Loop(ctx) {
 		configs, err := f.divide(ctx, p, f.raw, &r.meter)
 		if err == nil && !sameTasks(configs, f.configs) {
 			err = f.replaceTasks(ctx, p, configs)
@@ -184,10 +184,11 @@ func (f *foreground) runConnector(ctx context.Context, r *runner) error {
 			return err
 		}
 		r.healthy()
-		if interval := p.tasksInterval(); interval == 0 || retry.Sleep(ctx, interval) != nil {
-			return nil
+		if p.tasksInterval() == 0 {
+			break
 		}
 	}
+	return nil
 }
 
 // replaceTasks stops all old tasks before it starts any new task, because source partitions may move between tasks.

@@ -74,17 +74,16 @@ func (w *Worker) verifications(r request) (c store.Connector, v connectstatus.Ve
 
 // settledVerifications is like verifications, but waits for the end of a run that has its result. A job stores the
 // result first, so `verify` can return, and a script's `verify --repair` arrive, before the job has stored its end.
-func (w *Worker) settledVerifications(r request) (store.Connector, connectstatus.Verifications, error) {
+func (w *Worker) settledVerifications(r request) (c store.Connector, v connectstatus.Verifications, err error) {
 	ctx, cancel := context.WithTimeout(r.Context(), verifyStoreTimeout)
 	defer cancel()
-	for {
-		c, v, err := w.verifications(r)
+	retry.Every(10*time.Millisecond).Until(ctx, func() bool {
+		c, v, err = w.verifications(r)
 		isEnding := v.Latest != nil && v.Result != nil && v.Latest.ID == v.Result.ID &&
 			v.Latest.State == connectstatus.VerifyRunning
-		if err != nil || !isEnding || retry.Sleep(ctx, 10*time.Millisecond) != nil {
-			return c, v, err
-		}
-	}
+		return err != nil || !isEnding
+	})
+	return c, v, err
 }
 
 func (w *Worker) getVerify(r request) (int, any, error) {

@@ -128,8 +128,7 @@ func (m *Member) waiting(err error) {
 // that error only after the client's retries, which take most of a minute. All other errors are left to Join.
 func (m *Member) AwaitCoordinator(ctx context.Context, broker *kgo.Broker) {
 	warn := time.Now().Add(3 * time.Second) // a new cluster needs a moment to create __consumer_offsets
-	backoff := retry.Backoff{First: 20 * time.Millisecond, Max: time.Second}
-	for {
+	for range retry.Doubling(20*time.Millisecond, time.Second).Loop(ctx) {
 		req := kmsg.NewPtrFindCoordinatorRequest()
 		req.CoordinatorKey = m.cfg.Group
 		req.CoordinatorKeys = []string{m.cfg.Group}
@@ -151,17 +150,15 @@ func (m *Member) AwaitCoordinator(ctx context.Context, broker *kgo.Broker) {
 			m.cfg.Log.Warn("cannot join the group; retrying", "group", m.cfg.Group, "error", err)
 			warn = time.Now().Add(30 * time.Second)
 		}
-		if backoff.Wait(ctx) != nil {
-			return
-		}
 	}
 }
 
 // Join takes part in rebalances until one completes.
 func (m *Member) Join(ctx context.Context) error {
 	var outage statetopic.Outage
-	for {
-		err := store.Use{Operation: "Read", Group: m.cfg.Group}.Explain(m.joinOnce(ctx))
+	var err error
+	for attempt := range retry.Every(0).Loop(ctx) {
+		err = store.Use{Operation: "Read", Group: m.cfg.Group}.Explain(m.joinOnce(ctx))
 		switch {
 		case err == nil:
 			return nil
@@ -189,9 +186,10 @@ func (m *Member) Join(ctx context.Context) error {
 				m.cfg.Log.Warn("cannot join the group; retrying", "group", m.cfg.Group, "error", err)
 			}
 			m.waiting(err)
-			_ = retry.Sleep(ctx, time.Second)
+			attempt.SetPause(time.Second)
 		}
 	}
+	return fmt.Errorf("cannot join group %s: %w", m.cfg.Group, errors.Join(ctx.Err(), err))
 }
 
 func (m *Member) joinOnce(ctx context.Context) error {

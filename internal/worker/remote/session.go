@@ -74,17 +74,19 @@ func (s *Session) Do(ctx context.Context, method, path string, body, result any)
 			return 0, err
 		}
 	}
-	deadline := time.Now().Add(rebalanceWait)
-	for {
-		code, text, err := s.send(ctx, method, path, sent)
+	var code int
+	var err error
+	for range retry.Every(rebalanceRetry).Within(rebalanceWait).Loop(ctx) {
+		var text []byte
+		code, text, err = s.send(ctx, method, path, sent)
 		if err != nil {
 			return 0, s.failure(ctx, method, err)
 		}
-		err = s.decode(code, text, result)
-		if !isRebalance(err) || time.Now().After(deadline) || retry.Sleep(ctx, rebalanceRetry) != nil {
-			return code, err
+		if err = s.decode(code, text, result); !isRebalance(err) {
+			break
 		}
 	}
+	return code, err
 }
 
 // isRebalance reports whether an error is a temporary conflict. A name that is already taken also causes a 409, but

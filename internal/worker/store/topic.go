@@ -45,10 +45,12 @@ func (t Topic) Create(ctx context.Context, admin *kadm.Client) error {
 	for name, value := range t.Configs {
 		configs[name] = &value
 	}
-	resp, err := admin.CreateTopic(ctx, t.Partitions, t.ReplicationFactor, configs, t.Name)
-	for errclass.Retriable(err) && retry.Sleep(ctx, retryPause) == nil { // such as while a controller is elected
+	var resp kadm.CreateTopicResponse
+	// Retry, for example, while a controller is elected.
+	err := retry.Every(retryPause).Do(ctx, errclass.Retriable, func() (err error) {
 		resp, err = admin.CreateTopic(ctx, t.Partitions, t.ReplicationFactor, configs, t.Name)
-	}
+		return err
+	})
 	// A principal without the Create permission is denied even if the topic exists, which is then no error.
 	if errclass.Denied(err) {
 		if topics, _ := admin.ListTopics(ctx, t.Name); topics.Has(t.Name) && topics[t.Name].Err == nil {
@@ -80,10 +82,8 @@ func TopicConfig(ctx context.Context, admin *kadm.Client, topic, name string) st
 // InitProducer obtains the producer ID of a transactional client, which fences earlier producers
 // with the same transactional ID and ends their transaction.
 func InitProducer(ctx context.Context, producer *kgo.Client) error {
-	for {
+	return retry.Every(retryPause).Do(ctx, errclass.RetriableTransaction, func() error {
 		_, _, err := producer.ProducerID(ctx)
-		if !errclass.RetriableTransaction(err) || retry.Sleep(ctx, retryPause) != nil {
-			return err
-		}
-	}
+		return err
+	})
 }

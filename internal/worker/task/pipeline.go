@@ -231,23 +231,25 @@ func (p *pipeline) decode(ctx context.Context, in *kgo.Record, out *connect.Sink
 func (p *pipeline) retry(
 	ctx context.Context, failure *RecordError, again func() (bool, *RecordError),
 ) (keep bool, _ *RecordError) {
-	start := time.Now()
 	longest := max(time.Millisecond, p.cfg.Spec.Common.Millis("errors.retry.delay.max.ms"))
-	backoff := retry.Backoff{First: firstRetryDelay, Max: longest, Exact: true}
-	for failure != nil && isRetriable(failure.Err) {
-		wait := backoff.Next()
+	policy := retry.Policy{First: firstRetryDelay, Max: longest, Exact: true}
+	for attempt := range policy.Loop(ctx) {
+		if attempt.Number > 1 { // the caller has made the first attempt
+			keep, failure = again()
+		}
+		if failure == nil || !isRetriable(failure.Err) {
+			break
+		}
+		wait := attempt.Pause()
 		if p.retryTimeout >= 0 {
-			wait = min(wait, p.retryTimeout-time.Since(start))
+			wait = min(wait, p.retryTimeout-attempt.Elapsed())
 		}
 		if wait <= 0 {
 			break
 		}
 		p.cfg.Env.Log.Warn("retrying a record", "stage", failure.Stage, "error", failure.Err, "wait", wait)
 		p.cfg.Meter.SetError(failure.Err.Error())
-		if retry.Sleep(ctx, wait) != nil {
-			break
-		}
-		keep, failure = again()
+		attempt.SetPause(wait)
 	}
 	return keep, failure
 }

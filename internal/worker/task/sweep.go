@@ -81,13 +81,11 @@ func (s *source) Mark(ctx context.Context, topic string) (mark repair.Mark, err 
 	}
 	ctx, cancel := context.WithTimeout(ctx, markTimeout)
 	defer cancel()
-	backoff := retry.Backoff{First: 50 * time.Millisecond, Max: time.Second}
-	for {
+	err = retry.Doubling(50*time.Millisecond, time.Second).Do(ctx, fetch.Retriable, func() error {
 		mark, err = listEnds(ctx, fetch.Via(s.producer), topic)
-		if err == nil || !fetch.Retriable(err) || backoff.Wait(ctx) != nil {
-			return mark, err
-		}
-	}
+		return err
+	})
+	return mark, err
 }
 
 func listEnds(ctx context.Context, cluster fetch.Cluster, name string) (repair.Mark, error) {

@@ -249,7 +249,7 @@ func (v *verifier) awaitCommit(
 	}
 	var first, last int64
 	var movedAt time.Time
-	for {
+	for range retry.Every(commitPoll).Loop(ctx) {
 		if committed, behind, err = v.committed(ctx, ranges); err != nil || behind == 0 {
 			return committed, 0, err
 		}
@@ -267,10 +267,8 @@ func (v *verifier) awaitCommit(
 			Total:    first,
 			Unit:     "records",
 		})
-		if err := retry.Sleep(ctx, commitPoll); err != nil {
-			return nil, 0, err
-		}
 	}
+	return nil, 0, ctx.Err()
 }
 
 // committed returns the offsets of the sink's group, and how many offsets of the ranges follow them.
