@@ -257,7 +257,7 @@ func TestABacklogGivesTheResultsOfLiveInputAndOfAModel(t *testing.T) {
 	})
 }
 
-// The ordering is turned off and on as instances of release 1.0.0 join and leave, and the times are in any order.
+// The ordering is turned off and on by restarts with another MaxTaskIdle, and the times are in any order.
 func TestOrderingKeepsTheSequenceOfEachPartition(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		b := streams.NewBuilder()
@@ -275,8 +275,10 @@ func TestOrderingKeepsTheSequenceOfEachPartition(t *testing.T) {
 				must(t, d.CommitSome(func() bool { return rapid.Bool().Draw(rt, "runs") }))
 			case event < 7:
 				must(t, d.Restart())
+			case event == 7:
+				must(t, d.RestartWithMaxTaskIdle(-1))
 			case event < 10:
-				d.SetOrdering(event != 7)
+				must(t, d.RestartWithMaxTaskIdle(0))
 			}
 		}
 		must(t, d.Commit())

@@ -18,7 +18,6 @@ import (
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/bugreport"
 	"ottla.dev/ottla/internal/metadata/reportop"
-	"ottla.dev/ottla/internal/sys/httptransport"
 )
 
 const bugReportLong = `Writes one archive with the cluster's health, and with the version, settings,
@@ -69,13 +68,10 @@ func writeBugReport(ctx context.Context, h command.Host, a *admin.Client, path s
 		return err
 	}
 	fmt.Fprintln(h.Err, "inspecting the cluster")
-	transport := httptransport.New(httptransport.Options{Proxy: httptransport.FromEnvironment})
-	defer transport.CloseIdleConnections()
 	bar := output.NewBar(h.Err)
 	report, err := bugreport.Collect(ctx, a, bugreport.Options{
 		Version: describeVersion(),
 		CPUTime: cpuTime,
-		HTTP:    httptransport.NewClient(transport, 0, httptransport.NoRedirects),
 		Progress: func(done, total int, name string) {
 			bar.Show(done, total, fmt.Sprintf("%d of %d: %s", done, total, name))
 		},

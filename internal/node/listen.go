@@ -327,15 +327,15 @@ func (n *Node) ownFeatures() []image.FeatureRange {
 		{Name: feature.Compaction, Max: 1},
 		{Name: feature.Load, Max: 1},
 		{Name: feature.Operations, Max: 1},
-		{Name: feature.SchemaSubjects, Max: 1},
 		{Name: feature.SchemaValidation, Max: 1},
 		{Name: feature.ShareWaits, Max: 1},
 		{Name: feature.Skips, Max: 1},
-		{Name: controller.CloudStoresFeature, Max: 1},
 		{Name: trash.Feature, Max: 1},
 		{Name: mirror.Feature, Max: 1},
-		{Name: mirror.RehearsalFeature, Max: 1},
 		{Name: controller.LeaseFeature, Max: 1},
+	}
+	for _, name := range feature.CheckedByPreviousRelease() {
+		own = append(own, image.FeatureRange{Name: name, Max: 1})
 	}
 	if n.cfg.Settings.Bool(config.RemoteLogStorageSystemEnable) {
 		own = append(own, image.FeatureRange{Name: feature.Tiering, Max: 1})

@@ -219,7 +219,7 @@ func (e *planEncoder) expr(x *expr) *storedExpr {
 	}
 	// A function whose results have changed since a release has a new stored name, so that older plans keep their
 	// results.
-	op := e.functions.StoredName(x.op, each(x.args, (*expr).asArgument)) + storedRange(e.functions, x)
+	op := e.functions.StoredName(x.op) + storedRange(e.functions, x)
 	s := &storedExpr{Op: op, Args: each(x.args, e.expr), Column: e.column(x.col), Distinct: x.distinct}
 	// The plan keeps only the text of its own statement, so spans become relative to that.
 	s.At = [2]int{max(x.span.Start-e.statement.Start, 0), max(x.span.End-e.statement.Start, 0)}

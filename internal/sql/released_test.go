@@ -35,38 +35,6 @@ func TestStoredPlanKeepsReleasedFunctions(t *testing.T) {
 	}
 }
 
-// An earlier runner rejects only names, and would compute NULL or another result for the revised calls.
-func TestStoredPlanMarksCallsThatEarlierReleasesLack(t *testing.T) {
-	for item, revised := range map[string]bool{
-		`regexp_replace(s, 'a', 'b', 'gi')`:      false,
-		`regexp_replace(s, 'a', 'b', 2)`:         true,
-		`regexp_replace(s, 'a', 'b', 1, 2, 'i')`: true,
-		`regexp_count(s, 'a')`:                   false,
-		`regexp_count(s, 'a', 2)`:                true,
-		`regexp_like(s, 'a', 'n')`:               true,
-		`s ~ '^a'`:                               false,
-		`s ~ '\ya'`:                              true,
-		`substring(s, 2)`:                        false,
-		`array_position(a, 1)`:                   false,
-		`array_position(a, 1, 2)`:                true,
-		`to_char(at::timestamp, 'YYYY-MM "w"')`:  false,
-		`to_char(at::timestamp, 'DDth')`:         true,
-		`to_char(at::timestamp, 'WW')`:           true,
-		`to_char(n::numeric, 'FM990.00')`:        false,
-		`to_char(n::numeric, 'S990')`:            true,
-		`to_timestamp(n)`:                        false,
-		`jsonb_agg(n)`:                           true,
-		`jsonb_object_agg(s, n)`:                 true,
-	} {
-		v, err := planView(t, topics{"t": nil}, nil, "CREATE MATERIALIZED VIEW v AS SELECT "+item+" AS x FROM t")
-		must(t, err)
-		if got := strings.Contains(string(v.Plan), ` 2"`); got != revised {
-			t.Errorf("%s: the suffix is %v, want %v", item, got, revised)
-		}
-		v.start(t, driver.Config{})
-	}
-}
-
 func TestStoredPlanKeepsTheReleasedCastToArraysOfJSONB(t *testing.T) {
 	data := topics{"t": jsonTopic(`{"s":" true"}`)}
 	v, err := planView(t, data, nil,
@@ -91,4 +59,21 @@ func TestViewComparesWithTheEpochOfToday(t *testing.T) {
 	_, err := planView(t, topics{"t": nil}, nil,
 		"CREATE MATERIALIZED VIEW v AS SELECT id FROM t WHERE seconds > extract(epoch FROM current_date)")
 	must(t, err)
+}
+
+// Stored plans have the suffix on some calls of functions whose results have never changed.
+func TestStoredPlanMayHaveTheSuffixOnAnUnchangedFunction(t *testing.T) {
+	data := topics{"t": jsonTopic(`{"s":"aaa"}`)}
+	v, err := planView(t, data, nil, "CREATE MATERIALIZED VIEW v AS SELECT regexp_count(s, 'a', 2) AS a FROM t")
+	must(t, err)
+	if !strings.Contains(string(v.Plan), `"regexp_count`) {
+		t.Fatalf("the plan lacks the call: %s", v.Plan)
+	}
+	v.Plan = []byte(strings.ReplaceAll(string(v.Plan), `"regexp_count`, `"regexp_count 2`))
+	d := v.start(t, driver.Config{})
+	write(t, d, "t", data["t"][0])
+	must(t, d.End())
+	if got := string(read(d, "v")[0].Value); got != `{"a":2}` {
+		t.Errorf("got %s", got)
+	}
 }

@@ -14,7 +14,7 @@ import (
 // two typed columns, and only the last record of each id.
 //
 // Clients of several releases share the catalog, and a client that ignored a part of a definition would return wrong
-// rows. So the JSON methods make such a client reject the table; see guardType and Unsupported.
+// rows. So such a client rejects the table; see Unsupported.
 type Table struct {
 	Name    string        `json:"-"`
 	Topic   string        `json:"topic"`
@@ -96,21 +96,11 @@ type TableColumn struct {
 	widened bool // it was declared as a smaller integer than its Type; see RecallIntegers
 }
 
-// guardType is the type of a dummy column that exists only in the stored JSON. Earlier releases ignore the fields of a
-// definition that they do not know, and would read change events as rows. But they reject a table with an unknown type.
+// guardType is the type of a dummy first column that some stored definitions have. It is no column of the table.
 const guardType = "change table"
 
 // storedTable is a Table without its methods.
 type storedTable Table
-
-// MarshalJSON returns the stored definition.
-func (t Table) MarshalJSON() ([]byte, error) {
-	// Only a definition that uses one of these features gets the dummy column, so older clients still read the others.
-	if t.Format != "" || t.InferredColumns || t.Placeholder != "" || t.Start != nil {
-		t.Columns = slices.Concat([]TableColumn{{Type: guardType}}, t.Columns)
-	}
-	return json.Marshal(storedTable(t))
-}
 
 // UnmarshalJSON reads a stored definition. A definition with parts from a newer release is no error here, so that the
 // table can be listed and dropped. checkSupported keeps queries from reading it.

@@ -416,11 +416,10 @@ func TestUnknownDefinitionIsRefused(t *testing.T) {
 		}
 	}
 
-	// Earlier releases check only the types of the columns.
-	stored, err := json.Marshal(sql.Table{Format: sql.FormatDebezium, Columns: []sql.TableColumn{{Type: "bigint"}}})
-	must(t, err)
-	if !strings.Contains(string(stored), `"columns":[{"type":"change table"},`) {
-		t.Errorf("an earlier release would read %s", stored)
+	var table sql.Table
+	must(t, json.Unmarshal([]byte(`{"columns":[{"type":"change table"},{"type":"bigint"}],"format":"debezium"}`), &table))
+	if len(table.Columns) != 1 || table.Unsupported != "" {
+		t.Errorf("a definition with the dummy column is read as %+v", table)
 	}
 }
 

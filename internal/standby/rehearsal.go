@@ -2,13 +2,9 @@ package standby
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
-	"github.com/twmb/franz-go/pkg/kerr"
-
 	"ottla.dev/ottla/internal/kafka/condition"
-	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/mirror"
 )
 
@@ -37,17 +33,6 @@ func (p *promotion) rehearse(ctx context.Context, order *mirror.Promotion) error
 	if stop := firstFault(p.chosen); stop != "" {
 		return invalidf("%s; a rehearsal could discard the only copy of some records, so run `ottla standby resync` "+
 			"first", stop)
-	}
-	// A controller of an earlier release ignores the fields of a rehearsal, and would carry out a real failover. Detect
-	// it with a dry run that discards a topic that cannot exist: only a controller that supports rehearsals rejects
-	// that.
-	err := p.commit(ctx, mirror.Change{Discard: []model.UUID{model.ZeroUUID}, ValidateOnly: true})
-	if err == nil {
-		return invalidf("the active controller is of a release without rehearsals; finish the upgrade first")
-	}
-	// UNKNOWN_TOPIC_ID is the expected rejection. Any other error leaves the question open.
-	if !errors.Is(err, kerr.UnknownTopicID) {
-		return err
 	}
 	order.Rehearsal = true
 	order.FirstSchemaID = 0 // the registry assigns no IDs in a rehearsal

@@ -20,7 +20,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"net/http"
 	"slices"
 	"strings"
 	"sync"
@@ -36,7 +35,6 @@ const parallelTasks = 16
 type Options struct {
 	Version string        // of the program that collects
 	CPUTime time.Duration // the length of the CPU profiles; 0 for none
-	HTTP    *http.Client  // reads the metrics of nodes that run Ottla 1.0
 	// Progress is called, never concurrently, when a node or a part of the cluster is done.
 	Progress func(done, total int, name string)
 }

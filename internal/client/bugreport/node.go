@@ -6,9 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"net"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -17,7 +14,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/client/admin"
-	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/reportop"
 	"ottla.dev/ottla/internal/sys/ptr"
@@ -25,12 +21,7 @@ import (
 
 // This file collects the files of each node, in a directory such as broker-1.
 
-const (
-	maxMetricsBytes = 64 << 20
-	maxRequestTime  = 15 * time.Minute // franz-go accepts no more
-)
-
-var errEarlierRelease = errors.New("the node is Ottla 1.0 or Apache Kafka, which cannot send them")
+const maxRequestTime = 15 * time.Minute // franz-go accepts no more
 
 // A node is a broker or a dedicated controller.
 type node struct {
@@ -73,14 +64,13 @@ func (c *collector) collectBroker(ctx context.Context, n *node) {
 	}
 	err := c.collectNode(ctx, n)
 	if errors.Is(err, operation.ErrUnsupported) {
-		c.miss(n.name+": version and profiles", errEarlierRelease)
-		c.miss(n.name+": metrics", c.scrapeMetrics(ctx, n))
+		c.miss(n.name+": version, metrics and profiles", errors.New("the node runs Apache Kafka, which cannot send them"))
 	} else {
 		c.miss(n.name, err)
 	}
 }
 
-// collectController tries each broker, because a broker of an earlier release cannot pass requests on.
+// collectController tries each broker, because a broker of Apache Kafka cannot pass requests on.
 func (c *collector) collectController(ctx context.Context, n *node) {
 	err := errors.New("no broker responds that could reach it")
 	for _, n.via = range c.cluster.Brokers {
@@ -90,7 +80,7 @@ func (c *collector) collectController(ctx context.Context, n *node) {
 		if err = c.collectNode(ctx, n); !errors.Is(err, operation.ErrUnsupported) {
 			break
 		}
-		err = errors.New("the controller, or every broker, is Ottla 1.0 or Apache Kafka")
+		err = errors.New("the controller, or every broker, runs Apache Kafka")
 	}
 	c.miss(n.name, err)
 }
@@ -143,7 +133,7 @@ func (c *collector) collectNode(ctx context.Context, n *node) error {
 	return nil
 }
 
-// describeConfigs reads a broker's settings with Kafka's request, which every release has.
+// describeConfigs reads a broker's settings with Kafka's request, which Apache Kafka serves too.
 func (c *collector) describeConfigs(ctx context.Context, n *node) error {
 	ctx, cancel := c.admin.Step(ctx)
 	defer cancel()
@@ -175,51 +165,4 @@ func (c *collector) addSettings(n *node, all []reportop.Setting) {
 		fmt.Fprintf(&text, "%s=%s\n", s.Name, strings.ReplaceAll(value, "\n", `\n`))
 	}
 	c.add(n.file("settings.properties"), text.Bytes())
-}
-
-// scrapeMetrics reads /metrics of a broker that runs Ottla 1.0.
-func (c *collector) scrapeMetrics(ctx context.Context, n *node) error {
-	address, err := metricsAddress(n.via, c.cluster.Node(n.id).OwnParts())
-	if err != nil {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(ctx, c.admin.Timeout()/admin.ProbeShare)
-	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/metrics", nil)
-	if err != nil {
-		return err
-	}
-	resp, err := c.HTTP.Do(req)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	text, err := io.ReadAll(io.LimitReader(resp.Body, maxMetricsBytes))
-	if err != nil {
-		return err
-	}
-	if !bytes.Contains(text, []byte("\n# TYPE ottla_")) {
-		return fmt.Errorf("%s has responded with %s, but not with Ottla's metrics", req.URL, resp.Status)
-	}
-	c.add(n.file("metrics.txt"), redactMetrics(text))
-	return nil
-}
-
-// metricsAddress returns the broker's host, with the port of the HTTP listener that the broker reports.
-func metricsAddress(b admin.Broker, parts []condition.Part) (string, error) {
-	isHTTP := func(p condition.Part) bool { return p.Kind == condition.Listener && p.Name == "http" }
-	at := slices.IndexFunc(parts, isHTTP)
-	if at < 0 {
-		return "", errors.New("the node reports no HTTP listener")
-	}
-	bound := parts[at].Detail
-	listening, port, err := net.SplitHostPort(bound)
-	if err != nil {
-		return "", err
-	}
-	host := b.Address[:max(0, strings.LastIndexByte(b.Address, ':'))]
-	if admin.IsLoopback(listening) && !admin.IsLoopback(host) {
-		return "", fmt.Errorf("the node serves them only on its own machine, at http://%s/metrics", bound)
-	}
-	return net.JoinHostPort(host, port), nil
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // This file keeps secrets and records out of a report. It runs in the command and not in the nodes, so that it also
-// covers the nodes of earlier releases and Apache Kafka.
+// covers the nodes of Apache Kafka.
 
 const hidden = secret.Hidden
 

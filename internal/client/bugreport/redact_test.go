@@ -48,12 +48,3 @@ func TestRedactTheRecordInAFailedTask(t *testing.T) {
 		t.Errorf("the failure is missing from %s", problems)
 	}
 }
-
-func TestMetricsAreNotScrapedFromAnotherMachinesLoopback(t *testing.T) {
-	for bound, want := range map[string]string{"[::]:8080": "kafka1:8080", "127.0.0.1:8080": ""} {
-		parts := []condition.Part{{Kind: condition.Listener, Name: "http", Detail: bound}}
-		if got, err := metricsAddress(admin.Broker{Address: "kafka1:9092"}, parts); got != want {
-			t.Errorf("%s: got %q, %v; want %q", bound, got, err, want)
-		}
-	}
-}

@@ -139,9 +139,6 @@ func (e ProblemsError) Error() string {
 
 // Create plans or creates a standby. If the plan has problems, it is returned with a ProblemsError.
 func (c *Cluster) Create(ctx context.Context, req standbyop.CreateRequest) (standbyop.CreatePlan, error) {
-	if req.NoRegistry {
-		return c.define(ctx, standbyop.CreateWithoutRegistry, req)
-	}
 	return c.define(ctx, standbyop.Create, req)
 }
 
@@ -168,7 +165,7 @@ func (c *Cluster) define(
 
 // Promote sends one request. Pair.Promote repeats it until it is done.
 func (c *Cluster) Promote(ctx context.Context, req standbyop.PromoteRequest) (standbyop.PromotePlan, error) {
-	return call[standbyop.PromotePlan](ctx, c, WorkTime, req.Operation(), req)
+	return call[standbyop.PromotePlan](ctx, c, WorkTime, standbyop.Promote, req)
 }
 
 // Resync plans or makes stopped partitions follow the source again.

@@ -137,7 +137,7 @@ func (r *promotion) send(ctx context.Context, req standbyop.PromoteRequest) (sta
 	}
 	// A broker can still be working on an attempt whose connection has failed, while it responds to the next attempt.
 	observe := func(err error) { r.uncertain = r.uncertain || req.Execute && mayTakeEffect(err) }
-	return callWhile[standbyop.PromotePlan](attempts, r.Standby, WorkTime, req.Operation(), req, goesOn, observe)
+	return callWhile[standbyop.PromotePlan](attempts, r.Standby, WorkTime, standbyop.Promote, req, goesOn, observe)
 }
 
 // mayTakeEffect reports whether an attempt has failed without a rejection.

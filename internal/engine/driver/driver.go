@@ -29,12 +29,10 @@ type Config struct {
 	Batch             int   // the maximum size of a batch; topology.MaxBatch by default
 	CacheBytes        int64 // the cache memory of each task; 16 MiB by default
 	Now               int64 // the initial wall time
-	// Idle, From and Until are as in the runtime's Config. 0 means none.
-	Idle, From, Until int64
+	// Idle, MaxTaskIdle, From and Until are as in the runtime's Config. 0 means none.
+	Idle, MaxTaskIdle, From, Until int64
 	// TrustFuture lets times ahead of the wall clock advance the watermark. It is implied if Now is 0.
 	TrustFuture bool
-	// Unordered turns the ordering of repartition topics off, as in a group with an instance of release 1.0.0.
-	Unordered bool
 	// Wake and Report are as in topology.Context, and Await waits for a call of Wake. A topology needs them only if it
 	// has a topology.Background.
 	Wake   func()
@@ -173,6 +171,7 @@ func (d *Driver) open(t *running) (err error) {
 			From:        d.cfg.From,
 			Until:       d.cfg.Until,
 			Idle:        d.cfg.Idle,
+			MaxTaskIdle: d.cfg.MaxTaskIdle,
 			TrustFuture: d.cfg.TrustFuture || d.cfg.Now == 0,
 			CacheBytes:  func() int64 { return cmp.Or(d.cfg.CacheBytes, defaultCacheBytes) },
 		},
@@ -207,11 +206,8 @@ func (d *Driver) open(t *running) (err error) {
 		t.pushed = append(t.pushed, int(p.Offset))
 	}
 	t.upstream = task.NewUpstream(d.layout, t.sub)
-	if t.Task, err = task.Open(cfg, d.now); err != nil {
-		return err
-	}
-	t.SetOrdering(!d.cfg.Unordered)
-	return nil
+	t.Task, err = task.Open(cfg, d.now)
+	return err
 }
 
 // restore rebuilds a store from its changelog. Expiry is not logged, so it then removes the entries that have

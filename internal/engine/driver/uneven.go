@@ -18,10 +18,8 @@ func (d *Driver) CommitSome(runs func() bool) error {
 	return d.err
 }
 
-// SetOrdering changes Config.Unordered, as when an instance of release 1.0.0 joins or leaves the group.
-func (d *Driver) SetOrdering(on bool) {
-	d.cfg.Unordered = !on
-	for _, t := range d.tasks {
-		t.SetOrdering(on)
-	}
+// RestartWithMaxTaskIdle is Restart with another Config.MaxTaskIdle.
+func (d *Driver) RestartWithMaxTaskIdle(ms int64) error {
+	d.cfg.MaxTaskIdle = ms
+	return d.Restart()
 }

@@ -37,10 +37,8 @@ type subscription struct {
 	// Local lists the tasks with state on the instance. The higher the sum of a task's changelog offsets, the less
 	// remains to restore.
 	Local []localTask `json:"local,omitempty"`
-	// Orders is set by every release that can order repartition topics, which 1.0.0 cannot. Reordered is set while the
-	// worker has a task that only such a release can continue.
-	Orders    bool `json:"orders,omitempty"`
-	Reordered bool `json:"reordered,omitempty"`
+	// Orders is always set. A leader of release 1.1 turns the ordering of repartition topics off without it.
+	Orders bool `json:"orders,omitempty"`
 }
 
 type subInfo struct {
@@ -65,7 +63,7 @@ type localTask struct {
 type assignment struct {
 	Version int           `json:"version"`
 	Workers []workerTasks `json:"workers"`
-	// Ordered is set if all workers have subscription.Orders.
+	// Ordered is always set. A worker of release 1.1 does not order repartition topics without it.
 	Ordered bool `json:"ordered,omitempty"`
 }
 
@@ -103,15 +101,8 @@ type candidate struct {
 // subscriptions.
 func balance(leader *subscription, subscriptions []subscription) assignment {
 	b := balancer{counts: map[string]int32{}, logged: map[string]bool{}, owner: map[taskID]*candidate{}}
-	reordered := slices.ContainsFunc(subscriptions, func(s subscription) bool { return s.Reordered })
 	for i := range subscriptions {
-		c := newCandidate(leader, &subscriptions[i])
-		// A worker of release 1.0.0 has joined, and gets nothing until the newer workers have emptied their sorted
-		// buffers. These workers then join again.
-		if reordered && !c.subscription.Orders {
-			clear(c.runs)
-		}
-		b.workers = append(b.workers, c)
+		b.workers = append(b.workers, newCandidate(leader, &subscriptions[i]))
 	}
 	for _, sub := range leader.Subs {
 		// Workers notice new partitions at different times, so take the highest count that any of them has seen.
@@ -131,7 +122,6 @@ func balance(leader *subscription, subscriptions []subscription) assignment {
 	b.addStandbys(leader.Standbys)
 	a := assignment{Version: protocolVersion, Ordered: true}
 	for _, w := range b.workers {
-		a.Ordered = a.Ordered && w.subscription.Orders
 		a.Workers = append(a.Workers, w.workerTasks)
 	}
 	return a

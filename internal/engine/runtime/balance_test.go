@@ -77,18 +77,3 @@ func TestBalanceFollowsStateAndTopologies(t *testing.T) {
 		}
 	}
 }
-
-func TestAWorkerOfTheFirstReleaseGetsNoReorderedTask(t *testing.T) {
-	subs := []subInfo{{"in", map[string]int32{"in": 4}, true}}
-	members := []subscription{{Name: "new", Subs: subs, Orders: true, Reordered: true}, {Name: "old", Subs: subs}}
-	if a := balance(&members[0], members[:1]); !a.Ordered {
-		t.Error("a group without an old worker does not order its repartition topics")
-	}
-	if a := balance(&members[0], members); a.Ordered || len(a.Workers[1].Active) != 0 {
-		t.Errorf("while a task is reordered, the assignment is %+v", a)
-	}
-	members[0].Reordered = false
-	if a := balance(&members[0], members); a.Ordered || len(a.Workers[1].Active) != 2 {
-		t.Errorf("once no task is reordered, the assignment is %+v", a)
-	}
-}

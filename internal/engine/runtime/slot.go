@@ -280,7 +280,6 @@ func (w *worker) start(s *slot) (err error) {
 		w.storage.tasks.Add(-1)
 		return err
 	}
-	s.task.SetOrdering(w.ordering)
 	if s.task.Ended() {
 		w.openedEnded.Store(true)
 	}

@@ -11,8 +11,7 @@ import (
 )
 
 // A task that merges a repartition topic by time processes a record only when no upstream task can still send an older
-// record. This file makes the requests with which task.Upstream finds that out, and keeps such tasks away from the
-// instances of release 1.0.0.
+// record. This file makes the requests with which task.Upstream finds that out.
 
 // maxProbePause limits the pause between two probes, which is otherwise a quarter of the commit interval. A probe can
 // have a new result only after an upstream task has committed.
@@ -151,14 +150,4 @@ func (c clusterOffsets) Committed(topic int) ([]task.Position, error) {
 		positions[i] = committed[id].Position
 	}
 	return positions, nil
-}
-
-// reordered reports whether the worker has a task that release 1.0.0 may be unable to continue.
-func (w *worker) reordered() bool {
-	for _, s := range w.slots {
-		if w.probers[s.sub] != nil && !s.standby && (s.task == nil || s.task.Reordered()) {
-			return true
-		}
-	}
-	return false
 }

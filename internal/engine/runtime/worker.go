@@ -51,8 +51,6 @@ type worker struct {
 	failure        error // the first panic of a task's Close
 
 	probers  map[int]*prober         // by sub-topology
-	ordering bool                    // see task.Task.SetOrdering
-	draining bool                    // an instance of release 1.0.0 waits until no task is reordered
 	searches map[taskID]*task.Search // they outlive the slots, which each abort closes
 
 	nextTick, nextCommit, nextPurge time.Time
@@ -268,10 +266,6 @@ func (w *worker) tick(now time.Time) error {
 		w.expire(s, now)
 		w.logDrops(s, now.Add(-dropLogInterval))
 	}
-	if w.draining && !w.reordered() {
-		w.draining = false
-		w.rejoinCause = cmp.Or[error](w.rejoinCause, kerr.RebalanceInProgress)
-	}
 	if now.After(w.nextPurge) {
 		w.nextPurge = now.Add(purgeInterval)
 		purge := w.purge()
@@ -345,8 +339,6 @@ func (w *worker) rebalance(ctx context.Context) error {
 	var heartbeatCtx context.Context
 	heartbeatCtx, w.stopHeartbeats = context.WithCancel(w.conn.ctx)
 	w.rejoinCause = nil
-	w.ordering = a.Ordered && w.options.MaxTaskIdle >= 0
-	w.draining = !a.Ordered && subscription.Reordered
 	isRemote := func(peer workerTasks) bool { return peer.Instance != w.storage.instance }
 	w.member.alone.Store(!slices.ContainsFunc(a.Workers, isRemote))
 	interval := min(w.cfg.SessionTimeout/heartbeatsPerSession, w.timing.heartbeat)
@@ -363,9 +355,6 @@ func (w *worker) rebalance(ctx context.Context) error {
 	w.setJoined(w.index, a.Workers)
 	w.log.Info("joined the group", "worker", w.index, "generation", w.member.generation, "active", mine.Active,
 		"standby", mine.Standby)
-	if !a.Ordered && len(w.probers) > 0 {
-		w.log.Warn("repartition topics are not merged by time while an instance of release 1.0.0 is in the group")
-	}
 	return nil
 }
 
@@ -381,8 +370,6 @@ func (w *worker) applyAssignment(previous, next workerTasks) {
 	for _, s := range slices.Clone(w.slots) {
 		if !slices.Contains(tasks(s.standby), s.id) {
 			w.close(s)
-		} else if s.task != nil {
-			s.task.SetOrdering(w.ordering)
 		}
 	}
 	for _, standby := range []bool{false, true} {
@@ -428,7 +415,6 @@ func (w *worker) subscribe() (subscription, error) {
 		Active:     w.assigned.Active,
 		Standby:    w.assigned.Standby,
 		Orders:     true,
-		Reordered:  w.reordered(),
 	}
 	for _, sub := range w.plan.Subs {
 		info := subInfo{

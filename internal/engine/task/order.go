@@ -57,26 +57,14 @@ func (t *Task) openOrder() {
 	}
 }
 
-// SetOrdering turns the ordering of repartition topics on or off. It must be off while an instance of release 1.0.0
-// may read these topics, since that would pass the stamps on to its outputs. A task that holds records then processes
-// them without waiting.
-func (t *Task) SetOrdering(on bool) { t.ordering = on }
-
-// Reordered reports whether the task holds records, or has processed records after its committed offsets. Release
-// 1.0.0 cannot continue such a task.
-func (t *Task) Reordered() bool {
-	for i := range t.inputs {
-		if in := &t.inputs[i]; in.held != nil && !in.held.empty() || in.released.highest >= in.committed {
-			return true
-		}
-	}
-	return false
-}
+// ordering reports whether the task stamps and merges repartition topics. A negative MaxTaskIdle turns that off. A task
+// that holds records from a run with ordering then processes them without waiting.
+func (t *Task) ordering() bool { return t.cfg.MaxTaskIdle >= 0 }
 
 // KnownEnds returns the offsets up to which the task's inputs are known to have records, for Upstream.Probe. It returns
 // nil if the task needs no clearance.
 func (t *Task) KnownEnds() []int64 {
-	if t.order == nil || !t.ordering {
+	if t.order == nil || !t.ordering() {
 		return nil
 	}
 	needed := false
@@ -116,7 +104,7 @@ func (t *Task) Clear(c Clearance) {
 // the task itself is slower than its writers.
 func (t *Task) admit() (changed bool, err error) {
 	o := t.order
-	if t.ordering && len(o.pending) == 0 {
+	if t.ordering() && len(o.pending) == 0 {
 		return false, nil
 	}
 	complete := true
@@ -126,7 +114,7 @@ func (t *Task) admit() (changed bool, err error) {
 			continue
 		}
 		end := topology.End
-		if t.ordering {
+		if t.ordering() {
 			end = o.pending[0].ends[i]
 		}
 		for !in.empty() && in.queue[in.head].Offset < end && in.needsSorting(&in.queue[in.head]) {
@@ -142,7 +130,7 @@ func (t *Task) admit() (changed bool, err error) {
 		}
 		complete = complete && in.admitted() >= end
 	}
-	if t.ordering && complete {
+	if t.ordering() && complete {
 		t.apply(o.pending[0])
 		o.pending = slices.Delete(o.pending, 0, 1)
 		changed = true
@@ -203,13 +191,13 @@ func (in *input) overdue() bool {
 func (t *Task) nextInOrder() int {
 	next := -1
 	var oldest *topology.Record
-	cleared := !t.ordering
+	cleared := !t.ordering()
 	for i := range t.inputs {
 		in := &t.inputs[i]
 		r, _ := in.first()
 		if r == nil {
 			// The clearances account for the unsorted records of an ordered input. Without them, admit comes first.
-			if in.empty() && t.waitsFor(in) || !in.empty() && !t.ordering {
+			if in.empty() && t.waitsFor(in) || !in.empty() && !t.ordering() {
 				return -1
 			}
 			continue

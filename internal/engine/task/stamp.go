@@ -18,7 +18,8 @@ import (
 // stampHeader is the key of the last header of a stamped record. The reader removes the header.
 const stampHeader = "ottla.order"
 
-// unstamped is the Written of a record that has no stamp, such as a record that release 1.0.0 wrote.
+// unstamped is the Written of a record that has no stamp, such as a record that was written with the ordering turned
+// off.
 const unstamped = -1
 
 // maxAhead is how many milliseconds a record's time may be ahead of the wall clock and still raise the order. A record
@@ -77,7 +78,7 @@ func (t *Task) stamp(s *stamper, r *topology.Record, partition int32) *topology.
 		s.orders[partition] = max(s.orders[partition], r.Time)
 		t.progress.highest = max(t.progress.highest, r.Time)
 	}
-	if !t.ordering {
+	if !t.ordering() {
 		return r
 	}
 	// Both numbers are relative to the record's time, and so usually take one byte each.

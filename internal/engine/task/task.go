@@ -99,7 +99,6 @@ type Task struct {
 
 	background topology.Background // front, if it has steps that work in the background
 	part       int                 // the number of records for the next call of a paced front end
-	ordering   bool                // see SetOrdering
 	order      *orderer            // nil unless an input is ordered
 	progress   *progress           // nil unless the readers of an ordered topic wait for this task
 

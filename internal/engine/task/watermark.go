@@ -294,7 +294,7 @@ func (t *Task) sendMarks() error {
 			Time:    max(t.now, 0),
 		}
 		// The mark must be sorted after all records that the task has written.
-		if out.stamper != nil && t.ordering {
+		if out.stamper != nil && t.ordering() {
 			r.Value = appendInts(r.Value, t.progress.highest)
 		}
 		for p := range out.partitions {

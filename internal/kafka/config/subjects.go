@@ -65,9 +65,6 @@ func (r SchemaRule) Subject() string {
 	return r.SubjectOf("RECORD_NAME")
 }
 
-// IsPlain reports whether the rule has the default strategy and context, which are all that Ottla 1.0 knows.
-func (r SchemaRule) IsPlain() bool { return r.Strategy == TopicName && r.Context == "" }
-
 // SchemaRules returns the rules of a topic with these configs. The rule for keys comes first.
 func SchemaRules(topic string, configs map[string]string) (rules []SchemaRule) {
 	for _, part := range []string{"key", "value"} {

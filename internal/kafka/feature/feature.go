@@ -44,18 +44,16 @@ const (
 	// SchemaValidation is an Ottla feature that is never finalized. A broker that registers it obeys the topic configs
 	// of schema validation.
 	SchemaValidation = "ottla.schema.validation"
-	// SchemaSubjects is an Ottla feature that is never finalized. A broker that registers it also obeys the subject name
-	// strategy and the context of a validating topic.
-	SchemaSubjects = "ottla.schema.subjects"
 	// ShareWaits is an Ottla feature that is never finalized. A broker that registers it obeys the back-off and the fixed
 	// delay of a share group.
 	ShareWaits = "ottla.share.waits"
 )
 
-// DiskFullTag is an Ottla tagged field in BrokerHeartbeat, with no value. It means that the broker
-// cannot write to one of its disks. Other controllers ignore it, as KIP-482 requires for unknown
-// tags.
-const DiskFullTag = 10_000
+// CheckedByPreviousRelease returns the features that brokers register only because a controller of release 1.1 checks them.
+// Without them, it would refuse the stores of Google and Azure, rehearsals, and subject name strategies.
+func CheckedByPreviousRelease() []string {
+	return []string{"ottla.cloud.stores", "ottla.mirror.rehearsal", "ottla.schema.subjects"}
+}
 
 // Tagged fields for broken links between brokers. Apache Kafka skips them.
 const (
@@ -70,8 +68,8 @@ const (
 
 // Tagged fields for log directories that are stalled or full. Apache Kafka skips them.
 const (
-	// ImpairedDirsTag is a tagged field of BrokerHeartbeat requests that refines DiskFullTag. For
-	// each such directory it holds the directory ID and one byte, a controller.Impairment.
+	// ImpairedDirsTag is a tagged field of BrokerHeartbeat requests. For each such directory it holds the directory ID
+	// and one byte, a controller.Impairment.
 	ImpairedDirsTag = 10_010
 
 	// ImpairedFollowerTag is a tagged field of a follower's Fetch requests, with no value. It means

@@ -58,29 +58,21 @@ func (dirs Impairments) AddTo(req *kmsg.BrokerHeartbeatRequest) {
 		value = append(value, byte(dirs[id]))
 	}
 	req.UnknownTags.Set(feature.ImpairedDirsTag, value)
-	req.UnknownTags.Set(feature.DiskFullTag, nil) // earlier releases know only this tag
 }
 
 // readImpairments returns the impairments in a heartbeat, and whether the broker asks to be fenced
-// if it is replaceable. It does so if all its directories are impaired, or if it runs an earlier
-// release, which reports only that some disk is full.
+// if it is replaceable. It does so if all its directories are impaired.
 func readImpairments(req *kmsg.BrokerHeartbeatRequest) (dirs Impairments, wholeBroker bool) {
-	full := false
 	req.UnknownTags.Each(func(tag uint32, value []byte) {
-		switch tag {
-		case feature.DiskFullTag:
-			full = true
-		case feature.ImpairedDirsTag:
-			dirs = make(Impairments)
-			for ; len(value) >= impairmentSize; value = value[impairmentSize:] {
-				// An unknown, higher value counts as the most severe impairment.
-				dirs[model.UUID(value)] = min(Impairment(value[impairmentSize-1]), Stalled)
-			}
+		if tag != feature.ImpairedDirsTag {
+			return
+		}
+		dirs = make(Impairments)
+		for ; len(value) >= impairmentSize; value = value[impairmentSize:] {
+			// An unknown, higher value counts as the most severe impairment.
+			dirs[model.UUID(value)] = min(Impairment(value[impairmentSize-1]), Stalled)
 		}
 	})
-	if dirs == nil {
-		return nil, full
-	}
 	return dirs, dirs[model.ZeroUUID] != Unimpaired
 }
 

@@ -249,10 +249,6 @@ func (m *mirrorChange) promote() *apiError {
 	if e != nil {
 		return e
 	}
-	if ids := m.env.Image.BrokersWithout(mirror.RehearsalFeature); m.Promote.Rehearsal && len(ids) > 0 {
-		return reject(kerr.InvalidRequest, "brokers %v are of a release without rehearsals, and would start the "+
-			"source's connectors here; upgrade or unregister them first", ids)
-	}
 	for _, want := range m.Promote.Topics {
 		if e := m.promoteTopic(s, want); e != nil {
 			return e

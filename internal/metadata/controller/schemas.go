@@ -12,22 +12,12 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
-// Apache Kafka and Ottla 0.4 ignore the topic configs of schema validation. As the leader of a partition, such a broker
-// would accept every record while the topic looks protected. The checks in this file keep validating topics and such
-// brokers out of the same cluster. They do the same for Ottla 1.0 and a topic with a strategy or context that it lacks.
+// Apache Kafka ignores the topic configs of schema validation. As the leader of a partition, such a broker would accept
+// every record while the topic looks protected. The checks in this file keep validating topics and such brokers out of
+// the same cluster.
 
 // checkSchemaValidation validates the change of a topic's configs from old to next.
 func checkSchemaValidation(img *image.Image, topic string, old, next map[string]string) *apiError {
-	before := config.SchemaRules(topic, old)
-	for _, rule := range config.SchemaRules(topic, next) {
-		if rule.IsPlain() || slices.Contains(before, rule) {
-			continue
-		}
-		if ids := img.BrokersWithout(feature.SchemaSubjects); len(ids) > 0 {
-			return reject(kerr.InvalidConfig, "Schema validation cannot use the subject %s: brokers %v run Apache "+
-				"Kafka or an earlier release of Ottla. Upgrade or unregister them first.", rule.Subject(), ids)
-		}
-	}
 	turnsOn := func(s config.SchemaSwitch) bool { return s.IsOn(next) && !s.IsOn(old) }
 	if !slices.ContainsFunc(config.SchemaSwitches(), turnsOn) {
 		return nil
@@ -37,8 +27,8 @@ func checkSchemaValidation(img *image.Image, topic string, old, next map[string]
 			"store their state in this topic, without schema IDs.", topic)
 	}
 	if ids := img.BrokersWithout(feature.SchemaValidation); len(ids) > 0 {
-		return reject(kerr.InvalidConfig, "Schema validation cannot be enabled: brokers %v run Apache Kafka or an "+
-			"earlier release of Ottla, and would accept any record. Upgrade or unregister them first.", ids)
+		return reject(kerr.InvalidConfig, "Schema validation cannot be enabled: brokers %v run Apache Kafka, "+
+			"and would accept any record. Migrate or unregister them first.", ids)
 	}
 	return nil
 }
@@ -57,15 +47,10 @@ func isStateTopic(img *image.Image, topic string) bool {
 // checkSchemaSupport rejects the registration of a broker that would not validate. During a migration, the configs are
 // from the other vendor's brokers, which must be able to restart.
 func (c *Controller) checkSchemaSupport(img *image.Image, have image.FeatureRanges) *kerr.Error {
-	if c.migrating() {
+	if have.Has(feature.SchemaValidation) || c.migrating() || len(SchemaRules(img)) == 0 {
 		return nil
 	}
-	for _, rule := range SchemaRules(img) {
-		if !have.Has(feature.SchemaValidation) || !rule.IsPlain() && !have.Has(feature.SchemaSubjects) {
-			return kerr.UnsupportedVersion
-		}
-	}
-	return nil
+	return kerr.UnsupportedVersion
 }
 
 // SchemaRules returns the rules of the cluster's validating topics, in any order.

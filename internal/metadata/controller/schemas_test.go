@@ -11,14 +11,8 @@ import (
 	"ottla.dev/ottla/internal/kafka/feature"
 )
 
-func TestSchemaValidationExcludesEarlierReleases(t *testing.T) {
-	// An old broker registers the feature, as 0.4.0 and 1.0.0 do.
-	excludes(t, feature.Operations, "TopicNameStrategy")
-	excludes(t, feature.SchemaValidation, "RecordNameStrategy")
-}
-
-func excludes(t *testing.T, oldFeature, strategy string) {
-	for _, oldFirst := range []bool{true, false} {
+func TestSchemaValidationExcludesApacheKafka(t *testing.T) {
+	for _, kafkaFirst := range []bool{true, false} {
 		w := standbyWorld{newWorld(Config{}), t}
 		w.c.cfg.Configs.CheckTopic = config.ValidateTopic
 		w.play(t, "activate")
@@ -29,27 +23,27 @@ func excludes(t *testing.T, oldFeature, strategy string) {
 			}
 			return w.handle(req).Response.(*kmsg.BrokerRegistrationResponse).ErrorCode
 		}
-		register("1", feature.SchemaValidation, feature.SchemaSubjects)
+		register("1", feature.SchemaValidation)
 		w.play(t, "beat 1")
-		if oldFirst {
-			register("2", oldFeature)
+		if kafkaFirst {
+			register("2")
 		}
 		req := kmsg.NewPtrCreateTopicsRequest()
 		req.Topics = []kmsg.CreateTopicsRequestTopic{{
 			Topic: "t", NumPartitions: 1, ReplicationFactor: 1,
 			Configs: []kmsg.CreateTopicsRequestTopicConfig{
 				{Name: "confluent.key.schema.validation", Value: new("true")},
-				{Name: "redpanda.key.subject.name.strategy", Value: &strategy},
+				{Name: "redpanda.key.subject.name.strategy", Value: new("RecordNameStrategy")},
 			},
 		}}
 		got := w.handle(req).Response.(*kmsg.CreateTopicsResponse).Topics[0]
-		if oldFirst {
+		if kafkaFirst {
 			if got.ErrorCode != kerr.InvalidConfig.Code || !strings.Contains(*got.ErrorMessage, "brokers [2]") {
-				t.Errorf("next to an old broker: got %+v", got)
+				t.Errorf("next to Kafka's broker: got %+v", got)
 			}
-		} else if code := register("2", oldFeature); got.ErrorCode != 0 ||
+		} else if code := register("2"); got.ErrorCode != 0 ||
 			code != kerr.UnsupportedVersion.Code {
-			t.Errorf("the topic got error %d, and the old broker error %d", got.ErrorCode, code)
+			t.Errorf("the topic got error %d, and Kafka's broker error %d", got.ErrorCode, code)
 		}
 	}
 }

@@ -452,9 +452,6 @@ func (w *world) heartbeat(a args) *kmsg.BrokerHeartbeatRequest {
 	req.CurrentMetadataOffset = a.num("offset", int64(w.img.Offset()))
 	req.WantFence = a.has("fence")
 	req.WantShutdown = a.has("shutdown")
-	if a.has("full") {
-		req.UnknownTags.Set(feature.DiskFullTag, nil)
-	}
 	impaired := Impairments{}
 	for key, impairment := range map[string]Impairment{"unreliable": Unreliable, "stalled": Stalled} {
 		for _, d := range a.keys[key] {

@@ -10,16 +10,16 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 )
 
-// checkShareWaits validates the change of a group's configs from old to next. Apache Kafka and Ottla 1.0 ignore the
-// back-off and the fixed delay of a share group. As a leader, such a broker would deliver records early without a sign.
+// checkShareWaits validates the change of a group's configs from old to next. Apache Kafka ignores the back-off and the
+// fixed delay of a share group. As a leader, such a broker would deliver records early without a sign.
 func checkShareWaits(img *image.Image, old, next map[string]string) *apiError {
 	for _, key := range []string{config.ShareBackoffKey, config.ShareDelayKey} {
 		if ms, _ := parseInt(strings.TrimSpace(next[key])); ms == 0 || next[key] == old[key] {
 			continue
 		}
 		if ids := img.BrokersWithout(feature.ShareWaits); len(ids) > 0 {
-			return reject(kerr.InvalidConfig, "%s cannot be set: brokers %v run Apache Kafka or an earlier release "+
-				"of Ottla, and would deliver the records at once. Upgrade or unregister them first.", key, ids)
+			return reject(kerr.InvalidConfig, "%s cannot be set: brokers %v run Apache Kafka, "+
+				"and would deliver the records at once. Migrate or unregister them first.", key, ids)
 		}
 	}
 	return nil

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -63,7 +62,7 @@ func tieringRemedy(img *image.Image) string {
 	if len(overruling) == 0 {
 		return setStore
 	}
-	// A broker has its own store or runs an earlier release, so CheckStoreChange rejects a cluster-wide store.
+	// A broker has its own store or runs Apache Kafka, so CheckStoreChange rejects a cluster-wide store.
 	if len(img.BrokersWithout(feature.ClusterStore)) > 0 {
 		return "Restart them with remote.log.storage.system.enable=true and ottla.tier.url in their properties. " +
 			"All brokers must use the same store."
@@ -104,11 +103,7 @@ func CheckStoreChange(img *image.Image, next config.Store) error {
 	others := img.BrokersWithout(feature.ClusterStore)
 	if next.URL != "" && len(others) > 0 {
 		return fmt.Errorf("brokers %v would ignore a cluster-wide ottla.tier.url: they have one in their properties, "+
-			"or run Apache Kafka or an earlier release of Ottla", others)
-	}
-	if old := img.BrokersWithout(CloudStoresFeature); len(old) > 0 && needsCloudStores(next) {
-		return fmt.Errorf("brokers %v run an earlier release of Ottla, which cannot use Google Cloud Storage or "+
-			"Azure Blob Storage; upgrade them first", old)
+			"or run Apache Kafka", others)
 	}
 	// A change is harmless if no broker uses the cluster-wide store, or if the objects stay in the same place.
 	inUse := ClusterStore(img).URL != "" && len(others) < len(slices.Collect(img.Brokers()))
@@ -124,14 +119,6 @@ func CheckStoreChange(img *image.Image, next config.Store) error {
 		return errors.New(refused + "a deleted topic that can still be undeleted; wait for ottla.topic.undelete.ms")
 	}
 	return nil
-}
-
-// CloudStoresFeature is registered by a broker that knows the URLs of Google Cloud Storage and Azure Blob Storage.
-const CloudStoresFeature = "ottla.cloud.stores"
-
-func needsCloudStores(store config.Store) bool {
-	scheme, _, _ := strings.Cut(strings.ToLower(store.URL), ":")
-	return slices.Contains([]string{"gs", "abfs", "abfss", "wasb", "wasbs"}, scheme)
 }
 
 // keepsDeletedTieredTopic reports whether a tiered topic can be undeleted.
@@ -157,8 +144,8 @@ func checkCatalogUnused(img *image.Image, t *image.Topic) *apiError {
 	return nil
 }
 
-// checkTieringSupport keeps Apache Kafka and earlier releases out of a cluster that has tiered topics.
-// A current release that is not configured for them stops by itself, with a message that names the remedy.
+// checkTieringSupport keeps Apache Kafka out of a cluster that has tiered topics. An Ottla broker that is not
+// configured for them stops by itself, with a message that names the remedy.
 func checkTieringSupport(img *image.Image, have image.FeatureRanges) *kerr.Error {
 	if have.Has(feature.Operations) || len(TieredTopics(img)) == 0 {
 		return nil

@@ -31,9 +31,6 @@ import (
 // Feature is the feature that a broker registers if it supports the states of this package. It is never finalized.
 const Feature = "ottla.mirror"
 
-// RehearsalFeature is the feature that a broker registers if it supports Topic.Rehearsal. It is never finalized.
-const RehearsalFeature = "ottla.mirror.rehearsal"
-
 // InRehearsal returns the message for an action that is rejected during a rehearsal, a failover that is only a test.
 func InRehearsal(standby string) string {
 	return "standby " + standby + " is rehearsing a failover, until `ottla standby discard " + standby + "`"

@@ -27,14 +27,14 @@ const (
 	Promote = "standby.promote" // PromoteRequest, PromotePlan
 	Resync  = "standby.resync"  // ResyncRequest, ResyncPlan
 	Delete  = "standby.delete"  // DeleteRequest, DeletePlan
-	// CreateWithoutRegistry is Create for a request with NoRegistry. The commands of 0.4.0 send it.
+	// CreateWithoutRegistry is Create for a request with NoRegistry. Only the commands of release 1.1 send it.
 	CreateWithoutRegistry = "standby.create.noregistry"
 	// Login replaces only the client properties of a standby, which may have ended.
 	Login = "standby.login" // CreateRequest with only Name and Client, CreatePlan without topics and groups
 	// SetReadOnly is sent to the source of a switch-over. It returns when all leaders enforce the new state.
 	SetReadOnly = "standby.readonly" // ReadOnlyRequest, ReadOnlyResponse
-	// Rehearse and FailoverSaving are Promote for a request with Rehearse or Save. They have their own names so that a
-	// broker of an earlier release rejects them. It would ignore the unknown fields, and carry out a plain failover.
+	// Rehearse and FailoverSaving are Promote for a request with Rehearse or Save. Only the commands of release 1.1
+	// send them.
 	Rehearse       = "standby.rehearse"
 	FailoverSaving = "standby.failover.saving"
 
@@ -140,17 +140,6 @@ type PromoteRequest struct {
 	// AcceptRights allows the plan's Excess of rights.
 	AcceptRights bool `json:"accept_rights,omitempty"`
 	Execute      bool `json:"execute,omitempty"`
-}
-
-// Operation returns the name under which the request is sent.
-func (r PromoteRequest) Operation() string {
-	switch {
-	case r.Rehearse:
-		return Rehearse
-	case r.Save:
-		return FailoverSaving
-	}
-	return Promote
 }
 
 // Refuses reports whether the effects have losses that the request has not accepted. A rehearsal needs no acceptance,

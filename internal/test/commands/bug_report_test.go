@@ -108,7 +108,7 @@ func TestABugReportHasEveryReachableNodeAndNoSecrets(t *testing.T) {
 			{"output", "7 of 7"},
 			{"output", "not collected: broker 4: it does not respond"},
 			{"summary.txt", "broker 4: it does not respond"},
-			{"summary.txt", "broker 3: version and profiles"},
+			{"summary.txt", "broker 3: version, metrics and profiles"},
 			{"controller-1/version.txt", "ottla v"},
 			{"controller-1/settings.properties", "process.roles=controller"},
 			{"controller-1/metrics.txt", "ottla_controller_active 1"},

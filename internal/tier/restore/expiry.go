@@ -19,10 +19,7 @@ const sqlReportsTopic = "_ottla_sql_status"
 
 // keepsForEver reports whether the restore gives a topic retention.ms=-1.
 func (a *Agreement) keepsForEver(topic string) bool {
-	// An Agreement without a Parent comes from an earlier release, which does not exempt that topic. All nodes must get
-	// the same metadata, so this node does not exempt it either.
-	exempt := topic == sqlReportsTopic && a.Parent != ""
-	return a.NoExpiry && a.restores(topic) && !model.InternalTopic(topic) && !exempt
+	return a.NoExpiry && a.restores(topic) && !model.InternalTopic(topic) && topic != sqlReportsTopic
 }
 
 // Expiry describes the restored records of a topic that retention.bytes deletes at once.

@@ -266,9 +266,6 @@ func (a *Agreement) parent() history.ID { return cmp.Or(a.Parent, history.Unreco
 // historyRecords returns the records that start the history of the new cluster. Its ID is the new cluster ID, which is
 // random.
 func (a *Agreement) historyRecords() []record.Metadata {
-	if a.Parent == "" {
-		return nil // an earlier release has prepared other nodes, and all must get the same metadata
-	}
 	h := history.History{
 		ID:      history.ID(a.Cluster),
 		Created: a.Created.UTC().Truncate(time.Millisecond),

@@ -238,6 +238,9 @@ func (p *Plan) join(ctx context.Context, found *Inventory, started *attempt) err
 	p.Agreement = started.Agreement
 	p.Joins = true
 	p.Remaining = started.remaining()
+	if p.Version < agreementVersion { // this node would derive other metadata and logs than the prepared nodes have
+		return p.contradicted(fmt.Sprintf("it has format version %d, which this release cannot continue", p.Version))
+	}
 	i := slices.IndexFunc(found.Points, func(m *point.Point) bool { return m.Cluster == p.Source && m.ID == p.Point })
 	if i < 0 {
 		return p.contradicted("its backup has since been deleted")

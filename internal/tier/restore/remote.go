@@ -110,9 +110,6 @@ func (w *writer) findEnd(ctx context.Context, scanner *point.Scanner, r *remoteL
 // read from the store, and a later restore that downloads them would drop them or add them to the producer's next
 // transaction.
 func (w *writer) excludeOpenTransactions(ctx context.Context, r *remoteLog) error {
-	if w.Parent == "" {
-		return nil // an earlier release has prepared other nodes, and all must get the same logs
-	}
 	for end := r.end; end > r.Start; {
 		last, err := w.segmentAt(ctx, r.Chain.Entries, end-1)
 		if err != nil {
