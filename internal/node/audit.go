@@ -36,22 +36,5 @@ func (n *Node) auditLog() *slog.Logger {
 	}
 	lines := slog.NewJSONHandler(n.auditWriter, nil).
 		WithAttrs([]slog.Attr{slog.Int("node", int(n.cfg.Settings.NodeID()))})
-	topic := auditHandler{leveled{lines, n.loggers.by[auditLogger], n.loggers.by[rootLogger]}}
-	return slog.New(slog.NewMultiHandler(log.Handler(), topic))
-}
-
-// auditHandler writes denials to the audit topic however quiet the node's log is. Only a level that is
-// set on the authorizer's own logger turns them off.
-type auditHandler struct{ leveled }
-
-func (h auditHandler) Enabled(ctx context.Context, level slog.Level) bool {
-	return h.own.Load() == inherits && level >= slog.LevelInfo || h.leveled.Enabled(ctx, level)
-}
-
-func (h auditHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return auditHandler{leveled{h.Handler.WithAttrs(attrs), h.own, h.root}}
-}
-
-func (h auditHandler) WithGroup(name string) slog.Handler {
-	return auditHandler{leveled{h.Handler.WithGroup(name), h.own, h.root}}
+	return slog.New(slog.NewMultiHandler(log.Handler(), n.loggers.Audited(auditLogger, lines)))
 }

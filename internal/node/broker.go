@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"path/filepath"
 	"time"
 
 	"ottla.dev/ottla/internal/broker"
@@ -21,9 +22,11 @@ import (
 	"ottla.dev/ottla/internal/metadata/gap"
 	"ottla.dev/ottla/internal/metadata/link"
 	"ottla.dev/ottla/internal/metadata/operation"
-	"ottla.dev/ottla/internal/metadata/reportop"
+	"ottla.dev/ottla/internal/node/sampler"
+	"ottla.dev/ottla/internal/node/selfreport"
 	"ottla.dev/ottla/internal/security/acl"
 	"ottla.dev/ottla/internal/security/revoke"
+	"ottla.dev/ottla/internal/storage/format"
 )
 
 // startBroker registers the broker and opens its partitions.
@@ -41,17 +44,18 @@ func (n *Node) startBroker(ctx context.Context) error {
 	n.broker.ServeStaleMarks(&n.operations)
 	cut.Serve(n.broker, &n.operations)
 	n.serveRehearsal()
-	operation.Handle(&n.operations, gap.Operation, operation.CheckedByHandler, n.describeGaps)
+	operation.Handle(&n.operations, gap.Operation, operation.CheckedByHandler,
+		func(_ context.Context, by operation.Caller, req gap.Request) (gap.Response, error) {
+			return gap.Describe(n.Image(), by, req), nil
+		})
 	operation.Handle(&n.operations, revoke.DescribeOperation, acl.Describe, n.security.describeUser)
-	report := selfReport{
-		settings:        n.settings,
-		metrics:         n.metrics,
-		events:          n.events,
-		image:           n.Image,
-		dialControllers: n.dialControllers(),
-	}
-	operation.Handle(&n.operations, reportop.Operation, operation.CheckedByHandler, report.serveClient)
-	operation.Handle(&n.operations, reportop.EventsOperation, acl.Describe, report.serveEvents)
+	selfreport.Service{
+		Settings:        n.settings,
+		Metrics:         n.metrics,
+		Events:          n.events,
+		Image:           n.Image,
+		DialControllers: n.dialControllers(),
+	}.RegisterOnBroker(&n.operations)
 	n.link = n.newLink(lease)
 	n.broker.ServeSecretTopics(&n.operations, n.link.WaitCaughtUp)
 	operation.Handle(&n.operations, deleteduser.LeftoversOperation, acl.Describe, n.describeLeftovers)
@@ -70,7 +74,7 @@ func (n *Node) startBroker(ctx context.Context) error {
 		return err
 	}
 	n.broker.WatchWrites()
-	n.resumeClockFromCluster()
+	n.clockWatch.ResumeFromCluster(n.metadata())
 	if err := n.startTier(run); err != nil {
 		return err
 	}
@@ -97,7 +101,7 @@ func (n *Node) newBroker(lease *link.Lease) *broker.Broker {
 		Log:        n.log(brokerLogger),
 		Events:     n.events,
 		Clock:      n.clock,
-		FirstRun:   !n.clockResumed, // Apache Kafka writes no clock file
+		FirstRun:   !n.clockWatch.Resumed(), // Apache Kafka writes no clock file
 		Machines: map[string]func() coord.Machine{
 			model.OffsetsTopic:    n.groups(),
 			model.TxnTopic:        n.transactions(),
@@ -149,7 +153,11 @@ func (n *Node) scheduleDiskReport(ctx context.Context, last balance.Orders) {
 
 // runBrokerTasks starts the broker's periodic work, which ends with run.
 func (n *Node) runBrokerTasks(run context.Context) {
-	n.startSampling(run)
+	n.sampler.Start(run, sampler.Config{
+		Broker: n.broker, Metrics: n.metrics, Operations: &n.operations, ClusterID: n.clusterID,
+		FS: n.cfg.FS, Dir: n.meta, Path: filepath.Join(n.metaDir, format.SamplesFile),
+		Log: n.log(nodeLogger), Go: n.runs.Go, After: n.runAfter,
+	})
 	n.run(run, "follower lag monitor", n.broker.WatchFollowers)
 	n.scheduleDiskReport(run, balance.Orders{})
 	for _, dir := range n.logDirs {

@@ -15,7 +15,6 @@ import (
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
-	"ottla.dev/ottla/internal/kafka/wire"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/link"
 	"ottla.dev/ottla/internal/storage"
@@ -180,9 +179,8 @@ func (r reporter) ControllerReports(ctx context.Context) []condition.Report {
 }
 
 func (r reporter) askController(ctx context.Context, c *image.Controller) []condition.Report {
-	listener := r.n.cfg.Settings.Controllers()
-	at := slices.IndexFunc(c.Endpoints, func(e image.Endpoint) bool { return e.Name == listener })
-	if at < 0 {
+	endpoint, ok := c.Endpoint(r.n.cfg.Settings.Controllers())
+	if !ok {
 		return nil
 	}
 	const controllerEndpoints = 2
@@ -190,21 +188,11 @@ func (r reporter) askController(ctx context.Context, c *image.Controller) []cond
 	req.SetVersion(1)
 	req.EndpointType = controllerEndpoints
 	req.UnknownTags.Set(feature.ConditionsTag, []byte(feature.OfNode))
-	resp, err := requestOnce(ctx, r.n.dialControllers(), c.Endpoints[at].Address(), req)
+	resp, err := link.Peer{Dial: r.n.dialControllers(), Addr: endpoint.Address()}.Request(ctx, req)
 	if err != nil {
 		return nil
 	}
 	return r.n.reportsOf(c.ID, &resp.(*kmsg.DescribeClusterResponse).UnknownTags)
-}
-
-// requestOnce sends a request to another node on a connection of its own.
-func requestOnce(ctx context.Context, dial link.Dial, addr string, req kmsg.Request) (kmsg.Response, error) {
-	conn, err := wire.Dial(ctx, dial, addr, wire.ClientConfig{ClientID: "ottla"})
-	if err != nil {
-		return nil, err
-	}
-	defer conn.Close()
-	return conn.Do(ctx, req)
 }
 
 // reportsOf returns the report of a node, if the tags of its response have one.

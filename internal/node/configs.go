@@ -5,29 +5,19 @@ import (
 	"maps"
 	"math"
 	"os"
-	"slices"
-	"strings"
 	"sync"
-	"sync/atomic"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/broker/api"
-	"ottla.dev/ottla/internal/broker/forward"
-	"ottla.dev/ottla/internal/coord"
-	"ottla.dev/ottla/internal/coord/group"
-	"ottla.dev/ottla/internal/coord/txn"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/config"
-	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/quota"
 	"ottla.dev/ottla/internal/kafka/wire"
 	"ottla.dev/ottla/internal/metadata/controller"
 	"ottla.dev/ottla/internal/metadata/defaults"
 	"ottla.dev/ottla/internal/metadata/deleteduser"
 	"ottla.dev/ottla/internal/metadata/image"
-	"ottla.dev/ottla/internal/security/acl"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
@@ -209,90 +199,4 @@ func (l *dynamicConfig) settings(s *config.Config, img *image.Image) *config.Con
 		l.own = own
 	}
 	return l.now
-}
-
-// groups returns the constructor of the group coordinator's state machine (__consumer_offsets).
-func (n *Node) groups() func() coord.Machine {
-	s := n.cfg.Settings
-	cfg := group.Config{
-		InitialDelay:     millis(s.Int(config.GroupInitialRebalanceDelayMs)),
-		MinSession:       millis(s.Int(config.GroupMinSessionTimeoutMs)),
-		MaxSession:       millis(s.Int(config.GroupMaxSessionTimeoutMs)),
-		MaxSize:          int(s.Int(config.GroupMaxSize)),
-		MaxMetadata:      int(s.Int(config.OffsetMetadataMaxBytes)),
-		ConsumerSize:     int(s.Int(config.GroupConsumerMaxSize)),
-		Assignors:        assignors(s.List(config.GroupConsumerAssignors)),
-		Migration:        migration(s.String(config.GroupConsumerMigrationPolicy)),
-		RegexRefresh:     millis(s.Int(config.GroupConsumerRegexRefreshIntervalMs)),
-		Settings:         n.groupSettings,
-		Undeleting:       func(topic model.UUID) bool { return n.broker.Trash().Undeleting(topic) },
-		Kinds:            []group.Kind{n.shareGroups(), n.streamsGroups()},
-		OffsetsRetention: config.Span(int64(s.Int(config.OffsetsRetentionMinutes)), time.Minute),
-		OffsetsCheck:     config.Span(s.Long(config.OffsetsRetentionCheckIntervalMs), time.Millisecond),
-
-		ConfirmsExpiry:     true,
-		StandbyCoordinator: forward.Coordinator,
-	}
-	if n.authority != nil {
-		cfg.CanDescribe = func(who coord.Client, topic string) bool {
-			host := acl.ParseHost(strings.TrimPrefix(who.Host, "/"))
-			return n.authority.CanDescribe(acl.NewSubject(who.Principal, host).WithGroups(who.Groups), topic)
-		}
-	}
-	return func() coord.Machine { return group.New(cfg) }
-}
-
-// transactions returns the constructor of the transaction coordinator's state machine
-// (__transaction_state).
-func (n *Node) transactions() func() coord.Machine {
-	s := n.cfg.Settings
-	cfg := txn.Config{
-		MaxTimeout:  millis(s.Int(config.TransactionMaxTimeoutMs)),
-		AbortCheck:  millis(s.Int(config.TransactionAbortTimedOutTransactionCleanupIntervalMs)),
-		Expiration:  millis(s.Int(config.TransactionalIDExpirationMs)),
-		ExpireCheck: millis(s.Int(config.TransactionRemoveExpiredTransactionCleanupIntervalMs)),
-	}
-	var generations atomic.Uint64
-	return func() coord.Machine {
-		own := cfg
-		own.Generation = generations.Add(1)
-		return txn.New(own)
-	}
-}
-
-// assignors returns the short names of assignors, which may be configured by Java class name.
-func assignors(list []string) (names []string) {
-	for _, name := range list {
-		switch {
-		case strings.HasSuffix(name, ".UniformAssignor"):
-			name = "uniform"
-		case strings.HasSuffix(name, ".RangeAssignor"):
-			name = "range"
-		case strings.HasSuffix(name, ".SimpleAssignor"):
-			name = "simple"
-		}
-		if !slices.Contains(names, name) {
-			names = append(names, name)
-		}
-	}
-	return names
-}
-
-func migration(policy string) group.Migration {
-	policy = strings.ToLower(policy)
-	return group.Migration{
-		Upgrade:   policy == "upgrade" || policy == "bidirectional",
-		Downgrade: policy == "downgrade" || policy == "bidirectional",
-	}
-}
-
-// groupSettings returns a consumer group's config overrides on top of the broker's current
-// defaults.
-func (n *Node) groupSettings(configs map[string]string) group.Settings {
-	g := n.broker.Settings().Group(configs).Consumer
-	return group.Settings{
-		Session:           g.SessionTimeout,
-		HeartbeatInterval: g.HeartbeatInterval,
-		AssignWait:        g.AssignmentInterval,
-	}
 }

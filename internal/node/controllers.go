@@ -7,8 +7,6 @@ import (
 	"net"
 	"slices"
 	"strconv"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -18,7 +16,6 @@ import (
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
-	"ottla.dev/ottla/internal/kafka/wire"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/link"
 	"ottla.dev/ottla/internal/metadata/quorum"
@@ -26,27 +23,8 @@ import (
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/sys/socket"
 )
-
-// controllerHandler serves a controller listener. It handles Raft messages between voters as soon
-// as the socket is listening, and Kafka requests once the quorum has started.
-type controllerHandler struct {
-	raft      *quorum.PeerHandler
-	authority *api.Authorizer // nil without an authorizer
-	api       atomic.Pointer[api.Server]
-	strangers sync.Map // connections of clients whose latest request was ApiVersions
-}
-
-func (n *Node) newControllerHandler() *controllerHandler {
-	g := &controllerHandler{raft: n.raftHandler}
-	g.authority = n.newAuthority(func() *image.Image {
-		if s := g.api.Load(); s != nil {
-			return s.Image()
-		}
-		return image.Empty() // the log has not been read yet
-	})
-	return g
-}
 
 // authorizerSettings returns nil if no authorizer is configured.
 func (n *Node) authorizerSettings() *acl.Config {
@@ -76,56 +54,6 @@ func (n *Node) newAuthority(img func() *image.Image) *api.Authorizer {
 	return authority
 }
 
-// Serve implements wire.Handler.
-func (g *controllerHandler) Serve(r *wire.Request) {
-	if !g.admit(r) {
-		return
-	}
-	if r.Key == quorum.Key {
-		if !g.authority.IsMember(r.Conn(), "Raft") {
-			r.Close(errNotMember)
-			return
-		}
-		b, err := g.raft.Serve(r.Body, r.Buffer(64))
-		if err != nil {
-			r.Close(err)
-			return
-		}
-		r.Reply(b)
-		return
-	}
-	if s := g.api.Load(); s != nil {
-		s.Serve(r)
-		return
-	}
-	r.Close(errors.New("this controller is starting"))
-}
-
-// MaxRequest returns the maximum request size for an API key and version.
-func (g *controllerHandler) MaxRequest(key, version int16) int64 {
-	if key == quorum.Key {
-		return quorum.MaxRequest
-	}
-	if s := g.api.Load(); s != nil {
-		return s.MaxRequest(key, version)
-	}
-	return 64 << 10
-}
-
-// Drain implements handler.
-func (g *controllerHandler) Drain() {
-	if s := g.api.Load(); s != nil {
-		s.Drain()
-	}
-}
-
-// Close completes the requests that are waiting.
-func (g *controllerHandler) Close() {
-	if s := g.api.Load(); s != nil {
-		s.Close()
-	}
-}
-
 // hasOtherVoters reports whether this node is a controller and controller.quorum.voters lists more
 // than one.
 func (n *Node) hasOtherVoters() bool {
@@ -145,7 +73,7 @@ func (n *Node) otherBootstrapServers() (out []string) {
 			everywhere := ep.Host == "" || net.ParseIP(ep.Host).IsUnspecified()
 			return addr == n.asVoter(model.ZeroUUID).Address() || addr == net.JoinHostPort(ep.Host, port) ||
 				everywhere &&
-					slices.ContainsFunc([]string{shortHostname(), "localhost", "127.0.0.1"}, func(own string) bool {
+					slices.ContainsFunc([]string{socket.Hostname(), "localhost", "127.0.0.1"}, func(own string) bool {
 						return addr == net.JoinHostPort(own, port)
 					})
 		}) {
@@ -278,10 +206,8 @@ func (n *Node) formQuorum(ctx context.Context) error {
 		return fmt.Errorf("%w, and %w", err, n.metadataMissing())
 	}
 	if errors.Is(err, quorum.ErrNotVoter) {
-		n.log(nodeLogger).Warn(
-			"the quorum does not have this node's directory ID as a voter; joining it, "+
-				"in the place of any previous voter with this node ID",
-			"error", err)
+		n.log(nodeLogger).Warn("the quorum does not have this node's directory ID as a voter; joining it, "+
+			"in the place of any previous voter with this node ID", "error", err)
 		n.joins = true
 		err = nil
 	}
@@ -310,19 +236,6 @@ func (n *Node) dropBrokerMetadata(context.Context) error {
 	return err
 }
 
-// serveControllers starts the controller listeners.
-func (n *Node) serveControllers() error {
-	if err := n.listen(true); err != nil {
-		return err
-	}
-	for _, p := range n.ports {
-		if p.controller && p.wire == nil {
-			p.start(n, n.newControllerHandler())
-		}
-	}
-	return nil
-}
-
 // findActive returns the active controller's address, or "" if it is unknown or is this node.
 func (n *Node) findActive() string {
 	s := n.quorum.Status()
@@ -336,16 +249,6 @@ func (n *Node) findActive() string {
 
 // leads reports whether this controller is the quorum leader.
 func (n *Node) leads() bool { return n.quorum.Status().Leader == n.cfg.Settings.NodeID() }
-
-// controllerListener returns the API server of this node's controller listener.
-func (n *Node) controllerListener() link.LocalListener {
-	for _, p := range n.ports {
-		if p.controller {
-			return p.handler.(*controllerHandler).api.Load()
-		}
-	}
-	panic("BUG: a controller without a listener")
-}
 
 // registerController registers this controller with the active one (KIP-919), so that clients and
 // tools can find it and features are upgraded only if all controllers support them.
@@ -404,4 +307,18 @@ func (n *Node) memberConfig(q *quorum.Quorum) link.MemberConfig {
 		Quorum: q, Active: n.active, Self: n.asVoter(n.meta.ID()), ClusterID: n.clusterID,
 		AutoJoin: n.hasOtherVoters() || s.Bool(config.ControllerQuorumAutoJoinEnable), Log: n.log(quorumLogger),
 	}
+}
+
+// hostname returns host, or the machine's canonical host name if host is empty.
+func (n *Node) hostname(host string) string {
+	if host != "" {
+		return host
+	}
+	n.resolved.Do(func() {
+		n.canonical = socket.Hostname()
+		if _, real := n.cfg.Network.(osNetwork); real {
+			n.canonical = socket.CanonicalHostname()
+		}
+	})
+	return n.canonical
 }

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/node/mistakes"
 	"ottla.dev/ottla/internal/sys/listener"
 	"ottla.dev/ottla/internal/sys/metric"
 )
@@ -45,8 +46,8 @@ func (n *Node) listenHTTP() error {
 	for pattern, handler := range n.monitoringRoutes(h) {
 		mux.Handle(pattern, handler)
 	}
-	mistakes := newMistakeLog(n.log(wireLogger), string(config.OttlaHTTPListener), "HTTP")
-	clients := listener.OptionalTLS(httpOnly{socket, mistakes, h.tls}, h.tls)
+	mistaken := mistakes.New(n.log(wireLogger), string(config.OttlaHTTPListener), "HTTP")
+	clients := listener.OptionalTLS(mistaken.HTTPOnly(socket, h.tls), h.tls)
 	h.server = listener.ServeHTTP(h.route(mux), conns, n.log(nodeLogger), clients)
 	n.http = h
 	return nil

@@ -12,6 +12,7 @@ import (
 
 	"ottla.dev/ottla/internal/broker"
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/link"
 	"ottla.dev/ottla/internal/metadata/quorum"
@@ -264,3 +265,26 @@ func (n *Node) metadataInLogDirs() bool { return slices.Contains(n.logDirs, n.me
 
 // ClusterID returns the ID of the cluster that the node belongs to.
 func (n *Node) ClusterID() model.ClusterID { return n.clusterID }
+
+// openEvents loads the history of destructive events, and adds an unclean stop of the last run to it.
+func (n *Node) openEvents(context.Context) error {
+	file := destructive.File{
+		FS:      n.cfg.FS,
+		Dir:     n.metaDir,
+		Cluster: n.clusterID.String(),
+		Usable: func() error {
+			if n.meta.Full() {
+				return storage.ErrFull
+			}
+			return n.meta.Failed()
+		},
+	}
+	file.CleanStop, file.Rebooted = n.meta.LastStop()
+	n.events.Open(file)
+	for _, dir := range n.logDirs {
+		if dir != n.meta {
+			n.events.Absorb(destructive.File{FS: dir.Watched(n.cfg.FS), Dir: dir.Path(), Cluster: file.Cluster})
+		}
+	}
+	return nil
+}

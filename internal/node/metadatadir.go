@@ -45,7 +45,7 @@ func (n *Node) findMetadata(context.Context) (err error) {
 		n.log(nodeLogger).Info("the metadata log is not in the first directory of log.dirs; using its current location",
 			"log_dir", n.metaDir)
 	}
-	for _, dir := range n.ballast.dirs {
+	for _, dir := range append(s.LogDirs(), s.MetadataLogDir()) {
 		meta, err := format.PeekMeta(n.cfg.FS, dir)
 		if err != nil || !s.IsController() {
 			continue // reported when the directory is opened
@@ -187,7 +187,7 @@ func (n *Node) fillBallast() bool {
 	filled := true
 	for _, f := range n.allLogDirs() {
 		if n.files > 0 && f.Failed() == nil { // a real file system, which other programs can fill
-			filled = n.ballast.fill(f.Path(), f.Count()) && filled
+			filled = n.ballast.Fill(f.Path(), f.Count()) && filled
 		}
 	}
 	return filled

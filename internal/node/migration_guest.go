@@ -51,7 +51,7 @@ func (n *Node) newGuest(rand *mathrand.Rand) *guestNode {
 func (g *guestNode) startWitness(context.Context) (err error) {
 	s := g.cfg.Settings
 	g.witness, err = quorum.OpenWitness(quorum.ReplicaConfig{
-		FS:            g.ballast.forMetadata(g.meta),
+		FS:            g.ballast.ForMetadata(g.meta),
 		Dir:           g.meta.Path(),
 		SnapshotBytes: s.Long(config.MetadataLogMaxRecordBytesBetweenSnapshots),
 		SegmentBytes:  s.Int(config.MetadataLogSegmentBytes),

@@ -18,7 +18,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/migrate"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/quorum"
-	"ottla.dev/ottla/internal/metadata/reportop"
+	"ottla.dev/ottla/internal/node/selfreport"
 	"ottla.dev/ottla/internal/security/acl"
 )
 
@@ -107,11 +107,9 @@ func (n *Node) controllerOperations() *operation.Table {
 		record.Stage = migrate.Finished
 	}
 	table := new(operation.Table)
-	n.logins.serve(table, n.cfg.Settings.Controllers())
+	n.logins.Register(table, n.cfg.Settings.Controllers())
 	settings := func() *config.Config { return n.dynamic.settings(n.cfg.Settings, n.knownImage()) }
-	self := selfReport{settings: settings, metrics: n.metrics, events: n.events}
-	operation.Handle(table, reportop.Operation, acl.ClusterAction, self.serve)
-	operation.Handle(table, reportop.EventsOperation, acl.ClusterAction, self.serveOwnEvents)
+	selfreport.Service{Settings: settings, Metrics: n.metrics, Events: n.events}.RegisterOnController(table)
 	operation.Handle(table, reportOperation, acl.ClusterAction,
 		func(context.Context, operation.Caller, reportRequest) (migrate.Report, error) {
 			report := n.identity().report(record)

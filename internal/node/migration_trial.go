@@ -12,7 +12,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/kafka/wire"
 	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/metadata/link"
 	"ottla.dev/ottla/internal/metadata/migrate"
 	"ottla.dev/ottla/internal/metadata/quorum"
 )
@@ -105,9 +107,14 @@ func (s *Site) tryPeer(ctx context.Context, peer peerListener) *PeerError {
 	defer cancel()
 	dial, connected := s.n.trialDial(peer.name)
 	// With TLS 1.3, a client learns that its certificate was rejected only when it reads a response.
-	_, err := requestOnce(ctx, dial, peer.addr, kmsg.NewPtrApiVersionsRequest())
+	_, err := link.Peer{Dial: dial, Addr: peer.addr}.Request(ctx, kmsg.NewPtrApiVersionsRequest())
 	if err == nil {
 		return nil
 	}
-	return &PeerError{Node: peer.node, Controller: peer.controller, Silent: !*connected || isTimeout(err), Err: err}
+	return &PeerError{
+		Node:       peer.node,
+		Controller: peer.controller,
+		Silent:     !*connected || wire.IsTimeout(err),
+		Err:        err,
+	}
 }

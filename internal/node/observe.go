@@ -4,6 +4,8 @@ import (
 	"context"
 	"net"
 
+	dto "github.com/prometheus/client_model/go"
+
 	"ottla.dev/ottla/internal/broker"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -61,4 +63,15 @@ func (n *Node) replicaOf(tp model.TopicPartition) *broker.Partition {
 		return nil
 	}
 	return topic.Partition(tp.Partition)
+}
+
+// SampleConnectors makes the node sample the throughput of its Connect worker. taskRecords returns a counter for each
+// task, with the labels connector and task.
+func (n *Node) SampleConnectors(taskRecords func() []*dto.Metric) {
+	n.sampler.Meter.CountConnectors(taskRecords)
+}
+
+// SetServiceTopics sets which topics the samples of the record rate leave out, in addition to Kafka's internal topics.
+func (n *Node) SetServiceTopics(is func(topic string) bool) {
+	n.sampler.Meter.LeaveOut(is)
 }

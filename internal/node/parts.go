@@ -10,6 +10,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/node/probe"
 	"ottla.dev/ottla/internal/security/cert"
 	"ottla.dev/ottla/internal/sys/metric"
 	"ottla.dev/ottla/internal/tier/backup"
@@ -67,10 +68,10 @@ type Watch struct {
 // must accept from the returned listener, which hides the probes from it, and close that one. A listener that stays
 // closed is reported as failed.
 func (n *Node) WatchListener(socket net.Listener, w Watch) net.Listener {
-	probed := newProbedListener(socket, n.cfg.Dial, w)
+	probed := probe.Listen(socket, probe.Config{Name: w.Name, Dial: n.cfg.Dial, Usage: w.Usage, Evicts: w.Evicts})
 	// The controller listeners of a migration belong to the guest, and the host reports them.
 	cmp.Or(n.host, n).partSources.set(condition.Listener, w.Name, func() []condition.Part {
-		parts := []condition.Part{probed.part()}
+		parts := []condition.Part{probed.Part()}
 		if w.Certificates != nil {
 			parts = append(parts, w.Certificates.Parts(time.Now())...)
 		}
@@ -104,7 +105,7 @@ func (n *Node) Parts() (parts []condition.Part) {
 	for _, source := range n.partSources.list() {
 		parts = append(parts, source()...)
 	}
-	parts = append(parts, n.logins.parts()...)
+	parts = append(parts, n.logins.Parts()...)
 	if n.started.Load() && n.broker != nil {
 		parts = append(parts, n.coordinatorParts()...)
 		parts = append(parts, n.backupParts()...)

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -98,11 +99,12 @@ func (n *Node) startQuorum(context.Context) error {
 	})
 	n.run(ctx, "quorum membership", link.NewMember(n.memberConfig(q)).Run)
 	n.run(ctx, "controller registration", n.registerController)
-	n.run(ctx, "broker liveness monitor", n.watchBrokers)
+	n.run(ctx, "broker liveness monitor", n.newLiveness().Run)
 	if err := n.serveControllerAPI(); err != nil {
 		return err
 	}
-	n.registerClusterMetrics()
+	cmp.Or(n.host, n).kafkaNames.SetController(n.quorum.Metadata().Image)
+	n.quorum.ExportClusterMetrics(n.metrics)
 	return nil
 }
 
@@ -130,7 +132,7 @@ func (n *Node) quorumConfig(ctl *controller.Controller) quorum.Config {
 		n.voters = []quorum.Voter{n.asVoter(n.meta.ID())}
 	}
 	return quorum.Config{
-		FS:               n.ballast.forMetadata(n.meta),
+		FS:               n.ballast.ForMetadata(n.meta),
 		Dir:              n.meta.Path(),
 		NodeID:           s.NodeID(),
 		DirectoryID:      n.meta.ID(),
@@ -164,7 +166,7 @@ func (n *Node) startReplica(context.Context) error {
 	cfg.Logged = func() []quorum.Voter { return replica.KnownVoters() } // only the running replica fetches
 	n.remote = link.NewRemote(cfg)
 	replica, err := quorum.OpenReplica(quorum.ReplicaConfig{
-		FS:            n.ballast.forMetadata(n.meta),
+		FS:            n.ballast.ForMetadata(n.meta),
 		Dir:           n.meta.Path(),
 		Upstream:      n.remote,
 		Events:        n.events,
@@ -224,4 +226,21 @@ func (n *Node) kraft() int16 {
 		return n.quorum.Status().KRaft
 	}
 	return n.replica.Metadata().KRaft()
+}
+
+// newLiveness builds the monitor with which the active controller notices dead brokers.
+func (n *Node) newLiveness() link.Liveness {
+	s := n.cfg.Settings
+	// A dedicated controller has no inter-broker credentials, and needs none to detect a broken connection.
+	dial := link.Dial(n.cfg.Dial)
+	if s.IsBroker() {
+		dial = n.dialBrokers()
+	}
+	return link.Liveness{
+		Quorum:   n.quorum,
+		Self:     s.NodeID(),
+		Listener: s.InterBroker(),
+		Dial:     dial,
+		Log:      n.log(nodeLogger),
+	}
 }

@@ -120,7 +120,7 @@ func (n *Node) whyNoTakeover(conditions []condition.Condition) string {
 		return why
 	case n.rejectedByPeers(): // it stays in sync only while its connections last
 		return certificateRejected
-	case n.logins.hasFailed():
+	case n.logins.HasFailed():
 		return loginFailed
 	}
 	return ""
@@ -174,7 +174,7 @@ func (n *Node) whyNoRestart(ctx context.Context, conditions []condition.Conditio
 		// Brokers that all reject each other may still serve clients on another listener. They cannot compare their
 		// states, so the metadata selects one.
 		responded := slices.ContainsFunc(peers, func(p peerReport) bool { return p.err == nil })
-		mayBeMutual := why == certificateRejected || why == loginFailed && !n.logins.isOneSided()
+		mayBeMutual := why == certificateRejected || why == loginFailed && !n.logins.IsOneSided()
 		selected := mayBeMutual && !responded && n.isFirstLiveBroker()
 		n.last.is.Store(selected || isLastBroker(int32(n.cfg.Settings.NodeID()), peers))
 		n.last.asking.Store(false)
@@ -242,7 +242,7 @@ func (n *Node) askBroker(ctx context.Context, b *image.Broker) peerReport {
 	req.SetVersion(2)                                 // the first with tagged fields
 	req.Topics = []kmsg.DescribeLogDirsRequestTopic{} // no partitions
 	req.UnknownTags.Set(feature.ConditionsTag, []byte(feature.OfNode))
-	resp, err := requestOnce(ctx, n.dialBrokers(), endpoint.Address(), req)
+	resp, err := link.Peer{Dial: n.dialBrokers(), Addr: endpoint.Address()}.Request(ctx, req)
 	if err != nil {
 		return peerReport{err: err}
 	}
@@ -250,4 +250,20 @@ func (n *Node) askBroker(ctx context.Context, b *image.Broker) peerReport {
 		return peerReport{Report: reports[0]}
 	}
 	return peerReport{}
+}
+
+// whyNeverLoggedIn returns why a kind of login has not worked since the node started, or "". It has no grace period,
+// because a rolling restart would use that time to spread a wrong password to the next node.
+func (n *Node) whyNeverLoggedIn() string {
+	if why := n.logins.WhyNeverAccepted(); why != "" {
+		return why
+	}
+	for _, g := range n.security.listeners {
+		for _, p := range g.signingKeyParts() {
+			if p.State != condition.Working {
+				return "the listener " + g.name + " has no OAuth signing keys (JWKS)"
+			}
+		}
+	}
+	return ""
 }

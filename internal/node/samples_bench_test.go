@@ -13,6 +13,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/metadata/samples"
+	"ottla.dev/ottla/internal/node/sampler"
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
@@ -60,10 +61,10 @@ func BenchmarkSamplesAndLag(b *testing.B) {
 	check(client.ProduceSync(b.Context(), records...).FirstErr())
 	b.Run("scrape with lag", reportCPU(scrape))
 
-	var meter sampleMeter // the node's own belongs to its timer
+	var meter sampler.Meter // the node's own belongs to its timer
 	var day samples.Day
 	b.Run("sample and encode", reportCPU(func() {
-		day.Add(day.Last()+1, meter.measure(b.Context(), n.broker, n.metrics))
+		day.Add(day.Last()+1, meter.Measure(b.Context(), n.broker, n.metrics))
 		day.Encode("cluster")
 	}))
 }

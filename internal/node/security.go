@@ -18,6 +18,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/link"
 	"ottla.dev/ottla/internal/metadata/quorum"
+	"ottla.dev/ottla/internal/node/mistakes"
 	"ottla.dev/ottla/internal/security/cert"
 	"ottla.dev/ottla/internal/security/kerberos"
 	"ottla.dev/ottla/internal/security/sasl"
@@ -82,7 +83,7 @@ func (n *Node) loadListenerSecurity(name string, local bool) error {
 		name:        name,
 		protocol:    s.Protocol(name),
 		stopSASL:    func() {},
-		kerberosLog: rate.Sometimes{Interval: mistakeInterval},
+		kerberosLog: rate.Sometimes{Interval: mistakes.Interval},
 	}
 	g.settings.Store(s)
 	if config.UsesTLS(g.protocol) {
@@ -178,14 +179,6 @@ func (n *Node) users(g *listenerSecurity) (*api.Users, error) {
 	return u, nil
 }
 
-// knownImage returns the current metadata image, or an empty one before the metadata log is open.
-func (n *Node) knownImage() *image.Image {
-	if log := n.known.Load(); log != nil {
-		return log.Image()
-	}
-	return image.Empty()
-}
-
 // reconfigureSecurity applies new settings to all listeners. A listener for which they are invalid
 // keeps its previous state.
 func (n *Node) reconfigureSecurity(s *config.Config) {
@@ -247,7 +240,7 @@ func (n *Node) dialBrokers() link.Dial { return n.dialTo(n.cfg.Settings.InterBro
 
 // authenticator returns the handler that authenticates a listener's connections before passing
 // their requests to next.
-func (n *Node) authenticator(p *port, next handler, mistakes *mistakeLog) *api.Authenticator {
+func (n *Node) authenticator(p *port, next handler, mistaken *mistakes.Log) *api.Authenticator {
 	s := n.cfg.Settings
 	g := n.security.listeners[p.Name]
 	var authority *api.Authorizer
@@ -270,7 +263,7 @@ func (n *Node) authenticator(p *port, next handler, mistakes *mistakeLog) *api.A
 	cfg.Failed = func(address, mechanism, cause string) {
 		// A controller that is starting knows no SCRAM users yet, and rejects correct passwords too.
 		if n.knownImage().Offset() >= 0 {
-			mistakes.reportClient("SASL authentication failed", address, cause, "mechanism", mechanism, "error", cause)
+			mistaken.ReportClient("SASL authentication failed", address, cause, "mechanism", mechanism, "error", cause)
 		}
 	}
 	if g.certs != nil {
@@ -293,8 +286,8 @@ func (g *listenerSecurity) tls() *tls.Config {
 // applySecurity sets the TLS and authentication fields of a listener's server configuration.
 func (n *Node) applySecurity(p *port, h handler, cfg *wire.Config) {
 	g := n.security.listeners[p.Name]
-	mistakes := newMistakeLog(n.log(wireLogger), p.Name, g.protocol)
-	login := n.authenticator(p, h, mistakes)
+	mistaken := mistakes.New(n.log(wireLogger), p.Name, g.protocol)
+	login := n.authenticator(p, h, mistaken)
 	cfg.Opened = func(c *wire.Conn) error {
 		n.security.peers.add(c, g.certs) // first, so that no denial can fall between the check and this
 		return login.Opened(c)
@@ -304,7 +297,8 @@ func (n *Node) applySecurity(p *port, h handler, cfg *wire.Config) {
 	cfg.Closed = func(c *wire.Conn, cause error) {
 		login.Closed(c, cause)
 		n.security.peers.remove(c)
-		mistakes.closed(c, cause, h)
+		controller, isController := h.(*controllerHandler)
+		mistaken.Closed(c, cause, isController && controller.forgetStranger(c))
 	}
 	cfg.Handler = h
 	if config.UsesSASL(g.protocol) {

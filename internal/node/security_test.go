@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/node/loglevel"
 )
 
 // A listener's SASL server has state that takes time to load, such as token signing keys. An
@@ -31,7 +32,7 @@ func TestTheSASLServerIsRebuiltOnlyWhenItsConfigChanges(t *testing.T) {
 	n := &Node{
 		cfg:      Config{Settings: s},
 		security: newSecuritySet(slog.New(slog.DiscardHandler)),
-		loggers:  newLoggers(slog.DiscardHandler),
+		loggers:  loglevel.New(slog.DiscardHandler, loggerNames...),
 	}
 	n.background, n.stopBackground = context.WithCancel(t.Context())
 	if err := n.loadListenerSecurity("L", true); err != nil {

@@ -3,13 +3,13 @@ package node
 import (
 	"context"
 	"net"
-	"runtime"
 	"syscall"
 	"time"
 
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/metadata/link"
 	"ottla.dev/ottla/internal/metadata/quorum"
+	"ottla.dev/ottla/internal/sys/socket"
 )
 
 // This file applies the timeouts and buffer sizes that operators raise for slow links. Kafka's
@@ -53,9 +53,9 @@ func bufferSize(s *config.Config, key config.IntKey) int {
 }
 
 // sizeListener sets the buffer sizes of a listening socket, which accepted sockets inherit.
-func (n *Node) sizeListener(socket net.Listener) {
-	n.sizeBuffer(socket, config.SocketSendBufferBytes, syscall.SO_SNDBUF)
-	n.sizeBuffer(socket, config.SocketReceiveBufferBytes, syscall.SO_RCVBUF)
+func (n *Node) sizeListener(l net.Listener) {
+	n.sizeBuffer(l, config.SocketSendBufferBytes, syscall.SO_SNDBUF)
+	n.sizeBuffer(l, config.SocketReceiveBufferBytes, syscall.SO_RCVBUF)
 }
 
 // sizedDial returns a dialer that sets the receive buffer size of replica fetchers.
@@ -70,22 +70,13 @@ func (n *Node) sizedDial() link.Dial {
 }
 
 // sizeBuffer sets a buffer size of a socket, and warns once if the kernel grants less.
-func (n *Node) sizeBuffer(socket any, key config.IntKey, option int) {
+func (n *Node) sizeBuffer(conn any, key config.IntKey, option int) {
 	size := bufferSize(n.cfg.Settings, key)
-	sc, ok := socket.(syscall.Conn)
+	sc, ok := conn.(syscall.Conn)
 	if size == 0 || !ok {
 		return
 	}
-	granted := 0
-	if raw, err := sc.SyscallConn(); err == nil {
-		_ = raw.Control(func(fd uintptr) { // a failure shows as a smaller size
-			_ = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, option, size)
-			granted, _ = syscall.GetsockoptInt(int(fd), syscall.SOL_SOCKET, option)
-		})
-	}
-	if runtime.GOOS == "linux" {
-		granted /= 2 // Linux doubles the size for its own bookkeeping
-	}
+	granted := socket.SetBuffer(sc, option, size)
 	if granted >= size {
 		return
 	}

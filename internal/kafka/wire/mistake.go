@@ -1,10 +1,15 @@
 package wire
 
 import (
+	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"net"
+	"os"
+	"slices"
+	"syscall"
 )
 
 // These errors close the connection of a client that does not use the listener's protocol. The
@@ -54,4 +59,15 @@ func handshakeError(err error) error {
 func IsTLSAlert(err error) bool {
 	op, ok := errors.AsType[*net.OpError](err)
 	return ok && op.Op == "remote error"
+}
+
+// IsTimeout reports whether the deadline of a connection or of its context has passed.
+func IsTimeout(err error) bool {
+	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)
+}
+
+// IsHangUp reports whether an error means no more than that a connection was closed.
+func IsHangUp(err error) bool {
+	closed := []error{io.EOF, io.ErrUnexpectedEOF, io.ErrClosedPipe, net.ErrClosed, syscall.ECONNRESET, syscall.EPIPE}
+	return slices.ContainsFunc(closed, func(target error) bool { return errors.Is(err, target) })
 }

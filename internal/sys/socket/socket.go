@@ -1,4 +1,5 @@
-// Package socket binds a TCP port without listening on it yet, which package net cannot do. A node uses it while it
+// Package socket has what a node needs of the network and package net lacks: the machine's canonical name, the buffer
+// sizes that the kernel grants, and binding a TCP port without listening on it yet. A node does the last while it
 // starts: no other process can take the port, and clients get a refused connection, which all of them retry.
 package socket
 

@@ -113,7 +113,7 @@ func TestABugReportHasEveryReachableNodeAndNoSecrets(t *testing.T) {
 			{"controller-1/settings.properties", "process.roles=controller"},
 			{"controller-1/metrics.txt", "ottla_controller_active 1"},
 			{"controller-1/heap.pprof", "inuse_space"},
-			{"broker-2/goroutine.pprof", "node/selfreport.go"},
+			{"broker-2/goroutine.pprof", "node/selfreport/selfreport.go"},
 			{"broker-2/settings.properties", "idp.test/token"},
 			{"broker-3/settings.properties", "node.id=3"},
 			{"cluster/health.json", "broker 4"},

@@ -11,7 +11,7 @@ import (
 )
 
 // serverPackages are the packages that can remove the records of a node or of its object store.
-const serverPackages = "internal/storage/... internal/broker/... internal/tier/... internal/node"
+const serverPackages = "internal/storage/... internal/broker/... internal/tier/... internal/node/..."
 
 // silentRemovers are the functions that can remove records without an event of package destructive. The other methods
 // of package storage that remove records take a cause.

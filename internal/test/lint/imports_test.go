@@ -63,7 +63,7 @@ var fences = []fence{
 			"internal/broker/replication internal/metadata/quorum internal/metadata/link " +
 			"internal/broker/audit internal/broker internal/tier/... internal/broker/queue internal/broker/api/... " +
 			"internal/broker/forward internal/broker/readers internal/broker/replica " +
-			"internal/metadata/operation internal/metadata/backupop internal/storage/dump internal/node ottlatest " +
+			"internal/metadata/operation internal/metadata/backupop internal/storage/dump internal/node/... ottlatest " +
 			kafkaClients,
 		"packages below wire work on raw bytes and views of them, never on decoded requests",
 	},

@@ -12,7 +12,7 @@ import (
 var innerLayers = map[string]string{
 	"internal/kafka": "model keyhash producerepoch < config feature condition connecttopic activity rebalance " +
 		"sharewait < batch record configcheck destructive < quota txnlog < wire",
-	"internal/storage": "scan < format < producer < . < check dump",
+	"internal/storage": "scan < format < producer < . < ballast check dump",
 	"internal/metadata": "image operation migrate status samples reportop < trash history storemark defaults gap " +
 		"backupop balance integrity mirror deleteduser < secrettopic stale succession < lag standbyop controller < quorum < link",
 	"internal/coord": ". group/assign < group txn share chain < sharegroup streamsgroup",

@@ -1,8 +1,10 @@
-package node
+package link
 
 import (
 	"context"
 	"errors"
+	"log/slog"
+	"sync"
 	"syscall"
 	"time"
 
@@ -11,7 +13,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/controller"
 	"ottla.dev/ottla/internal/metadata/image"
-	"ottla.dev/ottla/internal/metadata/link"
+	"ottla.dev/ottla/internal/metadata/quorum"
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
@@ -28,23 +30,34 @@ const (
 	refusals     = 2
 	refusedPause = 60 * time.Millisecond
 
-	probeDialTimeout = 2 * time.Second
+	watchDialTimeout = 2 * time.Second
 )
 
-// watchBrokers monitors the other brokers while this node is the active controller.
-func (n *Node) watchBrokers(ctx context.Context) error {
-	watched := make(map[model.NodeID]*watch)
+// Liveness reports dead brokers to a controller's quorum.
+type Liveness struct {
+	Quorum   *quorum.Quorum
+	Self     model.NodeID
+	Listener string // the inter-broker listener
+	Dial     Dial
+	Log      *slog.Logger
+}
+
+// Run monitors the other brokers while this node is the active controller.
+func (l Liveness) Run(ctx context.Context) error {
+	watched := make(map[model.NodeID]*watchedBroker)
+	var running sync.WaitGroup
+	defer running.Wait()
 	defer func() {
 		for _, w := range watched {
 			w.stop()
 		}
 	}()
 	for ctx.Err() == nil {
-		img := n.quorum.Metadata().Image()
+		img := l.Quorum.Metadata().Image()
 		wanted := make(map[model.NodeID]*image.Broker)
-		if n.quorum.Status().Active {
+		if l.Quorum.Status().Active {
 			for b := range img.Brokers() {
-				if !b.Fenced && b.ID != n.cfg.Settings.NodeID() {
+				if !b.Fenced && b.ID != l.Self {
 					wanted[b.ID] = b
 				}
 			}
@@ -58,12 +71,12 @@ func (n *Node) watchBrokers(ctx context.Context) error {
 		for id, b := range wanted {
 			if watched[id] == nil {
 				watchCtx, stop := context.WithCancel(ctx)
-				w := &watch{n: n, broker: b, stop: stop}
+				w := &watchedBroker{Liveness: l, broker: b, stop: stop}
 				watched[id] = w
-				n.runs.Go(func() { w.run(watchCtx) })
+				running.Go(func() { w.run(watchCtx) })
 			}
 		}
-		n.awaitBrokers(ctx, img)
+		l.awaitBrokers(ctx, img)
 	}
 	return nil
 }
@@ -71,23 +84,23 @@ func (n *Node) watchBrokers(ctx context.Context) error {
 // awaitBrokers waits until the set of brokers to monitor may have changed. With several voters it
 // polls, because the active controller can change. A single active voter only has to wait for new
 // metadata.
-func (n *Node) awaitBrokers(ctx context.Context, seen *image.Image) {
-	if s := n.quorum.Status(); !s.Active || len(s.Voters) > 1 {
+func (l Liveness) awaitBrokers(ctx context.Context, seen *image.Image) {
+	if s := l.Quorum.Status(); !s.Active || len(s.Voters) > 1 {
 		_ = retry.Sleep(ctx, watchEvery)
 		return
 	}
-	_ = n.quorum.Metadata().Wait(ctx, seen.Offset()+1) // fails only when ctx ends
+	_ = l.Quorum.Metadata().Wait(ctx, seen.Offset()+1) // fails only when ctx ends
 }
 
-// watch monitors one incarnation of a broker.
-type watch struct {
-	n      *Node
+// watchedBroker monitors one incarnation of a broker.
+type watchedBroker struct {
+	Liveness
 	broker *image.Broker
 	stop   context.CancelFunc
 }
 
-func (w *watch) run(ctx context.Context) {
-	ep, ok := w.broker.Endpoint(w.n.cfg.Settings.InterBroker())
+func (w *watchedBroker) run(ctx context.Context) {
+	ep, ok := w.broker.Endpoint(w.Listener)
 	if !ok {
 		return
 	}
@@ -112,14 +125,10 @@ func (w *watch) run(ctx context.Context) {
 
 // hold connects and blocks until the connection breaks. It returns an error only if it cannot
 // connect.
-func (w *watch) hold(ctx context.Context, addr string) error {
-	limited, cancel := context.WithTimeout(ctx, probeDialTimeout)
+func (w *watchedBroker) hold(ctx context.Context, addr string) error {
+	limited, cancel := context.WithTimeout(ctx, watchDialTimeout)
 	defer cancel()
-	dial := link.Dial(w.n.cfg.Dial)
-	if w.n.cfg.Settings.IsBroker() { // a dedicated controller has no inter-broker credentials, and needs none to detect a broken connection
-		dial = w.n.dialBrokers()
-	}
-	conn, err := dial(limited, "tcp", addr)
+	conn, err := w.Dial(limited, "tcp", addr)
 	if err != nil {
 		return err
 	}
@@ -129,12 +138,12 @@ func (w *watch) hold(ctx context.Context, addr string) error {
 	return nil
 }
 
-func (w *watch) report(ctx context.Context) {
+func (w *watchedBroker) report(ctx context.Context) {
 	req := &controller.BrokerGone{BrokerHeartbeatRequest: kmsg.NewPtrBrokerHeartbeatRequest()}
 	req.BrokerID = int32(w.broker.ID)
 	req.BrokerEpoch = int64(w.broker.Epoch)
-	resp, err := w.n.quorum.Do(ctx, req, controller.Requester{Local: true})
+	resp, err := w.Quorum.Do(ctx, req, controller.Requester{Local: true})
 	if err == nil && resp.(*kmsg.BrokerHeartbeatResponse).IsFenced {
-		w.n.log(nodeLogger).Info("fenced a broker whose address refuses connections", "broker", w.broker.ID)
+		w.Log.Info("fenced a broker whose address refuses connections", "broker", w.broker.ID)
 	}
 }

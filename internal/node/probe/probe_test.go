@@ -1,4 +1,4 @@
-package node
+package probe
 
 import (
 	"context"
@@ -32,12 +32,12 @@ func TestAProbeShowsALostAcceptLoopAndNeverReachesTheServer(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		l := newProbedListener(socket, network.Dialer("node"), Watch{Name: "test"})
+		l := Listen(socket, Config{Name: "test", Dial: network.Dialer("node")})
 		defer l.Close()
 		want := func(state condition.State, cause string) {
 			t.Helper()
 			time.Sleep(2*probeInterval + time.Second) // ends between two probes, so that none races with the next step
-			if p := l.part(); p.State != state || !strings.Contains(p.Cause, cause) {
+			if p := l.Part(); p.State != state || !strings.Contains(p.Cause, cause) {
 				t.Errorf("got %+v, want %s: %s", p, state, cause)
 			}
 		}
@@ -71,11 +71,11 @@ func TestAListenerThatOnlyTheProbeCannotReachHasNotFailed(t *testing.T) {
 			t.Fatal(err)
 		}
 		blocked := func(context.Context, string, string) (net.Conn, error) { return nil, syscall.EPERM }
-		l := newProbedListener(socket, blocked, Watch{Name: "test"})
+		l := Listen(socket, Config{Name: "test", Dial: blocked})
 		defer l.Close()
 		acceptOne(l)
 		time.Sleep(probeInterval + acceptTimeout)
-		if p := l.part(); p.State != condition.Degraded || !strings.Contains(p.Cause, syscall.EPERM.Error()) {
+		if p := l.Part(); p.State != condition.Degraded || !strings.Contains(p.Cause, syscall.EPERM.Error()) {
 			t.Errorf("got %+v", p)
 		}
 	})
@@ -87,7 +87,7 @@ func TestAProbeIsRecognizedOnARealSocket(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		l := newProbedListener(socket, new(net.Dialer).DialContext, Watch{Name: "test"})
+		l := Listen(socket, Config{Name: "test", Dial: new(net.Dialer).DialContext})
 		accepted := acceptOne(l)
 		wait.Until(t, "the end of the probe", func() bool {
 			l.mu.Lock()

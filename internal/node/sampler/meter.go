@@ -1,4 +1,4 @@
-package node
+package sampler
 
 import (
 	"context"
@@ -13,13 +13,13 @@ import (
 	"ottla.dev/ottla/internal/sys/metric"
 )
 
-// sampleMeter turns a broker's counters into the values of one sample. It reads only the counters that it needs, since
+// Meter turns a broker's counters into the values of one sample. It reads only the counters that it needs, since
 // a whole scrape builds thousands of series and reads records for their timestamps.
-type sampleMeter struct {
+type Meter struct {
 	taskRecords    atomic.Pointer[func() []*dto.Metric]
 	isServiceTopic atomic.Pointer[func(topic string) bool]
 
-	// The other fields describe the previous sample, and belong to the caller of measure.
+	// The other fields describe the previous sample, and belong to the caller of Measure.
 	since     time.Time
 	restarted bool // the previous run of the node took it, less than a minute before this run started
 	produces  metric.Distribution
@@ -28,19 +28,17 @@ type sampleMeter struct {
 
 type connectorTask struct{ connector, task string }
 
-// SampleConnectors makes the node sample the throughput of its Connect worker. taskRecords returns a counter for each
-// task, with the labels connector and task.
-func (n *Node) SampleConnectors(taskRecords func() []*dto.Metric) {
-	n.sampler.meter.taskRecords.Store(&taskRecords)
+// CountConnectors adds the throughput of a Connect worker. taskRecords returns a counter for each task, with the labels
+// connector and task.
+func (m *Meter) CountConnectors(taskRecords func() []*dto.Metric) { m.taskRecords.Store(&taskRecords) }
+
+// LeaveOut sets which topics the record rate leaves out, in addition to Kafka's internal topics.
+func (m *Meter) LeaveOut(isServiceTopic func(topic string) bool) {
+	m.isServiceTopic.Store(&isServiceTopic)
 }
 
-// SetServiceTopics sets which topics the samples of the record rate leave out, in addition to Kafka's internal topics.
-func (n *Node) SetServiceTopics(is func(topic string) bool) {
-	n.sampler.meter.isServiceTopic.Store(&is)
-}
-
-// measure returns the rates and latencies since its last call, and the current lags.
-func (m *sampleMeter) measure(ctx context.Context, b *broker.Broker, metrics *metric.Registry) map[samples.Key]float64 {
+// Measure returns the rates and latencies since its last call, and the current lags.
+func (m *Meter) Measure(ctx context.Context, b *broker.Broker, metrics *metric.Registry) map[samples.Key]float64 {
 	// A node that has run for only part of the minute had no traffic in the rest. If it extrapolated, the sum over all
 	// brokers would count the partitions that it has taken over twice.
 	elapsed := max(time.Since(m.since), samples.Step)
@@ -69,7 +67,7 @@ func (m *sampleMeter) measure(ctx context.Context, b *broker.Broker, metrics *me
 }
 
 // countTraffic returns the records and bytes since the previous sample.
-func (m *sampleMeter) countTraffic(traffic broker.RecentTraffic) map[samples.Key]float64 {
+func (m *Meter) countTraffic(traffic broker.RecentTraffic) map[samples.Key]float64 {
 	isServiceTopic := m.isServiceTopic.Load()
 	var records int64
 	for topic, count := range traffic.Records {
@@ -86,7 +84,7 @@ func (m *sampleMeter) countTraffic(traffic broker.RecentTraffic) map[samples.Key
 }
 
 // countConnectorRecords adds the records of each connector since the previous sample to counts.
-func (m *sampleMeter) countConnectorRecords(counts map[samples.Key]float64) {
+func (m *Meter) countConnectorRecords(counts map[samples.Key]float64) {
 	taskRecords := m.taskRecords.Load()
 	if taskRecords == nil {
 		return

@@ -1,4 +1,12 @@
-package node
+// Package ballast reserves the disk space that a node needs to start on a full disk.
+//
+
+// A node cannot start without writing: recovery rebuilds indexes, the controller holds an election,
+// and the broker registers. Each log directory therefore has a ballast file that reserves the disk
+// space for these writes. When the file system is full, a failed startup write or metadata log
+// write shrinks the file and is retried. The file shrinks in small steps, so another program that
+// keeps filling the disk gets little of the freed space.
+package ballast
 
 import (
 	"errors"
@@ -13,27 +21,25 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
-// A node cannot start without writing: recovery rebuilds indexes, the controller holds an election,
-// and the broker registers. Each log directory therefore has a ballast file that reserves the disk
-// space for these writes. When the file system is full, a failed startup write or metadata log
-// write shrinks the file and is retried. The file shrinks in small steps, so another program that
-// keeps filling the disk gets little of the freed space.
 const (
-	ballastBase         = 2 << 20
-	ballastPerPartition = 16 << 10 // two indexes, a producer snapshot and an epoch checkpoint
-	ballastMax          = 128 << 20
-	ballastStep         = 64 << 10
+	baseBytes         = 2 << 20
+	bytesPerPartition = 16 << 10 // two indexes, a producer snapshot and an epoch checkpoint
+	maxBytes          = 128 << 20
+	stepBytes         = 64 << 10
 )
 
-// ballast manages the ballast files of a node's log directories.
-type ballast struct {
+// Files manages the ballast files of a node's log directories.
+type Files struct {
 	fs   vfs.FS
 	dirs []string
 	mu   iolock.Mutex // orders the changes of the files' sizes
 }
 
+// New returns the ballast files of the directories. It creates none; see Fill.
+func New(fsys vfs.FS, dirs []string) *Files { return &Files{fs: fsys, dirs: dirs} }
+
 // file returns the ballast file of the log directory that contains path, "" if there is none.
-func (b *ballast) file(path string) string {
+func (b *Files) file(path string) string {
 	path = filepath.Clean(path) + string(filepath.Separator)
 	best := ""
 	for _, dir := range b.dirs {
@@ -49,7 +55,7 @@ func (b *ballast) file(path string) string {
 
 // size returns the number of bytes that can still be freed from the ballast file of the log
 // directory that contains path.
-func (b *ballast) size(path string) int64 {
+func (b *Files) size(path string) int64 {
 	info, err := b.fs.Stat(b.file(path))
 	if err != nil {
 		return 0
@@ -57,9 +63,9 @@ func (b *ballast) size(path string) int64 {
 	return info.Size()
 }
 
-// release is a vfs.RetryPolicy: it shrinks the ballast file after an operation has failed for lack of disk space.
+// Release is a vfs.RetryPolicy: it shrinks the ballast file after an operation has failed for lack of disk space.
 // Shrinking frees only blocks, so it does not help a file system that is out of inodes.
-func (b *ballast) release(path string, err error, failures int) bool {
+func (b *Files) Release(path string, err error, failures int) bool {
 	if !vfs.NoSpace(err) {
 		return false
 	}
@@ -75,17 +81,17 @@ func (b *ballast) release(path string, err error, failures int) bool {
 	}
 	defer f.Close()
 	// Some file systems reuse freed blocks only after a sync.
-	return f.Truncate(max(size-ballastStep<<min(failures, 10), 0)) == nil && f.Sync() == nil
+	return f.Truncate(max(size-stepBytes<<min(failures, 10), 0)) == nil && f.Sync() == nil
 }
 
-// fill grows a directory's ballast file to the size that its partitions need for a restart, and
+// Fill grows a directory's ballast file to the size that its partitions need for a restart, and
 // reports whether the file has reached that size. It takes at most a quarter of the free space at a
 // time.
-func (b *ballast) fill(dir string, partitions int) bool {
+func (b *Files) Fill(dir string, partitions int) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	size := b.size(dir)
-	want := min(ballastBase+int64(partitions)*ballastPerPartition, ballastMax)
+	want := min(baseBytes+int64(partitions)*bytesPerPartition, maxBytes)
 	if size >= want {
 		return true
 	}
@@ -104,24 +110,24 @@ func grow(fsys vfs.FS, name string, from, to int64) error {
 		return err
 	}
 	noise := rand.NewChaCha8([32]byte{byte(from >> 16), byte(from >> 24)})
-	buf := make([]byte, ballastStep)
-	for ; from < to && err == nil; from += ballastStep {
+	buf := make([]byte, stepBytes)
+	for ; from < to && err == nil; from += stepBytes {
 		_, _ = noise.Read(buf) // never fails
-		_, err = f.WriteAt(buf[:min(ballastStep, to-from)], from)
+		_, err = f.WriteAt(buf[:min(stepBytes, to-from)], from)
 	}
 	return errors.Join(err, f.Close())
 }
 
-// forMetadata returns the file system to use for the metadata log. It reports the space in the
+// ForMetadata returns the file system to use for the metadata log. It reports the space in the
 // ballast file as free, and releases that space when a write needs it. Its I/O counts towards the
 // stall detection of dir.
-func (b *ballast) forMetadata(dir *storage.LogDir) vfs.FS {
-	return withBallast{vfs.Retry(dir.Watched(b.fs), b.release), b}
+func (b *Files) ForMetadata(dir *storage.LogDir) vfs.FS {
+	return withBallast{vfs.Retry(dir.Watched(b.fs), b.Release), b}
 }
 
 type withBallast struct {
 	vfs.FS
-	b *ballast
+	b *Files
 }
 
 func (w withBallast) Space(name string) (total, usable int64, err error) {

@@ -1,4 +1,7 @@
-package node
+// Package selfreport serves what `ottla bug-report` and `ottla cluster events` ask of one node: its version, settings,
+// metrics, profiles and destructive events. Clients cannot reach a dedicated controller, so a broker passes requests
+// on.
+package selfreport
 
 import (
 	"bytes"
@@ -11,7 +14,6 @@ import (
 
 	"github.com/prometheus/common/expfmt"
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/destructive"
@@ -29,18 +31,30 @@ import (
 // relayTimeout is how long a dedicated controller may take to respond, in addition to the time of a CPU profile.
 const relayTimeout = 10 * time.Second
 
-// A selfReport serves reportop.Operation and reportop.EventsOperation.
-type selfReport struct {
-	settings func() *config.Config
-	metrics  *metric.Registry
-	events   *destructive.Recorder
+// A Service serves reportop.Operation and reportop.EventsOperation.
+type Service struct {
+	Settings func() *config.Config
+	Metrics  *metric.Registry
+	Events   *destructive.Recorder
 	// A broker also has these, to reach the dedicated controllers.
-	image           func() *image.Image
-	dialControllers link.Dial
+	Image           func() *image.Image
+	DialControllers link.Dial
+}
+
+// RegisterOnBroker adds the operations of a broker listener.
+func (s Service) RegisterOnBroker(table *operation.Table) {
+	operation.Handle(table, reportop.Operation, operation.CheckedByHandler, s.serveClient)
+	operation.Handle(table, reportop.EventsOperation, acl.Describe, s.serveEvents)
+}
+
+// RegisterOnController adds the operations of a controller listener, which only other nodes call.
+func (s Service) RegisterOnController(table *operation.Table) {
+	operation.Handle(table, reportop.Operation, acl.ClusterAction, s.serve)
+	operation.Handle(table, reportop.EventsOperation, acl.ClusterAction, s.serveOwnEvents)
 }
 
 // serveClient serves a broker listener.
-func (s selfReport) serveClient(
+func (s Service) serveClient(
 	ctx context.Context, by operation.Caller, req reportop.Request,
 ) (reportop.Response, error) {
 	right := acl.Alter // a profile costs CPU time, and shows what the node is doing for all users
@@ -55,7 +69,7 @@ func (s selfReport) serveClient(
 		return reportop.Response{}, operation.Errorf(kerr.ClusterAuthorizationFailed,
 			"the request requires the right %v on the cluster", right)
 	}
-	if model.NodeID(req.Node) != s.settings().NodeID() {
+	if model.NodeID(req.Node) != s.Settings().NodeID() {
 		takes := min(req.CPUTime, reportop.MaxCPUTime)
 		return relay[reportop.Response](ctx, s, req.Node, takes, reportop.Operation, req)
 	}
@@ -64,43 +78,33 @@ func (s selfReport) serveClient(
 
 // relay passes an operation on to a dedicated controller. takes is how long its work lasts.
 func relay[Response any](
-	ctx context.Context, s selfReport, node int32, takes time.Duration, name string, req any,
+	ctx context.Context, s Service, node int32, takes time.Duration, name string, req any,
 ) (resp Response, err error) {
-	var endpoints []image.Endpoint
-	if c, ok := s.image().Controller(model.NodeID(node)); ok {
-		endpoints = c.Endpoints
+	listener := s.Settings().Controllers()
+	var endpoint image.Endpoint
+	c, ok := s.Image().Controller(model.NodeID(node))
+	if ok {
+		endpoint, ok = c.Endpoint(listener)
 	}
-	listener := s.settings().Controllers()
-	at := slices.IndexFunc(endpoints, func(e image.Endpoint) bool { return e.Name == listener })
-	if at < 0 {
+	if !ok {
 		return resp, fmt.Errorf("no controller %d has registered the listener %s", node, listener)
 	}
 	ctx, cancel := context.WithTimeout(ctx, relayTimeout+takes)
 	defer cancel()
-	to := oneRequest{dial: s.dialControllers, addr: endpoints[at].Address()}
+	to := link.Peer{Dial: s.DialControllers, Addr: endpoint.Address()}
 	return operation.Call[Response](ctx, to, name, req)
 }
 
-// oneRequest is requestOnce as a kmsg.Requestor.
-type oneRequest struct {
-	dial link.Dial
-	addr string
-}
-
-func (o oneRequest) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
-	return requestOnce(ctx, o.dial, o.addr, req)
-}
-
 // checkNode returns an error if a request for another node has reached this one.
-func (s selfReport) checkNode(node int32) error {
-	if own := s.settings().NodeID(); own != model.NodeID(node) {
+func (s Service) checkNode(node int32) error {
+	if own := s.Settings().NodeID(); own != model.NodeID(node) {
 		return fmt.Errorf("node %d has the address of node %d", own, node)
 	}
 	return nil
 }
 
 // serve responds to a request that has been authorized.
-func (s selfReport) serve(ctx context.Context, _ operation.Caller, req reportop.Request) (reportop.Response, error) {
+func (s Service) serve(ctx context.Context, _ operation.Caller, req reportop.Request) (reportop.Response, error) {
 	if err := s.checkNode(req.Node); err != nil {
 		return reportop.Response{}, err
 	}
@@ -108,7 +112,7 @@ func (s selfReport) serve(ctx context.Context, _ operation.Caller, req reportop.
 	var err error
 	switch req.Item {
 	case reportop.Settings:
-		return reportop.Response{Settings: reportedSettings(s.settings())}, nil
+		return reportop.Response{Settings: reportedSettings(s.Settings())}, nil
 	case reportop.Version:
 		version, commit := build.Current()
 		fmt.Fprintf(&out, "ottla %s (%s %s/%s)\ncommit=%s\ncpus=%d\n",
@@ -136,8 +140,8 @@ func reportedSettings(s *config.Config) (all []reportop.Setting) {
 	return all
 }
 
-func (s selfReport) writeMetrics(out *bytes.Buffer) error {
-	families, incomplete := s.metrics.Gather()
+func (s Service) writeMetrics(out *bytes.Buffer) error {
+	families, incomplete := s.Metrics.Gather()
 	if incomplete != nil {
 		fmt.Fprintf(out, "# Some metrics are missing: %q\n", incomplete.Error())
 	}
@@ -156,4 +160,30 @@ func profileCPU(ctx context.Context, out *bytes.Buffer, length time.Duration) er
 	}
 	defer pprof.StopCPUProfile()
 	return retry.Sleep(ctx, length)
+}
+
+// serveEvents serves reportop.EventsOperation on a broker listener.
+func (s Service) serveEvents(
+	ctx context.Context, by operation.Caller, req reportop.EventsRequest,
+) (resp reportop.EventsResponse, err error) {
+	if model.NodeID(req.Node) == s.Settings().NodeID() {
+		resp.Entries = s.Events.Entries()
+	} else {
+		resp, err = relay[reportop.EventsResponse](ctx, s, req.Node, 0, reportop.EventsOperation, req)
+	}
+	resp.Entries = slices.DeleteFunc(resp.Entries, func(x destructive.Entry) bool {
+		ofCluster := x.Topic == "" || x.Topic == model.MetadataTopic
+		return !ofCluster && !by.MaySee(acl.Describe, acl.Topic, x.Topic)
+	})
+	return resp, err
+}
+
+// serveOwnEvents serves reportop.EventsOperation on a controller listener, for a broker that passes the request on.
+func (s Service) serveOwnEvents(
+	_ context.Context, _ operation.Caller, req reportop.EventsRequest,
+) (reportop.EventsResponse, error) {
+	if err := s.checkNode(req.Node); err != nil {
+		return reportop.EventsResponse{}, err
+	}
+	return reportop.EventsResponse{Entries: s.Events.Entries()}, nil
 }

@@ -1,4 +1,6 @@
-package node
+// Package probe finds out whether a listener still serves new clients. A server whose accept loop has stopped, or that
+// is at its limit of connections, keeps its port open and its old clients working, so nothing else would show it.
+package probe
 
 import (
 	"context"
@@ -23,15 +25,24 @@ const (
 	crowdedPercent = 90
 )
 
-// A probedListener connects to itself periodically, to check that its server still accepts connections.
+// Config describes a listener.
+type Config struct {
+	Name string // of its condition.Part
+	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
+	// Usage, if not nil, returns the number of open connections, and their limit.
+	Usage func() (open, limit int)
+	// Evicts means that the listener still serves new connections at its limit, because it closes old ones.
+	Evicts bool
+}
+
+// A Listener connects to itself periodically, to check that its server still accepts connections.
 //
 // Accept recognizes a probe by its source address and closes it, so the server never sees one. A probe therefore takes
 // no connection slot, appears in no log or metric, and does not start a service that waits for its first client. Any
 // accepted connection counts as a success. Between probes there is only a timer.
-type probedListener struct {
+type Listener struct {
 	net.Listener
-	dial  Dial
-	watch Watch
+	cfg Config
 
 	open      context.Context // ends with Close
 	close     context.CancelFunc
@@ -44,7 +55,7 @@ type probedListener struct {
 	hasWorked  bool
 }
 
-// probe is one connection of a probedListener to itself.
+// probe is one connection of a Listener to itself.
 type probe struct {
 	began  time.Time
 	cancel context.CancelFunc // ends the dial, or closes the connection
@@ -54,9 +65,9 @@ type probe struct {
 	err    error
 }
 
-// newProbedListener starts to probe a socket that is listening.
-func newProbedListener(socket net.Listener, dial Dial, w Watch) *probedListener {
-	l := &probedListener{Listener: socket, dial: dial, watch: w}
+// Listen starts to probe a socket that is listening.
+func Listen(socket net.Listener, cfg Config) *Listener {
+	l := &Listener{Listener: socket, cfg: cfg}
 	l.open, l.close = context.WithCancel(context.Background())
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -65,7 +76,7 @@ func newProbedListener(socket net.Listener, dial Dial, w Watch) *probedListener 
 }
 
 // Accept returns the next connection that is not a probe.
-func (l *probedListener) Accept() (net.Conn, error) {
+func (l *Listener) Accept() (net.Conn, error) {
 	for {
 		l.accepting.Add(1)
 		conn, err := l.Listener.Accept()
@@ -80,7 +91,7 @@ func (l *probedListener) Accept() (net.Conn, error) {
 }
 
 // takeProbe notes that a connection was accepted. If it is the probe, it closes it and returns true.
-func (l *probedListener) takeProbe(conn net.Conn) bool {
+func (l *Listener) takeProbe(conn net.Conn) bool {
 	l.mu.Lock()
 	l.unanswered = time.Time{}
 	l.hasWorked = true
@@ -104,7 +115,7 @@ func (l *probedListener) takeProbe(conn net.Conn) bool {
 }
 
 // Close stops the probes, because another process may take the port.
-func (l *probedListener) Close() error {
+func (l *Listener) Close() error {
 	l.mu.Lock()
 	l.close()
 	l.timer.Stop()
@@ -115,7 +126,7 @@ func (l *probedListener) Close() error {
 	return l.Listener.Close()
 }
 
-func (l *probedListener) sendProbe() {
+func (l *Listener) sendProbe() {
 	ctx, p := l.nextProbe()
 	if p == nil {
 		return
@@ -123,7 +134,7 @@ func (l *probedListener) sendProbe() {
 	defer close(p.dialed)
 	limited, cancel := context.WithTimeout(ctx, acceptTimeout)
 	defer cancel()
-	conn, err := l.dial(limited, "tcp", l.Addr().String()) // a wildcard address means this machine
+	conn, err := l.cfg.Dial(limited, "tcp", l.Addr().String()) // a wildcard address means this machine
 	if err != nil {
 		p.err = err
 		return
@@ -133,7 +144,7 @@ func (l *probedListener) sendProbe() {
 }
 
 // nextProbe returns the probe to send now and its context, or nil.
-func (l *probedListener) nextProbe() (context.Context, *probe) {
+func (l *Listener) nextProbe() (context.Context, *probe) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.open.Err() != nil {
@@ -141,7 +152,7 @@ func (l *probedListener) nextProbe() (context.Context, *probe) {
 	}
 	l.timer.Reset(probeInterval)
 	if previous := l.latest; previous != nil {
-		isQueued := isClosed(previous.dialed) && previous.err == nil && !l.unanswered.IsZero()
+		isQueued := previous.hasDialed() && previous.err == nil && !l.unanswered.IsZero()
 		if isQueued { // more probes would only fill the backlog
 			return nil, nil
 		}
@@ -155,9 +166,18 @@ func (l *probedListener) nextProbe() (context.Context, *probe) {
 	return ctx, l.latest
 }
 
+func (p *probe) hasDialed() bool {
+	select {
+	case <-p.dialed:
+		return true
+	default:
+		return false
+	}
+}
+
 // is reports whether an accepted connection is the probe.
 func (p *probe) is(conn net.Conn) bool {
-	if !isClosed(p.dialed) && isLocal(conn) { // Accept can return before the dial does
+	if !p.hasDialed() && isLocal(conn) { // Accept can return before the dial does
 		timeout := time.NewTimer(time.Until(p.began.Add(identifyTimeout)))
 		defer timeout.Stop()
 		select {
@@ -165,7 +185,7 @@ func (p *probe) is(conn net.Conn) bool {
 		case <-timeout.C:
 		}
 	}
-	return isClosed(p.dialed) && p.source == conn.RemoteAddr().String()
+	return p.hasDialed() && p.source == conn.RemoteAddr().String()
 }
 
 // isLocal reports whether a connection comes from this machine.
@@ -175,13 +195,13 @@ func isLocal(conn net.Conn) bool {
 	return from == to || net.ParseIP(from).IsLoopback()
 }
 
-// part returns the state of the listener.
-func (l *probedListener) part() condition.Part {
+// Part returns the state of the listener.
+func (l *Listener) Part() condition.Part {
 	const fixLimit = "close the connections that clients have leaked, or raise the limit; " +
 		"a Kafka listener is limited by max.connections and by the open file limit"
 	var open, limit int
-	if l.watch.Usage != nil {
-		open, limit = l.watch.Usage()
+	if l.cfg.Usage != nil {
+		open, limit = l.cfg.Usage()
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -190,7 +210,7 @@ func (l *probedListener) part() condition.Part {
 
 	p := condition.Part{
 		Kind:   condition.Listener,
-		Name:   l.watch.Name,
+		Name:   l.cfg.Name,
 		State:  condition.Working,
 		Detail: l.Addr().String(),
 	}
@@ -201,7 +221,7 @@ func (l *probedListener) part() condition.Part {
 		return p
 	}
 	switch {
-	case limit > 0 && open >= limit && !l.watch.Evicts:
+	case limit > 0 && open >= limit && !l.cfg.Evicts:
 		cause := fmt.Sprintf("it has reached the limit of %d connections, so new clients are not served", limit)
 		return problem(condition.Failed, cause, fixLimit)
 	case overdue && l.open.Err() != nil:
@@ -211,11 +231,11 @@ func (l *probedListener) part() condition.Part {
 		return problem(condition.Failed, cause, "check the node's log and its open file limit, or restart the node")
 	case overdue: // the server waits for clients, and only the probe may be unable to reach it
 		cause := "the node's own connections do not reach it"
-		if l.latest != nil && isClosed(l.latest.dialed) && l.latest.err != nil {
+		if l.latest != nil && l.latest.hasDialed() && l.latest.err != nil {
 			cause += ": " + l.latest.err.Error()
 		}
 		return problem(condition.Degraded, cause, "check the machine's addresses, firewall and open file limit")
-	case crowded && l.watch.Evicts:
+	case crowded && l.cfg.Evicts:
 		cause := fmt.Sprintf("%d of its %d connections are in use, and at the limit it closes the oldest", open, limit)
 		return problem(condition.Degraded, cause,
 			"close the connections that clients have leaked, or spread the clients over more nodes")

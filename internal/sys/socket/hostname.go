@@ -1,4 +1,4 @@
-package node
+package socket
 
 import (
 	"context"
@@ -18,23 +18,15 @@ type resolver interface {
 	LookupAddr(ctx context.Context, addr string) ([]string, error)
 }
 
-// hostname returns host, or the machine's canonical host name if host is empty.
-func (n *Node) hostname(host string) string {
-	if host != "" {
-		return host
-	}
-	n.resolved.Do(func() {
-		n.canonical = shortHostname()
-		if _, real := n.cfg.Network.(osNetwork); real {
-			ctx, cancel := context.WithTimeout(context.Background(), resolveTimeout)
-			defer cancel()
-			n.canonical = canonicalName(ctx, net.DefaultResolver, n.canonical)
-		}
-	})
-	return n.canonical
+// CanonicalHostname returns the name under which other machines know this one. It asks DNS.
+func CanonicalHostname() string {
+	ctx, cancel := context.WithTimeout(context.Background(), resolveTimeout)
+	defer cancel()
+	return canonicalName(ctx, net.DefaultResolver, Hostname())
 }
 
-func shortHostname() string {
+// Hostname returns the machine's host name, or localhost if it has none.
+func Hostname() string {
 	name, err := os.Hostname()
 	if err != nil {
 		return "localhost"

@@ -1,24 +1,11 @@
-package node
+package quorum
 
-import (
-	"cmp"
+import "ottla.dev/ottla/internal/sys/metric"
 
-	"ottla.dev/ottla/internal/kafka/config"
-	"ottla.dev/ottla/internal/node/kafkanames"
-	"ottla.dev/ottla/internal/sys/metric"
-)
-
-// registerKafkaNames makes the node also serve its metrics under Kafka's names.
-func (n *Node) registerKafkaNames() {
-	n.kafkaNames = kafkanames.New(n.cfg.Settings.String(config.OttlaMetricsKafkaNames), n.metrics.Bound())
-	n.metrics.Derive(n.kafkaNames.Derive)
-}
-
-// registerClusterMetrics registers the cluster-wide metrics. Only the active controller reports
+// ExportClusterMetrics registers the cluster-wide metrics. Only the active controller reports
 // them, so that a sum over all nodes is correct.
-func (n *Node) registerClusterMetrics() {
-	cmp.Or(n.host, n).kafkaNames.SetController(n.quorum.Metadata().Image)
-	t := n.metrics.NewCollector()
+func (q *Quorum) ExportClusterMetrics(metrics *metric.Registry) {
+	t := metrics.NewCollector()
 	active := t.Gauge("ottla_controller_active", "1 if this node is the active controller.")
 	brokers := t.Gauge("ottla_cluster_brokers",
 		"Number of registered brokers; state is active, fenced or leaving (in controlled shutdown). Reported by the active controller only.",
@@ -32,12 +19,12 @@ func (n *Node) registerClusterMetrics() {
 	moved := t.Gauge("ottla_cluster_partitions_not_preferred",
 		"Number of partitions whose leader is not the preferred replica. Reported by the active controller only.")
 	t.Register(func(s metric.Scrape) {
-		if !n.quorum.Status().Active {
+		if !q.Status().Active {
 			active(s, 0)
 			return
 		}
 		active(s, 1)
-		img := n.quorum.Metadata().Image()
+		img := q.Metadata().Image()
 		states := map[string]int{"active": 0, "fenced": 0, "leaving": 0}
 		for b := range img.Brokers() {
 			switch {

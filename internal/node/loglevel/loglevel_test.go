@@ -1,4 +1,4 @@
-package node
+package loglevel
 
 import (
 	"bytes"
@@ -8,13 +8,17 @@ import (
 )
 
 func TestALoggerInheritsTheRootLevelUnlessSet(t *testing.T) {
+	const (
+		apiLogger     = "api"
+		storageLogger = "storage"
+	)
 	var out bytes.Buffer
-	l := newLoggers(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: slog.LevelWarn}))
-	if l.Level(rootLogger) != "WARN" || l.Level(apiLogger) != "WARN" || l.Level("no.such") != "" {
-		t.Errorf("root %s, api %s", l.Level(rootLogger), l.Level(apiLogger))
+	l := New(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: slog.LevelWarn}), apiLogger, storageLogger)
+	if l.Level(Root) != "WARN" || l.Level(apiLogger) != "WARN" || l.Level("no.such") != "" {
+		t.Errorf("root %s, api %s", l.Level(Root), l.Level(apiLogger))
 	}
-	api := l.part(apiLogger).With("part", "api")
-	disk := l.part(storageLogger)
+	api := l.Logger(apiLogger).With("part", "api")
+	disk := l.Logger(storageLogger)
 	say := func(want string) {
 		t.Helper()
 		out.Reset()
@@ -39,19 +43,19 @@ func TestALoggerInheritsTheRootLevelUnlessSet(t *testing.T) {
 		say         string
 	}{
 		{apiLogger, "DEBUG", true, "a1 a2 d2"},
-		{rootLogger, "FATAL", true, "a1 a2"},
+		{Root, "FATAL", true, "a1 a2"},
 		{apiLogger, "", true, ""},
-		{rootLogger, "", false, ""},
-		{rootLogger, "LOUD", false, ""},
+		{Root, "", false, ""},
+		{Root, "LOUD", false, ""},
 		{"no.such", "INFO", false, ""},
-		{rootLogger, "TRACE", true, "a1 a2 d1 d2"},
+		{Root, "TRACE", true, "a1 a2 d1 d2"},
 	} {
 		if ok := l.SetLevel(step.name, step.level); ok != step.ok {
 			t.Errorf("%s=%q: %v", step.name, step.level, ok)
 		}
 		say(step.say)
 	}
-	if newLoggers(slog.DiscardHandler).Level(rootLogger) != "FATAL" {
+	if New(slog.DiscardHandler).Level(Root) != "FATAL" {
 		t.Error("a handler that is never enabled has another level than the highest")
 	}
 }

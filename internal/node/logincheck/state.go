@@ -1,17 +1,12 @@
-package node
+package logincheck
 
 import (
-	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"io"
-	"net"
-	"os"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -40,12 +35,12 @@ const (
 	loginWarningInterval = time.Minute
 )
 
-// loginPeer is a listener of another node.
-type loginPeer struct {
-	name, addr string
-	// serving means that the metadata shows the node to be running, so it has no ordinary reason to close a connection.
+// Peer is a listener of another node.
+type Peer struct {
+	Name, Addr string
+	// Serving means that the metadata shows the node to be running, so it has no ordinary reason to close a connection.
 	// A controller closes connections for as long as it is starting.
-	serving bool
+	Serving bool
 }
 
 type loginResult int
@@ -75,9 +70,9 @@ func judgeLogin(err error) loginAttempt {
 	switch {
 	case err == nil, errors.Is(err, operation.ErrUnsupported): // Apache Kafka has responded, and skipped the operation
 		return loginAttempt{result: loginAccepted}
-	case isTimeout(err):
+	case wire.IsTimeout(err):
 		return loginAttempt{result: loginUnknown}
-	case isHangUp(err):
+	case wire.IsHangUp(err):
 		return loginAttempt{
 			result: loginDropped,
 			cause:  "it closes each new connection",
@@ -108,19 +103,9 @@ func judgeLogin(err error) loginAttempt {
 	return rejected("compare the listener's ssl.* and sasl.* properties on both nodes")
 }
 
-func isTimeout(err error) bool {
-	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)
-}
-
-// isHangUp reports whether an error means no more than that a connection was closed.
-func isHangUp(err error) bool {
-	closed := []error{io.EOF, io.ErrUnexpectedEOF, io.ErrClosedPipe, net.ErrClosed, syscall.ECONNRESET, syscall.EPIPE}
-	return slices.ContainsFunc(closed, func(target error) bool { return errors.Is(err, target) })
-}
-
 // peerLogin is what the logins to one peer have shown.
 type peerLogin struct {
-	loginPeer
+	Peer
 	loginAttempt
 	checked time.Time // of the last attempt; zero before the first
 	since   time.Time // of the first failure in a row; zero if the last attempt did not fail
@@ -141,7 +126,7 @@ func (p peerLogin) after(attempt loginAttempt, now time.Time) peerLogin {
 		p.rejected = now
 	case attempt.result == loginDropped && p.result == loginRejected && now.Sub(p.rejected) < rejectedGrace:
 		return p // a TCP reset can overtake the TLS alert that has the reason
-	case attempt.result == loginDropped && !p.serving:
+	case attempt.result == loginDropped && !p.Serving:
 		attempt = loginAttempt{result: loginUnknown}
 	}
 	p.loginAttempt = attempt
@@ -165,13 +150,13 @@ type loginState struct {
 	hasWorked bool // some node has accepted a login since this node started
 }
 
-func (s *loginState) of(peer loginPeer) peerLogin {
+func (s *loginState) of(peer Peer) peerLogin {
 	for _, p := range s.logins {
-		if p.loginPeer == peer {
+		if p.Peer == peer {
 			return p
 		}
 	}
-	return peerLogin{loginPeer: peer}
+	return peerLogin{Peer: peer}
 }
 
 func (s *loginState) failed() []peerLogin {
@@ -196,11 +181,11 @@ func (s *loginState) part(listener string) condition.Part {
 
 	first := failed[0]
 	part.State = condition.Failed
-	part.PublicCause = fmt.Sprintf("cannot log in to %s at %s", first.name, first.addr)
+	part.PublicCause = fmt.Sprintf("cannot log in to %s at %s", first.Name, first.Addr)
 	if len(failed) > 1 {
 		part.PublicCause += fmt.Sprintf(" and %d more", len(failed)-1)
 	} else {
-		part.OnlyPeer = first.name
+		part.OnlyPeer = first.Name
 	}
 	part.Cause = part.PublicCause + ": " + first.cause
 	part.Fix = first.fix
