@@ -213,7 +213,7 @@ func connectError(err error) error {
 		// it may concern only the plaintext fallback after a failed TLS attempt.
 		case responded && response.Code != "28000":
 			causes = []error{attempt}
-		case len(failed.Config.Fallbacks) > 0 && strings.HasSuffix(attempt.Error(), "server refused TLS connection"): // TLS is optional
+		case len(failed.Config.Fallbacks) > 0 && lacksTLS(attempt): // TLS is optional
 		case !slices.ContainsFunc(causes, func(c error) bool { return c.Error() == attempt.Error() }):
 			causes = append(causes, attempt)
 		}
@@ -225,9 +225,8 @@ func connectError(err error) error {
 	for _, next := range causes[1:] {
 		cause = fmt.Errorf("%w; %w", cause, next)
 	}
-	// Match PgBouncer's message, because its error code is not specific.
-	if strings.Contains(cause.Error(), "unsupported startup parameter") {
-		cause = fmt.Errorf("%w; %s", cause, poolerRemedy)
+	if isPgBouncerRefusal(cause) {
+		cause = fmt.Errorf("%w; %w", cause, errPooler)
 	}
 	c := failed.Config
 	return fmt.Errorf("cannot connect to database %s at %s as %s: %w",
@@ -302,3 +301,11 @@ const (
 func quote(name string) string         { return pgx.Identifier{name}.Sanitize() }
 func quoteTable(id cdc.TableID) string { return pgx.Identifier{id.Namespace, id.Name}.Sanitize() }
 func literal(text string) string       { return "'" + strings.ReplaceAll(text, "'", "''") + "'" }
+
+// isPgBouncerRefusal reports whether PgBouncer has refused a connection's parameters. Its error code is not specific.
+func isPgBouncerRefusal(err error) bool {
+	return strings.Contains(err.Error(), "unsupported startup parameter")
+}
+
+// lacksTLS reports whether the server offers no TLS, for which pgx exports no error.
+func lacksTLS(err error) bool { return strings.HasSuffix(err.Error(), "server refused TLS connection") }

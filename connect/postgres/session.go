@@ -19,9 +19,11 @@ import (
 // them back. It also detects a pooler, such as PgBouncer in transaction mode, that would run later queries in a
 // different session.
 
+// errPooler marks a failure that a connection pooler has caused. Its text is the remedy.
+var errPooler = errors.New("connect directly to PostgreSQL instead of its connection pooler, " +
+	"or use PgBouncer 1.23 or later with pool_mode=session")
+
 const (
-	poolerRemedy = "connect directly to PostgreSQL instead of its connection pooler, " +
-		"or use PgBouncer 1.23 or later with pool_mode=session"
 	// proxiedKey is the key in a connection's CustomData that records whether it goes through a proxy.
 	proxiedKey = "proxied"
 	// poolProbeTimeout is how long checkOwnSession waits for a second session, which a full pool does not have.
@@ -63,7 +65,7 @@ func startSession(ctx context.Context, conn *pgconn.PgConn, config *pgconn.Confi
 	default:
 		// If the pooler has opened an ordinary session, the server parses this replication command as SQL.
 		if _, err = queryText(ctx, conn, "IDENTIFY_SYSTEM"); sqlState(err) == syntaxError {
-			err = errors.New("a connection pooler does not pass replication connections on; " + poolerRemedy)
+			err = fmt.Errorf("a connection pooler does not pass replication connections on; %w", errPooler)
 		}
 	}
 	if err != nil {
@@ -91,8 +93,8 @@ func checkOwnSession(ctx context.Context, conn *pgconn.PgConn, config *pgconn.Co
 	}
 	laterProcess, err := backendProcess(ctx, conn)
 	if err == nil && (otherProcess == process || laterProcess != process) {
-		return errors.New("a connection pooler shares sessions between transactions, " +
-			"but change capture needs its own; " + poolerRemedy)
+		return fmt.Errorf("a connection pooler shares sessions between transactions, "+
+			"but change capture needs its own; %w", errPooler)
 	}
 	return err
 }
@@ -122,7 +124,7 @@ func configureSession(ctx context.Context, conn *pgconn.PgConn, cfg connect.Conf
 	}
 	for i, s := range sessionSettings() {
 		if i >= len(values) || !strings.HasPrefix(values[i], s.value) {
-			return fmt.Errorf("the session does not keep the setting %s=%s; %s", s.name, s.value, poolerRemedy)
+			return fmt.Errorf("the session does not keep the setting %s=%s; %w", s.name, s.value, errPooler)
 		}
 	}
 	return nil
@@ -155,7 +157,7 @@ func checkReplicationPasses(ctx context.Context, env connect.Env) []connect.Prob
 		return []connect.Problem{{
 			Property: "database.hostname",
 			Message:  err.Error(),
-			Warning:  !strings.HasSuffix(err.Error(), poolerRemedy),
+			Warning:  !errors.Is(err, errPooler),
 		}}
 	}
 	closeConn(ctx, conn)

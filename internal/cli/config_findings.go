@@ -31,12 +31,14 @@ func warnOfFindings(
 
 // withConfigHint adds the remedy to a rejection in Kafka's wording, which knows neither units nor Ottla's own configs.
 func withConfigHint(err error, changes []kadm.AlterConfig) error {
+	text := err.Error()
+	reason := admin.ReasonOf(text)
 	for _, change := range changes {
 		_, isOfGroup := config.LookupGroup(change.Name)
-		switch text := err.Error(); {
-		case strings.Contains(text, " "+change.Name+": Not a number"):
+		switch {
+		case reason == admin.NotANumber && strings.Contains(text, " "+change.Name+": "):
 			return fmt.Errorf("%w%s", err, config.UnitHint(change.Name))
-		case isOfGroup && strings.Contains(text, "Unknown group config name: "+change.Name):
+		case reason == admin.UnknownConfig && isOfGroup && strings.Contains(text, ": "+change.Name):
 			return fmt.Errorf("%w; a node runs Apache Kafka or an earlier release, so upgrade all nodes first", err)
 		}
 	}

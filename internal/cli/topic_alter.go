@@ -201,7 +201,7 @@ func planDeleteRecords(
 	if err != nil {
 		return nil, err
 	}
-	return admin.PlanDeleteRecords(ctx, a.Kadm(), scope, before)
+	return admin.PlanDeleteRecords(ctx, a.Kadm(), scope, before, "--before")
 }
 
 func deleteRecords(ctx context.Context, adm *kadm.Client, cut kadm.Offsets) (items []trimmed, err error) {

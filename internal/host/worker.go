@@ -172,7 +172,7 @@ func workerID(props Properties, listener string) string {
 
 func checkWorkerProperties(props Properties) error {
 	if _, problems := worker.Properties().Parse(props); connect.Errors(problems) != nil {
-		return fmt.Errorf("invalid worker properties: %w", connect.Errors(problems))
+		return fmt.Errorf("%w: %w", worker.ErrInvalidProperties, connect.Errors(problems))
 	}
 	return nil
 }

@@ -3,7 +3,6 @@ package restproxy
 import (
 	"context"
 	"errors"
-	"strings"
 	"sync"
 )
 
@@ -28,10 +27,10 @@ func newInstanceScope(name string) *instanceScope {
 	return s
 }
 
-// serve calls a handler while the consumer has the rights of the request's caller.
-func (in *instance) serve(x *exchange, handler func(*instance, *exchange) error) error {
+// serve calls a route's handler while the consumer has the rights of the request's caller.
+func (in *instance) serve(x *exchange, route instanceRoute) error {
 	request := x.r
-	scope, err := in.actAs(request.Context(), x.caller, strings.HasSuffix(request.URL.Path, pollPath))
+	scope, err := in.actAs(request.Context(), x.caller, route.isPoll)
 	if err != nil {
 		return err
 	}
@@ -40,7 +39,7 @@ func (in *instance) serve(x *exchange, handler func(*instance, *exchange) error)
 	defer cancel()
 	defer context.AfterFunc(scope.current, cancel)()
 	x.r = request.WithContext(ctx)
-	err = handler(in, x)
+	err = route.handler(in, x)
 	x.r = request
 	if errors.Is(err, context.Canceled) && scope.current.Err() != nil {
 		return errorf(codeUnavailable,

@@ -22,9 +22,6 @@ const (
 	codeConsumerOption  = 42204
 )
 
-// pollPath is the route of a poll, below an instance's base_uri.
-const pollPath = "/records"
-
 // serveConsumers adds the table of instances, with its routes and metrics.
 func (p *Proxy) serveConsumers() {
 	p.instances = &instanceTable{
@@ -54,11 +51,21 @@ func (p *Proxy) serveConsumers() {
 	p.handleInstance("POST", "/positions/end", seekToEdge(fetch.Latest))
 	p.handleInstance("POST", "/offsets", (*instance).postOffsets)
 	p.handleInstance("GET", "/offsets", (*instance).getOffsets)
-	p.handleInstance("GET", pollPath, (*instance).getRecords)
+	p.handleRoute("GET", "/records", instanceRoute{handler: (*instance).getRecords, isPoll: true})
 }
 
-// handleInstance adds a route below an instance's base_uri.
+// An instanceRoute serves a path below an instance's base_uri.
+type instanceRoute struct {
+	handler func(*instance, *exchange) error
+	isPoll  bool // the request confirms the response to the poll before it
+}
+
+// handleInstance adds a route that is no poll.
 func (p *Proxy) handleInstance(method, path string, handler func(*instance, *exchange) error) {
+	p.handleRoute(method, path, instanceRoute{handler: handler})
+}
+
+func (p *Proxy) handleRoute(method, path string, route instanceRoute) {
 	p.handle(method+" /consumers/{group}/instances/{instance}"+path, func(x *exchange) error {
 		key := instanceKey{owner: x.caller.Identity, group: x.r.PathValue("group"), name: x.r.PathValue("instance")}
 		in, err := p.instances.acquire(key)
@@ -66,7 +73,7 @@ func (p *Proxy) handleInstance(method, path string, handler func(*instance, *exc
 			return err
 		}
 		defer p.instances.release(in)
-		return p.consumerError(in.serve(x, handler))
+		return p.consumerError(in.serve(x, route))
 	})
 }
 

@@ -133,7 +133,7 @@ func (p *promotion) carryOut(
 	if cp := f.offsetsFor(order); cp != nil {
 		// Include the topics that are left, since a group may read both kinds.
 		topics := forCheckpoint(where(f.topics, topic.isMirror))
-		isUnserved := func(group string) bool { return f.unserved[group] != "" }
+		isUnserved := func(group string) bool { return f.unserved[group] != nil }
 		groups, err := p.current.applier(p.name).ApplyForFailover(ctx, cp, topics, isUnserved)
 		if err != nil {
 			return fmt.Errorf("committing the offsets of groups: %w", err)
@@ -188,7 +188,7 @@ type failover struct {
 
 	// unserved has the groups whose offsets cannot be changed, and left the mirrors that cannot be promoted, each with
 	// the reason.
-	unserved map[string]string
+	unserved map[string]error
 	left     map[model.UUID]string
 }
 

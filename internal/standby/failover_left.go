@@ -1,7 +1,9 @@
 package standby
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -34,8 +36,8 @@ const leftByFailover mirror.Cause = "failover"
 // shownLeft is how many of the topics that are left get their own line in PromotePlan.Waiting.
 const shownLeft = 5
 
-// lacksReplicas is the reason why a group coordinator serves reads, but accepts no commits.
-const lacksReplicas = "its ISR is smaller than min.insync.replicas"
+// errLacksReplicas is the reason why a group coordinator serves reads, but accepts no commits.
+var errLacksReplicas = errors.New("its ISR is smaller than min.insync.replicas")
 
 func (t topic) isLeft() bool { return t.hasStop(leftByFailover) }
 
@@ -82,8 +84,8 @@ func planWithoutCheckpoints(topics []topic) standbyop.PromotePlan {
 }
 
 // coordinators has, for each partition of __consumer_offsets and of the share groups' state topic, the reason why it
-// accepts no writes, or "".
-type coordinators struct{ offsets, shares []string }
+// accepts no writes, or nil.
+type coordinators struct{ offsets, shares []error }
 
 func (p *promotion) pollCoordinators(ctx context.Context) coordinators {
 	img := p.broker.Image()
@@ -95,7 +97,7 @@ func (p *promotion) pollCoordinators(ctx context.Context) coordinators {
 		}
 	}
 	all := p.poll(ctx, pollRequest{Replicas: idsOf(topics)})
-	problems := map[string][]string{}
+	problems := map[string][]error{}
 	for _, t := range topics {
 		for _, part := range t.partitions {
 			problems[t.name] = append(problems[t.name], whyUnwritable(part, all))
@@ -104,21 +106,21 @@ func (p *promotion) pollCoordinators(ctx context.Context) coordinators {
 	return coordinators{offsets: problems[model.OffsetsTopic], shares: problems[model.ShareStateTopic]}
 }
 
-func whyUnwritable(p partition, all polled) string {
+func whyUnwritable(p partition, all polled) error {
 	switch leader, found := all.leader(p); {
 	case !found:
-		return fmt.Sprintf("%v: %s", p, all.whyAbsent(p))
+		return fmt.Errorf("%v: %s", p, all.whyAbsent(p))
 	case leader.LacksReplicas:
-		return fmt.Sprintf("%v: %s", p, lacksReplicas)
+		return fmt.Errorf("%v: %w", p, errLacksReplicas)
 	}
-	return ""
+	return nil
 }
 
 // unservedAmong returns the groups whose offsets cannot be changed, each with the reason.
-func (f failover) unservedAmong(groups map[string][]model.UUID, c coordinators) map[string]string {
-	unserved := map[string]string{}
+func (f failover) unservedAmong(groups map[string][]model.UUID, c coordinators) map[string]error {
+	unserved := map[string]error{}
 	for group := range groups {
-		var problems []string
+		var problems []error
 		if len(c.offsets) > 0 {
 			problems = append(problems, c.offsets[model.CoordinatorPartition(group, len(c.offsets))])
 		}
@@ -126,8 +128,8 @@ func (f failover) unservedAmong(groups map[string][]model.UUID, c coordinators) 
 		if f.last.Groups[group].Share {
 			problems = append(problems, c.shares...)
 		}
-		if i := slices.IndexFunc(problems, func(problem string) bool { return problem != "" }); i >= 0 {
-			unserved[group] = problems[i]
+		if first := cmp.Or(problems...); first != nil {
+			unserved[group] = first
 		}
 	}
 	return unserved
@@ -140,7 +142,7 @@ func (p *promotion) groupsInPlace(ctx context.Context, f failover) []string {
 	for _, group := range slices.Sorted(maps.Keys(f.unserved)) {
 		// Only a coordinator with too small an ISR can still report its offsets. In the other cases its leader is
 		// absent.
-		if strings.HasSuffix(f.unserved[group], lacksReplicas) {
+		if errors.Is(f.unserved[group], errLacksReplicas) {
 			readable = append(readable, group)
 		}
 	}
@@ -162,7 +164,7 @@ func (f failover) obstacles(changed map[string][]model.UUID, inPlace []string) m
 			continue
 		}
 		for _, id := range changed[group] {
-			ofGroups[id] = append(ofGroups[id], fmt.Sprintf("%s (%s)", group, f.unserved[group]))
+			ofGroups[id] = append(ofGroups[id], fmt.Sprintf("%s (%v)", group, f.unserved[group]))
 		}
 	}
 	left := map[model.UUID]string{}

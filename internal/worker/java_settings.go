@@ -96,7 +96,7 @@ func (s *settings) javaCluster(log *slog.Logger) (*remote.Cluster, error) {
 	}
 	var err error
 	if cfg.TLS, err = cert.FollowHTTPS(vfs.OS(), s.WithPrefix(JavaPrefix)); err != nil {
-		return nil, fmt.Errorf("invalid worker properties: %sssl.*: %w", JavaPrefix, err)
+		return nil, fmt.Errorf("%w: %sssl.*: %w", ErrInvalidProperties, JavaPrefix, err)
 	}
 	return remote.New(cfg), nil
 }

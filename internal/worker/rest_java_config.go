@@ -54,7 +54,8 @@ func handedOver(reason string, err error) error {
 	case err == nil || reason == "":
 		return err
 	case errors.As(err, &rejection):
-		return restError{Status: rejection.Code, Message: reason + ", and the Java cluster responded: " + rejection.Message}
+		message := reason + ", and the Java cluster responded: " + rejection.Message
+		return restError{Status: rejection.Code, Message: message}
 	case errors.As(err, new(remote.Unavailable)):
 		return fmt.Errorf("%s, and %w", reason, err)
 	}

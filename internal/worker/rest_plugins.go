@@ -200,7 +200,8 @@ func (w *Worker) validateConfig(r request) (int, any, error) {
 	p, err := w.prepare(config)
 	if err != nil || p.Connector.Class != class.Class {
 		return 0, nil, rejectAs(errcode.UnknownClass, http.StatusBadRequest,
-			"connector.class %s does not match the class %s in the path", config["connector.class"], r.PathValue("class"))
+			"connector.class %s does not match the class %s in the path",
+			config["connector.class"], r.PathValue("class"))
 	}
 	w.validate(r.Context(), p)
 	var tables []CapturedTable

@@ -55,7 +55,7 @@ func openRuntime(ctx context.Context, cfg Config, inGroup bool) (_ *runtime, err
 	rt.log = rt.logger(spec.Redactor(rt.settings.secrets))
 	id := cmp.Or(rt.settings.String("client.id"), "connect-"+rt.settings.String("group.id"))
 	if rt.options, err = rt.connection(nil, "", nil, id); err != nil {
-		return nil, fmt.Errorf("invalid worker properties: %w", err)
+		return nil, fmt.Errorf("%w: %w", ErrInvalidProperties, err)
 	}
 	if rt.offsets, err = store.OpenOffsets(ctx, rt.options, rt.ownTopic("offset", inGroup), nil); err != nil {
 		return nil, err

@@ -20,6 +20,9 @@ import (
 	"ottla.dev/ottla/internal/worker/task"
 )
 
+// ErrInvalidProperties is wrapped by an error of Open that only a change of the properties can remove.
+var ErrInvalidProperties = errors.New("invalid worker properties")
+
 // This file defines and checks a worker's own properties. They have Kafka Connect's names, so that an existing
 // connect-distributed.properties works. A property that only Java needs is ignored, and an unknown property causes a
 // warning. But rest.extension.classes is an error, because ignoring it could silently turn off authentication.
@@ -166,7 +169,7 @@ func parseSettings(cfg Config, log *slog.Logger) (*settings, error) {
 	maps.Copy(props, cfg.Properties)
 	props, err := config.Resolve(props, config.Sources{Env: os.LookupEnv, ReadFile: readFile})
 	if err != nil {
-		return nil, fmt.Errorf("invalid worker properties: %w", err)
+		return nil, fmt.Errorf("%w: %w", ErrInvalidProperties, err)
 	}
 
 	s := &settings{props: props, secrets: spec.Secrets(nil, props)}
@@ -189,7 +192,7 @@ func parseSettings(cfg Config, log *slog.Logger) (*settings, error) {
 		}
 	}
 	if err := connect.Errors(problems); err != nil {
-		return nil, errors.New("invalid worker properties: " + spec.Redactor(s.secrets)(err.Error()))
+		return nil, fmt.Errorf("%w: %s", ErrInvalidProperties, spec.Redactor(s.secrets)(err.Error()))
 	}
 	return s, nil
 }

@@ -56,8 +56,16 @@ func (c *Cluster) onMisrouted() (seeds []string, _ error) {
 	return nil, kerr.RebootstrapRequired
 }
 
-// misroutedHint names no broker, because franz-go closes its connections to all brokers after the rejection.
-const misroutedHint = "Another node responds at a broker's advertised address; `ottla cluster health` names the broker"
+// A misroutedError adds a hint to the failure of a request after such a rejection. The hint names no broker, because
+// franz-go closes its connections to all brokers then.
+type misroutedError struct{ error }
+
+func (e misroutedError) Error() string {
+	return e.error.Error() + "\nAnother node responds at a broker's advertised address; " +
+		"`ottla cluster health` names the broker"
+}
+
+func (e misroutedError) Unwrap() error { return e.error }
 
 // wasMisrouted ignores an earlier rejection, because addresses also change hands while brokers restart.
 func (c *Cluster) wasMisrouted() bool {
@@ -83,10 +91,10 @@ func (c *Cluster) explainConnection(err error) error {
 		errors.Is(err, kgo.ErrClientClosed)
 	late := unanswered || errors.Is(err, kgo.ErrRecordTimeout)
 	if (late || errclass.BrokerDown(err)) && c.wasMisrouted() {
-		if strings.Contains(err.Error(), misroutedHint) { // an error can pass through Explain twice
+		if errors.As(err, new(misroutedError)) { // an error can pass through Explain twice
 			return err
 		}
-		return fmt.Errorf("%w\n%s", err, misroutedHint)
+		return misroutedError{err}
 	}
 	if late || isProtocolError(err) {
 		if mismatch := c.probe(); mismatch != nil {
@@ -158,19 +166,22 @@ func (c *Cluster) explainHangUp() error {
 		"or is at its connection limit; check its log%s", addr, gateway)
 }
 
+// A loginError is a result of explainLogin.
+type loginError struct{ error }
+
+func (e loginError) Unwrap() error { return e.error }
+
 // explainLogin rewords a failed SASL authentication. A broker gives the same response for an unknown user and a wrong
 // password. Any other reason that it gives is kept.
 func (c *Cluster) explainLogin(err error) error {
-	failed := fmt.Sprintf("authentication to %s failed: ", c.Servers)
-	if strings.Contains(err.Error(), failed) { // an error can pass through explain twice
+	if errors.As(err, new(loginError)) { // an error can pass through Explain twice
 		return err
 	}
 	reason := strings.Replace(err.Error(), kerr.SaslAuthenticationFailed.Error()+": ", "", 1)
-	isMismatch := strings.Contains(reason, "invalid credentials") || strings.Contains(reason, "Invalid username")
-	if file := c.resolved.Load(); file != nil && isMismatch {
+	if file := c.resolved.Load(); file != nil && admin.ReasonOf(reason) == admin.WrongCredentials {
 		reason = cmp.Or(wrongCredentials(file.Props), reason)
 	}
-	return admin.WithMessage(err, failed+reason)
+	return loginError{admin.WithMessage(err, fmt.Sprintf("authentication to %s failed: %s", c.Servers, reason))}
 }
 
 // wrongCredentials describes the rejection of the user name and password in a client's properties, if it has any.
@@ -201,8 +212,11 @@ func isProtocolError(err error) bool {
 	return errors.As(err, new(*kgo.ErrFirstReadEOF)) || errors.As(err, new(tls.RecordHeaderError)) ||
 		admin.IsUnsupported(err) ||
 		errors.As(err, &op) && op.Op == "remote error" || // a TLS alert
-		strings.Contains(err.Error(), " response size ") // kgo exports no error for it
+		isInvalidResponseSize(err)
 }
+
+// isInvalidResponseSize reports whether franz-go has read an impossible size, for which it exports no error.
+func isInvalidResponseSize(err error) bool { return strings.Contains(err.Error(), " response size ") }
 
 // probe returns the reason why the client cannot use the listener that failed last, or nil if its
 // protocol is the client's or is unknown. Each failure is probed once.

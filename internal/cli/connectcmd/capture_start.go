@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"context"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"maps"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/text/errcode"
 	"ottla.dev/ottla/internal/worker"
 	"ottla.dev/ottla/internal/worker/spec"
 )
@@ -238,15 +239,15 @@ func (c *captureCommand) requestStarts(ctx context.Context, tables []string) ([]
 			return nil, fmt.Errorf("connector %s has responded for %d of %d tables", c.name, len(starts), len(tables))
 		case err == nil, ctx.Err() != nil:
 			return starts, err
-		case restclient.IsNotFound(err), strings.Contains(err.Error(), "does not support the request"):
+		case restclient.IsNotFound(err):
 			for _, table := range tables {
 				starts = append(starts, connectstatus.Start{Table: table, Obstacle: "the worker needs an upgrade"})
 			}
 			return starts, nil
-		case restclient.Status(err) == http.StatusConflict && strings.Contains(err.Error(), "timeout waiting"):
+		case errors.Is(err, errcode.TaskTimeout):
 			c.h.Warn("still waiting for connector %s to catch up with its database", c.name)
 		// The source may notice a new table only at its next check of the catalog.
-		case strings.Contains(err.Error(), "captures no table") && time.Since(began) < newTableDelay:
+		case errors.Is(err, errcode.NotCaptured) && time.Since(began) < newTableDelay:
 		case !isSettling:
 			return nil, err
 		}

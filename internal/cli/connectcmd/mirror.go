@@ -180,7 +180,7 @@ func (r *mirrorRunner) attempt(ctx context.Context) error {
 	defer cancel()
 	w, err := worker.Open(starting, r.cfg)
 	if err != nil {
-		if strings.HasPrefix(err.Error(), "invalid worker properties") {
+		if errors.Is(err, worker.ErrInvalidProperties) {
 			return invalidFlow{err}
 		}
 		return fmt.Errorf("cannot start the worker on %s: %w", r.servers, err)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -14,8 +13,8 @@ import (
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/client/connectstatus"
-	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/text/errcode"
 )
 
 const verifyLong = `Compares a copy of a table with its original while both are being written: the tables of a change
@@ -135,8 +134,7 @@ func newVerify(h command.Host) *cobra.Command {
 // startStep starts the verification of a step's connector.
 func startStep(ctx context.Context, c *rest.Client, step *verifyStep, repair bool) {
 	started, err := c.Connect().StartVerification(ctx, step.connector, repair)
-	// The message for a missing connector names it.
-	if restclient.IsNotFound(err) && strings.Contains(err.Error(), "HTTP 404") {
+	if errors.Is(err, errcode.UnknownRoute) {
 		err = fmt.Errorf("%s cannot verify connectors: it is Kafka Connect, or an earlier release", c.Base)
 	}
 	step.id = started.ID

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -101,11 +100,8 @@ func (m *migration) run(ctx context.Context, do func(context.Context) error) (er
 
 // nodeObstacle reports properties or directories with which not even the cluster can be checked.
 func nodeObstacle(err error) error {
-	const text = "the node would not start with Ottla, and the cluster was not checked: %w"
-	if strings.Contains(strings.ToLower(err.Error()), "zookeeper") { // in its properties or its directories
-		return command.ExitError(3, fmt.Errorf(text+"\n%s", err, standbyInstead))
-	}
-	return command.ExitError(3, fmt.Errorf(text, err))
+	return command.ExitError(3, fmt.Errorf(
+		"the node would not start with Ottla, and the cluster was not checked: %w\n%s", err, standbyInstead))
 }
 
 // replacing is like command, for a command that replaces the node's program.

@@ -137,7 +137,7 @@ func (r *topicRestore) plan(ctx context.Context, p *point.Point) error {
 		Loss:  []string{lossAfter(p), "group offsets and ACLs, which stay with the old name"},
 	}
 	created, err := r.validate(ctx)
-	if errors.Is(err, kerr.InvalidConfig) && strings.Contains(created.ErrMessage, "> "+maxCompactionLag) {
+	if errors.Is(err, kerr.InvalidConfig) && admin.ReasonOf(created.ErrMessage) == admin.CompactionLags {
 		// The minimum takes precedence, so a maximum that equals it keeps the same records.
 		unlimited := strconv.FormatInt(math.MaxInt64, 10)
 		r.topic.Configs[maxCompactionLag] = cmp.Or(r.topic.Configs[minCompactionLag], unlimited)
@@ -212,7 +212,7 @@ func (r *topicRestore) create(
 	case errors.Is(created.Err, kerr.TopicAlreadyExists):
 		err = fmt.Errorf("topic %q already exists, and a restore never writes into an existing topic; "+
 			"choose another name, or delete the topic if a restore on another machine has left it", r.as)
-	case strings.Contains(created.ErrMessage, gap.KeyPrefix):
+	case rejectsGaps(created.ErrMessage):
 		err = fmt.Errorf("cannot create topic %q with a gap in its offsets; upgrade the cluster to this release of "+
 			"Ottla, or add --reuse-offsets", r.as)
 	case created.Err != nil:
@@ -325,3 +325,6 @@ func (r *topicRestore) raiseStarts(ctx context.Context) error {
 	}
 	return nil
 }
+
+// rejectsGaps reports whether Apache Kafka has rejected the configs that describe a gap. Its message names the first.
+func rejectsGaps(message string) bool { return strings.Contains(message, gap.KeyPrefix) }

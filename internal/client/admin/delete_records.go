@@ -11,9 +11,10 @@ import (
 )
 
 // PlanDeleteRecords returns the new log start offsets for a DeleteRecords request. before is the first
-// record to keep: an offset, a time in RFC 3339 format, or "latest" to keep none.
+// record to keep: an offset, a time in RFC 3339 format, or "latest" to keep none. Errors call it label, such as
+// "--before".
 func PlanDeleteRecords(
-	ctx context.Context, adm *kadm.Client, scope kadm.TopicsSet, before string,
+	ctx context.Context, adm *kadm.Client, scope kadm.TopicsSet, before, label string,
 ) (kadm.Offsets, error) {
 	at, number := strconv.ParseInt(before, 10, 64)
 	t, timed := timetext.Time(before)
@@ -26,8 +27,8 @@ func PlanDeleteRecords(
 		places, err = awaitOffsets(ctx, OffsetsAt(adm, t), scope)
 	default:
 		return nil, ArgumentError{
-			fmt.Errorf("invalid --before %q: expected an offset, latest, or a time such as 2026-11-01T00:00:00Z",
-				before),
+			fmt.Errorf("invalid %s %q: expected an offset, latest, or a time such as 2026-11-01T00:00:00Z",
+				label, before),
 		}
 	}
 	if err != nil {
@@ -50,8 +51,8 @@ func PlanDeleteRecords(
 	}
 	if number == nil && at > last { // probably a mistake, and it would delete every record
 		return nil, ArgumentError{
-			fmt.Errorf("--before %d is beyond the highest end offset, %d; "+
-				"write a time as 2026-11-01T00:00:00Z, or use latest to delete all records", at, last),
+			fmt.Errorf("%s %d is beyond the highest end offset, %d; "+
+				"write a time as 2026-11-01T00:00:00Z, or use latest to delete all records", label, at, last),
 		}
 	}
 	return cut, nil

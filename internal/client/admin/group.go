@@ -222,7 +222,7 @@ func groupMembers(ctx context.Context, adm *kadm.Client, name string) (*Group, e
 		return nil, Unshard(err)
 	case !ok, g.Err == nil && g.State == "Dead":
 		return nil, kerr.GroupIDNotFound
-	case errors.Is(g.Err, kerr.GroupIDNotFound) && strings.Contains(g.ErrMessage, "not a classic group"):
+	case errors.Is(g.Err, kerr.GroupIDNotFound) && ReasonOf(g.ErrMessage) == NotClassicGroup:
 		return shareMembers(ctx, adm, name)
 	case g.Err != nil:
 		return nil, g.Err

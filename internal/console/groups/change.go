@@ -231,10 +231,12 @@ func countOffsets(g *admin.Group, n int) string {
 // deletion is the preview of deleting offsets, alone or with their group.
 func deletion(g *admin.Group, what string, rows [][]ui.Node) ui.Node {
 	title, _ := offsetTerms(g.Type)
-	after := "Consumers that start afterwards begin where their auto.offset.reset says, so they may skip records or consume them again."
+	reset := "their auto.offset.reset"
 	if g.Type == "share" {
-		after = strings.Replace(after, "their ", "the group's share.", 1)
+		reset = "the group's share.auto.offset.reset"
 	}
+	after := "Consumers that start afterwards begin where " + reset +
+		" says, so they may skip records or consume them again."
 	return []ui.Node{
 		ui.Notice(ui.Warn, what, after),
 		ui.If(len(rows) > 0, ui.FirstRows("partitions", []string{"Partition", title, "Lag"}, rows)),

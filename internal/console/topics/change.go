@@ -214,10 +214,9 @@ func (t *topic) planDeleteRecords() (*web.Plan, error) {
 	if len(chosen) < len(t.Partitions) {
 		operand += ":" + strings.ReplaceAll(strings.Trim(fmt.Sprint(chosen), "[]"), " ", ",")
 	}
-	newStarts, err := admin.PlanDeleteRecords(t.r.Ctx, t.r.Kadm, scope, before)
+	newStarts, err := admin.PlanDeleteRecords(t.r.Ctx, t.r.Kadm, scope, before, "value")
 	if errors.As(err, new(admin.ArgumentError)) {
-		// The message is written for the command line.
-		return nil, web.FieldErrors{"before": strings.Replace(err.Error(), "--before", "value", 1)}
+		return nil, web.FieldErrors{"before": err.Error()}
 	} else if err != nil {
 		return nil, err
 	}

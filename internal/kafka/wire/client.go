@@ -68,6 +68,16 @@ type call struct {
 	err       error
 }
 
+// A DialError reports that Dial's function has failed, which includes its TLS handshake and login.
+type DialError struct {
+	Addr string
+	Err  error
+}
+
+func (e DialError) Error() string { return fmt.Sprintf("wire: dial %s: %v", e.Addr, e.Err) }
+
+func (e DialError) Unwrap() error { return e.Err }
+
 // Dial connects to addr with dial (for example (&net.Dialer{}).DialContext, or
 // one that wraps its connection in TLS) and returns a Client.
 func Dial(
@@ -78,7 +88,7 @@ func Dial(
 ) (*Client, error) {
 	nc, err := dial(ctx, "tcp", addr)
 	if err != nil {
-		return nil, fmt.Errorf("wire: dial %s: %w", addr, err)
+		return nil, DialError{addr, err}
 	}
 	c := NewClient(nc, cfg)
 	if cfg.Negotiator == nil {

@@ -58,12 +58,17 @@ type loginAttempt struct {
 	cause, fix string
 }
 
+// isCertificateAlert reports whether the peer has rejected this node's certificate. crypto/tls does not export alerts.
+func isCertificateAlert(err error) bool {
+	return wire.IsTLSAlert(err) && strings.Contains(err.Error(), "certificate")
+}
+
 // judgeLogin classifies the error of a login to a node that has accepted the TCP connection.
 func judgeLogin(err error) loginAttempt {
 	rejected := func(fix string) loginAttempt {
 		cause := err
-		if strings.HasPrefix(err.Error(), "wire: dial ") { // the prefix repeats the address
-			cause = errors.Unwrap(err)
+		if dial, ok := errors.AsType[wire.DialError](err); ok { // its own text repeats the address
+			cause = dial.Err
 		}
 		return loginAttempt{result: loginRejected, cause: cause.Error(), fix: fix}
 	}
@@ -97,7 +102,7 @@ func judgeLogin(err error) loginAttempt {
 		return rejected("give that node a certificate with its advertised host as a subject alternative name")
 	case errors.As(err, new(*tls.CertificateVerificationError)):
 		return rejected("replace that node's certificate, or add its CA to this node's truststore")
-	case wire.IsTLSAlert(err) && strings.Contains(err.Error(), "certificate"):
+	case isCertificateAlert(err):
 		return rejected("replace this node's certificate, or add its CA to that node's truststore")
 	}
 	return rejected("compare the listener's ssl.* and sasl.* properties on both nodes")

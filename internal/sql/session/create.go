@@ -163,7 +163,9 @@ func (c *call) createQuery(ctx context.Context, s syntax.Statement, q *sql.Query
 	}
 	// A runner starts when the catalog appears, which may have been just now, for a table that this query reads.
 	hasQueries := slices.ContainsFunc(entries, func(other catalog.Entry) bool { return other.IsQuery() })
-	c.awaitRunner(ctx, first || (len(entries) > 0 && !hasQueries))
+	if err := c.awaitRunner(ctx, first || (len(entries) > 0 && !hasQueries)); err != nil {
+		c.options.Warn(err.Error())
+	}
 	if e.Kind == catalog.Insert {
 		return fmt.Sprintf("Created query %s, which keeps writing to %s.", e.Name, q.Target), nil
 	}
@@ -282,29 +284,26 @@ func (c *call) confirm(ctx context.Context, e catalog.Entry, entries []catalog.E
 
 // HasRunner reports whether a runner is running. It waits a moment for one to find a new catalog.
 func (s *Session) HasRunner(ctx context.Context) bool {
-	found := true
-	c, err := s.begin(sql.Options{Warn: func(text string) { found = found && text != NoRunner }})
+	c, err := s.begin(sql.Options{})
 	if err != nil {
 		return false
 	}
 	defer c.end()
-	c.awaitRunner(ctx, true)
-	return found
+	return !errors.Is(c.awaitRunner(ctx, true), errNoRunner)
 }
 
-// awaitRunner warns if no runner reports. Runners start to report once they have found a new catalog.
-func (c *call) awaitRunner(ctx context.Context, isNew bool) {
+var errNoRunner = errors.New(NoRunner)
+
+// awaitRunner returns errNoRunner if no runner reports. Runners start to report once they have found a new catalog.
+func (c *call) awaitRunner(ctx context.Context, isNew bool) error {
 	const discovery = 3 * time.Second
 	for start := time.Now(); retry.Sleep(ctx, pollInterval) == nil; {
-		switch reports, err := c.reports(ctx); {
-		case err != nil:
-			c.options.Warn(err.Error())
-		case len(reports) > 0:
-		case isNew && time.Since(start) < discovery:
-			continue
-		default:
-			c.options.Warn(NoRunner)
+		if reports, err := c.reports(ctx); err != nil || len(reports) > 0 {
+			return err
 		}
-		return
+		if !isNew || time.Since(start) >= discovery {
+			return errNoRunner
+		}
 	}
+	return nil
 }
