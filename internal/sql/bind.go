@@ -78,6 +78,11 @@ func (b *binder) fail(at syntax.Span, format string, a ...any) *expr {
 	return constant(value.Value{}, at)
 }
 
+// failUnsupported is fail for valid SQL that Ottla lacks.
+func (b *binder) failUnsupported(at syntax.Span, format string, a ...any) *expr {
+	return b.failAs(sqlstate.FeatureNotSupported, at, format, a...)
+}
+
 // failLive rejects a construct that needs the input to end, in a persistent query or a query with --follow.
 func (b *binder) failLive(at syntax.Span, format string, a ...any) {
 	if b.persistent {

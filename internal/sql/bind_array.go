@@ -52,7 +52,7 @@ func (b *binder) rectangular(e *expr, leastDimensions int64) *expr {
 func (b *binder) applyWritten(op string, at syntax.Span, args ...*expr) *expr {
 	isArray := func(e *expr) bool { return hasDimensions(e.typ) }
 	if op == "array" && slices.ContainsFunc(args, func(e *expr) bool { return e.typ.IsVector() }) {
-		return b.fail(at, "an array of vectors is not supported")
+		return b.failUnsupported(at, "an array of vectors is not supported")
 	}
 	if op == "array_length" || op == "array_dims" || op == "array_ndims" {
 		return b.measureArray(op, at, args)
@@ -174,7 +174,7 @@ func (b *binder) quantified(s scope, e *syntax.Expr) *expr {
 		op = ""
 	}
 	if e.Query != nil || op == "" {
-		return b.fail(e.Span, "this form of ANY or ALL is not supported; use a comparison and an array")
+		return b.failUnsupported(e.Span, "this form of ANY or ALL is not supported; use a comparison and an array")
 	}
 	args := b.exprs(s, e.Args)
 	// In j->'n' = ANY (ARRAY[1, 2]), the JSON value is compared as an ordinary number.
@@ -218,7 +218,7 @@ func (b *binder) subscripts(s scope, e *syntax.Expr) *expr {
 		return b.failAs(sqlstate.ProgramLimitExceeded, e.Span, "an array has at most %d dimensions",
 			value.MaxDimensions)
 	case result.typ.IsJSON(), result.typ.IsVector(), result.typ.Kind != value.Array && result.typ.Kind != value.Null:
-		return b.fail(e.Span, "a slice of %s is not supported", result.typ)
+		return b.failUnsupported(e.Span, "a slice of %s is not supported", result.typ)
 	}
 	args := []*expr{result}
 	for _, step := range chain {

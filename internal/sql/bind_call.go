@@ -28,13 +28,13 @@ func (b *binder) call(s scope, e *syntax.Expr) *expr {
 	case name == "current_date" && len(e.Args) == 0:
 		return b.castTo(now, value.TypeDate())
 	case name == "random", name == "gen_random_uuid", name == "clock_timestamp":
-		return b.fail(e.Name.Span, "%s is not supported, because a view must compute the same row again to retract "+
+		return b.failUnsupported(e.Name.Span, "%s is not supported, because a view must compute the same row again to retract "+
 			"it; for a sample or an ID, use md5 of the row's key", e.Name.Text)
 	case !b.functions.IsCallable(name) && !result.isWindowCall():
 		return b.failAs(sqlstate.UndefinedFunction,
 			e.Name.Span, "unknown function %q%s", e.Name.Text, cmp.Or(alternative(name), suggest(name, Functions())))
 	case e.Over != nil && !result.isWindowCall():
-		return b.fail(e.Name.Span, "%s with OVER is not supported", e.Name.Text)
+		return b.failUnsupported(e.Name.Span, "%s with OVER is not supported", e.Name.Text)
 	case !result.isAggregate() && (e.Distinct || e.Filter != nil || len(e.OrderBy) > 0):
 		return b.failAs(sqlstate.WrongObjectType, e.Name.Span,
 			"%s is not an aggregate, so it takes neither DISTINCT nor FILTER nor ORDER BY",

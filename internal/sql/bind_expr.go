@@ -34,7 +34,8 @@ func (b *binder) checkScalar(bound *expr, clause string) *expr {
 		bound = b.without(bound, (*expr).needsGroups, clause)
 	}
 	if found := bound.find((*expr).isSubquery); found != nil && !allowsSubqueries(clause) {
-		return b.fail(found.span, "a subquery is not supported in %s; move it to WHERE or the select list", clause)
+		return b.failUnsupported(found.span,
+			"a subquery is not supported in %s; move it to WHERE or the select list", clause)
 	}
 	return b.without(bound, (*expr).isWindowCall, clause)
 }
@@ -127,7 +128,7 @@ func (b *binder) expr(s scope, e *syntax.Expr) *expr {
 			return b.rowDocument(s, e.Args[1])
 		}
 		if isWholeRow(e) {
-			return b.fail(e.Span, "table.* is not supported here; only the select list and the JSON builders take it")
+			return b.failUnsupported(e.Span, "table.* is not supported here; only the select list and the JSON builders take it")
 		}
 		return b.operator(e, b.exprs(s, e.Args))
 	}
@@ -189,7 +190,7 @@ func (b *binder) operator(e *syntax.Expr, args []*expr) *expr {
 		}
 	}
 	if !isOperation(b.functions, e.Text) {
-		return b.fail(e.Span, "the operator %s is not supported", e.Text)
+		return b.failUnsupported(e.Span, "the operator %s is not supported", e.Text)
 	}
 	// One symbol can mean several functions: || joins text, jsonb or arrays, and - also deletes from jsonb.
 	op := documentOperator(e.Text, args)

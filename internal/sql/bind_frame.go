@@ -50,7 +50,7 @@ func (b *binder) windowFunction(s scope, e *syntax.Expr) *expr {
 	case e.Over == nil, (&expr{op: name}).isWindowCall():
 		return nil
 	case e.Distinct || len(e.OrderBy) > 0:
-		return b.fail(e.Span, "DISTINCT and ORDER BY in the arguments of a function with OVER are not supported")
+		return b.failUnsupported(e.Span, "DISTINCT and ORDER BY in the arguments of a function with OVER are not supported")
 	case needsOver && e.Filter != nil:
 		return b.failAs(sqlstate.WrongObjectType, e.Name.Span,
 			"%s is not an aggregate, so it does not take FILTER", e.Name.Text)
@@ -177,7 +177,7 @@ func (w windowBinder) count(bounds frameBounds) *expr {
 func (w windowBinder) constantArgument(name string, e *expr, least int64) int64 {
 	const limit = 1 << 31 // of PostgreSQL's integer
 	if e.op != opConst {
-		w.fail(e.span, "an argument of %s that differs from row to row is not supported here; use a constant", name)
+		w.failUnsupported(e.span, "an argument of %s that differs from row to row is not supported here; use a constant", name)
 	} else if e.val.Kind != value.Bigint || e.val.N < max(least, -limit) || e.val.N >= limit {
 		w.failAs(sqlstate.InvalidParameterValue, e.span, "invalid argument of %s: %s", name, excerpt(w.source, e.span))
 	}
@@ -309,7 +309,7 @@ func (b *binder) frameEdge(o *over, f frame, kind syntax.BoundKind, offset *expr
 	case hasMonths(offset.val) && o.order[0].typ.Kind != value.Date:
 		// Edges must rise with the order. But a month before March 30 at noon and a month before March 31 at midnight
 		// fall on the same day, in the opposite order.
-		return b.fail(offset.span, "an offset of RANGE in months or years is not supported unless the order is a date")
+		return b.failUnsupported(offset.span, "an offset of RANGE in months or years is not supported unless the order is a date")
 	}
 	op := "-"
 	// In a descending order, the preceding rows have the higher values.

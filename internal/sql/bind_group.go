@@ -68,7 +68,7 @@ func (b *binder) rejectOuterAggregates(g *aggregate) {
 	for _, call := range g.calls {
 		onlyOuter := call.only(func(c *column) bool { return c.owner == noOwner && c != b.clock })
 		if onlyOuter && len(withColumns(nil, call)) > 0 {
-			b.fail(call.span, "an aggregate of the outer query is not supported inside a subquery")
+			b.failUnsupported(call.span, "an aggregate of the outer query is not supported inside a subquery")
 		}
 	}
 }
@@ -79,7 +79,7 @@ func (b *binder) rejectRepeatedKeys(written []*expr, list items) {
 	listed, _ := split(written, func(key *expr) bool { return slices.Contains(list.exprs(), key) })
 	for _, key := range listed {
 		if slices.ContainsFunc(listed, func(other *expr) bool { return other != key && other.equal(key) }) {
-			b.fail(key.span, "grouping sets over two equal entries of the select list are not supported")
+			b.failUnsupported(key.span, "grouping sets over two equal entries of the select list are not supported")
 		}
 	}
 }

@@ -26,10 +26,10 @@ func (b *binder) join(t *syntax.Table, visible *with) (node, scope) {
 			on = conjuncts(b.scalar(s, t.On, "ON"))
 		}
 		if t.Natural || len(t.Using) > 0 {
-			b.fail(t.Span, "USING and NATURAL are not supported with unnest; write the condition with ON")
+			b.failUnsupported(t.Span, "USING and NATURAL are not supported with unnest; write the condition with ON")
 		}
 		if t.KeepRight {
-			b.fail(t.Span, "a RIGHT or FULL JOIN with unnest is not supported; use JOIN or LEFT JOIN")
+			b.failUnsupported(t.Span, "a RIGHT or FULL JOIN with unnest is not supported; use JOIN or LEFT JOIN")
 		}
 		if t.KeepLeft {
 			u.keepUnmatched(on)
@@ -83,7 +83,7 @@ func (b *binder) markOptionalSides(j *join, t *syntax.Table, sides [2]scope) {
 	switch {
 	case t.KeepLeft && t.Right.AsOf != nil:
 		sides[right].markOptional(func() *expr {
-			return b.fail(t.Right.Span, "the whole row of this table is not supported; use json_build_object")
+			return b.failUnsupported(t.Right.Span, "the whole row of this table is not supported; use json_build_object")
 		})
 	case t.KeepLeft:
 		sides[right].markOptional(b.sideMarker(j, right))
@@ -134,7 +134,7 @@ func (b *binder) joinCondition(j *join, t *syntax.Table, s scope, visible *with)
 				return joined[0]
 			}
 		}
-		return b.fail(e.span, "a subquery is not supported in this ON; in an outer join it can refer to only one side")
+		return b.failUnsupported(e.span, "a subquery is not supported in this ON; in an outer join it can refer to only one side")
 	})
 }
 

@@ -326,7 +326,7 @@ func (b *binder) rowDocument(s scope, e *syntax.Expr) *expr {
 				return typed(ref(o.col, e.Span), value.TypeJSON())
 			}
 			if o.star {
-				return b.fail(e.Span, "a row with * and further columns is not supported; name the columns")
+				return b.failUnsupported(e.Span, "a row with * and further columns is not supported; name the columns")
 			}
 			names = append(names, o.name)
 			values = append(values, ref(o.col, e.Span))

@@ -18,7 +18,7 @@ import (
 // lateral binds a join whose right side refers to its left side.
 func (b *binder) lateral(t *syntax.Table, visible *with) (node, scope) {
 	if t.KeepRight || t.Natural || len(t.Using) > 0 || t.Right.AsOf != nil {
-		b.fail(t.Span,
+		b.failUnsupported(t.Span,
 			"this join with LATERAL is not supported; only a comma, CROSS JOIN, and JOIN or LEFT JOIN with ON are")
 	}
 	n, s := b.from(t.Left, visible)

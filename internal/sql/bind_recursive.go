@@ -62,9 +62,9 @@ func (b *binder) recursive(w *with, at syntax.Span) plan {
 	hasClauses := q.With != nil || q.OrderBy != nil || q.Limit != nil || q.Offset != nil
 	switch {
 	case b.sources().topics || b.persistent:
-		b.fail(w.Name.Span, "WITH RECURSIVE is not supported in a statement that reads topics")
+		b.failUnsupported(w.Name.Span, "WITH RECURSIVE is not supported in a statement that reads topics")
 	case len(q.Parts) < 2 || q.Operation != syntax.Union || hasClauses:
-		b.fail(w.Name.Span, "this recursive query is not supported; write it as initial rows UNION [ALL] further rows")
+		b.failUnsupported(w.Name.Span, "this recursive query is not supported; write it as initial rows UNION [ALL] further rows")
 	}
 	if b.err != nil {
 		return plan{node: &single{}}

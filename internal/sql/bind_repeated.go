@@ -81,7 +81,7 @@ func (b *binder) repeatedSubquery(s scope, e *syntax.Expr) *expr {
 		return array
 	}
 	if !slices.Contains([]string{"=", "<>", "<", "<=", ">", ">="}, e.Text) {
-		return b.fail(e.Span, "%s with a subquery is not supported; use EXISTS", e.Text)
+		return b.failUnsupported(e.Span, "%s with a subquery is not supported; use EXISTS", e.Text)
 	}
 	operand := b.expr(s, e.Args[0])
 	// For IN, a hash set saves comparing each outer row with each element. The general function below gives the same

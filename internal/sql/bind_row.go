@@ -29,7 +29,7 @@ func (b *binder) rowOperator(s scope, e *syntax.Expr) *expr {
 		op = "="
 	}
 	if !slices.Contains([]string{"=", "<>", "<", "<=", ">", ">="}, op) {
-		return b.fail(e.Span, "%s is not supported for rows; compare the columns one by one", e.Text)
+		return b.failUnsupported(e.Span, "%s is not supported for rows; compare the columns one by one", e.Text)
 	}
 	first := b.exprs(s, fieldsOf(e.Args[0]))
 	var results []*expr

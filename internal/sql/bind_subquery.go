@@ -226,7 +226,7 @@ func (b *binder) onlyValue(sub *subquery, rows *keyedRows, at syntax.Span) *expr
 func (b *binder) quantifiedQuery(sub *subquery, e *syntax.Expr, required bool) *expr {
 	negations := map[string]string{"=": "<>", "<>": "=", "<": ">=", "<=": ">", ">": "<=", ">=": "<"}
 	if negations[e.Text] == "" {
-		return b.fail(e.Span, "%s with a subquery is not supported; use EXISTS", e.Text)
+		return b.failUnsupported(e.Span, "%s with a subquery is not supported; use EXISTS", e.Text)
 	}
 	var operands []*expr
 	for _, operand := range b.exprs(sub.scope, fieldsOf(e.Args[0])) {
@@ -245,7 +245,7 @@ func (b *binder) compareWithAny(sub *subquery, e *syntax.Expr, op string, operan
 	rows := b.valuesOf(sub, e, len(operands))
 	// The summaries below track NULLs and extremes for one column only. (a, b) IN (…) in WHERE needs neither.
 	if len(operands) > 1 && (op != "=" || (!required && rows.present == nil)) {
-		return b.fail(at, "this comparison of several columns with a subquery is not supported; "+
+		return b.failUnsupported(at, "this comparison of several columns with a subquery is not supported; "+
 			"only IN as a condition of WHERE is, so use EXISTS or NOT EXISTS")
 	}
 	if rows.present != nil {
@@ -360,7 +360,7 @@ func (b *binder) analytic(s scope, e *syntax.Expr) *expr {
 	case e.Kind == syntax.Operator && len(e.Args) > 0 && e.Args[0].Kind == syntax.Row:
 		return b.rowOperator(s, e)
 	case e.Kind == syntax.Row:
-		return b.fail(e.Span, "a row of values is not supported here; it can only be compared with another")
+		return b.failUnsupported(e.Span, "a row of values is not supported here; it can only be compared with another")
 	}
 	return b.outerReference(s, e)
 }

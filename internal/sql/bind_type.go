@@ -60,7 +60,7 @@ func (b *binder) cast(s scope, e *syntax.Expr) *expr {
 	case b.err != nil:
 		return arg
 	case to.IsVector() && !arg.typ.IsVector() && !arg.isLiteral(), to.IsVector() && arg.val.Kind == value.Text:
-		return b.fail(e.Span, "a cast to a vector is not supported; use an array")
+		return b.failUnsupported(e.Span, "a cast to a vector is not supported; use an array")
 	case to.Kind == value.Null && arg.param != 0 && arg.typ.Known() && arg.typ.Kind == value.Null:
 		// The parameter has been parsed already, so its text is a JSON string.
 		parsed := constant(arg.val, e.Span)

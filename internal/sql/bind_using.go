@@ -18,7 +18,7 @@ func (b *binder) usingNames(t *syntax.Table, sides [2]scope) (names []syntax.Nam
 		return t.Using
 	}
 	if slices.ContainsFunc(slices.Concat(sides[left].outputs(), sides[right].outputs()), output.isStar) {
-		b.fail(t.Span, "NATURAL JOIN is not supported for a topic without declared columns; name them with USING")
+		b.failUnsupported(t.Span, "NATURAL JOIN is not supported for a topic without declared columns; name them with USING")
 		return nil
 	}
 	for _, o := range sides[left].outputs() {

@@ -31,7 +31,7 @@ func CompileCondition(source string, e *syntax.Expr, inputs []string, now time.T
 	}
 	// This binder has no source of topics, so a subquery must be rejected before it is bound.
 	if query := firstSubquery(e); query != nil {
-		return nil, syntax.Errorf(source, query.Span, "a subquery is not supported in a filter")
+		return nil, syntax.Unsupportedf(source, query.Span, "a subquery is not supported in a filter")
 	}
 
 	// The inputs form one unnamed table.

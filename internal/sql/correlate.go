@@ -416,7 +416,7 @@ func (d *decorrelator) carryKeys(place *node, keys []*expr) {
 	case *aggregate:
 		// With keys, the aggregate would lose its row for an empty input, and only liftOverTotal makes up for that.
 		if len(n.keys) == 0 && n != d.total {
-			d.fail(n.span, "an aggregate without GROUP BY is not supported at this place in a correlated subquery")
+			d.failUnsupported(n.span, "an aggregate without GROUP BY is not supported at this place in a correlated subquery")
 		}
 		for i, key := range keys {
 			col := n.columnFor(key)

@@ -64,7 +64,7 @@ func (d domain) attach(place *node) (keys []*expr) {
 	case *union:
 		keys = d.attachToUnion(n)
 	default:
-		d.fail(d.at, "a reference to the outer query is not supported inside a window or a temporal join; "+
+		d.failUnsupported(d.at, "a reference to the outer query is not supported inside a window or a temporal join; "+
 			"move the condition to the subquery's own WHERE")
 	}
 	if d.err != nil {
@@ -110,7 +110,7 @@ func (d domain) values() *aggregate {
 func (d domain) attachToJoin(j *join) []*expr {
 	// Both sides of a full join can be padded. ROLLUP and CUBE use such a join for their grand total.
 	if j.preserved[left] && j.preserved[right] {
-		d.fail(j.span, "a reference to the outer query is not supported in a FULL JOIN, or with ROLLUP or CUBE")
+		d.failUnsupported(j.span, "a reference to the outer query is not supported in a FULL JOIN, or with ROLLUP or CUBE")
 		return nil
 	}
 	kept := left

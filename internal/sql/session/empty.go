@@ -41,7 +41,7 @@ func (c *call) truncate(ctx context.Context, s syntax.Statement) (string, error)
 		return "", syntax.CodedErrorf(sqlstate.WrongObjectType, s.Source, s.Name.Span,
 			"cannot truncate %q: it is a %s, and not a table", e.Name, noun(e.Kind))
 	case e.Table.Format == sql.FormatDebezium:
-		return "", syntax.Errorf(s.Source, s.Name.Span,
+		return "", syntax.Unsupportedf(s.Source, s.Name.Span,
 			"TRUNCATE is not supported for %q, a table of change events; truncate the table in its database", e.Name)
 	case e.Table.Unsupported != "": // writing the entry again would lose the unknown part
 		return "", fmt.Errorf("cannot truncate %s: %s; upgrade this client", e.Name, e.Table.Unsupported)

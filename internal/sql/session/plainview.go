@@ -89,7 +89,7 @@ func (c *call) renameView(ctx context.Context, s syntax.Statement) (string, erro
 	case !found:
 		return missing(s, catalog.PlainView)
 	case old.Kind != catalog.PlainView:
-		return "", syntax.Errorf(s.Source, s.Name.Span,
+		return "", syntax.Unsupportedf(s.Source, s.Name.Span,
 			"renaming the %s %q is not supported, because a topic cannot be renamed; to reuse the name, first run %s",
 			noun(old.Kind), old.Name, dropStatement(old))
 	}

@@ -37,12 +37,14 @@ type Error struct {
 	Code    sqlstate.Code
 }
 
-// Errorf returns an *Error that is a syntax error or, if its format says so, an unsupported feature.
+// Errorf returns an *Error that is a syntax error.
 func Errorf(source string, at Span, format string, a ...any) error {
-	if strings.Contains(format, "not supported") {
-		return CodedErrorf(sqlstate.FeatureNotSupported, source, at, format, a...)
-	}
 	return CodedErrorf(sqlstate.SyntaxError, source, at, format, a...)
+}
+
+// Unsupportedf returns an *Error for valid SQL that Ottla lacks.
+func Unsupportedf(source string, at Span, format string, a ...any) error {
+	return CodedErrorf(sqlstate.FeatureNotSupported, source, at, format, a...)
 }
 
 // CodedErrorf returns an *Error with a SQLSTATE.

@@ -128,7 +128,7 @@ func (p *parser) command() Command {
 		}
 		return Command{Kind: UnlistenCommand}
 	case p.is("listen"), p.is("notify"):
-		p.fail(p.peek().Span, "LISTEN and NOTIFY are not supported; use SUBSCRIBE")
+		p.failUnsupported(p.peek().Span, "LISTEN and NOTIFY are not supported; use SUBSCRIBE")
 	}
 	if c, ok := p.transactionCommand(); ok {
 		return c

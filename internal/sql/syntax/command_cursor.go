@@ -27,7 +27,7 @@ func (p *parser) fetchCommand(kind CommandKind) Command {
 	c := Command{Kind: kind, Count: 1}
 	switch p.peek().key {
 	case "prior", "first", "last", "absolute", "relative", "backward", "-":
-		p.fail(p.peek().Span, "this direction is not supported: a cursor only moves forward")
+		p.failUnsupported(p.peek().Span, "this direction is not supported: a cursor only moves forward")
 	}
 	if !p.accept("next") {
 		p.accept("forward")
@@ -69,11 +69,11 @@ func (p *parser) copyCommand() Command {
 	}
 	switch {
 	case p.is("("):
-		p.fail(p.peek().Span, "COPY with a list of columns is not supported; use COPY (SELECT …) TO STDOUT, or INSERT")
+		p.failUnsupported(p.peek().Span, "COPY with a list of columns is not supported; use COPY (SELECT …) TO STDOUT, or INSERT")
 	case p.is("from"):
-		p.fail(p.peek().Span, "COPY FROM is not supported; use INSERT")
+		p.failUnsupported(p.peek().Span, "COPY FROM is not supported; use INSERT")
 	case p.is("to") && p.ahead(1).key != "stdout":
-		p.fail(p.ahead(1).Span, `COPY to a file or a program is not supported; use TO STDOUT, or \copy in psql`)
+		p.failUnsupported(p.ahead(1).Span, `COPY to a file or a program is not supported; use TO STDOUT, or \copy in psql`)
 	}
 	p.expect("to")
 	p.expect("stdout")
@@ -89,7 +89,7 @@ func (p *parser) copyCommand() Command {
 		p.copyOption(&c)
 	}
 	if c.Header && c.Format == CopyBinary {
-		p.fail(start, "HEADER is not supported in the binary format")
+		p.failUnsupported(start, "HEADER is not supported in the binary format")
 	}
 	return c
 }
@@ -102,7 +102,7 @@ func (p *parser) copyOption(c *Command) {
 			"text": CopyText, "csv": CopyCSV, "binary": CopyBinary,
 		}[strings.ToLower(t.text)]
 		if !known {
-			p.fail(t.Span, "this format of COPY is not supported: the formats are text, csv and binary")
+			p.failUnsupported(t.Span, "this format of COPY is not supported: the formats are text, csv and binary")
 		}
 		c.Format = format
 	case p.accept("header", "false"), p.accept("header", "off"):
@@ -110,6 +110,6 @@ func (p *parser) copyOption(c *Command) {
 	case p.accept("header", "true"), p.accept("header", "on"), p.accept("header"):
 		c.Header = true
 	default:
-		p.fail(p.peek().Span, "this option of COPY is not supported: the options are FORMAT and HEADER")
+		p.failUnsupported(p.peek().Span, "this option of COPY is not supported: the options are FORMAT and HEADER")
 	}
 }

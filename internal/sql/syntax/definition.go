@@ -54,7 +54,7 @@ func (p *parser) plainView(s *Statement) {
 		p.unsupported("WITH CHECK OPTION")
 	}
 	if p.params > 0 {
-		p.fail(s.Name.Span, "parameters are not supported in CREATE VIEW")
+		p.failUnsupported(s.Name.Span, "parameters are not supported in CREATE VIEW")
 	}
 }
 
@@ -85,7 +85,7 @@ func (p *parser) rename(s *Statement) {
 	s.Conditional = p.accept("if", "exists")
 	s.Name = p.topic()
 	if !p.accept("rename", "to") {
-		p.fail(p.peek().Span, "ALTER %s is not supported, except for RENAME TO on a view", object)
+		p.failUnsupported(p.peek().Span, "ALTER %s is not supported, except for RENAME TO on a view", object)
 	}
 	s.NewName = p.unqualifiedTopic()
 }
@@ -95,7 +95,7 @@ func (p *parser) takeOver(s *Statement) {
 	s.Kind = TakeOver
 	s.Name = p.topic()
 	if !p.accept("owner", "to", "current_user") {
-		p.fail(p.peek().Span,
+		p.failUnsupported(p.peek().Span,
 			"ALTER of a materialized view or query is not supported, except for OWNER TO CURRENT_USER")
 	}
 }
@@ -147,5 +147,5 @@ func (p *parser) rejectOtherStatements() {
 	case t.key == "grant", t.key == "revoke":
 		hint = "the ACLs of topics decide who may read and write; see `ottla acl --help`"
 	}
-	p.fail(t.Span, "%s is not supported: %s", words, hint)
+	p.failUnsupported(t.Span, "%s is not supported: %s", words, hint)
 }

@@ -178,7 +178,7 @@ func (p *parser) unqualifiedTopic() Name {
 	if n > 0 && !name.Quoted && !strings.HasPrefix(rest, "--") {
 		whole := name.Text + rest[:n]
 		if name.Folded() == InformationSchema || name.Folded() == CatalogSchema {
-			p.fail(name.Span, "%s is not supported here; only a query can read its tables", name.Text)
+			p.failUnsupported(name.Span, "%s is not supported here; only a query can read its tables", name.Text)
 		}
 		p.fail(Span{name.Start, name.End + n},
 			`syntax error at %s: a topic name with a dot or a hyphen needs double quotes: "%s"`, whole, whole)

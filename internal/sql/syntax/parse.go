@@ -84,7 +84,16 @@ func (p *parser) fail(at Span, format string, a ...any) {
 	}
 }
 
-func (p *parser) unsupported(what string) { p.fail(p.peek().Span, "%s is not supported", what) }
+// failUnsupported is fail for valid SQL that Ottla lacks.
+func (p *parser) failUnsupported(at Span, format string, a ...any) {
+	if p.err == nil {
+		p.err = Unsupportedf(p.source, at, format, a...)
+	}
+}
+
+func (p *parser) unsupported(what string) {
+	p.failUnsupported(p.peek().Span, "%s is not supported", what)
+}
 
 // unexpected fails at the next token. A keyword of PostgreSQL outside the subset is reported as unsupported.
 func (p *parser) unexpected(expected string) {
@@ -144,7 +153,7 @@ func (p *parser) alias() Name {
 	case p.accept("as"):
 		return p.label()
 	case p.is("emit", "changes"), p.is("emit", "final"):
-		p.fail(p.peek().Span, "EMIT is not supported; use --follow for a live query")
+		p.failUnsupported(p.peek().Span, "EMIT is not supported; use --follow for a live query")
 	case p.atName():
 		return p.label()
 	}

@@ -98,6 +98,7 @@ func (p *parser) collation() {
 	p.skipSystemSchema()
 	name := p.label()
 	if !slices.Contains([]string{"default", "C", "POSIX", "ucs_basic"}, name.Folded()) {
-		p.fail(name.Span, `the collation %q is not supported; text is ordered by its bytes, as with "C"`, name.Text)
+		p.failUnsupported(name.Span,
+			`the collation %q is not supported; text is ordered by its bytes, as with "C"`, name.Text)
 	}
 }

@@ -133,7 +133,7 @@ func (p *parser) createTable(s *Statement) {
 	s.Conditional = p.accept("if", "not", "exists")
 	s.Name = p.topic()
 	if p.is("as") {
-		p.fail(p.peek().Span, "CREATE TABLE AS is not supported; use CREATE MATERIALIZED VIEW or INSERT INTO")
+		p.failUnsupported(p.peek().Span, "CREATE TABLE AS is not supported; use CREATE MATERIALIZED VIEW or INSERT INTO")
 	}
 	// A change table takes its columns from the records' schemas, so it may have only options.
 	if !p.is("with") {
@@ -180,7 +180,7 @@ func (p *parser) tableElement(s *Statement) {
 }
 
 func (p *parser) unsupportedConstraint() {
-	p.fail(p.peek().Span, "%s is not supported: the constraints are NOT NULL and PRIMARY KEY",
+	p.failUnsupported(p.peek().Span, "%s is not supported: the constraints are NOT NULL and PRIMARY KEY",
 		strings.ToUpper(p.peek().text))
 }
 
