@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/connect/convert"
 	"ottla.dev/ottla/connect/internal/badrecord"
 	"ottla.dev/ottla/connect/internal/httpclient"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // maxResponseBytes keeps a report, in which JSON can escape every byte, below Kafka's default size limit.
@@ -165,7 +166,8 @@ func (s *sink) send(ctx context.Context, b *batch) (*httpclient.Response, error)
 		Secrets:     s.secrets,
 		SecretURL:   true,
 	}
-	for retry := 0; ; retry++ {
+	for attempt := range retry.Every(0).Loop(ctx) {
+		retries := attempt.Number - 1
 		resp, err := s.attempt(ctx, request)
 		retriable := err != nil
 		if failed := (tokenError{}); errors.As(err, &failed) {
@@ -180,15 +182,15 @@ func (s *sink) send(ctx context.Context, b *batch) (*httpclient.Response, error)
 			return resp, err
 		case ctx.Err() != nil:
 			return nil, ctx.Err()
-		case retry >= s.backoff.Retries:
-			return resp, fmt.Errorf("%w (after %d retries)", err, retry)
+		case retries >= s.backoff.Retries:
+			return resp, fmt.Errorf("%w (after %d retries)", err, retries)
 		}
 		s.retries++
-		s.report(fmt.Sprintf("retry %d of %d for %v: %v", retry+1, s.backoff.Retries, b.entries[0].record.Origin, err))
-		if err := s.backoff.Wait(ctx, retry, resp); err != nil {
-			return nil, err
-		}
+		origin := b.entries[0].record.Origin
+		s.report(fmt.Sprintf("retry %d of %d for %v: %v", attempt.Number, s.backoff.Retries, origin, err))
+		attempt.SetPause(s.backoff.Delay(retries, resp, time.Now()))
 	}
+	return nil, ctx.Err()
 }
 
 // attempt sends a request. If the server rejects a token that was cached, it is sent again with a new one.

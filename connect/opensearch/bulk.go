@@ -9,8 +9,10 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+	"time"
 
 	"ottla.dev/ottla/connect/internal/httpclient"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // maxBatchLength keeps a response with an error for every item below maxResponseBytes.
@@ -94,7 +96,8 @@ func outcomes(actions []*action, items []item) []outcome {
 
 // bulk returns nil when all actions are written or skipped.
 func (s *sink) bulk(ctx context.Context, actions []*action) error {
-	for retry := 0; ; retry++ {
+	retries := 0 // since the last progress
+	for attempt := range retry.Every(0).Loop(ctx) {
 		resp, err := s.post(ctx, actions)
 		if err != nil {
 			return err
@@ -125,16 +128,16 @@ func (s *sink) bulk(ctx context.Context, actions []*action) error {
 		case len(remaining) == 0:
 			return nil
 		case len(remaining) < len(actions) && s.backoff.Retries > 0:
-			retry = 0
-		case retry >= s.backoff.Retries:
-			return fmt.Errorf("%d documents were not written after %d retries: %w", len(remaining), retry, reason)
+			retries = 0
+		case retries >= s.backoff.Retries:
+			return fmt.Errorf("%d documents were not written after %d retries: %w", len(remaining), retries, reason)
 		}
 		s.retried(reason)
-		if err := s.backoff.Wait(ctx, retry, resp); err != nil {
-			return err
-		}
+		attempt.SetPause(s.backoff.Delay(retries, resp, time.Now()))
+		retries++
 		actions = remaining
 	}
+	return ctx.Err()
 }
 
 func (s *sink) post(ctx context.Context, actions []*action) (*httpclient.Response, error) {

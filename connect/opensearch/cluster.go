@@ -17,6 +17,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/httpclient"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 const (
@@ -63,8 +64,8 @@ func (c *cluster) send(ctx context.Context, r httpclient.Request, abandoned func
 	header := r.Header
 	first := c.next()
 	r.MaxResponse = maxResponseBytes
-	for attempt := 0; ; attempt++ {
-		i := (first + attempt) % len(c.nodes)
+	for attempt := range retry.Every(0).Loop(ctx) {
+		i := (first + attempt.Number - 1) % len(c.nodes)
 		n := c.nodes[i]
 		r.URL = n.url + path
 		r.Header = maps.Clone(header)
@@ -80,19 +81,18 @@ func (c *cluster) send(ctx context.Context, r httpclient.Request, abandoned func
 		}
 		c.failed[i].Store(new(time.Now()))
 		// A retry is one attempt on every node.
-		switch retry := attempt / len(c.nodes); {
+		switch retries := (attempt.Number - 1) / len(c.nodes); {
 		case ctx.Err() != nil:
 			return nil, ctx.Err()
-		case (attempt+1)%len(c.nodes) != 0:
-		case retry >= c.backoff.Retries:
-			return nil, fmt.Errorf("%w (after %d retries)", err, retry)
+		case attempt.Number%len(c.nodes) != 0:
+		case retries >= c.backoff.Retries:
+			return nil, fmt.Errorf("%w (after %d retries)", err, retries)
 		default:
 			c.retried(err)
-			if err := c.backoff.Wait(ctx, retry, resp); err != nil {
-				return nil, err
-			}
+			attempt.SetPause(c.backoff.Delay(retries, resp, time.Now()))
 		}
 	}
+	return nil, ctx.Err()
 }
 
 func (c *cluster) attempt(ctx context.Context, r httpclient.Request, abandoned func()) (*httpclient.Response, error) {

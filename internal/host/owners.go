@@ -182,12 +182,10 @@ func (o *nodeOwners) signingKey(ctx context.Context) (*record.UserScramCredentia
 	if err := cmp.Or(err, altered.Error()); err != nil {
 		return nil, err
 	}
-	for {
+	for range retry.Every(ownerKeyPoll).Loop(ctx) {
 		if key := o.findKey(); key != nil {
 			return key, nil
 		}
-		if err := retry.Sleep(ctx, ownerKeyPoll); err != nil {
-			return nil, err
-		}
 	}
+	return nil, ctx.Err()
 }

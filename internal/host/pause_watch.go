@@ -148,12 +148,10 @@ func (p *pauseProbe) awaitBrokers(ctx context.Context) {
 	var asking sync.WaitGroup
 	for _, id := range cluster.Brokers.NodeIDs() {
 		asking.Go(func() {
-			for {
+			retry.Every(promotionPoll).Until(ctx, func() bool {
 				states, _ := admin.StandbyStates(ctx, client.Broker(int(id)), p.topics...)
-				if states.Pause(p.topics).Err() == nil || retry.Sleep(ctx, promotionPoll) != nil {
-					return
-				}
-			}
+				return states.Pause(p.topics).Err() == nil
+			})
 		})
 	}
 	asking.Wait()

@@ -133,8 +133,7 @@ func (s *supervisor) run(ctx context.Context) {
 	defer close(s.done)
 	tried := releaseInTime(s.tried)
 	defer func() { tried() }()
-	backoff := retry.Backoff{First: firstBackoff, Max: MaxBackoff}
-	for {
+	for attempt := range retry.Doubling(firstBackoff, MaxBackoff).Loop(ctx) {
 		s.mu.Lock()
 		s.attempt = time.Now()
 		s.mu.Unlock()
@@ -151,7 +150,7 @@ func (s *supervisor) run(ctx context.Context) {
 			// A backend that fails soon after each start is in one long outage.
 			if time.Since(opened) > overdueAfter || errors.Is(err, errSwitch) {
 				s.beginOutage()
-				backoff.Reset()
+				attempt.Reset()
 			}
 			if errors.Is(err, errSwitch) {
 				tried = s.delayRequests()
@@ -165,6 +164,7 @@ func (s *supervisor) run(ctx context.Context) {
 			return
 		}
 		if errors.Is(err, errSwitch) {
+			attempt.SetPause(0)
 			continue
 		}
 		s.set(nil, nil, err.Error())
@@ -173,11 +173,8 @@ func (s *supervisor) run(ctx context.Context) {
 			s.failed <- err
 			return
 		}
-		pause := backoff.Next()
-		s.log.Error("the service is unavailable; retrying", "error", err, "backoff", pause.Round(time.Millisecond))
-		if retry.Sleep(ctx, pause) != nil {
-			return
-		}
+		pause := attempt.Pause().Round(time.Millisecond)
+		s.log.Error("the service is unavailable; retrying", "error", err, "backoff", pause)
 	}
 }
 

@@ -83,16 +83,15 @@ func describeTopic(
 }
 
 // loadLayout requests the layout of a topic, and caches it.
-func (c *callerClient) loadLayout(ctx context.Context, name string) (*topicLayout, error) {
-	backoff := newBackoff()
-	start := time.Now()
-	for {
-		mayAppear := time.Since(start) < creationWait
+func (c *callerClient) loadLayout(ctx context.Context, name string) (_ *topicLayout, failure error) {
+	for attempt := range retries().Loop(ctx) {
+		mayAppear := attempt.Elapsed() < creationWait
 		topic, err := describeTopic(ctx, c.kafka, name, true)
 		if err != nil {
+			failure = err
 			again := canPass(err) || mayAppear && codeOf(err) == codeUnknownTopic
-			if !again || backoff.Wait(ctx) != nil {
-				return nil, err
+			if !again {
+				break
 			}
 			continue
 		}
@@ -105,11 +104,11 @@ func (c *callerClient) loadLayout(ctx context.Context, name string) (*topicLayou
 		c.topics.put(name, layout, layoutLifetime)
 		return layout, nil
 	}
+	return nil, failure
 }
 
-func newBackoff() retry.Backoff {
-	return retry.Backoff{First: 10 * time.Millisecond, Max: 250 * time.Millisecond}
-}
+// retries returns the policy for requests to the brokers.
+func retries() retry.Policy { return retry.Doubling(10*time.Millisecond, 250*time.Millisecond) }
 
 // canPass reports whether a request to the brokers is worth another attempt.
 func canPass(err error) bool {

@@ -53,25 +53,21 @@ func (c *callerClient) takeProducer(ctx context.Context) (*producer, error) {
 		return p, nil
 	default:
 	}
-	backoff := newBackoff()
-	for {
-		resp, err := kmsg.NewPtrInitProducerIDRequest().RequestWith(ctx, c.kafka)
-		if err == nil {
-			err = kerr.ErrorForCode(resp.ErrorCode)
+	var resp *kmsg.InitProducerIDResponse
+	err := retries().Do(ctx, canPass, func() (err error) {
+		resp, err = kmsg.NewPtrInitProducerIDRequest().RequestWith(ctx, c.kafka)
+		if err != nil {
+			return err
 		}
-		switch {
-		case err == nil:
-			return &producer{
-				id:        resp.ProducerID,
-				epoch:     resp.ProducerEpoch,
-				sequences: map[sequenceKey]*sequence{},
-			}, nil
-		case errclass.Denied(err):
-			return nil, fmt.Errorf("the caller has the WRITE permission on no topic: %w", err)
-		case !canPass(err) || backoff.Wait(ctx) != nil:
-			return nil, fmt.Errorf("cannot get a producer ID: %w", err)
-		}
+		return kerr.ErrorForCode(resp.ErrorCode)
+	})
+	switch {
+	case errclass.Denied(err):
+		return nil, fmt.Errorf("the caller has the WRITE permission on no topic: %w", err)
+	case err != nil:
+		return nil, fmt.Errorf("cannot get a producer ID: %w", err)
 	}
+	return &producer{id: resp.ProducerID, epoch: resp.ProducerEpoch, sequences: map[sequenceKey]*sequence{}}, nil
 }
 
 func (c *callerClient) returnProducer(p *producer) {

@@ -104,21 +104,29 @@ func (w *write) sendAll(ctx context.Context) (err error) {
 	if err := w.assign(); err != nil {
 		return err
 	}
-	backoff := newBackoff()
+	for attempt := range retries().Loop(ctx) {
+		if attempt.Number > 1 {
+			if err := w.refreshLayout(ctx); err != nil {
+				return err
+			}
+		}
+		if w.sendUntilRetry(ctx) {
+			return nil
+		}
+	}
+	return ctx.Err()
+}
+
+// sendUntilRetry sends rounds until a batch needs another attempt, and reports whether all queues are finished instead.
+func (w *write) sendUntilRetry(ctx context.Context) (finished bool) {
 	for len(w.queues) > 0 {
 		w.sendRound(ctx)
 		w.removeFinished()
-		if !slices.ContainsFunc(w.queues, func(q *partitionQueue) bool { return q.retrying != nil }) {
-			continue
-		}
-		if err := backoff.Wait(ctx); err != nil {
-			return err
-		}
-		if err := w.refreshLayout(ctx); err != nil {
-			return err
+		if slices.ContainsFunc(w.queues, func(q *partitionQueue) bool { return q.retrying != nil }) {
+			return false
 		}
 	}
-	return nil
+	return true
 }
 
 func (w *write) refreshLayout(ctx context.Context) error {

@@ -1,7 +1,6 @@
 package httpclient
 
 import (
-	"context"
 	"net/http"
 	"time"
 
@@ -30,11 +29,6 @@ func (b Backoff) Delay(attempt int, resp *Response, now time.Time) time.Duration
 		return delay
 	}
 	return max(delay, retryafter.Delay(resp.Header, now))
-}
-
-// Wait waits for the Delay, or returns the error of ctx if that ends first.
-func (b Backoff) Wait(ctx context.Context, attempt int, resp *Response) error {
-	return retry.Sleep(ctx, b.Delay(attempt, resp, time.Now()))
 }
 
 // Transient reports whether a status usually means that the same request can succeed later.

@@ -20,9 +20,5 @@ func (r *Request) CommandOn(command string, operands []string, flags ...string) 
 // Settle waits up to two seconds until done reports that a change is visible, so that the next page
 // shows it. A change reaches the brokers and workers shortly after it is accepted.
 func (r *Request) Settle(done func() bool) {
-	for end := time.Now().Add(2 * time.Second); !done() && time.Now().Before(end); {
-		if retry.Sleep(r.Ctx, 50*time.Millisecond) != nil {
-			return
-		}
-	}
+	retry.Every(50*time.Millisecond).Within(2*time.Second).Until(r.Ctx, done)
 }

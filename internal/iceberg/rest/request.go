@@ -77,11 +77,12 @@ func (c *Client) callWithToken(ctx context.Context, token, method, address strin
 			return err
 		}
 	}
-	backoff := retry.Backoff{First: firstBackoff, Max: time.Minute}
 	renewed := false
 	_, settings := c.effective()
-	for failures := 0; ; {
-		err := c.attempt(ctx, token, method, address, payload, result)
+	failures := 0
+	var err error
+	for attempt := range retry.Doubling(firstBackoff, time.Minute).Loop(ctx) {
+		err = c.attempt(ctx, token, method, address, payload, result)
 		failure, ok := errors.AsType[*requestError](err)
 		if !ok {
 			return err
@@ -89,6 +90,7 @@ func (c *Client) callWithToken(ctx context.Context, token, method, address strin
 		unauthorized := failure.status == http.StatusUnauthorized || failure.status == statusTokenExpired
 		if unauthorized && token == "" && !renewed && c.discardToken() {
 			renewed = true
+			attempt.SetPause(0)
 			continue
 		}
 		failures++
@@ -96,10 +98,9 @@ func (c *Client) callWithToken(ctx context.Context, token, method, address strin
 		if !failure.transient || !repeatable || failures > settings.retries {
 			return err
 		}
-		if retry.Sleep(ctx, max(backoff.After(failures), failure.retryAfter)) != nil {
-			return err
-		}
+		attempt.SetPause(max(attempt.Pause(), failure.retryAfter))
 	}
+	return err
 }
 
 func (c *Client) attempt(ctx context.Context, token, method, address string, payload []byte, result any) error {

@@ -22,23 +22,24 @@ import (
 // errRebalancing means that the group has not assigned the partitions of its next generation yet.
 var errRebalancing = fmt.Errorf("the consumer is waiting for its assignment; try again: %w", kerr.RebalanceInProgress)
 
-func newBackoff() retry.Backoff { return retry.Backoff{First: 50 * time.Millisecond, Max: time.Second} }
+// The pauses between the attempts of a request.
+const (
+	firstPause = 50 * time.Millisecond
+	maxPause   = time.Second
+)
 
 // persist repeats an operation while a leader or the coordinator moves or the group rebalances, up to requestTimeout.
 func (c *Consumer) persist(ctx context.Context, attempt func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
+	again := func(err error) bool {
+		isMoving := errclass.Transient(err) || errclass.Disconnected(err) || errclass.Unlisted(err)
+		isRebalancing := errclass.Is(err, kerr.RebalanceInProgress, kerr.IllegalGeneration)
+		isRenewed := errclass.Is(err, kgo.ErrClientClosed, context.Canceled)
+		return isMoving || isRebalancing || isRenewed
+	}
 	return c.untilClosed(ctx, func(ctx context.Context) error {
-		backoff := newBackoff()
-		for {
-			err := attempt(ctx)
-			isMoving := errclass.Transient(err) || errclass.Disconnected(err) || errclass.Unlisted(err)
-			isRebalancing := errclass.Is(err, kerr.RebalanceInProgress, kerr.IllegalGeneration)
-			isRenewed := errclass.Is(err, kgo.ErrClientClosed, context.Canceled)
-			if !isMoving && !isRebalancing && !isRenewed || backoff.Wait(ctx) != nil {
-				return err
-			}
-		}
+		return retry.Doubling(firstPause, maxPause).Do(ctx, again, func() error { return attempt(ctx) })
 	})
 }
 

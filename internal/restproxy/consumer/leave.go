@@ -65,11 +65,7 @@ func (c *Consumer) Shutdown() {
 	ctx, cancel := context.WithTimeout(context.Background(), releaseTimeout)
 	defer cancel()
 	c.releaseAll()
-	for c.groupRebalances(ctx) {
-		if retry.Sleep(ctx, describeInterval) != nil {
-			return
-		}
-	}
+	retry.Every(describeInterval).Until(ctx, func() bool { return !c.groupRebalances(ctx) })
 }
 
 // groupRebalances reports whether the group is known to be in PreparingRebalance or CompletingRebalance.

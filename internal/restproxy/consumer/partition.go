@@ -51,7 +51,10 @@ const (
 )
 
 func newPartition(name model.TopicPartition) *partition {
-	start := progress{leader: fetch.Leader{ID: fetch.NoLeader, Epoch: fetch.NoEpoch}, backoff: newBackoff()}
+	start := progress{
+		leader:  fetch.Leader{ID: fetch.NoLeader, Epoch: fetch.NoEpoch},
+		backoff: retry.Backoff{First: firstPause, Max: maxPause},
+	}
 	return &partition{name: name, committed: -1, progress: start}
 }
 

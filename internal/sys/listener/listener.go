@@ -39,17 +39,14 @@ type persistent struct {
 }
 
 func (p *persistent) Accept() (net.Conn, error) {
-	backoff := retry.Backoff{First: firstAcceptPause, Max: maxAcceptPause}
-	for {
+	for range retry.Doubling(firstAcceptPause, maxAcceptPause).Loop(p.open) {
 		conn, err := p.Listener.Accept()
 		if err == nil || errors.Is(err, net.ErrClosed) || p.open.Err() != nil {
 			return conn, err
 		}
 		p.log.Warn("cannot accept a connection; retrying", "listener", p.Addr().String(), "error", err)
-		if backoff.Wait(p.open) != nil {
-			return nil, net.ErrClosed
-		}
 	}
+	return nil, net.ErrClosed
 }
 
 func (p *persistent) Close() error {
