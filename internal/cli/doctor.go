@@ -92,7 +92,7 @@ func doctor(ctx context.Context, h command.Host, c *command.Cluster, f doctorFla
 		reported = s.PartList()
 		if silent := health.SilentBrokers(s); len(silent) > 0 && f.form.IsText() {
 			fmt.Fprintf(h.Err, "broker %s cannot be reached, so some checks wait for a timeout; "+
-				"`ottla cluster health` shows the cause at once\n", human.IDs(silent))
+				"%s shows the cause at once\n", human.IDs(silent), finding.Ottla("cluster health"))
 		}
 		found, err = health.Diagnose(ctx, a, s, f.over)
 		inStore, hasStore := health.CheckStore(ctx, a, s)

@@ -118,8 +118,8 @@ func (c *call) alterCredential(ctx context.Context, user, name string, value *st
 func (c *call) warnOfPasswords(ctx context.Context, user string, mechanisms []string, changes map[string]*string) {
 	// Kafka's script has no option that could confirm the inheritance, so this one only warns.
 	if left, _ := userdelete.Leftovers(ctx, c.admin, user); len(left[user]) > 0 {
-		fmt.Fprintln(c.Err, "WARN", output.Escape(fmt.Sprintf("%q inherits the rights of a deleted user of that name; "+
-			"see `ottla acl list`", user)))
+		fmt.Fprintln(c.Err, "WARN", output.Escape(fmt.Sprintf("%q inherits the rights of a deleted user of that "+
+			"name; see %s", user, finding.Ottla("acl list"))))
 	}
 	var findings []finding.Finding
 	for _, mechanism := range mechanisms {

@@ -18,7 +18,7 @@ func ignoredRoles(restored *image.Image, node *config.Config) []string {
 	}
 	for rule := range restored.ACLs() {
 		if _, isForRole := acl.GroupName(rule.Principal); isForRole {
-			return []string{"the rights of roles, if the old cluster applied them: run `" + admin.EnableRoles + "`"}
+			return []string{"the rights of roles, if the old cluster applied them: run " + admin.EnableRoles().String()}
 		}
 	}
 	return nil

@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/explain"
 	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/host"
@@ -110,10 +111,9 @@ func javaOutage(outage string, all []worker.Status) finding.Finding {
 func explainSinkGroup(problems []finding.Finding, sink string, config map[string]string) {
 	group := cmp.Or(config["consumer.override.group.id"], "connect-"+sink)
 	for i, p := range problems {
-		if strings.HasPrefix(p.What, "group "+group+" has no members") {
-			problems[i].Fix = fmt.Sprintf(
-				"it holds the offsets of connector %s; run `ottla connect status %[1]s` for details",
-				output.Escape(sink))
+		if p.Kind == explain.EmptyGroup && p.Subject == group {
+			problems[i].Fix = fmt.Sprintf("it holds the offsets of connector %s; run %s for details",
+				output.Escape(sink), finding.Ottla("connect status %s", sink))
 		}
 	}
 }

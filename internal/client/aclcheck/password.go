@@ -37,8 +37,8 @@ func CheckPassword(change PasswordChange, state State) []finding.Finding {
 	// The cluster may not know that these ACLs were a deleted user's, or they may be meant for the new user.
 	isOther := func(b acl.Binding) bool { return b.Principal != principal || b.Permission != acl.Allow }
 	if n := len(slices.DeleteFunc(slices.Clone(state.ACLs), isOther)); n > 0 && state.IsNewUser(change.User) {
-		r.add(finding.Note, principal, "the new user %q gets the %s that the name already has; see `ottla acl list`",
-			change.User, human.Count(n, "ACL", "ACLs"))
+		r.add(finding.Note, principal, "the new user %q gets the %s that the name already has; see %s",
+			change.User, human.Count(n, "ACL", "ACLs"), finding.Ottla("acl list"))
 	}
 	if len(state.Mechanisms) > 0 && !slices.Contains(state.Mechanisms, change.Mechanism) {
 		r.add(finding.Note, principal, "%q cannot log in with %s yet, because no listener enables it; "+
@@ -48,8 +48,9 @@ func CheckPassword(change PasswordChange, state State) []finding.Finding {
 	for _, c := range state.Credentials {
 		isChanged := c.Mechanism == change.Mechanism || slices.Contains(change.AlsoChanged, c.Mechanism)
 		if c.User == change.User && !isChanged {
-			r.add(finding.Note, principal, "the %s password of %q stays valid; if it has leaked, "+
-				"`ottla user create --disconnect` replaces the passwords of all mechanisms", c.Mechanism, c.User)
+			r.add(finding.Note, principal, "the %s password of %q stays valid; "+
+				"if it has leaked, %s replaces the passwords of all mechanisms",
+				c.Mechanism, c.User, finding.Ottla("user create %s --disconnect", c.User))
 		}
 	}
 	return r.findings

@@ -23,7 +23,7 @@ func (s *Cluster) ImpossibleFactors() (found []finding.Finding) {
 	switch {
 	case usable < len(s.Brokers):
 		brokers = human.Count(usable, "broker that is not drained", "brokers that are not drained")
-		fix = "add a broker, or end a drain with `ottla cluster add BROKER --execute`"
+		fix = fmt.Sprintf("add a broker, or end a drain with %s", finding.Ottla("cluster add BROKER --execute"))
 	case usable > len(s.liveBrokers()):
 		brokers = human.Count(usable, "registered broker", "registered brokers")
 	}

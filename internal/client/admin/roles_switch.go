@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // This file reads whether the brokers apply the ACLs of roles. A broker lists the property only if it is set, and
@@ -17,8 +18,8 @@ import (
 
 const rolesKey = string(config.OttlaACLGroupsEnable)
 
-// EnableRoles is the command that makes all nodes apply the ACLs of roles.
-const EnableRoles = "ottla config set cluster " + rolesKey + "=true"
+// EnableRoles returns the command that makes all nodes apply the ACLs of roles.
+func EnableRoles() finding.Command { return finding.Ottla("config set cluster %s=true", rolesKey) }
 
 // RoleSwitch is the value of ottla.acl.groups.enable.
 type RoleSwitch int
@@ -34,7 +35,7 @@ const (
 func (s RoleSwitch) Warning() string {
 	switch s {
 	case RolesOff:
-		return "roles grant no rights, because " + rolesKey + " is off; enable them with `" + EnableRoles + "`"
+		return "roles grant no rights, because " + rolesKey + " is off; enable them with " + EnableRoles().String()
 	case RolesUnknown:
 		return "roles grant rights only if " + rolesKey + " is on, which could not be read; " +
 			"that needs DescribeConfigs on the cluster"

@@ -32,9 +32,9 @@ func Group(
 		second, err = c.DescribeGroup(ctx, name)
 		switch {
 		case errors.Is(err, kerr.GroupIDNotFound):
-			return nil, fmt.Errorf(
-				"group %s does not exist: no consumer has joined it or committed offsets for it, or its offsets expired "+
-					"(offsets.retention.minutes) after its last member left; list groups with `ottla group list`", name)
+			return nil, fmt.Errorf("group %s does not exist: no consumer has joined it or committed offsets for it, "+
+				"or its offsets expired (offsets.retention.minutes) after its last member left; "+
+				"list groups with %s", name, finding.Ottla("group list"))
 		case errors.Is(err, kerr.CoordinatorLoadInProgress):
 			return []finding.Finding{{
 				What: "The group's coordinator has just started or changed, and is loading the group's offsets from the log.",
@@ -45,8 +45,9 @@ func Group(
 			return []finding.Finding{{
 				What: "The group has no coordinator: the partition of " + model.OffsetsTopic +
 					" that stores it has no leader, or that topic cannot be created.",
-				Fix: "check with `ottla topic describe " + model.OffsetsTopic +
-					"`; start the brokers that are down, or as many brokers as offsets.topic.replication.factor requires",
+				Fix: fmt.Sprintf("check with %s; start the brokers that are down, "+
+					"or as many brokers as offsets.topic.replication.factor requires",
+					finding.Ottla("topic describe %s", model.OffsetsTopic)),
 			}}, nil
 		case err != nil:
 			return nil, admin.GroupError(name, err)
@@ -175,8 +176,9 @@ func stateFindings(g *admin.Group, still bool, interval time.Duration, readLog f
 			return []finding.Finding{
 				{
 					What: what + ".",
-					Fix: "start its share consumers, such as `ottla consume TOPIC --share " + human.ShellWord(g.Group) +
-						"`; if they are running, check their logs for why they cannot join",
+					Fix: fmt.Sprintf("start its share consumers, such as %s; "+
+						"if they are running, check their logs for why they cannot join",
+						finding.Ottla("consume TOPIC --share %s", g.Group)),
 				},
 			}
 		}
@@ -258,8 +260,7 @@ func topicFindings(g *admin.Group) (found []finding.Finding) {
 	for _, t := range slices.Sorted(maps.Keys(missing)) {
 		found = append(found, finding.Finding{
 			What: fmt.Sprintf("Members are subscribed to topic %s, which does not exist.", t),
-			Fix: fmt.Sprintf("create it with `ottla topic create %s`, or correct the subscription",
-				human.ShellWord(t)),
+			Fix:  fmt.Sprintf("create it with %s, or correct the subscription", finding.Ottla("topic create %s", t)),
 		})
 	}
 	return found
@@ -337,7 +338,7 @@ func partitionFindings(g *admin.Group, was, p *admin.GroupPartition, stalls stal
 		return []finding.Finding{{
 			What: fmt.Sprintf("%s: the end offset is unknown: the topic was deleted, or the partition has no leader.",
 				p.Name()),
-			Fix: fmt.Sprintf("check with `ottla topic describe %s`", human.ShellWord(p.Topic)),
+			Fix: fmt.Sprintf("check with %s", finding.Ottla("topic describe %s", p.Topic)),
 		}}
 	case p.Committed != nil && p.Start != nil && *p.Committed < *p.Start:
 		return []finding.Finding{{
@@ -352,8 +353,8 @@ func partitionFindings(g *admin.Group, was, p *admin.GroupPartition, stalls stal
 				"%s: the committed offset %d is past the end offset %d: the topic was recreated or has lost records.",
 				p.Name(), *p.Committed, *p.End),
 			Fix: fmt.Sprintf("consumers reset their position according to auto.offset.reset; "+
-				"to reset it yourself, run `ottla group reset-offsets %s --topic %s:%d --to-earliest`",
-				human.ShellWord(g.Group), p.Topic, p.Partition),
+				"to reset it yourself, run %s",
+				finding.Ottla("group reset-offsets %s --topic %s:%d --to-earliest", g.Group, p.Topic, p.Partition)),
 		}}
 	case !isConsuming(g):
 		return nil // stateFindings already explains why the group is not consuming
@@ -379,7 +380,7 @@ func lagFindings(g *admin.Group, was, p *admin.GroupPartition, stalls stallRepor
 			What: fmt.Sprintf(
 				"%s: read_committed consumers are blocked at offset %d by an open transaction; the end offset is %d.",
 				p.Name(), *p.Stable, *p.End),
-			Fix: fmt.Sprintf("run `ottla txn explain %s` to identify its producer", p.Name()),
+			Fix: fmt.Sprintf("run %s to identify its producer", finding.Ottla("txn explain %s", p.Name())),
 		}}
 	case moved && was.Committed == nil:
 		return []finding.Finding{
@@ -436,7 +437,8 @@ func pendingFindings(ctx context.Context, c *admin.Client, was, g *admin.Group) 
 	}}
 	details, err := c.Kadm().ListTopicsWithInternal(ctx, model.OffsetsTopic)
 	if err != nil || len(details[model.OffsetsTopic].Partitions) == 0 {
-		found[0].Fix = "the transaction must commit or abort; list open transactions with `ottla txn list --state Ongoing`"
+		found[0].Fix = fmt.Sprintf("the transaction must commit or abort; list open transactions with %s",
+			finding.Ottla("txn list --state Ongoing"))
 		return found, nil //nolint:nilerr // the user may not be authorized for the topic, and the finding is still valid
 	}
 	scope := make(kadm.TopicsSet)

@@ -6,6 +6,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/sys/ptr"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -53,8 +54,8 @@ func (p pace) bottleneck(g *admin.Group) (skew, fix string) {
 	if shared {
 		return "", more + ", or " + faster
 	}
-	return "", fmt.Sprintf("%s, or add partitions with `ottla topic alter %s --partitions N` and "+
-		"start more consumers (the group has %s)", faster, human.ShellWord(slowest.Topic), size)
+	return "", fmt.Sprintf("%s, or add partitions with %s and start more consumers (the group has %s)",
+		faster, finding.Ottla("topic alter %s --partitions N", slowest.Topic), size)
 }
 
 // shareOfWrites returns a partition's share of the writes to its topic, and whether that makes it hot.

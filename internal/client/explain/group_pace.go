@@ -15,7 +15,6 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/ptr"
 	"ottla.dev/ottla/internal/text/finding"
-	"ottla.dev/ottla/internal/text/human"
 )
 
 // Lag is a sawtooth that drops at each commit, so two samples a few seconds apart do not show whether a
@@ -321,8 +320,8 @@ func (r paceReport) findings() []finding.Finding {
 		return []finding.Finding{{What: what, Fix: fixUndecided}}
 	case !r.stallReported: // a stall already explains why the pace is unknown
 		return []finding.Finding{{
-			What: fmt.Sprintf("%s.%s Whether the lag is growing is unknown, because %v; "+
-				"`ottla group explain %s --for 90s` measures it.", state, age, r.unmeasured, human.ShellWord(g.Group)),
+			What: fmt.Sprintf("%s.%s Whether the lag is growing is unknown, because %v; %s measures it.",
+				state, age, r.unmeasured, finding.Ottla("group explain %s --for 90s", g.Group)),
 			Fix: "",
 		}}
 	}

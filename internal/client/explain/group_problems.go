@@ -12,6 +12,9 @@ import (
 	"ottla.dev/ottla/internal/text/human"
 )
 
+// EmptyGroup is the kind of the problem of a group that has records to read, but no members. Its subject is the group.
+const EmptyGroup finding.Kind = "empty_group"
+
 // GroupProblems judges two samples of a group. Its arguments are those of judgeStalls.
 func GroupProblems(
 	ctx context.Context, c *admin.Client, was, now *admin.Group, interval time.Duration, sampled time.Time,
@@ -48,16 +51,18 @@ func GroupProblems(
 }
 
 func stuckProblem(g *admin.Group, why string) finding.Finding {
-	fix := GroupHint(g.Group)
+	f := finding.Finding{Level: finding.Warn, What: fmt.Sprintf("group %s %s", g.Group, why), Fix: GroupHint(g.Group)}
 	if len(g.Members) == 0 {
-		fix = "start its consumers, or delete the group if it is unused; " + fix
+		f.Kind = EmptyGroup
+		f.Subject = g.Group
+		f.Fix = "start its consumers, or delete the group if it is unused; " + f.Fix
 	}
-	return finding.Finding{Level: finding.Warn, What: fmt.Sprintf("group %s %s", g.Group, why), Fix: fix}
+	return f
 }
 
 // GroupHint returns the advice to run `ottla group explain`, for the fix of a problem.
 func GroupHint(group string) string {
-	return fmt.Sprintf("run `ottla group explain %s` for details", human.ShellWord(group))
+	return fmt.Sprintf("run %s for details", finding.Ottla("group explain %s", group))
 }
 
 // Stuck compares the group with an earlier sample and describes why it made no progress in between.

@@ -147,7 +147,8 @@ func (r stallReport) finding(p *admin.GroupPartition, owner *admin.Member, begin
 		state = fmt.Sprintf("%s: member %s owns it but has never committed an offset; the partition has %s",
 			p.Name(), memberName(owner), records)
 	}
-	show := fmt.Sprintf("`ottla consume %s -p %d --from %d -n 1` shows the record", p.Topic, p.Partition, begin)
+	show := fmt.Sprintf("%s shows the record",
+		finding.Ottla("consume %s -p %d --from %d -n 1", p.Topic, p.Partition, begin))
 	switch {
 	// Without the history, notDue only means that the records have waited less than the slowest common consumers take.
 	case v.progress == undecided, v.progress == notDue && v.usual == 0 && r.missing != nil:

@@ -61,21 +61,22 @@ func uncommittedFindings(g *admin.Group) []finding.Finding {
 	case len(g.Members) > 0: // the findings about the partitions have the fixes
 		return []finding.Finding{{What: what + "."}}
 	}
-	var flags strings.Builder
+	var flags []string
 	var topic string
 	for _, p := range uncommittedPartitions(g) { // they are sorted by topic
 		if p.Topic == topic {
-			fmt.Fprintf(&flags, ",%d", p.Partition)
+			flags[len(flags)-1] += fmt.Sprintf(",%d", p.Partition)
 		} else {
-			fmt.Fprintf(&flags, " --topic %s:%d", p.Topic, p.Partition)
+			flags = append(flags, "--topic", fmt.Sprintf("%s:%d", p.Topic, p.Partition))
 		}
 		topic = p.Topic
 	}
+	reset := finding.Ottla("group reset-offsets %s --to-earliest --execute", g.Group)
+	reset = slices.Insert(reset, slices.Index(reset, "--to-earliest"), flags...)
 	return []finding.Finding{{
 		What: what + ".",
 		Fix: fmt.Sprintf("a consumer reads such records with auto.offset.reset=earliest, and skips them with latest; "+
-			"to decide now, run `ottla group reset-offsets %s%s --to-earliest --execute`, or the same with --to-latest",
-			human.ShellWord(g.Group), flags.String()),
+			"to decide now, run %s, or the same with --to-latest", reset),
 	}}
 }
 

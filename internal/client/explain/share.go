@@ -26,9 +26,10 @@ func beyondEndProblems(g *admin.Group) []finding.Finding {
 	what := fmt.Sprintf(
 		"share group %s skips new records in %s (first: %s): its start offset %d is beyond the log end offset %d",
 		g.Group, human.Count(len(ahead), "partition", "partitions"), p.Name(), *p.Committed, *p.End)
-	fix := fmt.Sprintf("the log was truncated, or the offset was reset too far; stop the group's members, and run "+
-		"`ottla group reset-offsets %s --topic %s:%d --to-offset OFFSET --execute` with the first unprocessed offset",
-		human.ShellWord(g.Group), p.Topic, p.Partition)
+	fix := fmt.Sprintf("the log was truncated, or the offset was reset too far; stop the group's members, "+
+		"and run %s with the first unprocessed offset",
+		finding.Ottla("group reset-offsets %s --topic %s:%d --to-offset OFFSET --execute",
+			g.Group, p.Topic, p.Partition))
 	return []finding.Finding{{Level: finding.Bad, What: what, Fix: fix}}
 }
 
@@ -49,8 +50,8 @@ func shareProblems(
 			What: fmt.Sprintf(
 				"share group %s has members but no assigned partitions: its state cannot be initialized in %s",
 				now.Group, model.ShareStateTopic),
-			Fix: "check with `ottla topic describe " + model.ShareStateTopic +
-				"`; share.coordinator.state.topic.replication.factor must not exceed the number of brokers",
+			Fix: fmt.Sprintf("check with %s; share.coordinator.state.topic.replication.factor must not exceed the "+
+				"number of brokers", finding.Ottla("topic describe %s", model.ShareStateTopic)),
 		})
 	}
 	found = slices.Concat(found, beyondEndProblems(now), waitProblems(ctx, c, now, waits))

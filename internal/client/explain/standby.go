@@ -32,9 +32,9 @@ func copiedBy(ctx context.Context, c *admin.Client, g *admin.Group) (standby str
 // explainCopiedGroup is the finding of a group for which copiedBy has returned a standby.
 func explainCopiedGroup(standby string) finding.Finding {
 	return finding.Finding{
-		What: fmt.Sprintf("The group has no members here, and reads only topics of the standby %s, which "+
-			"copies the offsets of its source's groups. `ottla standby status %[1]s` shows how recent they are.",
-			standby),
+		What: fmt.Sprintf("The group has no members here, and reads only topics of the standby %s, "+
+			"which copies the offsets of its source's groups. %s shows how recent they are.",
+			standby, finding.Ottla("standby status %s", standby)),
 	}
 }
 
@@ -44,6 +44,7 @@ func explainCopiedTransaction(partition string, stable int64, standby string) fi
 		What: fmt.Sprintf(
 			"%s is a standby topic: read_committed consumers are blocked at offset %d by a transaction of the source, "+
 				"until its end has been copied or the topic is promoted.", partition, stable),
-		Fix: fmt.Sprintf("if that lasts, run `ottla standby status %s` here, and this command at the source", standby),
+		Fix: fmt.Sprintf("if that lasts, run %s here, and this command at the source",
+			finding.Ottla("standby status %s", standby)),
 	}
 }

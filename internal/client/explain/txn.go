@@ -54,7 +54,8 @@ func Transaction(ctx context.Context, c *admin.Client, name string) ([]finding.F
 		}), nil
 	case !known && errors.Is(err, kerr.TransactionalIDNotFound):
 		return nil, fmt.Errorf("%s is neither an existing partition (such as orders-0) nor a known transactional id: "+
-			"it was never used, or it expired (transactional.id.expiration.ms); list transactional ids with `ottla txn list`", name)
+			"it was never used, or it expired (transactional.id.expiration.ms); list transactional ids with %s",
+			name, finding.Ottla("txn list"))
 	case !known:
 		return nil, admin.TxnError(name, err)
 	}
@@ -69,9 +70,8 @@ func explainPartition(
 	if d.Leader < 0 {
 		return []finding.Finding{{
 			What: name + " has no leader, so it cannot be read or written.",
-			Fix: fmt.Sprintf(
-				"start one of the brokers that hold its replicas (%s); `ottla topic describe %s` shows which are in sync",
-				human.IDs(d.Replicas), d.Topic),
+			Fix: fmt.Sprintf("start one of the brokers that hold its replicas (%s); %s shows which are in sync",
+				human.IDs(d.Replicas), finding.Ottla("topic describe %s", d.Topic)),
 		}}, nil
 	}
 	listed, err := admin.ListOffsetRanges(ctx, c.Kadm(), []string{d.Topic})
@@ -135,8 +135,8 @@ func explainOpen(o *admin.OpenTransaction, now time.Time) finding.Finding {
 		return finding.Finding{
 			What: head + " The transaction is hanging: " + o.Hanging +
 				", so it will never complete.",
-			Fix: fmt.Sprintf("abort it with `ottla txn abort %s-%d --start-offset %d`, which discards its records; "+
-				"if the producer is still writing, stop it first", o.Topic, o.Partition, o.Start),
+			Fix: fmt.Sprintf("abort it with %s, which discards its records; if the producer is still writing, "+
+				"stop it first", finding.Ottla("txn abort %s-%d --start-offset %d", o.Topic, o.Partition, o.Start)),
 		}
 	}
 	what, fix := explainState(o.Txn, now)
@@ -154,7 +154,7 @@ func explainState(t *admin.Transaction, now time.Time) (what, fix string) {
 		what = fmt.Sprintf("It belongs to transactional id %s and has been open since %s (%s).",
 			t.ID, t.Started, ago(*t.Started, now))
 		fix = fmt.Sprintf("its producer must commit or abort it; if the producer has stopped, "+
-			"`ottla txn abort %s` aborts it without waiting for the timeout", human.ShellWord(t.ID))
+			"%s aborts it without waiting for the timeout", finding.Ottla("txn abort %s", t.ID))
 		if end.Before(now) {
 			return what +
 				fmt.Sprintf(
@@ -187,8 +187,8 @@ func explainID(ctx context.Context, adm *kadm.Client, t *admin.Transaction, now 
 			What: fmt.Sprintf(
 				"Transactional id %s has no open transaction: its state is %s, with producer %d epoch %d.",
 				t.ID, t.State, t.Producer, t.Epoch),
-			Fix: "its committed records are visible unless another producer's open transaction blocks the partition; " +
-				"check with `ottla txn explain TOPIC-PARTITION`",
+			Fix: fmt.Sprintf("its committed records are visible unless another producer's open transaction blocks "+
+				"the partition; check with %s", finding.Ottla("txn explain TOPIC-PARTITION")),
 		}}, nil
 	}
 	what, fix := explainState(t, now)
@@ -223,7 +223,7 @@ func explainID(ctx context.Context, adm *kadm.Client, t *admin.Transaction, now 
 					What: fmt.Sprintf(
 						"%s-%d: the offsets are unknown: the topic was deleted, or the partition has no leader.",
 						topic.Topic, p),
-					Fix: fmt.Sprintf("check with `ottla topic describe %s`", topic.Topic),
+					Fix: fmt.Sprintf("check with %s", finding.Ottla("topic describe %s", topic.Topic)),
 				})
 			default:
 				found = append(found, finding.Finding{

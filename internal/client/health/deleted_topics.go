@@ -1,10 +1,11 @@
 package health
 
 import (
+	"fmt"
 	"regexp"
 
 	"ottla.dev/ottla/internal/kafka/condition"
-	"ottla.dev/ottla/internal/text/human"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // A topic is deleted by mistake, and a sink creates it again. The SQL runner then advises dropping each view that reads
@@ -31,7 +32,7 @@ func undeleteFirst(c condition.Condition) condition.Condition {
 	} else {
 		return c
 	}
-	c.Fix = "if the topic was deleted by mistake, run `ottla topic undelete " + human.ShellWord(topic) +
-		"`, and the view goes on by itself; otherwise " + drop
+	c.Fix = fmt.Sprintf("if the topic was deleted by mistake, run %s, and the view goes on by itself; otherwise %s",
+		finding.Ottla("topic undelete %s", topic), drop)
 	return c
 }

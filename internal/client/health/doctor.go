@@ -88,7 +88,8 @@ func unevenLeaders(s *admin.Cluster) (found []finding.Finding) {
 			Level: finding.Warn,
 			What: fmt.Sprintf("leader imbalance: broker %d leads %s and broker %d only %d",
 				most.ID, human.Count(most.Leaders, "partition", "partitions"), least.ID, least.Leaders),
-			Fix: "preview a fix with `ottla cluster rebalance`, or with Apache Kafka use `ottla cluster reassign`",
+			Fix: fmt.Sprintf("preview a fix with %s, or with Apache Kafka use %s",
+				finding.Ottla("cluster rebalance"), finding.Ottla("cluster reassign")),
 		})
 	}
 	return found
@@ -180,7 +181,7 @@ func checkTransactions(ctx context.Context, c *admin.Client, s *admin.Cluster) (
 			found = append(found, finding.Finding{
 				Level: finding.Bad,
 				What:  fmt.Sprintf("hanging transaction: %s, because %s", held, o.Hanging),
-				Fix:   fmt.Sprintf("abort it with `ottla txn abort %s --start-offset %d`", name, o.Start),
+				Fix:   fmt.Sprintf("abort it with %s", finding.Ottla("txn abort %s --start-offset %d", name, o.Start)),
 			})
 		case o.Txn.Started != nil && time.Since(time.UnixMilli(int64(*o.Txn.Started))) > longTxn:
 			found = append(found, finding.Finding{
@@ -188,7 +189,7 @@ func checkTransactions(ctx context.Context, c *admin.Client, s *admin.Cluster) (
 				What: fmt.Sprintf(
 					"long-running transaction: transactional id %s has been in a transaction since %s, and %s",
 					o.Txn.ID, o.Txn.Started, held),
-				Fix: fmt.Sprintf("run `ottla txn explain %s` for details", human.ShellWord(o.Txn.ID)),
+				Fix: fmt.Sprintf("run %s for details", finding.Ottla("txn explain %s", o.Txn.ID)),
 			})
 		}
 	}
@@ -223,7 +224,7 @@ func checkCorruption(ctx context.Context, c *admin.Client, s *admin.Cluster) (fo
 func corruptionProblem(r admin.Replica, leader int32) finding.Finding {
 	what := fmt.Sprintf("corrupt replica: %s on broker %d has lost offsets %s",
 		r.TopicPartition, r.Broker, r.LostOffsets())
-	command := fmt.Sprintf("`ottla topic accept-loss %s`", r.TopicPartition)
+	accept := finding.Ottla("topic accept-loss %s", r.TopicPartition)
 	switch {
 	case len(r.Lost) == 0:
 		return finding.Finding{
@@ -236,13 +237,14 @@ func corruptionProblem(r admin.Replica, leader int32) finding.Finding {
 		return finding.Finding{
 			Level: finding.Bad,
 			What:  what + ", and reading them fails",
-			Fix:   "`ottla restore --topic` copies those of a backup into a new topic; skip them here with " + command,
+			Fix: fmt.Sprintf("%s copies those of a backup into a new topic; skip them here with %s",
+				finding.Ottla("restore URL --topic %s --as NEW", r.Topic), accept),
 		}
 	case leader < 0:
 		return finding.Finding{
 			Level: finding.Bad,
 			What:  what + ", and no complete replica is available",
-			Fix:   "start the other replicas' brokers, or accept the loss with " + command,
+			Fix:   fmt.Sprintf("start the other replicas' brokers, or accept the loss with %s", accept),
 		}
 	}
 	return finding.Finding{

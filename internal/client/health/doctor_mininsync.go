@@ -18,6 +18,7 @@ func hiddenMinInsync(s *admin.Cluster) []finding.Finding {
 		What: fmt.Sprintf(
 			"min.insync.replicas=%d in the brokers' properties has no effect: the cluster-wide value is %d",
 			v.Property, v.ClusterWide),
-		Fix: fmt.Sprintf("run `ottla config set cluster min.insync.replicas=%d`, or change the properties", v.Property),
+		Fix: fmt.Sprintf("run %s, or change the properties",
+			finding.Ottla("config set cluster min.insync.replicas=%d", v.Property)),
 	}}
 }

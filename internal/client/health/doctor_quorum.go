@@ -16,7 +16,8 @@ func singleController(s *admin.Cluster) []finding.Finding {
 		Level: finding.Warn,
 		What: fmt.Sprintf("node %d is the only controller of %d brokers: the cluster stops if that node fails, "+
 			"and must be restored from a backup if that node loses its disk", s.Voters[0].ID, len(s.Brokers)),
-		Fix: "run three controllers: `ottla init DIR --add HOST` prepares them, with a third host or one that it has " +
-			"added before; without `ottla init`, see \"Add and remove controllers\" in docs/users/cluster.md",
+		Fix: fmt.Sprintf("run three controllers: %s prepares them, with a third host or one that it has added "+
+			"before; without that command, see \"Add and remove controllers\" in docs/users/cluster.md",
+			finding.Ottla("init DIR --add HOST")),
 	}}
 }

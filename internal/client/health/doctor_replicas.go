@@ -29,8 +29,10 @@ func singleReplicas(s *admin.Cluster) []finding.Finding {
 		Level: finding.Warn,
 		What: fmt.Sprintf("%s with replication factor 1 (%s): a broker outage makes partitions unavailable, "+
 			"and a disk failure loses their records", human.Count(len(single), "topic", "topics"), someOf(single)),
-		Fix: fmt.Sprintf("add replicas with `ottla cluster reassign %s --replication-factor %d --execute`%s",
-			single[0], defaults.Replicas(len(s.Brokers)), likewise(single)),
+		Fix: fmt.Sprintf("add replicas with %s%s",
+			finding.Ottla("cluster reassign %s --replication-factor %d --execute",
+				single[0], defaults.Replicas(len(s.Brokers))),
+			likewise(single)),
 	}}
 }
 
@@ -48,7 +50,8 @@ func singleAcknowledgements(s *admin.Cluster) []finding.Finding {
 		What: fmt.Sprintf("%s with three or more replicas and min.insync.replicas=1 (%s): while the other replicas "+
 			"are out of sync, a disk failure loses acknowledged records",
 			human.Count(len(lowered), "topic", "topics"), someOf(lowered)),
-		Fix: fmt.Sprintf("run `ottla config delete topic %s min.insync.replicas`%s", lowered[0], likewise(lowered)),
+		Fix: fmt.Sprintf("run %s%s",
+			finding.Ottla("config delete topic %s min.insync.replicas", lowered[0]), likewise(lowered)),
 	}}
 }
 

@@ -52,10 +52,10 @@ func keptSecretAccess(topics []string, all []acl.Binding) (found []finding.Findi
 			Level: finding.Warn,
 			What: fmt.Sprintf("besides all other topics, %s may read the passwords in the secret topic %s",
 				strings.Join(slices.Compact(readers), ", "), topic),
-			Fix: fmt.Sprintf("remove the ACLs that `ottla acl list --topic %s` shows, except for workers and "+
-				"standbys; confirm each of these with "+
-				"`ottla acl add --principal PRINCIPAL --operation read --topic %[1]s --prefix`",
-				topic),
+			Fix: fmt.Sprintf("remove the ACLs that %s shows, except for workers and standbys; "+
+				"confirm each of these with %s",
+				finding.Ottla("acl list --topic %s", topic),
+				finding.Ottla("acl add --principal PRINCIPAL --operation read --topic %s --prefix", topic)),
 		})
 	}
 	return found

@@ -41,7 +41,7 @@ func checkSharing(ctx context.Context, c *admin.Client, writer int32, readers []
 		status.SharedRequest{Brokers: readers})[0]
 	if a.Err != nil {
 		what := fmt.Sprintf("broker %d could not check that all brokers use the same object store: %v", writer, a.Err)
-		return []finding.Finding{admin.SkippedCheck(what, "run `ottla doctor` again")}
+		return []finding.Finding{admin.SkippedCheck(what, fmt.Sprintf("run %s again", finding.Ottla("doctor")))}
 	}
 	if len(a.Value.Apart) == 0 {
 		return nil
@@ -120,7 +120,7 @@ func storeProblems(answers []admin.BrokerResponse[status.CheckResponse]) (found 
 	}); ids != nil {
 		what := fmt.Sprintf("%s did not look for the objects of every tiered partition: %s",
 			brokerNames(ids), a.Value.Error)
-		found = append(found, admin.SkippedCheck(what, "run `ottla doctor` again"))
+		found = append(found, admin.SkippedCheck(what, fmt.Sprintf("run %s again", finding.Ottla("doctor"))))
 	}
 	if a, ids := where(func(a admin.BrokerResponse[status.CheckResponse]) bool {
 		return len(a.Value.Missing) > 0
@@ -137,8 +137,8 @@ func storeProblems(answers []admin.BrokerResponse[status.CheckResponse]) (found 
 			first.End-1,
 			first.Topic,
 			first.Partition)
-		fix := "a broker that still has the records now uploads them again; if the next `ottla doctor` still " +
-			"reports this, " + condition.New(condition.RemoteDataLost, what).Fix
+		fix := fmt.Sprintf("a broker that still has the records now uploads them again; if the next %s still reports "+
+			"this, %s", finding.Ottla("doctor"), condition.New(condition.RemoteDataLost, what).Fix)
 		found = append(found, finding.Finding{Level: finding.Bad, What: what, Fix: fix})
 	}
 	return found

@@ -53,7 +53,8 @@ func partitionChecks(s *admin.Cluster) []partitionCheck {
 			level:    finding.Bad,
 			affected: func(p *admin.Partition) bool { return p.Leader < 0 },
 			format:   "%s without a leader (first: %s)",
-			fix:      "start the brokers that hold the replicas; `ottla topic describe` lists them",
+			fix: fmt.Sprintf("start the brokers that hold the replicas; %s lists them",
+				finding.Ottla("topic describe")),
 		},
 		{
 			level:        finding.Bad,
@@ -76,7 +77,7 @@ func partitionChecks(s *admin.Cluster) []partitionCheck {
 					slices.ContainsFunc(p.Replicas, func(id int32) bool { return s.Broker(id) == nil })
 			},
 			format: "%s with replicas on unregistered brokers (first: %s)",
-			fix:    "run `ottla cluster rebalance --execute` to reassign them",
+			fix:    fmt.Sprintf("run %s to reassign them", finding.Ottla("cluster rebalance --execute")),
 		},
 		{
 			level:    finding.Warn,
@@ -95,7 +96,8 @@ func partitionChecks(s *admin.Cluster) []partitionCheck {
 			affected: func(p *admin.Partition) bool { return len(p.Replicas) > 1 && p.MinISR >= len(p.Replicas) },
 			format: "%s with min.insync.replicas at or above the replication factor (first: %s): " +
 				"stopping any replica's broker blocks writes with acks=all",
-			fix: "add replicas with `ottla cluster reassign`, or lower the topic's min.insync.replicas",
+			fix: fmt.Sprintf("add replicas with %s, or lower the topic's min.insync.replicas",
+				finding.Ottla("cluster reassign")),
 		},
 		{
 			level: finding.Warn,
@@ -105,7 +107,7 @@ func partitionChecks(s *admin.Cluster) []partitionCheck {
 			},
 			format: "%s not led by the preferred replica (first: %s): " +
 				"automatic leader rebalancing corrects this within minutes",
-			fix: "to correct it now, see `ottla cluster elect`",
+			fix: fmt.Sprintf("to correct it now, see %s", finding.Ottla("cluster elect")),
 		},
 	}
 }
@@ -158,7 +160,7 @@ func brokerHealth(s *admin.Cluster) (out []finding.Finding) {
 				Level: finding.Warn,
 				What: fmt.Sprintf("broker %d is being drained: it receives no new replicas and still has %s",
 					b.ID, human.Count(b.Replicas, "replica", "replicas")),
-				Fix: fmt.Sprintf("to cancel the drain, run `ottla cluster add %d --execute`", b.ID),
+				Fix: fmt.Sprintf("to cancel the drain, run %s", finding.Ottla("cluster add %d --execute", b.ID)),
 			})
 		}
 	}
@@ -169,7 +171,8 @@ func fencedFix(s *admin.Cluster, id int32) string {
 	if slices.ContainsFunc(s.Nodes, func(n admin.NodeState) bool { return n.ID == id && n.Impaired() }) {
 		return "it rejoins when its other problems are solved"
 	}
-	return fmt.Sprintf("start it or check its log; if it will not return, see `ottla broker unregister %d`", id)
+	return fmt.Sprintf("start it or check its log; if it will not return, see %s",
+		finding.Ottla("broker unregister %d", id))
 }
 
 // quorumHealth checks the controller quorum.
@@ -270,11 +273,12 @@ func RestartCheck(s *admin.Cluster, id int32) (out []finding.Finding) {
 			})
 		}
 	}
-	const fixReplicas = "wait until the other replicas are in sync, or add replicas with `ottla cluster reassign`"
+	fixReplicas := fmt.Sprintf("wait until the other replicas are in sync, or add replicas with %s",
+		finding.Ottla("cluster reassign"))
 	add(offline, "%s would have no in-sync replica (first: %s)", fixReplicas)
 	add(belowMinISR, "%s would fall below min.insync.replicas and reject writes with acks=all (first: %s)", fixReplicas)
 	add(adding, "the broker is the target of a running reassignment of %s (first: %s)",
-		"wait until it completes; `ottla cluster status` shows it")
+		fmt.Sprintf("wait until it completes; %s shows it", finding.Ottla("cluster status")))
 	if s.QuorumErr != nil {
 		out = append(out, finding.Finding{
 			Level: finding.Bad,

@@ -33,7 +33,8 @@ type Machine struct {
 func CheckMachine(dir string) (Machine, error) { return checkMachine(vfs.OS(), dir) }
 
 func checkMachine(fs vfs.FS, dir string) (Machine, error) {
-	const otherDir = "run `ottla doctor DIR` with a log directory that this user may write to"
+	otherDir := fmt.Sprintf("run %s with a log directory that this user may write to",
+		finding.Ottla("doctor DIR"))
 	where := "directory " + dir + " on this machine"
 	total, usable, spaceErr := fs.Space(dir)
 	if errors.Is(spaceErr, os.ErrNotExist) {

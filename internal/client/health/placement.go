@@ -47,12 +47,14 @@ func placementHealth(s *admin.Cluster) (out []finding.Finding) {
 }
 
 func narrowFix(s *admin.Cluster, topic string, pin balance.Pin) string {
-	unpin := fmt.Sprintf("`ottla cluster reassign %s --unpin --execute` lets automatic rebalancing move them", topic)
+	unpin := fmt.Sprintf("%s lets automatic rebalancing move them",
+		finding.Ottla("cluster reassign %s --unpin --execute", topic))
 	switch {
 	case s.BalancerErr != nil:
-		return "move them with `ottla cluster reassign`"
+		return fmt.Sprintf("move them with %s", finding.Ottla("cluster reassign"))
 	case !s.Balancer.Enabled:
-		return "ottla.rebalance.enable is false: set it to true, or move them with `ottla cluster reassign`"
+		return fmt.Sprintf("ottla.rebalance.enable is false: set it to true, or move them with %s",
+			finding.Ottla("cluster reassign"))
 	case pin == balance.Pinned:
 		return "an operator has assigned these replicas; " + unpin
 	case pin == balance.Inherited:
@@ -80,7 +82,7 @@ func drainedProblem(b admin.Broker, lackingRack int) finding.Finding {
 	if lackingRack > 0 {
 		what += fmt.Sprintf(", which leaves %s in fewer racks", human.Count(lackingRack, "partition", "partitions"))
 	}
-	fix := fmt.Sprintf("to use it again, run `ottla cluster add %d --execute`; "+
-		"to remove it, stop it and run `ottla broker unregister %d --execute`", b.ID, b.ID)
+	fix := fmt.Sprintf("to use it again, run %s; to remove it, stop it and run %s",
+		finding.Ottla("cluster add %d --execute", b.ID), finding.Ottla("broker unregister %d --execute", b.ID))
 	return finding.Finding{Level: finding.Warn, What: what, Fix: fix}
 }

@@ -63,7 +63,7 @@ func rejectedWrites(all []activity.Rejection) (found []finding.Finding) {
 			Level: finding.Warn,
 			What: fmt.Sprintf("%s of client %q (%s at %s) to topic %q %s, the last within a minute: %s: %s",
 				human.Count(r.Count, "write", "writes"), r.ID, r.User, r.Address, r.Topic, fate, r.Reason, r.Message),
-			Fix: remedy + "; `ottla top --clients` lists the rejections",
+			Fix: fmt.Sprintf("%s; %s lists the rejections", remedy, finding.Ottla("top --clients")),
 		})
 	}
 	return found

@@ -81,12 +81,12 @@ func settingProblem(s *admin.Cluster, key, values, effect string) finding.Findin
 	fix := "give all nodes the same value in their properties, and restart the changed nodes one at a time"
 	// A broker with a store in its properties ignores a cluster-wide store.
 	if p, ok := config.Lookup(key); ok && p.Dynamic == config.ClusterWide && !config.IsStoreKey(key) {
-		fix = fmt.Sprintf("run `ottla config set cluster %s=VALUE`, or %s", key, fix)
+		fix = fmt.Sprintf("run %s, or %s", finding.Ottla("config set cluster %s=VALUE", key), fix)
 	}
 	for _, b := range s.Brokers {
 		if b.Configs[key].Source == kmsg.ConfigSourceDynamicBrokerConfig {
-			fix = fmt.Sprintf("broker %d has an override, which `ottla config delete broker %[1]d %s` removes",
-				b.ID, key)
+			fix = fmt.Sprintf("broker %d has an override, which %s removes",
+				b.ID, finding.Ottla("config delete broker %d %s", b.ID, key))
 			break
 		}
 	}

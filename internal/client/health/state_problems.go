@@ -46,8 +46,8 @@ func FewStateReplicas(topic string, replicas, configured, brokers int) []finding
 		Level: finding.Warn,
 		What: fmt.Sprintf("topic %s holds the state of a service, but has %s where the brokers are configured for %d",
 			topic, human.Count(replicas, "replica", "replicas"), configured),
-		Fix: fmt.Sprintf("add replicas with `ottla cluster reassign %s --replication-factor %d --execute`",
-			topic, want),
+		Fix: fmt.Sprintf("add replicas with %s",
+			finding.Ottla("cluster reassign %s --replication-factor %d --execute", topic, want)),
 	}}
 }
 
@@ -60,8 +60,9 @@ func DeletedSQLCatalog() finding.Finding {
 	return finding.Finding{
 		Level: finding.Bad,
 		What:  lost.Error(),
-		Fix: "restore it with `ottla topic undelete " + admin.SQLCatalogName + "`; " +
-			"if SQL is no longer in use, run `ottla topic delete " + admin.SQLCatalogName + "_status`",
+		Fix: fmt.Sprintf("restore it with %s; if SQL is no longer in use, run %s",
+			finding.Ottla("topic undelete %s", admin.SQLCatalogName),
+			finding.Ottla("topic delete %s_status", admin.SQLCatalogName)),
 	}
 }
 
@@ -70,8 +71,8 @@ func MissingSchemas(topic string) finding.Finding {
 	return finding.Finding{
 		Level: finding.Bad,
 		What:  "the schema registry has assigned IDs, but its topic " + topic + " is missing or empty",
-		Fix: "do not restart the registry, and send it POST /restore; " +
-			"if it is no longer in use, run `ottla topic delete " + model.RegistryIDsPrefix + topic + "`",
+		Fix: fmt.Sprintf("do not restart the registry, and send it POST /restore; if it is no longer in use, run %s",
+			finding.Ottla("topic delete %s%s", model.RegistryIDsPrefix, topic)),
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/metadata/standbyop"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
 	"ottla.dev/ottla/internal/worker/store"
 )
@@ -82,11 +83,13 @@ func (c connectCluster) withoutWorker(name string) assessment {
 	switch {
 	case c.topic == defaultConfigTopic:
 		return f.failedAfter(restartGrace, cause,
-			"start `ottla connect worker`, or set ottla.connect.enable=true on a node; if one should be running, "+
-				"check its log. Meanwhile a database keeps its log for a connector that captures its changes")
+			fmt.Sprintf("start %s, or set ottla.connect.enable=true on a node; if one should be running, "+
+				"check its log. Meanwhile a database keeps its log for a connector that captures its changes",
+				finding.Ottla("connect worker")))
 	case isMirrorConfigTopic(c.topic):
 		// Stopping the process is also how a user ends a migration, so this is only a warning.
-		return f.degradedAfter(restartGrace, cause, "start `ottla connect mirror`"+otherwise)
+		return f.degradedAfter(restartGrace, cause,
+			fmt.Sprintf("start %s%s", finding.Ottla("connect mirror FILE"), otherwise))
 	}
 	return f.failedAfter(restartGrace, cause, "start a worker with config.storage.topic="+c.topic+otherwise)
 }
@@ -149,14 +152,13 @@ func judgeUnit(f assessment, of connectstatus.Status, state connectstatus.State,
 	d := state.Details
 	f.crashes = d.Failures
 	f.lastError = d.LastError
-	name := human.ShellWord(of.Name)
 	switch state.State {
 	case store.Paused, store.Stopped:
 		return f.with(condition.Paused, "", "")
 	case store.Failed:
 		f.crashed = true
 		f.lastError = state.Detail()
-		restart := "run `ottla connect restart " + name + " --failed`"
+		restart := fmt.Sprintf("run %s", finding.Ottla("connect restart %s --failed", of.Name))
 		if of.Runtime != connectstatus.Java { // Kafka Connect restarts nothing by itself
 			restart = "wait for the next attempt or " + restart
 		}
@@ -165,13 +167,15 @@ func judgeUnit(f assessment, of connectstatus.Status, state connectstatus.State,
 	case store.Running:
 		if suspended := suspendedTables(d); len(suspended) > 0 {
 			return f.with(condition.Failed, strings.Join(suspended, "; "),
-				"remove the cause, then run `ottla connect snapshot "+name+" TABLE`")
+				fmt.Sprintf("remove the cause, then run %s", finding.Ottla("connect snapshot %s TABLE", of.Name)))
 		}
 		if held := heldTopics(d); held != "" {
-			return f.with(condition.Failed, held, "remove the cause; `ottla connect status "+name+"` has the details")
+			return f.with(condition.Failed, held,
+				fmt.Sprintf("remove the cause; %s has the details", finding.Ottla("connect status %s", of.Name)))
 		}
 		if warnings := warningsOf(d, now); len(warnings) > 0 {
-			return f.with(condition.Degraded, strings.Join(warnings, "; "), "see `ottla connect status "+name+"`")
+			return f.with(condition.Degraded, strings.Join(warnings, "; "),
+				fmt.Sprintf("see %s", finding.Ottla("connect status %s", of.Name)))
 		}
 		return f
 	}

@@ -1,11 +1,12 @@
 package workcheck
 
 import (
+	"fmt"
 	"time"
 
 	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/kafka/condition"
-	"ottla.dev/ottla/internal/text/human"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/worker/store"
 )
 
@@ -51,7 +52,7 @@ func (c connectCluster) judgeMove(f assessment, move store.Move, now time.Time) 
 		return f.with(condition.Starting, "it is being moved to the runtime "+move.To, "")
 	}
 	return f.degradedAfter(restartGrace, "its move to the runtime "+move.To+" is incomplete",
-		"`ottla connect status "+human.ShellWord(f.Name)+"` prints the command that finishes it")
+		fmt.Sprintf("%s prints the command that finishes it", finding.Ottla("connect status %s", f.Name)))
 }
 
 // judgeUnreported is for a connector without a current status. It may be running, so that is only a warning.
@@ -66,6 +67,6 @@ func (c connectCluster) judgeUnreported(f assessment, record store.JavaName, now
 	}
 	// The fix must not be to delete it: a worker of an earlier release would forward that to a live Java cluster.
 	return f.degradedAfter(handoverGrace, unknown+"no worker reports it",
-		"it may be running: see `ottla connect status "+human.ShellWord(f.Name)+"`, "+
-			"and check that the workers are upgraded and have ottla.connect.java.url")
+		fmt.Sprintf("it may be running: see %s, and check that the workers are upgraded and have "+
+			"ottla.connect.java.url", finding.Ottla("connect status %s", f.Name)))
 }

@@ -8,6 +8,7 @@ import (
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/sql/session"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -20,7 +21,8 @@ func judgeQuery(q session.Query) assessment {
 		return f.with(condition.Paused, "it is being dropped", "")
 	case session.StateNoRunner:
 		return f.failedAfter(restartGrace, "no SQL runner is running, so its result is not updated",
-			"start `ottla sql serve`, or set ottla.sql.enable=true on a node; if one should be running, check its log")
+			fmt.Sprintf("start %s, or set ottla.sql.enable=true on a node; if one should be running, check its log",
+				finding.Ottla("sql serve")))
 	case catalog.Failed:
 		f.crashed = true
 		f.lastError = lastError

@@ -1,12 +1,13 @@
 package workcheck
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/kafka/condition"
-	"ottla.dev/ottla/internal/text/human"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // A tableWarning is a warning of an Iceberg sink about one of its tables.
@@ -44,7 +45,7 @@ func judgeTables(connector string, config map[string]string, units []assessment,
 	}
 	for _, w := range warnings {
 		f := working(condition.Table, w.table)
-		fix := "see `ottla connect status " + human.ShellWord(connector) + "`"
+		fix := fmt.Sprintf("see %s", finding.Ottla("connect status %s", connector))
 		if iceberg.IsFailureWarning(w.text) {
 			found = append(found, f.failedAfter(restartGrace, w.text, fix))
 		} else {

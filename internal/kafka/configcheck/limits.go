@@ -1,6 +1,8 @@
 package configcheck
 
 import (
+	"fmt"
+
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/text/finding"
 )
@@ -53,8 +55,9 @@ func (r *report) checkRetentionApplies(e edit, c Change) {
 				topic = c.Name
 			}
 			if !c.Creates {
-				remedy += ". That affects only new segments; to free space now, lower " + nameAt(c.Level, retentionMs) +
-					", or delete all records with `ottla topic delete-records " + topic + " --before latest`"
+				remedy += fmt.Sprintf(". That affects only new segments; to free space now, lower %s, "+
+					"or delete all records with %s",
+					nameAt(c.Level, retentionMs), finding.Ottla("topic delete-records %s --before latest", topic))
 			}
 			r.add(finding.Note, name, "a partition can exceed %s by a whole segment of %s; %s",
 				name, readable(segmentBytes, e.After[segmentBytes]), remedy)
