@@ -195,20 +195,20 @@ const progressThreshold = 100
 func (a *applyCommand) executePlan(
 	ctx context.Context, cluster *apply.Cluster, run *apply.Run, users *appliedUsers,
 ) (err error) {
-	bar := output.NewBar(a.host.Err)
+	line := output.NewProgress(a.host.Err)
 	if len(run.Changes) >= progressThreshold {
 		shown := 0
 		cluster.Progress = func(done, total int) {
 			const steps = 20
 			if step := done * steps / total; step > shown {
 				shown = step
-				bar.Show(done, total, fmt.Sprintf("%d of %d changes", done, total))
+				line.Bar(done, total, fmt.Sprintf("%d of %d changes", done, total))
 			}
 		}
 	}
 	planned := len(run.Notes)
 	outcomes := run.Execute(ctx)
-	bar.End()
+	line.End()
 	// The plan's own error comes first, because it has the exit code.
 	removalErr := users.removeRights(ctx, outcomes)
 	defer func() { err = cmp.Or(err, removalErr) }()

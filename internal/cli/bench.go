@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"os"
 	"reflect"
@@ -137,14 +136,13 @@ func (b *bench) run(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
+	line := output.NewProgress(b.host.Err)
 	watch := load.Watch{Processes: b.pids}
-	if output.IsTerminal(b.host.Err) {
-		watch.Progress = func(p load.Progress) { benchProgress(b.host.Err, p) }
+	if line.OnTerminal() {
+		watch.Progress = func(p load.Progress) { line.Print(describeBenchProgress(p)) }
 	}
 	r, err := b.load.Run(ctx, target, watch)
-	if watch.Progress != nil {
-		fmt.Fprint(b.host.Err, output.ClearLine)
-	}
+	line.Clear()
 	if err = errors.Join(err, remove()); err != nil {
 		return err
 	}
@@ -184,13 +182,13 @@ func (b *bench) topic(ctx context.Context, target *load.Cluster, args []string) 
 	return remove, target.Make(ctx, b.load.Topic, b.partitions, b.factor, nil)
 }
 
-func benchProgress(w io.Writer, p load.Progress) {
+func describeBenchProgress(p load.Progress) string {
 	what := ""
 	if p.Warming {
 		what = "warming up, "
 	}
-	fmt.Fprintf(w, "%s%s%.0f of %.0f s: %.1f MB/s, %d records/s",
-		output.ClearLine, what, p.At.Seconds(), p.Total.Seconds(), float64(p.Bytes)/1e6, p.Records)
+	return fmt.Sprintf("%s%.0f of %.0f s: %.1f MB/s, %d records/s",
+		what, p.At.Seconds(), p.Total.Seconds(), float64(p.Bytes)/1e6, p.Records)
 }
 
 // title describes the benchmark for the heading of its plots.

@@ -68,15 +68,15 @@ func writeBugReport(ctx context.Context, h command.Host, a *admin.Client, path s
 		return err
 	}
 	fmt.Fprintln(h.Err, "inspecting the cluster")
-	bar := output.NewBar(h.Err)
+	line := output.NewProgress(h.Err)
 	report, err := bugreport.Collect(ctx, a, bugreport.Options{
 		Version: describeVersion(),
 		CPUTime: cpuTime,
 		Progress: func(done, total int, name string) {
-			bar.Show(done, total, fmt.Sprintf("%d of %d: %s", done, total, name))
+			line.Bar(done, total, fmt.Sprintf("%d of %d: %s", done, total, name))
 		},
 	})
-	bar.End()
+	line.End()
 	if err == nil {
 		dir, _, _ := strings.Cut(filepath.Base(path), ".")
 		err = report.WriteArchive(file, cmp.Or(dir, "ottla-report"))

@@ -64,9 +64,9 @@ func rebalanceByLoad(ctx context.Context, h command.Host, a *admin.Client, s *ad
 	if err := a.StartRebalance(ctx, &plan.Rebalance); err != nil || f.detach {
 		return err
 	}
-	bar := output.NewBar(h.Err)
-	loads, err := a.AwaitLoadRebalance(ctx, plan, showMoves(bar))
-	bar.End()
+	line := output.NewProgress(h.Err)
+	loads, err := a.AwaitLoadRebalance(ctx, plan, showMoves(line))
+	line.End()
 	if errors.As(err, new(admin.UnfinishedError)) {
 		return command.ExitError(3, err)
 	}

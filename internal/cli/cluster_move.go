@@ -160,9 +160,9 @@ func rebalance(ctx context.Context, h command.Host, a *admin.Client, f moveFlags
 	if err := a.StartRebalance(ctx, plan); err != nil || f.detach {
 		return err
 	}
-	bar := output.NewBar(h.Err)
-	defer bar.End()
-	stuck, err := a.AwaitRebalance(ctx, plan, showMoves(bar))
+	line := output.NewProgress(h.Err)
+	defer line.End()
+	stuck, err := a.AwaitRebalance(ctx, plan, showMoves(line))
 	if errors.As(err, new(admin.UnfinishedError)) {
 		return command.ExitError(3, err)
 	}
@@ -206,10 +206,10 @@ func printMoveSize(h command.Host, size admin.MoveBytes, sizeErr error) {
 	}
 }
 
-// showMoves returns a progress callback that updates bar.
-func showMoves(bar *output.Bar) func(admin.Progress) {
+// showMoves returns a progress callback that draws a bar.
+func showMoves(line *output.Progress) func(admin.Progress) {
 	return func(p admin.Progress) {
-		bar.Show(p.Done, p.Total, fmt.Sprintf("%d of %s moved, %d in progress",
+		line.Bar(p.Done, p.Total, fmt.Sprintf("%d of %s moved, %d in progress",
 			p.Done, human.Count(p.Total, "partition", "partitions"), p.Running))
 	}
 }

@@ -209,9 +209,9 @@ func (f *reassignFlags) run(
 	if err != nil || f.detach {
 		return err
 	}
-	bar := output.NewBar(h.Err)
-	defer bar.End()
-	return a.AwaitReassignment(ctx, plan, showMoves(bar))
+	line := output.NewProgress(h.Err)
+	defer line.End()
+	return a.AwaitReassignment(ctx, plan, showMoves(line))
 }
 
 // printPinned tells an operator who has only meant to stop a move that the partitions now stay where they are.

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -118,14 +119,19 @@ func (c *logCheck) run(ctx context.Context, paths []string) error {
 // checkLogDir checks one directory, repairs it if --repair is set, and returns the remaining
 // problems.
 func (c *logCheck) checkLogDir(ctx context.Context, path string) (r *check.LogDir, err error) {
-	p := output.NewByteProgress(c.Err, path)
-	k, err := check.New(check.Options{FS: vfs.OS(), Path: path, Workers: c.workers, Progress: p.Show})
+	line := output.NewProgress(c.Err)
+	start := time.Now()
+	progress := func(done, total int64) {
+		line.Show("%s: %v of %v, %d%%, %v", path, output.Bytes(done), output.Bytes(total), done*100/max(total, 1),
+			time.Since(start).Round(time.Second))
+	}
+	k, err := check.New(check.Options{FS: vfs.OS(), Path: path, Workers: c.workers, Progress: progress})
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, k.Close()) }()
 	r, err = c.scan(ctx, k, path)
-	p.Clear()
+	line.Clear()
 	if err != nil {
 		return nil, err
 	}
@@ -142,7 +148,7 @@ func (c *logCheck) checkLogDir(ctx context.Context, path string) (r *check.LogDi
 		return nil, err
 	}
 	r, err = c.scan(ctx, k, path)
-	p.Clear()
+	line.Clear()
 	if err != nil {
 		return nil, err
 	}

@@ -66,7 +66,7 @@ func (c *captureCommand) finishCopy(ctx context.Context) error {
 }
 
 func (w *targetWait) run(ctx context.Context) error {
-	defer w.progress.Clear()
+	defer w.progress.Line.Clear()
 	var failures retry.Streak
 	for range retry.Every(BackfillPoll).Loop(ctx) {
 		done, err := w.poll(ctx)
@@ -78,7 +78,7 @@ func (w *targetWait) run(ctx context.Context) error {
 			failures.Reset()
 		case !failures.Failing():
 			failures.Fail(time.Now())
-			fmt.Fprintf(w.progress, "ottla: warning: still waiting, although %s\n", rest.EscapeLines(err.Error()))
+			fmt.Fprintf(w.progress.Line, "ottla: warning: still waiting, although %s\n", rest.EscapeLines(err.Error()))
 		case failures.Fail(time.Now()) > copyPatience:
 			return err
 		}

@@ -25,22 +25,25 @@ func listTables(names []string) string {
 // A creationLog prints a line for each topic or SQL table that the command creates, or else their number.
 type creationLog struct {
 	h           command.Host
+	line        *output.Progress
 	noun        string
 	onlyCounts  bool
 	done, total int
 }
 
 func (c *captureCommand) newCreationLog(noun string, total int) *creationLog {
-	return &creationLog{h: c.h, noun: noun, total: total, onlyCounts: c.isWide() && total > maxListedTables}
+	return &creationLog{
+		h: c.h, line: output.NewProgress(c.h.Err),
+		noun: noun, total: total, onlyCounts: c.isWide() && total > maxListedTables,
+	}
 }
 
 func (l *creationLog) add(name string) {
 	l.done++
-	switch {
-	case !l.onlyCounts:
+	if l.onlyCounts {
+		l.line.Show("creating %ss: %d of %d", l.noun, l.done, l.total)
+	} else {
 		fmt.Fprintln(l.h.Out, "created", l.noun, name)
-	case output.IsTerminal(l.h.Err): // the cursor returns, so that a warning replaces the line
-		fmt.Fprintf(l.h.Err, "%screating %ss: %d of %d\r", output.ClearLine, l.noun, l.done, l.total)
 	}
 }
 
@@ -48,9 +51,7 @@ func (l *creationLog) close() {
 	if !l.onlyCounts || l.done == 0 {
 		return
 	}
-	if output.IsTerminal(l.h.Err) {
-		fmt.Fprint(l.h.Err, output.ClearLine)
-	}
+	l.line.Clear()
 	fmt.Fprintln(l.h.Out, "created", human.Count(l.done, l.noun, l.noun+"s"))
 }
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/client/restclient"
@@ -56,10 +57,12 @@ func (c *captureCommand) createSQLTables(ctx context.Context, withNewTopics []wo
 	for _, t := range c.tables {
 		capture.Needs[t.Topic] = restclient.TableRequested
 	}
+	line := output.NewProgress(c.h.Err)
 	declared, err := s.DeclareCaptured(ctx, capture, sql.Options{
 		Registry: rest.LazyRegistry(ctx, c.connection.Endpoint("", local.RegistryURLEnv)),
-		Warn:     func(text string) { c.h.Warn("%s", text) },
-	}, c.showSQLProgress)
+		Warn:     func(text string) { command.Warning(line, "%s", text) },
+	}, func(done, total int) { line.Show("creating SQL tables: %d of %d", done, total) })
+	line.Clear()
 	if err != nil {
 		c.h.Warn("cannot create SQL tables: %s", rest.EscapeLines(err.Error()))
 	}
@@ -93,16 +96,6 @@ func (c *captureCommand) createSQLTables(ctx context.Context, withNewTopics []wo
 
 func (c *captureCommand) positionOf(t worker.CapturedTable) int {
 	return slices.IndexFunc(c.tables, func(other worker.CapturedTable) bool { return other.Topic == t.Topic })
-}
-
-func (c *captureCommand) showSQLProgress(done, total int) {
-	if !output.IsTerminal(c.h.Err) {
-		return
-	}
-	fmt.Fprint(c.h.Err, output.ClearLine)
-	if done < total { // the cursor returns, so that a warning replaces the line
-		fmt.Fprintf(c.h.Err, "creating SQL tables: %d of %d\r", done, total)
-	}
 }
 
 // printSQLTables says which table a name stands for, unless the name means the same in the database.

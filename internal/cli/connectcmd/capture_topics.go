@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/host"
@@ -92,7 +93,7 @@ func (c *captureCommand) createTopics(ctx context.Context, tables []worker.Captu
 		}
 		if t.KeepHistory != "" {
 			configs["cleanup.policy"] = new("delete")
-			c.h.Warn("topic %s keeps all records instead of being compacted, because %s",
+			command.Warning(created.line, "topic %s keeps all records instead of being compacted, because %s",
 				t.Topic, rest.EscapeLines(t.KeepHistory))
 		}
 		requestCtx, cancel := context.WithTimeout(ctx, c.connection.Timeout())

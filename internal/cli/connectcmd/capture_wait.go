@@ -24,7 +24,7 @@ const missingRowsAfter = 40 * time.Second
 // A snapshotWait waits until a connector has copied the rows of its tables.
 type snapshotWait struct {
 	*captureCommand
-	progress  *Progress
+	progress  *StatusPrinter
 	started   time.Time
 	streaming time.Time     // since when the connector has read no table; zero while it does
 	stuck     []string      // the tables that need an operator
@@ -33,13 +33,13 @@ type snapshotWait struct {
 }
 
 func (c *captureCommand) newSnapshotWait() *snapshotWait {
-	line := &Progress{Out: c.h.Err, Terminal: output.IsTerminal(c.h.Err), Now: time.Now}
-	return &snapshotWait{captureCommand: c, progress: line, started: time.Now()}
+	printer := &StatusPrinter{Line: output.NewProgress(c.h.Err), Now: time.Now}
+	return &snapshotWait{captureCommand: c, progress: printer, started: time.Now()}
 }
 
 func (c *captureCommand) awaitSnapshot(ctx context.Context) error {
 	w := c.newSnapshotWait()
-	defer w.progress.Clear()
+	defer w.progress.Line.Clear()
 	for range retry.Every(BackfillPoll).Loop(ctx) {
 		if done, err := w.poll(ctx); ctx.Err() == nil && (done || err != nil) {
 			return err

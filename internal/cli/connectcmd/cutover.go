@@ -48,7 +48,7 @@ type cutoverCommand struct {
 	configs map[string]map[string]string // of all connectors
 	tables  []cutover.Name               // that the sink copies
 	ends    map[string]int64             // of their topics, once the source has read its whole log
-	status  *statusLine
+	status  *output.Progress
 }
 
 func newCutover(h command.Host) *cobra.Command {
@@ -71,8 +71,8 @@ func newCutover(h command.Host) *cobra.Command {
 	command.YesFlag(cmd, &c.yes)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		c.source = args[0]
-		c.status = newStatusLine(h.Err)
-		defer c.status.clear()
+		c.status = output.NewProgress(h.Err)
+		defer c.status.Clear()
 		err := c.with(func() error { return c.run(cmd.Context()) })
 		if err != nil && cmd.Context().Err() != nil {
 			return errors.New("interrupted; repeat the command to finish the cut-over")
@@ -208,7 +208,7 @@ func (c *cutoverCommand) notReady(problems ...string) error {
 
 // requestPlan has the worker make the plan, and apply it if the request says so.
 func (c *cutoverCommand) requestPlan(ctx context.Context, r cutover.Request) (cutover.Result, error) {
-	defer c.status.clear()
+	defer c.status.Clear()
 	r.ID = rand.Text()
 	for {
 		result, err := c.worker.Connect().Cutover(ctx, c.sink, r) // it waits for a while
@@ -218,7 +218,7 @@ func (c *cutoverCommand) requestPlan(ctx context.Context, r cutover.Request) (cu
 		if err != nil || result.IsDone {
 			return result, err
 		}
-		c.status.show(result.Activity)
+		c.status.Log(result.Activity)
 	}
 }
 

@@ -80,7 +80,7 @@ func (c *cutoverCommand) assess(state copyState) (r readiness) {
 
 // poll calls check until that has nothing to wait for. It fails if a table needs an operator.
 func (c *cutoverCommand) poll(ctx context.Context, before func() (string, error), check func(readiness) string) error {
-	defer c.status.clear()
+	defer c.status.Clear()
 	quiet := c.copyClient
 	quiet.h.Err = io.Discard // propose has printed the warnings
 	last := ""
@@ -111,7 +111,7 @@ func (c *cutoverCommand) poll(ctx context.Context, before func() (string, error)
 		} else if time.Since(movedAt) > cutoverPatience {
 			return c.notReady(fmt.Sprintf("no progress for %v, while waiting for %s", cutoverPatience, backlog))
 		}
-		c.status.show("waiting for " + backlog)
+		c.status.Log("waiting for " + backlog)
 	}
 	return ctx.Err()
 }
@@ -243,33 +243,5 @@ func excuseTable(steps []*verifyStep, name string) {
 		if !slices.ContainsFunc(v.Tables, isUnequal) {
 			v.State = connectstatus.VerifyEqual
 		}
-	}
-}
-
-// A statusLine shows what a command is waiting for: in place at a terminal, and otherwise in a line every few seconds.
-type statusLine struct {
-	out        io.Writer
-	onTerminal bool
-	shownAt    time.Time
-}
-
-func newStatusLine(out io.Writer) *statusLine {
-	return &statusLine{out: out, onTerminal: output.IsTerminal(out), shownAt: time.Now()}
-}
-
-func (s *statusLine) show(text string) {
-	switch {
-	case s.onTerminal:
-		fmt.Fprintf(s.out, "%s%.110s", output.ClearLine, output.Escape(text))
-	case time.Since(s.shownAt) >= verifyLogInterval:
-		s.shownAt = time.Now()
-		fmt.Fprintln(s.out, output.Escape(text))
-	}
-}
-
-func (s *statusLine) clear() {
-	s.shownAt = time.Now()
-	if s.onTerminal {
-		fmt.Fprint(s.out, output.ClearLine)
 	}
 }

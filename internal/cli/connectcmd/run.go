@@ -3,11 +3,9 @@ package connectcmd
 import (
 	"context"
 	"fmt"
-	"io"
 	"log/slog"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -72,8 +70,9 @@ func runConnector(
 	if _, err := f.Reach(ctx, h, resolved); err != nil {
 		return err
 	}
-	p := &Progress{Out: h.Err, Terminal: output.IsTerminal(h.Err), Now: time.Now}
-	log := slog.New(slog.NewTextHandler(p, &slog.HandlerOptions{Level: f.Level}))
+	line := output.NewProgress(h.Err)
+	p := &StatusPrinter{Line: line, Now: time.Now}
+	log := slog.New(slog.NewTextHandler(line, &slog.HandlerOptions{Level: f.Level}))
 	command.LimitMemory(log)
 	cfg := worker.Config{
 		Properties: props,
@@ -94,7 +93,7 @@ func runConnector(
 	defer tables.Close(context.WithoutCancel(ctx))
 	cfg.Iceberg = host.SupervisedCatalog{Server: tables}
 	cfg.ResetOffsets = reset
-	cfg.Resuming = func(offsets []worker.Offset) { fmt.Fprint(p, resuming(c.Name, offsets)) }
+	cfg.Resuming = func(offsets []worker.Offset) { fmt.Fprint(line, resuming(c.Name, offsets)) }
 	var last worker.Status
 	var failure error
 	err = worker.Run(ctx, cfg, c.Config, func(status worker.Status) {
@@ -104,7 +103,7 @@ func runConnector(
 			p.Show(status)
 		}
 	})
-	p.Clear()
+	line.Clear()
 	if err != nil {
 		return err
 	}
@@ -139,16 +138,12 @@ func FailureOf(status worker.Status) error {
 	return nil
 }
 
-// Progress shows the status of a connector: one line that is redrawn on a terminal, and otherwise a
-// line for each change of state and at most one every logInterval. It is also the writer of the log,
-// so that log lines do not run into the status line.
-type Progress struct {
-	Out      io.Writer
-	Terminal bool
-	Now      func() time.Time
+// A StatusPrinter shows the status of a connector on a progress line. A pipe gets a line for each change of state, and
+// otherwise at most one every logInterval.
+type StatusPrinter struct {
+	Line *output.Progress
+	Now  func() time.Time
 
-	mu      sync.Mutex
-	drawn   bool
 	state   string
 	counts  string
 	at      time.Time // of the last line
@@ -156,51 +151,22 @@ type Progress struct {
 	warned  []string  // the warnings of the last status
 }
 
-const (
-	logInterval = 10 * time.Second
-	// noWrap and wrap enclose the status line, because only one row of it can be erased.
-	noWrap = "\x1b[?7l"
-	wrap   = "\x1b[?7h"
-)
-
-func (p *Progress) Write(b []byte) (int, error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.erase()
-	return p.Out.Write(b)
-}
-
-// Clear erases the status line, if one is drawn.
-func (p *Progress) Clear() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.erase()
-}
-
-func (p *Progress) erase() {
-	if p.drawn {
-		fmt.Fprint(p.Out, output.ClearLine)
-	}
-	p.drawn = false
-}
+const logInterval = 10 * time.Second
 
 // Show prints the new warnings of a connector, and its status if an update is due.
-func (p *Progress) Show(status worker.Status) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+func (p *StatusPrinter) Show(status worker.Status) {
 	t := status.Total()
 	now := p.Now()
 	for _, w := range t.Warnings {
 		if !slices.Contains(p.warned, w) {
-			p.erase()
-			fmt.Fprintf(p.Out, "ottla: warning: %s\n", rest.EscapeLines(w))
+			command.Warning(p.Line, "%s", rest.EscapeLines(w))
 		}
 	}
 	p.warned = t.Warnings
 	counts := counts(t)
 	elapsed := now.Sub(p.at)
-	if t.State == p.state &&
-		(elapsed < 500*time.Millisecond || !p.Terminal && (elapsed < logInterval || counts+t.Detail == p.counts)) {
+	isLogDue := elapsed >= logInterval && counts+t.Detail != p.counts
+	if t.State == p.state && (elapsed < 500*time.Millisecond || !p.Line.OnTerminal() && !isLogDue) {
 		return
 	}
 	line := fmt.Sprintf("%s %s: %s", status.Name, strings.ToLower(t.State), counts)
@@ -214,10 +180,5 @@ func (p *Progress) Show(status worker.Status) {
 	p.counts = counts + t.Detail
 	p.at = now
 	p.records = t.Records
-	p.drawn = p.Terminal
-	if p.Terminal {
-		fmt.Fprint(p.Out, output.ClearLine, noWrap, output.Escape(line), wrap)
-	} else {
-		fmt.Fprintln(p.Out, output.Escape(line))
-	}
+	p.Line.Print(line)
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/cli/rest"
 	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/worker"
@@ -21,7 +22,7 @@ func TestCauseOfAJavaTrace(t *testing.T) {
 func TestProgressInAPipe(t *testing.T) {
 	var out strings.Builder
 	now := time.Unix(0, 0)
-	p := &Progress{Out: &out, Now: func() time.Time { return now }}
+	p := &StatusPrinter{Line: output.NewProgress(&out), Now: func() time.Time { return now }}
 	show := func(after time.Duration, task worker.State) {
 		now = now.Add(after)
 		p.Show(worker.Status{

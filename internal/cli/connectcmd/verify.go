@@ -34,10 +34,8 @@ const (
 	exitDiffers    = 1
 	exitUnverified = 3
 
-	verifyPoll = 250 * time.Millisecond
-	// verifyLogInterval is the time between two lines of progress, unless they go to a terminal.
-	verifyLogInterval = 5 * time.Second
-	cancelTimeout     = 5 * time.Second
+	verifyPoll    = 250 * time.Millisecond
+	cancelTimeout = 5 * time.Second
 )
 
 type verifyRow struct {
@@ -160,11 +158,8 @@ func finishStep(ctx context.Context, c *rest.Client, h command.Host, step *verif
 func awaitVerification(
 	ctx context.Context, c *rest.Client, h command.Host, name, id string,
 ) (*connectstatus.Verification, error) {
-	onTerminal := output.IsTerminal(h.Err)
-	if onTerminal {
-		defer fmt.Fprint(h.Err, output.ClearLine)
-	}
-	loggedAt := time.Now()
+	line := output.NewProgress(h.Err)
+	defer line.Clear()
 	for range retry.Every(verifyPoll).Loop(ctx) {
 		all, err := c.Connect().Verifications(ctx, name)
 		if err != nil {
@@ -179,11 +174,8 @@ func awaitVerification(
 			return nil, errors.New("the verification was canceled")
 		case latest.State == connectstatus.VerifyFailed:
 			return nil, fmt.Errorf("cannot verify the connector: %s", rest.EscapeLines(latest.Error))
-		case onTerminal:
-			fmt.Fprint(h.Err, output.ClearLine, output.Escape(latest.Progress()))
-		case time.Since(loggedAt) >= verifyLogInterval:
-			loggedAt = time.Now()
-			fmt.Fprintln(h.Err, output.Escape(latest.Progress()))
+		default:
+			line.Log(latest.Progress())
 		}
 	}
 	return nil, ctx.Err()

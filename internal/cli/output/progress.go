@@ -8,88 +8,141 @@ import (
 	"time"
 )
 
-// ClearLine moves the cursor to the start of the line and erases the line.
-const ClearLine = "\r\x1b[K"
+const (
+	// clearLine moves the cursor to the start of the line and erases the line.
+	clearLine = "\r\x1b[K"
+	// noWrap and wrap enclose the line, because only one row of it can be erased.
+	noWrap = "\x1b[?7l"
+	wrap   = "\x1b[?7h"
+)
 
-// Bar shows progress as a bar on a terminal. Elsewhere it prints one line whenever the number
-// of completed items changes.
-type Bar struct {
-	w     io.Writer
-	last  int // the number of completed items that was last printed
-	drawn bool
+const (
+	showDelay    = time.Second // an operation that ends sooner needs no line
+	showInterval = 200 * time.Millisecond
+	logInterval  = 5 * time.Second
+)
+
+// Progress is the line that shows how far a command has come. A terminal has it redrawn in place. A pipe or a file
+// cannot, so its methods differ in what they write there:
+//
+//	Show   nothing
+//	Log    a line every five seconds
+//	Bar    a line whenever the number of completed items changes
+//	Print  a line for each call
+//
+// All of them escape control characters. A Progress is safe for concurrent use.
+type Progress struct {
+	w        io.Writer
+	terminal bool
+
+	mu       sync.Mutex
+	drawn    bool
+	nextShow time.Time // the earliest time at which Show draws
+	nextLog  time.Time // the earliest time at which Log writes to a pipe
+	done     int       // of the last call of Bar
 }
 
-// NewBar returns a Bar that writes to w.
-func NewBar(w io.Writer) *Bar { return &Bar{w: w, last: -1} }
-
-// Show reports that done of total items are complete, with text as the label.
-func (b *Bar) Show(done, total int, text string) {
-	if !IsTerminal(b.w) {
-		if done != b.last {
-			fmt.Fprintln(b.w, text)
-		}
-		b.last = done
-		return
-	}
-	const width = 30
-	full := width
-	if total > 0 {
-		full = width * done / total
-	}
-	fmt.Fprintf(b.w, "\r[%s%s] %s\x1b[K", strings.Repeat("█", full), strings.Repeat("·", width-full), text)
-	b.drawn = true
-}
-
-// End moves the cursor to the line below the bar, if a bar was drawn.
-func (b *Bar) End() {
-	if b.drawn {
-		fmt.Fprintln(b.w)
-		b.drawn = false
-	}
-}
-
-// ByteProgress is a status line that shows how many bytes a long operation has processed. It
-// appears after one second, and only on a terminal. It is safe for concurrent use.
-type ByteProgress struct {
-	w     io.Writer // nil if the output is not a terminal
-	label string
-	start time.Time
-
-	mu    sync.Mutex
-	next  time.Time // the earliest time of the next update
-	drawn bool
-}
-
-// NewByteProgress returns a ByteProgress that writes to w.
-func NewByteProgress(w io.Writer, label string) *ByteProgress {
+// NewProgress returns a Progress that writes to w.
+func NewProgress(w io.Writer) *Progress {
 	now := time.Now()
-	p := &ByteProgress{label: label, start: now, next: now.Add(time.Second)}
-	if IsTerminal(w) {
-		p.w = w
+	return &Progress{
+		w: w, terminal: IsTerminal(w), nextShow: now.Add(showDelay), nextLog: now.Add(logInterval), done: -1,
 	}
-	return p
 }
 
-// Show updates the line, at most five times per second.
-func (p *ByteProgress) Show(done, total int64) {
+// OnTerminal reports whether the line is redrawn in place.
+func (p *Progress) OnTerminal() bool { return p.terminal }
+
+// Show updates the line on a terminal, after the first second and at most five times per second.
+func (p *Progress) Show(format string, a ...any) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	now := time.Now()
-	if p.w == nil || total == 0 || now.Before(p.next) {
-		return
+	if p.terminal && isDue(&p.nextShow, showInterval) {
+		p.print(fmt.Sprintf(format, a...))
 	}
-	p.next = now.Add(200 * time.Millisecond)
-	p.drawn = true
-	fmt.Fprintf(p.w, ClearLine+"%s: %d of %d MB, %d%%, %s", p.label, done>>20, total>>20, done*100/total,
-		now.Sub(p.start).Round(time.Second))
 }
 
-// Clear erases the line.
-func (p *ByteProgress) Clear() {
+// Log shows what the command is waiting for.
+func (p *Progress) Log(text string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.terminal || isDue(&p.nextLog, logInterval) {
+		p.print(text)
+	}
+}
+
+// isDue reports whether the time next has come, and if so moves it to one interval from now.
+func isDue(next *time.Time, interval time.Duration) bool {
+	now := time.Now()
+	if now.Before(*next) {
+		return false
+	}
+	*next = now.Add(interval)
+	return true
+}
+
+// Bar shows that done of total items are complete, with text as the label.
+func (p *Progress) Bar(done, total int, text string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.terminal {
+		const width = 30
+		full := width
+		if total > 0 {
+			full = width * done / total
+		}
+		p.print(fmt.Sprintf("[%s%s] %s", strings.Repeat("█", full), strings.Repeat("·", width-full), text))
+	} else if done != p.done {
+		p.print(text)
+	}
+	p.done = done
+}
+
+// Print shows text, for a caller that decides itself when an update is due.
+func (p *Progress) Print(text string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.print(text)
+}
+
+func (p *Progress) print(text string) {
+	if p.terminal {
+		fmt.Fprint(p.w, clearLine, noWrap, Escape(text), wrap)
+	} else {
+		fmt.Fprintln(p.w, Escape(text))
+	}
+	p.drawn = p.terminal
+}
+
+// Write erases the line and then writes b, so that a warning or a log record does not run into the line.
+func (p *Progress) Write(b []byte) (int, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.erase()
+	return p.w.Write(b)
+}
+
+// Clear erases the line at the end of a step. Log then waits its full interval again.
+func (p *Progress) Clear() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.erase()
+	p.nextLog = time.Now().Add(logInterval)
+}
+
+func (p *Progress) erase() {
+	if p.drawn {
+		fmt.Fprint(p.w, clearLine)
+	}
+	p.drawn = false
+}
+
+// End keeps the line on the screen, and moves the cursor below it.
+func (p *Progress) End() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.drawn {
-		fmt.Fprint(p.w, ClearLine)
-		p.drawn = false
+		fmt.Fprintln(p.w)
 	}
+	p.drawn = false
 }

@@ -135,27 +135,27 @@ func listPoints(ctx context.Context, h command.Host, f command.Output, to kmsg.R
 }
 
 func writePoint(ctx context.Context, h command.Host, f command.Output, to kmsg.Requestor) error {
-	bar := output.NewBar(h.Err)
+	line := output.NewProgress(h.Err)
 	var shown backupop.Progress
 	p, err := backupop.Run(ctx, to, func(now backupop.Progress) {
 		if now.Queued && !shown.Queued {
 			fmt.Fprintln(h.Err, "waiting for an earlier backup to end")
 		}
 		if now.Retry != shown.Retry {
-			bar.End()
+			line.End()
 			fmt.Fprintln(h.Err, "trying again:", now.Retry)
 		}
 		if now.Partitions > 0 {
-			bar.Show(now.Copied, now.Partitions, fmt.Sprintf(
+			line.Bar(now.Copied, now.Partitions, fmt.Sprintf(
 				"%d of %d partitions, %v copied", now.Copied, now.Partitions, output.Bytes(now.Bytes)))
 		}
 		shown = now
 	})
 	if err == nil && shown.Partitions > 0 {
-		bar.Show(p.Partitions, p.Partitions, fmt.Sprintf(
+		line.Bar(p.Partitions, p.Partitions, fmt.Sprintf(
 			"%d of %d partitions, %v copied", p.Partitions, p.Partitions, output.Bytes(p.NewBytes)))
 	}
-	bar.End()
+	line.End()
 	if err != nil {
 		return err
 	}

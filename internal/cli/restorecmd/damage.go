@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -36,18 +37,16 @@ func (c *restoreCommand) waitForStore() {
 		c.request.Store = restore.Retrying(c.request.Store, 0, nil)
 		return
 	}
+	var mu sync.Mutex // several requests wait at once
 	var due time.Time
 	c.request.Store = restore.Retrying(c.request.Store, timeout, func(cause error) {
-		c.display.Lock()
-		defer c.display.Unlock()
+		mu.Lock()
+		defer mu.Unlock()
 		if time.Now().Before(due) {
 			return
 		}
 		due = time.Now().Add(waitNoticeInterval)
-		if output.IsTerminal(c.Err) {
-			fmt.Fprint(c.Err, "\r\x1b[K") // erases the progress bar
-		}
-		command.Warning(c.Err, "waiting for the store, for up to %v: %v", timeout, cause)
+		command.Warning(c.line, "waiting for the store, for up to %v: %v", timeout, cause)
 	})
 }
 

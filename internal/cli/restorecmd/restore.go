@@ -8,7 +8,6 @@ import (
 	"net"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -70,12 +69,12 @@ type restoreCommand struct {
 	execute, verify, list, abandon bool
 
 	storeTimeout time.Duration
-	display      sync.Mutex // orders the progress bar and the notices of an outage
+	line         *output.Progress // of the bytes read; the notices of an outage erase it
 }
 
 // New returns `ottla restore`.
 func New(h command.Host) *cobra.Command {
-	c := &restoreCommand{Host: h}
+	c := &restoreCommand{Host: h, line: output.NewProgress(h.Err)}
 	cmd := c.command()
 	cmd.AddCommand(NewEndRehearsal(h, &c.running))
 	return cmd
@@ -83,7 +82,7 @@ func New(h command.Host) *cobra.Command {
 
 // NewStorageRestore returns `ottla storage restore`, a second name of `ottla restore` without its subcommands.
 func NewStorageRestore(h command.Host) *cobra.Command {
-	c := &restoreCommand{Host: h}
+	c := &restoreCommand{Host: h, line: output.NewProgress(h.Err)}
 	return c.command()
 }
 
@@ -439,9 +438,8 @@ func (c *restoreCommand) restoreNode(ctx context.Context) error {
 // A copy that takes under a second shows nothing.
 func (c *restoreCommand) progress(verb string) (_ restore.Progress, end func()) {
 	const steps = 1000
-	bar := output.NewBar(c.Err)
 	interval := 10 * time.Second // for a log file
-	if output.IsTerminal(c.Err) {
+	if c.line.OnTerminal() {
 		interval = time.Second / 4
 	}
 	start := time.Now()
@@ -456,9 +454,7 @@ func (c *restoreCommand) progress(verb string) (_ restore.Progress, end func()) 
 		due = now.Add(interval)
 		share := float64(done) / float64(total)
 		left := time.Duration(float64(now.Sub(start)) * float64(total-done) / float64(done-first))
-		c.display.Lock()
-		defer c.display.Unlock()
-		bar.Show(int(share*steps), steps, fmt.Sprintf("%s of %s %s, about %s left",
+		c.line.Bar(int(share*steps), steps, fmt.Sprintf("%s of %s %s, about %s left",
 			output.Bytes(done), output.Bytes(total), verb, left.Round(time.Second)))
-	}, bar.End
+	}, c.line.End
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/cli/command"
+	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/engine/store"
@@ -121,14 +122,20 @@ func (c *invocation) withOptions(ctx context.Context, f func(context.Context, sq
 
 func (c *invocation) execute(ctx context.Context, s syntax.Statement) error {
 	return c.withOptions(ctx, func(ctx context.Context, o sql.Options) error {
-		status := newStatusLine(c.host.Err)
+		line := output.NewProgress(c.host.Err)
+		out := newResultWriter(c.host.Out, line)
+		start := time.Now()
 		live := c.follow && s.Kind == syntax.SelectStatement
 		cluster := c.session()
 		cluster.Owner = c.owner()
 		var warnings []string // which follow the rows, unless they may be a long way off
-		o.Progress = func(s sql.Status) { status.show(s, live) }
+		o.Progress = func(s sql.Status) {
+			if line.OnTerminal() && !out.inRow {
+				line.Show("%s", describeStatus(s, live, time.Since(start)))
+			}
+		}
 		o.Warn = func(text string) {
-			status.clear()
+			line.Clear()
 			if live || s.Query == nil && !s.Kind.Lists() {
 				c.host.Warn("%s", text)
 			} else {
@@ -140,13 +147,13 @@ func (c *invocation) execute(ctx context.Context, s syntax.Statement) error {
 			if s.Explain && c.format == textFormat {
 				return lines{c.host.Out}, nil
 			}
-			p, err = c.newPrinter(ctx, columns, retracts, live, status)
+			p, err = c.newPrinter(ctx, columns, retracts, live, out)
 			return p, err
 		})
 		if p != nil {
 			err = p.finish(err)
 		}
-		status.clear()
+		line.Clear()
 		if done != "" && c.format == textFormat {
 			_, err = fmt.Fprintln(c.host.Out, done)
 		} else if done != "" { // standard output has only rows

@@ -6,7 +6,10 @@ import (
 	"context"
 	"errors"
 	"io"
+	"os"
 	"slices"
+
+	"golang.org/x/term"
 
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/data/value"
@@ -30,32 +33,37 @@ type printer struct {
 	buf              value.Row
 }
 
-// clearing erases the status line before each write.
-type clearing struct {
+// A resultWriter is the standard output of a statement. On a terminal, it keeps the rows and the progress line apart.
+type resultWriter struct {
 	io.Writer
-	status *statusLine
+	terminal bool
+	line     *output.Progress
+	inRow    bool // the cursor is in the middle of a row, where the line must not be drawn
 }
 
-func (w clearing) Write(b []byte) (int, error) {
-	if !w.status.shared {
+func newResultWriter(w io.Writer, line *output.Progress) *resultWriter {
+	f, isFile := w.(*os.File)
+	return &resultWriter{Writer: w, terminal: isFile && term.IsTerminal(int(f.Fd())), line: line}
+}
+
+func (w *resultWriter) Write(b []byte) (int, error) {
+	if !w.terminal {
 		return w.Writer.Write(b)
 	}
-	w.status.clear()
+	w.line.Clear()
 	n, err := w.Writer.Write(b)
-	w.status.hidden = n > 0 && b[n-1] != '\n'
+	w.inRow = n > 0 && b[n-1] != '\n'
 	return n, err
 }
 
 func (c *invocation) newPrinter(
-	ctx context.Context, selected []sql.Column, retracts, follow bool, status *statusLine,
+	ctx context.Context, selected []sql.Column, retracts, follow bool, out *resultWriter,
 ) (*printer, error) {
 	if retracts {
 		selected = slices.Concat([]sql.Column{{Name: "_op"}}, selected)
 	}
-	p := &printer{out: bufio.NewWriterSize(clearing{c.host.Out, status}, 64<<10), retracts: retracts, follow: follow}
+	p := &printer{out: bufio.NewWriterSize(out, 64<<10), retracts: retracts, follow: follow}
 	columns := newColumns(selected)
-	terminal := terminalOf(c.host.Out) != nil
-	status.shared = terminal
 	switch {
 	case c.format == jsonFormat:
 		p.layout = &jsonLines{columns: columns, out: p.out}
@@ -63,8 +71,8 @@ func (c *invocation) newPrinter(
 		return nil, errors.New(
 			"-o csv with --follow cannot print *, because later records may add columns to the header; name the columns, or use -o json")
 	case c.format == csvFormat:
-		p.layout = newCSV(ctx, columns, p.out, terminal)
-	case terminal:
+		p.layout = newCSV(ctx, columns, p.out, out.terminal)
+	case out.terminal:
 		p.layout = &table{columns: columns, out: p.out, counted: !follow}
 	default:
 		p.layout = &tabs{columns: columns, out: p.out}

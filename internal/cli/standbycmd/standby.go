@@ -126,29 +126,29 @@ const waitingInterval = 2 * time.Second
 // standbyProgress prints the steps of a long run to standard error.
 type standbyProgress struct {
 	w       io.Writer
-	bar     *output.Bar
+	line    *output.Progress
 	last    standbyctl.Progress
 	waiting string
 	printed time.Time // when the step or waiting was
 }
 
 func newStandbyProgress(h command.Host) *standbyProgress {
-	return &standbyProgress{w: h.Err, bar: output.NewBar(h.Err)}
+	return &standbyProgress{w: h.Err, line: output.NewProgress(h.Err)}
 }
 
-func (p *standbyProgress) end() { p.bar.End() }
+func (p *standbyProgress) end() { p.line.End() }
 
 func (p *standbyProgress) show(now standbyctl.Progress) {
 	if now.Step != p.last.Step || now.Switched != p.last.Switched {
-		p.bar.End()
-		p.bar = output.NewBar(p.w)
+		p.line.End()
+		p.line = output.NewProgress(p.w)
 		p.printed = time.Now()
 		fmt.Fprintln(p.w, stepTitle(now))
 	}
 	p.last = now
 	waiting := strings.Join(now.Waiting, "; ")
 	if waiting != "" && waiting != p.waiting && time.Since(p.printed) >= waitingInterval {
-		p.bar.End()
+		p.line.End()
 		fmt.Fprintf(p.w, "  waiting: %s\n", output.Escape(waiting))
 		p.waiting = waiting
 		p.printed = time.Now()
@@ -158,17 +158,17 @@ func (p *standbyProgress) show(now standbyctl.Progress) {
 		unit = "offsets"
 	}
 	if now.Total > 0 {
-		showShare(p.bar, p.w, now.Done, now.Total, fmt.Sprintf("  %d of %d %s", now.Done, now.Total, unit))
+		showShare(p.line, now.Done, now.Total, fmt.Sprintf("  %d of %d %s", now.Done, now.Total, unit))
 	}
 }
 
 // showShare shows a bar on a terminal, and elsewhere a line for each tenth.
-func showShare(bar *output.Bar, w io.Writer, done, total int64, text string) {
+func showShare(line *output.Progress, done, total int64, text string) {
 	steps := 10
-	if output.IsTerminal(w) {
+	if line.OnTerminal() {
 		steps = 100
 	}
-	bar.Show(int(float64(steps)*float64(done)/float64(total)), steps, text)
+	line.Bar(int(float64(steps)*float64(done)/float64(total)), steps, text)
 }
 
 func stepTitle(p standbyctl.Progress) string {

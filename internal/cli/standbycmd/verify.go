@@ -27,12 +27,12 @@ The exit code is 3 if a record differs, or if a partition could not be compared.
 		Args:    command.Arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return withStandby(cmd.Context(), c, func(ctx context.Context, standby *standbyctl.Cluster) error {
-				bar := output.NewBar(h.Err)
+				line := output.NewProgress(h.Err)
 				results, err := standby.Verify(ctx, args[0], topics, func(p standbyctl.VerifyProgress) {
-					showShare(bar, h.Err, int64(p.Done), int64(p.Partitions), fmt.Sprintf(
+					showShare(line, int64(p.Done), int64(p.Partitions), fmt.Sprintf(
 						"%d of %d partitions, %v compared", p.Done, p.Partitions, output.Bytes(p.Bytes)))
 				})
-				bar.End()
+				line.End()
 				if err != nil {
 					return err
 				}

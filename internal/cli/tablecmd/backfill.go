@@ -30,14 +30,14 @@ type backfill struct {
 	source  *tableSource
 	updated bool // the connector's config has just been changed
 
-	progress *connectcmd.Progress
+	progress *connectcmd.StatusPrinter
 	started  time.Time
 }
 
 func (b *backfill) run(ctx context.Context) error {
 	b.started = time.Now()
-	b.progress = &connectcmd.Progress{Out: b.h.Err, Terminal: output.IsTerminal(b.h.Err), Now: time.Now}
-	defer b.progress.Clear()
+	b.progress = &connectcmd.StatusPrinter{Line: output.NewProgress(b.h.Err), Now: time.Now}
+	defer b.progress.Line.Clear()
 	for range retry.Every(connectcmd.BackfillPoll).Loop(ctx) {
 		status, done, err := b.poll(ctx)
 		if ctx.Err() != nil {
