@@ -10,6 +10,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/cdc"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 // This file checks a server against a configuration, so that a user learns of a wrong wal_level or a missing grant
@@ -123,12 +124,7 @@ func (r *review) warn(property, format string, args ...any) {
 }
 
 // enumerate joins at most maxListed names.
-func enumerate(names []string) string {
-	if n := len(names); n > maxListed {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxListed], ", "), n-maxListed)
-	}
-	return strings.Join(names, ", ")
-}
+func enumerate(names []string) string { return human.List(names, maxListed) }
 
 // tableNames lists the tables that match, or returns "".
 func (r *review) tableNames(match func(tableInfo) bool) string {

@@ -4,13 +4,13 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
-	"strings"
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/gap"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/standby/checkpoint"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 // This file has the package's view of this cluster's topics, and helpers that filter and name them. The metadata keeps
@@ -199,10 +199,4 @@ func unmatched(patterns, names []string) (unused []string) {
 func sameDefinition(a, b mirror.Standby) bool { return reflect.DeepEqual(a, b) }
 
 // listed joins the first few names for a message.
-func listed(names []string) string {
-	const shown = 5
-	if len(names) <= shown {
-		return strings.Join(names, ", ")
-	}
-	return fmt.Sprintf("%s and %d more", strings.Join(names[:shown], ", "), len(names)-shown)
-}
+func listed(names []string) string { return human.List(names, 5) }

@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
-	"regexp"
 	"strings"
 	"time"
 
 	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/kafka/connecttopic"
+	"ottla.dev/ottla/internal/text/human"
 	"ottla.dev/ottla/internal/worker/move"
 	"ottla.dev/ottla/internal/worker/remote"
 	"ottla.dev/ottla/internal/worker/store"
@@ -43,10 +43,7 @@ type moveRequest struct {
 
 // moveCommand returns the command that moves a connector, quoted for a shell.
 func moveCommand(name, to string) string {
-	if !regexp.MustCompile(`^[\w.][\w.-]*$`).MatchString(name) {
-		name = "'" + strings.ReplaceAll(name, "'", `'\''`) + "'"
-	}
-	return "ottla connect move " + name + " --to " + to
+	return "ottla connect move " + human.ShellWord(name) + " --to " + to
 }
 
 // leased reports whether a request is working on a move. The lease of a crashed worker ends with its

@@ -125,10 +125,4 @@ func unknown(what string, cause error) []string {
 }
 
 // list joins names, and only counts the names beyond the first twenty.
-func list(names []string) string {
-	const most = 20
-	if len(names) <= most {
-		return strings.Join(names, ", ")
-	}
-	return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
-}
+func list(names []string) string { return human.List(names, 20) }

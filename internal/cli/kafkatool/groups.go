@@ -15,6 +15,7 @@ import (
 	"ottla.dev/ottla/internal/cli/deletion"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/groupoffset"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 const groupOptions = connection + `list describe delete reset-offsets delete-offsets group= all-groups topic= all-topics timeout=
@@ -219,7 +220,7 @@ func withoutColumns(rows [][]string, widths []int, from, to int) ([][]string, []
 func assignmentText(set admin.PartitionSet) string {
 	var topics []string
 	for topic, partitions := range set {
-		topics = append(topics, topic+":"+joinIDs(partitions))
+		topics = append(topics, topic+":"+human.IDs(partitions))
 	}
 	slices.Sort(topics)
 	return cmp.Or(strings.Join(topics, ";"), "-")

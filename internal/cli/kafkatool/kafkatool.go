@@ -221,12 +221,3 @@ func (c *call) await(ctx context.Context, wait time.Duration) error {
 
 // printf prints a line to standard output.
 func (c *call) printf(format string, a ...any) { fmt.Fprintf(c.Out, format+"\n", a...) }
-
-// joinIDs joins node IDs with commas.
-func joinIDs(ids []int32) string {
-	words := make([]string, len(ids))
-	for i, id := range ids {
-		words[i] = strconv.Itoa(int(id))
-	}
-	return strings.Join(words, ",")
-}

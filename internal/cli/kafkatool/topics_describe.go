@@ -12,6 +12,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/text/human"
 	"ottla.dev/ottla/internal/text/java"
 )
 
@@ -93,10 +94,10 @@ func partitionLine(p kadm.PartitionDetail, move kadm.ListPartitionReassignmentsR
 		leader = strconv.Itoa(int(p.Leader))
 	}
 	line := fmt.Sprintf("\tTopic: %s\tPartition: %d\tLeader: %s\tReplicas: %s\tIsr: %s",
-		p.Topic, p.Partition, leader, joinIDs(p.Replicas), joinIDs(p.ISR))
+		p.Topic, p.Partition, leader, human.IDs(p.Replicas), human.IDs(p.ISR))
 	if len(move.Replicas) > 0 {
 		line += fmt.Sprintf("\tAdding Replicas: %s\tRemoving Replicas: %s",
-			joinIDs(move.AddingReplicas), joinIDs(move.RemovingReplicas))
+			human.IDs(move.AddingReplicas), human.IDs(move.RemovingReplicas))
 	}
 	if eligible == "" {
 		eligible = "\tElr: N/A\tLastKnownElr: N/A"
@@ -123,7 +124,7 @@ func (c *call) eligibleLeaders(ctx context.Context, names []string) (map[model.T
 		for _, t := range resp.Topics {
 			for _, p := range t.Partitions {
 				columns[model.TopicPartition{Topic: *t.Topic, Partition: p.Partition}] = "\tElr: " +
-					joinIDs(p.EligibleLeaderReplicas) + "\tLastKnownElr: " + joinIDs(p.LastKnownELR)
+					human.IDs(p.EligibleLeaderReplicas) + "\tLastKnownElr: " + human.IDs(p.LastKnownELR)
 			}
 		}
 		if resp.NextCursor == nil {

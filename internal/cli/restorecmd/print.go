@@ -289,14 +289,7 @@ func secretsLeftOut(p *point.Point) string {
 }
 
 // someNames lists the first names in alphabetical order, and counts the others.
-func someNames(names []string) string {
-	const shown = 10
-	names = slices.Sorted(slices.Values(names))
-	if len(names) <= shown {
-		return strings.Join(names, ", ")
-	}
-	return fmt.Sprintf("%s and %d more", strings.Join(names[:shown], ", "), len(names)-shown)
-}
+func someNames(names []string) string { return human.List(slices.Sorted(slices.Values(names)), 10) }
 
 // report returns the writer for the sentences that follow a plan.
 func (c *restoreCommand) report() io.Writer {

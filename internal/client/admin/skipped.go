@@ -1,11 +1,11 @@
 package admin
 
 import (
-	"fmt"
 	"strings"
 
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/text/finding"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 // An application's user runs doctor, and may not describe the cluster. That is no fault of the cluster, but silence
@@ -76,9 +76,5 @@ func Summarize(problems []finding.Finding) (summary []finding.Finding) {
 }
 
 func listSubjects(subjects []string) string {
-	const maxListed = 10 // each of a thousand groups can be a subject
-	if len(subjects) <= maxListed {
-		return strings.Join(subjects, ", ")
-	}
-	return fmt.Sprintf("%s and %d more", strings.Join(subjects[:maxListed], ", "), len(subjects)-maxListed)
+	return human.List(subjects, 10) // each of a thousand groups can be a subject
 }

@@ -91,10 +91,4 @@ func (f *Facts) rights() string {
 	return strings.Join(parts, " and ")
 }
 
-func list(names []string) string {
-	text := strings.Join(slices.Sorted(slices.Values(names))[:min(len(names), maxNames)], ", ")
-	if len(names) > maxNames {
-		text += fmt.Sprintf(" and %d more", len(names)-maxNames)
-	}
-	return text
-}
+func list(names []string) string { return human.List(slices.Sorted(slices.Values(names)), maxNames) }

@@ -8,6 +8,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/text/finding"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 // A Damage collects the losses that one change causes, in all topics and on all brokers.
@@ -51,13 +52,7 @@ func (d *Damage) Text(remark func(name string) string) string {
 }
 
 // abridged joins the first few items of a list.
-func abridged(items []string) string {
-	const most = 5
-	if len(items) <= most {
-		return strings.Join(items, ", ")
-	}
-	return fmt.Sprintf("%s and %d more", strings.Join(items[:most], ", "), len(items)-most)
-}
+func abridged(items []string) string { return human.List(items, 5) }
 
 // HiddenTopics is the label of the topics whose overrides WorstOverrides stands for.
 const HiddenTopics = "topics that the user may not describe"

@@ -22,7 +22,6 @@ import (
 	"maps"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -33,6 +32,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/security/acl"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 const (
@@ -251,11 +251,7 @@ func (r *run) warnOf(text string, items []string) {
 
 // list joins up to maxListed items for a message, sorted and without duplicates.
 func list(items []string) string {
-	items = slices.Compact(slices.Sorted(slices.Values(items)))
-	if len(items) > maxListed {
-		return fmt.Sprintf("%s and %d more", strings.Join(items[:maxListed], ", "), len(items)-maxListed)
-	}
-	return strings.Join(items, ", ")
+	return human.List(slices.Compact(slices.Sorted(slices.Values(items))), maxListed)
 }
 
 // findings has the items to which each message applies, so that a thousand topics cause one warning.

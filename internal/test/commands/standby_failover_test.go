@@ -153,7 +153,8 @@ func TestAFailoverPromisesNothingForATopicThatIsNewerThanTheCheckpoint(t *testin
 		bubble.Elapse(15 * time.Second)
 		r.Cut(true)
 		r.omits("standby failover dr --keep-all"+west, "stay whole")
-		r.expect("standby failover dr --to-checkpoint"+west, 0, "discard 1 offset copied", "would not be transactionally consistent")
+		r.expect("standby failover dr --to-checkpoint"+west, 0, "discard 1 offset copied",
+			"would not be transactionally consistent")
 		r.expect("standby failover dr --keep-all"+west, 0, "would keep the 2 offsets")
 	})
 }

@@ -56,6 +56,14 @@ func IDs[N ~int32](ids []N) string {
 	return strings.Join(parts, ",")
 }
 
+// List joins at most the given number of names, and counts the others: "a, b and 3 more".
+func List(names []string, most int) string {
+	if len(names) <= most {
+		return strings.Join(names, ", ")
+	}
+	return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
+}
+
 // Partitions formats partitions by topic, sorted by topic name: "orders:0,1 payments:2".
 func Partitions(byTopic map[string][]int32) string {
 	var parts []string

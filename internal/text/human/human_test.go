@@ -18,6 +18,8 @@ func TestFormats(t *testing.T) {
 		{string(encoded), `["2023-11-14T22:13:20.000Z",true]`},
 		{Bool(true).String() + Bool(false).String(), "yes"},
 		{Partitions(map[string][]int32{"b": {2}, "a": {0, 1}}), "a:0,1 b:2"},
+		{List([]string{"a", "b"}, 2), "a, b"},
+		{List([]string{"a", "b", "c"}, 2), "a, b and 1 more"},
 		{OrDash("") + OrDash("x"), "-x"},
 	} {
 		if c[0] != c[1] {
@@ -35,7 +37,9 @@ func TestParseBytes(t *testing.T) {
 			t.Errorf("%q: got %d, %v; want %d", text, got, ok, want)
 		}
 	}
-	for _, text := range []string{"", "1.5", "1,5MB", "1.000MB", "-1", "-1GB", "1XB", "8192PiB", "9223372036854775808"} {
+	for _, text := range []string{
+		"", "1.5", "1,5MB", "1.000MB", "-1", "-1GB", "1XB", "8192PiB", "9223372036854775808",
+	} {
 		if got, ok := ParseBytes(text); ok {
 			t.Errorf("%q is accepted as %d", text, got)
 		}
