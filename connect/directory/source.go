@@ -36,7 +36,7 @@ type source struct {
 }
 
 func (s *source) run(ctx context.Context) (err error) {
-	for ctx.Err() == nil {
+	for range retry.Every(s.poll).Loop(ctx) {
 		if s.census, err = s.scan(); err != nil {
 			return err
 		}
@@ -61,7 +61,6 @@ func (s *source) run(ctx context.Context) (err error) {
 			activity += fmt.Sprintf("; %d not matched by input.file.pattern", s.census.unmatched)
 		}
 		s.report(connect.Progress{Activity: activity})
-		_ = retry.Sleep(ctx, s.poll)
 	}
 	return ctx.Err()
 }

@@ -254,8 +254,7 @@ func (n *Node) leads() bool { return n.quorum.Status().Leader == n.cfg.Settings.
 // tools can find it and features are upgraded only if all controllers support them.
 func (n *Node) registerController(ctx context.Context) error {
 	req := n.controllerRegistration()
-	backoff := retry.Backoff{First: 10 * time.Millisecond, Max: time.Second}
-	for ctx.Err() == nil {
+	for range retry.Doubling(10*time.Millisecond, time.Second).Loop(ctx) {
 		if n.knowsController(req.IncarnationID) {
 			return nil
 		}
@@ -269,7 +268,6 @@ func (n *Node) registerController(ctx context.Context) error {
 		if ctx.Err() == nil {
 			n.log(nodeLogger).Debug("controller registration failed; retrying", "error", err)
 		}
-		_ = backoff.Wait(ctx)
 	}
 	return nil
 }

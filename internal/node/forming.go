@@ -102,12 +102,13 @@ func (n *Node) hasBrokers(ctx context.Context) (bool, error) {
 	caughtUp := make(chan struct{})
 	go func() {
 		defer close(caughtUp)
-		for !has() {
-			end, err := n.route.Committed(ctx)
-			if err == nil && n.metadata().Image().Offset() >= max(end-1, 0) || retry.Sleep(ctx, metadataPoll) != nil {
-				return
+		retry.Every(metadataPoll).Until(ctx, func() bool {
+			if has() {
+				return true
 			}
-		}
+			end, err := n.route.Committed(ctx)
+			return err == nil && n.metadata().Image().Offset() >= max(end-1, 0)
+		})
 	}()
 	if err := n.await(ctx, caughtUp, "the cluster's metadata"); err != nil {
 		return false, err

@@ -54,8 +54,7 @@ func (set *securitySet) checkKeys(then *config.Config, changed []string) error {
 
 // watchCertificates periodically reloads changed keystores and truststores until ctx ends.
 func (set *securitySet) watchCertificates(ctx context.Context) error {
-	for ctx.Err() == nil {
-		_ = retry.Sleep(ctx, reloadInterval)
+	for retry.Sleep(ctx, reloadInterval) == nil {
 		set.reloadCertificates()
 	}
 	return nil

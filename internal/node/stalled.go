@@ -28,7 +28,7 @@ var errStalledDisk = errors.New("a request is waiting while a log directory is s
 func (n *Node) watchDisks(ctx context.Context) error {
 	var standIn *standIn
 	stalledChecks := make([]int, len(n.logDirs)) // consecutive checks that found each one stalled
-	for ; ctx.Err() == nil; _ = retry.Sleep(ctx, diskCheckInterval) {
+	for range retry.Every(diskCheckInterval).Loop(ctx) {
 		for i, f := range n.logDirs {
 			if f.Stalled() == 0 {
 				stalledChecks[i] = 0

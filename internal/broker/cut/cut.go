@@ -55,10 +55,8 @@ func Check(
 	// Wait until this broker's metadata is at least as new as any broker's at its thaw. It then shows every leader that
 	// could have accepted writes during the freeze.
 	for _, r := range reports {
-		for b.Image().Offset() < r.MetadataOffset {
-			if retry.Sleep(ctx, metadataPoll) != nil {
-				return nil, fmt.Errorf("the metadata of broker %d is behind", b.NodeID())
-			}
+		if !retry.Every(metadataPoll).Until(ctx, func() bool { return b.Image().Offset() >= r.MetadataOffset }) {
+			return nil, fmt.Errorf("the metadata of broker %d is behind", b.NodeID())
 		}
 	}
 	img := b.Image()

@@ -167,7 +167,7 @@ func (s Service) set(
 
 	// Wait for the leaders. Each round looks them up again, because a leader that fails is replaced.
 	var cause error
-	for {
+	for range retry.Every(retryPause).Loop(ctx) {
 		err := s.askLeaders(ctx, ids)
 		if err == nil {
 			return standbyop.ReadOnlyResponse{ReadOnly: readOnlyAmong(s.Broker.Image(), ids)}, nil
@@ -176,11 +176,9 @@ func (s Service) set(
 		if ctx.Err() == nil || cause == nil {
 			cause = err
 		}
-		if retry.Sleep(ctx, retryPause) != nil {
-			return done, operation.Errorf(kerr.RequestTimedOut,
-				"the topics have their new state, but not all leaders have confirmed it: %v", cause)
-		}
 	}
+	return done, operation.Errorf(kerr.RequestTimedOut,
+		"the topics have their new state, but not all leaders have confirmed it: %v", cause)
 }
 
 func (s Service) catchUp(ctx context.Context) error {

@@ -226,20 +226,18 @@ func (s Service) undelete(
 }
 
 // bringBack holds a deleted topic's logs, and has the controller create the topic.
-func (s Service) bringBack(ctx context.Context, e trash.Entry, name string) (trash.ChangeResult, error) {
-	deadline := time.Now().Add(nameTimeout)
-	backoff := retry.Backoff{First: 2 * time.Millisecond, Max: 200 * time.Millisecond}
-	for {
+func (s Service) bringBack(ctx context.Context, e trash.Entry, name string) (result trash.ChangeResult, err error) {
+	for range retry.Doubling(2*time.Millisecond, 200*time.Millisecond).Within(nameTimeout).Loop(ctx) {
 		holders := s.collectReports(ctx, s.Broker.Image(), []trash.Entry{e}, hold)[e.ID]
 		action := &trash.Undelete{Name: name, Deleted: e.Deleted, Holders: holders}
-		result, err := s.change(ctx, trash.Change{ID: e.ID, Undelete: action})
+		result, err = s.change(ctx, trash.Change{ID: e.ID, Undelete: action})
 		// The controller returns this code while some broker may still serve another deleted topic of the new name.
 		// That usually ends within milliseconds.
-		heldBack := result.Code == kerr.LeaderNotAvailable.Code
-		if !heldBack || time.Now().After(deadline) || backoff.Wait(ctx) != nil {
-			return result, err
+		if result.Code != kerr.LeaderNotAvailable.Code {
+			break
 		}
 	}
+	return result, err
 }
 
 // authorizeUndelete checks the right to read a deleted topic, and the right to create it under its old and its new

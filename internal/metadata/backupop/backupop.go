@@ -159,8 +159,8 @@ func runOnce(ctx context.Context, to kmsg.Requestor, progress func(Progress)) (P
 	if err != nil {
 		return Point{}, err
 	}
-	backoff := retry.Backoff{First: firstPoll, Max: lastPoll}
-	for backoff.Wait(ctx) == nil {
+	policy := retry.Policy{First: firstPoll, Max: lastPoll, PauseFirst: true}
+	for range policy.Loop(ctx) {
 		state, err := call[Progress](ctx, to, Poll, ticket)
 		switch {
 		case err != nil:
@@ -204,16 +204,14 @@ func (noStoreError) Error() string {
 func (e noStoreError) Unwrap() error { return e.error }
 
 // call runs an operation, and retries it while the coordinator is unavailable.
-func call[Response any](ctx context.Context, to kmsg.Requestor, name string, req any) (Response, error) {
-	deadline := time.Now().Add(failoverTimeout)
-	for {
-		resp, err := operation.Call[Response](ctx, to, name, req)
-		if errors.Is(err, operation.ErrUnsupported) {
-			return resp, noStoreError{err}
-		}
-		moving := errors.Is(err, kerr.CoordinatorNotAvailable) && !time.Now().After(deadline)
-		if !moving || retry.Sleep(ctx, lastPoll) != nil {
-			return resp, err
-		}
+func call[Response any](ctx context.Context, to kmsg.Requestor, name string, req any) (resp Response, err error) {
+	isMoving := func(err error) bool { return errors.Is(err, kerr.CoordinatorNotAvailable) }
+	err = retry.Every(lastPoll).Within(failoverTimeout).Do(ctx, isMoving, func() error {
+		resp, err = operation.Call[Response](ctx, to, name, req)
+		return err
+	})
+	if errors.Is(err, operation.ErrUnsupported) {
+		return resp, noStoreError{err}
 	}
+	return resp, err
 }

@@ -136,10 +136,9 @@ func (a *Active) Committed(ctx context.Context) (model.Offset, error) {
 // retry calls once repeatedly, until it returns a response or a permanent error, or ctx is done.
 func (a *Active) retry(
 	ctx context.Context, req kmsg.Request, once func(context.Context, kmsg.Request) (kmsg.Response, error),
-) (kmsg.Response, error) {
-	backoff := retry.Backoff{First: minPause, Max: maxPause}
-	for {
-		resp, err := once(ctx, req)
+) (resp kmsg.Response, err error) {
+	for attempt := range retry.Doubling(minPause, maxPause).Loop(ctx) {
+		resp, err = once(ctx, req)
 		if err == nil || isMismatch(err) || errors.Is(err, errEnvelope) || errors.Is(err, quorum.ErrClosed) ||
 			errors.Is(err, quorum.ErrBusy) {
 			return resp, err
@@ -148,10 +147,9 @@ func (a *Active) retry(
 			a.cfg.Log.Debug("request to the active controller failed; retrying",
 				"request", kmsg.NameForKey(req.Key()), "error", err)
 		}
-		if retry.Sleep(ctx, max(backoff.Next(), a.cfg.Timeouts.Backoff)) != nil {
-			return nil, fmt.Errorf("sending a request to the active controller: %w", errors.Join(ctx.Err(), err))
-		}
+		attempt.SetPause(max(attempt.Pause(), a.cfg.Timeouts.Backoff))
 	}
+	return nil, fmt.Errorf("sending a request to the active controller: %w", errors.Join(ctx.Err(), err))
 }
 
 // once makes one attempt to send one of this node's own requests.

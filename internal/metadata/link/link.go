@@ -383,8 +383,7 @@ func (l *Link) register(ctx context.Context) error {
 		reqCtx = limited
 	}
 	var rejection error // the last error code from the controller
-	backoff := retry.Backoff{First: 10 * time.Millisecond, Max: time.Second}
-	for {
+	for range retry.Doubling(10*time.Millisecond, time.Second).Loop(ctx) {
 		req := *l.cfg.Registration
 		failed := l.cfg.LogDirs.FailedLogDirs()
 		req.LogDirs = asBytes(l.cfg.LogDirs.UsableLogDirs())
@@ -415,10 +414,8 @@ func (l *Link) register(ctx context.Context) error {
 			return fmt.Errorf("registering broker %d with the controller: %w", l.cfg.Registration.BrokerID, err)
 		}
 		l.cfg.Log.Debug("registration not accepted yet", "error", err)
-		if backoff.Wait(ctx) != nil {
-			return nil
-		}
 	}
+	return nil
 }
 
 // final reports whether a registration error is not retriable.

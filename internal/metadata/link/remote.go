@@ -147,8 +147,7 @@ func ClusterID(
 	t quorum.Timeouts,
 ) (model.ClusterID, error) {
 	var last error
-	backoff := retry.Backoff{First: retryPause, Max: time.Second}
-	for {
+	for range retry.Doubling(retryPause, time.Second).Loop(ctx) {
 		for _, addr := range servers {
 			limited, cancel := context.WithTimeout(ctx, max(dialTimeout, t.Connect+t.Request))
 			id, err := requestClusterID(limited, dial, addr)
@@ -161,11 +160,9 @@ func ClusterID(
 			}
 			last = err
 		}
-		if backoff.Wait(ctx) != nil {
-			return "", fmt.Errorf("controller.quorum.bootstrap.servers: requesting the cluster ID: %w",
-				errors.Join(last, ctx.Err()))
-		}
 	}
+	return "", fmt.Errorf("controller.quorum.bootstrap.servers: requesting the cluster ID: %w",
+		errors.Join(last, ctx.Err()))
 }
 
 func requestClusterID(
@@ -204,7 +201,8 @@ func (r *Remote) Do(ctx context.Context, req kmsg.Request) (kmsg.Response, error
 func (r *Remote) retry(
 	ctx context.Context, lc *leaderConn, req kmsg.Request, limit time.Duration,
 ) (kmsg.Response, error) {
-	for {
+	var last error
+	for range retry.Every(max(retryPause, r.cfg.Timeouts.Backoff)).Loop(ctx) {
 		c, err := r.connect(ctx, lc)
 		if err == nil {
 			var resp kmsg.Response
@@ -218,10 +216,9 @@ func (r *Remote) retry(
 				r.hangUp(lc, c)
 			}
 		}
-		if retry.Sleep(ctx, max(retryPause, r.cfg.Timeouts.Backoff)) != nil {
-			return nil, fmt.Errorf("sending a request to the active controller: %w", errors.Join(err, ctx.Err()))
-		}
+		last = err
 	}
+	return nil, fmt.Errorf("sending a request to the active controller: %w", errors.Join(last, ctx.Err()))
 }
 
 // Forward is like Do, on behalf of a client.

@@ -71,7 +71,7 @@ func (l *Link) keepLease(ctx context.Context) error {
 	lease := l.cfg.Lease
 	interval := lease.term / probeFraction
 	expired := false
-	for {
+	for round := range retry.Every(interval).Loop(ctx) {
 		if lease.left() <= lease.term-interval {
 			l.renewByProbe(ctx, interval)
 		}
@@ -84,10 +84,9 @@ func (l *Link) keepLease(ctx context.Context) error {
 			l.cfg.Log.Info("the metadata is current again; accepting writes")
 		}
 		untilDue := lease.left() - (lease.term - interval)
-		if retry.Sleep(ctx, min(max(untilDue, probePause), interval)) != nil {
-			return nil
-		}
+		round.SetPause(min(max(untilDue, probePause), interval))
 	}
+	return nil
 }
 
 // renewByProbe probes the cluster once, and renews the lease as far as the result allows.

@@ -75,9 +75,9 @@ func Form(
 	static = slices.Clone(static)
 	slices.SortStableFunc(static, func(a, b Voter) int { return int(a.ID - b.ID) })
 	notice := time.Now()
-	backoff := retry.Backoff{First: formPause, Max: formMaxPause}
-	for {
-		f := formRound{me: d.hello(), found: make([]hello, len(static)), why: make([]error, len(static))}
+	var f formRound
+	for range retry.Doubling(formPause, formMaxPause).Loop(ctx) {
+		f = formRound{me: d.hello(), found: make([]hello, len(static)), why: make([]error, len(static))}
 		for i, v := range static {
 			if v.ID == f.me.node {
 				f.found[i] = f.me
@@ -88,7 +88,7 @@ func Form(
 				f.why[i] = fmt.Errorf("that address belongs to node %d", f.found[i].node)
 			}
 		}
-		voters, cluster, err := f.decide(static)
+		voters, cluster, err = f.decide(static)
 		if err != nil || voters != nil {
 			return voters, cluster, err
 		}
@@ -106,11 +106,9 @@ func Form(
 			p.log.Info("waiting for the other controllers", "missing", f.missing(static))
 			notice = time.Now()
 		}
-		if err := backoff.Wait(ctx); err != nil {
-			return nil, cluster, fmt.Errorf("waiting for the controllers of controller.quorum.voters (%s): %w",
-				f.missing(static), err)
-		}
 	}
+	return nil, cluster, fmt.Errorf("waiting for the controllers of controller.quorum.voters (%s): %w",
+		f.missing(static), ctx.Err())
 }
 
 // formRound is the result of polling all controllers once.

@@ -206,10 +206,15 @@ func (q *Quorum) StayJoined(ctx context.Context, p Joiner, servers []string) err
 	duplicates := 0 // number of joinDuplicateID responses
 	lastLogged := ""
 	var confirmed leadership
-	backoff := retry.Backoff{First: joinFirstInterval, Max: joinInterval, Exact: true}
-	for ; ctx.Err() == nil; _ = backoff.Wait(ctx) {
-		if q.hasLeader() {
-			backoff.First = joinInterval
+	var hadLeader bool
+	policy := retry.Policy{First: joinFirstInterval, Max: joinInterval, Exact: true}
+	for attempt := range policy.Loop(ctx) {
+		hasLeader := q.hasLeader()
+		hadLeader = hadLeader || hasLeader
+		if hadLeader { // the short pauses only speed up the first join
+			attempt.SetPause(joinInterval)
+		}
+		if hasLeader {
 			now := q.followed()
 			if now != confirmed && (now == leadership{} || q.confirmAddresses(ctx, p, now.leader)) {
 				confirmed = now

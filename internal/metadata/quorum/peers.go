@@ -120,9 +120,8 @@ func (p *Peers) Send(to Voter, frame []byte, urgent bool) {
 // run maintains the connection until Close. Frames that cannot be sent are dropped, because they
 // would be stale by the time the voter is back.
 func (l *peerConn) run() {
-	backoff := retry.Backoff{First: redialPause, Max: maxRedial}
 	refusals := 0
-	for l.p.ctx.Err() == nil {
+	for attempt := range retry.Doubling(redialPause, maxRedial).Loop(l.p.ctx) {
 		l.p.mu.Lock()
 		to := l.to
 		l.p.mu.Unlock()
@@ -136,7 +135,7 @@ func (l *peerConn) run() {
 					l.p.refused(to)
 				}
 			}
-			_ = retry.Sleep(l.p.ctx, max(backoff.Next(), l.p.Timeouts.Backoff))
+			attempt.SetPause(max(attempt.Pause(), l.p.Timeouts.Backoff))
 			continue
 		}
 		refusals = 0
@@ -146,9 +145,9 @@ func (l *peerConn) run() {
 		// spend a core on handshakes.
 		if wire.IsTLSAlert(client.Err()) {
 			l.drop()
-			_ = backoff.Wait(l.p.ctx)
 		} else {
-			backoff.Reset()
+			attempt.Reset()
+			attempt.SetPause(0)
 		}
 	}
 }

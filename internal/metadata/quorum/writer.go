@@ -315,18 +315,14 @@ func (w *writer) append(ctx context.Context, entries []*pb.Entry) error {
 }
 
 // whileFull retries f while the disk is full.
-func whileFull(ctx context.Context, log *slog.Logger, f func() error) error {
-	backoff := retry.Backoff{First: 50 * time.Millisecond, Max: 2 * time.Second}
-	for {
-		err := f()
-		if !errors.Is(err, storage.ErrFull) {
-			return err
+func whileFull(ctx context.Context, log *slog.Logger, f func() error) (err error) {
+	for range retry.Doubling(50*time.Millisecond, 2*time.Second).Loop(ctx) {
+		if err = f(); !errors.Is(err, storage.ErrFull) {
+			break
 		}
 		log.Error("cannot write metadata; waiting for free disk space", "error", err)
-		if backoff.Wait(ctx) != nil {
-			return err
-		}
 	}
+	return err
 }
 
 // recordSnapshot records a locally written snapshot in the state file, then deletes the oldest entries of the Raft and

@@ -132,21 +132,20 @@ func (g *Guard) CheckFirstBroker(ctx context.Context, cluster model.ClusterID, h
 
 // awaitStore repeats checkBackups until the store responds, or until isSettled returns true or an error.
 func (g *Guard) awaitStore(ctx context.Context, cluster model.ClusterID, isSettled func() (bool, error)) error {
-	for {
+	var err error
+	for range retry.Every(pollInterval).Loop(ctx) {
 		if done, err := isSettled(); done || err != nil {
 			return err
 		}
-		err := g.checkBackups(ctx, cluster)
+		err = g.checkBackups(ctx, cluster)
 		if err == nil || errors.Is(err, ErrRejected) {
 			return err
 		}
 		if ctx.Err() == nil {
 			g.warn(err)
 		}
-		if retry.Sleep(ctx, pollInterval) != nil {
-			return err
-		}
 	}
+	return err
 }
 
 func (g *Guard) checkMembership(cluster model.ClusterID) error {
