@@ -176,11 +176,15 @@ func setAsideIfRoom(log *storage.Log, from, end model.Offset, why string) error 
 	return nil
 }
 
-// lossAccepted reports whether an unclean election or an accepted loss has given up the records that the leader lacks,
-// up to and including a leader epoch.
+// lossAccepted reports whether an unclean election, an accepted loss or a rewind has given up the records that the leader
+// lacks, up to and including a leader epoch.
 func (p *Partition) lossAccepted(img *image.Image, last model.Epoch) bool {
 	// Apache Kafka's controllers and those of release 1.1 store no orders, so any election may have been unclean.
 	if !defaults.Adopted(img) {
+		return true
+	}
+	// After a rewind, a standby's leader may have emptied its log to copy it from the source cluster again.
+	if p.Topic.isMirror() && model.Epoch(p.rewinds.appliedEpoch.Load()) > max(last, 0) {
 		return true
 	}
 	// A follower has its leader's skips by the time it fetches.
