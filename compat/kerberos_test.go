@@ -57,7 +57,8 @@ func newKDC(t *testing.T, principals ...string) *kdc {
 					addr+"\n }\n"),
 		"KRB5_KDC_PROFILE=" +
 			k.write(t, "kdc.conf", fmt.Sprintf("[kdcdefaults]\n kdc_listen = %[1]s\n kdc_tcp_listen = %[1]s\n"+
-				"[realms]\n OTTLA.TEST = {\n  database_name = %[2]s/db\n  key_stash_file = %[2]s/stash\n }\n[logging]\n default = STDERR\n", addr,
+				"[realms]\n OTTLA.TEST = {\n  database_name = %[2]s/db\n  key_stash_file = %[2]s/stash\n }\n[logging]\n default = STDERR\n",
+				addr,
 				k.dir)),
 	}
 	k.must(t, testbed.Program(t, "kdb5_util"), "create", "-s", "-P", "master")

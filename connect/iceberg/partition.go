@@ -55,7 +55,8 @@ func partitionRange(transform iceberg.Transform, source iceberg.Type) func(value
 func (l *layout) checkPartition(row datafile.Row) error {
 	for _, check := range l.checks {
 		if value := check.accessor.Value(row); value != nil && !check.fits(value) {
-			return badRecord(fmt.Errorf("field %q of type %s is out of range for the partition field %s, which is its %s",
+			return badRecord(fmt.Errorf(
+				"field %q of type %s is out of range for the partition field %s, which is its %s",
 				check.source.Name, check.source.Type, check.field.Name, check.field.Transform))
 		}
 	}

@@ -247,8 +247,9 @@ func (u *upserter) rowWithIDs(c *change) (datum, error) {
 	// distinct rows would replace each other.
 	if stored := u.state.KeyColumns; stored != nil && len(u.table.settings.idColumns) == 0 && isObject(c.key.value) {
 		if _, fits := u.keyObject(c.key, stored); !fits || countMembers(c.key.value) != len(stored) {
-			return datum{}, badRecord(fmt.Errorf("the record key has the fields %q, but the table's rows are identified "+
-				"by %q; set %s, or load a new table", keyColumns(c), stored, u.idColumnsProperty()))
+			return datum{}, badRecord(fmt.Errorf(
+				"the record key has the fields %q, but the table's rows are identified "+
+					"by %q; set %s, or load a new table", keyColumns(c), stored, u.idColumnsProperty()))
 		}
 	}
 

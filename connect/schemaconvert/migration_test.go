@@ -56,7 +56,8 @@ func TestKeysKeepTheirSchemaID(t *testing.T) {
 	key := record("db.t.Key", "id", of(connect.TypeInt32), int32(1))
 	for name, want := range map[string][]byte{
 		"json": append(r.register("json-key", sr.TypeJSON,
-			`{"type":"object","title":"db.t.Key","properties":{"id":{"type":"integer","connect.index":0,"connect.type":"int32"}}}`), `{"id":1}`...),
+			`{"type":"object","title":"db.t.Key","properties":{"id":{"type":"integer","connect.index":0,"connect.type":"int32"}}}`),
+			`{"id":1}`...),
 		"protobuf": append(
 			r.register("protobuf-key", sr.TypeProtobuf,
 				`syntax = "proto3"; package db.t; option java_package = "x"; message Key { int32 id = 1; }`),

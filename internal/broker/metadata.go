@@ -73,11 +73,7 @@ func (b *Broker) Load(img *image.Image) error {
 		})
 	}
 	wg.Wait()
-	for _, f := range b.cfg.LogDirs {
-		if err := f.EndOtherHistory(); err != nil { // the next start then makes the replicas compare their logs again
-			b.cfg.Log.Warn("cannot remove the mark of another history", "log_dir", f.Path(), "error", err)
-		}
-	}
+	b.endOtherHistory()
 	for i := 0; i < len(parts); { // set all partitions of a topic at once, because each call copies the slice
 		topic := topics[i]
 		first := i
@@ -100,6 +96,15 @@ func (b *Broker) Load(img *image.Image) error {
 	b.coordinateDue()
 	b.applied(img, nil)
 	return nil
+}
+
+// endOtherHistory removes the marks of storage.MarkOtherHistory, after the logs have been opened.
+func (b *Broker) endOtherHistory() {
+	for _, f := range b.cfg.LogDirs {
+		if err := f.EndOtherHistory(); err != nil { // the next start then makes the replicas compare their logs again
+			b.cfg.Log.Warn("cannot remove the mark of another history", "log_dir", f.Path(), "error", err)
+		}
+	}
 }
 
 // assignedPartition is a partition that an image assigns to this broker.

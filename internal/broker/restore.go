@@ -118,8 +118,8 @@ func (r *repair) refill(log *storage.Log, part *image.Partition, plan refillPlan
 	}
 	// The operator has given up a history of the metadata, and may not have known that it had records of its own here.
 	if err == nil && plan.whole != nil && !plan.guarded && differs.from < differs.to {
-		cause := destructive.LossAccepted.Because("only a history that was given up has them; they are set aside if they fit")
-		log.Record(cause, differs.from, differs.to, 0)
+		const why = "only a history that was given up has them; they are set aside if they fit"
+		log.Record(destructive.LossAccepted.Because(why), differs.from, differs.to, 0)
 	}
 	r.verified = verified{}
 	r.p.lowerHigh()

@@ -103,7 +103,8 @@ func (y *yielder) serveTail(_ context.Context, _ operation.Caller, req tailReque
 
 // yieldLocked asks the controller to elect the replica that has shown a tail, unless a request is in progress.
 func (y *yielder) yieldLocked(at leadership, req tailRequest) {
-	switch p := at.p; {
+	p := at.p
+	switch {
 	case y.ending[at]:
 	case req.Tail.Committed():
 		why := fmt.Sprintf("it lacks committed records that broker %d has, and gives up the leadership", req.Replica)

@@ -79,7 +79,8 @@ func (y *yielder) compare(at leadership, others []model.NodeID) error {
 		// A replica that does not respond shows its tail later, when it fetches.
 		got, err := operation.Call[tailRequest](ctx, y.peer(id), compareOperation, req)
 		if err == nil && got.Tail.From < got.Tail.End && replication.Judge(got.Tail, own) == replication.Yield &&
-			!p.lossAccepted(y.meta.incomingImage(), got.Tail.LastEpoch) && (best == nil || got.Tail.End > best.Tail.End) {
+			!p.lossAccepted(y.meta.incomingImage(), got.Tail.LastEpoch) &&
+			(best == nil || got.Tail.End > best.Tail.End) {
 			best = &got
 		}
 	}

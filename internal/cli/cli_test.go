@@ -135,7 +135,8 @@ func (n *nodes) stop(ts *testscript.TestScript, _ bool, _ []string) {
 func tokenFile(ts *testscript.TestScript, _ bool, args []string) {
 	fields := strings.Split(ts.ReadFile(args[0]), "\t")
 	text := fmt.Sprintf("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-256\n"+
-		"sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username=%q password=%q tokenauth=\"true\";\n", fields[0],
+		"sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username=%q password=%q tokenauth=\"true\";\n",
+		fields[0],
 		fields[1])
 	ts.Check(os.WriteFile(ts.MkAbs(args[1]), []byte(text), 0o600))
 }

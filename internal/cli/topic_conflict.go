@@ -42,7 +42,8 @@ func settleConflict(ctx context.Context, h command.Host, a *admin.Client, c *adm
 	tp := c.Leader.TopicPartition
 	for _, r := range c.Holders {
 		fmt.Fprintf(h.Out, "%s: broker %d has %s; the leader, broker %d, has %s instead\n", tp,
-			r.Broker, describeOffsets(*r.ConflictFrom, r.End), c.Leader.Broker, describeOffsets(*r.ConflictFrom, c.Leader.End))
+			r.Broker, describeOffsets(*r.ConflictFrom, r.End), c.Leader.Broker,
+			describeOffsets(*r.ConflictFrom, c.Leader.End))
 	}
 	if opts.keep == "" {
 		choose := fmt.Sprintf("choose a side with --keep %d or --keep %s", c.Holders[0].Broker, keepLeader)

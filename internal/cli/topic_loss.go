@@ -127,7 +127,8 @@ func acceptLoss(ctx context.Context, h command.Host, a *admin.Client, tp model.T
 		return settleConflict(ctx, h, a, plan.Conflict, opts)
 	}
 	if plan.Needed && opts.keep != "" {
-		return fmt.Errorf("%s: nothing was changed, because the partition has no conflict; run the command without --keep", tp)
+		return fmt.Errorf(
+			"%s: nothing was changed, because the partition has no conflict; run the command without --keep", tp)
 	}
 	if !plan.Needed {
 		fmt.Fprintf(h.Out,

@@ -21,9 +21,8 @@ func skewLoad(t *testing.T, c *memcluster.Cluster, name string) {
 			hot = append(hot, i)
 		}
 	}
-	producer := c.Client(
-		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()),
-	)
+	producer := c.Client(kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.ProducerBatchCompression(kgo.NoCompression()))
 	ctx, cancel := context.WithCancel(context.Background())
 	var writer sync.WaitGroup
 	writer.Go(func() {

@@ -278,10 +278,8 @@ func (n *Node) formQuorum(ctx context.Context) error {
 		return fmt.Errorf("%w, and %w", err, n.metadataMissing())
 	}
 	if errors.Is(err, quorum.ErrNotVoter) {
-		n.log(nodeLogger).Warn(
-			"the quorum does not have this node's directory ID as a voter; joining it, "+
-				"in the place of any previous voter with this node ID",
-			"error", err)
+		n.log(nodeLogger).Warn("the quorum does not have this node's directory ID as a voter; joining it, "+
+			"in the place of any previous voter with this node ID", "error", err)
 		n.joins = true
 		err = nil
 	}

@@ -30,7 +30,8 @@ func (c eventCluster) write(topic string, keys ...string) {
 	client := c.Client()
 	defer client.Close()
 	for _, key := range keys {
-		must(c.T, client.ProduceSync(c.Context(), &kgo.Record{Topic: topic, Key: []byte(key), Value: []byte("v")}).FirstErr())
+		must(c.T,
+			client.ProduceSync(c.Context(), &kgo.Record{Topic: topic, Key: []byte(key), Value: []byte("v")}).FirstErr())
 	}
 }
 
@@ -43,7 +44,8 @@ func (c eventCluster) wantEvents(topic string, want ...string) {
 	var got []string
 	for _, e := range all {
 		if e.Topic == topic {
-			got = append(got, strings.Join(strings.Fields(fmt.Sprint(e.Node, " ", e.Kind, " ", e.Offsets(3), " ", e.By)), " "))
+			got = append(got, strings.Join(
+				strings.Fields(fmt.Sprint(e.Node, " ", e.Kind, " ", e.Offsets(3), " ", e.By)), " "))
 		}
 	}
 	slices.Sort(got)

@@ -562,12 +562,7 @@ func (n *Node) close(ctx context.Context) error {
 		}
 	}
 	if n.quorum != nil {
-		commit, committed := context.WithTimeout(grace, resignGrace)
-		n.quorum.Drain(commit)
-		committed()
-		resign, done := context.WithTimeout(grace, resignGrace)
-		n.quorum.Resign(resign)
-		done()
+		n.resign(grace)
 	}
 	n.closePorts(grace)
 	if n.stop != nil {
@@ -614,6 +609,16 @@ func (n *Node) close(ctx context.Context) error {
 	}
 	n.http.close()
 	return errors.Join(errs...)
+}
+
+// resign lets the controller commit its pending changes, and hands the quorum's leadership to another voter.
+func (n *Node) resign(ctx context.Context) {
+	commit, committed := context.WithTimeout(ctx, resignGrace)
+	defer committed()
+	n.quorum.Drain(commit)
+	resign, done := context.WithTimeout(ctx, resignGrace)
+	defer done()
+	n.quorum.Resign(resign)
 }
 
 // saveForNextRun writes the files that a running node updates only now and then.

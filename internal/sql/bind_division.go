@@ -58,9 +58,10 @@ func (b *binder) warnOfDivisions(ctx context.Context, o Options) {
 				continue
 			}
 			warned[c.Name] = true
-			o.Warn(fmt.Sprintf("integer division: the field %[1]s of topic %[2]s has no declared type, so this statement "+
-				"computes 9 / 2 as 4 where the field is an integer, although SELECT returns 4.5; write %[1]s::%[3]s, "+
-				"or declare a table", syntax.Printable(syntax.Quote(c.Name)), field.scan.topic, c.Type.Unsized()))
+			o.Warn(fmt.Sprintf(
+				"integer division: the field %[1]s of topic %[2]s has no declared type, so this statement "+
+					"computes 9 / 2 as 4 where the field is an integer, although SELECT returns 4.5; write %[1]s::%[3]s, "+
+					"or declare a table", syntax.Printable(syntax.Quote(c.Name)), field.scan.topic, c.Type.Unsized()))
 		}
 	}
 }

@@ -217,7 +217,8 @@ func doubtOfSchema(t Table, name syntax.Name) string {
 	if o == nil || !o.Postgres || o.Schema == syntax.PublicSchema || !strings.EqualFold(o.Table, name.Text) {
 		return ""
 	}
-	return fmt.Sprintf("public.%s is not a captured table, so the query reads the SQL table %s, which is %s; write %[3]s",
+	return fmt.Sprintf(
+		"public.%s is not a captured table, so the query reads the SQL table %s, which is %s; write %[3]s",
 		syntax.Quote(name.Text), syntax.Quote(t.Name), o)
 }
 

@@ -52,7 +52,8 @@ func (w *window) follow(b *binder) bool {
 	if !ok {
 		b.failLive(w.time.span, "%s cannot be the time of a window, because it has no watermark: "+
 			"use a time from the topic's records, that of an interval join, or the window_end of another window; "+
-			"SESSION also needs rows that never change, as in a view WITH (corrections = 0)", excerpt(b.source, w.time.span))
+			"SESSION also needs rows that never change, as in a view WITH (corrections = 0)",
+			excerpt(b.source, w.time.span))
 	}
 	return retracts
 }

@@ -170,6 +170,7 @@ func warningFor(text string, names []string) []string {
 // deniedGroupWarnings names the groups whose offsets in a checkpoint are outdated, because the source denies reading
 // them. cp may be nil.
 func deniedGroupWarnings(cp *checkpoint.Checkpoint) []string {
-	return warningFor("the source denies the right Describe on these groups, so they keep older offsets and can repeat "+
-		"records; grant it, or exclude them", cp.DeniedGroups())
+	return warningFor(
+		"the source denies the right Describe on these groups, so they keep older offsets and can repeat "+
+			"records; grant it, or exclude them", cp.DeniedGroups())
 }

@@ -296,8 +296,8 @@ func (c *Cleaner) Clean(ctx context.Context, l *Log, p Cleanup, d Dirtiness, now
 	result := "done"
 	switch {
 	case err == nil:
-		log.Debug("log compacted", "to", int64(run.to), "read", run.read, "written", run.written, "dropped", run.dropped,
-			"took", time.Since(began))
+		log.Debug("log compacted", "to", int64(run.to), "read", run.read, "written", run.written,
+			"dropped", run.dropped, "took", time.Since(began))
 		if d.replicas != nil {
 			d.replicas.Held(run.held)
 		}

@@ -21,6 +21,7 @@ func TestALeaderWithAnOlderDiskKeepsTheRemoteRecords(t *testing.T) {
 		brokers := []*memcluster.Node{c.Join(), c.Join()}
 		old := brokers[0]
 		c.CreateTopic("t", 1, tiertest.Tiered())
+		moveTo(c, old)
 		assign(c, old, brokers[1])
 		c.Produce("t", 0, 0, 10)
 		snapshot := old.Disk.CrashClone(nil)

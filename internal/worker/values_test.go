@@ -49,7 +49,8 @@ func TestErrorsHideTheValuesOfRecords(t *testing.T) {
 			"errors.deadletterqueue.topic.replication.factor", "1",
 		},
 	} {
-		w.Put(name, with(sink(more...), "connector.class", "Quoting"))
+		// Put would fail the test if the task has already failed.
+		w.Do("PUT", "/connectors/"+name+"/config", with(sink(more...), "connector.class", "Quoting"), nil)
 		status := awaitStatus(w, name, func(s worker.Status) bool {
 			return len(s.Tasks) == 1 && s.Tasks[0].Details.LastError != ""
 		})

@@ -48,7 +48,8 @@ func (f listFlag) Set(text string) error {
 
 var (
 	// nameStart matches the start of a distinguished name, with the type of a principal if it has one.
-	nameStart = regexp.MustCompile(`(?i)^(\w+:)?(cn|ou|o|dc|uid|c|st|l|street|emailaddress|serialnumber|\d+(?:\.\d+)+)=`)
+	nameStart = regexp.MustCompile(
+		`(?i)^(\w+:)?(cn|ou|o|dc|uid|c|st|l|street|emailaddress|serialnumber|\d+(?:\.\d+)+)=`)
 	// namePart matches the start of a further part of a distinguished name.
 	namePart = regexp.MustCompile(`^ *([\w.-]+)=`)
 )

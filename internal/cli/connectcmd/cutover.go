@@ -266,7 +266,8 @@ func (c *cutoverCommand) printPlan(plan cutover.Plan, users []string) {
 			statements = append(statements, step.SQL+";")
 		}
 	}
-	steps = append(steps, "advance the target's sequences and auto-increments past the source's, and past the copied rows")
+	steps = append(steps,
+		"advance the target's sequences and auto-increments past the source's, and past the copied rows")
 	for _, step := range plan.Advances {
 		steps = append(steps, "  as of now: "+step.Text)
 	}

@@ -158,7 +158,8 @@ func (f *inputFlags) open(h command.Host, valueAs coding, text bool) (input, err
 	switch f.input {
 	case "parquet":
 		if h.Services == nil {
-			return nil, errors.New("--input parquet: this binary was built without Parquet (-tags core); use the full build")
+			return nil, errors.New(
+				"--input parquet: this binary was built without Parquet (-tags core); use the full build")
 		}
 		if f.encoding != "" || separator != "" {
 			return nil, errors.New("--encoding and --separator do not apply to --input parquet; --key chooses the key")

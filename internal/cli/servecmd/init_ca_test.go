@@ -57,7 +57,8 @@ func TestEachStageOfACAReplacementChangesAllFilesAndCanBeRepeated(t *testing.T) 
 		t.Helper()
 		d.stage(stage, files...)
 		before := d.contents()
-		if d.stage(stage, files...); !maps.Equal(before, d.contents()) {
+		d.stage(stage, files...)
+		if !maps.Equal(before, d.contents()) {
 			t.Errorf("repeating %s has changed the directory", stage)
 		}
 	}

@@ -85,9 +85,8 @@ func recoverQuorum(h command.Host, s *config.Config, accept bool) error {
 		fmt.Fprintf(h.Out, "  voter %d at %s, directory %s\n", v.ID, v.Address(), v.DirectoryID)
 	}
 	if !accept {
-		return errors.New(
-			"nothing was changed; compare the last entries of all survivors, " +
-				"and run with --accept-loss on the most up-to-date one")
+		return errors.New("nothing was changed; compare the last entries of all survivors, " +
+			"and run with --accept-loss on the most up-to-date one")
 	}
 	fmt.Fprintf(
 		h.Out,

@@ -32,7 +32,8 @@ func copiedBy(ctx context.Context, c *admin.Client, g *admin.Group) (standby str
 func explainCopiedGroup(standby string) admin.Finding {
 	return admin.Finding{
 		What: fmt.Sprintf("The group has no members here, and reads only topics of the standby %s, which "+
-			"copies the offsets of its source's groups. `ottla standby status %[1]s` shows how recent they are.", standby),
+			"copies the offsets of its source's groups. `ottla standby status %[1]s` shows how recent they are.",
+			standby),
 	}
 }
 

@@ -109,10 +109,8 @@ func (p *preflight) checkUnused(ctx context.Context, c *topology.Contents, chang
 	case found && isTopicTable(p.layout, c.Name): // the program cannot rename this store
 		return fmt.Errorf("%s; %s to compute the state again; %s", changed, p.layout.ResetAdvice(), accept)
 	case found:
-		return fmt.Errorf(
-			"%s; %s to compute the state again, or give the step a new name to start with empty state, "+
-				"which drops its totals and open windows; %s",
-			changed, p.layout.ResetAdvice(), accept)
+		return fmt.Errorf("%s; %s to compute the state again, or give the step a new name to start with empty state, "+
+			"which drops its totals and open windows; %s", changed, p.layout.ResetAdvice(), accept)
 	}
 	running, err := p.othersRunning(ctx)
 	if running {

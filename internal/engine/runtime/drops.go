@@ -54,7 +54,8 @@ func (w *worker) logDrops(s *slot, unlessAfter time.Time) {
 
 // dropGlobal counts a record of a global topic that has no valid key. logged is the time of the topic's last report.
 func (a *App) dropGlobal(topic string, offset int64, logged *time.Time) {
-	cause := fmt.Sprintf("topic %s, offset %d: a record without a valid key was skipped by a global table", topic, offset)
+	cause := fmt.Sprintf("topic %s, offset %d: a record without a valid key was skipped by a global table",
+		topic, offset)
 	a.count(func(s *Status) {
 		s.Bad++
 		s.LastBad = cause

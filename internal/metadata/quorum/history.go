@@ -90,7 +90,8 @@ func headerLineage(header []byte) lineage {
 	f := &fields{b: header}
 	f.take(headerTagsAt + 1)
 	f = &fields{b: tagged(f.b, lineageTag)}
-	if l := f.lineage(); !f.bad {
+	l := f.lineage()
+	if !f.bad {
 		return l
 	}
 	return nil
@@ -169,7 +170,8 @@ func HistoryIn(tags *kmsg.Tags) (h History, found bool) {
 			f.b = value
 		}
 	})
-	if h = f.history(); f.bad {
+	h = f.history()
+	if f.bad {
 		return History{}, false
 	}
 	return h, true

@@ -302,7 +302,8 @@ func (r *Replica) conflict(leader History) error {
 	own := r.history()
 	// Only a recovery skips that many epochs. Its leap starts from a controller that may have been some epochs behind.
 	if leader.epoch() >= max(own.epoch(), r.img.Epoch())+epochLeap/2 {
-		return fmt.Errorf("%w: %w; the broker sets that metadata aside when it starts", ErrTwoHistories, ErrLossAccepted)
+		return fmt.Errorf("%w: %w; the broker sets that metadata aside when it starts",
+			ErrTwoHistories, ErrLossAccepted)
 	}
 	r.cfg.Events.Record(metadataEvent(destructive.TruncationRefused, ErrTwoHistories.Error()))
 	return &conflictError{own, leader, "the active controller"}

@@ -228,7 +228,10 @@ func TestTwoHistoriesAreKeptUntilTheOperatorChooses(t *testing.T) {
 						}
 					})
 					if test.trims {
-						s.tune = func(c *Config) { c.SnapshotBytes, c.KeepEntries = 500, 1 }
+						s.tune = func(c *Config) {
+							c.SnapshotBytes = 500
+							c.KeepEntries = 1
+						}
 					}
 					s.start(first)
 					s.start(old)
@@ -291,7 +294,12 @@ func TestALeadersEntriesRevealAnotherHistory(t *testing.T) {
 			"other data in the same term":   {last, []byte("other"), true},
 		} {
 			entry := &pb.Entry{Index: new(test.index), Term: new(test.term), Data: test.data}
-			m := &pb.Message{Type: pb.MsgApp.Enum(), From: new(uint64(7)), Term: entry.Term, Entries: []*pb.Entry{entry}}
+			m := &pb.Message{
+				Type:    pb.MsgApp.Enum(),
+				From:    new(uint64(7)),
+				Term:    entry.Term,
+				Entries: []*pb.Entry{entry},
+			}
 			if got := q.contradicts(m, stamp{}); got != test.want {
 				t.Errorf("%s: contradicts is %t", name, got)
 			}
@@ -342,7 +350,9 @@ func TestATruncatedTailIsKeptForAWeek(t *testing.T) {
 		if len(names) != 1 || Quarantined(lead.fs, "/data") != "" {
 			t.Fatalf("the quarantine has %v, or counts as corruption", names)
 		}
-		if kept, _ := vfs.ReadFile(lead.fs, join(dir, names[0]), 1<<20); !strings.Contains(string(kept), "uncommitted") {
+		if kept, _ := vfs.ReadFile(
+			lead.fs, join(dir, names[0]), 1<<20,
+		); !strings.Contains(string(kept), "uncommitted") {
 			t.Error("the file lacks the truncated topic")
 		}
 		expireTails(lead.fs, lead.run.q.dir, time.Now().Add(keepTail+time.Hour))

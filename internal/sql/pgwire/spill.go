@@ -57,7 +57,8 @@ func (s *spillSpace) reserve(bytes int64) error {
 	s.release(bytes)
 	return sqlstate.Errorf(configurationLimitExceeded,
 		"the running queries need more than the %d bytes of disk that they share\n"+
-			"Select fewer rows or columns, use a materialized view, or use `ottla sql`, which has no such limit", s.limit)
+			"Select fewer rows or columns, use a materialized view, or use `ottla sql`, which has no such limit",
+		s.limit)
 }
 
 func (s *spillSpace) release(bytes int64) { s.used.Add(-bytes) }

@@ -21,5 +21,6 @@ func explainValidation(failure string) string {
 		part = "key"
 	}
 	return fmt.Sprintf("topic %s validates schemas, but a persistent query writes only JSON without a schema; run "+
-		"`ottla config delete topic %[1]s confluent.%[2]s.schema.validation redpanda.%[2]s.schema.id.validation`", topic, part)
+		"`ottla config delete topic %[1]s confluent.%[2]s.schema.validation redpanda.%[2]s.schema.id.validation`",
+		topic, part)
 }

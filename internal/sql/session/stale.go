@@ -132,8 +132,9 @@ func (found *inputProblems) addHidden(topics []string, states *observed[InputSta
 		}
 	}
 	if len(topics) > 0 && states.err != nil {
-		found.warnf("each record of %s is read as a row, which for a declared table includes old versions and deletions; "+
-			"finding declared tables needs Read on the topic %s", strings.Join(topics, ", "), catalog.Topic)
+		found.warnf(
+			"each record of %s is read as a row, which for a declared table includes old versions and deletions; "+
+				"finding declared tables needs Read on the topic %s", strings.Join(topics, ", "), catalog.Topic)
 	}
 }
 

@@ -12,9 +12,14 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/metadata/backupop"
+	"ottla.dev/ottla/internal/storage/format"
+	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/testbed"
 	"ottla.dev/ottla/internal/test/wait"
+	"ottla.dev/ottla/internal/tier/point"
+	"ottla.dev/ottla/internal/tier/restore"
 )
 
 const keepOnlyNewest = "ottla.backup.retention.ms=0\n"
@@ -53,6 +58,19 @@ func TestUpgradedNodeExtendsAndExpiresItsPoints1(t *testing.T) {
 	})
 }
 
+// retire gives up the history of a store's points, because an empty node would not start beside them.
+func retire(t *testing.T, dir string) {
+	store, err := objstore.Open(vfs.OS(), objstore.Location{URL: "file://" + filepath.Join(dir, "store")}, nil)
+	check(t, err)
+	meta, err := format.PeekMeta(vfs.OS(), filepath.Join(dir, "data"))
+	check(t, err)
+	newest, err := point.Unretired(t.Context(), store, meta.ClusterID)
+	check(t, err)
+	for _, last := range newest {
+		check(t, restore.Retire(t.Context(), store, last))
+	}
+}
+
 func TestEmptyNodeDoesNotAdoptPoints1(t *testing.T) {
 	dir, written := extract(t, tier1Archive, "node")
 	storeAt(t, dir)
@@ -66,6 +84,7 @@ func TestEmptyNodeDoesNotAdoptPoints1(t *testing.T) {
 		manifestsIn(t, dir), glob(t, dir, "store/*/backup/data/*/*"), glob(t, dir, "store/*/topics/*/*/*/*"))
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(written) + time.Second)
+		retire(t, dir)
 		c := openData(t, dir, 1).client("PLAINTEXT")
 		c.backUp()
 		if p := c.backUp(); !strings.Contains(formatted, p.Cluster) {

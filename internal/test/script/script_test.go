@@ -54,7 +54,9 @@ func newScriptRepo(t *testing.T) *scriptRepo {
 		// The script adds that directory to PATH, which would bring the host's programs back.
 		r.write(filepath.Join(r.dir, name), strings.ReplaceAll(string(text), ":/usr/sbin", ""))
 	}
-	for _, name := range strings.Fields("../go.mod ../ottla.go go.sum package.json package-lock.json requirements.txt") {
+	for _, name := range strings.Fields(
+		"../go.mod ../ottla.go go.sum package.json package-lock.json requirements.txt",
+	) {
 		r.write(filepath.Join(r.dir, "tools", name), "")
 	}
 	for _, name := range strings.Fields(stubbedPrograms) {

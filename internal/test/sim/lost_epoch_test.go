@@ -98,13 +98,16 @@ func (s *scenario) loseProducerEpochs(fault func(*loss, *vfs.Mem)) {
 	renewed := affected.producer.ID
 	s.host(s.partition(l.p).Leader).stop()
 	s.ensureRunning()
-	if initialize(affected); affected.producer.ID != renewed {
+	initialize(affected)
+	if affected.producer.ID != renewed {
 		s.t.Errorf("one loss has replaced the producer ID twice: %d, %d", renewed, affected.producer.ID)
 	}
 
 	s.abortHanging(old.ID)
 	_, visible := s.readFinal([]part{s.p})
-	for value, want := range map[string]bool{"first": true, "forgotten": false, "undisturbed": true, "restarted": true} {
+	for value, want := range map[string]bool{
+		"first": true, "forgotten": false, "undisturbed": true, "restarted": true,
+	} {
 		if hasValue(visible[s.p], value) != want {
 			s.t.Errorf("read_committed returns %q: %t", value, !want)
 		}

@@ -69,7 +69,7 @@ func (e *entry) isIn(batches []byte) bool { return bytes.Contains(batches, []byt
 // noteSoundCopies adds the batches of the running sound nodes to soundBatches. After a power failure, their disks
 // could have a batch only in the write-ahead journal.
 func (r *rollback) noteSoundCopies() {
-	time.Sleep(10 * time.Millisecond) // a follower outside the ISR syncs what it has fetched
+	elapse(10 * time.Millisecond) // a follower outside the ISR syncs what it has fetched
 	for _, h := range r.brokers() {
 		if h != r.restored {
 			r.soundBatches = append(r.soundBatches, concat(storedBelow(h.disk, "/"))...)
@@ -374,7 +374,7 @@ func (r *rollback) checkOperatorWasNeeded() {
 
 // checkReplicas stops the nodes and compares the replicas.
 func (r *rollback) checkReplicas() {
-	time.Sleep(100 * time.Millisecond) // for the markers of the last transaction
+	elapse(100 * time.Millisecond) // for the markers of the last transaction
 	parts := r.allParts()
 	r.stopSupervisors()
 	r.stopAtOnce()

@@ -109,7 +109,7 @@ func (r *rollback) prepareClients() bool {
 	r.createTopics()
 	r.commits = r.rng.IntN(3) == 0
 	r.idempotent = r.rng.IntN(3) == 0
-	time.Sleep(100 * time.Millisecond)
+	elapse(100 * time.Millisecond)
 	return r.within(time.Minute, "the first writes", r.writeRound) &&
 		r.within(time.Minute, "all in sync at first", r.replicated)
 }
@@ -153,7 +153,7 @@ func (r *rollback) addTopic() {
 	err := r.createWith(name, 1, int16(2+r.rng.IntN(2)))
 	r.note("creating %s: %v", name, err)
 	r.written = append(r.written, part{name, 0})
-	time.Sleep(100 * time.Millisecond)
+	elapse(100 * time.Millisecond)
 }
 
 // allParts returns the partitions that the clients use and a running node knows, with those of the coordinators.
@@ -344,7 +344,7 @@ func (r *rollback) duringWrites(f func()) {
 			}
 		})
 	})
-	time.Sleep(time.Duration(3000+r.rng.IntN(5000)) * time.Microsecond)
+	elapse(time.Duration(3000+r.rng.IntN(5000)) * time.Microsecond)
 	f()
 	writing.Wait()
 }

@@ -238,6 +238,9 @@ func (r *rollback) bringUp(h *host) {
 	})
 }
 
+// elapse lets fake time pass. Unlike watchFor it restarts no node, and unlike bubble.Elapse several goroutines may call it.
+func elapse(d time.Duration) { <-time.After(d) }
+
 // somePause returns no time, or a time that is shorter or longer than the nodes need to notice a failure.
 func somePause(rng *rand.Rand) time.Duration {
 	longest := []time.Duration{1, 300 * time.Millisecond, 3 * time.Second, 12 * time.Second}[rng.IntN(4)]
@@ -246,7 +249,7 @@ func somePause(rng *rand.Rand) time.Duration {
 
 // takeSnapshot copies the disk of the node that will be restored.
 func (r *rollback) takeSnapshot() (snapshot *vfs.Mem) {
-	time.Sleep(somePause(r.rng) / 4) // for some of the checkpoints
+	elapse(somePause(r.rng) / 4) // for some of the checkpoints
 	if r.rng.IntN(3) > 0 {
 		r.covered[snapshotsWhileRunning]++
 		r.duringWrites(func() { snapshot = r.restored.disk.CrashClone(r.crashRand()) })
@@ -293,7 +296,7 @@ func (r *rollback) goOn() {
 	if r.rng.IntN(8) > 0 {
 		r.writeRound()
 	}
-	time.Sleep(somePause(r.rng) / 4) // for the followers to learn the high watermark, or not
+	elapse(somePause(r.rng) / 4) // for the followers to learn the high watermark, or not
 }
 
 // loseOneNode may take a sound node down until after the rollback, if the other controllers keep their majority.
@@ -305,7 +308,7 @@ func (r *rollback) loseOneNode() {
 	}
 	r.covered[absentAfterSnapshot]++
 	r.takeDown(h, r.rng.IntN(2) == 0)
-	time.Sleep(somePause(r.rng))
+	elapse(somePause(r.rng))
 }
 
 func (w *world) voters() []*host {
@@ -391,7 +394,7 @@ func (r *rollback) startInTurn() {
 		r.launch(h)
 	}
 	if withClients {
-		time.Sleep(somePause(r.rng) / 4)
+		elapse(somePause(r.rng) / 4)
 		r.useCluster()
 	}
 }
@@ -466,7 +469,7 @@ func (r *rollback) serves() (why string) {
 	if err := r.createWith(probe, 1, 1); err != nil {
 		return fmt.Sprint("creating a topic: ", err)
 	}
-	time.Sleep(time.Second)
+	elapse(time.Second)
 	for _, h := range r.hosts {
 		if n := h.node.Load(); n == nil || !hasTopic(n, probe) {
 			return fmt.Sprintf("node %d does not learn of a new topic", h.id)
@@ -479,7 +482,7 @@ func (r *rollback) serves() (why string) {
 		return why
 	}
 	if r.store != nil && r.choices.hasChosen() {
-		time.Sleep(5 * time.Second) // for the leaders to compare their logs with the lists of remote segments
+		elapse(5 * time.Second) // for the leaders to compare their logs with the lists of remote segments
 	}
 	if found := r.health(); found.failed() {
 		return "health fails"

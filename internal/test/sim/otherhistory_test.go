@@ -75,7 +75,8 @@ func TestLogsOfAnotherHistoryAreComparedByContent(t *testing.T) {
 		if got := s.setAside(other); got != 3 {
 			s.t.Errorf("%d records are set aside, want 3", got)
 		}
-		if got := s.log.numbers("first_offset", "data loss accepted", "partition=p-0"); !slices.Equal(got, []int64{int64(s.records)}) {
+		got := s.log.numbers("first_offset", "data loss accepted", "partition=p-0")
+		if !slices.Equal(got, []int64{int64(s.records)}) {
 			s.t.Errorf("the loss is reported from the offsets %v, want %d", got, s.records)
 		}
 		s.compareReplicas([]part{s.p})
@@ -158,7 +159,8 @@ func TestAPurgedLogOfAnotherHistoryIsReplacedWhole(t *testing.T) {
 // An unclean election can leave a purged follower with later epochs than the leader's, under one history of the metadata.
 func TestAPurgedLogFollowsAnUncleanLeader(t *testing.T) {
 	runScenario(t, singleCopy(), func(s *scenario) {
-		old, purged := s.replicas[0], s.replicas[1]
+		old := s.replicas[0]
+		purged := s.replicas[1]
 		s.replicas[2].stop()
 		purged.stop()
 		for range 5 {
@@ -174,7 +176,8 @@ func TestAPurgedLogFollowsAnUncleanLeader(t *testing.T) {
 
 		old.open(startLimit)
 		s.must("the unclean election", func() string {
-			if s.electUnclean(s.p, old); int(s.partition(s.p).Leader) != old.id {
+			s.electUnclean(s.p, old)
+			if int(s.partition(s.p).Leader) != old.id {
 				return "no leader"
 			}
 			return ""

@@ -65,7 +65,8 @@ func configureOpenSearch(tb testing.TB, home, addr string, settings []string) (w
 	host, port, _ := net.SplitHostPort(addr)
 	_, transport, _ := net.SplitHostPort(FreeAddr(tb))
 	config := fmt.Sprintf("network.host: %s\nhttp.port: %s\ntransport.port: %s\ndiscovery.type: single-node\n"+
-		"cluster.routing.allocation.disk.threshold_enabled: false\nindices.breaker.total.use_real_memory: false\n", host,
+		"cluster.routing.allocation.disk.threshold_enabled: false\nindices.breaker.total.use_real_memory: false\n",
+		host,
 		port,
 		transport)
 	for _, line := range settings {

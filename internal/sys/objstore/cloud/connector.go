@@ -73,8 +73,9 @@ func (c Connector) checkOffered(remedy string, variables ...string) error {
 	if c.mayUseMachine() || slices.ContainsFunc(variables, func(name string) bool { return c.Getenv(name) != "" }) {
 		return nil
 	}
-	return fmt.Errorf("%s, or list the worker's variables, such as %s, in its ottla.connect.allowed.env; the machine's "+
-		"identity is used only if the worker has the variable %s=true and lists it there too",
+	return fmt.Errorf(
+		"%s, or list the worker's variables, such as %s, in its ottla.connect.allowed.env; the machine's "+
+			"identity is used only if the worker has the variable %s=true and lists it there too",
 		remedy, variables[0], identityVariable)
 }
 
