@@ -177,7 +177,7 @@ func (p *Partition) lossAccepted(img *image.Image, last model.Epoch) bool {
 		return true
 	}
 	// After a rewind, a standby's leader may have emptied its log to copy it from the source cluster again.
-	if p.Topic.isMirror() && model.Epoch(p.rewinds.appliedEpoch.Load()) > max(last, 0) {
+	if p.Topic.isMirror() && p.broker().rewinder.AppliedAfter(asReplica{p}, last) {
 		return true
 	}
 	// A follower has its leader's skips by the time it fetches.

@@ -178,8 +178,8 @@ func (ld *loader) open() error {
 		return err
 	}
 	// A log of another history can have later epochs than the metadata (epoch_reused.go).
-	if leaderEpoch := l.repair.SkipEpoch(); q.EpochLimit > 0 {
-		q.EpochLimit = max(q.EpochLimit, leaderEpoch+1)
+	if q.EpochLimit > 0 {
+		q.EpochLimit = max(q.EpochLimit, l.repair.SkipEpoch()+1)
 	}
 	if err := q.compare(l); err != nil {
 		return err

@@ -78,6 +78,11 @@ func (rw *Rewinder) order(p replica.Replica) *mirror.Rewind {
 // Pending reports whether the metadata has a rewind order for the replica.
 func (rw *Rewinder) Pending(p replica.Replica) bool { return rw.order(p) != nil }
 
+// AppliedAfter reports whether this process has carried out an order of a later epoch than the given one.
+func (rw *Rewinder) AppliedAfter(p Replica, epoch model.Epoch) bool {
+	return model.Epoch(rw.states.Of(p).appliedEpoch.Load()) > max(epoch, 0)
+}
+
 func (rw *Rewinder) hasApplied(p Replica, order *mirror.Rewind) bool {
 	return model.Epoch(rw.states.Of(p).appliedEpoch.Load()) >= order.Epoch
 }
