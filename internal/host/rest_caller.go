@@ -19,6 +19,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/restproxy"
 	"ottla.dev/ottla/internal/security/revoke"
+	"ottla.dev/ottla/internal/sys/listener"
 )
 
 // When Alice posts a record with her password, the REST proxy connects to the brokers with that password, so her ACLs
@@ -111,7 +112,7 @@ func (c *restCallers) authenticate(r *http.Request, by httpauth.Caller) (restUse
 	if name, password, ok := r.BasicAuth(); ok && c.passwords != nil {
 		return c.byPassword(r.Context(), by, name, password)
 	}
-	if token := httpauth.BearerOf(r); token != "" && c.tokens != nil {
+	if token := listener.BearerOf(r); token != "" && c.tokens != nil {
 		return c.byToken(r.Context(), by, token)
 	}
 	// Where all clients have the same rights, a certificate is ignored, so that the node need not be a super user.
@@ -196,7 +197,7 @@ func (c *restCallers) identifying(next http.Handler) http.Handler {
 		inner := r.WithContext(context.WithValue(ctx, identifyKey{}, func() (restproxy.Caller, error) {
 			caller, err := c.identifyUntilEnd(r, cancel)
 			if failure, ok := errors.AsType[*restproxy.Error](err); ok && failure.Code == restUnauthenticated {
-				httpauth.Challenge(w.Header(), c.passwords != nil, c.tokens != nil)
+				listener.Challenge(w.Header(), c.passwords != nil, c.tokens != nil)
 			}
 			body.identity = caller.Identity
 			body.scope = caller.Scope

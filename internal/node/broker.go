@@ -48,7 +48,7 @@ func (n *Node) startBroker(ctx context.Context) error {
 		func(_ context.Context, by operation.Caller, req gap.Request) (gap.Response, error) {
 			return gap.Describe(n.Image(), by, req), nil
 		})
-	operation.Handle(&n.operations, revoke.DescribeOperation, acl.Describe, n.security.describeUser)
+	operation.Handle(&n.operations, revoke.DescribeOperation, acl.Describe, n.security.DescribeUser)
 	selfreport.Service{
 		Settings:        n.settings,
 		Metrics:         n.metrics,

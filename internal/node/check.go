@@ -7,10 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"ottla.dev/ottla/internal/broker/api"
 	"ottla.dev/ottla/internal/kafka/config"
-	"ottla.dev/ottla/internal/security/kerberos"
-	"ottla.dev/ottla/internal/security/sasl"
+	"ottla.dev/ottla/internal/node/auth"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/sys/vfs"
@@ -28,31 +26,9 @@ func Check(fsys vfs.FS, s *config.Config, openBucket objstore.Opener, now time.T
 		}
 		errs = append(errs, checkStoreDir(s, s.Store(), absolute))
 	}
-	names := dialedListeners(s)
-	for _, name := range names {
-		if usesKerberos(s, name) {
-			if _, err := kerberos.NewInitiator(kerberosConfig(fsys, s, name)); err != nil {
-				errs = append(errs, fmt.Errorf("listener %s: %w", name, err))
-			}
-		}
-	}
-	for _, l := range s.Listeners() {
-		if !slices.Contains(names, l.Name) {
-			names = append(names, l.Name)
-		}
-		if config.UsesSASL(l.Protocol) {
-			_, err := newSASLServer(fsys, sasl.Config{Listener: l.Name, Settings: s, Users: new(api.Users)}, nil)
-			errs = append(errs, err)
-		}
-	}
-	certificates := certificateCheck{settings: s, now: now}
-	for _, name := range names {
-		if config.UsesTLS(s.Protocol(name)) {
-			certificates.checkListener(fsys, name)
-		}
-	}
-	warnings = slices.Concat(certificates.warnings(), checkLogDirs(fsys, s), checkMetricsLogin(s))
-	return warnings, errors.Join(append(errs, certificates.err())...)
+	warnings, insecure := auth.Check(fsys, s, now)
+	warnings = slices.Concat(warnings, checkLogDirs(fsys, s), auth.CheckMetricsLogin(s))
+	return warnings, errors.Join(append(errs, insecure)...)
 }
 
 // checkLogDirs returns only warnings, because the properties may belong to another machine with the same paths.
@@ -70,17 +46,4 @@ func checkLogDirs(fsys vfs.FS, s *config.Config) (warnings []string) {
 		}
 	}
 	return warnings
-}
-
-// dialedListeners returns the names of the other nodes' listeners that a node connects to.
-func dialedListeners(s *config.Config) []string {
-	if s.ReachesBrokers() {
-		return []string{s.InterBroker(), s.Controllers()}
-	}
-	return []string{s.Controllers()}
-}
-
-// usesKerberos reports whether a node authenticates to a listener of other nodes with GSSAPI.
-func usesKerberos(s *config.Config, listener string) bool {
-	return config.UsesSASL(s.Protocol(listener)) && s.Mechanism(listener) == config.GSSAPI
 }

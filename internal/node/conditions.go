@@ -148,7 +148,7 @@ func (r reporter) Report() condition.Report {
 		Node:       int32(r.n.cfg.Settings.NodeID()),
 		Conditions: r.n.conditionsWith(parts),
 		Parts:      parts,
-		Trust:      r.n.security.trust(),
+		Trust:      r.n.security.Trust(),
 		NotReady:   true,
 	}
 	if r.n.started.Load() {

@@ -86,7 +86,7 @@ func (n *Node) reconfigureListeners(s *config.Config) {
 	for _, p := range n.ports {
 		p.own.Set(listenerLimits(s, p.Name))
 	}
-	n.reconfigureSecurity(s)
+	n.security.Reconfigure(s)
 }
 
 // followControllerConfigs applies dynamic configs, such as max.connections or a new keystore, to the listeners of a
@@ -108,7 +108,7 @@ func (n *Node) followControllerConfigs(ctx context.Context) error {
 
 // applied applies a new metadata image to the components outside package broker.
 func (n *Node) applied(img *image.Image, d *image.Delta) {
-	n.security.revoker.apply(img, d)
+	n.security.Apply(img, d)
 	if d == nil || d.Quotas {
 		n.quotas.Set(quota.NewLimits(img.Quotas()))
 	}

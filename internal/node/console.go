@@ -34,10 +34,13 @@ func (n *Node) ServeConsole(h http.Handler, secure *tls.Config) {
 }
 
 // Certificates returns the keystore and truststore of a listener, or nil if it does not use TLS.
-func (n *Node) Certificates(listener string) *cert.Store { return n.security.listeners[listener].certs }
+func (n *Node) Certificates(listener string) *cert.Store { return n.security.Certificates(listener) }
+
+// ReportTrust adds the CAs of a store to the node's reports. of is as in condition.Trust.
+func (n *Node) ReportTrust(of string, store *cert.Store) { n.security.ReportTrust(of, store) }
 
 // Sessions returns the registry through which the node ends the sessions of deleted users.
-func (n *Node) Sessions() *revoke.Registry { return &n.security.revoker.sessions }
+func (n *Node) Sessions() *revoke.Registry { return n.security.Sessions() }
 
 // DialAs returns a dialer for the inter-broker listener. Its connections have the rights of a
 // principal at an address, whom the caller must have authenticated. groups come from TokenGroups.

@@ -12,47 +12,16 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/broker/api"
-	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/link"
 	"ottla.dev/ottla/internal/metadata/quorum"
-	"ottla.dev/ottla/internal/security/acl"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/sys/socket"
 )
-
-// authorizerSettings returns nil if no authorizer is configured.
-func (n *Node) authorizerSettings() *acl.Config {
-	cfg, ok := n.cfg.Settings.Authorizer()
-	if !ok {
-		return nil
-	}
-	return &acl.Config{SuperUsers: cfg.SuperUsers, AllowEveryone: cfg.AllowEveryone, Groups: cfg.Groups}
-}
-
-// newAuthority returns an authorizer that uses the ACLs of the image that img returns, or nil if no
-// authorizer is configured.
-func (n *Node) newAuthority(img func() *image.Image) *api.Authorizer {
-	rules := n.authorizerSettings()
-	if rules == nil {
-		return nil
-	}
-	authority := api.NewAuthorizer(*rules, img, n.auditLog())
-	hasClaim := n.cfg.Settings.HasGroupsClaim()
-	// A node that is both broker and controller has two authorizers with the same ACLs, and reports only the later.
-	n.partSources.set(condition.Authorizer, "", func() []condition.Part {
-		if !n.started.Load() {
-			return nil
-		}
-		return authority.GroupProblems(hasClaim)
-	})
-	return authority
-}
 
 // hasOtherVoters reports whether this node is a controller and controller.quorum.voters lists more
 // than one.

@@ -27,7 +27,7 @@ type httpServer struct {
 
 // listenHTTP opens ottla.http.listener, unless it is empty.
 func (n *Node) listenHTTP() error {
-	n.metricsLogins = n.newHTTPLogins() // the REST proxy needs them too
+	n.metricsLogins = n.security.MetricsLogins(n.auditLog()) // the REST proxy needs them too
 	addr := n.cfg.Settings.String(config.OttlaHTTPListener)
 	if addr == "" {
 		return nil
@@ -41,7 +41,7 @@ func (n *Node) listenHTTP() error {
 	}
 	conns := listener.NewConns(n.shares.http)
 	socket = n.WatchListener(socket, Watch{Name: "http", Usage: conns.Usage, Evicts: true})
-	h := &httpServer{socket: socket, loginTLS: n.metricsTLS()}
+	h := &httpServer{socket: socket, loginTLS: n.security.MetricsTLS(n.metricsLogins)}
 	mux := http.NewServeMux()
 	for pattern, handler := range n.monitoringRoutes(h) {
 		mux.Handle(pattern, handler)
@@ -85,4 +85,20 @@ func (n *Node) HTTPAddr() string {
 		return ""
 	}
 	return n.http.socket.Addr().String()
+}
+
+// MetricsURL returns where the node serves its metrics, or "" without an HTTP listener.
+func (n *Node) MetricsURL() string {
+	switch {
+	case n.http == nil:
+		return ""
+	case n.http.loginTLS != nil:
+		return "https://" + n.HTTPAddr() + "/metrics"
+	}
+	return "http://" + n.HTTPAddr() + "/metrics"
+}
+
+// WithMetricsLogin returns a handler that passes on the requests of the callers who may read the node's metrics.
+func (n *Node) WithMetricsLogin(next http.Handler) http.HandlerFunc {
+	return n.metricsLogins.Guard(next)
 }

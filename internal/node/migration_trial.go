@@ -69,7 +69,7 @@ func (s *Site) TryPeers(ctx context.Context, voters []migrate.Voter) ([]*PeerErr
 	if n.cfg.Settings.IsBroker() {
 		// Dynamic configs may have replaced a keystore or a password. Obstacles reports the invalid ones.
 		current, _ := n.cfg.Settings.Dynamic(log.Image.BrokerConfigs(n.cfg.Settings.NodeID()))
-		n.reconfigureSecurity(current)
+		n.security.Reconfigure(current)
 	}
 
 	peers := peerListeners(n.cfg.Settings, log.Image, voters)

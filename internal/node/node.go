@@ -33,6 +33,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/link"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/quorum"
+	"ottla.dev/ottla/internal/node/auth"
 	"ottla.dev/ottla/internal/node/clockwatch"
 	"ottla.dev/ottla/internal/node/forming"
 	"ottla.dev/ottla/internal/node/kafkanames"
@@ -130,7 +131,7 @@ type Node struct {
 	failedDirs     chan *storage.LogDir // directories that fail at run time; has capacity for all
 	ports          []*port
 	http           *httpServer
-	metricsLogins  *httpLogins         // nil if the metrics are open
+	metricsLogins  *auth.MetricsLogins // nil if the metrics are open
 	budget         *wire.Budget        // request memory, shared by all listeners
 	quotas         *quota.Meters       // client quotas of the broker
 	limits         [2]*wire.Limits     // connection limits of all broker listeners, and of all controller listeners
@@ -142,7 +143,7 @@ type Node struct {
 	remote         *link.Remote        // client of the remote controllers; nil with the controller role
 	route          *link.Switch        // the controller client and metadata log in use; see standIn
 	link           *link.Link
-	security       *securitySet
+	security       *auth.Set
 	background     context.Context // context of background tasks, such as certificate reloads
 	stopBackground context.CancelFunc
 	known          atomic.Pointer[quorum.MetadataLog] // the committed metadata log, once it is open
@@ -180,7 +181,7 @@ func newNode(cfg Config) *Node {
 	n.cfg.Settings = cfg.Settings.WithSources(providerSources())
 	n.defaults()
 	n.events = destructive.NewRecorder(n.log(storageLogger), n.clock.Latest)
-	n.security = newSecuritySet(n.log(nodeLogger))
+	n.security = n.newSecurity()
 	s := cfg.Settings
 	n.metrics.SetBound(int(s.Int(config.OttlaMetricsSeries)))
 	n.logins = n.newLoginMonitor()

@@ -56,7 +56,7 @@ func open(ctx context.Context, cfg Config) (*Node, error) {
 	if n.broker == nil && n.quorum != nil {
 		n.run(run, "dynamic configs", n.followControllerConfigs)
 		n.run(run, "revocation", func(ctx context.Context) error {
-			return n.security.revoker.follow(ctx, n.metadata())
+			return n.security.Follow(ctx, n.metadata())
 		})
 	}
 	return n, nil

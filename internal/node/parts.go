@@ -75,7 +75,10 @@ func (n *Node) WatchListener(socket net.Listener, w Watch) net.Listener {
 		if w.Certificates != nil {
 			parts = append(parts, w.Certificates.Parts(time.Now())...)
 		}
-		return markEssential(parts, w.essential)
+		for i := range parts {
+			parts[i].Essential = w.essential
+		}
+		return parts
 	})
 	return probed
 }
@@ -84,20 +87,6 @@ func (n *Node) WatchListener(socket net.Listener, w Watch) net.Listener {
 // they are loaded later. A later call with the same name replaces them.
 func (n *Node) WatchCertificates(name string, store *cert.Store) {
 	n.partSources.set(condition.Certificate, name, func() []condition.Part { return store.Parts(time.Now()) })
-}
-
-// watchKafkaCertificates is WatchCertificates for a Kafka listener.
-func (n *Node) watchKafkaCertificates(name string, store *cert.Store) {
-	n.partSources.set(condition.Certificate, name, func() []condition.Part {
-		return markEssential(store.PartsFor(n.peersOn(name), time.Now()), true)
-	})
-}
-
-func markEssential(parts []condition.Part, essential bool) []condition.Part {
-	for i := range parts {
-		parts[i].Essential = essential
-	}
-	return parts
 }
 
 // Parts returns what should run in this node, and whether it does. It does no I/O.

@@ -15,6 +15,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/link"
 	"ottla.dev/ottla/internal/metadata/quorum"
+	"ottla.dev/ottla/internal/node/auth"
 	"ottla.dev/ottla/internal/security/token"
 )
 
@@ -42,7 +43,7 @@ func (n *Node) startQuorum(context.Context) error {
 		MinInsyncSet:       s.IsSet(string(config.MinInsyncReplicas)),
 		UncleanElection:    s.Bool(config.UncleanLeaderElectionEnable),
 		ACLGroups:          s.Bool(config.OttlaACLGroupsEnable),
-		Authorizer:         n.authorizerSettings(),
+		Authorizer:         auth.Rules(n.cfg.Settings),
 		TopicDeletionOff:   !s.Bool(config.DeleteTopicEnable),
 		SessionTimeout:     millis(s.Int(config.BrokerSessionTimeoutMs)),
 		FastSessionTimeout: n.shortSession(),

@@ -47,7 +47,7 @@ func (n *Node) serveReadiness(h *httpServer, w http.ResponseWriter, r *http.Requ
 		status = http.StatusOK
 		verdict = "ready"
 	}
-	hidesNames := n.metricsLogins.check(r) != nil
+	hidesNames := !n.metricsLogins.Admits(r)
 	if hidesNames {
 		verdict, _, _ = strings.Cut(verdict, ": ")
 	}
@@ -118,7 +118,7 @@ func (n *Node) whyNoTakeover(conditions []condition.Condition) string {
 	switch {
 	case why != "":
 		return why
-	case n.rejectedByPeers(): // it stays in sync only while its connections last
+	case n.security.RejectedByPeers(): // it stays in sync only while its connections last
 		return certificateRejected
 	case n.logins.HasFailed():
 		return loginFailed
@@ -255,15 +255,5 @@ func (n *Node) askBroker(ctx context.Context, b *image.Broker) peerReport {
 // whyNeverLoggedIn returns why a kind of login has not worked since the node started, or "". It has no grace period,
 // because a rolling restart would use that time to spread a wrong password to the next node.
 func (n *Node) whyNeverLoggedIn() string {
-	if why := n.logins.WhyNeverAccepted(); why != "" {
-		return why
-	}
-	for _, g := range n.security.listeners {
-		for _, p := range g.signingKeyParts() {
-			if p.State != condition.Working {
-				return "the listener " + g.name + " has no OAuth signing keys (JWKS)"
-			}
-		}
-	}
-	return ""
+	return cmp.Or(n.logins.WhyNeverAccepted(), n.security.WhyNoSigningKeys())
 }

@@ -36,7 +36,7 @@ func (n *Node) serve(context.Context) error {
 			ControllerVersions: n.controllerVersions,
 			Image:              n.Image,
 			Current:            n.settings,
-			CheckKeys:          n.security.checkKeys,
+			CheckKeys:          n.security.CheckKeys,
 			CheckStore:         n.checkNewStore,
 			Quotas:             n.quotas,
 		}))

@@ -12,7 +12,6 @@ import (
 	"strconv"
 	"strings"
 
-	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/sys/intake"
 	"ottla.dev/ottla/internal/sys/listener"
 )
@@ -159,8 +158,8 @@ func (x *exchange) startResponse(status int) {
 	x.w.Header().Set("Content-Type", x.mediaType)
 	x.w.Header().Set("X-Content-Type-Options", "nosniff")
 	if status == http.StatusUnauthorized && x.w.Header().Get("WWW-Authenticate") == "" {
-		hasToken := httpauth.BearerOf(x.r) != ""
-		httpauth.Challenge(x.w.Header(), !hasToken, hasToken)
+		hasToken := listener.BearerOf(x.r) != ""
+		listener.Challenge(x.w.Header(), !hasToken, hasToken)
 	}
 	x.status = status
 	x.w.WriteHeader(status)

@@ -2,10 +2,10 @@ package httpauth
 
 import (
 	"crypto/tls"
-	"net"
 	"net/http"
 	"net/netip"
-	"strings"
+
+	"ottla.dev/ottla/internal/sys/listener"
 )
 
 // Caller is the sender of a request, as far as the request and its connection show.
@@ -21,13 +21,9 @@ type Caller struct {
 	TLS *tls.ConnectionState
 }
 
-// GuestOf returns the sender of a request without its password or token. X-Forwarded-For is ignored, because any
-// client can send it.
+// GuestOf returns the sender of a request without its password or token.
 func GuestOf(r *http.Request) Caller {
-	by := Caller{Address: addressOf(r.RemoteAddr)}
-	if listener, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr); ok {
-		by.Local = by.Address == addressOf(listener.String())
-	}
+	by := Caller{Address: listener.Caller(r), Local: listener.IsLocal(r)}
 	if r.TLS != nil && len(r.TLS.VerifiedChains) > 0 {
 		by.TLS = r.TLS
 	}
@@ -38,7 +34,7 @@ func GuestOf(r *http.Request) Caller {
 // credentials that the cluster does not take, because a reverse proxy may have checked them. It is safe to call on nil.
 func (u *Users) CallerOf(r *http.Request) Caller {
 	by := GuestOf(r)
-	if token := BearerOf(r); token != "" && u.TakesTokens() {
+	if token := listener.BearerOf(r); token != "" && u.TakesTokens() {
 		claimed, _ := u.readToken(token) // Denied returns the error
 		by.User = claimed.User
 		by.Token = token
@@ -46,20 +42,6 @@ func (u *Users) CallerOf(r *http.Request) Caller {
 		by.User, by.Password, _ = r.BasicAuth()
 	}
 	return by
-}
-
-// BearerOf returns the bearer token of a request, or "".
-func BearerOf(r *http.Request) string {
-	scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
-	if !strings.EqualFold(scheme, "Bearer") {
-		return ""
-	}
-	return strings.TrimSpace(token)
-}
-
-func addressOf(hostPort string) netip.Addr {
-	at, _ := netip.ParseAddrPort(hostPort) // the invalid address matches no ACL for a host
-	return at.Addr().Unmap()
 }
 
 // IsGuest reports whether the caller has sent no name, password or token.

@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/sys/listener"
 )
 
 // Permission is what a request requires. The zero value requires ALTER on the cluster, which
@@ -70,7 +72,7 @@ func (s *Server) authorize(w http.ResponseWriter, r *http.Request) bool {
 	}
 	users := s.cfg.Users
 	challenge := func(message string) bool {
-		Challenge(w.Header(), users.TakesPasswords(), users.TakesTokens())
+		listener.Challenge(w.Header(), users.TakesPasswords(), users.TakesTokens())
 		return reject(w, http.StatusUnauthorized, "%s", message)
 	}
 	by := users.CallerOf(r)
@@ -112,17 +114,7 @@ func (u *Users) knowsCertificate(ctx context.Context, by Caller) bool {
 	return err == nil && len(denied) == 0
 }
 
-// Challenge adds the headers with which a response of status 401 offers ways to log in.
-func Challenge(h http.Header, passwords, tokens bool) {
-	if passwords {
-		h.Add("WWW-Authenticate", `Basic realm="ottla", charset="UTF-8"`)
-	}
-	if tokens {
-		h.Add("WWW-Authenticate", `Bearer realm="ottla"`)
-	}
-}
-
-// Ways names the credentials of a Challenge, for a message.
+// Ways names the credentials of a listener.Challenge, for a message.
 func Ways(passwords, tokens bool) (names []string) {
 	if passwords {
 		names = append(names, "the name and password of a user of the cluster (HTTP Basic)")

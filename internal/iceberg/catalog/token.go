@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/client/httpauth"
+	"ottla.dev/ottla/internal/sys/listener"
 )
 
 const (
@@ -72,7 +73,7 @@ func (c *Catalog) authenticate(r *http.Request) (caller, error) {
 	if c.cfg.Users == nil {
 		return caller{}, nil
 	}
-	token := httpauth.BearerOf(r)
+	token := listener.BearerOf(r)
 	if token == "" || isJWT(token) && c.cfg.Users.TakesTokens() {
 		return c.admit(r, c.cfg.Users.CallerOf(r))
 	}

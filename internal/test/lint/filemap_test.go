@@ -14,6 +14,7 @@ import (
 // A name may have wildcards, as in journal*.go.
 const mapped = `
 connect/mysql
+internal/node/auth
 internal/sql
 internal/storage
 `

@@ -1,12 +1,13 @@
-package node
+package auth
 
 import (
 	"context"
 	"log/slog"
+	"sync"
 	"testing"
 
+	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/config"
-	"ottla.dev/ottla/internal/node/loglevel"
 )
 
 // A listener's SASL server has state that takes time to load, such as token signing keys. An
@@ -29,23 +30,26 @@ func TestTheSASLServerIsRebuiltOnlyWhenItsConfigChanges(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := &Node{
-		cfg:      Config{Settings: s},
-		security: newSecuritySet(slog.New(slog.DiscardHandler)),
-		loggers:  loglevel.New(slog.DiscardHandler, loggerNames...),
-	}
-	n.background, n.stopBackground = context.WithCancel(t.Context())
-	if err := n.loadListenerSecurity("L", true); err != nil {
+	var running sync.WaitGroup
+	defer running.Wait()
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	discard := slog.New(slog.DiscardHandler)
+	set := New(Config{
+		Settings: s, Report: func(condition.PartKind, string, func() []condition.Part) {},
+		Go: running.Go, Log: discard, LoginLog: discard,
+	})
+	if err := set.Load(ctx); err != nil {
 		t.Fatal(err)
 	}
-	g := n.security.listeners["L"]
+	g := set.listeners["L"]
 	change := func(broker map[string]string) (renewed bool) {
 		next, err := s.Dynamic(nil, broker)
 		if err != nil {
 			t.Fatal(err)
 		}
 		before := g.sasl.Load()
-		n.reconfigureSecurity(next)
+		set.Reconfigure(next)
 		if g.settings.Load() != next {
 			t.Errorf("%v is not taken on", broker)
 		}
@@ -60,6 +64,4 @@ func TestTheSASLServerIsRebuiltOnlyWhenItsConfigChanges(t *testing.T) {
 	if change(map[string]string{jaas: login(` user_c="d"`), "log.retention.ms": "1000"}) {
 		t.Error("a change of the retention beside that renews the logins")
 	}
-	n.stopBackground()
-	n.runs.Wait()
 }

@@ -1,13 +1,12 @@
-package node
+package auth
 
 import (
 	"crypto/tls"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/http"
-	"net/netip"
 	"slices"
-	"strings"
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -15,18 +14,18 @@ import (
 	"ottla.dev/ottla/internal/broker/api"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
-	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/security/acl"
 	"ottla.dev/ottla/internal/security/cert"
 	"ottla.dev/ottla/internal/security/sasl"
+	"ottla.dev/ottla/internal/sys/listener"
 )
 
 // Metrics name topics and groups, so on a secured node they need a login. The services check a caller by logging in to
-// a broker. Metrics matter most when no broker serves, and a dedicated controller has none. This file therefore asks
-// the node's own SASL servers, truststores and ACLs, and needs no other node.
+// a broker (package httpauth). Metrics matter most when no broker serves, and a dedicated controller has none. This
+// file therefore asks the node's own SASL servers, truststores and ACLs, and needs no other node.
 
-// httpLogins decides who may read a node's metrics. A nil httpLogins admits everyone.
-type httpLogins struct {
+// MetricsLogins decides who may read a node's metrics. A nil MetricsLogins admits everyone.
+type MetricsLogins struct {
 	listeners []*listenerSecurity // whose logins count
 	// clusterUsers lets a dedicated controller accept the cluster's SCRAM users, which its own listener may not take.
 	// It is nil on a broker.
@@ -47,39 +46,41 @@ type denial struct {
 	text   string
 }
 
-func (n *Node) newHTTPLogins() *httpLogins {
-	s := n.cfg.Settings
+// MetricsLogins returns nil if the metrics are open. audit is the authorizer's logger.
+func (set *Set) MetricsLogins(audit *slog.Logger) *MetricsLogins {
+	s := set.cfg.Settings
 	if !s.MetricsNeedLogin() {
 		return nil
 	}
-	img := func() *image.Image { return n.security.revoker.newest(n.knownImage()) }
-	l := &httpLogins{guests: !s.DemandsLogin(), hasTLS: hasCertificate(s), howToOpen: s.HowToOpen(config.OpenMetrics)}
+	l := &MetricsLogins{
+		guests:    !s.DemandsLogin(),
+		hasTLS:    hasCertificate(s),
+		howToOpen: s.HowToOpen(config.OpenMetrics),
+	}
 	l.readers, _ = config.ParseSuperUsers(s.String(config.OttlaMetricsUsers)) // validated by Load
-	if a, enabled := s.Authorizer(); enabled {
-		rules := acl.Config{SuperUsers: a.SuperUsers, AllowEveryone: a.AllowEveryone, Groups: a.Groups}
-		l.authority = api.NewAuthorizer(rules, img, n.auditLog())
+	if rules := Rules(s); rules != nil {
+		l.authority = api.NewAuthorizer(*rules, set.newestImage, audit)
 	}
 	if !s.IsBroker() {
-		l.clusterUsers = sasl.NewScramServer(s, &api.Users{Image: img})
+		l.clusterUsers = sasl.NewScramServer(s, &api.Users{Image: set.newestImage})
 	}
 	for _, at := range s.UserListeners() {
-		l.listeners = append(l.listeners, n.security.listeners[at.Name])
+		l.listeners = append(l.listeners, set.listeners[at.Name])
 	}
 	return l
 }
 
-// metricsTLS returns the configuration with which the HTTP listener takes logins, or nil.
-func (n *Node) metricsTLS() *tls.Config {
-	l := n.metricsLogins
+// MetricsTLS returns the configuration with which the HTTP listener takes logins, or nil.
+func (set *Set) MetricsTLS(l *MetricsLogins) *tls.Config {
 	if l == nil || !l.hasTLS {
 		return nil
 	}
 	if secure := l.listenerTLS(); secure != nil {
 		return secure
 	}
-	store, err := cert.Follow(n.cfg.FS, n.cfg.Settings, "http", n.log(nodeLogger))
+	store, err := cert.Follow(set.cfg.FS, set.cfg.Settings, "http", set.cfg.Log)
 	if err != nil { // no Kafka listener needs this keystore
-		n.log(nodeLogger).Warn("the HTTP listener takes no HTTPS, so no other machine can read the metrics",
+		set.cfg.Log.Warn("the HTTP listener takes no HTTPS, so no other machine can read the metrics",
 			"error", err)
 		return nil
 	}
@@ -93,7 +94,7 @@ func hasCertificate(s *config.Config) bool {
 
 // listenerTLS returns the TLS configuration of the listener that suits callers best, or nil. It chooses as the console
 // does, which takes over the port with the connections that are open by then.
-func (l *httpLogins) listenerTLS() *tls.Config {
+func (l *MetricsLogins) listenerTLS() *tls.Config {
 	withSASL := slices.IndexFunc(l.listeners, func(g *listenerSecurity) bool { return g.protocol == "SASL_SSL" })
 	mutual := slices.IndexFunc(l.listeners, (*listenerSecurity).mapsCertificates)
 	encrypted := slices.IndexFunc(l.listeners, func(g *listenerSecurity) bool { return g.certs != nil })
@@ -144,31 +145,29 @@ func (g *listenerSecurity) trusts(state *tls.ConnectionState) bool {
 	return len(g.certs.Trusted(&unverified).PeerCertificates) > 0 && g.certs.CheckPeer(state) == nil
 }
 
-// WithMetricsLogin returns a handler that passes on the requests of the callers who may read the node's metrics.
-func (n *Node) WithMetricsLogin(next http.Handler) http.HandlerFunc {
+// Guard returns a handler that passes on the requests of the callers who may read the node's metrics.
+func (l *MetricsLogins) Guard(next http.Handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		d := n.metricsLogins.check(r)
+		d := l.check(r)
 		if d == nil {
 			next.ServeHTTP(w, r)
 			return
 		}
 		if d.status == http.StatusUnauthorized && isPrivate(r) { // a browser would send the password in the clear
-			w.Header().Set("WWW-Authenticate", `Basic realm="ottla", charset="UTF-8"`)
+			listener.Challenge(w.Header(), true, false)
 		}
 		http.Error(w, d.text, d.status)
 	}
 }
 
-func callerAddress(r *http.Request) netip.Addr {
-	at, _ := netip.ParseAddrPort(r.RemoteAddr) // the invalid address matches no ACL for a host
-	return at.Addr().Unmap()
-}
-
 // isPrivate reports whether nobody on the network can read a request.
-func isPrivate(r *http.Request) bool { return r.TLS != nil || callerAddress(r).IsLoopback() }
+func isPrivate(r *http.Request) bool { return r.TLS != nil || listener.Caller(r).IsLoopback() }
+
+// Admits reports whether the sender of a request may read the metrics.
+func (l *MetricsLogins) Admits(r *http.Request) bool { return l.check(r) == nil }
 
 // check returns nil if the sender of a request may read the metrics.
-func (l *httpLogins) check(r *http.Request) *denial {
+func (l *MetricsLogins) check(r *http.Request) *denial {
 	if l == nil {
 		return nil
 	}
@@ -177,7 +176,7 @@ func (l *httpLogins) check(r *http.Request) *denial {
 		return d
 	}
 	isGuest := who.Principal == model.Anonymous()
-	subject := acl.NewSubject(who.Principal.String(), acl.ParseHost(callerAddress(r).String())).WithGroups(who.Groups)
+	subject := acl.NewSubject(who.Principal.String(), acl.ParseHost(listener.Caller(r).String())).WithGroups(who.Groups)
 	mayDescribe := l.authority.Operations(subject, acl.Cluster, acl.ClusterName)&(1<<kmsg.ACLOperationDescribe) != 0
 	switch {
 	case (!isGuest || l.guests) && (mayDescribe || slices.Contains(l.readers, who.Principal.String())):
@@ -191,7 +190,7 @@ func (l *httpLogins) check(r *http.Request) *denial {
 }
 
 // identify returns User:ANONYMOUS for a request without credentials.
-func (l *httpLogins) identify(r *http.Request) (sasl.Identity, *denial) {
+func (l *MetricsLogins) identify(r *http.Request) (sasl.Identity, *denial) {
 	if r.Header.Get("Authorization") == "" {
 		return sasl.Identity{Principal: l.principalOf(r.TLS)}, nil
 	}
@@ -213,7 +212,7 @@ func (l *httpLogins) identify(r *http.Request) (sasl.Identity, *denial) {
 const noCertificate = "the node has no certificate for HTTPS: set ssl.keystore.location. To serve the metrics to " +
 	"everyone, "
 
-func (l *httpLogins) principalOf(state *tls.ConnectionState) model.Principal {
+func (l *MetricsLogins) principalOf(state *tls.ConnectionState) model.Principal {
 	for _, g := range l.listeners {
 		if !g.mapsCertificates() || !g.trusts(state) {
 			continue
@@ -226,7 +225,7 @@ func (l *httpLogins) principalOf(state *tls.ConnectionState) model.Principal {
 }
 
 // saslServers leaves out a listener that requires a certificate besides the password, if the caller has none.
-func (l *httpLogins) saslServers(state *tls.ConnectionState) (servers []*sasl.Server) {
+func (l *MetricsLogins) saslServers(state *tls.ConnectionState) (servers []*sasl.Server) {
 	for _, g := range l.listeners {
 		server := g.sasl.Load()
 		if server != nil && (g.clientAuth() != tls.RequireAndVerifyClientCert || g.trusts(state)) {
@@ -239,7 +238,7 @@ func (l *httpLogins) saslServers(state *tls.ConnectionState) (servers []*sasl.Se
 	return servers
 }
 
-func (l *httpLogins) logIn(server *sasl.Server, r *http.Request) (_ sasl.Identity, ok bool) {
+func (l *MetricsLogins) logIn(server *sasl.Server, r *http.Request) (_ sasl.Identity, ok bool) {
 	if user, password, isBasic := r.BasicAuth(); isBasic {
 		l.hashing.Lock()
 		defer l.hashing.Unlock()
@@ -248,29 +247,18 @@ func (l *httpLogins) logIn(server *sasl.Server, r *http.Request) (_ sasl.Identit
 		}
 		return server.CheckPassword(user, password)
 	}
-	if scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " "); strings.EqualFold(scheme, "Bearer") {
-		return server.CheckToken(strings.TrimSpace(token))
+	if token := listener.BearerOf(r); token != "" {
+		return server.CheckToken(token)
 	}
 	return sasl.Identity{}, false
 }
 
-// checkMetricsLogin warns of metrics that need a login which no other machine can send.
-func checkMetricsLogin(s *config.Config) (warnings []string) {
+// CheckMetricsLogin warns of metrics that need a login which no other machine can send.
+func CheckMetricsLogin(s *config.Config) (warnings []string) {
 	host, _, err := net.SplitHostPort(s.String(config.OttlaHTTPListener))
 	isLocal := err != nil || host == "localhost" || net.ParseIP(host).IsLoopback()
 	if isLocal || !s.MetricsNeedLogin() || hasCertificate(s) {
 		return nil
 	}
 	return []string{"the metrics need a login, but " + noCertificate + s.HowToOpen(config.OpenMetrics)}
-}
-
-// MetricsURL returns where the node serves its metrics, or "" without an HTTP listener.
-func (n *Node) MetricsURL() string {
-	switch {
-	case n.http == nil:
-		return ""
-	case n.http.loginTLS != nil:
-		return "https://" + n.HTTPAddr() + "/metrics"
-	}
-	return "http://" + n.HTTPAddr() + "/metrics"
 }

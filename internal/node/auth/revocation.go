@@ -1,18 +1,16 @@
-package node
+package auth
 
 import (
 	"context"
 	"log/slog"
 	"slices"
 	"sync/atomic"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/broker/api"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
-	"ottla.dev/ottla/internal/metadata/deleteduser"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/link"
 	"ottla.dev/ottla/internal/metadata/operation"
@@ -25,12 +23,16 @@ import (
 // A revoker ends a node's sessions of the users that the metadata deletes.
 type revoker struct {
 	sessions revoke.Registry
-	latest   atomic.Pointer[image.Image] // the last image that apply has seen
+	latest   atomic.Pointer[image.Image] // the last image that Apply has seen
 	log      *slog.Logger
 }
 
-// apply takes the change from one image to the next. d is nil for a broker's first image.
-func (r *revoker) apply(img *image.Image, d *image.Delta) {
+// Sessions returns the registry through which the node ends the sessions of deleted users.
+func (set *Set) Sessions() *revoke.Registry { return &set.revoker.sessions }
+
+// Apply takes the change from one image to the next. d is nil for a broker's first image.
+func (set *Set) Apply(img *image.Image, d *image.Delta) {
+	r := &set.revoker
 	r.latest.Store(img)
 	if d == nil {
 		return
@@ -49,8 +51,8 @@ func (r *revoker) apply(img *image.Image, d *image.Delta) {
 	}
 }
 
-// follow calls apply on a dedicated controller, until ctx ends.
-func (r *revoker) follow(ctx context.Context, metadata *quorum.MetadataLog) error {
+// Follow calls Apply on a dedicated controller, until ctx ends.
+func (set *Set) Follow(ctx context.Context, metadata *quorum.MetadataLog) error {
 	img := metadata.Image()
 	for {
 		if err := metadata.Wait(ctx, img.Offset()+1); err != nil {
@@ -63,15 +65,16 @@ func (r *revoker) follow(ctx context.Context, metadata *quorum.MetadataLog) erro
 		if delta == nil {
 			delta = image.Diff(img, next)
 		}
-		r.apply(next, delta)
+		set.Apply(next, delta)
 		img = next
 	}
 }
 
-// newest returns the image against which logins are checked. A broker whose own metadata log cannot grow, because its
-// disk is full, follows the log of another node. The older image would let a deleted user log in again.
-func (r *revoker) newest(known *image.Image) *image.Image {
-	if latest := r.latest.Load(); latest != nil && latest.Offset() > known.Offset() {
+// newestImage returns the image against which logins are checked. A broker whose own metadata log cannot grow, because
+// its disk is full, follows the log of another node. The older image would let a deleted user log in again.
+func (set *Set) newestImage() *image.Image {
+	known := set.cfg.Image()
+	if latest := set.revoker.latest.Load(); latest != nil && latest.Offset() > known.Offset() {
 		return latest
 	}
 	return known
@@ -107,8 +110,8 @@ func (g *listenerSecurity) nodeRecognizer(authority *api.Authorizer) func(api.Lo
 	}
 }
 
-// describeUser serves revoke.DescribeOperation.
-func (set *securitySet) describeUser(_ context.Context, by operation.Caller, q revoke.Query) (revoke.Use, error) {
+// DescribeUser serves revoke.DescribeOperation.
+func (set *Set) DescribeUser(_ context.Context, by operation.Caller, q revoke.Query) (revoke.Use, error) {
 	caller := by.Identity()
 	user := model.Principal{Type: model.UserPrincipal, Name: q.User}
 	use := revoke.Use{
@@ -122,24 +125,6 @@ func (set *securitySet) describeUser(_ context.Context, by operation.Caller, q r
 		}
 	}
 	return use, nil
-}
-
-// describeLeftovers serves deleteduser.LeftoversOperation.
-func (n *Node) describeLeftovers(
-	ctx context.Context, _ operation.Caller, users []string,
-) (map[string][]acl.Binding, error) {
-	const catchUpTimeout = 2 * time.Second
-	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
-	defer cancel()
-	_ = n.link.WaitCaughtUp(ctx) // for a deletion through another broker; without a controller, none can have happened
-	img := n.Image()
-	found := map[string][]acl.Binding{}
-	for _, user := range users {
-		if left := deleteduser.Leftovers(img, "User:"+user); len(left) > 0 {
-			found[user] = left
-		}
-	}
-	return found, nil
 }
 
 func (g *listenerSecurity) hasPlainUser(name string) bool {

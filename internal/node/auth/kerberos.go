@@ -1,4 +1,4 @@
-package node
+package auth
 
 import (
 	"context"
@@ -69,15 +69,15 @@ func (k *kerberosLogin) get(cfg kerberos.Config) (*kerberos.Initiator, error) {
 }
 
 // beginKerberos starts a GSSAPI exchange with another node.
-func (n *Node) beginKerberos(ctx context.Context, g *listenerSecurity, host string) (sasl.Conversation, error) {
-	initiator, err := g.kerberos.get(kerberosConfig(n.cfg.FS, g.settings.Load(), g.name))
+func (set *Set) beginKerberos(ctx context.Context, g *listenerSecurity, host string) (sasl.Conversation, error) {
+	initiator, err := g.kerberos.get(kerberosConfig(set.cfg.FS, g.settings.Load(), g.name))
 	var client *kerberos.Client
 	if err == nil {
 		client, err = initiator.Begin(ctx, host)
 	}
 	if err != nil { // the callers retry, and most log only at the debug level
 		g.kerberosLog.Do(func() {
-			n.log(nodeLogger).Error("Kerberos login failed; retrying", "listener", g.name, "host", host, "error", err)
+			set.cfg.Log.Error("Kerberos login failed; retrying", "listener", g.name, "host", host, "error", err)
 		})
 		return nil, err
 	}
