@@ -87,15 +87,13 @@ func dial(ctx context.Context, env connect.Env) (*conn, error) {
 		c, err := handshake(ctx, cfg, address, secure, control)
 		// Only the mode preferred may fall back to an unencrypted connection.
 		mayFallBack := !verify && sslMode(cfg) == "preferred"
-		if err != nil && mayFallBack && strings.Contains(err.Error(), "does not support TLS") {
+		if mayFallBack && lacksTLS(err) {
 			return handshake(ctx, cfg, address, nil, control)
 		}
 		return c, err
 	}
 	c, err := keystore.Connect(env.Host, statesTLS(cfg), remedy, attempt)
-	if err != nil &&
-		(strings.Contains(err.Error(), "protocol version") || strings.Contains(err.Error(), "handshake failure")) &&
-		strings.Contains(err.Error(), "tls: ") {
+	if isTLSMismatch(err) {
 		err = fmt.Errorf(
 			"%w; the server must support TLS 1.2 with ECDHE or RSA key exchange, so upgrade it, or turn TLS off with database.ssl.mode",
 			err)
@@ -336,4 +334,15 @@ func hasCode(err error, codes ...uint16) bool {
 func isDenied(err error) bool {
 	return hasCode(err, mysql.ER_ACCESS_DENIED_ERROR, mysql.ER_DBACCESS_DENIED_ERROR, mysql.ER_TABLEACCESS_DENIED_ERROR,
 		mysql.ER_COLUMNACCESS_DENIED_ERROR, mysql.ER_SPECIFIC_ACCESS_DENIED_ERROR)
+}
+
+// lacksTLS reports whether the server offers no TLS, for which go-mysql exports no error.
+func lacksTLS(err error) bool {
+	return err != nil && strings.Contains(err.Error(), "does not support TLS")
+}
+
+// isTLSMismatch reports whether the server and crypto/tls have no version or no cipher suite in common.
+func isTLSMismatch(err error) bool {
+	return err != nil && strings.Contains(err.Error(), "tls: ") &&
+		(strings.Contains(err.Error(), "protocol version") || strings.Contains(err.Error(), "handshake failure"))
 }

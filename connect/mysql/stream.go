@@ -133,7 +133,7 @@ func (s *stream) run(ctx context.Context, c *conn, until *offset) error {
 	// Never stop inside a group.
 	for s.inGroup || !reached() {
 		e, err := s.log.next()
-		if err != nil && strings.Contains(err.Error(), "same server_uuid/server_id") {
+		if isServerIDTaken(err) {
 			return fmt.Errorf("%w; give each connector its own database.server.id", err)
 		} else if err != nil {
 			return fmt.Errorf("cannot read the binary log after %s: %w", s.read, c.explain(err))
@@ -480,4 +480,10 @@ func (s *stream) locate(e event, micros int64) {
 	s.source.values[sourceServerID] = e.serverID
 	s.source.values[sourcePos] = e.start
 	s.source.setTime(micros)
+}
+
+// isServerIDTaken reports whether the server has ended the stream because another replica has connected with its ID.
+// The error number is that of any failure to read the binary log.
+func isServerIDTaken(err error) bool {
+	return err != nil && strings.Contains(err.Error(), "same server_uuid/server_id")
 }

@@ -36,6 +36,17 @@ const (
 	fatal
 )
 
+// hasVersion reports whether the reason of a conflict says that the document has exactly this version.
+func hasVersion(reason string, version int64) bool {
+	return strings.Contains(reason, fmt.Sprintf("current version [%d] is higher or equal", version))
+}
+
+// blamesIndex reports whether the reason of an error is the index or its pipeline, and not the document.
+func blamesIndex(reason string) bool {
+	return strings.Contains(reason, "no write index") || strings.Contains(reason, "only write ops") ||
+		strings.Contains(reason, "pipeline with id")
+}
+
 func (it item) outcome(a *action) outcome {
 	e := it.Error
 	switch {
@@ -49,12 +60,11 @@ func (it item) outcome(a *action) outcome {
 		return exists
 	case it.Status == http.StatusConflict:
 		// An earlier delivery of the same record has set this version.
-		if strings.Contains(e.Reason, fmt.Sprintf("current version [%d] is higher or equal", a.version)) {
+		if hasVersion(e.Reason, a.version) {
 			return written
 		}
 		return conflict
-	case strings.Contains(e.Reason, "no write index"), strings.Contains(e.Reason, "only write ops"),
-		strings.Contains(e.Reason, "pipeline with id"):
+	case blamesIndex(e.Reason):
 		return fatal // illegal_argument_exception, but every document would be skipped
 	}
 	switch e.Type {

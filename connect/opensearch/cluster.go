@@ -190,7 +190,7 @@ func (c *cluster) create(ctx context.Context, name string) error {
 		}
 	}
 	err := c.put(ctx, "/_data_stream"+path, nil)
-	if err != nil && strings.Contains(err.Error(), "no matching index template") {
+	if lacksTemplate(err) {
 		return fmt.Errorf("%w; create an index template with a data_stream object whose index_patterns match the name",
 			err)
 	}
@@ -322,4 +322,9 @@ func (c *cluster) checkVersion(ctx context.Context) error {
 			info.Version.Number)
 	}
 	return nil
+}
+
+// lacksTemplate reports whether the cluster has refused a data stream because no index template matches its name.
+func lacksTemplate(err error) bool {
+	return err != nil && strings.Contains(err.Error(), "no matching index template")
 }

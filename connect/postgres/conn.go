@@ -309,3 +309,8 @@ func isPgBouncerRefusal(err error) bool {
 
 // lacksTLS reports whether the server offers no TLS, for which pgx exports no error.
 func lacksTLS(err error) bool { return strings.HasSuffix(err.Error(), "server refused TLS connection") }
+
+// needsWALLevel reports whether the server has refused a statement because wal_level is too low.
+func needsWALLevel(err error) bool {
+	return sqlState(err) == "55000" && strings.Contains(err.Error(), "wal_level")
+}

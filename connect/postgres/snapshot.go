@@ -237,7 +237,7 @@ func (s *snapshot) begin(ctx context.Context, p plan) (o offset, err error) {
 			Scan(&o.xid, &o.lsn)
 	}
 	// Aurora has no position without logical replication, even for snapshot.mode=initial_only.
-	if sqlState(err) == "55000" && strings.Contains(err.Error(), "wal_level") {
+	if needsWALLevel(err) {
 		err = fmt.Errorf("%w; %s", err, s.hosting.enableLogical())
 	}
 	if err != nil {

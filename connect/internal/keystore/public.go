@@ -52,12 +52,17 @@ func Connect[T any](
 		return conn, err
 	}
 	conn, err = open(true, allowAll)
-	// A server without TLS may also just close the connection.
-	if err != nil && regexp.MustCompile(`(?i)tls|x509|\bEOF\b|connection reset`).MatchString(err.Error()) {
+	if mayConcernTLS(err) {
 		err = fmt.Errorf("%w; the server's address is public, so TLS is required and verified: name its CA in %s",
 			err, remedy)
 	}
 	return conn, err
+}
+
+// mayConcernTLS reports whether a driver's error may come from TLS. A server without TLS may also just close the
+// connection.
+func mayConcernTLS(err error) bool {
+	return err != nil && regexp.MustCompile(`(?i)tls|x509|\bEOF\b|connection reset`).MatchString(err.Error())
 }
 
 // isPublic reports whether the way to an address can lead through the internet.

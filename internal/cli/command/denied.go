@@ -40,8 +40,18 @@ func (r right) grant() string {
 	return command
 }
 
-// Remedy returns a sentence with the command that grants the right.
-func (r right) Remedy() string { return "An administrator can allow it with `" + r.grant() + "`" }
+// An explainedDenial is an authorization error that a command has explained itself.
+type explainedDenial struct{ error }
+
+func (e explainedDenial) Unwrap() error { return e.error }
+
+// Denial returns an authorization error with the given description and the remedy. ExplainDenial keeps that text.
+func (r right) Denial(err error, description string) error {
+	return explainedDenial{admin.WithMessage(err, description+"\n"+r.remedy())}
+}
+
+// remedy returns a sentence with the command that grants the right.
+func (r right) remedy() string { return "An administrator can allow it with `" + r.grant() + "`" }
 
 func (r right) String() string {
 	object := r.resource + " " + strings.Join(r.names, ", ")
@@ -63,7 +73,7 @@ func ExplainDenial(cmd *cobra.Command, err error) error {
 	text := strings.ReplaceAll(err.Error(), code.Error(), "the user is not authorized ("+code.Message+")")
 	needed := rightsOf(cmd)
 	at := slices.IndexFunc(needed, func(r right) bool { return r.resource == resource })
-	if strings.Contains(text, "ottla acl add") { // the command has explained the denial itself
+	if errors.As(err, new(explainedDenial)) {
 		if len(needed) != 1 {
 			return err
 		}
@@ -71,12 +81,12 @@ func ExplainDenial(cmd *cobra.Command, err error) error {
 	}
 	if at < 0 {
 		unknown := right{operations: "OPERATION", resource: resource}
-		return admin.WithMessage(err, text+"\nThe broker's authorizer log names the operation. "+unknown.Remedy())
+		return admin.WithMessage(err, text+"\nThe broker's authorizer log names the operation. "+unknown.remedy())
 	}
 
 	missing := needed[at]
 	missing.names = mentioned(missing.names, resource, text)
-	text += fmt.Sprintf("\nThe command needs the right %v\n%s", missing, missing.Remedy())
+	text += fmt.Sprintf("\nThe command needs the right %v\n%s", missing, missing.remedy())
 	for i, other := range needed {
 		if i != at && len(other.names) > 0 {
 			text += fmt.Sprintf("\nIt also needs %v, unless the user has that: `%s`", other, other.grant())

@@ -294,8 +294,8 @@ func writeDenied(topic string, missing bool, err error) error {
 		operations = "create,write"
 	}
 	code, _ := errors.AsType[*kerr.Error](err)
-	return admin.WithMessage(err, fmt.Sprintf("the user is not authorized to %s topic %s (%s)\n%s",
-		action, topic, code.Message, command.OnTopics(operations, []string{topic}).Remedy()))
+	return command.OnTopics(operations, []string{topic}).Denial(err,
+		fmt.Sprintf("the user is not authorized to %s topic %s (%s)", action, topic, code.Message))
 }
 
 func headers(kvs []string) ([]kgo.RecordHeader, error) {

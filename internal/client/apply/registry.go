@@ -181,11 +181,13 @@ func (w *writer) checkSchema(ctx context.Context, entry plan.Entry) error {
 		inherits && changesLevel(manifest.Registry) {
 		return nil
 	}
-	reasons := slices.DeleteFunc(result.Messages, func(message string) bool {
-		return strings.HasPrefix(message, "{oldSchema")
-	})
+	reasons := slices.DeleteFunc(result.Messages, quotesOldSchema)
 	return fmt.Errorf("entry %d is incompatible with the subject: %s", entry.Index, strings.Join(reasons, "; "))
 }
+
+// quotesOldSchema reports whether a message of a compatibility check, in Confluent's format, only names or repeats the
+// registered schema.
+func quotesOldSchema(message string) bool { return strings.HasPrefix(message, "{oldSchema") }
 
 func (w *writer) register(ctx context.Context, entry plan.Entry) error {
 	body, complete := entryRequest(entry, w.want, w.have)

@@ -76,9 +76,10 @@ func errorPage(err error) *ui.Page {
 		title = "Not available"
 	}
 
-	text := strings.NewReplacer(kerr.TopicAuthorizationFailed.Error(),
-		"your user lacks the right for this topic (TOPIC_AUTHORIZATION_FAILED)", kerr.GroupAuthorizationFailed.Error(),
-		"your user lacks the right for this group (GROUP_AUTHORIZATION_FAILED)").Replace(err.Error())
+	text := strings.ReplaceAll(err.Error(), kerr.TopicAuthorizationFailed.Error(),
+		"your user lacks the right for this topic (TOPIC_AUTHORIZATION_FAILED)")
+	text = strings.ReplaceAll(text, kerr.GroupAuthorizationFailed.Error(),
+		"your user lacks the right for this group (GROUP_AUTHORIZATION_FAILED)")
 	return &ui.Page{Title: title, Body: ui.E(".empty", ui.E("span.halo", ui.Icon(icon)),
 		ui.E(".help",
 			ui.E("p.lines.sentence", ui.A("role", "alert"), ui.Prose(text)),

@@ -56,23 +56,23 @@ func (p *Property) DefaultFrom() string {
 	return p.from[0].name
 }
 
-// otherLevelHint is suggest for a name that is spelt correctly but belongs to another level, such as retention.ms in
+// ofOtherLevel is meant for a name that is spelt correctly but belongs to another level, such as retention.ms in
 // a properties file, or log.retention.hours for a topic.
-func otherLevelHint(key string, t *table) string {
+func ofOtherLevel(key string, t *table) (name, only string) {
 	for _, p := range t.rows {
 		isSynonym := slices.ContainsFunc(p.from, func(rule synonymRule) bool { return rule.name == key })
 		if isSynonym || p.Name == "ottla."+key && t == groupTable() {
-			return "; did you mean " + p.Name + "?"
+			return p.Name, ""
 		}
 	}
 	for _, other := range []Level{BrokerLevel, TopicLevel, GroupLevel} {
 		switch p, known := other.Lookup(key); {
 		case !known || other.table() == t:
 		case t == brokerTable() && p.DefaultFrom() != "":
-			return "; did you mean " + p.DefaultFrom() + "?"
+			return p.DefaultFrom(), ""
 		default:
-			return "; only a " + other.String() + " has this config"
+			return "", other.String()
 		}
 	}
-	return ""
+	return "", ""
 }

@@ -70,7 +70,7 @@ func (l *loader) keys() {
 // misspeltSecurity reports whether an unknown key is close to the name of a security property of
 // the same family that is not set under prefix.
 func (l *loader) misspeltSecurity(prefix, key string) bool {
-	near := strings.TrimSuffix(strings.TrimPrefix(suggest(key, brokerTable()), "; did you mean "), "?")
+	near, _ := meant(key, brokerTable())
 	if strings.HasPrefix(key, "authorizer") || near == string(AuthorizerClassName) {
 		return !l.c.IsSet(string(AuthorizerClassName))
 	}
@@ -138,11 +138,22 @@ func (l *loader) listenerOverride(key, val string) {
 	}
 }
 
-// suggest returns "; did you mean …?" with the name closest to a misspelt key, or "" if none is
-// close. For a name of another level, it returns otherLevelHint.
+// suggest returns "; did you mean …?" with the name that a key probably means. For a name that only another level has,
+// it says so, and otherwise it returns "".
 func suggest(key string, t *table) string {
-	if hint := otherLevelHint(key, t); hint != "" {
-		return hint
+	switch name, only := meant(key, t); {
+	case name != "":
+		return "; did you mean " + name + "?"
+	case only != "":
+		return "; only a " + only + " has this config"
+	}
+	return ""
+}
+
+// meant returns the name that an unknown key probably means, or the only level that has the key, or neither.
+func meant(key string, t *table) (name, only string) {
+	if name, only = ofOtherLevel(key, t); name != "" || only != "" {
+		return name, only
 	}
 	limit := min(max(1, len(key)/5), 4)
 	best := ""
@@ -155,10 +166,7 @@ func suggest(key string, t *table) string {
 			limit = d - 1
 		}
 	}
-	if best == "" {
-		return ""
-	}
-	return "; did you mean " + best + "?"
+	return best, ""
 }
 
 // NearMiss returns the name in known of which key is probably a misspelling, or "". It also

@@ -1,6 +1,8 @@
 package function
 
 import (
+	"errors"
+	"fmt"
 	"regexp"
 	"regexp/syntax"
 	"slices"
@@ -228,9 +230,11 @@ func compileRegexp(pattern string) (*regexp.Regexp, error) {
 		pattern = strings.NewReplacer(`\\`, `\\`, `\y`, `\b`, `\Y`, `\B`, `\Z`, `\z`).Replace(pattern)
 	}
 	re, err := regexp.Compile("(?s)" + pattern)
-	if err != nil {
-		return nil, argumentErrorf("invalid pattern: %.200s",
-			strings.Replace(strings.TrimPrefix(err.Error(), "error parsing regexp: "), "(?s)", "", 1))
+	if invalid, ok := errors.AsType[*syntax.Error](err); ok {
+		cause := fmt.Sprintf("%s: `%s`", invalid.Code, strings.TrimPrefix(invalid.Expr, "(?s)"))
+		return nil, argumentErrorf("invalid pattern: %.200s", cause)
+	} else if err != nil {
+		return nil, err
 	}
 	tree, err := syntax.Parse(pattern, syntax.Perl)
 	if err == nil && !hasLazyQuantifier(tree) {

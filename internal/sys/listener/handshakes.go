@@ -31,13 +31,17 @@ func NewHandshakeLog(log *slog.Logger, level slog.Level) *HandshakeLog {
 // Failed logs a handshake, unless the client has only connected and left, as the probe of a load balancer does. The
 // cause is text, because package http provides nothing else.
 func (h *HandshakeLog) Failed(address, cause string) {
-	departures := []string{"EOF", "connection reset by peer", "i/o timeout", "closed network connection", "canceled"}
-	hasLeft := slices.ContainsFunc(departures, func(end string) bool { return strings.HasSuffix(cause, end) })
 	level := h.level
-	if hasLeft || !h.limit.Allow() {
+	if hasLeft(cause) || !h.limit.Allow() {
 		level = slog.LevelDebug
 	}
 	h.log.Log(context.Background(), level, "TLS handshake error", "address", address, "error", cause)
+}
+
+// hasLeft reports whether the cause of a failed handshake, in the words of package net, is that the client has left.
+func hasLeft(cause string) bool {
+	departures := []string{"EOF", "connection reset by peer", "i/o timeout", "closed network connection", "canceled"}
+	return slices.ContainsFunc(departures, func(end string) bool { return strings.HasSuffix(cause, end) })
 }
 
 // Write takes one line of an http.Server's ErrorLog. A line that is not about a handshake is always logged.
