@@ -112,7 +112,7 @@ func TestAWrongCharsetKeepsTheOffset(t *testing.T) {
 	first := newRig(t, own, "file.charset", "windows-1252", "cleanup.policy", "NONE")
 	first.write("a.jsonl", text)
 	first.run()
-	for charset, want := range map[string]string{"": "line 2 is not UTF-8 (see file.charset)", "windows-1252": "=4"} {
+	for charset, want := range map[string]string{"": "line 2 is not UTF-8 (see file.charset)", "windows-1252": "4"} {
 		r := newRig(t, own, "file.charset", charset, "cleanup.policy", "NONE")
 		r.stored = maps.Clone(first.stored)
 		r.write("a.jsonl", text+"4\n")

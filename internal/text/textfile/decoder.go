@@ -79,8 +79,10 @@ func (d *decoder) open() io.Reader {
 		return d.src
 	}
 	head, src := peekSignature(d.src)
-	d.check.archive = archives()[string(head)]
 	keep := d.opts.KeepInvalid && d.opts.Encoding == ""
+	if what, ok := archives()[string(head)]; ok && !keep {
+		return failedReader{problem(0, NoRemedy, "the input is %s, not text: export or unpack it first", what)}
+	}
 
 	var decode transform.Transformer = d.charset.NewDecoder()
 	switch {
@@ -148,7 +150,6 @@ func (r failedReader) Read([]byte) (int, error) { return 0, r.err }
 type checker struct {
 	transform.NopResetter
 	name      string // of the encoding that is being decoded
-	archive   string // what the input is, if it is an archive
 	allowsNUL bool   // the user has said that the input is UTF-8, so NUL is no sign of UTF-16
 
 	lines int  // number of line ends so far
@@ -162,7 +163,8 @@ func (c *checker) Transform(dst, src []byte, _ bool) (nDst, nSrc int, _ error) {
 		case r == utf8.RuneError && c.name != utf8Name: // the decoders replace invalid input with this character
 			return nDst, nSrc, c.invalid()
 		case r == 0 && !c.allowsNUL:
-			return nDst, nSrc, c.problem("contains a NUL byte, as UTF-16 without a byte-order mark and binary data do")
+			return nDst, nSrc, problem(c.lines+1, SetEncoding,
+				"contains a NUL byte, as UTF-16 without a byte-order mark and binary data do")
 		case r == '\ufeff' && (c.last == '\n' || c.last == '\r'):
 			nSrc += size
 			continue
@@ -178,11 +180,6 @@ func (c *checker) Transform(dst, src []byte, _ bool) (nDst, nSrc int, _ error) {
 	return nDst, nSrc, nil
 }
 
-func (c *checker) invalid() error { return c.problem("is not " + strings.ToUpper(c.name)) }
-
-func (c *checker) problem(text string) error {
-	if c.archive != "" {
-		return problem(0, NoRemedy, "the input is %s, not text: export or unpack it first", c.archive)
-	}
-	return problem(c.lines+1, SetEncoding, "%s", text)
+func (c *checker) invalid() error {
+	return problem(c.lines+1, SetEncoding, "is not %s", strings.ToUpper(c.name))
 }
