@@ -193,7 +193,6 @@ type settings struct {
 	partitionBy []string
 	routeRegex  *regexp.Regexp // nil if there is none
 	upsert      bool
-	cdcField    string
 }
 
 func settingsOf(cfg connect.Config, name string) (settings, error) {
@@ -215,7 +214,6 @@ func settingsOf(cfg connect.Config, name string) (settings, error) {
 		idColumns:   splitTerms(get(idColumnsSetting)),
 		partitionBy: splitTerms(get(partitionBySetting)),
 		upsert:      isUpsert(cfg),
-		cdcField:    cfg.String(cdcFieldProperty),
 	}
 	if s.branch == "" {
 		s.branch = mainBranch

@@ -305,14 +305,3 @@ func (s *Sets) Update(set int, member, payload []byte, retract bool) (stored str
 	s.buf = append(binary.AppendUvarint(s.buf[:0], count), stored...)
 	return stored, !found, s.entries.Put(key, string(s.buf))
 }
-
-// First returns the payload of the lowest member of a set.
-func (s *Sets) First(set int) (payload string, found bool, err error) {
-	prefix := string(s.prefix(set))
-	err = s.entries.Scan(prefix, store.PrefixEnd(prefix), func(_, data string) (bool, error) {
-		_, payload = store.Uvarint(data)
-		found = true
-		return false, nil
-	})
-	return payload, found, err
-}

@@ -20,7 +20,7 @@ type Panes[In any] struct {
 // records of a window only when the window closes.
 func HopPanes[In, Out any](env *Env, spec Hopping[In, Out], panes Panes[In], out Sink[Out]) Sink[In] {
 	h := &paneHop[In, Out]{
-		Hopping: spec, Panes: panes, env: env, out: newEmitter(env, out), panes: newSchedule(env),
+		Hopping: spec, Panes: panes, out: newEmitter(env, out), panes: newSchedule(env),
 		watermark: Start, done: Start, latest: Start,
 	}
 	h.cache = store.NewCache(env.Budget.NewShare(), h.panes.Store,
@@ -39,7 +39,6 @@ func HopPanes[In, Out any](env *Env, spec Hopping[In, Out], panes Panes[In], out
 type paneHop[In, Out any] struct {
 	Hopping[In, Out]
 	Panes[In]
-	env       *Env
 	out       emitter[Out]
 	cache     *store.Cache[string]
 	late      lateHandler

@@ -17,7 +17,6 @@ func FoldSessions[In, Out any](env *Env, spec Sessions[In, Out], merge Merger, o
 	s := &foldedSessions[In, Out]{
 		Sessions:  spec,
 		merge:     merge,
-		env:       env,
 		out:       newEmitter(env, out),
 		watermark: Start,
 		forgotten: Start,
@@ -40,7 +39,6 @@ type Merger func(first, second string) (string, error)
 type foldedSessions[In, Out any] struct {
 	Sessions[In, Out]
 	merge     Merger
-	env       *Env
 	out       emitter[Out]
 	keys      *store.Cache[sessionKey]
 	earlier   Timeline // key, span.last → span.first, record: the open sessions before a key's newest

@@ -72,7 +72,6 @@ func Sort[T any](env *Env, spec Ordering[T], closes func(T) int64, out Sink[T]) 
 func newSorter[T any](env *Env, spec Ordering[T], closes func(T) int64, out Sink[T]) *sorter[T] {
 	s := &sorter[T]{
 		Ordering:  spec,
-		env:       env,
 		closes:    closes,
 		out:       newEmitter(env, out),
 		records:   newSchedule(env),
@@ -91,7 +90,6 @@ func newSorter[T any](env *Env, spec Ordering[T], closes func(T) int64, out Sink
 
 type sorter[T any] struct {
 	Ordering[T]
-	env     *Env
 	closes  func(T) int64
 	late    lateHandler
 	out     emitter[T]

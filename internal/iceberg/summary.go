@@ -16,11 +16,10 @@ const (
 
 // Keys of a snapshot's summary. A total is missing if an earlier writer has left it out.
 const (
-	SummaryOperation        = "operation"
-	SummaryTotalRecords     = "total-records"
-	SummaryTotalBytes       = "total-files-size"
-	SummaryTotalDataFiles   = "total-data-files"
-	SummaryTotalDeleteFiles = "total-delete-files"
+	SummaryOperation      = "operation"
+	SummaryTotalRecords   = "total-records"
+	SummaryTotalBytes     = "total-files-size"
+	SummaryTotalDataFiles = "total-data-files"
 	// SummaryRows is the number of rows without a position delete, from a writer that knows it. The totals also
 	// count repeated position deletes, and those of data files that have been removed.
 	SummaryRows = "ottla.rows"

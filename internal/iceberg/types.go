@@ -220,17 +220,6 @@ func renumber(t Type, newID func(old int) int) {
 	}
 }
 
-// CanPromote reports whether a primitive column of one type may change to another, or already has that type.
-func CanPromote(from, to Type) bool {
-	switch {
-	case from.Kind == Int && to.Kind == Long, from.Kind == Float && to.Kind == Double:
-		return true
-	case from.Kind == Decimal && to.Kind == Decimal:
-		return from.Scale == to.Scale && from.Precision <= to.Precision
-	}
-	return from.IsPrimitive() && from.Equal(to)
-}
-
 // DecimalBytes returns the fewest bytes that hold each decimal of a precision in two's complement.
 func DecimalBytes(precision int) int {
 	largest := exact.Pow10(precision)

@@ -32,9 +32,7 @@ type Description struct {
 	Params []value.Type
 	// Columns is nil if the statement returns no rows.
 	Columns []Column
-	// Retracts reports whether rows of the result may be retracted.
-	Retracts bool
-	Reads    []Reference // see Query.References
+	Reads   []Reference // see Query.References
 }
 
 // Describe returns the types of a statement's parameters, and the columns of its query. A parameter has the type in
@@ -59,7 +57,7 @@ func Describe(ctx context.Context, s syntax.Statement, o Options) (_ Description
 	if b.err != nil {
 		return Description{}, b.err
 	}
-	return Description{Params: types, Columns: resultColumns(outputs), Retracts: q.Retracts, Reads: q.references}, nil
+	return Description{Params: types, Columns: resultColumns(outputs), Reads: q.references}, nil
 }
 
 // param binds a parameter.

@@ -51,8 +51,6 @@ func (l *Log) check(a *Append) error {
 		return fmt.Errorf("%w: %d bytes, segment.bytes is %d", ErrTooLarge, size, l.cfg.SegmentBytes)
 	case a.Epoch != l.leader:
 		return fmt.Errorf("%w: append in epoch %d, current leader epoch is %d", ErrFenced, a.Epoch, l.leader)
-	case l.cfg.MaxMessageBytes > 0 && size > int64(l.cfg.MaxMessageBytes) && !b.Control():
-		return fmt.Errorf("%w: %d bytes, the limit is %d", ErrMessageTooLarge, size, l.cfg.MaxMessageBytes)
 	}
 	return nil
 }

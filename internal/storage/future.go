@@ -86,9 +86,6 @@ func (f *LogDir) NewFuture(l *Log, o LogOptions) (*Future, error) {
 	return c, nil
 }
 
-// LogDir returns the destination log directory.
-func (c *Future) LogDir() *LogDir { return c.f }
-
 // Size returns the size of the copy in bytes.
 func (c *Future) Size() int64 { return c.log.Size() }
 

@@ -43,15 +43,6 @@ func (f *LogDir) Futures() []PartitionDir {
 	return list
 }
 
-// HasFuture reports whether a future replica of the partition with this topic ID was found in the
-// log directory.
-func (f *LogDir) HasFuture(tp model.TopicPartition, topic model.UUID) bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	d, ok := f.found[tp]
-	return ok && d.TopicID == topic
-}
-
 // DropFuture deletes a future replica that was found when the log directory was opened.
 func (f *LogDir) DropFuture(tp model.TopicPartition) error {
 	f.mu.Lock()

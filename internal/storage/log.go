@@ -47,7 +47,6 @@ type LogConfig struct {
 	FlushMessages int64
 	FlushMs       int64
 
-	MaxMessageBytes  int32 // max.message.bytes; 0 = no limit here
 	ProducerExpireMs int64 // producer.id.expiration.ms
 	DeleteDelayMs    int64 // file.delete.delay.ms
 	Compact          bool  // cleanup.policy has compact: offsets may have gaps between segments
@@ -264,9 +263,6 @@ func (l *Log) LogDir() *LogDir { return l.logDir }
 // TopicPartition returns the log's partition, or zero for a log opened with OpenLog.
 func (l *Log) TopicPartition() model.TopicPartition { return l.tp }
 
-// TopicID is the topic's id, zero if the log has none.
-func (l *Log) TopicID() model.UUID { return l.id }
-
 // StartOffset is the first offset that can be read, unless the log is empty.
 func (l *Log) StartOffset() model.Offset { return model.Offset(l.start.Load()) }
 
@@ -309,15 +305,7 @@ func (l *Log) Size() int64 {
 	return n
 }
 
-// SetConfig changes the configuration for subsequent appends.
-func (l *Log) SetConfig(c LogConfig) {
-	_ = l.do(func(l *Log) error {
-		l.setConfig(c)
-		return nil
-	})
-}
-
-// SetConfigLater is like SetConfig, but does not wait for the writer.
+// SetConfigLater changes the configuration for subsequent appends. It does not wait for the writer.
 func (l *Log) SetConfigLater(c LogConfig) {
 	a := &Append{op: func(l *Log) { l.setConfig(c) }}
 	l.push(a, a)

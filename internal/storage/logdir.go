@@ -310,9 +310,6 @@ func (f *LogDir) Reserved() (int64, error) { return f.disk.fs.Reserved(f.path) }
 // Path returns the path of the log directory.
 func (f *LogDir) Path() string { return f.path }
 
-// Syncer returns the log directory's Syncer, for opening logs that are not partitions.
-func (f *LogDir) Syncer() *Syncer { return f.disk }
-
 // Failed returns the error that made the log directory unwritable (invariant D4), or nil. The error
 // wraps ErrFailed.
 func (f *LogDir) Failed() error { return f.disk.Failed() }

@@ -176,7 +176,6 @@ type Index struct {
 // The kinds of objects that a plan treats in a way of their own.
 const (
 	KindType         = "type"
-	KindExtension    = "extension"
 	KindFunction     = "function"
 	KindPartitioning = "the partitioning"
 	KindPartition    = "partition"

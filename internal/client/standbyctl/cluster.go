@@ -163,11 +163,6 @@ func (c *Cluster) define(
 	return plan, ctx.Err()
 }
 
-// Promote sends one request. Pair.Promote repeats it until it is done.
-func (c *Cluster) Promote(ctx context.Context, req standbyop.PromoteRequest) (standbyop.PromotePlan, error) {
-	return call[standbyop.PromotePlan](ctx, c, WorkTime, standbyop.Promote, req)
-}
-
 // Resync plans or makes stopped partitions follow the source again.
 func (c *Cluster) Resync(ctx context.Context, req standbyop.ResyncRequest) (standbyop.ResyncPlan, error) {
 	return call[standbyop.ResyncPlan](ctx, c, WorkTime, standbyop.Resync, req)

@@ -57,9 +57,6 @@ func (r *Request) NewClient(opts ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(slices.Concat(r.session.options, opts)...)
 }
 
-// ClientOptions returns the options that NewClient starts with.
-func (r *Request) ClientOptions() []kgo.Opt { return slices.Clone(r.session.options) }
-
 // Command returns an ottla command for this cluster, quoted for a shell. For a command that takes no
 // bootstrap server, use ui.Shell.
 func (r *Request) Command(args ...string) string {

@@ -17,12 +17,9 @@ type taskContext Task
 
 func (c *taskContext) Partition() int32            { return c.cfg.Partition }
 func (c *taskContext) InputTopic(input int) string { return c.inputs[input].topic.Name }
-func (c *taskContext) Partitions(output int) int32 { return c.outputs[output].partitions }
-func (c *taskContext) StreamTime() int64           { return c.state.streamTime }
 func (c *taskContext) Now() int64                  { return c.now }
 func (c *taskContext) Saved() []byte               { return c.state.saved }
 func (c *taskContext) CacheBytes() int64           { return c.cfg.CacheBytes() }
-func (c *taskContext) RequestCommit()              { c.wantCommit = true }
 func (c *taskContext) Interrupt() *atomic.Bool     { return c.cfg.Interrupt }
 func (c *taskContext) Wake()                       { c.cfg.Wake() }
 func (c *taskContext) Report(err error)            { c.cfg.Report(err) }

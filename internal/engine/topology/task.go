@@ -139,8 +139,6 @@ type Context interface { //nolint:interfacebloat // it is all that a task can do
 	EmitNamed(topic string, r *Record, partitionKey []byte, origin Origin) error
 	// CheckTopic returns the error that EmitNamed would return for a name.
 	CheckTopic(topic string) error
-	// Partitions returns the partition count of an output.
-	Partitions(output int) int32
 	// Advance sets the watermark of an output to a repartition topic, and does nothing for a user topic.
 	// It is sent at the next commit, after the records. Readers get the lowest watermark of all writers.
 	// Once all inputs have reached End, all outputs do so too; but where sub-topologies form a cycle, a
@@ -149,9 +147,6 @@ type Context interface { //nolint:interfacebloat // it is all that a task can do
 
 	// Observe reports the event time of a record, for an input with Input.Observed.
 	Observe(input int, time int64)
-	// StreamTime returns the highest time of the task's records before the current batch, or Start. It
-	// is stored with each commit.
-	StreamTime() int64
 	// Now returns the wall time as of the current call of the task.
 	Now() int64
 	// Plausible reports whether a time is at most an hour ahead of the wall time, as brokers require by default.
@@ -163,8 +158,6 @@ type Context interface { //nolint:interfacebloat // it is all that a task can do
 
 	// CacheBytes returns the memory that the task's caches may use in all. It changes as tasks come and go.
 	CacheBytes() int64
-	// RequestCommit asks for a commit soon after the current call.
-	RequestCommit()
 	// Interrupt returns a flag that is set when a shutdown cannot wait any longer for the current call of the task. The
 	// call should then return an error with context.Canceled.
 	Interrupt() *atomic.Bool

@@ -65,9 +65,6 @@ func (w *DeleteWriter) Write(p Position) error {
 	return w.file.Write(w.row)
 }
 
-// Rows returns the number of positions that have been written.
-func (w *DeleteWriter) Rows() int64 { return w.file.Rows() }
-
 // Close ends the file and describes it. The caller sets the path, the partition and the spec ID.
 func (w *DeleteWriter) Close() (iceberg.DataFile, error) {
 	file, err := w.file.Close()

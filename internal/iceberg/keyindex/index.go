@@ -108,9 +108,6 @@ func (s *Store) NewIndex() *Index {
 	}
 }
 
-// File returns a file of the snapshot, or nil.
-func (x *Index) File(number FileNumber) *File { return x.files[number] }
-
 // Files returns the data files of the snapshot, ordered by path.
 func (x *Index) Files() []*File {
 	return slices.SortedFunc(maps.Values(x.files), func(a, b *File) int {

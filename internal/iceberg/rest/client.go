@@ -314,15 +314,6 @@ func (c *Client) CommitTable(
 	return &next, nil
 }
 
-// DropTable removes a table from the catalog, and leaves its files.
-func (c *Client) DropTable(ctx context.Context, id iceberg.Identifier) error {
-	server, err := c.config(ctx)
-	if err != nil {
-		return err
-	}
-	return classifyNotFound(id, c.call(ctx, http.MethodDelete, server.tableURL(id), nil, nil))
-}
-
 // A listPage is one page of a listing of tables or of namespaces.
 type listPage struct {
 	Identifiers []iceberg.Identifier `json:"identifiers"`

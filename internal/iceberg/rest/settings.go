@@ -43,12 +43,6 @@ type requestSettings struct {
 	retries int
 }
 
-// Validate returns an error unless New accepts the properties. No error contains a secret.
-func Validate(properties map[string]string) error {
-	_, err := parseSettings(properties)
-	return err
-}
-
 func parseSettings(properties map[string]string) (s settings, err error) {
 	if err := checkCatalogType(properties); err != nil {
 		return s, err

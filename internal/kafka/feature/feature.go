@@ -111,7 +111,6 @@ const ShareHistoryTag = 10_040
 // The metadata.version levels that Ottla's code depends on.
 const (
 	MetadataMin            = 7  // 3.3-IV3, the minimum for a 4.x cluster
-	MetadataNoISRBump      = 12 // 3.6-IV0: an ISR shrink does not bump the leader epoch
 	MetadataTxn            = 13 // 3.6-IV1: Begin/End/AbortTransactionRecord
 	MetadataControllers    = 15 // 3.7-IV0: RegisterControllerRecord
 	MetadataDirs           = 17 // 3.7-IV2: directory ids in registrations and partitions

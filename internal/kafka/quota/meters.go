@@ -221,10 +221,3 @@ func (m *Meters) sweepLocked(now time.Time) {
 		}
 	}
 }
-
-// Live returns the number of entities being measured.
-func (m *Meters) Live() int {
-	m.mu.RLock()
-	defer m.mu.RUnlock()
-	return len(m.live)
-}

@@ -210,9 +210,6 @@ func (c *Client) PendingFor() time.Duration {
 	return time.Since(c.calls[0].sent)
 }
 
-// RemoteAddr returns the server's address.
-func (c *Client) RemoteAddr() net.Addr { return c.nc.RemoteAddr() }
-
 // send queues a call and writes its request.
 func (c *Client) send(ctx context.Context, w *call, write func([]byte) []byte) error {
 	if err := c.lockWrite(ctx); err != nil {

@@ -37,11 +37,10 @@ type Conn struct {
 	nc         net.Conn
 	sock       syscall.RawConn // raw access to nc's file descriptor, or nil if unavailable
 	cork       *cork           // the connection underneath TLS; nil without TLS
-	id         uint64
-	host       string        // the peer's host, used as the key for per-IP limits
-	done       chan struct{} // closed when the connection closes
-	readClosed atomic.Bool   // the peer will send no more requests, but may still read responses
-	writeRun   func()        // c.write, allocated once so that `go` does not allocate
+	host       string          // the peer's host, used as the key for per-IP limits
+	done       chan struct{}   // closed when the connection closes
+	readClosed atomic.Bool     // the peer will send no more requests, but may still read responses
+	writeRun   func()          // c.write, allocated once so that `go` does not allocate
 
 	maxFrame atomic.Int32
 	bare     atomic.Bool
@@ -81,8 +80,8 @@ const (
 	phaseBody                 // waiting for the rest of a frame whose memory is reserved
 )
 
-func newConn(s *Server, nc net.Conn, id uint64, host string) *Conn {
-	c := &Conn{srv: s, nc: nc, id: id, host: host, done: make(chan struct{})}
+func newConn(s *Server, nc net.Conn, host string) *Conn {
+	c := &Conn{srv: s, nc: nc, host: host, done: make(chan struct{})}
 	if tc, ok := nc.(*tls.Conn); ok {
 		c.cork, _ = tc.NetConn().(*cork)
 	}
@@ -92,17 +91,11 @@ func newConn(s *Server, nc net.Conn, id uint64, host string) *Conn {
 	return c
 }
 
-// ID returns a number that is unique among the Server's connections.
-func (c *Conn) ID() uint64 { return c.id }
-
 // RemoteAddr returns the peer's address.
 func (c *Conn) RemoteAddr() net.Addr { return c.nc.RemoteAddr() }
 
 // Host returns the peer's address without the port.
 func (c *Conn) Host() string { return c.host }
-
-// LocalAddr returns the address that the peer connected to.
-func (c *Conn) LocalAddr() net.Addr { return c.nc.LocalAddr() }
 
 // Listener returns the listener's name (Config.Name).
 func (c *Conn) Listener() string { return c.srv.cfg.Name }

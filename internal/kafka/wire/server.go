@@ -93,9 +93,8 @@ type Server struct {
 	mu        sync.Mutex
 	conns     map[*Conn]struct{}
 	throttled map[net.Conn]struct{} // rate-limited connections that are waiting to be closed
-	nextID    uint64
-	closed    bool // the stop channel has been closed
-	idle      bool // drained is closed: the server has stopped and has no connections
+	closed    bool                  // the stop channel has been closed
+	idle      bool                  // drained is closed: the server has stopped and has no connections
 	drained   chan struct{}
 }
 
@@ -184,9 +183,6 @@ func (s *Server) Close() error {
 	}
 	return err
 }
-
-// Addr returns the listener's address.
-func (s *Server) Addr() net.Addr { return s.cfg.Listener.Addr() }
 
 func (s *Server) stopAccepting() error {
 	s.mu.Lock()
@@ -304,8 +300,7 @@ func (s *Server) accept(nc net.Conn) {
 		s.leave(host)
 		return
 	}
-	s.nextID++
-	c := newConn(s, nc, s.nextID, host)
+	c := newConn(s, nc, host)
 	s.conns[c] = struct{}{}
 	s.mu.Unlock()
 	go c.run()

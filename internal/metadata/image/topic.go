@@ -153,7 +153,7 @@ func (p *Partition) change(r *record.PartitionChangeRecord) (*Partition, error) 
 
 // changeDirs applies a PartitionChangeRecord's directories by Kafka's rules. Null keeps the list by
 // position, even if the replicas changed. An empty list means that all directories are unknown. A
-// record that changes the replicas must therefore set their directories; see DirsFor.
+// record that changes the replicas must therefore set their directories.
 func (p *Partition) changeDirs(dirs []model.UUID) error {
 	known := slices.ContainsFunc(p.Dirs, func(id model.UUID) bool { return id != model.ZeroUUID })
 	switch {
@@ -166,20 +166,6 @@ func (p *Partition) changeDirs(dirs []model.UUID) error {
 		return dirsError(len(p.Dirs), len(p.Replicas))
 	}
 	return nil
-}
-
-// DirsFor returns the directories for a record that changes the replicas. Existing replicas keep
-// theirs, and new ones get DirUnassigned.
-func (p *Partition) DirsFor(replicas []model.NodeID) []model.UUID {
-	dirs := make([]model.UUID, len(replicas))
-	for i, id := range replicas {
-		dir, ok := p.Dir(id)
-		if !ok {
-			dir = model.DirUnassigned
-		}
-		dirs[i] = dir
-	}
-	return dirs
 }
 
 func checkRecovery(state int8) error {

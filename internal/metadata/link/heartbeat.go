@@ -147,9 +147,6 @@ func (l *Link) LogDirFailed() {
 	wake(l.heartbeatNow)
 }
 
-// LogDirsChanged triggers an immediate heartbeat that reports the state of the log directories.
-func (l *Link) LogDirsChanged() { wake(l.heartbeatNow) }
-
 // wake signals a channel of capacity 1 without blocking.
 func wake(c chan struct{}) {
 	select {

@@ -196,12 +196,6 @@ func asASCII(text []byte) (escaped []byte) {
 	return escaped
 }
 
-// Standby is like Find.
-func (e *Edit) Standby(name string) (s Standby, found bool) {
-	found = decode(e.configs(standbyPrefix+name), definitionKey, &s)
-	return s, found
-}
-
 // SetStandby adds or replaces a standby.
 func (e *Edit) SetStandby(s Standby) {
 	s.Version = Version

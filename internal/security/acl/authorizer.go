@@ -69,17 +69,6 @@ func (a *Authorizer) Update(added, removed []Binding) *Authorizer {
 	return &next
 }
 
-// Len counts the bindings.
-func (a *Authorizer) Len() int {
-	n := 0
-	for _, x := range a.indexes {
-		if x != nil {
-			n += x.n
-		}
-	}
-	return n
-}
-
 // Subject is the principal and host that a request comes from.
 type Subject struct {
 	principal string

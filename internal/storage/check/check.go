@@ -253,7 +253,6 @@ type checkTask struct {
 	dir     string
 	tp      model.TopicPartition
 	options storage.LogOptions // the options that the next startup will use
-	scratch bool               // there are no checkpoints for the log, so the next startup scans all of it
 }
 
 // Run checks the log directory. It returns an error only for I/O failures and context cancellation.

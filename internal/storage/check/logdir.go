@@ -27,7 +27,7 @@ func (k *Checker) listLogs(r *LogDir) ([]checkTask, error) {
 	// A partition directory that was copied elsewhere has no checkpoints, so it is treated as after a crash.
 	if k.alone {
 		tp, _ := format.ParsePartition(filepath.Base(k.only))
-		return []checkTask{{dir: k.only, tp: tp, options: k.options(tp, false), scratch: true}}, nil
+		return []checkTask{{dir: k.only, tp: tp, options: k.options(tp, false)}}, nil
 	}
 	list, err := k.FS.ReadDir(k.Path)
 	if err != nil {

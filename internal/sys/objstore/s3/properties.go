@@ -10,12 +10,6 @@ import (
 	"ottla.dev/ottla/internal/sys/objstore"
 )
 
-// OpenWithProperties opens the store of an Iceberg table. It uses the key in Iceberg's storage properties, or else
-// the credentials of the process.
-func OpenWithProperties(loc objstore.Location, properties map[string]string) (objstore.Store, error) {
-	return Options{}.OpenWithProperties(loc, properties)
-}
-
 // OpenWithProperties opens the store of an Iceberg table. A key in Iceberg's storage properties takes precedence
 // over o.Credentials.
 func (o Options) OpenWithProperties(loc objstore.Location, properties map[string]string) (objstore.Store, error) {
