@@ -32,7 +32,8 @@ func properties() connect.ConfigDef {
 		cdc.Group("Not supported", unsupportedProperties()),
 		cdc.IgnoredIntegers("lsn.flush.timeout.ms"),
 		cdc.Ignored("database.tcpKeepAlive", "lsn.flush.timeout.action", "schema.refresh.mode",
-			"snapshot.isolation.mode", "read.only", "database.include.list", "database.exclude.list"),
+			"snapshot.isolation.mode", "read.only", "database.include.list", "database.exclude.list",
+			"incremental.snapshot.watermarking.strategy"),
 	))
 }
 

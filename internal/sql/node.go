@@ -144,8 +144,7 @@ type project struct {
 	input   node
 	columns []*column
 	exprs   []*expr // of the columns
-	// raises is set in the last step of a persistent query that may raise errors. Its only effect is that the runners
-	// of earlier releases, which would not count such errors, reject the plan.
+	// raises has no effect. The last step of some stored plans has it, and a runner rejects an unknown field.
 	raises bool
 	// spelled is set in the last step of a persistent query that reads or writes json with its exact text; see
 	// spelling.go.

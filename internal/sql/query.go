@@ -375,10 +375,6 @@ func (q *Query) finish(b *binder, s syntax.Statement, outputs []output) {
 	for range exprs {
 		result.columns = append(result.columns, result.newColumn())
 	}
-	// The flag makes a runner reject the plan if it would not count these errors, or the broken records of a table.
-	if q.Persistent && q.raises {
-		result.raises = mayRaiseIn(q.root) || slices.ContainsFunc(q.scans, (*scan).hasPlainRows)
-	}
 	q.root = result
 	q.root.prune(result.columns)
 	result.spelled = q.Persistent && q.hasSpelledColumns()

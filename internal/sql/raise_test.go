@@ -330,19 +330,13 @@ func TestRowsThatCannotBeRetractedStopAtAnError(t *testing.T) {
 	}
 }
 
-// The runners of earlier releases reject a step with the field raises.
-func TestOnlyAViewThatMayRaiseAnErrorNeedsNewRunners(t *testing.T) {
+func TestTheLastStepOfAStoredPlanMayHaveRaises(t *testing.T) {
 	data, tables := guardedTables(t)
-	for text, want := range map[string]int{
-		"SELECT sum(n) AS x FROM typed WHERE n > 0": 1,
-		"SELECT 6 / n AS x FROM typed":              2,
-		"SELECT id FROM t":                          2,
-	} {
-		v, err := planView(t, data, tables, "CREATE MATERIALIZED VIEW v AS "+text)
-		must(t, err)
-		if got := strings.Count(string(v.Plan), `"raises":true`); got != want {
-			t.Errorf("%s\nhas raises %d times, want %d", text, got, want)
-		}
+	v, err := planView(t, data, tables, "CREATE MATERIALIZED VIEW v AS SELECT 6 / n AS x FROM typed")
+	must(t, err)
+	stored := strings.ReplaceAll(string(v.Plan), `"kind":"project"`, `"kind":"project","raises":true`)
+	if _, err := sql.DecodePlan([]byte(stored)); err != nil || stored == string(v.Plan) {
+		t.Errorf("%v: %s", err, stored)
 	}
 }
 

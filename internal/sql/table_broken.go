@@ -53,10 +53,6 @@ func (t *tableDecoder) loseRow(r *kgo.Record, e engine.TableEvent, fault error) 
 
 func isLost(v value.Value) bool { return v.Kind == value.Bytea && strings.HasPrefix(v.S, lostPrefix) }
 
-// hasPlainRows reports whether a scan reads a table with a key that is no change table. Earlier releases know no lost
-// values in such a table, and would pass them on.
-func (s *scan) hasPlainRows() bool { return s.table != nil && !s.table.Debezium }
-
 func gapError(cause string) error {
 	return sqlstate.Errorf(sqlstate.DataException, "%s", syntax.Printable(cause))
 }

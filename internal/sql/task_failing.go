@@ -97,23 +97,3 @@ func rowArguments(call *expr) []*expr {
 	args := slices.Delete(slices.Clone(call.args), filterArgument, filterArgument+1)
 	return each(args, func(arg *expr) *expr { return apply("case", arg.span, filter, arg, null(arg.span)) })
 }
-
-// mayRaiseIn reports whether an expression of n, or of a step below it, may raise an error.
-func mayRaiseIn(n node) (found bool) {
-	walk(n, func(n node) {
-		_, fields := n.stored()
-		for _, field := range fields {
-			var exprs []*expr
-			switch p := field.(type) {
-			case *[]*expr:
-				exprs = *p
-			case *[][]*expr:
-				exprs = slices.Concat(*p...)
-			case **expr:
-				exprs = []*expr{*p}
-			}
-			found = found || slices.ContainsFunc(exprs, func(e *expr) bool { return e != nil && e.mayRaise() })
-		}
-	})
-	return found
-}

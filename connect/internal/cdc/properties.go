@@ -39,11 +39,11 @@ func Properties() connect.ConfigDef {
 		Ignored(
 			"queue.provider.type",
 			"snapshot.max.threads.multiplier", "legacy.snapshot.max.threads",
-			"snapshot.tables.order.by.row.count", "incremental.snapshot.*",
+			"snapshot.tables.order.by.row.count", "incremental.snapshot.allow.schema.changes",
 			"signal.emit.*", "signal.kafka.*", "signal.consumer.*",
 			"notification.sink.topic.name", "notification.http.*",
 			"custom.metric.tags", "custom.sanitize.pattern", "statistics.metrics.enabled",
-			"openlineage.integration.*", "guardrail.collections.*",
+			"openlineage.integration.*",
 			"include.schema.changes", "table.ignore.builtin",
 			"snapshot.mode.custom.name", "snapshot.locking.mode.custom.name",
 			"snapshot.query.mode.custom.name",

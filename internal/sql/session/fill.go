@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"ottla.dev/ottla/internal/sql"
@@ -107,19 +108,12 @@ func (c *call) fillOrDrop(ctx context.Context, view catalog.Entry) error {
 	return outdated(failure + "\nThe view was dropped.")
 }
 
-// isIncomplete reports whether a view is yet to be filled. A runner of an earlier release cannot tell that from being
-// behind, so a view that has only such runners is read as it was in their release.
+// isIncomplete reports whether a view is yet to be filled.
 func isIncomplete(e catalog.Entry, reports []catalog.Report) bool {
-	var isReported, isTracked bool
-	for _, r := range reports {
+	return e.AwaitsFill && !slices.ContainsFunc(reports, func(r catalog.Report) bool {
 		p, found := r.Queries[e.Key()]
-		if found && p.IsFilled() {
-			return false
-		}
-		isReported = isReported || found
-		isTracked = isTracked || p.Filled != nil
-	}
-	return e.AwaitsFill && (isTracked || !isReported)
+		return found && p.IsFilled()
+	})
 }
 
 // lacksRows reports whether a view lacks rows that it should soon have.

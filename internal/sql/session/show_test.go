@@ -60,20 +60,17 @@ func TestACrashedRunnerDoesNotHideTheStateOfItsSuccessor(t *testing.T) {
 	}
 }
 
-func TestARunnerOfAnEarlierReleaseDoesNotMakeAViewIncomplete(t *testing.T) {
+func TestAViewIsIncompleteUntilARunnerHasFilledIt(t *testing.T) {
 	e := catalog.Entry{Name: "v", AwaitsFill: true}
-	earlier := catalog.Progress{State: catalog.Restoring, Lag: 9}
 	filling := catalog.Progress{State: catalog.Running, Filled: new(false)}
 	filled := catalog.Progress{State: catalog.Restoring, Filled: new(true)}
 	for name, c := range map[string]struct {
 		runners    []catalog.Progress
 		incomplete bool
 	}{
-		"no runner":           {nil, true},
-		"earlier":             {[]catalog.Progress{earlier}, false},
-		"filling":             {[]catalog.Progress{filling}, true},
-		"earlier and filling": {[]catalog.Progress{earlier, filling}, true},
-		"filling and filled":  {[]catalog.Progress{filling, filled}, false},
+		"no runner":          {nil, true},
+		"filling":            {[]catalog.Progress{filling}, true},
+		"filling and filled": {[]catalog.Progress{filling, filled}, false},
 	} {
 		var reports []catalog.Report
 		for _, p := range c.runners {

@@ -1,7 +1,6 @@
 package restore
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -29,8 +28,7 @@ const (
 	// ImportOperation appends batches to a partition at the offsets that they carry. Its request is an
 	// Import, and its response is empty.
 	ImportOperation = "restore.import"
-	// PositionOperation takes an Import without batches, and returns a Position. A broker that supports this operation
-	// also accepts the batches of an Import as a binary attachment instead of inside the JSON.
+	// PositionOperation takes an Import without batches, and returns a Position.
 	PositionOperation = "restore.position"
 )
 
@@ -39,7 +37,7 @@ type Import struct {
 	Topic     string `json:"topic"`
 	TopicID   string `json:"topic_id"`
 	Partition int32  `json:"partition"`
-	// Batches continue the log without a gap. They have no producer.
+	// Batches continue the log without a gap. They have no producer. The importer sends them as a binary attachment.
 	Batches []byte `json:"batches"`
 	// Retry means that the log may already have some of the batches.
 	Retry bool `json:"retry,omitempty"`
@@ -62,9 +60,8 @@ const (
 	maxImportPause   = time.Second
 	importTimeout    = 2 * time.Minute // for one request, with its retries
 
-	// The sizes of requests with an attachment, and with batches in their JSON. Each request costs the broker a sync.
+	// attachedBytes is the size of a request's batches. Each request costs the broker a sync.
 	attachedBytes = 4<<20 + 512<<10 // two requests hold a stored run of 8 MiB, even with large batches
-	inlineBytes   = 512 << 10
 )
 
 // An importer sends batches to the leader of a partition. It skips the batches that an earlier run has sent.
@@ -73,7 +70,7 @@ type importer struct {
 	partition int32
 
 	leader   kmsg.Requestor // nil after an error
-	position *Position      // as the leader has reported it; nil for a leader of an earlier release
+	position Position       // as the leader has reported it
 
 	next model.Offset // the end of the partition, with the pending batches
 	// unconfirmed is the checksum of the partition's last batch, until add has found the same batch in the backup.
@@ -90,10 +87,7 @@ func (im *importer) open(ctx context.Context, acknowledged model.Offset) error {
 	if err := im.withLeader(ctx, func(bool) error { return nil }); err != nil {
 		return err
 	}
-	im.next = acknowledged
-	if im.position != nil {
-		im.next = im.position.End
-	}
+	im.next = im.position.End
 	if im.next > acknowledged {
 		im.unconfirmed = im.position.LastCRC
 	}
@@ -139,12 +133,7 @@ func (im *importer) queue(batches []byte) {
 	im.size += len(batches)
 }
 
-func (im *importer) requestBytes() int {
-	if im.position == nil {
-		return inlineBytes
-	}
-	return min(attachedBytes, im.position.MaxRequestBytes/2)
-}
+func (im *importer) requestBytes() int { return min(attachedBytes, im.position.MaxRequestBytes/2) }
 
 func (im *importer) request() Import {
 	return Import{Topic: im.to.Name, TopicID: im.to.ID.String(), Partition: im.partition}
@@ -158,12 +147,7 @@ func (im *importer) flush(ctx context.Context) error {
 	err := im.withLeader(ctx, func(repeated bool) error {
 		req := im.request()
 		req.Retry = repeated || !im.sent // the last request of an interrupted run may have arrived late
-		attachment := im.pending
-		if im.position == nil {
-			req.Batches = bytes.Join(im.pending, nil)
-			attachment = nil
-		}
-		_, err := operation.Call[struct{}](ctx, im.leader, ImportOperation, req, attachment...)
+		_, err := operation.Call[struct{}](ctx, im.leader, ImportOperation, req, im.pending...)
 		return err
 	})
 	im.pending = nil
@@ -191,7 +175,7 @@ func (im *importer) withLeader(ctx context.Context, call func(repeated bool) err
 }
 
 // connect connects to the partition's leader if necessary. It requests the position from each new leader, since brokers
-// may run different releases.
+// may have different limits.
 func (im *importer) connect(ctx context.Context) (err error) {
 	if im.leader != nil {
 		return nil
@@ -199,9 +183,6 @@ func (im *importer) connect(ctx context.Context) (err error) {
 	if im.leader, err = im.to.Leader(ctx, im.partition); err != nil {
 		return err
 	}
-	im.position, err = operation.Call[*Position](ctx, im.leader, PositionOperation, im.request())
-	if errors.Is(err, operation.ErrUnsupported) {
-		return nil
-	}
+	im.position, err = operation.Call[Position](ctx, im.leader, PositionOperation, im.request())
 	return err
 }

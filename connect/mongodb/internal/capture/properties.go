@@ -31,7 +31,8 @@ func Properties() connect.ConfigDef {
 			"retriable.restart.connector.wait.ms", "errors.max.retries", "topic.cache.size"),
 		cdc.Ignored("mongodb.members.auto.discover",
 			"topic.transaction", "mongodb.connection.mode", "mongodb.ssl.keystore.type", "mongodb.ssl.truststore.type",
-			"field.name.adjustment.mode", "incremental.snapshot.*", "custom.metric.tags", "internal.*"),
+			"field.name.adjustment.mode", "incremental.snapshot.watermarking.strategy",
+			"custom.metric.tags", "internal.*"),
 	)
 }
 
