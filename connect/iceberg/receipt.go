@@ -66,8 +66,7 @@ type offsetMetadata struct {
 	overflow overflow
 }
 
-// format encodes the metadata. It uses receiptsPrefix as long as all receipts fit, because earlier releases can read
-// only that version.
+// format encodes the metadata. It uses receiptsPrefix as long as all receipts fit, because that form is shorter.
 func (l *offsetMetadata) format() string {
 	prefix := receiptsPrefix
 	var data []byte

@@ -237,7 +237,7 @@ func (u *upserter) withOldValue(
 	case isEpochOrZeroUUID(datum{f.Schema, f.Schema.Default}), f.Schema.Parameter(cdc.ComputedDefaultParameter) != "":
 		reason = "its default is a function"
 	case f.Schema.Default == nil && c.source.IsPostgres():
-		// Earlier releases of Ottla's PostgreSQL source do not announce that the old rows have null.
+		// Events of PostgreSQL that are already in a topic may lack the announcement that the old rows have null.
 	case u.table.env.Config.String(addedColumnsProperty) != trustDefaults:
 		reason = unannounced
 	}

@@ -15,8 +15,8 @@ import (
 )
 
 // When a schemaless field gets its first fraction, the sink replaces its long column by a double with a new field ID (a
-// "widening"; see widen.go). A writer that does not know of widenings, such as a task of an earlier release, may still
-// have {"n":1} in its buffer, and commits it under the old field ID. Readers then see null instead of 1.
+// "widening"; see widen.go). A writer that does not know of widenings, such as another program, may still have {"n":1}
+// in its buffer, and commits it under the old field ID. Readers then see null instead of 1.
 //
 // So a table property lists the replaced field IDs. After each commit and while idle, the sink looks in new snapshots
 // for "late files" with these IDs, and converts them.

@@ -55,7 +55,8 @@ func (t *task) reject(id cdc.TableID, where string, cause error) error {
 	}
 
 	// Unless the user has chosen how errors are handled, suspend the table rather than lose the row. IsStrict is false
-	// for a connector that Debezium or an earlier release started, which skips the row with a warning.
+	// for a connector whose offset does not say so, such as one that Debezium started, which skips the row with a
+	// warning.
 	explicit := t.cfg.IsSet(processingProperty) || t.cfg.IsSet("errors.tolerance") || t.FailsAt(warning.Fault)
 	losesRow := isValue && !explicit && !errors.Is(cause, errLookup)
 	if cdc.IsTableError(cause) || losesRow && t.emitter.Repairs.IsStrict(cdc.ChangedValues) {

@@ -197,7 +197,7 @@ func (s *stream) abandon(cause error) {
 	case !r.Required:
 		s.warn(r.Abandoned(cause))
 	case s.catalog.Table(r.ID()) != nil && s.captures(r.ID()):
-		// An earlier release queued this request after it had truncated the topic, so the topic lacks rows.
+		// A stored request of this kind was queued after a truncation of the topic, so the topic lacks rows.
 		message := fmt.Sprintf("cannot read the rows that the topic of %s lacks: %v", r.ID(), cause)
 		s.emitter.Warnings.Add(cdc.Warning{Fault: cdc.MissingRows, Table: r.ID(), Message: message, Customary: true})
 	}

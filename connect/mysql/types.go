@@ -318,7 +318,7 @@ func (f *field) float(x float64) any {
 func (f *field) selection() string {
 	name := ddl.Quote(f.column.Name)
 	// The server prints only six digits of a FLOAT, so different rows could get the same key. Adding 0e0 makes it a
-	// DOUBLE. A REAL may really be a FLOAT if Debezium or an earlier release has stored its definition.
+	// DOUBLE. A REAL may really be a FLOAT in a stored definition, such as one of Debezium.
 	if f.column.JDBCType == ddl.Float || f.column.JDBCType == ddl.Real {
 		return name + " + 0e0 AS " + name
 	}

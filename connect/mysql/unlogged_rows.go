@@ -96,9 +96,8 @@ func (s *stream) handleDivergences(changes []ddl.Change) (truncated []cdc.TableI
 	return truncated, nil
 }
 
-// isCustomary reports whether the releases before ottla.repair.mode read the table again at this divergence. A
-// connector that such a release started keeps doing so, even without automatic repairs. Unless the topic only lacked
-// rows, these releases needed a truncate event first.
+// isCustomary reports whether a connector without automatic repairs reads the table again at this divergence
+// (cdc.Warning.Customary). Unless the topic only lacks rows, that needs a truncate event first.
 func (s *settings) isCustomary(d divergence) bool {
 	truncates := s.cfg.String(divergenceProperty) != "warn" && !s.Skips(cdc.Truncate)
 	return d.severity != possible && s.mirrors(d.Table) && (truncates || d.Fault == cdc.MissingRows)
@@ -302,8 +301,8 @@ func describeKey(key []*field) string {
 	return "(" + strings.Join(columns, ", ") + ")"
 }
 
-// recallWarnings shows the divergence warnings that an earlier release stored in the schema history. In the mode
-// ignore, it writes a record that dismisses them for good.
+// recallWarnings shows the divergence warnings that a stored schema history has. In the mode ignore, it writes a record
+// that dismisses them for good.
 func (t *task) recallWarnings(ctx context.Context, warnings []string) error {
 	if len(warnings) > 0 && t.cfg.String(divergenceProperty) == "ignore" {
 		return t.history.produce(ctx, &kgo.Record{Topic: t.history.topic, Key: []byte(dismissalKey)})

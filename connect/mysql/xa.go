@@ -61,7 +61,7 @@ type openXA struct {
 func (s *stream) beginXA(ctx context.Context, e event, thread any) error {
 	s.open(e)
 	// An excluded transaction emits nothing, and a partly emitted transaction must continue, so neither is buffered.
-	// The latter happens only after a one-phase commit, or if Debezium or an earlier release wrote the offset.
+	// The latter happens only after a one-phase commit, or if the offset has no member ottla_xa, as with Debezium.
 	if s.excluded || s.skip != (progress{}) {
 		return s.begin(ctx, e, thread)
 	}
@@ -191,8 +191,8 @@ func (s *stream) commitXA(ctx context.Context, e event, xid string, thread any) 
 
 // rollBackXA handles the statement XA ROLLBACK.
 func (s *stream) rollBackXA(ctx context.Context, e event, xid string) error {
-	// Debezium and earlier releases emit the rows at XA PREPARE. So the rows of an unknown transaction may be in the
-	// topics, unless this run started from its own snapshot.
+	// The writer of an offset may have emitted the rows at XA PREPARE, as Debezium does. So the rows of an unknown
+	// transaction may be in the topics, unless this run started from its own snapshot.
 	if held := s.takePrepared(xid); !held && !s.tookSnapshot && !s.excluded {
 		s.markAllStale(rollbackCause)
 	}

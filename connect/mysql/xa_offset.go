@@ -8,10 +8,10 @@ import (
 
 // This file stores the prepared XA transactions, whose rows xa.go holds back until they commit, in an offset.
 //
-// Say a transaction was prepared at position 100, and the stream is now at 900. Debezium and earlier releases emit the
-// rows where the transaction is prepared, so if either took over at 900, the rows would be lost. The offset's standard
-// members therefore stay at 100, from where such a reader only repeats records. The member ottla_xa has the actual
-// position, 900, and the list of prepared transactions.
+// Say a transaction was prepared at position 100, and the stream is now at 900. Debezium emits the rows where the
+// transaction is prepared, so if it took over at 900, the rows would be lost. The offset's standard members therefore
+// stay at 100, from where such a reader only repeats records. The member ottla_xa has the actual position, 900, and the
+// list of prepared transactions.
 
 // maxStoredXABytes bounds the list of transactions in an offset. A restarted task does not know the transactions that
 // did not fit, and marks all tables as stale when such a transaction ends.

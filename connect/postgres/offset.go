@@ -52,7 +52,7 @@ type offset struct {
 	warnings          string // see cdc.Warnings; task.at sets it
 	repairs           string // likewise; see cdc.Repairs
 
-	// These are nil in an offset of Debezium or of an earlier release.
+	// These are nil if the offset lacks them, as those of Debezium do.
 	timeline  *timeline
 	topicMap  *topicMap
 	checksums checksums // as they were at commit

@@ -78,8 +78,8 @@ func (srv *server) readNow(ctx context.Context, conn *pgx.Conn, s *settings) err
 const oldestXID = "txid_snapshot_xmin(txid_current_snapshot())"
 
 // serverQuery selects the settings, the role's rights and the options of publication $1. Amazon RDS grants replication
-// through a role, and hosted services have their own superuser roles. to_json reads the columns that older releases
-// lack without causing an error.
+// through a role, and hosted services have their own superuser roles. to_json reads the columns that older versions of
+// PostgreSQL lack without causing an error.
 const serverQuery = `SELECT current_setting('server_version_num')::int, pg_is_in_recovery(), current_setting('wal_level'),
 		rolsuper OR rolreplication OR EXISTS (SELECT FROM pg_roles WHERE rolname = 'rds_replication' AND pg_has_role(oid, 'MEMBER')),
 		has_database_privilege(current_database(), 'CREATE'),

@@ -52,7 +52,7 @@ func (h history) end(t timeline) (at lsn, found bool) {
 func (h history) follow(o offset) (_ offset, gap string) {
 	from := o.timeline
 	o.timeline = &h.current
-	// An offset from Debezium or an earlier release has no timeline, so its first start cannot detect a failover.
+	// An offset may have no timeline, as those of Debezium, and the first start then cannot detect a failover.
 	if from == nil {
 		o.written = max(o.commit, o.lsn)
 		return o, ""

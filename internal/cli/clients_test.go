@@ -129,7 +129,7 @@ func TestTopReportsABrokerThatCountsNoClients(t *testing.T) {
 	t.Parallel()
 	s, p := behindProxy(t)
 	changing(p, func(resp *kmsg.DescribeLogDirsResponse) { resp.UnknownTags = kmsg.Tags{} })
-	s.want("top --clients -b "+p.addr, 0, "", ".*broker 1 is missing from the figures of clients: .*earlier release.*")
+	s.want("top --clients -b "+p.addr, 0, "", ".*broker 1 is missing from the figures of clients: .*does not count clients.*")
 }
 
 func TestDoctorWarnsOfRejectedWrites(t *testing.T) {

@@ -322,7 +322,7 @@ func (u *Unique[T]) FirstDuplicate() (v T, records uint64, err error) {
 			return true, err
 		}
 		s := decodeShown(data)
-		// The entry can be stale if a release that does not maintain this store has run the task in between.
+		// The entry can be stale, because stored state may have been changed without this store.
 		if s.records() <= 1 {
 			return true, nil
 		}

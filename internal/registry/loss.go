@@ -97,8 +97,7 @@ func (r *Registry) logLoss(s *store) {
 	}
 }
 
-// recordIDs brings the ID topic up to date with schemas that were written without it, as by an earlier
-// release or another registry.
+// recordIDs brings the ID topic up to date with schemas that were written without it, as by another registry.
 func (s *store) recordIDs(ctx context.Context) error {
 	s.mu.RLock()
 	unrecorded := s.state.highestID.above(s.assigned)

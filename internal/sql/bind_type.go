@@ -79,8 +79,8 @@ func (b *binder) cast(s scope, e *syntax.Expr) *expr {
 	case arg.typ.Kind != value.Null && !canCast(arg.typ.Kind, to.Kind):
 		return b.failAs(sqlstate.CannotCoerce, e.Span, "cannot cast %s to %s", arg.typ, to)
 	case to.Kind == value.Bigint && to != value.TypeBigint() && !arg.only(isDeclared):
-		// A cast of an untyped field to int keeps 64 bits. The field has no declared range, and queries that earlier
-		// releases accept, such as ts_ms::int, rely on that.
+		// A cast of an untyped field to int keeps 64 bits. The field has no declared range, and queries such as
+		// ts_ms::int rely on that.
 		to = value.TypeWidenedInteger()
 	}
 	return b.castAt(arg, to, e.Span)

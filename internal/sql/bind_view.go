@@ -21,8 +21,8 @@ type Reference struct {
 	Revision int64  `json:"revision,omitempty"` // see Table.Revision
 	// Indirect means that the name is not in the reader's statement, but in a plain view that the statement uses.
 	Indirect bool `json:"indirect,omitempty"`
-	// Written is the name in the statement, with its schema, if the input is a captured table. Earlier releases do not
-	// set it.
+	// Written is the name in the statement, with its schema, if the input is a captured table. A stored entry may lack
+	// it.
 	Written string `json:"written,omitempty"`
 }
 

@@ -100,7 +100,7 @@ func (c compiler) compile(e *expr) eval {
 		return c.conversion(e, convert)
 	}
 	call := c.call(e)
-	if c.version1 { // a retraction must have the bytes of the row that an earlier release stored
+	if c.version1 { // a retraction must have the bytes of the row that the view has stored
 		return func(row value.Row) value.Value { return value.DoubleV1(call(row)) }
 	}
 	return call

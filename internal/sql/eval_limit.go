@@ -160,8 +160,8 @@ func (r integerRange) overflows(result value.Value, operands ...value.Value) boo
 	return true
 }
 
-// rangeSeparator precedes the type in the stored name of an operation that can overflow, as in "+ within integer". An
-// older runner, which would compute with 64 bits, does not know that name, and so rejects the plan.
+// rangeSeparator precedes the type in the stored name of an operation that can overflow, as in "+ within integer".
+// Without it, a stored operation computes with 64 bits.
 const rangeSeparator = " within "
 
 // storedRange returns the suffix for the name of an operation in a stored plan, which otherwise has no types.

@@ -362,7 +362,7 @@ func (u *unnest) start(r *run, out sink) {
 			for it := v.Items(); it.Next(); {
 				position++
 				element := it.Value()
-				if r.version1 { // a retraction must have the bytes of the row that an earlier release stored
+				if r.version1 { // a retraction must have the bytes of the row that the view has stored
 					element = value.DoubleV1(element)
 				}
 				extended := extend(row, element, value.Int(position))

@@ -72,7 +72,7 @@ func (o *over) prune(needed []*column) []*column {
 	}
 	o.ties = slices.Concat(o.inputOrder, o.ties)
 	if !slices.ContainsFunc(o.tieDirections, func(d direction) bool { return d != direction{} }) {
-		o.tieDirections = nil // so that releases without the field run the plan
+		o.tieDirections = nil // the stored plan omits the default
 	}
 	o.input = exactLayout(o.input)
 	o.from = o.input.prune(withColumns(o.inherited(needed), slices.Concat(o.partition, o.order, o.ties, o.calls)...))

@@ -157,8 +157,8 @@ func (e *planEncoder) node(n node) int {
 	for _, name := range slices.Sorted(maps.Keys(f)) {
 		data, err := json.Marshal(e.field(f[name]))
 		e.err = errors.Join(e.err, err)
-		// A runner rejects a field that it does not know, so an unused field must be absent for earlier releases to run
-		// the plan. The number 0 stays, because it is also the index of a step or a column.
+		// A runner rejects a field that it does not know, so an unused field must be absent for the previous release to
+		// run the plan. The number 0 stays, because it is also the index of a step or a column.
 		if !slices.Contains([]string{"null", "false", `""`}, string(data)) {
 			step[name] = data
 		}

@@ -150,7 +150,7 @@ func (s *scan) prune(needed []*column) []*column {
 		s.layout = withColumns(needed, s.time)
 	}
 	if s.table != nil && !s.isCached() {
-		// Earlier releases reject a plan with these fields, so only a query that reads such a column sets them.
+		// Only a query that reads such a column needs these fields in its plan.
 		isDocument := func(c *column) bool { return c.pseudo == "" && c.typ.IsJSON() }
 		s.table.Documents = s.table.Debezium && slices.ContainsFunc(s.layout, isDocument)
 		s.table.Spelled = s.table.Debezium && s.readsSpelling()

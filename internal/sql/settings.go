@@ -122,7 +122,7 @@ func isNullOnError(s syntax.Statement, ofSession bool) bool {
 }
 
 // ExplicitStatement returns a view's statement in a form that creates the same view in any session. It adds the option
-// null_on_error if the stored plan got that behavior from the session, or from an earlier release.
+// null_on_error if the stored plan has that behavior without the option, as from the session.
 func ExplicitStatement(s syntax.Statement, plan json.RawMessage) string {
 	isLenient := s.Kind == syntax.CreateView && !Raises(plan)
 	if !isLenient || slices.ContainsFunc(s.Options, isNullOnErrorOption) {

@@ -142,8 +142,8 @@ func InspectTable(ctx context.Context, s syntax.Statement, t Table, o Options) (
 	return t, checkRecords(ctx, t, newest, o)
 }
 
-// RecallIntegers finds the columns that the table's statement declares as integer or smallint, and that an earlier
-// release has stored as bigint. They keep their range, and their sums stay integers.
+// RecallIntegers finds the columns that the table's statement declares as integer or smallint, and that the stored
+// definition has as bigint. They keep their range, and their sums stay integers.
 func (t *Table) RecallIntegers(statement string) {
 	parsed, err := syntax.Parse(statement)
 	if err != nil || len(parsed) != 1 || len(parsed[0].Types) != len(t.Columns) {

@@ -28,8 +28,8 @@ func (q *Query) ColumnTimes() map[string]int64 {
 	return times
 }
 
-// SetColumnTimes gives a plan the result of Query.ColumnTimes, before Topology is called. Earlier releases have not
-// stored that result, so the time at which the query was created applies to any other topic.
+// SetColumnTimes gives a plan the result of Query.ColumnTimes, before Topology is called. A stored entry may lack that
+// result, so the time at which the query was created applies to any other topic.
 func (p *Plan) SetColumnTimes(times map[string]int64, created int64) {
 	walk(p.root, func(n node) {
 		s, isScan := n.(*scan)

@@ -416,8 +416,9 @@ func TestUnknownDefinitionIsRefused(t *testing.T) {
 		}
 	}
 
+	const withDummy = `{"columns":[{"type":"change table"},{"type":"bigint"}],"format":"debezium"}`
 	var table sql.Table
-	must(t, json.Unmarshal([]byte(`{"columns":[{"type":"change table"},{"type":"bigint"}],"format":"debezium"}`), &table))
+	must(t, json.Unmarshal([]byte(withDummy), &table))
 	if len(table.Columns) != 1 || table.Unsupported != "" {
 		t.Errorf("a definition with the dummy column is read as %+v", table)
 	}

@@ -38,7 +38,7 @@ func (f *failingRows) failure() error {
 
 func (f *failingRows) count(errors int64, retract bool, cause error) {
 	if retract {
-		f.errors = max(f.errors-errors, 0) // a runner of an earlier release may have added the row
+		f.errors = max(f.errors-errors, 0) // stored state may have the row without its count
 	} else {
 		f.errors += errors
 		f.cause = cause
@@ -87,7 +87,7 @@ func decodeTaskGaps(data []byte) (g taskGaps) {
 // omit counts a row that is too large to be written. The row's retraction is just as large, and undoes the count.
 func (t *task) omit(c Change, size int) {
 	if c.Retract {
-		t.omitted = max(t.omitted-1, 0) // a runner of an earlier release may have skipped the row without counting it
+		t.omitted = max(t.omitted-1, 0) // stored state may lack the count of a skipped row
 		return
 	}
 	t.omitted++

@@ -107,7 +107,7 @@ func slotWarnings(connectors []servicetopic.Connector, reusesOffsets bool) (warn
 	const ifAhead = "if their replication slots are ahead of the checkpoint, these connectors "
 	if len(automatic) > 0 {
 		warnings = append(warnings, ifAhead+"read their tables again: "+strings.Join(distinctNames(automatic), ", ")+
-			"; a connector whose first offset is from Debezium or an earlier release needs snapshot.mode=when_needed for that")
+			"; a connector without automatic repairs, such as one from Debezium, needs snapshot.mode=when_needed for that")
 	}
 	if len(manual) > 0 {
 		warnings = append(warnings, ifAhead+"fail or skip changes: "+strings.Join(distinctNames(manual), ", ")+

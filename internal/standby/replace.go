@@ -105,6 +105,5 @@ func replacedWarnings(img *image.Image, topics []string) []string {
 func (t topic) awaitsReplacement() bool { return slices.ContainsFunc(t.partitions, partition.isKept) }
 
 // isKept reports whether the controller will keep a stopped partition for mirror.KeepReplaced after its deletion. A
-// controller of an earlier release would not, and does not store KeepMs either, so its mirrors are never replaced
-// automatically.
+// stored Stop without KeepMs does not promise that, so its mirror is never replaced automatically.
 func (p partition) isKept() bool { return p.Stop != nil && p.Stop.KeepMs > 0 }

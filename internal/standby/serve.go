@@ -136,7 +136,7 @@ func invalidf(format string, args ...any) error {
 
 func brokerProblem(id model.NodeID, err error) string {
 	if errors.Is(err, operation.ErrUnsupported) {
-		return fmt.Sprintf("broker %d does not run standbys: it is an earlier release, embedded in a program, "+
+		return fmt.Sprintf("broker %d does not run standbys: it is Apache Kafka, embedded in a program, "+
 			"or still starting", id)
 	}
 	return fmt.Sprintf("broker %d does not respond: %v", id, err)

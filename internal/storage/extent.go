@@ -292,8 +292,8 @@ type extentFile struct {
 	logs           map[model.TopicPartition]extent
 }
 
-// current reports whether .ottla_durable was written by the last process that used the log
-// directory. Earlier releases and Apache Kafka change logs without updating that file.
+// current reports whether .ottla_durable was written by the last process that used the log directory. Apache Kafka
+// changes logs without updating that file.
 func (x extentFile) current(fsys vfs.FS, path string, last *incarnation, clean bool, closedBy model.BrokerEpoch) bool {
 	switch {
 	case last != nil && !last.Extents:

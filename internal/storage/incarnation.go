@@ -39,7 +39,7 @@ type incarnation struct {
 	Extents bool `json:"extents,omitempty"`
 
 	// Journal means that every record was on disk before it was acknowledged, but possibly only in the write-ahead
-	// journal. Synced is then false: a release without a journal would trust Synced, and not replay the journal
+	// journal. Synced is then false, because it promises that the segments are complete without a replay of the journal
 	// (invariant J4 in journal.go).
 	Journal bool `json:"journal,omitempty"`
 }

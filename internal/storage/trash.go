@@ -24,9 +24,9 @@ import (
 // Erase when the time is up. trash_space.go erases logs earlier if the disk fills up.
 //
 // A kept log is closed, and its directory is renamed from orders-0 to orders-0.TOPICID-delete. That is the usual name
-// of a deleted log, with the topic ID in place of the random part, so Apache Kafka and releases without this feature
-// simply remove it when they start. A new topic named orders would overwrite the log's checkpoint entries, so they are
-// saved in a file inside the directory, called its note (trash_note.go).
+// of a deleted log, with the topic ID in place of the random part, so Apache Kafka simply removes it when it starts. A
+// new topic named orders would overwrite the log's checkpoint entries, so they are saved in a file inside the
+// directory, called its note (trash_note.go).
 
 // Trash holds the kept logs of a log directory. It takes a closed log out of the LogDir with LogDir.moveAside, and puts
 // it back with LogDir.restoreCheckpoints and LogDir.list. The LogDir calls it only to register the kept logs found at

@@ -106,7 +106,7 @@ func (s *Service) checkListed(ctx context.Context, found listing, e chain.Entry)
 	if len(bad) > 0 {
 		return bad, nil
 	}
-	// MetaBytes is 0 in entries that an earlier release has written.
+	// MetaBytes is 0 in the stored entries that lack it.
 	metaFits := e.MetaBytes == 0 || found.sizes[e.Key+segment.MetaSuffix] == e.MetaBytes
 	if metaFits && found.sizes[e.Key+segment.LogSuffix] == e.Bytes {
 		return nil, nil

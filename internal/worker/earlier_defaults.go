@@ -12,11 +12,11 @@ import (
 )
 
 // A new default must not stop or change a connector that exists at an upgrade, such as one whose database has no TLS.
-// Each config is therefore stored with the version of its plugin's defaults. A config with a lower version, which an
-// earlier release or a Java worker has stored, gets the plugin's connect.EarlierDefault properties.
+// Each config is therefore stored with the version of its plugin's defaults. A config with a lower version, such as one
+// that a Java worker has stored, gets the plugin's connect.EarlierDefault properties.
 //
 // They apply from the moment that a worker reads such a config, and the worker then stores them, so that the user sees
-// them. A worker of the earlier release takes them for properties that the user has set.
+// them. A worker of the previous release takes them for properties that the user has set.
 
 func (rt *runtime) earlierDefaults(config map[string]string) []connect.EarlierDefault {
 	class, _ := spec.FindConnector(rt.cfg.Plugins.Connectors, config["connector.class"]) // an unknown class has none

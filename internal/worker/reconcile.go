@@ -332,7 +332,7 @@ func (w *Worker) runConnector(
 	if err != nil {
 		return err
 	}
-	w.storeEarlierDefaults(ctx, c) // a worker of an earlier release may have stored it after this one started
+	w.storeEarlierDefaults(ctx, c) // a worker of the previous release may have stored it after this one started
 	config := w.withEarlierDefaults(c, c.Config)
 	p, err := r.prepare(owner, config)
 	if err != nil {

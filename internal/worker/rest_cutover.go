@@ -94,8 +94,8 @@ func (w *Worker) postDrain(r request) (int, any, error) {
 }
 
 // requestCommit spares a cut-over, during which the application is down, the wait for the next periodic commit. The
-// task's response also brings its status up to date. A task that is taking a snapshot does not respond, and that of an
-// earlier release rejects the request. The offset then only arrives later, so errors are ignored.
+// task's response also brings its status up to date. A task that is taking a snapshot does not respond. The offset then
+// only arrives later, so errors are ignored.
 func (w *Worker) requestCommit(r request) {
 	ctx, cancel := context.WithTimeout(r.Context(), commitResponseTimeout)
 	defer cancel()

@@ -101,8 +101,8 @@ func (e TableError) Unwrap() error { return e.Err }
 func IsTableError(err error) bool { return errors.As(err, new(TableError)) }
 
 // IsStrict reports whether a fault that no repair would cure suspends its table. That is the default for new
-// connectors. A connector that Debezium or an earlier release started keeps continuing with a warning, and an
-// explicitly configured mode always takes precedence.
+// connectors. A connector whose offset lacks repairState.Strict, such as one that Debezium started, continues with a
+// warning, and an explicitly configured mode always takes precedence.
 func (r *Repairs) IsStrict(f Fault) bool {
 	property, _ := f.property()
 	return r.state.Strict && !r.emitter.settings.cfg.IsSet(property)

@@ -161,7 +161,7 @@ func (j *job) underWay() bool { return !connectstatus.Table{State: j.State}.Stuc
 type repairState struct {
 	// New is set if the connector's first start found no offset.
 	New bool `json:"new,omitempty"`
-	// Strict is set if that first start was with a release that has IsStrict.
+	// Strict is set at that first start; see IsStrict. Some stored offsets have New without it.
 	Strict bool `json:"strict,omitempty"`
 	// Converts exempts values from Strict; see stopsTableAt.
 	Converts bool           `json:"converts,omitempty"`
@@ -314,7 +314,7 @@ func (r *Repairs) FollowsRewind(ctx context.Context, partition connect.SourcePar
 }
 
 // repairsWithoutRequest reports whether a fault is repaired automatically. A fault with Warning.Customary is repaired
-// by older connectors too, unless the configuration turns that off.
+// also if the offset lacks repairState.New, unless the configuration turns that off.
 func (r *Repairs) repairsWithoutRequest(customary bool) bool {
 	cfg := r.emitter.settings.cfg
 	return r.automatic ||
@@ -440,7 +440,7 @@ func (r *Repairs) Suspend(id TableID, cause error) error {
 	}
 	j.Wanted = j.Wanted.and(wholeRepair)
 	r.stop(j, connectstatus.TableSuspended, cause.Error())
-	// Also store a warning. After a downgrade, a release that does not know suspensions still shows it.
+	// Also store a warning, which says what the topic lacks until the table has been repaired.
 	r.emitter.Warnings.record(Warning{
 		Fault:   StaleRows,
 		Table:   id,

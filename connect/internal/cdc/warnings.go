@@ -30,7 +30,8 @@ type Warning struct {
 	Message string
 	// Incurable is set if the fault would occur again in a reading, as ChangedValues does. It starts no repair.
 	Incurable bool
-	// Customary is set if earlier releases repaired the fault too, so that an existing connector goes on doing so.
+	// Customary is set if the fault is repaired also for a connector whose offset lacks repairState.New. Such a
+	// connector has no automatic repairs, but has always repaired this fault.
 	Customary bool
 	// HasAllInserts is set if no insert is missing from the topic, which OutdatedRows implies. Such a fault is harmless
 	// for an outbox table, whose inserts are its messages.
@@ -50,8 +51,8 @@ type storedWarning struct {
 	Incurable bool   `json:"incurable,omitempty"`
 	// Rereading is set if a reading of the whole table has started since the fault last occurred.
 	Rereading bool `json:"rereading,omitempty"`
-	// Repairing is like Rereading, for a repair. It is separate because of downgrades: an earlier release finishes the
-	// reading without deleting stale keys, and would wrongly end a warning that has Rereading.
+	// Repairing is like Rereading, for a repair. It is separate because a plain reading deletes no stale keys, so its
+	// end must not end such a warning.
 	Repairing bool `json:"repairing,omitempty"`
 }
 

@@ -33,7 +33,7 @@ type signalData struct {
 		Collection string `json:"data-collection"`
 		Filter     string `json:"filter"`
 	} `json:"additional-conditions"`
-	Condition string `json:"additional-condition"` // the form of earlier releases
+	Condition string `json:"additional-condition"` // the form of older versions of Debezium
 	Key       string `json:"surrogate-key"`
 	Message   string `json:"message"`
 }

@@ -73,8 +73,8 @@ func (c call) checkChange(r configResource, change configChange) error {
 	stored := c.image().Config(image.ConfigResource{Type: image.GroupConfig, Name: r.name})
 	sources, isCopied := copiedTopics(stored, change)
 	if sources != stored[config.DeadLetterSourcesKey] && sources != "" && !defaults.Adopted(c.image()) {
-		return reject(kerr.InvalidConfig, "%s cannot be set while a node runs Apache Kafka or an earlier release of "+
-			"Ottla, which would copy the records of all topics", config.DeadLetterSourcesKey)
+		return reject(kerr.InvalidConfig, "%s cannot be set while a node runs Apache Kafka or Ottla 1.1, "+
+			"which would copy the records of all topics", config.DeadLetterSourcesKey)
 	}
 	if !isCopied {
 		return nil

@@ -213,7 +213,7 @@ func (c *cutoverCommand) requestPlan(ctx context.Context, r cutover.Request) (cu
 	for {
 		result, err := c.worker.Connect().Cutover(ctx, c.sink, r) // it waits for a while
 		if errors.Is(err, errcode.UnknownRoute) {
-			err = fmt.Errorf("%s has no cut-over: it is Kafka Connect, or an earlier release", c.worker.Base)
+			err = fmt.Errorf("%s has no cut-over: it is Kafka Connect", c.worker.Base)
 		}
 		if err != nil || result.IsDone {
 			return result, err

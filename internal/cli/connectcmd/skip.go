@@ -43,7 +43,7 @@ func newSkip(h command.Host) *cobra.Command {
 func skip(ctx context.Context, c *rest.Client, h command.Host, name, topic string, all bool) error {
 	skipped, err := c.Connect().Skip(ctx, name, topic, all)
 	if errors.Is(err, errcode.UnknownRoute) {
-		return fmt.Errorf("%s cannot skip records: it is Kafka Connect, or an earlier release", c.Base)
+		return fmt.Errorf("%s cannot skip records: it is Kafka Connect", c.Base)
 	}
 	if err != nil {
 		return err

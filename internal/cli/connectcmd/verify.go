@@ -133,7 +133,7 @@ func newVerify(h command.Host) *cobra.Command {
 func startStep(ctx context.Context, c *rest.Client, step *verifyStep, repair bool) {
 	started, err := c.Connect().StartVerification(ctx, step.connector, repair)
 	if errors.Is(err, errcode.UnknownRoute) {
-		err = fmt.Errorf("%s cannot verify connectors: it is Kafka Connect, or an earlier release", c.Base)
+		err = fmt.Errorf("%s cannot verify connectors: it is Kafka Connect", c.Base)
 	}
 	step.id = started.ID
 	step.err = err

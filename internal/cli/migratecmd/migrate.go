@@ -24,7 +24,7 @@ The commands with --config run on the machine of that node, as the user that own
 They read the phase from the cluster, print their steps, and act only with --execute. Any of them can
 be interrupted and run again. Only finish cannot be undone. See docs/users/from-kafka.md.
 
-For older releases, ZooKeeper and managed services, use ottla standby.`
+For older versions, ZooKeeper and managed services, use ottla standby.`
 
 const migrateHooksLong = `
 

@@ -282,7 +282,7 @@ func (r *topicRestore) removeState() error {
 func (r *topicRestore) fail(ctx context.Context, err error) error {
 	switch {
 	case errors.Is(err, operation.ErrUnsupported):
-		err = fmt.Errorf("only a cluster of this release of Ottla can store records at given offsets: %w", err)
+		err = fmt.Errorf("only a cluster of Ottla can store records at given offsets: %w", err)
 	case r.target.State.FS != nil:
 		return fmt.Errorf("%w\nTopic %q is incomplete; another run on this machine continues it", err, r.as)
 	}

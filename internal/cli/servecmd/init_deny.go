@@ -51,7 +51,7 @@ func (c *initCommand) denyOldHost() {
 	}
 }
 
-// denyHosts adds the HOST arguments of --deny-removed, which an earlier release has removed, to the plan's denials.
+// denyHosts adds the HOST arguments of --deny-removed, which were removed without a denial, to the plan's denials.
 func (c *initCommand) denyHosts() error {
 	hosts, err := parseNames(c.hosts)
 	if err != nil {
@@ -181,8 +181,8 @@ func (c *initCommand) checkStopped(s *admin.Cluster) error {
 	return nil
 }
 
-// awaitDenials waits until each live broker has the last of the entries. A broker of an earlier release stores a config
-// that it does not know, ignores it, and reports it as sensitive.
+// awaitDenials waits until each live broker has the last of the entries. A broker of release 1.1 stores a config that
+// it does not know, ignores it, and reports it as sensitive.
 func awaitDenials(ctx context.Context, a *admin.Client, s *admin.Cluster, entries []string) error {
 	for _, b := range s.Brokers {
 		if b.State != "live" {

@@ -26,12 +26,12 @@ type clusterPlan struct {
 
 	AdminCredential string `json:"admin_credential"` // as in ottla.initial.users
 	BackupKey       string `json:"backup_key"`
-	// Roles is false in the plan of an earlier release, so that a node that is added later agrees with the others.
+	// Roles stays false in a stored plan that lacks it, so that a node that is added later agrees with the others.
 	Roles bool `json:"roles,omitempty"`
 	// Grown means that the cluster has started with one controller, and has got the other two from --add.
 	Grown bool `json:"grown,omitempty"`
 
-	// ScraperCredential is as in ottla.initial.users. It is "" in the plan of an earlier release.
+	// ScraperCredential is as in ottla.initial.users. It is "" in a stored plan that lacks it.
 	ScraperCredential string `json:"scraper_credential,omitempty"`
 	// Denied has the entries of ottla.ssl.denied.certificates for the hosts that were removed or replaced, and for
 	// the CAs that were replaced.
@@ -45,8 +45,7 @@ type clusterPlan struct {
 
 const (
 	planVersion = 1
-	// planVersionWithGaps marks a plan with removed nodes. Release 1.0.0 must reject it, because it derives a new
-	// node's ID from the number of nodes.
+	// planVersionWithGaps marks a plan with removed nodes. The number of its nodes does not give a new node's ID.
 	planVersionWithGaps = 2
 )
 

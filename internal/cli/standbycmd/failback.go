@@ -84,7 +84,7 @@ func (b *standbyFailback) run(ctx context.Context, standby *standbyctl.Cluster) 
 	}
 	closeClient, err := b.source.connect(ctx, b.h, b.cluster, &b.pair, status)
 	if errors.Is(err, standbyctl.ErrUnsupported) {
-		return fmt.Errorf("the source %s cannot be a standby, because it is not Ottla, or an earlier release\n"+
+		return fmt.Errorf("the source %s cannot be a standby, because it is not Ottla\n"+
 			"Copy the topics back with MirrorMaker, as `%s connect mirror` does; see docs/users/mirroring.md",
 			status.Source, b.h.Name())
 	} else if err != nil {

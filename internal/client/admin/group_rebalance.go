@@ -10,7 +10,7 @@ import (
 )
 
 // ReadRebalance sets g.Rebalance for a classic group with members. The field stays nil if the coordinator does not
-// report rebalances, as with Apache Kafka and earlier releases of Ottla.
+// report rebalances, as with Apache Kafka.
 func (c *Client) ReadRebalance(ctx context.Context, g *Group) error {
 	if g.Type != ClassicGroup || g.State == "Empty" {
 		return nil

@@ -35,8 +35,7 @@ type NodeState struct {
 	controller bool  // it is a dedicated controller
 	Fenced     bool  // it was fenced when it was asked
 	Err        error // why there is no report
-	// Report is nil for Apache Kafka and for earlier releases of Ottla. They describe their log
-	// directories instead.
+	// Report is nil for Apache Kafka, whose brokers describe their log directories instead.
 	Report *condition.Report
 	Dirs   []kmsg.DescribeLogDirsResponseDir
 	// StaleAt is the offset of the newest metadata, if the node has stopped applying it; otherwise 0.

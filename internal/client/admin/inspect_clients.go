@@ -18,7 +18,7 @@ import (
 
 // Why a broker has no activity.Report.
 var (
-	errCountsNoClients = errors.New("neither Apache Kafka nor an earlier release of Ottla counts clients")
+	errCountsNoClients = errors.New("Apache Kafka does not count clients")
 	errFenced          = errors.New("fenced")
 )
 

@@ -10,7 +10,7 @@ import (
 )
 
 // PartList returns what should run in the cluster, and whether it does, with each part once. It needs InspectCluster,
-// and is empty for Apache Kafka and earlier releases of Ottla.
+// and is empty for Apache Kafka.
 func (s *Cluster) PartList() []condition.Entry {
 	// The other nodes' view of the cluster's parts may be old.
 	anyCurrent := slices.ContainsFunc(s.Nodes, NodeState.current)

@@ -74,8 +74,8 @@ func (s *Cluster) Resizable(tp model.TopicPartition) bool {
 	return placed.Resizable()
 }
 
-// readBalancer reads the pins, and what else the balancer knows. Apache Kafka and earlier releases have
-// neither, so a failure only makes the plans and the advice less precise.
+// readBalancer reads the pins, and what else the balancer knows. Apache Kafka has neither, so a failure only makes the
+// plans and the advice less precise.
 func (s *Cluster) readBalancer(ctx context.Context, source kmsg.Requestor) {
 	s.Balancer, s.BalancerErr = operation.Call[balance.View](ctx, source, balance.DescribeOperation, struct{}{})
 }

@@ -43,7 +43,7 @@ func (c *Client) Unpin(ctx context.Context, pinned []Move) error {
 	err := c.submit(ctx, plan, pinned)
 	if err == nil && len(pinned) > 0 && !plan.understood {
 		return errors.New(
-			"nothing was unpinned: the active controller runs Apache Kafka or an earlier release of Ottla")
+			"nothing was unpinned: the active controller runs Apache Kafka")
 	}
 	return err
 }

@@ -39,16 +39,14 @@ func (c *Client) ReadLoad(ctx context.Context, partitions bool) (balance.LoadVie
 	defer cancel()
 	req := balance.LoadRequest{Partitions: partitions}
 	view, err := operation.Call[balance.LoadView](ctx, Retrying(AnyBroker(c.cl)), balance.LoadOperation, req)
-	const upgrade = "upgrade all nodes first"
 	switch {
 	case errors.Is(err, operation.ErrUnsupported):
-		return view, fmt.Errorf("this cluster does not measure the load of its partitions (%w); if it runs Ottla, %s",
-			err, upgrade)
+		return view, fmt.Errorf("this cluster does not measure the load of its partitions (%w)", err)
 	case err != nil:
 		return view, fmt.Errorf("cannot read the load: %w", err)
 	case len(view.Old) > 0:
-		return view, fmt.Errorf("the load of broker %s is not measured, because it runs an earlier release or "+
-			"Apache Kafka; %s", human.IDs(view.Old), upgrade)
+		return view, fmt.Errorf("the load of broker %s is not measured, because it runs Apache Kafka",
+			human.IDs(view.Old))
 	case view.Minutes == 0:
 		return view, ErrLoadUnmeasured
 	}

@@ -14,7 +14,7 @@ import (
 )
 
 // This file reads whether the brokers apply the ACLs of roles. A broker lists the property only if it is set, and
-// Apache Kafka and Ottla 0.4.0 hide its value, so anything but "true" means that a broker ignores roles.
+// Apache Kafka hides its value, so anything but "true" means that a broker ignores roles.
 
 const rolesKey = string(config.OttlaACLGroupsEnable)
 

@@ -23,7 +23,7 @@ type ShareWaits struct {
 }
 
 // ReadShareWaits asks each live broker for the waiting records of a share group. It does not read the group's configs,
-// because a broker of an earlier release would leave out the waits.
+// because a broker of Apache Kafka would leave out the waits.
 func (c *Client) ReadShareWaits(ctx context.Context, group string) (all ShareWaits) {
 	// If the brokers cannot be listed, no wait is known.
 	responses, missing, _ := askLive[sharewait.Response](ctx, c, sharewait.Operation, sharewait.Request{Group: group})

@@ -14,7 +14,7 @@ import (
 
 // ErrCannotDisconnect means that a password has been set, but the user's sessions go on.
 var ErrCannotDisconnect = errors.New("the password has been changed, but the user's connections stay open, because " +
-	"the active controller is Apache Kafka or Ottla 1.0; a restart of the brokers closes them")
+	"the active controller is Apache Kafka; a restart of the brokers closes them")
 
 // Sessions is the sum of what the live brokers know about the sessions of a user.
 type Sessions struct {

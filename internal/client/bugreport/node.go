@@ -64,7 +64,7 @@ func (c *collector) collectBroker(ctx context.Context, n *node) {
 	}
 	err := c.collectNode(ctx, n)
 	if errors.Is(err, operation.ErrUnsupported) {
-		c.miss(n.name+": version, metrics and profiles", errors.New("the node runs Apache Kafka, which cannot send them"))
+		c.miss(n.name+": version, metrics and profiles", errors.New("the node runs Apache Kafka"))
 	} else {
 		c.miss(n.name, err)
 	}

@@ -88,7 +88,7 @@ type Details struct {
 	Gauges   map[string]float64 `json:"gauges,omitempty"`
 	Warnings []string           `json:"warnings,omitempty"`
 
-	// EarlierDefaults describes the properties that keep the default of an earlier release. It is not stored.
+	// EarlierDefaults describes the properties that keep a former default. It is not stored.
 	EarlierDefaults []string `json:"earlier_defaults,omitempty"`
 
 	Tables   []Table   `json:"tables,omitempty"`   // of change capture, unless they are fine

@@ -215,8 +215,8 @@ func stateFindings(g *admin.Group, still bool, interval time.Duration, readLog f
 	return nil
 }
 
-// describeAwaited lists the members that a rebalance may be waiting for. Apache Kafka and earlier releases of Ottla
-// do not report which members have already rejoined.
+// describeAwaited lists the members that a rebalance may be waiting for. Apache Kafka does not report which members
+// have already rejoined.
 func describeAwaited(g *admin.Group, l *groupLog, now time.Time) string {
 	before, since := l.lastGeneration(g.Members)
 	if len(before) == 0 {

@@ -81,7 +81,7 @@ func waitProblems(
 		found = append(found, finding.Finding{
 			Level: finding.Warn,
 			What: fmt.Sprintf("back-offs and delays of share groups do not apply in the partitions that broker %s "+
-				"leads, because it runs Apache Kafka or an earlier release", human.IDs(waits.Unsupported)),
+				"leads, because it runs Apache Kafka", human.IDs(waits.Unsupported)),
 			Fix: "upgrade the broker",
 		})
 	}

@@ -13,7 +13,7 @@ import (
 	"ottla.dev/ottla/internal/text/human"
 )
 
-// A topic keeps a replication factor or a min.insync.replicas that was stated, that it got from an earlier release, or
+// A topic keeps a replication factor or a min.insync.replicas that was stated, that was the default at its creation, or
 // that the upgrade has stored for it. This file lists the topics that then survive less than the defaults would.
 
 // listedTopics is how many topics a problem names.

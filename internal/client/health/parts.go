@@ -12,8 +12,7 @@ import (
 	"ottla.dev/ottla/internal/text/human"
 )
 
-// ownConditions returns the node's conditions without those of parts. A node lists these too, for commands of earlier
-// releases.
+// ownConditions returns the node's conditions without those of parts. A node lists these among its conditions too.
 func ownConditions(n admin.NodeState) []condition.Condition {
 	ofParts := make(map[condition.Condition]bool)
 	for _, p := range ptr.Deref(n.Report).Parts {

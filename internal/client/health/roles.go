@@ -19,6 +19,6 @@ func roleHealth(s *admin.Cluster) []finding.Finding {
 		Level: finding.Warn,
 		What: fmt.Sprintf("%s differs between brokers (on: %s; off: %s), so only some grant the rights of roles",
 			config.OttlaACLGroupsEnable, human.IDs(s.Roles.On), human.IDs(s.Roles.Off)),
-		Fix: "run " + admin.EnableRoles().String() + ", and upgrade any node that runs Ottla 0.4.0 or earlier",
+		Fix: "run " + admin.EnableRoles().String(),
 	}}
 }

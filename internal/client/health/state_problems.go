@@ -35,8 +35,8 @@ func InvalidStateTopic(topic string, invalid *statetopic.InvalidError) finding.F
 	return finding.Finding{Level: finding.Warn, What: "topic " + topic + ": " + invalid.Problem, Fix: invalid.Remedy}
 }
 
-// FewStateReplicas reports a topic that has fewer replicas than the brokers' settings give a new one. Earlier releases
-// created such topics while a cluster was starting.
+// FewStateReplicas reports a topic that has fewer replicas than the brokers' settings give a new one. Such a topic may
+// have been created while its cluster was starting.
 func FewStateReplicas(topic string, replicas, configured, brokers int) []finding.Finding {
 	want := min(configured, statetopic.UsualReplicas, brokers)
 	if replicas >= want {

@@ -7,8 +7,8 @@ type Capture struct {
 	DefaultSchema string
 	Tables        []CapturedTable      // all that the connector describes
 	Needs         map[string]TableNeed // by topic
-	// Adopted means that an earlier release has made the capture. It has not recorded whether the capture has SQL
-	// tables, nor which of them were dropped.
+	// Adopted means that the capture's stored config does not record whether it has SQL tables, nor which of them were
+	// dropped.
 	Adopted bool
 }
 

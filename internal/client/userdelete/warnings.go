@@ -58,7 +58,7 @@ func (f *Facts) LoginWarnings() []string {
 // SessionWarnings names the access that remains after the nodes have ended a user's sessions.
 func SessionWarnings(user string, s admin.Sessions) []string {
 	var w warnings
-	w.addIf(len(s.Unsupported) > 0, "Apache Kafka and Ottla 1.0 leave the connections of %q open; "+
+	w.addIf(len(s.Unsupported) > 0, "Apache Kafka leaves the connections of %q open; "+
 		"to close them, restart these brokers: %s", user, human.IDs(s.Unsupported))
 	w.addIf(len(s.Unknown) > 0, "cannot tell whether these brokers close the connections of %q: %s",
 		user, human.IDs(s.Unknown))

@@ -17,10 +17,9 @@ import (
 	"ottla.dev/ottla/internal/metadata/trash"
 )
 
-// The offsets of a deleted topic are deleted at once, as in Apache Kafka. If the topic can come back
-// (package trash), they are first copied to records of a type that Kafka and earlier releases skip. These
-// kept offsets belong to no group's state, so the group expires as usual. They are committed again when the
-// topic is undeleted, and dropped when it is gone for good.
+// The offsets of a deleted topic are deleted at once, as in Apache Kafka. If the topic can come back (package trash),
+// they are first copied to records of a type that Kafka skips. These kept offsets belong to no group's state, so the
+// group expires as usual. They are committed again when the topic is undeleted, and dropped when it is gone for good.
 //
 // An offset of an open transaction is kept with its producer ID, and counts once that transaction commits.
 

@@ -24,8 +24,8 @@ import (
 // After clean elections nothing is discarded: a leader delivers only records below its high watermark,
 // and every later epoch starts at or above that.
 //
-// Both the leader and the coordinator must take part. If either runs Apache Kafka or a release without this comparison,
-// the group can skip the records at reused offsets.
+// Both the leader and the coordinator must take part. If either runs Apache Kafka, the group can skip the records at
+// reused offsets.
 
 // History describes a partition's log on its leader. The zero value means that the log is unknown.
 type History struct {
@@ -91,8 +91,8 @@ func (e *entry) divergence(log History) (_ model.Offset, ok bool) {
 	return at, at < e.extent()
 }
 
-// knowsHistory reports whether the stored history is that of the state's leader epoch. A coordinator of an
-// earlier release raises the epoch alone.
+// knowsHistory reports whether the stored history is that of the state's leader epoch. A coordinator of Apache Kafka
+// raises the epoch alone.
 func (e *entry) knowsHistory() bool {
 	return len(e.history) > 0 && e.history[len(e.history)-1].Epoch == e.LeaderEpoch
 }
@@ -129,8 +129,7 @@ const storedEpochs = 32
 // latest returns the epochs that a snapshot keeps.
 func (h History) latest() []EpochStart { return h.Epochs[max(0, len(h.Epochs)-storedEpochs):] }
 
-// encodeSnapshot returns a snapshot's value. The history follows Kafka's tagged fields as one more, which Kafka
-// and earlier releases skip.
+// encodeSnapshot returns a snapshot's value. The history follows Kafka's tagged fields as one more, which Kafka skips.
 func encodeSnapshot(v *record.ShareSnapshotValue, history []EpochStart) []byte {
 	value := v.Append([]byte{0, 0}, 0)
 	if len(history) == 0 {

@@ -63,8 +63,7 @@ type entry struct {
 
 // Two leader epochs in a snapshot have a special meaning.
 const (
-	// placeholderEpoch is what Kafka and older releases store when they initialize a state, whatever
-	// the partition's leader epoch is.
+	// placeholderEpoch is what Kafka stores when it initializes a state, whatever the partition's leader epoch is.
 	placeholderEpoch = 0
 	// firstEpoch therefore stands for a leader epoch that really is 0. Those coordinators take it as
 	// a state that no leader has read.

@@ -14,7 +14,7 @@ import (
 
 // This file rejects a deployment that would misread what the previous deployment has stored, such as a float64 sum on
 // the state of an int64 sum. It compares the topology's descriptions (topology.Contents) with the descriptions in the
-// group's offset metadata. State without a description, such as that of release 1.0.0, is accepted.
+// group's offset metadata. Stored state may have no description, and is then accepted.
 
 // checkContents returns an error for each store and repartition topic whose data the topology cannot continue.
 func (p *preflight) checkContents(ctx context.Context) error {

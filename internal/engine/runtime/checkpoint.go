@@ -77,8 +77,8 @@ func (c *checkpoint) decode(b []byte) error {
 }
 
 // encodeEpochs returns the stored form of the leader epochs, which have a key of their own. It starts with a copy of
-// the checkpoint. After a downgrade, an older release updates only the checkpoint, and the differing copy then shows
-// that the epochs are stale.
+// the checkpoint. In a state directory whose checkpoint was written without its epochs, the differing copy shows that
+// the epochs are stale.
 func (c *checkpoint) encodeEpochs() []byte {
 	b := c.encode()
 	for _, epoch := range c.epochs {

@@ -78,8 +78,8 @@ func (c *conn) deleteOlder(ctx context.Context, p partitionID, timestamp int64) 
 	return needs("Delete", errors.Join(err, resp.Error()))
 }
 
-// endTimedRetention sets retention.ms to -1 on a changelog that still has the value with which earlier releases created
-// it. Any other value is the user's choice, and stays.
+// endTimedRetention sets retention.ms to -1 on a changelog that still has the timed retention with which it was
+// created. Any other value is the user's choice, and stays.
 func endTimedRetention(c *conn, t *topology.Topic, retentionMs string) {
 	if t.Retention == 0 || retentionMs != strconv.FormatInt(t.Retention+topology.RetentionMargin, 10) {
 		return

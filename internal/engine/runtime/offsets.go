@@ -20,7 +20,7 @@ import (
 type position struct {
 	task.Position
 	// leaderEpoch is the leader epoch of the batch before the offset, with which the next owner detects a truncation.
-	// It is fetch.NoEpoch if the task has read no batch, and in the commits of older releases.
+	// It is fetch.NoEpoch if the task has read no batch, and for a commit without an epoch.
 	leaderEpoch int32
 	topicID     [16]byte // only in a position to commit
 }

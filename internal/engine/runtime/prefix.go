@@ -69,8 +69,8 @@ func storeKey(key []byte) []byte {
 
 // filterByPrefix makes Pebble build and use Bloom filters of scan prefixes.
 func filterByPrefix(o *pebble.Options) {
-	// The order of keys does not change, so the comparer keeps its name, and older releases can still open the
-	// database.
+	// The order of keys does not change, so the comparer keeps its name, and Pebble opens the databases that were
+	// created without prefixes.
 	comparer := *pebble.DefaultComparer
 	comparer.Split = func(key []byte) int {
 		if prefix := scanPrefix(storeKey(key)); prefix != nil {
@@ -91,13 +91,13 @@ func filterByPrefix(o *pebble.Options) {
 	}
 }
 
-// A prefixFilter is Pebble's Bloom filter under another name, so that older releases ignore it. They would test whole
-// keys against it, and miss entries that exist.
+// A prefixFilter is Pebble's Bloom filter under another name, because stored tables may have filters of whole keys
+// under Pebble's name. Testing a prefix against such a filter would miss entries that exist.
 type prefixFilter struct{ pebble.FilterPolicy }
 
 func (prefixFilter) Name() string { return prefixFilterName }
 
-// A wholeKeyFilter reads the filters that older versions have written, which cannot rule out a prefix.
+// A wholeKeyFilter reads the stored filters of whole keys, which cannot rule out a prefix.
 type wholeKeyFilter struct{ pebble.FilterPolicy }
 
 func (f wholeKeyFilter) MayContain(kind pebble.FilterType, filter, key []byte) bool {

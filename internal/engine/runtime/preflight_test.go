@@ -18,7 +18,7 @@ import (
 )
 
 // described returns the word count with a format for its store and its repartition topic. An empty format has no
-// description, as in release 1.0.0.
+// description.
 func described(store, repartition string) *topology.Topology {
 	top := wordCount()
 	for _, c := range []topology.Contents{

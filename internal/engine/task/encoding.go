@@ -24,8 +24,7 @@ const (
 	markVersion     = 1
 	metadataPrefix  = "ottla:"
 	metadataVersion = 1
-	// reorderedVersion is used only while records after the committed offset have been processed. A release that does
-	// not know it stops, instead of processing these records again.
+	// reorderedVersion is used only while records after the committed offset have been processed.
 	reorderedVersion = 2
 	// maxMetadata bytes fit into the default offset.metadata.max.bytes of 4,096 as base64.
 	maxMetadata = 3000
@@ -179,8 +178,8 @@ func encodeMetadata(in *input, s *state) string {
 		descriptions = s.fittingDescriptions(maxMetadata - len(full) - len(steps) - len(ends) - len(progress))
 	}
 
-	// These fields are last and optional, because earlier releases do not know them. An empty field is written only if
-	// a later field is not empty.
+	// These fields are last and optional, because stored metadata may end before them. An empty field is written only
+	// if a later field is not empty.
 	if len(descriptions) > 0 || len(progress) > 0 {
 		last = slices.Concat(appendInts(nil, int64(len(descriptions))), descriptions, progress)
 		if len(ends) == 0 {

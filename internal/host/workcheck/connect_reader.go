@@ -159,7 +159,7 @@ func (r *connectReader) findWorkers(ctx context.Context, at cluster) (workers, e
 		r.group = found.group
 		r.missingSince = time.Time{}
 	}
-	if found.configTopic == r.configs.name { // workers of earlier releases do not record a takeover
+	if found.configTopic == r.configs.name { // the topic may have no record of the takeover
 		r.stored.SetUsedByJava(false)
 	}
 	return found, err

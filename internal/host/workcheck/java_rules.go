@@ -65,7 +65,7 @@ func (c connectCluster) judgeUnreported(f assessment, record store.JavaName, now
 	case now.UnixMilli() < record.ReservedUntil:
 		return f.with(condition.Starting, "it is being created on the Java cluster", "")
 	}
-	// The fix must not be to delete it: a worker of an earlier release would forward that to a live Java cluster.
+	// The fix must not be to delete it, because it may still be running on a live Java cluster.
 	return f.degradedAfter(handoverGrace, unknown+"no worker reports it",
 		fmt.Sprintf("it may be running: see %s, and check that the workers are upgraded and have "+
 			"ottla.connect.java.url", finding.Ottla("connect status %s", f.Name)))

@@ -92,7 +92,7 @@ func isPurge(r *http.Request) bool {
 	return r.Method == http.MethodDelete && strings.EqualFold(r.URL.Query().Get("purgeRequested"), "true")
 }
 
-// withSpaces corrects the path of Iceberg's Java client, whose earlier releases encode a space as a plus sign. All of
+// withSpaces corrects the path of Iceberg's Java client, whose earlier versions encode a space as a plus sign. All of
 // them escape a real plus sign, which other clients need not do.
 func withSpaces(r *http.Request) *http.Request {
 	escaped := r.URL.EscapedPath()

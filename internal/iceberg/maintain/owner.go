@@ -28,8 +28,8 @@ func Created(m *iceberg.Metadata, configured map[string]string) bool {
 	if _, stated := m.Properties[PropertyCreated]; stated {
 		return m.BoolProperty(PropertyCreated, false)
 	}
-	// Earlier releases set no PropertyCreated, but these two values, neither of which is Iceberg's default.
-	// A configured value proves nothing, because Apache's sink would have set it too.
+	// A table that the sink has created may lack PropertyCreated. It then has these two values, neither of which is
+	// Iceberg's default. A configured value proves nothing, because Apache's sink would have set it too.
 	signature := map[string]string{iceberg.PropertyPreviousVersions: "10", iceberg.PropertyManifestsToMerge: "16"}
 	proven := false
 	for name, value := range signature {

@@ -24,8 +24,8 @@ import (
 )
 
 // Tag is a tagged field of DescribeLogDirs. In a request it has the value Ask. The response then lists no directories,
-// and has the same tag with a Report as JSON. Apache Kafka and earlier releases skip the tag. The value is required
-// because another client might use the tag number for its own purpose.
+// and has the same tag with a Report as JSON. Apache Kafka skips the tag. The value is required because another client
+// might use the tag number for its own purpose.
 const (
 	Tag = 10_130
 	Ask = "clients"

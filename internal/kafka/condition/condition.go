@@ -279,7 +279,7 @@ type Report struct {
 	Conditions     []Condition `json:"conditions,omitempty"`
 	// Parts lists what should run. Those that are problems are also among the Conditions.
 	Parts []Part `json:"parts,omitempty"`
-	// Trust is empty without TLS, and in earlier releases.
+	// Trust is empty without TLS, and from release 1.1.
 	Trust []Trust `json:"trust,omitempty"`
 	// MetadataBlocked means that the node cannot append to its metadata log: the disk is full or stalled.
 	MetadataBlocked bool `json:"metadata_blocked,omitempty"`

@@ -39,7 +39,7 @@ func ACLGroupsEnabled(cluster map[string]string, static bool) bool {
 	}
 	p, _ := Lookup(string(OttlaACLGroupsEnable))
 	v, err := p.parse(text)
-	if err != nil { // an earlier release stores any value for a key that it does not know
+	if err != nil { // Apache Kafka stores any value for a key that it does not know
 		return static
 	}
 	return v.num != 0

@@ -1,7 +1,7 @@
 package feature
 
-// ConditionsTag is a tagged field that asks a node for its conditions. The response has the same
-// tag, holding a list of condition.Report as JSON. Apache Kafka and earlier releases skip it.
+// ConditionsTag is a tagged field that asks a node for its conditions. The response has the same tag, holding a list of
+// condition.Report as JSON. Apache Kafka skips it.
 //
 // In a DescribeLogDirs request with the value OfNode, it asks for the broker's own report. With
 // OfControllers, it asks for the reports of the dedicated controllers, which clients cannot reach.

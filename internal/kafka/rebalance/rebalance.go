@@ -10,8 +10,8 @@
 package rebalance
 
 // Tag is a tagged field of DescribeGroups. In a request it has the value Ask. Each classic group of the response then
-// has the same tag, which holds a Wait as JSON. Apache Kafka and earlier releases skip the tag. The value is required
-// because another client might use the tag number for its own purpose.
+// has the same tag, which holds a Wait as JSON. Apache Kafka skips the tag. The value is required because another
+// client might use the tag number for its own purpose.
 const (
 	Tag = 10_131
 	Ask = "rebalance"

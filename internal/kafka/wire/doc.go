@@ -27,12 +27,10 @@
 // read and one write.
 //
 // A request that completes later starts a goroutine that takes the writer role, writes all ready
-// responses and exits. This was measured against writing on the completing goroutine (2 cores,
-// 100-byte requests, one completing goroutine, client and server CPU per request). With one request
-// in flight both take 7.5 µs. With 16 on one connection it is 3.1 versus 4.7 µs, and with 5 on
-// each of 16 connections 2.6 versus 4.6 µs, because responses accumulate while the writer starts.
-// In addition, the completing goroutine, which may be finishing an fsync for hundreds of requests,
-// never blocks on a slow peer. No lock is held across a write.
+// responses and exits. With several requests in flight, that takes less CPU time than writing on the
+// completing goroutine, because responses accumulate while the writer starts. In addition, the
+// completing goroutine, which may be finishing an fsync for hundreds of requests, never blocks on a
+// slow peer. No lock is held across a write.
 //
 // # Memory
 //

@@ -14,8 +14,8 @@ import (
 // orders-0 on two particular brokers, the balancer must leave it there, also after a controller failover. This file
 // stores that knowledge as a Pin for each partition, and temporary facts about running moves as Notes.
 
-// Pins and notes are stored as configs of topics whose names are invalid (docs/formats/ottla.md). Apache Kafka and
-// earlier releases keep such records and ignore them, whereas they could not read a new type of record.
+// Pins and notes are stored as configs of topics whose names are invalid (docs/formats/ottla.md). Apache Kafka keeps
+// such records and ignores them, whereas it could not read a new type of record.
 const (
 	resourcePrefix = "placement:"
 
@@ -39,7 +39,7 @@ type Pin int8
 const (
 	// Unpinned replicas were chosen by the cluster, or were released by an operator.
 	Unpinned Pin = iota
-	// Inherited replicas were assigned under Apache Kafka or a release that stored no pins, so an operator may have
+	// Inherited replicas were assigned before the cluster stored pins, as under Apache Kafka, so an operator may have
 	// chosen them. They move for a broker's task, but not for repairs or lasting overloads.
 	Inherited
 	// Pinned replicas were chosen by an operator. They move only in a fill or drain that an operator has requested,

@@ -18,7 +18,7 @@ import (
 // No broker has a fill or drain task then (balance.go), so the balancer repairs the placement by itself. It works in
 // rounds: it starts the moves of balance.PlanRepairs, waits until they have ended, and plans again only when every
 // broker has sent a fresh report of its disks. With an old report, it would keep moving replicas off a disk that is no
-// longer full. Brokers of earlier releases send no reports, so nothing is repaired during an upgrade.
+// longer full. Apache Kafka's brokers send no reports, so nothing is repaired during a migration.
 
 const (
 	// ReportInterval is the time between a broker's reports.

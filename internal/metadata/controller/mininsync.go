@@ -91,8 +91,8 @@ func (c *Controller) followMinInsync(img *image.Image, pending []record.Metadata
 			return []record.Metadata{originRecord(defaults.OriginDefault)}
 		}
 	case c.cfg.MinInsync > 1:
-		// A cluster from an earlier release has no recorded origin. If it has a single broker, the value has no effect,
-		// so assume that no operator chose it.
+		// A cluster may have no recorded origin, because it was formed before origins were recorded. If it has a single
+		// broker, the value has no effect, so assume that no operator chose it.
 		if origin != "" || img.NumBrokers() == 1 {
 			return c.raiseMinInsync(img)
 		}

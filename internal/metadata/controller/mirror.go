@@ -126,8 +126,8 @@ func (m *mirrorChange) checkSupport() *apiError {
 		return reject(kerr.InvalidRequest, "Standbys cannot be used yet. %s", finishMigrationFirst)
 	}
 	if ids := m.env.Image.BrokersWithout(mirror.Feature); len(ids) > 0 {
-		return reject(kerr.InvalidRequest, "brokers %v run Apache Kafka or an earlier release of Ottla, and would "+
-			"accept writes to standby and read-only topics; upgrade or unregister them first", ids)
+		return reject(kerr.InvalidRequest, "brokers %v run Apache Kafka, and would "+
+			"accept writes to standby and read-only topics; migrate or unregister them first", ids)
 	}
 	return nil
 }

@@ -115,14 +115,14 @@ func restoreRole(img *image.Image, entry trash.Entry, name string, partitions in
 	}
 	if ids := img.BrokersWithout(mirror.Feature); needsSupport && len(ids) > 0 {
 		return nil, reject(kerr.InvalidRequest,
-			"brokers %v run Apache Kafka or an earlier release of Ottla, and would "+
-				"ignore that the topic is read-only or is being promoted; upgrade or unregister them first", ids)
+			"brokers %v run Apache Kafka, and would "+
+				"ignore that the topic is read-only or is being promoted; migrate or unregister them first", ids)
 	}
 	return edit.Records(), nil
 }
 
-// checkMirrorSupport rejects the registration of a broker that runs Apache Kafka or an earlier release, if it would
-// ignore that a topic rejects writes or that a log must be truncated.
+// checkMirrorSupport rejects the registration of a broker that runs Apache Kafka, if it would ignore that a topic
+// rejects writes or that a log must be truncated.
 func checkMirrorSupport(img *image.Image, have image.FeatureRanges) *kerr.Error {
 	if have.Has(mirror.Feature) {
 		return nil

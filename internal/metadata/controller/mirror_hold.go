@@ -100,8 +100,8 @@ func promotionTime(img *image.Image, state mirror.Topic) time.Time {
 	if !state.PromotedAt.IsZero() {
 		return state.PromotedAt
 	}
-	// An earlier release has not kept the time. Use the standby's creation, which precedes the promotion, because too
-	// late a time could make a stale cluster count as current.
+	// The stored state lacks the time. Use the standby's creation, which precedes the promotion, because too late a
+	// time could make a stale cluster count as current.
 	s, _ := mirror.Find(img, state.Standby)
 	return s.Created
 }

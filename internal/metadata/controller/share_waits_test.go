@@ -24,7 +24,7 @@ func TestAShareGroupGetsNoDelayThatABrokerWouldIgnore(t *testing.T) {
 	}
 	register("2", feature.SchemaValidation)
 	if checkShareWaits(w.img, nil, delayed) == nil {
-		t.Error("the delay is accepted next to a broker of release 1.0.0")
+		t.Error("the delay is accepted next to a broker of Apache Kafka")
 	}
 	if e := checkShareWaits(w.img, delayed, delayed); e != nil {
 		t.Errorf("a change of another config is rejected: %v", e)

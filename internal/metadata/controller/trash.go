@@ -191,7 +191,7 @@ func (c *Controller) checkUndelete(env Env, entry trash.Entry, req *trash.Undele
 	}
 	if ids := env.Image.UnfencedBrokersWithout(trash.Feature); len(ids) > 0 {
 		return reject(kerr.InvalidRequest,
-			"broker %d runs Apache Kafka or an earlier release of Ottla; upgrade or stop it first", ids[0])
+			"broker %d runs Apache Kafka; migrate or stop it first", ids[0])
 	}
 	if e := checkSchemaValidation(env.Image, req.Name, nil, entry.Configs()); e != nil {
 		return e

@@ -5,8 +5,8 @@
 // earlier default. So the active controller adopts them all in one step, once every node supports them. The same step
 // stores the earlier values that must stay, as ordinary configs and ACLs. A new cluster adopts them when it forms.
 //
-// The record is a config of a topic whose name is invalid (docs/formats/ottla.md). Apache Kafka and earlier releases
-// replay and snapshot such records, and otherwise ignore them. No client can alter them.
+// The record is a config of a topic whose name is invalid (docs/formats/ottla.md). Apache Kafka and release 1.1 replay
+// and snapshot such records, and otherwise ignore them. No client can alter them.
 package defaults
 
 import (
@@ -44,9 +44,9 @@ func IsRecord(r *record.ConfigRecord) bool {
 	return r.ResourceType == image.TopicConfig && r.ResourceName == resourceName
 }
 
-// Lacking returns the sorted IDs of the registered brokers and of the voters that run Apache Kafka or an earlier
-// release. A fenced broker counts, because it can return. A controller that is not among the voters does not: its
-// registration outlives its removal from the quorum.
+// Lacking returns the sorted IDs of the registered brokers and of the voters that run Apache Kafka or release 1.1. A
+// fenced broker counts, because it can return. A controller that is not among the voters does not: its registration
+// outlives its removal from the quorum.
 func Lacking(img *image.Image, voters []model.NodeID) []model.NodeID {
 	ids := img.BrokersWithout(Feature)
 	for _, id := range voters {

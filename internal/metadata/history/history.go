@@ -3,11 +3,11 @@
 // Say a container's configuration fixes the cluster ID, and all nodes lose their disks. They form an empty cluster with
 // the same ID, whose backups must not be taken for newer backups of the lost data. So the first controller of a cluster
 // writes a random history ID into the metadata. A restore also writes a new ID, together with the history and the
-// restore point that it started from. A cluster that Apache Kafka or an earlier release has formed has no such record,
-// and its history ID is its cluster ID.
+// restore point that it started from. A cluster may have no such record, as when Apache Kafka has formed it, and then
+// its history ID is its cluster ID.
 //
-// The record is a config of a topic whose name is invalid (docs/formats/backup.md). Apache Kafka and earlier releases
-// replay and snapshot such records, and otherwise ignore them. No client can alter them.
+// The record is a config of a topic whose name is invalid (docs/formats/backup.md). Apache Kafka replays and snapshots
+// such records, and otherwise ignores them. No client can alter them.
 package history
 
 import (

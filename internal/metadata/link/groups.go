@@ -8,7 +8,7 @@ import (
 
 // GroupsTag carries the groups of a client's OAuth token to a node that has not seen the token. It is a tagged field of
 // an Envelope's principal, and of a request with feature.AssumeTag. In both places the sender may name any principal,
-// so the field gives it no further right. An earlier release skips the field, and grants less.
+// so the field gives it no further right. Apache Kafka skips the field, and grants less.
 const GroupsTag = 10_065
 
 // groupSeparator cannot occur in a group's name.

@@ -20,8 +20,7 @@ type Hold struct {
 // HoldsWithout returns the holds of a topic, except for the hold with the given ID.
 func (t Topic) HoldsWithout(id string) []Hold {
 	holds := slices.Clone(t.Holds)
-	// A controller of an earlier release makes topics read-only without storing holds. Count that as a hold without an
-	// ID.
+	// The stored state of a read-only topic may have no holds. Count that as a hold without an ID.
 	if t.State == ReadOnly && len(holds) == 0 {
 		holds = []Hold{{}}
 	}

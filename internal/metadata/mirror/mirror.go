@@ -109,8 +109,7 @@ type Topic struct {
 	// has been read-only in between. If two clusters have promoted a topic, the later promotion has the current
 	// records.
 	Since time.Time `json:"since"`
-	// PromotedAt keeps the time of the promotion while a promoted topic is read-only. Earlier releases neither set nor
-	// keep it.
+	// PromotedAt keeps the time of the promotion while a promoted topic is read-only. A stored state may lack it.
 	PromotedAt time.Time `json:"promoted_at,omitzero"`
 	// Failover means that the topic was promoted without waiting for the source.
 	Failover bool `json:"failover,omitempty"`
@@ -133,7 +132,7 @@ type Partition struct {
 	// Missed has the last offsets that the source deleted before they were copied.
 	Missed *Range `json:"missed,omitempty"`
 	// AdoptionEpoch is the leader epoch of the rewind that has made an adopted partition a mirror. Records of earlier
-	// epochs were in the log before that. Earlier releases neither set nor keep it.
+	// epochs were in the log before that. A stored state may lack it.
 	AdoptionEpoch model.Epoch `json:"adoption_epoch,omitempty"`
 }
 
@@ -193,7 +192,7 @@ type Handover struct {
 	// may be missing, or the transactions that were open there may not have been ended.
 	Inexact bool `json:"inexact,omitempty"`
 	// Lost is the largest number of offsets before End that a leader has lacked, as after an unclean election. It has
-	// filled them with placeholders, which look like the work of compaction. Earlier releases neither set nor keep it.
+	// filled them with placeholders, which look like the work of compaction. A stored state may lack it.
 	Lost int64 `json:"lost,omitempty"`
 }
 

@@ -17,7 +17,7 @@ import (
 // an attachment instead: the field holds the JSON, a zero byte, and then the raw bytes.
 
 // An Attacher is a request that takes bulk data, for which JSON is too slow. The data is valid until the handler
-// returns. Earlier releases reject an attachment, and so does Table.Request.
+// returns. Table.Request rejects an attachment.
 type Attacher interface{ Attach(data []byte) }
 
 // attachmentMark separates a request from its attachment. JSON never contains it.

@@ -3,8 +3,8 @@
 // authentication and ACLs. This file is the calling side, and table.go the serving side.
 //
 // An operation has a name, and JSON as its request and response. Both travel in feature.OperationTag of a
-// DescribeCluster request, so they pass through any Kafka client, its TLS and its SASL, and the broker's
-// ACLs apply. Apache Kafka and earlier releases skip the tag, which the caller sees as ErrUnsupported.
+// DescribeCluster request, so they pass through any Kafka client, its TLS and its SASL, and the broker's ACLs apply.
+// Apache Kafka skips the tag, which the caller sees as ErrUnsupported.
 //
 // Responses leave a connection in the order of the requests, so a handler should return within seconds.
 // Long work is started by one operation and polled by another.
@@ -91,7 +91,7 @@ func call(ctx context.Context, to kmsg.Requestor, name string, req any, attachme
 	value, ok := Tagged(&reply.UnknownTags)
 	// The broker has skipped the unknown tag, and has responded to a plain DescribeCluster.
 	if !ok {
-		return fmt.Errorf("%w: it is Apache Kafka or an earlier release of Ottla", ErrUnsupported)
+		return fmt.Errorf("%w: it is Apache Kafka or another product", ErrUnsupported)
 	}
 	var resp response
 	if err := json.Unmarshal(value, &resp); err != nil {

@@ -150,8 +150,7 @@ func (s *dirCheck) readState() error {
 	}
 	// After the very first write, the second slot is still empty, which is no corruption.
 	if r := &s.file; !r.found || r.bad != nil && r.seq > 1 {
-		// Older releases, which write no trailer, store the newest vote in only one slot of the
-		// state file, so that vote may be lost.
+		// A state file without a trailer has the newest vote in only one slot, so that vote may be lost.
 		s.stateLost = !r.tracked
 		s.addFinding(stateKind, &damage{file: name, why: r.bad}, "")
 	}

@@ -14,8 +14,7 @@ import (
 
 // Progressf returns the error of an operation that has run out of time while its work advanced.
 func Progressf(format string, args ...any) error {
-	// No quota is involved. Standby operations have no other use for this code, and it is retriable, so the commands of
-	// earlier releases try again too.
+	// No quota is involved. Standby operations have no other use for this code, and it is retriable.
 	return operation.Errorf(kerr.ThrottlingQuotaExceeded, format, args...)
 }
 

@@ -42,7 +42,7 @@ func Keep(img *image.Image, t *image.Topic, now time.Time, period time.Duration)
 }
 
 // KeepRole returns the records that add a topic's mirror state, such as read-only (package mirror), to a new entry. The
-// state is stored inside the entry, so that even a release that does not know it removes it with the entry.
+// state is stored inside the entry, so that it is removed with the entry.
 func KeepRole(id model.UUID, role map[string]string) []record.Metadata {
 	values := make(map[string]string, len(role))
 	for key, value := range role {

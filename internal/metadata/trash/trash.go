@@ -14,8 +14,8 @@
 // A restored entry stays for some time, so that leaders can end the transactions that were open at the
 // deletion, and so that a replica that finds no log knows that it should have one.
 //
-// An entry is stored as the configs of a topic whose name is invalid (docs/formats/ottla.md). Apache Kafka
-// and earlier releases replay and snapshot such records, and otherwise ignore them.
+// An entry is stored as the configs of a topic whose name is invalid (docs/formats/ottla.md). Apache Kafka replays and
+// snapshots such records, and otherwise ignores them.
 //
 // To run the main tests of this package:
 //

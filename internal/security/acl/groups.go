@@ -15,9 +15,9 @@ import (
 // With Config.Groups, a binding for the principal Group:eng applies to the members of eng. A user is a member if its
 // OAuth token names the group (Subject.WithGroups), or if it has been assigned to the group (members.go).
 //
-// Groups are meant only to allow. A connector runs as its owner but without the owner's token, and an earlier release
-// knows no groups at all, so both would miss a denial. The controller therefore rejects denials for groups. A denial
-// that exists anyway, for example from a backup, applies to every subject that is known to be a member.
+// Groups are meant only to allow. A connector runs as its owner but without the owner's token, and Apache Kafka knows
+// no groups at all, so both would miss a denial. The controller therefore rejects denials for groups. A denial that
+// exists anyway, for example from a backup, applies to every subject that is known to be a member.
 
 // GroupType is the principal type of a group of users.
 const GroupType = "Group"

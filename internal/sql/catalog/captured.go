@@ -18,11 +18,10 @@ import (
 // A capture stores the origin of each topic for which it has declared a table. The record outlasts DROP TABLE, which is
 // how the capture tells a dropped table from a new one.
 //
-// The origins also correct names. The SQL table orders may be archive.orders, because an earlier release chose names in
+// The origins also correct names. The SQL table orders may be archive.orders, because its stored name was chosen in
 // alphabetical order, or because public.orders was created later. The catalog then shows it as archive_orders.
 
-// originPrefix starts the key of an origin's record, and the topic's name follows. Earlier releases skip the record as
-// invalid.
+// originPrefix starts the key of an origin's record, and the topic's name follows.
 const originPrefix = "/captured/"
 
 // applyOrigin reports whether r is the record of an origin, and applies it if so.
@@ -141,10 +140,10 @@ func (d defaultTables) yieldNames(entries []Entry) {
 	}
 }
 
-// correctReads handles a view whose FROM orders an earlier release has bound to archive.orders, although public.orders
-// was captured too. A plain view reads the right table from now on. A materialized view has the wrong rows, so it is
-// outdated. As in the database, a view that is older than the right table keeps its table. So does a view that reads
-// both tables, because its author has told them apart.
+// correctReads handles a stored view whose FROM orders is bound to archive.orders, although public.orders was captured
+// too. A plain view reads the right table from now on. A materialized view has the wrong rows, so it is outdated. As in
+// the database, a view that is older than the right table keeps its table. So does a view that reads both tables,
+// because its author has told them apart.
 func (d defaultTables) correctReads(view *Entry, dependencies Dependencies) {
 	inputs := dependencies.Inputs(*view)
 	reads := slices.Clone(dependencies.references(view))

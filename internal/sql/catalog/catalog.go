@@ -38,8 +38,7 @@ const (
 	View   Kind = "view" // a materialized view
 	Insert Kind = "insert"
 	Table  Kind = "table" // it has no plan
-	// PlainView has neither a plan nor a topic. It is stored as a Table with the field plain_view, because a runner of
-	// an earlier release would try to run any other kind, and a client of one ignores a table without a topic.
+	// PlainView has neither a plan nor a topic. It is stored as a Table with the field plain_view.
 	PlainView Kind = "plain view"
 )
 
@@ -69,10 +68,10 @@ type Entry struct {
 	// field.
 	ColumnTimes map[string]int64 `json:"columns_ms,omitempty"`
 
-	// AwaitsFill means that a view is incomplete until a runner reports it as filled. Earlier releases do not set it.
+	// AwaitsFill means that a view is incomplete until a runner reports it as filled. A stored entry may lack it.
 	AwaitsFill bool `json:"awaits_fill,omitempty"`
 
-	// Reads has the names that a view or a query reads. Earlier releases do not set it.
+	// Reads has the names that a view or a query reads. A stored entry may lack it.
 	Reads    []sql.Reference `json:"reads,omitempty"`
 	Revision int64           `json:"revision,omitempty"` // see sql.Table.Revision
 	// Outdated is why a materialized view needs REFRESH, or "". Catalog.Entries sets it.

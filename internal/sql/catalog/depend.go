@@ -36,8 +36,8 @@ func (d Dependencies) find(ref sql.Reference) *Entry {
 	return d.byName[ref.Name]
 }
 
-// references returns Entry.Reads. Earlier releases store only the topics that a query reads, and several tables can have
-// one topic, so for their entries the names in the statement decide.
+// references returns Entry.Reads. An entry without Reads has only the topics that its query reads, and several tables
+// can have one topic, so the names in the statement decide.
 func (d Dependencies) references(e *Entry) (refs []sql.Reference) {
 	if e.Reads != nil || !e.IsQuery() {
 		return e.Reads

@@ -15,8 +15,7 @@ import (
 // columns of an application's topic, with all its records, or to replace the dropped table with an empty one. The catalog
 // tells them apart by a record for each topic that belonged to a dropped table.
 
-// droppedPrefix starts the key of such a record, and the topic's name follows. No entry has such a key, so earlier
-// releases skip the record as invalid.
+// droppedPrefix starts the key of such a record, and the topic's name follows. No entry has such a key.
 const droppedPrefix = "/dropped/"
 
 type droppedTable struct {

@@ -46,8 +46,8 @@ type Progress struct {
 	StateBytes int64  `json:"state_bytes"`
 	LastBad    string `json:"last_bad,omitempty"`
 	LastError  string `json:"last_error,omitempty"`
-	// Filled means that a view has the results of the records that its inputs had when it was created. It is nil for
-	// an entry without AwaitsFill, and in the reports of earlier releases.
+	// Filled means that a view has the results of the records that its inputs had when it was created. It is nil for an
+	// entry without AwaitsFill.
 	Filled *bool `json:"filled,omitempty"`
 	// DataLoss describes the last truncation that has removed records which the query had read.
 	DataLoss string `json:"data_loss,omitempty"`
@@ -58,7 +58,7 @@ type Progress struct {
 	Counts map[string]Counts `json:"counts,omitempty"`
 }
 
-// IsFilled reports whether the view is filled. For a runner of an earlier release, only its lag can show that.
+// IsFilled reports whether the view is filled. For an entry without AwaitsFill, only the lag can show that.
 func (p *Progress) IsFilled() bool {
 	if p.Filled == nil {
 		return p.State == Running && p.Lag == 0

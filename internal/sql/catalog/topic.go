@@ -42,11 +42,11 @@ func Deleted(ctx context.Context, client *kgo.Client) *statetopic.LostError {
 const (
 	// reportBytes is the retention of the reports. A limit of their age would remove the last ones, which show Failures.
 	reportBytes = "1048576"
-	// formerReportAge is the retention.ms with which earlier releases have created the topic.
+	// formerReportAge is the retention.ms that an existing topic may have from its creation.
 	formerReportAge = "600000"
 )
 
-// KeepLastReports gives the topic of an earlier release the retention of CreateReports.
+// KeepLastReports gives a topic that has formerReportAge the retention of CreateReports.
 func KeepLastReports(ctx context.Context, client *kgo.Client) error {
 	topic := admin.TopicResource(ReportTopic)
 	values, err := admin.ConfigValues(ctx, client, topic)

@@ -193,8 +193,8 @@ func (a *Aggregate) Result(s *State, sets Sets) (value.Value, error) {
 
 // AppendStates appends the stored form of one state for each call.
 //
-// What version 1 did not store of a sum follows all states, and only if there is any. So old states are valid, and
-// an old release that takes over a task, and ignores what follows, only loses the rounding errors.
+// What version 1 did not store of a sum follows all states, and only if there is any. So the states of version 1 are
+// valid.
 func AppendStates(dst []byte, calls []*Aggregate, states []State) []byte {
 	hasTail := false
 	for i, a := range calls {

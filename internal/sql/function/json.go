@@ -15,7 +15,8 @@ type flavor string
 const (
 	asJSON  flavor = "json"
 	asJSONB flavor = "jsonb"
-	// asUnspelled is json in the plans of earlier releases, where a scalar loses its spelling when it is extracted.
+	// asUnspelled is json in a stored plan whose names lack spelledSuffix, where a scalar loses its spelling when it is
+	// extracted.
 	asUnspelled flavor = "unspelled json"
 )
 

@@ -49,7 +49,8 @@ func releasedFunctions() []Signature {
 	return all
 }
 
-// unspelledFunctions returns the functions that extract a value from json, as earlier releases compute them.
+// unspelledFunctions returns the functions that extract a value from json, as the stored plans without spelledSuffix
+// compute them.
 func unspelledFunctions() []Signature {
 	const f = asUnspelled
 	all := slices.Concat(f.operators(), f.pathFunctions(), f.sets(), f.editors())

@@ -314,8 +314,8 @@ func (q *query) checkTopics(ctx context.Context, broker kmsg.Requestor) error {
 	return err
 }
 
-// isReplaced reports whether an input of a view is another topic than it was. The entries of earlier releases have no
-// IDs, so for those the first one that this runner sees counts.
+// isReplaced reports whether an input of a view is another topic than it was. A stored entry may have no IDs, and then
+// the first one that this runner sees counts.
 func (q *query) isReplaced(topic string, id [16]byte) bool {
 	if q.Kind != catalog.View || id == [16]byte{} {
 		return false

@@ -23,7 +23,7 @@ type witnessStore struct {
 	witness []byte
 }
 
-// Load reads all reports, since the last ones may be those of an earlier release.
+// Load reads all reports, since the last stored ones may have no witness.
 func (s *witnessStore) Load(ctx context.Context) (witness []byte, _ error) {
 	_, err := statetopic.Read(ctx, s.runner.client, catalog.ReportTopic, requestTimeout, func(r *kgo.Record) {
 		for _, header := range r.Headers {

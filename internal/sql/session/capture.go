@@ -50,7 +50,7 @@ func (s *Session) DeclareCaptured(
 	if err != nil {
 		return nil, err
 	}
-	// A capture of an earlier release may have been made without SQL, and by a user who has no access to the catalog.
+	// An adopted capture may have been made without SQL, and by a user who has no access to the catalog.
 	if capture.Adopted && !capture.HasRequests() && !slices.Contains(topics, catalog.Topic) {
 		return nil, nil
 	}

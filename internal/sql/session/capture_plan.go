@@ -56,7 +56,7 @@ func planCapture(
 			plan.origins[topic] = nil
 		}
 	}
-	// An earlier release has stored no origins, so any topic without a table may be that of a dropped table.
+	// An adopted capture has no stored origins, so any topic without a table may be that of a dropped table.
 	adopts := capture.Adopted && !isKnown
 	usesSQL := func(topic string) bool { return declared[topic].ID != "" }
 	if adopts && !capture.HasRequests() && !slices.ContainsFunc(slices.Collect(maps.Keys(origins)), usesSQL) {

@@ -123,8 +123,8 @@ func (c *call) markLeftOver(ctx context.Context, table catalog.Entry) error {
 	return catalog.MarkLeftOver(ctx, c.Connect, table.Name, topic.id)
 }
 
-// seemsToOwnTopic is for the tables of earlier releases, which do not record that they have created their topic. Such a
-// table has no options, and its topic sets each of tableTopicConfigs, although two of the values are Kafka's defaults.
+// seemsToOwnTopic is for the stored tables that do not record whether they have created their topic. Such a table has
+// no options, and its topic sets each of tableTopicConfigs, although two of the values are Kafka's defaults.
 func (c *call) seemsToOwnTopic(ctx context.Context, table catalog.Entry) (bool, error) {
 	if s, err := syntax.ParseAt(table.Text, 0); err != nil || !sql.NeedsTopic(s, nil) {
 		return false, nil

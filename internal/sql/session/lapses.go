@@ -26,7 +26,7 @@ const HaltedOperation = "sql.halted"
 type HaltedTopics struct {
 	// Causes has a text such as `connector "shop" is paused` for each topic.
 	Causes map[string]string `json:"causes"`
-	// Remedies has the same keys. Earlier releases do not send it.
+	// Remedies has the same keys.
 	Remedies map[string]string `json:"remedies,omitempty"`
 	// Observer is a broker that knows further connectors, or model.NoNode.
 	Observer model.NodeID `json:"observer"`

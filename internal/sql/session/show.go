@@ -202,7 +202,7 @@ func Summarize(e catalog.Entry, reports []catalog.Report) Query {
 		if !found {
 			continue
 		}
-		p.FailForLoss(&e) // the runners of earlier releases do not
+		p.FailForLoss(&e) // a stored report may have the loss without the state
 		q.Runners++
 		q.Owner = cmp.Or(p.RunsAs, q.Owner)
 		if isSuperseded(e, r, reports[i+1:]) {

@@ -383,7 +383,7 @@ func (l *link) findUnstable(ctx context.Context, p *partition) {
 	}
 	agreed := p.stored.Stop.Agreed
 	kept := model.NoOffset
-	if !mayCompact(p.local) { // as in search, but builds before 0.4.0 stored an Agreed for such a log too
+	if !mayCompact(p.local) { // as in search, but such a log may have a stored Agreed too
 		kept = stableAt(p.local.Log(), agreed)
 	}
 	p.publish(func(s *status) { s.unstable = int64(agreed - kept) })

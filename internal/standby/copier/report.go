@@ -66,7 +66,7 @@ type Report struct {
 	// without it.
 	Validated bool   `json:"validated"`
 	Problem   string `json:"problem,omitempty"`
-	// Permanent means that retries are known not to end Problem. Brokers of 0.4.0 never set it.
+	// Permanent means that retries are known not to end Problem.
 	Permanent bool `json:"permanent,omitempty"`
 }
 

@@ -64,7 +64,7 @@ func (e *UnavailableError) Error() string { return e.Reason }
 
 // Reasons of an UnavailableError.
 const (
-	reasonUnsupported = "the source is not Ottla, or is an earlier release"
+	reasonUnsupported = "the source is not Ottla"
 	reasonDenied      = "the standby's user needs Alter on the source's cluster, and Read on its topics " +
 		model.OffsetsTopic + " and " + model.TxnTopic
 	reasonCatchingUp = "the standby is still reading the source's " + model.OffsetsTopic + " and " + model.TxnTopic

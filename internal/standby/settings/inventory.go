@@ -62,8 +62,8 @@ type inventory struct {
 	// importing has the contexts of this cluster's registry that the standby has put into IMPORT mode.
 	importing []string
 	// matched means that no copied version of a schema is known to differ from the source's. Only then may a run
-	// compare just the newest version of a subject, and assume that the older versions are equal too. Earlier releases
-	// drop the field, which causes a full comparison.
+	// compare just the newest version of a subject, and assume that the older versions are equal too. A stored value
+	// without the field causes a full comparison.
 	matched bool
 	// uncopied has, by topic, the source's values of the configs that the mirror does not follow. The plan of a
 	// failover compares them with the mirror's when the source is lost.

@@ -54,7 +54,7 @@ func OwnershipIn(ctx context.Context, store Store) (standbyop.Ownership, error) 
 	all := standbyop.Ownership{}
 	for _, k := range ownedKinds() {
 		ofSource := l.created[k+shared]
-		if !l.has(comparedKind, k) { // an earlier release stored only the created settings
+		if !l.has(comparedKind, k) { // a stored list may have only the created settings
 			ofSource = l.created[k]
 		}
 		all[string(k)] = standbyop.OwnedSettings{

@@ -107,7 +107,7 @@ func (a *attempt) call(ctx context.Context, node model.NodeID, name string) (sta
 	s, err := operation.Call[state](ctx, a.cfg.Broker.Peer(node), name, a.step)
 	switch {
 	case errors.Is(err, operation.ErrUnsupported):
-		return s, fmt.Errorf("broker %d has no ottla.tier.url, or runs Apache Kafka or an earlier release", node)
+		return s, fmt.Errorf("broker %d has no ottla.tier.url, or runs Apache Kafka", node)
 	case errors.Is(err, broker.ErrPeer) || errors.Is(err, context.DeadlineExceeded):
 		return s, retryf("broker %d does not respond: %w", node, err)
 	case err != nil:

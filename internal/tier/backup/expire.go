@@ -166,7 +166,7 @@ func (c *coordinator) collect(ctx context.Context, newest point.ID) error {
 
 // sharedObjects returns the objects of expired points that stored points still use.
 //
-// The points of other histories count too, because an earlier release takes any point as its base.
+// The points of other histories count too, because a stored point may have a base of another history.
 func (c *coordinator) sharedObjects(ctx context.Context, found listing) (map[point.Object]bool, error) {
 	shared := make(map[point.Object]bool)
 	readable := make(map[point.ID]bool)

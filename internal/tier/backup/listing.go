@@ -27,7 +27,7 @@ import (
 // store its manifest and lose its marker in between, and its data would look unused.
 
 // listing describes the backups under the cluster ID, as seen by the history self. Points without an owner belong to
-// the history unrecorded, which stands for clusters created by earlier releases. Lists of IDs are oldest first.
+// the history unrecorded, which stands for a cluster without a stored history. Lists of IDs are oldest first.
 type listing struct {
 	self, unrecorded history.ID
 	owners           map[point.ID]history.ID

@@ -17,8 +17,7 @@ import (
 // cluster. So each format or restore starts a new history (package history), and every restore point belongs to one
 // history. This file names the small objects that record the owners of points and the state of histories.
 //
-// Histories with the same cluster ID share a prefix and its sequence numbers, so that earlier releases can take part in
-// their backups and read their points.
+// Histories with the same cluster ID share a prefix and its sequence numbers.
 
 func ownerPrefix(cluster model.ClusterID) string { return string(cluster) + "/backup/owners/" }
 

@@ -71,7 +71,7 @@ func Load(ctx context.Context, store objstore.Store, cluster model.ClusterID, id
 	if p.Cluster != cluster || p.ID != id {
 		return nil, fmt.Errorf("%w: %s describes backup %s of cluster %s", ErrCorrupt, key, p.ID, p.Cluster)
 	}
-	// Earlier releases do not record which incarnation (history) of the cluster has written the point.
+	// A stored manifest may not record which incarnation (history) of the cluster has written the point.
 	if p.History.ID == "" {
 		p.History = history.Unrecorded(cluster)
 	}

@@ -48,7 +48,7 @@ type Point struct {
 	Cluster model.ClusterID `json:"cluster"`
 	ID      ID              `json:"id"`
 	// History identifies the incarnation of the cluster, which changes with each format or restore. Load fills it in
-	// for a point of an earlier release.
+	// for a point whose manifest lacks it.
 	History history.History `json:"history,omitzero"`
 	// Base is the earlier point whose pieces this point may share, or "".
 	Base ID `json:"base,omitempty"`

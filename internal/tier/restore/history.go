@@ -251,7 +251,7 @@ func DescribeHistory(h history.History) string {
 	case h.StartedEmpty():
 		return fmt.Sprintf("%s, formatted at %s", h.ID, timeText(h.Created))
 	}
-	return fmt.Sprintf("%s, started by an earlier release", h.ID)
+	return fmt.Sprintf("%s, whose start is not recorded", h.ID)
 }
 
 // Retire gives up the history whose newest point is last. Restores then prefer other histories, and a cluster that has

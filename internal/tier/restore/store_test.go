@@ -211,7 +211,6 @@ func TestBrokerReportsAStoreInsideItsLogDirectory(t *testing.T) {
 	})
 }
 
-// A broker of an earlier release registers the same features as one with its own store.
 func TestPropertiesTakePrecedenceOverTheClusterStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startWithoutStore(t, 1)

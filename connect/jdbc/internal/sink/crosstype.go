@@ -80,8 +80,8 @@ func encodeBytesAsText(b []byte) (any, error) {
 	return string(b), nil
 }
 
-// keepsEventBits reports whether a column gets a bit string as the event has it, with the lowest byte first. Release
-// 1.0.0 created binary columns for some bit strings, and their new rows must match their old rows.
+// keepsEventBits reports whether a column gets a bit string as the event has it, with the lowest byte first. Existing
+// tables have binary columns for some bit strings, and their new rows must match their old rows.
 func keepsEventBits(column *database.Column) bool {
 	return column.Managed && isBinary(column.Type) && column.Type != "bit"
 }

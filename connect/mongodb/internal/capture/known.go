@@ -23,8 +23,8 @@ const maxKnownBytes = 64 << 10
 type knownCollections struct {
 	names map[reader.Namespace]bool
 	bytes int // the total length of the names
-	// partial is set if the list may be incomplete: names exceeded maxKnownBytes, or the offset is from Debezium or an
-	// earlier release, which store no list.
+	// partial is set if the list may be incomplete: names exceeded maxKnownBytes, or the offset has no list, as those
+	// of Debezium.
 	partial bool
 	encoded string // the cached result of stored; empty after a change
 }

@@ -24,7 +24,7 @@ func selectionOf(cfg connect.Config) string {
 	} {
 		values[name] = cfg.String(name)
 	}
-	// Add this member only if it is set. Offsets of earlier releases lack it, and selections are compared as text.
+	// Add this member only if it is set. Stored offsets may lack it, and selections are compared as text.
 	if removed := cfg.String(cdc.ExcludeProperty); removed != "" {
 		values[cdc.ExcludeProperty] = removed
 	}

@@ -280,8 +280,8 @@ func (e *edit) indexChange(sql string) []Change {
 	return []Change{change}
 }
 
-// RecoverIndexes sets the indexes of a definition that Debezium or an earlier release stored without them, by parsing
-// the statement that was stored with it. Call it before Replay, while the catalog has the table's previous version.
+// RecoverIndexes sets the indexes of a definition that was stored without them, as by Debezium, by parsing the
+// statement that was stored with it. Call it before Replay, while the catalog has the table's previous version.
 func (c *Catalog) RecoverIndexes(s Statement, change Change) {
 	t := change.Table
 	// Debezium stores CREATE UNIQUE INDEX without its first word.
