@@ -24,7 +24,9 @@ func (n *Node) Close(ctx context.Context) error {
 }
 
 func (n *Node) close(ctx context.Context) error {
-	n.http.setReady(false)
+	if n.host == nil {
+		n.health.Stop()
+	}
 	grace, cancel := context.WithTimeout(ctx, shutdownGrace)
 	defer cancel()
 	giveUp := time.AfterFunc(shutdownGrace, n.shortages.End) // a lasting shortage of descriptors or memory must not block the shutdown

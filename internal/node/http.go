@@ -15,10 +15,8 @@ import (
 )
 
 // httpServer serves the monitoring endpoints: /metrics for Prometheus, and for orchestrators
-// /healthz (the process is alive) and /readyz (see serveReadiness). All methods are safe to call on nil.
+// /healthz (the process is alive) and /readyz (see health.Monitor.ServeReadiness).
 type httpServer struct {
-	ready    atomic.Bool
-	caught   atomic.Bool // all replicas have been in sync at some point since startup
 	console  atomic.Pointer[console]
 	loginTLS *tls.Config // nil if the metrics are open, or the node has no certificate
 	socket   net.Listener
@@ -43,7 +41,7 @@ func (n *Node) listenHTTP() error {
 	socket = n.WatchListener(socket, Watch{Name: "http", Usage: conns.Usage, Evicts: true})
 	h := &httpServer{socket: socket, loginTLS: n.security.MetricsTLS(n.metricsLogins)}
 	mux := http.NewServeMux()
-	for pattern, handler := range n.monitoringRoutes(h) {
+	for pattern, handler := range n.monitoringRoutes() {
 		mux.Handle(pattern, handler)
 	}
 	mistaken := mistakes.New(n.log(wireLogger), string(config.OttlaHTTPListener), "HTTP")
@@ -53,22 +51,18 @@ func (n *Node) listenHTTP() error {
 	return nil
 }
 
-func (n *Node) monitoringRoutes(h *httpServer) map[string]http.HandlerFunc {
+func (n *Node) monitoringRoutes() map[string]http.HandlerFunc {
 	return map[string]http.HandlerFunc{
 		"GET /metrics": n.WithMetricsLogin(n.metrics.Handler()),
 		"GET /healthz": func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("ok\n")) },
-		"GET /readyz":  func(w http.ResponseWriter, r *http.Request) { n.serveReadiness(h, w, r) },
+		"GET /readyz": func(w http.ResponseWriter, r *http.Request) {
+			n.health.ServeReadiness(w, r, !n.metricsLogins.Admits(r))
+		},
 	}
 }
 
 // HTTPRoutes returns the patterns of the HTTP listener's routes, without those of the console.
-func (n *Node) HTTPRoutes() []string { return slices.Sorted(maps.Keys(n.monitoringRoutes(n.http))) }
-
-func (h *httpServer) setReady(ready bool) {
-	if h != nil {
-		h.ready.Store(ready)
-	}
-}
+func (n *Node) HTTPRoutes() []string { return slices.Sorted(maps.Keys(n.monitoringRoutes())) }
 
 func (h *httpServer) close() {
 	if h != nil {

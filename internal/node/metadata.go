@@ -94,3 +94,10 @@ func changesStandbys(d *image.Delta) bool {
 	}
 	return false
 }
+
+func (n *Node) metadataLogFull() bool {
+	if n.quorum != nil {
+		return n.quorum.Full()
+	}
+	return n.replica.Full()
+}

@@ -36,6 +36,7 @@ import (
 	"ottla.dev/ottla/internal/node/auth"
 	"ottla.dev/ottla/internal/node/clockwatch"
 	"ottla.dev/ottla/internal/node/forming"
+	"ottla.dev/ottla/internal/node/health"
 	"ottla.dev/ottla/internal/node/kafkanames"
 	"ottla.dev/ottla/internal/node/logincheck"
 	"ottla.dev/ottla/internal/node/loglevel"
@@ -118,9 +119,9 @@ type Node struct {
 	ballast   *ballast.Files
 	started   atomic.Bool // Open has succeeded
 
-	partSources partSources
+	partSources health.Sources
 	logins      logincheck.Monitor
-	last        lastBroker
+	health      *health.Monitor // nil in the guest of a migration
 	watchers    metadataWatchers
 	sampler     sampler.Sampler
 	events      *destructive.Recorder
@@ -187,8 +188,7 @@ func newNode(cfg Config) *Node {
 	n.logins = n.newLoginMonitor()
 	n.kafkaNames = kafkanames.New(s.String(config.OttlaMetricsKafkaNames), n.metrics.Bound())
 	n.metrics.Derive(n.kafkaNames.Derive)
-	n.registerConditionMetrics()
-	n.registerPartMetrics()
+	n.health = n.newHealth()
 	n.AddParts(n.ignoredACLParts)
 	n.budget = wire.NewBudget(n.cfg.Memory.Requests(s))
 	n.quotas = quota.NewMeters(clientRates(s))

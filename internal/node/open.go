@@ -43,6 +43,7 @@ func open(ctx context.Context, cfg Config) (*Node, error) {
 		}
 	}
 	n.started.Store(true)
+	n.startHealth()
 	n.logins.Started()
 	run, cancel := context.WithCancel(context.Background())
 	stop := n.stop

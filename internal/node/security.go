@@ -27,7 +27,7 @@ func (n *Node) newSecurity() *auth.Set {
 		Image:          n.knownImage,
 		Bootstrap:      func() ([]record.Metadata, error) { return quorum.Bootstrap(n.cfg.FS, n.metaDir, n.codecs) },
 		ConnectTimeout: quorumTimeouts(n.cfg.Settings).Connect,
-		Report:         n.partSources.set,
+		Report:         n.partSources.Set,
 		Go:             n.runs.Go,
 		Log:            n.log(nodeLogger),
 		LoginLog:       n.log(apiLogger),
@@ -74,7 +74,7 @@ func (n *Node) newAuthority(img func() *image.Image) *api.Authorizer {
 	authority := api.NewAuthorizer(*rules, img, n.auditLog())
 	hasClaim := n.cfg.Settings.HasGroupsClaim()
 	// A node that is both broker and controller has two authorizers with the same ACLs, and reports only the later.
-	n.partSources.set(condition.Authorizer, "", func() []condition.Part {
+	n.partSources.Set(condition.Authorizer, "", func() []condition.Part {
 		if !n.started.Load() {
 			return nil
 		}

@@ -41,7 +41,6 @@ func (n *Node) serve(context.Context) error {
 			Quotas:             n.quotas,
 		}))
 	}
-	n.http.setReady(true)
 	return nil
 }
 
@@ -53,7 +52,7 @@ func (n *Node) server(cfg api.Config) *api.Server {
 	cfg.Memory = n.cfg.Memory
 	cfg.MetadataQuarantine = func() string { return quorum.Quarantined(n.cfg.FS, n.metaDir) }
 	cfg.Tokens = token.Secret(n.cfg.Settings.String(config.DelegationTokenSecretKey))
-	cfg.Conditions = reporter{cmp.Or(n.host, n)}
+	cfg.Conditions = cmp.Or(n.host, n).health
 	cfg.KRaft = n.kraft
 	cfg.Configs = n.configs()
 	cfg.Loggers = n.loggers

@@ -280,3 +280,17 @@ func (n *Node) storeConditions() (found []condition.Condition) {
 	}
 	return found
 }
+
+func (n *Node) backupParts() []condition.Part {
+	if n.isRehearsal() {
+		return []condition.Part{backup.RehearsalPart()}
+	}
+	if s := n.store.services.Load(); s != nil {
+		return s.backup.Parts()
+	}
+	problem := n.storeProblem()
+	if problem == "" || n.settings().Long(config.OttlaBackupIntervalMs) == 0 {
+		return nil
+	}
+	return []condition.Part{backup.ProblemPart(condition.Failed, problem)}
+}

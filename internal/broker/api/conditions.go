@@ -17,7 +17,7 @@ import (
 // Clients usually cannot reach dedicated controllers. A broker therefore also collects the controllers' reports on
 // request, with the same field in DescribeCluster.
 
-// Conditions provides the reports for feature.ConditionsTag. Package node implements it.
+// Conditions provides the reports for feature.ConditionsTag. Package node/health implements it.
 type Conditions interface {
 	// Report returns this node's conditions. It never blocks.
 	Report() condition.Report

@@ -15,6 +15,7 @@ import (
 const mapped = `
 connect/mysql
 internal/node/auth
+internal/node/health
 internal/sql
 internal/storage
 `

@@ -1,4 +1,4 @@
-package node
+package health
 
 import (
 	"fmt"
@@ -24,8 +24,8 @@ type coordinatorKind struct {
 
 // coordinatorParts returns the state of the coordinators. It checks what FindCoordinator would need, because the
 // request itself would create the topics.
-func (n *Node) coordinatorParts() (parts []condition.Part) {
-	img := n.Image()
+func (m *Monitor) coordinatorParts() (parts []condition.Part) {
+	img := m.cfg.Image()
 	kinds := []coordinatorKind{
 		{"group", model.OffsetsTopic, config.OffsetsTopicReplicationFactor, condition.Failed},
 		{"transaction", model.TxnTopic, config.TransactionStateLogReplicationFactor, condition.Degraded},
@@ -36,9 +36,9 @@ func (n *Node) coordinatorParts() (parts []condition.Part) {
 		})
 	}
 	for _, k := range kinds {
-		p := k.part(img, n.cfg.Settings)
+		p := k.part(img, m.cfg.Settings)
 		// Only the leader of a partition knows whether its coordinator has loaded and can write.
-		if failing := n.broker.WriteConditionsOf(k.topic); p.State == condition.Working && len(failing) > 0 {
+		if failing := m.node.Broker.WriteConditionsOf(k.topic); p.State == condition.Working && len(failing) > 0 {
 			p.State = condition.Failed
 			p.Cause = failing[0].What
 			p.Fix = failing[0].Fix
