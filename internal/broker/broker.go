@@ -1,22 +1,3 @@
-// Package broker manages the state that a broker owns on this node: the partitions that it hosts,
-// the requests that wait on them, and its block of producer IDs. The rules live in other packages
-// (replication, and the log in storage); this package handles locking, wake-ups and ordering.
-//
-// A Partition combines a log (from storage), a role (from the metadata image) and the replication
-// state. Every request that waits on a partition, such as a produce waiting for its acknowledgment
-// or a long poll waiting for data, is parked on the partition itself and woken by the event that it
-// waits for: an append, a flush, a high watermark advance or a role change. There is no polling,
-// and no goroutine or timer per partition.
-//
-// Concurrency: the metadata methods (Load, Apply) are called by a single goroutine, called the
-// metadata goroutine here. The topic table is an immutable snapshot behind an atomic pointer, so
-// looking up a partition takes no lock. A Partition has one mutex, which is held briefly and never
-// across I/O; storage invokes its callbacks without holding locks. Requests reach a partition only
-// through package api.
-//
-// To run the main tests of this package:
-//
-//	go test ./internal/broker ./internal/broker/api ./internal/node
 package broker
 
 import (
@@ -32,9 +13,14 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/broker/divergence"
 	"ottla.dev/ottla/internal/broker/pin"
+	"ottla.dev/ottla/internal/broker/promotion"
+	"ottla.dev/ottla/internal/broker/repair"
 	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/broker/rewind"
+	"ottla.dev/ottla/internal/broker/tiered"
+	"ottla.dev/ottla/internal/broker/txnrecovery"
 	"ottla.dev/ottla/internal/coord"
 	"ottla.dev/ottla/internal/coord/group"
 	"ottla.dev/ottla/internal/kafka/batch"
@@ -116,9 +102,6 @@ type Config struct {
 
 // Broker is the state of one broker: the replicas on this node, and the components that work on them. Create it with
 // New, then call Load with the first metadata image, and Apply with each later one (metadata.go).
-//
-// To follow a record through the package, start at write.go for a producer, read.go for a consumer and fetcher.go for a
-// follower. features.go connects the code that recovers from failures.
 type Broker struct {
 	cfg Config
 
@@ -164,19 +147,22 @@ type Broker struct {
 	outbound, inbound, balanced *quota
 
 	// The features that own their state. wireFeatures builds them.
-	tiering     tiering
+	store       *tiered.Store
+	comparer    *tiered.Comparer
 	preparer    *replica.Preparer
-	txnRecovery *txnRecovery
-	repairer    *repairer
-	tails       *tailGuard
-	yielder     *yielder
+	txnRecovery *txnrecovery.Recoverer
+	repairer    *repair.Repairer
+	guard       *divergence.Guard
+	resigner    *divergence.Resigner
 	rewinder    *rewind.Rewinder
 	disks       *replica.Disks
 	pins        pin.Set
-	sealer      *sealer
+	promoter    *promotion.Promoter
 	trash       *Trash
 	lag         *LagMeter
 	retainer    *Retainer
+
+	tier atomic.Pointer[Tier] // nil while the broker has no object store
 
 	assigns assigner
 	moves   moves
@@ -195,13 +181,16 @@ type Broker struct {
 	loaded  atomic.Bool // Load has opened the partitions
 
 	// applying is held while metadata is applied to partitions: by the metadata goroutine, or by a goroutine that
-	// applies a role again after slow work (logdir_stalled.go, replica.Preparer, repair.go). It guards loading (set
-	// while Load runs) and stuck (the number of outstanding operations in each unresponsive log directory). It is held
-	// across I/O, except for I/O in an unresponsive directory.
+	// applies a role again after slow work (logdir_stalled.go, replica.Preparer, package repair). It guards loading
+	// (set while Load runs) and stuck (the number of outstanding operations in each unresponsive log directory). It is
+	// held across I/O, except for I/O in an unresponsive directory.
 	applying iolock.Mutex
 	loading  bool
 	stuck    map[*storage.LogDir]int
 	unopened unopened
+
+	// mayStartEmpty has the replicas for which the loss of their log directory has been accepted.
+	mayStartEmpty replica.Table[struct{}]
 
 	// ctx is canceled by Close, which ends the goroutines in tasks.
 	ctx    context.Context

@@ -3,7 +3,6 @@ package broker
 import (
 	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
-	"ottla.dev/ottla/internal/storage"
 )
 
 // This file names the causes for which a replica removes records, for the node's history (package destructive).
@@ -18,13 +17,3 @@ func (p *Partition) truncationCause(to model.Offset) destructive.Cause {
 
 // Record adds an event to the node's history. For an open log, storage.Log.Record does the same.
 func (b *Broker) Record(e destructive.Event) { b.cfg.Events.Record(e) }
-
-// recordAccepted records the lost offsets of a log as given up.
-func recordAccepted(log *storage.Log, x *storage.Loss, cause destructive.Cause) {
-	for _, h := range x.Holes {
-		log.Record(cause, h.From, h.To, 0)
-	}
-	if len(x.Holes) == 0 || x.Refill > log.EndOffset() {
-		log.Record(cause, log.EndOffset(), x.Refill, 0)
-	}
-}

@@ -88,7 +88,7 @@ func (b *Broker) coordinatorLoading(p *Partition) bool {
 // Conditions returns the problems of the partitions that this node leads, with one condition for
 // all partitions that have the same kind of problem.
 func (b *Broker) Conditions() []condition.Condition {
-	found := append(b.missingDirConditions(), b.tails.conditions()...)
+	found := append(b.missingDirConditions(), b.guard.Conditions()...)
 	found = append(found, b.writeConditions(func(string) bool { return true })...)
 	if held := b.HeldTombstones(); len(held) > 0 {
 		found = append(found, condition.New(condition.TombstonesHeld, fmt.Sprintf(

@@ -31,7 +31,7 @@ func (b *Broker) DeleteRecords(ctx context.Context, list []*Deletion) {
 	logs := make(map[*storage.LogDir][]*storage.Log)
 	at := make(map[*Deletion]*storage.LogDir)
 	for _, d := range list {
-		// A backup may be copying the records, and pins the replica meanwhile (freeze.go).
+		// A backup may be copying the records, and pins the replica meanwhile (package pin).
 		if d.Err = d.Partition.AwaitUnpinned(ctx); d.Err == nil {
 			cause := destructive.Cause{Kind: destructive.DeleteRecords, By: d.By}
 			d.Low, d.Err = b.raiseStart(ctx, d.Partition, d.To, cause)
@@ -106,7 +106,7 @@ func (b *Broker) advanceStart(
 ) (low model.Offset, err error) {
 	// A tiered partition's log start offset is stored with its list of remote segments, and must be committed there
 	// first.
-	if tier := b.tiering.tier.Load(); p.Tiered() && tier != nil {
+	if tier := b.tier.Load(); p.Tiered() && tier != nil {
 		err := tier.DeleteRecords(ctx, p, epoch, to, cause)
 		return p.StartOffset(), err
 	}

@@ -2,35 +2,30 @@ package broker
 
 import (
 	"context"
-	"log/slog"
-	"sync"
+	"errors"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/broker/divergence"
+	"ottla.dev/ottla/internal/broker/promotion"
 	"ottla.dev/ottla/internal/broker/readers"
+	"ottla.dev/ottla/internal/broker/repair"
 	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/broker/rewind"
+	"ottla.dev/ottla/internal/broker/tiered"
+	"ottla.dev/ottla/internal/broker/txnrecovery"
+	"ottla.dev/ottla/internal/coord"
+	"ottla.dev/ottla/internal/coord/txn"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/metadata/succession"
 	"ottla.dev/ottla/internal/security/acl"
-	"ottla.dev/ottla/internal/storage"
-	"ottla.dev/ottla/internal/sys/clock"
 )
 
-// Features such as replica repair and the trash are types of their own, so that a reader can tell from a type's fields
-// what the feature can change. No feature holds a *Broker. This file has the dependencies that several features share,
-// and the function that connects them all.
-
-// env is the part of the broker that every feature embeds: its identity, its lifetime, and where to report.
-type env struct {
-	self   model.NodeID
-	ctx    context.Context // canceled by Broker.Close
-	tasks  *sync.WaitGroup // the goroutines that Broker.Close waits for
-	logger *slog.Logger
-	clock  *clock.Clock
-	events *events
-}
+// A feature is work that writes and reads do not wait for, such as a repair or the trash. Each is a type that owns its
+// state, and most are packages of their own, which see a partition only as asReplica (features_replica.go). No feature
+// holds a *Broker, so its fields show what it can change. This file connects them all.
 
 // metadataView is read-only access to the cluster's metadata and to the replicas on this node. No method takes a lock.
 type metadataView interface {
@@ -38,8 +33,6 @@ type metadataView interface {
 	incomingImage() *image.Image
 	TopicByID(id model.UUID) *Topic
 	partition(tp model.TopicPartition) *Partition
-	current(p *Partition) (*image.Partition, bool)
-	reportsDirs() bool
 }
 
 // hostedReplica returns the local replica of a partition, or nil.
@@ -56,38 +49,31 @@ func (b *Broker) findReplica(tp model.TopicIDPartition) (_ asReplica, found bool
 	return asReplica{p}, p != nil
 }
 
-// cluster implements replica.Cluster.
-type cluster struct{ *Broker }
-
-func (c cluster) IncomingImage() *image.Image { return c.incomingImage() }
-func (c cluster) ReportsDirs() bool           { return c.reportsDirs() }
-
-// logOwner is for the features that rewrite a partition's log. replaced and reapplyRole take Broker.applying, so
-// their callers must not hold it.
-type logOwner interface {
-	logOptions(p *Partition, part *image.Partition) storage.LogOptions
-	replaced(p *Partition)
-	reapplyRole(p *Partition)
+// resolveTxns asks a transaction coordinator on this broker for the outcomes of transactions.
+func (b *Broker) resolveTxns(coordinator model.TopicPartition, req *txn.Resolve, done func(kmsg.Response, error)) {
+	shard, err := b.CoordinatorOf(coordinator)
+	Decide(shard, err, req, coord.Client{}, done)
 }
 
-// peerCaller sends Kafka requests to other brokers.
-type peerCaller interface {
-	serves(node model.NodeID) bool
-	call(node model.NodeID, req kmsg.Request) (kmsg.Response, error)
+// endEpoch asks the controller to end a leader epoch, and reports whether the controller does not support that.
+func (b *Broker) endEpoch(ctx context.Context, req succession.Request) (unsupported bool) {
+	return errors.Is(b.askController(ctx, succession.RequestTag, req, &struct{}{}), ErrOldController)
+}
+
+// cluster implements replica.Cluster and repair.Peers.
+type cluster struct{ *Broker }
+
+func (c cluster) IncomingImage() *image.Image   { return c.incomingImage() }
+func (c cluster) ReportsDirs() bool             { return c.reportsDirs() }
+func (c cluster) Serves(node model.NodeID) bool { return c.peers.serves(node) }
+
+func (c cluster) Call(node model.NodeID, req kmsg.Request) (kmsg.Response, error) {
+	return c.peers.call(node, req)
 }
 
 // wireFeatures builds the features, each after the features that it uses. It starts no goroutine.
 func (b *Broker) wireFeatures() {
-	shared := env{
-		self:   b.cfg.NodeID,
-		ctx:    b.ctx,
-		tasks:  &b.tasks,
-		logger: b.cfg.Log,
-		clock:  b.cfg.Clock,
-		events: &b.events,
-	}
-	b.tiering = tiering{ctx: b.ctx, image: b.Image}
-	common := replica.Env{
+	env := replica.Env{
 		Self:    b.cfg.NodeID,
 		Ctx:     b.ctx,
 		Tasks:   &b.tasks,
@@ -95,62 +81,57 @@ func (b *Broker) wireFeatures() {
 		Clock:   b.cfg.Clock,
 		Cluster: cluster{b},
 	}
-	b.preparer = &replica.Preparer{Env: common, Applying: &b.applying}
+	b.preparer = &replica.Preparer{Env: env, Applying: &b.applying}
 	b.disks = replica.NewDisks(b.cfg.LogDirs, b.highWatermarks, b.cfg.Log)
 	b.rewinder = &rewind.Rewinder{
-		Env:          common,
+		Env:          env,
 		Preparer:     b.preparer,
 		Disks:        b.disks,
 		Hosted:       func(tp model.TopicIDPartition) (rewind.Replica, bool) { return b.findReplica(tp) },
 		ChangeMirror: b.ChangeMirror,
 	}
-	b.txnRecovery = &txnRecovery{
-		env:      shared,
-		meta:     b,
-		logs:     b,
-		preparer: b.preparer,
-		tiering:  &b.tiering,
-		outcomes: outcomeQueries{env: shared, cluster: b},
+	b.store = &tiered.Store{Env: env}
+	b.comparer = &tiered.Comparer{Env: env, Store: b.store, Preparer: b.preparer, Rewinder: b.rewinder}
+	b.txnRecovery = &txnrecovery.Recoverer{
+		Env:      env,
+		Preparer: b.preparer,
+		Rewinder: b.rewinder,
+		Store:    b.store,
+		Comparer: b.comparer,
+		Outcomes: &txnrecovery.Queries{Env: env, Decide: b.resolveTxns},
+		Codecs:   b.cfg.Codecs,
 	}
-	b.tails = &tailGuard{
-		env:   shared,
-		meta:  b,
-		host:  b,
-		slots: make(chan struct{}, tailsAtOnce),
-		cases: make(map[*Partition]tailCase),
+	b.comparer.TxnsAtEnd = b.txnRecovery.TxnsAtEnd
+	b.promoter = &promotion.Promoter{
+		Env:          env,
+		Preparer:     b.preparer,
+		Disks:        b.disks,
+		Txns:         b.txnRecovery,
+		ChangeMirror: b.ChangeMirror,
 	}
-	b.yielder = &yielder{
-		env:           shared,
-		meta:          b,
-		eligible:      b.isrs.eligible,
-		askController: b.askController,
-		peer:          b.Peer,
-		preparer:      b.preparer,
-		ending:        make(map[leadership]bool),
-		staying:       make(map[leadership]bool),
-	}
-	b.repairer = &repairer{
-		env:         shared,
-		meta:        b,
-		logs:        b,
-		host:        b,
-		peers:       &b.peers,
-		tiering:     &b.tiering,
-		txnRecovery: b.txnRecovery,
-		tails:       b.tails,
-		yielder:     b.yielder,
-		slots:       make(chan struct{}, repairsAtOnce),
-	}
-	b.sealer = &sealer{
-		env:          shared,
-		preparer:     b.preparer,
-		txnRecovery:  b.txnRecovery,
-		changeMirror: b.ChangeMirror,
-		disks:        b.disks,
-	}
-	b.trash = &Trash{env: shared, meta: b, host: b, logDirs: b.cfg.LogDirs}
+	diverging := func(tp model.TopicIDPartition) (divergence.Replica, bool) { return b.findReplica(tp) }
+	b.guard = divergence.NewGuard(env, b.rewinder, diverging)
+	b.resigner = divergence.NewResigner(env, divergence.Config{
+		Preparer: b.preparer,
+		Rewinder: b.rewinder,
+		Guard:    b.guard,
+		Hosted:   diverging,
+		Eligible: b.isrs.eligible,
+		EndEpoch: b.endEpoch,
+	})
+	b.repairer = repair.New(env, repair.Config{
+		Peers:        cluster{b},
+		Store:        b.store,
+		Txns:         b.txnRecovery,
+		Guard:        b.guard,
+		Resigner:     b.resigner,
+		Hosted:       func(tp model.TopicIDPartition) (repair.Replica, bool) { return b.findReplica(tp) },
+		HasStore:     func() bool { return b.tier.Load() != nil },
+		InMissingDir: b.eligibleInMissingDir,
+	})
+	b.trash = &Trash{Env: env, meta: b, host: b, logDirs: b.cfg.LogDirs}
 	b.lag = &LagMeter{
-		env:         shared,
+		Env:         env,
 		meta:        b,
 		offsets:     b,
 		peer:        func(node model.NodeID) kmsg.Requestor { return b.peerOn(b.peers.lookups, node) },
@@ -159,7 +140,7 @@ func (b *Broker) wireFeatures() {
 		codecs:      b.cfg.Codecs,
 	}
 	b.retainer = &Retainer{
-		env:         shared,
+		Env:         env,
 		meta:        b,
 		settings:    b.Settings,
 		readers:     readers.New(readersHost{b}, b.cfg.AwaitsJobs),
@@ -170,10 +151,10 @@ func (b *Broker) wireFeatures() {
 // ServeFeatures adds the operations with which the features of other brokers query this broker.
 func (b *Broker) ServeFeatures(table *operation.Table) {
 	b.retainer.readers.Serve(table)
-	operation.Handle(table, outcomesOperation, acl.ClusterAction, b.txnRecovery.outcomes.serve)
-	operation.Handle(table, skipsOperation, acl.ClusterAction, b.repairer.serveSkips)
-	operation.Handle(table, compareOperation, acl.ClusterAction, b.tails.serveCompare)
-	operation.Handle(table, tailOperation, acl.ClusterAction, b.yielder.serveTail)
+	b.txnRecovery.Outcomes.Serve(table)
+	b.repairer.Serve(table)
+	b.guard.Serve(table)
+	b.resigner.Serve(table)
 	b.rewinder.Serve(table)
 	operation.Handle(table, unreadOperation, acl.ClusterAction, b.lag.serveUnread)
 	operation.Handle(table, listArrivalsOperation, acl.ClusterAction, b.serveListArrivals)

@@ -338,14 +338,10 @@ func (f *fetcher) disconnect() {
 	}
 }
 
-// fetchVersion is the preferred Fetch version. It has topic IDs, the follower's broker epoch and
-// its directory IDs.
-const fetchVersion = 17
-
 // round sends one Fetch request and processes the response. The first request on a connection does
 // not wait for data, because the connection was often opened for new partitions.
 func (f *fetcher) round(ready map[model.TopicIDPartition]*followed, maxWait time.Duration) error {
-	version, err := f.client.Version(int16(kmsg.Fetch), fetchVersion)
+	version, err := f.client.Version(int16(kmsg.Fetch), replica.FetchVersion)
 	if err != nil {
 		return err
 	}

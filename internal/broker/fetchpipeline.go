@@ -94,7 +94,7 @@ func (f *fetcher) negotiatePipeline(ctx context.Context) (bool, error) {
 func (f *fetcher) pipelineRequest(acks []byte) *kmsg.FetchRequest {
 	const noSession = -1
 	req := f.emptyRequest()
-	req.SetVersion(fetchVersion)
+	req.SetVersion(replica.FetchVersion)
 	req.SessionEpoch = noSession
 	req.UnknownTags.Set(feature.FetchPipelineTag, acks)
 	return req
@@ -110,7 +110,7 @@ func (f *fetcher) runPipeline() error {
 		flowing:    make(map[model.TopicIDPartition]*followed),
 		heard:      time.Now(),
 	}
-	p.resp.SetVersion(fetchVersion)
+	p.resp.SetVersion(replica.FetchVersion)
 	ctx, done := f.beginPipeline()
 	defer done()
 	err := p.run(ctx)

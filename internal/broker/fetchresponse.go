@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/broker/divergence"
 	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/broker/replication"
 	"ottla.dev/ottla/internal/kafka/destructive"
@@ -89,8 +90,9 @@ func (f *fetcher) applyPartition(it *followed, rp *kmsg.FetchResponseTopicPartit
 	case errors.Is(err, storage.ErrFull):
 		f.followOffsets(it, rp) // only a higher log start offset lets retention free space on a follower
 	case errors.Is(err, kerr.IneligibleReplica):
-		// The leader has accepted a loss of records, and the replicas must compare their skipped offsets (skipped.go).
-		f.b.repairer.demandComparison(p)
+		// The leader has accepted a loss of records, and the replicas must compare their skipped offsets (package
+		// repair).
+		f.b.repairer.DemandComparison(asReplica{p})
 	case errors.Is(err, errMissedTombstones):
 		err = f.startOver(it, model.Offset(rp.LogStartOffset))
 	case errors.Is(err, errHidesLaterEpoch):
@@ -103,7 +105,8 @@ func (f *fetcher) applyPartition(it *followed, rp *kmsg.FetchResponseTopicPartit
 		// A Kafka error code or a fenced log concerns only this partition. Any other error makes the whole fetcher back
 		// off.
 		var e *kerr.Error
-		if err != nil && !errors.As(err, &e) && !errors.Is(err, storage.ErrFenced) && !errors.Is(err, errTailKept) {
+		if err != nil && !errors.As(err, &e) && !errors.Is(err, storage.ErrFenced) &&
+			!errors.Is(err, divergence.ErrTailKept) {
 			return err
 		}
 	}

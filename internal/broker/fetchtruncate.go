@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/broker/divergence"
 	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/destructive"
@@ -91,8 +92,8 @@ func hidesLaterEpoch(log *storage.Log, data []byte) bool {
 // if it is unknown.
 func (f *fetcher) truncate(it *followed, to, leaderStart model.Offset) error {
 	log := it.p.Log()
-	if !f.b.tails.mayTruncate(it.p, it.epoch, to) {
-		return errTailKept
+	if !f.b.guard.MayTruncate(asReplica{it.p}, it.epoch, to) {
+		return divergence.ErrTailKept
 	}
 	// After a crash, the old high watermark would make the records that replace the truncated ones count as committed.
 	if to < it.p.High() {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"ottla.dev/ottla/internal/broker/divergence"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage"
@@ -60,7 +61,7 @@ func (b *Broker) Housekeep(ctx context.Context, f *storage.LogDir) error {
 		c.next = start
 	}
 	// This task does not wait for the initial delay, because a replica needs the checkpoint to know after a crash which
-	// of its records are committed (tail.go).
+	// of its records are committed (package divergence).
 	every := ms(s.Long(config.ReplicaHighWatermarkCheckpointIntervalMs))
 	tasks = append(tasks, &periodicTask{
 		every: every,
@@ -108,7 +109,8 @@ func (b *Broker) retain(f *storage.LogDir) error {
 	var errs error
 	for p := range b.hosted(f) {
 		start := p.StartOffset()
-		err := errors.Join(b.retainer.expire(p, now), p.expireSetAside(now))
+		expires := p.Topic.Settings().Expires()
+		err := errors.Join(b.retainer.expire(p, now), divergence.ExpireSetAside(asReplica{p}, expires, now))
 		if p.StartOffset() != start {
 			// Followers delete only when they learn of the new log start offset.
 			p.notifyWatchers()
@@ -135,8 +137,8 @@ func (p *Partition) expirable() model.Offset {
 }
 
 // expireProducers removes the state of idle producers from the logs of a log directory. A producer that imports old
-// records looks idle at once, because its age comes from the records' timestamps, and without its state a retry would be
-// appended twice. So a producer stays if it has written since the previous call.
+// records looks idle at once, because its age comes from the records' timestamps, and without its state a retry would
+// be appended twice. So a producer stays if it has written since the previous call.
 func (b *Broker) expireProducers(f *storage.LogDir) {
 	now := b.cfg.Clock.Earliest()
 	for p := range b.hosted(f) {

@@ -35,7 +35,7 @@ func (b *Broker) Integrity(tp model.TopicPartition) *integrity.Report {
 	case p == nil:
 	case p.Log() != nil:
 		in := integrityOf(p.Log())
-		if from, found := b.tails.conflict(p); found {
+		if from, found := b.guard.Conflict(asReplica{p}); found {
 			in.ConflictFrom = &from
 		}
 		return in

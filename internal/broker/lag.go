@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/coord"
 	"ottla.dev/ottla/internal/coord/group"
 	"ottla.dev/ottla/internal/coord/sharegroup"
@@ -35,7 +36,7 @@ const lagTimeout = 2 * time.Second
 
 // LagMeter computes the lag of the groups that this broker coordinates.
 type LagMeter struct {
-	env
+	replica.Env
 
 	meta        metadataView
 	offsets     offsetSource
@@ -72,7 +73,7 @@ func (m *LagMeter) registerGroupMetrics(t *metric.Collector) {
 		"Age of the oldest record of the topic that the group has not read, by the record's "+
 			"timestamp. 0 if the group has read all records, and absent if it is unknown.", "group", "topic")
 	t.Register(func(s metric.Scrape) {
-		ctx, cancel := context.WithTimeout(m.ctx, lagTimeout)
+		ctx, cancel := context.WithTimeout(m.Ctx, lagTimeout)
 		defer cancel()
 		groups := m.groupsWithProgress(ctx)
 		img := m.meta.Image()
@@ -121,7 +122,7 @@ type GroupOffset struct {
 
 // GroupOffsets returns the offsets of the groups that this broker coordinates. It waits for at most lagTimeout.
 func (m *LagMeter) GroupOffsets() (all []GroupOffset) {
-	ctx, cancel := context.WithTimeout(m.ctx, lagTimeout)
+	ctx, cancel := context.WithTimeout(m.Ctx, lagTimeout)
 	defer cancel()
 	groups := m.localGroups(ctx)
 	ends := m.ends(ctx, groups)

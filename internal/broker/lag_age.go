@@ -61,7 +61,7 @@ func (m *LagMeter) oldestUnread(img *image.Image, lags topicLags) map[[2]string]
 	}
 
 	// Send one request to each leader, all in parallel.
-	ctx, cancel := context.WithTimeout(m.ctx, ageTimeout)
+	ctx, cancel := context.WithTimeout(m.Ctx, ageTimeout)
 	defer cancel()
 	var mu sync.Mutex
 	var calls sync.WaitGroup

@@ -49,7 +49,7 @@ func (a *assigner) check(p *Partition, part *image.Partition) {
 	}
 	want := log.LogDir().ID()
 	// A replica that has lost records reports its directory as lost. The controller then removes it from the ISR and
-	// does not elect it until it has been repaired (repair.go).
+	// does not elect it until it has been repaired (package repair).
 	if replica.Ineligible(asReplica{p}, part) {
 		want = model.DirLost
 	}

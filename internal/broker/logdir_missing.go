@@ -20,7 +20,7 @@ import (
 // this file decides what takes the place of a missing log:
 //
 //   - If another replica leads, the new log follows it.
-//   - If none does, or the missing log is eligible to lead, the new log is incomplete (repair.go). The
+//   - If none does, or the missing log is eligible to lead, the new log is incomplete (package repair). The
 //     controller then keeps the old directory's ID, and can elect that log when its disk is back.
 //   - A partition's only replica gets no log until the loss is accepted. The metadata keeps naming the
 //     old directory, so the controller elects no leader, and a start with the disk finds all as it was.
@@ -40,7 +40,7 @@ func (b *Broker) dirMissing(part *image.Partition) bool {
 
 // checkNewLog returns an error if a new, empty log would take the place of a partition's only replica.
 func (b *Broker) checkNewLog(p *Partition, part *image.Partition) error {
-	if !b.dirMissing(part) || !replica.Sole(asReplica{p}, part) || p.mayStartEmpty.Load() {
+	if !b.dirMissing(part) || !replica.Sole(asReplica{p}, part) || b.mayStartEmpty.Find(asReplica{p}) != nil {
 		return nil
 	}
 	if p.Topic.Settings().UncleanElection {
@@ -125,7 +125,7 @@ func (b *Broker) startEmpty(p *Partition, by string) error {
 		return ErrNoPartition
 	}
 	if p.awaitsDir() { // otherwise another request was faster
-		p.mayStartEmpty.Store(true)
+		b.mayStartEmpty.Of(asReplica{p})
 		b.events.accepted.Add(1)
 		cause := destructive.Cause{Kind: destructive.LossAccepted, Why: startsEmpty, By: by}
 		b.Record(cause.In(p.Name(), 0, 0, 0))

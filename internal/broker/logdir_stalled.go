@@ -186,7 +186,11 @@ func (b *Broker) openLater(p *Partition, part *image.Partition) {
 func (b *Broker) opened(p *Partition, part *image.Partition, log *storage.Log, err error) {
 	if err != nil {
 		b.cfg.Log.Error("cannot open log; the replica is offline", "partition", p.Name().String(), "error", err)
-		p.role.Store(&replica.Role{Leader: model.NoNode, Epoch: part.LeaderEpoch, Dead: fmt.Errorf("%w: %w", ErrLogDir, err)})
+		p.role.Store(&replica.Role{
+			Leader: model.NoNode,
+			Epoch:  part.LeaderEpoch,
+			Dead:   fmt.Errorf("%w: %w", ErrLogDir, err),
+		})
 		if errors.Is(err, storage.ErrFull) {
 			b.reopenLater(p)
 		}

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"ottla.dev/ottla/internal/broker/repair"
 	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/destructive"
@@ -301,7 +302,7 @@ func (b *Broker) applyRole(p *Partition, part *image.Partition) {
 		Moving:           len(part.Adding)+len(part.Removing) > 0,
 		Joining:          joiningReplicas(part),
 		DefaultMinInsync: defaults.MinInsync(len(part.Replicas), len(part.Adding), len(part.Removing)),
-		Awaited:          awaitedReplicas(part),
+		Awaited:          repair.AwaitedReplicas(part),
 	}
 	inSync := r.Leader != model.NoNode && r.Leader != p.self && contains(r.ISR, p.self)
 	r.Unverified = b.loading || p.Role().Unverified && !inSync
@@ -336,12 +337,12 @@ func (b *Broker) applyRole(p *Partition, part *image.Partition) {
 	if r.Leading && b.rewinder.Pending(asReplica{p}) {
 		b.rewinder.WatchOrder(asReplica{p})
 	}
-	if p.needsRepair() {
-		b.repairer.start(p)
+	if b.repairer.Needed(asReplica{p}) {
+		b.repairer.Start(asReplica{p})
 	}
 	// A fetch claims that the follower has the leader's records below its offset. It must wait while the log has lost
-	// records, or may differ after an accepted loss (skipped.go).
-	if ready && !replica.HasHoles(asReplica{p}) && !p.mustCompareSkips() {
+	// records, or may differ after an accepted loss (package repair).
+	if ready && !replica.HasHoles(asReplica{p}) && !b.repairer.MustCompareSkips(asReplica{p}) {
 		b.fetchers.follow(p)
 	} else {
 		b.fetchers.unfollow(p)
@@ -361,10 +362,11 @@ func (b *Broker) mayFence(p *Partition, r *replica.Role, part *image.Partition, 
 		return true
 	}
 	// An incomplete replica must not start to lead, or followers would truncate to its log.
-	if replica.Ineligible(asReplica{p}, part) || b.yielder.awaitsLaterEpoch(p, r, p.Log().Repair().Skips()) {
+	elected := asReplica{p}
+	if replica.Ineligible(elected, part) || b.resigner.AwaitsLaterEpoch(elected, r, p.Log().Repair().Skips()) {
 		return false
 	}
-	return !b.yielder.awaitsComparison(p, r) && !b.awaitsChain(p, r, handover)
+	return !b.resigner.AwaitsComparison(elected, r) && !b.comparer.AwaitsChain(elected, r, handover)
 }
 
 // mayLead reports whether a new leader, whose log is fenced, may serve clients. It may not while it has yet to append
@@ -372,11 +374,11 @@ func (b *Broker) mayFence(p *Partition, r *replica.Role, part *image.Partition, 
 func (b *Broker) mayLead(p *Partition, r *replica.Role, handover *mirror.Handover) bool {
 	// The order matters. The last step aborts any transaction whose outcome the coordinators do not know, so the other
 	// sources of outcomes come first.
-	if b.sealer.awaitsSeal(p, r, handover) || b.txnRecovery.awaitsTieredMarkers(p, r) {
+	if b.promoter.AwaitsPromotion(asReplica{p}, r, handover) || b.txnRecovery.AwaitsTieredMarkers(asReplica{p}, r) {
 		return false
 	}
 	b.trash.endDeletedTxns(p, r.Epoch)
-	return !b.txnRecovery.awaitsOutcomes(p, r)
+	return !b.txnRecovery.AwaitsOutcomes(asReplica{p}, r)
 }
 
 // drop removes a deleted topic from the table and stops its replicas. With keep, the topic can still be undeleted, and
@@ -405,6 +407,7 @@ func (b *Broker) stop(p *Partition, why error) {
 	b.assigns.forget(p)
 	b.coordinate(p)
 	b.moves.cancel(p)
+	b.repairer.Forget(asReplica{p})
 }
 
 // markStrays renames the logs that the image does not assign to this broker. It deletes nothing, so

@@ -180,7 +180,7 @@ func (b *Broker) registerReplicaMetrics(t *metric.Collector) {
 		isr(s, float64(e.grown.Load()), "expand")
 		isr(s, float64(e.unaltered.Load()), "failed")
 		unclean(s, float64(e.unclean.Load()))
-		unresolved(s, float64(e.unresolved.Load()))
+		unresolved(s, float64(b.txnRecovery.Unresolved()))
 		bytes(s, float64(e.fetched.Load()))
 	})
 }
@@ -204,8 +204,8 @@ func (b *Broker) registerIntegrityMetrics(t *metric.Collector) {
 			}
 		}
 		incomplete(s, float64(n))
-		restored(s, float64(b.events.restored.Load()))
-		accepted(s, float64(b.events.accepted.Load()))
+		restored(s, float64(b.repairer.Restored()))
+		accepted(s, float64(b.repairer.Accepted()+b.events.accepted.Load()))
 		unreadable(s, float64(b.events.unreadable.Load()))
 		for _, f := range b.cfg.LogDirs {
 			at := int64(0)

@@ -12,7 +12,6 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/storage"
-	"ottla.dev/ottla/internal/sys/iolock"
 )
 
 // Errors returned by partition operations. Package api maps them to Kafka's error codes.
@@ -35,6 +34,8 @@ var (
 // waits in polls. When the log reports a sync or a follower fetches, the high watermark is computed again. Once it
 // reaches 100, the goroutine that moved it acknowledges the write and wakes the consumer. A partition therefore needs
 // no goroutine of its own.
+//
+// A Partition has only what writes, reads and replication need. Features keep their state in a replica.Table.
 type Partition struct {
 	Topic *Topic
 	Index int32
@@ -48,9 +49,6 @@ type Partition struct {
 
 	// log is nil if it could not be opened. A move to another log directory replaces it.
 	log atomic.Pointer[storage.Log]
-
-	// mayStartEmpty is set once the loss of the replica's log directory has been accepted.
-	mayStartEmpty atomic.Bool
 
 	// role is replaced by the goroutine that applies metadata. It changes together with the lead
 	// field, while mu is held.
@@ -93,13 +91,6 @@ type Partition struct {
 	// deletePolls holds the DeleteRecords requests that wait for followers to advance their log start offsets.
 	deletePolls map[*Poll]struct{}
 
-	// repairing is set while a goroutine repairs the replica (repair.go).
-	repairing atomic.Bool
-	// patching is held while a storage.Patch exists, because all patches of a log use the same file.
-	patching iolock.Mutex
-	// skips tracks which replicas agree on the accepted losses (skipped.go).
-	skips skipComparisons
-
 	// heldTombstones is the number of expired tombstones and markers that the last compaction kept for
 	// other replicas (tombstones.go).
 	heldTombstones atomic.Int64
@@ -119,7 +110,7 @@ type Partition struct {
 	outcomes outcomes
 	history  writeHistory
 
-	// remote describes the part of a tiered partition that is in the object store (tier.go).
+	// remote has what a read needs to know about the part of the log that is in the object store (tier.go).
 	remote remote
 
 	// durable holds the rounds of a fetcher that wait for replicated records to be synced (fetchsync.go).

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"ottla.dev/ottla/internal/broker/repair"
 	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/broker/replication"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -80,8 +81,8 @@ func (p *Partition) Read(r Read) (s Slice) {
 		return s
 	}
 	p.noteReader(r.Replica)
-	// A replica that fetches lost records (restore.go) is not following, and its offset acknowledges nothing.
-	follows := r.Replica >= 0 && r.Broker != restoring
+	// A replica that fetches lost records (package repair) is not following, and its offset acknowledges nothing.
+	follows := r.Replica >= 0 && r.Broker != repair.RestoreEpoch
 	if follows {
 		if s.Err = p.checkFollower(&r, s.Role); s.Err != nil {
 			return s
@@ -145,6 +146,18 @@ func (p *Partition) Read(r Read) (s Slice) {
 		s.High = p.High() // this fetch may just have advanced the high watermark
 	}
 	return s
+}
+
+// checkFollower returns an error if the leader must not serve a follower's fetch.
+func (p *Partition) checkFollower(r *Read, role *replica.Role) error {
+	if r.Replica == role.Leader || !contains(role.Replicas, r.Replica) {
+		return ErrNotLeader
+	}
+	// After an accepted loss, two logs can differ although their offsets and leader epochs match.
+	if skips := p.Log().Repair().Skips(); len(skips) > 0 {
+		return p.broker().repairer.CheckFollower(asReplica{p}, role.Epoch, skips, r.Replica, r.Broker)
+	}
+	return nil
 }
 
 // readBatches reads the batches below beforeGap, where the next range of skipped offsets begins (gaps.go). If there are
@@ -218,9 +231,9 @@ func (p *Partition) outOfRange(r *Read, start, end model.Offset) (*Pending, erro
 
 // mayLackHistoryOf reports whether a reader that is ahead of this replica must wait for the next leader, instead of
 // truncating its log or resetting its position. A follower is told to truncate by a leader that has merely restarted,
-// because it then shows its records to that leader (tail.go).
+// because it then shows its records to that leader (package divergence).
 func (p *Partition) mayLackHistoryOf(r *Read) bool {
-	return r.Broker != restoring && p.HistoryIncomplete() || r.Replica < 0 && p.Role().AwaitsEligible
+	return r.Broker != repair.RestoreEpoch && p.HistoryIncomplete() || r.Replica < 0 && p.Role().AwaitsEligible
 }
 
 // awaitsGapTo reports whether a standby's mirror ends in a range of skipped offsets (a gap) that reaches the given
@@ -270,7 +283,7 @@ func (p *Partition) readLog(r *Read, limit model.Offset, s *Slice) {
 		s.Chunk, s.Err = log.Read(r.Offset, limit, r.MaxBytes, r.MinOne)
 	}
 	// Only older data, and data for a repair, is checked for corruption (scrub.go).
-	if s.Chunk.Len() > 0 && (log.Cold(r.Offset) || r.Broker == restoring) {
+	if s.Chunk.Len() > 0 && (log.Cold(r.Offset) || r.Broker == repair.RestoreEpoch) {
 		p.checkRead(log, r, s)
 	}
 	if s.Err == nil {
@@ -300,7 +313,8 @@ func (p *Partition) Unchanged(r *Read, saw *Slice) bool {
 func (p *Partition) serve(r Read) (*replica.Role, error) {
 	role, err := p.Lead(r.Epoch)
 	// Any replica serves a fetch for lost records.
-	if r.Replica >= 0 && r.Broker == restoring && errors.Is(err, ErrNotLeader) && role.Dead == nil && p.Log() != nil {
+	if r.Replica >= 0 && r.Broker == repair.RestoreEpoch && errors.Is(err, ErrNotLeader) && role.Dead == nil &&
+		p.Log() != nil {
 		return role, nil
 	}
 	// A follower serves consumers that support it (KIP-392). An elected leader that is still preparing its log does

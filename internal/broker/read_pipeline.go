@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"ottla.dev/ottla/internal/broker/repair"
 	"ottla.dev/ottla/internal/kafka/model"
 )
 
@@ -137,7 +138,7 @@ func (u *deferredWatchers) hurry() {
 // If the result is idle, the call need not be repeated until the partition notifies the follower's Watcher.
 func (p *Partition) Confirm(r *Read, now time.Time) (idle bool) {
 	role, err := p.Lead(r.Epoch)
-	if err != nil || role.Epoch != r.Epoch || r.Broker == restoring || p.mustRebuild(r, p.StartOffset()) {
+	if err != nil || role.Epoch != r.Epoch || r.Broker == repair.RestoreEpoch || p.mustRebuild(r, p.StartOffset()) {
 		return false
 	}
 	return p.fetched(r, role, now)

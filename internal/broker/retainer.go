@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/broker/readers"
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -30,7 +31,7 @@ const (
 
 // A Retainer decides how far retention may go, given the progress of sinks, views and share groups.
 type Retainer struct {
-	env
+	replica.Env
 
 	meta     metadataView
 	settings func() *config.Config
@@ -136,7 +137,7 @@ func (r *Retainer) expire(p *Partition, now time.Time) error {
 	high := p.expirable()
 	if high > log.StartOffset() && cleanup.Delete && cleanup.RetentionMs >= 0 {
 		segments := log.Segments()
-		limit, err := r.Limit(r.ctx, p, now, func(now time.Time, through model.Offset) (model.Offset, error) {
+		limit, err := r.Limit(r.Ctx, p, now, func(now time.Time, through model.Offset) (model.Offset, error) {
 			last := sort.Search(len(segments)-1, func(i int) bool { return segments[i].End > through })
 			return log.Expired(cleanup, now, min(high, segments[last].End))
 		})
@@ -159,7 +160,7 @@ func (r *Retainer) awaitsTombstones(ctx context.Context, p *Partition) func(mode
 		if !waits || last < wait.Offset {
 			return false
 		}
-		if wait.DiskFull || !r.clock.Earliest().Before(until) {
+		if wait.DiskFull || !r.Clock.Earliest().Before(until) {
 			if !recorded && wait.Unknown == nil && p.Role().Leading {
 				recorded = true
 				p.Log().Record(waitEnded("the removal of tombstones", wait), last, last, 0)
@@ -189,10 +190,10 @@ func (r *Retainer) reviewHolds(now time.Time) {
 		lasts := p != nil && p.ID() == h.ID && p.Log() != nil && p.Role().Leading &&
 			p.StartOffset() <= h.From && now.Before(h.Until)
 		if lasts && h.Tombstones {
-			h.Wait, lasts = r.waitOf(r.ctx, p, tombstoneConfig)
+			h.Wait, lasts = r.waitOf(r.Ctx, p, tombstoneConfig)
 			lasts = lasts && !h.Wait.DiskFull
 		} else if lasts {
-			h.Wait, lasts = r.waitOf(r.ctx, p, retentionConfig)
+			h.Wait, lasts = r.waitOf(r.Ctx, p, retentionConfig)
 			lasts = lasts && p.Topic.Settings().Expires()
 		}
 		if lasts && h.Wait.Offset <= h.From {

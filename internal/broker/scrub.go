@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"ottla.dev/ottla/internal/broker/repair"
 	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/storage"
@@ -20,7 +21,7 @@ import (
 //
 // This file finds corruption in an open log in two ways: by a background scan (the scrub), and by verifying a limited
 // share of the older data that fetches read. Recently written records are not verified again when they are fetched. A
-// log that is found corrupt starts its repair (repair.go).
+// log that is found corrupt starts its repair (package repair).
 
 const (
 	// minExtentPause is the minimum time between two updates of a log directory's .ottla_durable
@@ -146,7 +147,7 @@ func (c *readChecks) selects(p *Partition, r *Read, n int64) bool {
 // checkRead verifies the batches that a fetch has read, if the read is selected for verification. It is called only for
 // older data and for repairs. Such reads by a follower outside the ISR or by a repair are always selected.
 func (p *Partition) checkRead(log *storage.Log, r *Read, s *Slice) {
-	copies := r.Replica >= 0 && (r.Broker == restoring || !contains(s.Role.ISR, r.Replica))
+	copies := r.Replica >= 0 && (r.Broker == repair.RestoreEpoch || !contains(s.Role.ISR, r.Replica))
 	if !copies && !p.isrs.b.checks.selects(p, r, s.Chunk.Len()) {
 		return
 	}
@@ -158,7 +159,8 @@ func (p *Partition) checkRead(log *storage.Log, r *Read, s *Slice) {
 // ReadError wraps err in ErrLost if only an operator can resolve the loss. Corruption that is being
 // repaired is returned unchanged, since a retry will succeed.
 func (p *Partition) ReadError(role *replica.Role, err error) error {
-	if errors.Is(err, storage.ErrCorrupt) && len(role.Replicas) == 1 && !p.Log().Repair().Suspect() && replica.HasHoles(asReplica{p}) {
+	if errors.Is(err, storage.ErrCorrupt) && len(role.Replicas) == 1 && !p.Log().Repair().Suspect() &&
+		replica.HasHoles(asReplica{p}) {
 		return fmt.Errorf("%w: %w", ErrLost, err)
 	}
 	return err

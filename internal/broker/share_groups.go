@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/broker/tiered"
 	"ottla.dev/ottla/internal/coord/share"
 	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -31,7 +32,7 @@ func (p *Partition) ReadBatches(r storage.BatchRead) (Slice, []storage.BatchSumm
 	}
 	// The offset has left the disk or is corrupt there, but the object store has it.
 	if p.storeHas(r.From, s.Err) {
-		got, pending := p.readRemote(RemoteRead{BatchRead: r, Summarize: true})
+		got, pending := p.readRemote(tiered.RemoteRead{BatchRead: r, Summarize: true})
 		if got.ContinueAt > 0 && got.ContinueAt < r.Limit {
 			r.From = got.ContinueAt
 			return p.ReadBatches(r)

@@ -1,14 +1,12 @@
 package broker
 
 import (
-	"context"
 	"iter"
 	"sync/atomic"
 
-	"ottla.dev/ottla/internal/broker/replica"
+	"ottla.dev/ottla/internal/broker/tiered"
 	"ottla.dev/ottla/internal/coord/chain"
 	"ottla.dev/ottla/internal/kafka/model"
-	"ottla.dev/ottla/internal/metadata/image"
 )
 
 // A tiered partition has two start offsets. If offsets 0 to 999 have left the disk for the object store, its
@@ -24,8 +22,6 @@ type remote struct {
 	chain atomic.Pointer[chain.Chain]
 	// noChain is set once a lookup in the catalog has found no chain, for a partition whose topic is not tiered.
 	noChain atomic.Bool
-	// expiryDue is set while local retention waits for package tier.
-	expiryDue atomic.Bool
 	// leaderStart is, on a follower, the log start offset that a leader has last reported.
 	leaderStart atomic.Int64
 }
@@ -93,36 +89,5 @@ func (p *Partition) StartOffset() model.Offset {
 	return min(start, local)
 }
 
-// tiering is the broker's access to tiered storage. Package tier imports this package, so its parts are set after New.
-type tiering struct {
-	comparisons replica.Preparations
-	ctx         context.Context
-	image       func() *image.Image
-
-	chains     Chains                     // nil without tiered storage
-	remoteLogs atomic.Pointer[RemoteLogs] // nil until the broker has an object store, and never again
-	tier       atomic.Pointer[Tier]       // nil while the broker has no object store
-}
-
-// remote returns the reader of the object store, or nil.
-func (t *tiering) remote() RemoteLogs {
-	if r := t.remoteLogs.Load(); r != nil {
-		return *r
-	}
-	return nil
-}
-
-// hasCatalog reports whether any partition can have a chain.
-func (t *tiering) hasCatalog() bool {
-	_, exists := t.image().Topic(model.TierTopic)
-	return exists && t.chains != nil
-}
-
-// loadChain reads the committed chain of a partition. It is empty if there is none.
-func (t *tiering) loadChain(p *Partition) (chain.Chain, error) {
-	if _, used := t.image().Topic(model.TierTopic); !used {
-		return chain.Chain{}, nil
-	}
-	chains, err := t.chains.Get(t.ctx, p.id())
-	return chains[p.id()], err
-}
+// SetChains gives the broker the catalog of remote segments. It must be called before Load.
+func (b *Broker) SetChains(c tiered.Chains) { b.store.Chains = c }

@@ -3,13 +3,12 @@ package broker
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"ottla.dev/ottla/internal/broker/replica"
+	"ottla.dev/ottla/internal/broker/tiered"
 	"ottla.dev/ottla/internal/coord/chain"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage"
-	"ottla.dev/ottla/internal/storage/format"
 )
 
 // A tiered partition may have offsets 0 to 999 only in the object store, and the rest on disk. Offset 1000 is then its
@@ -25,50 +24,9 @@ var (
 	// ErrMovedToTier is the response to a follower, which does not copy remote records but starts after them
 	// (tier_follower.go).
 	ErrMovedToTier = errors.New("the offset has moved to tiered storage")
-	// ErrRemote means that the store is unavailable, and a later attempt may succeed.
-	ErrRemote = errors.New("the records cannot be read from the object store now")
-	// ErrRemoteLost means that the store has responded, but an object is missing or corrupt.
-	ErrRemoteLost = errors.New("records are missing or corrupt in the object store")
 	// ErrChainUnknown means that the replica has yet to load the chain that a response depends on.
 	ErrChainUnknown = errors.New("the list of the partition's remote segments is not loaded yet")
 )
-
-// RemoteLogs reads the segments of chains. Its errors wrap ErrRemote or ErrRemoteLost, or come from the context.
-// Package tier/remote implements it.
-type RemoteLogs interface {
-	// Read returns cached batches, and never waits for the store.
-	Read(c *chain.Chain, r RemoteRead) RemoteSlice
-	// OffsetForTime finds the first record below limit whose timestamp is ts or later.
-	OffsetForTime(ctx context.Context, c *chain.Chain, ts int64, limit model.Offset) (storage.OffsetTime, bool, error)
-	// MaxTimestamp finds the first record below limit with the largest timestamp, if that is least or later.
-	MaxTimestamp(ctx context.Context, c *chain.Chain, least int64, limit model.Offset) (storage.OffsetTime, bool, error)
-	// OpenTxnsAt returns the state of the producers whose transactions are open after the records below end.
-	OpenTxnsAt(ctx context.Context, c *chain.Chain, end model.Offset) ([]format.ProducerEntry, error)
-	// AbortedAt returns the aborted transactions that overlap an offset of the chain.
-	AbortedAt(ctx context.Context, c *chain.Chain, offset model.Offset) ([]format.AbortedTxn, error)
-}
-
-// RemoteRead selects batches of a chain. The chain must contain the offset From.
-type RemoteRead struct {
-	storage.BatchRead
-	Partition  model.TopicPartition
-	LocalStart model.Offset // read-ahead ends here
-	Summarize  bool         // set RemoteSlice.Batches
-	CachedOnly bool         // start no download
-}
-
-// RemoteSlice is the result of a RemoteRead.
-type RemoteSlice struct {
-	Chunk   storage.Chunk
-	Aborted []format.AbortedTxn // set if the read is Committed
-	Batches []storage.BatchSummary
-	// ContinueAt is the chain's end if the chain has no batch from the requested offset on, and otherwise 0.
-	ContinueAt model.Offset
-	// Retry is set if the batches are not cached. Its Done channel is closed when the read is worth repeating.
-	Retry context.Context
-	// Err is why the last download failed. It is set only together with Retry.
-	Err error
-}
 
 // Pending describes a consumer's read that has to wait for the object store or for the chain. Park waits for both. The
 // caller should wait even if Err is set, because an immediate response would make the client retry in a tight loop.
@@ -87,20 +45,17 @@ func (p *Pending) Downloading() bool { return p.retry != nil && p.Err == nil }
 // records. Otherwise a store that is merely down is not reported, since clients react to an error by
 // pausing or by refreshing their metadata. p may be nil.
 func (p *Pending) Failure(idle bool) error {
-	if p == nil || !idle && errors.Is(p.Err, ErrRemote) {
+	if p == nil || !idle && errors.Is(p.Err, tiered.ErrRemote) {
 		return nil
 	}
 	return p.Err
 }
 
 // SetRemoteLogs enables reads from the object store. It may be called at any time.
-func (b *Broker) SetRemoteLogs(r RemoteLogs) { b.tiering.remoteLogs.Store(&r) }
+func (b *Broker) SetRemoteLogs(r tiered.RemoteLogs) { b.store.SetRemote(r) }
 
 // LogDirs returns the log directories that were opened at startup.
 func (b *Broker) LogDirs() []*storage.LogDir { return b.cfg.LogDirs }
-
-// errNoStore is for a broker that has a replica of a tiered topic but no store.
-var errNoStore = fmt.Errorf("%w: this broker needs remote.log.storage.system.enable and ottla.tier.url", ErrRemote)
 
 // exactChain returns the chain, or nil unless it is known to have the current log start offset.
 func (p *Partition) exactChain() *chain.Chain {
@@ -112,20 +67,20 @@ func (p *Partition) exactChain() *chain.Chain {
 
 // awaitChain returns a Pending that waits until the partition has another chain than seen, which may be nil.
 func (p *Partition) awaitChain(seen *chain.Chain) *Pending {
-	if p.isrs.b.tiering.remote() == nil {
-		return &Pending{chain: seen, Err: errNoStore}
+	if p.broker().store.Remote() == nil {
+		return &Pending{chain: seen, Err: tiered.ErrNoStore}
 	}
 	return &Pending{chain: seen}
 }
 
 // readRemote reads from the chain. The slice is empty if the read is pending.
-func (p *Partition) readRemote(r RemoteRead) (RemoteSlice, *Pending) {
-	logs := p.isrs.b.tiering.remote()
+func (p *Partition) readRemote(r tiered.RemoteRead) (tiered.RemoteSlice, *Pending) {
+	logs := p.broker().store.Remote()
 	// Load seen first, so that a chain which arrives during this read makes Park fire at once.
 	seen := p.Chain()
 	c := p.exactChain()
 	if logs == nil || c == nil || r.From < c.Start || r.From >= c.End {
-		return RemoteSlice{}, p.awaitChain(seen)
+		return tiered.RemoteSlice{}, p.awaitChain(seen)
 	}
 	r.Partition = p.Name()
 	r.LocalStart = p.Log().StartOffset()
@@ -134,11 +89,11 @@ func (p *Partition) readRemote(r RemoteRead) (RemoteSlice, *Pending) {
 		return got, nil
 	}
 	pending := &Pending{Err: got.Err, chain: seen, retry: got.Retry}
-	if errors.Is(got.Err, ErrRemoteLost) && (!p.Role().Leading || p.ProbablyDeposed()) {
+	if errors.Is(got.Err, tiered.ErrRemoteLost) && (!p.Role().Leading || p.ProbablyDeposed()) {
 		// This replica's chain may be outdated, and retention may have deleted the object.
 		pending.Err = ErrNotLeader
 	}
-	return RemoteSlice{}, pending
+	return tiered.RemoteSlice{}, pending
 }
 
 // fetchRemote fills in the records of a fetch that the local log cannot serve.
@@ -147,8 +102,8 @@ func (p *Partition) fetchRemote(r *Read, limit model.Offset, s *Slice) {
 		s.Err = ErrMovedToTier
 		return
 	}
-	var got RemoteSlice
-	got, s.Pending = p.readRemote(RemoteRead{
+	var got tiered.RemoteSlice
+	got, s.Pending = p.readRemote(tiered.RemoteRead{
 		BatchRead: storage.BatchRead{
 			From:      r.Offset,
 			Through:   replica.NoEnd,

@@ -27,7 +27,7 @@ type Tier struct {
 }
 
 // SetTier connects the broker to tiered storage, or disconnects it for nil. It may be called at any time.
-func (b *Broker) SetTier(t *Tier) { b.tiering.tier.Store(t) }
+func (b *Broker) SetTier(t *Tier) { b.tier.Store(t) }
 
 // Expires reports whether retention may raise the topic's log start offsets.
 func (s *Settings) Expires() bool {
@@ -64,12 +64,12 @@ func (p *Partition) ExpiredLocally(now time.Time) (model.Offset, error) {
 // package tier first has to find the records in the store.
 func (p *Partition) noteLocalExpiry() error {
 	end, err := p.LocalExpiry()
-	p.remote.expiryDue.Store(end != model.NoOffset)
+	p.broker().store.NoteExpiry(asReplica{p}, end != model.NoOffset)
 	return err
 }
 
 // TakeLocalExpiry reports whether a retention check has found expired local segments since the last call.
-func (p *Partition) TakeLocalExpiry() bool { return p.remote.expiryDue.Swap(false) }
+func (p *Partition) TakeLocalExpiry() bool { return p.broker().store.TakeExpiry(asReplica{p}) }
 
 // LocalExpiry returns the offset below which ExpireLocal would delete segments, or NoOffset.
 func (p *Partition) LocalExpiry() (model.Offset, error) {
@@ -91,4 +91,12 @@ func (p *Partition) uploaded() model.Offset {
 		return model.NoOffset
 	}
 	return min(p.High(), c.End, p.rewindLimit())
+}
+
+// MayDropRemote reports whether a leader may remove the remote segments that its log lacks. last is the leader epoch of
+// their last commit. The store can have the only copy of these records, and an absent replica may yet show that the
+// leader's disk has gone back.
+func (b *Broker) MayDropRemote(p *Partition, last model.Epoch) bool {
+	return len(p.Role().Absent()) == 0 || p.Topic.isMirror() ||
+		b.guard.LossAccepted(asReplica{p}, b.incomingImage(), last)
 }

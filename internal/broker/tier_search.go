@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 
+	"ottla.dev/ottla/internal/broker/tiered"
 	"ottla.dev/ottla/internal/coord/chain"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage"
@@ -23,7 +24,7 @@ func (p *Partition) ExactStart() (model.Offset, error) {
 	start := p.StartOffset()
 	// Even a start that equals the local log's start may be too low. The previous leader may have committed a deletion
 	// in the chain, and reported it to a client, before any follower heard of it.
-	if !known && (start < p.Log().StartOffset() || p.isrs.b.tiering.hasCatalog()) {
+	if !known && (start < p.Log().StartOffset() || p.broker().store.HasCatalog()) {
 		return model.NoOffset, ErrChainUnknown
 	}
 	c := p.Chain()
@@ -118,7 +119,7 @@ func (p *Partition) OffsetForTime(ctx context.Context, ts int64, limit model.Off
 			return storage.OffsetTime{}, false, err
 		}
 		if c != nil {
-			found, ok, err := p.isrs.b.tiering.remote().OffsetForTime(ctx, c, ts, min(local, limit))
+			found, ok, err := p.broker().store.Remote().OffsetForTime(ctx, c, ts, min(local, limit))
 			if p.expiredMeanwhile(c, err) {
 				continue
 			}
@@ -152,7 +153,7 @@ func (p *Partition) MaxTimestamp(ctx context.Context, limit model.Offset) (stora
 	if ok {
 		least = found.Timestamp
 	}
-	earlier, better, err := p.isrs.b.tiering.remote().MaxTimestamp(ctx, c, least, min(local, limit))
+	earlier, better, err := p.broker().store.Remote().MaxTimestamp(ctx, c, least, min(local, limit))
 	if p.expiredMeanwhile(c, err) {
 		return p.MaxTimestamp(ctx, limit)
 	}
@@ -165,7 +166,7 @@ func (p *Partition) MaxTimestamp(ctx context.Context, limit model.Offset) (stora
 // expiredMeanwhile reports whether a search of a chain may have failed because retention has since
 // deleted an object.
 func (p *Partition) expiredMeanwhile(searched *chain.Chain, err error) bool {
-	return errors.Is(err, ErrRemoteLost) && p.StartOffset() > searched.Start
+	return errors.Is(err, tiered.ErrRemoteLost) && p.StartOffset() > searched.Start
 }
 
 // RetryForChain calls lookup until its error is not ErrChainUnknown, or until ctx ends. Between the calls
@@ -206,8 +207,8 @@ func (p *Partition) chainBelow(local model.Offset) (*chain.Chain, error) {
 	if !p.Tiered() || p.StartOffset() >= local {
 		return nil, nil
 	}
-	if p.isrs.b.tiering.remote() == nil {
-		return nil, errNoStore
+	if p.broker().store.Remote() == nil {
+		return nil, tiered.ErrNoStore
 	}
 	c := p.exactChain()
 	if c == nil || c.End < local {

@@ -16,7 +16,7 @@ import "ottla.dev/ottla/internal/kafka/model"
 // switchingOff reports whether a partition whose topic is not tiered may still have remote segments.
 func (p *Partition) switchingOff() bool {
 	if c := p.Chain(); c != nil {
-		return len(c.Entries) > 0 && p.isrs.b.tiering.tier.Load() != nil
+		return len(c.Entries) > 0 && p.broker().tier.Load() != nil
 	}
 	// The list of remote segments (the chain) is not loaded yet. If the topic's config suggests that tiering was
 	// switched off, assume that there are segments until the catalog has been checked.
@@ -24,7 +24,7 @@ func (p *Partition) switchingOff() bool {
 		return false
 	}
 	_, hasCatalog := p.isrs.b.Image().Topic(model.TierTopic)
-	return hasCatalog && p.isrs.b.tiering.tier.Load() != nil
+	return hasCatalog && p.broker().tier.Load() != nil
 }
 
 // WhollyLocal reports whether the topic is not tiered, and this replica's disk has the log from its start.

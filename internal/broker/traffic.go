@@ -80,7 +80,6 @@ type events struct {
 	shrunk, grown atomic.Int64 // ISR changes of partitions led here
 	unaltered     atomic.Int64 // ISR changes that the controller rejected, or whose request failed
 	unclean       atomic.Int64 // unclean elections that made this node the leader
-	unresolved    atomic.Int64 // transactions that may have lost a commit marker
 	fetched       atomic.Int64 // bytes replicated from leaders
 }
 

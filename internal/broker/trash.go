@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -27,7 +28,7 @@ const keptAtOnce = 64
 
 // Trash keeps this node's logs of deleted topics, and brings them back if a topic is undeleted.
 type Trash struct {
-	env
+	replica.Env
 
 	meta    metadataView
 	host    trashHost
@@ -90,11 +91,11 @@ func (t *Trash) keepLog(log *storage.Log, high model.Offset, suspect bool) {
 	}
 	// Delete the log instead, because a new topic may need its name at once.
 	name := log.TopicPartition().String()
-	t.logger.Warn("cannot keep the log of a deleted topic; undeleting it needs another replica",
+	t.Logger.Warn("cannot keep the log of a deleted topic; undeleting it needs another replica",
 		"partition", name, "error", err)
 	cause := destructive.ErasedEarly.Because("the log cannot be kept")
 	if err := log.LogDir().Delete(log, cause); err != nil && !errors.Is(err, storage.ErrClosed) {
-		t.logger.Error("cannot delete the log", "partition", name, "error", err)
+		t.Logger.Error("cannot delete the log", "partition", name, "error", err)
 	}
 }
 
@@ -114,7 +115,7 @@ func (t *Trash) keepFound(img *image.Image, f *storage.LogDir, d storage.Partiti
 	// Opening the log recovers it after a crash, and finds out whether it has lost records.
 	log, err := f.Open(d.TopicPartition, d.TopicID, storage.LogOptions{Config: t.host.logConfig(settings)})
 	if err != nil {
-		t.logger.Warn("cannot open the log of a deleted topic", "log", d.Path, "error", err)
+		t.Logger.Warn("cannot open the log of a deleted topic", "log", d.Path, "error", err)
 		return false
 	}
 	high, _ := f.TakeHighWatermark(d.TopicPartition)
@@ -165,7 +166,7 @@ func holdsLog(f *storage.LogDir, tp model.TopicPartition, topic model.UUID) bool
 // replicates reports whether the metadata assigns a partition to this broker.
 func (t *Trash) replicates(topic *image.Topic, index int32) bool {
 	part, ok := topic.Partition(index)
-	return ok && contains(part.Replicas, t.self)
+	return ok && contains(part.Replicas, t.Self)
 }
 
 // lostKeptLog reports whether the controller regards the replica of an undeleted partition as complete, although this
@@ -195,7 +196,7 @@ func (t *Trash) reviewKept(img *image.Image) {
 // undeleted.
 func (t *Trash) eraseUnneeded(img *image.Image, ids []model.UUID) {
 	ids = slices.DeleteFunc(slices.Clone(ids), func(id model.UUID) bool { return trash.Kept(img, id) })
-	if len(ids) == 0 || t.ctx.Err() != nil {
+	if len(ids) == 0 || t.Ctx.Err() != nil {
 		return
 	}
 	for _, f := range t.logDirs {
@@ -203,9 +204,9 @@ func (t *Trash) eraseUnneeded(img *image.Image, ids []model.UUID) {
 		for _, id := range ids {
 			unneeded[id] = t.unneeded(img, f, id)
 		}
-		t.tasks.Go(func() {
+		t.Tasks.Go(func() {
 			for _, id := range ids {
-				if t.ctx.Err() == nil && f.Failed() == nil { // otherwise the next start erases them
+				if t.Ctx.Err() == nil && f.Failed() == nil { // otherwise the next start erases them
 					f.Trash().Erase(id, unneeded[id])
 				}
 			}

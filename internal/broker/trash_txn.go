@@ -51,7 +51,7 @@ func (t *Trash) awaitingOutcome(
 
 // recordOutcome has the controller store a marker in the entries of deleted topics.
 func (t *Trash) recordOutcome(ids []model.UUID, m coord.Marker) error {
-	ctx, cancel := context.WithTimeout(t.ctx, outcomeTimeout)
+	ctx, cancel := context.WithTimeout(t.Ctx, outcomeTimeout)
 	defer cancel()
 	ended := &trash.Ended{
 		Producer: m.Producer.ID,
@@ -66,7 +66,7 @@ func (t *Trash) recordOutcome(ids []model.UUID, m coord.Marker) error {
 		result, err := t.Change(ctx, trash.Change{ID: id, Ended: ended})
 		switch {
 		case errors.Is(err, ErrOldController): // waiting for the end of a migration would block the producer
-			t.logger.Warn("cannot record the end of a transaction; it will hang if its deleted topic is undeleted",
+			t.Logger.Warn("cannot record the end of a transaction; it will hang if its deleted topic is undeleted",
 				"topic_id", id.String(), "producer_id", m.Producer.ID, "error", err)
 		case err != nil:
 			// Only the text is passed on, because a marker's error must be one that the coordinator retries.
@@ -107,7 +107,7 @@ func (t *Trash) endDeletedTxns(p *Partition, epoch model.Epoch) {
 			continue // a later transaction of the same producer
 		}
 		by := model.Producer{ID: state.Producer.ID, Epoch: outcome.ProducerEpoch}
-		now := t.clock.Read().Steady.UnixMilli()
+		now := t.Clock.Read().Steady.UnixMilli()
 		// There is no need to wait. The log keeps the order of appends, so the marker precedes any later record.
 		log.Append(&storage.Append{
 			Batch:      batch.EndTxnMarker(by, outcome.Commit, outcome.CoordinatorEpoch, now),
@@ -115,7 +115,7 @@ func (t *Trash) endDeletedTxns(p *Partition, epoch model.Epoch) {
 			TxnVersion: outcome.TxnVersion,
 			Done: func(a *storage.Append) {
 				if a.Err != nil {
-					t.logger.Error("cannot end a transaction of an undeleted topic; its next leader tries again",
+					t.Logger.Error("cannot end a transaction of an undeleted topic; its next leader tries again",
 						"partition", p.Name().String(), "producer_id", by.ID, "error", a.Err)
 				}
 			},

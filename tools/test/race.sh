@@ -6,7 +6,7 @@ readonly concurrent=(
   ./internal/{node,storage,broker{,/api,/audit,/undelete},coord{,/chain},metadata/{link,operation,quorum},tier/...}
   ./internal/{iceberg/{catalog,rest},kafka/{quota,wire},security/{cert,sasl},sys/{listener,metric,objstore,vfs},test/memnet}
   ./internal/{worker,registry,client/{fetch,httpauth,statetopic},engine/runtime,sql/{pgwire,runner},console/...}
-  ./internal/{standby/...,broker/{cut,schemacheck},restproxy/...,sys/objstore/bearer} ./internal/host/workcheck ./streams ./connect/...
+  ./internal/{standby/...,broker/{cut,replica,schemacheck},restproxy/...,sys/objstore/bearer} ./internal/host/workcheck ./streams ./connect/...
 )
 
 # race_test FLAG VALUE PACKAGE... is go_test with the race detector.

@@ -8,7 +8,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/broker/repair"
 	"ottla.dev/ottla/internal/broker/schemacheck"
+	"ottla.dev/ottla/internal/broker/tiered"
 	"ottla.dev/ottla/internal/coord"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/metadata/quorum"
@@ -46,11 +48,11 @@ var codes = []struct {
 	{broker.ErrNameTooLong, kerr.InvalidTopicException},
 	{broker.ErrCordoned, kerr.InvalidReplicaAssignment},
 	{broker.ErrLost, kerr.CorruptMessage},
-	{broker.ErrRemoteLost, kerr.CorruptMessage},
-	{broker.ErrRemote, kerr.KafkaStorageError},
+	{tiered.ErrRemoteLost, kerr.CorruptMessage},
+	{tiered.ErrRemote, kerr.KafkaStorageError},
 	{broker.ErrMovedToTier, kerr.OffsetMovedToTieredStorage},
 	{broker.ErrChainUnknown, kerr.OffsetNotAvailable},
-	{broker.ErrRepairable, kerr.ElectionNotNeeded},
+	{repair.ErrRepairable, kerr.ElectionNotNeeded},
 	{storage.ErrCorrupt, kerr.KafkaStorageError},
 	{batch.ErrTooLarge, kerr.MessageTooLarge},
 	{batch.ErrTimestamp, kerr.InvalidTimestamp},

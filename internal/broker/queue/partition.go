@@ -10,6 +10,7 @@ import (
 
 	"ottla.dev/ottla/internal/broker"
 	"ottla.dev/ottla/internal/broker/delivery"
+	"ottla.dev/ottla/internal/broker/tiered"
 	"ottla.dev/ottla/internal/coord/share"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -220,7 +221,7 @@ func (p *partition) load() {
 		if isTemporary(err) && p.alive() && retry.Sleep(p.s.ctx, backoff(failures)) == nil {
 			continue
 		}
-		if errors.Is(err, broker.ErrRemoteLost) {
+		if errors.Is(err, tiered.ErrRemoteLost) {
 			// Delay the error. Clients fetch again at once, and each fetch would repeat the search in the object store.
 			_ = retry.Sleep(p.s.ctx, maxBackoff)
 		}
@@ -244,7 +245,7 @@ var errUnsettled = kerr.OffsetNotAvailable
 // isTemporary reports whether an error of the method initial is likely to pass: the leader is new, or the object store
 // is unavailable.
 func isTemporary(err error) bool {
-	return errors.Is(err, errUnsettled) || errors.Is(err, broker.ErrChainUnknown) || errors.Is(err, broker.ErrRemote)
+	return errors.Is(err, errUnsettled) || errors.Is(err, broker.ErrChainUnknown) || errors.Is(err, tiered.ErrRemote)
 }
 
 // initial returns the start offset that share.auto.offset.reset selects.

@@ -15,7 +15,8 @@ import (
 // after it has caught up.
 func Sole(p Replica, part *image.Partition) bool {
 	return !slices.ContainsFunc(part.Replicas, func(id model.NodeID) bool {
-		return id != p.Self() && (!slices.Contains(part.Adding, id) || slices.Contains(part.ISR, id) || slices.Contains(part.ELR, id))
+		return id != p.Self() &&
+			(!slices.Contains(part.Adding, id) || slices.Contains(part.ISR, id) || slices.Contains(part.ELR, id))
 	})
 }
 

@@ -89,3 +89,21 @@ const (
 	Latest   = -1
 	Earliest = -2
 )
+
+// Patchable is a replica whose log a feature may rewrite with a storage.Patch or a recovery. Both reopen the log.
+type Patchable interface {
+	Replica
+
+	// LogOptions returns the options with which the log is reopened.
+	LogOptions(part *image.Partition) storage.LogOptions
+	// SetLog publishes the reopened log. Package storage calls it.
+	SetLog(log *storage.Log)
+	// LogReplaced updates the replica afterwards. It includes ReapplyRole.
+	LogReplaced()
+	// AddSkip records that the log is about to change in [from, to) in a way that other replicas cannot see.
+	AddSkip(log *storage.Log, from, to model.Offset) error
+}
+
+// FetchVersion is the preferred Fetch version. It has topic IDs, the follower's broker epoch and
+// its directory IDs.
+const FetchVersion = 17

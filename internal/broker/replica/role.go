@@ -26,11 +26,11 @@ type Role struct {
 	Dirs             []model.UUID // log directory of each replica, in the order of Replicas
 	Dead             error        // if set, the replica is deleted or offline and all operations fail with this error
 
-	Awaited []model.NodeID // the incomplete replicas that a partition without a leader waits for (catchup.go)
+	Awaited []model.NodeID // the incomplete replicas that a partition without a leader waits for (package repair)
 
 	// Unverified means that the replica has not been in sync with another leader since this node started, so its disk
-	// may have gone back to an earlier moment (tail.go). AwaitsEligible means that an eligible replica may yet show
-	// that.
+	// may have gone back to an earlier moment (package divergence). AwaitsEligible means that an eligible replica may
+	// yet show that.
 	Unverified, AwaitsEligible bool
 }
 
@@ -39,7 +39,7 @@ func (r *Role) Absent() []model.NodeID {
 	return slices.DeleteFunc(slices.Clone(r.Replicas), func(id model.NodeID) bool { return slices.Contains(r.ISR, id) })
 }
 
-// Offline reports whether a replica has declared itself incomplete (repair.go).
+// Offline reports whether a replica has declared itself incomplete (package repair).
 func (r *Role) Offline(id model.NodeID) bool {
 	i := slices.Index(r.Replicas, id)
 	return i >= 0 && i < len(r.Dirs) && r.Dirs[i] == model.DirLost

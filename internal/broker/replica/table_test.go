@@ -19,7 +19,8 @@ func TestAStateLivesAsLongAsItsReplica(t *testing.T) {
 	}
 	*table.Of(kept) = 7
 
-	const rounds, perRound = 10, 100
+	const rounds = 10
+	const perRound = 100
 	for range rounds {
 		for range perRound {
 			table.Of(new(keyOnly))

@@ -79,7 +79,7 @@ func (rw *Rewinder) order(p replica.Replica) *mirror.Rewind {
 func (rw *Rewinder) Pending(p replica.Replica) bool { return rw.order(p) != nil }
 
 // AppliedAfter reports whether this process has carried out an order of a later epoch than the given one.
-func (rw *Rewinder) AppliedAfter(p Replica, epoch model.Epoch) bool {
+func (rw *Rewinder) AppliedAfter(p replica.Replica, epoch model.Epoch) bool {
 	return model.Epoch(rw.states.Of(p).appliedEpoch.Load()) > max(epoch, 0)
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/broker/tiered"
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -89,7 +90,7 @@ func readChunk(
 		}
 		s.Chunk.Close()
 		if retry.Sleep(ctx, readPause) != nil {
-			return storage.Chunk{}, errors.Join(broker.ErrRemote, s.Pending.Failure(true))
+			return storage.Chunk{}, errors.Join(tiered.ErrRemote, s.Pending.Failure(true))
 		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 // A name may have wildcards, as in journal*.go.
 const mapped = `
 connect/mysql
+internal/broker
 internal/node/auth
 internal/node/health
 internal/sql

@@ -62,7 +62,8 @@ var fences = []fence{
 		"internal/kafka/wire internal/metadata/controller internal/coord/... " +
 			"internal/broker/replication internal/metadata/quorum internal/metadata/link " +
 			"internal/broker/audit internal/broker internal/tier/... internal/broker/queue internal/broker/api/... " +
-			"internal/broker/forward internal/broker/readers internal/broker/replica " +
+			"internal/broker/forward internal/broker/readers internal/broker/replica internal/broker/txnrecovery " +
+			"internal/broker/repair " +
 			"internal/metadata/operation internal/metadata/backupop internal/storage/dump internal/node/... ottlatest " +
 			kafkaClients,
 		"packages below wire work on raw bytes and views of them, never on decoded requests",
@@ -208,7 +209,7 @@ func TestRestrictedImports(t *testing.T) {
 // fetchBuilders lists the packages that may name the types of a Fetch request: the partition reader,
 // the broker's side of the protocol, and the load generators, which measure the protocol itself.
 const fetchBuilders = "internal/client/fetch internal/broker/api/... internal/broker internal/metadata/link internal/metadata/quorum " +
-	"internal/client/load bench/..."
+	"internal/broker/repair internal/client/load bench/..."
 
 // forbiddenFetches returns the places where a file of the package in dir builds a Fetch request but may not.
 func forbiddenFetches(dir string, f *ast.File) (found []token.Pos) {

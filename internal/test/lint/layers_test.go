@@ -16,7 +16,8 @@ var innerLayers = map[string]string{
 	"internal/metadata": "image operation migrate status samples reportop < trash history storemark defaults gap " +
 		"backupop balance integrity mirror deleteduser < secrettopic stale succession < lag standbyop controller < quorum < link",
 	"internal/coord": ". group/assign < group txn share chain < sharegroup streamsgroup",
-	"internal/broker": "delivery telemetry replication audit schemacheck readers replica < pin rewind < . < " +
+	"internal/broker": "delivery telemetry replication audit schemacheck readers replica < pin rewind < " +
+		"divergence tiered < txnrecovery < promotion repair < . < " +
 		"queue undelete readonly cut forward < api",
 	"internal/tier":    "segment < point < restore remote < . backup",
 	"internal/standby": "copier instant settings < checkpoint < .",

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/broker/tiered"
 	"ottla.dev/ottla/internal/coord/chain"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/sys/objstore"
@@ -205,11 +205,11 @@ func isCorrupt(err error) bool {
 	return errors.Is(err, segment.ErrCorrupt) || errors.Is(err, objstore.ErrRange)
 }
 
-// classify wraps an error of the store in broker.ErrRemoteLost if the object is missing or corrupt, and otherwise in
-// broker.ErrRemote. The broker chooses the consumer's error code by that.
+// classify wraps an error of the store in tiered.ErrRemoteLost if the object is missing or corrupt, and otherwise in
+// tiered.ErrRemote. The broker chooses the consumer's error code by that.
 func classify(err error) error {
 	if isCorrupt(err) || errors.Is(err, objstore.ErrNotFound) {
-		return fmt.Errorf("%w: %w", broker.ErrRemoteLost, err)
+		return fmt.Errorf("%w: %w", tiered.ErrRemoteLost, err)
 	}
-	return fmt.Errorf("%w: %w", broker.ErrRemote, err)
+	return fmt.Errorf("%w: %w", tiered.ErrRemote, err)
 }

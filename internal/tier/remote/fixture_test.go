@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/broker/tiered"
 	"ottla.dev/ottla/internal/coord/chain"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/config"
@@ -153,8 +153,8 @@ func (f *fixture) spill(n int) {
 }
 
 // fetchAt returns the read of a consumer.
-func fetchAt(from model.Offset) broker.RemoteRead {
-	return broker.RemoteRead{
+func fetchAt(from model.Offset) tiered.RemoteRead {
+	return tiered.RemoteRead{
 		BatchRead: storage.BatchRead{
 			From:     from,
 			Through:  math.MaxInt64,
@@ -168,7 +168,7 @@ func fetchAt(from model.Offset) broker.RemoteRead {
 }
 
 // try repeats a read until it has a result or an error.
-func (f *fixture) try(q broker.RemoteRead) broker.RemoteSlice {
+func (f *fixture) try(q tiered.RemoteRead) tiered.RemoteSlice {
 	for {
 		got := f.Read(&f.chain, q)
 		if got.Retry == nil || got.Err != nil {
@@ -179,7 +179,7 @@ func (f *fixture) try(q broker.RemoteRead) broker.RemoteSlice {
 }
 
 // offsets closes a result and returns the base offsets of its batches, and the offset after them.
-func (f *fixture) offsets(got broker.RemoteSlice) (bases []model.Offset, next model.Offset) {
+func (f *fixture) offsets(got tiered.RemoteSlice) (bases []model.Offset, next model.Offset) {
 	f.t.Helper()
 	f.must(got.Err)
 	defer got.Chunk.Close()

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/broker/tiered"
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/sys/metric"
 )
@@ -28,7 +28,7 @@ func (r *Reader) Conditions() (found []condition.Condition) {
 			continue
 		}
 		kind := condition.RemoteReadsFailing
-		if errors.Is(it.err, broker.ErrRemoteLost) {
+		if errors.Is(it.err, tiered.ErrRemoteLost) {
 			kind = condition.RemoteDataLost
 		}
 		// Report one example of each kind. Taking the lowest key keeps the message stable despite the map's order.

@@ -6,7 +6,7 @@ import (
 	"io/fs"
 	"time"
 
-	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/broker/tiered"
 	"ottla.dev/ottla/internal/coord/chain"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage"
@@ -97,10 +97,10 @@ func (r *Reader) keepSplit(k key) bool {
 // split reports whether the item is a chunk of several blocks that has failed its checks.
 func (it *item) split() bool { return it.key.blocks.end-it.key.blocks.first > 1 && isCorrupt(it.err) }
 
-// Read implements broker.RemoteLogs. The batches come from one chunk.
-func (r *Reader) Read(c *chain.Chain, q broker.RemoteRead) broker.RemoteSlice {
+// Read implements tiered.RemoteLogs. The batches come from one chunk.
+func (r *Reader) Read(c *chain.Chain, q tiered.RemoteRead) tiered.RemoteSlice {
 	if !q.MinOne && q.MaxBytes <= 0 {
-		return broker.RemoteSlice{Chunk: storage.NewChunk(nil, 0, 0, true)}
+		return tiered.RemoteSlice{Chunk: storage.NewChunk(nil, 0, 0, true)}
 	}
 	how := request{owner: q.Partition, cachedOnly: q.CachedOnly}
 	for from := q.From; from < min(c.End, q.Limit); {
@@ -110,7 +110,7 @@ func (r *Reader) Read(c *chain.Chain, q broker.RemoteRead) broker.RemoteSlice {
 			if at.run > 0 && at.err == nil {
 				r.readAhead(c, &at, q.LocalStart, how)
 			}
-			return broker.RemoteSlice{Retry: at.retry, Err: at.err}
+			return tiered.RemoteSlice{Retry: at.retry, Err: at.err}
 		}
 		got, found, err := r.readChunk(&at, from, &q)
 		if err != nil {
@@ -128,24 +128,24 @@ func (r *Reader) Read(c *chain.Chain, q broker.RemoteRead) broker.RemoteSlice {
 		}
 		from = at.next // a topic that was once compacted has gaps
 	}
-	return broker.RemoteSlice{ContinueAt: c.End}
+	return tiered.RemoteSlice{ContinueAt: c.End}
 }
 
 // readChunk selects batches from a pinned chunk. The chunk is unpinned when the result's Chunk is closed, or at once if
 // nothing is selected.
-func (r *Reader) readChunk(at *place, from model.Offset, q *broker.RemoteRead) (broker.RemoteSlice, selection, error) {
+func (r *Reader) readChunk(at *place, from model.Offset, q *tiered.RemoteRead) (tiered.RemoteSlice, selection, error) {
 	it := at.item
 	src, err := r.disks.open(at.chunk, func() { r.unpin(it) })
 	if err != nil {
 		r.unpin(it)
-		return broker.RemoteSlice{}, selection{}, err
+		return tiered.RemoteSlice{}, selection{}, err
 	}
 	found, err := selectBatches(src, at, from, q)
 	if err != nil || found.size == 0 {
 		src.Release()
-		return broker.RemoteSlice{Chunk: storage.NewChunk(nil, 0, 0, found.more)}, found, err
+		return tiered.RemoteSlice{Chunk: storage.NewChunk(nil, 0, 0, found.more)}, found, err
 	}
-	got := broker.RemoteSlice{Chunk: storage.NewChunk(src, found.position, found.size, found.more)}
+	got := tiered.RemoteSlice{Chunk: storage.NewChunk(src, found.position, found.size, found.more)}
 	if q.Committed {
 		got.Aborted = at.meta.AbortedIn(from, found.next)
 	}
@@ -154,10 +154,10 @@ func (r *Reader) readChunk(at *place, from model.Offset, q *broker.RemoteRead) (
 }
 
 // discard removes a chunk that cannot be read from the cache, so that it is downloaded again.
-func (r *Reader) discard(at *place, err error) broker.RemoteSlice {
+func (r *Reader) discard(at *place, err error) tiered.RemoteSlice {
 	// A chunk in memory has passed its CRCs, so it was uploaded like this, and another download would not help.
 	if at.chunk.dir == nil {
-		return broker.RemoteSlice{Retry: context.Background(), Err: classify(errors.Join(segment.ErrCorrupt, err))}
+		return tiered.RemoteSlice{Retry: context.Background(), Err: classify(errors.Join(segment.ErrCorrupt, err))}
 	}
 	if !errors.Is(err, fs.ErrNotExist) { // a missing file was removed to free space
 		r.reportDisk(at.chunk.dir, err)
@@ -166,7 +166,7 @@ func (r *Reader) discard(at *place, err error) broker.RemoteSlice {
 	// A context that has already ended makes the fetch retry at once.
 	now, cancel := context.WithCancel(context.Background())
 	cancel()
-	return broker.RemoteSlice{Retry: now}
+	return tiered.RemoteSlice{Retry: now}
 }
 
 // aheadChunks returns how many chunks are read ahead of a reader that has read run chunks in sequence before its

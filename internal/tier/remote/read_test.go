@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/broker/tiered"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -176,12 +176,12 @@ func TestStoreDown(t *testing.T) {
 	run(t, nil, func(t *testing.T, f *fixture) {
 		f.fill(3, 10)
 		up := f.store.Down()
-		var got broker.RemoteSlice
+		var got tiered.RemoteSlice
 		for range 6000 {
 			got = f.Read(&f.chain, fetchAt(0))
 			bubble.Elapse(10 * time.Millisecond)
 		}
-		if !errors.Is(got.Err, broker.ErrRemote) || f.store.Counts().Gets > 100 {
+		if !errors.Is(got.Err, tiered.ErrRemote) || f.store.Counts().Gets > 100 {
 			t.Errorf("got %v after %d requests in a minute", got.Err, f.store.Counts().Gets)
 		}
 		if found := f.Conditions(); len(found) != 1 || found[0].Kind != condition.RemoteReadsFailing {
@@ -210,7 +210,7 @@ func TestLostObjects(t *testing.T) {
 			run(t, nil, func(t *testing.T, f *fixture) {
 				harm(f.store, f.fill(3, 10).Key)
 				for range lastingFailures {
-					if got := f.try(fetchAt(0)); !errors.Is(got.Err, broker.ErrRemoteLost) {
+					if got := f.try(fetchAt(0)); !errors.Is(got.Err, tiered.ErrRemoteLost) {
 						t.Fatalf("got %v", got.Err)
 					}
 					bubble.Elapse(maxPause)
@@ -229,7 +229,7 @@ func TestCorruptBlockSparesItsNeighbors(t *testing.T) {
 	run(t, nil, func(t *testing.T, f *fixture) {
 		f.store.Corrupt(f.fill(9, bigRecord).Key+segment.LogSuffix, 4*bigRecord)
 		f.consume(0, 3)
-		if got := f.try(fetchAt(3)); !errors.Is(got.Err, broker.ErrRemoteLost) {
+		if got := f.try(fetchAt(3)); !errors.Is(got.Err, tiered.ErrRemoteLost) {
 			t.Errorf("got %v", got.Err)
 		}
 		f.consume(6, 9)
@@ -378,7 +378,7 @@ func TestSearchFailures(t *testing.T) {
 			t.Errorf("a stalled store: %v", err)
 		}
 		heal()
-		if _, ok, err := f.OffsetForTime(t.Context(), &f.chain, 0, 6); ok || !errors.Is(err, broker.ErrRemoteLost) {
+		if _, ok, err := f.OffsetForTime(t.Context(), &f.chain, 0, 6); ok || !errors.Is(err, tiered.ErrRemoteLost) {
 			t.Errorf("a missing segment was skipped: %v", err)
 		}
 	})

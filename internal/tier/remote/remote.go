@@ -43,7 +43,7 @@ type Config struct {
 	Log      *slog.Logger
 }
 
-// Reader implements broker.RemoteLogs.
+// Reader implements tiered.RemoteLogs.
 type Reader struct {
 	cfg    Config
 	disks  *disks

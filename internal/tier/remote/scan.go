@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"io"
 
-	"ottla.dev/ottla/internal/broker"
+	"ottla.dev/ottla/internal/broker/tiered"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage"
@@ -36,7 +36,7 @@ type header struct {
 const noProducer = -1
 
 // selectBatches selects batches of a chunk within the limits of q, starting with the batch that has the offset from.
-func selectBatches(src io.ReaderAt, at *place, from model.Offset, q *broker.RemoteRead) (selection, error) {
+func selectBatches(src io.ReaderAt, at *place, from model.Offset, q *tiered.RemoteRead) (selection, error) {
 	m := at.meta
 	base, size := at.blocks.extent(m)
 	headers := headerReader{src: src, size: size}

@@ -31,7 +31,7 @@ type search struct {
 	ok    bool
 }
 
-// OffsetForTime implements broker.RemoteLogs.
+// OffsetForTime implements tiered.RemoteLogs.
 func (r *Reader) OffsetForTime(
 	ctx context.Context, c *chain.Chain, ts int64, limit model.Offset,
 ) (storage.OffsetTime, bool, error) {
@@ -40,7 +40,7 @@ func (r *Reader) OffsetForTime(
 	return s.found, s.ok && err == nil, err
 }
 
-// MaxTimestamp implements broker.RemoteLogs.
+// MaxTimestamp implements tiered.RemoteLogs.
 func (r *Reader) MaxTimestamp(
 	ctx context.Context, c *chain.Chain, least int64, limit model.Offset,
 ) (storage.OffsetTime, bool, error) {

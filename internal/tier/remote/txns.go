@@ -16,7 +16,7 @@ import (
 // agree. This file gives the broker the outcomes and the open transactions from the .meta objects of the chain, the
 // partition's list of remote segments. Unlike Read, its methods wait for the store.
 
-// AbortedAt implements broker.RemoteLogs. It returns the aborted transactions whose range includes an offset.
+// AbortedAt implements tiered.RemoteLogs. It returns the aborted transactions whose range includes an offset.
 func (r *Reader) AbortedAt(ctx context.Context, c *chain.Chain, offset model.Offset) ([]format.AbortedTxn, error) {
 	_, meta, err := r.awaitSegment(ctx, c, offset)
 	if err != nil {
@@ -25,7 +25,7 @@ func (r *Reader) AbortedAt(ctx context.Context, c *chain.Chain, offset model.Off
 	return meta.AbortedIn(offset, offset+1), nil
 }
 
-// OpenTxnsAt implements broker.RemoteLogs. It returns the producers whose transactions are open after the batches below
+// OpenTxnsAt implements tiered.RemoteLogs. It returns the producers whose transactions are open after the batches below
 // end.
 func (r *Reader) OpenTxnsAt(ctx context.Context, c *chain.Chain, end model.Offset) ([]format.ProducerEntry, error) {
 	if end <= c.Start {

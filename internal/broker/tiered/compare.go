@@ -1,13 +1,14 @@
-package broker
+package tiered
 
 import (
-	"context"
 	"time"
 
 	"ottla.dev/ottla/internal/broker/replica"
+	"ottla.dev/ottla/internal/broker/rewind"
 	"ottla.dev/ottla/internal/coord/chain"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/storage/format"
 )
 
 // Say offsets 0 to 999 of a tiered partition are in the object store, and an unclean election or a disk failure leaves
@@ -16,44 +17,68 @@ import (
 //
 // A replica that may have lost records therefore compares its log with the partition's chain, the committed list of its
 // remote segments, before it leads. If the chain ends later, the log restarts at the chain's end: 1000 in the example.
-// Broker.mayFence starts the comparison while it applies a new role.
+// The broker starts the comparison while it applies a new role.
 
-// Chains reads the committed chains of partitions. Package tier implements it.
-type Chains interface {
-	Get(ctx context.Context, ids ...model.TopicIDPartition) (map[model.TopicIDPartition]chain.Chain, error)
+// Replica is what the comparison needs of a replica.
+type Replica interface {
+	replica.Replica
+
+	// Chain returns the committed chain as it was last loaded, or nil. It must not be modified.
+	Chain() *chain.Chain
+	// SetChain publishes a committed chain, unless a later version is known.
+	SetChain(c chain.Chain)
+	// RestartWith restarts the log above its end, at an offset below which all records are committed.
+	RestartWith(epoch model.Epoch, start model.Offset, producers []format.ProducerEntry) error
 }
 
-// SetChains gives the broker the catalog of remote segments. It must be called before Load.
-func (b *Broker) SetChains(c Chains) { b.tiering.chains = c }
+// Comparer compares the logs of newly elected leaders with their chains.
+type Comparer struct {
+	replica.Env
 
-// awaitsChain reports whether a newly elected leader must first compare its log with the chain. If so, it starts the
+	Store    *Store
+	Preparer *replica.Preparer
+	Rewinder *rewind.Rewinder
+	// TxnsAtEnd returns the state of the producers whose transactions are open at the end of a chain. began is the time
+	// of the first attempt.
+	TxnsAtEnd func(p replica.Replica, c chain.Chain, began time.Time) ([]format.ProducerEntry, error)
+
+	comparisons replica.Preparations
+}
+
+// Compared reports whether a replica has compared its log with the chain in a leader epoch. The caller holds
+// Preparer.Applying.
+func (c *Comparer) Compared(p replica.Replica, epoch model.Epoch) bool {
+	return epoch > 0 && c.comparisons.Finished(p, epoch)
+}
+
+// AwaitsChain reports whether a newly elected leader must first compare its log with the chain. If so, it starts the
 // comparison in the background, and the role is applied again when that has succeeded. handover is nil unless the
-// partition was promoted from a standby's mirror. The caller holds b.applying.
-func (b *Broker) awaitsChain(p *Partition, r *replica.Role, handover *mirror.Handover) bool {
+// partition was promoted from a standby's mirror. The caller holds Preparer.Applying.
+func (c *Comparer) AwaitsChain(p Replica, r *replica.Role, handover *mirror.Handover) bool {
 	// In epoch 0 there has been no earlier leader that could have uploaded anything.
-	if b.tiering.chains == nil || !p.TieringEnabled() || r.Epoch == 0 || b.tiering.comparisons.Finished(asReplica{p}, r.Epoch) {
+	if c.Store.Chains == nil || !p.Config().RemoteStorage || r.Epoch == 0 || c.comparisons.Finished(p, r.Epoch) {
 		return false
 	}
 	// Most leaders have a complete log and need not wait for the catalog. A partition's only replica is always checked
 	// when it returns, because no other replica can show whether it lost the end of its log while it was down.
 	returnsAlone := len(r.Replicas) == 1 && !p.Role().Leading
 	// A standby's rewind order may have emptied the log (package rewind).
-	mayHaveRestarted := b.rewinder.Pending(asReplica{p}) && p.Log().StartOffset() == p.Log().EndOffset()
+	mayHaveRestarted := c.Rewinder.Pending(p) && p.Log().StartOffset() == p.Log().EndOffset()
 	mayHaveLost := r.Recovering || returnsAlone || mayHaveRestarted || p.Log().EndOffset() == 0
-	if !mayHaveLost && !p.showsLostMarker(handover) {
+	if !mayHaveLost && !showsLostMarker(p, handover) {
 		return false
 	}
 	began := time.Now()
-	b.preparer.Prepare(asReplica{p}, &b.tiering.comparisons, r.Epoch, replica.Work{
+	c.Preparer.Prepare(p, &c.comparisons, r.Epoch, replica.Work{
 		What: "compare its log with its remote segments",
-		Try:  func() error { return b.continueChain(p, r.Epoch, began) },
+		Try:  func() error { return c.continueChain(p, r.Epoch, began) },
 	})
 	return true
 }
 
 // showsLostMarker reports whether the log has an open transaction that begins among the uploaded offsets. A segment is
 // uploaded only after its transactions have ended, so the log has probably lost that transaction's marker.
-func (p *Partition) showsLostMarker(handover *mirror.Handover) bool {
+func showsLostMarker(p Replica, handover *mirror.Handover) bool {
 	unstable, hasOpenTxn := p.Log().UnstableOffset()
 	if !hasOpenTxn {
 		return false
@@ -70,32 +95,33 @@ func (p *Partition) showsLostMarker(handover *mirror.Handover) bool {
 }
 
 // continueChain restarts the log at the end of its chain, if the log ends earlier. The restarted log inherits the
-// transactions that are open at the chain's end, so that txntier.go writes their markers before the replica leads.
-func (b *Broker) continueChain(p *Partition, epoch model.Epoch, began time.Time) error {
-	stored, err := b.tiering.loadChain(p)
+// transactions that are open at the chain's end, so that package txnrecovery writes their markers before the replica
+// leads.
+func (c *Comparer) continueChain(p Replica, epoch model.Epoch, began time.Time) error {
+	stored, err := c.Store.LoadChain(p.ID())
 	if err != nil {
 		return err
 	}
-	p.SetChain(stored) // for chainOfLostMarkers
+	p.SetChain(stored) // for the recovery of lost markers
 	// Ignore the remote segments that a pending rewind order is about to remove.
-	c := p.Rewound(stored, 0)
+	remote := c.Rewinder.Rewound(p, stored, 0)
 	// A rewound mirror does not continue after the rest of its chain. The source cluster may end the transactions that
 	// are open there with other outcomes than the store has recorded.
-	if c.End < stored.End && p.Topic.isMirror() {
-		c = c.Cut(c.Start, 0)
+	if remote.End < stored.End && p.IsMirror() {
+		remote = remote.Cut(remote.Start, 0)
 	}
 	// A complete log with records from after the chain's last commit has diverged from it, and an operator has chosen
-	// this side of the conflict (tail.go).
+	// this side of the conflict (package divergence).
 	log := p.Log()
 	diverged := replica.LastRecordEpoch(log) > stored.LeaderEpoch && log.Loss() == nil && len(log.Repair().Skips()) == 0
-	if c.End <= log.EndOffset() || diverged {
+	if remote.End <= log.EndOffset() || diverged {
 		return nil
 	}
-	open, err := b.txnRecovery.txnsAtEnd(p, c, began)
+	open, err := c.TxnsAtEnd(p, remote, began)
 	if err != nil {
 		return err
 	}
-	b.cfg.Log.Warn("the log ends before the records in the object store; continuing after those",
-		"partition", p.Name().String(), "end", p.Log().EndOffset(), "remote_end", c.End)
-	return p.restartWith(epoch, c.End, open)
+	c.Logger.Warn("the log ends before the records in the object store; continuing after those",
+		"partition", p.Name().String(), "end", p.Log().EndOffset(), "remote_end", remote.End)
+	return p.RestartWith(epoch, remote.End, open)
 }

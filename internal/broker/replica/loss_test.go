@@ -1,12 +1,15 @@
-package broker
+package replica
 
 import (
 	"testing"
 
-	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
 )
+
+type onNode1 struct{ Replica }
+
+func (onNode1) Self() model.NodeID { return 1 }
 
 func TestAnAddedReplicaThatHasCaughtUpCanRepairTheOriginalOne(t *testing.T) {
 	type ids = []model.NodeID
@@ -20,7 +23,7 @@ func TestAnAddedReplicaThatHasCaughtUpCanRepairTheOriginalOne(t *testing.T) {
 		{elr: ids{1, 2}},
 	} {
 		part := &image.Partition{Replicas: ids{1, 2, 3}, Adding: ids{2, 3}, ISR: c.isr, ELR: c.elr}
-		if got := replica.Sole(asReplica{&Partition{self: 1}}, part); got != c.sole {
+		if got := Sole(onNode1{}, part); got != c.sole {
 			t.Errorf("ISR %v, ELR %v: sole is %v, want %v", c.isr, c.elr, got, c.sole)
 		}
 	}

@@ -1,4 +1,4 @@
-package broker
+package repair
 
 import (
 	"errors"
@@ -53,11 +53,11 @@ func TestOnlyIncompleteEligibleReplicasAreAwaited(t *testing.T) {
 		Dirs:     []model.UUID{model.DirLost, model.DirLost, {}},
 		ELR:      []model.NodeID{2, 3},
 	}
-	if got := awaitedReplicas(part); !slices.Equal(got, []model.NodeID{2}) {
+	if got := AwaitedReplicas(part); !slices.Equal(got, []model.NodeID{2}) {
 		t.Errorf("without a leader: %v, want [2]", got)
 	}
 	part.Leader = 3
-	if got := awaitedReplicas(part); got != nil {
+	if got := AwaitedReplicas(part); got != nil {
 		t.Errorf("with a leader: %v, want none", got)
 	}
 }

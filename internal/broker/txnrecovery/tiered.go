@@ -1,4 +1,4 @@
-package broker
+package txnrecovery
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/broker/replica"
+	"ottla.dev/ottla/internal/broker/tiered"
 	"ottla.dev/ottla/internal/coord/chain"
 	"ottla.dev/ottla/internal/coord/txn"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -24,57 +25,57 @@ import (
 // records in the chain, the committed list of remote segments, has lost its marker. A new leader writes that marker
 // with the store's outcome, before it consults any other source (txnrecovery.go).
 
-// awaitsTieredMarkers reports whether a new leader must restore markers from the object store before it serves. If so,
-// it starts that in the background, and the role is applied again afterwards. The caller holds Broker.applying, and has
-// fenced the log.
-func (tr *txnRecovery) awaitsTieredMarkers(p *Partition, r *replica.Role) bool {
-	if tr.tieredMarkers.Finished(asReplica{p}, r.Epoch) {
+// AwaitsTieredMarkers reports whether a new leader must restore markers from the object store before it serves. If so,
+// it starts that in the background, and the role is applied again afterwards. The caller holds Preparer.Applying, and
+// has fenced the log.
+func (tr *Recoverer) AwaitsTieredMarkers(p Replica, r *replica.Role) bool {
+	if tr.tieredMarkers.Finished(p, r.Epoch) {
 		return false
 	}
-	c, mayLackMarkers := p.chainOfLostMarkers(r.Epoch)
+	c, mayLackMarkers := tr.ChainOfLostMarkers(p, r.Epoch)
 	// Running work may have appended its markers without having synced them yet, so keep waiting for it.
-	if !mayLackMarkers && !tr.tieredMarkers.Started(asReplica{p}, r.Epoch) {
+	if !mayLackMarkers && !tr.tieredMarkers.Started(p, r.Epoch) {
 		return false
 	}
 	began := time.Now()
-	tr.preparer.Prepare(asReplica{p}, &tr.tieredMarkers, r.Epoch, replica.Work{
+	tr.Preparer.Prepare(p, &tr.tieredMarkers, r.Epoch, replica.Work{
 		What: "resolve its tiered transactions",
-		Try:  func() error { return tr.endTieredTxns(p, c, r.Epoch, began) },
+		Try:  func() error { return tr.EndTieredTxns(p, c, r.Epoch, began) },
 	})
 	return true
 }
 
-// chainOfLostMarkers returns the chain if it may have records of a transaction that is open in the log. The caller
-// holds Broker.applying.
-func (p *Partition) chainOfLostMarkers(epoch model.Epoch) (c chain.Chain, found bool) {
+// ChainOfLostMarkers returns the chain if it may have records of a transaction that is open in the log. The caller
+// holds Preparer.Applying.
+func (tr *Recoverer) ChainOfLostMarkers(p Replica, epoch model.Epoch) (c chain.Chain, found bool) {
 	unstable, hasOpenTxn := p.Log().UnstableOffset()
 	loaded := p.Chain()
-	// Only a leader that may have lost records has compared its log with the chain in this epoch (adopt.go).
-	isCompared := loaded != nil && epoch > 0 && p.broker().tiering.comparisons.Finished(asReplica{p}, epoch)
-	if !hasOpenTxn || !isCompared || p.Topic.isMirror() { // a mirror gets its markers from the source
+	// Only a leader that may have lost records has compared its log with the chain in this epoch (tiered.Comparer).
+	isCompared := loaded != nil && tr.Comparer.Compared(p, epoch)
+	if !hasOpenTxn || !isCompared || p.IsMirror() { // a mirror gets its markers from the source
 		return c, false
 	}
-	c = p.Rewound(*loaded, 0)
+	c = tr.Rewinder.Rewound(p, *loaded, 0)
 	return c, max(unstable, c.Start) < c.End
 }
 
-// endTieredTxns durably ends each open transaction of the log whose outcome the chain proves. began is the time of the
+// EndTieredTxns durably ends each open transaction of the log whose outcome the chain proves. began is the time of the
 // first attempt.
-func (tr *txnRecovery) endTieredTxns(p *Partition, c chain.Chain, epoch model.Epoch, began time.Time) error {
+func (tr *Recoverer) EndTieredTxns(p Replica, c chain.Chain, epoch model.Epoch, began time.Time) error {
 	// After an unclean election, the chain may have other records at the same offsets, which say nothing about this
 	// log's transactions.
-	open := slices.DeleteFunc(p.openTxns(), func(t openTxn) bool { return !p.sharesOffset(c, max(t.first, c.Start)) })
+	open := slices.DeleteFunc(OpenTxns(p), func(t OpenTxn) bool { return !sharesOffset(p, c, max(t.First, c.Start)) })
 	if len(open) == 0 {
 		return nil
 	}
 	found := make(txnOutcomes)
-	err := tr.askStore(p, began, func(ctx context.Context, logs RemoteLogs) error {
+	err := tr.askStore(p, began, func(ctx context.Context, logs tiered.RemoteLogs) error {
 		for _, t := range open {
 			outcome, err := tieredOutcome(ctx, logs, &c, t)
 			if err != nil {
 				return err
 			}
-			found[t.by.ID] = outcome
+			found[t.By.ID] = outcome
 		}
 		return nil
 	})
@@ -82,12 +83,12 @@ func (tr *txnRecovery) endTieredTxns(p *Partition, c chain.Chain, epoch model.Ep
 		return err
 	}
 	// Leave the other transactions open for the next source of outcomes. writeLostMarkers would abort them.
-	proved := slices.DeleteFunc(open, func(t openTxn) bool { return found[t.by.ID] == "" })
+	proved := slices.DeleteFunc(open, func(t OpenTxn) bool { return found[t.By.ID] == "" })
 	return tr.writeLostMarkers(p, epoch, proved, found)
 }
 
 // sharesOffset reports whether a chain has the same records as the log up to and including an offset.
-func (p *Partition) sharesOffset(c chain.Chain, offset model.Offset) bool {
+func sharesOffset(p Replica, c chain.Chain, offset model.Offset) bool {
 	log := p.Log()
 	if offset >= min(c.End, log.EndOffset()) {
 		return false
@@ -107,14 +108,14 @@ func (p *Partition) sharesOffset(c chain.Chain, offset model.Offset) bool {
 }
 
 // tieredOutcome returns the outcome of a transaction that has records in a chain, or "" if the chain proves no outcome.
-func tieredOutcome(ctx context.Context, logs RemoteLogs, c *chain.Chain, t openTxn) (txn.Outcome, error) {
-	aborted, err := logs.AbortedAt(ctx, c, max(t.first, c.Start))
+func tieredOutcome(ctx context.Context, logs tiered.RemoteLogs, c *chain.Chain, t OpenTxn) (txn.Outcome, error) {
+	aborted, err := logs.AbortedAt(ctx, c, max(t.First, c.Start))
 	switch {
 	case err != nil:
 		return "", err
-	case slices.ContainsFunc(aborted, func(a format.AbortedTxn) bool { return a.Producer == t.by.ID }):
+	case slices.ContainsFunc(aborted, func(a format.AbortedTxn) bool { return a.Producer == t.By.ID }):
 		return txn.Aborted, nil
-	case t.first >= c.Start:
+	case t.First >= c.Start:
 		// The transaction had ended before the upload, and is not listed as aborted.
 		return txn.Committed, nil
 	}
@@ -122,18 +123,20 @@ func tieredOutcome(ctx context.Context, logs RemoteLogs, c *chain.Chain, t openT
 	// transaction, and may have uploaded segments while it was open. So the lack of an abort proves a commit only if
 	// the uploaded producer state has the transaction.
 	known, err := logs.OpenTxnsAt(ctx, c, c.End)
-	if err != nil || !slices.ContainsFunc(known, func(e format.ProducerEntry) bool { return e.TxnStart == t.first }) {
+	if err != nil || !slices.ContainsFunc(known, func(e format.ProducerEntry) bool { return e.TxnStart == t.First }) {
 		return "", err
 	}
 	return txn.Committed, nil
 }
 
-// txnsAtEnd returns the state of the producers whose transactions are open at the end of a chain.
-func (tr *txnRecovery) txnsAtEnd(p *Partition, c chain.Chain, began time.Time) (open []format.ProducerEntry, _ error) {
+// TxnsAtEnd returns the state of the producers whose transactions are open at the end of a chain.
+func (tr *Recoverer) TxnsAtEnd(
+	p replica.Replica, c chain.Chain, began time.Time,
+) (open []format.ProducerEntry, _ error) {
 	if len(c.Entries) == 0 {
 		return nil, nil
 	}
-	err := tr.askStore(p, began, func(ctx context.Context, logs RemoteLogs) error {
+	err := tr.askStore(p, began, func(ctx context.Context, logs tiered.RemoteLogs) error {
 		found, err := logs.OpenTxnsAt(ctx, &c, c.End)
 		if err == nil {
 			open = found
@@ -146,35 +149,37 @@ func (tr *txnRecovery) txnsAtEnd(p *Partition, c chain.Chain, began time.Time) (
 // askStore runs a query of the object store for a replica that has been preparing to lead since began. An error means
 // that the caller should retry. If the replica must do without the result, because an object is lost or the grace
 // period is over, askStore reports the possible loss and returns nil.
-func (tr *txnRecovery) askStore(p *Partition, began time.Time, query func(context.Context, RemoteLogs) error) error {
-	ctx := tr.ctx
+func (tr *Recoverer) askStore(
+	p replica.Replica, began time.Time, query func(context.Context, tiered.RemoteLogs) error,
+) error {
+	ctx := tr.Ctx
 	mayHaveTxns := tr.mayHaveTxns(p)
 	// An unavailable store keeps the partition offline, unless the topic prefers availability or cannot have
 	// transactions.
-	isOptional := p.Topic.Settings().UncleanElection || !mayHaveTxns
+	isOptional := p.Config().UncleanElection || !mayHaveTxns
 	if isOptional {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, outcomeGrace)
 		defer cancel()
 	}
-	err := errNoStore
-	if logs := tr.tiering.remote(); logs != nil {
+	err := tiered.ErrNoStore
+	if logs := tr.Store.Remote(); logs != nil {
 		err = query(ctx, logs)
 	}
 	// A query that a shutdown has canceled is no reason to go on without the outcomes.
-	if err == nil || tr.ctx.Err() != nil {
+	if err == nil || tr.Ctx.Err() != nil {
 		return err
 	}
 	isOverdue := isOptional && time.Since(began) >= outcomeGrace
-	if !isOverdue && !errors.Is(err, ErrRemoteLost) {
+	if !isOverdue && !errors.Is(err, tiered.ErrRemoteLost) {
 		return fmt.Errorf("tiered transactions may have lost their markers (%w); bring the store back, or set "+
 			"unclean.leader.election.enable=true on the topic to do without it", err)
 	}
 	if mayHaveTxns {
 		// From here on, the log and the store can have different outcomes for a transaction. A standby copies the log's
 		// outcome.
-		tr.events.unresolved.Add(1)
-		tr.logger.Error("committed records may be lost: going on without the outcomes of the tiered transactions",
+		tr.unresolved.Add(1)
+		tr.Logger.Error("committed records may be lost: going on without the outcomes of the tiered transactions",
 			"partition", p.Name().String(), "error", err)
 	}
 	return nil
@@ -182,8 +187,8 @@ func (tr *txnRecovery) askStore(p *Partition, began time.Time, query func(contex
 
 // mayHaveTxns reports whether the partition can contain transactions: this cluster has had a transactional producer, or
 // has copied the partition from another cluster.
-func (tr *txnRecovery) mayHaveTxns(p *Partition) bool {
-	img := tr.meta.Image()
+func (tr *Recoverer) mayHaveTxns(p replica.Replica) bool {
+	img := tr.Cluster.Image()
 	_, hasCoordinators := img.Topic(model.TxnTopic)
-	return hasCoordinators || p.Topic.isMirror() || mirror.OfPartition(img, p.id()).Handover != nil
+	return hasCoordinators || p.IsMirror() || mirror.OfPartition(img, p.ID()).Handover != nil
 }

@@ -1,4 +1,4 @@
-package broker
+package txnrecovery
 
 import (
 	"cmp"
@@ -11,11 +11,11 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/coord"
+	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/coord/txn"
 	"ottla.dev/ottla/internal/kafka/model"
-	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/security/acl"
 	"ottla.dev/ottla/internal/sys/retry"
 )
 
@@ -83,17 +83,22 @@ func collectOutcomes(ctx context.Context, results <-chan outcomesResult, count, 
 	return all
 }
 
+// Serve adds the operation with which other brokers query this broker's coordinators.
+func (q *Queries) Serve(table *operation.Table) {
+	operation.Handle(table, outcomesOperation, acl.ClusterAction, q.serve)
+}
+
 // serve passes a query to the transaction coordinators on this broker.
-func (q *outcomeQueries) serve(ctx context.Context, _ operation.Caller, req outcomesRequest) (outcomesResponse, error) {
+func (q *Queries) serve(ctx context.Context, _ operation.Caller, req outcomesRequest) (outcomesResponse, error) {
 	var failure error
 	var txns []txn.Unresolved
 	for _, d := range req.Txns {
 		if q.knowsLeaderEpoch(d.Partition, d.LeaderEpoch) {
 			txns = append(txns, d.Unresolved)
 		} else {
-			// This broker has not seen the election yet. If it reported a transaction as ongoing, it could still send the
-			// marker to the old leader, and the new leader would never get it.
-			failure = fmt.Errorf("%s: %w", d.Partition, ErrUnknownEpoch)
+			// This broker has not seen the election yet. If it reported a transaction as ongoing, it could still send
+			// the marker to the old leader, and the new leader would never get it.
+			failure = fmt.Errorf("%s: this broker does not know leader epoch %d yet", d.Partition, d.LeaderEpoch)
 		}
 	}
 	results := make(chan outcomesResult, len(req.Coordinators))
@@ -115,11 +120,10 @@ func (q *outcomeQueries) serve(ctx context.Context, _ operation.Caller, req outc
 }
 
 // resolve asks one local coordinator, and sends its result to the channel results, which must have buffer space for it.
-func (q *outcomeQueries) resolve(
+func (q *Queries) resolve(
 	coordinator model.TopicPartition, txns []txn.Unresolved, results chan<- outcomesResult,
 ) {
-	shard, err := q.cluster.CoordinatorOf(coordinator)
-	Decide(shard, err, &txn.Resolve{Txns: txns}, coord.Client{}, func(resp kmsg.Response, err error) {
+	q.Decide(coordinator, &txn.Resolve{Txns: txns}, func(resp kmsg.Response, err error) {
 		if err != nil {
 			results <- outcomesResult{err: fmt.Errorf("%s: %w", coordinator, err)}
 			return
@@ -128,8 +132,8 @@ func (q *outcomeQueries) resolve(
 	})
 }
 
-func (q *outcomeQueries) knowsLeaderEpoch(tp model.TopicPartition, epoch model.Epoch) bool {
-	topic, ok := q.cluster.Image().Topic(tp.Topic)
+func (q *Queries) knowsLeaderEpoch(tp model.TopicPartition, epoch model.Epoch) bool {
+	topic, ok := q.Cluster.Image().Topic(tp.Topic)
 	if !ok {
 		return false
 	}
@@ -137,19 +141,13 @@ func (q *outcomeQueries) knowsLeaderEpoch(tp model.TopicPartition, epoch model.E
 	return ok && part.LeaderEpoch >= epoch
 }
 
-// coordinatorLocator finds the transaction coordinators, on this broker and on others.
-type coordinatorLocator interface {
-	Image() *image.Image
-	Peer(node model.NodeID) kmsg.Requestor
-	CoordinatorOf(tp model.TopicPartition) (*coord.Shard, error)
-}
-
-// outcomeQueries batches the queries of this node's partitions into rounds, and serves the queries of other brokers. A
+// Queries batches the queries of this node's partitions into rounds, and serves the queries of other brokers. A
 // goroutine runs only while queries are waiting.
-type outcomeQueries struct {
-	env
+type Queries struct {
+	replica.Env
 
-	cluster coordinatorLocator
+	// Decide passes a request to a coordinator on this broker, and calls done once with the result.
+	Decide func(coordinator model.TopicPartition, req *txn.Resolve, done func(kmsg.Response, error))
 
 	mu      sync.Mutex
 	waiting []outcomeQuery
@@ -163,7 +161,7 @@ type outcomeQuery struct {
 
 // askOutcomes waits for the next round, and returns the outcomes that the coordinators know. It also returns an error
 // if an outcome is missing and some coordinator has not responded, so that a retry may find more.
-func (q *outcomeQueries) askOutcomes(p *Partition, txns []txn.Unresolved) (txnOutcomes, error) {
+func (q *Queries) askOutcomes(p Replica, txns []txn.Unresolved) (txnOutcomes, error) {
 	found := make(txnOutcomes)
 	if len(txns) == 0 {
 		return found, nil
@@ -176,8 +174,8 @@ func (q *outcomeQueries) askOutcomes(p *Partition, txns []txn.Unresolved) (txnOu
 	var round outcomesResult
 	select {
 	case round = <-query.done:
-	case <-q.ctx.Done():
-		return found, q.ctx.Err()
+	case <-q.Ctx.Done():
+		return found, q.Ctx.Err()
 	}
 	for _, d := range txns {
 		if outcome, ok := round.outcomes[d]; ok {
@@ -191,18 +189,18 @@ func (q *outcomeQueries) askOutcomes(p *Partition, txns []txn.Unresolved) (txnOu
 	return found, round.err
 }
 
-func (q *outcomeQueries) enqueue(query outcomeQuery) {
+func (q *Queries) enqueue(query outcomeQuery) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.waiting = append(q.waiting, query)
-	if !q.running && q.ctx.Err() == nil {
+	if !q.running && q.Ctx.Err() == nil {
 		q.running = true
-		q.tasks.Go(q.runRounds)
+		q.Tasks.Go(q.runRounds)
 	}
 }
 
-func (q *outcomeQueries) runRounds() {
-	for retry.Sleep(q.ctx, roundPause) == nil {
+func (q *Queries) runRounds() {
+	for retry.Sleep(q.Ctx, roundPause) == nil {
 		queries, txns := q.nextRound()
 		if len(queries) == 0 {
 			return
@@ -215,7 +213,7 @@ func (q *outcomeQueries) runRounds() {
 }
 
 // nextRound removes and returns the oldest queries. If there are none, the goroutine must exit.
-func (q *outcomeQueries) nextRound() (queries []outcomeQuery, txns []unresolvedTxn) {
+func (q *Queries) nextRound() (queries []outcomeQuery, txns []unresolvedTxn) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for len(q.waiting) > 0 && len(txns) < maxRoundTxns {
@@ -228,8 +226,8 @@ func (q *outcomeQueries) nextRound() (queries []outcomeQuery, txns []unresolvedT
 }
 
 // askCoordinators runs one round.
-func (q *outcomeQueries) askCoordinators(txns []unresolvedTxn) outcomesResult {
-	topic, ok := q.cluster.Image().Topic(model.TxnTopic)
+func (q *Queries) askCoordinators(txns []unresolvedTxn) outcomesResult {
+	topic, ok := q.Cluster.Image().Topic(model.TxnTopic)
 	if !ok {
 		return outcomesResult{}
 	}
@@ -237,21 +235,21 @@ func (q *outcomeQueries) askCoordinators(txns []unresolvedTxn) outcomesResult {
 	for index, part := range topic.Partitions() {
 		byLeader[part.Leader] = append(byLeader[part.Leader], index)
 	}
-	ctx, cancel := context.WithTimeout(q.ctx, outcomesTimeout)
+	ctx, cancel := context.WithTimeout(q.Ctx, outcomesTimeout)
 	defer cancel()
 	results := make(chan outcomesResult, len(byLeader))
 	for leader, coordinators := range byLeader {
 		go func() { results <- q.askBroker(ctx, leader, outcomesRequest{coordinators, txns}) }()
 	}
 	// Wait beyond the round's timeout. Each call then fails by itself, with an error that names its broker.
-	return collectOutcomes(q.ctx, results, len(byLeader), len(txns))
+	return collectOutcomes(q.Ctx, results, len(byLeader), len(txns))
 }
 
-func (q *outcomeQueries) askBroker(ctx context.Context, leader model.NodeID, req outcomesRequest) outcomesResult {
+func (q *Queries) askBroker(ctx context.Context, leader model.NodeID, req outcomesRequest) outcomesResult {
 	if leader == model.NoNode {
 		return outcomesResult{err: fmt.Errorf("%s-%d has no leader", model.TxnTopic, req.Coordinators[0])}
 	}
-	resp, err := operation.Call[outcomesResponse](ctx, q.cluster.Peer(leader), outcomesOperation, req)
+	resp, err := operation.Call[outcomesResponse](ctx, q.Cluster.Peer(leader), outcomesOperation, req)
 	switch {
 	case errors.Is(err, operation.ErrUnsupported):
 		// Apache Kafka remembers no outcomes, so a retry would not help.

@@ -1,4 +1,4 @@
-package broker
+package txnrecovery
 
 import (
 	"fmt"
@@ -14,7 +14,7 @@ import (
 )
 
 // When corruption destroys a range of offsets (a hole), a transaction that is open at its start may have had its marker
-// there. Before txnholes.go writes a replacement, this file reads on to the producer's next marker to see whether one
+// there. Before holes.go writes a replacement, this file reads on to the producer's next marker to see whether one
 // is needed.
 //
 // Say five offsets are lost, and the producer's sequence numbers jump from 9 to 15. Then all five were its own records,
@@ -39,7 +39,7 @@ type txnAtHole struct {
 	intact bool
 }
 
-func (t *txnAtHole) open() openTxn { return openTxn{t.Producer, t.TxnStart, t.CoordinatorEpoch} }
+func (t *txnAtHole) open() OpenTxn { return OpenTxn{t.Producer, t.TxnStart, t.CoordinatorEpoch} }
 
 // ended reports whether the log shows that the transaction is over.
 func (t *txnAtHole) ended() bool { return t.inherits != "" || t.superseded }
@@ -81,7 +81,9 @@ func (t *txnAtHole) observeMarker(epoch int16, commit, beyondNextHole bool) {
 
 // txnsAtHole returns the transactions whose markers may have been in holes[0]. aborted lists the aborted transactions
 // that overlap that hole.
-func (p *Partition) txnsAtHole(holes []storage.Hole, aborted []format.AbortedTxn) (all []*txnAtHole, err error) {
+func (tr *Recoverer) txnsAtHole(
+	p Replica, holes []storage.Hole, aborted []format.AbortedTxn,
+) (all []*txnAtHole, err error) {
 	producers, err := p.Log().ProducersAt(holes[0].From)
 	if err != nil {
 		return nil, err
@@ -99,7 +101,7 @@ func (p *Partition) txnsAtHole(holes []storage.Hole, aborted []format.AbortedTxn
 		}
 		all = append(all, t)
 	}
-	if err := p.scanAfterHole(all, holes); err != nil {
+	if err := tr.scanAfterHole(p, all, holes); err != nil {
 		return nil, err
 	}
 	return slices.DeleteFunc(all, func(t *txnAtHole) bool { return t.intact }), nil
@@ -107,7 +109,7 @@ func (p *Partition) txnsAtHole(holes []storage.Hole, aborted []format.AbortedTxn
 
 // scanAfterHole reads the log after holes[0], and passes each transaction its producer's batches up to the next marker.
 // It skips the later holes, and stops when every transaction has seen a marker.
-func (p *Partition) scanAfterHole(all []*txnAtHole, holes []storage.Hole) error {
+func (tr *Recoverer) scanAfterHole(p Replica, all []*txnAtHole, holes []storage.Hole) error {
 	waiting := make(map[int64]*txnAtHole)
 	for _, t := range all {
 		waiting[t.Producer.ID] = t
@@ -124,7 +126,7 @@ func (p *Partition) scanAfterHole(all []*txnAtHole, holes []storage.Hole) error 
 		if passed < len(holes) {
 			limit = holes[passed].From
 		}
-		batches, err := p.batchesAt(at, limit)
+		batches, err := batchesAt(p, at, limit)
 		if err != nil {
 			return fmt.Errorf("reading offset %d: %w", at, err)
 		}
@@ -138,7 +140,7 @@ func (p *Partition) scanAfterHole(all []*txnAtHole, holes []storage.Hole) error 
 			case b.BaseOffset() > t.abortedAt:
 				delete(waiting, t.Producer.ID)
 			case b.Control():
-				kind, _, ok := format.ParseMarker(p.Topic.codecs, b)
+				kind, _, ok := format.ParseMarker(tr.Codecs, b)
 				t.observeMarker(b.Producer().Epoch, ok && kind != batch.Abort, passed > 1)
 				delete(waiting, t.Producer.ID)
 			default:
@@ -150,8 +152,8 @@ func (p *Partition) scanAfterHole(all []*txnAtHole, holes []storage.Hole) error 
 }
 
 // batchesAt reads about scanBytes of whole batches below a limit.
-func (p *Partition) batchesAt(offset, limit model.Offset) (batches []batch.Batch, err error) {
-	data, err := shardLog{p}.readBelow(offset, limit, scanBytes)
+func batchesAt(p Replica, offset, limit model.Offset) (batches []batch.Batch, err error) {
+	data, err := p.ReadBelow(offset, limit, scanBytes)
 	if err != nil {
 		return nil, err
 	}

@@ -1,9 +1,8 @@
-package broker
+package repair
 
 import (
 	"errors"
 	"slices"
-	"sync"
 
 	"ottla.dev/ottla/internal/broker/replica"
 	"ottla.dev/ottla/internal/kafka/batch"
@@ -21,8 +20,8 @@ import (
 // ones. Electing B then loses nothing. The copy runs in the replica's repair goroutine (repair.go), and does not make B
 // eligible.
 
-// awaitedReplicas returns the replicas of a leaderless partition that could lead if they were complete.
-func awaitedReplicas(part *image.Partition) (awaited []model.NodeID) {
+// AwaitedReplicas returns the replicas of a leaderless partition that could lead if they were complete.
+func AwaitedReplicas(part *image.Partition) (awaited []model.NodeID) {
 	if part.Leader != model.NoNode {
 		return nil
 	}
@@ -30,7 +29,7 @@ func awaitedReplicas(part *image.Partition) (awaited []model.NodeID) {
 	for i, id := range part.Replicas {
 		// A replica announces that it has lost records by reporting its log directory as lost.
 		incomplete := i < len(part.Dirs) && part.Dirs[i] == model.DirLost
-		if incomplete && contains(eligible, id) {
+		if incomplete && slices.Contains(eligible, id) {
 			awaited = append(awaited, id)
 		}
 	}
@@ -39,15 +38,15 @@ func awaitedReplicas(part *image.Partition) (awaited []model.NodeID) {
 
 // mayCatchUp reports whether the partition has no leader because it waits for other, incomplete replicas, which may
 // have newer records than the local replica.
-func (p *Partition) mayCatchUp() bool {
+func mayCatchUp(p Replica) bool {
 	awaited := p.Role().Awaited
-	return len(awaited) > 0 && !contains(awaited, p.self)
+	return len(awaited) > 0 && !slices.Contains(awaited, p.Self())
 }
 
 // catchUp makes one attempt to extend the local log, which must be complete, from one of the replicas that the
 // partition waits for. It reports whether the log has grown.
-func (r *repair) catchUp(log *storage.Log) (progress bool, err error) {
-	if !r.p.mayCatchUp() {
+func (r *job) catchUp(log *storage.Log) (progress bool, err error) {
+	if !mayCatchUp(r.p) {
 		return false, nil
 	}
 	role := r.p.Role()
@@ -58,7 +57,7 @@ func (r *repair) catchUp(log *storage.Log) (progress bool, err error) {
 		from := log.EndOffset()
 		err = errors.Join(err, r.extend(log, source, role.Epoch))
 		if end := log.EndOffset(); end > from {
-			r.logger.Info("copied newer records from an incomplete replica",
+			r.Logger.Info("copied newer records from an incomplete replica",
 				"partition", r.p.Name().String(), "source", source, "from", from, "end", end)
 			return true, err
 		}
@@ -69,7 +68,7 @@ func (r *repair) catchUp(log *storage.Log) (progress bool, err error) {
 // extend appends the result of one fetch from the source replica. Unlike a follower it never truncates, because the
 // source has lost records and is no authority on the log's history. The log rejects the batches once this node has seen
 // an election after the given epoch.
-func (r *repair) extend(log *storage.Log, source model.NodeID, epoch model.Epoch) error {
+func (r *job) extend(log *storage.Log, source model.NodeID, epoch model.Epoch) error {
 	end := log.EndOffset()
 	lastEpoch, known := log.EpochOf(end - 1)
 	if !known {
@@ -80,7 +79,7 @@ func (r *repair) extend(log *storage.Log, source model.NodeID, epoch model.Epoch
 		}
 		lastEpoch = model.NoEpoch
 	}
-	rule := catchUpRule{maxEpoch: epoch, gaps: r.host.tombstonesKeptFor(r.p)}
+	rule := catchUpRule{maxEpoch: epoch, gaps: r.p.TombstonesKept()}
 	rule.minEpoch, _ = log.LatestEpoch()
 	if err := r.verifyRest(source, end, rule); err != nil {
 		return err
@@ -95,23 +94,17 @@ func (r *repair) extend(log *storage.Log, source model.NodeID, epoch model.Epoch
 	if err != nil {
 		return err
 	}
-	if err := r.p.noteCopy(log, fetched.RecordBatches, end, replica.NoEnd); err != nil {
+	if err := noteCopy(r.p, log, fetched.RecordBatches, end, replica.NoEnd); err != nil {
 		return err
 	}
 
-	// Append the batches as a follower would.
-	follower := followed{p: r.p, epoch: epoch, fetchOffset: end}
-	var written sync.WaitGroup
-	follower.append(fetched.RecordBatches, make([]storage.Append, count), &written, false)
-	written.Wait()
-	// Adopt the source's log start offset, so that deleted records stay deleted. The high watermark does not move.
-	r.p.follow(epoch, model.NoOffset, model.Offset(fetched.LogStartOffset))
-	return follower.err
+	// Adopt the source's log start offset, so that deleted records stay deleted.
+	return r.p.AppendFetched(epoch, end, fetched.RecordBatches, count, model.Offset(fetched.LogStartOffset))
 }
 
 // verifyRest returns an error unless the source's log can be copied from an offset to its end. Copying only a part
 // could bring the records of a transaction without their abort marker. The next call resumes where this call stopped.
-func (r *repair) verifyRest(source model.NodeID, from model.Offset, rule catchUpRule) error {
+func (r *job) verifyRest(source model.NodeID, from model.Offset, rule catchUpRule) error {
 	v, ok := r.copyable[source]
 	// Earlier progress counts only in the same leader epoch, and only if it includes the requested offset.
 	if !ok || v.epoch != rule.maxEpoch || from < v.from || from > v.to {

@@ -1,4 +1,4 @@
-package broker
+package divergence
 
 import (
 	"context"
@@ -12,12 +12,13 @@ import (
 	"ottla.dev/ottla/internal/broker/replication"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/security/acl"
 	"ottla.dev/ottla/internal/storage"
 )
 
 // Say a partition has two replicas, and only the last one to stop is eligible. Its disk goes back, and it is elected
 // although the other replica is running and has more. It needs no follower to take writes, so a client could cause a
-// conflict before the follower has shown its tail (tail.go).
+// conflict before the follower has shown its tail (divergence.go).
 //
 // Such a leader therefore asks the running replicas for their tails before it leads. It waits for no replica that is
 // down, and only briefly for one that does not respond.
@@ -36,77 +37,82 @@ type compareRequest struct {
 	Skips     []storage.Skip         `json:"skips"`
 }
 
-// errYielding keeps an elected replica from leading until the controller has elected its successor.
-var errYielding = errors.New("a replica with a more complete log is taking over")
+// errResigning keeps an elected replica from leading until the controller has elected its successor.
+var errResigning = errors.New("a replica with a more complete log is taking over")
 
-// awaitsComparison reports whether a new leader must first compare its log with the other replicas. If so, it starts
-// that in the background, and the role is applied again afterwards. The caller holds Broker.applying.
-func (y *yielder) awaitsComparison(p *Partition, r *replica.Role) bool {
+// AwaitsComparison reports whether a new leader must first compare its log with the other replicas. If so, it starts
+// that in the background, and the role is applied again afterwards. The caller holds Preparer.Applying.
+func (rs *Resigner) AwaitsComparison(p Replica, r *replica.Role) bool {
 	writesAlone := r.Recovering || p.MinInsync(r) == 1
 	// The replicas of a standby's topic may have records that they have yet to rewind.
-	if !r.Unverified || !writesAlone || p.Topic.isMirror() || p.broker().rewinder.Pending(asReplica{p}) {
+	if !r.Unverified || !writesAlone || p.IsMirror() || rs.Rewinder.Pending(p) {
 		return false
 	}
 	others := slices.DeleteFunc(r.Absent(), func(id model.NodeID) bool {
-		m, ok := y.meta.incomingImage().Broker(id)
+		m, ok := rs.Cluster.IncomingImage().Broker(id)
 		return !ok || m.Fenced
 	})
 	if len(others) == 0 {
 		return false
 	}
-	y.preparer.Prepare(asReplica{p}, &y.comparisons, r.Epoch, replica.Work{
+	rs.Preparer.Prepare(p, &rs.comparisons, r.Epoch, replica.Work{
 		What: "compare its log with the other replicas",
-		Try:  func() error { return y.compare(leadership{p, r.Epoch}, others) },
+		Try:  func() error { return rs.compare(leadership{p, r.Epoch}, others) },
 	})
-	return !y.comparisons.Finished(asReplica{p}, r.Epoch)
+	return !rs.comparisons.Finished(p, r.Epoch)
 }
 
-// compare returns errYielding if one of the other replicas should lead, and asks the controller for that.
-func (y *yielder) compare(at leadership, others []model.NodeID) error {
+// compare returns errResigning if one of the other replicas should lead, and asks the controller for that.
+func (rs *Resigner) compare(at leadership, others []model.NodeID) error {
 	p := at.p
 	own := replication.LeaderLog{End: p.Log().EndOffset(), High: p.High(), LastEpoch: replica.LastRecordEpoch(p.Log())}
 	own.Unverified = true
-	req := compareRequest{Partition: p.id(), Start: p.StartOffset(), End: own.End, LastEpoch: own.LastEpoch}
+	req := compareRequest{Partition: p.ID(), Start: p.StartOffset(), End: own.End, LastEpoch: own.LastEpoch}
 	req.Skips = p.Log().Repair().Skips()
-	ctx, cancel := context.WithTimeout(y.ctx, compareTimeout)
+	ctx, cancel := context.WithTimeout(rs.Ctx, compareTimeout)
 	defer cancel()
 	var best *tailRequest
 	for _, id := range others {
 		// A replica that does not respond shows its tail later, when it fetches.
-		got, err := operation.Call[tailRequest](ctx, y.peer(id), compareOperation, req)
+		got, err := operation.Call[tailRequest](ctx, rs.Cluster.Peer(id), compareOperation, req)
 		if err == nil && got.Tail.From < got.Tail.End && replication.Judge(got.Tail, own) == replication.Yield &&
-			!p.lossAccepted(y.meta.incomingImage(), got.Tail.LastEpoch) &&
+			!rs.Guard.LossAccepted(p, rs.Cluster.IncomingImage(), got.Tail.LastEpoch) &&
 			(best == nil || got.Tail.End > best.Tail.End) {
 			best = &got
 		}
 	}
 
-	y.mu.Lock()
-	defer y.mu.Unlock()
-	if best != nil && !y.staying[at] {
-		y.yieldLocked(at, *best)
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	if best != nil && !rs.staying[at] {
+		rs.resignLocked(at, *best)
 	}
-	if y.ending[at] {
-		return errYielding
+	if rs.ending[at] {
+		return errResigning
 	}
 	return nil
 }
 
+// Serve adds the operation with which an elected leader asks for this broker's tails.
+func (g *Guard) Serve(table *operation.Table) {
+	operation.Handle(table, compareOperation, acl.ClusterAction, g.serveCompare)
+}
+
 // serveCompare handles compareOperation.
-func (g *tailGuard) serveCompare(_ context.Context, _ operation.Caller, req compareRequest) (tailRequest, error) {
-	p := hostedReplica(g.meta, req.Partition)
-	if p == nil || p.Log() == nil || p.Role().Dead != nil || p.Role().Leading {
+func (g *Guard) serveCompare(_ context.Context, _ operation.Caller, req compareRequest) (tailRequest, error) {
+	p, ok := g.hosted(req.Partition)
+	if !ok || p.Log() == nil || p.Role().Dead != nil || p.Role().Leading {
 		return tailRequest{}, kerr.ReplicaNotAvailable
 	}
 	log := p.Log()
 	// This log has no tail if it ends in an earlier epoch than the leader's. EpochEnd would then return no epoch.
 	// It has none either if an operator has given up what the leader lacks.
 	from := log.EndOffset()
-	if replica.LastRecordEpoch(log) >= req.LastEpoch && !givesUpRecords(log.Repair().Skips(), req.Skips) {
+	if replica.LastRecordEpoch(log) >= req.LastEpoch && !GivesUpRecords(log.Repair().Skips(), req.Skips) {
 		own, ownEnd := log.EpochEnd(req.LastEpoch)
 		from = replication.TruncationOffset(req.LastEpoch, req.End, own, ownEnd, from)
 	}
-	tail := p.tailFrom(from)
+	tail := tailFrom(p, from)
 	err := adoptStart(log, req.Start, tail)
-	return tailRequest{Replica: p.self, Broker: g.host.Epoch(), Tail: tail}, err
+	return tailRequest{Replica: p.Self(), Broker: g.Cluster.Epoch(), Tail: tail}, err
 }

@@ -1,4 +1,4 @@
-package broker
+package repair
 
 import (
 	"errors"
@@ -8,7 +8,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/broker/divergence"
 	"ottla.dev/ottla/internal/broker/replica"
+	"ottla.dev/ottla/internal/broker/tiered"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/feature"
@@ -28,25 +30,31 @@ import (
 //     the log, and for records that a patch from the leader cannot restore. Before truncating, it
 //     verifies the leader's copy of the intact batches that it will discard.
 
-// restoring is the broker epoch that marks a Fetch for lost records. Every replica serves such a
+// RestoreEpoch is the broker epoch that marks a Fetch for lost records. Every replica serves such a
 // Fetch up to its log end offset, and does not count it as a follower's progress.
-const restoring model.BrokerEpoch = -2
+const RestoreEpoch model.BrokerEpoch = -2
+
+// Errors of a fetch from another replica.
+var (
+	errUnreachable  = errors.New("request to another broker failed")
+	errNoValidBatch = errors.New("the other replica has sent no valid batch")
+)
 
 // restoreBytes is the maximum response size of a Fetch for lost records.
 const restoreBytes = 4 << 20
 
 // fromLeader makes one attempt to restore lost records from the leader, which is another replica.
-func (r *repair) fromLeader(log *storage.Log, part *image.Partition) (progress bool, err error) {
+func (r *job) fromLeader(log *storage.Log, part *image.Partition) (progress bool, err error) {
 	// Without holes, a refill is in progress and the replica fetcher does the copying. Only check whether it has
 	// reached the leader's end.
-	if !replica.HasHoles(asReplica{r.p}) {
-		end, err := r.leaderOffset(part, -1)
+	if !replica.HasHoles(r.p) {
+		end, err := r.leaderOffset(part, replica.Latest)
 		if err != nil {
 			return false, err
 		}
 		return false, log.Repair().Refilled(end)
 	}
-	start, err := r.leaderOffset(part, -2)
+	start, err := r.leaderOffset(part, replica.Earliest)
 	// Lost records that the leader has deleted need no repair, so adopt its log start offset. A log that ends below
 	// that offset is truncated and fetched again instead, because its real end may have been lost.
 	if err == nil && start > log.StartOffset() && start < log.EndOffset() {
@@ -54,11 +62,11 @@ func (r *repair) fromLeader(log *storage.Log, part *image.Partition) (progress b
 	}
 	loss := log.Loss()
 	if err != nil || loss == nil || len(loss.Holes) == 0 {
-		r.logs.reapplyRole(r.p)
+		r.p.ReapplyRole()
 		return false, err
 	}
 	from := max(loss.Holes[0].From, log.StartOffset())
-	compact := r.p.Topic.Settings().Compact
+	compact := r.p.Config().Compact
 	// Prefer a patch whenever a refill would discard intact records. Fall back to the refill only if the leader can
 	// never supply the patch.
 	if (compact || !atEnd(loss.Holes, log.EndOffset())) && r.patchable(part.Leader) {
@@ -75,7 +83,7 @@ func (r *repair) fromLeader(log *storage.Log, part *image.Partition) (progress b
 type refillPlan struct {
 	from    model.Offset   // where the log is truncated
 	exempt  []storage.Hole // ranges in which the leader's copy is not verified
-	guarded bool           // records that the leader lacks need its verdict (tail.go)
+	guarded bool           // records that the leader lacks need its verdict (package divergence)
 	why     string         // the message to log
 	// whole describes the leader's log if the two logs may have different histories. The local log then restarts at the
 	// leader's start offset.
@@ -84,33 +92,33 @@ type refillPlan struct {
 
 // refill truncates the log, to fetch the rest from the leader again. It first verifies the leader's copy, and sets the
 // records aside that this copy lacks.
-func (r *repair) refill(log *storage.Log, part *image.Partition, plan refillPlan) error {
+func (r *job) refill(log *storage.Log, part *image.Partition, plan refillPlan) error {
 	from := plan.from
-	if r.p.Topic.Settings().Compact { // the leader may have removed the tombstones of records that are still here
+	if r.p.Config().Compact { // the leader may have removed the tombstones of records that are still here
 		from = log.StartOffset()
 	}
 	if err := r.verifyLeader(log, part, from, plan.exempt); err != nil {
 		return err
 	}
-	end, err := r.leaderOffset(part, -1)
+	end, err := r.leaderOffset(part, replica.Latest)
 	if err != nil {
 		return err
 	}
 	differs := r.verified.unmatched.with(max(from, end), log.EndOffset())
 	switch {
 	case !plan.guarded:
-		err = setAsideIfRoom(log, differs.from, differs.to, "the leader's copy of the log lacks them")
-	case differs.from < differs.to && !r.tails.mayTruncate(r.p, part.LeaderEpoch, differs.from):
-		err = errTailKept
+		err = divergence.SetAsideIfRoom(log, differs.from, differs.to, "the leader's copy of the log lacks them")
+	case differs.from < differs.to && !r.Guard.MayTruncate(r.p, part.LeaderEpoch, differs.from):
+		err = divergence.ErrTailKept
 	}
 	if err == nil && plan.whole != nil {
 		const why = "they cannot be compared with the leader's, whose log may have another history"
-		err = setAsideIfRoom(log, log.StartOffset(), plan.whole.LocalStart, why)
+		err = divergence.SetAsideIfRoom(log, log.StartOffset(), plan.whole.LocalStart, why)
 	}
 	if err != nil {
 		return err
 	}
-	r.logger.Warn(plan.why,
+	r.Logger.Warn(plan.why,
 		"partition", r.p.Name().String(), "leader", part.Leader, "offset", from, "end", log.EndOffset())
 	if plan.whole == nil {
 		err = log.Repair().Refill(part.LeaderEpoch, from, end)
@@ -124,8 +132,8 @@ func (r *repair) refill(log *storage.Log, part *image.Partition, plan refillPlan
 		log.Record(cause, differs.from, differs.to, 0)
 	}
 	r.verified = verified{}
-	r.p.lowerHigh()
-	r.logs.reapplyRole(r.p)
+	r.p.LowerHigh()
+	r.p.ReapplyRole()
 	return err
 }
 
@@ -156,11 +164,11 @@ func (s span) with(from, to model.Offset) span {
 // offset, because the local batches may be the last good copy. If the leader's copy is corrupt, the
 // read makes the leader detect the corruption, and the leader can then restore the records from
 // this replica. After an error, the next call resumes at the offset where the failed call stopped.
-func (r *repair) verifyLeader(log *storage.Log, part *image.Partition, from model.Offset, holes []storage.Hole) error {
+func (r *job) verifyLeader(log *storage.Log, part *image.Partition, from model.Offset, holes []storage.Hole) error {
 	if !r.patchable(part.Leader) {
 		return nil
 	}
-	end, err := r.leaderOffset(part, -1)
+	end, err := r.leaderOffset(part, replica.Latest)
 	if err != nil {
 		return err
 	}
@@ -180,7 +188,7 @@ func (r *repair) verifyLeader(log *storage.Log, part *image.Partition, from mode
 		}
 		data, err := r.fetch(part.Leader, v.to, model.NoEpoch)
 		if errors.Is(err, storage.ErrMisfit) { // retention may have removed the offset
-			if start, err := r.leaderOffset(part, -2); err == nil && start > v.to {
+			if start, err := r.leaderOffset(part, replica.Earliest); err == nil && start > v.to {
 				v.to = start
 				continue
 			}
@@ -195,10 +203,10 @@ func (r *repair) verifyLeader(log *storage.Log, part *image.Partition, from mode
 }
 
 // compare extends r.verified by the leader's batches that a fetch at its end has returned.
-func (r *repair) compare(log *storage.Log, data []byte) error {
+func (r *job) compare(log *storage.Log, data []byte) error {
 	v := &r.verified
 	next, invalid := checkBatches(data, v.to)
-	first, end, err := log.Repair().Unmatched(data, v.to, next, r.p.Topic.Settings().Compact)
+	first, end, err := log.Repair().Unmatched(data, v.to, next, r.p.Config().Compact)
 	if err != nil {
 		return err
 	}
@@ -221,7 +229,7 @@ func checkBatches(data []byte, from model.Offset) (next model.Offset, err error)
 		next = max(next, b.NextOffset())
 	}
 	if next == from {
-		return from, errReplicated
+		return from, errNoValidBatch
 	}
 	return next, nil
 }
@@ -239,7 +247,7 @@ func atEnd(holes []storage.Hole, end model.Offset) bool {
 
 // fromPeers makes one attempt to restore lost records from the other replicas while none of them is
 // the leader.
-func (r *repair) fromPeers(log *storage.Log, part *image.Partition) (progress bool, err error) {
+func (r *job) fromPeers(log *storage.Log, part *image.Partition) (progress bool, err error) {
 	for _, id := range part.Replicas {
 		if !r.canCopyFrom(id) {
 			continue
@@ -252,20 +260,20 @@ func (r *repair) fromPeers(log *storage.Log, part *image.Partition) (progress bo
 }
 
 // canCopyFrom reports whether another replica can be read although it does not lead.
-func (r *repair) canCopyFrom(id model.NodeID) bool {
-	return id != r.p.self && r.peers.serves(id) && r.patchable(id)
+func (r *job) canCopyFrom(id model.NodeID) bool {
+	return id != r.p.Self() && r.Peers.Serves(id) && r.patchable(id)
 }
 
 // patchable reports whether a broker runs Ottla. Apache Kafka rejects the special Fetch that reads
 // lost records from any replica.
-func (r *repair) patchable(id model.NodeID) bool {
-	return r.meta.Image().BrokerHas(id, feature.Liveness)
+func (r *job) patchable(id model.NodeID) bool {
+	return r.Cluster.Image().BrokerHas(id, feature.Liveness)
 }
 
 // patch restores the log's lost records from one other replica. If it restores nothing, it returns
 // the error for the first lost range; ErrMisfit means that the source replica will never be able to
 // supply that range.
-func (r *repair) patch(log *storage.Log, part *image.Partition, source model.NodeID) (progress bool, first error) {
+func (r *job) patch(log *storage.Log, part *image.Partition, source model.NodeID) (progress bool, first error) {
 	return r.patchFrom(log, part, source, func(from model.Offset, epoch model.Epoch) ([]byte, error) {
 		return r.fetch(source, from, epoch)
 	})
@@ -276,15 +284,15 @@ func (r *repair) patch(log *storage.Log, part *image.Partition, source model.Nod
 type batchSource func(from model.Offset, epoch model.Epoch) ([]byte, error)
 
 // patchFrom implements patch for any source. name identifies the source in the log message.
-func (r *repair) patchFrom(
+func (r *job) patchFrom(
 	log *storage.Log, part *image.Partition, name any, source batchSource,
 ) (progress bool, first error) {
 	loss := log.Loss()
 	if loss == nil {
 		return false, nil
 	}
-	r.p.patching.Lock()
-	defer r.p.patching.Unlock()
+	r.state.patching.Lock()
+	defer r.state.patching.Unlock()
 	patch := log.Repair().NewPatch()
 	defer patch.Close()
 	// Stage as many holes as fit in one patch, because applying a patch reopens the log.
@@ -301,26 +309,26 @@ func (r *repair) patchFrom(
 			first = err
 		}
 		// An unreachable source would fail for the other holes too.
-		if patch.Full() || errors.Is(err, ErrPeer) || errors.Is(err, ErrRemote) {
+		if patch.Full() || errors.Is(err, errUnreachable) || errors.Is(err, tiered.ErrRemote) {
 			break
 		}
 	}
 	if patch.Len() == 0 {
 		return false, first
 	}
-	if err := patch.Apply(r.logs.logOptions(r.p, part), r.p.log.Store); err != nil {
+	if err := patch.Apply(r.p.LogOptions(part), r.p.SetLog); err != nil {
 		return false, err
 	}
-	r.events.restored.Add(patch.Len())
-	r.logger.Info("restored lost records from another copy",
+	r.restored.Add(patch.Len())
+	r.Logger.Info("restored lost records from another copy",
 		"partition", r.p.Name().String(), "source", name, "bytes", patch.Len())
-	r.logs.replaced(r.p)
+	r.p.LogReplaced()
 	return true, nil
 }
 
 // fetchHole fetches the batches of a range of lost offsets from the source, starting at the
 // given offset, and stages them in the patch.
-func (r *repair) fetchHole(patch *storage.Patch, h storage.Hole, from model.Offset, source batchSource) error {
+func (r *job) fetchHole(patch *storage.Patch, h storage.Hole, from model.Offset, source batchSource) error {
 	// Such a hole is in the compacted part of the log, or at an end that may have been longer. Filling it would not
 	// make the log complete.
 	if h.Epoch == model.NoEpoch {
@@ -331,7 +339,7 @@ func (r *repair) fetchHole(patch *storage.Patch, h storage.Hole, from model.Offs
 		if err != nil {
 			return err
 		}
-		if err := r.p.noteCopy(r.p.Log(), data, from, h.To); err != nil {
+		if err := noteCopy(r.p, r.p.Log(), data, from, h.To); err != nil {
 			return err
 		}
 		before := from
@@ -358,7 +366,7 @@ func (r *repair) fetchHole(patch *storage.Patch, h storage.Hole, from model.Offs
 }
 
 // fetch reads batches from a replica, provided that it has records of the given epoch.
-func (r *repair) fetch(source model.NodeID, from model.Offset, epoch model.Epoch) ([]byte, error) {
+func (r *job) fetch(source model.NodeID, from model.Offset, epoch model.Epoch) ([]byte, error) {
 	got, err := r.fetchPartition(source, from, epoch)
 	if err != nil {
 		return nil, err
@@ -367,32 +375,32 @@ func (r *repair) fetch(source model.NodeID, from model.Offset, epoch model.Epoch
 }
 
 // fetchPartition is like fetch, but also returns the replica's offsets.
-func (r *repair) fetchPartition(
+func (r *job) fetchPartition(
 	source model.NodeID, from model.Offset, epoch model.Epoch,
 ) (*kmsg.FetchResponseTopicPartition, error) {
 	req := kmsg.NewPtrFetchRequest()
-	req.SetVersion(fetchVersion)
-	req.ReplicaState.ID = int32(r.p.self)
-	req.ReplicaState.Epoch = int64(restoring)
+	req.SetVersion(replica.FetchVersion)
+	req.ReplicaState.ID = int32(r.p.Self())
+	req.ReplicaState.Epoch = int64(RestoreEpoch)
 	req.MaxBytes = restoreBytes
 	req.SessionEpoch = -1
 	t := kmsg.NewFetchRequestTopic()
 	rp := kmsg.NewFetchRequestTopicPartition()
-	rp.Partition = r.p.Index
+	rp.Partition = r.p.ID().Partition
 	rp.FetchOffset = int64(from)
 	rp.LastFetchedEpoch = int32(epoch)
 	rp.PartitionMaxBytes = restoreBytes
-	t.TopicID = r.p.Topic.ID
+	t.TopicID = r.p.ID().ID
 	t.Partitions = append(t.Partitions, rp)
 	req.Topics = append(req.Topics, t)
-	resp, err := r.peers.call(source, req)
+	resp, err := r.Peers.Call(source, req)
 	if err != nil {
-		return nil, fmt.Errorf("%w: node %d: %w", ErrPeer, source, err)
+		return nil, fmt.Errorf("%w: node %d: %w", errUnreachable, source, err)
 	}
 	topics := resp.(*kmsg.FetchResponse).Topics
 	if len(topics) != 1 || len(topics[0].Partitions) != 1 {
 		return nil, fmt.Errorf("%w: node %d: fetch failed with error code %d",
-			ErrPeer, source, resp.(*kmsg.FetchResponse).ErrorCode)
+			errUnreachable, source, resp.(*kmsg.FetchResponse).ErrorCode)
 	}
 	got := &topics[0].Partitions[0]
 	// The source lacks the offset or has another history, which no retry will change.
@@ -402,11 +410,7 @@ func (r *repair) fetchPartition(
 	return got, kerr.ErrorForCode(got.ErrorCode)
 }
 
-// leaderOffset returns the leader's log end offset (-1) or log start offset (-2).
-func (r *repair) leaderOffset(part *image.Partition, which int64) (model.Offset, error) {
-	resp, err := r.peers.call(part.Leader, r.p.offsetRequest(part.LeaderEpoch, which))
-	if err != nil {
-		return model.NoOffset, err
-	}
-	return listedOffset(resp)
+// leaderOffset returns the leader's offset at replica.Latest or replica.Earliest.
+func (r *job) leaderOffset(part *image.Partition, which int64) (model.Offset, error) {
+	return r.p.LeaderOffset(part.Leader, part.LeaderEpoch, which)
 }

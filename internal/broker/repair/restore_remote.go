@@ -1,4 +1,4 @@
-package broker
+package repair
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/broker/replica"
+	"ottla.dev/ottla/internal/broker/tiered"
 	"ottla.dev/ottla/internal/coord/chain"
 	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -25,16 +26,16 @@ const storeReadTimeout = 10 * time.Second
 
 // fromStore makes one attempt to restore a tiered partition's lost records from the object store. pending means that
 // the store has, or may have, a copy of the lost records, so their loss must not be accepted.
-func (r *repair) fromStore(log *storage.Log, part *image.Partition) (progress, pending bool, err error) {
-	if r.tiering.chains == nil || !r.p.Tiered() || !replica.HasHoles(asReplica{r.p}) {
+func (r *job) fromStore(log *storage.Log, part *image.Partition) (progress, pending bool, err error) {
+	if r.Store.Chains == nil || !r.p.Tiered() || !replica.HasHoles(r.p) {
 		return false, false, nil
 	}
 	// The real log is on a missing disk, and continues after the uploaded records. The store cannot make this
 	// replacement complete.
-	if r.host.eligibleInMissingDir(part) {
+	if r.InMissingDir(part) {
 		return false, false, nil
 	}
-	c, err := r.tiering.loadChain(r.p)
+	c, err := r.Store.LoadChain(r.p.ID())
 	if err != nil {
 		return false, true, err
 	}
@@ -48,7 +49,7 @@ func (r *repair) fromStore(log *storage.Log, part *image.Partition) (progress, p
 	case errors.Is(err, storage.ErrMisfit):
 		err = r.skipUploaded(log)
 		return err == nil, true, err
-	case errors.Is(err, ErrRemoteLost):
+	case errors.Is(err, tiered.ErrRemoteLost):
 		// The store's copy is lost too, so there is nothing to wait for.
 		return false, false, err
 	}
@@ -57,7 +58,7 @@ func (r *repair) fromStore(log *storage.Log, part *image.Partition) (progress, p
 
 // uploadedLoss returns the offset up to which the chain covers the log's first hole, or NoOffset if it covers none of
 // the hole.
-func (r *repair) uploadedLoss(log *storage.Log, c chain.Chain) model.Offset {
+func (r *job) uploadedLoss(log *storage.Log, c chain.Chain) model.Offset {
 	loss := log.Loss()
 	if loss == nil || len(loss.Holes) == 0 {
 		return model.NoOffset
@@ -72,8 +73,8 @@ func (r *repair) uploadedLoss(log *storage.Log, c chain.Chain) model.Offset {
 // skipUploaded raises the local start past the uploaded part of the first hole, which is then read from
 // the store. It is for a hole that cannot be filled, because its bounds cannot be verified or the leader
 // too has its records only in the store.
-func (r *repair) skipUploaded(log *storage.Log) error {
-	c, err := r.tiering.loadChain(r.p)
+func (r *job) skipUploaded(log *storage.Log) error {
+	c, err := r.Store.LoadChain(r.p.ID())
 	if err != nil {
 		return err
 	}
@@ -84,7 +85,7 @@ func (r *repair) skipUploaded(log *storage.Log) error {
 	if err := r.secureIntact(log, c); err != nil {
 		return err
 	}
-	r.logger.Warn("removing corrupt local records that are in the object store",
+	r.Logger.Warn("removing corrupt local records that are in the object store",
 		"partition", r.p.Name().String(), "local_start", start)
 	if err := log.RaiseStart(start, destructive.LocalRetention.Because("the local copy is corrupt")); err != nil {
 		return err
@@ -92,40 +93,39 @@ func (r *repair) skipUploaded(log *storage.Log) error {
 	if err := log.LogDir().Trim(log); err != nil {
 		return err
 	}
-	r.logs.reapplyRole(r.p)
+	r.p.ReapplyRole()
 	return nil
 }
 
 // secureIntact returns an error unless the store really has the intact records before the first hole. Raising the local
 // start past the hole deletes their local copy too.
-func (r *repair) secureIntact(log *storage.Log, c chain.Chain) error {
-	tier := r.tiering.tier.Load()
-	if tier == nil {
-		return errNoStore
+func (r *job) secureIntact(log *storage.Log, c chain.Chain) error {
+	if !r.HasStore() {
+		return tiered.ErrNoStore
 	}
 	loss := log.Loss()
 	if loss == nil || len(loss.Holes) == 0 || loss.Holes[0].From <= log.StartOffset() {
 		return nil
 	}
 	r.p.SetChain(c)
-	return tier.Secure(r.ctx, r.p, loss.Holes[0].From)
+	return r.p.Secure(r.Ctx, loss.Holes[0].From)
 }
 
 // readChain reads batches from the object store, starting with the batch that contains the given offset.
-func (r *repair) readChain(c *chain.Chain, from model.Offset) ([]byte, error) {
+func (r *job) readChain(c *chain.Chain, from model.Offset) ([]byte, error) {
 	if _, ok := c.Find(from); !ok {
 		return nil, storage.ErrMisfit
 	}
-	if r.tiering.remote() == nil {
-		return nil, errNoStore
+	if r.Store.Remote() == nil {
+		return nil, tiered.ErrNoStore
 	}
-	ctx, cancel := context.WithTimeout(r.ctx, storeReadTimeout)
+	ctx, cancel := context.WithTimeout(r.Ctx, storeReadTimeout)
 	defer cancel()
-	read := RemoteRead{Partition: r.p.Name()}
+	read := tiered.RemoteRead{Partition: r.p.Name()}
 	read.BatchRead = storage.BatchRead{From: from, Through: c.End, Limit: c.End, MaxBytes: restoreBytes, MinOne: true}
 	// Read only returns cached batches. After a miss, wait for the download that it has started.
 	for {
-		got := r.tiering.remote().Read(c, read)
+		got := r.Store.Remote().Read(c, read)
 		if got.Err != nil {
 			return nil, got.Err
 		}
@@ -136,7 +136,7 @@ func (r *repair) readChain(c *chain.Chain, from model.Offset) ([]byte, error) {
 		select {
 		case <-got.Retry.Done():
 		case <-ctx.Done():
-			return nil, errors.Join(ErrRemote, ctx.Err())
+			return nil, errors.Join(tiered.ErrRemote, ctx.Err())
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package broker
+package txnrecovery
 
 import (
 	"cmp"
@@ -24,14 +24,13 @@ import (
 // outcome of the producer's next transaction, which may abort. A lost abort marker can likewise make aborted records
 // visible, unless log recovery has rebuilt it from the segment's transaction index.
 //
-// So before a loss is accepted, this file finds the transactions that are open where a hole begins (txnholes_scan.go),
+// So before a loss is accepted, this file finds the transactions that are open where a hole begins (holes_scan.go),
 // asks the coordinators for their outcomes, and patches new markers into the lost offsets. A transaction whose outcome
 // cannot be proved is aborted and reported.
 
-// restoreLostMarkers puts the missing markers into all holes of a log. It must succeed before their loss is accepted.
-func (tr *txnRecovery) restoreLostMarkers(p *Partition, part *image.Partition) error {
-	p.patching.Lock()
-	defer p.patching.Unlock()
+// RestoreLostMarkers puts the missing markers into all holes of a log. It must succeed before their loss is accepted.
+// The caller must keep other patches of the log from starting meanwhile.
+func (tr *Recoverer) RestoreLostMarkers(p Replica, part *image.Partition) error {
 	loss := p.Log().Loss()
 	if loss == nil {
 		return nil
@@ -39,7 +38,7 @@ func (tr *txnRecovery) restoreLostMarkers(p *Partition, part *image.Partition) e
 	// Go in order of offsets, because the markers in one hole determine which transactions are open at the next.
 	for i := range loss.Holes {
 		if err := tr.restoreMarkersIn(p, part, loss.Holes[i:]); err != nil {
-			tr.logger.Error("cannot accept the loss yet", "partition", p.Name().String(), "error", err)
+			tr.Logger.Error("cannot accept the loss yet", "partition", p.Name().String(), "error", err)
 			return err
 		}
 	}
@@ -47,7 +46,7 @@ func (tr *txnRecovery) restoreLostMarkers(p *Partition, part *image.Partition) e
 }
 
 // restoreMarkersIn restores the markers in holes[0]. The other elements are the log's later holes.
-func (tr *txnRecovery) restoreMarkersIn(p *Partition, part *image.Partition, holes []storage.Hole) error {
+func (tr *Recoverer) restoreMarkersIn(p Replica, part *image.Partition, holes []storage.Hole) error {
 	hole := holes[0]
 	if hole.From <= p.Log().StartOffset() { // no records precede the hole, so no transaction needs a marker
 		return nil
@@ -56,11 +55,11 @@ func (tr *txnRecovery) restoreMarkersIn(p *Partition, part *image.Partition, hol
 	if err != nil {
 		return err
 	}
-	open, err := p.txnsAtHole(holes, aborted)
+	open, err := tr.txnsAtHole(p, holes, aborted)
 	if err != nil {
 		return err
 	}
-	open = slices.DeleteFunc(open, p.endsBeforeLeading)
+	open = slices.DeleteFunc(open, func(t *txnAtHole) bool { return endsBeforeLeading(p, t) })
 	found, err := tr.awaitOutcomes(p, open)
 	if err != nil {
 		return err
@@ -79,7 +78,7 @@ func (tr *txnRecovery) restoreMarkersIn(p *Partition, part *image.Partition, hol
 		case txn.Committed, txn.Aborted:
 		case txn.Ongoing, txn.CommittedOrOngoing:
 			// The coordinator still has the transaction open, and will write its marker.
-			tr.reportOutcome(p, t.open(), outcome)
+			tr.ReportOutcome(p, t.open(), outcome)
 		default:
 			plan.abort(t, outcome)
 		}
@@ -88,10 +87,10 @@ func (tr *txnRecovery) restoreMarkersIn(p *Partition, part *image.Partition, hol
 }
 
 // endsBeforeLeading reports whether a transaction needs no marker in the hole, because it is still open at the end of
-// the log and the replica has yet to lead. awaitsOutcomes then appends the marker.
-func (p *Partition) endsBeforeLeading(t *txnAtHole) bool {
+// the log and the replica has yet to lead. AwaitsOutcomes then appends the marker.
+func endsBeforeLeading(p Replica, t *txnAtHole) bool {
 	role := p.Role()
-	if t.ended() || role.Leading || p.Topic.isMirror() || !p.unwrittenSince(role.Epoch) {
+	if t.ended() || role.Leading || p.IsMirror() || !unwrittenSince(p, role.Epoch) {
 		return false
 	}
 	return slices.ContainsFunc(p.Log().Producers(), func(s producer.Info) bool { return s.TxnStart == t.TxnStart })
@@ -99,7 +98,7 @@ func (p *Partition) endsBeforeLeading(t *txnAtHole) bool {
 
 // awaitOutcomes asks the coordinators for the outcomes of transactions, and retries for outcomeGrace. After that it
 // fails, or returns the outcomes that it has if the topic allows unclean elections.
-func (tr *txnRecovery) awaitOutcomes(p *Partition, open []*txnAtHole) (txnOutcomes, error) {
+func (tr *Recoverer) awaitOutcomes(p Replica, open []*txnAtHole) (txnOutcomes, error) {
 	var txns []txn.Unresolved
 	for _, t := range open {
 		txns = append(txns, txn.Unresolved{
@@ -112,12 +111,12 @@ func (tr *txnRecovery) awaitOutcomes(p *Partition, open []*txnAtHole) (txnOutcom
 	began := time.Now()
 	backoff := retry.Backoff{First: replica.MinBackoff, Max: replica.MaxBackoff}
 	for {
-		found, err := tr.outcomes.askOutcomes(p, txns)
+		found, err := tr.Outcomes.askOutcomes(p, txns)
 		overdue := time.Since(began) >= outcomeGrace
-		if err == nil || overdue && p.Topic.Settings().UncleanElection {
+		if err == nil || overdue && p.Config().UncleanElection {
 			return found, nil
 		}
-		if overdue || backoff.Wait(tr.ctx) != nil {
+		if overdue || backoff.Wait(tr.Ctx) != nil {
 			return nil, fmt.Errorf("%w: %w", coordinatorNeeded(err), kerr.CoordinatorNotAvailable)
 		}
 	}
@@ -125,8 +124,8 @@ func (tr *txnRecovery) awaitOutcomes(p *Partition, open []*txnAtHole) (txnOutcom
 
 // markerPlan collects the batches that restore the markers of one hole.
 type markerPlan struct {
-	recovery  *txnRecovery
-	p         *Partition
+	recovery  *Recoverer
+	p         Replica
 	free      storage.Hole        // the offsets that are not used yet
 	recreated []format.AbortedTxn // abort markers that log recovery has rebuilt from the transaction index
 	batches   []batch.Batch
@@ -143,17 +142,17 @@ func (m *markerPlan) commit(t *txnAtHole) {
 		m.abort(t, txn.Unknown)
 		return
 	}
-	m.recovery.reportOutcome(m.p, t.open(), txn.Committed)
-	m.add(t.open().marker(true, t.Timestamp), at)
+	m.recovery.ReportOutcome(m.p, t.open(), txn.Committed)
+	m.add(t.open().Marker(true, t.Timestamp), at)
 }
 
 // abort reports the outcome and adds an abort marker, unless the records already count as aborted.
 func (m *markerPlan) abort(t *txnAtHole, outcome txn.Outcome) {
-	m.recovery.reportOutcome(m.p, t.open(), outcome)
+	m.recovery.ReportOutcome(m.p, t.open(), outcome)
 	if t.inherits == txn.Aborted {
 		return
 	}
-	marker := t.open().marker(false, t.Timestamp)
+	marker := t.open().Marker(false, t.Timestamp)
 	if at, ok := m.takeOffset(replica.NoEnd); ok {
 		m.add(marker, at)
 		return
@@ -164,7 +163,7 @@ func (m *markerPlan) abort(t *txnAtHole, outcome txn.Outcome) {
 		return
 	}
 	first := t.LastOffset - model.Offset(t.OffsetDelta)
-	m.recovery.logger.Warn("records are lost: an abort marker replaces the last batch of its transaction",
+	m.recovery.Logger.Warn("records are lost: an abort marker replaces the last batch of its transaction",
 		"partition", m.p.Name().String(), "from_offset", first, "to_offset", t.LastOffset)
 	if first < t.LastOffset {
 		m.add(storage.Placeholder(first, t.LastOffset, model.NoEpoch), first)
@@ -208,13 +207,13 @@ func (m *markerPlan) apply(part *image.Partition) error {
 		}
 	}
 	// Other replicas may have different batches at these offsets. Record that first, so that they find the difference
-	// even after a crash (skipped.go).
-	if err := m.p.addSkip(log, m.batches[0].BaseOffset(), m.free.To); err != nil {
+	// even after a crash (package repair).
+	if err := m.p.AddSkip(log, m.batches[0].BaseOffset(), m.free.To); err != nil {
 		return err
 	}
-	if err := patch.Apply(m.recovery.logs.logOptions(m.p, part), m.p.log.Store); err != nil {
+	if err := patch.Apply(m.p.LogOptions(part), m.p.SetLog); err != nil {
 		return err
 	}
-	m.recovery.logs.replaced(m.p)
+	m.p.LogReplaced()
 	return nil
 }

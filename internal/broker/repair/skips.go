@@ -1,18 +1,20 @@
-package broker
+package repair
 
 import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"ottla.dev/ottla/internal/broker/replica"
+	"ottla.dev/ottla/internal/broker/divergence"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/security/acl"
 	"ottla.dev/ottla/internal/storage"
 )
 
@@ -46,12 +48,40 @@ type (
 // errSkipsDiffer is the leader's response to the fetch of a follower that has not reported the same skips.
 var errSkipsDiffer = fmt.Errorf("%w: the follower must compare its skipped offsets first", kerr.IneligibleReplica)
 
-// skipComparisons is a replica's state of the comparisons. It is guarded by Partition.mu.
-type skipComparisons struct {
-	reported map[model.NodeID]*skipsRequest // on a leader, each follower's latest request
-
-	matched  *skipsRequest // on a follower, the latest request that found no difference
+// comparison is a follower's state of the comparisons.
+type comparison struct {
+	mu       sync.Mutex
+	matched  *skipsRequest // the latest request that found no difference
 	demanded bool          // the leader has responded with errSkipsDiffer since that request
+}
+
+// reports has the latest request of each follower, for the replicas that have led. It is no replica.Table, because a
+// leader with skips reads it for every fetch.
+type reports struct {
+	mu     sync.RWMutex
+	latest map[Replica][]*skipsRequest
+}
+
+func (rs *reports) add(p Replica, req *skipsRequest) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	if p.Role().Dead != nil { // Forget may have been called already
+		return
+	}
+	others := slices.DeleteFunc(rs.latest[p], func(old *skipsRequest) bool { return old.Replica == req.Replica })
+	rs.latest[p] = append(others, req)
+}
+
+// Forget drops the followers' reports to a replica that has been stopped.
+func (rp *Repairer) Forget(p Replica) {
+	rp.reports.mu.Lock()
+	defer rp.reports.mu.Unlock()
+	delete(rp.reports.latest, p)
+}
+
+// Serve adds the operation with which followers compare their skips.
+func (rp *Repairer) Serve(table *operation.Table) {
+	operation.Handle(table, skipsOperation, acl.ClusterAction, rp.serveSkips)
 }
 
 // confirms reports whether the request, which may be nil, reported the given skips in a leader epoch.
@@ -59,10 +89,10 @@ func (req *skipsRequest) confirms(epoch model.Epoch, skips []storage.Skip) bool 
 	return req != nil && req.Epoch == epoch && slices.Equal(req.Skips, skips)
 }
 
-// serveSkips records a follower's list for checkFollower, and responds with the leader's list.
-func (rp *repairer) serveSkips(_ context.Context, _ operation.Caller, req skipsRequest) (skipsResponse, error) {
-	p := hostedReplica(rp.meta, req.Partition)
-	if p == nil {
+// serveSkips records a follower's list for CheckFollower, and responds with the leader's list.
+func (rp *Repairer) serveSkips(_ context.Context, _ operation.Caller, req skipsRequest) (skipsResponse, error) {
+	p, ok := rp.Hosted(req.Partition)
+	if !ok {
 		return skipsResponse{}, kerr.UnknownTopicID
 	}
 	role, err := p.Lead(req.Epoch)
@@ -70,20 +100,15 @@ func (rp *repairer) serveSkips(_ context.Context, _ operation.Caller, req skipsR
 		return skipsResponse{}, err
 	}
 	// A leader that has lost records must not make a follower truncate.
-	if p.HistoryIncomplete() || !contains(role.Replicas, req.Replica) {
+	if p.HistoryIncomplete() || !slices.Contains(role.Replicas, req.Replica) {
 		return skipsResponse{}, kerr.NotLeaderForPartition
 	}
 	// The leader epoch is also a coordinator's epoch, which other partitions remember from its transaction markers.
-	if rp.yielder.awaitsLaterEpoch(p, role, req.Skips) {
+	if rp.Resigner.AwaitsLaterEpoch(p, role, req.Skips) {
 		return skipsResponse{}, kerr.NotLeaderForPartition
 	}
 
-	p.mu.Lock()
-	if p.skips.reported == nil {
-		p.skips.reported = make(map[model.NodeID]*skipsRequest)
-	}
-	p.skips.reported[req.Replica] = &req
-	p.mu.Unlock()
+	rp.reports.add(p, &req)
 	skips := p.Log().Repair().Skips()
 	return skipsResponse{Skips: skips, Start: p.StartOffset(), LocalStart: p.Log().StartOffset()}, nil
 }
@@ -93,64 +118,70 @@ func comparesSkips(img *image.Image, id model.NodeID) bool {
 	return img.BrokerHas(id, feature.Skips)
 }
 
-// checkFollower returns an error if the leader must not serve a follower's fetch.
-func (p *Partition) checkFollower(r *Read, role *replica.Role) error {
-	if r.Replica == role.Leader || !contains(role.Replicas, r.Replica) {
-		return ErrNotLeader
-	}
-	skips := p.Log().Repair().Skips()
-	if len(skips) == 0 || !comparesSkips(p.isrs.b.Image(), r.Replica) {
+// CheckFollower returns an error unless a follower has reported the same skips as its leader has in an epoch. The
+// leader's list must not be empty.
+func (rp *Repairer) CheckFollower(
+	p Replica, epoch model.Epoch, skips []storage.Skip, follower model.NodeID, broker model.BrokerEpoch,
+) error {
+	if !comparesSkips(rp.Cluster.Image(), follower) {
 		return nil
 	}
-
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	reported := p.skips.reported[r.Replica]
-	// The report must come from the follower's current broker epoch, because it may have restarted with another disk.
-	if !reported.confirms(role.Epoch, skips) || reported.Broker != r.Broker {
-		return errSkipsDiffer
+	rp.reports.mu.RLock()
+	defer rp.reports.mu.RUnlock()
+	for _, reported := range rp.reports.latest[p] {
+		// The report must come from the follower's current broker epoch, because it may have restarted with another
+		// disk.
+		if reported.Replica == follower && reported.Broker == broker && reported.confirms(epoch, skips) {
+			return nil
+		}
 	}
-	return nil
+	return errSkipsDiffer
 }
 
-// demandComparison handles errSkipsDiffer on a follower.
-func (rp *repairer) demandComparison(p *Partition) {
-	p.mu.Lock()
-	p.skips.demanded = true
-	p.mu.Unlock()
-	rp.start(p)
+// DemandComparison handles errSkipsDiffer on a follower.
+func (rp *Repairer) DemandComparison(p Replica) {
+	c := &rp.states.Of(p).comparison
+	c.mu.Lock()
+	c.demanded = true
+	c.mu.Unlock()
+	rp.Start(p)
 }
 
-// mustCompareSkips reports whether the replica is a follower that may not fetch before compareSkips.
-func (p *Partition) mustCompareSkips() bool {
+// MustCompareSkips reports whether the replica is a follower that may not fetch before compareSkips.
+func (rp *Repairer) MustCompareSkips(p Replica) bool {
 	role := p.Role()
-	if role.Leader == model.NoNode || role.Leader == p.self {
+	if role.Leader == model.NoNode || role.Leader == p.Self() {
 		return false
 	}
 	skips := p.Log().Repair().Skips()
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.skips.demanded || (len(skips) > 0 && !p.skips.matched.confirms(role.Epoch, skips))
+	s := rp.states.Find(p)
+	if s == nil { // the replica has never compared its skips
+		return len(skips) > 0
+	}
+	c := &s.comparison
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.demanded || (len(skips) > 0 && !c.matched.confirms(role.Epoch, skips))
 }
 
 // compareSkips makes one attempt to compare the follower's skips with the leader's, and reports whether it succeeded.
 // If the lists differed, the follower adopts the leader's, and a second attempt then shows the leader that they match.
-func (r *repair) compareSkips() (progress bool, err error) {
+func (r *job) compareSkips() (progress bool, err error) {
 	p := r.p
-	part, ok := r.meta.current(p)
-	if !ok || part.Leader == model.NoNode || part.Leader == p.self {
+	part, ok := p.Assignment()
+	if !ok || part.Leader == model.NoNode || part.Leader == p.Self() {
 		return false, nil
 	}
 	log := p.Log()
 	req := &skipsRequest{
-		Partition: p.id(),
-		Replica:   p.self,
-		Broker:    r.host.Epoch(),
+		Partition: p.ID(),
+		Replica:   p.Self(),
+		Broker:    r.Cluster.Epoch(),
 		Epoch:     part.LeaderEpoch,
 		Skips:     log.Repair().Skips(),
 	}
-	if comparesSkips(r.meta.Image(), part.Leader) {
-		leader, err := operation.Call[skipsResponse](r.ctx, r.host.Peer(part.Leader), skipsOperation, req)
+	if comparesSkips(r.Cluster.Image(), part.Leader) {
+		leader, err := operation.Call[skipsResponse](r.Ctx, r.Cluster.Peer(part.Leader), skipsOperation, req)
 		if err != nil {
 			return false, err
 		}
@@ -160,23 +191,24 @@ func (r *repair) compareSkips() (progress bool, err error) {
 	}
 
 	// The lists match, or the leader cannot compare them. Applying the role again starts the fetcher.
-	p.mu.Lock()
-	p.skips.matched = req
-	p.skips.demanded = false
-	p.mu.Unlock()
-	r.logs.reapplyRole(p)
+	c := &r.state.comparison
+	c.mu.Lock()
+	c.matched = req
+	c.demanded = false
+	c.mu.Unlock()
+	p.ReapplyRole()
 	return true, nil
 }
 
 // adoptSkips truncates the log where it may differ from the leader's, and then takes the leader's skips.
-func (r *repair) adoptSkips(log *storage.Log, part *image.Partition, leader skipsResponse) (progress bool, err error) {
+func (r *job) adoptSkips(log *storage.Log, part *image.Partition, leader skipsResponse) (progress bool, err error) {
 	own := log.Repair().Skips()
 	start := max(log.StartOffset(), leader.Start)
 	from, differs := storage.FirstDifference(own, leader.Skips, start, log.EndOffset())
 	plan := refillPlan{
 		from:    from,
 		exempt:  []storage.Hole{{To: leader.LocalStart}}, // the leader cannot serve the offsets below its local log
-		guarded: !givesUpRecords(own, leader.Skips),
+		guarded: !divergence.GivesUpRecords(own, leader.Skips),
 		why:     "truncating a replica to refill it from the leader, because only one of them has accepted a loss",
 	}
 	if log.EndOffset() > 0 && storage.DifferFromZero(own, leader.Skips) {
@@ -194,29 +226,14 @@ func (r *repair) adoptSkips(log *storage.Log, part *image.Partition, leader skip
 	if err := log.Repair().AdoptSkips(part.LeaderEpoch, leader.Skips); err != nil {
 		return false, err
 	}
-	r.logs.reapplyRole(r.p)
+	r.p.ReapplyRole()
 	return true, nil
-}
-
-// givesUpRecords reports whether two lists of skips differ by one that makes a follower give up the records which its
-// leader lacks: the leader's accepted loss, or the mark of another history (storage.MarkOtherHistory) on the follower's
-// log. Such a mark on the leader's log does not.
-func givesUpRecords(own, leaders []storage.Skip) bool {
-	accepted := func(s storage.Skip) bool { return s.Accepted() && !slices.Contains(own, s) }
-	marked := func(s storage.Skip) bool { return !s.Accepted() && !slices.Contains(leaders, s) }
-	return slices.ContainsFunc(leaders, accepted) || slices.ContainsFunc(own, marked)
-}
-
-// addSkip records that the log is about to change in [from, to) in a way that other replicas cannot see.
-func (p *Partition) addSkip(log *storage.Log, from, to model.Offset) error {
-	defer p.notifyWatchers() // followers must compare their skips again
-	return log.Repair().AddSkip(storage.Skip{From: from, To: to, Node: p.self, Epoch: p.Role().Epoch})
 }
 
 // noteCopy must be called before a repair copies the batches in [from, to) from a source whose skips were not compared.
 // The source may have accepted a loss that this log does not list, or may have records that this log lists as skipped.
 // In either case noteCopy adds a skip, so that the next comparison finds the range.
-func (p *Partition) noteCopy(log *storage.Log, data []byte, from, to model.Offset) error {
+func noteCopy(p Replica, log *storage.Log, data []byte, from, to model.Offset) error {
 	end := from
 	placeholders := false
 	for b, err := range batch.All(data) {
@@ -230,5 +247,5 @@ func (p *Partition) noteCopy(log *storage.Log, data []byte, from, to model.Offse
 	if !placeholders && !listed {
 		return nil
 	}
-	return p.addSkip(log, from, end)
+	return p.AddSkip(log, from, end)
 }
