@@ -111,7 +111,7 @@ func (x *exchange) readJSON(into any) error {
 	decoder.DisallowUnknownFields()
 	err = decoder.Decode(into)
 	switch {
-	case err != nil && strings.HasPrefix(err.Error(), "json: unknown field"):
+	case isUnknownField(err):
 		return errorf(x.proxy.cfg.Dialect.invalidStatus(), "invalid request: %.200v", err)
 	case err != nil:
 		return errorf(http.StatusBadRequest, "invalid request: %.200v", err)
@@ -180,4 +180,9 @@ func (x *exchange) fail(err error) {
 	listener.AnswerEarly(x.w, x.r)
 	x.proxy.cfg.Log.Debug("REST proxy request failed", "route", x.r.Pattern, "caller", x.caller.Identity, "error", err)
 	_ = x.respond(failure.status(), failure) // fails only if the client has disconnected
+}
+
+// isUnknownField reports whether DisallowUnknownFields has caused an error, for which encoding/json has no type.
+func isUnknownField(err error) bool {
+	return err != nil && strings.HasPrefix(err.Error(), "json: unknown field")
 }

@@ -57,9 +57,9 @@ func meantKey(key string) string {
 
 // ClientWarnings finds keys that were probably meant to be one of clientKeys. Other unknown
 // keys are normal: the file is shared with producers and consumers.
-func ClientWarnings(path string, props map[string]string) (warnings []string) {
+func ClientWarnings(flag, path string, props map[string]string) (warnings []string) {
 	add := func(format string, a ...any) {
-		warnings = append(warnings, "--command-config "+path+": "+fmt.Sprintf(format, a...))
+		warnings = append(warnings, flag+" "+path+": "+fmt.Sprintf(format, a...))
 	}
 	for _, key := range slices.Sorted(maps.Keys(props)) {
 		meant := meantKey(key)
@@ -113,18 +113,23 @@ func isSecurityProperty(name string) bool {
 // ReadClientConfig reads a client properties file, if path is not empty, resolving relative paths in
 // it against dir, and applies the overrides. Its errors do not include property values, which may be
 // secret.
-func ReadClientConfig(path, dir string, overrides map[string]string) (p *ClientConfig, err error) {
+func ReadClientConfig(path, dir string, overrides map[string]string) (*ClientConfig, error) {
+	return readClientConfig("--command-config", path, dir, overrides)
+}
+
+// readClientConfig is ReadClientConfig for the file of any flag.
+func readClientConfig(flag, path, dir string, overrides map[string]string) (p *ClientConfig, err error) {
 	var files clientfile.ReadFiles
 	var warnings, sources []string
 	props := map[string]string{}
 	if path != "" {
 		text, readErr := files.Read(path)
 		if readErr != nil {
-			return nil, fmt.Errorf("--command-config: %w", readErr)
+			return nil, fmt.Errorf("%s: %w", flag, readErr)
 		}
 		props, err = clientfile.Parse(text, dir, &files)
-		warnings = ClientWarnings(path, props)
-		sources = []string{"--command-config " + path}
+		warnings = ClientWarnings(flag, path, props)
+		sources = []string{flag + " " + path}
 	}
 	if err == nil && len(overrides) > 0 {
 		sources = append(sources, "-X")

@@ -54,6 +54,10 @@ type Cluster struct {
 	// Changed is like isSet, but ignores the environment.
 	Changed func(flag string) bool
 
+	// ServersFlag and ConfigFlag are the flags that errors name, if the cluster is a command's second one. Such a
+	// cluster has no -X. They are "" for -b and --command-config.
+	ServersFlag, ConfigFlag string
+
 	Stderr func() io.Writer // for warnings; nil discards them
 	warned sync.Once        // a command may create several clients
 
@@ -93,6 +97,10 @@ func (c *Cluster) selectionFlags(cmd *cobra.Command) {
 	_ = cmd.RegisterFlagCompletionFunc("profile", CompleteProfiles(-1))
 }
 
+func (c *Cluster) serversFlag() string { return cmp.Or(c.ServersFlag, "-b") }
+
+func (c *Cluster) configFlag() string { return cmp.Or(c.ConfigFlag, "--command-config") }
+
 // Resolve sets c.servers from the flags, the profile and the client properties file, and returns
 // the settings in that file.
 func (c *Cluster) Resolve() (*ClientConfig, error) {
@@ -124,7 +132,7 @@ func (c *Cluster) Resolve() (*ClientConfig, error) {
 	}
 	file := &ClientConfig{}
 	if c.Config != "" || len(overrides) > 0 {
-		p, err := ReadClientConfig(c.Config, c.ConfigDir, overrides)
+		p, err := readClientConfig(c.configFlag(), c.Config, c.ConfigDir, overrides)
 		if err != nil {
 			return nil, err
 		}

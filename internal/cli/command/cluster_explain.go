@@ -114,11 +114,12 @@ func (c *Cluster) explainConnection(err error) error {
 	}
 	switch {
 	case errors.As(err, &dns):
-		return fmt.Errorf("cannot reach %s: unknown host %q; -b expects host:port", c.Servers, dns.Name)
+		return fmt.Errorf("cannot reach %s: unknown host %q; %s expects host:port",
+			c.Servers, dns.Name, c.serversFlag())
 	case refused():
 		return fmt.Errorf(
-			"cannot reach %s: %w\nIs the node running? Start one with `ottla serve`, or specify another address with -b",
-			c.Servers, op.Err)
+			"cannot reach %s: %w\nIs the node running? Start one with `ottla serve`, or specify another address with %s",
+			c.Servers, op.Err, c.serversFlag())
 	case errors.As(err, new(*kgo.ErrFirstReadEOF)):
 		return c.explainHangUp()
 	case errors.Is(err, kerr.SaslAuthenticationFailed):
@@ -127,16 +128,16 @@ func (c *Cluster) explainConnection(err error) error {
 		return errors.New("the topic was deleted while the command was running")
 	case errors.As(err, new(x509.UnknownAuthorityError)):
 		return fmt.Errorf(
-			"the certificate of %s is signed by an unknown authority: add the CA to ssl.truststore.location in --command-config",
-			c.Servers)
+			"the certificate of %s is signed by an unknown authority: add the CA to ssl.truststore.location in %s",
+			c.Servers, c.configFlag())
 	case errors.Is(err, kerr.UnsupportedSaslMechanism):
 		return fmt.Errorf(
-			"%s does not support the sasl.mechanism in --command-config: %w\nUse one of the broker's sasl.enabled.mechanisms",
-			c.Servers, err)
+			"%s does not support the sasl.mechanism in %s: %w\nUse one of the broker's sasl.enabled.mechanisms",
+			c.Servers, c.configFlag(), err)
 	case errors.Is(err, kerr.IllegalSaslState):
 		return fmt.Errorf(
-			"%s does not use SASL, but --command-config enables it: %w\nCheck the port, or set security.protocol to PLAINTEXT or SSL",
-			c.Servers, err)
+			"%s does not use SASL, but %s enables it: %w\nCheck the port, or set security.protocol to PLAINTEXT or SSL",
+			c.Servers, c.configFlag(), err)
 	case unanswered:
 		// A broker holds a request such as CreateTopics while it waits for a controller, and then seems silent too.
 		return fmt.Errorf("no response from %s within %v: %w\n"+
@@ -179,13 +180,13 @@ func (c *Cluster) explainLogin(err error) error {
 	}
 	reason := strings.Replace(err.Error(), kerr.SaslAuthenticationFailed.Error()+": ", "", 1)
 	if file := c.resolved.Load(); file != nil && admin.ReasonOf(reason) == admin.WrongCredentials {
-		reason = cmp.Or(wrongCredentials(file.Props), reason)
+		reason = cmp.Or(c.wrongCredentials(file.Props), reason)
 	}
 	return loginError{admin.WithMessage(err, fmt.Sprintf("authentication to %s failed: %s", c.Servers, reason))}
 }
 
 // wrongCredentials describes the rejection of the user name and password in a client's properties, if it has any.
-func wrongCredentials(props map[string]string) string {
+func (c *Cluster) wrongCredentials(props map[string]string) string {
 	login, err := config.ParseJAAS(props["sasl.jaas.config"])
 	if err != nil || login.Options["username"] == "" {
 		return ""
@@ -194,8 +195,8 @@ func wrongCredentials(props map[string]string) string {
 		return "the delegation token is unknown or has expired, or its HMAC is wrong"
 	}
 	return fmt.Sprintf("wrong user name or password for %s\n"+
-		"Check them in the profile, --command-config or -X, and that the user has a password for %s",
-		login.Options["username"], props["sasl.mechanism"])
+		"Check them in the profile, %s, and that the user has a password for %s",
+		login.Options["username"], cmp.Or(c.ConfigFlag, "--command-config or -X"), props["sasl.mechanism"])
 }
 
 // isProtocolError reports whether err can mean that the server speaks another protocol.
@@ -234,7 +235,7 @@ func (c *Cluster) probe() error {
 	if listener.HTTP && c.hungUpHandshake() != nil { // Traefik also responds to plain HTTP on the port of its TLS routes
 		return nil
 	}
-	err := mismatch(*addr, listener, protocol, hasKey)
+	err := c.mismatch(*addr, listener, protocol, hasKey)
 	isSecured := listener.TLS || len(listener.Mechanisms) > 0
 	if name := c.bypassedProfile(); err != nil && isSecured && name != "" {
 		return fmt.Errorf(
@@ -255,8 +256,8 @@ func (c *Cluster) bypassedProfile() string {
 }
 
 // mismatch returns the reason why a client with a security protocol cannot use a listener, or nil.
-func mismatch(addr string, l client.Listener, protocol string, hasKey bool) error {
-	const where = "in --command-config or with -X"
+func (c *Cluster) mismatch(addr string, l client.Listener, protocol string, hasKey bool) error {
+	where := "in " + cmp.Or(c.ConfigFlag, "--command-config or with -X")
 	needed := "PLAINTEXT"
 	if l.TLS {
 		needed = "SSL"
@@ -270,11 +271,11 @@ func mismatch(addr string, l client.Listener, protocol string, hasKey bool) erro
 	switch {
 	case l.HTTP:
 		return fmt.Errorf(
-			"%s is an HTTP port, not a Kafka listener\nSpecify the port of a broker's listener with -b; the default is 9092",
-			addr)
+			"%s is an HTTP port, not a Kafka listener\nSpecify the port of a broker's listener with %s; the default is 9092",
+			addr, c.serversFlag())
 	case l.Controller:
 		return fmt.Errorf("%s is a controller listener, which does not serve clients\n"+
-			"Specify the port of a broker's listener with -b; the default is 9092", addr)
+			"Specify the port of a broker's listener with %s; the default is 9092", addr, c.serversFlag())
 	case l.TLS && l.ClientCert && !l.Kafka && !usesTLS:
 		return fmt.Errorf(
 			"%s expects TLS with a client certificate, but the client uses %s\nSet security.protocol=SSL and ssl.keystore.location %s",

@@ -22,8 +22,8 @@ const bootstrapServers = "bootstrap.servers"
 func readBrokersLogin(h command.Host, flag, path string) (map[string]string, error) {
 	props, err := readResolved(path)
 	if err == nil {
-		for _, w := range command.ClientWarnings(path, props) {
-			command.Warning(h.Err, "%s", strings.Replace(w, "--command-config", flag, 1))
+		for _, w := range command.ClientWarnings(flag, path, props) {
+			command.Warning(h.Err, "%s", w)
 		}
 		err = client.TranslateLibrdkafka(props, os.ReadFile)
 	}

@@ -13,7 +13,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"ottla.dev/ottla/internal/cli/command"
-	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/standbyctl"
 	"ottla.dev/ottla/internal/metadata/standbyop"
 )
@@ -45,19 +44,20 @@ func (s *sourceFlags) flags(cmd *cobra.Command) {
 // isSet reports whether a flag has asked for a connection to the source.
 func (s *sourceFlags) isSet() bool { return *s != sourceFlags{} }
 
-// explainSource words an error for the flags of the source.
+// explainSource says that an error is of the source, and not of the standby.
 func explainSource(err error) error {
 	if err == nil {
 		return nil
 	}
-	flags := strings.NewReplacer("--command-config or with -X", "--source-config", "--command-config",
-		"--source-config", "with -b", "with --source", "; -b expects", "; --source expects")
-	return admin.WithMessage(err, "source: "+flags.Replace(err.Error()))
+	return fmt.Errorf("source: %w", err)
 }
 
 // cluster returns the connection settings of the source. c are those of the standby.
 func (s *sourceFlags) cluster(c *command.Cluster, status standbyop.Status) (*command.Cluster, error) {
-	source := &command.Cluster{Config: s.config, Timeout: c.Timeout, Network: c.Network, Stderr: c.Stderr}
+	source := &command.Cluster{
+		Config: s.config, Timeout: c.Timeout, Network: c.Network, Stderr: c.Stderr,
+		ServersFlag: "--source", ConfigFlag: "--source-config",
+	}
 	var saved command.Profile
 	if s.profile != "" {
 		var err error

@@ -131,7 +131,8 @@ func (r *Run) problem(change *plan.Change, err error) plan.Problem {
 	problem.At.Line = config[named].Line
 	if change.Kind == manifest.Topics || change.Kind == manifest.Groups {
 		near := configcheck.Misspelt(change.Kind.Level(), named)
-		if near != "" && !strings.Contains(err.Error(), "did you mean") {
+		// Ottla's broker suggests a name itself. The misspelt name may contain the right one.
+		if near != "" && !strings.Contains(strings.ReplaceAll(err.Error(), named, ""), near) {
 			problem.Err = fmt.Errorf("%w; did you mean %s?", problem.Err, near)
 		}
 	}
