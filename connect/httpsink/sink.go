@@ -13,6 +13,7 @@ import (
 	"ottla.dev/ottla/connect/internal/badrecord"
 	"ottla.dev/ottla/connect/internal/httpclient"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/sys/retry/httpretry"
 )
 
 // maxResponseBytes keeps a report, in which JSON can escape every byte, below Kafka's default size limit.
@@ -172,7 +173,7 @@ func (s *sink) send(ctx context.Context, b *batch) (*httpclient.Response, error)
 		retriable := err != nil
 		if failed := (tokenError{}); errors.As(err, &failed) {
 			resp = failed.resp
-			retriable = failed.resp == nil || httpclient.Transient(failed.resp.Status)
+			retriable = failed.resp == nil || httpretry.Transient(failed.resp.Status)
 		} else if err == nil && !resp.OK() {
 			err = resp.Err()
 			retriable = s.retryOn.contains(resp.Status)

@@ -13,6 +13,7 @@ import (
 
 	"ottla.dev/ottla/connect/internal/httpclient"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/sys/retry/httpretry"
 )
 
 // maxBatchLength keeps a response with an error for every item below maxResponseBytes.
@@ -52,7 +53,7 @@ func (it item) outcome(a *action) outcome {
 	switch {
 	case e == nil, a.op == "delete" && e.Type == "index_not_found_exception":
 		return written
-	case httpclient.Transient(it.Status), it.Status == http.StatusConflict && a.version < 0 && a.op != "create":
+	case httpretry.Transient(it.Status), it.Status == http.StatusConflict && a.version < 0 && a.op != "create":
 		return again
 	case it.Status == http.StatusConflict && a.sweeps:
 		return written

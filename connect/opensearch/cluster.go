@@ -18,6 +18,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/httpclient"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/sys/retry/httpretry"
 )
 
 const (
@@ -73,7 +74,7 @@ func (c *cluster) send(ctx context.Context, r httpclient.Request, abandoned func
 			r.Header.Set("Authorization", n.authorization)
 		}
 		resp, err := c.attempt(ctx, r, abandoned)
-		if err == nil && !httpclient.Transient(resp.Status) {
+		if err == nil && !httpretry.Transient(resp.Status) {
 			return resp, nil
 		}
 		if err == nil {

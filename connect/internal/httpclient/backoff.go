@@ -1,11 +1,10 @@
 package httpclient
 
 import (
-	"net/http"
 	"time"
 
 	"ottla.dev/ottla/internal/sys/retry"
-	"ottla.dev/ottla/internal/sys/retry/retryafter"
+	"ottla.dev/ottla/internal/sys/retry/httpretry"
 )
 
 const maxGrowth = time.Minute // an exponential back-off grows no further
@@ -28,11 +27,5 @@ func (b Backoff) Delay(attempt int, resp *Response, now time.Time) time.Duration
 	if resp == nil {
 		return delay
 	}
-	return max(delay, retryafter.Delay(resp.Header, now))
-}
-
-// Transient reports whether a status usually means that the same request can succeed later.
-func Transient(status int) bool {
-	return status == http.StatusRequestTimeout || status == http.StatusTooManyRequests ||
-		status >= 500 && status != http.StatusNotImplemented
+	return max(delay, httpretry.After(resp.Header, now))
 }

@@ -17,7 +17,7 @@ import (
 
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/sys/retry"
-	"ottla.dev/ottla/internal/sys/retry/retryafter"
+	"ottla.dev/ottla/internal/sys/retry/httpretry"
 )
 
 const (
@@ -150,9 +150,8 @@ func (c *Client) exchange(req *http.Request, result any) error {
 		return fail("incomplete response: " + err.Error())
 	}
 	failure.status = resp.StatusCode
-	failure.retryAfter = retryafter.Delay(resp.Header, time.Now())
-	failure.transient = resp.StatusCode >= http.StatusInternalServerError ||
-		resp.StatusCode == http.StatusTooManyRequests || resp.StatusCode == http.StatusRequestTimeout
+	failure.retryAfter = httpretry.After(resp.Header, time.Now())
+	failure.transient = httpretry.Transient(resp.StatusCode)
 	if resp.StatusCode >= http.StatusMultipleChoices {
 		return fail(fmt.Sprintf("HTTP %d: %s", resp.StatusCode, describe(resp, body)))
 	}

@@ -12,7 +12,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/sys/retry"
-	"ottla.dev/ottla/internal/sys/retry/retryafter"
+	"ottla.dev/ottla/internal/sys/retry/httpretry"
 )
 
 // This file limits the rate of requests to the source's schema registry. A hosted registry has one limit for all its
@@ -80,7 +80,7 @@ func (p *pacer) paced(call restclient.Call) restclient.Call {
 				return nil, err
 			}
 			header, err := call(ctx, method, path, body, result)
-			requested := retryafter.Delay(header, time.Now())
+			requested := httpretry.After(header, time.Now())
 			// A 503 with Retry-After is a request to slow down too.
 			isBusy := restclient.Status(err) == http.StatusServiceUnavailable && requested > 0
 			if !isThrottled(err) && !isBusy {

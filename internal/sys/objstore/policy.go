@@ -49,14 +49,14 @@ func IsPermanent(err error) bool {
 		errors.As(err, new(permanentError))
 }
 
-// Wait sleeps before the retry that follows the given number of failures, or until ctx ends.
-func (p Policy) Wait(ctx context.Context, failures int) error {
+// Pause returns the wait before the retry that follows the given number of failures.
+func (p Policy) Pause(failures int) time.Duration {
 	backoff := retry.Backoff{First: p.Backoff, Max: maxBackoff, Exact: p.Jitter != nil}
 	wait := backoff.After(failures)
 	if p.Jitter != nil {
 		wait = p.Jitter(wait)
 	}
-	return retry.Sleep(ctx, wait)
+	return wait
 }
 
 // Retry calls attempt until it succeeds, fails permanently or has used up the retries. An attempt that does
@@ -70,33 +70,27 @@ func Retry[T any](ctx context.Context, p Policy, attempt func(context.Context) (
 	})
 }
 
-func repeat[T any](ctx context.Context, p Policy, attempt func() (T, error)) (T, error) {
-	for failures := 1; ; failures++ {
-		result, err := attempt()
+func repeat[T any](ctx context.Context, p Policy, try func() (T, error)) (result T, err error) {
+	for attempt := range retry.Every(0).Loop(ctx) {
+		result, err = try()
 		if err == nil {
 			return result, nil
 		}
-		if err := p.afterFailure(ctx, failures, err); err != nil {
+		if ctx.Err() != nil {
+			break
+		}
+		if IsPermanent(err) || attempt.Number > p.Retries {
 			return result, err
 		}
-	}
-}
-
-// afterFailure waits and returns nil if there is to be another attempt. Otherwise it returns the call's error.
-func (p Policy) afterFailure(ctx context.Context, failures int, err error) error {
-	if ctx.Err() == nil && (IsPermanent(err) || failures > p.Retries) {
-		return err
-	}
-	if ctx.Err() == nil && p.OnRetry != nil {
-		p.OnRetry(err)
-	}
-	if ctx.Err() == nil && p.waitAfter(ctx, failures, err) == nil {
-		return nil
+		if p.OnRetry != nil {
+			p.OnRetry(err)
+		}
+		attempt.SetPause(p.pauseAfter(attempt.Number, err))
 	}
 	if errors.Is(err, ctx.Err()) {
-		return err
+		return result, err
 	}
-	return fmt.Errorf("%w, after: %w", ctx.Err(), err)
+	return result, fmt.Errorf("%w, after: %w", ctx.Err(), err)
 }
 
 type progressKey struct{}

@@ -1,13 +1,11 @@
 package objstore
 
 import (
-	"context"
 	"errors"
 	"net/http"
-	"strconv"
 	"time"
 
-	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/sys/retry/httpretry"
 )
 
 // throttledDoublings makes the waits for a busy store four times as long, which is about as long as in Azure's library.
@@ -26,23 +24,18 @@ func Throttled(err error, status int, header http.Header) error {
 	if status != http.StatusTooManyRequests && status != http.StatusServiceUnavailable {
 		return err
 	}
-	seconds, _ := strconv.ParseUint(header.Get("Retry-After"), 10, 16) // 0 for a date
-	asked := time.Duration(seconds) * time.Second
-	if date, invalid := http.ParseTime(header.Get("Retry-After")); invalid == nil {
-		asked = time.Until(date)
-	}
-	return throttledError{error: err, asked: asked}
+	return throttledError{error: err, asked: httpretry.After(header, time.Now())}
 }
 
-// waitAfter is Wait for a particular error. It obeys Retry-After up to half of the timeout, because an enclosing
+// pauseAfter is Pause for a particular error. It obeys Retry-After up to half of the timeout, because an enclosing
 // attempt, such as an upload in parts, would take a longer wait for a stall.
-func (p Policy) waitAfter(ctx context.Context, failures int, err error) error {
+func (p Policy) pauseAfter(failures int, err error) time.Duration {
 	busy, isThrottled := errors.AsType[throttledError](err)
 	switch {
 	case !isThrottled:
-		return p.Wait(ctx, failures)
+		return p.Pause(failures)
 	case busy.asked > 0:
-		return retry.Sleep(ctx, min(busy.asked, p.Timeout/2))
+		return min(busy.asked, p.Timeout/2)
 	}
-	return p.Wait(ctx, failures+throttledDoublings)
+	return p.Pause(failures + throttledDoublings)
 }

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/sys/retry/httpretry"
 )
 
 const maxErrorBytes = 64 << 10
@@ -100,8 +101,7 @@ func (e *responseError) retriable() bool {
 	if hasCode(e, "BlobModifiedWhileReading", "BlobHasBeenModified") {
 		return true
 	}
-	return e.code == "Md5Mismatch" || e.status == http.StatusRequestTimeout || e.status == http.StatusTooManyRequests ||
-		e.status >= http.StatusInternalServerError && e.status != http.StatusNotImplemented
+	return e.code == "Md5Mismatch" || httpretry.Transient(e.status)
 }
 
 func (c *container) remedy(code string) string {

@@ -17,6 +17,7 @@ import (
 
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/sys/objstore/httpstore"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 const (
@@ -60,7 +61,7 @@ func (c *container) write(ctx context.Context, r request) error {
 // putInBlocks handles two replicas that repair one key. The first commit discards the uncommitted blocks of the other
 // writer, which then uploads all of its blocks again. Random IDs keep a commit from mixing the blocks of both.
 func (c *container) putInBlocks(ctx context.Context, key string, data *io.SectionReader) error {
-	for failures := 1; ; failures++ {
+	for attempt := range retry.Every(0).Loop(ctx) {
 		ids, err := c.stage(ctx, key, data)
 		if err == nil {
 			err = c.commit(ctx, key, ids)
@@ -68,14 +69,13 @@ func (c *container) putInBlocks(ctx context.Context, key string, data *io.Sectio
 		if !hasCode(err, "InvalidBlockList", "InvalidBlobOrBlock") {
 			return err
 		}
-		if failures > c.cfg.Policy.Retries {
+		if attempt.Number > c.cfg.Policy.Retries {
 			refusal, _ := errors.AsType[*responseError](err) // not permanent: a later Put can succeed
 			return fmt.Errorf("%w; check for another program that writes the same blob", refusal)
 		}
-		if err := c.cfg.Policy.Wait(ctx, failures); err != nil {
-			return err
-		}
+		attempt.SetPause(c.cfg.Policy.Pause(attempt.Number))
 	}
+	return ctx.Err()
 }
 
 // stage uploads data as uncommitted blocks, and returns their IDs.

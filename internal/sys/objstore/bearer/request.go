@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"ottla.dev/ottla/internal/sys/retry/httpretry"
 )
 
 const (
@@ -29,10 +31,7 @@ func (e *IssuerError) Error() string {
 }
 
 // Temporary reports whether the issuer is overloaded or has failed, so that a retry may succeed.
-func (e *IssuerError) Temporary() bool {
-	return e.Status == http.StatusRequestTimeout || e.Status == http.StatusTooManyRequests ||
-		e.Status >= http.StatusInternalServerError
-}
+func (e *IssuerError) Temporary() bool { return httpretry.Transient(e.Status) }
 
 // A number is 0 unless its JSON is an integer, with or without quotes. Azure's metadata services send numbers as
 // strings, and can send an empty string or a date with a valid token.

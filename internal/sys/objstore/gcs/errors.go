@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/sys/retry/httpretry"
 )
 
 const (
@@ -67,17 +68,12 @@ func readError(resp *http.Response) (apiError, error) {
 	return e, nil
 }
 
-func retriable(status int) bool {
-	return status == http.StatusRequestTimeout || status == http.StatusTooManyRequests ||
-		status >= http.StatusInternalServerError && status != http.StatusNotImplemented
-}
-
 // explain gives an error response its class and the likely remedy. It takes the status 404 for a missing bucket, so a
 // request for an object passes its error on to explainMissing.
 func (b *bucket) explain(e apiError) error {
 	remedy := ""
 	switch {
-	case retriable(e.status), e.reason == "rateLimitExceeded", e.reason == "userRateLimitExceeded":
+	case httpretry.Transient(e.status), e.reason == "rateLimitExceeded", e.reason == "userRateLimitExceeded":
 		return e
 	// A conflict (409) is a concurrent change of the object. A backendError during an upload can have the status 410.
 	case e.reason == "conflict", e.reason == "backendError":

@@ -17,6 +17,7 @@ import (
 
 	"ottla.dev/ottla/internal/sys/awskeys"
 	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/sys/retry/httpretry"
 )
 
 // A RegionError says that a region is unknown or contradicts the endpoint.
@@ -105,9 +106,7 @@ func retriable(err error) bool {
 		return false
 	}
 	// A status of 200 is a completion that failed after its response had started.
-	return r.StatusCode <= http.StatusOK || r.StatusCode == http.StatusRequestTimeout ||
-		r.StatusCode == http.StatusTooManyRequests ||
-		r.StatusCode >= http.StatusInternalServerError && r.StatusCode != http.StatusNotImplemented
+	return r.StatusCode <= http.StatusOK || httpretry.Transient(r.StatusCode)
 }
 
 // Request is objstore.Retry for one request to S3. It retries what S3 says may be retried, and renews keys
