@@ -215,6 +215,6 @@ func isUnavailable(err error) bool {
 		return false
 	}
 	isSilent := errclass.Is(err, errUnchecked, errNoResponse, errOtherCluster, context.DeadlineExceeded)
-	isDown := network != nil || errclass.Disconnected(err) || errclass.BrokerDown(err) || errclass.Unlisted(err)
+	isDown := network != nil || errclass.Unreachable(err)
 	return isSilent || isDown || errclass.Retriable(err)
 }

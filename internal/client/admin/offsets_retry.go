@@ -51,8 +51,7 @@ func anyPending(listed kadm.ListedOffsets, counts func(kadm.ListedOffset) bool) 
 	listed.Each(func(o kadm.ListedOffset) {
 		// If the metadata lists a partition that its leader does not know, the topic is new.
 		opening := o.Partition >= 0 && errors.Is(o.Err, kerr.UnknownTopicOrPartition)
-		stopped := errclass.Disconnected(o.Err) || errclass.Unlisted(o.Err)
-		pending = pending || counts(o) && (opening || stopped || isTransient(o.Err))
+		pending = pending || counts(o) && (opening || errclass.Unreachable(o.Err) || isTransient(o.Err))
 	})
 	return pending
 }

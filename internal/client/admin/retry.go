@@ -3,12 +3,10 @@ package admin
 import (
 	"context"
 	"errors"
-	"reflect"
 	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/client/errclass"
@@ -27,10 +25,17 @@ const (
 )
 
 // Retry calls attempt until its results contain no transient error, or until the deadline of ctx
-// is near, and returns the last results. Without a deadline it calls attempt once. T is a result
-// type of package kadm or a response of package kmsg.
+// is near, and returns the last results. Without a deadline it calls attempt once. If T has errors
+// inside, hasTransient must know it.
 func Retry[T any](ctx context.Context, attempt func() (T, error)) (T, error) {
-	return retryWhile(ctx, attempt, func(result T, err error) bool { return isTransient(err) || hasTransient(result) })
+	return retryWhile(ctx, attempt, mayPass)
+}
+
+// mayPass reports whether an attempt has a transient error, as a whole or in a part of its result.
+func mayPass[T any](result T, err error) bool {
+	// A failed request has no response, whereas kadm also returns partial results.
+	_, isResponse := any(result).(kmsg.Response)
+	return isTransient(err) || (err == nil || !isResponse) && hasTransient(result)
 }
 
 // RetryListing is Retry for an attempt that lists the brokers and then sends a request to each. It also starts again
@@ -43,21 +48,18 @@ func RetryListing(ctx context.Context, attempt func() error) error {
 }
 
 // retryWhile is Retry with the caller's own test of the results.
-func retryWhile[T any](ctx context.Context, attempt func() (T, error), again func(T, error) bool) (T, error) {
+func retryWhile[T any](ctx context.Context, try func() (T, error), again func(T, error) bool) (result T, err error) {
 	deadline, limited := ctx.Deadline()
-	result, err := attempt()
-	backoff := retry.Backoff{First: firstRetryPause, Max: maxRetryPause}
-	for limited && again(result, err) {
-		pause := backoff.Next()
-		if time.Until(deadline) < 2*pause || retry.Sleep(ctx, pause) != nil {
-			break
-		}
-		next, nextErr := attempt()
-		if nextErr != nil && ctx.Err() != nil {
+	for attempt := range retry.Doubling(firstRetryPause, maxRetryPause).Loop(ctx) {
+		next, nextErr := try()
+		if attempt.Number > 1 && nextErr != nil && ctx.Err() != nil {
 			break // the previous error names the cause, whereas this one is only the timeout
 		}
 		result = next
 		err = nextErr
+		if !limited || !again(result, err) || time.Until(deadline) < 2*attempt.Pause() {
+			break
+		}
 	}
 	return result, err
 }
@@ -87,7 +89,7 @@ func (r retrying) Request(ctx context.Context, req kmsg.Request) (kmsg.Response,
 	return retryWhile(ctx,
 		func() (kmsg.Response, error) { return r.Requestor.Request(ctx, req) },
 		func(resp kmsg.Response, err error) bool {
-			return isTransient(err) || hasTransient(resp) || errclass.Unlisted(err) && !namesBroker(req)
+			return mayPass(resp, err) || errclass.Unlisted(err) && !namesBroker(req)
 		})
 }
 
@@ -135,41 +137,4 @@ func namesBroker(req kmsg.Request) bool {
 		return true
 	}
 	return false
-}
-
-// hasTransient reports whether a result has a transient error at any depth. The types of kmsg have
-// fields named ErrorCode, and those of kadm have values of type error.
-func hasTransient(result any) bool { return valueHasTransient(reflect.ValueOf(result)) }
-
-func valueHasTransient(v reflect.Value) bool {
-	switch v.Kind() {
-	case reflect.Pointer:
-		return valueHasTransient(v.Elem())
-	case reflect.Interface:
-		err, _ := v.Interface().(error)
-		return isTransient(err)
-	case reflect.Slice, reflect.Map:
-		if v.Type().Elem().Kind() == reflect.Uint8 {
-			return false
-		}
-		for _, element := range v.Seq2() {
-			if valueHasTransient(element) {
-				return true
-			}
-		}
-	case reflect.Struct:
-		for i := range v.NumField() {
-			if field := v.Type().Field(i); field.IsExported() && fieldHasTransient(field.Name, v.Field(i)) {
-				return true
-			}
-		}
-	}
-	return false
-}
-
-func fieldHasTransient(name string, v reflect.Value) bool {
-	if name == "ErrorCode" && v.Kind() == reflect.Int16 {
-		return isTransient(kerr.ErrorForCode(int16(v.Int())))
-	}
-	return valueHasTransient(v)
 }

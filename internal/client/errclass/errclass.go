@@ -3,10 +3,13 @@
 // Each function reports whether an error, or one that it wraps, is in a class. All return false for nil. The classes
 // overlap, because the same code calls for different actions in a read, a transaction and a command:
 //
-//   - Repeat the request: Retriable, RetriableFetch, RetriableTransaction, Transient, Disconnected, BrokerDown and
-//     Unlisted.
+//   - Repeat the request: Retriable, RetriableFetch, RetriableTransaction, Transient, Disconnected, BrokerDown,
+//     Unlisted and Unreachable.
 //   - Start again with a new epoch or generation: Superseded, Fenced, Abortable, LostMembership and Rejoinable.
 //   - Give up: Denied, Forbidden, Permanent, Untrusted and Unsupported.
+//
+// The other systems have one such function each, next to their library: httpretry.Transient for the statuses of HTTP,
+// objstore.IsPermanent for object stores, and IsTransient of connect/jdbc/internal/database for SQL databases.
 package errclass
 
 import (
@@ -80,6 +83,10 @@ func BrokerDown(err error) bool {
 // Unlisted reports whether a request was routed to a broker that is not in the metadata, or has just left it. Another
 // attempt helps unless the request names that broker. franz-go does not export the error.
 func Unlisted(err error) bool { return err != nil && strings.HasSuffix(err.Error(), "unknown broker") }
+
+// Unreachable reports whether a request has failed because of its broker's absence, as during a restart. A wrong
+// address also has that class, so it is for a caller to whom the cluster has responded before.
+func Unreachable(err error) bool { return Disconnected(err) || BrokerDown(err) || Unlisted(err) }
 
 // Superseded reports whether the producer's epoch has ended: another producer has taken its transactional ID, or the
 // coordinator has aborted a transaction that timed out.

@@ -21,7 +21,7 @@ func TestClasses(t *testing.T) {
 		"Transient": Transient, "Disconnected": Disconnected, "Superseded": Superseded, "Fenced": Fenced,
 		"Abortable": Abortable, "LostMembership": LostMembership, "Rejoinable": Rejoinable, "Denied": Denied,
 		"Forbidden": Forbidden, "Permanent": Permanent, "Unsupported": Unsupported,
-		"BrokerDown": BrokerDown, "Unlisted": Unlisted,
+		"BrokerDown": BrokerDown, "Unlisted": Unlisted, "Unreachable": Unreachable,
 	}
 	refused := os.NewSyscallError("connect", syscall.ECONNREFUSED)
 	for _, c := range []struct {
@@ -40,10 +40,10 @@ func TestClasses(t *testing.T) {
 		{kerr.SaslAuthenticationFailed, "Permanent"},
 		{kerr.InvalidReplicationFactor, ""},
 		{kerr.UnsupportedVersion, "Unsupported"},
-		{io.ErrUnexpectedEOF, "Disconnected BrokerDown Rejoinable"},
-		{&DownError{&net.OpError{Op: "dial", Err: refused}}, "Disconnected BrokerDown Rejoinable"},
-		{errors.New("unknown broker"), "Unlisted Rejoinable"},
-		{&net.OpError{Op: "dial", Err: refused}, "Disconnected Rejoinable"},
+		{io.ErrUnexpectedEOF, "Disconnected BrokerDown Unreachable Rejoinable"},
+		{&DownError{&net.OpError{Op: "dial", Err: refused}}, "Disconnected BrokerDown Unreachable Rejoinable"},
+		{errors.New("unknown broker"), "Unlisted Unreachable Rejoinable"},
+		{&net.OpError{Op: "dial", Err: refused}, "Disconnected Unreachable Rejoinable"},
 		{&net.OpError{Op: "dial", Err: &net.DNSError{IsNotFound: true}}, "Rejoinable"},
 		{context.DeadlineExceeded, "Rejoinable"},
 		{errors.New("broker is too old"), "Unsupported Rejoinable"},

@@ -153,7 +153,7 @@ func (c *Cluster) verifyOnLeader(ctx context.Context, req standbyop.VerifyReques
 				continue
 			}
 			v, err = callOn[standbyop.Verification](ctx, c.client.Broker(int(p.Leader)), standbyop.Verify, req)
-			if errclass.Disconnected(err) || errclass.Unlisted(err) {
+			if errclass.Unreachable(err) {
 				err = errors.Join(kerr.LeaderNotAvailable, err)
 			}
 			return v, err

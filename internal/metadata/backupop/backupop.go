@@ -140,17 +140,16 @@ const (
 
 // Run writes a restore point with everything that was committed before the call, and waits until it is
 // stored. progress may be nil. If ctx ends first, the backup goes on.
-func Run(ctx context.Context, to kmsg.Requestor, progress func(Progress)) (Point, error) {
+func Run(ctx context.Context, to kmsg.Requestor, progress func(Progress)) (p Point, err error) {
 	// The coordinator can change several times in a rolling restart, because the broker with the lowest ID takes the
 	// role back when it returns.
 	const maxAttempts = 4
-	for attempt := 1; ; attempt++ {
-		p, err := runOnce(ctx, to, progress)
-		moved := errors.Is(err, errcode.CoordinatorMoved)
-		if !moved || attempt == maxAttempts || retry.Sleep(ctx, lastPoll) != nil {
-			return p, err
-		}
-	}
+	hasMoved := func(err error) bool { return errors.Is(err, errcode.CoordinatorMoved) }
+	err = retry.Every(lastPoll).Times(maxAttempts).Do(ctx, hasMoved, func() error {
+		p, err = runOnce(ctx, to, progress)
+		return err
+	})
+	return p, err
 }
 
 // runOnce starts one backup and polls it until it ends.

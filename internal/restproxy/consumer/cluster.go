@@ -33,7 +33,7 @@ func (c *Consumer) persist(ctx context.Context, attempt func(context.Context) er
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	again := func(err error) bool {
-		isMoving := errclass.Transient(err) || errclass.Disconnected(err) || errclass.Unlisted(err)
+		isMoving := errclass.Transient(err) || errclass.Unreachable(err)
 		isRebalancing := errclass.Is(err, kerr.RebalanceInProgress, kerr.IllegalGeneration)
 		isRenewed := errclass.Is(err, kgo.ErrClientClosed, context.Canceled)
 		return isMoving || isRebalancing || isRenewed

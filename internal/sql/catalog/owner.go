@@ -72,7 +72,7 @@ func Sign(ctx context.Context, client *kgo.Client, timeout time.Duration, e *Ent
 			return nil
 		case errclass.HasCode(err):
 			return err
-		case errclass.Disconnected(err), errclass.Unlisted(err), errors.Is(err, context.DeadlineExceeded):
+		case errclass.Unreachable(err), errors.Is(err, context.DeadlineExceeded):
 			unreachable = err
 		default: // the broker needs no owners, or does not know the request
 			hasResponse = true

@@ -40,6 +40,5 @@ func retryForResult[T any](ctx context.Context, try func(context.Context) (T, er
 // isTransient reports whether an error is likely to end by itself, as when a leader or a coordinator moves, or a broker
 // restarts.
 func isTransient(err error) bool {
-	return fetch.Retriable(err) || errclass.Transient(err) || errclass.BrokerDown(err) || errclass.Unlisted(err) ||
-		errclass.Disconnected(err)
+	return fetch.Retriable(err) || errclass.Transient(err) || errclass.Unreachable(err)
 }
