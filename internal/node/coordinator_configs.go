@@ -34,7 +34,7 @@ func (n *Node) groups() func() coord.Machine {
 		MaxMetadata:      int(s.Int(config.OffsetMetadataMaxBytes)),
 		ConsumerSize:     int(s.Int(config.GroupConsumerMaxSize)),
 		Assignors:        assignors(s.List(config.GroupConsumerAssignors)),
-		Migration:        migration(s.String(config.GroupConsumerMigrationPolicy)),
+		Migration:        migrationPolicy(s.String(config.GroupConsumerMigrationPolicy)),
 		RegexRefresh:     millis(s.Int(config.GroupConsumerRegexRefreshIntervalMs)),
 		Settings:         n.groupSettings,
 		Undeleting:       func(topic model.UUID) bool { return n.broker.Trash().Undeleting(topic) },
@@ -90,7 +90,7 @@ func assignors(list []string) (names []string) {
 	return names
 }
 
-func migration(policy string) group.Migration {
+func migrationPolicy(policy string) group.Migration {
 	policy = strings.ToLower(policy)
 	return group.Migration{
 		Upgrade:   policy == "upgrade" || policy == "bidirectional",

@@ -13,8 +13,11 @@ import (
 	"ottla.dev/ottla/internal/kafka/wire"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/link"
+	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/quorum"
+	"ottla.dev/ottla/internal/node/migrator"
 	"ottla.dev/ottla/internal/node/mistakes"
+	"ottla.dev/ottla/internal/node/selfreport"
 )
 
 // controllerHandler serves a controller listener. It handles Raft messages between voters as soon
@@ -159,4 +162,18 @@ func (n *Node) serveControllerAPI() error {
 		}
 	}
 	return nil
+}
+
+// controllerOperations returns the operations of a controller listener.
+func (n *Node) controllerOperations() *operation.Table {
+	// A Node with a host is the controller of a running migration.
+	if n.host != nil {
+		return n.host.migration.Operations()
+	}
+	table := new(operation.Table)
+	n.logins.Register(table, n.cfg.Settings.Controllers())
+	settings := func() *config.Config { return n.dynamic.settings(n.cfg.Settings, n.knownImage()) }
+	selfreport.Service{Settings: settings, Metrics: n.metrics, Events: n.events}.RegisterOnController(table)
+	migrator.ServeStage(table, n.identity(), n.quorum, n.migrated)
+	return table
 }

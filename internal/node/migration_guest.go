@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	mathrand "math/rand/v2"
 	"slices"
@@ -9,7 +10,9 @@ import (
 	"ottla.dev/ottla/internal/broker/api"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/metadata/link"
+	"ottla.dev/ottla/internal/metadata/migrate"
 	"ottla.dev/ottla/internal/metadata/quorum"
+	"ottla.dev/ottla/internal/node/migrator"
 )
 
 // A guestNode is the controller of a node that is being migrated from Apache Kafka. It is a second Node inside the
@@ -20,6 +23,40 @@ import (
 // protocol, but never stands for election. In Ottla's quorum the guest is an ordinary controller. Between the two it
 // takes part in neither quorum, and its listeners stay open so that the other voters can query it.
 type guestNode struct{ *Node }
+
+// openGuest starts the controller for a stage of the migration.
+func (n *Node) openGuest(ctx context.Context, stage migrate.Stage, rand *mathrand.Rand) (*migrator.Guest, error) {
+	guest := n.newGuest(split(rand))
+	steps := []func(context.Context) error{guest.bind}
+	switch {
+	case stage == migrate.Following:
+		steps = append(steps, guest.startWitness, guest.serveWitness)
+	case stage.Sealed():
+		// A sealed voter is in neither quorum, but must respond to the other voters' queries.
+		steps = append(steps, guest.serveWitness)
+	default:
+		steps = append(steps,
+			guest.newGuard, guest.findControllers, guest.checkMetadata, guest.startQuorum, guest.startDiskMonitor)
+	}
+	for _, step := range steps {
+		if err := step(ctx); err != nil {
+			return nil, errors.Join(err, guest.Close(context.WithoutCancel(ctx)))
+		}
+	}
+	return &migrator.Guest{
+		Quorum: guest.quorum, Witness: guest.witness, KafkaVoters: guest.kafkaVoters, Failed: guest.failed,
+		Close: guest.leaveStage,
+	}, nil
+}
+
+// leaveStage closes a guest, and records how far its metadata log has come.
+func (g *guestNode) leaveStage() error {
+	err := g.Close(context.Background())
+	if g.quorum != nil {
+		g.markMetadata()
+	}
+	return err
+}
 
 // newGuest returns a Node that shares the host's identity, directories, limits and credentials.
 func (n *Node) newGuest(rand *mathrand.Rand) *guestNode {

@@ -11,8 +11,8 @@ import (
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/migrate"
-	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/quorum"
+	"ottla.dev/ottla/internal/node/migrator"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/storage/format"
 )
@@ -149,7 +149,7 @@ func (s *Site) Obstacles() (found []error) {
 		found = append(found, err)
 	}
 	if n.cfg.Settings.IsController() {
-		if _, err := n.metadataFiles().checkKafkaVoters(); err != nil {
+		if _, err := n.metadataFiles().CheckKafkaVoters(); err != nil {
 			found = append(found, err)
 		}
 	}
@@ -157,6 +157,21 @@ func (s *Site) Obstacles() (found []error) {
 		found = append(found, fmt.Errorf("dynamic broker configs: %w", err))
 	}
 	return found
+}
+
+// TryPeers makes the trial connections of migrator.TryPeers, with the credentials that this node would use.
+func (s *Site) TryPeers(ctx context.Context, voters []migrate.Voter) ([]*migrator.PeerError, error) {
+	n := s.n
+	log, err := quorum.ReadKafkaLog(n.cfg.FS, n.metaDir, n.codecs)
+	if err != nil {
+		return nil, err
+	}
+	if n.cfg.Settings.IsBroker() {
+		// Dynamic configs may have replaced a keystore or a password. Obstacles reports the invalid ones.
+		current, _ := n.cfg.Settings.Dynamic(log.Image.BrokerConfigs(n.cfg.Settings.NodeID()))
+		n.security.Reconfigure(current)
+	}
+	return migrator.TryPeers(ctx, n.cfg.Settings, log.Image, voters, n.trialDial), ctx.Err()
 }
 
 // Topics returns the topics in the node's copy of the metadata log. Unlike a Metadata response, the list is not
@@ -176,22 +191,16 @@ func (s *Site) Topics() (names []string, _ error) {
 func (s *Site) Controllers() []string { return s.n.controllers() }
 
 // StaticVoters returns the voters of controller.quorum.voters.
-func (s *Site) StaticVoters() []migrate.Voter { return toMigrateVoters(s.n.staticVoters()) }
+func (s *Site) StaticVoters() []migrate.Voter { return migrator.Voters(s.n.staticVoters()) }
 
-// Report returns the report of the controller at an address, or ErrKafka.
+// Report returns the report of the controller at an address, or migrator.ErrKafka.
 func (s *Site) Report(ctx context.Context, addr string) (migrate.Report, error) {
-	return s.n.voterClient().askReport(ctx, addr, "")
+	return s.n.voterClient().Report(ctx, addr, "")
 }
 
 // Finish ends the migration on the controller at an address, which can then no longer return to Apache Kafka.
 func (s *Site) Finish(ctx context.Context, addr string) error {
-	conn, err := s.n.voterClient().connect(ctx, addr)
-	if err != nil {
-		return err
-	}
-	defer conn.Close()
-	_, err = operation.Call[struct{}](ctx, conn, finishOperation, struct{}{})
-	return err
+	return s.n.voterClient().Finish(ctx, addr)
 }
 
 // Release gives the directories of a stopped Ottla node back to Apache Kafka (invariant M1 of package
@@ -215,7 +224,7 @@ func (s *Site) Release(ctx context.Context, force bool) error {
 		}
 	}
 	if n.cfg.Settings.IsController() {
-		if err := s.forgetMigration(); err != nil {
+		if err := n.metadataFiles().Forget(); err != nil {
 			return err
 		}
 	}
@@ -225,20 +234,6 @@ func (s *Site) Release(ctx context.Context, force bool) error {
 		}
 	}
 	return s.SetFence(false)
-}
-
-// forgetMigration removes a controller's record of the migration. It checks the stage again, because Ottla may have run
-// between settle and the caller's lock.
-func (s *Site) forgetMigration() error {
-	n := s.n
-	record, err := readMigration(n.cfg.FS, n.metaDir)
-	if err != nil {
-		return err
-	}
-	if record.Stage != migrate.Following && record.Stage != "" {
-		return fmt.Errorf("the controller was started again, and is in the stage %s", record.Stage)
-	}
-	return n.cfg.FS.RemoveAll(quorum.HandoverDir(n.metaDir))
 }
 
 // settle opens the directories, which replays their journals into the segments. For a controller, it also runs until
@@ -266,22 +261,5 @@ func (s *Site) settle(ctx context.Context, force bool) (err error) {
 	if m == nil {
 		return nil
 	}
-
-	// Run the controller inside this command, so that it can take part in the hand-over to Kafka.
-	m.leaving = true
-	if err = m.load(); err == nil {
-		err = m.openGuest(ctx)
-	}
-	if stage := m.current().Stage; errors.Is(err, quorum.ErrUnsupported) &&
-		(stage == "" || stage == migrate.Following) {
-		return nil // Ottla cannot follow Kafka's log, so this controller can be in no hand-over
-	}
-	if err != nil {
-		return err
-	}
-	return m.run(ctx, func(self migrate.Report, peers voterReports) bool {
-		// A silent voter may still need this voter's snapshot. If any voter already runs Kafka, it has left in an
-		// earlier step of the hand-over, which has ruled that out.
-		return migrate.MayRelease(self, peers.reports, force || peers.kafka > 0)
-	})
+	return m.Leave(ctx, force)
 }

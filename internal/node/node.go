@@ -40,6 +40,7 @@ import (
 	"ottla.dev/ottla/internal/node/kafkanames"
 	"ottla.dev/ottla/internal/node/logincheck"
 	"ottla.dev/ottla/internal/node/loglevel"
+	"ottla.dev/ottla/internal/node/migrator"
 	"ottla.dev/ottla/internal/node/sampler"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/storage/ballast"
@@ -106,11 +107,11 @@ type Node struct {
 	joins       bool           // this controller joins an existing quorum
 	guard       *forming.Guard // decides whether a new cluster may form
 
-	// A controller that is being migrated from Apache Kafka consists of two Nodes; see migrator.
-	migration *migrator       // set in the host
-	host      *Node           // set in the guest
-	witness   *quorum.Witness // set in a guest that follows Kafka's quorum
-	migrated  bool            // an ordinary controller, whose migration was finished before it started
+	// A controller that is being migrated from Apache Kafka consists of two Nodes; see package migrator.
+	migration *migrator.Migrator // set in the host
+	host      *Node              // set in the guest
+	witness   *quorum.Witness    // set in a guest that follows Kafka's quorum
+	migrated  bool               // an ordinary controller, whose migration was finished before it started
 
 	metaDir   string         // the directory of the metadata log
 	history   history        // earlier runs, as recorded in a controller's directories

@@ -83,8 +83,7 @@ func (n *Node) newAuthority(img func() *image.Image) *api.Authorizer {
 	return authority
 }
 
-// trialDial is auth.Set.Dialer for one attempt. After it, connected tells a failed login from a node that cannot be
-// reached.
+// trialDial is a link.TrialDial.
 func (n *Node) trialDial(listener string) (dial link.Dial, connected *bool) {
 	connected = new(bool)
 	return n.security.Dialer(listener, func(ctx context.Context, network, addr string) (net.Conn, error) {

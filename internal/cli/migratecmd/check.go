@@ -20,7 +20,7 @@ import (
 	"ottla.dev/ottla/internal/client/health"
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/metadata/migrate"
-	"ottla.dev/ottla/internal/node"
+	"ottla.dev/ottla/internal/node/migrator"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/text/human"
 )
@@ -140,7 +140,7 @@ func (m *migration) peerObstacles(ctx context.Context, view *migrationView) (obs
 		obstacles = append(obstacles, f)
 	}
 	for _, n := range view.Nodes {
-		if slices.ContainsFunc(failures, func(f *node.PeerError) bool { return f.Node == n.ID }) {
+		if slices.ContainsFunc(failures, func(f *migrator.PeerError) bool { return f.Node == n.ID }) {
 			continue
 		}
 		if err := view.failures[n.ID]; err != nil {

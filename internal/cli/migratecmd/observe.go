@@ -14,7 +14,7 @@ import (
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/health"
 	"ottla.dev/ottla/internal/metadata/migrate"
-	"ottla.dev/ottla/internal/node"
+	"ottla.dev/ottla/internal/node/migrator"
 )
 
 // migrationView is what a command has found out about the cluster.
@@ -149,7 +149,7 @@ func (m *migration) observeVoters(ctx context.Context, view *migrationView, node
 			n.Stage = reports[i].Stage
 			n.HasLeader = reports[i].HasLeader
 			connected = n.HasLeader
-		case errors.Is(errs[i], node.ErrKafka):
+		case errors.Is(errs[i], migrator.ErrKafka):
 			n.Program = migrate.Kafka
 			connected = true
 		default:

@@ -26,3 +26,7 @@ func (p Peer) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, err
 	defer conn.Close()
 	return conn.Do(ctx, req)
 }
+
+// A TrialDial returns a dialer for one attempt on a listener. After it, connected tells a failed login from a node that
+// cannot be reached.
+type TrialDial func(listener string) (dial Dial, connected *bool)

@@ -29,11 +29,9 @@ type Config struct {
 	Settings *config.Config
 	// Controllers and Brokers return the other nodes to log in to.
 	Controllers, Brokers func() []Peer
-	// Dial returns a dialer for one attempt on a listener. After it, connected tells a failed login from a node that
-	// cannot be reached.
-	Dial           func(listener string) (dial link.Dial, connected *bool)
-	RequestTimeout time.Duration // as configured for slow links; it can only raise the timeout of a login
-	Log            *slog.Logger
+	Dial                 link.TrialDial
+	RequestTimeout       time.Duration // as configured for slow links; it can only raise the timeout of a login
+	Log                  *slog.Logger
 }
 
 // A Monitor finds out whether the other nodes accept this node. Say an operator changes the password of the

@@ -29,7 +29,7 @@ var removingFiles = map[string]string{
 	"it removes an unfinished copy": `internal/storage/future.go internal/storage/future_dir.go
 		internal/tier/restore/appender.go internal/tier/restore/logcopy.go internal/tier/restore/directories.go`,
 	"the records have moved to another log directory": `internal/storage/future_swap.go`,
-	"it removes no records": `internal/node/migration_site.go internal/tier/restore/resume.go
+	"it removes no records": `internal/node/migrator/record.go internal/tier/restore/resume.go
 		internal/tier/point/note.go internal/tier/marker_claim.go internal/tier/shared.go`,
 	"it wraps the object store": `internal/tier/marked.go internal/tier/restore/outage.go`,
 }

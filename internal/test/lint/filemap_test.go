@@ -17,6 +17,7 @@ connect/mysql
 internal/broker
 internal/node/auth
 internal/node/health
+internal/node/migrator
 internal/sql
 internal/storage
 `

@@ -1,4 +1,4 @@
-package node
+package migrator
 
 import (
 	"context"
@@ -16,7 +16,6 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/link"
 	"ottla.dev/ottla/internal/metadata/migrate"
-	"ottla.dev/ottla/internal/metadata/quorum"
 )
 
 // TLS and SASL settings that work for Apache Kafka may not work for Ottla: Go rejects a certificate that has the host
@@ -60,26 +59,17 @@ type peerListener struct {
 
 // TryPeers connects to the voters and the live brokers as Ottla would on this node, with TLS and SASL, and returns
 // the failures. The node's own listeners are included, because the others will verify them in the same way.
-func (s *Site) TryPeers(ctx context.Context, voters []migrate.Voter) ([]*PeerError, error) {
-	n := s.n
-	log, err := quorum.ReadKafkaLog(n.cfg.FS, n.metaDir, n.codecs)
-	if err != nil {
-		return nil, err
-	}
-	if n.cfg.Settings.IsBroker() {
-		// Dynamic configs may have replaced a keystore or a password. Obstacles reports the invalid ones.
-		current, _ := n.cfg.Settings.Dynamic(log.Image.BrokerConfigs(n.cfg.Settings.NodeID()))
-		n.security.Reconfigure(current)
-	}
-
-	peers := peerListeners(n.cfg.Settings, log.Image, voters)
+func TryPeers(
+	ctx context.Context, s *config.Config, img *image.Image, voters []migrate.Voter, trial link.TrialDial,
+) []*PeerError {
+	peers := peerListeners(s, img, voters)
 	failures := make([]*PeerError, len(peers))
 	var wg sync.WaitGroup
 	for i, peer := range peers {
-		wg.Go(func() { failures[i] = s.tryPeer(ctx, peer) })
+		wg.Go(func() { failures[i] = tryPeer(ctx, trial, peer) })
 	}
 	wg.Wait()
-	return slices.DeleteFunc(failures, func(e *PeerError) bool { return e == nil }), ctx.Err()
+	return slices.DeleteFunc(failures, func(e *PeerError) bool { return e == nil })
 }
 
 // peerListeners returns the listeners that a node with the settings s would connect to.
@@ -102,10 +92,10 @@ func peerListeners(s *config.Config, img *image.Image, voters []migrate.Voter) (
 }
 
 // tryPeer connects to a listener and sends one request. It returns nil if that succeeds.
-func (s *Site) tryPeer(ctx context.Context, peer peerListener) *PeerError {
+func tryPeer(ctx context.Context, trial link.TrialDial, peer peerListener) *PeerError {
 	ctx, cancel := context.WithTimeout(ctx, peerTrialTimeout)
 	defer cancel()
-	dial, connected := s.n.trialDial(peer.name)
+	dial, connected := trial(peer.name)
 	// With TLS 1.3, a client learns that its certificate was rejected only when it reads a response.
 	_, err := link.Peer{Dial: dial, Addr: peer.addr}.Request(ctx, kmsg.NewPtrApiVersionsRequest())
 	if err == nil {

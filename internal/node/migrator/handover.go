@@ -1,8 +1,7 @@
-package node
+package migrator
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -24,11 +23,11 @@ import (
 //     both.
 //  3. Each voter replaces its log with the snapshot, and joins the new quorum.
 //
-// The controller runs in a second Node, the guest (migration_guest.go), which is rebuilt for each stage.
+// The controller runs in a second Node, the guest, which is rebuilt for each stage.
 
 // perform makes one move of a hand-over. A crash at any point leaves a record from which the same
 // move, or the next one, follows.
-func (m *migrator) perform(ctx context.Context, self migrate.Report, move migrate.Move) error {
+func (m *Migrator) perform(ctx context.Context, self migrate.Report, move migrate.Move) error {
 	switch move.Kind {
 	case migrate.Decide:
 		return m.decide(self, move.Decision)
@@ -47,34 +46,34 @@ func (m *migrator) perform(ctx context.Context, self migrate.Report, move migrat
 	if err := change(self); err != nil {
 		return err
 	}
-	return m.openGuest(ctx)
+	return m.OpenGuest(ctx)
 }
 
 // readLog reads the controller's log, in Ottla's format or in Kafka's as the stage requires. The guest must not have
 // the log open.
-func (m *migrator) readLog(stage migrate.Stage) (*quorum.ClosedLog, error) {
+func (m *Migrator) readLog(stage migrate.Stage) (*quorum.ClosedLog, error) {
 	if stage == migrate.OttlaQuorum || stage == migrate.SealedForKafka {
-		id := m.host.identity()
-		self := quorum.Voter{ID: id.node, DirectoryID: id.directory}
-		return quorum.ReadOttlaLog(m.files.fs, m.files.dir, self, m.files.codecs)
+		id := m.cfg.Identity()
+		self := quorum.Voter{ID: id.Node, DirectoryID: id.Directory}
+		return quorum.ReadOttlaLog(m.files.FS, m.files.Dir, self, m.files.Codecs)
 	}
-	log, err := quorum.ReadKafkaLog(m.files.fs, m.files.dir, m.files.codecs)
+	log, err := quorum.ReadKafkaLog(m.files.FS, m.files.Dir, m.files.Codecs)
 	// The voters of a static quorum (kraft.version 0) are in the configuration, and not in the log.
 	if err == nil && log.KRaft == 0 {
-		log.Voters = m.files.staticVoters
+		log.Voters = m.files.StaticVoters
 	}
 	return log, err
 }
 
 // checkWayBack returns an error if Kafka could not continue with Ottla's quorum as it is now.
-func (m *migrator) checkWayBack(self migrate.Report, peers map[int32]migrate.Report) error {
-	q := m.guest.quorum
+func (m *Migrator) checkWayBack(self migrate.Report, peers map[int32]migrate.Report) error {
+	q := m.guest.Quorum
 	img := q.Metadata().Image()
 	if tiered := controller.TieredTopics(img); len(tiered) > 0 {
 		return fmt.Errorf("topic %s is tiered", tiered[0])
 	}
 	if q.Status().KRaft == 0 {
-		configured := toMigrateVoters(m.files.staticVoters)
+		configured := Voters(m.files.StaticVoters)
 		if err := migrate.CheckStaticVoters(configured, migrate.VoterIDs(self.Voters)); err != nil {
 			return err
 		}
@@ -83,12 +82,12 @@ func (m *migrator) checkWayBack(self migrate.Report, peers map[int32]migrate.Rep
 }
 
 // seal records where the closed log ends.
-func (m *migrator) seal(self migrate.Report) error {
+func (m *Migrator) seal(self migrate.Report) error {
 	log, err := m.readLog(self.Stage)
 	if err != nil {
 		return err
 	}
-	voters := toMigrateVoters(log.Voters)
+	voters := Voters(log.Voters)
 	if !slices.Equal(migrate.VoterIDs(voters), migrate.VoterIDs(self.Voters)) {
 		// The set of voters has changed since they were polled. Do not seal: the next round polls the new set.
 		return nil
@@ -111,7 +110,7 @@ func (m *migrator) seal(self migrate.Report) error {
 }
 
 // decide writes the snapshot from which all voters continue, and records the Decision.
-func (m *migrator) decide(self migrate.Report, d migrate.Decision) error {
+func (m *Migrator) decide(self migrate.Report, d migrate.Decision) error {
 	log, err := m.readLog(self.Stage)
 	if err != nil {
 		return err
@@ -121,7 +120,7 @@ func (m *migrator) decide(self migrate.Report, d migrate.Decision) error {
 		return err
 	}
 	now := time.Now().UnixMilli()
-	id, err := log.WriteSnapshot(m.files.fs, m.files.dir, voters, model.Epoch(d.Epoch), m.files.codecs, now)
+	id, err := log.WriteSnapshot(m.files.FS, m.files.Dir, voters, model.Epoch(d.Epoch), m.files.Codecs, now)
 	if err != nil {
 		return err
 	}
@@ -133,9 +132,9 @@ func (m *migrator) decide(self migrate.Report, d migrate.Decision) error {
 
 // adopt copies another voter's Decision. That voter may be changing its stage, so a failed download is
 // only logged, and repeated in the next round.
-func (m *migrator) adopt(ctx context.Context, move migrate.Move) error {
+func (m *Migrator) adopt(ctx context.Context, move migrate.Move) error {
 	if err := m.downloadSnapshot(ctx, move.From, snapshotOf(move.Decision)); err != nil {
-		m.logger.Info("cannot copy the snapshot of the hand-over; retrying",
+		m.cfg.Log.Info("cannot copy the snapshot of the hand-over; retrying",
 			"from", move.From.ID, "error", err)
 		_ = retry.Sleep(ctx, handoverPoll)
 		return nil
@@ -143,7 +142,7 @@ func (m *migrator) adopt(ctx context.Context, move migrate.Move) error {
 	return m.recordDecision(move.Decision)
 }
 
-func (m *migrator) recordDecision(d migrate.Decision) error {
+func (m *Migrator) recordDecision(d migrate.Decision) error {
 	return m.update(func(r *migrate.Record) error {
 		r.Decision = &d
 		return nil
@@ -155,7 +154,7 @@ func snapshotOf(d migrate.Decision) quorum.SnapshotID {
 }
 
 // install replaces the log with the snapshot of the recorded Decision, and ends the hand-over.
-func (m *migrator) install(self migrate.Report) error {
+func (m *Migrator) install(self migrate.Report) error {
 	d := *self.Decision
 	voters, err := toQuorumVoters(d.Voters)
 	if err != nil {
@@ -168,10 +167,10 @@ func (m *migrator) install(self migrate.Report) error {
 		Voters:   voters,
 		ToKafka:  self.Stage == migrate.SealedForKafka,
 	}
-	if err := handover.Install(m.files.fs, m.files.dir, m.files.codecs); err != nil {
+	if err := handover.Install(m.files.FS, m.files.Dir, m.files.Codecs); err != nil {
 		return err
 	}
-	m.logger.Warn("the metadata quorum was handed over",
+	m.cfg.Log.Warn("the metadata quorum was handed over",
 		"stage", self.Stage.Next(), "offset", d.SnapshotEnd, "epoch", d.Epoch)
 	// Leave the sealed stage last, so that a crash repeats the installation. The Decision stays, because other voters
 	// may still have to copy it.
@@ -185,24 +184,11 @@ func (m *migrator) install(self migrate.Report) error {
 	})
 }
 
-// openGuest starts the controller for the current stage.
-func (m *migrator) openGuest(ctx context.Context) error {
-	guest := m.host.newGuest(split(m.rand))
-	steps := []func(context.Context) error{guest.bind}
-	switch stage := m.current().Stage; {
-	case stage == migrate.Following:
-		steps = append(steps, guest.startWitness, guest.serveWitness)
-	case stage.Sealed():
-		// A sealed voter is in neither quorum, but must respond to the other voters' queries.
-		steps = append(steps, guest.serveWitness)
-	default:
-		steps = append(steps,
-			guest.newGuard, guest.findControllers, guest.checkMetadata, guest.startQuorum, guest.startDiskMonitor)
-	}
-	for _, step := range steps {
-		if err := step(ctx); err != nil {
-			return errors.Join(err, guest.Close(context.WithoutCancel(ctx)))
-		}
+// OpenGuest starts the controller for the current stage.
+func (m *Migrator) OpenGuest(ctx context.Context) error {
+	guest, err := m.cfg.OpenGuest(ctx, m.current().Stage, m.rand)
+	if err != nil {
+		return err
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -210,7 +196,7 @@ func (m *migrator) openGuest(ctx context.Context) error {
 	return nil
 }
 
-func (m *migrator) closeGuest() error {
+func (m *Migrator) closeGuest() error {
 	m.mu.Lock()
 	guest := m.guest
 	m.guest = nil
@@ -218,9 +204,5 @@ func (m *migrator) closeGuest() error {
 	if guest == nil {
 		return nil
 	}
-	err := guest.Close(context.Background())
-	if guest.quorum != nil {
-		guest.markMetadata()
-	}
-	return err
+	return guest.Close()
 }

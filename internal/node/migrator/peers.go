@@ -1,4 +1,4 @@
-package node
+package migrator
 
 import (
 	"context"
@@ -11,14 +11,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/wire"
 	"ottla.dev/ottla/internal/metadata/link"
 	"ottla.dev/ottla/internal/metadata/migrate"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/quorum"
-	"ottla.dev/ottla/internal/node/selfreport"
 	"ottla.dev/ottla/internal/security/acl"
 )
 
@@ -51,13 +49,31 @@ type snapshotRequest struct {
 	Position int64             `json:"position"`
 }
 
-func (m *migrator) registerOperations() {
+// ServeStage adds the report of a controller that is in no migration. Without one, its callers would take it for Apache
+// Kafka. finished is as Find has returned it.
+func ServeStage(table *operation.Table, self Identity, q *quorum.Quorum, finished bool) {
+	record := migrate.Record{Stage: migrate.Unmanaged}
+	if finished {
+		record.Stage = migrate.Finished
+	}
+	operation.Handle(table, reportOperation, acl.ClusterAction,
+		func(context.Context, operation.Caller, reportRequest) (migrate.Report, error) {
+			report := self.report(record)
+			describeQuorum(q, &report)
+			return report, nil
+		})
+}
+
+// Operations returns the operations of a guest's controller listeners.
+func (m *Migrator) Operations() *operation.Table { return &m.operations }
+
+func (m *Migrator) registerOperations() {
 	operation.Handle(&m.operations, reportOperation, acl.ClusterAction, m.serveReport)
 	operation.Handle(&m.operations, snapshotOperation, acl.ClusterAction, m.serveSnapshot)
 	operation.Handle(&m.operations, finishOperation, acl.ClusterAction, m.serveFinish)
 }
 
-func (m *migrator) serveReport(_ context.Context, _ operation.Caller, req reportRequest) (migrate.Report, error) {
+func (m *Migrator) serveReport(_ context.Context, _ operation.Caller, req reportRequest) (migrate.Report, error) {
 	// The caller has begun the way back to Kafka. A voter in Ottla's quorum does not poll, and learns of that only
 	// here.
 	if req.Stage == migrate.SealedForKafka {
@@ -69,8 +85,8 @@ func (m *migrator) serveReport(_ context.Context, _ operation.Caller, req report
 	return m.report(), nil
 }
 
-func (m *migrator) serveSnapshot(_ context.Context, _ operation.Caller, req snapshotRequest) ([]byte, error) {
-	f, err := quorum.OpenHandoverSnapshot(m.files.fs, m.files.dir, req.ID)
+func (m *Migrator) serveSnapshot(_ context.Context, _ operation.Caller, req snapshotRequest) ([]byte, error) {
+	f, err := quorum.OpenHandoverSnapshot(m.files.FS, m.files.Dir, req.ID)
 	if err != nil {
 		return nil, err
 	}
@@ -85,7 +101,7 @@ func (m *migrator) serveSnapshot(_ context.Context, _ operation.Caller, req snap
 
 // serveFinish ends the migration on this controller, after which the cluster cannot return to Kafka. It may be
 // repeated.
-func (m *migrator) serveFinish(context.Context, operation.Caller, struct{}) (struct{}, error) {
+func (m *Migrator) serveFinish(context.Context, operation.Caller, struct{}) (struct{}, error) {
 	return struct{}{}, m.update(func(r *migrate.Record) error {
 		if r.Stage != migrate.OttlaQuorum && r.Stage != migrate.Finished {
 			return operation.Errorf(kerr.InvalidRequest, "the controller is in the stage %s", r.Stage)
@@ -93,35 +109,6 @@ func (m *migrator) serveFinish(context.Context, operation.Caller, struct{}) (str
 		r.Stage = migrate.Finished
 		return nil
 	})
-}
-
-// controllerOperations returns the operations of a controller listener.
-func (n *Node) controllerOperations() *operation.Table {
-	// A Node with a host is the controller of a running migration.
-	if n.host != nil {
-		return &n.host.migration.operations
-	}
-	// An ordinary controller serves reports too. Otherwise its callers would take it for Apache Kafka.
-	record := migrate.Record{Stage: migrate.Unmanaged}
-	if n.migrated {
-		record.Stage = migrate.Finished
-	}
-	table := new(operation.Table)
-	n.logins.Register(table, n.cfg.Settings.Controllers())
-	settings := func() *config.Config { return n.dynamic.settings(n.cfg.Settings, n.knownImage()) }
-	selfreport.Service{Settings: settings, Metrics: n.metrics, Events: n.events}.RegisterOnController(table)
-	operation.Handle(table, reportOperation, acl.ClusterAction,
-		func(context.Context, operation.Caller, reportRequest) (migrate.Report, error) {
-			report := n.identity().report(record)
-			describeQuorum(n.quorum, &report)
-			return report, nil
-		})
-	return table
-}
-
-// migrating reports whether the cluster must remain able to return to Apache Kafka.
-func (n *Node) migrating() bool {
-	return n.host != nil && n.host.migration.current().Stage != migrate.Finished
 }
 
 // controllerConn is a connection to a controller listener. It implements kmsg.Requestor.
@@ -133,28 +120,24 @@ func (c controllerConn) Request(ctx context.Context, req kmsg.Request) (kmsg.Res
 	return c.Do(ctx, req)
 }
 
-// voterClient calls the operations of a migration on other controllers.
-type voterClient struct {
-	dial      link.Dial
-	clusterID model.ClusterID
+// Client calls the operations of a migration on other controllers.
+type Client struct {
+	Dial      link.Dial
+	ClusterID model.ClusterID
 }
 
-func (n *Node) voterClient() voterClient {
-	return voterClient{dial: n.dialControllers(), clusterID: n.clusterID}
-}
-
-func (c voterClient) connect(ctx context.Context, addr string) (controllerConn, error) {
+func (c Client) connect(ctx context.Context, addr string) (controllerConn, error) {
 	ctx, cancel := context.WithTimeout(ctx, migrationCallTimeout)
 	defer cancel()
-	client, err := wire.Dial(ctx, c.dial, addr, wire.ClientConfig{ClientID: "ottla-controller"})
+	client, err := wire.Dial(ctx, c.Dial, addr, wire.ClientConfig{ClientID: "ottla-controller"})
 	return controllerConn{client}, err
 }
 
 // ErrKafka means that a controller that was asked about a migration runs Apache Kafka.
 var ErrKafka = errors.New("the controller runs Apache Kafka")
 
-// askReport requests the report of the controller at an address.
-func (c voterClient) askReport(ctx context.Context, addr string, own migrate.Stage) (report migrate.Report, err error) {
+// Report requests the report of the controller at an address.
+func (c Client) Report(ctx context.Context, addr string, own migrate.Stage) (report migrate.Report, err error) {
 	conn, err := c.connect(ctx, addr)
 	if err != nil {
 		return report, err
@@ -164,10 +147,21 @@ func (c voterClient) askReport(ctx context.Context, addr string, own migrate.Sta
 	if errors.Is(err, operation.ErrUnsupported) {
 		return report, ErrKafka
 	}
-	if err == nil && report.Cluster != c.clusterID.String() {
-		err = fmt.Errorf("%s belongs to cluster %s, not to %s", addr, report.Cluster, c.clusterID)
+	if err == nil && report.Cluster != c.ClusterID.String() {
+		err = fmt.Errorf("%s belongs to cluster %s, not to %s", addr, report.Cluster, c.ClusterID)
 	}
 	return report, err
+}
+
+// Finish ends the migration on the controller at an address.
+func (c Client) Finish(ctx context.Context, addr string) error {
+	conn, err := c.connect(ctx, addr)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	_, err = operation.Call[struct{}](ctx, conn, finishOperation, struct{}{})
+	return err
 }
 
 // voterReports holds the responses of the other voters. A voter that did not respond is in neither field.
@@ -177,7 +171,7 @@ type voterReports struct {
 }
 
 // pollVoters requests the reports of all other voters in parallel.
-func (c voterClient) pollVoters(ctx context.Context, self migrate.Report) voterReports {
+func (c Client) pollVoters(ctx context.Context, self migrate.Report) voterReports {
 	found := voterReports{reports: make(map[int32]migrate.Report)}
 	var mu sync.Mutex
 	var wg sync.WaitGroup
@@ -186,7 +180,7 @@ func (c voterClient) pollVoters(ctx context.Context, self migrate.Report) voterR
 			continue
 		}
 		wg.Go(func() {
-			report, err := c.askReport(ctx, v.Address(), self.Stage)
+			report, err := c.Report(ctx, v.Address(), self.Stage)
 			mu.Lock()
 			defer mu.Unlock()
 			if err == nil && report.Node == v.ID {
@@ -201,8 +195,8 @@ func (c voterClient) pollVoters(ctx context.Context, self migrate.Report) voterR
 }
 
 // downloadSnapshot copies the snapshot of a hand-over from another voter.
-func (m *migrator) downloadSnapshot(ctx context.Context, from migrate.Voter, id quorum.SnapshotID) error {
-	conn, err := m.host.voterClient().connect(ctx, from.Address())
+func (m *Migrator) downloadSnapshot(ctx context.Context, from migrate.Voter, id quorum.SnapshotID) error {
+	conn, err := m.cfg.Client().connect(ctx, from.Address())
 	if err != nil {
 		return err
 	}
@@ -210,7 +204,7 @@ func (m *migrator) downloadSnapshot(ctx context.Context, from migrate.Voter, id 
 	chunks := &chunkReader{next: func(position int64) ([]byte, error) {
 		return operation.Call[[]byte](ctx, conn, snapshotOperation, snapshotRequest{ID: id, Position: position})
 	}}
-	return quorum.ReceiveHandoverSnapshot(m.files.fs, m.files.dir, id, chunks, m.files.codecs)
+	return quorum.ReceiveHandoverSnapshot(m.files.FS, m.files.Dir, id, chunks, m.files.Codecs)
 }
 
 // chunkReader is an io.Reader over the chunks that next returns. An empty chunk ends it.
