@@ -4,7 +4,6 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
-	"math"
 	"math/big"
 	"reflect"
 	"strconv"
@@ -79,8 +78,10 @@ func appendJSON(dst []byte, s *Schema, value any, depth int) (_ []byte, err erro
 		return strconv.AppendBool(dst, v), nil
 	case int8, int16, int32, int64:
 		return strconv.AppendInt(dst, reflect.ValueOf(v).Int(), 10), nil
-	case float32, float64:
-		return appendFloat(dst, v)
+	case float32:
+		return rawjson.AppendFloat(dst, v), nil
+	case float64:
+		return rawjson.AppendFloat(dst, v), nil
 	case []byte:
 		return append(base64.StdEncoding.AppendEncode(append(dst, '"'), v), '"'), nil
 	case Decimal:
@@ -115,20 +116,6 @@ func appendComma(dst []byte, i int) []byte {
 		return append(dst, ',')
 	}
 	return dst
-}
-
-// appendFloat appends a float32 or a float64.
-func appendFloat(dst []byte, value any) ([]byte, error) {
-	switch f := reflect.ValueOf(value).Float(); {
-	case math.IsNaN(f):
-		return append(dst, `"NaN"`...), nil
-	case math.IsInf(f, 1):
-		return append(dst, `"Infinity"`...), nil
-	case math.IsInf(f, -1):
-		return append(dst, `"-Infinity"`...), nil
-	}
-	text, err := json.Marshal(value)
-	return append(dst, text...), err
 }
 
 func appendTime(dst []byte, s *Schema, t time.Time) []byte {

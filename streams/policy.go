@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 
 	"ottla.dev/ottla/internal/engine/topology"
+	"ottla.dev/ottla/internal/text/human"
 	"ottla.dev/ottla/streams/internal/graph"
 )
 
@@ -135,11 +135,7 @@ func rawRecord(source *topology.Record) Record[[]byte, []byte] {
 const maxLetterMessage = 16 << 10
 
 func messageHeader(key string, err error) topology.Header {
-	message := err.Error()
-	if len(message) > maxLetterMessage {
-		message = strings.ToValidUTF8(message[:maxLetterMessage], "") + "…"
-	}
-	return topology.Header{Key: key, Value: []byte(message)}
+	return topology.Header{Key: key, Value: []byte(human.Clip(err.Error(), maxLetterMessage))}
 }
 
 func writeLetter(t *graph.Task, topic string, source *topology.Record, failure *RecordError) error {

@@ -8,6 +8,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/iceberg/internal/rows"
 	"ottla.dev/ottla/connect/internal/cdc"
+	"ottla.dev/ottla/connect/internal/reshape"
 	rowchange "ottla.dev/ottla/internal/data/change"
 )
 
@@ -57,6 +58,6 @@ func isEpochOrZeroUUID(d datum) bool {
 	case string:
 		return v == zeroUUID || strings.HasPrefix(v, "1970-01-01T00:00:00")
 	}
-	n, isInteger := rows.IntegerOf(d.value)
+	n, isInteger := reshape.Int64(d.value)
 	return isInteger && n == 0 && rows.IsDebeziumTime(rows.SchemaName(d.schema))
 }

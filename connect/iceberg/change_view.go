@@ -10,6 +10,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/convert"
 	"ottla.dev/ottla/connect/iceberg/internal/rows"
+	"ottla.dev/ottla/connect/internal/reshape"
 )
 
 // Ottla's SQL writes the rows of a materialized view as JSON without a schema, which loses their types. If the first
@@ -66,7 +67,7 @@ func restoreKinds(r *connect.SinkRecord) error {
 // restoreKind converts one value. The kind "numeric:2" is a decimal with scale 2, and "numeric~0" is a numeric without
 // a fixed scale, which becomes a double.
 func restoreKind(value any, kind string) (any, error) {
-	whole, isInteger := rows.IntegerOf(value)
+	whole, isInteger := reshape.Int64(value)
 	_, isFloat := value.(float64)
 	text, isText := value.(string)
 	scale, hasScale := strings.CutPrefix(kind, "numeric:")

@@ -8,6 +8,7 @@ import (
 
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/iceberg/datafile"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // extentBytes is the size from which a stream moves its entries to the file.
@@ -97,13 +98,9 @@ func (sp *rowSpool) streamFor(l *layout, partition iceberg.Partition) *stream {
 
 // createTemp returns a temporary file without a name, so that nothing remains after a crash.
 func createTemp() (*os.File, error) {
-	file, err := os.CreateTemp("", "ottla-iceberg-")
+	file, err := vfs.CreateUnnamed("ottla-iceberg-")
 	if err != nil {
 		return nil, fmt.Errorf("cannot create a temporary file; set TMPDIR to a writable directory: %w", err)
-	}
-	if err := os.Remove(file.Name()); err != nil {
-		file.Close()
-		return nil, err
 	}
 	return file, nil
 }

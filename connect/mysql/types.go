@@ -2,9 +2,7 @@ package mysql
 
 import (
 	"bytes"
-	"encoding/base64"
 	"encoding/binary"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"math"
@@ -165,23 +163,7 @@ func (f *field) describe() (kind, *connect.Schema) {
 	}
 	switch c.JDBCType {
 	case ddl.Other: // only the spatial types are left
-		s := cdc.Struct(
-			"io.debezium.data.geometry.Geometry",
-			cdc.Required("wkb", connect.TypeBytes),
-			cdc.Optional("srid", connect.TypeInt32),
-			connect.Field{
-				Name: "extensions",
-				Schema: &connect.Schema{
-					Type:     connect.TypeMap,
-					Optional: true,
-					Key:      plain(connect.TypeString),
-					Value:    plain(connect.TypeString),
-				},
-			},
-		)
-		s.Version = 2
-		s.Doc = "Geometry"
-		return kindGeometry, s
+		return kindGeometry, cdc.Geometry()
 	case ddl.Date, ddl.Time, ddl.DateTime, ddl.Timestamp:
 		return f.describeTemporal()
 	case ddl.Char, ddl.VarChar, ddl.NChar, ddl.NVarChar:
@@ -346,13 +328,8 @@ func (f *field) decimal(text string) (any, error) {
 
 // binary converts bytes, which it does not retain.
 func (f *field) binary(b []byte) any {
-	switch f.binaries {
-	case "base64":
-		return base64.StdEncoding.EncodeToString(b)
-	case "base64-url-safe":
-		return base64.URLEncoding.EncodeToString(b)
-	case "hex":
-		return hex.EncodeToString(b)
+	if text, isText := cdc.BinaryText(f.binaries, b); isText {
+		return text
 	}
 	return append([]byte{}, b...)
 }

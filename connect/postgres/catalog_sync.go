@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"ottla.dev/ottla/connect/internal/cdc"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 // catalogSync compares the offset's topic map (the table behind each topic) with the catalog, and decides which tables
@@ -313,7 +314,7 @@ func (s catalogSync) streamWarnings(l *topicMap, obstacle string) []string {
 		return messages
 	}
 	return append(messages, fmt.Sprintf("the topic may differ from the table for %s, because its snapshot waits for %s",
-		enumerate(slices.Compact(waiting)), obstacle))
+		human.List(slices.Compact(waiting), maxListed), obstacle))
 }
 
 // truncated returns the topic map after the truncate event of a reading.
@@ -350,7 +351,8 @@ func (s catalogSync) warnings(l *topicMap) (messages []string) {
 	if unreadable != nil {
 		messages = append(messages, fmt.Sprintf(
 			"earlier rows of added tables are missing until the role may use their schemas and read them; "+
-				"run: GRANT SELECT ON %s TO %s;", enumerate(unreadable), quote(s.cfg.String("database.user"))))
+				"run: GRANT SELECT ON %s TO %s;", human.List(unreadable, maxListed),
+			quote(s.cfg.String("database.user"))))
 	}
 	return messages
 }

@@ -39,7 +39,7 @@ func properties() connect.ConfigDef {
 
 func connectionProperties() connect.ConfigDef {
 	return connect.ConfigDef{
-		{Name: "database.hostname", Required: true, Check: checkHost, Doc: "The server's host name or IP address."},
+		{Name: "database.hostname", Required: true, Check: cdc.CheckHost, Doc: "The server's host name or IP address."},
 		{
 			Name:    "database.port",
 			Type:    connect.PropertyInt,
@@ -306,13 +306,6 @@ func unsupportedProperties() connect.ConfigDef {
 		def[i].Doc = "Not supported: " + def[i].Unsupported + "."
 	}
 	return def
-}
-
-func checkHost(host string) error {
-	if strings.ContainsAny(host, `/\@, `) {
-		return errors.New("must be one host name or IP address")
-	}
-	return nil
 }
 
 func checkPort(port string) error {

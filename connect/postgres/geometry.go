@@ -30,26 +30,6 @@ func geometrySchema(name, doc string, fields ...connect.Field) *connect.Schema {
 	return s
 }
 
-func generalGeometry() *connect.Schema {
-	s := geometrySchema(
-		"Geometry",
-		"Geometry",
-		cdc.Required("wkb", connect.TypeBytes),
-		cdc.Optional("srid", connect.TypeInt32),
-		connect.Field{
-			Name: "extensions",
-			Schema: &connect.Schema{
-				Type:     connect.TypeMap,
-				Optional: true,
-				Key:      plain(connect.TypeString),
-				Value:    plain(connect.TypeString),
-			},
-		},
-	)
-	s.Version = 2
-	return s
-}
-
 // shape maps PostgreSQL's own geometric types.
 func shape(name string) codec {
 	number := func(name string) connect.Field { return cdc.Required(name, connect.TypeFloat64) }
@@ -95,12 +75,12 @@ func shape(name string) codec {
 			func(v []float64, _ []byte) []any { return []any{v[0], v[1], v[2]} },
 		)
 	case "box":
-		return of(generalGeometry(), 4, func(v []float64, text []byte) []any {
+		return of(cdc.Geometry(), 4, func(v []float64, text []byte) []any {
 			// A box is given by two opposite corners, and becomes a polygon with all four.
 			return outline(name, []float64{v[0], v[1], v[0], v[3], v[2], v[3], v[2], v[1]}, text)
 		})
 	case "lseg", "path", "polygon":
-		return of(generalGeometry(), 2, func(v []float64, text []byte) []any { return outline(name, v, text) })
+		return of(cdc.Geometry(), 2, func(v []float64, text []byte) []any { return outline(name, v, text) })
 	}
 	return codec{}
 }
@@ -139,7 +119,7 @@ func wkb(kind uint32, coordinates []float64) []byte {
 
 // postGIS maps geometry and geography, whose text is extended WKB in hexadecimal.
 func postGIS(name string) codec {
-	schema := generalGeometry()
+	schema := cdc.Geometry()
 	if name == "geography" {
 		schema = geometrySchema("Geography", "Geography", schema.Fields[:2]...)
 	}

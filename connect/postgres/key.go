@@ -7,6 +7,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/cdc"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 // This file finds the key that a table had when a change was written. Say the connector is stopped, a row is deleted,
@@ -344,6 +345,6 @@ func (r *review) generatedColumns() {
 		r.warn("column.exclude.list",
 			"records lack the generated columns %s, because only PostgreSQL 18 and later send their changes, if they are "+
 				"STORED and the publication has publish_generated_columns = stored; add them to column.exclude.list",
-			enumerate(omitted))
+			human.List(omitted, maxListed))
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"ottla.dev/ottla/connect/internal/cdc"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 // ALTER COLUMN ... TYPE, ADD COLUMN ... DEFAULT and renaming an enum label all change a table's values without change
@@ -193,6 +194,6 @@ func (s *settings) alteration(r relation, changed []attribute) cdc.Warning {
 		}
 	}
 	warning.Message = fmt.Sprintf("the topic of %s may have other values than the table in (%s), because adding, "+
-		"converting or renaming a column gives no events", r.id, enumerate(names))
+		"converting or renaming a column gives no events", r.id, human.List(names, maxListed))
 	return warning
 }

@@ -1,7 +1,6 @@
 package postgres
 
 import (
-	"encoding/base64"
 	"encoding/hex"
 	"errors"
 	"math"
@@ -244,13 +243,8 @@ func (m typeMapper) binaryType() connect.Type {
 
 // binary applies binary.handling.mode. It may retain b.
 func (m typeMapper) binary(b []byte) any {
-	switch m.binaries {
-	case "base64":
-		return base64.StdEncoding.EncodeToString(b)
-	case "base64-url-safe":
-		return base64.URLEncoding.EncodeToString(b)
-	case "hex":
-		return hex.EncodeToString(b)
+	if text, isText := cdc.BinaryText(m.binaries, b); isText {
+		return text
 	}
 	return b
 }

@@ -123,9 +123,6 @@ func (r *review) warn(property, format string, args ...any) {
 	})
 }
 
-// enumerate joins at most maxListed names.
-func enumerate(names []string) string { return human.List(names, maxListed) }
-
 // tableNames lists the tables that match, or returns "".
 func (r *review) tableNames(match func(tableInfo) bool) string {
 	var names []string
@@ -134,7 +131,7 @@ func (r *review) tableNames(match func(tableInfo) bool) string {
 			names = append(names, t.id.String())
 		}
 	}
-	return enumerate(names)
+	return human.List(names, maxListed)
 }
 
 // perTable reports a problem that some tables have, with the statement that fixes each.

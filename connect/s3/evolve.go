@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/reshape"
 )
 
 // maxHistory is how many schemas a Kafka partition remembers.
@@ -180,19 +181,11 @@ func structProjection(from, to *connect.Schema) projection {
 }
 
 func widen(v any, to connect.Type) any {
-	var n int64
-	switch v := v.(type) {
-	case int8:
-		n = int64(v)
-	case int16:
-		n = int64(v)
-	case int32:
-		n = int64(v)
-	case int64:
-		n = v
-	case float32:
-		return float64(v)
-	default:
+	if f, ok := v.(float32); ok {
+		return float64(f)
+	}
+	n, ok := reshape.Int64(v)
+	if !ok {
 		return v
 	}
 	return [...]any{int16(n), int32(n), n, float32(n), float64(n)}[to-connect.TypeInt16]

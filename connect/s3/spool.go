@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"io"
 	"os"
+
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // A spool is a temporary file for the records of one Kafka partition that do not fit in memory. It
@@ -54,12 +56,8 @@ const extentBytes = 32
 // spill moves the tail of a stream to the spool. After an error the stream is unchanged.
 func (sp *spool) spill(st *stream) error {
 	if sp.file == nil {
-		file, err := os.CreateTemp("", "ottla-s3-")
+		file, err := vfs.CreateUnnamed("ottla-s3-")
 		if err != nil {
-			return err
-		}
-		if err := os.Remove(file.Name()); err != nil {
-			file.Close()
 			return err
 		}
 		sp.file = file

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/data/schema/format"
+	"ottla.dev/ottla/internal/text/rawjson"
 )
 
 // idsSubject is the reserved subject whose CONFIG record keeps the highest ID of a context after
@@ -184,13 +185,11 @@ func (s *state) clone() *state {
 }
 
 func marshal(v any) []byte {
-	var b bytes.Buffer
-	e := json.NewEncoder(&b)
-	e.SetEscapeHTML(false)
-	if err := e.Encode(v); err != nil {
+	text, err := rawjson.Marshal(v)
+	if err != nil {
 		panic(err) // all values are plain data, or were decoded from JSON
 	}
-	return bytes.TrimSuffix(b.Bytes(), []byte("\n"))
+	return text
 }
 
 // record returns a record that is not about one version.

@@ -230,8 +230,5 @@ func (p *problems) missingMembers() (all []warning) {
 func excerpt(source string, at syntax.Span) string {
 	const longest = 100
 	text := strings.Join(strings.Fields(syntax.Printable(source[at.Start:at.End])), " ")
-	if len(text) > longest {
-		return strings.ToValidUTF8(text[:longest], "") + "…"
-	}
-	return text
+	return human.Clip(text, longest)
 }

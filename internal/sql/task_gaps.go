@@ -3,9 +3,9 @@ package sql
 import (
 	"encoding/binary"
 	"fmt"
-	"strings"
 
 	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 // taskGaps are reasons why the results of a task, which runs one partition of a view, are incomplete or wrong. Say a
@@ -49,10 +49,7 @@ func (f *failingRows) count(errors int64, retract bool, cause error) {
 // savedText shortens a text, so that two fit into topology.MaxSaved.
 func savedText(text string) string {
 	const longest = 280
-	if len(text) > longest {
-		return strings.ToValidUTF8(text[:longest], "") + "…"
-	}
-	return text
+	return human.Clip(text, longest)
 }
 
 // encode returns the saved form, which is never empty. So each task commits at least once, even without input. That

@@ -33,7 +33,7 @@ type leftovers struct {
 func (x *leftovers) remove(name string) error {
 	delete(x.names, name)
 	x.removed = true
-	return removeFile(x.fs, filepath.Join(x.dir, name))
+	return vfs.RemoveIfExists(x.fs, filepath.Join(x.dir, name))
 }
 
 // cleanUp completes or rolls back file operations that a crash interrupted:

@@ -176,7 +176,7 @@ func (o *output) close(drop bool) {
 	}
 	o.s.closeFiles()
 	for _, suffix := range outputFiles {
-		if err := removeFile(o.l.disk.fs, o.l.name(o.s.base, suffix+format.CleanedSuffix)); err != nil {
+		if err := vfs.RemoveIfExists(o.l.disk.fs, o.l.name(o.s.base, suffix+format.CleanedSuffix)); err != nil {
 			o.l.disk.log.Warn("cannot remove a temporary compaction file", "log", o.l.dir, "error", err)
 		}
 	}
@@ -239,7 +239,7 @@ func (o *output) commit() error {
 	// Recovery ignores the .swap files as long as the file whose rename failed still has the
 	// .cleaned suffix.
 	for _, suffix := range outputFiles {
-		if rerr := removeFile(l.disk.fs, l.name(o.s.base, suffix+format.SwapSuffix)); rerr != nil {
+		if rerr := vfs.RemoveIfExists(l.disk.fs, l.name(o.s.base, suffix+format.SwapSuffix)); rerr != nil {
 			return l.disk.fail(errors.Join(err, rerr))
 		}
 	}
@@ -270,7 +270,7 @@ func (o *output) swapIn(group []*segment, i int) error {
 		return err
 	}
 	for _, s := range group[1:] { // recovery would expect a segment at the snapshot's offset
-		if err := removeFile(l.disk.fs, l.name(s.base, format.SnapshotSuffix)); err != nil {
+		if err := vfs.RemoveIfExists(l.disk.fs, l.name(s.base, format.SnapshotSuffix)); err != nil {
 			return err
 		}
 	}

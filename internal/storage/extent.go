@@ -177,7 +177,7 @@ func (f *LogDir) saveExtentsLocked(closedBy string) error {
 	// Retention must be able to free a full disk. Removing the file needs no space, and satisfies invariant D10.
 	for tp, e := range f.recorded {
 		if e.exceeds(now[tp]) {
-			if err := errors.Join(removeFile(f.disk.fs, path), f.disk.fs.SyncDir(f.path)); err != nil {
+			if err := errors.Join(vfs.RemoveIfExists(f.disk.fs, path), f.disk.fs.SyncDir(f.path)); err != nil {
 				return f.disk.writeError(err)
 			}
 			f.recorded = nil
@@ -239,7 +239,7 @@ func (f *LogDir) ForgetMissing(keep func(model.TopicPartition, model.UUID) bool)
 // Reidentify corrects the topic ID of a partition whose partition.metadata is corrupt and disagrees
 // with the topic ID in .ottla_durable. partition.metadata is rewritten when the log is opened.
 func (f *LogDir) Reidentify(d PartitionDir) error {
-	if err := removeFile(f.disk.fs, filepath.Join(d.Path, format.TopicIDName)); err != nil {
+	if err := vfs.RemoveIfExists(f.disk.fs, filepath.Join(d.Path, format.TopicIDName)); err != nil {
 		return err
 	}
 	f.disk.corruptions.Inc()
@@ -273,7 +273,7 @@ func (f *LogDir) loadExtents(c LogDirConfig) error {
 		}
 		return nil
 	}
-	return errors.Join(removeFile(c.FS, filepath.Join(c.Path, format.DurableName)), c.FS.SyncDir(c.Path))
+	return errors.Join(vfs.RemoveIfExists(c.FS, filepath.Join(c.Path, format.DurableName)), c.FS.SyncDir(c.Path))
 }
 
 // surviving returns the part of a log's recorded offset range that is guaranteed to exist after a restart. If the

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"ottla.dev/ottla/internal/storage/format"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // Kafka's retention removes segments without updating .ottla_durable.
@@ -22,7 +23,7 @@ func TestExtentsAreIgnoredAfterKafkaHasCrashed(t *testing.T) {
 			t.Run(name+" after a "+when, func(t *testing.T) {
 				v := newVictim(t)
 				v.suffer(when, func() {
-					if err := removeFile(v.mem, filepath.Join(testRoot, format.CleanName)); err != nil {
+					if err := vfs.RemoveIfExists(v.mem, filepath.Join(testRoot, format.CleanName)); err != nil {
 						t.Fatal(err)
 					}
 					v.remove(

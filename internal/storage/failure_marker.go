@@ -3,6 +3,8 @@ package storage
 import (
 	"fmt"
 	"os"
+
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // After a failed fsync the kernel marks the unsynced pages clean: reads still return them, but no
@@ -34,7 +36,7 @@ func (s *Syncer) ClearFailure() error {
 	if !s.suspect || s.Failed() != nil {
 		return nil
 	}
-	if err := removeFile(s.fs, s.mark); err != nil {
+	if err := vfs.RemoveIfExists(s.fs, s.mark); err != nil {
 		return fmt.Errorf("log directory %s: %w", s.path, err)
 	}
 	return nil

@@ -1,8 +1,6 @@
 package storage
 
 import (
-	"errors"
-	"io/fs"
 	"math"
 	"os"
 	"sync"
@@ -307,14 +305,6 @@ func drop(slot *atomic.Pointer[handle]) {
 	if h := slot.Load(); h != nil {
 		h.closeWhenUnpinned()
 	}
-}
-
-// removeFile removes a file. A missing file is not an error.
-func removeFile(fsys vfs.FS, name string) error {
-	if err := fsys.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
 }
 
 // share adds a pin (a reference) for another user of the file. The caller already holds a pin, so

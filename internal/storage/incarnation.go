@@ -124,7 +124,8 @@ func (s *Syncer) noteFlushPolicy(c LogConfig) {
 		// The file must not keep claiming that all records are synced. If it cannot be rewritten, remove it, which
 		// works even on a full disk.
 		if err = s.writeIncarnation(); err != nil {
-			err = errors.Join(removeFile(s.fs, filepath.Join(s.path, format.IncarnationName)), s.fs.SyncDir(s.path))
+			err = errors.Join(vfs.RemoveIfExists(s.fs, filepath.Join(s.path, format.IncarnationName)),
+				s.fs.SyncDir(s.path))
 		}
 	}
 	s.incarnationMu.Unlock()

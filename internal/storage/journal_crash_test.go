@@ -385,7 +385,7 @@ func (c *journalCrash) verify(f powerFailure, again bool) (err error) {
 	for _, path := range []string{"/a", "/b"} {
 		if last, _ := readIncarnation(disk, path); last != nil && last.Synced && c.rng.IntN(2) == 0 {
 			for i := range format.JournalFiles {
-				c.must(removeFile(disk, filepath.Join(path, format.JournalName(i))))
+				c.must(vfs.RemoveIfExists(disk, filepath.Join(path, format.JournalName(i))))
 			}
 		}
 	}

@@ -214,7 +214,7 @@ func (j *journal) grow(file *journalFile, end int64) error {
 // remove deletes the files. The caller must know that the segments of all their entries have been synced.
 func (j *journal) remove() error {
 	j.closeFiles()
-	return removeJournal(j.disk.fs, j.disk.path, removeFile, func() error { return j.disk.noteJournal(false) })
+	return removeJournal(j.disk.fs, j.disk.path, vfs.RemoveIfExists, func() error { return j.disk.noteJournal(false) })
 }
 
 func (j *journal) closeFiles() {

@@ -11,6 +11,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // This file is a log's side of the write-ahead journal (journal.go, which also has the invariants J1 to J6). It hands
@@ -213,7 +214,7 @@ func (l *Log) revoke(durably bool) error {
 		h.unpin()
 	}
 	if err == nil {
-		err = removeFile(l.disk.fs, l.guardPath(guard))
+		err = vfs.RemoveIfExists(l.disk.fs, l.guardPath(guard))
 	}
 	if err == nil {
 		err = l.removeMark(marked)

@@ -101,7 +101,7 @@ func (l *Log) removeMark(end model.Offset) error {
 	if end == 0 {
 		return nil
 	}
-	return removeFile(l.disk.fs, l.markPath(end))
+	return vfs.RemoveIfExists(l.disk.fs, l.markPath(end))
 }
 
 // createEmpty creates an empty file. It does not sync the directory.
@@ -137,7 +137,7 @@ func removeMarkers(fsys vfs.FS, dir string, names map[string]bool) error {
 		if !isMarker(name) {
 			continue
 		}
-		if err := removeFile(fsys, filepath.Join(dir, name)); err != nil {
+		if err := vfs.RemoveIfExists(fsys, filepath.Join(dir, name)); err != nil {
 			return err
 		}
 		removed = true

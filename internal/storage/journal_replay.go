@@ -125,7 +125,7 @@ func replayJournal(fsys vfs.FS, path string, last *incarnation, clean, preview b
 
 	closeAll(files) // so that removing them frees their space
 	files = nil
-	remove := removeFile
+	remove := vfs.RemoveIfExists
 	if len(r.Corrupt) > 0 || r.Unreplayed > 0 {
 		remove = r.quarantine
 	}
@@ -156,7 +156,7 @@ func (r *Replay) quarantine(fsys vfs.FS, name string) error {
 		case err == nil:
 			r.Quarantined = append(r.Quarantined, to)
 		case errors.Is(err, fs.ErrNotExist), isNoSpace(err):
-			return removeFile(fsys, name)
+			return vfs.RemoveIfExists(fsys, name)
 		}
 		return err
 	}

@@ -222,7 +222,7 @@ func (f *LogDir) open(c LogDirConfig) error {
 		return err
 	}
 	if f.clean { // before any change: from now on, a crash is an unclean shutdown
-		if err := removeFile(c.FS, filepath.Join(c.Path, format.CleanName)); err != nil {
+		if err := vfs.RemoveIfExists(c.FS, filepath.Join(c.Path, format.CleanName)); err != nil {
 			return err
 		}
 		if err := c.FS.SyncDir(c.Path); err != nil {
@@ -546,7 +546,7 @@ func (f *LogDir) Close(epoch model.BrokerEpoch) error {
 			0o644)
 	}
 	lockName := filepath.Join(f.path, format.LockName)
-	rerr := removeFile(f.disk.fs, lockName)
+	rerr := vfs.RemoveIfExists(f.disk.fs, lockName)
 	if err == nil {
 		err = rerr
 	}

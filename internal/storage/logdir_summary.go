@@ -280,7 +280,7 @@ func (f *LogDir) takeSummary(fsys vfs.FS) (map[string][]byte, error) {
 	}
 	// The summary is out of date as soon as a log changes. Its removal becomes durable when the caller removes the
 	// clean shutdown marker and syncs the directory.
-	if err := removeFile(fsys, path); err != nil {
+	if err := vfs.RemoveIfExists(fsys, path); err != nil {
 		return nil, err
 	}
 	n := len(b) - crc32.Size

@@ -152,7 +152,7 @@ func (f *lossFile) open(disk *Syncer, dir string) (unknown bool, err error) {
 func (f *lossFile) save(fsys vfs.FS, dir string, x Loss) error {
 	name := filepath.Join(dir, format.LostName)
 	if len(x.Holes) == 0 && x.Refill == 0 {
-		if err := errors.Join(removeFile(fsys, name), fsys.SyncDir(dir)); err != nil {
+		if err := errors.Join(vfs.RemoveIfExists(fsys, name), fsys.SyncDir(dir)); err != nil {
 			return err
 		}
 		f.current.Store(nil)

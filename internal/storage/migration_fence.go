@@ -87,7 +87,7 @@ func Disown(fsys vfs.FS, path string) error {
 		if !strings.HasPrefix(name, format.MarkerName) || name == format.MarkerName {
 			continue
 		}
-		if err := removeFile(fsys, filepath.Join(path, name)); err != nil {
+		if err := vfs.RemoveIfExists(fsys, filepath.Join(path, name)); err != nil {
 			return err
 		}
 	}
@@ -95,7 +95,7 @@ func Disown(fsys vfs.FS, path string) error {
 	if err := fsys.SyncDir(path); err != nil {
 		return err
 	}
-	if err := removeFile(fsys, filepath.Join(path, format.MarkerName)); err != nil {
+	if err := vfs.RemoveIfExists(fsys, filepath.Join(path, format.MarkerName)); err != nil {
 		return err
 	}
 	return fsys.SyncDir(path)

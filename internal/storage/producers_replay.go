@@ -71,7 +71,7 @@ func (l *Log) loadProducersFrom(all []model.Offset, end model.Offset, back int64
 		if errors.Is(err, format.ErrCorrupt) || errors.Is(err, vfs.ErrTooLarge) {
 			l.disk.log.Warn("producer snapshot is corrupt; falling back to an older one",
 				"log", l.dir, "offset", int64(at), "error", err)
-			if err := removeFile(l.disk.fs, name); err != nil {
+			if err := vfs.RemoveIfExists(l.disk.fs, name); err != nil {
 				return err
 			}
 			continue
@@ -234,7 +234,7 @@ func (ld *loader) dropTornSnapshots(all []model.Offset, base model.Offset) (left
 				_, err = format.ParseSnapshot(data)
 			}
 			if errors.Is(err, format.ErrCorrupt) {
-				err = removeFile(l.disk.fs, l.name(at, format.SnapshotSuffix))
+				err = vfs.RemoveIfExists(l.disk.fs, l.name(at, format.SnapshotSuffix))
 				l.sync.dir = true
 				if err == nil {
 					continue
@@ -264,7 +264,7 @@ func (l *Log) dropStraySnapshots(all []model.Offset, end model.Offset) (left []m
 			left = append(left, at)
 			continue
 		}
-		if err := removeFile(l.disk.fs, l.name(at, format.SnapshotSuffix)); err != nil {
+		if err := vfs.RemoveIfExists(l.disk.fs, l.name(at, format.SnapshotSuffix)); err != nil {
 			return nil, err
 		}
 		l.sync.dir = true

@@ -10,6 +10,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/storage/scan"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // This file scans one segment during recovery (recovery.go). After a power failure, a segment may end with half a
@@ -160,7 +161,7 @@ func (ld *loader) rewriteTables(s *segment, txns []format.AbortedTxn, settled bo
 			}
 			ld.wasCut = true // force a sync, or a crash could restore the stale entries
 		}
-		if err := removeFile(l.disk.fs, name); err != nil {
+		if err := vfs.RemoveIfExists(l.disk.fs, name); err != nil {
 			return err
 		}
 		if settled && x.t == &s.index {

@@ -119,7 +119,7 @@ func (p *Patch) Apply(o LogOptions, taken func(*Log)) error { return p.l.repair.
 func (p *Patch) Close() {
 	if p.file != nil {
 		_ = p.file.Close()
-		_ = removeFile(p.l.disk.fs, filepath.Join(p.l.dir, patchFile)) // opening the log removes it too
+		_ = vfs.RemoveIfExists(p.l.disk.fs, filepath.Join(p.l.dir, patchFile)) // opening the log removes it too
 	}
 }
 
@@ -174,7 +174,7 @@ func (p *Patch) invalidate(q *recoveryCheck) error {
 	// Recovery scans every segment that has no offset index, also after a crash. The later segments need the scan too,
 	// because a restored batch can change their aborted transactions.
 	for _, s := range l.segments[slices.Index(l.segments, first.s):] {
-		if err := removeFile(l.disk.fs, l.name(s.base, format.IndexSuffix)); err != nil {
+		if err := vfs.RemoveIfExists(l.disk.fs, l.name(s.base, format.IndexSuffix)); err != nil {
 			return err
 		}
 	}

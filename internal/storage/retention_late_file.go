@@ -67,7 +67,7 @@ func (l *Log) saveArrivals(unsavedFrom model.Offset) error {
 	x.dirty = true
 	var err error
 	if len(x.list) == 0 && unsavedFrom == noLimit {
-		err = removeFile(l.disk.fs, name) // needs no sync, because a file that returns only delays an expiry
+		err = vfs.RemoveIfExists(l.disk.fs, name) // needs no sync, because a file that returns only delays an expiry
 	} else {
 		f := arrivalFile{unsavedFrom: unsavedFrom, active: l.active().base, created: l.active().created, list: x.list}
 		err = vfs.WriteFileSync(l.disk.fs, name, f.encode(), 0o644)

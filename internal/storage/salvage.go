@@ -78,7 +78,8 @@ func salvage(l *Log, q *recoveryCheck) error {
 			if err := sv.quarantine(logFault{s: s, size: s.size, cause: errOverlap}); err != nil {
 				return err
 			}
-			return errors.Join(removeFile(l.disk.fs, l.name(s.base, format.LogSuffix)), l.disk.fs.SyncDir(l.dir))
+			return errors.Join(vfs.RemoveIfExists(l.disk.fs, l.name(s.base, format.LogSuffix)),
+				l.disk.fs.SyncDir(l.dir))
 		}
 		found, err := sv.findFaults(i)
 		if err != nil {
@@ -350,7 +351,7 @@ func (sv *salvager) rewrite(faults []logFault) error {
 	if s != nil {
 		// Adding a segment after s may put s below the recovery point, although its indexes may be half written.
 		// Without an offset index, s is scanned even after another crash.
-		if err := removeFile(l.disk.fs, l.name(s.base, format.IndexSuffix)); err != nil {
+		if err := vfs.RemoveIfExists(l.disk.fs, l.name(s.base, format.IndexSuffix)); err != nil {
 			return err
 		}
 		q.walk[s.base] = true
@@ -457,7 +458,7 @@ func rewriteSegment(fsys vfs.FS, dir string, base model.Offset, write func(w io.
 		}
 	}
 	index := format.SegmentPath(dir, base, format.IndexSuffix)
-	if err := errors.Join(removeFile(fsys, index), fsys.SyncDir(dir)); err != nil {
+	if err := errors.Join(vfs.RemoveIfExists(fsys, index), fsys.SyncDir(dir)); err != nil {
 		return err
 	}
 	return replaceFile(fsys, name, func(w io.Writer) error { return write(w, src) })
@@ -480,7 +481,7 @@ func replaceFile(fsys vfs.FS, name string, write func(io.Writer) error) error {
 		err = fsys.Rename(name+format.TmpSuffix, name)
 	}
 	if err != nil {
-		return errors.Join(err, removeFile(fsys, name+format.TmpSuffix))
+		return errors.Join(err, vfs.RemoveIfExists(fsys, name+format.TmpSuffix))
 	}
 	return fsys.SyncDir(filepath.Dir(name))
 }

@@ -297,7 +297,7 @@ func (tr *Trash) Revive(topic model.UUID, name string, selected func(partition i
 	}
 	for tp := range logs {
 		// The error can be ignored: a note has no effect in a directory with a regular name (keptAt).
-		_ = removeFile(f.disk.fs, filepath.Join(f.path, tp.String(), keptNoteName))
+		_ = vfs.RemoveIfExists(f.disk.fs, filepath.Join(f.path, tp.String(), keptNoteName))
 	}
 	return nil
 }
@@ -398,7 +398,7 @@ func (tr *Trash) eraseLocked(k keptLog, cause destructive.Cause) {
 	tr.mu.Unlock()
 	tr.record(k, cause)
 	// Remove the note first. If a crash interrupts the rest, the next start removes the directory.
-	err := errors.Join(removeFile(f.disk.fs, filepath.Join(k.path, keptNoteName)), f.disk.fs.RemoveAll(k.path))
+	err := errors.Join(vfs.RemoveIfExists(f.disk.fs, filepath.Join(k.path, keptNoteName)), f.disk.fs.RemoveAll(k.path))
 	if err != nil {
 		f.disk.log.Warn("cannot remove a deleted log", "name", k.path, "error", err)
 	}

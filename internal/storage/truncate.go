@@ -11,6 +11,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/storage/producer"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // This file removes records from the end of a log. Say that a former leader has the offsets up to 119, but the new
@@ -506,7 +507,7 @@ func (l *Log) removeDerivedFiles() error {
 	if err := l.dropSnapshots(func(model.Offset) bool { return true }); err != nil {
 		return err
 	}
-	if err := removeFile(l.disk.fs, filepath.Join(l.dir, format.EpochName)); err != nil {
+	if err := vfs.RemoveIfExists(l.disk.fs, filepath.Join(l.dir, format.EpochName)); err != nil {
 		return err
 	}
 	return l.disk.fs.SyncDir(l.dir)
@@ -544,7 +545,7 @@ func (l *Log) rebase(start model.Offset) error {
 	l.publishOpenTxns()
 	l.snapshot = model.NoOffset
 	for _, suffix := range []string{format.IndexSuffix, format.TimeSuffix, format.TxnSuffix} { // remove the old segment's orphaned indexes
-		if err := removeFile(l.disk.fs, l.name(old.base, suffix)); err != nil {
+		if err := vfs.RemoveIfExists(l.disk.fs, l.name(old.base, suffix)); err != nil {
 			return err
 		}
 	}
@@ -571,7 +572,7 @@ func (l *Log) dropSnapshots(unwanted func(at model.Offset) bool) error {
 	for _, e := range entries {
 		at, suffix, ok := format.ParseName(e.Name())
 		if ok && suffix == format.SnapshotSuffix && unwanted(at) {
-			if err := removeFile(l.disk.fs, l.name(at, format.SnapshotSuffix)); err != nil {
+			if err := vfs.RemoveIfExists(l.disk.fs, l.name(at, format.SnapshotSuffix)); err != nil {
 				return err
 			}
 		}

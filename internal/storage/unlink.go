@@ -99,7 +99,7 @@ func (s *Syncer) unlinkFile(name string, deadline time.Time) error {
 	if s.isLargeSegment(name) {
 		return s.unlinkGradually(name, deadline)
 	}
-	return removeFile(s.fs, name)
+	return vfs.RemoveIfExists(s.fs, name)
 }
 
 func (s *Syncer) isLargeSegment(name string) bool {
@@ -114,10 +114,10 @@ func (s *Syncer) isLargeSegment(name string) bool {
 func (s *Syncer) unlinkGradually(name string, deadline time.Time) error {
 	f, step := s.openToShrink(name)
 	if f == nil {
-		return removeFile(s.fs, name)
+		return vfs.RemoveIfExists(s.fs, name)
 	}
 	defer f.Close() // frees the remaining blocks
-	if err := removeFile(s.fs, name); err != nil {
+	if err := vfs.RemoveIfExists(s.fs, name); err != nil {
 		return err
 	}
 	// Truncating would destroy the data for a fetch or another process that has the file open, and for a hard link.

@@ -307,3 +307,11 @@ func checkTopic(name string) error {
 	}
 	return nil
 }
+
+// CheckHost is the Check of a property that names the host of a database.
+func CheckHost(host string) error {
+	if strings.ContainsAny(host, `/\@, `) {
+		return errors.New("must be one host name or IP address")
+	}
+	return nil
+}

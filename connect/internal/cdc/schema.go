@@ -1,6 +1,8 @@
 package cdc
 
 import (
+	"encoding/base64"
+	"encoding/hex"
 	"slices"
 
 	"ottla.dev/ottla/connect"
@@ -79,4 +81,34 @@ func SourceSchema(name string, own ...connect.Field) *connect.Schema {
 		Required("db", connect.TypeString), Optional("sequence", connect.TypeString),
 		Optional("ts_us", connect.TypeInt64), Optional("ts_ns", connect.TypeInt64),
 	}, own)...)
+}
+
+// Geometry returns the schema of a spatial value of any shape.
+func Geometry() *connect.Schema {
+	extensions := &connect.Schema{
+		Type:     connect.TypeMap,
+		Optional: true,
+		Key:      &connect.Schema{Type: connect.TypeString},
+		Value:    &connect.Schema{Type: connect.TypeString},
+	}
+	s := Struct("io.debezium.data.geometry.Geometry",
+		Required("wkb", connect.TypeBytes),
+		Optional("srid", connect.TypeInt32),
+		connect.Field{Name: "extensions", Schema: extensions})
+	s.Version = 2
+	s.Doc = "Geometry"
+	return s
+}
+
+// BinaryText returns bytes as the text that binary.handling.mode selects. isText is false if the mode keeps the bytes.
+func BinaryText(mode string, b []byte) (_ string, isText bool) {
+	switch mode {
+	case "base64":
+		return base64.StdEncoding.EncodeToString(b), true
+	case "base64-url-safe":
+		return base64.URLEncoding.EncodeToString(b), true
+	case "hex":
+		return hex.EncodeToString(b), true
+	}
+	return "", false
 }

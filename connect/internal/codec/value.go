@@ -9,6 +9,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/convert"
+	"ottla.dev/ottla/connect/internal/reshape"
 )
 
 // name makes a name valid in Avro and Protobuf if scrub.invalid.names is set. Like Confluent's
@@ -61,19 +62,11 @@ func inField(name string, err error) error { return fmt.Errorf("field %s: %w", n
 
 // integerOf returns the number of an integer or of a logical type of time.
 func integerOf(s *connect.Schema, v any) (int64, error) {
-	var n int64
-	switch v := v.(type) {
-	case int8:
-		n = int64(v)
-	case int16:
-		n = int64(v)
-	case int32:
-		n = int64(v)
-	case int64:
-		n = v
-	case time.Time:
-		return convert.TimeNumber(s, v)
-	default:
+	if t, ok := v.(time.Time); ok {
+		return convert.TimeNumber(s, t)
+	}
+	n, ok := reshape.Int64(v)
+	if !ok {
 		return 0, mismatch(s, v)
 	}
 	// A source may put an int64 into an INT32 field. A reader would truncate or reject a number that is too large.

@@ -10,6 +10,8 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/convert"
+	"ottla.dev/ottla/connect/internal/reshape"
+	"ottla.dev/ottla/internal/data/exact"
 )
 
 // A topic and its table can hold the same value in different forms. After a column is widened, an old record has the
@@ -27,7 +29,7 @@ const (
 // appendCanonical appends the canonical form of a value. Numbers become decimal text without trailing zeros, and times
 // become seconds.
 func appendCanonical(dst []byte, schema *connect.Schema, value any) []byte {
-	if n, isInteger := integerOf(value); isInteger {
+	if n, isInteger := reshape.Int64(value); isInteger {
 		return appendCount(dst, schema, n)
 	}
 	switch v := value.(type) {
@@ -80,19 +82,8 @@ func appendScaled(dst []byte, n int64, scale int) []byte {
 		n /= 10
 		scale--
 	}
-	firstDigit := len(dst)
-	if n < 0 {
-		firstDigit++
-	}
-	dst = strconv.AppendInt(dst, n, 10)
-	if scale == 0 {
-		return dst
-	}
-	// Pad with zeros, so that 5 with scale 2 becomes 0.05.
-	if zeros := scale + 1 - len(dst[firstDigit:]); zeros > 0 {
-		dst = slices.Insert(dst, firstDigit, bytes.Repeat([]byte{'0'}, zeros)...)
-	}
-	return slices.Insert(dst, len(dst)-scale, '.')
+	var digits [20]byte
+	return exact.AppendScaled(dst, strconv.AppendInt(digits[:0], n, 10), scale)
 }
 
 // appendCount appends an integer. If the schema is one of Debezium's time types, the value is converted to seconds,

@@ -9,6 +9,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/convert"
 	"ottla.dev/ottla/connect/internal/cache"
+	"ottla.dev/ottla/connect/internal/reshape"
 )
 
 // A codec serializes rows for a verification's temporary files, because a table may not fit into memory. Writing the
@@ -117,7 +118,7 @@ func (c *codec) appendRow(dst []byte, row Row) []byte {
 }
 
 func (c *codec) appendValue(dst []byte, value any) []byte {
-	if n, isInteger := integerOf(value); isInteger {
+	if n, isInteger := reshape.Int64(value); isInteger {
 		return appendInt(append(dst, tagInteger, byte(convert.TypeOf(value))), n)
 	}
 	switch v := value.(type) {
@@ -160,20 +161,6 @@ func (c *codec) appendValues(dst []byte, values []any) []byte {
 		dst = c.appendValue(dst, v)
 	}
 	return dst
-}
-
-func integerOf(value any) (int64, bool) {
-	switch v := value.(type) {
-	case int8:
-		return int64(v), true
-	case int16:
-		return int64(v), true
-	case int32:
-		return int64(v), true
-	case int64:
-		return v, true
-	}
-	return 0, false
 }
 
 // A decoder reads the output of a codec. The rows that it returns do not point into data.

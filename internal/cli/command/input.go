@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"io"
 	"os"
+
+	"ottla.dev/ottla/internal/text/textfile"
 )
 
 // CancelableReader returns a reader of in that fails with ctx's error once ctx is canceled. It does not return
@@ -41,6 +43,18 @@ func ReadInput(h Host, name string) ([]byte, error) {
 		err = fmt.Errorf("the file is larger than %d MiB", maxInputFile>>20)
 	}
 	if err != nil {
+		return nil, fmt.Errorf("%s: %w", name, err)
+	}
+	return text, nil
+}
+
+// ReadText is ReadInput for text.
+func ReadText(h Host, name string) ([]byte, error) {
+	text, err := ReadInput(h, name)
+	if err != nil {
+		return nil, err
+	}
+	if text, err = textfile.Decode(text); err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
 	return text, nil

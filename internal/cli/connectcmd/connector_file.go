@@ -25,18 +25,6 @@ type connectorFile = spec.Creation
 // invalidFile is an error in the content of a connector's file.
 type invalidFile struct{ error }
 
-// readText is ReadInput for text.
-func readText(h command.Host, name string) ([]byte, error) {
-	text, err := command.ReadInput(h, name)
-	if err != nil {
-		return nil, err
-	}
-	if text, err = textfile.Decode(text); err != nil {
-		return nil, fmt.Errorf("%s: %w", name, err)
-	}
-	return text, nil
-}
-
 // readConnector reads a connector's file. A name that is not empty replaces the one in the file.
 func readConnector(h command.Host, file, name string) (connectorFile, error) {
 	data, err := command.ReadInput(h, file)

@@ -129,7 +129,7 @@ func offsets(ctx context.Context, c *rest.Client, h command.Host, name string, f
 }
 
 func readOffsets(h command.Host, file string) (list offsetList, err error) {
-	text, err := readText(h, file)
+	text, err := command.ReadText(h, file)
 	if err != nil {
 		return list, err
 	}

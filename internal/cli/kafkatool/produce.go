@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/client/clientfile"
+	"ottla.dev/ottla/internal/sys/ptr"
 	"ottla.dev/ottla/internal/text/java"
 	"ottla.dev/ottla/internal/text/textfile"
 )
@@ -130,7 +131,7 @@ func (c *call) produce(ctx context.Context) error {
 		if c.has("sync") || c.Terminal {
 			_ = client.Flush(ctx) // a failure is in failure
 		}
-		return deref(failure.Load())
+		return ptr.Deref(failure.Load())
 	})
 	if ctx.Err() != nil {
 		var cancel context.CancelFunc
@@ -138,14 +139,7 @@ func (c *call) produce(ctx context.Context) error {
 		defer cancel()
 	}
 	flushErr := client.Flush(sending)
-	return cmp.Or(deref(failure.Load()), err, flushErr)
-}
-
-func deref[T any](p *T) (v T) {
-	if p != nil {
-		v = *p
-	}
-	return v
+	return cmp.Or(ptr.Deref(failure.Load()), err, flushErr)
 }
 
 // readLines calls f for each line of the input, until its end or an interrupt.

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"ottla.dev/ottla/internal/text/rawjson"
 	"ottla.dev/ottla/internal/text/yamltext"
 )
 
@@ -86,7 +87,7 @@ func (f *Format) Append(dst []byte, item reflect.Value) ([]byte, error) {
 	if f.kind == "layout" {
 		return f.layout.append(dst, item), nil
 	}
-	object, err := Marshal(item.Interface())
+	object, err := rawjson.Marshal(item.Interface())
 	if err != nil {
 		return nil, fmt.Errorf("BUG: cannot encode %s as JSON: %w", item.Type(), err)
 	}
@@ -98,15 +99,6 @@ func (f *Format) Append(dst []byte, item reflect.Value) ([]byte, error) {
 		return yamltext.Append(dst, list)
 	}
 	return append(append(dst, object...), '\n'), nil
-}
-
-// Marshal is like json.Marshal, but does not escape <, > and &.
-func Marshal(v any) ([]byte, error) {
-	var b strings.Builder
-	enc := json.NewEncoder(&b)
-	enc.SetEscapeHTML(false)
-	err := enc.Encode(v)
-	return []byte(strings.TrimSuffix(b.String(), "\n")), err
 }
 
 // Check returns an *UnknownFieldError if the format is a layout that names a field that items

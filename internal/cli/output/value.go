@@ -10,6 +10,7 @@ import (
 	"unicode"
 
 	"ottla.dev/ottla/internal/text/human"
+	"ottla.dev/ottla/internal/text/rawjson"
 )
 
 // Text formats a value for a table cell or a layout. It returns "" for nil.
@@ -40,7 +41,7 @@ func Text(v reflect.Value) string {
 		}
 		fallthrough
 	case reflect.Map, reflect.Struct:
-		text, _ := Marshal(v.Interface())
+		text, _ := rawjson.Marshal(v.Interface())
 		return string(text)
 	}
 	return fmt.Sprint(v.Interface())

@@ -14,8 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/cli/command"
-	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/host/local"
+	"ottla.dev/ottla/internal/text/rawjson"
 	"ottla.dev/ottla/internal/text/textfile"
 )
 
@@ -163,9 +163,9 @@ func (d datum) MarshalJSON() ([]byte, error) {
 	case d.json:
 		return d.text, nil
 	case !utf8.Valid(d.text):
-		return output.Marshal(hexed{hex.EncodeToString(d.text)})
+		return rawjson.Marshal(hexed{hex.EncodeToString(d.text)})
 	}
-	return output.Marshal(string(d.text))
+	return rawjson.Marshal(string(d.text))
 }
 
 type hexed struct {

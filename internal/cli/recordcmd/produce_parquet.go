@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/cli/command"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // A parquetFile is standard input as a file. A Parquet file cannot be read as a stream, because its schema and the
@@ -65,14 +66,10 @@ func (p *parquetFile) open(h command.Host) (next func() ([]byte, error), err err
 }
 
 func (p *parquetFile) save(in io.Reader) (err error) {
-	if p.file, err = os.CreateTemp("", "ottla-produce-*.parquet"); err != nil {
+	if p.file, err = vfs.CreateUnnamed("ottla-produce-*.parquet"); err != nil {
 		return err
 	}
 	p.temporary = true
-	// Without a name, the file also disappears if the process is killed.
-	if err := os.Remove(p.file.Name()); err != nil {
-		return err
-	}
 	_, err = io.Copy(p.file, in)
 	return err
 }

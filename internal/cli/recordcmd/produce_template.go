@@ -11,6 +11,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/text/human"
+	"ottla.dev/ottla/internal/text/rawjson"
 	"ottla.dev/ottla/internal/text/textfile"
 )
 
@@ -205,7 +206,7 @@ func (t *template) fill(fields fieldSource) ([]byte, error) {
 // quoted string.
 func (s slot) asJSON(v any, text string, typed bool) string {
 	quoted := func() string {
-		b, _ := output.Marshal(text) // encoding a string cannot fail
+		b, _ := rawjson.Marshal(text) // encoding a string cannot fail
 		return string(b)
 	}
 	_, isString := v.(string)
@@ -218,7 +219,7 @@ func (s slot) asJSON(v any, text string, typed bool) string {
 	case v == nil:
 		return "null"
 	case isList:
-		b, _ := output.Marshal(v) // cannot fail: v was decoded from JSON
+		b, _ := rawjson.Marshal(v) // cannot fail: v was decoded from JSON
 		return string(b)
 	case isString && (!json.Valid([]byte(text)) || typed && strings.IndexAny(text, `{["`) != 0):
 		return quoted()

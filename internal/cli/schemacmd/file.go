@@ -73,7 +73,7 @@ func endsContext(subject string, i int) bool {
 func (f *schemaFile) read(
 	ctx context.Context, h command.Host, c schemaClient, subject, name string,
 ) (restclient.Content, error) {
-	text, err := readSchemaText(h, name)
+	text, err := command.ReadText(h, name)
 	if err != nil {
 		return restclient.Content{}, err
 	}
@@ -105,19 +105,6 @@ func (f *schemaFile) read(
 		s.References[i].Version = latest.Version
 	}
 	return s, nil
-}
-
-// readSchemaText returns a file as UTF-8.
-func readSchemaText(h command.Host, name string) ([]byte, error) {
-	file, err := command.ReadInput(h, name)
-	if err != nil {
-		return nil, err
-	}
-	text, err := textfile.Decode(file)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", name, err)
-	}
-	return text, nil
 }
 
 // parseSchemaFile returns the schema in a file. Its type is the given one or else the one that the file shows. It is

@@ -23,6 +23,7 @@ import (
 	"ottla.dev/ottla/internal/sql/session"
 	"ottla.dev/ottla/internal/sql/syntax"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 const registryEnv = local.RegistryURLEnv
@@ -182,14 +183,10 @@ func (l lines) Write(rows []sql.Change) error {
 
 // tempFile returns a file that has no name, so that it disappears however the process ends.
 func tempFile() (store.File, error) {
-	f, err := os.CreateTemp("", "ottla-sql-")
+	f, err := vfs.CreateUnnamed("ottla-sql-")
 	if err != nil {
 		return nil, fmt.Errorf(
 			"cannot create a temporary file: %w\nSet TMPDIR to a writable directory, or increase --memory", err)
-	}
-	if err := os.Remove(f.Name()); err != nil {
-		f.Close()
-		return nil, err
 	}
 	return f, nil
 }

@@ -59,13 +59,7 @@ func Section() web.Section {
 	}
 }
 
-func crumbs(name ...string) []ui.Ref {
-	refs := []ui.Ref{{Label: "Connectors", Href: "/connectors"}}
-	for _, n := range name {
-		refs = append(refs, ui.Ref{Label: n, Href: ui.Path("connectors", n)})
-	}
-	return refs
-}
+func crumbs(name ...string) []ui.Ref { return ui.Crumbs("Connectors", "connectors", name...) }
 
 // denied returns why the user cannot change connectors. Without a login, the worker gets other
 // credentials than the brokers, so the rights in the cluster tell nothing.

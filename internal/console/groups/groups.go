@@ -52,13 +52,7 @@ func names(r *web.Request) (refs []ui.Ref, err error) {
 }
 
 // crumbs returns the breadcrumbs to the list and to the given groups.
-func crumbs(group ...string) []ui.Ref {
-	refs := []ui.Ref{{Label: "Groups", Href: "/groups"}}
-	for _, name := range group {
-		refs = append(refs, ui.Ref{Label: name, Href: ui.Path("groups", name)})
-	}
-	return refs
-}
+func crumbs(group ...string) []ui.Ref { return ui.Crumbs("Groups", "groups", group...) }
 
 func stateBadge(state string) ui.Node {
 	switch state {

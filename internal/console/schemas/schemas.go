@@ -53,13 +53,7 @@ func Section() web.Section {
 	}
 }
 
-func crumbs(subject ...string) []ui.Ref {
-	refs := []ui.Ref{{Label: "Schemas", Href: "/schemas"}}
-	for _, name := range subject {
-		refs = append(refs, ui.Ref{Label: name, Href: ui.Path("schemas", name)})
-	}
-	return refs
-}
+func crumbs(subject ...string) []ui.Ref { return ui.Crumbs("Schemas", "schemas", subject...) }
 
 // version is a version of a subject.
 type version restclient.Version

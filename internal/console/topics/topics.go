@@ -84,10 +84,4 @@ func names(r *web.Request) (refs []ui.Ref, err error) {
 }
 
 // crumbs returns the breadcrumbs to the list and to the given topics.
-func crumbs(topic ...string) []ui.Ref {
-	refs := []ui.Ref{{Label: "Topics", Href: "/topics"}}
-	for _, name := range topic {
-		refs = append(refs, ui.Ref{Label: name, Href: ui.Path("topics", name)})
-	}
-	return refs
-}
+func crumbs(topic ...string) []ui.Ref { return ui.Crumbs("Topics", "topics", topic...) }

@@ -49,13 +49,7 @@ func Section() web.Section {
 	}
 }
 
-func crumbs(id ...string) []ui.Ref {
-	refs := []ui.Ref{{Label: "Transactions", Href: "/transactions"}}
-	for _, name := range id {
-		refs = append(refs, ui.Ref{Label: name, Href: ui.Path("transactions", name)})
-	}
-	return refs
-}
+func crumbs(id ...string) []ui.Ref { return ui.Crumbs("Transactions", "transactions", id...) }
 
 func listed(r *web.Request) ([]admin.ListedTransaction, error) {
 	return web.Cached(r, "transactions", 1500*time.Millisecond,

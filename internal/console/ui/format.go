@@ -104,3 +104,12 @@ func Shell(args ...string) string {
 	}
 	return strings.Join(words, " ")
 }
+
+// Crumbs returns the breadcrumbs to the list of a section, such as topics, and to the given items of that list.
+func Crumbs(label, section string, items ...string) []Ref {
+	refs := []Ref{{Label: label, Href: Path(section)}}
+	for _, item := range items {
+		refs = append(refs, Ref{Label: item, Href: Path(section, item)})
+	}
+	return refs
+}

@@ -55,9 +55,9 @@ func scalarOf(t parquet.Type) scalar {
 	case parquet.Int96:
 		return appendInt96
 	case parquet.Float:
-		return func(dst []byte, v parquet.Value) ([]byte, error) { return appendFloat(dst, v.Float()) }
+		return func(dst []byte, v parquet.Value) ([]byte, error) { return rawjson.AppendFloat(dst, v.Float()), nil }
 	case parquet.Double:
-		return func(dst []byte, v parquet.Value) ([]byte, error) { return appendFloat(dst, v.Double()) }
+		return func(dst []byte, v parquet.Value) ([]byte, error) { return rawjson.AppendFloat(dst, v.Double()), nil }
 	default:
 		return nil
 	}
@@ -139,20 +139,6 @@ func appendBase64(dst []byte, v parquet.Value) ([]byte, error) {
 	return append(base64.StdEncoding.AppendEncode(append(dst, '"'), v.ByteArray()), '"'), nil
 }
 
-// appendFloat writes the shortest digits that give the same number in the column's own precision.
-func appendFloat[F float32 | float64](dst []byte, f F) ([]byte, error) {
-	switch wide := float64(f); {
-	case math.IsNaN(wide):
-		return append(dst, `"NaN"`...), nil
-	case math.IsInf(wide, 1):
-		return append(dst, `"Infinity"`...), nil
-	case math.IsInf(wide, -1):
-		return append(dst, `"-Infinity"`...), nil
-	}
-	text, err := json.Marshal(f)
-	return append(dst, text...), err
-}
-
 // appendFloat16 decodes IEEE 754's binary16: a sign, five bits of exponent and ten of fraction.
 func appendFloat16(dst []byte, v parquet.Value) ([]byte, error) {
 	bits := binary.LittleEndian.Uint16(v.ByteArray())
@@ -170,7 +156,7 @@ func appendFloat16(dst []byte, v parquet.Value) ([]byte, error) {
 	if bits>>15 != 0 {
 		f = -f
 	}
-	return appendFloat(dst, f)
+	return rawjson.AppendFloat(dst, f), nil
 }
 
 func decimal(scale int, kind parquet.Kind) scalar {

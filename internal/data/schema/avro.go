@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"math"
 	"regexp"
 	"slices"
 	"strings"
@@ -17,6 +16,7 @@ import (
 
 	"ottla.dev/ottla/internal/data/exact"
 	"ottla.dev/ottla/internal/data/twos"
+	"ottla.dev/ottla/internal/text/rawjson"
 	"ottla.dev/ottla/internal/text/textfile"
 )
 
@@ -264,9 +264,9 @@ func (s *avroSchema) appendValue(out []byte, n *avro.SchemaNode, v any) (_ []byt
 		}
 		return appendJSON(out, string(text))
 	case float32:
-		return appendFloat(out, float64(v), v)
+		return rawjson.AppendFloat(out, v), nil
 	case float64:
-		return appendFloat(out, v, v)
+		return rawjson.AppendFloat(out, v), nil
 	}
 	return appendJSON(out, v)
 }
@@ -303,25 +303,8 @@ func jsonType(n *avro.SchemaNode) string {
 }
 
 func appendJSON(out []byte, v any) ([]byte, error) {
-	var text bytes.Buffer
-	enc := json.NewEncoder(&text)
-	enc.SetEscapeHTML(false)
-	err := enc.Encode(v)
-	return append(out, bytes.TrimSuffix(text.Bytes(), []byte("\n"))...), err
-}
-
-// appendFloat appends a float as JSON. NaN and the infinities, which JSON lacks, are written as
-// strings with Java's spelling.
-func appendFloat(out []byte, f float64, v any) ([]byte, error) {
-	switch {
-	case math.IsNaN(f):
-		v = "NaN"
-	case math.IsInf(f, 1):
-		v = "Infinity"
-	case math.IsInf(f, -1):
-		v = "-Infinity"
-	}
-	return appendJSON(out, v)
+	text, err := rawjson.Marshal(v)
+	return append(out, text...), err
 }
 
 // decimal formats an Avro decimal. b is the unscaled value in big-endian two's complement.

@@ -10,6 +10,8 @@ import (
 
 	"github.com/twmb/avro"
 	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"ottla.dev/ottla/internal/text/rawjson"
 )
 
 // This file writes the typed JSON of stored SQL plans of version 1, whose keys and state depend on it, so it must
@@ -21,7 +23,7 @@ func appendTypedTime(out []byte, ms int64) []byte { return strconv.AppendInt(app
 
 func appendTypedFloat(out []byte, f float64, bits int) ([]byte, error) {
 	if math.IsNaN(f) || math.IsInf(f, 0) {
-		return appendFloat(out, f, f)
+		return rawjson.AppendFloat(out, f), nil
 	}
 	start := len(out)
 	if out = strconv.AppendFloat(out, f, 'g', -1, bits); !bytes.ContainsAny(out[start:], ".e") {

@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"ottla.dev/ottla/internal/text/timetext"
 )
 
 // Units of time, in milliseconds.
@@ -263,7 +265,7 @@ func parseTimeIn(text string, otherwise *time.Location) (time.Time, error) {
 	if err != nil {
 		return time.Time{}, err
 	}
-	return instantOf(midnight.Add(clock), cmp.Or(zone, otherwise)), nil
+	return timetext.InZone(midnight.Add(clock), cmp.Or(zone, otherwise)), nil
 }
 
 // nearestMicro rounds t to a microsecond; see roundMicros.

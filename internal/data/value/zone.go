@@ -7,6 +7,7 @@ import (
 	"unicode"
 
 	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/text/timetext"
 )
 
 // LoadZone returns the zone that PostgreSQL means by a name: an abbreviation such as CET, which has a fixed offset;
@@ -102,22 +103,6 @@ func ToZone(instant Value, zone *time.Location) Value {
 
 // FromZone returns the instant at which the clocks of a zone show a time. The result may be beyond the range of
 // timestamps.
-func FromZone(wall Value, zone *time.Location) Value { return FromTime(instantOf(wall.Time(), zone)) }
-
-// instantOf reads the fields of a time in UTC as those of a zone. As in PostgreSQL, a time that the clocks skip has
-// the offset from before the change, and one that they show twice has the offset from after it.
-func instantOf(wall time.Time, zone *time.Location) time.Time {
-	if zone == time.UTC {
-		return wall
-	}
-	offsetAt := func(t time.Time) time.Duration {
-		_, east := t.In(zone).Zone()
-		return time.Duration(east) * time.Second
-	}
-	const beyondOffsets = 24 * time.Hour // no offset is larger, and no two changes are closer
-	after := offsetAt(wall.Add(beyondOffsets))
-	if instant := wall.Add(-after); offsetAt(instant) == after {
-		return instant
-	}
-	return wall.Add(-offsetAt(wall.Add(-beyondOffsets)))
+func FromZone(wall Value, zone *time.Location) Value {
+	return FromTime(timetext.InZone(wall.Time(), zone))
 }

@@ -89,12 +89,7 @@ func pinnedKey(partition int32) string { return pinnedPrefix + strconv.Itoa(int(
 
 // PinnedTopic returns the topic whose pins a config resource holds.
 func PinnedTopic(res image.ConfigResource) (topic model.UUID, ok bool) {
-	text, found := strings.CutPrefix(res.Name, resourcePrefix)
-	if !found || res.Type != image.TopicConfig {
-		return topic, false
-	}
-	topic, err := model.ParseUUID(text)
-	return topic, err == nil
+	return res.TopicID(resourcePrefix)
 }
 
 // Tracked reports whether the cluster has started to store pins. Until then, partitions are Inherited.

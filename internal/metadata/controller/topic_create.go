@@ -243,20 +243,8 @@ func (t *creation) manual(want *kmsg.CreateTopicsRequestTopic) ([][]model.NodeID
 // checkAssignment validates a manual replica assignment for a new partition. Unlike Apache Kafka, it accepts a broker
 // whose log directories are all cordoned.
 func checkAssignment(img *image.Image, id int32, replicas []model.NodeID, rf int) *apiError {
-	if len(replicas) == 0 {
-		return reject(kerr.InvalidReplicaAssignment, "The manual partition assignment includes an empty replica list.")
-	}
-	anyActive := false
-	for i, r := range replicas {
-		if slices.Contains(replicas[:i], r) {
-			return reject(kerr.InvalidReplicaAssignment,
-				"The manual partition assignment includes the broker %d more than once.", r)
-		}
-		if _, ok := img.Broker(r); !ok {
-			return reject(kerr.InvalidReplicaAssignment,
-				"The manual partition assignment includes broker %d, but no such broker is registered.", r)
-		}
-		anyActive = anyActive || active(img, r)
+	if e := checkTarget(img, replicas); e != nil {
+		return e
 	}
 	if len(replicas) != rf {
 		return reject(kerr.InvalidReplicaAssignment,
@@ -264,7 +252,7 @@ func checkAssignment(img *image.Image, id int32, replicas []model.NodeID, rf int
 				"but this is not consistent with previous partitions, which have %d replica(s).", len(replicas), rf)
 	}
 	// Fenced brokers may get replicas, but the new partition needs one active broker as its leader.
-	if !anyActive {
+	if !slices.ContainsFunc(replicas, func(r model.NodeID) bool { return active(img, r) }) {
 		return reject(kerr.InvalidReplicaAssignment,
 			"All brokers specified in the manual partition assignment for partition %d are fenced or in controlled shutdown.",
 			id)

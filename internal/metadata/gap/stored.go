@@ -42,14 +42,7 @@ func configRecord(name, key, value string) record.Metadata {
 }
 
 // TopicOfResource returns the topic whose gaps a config resource holds.
-func TopicOfResource(res image.ConfigResource) (model.UUID, bool) {
-	text, found := strings.CutPrefix(res.Name, resourcePrefix)
-	if !found || res.Type != image.TopicConfig {
-		return model.ZeroUUID, false
-	}
-	id, err := model.ParseUUID(text)
-	return id, err == nil
-}
+func TopicOfResource(res image.ConfigResource) (model.UUID, bool) { return res.TopicID(resourcePrefix) }
 
 // OfTopic returns the gaps of a topic, or nil.
 func OfTopic(img *image.Image, id model.UUID) Topic {

@@ -35,6 +35,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/record"
@@ -359,4 +360,15 @@ func quotaKeyOf(r *record.ClientQuotaRecord) quotaKey {
 func appendPart(b []byte, s string) []byte {
 	b = strconv.AppendInt(b, int64(len(s)), 10)
 	return append(append(b, ':'), s...)
+}
+
+// TopicID returns the ID in the name of a resource in which Ottla stores state of a topic. The name is prefix and the
+// ID. ok is false for any other resource.
+func (r ConfigResource) TopicID(prefix string) (id model.UUID, ok bool) {
+	text, found := strings.CutPrefix(r.Name, prefix)
+	if !found || r.Type != TopicConfig {
+		return id, false
+	}
+	id, err := model.ParseUUID(text)
+	return id, err == nil
 }

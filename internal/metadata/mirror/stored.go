@@ -57,14 +57,7 @@ func IsSecret(res image.ConfigResource) bool {
 }
 
 // TopicOfResource returns the topic whose state a config resource holds.
-func TopicOfResource(res image.ConfigResource) (model.UUID, bool) {
-	text, found := strings.CutPrefix(res.Name, topicPrefix)
-	if !found || res.Type != image.TopicConfig {
-		return model.ZeroUUID, false
-	}
-	id, err := model.ParseUUID(text)
-	return id, err == nil
-}
+func TopicOfResource(res image.ConfigResource) (model.UUID, bool) { return res.TopicID(topicPrefix) }
 
 // Names returns the sorted names of the cluster's standbys.
 func Names(img *image.Image) []string {

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"iter"
 	"os"
 	"path/filepath"
@@ -107,7 +106,7 @@ func writeSnapshot(fsys vfs.FS, dir string, codecs *batch.Codecs, job *snapshotJ
 // createPart creates the .part file for the snapshot with the final path name.
 func createPart(fsys vfs.FS, name string) (vfs.File, error) {
 	// A leftover file may already be read-only (see publish), and could then not be opened for writing.
-	if err := removeIfExists(fsys, name+partSuffix); err != nil {
+	if err := vfs.RemoveIfExists(fsys, name+partSuffix); err != nil {
 		return nil, err
 	}
 	return fsys.OpenFile(name+partSuffix, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
@@ -134,13 +133,6 @@ func publish(fsys vfs.FS, dir, name string) error {
 		return err
 	}
 	return fsys.SyncDir(dir)
-}
-
-func removeIfExists(fsys vfs.FS, name string) error {
-	if err := fsys.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
 }
 
 // writeImage writes the header, the image's records and the footer to f, and returns the number of bytes.
@@ -328,7 +320,7 @@ func cleanSnapshots(fsys vfs.FS, dir string, keep ...SnapshotID) error {
 		if !ok && !strings.HasSuffix(e.Name(), checkpointSuffix+partSuffix) || slices.Contains(keep, id) {
 			continue
 		}
-		if err := removeIfExists(fsys, filepath.Join(dir, e.Name())); err != nil {
+		if err := vfs.RemoveIfExists(fsys, filepath.Join(dir, e.Name())); err != nil {
 			return fmt.Errorf("removing snapshot %s: %w", e.Name(), err)
 		}
 	}

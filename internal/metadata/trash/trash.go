@@ -100,14 +100,7 @@ func resource(id model.UUID) image.ConfigResource {
 }
 
 // IDOf returns the topic ID of a config resource that holds an entry. ok is false for any other resource.
-func IDOf(res image.ConfigResource) (id model.UUID, ok bool) {
-	text, ok := strings.CutPrefix(res.Name, resourcePrefix)
-	if !ok || res.Type != image.TopicConfig {
-		return id, false
-	}
-	id, err := model.ParseUUID(text)
-	return id, err == nil
-}
+func IDOf(res image.ConfigResource) (id model.UUID, ok bool) { return res.TopicID(resourcePrefix) }
 
 // Find returns the entry of a topic ID, whether it is kept or restored.
 func Find(img *image.Image, id model.UUID) (Entry, bool) {

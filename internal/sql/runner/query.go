@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -26,6 +25,7 @@ import (
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/text/human"
 )
 
 const (
@@ -414,16 +414,16 @@ func (q *query) progress() (catalog.Progress, totals) {
 	}
 	p.Lag = s.Lag
 	p.StateBytes = s.StateBytes
-	p.LastBad = shortened(s.LastBad)
-	p.LastError = shortened(explainValidation(cmp.Or(s.LastError, p.LastError)))
+	p.LastBad = human.Clip(s.LastBad, maxMessage)
+	p.LastError = human.Clip(explainValidation(cmp.Or(s.LastError, p.LastError)), maxMessage)
 	cause := cmp.Or(q.staleInput(), q.gaps.failure(s.State == runtime.Running, s.Lag, time.Now()))
 	if cause != "" && p.State != catalog.Failed {
 		p.State = catalog.Failed
-		p.LastError = shortened(cause)
+		p.LastError = human.Clip(cause, maxMessage)
 	}
 	if q.stopping {
 		p.State = catalog.Failed
-		p.LastError = shortened(q.failure.Error())
+		p.LastError = human.Clip(q.failure.Error(), maxMessage)
 	}
 	p.Counts = map[string]catalog.Counts{}
 	for _, t := range s.Tasks {
@@ -448,7 +448,7 @@ func (q *query) progress() (catalog.Progress, totals) {
 		p.Holder = fmt.Sprintf("%s-%d", s.Holder.Topic, s.Holder.Partition)
 	}
 	all := q.totals.plus(s)
-	p.DataLoss = shortened(all.lastTruncation)
+	p.DataLoss = human.Clip(all.lastTruncation, maxMessage)
 	q.addLastingState(&p)
 	return p, all
 }
@@ -465,11 +465,4 @@ func (q *query) addLastingState(p *catalog.Progress) {
 	if q.AwaitsFill {
 		p.Filled = new(q.filled)
 	}
-}
-
-func shortened(text string) string {
-	if len(text) > maxMessage {
-		return strings.ToValidUTF8(text[:maxMessage], "") + "…"
-	}
-	return text
 }

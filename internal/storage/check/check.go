@@ -215,7 +215,7 @@ func (k *Checker) Close() error {
 	}
 	var err error
 	if k.ownLock {
-		err = removeFile(k.disk, filepath.Join(k.Path, format.LockName))
+		err = vfs.RemoveIfExists(k.disk, filepath.Join(k.Path, format.LockName))
 	}
 	return errors.Join(err, k.lock.Close())
 }
@@ -483,12 +483,4 @@ func each(workers, n int, f func(i int)) {
 		})
 	}
 	wg.Wait()
-}
-
-// removeFile removes a file if it exists.
-func removeFile(fsys vfs.FS, name string) error {
-	if err := fsys.Remove(name); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
 }

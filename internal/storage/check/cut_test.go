@@ -53,7 +53,7 @@ func TestACutDiscardsWhatTheCheckPredicts(t *testing.T) {
 							for _, name := range []string{
 								format.RecoveryName, format.HighWatermarkName, format.DurableName,
 							} {
-								if err := removeFile(mem, filepath.Join(testRoot, name)); err != nil {
+								if err := vfs.RemoveIfExists(mem, filepath.Join(testRoot, name)); err != nil {
 									t.Fatal(err)
 								}
 							}

@@ -205,7 +205,7 @@ func (r *Repair) keeps(path string) (bytes int64, cut bool) {
 // prepare removes and truncates the plan's files before recovery runs.
 func (r *Repair) prepare(fsys vfs.FS) error {
 	for _, name := range r.Removes {
-		if err := removeFile(fsys, name); err != nil {
+		if err := vfs.RemoveIfExists(fsys, name); err != nil {
 			return err
 		}
 		if err := fsys.SyncDir(filepath.Dir(name)); err != nil { // sync each removal, so that a crash preserves their order

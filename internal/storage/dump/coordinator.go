@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/record"
+	"ottla.dev/ottla/internal/sys/ptr"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -272,8 +273,8 @@ func formatGroupValue(b []byte) (string, bool) {
 	}
 	var out strings.Builder
 	fmt.Fprintf(&out, "generation=%d protocolType=%s protocol=%s leader=%s",
-		v.Generation, human.OrDash(quoteNonEmpty(v.ProtocolType)), human.OrDash(quoteNonEmpty(deref(v.Protocol))),
-		human.OrDash(quoteNonEmpty(deref(v.Leader))))
+		v.Generation, human.OrDash(quoteNonEmpty(v.ProtocolType)), human.OrDash(quoteNonEmpty(ptr.Deref(v.Protocol))),
+		human.OrDash(quoteNonEmpty(ptr.Deref(v.Leader))))
 	if v.Version >= 2 {
 		fmt.Fprintf(&out, " since=%s", human.Time(v.CurrentStateTimestamp))
 	}
@@ -284,7 +285,7 @@ func formatGroupValue(b []byte) (string, bool) {
 		}
 		fmt.Fprintf(&out, "%s client=%s host=%s sessionTimeoutMs=%d",
 			quoteIfNeeded(m.MemberID), quoteIfNeeded(m.ClientID), quoteIfNeeded(m.ClientHost), m.SessionTimeoutMillis)
-		if id := deref(m.InstanceID); id != "" {
+		if id := ptr.Deref(m.InstanceID); id != "" {
 			fmt.Fprintf(&out, " instance=%s", quoteIfNeeded(id))
 		}
 		// The format of an assignment depends on the protocol type. Only the consumer protocol's format is decoded.
@@ -307,12 +308,4 @@ func quoteNonEmpty(s string) string {
 		return ""
 	}
 	return quoteIfNeeded(s)
-}
-
-// deref returns *p, or the empty string if p is nil.
-func deref(p *string) string {
-	if p == nil {
-		return ""
-	}
-	return *p
 }

@@ -155,3 +155,17 @@ func (f *osFile) Size() (int64, error) {
 	}
 	return info.Size(), nil
 }
+
+// CreateUnnamed returns a file in the temporary directory that has no name, so that it disappears however the process
+// ends. pattern is as for os.CreateTemp.
+func CreateUnnamed(pattern string) (*os.File, error) {
+	file, err := os.CreateTemp("", pattern)
+	if err != nil {
+		return nil, err
+	}
+	if err := os.Remove(file.Name()); err != nil {
+		file.Close()
+		return nil, err
+	}
+	return file, nil
+}

@@ -82,14 +82,14 @@ func Names(fsys FS, name string) ([]string, error) {
 func WriteFileSync(fsys FS, name string, data []byte, perm fs.FileMode) error {
 	tmp := name + ".tmp"
 	// A temporary file left by a crash may be read-only, so remove it rather than reopen it.
-	if err := fsys.Remove(tmp); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := RemoveIfExists(fsys, tmp); err != nil {
 		return err
 	}
 	if err := writeSync(fsys, tmp, data, perm); err != nil {
-		return errors.Join(err, removeIfExists(fsys, tmp))
+		return errors.Join(err, RemoveIfExists(fsys, tmp))
 	}
 	if err := fsys.Rename(tmp, name); err != nil {
-		return errors.Join(err, removeIfExists(fsys, tmp))
+		return errors.Join(err, RemoveIfExists(fsys, tmp))
 	}
 	return fsys.SyncDir(filepath.Dir(name))
 }
@@ -111,10 +111,10 @@ func writeSync(fsys FS, name string, data []byte, perm fs.FileMode) error {
 	return err
 }
 
-func removeIfExists(fsys FS, name string) error {
-	err := fsys.Remove(name)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
+// RemoveIfExists removes a file. A missing file is not an error.
+func RemoveIfExists(fsys FS, name string) error {
+	if err := fsys.Remove(name); !errors.Is(err, fs.ErrNotExist) {
+		return err
 	}
-	return err
+	return nil
 }

@@ -80,3 +80,11 @@ func OrDash(s string) string {
 	}
 	return s
 }
+
+// Clip returns the whole characters in the first limit bytes of text, and an ellipsis if there is more.
+func Clip(text string, limit int) string {
+	if len(text) <= limit {
+		return text
+	}
+	return strings.ToValidUTF8(text[:limit], "") + "…"
+}

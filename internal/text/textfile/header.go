@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"unicode/utf8"
+
+	"ottla.dev/ottla/internal/text/human"
 )
 
 // maxTitleRows is the maximum number of rows that may precede an automatically detected CSV header.
@@ -143,8 +145,5 @@ func columnsOf(header row, data []row) (names []string, index []int, err error) 
 // clip truncates a cell's text for use in an error message.
 func clip(cell string) string {
 	const most = 40
-	if len(cell) <= most {
-		return cell
-	}
-	return strings.ToValidUTF8(cell[:most], "") + "…"
+	return human.Clip(cell, most)
 }

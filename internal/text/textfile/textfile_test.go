@@ -32,8 +32,8 @@ func utf32(s string, order binary.AppendByteOrder) string {
 	return string(b)
 }
 
-// encodedVariants returns the given text in each encoding that editors and shells commonly use. A name
-// ends with the value of Options.Encoding after a colon if it needs one. The text's only non-ASCII character must be é.
+// encodedVariants returns the given text in each encoding that editors and shells commonly use. If a variant
+// needs Options.Encoding, its name ends with a colon and that value. The only non-ASCII character must be é.
 func encodedVariants(text string) map[string]string {
 	all := map[string]string{}
 	for name, end := range map[string]string{"LF": "\n", "CRLF": "\r\n", "CR": "\r"} {
@@ -42,7 +42,9 @@ func encodedVariants(text string) map[string]string {
 		all[name+" unterminated"] = strings.TrimSuffix(s, end)
 		all[name+" BOM"] = "\ufeff" + s
 		all[name+":windows-1252"] = strings.ReplaceAll(s, "é", "\xe9")
-		for suffix, order := range map[string]binary.AppendByteOrder{"le": binary.LittleEndian, "be": binary.BigEndian} {
+		for suffix, order := range map[string]binary.AppendByteOrder{
+			"le": binary.LittleEndian, "be": binary.BigEndian,
+		} {
 			all[name+" UTF-16"+suffix] = wide("\ufeff"+s, order)
 			all[name+":utf-16"+suffix] = wide(s, order)
 			all[name+":utf-32"+suffix] = utf32("\ufeff"+s, order)
@@ -186,7 +188,8 @@ func TestBinaryLinesKeepTheirBytes(t *testing.T) {
 	check(t, "Latin-1", lines, textfile.Options{KeepInvalid: true}, "a\r\n\xe9\r\n", "a|\xe9",
 		"line 2 is not UTF-8 text; its bytes are kept")
 	check(t, "unmarked UTF-16", lines, textfile.Options{KeepInvalid: true}, "a\x00", "a\x00", "its bytes are kept")
-	check(t, "marked UTF-16", lines, textfile.Options{KeepInvalid: true}, "\xff\xfea\x00", "a", "warning: line 1 starts")
+	check(t, "marked UTF-16", lines, textfile.Options{KeepInvalid: true}, "\xff\xfea\x00", "a",
+		"warning: line 1 starts")
 	check(t, "binary after a mark", lines, textfile.Options{KeepInvalid: true}, "\xff\xfe\x00\x01\x02", "", "error: ")
 	for name, in := range encodedVariants("café\nb\n") {
 		check(t, name, lines, textfile.Options{Encoding: textfile.Binary}, in,

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -20,6 +19,7 @@ import (
 	"ottla.dev/ottla/internal/client/statetopic"
 	"ottla.dev/ottla/internal/kafka/connecttopic"
 	"ottla.dev/ottla/internal/security/acl"
+	"ottla.dev/ottla/internal/text/rawjson"
 )
 
 // The target states of a connector.
@@ -374,18 +374,9 @@ func (c *Configs) Close() {
 	_ = c.writer.Close(ctx) // a write that is still running finishes in the background
 }
 
-// marshal encodes JSON without escaping HTML, as Java does.
-func marshal(v any) ([]byte, error) {
-	var b bytes.Buffer
-	enc := json.NewEncoder(&b)
-	enc.SetEscapeHTML(false)
-	err := enc.Encode(v)
-	return bytes.TrimSuffix(b.Bytes(), []byte("\n")), err
-}
-
 // mustMarshal is for values whose types always encode.
 func mustMarshal(v any) []byte {
-	text, err := marshal(v)
+	text, err := rawjson.Marshal(v)
 	if err != nil {
 		panic(err)
 	}

@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/connecttopic"
 	"ottla.dev/ottla/internal/metadata/gap"
 	"ottla.dev/ottla/internal/text/java"
+	"ottla.dev/ottla/internal/text/rawjson"
 )
 
 // Offset is the position of a source in one of its partitions. Both are JSON objects; a nil
@@ -261,7 +262,7 @@ func (o *Offsets) copyToParent(ctx context.Context, connector string, offsets []
 
 // EncodeOffset returns the JSON of a source's offset, or nil for nil.
 func EncodeOffset(offset any) ([]byte, error) {
-	text, err := marshal(offset)
+	text, err := rawjson.Marshal(offset)
 	if err != nil || string(text) == "null" {
 		return nil, err
 	}

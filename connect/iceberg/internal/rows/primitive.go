@@ -13,6 +13,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/convert"
+	"ottla.dev/ottla/connect/internal/reshape"
 	"ottla.dev/ottla/internal/data/exact"
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/iceberg/datafile"
@@ -85,21 +86,6 @@ func (c *Column) appendBoolean(row datafile.Row, schema *connect.Schema, value a
 	return nil, c.mismatch(schema, value, "")
 }
 
-// IntegerOf returns a value of any integer type.
-func IntegerOf(value any) (_ int64, ok bool) {
-	switch v := value.(type) {
-	case int64:
-		return v, true
-	case int32:
-		return int64(v), true
-	case int16:
-		return int64(v), true
-	case int8:
-		return int64(v), true
-	}
-	return 0, false
-}
-
 // variableDecimal returns the number in Debezium's struct for a decimal without a fixed scale.
 func variableDecimal(v *connect.Struct) (_ connect.Decimal, ok bool) {
 	scale, hasScale := v.Get("scale").(int32)
@@ -113,7 +99,7 @@ func variableDecimal(v *connect.Struct) (_ connect.Decimal, ok bool) {
 // number returns a number of any type, or its text, as a decimal. A floating-point number counts as the shortest
 // decimal that identifies it, so that 19.99 from a JSON document fits a decimal with scale 2.
 func (c *Column) number(schema *connect.Schema, value any) (connect.Decimal, error) {
-	if n, isInteger := IntegerOf(value); isInteger {
+	if n, isInteger := reshape.Int64(value); isInteger {
 		return connect.Decimal{Unscaled: big.NewInt(n)}, nil
 	}
 	var text string
@@ -168,7 +154,7 @@ func (c *Column) unscaled(schema *connect.Schema, value any, scale int) (*big.In
 }
 
 func (c *Column) appendInteger(row datafile.Row, schema *connect.Schema, value any) (datafile.Row, error) {
-	n, isInteger := IntegerOf(value)
+	n, isInteger := reshape.Int64(value)
 	if !isInteger {
 		whole, err := c.unscaled(schema, value, 0)
 		if err == nil && !whole.IsInt64() {
@@ -248,7 +234,7 @@ func binaryFloat(value any, bits int) (f float64, exact bool) {
 		parsed, err := strconv.ParseFloat(v, bits)
 		return parsed, err == nil && (math.IsNaN(parsed) || math.IsInf(parsed, 0))
 	default:
-		n, isInteger := IntegerOf(value)
+		n, isInteger := reshape.Int64(value)
 		f = float64(n)
 		// MaxInt64 rounds up to 2^63, which cannot be converted back for the comparison.
 		if !isInteger || f >= math.MaxInt64 || int64(f) != n {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/reshape"
 	"ottla.dev/ottla/internal/iceberg/datafile"
 )
 
@@ -65,7 +66,7 @@ func parseTime(text string, layouts ...string) (_ time.Time, ok bool) {
 
 func (c *Column) appendDate(row datafile.Row, schema *connect.Schema, value any) (datafile.Row, error) {
 	name := SchemaName(schema)
-	days, isInteger := IntegerOf(value)
+	days, isInteger := reshape.Int64(value)
 	t, isTime := value.(time.Time)
 	text, isText := value.(string)
 	switch {
@@ -137,7 +138,7 @@ func timestampMicros(n int64, unit time.Duration) (micros int64, reason string) 
 
 func (c *Column) appendTime(row datafile.Row, schema *connect.Schema, value any) (datafile.Row, error) {
 	name := SchemaName(schema)
-	n, isInteger := IntegerOf(value)
+	n, isInteger := reshape.Int64(value)
 	t, isTime := value.(time.Time)
 	text, isText := value.(string)
 	var micros int64
@@ -173,7 +174,7 @@ func (c *Column) appendTime(row datafile.Row, schema *connect.Schema, value any)
 
 func (c *Column) appendTimestamp(row datafile.Row, schema *connect.Schema, value any) (datafile.Row, error) {
 	name := SchemaName(schema)
-	n, isInteger := IntegerOf(value)
+	n, isInteger := reshape.Int64(value)
 	t, isTime := value.(time.Time)
 	text, isText := value.(string)
 	var micros int64

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 	_ "time/tzdata" // a container may have no time zone files
+
+	"ottla.dev/ottla/internal/text/timetext"
 )
 
 // Zone returns a time zone by its IANA name, or by an offset such as "+02:00" or "GMT+8". Every name of UTC, such as
@@ -103,7 +105,7 @@ func ParseTime(text string, zone *time.Location) (time.Time, error) {
 	case zoned:
 		return date.Add(clock - offset), nil
 	}
-	return InZone(date.Add(clock), zone), nil
+	return timetext.InZone(date.Add(clock), zone), nil
 }
 
 // ParseClock parses a time such as "13:05:00.25" or "-838:59:59" with an optional offset. The empty
@@ -140,23 +142,6 @@ func ParseClock(text string) (clock, offset time.Duration, zoned, ok bool) {
 		clock = -clock
 	}
 	return clock, offset, zoned, true
-}
-
-// InZone returns the instant at which the clocks of zone show the time that local has in UTC. Like
-// Java's calendar, it picks the later instant if there are two.
-func InZone(local time.Time, zone *time.Location) time.Time {
-	if zone == time.UTC {
-		return local
-	}
-	at := func(t time.Time) time.Duration {
-		_, seconds := t.In(zone).Zone()
-		return time.Duration(seconds) * time.Second
-	}
-	after := at(local.Add(24 * time.Hour))
-	if t := local.Add(-after); at(t) == after {
-		return t
-	}
-	return local.Add(-at(local.Add(-24 * time.Hour)))
 }
 
 // gregorianStart is 15 October 1582 in Unix time.

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/reshape"
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 )
 
@@ -169,7 +170,7 @@ func (m mapper) primitiveEncoder(column *database.Column) encoder {
 		case float64:
 			return m.float(x)
 		}
-		n, ok := integer(v)
+		n, ok := reshape.Int64(v)
 		if !ok {
 			return nil, fmt.Errorf("the value has the type %T, which does not match its schema", v)
 		} else if stringify {
@@ -184,20 +185,6 @@ func (m mapper) float(f float64) (any, error) {
 		return nil, fmt.Errorf("the database cannot store %v", f)
 	}
 	return f, nil
-}
-
-func integer(v any) (int64, bool) {
-	switch n := v.(type) {
-	case int8:
-		return int64(n), true
-	case int16:
-		return int64(n), true
-	case int32:
-		return int64(n), true
-	case int64:
-		return n, true
-	}
-	return 0, false
 }
 
 // semanticEncoder returns the encoder for a named type of Debezium other than a time, or nil if none applies.

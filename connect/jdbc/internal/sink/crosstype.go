@@ -12,6 +12,7 @@ import (
 	"unicode/utf8"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/reshape"
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 )
 
@@ -48,7 +49,7 @@ func (m mapper) crossTypeEncoder(schema *connect.Schema, column *database.Column
 	// PostgreSQL would read the number 10 as the two bits 1 and 0.
 	case isPostgres && isBitString(column.Type) && schema.Name == "" && isIntegerType(schema.Type):
 		return func(v any) (any, error) {
-			n, _ := integer(v)
+			n, _ := reshape.Int64(v)
 			return fmt.Sprintf("%0*b", size, n), nil
 		}
 	case m.target.Dialect == database.MySQL && (column.Type == "enum" || column.Type == "set") &&

@@ -1,7 +1,6 @@
 package sink
 
 import (
-	"bytes"
 	"encoding/binary"
 	"encoding/hex"
 	"encoding/json"
@@ -12,6 +11,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/jdbc/internal/database"
+	"ottla.dev/ottla/internal/text/rawjson"
 )
 
 // Drivers bind only scalar values, so these encoders turn structs, maps, arrays and geometries into the text or bytes
@@ -19,11 +19,8 @@ import (
 // hstore.
 
 func encodeJSON(v any) (any, error) {
-	var b bytes.Buffer
-	e := json.NewEncoder(&b)
-	e.SetEscapeHTML(false)
-	err := e.Encode(plainJSON(v))
-	return strings.TrimSuffix(b.String(), "\n"), err
+	text, err := rawjson.Marshal(plainJSON(v))
+	return string(text), err
 }
 
 // plainJSON converts a value to what package json can encode.

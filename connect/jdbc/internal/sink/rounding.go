@@ -14,6 +14,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/badrecord"
+	"ottla.dev/ottla/connect/internal/reshape"
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 )
 
@@ -141,7 +142,7 @@ func (m mapper) infinityTest(f *field) func(value, encoded any) bool {
 		if _, isFormatted := encoded.(string); !isFormatted { // a number is stored as it came
 			return false
 		}
-		n, _ := integer(value)
+		n, _ := reshape.Int64(value)
 		switch v := value.(type) {
 		case string:
 			return strings.HasSuffix(v, "infinity")

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/reshape"
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 )
 
@@ -36,7 +37,7 @@ func (m mapper) temporalEncoder(schema *connect.Schema, column *database.Column)
 	}
 	ofInteger := func(f func(int64) (any, error)) encoder {
 		return func(v any) (any, error) {
-			if n, ok := integer(v); ok {
+			if n, ok := reshape.Int64(v); ok {
 				return f(n)
 			}
 			return nil, fmt.Errorf("the value has the type %T, which does not match its schema", v)

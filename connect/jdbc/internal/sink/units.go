@@ -13,6 +13,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/badrecord"
+	"ottla.dev/ottla/connect/internal/reshape"
 	"ottla.dev/ottla/connect/internal/verify"
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 )
@@ -187,7 +188,7 @@ func (m mapper) takesUTC(column *database.Column) bool {
 func (m mapper) nanosecondsOf(schema *connect.Schema, v any) (*big.Rat, error) {
 	name := cmp.Or(m.semantic(schema), schema.Name)
 	times := func(count *big.Rat, unit time.Duration) *big.Rat { return count.Mul(count, big.NewRat(int64(unit), 1)) }
-	if n, isCount := integer(v); isCount {
+	if n, isCount := reshape.Int64(v); isCount {
 		return times(big.NewRat(n, 1), m.ownUnit(name)), nil
 	}
 	t, isTime := v.(time.Time)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/reshape"
 	"ottla.dev/ottla/connect/jdbc/internal/database"
 )
 
@@ -68,7 +69,7 @@ func numberOf(value any) string {
 		unscaled, _ := v.Get("value").([]byte)
 		return connect.DecimalFromBytes(unscaled, int(scale)).String()
 	}
-	if n, isInteger := integer(value); isInteger {
+	if n, isInteger := reshape.Int64(value); isInteger {
 		return strconv.FormatInt(n, 10)
 	}
 	return database.Text(value)
@@ -252,7 +253,7 @@ func readPoint(text string) (p point, ok bool) {
 
 // pointOf returns the value of a field of a time type. Its integers count the unit.
 func pointOf(value any, unit time.Duration) (p point, ok bool) {
-	n, isCount := integer(value)
+	n, isCount := reshape.Int64(value)
 	limit := int64(infiniteUnits)
 	switch t, isTime := value.(time.Time); {
 	case isTime:
