@@ -47,13 +47,13 @@ func (s *stream) awaitVisible(ctx context.Context, id cdc.TableID) (waiting stri
 		return ", waiting for the stream to reach the table's current definition", nil
 	}
 	watch := commitWatch{ordered: s.variables["binlog_order_commits"] == "ON"}
-	for start := time.Now(); time.Since(start) < maxChunkWait; {
+	for range retry.Every(commitPoll).Within(maxChunkWait).Loop(ctx) {
 		if visible, err := s.isVisible(&watch); visible || err != nil {
 			return "", err
 		}
-		if err := retry.Sleep(ctx, commitPoll); err != nil {
-			return "", err
-		}
+	}
+	if ctx.Err() != nil {
+		return "", ctx.Err()
 	}
 	return ", waiting for a transaction that a semisynchronous replica has not confirmed", nil
 }
@@ -98,21 +98,18 @@ func (s *stream) isVisible(watch *commitWatch) (bool, error) {
 func (t *task) awaitCommits(ctx context.Context, c *conn) error {
 	t.report(connect.Progress{Activity: "waiting for the transactions that are committing"})
 	watch := commitWatch{ordered: t.variables["binlog_order_commits"] == "ON"}
-	deadline := time.Now().Add(t.cfg.Millis("snapshot.lock.timeout.ms"))
-	for {
+	for attempt := range retry.Every(commitPoll).Within(t.cfg.Millis("snapshot.lock.timeout.ms")).Loop(ctx) {
 		committing, err := c.committing()
 		if err != nil || watch.observe(committing) {
 			return err
 		}
-		if time.Now().After(deadline) {
+		if attempt.IsLast() {
 			return errors.New(
 				"cannot start the snapshot, because logged transactions are not committed yet, as while " +
 					"they wait for a semisynchronous replica; raise snapshot.lock.timeout.ms, or set gtid_mode=ON")
 		}
-		if err := retry.Sleep(ctx, commitPoll); err != nil {
-			return err
-		}
 	}
+	return ctx.Err()
 }
 
 // commitWatch determines, without GTIDs, when MySQL has committed all transactions that it had logged at the first

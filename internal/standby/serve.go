@@ -112,8 +112,8 @@ func (s *Service) catchUp(ctx context.Context) error {
 // isTransient reports whether an error is likely to end by itself, as when a leader moves, or a dead broker has yet to
 // be fenced.
 func isTransient(err error) bool {
-	return errclass.Retriable(err) || errclass.Disconnected(err) || errclass.BrokerDown(err) ||
-		errclass.Unlisted(err) || errclass.Is(err, broker.ErrPeer, errNoResponse, context.DeadlineExceeded)
+	return errclass.Retriable(err) || errclass.Unreachable(err) ||
+		errclass.Is(err, broker.ErrPeer, errNoResponse, context.DeadlineExceeded)
 }
 
 // withTransientCode gives a transient error a retriable error code, so that the client tries again. Use it only after
@@ -178,9 +178,8 @@ func (c ownConnection) Request(ctx context.Context, req kmsg.Request) (kmsg.Resp
 		defer cancel()
 		// Cancel the request when another broker becomes the coordinator. A broker that has lost power closes no
 		// connection, so the request would wait for its whole timeout.
-		for ctx.Err() == nil && forward.Coordinator(c.s.broker.Image()) == c.broker {
-			_ = retry.Sleep(ctx, superviseInterval) // the loop checks ctx
-		}
+		isReplaced := func() bool { return forward.Coordinator(c.s.broker.Image()) != c.broker }
+		retry.Every(superviseInterval).Until(ctx, isReplaced)
 	}).stop()
 	resp, err := local.Broker(int(c.broker)).Request(ctx, req)
 	if err != nil {

@@ -97,8 +97,7 @@ func (pr *Preparer) retryInEpoch(p Replica, epoch model.Epoch, work Work) bool {
 	failure := pr.failures.Of(p)
 	defer failure.Store(nil)
 	logAt := time.Now().Add(firstFailureLog)
-	backoff := retry.Backoff{First: MinBackoff, Max: cmp.Or(work.MaxPause, MaxBackoff)}
-	for {
+	for range retry.Doubling(MinBackoff, cmp.Or(work.MaxPause, MaxBackoff)).Loop(pr.Ctx) {
 		// The caller of Prepare publishes the new role only afterwards, while it still holds the lock. Without the
 		// lock, the first attempt could see the old epoch and give up.
 		pr.Applying.Lock()
@@ -118,6 +117,6 @@ func (pr *Preparer) retryInEpoch(p Replica, epoch model.Epoch, work Work) bool {
 			pr.Logger.Error("the replica is offline until it can "+work.What,
 				"partition", p.Name().String(), "error", err)
 		}
-		_ = backoff.Wait(pr.Ctx)
 	}
+	return false
 }

@@ -53,15 +53,15 @@ func (rw *Rewinder) WatchOrder(p Replica) {
 // reportDone reports the completed rewinds until none is pending. It polls, so that serving a follower's fetch needs no
 // check for orders. A report is repeated until the metadata no longer has the order.
 func (rw *Rewinder) reportDone() {
-	backoff := retry.Backoff{First: rewindReportPause, Max: replica.MaxBackoff}
-	for backoff.Wait(rw.Ctx) == nil {
+	policy := retry.Policy{First: rewindReportPause, Max: replica.MaxBackoff, PauseFirst: true}
+	for round := range policy.Loop(rw.Ctx) {
 		done, added, more := rw.nextRound()
 		if !more {
 			return
 		}
 		// More leaders are still starting, so postpone the report.
 		if added {
-			backoff.Reset()
+			round.Reset()
 		}
 		if added || len(done) == 0 {
 			continue

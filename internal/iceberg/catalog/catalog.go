@@ -27,6 +27,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/sys/intake"
 	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 const (
@@ -231,16 +232,10 @@ func (c *Catalog) Problem() error {
 }
 
 func (c *Catalog) watch() {
-	for {
-		interval := checkInterval
+	for round := range retry.Every(checkInterval).Loop(c.running) {
 		inUse := c.cfg.Warehouse.URL != "" || c.opened() != nil || c.Problem() != nil
 		if inUse && c.Check(c.running) != nil {
-			interval = reopenInterval
-		}
-		select {
-		case <-c.running.Done():
-			return
-		case <-time.After(interval):
+			round.SetPause(reopenInterval)
 		}
 	}
 }

@@ -105,7 +105,7 @@ func (w *watchedBroker) run(ctx context.Context) {
 		return
 	}
 	refused := 0
-	for ctx.Err() == nil {
+	for attempt := range retry.Every(refusedPause).Loop(ctx) {
 		err := w.hold(ctx, ep.Address())
 		switch {
 		case errors.Is(err, syscall.ECONNREFUSED):
@@ -116,10 +116,8 @@ func (w *watchedBroker) run(ctx context.Context) {
 		if refused >= refusals {
 			w.report(ctx)
 			refused = 0
-			_ = retry.Sleep(ctx, watchEvery)
-			continue
+			attempt.SetPause(watchEvery)
 		}
-		_ = retry.Sleep(ctx, refusedPause)
 	}
 }
 

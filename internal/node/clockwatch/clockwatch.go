@@ -114,7 +114,7 @@ func (w *Watch) Run(ctx context.Context) error {
 	var saving atomic.Bool
 	var logged clock.Jump
 	var loggedAt, savedAt time.Time
-	for ctx.Err() == nil {
+	for range retry.Every(checkInterval).Loop(ctx) {
 		s := w.cfg.Clock.Check(w.cfg.MaxWait())
 		jump := s.Jump()
 		changed := (jump.Lead - logged.Lead).Abs() > checkInterval
@@ -133,7 +133,6 @@ func (w *Watch) Run(ctx context.Context) error {
 				w.save(s)
 			})
 		}
-		_ = retry.Sleep(ctx, checkInterval)
 	}
 	return nil
 }

@@ -74,8 +74,7 @@ func (p *pacer) beginRound() {
 // paced returns a Call that keeps to the rate, and repeats the requests that the registry throttles.
 func (p *pacer) paced(call restclient.Call) restclient.Call {
 	return func(ctx context.Context, method, path string, body, result any) (http.Header, error) {
-		backoff := retry.Backoff{First: time.Second, Max: requestTimeout}
-		for attempt := 1; ; attempt++ {
+		for attempt := range retry.Doubling(time.Second, requestTimeout).Times(throttledAttempts).Loop(ctx) {
 			if err := p.wait(ctx); err != nil {
 				return nil, err
 			}
@@ -87,11 +86,13 @@ func (p *pacer) paced(call restclient.Call) restclient.Call {
 				return header, err
 			}
 			// Pause even after the last attempt, because the pause applies to the other requests too.
-			p.slowDown(max(requested, backoff.Next()), err)
-			if attempt == throttledAttempts {
+			p.slowDown(max(requested, attempt.Pause()), err)
+			if attempt.IsLast() {
 				return header, err
 			}
+			attempt.SetPause(0) // wait does the pausing
 		}
+		return nil, ctx.Err()
 	}
 }
 
@@ -101,7 +102,7 @@ func isThrottled(err error) bool { return restclient.Status(err) == http.StatusT
 // can wait.
 func (p *pacer) wait(ctx context.Context) error {
 	// Reserve again after a pause, so that the waiting requests are not all sent at its end.
-	for {
+	for attempt := range retry.Every(0).Loop(ctx) {
 		if err := retry.Sleep(ctx, p.reserve()); err != nil {
 			return err
 		}
@@ -113,10 +114,9 @@ func (p *pacer) wait(ctx context.Context) error {
 		if pause > maxPause || hasDeadline && pause > time.Until(deadline) {
 			return fmt.Errorf("%w; the next request must wait for %v", rejection, pause.Round(time.Second))
 		}
-		if err := retry.Sleep(ctx, pause); err != nil {
-			return err
-		}
+		attempt.SetPause(pause)
 	}
+	return ctx.Err()
 }
 
 // reserve counts a request, and returns how long the rate delays it.

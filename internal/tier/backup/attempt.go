@@ -126,8 +126,7 @@ func (a *attempt) await(ctx context.Context, name string, timeout time.Duration,
 	var last backupop.Progress
 	var lastChecks int64
 	changed := time.Now()
-	backoff := retry.Backoff{First: firstPoll, Max: lastPoll}
-	for {
+	for range retry.Doubling(firstPoll, lastPoll).Loop(ctx) {
 		if err := a.broadcast(ctx, name, callTimeout); err != nil {
 			return err
 		}
@@ -150,10 +149,8 @@ func (a *attempt) await(ctx context.Context, name string, timeout time.Duration,
 			return fmt.Errorf("broker %d has made no progress for %v; check its disks and its connection to the "+
 				"object store", a.nodes[busy], timeout)
 		}
-		if backoff.Wait(ctx) != nil {
-			return context.Cause(ctx)
-		}
 	}
+	return context.Cause(ctx)
 }
 
 func (a *attempt) progress() (sum backupop.Progress, checks int64) {
