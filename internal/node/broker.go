@@ -27,6 +27,7 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 	"ottla.dev/ottla/internal/security/revoke"
 	"ottla.dev/ottla/internal/storage/format"
+	"ottla.dev/ottla/internal/tier/importer"
 )
 
 // startBroker registers the broker and opens its partitions.
@@ -39,7 +40,8 @@ func (n *Node) startBroker(ctx context.Context) error {
 	operation.Handle(&n.operations, sharewait.Operation, operation.CheckedByHandler, n.queue.DescribeWaits)
 	n.kafkaNames.SetBroker(n.broker)
 	n.newTier()
-	n.serveImports()
+	maxRequest := int(n.cfg.Settings.Int(config.SocketRequestMaxBytes))
+	importer.Service{Broker: n.broker, Codecs: n.codecs, MaxRequestBytes: maxRequest}.Register(&n.operations)
 	n.broker.ServePlacement(&n.operations)
 	n.broker.ServeStaleMarks(&n.operations)
 	cut.Serve(n.broker, &n.operations)

@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/tier"
 	"ottla.dev/ottla/internal/tier/restore"
 )
 
@@ -20,12 +21,7 @@ import (
 func Check(fsys vfs.FS, s *config.Config, openBucket objstore.Opener, now time.Time) (warnings []string, _ error) {
 	_, invalidUsers := initialUsers(s)
 	errs := []error{invalidUsers, cmp.Or(s.CheckOpenings(), checkACLsOnDisk(fsys, s))}
-	if s.IsBroker() && s.HasOwnStore() {
-		if _, err := objstore.Open(fsys, objstore.Location(s.Store()), openBucket); err != nil {
-			errs = append(errs, fmt.Errorf("%s: %w", config.OttlaTierURL, err))
-		}
-		errs = append(errs, checkStoreDir(s, s.Store(), absolute))
-	}
+	errs = append(errs, tier.Locations{Settings: s, FS: fsys, OpenBucket: openBucket}.CheckOwn())
 	warnings, insecure := auth.Check(fsys, s, now)
 	warnings = slices.Concat(warnings, checkLogDirs(fsys, s), auth.CheckMetricsLogin(s))
 	return warnings, errors.Join(append(errs, insecure)...)

@@ -19,6 +19,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/deleteduser"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/tier"
 )
 
 // configs returns the config validation and lookup functions for the controller.
@@ -31,7 +32,7 @@ func (n *Node) configs() controller.Configs {
 		CheckClient: config.ValidateClient,
 		List:        config.ListDefault,
 
-		CheckStore:        checkStoreSyntax,
+		CheckStore:        tier.CheckLocationSyntax,
 		CheckGroupTimings: s.ValidateGroupTimings,
 		CheckCompactionLags: func(img *image.Image, old, next map[string]string) error {
 			return n.dynamic.settings(s, img).ValidateCompactionLags(old, next)

@@ -7,10 +7,6 @@ import (
 	"net"
 	"slices"
 	"strconv"
-	"time"
-
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -19,7 +15,6 @@ import (
 	"ottla.dev/ottla/internal/metadata/quorum"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/storage/format"
-	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/sys/socket"
 )
 
@@ -164,7 +159,7 @@ func (n *Node) metadataDirID() (model.UUID, error) {
 // they already have.
 func (n *Node) formQuorum(ctx context.Context) error {
 	permit := n.guard.Permit
-	if n.history.usedDir != "" {
+	if n.earlierRuns.UsedDir != "" {
 		permit = nil // a new quorum would be an empty cluster with the old cluster ID
 	}
 	voters, cluster, err := quorum.Form(ctx, n.raftHandler, n.peers, n.staticVoters(), permit)
@@ -172,7 +167,7 @@ func (n *Node) formQuorum(ctx context.Context) error {
 		return err
 	}
 	if errors.Is(err, quorum.ErrNoQuorum) {
-		return fmt.Errorf("%w, and %w", err, n.metadataMissing())
+		return fmt.Errorf("%w, and %w", err, n.earlierRuns.MissingLogError(n.metaDir, n.clusterID))
 	}
 	if errors.Is(err, quorum.ErrNotVoter) {
 		n.log(nodeLogger).Warn("the quorum does not have this node's directory ID as a voter; joining it, "+
@@ -219,73 +214,10 @@ func (n *Node) findActive() string {
 // leads reports whether this controller is the quorum leader.
 func (n *Node) leads() bool { return n.quorum.Status().Leader == n.cfg.Settings.NodeID() }
 
-// registerController registers this controller with the active one (KIP-919), so that clients and
-// tools can find it and features are upgraded only if all controllers support them.
-func (n *Node) registerController(ctx context.Context) error {
-	req := n.controllerRegistration()
-	for range retry.Doubling(10*time.Millisecond, time.Second).Loop(ctx) {
-		if n.knowsController(req.IncarnationID) {
-			return nil
-		}
-		resp, err := n.active.Do(ctx, req)
-		if err == nil {
-			r := resp.(*kmsg.ControllerRegistrationResponse)
-			if err = kerr.ErrorForCode(r.ErrorCode); err == nil {
-				return nil
-			}
-		}
-		if ctx.Err() == nil {
-			n.log(nodeLogger).Debug("controller registration failed; retrying", "error", err)
-		}
-	}
-	return nil
-}
-
-func (n *Node) knowsController(incarnation model.UUID) bool {
-	c, ok := n.quorum.Metadata().Image().Controller(n.cfg.Settings.NodeID())
-	return ok && c.Incarnation == incarnation
-}
-
-func (n *Node) controllerRegistration() *kmsg.ControllerRegistrationRequest {
-	req := kmsg.NewPtrControllerRegistrationRequest()
-	req.ControllerID = int32(n.cfg.Settings.NodeID())
-	req.IncarnationID = n.incarnation
-	for _, ep := range n.endpoints(n.cfg.Settings.ControllerListeners()) {
-		l := kmsg.NewControllerRegistrationRequestListener()
-		l.Name = ep.Name
-		l.Host = n.hostname(ep.Host)
-		l.Port = ep.Port
-		l.SecurityProtocol = ep.Protocol
-		req.Listeners = append(req.Listeners, l)
-	}
-	for _, f := range features() {
-		rf := kmsg.NewControllerRegistrationRequestFeature()
-		rf.Name = f.Name
-		rf.MinSupportedVersion = f.Min
-		rf.MaxSupportedVersion = f.Max
-		req.Features = append(req.Features, rf)
-	}
-	return req
-}
-
 func (n *Node) memberConfig(q *quorum.Quorum) link.MemberConfig {
 	s := n.cfg.Settings
 	return link.MemberConfig{
 		Quorum: q, Active: n.active, Self: n.asVoter(n.meta.ID()), ClusterID: n.clusterID,
 		AutoJoin: n.hasOtherVoters() || s.Bool(config.ControllerQuorumAutoJoinEnable), Log: n.log(quorumLogger),
 	}
-}
-
-// hostname returns host, or the machine's canonical host name if host is empty.
-func (n *Node) hostname(host string) string {
-	if host != "" {
-		return host
-	}
-	n.resolved.Do(func() {
-		n.canonical = socket.Hostname()
-		if _, real := n.cfg.Network.(osNetwork); real {
-			n.canonical = socket.CanonicalHostname()
-		}
-	})
-	return n.canonical
 }

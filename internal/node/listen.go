@@ -5,25 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"strconv"
 	"sync"
 	"syscall"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"ottla.dev/ottla/internal/broker/api"
 	"ottla.dev/ottla/internal/kafka/config"
-	"ottla.dev/ottla/internal/kafka/feature"
-	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/wire"
-	"ottla.dev/ottla/internal/metadata/backupop"
-	"ottla.dev/ottla/internal/metadata/controller"
-	"ottla.dev/ottla/internal/metadata/defaults"
-	"ottla.dev/ottla/internal/metadata/image"
-	"ottla.dev/ottla/internal/metadata/mirror"
-	"ottla.dev/ottla/internal/metadata/quorum"
-	"ottla.dev/ottla/internal/metadata/trash"
 	"ottla.dev/ottla/internal/sys/socket"
 )
 
@@ -191,21 +179,6 @@ func (n *Node) connected(host string) time.Duration {
 	return n.quotas.Connected(host, time.Now())
 }
 
-// localQuorum passes requests from a controller listener to the local quorum. They come from other
-// nodes, so no component of this node has to catch up with their result before the response is
-// sent.
-type localQuorum struct{ q *quorum.Quorum }
-
-func (d localQuorum) Do(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
-	return d.q.Do(ctx, req, controller.Requester{})
-}
-
-func (d localQuorum) Forward(ctx context.Context, req kmsg.Request, who controller.Requester) (kmsg.Response, error) {
-	return d.q.Do(ctx, req, who)
-}
-
-func (d localQuorum) WaitCaughtUp(context.Context) error { return nil }
-
 func (p *port) close(ctx context.Context) {
 	if p.wire == nil {
 		p.socket.Close()
@@ -243,129 +216,4 @@ func (n *Node) Addr(name string) string {
 		}
 	}
 	return ""
-}
-
-// endpoints converts listeners to the endpoints to register, with the ports that were actually
-// bound.
-func (n *Node) endpoints(ls []config.Listener) []image.Endpoint {
-	var out []image.Endpoint
-	for _, l := range ls {
-		out = append(out, image.Endpoint{
-			Name:     l.Name,
-			Host:     l.Host,
-			Port:     n.boundPort(l),
-			Protocol: config.ProtocolNumber(l.Protocol),
-		})
-	}
-	return out
-}
-
-func (n *Node) boundPort(l config.Listener) uint16 {
-	if l.Port != 0 {
-		return uint16(l.Port)
-	}
-	_, text, err := net.SplitHostPort(n.Addr(l.Name))
-	if err != nil {
-		return 0
-	}
-	port, _ := strconv.ParseUint(text, 10, 16)
-	return uint16(port)
-}
-
-// features returns the feature ranges that this node registers, as a broker and as a controller.
-func features() []image.FeatureRange {
-	var out []image.FeatureRange
-	for _, f := range feature.Supported() {
-		out = append(out, image.FeatureRange{Name: f.Name, Min: f.Min, Max: f.Max})
-	}
-	return append(out, image.FeatureRange{Name: defaults.Feature, Max: 1})
-}
-
-// registration builds the broker's BrokerRegistration request.
-func (n *Node) registration() *kmsg.BrokerRegistrationRequest {
-	s := n.cfg.Settings
-	req := kmsg.NewPtrBrokerRegistrationRequest()
-	req.SetVersion(4)
-	req.BrokerID = int32(s.NodeID())
-	req.ClusterID = n.clusterID.String()
-	req.IncarnationID = model.RandomUUID(n.rand.Uint64)
-	req.PreviousBrokerEpoch = -1
-	for _, ep := range n.endpoints(s.Advertised()) {
-		l := kmsg.NewBrokerRegistrationRequestListener()
-		l.Name = ep.Name
-		l.Host = n.hostname(ep.Host)
-		l.Port = ep.Port
-		l.SecurityProtocol = ep.Protocol
-		req.Listeners = append(req.Listeners, l)
-	}
-	for _, f := range append(features(), n.ownFeatures()...) {
-		rf := kmsg.NewBrokerRegistrationRequestFeature()
-		rf.Name = f.Name
-		rf.MinSupportedVersion = f.Min
-		rf.MaxSupportedVersion = f.Max
-		req.Features = append(req.Features, rf)
-	}
-	if rack := s.String(config.BrokerRack); rack != "" {
-		req.Rack = &rack
-	}
-	if whole, epoch := n.previousEpoch(); whole {
-		req.PreviousBrokerEpoch = int64(epoch)
-	}
-	complete := controller.CompleteDirs{}
-	for _, dir := range n.logDirs {
-		if whole, epoch := dir.Complete(); whole {
-			complete[dir.ID()] = epoch
-		}
-	}
-	complete.AddTo(req)
-	return req
-}
-
-// ownFeatures returns the features of Ottla that a broker registers.
-func (n *Node) ownFeatures() []image.FeatureRange {
-	own := []image.FeatureRange{
-		{Name: feature.Compaction, Max: 1},
-		{Name: feature.Load, Max: 1},
-		{Name: feature.Operations, Max: 1},
-		{Name: feature.SchemaValidation, Max: 1},
-		{Name: feature.ShareWaits, Max: 1},
-		{Name: feature.Skips, Max: 1},
-		{Name: trash.Feature, Max: 1},
-		{Name: mirror.Feature, Max: 1},
-		{Name: controller.LeaseFeature, Max: 1},
-	}
-	for _, name := range feature.CheckedByPreviousRelease() {
-		own = append(own, image.FeatureRange{Name: name, Max: 1})
-	}
-	if n.cfg.Settings.Bool(config.RemoteLogStorageSystemEnable) {
-		own = append(own, image.FeatureRange{Name: feature.Tiering, Max: 1})
-	}
-	if !n.cfg.Settings.HasOwnStore() {
-		own = append(own, image.FeatureRange{Name: feature.ClusterStore, Max: 1})
-	}
-	if n.cfg.Settings.TiersInClusterStore() {
-		own = append(own, image.FeatureRange{Name: feature.ClusterTiering, Max: 1})
-	}
-	for _, omission := range backupop.UnstatedOmissions(n.cfg.Settings) {
-		own = append(own, image.FeatureRange{Name: omission.Feature(), Max: 1})
-	}
-	return own
-}
-
-// previousEpoch returns whether all log directories still have every record that the previous
-// incarnation acknowledged, and that incarnation's broker epoch. If a directory is offline, this is
-// unknown and it returns false.
-func (n *Node) previousEpoch() (bool, model.BrokerEpoch) {
-	last := model.BrokerEpoch(-1)
-	if len(n.offline) > 0 {
-		return false, last
-	}
-	for i, f := range n.logDirs {
-		ok, epoch := f.Complete()
-		if !ok || i > 0 && epoch != last { // a directory that missed an incarnation lacks that incarnation's writes
-			return false, -1
-		}
-		last = epoch
-	}
-	return len(n.logDirs) > 0, last
 }

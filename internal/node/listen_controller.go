@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"errors"
 	"strings"
 	"sync"
@@ -11,6 +12,7 @@ import (
 	"ottla.dev/ottla/internal/broker/api"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/wire"
+	"ottla.dev/ottla/internal/metadata/controller"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/link"
 	"ottla.dev/ottla/internal/metadata/operation"
@@ -177,3 +179,18 @@ func (n *Node) controllerOperations() *operation.Table {
 	migrator.ServeStage(table, n.identity(), n.quorum, n.migrated)
 	return table
 }
+
+// localQuorum passes requests from a controller listener to the local quorum. They come from other
+// nodes, so no component of this node has to catch up with their result before the response is
+// sent.
+type localQuorum struct{ q *quorum.Quorum }
+
+func (d localQuorum) Do(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+	return d.q.Do(ctx, req, controller.Requester{})
+}
+
+func (d localQuorum) Forward(ctx context.Context, req kmsg.Request, who controller.Requester) (kmsg.Response, error) {
+	return d.q.Do(ctx, req, who)
+}
+
+func (d localQuorum) WaitCaughtUp(context.Context) error { return nil }

@@ -19,6 +19,7 @@ import (
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/tier/restore"
 )
 
 // findCluster determines the cluster ID. It is the one in the log directories, or a new one if they
@@ -287,4 +288,9 @@ func (n *Node) openEvents(context.Context) error {
 		}
 	}
 	return nil
+}
+
+// checkRestore fails the startup if `ottla restore` has not finished with the directories.
+func (n *Node) checkRestore(context.Context) error {
+	return restore.CheckComplete(n.cfg.FS, n.cfg.Settings)
 }

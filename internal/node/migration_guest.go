@@ -70,7 +70,7 @@ func (n *Node) newGuest(rand *mathrand.Rand) *guestNode {
 		events:      n.events,
 		clusterID:   n.clusterID,
 		metaDir:     n.metaDir,
-		history:     n.history,
+		earlierRuns: n.earlierRuns,
 		shares:      n.shares,
 		ballast:     n.ballast,
 		meta:        n.meta,

@@ -1,9 +1,3 @@
-// Package node assembles a node: it builds the components from a configuration, starts them in
-// order, and stops them in reverse order. It contains only wiring; read Open to see what a node
-// consists of.
-//
-// All dependencies are injected from here: the file system, the network, the source of randomness,
-// the logger and the metrics. No component has global state, so many nodes can run in one process.
 package node
 
 import (
@@ -113,12 +107,12 @@ type Node struct {
 	witness   *quorum.Witness    // set in a guest that follows Kafka's quorum
 	migrated  bool               // an ordinary controller, whose migration was finished before it started
 
-	metaDir   string         // the directory of the metadata log
-	history   history        // earlier runs, as recorded in a controller's directories
-	shares    descriptors    // how the open file limit is divided among the components
-	shortages *vfs.Shortages // nil in the guest of a migration
-	ballast   *ballast.Files
-	started   atomic.Bool // Open has succeeded
+	metaDir     string             // the directory of the metadata log
+	earlierRuns quorum.EarlierRuns // as recorded in a controller's directories
+	shares      descriptors        // how the open file limit is divided among the components
+	shortages   *vfs.Shortages     // nil in the guest of a migration
+	ballast     *ballast.Files
+	started     atomic.Bool // Open has succeeded
 
 	partSources health.Sources
 	logins      logincheck.Monitor

@@ -140,7 +140,7 @@ func (n *Node) quorumConfig(ctl *controller.Controller) quorum.Config {
 		ClusterID:        n.clusterID,
 		Voters:           n.voters,
 		Join:             true,
-		Reached:          n.history.reached(),
+		Reached:          n.earlierRuns.Reached(),
 		Events:           n.events,
 		Self:             n.asVoter(n.meta.ID()),
 		Transport:        n.peers,

@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/metadata/backupop"
-	clusterhistory "ottla.dev/ottla/internal/metadata/history"
+	"ottla.dev/ottla/internal/metadata/history"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/security/acl"
 )
@@ -22,7 +22,7 @@ func (n *Node) serveRehearsal() {
 	operation.Handle(&n.operations, backupop.EndRehearsal, acl.Alter, n.endRehearsal)
 }
 
-func (n *Node) isRehearsal() bool { return clusterhistory.IsRehearsal(n.Image()) }
+func (n *Node) isRehearsal() bool { return history.IsRehearsal(n.Image()) }
 
 func (n *Node) describeRehearsal(context.Context, operation.Caller, struct{}) (bool, error) {
 	return n.isRehearsal(), nil
@@ -34,7 +34,7 @@ func (n *Node) endRehearsal(ctx context.Context, _ operation.Caller, _ struct{})
 	}
 	ctx, cancel := context.WithTimeout(ctx, endRehearsalTimeout)
 	defer cancel()
-	if err := n.tellController(ctx, clusterhistory.EndRehearsalTag, nil); err != nil {
+	if err := n.tellController(ctx, history.EndRehearsalTag, nil); err != nil {
 		return false, err
 	}
 	n.log(nodeLogger).Info("the rehearsal has ended; connectors and backups start")

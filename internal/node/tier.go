@@ -58,6 +58,16 @@ type storeSwitch struct {
 	stopped  chan struct{}      // is closed when those have ended
 }
 
+func (n *Node) storeLocations() tier.Locations {
+	return tier.Locations{Settings: n.cfg.Settings, FS: n.cfg.FS, OpenBucket: n.cfg.OpenBucket}
+}
+
+func (n *Node) checkOwnStore(context.Context) error { return n.storeLocations().CheckOwn() }
+
+func (n *Node) checkNewStore(ctx context.Context, next config.Store) error {
+	return n.storeLocations().CheckChange(ctx, n.broker, next)
+}
+
 // newTier builds what a broker needs before it has a store. None of it runs or holds data.
 func (n *Node) newTier() {
 	n.store.rand = n.source()
@@ -104,7 +114,7 @@ func (n *Node) useStore(location config.Store) {
 		n.broker.SetTier(nil)
 		return
 	}
-	store, err := n.openStore(location)
+	store, err := n.storeLocations().Open(location)
 	if err != nil {
 		n.log(nodeLogger).Error("cannot use the cluster's object store", "error", err)
 		w.failure.Store(&err)

@@ -15,6 +15,7 @@ import (
 const mapped = `
 connect/mysql
 internal/broker
+internal/node
 internal/node/auth
 internal/node/health
 internal/node/migrator

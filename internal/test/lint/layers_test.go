@@ -19,7 +19,9 @@ var innerLayers = map[string]string{
 	"internal/broker": "delivery telemetry replication audit schemacheck readers replica < pin rewind < " +
 		"divergence tiered < txnrecovery < promotion repair < . < " +
 		"queue undelete readonly cut forward < api",
-	"internal/tier":    "segment < point < restore remote < . backup",
+	"internal/tier": "segment < point < restore remote < . backup importer",
+	"internal/node": "clockwatch forming kafkanames logincheck loglevel migrator mistakes probe sampler selfreport < " +
+		"auth < health < .",
 	"internal/standby": "copier instant settings < checkpoint < .",
 	"internal/data":    "sqlstate columnar change loss twos exact < value parquetjson < decode < schema changetopic",
 	"internal/engine":  "store topology < . task < event driver runtime",

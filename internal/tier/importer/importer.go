@@ -1,4 +1,7 @@
-package node
+// Package importer is a broker's side of the restore of one topic into a running cluster. The command reads the backup
+// (package restore) and sends its batches, so the broker needs no store. It checks them, and appends them at their own
+// offsets.
+package importer
 
 import (
 	"context"
@@ -10,7 +13,6 @@ import (
 
 	"ottla.dev/ottla/internal/broker"
 	"ottla.dev/ottla/internal/kafka/batch"
-	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/security/acl"
@@ -22,26 +24,28 @@ import (
 // importTimeout is how long imported batches wait for replication.
 const importTimeout = 10 * time.Second
 
-// checkRestore fails the startup if `ottla restore` has not finished with the directories.
-func (n *Node) checkRestore(context.Context) error {
-	return restore.CheckComplete(n.cfg.FS, n.cfg.Settings)
+// A Service appends restored batches to the partitions that a broker leads.
+type Service struct {
+	Broker          *broker.Broker
+	Codecs          *batch.Codecs
+	MaxRequestBytes int // socket.request.max.bytes, by which the client sizes its requests
 }
 
-// serveImports lets a topic be restored into the running cluster. The broker needs no store for that.
-func (n *Node) serveImports() {
-	operation.Handle(&n.operations, restore.ImportOperation, acl.Alter, n.importBatches)
-	operation.Handle(&n.operations, restore.PositionOperation, acl.Alter, n.importPosition)
+// Register adds the operations of an import.
+func (s Service) Register(table *operation.Table) {
+	operation.Handle(table, restore.ImportOperation, acl.Alter, s.importBatches)
+	operation.Handle(table, restore.PositionOperation, acl.Alter, s.importPosition)
 }
 
 // importBatches handles restore.ImportOperation. The batches bypass the topic's limits on sizes and
 // timestamps, which is why the operation needs a right on the cluster as well.
-func (n *Node) importBatches(ctx context.Context, caller operation.Caller, req restore.Import) (struct{}, error) {
+func (s Service) importBatches(ctx context.Context, caller operation.Caller, req restore.Import) (struct{}, error) {
 	var done struct{}
-	partition, err := n.importTarget(caller, req)
+	partition, err := s.importTarget(caller, req)
 	if err != nil {
 		return done, err
 	}
-	batches, err := n.splitImported(req.Batches)
+	batches, err := s.splitImported(req.Batches)
 	if err != nil {
 		return done, operation.Errorf(kerr.InvalidRecord, "%v", err)
 	}
@@ -51,15 +55,15 @@ func (n *Node) importBatches(ctx context.Context, caller operation.Caller, req r
 }
 
 // importPosition handles restore.PositionOperation.
-func (n *Node) importPosition(
+func (s Service) importPosition(
 	_ context.Context, caller operation.Caller, req restore.Import,
 ) (restore.Position, error) {
-	partition, err := n.importTarget(caller, req)
+	partition, err := s.importTarget(caller, req)
 	if err != nil {
 		return restore.Position{}, err
 	}
 	end, last, err := partition.ImportEnd()
-	position := restore.Position{End: end, MaxRequestBytes: int(n.cfg.Settings.Int(config.SocketRequestMaxBytes))}
+	position := restore.Position{End: end, MaxRequestBytes: s.MaxRequestBytes}
 	if last != nil && last.Count() > 0 {
 		position.LastCRC = new(last.CRC())
 	}
@@ -67,14 +71,14 @@ func (n *Node) importPosition(
 }
 
 // importTarget returns the partition of a request, if the caller may restore into it.
-func (n *Node) importTarget(caller operation.Caller, req restore.Import) (*broker.Partition, error) {
+func (s Service) importTarget(caller operation.Caller, req restore.Import) (*broker.Partition, error) {
 	if !caller.May(acl.Write, acl.Topic, req.Topic) {
 		return nil, operation.Errorf(kerr.TopicAuthorizationFailed, "restoring requires the right Write on the topic")
 	}
 	if model.InternalTopic(req.Topic) {
 		return nil, operation.Errorf(kerr.InvalidTopicException, "cannot restore into the internal topic %s", req.Topic)
 	}
-	topic := n.broker.Topic(req.Topic)
+	topic := s.Broker.Topic(req.Topic)
 	if topic == nil || topic.ID.String() != req.TopicID || topic.Partition(req.Partition) == nil {
 		return nil, importError(broker.ErrNotLeader)
 	}
@@ -98,7 +102,7 @@ func importError(err error) error {
 }
 
 // splitImported returns the batches in data. They must be consecutive, well-formed and without a producer.
-func (n *Node) splitImported(data []byte) (batches []batch.Batch, _ error) {
+func (s Service) splitImported(data []byte) (batches []batch.Batch, _ error) {
 	for b, err := range point.Split(data) {
 		if err != nil {
 			return nil, err
@@ -110,7 +114,7 @@ func (n *Node) splitImported(data []byte) (batches []batch.Batch, _ error) {
 			return nil, fmt.Errorf("the batch at offset %d does not follow the previous one", b.BaseOffset())
 		}
 		next := b.BaseOffset()
-		for r, err := range n.codecs.Skim(b) {
+		for r, err := range s.Codecs.Skim(b) {
 			if err != nil {
 				return nil, err
 			}

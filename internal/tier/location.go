@@ -1,4 +1,4 @@
-package node
+package tier
 
 import (
 	"context"
@@ -6,35 +6,42 @@ import (
 	"path/filepath"
 	"time"
 
+	"ottla.dev/ottla/internal/broker"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/metadata/controller"
 	"ottla.dev/ottla/internal/sys/objstore"
-	"ottla.dev/ottla/internal/tier"
+	"ottla.dev/ottla/internal/sys/vfs"
 )
 
 // storeProbeTimeout limits the test of a store that a client proposes.
 const storeProbeTimeout = 5 * time.Second
 
-// checkOwnStore fails the startup of a broker whose properties have a malformed store, or one inside a log directory.
-// It does no I/O, so a store that is down does not keep the node from starting.
-func (n *Node) checkOwnStore(context.Context) error {
-	s := n.cfg.Settings
-	if !s.IsBroker() || !s.HasOwnStore() {
+// Locations decides which locations a broker accepts for its object store.
+type Locations struct {
+	Settings   *config.Config // the properties file, without dynamic configs
+	FS         vfs.FS
+	OpenBucket objstore.Opener // nil in a program without the clients of the clouds
+}
+
+// CheckOwn returns an error if the properties have a malformed store, or one inside a log directory. It does no I/O,
+// so a store that is down does not keep the node from starting.
+func (l Locations) CheckOwn() error {
+	if !l.Settings.IsBroker() || !l.Settings.HasOwnStore() {
 		return nil
 	}
-	_, err := n.openStore(s.Store())
+	_, err := l.Open(l.Settings.Store())
 	return err
 }
 
-// openStore opens a store without I/O.
-func (n *Node) openStore(location config.Store) (objstore.Store, error) {
-	if err := checkStoreDir(n.cfg.Settings, location, absolute); err != nil {
+// Open opens a store without I/O.
+func (l Locations) Open(location config.Store) (objstore.Store, error) {
+	if err := checkStoreDir(l.Settings, location, absolute); err != nil {
 		return nil, err
 	}
-	if err := n.checkStoreEndpoint(location); err != nil {
+	if err := l.checkStoreEndpoint(location); err != nil {
 		return nil, err
 	}
-	store, err := objstore.Open(n.cfg.FS, objstore.Location(location), n.cfg.OpenBucket)
+	store, err := objstore.Open(l.FS, objstore.Location(location), l.OpenBucket)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", config.OttlaTierURL, err)
 	}
@@ -42,8 +49,8 @@ func (n *Node) openStore(location config.Store) (objstore.Store, error) {
 }
 
 // checkStoreEndpoint keeps a client that may alter the cluster's configs from collecting the node's cloud token.
-func (n *Node) checkStoreEndpoint(location config.Store) error {
-	s := n.cfg.Settings // has no dynamic configs
+func (l Locations) checkStoreEndpoint(location config.Store) error {
+	s := l.Settings
 	if !objstore.Location(location).ExposesToken() || location.Endpoint == s.Store().Endpoint {
 		return nil
 	}
@@ -51,38 +58,38 @@ func (n *Node) checkStoreEndpoint(location config.Store) error {
 		"broker %d; set it in the properties file of each broker", config.OttlaTierEndpoint, s.NodeID())
 }
 
-// checkNewStore returns an error if the cluster must not change to a store, or if this broker could not use it.
-func (n *Node) checkNewStore(ctx context.Context, next config.Store) error {
-	if !next.SamePlace(n.settings().Store()) {
+// CheckChange returns an error if the cluster must not change to a store, or if this broker could not use it.
+func (l Locations) CheckChange(ctx context.Context, b *broker.Broker, next config.Store) error {
+	if !next.SamePlace(b.Settings().Store()) {
 		// The active controller repeats this check, unless it runs Apache Kafka.
-		if err := controller.CheckStoreChange(n.Image(), next); err != nil {
+		if err := controller.CheckStoreChange(b.Image(), next); err != nil {
 			return err
 		}
-		if err := tier.CheckUnused(ctx, n.broker); err != nil {
+		if err := CheckUnused(ctx, b); err != nil {
 			return err
 		}
 	}
 	if next.URL == "" {
 		return nil
 	}
-	if err := checkStoreDir(n.cfg.Settings, next, withoutLinks); err != nil {
+	if err := checkStoreDir(l.Settings, next, withoutLinks); err != nil {
 		return err
 	}
-	store, err := n.openStore(next)
+	store, err := l.Open(next)
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, storeProbeTimeout)
 	defer cancel()
 	if err := objstore.Probe(ctx, store); err != nil {
-		return fmt.Errorf("broker %d cannot use %s: %w", n.cfg.Settings.NodeID(), next.URL, err)
+		return fmt.Errorf("broker %d cannot use %s: %w", l.Settings.NodeID(), next.URL, err)
 	}
 	return nil
 }
 
-// checkStoreSyntax returns an error if the location of a store is malformed. Without a URL, an endpoint may be set
+// CheckLocationSyntax returns an error if the location of a store is malformed. Without a URL, an endpoint may be set
 // in advance.
-func checkStoreSyntax(location config.Store) (err error) {
+func CheckLocationSyntax(location config.Store) (err error) {
 	switch {
 	case location.URL != "":
 		_, err = objstore.ParseLocation(objstore.Location(location))
@@ -95,7 +102,7 @@ func checkStoreSyntax(location config.Store) (err error) {
 // checkStoreDir returns an error if a store is inside one of the node's directories. It compares the paths that
 // normalize returns.
 func checkStoreDir(s *config.Config, location config.Store, normalize func(string) string) error {
-	address, _ := objstore.ParseLocation(objstore.Location(location)) // openStore reports the error
+	address, _ := objstore.ParseLocation(objstore.Location(location)) // Open reports the error
 	if address.Dir == "" {
 		return nil
 	}
