@@ -16,6 +16,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
 // franz-go does not survive every failure of a single broker. It waits for a silent broker until the request times
@@ -222,14 +223,7 @@ func (f *Failover) greet(addr string) error {
 	return roundTrip(conn, new(kmsg.ApiVersionsRequest), new(kmsg.ApiVersionsResponse))
 }
 
-func (c *check) ended() bool {
-	select {
-	case <-c.done:
-		return true
-	default:
-		return false
-	}
-}
+func (c *check) ended() bool { return wakeup.IsClosed(c.done) }
 
 // wait reports whether the check has passed by the time that ctx ends.
 func (c *check) wait(ctx context.Context) bool {

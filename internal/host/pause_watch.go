@@ -17,6 +17,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
 const (
@@ -43,7 +44,7 @@ type pauseWatch struct {
 	options func() ([]kgo.Opt, error)
 	// image and changed are nil unless the service runs in a node of that cluster.
 	image   func() *image.Image
-	changed chan struct{}
+	changed wakeup.Signal
 }
 
 // pauser returns the pauser of a service with some client properties and state topics.
@@ -55,13 +56,8 @@ func (l Launch) pauser(kafka Properties, topics ...string) *pauser {
 	}
 	if l.node != nil && isClientOf(*l.node, kafka) {
 		w.image = l.node.Running.Image
-		w.changed = make(chan struct{}, 1)
-		l.node.Running.WatchMetadata(func() {
-			select {
-			case w.changed <- struct{}{}:
-			default:
-			}
-		})
+		w.changed = wakeup.New()
+		l.node.Running.WatchMetadata(w.changed.Raise)
 	}
 	return &pauser{watch: w, log: l.Log}
 }

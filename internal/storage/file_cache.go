@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
 // This file is a log directory's cache of open files. A node with 50,000 partitions has several files for each, far
@@ -67,7 +68,7 @@ func (h *handle) unpin() {
 	}
 	// The file can be evicted now, which frees a descriptor for a waiting write.
 	if n == 0 && h.files.awaited.Load() > 0 {
-		h.files.wakeWaiter()
+		h.files.left.Raise()
 	}
 }
 
@@ -120,7 +121,7 @@ type files struct {
 	// signaled when a file was closed or can be evicted. awaited counts the goroutines waiting for
 	// that signal.
 	limit   int
-	left    chan struct{}
+	left    wakeup.Signal
 	awaited atomic.Int32
 
 	// opened is called after a file is opened, to schedule the sweep that closes idle files.
@@ -183,7 +184,7 @@ func (c *files) await() {
 			return
 		}
 	}
-	c.wakeWaiter() // there may be a descriptor for another waiter
+	c.left.Raise() // there may be a descriptor for another waiter
 }
 
 // few reports whether so few descriptors remain that readers of many files should leave the rest to
@@ -203,14 +204,6 @@ func (c *files) scarce() bool { return c.limit > 0 && c.open() >= c.limit-c.limi
 // plenty reports whether the descriptor limit is high enough for every open file to have the
 // maximum number of additional descriptors for concurrent syncs.
 func (c *files) plenty() bool { return c.limit == 0 || c.open()*maxFlight < c.limit }
-
-// wakeWaiter wakes one goroutine that is blocked in await.
-func (c *files) wakeWaiter() {
-	select {
-	case c.left <- struct{}{}:
-	default:
-	}
-}
 
 // adopt wraps an open file in a pinned handle that is private to the caller: other goroutines
 // cannot look it up.
@@ -282,7 +275,7 @@ func (c *files) forget(h *handle) {
 	c.ring = c.ring[:last]
 	c.count.Store(int32(len(c.ring)))
 	c.mu.Unlock()
-	c.wakeWaiter()
+	c.left.Raise()
 }
 
 // sweep closes the files that were not used since the last sweep, and reports whether any file is

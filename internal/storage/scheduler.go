@@ -4,6 +4,8 @@ import (
 	"container/heap"
 	"sync"
 	"time"
+
+	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
 // scheduler runs the delayed tasks of a log directory, such as unlinking files, closing idle files and flush.ms syncs.
@@ -21,7 +23,7 @@ type scheduler struct {
 	tasks   taskHeap
 	running bool
 	stopped bool
-	wake    chan struct{} // capacity 1; signaled for a new task and on stop
+	wake    wakeup.Signal // signaled for a new task and on stop
 	done    sync.WaitGroup
 }
 
@@ -60,11 +62,11 @@ func (k *scheduler) add(t task) {
 	heap.Push(&k.tasks, t)
 	// The new task may be due before the task for which the goroutine is waiting.
 	if k.running {
-		k.wakeLocked()
+		k.wake.Raise()
 		return
 	}
 	k.running = true
-	k.wake = make(chan struct{}, 1)
+	k.wake = wakeup.New()
 	k.done.Add(1)
 	go k.run()
 }
@@ -115,15 +117,7 @@ func (k *scheduler) unlinkNow() {
 		}
 	}
 	heap.Init(&k.tasks)
-	k.wakeLocked()
-}
-
-// wakeLocked makes the scheduler's goroutine, if there is one, check its tasks again.
-func (k *scheduler) wakeLocked() {
-	select {
-	case k.wake <- struct{}{}:
-	default:
-	}
+	k.wake.Raise()
 }
 
 // async returns a task that starts do on its own goroutine.
@@ -181,7 +175,7 @@ func (k *scheduler) stop() {
 	k.stopped = true
 	k.tasks = nil
 	if k.running {
-		k.wakeLocked()
+		k.wake.Raise()
 	}
 	k.mu.Unlock()
 	k.done.Wait()

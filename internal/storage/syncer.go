@@ -18,6 +18,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/sys/metric"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
 // This file holds the state that all logs on one disk share.
@@ -163,7 +164,7 @@ func (s *Syncer) shared(c LogConfig) *LogConfig {
 func NewSyncer(c SyncerConfig) *Syncer {
 	s := &Syncer{
 		fs: c.FS, path: c.Path, codecs: c.Codecs, log: c.Log, now: c.Now, failed: c.Failed, events: c.Events,
-		files: files{fs: c.FS, max: c.Open, limit: c.Files, left: make(chan struct{}, 1)},
+		files: files{fs: c.FS, max: c.Open, limit: c.Files, left: wakeup.New()},
 		pool:  pool{syncs: c.Syncs},
 	}
 	s.scheduler.unlinking = make(chan struct{}, unlinksAtOnce)

@@ -13,6 +13,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
 // This file schedules all background work of tiered storage. One goroutine passes over the broker's partitions,
@@ -41,7 +42,7 @@ const (
 // scheduler holds the state of the background work. Its goroutine only starts jobs, and does no I/O itself.
 type scheduler struct {
 	interval time.Duration // between periodic passes
-	wake     chan struct{}
+	wake     wakeup.Signal
 	jobs     sync.WaitGroup
 
 	// controls runs the jobs that need only the catalog of chains, so that they never wait for the store. transfers
@@ -68,7 +69,7 @@ type scheduler struct {
 func (w *scheduler) init(b *broker.Broker) {
 	interval := config.Span(b.Settings().Long(config.RemoteLogManagerTaskIntervalMs), time.Millisecond)
 	w.interval = min(max(interval, minTaskInterval), maxTaskInterval)
-	w.wake = make(chan struct{}, 1)
+	w.wake = wakeup.New()
 	w.terms = make(map[*broker.Partition]*term)
 	w.replicas = make(map[*broker.Partition]*replicaChecks)
 	w.checks.group = &w.jobs
@@ -81,12 +82,7 @@ func (w *scheduler) init(b *broker.Broker) {
 }
 
 // MetadataChanged makes the service look at the partitions' roles and configs soon. It does not block.
-func (s *Service) MetadataChanged() {
-	select {
-	case s.work.wake <- struct{}{}:
-	default:
-	}
-}
+func (s *Service) MetadataChanged() { s.work.wake.Raise() }
 
 // schedule makes passes until ctx ends, and then waits for the jobs, which end with ctx.
 func (s *Service) schedule(ctx context.Context) {

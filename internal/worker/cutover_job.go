@@ -14,6 +14,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/client/cutover"
+	"ottla.dev/ottla/internal/sys/wakeup"
 	"ottla.dev/ottla/internal/worker/spec"
 )
 
@@ -46,14 +47,7 @@ type cutoverJob struct {
 	columns map[cutover.Name][]string // that the source captures
 }
 
-func (j *cutoverJob) isDone() bool {
-	select {
-	case <-j.done:
-		return true
-	default:
-		return false
-	}
-}
+func (j *cutoverJob) isDone() bool { return wakeup.IsClosed(j.done) }
 
 // join returns the job of a request, or the job of an interrupted command if that still runs. It creates a job if
 // there is neither.

@@ -135,7 +135,7 @@ func (w *Worker) applyPlan(plan group.Plan) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.plan = plan
-	signal(w.wake)
+	w.wake.Raise()
 }
 
 func (w *Worker) runners() (all []*runner) {
@@ -158,7 +158,7 @@ func (w *Worker) reconcileLoop(ctx context.Context) {
 		if generation, rebalance := w.reconcile(); rebalance {
 			w.member.Rejoin(generation)
 		}
-		signal(w.publish)
+		w.publish.Raise()
 		select {
 		case <-ctx.Done():
 			return
@@ -212,7 +212,7 @@ func (w *Worker) reconcile() (generation int32, rebalance bool) {
 			c := byName[u.Connector]
 			g := w.goalOf(c, u)
 			w.local[u] = &assigned{
-				runner:   w.start(u, g.state, func() { signal(w.wake) }, w.attempt(c, u, g)),
+				runner:   w.start(u, g.state, w.wake.Raise, w.attempt(c, u, g)),
 				goal:     g,
 				revision: revision,
 			}

@@ -35,7 +35,7 @@ func (w *Worker) awaitRehearsalEnd(ctx context.Context) {
 	for w.rehearsal.Load() && retry.Sleep(ctx, rehearsalInterval) == nil {
 		if backupop.CheckNoRehearsal(ctx, w.kafka) == nil {
 			w.rehearsal.Store(false)
-			signal(w.wake)
+			w.wake.Raise()
 		}
 	}
 }

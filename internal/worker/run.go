@@ -13,6 +13,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/sys/wakeup"
 	"ottla.dev/ottla/internal/worker/store"
 	"ottla.dev/ottla/internal/worker/task"
 )
@@ -62,7 +63,7 @@ func Run(ctx context.Context, cfg Config, connectorConfig map[string]string, onS
 		return fmt.Errorf("cannot reset the offsets: %s", p.redact(err.Error()))
 	}
 
-	f := &foreground{runtime: rt, raw: connectorConfig, changed: make(chan struct{}, 1)}
+	f := &foreground{runtime: rt, raw: connectorConfig, changed: wakeup.New()}
 	closers, err := rt.register(nil, f.runners)
 	if err != nil {
 		return err
@@ -155,14 +156,14 @@ func (rt *runtime) startingOffsets(ctx context.Context, p *prepared) error {
 type foreground struct {
 	*runtime
 	raw     map[string]string
-	changed chan struct{}
+	changed wakeup.Signal
 	configs []map[string]string // the current task configs; used only by the connector's runner
 
 	mu    sync.Mutex
 	tasks []*runner
 }
 
-func (f *foreground) notify() { signal(f.changed) }
+func (f *foreground) notify() { f.changed.Raise() }
 
 func (f *foreground) runners() []*runner {
 	f.mu.Lock()

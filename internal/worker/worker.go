@@ -28,6 +28,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/client/statetopic"
+	"ottla.dev/ottla/internal/sys/wakeup"
 	"ottla.dev/ottla/internal/worker/group"
 	"ottla.dev/ottla/internal/worker/store"
 )
@@ -89,8 +90,8 @@ type Worker struct {
 	cancel     context.CancelFunc // ends the goroutines in background
 	closeOnce  sync.Once
 	failed     chan error
-	wake       chan struct{}              // wakes the reconcile loop
-	publish    chan struct{}              // wakes the status loop
+	wake       wakeup.Signal              // wakes the reconcile loop
+	publish    wakeup.Signal              // wakes the status loop
 	verifyJobs chan func(context.Context) // see verifyLoop
 	cutovers   cutoverJobs
 	publishing statetopic.Outage
@@ -119,8 +120,8 @@ func Open(ctx context.Context, cfg Config) (*Worker, error) {
 		closers: []func(){rt.offsets.Close},
 		local:   map[store.Unit]*assigned{},
 		failed:  make(chan error, 1),
-		wake:    make(chan struct{}, 1),
-		publish: make(chan struct{}, 1),
+		wake:    wakeup.New(),
+		publish: wakeup.New(),
 
 		verifyJobs: make(chan func(context.Context)),
 	}
@@ -309,13 +310,4 @@ func stopAll(ctx context.Context, runners []*runner) error {
 		}
 	}
 	return nil
-}
-
-// signal wakes the receiver of a channel with a buffer of one. Signals that it has not yet received
-// merge into one.
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }

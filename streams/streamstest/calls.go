@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/engine/driver"
+	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
 // callTimeout is how long a write waits for the next result of a streams.Call. On a cluster a failing call is retried
@@ -14,14 +15,9 @@ const callTimeout = 30 * time.Second
 
 // awaitCalls makes a driver wait for the calls that run in the background.
 func awaitCalls(cfg *driver.Config) {
-	woken := make(chan struct{}, 1)
+	woken := wakeup.New()
 	var last atomic.Pointer[error]
-	cfg.Wake = func() {
-		select {
-		case woken <- struct{}{}:
-		default:
-		}
-	}
+	cfg.Wake = woken.Raise
 	cfg.Report = func(err error) { last.Store(&err) }
 	cfg.Await = func() error {
 		select {

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
 const (
@@ -91,7 +92,7 @@ type Reader struct {
 	fetchBytes int // to request in a round, from all brokers together
 
 	calls     []*call       // outstanding, at most one for each broker
-	completed chan struct{} // signaled when a call ends
+	completed wakeup.Signal // signaled when a call ends
 	lookup    *lookup       // outstanding, or nil
 	refreshed time.Time     // when the last lookup ended
 
@@ -126,7 +127,7 @@ func NewReader(topic *Topic, cfg Config) *Reader {
 	if cfg.Select == nil {
 		cfg.Select = func(int32) (Range, bool) { return Range{From: At(Earliest), To: NoEnd}, true }
 	}
-	r := &Reader{topic: topic, cfg: cfg, completed: make(chan struct{}, 1)}
+	r := &Reader{topic: topic, cfg: cfg, completed: wakeup.New()}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	r.applyMetadata()
 	if r.known > 0 {
@@ -191,7 +192,7 @@ func (r *Reader) refresh(ctx context.Context) error {
 		r.startLookup()
 		await(ctx, r.lookup.done, retryBackoff)
 	}
-	if !isClosed(r.lookup.done) {
+	if !wakeup.IsClosed(r.lookup.done) {
 		return nil
 	}
 	err := r.lookup.err
@@ -242,14 +243,5 @@ func (r *Reader) interrupt(broker int32) {
 		if c.leader == broker && r.cfg.MaxWait > defaultMaxWait {
 			c.cancel()
 		}
-	}
-}
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
 	}
 }

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
 const (
@@ -95,10 +97,7 @@ func (r *Reader) startCall(leader int32, partitions []*partition, opts Options, 
 			})
 		}
 		close(c.done)
-		select {
-		case r.completed <- struct{}{}:
-		default:
-		}
+		r.completed.Raise()
 	})
 }
 
@@ -126,7 +125,7 @@ func (r *Reader) awaitAny(ctx context.Context) {
 		deadline = quiet
 	}
 	for ctx.Err() == nil && time.Now().Before(deadline) {
-		if slices.ContainsFunc(r.calls, func(c *call) bool { return isClosed(c.done) }) {
+		if slices.ContainsFunc(r.calls, func(c *call) bool { return wakeup.IsClosed(c.done) }) {
 			return
 		}
 		await(ctx, r.completed, time.Until(deadline))
@@ -151,7 +150,7 @@ func (r *Reader) quietUntil() time.Time {
 func (r *Reader) finishCalls() {
 	var fetched, memory int64
 	r.calls = slices.DeleteFunc(r.calls, func(c *call) bool {
-		if !isClosed(c.done) {
+		if !wakeup.IsClosed(c.done) {
 			return false
 		}
 		for i, p := range c.partitions {

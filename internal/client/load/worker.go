@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/kafka/wire"
+	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
 // job builds a worker's requests and parses their responses. next and handleResponse are called
@@ -43,8 +44,8 @@ type worker struct {
 	inFlight []time.Duration // scheduled times of the in-flight requests, oldest first
 	sent     bool            // the writer has sent its last request
 
-	slotFree chan struct{} // signalled when fewer than depth requests may be in flight
-	work     chan struct{} // signalled when a response may be pending
+	slotFree wakeup.Signal // signalled when fewer than depth requests may be in flight
+	work     wakeup.Signal // signalled when a response may be pending
 }
 
 func newWorker(t *recorder, conn net.Conn, j job, c *pacer, depth int) *worker {
@@ -54,8 +55,8 @@ func newWorker(t *recorder, conn net.Conn, j job, c *pacer, depth int) *worker {
 		job:      j,
 		pacer:    c,
 		depth:    depth,
-		slotFree: make(chan struct{}, 1),
-		work:     make(chan struct{}, 1),
+		slotFree: wakeup.New(),
+		work:     wakeup.New(),
 	}
 }
 
@@ -77,7 +78,7 @@ func (l *worker) run(ctx context.Context) error {
 	l.mu.Lock()
 	l.sent = true
 	l.mu.Unlock()
-	wake(l.work)
+	l.work.Raise()
 	reader.Wait()
 	l.job.end(l.inFlight)
 	l.pacer.missed()
@@ -85,14 +86,6 @@ func (l *worker) run(ctx context.Context) error {
 		return nil // any error was caused by the cancellation
 	}
 	return context.Cause(both)
-}
-
-// wake signals a channel of capacity 1 without blocking.
-func wake(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }
 
 // untimed is a placeholder for the scheduled send time of data whose latency is not recorded.
@@ -138,7 +131,7 @@ func (l *worker) write(ctx context.Context) error {
 				break
 			}
 		}
-		wake(l.work)
+		l.work.Raise()
 		all := frames // a copy, because WriteTo modifies the slice
 		if _, err := all.WriteTo(l.conn); err != nil {
 			return fmt.Errorf("writing to %s: %w", l.conn.RemoteAddr(), err)
@@ -199,7 +192,7 @@ func (l *worker) read(ctx context.Context) error {
 		l.mu.Unlock()
 		l.t.add(due, at, transferred)
 		if in.Buffered() == 0 { // process all buffered responses first, so that the writer can batch more requests
-			wake(l.slotFree)
+			l.slotFree.Raise()
 		}
 	}
 	return nil

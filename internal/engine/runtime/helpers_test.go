@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/engine/topology"
+	"ottla.dev/ottla/internal/sys/wakeup"
 	"ottla.dev/ottla/internal/test/leak"
 	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/ottlatest"
@@ -294,7 +295,7 @@ func (in *instance) await(ok func(Status) bool) (s Status) {
 	wait.For(in.bed, "a status", func() error {
 		if s = in.Status(); ok(s) {
 			return nil
-		} else if isClosed(in.done) {
+		} else if wakeup.IsClosed(in.done) {
 			in.bed.Fatalf("Run returned %v", in.err)
 		}
 		return fmt.Errorf("status %+v", s)

@@ -13,6 +13,7 @@ import (
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/engine/task"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
 // errFinished ends the session of a bounded run.
@@ -154,7 +155,7 @@ func (s *session) monitor(ctx context.Context, c *conn, loaded <-chan struct{}) 
 	for checked := time.Now(); retry.Sleep(ctx, s.cfg.Shared.UntilNext(pause)) == nil; {
 		// An instance whose own tasks have ended stays until all tasks have, so it can still take over from an instance
 		// that fails.
-		if s.options.Bounded && s.endedHere() && isClosed(loaded) {
+		if s.options.Bounded && s.endedHere() && wakeup.IsClosed(loaded) {
 			if ended, err := s.ended(ctx, group); err != nil {
 				return err
 			} else if ended {
@@ -181,15 +182,6 @@ func (s *session) monitor(ctx context.Context, c *conn, loaded <-chan struct{}) 
 		}
 	}
 	return nil
-}
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
 }
 
 // endedHere reports whether all active tasks of this instance have reached the end of a bounded run.

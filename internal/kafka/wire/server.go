@@ -13,6 +13,7 @@ import (
 
 	"ottla.dev/ottla/internal/sys/metric"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
 // Handler serves requests.
@@ -262,14 +263,7 @@ func transient(err error) bool {
 	return errors.As(err, &ne) && ne.Timeout()
 }
 
-func (s *Server) stopped() bool {
-	select {
-	case <-s.stop:
-		return true
-	default:
-		return false
-	}
-}
+func (s *Server) stopped() bool { return wakeup.IsClosed(s.stop) }
 
 // accept starts serving a connection, or closes it if it exceeds a limit.
 func (s *Server) accept(nc net.Conn) {

@@ -143,16 +143,8 @@ func asBytes(ids []model.UUID) [][16]byte {
 
 // LogDirFailed triggers an immediate heartbeat that reports a failed log directory.
 func (l *Link) LogDirFailed() {
-	wake(l.failure)
-	wake(l.heartbeatNow)
-}
-
-// wake signals a channel of capacity 1 without blocking.
-func wake(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
+	l.failure.Raise()
+	l.heartbeatNow.Raise()
 }
 
 // watchFailure stops the broker if it cannot report a failed log directory to the controller within

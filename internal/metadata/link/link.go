@@ -32,6 +32,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/metadata/quorum"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
 // Controller sends requests to the active controller, which may be local or remote.
@@ -131,10 +132,10 @@ type Link struct {
 	// left is closed when the controller allows the broker to shut down.
 	left chan struct{}
 	// heartbeatNow triggers an immediate heartbeat. failure starts the deadline for reporting
-	// failed log directories. Both have capacity 1.
-	heartbeatNow, failure chan struct{}
-	// contactRestored signals a heartbeat that was accepted after the lease had expired. It has capacity 1.
-	contactRestored chan struct{}
+	// failed log directories.
+	heartbeatNow, failure wakeup.Signal
+	// contactRestored signals a heartbeat that was accepted after the lease had expired.
+	contactRestored wakeup.Signal
 	// watchLease starts the goroutines that keep the lease. A node that is the only voter never needs them.
 	watchLease func()
 
@@ -156,12 +157,12 @@ func New(cfg Config) *Link {
 		serve:        make(chan struct{}),
 		leave:        make(chan struct{}),
 		left:         make(chan struct{}),
-		heartbeatNow: make(chan struct{}, 1),
-		failure:      make(chan struct{}, 1),
+		heartbeatNow: wakeup.New(),
+		failure:      wakeup.New(),
 		at:           model.NoOffset,
 		changed:      make(chan struct{}),
 
-		contactRestored: make(chan struct{}, 1),
+		contactRestored: wakeup.New(),
 	}
 }
 
@@ -318,7 +319,7 @@ func (l *Link) tail(ctx context.Context) error {
 		// The controller allows a new topic with the same name only after this broker has confirmed the deletion, so
 		// report the new offset at once.
 		if deletesTopic(delta) {
-			wake(l.heartbeatNow)
+			l.heartbeatNow.Raise()
 		}
 	}
 }
@@ -343,7 +344,7 @@ func (l *Link) markApplied(img *image.Image) {
 		l.several = several
 	})
 	if more {
-		wake(l.heartbeatNow)
+		l.heartbeatNow.Raise()
 	}
 }
 

@@ -32,7 +32,7 @@ func (l *Link) heartbeatAccepted(sent time.Time) {
 	case l.cfg.Cluster.OnlyVoter():
 		lease.waive()
 	case lease.Expired():
-		wake(l.contactRestored)
+		l.contactRestored.Raise()
 	default:
 		lease.extend(sent)
 		l.watchLease()

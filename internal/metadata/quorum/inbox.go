@@ -8,6 +8,7 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"ottla.dev/ottla/internal/metadata/controller"
+	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
 // The Raft node and the controller have no locks: a single goroutine, the loop (loop.go), owns them. Request handlers,
@@ -51,7 +52,7 @@ func (c *call) changesMembers() bool {
 
 // inbox queues work for the loop goroutine. None of its methods block.
 type inbox struct {
-	ready chan struct{} // capacity 1; signals that work is queued
+	ready wakeup.Signal // signals that work is queued
 
 	mu     sync.Mutex
 	calls  []*call
@@ -59,14 +60,6 @@ type inbox struct {
 	local  []*pb.Message // from the writer, never dropped
 	events []func()      // run on the loop goroutine
 	closed bool
-}
-
-// wake makes the loop run. A signal that is already pending is enough, because the loop takes everything.
-func (b *inbox) wake() {
-	select {
-	case b.ready <- struct{}{}:
-	default:
-	}
 }
 
 // call queues a request, or returns ErrBusy or ErrClosed.
@@ -82,7 +75,7 @@ func (b *inbox) call(c *call) error {
 	}
 	b.calls = append(b.calls, c)
 	b.mu.Unlock()
-	b.wake()
+	b.ready.Raise()
 	return nil
 }
 
@@ -92,7 +85,7 @@ func (b *inbox) fromPeer(m *pb.Message) {
 		b.peers = append(b.peers, m)
 	}
 	b.mu.Unlock()
-	b.wake()
+	b.ready.Raise()
 }
 
 // fromWriter delivers the writer's results. The events run before the messages are processed.
@@ -101,7 +94,7 @@ func (b *inbox) fromWriter(msgs []*pb.Message, events ...func()) {
 	b.local = append(b.local, msgs...)
 	b.events = append(b.events, events...)
 	b.mu.Unlock()
-	b.wake()
+	b.ready.Raise()
 }
 
 // post schedules f to run on the loop goroutine.

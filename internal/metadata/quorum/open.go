@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
 // This file starts and closes a controller's quorum member. Its state is spread over a snapshot, the metadata log, the
@@ -45,7 +46,7 @@ func Open(cfg Config) (*Quorum, error) {
 		observers: make(map[observerKey]Observer),
 		conflicts: conflictReports{nodes: map[model.NodeID]conflictReport{}},
 	}
-	q.inbox.ready = make(chan struct{}, 1)
+	q.inbox.ready = wakeup.New()
 	if err := q.open(); err != nil {
 		return nil, fmt.Errorf("metadata log in %s: %w", q.dir, errors.Join(err, q.closeFiles()))
 	}
@@ -84,7 +85,7 @@ func (q *Quorum) open() error {
 		onInstall:          q.onInstall,
 		onSnapshotRecorded: q.onSnapshotRecorded,
 		onFull:             q.onFull,
-		ready:              make(chan struct{}, 1),
+		ready:              wakeup.New(),
 		keep:               uint64(cfg.KeepEntries),
 	}
 	// f is set if the state must be derived from the metadata log: the directory is new, or Apache Kafka wrote it last.

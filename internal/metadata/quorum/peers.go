@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/wire"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
 // This file is the client side of the protocol between controllers; handler.go is the server. If voter 3 is slow or
@@ -64,7 +65,7 @@ type peerConn struct {
 	p  *Peers
 	to Voter // guarded by Peers.mu
 
-	wake chan struct{} // capacity 1; signals that frames are queued
+	wake wakeup.Signal // signals that frames are queued
 
 	mu      sync.Mutex
 	queue   [][]byte
@@ -94,7 +95,7 @@ func (p *Peers) Send(to Voter, frame []byte, urgent bool) {
 	p.mu.Lock()
 	l := p.conns[k]
 	if l == nil {
-		l = &peerConn{p: p, wake: make(chan struct{}, 1)}
+		l = &peerConn{p: p, wake: wakeup.New()}
 		p.conns[k] = l
 	}
 	// A voter's address can change. The next dial uses the newest address.
@@ -111,10 +112,7 @@ func (p *Peers) Send(to Voter, frame []byte, urgent bool) {
 		l.running = true
 		p.runs.Go(l.run)
 	}
-	select {
-	case l.wake <- struct{}{}:
-	default:
-	}
+	l.wake.Raise()
 }
 
 // run maintains the connection until Close. Frames that cannot be sent are dropped, because they

@@ -55,7 +55,7 @@ func readProducerFloor(fsys vfs.FS, dir string) (int64, error) {
 func (q *Quorum) raiseProducerFloor(floor int64) {
 	for old := q.producerFloor.Load(); floor > old; old = q.producerFloor.Load() {
 		if q.producerFloor.CompareAndSwap(old, floor) {
-			q.inbox.wake()
+			q.inbox.ready.Raise()
 		}
 	}
 }

@@ -381,7 +381,7 @@ func (q *Quorum) Observe(id model.NodeID, dir model.UUID, offset model.Offset) {
 	q.observers[k] = o
 	q.observersMu.Unlock()
 	if !known {
-		q.inbox.wake() // the loop may have stopped writing NoOps
+		q.inbox.ready.Raise() // the loop may have stopped writing NoOps
 	}
 }
 

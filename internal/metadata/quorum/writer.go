@@ -17,6 +17,7 @@ import (
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
 // Raft requires a vote or an entry to be on disk before the voter tells another node about it. If the loop goroutine
@@ -70,7 +71,7 @@ type writer struct {
 	// onFull runs on the loop goroutine each time an append fails because the disk is full.
 	onFull func()
 
-	ready chan struct{} // capacity 1
+	ready wakeup.Signal
 	mu    sync.Mutex
 	jobs  []job
 }
@@ -79,10 +80,7 @@ func (w *writer) submit(j job) {
 	w.mu.Lock()
 	w.jobs = append(w.jobs, j)
 	w.mu.Unlock()
-	select {
-	case w.ready <- struct{}{}:
-	default:
-	}
+	w.ready.Raise()
 }
 
 func (w *writer) take() []job {

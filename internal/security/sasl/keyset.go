@@ -25,6 +25,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/sys/httptransport"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
 const (
@@ -49,7 +50,7 @@ type keySet struct {
 	retry, maxRetry time.Duration // initial and maximum backoff after a failed load
 	now             func() time.Time
 	log             *slog.Logger
-	wanted          chan struct{} // capacity 1; signals that a token had an unknown key ID
+	wanted          wakeup.Signal // signals that a token had an unknown key ID
 
 	mu      sync.RWMutex
 	keys    map[string]crypto.PublicKey // by key id
@@ -69,7 +70,7 @@ func newKeySet(s *config.Config, cfg *Config) (*keySet, error) {
 		refresh:  config.Span(s.Long(config.SASLOAuthBearerJWKSEndpointRefreshMs), time.Millisecond),
 		retry:    config.Span(s.Long(config.SASLOAuthBearerJWKSEndpointRetryBackoffMs), time.Millisecond),
 		maxRetry: config.Span(s.Long(config.SASLOAuthBearerJWKSEndpointRetryBackoffMaxMs), time.Millisecond),
-		now:      cfg.Now, log: cfg.Log, wanted: make(chan struct{}, 1),
+		now:      cfg.Now, log: cfg.Log, wanted: wakeup.New(),
 	}
 	login := cfg.Settings.Login(cfg.Listener, config.OAuthBearer)
 	if login != nil && cfg.ClientTLS != nil && u.Scheme != "file" {
@@ -229,10 +230,7 @@ func (k *keySet) find(t *jwt.Token) (any, error) {
 		}
 	}
 	if since := k.now().Sub(k.loaded); since >= expedited || since < 0 {
-		select {
-		case k.wanted <- struct{}{}:
-		default:
-		}
+		k.wanted.Raise()
 	}
 	return nil, errUnknownKey
 }

@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/internal/client/statetopic"
 	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
 // catalogWait is how long a fetch waits for a change of the catalog.
@@ -153,14 +154,14 @@ func (w *catalogWatch) load(ctx context.Context, c *followedCatalog) error {
 // A followedCatalog is a catalog that a follower keeps up to date.
 type followedCatalog struct {
 	follower *statetopic.Follower
-	changed  chan struct{}
+	changed  wakeup.Signal
 
 	mu      sync.Mutex
 	catalog catalog.Catalog
 }
 
 func followCatalog(cfg Config) (_ *followedCatalog, err error) {
-	c := &followedCatalog{changed: make(chan struct{}, 1)}
+	c := &followedCatalog{changed: wakeup.New()}
 	apply := func(records []*kgo.Record) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -169,10 +170,7 @@ func followCatalog(cfg Config) (_ *followedCatalog, err error) {
 				cfg.Log.Warn("skipping a record of the catalog", "error", err)
 			}
 		}
-		select {
-		case c.changed <- struct{}{}:
-		default:
-		}
+		c.changed.Raise()
 	}
 	c.follower, err = statetopic.Follow(statetopic.Config{
 		Topic:   catalog.Topic,

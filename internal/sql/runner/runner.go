@@ -33,6 +33,7 @@ import (
 	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/sql/function"
 	"ottla.dev/ottla/internal/sys/metric"
+	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
 // Config configures a runner. Zero values of the numbers mean the defaults of package runtime.
@@ -65,7 +66,7 @@ type Runner struct {
 	state  *stateDir
 	stop   context.CancelFunc
 	done   chan struct{}
-	wake   chan struct{} // requests a report
+	wake   wakeup.Signal // requests a report
 
 	functions func() function.Index // builds it for the first query
 	reporting statetopic.Outage
@@ -85,7 +86,7 @@ func Start(cfg Config) (*Runner, error) {
 		queries: map[string]*query{},
 		applied: -1,
 		done:    make(chan struct{}),
-		wake:    make(chan struct{}, 1),
+		wake:    wakeup.New(),
 	}
 	r.state = &stateDir{parent: cfg.StateDir, memory: cfg.Memory}
 	r.witness.runner = r
@@ -225,12 +226,7 @@ func (r *Runner) runQuery(ctx context.Context, q *query) {
 	}
 }
 
-func (r *Runner) requestReport() {
-	select {
-	case r.wake <- struct{}{}:
-	default:
-	}
-}
+func (r *Runner) requestReport() { r.wake.Raise() }
 
 // snapshot returns the queries, and the offset that they reflect.
 func (r *Runner) snapshot() (queries []*query, applied int64, readErr error) {

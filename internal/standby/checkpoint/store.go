@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
 // ErrStale means that a checkpoint was not saved, because it may be older than the stored checkpoint. The caller should
@@ -32,7 +33,7 @@ const reopenPause = time.Second
 type Store struct {
 	options []kgo.Opt
 	log     *slog.Logger
-	changed chan struct{}
+	changed wakeup.Signal
 
 	cancel context.CancelFunc
 	done   chan struct{}
@@ -46,11 +47,11 @@ func OpenStore(ctx context.Context, options []kgo.Opt, log *slog.Logger) (*Store
 	s := &Store{
 		options: options,
 		log:     cmp.Or(log, slog.New(slog.DiscardHandler)),
-		changed: make(chan struct{}, 1),
+		changed: wakeup.New(),
 		done:    make(chan struct{}),
 	}
 	var err error
-	s.view, err = openView(ctx, s.options, s.log, s.notify)
+	s.view, err = openView(ctx, s.options, s.log, s.changed.Raise)
 	if err != nil {
 		return nil, err
 	}
@@ -78,14 +79,14 @@ func (s *Store) run(ctx context.Context) {
 // reopen replaces the view, retrying until it succeeds. It returns nil if ctx ends first.
 func (s *Store) reopen(ctx context.Context) *view {
 	for retry.Sleep(ctx, reopenPause) == nil {
-		v, err := openView(ctx, s.options, s.log, s.notify)
+		v, err := openView(ctx, s.options, s.log, s.changed.Raise)
 		if err != nil {
 			continue // Problem still reports the loss
 		}
 		s.mu.Lock()
 		s.view = v
 		s.mu.Unlock()
-		s.notify()
+		s.changed.Raise()
 		return v
 	}
 	return nil
@@ -95,13 +96,6 @@ func (s *Store) current() *view {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.view
-}
-
-func (s *Store) notify() {
-	select {
-	case s.changed <- struct{}{}:
-	default:
-	}
 }
 
 // Close stops following the topic.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
 // A Policy says how long to wait for a store, and how to retry.
@@ -122,13 +123,8 @@ func watch[T any](ctx context.Context, timeout time.Duration, call func(context.
 		err    error
 	}
 	done := make(chan outcome, 1)
-	progressed := make(chan struct{}, 1)
-	report := func() {
-		select {
-		case progressed <- struct{}{}:
-		default:
-		}
-	}
+	progressed := wakeup.New()
+	report := progressed.Raise
 	go func() {
 		result, err := call(WithProgress(ctx, report))
 		done <- outcome{result, err}

@@ -33,3 +33,13 @@ func (s Signal) Await(ctx context.Context, limit time.Duration) {
 	case <-ctx.Done():
 	}
 }
+
+// IsClosed reports, without waiting, whether a channel that announces an end by being closed has done so.
+func IsClosed(done <-chan struct{}) bool {
+	select {
+	case <-done:
+		return true
+	default:
+		return false
+	}
+}

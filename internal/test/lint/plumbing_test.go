@@ -12,6 +12,7 @@ func TestSmallJobsHaveOneImplementation(t *testing.T) {
 		{`%x-%x-%x`, "", "github.com/google/uuid"},
 		{`\x1b[K`, "internal/cli/output", "output.Progress"},
 		{`yaml.NewEncoder`, "internal/text/yamltext", "yamltext.Append"},
+		{`os.CreateTemp("", `, "internal/sys/vfs", "vfs.CreateUnnamed"},
 		{`"%s and %d more"`, "internal/text/human", "human.List"},
 	}
 	for name, text := range textFiles(t) {

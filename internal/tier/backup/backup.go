@@ -39,6 +39,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/sys/metric"
 	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/sys/wakeup"
 	"ottla.dev/ottla/internal/tier/point"
 )
 
@@ -91,7 +92,7 @@ func New(cfg Config) *Service {
 	})
 	s.worker.Service = s
 	s.coordinator.Service = s
-	s.coordinator.wake = make(chan struct{}, 1)
+	s.coordinator.wake = wakeup.New()
 	s.history.store = cfg.Store
 	s.history.cluster = cfg.ClusterID
 	s.history.self = func() history.History { return history.Of(cfg.Broker.Image(), cfg.ClusterID) }

@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/metadata/backupop"
 	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/sys/wakeup"
 	"ottla.dev/ottla/internal/text/errcode"
 	"ottla.dev/ottla/internal/tier/point"
 )
@@ -48,7 +49,7 @@ var errDeposed = errcode.Errorf(errcode.CoordinatorMoved,
 type coordinator struct {
 	*Service
 
-	wake         chan struct{}
+	wake         wakeup.Signal
 	done, failed atomic.Int64
 
 	// These fields belong to the goroutine of run.
@@ -103,10 +104,7 @@ func (c *coordinator) request() (backupop.Ticket, error) {
 		c.pending.progress.Queued = c.running
 		c.jobs = append(c.jobs[max(0, len(c.jobs)-jobsKept):], c.pending)
 	}
-	select {
-	case c.wake <- struct{}{}:
-	default:
-	}
+	c.wake.Raise()
 	return backupop.Ticket{Coordinator: int32(self), Token: c.pending.token}, nil
 }
 

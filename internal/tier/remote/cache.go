@@ -170,10 +170,7 @@ func (r *Reader) threads() int { return int(r.cfg.Settings().Int(config.RemoteLo
 func (r *Reader) addLocked(q request) *item {
 	it := &item{key: q.key, ahead: q.ahead}
 	r.items[q.key] = it
-	select {
-	case r.filled <- struct{}{}:
-	default:
-	}
+	r.filled.Raise()
 	return it
 }
 

@@ -28,6 +28,7 @@ import (
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
 // Config holds the dependencies of a Reader. Dirs, Memory and Metrics are optional.
@@ -59,7 +60,7 @@ type Reader struct {
 	failureLog, diskLog  rate.Sometimes
 
 	// filled tells Run that the cache is no longer empty.
-	filled chan struct{}
+	filled wakeup.Signal
 
 	mu     sync.Mutex
 	items  map[key]*item
@@ -83,7 +84,7 @@ func New(cfg Config) *Reader {
 		cfg:    cfg,
 		disks:  newDisks(cfg.FS, cfg.Dirs),
 		quota:  rate.NewLimiter(rate.Inf, quotaBurst),
-		filled: make(chan struct{}, 1),
+		filled: wakeup.New(),
 		items:  map[key]*item{},
 	}
 	r.ctx, r.cancel = context.WithCancel(context.Background())

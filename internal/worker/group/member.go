@@ -28,6 +28,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/statetopic"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/sys/wakeup"
 	"ottla.dev/ottla/internal/worker/store"
 )
 
@@ -66,7 +67,7 @@ type Config struct {
 // concurrently.
 type Member struct {
 	cfg    Config
-	rejoin chan struct{}
+	rejoin wakeup.Signal
 
 	mu         sync.Mutex
 	id         string
@@ -77,21 +78,14 @@ type Member struct {
 }
 
 // New returns a member that has not joined yet.
-func New(cfg Config) *Member { return &Member{cfg: cfg, rejoin: make(chan struct{}, 1)} }
+func New(cfg Config) *Member { return &Member{cfg: cfg, rejoin: wakeup.New()} }
 
 // Rejoin requests a rebalance, unless the member has already left the given generation.
 func (m *Member) Rejoin(generation int32) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if generation == m.generation {
-		m.wake()
-	}
-}
-
-func (m *Member) wake() {
-	select {
-	case m.rejoin <- struct{}{}:
-	default:
+		m.rejoin.Raise()
 	}
 }
 
@@ -341,7 +335,7 @@ func (m *Member) Confirm(ctx context.Context) error {
 		// unless it has done so since the request.
 		m.confirmed = later(m.confirmed, sent)
 		if err != nil && req.Generation == m.generation {
-			m.wake()
+			m.rejoin.Raise()
 		}
 		return nil
 	case errors.Is(err, kerr.UnknownMemberID):
@@ -374,7 +368,7 @@ func (m *Member) lose(reason string) {
 		m.cfg.Log.Warn("group membership lost; stopping all tasks and joining again",
 			"group", m.cfg.Group, "reason", reason)
 		m.cfg.Apply(Plan{})
-		m.wake()
+		m.rejoin.Raise()
 	}
 }
 

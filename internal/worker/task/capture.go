@@ -258,12 +258,7 @@ func (s *source) Report(tables []connectstatus.Table, requests []connectstatus.R
 }
 
 // TablesChanged implements repair.TableWatcher.
-func (s *source) TablesChanged() {
-	select {
-	case s.tablesChanged <- struct{}{}:
-	default:
-	}
-}
+func (s *source) TablesChanged() { s.tablesChanged.Raise() }
 
 func (s *source) HasOutbox() bool { return slices.ContainsFunc(s.pipeline.steps, step.isOutbox) }
 

@@ -17,6 +17,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/client/repair"
+	"ottla.dev/ottla/internal/sys/wakeup"
 	"ottla.dev/ottla/internal/worker/store"
 )
 
@@ -61,7 +62,7 @@ type source struct {
 
 	capture       *Capture
 	background    sync.WaitGroup // sweeps and requests
-	tablesChanged chan struct{}  // nil without Config.WatchTables
+	tablesChanged wakeup.Signal  // nil without Config.WatchTables
 
 	connected atomic.Bool
 	settled   *time.Timer // reports a connected source without work as healthy
@@ -96,7 +97,7 @@ func runSource(ctx context.Context, cfg Config, p *pipeline) error {
 	graceCtx, end := Linger(running, cfg.Grace)
 	defer end()
 	s := &source{Config: cfg, pipeline: p, graceCtx: graceCtx, fail: fail, topics: map[string]*topic{}}
-	s.buffer = &buffer{limit: cfg.Producer.Config.Int("buffer.memory"), freed: make(chan struct{}, 1)}
+	s.buffer = &buffer{limit: cfg.Producer.Config.Int("buffer.memory"), freed: wakeup.New()}
 	s.window = s.newWindow()
 	s.capture = &Capture{Config: cfg, source: s, running: running}
 	cfg.Meter.buffer.Store(s.buffer)
@@ -121,7 +122,7 @@ func runSource(ctx context.Context, cfg Config, p *pipeline) error {
 	}
 
 	if cfg.WatchTables != nil {
-		s.tablesChanged = make(chan struct{}, 1)
+		s.tablesChanged = wakeup.New()
 		s.background.Go(func() { cfg.WatchTables(running, s.tablesChanged) })
 	}
 	var committer sync.WaitGroup
@@ -472,14 +473,14 @@ func (s *source) Reject(where string, cause error) error {
 type buffer struct {
 	limit int64
 	used  atomic.Int64
-	freed chan struct{}
+	freed wakeup.Signal
 }
 
 func (b *buffer) full() bool { return b.used.Load() >= b.limit }
 
 // wait returns when there is room or one of the contexts has ended.
 func (b *buffer) wait(ctx, graceCtx context.Context) {
-	defer b.signal() // for another waiter
+	defer b.freed.Raise() // for another waiter
 	for b.full() {
 		select {
 		case <-b.freed:
@@ -494,13 +495,6 @@ func (b *buffer) wait(ctx, graceCtx context.Context) {
 func (b *buffer) release(n int64) {
 	// Waking the source at three quarters lets it emit a run of records, not one per wake-up.
 	if used, mark := b.used.Add(-n), b.limit/4*3; used < mark && used+n >= mark {
-		b.signal()
-	}
-}
-
-func (b *buffer) signal() {
-	select {
-	case b.freed <- struct{}{}:
-	default:
+		b.freed.Raise()
 	}
 }
