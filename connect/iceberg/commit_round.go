@@ -56,7 +56,7 @@ func (r *round) commit(ctx context.Context, t *table) {
 	if errors.As(err, new(attemptError)) && r.sink.concernsOneTable(err) && !isRevoked {
 		t.commitErr = err
 		t.commitFailedAt = time.Now()
-		t.warn(warnCommit, iceberg.WarnCommit+err.Error())
+		t.warn(warnCommit, "cannot commit: "+err.Error())
 		// concernsOneTable is true only in a sink that copies a database, and such a sink always upserts. Upserts keep
 		// the last change of each key in the temporary store. t.rows has only the rows that the failed attempt made
 		// from these changes, and the next attempt makes them again.

@@ -65,7 +65,7 @@ func (t *table) tick(ctx context.Context, commitInterval time.Duration) error {
 	err := t.loadOnce(ctx)
 	// An outage of the catalog does not fail an idle table, which is loaded again at its next tick.
 	if errors.Is(err, iceberg.ErrUnavailable) {
-		t.warn(warnRetry, iceberg.WarnUnreachable+err.Error())
+		t.warn(warnRetry, "cannot reach the catalog: "+err.Error())
 		return nil
 	} else if err != nil {
 		return err
@@ -103,7 +103,7 @@ func (t *table) runMaintenance(
 		err = errors.Join(err, t.adopt(next))
 	}
 	if err != nil {
-		t.warn(warnMaintenance, iceberg.WarnMaintenance+err.Error())
+		t.warn(warnMaintenance, "maintenance failed: "+err.Error())
 		return
 	}
 	delete(t.warnings, warnMaintenance)

@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/internal/iceberg"
 )
 
 // Each table tracks the Kafka partitions that it gets records from, to write each record once. Say a table has offsets
@@ -93,7 +92,7 @@ func (t *table) add(ctx context.Context, r *connect.SinkRecord) error {
 	// error pauses its topic.
 	if t.commitErr != nil {
 		// The error is not wrapped, so that it can never count as a badRecordError and get this record skipped.
-		return fmt.Errorf("%s%s", iceberg.WarnCommit, t.commitErr.Error())
+		return fmt.Errorf("cannot commit: %s", t.commitErr.Error())
 	}
 	if t.addFailed { // the record may be delivered again, after the user has altered the table for it
 		if err := t.refresh(ctx); err != nil {

@@ -4,10 +4,12 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/iceberg"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/warnlist"
 )
 
@@ -17,16 +19,21 @@ import (
 // maxWarnings keeps the status of a task with many tables small.
 const maxWarnings = 10
 
-// The causes of warnings, which are the keys of table.warnings. A table has at most one warning for each cause.
+// The causes of warnings, besides iceberg.RolledBack. They are the keys of table.warnings, so a table has at most one
+// warning for each cause.
 const (
-	warnRetry       = "retry"
-	warnMaintenance = "maintenance"
-	warnRollback    = "rollback"
-	warnHistory     = "history"
-	warnSuccessor   = "successor"
-	warnCommit      = "commit"
-	warnCase        = "case"
+	warnRetry       finding.Kind = "retry"
+	warnMaintenance finding.Kind = "maintenance"
+	warnHistory     finding.Kind = "history"
+	warnSuccessor   finding.Kind = "successor"
+	warnCommit      finding.Kind = "commit"
+	warnCase        finding.Kind = "case"
 )
+
+// A findingHost is the connect.Host of Ottla's worker, which also publishes the findings behind a task's warnings.
+type findingHost interface {
+	ReportFindings(connect.Progress, []finding.Finding)
+}
 
 // report publishes the task's warnings and these gauges:
 //
@@ -40,13 +47,16 @@ func (s *sink) report() {
 	gauges := map[string]float64{"buffered_records": 0, "unrouted_records": float64(s.unrouted)}
 	progress := connect.Progress{Gauges: gauges}
 	rowsKnown := true
+	var found []finding.Finding
 	for _, name := range slices.Sorted(maps.Keys(s.tables)) {
 		t := s.tables[name]
 		if !t.addGauges(gauges) {
 			rowsKnown = false
 		}
-		for _, warning := range t.allWarnings() {
-			progress.Warnings = append(progress.Warnings, iceberg.TableWarning(name, warning))
+		for _, f := range t.findings() {
+			f.Subject = name
+			found = append(found, f)
+			progress.Warnings = append(progress.Warnings, iceberg.TableWarning(f))
 		}
 	}
 	progress.Warnings = warnlist.Limit(progress.Warnings, maxWarnings, warnlist.NotShown)
@@ -54,17 +64,25 @@ func (s *sink) report() {
 	if !rowsKnown {
 		delete(gauges, "table_rows")
 	}
-	s.env.Host.Report(progress)
+	if host, ok := s.env.Host.(findingHost); ok {
+		host.ReportFindings(progress, found[:len(progress.Warnings)])
+	} else {
+		s.env.Host.Report(progress)
+	}
 }
 
-// allWarnings returns the losses that the table stores, the losses that are yet to be stored, and the other warnings.
+// findings returns the losses that the table stores, the losses that are yet to be stored, and the other warnings.
 // A loss is a lasting reason why the table differs from its topics, such as a skipped record.
-func (t *table) allWarnings() []string {
-	warnings := slices.Clone(t.incomplete)
+func (t *table) findings() (found []finding.Finding) {
+	losses := slices.Clone(t.incomplete)
 	for _, cause := range slices.Sorted(maps.Values(t.losses)) {
-		warnings = append(warnings, "it "+iceberg.IncompletePhrase+": "+cause)
+		losses = append(losses, "it "+iceberg.IncompletePhrase+": "+cause)
 	}
-	return append(warnings, slices.Sorted(maps.Values(t.warnings))...)
+	for _, loss := range losses {
+		found = append(found, finding.Finding{Kind: iceberg.Incomplete, Level: finding.Warn, What: loss})
+	}
+	byText := func(a, b finding.Finding) int { return strings.Compare(a.What, b.What) }
+	return append(found, slices.SortedFunc(maps.Values(t.warnings), byText)...)
 }
 
 // addGauges adds the table's figures to gauges. It returns false if the table has metadata that does not show the
@@ -92,13 +110,13 @@ func (t *table) addGauges(gauges map[string]float64) (rowsKnown bool) {
 func (t *table) warnOfRollback() {
 	for _, m := range t.offsets.Partitions {
 		if m.RolledBack {
-			t.warn(warnRollback,
+			t.warn(iceberg.RolledBack,
 				"the table was rolled back, and lacks records until the connector's offsets are reset; "+
 					"to continue without them, remove the table property "+t.offsetsProperty)
 			return
 		}
 	}
-	delete(t.warnings, warnRollback)
+	delete(t.warnings, iceberg.RolledBack)
 }
 
 // warnOfCase reports columns whose names differ only in case.
@@ -114,9 +132,13 @@ func (t *table) warnOfCase() {
 }
 
 // warn logs a condition when it starts, and shows it in the status until it is deleted from t.warnings.
-func (t *table) warn(cause, message string) {
-	if t.warnings[cause] == "" {
+func (t *table) warn(cause finding.Kind, message string) {
+	if _, isKnown := t.warnings[cause]; !isKnown {
 		t.env.Log.Warn(message, "table", t.settings.name.String())
 	}
-	t.warnings[cause] = message
+	level := finding.Warn
+	if cause == warnRetry || cause == warnMaintenance || cause == warnCommit {
+		level = finding.Bad
+	}
+	t.warnings[cause] = finding.Finding{Kind: cause, Level: level, What: message}
 }

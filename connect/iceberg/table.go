@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/iceberg/maintain"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 const (
@@ -85,7 +86,7 @@ type table struct {
 
 	maintainedAt time.Time
 	duplicates   int64
-	warnings     map[string]string // by cause
+	warnings     map[finding.Kind]finding.Finding
 	losses       map[string]string // the properties that storeLosses has yet to set
 	incomplete   []string          // the warnings for the losses that meta already stores
 }
@@ -105,7 +106,7 @@ func openTable(ctx context.Context, env connect.Env, catalog iceberg.Catalog, s 
 		assigned:        map[connect.TopicPartition]*source{},
 		maintainedAt:    time.Now(),
 		losses:          map[string]string{},
-		warnings:        map[string]string{},
+		warnings:        map[finding.Kind]finding.Finding{},
 	}
 	if err := t.load(ctx); err != nil {
 		return nil, fmt.Errorf("table %s: %w", s.name, err)
@@ -271,7 +272,7 @@ func (t *table) retry(ctx context.Context, operation func() error) error {
 		}
 		// Conflicts are normal if several tasks write to a table, and need no warning.
 		if !conflict {
-			t.warn(warnRetry, iceberg.WarnRetrying+err.Error())
+			t.warn(warnRetry, "retrying after an error of the catalog: "+err.Error())
 			t.report()
 		}
 		// The jitter of the backoff keeps tasks from conflicting again.

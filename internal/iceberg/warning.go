@@ -1,34 +1,18 @@
 package iceberg
 
-import (
-	"slices"
-	"strings"
-)
+import "ottla.dev/ottla/internal/text/finding"
 
-// This file has the form of the sink's warnings about tables. The health checks read them from a task's status.
+// The sink reports each problem of a table twice in its task's status: as a warning for people, and as a finding for
+// the health checks and commands. The finding's subject is the table, and its level is Bad if commits or maintenance
+// fail.
 
-// The starts of the warnings that an operation on a table fails. The error follows.
+// The kinds of the sink's findings that mean that a table lacks records of its topics.
 const (
-	WarnUnreachable = "cannot reach the catalog: "
-	WarnRetrying    = "retrying after an error of the catalog: "
-	WarnCommit      = "cannot commit: "
-	WarnMaintenance = "maintenance failed: "
+	// Incomplete means that the sink has skipped or missed changes; see IncompleteProperty.
+	Incomplete finding.Kind = "incomplete"
+	// RolledBack means that another engine has rolled the table back to before the connector's offsets.
+	RolledBack finding.Kind = "rollback"
 )
 
-const tableWarningPrefix = "table "
-
-// TableWarning returns a warning with the name of its table.
-func TableWarning(table, text string) string { return tableWarningPrefix + table + ": " + text }
-
-// ParseTableWarning is the inverse of TableWarning.
-func ParseTableWarning(warning string) (table, text string, ok bool) {
-	rest, prefixed := strings.CutPrefix(warning, tableWarningPrefix)
-	table, text, separated := strings.Cut(rest, ": ")
-	return table, text, prefixed && separated
-}
-
-// IsFailureWarning reports whether the text of a warning means that commits or maintenance fail.
-func IsFailureWarning(text string) bool {
-	starts := []string{WarnUnreachable, WarnRetrying, WarnCommit, WarnMaintenance}
-	return slices.ContainsFunc(starts, func(start string) bool { return strings.HasPrefix(text, start) })
-}
+// TableWarning returns the warning that accompanies a finding of the sink.
+func TableWarning(f finding.Finding) string { return "table " + f.Subject + ": " + f.What }

@@ -233,6 +233,12 @@ func (r *runner) status() store.State {
 	for i := range d.Warnings {
 		d.Warnings[i] = r.redact(d.Warnings[i])
 	}
+	d.Findings = slices.Clone(d.Findings)
+	for i, f := range d.Findings {
+		d.Findings[i].Subject = r.redact(f.Subject)
+		d.Findings[i].What = r.redact(f.What)
+		d.Findings[i].Fix = r.redact(f.Fix)
+	}
 	d.Tables = slices.Clone(d.Tables)
 	for i := range d.Tables {
 		d.Tables[i].Detail = fmt.Sprintf("%.*s", maxDetail, r.redact(d.Tables[i].Detail))

@@ -17,6 +17,7 @@ import (
 	"ottla.dev/ottla/internal/security/cert"
 	"ottla.dev/ottla/internal/sys/retry"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/worker/spec"
 	"ottla.dev/ottla/internal/worker/store"
 	"ottla.dev/ottla/internal/worker/task"
@@ -273,8 +274,11 @@ func (h host) TLSStore(ssl map[string]string) (*cert.Store, error) {
 	return client.TLSStore(props, files)
 }
 
-func (h host) Report(p connect.Progress) {
+func (h host) Report(p connect.Progress) { h.ReportFindings(p, nil) }
+
+// ReportFindings is Report for a built-in connector whose warnings the health checks need as data.
+func (h host) ReportFindings(p connect.Progress, found []finding.Finding) {
 	if h.meter != nil {
-		h.meter.Report(p)
+		h.meter.Report(p, found...)
 	}
 }

@@ -204,12 +204,35 @@ func (b *backfill) checkMarked(table catalog.TableReport, marks map[int32]catalo
 
 // checkWarnings is for a catalog that only the sink can read.
 func (b *backfill) checkWarnings(status worker.Status) error {
-	for _, warning := range status.Total().Warnings {
-		if strings.Contains(warning, iceberg.IncompletePhrase) || strings.Contains(warning, "was rolled back") {
+	for _, task := range status.Tasks {
+		if warning := lossWarning(task.Details); warning != "" {
 			return errors.New(rest.EscapeLines(warning))
 		}
 	}
 	return nil
+}
+
+// lossWarning returns a task's warning that the table lacks records, or "".
+func lossWarning(d worker.Details) string {
+	for _, f := range d.Findings {
+		if f.Kind == iceberg.Incomplete || f.Kind == iceberg.RolledBack {
+			return iceberg.TableWarning(f)
+		}
+	}
+	if len(d.Findings) > 0 {
+		return ""
+	}
+	return lossWarningOfRelease110(d.Warnings)
+}
+
+// lossWarningOfRelease110 is lossWarning for a worker of Ottla 1.1.0, which sends only the texts.
+func lossWarningOfRelease110(warnings []string) string {
+	for _, warning := range warnings {
+		if strings.Contains(warning, "may differ from its topic") || strings.Contains(warning, "was rolled back") {
+			return warning
+		}
+	}
+	return ""
 }
 
 // mayFilter reports whether the user has added properties that leave records out, or that hide the table's offsets.

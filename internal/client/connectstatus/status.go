@@ -14,6 +14,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // Failed is the state of a connector or task that has stopped with an error.
@@ -87,6 +89,8 @@ type Details struct {
 	Unit     string             `json:"unit,omitempty"`
 	Gauges   map[string]float64 `json:"gauges,omitempty"`
 	Warnings []string           `json:"warnings,omitempty"`
+	// Findings has the Iceberg sink's warnings about its tables once more, as data. Workers of 1.1.0 send none.
+	Findings []finding.Finding `json:"findings,omitempty"`
 
 	// EarlierDefaults describes the properties that keep a former default. It is not stored.
 	EarlierDefaults []string `json:"earlier_defaults,omitempty"`

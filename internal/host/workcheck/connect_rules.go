@@ -133,13 +133,12 @@ func (c connectCluster) stateOf(connector store.Connector, task int) connectstat
 // judgeConnector returns the assessments of a connector, its tasks and its tables. config is nil if it is not known.
 func judgeConnector(s connectstatus.Status, config map[string]string, now time.Time) []assessment {
 	units := []assessment{judgeUnit(working(condition.Connector, s.Name), s, s.Connector, now)}
-	var ofTables []tableWarning
+	var ofTables []finding.Finding
 	for _, task := range s.Tasks {
 		state := task.State
 		if isIcebergSink(config) {
-			var cut []tableWarning
-			cut, state.Details.Warnings = cutTableWarnings(state.Details.Warnings)
-			ofTables = append(ofTables, cut...)
+			state.Details.Warnings = withoutTableWarnings(state.Details)
+			ofTables = append(ofTables, state.Details.Findings...)
 		}
 		name := fmt.Sprintf("%s-%d", s.Name, task.ID) // as in Kafka Connect
 		units = append(units, judgeUnit(working(condition.Task, name), s, state, now))

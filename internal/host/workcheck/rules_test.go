@@ -222,15 +222,25 @@ func TestStoredConnectorsAreJudged(t *testing.T) {
 		"warnings go to their tables, also to routed ones": {
 			func(s *sinkScene) {
 				s.writeTables("IcebergSink", "db.a,db.b")
-				s.task.Details.Warnings = []string{
-					iceberg.TableWarning("db.a", iceberg.WarnMaintenance+"access denied"),
-					iceberg.TableWarning("db.routed", "it "+iceberg.IncompletePhrase),
+				s.task.Details.Findings = []finding.Finding{
+					{Level: finding.Bad, Subject: "db.a", What: "maintenance failed: access denied"},
+					{Level: finding.Warn, Subject: "db.routed", What: "it " + iceberg.IncompletePhrase},
+				}
+				for _, f := range s.task.Details.Findings {
+					s.task.Details.Warnings = append(s.task.Details.Warnings, iceberg.TableWarning(f))
 				}
 			},
 			[]string{
 				connectorWorks, "table db.a failed maintenance failed: access denied .*", "table db.b working",
 				"table db.routed degraded it may differ .*", taskWorks,
 			},
+		},
+		"a worker of 1.1.0 sends only the text, which counts for the task": {
+			func(s *sinkScene) {
+				s.writeTables("IcebergSink", "db.a")
+				s.task.Details.Warnings = []string{"table db.a: maintenance failed"}
+			},
+			[]string{connectorWorks, "table db.a working", "task out-0 degraded table db.a: maintenance failed .*"},
 		},
 		"the tables of other connectors are not Iceberg's": {
 			func(s *sinkScene) { s.task.Details.Warnings = []string{"table shop.orders: no key"} },

@@ -5,13 +5,11 @@ import (
 	"slices"
 	"strings"
 
+	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/text/finding"
 )
-
-// A tableWarning is a warning of an Iceberg sink about one of its tables.
-type tableWarning struct{ table, text string }
 
 // isIcebergSink accepts the full and the short names of the class.
 func isIcebergSink(config map[string]string) bool {
@@ -19,21 +17,20 @@ func isIcebergSink(config map[string]string) bool {
 	return class[strings.LastIndexByte(class, '.')+1:] == "IcebergSink"
 }
 
-// cutTableWarnings separates the warnings about tables from the others.
-func cutTableWarnings(warnings []string) (ofTables []tableWarning, others []string) {
-	for _, warning := range warnings {
-		if table, text, ok := iceberg.ParseTableWarning(warning); ok {
-			ofTables = append(ofTables, tableWarning{table, text})
-		} else {
-			others = append(others, warning)
-		}
-	}
-	return ofTables, others
+// withoutTableWarnings returns a task's warnings without those that judgeTables reports as problems of the tables.
+func withoutTableWarnings(d connectstatus.Details) []string {
+	return slices.DeleteFunc(slices.Clone(d.Warnings), func(warning string) bool {
+		return slices.ContainsFunc(d.Findings, func(f finding.Finding) bool {
+			return iceberg.TableWarning(f) == warning
+		})
+	})
 }
 
 // judgeTables returns the assessments of the tables that a connector writes. units are those of the connector and its
 // tasks. A table that is named only by records is known while it has a warning.
-func judgeTables(connector string, config map[string]string, units []assessment, warnings []tableWarning) []assessment {
+func judgeTables(
+	connector string, config map[string]string, units []assessment, warnings []finding.Finding,
+) []assessment {
 	if !isIcebergSink(config) {
 		return nil
 	}
@@ -44,12 +41,12 @@ func judgeTables(connector string, config map[string]string, units []assessment,
 		}
 	}
 	for _, w := range warnings {
-		f := working(condition.Table, w.table)
+		f := working(condition.Table, w.Subject)
 		fix := fmt.Sprintf("see %s", finding.Ottla("connect status %s", connector))
-		if iceberg.IsFailureWarning(w.text) {
-			found = append(found, f.failedAfter(restartGrace, w.text, fix))
+		if w.Level == finding.Bad {
+			found = append(found, f.failedAfter(restartGrace, w.What, fix))
 		} else {
-			found = append(found, f.with(condition.Degraded, w.text, fix))
+			found = append(found, f.with(condition.Degraded, w.What, fix))
 		}
 	}
 	return worstOfEach(found)

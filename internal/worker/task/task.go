@@ -27,6 +27,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/worker/spec"
 	"ottla.dev/ottla/internal/worker/store"
 )
@@ -179,6 +180,7 @@ type Meter struct {
 
 	mu        sync.Mutex
 	progress  connect.Progress
+	findings  []finding.Finding
 	lastError string
 	topics    map[string]bool // used since the last TakeTopics
 
@@ -204,8 +206,8 @@ func (m *Meter) await(what string) (done func()) {
 	return func() { m.waiting.CompareAndSwap(w, nil) }
 }
 
-// Report replaces the connector's own progress.
-func (m *Meter) Report(p connect.Progress) {
+// Report replaces the connector's own progress, and the findings behind its warnings.
+func (m *Meter) Report(p connect.Progress, found ...finding.Finding) {
 	gauges := map[string]float64{}
 	for name, value := range p.Gauges {
 		if !math.IsNaN(value) && !math.IsInf(value, 0) { // JSON cannot hold them
@@ -217,6 +219,7 @@ func (m *Meter) Report(p connect.Progress) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.progress = p
+	m.findings = slices.Clone(found)
 }
 
 // SetError records the latest error.
@@ -245,6 +248,7 @@ func (m *Meter) Details() store.Details {
 		Total:          m.progress.Total,
 		Unit:           m.progress.Unit,
 		Warnings:       slices.Concat(m.losses, m.progress.Warnings, targetWarnings(m.target)),
+		Findings:       m.findings,
 		Tables:         slices.Concat(m.tables, m.target),
 		Requests:       slices.Concat(m.requests, m.responses),
 	}
