@@ -8,6 +8,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -87,7 +88,7 @@ func (b *Broker) coordinatorLoading(p *Partition) bool {
 
 // Conditions returns the problems of the partitions that this node leads, with one condition for
 // all partitions that have the same kind of problem.
-func (b *Broker) Conditions() []condition.Condition {
+func (b *Broker) Conditions() []finding.Finding {
 	found := append(b.missingDirConditions(), b.guard.Conditions()...)
 	found = append(found, b.writeConditions(func(string) bool { return true })...)
 	if held := b.HeldTombstones(); len(held) > 0 {
@@ -100,13 +101,13 @@ func (b *Broker) Conditions() []condition.Condition {
 }
 
 // WriteConditionsOf is like Conditions, but returns only the failures of writes to one topic.
-func (b *Broker) WriteConditionsOf(topic string) []condition.Condition {
+func (b *Broker) WriteConditionsOf(topic string) []finding.Finding {
 	return b.writeConditions(func(name string) bool { return name == topic })
 }
 
-func (b *Broker) writeConditions(ofTopic func(name string) bool) []condition.Condition {
+func (b *Broker) writeConditions(ofTopic func(name string) bool) []finding.Finding {
 	type summary struct {
-		kind        condition.Kind
+		kind        finding.Kind
 		coordinator string
 		count       int
 		first       model.TopicPartition
@@ -145,7 +146,7 @@ func (b *Broker) writeConditions(ofTopic func(name string) bool) []condition.Con
 		}
 		summaries[at].count++
 	}
-	var found []condition.Condition
+	var found []finding.Finding
 	for _, s := range summaries {
 		partitions := fmt.Sprintf("%s (first: %s)", human.Count(s.count, "partition", "partitions"), s.first)
 		what := fmt.Sprintf("writes fail on %s: %s", partitions, s.cause)
@@ -158,7 +159,7 @@ func (b *Broker) writeConditions(ofTopic func(name string) bool) []condition.Con
 }
 
 // causeOf explains why the writes of a partition are failing.
-func (b *Broker) causeOf(p *Partition, h writeHistory) (condition.Kind, string) {
+func (b *Broker) causeOf(p *Partition, h writeHistory) (finding.Kind, string) {
 	stalled := h.stalledFor().Round(time.Second)
 	role := p.Role()
 	awaited := p.awaitedFollowers()

@@ -15,6 +15,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/balance"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/security/acl"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -60,7 +61,7 @@ func (b *Broker) SampleLoad(traffic RecentTraffic, elapsed time.Duration, partia
 }
 
 // overloadConditions reports a lasting overload that the cluster does not correct by itself.
-func (b *Broker) overloadConditions() []condition.Condition {
+func (b *Broker) overloadConditions() []finding.Finding {
 	f := b.load.finding.Load()
 	if f == nil {
 		return nil
@@ -78,7 +79,7 @@ func (b *Broker) overloadConditions() []condition.Condition {
 		c.Fix = "an operator may have assigned the replicas of its busy partitions before an upgrade or migration; " +
 			"`ottla cluster rebalance --by-load --execute` moves them once, and " + unpin + " automatically"
 	}
-	return []condition.Condition{c}
+	return []finding.Finding{c}
 }
 
 // describeLoad handles balance.LoadOperation.

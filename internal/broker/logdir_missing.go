@@ -11,6 +11,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/storage"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -146,7 +147,7 @@ func (b *Broker) AwaitingDirs() (found []model.TopicPartition) {
 	return found
 }
 
-func (b *Broker) missingDirConditions() []condition.Condition {
+func (b *Broker) missingDirConditions() []finding.Finding {
 	offline := b.AwaitingDirs()
 	if len(offline) == 0 {
 		return b.missingEligibleConditions()
@@ -156,11 +157,11 @@ func (b *Broker) missingDirConditions() []condition.Condition {
 		human.Count(len(offline), "offline partition", "offline partitions"), offline[0]))
 	c.Fix = fmt.Sprintf("mount the disk and restart the node; if the disk is lost, start the partitions empty with "+
 		"`ottla topic accept-loss --broker %d`", b.cfg.NodeID)
-	return []condition.Condition{c}
+	return []finding.Finding{c}
 }
 
 // missingEligibleConditions reports the replicated partitions that a missing log directory could bring back online.
-func (b *Broker) missingEligibleConditions() []condition.Condition {
+func (b *Broker) missingEligibleConditions() []finding.Finding {
 	var offline []model.TopicPartition
 	for p := range b.partitions {
 		if p.Role().Leader != model.NoNode {
@@ -178,5 +179,5 @@ func (b *Broker) missingEligibleConditions() []condition.Condition {
 		human.Count(len(offline), "offline partition", "offline partitions"), offline[0]))
 	c.Fix = fmt.Sprintf("mount the disk and restart the node, or start the other replicas' brokers; if their disks "+
 		"are lost too, accept the loss of each partition, as in `ottla topic accept-loss %s`", offline[0])
-	return []condition.Condition{c}
+	return []finding.Finding{c}
 }

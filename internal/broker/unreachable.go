@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/wire"
 	"ottla.dev/ottla/internal/metadata/controller"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // Brokers 1 and 2 may both reach the controller, but not each other. Neither is fenced, yet replication and transaction
@@ -59,7 +60,7 @@ func (b *Broker) HeartbeatAnswered(cutOff bool) {
 }
 
 // LinkConditions returns a health condition for each broker that does not respond to this broker.
-func (b *Broker) LinkConditions() (found []condition.Condition) {
+func (b *Broker) LinkConditions() (found []finding.Finding) {
 	for _, id := range b.probes.unreachable() {
 		what := fmt.Sprintf("broker %d does not respond to this broker, although it is not fenced", id)
 		found = append(found, condition.New(condition.BrokerUnreachable, what))

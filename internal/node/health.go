@@ -11,6 +11,7 @@ import (
 	"ottla.dev/ottla/internal/node/health"
 	"ottla.dev/ottla/internal/node/probe"
 	"ottla.dev/ottla/internal/security/cert"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // newHealth builds the monitor of the node's problems. It reports few until startHealth.
@@ -51,7 +52,7 @@ func (n *Node) startHealth() {
 }
 
 // brokerConditions returns the problems of the broker and its services, causes before effects. It does no I/O.
-func (n *Node) brokerConditions() []condition.Condition {
+func (n *Node) brokerConditions() []finding.Finding {
 	return slices.Concat(n.broker.LinkConditions(), n.storeConditions(), n.queue.Conditions(), n.broker.Conditions())
 }
 

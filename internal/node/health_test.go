@@ -97,7 +97,7 @@ func (c *inspected) wantHealth(pattern string) {
 
 // wantCondition checks that the body of /readyz and the metric of a host report a bad condition, and
 // that the host stays reachable.
-func (c *inspected) wantCondition(host string, kind condition.Kind) {
+func (c *inspected) wantCondition(host string, kind finding.Kind) {
 	c.T.Helper()
 	addr := c.hosts[host].HTTPAddr()
 	status, text := get(c.T, c.Net, addr, "/readyz")
@@ -159,7 +159,7 @@ func TestHealthNamesTheNodeAndTheCauseUntilItIsRemoved(t *testing.T) {
 		fault    func(*inspected) (repair func())
 		health   string
 		host     string // the host that has the condition, if any
-		kind     condition.Kind
+		kind     finding.Kind
 	}{
 		"the only disk is full": {
 			replicas: []int32{1},

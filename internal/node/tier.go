@@ -22,6 +22,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/storemark"
 	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/tier"
 	"ottla.dev/ottla/internal/tier/backup"
 	"ottla.dev/ottla/internal/tier/remote"
@@ -275,7 +276,7 @@ func (n *Node) storeProblem() string {
 }
 
 // storeConditions returns the problems of backups and tiered storage. It does no I/O.
-func (n *Node) storeConditions() (found []condition.Condition) {
+func (n *Node) storeConditions() (found []finding.Finding) {
 	if what := n.storeProblem(); what != "" {
 		found = append(found, condition.New(condition.BackupFailing, what))
 	}

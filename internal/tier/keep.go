@@ -15,6 +15,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -332,7 +333,7 @@ func isUnusableCopy(err error) bool {
 }
 
 // localRetentionConditions reports the replicas whose local retention has been blocked for failingLimit.
-func (s *Service) localRetentionConditions() []condition.Condition {
+func (s *Service) localRetentionConditions() []finding.Finding {
 	s.work.mu.Lock()
 	defer s.work.mu.Unlock()
 	var causes []string
@@ -349,5 +350,5 @@ func (s *Service) localRetentionConditions() []condition.Condition {
 		human.Count(len(causes), "partition", "partitions"), slices.Min(causes)))
 	c.Fix = "check the object store with `ottla doctor`; if it works, make this broker the partition's leader, " +
 		"or give the records up with `ottla topic delete-records`"
-	return []condition.Condition{c}
+	return []finding.Finding{c}
 }

@@ -20,6 +20,7 @@ import (
 	"ottla.dev/ottla/internal/security/acl"
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // This file checks that a broker's store has the marker that the metadata names (package storemark), and reports a
@@ -105,7 +106,7 @@ func (m *Marker) Run(ctx context.Context) error {
 }
 
 // Conditions reports a store that is refused. It does no I/O.
-func (m *Marker) Conditions() []condition.Condition {
+func (m *Marker) Conditions() []finding.Finding {
 	r := m.refused.Load()
 	if r == nil {
 		return nil
@@ -116,7 +117,7 @@ func (m *Marker) Conditions() []condition.Condition {
 	}
 	c := condition.New(kind, r.cause)
 	c.Fix = r.fix
-	return []condition.Condition{c}
+	return []finding.Finding{c}
 }
 
 // checkRecently is check, except that for a bucket it relies on the last result, which Run keeps fresh. A bucket cannot

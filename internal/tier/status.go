@@ -15,6 +15,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/status"
 	"ottla.dev/ottla/internal/security/acl"
 	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -105,7 +106,7 @@ func (s *Service) tieredTerms() []*term {
 }
 
 // leaderConditions returns the problems of the tiered partitions that this broker leads. It does no I/O.
-func (s *Service) leaderConditions() []condition.Condition {
+func (s *Service) leaderConditions() []finding.Finding {
 	var stalled, lost int
 	var firstStalled, firstLost string
 	for _, t := range s.tieredTerms() {
@@ -123,7 +124,7 @@ func (s *Service) leaderConditions() []condition.Condition {
 				fmt.Sprintf("(first: %s, offsets %d to %d): %s", t.p.Name(), m.Start, m.End-1, m.Key))
 		}
 	}
-	var found []condition.Condition
+	var found []finding.Finding
 	if stalled > 0 {
 		found = append(found, condition.New(condition.UploadsStalled, fmt.Sprintf(
 			"uploads to the object store are stalled on %s %s",

@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/status"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // Switching tiering off deletes the remote segments, and keeps the records that are on the leader's disk. Suppose that
@@ -85,7 +86,7 @@ func reopen(c chain.Chain) (chain.Chain, error) {
 }
 
 // switchOffConditions reports the first partition that has been switching off for long.
-func (s *Service) switchOffConditions() []condition.Condition {
+func (s *Service) switchOffConditions() []finding.Finding {
 	for _, t := range s.tieredTerms() {
 		t.mu.Lock()
 		late := t.controlled && !t.tiered && time.Since(t.changed) >= waitingLimit
@@ -97,7 +98,7 @@ func (s *Service) switchOffConditions() []condition.Condition {
 			"remote segments stay and it is not compacted until all replicas have their records", t.p.Name()))
 		c.Fix = "start all replicas, let the one with the longest log lead, and keep min.insync.replicas below the " +
 			"replication factor; or give the records up with `ottla topic delete-records`"
-		return []condition.Condition{c}
+		return []finding.Finding{c}
 	}
 	return nil
 }

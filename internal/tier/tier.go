@@ -17,13 +17,13 @@ import (
 	"slices"
 
 	"ottla.dev/ottla/internal/broker"
-	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/status"
 	"ottla.dev/ottla/internal/security/acl"
 	"ottla.dev/ottla/internal/sys/metric"
 	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // Config holds the dependencies of a Service.
@@ -71,6 +71,6 @@ func (s *Service) Run(ctx context.Context) error {
 }
 
 // Conditions returns the problems of tiered storage on this broker. It does no I/O.
-func (s *Service) Conditions() []condition.Condition {
+func (s *Service) Conditions() []finding.Finding {
 	return slices.Concat(s.leaderConditions(), s.localRetentionConditions(), s.switchOffConditions())
 }

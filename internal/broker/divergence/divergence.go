@@ -31,6 +31,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/succession"
 	"ottla.dev/ottla/internal/storage"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -255,7 +256,7 @@ func (c tailCase) isOver(p Replica) bool {
 }
 
 // Conditions reports the conflicts, and forgets the cases that are over.
-func (g *Guard) Conditions() []condition.Condition {
+func (g *Guard) Conditions() []finding.Finding {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	maps.DeleteFunc(g.cases, func(p Replica, c tailCase) bool { return !c.running && c.isOver(p) })
@@ -274,7 +275,7 @@ func (g *Guard) Conditions() []condition.Condition {
 		human.Count(len(names), "partition", "partitions"), first))
 	c.Fix = "a node has probably returned from an older snapshot of its disk; both sides keep their records " +
 		"until you choose one with `ottla topic accept-loss " + first + "`"
-	return []condition.Condition{c}
+	return []finding.Finding{c}
 }
 
 // ExpireSetAside deletes a replica's old copies of truncated records. expires means that the topic's retention

@@ -23,6 +23,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -105,7 +106,7 @@ func (p *partition) writeDeadLetters() {
 
 // Conditions reports the share-partitions whose dead letters keep failing, as a single problem for the node's health
 // report. It does no I/O.
-func (s *Service) Conditions() []condition.Condition {
+func (s *Service) Conditions() []finding.Finding {
 	var causes []string
 	for _, p := range s.loaded() {
 		if err := p.letterErr.Load(); err != nil {
@@ -115,7 +116,7 @@ func (s *Service) Conditions() []condition.Condition {
 	if len(causes) == 0 {
 		return nil
 	}
-	return []condition.Condition{condition.New(condition.DeadLettersFailing, fmt.Sprintf(
+	return []finding.Finding{condition.New(condition.DeadLettersFailing, fmt.Sprintf(
 		"dead letters cannot be written, which stops the deliveries of %s; first: %s",
 		human.Count(len(causes), "partition", "partitions"), slices.Min(causes)))}
 }

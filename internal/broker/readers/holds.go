@@ -9,6 +9,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -69,7 +70,7 @@ func (t *Tracker) Holds() []Hold {
 }
 
 // Conditions reports who holds which topic, and until when. It does no I/O.
-func (t *Tracker) Conditions() (found []condition.Condition) {
+func (t *Tracker) Conditions() (found []finding.Finding) {
 	type subject struct {
 		topic, reader string
 		tombstones    bool

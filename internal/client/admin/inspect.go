@@ -18,6 +18,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/sys/ptr"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 const (
@@ -64,8 +65,8 @@ func (n NodeState) Silent() bool {
 }
 
 // Has reports whether the node has reported a condition of one of the kinds.
-func (n NodeState) Has(kinds ...condition.Kind) bool {
-	return slices.ContainsFunc(ptr.Deref(n.Report).Conditions, func(c condition.Condition) bool {
+func (n NodeState) Has(kinds ...finding.Kind) bool {
+	return slices.ContainsFunc(ptr.Deref(n.Report).Conditions, func(c finding.Finding) bool {
 		return slices.Contains(kinds, c.Kind)
 	})
 }

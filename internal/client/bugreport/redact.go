@@ -7,6 +7,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/secret"
 )
 
@@ -105,7 +106,7 @@ func hideCausesOfJobs(nodes []admin.NodeState) {
 			}
 			// The node also lists the problem of a part as a condition.
 			if problem, ok := p.Condition(); ok {
-				n.Report.Conditions = slices.DeleteFunc(n.Report.Conditions, func(c condition.Condition) bool {
+				n.Report.Conditions = slices.DeleteFunc(n.Report.Conditions, func(c finding.Finding) bool {
 					return c == problem
 				})
 			}

@@ -8,6 +8,7 @@ import (
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/health"
 	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 func TestRedactText(t *testing.T) {
@@ -36,7 +37,7 @@ func TestRedactTheRecordInAFailedTask(t *testing.T) {
 	cluster := &admin.Cluster{
 		Brokers: []admin.Broker{{ID: 1, State: "live"}},
 		Nodes: []admin.NodeState{{ID: 1, Report: &condition.Report{
-			Node: 1, Parts: []condition.Part{task}, Conditions: []condition.Condition{problem},
+			Node: 1, Parts: []condition.Part{task}, Conditions: []finding.Finding{problem},
 		}}},
 	}
 	hideCausesOfJobs(cluster.Nodes)

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"regexp"
 
-	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/text/finding"
 )
 
@@ -19,7 +18,7 @@ var (
 )
 
 // undeleteFirst advises an undelete before a drop, if a view has failed because a topic was deleted.
-func undeleteFirst(c condition.Condition) condition.Condition {
+func undeleteFirst(c finding.Finding) finding.Finding {
 	var topic, drop string
 	if m := replacedInput.FindStringSubmatch(c.What); m != nil {
 		c.What = m[1]

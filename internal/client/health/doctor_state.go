@@ -68,7 +68,7 @@ func withoutReported(s *admin.Cluster, problems []finding.Finding) []finding.Fin
 	return slices.DeleteFunc(problems, func(p finding.Finding) bool {
 		return slices.ContainsFunc(parts, func(e condition.Entry) bool {
 			c, isProblem := e.Condition()
-			return isProblem && c.Fix == p.Fix && finding.Level(c.Level) == p.Level
+			return isProblem && c.Fix == p.Fix && c.Level == p.Level
 		})
 	})
 }

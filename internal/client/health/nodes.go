@@ -53,7 +53,8 @@ func problemsOf(s *admin.Cluster, n admin.NodeState) (out []finding.Finding) {
 	}
 	for _, c := range conditions {
 		if !repeatsClusterProblem(s, c) {
-			out = append(out, finding.Finding{Level: finding.Level(c.Level), What: name + ": " + c.What, Fix: c.Fix})
+			c.What = name + ": " + c.What
+			out = append(out, c)
 		}
 	}
 	if n.StaleAt > 0 {
@@ -68,7 +69,7 @@ func problemsOf(s *admin.Cluster, n admin.NodeState) (out []finding.Finding) {
 }
 
 // repeatsClusterProblem reports whether Problems states a node's condition for the whole cluster.
-func repeatsClusterProblem(s *admin.Cluster, c condition.Condition) bool {
+func repeatsClusterProblem(s *admin.Cluster, c finding.Finding) bool {
 	return c.Kind == condition.BelowMinISR &&
 		slices.ContainsFunc(s.Partitions, func(p admin.Partition) bool { return belowMinISR(&p) })
 }
@@ -103,7 +104,7 @@ const fixSilent = "check the broker's process, disk and log, and the network bet
 
 // dirConditions derives the conditions of a broker that reports none from its log directories.
 // reserve is the free space that it keeps for itself.
-func dirConditions(dirs []kmsg.DescribeLogDirsResponseDir, reserve int64) (found []condition.Condition) {
+func dirConditions(dirs []kmsg.DescribeLogDirsResponseDir, reserve int64) (found []finding.Finding) {
 	for _, d := range dirs {
 		name := "log directory " + d.Dir
 		sized := d.TotalBytes > 0 && d.UsableBytes >= 0

@@ -13,14 +13,14 @@ import (
 )
 
 // ownConditions returns the node's conditions without those of parts. A node lists these among its conditions too.
-func ownConditions(n admin.NodeState) []condition.Condition {
-	ofParts := make(map[condition.Condition]bool)
+func ownConditions(n admin.NodeState) []finding.Finding {
+	ofParts := make(map[finding.Finding]bool)
 	for _, p := range ptr.Deref(n.Report).Parts {
 		if c, isProblem := p.Condition(); isProblem {
 			ofParts[c] = true
 		}
 	}
-	return slices.DeleteFunc(slices.Clone(ptr.Deref(n.Report).Conditions), func(c condition.Condition) bool {
+	return slices.DeleteFunc(slices.Clone(ptr.Deref(n.Report).Conditions), func(c finding.Finding) bool {
 		return ofParts[c]
 	})
 }
@@ -40,7 +40,7 @@ func partHealth(s *admin.Cluster) (out []finding.Finding) {
 		default:
 			c.What = fmt.Sprintf("nodes %s: %s", human.IDs(e.Nodes), c.What)
 		}
-		out = append(out, finding.Finding{Level: finding.Level(c.Level), What: c.What, Fix: c.Fix})
+		out = append(out, c)
 	}
 	return out
 }
@@ -49,11 +49,8 @@ func partHealth(s *admin.Cluster) (out []finding.Finding) {
 func partProblems(n admin.NodeState, selected func(condition.Part) bool) (out []finding.Finding) {
 	for _, p := range n.OwnParts() {
 		if c, isProblem := p.Condition(); isProblem && selected(p) {
-			out = append(out, finding.Finding{
-				Level: finding.Level(c.Level),
-				What:  n.Name() + ": " + c.What,
-				Fix:   c.Fix,
-			})
+			c.What = n.Name() + ": " + c.What
+			out = append(out, c)
 		}
 	}
 	return out

@@ -13,6 +13,7 @@ import (
 	"ottla.dev/ottla/internal/console/web"
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/sys/ptr"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // ClusterNodes has what the metadata leaves out. A broker whose disk is full is fenced, so the metadata lists neither
@@ -77,7 +78,7 @@ func (n *ClusterNodes) AllDisks(u *ClusterUsage) []Disk {
 // IsFull reports whether the broker says that a disk rejects writes. The free space does not show that, because of
 // quotas and the broker's reserve.
 func (n *ClusterNodes) IsFull(d Disk) bool {
-	return slices.ContainsFunc(ptr.Deref(n.Node(d.Broker).Report).Conditions, func(c condition.Condition) bool {
+	return slices.ContainsFunc(ptr.Deref(n.Node(d.Broker).Report).Conditions, func(c finding.Finding) bool {
 		return c.Kind == condition.DiskFull && strings.Contains(c.What, " "+d.Dir+" ")
 	})
 }

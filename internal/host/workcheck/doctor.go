@@ -49,8 +49,8 @@ func QueryProblems(queries []session.Query) (problems []finding.Finding) {
 
 // problem returns what a single observation shows. A handover is then only a warning, because it may have just begun.
 func (f assessment) problem() (finding.Finding, bool) {
-	c, isProblem := f.Condition()
-	problem := finding.Finding{Level: finding.Level(c.Level), What: c.What, Fix: f.Fix}
+	problem, isProblem := f.Condition()
+	problem.Fix = f.Fix // the usual fix refers to `ottla cluster health`, which does not show this part
 	if f.grace == handoverGrace {
 		problem.Level = finding.Warn
 	}

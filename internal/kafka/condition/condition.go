@@ -3,8 +3,8 @@
 //
 // A node computes one list of conditions, from memory only. That list is exported as the metric
 // ottla_node_conditions, and reaches `ottla cluster health`, `ottla doctor` and the console as a
-// Report. A Condition carries its own level and text, so a command can show the conditions of a
-// newer node.
+// Report. A condition is a finding.Finding. It carries its own level and text, so a command can show
+// the conditions of a newer node.
 //
 // A list of known problems would call anything else healthy. A node therefore also lists each Part
 // that its configuration and the stored state say should run, and a part that does not is a condition.
@@ -14,260 +14,247 @@
 //	go test ./internal/kafka/condition ./internal/host/workcheck ./internal/node
 package condition
 
-import "slices"
+import (
+	"slices"
 
-// Kind identifies a cause. The values are label values of a metric, and must not change.
-type Kind string
+	"ottla.dev/ottla/internal/text/finding"
+)
 
-// The kinds of conditions.
+// The kinds of conditions. The values are label values of a metric, and must not change.
 const (
 	// DiskFull means that a log directory or the metadata directory has no space for writes.
-	DiskFull Kind = "disk_full"
+	DiskFull finding.Kind = "disk_full"
 	// DiskStalled means that a directory has completed no I/O for ottla.log.dir.stall.timeout.ms.
-	DiskStalled Kind = "disk_stalled"
+	DiskStalled finding.Kind = "disk_stalled"
 	// DiskReadOnly means that a log directory is offline because its file system is read-only.
-	DiskReadOnly Kind = "disk_read_only"
+	DiskReadOnly finding.Kind = "disk_read_only"
 	// DiskFailed means that a log directory is offline because its disk has failed.
-	DiskFailed Kind = "disk_failed"
+	DiskFailed finding.Kind = "disk_failed"
 	// DiskMissing means that partitions are offline because a log directory was replaced or is not mounted.
-	DiskMissing Kind = "disk_missing"
+	DiskMissing finding.Kind = "disk_missing"
 	// ControllerUnreachable means that no controller has accepted the broker's heartbeats for 15 seconds, or that the
 	// broker rejects writes because the controllers are silent.
-	ControllerUnreachable Kind = "controller_unreachable"
+	ControllerUnreachable finding.Kind = "controller_unreachable"
 	// VotersOutdated means that controller.quorum.voters has another address for a controller than the quorum has.
-	VotersOutdated Kind = "voters_outdated"
+	VotersOutdated finding.Kind = "voters_outdated"
 	// MetadataConflict means that another node's committed metadata differs from this controller's.
-	MetadataConflict Kind = "metadata_conflict"
+	MetadataConflict finding.Kind = "metadata_conflict"
 	// BrokerUnreachable means that an unfenced broker has not responded to this node for about 10 seconds.
-	BrokerUnreachable Kind = "broker_unreachable"
+	BrokerUnreachable finding.Kind = "broker_unreachable"
 	// BelowMinISR means that a partition that this node leads has had too few in-sync replicas for 15 seconds.
-	BelowMinISR Kind = "below_min_isr"
+	BelowMinISR finding.Kind = "below_min_isr"
 	// ReplicationStalled means that a partition's high watermark has waited 15 seconds for a follower.
-	ReplicationStalled Kind = "replication_stalled"
+	ReplicationStalled finding.Kind = "replication_stalled"
 	// WritesFailing means that a partition has rejected all writes or completed none for 15 seconds, for a reason that
 	// no other kind covers. Invalid batches do not count.
-	WritesFailing Kind = "writes_failing"
+	WritesFailing finding.Kind = "writes_failing"
 	// ReplicaConflict means that a replica keeps committed records in place of which its leader has others.
-	ReplicaConflict Kind = "replica_conflict"
+	ReplicaConflict finding.Kind = "replica_conflict"
 	// ClockJumped means that retention and expiry are ignoring a sudden change of the time.
-	ClockJumped Kind = "clock_jumped"
+	ClockJumped finding.Kind = "clock_jumped"
 	// TombstonesHeld means that compaction keeps expired tombstones for a replica that is out of sync.
-	TombstonesHeld Kind = "tombstones_held"
+	TombstonesHeld finding.Kind = "tombstones_held"
 	// RetentionWaits means that a default retention keeps expired records or tombstones for a sink, a view or a share
 	// group that has not processed them.
-	RetentionWaits Kind = "retention_waits"
+	RetentionWaits finding.Kind = "retention_waits"
 	// Overloaded means that a broker has had too much of the traffic or the bytes for some time, and that moves would
 	// help which the cluster does not make by itself.
-	Overloaded Kind = "overloaded"
+	Overloaded finding.Kind = "overloaded"
 	// DeadLettersFailing means that a share group has waited about 12 seconds for its dead-letter topic.
-	DeadLettersFailing Kind = "dead_letters_failing"
+	DeadLettersFailing finding.Kind = "dead_letters_failing"
 	// UploadsStalled means that a tiered partition's uploads have failed for a minute or been due for 15 minutes. It
 	// also reports objects that local retention cannot find, and tiering that is slow to switch off.
-	UploadsStalled Kind = "uploads_stalled"
+	UploadsStalled finding.Kind = "uploads_stalled"
 	// RemoteReadsFailing means that reads from the object store fail despite retries.
-	RemoteReadsFailing Kind = "remote_reads_failing"
+	RemoteReadsFailing finding.Kind = "remote_reads_failing"
 	// RemoteDataLost means that an object of a tiered partition is missing or corrupt.
-	RemoteDataLost Kind = "remote_data_lost"
+	RemoteDataLost finding.Kind = "remote_data_lost"
 	// BackupFailing means that the backup schedule is failed or degraded, or that the newest backup is unreadable or
 	// lacks remote segments.
-	BackupFailing Kind = "backup_failing"
+	BackupFailing finding.Kind = "backup_failing"
 	// CatalogUnavailable means that the node's Iceberg catalog cannot use its topic or its warehouse.
-	CatalogUnavailable Kind = "catalog_unavailable"
+	CatalogUnavailable finding.Kind = "catalog_unavailable"
 	// CrashLoop means that the node has stopped uncleanly three times within 24 hours, and once in the last hour.
-	CrashLoop Kind = "crash_loop"
+	CrashLoop finding.Kind = "crash_loop"
 	// AbnormalEvent means that an event of the last 24 hours may have lost records, such as an unclean election.
-	AbnormalEvent Kind = "abnormal_event"
+	AbnormalEvent finding.Kind = "abnormal_event"
 	// PartFailed means that a component has failed, and no other kind reports the failure.
-	PartFailed Kind = "part_failed"
+	PartFailed finding.Kind = "part_failed"
 	// PartDegraded means that a component is degraded, and no other kind reports the problem.
-	PartDegraded Kind = "part_degraded"
+	PartDegraded finding.Kind = "part_degraded"
 )
 
 // Definition holds what all conditions of one kind have in common.
 type Definition struct {
-	Kind Kind
+	Kind finding.Kind
 	// Level is Bad if a part has failed, or if writes fail or may fail at any moment.
-	Level string
+	Level finding.Level
 	Fix   string
 }
-
-// The levels of conditions, which are also those of `ottla cluster health`.
-const (
-	Bad  = "bad"
-	Warn = "warn"
-)
 
 // Definitions returns the definitions of all kinds.
 func Definitions() []Definition {
 	return []Definition{
 		{
 			Kind:  DiskFull,
-			Level: Bad,
+			Level: finding.Bad,
 			Fix: "free space on the disk, enlarge it, delete a topic, empty one with " +
 				"`ottla topic delete-records TOPIC --before latest`, or lower retention.ms; " +
 				"writes then resume without a restart",
 		},
 		{
 			Kind:  DiskStalled,
-			Level: Bad,
+			Level: finding.Bad,
 			Fix:   "check the disk, its mount and the kernel log; the node resumes when the disk responds",
 		},
 		{
 			Kind:  DiskReadOnly,
-			Level: Bad,
+			Level: finding.Bad,
 			Fix:   "check the kernel log, repair the file system and mount it read-write, then restart the node",
 		},
 		{
 			Kind:  DiskFailed,
-			Level: Bad,
+			Level: finding.Bad,
 			Fix:   "check the disk and the node's log, repair or replace the disk, then restart the node",
 		},
 		{
 			Kind:  DiskMissing,
-			Level: Bad,
+			Level: finding.Bad,
 			Fix: "mount the disk and restart the node; if the disk is lost, run the " +
 				"`ottla topic accept-loss` command that `ottla cluster health` prints",
 		},
 		{
 			Kind:  ControllerUnreachable,
-			Level: Bad,
+			Level: finding.Bad,
 			Fix: "check that a majority of the controllers is running, " +
 				"and the network between this node and them in both directions",
 		},
 		{
 			Kind:  VotersOutdated,
-			Level: Warn,
+			Level: finding.Warn,
 			Fix:   "set controller.quorum.voters to the value that `ottla cluster health` shows, and restart the node",
 		},
 		{
 			Kind:  MetadataConflict,
-			Level: Bad,
+			Level: finding.Bad,
 			Fix: "choose a history, and run `ottla storage recover --rejoin` on each node that has the other; " +
 				"without --execute it only lists the node's topics",
 		},
 		{
 			Kind:  BrokerUnreachable,
-			Level: Warn,
+			Level: finding.Warn,
 			Fix: "check the network between the two brokers in both directions; until it works, one of them " +
 				"hands over its partitions",
 		},
 		{
 			Kind:  BelowMinISR,
-			Level: Bad,
+			Level: finding.Bad,
 			Fix:   "start or repair the brokers of the out-of-sync replicas; `ottla topic describe` lists them",
 		},
 		{
 			Kind:  ReplicationStalled,
-			Level: Bad,
+			Level: finding.Bad,
 			Fix: "check the followers' disks and logs, and the network between them and the leader in both " +
 				"directions; a follower leaves the ISR after replica.lag.time.max.ms",
 		},
 		{
 			Kind:  WritesFailing,
-			Level: Bad,
+			Level: finding.Bad,
 			Fix:   "check the node's disk and log; if the cause remains, stop the node to move its leaderships",
 		},
 		{
 			Kind:  ReplicaConflict,
-			Level: Bad,
+			Level: finding.Bad,
 			Fix: "a node has probably returned from an older snapshot of its disk; both sides keep their records " +
 				"until you choose one with `ottla topic accept-loss`",
 		},
 		{
 			Kind:  ClockJumped,
-			Level: Warn,
+			Level: finding.Warn,
 			Fix: "correct the clock; if it is right, wait, or set the node's ottla.clock.jump.wait.ms to 0 " +
 				"with `ottla config set` until this warning ends",
 		},
 		{
 			Kind:  TombstonesHeld,
-			Level: Warn,
+			Level: finding.Warn,
 			Fix:   "start the absent brokers, or move their replicas with `ottla cluster reassign`",
 		},
 		{
 			Kind:  RetentionWaits,
-			Level: Warn,
+			Level: finding.Warn,
 			Fix: "let the sink, view or share group catch up before that date, or delete it if it is not needed; " +
 				"to keep the records for longer, set retention.ms=-1, because any stated retention ends the wait",
 		},
 		{
 			Kind:  Overloaded,
-			Level: Warn,
+			Level: finding.Warn,
 			Fix: "preview the moves with `ottla cluster rebalance --by-load`, or let the cluster make such moves " +
 				"with `ottla config set cluster ottla.rebalance.load.enable=true`",
 		},
 		{
 			Kind:  DeadLettersFailing,
-			Level: Bad,
+			Level: finding.Bad,
 			Fix: "create or correct the dead-letter topic; to go on without dead letters, " +
 				"remove errors.deadletterqueue.topic.name from the group",
 		},
 		{
 			Kind:  UploadsStalled,
-			Level: Warn,
+			Level: finding.Warn,
 			Fix: "check the object store and its credentials with `ottla doctor`; until uploads resume, " +
 				"the segments stay on the local disk",
 		},
 		{
 			Kind:  RemoteReadsFailing,
-			Level: Warn,
+			Level: finding.Warn,
 			Fix:   "check the object store and its credentials with `ottla doctor`; consumers of remote data wait meanwhile",
 		},
 		{
 			Kind:  RemoteDataLost,
-			Level: Bad,
+			Level: finding.Bad,
 			Fix: "put the object back, and remove any lifecycle rule of the bucket that deletes objects; " +
 				"to give the records up, delete them with `ottla topic delete-records`",
 		},
 		{
 			Kind:  BackupFailing,
-			Level: Warn,
+			Level: finding.Warn,
 			Fix:   "run `ottla backup` to see the cause; a restore loses what was written since the last backup",
 		},
 		{
 			Kind:  CatalogUnavailable,
-			Level: Bad,
+			Level: finding.Bad,
 			Fix: "remove the cause, which `ottla cluster health` shows; " +
 				"until then, Iceberg tables can be neither read nor written through this node",
 		},
 		{
 			Kind:  CrashLoop,
-			Level: Warn,
+			Level: finding.Warn,
 			Fix: "look for the cause in the node's log and in the kernel log, which reports a kill for lack of " +
 				"memory; this warning ends an hour after the last crash",
 		},
 		{
 			Kind:  AbnormalEvent,
-			Level: Warn,
+			Level: finding.Warn,
 			Fix: "list the topics and offsets with `ottla cluster events --class abnormal`, and check the " +
 				"applications that use them; this warning ends 24 hours after the event",
 		},
 		{
 			Kind:  PartFailed,
-			Level: Bad,
+			Level: finding.Bad,
 			Fix:   "remove the cause, which `ottla cluster health` shows",
 		},
 		{
 			Kind:  PartDegraded,
-			Level: Warn,
+			Level: finding.Warn,
 			Fix:   "remove the cause, which `ottla cluster health` shows",
 		},
 	}
 }
 
-// Condition is one current problem of a node.
-type Condition struct {
-	Kind  Kind   `json:"kind"`
-	Level string `json:"level"`
-	What  string `json:"what"` // the object and the cause, without the node
-	Fix   string `json:"fix"`
-}
-
-// New returns a condition with the level and the fix of its kind.
-func New(kind Kind, what string) Condition {
+// New returns a condition with the level and the fix of its kind. what has the object and the cause, without the node.
+func New(kind finding.Kind, what string) finding.Finding {
 	all := Definitions()
 	d := all[slices.IndexFunc(all, func(d Definition) bool { return d.Kind == kind })]
-	return Condition{Kind: kind, Level: d.Level, What: what, Fix: d.Fix}
+	return finding.Finding{Kind: kind, Level: d.Level, What: what, Fix: d.Fix}
 }
 
 // Report is a node's response to feature.ConditionsTag.
@@ -275,8 +262,8 @@ type Report struct {
 	Cluster string `json:"cluster"`
 	Node    int32  `json:"node"`
 	// MetadataOffset is the offset of the last metadata record that the node has applied.
-	MetadataOffset int64       `json:"metadata_offset"`
-	Conditions     []Condition `json:"conditions,omitempty"`
+	MetadataOffset int64             `json:"metadata_offset"`
+	Conditions     []finding.Finding `json:"conditions,omitempty"`
 	// Parts lists what should run. Those that are problems are also among the Conditions.
 	Parts []Part `json:"parts,omitempty"`
 	// Trust is empty without TLS, and from release 1.1.

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 func TestEachKindHasAnAlertRuleWithItsLevelAndFix(t *testing.T) {
@@ -14,7 +15,7 @@ func TestEachKindHasAnAlertRuleWithItsLevelAndFix(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	severities := map[string]string{condition.Bad: "critical", condition.Warn: "warning"}
+	severities := map[finding.Level]string{finding.Bad: "critical", finding.Warn: "warning"}
 	for _, d := range condition.Definitions() {
 		expr := fmt.Sprintf("ottla_node_conditions{condition=%q} > 0", d.Kind)
 		if d.Kind == condition.PartFailed || d.Kind == condition.PartDegraded { // these rules name the part

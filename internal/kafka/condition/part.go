@@ -1,6 +1,10 @@
 package condition
 
-import "strings"
+import (
+	"strings"
+
+	"ottla.dev/ottla/internal/text/finding"
+)
 
 // PartKind is a kind of thing that should run. The values are label values of a metric, and must not change.
 type PartKind string
@@ -86,11 +90,11 @@ type Part struct {
 }
 
 // Condition returns the problem that a part is, if it is one and no other condition reports it.
-func (p Part) Condition() (_ Condition, isProblem bool) {
-	var kind Kind
+func (p Part) Condition() (_ finding.Finding, isProblem bool) {
+	var kind finding.Kind
 	switch {
 	case p.HasCondition:
-		return Condition{}, false
+		return finding.Finding{}, false
 	case p.State == Failed && p.Kind == Service && p.Name == CatalogService:
 		kind = CatalogUnavailable // users' alert rules select this kind
 	case p.State == Failed:
@@ -98,7 +102,7 @@ func (p Part) Condition() (_ Condition, isProblem bool) {
 	case p.State == Degraded:
 		kind = PartDegraded
 	default:
-		return Condition{}, false
+		return finding.Finding{}, false
 	}
 	what := strings.ReplaceAll(p.Cause, "\n", "; ")
 	if p.Kind != Coordinator { // its cause names it

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -22,14 +23,14 @@ const (
 )
 
 // Conditions returns the node's crash loop and its recent abnormal events. It does no I/O.
-func (r *Recorder) Conditions() []condition.Condition {
+func (r *Recorder) Conditions() []finding.Finding {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.history.Conditions(r.now())
 }
 
 // Conditions returns a condition for a crash loop, and one for each kind of abnormal event that is recent.
-func (h *History) Conditions(now time.Time) (found []condition.Condition) {
+func (h *History) Conditions(now time.Time) (found []finding.Finding) {
 	if stops, last := h.recent(UncleanStop, now); stops >= crashLoopStops && now.Sub(last).Abs() < crashLoopFor {
 		found = append(found, condition.New(condition.CrashLoop, fmt.Sprintf(
 			"restarted %d times within 24 hours without a clean shutdown, last at %s", stops, clockTime(last))))

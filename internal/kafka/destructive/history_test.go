@@ -9,6 +9,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 var noon = time.Date(2027, 1, 5, 12, 0, 0, 0, time.UTC)
@@ -55,7 +56,7 @@ func TestHistoryKeepsRareEventsAmongFrequentOnes(t *testing.T) {
 	}
 }
 
-func conditionKinds(h *destructive.History, now time.Time) (kinds []condition.Kind) {
+func conditionKinds(h *destructive.History, now time.Time) (kinds []finding.Kind) {
 	for _, c := range h.Conditions(now) {
 		kinds = append(kinds, c.Kind)
 	}
@@ -66,7 +67,7 @@ func TestOnlyAbnormalEventsAreConditionsAndOnlyForADay(t *testing.T) {
 	for _, d := range destructive.Definitions() {
 		var h destructive.History
 		h.Add(event(d.Kind, "t", 0, 0, 1), noon)
-		var want []condition.Kind
+		var want []finding.Kind
 		if d.Class == destructive.Abnormal {
 			want = append(want, condition.AbnormalEvent)
 		}

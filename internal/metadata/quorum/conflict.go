@@ -13,6 +13,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // Once the metadata has two histories (history.go), Raft would erase one of them with a snapshot, mix their entries, or
@@ -174,7 +175,7 @@ func (q *Quorum) noteConflict(id model.NodeID, other History) {
 
 // Conditions returns a condition for each node that has another history of the metadata. A follower returns none,
 // because only the leader learns when a conflict ends.
-func (q *Quorum) Conditions() (found []condition.Condition) {
+func (q *Quorum) Conditions() (found []finding.Finding) {
 	if leader := q.Status().Leader; leader != q.cfg.NodeID && leader != model.NoNode {
 		return nil
 	}

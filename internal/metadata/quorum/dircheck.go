@@ -28,13 +28,13 @@ const (
 	snapshotKind = "snapshot"
 )
 
-// A finding describes corruption in one kind of metadata file.
-type finding struct {
+// A corruptFile describes corruption in one kind of metadata file.
+type corruptFile struct {
 	kind string
 	damage
 }
 
-func (f finding) String() string {
+func (f corruptFile) String() string {
 	if f.file == "" {
 		return f.why.Error()
 	}
@@ -51,7 +51,7 @@ type dirCheck struct {
 	raft raftScan
 	meta metaScan
 
-	findings []finding
+	findings []corruptFile
 	// These flags mark the lost files that prevent a normal load.
 	stateLost, raftLost, snapshotLost bool
 	// kafka is set if Apache Kafka wrote the metadata log last, so that it must be adopted.
@@ -64,7 +64,7 @@ func (s *dirCheck) addFinding(kind string, f *damage, format string, args ...any
 	if f == nil {
 		f = &damage{why: fmt.Errorf(format, args...)}
 	}
-	s.findings = append(s.findings, finding{kind, *f})
+	s.findings = append(s.findings, corruptFile{kind, *f})
 }
 
 // checkDir checks a controller's metadata directory. Corruption is reported in the findings, not as an error.

@@ -129,7 +129,7 @@ func checkEnd(fsys vfs.FS, dir string, end model.Offset) error {
 		return err
 	}
 	return fmt.Errorf("%w: %s, and valid records follow, from offset %d up to %d",
-		ErrCorrupt, finding{damage: *f}, end, beyond)
+		ErrCorrupt, corruptFile{damage: *f}, end, beyond)
 }
 
 func (f *kafkaLog) readSnapshot(fsys vfs.FS, dir string, codecs *batch.Codecs, id SnapshotID) error {

@@ -35,7 +35,7 @@ type MetadataLog struct {
 	dir string
 	// corrupt is called when a read finds corruption. It receives the bytes that were read, unless
 	// a whole file is affected. It is nil on a node that does not serve the log to others.
-	corrupt func(finding, []byte)
+	corrupt func(corruptFile, []byte)
 	codecs  *batch.Codecs
 
 	mu       sync.Mutex
@@ -160,7 +160,7 @@ func (m *MetadataLog) Read(from model.Offset, max int64) ([]byte, error) {
 	// The reader would get the same corrupt bytes on every retry. The callback has a new snapshot written, which
 	// replaces this part of the log (verify.go).
 	if m.corrupt != nil && (errors.Is(err, batch.ErrCorrupt) || errors.Is(err, batch.ErrInvalid)) {
-		m.corrupt(finding{metadataKind, damage{why: fmt.Errorf("reading %s from offset %d: %w", m.dir, from, err)}},
+		m.corrupt(corruptFile{metadataKind, damage{why: fmt.Errorf("reading %s from offset %d: %w", m.dir, from, err)}},
 			data)
 		return nil, err
 	}

@@ -83,14 +83,14 @@ func corruptions(m *metric.Registry) *prometheus.CounterVec {
 }
 
 // announce logs a corrupt file and counts it in the corruption metric.
-func (q *quarantine) announce(f finding, action string) {
+func (q *quarantine) announce(f corruptFile, action string) {
 	corruptions(q.metrics).WithLabelValues(f.kind).Inc()
 	q.log.Error("corrupt metadata file; "+action, "file", f.kind, "error", f.String(), "quarantine", q.dir())
 }
 
 // report logs and counts a corrupt file, and copies the affected bytes to the quarantine directory:
 // the whole file or, for a log, everything from the first corrupt position on.
-func (q *quarantine) report(f finding, action string) error {
+func (q *quarantine) report(f corruptFile, action string) error {
 	q.announce(f, action)
 	// The finding names no file, for example because the file is missing, so there is nothing to copy.
 	if f.file == "" {

@@ -181,7 +181,9 @@ func (r *Replica) loadNewest() error {
 			continue
 		}
 		if err := r.load(id); err != nil {
-			if err := r.quarantine(finding{snapshotKind, damage{file: snapshotName(r.dir, id), why: err}}); err != nil {
+			if err := r.quarantine(corruptFile{
+				snapshotKind, damage{file: snapshotName(r.dir, id), why: err},
+			}); err != nil {
 				return err
 			}
 			continue

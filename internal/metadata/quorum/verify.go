@@ -66,13 +66,13 @@ func (m *MetadataLog) verifySnapshot(id SnapshotID) error {
 	if latest, _ := m.LatestSnapshot(); f == nil || err != nil || latest != id {
 		return err
 	}
-	m.corrupt(finding{snapshotKind, *f}, nil)
+	m.corrupt(corruptFile{snapshotKind, *f}, nil)
 	return fmt.Errorf("%w: %w", ErrCorrupt, f.why)
 }
 
 // onCorrupt quarantines a file, or the bytes that were read from the metadata log, and requests a
 // new snapshot. It may be called from any goroutine.
-func (q *Quorum) onCorrupt(f finding, data []byte) {
+func (q *Quorum) onCorrupt(f corruptFile, data []byte) {
 	q.inbox.post(func() {
 		s := &q.core.snapshots
 		if s.replace || s.running { // the reader will try again
@@ -100,13 +100,13 @@ func (r *Replica) repairCopy() error {
 	if err != nil || s.damage == nil || s.damage.torn {
 		return err
 	}
-	if err := r.quarantine(finding{metadataKind, *s.damage}); err != nil {
+	if err := r.quarantine(corruptFile{metadataKind, *s.damage}); err != nil {
 		return err
 	}
 	return truncateAt(r.cfg.FS, r.dir, s.damage)
 }
 
-func (r *Replica) quarantine(f finding) error {
+func (r *Replica) quarantine(f corruptFile) error {
 	r.cfg.Events.Record(metadataEvent(destructive.CopiedAgain, "the broker's copy is corrupt"))
 	return newQuarantine(r.cfg.FS, r.dir, r.cfg.Now(), r.cfg.Log, r.cfg.Metrics).
 		report(f, "fetching it again from the controllers")

@@ -10,6 +10,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/sys/clock"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // controllerLostAfter is how long a broker may go without an accepted heartbeat before it reports that. The election of
@@ -18,7 +19,7 @@ const controllerLostAfter = 15 * time.Second
 
 // conditionsWith returns the node's current problems and those of some of its parts, causes before effects. It is the
 // only source of /readyz, of the metric and of Report. It does no I/O, and takes no lock that is held across I/O.
-func (m *Monitor) conditionsWith(parts []condition.Part) (found []condition.Condition) {
+func (m *Monitor) conditionsWith(parts []condition.Part) (found []finding.Finding) {
 	if !m.started.Load() { // the components are still being built
 		return nil
 	}
@@ -60,7 +61,7 @@ func (m *Monitor) conditionsWith(parts []condition.Part) (found []condition.Cond
 	return append(found, m.node.BrokerConditions()...)
 }
 
-func (m *Monitor) dirConditions(dir *storage.LogDir) []condition.Condition {
+func (m *Monitor) dirConditions(dir *storage.LogDir) []finding.Finding {
 	name := "log directory " + dir.Path()
 	if !slices.Contains(m.node.LogDirs, dir) || m.node.Broker == nil {
 		name = "metadata directory " + dir.Path()
@@ -68,25 +69,25 @@ func (m *Monitor) dirConditions(dir *storage.LogDir) []condition.Condition {
 	stalled := dir.Stalled()
 	switch {
 	case dir.Failed() != nil:
-		return []condition.Condition{failedDir(name, dir.Failed())}
+		return []finding.Finding{failedDir(name, dir.Failed())}
 	case stalled > 0:
 		what := fmt.Sprintf("%s is stalled: its disk has completed no I/O for %v", name, stalled.Round(time.Second))
-		return []condition.Condition{condition.New(condition.DiskStalled, what)}
+		return []finding.Finding{condition.New(condition.DiskStalled, what)}
 	case dir.Full(), dir == m.node.MetaDir && m.node.MetadataLogFull(),
 		m.node.Broker != nil && m.node.Broker.OutOfSpace(dir):
-		return []condition.Condition{condition.New(condition.DiskFull, name+" is full, and rejects writes")}
+		return []finding.Finding{condition.New(condition.DiskFull, name+" is full, and rejects writes")}
 	}
 	return nil
 }
 
-func failedDir(name string, err error) condition.Condition {
+func failedDir(name string, err error) finding.Finding {
 	if errors.Is(err, syscall.EROFS) {
 		return condition.New(condition.DiskReadOnly, name+" is offline: its file system is read-only")
 	}
 	return condition.New(condition.DiskFailed, fmt.Sprintf("%s is offline: %v", name, err))
 }
 
-func clockCondition(jump clock.Jump) condition.Condition {
+func clockCondition(jump clock.Jump) finding.Finding {
 	lead := jump.Lead.Abs().Round(time.Second)
 	cause := fmt.Sprintf("the clock jumped %v ahead", lead)
 	switch {

@@ -28,6 +28,7 @@ import (
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/sys/clock"
 	"ottla.dev/ottla/internal/sys/metric"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // Config has what a Monitor needs before the node has started.
@@ -60,7 +61,7 @@ type Components struct {
 	// Broker is nil without the broker role, and the other fields are then not used.
 	Broker           *broker.Broker
 	Link             *link.Link
-	BrokerConditions func() []condition.Condition
+	BrokerConditions func() []finding.Finding
 	BrokerParts      func() []condition.Part // other than the coordinators
 }
 

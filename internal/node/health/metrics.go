@@ -3,6 +3,7 @@ package health
 import (
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/sys/metric"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // registerConditionMetrics exports the conditions. Each kind always has a series, so that an alert
@@ -13,12 +14,12 @@ func (m *Monitor) registerConditionMetrics() {
 		"Number of problems of each kind that the node reports to `ottla cluster health`; level is bad or warn.",
 		"condition", "level")
 	t.Register(func(s metric.Scrape) {
-		counts := make(map[condition.Kind]int)
+		counts := make(map[finding.Kind]int)
 		for _, c := range m.conditionsWith(m.Parts()) {
 			counts[c.Kind]++
 		}
 		for _, d := range condition.Definitions() {
-			gauge(s, float64(counts[d.Kind]), string(d.Kind), d.Level)
+			gauge(s, float64(counts[d.Kind]), string(d.Kind), string(d.Level))
 		}
 	})
 }
@@ -28,7 +29,7 @@ func (m *Monitor) registerConditionMetrics() {
 func (m *Monitor) registerPartMetrics() {
 	c := m.cfg.Metrics.NewCollector()
 	counts := c.Gauge("ottla_parts", "Number of components, by kind and state.", "kind", "state")
-	problems := map[condition.Kind]metric.Emit{
+	problems := map[finding.Kind]metric.Emit{
 		condition.PartFailed: c.Gauge("ottla_part_failed",
 			"1 if the component has the condition part_failed, otherwise 0.", "kind", "name"),
 		condition.PartDegraded: c.Gauge("ottla_part_degraded",
@@ -56,7 +57,7 @@ func (m *Monitor) registerPartMetrics() {
 }
 
 // partsWithCondition returns 1 or 0 for each kind and name of parts. Two certificates can have one name.
-func partsWithCondition(parts []condition.Part, kind condition.Kind) map[[2]string]float64 {
+func partsWithCondition(parts []condition.Part, kind finding.Kind) map[[2]string]float64 {
 	values := make(map[[2]string]float64)
 	for _, p := range parts {
 		labels := [2]string{string(p.Kind), p.Name}

@@ -10,6 +10,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/link"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // This file is the check for rolling restarts, /readyz?check=restart. An orchestrator stops the next node only once
@@ -21,7 +22,7 @@ const (
 )
 
 // whyNoTakeover returns why the node could not take over from another, or "". The node must be serving.
-func (m *Monitor) whyNoTakeover(conditions []condition.Condition) string {
+func (m *Monitor) whyNoTakeover(conditions []finding.Finding) string {
 	why := cmp.Or(m.whyNeverLoggedIn(), m.whyOutOfSync(conditions))
 	switch {
 	case why != "":
@@ -41,7 +42,7 @@ func (m *Monitor) whyNeverLoggedIn() string {
 }
 
 // whyOutOfSync returns why the node does not keep up with the cluster, or "".
-func (m *Monitor) whyOutOfSync(conditions []condition.Condition) string {
+func (m *Monitor) whyOutOfSync(conditions []finding.Finding) string {
 	for _, c := range conditions {
 		switch c.Kind {
 		// With these, the node's own metadata may be too old to show that it has left the ISRs.
@@ -76,7 +77,7 @@ type lastBroker struct {
 //
 // Kubernetes has one probe for both routing and disruption budgets. If no broker is in sync, as when all disks are
 // full, one of them therefore passes, so that clients can still connect. The others keep the budget exhausted.
-func (m *Monitor) whyNoRestart(ctx context.Context, conditions []condition.Condition) string {
+func (m *Monitor) whyNoRestart(ctx context.Context, conditions []finding.Finding) string {
 	why := m.whyNoTakeover(conditions)
 	// A node whose logins have never worked is of no use as the last endpoint.
 	if why == "" || m.node.Broker == nil || m.whyNeverLoggedIn() != "" {

@@ -9,11 +9,12 @@ import (
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/metadata/quorum"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // outdatedVoters reports the controllers that controller.quorum.voters lists at another address than the quorum does.
 // The node reaches such a controller for now, but after the loss of its disk it would have only the file's addresses.
-func outdatedVoters(listed, current []quorum.Voter) []condition.Condition {
+func outdatedVoters(listed, current []quorum.Voter) []finding.Finding {
 	var moves, corrected []string
 	for _, v := range listed {
 		i := slices.IndexFunc(current, func(c quorum.Voter) bool { return c.ID == v.ID })
@@ -30,7 +31,7 @@ func outdatedVoters(listed, current []quorum.Voter) []condition.Condition {
 	key := string(config.ControllerQuorumVoters)
 	c := condition.New(condition.VotersOutdated, key+" lists "+strings.Join(moves, ", and "))
 	c.Fix = fmt.Sprintf("set %s=%s in the node's properties, and restart the node", key, strings.Join(corrected, ","))
-	return []condition.Condition{c}
+	return []finding.Finding{c}
 }
 
 // isElsewhere compares two addresses without DNS. It takes localhost for any loopback address.

@@ -7,6 +7,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // Backups that have silently stopped are noticed only when a restore is needed. This file reports them in the broker's
@@ -21,7 +22,7 @@ const (
 )
 
 // Conditions returns the problems of backups. It does not block.
-func (s *Service) Conditions() (found []condition.Condition) {
+func (s *Service) Conditions() (found []finding.Finding) {
 	for _, what := range []string{s.failure(), s.lossProblem(), s.keyProblem()} {
 		if what != "" {
 			found = append(found, condition.New(condition.BackupFailing, what))

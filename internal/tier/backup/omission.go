@@ -8,6 +8,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/backupop"
 	"ottla.dev/ottla/internal/metadata/defaults"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/tier/point"
 )
 
@@ -41,15 +42,15 @@ func (s *Service) checkComplete(p *point.Point) error {
 }
 
 // omissionCondition reports a running schedule whose backups have become incomplete. It does not block.
-func (s *Service) omissionCondition() (_ condition.Condition, found bool) {
+func (s *Service) omissionCondition() (_ finding.Finding, found bool) {
 	status := s.coordinator.status()
 	// A schedule that fails has the same cause in its error, and keyProblem explains a key that is set but unusable.
 	if status.IntervalMs == 0 || status.Last == nil || status.Error != "" || s.keyProblem() != "" {
-		return condition.Condition{}, false
+		return finding.Finding{}, false
 	}
 	omitted := s.incomplete(status.Last.Secrets == backupop.SecretsLeftOut)
 	if omitted == nil {
-		return condition.Condition{}, false
+		return finding.Finding{}, false
 	}
 	c := condition.New(condition.BackupFailing, omitted.Cause())
 	c.Fix = omitted.Fix()

@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/history"
 	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
 	"ottla.dev/ottla/internal/tier/point"
 )
@@ -40,7 +41,7 @@ func RehearsalPart() condition.Part {
 }
 
 // emptyStarts returns one condition for each earlier history in whose place this cluster has started empty.
-func (c *coordinator) emptyStarts() []condition.Condition {
+func (c *coordinator) emptyStarts() []finding.Finding {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.Clone(c.displaced)
@@ -52,7 +53,7 @@ func (c *coordinator) checkEmptyStart(ctx context.Context, found listing) error 
 	if !self.StartedEmpty() {
 		return nil
 	}
-	var displaced []condition.Condition
+	var displaced []finding.Finding
 	seen := map[history.ID]bool{self.ID: true}
 	// Visit the newest readable point of each other history.
 	for _, id := range slices.Backward(found.all) {
@@ -89,7 +90,7 @@ func (c *coordinator) checkEmptyStart(ctx context.Context, found listing) error 
 }
 
 // emptyStart returns the condition for the history whose newest point is last.
-func (c *coordinator) emptyStart(last summary) condition.Condition {
+func (c *coordinator) emptyStart(last summary) finding.Finding {
 	problem := condition.New(condition.BackupFailing, fmt.Sprintf(
 		"this cluster started empty, but the store has backups of another one with its cluster ID: "+
 			"history %s had %s at %s",

@@ -12,12 +12,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"ottla.dev/ottla/internal/broker/forward"
-	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/metadata/backupop"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/sys/wakeup"
 	"ottla.dev/ottla/internal/text/errcode"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/tier/point"
 )
 
@@ -72,7 +72,7 @@ type coordinator struct {
 	err     error
 	// displaced has a condition for each earlier cluster with this ID whose backups this cluster has found after
 	// starting empty.
-	displaced []condition.Condition
+	displaced []finding.Finding
 	// unscheduled is set if this broker has a backup interval, and the coordinating broker does not.
 	unscheduled bool
 	// scheduledSince is since when this broker has coordinated with an interval; zero if it does not coordinate.

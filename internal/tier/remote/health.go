@@ -7,6 +7,7 @@ import (
 	"ottla.dev/ottla/internal/broker/tiered"
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/sys/metric"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // A consumer whose remote records cannot be downloaded sees only a delay or an error code. This file gives the operator
@@ -19,10 +20,10 @@ const lastingFailures = 2
 
 // Conditions returns the problems of the objects that readers have asked for within the last minute. It
 // does no I/O.
-func (r *Reader) Conditions() (found []condition.Condition) {
+func (r *Reader) Conditions() (found []finding.Finding) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	first := map[condition.Kind]*item{}
+	first := map[finding.Kind]*item{}
 	for _, it := range r.items {
 		if it.failures < lastingFailures {
 			continue
@@ -36,7 +37,7 @@ func (r *Reader) Conditions() (found []condition.Condition) {
 			first[kind] = it
 		}
 	}
-	for _, kind := range []condition.Kind{condition.RemoteDataLost, condition.RemoteReadsFailing} {
+	for _, kind := range []finding.Kind{condition.RemoteDataLost, condition.RemoteReadsFailing} {
 		if it := first[kind]; it != nil {
 			found = append(found, condition.New(kind, fmt.Sprintf("%s: %v", it.subject(), it.err)))
 		}

@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/test/wait"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/tier/point"
 	"ottla.dev/ottla/internal/tier/restore"
 )
@@ -31,7 +32,7 @@ func ownPoints(c *tiertest.Cluster) []backupop.Point {
 }
 
 // warns reports whether the cluster has a condition of a kind.
-func warns(c *tiertest.Cluster, kind condition.Kind) bool {
+func warns(c *tiertest.Cluster, kind finding.Kind) bool {
 	for _, family := range must(c.Running().Metrics().Gather()) {
 		for _, m := range family.Metric {
 			if strings.Contains(m.String(), string(kind)) && m.GetGauge().GetValue() > 0 {
