@@ -14,17 +14,18 @@ import (
 	"ottla.dev/ottla/connect/iceberg/internal/rows"
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/iceberg/datafile"
+	"ottla.dev/ottla/internal/test/memcatalog"
 )
 
 // A rig is a catalog in memory with tables in a temporary directory.
 type rig struct {
 	tb      testing.TB
-	catalog *iceberg.MemoryCatalog
+	catalog *memcatalog.Catalog
 }
 
 func newRig(tb testing.TB) *rig {
 	files := iceberg.NewFileIO(iceberg.Storage{}, nil)
-	return &rig{tb: tb, catalog: iceberg.NewMemoryCatalog("file://"+tb.TempDir(), files)}
+	return &rig{tb: tb, catalog: memcatalog.New("file://"+tb.TempDir(), files)}
 }
 
 func must(tb testing.TB, err error) {

@@ -1,4 +1,4 @@
-package iceberg
+package iceberg_test
 
 import (
 	"bytes"
@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"ottla.dev/ottla/internal/iceberg"
 )
 
 const metadataText = `{
@@ -47,7 +49,7 @@ func TestMetadataKeepsMembersThatItDoesNotKnow(t *testing.T) {
 	writer := gzip.NewWriter(&zipped)
 	writer.Write([]byte(metadataText))
 	writer.Close()
-	written := must(json.Marshal(must(ParseMetadata(zipped.Bytes()))))
+	written := must(json.Marshal(must(iceberg.ParseMetadata(zipped.Bytes()))))
 	if !reflect.DeepEqual(genericJSON(written), genericJSON([]byte(metadataText))) {
 		t.Errorf("got %s", written)
 	}
@@ -61,57 +63,59 @@ func TestOtherFormatVersionsAreRejectedByName(t *testing.T) {
 	version3 := strings.NewReplacer(`"format-version": 2`, `"format-version": 3`, "fixed[3]", "variant").
 		Replace(metadataText)
 	for text, want := range map[string]string{version1: "format version 1", version3: "format version 3"} {
-		if err := must(ParseMetadata([]byte(text))).CheckWritable(); !strings.Contains(fmt.Sprint(err), want) {
+		if err := must(iceberg.ParseMetadata([]byte(text))).CheckWritable(); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("got %v, want %q", err, want)
 		}
 	}
-	upgraded := must(applyText(must(ParseMetadata([]byte(version1))), "",
+	upgraded := must(applyText(must(iceberg.ParseMetadata([]byte(version1))), "",
 		`{"action": "upgrade-format-version", "format-version": 2}`))
 	if upgraded.CheckWritable() != nil || upgraded.Head("").ID != 5 || upgraded.Spec().Fields[0].FieldID != 1000 {
 		t.Errorf("the upgraded table is %+v", upgraded)
 	}
 }
 
-func applyText(base *Metadata, requirements, updates string) (*Metadata, error) {
-	var request CommitRequest
+func applyText(base *iceberg.Metadata, requirements, updates string) (*iceberg.Metadata, error) {
+	var request iceberg.CommitRequest
 	text := fmt.Sprintf(`{"requirements": [%s], "updates": [%s]}`, requirements, updates)
 	if err := json.Unmarshal([]byte(text), &request); err != nil {
 		return nil, err
 	}
-	return Apply(base, "s3://lake/t/metadata/00001-a.metadata.json", request, time.UnixMilli(5000))
+	return iceberg.Apply(base, "s3://lake/t/metadata/00001-a.metadata.json", request, time.UnixMilli(5000))
 }
 
 func TestRequirements(t *testing.T) {
-	base := must(ParseMetadata([]byte(metadataText)))
+	base := must(iceberg.ParseMetadata([]byte(metadataText)))
 	for requirement, want := range map[string]error{
-		`"assert-create"`:                  ErrConflict,
+		`"assert-create"`:                  iceberg.ErrConflict,
 		`"assert-table-uuid", "uuid": "U"`: nil,
-		`"assert-table-uuid", "uuid": "v"`: ErrConflict,
+		`"assert-table-uuid", "uuid": "v"`: iceberg.ErrConflict,
 		`"assert-ref-snapshot-id", "ref": "main", "snapshot-id": 9223372036854775807`: nil,
-		`"assert-ref-snapshot-id", "ref": "main", "snapshot-id": 1`:                   ErrConflict,
-		`"assert-ref-snapshot-id", "ref": "main", "snapshot-id": null`:                ErrConflict,
+		`"assert-ref-snapshot-id", "ref": "main", "snapshot-id": 1`:                   iceberg.ErrConflict,
+		`"assert-ref-snapshot-id", "ref": "main", "snapshot-id": null`:                iceberg.ErrConflict,
 		`"assert-ref-snapshot-id", "ref": "new", "snapshot-id": null`:                 nil,
-		`"assert-ref-snapshot-id", "ref": "new", "snapshot-id": 1`:                    ErrConflict,
-		`"assert-last-assigned-field-id", "last-assigned-field-id": 6`:                ErrConflict,
-		`"assert-last-assigned-partition-id", "last-assigned-partition-id": 999`:      ErrConflict,
+		`"assert-ref-snapshot-id", "ref": "new", "snapshot-id": 1`:                    iceberg.ErrConflict,
+		`"assert-last-assigned-field-id", "last-assigned-field-id": 6`:                iceberg.ErrConflict,
+		`"assert-last-assigned-partition-id", "last-assigned-partition-id": 999`:      iceberg.ErrConflict,
 		`"assert-current-schema-id", "current-schema-id": 0`:                          nil,
-		`"assert-current-schema-id"`:                                                  ErrInvalid,
-		`"assert-default-spec-id", "default-spec-id": 1`:                              ErrConflict,
-		`"assert-default-sort-order-id", "default-sort-order-id": 1`:                  ErrConflict,
-		`"assert-something-new"`:                                                      ErrInvalid,
+		`"assert-current-schema-id"`:                                                  iceberg.ErrInvalid,
+		`"assert-default-spec-id", "default-spec-id": 1`:                              iceberg.ErrConflict,
+		`"assert-default-sort-order-id", "default-sort-order-id": 1`:                  iceberg.ErrConflict,
+		`"assert-something-new"`:                                                      iceberg.ErrInvalid,
 	} {
 		if next, err := applyText(base, `{"type": `+requirement+`}`, ""); !errors.Is(err, want) ||
 			err == nil && next != base {
 			t.Errorf("%s: got %v, want %v", requirement, err, want)
 		}
 	}
-	if text := string(must(json.Marshal(AssertRef("main", nil)))); !strings.Contains(text, `"snapshot-id":null`) {
+	if text := string(
+		must(json.Marshal(iceberg.AssertRef("main", nil))),
+	); !strings.Contains(text, `"snapshot-id":null`) {
 		t.Errorf("a required member is missing from %s", text)
 	}
 }
 
 func TestInvalidUpdatesChangeNothing(t *testing.T) {
-	base := must(ParseMetadata([]byte(metadataText)))
+	base := must(iceberg.ParseMetadata([]byte(metadataText)))
 	const column = `{"id": 9, "name": "a", "required": false, "type": "int"}`
 	for update, want := range map[string]string{
 		`"add-snapshot"`: "lacks a required member",
@@ -139,22 +143,22 @@ func TestInvalidUpdatesChangeNothing(t *testing.T) {
 		if !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s: got %v, want %q", update, err, want)
 		}
-		if strings.Contains(want, "sequence number 2") && !errors.Is(err, ErrConflict) {
+		if strings.Contains(want, "sequence number 2") && !errors.Is(err, iceberg.ErrConflict) {
 			t.Errorf("%s: got %v, want a conflict", update, err)
 		}
 	}
-	if !reflect.DeepEqual(base, must(ParseMetadata([]byte(metadataText)))) {
+	if !reflect.DeepEqual(base, must(iceberg.ParseMetadata([]byte(metadataText)))) {
 		t.Error("Apply has modified its input")
 	}
 }
 
 func TestSnapshotLogHasNoGaps(t *testing.T) {
-	f := newFixture(t, schemaOf("id int"))
+	f := newFixture(t, iceberg.SchemaOf("id int"))
 	var ids []int64
 	for range 4 {
 		ids = append(ids, f.add().ID)
 	}
-	f.update(RemoveSnapshots(ids[1]))
+	f.update(iceberg.RemoveSnapshots(ids[1]))
 	var logged []int64
 	for _, entry := range f.table.Metadata.SnapshotLog {
 		logged = append(logged, entry.SnapshotID)
@@ -165,10 +169,12 @@ func TestSnapshotLogHasNoGaps(t *testing.T) {
 }
 
 func TestOldMetadataFilesAreRemovedOnRequest(t *testing.T) {
-	f := newFixture(t, schemaOf("id int"))
-	f.update(SetProperties(map[string]string{PropertyDeleteOldMetadata: "true", PropertyPreviousVersions: "2"}))
+	f := newFixture(t, iceberg.SchemaOf("id int"))
+	f.update(iceberg.SetProperties(map[string]string{
+		iceberg.PropertyDeleteOldMetadata: "true", iceberg.PropertyPreviousVersions: "2",
+	}))
 	for i := range 5 {
-		f.update(SetProperties(map[string]string{"n": fmt.Sprint(i)}))
+		f.update(iceberg.SetProperties(map[string]string{"n": fmt.Sprint(i)}))
 	}
 	if keys := f.store.Keys(""); len(keys) != 3 || !strings.Contains(keys[2], "/metadata/00006-") {
 		t.Errorf("the store has %v", keys)
@@ -176,17 +182,22 @@ func TestOldMetadataFilesAreRemovedOnRequest(t *testing.T) {
 }
 
 func TestNewTableGetsFreshIDs(t *testing.T) {
-	point := Type{Kind: Struct, Fields: []Field{{ID: 30, Name: "x", Required: true, Type: Type{Kind: Int}}}}
-	request := CreateRequest{
-		Location: "s3://lake/t/",
-		Schema: Schema{IdentifierFieldIDs: []int{30}, Fields: []Field{
-			{ID: 20, Name: "point", Required: true, Type: point},
-			{ID: 10, Name: "ts", Type: Type{Kind: Timestamp}},
-		}},
-		Spec:       &PartitionSpec{Fields: []PartitionField{{SourceID: 10, Name: "day", Transform: Day}}},
-		WriteOrder: &SortOrder{Fields: []SortField{{30, Identity, "asc", "nulls-first"}}},
+	point := iceberg.Type{
+		Kind:   iceberg.Struct,
+		Fields: []iceberg.Field{{ID: 30, Name: "x", Required: true, Type: iceberg.Type{Kind: iceberg.Int}}},
 	}
-	m := must(NewMetadata(request, "u", time.Now()))
+	request := iceberg.CreateRequest{
+		Location: "s3://lake/t/",
+		Schema: iceberg.Schema{IdentifierFieldIDs: []int{30}, Fields: []iceberg.Field{
+			{ID: 20, Name: "point", Required: true, Type: point},
+			{ID: 10, Name: "ts", Type: iceberg.Type{Kind: iceberg.Timestamp}},
+		}},
+		Spec: &iceberg.PartitionSpec{
+			Fields: []iceberg.PartitionField{{SourceID: 10, Name: "day", Transform: iceberg.Day}},
+		},
+		WriteOrder: &iceberg.SortOrder{Fields: []iceberg.SortField{{30, iceberg.Identity, "asc", "nulls-first"}}},
+	}
+	m := must(iceberg.NewMetadata(request, "u", time.Now()))
 	x, _ := m.Schema().FieldByName("point.x")
 	got := fmt.Sprint(x.ID, m.Schema().IdentifierFieldIDs, m.LastColumnID, m.Spec().Fields, m.SortOrders, m.Location)
 	if want := "3 [3] 3 [{2 1000 day day}] [{1 [{3 identity asc nulls-first}]}]s3://lake/t"; got != want {
@@ -198,11 +209,11 @@ func TestNewTableGetsFreshIDs(t *testing.T) {
 }
 
 func TestConcurrentSchemaChangesConflict(t *testing.T) {
-	f := newFixture(t, schemaOf("id int"))
-	must(UpdateSchema(t.Context(), f.catalog, f.table, schemaOf("id int", "a string")))
-	if _, err := UpdateSchema(
-		t.Context(), f.catalog, f.table, schemaOf("id int", "b long"),
-	); !errors.Is(err, ErrConflict) {
+	f := newFixture(t, iceberg.SchemaOf("id int"))
+	must(iceberg.UpdateSchema(t.Context(), f.catalog, f.table, iceberg.SchemaOf("id int", "a string")))
+	if _, err := iceberg.UpdateSchema(
+		t.Context(), f.catalog, f.table, iceberg.SchemaOf("id int", "b long"),
+	); !errors.Is(err, iceberg.ErrConflict) {
 		t.Errorf("two columns got the same ID: %v", err)
 	}
 }
@@ -212,10 +223,10 @@ func FuzzApply(f *testing.F) {
 	f.Add(`{"action": "add-schema", "schema": {"fields": [{"id": 1, "name": "l", "type": {"type": "list"}}]}}`)
 	f.Add(`{"action": "add-schema", "schema": {"fields": [{"id": 1, "name": "n", "type": null}, null]}}`)
 	f.Add(`{"action": "remove-snapshots", "snapshot-ids": [1]}, {"action": "remove-snapshot-ref", "ref-name": "main"}`)
-	base := must(ParseMetadata([]byte(metadataText)))
+	base := must(iceberg.ParseMetadata([]byte(metadataText)))
 	f.Fuzz(func(t *testing.T, updates string) {
 		if next, err := applyText(base, "", updates); err == nil {
-			must(ParseMetadata(must(json.Marshal(next))))
+			must(iceberg.ParseMetadata(must(json.Marshal(next))))
 		}
 	})
 }

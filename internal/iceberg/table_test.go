@@ -1,4 +1,4 @@
-package iceberg
+package iceberg_test
 
 import (
 	"errors"
@@ -11,7 +11,10 @@ import (
 	"testing"
 	"time"
 
+	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/test/memcatalog"
+	"ottla.dev/ottla/internal/test/memstore"
 )
 
 // must returns a function's result, and panics on its error.
@@ -22,42 +25,32 @@ func must[T any](value T, err error) T {
 	return value
 }
 
-// schemaOf returns a schema with optional columns, given as "name type".
-func schemaOf(columns ...string) Schema {
-	var schema Schema
-	for _, column := range columns {
-		name, typeName, _ := strings.Cut(column, " ")
-		schema.Fields = append(schema.Fields, Field{Name: name, Type: must(ParseType(typeName))})
-	}
-	return schema.WithFreshIDs()
-}
-
 // A fixture is a table in a store in memory.
 type fixture struct {
 	*testing.T
-	store   *objstore.Memory
-	catalog *MemoryCatalog
-	table   *Table
+	store   *memstore.Memory
+	catalog *memcatalog.Catalog
+	table   *iceberg.Table
 }
 
-func newFixture(t *testing.T, schema Schema, partitionBy ...string) *fixture {
-	f := &fixture{T: t, store: objstore.NewMemory()}
-	storage := Storage{
+func newFixture(t *testing.T, schema iceberg.Schema, partitionBy ...string) *fixture {
+	f := &fixture{T: t, store: memstore.New()}
+	storage := iceberg.Storage{
 		OpenBucket: func(objstore.Location, map[string]string) (objstore.Store, error) { return f.store, nil },
 	}
-	f.catalog = NewMemoryCatalog("s3://lake", NewFileIO(storage, nil))
+	f.catalog = memcatalog.New("s3://lake", iceberg.NewFileIO(storage, nil))
 	f.catalog.CreateNamespace(t.Context(), []string{"db"})
-	spec := must(ParsePartitionBy(schema, partitionBy))
-	f.table = must(
-		f.catalog.CreateTable(t.Context(), []string{"db"}, CreateRequest{Name: "t", Schema: schema, Spec: &spec}))
+	spec := must(iceberg.ParsePartitionBy(schema, partitionBy))
+	f.table = must(f.catalog.CreateTable(t.Context(), []string{"db"},
+		iceberg.CreateRequest{Name: "t", Schema: schema, Spec: &spec}))
 	return f
 }
 
-func (f *fixture) file(content Content, name string, partition ...any) DataFile {
-	return DataFile{
+func (f *fixture) file(content iceberg.Content, name string, partition ...any) iceberg.DataFile {
+	return iceberg.DataFile{
 		Content:     content,
 		Path:        f.table.Metadata.DataDir() + "/" + name,
-		Format:      FormatParquet,
+		Format:      iceberg.FormatParquet,
 		SpecID:      f.table.Metadata.DefaultSpecID,
 		Partition:   partition,
 		RecordCount: 10,
@@ -65,23 +58,25 @@ func (f *fixture) file(content Content, name string, partition ...any) DataFile 
 	}
 }
 
-func (f *fixture) commit(change Change) *Snapshot {
-	f.table = must(Commit(f.Context(), f.catalog, f.table, change))
+func (f *fixture) commit(change iceberg.Change) *iceberg.Snapshot {
+	f.table = must(iceberg.Commit(f.Context(), f.catalog, f.table, change))
 	return f.table.Metadata.Head(change.Branch)
 }
 
-func (f *fixture) add(files ...DataFile) *Snapshot { return f.commit(Change{Add: files}) }
-
-func (f *fixture) update(updates ...Update) {
-	f.table = must(f.catalog.CommitTable(f.Context(), f.table, CommitRequest{Updates: updates}))
+func (f *fixture) add(files ...iceberg.DataFile) *iceberg.Snapshot {
+	return f.commit(iceberg.Change{Add: files})
 }
 
-func (f *fixture) name(entry Entry) string {
+func (f *fixture) update(updates ...iceberg.Update) {
+	f.table = must(f.catalog.CommitTable(f.Context(), f.table, iceberg.CommitRequest{Updates: updates}))
+}
+
+func (f *fixture) name(entry iceberg.Entry) string {
 	return strings.TrimPrefix(entry.File.Path, f.table.Metadata.DataDir()+"/")
 }
 
-func (f *fixture) live() map[string]Entry {
-	live := map[string]Entry{}
+func (f *fixture) live() map[string]iceberg.Entry {
+	live := map[string]iceberg.Entry{}
 	for entry, err := range f.table.LiveFiles(f.Context(), f.table.Metadata.Head("")) {
 		if _, twice := live[f.name(entry)]; err != nil || twice {
 			f.Fatalf("%s is listed twice, or: %v", f.name(entry), err)
@@ -107,17 +102,17 @@ func (f *fixture) plan() string {
 }
 
 func TestManifestsKeepPartitionValuesOfEveryType(t *testing.T) {
-	schema := schemaOf("b boolean", "i int", "l long", "f float", "d double", "dec decimal(9,2)", "dec2 decimal(9,2)",
-		"day date", "t time", "ts timestamp", "tz timestamptz", "1größe.x string", "u uuid", "fx fixed[3]",
-		"bin binary")
+	schema := iceberg.SchemaOf("b boolean", "i int", "l long", "f float", "d double", "dec decimal(9,2)",
+		"dec2 decimal(9,2)", "day date", "t time", "ts timestamp", "tz timestamptz", "1größe.x string", "u uuid",
+		"fx fixed[3]", "bin binary")
 	var columns []string
 	for _, field := range schema.Fields {
 		columns = append(columns, field.Name)
 	}
 	f := newFixture(t, schema, append(columns, "day(ts)")...)
-	full := f.file(Data, "full", true, int32(-1), int64(math.MinInt64), float32(1.5), math.Inf(-1), big.NewInt(-1420),
-		big.NewInt(999999999), int32(-719162), int64(86399999999), int64(-1), int64(math.MaxInt64), "",
-		[]byte("0123456789abcdef"), []byte{1, 2, 3}, []byte{}, int32(-1))
+	full := f.file(iceberg.Data, "full", true, int32(-1), int64(math.MinInt64), float32(1.5), math.Inf(-1),
+		big.NewInt(-1420), big.NewInt(999999999), int32(-719162), int64(86399999999), int64(-1), int64(math.MaxInt64),
+		"", []byte("0123456789abcdef"), []byte{1, 2, 3}, []byte{}, int32(-1))
 	full.ColumnSizes = map[int]int64{1: 2}
 	full.ValueCounts = map[int]int64{1: 3, 2: 4}
 	full.NullCounts = map[int]int64{1: 0}
@@ -126,10 +121,10 @@ func TestManifestsKeepPartitionValuesOfEveryType(t *testing.T) {
 	full.UpperBounds = map[int][]byte{12: []byte("z")}
 	full.SplitOffsets = []int64{4, 50}
 	full.SortOrderID = new(0)
-	nulls := f.file(Data, "nulls", make([]any, len(full.Partition))...)
+	nulls := f.file(iceberg.Data, "nulls", make([]any, len(full.Partition))...)
 	snapshot := f.add(full, nulls)
 
-	for name, want := range map[string]DataFile{"full": full, "nulls": nulls} {
+	for name, want := range map[string]iceberg.DataFile{"full": full, "nulls": nulls} {
 		if got := f.live()[name].File; !reflect.DeepEqual(got, want) {
 			t.Errorf("got  %+v\nwant %+v", got, want)
 		}
@@ -141,20 +136,20 @@ func TestManifestsKeepPartitionValuesOfEveryType(t *testing.T) {
 }
 
 func TestPlanMatchesDeletesBySequenceNumberPartitionAndPath(t *testing.T) {
-	f := newFixture(t, schemaOf("id int", "region string"), "region")
-	a := f.file(Data, "a", "eu")
-	f.add(a, f.file(Data, "b", "eu"), f.file(Data, "c", "us"))
-	onlyA := f.file(PositionDeletes, "only-a", "eu")
+	f := newFixture(t, iceberg.SchemaOf("id int", "region string"), "region")
+	a := f.file(iceberg.Data, "a", "eu")
+	f.add(a, f.file(iceberg.Data, "b", "eu"), f.file(iceberg.Data, "c", "us"))
+	onlyA := f.file(iceberg.PositionDeletes, "only-a", "eu")
 	onlyA.ReferencedDataFile = a.Path
-	fromB := f.file(PositionDeletes, "from-b", "eu")
-	fromB.LowerBounds = map[int][]byte{DeleteFilePathID: []byte(f.file(Data, "b").Path)}
-	f.add(f.file(Data, "d", "eu"), onlyA, fromB, f.file(EqualityDeletes, "equal", "eu"))
+	fromB := f.file(iceberg.PositionDeletes, "from-b", "eu")
+	fromB.LowerBounds = map[int][]byte{iceberg.DeleteFilePathID: []byte(f.file(iceberg.Data, "b").Path)}
+	f.add(f.file(iceberg.Data, "d", "eu"), onlyA, fromB, f.file(iceberg.EqualityDeletes, "equal", "eu"))
 	f.update(
-		Update{Action: ActionAddSpec, Spec: &PartitionSpec{}},
-		Update{Action: ActionSetDefaultSpec, SpecID: new(LastAdded)},
+		iceberg.Update{Action: iceberg.ActionAddSpec, Spec: &iceberg.PartitionSpec{}},
+		iceberg.Update{Action: iceberg.ActionSetDefaultSpec, SpecID: new(iceberg.LastAdded)},
 	)
-	f.add(f.file(EqualityDeletes, "global"), f.file(PositionDeletes, "unpartitioned"))
-	f.add(f.file(Data, "e"))
+	f.add(f.file(iceberg.EqualityDeletes, "global"), f.file(iceberg.PositionDeletes, "unpartitioned"))
+	f.add(f.file(iceberg.Data, "e"))
 
 	const want = "a:equal,global,only-a b:equal,from-b,global c:global d:from-b,global e:"
 	if got := f.plan(); got != want {
@@ -163,11 +158,11 @@ func TestPlanMatchesDeletesBySequenceNumberPartitionAndPath(t *testing.T) {
 }
 
 func TestDeletesStillApplyAfterThePartitionColumnIsWidened(t *testing.T) {
-	f := newFixture(t, schemaOf("id int"), "id")
-	f.add(f.file(Data, "a", int32(7)))
-	f.table = must(UpdateSchema(t.Context(), f.catalog, f.table, schemaOf("id long")))
-	f.add(f.file(PositionDeletes, "d", int64(7)), f.file(Data, "b", int32(8)))
-	f.commit(Change{MergeManifests: true})
+	f := newFixture(t, iceberg.SchemaOf("id int"), "id")
+	f.add(f.file(iceberg.Data, "a", int32(7)))
+	f.table = must(iceberg.UpdateSchema(t.Context(), f.catalog, f.table, iceberg.SchemaOf("id long")))
+	f.add(f.file(iceberg.PositionDeletes, "d", int64(7)), f.file(iceberg.Data, "b", int32(8)))
+	f.commit(iceberg.Change{MergeManifests: true})
 	if got := f.plan(); got != "a:d b:" {
 		t.Errorf("the plan is %s", got)
 	}
@@ -175,12 +170,12 @@ func TestDeletesStillApplyAfterThePartitionColumnIsWidened(t *testing.T) {
 
 func TestMergedManifestsKeepSequenceNumbers(t *testing.T) {
 	const commits = 40
-	f := newFixture(t, schemaOf("id int"))
-	f.update(SetProperties(map[string]string{PropertyManifestsToMerge: "5"}))
-	added := map[string]*Snapshot{}
+	f := newFixture(t, iceberg.SchemaOf("id int"))
+	f.update(iceberg.SetProperties(map[string]string{iceberg.PropertyManifestsToMerge: "5"}))
+	added := map[string]*iceberg.Snapshot{}
 	for i := range commits {
 		name := fmt.Sprint(i)
-		added[name] = f.add(f.file(Data, name))
+		added[name] = f.add(f.file(iceberg.Data, name))
 		if n := len(must(f.table.Manifests(t.Context(), added[name]))); n > 5 {
 			t.Fatalf("snapshot %d has %d manifests", i, n)
 		}
@@ -196,15 +191,15 @@ func TestMergedManifestsKeepSequenceNumbers(t *testing.T) {
 }
 
 func TestRewriteFindsFilesWhoseManifestsWereMerged(t *testing.T) {
-	f := newFixture(t, schemaOf("id int"))
-	f.add(f.file(Data, "a"), f.file(Data, "b"))
-	read := f.add(f.file(Data, "c"), f.file(PositionDeletes, "d"))
+	f := newFixture(t, iceberg.SchemaOf("id int"))
+	f.add(f.file(iceberg.Data, "a"), f.file(iceberg.Data, "b"))
+	read := f.add(f.file(iceberg.Data, "c"), f.file(iceberg.PositionDeletes, "d"))
 	before := f.live()
-	f.commit(Change{Add: []DataFile{f.file(EqualityDeletes, "later")}, MergeManifests: true})
-	rewrite := Change{
-		Operation:          OpReplace,
-		Add:                []DataFile{f.file(Data, "ac")},
-		Remove:             []Entry{before["a"], before["c"], before["d"]},
+	f.commit(iceberg.Change{Add: []iceberg.DataFile{f.file(iceberg.EqualityDeletes, "later")}, MergeManifests: true})
+	rewrite := iceberg.Change{
+		Operation:          iceberg.OpReplace,
+		Add:                []iceberg.DataFile{f.file(iceberg.Data, "ac")},
+		Remove:             []iceberg.Entry{before["a"], before["c"], before["d"]},
 		DataSequenceNumber: &read.SequenceNumber,
 	}
 	summary := f.commit(rewrite).Summary
@@ -219,19 +214,22 @@ func TestRewriteFindsFilesWhoseManifestsWereMerged(t *testing.T) {
 			t.Errorf("%s is %q, want %s", key, summary[key], want)
 		}
 	}
-	if _, err := Commit(t.Context(), f.catalog, f.table, rewrite); !errors.Is(err, ErrConflict) {
+	if _, err := iceberg.Commit(t.Context(), f.catalog, f.table, rewrite); !errors.Is(err, iceberg.ErrConflict) {
 		t.Errorf("removing the files again: %v", err)
 	}
 }
 
 func TestStaleWriterChangesNothing(t *testing.T) {
-	f := newFixture(t, schemaOf("id int"))
+	f := newFixture(t, iceberg.SchemaOf("id int"))
 	for round := range 2 { // without and with a snapshot
 		stale := f.table
-		f.commit(Change{Properties: map[string]string{"offset": "1"}})
+		f.commit(iceberg.Change{Properties: map[string]string{"offset": "1"}})
 		files := f.store.Keys("")
-		change := Change{Add: []DataFile{f.file(Data, "a")}, Properties: map[string]string{"offset": "2"}}
-		if _, err := Commit(t.Context(), f.catalog, stale, change); !errors.Is(err, ErrConflict) {
+		change := iceberg.Change{
+			Add:        []iceberg.DataFile{f.file(iceberg.Data, "a")},
+			Properties: map[string]string{"offset": "2"},
+		}
+		if _, err := iceberg.Commit(t.Context(), f.catalog, stale, change); !errors.Is(err, iceberg.ErrConflict) {
 			t.Fatalf("round %d: %v", round, err)
 		}
 		if must(f.catalog.LoadTable(t.Context(), stale.Identifier)) != f.table ||
@@ -242,20 +240,22 @@ func TestStaleWriterChangesNothing(t *testing.T) {
 }
 
 func TestCommitKeepsItsFilesIfItMayHaveSucceeded(t *testing.T) {
-	f := newFixture(t, schemaOf("id int"))
+	f := newFixture(t, iceberg.SchemaOf("id int"))
 	f.catalog.Intercept = func(commit func() error) error {
 		commit()
 		return commit() // a proxy repeats the request
 	}
-	f.add(f.file(Data, "a"))
+	f.add(f.file(iceberg.Data, "a"))
 
 	var late func() error
 	f.catalog.Intercept = func(commit func() error) error {
 		late = commit
-		return ErrCommitUnknown
+		return iceberg.ErrCommitUnknown
 	}
-	_, err := Commit(t.Context(), f.catalog, f.table, Change{Add: []DataFile{f.file(Data, "b")}})
-	if !errors.Is(err, ErrCommitUnknown) || late() != nil {
+	_, err := iceberg.Commit(t.Context(), f.catalog, f.table, iceberg.Change{
+		Add: []iceberg.DataFile{f.file(iceberg.Data, "b")},
+	})
+	if !errors.Is(err, iceberg.ErrCommitUnknown) || late() != nil {
 		t.Fatal(err)
 	}
 	f.table = must(f.catalog.LoadTable(t.Context(), f.table.Identifier))
@@ -265,14 +265,16 @@ func TestCommitKeepsItsFilesIfItMayHaveSucceeded(t *testing.T) {
 }
 
 func TestConflictThatTheTableDoesNotConfirmRemovesNothing(t *testing.T) {
-	f := newFixture(t, schemaOf("id int"))
+	f := newFixture(t, iceberg.SchemaOf("id int"))
 	var late func() error
 	f.catalog.Intercept = func(commit func() error) error {
 		late = commit
-		return ErrConflict
+		return iceberg.ErrConflict
 	}
-	_, err := Commit(t.Context(), f.catalog, f.table, Change{Add: []DataFile{f.file(Data, "a")}})
-	if !errors.Is(err, ErrConflict) || late() != nil {
+	_, err := iceberg.Commit(t.Context(), f.catalog, f.table, iceberg.Change{
+		Add: []iceberg.DataFile{f.file(iceberg.Data, "a")},
+	})
+	if !errors.Is(err, iceberg.ErrConflict) || late() != nil {
 		t.Fatal(err)
 	}
 	f.table = must(f.catalog.LoadTable(t.Context(), f.table.Identifier))
@@ -283,34 +285,34 @@ func TestConflictThatTheTableDoesNotConfirmRemovesNothing(t *testing.T) {
 
 // Some writers have listed delete files in a manifest of data files. A merge would turn them into rows.
 func TestDeleteFileInADataManifestIsAnError(t *testing.T) {
-	f := newFixture(t, schemaOf("id int"))
-	manifest := must(f.table.Manifests(t.Context(), f.add(f.file(EqualityDeletes, "d"))))[0]
-	manifest.Content = Data
+	f := newFixture(t, iceberg.SchemaOf("id int"))
+	manifest := must(f.table.Manifests(t.Context(), f.add(f.file(iceberg.EqualityDeletes, "d"))))[0]
+	manifest.Content = iceberg.Data
 	for _, err := range f.table.Entries(t.Context(), manifest) {
-		if !errors.Is(err, ErrInvalid) {
+		if !errors.Is(err, iceberg.ErrInvalid) {
 			t.Errorf("got %v", err)
 		}
 	}
 }
 
 func TestRemovalUsesTheSpecOfTheFile(t *testing.T) {
-	f := newFixture(t, schemaOf("id int", "region string"), "region")
-	f.add(f.file(Data, "a", "eu"), f.file(Data, "b", "us"))
-	f.update(Update{Action: ActionAddSpec, Spec: &PartitionSpec{}},
-		Update{Action: ActionSetDefaultSpec, SpecID: new(LastAdded)})
-	f.table = must(UpdateSchema(t.Context(), f.catalog, f.table, schemaOf("id int")))
-	f.commit(Change{Add: []DataFile{f.file(Data, "c")}, Remove: []Entry{f.live()["a"]}})
+	f := newFixture(t, iceberg.SchemaOf("id int", "region string"), "region")
+	f.add(f.file(iceberg.Data, "a", "eu"), f.file(iceberg.Data, "b", "us"))
+	f.update(iceberg.Update{Action: iceberg.ActionAddSpec, Spec: &iceberg.PartitionSpec{}},
+		iceberg.Update{Action: iceberg.ActionSetDefaultSpec, SpecID: new(iceberg.LastAdded)})
+	f.table = must(iceberg.UpdateSchema(t.Context(), f.catalog, f.table, iceberg.SchemaOf("id int")))
+	f.commit(iceberg.Change{Add: []iceberg.DataFile{f.file(iceberg.Data, "c")}, Remove: []iceberg.Entry{f.live()["a"]}})
 	if b := f.live()["b"].File; f.plan() != "b: c:" || b.SpecID != 0 || b.Partition[0] != "us" {
 		t.Errorf("the plan is %s, with %+v", f.plan(), b)
 	}
 }
 
 func TestBranchStartsFromMainAndKeepsItsRetention(t *testing.T) {
-	f := newFixture(t, schemaOf("id int"))
-	main := f.add(f.file(Data, "a"))
-	first := f.commit(Change{Branch: "audit", Add: []DataFile{f.file(Data, "b")}})
-	f.update(SetRef("audit", Ref{SnapshotID: first.ID, Type: Branch, MinSnapshotsToKeep: 7}))
-	second := f.commit(Change{Branch: "audit", Add: []DataFile{f.file(Data, "c")}})
+	f := newFixture(t, iceberg.SchemaOf("id int"))
+	main := f.add(f.file(iceberg.Data, "a"))
+	first := f.commit(iceberg.Change{Branch: "audit", Add: []iceberg.DataFile{f.file(iceberg.Data, "b")}})
+	f.update(iceberg.SetRef("audit", iceberg.Ref{SnapshotID: first.ID, Type: iceberg.Branch, MinSnapshotsToKeep: 7}))
+	second := f.commit(iceberg.Change{Branch: "audit", Add: []iceberg.DataFile{f.file(iceberg.Data, "c")}})
 	if m := f.table.Metadata; m.Head("").ID != main.ID || m.Refs["audit"].MinSnapshotsToKeep != 7 {
 		t.Errorf("the refs are %+v", m.Refs)
 	}
@@ -320,15 +322,16 @@ func TestBranchStartsFromMainAndKeepsItsRetention(t *testing.T) {
 }
 
 func TestCommitRejects(t *testing.T) {
-	f := newFixture(t, schemaOf("id int"))
-	f.update(SetRef("v1", Ref{SnapshotID: f.add().ID, Type: Tag}))
-	old := fmt.Sprintf("%s%d-00.parquet", f.table.Metadata.filePrefix(), time.Now().Add(-OrphanAge+time.Hour).Unix())
-	for want, change := range map[string]Change{
+	f := newFixture(t, iceberg.SchemaOf("id int"))
+	f.update(iceberg.SetRef("v1", iceberg.Ref{SnapshotID: f.add().ID, Type: iceberg.Tag}))
+	old := fmt.Sprintf("%s%d-00.parquet", iceberg.FilePrefix(f.table.Metadata),
+		time.Now().Add(-iceberg.OrphanAge+time.Hour).Unix())
+	for want, change := range map[string]iceberg.Change{
 		"it is a tag":        {Branch: "v1"},
-		"as an orphan":       {Add: []DataFile{f.file(Data, old)}},
-		"1 partition values": {Add: []DataFile{f.file(Data, "a", "eu")}},
+		"as an orphan":       {Add: []iceberg.DataFile{f.file(iceberg.Data, old)}},
+		"1 partition values": {Add: []iceberg.DataFile{f.file(iceberg.Data, "a", "eu")}},
 	} {
-		if _, err := Commit(t.Context(), f.catalog, f.table, change); err == nil ||
+		if _, err := iceberg.Commit(t.Context(), f.catalog, f.table, change); err == nil ||
 			!strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
 		}
@@ -336,8 +339,8 @@ func TestCommitRejects(t *testing.T) {
 }
 
 func TestTruncatedManifestIsAnError(t *testing.T) {
-	f := newFixture(t, schemaOf("id int"))
-	snapshot := f.add(f.file(Data, "a"))
+	f := newFixture(t, iceberg.SchemaOf("id int"))
+	snapshot := f.add(f.file(iceberg.Data, "a"))
 	key := strings.TrimPrefix(must(f.table.Manifests(t.Context(), snapshot))[0].Path, "s3://lake/")
 	data, _ := f.store.Bytes(key)
 	syncMarker := string(data[len(data)-16:])

@@ -66,7 +66,7 @@ func TestTransforms(t *testing.T) {
 		{"c", "string", "Acme Inc.", "Acme Inc.", "c=Acme+Inc%2E"},
 		{"c", "string", strings.Repeat("x", 999), strings.Repeat("x", 999), "c=" + strings.Repeat("x", maxPathPart)},
 	} {
-		schema := schemaOf("c " + c.source)
+		schema := SchemaOf("c " + c.source)
 		partitioner := must(must(ParsePartitionBy(schema, []string{c.term})).Bind(schema))
 		got := partitioner.Partition(func(int) any { return c.value })
 		if path := partitioner.Path(got); Compare(got[0], c.want) != 0 || path != c.path {
@@ -76,7 +76,7 @@ func TestTransforms(t *testing.T) {
 }
 
 func TestInvalidPartitioning(t *testing.T) {
-	schema := schemaOf("d date", "f double", "d_day int")
+	schema := SchemaOf("d date", "f double", "d_day int")
 	for term, want := range map[string]string{
 		"hour(d)":                "cannot be applied to the type date",
 		"bucket(f, 4)":           "cannot be applied to the type double",

@@ -22,6 +22,7 @@ import (
 	"ottla.dev/ottla/internal/sys/listener"
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/test/memcluster"
+	"ottla.dev/ottla/internal/test/memstore"
 	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/text/finding"
 )
@@ -123,7 +124,7 @@ func partFaults() map[string]partFault {
 	leak := func(addr string, n int) func(checked) func() {
 		return func(c checked) func() { return c.leak(addr, n) }
 	}
-	failStore := func(rule objstore.Rule) func(checked) func() {
+	failStore := func(rule memstore.Rule) func(checked) func() {
 		return func(c checked) func() { return c.Store.Inject(rule) }
 	}
 	return map[string]partFault{
@@ -162,11 +163,11 @@ func partFaults() map[string]partFault {
 		"backups fail": {
 			condition.BackupSchedule, condition.Failed,
 			"^warn: broker 1: scheduled backups are failing",
-			failStore(objstore.Rule{Op: objstore.OpPut, Err: objstore.Permanent(objstore.ErrDown)}),
+			failStore(memstore.Rule{Op: memstore.OpPut, Err: objstore.Permanent(memstore.ErrDown)}),
 		},
 		"backups hang": {
 			condition.BackupSchedule, condition.Failed,
-			"^warn: broker 1: scheduled backups are overdue", failStore(objstore.Rule{Stall: true}),
+			"^warn: broker 1: scheduled backups are overdue", failStore(memstore.Rule{Stall: true}),
 		},
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/bubble"
+	"ottla.dev/ottla/internal/test/memstore"
 	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/tier/point"
@@ -60,7 +61,7 @@ func objectFaults() map[string]func(uploads) {
 		"long and locked log": func(u uploads) {
 			key := u.objects(segment.LogSuffix)[indexed]
 			u.Store.Set(key, make([]byte, 5000))
-			u.Store.Inject(objstore.Rule{Op: objstore.OpPut, Contains: key, Err: objstore.ErrLocked})
+			u.Store.Inject(memstore.Rule{Op: memstore.OpPut, Contains: key, Err: objstore.ErrLocked})
 		},
 		"partly deleted log": func(u uploads) {
 			u.deleteRecords(1)
@@ -84,7 +85,7 @@ func contentFaults() map[string]func(uploads) {
 		"flipped bit in a locked log": func(u uploads) {
 			key := u.objects(segment.LogSuffix)[20]
 			u.Store.Corrupt(key, 7) // in the base offset, which the batch's own CRC omits
-			u.Store.Inject(objstore.Rule{Op: objstore.OpPut, Contains: key, Err: objstore.ErrLocked})
+			u.Store.Inject(memstore.Rule{Op: memstore.OpPut, Contains: key, Err: objstore.ErrLocked})
 		},
 		"flipped bit and no meta": func(u uploads) {
 			u.Store.Corrupt(u.objects(segment.LogSuffix)[1], 100)
@@ -111,7 +112,7 @@ func TestReplicasShareOneReadOfEachSegment(t *testing.T) {
 				others += int64(len(data))
 			}
 		}
-		u.Store.Inject(objstore.Rule{Op: objstore.OpGet, Contains: segment.LogSuffix, Delay: 50 * time.Millisecond})
+		u.Store.Inject(memstore.Rule{Op: memstore.OpGet, Contains: segment.LogSuffix, Delay: 50 * time.Millisecond})
 		before := u.Store.Counts().BytesGot
 		u.dropLocalCopies()
 		if got := u.Store.Counts().BytesGot - before; got < logs || got > logs+replicas*others {
@@ -125,7 +126,7 @@ func TestTheLastCopyStaysWhileTheStoreCorruptsIt(t *testing.T) {
 		key := u.objects(segment.LogSuffix)[1]
 		u.Store.Corrupt(key, 100)
 		corrupt, _ := u.Store.Bytes(key)
-		u.Store.Inject(objstore.Rule{Op: objstore.OpStat, Contains: key, Delay: time.Second})
+		u.Store.Inject(memstore.Rule{Op: memstore.OpStat, Contains: key, Delay: time.Second})
 		u.configure(tiertest.Props{"local.retention.bytes": "1"})
 		for range 100 {
 			bubble.Elapse(300 * time.Millisecond)
@@ -161,7 +162,7 @@ func TestTheLastCopyIsUploadedBeforeItIsDeleted(t *testing.T) {
 func TestLastCopyDeletedAfterDoctor(t *testing.T) {
 	withLocalCopies(t, 1, func(t *testing.T, u uploads) {
 		u.Store.Drop(u.objects(segment.LogSuffix)[1])
-		heal := u.Store.Inject(objstore.Rule{Op: objstore.OpPut, Contains: segment.LogSuffix, Err: objstore.ErrDenied})
+		heal := u.Store.Inject(memstore.Rule{Op: memstore.OpPut, Contains: segment.LogSuffix, Err: objstore.ErrDenied})
 		lost := u.check().Missing[0]
 		u.configure(tiertest.Props{"local.retention.bytes": "1"})
 		bubble.Elapse(2 * time.Minute)
@@ -275,7 +276,7 @@ func TestBackupOutlastsASlowRepair(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withLocalCopies(t, 1, func(t *testing.T, u uploads) {
 				u.Store.Drop(u.objects(segment.LogSuffix)...)
-				u.Store.Inject(objstore.Rule{Op: objstore.OpPut, Contains: segment.LogSuffix, Delay: 15 * time.Second})
+				u.Store.Inject(memstore.Rule{Op: memstore.OpPut, Contains: segment.LogSuffix, Delay: 15 * time.Second})
 				before(u)
 				p, err := backupop.Run(t.Context(), u.Client(), nil)
 				if err != nil || p.LostSegments > 0 {
@@ -330,7 +331,7 @@ func TestAVanishedStoreShowsBeforeTheNextBackup(t *testing.T) {
 
 func TestDoctorMissesARightOfTheBucket(t *testing.T) {
 	withUploads(t, 1, nil, nil, func(t *testing.T, u uploads) {
-		u.Store.Inject(objstore.Rule{Op: objstore.OpAbort | objstore.OpDelete, Err: objstore.ErrDenied})
+		u.Store.Inject(memstore.Rule{Op: memstore.OpAbort | memstore.OpDelete, Err: objstore.ErrDenied})
 		if got := u.check(); got.ProbeError != "" || got.UploadsError == "" || got.DeleteError == "" {
 			t.Errorf("got %+v", got)
 		}
@@ -339,7 +340,7 @@ func TestDoctorMissesARightOfTheBucket(t *testing.T) {
 
 func TestTieringOnALockedBucket(t *testing.T) {
 	withUploads(t, 1, nil, nil, func(t *testing.T, u uploads) {
-		unlock := u.Store.Inject(objstore.Rule{Op: objstore.OpDelete, Err: objstore.ErrLocked})
+		unlock := u.Store.Inject(memstore.Rule{Op: memstore.OpDelete, Err: objstore.ErrLocked})
 		u.Produce("t", 0, 0, 50)
 		u.drained()
 		u.deleteRecords(50)

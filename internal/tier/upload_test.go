@@ -17,9 +17,9 @@ import (
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/metadata/status"
 	"ottla.dev/ottla/internal/storage/format"
-	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/memcluster"
+	"ottla.dev/ottla/internal/test/memstore"
 	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/tier/segment"
@@ -248,7 +248,7 @@ func TestAnOpenTransactionDelaysTheUploadAndItsAbortIsStored(t *testing.T) {
 
 func TestAnUploadThatNeverReturnsIsReportedAndResumed(t *testing.T) {
 	withUploads(t, 1, nil, nil, func(t *testing.T, u uploads) {
-		heal := u.Store.Inject(objstore.Rule{Stall: true})
+		heal := u.Store.Inject(memstore.Rule{Stall: true})
 		u.Produce("t", 0, 0, 100)
 		u.Stop(u.Nodes[0]) // neither waits for the store
 		u.Start(u.Nodes[0])
@@ -273,7 +273,7 @@ func TestRetentionDoesNotWaitForTheStore(t *testing.T) {
 	withUploads(t, 3, nil, tiertest.Props{"retention.ms": "20000"}, func(t *testing.T, u uploads) {
 		u.Produce("t", 0, 0, 50)
 		u.drained()
-		heal := u.Store.Inject(objstore.Rule{Stall: true})
+		heal := u.Store.Inject(memstore.Rule{Stall: true})
 		u.Produce("t", 0, 50, 100)
 		time.Sleep(25 * time.Second)
 		if s := u.status(); s.Start != 100 || s.LocalBytes != 0 || s.RemoteBytes != 0 {
@@ -293,7 +293,7 @@ func TestRetentionDoesNotWaitForTheStore(t *testing.T) {
 
 func TestFailedUploadsDoNotCountAndAreSwept(t *testing.T) {
 	withUploads(t, 1, nil, tiertest.Props{"retention.bytes": "100000"}, func(t *testing.T, u uploads) {
-		heal := u.Store.Inject(objstore.Rule{Op: objstore.OpPut, LostReply: true})
+		heal := u.Store.Inject(memstore.Rule{Op: memstore.OpPut, LostReply: true})
 		u.Produce("t", 0, 0, 90)
 		time.Sleep(45 * time.Second)
 		heal()
@@ -436,7 +436,7 @@ func TestTheQuotaLimitsUploads(t *testing.T) {
 
 func TestASegmentThatChangesDuringItsUploadIsNotCommitted(t *testing.T) {
 	withUploads(t, 3, nil, nil, func(t *testing.T, u uploads) {
-		heal := u.Store.Inject(objstore.Rule{Op: objstore.OpPut, Stall: true, Times: 1})
+		heal := u.Store.Inject(memstore.Rule{Op: memstore.OpPut, Stall: true, Times: 1})
 		defer heal()
 		u.Produce("t", 0, 0, 50)
 		wait.Until(u.T, "the first attempt", func() bool { return u.Store.Counts().Puts > 0 })
@@ -477,7 +477,7 @@ func TestTheSweepKeepsWhatIsInUse(t *testing.T) {
 
 func TestAnUploadThatEndsAfterTheSwitchOffIsDeleted(t *testing.T) {
 	withUploads(t, 1, nil, nil, func(t *testing.T, u uploads) {
-		heal := u.Store.Inject(objstore.Rule{Op: objstore.OpPut, Stall: true})
+		heal := u.Store.Inject(memstore.Rule{Op: memstore.OpPut, Stall: true})
 		u.Produce("t", 0, 0, 50)
 		wait.Until(u.T, "the first attempt", func() bool { return u.Store.Counts().Puts > 0 })
 		u.configure(tiertest.Props{"remote.storage.enable": "false", "remote.log.delete.on.disable": "true"})
@@ -539,7 +539,7 @@ func TestALostPartitionDirectoryDoesNotCutTheChain(t *testing.T) {
 		if err := n.Disk.RemoveAll(memcluster.DataDir + "/t-0"); err != nil {
 			t.Fatal(err)
 		}
-		u.Store.Inject(objstore.Rule{Op: objstore.OpGet, Delay: 5 * time.Second}) // the claim precedes the repair
+		u.Store.Inject(memstore.Rule{Op: memstore.OpGet, Delay: 5 * time.Second}) // the claim precedes the repair
 		u.Start(n)
 		time.Sleep(time.Minute)
 		u.expectStored(0, uploaded)

@@ -7,6 +7,7 @@ import (
 
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/iceberg/datafile"
+	"ottla.dev/ottla/internal/test/memcatalog"
 )
 
 func must(t *testing.T, err error) {
@@ -31,7 +32,7 @@ func newFixture(t *testing.T) *fixture {
 	t.Cleanup(func() { must(t, store.Close()) })
 	f := &fixture{
 		T:       t,
-		catalog: iceberg.NewMemoryCatalog("file://"+t.TempDir(), iceberg.NewFileIO(iceberg.Storage{}, nil)),
+		catalog: memcatalog.New("file://"+t.TempDir(), iceberg.NewFileIO(iceberg.Storage{}, nil)),
 		schema:  iceberg.Schema{Fields: []iceberg.Field{{ID: 1, Name: "id", Type: iceberg.Type{Kind: iceberg.Long}}}},
 		index:   store.NewIndex(),
 	}

@@ -13,6 +13,8 @@ import (
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/iceberg/datafile"
 	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/test/memcatalog"
+	"ottla.dev/ottla/internal/test/memstore"
 )
 
 const bucketURL = "s3://lake/"
@@ -28,8 +30,8 @@ func must[T any](value T, err error) T {
 // A fixture is a table (id long, region string) with its writer and its maintainer.
 type fixture struct {
 	*testing.T
-	store      *objstore.Memory
-	catalog    *iceberg.MemoryCatalog
+	store      *memstore.Memory
+	catalog    *memcatalog.Catalog
 	table      *iceberg.Table
 	maintainer *Maintainer
 }
@@ -37,7 +39,7 @@ type fixture struct {
 // scenario runs a test with a table in memory, in fake time. properties are names and values in turn.
 func scenario(t *testing.T, test func(f *fixture), properties ...string) {
 	synctest.Test(t, func(t *testing.T) {
-		store := objstore.NewMemory()
+		store := memstore.New()
 		open := func(objstore.Location, map[string]string) (objstore.Store, error) { return store, nil }
 		f := newFixture(t, bucketURL, iceberg.Storage{OpenBucket: open}, properties...)
 		f.store = store
@@ -46,7 +48,7 @@ func scenario(t *testing.T, test func(f *fixture), properties ...string) {
 }
 
 func newFixture(t *testing.T, warehouse string, storage iceberg.Storage, properties ...string) *fixture {
-	f := &fixture{T: t, catalog: iceberg.NewMemoryCatalog(warehouse, iceberg.NewFileIO(storage, nil))}
+	f := &fixture{T: t, catalog: memcatalog.New(warehouse, iceberg.NewFileIO(storage, nil))}
 	f.catalog.CreateNamespace(t.Context(), []string{"db"})
 	f.table = f.create("t", "", properties...)
 	f.maintainer = New(Options{Catalog: f.catalog, TempDir: t.TempDir()})

@@ -9,6 +9,7 @@ import (
 
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/test/memstore"
 )
 
 // A tableBucket lacks the requests that Amazon S3 Tables does not have.
@@ -22,7 +23,7 @@ func (tableBucket) List(context.Context, string) iter.Seq2[objstore.Object, erro
 
 func TestS3TablesRemovesFilesItself(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store := tableBucket{objstore.NewMemory()}
+		store := tableBucket{memstore.New()}
 		open := func(objstore.Location, map[string]string) (objstore.Store, error) { return store, nil }
 		f := newFixture(t, "s3://0a1b--table-s3", iceberg.Storage{OpenBucket: open}, PropertyMaxSnapshots, "5")
 		f.addEach(0, 20)

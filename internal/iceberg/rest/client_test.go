@@ -16,6 +16,7 @@ import (
 
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/test/memstore"
 )
 
 // A fakeCatalog responds without a network. It serves the configuration and tokens itself.
@@ -48,7 +49,7 @@ func (f *fakeCatalog) client(t *testing.T, properties ...string) *Client {
 	t.Helper()
 	open := func(_ objstore.Location, properties map[string]string) (objstore.Store, error) {
 		f.opened = append(f.opened, properties)
-		return objstore.NewMemory(), nil
+		return memstore.New(), nil
 	}
 	options := Options{Transport: f, Storage: iceberg.Storage{OpenBucket: open}}
 	c, err := New(propertiesOf(properties...), options)

@@ -9,6 +9,7 @@ import (
 
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/test/memstore"
 )
 
 // throttledUntil is a transport to a catalog that rejects the requests before a time.
@@ -40,7 +41,7 @@ func TestIcebergCatalogAsksForEncryption(t *testing.T) {
 	var got objstore.Location
 	storage := iceberg.Storage{OpenBucket: func(at objstore.Location, _ map[string]string) (objstore.Store, error) {
 		got = at
-		return objstore.NewMemory(), nil
+		return memstore.New(), nil
 	}}
 	write := func(kind string) error {
 		files := iceberg.NewFileIO(storage, map[string]string{"s3.sse.type": kind, "s3.sse.key": "alias/payroll"})

@@ -14,9 +14,9 @@ import (
 	"ottla.dev/ottla/internal/metadata/quorum"
 	"ottla.dev/ottla/internal/node/forming"
 	"ottla.dev/ottla/internal/storage"
-	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/memcluster"
+	"ottla.dev/ottla/internal/test/memstore"
 	"ottla.dev/ottla/internal/tier/point"
 	"ottla.dev/ottla/internal/tier/restore"
 )
@@ -121,7 +121,7 @@ func wantRejected(c *memcluster.Cluster, texts ...string) {
 }
 
 func withStore(
-	t *testing.T, store *objstore.Memory, seed uint64, layout func(*memcluster.Cluster),
+	t *testing.T, store *memstore.Memory, seed uint64, layout func(*memcluster.Cluster),
 ) *memcluster.Cluster {
 	c := memcluster.New(t, 0, memcluster.Props{"ottla.tier.url": "s3://backups"})
 	c.Store = store
@@ -132,7 +132,7 @@ func withStore(
 
 // backedUp returns a running cluster with a backup.
 func backedUp(t *testing.T, layout func(*memcluster.Cluster)) *memcluster.Cluster {
-	c := withStore(t, objstore.NewMemory(), 1, layout)
+	c := withStore(t, memstore.New(), 1, layout)
 	c.Start(c.Nodes...)
 	time.Sleep(time.Second)
 	must(backupop.Run(c.Context(), c.Client(), nil))
@@ -178,7 +178,7 @@ func TestUnreachableStoreDelaysOnlyANewCluster(t *testing.T) {
 	for name, layout := range layouts {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := withStore(t, objstore.NewMemory(), 1, layout)
+				c := withStore(t, memstore.New(), 1, layout)
 				up := c.Store.Down()
 				wait := open(c, 10*time.Minute)
 				time.Sleep(patience)

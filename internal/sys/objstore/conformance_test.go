@@ -16,12 +16,13 @@ import (
 
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/memstore"
 	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/testbed"
 )
 
 func TestMemoryConforms(t *testing.T) {
-	conform(t, objstore.NewMemory())
+	conform(t, memstore.New())
 }
 
 func TestDirectoryConforms(t *testing.T) {

@@ -70,7 +70,7 @@ func TestHungMountDoesNotHangCallers(t *testing.T) {
 		must(t, err)
 		hang := disk.Add(vfs.Rule{Hang: true})
 		for range 5 { // more attempts than maxDiskCalls
-			for name, err := range everyCall(t.Context(), store) {
+			for name, err := range EveryCall(t.Context(), store) {
 				if !errors.Is(err, ErrStalled) {
 					t.Errorf("%s: %v", name, err)
 				}
@@ -93,7 +93,7 @@ func TestLostMountIsNotAnEmptyStore(t *testing.T) {
 	store := inDirectory(disk, "/store")
 	must(t, Probe(t.Context(), store))
 	must(t, disk.Remove("/store")) // which also shows that the probe's directory is gone
-	errs := everyCall(t.Context(), store)
+	errs := EveryCall(t.Context(), store)
 	delete(errs, "AbortUploads")
 	for name, err := range errs {
 		if err == nil || !strings.Contains(err.Error(), "create or mount it") {
@@ -207,5 +207,12 @@ func TestEndpointsThatExposeAToken(t *testing.T) {
 		if loc.ExposesToken() != want {
 			t.Errorf("%v: want %t", loc, want)
 		}
+	}
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }

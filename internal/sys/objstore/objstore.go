@@ -1,5 +1,5 @@
 // Package objstore is the interface to object storage, for tiered storage and backups. It has a back end
-// for directories (file://) and a twin in memory with fault injection. The back ends for S3, Google Cloud Storage and
+// for directories (file://), and tests use internal/test/memstore. The back ends for S3, Google Cloud Storage and
 // Azure Blob Storage are in packages below this one, so that a program links them only if it imports package cloud.
 //
 // A [Backend] makes single attempts. [New] turns it into a [Store], whose calls have a deadline on

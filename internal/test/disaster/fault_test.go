@@ -10,6 +10,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/test/bubble"
+	"ottla.dev/ottla/internal/test/memstore"
 	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/tier/segment"
 )
@@ -22,18 +23,18 @@ const (
 
 type outage struct {
 	name string
-	rule objstore.Rule
+	rule memstore.Rule
 }
 
 func outages() []outage {
-	const changes = objstore.OpPut | objstore.OpDelete
+	const changes = memstore.OpPut | memstore.OpDelete
 	return []outage{
-		{"down", objstore.Rule{Err: objstore.ErrDown}},
-		{"silent", objstore.Rule{Stall: true}},
-		{"broken transfers", objstore.Rule{Op: objstore.OpGet, Err: objstore.ErrDown, InBody: true}},
-		{"lost replies", objstore.Rule{Op: changes, LostReply: true}},
-		{"late effects", objstore.Rule{Op: changes, Late: 2 * time.Second}},
-		{"no deletions", objstore.Rule{Op: objstore.OpDelete, Err: objstore.ErrLocked}},
+		{"down", memstore.Rule{Err: memstore.ErrDown}},
+		{"silent", memstore.Rule{Stall: true}},
+		{"broken transfers", memstore.Rule{Op: memstore.OpGet, Err: memstore.ErrDown, InBody: true}},
+		{"lost replies", memstore.Rule{Op: changes, LostReply: true}},
+		{"late effects", memstore.Rule{Op: changes, Late: 2 * time.Second}},
+		{"no deletions", memstore.Rule{Op: memstore.OpDelete, Err: objstore.ErrLocked}},
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/test/memstore"
 	"ottla.dev/ottla/internal/tier/point"
 )
 
@@ -31,7 +32,7 @@ const (
 // A ledger is the object store, with a record of who has done what to it.
 type ledger struct {
 	*report
-	store *objstore.Memory
+	store *memstore.Memory
 
 	mu          sync.Mutex
 	clock       int // orders the starts of backups and the damage
@@ -57,7 +58,7 @@ func (b *backup) key() string { return point.ManifestKey(b.manifest.Cluster, b.i
 func newLedger(r *report) *ledger {
 	return &ledger{
 		report:      r,
-		store:       objstore.NewMemory(),
+		store:       memstore.New(),
 		writers:     map[string]*cluster{},
 		deleted:     map[string]*cluster{},
 		damaged:     map[string]damage{},

@@ -17,10 +17,10 @@ import (
 	"ottla.dev/ottla/internal/metadata/backupop"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/registry"
-	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/test/bubble"
 	"ottla.dev/ottla/internal/test/clienttest"
 	"ottla.dev/ottla/internal/test/memcluster"
+	"ottla.dev/ottla/internal/test/memstore"
 	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/test/wait"
 )
@@ -337,7 +337,7 @@ func (w *world) duringBackup(c *cluster, do func()) {
 	const latency = 40 * time.Millisecond
 	remove := func() {}
 	if time.Now().After(w.outageEnd) { // the later rule would hide the outage
-		remove = w.ledger.store.Inject(objstore.Rule{Delay: latency})
+		remove = w.ledger.store.Inject(memstore.Rule{Delay: latency})
 	}
 	ctx, cancel := context.WithCancel(c.Context())
 	done := make(chan struct{})

@@ -29,6 +29,7 @@ import (
 	"ottla.dev/ottla/internal/node"
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/test/memnet"
+	"ottla.dev/ottla/internal/test/memstore"
 	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/tier"
 )
@@ -44,7 +45,7 @@ type Cluster struct {
 	T   *testing.T
 	Net *memnet.Network
 	// Store is the object store that every s3:// URL names.
-	Store *objstore.Memory
+	Store *memstore.Memory
 	// OpenStore, if not nil, opens s3:// URLs instead, so that a test can watch the calls of one cluster.
 	OpenStore objstore.Opener
 	// Nodes has the nodes in the order in which they were added, whether they run or not.
@@ -86,7 +87,7 @@ func New(t *testing.T, n int, props Props) *Cluster {
 	c := &Cluster{
 		T:        t,
 		Net:      memnet.New(),
-		Store:    objstore.NewMemory(),
+		Store:    memstore.New(),
 		Defaults: smallDefaults(),
 		Props:    Props{},
 		starts:   map[int32]uint64{},

@@ -20,6 +20,7 @@ import (
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/memstore"
 	"ottla.dev/ottla/internal/test/seed"
 	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/tier/segment"
@@ -87,14 +88,14 @@ func (w *world) enableTiering() {
 // disturbStore injects one fault of the store after another until ctx ends.
 func (w *world) disturbStore(ctx context.Context) {
 	rng := w.stream("store faults")
-	rules := []objstore.Rule{
-		{Err: objstore.ErrDown},
+	rules := []memstore.Rule{
+		{Err: memstore.ErrDown},
 		{Stall: true},
 		{Delay: 300 * time.Millisecond},
-		{Op: objstore.OpPut | objstore.OpDelete, LostReply: true},
-		{Op: objstore.OpPut | objstore.OpDelete, Late: 3 * time.Second},
-		{Op: objstore.OpPut, Contains: segment.MetaSuffix, Err: objstore.Permanent(objstore.ErrDown)},
-		{Op: objstore.OpGet, InBody: true, Err: objstore.ErrDown},
+		{Op: memstore.OpPut | memstore.OpDelete, LostReply: true},
+		{Op: memstore.OpPut | memstore.OpDelete, Late: 3 * time.Second},
+		{Op: memstore.OpPut, Contains: segment.MetaSuffix, Err: objstore.Permanent(memstore.ErrDown)},
+		{Op: memstore.OpGet, InBody: true, Err: memstore.ErrDown},
 	}
 	pause := func(most time.Duration) {
 		select {

@@ -17,10 +17,10 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/node"
-	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/memcluster"
 	"ottla.dev/ottla/internal/test/memnet"
+	"ottla.dev/ottla/internal/test/memstore"
 )
 
 // world is the state of one simulation: the cluster, its clients and their history.
@@ -44,7 +44,7 @@ type world struct {
 	slowDisks   atomic.Int32
 	maxInFlight int // the number of batches that a writer sends at once
 	// store is nil unless the workload's topics are tiered, with topicConfigs.
-	store        *objstore.Memory
+	store        *memstore.Memory
 	topicConfigs []string
 	// lossy adds the faults of injectLoss and cutFromControllers to a simulation.
 	lossy bool

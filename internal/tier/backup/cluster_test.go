@@ -21,6 +21,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/test/memcluster"
+	"ottla.dev/ottla/internal/test/memstore"
 	"ottla.dev/ottla/internal/test/suite"
 	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/test/wait"
@@ -303,7 +304,7 @@ func TestNothingBelowTheCutIsRemovedBeforeItIsCopied(t *testing.T) {
 		c.Produce("purged", 0, 0, 10)
 		c.Produce("expiring", 0, 0, 10)
 		// The previous part is read between the cut and the copy.
-		c.Store.Inject(objstore.Rule{Op: objstore.OpGet, Contains: ".part", Times: 1, Delay: 10 * time.Second})
+		c.Store.Inject(memstore.Rule{Op: memstore.OpGet, Contains: ".part", Times: 1, Delay: 10 * time.Second})
 		var tasks sync.WaitGroup
 		var p backupop.Point
 		tasks.Go(func() { p = must(c.try()) })
@@ -361,7 +362,7 @@ func TestEveryFailedWriteLeavesACompletePointOrNone(t *testing.T) {
 		failed := 0
 		for i := range writes {
 			c.Produce("a", 0, i, i+1)
-			c.Store.Inject(objstore.Rule{Op: objstore.OpPut, After: i, Err: objstore.Permanent(objstore.ErrDown)})
+			c.Store.Inject(memstore.Rule{Op: memstore.OpPut, After: i, Err: objstore.Permanent(memstore.ErrDown)})
 			if _, err := c.try(); err != nil && strings.Contains(err.Error(), "the object store failed") {
 				failed++
 			}
@@ -423,7 +424,7 @@ func TestScheduleAndRetention(t *testing.T) {
 		}
 
 		// While backups fail, all points pass their retention.
-		c.Store.Inject(objstore.Rule{Op: objstore.OpPut, Err: objstore.Permanent(objstore.ErrDown)})
+		c.Store.Inject(memstore.Rule{Op: memstore.OpPut, Err: objstore.Permanent(memstore.ErrDown)})
 		pause(20 * time.Second)
 		if points = c.points(); len(points) != 1 || !failing(c.Running()) {
 			t.Fatalf("%+v, %+v", points, c.status())

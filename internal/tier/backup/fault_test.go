@@ -16,7 +16,7 @@ import (
 
 	"ottla.dev/ottla/internal/metadata/history"
 	"ottla.dev/ottla/internal/metadata/operation"
-	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/test/memstore"
 	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/tier/point"
@@ -77,7 +77,7 @@ func TestAttemptsSurviveADeathAndAnOutageDuringTheCopy(t *testing.T) {
 		for partition := range int32(3) {
 			c.Produce("a", partition, 0, 10)
 		}
-		c.Store.Inject(objstore.Rule{Op: objstore.OpPut, Contains: "/3-1.", Stall: true})
+		c.Store.Inject(memstore.Rule{Op: memstore.OpPut, Contains: "/3-1.", Stall: true})
 		done := make(chan error)
 		go func() {
 			_, err := c.try()
@@ -85,7 +85,7 @@ func TestAttemptsSurviveADeathAndAnOutageDuringTheCopy(t *testing.T) {
 		}()
 		pause(time.Second)
 		c.Nodes[2].Kill()
-		heal := c.Store.Inject(objstore.Rule{Op: objstore.OpPut, Contains: ".batches", Err: objstore.ErrDown})
+		heal := c.Store.Inject(memstore.Rule{Op: memstore.OpPut, Contains: ".batches", Err: memstore.ErrDown})
 		pause(15 * time.Second)
 		heal()
 		if err := <-done; err != nil {
@@ -163,7 +163,7 @@ func TestPointsHoldRemoteSegments(t *testing.T) {
 func TestRequestDuringABackupGetsALaterCut(t *testing.T) {
 	inCluster(t, 1, nil, func(t *testing.T, c cluster) {
 		c.CreateTopic("a", 1, nil)
-		c.Store.Inject(objstore.Rule{Op: objstore.OpPut, Contains: "/metadata", Times: 1, Delay: 5 * time.Second})
+		c.Store.Inject(memstore.Rule{Op: memstore.OpPut, Contains: "/metadata", Times: 1, Delay: 5 * time.Second})
 		var first sync.WaitGroup
 		first.Go(func() { must(c.try()) })
 		pause(time.Second)
@@ -177,7 +177,7 @@ func TestSilentStoreFailsTheBackupAndNoProducer(t *testing.T) {
 	inCluster(t, 1, nil, func(t *testing.T, c cluster) {
 		c.CreateTopic("a", 1, nil)
 		c.backup()
-		c.Store.Inject(objstore.Rule{Stall: true})
+		c.Store.Inject(memstore.Rule{Stall: true})
 		var backup sync.WaitGroup
 		backup.Go(func() {
 			if _, err := c.try(); !strings.Contains(fmt.Sprint(err), "the object store failed") {
@@ -202,7 +202,7 @@ func TestTopicDeletedDuringTheCopy(t *testing.T) {
 			c.Produce(topic, 0, 0, 5)
 		}
 		// The previous part is read between the cut and the copy.
-		c.Store.Inject(objstore.Rule{Op: objstore.OpGet, Contains: ".part", Times: 1, Delay: 5 * time.Second})
+		c.Store.Inject(memstore.Rule{Op: memstore.OpGet, Contains: ".part", Times: 1, Delay: 5 * time.Second})
 		var deletion sync.WaitGroup
 		deletion.Go(func() {
 			pause(time.Second)
@@ -234,7 +234,7 @@ func TestBackupsWhileNodesDieAndTopicsChange(t *testing.T) {
 				admin.DeleteTopic(ctx, fmt.Sprint("brief", i))
 			}
 		})
-		c.Store.Inject(objstore.Rule{Delay: 30 * time.Millisecond})
+		c.Store.Inject(memstore.Rule{Delay: 30 * time.Millisecond})
 		stored := 0
 		for round := range 9 {
 			for partition := range int32(partitions) {
@@ -300,7 +300,7 @@ func TestKeyIsDerivedBeforeAScheduledBackupNeedsIt(t *testing.T) {
 
 func TestStopDuringABackupIsNoFailure(t *testing.T) {
 	inCluster(t, 1, props{"ottla.backup.interval.ms": "10000"}, func(t *testing.T, c cluster) {
-		c.Store.Inject(objstore.Rule{Op: objstore.OpPut, Contains: ".part", Stall: true})
+		c.Store.Inject(memstore.Rule{Op: memstore.OpPut, Contains: ".part", Stall: true})
 		pause(15 * time.Second)
 		n := c.Nodes[0]
 		c.Stop(n)

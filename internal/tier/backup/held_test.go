@@ -9,6 +9,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/history"
 	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/test/memstore"
 	"ottla.dev/ottla/internal/tier/point"
 	"ottla.dev/ottla/internal/tier/segment"
 )
@@ -16,7 +17,7 @@ import (
 func TestHeldFollowsMarkersAndPoints(t *testing.T) {
 	const cluster = "c"
 	ctx := t.Context()
-	store := objstore.NewMemory()
+	store := memstore.New()
 	s := &Service{cfg: Config{Store: store}}
 	s.history.store = store
 	s.history.cluster = cluster
@@ -71,7 +72,7 @@ func TestHeldFollowsMarkersAndPoints(t *testing.T) {
 	store.Drop(pin.Key())
 	expect("after the release of the pin", "p/1.meta")
 
-	store.Inject(objstore.Rule{Err: objstore.Permanent(objstore.ErrDown)})
+	store.Inject(memstore.Rule{Err: objstore.Permanent(memstore.ErrDown)})
 	if _, err := s.Held(ctx, all); err == nil {
 		t.Error("no error while the store is down")
 	}

@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/test/memstore"
 )
 
 const (
@@ -75,7 +76,7 @@ func sample(t *testing.T, store objstore.Store, sequence int64) *Point {
 }
 
 func TestOnlyTheKeyRevealsSecrets(t *testing.T) {
-	store := objstore.NewMemory()
+	store := memstore.New()
 	p := sample(t, store, 1)
 	for _, key := range store.Keys("") {
 		if data, _ := store.Bytes(key); bytes.Contains(data, []byte(password)) {
@@ -103,7 +104,7 @@ func TestOnlyTheKeyRevealsSecrets(t *testing.T) {
 }
 
 func TestVerifyFindsEveryCorruptOrMissingObject(t *testing.T) {
-	store := objstore.NewMemory()
+	store := memstore.New()
 	id := sample(t, store, 1).ID
 	for _, phrase := range []string{"", passphrase} {
 		verify := func() error {
@@ -133,7 +134,7 @@ func TestVerifyFindsEveryCorruptOrMissingObject(t *testing.T) {
 }
 
 func TestListOrdersBySequenceAndReportsLaterVersions(t *testing.T) {
-	store := objstore.NewMemory()
+	store := memstore.New()
 	older := sample(t, store, 999_999)
 	newer := sample(t, store, 1_000_000)
 	store.Set(ManifestKey(cluster, NewID(5, 0)), []byte(`{"version":2}`))

@@ -5,7 +5,7 @@ import (
 	"os"
 	"testing"
 
-	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/test/memstore"
 )
 
 // The file has the objects of sample as version 1 wrote them. It never changes.
@@ -14,7 +14,7 @@ func TestPointOfVersion1Opens(t *testing.T) {
 	if err := json.Unmarshal(must(os.ReadFile("testdata/point1.json")), &objects); err != nil {
 		t.Fatal(err)
 	}
-	store := objstore.NewMemory()
+	store := memstore.New()
 	for key, data := range objects {
 		store.Set(key, data)
 	}

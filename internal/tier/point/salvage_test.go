@@ -9,7 +9,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
-	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/test/memstore"
 )
 
 // sixBatches returns a piece with the offsets 0 to 5. The value at offset 2 holds batches with the offsets 2 and 3.
@@ -74,7 +74,7 @@ func TestTruncatedZeroedAndForeignPiecesYieldNoWrongBatch(t *testing.T) {
 }
 
 func TestVerifyFindsAppendedBytes(t *testing.T) {
-	store := objstore.NewMemory()
+	store := memstore.New()
 	reader := must(NewReader(store, sample(t, store, 1), passphrase))
 	keys := slices.DeleteFunc(store.Keys(cluster+"/"), func(key string) bool {
 		return !strings.Contains(key, string(reader.Point.ID))

@@ -19,9 +19,9 @@ import (
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/model"
-	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/test/clienttest"
 	"ottla.dev/ottla/internal/test/memcluster"
+	"ottla.dev/ottla/internal/test/memstore"
 	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/tier/segment"
@@ -134,7 +134,7 @@ func TestOnlyRemoteReadsWaitForTheStore(t *testing.T) {
 	runCluster(t, 1, 2, func(t *testing.T, c *cluster) {
 		c.Net.SetDelay(nil) // the test compares the broker's waits exactly
 		c.fill(0, 1)
-		c.Store.Inject(objstore.Rule{Op: objstore.OpGet, Stall: true})
+		c.Store.Inject(memstore.Rule{Op: memstore.OpGet, Stall: true})
 		got, took := c.send(c.fetchRequest(0, records-1))
 		if took > 0 || got[0].ErrorCode != 0 || len(got[1].RecordBatches) == 0 {
 			t.Errorf("with a local partition: %v, error %d", took, got[0].ErrorCode)
@@ -171,7 +171,7 @@ func TestRemotePartitionsShareOneBudget(t *testing.T) {
 		c.Net.SetDelay(nil) // the test compares the broker's waits exactly
 		const latency = 30 * time.Millisecond
 		c.fill(0, 1, 2, 3, 4, 5, 6, 7)
-		c.Store.Inject(objstore.Rule{Op: objstore.OpGet, Delay: latency})
+		c.Store.Inject(memstore.Rule{Op: memstore.OpGet, Delay: latency})
 		req := c.fetchRequest(make([]int64, partitions)...)
 		if _, took := c.send(req); took != 2*latency {
 			t.Errorf("the first records took %v; they need the metadata and one chunk", took)
@@ -410,7 +410,7 @@ func TestRestartResetsNoConsumer(t *testing.T) {
 	runCluster(t, 1, 1, func(t *testing.T, c *cluster) {
 		c.fill(0)
 		c.Stop(c.Nodes...)
-		c.Store.Inject(objstore.Rule{Delay: 2 * time.Second})
+		c.Store.Inject(memstore.Rule{Delay: 2 * time.Second})
 		c.Start(c.Nodes...)
 		c.client = c.Client()
 		if got := c.list(tiertest.Earliest); got.ErrorCode == 0 && got.Offset != 0 {

@@ -18,8 +18,8 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/storage/format"
-	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/test/memstore"
 	"ottla.dev/ottla/internal/tier/segment"
 )
 
@@ -42,7 +42,7 @@ func (d testDir) Failed() error                  { return nil }
 type fixture struct {
 	*Reader
 	t      *testing.T
-	store  *objstore.Memory
+	store  *memstore.Memory
 	mem    *vfs.Mem
 	fs     *vfs.Injected
 	codecs *batch.Codecs
@@ -58,7 +58,7 @@ func newFixture(t *testing.T, props map[string]string) *fixture {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := &fixture{t: t, store: objstore.NewMemory(), mem: vfs.NewMem(), codecs: batch.NewCodecs()}
+	f := &fixture{t: t, store: memstore.New(), mem: vfs.NewMem(), codecs: batch.NewCodecs()}
 	f.fs = vfs.Inject(f.mem)
 	f.must(f.fs.MkdirAll(dataDir, 0o755))
 	f.Reader = New(Config{

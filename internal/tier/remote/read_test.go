@@ -18,9 +18,9 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage"
 	"ottla.dev/ottla/internal/storage/format"
-	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/bubble"
+	"ottla.dev/ottla/internal/test/memstore"
 	"ottla.dev/ottla/internal/tier/segment"
 )
 
@@ -131,7 +131,7 @@ func TestAbortedTransactions(t *testing.T) {
 func TestReadersShareEachRequest(t *testing.T) {
 	run(t, nil, func(t *testing.T, f *fixture) {
 		f.fill(100, bigRecord)
-		f.store.Inject(objstore.Rule{Delay: 30 * time.Millisecond})
+		f.store.Inject(memstore.Rule{Delay: 30 * time.Millisecond})
 		var readers sync.WaitGroup
 		for range 3 {
 			readers.Go(func() { f.consume(0, 100) })
@@ -152,7 +152,7 @@ func TestReadAhead(t *testing.T) {
 		for range segments {
 			f.fill(2, 10)
 		}
-		f.store.Inject(objstore.Rule{Delay: latency})
+		f.store.Inject(memstore.Rule{Delay: latency})
 		began := time.Now()
 		f.consume(0, f.chain.End)
 		if took, serial := time.Since(began), 2*segments*latency; took > serial/4 {
@@ -199,12 +199,12 @@ func TestStoreDown(t *testing.T) {
 }
 
 func TestLostObjects(t *testing.T) {
-	for name, harm := range map[string]func(s *objstore.Memory, key string){
-		"missing log":  func(s *objstore.Memory, key string) { s.Drop(key + segment.LogSuffix) },
-		"missing meta": func(s *objstore.Memory, key string) { s.Drop(key + segment.MetaSuffix) },
-		"short log":    func(s *objstore.Memory, key string) { s.Set(key+segment.LogSuffix, []byte("x")) },
-		"base offset":  func(s *objstore.Memory, key string) { s.Corrupt(key+segment.LogSuffix, 7) },
-		"corrupt meta": func(s *objstore.Memory, key string) { s.Corrupt(key+segment.MetaSuffix, 20) },
+	for name, harm := range map[string]func(s *memstore.Memory, key string){
+		"missing log":  func(s *memstore.Memory, key string) { s.Drop(key + segment.LogSuffix) },
+		"missing meta": func(s *memstore.Memory, key string) { s.Drop(key + segment.MetaSuffix) },
+		"short log":    func(s *memstore.Memory, key string) { s.Set(key+segment.LogSuffix, []byte("x")) },
+		"base offset":  func(s *memstore.Memory, key string) { s.Corrupt(key+segment.LogSuffix, 7) },
+		"corrupt meta": func(s *memstore.Memory, key string) { s.Corrupt(key+segment.MetaSuffix, 20) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			run(t, nil, func(t *testing.T, f *fixture) {
@@ -371,7 +371,7 @@ func TestSearchFailures(t *testing.T) {
 	run(t, nil, func(t *testing.T, f *fixture) {
 		f.store.Drop(f.fill(3, 10).Key + segment.LogSuffix)
 		f.fill(3, 10)
-		heal := f.store.Inject(objstore.Rule{Stall: true})
+		heal := f.store.Inject(memstore.Rule{Stall: true})
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if _, _, err := f.OffsetForTime(ctx, &f.chain, 0, 6); !errors.Is(err, context.DeadlineExceeded) {

@@ -13,6 +13,7 @@ import (
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/memcluster"
+	"ottla.dev/ottla/internal/test/memstore"
 	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/test/wait"
 	"ottla.dev/ottla/internal/tier/restore"
@@ -77,7 +78,7 @@ func TestNodesAgreeAlthoughANewerPointAppears(t *testing.T) {
 func TestNodesThatStartAtOnceAgree(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := replace(backedUp(t, nil), 3, nil)
-		c.Store.Inject(objstore.Rule{Delay: 10 * time.Millisecond})
+		c.Store.Inject(memstore.Rule{Delay: 10 * time.Millisecond})
 		plans := make([]*restore.Plan, len(c.Nodes))
 		var nodes sync.WaitGroup
 		for i, n := range c.Nodes {
@@ -112,7 +113,7 @@ func TestInterruptedRestoreDoesNotStartAndCanBeRepeated(t *testing.T) {
 		n := c.Nodes[0]
 		for _, key := range []string{"/backup/data/", ".done"} {
 			plan := must(restore.Claim(c.Context(), request(c, n)))
-			heal := c.Store.Inject(objstore.Rule{Contains: key, Err: objstore.Permanent(errors.New("denied"))})
+			heal := c.Store.Inject(memstore.Rule{Contains: key, Err: objstore.Permanent(errors.New("denied"))})
 			_, err := plan.Execute(c.Context(), nil)
 			wantError(t, err, "denied")
 			heal()

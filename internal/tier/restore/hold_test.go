@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/test/memstore"
 	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/tier/point"
 	"ottla.dev/ottla/internal/tier/restore"
@@ -114,7 +115,7 @@ func TestPointIsHeldUntilTheLastNodeIsRestored(t *testing.T) {
 func TestReadOnlyStoreIsRestoredWithAWarning(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := replace(backedUp(t, nil), 1, nil)
-		c.Store.Inject(objstore.Rule{Op: objstore.OpPut | objstore.OpDelete, Err: errDenied})
+		c.Store.Inject(memstore.Rule{Op: memstore.OpPut | memstore.OpDelete, Err: errDenied})
 		var warned error
 		revive(c, func(r *restore.Request) { r.Warn = func(err error) { warned = errors.Join(warned, err) } })
 		wantError(t, warned, "cannot hold the backup")
@@ -123,11 +124,11 @@ func TestReadOnlyStoreIsRestoredWithAWarning(t *testing.T) {
 }
 
 // lock makes it fail to overwrite the objects that a store has now, and to delete any object.
-func lock(store *objstore.Memory) {
-	store.Inject(objstore.Rule{Op: objstore.OpDelete, Err: errDenied})
+func lock(store *memstore.Memory) {
+	store.Inject(memstore.Rule{Op: memstore.OpDelete, Err: errDenied})
 	for _, key := range store.Keys("") {
-		store.Inject(objstore.Rule{Op: objstore.OpPut, Contains: key, Err: errDenied})
-		store.Inject(objstore.Rule{Op: objstore.OpPut, Contains: key + "."}) // a longer key is another object
+		store.Inject(memstore.Rule{Op: memstore.OpPut, Contains: key, Err: errDenied})
+		store.Inject(memstore.Rule{Op: memstore.OpPut, Contains: key + "."}) // a longer key is another object
 	}
 }
 
@@ -136,14 +137,14 @@ func TestBucketWithARetentionLock(t *testing.T) {
 		c := expiring(t)
 		first := must(choose(c, restore.Selector{}))
 		lock(c.Store)
-		heal := c.Store.Inject(objstore.Rule{Op: objstore.OpPut, Contains: "/metadata", Err: errDenied})
+		heal := c.Store.Inject(memstore.Rule{Op: memstore.OpPut, Contains: "/metadata", Err: errDenied})
 		wantError(t, tryBackup(c), "denied")
 		heal()
 		expectPoints(c, 2)
 
 		// The lock of the first point ends, while the marker of the failed backup is still locked.
-		c.Store.Inject(objstore.Rule{Op: objstore.OpDelete, Contains: "/points/" + string(first.ID)})
-		c.Store.Inject(objstore.Rule{Op: objstore.OpDelete, Contains: "/data/" + string(first.ID)})
+		c.Store.Inject(memstore.Rule{Op: memstore.OpDelete, Contains: "/points/" + string(first.ID)})
+		c.Store.Inject(memstore.Rule{Op: memstore.OpDelete, Contains: "/data/" + string(first.ID)})
 		expectPoints(c, 2)
 		if _, stored := c.Store.Bytes(first.Metadata.Object.Key(first.Cluster)); stored {
 			t.Error("the data of the expired point stays")
@@ -160,7 +161,7 @@ func TestBucketWithARetentionLock(t *testing.T) {
 func TestNodesAgreeInABucketWithARetentionLock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := replace(backedUp(t, nil), 3, nil)
-		c.Store.Inject(objstore.Rule{Delay: 10 * time.Millisecond})
+		c.Store.Inject(memstore.Rule{Delay: 10 * time.Millisecond})
 		abandoned := must(restore.Claim(c.Context(), request(c, c.Nodes[0])))
 		lock(c.Store)
 		must(restore.Claim(c.Context(), request(c, c.Nodes[0])))
@@ -181,7 +182,7 @@ func TestNodesAgreeInABucketWithARetentionLock(t *testing.T) {
 }
 
 func TestPinsComeAndGoInABucketWithARetentionLock(t *testing.T) {
-	store := objstore.NewMemory()
+	store := memstore.New()
 	pin := point.Pin{Cluster: "old", Point: point.NewID(1, 1), By: "new"}
 	for range 2 {
 		check(t, point.PutNote(t.Context(), store, pin.Key(), nil))

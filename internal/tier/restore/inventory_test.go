@@ -7,13 +7,14 @@ import (
 	"testing"
 
 	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/test/memstore"
 	"ottla.dev/ottla/internal/tier/restore"
 )
 
 func TestARestoreFromAMissingBucketAdvisesCheckingTheURL(t *testing.T) {
-	store := objstore.NewMemory()
+	store := memstore.New()
 	missing := objstore.MissingBucketError{Bucket: "bucket typo", Cause: errors.New("HTTP 404")}
-	store.Inject(objstore.Rule{Err: objstore.Permanent(missing)})
+	store.Inject(memstore.Rule{Err: objstore.Permanent(missing)})
 	_, err := restore.NewInventory(t.Context(), restore.Retrying(store, 0, nil))
 	const want = "no bucket typo: HTTP 404; check that the URL"
 	got := fmt.Sprint(err)

@@ -20,6 +20,7 @@ import (
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/sys/vfs"
 	"ottla.dev/ottla/internal/test/clienttest"
+	"ottla.dev/ottla/internal/test/memstore"
 	"ottla.dev/ottla/internal/test/tiertest"
 	"ottla.dev/ottla/internal/tier/point"
 	"ottla.dev/ottla/internal/tier/restore"
@@ -82,9 +83,9 @@ func wantAtMostAFifthRead(c *tiertest.Cluster, run func()) {
 }
 
 func TestRestoreDuringAShortOutage(t *testing.T) {
-	for name, rule := range map[string]objstore.Rule{
-		"errors":           {Err: objstore.ErrDown},
-		"broken transfers": {Op: objstore.OpGet, Err: objstore.ErrDown, InBody: true},
+	for name, rule := range map[string]memstore.Rule{
+		"errors":           {Err: memstore.ErrDown},
+		"broken transfers": {Op: memstore.OpGet, Err: memstore.ErrDown, InBody: true},
 		"silence":          {Stall: true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -111,7 +112,7 @@ func TestRestoreDuringAShortOutage(t *testing.T) {
 
 func TestOutageIsNotDamage(t *testing.T) {
 	for name, cause := range map[string]error{
-		"down":        objstore.ErrDown,
+		"down":        memstore.ErrDown,
 		"denied":      objstore.Permanent(errors.New("denied")),
 		"not mounted": objstore.ErrNotFound,
 	} {
@@ -120,7 +121,7 @@ func TestOutageIsNotDamage(t *testing.T) {
 				c := replace(withManyPieces(t), 1, nil)
 				req := request(c, c.Nodes[0])
 				req.SkipDamaged = true
-				fail := atShare(0.9, func() { c.Store.Inject(objstore.Rule{Err: cause}) })
+				fail := atShare(0.9, func() { c.Store.Inject(memstore.Rule{Err: cause}) })
 				result, err := must(restore.Claim(t.Context(), req)).Execute(t.Context(), fail)
 				if err == nil || errors.Is(err, point.ErrCorrupt) || len(result.Damage) > 0 {
 					t.Fatalf("got the error %v and the damage %v", err, result.Damage)

@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
 	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/test/memstore"
 )
 
 // sample returns a .log object of ten batches of 100 KiB, from offset 50 on, and its Meta.
@@ -108,7 +109,7 @@ func TestKeysCanBeParsed(t *testing.T) {
 }
 
 func TestWalkDescendsThroughClampedIndexes(t *testing.T) {
-	store := objstore.NewMemory()
+	store := memstore.New()
 	spill := func(key string, listed ...chain.Entry) chain.Entry {
 		store.Set(key+IndexSuffix, EncodeIndex(listed))
 		return chain.Summarize(key, listed)

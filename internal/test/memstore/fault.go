@@ -1,4 +1,4 @@
-package objstore
+package memstore
 
 import (
 	"cmp"
@@ -26,7 +26,7 @@ const (
 var ErrDown = errors.New("the store is unavailable (injected fault)")
 
 // A Rule makes attempts on a Memory fail or wait. Since a call is retried, it fails only if
-// 1+Policy.Retries attempts do, or if Err is [Permanent].
+// 1+Policy.Retries attempts do, or if Err is [objstore.Permanent].
 type Rule struct {
 	Op       Op     // 0 matches all
 	Contains string // part of the key, or of the prefix of a listing

@@ -1,4 +1,5 @@
-package objstore
+// Package memstore is an object store in memory, with faults that tests can inject.
+package memstore
 
 import (
 	"bytes"
@@ -10,12 +11,14 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"ottla.dev/ottla/internal/sys/objstore"
 )
 
 // Memory is a Store in memory, for tests and the simulation. Its calls have the same deadlines and retries
 // as those of a real store, with fixed waits. It works in a testing/synctest bubble.
 type Memory struct {
-	Store
+	objstore.Store
 
 	mu      sync.Mutex
 	objects map[string]memoryObject
@@ -36,29 +39,29 @@ type Counts struct {
 	BytesPut, BytesGot                        int64
 }
 
-// NewMemory returns an empty store with the default policy.
-func NewMemory() *Memory {
+// New returns an empty store with the default policy.
+func New() *Memory {
 	m := &Memory{objects: map[string]memoryObject{}}
-	m.Store = m.WithPolicy(DefaultPolicy())
+	m.Store = m.WithPolicy(objstore.DefaultPolicy())
 	return m
 }
 
 // WithPolicy returns a Store with the objects and faults of m, and another policy.
-func (m *Memory) WithPolicy(policy Policy) Store {
+func (m *Memory) WithPolicy(policy objstore.Policy) objstore.Store {
 	if policy.Jitter == nil {
 		policy.Jitter = func(limit time.Duration) time.Duration { return limit / 2 }
 	}
-	return New(memoryBackend{m}, policy)
+	return objstore.New(memoryBackend{m}, policy)
 }
 
 // Opener returns an Opener that opens m, under the prefix of the location, whatever its bucket.
-func (m *Memory) Opener() Opener {
-	return func(loc Location) (Store, error) {
-		address, err := ParseLocation(loc)
+func (m *Memory) Opener() objstore.Opener {
+	return func(loc objstore.Location) (objstore.Store, error) {
+		address, err := objstore.ParseLocation(loc)
 		if err != nil {
 			return nil, err
 		}
-		return Prefixed(m, address.Prefix), nil
+		return objstore.Prefixed(m, address.Prefix), nil
 	}
 }
 
@@ -138,17 +141,17 @@ func (b memoryBackend) Put(ctx context.Context, key string, body io.ReaderAt, si
 	})
 }
 
-func (b memoryBackend) Get(ctx context.Context, key string, offset, length int64) (Download, error) {
+func (b memoryBackend) Get(ctx context.Context, key string, offset, length int64) (objstore.Download, error) {
 	rule := b.m.match(OpGet, key)
 	inBody := rule != nil && rule.InBody
 	if !inBody {
 		if err := rule.apply(ctx, func() {}); err != nil {
-			return Download{}, err
+			return objstore.Download{}, err
 		}
 	}
 	object, ok := b.m.object(key)
 	if !ok {
-		return Download{}, ErrNotFound
+		return objstore.Download{}, objstore.ErrNotFound
 	}
 	size := int64(len(object.data))
 	data := object.data[min(offset, size):]
@@ -160,7 +163,7 @@ func (b memoryBackend) Get(ctx context.Context, key string, offset, length int64
 		body.rule = rule
 		body.beforeFault = len(data) / 2
 	}
-	return Download{Body: io.NopCloser(body), Size: size, Version: strconv.Itoa(object.version)}, nil
+	return objstore.Download{Body: io.NopCloser(body), Size: size, Version: strconv.Itoa(object.version)}, nil
 }
 
 type memoryBody struct {
@@ -191,32 +194,32 @@ func (b *memoryBody) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-func (b memoryBackend) describe(key string) (Object, bool) {
+func (b memoryBackend) describe(key string) (objstore.Object, bool) {
 	object, ok := b.m.object(key)
-	return Object{Key: key, Size: int64(len(object.data)), Modified: object.modified}, ok
+	return objstore.Object{Key: key, Size: int64(len(object.data)), Modified: object.modified}, ok
 }
 
-func (b memoryBackend) Stat(ctx context.Context, key string) (Object, error) {
+func (b memoryBackend) Stat(ctx context.Context, key string) (objstore.Object, error) {
 	if err := b.m.match(OpStat, key).apply(ctx, func() {}); err != nil {
-		return Object{}, err
+		return objstore.Object{}, err
 	}
 	object, ok := b.describe(key)
 	if !ok {
-		return Object{}, ErrNotFound
+		return objstore.Object{}, objstore.ErrNotFound
 	}
 	return object, nil
 }
 
-func (b memoryBackend) List(ctx context.Context, prefix, token string) (Page, error) {
+func (b memoryBackend) List(ctx context.Context, prefix, token string) (objstore.Page, error) {
 	if err := b.m.match(OpList, prefix).apply(ctx, func() {}); err != nil {
-		return Page{}, err
+		return objstore.Page{}, err
 	}
-	var page Page
+	var page objstore.Page
 	for _, key := range b.m.Keys(prefix) {
 		if object, ok := b.describe(key); ok && key > token {
 			page.Objects = append(page.Objects, object)
 		}
-		if len(page.Objects) == PageSize {
+		if len(page.Objects) == objstore.PageSize {
 			page.Next = key
 			break
 		}
