@@ -232,8 +232,11 @@ func (a *App) Status() Status {
 	s := a.app.Status()
 	status := Status{
 		Phase: Phase(s.State), Lag: s.Lag, Processed: s.Processed, Late: s.Late, Bad: s.Bad, LastBad: s.LastBad,
-		Commits: s.Commits, Aborts: s.Aborts, StateBytes: s.StateBytes, LastError: s.LastError,
+		Commits: s.Commits, Aborts: s.Aborts, StateBytes: s.StateBytes,
 		Truncations: s.Truncations, LastTruncation: s.LastTruncation, Ignored: s.Ignored,
+	}
+	if s.LastError != nil {
+		status.LastError = s.LastError.Error()
 	}
 	for _, t := range s.Tasks {
 		status.Tasks = append(status.Tasks, TaskStatus{

@@ -16,9 +16,6 @@ import (
 // A service is paused while its topics belong to another cluster (standbyop.Pause). Its backend is then closed, so it
 // cannot act, and a promotion opens a new one, which has no memory of records that a failover has removed.
 
-// PausedPrefix starts the message of a paused service's responses.
-const PausedPrefix = "The service is paused: "
-
 // pausedHealth names no topic, because a probe needs no login.
 const pausedHealth = "Another cluster runs the service, until its topics are promoted here."
 
@@ -177,7 +174,7 @@ func (t *term) Handler() http.Handler {
 	}
 	var rest http.Handler = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		const code = http.StatusServiceUnavailable
-		reply{code, errorBody{code, PausedPrefix + t.pause.Error(), errcode.ServicePaused}}.write(w)
+		reply{code, errorBody{code, "The service is paused: " + t.pause.Error(), errcode.ServicePaused}}.write(w)
 	})
 	if t.backend != nil {
 		rest = t.backend.Handler()

@@ -55,7 +55,8 @@ func TestServicesArePausedWhileOneOfTheirTopicsIsReadOnly(t *testing.T) {
 	awaitPause(t, e, "is read-only", "registry", "connect", "sql")
 	noError(t, n.registerSchema(e, "a", `"int"`))
 	expectError(t, n.registerSchema(e, "b", `"long"`), "The schema registry is read-only: topic _schemas")
-	expectError(t, n.rest(e, "connect").Try("GET", "/connectors", nil, nil), PausedPrefix+"topic connect-offsets")
+	expectError(t, n.rest(e, "connect").Try("GET", "/connectors", nil, nil),
+		"The service is paused: topic connect-offsets")
 	noError(t, n.rest(e, "connect").Try("GET", "/health", nil, nil))
 
 	setReadOnly(false)

@@ -9,6 +9,7 @@ import (
 	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/text/errcode"
 )
 
 // A materialized view whose rows change is a compacted topic, so each row needs a record key. This file chooses the
@@ -157,8 +158,9 @@ func (o *keyOwner) start(r *run, out sink) {
 	keys := c.all(o.keys)
 	duplicate := func(row value.Row, rows uint64) error {
 		values := each(keys, func(key eval) string { return key(row).Describe() })
-		return fmt.Errorf("duplicate key: %d rows have the key (%s), and the view shows only one of them; "+
-			"correct the input, or create the view with another key",
+		return errcode.Errorf(errcode.DuplicateKey,
+			"duplicate key: %d rows have the key (%s), and the view shows only one of them; "+
+				"correct the input, or create the view with another key",
 			rows, syntax.Printable(strings.Join(values, ", ")))
 	}
 	unique := engine.NewUnique(r.stateOf(&o.base), engine.Uniqueness[value.Row]{

@@ -137,7 +137,7 @@ func TestDeclaredKeyThatIsNotUnique(t *testing.T) {
 		plan, err := sql.DecodePlan(v.Plan)
 		must(t, err)
 		gaps := map[any]string{}
-		options := sql.TaskOptions{Warn: func(string) {}, Gap: func(task any, cause string) { gaps[task] = cause }}
+		options := sql.TaskOptions{Warn: func(string) {}, Gap: func(task any, e error) { gaps[task] = textOfGap(e) }}
 		d, err := driver.New(plan.Topology(options), driver.Config{DefaultPartitions: 3})
 		must(t, err)
 		t.Cleanup(d.Close)

@@ -3,13 +3,13 @@ package sql
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"slices"
 
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/function"
 	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/text/errcode"
 )
 
 // This file decides when an unusable value is an error, and not only a warning. An expression raises an error where
@@ -54,7 +54,8 @@ func (p *problems) stoppedBy(cause error) error {
 	if !p.persistent {
 		return cause
 	}
-	return fmt.Errorf("%s: %w. The query cannot pass that row: drop it, and create it again; for NULL instead, %s",
+	return errcode.Errorf(errcode.FailingRow,
+		"%s: %w. The query cannot pass that row: drop it, and create it again; for NULL instead, %s",
 		FailingRowCause, cause, nullOnErrorAdvice)
 }
 

@@ -94,7 +94,7 @@ func failureOfView(t *testing.T, s setup, text string, steps ...topics) (failure
 	plan, err := sql.DecodePlan(v.Plan)
 	must(t, err)
 	causes := map[any]string{}
-	options := sql.TaskOptions{Warn: func(string) {}, Gap: func(task any, cause string) { causes[task] = cause }}
+	options := sql.TaskOptions{Warn: func(string) {}, Gap: func(task any, err error) { causes[task] = textOfGap(err) }}
 	d, err := driver.New(plan.Topology(options), driver.Config{DefaultPartitions: 1, Now: wallClock.UnixMilli()})
 	must(t, err)
 	defer d.Close()

@@ -11,6 +11,7 @@ import (
 	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/engine/store"
+	"ottla.dev/ottla/internal/text/errcode"
 )
 
 // A gap is a value in a table of change events that the topic does not show, or that SQL cannot hold. Examples are NaN,
@@ -160,7 +161,7 @@ func (g *gaps) failure() error {
 			"topic %s: a row changed its key while a large (TOAST) value was unchanged, and the topic has got more "+
 				"partitions, so the value may be outdated; %s", g.topic(), toastAdvice)
 	case g.first != "":
-		return gapError(g.first)
+		return errcode.With(errcode.UnknownValue, gapError(g.first))
 	}
 	return nil
 }

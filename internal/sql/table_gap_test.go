@@ -8,6 +8,7 @@ import (
 
 	"ottla.dev/ottla/internal/engine/driver"
 	"ottla.dev/ottla/internal/sql"
+	"ottla.dev/ottla/internal/text/errcode"
 )
 
 // A gap fails what reads its column, and only until a later record fills it.
@@ -77,7 +78,7 @@ func TestGapsOfAChangeTable(t *testing.T) {
 			plan, err := sql.DecodePlan(v.Plan)
 			must(t, err)
 			var gap string
-			options := sql.TaskOptions{Warn: func(string) {}, Gap: func(_ any, cause string) { gap = cause }}
+			options := sql.TaskOptions{Warn: func(string) {}, Gap: func(_ any, err error) { gap = textOfGap(err) }}
 			d, err := driver.New(plan.Topology(options), driver.Config{DefaultPartitions: 1})
 			must(t, err)
 			defer d.Close()
@@ -166,7 +167,7 @@ func TestDroppedColumnIsAGapOfAView(t *testing.T) {
 		must(t, err)
 		plan.SetColumnTimes(nil, all[1].Timestamp.UnixMilli())
 		var gap string
-		options := sql.TaskOptions{Warn: func(string) {}, Gap: func(_ any, cause string) { gap = cause }}
+		options := sql.TaskOptions{Warn: func(string) {}, Gap: func(_ any, err error) { gap = textOfGap(err) }}
 		d, err := driver.New(plan.Topology(options), driver.Config{DefaultPartitions: 1})
 		must(t, err)
 		defer d.Close()
@@ -253,4 +254,16 @@ func TestAViewFailsWhileALargeValueIsMissing(t *testing.T) {
 	if !strings.Contains(got[0], "TOAST") || got[1] != "" {
 		t.Errorf("the view has the failures %q", got)
 	}
+}
+
+// textOfGap returns the text of what a task has passed to TaskOptions.Gap. Health shows a failure without a code in
+// full, so that of a gap that quotes a row is replaced, and no test finds the text that it expects.
+func textOfGap(gap error) string {
+	if gap == nil {
+		return ""
+	}
+	if quotes := errcode.OfRelease110(gap.Error()); quotes != "" && errcode.Of(gap) != quotes {
+		return "the gap lacks the code " + string(quotes)
+	}
+	return gap.Error()
 }

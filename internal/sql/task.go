@@ -28,18 +28,18 @@ type task struct {
 	plan          *Plan
 	stage         *stage
 	run           *run
-	scans         []*taskScan                  // all read the stage's one topic; a task has either scans or readers
-	readers       []*exchangeReader            // parallel to stage.inputs
-	records       []kgo.Record                 // reused by convert
-	pointers      []*kgo.Record                // to the elements of records
-	lastRecordAt  int64                        // the wall time of the last record
-	warned        bool                         // Tick has reported the likely mistakes
-	onRoundNotice func(engine.Round) error     // takes the notices of the readers; may be nil
-	tickers       []func() error               // of the operators that follow the wall clock
-	onGap         func(task any, cause string) // gets the reason why the results are incomplete, or ""
-	gap           string                       // the cause that was last passed to onGap
-	onLoss        func(cause string)           // is told when a topic has lost records that the task has read
-	late          bool                         // a row has been late since the task was opened
+	scans         []*taskScan               // all read the stage's one topic; a task has either scans or readers
+	readers       []*exchangeReader         // parallel to stage.inputs
+	records       []kgo.Record              // reused by convert
+	pointers      []*kgo.Record             // to the elements of records
+	lastRecordAt  int64                     // the wall time of the last record
+	warned        bool                      // Tick has reported the likely mistakes
+	onRoundNotice func(engine.Round) error  // takes the notices of the readers; may be nil
+	tickers       []func() error            // of the operators that follow the wall clock
+	onGap         func(task any, gap error) // gets the reason why the results are incomplete, or nil
+	gap           string                    // the text of what was last passed to onGap
+	onLoss        func(cause string)        // is told when a topic has lost records that the task has read
+	late          bool                      // a row has been late since the task was opened
 
 	// duplicateKeyError describes a key of the view that several rows have. It may be nil.
 	duplicateKeyError func() error
@@ -339,7 +339,7 @@ func (t *task) reportGap(gap error) {
 	}
 	if cause != t.gap && t.onGap != nil {
 		t.gap = cause
-		t.onGap(t, cause)
+		t.onGap(t, gap)
 	}
 }
 

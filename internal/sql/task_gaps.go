@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/text/errcode"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -99,8 +100,7 @@ func (t *task) Lost(cause string) {
 	}
 }
 
-// FailingRowCause starts the error of a persistent query that has a row with an error. The text after it quotes the
-// row's values, so health reports cut it off there: their readers may have no right to read the records.
+// FailingRowCause starts the error of a persistent query that has a row with an error.
 const FailingRowCause = "a row has an error"
 
 // firstGap returns why the task's results are incomplete, or nil. Lost input is not included, because Lost reports it
@@ -116,8 +116,9 @@ func (t *task) firstGap() error {
 		return gap
 	}
 	if t.failing.errors > 0 {
-		return fmt.Errorf("%s, most recently: %s. Correct or delete the row, or create the view again; for NULL "+
-			"instead, create it WITH (%s = true)", FailingRowCause, t.failing.last, nullOnErrorOption)
+		return errcode.Errorf(errcode.FailingRow, "%s, most recently: %s. Correct or delete the row, or create the "+
+			"view again; for NULL instead, create it WITH (%s = true)",
+			FailingRowCause, t.failing.last, nullOnErrorOption)
 	}
 	// The function is set if the task has the step that notices several rows with the same key, of which the view can
 	// show only one.

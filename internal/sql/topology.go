@@ -20,9 +20,9 @@ type TaskOptions struct {
 	StopsAtError bool
 	// Warn gets the warnings that do not concern a single record. Tasks call it concurrently.
 	Warn func(string)
-	// Gap gets the reason why the results of a task are incomplete, or "" when they no longer are. The first argument
+	// Gap gets the reason why the results of a task are incomplete, or nil when they no longer are. The first argument
 	// identifies the task. Tasks call it concurrently, and keep running. It may be nil.
-	Gap func(task any, cause string)
+	Gap func(task any, gap error)
 	// Loss gets the description of records that a task has read and their topic has lost, also whenever the task is
 	// opened again. Tasks call it concurrently. It may be nil.
 	Loss func(cause string)

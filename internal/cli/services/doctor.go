@@ -3,6 +3,7 @@ package services
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -19,11 +20,11 @@ import (
 	"ottla.dev/ottla/internal/client/explain"
 	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/data/sqlstate"
-	"ottla.dev/ottla/internal/host"
 	"ottla.dev/ottla/internal/host/workcheck"
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/sql/session"
+	"ottla.dev/ottla/internal/text/errcode"
 	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/worker"
 )
@@ -35,7 +36,7 @@ func (services) Diagnose(
 	found := slices.Clone(cluster)
 	c := rest.WorkerPeer("--connect-url").Client(e)
 	all, outage, err := connectcmd.Statuses(ctx, c, nil)
-	if err != nil && strings.Contains(err.Error(), host.PausedPrefix) { // another cluster runs the connectors
+	if errors.Is(err, errcode.ServicePaused) { // another cluster runs the connectors
 		return found
 	}
 	if status := restclient.Status(err); status == http.StatusUnauthorized || status == http.StatusForbidden {

@@ -32,7 +32,6 @@ func partHealth(s *admin.Cluster) (out []finding.Finding) {
 		if !isProblem {
 			continue
 		}
-		c = undeleteFirst(c)
 		switch {
 		case e.Kind.OfCluster():
 		case len(e.Nodes) == 1:

@@ -159,7 +159,7 @@ func (a *App) Run(ctx context.Context) error {
 		a.totals.State = Stopped
 	default:
 		a.totals.State = Failed
-		a.totals.LastError = err.Error()
+		a.totals.LastError = err
 		return err
 	}
 	return nil
@@ -272,7 +272,7 @@ func (a *App) report(err error) {
 		return
 	}
 	a.mu.Lock()
-	a.totals.LastError = err.Error()
+	a.totals.LastError = err
 	quiet := time.Since(a.reported) < time.Second
 	if !quiet {
 		a.reported = time.Now()

@@ -45,8 +45,10 @@ type Status struct {
 	Commits, Aborts int64
 	// StateBytes estimates the size of the application's local state on disk.
 	StateBytes int64
-	// LastBad is the cause of the last bad record. LastError is the last error, even if it was retried.
-	LastBad, LastError string
+	// LastBad is the cause of the last bad record.
+	LastBad string
+	// LastError is the last error, even if it was retried.
+	LastError error
 	// Truncations counts how often, since Run began, a topic has lost records that the instance had read.
 	// LastTruncation describes the most recent case.
 	Truncations    int64

@@ -53,7 +53,7 @@ func (a *App) reportTruncation(p partitionID, truncation *fetch.TruncationError,
 	a.count(func(s *Status) {
 		s.Truncations++
 		s.LastTruncation = text
-		s.LastError = text
+		s.LastError = errors.New(text)
 	})
 	a.log.Error("log truncation: records that were read have been lost; "+consequence,
 		"topic", p.topic, "partition", p.partition, "offset", truncation.Offset,

@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/sql/session"
+	"ottla.dev/ottla/internal/text/errcode"
 	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/worker/group"
 	"ottla.dev/ottla/internal/worker/store"
@@ -275,14 +276,18 @@ func TestQueriesAreJudged(t *testing.T) {
 		},
 		{
 			catalog.Progress{State: catalog.Failed, LastError: "topic pay, row (id = 7): 1e999 is out of range"},
-			"failed it has failed: topic pay has a row with an unknown value; [^17]*",
+			"failed it has failed: an input has a row with an unknown value; [^17]*",
 		},
 		{
 			catalog.Progress{State: catalog.Failed, LastError: "duplicate key: 2 rows have the key (bigint 7), and"},
-			"failed it has failed: duplicate key: 2 rows have the same key; [^7]*",
+			"failed it has failed: several rows have the same key; [^7]*",
 		},
 		{
 			catalog.Progress{State: catalog.Failed, LastError: "a row has an error, most recently: (bigint 7)"},
+			"failed it has failed: a row has an error; [^7]*",
+		},
+		{
+			catalog.Progress{State: catalog.Failed, LastError: "other words: 7", ErrorCode: errcode.FailingRow},
 			"failed it has failed: a row has an error; [^7]*",
 		},
 		{

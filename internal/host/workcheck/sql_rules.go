@@ -1,13 +1,13 @@
 package workcheck
 
 import (
+	"errors"
 	"fmt"
-	"strings"
 
 	"ottla.dev/ottla/internal/kafka/condition"
-	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/sql/session"
+	"ottla.dev/ottla/internal/text/errcode"
 	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
 )
@@ -15,7 +15,7 @@ import (
 // judgeQuery returns the assessment of a materialized view or another persistent query.
 func judgeQuery(q session.Query) assessment {
 	f := working(condition.View, q.Name)
-	lastError := withoutRows(q.LastError)
+	lastError := withoutRows(q.Err())
 	switch q.State {
 	case session.StateDropping:
 		return f.with(condition.Paused, "it is being dropped", "")
@@ -43,20 +43,21 @@ func judgeQuery(q session.Query) assessment {
 	return f.failedAfter(handoverGrace, cause, "if that lasts, check the runners' logs")
 }
 
-// withoutRows removes the key and the value that the error of a gap, a duplicate or an expression quotes. Health needs
-// only Describe on the cluster, which allows reading no record.
-func withoutRows(text string) string {
-	if before, _, quotesValues := strings.Cut(text, sql.FailingRowCause); quotesValues {
-		return before + sql.FailingRowCause + "; SHOW QUERIES names it, and the remedy"
+// withoutRows returns the text of an error, or "" for nil. It replaces a text that quotes the key or a value of a row,
+// because health needs only Describe on the cluster, which allows reading no record.
+func withoutRows(err error) string {
+	const details = "; SHOW QUERIES names it, and the remedy"
+	switch {
+	case err == nil:
+		return ""
+	case errors.Is(err, errcode.FailingRow):
+		return "a row has an error" + details
+	case errors.Is(err, errcode.DuplicateKey):
+		return "several rows have the same key" + details
+	case errors.Is(err, errcode.UnknownValue):
+		return "an input has a row with an unknown value" + details
 	}
-	if rows, _, quotesKey := strings.Cut(text, " rows have the key ("); quotesKey {
-		return rows + " rows have the same key; SHOW QUERIES names it, and the remedy"
-	}
-	topic, _, quotesRow := strings.Cut(text, ", row (")
-	if !quotesRow {
-		return text
-	}
-	return topic + " has a row with an unknown value; SHOW QUERIES names it, and the remedy"
+	return err.Error()
 }
 
 const recreateAdvice = "to compute the result from what the topics have now, drop it and create it again"

@@ -116,10 +116,6 @@ func (k *check) schema(index int32, s *idSource, allowed map[SchemaID]bool, c *s
 	return false
 }
 
-// SchemaRejection follows the topic's name, and precedes "key" or "value", in the error message of a record without a
-// valid schema ID. SQL's runner recognizes the rejection by this text, because INVALID_RECORD has other causes too.
-const SchemaRejection = " validates schemas, and the "
-
 func (k *check) rejectSchema(index int32, id SchemaID, hasID bool, fault SchemaFaults) {
 	part := "value"
 	subject := k.rules.Schemas.ValueSubject
@@ -132,10 +128,10 @@ func (k *check) rejectSchema(index int32, id SchemaID, hasID bool, fault SchemaF
 	case k.errors != nil && k.errors.Total >= maxSchemaErrors:
 		k.errors.Total++
 	case hasID:
-		k.reject(index, "topic %s"+SchemaRejection+"%s's schema ID %s is not registered under the "+
+		k.reject(index, "topic %s validates schemas, and the %s's schema ID %s is not registered under the "+
 			"subject %s; register the schema there, in the registry that the brokers use", topic, part, id, subject)
 	default:
-		k.reject(index, "topic %s"+SchemaRejection+"%s has no schema ID; "+
+		k.reject(index, "topic %s validates schemas, and the %s has no schema ID; "+
 			"serialize it with a schema of the subject %s", topic, part, subject)
 	}
 	unknown := &k.errors.UnknownValues

@@ -1,8 +1,10 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -24,9 +26,10 @@ type Failures struct {
 
 // failure is the last report of a query as failed.
 type failure struct {
-	cause, runner string
-	offset        int64
-	at            time.Time
+	cause  error
+	runner string
+	offset int64
+	at     time.Time
 }
 
 // Apply adds the next record of ReportTopic.
@@ -49,18 +52,16 @@ func (f *Failures) Apply(r *kgo.Record) {
 		isSuccessor := f.first[runner] > last.offset || r.Timestamp.Sub(last.at) >= 2*ReportInterval
 		switch {
 		case p.State == Failed:
-			f.byKey[key] = failure{cause: p.LastError, runner: runner, offset: r.Offset, at: r.Timestamp}
+			cause := cmp.Or(p.Err(), errors.New("its runner reports no cause"))
+			f.byKey[key] = failure{cause: cause, runner: runner, offset: r.Offset, at: r.Timestamp}
 		case p.State == Running && (runner == last.runner || isSuccessor):
 			delete(f.byKey, key)
 		}
 	}
 }
 
-// Of returns the error of the query with a key of the catalog, and whether it had failed.
-func (f *Failures) Of(key string) (cause string, failed bool) {
-	last, failed := f.byKey[key]
-	return last.cause, failed
-}
+// Of returns the error of the query with a key of the catalog, or nil if it had not failed.
+func (f *Failures) Of(key string) error { return f.byKey[key].cause }
 
 // WasFilled reports whether any runner has reported the view with a key of the catalog as filled.
 func (f *Failures) WasFilled(key string) bool { return f.filled[key] }

@@ -30,7 +30,7 @@ func TestFailuresOutlastTheirRunners(t *testing.T) {
 			}
 			failures.Apply(r)
 		}
-		if _, got := failures.Of("v"); got != want {
+		if got := failures.Of("v") != nil; got != want {
 			t.Errorf("%s: got %t", reports, got)
 		}
 	}

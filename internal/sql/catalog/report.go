@@ -1,8 +1,10 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -11,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/sql"
+	"ottla.dev/ottla/internal/text/errcode"
 )
 
 const (
@@ -46,6 +49,8 @@ type Progress struct {
 	StateBytes int64  `json:"state_bytes"`
 	LastBad    string `json:"last_bad,omitempty"`
 	LastError  string `json:"last_error,omitempty"`
+	// ErrorCode is the code of LastError. SetError sets both.
+	ErrorCode errcode.Code `json:"error_code,omitempty"`
 	// Filled means that a view has the results of the records that its inputs had when it was created. It is nil for an
 	// entry without AwaitsFill.
 	Filled *bool `json:"filled,omitempty"`
@@ -66,12 +71,29 @@ func (p *Progress) IsFilled() bool {
 	return *p.Filled
 }
 
+// Err returns LastError with its code, or nil if there is none.
+func (p *Progress) Err() error {
+	if p.LastError == "" {
+		return nil
+	}
+	return errcode.With(cmp.Or(p.ErrorCode, errcode.OfRelease110(p.LastError), errcode.Other), errors.New(p.LastError))
+}
+
+// SetError sets LastError and its code. err may be nil.
+func (p *Progress) SetError(err error) {
+	p.LastError = ""
+	p.ErrorCode = errcode.Of(err)
+	if err != nil {
+		p.LastError = err.Error()
+	}
+}
+
 // FailForLoss marks a view as failed if it has DataLoss. It keeps the rows of the lost records for good.
 func (p *Progress) FailForLoss(e *Entry) {
 	if p.DataLoss != "" && e.Kind == View && p.State != Failed {
 		p.State = Failed
-		p.LastError = fmt.Sprintf("an input has lost records that the view had read; drop the view %s, and create it "+
-			"again (%s)", e.Name, p.DataLoss)
+		p.SetError(fmt.Errorf("an input has lost records that the view had read; drop the view %s, and create it "+
+			"again (%s)", e.Name, p.DataLoss))
 	}
 }
 

@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"sync"
@@ -13,20 +14,20 @@ import (
 // running, because only later records can complete it.
 type gaps struct {
 	mu     sync.Mutex
-	causes map[any]string // by task
-	since  time.Time      // when failure first saw a cause
-	last   string         // what failure has returned, or at first what an earlier runner has reported
+	causes map[any]error // by task
+	since  time.Time     // when failure first saw a cause
+	last   error         // what failure has returned, or at first what an earlier runner has reported
 }
 
 // set is sql.TaskOptions.Gap.
-func (g *gaps) set(task any, cause string) {
+func (g *gaps) set(task any, cause error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.causes == nil {
-		g.causes = map[any]string{}
+		g.causes = map[any]error{}
 	}
 	g.causes[task] = cause
-	if cause == "" {
+	if cause == nil {
 		delete(g.causes, task)
 	}
 }
@@ -35,12 +36,12 @@ func (g *gaps) set(task any, cause string) {
 func (g *gaps) isPending() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return len(g.causes) > 0 && g.last == ""
+	return len(g.causes) > 0 && g.last == nil
 }
 
-// failure returns a cause, or "" if there is none, or if the records that the query is behind may soon remove it.
+// failure returns a cause, or nil if there is none, or if the records that the query is behind may soon remove it.
 // Only running tasks show their gaps, so until then the last result stands.
-func (g *gaps) failure(running bool, lag int64, now time.Time) string {
+func (g *gaps) failure(running bool, lag int64, now time.Time) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if !running {
@@ -48,14 +49,15 @@ func (g *gaps) failure(running bool, lag int64, now time.Time) string {
 	}
 	if len(g.causes) == 0 {
 		g.since = time.Time{}
-		g.last = ""
-		return ""
+		g.last = nil
+		return nil
 	}
 	if g.since.IsZero() {
 		g.since = now
 	}
-	if lag == 0 || g.last != "" || now.Sub(g.since) >= sql.GapTimeout {
-		g.last = slices.Min(slices.Collect(maps.Values(g.causes)))
+	if lag == 0 || g.last != nil || now.Sub(g.since) >= sql.GapTimeout {
+		byText := func(a, b error) int { return cmp.Compare(a.Error(), b.Error()) }
+		g.last = slices.MinFunc(slices.Collect(maps.Values(g.causes)), byText)
 	}
 	return g.last
 }

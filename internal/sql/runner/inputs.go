@@ -49,20 +49,20 @@ func (q *query) watchTables(plan *sql.Plan) {
 	}
 }
 
-// staleInput returns why a table of the view is out of date, or "". As with a gap, the view then counts as failed but
+// staleInput returns why a table of the view is out of date, or nil. As with a gap, the view then counts as failed but
 // keeps running, because the records of the repair correct it.
-func (q *query) staleInput() string {
+func (q *query) staleInput() error {
 	tables := q.tables.Load()
 	marks := q.runner.marks.Load()
 	if tables == nil || marks == nil {
-		return ""
+		return nil
 	}
 	for _, topic := range *tables {
 		if mark, isStale := (*marks)[topic]; isStale {
-			return mark.Describe(topic)
+			return errors.New(mark.Describe(topic))
 		}
 	}
-	return ""
+	return nil
 }
 
 func isUnanswered(err error) bool {

@@ -25,6 +25,7 @@ import (
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -191,7 +192,7 @@ func (q *query) runOnce() error {
 	q.app = app
 	q.timed = t.Watermarks
 	q.mu.Unlock()
-	return q.runWatched(app, t, shared)
+	return q.explainValidation(q.runWatched(app, t, shared), shared.direct)
 }
 
 // checkWhole fails if an input has lost rows of its table between the creation of the query and its first commit.
@@ -296,12 +297,12 @@ func (q *query) checkTopics(ctx context.Context, broker kmsg.Requestor) error {
 		case own && missing:
 			err = topicError{
 				missingError{
-					fmt.Errorf("the topic of the view does not exist; drop the view %s, and create it again", q.Name),
+					fmt.Errorf("the topic of the view does not exist; %s", q.undeleteOrDrop(output)),
 				},
 			}
 		case !own && q.isReplaced(*t.Topic, t.TopicID):
 			return topicError{fmt.Errorf("topic %s was deleted and created again, and the view still has the rows of "+
-				"the old one; drop the view %s, and create it again", *t.Topic, q.Name)}
+				"the old one; %s", *t.Topic, q.undeleteOrDrop(*t.Topic))}
 		case missing && err == nil:
 			remedy := "create the topic again"
 			if q.Kind == catalog.View {
@@ -312,6 +313,13 @@ func (q *query) checkTopics(ctx context.Context, broker kmsg.Requestor) error {
 		}
 	}
 	return err
+}
+
+// undeleteOrDrop returns the remedy for a view that has lost a topic. It puts the undelete first, because a drop loses
+// the view's rows, also if the topic was only deleted by mistake, and a sink has created it again.
+func (q *query) undeleteOrDrop(topic string) string {
+	return fmt.Sprintf("if the topic was deleted by mistake, run %s, and the view goes on by itself; "+
+		"otherwise drop the view %s, and create it again", finding.Ottla("topic undelete %s", topic), q.Name)
 }
 
 // isReplaced reports whether an input of a view is another topic than it was. A stored entry may have no IDs, and then
@@ -405,7 +413,6 @@ func (q *query) progress() (catalog.Progress, totals) {
 		p.State = catalog.Rebalancing
 	}
 	if q.failure != nil {
-		p.LastError = q.failure.Error()
 		if !q.recovered && q.isWaiting() {
 			p.State = catalog.Waiting
 		} else if !q.recovered && s.State != runtime.Restoring {
@@ -415,16 +422,17 @@ func (q *query) progress() (catalog.Progress, totals) {
 	p.Lag = s.Lag
 	p.StateBytes = s.StateBytes
 	p.LastBad = human.Clip(s.LastBad, maxMessage)
-	p.LastError = human.Clip(explainValidation(cmp.Or(s.LastError, p.LastError)), maxMessage)
+	p.SetError(cmp.Or(s.LastError, q.failure))
 	cause := cmp.Or(q.staleInput(), q.gaps.failure(s.State == runtime.Running, s.Lag, time.Now()))
-	if cause != "" && p.State != catalog.Failed {
+	if cause != nil && p.State != catalog.Failed {
 		p.State = catalog.Failed
-		p.LastError = human.Clip(cause, maxMessage)
+		p.SetError(cause)
 	}
 	if q.stopping {
 		p.State = catalog.Failed
-		p.LastError = human.Clip(q.failure.Error(), maxMessage)
+		p.SetError(q.failure)
 	}
+	p.LastError = human.Clip(p.LastError, maxMessage)
 	p.Counts = map[string]catalog.Counts{}
 	for _, t := range s.Tasks {
 		if t.State != runtime.Standby {

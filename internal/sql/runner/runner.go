@@ -195,7 +195,7 @@ func (r *Runner) apply(ctx context.Context, c revision, running *sync.WaitGroup)
 	r.mu.Lock()
 	for _, key := range slices.Sorted(maps.Keys(wanted)) {
 		q := newQuery(ctx, r, wanted[key])
-		q.gaps.last, _ = failures.Of(key)
+		q.gaps.last = failures.Of(key)
 		q.filled = !q.AwaitsFill || failures.WasFilled(key)
 		r.queries[key] = q
 		running.Go(func() { r.runQuery(ctx, q) })

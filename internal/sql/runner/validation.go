@@ -1,26 +1,35 @@
 package runner
 
 import (
+	"cmp"
+	"context"
+	"errors"
 	"fmt"
-	"strings"
 
-	"ottla.dev/ottla/internal/kafka/batch"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/client/admin"
 )
 
-// explainValidation rewords the error of a query whose topic validates schemas. The broker advises a serializer, which
-// a query cannot have. The runtime's status has the error only as text, and only the broker's message says whether
-// the key or the value was rejected.
-func explainValidation(failure string) string {
-	before, after, found := strings.Cut(failure, batch.SchemaRejection)
-	if !found {
+// explainValidation rewords the error of a query whose topic validates schemas, and returns any other error, or nil,
+// unchanged. The broker advises a serializer, which a query cannot have. If the query's owner may not read the topic's
+// configs, the broker's message stays.
+func (q *query) explainValidation(failure error, broker kmsg.Requestor) error {
+	if !errors.Is(failure, kerr.InvalidRecord) {
 		return failure
 	}
-	topic := before[strings.LastIndexByte(before, ' ')+1:]
-	part := "value"
-	if strings.HasPrefix(after, "key") {
-		part = "key"
+	ctx, cancel := context.WithTimeout(q.ctx, requestTimeout)
+	defer cancel()
+	topic := cmp.Or(q.Table.Topic, q.Name)
+	rules, _ := admin.SchemaRules(ctx, broker, topic)
+	if len(rules) == 0 {
+		return failure
 	}
-	return fmt.Sprintf("topic %s validates schemas, but a persistent query writes only JSON without a schema; run "+
-		"`ottla config delete topic %[1]s confluent.%[2]s.schema.validation redpanda.%[2]s.schema.id.validation`",
-		topic, part)
+	var configs string
+	for _, rule := range rules {
+		configs += fmt.Sprintf(" confluent.%s.schema.validation redpanda.%[1]s.schema.id.validation", rule.Part)
+	}
+	return fmt.Errorf("topic %s validates schemas, but a persistent query writes only JSON without a schema; run "+
+		"`ottla config delete topic %[1]s%s`", topic, configs)
 }

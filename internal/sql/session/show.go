@@ -3,6 +3,7 @@ package session
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/catalog"
+	"ottla.dev/ottla/internal/text/errcode"
 )
 
 // The states of a Query that no runner reports.
@@ -43,7 +45,7 @@ type Query struct {
 func (q Query) Shown() Query {
 	if q.State == catalog.Running && q.LapsedTopic != "" {
 		q.State = StateStale
-		q.LastError = q.Lapse.Describe(q.LapsedTopic)
+		q.SetError(errors.New(q.Lapse.Describe(q.LapsedTopic)))
 	}
 	return q
 }
@@ -123,9 +125,9 @@ func (c *call) recallFailures(ctx context.Context, all []Query) (err error) {
 	}
 	for i, q := range all {
 		all[i].incomplete = q.incomplete && !failures.WasFilled(q.Key())
-		if cause, failed := failures.Of(q.Key()); failed && q.State == StateNoRunner {
+		if cause := failures.Of(q.Key()); cause != nil && q.State == StateNoRunner {
 			all[i].State = catalog.Failed
-			all[i].LastError = cause
+			all[i].SetError(cause)
 		}
 	}
 	passToReaders(all, catalog.Failed, "has failed")
@@ -181,7 +183,8 @@ func passToReaders(all []Query, state, phrase string) {
 				continue
 			}
 			q.State = state
-			q.LastError = fmt.Sprintf("its input, the view %s, %s: %s", input.Name, phrase, input.LastError)
+			q.SetError(errcode.Errorf(errcode.Of(input.Err()), "its input, the view %s, %s: %s",
+				input.Name, phrase, input.LastError))
 			if q.Kind == catalog.View {
 				pending = append(pending, *q)
 			}
@@ -209,7 +212,7 @@ func Summarize(e catalog.Entry, reports []catalog.Report) Query {
 			p.Lag = 0
 		} else if q.State == "" || slices.Index(order, p.State) < slices.Index(order, q.State) {
 			q.State = p.State
-			q.LastError = cmp.Or(p.LastError, q.LastError)
+			q.SetError(cmp.Or(p.Err(), q.Err()))
 		}
 		q.Tasks = q.Tasks + p.Tasks
 		q.Lag = q.Lag + p.Lag
@@ -228,7 +231,7 @@ func Summarize(e catalog.Entry, reports []catalog.Report) Query {
 				Corrected: max(was.Corrected, n.Corrected),
 			}
 		}
-		q.LastError = cmp.Or(q.LastError, p.LastError)
+		q.SetError(cmp.Or(q.Err(), p.Err()))
 		q.LastBad = cmp.Or(q.LastBad, p.LastBad)
 		q.DataLoss = cmp.Or(q.DataLoss, p.DataLoss)
 		switch {
@@ -247,7 +250,7 @@ func Summarize(e catalog.Entry, reports []catalog.Report) Query {
 		q.State = StateDropping
 	case e.Outdated != "":
 		q.State = catalog.Failed
-		q.LastError = e.Outdated
+		q.SetError(errors.New(e.Outdated))
 	case len(reports) == 0:
 		q.State = StateNoRunner
 	case q.State == "":
