@@ -59,5 +59,5 @@
 //
 // To run the main tests of this package:
 //
-//	go test ./internal/broker/... ./internal/node
+//	go test ./internal/broker ./internal/broker/api ./internal/node
 package broker

@@ -10,6 +10,10 @@
 //
 // The work runs in the background while the fetcher pauses the partition. Each of the fetcher's retries starts another
 // attempt, so this file has no retry loop.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/test/sim ./internal/tier
 package divergence
 
 import (

@@ -1,5 +1,9 @@
 // Package pin tracks the replicas whose records a backup still has to copy. Compaction, retention and DeleteRecords
 // remove no record of a pinned replica.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/tier/backup
 package pin
 
 import (

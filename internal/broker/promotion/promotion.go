@@ -1,13 +1,17 @@
 // Package promotion completes the log of a standby's mirror that has become an ordinary topic.
 //
-// When a standby's mirror is promoted to an ordinary topic, its log is not ready for clients yet. Say the copy ends at
-// offset 100 within a transaction. No coordinator of this cluster will end that transaction, and the source cluster may
-// have used offsets above 100 for other records. The metadata therefore has a handover (mirror.Handover) with the end
-// of the copy (End), the offset of the first new record (Next), and the transactions to commit.
+// Say the copy ends at offset 100 within a transaction. No coordinator of this cluster will end that transaction, and
+// the source cluster may have used offsets above 100 for other records. The metadata therefore has a handover
+// (mirror.Handover) with the end of the copy (End), the offset of the first new record (Next), and the transactions to
+// commit.
 //
 // Before it serves, a leader completes the log: it fills the gap up to Next with empty placeholder batches, and ends
 // each transaction that began below End. The log itself shows whether that is done, and no client can undo it, because
 // each later record has an offset of at least Next. So a later leader repeats the work only if it lacks these batches.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/test/mirrored ./internal/standby
 package promotion
 
 import (
@@ -99,11 +103,8 @@ func (pr *Promoter) fillGap(log *storage.Log, h mirror.Handover, epoch model.Epo
 		placeholders := storage.AppendPlaceholders(nil, log.EndOffset(), to, epoch)
 		for placeholder := range slices.Chunk(placeholders, batch.HeaderSize) {
 			// Wait for each placeholder, because the next must not be written after a failure.
-			if err := replica.AppendAndWait(log, &storage.Append{
-				Batch:       placeholder,
-				Epoch:       epoch,
-				SkipOffsets: true,
-			}); err != nil {
+			a := &storage.Append{Batch: placeholder, Epoch: epoch, SkipOffsets: true}
+			if err := replica.AppendAndWait(log, a); err != nil {
 				return fmt.Errorf("writing the gap of a failover: %w", err)
 			}
 		}

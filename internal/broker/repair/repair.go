@@ -14,6 +14,10 @@
 //
 // Each replica under repair has a goroutine. The same goroutine copies newer records from another, incomplete replica
 // (catchup.go), and compares accepted losses with the leader's (skips.go).
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/broker/repair ./internal/test/sim ./internal/tier
 package repair
 
 import (

@@ -5,6 +5,10 @@
 // interface Replica with the few methods by which it changes a replica, and keeps its own state of each replica in a
 // Table. A feature never holds the partition's lock: a check that must be atomic with the replication state is one
 // method of its interface.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/broker/replica ./internal/broker ./internal/test/mirrored
 package replica
 
 import (

@@ -9,6 +9,10 @@
 // a log with a record of the order's epoch or a later epoch has already been rewound, and is not truncated again after
 // a restart. Likewise, a follower that fetches has been rewound. When all followers have fetched, the leader asks the
 // controller to remove the order (report.go).
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/test/mirrored ./internal/standby
 package rewind
 
 import (

@@ -3,6 +3,10 @@
 //
 // The list of a partition's remote segments is called its chain. Leaders commit it to a catalog in an internal topic.
 // Package tier uploads the segments and loads the chains. It imports the broker, and implements the interfaces here.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/tier ./internal/test/mirrored
 package tiered
 
 import (

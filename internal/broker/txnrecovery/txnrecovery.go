@@ -9,6 +9,10 @@
 // leads. The metadata marks the partition as recovering until then (KIP-704), so a crash or another election repeats
 // the work. A replica does the same after the loss of corrupt records has been accepted. See
 // docs/internals/transactions.md.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/test/sim ./internal/tier
 package txnrecovery
 
 import (
