@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/configdef"
 	"ottla.dev/ottla/internal/text/java"
 	"ottla.dev/ottla/internal/text/textfile"
 )
@@ -49,13 +50,6 @@ type settings struct {
 
 func invalid(property, format string, a ...any) error {
 	return connect.Problem{Property: property, Message: fmt.Sprintf(format, a...)}
-}
-
-func grouped(group string, def ...connect.Property) connect.ConfigDef {
-	for i := range def {
-		def[i].Group = group
-	}
-	return def
 }
 
 // commonDef defines the properties of all four classes, with the defaults of SpoolDir or Ottla's.
@@ -342,4 +336,8 @@ func ownSettings(c connect.Config) (*settings, error) {
 		}
 	}
 	return s, nil
+}
+
+func grouped(group string, def ...connect.Property) connect.ConfigDef {
+	return configdef.Group(group, def)
 }

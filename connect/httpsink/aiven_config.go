@@ -1,11 +1,14 @@
 package httpsink
 
-import "ottla.dev/ottla/connect"
+import (
+	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/configdef"
+)
 
 // This file defines the properties of Aiven's connector.
 
 func aivenRequestConfig() connect.ConfigDef {
-	return group("Requests", connect.ConfigDef{
+	return configdef.Group("Requests", connect.ConfigDef{
 		{Name: "http.url", Required: true, Doc: "The URL to which records are posted."},
 		{Name: "http.headers.content.type", Doc: "The `Content-Type` header. By default there is none."},
 		{Name: "http.headers.additional", Type: connect.PropertyList, Doc: "More headers, each as `Name:value`."},
@@ -60,7 +63,7 @@ func aivenRequestConfig() connect.ConfigDef {
 }
 
 func aivenBodyConfig() connect.ConfigDef {
-	return group("Bodies and batches", connect.ConfigDef{
+	return configdef.Group("Bodies and batches", connect.ConfigDef{
 		{
 			Name:    "decimal.format",
 			Default: "BASE64",
@@ -87,7 +90,7 @@ func aivenBodyConfig() connect.ConfigDef {
 }
 
 func aivenAuthConfig() connect.ConfigDef {
-	return group("Authorization", connect.ConfigDef{
+	return configdef.Group("Authorization", connect.ConfigDef{
 		{
 			Name:     "http.authorization.type",
 			Required: true,

@@ -12,6 +12,7 @@ import (
 	"slices"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/configdef"
 	"ottla.dev/ottla/connect/internal/keystore"
 )
 
@@ -58,7 +59,7 @@ func confluentConnector() connect.Connector {
 			failureConfig(),
 			authConfig(),
 			reporterConfig(),
-			group("TLS", connect.ConfigDef{
+			configdef.Group("TLS", connect.ConfigDef{
 				{
 					Name:    "https.host.verifier.enabled",
 					Type:    boolean,
@@ -83,16 +84,9 @@ const (
 	password = connect.PropertyPassword
 )
 
-func group(name string, def connect.ConfigDef) connect.ConfigDef {
-	for i := range def {
-		def[i].Group = name
-	}
-	return def
-}
-
 func requestConfig() connect.ConfigDef {
 	const firewall = "restrict the worker's connections with a firewall or a proxy"
-	return group("Requests", connect.ConfigDef{
+	return configdef.Group("Requests", connect.ConfigDef{
 		{
 			Name:     "http.api.url",
 			Required: true,
@@ -154,7 +148,7 @@ func requestConfig() connect.ConfigDef {
 }
 
 func bodyConfig() connect.ConfigDef {
-	return group("Bodies and batches", connect.ConfigDef{
+	return configdef.Group("Bodies and batches", connect.ConfigDef{
 		{
 			Name:    "request.body.format",
 			Default: "string",
@@ -205,7 +199,7 @@ func bodyConfig() connect.ConfigDef {
 }
 
 func failureConfig() connect.ConfigDef {
-	return group("Retries and errors", connect.ConfigDef{
+	return configdef.Group("Retries and errors", connect.ConfigDef{
 		{
 			Name:    "max.retries",
 			Type:    integer,
@@ -243,7 +237,7 @@ func failureConfig() connect.ConfigDef {
 }
 
 func authConfig() connect.ConfigDef {
-	return group("Authentication", connect.ConfigDef{
+	return configdef.Group("Authentication", connect.ConfigDef{
 		{
 			Name:    "auth.type",
 			Default: "NONE",
@@ -353,5 +347,5 @@ func reporterConfig() connect.ConfigDef {
 			},
 		}...)
 	}
-	return group("Reporter", def)
+	return configdef.Group("Reporter", def)
 }

@@ -9,6 +9,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/iceberg/internal/rows"
+	"ottla.dev/ottla/connect/internal/configdef"
 	"ottla.dev/ottla/internal/iceberg"
 )
 
@@ -47,20 +48,13 @@ const mainBranch = "main"
 
 func configDef() connect.ConfigDef {
 	return slices.Concat(
-		inGroup("Tables", tableProperties()),
-		inGroup("Schemas", schemaProperties()),
-		inGroup("Upserts", upsertProperties()),
-		inGroup("Commits", commitProperties()),
-		inGroup("Catalog", catalogProperties()),
+		configdef.Group("Tables", tableProperties()),
+		configdef.Group("Schemas", schemaProperties()),
+		configdef.Group("Upserts", upsertProperties()),
+		configdef.Group("Commits", commitProperties()),
+		configdef.Group("Catalog", catalogProperties()),
 		ignoredProperties(),
 	)
-}
-
-func inGroup(group string, def connect.ConfigDef) connect.ConfigDef {
-	for i := range def {
-		def[i].Group = group
-	}
-	return def
 }
 
 func flag(name, doc string) connect.Property {

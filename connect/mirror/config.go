@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/configdef"
 	"ottla.dev/ottla/internal/data/loss"
 	"ottla.dev/ottla/internal/text/java"
 )
@@ -29,13 +30,6 @@ const (
 	// minInterval stands for an interval of 0 seconds.
 	minInterval = 100 * time.Millisecond
 )
-
-func grouped(group string, def ...connect.Property) connect.ConfigDef {
-	for i := range def {
-		def[i].Group = group
-	}
-	return def
-}
 
 func flag(name, value, doc string) connect.Property {
 	return connect.Property{Name: name, Type: connect.PropertyBoolean, Default: value, Doc: doc}
@@ -365,4 +359,8 @@ func taskNumber(cfg connect.Config, name string) (int, error) {
 		return 0, fmt.Errorf("invalid %s in the task's config: restart the connector", name)
 	}
 	return n, nil
+}
+
+func grouped(group string, def ...connect.Property) connect.ConfigDef {
+	return configdef.Group(group, def)
 }

@@ -8,6 +8,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/cdc"
+	"ottla.dev/ottla/connect/internal/configdef"
 )
 
 // This file defines the connector's properties, and parses them into settings. The names are Debezium's, so that an
@@ -25,12 +26,12 @@ const (
 
 func properties() connect.ConfigDef {
 	own := slices.Concat(
-		cdc.Group("Connection", connectionProperties()),
-		cdc.Group("Snapshot and binary log", captureProperties()),
-		cdc.Group("Limits", cdc.GuardrailProperties()),
-		cdc.Group("Signals", signalProperties()),
-		cdc.Group("Schema history", historyProperties()),
-		cdc.Group("MySQL records", append(recordProperties(), divergenceProperties()...)),
+		configdef.Group("Connection", connectionProperties()),
+		configdef.Group("Snapshot and binary log", captureProperties()),
+		configdef.Group("Limits", cdc.GuardrailProperties()),
+		configdef.Group("Signals", signalProperties()),
+		configdef.Group("Schema history", historyProperties()),
+		configdef.Group("MySQL records", append(recordProperties(), divergenceProperties()...)),
 	)
 	// A definition in this package overrides the shared definition of the same name.
 	common := slices.DeleteFunc(cdc.Properties(), func(p connect.Property) bool {
@@ -38,8 +39,8 @@ func properties() connect.ConfigDef {
 	})
 	integers := cdc.IgnoredIntegers("connect.keep.alive.max.reconnect.attempts",
 		"binlog.net.read.timeout", "min.row.count.to.stream.results", "database.server.id.offset")
-	ignored := append(integers, cdc.Group("Ignored", ineffectiveFilters())...)
-	return slices.Concat(own, common, cdc.Group("Not supported", unsupportedProperties()), ignored, cdc.Ignored(
+	ignored := append(integers, configdef.Group("Ignored", ineffectiveFilters())...)
+	return slices.Concat(own, common, configdef.Group("Not supported", unsupportedProperties()), ignored, cdc.Ignored(
 		"connect.keep.alive",
 		"use.nongraceful.disconnect",
 		"database.jdbc.driver",

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/configdef"
 	"ottla.dev/ottla/connect/internal/jsonpointer"
 	"ottla.dev/ottla/connect/internal/keystore"
 	"ottla.dev/ottla/internal/data/change"
@@ -16,13 +17,6 @@ const (
 	list     = connect.PropertyList
 	password = connect.PropertyPassword
 )
-
-func group(name string, properties ...connect.Property) connect.ConfigDef {
-	for i := range properties {
-		properties[i].Group = name
-	}
-	return properties
-}
 
 func connectionConfig() connect.ConfigDef {
 	return group("Connection", connect.ConfigDef{
@@ -343,4 +337,8 @@ func aivenConfig() connect.ConfigDef {
 			Doc:     "Whether to accept any server certificate. An attacker on the network path can then read the password and the records.",
 		},
 	}...), keystore.ClientProperties("connection."))
+}
+
+func group(name string, properties ...connect.Property) connect.ConfigDef {
+	return configdef.Group(name, properties)
 }

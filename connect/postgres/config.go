@@ -9,6 +9,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/cdc"
+	"ottla.dev/ottla/connect/internal/configdef"
 	"ottla.dev/ottla/connect/internal/incremental"
 )
 
@@ -16,20 +17,20 @@ import (
 // existing configuration can be reused. The Doc strings become the manual's reference page.
 
 func properties() connect.ConfigDef {
-	signals := cdc.Group("Signals", incremental.Properties("SCHEMA"))
+	signals := configdef.Group("Signals", incremental.Properties("SCHEMA"))
 	// The common list marks the signal properties as unsupported. This connector has its own definitions.
 	common := slices.DeleteFunc(cdc.Properties(), func(p connect.Property) bool {
 		_, own := signals.Lookup(p.Name)
 		return own
 	})
 	return withDriverAliases(slices.Concat(
-		cdc.Group("Connection", slices.Concat(connectionProperties(), driverProperties(), driverLimits())),
-		cdc.Group("Replication", replicationProperties()),
-		cdc.Group("Limits", cdc.GuardrailProperties()),
-		cdc.Group("PostgreSQL records", recordProperties()),
+		configdef.Group("Connection", slices.Concat(connectionProperties(), driverProperties(), driverLimits())),
+		configdef.Group("Replication", replicationProperties()),
+		configdef.Group("Limits", cdc.GuardrailProperties()),
+		configdef.Group("PostgreSQL records", recordProperties()),
 		signals,
 		common,
-		cdc.Group("Not supported", unsupportedProperties()),
+		configdef.Group("Not supported", unsupportedProperties()),
 		cdc.IgnoredIntegers("lsn.flush.timeout.ms"),
 		cdc.Ignored("database.tcpKeepAlive", "lsn.flush.timeout.action", "schema.refresh.mode",
 			"snapshot.isolation.mode", "read.only", "database.include.list", "database.exclude.list",

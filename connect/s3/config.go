@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/configdef"
 )
 
 const (
@@ -57,19 +58,13 @@ func ignoredInteger(name, doc string) connect.Property {
 	return p
 }
 
-func group(name string, def connect.ConfigDef) connect.ConfigDef {
-	for i := range def {
-		def[i].Group = name
-	}
-	return def
-}
-
 func configDef() connect.ConfigDef {
 	return slices.Concat(
-		group("Bucket", bucketConfig()), group("Credentials", credentialsConfig()), group("Objects", objectConfig()),
-		group("Format", formatConfig()),
-		group("Names and partitioning", partitionerConfig()),
-		group("Rotation", rotationConfig()),
+		configdef.Group("Bucket", bucketConfig()), configdef.Group("Credentials", credentialsConfig()),
+		configdef.Group("Objects", objectConfig()),
+		configdef.Group("Format", formatConfig()),
+		configdef.Group("Names and partitioning", partitionerConfig()),
+		configdef.Group("Rotation", rotationConfig()),
 	)
 }
 

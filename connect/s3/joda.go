@@ -1,84 +1,57 @@
 package s3
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 	"time"
 	_ "time/tzdata" // a container may have no time zone database
+
+	"ottla.dev/ottla/internal/text/java"
 )
 
 // A pathFormat is a pattern of Joda-Time. It differs from java.DateFormat in the letters Y, x, w, e,
 // S and Z, so that YYYY in particular is the calendar year and not the year of the week.
-type pathFormat []pathPart
+type pathFormat []java.DatePart
 
-// A pathPart is a run of one pattern letter, or literal text if letter is 0.
-type pathPart struct {
-	letter byte
-	count  int
-	text   string
-}
-
-func parsePathFormat(pattern string) (f pathFormat, _ error) {
-	quoted := false
-	for i := 0; i < len(pattern); i++ {
-		switch c := pattern[i]; {
-		case strings.HasPrefix(pattern[i:], "''"):
-			f = append(f, pathPart{text: "'"})
-			i++
-		case c == '\'':
-			quoted = !quoted
-		case quoted || c|0x20 < 'a' || c|0x20 > 'z':
-			f = append(f, pathPart{text: pattern[i : i+1]})
-		default:
-			count := len(pattern) - i - len(strings.TrimLeft(pattern[i:], string(c)))
-			if strings.IndexByte("GCYxweEyDMdaKhHkmsSzZ", c) < 0 || c == 'z' && count > 3 {
-				return nil, fmt.Errorf("%q is not a supported field; put literal letters in single quotes",
-					pattern[i:i+count])
-			}
-			f = append(f, pathPart{letter: c, count: count})
-			i += count - 1
-		}
-	}
-	if quoted {
-		return nil, errors.New("a quote is not closed")
-	}
-	return f, nil
+func parsePathFormat(pattern string) (pathFormat, error) {
+	return java.SplitDatePattern(pattern, func(letter byte, count int) bool {
+		return strings.IndexByte("GCYxweEyDMdaKhHkmsSzZ", letter) >= 0 && (letter != 'z' || count <= 3)
+	})
 }
 
 // isWord reports whether a part depends on the locale.
-func (p pathPart) isWord() bool {
-	return strings.IndexByte("GEaz", p.letter) >= 0 || p.letter == 'M' && p.count >= 3
+func isWord(p java.DatePart) bool {
+	return strings.IndexByte("GEaz", p.Letter) >= 0 || p.Letter == 'M' && p.Count >= 3
 }
 
 // format formats t, whose location is a fixed offset of the zone with this name.
 func (f pathFormat) format(t time.Time, zone string) string {
 	var b []byte
 	for _, p := range f {
-		long := min(p.count/4, 1)
+		long := min(p.Count/4, 1)
 		switch {
-		case p.letter == 0:
-			b = append(b, p.text...)
-		case p.letter == 'G':
+		case p.Letter == 0:
+			b = append(b, p.Text...)
+		case p.Letter == 'G':
 			b = append(b, "AD"...)
-		case p.letter == 'a':
+		case p.Letter == 'a':
 			b = t.AppendFormat(b, "PM")
-		case p.letter == 'z':
+		case p.Letter == 'z':
 			b = t.AppendFormat(b, "MST")
-		case p.letter == 'E':
+		case p.Letter == 'E':
 			b = t.AppendFormat(b, [...]string{"Mon", "Monday"}[long])
-		case p.letter == 'M' && p.count >= 3:
+		case p.Letter == 'M' && p.Count >= 3:
 			b = t.AppendFormat(b, [...]string{"Jan", "January"}[long])
-		case p.letter == 'Z' && p.count >= 3:
+		case p.Letter == 'Z' && p.Count >= 3:
 			b = append(b, zone...)
-		case p.letter == 'Z':
-			b = t.AppendFormat(b, [...]string{"-0700", "-07:00"}[p.count-1])
-		case p.letter == 'S':
-			b = append(b, fmt.Sprintf("%09d%0*d", t.Nanosecond(), p.count, 0)[:p.count]...)
-		case p.count == 2 && strings.IndexByte("Yyx", p.letter) >= 0:
-			b = fmt.Appendf(b, "%02d", dateField(p.letter, t)%100)
+		case p.Letter == 'Z':
+			b = t.AppendFormat(b, [...]string{"-0700", "-07:00"}[p.Count-1])
+		case p.Letter == 'S':
+			b = append(b, fmt.Sprintf("%09d%0*d", t.Nanosecond(), p.Count, 0)[:p.Count]...)
+		case p.Count == 2 && strings.IndexByte("Yyx", p.Letter) >= 0:
+			b = fmt.Appendf(b, "%02d", dateField(p.Letter, t)%100)
 		default:
-			b = fmt.Appendf(b, "%0*d", p.count, dateField(p.letter, t))
+			b = fmt.Appendf(b, "%0*d", p.Count, dateField(p.Letter, t))
 		}
 	}
 	return string(b)

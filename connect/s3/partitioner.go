@@ -86,7 +86,7 @@ func (p *partitioner) setPattern(pattern, locale string) (err error) {
 		return problem("path.format", "invalid pattern: "+err.Error())
 	case pattern == "":
 		return problem("path.format", "TimeBasedPartitioner needs a pattern, such as 'year'=YYYY/'month'=MM/'day'=dd")
-	case slices.ContainsFunc(p.pattern, pathPart.isWord) && locale != "" && locale != "US" &&
+	case slices.ContainsFunc(p.pattern, isWord) && locale != "" && locale != "US" &&
 		!strings.HasPrefix(locale, "en"):
 		return problem("locale",
 			"path.format has names of months, days or zones, which are supported only in English; use en-US or numeric fields")

@@ -17,6 +17,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/configdef"
 	"ottla.dev/ottla/connect/internal/httpclient"
 	"ottla.dev/ottla/connect/internal/jsonpointer"
 	"ottla.dev/ottla/connect/internal/keystore"
@@ -46,13 +47,7 @@ func config() connect.ConfigDef {
 		integer  = connect.PropertyInt
 		positive = 1
 	)
-	group := func(name string, def connect.ConfigDef) connect.ConfigDef {
-		for i := range def {
-			def[i].Group = name
-		}
-		return def
-	}
-	return slices.Concat(group("Listener", connect.ConfigDef{
+	return slices.Concat(configdef.Group("Listener", connect.ConfigDef{
 		{
 			Name:    "listen.address",
 			Default: "127.0.0.1:8084",
@@ -60,7 +55,7 @@ func config() connect.ConfigDef {
 			Doc:     "The host and port to listen on. `:8084` listens on all interfaces.",
 		},
 		{Name: "path", Default: "/", Check: checkPath, Doc: "The path that accepts POST and PUT requests."},
-	}), group("Authentication", connect.ConfigDef{
+	}), configdef.Group("Authentication", connect.ConfigDef{
 		{
 			Name:     "auth.type",
 			Required: true,
@@ -94,7 +89,7 @@ func config() connect.ConfigDef {
 			Check:   connect.AtLeast(1000),
 			Doc:     "How far a signed timestamp may be from the worker's clock.",
 		},
-	}), group("Records", connect.ConfigDef{
+	}), configdef.Group("Records", connect.ConfigDef{
 		{Name: "topic", Required: true, Check: checkTopic, Doc: "The topic to write to."},
 		{
 			Name:    "value.format",
@@ -125,7 +120,7 @@ func config() connect.ConfigDef {
 			Type: connect.PropertyList,
 			Doc:  "The request headers that are copied to record headers, under the names given here.",
 		},
-	}), group("Limits", connect.ConfigDef{
+	}), configdef.Group("Limits", connect.ConfigDef{
 		{
 			Name:    "max.body.bytes",
 			Type:    integer,
@@ -168,7 +163,7 @@ func config() connect.ConfigDef {
 			Check:   connect.AtLeast(positive),
 			Doc:     "How long a request waits for Kafka. Keep it below the sender's timeout.",
 		},
-	}), group("TLS", connect.ConfigDef{
+	}), configdef.Group("TLS", connect.ConfigDef{
 		{
 			Name:    "ssl.client.auth",
 			Default: "none",

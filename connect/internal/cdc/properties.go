@@ -18,6 +18,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/connect"
+	"ottla.dev/ottla/connect/internal/configdef"
 )
 
 // Properties returns the properties that all of Debezium's relational connectors have. An existing configuration should
@@ -25,10 +26,12 @@ import (
 // the user would miss, such as custom converters, are rejected with an explanation.
 func Properties() connect.ConfigDef {
 	return slices.Concat(
-		Group("Topics and records", slices.Concat(recordProperties(), policyProperties(), repairProperties())),
-		Group("Tables and columns", slices.Concat(filterProperties(), selectionProperties(), aliasProperties())),
-		Group("Types", typeProperties()),
-		Group("Not supported", unsupportedProperties()),
+		configdef.Group("Topics and records",
+			slices.Concat(recordProperties(), policyProperties(), repairProperties())),
+		configdef.Group("Tables and columns",
+			slices.Concat(filterProperties(), selectionProperties(), aliasProperties())),
+		configdef.Group("Types", typeProperties()),
+		configdef.Group("Not supported", unsupportedProperties()),
 		IgnoredIntegers(
 			"max.queue.size", "max.queue.size.in.bytes", "max.batch.size",
 			"poll.interval.ms", "poll.dispatch.interval.ms",
@@ -49,14 +52,6 @@ func Properties() connect.ConfigDef {
 			"snapshot.query.mode.custom.name",
 			"snapshot.mode.configuration.based.*", "memory.management.*", "internal.*"),
 	)
-}
-
-// Group sets the heading of properties and returns them.
-func Group(name string, def connect.ConfigDef) connect.ConfigDef {
-	for i := range def {
-		def[i].Group = name
-	}
-	return def
 }
 
 // IgnoredIntegers is Ignored for properties whose values must be integers.

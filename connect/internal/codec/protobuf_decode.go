@@ -2,8 +2,6 @@ package codec
 
 import (
 	"cmp"
-	"encoding/binary"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -31,28 +29,6 @@ type protoReader struct {
 	values *allowance // of the record being decoded
 }
 
-// indexedMessage reads the path of indexes that selects a message in a file.
-func indexedMessage(file pr.FileDescriptor, data []byte) (m pr.MessageDescriptor, rest []byte, err error) {
-	count, n := binary.Varint(data)
-	list := file.Messages()
-	for step := int64(0); n > 0 && step < max(count, 1); step++ {
-		var i int64
-		if count != 0 {
-			data = data[n:]
-			i, n = binary.Varint(data)
-		}
-		if i < 0 || i >= int64(list.Len()) {
-			return nil, nil, fmt.Errorf("invalid Protobuf data: the schema has no message with index %d", i)
-		}
-		m = list.Get(int(i))
-		list = m.Messages()
-	}
-	if n <= 0 || count < 0 {
-		return nil, nil, errors.New("invalid Protobuf data: malformed message indexes")
-	}
-	return m, data[n:], nil
-}
-
 func (c protoCodec) decoder(source format.Schema) (decoder, error) {
 	type plan struct {
 		schema *connect.Schema
@@ -63,9 +39,9 @@ func (c protoCodec) decoder(source format.Schema) (decoder, error) {
 	plans := map[pr.FullName]plan{}
 	values := new(allowance)
 	return func(data []byte) (*connect.Schema, any, error) {
-		desc, data, err := indexedMessage(file.File(), data)
+		desc, data, err := format.IndexedMessage(file.File(), data)
 		if err != nil {
-			return nil, nil, err
+			return nil, nil, fmt.Errorf("invalid Protobuf data: %w", err)
 		}
 		p, ok := plans[desc.FullName()]
 		if !ok {

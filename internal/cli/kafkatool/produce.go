@@ -15,6 +15,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/client/clientfile"
 	"ottla.dev/ottla/internal/sys/ptr"
 	"ottla.dev/ottla/internal/text/java"
@@ -56,13 +57,7 @@ func (c *call) producerOptions() ([]kgo.Opt, error) {
 	if c.has("compression-codec") {
 		name = cmp.Or(c.get("compression-codec"), "gzip")
 	}
-	codec, ok := map[string]kgo.CompressionCodec{
-		"none":   kgo.NoCompression(),
-		"gzip":   kgo.GzipCompression(),
-		"snappy": kgo.SnappyCompression(),
-		"lz4":    kgo.Lz4Compression(),
-		"zstd":   kgo.ZstdCompression(),
-	}[name]
+	codec, ok := client.Compression(name)
 	if !ok {
 		return nil, fmt.Errorf("invalid compression codec %q: expected none, gzip, snappy, lz4 or zstd", name)
 	}

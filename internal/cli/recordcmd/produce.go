@@ -15,6 +15,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/text/human"
 	"ottla.dev/ottla/internal/text/textfile"
@@ -150,17 +151,12 @@ func (f *produceFlags) options(topic string) ([]kgo.Opt, error) {
 	if err := command.CheckCodec(f.compression); err != nil {
 		return nil, err
 	}
+	codec, _ := client.Compression(f.compression) // CheckCodec has accepted the name
 	opts := []kgo.Opt{
 		kgo.DefaultProduceTopic(topic),
 		kgo.AllowAutoTopicCreation(),
 		kgo.RecordPartitioner(f.partitioner),
-		kgo.ProducerBatchCompression(map[string]kgo.CompressionCodec{
-			"none":   kgo.NoCompression(),
-			"gzip":   kgo.GzipCompression(),
-			"snappy": kgo.SnappyCompression(),
-			"lz4":    kgo.Lz4Compression(),
-			"zstd":   kgo.ZstdCompression(),
-		}[f.compression]),
+		kgo.ProducerBatchCompression(codec),
 	}
 	switch f.acks {
 	case "all", "-1":

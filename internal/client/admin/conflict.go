@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -57,9 +56,7 @@ func (c *Client) Conflicts(ctx context.Context) (found []model.TopicPartition, _
 			}
 		}
 	}
-	slices.SortFunc(found, func(a, b model.TopicPartition) int {
-		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
-	})
+	slices.SortFunc(found, model.TopicPartition.Compare)
 	return slices.Compact(found), nil
 }
 

@@ -190,7 +190,7 @@ func (r *Reader) refresh(ctx context.Context) error {
 			return nil
 		}
 		r.startLookup()
-		await(ctx, r.lookup.done, retryBackoff)
+		wakeup.Signal(r.lookup.done).Await(ctx, retryBackoff)
 	}
 	if !wakeup.IsClosed(r.lookup.done) {
 		return nil

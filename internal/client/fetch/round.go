@@ -113,7 +113,7 @@ func (r *Reader) awaitAll(ctx context.Context) {
 	}
 	for _, c := range r.calls {
 		if c.round == r.round {
-			await(ctx, c.done, time.Until(c.due))
+			wakeup.Signal(c.done).Await(ctx, time.Until(c.due))
 		}
 	}
 }
@@ -128,7 +128,7 @@ func (r *Reader) awaitAny(ctx context.Context) {
 		if slices.ContainsFunc(r.calls, func(c *call) bool { return wakeup.IsClosed(c.done) }) {
 			return
 		}
-		await(ctx, r.completed, time.Until(deadline))
+		r.completed.Await(ctx, time.Until(deadline))
 	}
 }
 

@@ -108,7 +108,7 @@ func isSessionLost(err error) bool {
 
 // nextRequest returns the request that brings the leader's session up to date.
 func (s *Session) nextRequest(opts *Options) kmsg.Request {
-	names := slices.SortedFunc(maps.Keys(s.changed), compareNames)
+	names := slices.SortedFunc(maps.Keys(s.changed), model.TopicPartition.Compare)
 	if s.epoch == 0 {
 		names = s.allNames()
 		clear(s.forgotten)
@@ -121,7 +121,7 @@ func (s *Session) nextRequest(opts *Options) kmsg.Request {
 	req := newFetchRequest(all, opts)
 	req.SessionID = s.id
 	req.SessionEpoch = s.epoch
-	for _, name := range slices.SortedFunc(maps.Keys(s.forgotten), compareNames) {
+	for _, name := range slices.SortedFunc(maps.Keys(s.forgotten), model.TopicPartition.Compare) {
 		req.ForgottenTopics = append(req.ForgottenTopics, kmsg.FetchRequestForgottenTopic{
 			Topic:      name.Topic,
 			TopicID:    s.forgotten[name].Cursor.TopicID,
@@ -143,14 +143,10 @@ func (s *Session) nextRequest(opts *Options) kmsg.Request {
 // allNames returns the partitions for a full request. Another one is first each time, because the leader fills its
 // response in order.
 func (s *Session) allNames() []model.TopicPartition {
-	names := slices.SortedFunc(maps.Keys(s.requests), compareNames)
+	names := slices.SortedFunc(maps.Keys(s.requests), model.TopicPartition.Compare)
 	s.rounds++
 	first := s.rounds % max(len(names), 1)
 	return slices.Concat(names[first:], names[:first])
-}
-
-func compareNames(a, b model.TopicPartition) int {
-	return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 }
 
 func (s *Session) results(resp *kmsg.FetchResponse, opts *Options) (results []Result) {

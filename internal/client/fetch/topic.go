@@ -111,14 +111,3 @@ func (t *Topic) attempt(ctx context.Context, cursor Cursor, opts Options, retry 
 	}
 	return result
 }
-
-// await waits until a channel is ready, ctx ends or the timeout passes.
-func await(ctx context.Context, ready <-chan struct{}, timeout time.Duration) {
-	timer := time.NewTimer(timeout)
-	defer timer.Stop()
-	select {
-	case <-ready:
-	case <-timer.C:
-	case <-ctx.Done():
-	}
-}

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/client"
 )
 
 // clients returns workers that use franz-go, with one client per connection. They batch, compress
@@ -74,13 +76,7 @@ func (l *Load) clients(ctx context.Context, c *Cluster, t *recorder) (*workerPoo
 }
 
 func (l *Load) producerOptions() ([]kgo.Opt, error) {
-	codec, ok := map[string]kgo.CompressionCodec{
-		"none":   kgo.NoCompression(),
-		"gzip":   kgo.GzipCompression(),
-		"snappy": kgo.SnappyCompression(),
-		"lz4":    kgo.Lz4Compression(),
-		"zstd":   kgo.ZstdCompression(),
-	}[l.Compression]
+	codec, ok := client.Compression(l.Compression)
 	if !ok {
 		return nil, fmt.Errorf("unknown compression %q: use none, gzip, snappy, lz4 or zstd", l.Compression)
 	}

@@ -129,7 +129,7 @@ func FuzzRecord(f *testing.F) {
 		m := New(Config{})
 		m.replay(coord.Record{Key: key, Value: value}, false)
 		for id, tx := range m.all {
-			if !slices.IsSortedFunc(tx.parts, compare) {
+			if !slices.IsSortedFunc(tx.parts, model.TopicPartition.Compare) {
 				t.Errorf("partitions %v", tx.parts)
 			}
 			if tx.version < 0 || tx.state == empty && len(tx.parts) > 0 {

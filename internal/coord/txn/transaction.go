@@ -1,7 +1,6 @@
 package txn
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -128,19 +127,15 @@ func (t *transaction) complete(now int64) transaction {
 	return c
 }
 
-func compare(a, b model.TopicPartition) int {
-	return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
-}
-
 // sorted sorts partitions in place and removes duplicates.
 func sorted(parts []model.TopicPartition) []model.TopicPartition {
-	slices.SortFunc(parts, compare)
+	slices.SortFunc(parts, model.TopicPartition.Compare)
 	return slices.Compact(parts)
 }
 
 // has reports whether a sorted list contains a partition.
 func has(parts []model.TopicPartition, p model.TopicPartition) bool {
-	_, found := slices.BinarySearchFunc(parts, p, compare)
+	_, found := slices.BinarySearchFunc(parts, p, model.TopicPartition.Compare)
 	return found
 }
 

@@ -33,7 +33,7 @@ type protoDecoder struct {
 }
 
 func (d *protoDecoder) decode(data []byte) ([]byte, *decode.Schema, error) {
-	of, body, err := indexedMessage(d.source.File(), data)
+	of, body, err := format.IndexedMessage(d.source.File(), data)
 	if err != nil {
 		return nil, nil, err
 	}

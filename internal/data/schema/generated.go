@@ -102,7 +102,7 @@ func (r *Registered) CutMessage(data []byte) (name protoreflect.FullName, messag
 	if !ok {
 		return "", nil, errNotProtobuf
 	}
-	of, message, err := indexedMessage(p.File(), data)
+	of, message, err := format.IndexedMessage(p.File(), data)
 	if err != nil {
 		return "", nil, err
 	}

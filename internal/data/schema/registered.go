@@ -173,7 +173,7 @@ func registeredProtobuf(text string, deps []format.Dependency) (*Registered, err
 	first := file.Messages().Get(0)
 	indexed := func(convert func(protoreflect.MessageDescriptor, []byte) ([]byte, error)) func([]byte) ([]byte, error) {
 		return func(b []byte) ([]byte, error) {
-			of, body, err := indexedMessage(file, b)
+			of, body, err := format.IndexedMessage(file, b)
 			if err != nil {
 				return nil, err
 			}
@@ -202,27 +202,6 @@ func registeredProtobuf(text string, deps []format.Dependency) (*Registered, err
 		Fields:       protoColumns(first),
 		source:       p,
 	}, nil
-}
-
-// indexedMessage reads the message indexes at the start of b; see stripHeader.
-func indexedMessage(file protoreflect.FileDescriptor, b []byte) (
-	of protoreflect.MessageDescriptor, body []byte, err error,
-) {
-	r := bytes.NewReader(b)
-	count, err := binary.ReadVarint(r)
-	of = file.Messages().Get(0)
-	for in := file.Messages(); err == nil && count > 0; count-- {
-		var i int64
-		if i, err = binary.ReadVarint(r); i < 0 || i >= int64(in.Len()) {
-			return nil, nil, fmt.Errorf("the schema has no message with index %d", i)
-		}
-		of = in.Get(int(i))
-		in = of.Messages()
-	}
-	if err != nil || count < 0 {
-		return nil, nil, errors.New("invalid Protobuf message indexes after the schema ID")
-	}
-	return of, b[len(b)-r.Len():], nil
 }
 
 // registeredJSON validates what it writes, and reads any JSON.

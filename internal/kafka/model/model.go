@@ -11,6 +11,7 @@
 package model
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 )
@@ -55,6 +56,11 @@ type TopicPartition struct {
 
 // String returns topic-partition, which is also the name of the partition's directory.
 func (tp TopicPartition) String() string { return tp.Topic + "-" + strconv.Itoa(int(tp.Partition)) }
+
+// Compare orders partitions by the topic's name, and then by their number.
+func (tp TopicPartition) Compare(other TopicPartition) int {
+	return cmp.Or(cmp.Compare(tp.Topic, other.Topic), cmp.Compare(tp.Partition, other.Partition))
+}
 
 // TopicIDPartition identifies a partition by topic ID. Unlike a TopicPartition, it never refers to
 // a recreated topic with the same name.

@@ -27,17 +27,8 @@ func Format(
 	fsys vfs.FS, metaDir string, voters []Voter, levels []feature.Level, users []*record.UserScramCredentialRecord,
 	now int64,
 ) error {
-	if err := checkVoters(voters); err != nil {
-		return err
-	}
-	if has, err := HasLog(fsys, metaDir); err != nil || has {
-		return errors.Join(err, fmt.Errorf("%s already has a metadata log", metaDir))
-	}
-	dir := join(metaDir, metadataDirName)
-	if err := fsys.MkdirAll(dir, 0o755); err != nil {
-		return err
-	}
-	if err := fsys.SyncDir(metaDir); err != nil {
+	dir, err := createLogDir(fsys, metaDir, voters)
+	if err != nil {
 		return err
 	}
 
@@ -205,4 +196,20 @@ func reopen(cfg Config) (*Quorum, state, error) {
 		return q, st, err
 	}
 	return q, st, q.load(&st)
+}
+
+// createLogDir returns the new directory of the metadata log. It rejects invalid voters and an existing log before it
+// changes anything.
+func createLogDir(fsys vfs.FS, metaDir string, voters []Voter) (string, error) {
+	if err := checkVoters(voters); err != nil {
+		return "", err
+	}
+	if has, err := HasLog(fsys, metaDir); err != nil || has {
+		return "", errors.Join(err, fmt.Errorf("%s already has a metadata log", metaDir))
+	}
+	dir := join(metaDir, metadataDirName)
+	if err := fsys.MkdirAll(dir, 0o755); err != nil {
+		return "", err
+	}
+	return dir, fsys.SyncDir(metaDir)
 }

@@ -1,9 +1,6 @@
 package quorum
 
 import (
-	"errors"
-	"fmt"
-
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/sys/vfs"
@@ -21,17 +18,8 @@ import (
 // forgotten its votes (invariant Q2). A controller that was not seeded has another directory ID, so
 // it joins as a new voter and receives the snapshot.
 func Seed(fsys vfs.FS, metaDir string, voters []Voter, img *image.Image, now int64) error {
-	if err := checkVoters(voters); err != nil {
-		return err
-	}
-	if has, err := HasLog(fsys, metaDir); err != nil || has {
-		return errors.Join(err, fmt.Errorf("%s already has a metadata log", metaDir))
-	}
-	dir := join(metaDir, metadataDirName)
-	if err := fsys.MkdirAll(dir, 0o755); err != nil {
-		return err
-	}
-	if err := fsys.SyncDir(metaDir); err != nil {
+	dir, err := createLogDir(fsys, metaDir, voters)
+	if err != nil {
 		return err
 	}
 	job := &snapshotJob{

@@ -187,7 +187,7 @@ func (c *Consumer) Assignment(ctx context.Context) ([]model.TopicPartition, erro
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return slices.SortedFunc(maps.Keys(c.partitions), compareNames), nil
+	return slices.SortedFunc(maps.Keys(c.partitions), model.TopicPartition.Compare), nil
 }
 
 // notify wakes the operations that wait for a change of the state. The caller holds c.mu.

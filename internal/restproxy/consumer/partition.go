@@ -128,12 +128,8 @@ func (ps partitions) restart() {
 // inFairOrder returns the partitions, starting with the partition that has waited longest for a delivery.
 func (ps partitions) inFairOrder() []*partition {
 	return slices.SortedFunc(maps.Values(ps), func(a, b *partition) int {
-		return cmp.Or(cmp.Compare(a.served, b.served), compareNames(a.name, b.name))
+		return cmp.Or(cmp.Compare(a.served, b.served), a.name.Compare(b.name))
 	})
-}
-
-func compareNames(a, b model.TopicPartition) int {
-	return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 }
 
 // outageAfter is how long polls hide retriable errors. A rolling restart thus causes empty responses at worst, but an

@@ -20,7 +20,7 @@ type Target struct {
 // Seek sets the positions of assigned partitions, either all of them or none. It waits for a rebalance to end. Times
 // are resolved at once, so a record that is written after a seek to the end is read.
 func (c *Consumer) Seek(ctx context.Context, targets map[model.TopicPartition]Target) error {
-	names := slices.SortedFunc(maps.Keys(targets), compareNames)
+	names := slices.SortedFunc(maps.Keys(targets), model.TopicPartition.Compare)
 	return c.persist(ctx, func(ctx context.Context) error {
 		if err := c.awaitAssignment(ctx); err != nil {
 			return err

@@ -2,7 +2,6 @@ package format
 
 import (
 	"bytes"
-	"cmp"
 	"fmt"
 	"maps"
 	"math"
@@ -52,9 +51,7 @@ func AppendOffsets(dst []byte, offsets map[model.TopicPartition]model.Offset) []
 
 // SortedPartitions returns the keys of m, ordered by topic and partition.
 func SortedPartitions[V any](m map[model.TopicPartition]V) []model.TopicPartition {
-	return slices.SortedFunc(maps.Keys(m), func(a, b model.TopicPartition) int {
-		return cmp.Or(strings.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
-	})
+	return slices.SortedFunc(maps.Keys(m), model.TopicPartition.Compare)
 }
 
 // ParseOffsets decodes a log directory's offset checkpoint.

@@ -1,6 +1,6 @@
 // Package objstore is the interface to object storage, for tiered storage and backups. It has a back end
-// for directories (file://), and tests use internal/test/memstore. The back ends for S3, Google Cloud Storage and
-// Azure Blob Storage are in packages below this one, so that a program links them only if it imports package cloud.
+// for directories (file://). The back ends for S3, Google Cloud Storage and Azure Blob Storage are in packages below
+// this one, so that a program links them only if it imports package cloud. Tests use internal/test/memstore.
 //
 // A [Backend] makes single attempts. [New] turns it into a [Store], whose calls have a deadline on
 // progress and are retried, so that no caller waits for ever for a silent server or a hung mount.

@@ -169,3 +169,11 @@ func CreateUnnamed(pattern string) (*os.File, error) {
 	}
 	return file, nil
 }
+
+func syncDir(name string) error {
+	d, err := os.Open(name)
+	if err != nil {
+		return err
+	}
+	return errors.Join(d.Sync(), d.Close())
+}

@@ -38,14 +38,6 @@ func writeThrough(*os.File, []byte, int64) (bool, error) { return false, nil }
 
 func onTmpfs(string) (bool, error) { return false, nil }
 
-func syncDir(name string) error {
-	d, err := os.Open(name)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
-}
-
 // lock takes a flock lock. It belongs to the open file rather than the process, so it also excludes
 // other callers in the same process.
 func lock(f *os.File) error {

@@ -292,14 +292,6 @@ func ignoringEINTR(f func() error) error {
 	}
 }
 
-func syncDir(name string) error {
-	d, err := os.Open(name)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
-}
-
 // lock takes a flock lock and an open file description (OFD) lock on the whole file. Both belong to
 // the open file rather than the process, so they also exclude other callers in the same process.
 // The OFD lock conflicts with the fcntl locks that Java's FileLock uses: with flock alone, Apache

@@ -10,47 +10,57 @@ import (
 
 // DateFormat is a pattern of Java's SimpleDateFormat in the locale en-US. Like Java, it uses the
 // Julian calendar before 15 October 1582. It is safe for concurrent use.
-type DateFormat struct{ parts []datePart }
+type DateFormat struct{ parts []DatePart }
 
-// datePart is a run of one pattern letter, or literal text if letter is 0.
-type datePart struct {
-	letter byte
-	count  int
-	text   string
+// DatePart is a run of one pattern letter, or literal text if Letter is 0.
+type DatePart struct {
+	Letter byte
+	Count  int
+	Text   string
 }
 
-func (p datePart) numeric() bool {
-	return p.letter != 0 &&
-		(strings.IndexByte("yYwWDdFuHkKhmsS", p.letter) >= 0 || (p.letter == 'M' || p.letter == 'L') && p.count < 3)
+func (p DatePart) numeric() bool {
+	return p.Letter != 0 &&
+		(strings.IndexByte("yYwWDdFuHkKhmsS", p.Letter) >= 0 || (p.Letter == 'M' || p.Letter == 'L') && p.Count < 3)
 }
 
 // NewDateFormat compiles a pattern such as "yyyy-MM-dd'T'HH:mm:ss.SSSXXX".
 func NewDateFormat(pattern string) (*DateFormat, error) {
-	f := &DateFormat{}
+	parts, err := SplitDatePattern(pattern, func(letter byte, count int) bool {
+		return strings.IndexByte("GyYMLwWDdFEuaHkKhmsSzZX", letter) >= 0 && (letter != 'X' || count <= 3)
+	})
+	if err != nil {
+		return nil, fmt.Errorf("invalid date pattern: %w", err)
+	}
+	return &DateFormat{parts}, nil
+}
+
+// SplitDatePattern returns the fields and the literal text of a pattern. SimpleDateFormat and Joda-Time quote text in the
+// same way, but have different fields, so isField says which runs of a letter are valid.
+func SplitDatePattern(pattern string, isField func(letter byte, count int) bool) (parts []DatePart, _ error) {
 	quoted := false
 	for i := 0; i < len(pattern); i++ {
 		switch c := pattern[i]; {
 		case strings.HasPrefix(pattern[i:], "''"):
-			f.parts = append(f.parts, datePart{text: "'"})
+			parts = append(parts, DatePart{Text: "'"})
 			i++
 		case c == '\'':
 			quoted = !quoted
 		case quoted || c|0x20 < 'a' || c|0x20 > 'z':
-			f.parts = append(f.parts, datePart{text: pattern[i : i+1]})
+			parts = append(parts, DatePart{Text: pattern[i : i+1]})
 		default:
 			count := len(pattern) - i - len(strings.TrimLeft(pattern[i:], string(c)))
-			if strings.IndexByte("GyYMLwWDdFEuaHkKhmsSzZX", c) < 0 || c == 'X' && count > 3 {
-				return nil, fmt.Errorf("invalid date pattern: %q is not a field; put literal letters in single quotes",
-					pattern[i:i+count])
+			if !isField(c, count) {
+				return nil, fmt.Errorf("%q is not a field; put literal letters in single quotes", pattern[i:i+count])
 			}
-			f.parts = append(f.parts, datePart{letter: c, count: count})
+			parts = append(parts, DatePart{Letter: c, Count: count})
 			i += count - 1
 		}
 	}
 	if quoted {
-		return nil, errors.New("invalid date pattern: a quote is not closed")
+		return nil, errors.New("a quote is not closed")
 	}
-	return f, nil
+	return parts, nil
 }
 
 const (
@@ -100,35 +110,35 @@ func (f *DateFormat) Append(dst []byte, t time.Time) []byte {
 	for _, p := range f.parts {
 		name := ""
 		switch {
-		case p.letter == 0:
-			dst = append(dst, p.text...)
+		case p.Letter == 0:
+			dst = append(dst, p.Text...)
 		case p.numeric():
-			n := dateNumber(p.letter, t, days)
-			if p.letter|0x20 == 'y' && p.count == 2 {
+			n := dateNumber(p.Letter, t, days)
+			if p.Letter|0x20 == 'y' && p.Count == 2 {
 				n %= 100
 			}
 			digits := strconv.Itoa(n)
-			dst = append(append(dst, strings.Repeat("0", max(0, p.count-len(digits)))...), digits...)
-		case p.letter == 'G' && year > 0:
+			dst = append(append(dst, strings.Repeat("0", max(0, p.Count-len(digits)))...), digits...)
+		case p.Letter == 'G' && year > 0:
 			dst = append(dst, "AD"...)
-		case p.letter == 'G':
+		case p.Letter == 'G':
 			dst = append(dst, "BC"...)
-		case p.letter == 'a':
+		case p.Letter == 'a':
 			dst = t.AppendFormat(dst, "PM")
-		case p.letter == 'z' && p.count >= 4 && t.Location() == time.UTC:
+		case p.Letter == 'z' && p.Count >= 4 && t.Location() == time.UTC:
 			dst = append(dst, "Coordinated Universal Time"...)
-		case p.letter == 'z':
+		case p.Letter == 'z':
 			dst = t.AppendFormat(dst, "MST")
-		case p.letter == 'Z':
+		case p.Letter == 'Z':
 			dst = t.AppendFormat(dst, "-0700")
-		case p.letter == 'X':
-			dst = t.AppendFormat(dst, [...]string{"Z07", "Z0700", "Z07:00"}[p.count-1])
-		case p.letter == 'E':
+		case p.Letter == 'X':
+			dst = t.AppendFormat(dst, [...]string{"Z07", "Z0700", "Z07:00"}[p.Count-1])
+		case p.Letter == 'E':
 			name = t.Weekday().String()
 		default:
 			name = time.Month(month).String()
 		}
-		if p.count < 4 {
+		if p.Count < 4 {
 			name = name[:min(3, len(name))]
 		}
 		dst = append(dst, name...)

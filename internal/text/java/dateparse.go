@@ -44,21 +44,21 @@ func (f *DateFormat) ParseExact(text string, now time.Time) (_ time.Time, exact 
 	for i, p := range f.parts {
 		var n, length int
 		switch {
-		case p.letter == 0 && strings.HasPrefix(rest, p.text):
-			length = len(p.text)
-		case p.letter == 0:
+		case p.Letter == 0 && strings.HasPrefix(rest, p.Text):
+			length = len(p.Text)
+		case p.Letter == 0:
 		case p.numeric():
 			field := rest
 			if i+1 < len(f.parts) && f.parts[i+1].numeric() {
-				field = rest[:min(p.count, len(rest))]
+				field = rest[:min(p.Count, len(rest))]
 			}
 			digits := strings.TrimLeft(field, " \t")
 			if n, length = parseDigits(digits); length > 0 {
-				if p.letter|0x20 == 'y' && p.count <= 2 && length == 2 && n >= 0 {
+				if p.Letter|0x20 == 'y' && p.Count <= 2 && length == 2 && n >= 0 {
 					n = n + (now.Year()-80)/100*100
 					shortYear = true
 				}
-				if p.letter == 'S' && i > 0 && strings.ContainsAny(f.parts[i-1].text, ".,") {
+				if p.Letter == 'S' && i > 0 && strings.ContainsAny(f.parts[i-1].Text, ".,") {
 					d.oddFraction = length != len("000") && n != 0
 				}
 				length += len(field) - len(digits)
@@ -71,7 +71,7 @@ func (f *DateFormat) ParseExact(text string, now time.Time) (_ time.Time, exact 
 			return time.Time{}, false, fmt.Errorf("text does not match the date pattern at character %d",
 				len(text)-len(rest)+1)
 		}
-		d.store(p.letter, n)
+		d.store(p.Letter, n)
 		rest = rest[length:]
 	}
 	if shortYear && d.time().Before(now.AddDate(-80, 0, 0)) {
@@ -153,18 +153,18 @@ func hasPrefixFold(s, prefix string) bool {
 }
 
 // parseName returns the value and the length of a field that is not a number.
-func parseName(p datePart, s string) (n, length int) {
+func parseName(p DatePart, s string) (n, length int) {
 	first := 1
 	last := 12
 	name := func(i int) string { return time.Month(i).String() }
-	switch p.letter {
+	switch p.Letter {
 	case 'z', 'Z':
 		return parseZone(s)
 	case 'X':
 		if strings.HasPrefix(s, "Z") {
 			return 0, 1
 		}
-		return parseOffset(s, [...]string{"hh", "hhmm", "hh:mm"}[p.count-1])
+		return parseOffset(s, [...]string{"hh", "hhmm", "hh:mm"}[p.Count-1])
 	case 'E':
 		first = 0
 		last = 6

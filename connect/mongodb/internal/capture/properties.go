@@ -5,6 +5,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/cdc"
+	"ottla.dev/ottla/connect/internal/configdef"
 	"ottla.dev/ottla/connect/internal/incremental"
 	"ottla.dev/ottla/connect/mongodb/internal/client"
 	"ottla.dev/ottla/connect/mongodb/internal/reader"
@@ -18,11 +19,11 @@ import (
 // Properties returns the definition of the connector's properties.
 func Properties() connect.ConfigDef {
 	return slices.Concat(
-		cdc.Group("Connection", connectionProperties()),
-		cdc.Group("Topics and records", sharedProperties()),
-		cdc.Group("Collections and fields", filterProperties()),
-		cdc.Group("Snapshot and stream", streamProperties()),
-		cdc.Group("Incremental snapshots", signalProperties()),
+		configdef.Group("Connection", connectionProperties()),
+		configdef.Group("Topics and records", sharedProperties()),
+		configdef.Group("Collections and fields", filterProperties()),
+		configdef.Group("Snapshot and stream", streamProperties()),
+		configdef.Group("Incremental snapshots", signalProperties()),
 		unsupportedProperties(),
 		cdc.IgnoredIntegers(
 			"mongodb.poll.interval.ms", "mongodb.socket.timeout.ms",

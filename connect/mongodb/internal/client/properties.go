@@ -4,7 +4,7 @@ import (
 	"go.mongodb.org/mongo-driver/v2/mongo/options"
 
 	"ottla.dev/ottla/connect"
-	"ottla.dev/ottla/connect/internal/cdc"
+	"ottla.dev/ottla/connect/internal/configdef"
 )
 
 // This file defines the connection properties of the source and the sink that follow MongoDB's own Kafka connector, and
@@ -25,7 +25,7 @@ const TLSDoc = "Whether to use TLS. For a [public address](../connect.md#tls-to-
 
 // Properties returns the connection properties that MongoDB's source and sink share.
 func Properties() connect.ConfigDef {
-	return cdc.Group("Connection", connect.ConfigDef{
+	return configdef.Group("Connection", connect.ConfigDef{
 		{
 			Name: URIProperty,
 			// A connection string can contain credentials, so it is hidden like a password.

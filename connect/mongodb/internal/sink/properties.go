@@ -6,6 +6,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/bsondoc"
 	"ottla.dev/ottla/connect/internal/cdc"
+	"ottla.dev/ottla/connect/internal/configdef"
 	"ottla.dev/ottla/connect/mongodb/internal/client"
 	"ottla.dev/ottla/connect/mongodb/internal/reader"
 	"ottla.dev/ottla/internal/data/change"
@@ -41,10 +42,10 @@ func Properties() connect.ConfigDef {
 // topicProperties returns the properties that can be set for each topic.
 func topicProperties() connect.ConfigDef {
 	return slices.Concat(
-		cdc.Group("Target", targetProperties()),
-		cdc.Group("Document IDs", idProperties()),
-		cdc.Group("Writes", writeProperties()),
-		cdc.Group("Post processors", processorProperties()),
+		configdef.Group("Target", targetProperties()),
+		configdef.Group("Document IDs", idProperties()),
+		configdef.Group("Writes", writeProperties()),
+		configdef.Group("Post processors", processorProperties()),
 		connect.ConfigDef{
 			{Name: "field.value.transformer", Unsupported: client.NoClasses},
 			{

@@ -6,6 +6,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/bsondoc"
 	"ottla.dev/ottla/connect/internal/cdc"
+	"ottla.dev/ottla/connect/internal/configdef"
 	"ottla.dev/ottla/connect/mongodb/internal/client"
 	"ottla.dev/ottla/connect/mongodb/internal/reader"
 )
@@ -27,10 +28,10 @@ const (
 func Properties() connect.ConfigDef {
 	return slices.Concat(
 		client.Properties(),
-		cdc.Group("Change stream", streamProperties()),
-		cdc.Group("Start", startProperties()),
-		cdc.Group("Topics", topicProperties()),
-		cdc.Group("Records", recordProperties()),
+		configdef.Group("Change stream", streamProperties()),
+		configdef.Group("Start", startProperties()),
+		configdef.Group("Topics", topicProperties()),
+		configdef.Group("Records", recordProperties()),
 		cdc.IgnoredIntegers(copyPrefix+"max.threads", copyPrefix+"queue.size", "copy.existing.max.threads",
 			"copy.existing.queue.size", "poll.max.batch.size"),
 		cdc.Ignored("mongo.errors.log.enable"),

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/sys/objstore/httpstore"
 )
 
 // serve returns the Config of a server on loopback. The calls of handle do not overlap.
@@ -110,7 +111,7 @@ func TestErrorsHideTheSAS(t *testing.T) {
 
 func TestWritesMeetTheRulesThatTheEmulatorIgnores(t *testing.T) {
 	cfg := serve(t, func(_ http.ResponseWriter, r *http.Request) {
-		sum, _ := checksum(r.Body)
+		sum, _ := httpstore.ContentMD5(r.Body)
 		if r.Header.Get("Content-Length") == "" || r.Header.Get("Content-MD5") != sum ||
 			r.URL.EscapedPath() != "/box/a%20b/%2B%252F" {
 			t.Errorf("%s with %v", r.URL, r.Header)

@@ -2,7 +2,6 @@ package azure
 
 import (
 	"context"
-	"crypto/md5" //nolint:gosec // Azure's checksum
 	"crypto/rand"
 	"encoding/base64"
 	"encoding/xml"
@@ -49,7 +48,7 @@ func (c *container) Put(ctx context.Context, key string, body io.ReaderAt, size 
 
 // write sends a PUT. It reads the body twice, first for its checksum, and so needs no buffer for it.
 func (c *container) write(ctx context.Context, r request) error {
-	sum, err := checksum(fromStart(ctx, r.body))
+	sum, err := httpstore.ContentMD5(fromStart(ctx, r.body))
 	if err != nil {
 		return err
 	}
@@ -121,19 +120,10 @@ func (c *container) hasContent(ctx context.Context, key string, data *io.Section
 		return false
 	}
 	defer stored.Close()
-	found, err := checksum(httpstore.Body(ctx, io.LimitReader(stored, data.Size()+1)))
+	found, err := httpstore.ContentMD5(httpstore.Body(ctx, io.LimitReader(stored, data.Size()+1)))
 	if err != nil {
 		return false
 	}
-	want, err := checksum(fromStart(ctx, data))
+	want, err := httpstore.ContentMD5(fromStart(ctx, data))
 	return err == nil && found == want
-}
-
-// checksum returns the value of Content-MD5.
-func checksum(data io.Reader) (string, error) {
-	hash := md5.New() //nolint:gosec // Azure's checksum
-	if _, err := io.Copy(hash, data); err != nil {
-		return "", err
-	}
-	return base64.StdEncoding.EncodeToString(hash.Sum(nil)), nil
 }

@@ -5,7 +5,9 @@ package httpstore
 
 import (
 	"context"
+	"crypto/md5" //nolint:gosec // the checksum of S3 and Azure
 	"crypto/tls"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
@@ -100,4 +102,13 @@ func Explain(err error) error {
 		return fmt.Errorf("%w; check that the store is running, and its URL and endpoint", dial)
 	}
 	return err
+}
+
+// ContentMD5 returns the value of the header Content-MD5, without which a bucket with Object Lock rejects a write.
+func ContentMD5(data io.Reader) (string, error) {
+	hash := md5.New() //nolint:gosec // the checksum of S3 and Azure
+	if _, err := io.Copy(hash, data); err != nil {
+		return "", err
+	}
+	return base64.StdEncoding.EncodeToString(hash.Sum(nil)), nil
 }

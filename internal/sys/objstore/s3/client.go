@@ -17,6 +17,7 @@ import (
 
 	"ottla.dev/ottla/internal/sys/awskeys"
 	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/sys/objstore/httpstore"
 	"ottla.dev/ottla/internal/sys/retry/httpretry"
 )
 
@@ -134,15 +135,5 @@ func classify(err error, keys *credentials.Credentials) error {
 
 // Body returns a range of data as the body of a request. Reading it counts as progress.
 func Body(ctx context.Context, data io.ReaderAt, offset, length int64) io.Reader {
-	return &body{ctx: ctx, data: io.NewSectionReader(data, offset, length)}
-}
-
-type body struct {
-	ctx  context.Context
-	data io.Reader
-}
-
-func (b *body) Read(p []byte) (int, error) {
-	objstore.Progress(b.ctx)
-	return b.data.Read(p)
+	return httpstore.Body(ctx, io.NewSectionReader(data, offset, length))
 }

@@ -2,9 +2,7 @@ package s3
 
 import (
 	"context"
-	"crypto/md5" //nolint:gosec // S3's checksum
 	"crypto/rand"
-	"encoding/base64"
 	"io"
 	"sync"
 	"sync/atomic"
@@ -13,6 +11,7 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/sys/objstore/httpstore"
 )
 
 const (
@@ -101,21 +100,12 @@ func (b *bucket) hasContent(ctx context.Context, key string, size int64, sum str
 		return false
 	}
 	defer stored.Close()
-	found, err := checksumOf(&body{ctx: ctx, data: io.LimitReader(stored, size+1)})
+	found, err := httpstore.ContentMD5(httpstore.Body(ctx, io.LimitReader(stored, size+1)))
 	return err == nil && found == sum
 }
 
 func checksum(ctx context.Context, data io.ReaderAt, offset, length int64) (string, error) {
-	return checksumOf(Body(ctx, data, offset, length))
-}
-
-// checksumOf returns the value of Content-MD5, without which a bucket with Object Lock rejects a write.
-func checksumOf(data io.Reader) (string, error) {
-	hash := md5.New() //nolint:gosec // S3's checksum
-	if _, err := io.Copy(hash, data); err != nil {
-		return "", err
-	}
-	return base64.StdEncoding.EncodeToString(hash.Sum(nil)), nil
+	return httpstore.ContentMD5(Body(ctx, data, offset, length))
 }
 
 // An upload is a multipart upload in progress.
