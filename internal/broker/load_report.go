@@ -68,16 +68,17 @@ func (b *Broker) overloadConditions() []finding.Finding {
 	}
 	c := condition.New(condition.Overloaded, fmt.Sprintf("it %s, and has been overloaded for %s",
 		f.Describe(), human.Count(max(1, int(f.Lasted/time.Minute)), "minute", "minutes")))
-	unpin := fmt.Sprintf("`ottla cluster reassign %s --unpin --execute` lets them move", f.Topic)
+	unpin := fmt.Sprintf("%s lets them move", finding.Ottla("cluster reassign %s --unpin --execute", f.Topic))
 	switch {
 	case !b.Settings().Bool(config.OttlaRebalanceEnable):
-		c.Fix = "ottla.rebalance.enable is false: set it to true, and preview the moves with " +
-			"`ottla cluster rebalance --by-load`"
+		c.Fix = fmt.Sprintf("ottla.rebalance.enable is false: set it to true, and preview the moves with %s",
+			finding.Ottla("cluster rebalance --by-load"))
 	case f.Pin == balance.Pinned:
 		c.Fix = "an operator has assigned the replicas of its busy partitions; " + unpin
 	case f.Pin == balance.Inherited:
-		c.Fix = "an operator may have assigned the replicas of its busy partitions before an upgrade or migration; " +
-			"`ottla cluster rebalance --by-load --execute` moves them once, and " + unpin + " automatically"
+		c.Fix = fmt.Sprintf("an operator may have assigned the replicas of its busy partitions before an upgrade or "+
+			"migration; %s moves them once, and %s automatically",
+			finding.Ottla("cluster rebalance --by-load --execute"), unpin)
 	}
 	return []finding.Finding{c}
 }

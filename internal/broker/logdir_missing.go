@@ -155,8 +155,8 @@ func (b *Broker) missingDirConditions() []finding.Finding {
 	c := condition.New(condition.DiskMissing, fmt.Sprintf(
 		"a missing log directory has the only replica of %s (first: %s)",
 		human.Count(len(offline), "offline partition", "offline partitions"), offline[0]))
-	c.Fix = fmt.Sprintf("mount the disk and restart the node; if the disk is lost, start the partitions empty with "+
-		"`ottla topic accept-loss --broker %d`", b.cfg.NodeID)
+	c.Fix = fmt.Sprintf("mount the disk and restart the node; if the disk is lost, start the partitions empty with %s",
+		finding.Ottla("topic accept-loss --broker %d", b.cfg.NodeID))
 	return []finding.Finding{c}
 }
 
@@ -177,7 +177,8 @@ func (b *Broker) missingEligibleConditions() []finding.Finding {
 	c := condition.New(condition.DiskMissing, fmt.Sprintf(
 		"a missing log directory has an eligible leader replica of %s (first: %s)",
 		human.Count(len(offline), "offline partition", "offline partitions"), offline[0]))
-	c.Fix = fmt.Sprintf("mount the disk and restart the node, or start the other replicas' brokers; if their disks "+
-		"are lost too, accept the loss of each partition, as in `ottla topic accept-loss %s`", offline[0])
+	c.Fix = fmt.Sprintf("mount the disk and restart the node, or start the other replicas' brokers; "+
+		"if their disks are lost too, accept the loss of each partition, as in %s",
+		finding.Ottla("topic accept-loss %s", offline[0]))
 	return []finding.Finding{c}
 }

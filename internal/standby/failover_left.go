@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/standby/checkpoint"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // This file decides which topics a failover leaves for later when the standby's own cluster is degraded too.
@@ -260,11 +261,12 @@ func describeLeft(topics []standbyop.PromotedTopic) (waiting []string) {
 	return waiting
 }
 
-func leftFinding(standby string, left []topic) finding {
-	return finding{
+func leftAssessment(standby string, left []topic) assessment {
+	return assessment{
 		state: condition.Failed,
 		cause: "a failover is incomplete, and has left these topics as mirrors: " + listed(namesOf(left)),
-		fix: fmt.Sprintf("run `ottla standby failover %s` again; its plan shows what they need. `ottla standby resync "+
-			"%[1]s` follows the source again instead, beyond the state of the promoted topics", standby),
+		fix: fmt.Sprintf("run %s again; its plan shows what they need. %s follows the source again instead, "+
+			"beyond the state of the promoted topics",
+			finding.Ottla("standby failover %s", standby), finding.Ottla("standby resync %s", standby)),
 	}
 }

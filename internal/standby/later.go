@@ -18,6 +18,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/gap"
 	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -111,57 +112,59 @@ func laterWrites(t topic, theirs sourceTopic, ends kadm.ListedOffsets, gaps gap.
 	return count, failure
 }
 
-// laterWriteFindings returns a problem for each promoted topic that the source still uses.
-func (s statusInput) laterWriteFindings() (found []finding) {
+// laterWriteAssessments returns a problem for each promoted topic that the source still uses.
+func (s statusInput) laterWriteAssessments() (found []assessment) {
 	if s.def.Rehearsal { // the source is meant to get writes
-		return []finding{rehearsalFinding(s.def.Name)}
+		return []assessment{rehearsalAssessment(s.def.Name)}
 	}
 	for _, t := range where(s.topics, topic.isPromoted) {
 		switch use := s.later[t.id]; {
 		case use.overtaken != nil:
-			found = append(found, overtakenFinding(t, *use.overtaken))
+			found = append(found, overtakenAssessment(t, *use.overtaken))
 		case use.third != "":
-			found = append(found, s.thirdClusterFinding(t, use.third))
+			found = append(found, s.thirdClusterAssessment(t, use.third))
 		case use.writes > 0:
-			found = append(found, s.writesFinding(t, use.writes))
+			found = append(found, s.writesAssessment(t, use.writes))
 		}
 	}
 	return found
 }
 
-func (s statusInput) writesFinding(t topic, count int64) finding {
+func (s statusInput) writesAssessment(t topic, count int64) assessment {
 	offsets := human.Count(count, "offset", "offsets") + " of " + t.name
-	f := finding{
+	f := assessment{
 		state: condition.Degraded,
 		cause: "the source has written " + offsets + " since its promotion, which this cluster lacks",
 		fix:   "move the source's producers here, and copy those records; then delete the standby",
 	}
 	if t.Failover {
 		f.cause = "the source has " + offsets + " that had not been copied before the failover"
-		f.fix = fmt.Sprintf("if the source is Ottla, `ottla standby failback %s` saves them to a file; otherwise read "+
-			"them there, from the offsets that `ottla standby status %[1]s --partitions` shows", s.def.Name)
+		f.fix = fmt.Sprintf("if the source is Ottla, %s saves them to a file; otherwise read them there, "+
+			"from the offsets that %s shows",
+			finding.Ottla("standby failback %s", s.def.Name),
+			finding.Ottla("standby status %s --partitions", s.def.Name))
 	}
 	return f
 }
 
-func overtakenFinding(t topic, theirs mirror.Topic) finding {
-	return finding{
+func overtakenAssessment(t topic, theirs mirror.Topic) assessment {
+	return assessment{
 		state: condition.Degraded,
 		cause: fmt.Sprintf("the other cluster has promoted %s later than this one, at %s, and both accept writes",
 			t.name, theirs.Since.UTC().Format(time.RFC3339)),
-		fix: fmt.Sprintf("keep clients away from this cluster, and run `ottla standby failback %s` on the other one",
-			cmp.Or(theirs.Standby, "NAME")),
+		fix: fmt.Sprintf("keep clients away from this cluster, and run %s on the other one",
+			finding.Ottla("standby failback %s", cmp.Or(theirs.Standby, "NAME"))),
 	}
 }
 
-func (s statusInput) thirdClusterFinding(t topic, third model.ClusterID) finding {
-	return finding{
+func (s statusInput) thirdClusterAssessment(t topic, third model.ClusterID) assessment {
+	return assessment{
 		state: condition.Degraded,
 		cause: fmt.Sprintf("the source copies %s from a third cluster, %s, so both that and this one may accept writes",
 			t.name, third),
 		fix: fmt.Sprintf(
-			"keep clients away from one of the two, and copy the records that only it has, from the offsets "+
-				"that `ottla standby status %s --partitions` shows; then delete the standby", s.def.Name),
+			"keep clients away from one of the two, and copy the records that only it has, from the offsets that %s "+
+				"shows; then delete the standby", finding.Ottla("standby status %s --partitions", s.def.Name)),
 	}
 }
 
@@ -194,13 +197,14 @@ func (s statusInput) uncounted(selects func(error) bool) (lines []string) {
 // standby: a source is shut down after a migration, and is lost before a failover.
 func (s statusInput) uncountedWarnings() []string { return s.uncounted(isUnavailable) }
 
-// uncountedFindings describes the counts that are unknown for other reasons, such as an expired login. That is a
+// uncountedAssessments describes the counts that are unknown for other reasons, such as an expired login. That is a
 // problem, because the source is running and may be getting records.
-func (s statusInput) uncountedFindings() (found []finding) {
-	fix := fmt.Sprintf("restore the standby's rights, or renew its login with `ottla standby create %s --login-only "+
-		"--source-config FILE`; delete the standby only if no producer can use the source", s.def.Name)
+func (s statusInput) uncountedAssessments() (found []assessment) {
+	fix := fmt.Sprintf("restore the standby's rights, or renew its login with %s; delete the standby only if no "+
+		"producer can use the source",
+		finding.Ottla("standby create %s --login-only --source-config FILE", s.def.Name))
 	for _, cause := range s.uncounted(func(err error) bool { return !isUnavailable(err) }) {
-		found = append(found, finding{state: condition.Degraded, cause: cause, fix: fix})
+		found = append(found, assessment{state: condition.Degraded, cause: cause, fix: fix})
 	}
 	return found
 }

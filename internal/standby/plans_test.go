@@ -406,7 +406,7 @@ func TestATopicThatAFailoverHasLeftStillShowsWhyItHadStopped(t *testing.T) {
 	topics[0].partitions = append(topics[0].partitions, truncated)
 	for what, text := range map[string]string{
 		"plan":   fmt.Sprint(failover{topics: topics}.warnings(nil, nil)),
-		"status": fmt.Sprint(statusInput{topics: topics}.copyFindings()),
+		"status": fmt.Sprint(statusInput{topics: topics}.copyAssessments()),
 	} {
 		if !strings.Contains(text, "t-1 has stopped: truncated") || strings.Contains(text, "t-0 has stopped") {
 			t.Errorf("the %s has %s", what, text)

@@ -1,10 +1,12 @@
 package standby
 
 import (
+	"fmt"
 	"time"
 
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // This file reports an abandoned switch-over in the health of the source cluster. `ottla standby promote` first makes
@@ -59,9 +61,10 @@ func (s *Service) readOnlyParts() []condition.Part {
 		Name:  "switch-over",
 		State: condition.Degraded,
 		Cause: "these topics have been read-only for more than a minute: " + listed(names),
-		Fix: "unless it still runs, repeat `ottla standby promote` or `failback`; if the other cluster has not " +
-			"promoted the topics, `ottla standby release` here makes them writable",
+		Fix: fmt.Sprintf("unless it still runs, repeat %s or `failback`; if the other cluster has not promoted the "+
+			"topics, %s here makes them writable", finding.Ottla("standby promote NAME"),
+			finding.Ottla("standby release")),
 		// This text replaces Cause for callers who have not logged in.
-		PublicCause: "some topics are read-only; see `ottla standby status`",
+		PublicCause: fmt.Sprintf("some topics are read-only; see %s", finding.Ottla("standby status")),
 	}}
 }

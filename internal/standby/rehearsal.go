@@ -6,6 +6,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/metadata/mirror"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // An operator wants to see the applications start in the standby's cluster, while the source stays in use. A rehearsal
@@ -39,10 +40,10 @@ func (p *promotion) rehearse(ctx context.Context, order *mirror.Promotion) error
 	return nil
 }
 
-func rehearsalFinding(standby string) finding {
-	return finding{
+func rehearsalAssessment(standby string) assessment {
+	return assessment{
 		state: condition.Degraded,
 		cause: "a failover is being rehearsed, so nothing is copied",
-		fix:   fmt.Sprintf("`ottla standby discard %s` ends the rehearsal", standby),
+		fix:   fmt.Sprintf("%s ends the rehearsal", finding.Ottla("standby discard %s", standby)),
 	}
 }

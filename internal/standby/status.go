@@ -13,10 +13,11 @@ import (
 	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/standby/checkpoint"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // This file computes a standby's status, from which `ottla standby status`, the cluster's health and the metrics all
-// derive. findings.go decides the state.
+// derive. assessment.go decides the state.
 //
 // The status matters most when the source is down, so it never contacts the source. It uses the metadata and the
 // coordinator's last observations. It also claims no more than it knows: if the source stopped responding while the lag
@@ -82,7 +83,7 @@ func (s *Service) parts() (parts []condition.Part) {
 			Cause:  status.Cause,
 			Fix:    status.Fix,
 			// The cause can name the source's addresses and this broker's files.
-			PublicCause: "see `ottla standby status`",
+			PublicCause: fmt.Sprintf("see %s", finding.Ottla("standby status")),
 		})
 	}
 	return parts
@@ -156,11 +157,11 @@ func (s statusInput) status(allPartitions bool) standbyop.Status {
 	if s.sourceErr != nil && !s.def.Ended {
 		status.Lag = nil
 	}
-	findings := s.findings()
-	status.State = findings[0].state
-	status.Cause = findings[0].cause
-	status.Fix = findings[0].fix
-	for _, f := range findings[1:] {
+	assessments := s.assessments()
+	status.State = assessments[0].state
+	status.Cause = assessments[0].cause
+	status.Fix = assessments[0].fix
+	for _, f := range assessments[1:] {
 		if f.state == condition.Degraded || f.state == condition.Failed {
 			status.Warnings = append(status.Warnings, f.cause)
 		}

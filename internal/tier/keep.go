@@ -348,7 +348,8 @@ func (s *Service) localRetentionConditions() []finding.Finding {
 	c := condition.New(condition.UploadsStalled, fmt.Sprintf(
 		"local retention keeps segments of %s, which may be the last copy %s",
 		human.Count(len(causes), "partition", "partitions"), slices.Min(causes)))
-	c.Fix = "check the object store with `ottla doctor`; if it works, make this broker the partition's leader, " +
-		"or give the records up with `ottla topic delete-records`"
+	c.Fix = fmt.Sprintf("check the object store with %s; if it works, make this broker the partition's leader, "+
+		"or give the records up with %s", finding.Ottla("doctor"),
+		finding.Ottla("topic delete-records TOPIC:PARTITION --before OFFSET"))
 	return []finding.Finding{c}
 }

@@ -96,8 +96,9 @@ func (s *Service) switchOffConditions() []finding.Finding {
 		}
 		c := condition.New(condition.UploadsStalled, fmt.Sprintf("tiering is switched off for %s, but its "+
 			"remote segments stay and it is not compacted until all replicas have their records", t.p.Name()))
-		c.Fix = "start all replicas, let the one with the longest log lead, and keep min.insync.replicas below the " +
-			"replication factor; or give the records up with `ottla topic delete-records`"
+		c.Fix = fmt.Sprintf("start all replicas, let the one with the longest log lead, and keep min.insync.replicas "+
+			"below the replication factor; or give the records up with %s",
+			finding.Ottla("topic delete-records TOPIC:PARTITION --before OFFSET"))
 		return []finding.Finding{c}
 	}
 	return nil

@@ -56,7 +56,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'an object that {{ $labels.instance }} needs is missing or corrupt'
-          description: 'Put the object back, and remove any lifecycle rule of the bucket that deletes objects; to give the records up, delete them with `ottla topic delete-records`.'
+          description: 'Put the object back, and remove any lifecycle rule of the bucket that deletes objects; to give the records up, delete them with `ottla topic delete-records TOPIC:PARTITION --before OFFSET`.'
       - alert: OttlaBackupFailing
         expr: 'ottla_node_conditions{condition="backup_failing"} > 0'
         labels: {severity: warning}
@@ -86,7 +86,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'partitions are offline, because a disk of {{ $labels.instance }} is missing'
-          description: 'Mount the disk and restart the node; if the disk is lost, run the `ottla topic accept-loss` command that `ottla cluster health` prints.'
+          description: 'Mount the disk and restart the node; if the disk is lost, accept the loss with the command that `ottla cluster health` prints.'
       - alert: OttlaControllerUnreachable
         expr: 'ottla_node_conditions{condition="controller_unreachable"} > 0'
         labels: {severity: critical}
@@ -122,7 +122,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'the clock of {{ $labels.instance }} has jumped, and retention ignores the new time'
-          description: 'Correct the clock; if it is right, wait, or set the node''s ottla.clock.jump.wait.ms to 0 with `ottla config set` until this warning ends.'
+          description: 'Correct the clock; if it is right, wait, or run `ottla config set broker ID ottla.clock.jump.wait.ms=0` and keep that value until this warning ends.'
       - alert: OttlaDeadLettersFailing
         expr: 'ottla_node_conditions{condition="dead_letters_failing"} > 0'
         labels: {severity: critical}
@@ -146,7 +146,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: '{{ $labels.instance }} has acknowledged records that their leader lacks'
-          description: 'A node has probably returned from an older snapshot of its disk; both sides keep their records until you choose one with `ottla topic accept-loss`.'
+          description: 'A node has probably returned from an older snapshot of its disk; both sides keep their records until you choose one with `ottla topic accept-loss TOPIC-PARTITION`.'
       - alert: OttlaTombstonesHeld
         expr: 'ottla_node_conditions{condition="tombstones_held"} > 0'
         labels: {severity: warning}

@@ -7,6 +7,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/security/acl"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // This file reports groups of users (roles) in the audit log and in the node's health. Package acl evaluates them.
@@ -72,7 +73,8 @@ func (y *Authorizer) GroupProblems(hasClaim bool) []condition.Part {
 	case enabled && index.groups.denials > 0:
 		part.Cause = fmt.Sprintf("ACLs deny groups (%d in all); a member whose group comes from an OAuth token "+
 			"escapes them with a delegation token, a connector or a view", index.groups.denials)
-		part.Fix = "replace each denial for a Group: principal by denials for users; `ottla acl list` shows them"
+		part.Fix = fmt.Sprintf("replace each denial for a Group: principal by denials for users; %s shows them",
+			finding.Ottla("acl list"))
 	// Without any source of members, the ACLs are leftovers from another product, and were never meant to act here.
 	case !enabled && index.groups.grants > 0 && (index.groups.memberships > 0 || hasClaim):
 		part.Cause = fmt.Sprintf("the ACLs for groups have no effect, because %s is false", config.OttlaACLGroupsEnable)

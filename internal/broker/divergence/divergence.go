@@ -277,8 +277,8 @@ func (g *Guard) Conditions() []finding.Finding {
 	c := condition.New(condition.ReplicaConflict, fmt.Sprintf(
 		"conflict in %s (first: %s): it has acknowledged records that the leader lacks, and the leader has others",
 		human.Count(len(names), "partition", "partitions"), first))
-	c.Fix = "a node has probably returned from an older snapshot of its disk; both sides keep their records " +
-		"until you choose one with `ottla topic accept-loss " + first + "`"
+	c.Fix = fmt.Sprintf("a node has probably returned from an older snapshot of its disk; "+
+		"both sides keep their records until you choose one with %s", finding.Ottla("topic accept-loss %s", first))
 	return []finding.Finding{c}
 }
 

@@ -180,14 +180,14 @@ func forEachDeclaration(t *testing.T, visit func(*token.FileSet, ast.Decl)) {
 	}
 }
 
-// usesFindings reports whether a declaration names a field Fix, or anything of the packages finding and condition.
+// usesFindings reports whether a declaration names Fix, Remedy, or anything of the packages finding and condition.
 func usesFindings(d ast.Decl) bool {
 	for n := range ast.Preorder(d) {
 		pkg, name, _ := strings.Cut(selectorName(n), ".")
 		if (pkg == "finding" || pkg == "condition") && token.IsExported(name) {
 			return true
 		}
-		if id, ok := n.(*ast.Ident); ok && id.Name == "Fix" {
+		if id, ok := n.(*ast.Ident); ok && (id.Name == "Fix" || id.Name == "Remedy") {
 			return true
 		}
 	}

@@ -1,6 +1,7 @@
 package bugreport
 
 import (
+	"fmt"
 	"regexp"
 	"slices"
 	"sync"
@@ -113,7 +114,7 @@ func hideCausesOfJobs(nodes []admin.NodeState) {
 			p.Detail = ""
 			if p.Cause != "" || p.Fix != "" {
 				p.Cause = hidden
-				p.Fix = "`ottla cluster health` shows the message, which may quote a record"
+				p.Fix = fmt.Sprintf("%s shows the message, which may quote a record", finding.Ottla("cluster health"))
 			}
 		}
 	}

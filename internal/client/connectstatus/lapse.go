@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/internal/metadata/stale"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -41,7 +42,7 @@ func (l Lapse) Describe(topic string) string {
 // Halt returns the lapse of all tables of a connector. A connector that is starting has none.
 func (s Status) Halt() Lapse {
 	connector := fmt.Sprintf("connector %q ", s.Name)
-	resume := "run `ottla connect resume " + human.ShellWord(s.Name) + "`"
+	resume := fmt.Sprintf("run %s", finding.Ottla("connect resume %s", s.Name))
 	hasFailed := func(t TaskStatus) bool { return t.State.State == Failed }
 	switch {
 	case s.Connector.State == "STOPPED":
@@ -57,11 +58,11 @@ func (s Status) Halt() Lapse {
 // NoWorker returns the lapse of a connector that no worker runs.
 func NoWorker(connector string) Lapse {
 	cause := fmt.Sprintf("connector %q has no worker", connector)
-	return Lapse{State: LapseNoWorker, Cause: cause, Remedy: "see `ottla doctor`"}
+	return Lapse{State: LapseNoWorker, Cause: cause, Remedy: fmt.Sprintf("see %s", finding.Ottla("doctor"))}
 }
 
 func seeStatus(connector string) string {
-	return "see `ottla connect status " + human.ShellWord(connector) + "`"
+	return fmt.Sprintf("see %s", finding.Ottla("connect status %s", connector))
 }
 
 // Unrepaired returns the lapses of the topics that differ from their tables, and whose repairs wait for an operator.
@@ -84,7 +85,7 @@ func Ending(topic string, m stale.Mark) Lapse {
 	if m.Table != "" {
 		table = fmt.Sprintf("the table %q", m.Namespace+"."+m.Table)
 	}
-	discard := "run `ottla topic delete " + topic + "`"
+	discard := fmt.Sprintf("run %s", finding.Ottla("topic delete %s", topic))
 	if m.Table != "" && m.Cause != stale.Deleted {
 		discard = removal(m.Namespace+"."+m.Table) + ", or delete the topic"
 	}
@@ -125,7 +126,7 @@ func Orphan(sink, source string) Lapse {
 	return Lapse{
 		State:  stale.Deleted,
 		Cause:  fmt.Sprintf("connector %q was deleted", source),
-		Remedy: "if the copy has ended, run `ottla connect delete " + human.ShellWord(sink) + "`",
+		Remedy: fmt.Sprintf("if the copy has ended, run %s", finding.Ottla("connect delete %s", sink)),
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 const (
@@ -120,7 +121,8 @@ func CheckMessageLimit(topic string, limit int) *InvalidError {
 	}
 	return &InvalidError{
 		Problem: fmt.Sprintf("max.message.bytes is %d, which is too small for the records of its service", limit),
-		Remedy:  fmt.Sprintf("raise it with `ottla config set topic %s max.message.bytes=1048588`", topic),
+		Remedy: fmt.Sprintf("raise it with %s",
+			finding.Ottla("config set topic %s max.message.bytes=1048588", topic)),
 	}
 }
 

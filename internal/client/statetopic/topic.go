@@ -20,6 +20,7 @@ import (
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/metadata/balance"
 	"ottla.dev/ottla/internal/sys/ptr"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 const (
@@ -80,7 +81,8 @@ func (s Spec) CheckPolicy(policy string, unlimited bool) *InvalidError {
 	}
 	return &InvalidError{
 		Problem: fmt.Sprintf("cleanup.policy is %s, so %s", policy, effect),
-		Remedy:  fmt.Sprintf("set it to compact with `ottla config set topic %s cleanup.policy=compact`", s.Name),
+		Remedy: fmt.Sprintf("set it to compact with %s",
+			finding.Ottla("config set topic %s cleanup.policy=compact", s.Name)),
 	}
 }
 
@@ -272,7 +274,8 @@ func check(ctx context.Context, cl *kgo.Client, spec Spec) (Info, error) {
 	if n := len(topic.Partitions); spec.Ordered && n != 1 {
 		return info, &InvalidError{
 			Problem: fmt.Sprintf("it has %d partitions, but must have exactly one", n),
-			Remedy:  "copy any records that are needed, and delete it with `ottla topic delete " + spec.Name + "`",
+			Remedy: fmt.Sprintf("copy any records that are needed, and delete it with %s",
+				finding.Ottla("topic delete %s", spec.Name)),
 		}
 	}
 	// Connect has never needed the right to describe configs. Without it, a loss is still found when it happens.

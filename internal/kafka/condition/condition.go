@@ -15,6 +15,7 @@
 package condition
 
 import (
+	"fmt"
 	"slices"
 
 	"ottla.dev/ottla/internal/text/finding"
@@ -98,9 +99,9 @@ func Definitions() []Definition {
 		{
 			Kind:  DiskFull,
 			Level: finding.Bad,
-			Fix: "free space on the disk, enlarge it, delete a topic, empty one with " +
-				"`ottla topic delete-records TOPIC --before latest`, or lower retention.ms; " +
-				"writes then resume without a restart",
+			Fix: fmt.Sprintf("free space on the disk, enlarge it, delete a topic, empty one with %s, "+
+				"or lower retention.ms; writes then resume without a restart",
+				finding.Ottla("topic delete-records TOPIC --before latest")),
 		},
 		{
 			Kind:  DiskStalled,
@@ -120,8 +121,9 @@ func Definitions() []Definition {
 		{
 			Kind:  DiskMissing,
 			Level: finding.Bad,
-			Fix: "mount the disk and restart the node; if the disk is lost, run the " +
-				"`ottla topic accept-loss` command that `ottla cluster health` prints",
+			Fix: fmt.Sprintf(
+				"mount the disk and restart the node; if the disk is lost, accept the loss with the command "+
+					"that %s prints", finding.Ottla("cluster health")),
 		},
 		{
 			Kind:  ControllerUnreachable,
@@ -132,13 +134,14 @@ func Definitions() []Definition {
 		{
 			Kind:  VotersOutdated,
 			Level: finding.Warn,
-			Fix:   "set controller.quorum.voters to the value that `ottla cluster health` shows, and restart the node",
+			Fix: fmt.Sprintf("set controller.quorum.voters to the value that %s shows, and restart the node",
+				finding.Ottla("cluster health")),
 		},
 		{
 			Kind:  MetadataConflict,
 			Level: finding.Bad,
-			Fix: "choose a history, and run `ottla storage recover --rejoin` on each node that has the other; " +
-				"without --execute it only lists the node's topics",
+			Fix: fmt.Sprintf("choose a history, and run %s on each node that has the other; "+
+				"without --execute it only lists the node's topics", finding.Ottla("storage recover --rejoin")),
 		},
 		{
 			Kind:  BrokerUnreachable,
@@ -149,7 +152,8 @@ func Definitions() []Definition {
 		{
 			Kind:  BelowMinISR,
 			Level: finding.Bad,
-			Fix:   "start or repair the brokers of the out-of-sync replicas; `ottla topic describe` lists them",
+			Fix: fmt.Sprintf("start or repair the brokers of the out-of-sync replicas; %s lists them",
+				finding.Ottla("topic describe")),
 		},
 		{
 			Kind:  ReplicationStalled,
@@ -165,19 +169,22 @@ func Definitions() []Definition {
 		{
 			Kind:  ReplicaConflict,
 			Level: finding.Bad,
-			Fix: "a node has probably returned from an older snapshot of its disk; both sides keep their records " +
-				"until you choose one with `ottla topic accept-loss`",
+			Fix: fmt.Sprintf("a node has probably returned from an older snapshot of its disk; "+
+				"both sides keep their records until you choose one with %s",
+				finding.Ottla("topic accept-loss TOPIC-PARTITION")),
 		},
 		{
 			Kind:  ClockJumped,
 			Level: finding.Warn,
-			Fix: "correct the clock; if it is right, wait, or set the node's ottla.clock.jump.wait.ms to 0 " +
-				"with `ottla config set` until this warning ends",
+			Fix: fmt.Sprintf("correct the clock; if it is right, wait, or run %s and keep that value "+
+				"until this warning ends",
+				finding.Ottla("config set broker ID ottla.clock.jump.wait.ms=0")),
 		},
 		{
 			Kind:  TombstonesHeld,
 			Level: finding.Warn,
-			Fix:   "start the absent brokers, or move their replicas with `ottla cluster reassign`",
+			Fix: fmt.Sprintf("start the absent brokers, or move their replicas with %s",
+				finding.Ottla("cluster reassign")),
 		},
 		{
 			Kind:  RetentionWaits,
@@ -188,8 +195,9 @@ func Definitions() []Definition {
 		{
 			Kind:  Overloaded,
 			Level: finding.Warn,
-			Fix: "preview the moves with `ottla cluster rebalance --by-load`, or let the cluster make such moves " +
-				"with `ottla config set cluster ottla.rebalance.load.enable=true`",
+			Fix: fmt.Sprintf("preview the moves with %s, or let the cluster make such moves with %s",
+				finding.Ottla("cluster rebalance --by-load"),
+				finding.Ottla("config set cluster ottla.rebalance.load.enable=true")),
 		},
 		{
 			Kind:  DeadLettersFailing,
@@ -200,30 +208,33 @@ func Definitions() []Definition {
 		{
 			Kind:  UploadsStalled,
 			Level: finding.Warn,
-			Fix: "check the object store and its credentials with `ottla doctor`; until uploads resume, " +
-				"the segments stay on the local disk",
+			Fix: fmt.Sprintf("check the object store and its credentials with %s; "+
+				"until uploads resume, the segments stay on the local disk", finding.Ottla("doctor")),
 		},
 		{
 			Kind:  RemoteReadsFailing,
 			Level: finding.Warn,
-			Fix:   "check the object store and its credentials with `ottla doctor`; consumers of remote data wait meanwhile",
+			Fix: fmt.Sprintf("check the object store and its credentials with %s; consumers of remote data wait "+
+				"meanwhile", finding.Ottla("doctor")),
 		},
 		{
 			Kind:  RemoteDataLost,
 			Level: finding.Bad,
-			Fix: "put the object back, and remove any lifecycle rule of the bucket that deletes objects; " +
-				"to give the records up, delete them with `ottla topic delete-records`",
+			Fix: fmt.Sprintf("put the object back, and remove any lifecycle rule of the bucket that deletes objects; "+
+				"to give the records up, delete them with %s",
+				finding.Ottla("topic delete-records TOPIC:PARTITION --before OFFSET")),
 		},
 		{
 			Kind:  BackupFailing,
 			Level: finding.Warn,
-			Fix:   "run `ottla backup` to see the cause; a restore loses what was written since the last backup",
+			Fix: fmt.Sprintf("run %s to see the cause; a restore loses what was written since the last backup",
+				finding.Ottla("backup")),
 		},
 		{
 			Kind:  CatalogUnavailable,
 			Level: finding.Bad,
-			Fix: "remove the cause, which `ottla cluster health` shows; " +
-				"until then, Iceberg tables can be neither read nor written through this node",
+			Fix: fmt.Sprintf("remove the cause, which %s shows; until then, Iceberg tables can be neither read nor "+
+				"written through this node", finding.Ottla("cluster health")),
 		},
 		{
 			Kind:  CrashLoop,
@@ -234,18 +245,18 @@ func Definitions() []Definition {
 		{
 			Kind:  AbnormalEvent,
 			Level: finding.Warn,
-			Fix: "list the topics and offsets with `ottla cluster events --class abnormal`, and check the " +
-				"applications that use them; this warning ends 24 hours after the event",
+			Fix: fmt.Sprintf("list the topics and offsets with %s, and check the applications that use them; "+
+				"this warning ends 24 hours after the event", finding.Ottla("cluster events --class abnormal")),
 		},
 		{
 			Kind:  PartFailed,
 			Level: finding.Bad,
-			Fix:   "remove the cause, which `ottla cluster health` shows",
+			Fix:   fmt.Sprintf("remove the cause, which %s shows", finding.Ottla("cluster health")),
 		},
 		{
 			Kind:  PartDegraded,
 			Level: finding.Warn,
-			Fix:   "remove the cause, which `ottla cluster health` shows",
+			Fix:   fmt.Sprintf("remove the cause, which %s shows", finding.Ottla("cluster health")),
 		},
 	}
 }

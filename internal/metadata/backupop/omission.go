@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // A backup that lacks something is noticed only at the restore. So a cluster writes such a backup only if
@@ -88,8 +89,8 @@ func (e Incomplete) Remedies() string {
 
 // Fix returns the Remedies, and the command that accepts the backups.
 func (e Incomplete) Fix() string {
-	return fmt.Sprintf("%s; accept what stays out of the backups with `ottla config set cluster %s=%s`",
-		e.Remedies(), config.OttlaBackupOmit, e.Value())
+	return fmt.Sprintf("%s; accept what stays out of the backups with %s",
+		e.Remedies(), finding.Ottla("config set cluster %s=%s", config.OttlaBackupOmit, e.Value()))
 }
 
 func (e Incomplete) Error() string { return e.Cause() + "; " + e.Fix() }

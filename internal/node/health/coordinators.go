@@ -9,6 +9,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/controller"
 	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -66,7 +67,8 @@ func (k coordinatorKind) part(img *image.Image, s *config.Config) condition.Part
 			p.Fix = "start more brokers, or lower it in the brokers' properties and restart them"
 			for _, b := range controller.PlanBrokers(img) {
 				if b.Drain {
-					p.Fix = fmt.Sprintf("end the drain with `ottla cluster add %d --execute`, or add a broker", b.ID)
+					p.Fix = fmt.Sprintf("end the drain with %s, or add a broker",
+						finding.Ottla("cluster add %d --execute", b.ID))
 				}
 			}
 		}
@@ -83,7 +85,8 @@ func (k coordinatorKind) part(img *image.Image, s *config.Config) condition.Part
 		p.State = condition.Failed
 		p.Cause = fmt.Sprintf("the %s coordinator is unavailable for %d of the %s of %s, for lack of a leader",
 			k.name, leaderless, human.Count(topic.NumPartitions(), "partition", "partitions"), k.topic)
-		p.Fix = fmt.Sprintf("start the brokers that hold the replicas; `ottla topic describe %s` lists them", k.topic)
+		p.Fix = fmt.Sprintf("start the brokers that hold the replicas; %s lists them",
+			finding.Ottla("topic describe %s", k.topic))
 	}
 	return p
 }

@@ -1,6 +1,8 @@
 package health
 
 import (
+	"fmt"
+
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/sys/metric"
 	"ottla.dev/ottla/internal/text/finding"
@@ -11,7 +13,8 @@ import (
 func (m *Monitor) registerConditionMetrics() {
 	t := m.cfg.Metrics.NewCollector()
 	gauge := t.Gauge("ottla_node_conditions",
-		"Number of problems of each kind that the node reports to `ottla cluster health`; level is bad or warn.",
+		fmt.Sprintf("Number of problems of each kind that the node reports to %s; level is bad or warn.",
+			finding.Ottla("cluster health")),
 		"condition", "level")
 	t.Register(func(s metric.Scrape) {
 		counts := make(map[finding.Kind]int)

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // ServeReadiness handles /readyz, which fails if this node cannot serve clients. Problems that other nodes may share do
@@ -40,7 +41,7 @@ func (m *Monitor) ServeReadiness(w http.ResponseWriter, r *http.Request, hidesNa
 	for _, c := range conditions {
 		text := c.What + "; " + c.Fix
 		if hidesNames {
-			text = string(c.Kind) + "; `ottla cluster health` has the details"
+			text = fmt.Sprintf("%s; %s has the details", string(c.Kind), finding.Ottla("cluster health"))
 		}
 		lines = append(lines, fmt.Sprintf("%s: node %d: %s", c.Level, m.cfg.Settings.NodeID(), text))
 	}

@@ -15,6 +15,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/wire"
 	"ottla.dev/ottla/internal/metadata/link"
 	"ottla.dev/ottla/internal/metadata/operation"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 const (
@@ -97,7 +98,7 @@ func judgeLogin(err error) loginAttempt {
 		return rejected("that node's listener has no SASL; compare listener.security.protocol.map on both nodes")
 	case errors.Is(err, link.ErrAuthentication):
 		return rejected("correct the credentials in the listener's sasl.jaas.config, " +
-			"or create the SCRAM user with `ottla user create`")
+			"or create the SCRAM user with " + finding.Ottla("user create USER").String())
 	case errors.As(err, new(x509.HostnameError)):
 		return rejected("give that node a certificate with its advertised host as a subject alternative name")
 	case errors.As(err, new(*tls.CertificateVerificationError)):

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 const (
@@ -27,14 +28,17 @@ const (
 )
 
 const (
-	fixRenew = "replace the certificate; the listener loads the new one without a restart"
-	fixClock = "check the node's clock, or install a certificate that is already valid"
-	fixCA    = "add the CA's successor, and remove this certificate once nothing depends on it; " +
-		"for a cluster from `ottla init`, start with `ottla init DIR --replace-ca trust`"
+	fixRenew  = "replace the certificate; the listener loads the new one without a restart"
+	fixClock  = "check the node's clock, or install a certificate that is already valid"
 	fixReload = "correct the file or the property"
 	fixPeers  = "install a certificate for this node's advertised host, from a CA that is in every node's truststore"
 	fixTrust  = "add the issuer to this node's truststore; if that CA is retired, replace the certificate instead"
 )
+
+func fixCA() string {
+	return fmt.Sprintf("add the CA's successor, and remove this certificate once nothing depends on it; "+
+		"for a cluster from %s, start with %s", finding.Ottla("init DIR"), finding.Ottla("init DIR --replace-ca trust"))
+}
 
 // stored is a certificate with the file or property that holds it.
 type stored struct {
@@ -143,7 +147,7 @@ func (c stored) part(now time.Time, required bool) condition.Part {
 		Fix:    fixRenew,
 	}
 	if c.trusted {
-		p.Fix = fixCA
+		p.Fix = fixCA()
 	}
 	warning := min(c.NotAfter.Sub(c.NotBefore)/warningShare, longestWarning)
 	switch {

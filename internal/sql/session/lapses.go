@@ -3,6 +3,7 @@ package session
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/operation"
 	"ottla.dev/ottla/internal/sql/catalog"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // The topic of a captured table stops growing if the table is renamed or its connector is paused. Its rows are then
@@ -50,7 +52,7 @@ func AskForLapses(ctx context.Context, broker kmsg.Requestor) (_ Lapses, observe
 	found, err := operation.Call[HaltedTopics](ctx, broker, HaltedOperation, struct{}{})
 	lapses := Lapses{}
 	for topic, cause := range found.Causes {
-		remedy := cmp.Or(found.Remedies[topic], "see `ottla connect status`")
+		remedy := cmp.Or(found.Remedies[topic], fmt.Sprintf("see %s", finding.Ottla("connect status")))
 		lapses[topic] = connectstatus.Lapse{Cause: cause, Remedy: remedy}
 	}
 	return lapses, found.Observer, err

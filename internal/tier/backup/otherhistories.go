@@ -36,7 +36,8 @@ func RehearsalPart() condition.Part {
 		Name:  partName,
 		State: condition.Degraded,
 		Cause: "the cluster is the rehearsal of a restore, so it writes no backup and runs no connector",
-		Fix:   "if it is to replace the cluster that was backed up, run `ottla restore end-rehearsal`",
+		Fix: fmt.Sprintf("if it is to replace the cluster that was backed up, run %s",
+			finding.Ottla("restore end-rehearsal")),
 	}
 }
 

@@ -9,67 +9,71 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/metadata/standbyop"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // This file decides a standby's state.
 //
-// Each problem is a finding with a cause and a fix. The worst finding sets the state, and the other problems become
-// warnings. A retriable failure is a finding only once it has lasted (grace.go).
+// Each problem is an assessment with a cause and a fix. The worst one sets the state, and the other problems become
+// warnings. A retriable failure is an assessment only once it has lasted (grace.go).
 
-// A finding is a state of the standby, with its cause and the way to fix it.
-type finding struct {
+// An assessment is a state of the standby, with its cause and the way to fix it.
+type assessment struct {
 	state      condition.State
 	cause, fix string
 }
 
-// findings returns the standby's findings, the worst first. There is always at least one.
-func (s statusInput) findings() []finding {
-	found := slices.Concat(s.inexactFindings(), s.laterWriteFindings(), s.uncountedFindings())
+// assessments returns the standby's assessments, the worst first. There is always at least one.
+func (s statusInput) assessments() []assessment {
+	found := slices.Concat(s.inexactAssessments(), s.laterWriteAssessments(), s.uncountedAssessments())
 	// All topics have been promoted, so there is no copy whose problems could matter.
 	if s.def.Ended {
-		found = append(found, s.settingsFindings()...)
-		found = append(found, finding{state: condition.Idle})
+		found = append(found, s.settingsAssessments()...)
+		found = append(found, assessment{state: condition.Idle})
 	} else {
-		found = slices.Concat(s.copyFindings(), found, s.topicFindings(), s.settingsFindings())
+		found = slices.Concat(s.copyAssessments(), found, s.topicAssessments(), s.settingsAssessments())
 		found = append(found, s.progress())
 	}
-	// Sort Failed before Degraded before all other states. The finding that was appended last comes first only if there
-	// is no problem.
-	rank := func(f finding) int {
+	// Sort Failed before Degraded before all other states. The assessment that was appended last comes first only if
+	// there is no problem.
+	rank := func(f assessment) int {
 		return slices.Index([]condition.State{condition.Degraded, condition.Failed}, f.state)
 	}
-	slices.SortStableFunc(found, func(a, b finding) int { return rank(b) - rank(a) })
+	slices.SortStableFunc(found, func(a, b assessment) int { return rank(b) - rank(a) })
 	return found
 }
 
 // progress returns the state of a standby without problems.
-func (s statusInput) progress() finding {
+func (s statusInput) progress() assessment {
 	switch {
 	case s.topicsSyncedAt.IsZero() || !s.synced:
-		return finding{state: condition.Starting, cause: cmp.Or(s.storeProblem, "the source has yet to be checked")}
+		return assessment{state: condition.Starting, cause: cmp.Or(s.storeProblem, "the source has yet to be checked")}
 	case !s.copies():
-		return finding{state: condition.Idle}
+		return assessment{state: condition.Idle}
 	case s.last == nil:
-		return finding{state: condition.Starting, cause: "the first copy is under way: " + s.obstacle()}
+		return assessment{state: condition.Starting, cause: "the first copy is under way: " + s.obstacle()}
 	case wasRewound(s.last):
-		return finding{state: condition.Starting, cause: "the copy after a resync is under way: " + s.obstacle()}
+		return assessment{state: condition.Starting, cause: "the copy after a resync is under way: " + s.obstacle()}
 	case len(s.last.AllLeftOut()) > 0:
-		return finding{state: condition.Starting, cause: "no checkpoint has " + listed(s.last.LeftOutNames()) + " yet"}
+		return assessment{
+			state: condition.Starting,
+			cause: "no checkpoint has " + listed(s.last.LeftOutNames()) + " yet",
+		}
 	}
-	return finding{state: condition.Working}
+	return assessment{state: condition.Working}
 }
 
-// copyFindings returns the problems that keep the standby as a whole from following its source.
-func (s statusInput) copyFindings() (found []finding) {
-	status := fmt.Sprintf("`ottla standby status %s`", s.def.Name)
+// copyAssessments returns the problems that keep the standby as a whole from following its source.
+func (s statusInput) copyAssessments() (found []assessment) {
+	status := finding.Ottla("standby status %s", s.def.Name).String()
 	if left := where(s.topics, topic.isLeft); len(left) > 0 {
-		found = append(found, leftFinding(s.def.Name, left))
+		found = append(found, leftAssessment(s.def.Name, left))
 	}
 	if stop := firstFault(s.topics); stop != "" {
-		fix := fmt.Sprintf("this cluster may have the only copy of some records: "+
-			"`ottla standby resync %[1]s` discards them, and `ottla standby failover %[1]s --keep-all` keeps them",
-			s.def.Name)
-		found = append(found, finding{state: condition.Failed, cause: stop, fix: fix})
+		fix := fmt.Sprintf("this cluster may have the only copy of some records: %s discards them, and %s keeps them",
+			finding.Ottla("standby resync %s", s.def.Name),
+			finding.Ottla("standby failover %s --keep-all", s.def.Name))
+		found = append(found, assessment{state: condition.Failed, cause: stop, fix: fix})
 	}
 	isStale := s.age() > staleAfter
 	ago := "there is no checkpoint yet"
@@ -83,19 +87,19 @@ func (s statusInput) copyFindings() (found []finding) {
 	}
 	switch {
 	case s.hasSourceOutage():
-		fix := fmt.Sprintf("restore the connection to the source; if that is lost, run `ottla standby failover %s`",
-			s.def.Name)
+		fix := fmt.Sprintf("restore the connection to the source; if that is lost, run %s",
+			finding.Ottla("standby failover %s", s.def.Name))
 		if errors.Is(s.sourceErr, errOtherCluster) {
-			fix = fmt.Sprintf("if the source was restored, this cluster may have later records: "+
-				"`ottla standby failover %[1]s --keep-all` keeps them, "+
-				"and `ottla standby delete %[1]s --delete-topics` "+
-				"makes way for a new standby; otherwise correct the address", s.def.Name)
+			fix = fmt.Sprintf("if the source was restored, this cluster may have later records: %s keeps them, "+
+				"and %s makes way for a new standby; otherwise correct the address",
+				finding.Ottla("standby failover %s --keep-all", s.def.Name),
+				finding.Ottla("standby delete %s --delete-topics", s.def.Name))
 		}
-		found = append(found, finding{state: state, cause: s.sourceErr.Error() + "; " + ago, fix: fix})
+		found = append(found, assessment{state: state, cause: s.sourceErr.Error() + "; " + ago, fix: fix})
 	case s.storeProblem != "" && isStale:
-		found = append(found, finding{state: state, cause: s.storeProblem, fix: "see the broker's log"})
+		found = append(found, assessment{state: state, cause: s.storeProblem, fix: "see the broker's log"})
 	case s.copies() && s.last != nil && isStale:
-		found = append(found, finding{
+		found = append(found, assessment{
 			state: condition.Degraded,
 			cause: ago + ": " + s.obstacle(),
 			fix:   status + " shows the partitions that are behind",
@@ -104,14 +108,14 @@ func (s statusInput) copyFindings() (found []finding) {
 	return found
 }
 
-// topicFindings returns the problems of single topics and groups.
-func (s statusInput) topicFindings() (found []finding) {
+// topicAssessments returns the problems of single topics and groups.
+func (s statusInput) topicAssessments() (found []assessment) {
 	degraded := func(cause, fix string) {
-		found = append(found, finding{state: condition.Degraded, cause: cause, fix: fix})
+		found = append(found, assessment{state: condition.Degraded, cause: cause, fix: fix})
 	}
 	for _, t := range s.topics {
 		switch problem := s.lastingProblem(t); {
-		case t.isStopped(): // see copyFindings and deletedWarnings
+		case t.isStopped(): // see copyAssessments and deletedWarnings
 		case t.isMirror() && s.unavailable[t.id] == sourceOffline:
 			degraded(fmt.Sprintf("checkpoints leave out topic %s: %s", t.name, sourceOffline),
 				"start the source's broker that has the partition")
@@ -136,17 +140,17 @@ func (s statusInput) topicFindings() (found []finding) {
 	return found
 }
 
-func (s statusInput) settingsFindings() (found []finding) {
+func (s statusInput) settingsAssessments() (found []assessment) {
 	inGrace := func(err error) bool { return s.settingsInGrace && isRetriable(err) }
 	problems := slices.DeleteFunc(slices.Clone(s.settings.Problems), func(problem string) bool {
 		return inGrace(s.settings.Causes[problem])
 	})
-	// If the source is unreachable, copyFindings reports the cause.
+	// If the source is unreachable, copyAssessments reports the cause.
 	if s.settingsErr != nil && !inGrace(s.settingsErr) && (s.sourceErr == nil || s.def.Ended) {
 		problems = append(problems, "the settings are not copied: "+s.settingsErr.Error())
 	}
 	for _, problem := range problems {
-		found = append(found, finding{
+		found = append(found, assessment{
 			state: condition.Degraded,
 			cause: problem,
 			fix:   "remove the cause; the standby tries again",
@@ -155,15 +159,14 @@ func (s statusInput) settingsFindings() (found []finding) {
 	return found
 }
 
-func (s statusInput) inexactFindings() []finding {
+func (s statusInput) inexactAssessments() []assessment {
 	problem := inexactProblem(s.topics)
 	if problem == "" {
 		return nil
 	}
-	fix := fmt.Sprintf(
-		"write the missing keys again, from the source or a backup; `ottla standby delete %s` ends this report",
-		s.def.Name)
-	return []finding{{state: condition.Failed, cause: problem, fix: fix}}
+	fix := fmt.Sprintf("write the missing keys again, from the source or a backup; %s ends this report",
+		finding.Ottla("standby delete %s", s.def.Name))
+	return []assessment{{state: condition.Failed, cause: problem, fix: fix}}
 }
 
 // inexactProblem describes the promoted partitions whose replicas could not restore their state at the offset where the
