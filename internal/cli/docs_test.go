@@ -18,6 +18,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/test/wait"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // The node of the page starts with the page's properties file.
@@ -284,8 +285,8 @@ func TestPropertiesInDocsAreGood(t *testing.T) {
 			}
 			_, warnings, err := config.Load(props)
 			// Ignore warnings about publicly reachable listeners, which the pages also mention.
-			warnings = slices.DeleteFunc(warnings, func(w config.Warning) bool {
-				return strings.Contains(w.Key, "listener")
+			warnings = slices.DeleteFunc(warnings, func(w finding.Finding) bool {
+				return strings.Contains(w.Subject, "listener")
 			})
 			if err != nil || len(warnings) > 0 {
 				t.Errorf("%s: %v, warnings %v\n%s", page, err, warnings, block)

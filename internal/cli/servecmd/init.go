@@ -21,6 +21,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/security/sasl"
 	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -307,7 +308,7 @@ func (c *initCommand) checkProperties() error {
 		err = s.CheckOpenings()
 	}
 	for _, w := range warnings {
-		if _, isOwn := c.options.Set[w.Key]; isOwn && !w.Note {
+		if _, isOwn := c.options.Set[w.Subject]; isOwn && w.Level != finding.Note {
 			c.Warn("%s", w.String())
 		}
 	}

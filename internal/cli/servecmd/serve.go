@@ -227,7 +227,7 @@ func printReady(
 	}
 	fmt.Fprintf(w, "  data        %s (%s)\n", strings.Join(s.LogDirs(), ", "), durability(s))
 	for _, e := range s.Exposed() { // also logged, but the log level may hide it
-		fmt.Fprintf(w, "\nWARNING: %s.\n", e.Text)
+		fmt.Fprintf(w, "\nWARNING: %s.\n", e.What)
 	}
 	for _, part := range moved {
 		local.PrintProblem(w, part)

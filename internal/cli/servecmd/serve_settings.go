@@ -18,6 +18,7 @@ import (
 	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // containerVariable is set by Ottla's container image.
@@ -82,7 +83,7 @@ func (src *SettingsSource) Load(log *slog.Logger) (*config.Config, error) {
 	}
 	s, warnings, err := load(props)
 	for _, w := range warnings {
-		if !ours[w.Key] && !w.Note {
+		if !ours[w.Subject] && w.Level != finding.Note {
 			log.Warn(w.String())
 		}
 	}

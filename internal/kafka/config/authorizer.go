@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // StandardAuthorizer is the class name of Kafka's built-in ACL authorizer, the only one that Ottla
@@ -93,8 +94,8 @@ func (l *loader) authorizer() {
 	switch at := l.c.String(OttlaAuditTopic); {
 	case at == "":
 	case l.c.String(AuthorizerClassName) == "":
-		l.warn(string(OttlaAuditTopic), "has no effect: audit events are written only if authorizer.class.name is set",
-			false)
+		l.warn(finding.Warn, string(OttlaAuditTopic),
+			"has no effect: audit events are written only if authorizer.class.name is set")
 	case l.c.interListener != "" && l.c.Protocol(l.c.interListener) == "":
 		l.fail(string(OttlaAuditTopic), at,
 			"requires the inter-broker listener %s (inter.broker.listener.name) in listener.security.protocol.map",

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // network parses the roles, listeners and voters, and validates them against each other.
@@ -43,7 +44,7 @@ func (l *loader) network() {
 	}
 	l.authorizer()
 	for _, w := range l.c.Exposed() {
-		l.warn(w.Key, w.Text, false)
+		l.warn(finding.Warn, w.Subject, w.What)
 	}
 }
 
@@ -277,12 +278,9 @@ func (l *loader) limits() {
 			"would reject all connections; allow some addresses in max.connections.per.ip.overrides")
 	}
 	if heartbeat := c.Int(BrokerHeartbeatIntervalMs); heartbeat >= c.Int(BrokerSessionTimeoutMs) {
-		l.warn(
-			"broker.heartbeat.interval.ms",
+		l.warn(finding.Warn, "broker.heartbeat.interval.ms",
 			fmt.Sprintf("should be less than broker.session.timeout.ms=%d, or this broker will be fenced repeatedly",
-				c.Int(BrokerSessionTimeoutMs)),
-			false,
-		)
+				c.Int(BrokerSessionTimeoutMs)))
 	}
 	l.order("replica.fetch.wait.max.ms", "replica.socket.timeout.ms")
 	l.order("replica.fetch.wait.max.ms", "replica.lag.time.max.ms")

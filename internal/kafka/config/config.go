@@ -30,6 +30,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/secret"
 )
 
@@ -60,29 +61,26 @@ type Config struct {
 	group         Group // config of a group without overrides
 }
 
-// Warning is a configuration problem that does not prevent startup.
-type Warning struct {
-	Key, Value string // Value is "[hidden]" for a password
-	Text       string
-	// Note is set if ignoring the property is harmless, so the caller need not show the warning.
-	Note bool
+// warning returns a problem of a property that does not prevent startup. value must be "[hidden]" for a password. The
+// level is Note if ignoring the property is harmless, so that the caller need not show the warning.
+func warning(level finding.Level, key, value, text string) finding.Finding {
+	return finding.Finding{Level: level, Subject: key, What: fmt.Sprintf("%s=%s: %s", key, value, text)}
 }
-
-// String formats the warning as one line.
-func (w Warning) String() string { return fmt.Sprintf("%s=%s: %s", w.Key, w.Value, w.Text) }
 
 // Load validates props and returns the resulting configuration. The error joins all validation
 // errors (errors.Join). Warnings are returned even if there is an error. References (${…}) must
 // already have been replaced by Resolve.
-func Load(props map[string]string) (*Config, []Warning, error) { return load(props, JVM{}, false) }
+func Load(props map[string]string) (*Config, []finding.Finding, error) {
+	return load(props, JVM{}, false)
+}
 
 // LoadOffline is like Load, for tools that only format or read the node's log directories and open
 // no listeners. It does not require keys, certificates or SASL credentials.
-func LoadOffline(props map[string]string) (*Config, []Warning, error) {
+func LoadOffline(props map[string]string) (*Config, []finding.Finding, error) {
 	return load(props, JVM{}, true)
 }
 
-func load(props map[string]string, jvm JVM, offline bool) (*Config, []Warning, error) {
+func load(props map[string]string, jvm JVM, offline bool) (*Config, []finding.Finding, error) {
 	l := &loader{
 		offline: offline,
 		c:       &Config{jvm: jvm, static: maps.Clone(props), values: make(map[string]value, len(brokerTable().rows))},
@@ -102,7 +100,7 @@ func load(props map[string]string, jvm JVM, offline bool) (*Config, []Warning, e
 	// This is not part of limits, which also checks the dynamic configs, because a stored pair must stay in effect.
 	l.order(string(LogCleanerMinCompactionLagMs), string(LogCleanerMaxCompactionLagMs))
 	l.objectStore()
-	slices.SortStableFunc(l.warnings, func(a, b Warning) int { return strings.Compare(a.Key, b.Key) })
+	slices.SortStableFunc(l.warnings, func(a, b finding.Finding) int { return strings.Compare(a.Subject, b.Subject) })
 	if len(l.errs) > 0 {
 		return nil, l.warnings, errors.Join(l.errs...)
 	}
@@ -115,7 +113,7 @@ func load(props map[string]string, jvm JVM, offline bool) (*Config, []Warning, e
 type loader struct {
 	c        *Config
 	errs     []error
-	warnings []Warning
+	warnings []finding.Finding
 	// skipNetwork is set if a node, listener or quorum property is missing or invalid. Validating
 	// those properties against each other would then only report follow-on errors.
 	skipNetwork bool
@@ -134,13 +132,13 @@ func (l *loader) fail(key, val, format string, a ...any) {
 	l.errs = append(l.errs, &ValueError{Key: key, Value: val, Want: fmt.Sprintf(format, a...)})
 }
 
-func (l *loader) warn(key, text string, note bool) {
+func (l *loader) warn(level finding.Level, key, text string) {
 	val := l.c.static[key]
 	security := strings.HasPrefix(key, "ssl.") || strings.HasPrefix(key, "sasl.")
 	if p, ok := Lookup(key); !ok && (security || looksSecret(key) || looksSecret(val)) || ok && p.Sensitive() {
 		val = "[hidden]"
 	}
-	l.warnings = append(l.warnings, Warning{Key: key, Value: val, Text: text, Note: note})
+	l.warnings = append(l.warnings, warning(level, key, val, text))
 }
 
 // looksSecret guesses from its name whether an unknown key holds a secret.
@@ -158,7 +156,7 @@ func (l *loader) aliasBrokerID() {
 		l.fail("broker.id", old, "must equal node.id=%s; broker.id is a deprecated alias and can be removed", id)
 	case hasOld && !has:
 		l.c.static["node.id"] = old
-		l.warn("broker.id", "is a deprecated alias of node.id", true)
+		l.warn(finding.Note, "broker.id", "is a deprecated alias of node.id")
 	case has && !hasOld:
 		l.c.static["broker.id"] = id
 	}
@@ -171,13 +169,13 @@ func (l *loader) unresolved() {
 	declared := splitList(strings.TrimSpace(l.c.static["config.providers"]))
 	for key, val := range l.c.static {
 		if key == string(OttlaBackupKey) && IsUnresolvedKey(val) {
-			l.warn(key, "has a reference that cannot be resolved, so backups leave out the secrets", false)
+			l.warn(finding.Warn, key, "has a reference that cannot be resolved, so backups leave out the secrets")
 		} else if strings.Contains(val, "$") && isSecret(key) && hasPlaceholder(val) {
-			l.warn(key, "has a placeholder whose text is used as the secret; for a variable, write ${env:NAME}", false)
+			l.warn(finding.Warn, key,
+				"has a placeholder whose text is used as the secret; for a variable, write ${env:NAME}")
 		} else if m := reference.FindStringSubmatch(val); m != nil && !slices.Contains(declared, m[1]) {
-			l.warn(key,
-				fmt.Sprintf("config provider %q is not declared in config.providers, so the reference itself is used as the value", m[1]),
-				false)
+			l.warn(finding.Warn, key,
+				fmt.Sprintf("config provider %q is not declared in config.providers, so the reference itself is used as the value", m[1]))
 		}
 	}
 	for _, name := range declared {
@@ -195,7 +193,8 @@ func (l *loader) properties() {
 		given, ok := l.c.static[p.Name]
 		switch {
 		case p.DynamicOnly && ok:
-			l.warn(p.Name, "has no effect in a properties file; set it as a dynamic config (kafka-configs)", false)
+			l.warn(finding.Warn, p.Name,
+				"has no effect in a properties file; set it as a dynamic config (kafka-configs)")
 			ok = false
 		case !ok && !p.HasDefault:
 			l.errs = append(l.errs, fmt.Errorf("%s is not set: %s", p.Name, p.Doc))
@@ -231,9 +230,9 @@ func (l *loader) checkStatus(p *Property, v value) {
 			l.fail(p.Name, v.text, "rejected: %s; only %q is allowed", p.Why, p.Default)
 		}
 	case Later:
-		l.warn(p.Name, "has no effect yet: "+p.Why, false)
+		l.warn(finding.Warn, p.Name, "has no effect yet: "+p.Why)
 	case Harmless:
-		l.warn(p.Name, "has no effect: "+p.Why, true)
+		l.warn(finding.Note, p.Name, "has no effect: "+p.Why)
 	}
 }
 
@@ -329,7 +328,7 @@ func (c *Config) Static() map[string]string { return maps.Clone(c.static) }
 
 // With returns a configuration with the given static properties overridden. Dynamic values are
 // kept.
-func (c *Config) With(overrides map[string]string) (*Config, []Warning, error) {
+func (c *Config) With(overrides map[string]string) (*Config, []finding.Finding, error) {
 	props := maps.Clone(c.static)
 	if _, ok := overrides["node.id"]; ok {
 		delete(props, "broker.id")
@@ -342,7 +341,7 @@ func (c *Config) With(overrides map[string]string) (*Config, []Warning, error) {
 	next.sources = c.sources
 	if len(c.rawCluster)+len(c.rawBroker) > 0 {
 		if next, err = next.Dynamic(c.rawCluster, c.rawBroker); err != nil {
-			warnings = append(warnings, Warning{Key: "dynamic configs", Text: err.Error()})
+			warnings = append(warnings, warning(finding.Warn, "dynamic configs", "", err.Error()))
 		}
 	}
 	return next, warnings, nil

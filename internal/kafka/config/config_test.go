@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 func mustLoad(t testing.TB, props map[string]string) *Config {
@@ -94,7 +96,7 @@ func TestTheFileThatKafkaShipsStartsANode(t *testing.T) {
 	}
 	var keys []string
 	for _, w := range warnings {
-		keys = append(keys, w.Key)
+		keys = append(keys, w.Subject)
 	}
 	want := []string{
 		"listeners", "listeners", // both listen on all interfaces without authentication
@@ -196,11 +198,12 @@ func TestWarnings(t *testing.T) {
 			t.Errorf("%s: %v", c.key, err)
 			continue
 		}
-		i := slices.IndexFunc(warnings, func(w Warning) bool { return w.Key == c.key })
+		i := slices.IndexFunc(warnings, func(w finding.Finding) bool { return w.Subject == c.key })
 		switch {
 		case c.text == "" && i >= 0:
 			t.Errorf("%s=%s: %s", c.key, c.val, warnings[i])
-		case c.text != "" && (i < 0 || !strings.Contains(warnings[i].String(), c.text) || warnings[i].Note != c.note):
+		case c.text != "" &&
+			(i < 0 || !strings.Contains(warnings[i].String(), c.text) || (warnings[i].Level == finding.Note) != c.note):
 			t.Errorf("%s=%s: want %q, got %v", c.key, c.val, c.text, warnings)
 		}
 	}

@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 // JVM holds the settings that Apache Kafka takes from Java system properties instead of its own
@@ -54,7 +56,9 @@ func (j JVM) JAASFile() string {
 }
 
 // Load is like the function Load, for a node with these system properties.
-func (j JVM) Load(props map[string]string) (*Config, []Warning, error) { return load(props, j, false) }
+func (j JVM) Load(props map[string]string) (*Config, []finding.Finding, error) {
+	return load(props, j, false)
+}
 
 // JVM returns the node's Java system properties.
 func (c *Config) JVM() JVM { return c.jvm }

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -41,14 +42,14 @@ func (l *loader) keys() {
 		}
 		switch why := removedReason(key); {
 		case why != "":
-			l.warn(key, "ignored: "+why, false)
+			l.warn(finding.Warn, key, "ignored: "+why)
 		case strings.HasPrefix(key, "listener.name."):
 			l.listenerOverride(key, val)
 		case strings.HasPrefix(key, "config.providers."): // read by Resolve
 		case isSchemaTLS(key): // read by package schemacheck
 		case strings.HasPrefix(key, "rsm.config."), strings.HasPrefix(key, "rlmm.config."):
-			l.warn(key, "has no effect: tiered storage is built in and loads no plugin; ottla.tier.url names the store",
-				true)
+			l.warn(finding.Note, key,
+				"has no effect: tiered storage is built in and loads no plugin; ottla.tier.url names the store")
 		case strings.HasPrefix(key, "ottla."), l.misspeltSecurity("", key):
 			if !strings.HasPrefix(key, "ottla.") || looksSecret(key) {
 				val = "[hidden]"
@@ -56,13 +57,12 @@ func (l *loader) keys() {
 			l.fail(key, val, "unknown property%s", suggest(key, brokerTable()))
 		case strings.HasPrefix(key, "ssl.") &&
 			(strings.HasSuffix(key, ".filename") || strings.HasSuffix(key, ".credentials")):
-			l.warn(key,
-				"ignored: only container images read this setting, as an environment variable that names a file in "+secretsDir,
-				false)
+			l.warn(finding.Warn, key,
+				"ignored: only container images read this setting, as an environment variable that names a file in "+secretsDir)
 		case key == "sasl.mechanism", key == "security.protocol", key == "bootstrap.servers":
-			l.warn(key, "ignored: this is a client property", false)
+			l.warn(finding.Warn, key, "ignored: this is a client property")
 		default:
-			l.warn(key, "unknown property, ignored"+suggest(key, brokerTable()), false)
+			l.warn(finding.Warn, key, "unknown property, ignored"+suggest(key, brokerTable()))
 		}
 	}
 }
@@ -88,7 +88,7 @@ func (l *loader) dropOldTLS() {
 		all := splitList(strings.TrimSpace(val))
 		kept := slices.DeleteFunc(slices.Clone(all), func(p string) bool { return p == "TLSv1" || p == "TLSv1.1" })
 		if len(kept) > 0 && len(kept) < len(all) {
-			l.warn(key, "TLSv1 and TLSv1.1 are insecure and stay disabled", false)
+			l.warn(finding.Warn, key, "TLSv1 and TLSv1.1 are insecure and stay disabled")
 			l.c.static[key] = strings.Join(kept, ",")
 		}
 	}
@@ -113,7 +113,7 @@ func (l *loader) listenerOverride(key, val string) {
 	p, known := Lookup(o.property)
 	misspelt := !known && l.misspeltSecurity(strings.TrimSuffix(key, o.property), o.property)
 	ignore := func(why string) {
-		l.warnings = append(l.warnings, Warning{Key: key, Value: "[hidden]", Text: "ignored: " + why})
+		l.warnings = append(l.warnings, warning(finding.Warn, key, "[hidden]", "ignored: "+why))
 	}
 	switch {
 	case !known && (o.listener == "SASL" || o.listener == "PLAINTEXT") && !misspelt:
@@ -128,12 +128,12 @@ func (l *loader) listenerOverride(key, val string) {
 			".plain.sasl.jaas.config")
 	case o.property == "sasl.login.callback.handler.class" &&
 		strings.Replace(strings.TrimSpace(val), ".secured.", ".", 1) == tokenLoginHandler:
-		l.warn(key, "has no effect: nodes do not authenticate to each other with OAUTHBEARER", true)
+		l.warn(finding.Note, key, "has no effect: nodes do not authenticate to each other with OAUTHBEARER")
 	default:
 		if note, err := checkOverride(key, val); err != nil {
 			l.errs = append(l.errs, err)
 		} else if note {
-			l.warn(key, "has no effect in Ottla", true)
+			l.warn(finding.Note, key, "has no effect in Ottla")
 		}
 	}
 }

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"ottla.dev/ottla/internal/text/finding"
 )
 
 func secretProperties() []string {
@@ -79,8 +81,8 @@ func TestPlaceholderInASecretIsAWarning(t *testing.T) {
 		"sasl.jaas.config":            loginClasses[Plain] + ` required user_a="${PASSWORD}";`,
 	} {
 		_, warnings, err := Load(profile(key, written))
-		isReported := slices.ContainsFunc(warnings, func(w Warning) bool {
-			return w.Key == key && strings.Contains(w.Text, "placeholder")
+		isReported := slices.ContainsFunc(warnings, func(w finding.Finding) bool {
+			return w.Subject == key && strings.Contains(w.What, "placeholder")
 		})
 		if err != nil || !isReported {
 			t.Errorf("%s: got %v, %v", key, warnings, err)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"ottla.dev/ottla/internal/text/finding"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -72,16 +73,12 @@ func (l *loader) security(protocols map[string]string) {
 		l.clientSASL(c.Controllers(), string(SASLMechanismControllerProtocol))
 	}
 	if err := c.jvm.jaasErr; err != nil {
-		l.warnings = append(l.warnings, Warning{
-			Key:   JAASFileProperty,
-			Value: c.jvm.JAASFile(),
-			Text:  "cannot use the " + err.Error(),
-		})
+		l.warnings = append(l.warnings, warning(finding.Warn, JAASFileProperty, c.jvm.JAASFile(),
+			"cannot use the "+err.Error()))
 	}
 	if c.IsSet(string(SASLJAASConfig)) {
-		l.warn(string(SASLJAASConfig),
-			"has no effect on a node; prefix it with the listener and the mechanism, as in listener.name.sasl_ssl.plain.sasl.jaas.config",
-			false)
+		l.warn(finding.Warn, string(SASLJAASConfig),
+			"has no effect on a node; prefix it with the listener and the mechanism, as in listener.name.sasl_ssl.plain.sasl.jaas.config")
 	}
 }
 
@@ -101,11 +98,7 @@ func (l *loader) overrides(protocols map[string]string) {
 			l.fail(key, val, "unknown listener %s; did you mean %s?", o.listener, l.c.listeners[near].Name)
 			continue
 		}
-		l.warnings = append(l.warnings, Warning{
-			Key:   key,
-			Value: "[hidden]",
-			Text:  "ignored: unknown listener " + o.listener,
-		})
+		l.warnings = append(l.warnings, warning(finding.Warn, key, "[hidden]", "ignored: unknown listener "+o.listener))
 	}
 }
 
@@ -135,8 +128,9 @@ func (l *loader) serverTLS(at Listener) {
 	}
 	own := "listener.name." + strings.ToLower(at.Name) + ".ssl.client.auth"
 	if all := l.c.String(SSLClientAuth); at.Protocol == "SASL_SSL" && all != "none" && l.c.static[own] == "" {
-		l.warn("ssl.client.auth", "does not apply to listener "+at.Name+", which uses SASL; set "+own+"="+all+
-			" to request client certificates there too", false)
+		l.warn(finding.Warn, "ssl.client.auth",
+			"does not apply to listener "+at.Name+", which uses SASL; set "+own+"="+all+
+				" to request client certificates there too")
 	}
 	trusted := s.String(SSLTruststoreCertificates) != "" || s.String(SSLTruststoreLocation) != ""
 	if auth := s.String(SSLClientAuth); auth != "none" && !trusted {
@@ -188,8 +182,8 @@ func (l *loader) serverSASL(at Listener) {
 				handler, "rejected: Java classes cannot be loaded (listener %s, %s)", at.Name, m)
 		}
 		if m == OAuthBearer && !slices.Contains(c.Mechanisms(at.Name), m) {
-			l.warn(string(SASLEnabledMechanisms), "OAUTHBEARER is disabled on listener "+at.Name+
-				", because sasl.oauthbearer.jwks.endpoint.url is not set and unsigned tokens are not accepted", false)
+			l.warn(finding.Warn, string(SASLEnabledMechanisms), "OAUTHBEARER is disabled on listener "+at.Name+
+				", because sasl.oauthbearer.jwks.endpoint.url is not set and unsigned tokens are not accepted")
 		} else if m == OAuthBearer {
 			l.serverTokens(at, s)
 		}
@@ -282,27 +276,33 @@ func (c *Config) authenticates(at Listener) bool {
 // Exposed returns a warning for each non-loopback listener that is insecure: it has no
 // authentication, so anyone who can reach it can read, change and delete everything, or it receives
 // passwords unencrypted. Load includes these warnings in its result.
-func (c *Config) Exposed() (all []Warning) {
+func (c *Config) Exposed() (all []finding.Finding) {
 	for _, at := range c.listeners {
 		switch {
 		case loopback(at.Host):
 		case !c.authenticates(at):
-			all = append(all, Warning{
-				Key: "listeners",
-				Text: "anyone who can reach " + at.String() + " may read, change and delete everything: " +
+			all = append(all, finding.Finding{
+				Level:   finding.Warn,
+				Subject: "listeners",
+				What: "anyone who can reach " + at.String() + " may read, change and delete everything: " +
 					"the listener has no authentication. Enable authentication (SASL_SSL, " +
 					"or SSL with ssl.client.auth=required), use a loopback address, or restrict it to a private network",
 			})
 		case at.Protocol == "SASL_PLAINTEXT" && slices.Contains(c.For(at.Name, "").List(SASLEnabledMechanisms), Plain):
-			all = append(all, Warning{Key: "listeners", Text: "passwords are sent unencrypted to " + at.String() +
-				": anyone on the network path can read them. Use SASL_SSL, or SCRAM instead of PLAIN"})
+			all = append(all, finding.Finding{
+				Level:   finding.Warn,
+				Subject: "listeners",
+				What: "passwords are sent unencrypted to " + at.String() +
+					": anyone on the network path can read them. Use SASL_SSL, or SCRAM instead of PLAIN",
+			})
 		}
 	}
 	at := c.String(OttlaHTTPListener)
 	if host, _, err := net.SplitHostPort(at); err == nil && !loopback(host) && !c.MetricsNeedLogin() {
-		all = append(all, Warning{
-			Key: "ottla.http.listener",
-			Text: "anyone who can reach " + at + " may read the metrics, " +
+		all = append(all, finding.Finding{
+			Level:   finding.Warn,
+			Subject: "ottla.http.listener",
+			What: "anyone who can reach " + at + " may read the metrics, " +
 				"including topic and group names: the HTTP listener has no authentication",
 		})
 	}
