@@ -71,7 +71,7 @@ func TestNoPackageHasItsOwnSleepFunction(t *testing.T) {
 	for _, p := range pkgs {
 		for _, f := range p.files {
 			for _, at := range sleepFunctions(f) {
-				t.Errorf("%s: a private sleep function; use Sleep or Backoff of internal/sys/retry", fset.Position(at))
+				t.Errorf("%s: a private sleep function; use Sleep or a Policy of internal/sys/retry", fset.Position(at))
 			}
 		}
 	}
