@@ -80,8 +80,9 @@ func readChunk(
 	// The offset is only in tiered storage. A read returns nothing until the data has been downloaded, so poll.
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	for {
-		s := p.Read(broker.Read{
+	var s broker.Slice
+	for range retry.Every(readPause).Loop(ctx) {
+		s = p.Read(broker.Read{
 			Offset: from, MaxBytes: maxBytes, MinOne: true, Anywhere: true,
 			Replica: model.NoNode, Epoch: model.NoEpoch, LastEpoch: model.NoEpoch,
 		})
@@ -89,10 +90,8 @@ func readChunk(
 			return s.Chunk, s.Err
 		}
 		s.Chunk.Close()
-		if retry.Sleep(ctx, readPause) != nil {
-			return storage.Chunk{}, errors.Join(tiered.ErrRemote, s.Pending.Failure(true))
-		}
 	}
+	return storage.Chunk{}, errors.Join(tiered.ErrRemote, s.Pending.Failure(true))
 }
 
 // mayCompact reports whether the source may compact a topic. With OwnPolicy, the mirror's cleanup.policy is no
