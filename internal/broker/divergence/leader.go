@@ -183,16 +183,15 @@ func (rs *Resigner) endLocked(at leadership, req succession.Request) {
 // repeat sends a request until the replica has a role of a later epoch. It reports whether the replica must go on
 // leading instead of a successor, because the controller does not support the request.
 func (rs *Resigner) repeat(at leadership, req succession.Request) (stays bool) {
-	backoff := retry.Backoff{First: replica.MinBackoff, Max: replica.MaxBackoff}
-	for role := at.p.Role(); role.Dead == nil && role.Epoch <= at.epoch; role = at.p.Role() {
+	for range retry.Doubling(replica.MinBackoff, replica.MaxBackoff).Loop(rs.Ctx) {
+		if role := at.p.Role(); role.Dead != nil || role.Epoch > at.epoch {
+			break
+		}
 		ctx, cancel := context.WithTimeout(rs.Ctx, resignTimeout)
 		unsupported := rs.EndEpoch(ctx, req)
 		cancel()
 		if unsupported && req.Successor != model.NoNode {
 			return true
-		}
-		if backoff.Wait(rs.Ctx) != nil {
-			break
 		}
 	}
 	return false

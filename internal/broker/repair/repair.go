@@ -171,8 +171,10 @@ type job struct {
 func (r *job) run() {
 	p := r.p
 	damaged := replica.Damaged(p)
-	backoff := retry.Backoff{First: replica.MinBackoff, Max: replica.MaxBackoff}
-	for p.Role().Dead == nil {
+	for round := range retry.Doubling(replica.MinBackoff, replica.MaxBackoff).Loop(r.Ctx) {
+		if p.Role().Dead != nil {
+			break
+		}
 		damaged = damaged || replica.Damaged(p)
 		progress, err := r.attempt()
 		if err != nil {
@@ -180,7 +182,7 @@ func (r *job) run() {
 		}
 		if progress {
 			r.since = time.Now()
-			backoff.Reset()
+			round.Reset()
 		}
 		// Stop as soon as the log is complete, even if other work remains, so that the controller learns of the repair
 		// first.
@@ -190,9 +192,9 @@ func (r *job) run() {
 		if replica.Damaged(p) {
 			r.logWaiting(err)
 		}
-		if backoff.Wait(r.Ctx) != nil {
-			return
-		}
+	}
+	if r.Ctx.Err() != nil {
+		return
 	}
 	p.ReapplyRole()
 	if r.lost && p.Role().Dead == nil {

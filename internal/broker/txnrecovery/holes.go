@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -108,18 +107,15 @@ func (tr *Recoverer) awaitOutcomes(p Replica, open []*txnAtHole) (txnOutcomes, e
 			Ended:      t.ended(),
 		})
 	}
-	began := time.Now()
-	backoff := retry.Backoff{First: replica.MinBackoff, Max: replica.MaxBackoff}
-	for {
+	var cause error
+	for attempt := range retry.Doubling(replica.MinBackoff, replica.MaxBackoff).Within(outcomeGrace).Loop(tr.Ctx) {
 		found, err := tr.Outcomes.askOutcomes(p, txns)
-		overdue := time.Since(began) >= outcomeGrace
-		if err == nil || overdue && p.Config().UncleanElection {
+		if err == nil || attempt.IsLast() && p.Config().UncleanElection {
 			return found, nil
 		}
-		if overdue || backoff.Wait(tr.Ctx) != nil {
-			return nil, fmt.Errorf("%w: %w", coordinatorNeeded(err), kerr.CoordinatorNotAvailable)
-		}
+		cause = err
 	}
+	return nil, fmt.Errorf("%w: %w", coordinatorNeeded(cause), kerr.CoordinatorNotAvailable)
 }
 
 // markerPlan collects the batches that restore the markers of one hole.
