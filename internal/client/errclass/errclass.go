@@ -131,12 +131,14 @@ func Forbidden(err error) bool {
 // a service that retries all other errors, including codes that the protocol does not mark as retriable, such as too
 // few brokers for a new topic while the cluster starts.
 func Permanent(err error) bool {
-	isWrongLogin := errors.Is(err, kerr.SaslAuthenticationFailed) && !strings.Contains(err.Error(), TooManyConnects)
+	isWrongLogin := errors.Is(err, kerr.SaslAuthenticationFailed) && !isThrottledLogin(err)
 	return Forbidden(err) || isWrongLogin || errors.Is(err, kerr.MessageTooLarge)
 }
 
 // TooManyConnects is in the message with which Amazon MSK fails a valid login that exceeds a broker's rate.
 const TooManyConnects = "Too many connects"
+
+func isThrottledLogin(err error) bool { return strings.Contains(err.Error(), TooManyConnects) }
 
 // Unsupported reports whether the broker does not support a request. It matches messages because franz-go does not
 // export its errors for that.

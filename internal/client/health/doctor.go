@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/kafka/condition"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/balance"
 	"ottla.dev/ottla/internal/metadata/standbyop"
@@ -123,7 +124,7 @@ func checkDisks(ctx context.Context, c *admin.Client, s *admin.Cluster) ([]findi
 // reportsFull reports whether Problems already lists a log directory as full.
 func reportsFull(s *admin.Cluster, broker int32, dir string) bool {
 	return slices.ContainsFunc(problemsOf(s, s.Node(broker)), func(p finding.Finding) bool {
-		return strings.Contains(p.What, dir+" is full")
+		return p.Kind == condition.DiskFull && strings.Contains(p.What, " "+dir+" ")
 	})
 }
 
@@ -193,7 +194,7 @@ func checkTransactions(ctx context.Context, c *admin.Client, s *admin.Cluster) (
 			})
 		}
 	}
-	return found, err
+	return finding.AllAbout(finding.Object{Type: finding.Transaction}, found), err
 }
 
 // checkCorruption finds replicas that have lost records, and quarantined files. It asks only brokers, so the quarantine

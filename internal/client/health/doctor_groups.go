@@ -23,6 +23,9 @@ func checkGroups(ctx context.Context, c *admin.Client, interval time.Duration) (
 	if !errors.Is(err, admin.ErrNoCoordinator) { // Problems reports that
 		found = groupListCheck.Skipped(err)
 	}
+	isFound := func(p finding.Finding) bool {
+		return slices.ContainsFunc(found, func(other finding.Finding) bool { return other.What == p.What })
+	}
 	unread := make(map[string]error)
 	before := sampleGroups(ctx, c, listed, unread)
 	if len(before) > 0 && retry.Sleep(ctx, interval) == nil {
@@ -31,8 +34,8 @@ func checkGroups(ctx context.Context, c *admin.Client, interval time.Duration) (
 		for _, g := range listed {
 			if was, now := before[g.Group], after[g.Group]; was != nil && now != nil {
 				// Many groups can have the same problem, such as a broker that ignores their waits.
-				found = append(found, slices.DeleteFunc(explain.GroupProblems(ctx, c, was, now, interval, sampled),
-					func(p finding.Finding) bool { return slices.Contains(found, p) })...)
+				problems := slices.DeleteFunc(explain.GroupProblems(ctx, c, was, now, interval, sampled), isFound)
+				found = append(found, finding.AllAbout(finding.Object{Type: finding.Group, Name: g.Group}, problems)...)
 			}
 		}
 	}

@@ -28,7 +28,7 @@ func Problems(s *admin.Cluster) []finding.Finding {
 // ProblemsWithoutParts is Problems for a caller that shows the PartList itself.
 func ProblemsWithoutParts(s *admin.Cluster) []finding.Finding {
 	return slices.Concat(addressHealth(s), nodeHealth(s), partitionHealth(s), placementHealth(s), brokerHealth(s),
-		quorumHealth(s), roleHealth(s), settingsHealth(s))
+		finding.AllAbout(finding.Object{Type: finding.Quorum}, quorumHealth(s)), roleHealth(s), settingsHealth(s))
 }
 
 // belowMinISR reports whether the partition has a leader that rejects writes with acks=all.

@@ -32,6 +32,7 @@ func partHealth(s *admin.Cluster) (out []finding.Finding) {
 		if !isProblem {
 			continue
 		}
+		c.About = finding.Object{Type: string(e.Kind), Name: e.Name}
 		switch {
 		case e.Kind.OfCluster():
 		case len(e.Nodes) == 1:

@@ -70,6 +70,7 @@ func DeletedSQLCatalog() finding.Finding {
 func MissingSchemas(topic string) finding.Finding {
 	return finding.Finding{
 		Level: finding.Bad,
+		About: finding.Object{Type: finding.Schema},
 		What:  "the schema registry has assigned IDs, but its topic " + topic + " is missing or empty",
 		Fix: fmt.Sprintf("do not restart the registry, and send it POST /restore; if it is no longer in use, run %s",
 			finding.Ottla("topic delete %s%s", model.RegistryIDsPrefix, topic)),
@@ -80,6 +81,7 @@ func MissingSchemas(topic string) finding.Finding {
 func LostSchemas(topic string) finding.Finding {
 	return finding.Finding{
 		Level: finding.Bad,
+		About: finding.Object{Type: finding.Schema},
 		What:  "the schema registry rejects changes, because its topic " + topic + " has lost records",
 		Fix:   "do not restart the registry, and send it POST /restore to repair topic " + topic,
 	}

@@ -97,6 +97,7 @@ func failedConnectors(
 	if outage := connectors.JavaOutage(ctx, connect); outage != "" {
 		found = append(found, finding.Finding{
 			Level: finding.Bad,
+			About: finding.Object{Type: string(condition.Connector)},
 			What:  "Connect: " + outage,
 			Fix:   "check the Java workers; Connectors lists the connectors that they have",
 		})
@@ -107,7 +108,8 @@ func failedConnectors(
 		if failed && !listsFailure(parts, s.Name) {
 			found = append(found, finding.Finding{
 				Level: finding.Bad,
-				What:  connectorPrefix + s.Name + failedSuffix,
+				About: finding.Object{Type: string(condition.Connector), Name: s.Name},
+				What:  "connector " + s.Name + " has failed",
 				Fix:   "its page shows the error, and restarts it",
 			})
 		}
@@ -197,7 +199,7 @@ func sentence(n totals, d diagnosis, err error) ui.Node {
 
 func findings(d diagnosis, known subjects, err error) ui.Node {
 	all := ui.Map(d.problems[:min(maxFindings, len(d.problems))], func(p finding.Finding) ui.Node {
-		links := ui.Map(known.pages(p.What), func(page ui.Ref) ui.Node { return ui.Link(page.Href, page.Label) })
+		links := ui.Map(known.pages(p), func(page ui.Ref) ui.Node { return ui.Link(page.Href, page.Label) })
 		return ui.Notice(ui.Tone(p.Level),
 			ui.E("div.sentence", ui.Prose(p.What)),
 			ui.E("p.sentence", ui.Prose(p.Fix)),

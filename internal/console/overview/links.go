@@ -9,21 +9,12 @@ import (
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
 	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/text/finding"
 )
 
-// The text around the name in the finding about a failed connector.
-const (
-	connectorPrefix = "connector "
-	failedSuffix    = " has failed"
-)
-
-// subjects are the names that findings can be about.
-//
-// A finding is only text, also when a node of another release reports it. So its subjects are found
-// by their names, and a name counts only if the user can see that topic or group.
+// subjects are the names that the description of a finding can have. A name counts only if the user can see that topic.
 type subjects struct {
 	isTopic func(name string) bool
-	groups  []string
 }
 
 func subjectsOf(r *web.Request, d diagnosis) subjects {
@@ -34,57 +25,33 @@ func subjectsOf(r *web.Request, d diagnosis) subjects {
 	if c, err := inventory.Topics(r); err == nil {
 		s.isTopic = func(name string) bool { return c.Topic(name) != nil }
 	}
-	// Listing the groups waits for every broker, and other findings may be about one that hangs.
-	for _, p := range d.problems {
-		if _, ok := afterGroup(p.What); ok {
-			s.groups = groupNames(r)
-			break
-		}
-	}
 	return s
 }
 
-func groupNames(r *web.Request) (names []string) {
-	groups, _ := inventory.Groups(r) // without them, the finding links to the list
-	for _, g := range groups {
-		names = append(names, g.Group)
-	}
-	return names
-}
-
-// afterGroup returns the text from the group's name on, if a finding is about a group.
-func afterGroup(what string) (rest string, ok bool) {
-	return strings.CutPrefix(strings.TrimPrefix(what, "share "), "group ")
-}
-
-// pages returns links to what the description of a finding names, its main subject first.
-func (s subjects) pages(what string) (refs []ui.Ref) {
+// pages returns links to the object of a finding, and then to the brokers and topics that its description names.
+func (s subjects) pages(f finding.Finding) (refs []ui.Ref) {
 	add := func(label string, path ...any) {
 		if ref := (ui.Ref{Label: label, Href: ui.Path(path...)}); !slices.Contains(refs, ref) {
 			refs = append(refs, ref)
 		}
 	}
 
-	part, _, _ := strings.Cut(strings.TrimSuffix(what, failedSuffix), ": ")
-	kind, name, _ := strings.Cut(part, " ")
-	if name = connectorOf(condition.PartKind(kind), name); name != "" {
+	if name := connectorOf(condition.PartKind(f.About.Type), f.About.Name); name != "" {
 		add("Connector "+name, "connectors", name)
 		return refs
 	}
-	rest, aboutGroup := afterGroup(what)
-	switch group := s.leadingGroup(rest); {
-	case aboutGroup && group != "":
-		add("Group "+group, "groups", group)
-		what = rest[len(group):] // a group's name may look like anything
-	case aboutGroup:
-		add("Groups", "groups")
-	case strings.HasPrefix(what, "Connect: "):
+	what := f.What
+	switch f.About.Type {
+	case finding.Group:
+		add("Group "+f.About.Name, "groups", f.About.Name)
+		what = strings.Replace(what, " "+f.About.Name+" ", " ", 1) // a group's name may look like anything
+	case string(condition.Connector):
 		add("Connectors", "connectors")
-	case strings.Contains(what, " transaction: "):
+	case finding.Transaction:
 		add("Transactions", "transactions")
-	case strings.HasPrefix(what, "the schema registry "):
+	case finding.Schema:
 		add("Schemas", "schemas")
-	case strings.Contains(what, "controller "):
+	case finding.Quorum:
 		add("Brokers", "brokers")
 	}
 
@@ -95,6 +62,8 @@ func (s subjects) pages(what string) (refs []ui.Ref) {
 		switch {
 		case previous == "broker" && isNumber(word):
 			add("Broker "+word, "brokers", word)
+		case previous == "controller" && isNumber(word):
+			add("Brokers", "brokers")
 		case topic != "" && s.isTopic(topic):
 			add("Topic "+topic, "topics", topic)
 		case (previous == "topic" || previous == "first") && s.isTopic(word):
@@ -103,16 +72,6 @@ func (s subjects) pages(what string) (refs []ui.Ref) {
 		previous = word
 	}
 	return refs
-}
-
-// leadingGroup returns the longest name of a group that text starts with, or "". Names may have spaces.
-func (s subjects) leadingGroup(text string) (longest string) {
-	for _, name := range s.groups {
-		if len(name) > len(longest) && strings.HasPrefix(text, name+" ") {
-			longest = name
-		}
-	}
-	return longest
 }
 
 // topicOfPartition returns orders for orders-2, and "" for a word of another form.

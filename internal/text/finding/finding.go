@@ -59,6 +59,27 @@ type Finding struct {
 	What string `json:"what"`
 	// Fix is the suggested action, if there is one. Each command in it is the text of a Command.
 	Fix string `json:"fix,omitempty"`
+	// About is what a check of the cluster has examined, if the console has a page for it.
+	About Object `json:"-"`
+}
+
+// An Object is a thing in a cluster. Name is "" for all things of the type.
+type Object struct{ Type, Name string }
+
+// The types of objects. Each condition.PartKind is one too.
+const (
+	Group       = "group"
+	Transaction = "transaction"
+	Schema      = "schema"
+	Quorum      = "quorum"
+)
+
+// AllAbout sets About in each of the findings, and returns them.
+func AllAbout(o Object, all []Finding) []Finding {
+	for i := range all {
+		all[i].About = o
+	}
+	return all
 }
 
 // String returns the description, followed by the fix.
