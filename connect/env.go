@@ -43,6 +43,8 @@ type Host interface {
 type Progress struct {
 	// Activity is what the task is doing or waiting for, such as "snapshot of public.orders".
 	Activity string
+	// Streaming means that a change capture source is following its database's log, and not taking its first snapshot.
+	Streaming bool
 	// Done and Total measure a finite activity in Unit, such as "rows". Total may be an estimate,
 	// and is 0 if it is unknown.
 	Done, Total int64

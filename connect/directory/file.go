@@ -219,7 +219,7 @@ func (f *file) explain(err error) error {
 	switch {
 	case ok && f.remedy[p.Remedy] != "":
 		return fmt.Errorf("%w (see %s)", err, f.remedy[p.Remedy])
-	case ok && strings.Contains(p.Text, fmt.Sprintf("limit of %d bytes", f.text.MaxRecord)):
+	case ok && p.TooLong:
 		return fmt.Errorf("%w (see max.line.bytes)", err)
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		return fmt.Errorf("the file is truncated: %w", err)
@@ -358,7 +358,7 @@ func (f *file) countSkipped() {
 // reject skips a bad entry or the rest of the file, or returns the error that fails the task.
 func (f *file) reject(e entry) error {
 	if p, ok := errors.AsType[*textfile.Problem](e.bad); ok && p.Line == e.line { // it would repeat the line
-		e.bad = &textfile.Problem{Text: "the line " + p.Text, Remedy: p.Remedy}
+		e.bad = &textfile.Problem{Text: "the line " + p.Text, Remedy: p.Remedy, TooLong: p.TooLong}
 	}
 	err := f.task.Reject(f.where(e), f.explain(e.bad))
 	switch {

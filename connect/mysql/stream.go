@@ -188,8 +188,9 @@ func (s *stream) tick(ctx context.Context, e event) error {
 		}
 		details := s.describePrepared() + s.requests.Describe(s.chunks.waiting)
 		s.report(connect.Progress{
-			Activity: "streaming from " + s.read.String() + details,
-			Gauges:   map[string]float64{"lag_seconds": lag},
+			Activity:  "streaming from " + s.read.String() + details,
+			Streaming: true,
+			Gauges:    map[string]float64{"lag_seconds": lag},
 		})
 	}
 	if s.inGroup && !s.inTransaction { // a heartbeat's offset must wait for the end of the statement

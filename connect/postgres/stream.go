@@ -175,9 +175,9 @@ func (s *stream) report(ctx context.Context) error {
 		s.lag = 0
 	}
 	if s.until != 0 {
-		s.task.report(fmt.Sprintf("streaming the changes up to %v before the snapshot continues", s.until))
+		s.task.reportAs(true, fmt.Sprintf("streaming the changes up to %v before the snapshot continues", s.until))
 	} else {
-		s.task.report("streaming from slot " + s.slot + s.position.requests.Describe(s.incremental.waiting))
+		s.task.reportAs(true, "streaming from slot "+s.slot+s.position.requests.Describe(s.incremental.waiting))
 	}
 	return nil
 }

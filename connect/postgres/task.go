@@ -277,8 +277,12 @@ func (t *task) advance(o offset) {
 	t.worker.Advance(t.at(o))
 }
 
-func (t *task) report(activity string) {
-	t.env.Host.Report(connect.Progress{Activity: activity, Gauges: t.gauges, Warnings: t.statusWarnings()})
+func (t *task) report(activity string) { t.reportAs(false, activity) }
+
+func (t *task) reportAs(streaming bool, activity string) {
+	t.env.Host.Report(connect.Progress{
+		Activity: activity, Streaming: streaming, Gauges: t.gauges, Warnings: t.statusWarnings(),
+	})
 	t.warnings.reportedLasting = t.emitter.Warnings.Stored()
 	t.warnings.unreported = false
 }

@@ -76,6 +76,7 @@ type Details struct {
 	WaitingFor     string `json:"waiting_for,omitempty"`    // what has blocked the task for more than a second
 	WaitingSince   int64  `json:"waiting_since,omitempty"`
 	Finished       bool   `json:"finished,omitempty"`    // the source has no more input
+	Streaming      bool   `json:"streaming,omitempty"`   // the source follows its database's log
 	Unreachable    bool   `json:"unreachable,omitempty"` // the state is unknown, and the trace has the cause
 
 	Failures     int64  `json:"failures,omitempty"`

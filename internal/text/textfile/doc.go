@@ -84,10 +84,11 @@ const (
 
 // Problem is an error in the input, or a warning about it.
 type Problem struct {
-	Line   int    // 1-based line number; 0 if the problem concerns no particular line
-	Column string // column name; set if Remedy is SetColumnType or SetDecimalMark
-	Text   string
-	Remedy Remedy
+	Line    int    // 1-based line number; 0 if the problem concerns no particular line
+	Column  string // column name; set if Remedy is SetColumnType or SetDecimalMark
+	Text    string
+	Remedy  Remedy
+	TooLong bool // a record exceeds Options.MaxRecord
 }
 
 func (p *Problem) Error() string {
@@ -104,7 +105,7 @@ func problem(line int, remedy Remedy, format string, a ...any) *Problem {
 func isProblem(err error) bool { return errors.As(err, new(*Problem)) }
 
 func tooLong(line, limit int) *Problem {
-	return problem(line, NoRemedy, "starts a record that exceeds the limit of %d bytes", limit)
+	return oversized(line, NoRemedy, "starts a record that", limit)
 }
 
 // withDefaults fills in the default options and wraps Warn so that it is never called concurrently.
@@ -120,4 +121,10 @@ func (o Options) withDefaults() Options {
 		}
 	}
 	return o
+}
+
+func oversized(line int, remedy Remedy, subject string, limit int) *Problem {
+	p := problem(line, remedy, "%s exceeds the limit of %d bytes", subject, limit)
+	p.TooLong = true
+	return p
 }

@@ -479,11 +479,12 @@ func (r Row) Value(i int) (any, error) {
 		if c.unseen && isJSONNumber(cell) {
 			c.unseen = false
 			o.Warn(&Problem{
-				r.Line,
-				c.Name,
-				fmt.Sprintf("has a number in column %q, which had no value in the first rows; reading it as text",
+				Line:   r.Line,
+				Column: c.Name,
+				Text: fmt.Sprintf(
+					"has a number in column %q, which had no value in the first rows; reading it as text",
 					c.Name),
-				SetColumnType,
+				Remedy: SetColumnType,
 			})
 		}
 		return cell, nil
@@ -507,10 +508,10 @@ func (r Row) Value(i int) (any, error) {
 		why = "as specified"
 	}
 	return nil, &Problem{
-		r.Line,
-		c.Name,
-		fmt.Sprintf("has %q in column %q, whose type is %s %s", clip(cell), c.Name, c.Type, why),
-		SetColumnType,
+		Line:   r.Line,
+		Column: c.Name,
+		Text:   fmt.Sprintf("has %q in column %q, whose type is %s %s", clip(cell), c.Name, c.Type, why),
+		Remedy: SetColumnType,
 	}
 }
 

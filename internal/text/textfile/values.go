@@ -57,7 +57,7 @@ type limited struct {
 
 func (l *limited) Read(p []byte) (int, error) {
 	if l.read > l.limit {
-		return 0, problem(0, NoRemedy, "a JSON value exceeds the limit of %d bytes", l.limit)
+		return 0, oversized(0, NoRemedy, "a JSON value", l.limit)
 	}
 	n, err := l.src.Read(p[:min(len(p), l.limit+1-l.read)])
 	l.read += n
@@ -152,7 +152,7 @@ func (v *Values) collect(it item) (whole []byte, objects bool, err error) {
 		case objects && len(whole) > LookAheadBytes:
 			return nil, true, nil
 		case !objects && len(whole) > v.opts.MaxRecord:
-			return nil, false, problem(0, SetArrays, "a JSON array exceeds the limit of %d bytes", v.opts.MaxRecord)
+			return nil, false, oversized(0, SetArrays, "a JSON array", v.opts.MaxRecord)
 		}
 		if it, err = v.items.next(nil); err != nil {
 			return nil, false, err

@@ -244,6 +244,7 @@ func (m *Meter) Details() store.Details {
 		Lag:            m.lag.Load(),
 		LastError:      m.lastError,
 		Activity:       m.progress.Activity,
+		Streaming:      m.progress.Streaming,
 		Done:           m.progress.Done,
 		Total:          m.progress.Total,
 		Unit:           m.progress.Unit,

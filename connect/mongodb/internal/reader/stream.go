@@ -231,7 +231,7 @@ func (f *follower) endBatch(ctx context.Context, token bson.Raw, received bool) 
 		}
 		activity += f.BatchHook.Describe()
 	}
-	f.report(connect.Progress{Activity: activity, Gauges: map[string]float64{"lag_seconds": lag}})
+	f.report(connect.Progress{Activity: activity, Streaming: true, Gauges: map[string]float64{"lag_seconds": lag}})
 	return f.Handler.Advance(ctx, f.at)
 }
 
