@@ -30,9 +30,6 @@ var (
 	// ErrTooLarge means that the batch is larger than segment.bytes.
 	ErrTooLarge = errors.New("batch is larger than the segment size")
 
-	// ErrMessageTooLarge means that the batch is larger than max.message.bytes.
-	ErrMessageTooLarge = errors.New("batch is larger than max.message.bytes")
-
 	// ErrFull means that the disk has no free space beyond its reserve. It is retriable: reads and
 	// deletion continue, and appends resume when space is freed.
 	ErrFull = errors.New("disk is full")

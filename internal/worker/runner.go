@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/internal/client/httpauth"
 	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/sys/wakeup"
 	"ottla.dev/ottla/internal/worker/store"
 	"ottla.dev/ottla/internal/worker/task"
 )
@@ -90,14 +91,7 @@ func (rt *runtime) start(
 	return r
 }
 
-func (r *runner) ended() bool {
-	select {
-	case <-r.done:
-		return true
-	default:
-		return false
-	}
-}
+func (r *runner) ended() bool { return wakeup.IsClosed(r.done) }
 
 func (r *runner) log() *slog.Logger {
 	r.mu.Lock()

@@ -1,4 +1,6 @@
-// Package configdef helps the built-in plugins to declare their properties.
+// Package configdef helps the built-in plugins to declare their properties. A plugin with many properties declares them
+// in groups, which become the headings of its reference page and of its form in the console. These helpers are not in
+// package connect, so that they are no part of the public SDK.
 package configdef
 
 import "ottla.dev/ottla/connect"

@@ -66,7 +66,6 @@ var codes = []struct {
 	{producer.ErrTxnState, kerr.InvalidTxnState},
 	{producer.ErrUnverified, kerr.InvalidTxnState},
 	{producer.ErrCoordinatorEpoch, kerr.TransactionCoordinatorFenced},
-	{storage.ErrMessageTooLarge, kerr.MessageTooLarge},
 	{storage.ErrTooLarge, kerr.RecordListTooLarge},
 	{storage.ErrOutOfRange, kerr.OffsetOutOfRange},
 	{storage.ErrFull, kerr.KafkaStorageError},

@@ -1,4 +1,6 @@
-// Package memcatalog is an Iceberg catalog in memory.
+// Package memcatalog is an Iceberg catalog in memory, for tests that need tables but no REST catalog and no cluster.
+// It validates a commit as the real catalog does, with iceberg.Apply. Catalog.Intercept lets a test fail a commit, lose
+// its response, or run another writer before it.
 package memcatalog
 
 import (

@@ -1,4 +1,6 @@
-// Package memstore is an object store in memory, with faults that tests can inject.
+// Package memstore is an object store in memory, for the tests of tiered storage, backups and Iceberg tables. It passes
+// the same conformance tests as the real back ends. A test can read and damage its objects, count its calls, and inject
+// a [Rule] that makes calls fail, stall or take effect late.
 package memstore
 
 import (
