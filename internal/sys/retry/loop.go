@@ -23,7 +23,7 @@ type Policy struct {
 // Doubling returns a policy whose pauses double from first up to longest, with jitter.
 func Doubling(first, longest time.Duration) Policy { return Policy{First: first, Max: longest} }
 
-// Every returns a policy whose pauses all have one length.
+// Every returns a policy whose pauses all have one length. Every(0) suits a loop that chooses each with SetPause.
 func Every(pause time.Duration) Policy { return Policy{First: pause, Max: pause, Exact: true} }
 
 // Within returns p with a time limit, which starts with the loop. The first attempt that ends after the limit is the

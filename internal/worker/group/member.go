@@ -150,9 +150,8 @@ func (m *Member) AwaitCoordinator(ctx context.Context, broker *kgo.Broker) {
 // Join takes part in rebalances until one completes.
 func (m *Member) Join(ctx context.Context) error {
 	var outage statetopic.Outage
-	var err error
 	for attempt := range retry.Every(0).Loop(ctx) {
-		err = store.Use{Operation: "Read", Group: m.cfg.Group}.Explain(m.joinOnce(ctx))
+		err := store.Use{Operation: "Read", Group: m.cfg.Group}.Explain(m.joinOnce(ctx))
 		switch {
 		case err == nil:
 			return nil
@@ -183,7 +182,7 @@ func (m *Member) Join(ctx context.Context) error {
 			attempt.SetPause(time.Second)
 		}
 	}
-	return fmt.Errorf("cannot join group %s: %w", m.cfg.Group, errors.Join(ctx.Err(), err))
+	return fmt.Errorf("cannot join group %s: %w", m.cfg.Group, ctx.Err())
 }
 
 func (m *Member) joinOnce(ctx context.Context) error {
