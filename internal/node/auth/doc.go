@@ -12,4 +12,8 @@
 //	ending sessions        revocation.go, denied_peers.go
 //	logins over HTTP       metrics.go
 //	a stopped node         check*.go
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/node -run 'Authenticat|Certificate|Keystore|MutualTLS|SASL|DeletedUser|NeedALogin'
 package auth

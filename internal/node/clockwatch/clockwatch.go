@@ -1,6 +1,10 @@
 // Package clockwatch notices when a node's wall clock jumps, also while the node is down. A clock that is a year ahead
 // would make retention delete every record. Package clock decides how long such a time is not trusted; this package
 // runs its checks, logs the jumps, and stores the time of the last run.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/node -run Clock
 package clockwatch
 
 import (

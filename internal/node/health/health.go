@@ -10,6 +10,10 @@
 //	/readyz                     readiness.go, restart.go
 //	reports to and from others  report.go
 //	metrics                     metrics.go
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/node -run 'Health|Ready|Readiness|Restart.*Probe'
 package health
 
 import (

@@ -1,5 +1,9 @@
 // Package logincheck logs in to the other nodes periodically, and reports why a login fails before a restart depends on
 // it. monitor.go makes the attempts, and state.go classifies their errors and decides when a failure is reported.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/node -run 'Login|SCRAMUser'
 package logincheck
 
 import (

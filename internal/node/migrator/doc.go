@@ -18,4 +18,8 @@
 //	the steps of a hand-over    handover.go
 //	calls between the voters    peers.go, report.go
 //	checks before a start       files.go, trial.go
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/node -run 'Migrat|FencedController|TestCheck'
 package migrator

@@ -1,5 +1,9 @@
 // Package mistakes logs why clients cannot connect to a listener: a wrong port, a wrong security protocol, a rejected
 // certificate or password. Such a client usually sees only a closed connection, so the node's log names the remedy.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/node -run TheLogNames
 package mistakes
 
 import (

@@ -1,6 +1,10 @@
 // Package sampler measures a broker each minute, for the console's charts. The samples are saved in a file, because a
 // rolling restart would otherwise erase the past on every broker, just when an operator wants to compare before and
 // after.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/node -run Samples
 package sampler
 
 import (

@@ -1,6 +1,11 @@
 // Package selfreport serves what `ottla bug-report` and `ottla cluster events` ask of one node: its version, settings,
 // metrics, profiles and destructive events. Clients cannot reach a dedicated controller, so a broker passes requests
 // on.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/node -run TestEvents
+//	go test ./internal/test/commands -run BugReport
 package selfreport
 
 import (

@@ -1,11 +1,14 @@
 // Package ballast reserves the disk space that a node needs to start on a full disk.
 //
-
 // A node cannot start without writing: recovery rebuilds indexes, the controller holds an election,
 // and the broker registers. Each log directory therefore has a ballast file that reserves the disk
 // space for these writes. When the file system is full, a failed startup write or metadata log
 // write shrinks the file and is retried. The file shrinks in small steps, so another program that
 // keeps filling the disk gets little of the freed space.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/node -run 'Full'
 package ballast
 
 import (

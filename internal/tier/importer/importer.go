@@ -1,6 +1,10 @@
 // Package importer is a broker's side of the restore of one topic into a running cluster. The command reads the backup
 // (package restore) and sends its batches, so the broker needs no store. It checks them, and appends them at their own
 // offsets.
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/tier/restore -run Topic
 package importer
 
 import (
