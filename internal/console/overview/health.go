@@ -211,7 +211,8 @@ func findings(d diagnosis, known subjects, err error) ui.Node {
 			ui.E("summary.muted", ui.Int(len(d.problems)-openFindings), " more findings"),
 			ui.E(".stack",
 				all[openFindings:],
-				ui.If(len(d.problems) > maxFindings, ui.E("p.muted", ui.Prose("`ottla doctor` lists them all."))),
+				ui.If(len(d.problems) > maxFindings,
+					ui.E("p.muted", ui.Prose(finding.Ottla("doctor").String()+" lists them all."))),
 			),
 		))
 	}
