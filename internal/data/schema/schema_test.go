@@ -46,7 +46,7 @@ var files = map[string]string{
 	"shop/comments.avsc": "/* Licence\n*/ {\"type\": \"int\", // why\n\"doc\": \"a \\\" // b\"}",
 	"shop/comma.avsc":    "// x\n{\"type\": \"int\",\n}",
 	"shop/wide.avsc":     "\xff\xfe\"\x00i\x00n\x00t\x00\"\x00",
-	"shop/mac.proto":     "// Gr\xf6\xdfe\rsyntax = \"proto3\";\rmessage Size { int32 n = 1; }\r",
+	"shop/mac.proto":     "// Größe\rsyntax = \"proto3\";\rmessage Size { int32 n = 1; }\r",
 	"shop/bad.proto":     `syntax = "proto3"; message {`,
 	"shop/word.avsc":     `"string"`,
 	"shop/bad.avsc":      `{"type": "recrod"}`,
