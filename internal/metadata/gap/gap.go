@@ -10,6 +10,10 @@
 // it gets the gaps of its source, loses gaps when it is truncated, and gets another gap in a failover. Gaps are stored
 // in the metadata, because compaction and retention remove their traces from the log. Clients get them with
 // [Operation].
+//
+// To run the main tests of this package:
+//
+//	go test ./internal/metadata/gap ./internal/tier/restore
 package gap
 
 import (
