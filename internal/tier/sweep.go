@@ -5,6 +5,7 @@ import (
 
 	"ottla.dev/ottla/internal/broker"
 	"ottla.dev/ottla/internal/coord/chain"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/status"
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/tier/segment"
@@ -60,7 +61,7 @@ func (s *Service) sweep(t *term) error {
 		return err
 	}
 	// used is nil if objects are missing. An unused object may then be the only copy of their records.
-	if used == nil {
+	if used == nil || s.listMayHaveGoneBack() {
 		s.sweepSoon(t)
 		return nil
 	}
@@ -80,6 +81,19 @@ func (s *Service) sweep(t *term) error {
 	}
 	prefix := segment.PartitionPrefix(s.cfg.ClusterID, t.p.ID())
 	return s.cfg.Store.AbortUploads(t.ctx, prefix, time.Now().Add(-abandonedAfter))
+}
+
+// listMayHaveGoneBack reports whether a replica of __ottla_tier is out of sync. If the others have returned from an older
+// snapshot, it has commits that name objects which now look unused.
+func (s *Service) listMayHaveGoneBack() bool {
+	if topic, ok := s.cfg.Broker.Image().Topic(model.TierTopic); ok {
+		for _, p := range topic.Partitions() {
+			if len(p.ISR) < len(p.Replicas) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // add counts a missing object of the entry e, and describes it unless missingShown objects are described already.

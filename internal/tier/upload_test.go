@@ -457,7 +457,8 @@ func TestTheSweepKeepsWhatIsInUse(t *testing.T) {
 	withUploads(t, 3, nil, tiertest.Props{"internal.segment.bytes": "4096"}, func(t *testing.T, u uploads) {
 		u.Produce("t", 0, 0, 200)
 		u.await("the uploads", func(s status.Partition) bool { return s.LocalBytes <= 4096 })
-		u.Leader("t", 0).Kill()
+		killed := u.Leader("t", 0)
+		killed.Kill()
 		u.status()
 		key, _ := segment.EntryKey(u.ObjectKeys()[0])
 		unused, _ := segment.ParseKey(key)
@@ -468,6 +469,11 @@ func TestTheSweepKeepsWhatIsInUse(t *testing.T) {
 		want := u.ObjectKeys()
 		u.Store.Set(unused.Key()+segment.LogSuffix, nil)
 		time.Sleep(130 * time.Second)
+		if got := u.ObjectKeys(); len(got) != len(want)+1 {
+			t.Errorf("%d of %d objects are left while a replica of __ottla_tier is down", len(got), len(want)+1)
+		}
+		u.Start(killed)
+		time.Sleep(150 * time.Second)
 		if got := u.ObjectKeys(); !slices.Equal(got, want) {
 			t.Errorf("%d objects are left, want %d", len(got), len(want))
 		}
