@@ -100,6 +100,7 @@ func (b *Broker) wireFeatures() {
 		ending:        make(map[leadership]bool),
 		staying:       make(map[leadership]bool),
 	}
+	b.txnRecovery.beforeMarkers = b.yielder.compareAgain
 	b.repairer = &repairer{
 		env:         shared,
 		meta:        b,

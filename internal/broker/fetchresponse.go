@@ -92,6 +92,8 @@ func (f *fetcher) applyPartition(it *followed, rp *kmsg.FetchResponseTopicPartit
 		f.b.repairer.demandComparison(p)
 	case errors.Is(err, errMissedTombstones):
 		err = f.startOver(it, model.Offset(rp.LogStartOffset))
+	case errors.Is(err, errStartsTooLate):
+		err = f.discard(it, model.Offset(rp.LogStartOffset), errStartsTooLate.Error())
 	case errors.Is(err, errHidesLaterEpoch):
 		err = f.discard(it, p.Log().EndOffset(), errHidesLaterEpoch.Error())
 	case errors.Is(err, ErrMovedToTier), errors.Is(err, kerr.OffsetMovedToTieredStorage):

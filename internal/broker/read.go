@@ -376,7 +376,8 @@ func (p *Partition) Park(poll *Poll, saw *Slice, follower bool) {
 // leader epoch has changed since, because the follower may have truncated its log. idle means that the follower is in
 // the ISR and has the whole log, all of it committed.
 func (p *Partition) fetched(r *Read, role *Role, now time.Time) (idle bool) {
-	eligible := contains(role.ISR, r.Replica) || p.isrs.eligible(r.Replica, r.Broker) && !role.offline(r.Replica)
+	eligible := contains(role.ISR, r.Replica) ||
+		p.isrs.eligible(r.Replica, r.Broker) && !role.offline(r.Replica) && !p.mustStartEarlier(r)
 	p.mu.Lock()
 	if p.lead == nil || p.role.Load().Epoch != role.Epoch {
 		p.mu.Unlock()

@@ -66,6 +66,10 @@ func (f *fetcher) append(resp *kmsg.FetchResponse, ready map[model.TopicIDPartit
 				it.err = errNeedsSeed
 				continue
 			}
+			if rp.ErrorCode == 0 && startsTooLate(it.p, model.Offset(rp.LogStartOffset)) {
+				it.err = errStartsTooLate
+				continue
+			}
 			if rp.ErrorCode == 0 && len(rp.RecordBatches) > 0 {
 				if !it.begun && hidesLaterEpoch(it.p.Log(), rp.RecordBatches) {
 					it.err = errHidesLaterEpoch

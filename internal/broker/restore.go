@@ -95,12 +95,22 @@ func (r *repair) refill(log *storage.Log, part *image.Partition, plan refillPlan
 	if err != nil {
 		return err
 	}
-	differs := r.verified.unmatched.with(max(from, end), log.EndOffset())
+	beyond := max(from, end)
+	if plan.whole != nil { // the log also loses the records that it has uploaded
+		beyond = max(r.p.StartOffset(), end)
+	}
+	differs := r.verified.unmatched.with(beyond, log.EndOffset())
 	switch {
 	case !plan.guarded:
 		err = setAsideIfRoom(log, differs.from, differs.to, "the leader's copy of the log lacks them")
-	case differs.from < differs.to && !r.tails.mayTruncate(r.p, part.LeaderEpoch, differs.from):
-		err = errTailKept
+	case differs.from < differs.to:
+		tail := r.p.tailFrom(differs.from)
+		if plan.whole != nil { // a leader whose history was given up cannot vouch for what was committed
+			tail.High = tail.End
+		}
+		if !r.tails.mayTruncate(r.p, part.LeaderEpoch, tail) {
+			err = errTailKept
+		}
 	}
 	if err == nil && plan.whole != nil {
 		const why = "they cannot be compared with the leader's, whose log may have another history"

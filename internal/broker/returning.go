@@ -10,6 +10,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/metadata/defaults"
 	"ottla.dev/ottla/internal/storage"
 )
 
@@ -100,11 +101,29 @@ func hidesLaterEpoch(log *storage.Log, data []byte) bool {
 	return err == nil && log.StartOffset() == log.EndOffset() && log.LastStoredEpoch() > next.LeaderEpoch()
 }
 
+// errStartsTooLate means that a follower must restart its log at the leader's log start offset.
+var errStartsTooLate = errors.New("it is empty, and starts above the leader's")
+
+// startsTooLate reports whether a returning follower has no records, and starts above its leader's log. A leader that
+// has lost the end of its log may have used the offsets in between for new records, and the follower has no batch by
+// which to notice that.
+func startsTooLate(p *Partition, leaderStart model.Offset) bool {
+	start := p.Log().StartOffset()
+	return 0 <= leaderStart && leaderStart < start && start == p.Log().EndOffset() &&
+		!p.Tiered() && !contains(p.Role().ISR, p.self)
+}
+
+// mustStartEarlier is the leader's view of startsTooLate, which keeps such a follower out of the ISR. Apache Kafka and
+// release 1.1 would not restart their logs.
+func (p *Partition) mustStartEarlier(r *Read) bool {
+	return r.Start == r.Offset && r.Start > p.Log().StartOffset() && !p.Tiered() && defaults.Adopted(p.isrs.b.Image())
+}
+
 // truncate removes the follower's records from an offset on. leaderStart is the leader's log start offset, or negative
 // if it is unknown.
 func (f *fetcher) truncate(it *followed, to, leaderStart model.Offset) error {
 	log := it.p.Log()
-	if !f.b.tails.mayTruncate(it.p, it.epoch, to) {
+	if !f.b.tails.mayTruncate(it.p, it.epoch, it.p.tailFrom(to)) {
 		return errTailKept
 	}
 	// After a crash, the old high watermark would make the records that replace the truncated ones count as committed.
@@ -123,6 +142,9 @@ func (f *fetcher) truncate(it *followed, to, leaderStart model.Offset) error {
 	}
 	if err := log.Truncate(it.epoch, to, it.p.truncationCause(to)); err != nil {
 		return err
+	}
+	if log.EndOffset() > to { // retention has deleted the segment of that offset
+		return f.discard(it, to, "it starts above the end of the leader's log")
 	}
 	it.p.lowerHigh()
 	return nil

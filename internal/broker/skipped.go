@@ -179,7 +179,8 @@ func (r *repair) adoptSkips(log *storage.Log, part *image.Partition, leader skip
 		guarded: !givesUpRecords(own, leader.Skips),
 		why:     "truncating a replica to refill it from the leader, because only one of them has accepted a loss",
 	}
-	if log.EndOffset() > 0 && storage.DifferFromZero(own, leader.Skips) {
+	if log.EndOffset() > 0 &&
+		(storage.HasOtherHistory(own, leader.Skips) || storage.HasOtherHistory(leader.Skips, own)) {
 		differs = true
 		plan.from = start
 		plan.whole = &leader
@@ -200,11 +201,11 @@ func (r *repair) adoptSkips(log *storage.Log, part *image.Partition, leader skip
 
 // givesUpRecords reports whether two lists of skips differ by one that makes a follower give up the records which its
 // leader lacks: the leader's accepted loss, or the mark of another history (storage.MarkOtherHistory) on the follower's
-// log. Such a mark on the leader's log does not.
+// log alone.
 func givesUpRecords(own, leaders []storage.Skip) bool {
 	accepted := func(s storage.Skip) bool { return s.Accepted() && !slices.Contains(own, s) }
-	marked := func(s storage.Skip) bool { return !s.Accepted() && !slices.Contains(leaders, s) }
-	return slices.ContainsFunc(leaders, accepted) || slices.ContainsFunc(own, marked)
+	return slices.ContainsFunc(leaders, accepted) ||
+		storage.HasOtherHistory(own, leaders) && !storage.HasOtherHistory(leaders, own)
 }
 
 // addSkip records that the log is about to change in [from, to) in a way that other replicas cannot see.

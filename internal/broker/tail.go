@@ -70,10 +70,9 @@ type tailCase struct {
 	conflict bool
 }
 
-// mayTruncate reports whether a follower in a leader epoch may now truncate its log at an offset. If not, it starts to
+// mayTruncate reports whether a follower in a leader epoch may now truncate a tail. If not, it starts to
 // examine the tail, and the fetcher must ask again later.
-func (g *tailGuard) mayTruncate(p *Partition, epoch model.Epoch, to model.Offset) bool {
-	tail := p.tailFrom(to)
+func (g *tailGuard) mayTruncate(p *Partition, epoch model.Epoch, tail replication.Tail) bool {
 	role := p.Role()
 	if tail.From >= tail.End || role.Epoch == epoch && contains(role.ISR, p.self) && !tail.Committed() {
 		return true
@@ -196,7 +195,15 @@ func (p *Partition) lossAccepted(img *image.Image, last model.Epoch) bool {
 // their last commit. The store can have the only copy of these records, and an absent replica may yet show that the
 // leader's disk has gone back.
 func (b *Broker) MayDropRemote(p *Partition, last model.Epoch) bool {
-	return len(p.Role().absent()) == 0 || p.Topic.isMirror() || p.lossAccepted(b.incomingImage(), last)
+	return len(p.Role().absent()) == 0 || p.allFetched() || p.Topic.isMirror() ||
+		p.lossAccepted(b.incomingImage(), last)
+}
+
+// allFetched reports whether each follower has fetched from this leader, and thus has no tail.
+func (p *Partition) allFetched() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.lead != nil && p.lead.AllFetched()
 }
 
 // askLeader returns the leader's verdict on a tail.

@@ -36,6 +36,9 @@ type txnRecovery struct {
 	preparer *preparer
 	tiering  *tiering
 
+	// beforeMarkers returns an error if a replica with a longer log, which may have the markers, is taking over.
+	beforeMarkers func(*Partition, model.Epoch) error
+
 	outcomes outcomeQueries
 }
 
@@ -108,6 +111,9 @@ func (tr *txnRecovery) endOpenTxns(p *Partition, epoch model.Epoch, force bool) 
 	// A query that failed because this broker is shutting down is no reason to abort anything.
 	if err != nil && (!force || tr.ctx.Err() != nil) {
 		return coordinatorNeeded(err)
+	}
+	if err := tr.beforeMarkers(p, epoch); err != nil {
+		return err
 	}
 	return tr.writeLostMarkers(p, epoch, open, found)
 }

@@ -41,15 +41,7 @@ var errYielding = errors.New("a replica with a more complete log is taking over"
 // awaitsComparison reports whether a new leader must first compare its log with the other replicas. If so, it starts
 // that in the background, and the role is applied again afterwards. The caller holds Broker.applying.
 func (y *yielder) awaitsComparison(p *Partition, r *Role) bool {
-	writesAlone := r.Recovering || r.MinInsync(p.Topic.Settings()) == 1
-	// The replicas of a standby's topic may have records that they have yet to rewind.
-	if !r.unverified || !writesAlone || p.Topic.isMirror() || p.rewinds.order.Load() != nil {
-		return false
-	}
-	others := slices.DeleteFunc(r.absent(), func(id model.NodeID) bool {
-		m, ok := y.meta.incomingImage().Broker(id)
-		return !ok || m.Fenced
-	})
+	others := y.comparable(p, r)
 	if len(others) == 0 {
 		return false
 	}
@@ -63,6 +55,25 @@ func (y *yielder) awaitsComparison(p *Partition, r *Role) bool {
 		try:  func() error { return y.compare(leadership{p, r.Epoch}, others) },
 	})
 	return step.finished != r.Epoch
+}
+
+// comparable returns the running replicas that a leader must ask before it writes.
+func (y *yielder) comparable(p *Partition, r *Role) []model.NodeID {
+	writesAlone := r.Recovering || r.MinInsync(p.Topic.Settings()) == 1
+	// The replicas of a standby's topic may have records that they have yet to rewind.
+	if !r.unverified || !writesAlone || p.Topic.isMirror() || p.rewinds.order.Load() != nil {
+		return nil
+	}
+	return slices.DeleteFunc(r.absent(), func(id model.NodeID) bool {
+		m, ok := y.meta.incomingImage().Broker(id)
+		return !ok || m.Fenced
+	})
+}
+
+// compareAgain is for a leader that has waited for something since its election, and is about to write. Other replicas
+// may have started meanwhile.
+func (y *yielder) compareAgain(p *Partition, epoch model.Epoch) error {
+	return y.compare(leadership{p, epoch}, y.comparable(p, p.Role()))
 }
 
 // compare returns errYielding if one of the other replicas should lead, and asks the controller for that.

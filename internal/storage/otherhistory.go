@@ -15,7 +15,7 @@ import (
 // for diverging logs cannot see.
 //
 // A node that gives up its metadata therefore marks its log directories. At the next start, each log gets a skip
-// (skipped.go) that covers all its offsets. That skip makes followers copy their leader's log again, and its epoch
+// (skipped.go) that covers all its records. That skip makes followers copy their leader's log again, and its epoch
 // tells the broker above which epoch the log may lead.
 
 // MarkOtherHistory durably marks a log directory whose logs may have been written under metadata that the cluster does
@@ -29,9 +29,9 @@ func (f *LogDir) skipOtherHistory(l *Log) error {
 	if !f.otherHistory.Load() || l.EndOffset() == 0 {
 		return nil
 	}
-	// The skip starts at 0, because the log start offset and the deleted batches below it are of that history too.
+	// A log without records gets a skip too, because its start offset and its deleted batches are of that history.
 	last, _ := l.LatestEpoch()
-	return l.repair.AddSkip(Skip{To: l.EndOffset(), Node: model.NoNode, Epoch: last})
+	return l.repair.AddSkip(Skip{From: l.StartOffset(), To: l.EndOffset(), Node: model.NoNode, Epoch: last})
 }
 
 // EndOtherHistory removes the mark, unless a log has not been opened and therefore lacks its skip. The broker calls it

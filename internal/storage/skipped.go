@@ -49,12 +49,10 @@ func FirstDifference(a, b []Skip, from, to model.Offset) (model.Offset, bool) {
 	return first, first < to
 }
 
-// DifferFromZero reports whether logs with the skips a and b may differ from the offset 0 on, even below their start
-// offsets, because one of them has another history (otherhistory.go).
-func DifferFromZero(a, b []Skip) bool {
-	return slices.ContainsFunc(slices.Concat(a, b), func(s Skip) bool {
-		return !s.Accepted() && s.From == 0 && slices.Contains(a, s) != slices.Contains(b, s)
-	})
+// HasOtherHistory reports whether a log with the skips a has a mark of another history (otherhistory.go) that a log with
+// the skips b lacks. The two logs may then differ anywhere, even below their start offsets.
+func HasOtherHistory(a, b []Skip) bool {
+	return slices.ContainsFunc(a, func(s Skip) bool { return !s.Accepted() && !slices.Contains(b, s) })
 }
 
 // Skips returns the log's skips. The caller must not modify them.

@@ -313,6 +313,8 @@ func (r *rollback) checkReadable(e *entry, all, visible []byte, reports []report
 		r.covered[changedOutcomes]++
 	case isStored && (kept != nil || r.choices.kept[txnStatePart] != nil || r.choices.hasChosenMetadata):
 		r.covered[givenUpByOperator]++ // with the side that had the commit
+	case isStored && r.hasMarkerSetAside(e):
+		r.covered[reportedAsSetAside]++
 	case isStored:
 		r.violation("S26: read_committed does not return %v", e)
 	case e.period == beforeSnapshot:
@@ -321,7 +323,9 @@ func (r *rollback) checkReadable(e *entry, all, visible []byte, reports []report
 		r.violation("S27: %v cannot be read, although a sound replica started in time", e)
 	case kept != nil && e.isIn(kept.batches):
 		r.violation("S26: %v cannot be read, although the operator has kept a replica that had it", e)
-	case kept != nil, e.side == givenUpSide && (len(reports) > 0 || r.partition(e.part) == nil):
+	// The objects that only the given-up side has listed are given up with that side's __ottla_tier.
+	case kept != nil,
+		e.side == givenUpSide && (len(reports) > 0 || r.partition(e.part) == nil || e.part.topic == tieredTopic):
 		r.covered[givenUpByOperator]++
 	case e.side == keptSide:
 		r.violation("S26: %v cannot be read, although the operator has kept the metadata of its side", e)
@@ -333,6 +337,19 @@ func (r *rollback) checkReadable(e *entry, all, visible []byte, reports []report
 	default:
 		r.violation("S26: %v cannot be read, and the cluster has not reported that", e)
 	}
+}
+
+// hasMarkerSetAside reports whether a replica has set the marker aside that followed an entry, although the condition
+// of invariant S27 does not rule that out.
+func (r *rollback) hasMarkerSetAside(e *entry) bool {
+	return !r.isHarmless(e.part) && slices.ContainsFunc(r.hosts, func(h *host) bool {
+		log := r.batches(h.disk, e.part)
+		at := slices.IndexFunc(log, func(b stored) bool { return e.isIn(b.Batch) })
+		return at >= 0 && slices.ContainsFunc(storedBelow(h.disk, "/"), func(b stored) bool {
+			return strings.Contains(b.file, path.Join(e.part.String(), format.SetAsideDir)) &&
+				b.Control() && b.BaseOffset() == log[at].NextOffset()
+		})
+	})
 }
 
 // isHarmless reports whether the condition of invariant S27 holds for a partition: a sound in-sync replica has stayed

@@ -127,6 +127,8 @@ func (r *rollback) chooseReplicas(found diagnosis) bool {
 	operator := admin.New(cl, admin.Options{})
 	conflicts, err := operator.Conflicts(context.Background())
 	r.note("OPERATOR finds conflicts in %v: %v", conflicts, err)
+	// The manual asks for the same side in the partitions that transactions span.
+	keepsTxnHolder := r.rng.IntN(2) == 0
 	for _, tp := range conflicts {
 		plan, err := operator.PlanLoss(context.Background(), tp)
 		if err != nil || plan.Conflict == nil {
@@ -136,7 +138,11 @@ func (r *rollback) chooseReplicas(found diagnosis) bool {
 		side := plan.Conflict.Leader
 		situation := keptLeader
 		holders := plan.Conflict.Holders
-		if r.rng.IntN(2) == 0 {
+		keepsHolder := r.rng.IntN(2) == 0
+		if tp.Topic == txnTopic || tp.Topic == model.TxnTopic {
+			keepsHolder = keepsTxnHolder
+		}
+		if keepsHolder {
 			side = holders[r.rng.IntN(len(holders))]
 			situation = keptFollower
 		}

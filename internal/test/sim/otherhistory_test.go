@@ -188,6 +188,35 @@ func TestAPurgedLogFollowsAnUncleanLeader(t *testing.T) {
 	})
 }
 
+// A follower whose records have all been deleted has no batch by which to notice that the leader has reused offsets.
+func TestAnEmptyFollowerCopiesWhatAnOlderLeaderHasWritten(t *testing.T) {
+	for name, count := range map[string]int{"below its start": 2, "up to its start": 5, "beyond its start": 8} {
+		t.Run(name, func(t *testing.T) {
+			runScenario(t, singleCopy(), func(s *scenario) {
+				old := s.replicas[0]
+				snapshot := old.disk.CrashClone(nil)
+				write := func(count int) {
+					for range count {
+						s.appendKey(batch.Plain(0, model.NoEpoch), "key", "value")
+					}
+				}
+				write(5)
+				s.purge()
+				s.stopAll()
+				old.setDisk(snapshot)
+				old.open(startLimit)
+				write(count)
+				s.startAll()
+				s.awaitISROf(3)
+				s.assign(s.p, s.replicas[1])
+				if got := len(s.readRecords()); got != s.records+count {
+					s.t.Errorf("%d of %d records can be read", got, s.records+count)
+				}
+			})
+		})
+	}
+}
+
 // purge deletes all records of the partition.
 func (s *scenario) purge() {
 	req := kmsg.NewPtrDeleteRecordsRequest()

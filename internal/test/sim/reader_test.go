@@ -82,6 +82,7 @@ func (c *client) listOffset(p part, timestamp int64) (reportedEnd, bool) {
 	}
 	r := resp.Topics[0].Partitions[0]
 	if r.ErrorCode != 0 {
+		c.failed("listing an offset of %s at %s: %v", p, l.addr, kerr.ErrorForCode(r.ErrorCode))
 		c.forget(p)
 		return reportedEnd{}, false
 	}
