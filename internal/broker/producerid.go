@@ -4,9 +4,12 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // producerIDs hands out the IDs for InitProducerId. Two producers with the same ID would have their batches mistaken
@@ -100,6 +103,9 @@ func (ids *producerIDs) fetch(ctx context.Context) {
 			err = fmt.Errorf("the controller allocated an invalid block of %d producer IDs", length)
 		}
 	}
+	if err == nil {
+		ids.awaitRecord(ctx, start+length)
+	}
 	ids.mu.Lock()
 	defer ids.mu.Unlock()
 	ids.err = err
@@ -109,4 +115,14 @@ func (ids *producerIDs) fetch(ctx context.Context) {
 	}
 	close(ids.fetching)
 	ids.fetching = nil
+}
+
+// awaitRecord waits briefly until this broker's copy of the metadata has the allocation of the IDs below end. A single
+// controller whose disk goes back would otherwise allocate them again, and no node could notice.
+func (ids *producerIDs) awaitRecord(ctx context.Context, end int64) {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	backoff := retry.Backoff{First: 200 * time.Microsecond, Max: 20 * time.Millisecond}
+	for ids.broker.Image().NextProducerID() < end && backoff.Wait(ctx) == nil {
+	}
 }

@@ -114,7 +114,11 @@ func (r *repair) refill(log *storage.Log, part *image.Partition, plan refillPlan
 	}
 	if err == nil && plan.whole != nil {
 		const why = "they cannot be compared with the leader's, whose log may have another history"
-		err = setAsideIfRoom(log, log.StartOffset(), plan.whole.LocalStart, why)
+		comparableFrom := plan.whole.LocalStart
+		if r.p.Topic.Settings().Compact { // the leader may have compacted other records away at these offsets
+			comparableFrom = log.EndOffset()
+		}
+		err = setAsideIfRoom(log, log.StartOffset(), comparableFrom, why)
 	}
 	if err != nil {
 		return err
