@@ -119,6 +119,7 @@ func (b *Broker) wireFeatures() {
 		Eligible: b.isrs.eligible,
 		EndEpoch: b.endEpoch,
 	})
+	b.txnRecovery.BeforeMarkers = b.resigner.CompareAgain
 	b.repairer = repair.New(env, repair.Config{
 		Peers:        cluster{b},
 		Store:        b.store,

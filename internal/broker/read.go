@@ -391,7 +391,8 @@ func (p *Partition) Park(poll *Poll, saw *Slice, follower bool) {
 // leader epoch has changed since, because the follower may have truncated its log. idle means that the follower is in
 // the ISR and has the whole log, all of it committed.
 func (p *Partition) fetched(r *Read, role *replica.Role, now time.Time) (idle bool) {
-	eligible := contains(role.ISR, r.Replica) || p.isrs.eligible(r.Replica, r.Broker) && !role.Offline(r.Replica)
+	eligible := contains(role.ISR, r.Replica) ||
+		p.isrs.eligible(r.Replica, r.Broker) && !role.Offline(r.Replica) && !p.mustStartEarlier(r)
 	p.mu.Lock()
 	if p.lead == nil || p.role.Load().Epoch != role.Epoch {
 		p.mu.Unlock()

@@ -97,6 +97,8 @@ func (p *Partition) uploaded() model.Offset {
 // their last commit. The store can have the only copy of these records, and an absent replica may yet show that the
 // leader's disk has gone back.
 func (b *Broker) MayDropRemote(p *Partition, last model.Epoch) bool {
-	return len(p.Role().Absent()) == 0 || p.Topic.isMirror() ||
+	role := p.Role()
+	// A follower that has fetched has no records that the leader lacks.
+	return len(role.Absent()) == 0 || asReplica{p}.AllFetched(role.Epoch) || p.Topic.isMirror() ||
 		b.guard.LossAccepted(asReplica{p}, b.incomingImage(), last)
 }

@@ -311,13 +311,9 @@ func (c *logCheck) log(l *check.Log) error {
 	}
 	if l.Cut != nil {
 		n, bytes := lost(l.Cut)
-		fmt.Fprintf(
-			c.out,
+		fmt.Fprintf(c.out,
 			"  --repair --cut truncates the log at offset %d and discards %d bytes, including %s still intact\n",
-			l.Cut.End,
-			bytes,
-			human.Count(n, "record", "records"),
-		)
+			l.Cut.End, bytes, human.Count(n, "record", "records"))
 	}
 	return nil
 }

@@ -76,15 +76,9 @@ func newTxnAbort(h command.Host, c *command.Cluster) *cobra.Command {
 			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
 				o, err := a.AbortHanging(ctx, topic, p, start)
 				if err == nil {
-					fmt.Fprintf(
-						h.Out,
+					fmt.Fprintf(h.Out,
 						"aborted the transaction of producer %d epoch %d in %s-%d, which started at offset %d\n",
-						o.Producer,
-						o.Epoch,
-						topic,
-						p,
-						start,
-					)
+						o.Producer, o.Epoch, topic, p, start)
 				}
 				return err
 			})

@@ -28,8 +28,9 @@ func (b *binder) call(s scope, e *syntax.Expr) *expr {
 	case name == "current_date" && len(e.Args) == 0:
 		return b.castTo(now, value.TypeDate())
 	case name == "random", name == "gen_random_uuid", name == "clock_timestamp":
-		return b.failUnsupported(e.Name.Span, "%s is not supported, because a view must compute the same row again to retract "+
-			"it; for a sample or an ID, use md5 of the row's key", e.Name.Text)
+		return b.failUnsupported(e.Name.Span,
+			"%s is not supported, because a view must compute the same row again to retract "+
+				"it; for a sample or an ID, use md5 of the row's key", e.Name.Text)
 	case !b.functions.IsCallable(name) && !result.isWindowCall():
 		return b.failAs(sqlstate.UndefinedFunction,
 			e.Name.Span, "unknown function %q%s", e.Name.Text, cmp.Or(alternative(name), suggest(name, Functions())))

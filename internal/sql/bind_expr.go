@@ -128,7 +128,8 @@ func (b *binder) expr(s scope, e *syntax.Expr) *expr {
 			return b.rowDocument(s, e.Args[1])
 		}
 		if isWholeRow(e) {
-			return b.failUnsupported(e.Span, "table.* is not supported here; only the select list and the JSON builders take it")
+			return b.failUnsupported(e.Span,
+				"table.* is not supported here; only the select list and the JSON builders take it")
 		}
 		return b.operator(e, b.exprs(s, e.Args))
 	}

@@ -83,7 +83,8 @@ func (b *binder) markOptionalSides(j *join, t *syntax.Table, sides [2]scope) {
 	switch {
 	case t.KeepLeft && t.Right.AsOf != nil:
 		sides[right].markOptional(func() *expr {
-			return b.failUnsupported(t.Right.Span, "the whole row of this table is not supported; use json_build_object")
+			return b.failUnsupported(t.Right.Span,
+				"the whole row of this table is not supported; use json_build_object")
 		})
 	case t.KeepLeft:
 		sides[right].markOptional(b.sideMarker(j, right))
@@ -134,7 +135,8 @@ func (b *binder) joinCondition(j *join, t *syntax.Table, s scope, visible *with)
 				return joined[0]
 			}
 		}
-		return b.failUnsupported(e.span, "a subquery is not supported in this ON; in an outer join it can refer to only one side")
+		return b.failUnsupported(e.span,
+			"a subquery is not supported in this ON; in an outer join it can refer to only one side")
 	})
 }
 

@@ -64,7 +64,8 @@ func (b *binder) recursive(w *with, at syntax.Span) plan {
 	case b.sources().topics || b.persistent:
 		b.failUnsupported(w.Name.Span, "WITH RECURSIVE is not supported in a statement that reads topics")
 	case len(q.Parts) < 2 || q.Operation != syntax.Union || hasClauses:
-		b.failUnsupported(w.Name.Span, "this recursive query is not supported; write it as initial rows UNION [ALL] further rows")
+		b.failUnsupported(w.Name.Span,
+			"this recursive query is not supported; write it as initial rows UNION [ALL] further rows")
 	}
 	if b.err != nil {
 		return plan{node: &single{}}

@@ -110,7 +110,8 @@ func (d domain) values() *aggregate {
 func (d domain) attachToJoin(j *join) []*expr {
 	// Both sides of a full join can be padded. ROLLUP and CUBE use such a join for their grand total.
 	if j.preserved[left] && j.preserved[right] {
-		d.failUnsupported(j.span, "a reference to the outer query is not supported in a FULL JOIN, or with ROLLUP or CUBE")
+		d.failUnsupported(j.span,
+			"a reference to the outer query is not supported in a FULL JOIN, or with ROLLUP or CUBE")
 		return nil
 	}
 	kept := left

@@ -99,10 +99,9 @@ type tailCase struct {
 	conflict bool
 }
 
-// MayTruncate reports whether a follower in a leader epoch may now truncate its log at an offset. If not, it starts to
-// examine the tail, and the fetcher must ask again later.
-func (g *Guard) MayTruncate(p Replica, epoch model.Epoch, to model.Offset) bool {
-	tail := tailFrom(p, to)
+// MayTruncate reports whether a follower in a leader epoch may now truncate a tail. If not, it starts to examine the
+// tail, and the fetcher must ask again later.
+func (g *Guard) MayTruncate(p Replica, epoch model.Epoch, tail replication.Tail) bool {
 	role := p.Role()
 	if tail.From >= tail.End || role.Epoch == epoch && slices.Contains(role.ISR, p.Self()) && !tail.Committed() {
 		return true
@@ -124,8 +123,8 @@ func (g *Guard) MayTruncate(p Replica, epoch model.Epoch, to model.Offset) bool 
 	return false
 }
 
-// tailFrom describes the local log's records from an offset on.
-func tailFrom(p Replica, from model.Offset) replication.Tail {
+// TailFrom describes the local log's records from an offset on.
+func TailFrom(p Replica, from model.Offset) replication.Tail {
 	log := p.Log()
 	tail := replication.Tail{From: from, End: log.EndOffset(), High: p.High(), CannotLead: replica.Damaged(p)}
 	tail.EpochBefore, _ = log.EpochOf(from - 1)
@@ -294,9 +293,9 @@ func ExpireSetAside(p replica.Replica, expires bool, now time.Time) error {
 
 // GivesUpRecords reports whether two lists of skips differ by one that makes a follower give up the records which its
 // leader lacks: the leader's accepted loss, or the mark of another history (storage.MarkOtherHistory) on the follower's
-// log. Such a mark on the leader's log does not.
+// log alone.
 func GivesUpRecords(own, leaders []storage.Skip) bool {
 	accepted := func(s storage.Skip) bool { return s.Accepted() && !slices.Contains(own, s) }
-	marked := func(s storage.Skip) bool { return !s.Accepted() && !slices.Contains(leaders, s) }
-	return slices.ContainsFunc(leaders, accepted) || slices.ContainsFunc(own, marked)
+	return slices.ContainsFunc(leaders, accepted) ||
+		storage.HasOtherHistory(own, leaders) && !storage.HasOtherHistory(leaders, own)
 }

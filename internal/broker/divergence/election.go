@@ -43,15 +43,7 @@ var errResigning = errors.New("a replica with a more complete log is taking over
 // AwaitsComparison reports whether a new leader must first compare its log with the other replicas. If so, it starts
 // that in the background, and the role is applied again afterwards. The caller holds Preparer.Applying.
 func (rs *Resigner) AwaitsComparison(p Replica, r *replica.Role) bool {
-	writesAlone := r.Recovering || p.MinInsync(r) == 1
-	// The replicas of a standby's topic may have records that they have yet to rewind.
-	if !r.Unverified || !writesAlone || p.IsMirror() || rs.Rewinder.Pending(p) {
-		return false
-	}
-	others := slices.DeleteFunc(r.Absent(), func(id model.NodeID) bool {
-		m, ok := rs.Cluster.IncomingImage().Broker(id)
-		return !ok || m.Fenced
-	})
+	others := rs.toAsk(p, r)
 	if len(others) == 0 {
 		return false
 	}
@@ -60,6 +52,29 @@ func (rs *Resigner) AwaitsComparison(p Replica, r *replica.Role) bool {
 		Try:  func() error { return rs.compare(leadership{p, r.Epoch}, others) },
 	})
 	return !rs.comparisons.Finished(p, r.Epoch)
+}
+
+// toAsk returns the running replicas that a leader must ask before it writes.
+func (rs *Resigner) toAsk(p Replica, r *replica.Role) []model.NodeID {
+	writesAlone := r.Recovering || p.MinInsync(r) == 1
+	// The replicas of a standby's topic may have records that they have yet to rewind.
+	if !r.Unverified || !writesAlone || p.IsMirror() || rs.Rewinder.Pending(p) {
+		return nil
+	}
+	return slices.DeleteFunc(r.Absent(), func(id model.NodeID) bool {
+		m, ok := rs.Cluster.IncomingImage().Broker(id)
+		return !ok || m.Fenced
+	})
+}
+
+// CompareAgain is for a leader that has waited for something since its election, and is about to write. Other replicas
+// may have started meanwhile. It returns an error if one of them is taking over.
+func (rs *Resigner) CompareAgain(tp model.TopicIDPartition, epoch model.Epoch) error {
+	p, ok := rs.Hosted(tp)
+	if !ok {
+		return nil
+	}
+	return rs.compare(leadership{p, epoch}, rs.toAsk(p, p.Role()))
 }
 
 // compare returns errResigning if one of the other replicas should lead, and asks the controller for that.
@@ -112,7 +127,7 @@ func (g *Guard) serveCompare(_ context.Context, _ operation.Caller, req compareR
 		own, ownEnd := log.EpochEnd(req.LastEpoch)
 		from = replication.TruncationOffset(req.LastEpoch, req.End, own, ownEnd, from)
 	}
-	tail := tailFrom(p, from)
+	tail := TailFrom(p, from)
 	err := adoptStart(log, req.Start, tail)
 	return tailRequest{Replica: p.Self(), Broker: g.Cluster.Epoch(), Tail: tail}, err
 }

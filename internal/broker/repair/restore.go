@@ -104,16 +104,30 @@ func (r *job) refill(log *storage.Log, part *image.Partition, plan refillPlan) e
 	if err != nil {
 		return err
 	}
-	differs := r.verified.unmatched.with(max(from, end), log.EndOffset())
+	beyond := max(from, end)
+	if plan.whole != nil { // the log also loses the records that it has uploaded
+		beyond = max(r.p.StartOffset(), end)
+	}
+	differs := r.verified.unmatched.with(beyond, log.EndOffset())
 	switch {
 	case !plan.guarded:
 		err = divergence.SetAsideIfRoom(log, differs.from, differs.to, "the leader's copy of the log lacks them")
-	case differs.from < differs.to && !r.Guard.MayTruncate(r.p, part.LeaderEpoch, differs.from):
-		err = divergence.ErrTailKept
+	case differs.from < differs.to:
+		tail := divergence.TailFrom(r.p, differs.from)
+		if plan.whole != nil { // a leader whose history was given up cannot vouch for what was committed
+			tail.High = tail.End
+		}
+		if !r.Guard.MayTruncate(r.p, part.LeaderEpoch, tail) {
+			err = divergence.ErrTailKept
+		}
 	}
 	if err == nil && plan.whole != nil {
 		const why = "they cannot be compared with the leader's, whose log may have another history"
-		err = divergence.SetAsideIfRoom(log, log.StartOffset(), plan.whole.LocalStart, why)
+		comparableFrom := plan.whole.LocalStart
+		if r.p.Config().Compact { // the leader may have compacted other records away at these offsets
+			comparableFrom = log.EndOffset()
+		}
+		err = divergence.SetAsideIfRoom(log, log.StartOffset(), comparableFrom, why)
 	}
 	if err != nil {
 		return err

@@ -211,7 +211,8 @@ func (r *job) adoptSkips(log *storage.Log, part *image.Partition, leader skipsRe
 		guarded: !divergence.GivesUpRecords(own, leader.Skips),
 		why:     "truncating a replica to refill it from the leader, because only one of them has accepted a loss",
 	}
-	if log.EndOffset() > 0 && storage.DifferFromZero(own, leader.Skips) {
+	if log.EndOffset() > 0 &&
+		(storage.HasOtherHistory(own, leader.Skips) || storage.HasOtherHistory(leader.Skips, own)) {
 		differs = true
 		plan.from = start
 		plan.whole = &leader

@@ -57,6 +57,8 @@ type Recoverer struct {
 	Comparer *tiered.Comparer
 	Outcomes *Queries
 	Codecs   *batch.Codecs
+	// BeforeMarkers returns an error if a replica with a longer log, which may have the markers, is taking over.
+	BeforeMarkers func(model.TopicIDPartition, model.Epoch) error
 
 	resolutions, tieredMarkers replica.Preparations
 
@@ -137,6 +139,9 @@ func (tr *Recoverer) endOpenTxns(p Replica, epoch model.Epoch, force bool) error
 	// A query that failed because this broker is shutting down is no reason to abort anything.
 	if err != nil && (!force || tr.Ctx.Err() != nil) {
 		return coordinatorNeeded(err)
+	}
+	if err := tr.BeforeMarkers(p.ID(), epoch); err != nil {
+		return err
 	}
 	return tr.writeLostMarkers(p, epoch, open, found)
 }

@@ -69,11 +69,13 @@ func (p *parser) copyCommand() Command {
 	}
 	switch {
 	case p.is("("):
-		p.failUnsupported(p.peek().Span, "COPY with a list of columns is not supported; use COPY (SELECT …) TO STDOUT, or INSERT")
+		p.failUnsupported(p.peek().Span,
+			"COPY with a list of columns is not supported; use COPY (SELECT …) TO STDOUT, or INSERT")
 	case p.is("from"):
 		p.failUnsupported(p.peek().Span, "COPY FROM is not supported; use INSERT")
 	case p.is("to") && p.ahead(1).key != "stdout":
-		p.failUnsupported(p.ahead(1).Span, `COPY to a file or a program is not supported; use TO STDOUT, or \copy in psql`)
+		p.failUnsupported(p.ahead(1).Span,
+			`COPY to a file or a program is not supported; use TO STDOUT, or \copy in psql`)
 	}
 	p.expect("to")
 	p.expect("stdout")

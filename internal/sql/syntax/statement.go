@@ -133,7 +133,8 @@ func (p *parser) createTable(s *Statement) {
 	s.Conditional = p.accept("if", "not", "exists")
 	s.Name = p.topic()
 	if p.is("as") {
-		p.failUnsupported(p.peek().Span, "CREATE TABLE AS is not supported; use CREATE MATERIALIZED VIEW or INSERT INTO")
+		p.failUnsupported(p.peek().Span,
+			"CREATE TABLE AS is not supported; use CREATE MATERIALIZED VIEW or INSERT INTO")
 	}
 	// A change table takes its columns from the records' schemas, so it may have only options.
 	if !p.is("with") {

@@ -62,7 +62,8 @@ const outsideProduct = "internal/test/... compat/... bench/... release/... examp
 
 var (
 	// messageName matches the names of variables and fields that hold a message.
-	messageName = regexp.MustCompile(`(?i:message|trace|lasterror|^error|^warning|^failure|^reason|^cause)$|^(What|Fix|Activity)$`)
+	messageName = regexp.MustCompile(
+		`(?i:message|trace|lasterror|^error|^warning|^failure|^reason|^cause)$|^(What|Fix|Activity)$`)
 	// comparedName is messageName for ==. It leaves out the names that enumerations have too.
 	comparedName = regexp.MustCompile(`(?i:message|trace|lasterror|^error)$|^What$`)
 	// searchName matches the functions of strings and bytes that look for their second argument in the first.

@@ -90,7 +90,8 @@ func (d *decoder) open() io.Reader {
 		// The mark of UTF-32LE starts with that of UTF-16LE, so this decoder reads its mark itself.
 	case IsWide(head):
 		if keep {
-			d.opts.Warn(problem(1, SetBinary, "starts with the byte-order mark of UTF-16; converting the input to UTF-8"))
+			d.opts.Warn(problem(1, SetBinary,
+				"starts with the byte-order mark of UTF-16; converting the input to UTF-8"))
 		}
 		keep = false
 		d.check.name = "utf-16"

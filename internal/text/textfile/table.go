@@ -481,8 +481,7 @@ func (r Row) Value(i int) (any, error) {
 			o.Warn(&Problem{
 				Line:   r.Line,
 				Column: c.Name,
-				Text: fmt.Sprintf(
-					"has a number in column %q, which had no value in the first rows; reading it as text",
+				Text: fmt.Sprintf("has a number in column %q, which had no value in the first rows; reading it as text",
 					c.Name),
 				Remedy: SetColumnType,
 			})
