@@ -1,6 +1,7 @@
 package connect
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"reflect"
@@ -114,9 +115,7 @@ func (d *schemaDeriver) deriveStruct(t reflect.Type) (*Schema, error) {
 // types of two packages can have the same name, and an anonymous struct has none.
 func (d *schemaDeriver) uniqueName(t reflect.Type) string {
 	base, _, _ := strings.Cut(t.Name(), "[") // without type arguments
-	if base == "" {
-		base = "Struct"
-	}
+	base = cmp.Or(base, "Struct")
 	name := base
 	for i := 2; d.names[name]; i++ {
 		name = base + strconv.Itoa(i)

@@ -7,6 +7,7 @@
 package connecttest
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 	"log/slog"
@@ -46,10 +47,7 @@ func (h *Host) LookupEnv(string) (string, bool) { return "", false }
 
 // KafkaOptions returns options for a plaintext connection.
 func (h *Host) KafkaOptions(properties map[string]string) ([]kgo.Opt, error) {
-	servers := properties["bootstrap.servers"]
-	if servers == "" {
-		servers = h.Bootstrap
-	}
+	servers := cmp.Or(properties["bootstrap.servers"], h.Bootstrap)
 	if servers == "" {
 		return nil, errors.New("connecttest: Host.Bootstrap is not set")
 	}

@@ -1,6 +1,7 @@
 package datagen
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -61,9 +62,7 @@ func newGenerator(env connect.Env) (*generator, error) {
 	case "quickstart":
 		q := quickstarts()[text]
 		text = q.schema()
-		if key == "" {
-			key = q.key
-		}
+		key = cmp.Or(key, q.key)
 	case "schema.filename":
 		data, err := connect.ReadFile(env.Host, text)
 		if err == nil {

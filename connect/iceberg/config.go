@@ -1,6 +1,7 @@
 package iceberg
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"regexp"
@@ -209,9 +210,7 @@ func settingsOf(cfg connect.Config, name string) (settings, error) {
 		partitionBy: splitTerms(get(partitionBySetting)),
 		upsert:      isUpsert(cfg),
 	}
-	if s.branch == "" {
-		s.branch = mainBranch
-	}
+	s.branch = cmp.Or(s.branch, mainBranch)
 	if text, set := own[routeRegexSetting]; set {
 		s.routeRegex, err = compileRouteRegex(strings.TrimSpace(text))
 	}

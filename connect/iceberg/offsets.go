@@ -5,6 +5,7 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -134,12 +135,7 @@ func rolledBack(m *iceberg.Metadata, head *iceberg.Snapshot, sequence int64) boo
 	}
 	// The history of head starts after the snapshot. If the snapshot still exists, the table's content was replaced.
 	// Otherwise it may just have expired, since some engines remove the reference to an expired parent.
-	for i := range m.Snapshots {
-		if m.Snapshots[i].SequenceNumber == sequence {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(m.Snapshots, func(s iceberg.Snapshot) bool { return s.SequenceNumber == sequence })
 }
 
 // offsetsInHistory returns the offsets of the connector's last commit among head and its ancestors.

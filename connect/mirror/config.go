@@ -84,10 +84,6 @@ func fixedClass(name, class, instead string) connect.Property {
 	}
 }
 
-func ignored(name, doc string) connect.Property {
-	return connect.Property{Name: name, Ignored: true, Doc: doc}
-}
-
 // commonProperties are those of all three connectors.
 func commonProperties() connect.ConfigDef {
 	const security = "Its `security.protocol`, `ssl.*` and `sasl.*` properties."
@@ -159,11 +155,11 @@ func commonProperties() connect.ConfigDef {
 		),
 	), grouped("Other",
 		flag("enabled", "true", "Whether the source and checkpoint connectors run tasks."),
-		ignored("metric*", "The worker reports the metrics."),
-		ignored("add.source.alias.to.metrics", "Metrics have the connector's name as a label."),
-		ignored("config.providers*", "The worker's config providers apply."),
-		ignored("security.protocol", "Set it with the prefix of a cluster."),
-		ignored("task.*", "The connector sets these properties for its tasks."),
+		configdef.Ignored("metric*", "The worker reports the metrics."),
+		configdef.Ignored("add.source.alias.to.metrics", "Metrics have the connector's name as a label."),
+		configdef.Ignored("config.providers*", "The worker's config providers apply."),
+		configdef.Ignored("security.protocol", "Set it with the prefix of a cluster."),
+		configdef.Ignored("task.*", "The connector sets these properties for its tasks."),
 	))
 }
 
@@ -223,7 +219,7 @@ func sourceProperties() connect.ConfigDef {
 		},
 		fixedClass("config.property.filter.class",
 			javaPackage+"DefaultConfigPropertyFilter", "; use config.properties.exclude"),
-		ignored("use.incremental.alter.configs", "Configs are always altered incrementally."),
+		configdef.Ignored("use.incremental.alter.configs", "Configs are always altered incrementally."),
 		flag("sync.topic.acls.enabled", "true", "Whether to copy the ACLs of mirrored topics."),
 		seconds("sync.topic.acls", "600", "How often to copy them."),
 	), grouped("Offset syncs",

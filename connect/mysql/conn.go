@@ -1,6 +1,7 @@
 package mysql
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -101,10 +102,7 @@ func dial(ctx context.Context, env connect.Env) (*conn, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cannot connect to %s at %s: %w", product(cfg), address, err)
 	}
-	writeTimeout := cfg.Int("binlog.net.write.timeout")
-	if writeTimeout == 0 {
-		writeTimeout = 3600
-	}
+	writeTimeout := cmp.Or(cfg.Int("binlog.net.write.timeout"), 3600)
 	// Besides fixing the formats, lift the limits that would cut a snapshot short: on the rows of a result, on the time
 	// of a query, and on idle time. A session that holds a lock or a snapshot's transaction is idle while another
 	// session works. Only servers of the given version or later execute the parts in /*! */, and only MariaDB the part

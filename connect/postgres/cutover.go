@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -121,9 +122,7 @@ func (c cutoverSession) endOfCommits(ctx context.Context) (flushed lsn, isStandb
 		if err := c.conn.QueryRow(ctx, query).Scan(&inserted, &isStandby, &delayMillis, &flushed); err != nil {
 			return 0, false, fmt.Errorf("cannot read the end of the WAL: %w", err)
 		}
-		if goal == 0 {
-			goal = inserted
-		}
+		goal = cmp.Or(goal, inserted)
 		if flushed >= goal || waited.Milliseconds() > flushDelays*delayMillis {
 			return min(flushed, goal), isStandby, nil
 		}

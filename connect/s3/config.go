@@ -48,16 +48,6 @@ func flag(name, value, doc string) connect.Property {
 	return connect.Property{Name: name, Type: connect.PropertyBoolean, Default: value, Doc: doc}
 }
 
-func ignored(name, doc string) connect.Property {
-	return connect.Property{Name: name, Ignored: true, Doc: doc}
-}
-
-func ignoredInteger(name, doc string) connect.Property {
-	p := ignored(name, doc)
-	p.Type = connect.PropertyLong
-	return p
-}
-
 func configDef() connect.ConfigDef {
 	return slices.Concat(
 		configdef.Group("Bucket", bucketConfig()), configdef.Group("Credentials", credentialsConfig()),
@@ -120,12 +110,12 @@ func bucketConfig() connect.ConfigDef {
 		},
 		flag("enable.conditional.writes", "true",
 			"Create objects with `If-None-Match`, and continue after those that exist. If false, objects are overwritten."),
-		ignored("s3.send.digest", "Every upload has a `Content-MD5` header."),
-		ignored("s3.http.send.expect.continue", "Requests have no `Expect` header."),
-		ignoredInteger("max.files.scan.limit", "An object's metadata shows where the next one starts."),
-		ignoredInteger("retry.backoff.ms", "The worker restarts a failed task with its own back-off."),
-		ignoredInteger("shutdown.timeout.ms", "The worker's `task.shutdown.graceful.timeout.ms` applies."),
-		ignoredInteger("max.write.duration.ms", "The worker limits the size of each batch."),
+		configdef.Ignored("s3.send.digest", "Every upload has a `Content-MD5` header."),
+		configdef.Ignored("s3.http.send.expect.continue", "Requests have no `Expect` header."),
+		configdef.IgnoredInteger("max.files.scan.limit", "An object's metadata shows where the next one starts."),
+		configdef.IgnoredInteger("retry.backoff.ms", "The worker restarts a failed task with its own back-off."),
+		configdef.IgnoredInteger("shutdown.timeout.ms", "The worker's `task.shutdown.graceful.timeout.ms` applies."),
+		configdef.IgnoredInteger("max.write.duration.ms", "The worker limits the size of each batch."),
 	}
 }
 
@@ -312,7 +302,7 @@ func formatConfig() connect.ConfigDef {
 			Ignored: true,
 			Doc:     "The cache of schemas is bounded in bytes.",
 		},
-		ignored("schema.generator.class", "A property of the HDFS connector."),
+		configdef.Ignored("schema.generator.class", "A property of the HDFS connector."),
 	}
 }
 
@@ -437,7 +427,7 @@ func rotationConfig() connect.ConfigDef {
 			Doc: "The space in the temporary directory for the open files of a task that do not fit in memory. " +
 				"With 0, nothing is written to disk.",
 		},
-		ignored("s3.elastic.buffer.enable", "Buffers always grow as needed."),
-		ignored("s3.elastic.buffer.init.capacity", "Buffers always grow as needed."),
+		configdef.Ignored("s3.elastic.buffer.enable", "Buffers always grow as needed."),
+		configdef.Ignored("s3.elastic.buffer.init.capacity", "Buffers always grow as needed."),
 	}
 }

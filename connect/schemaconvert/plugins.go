@@ -14,6 +14,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/internal/codec"
+	"ottla.dev/ottla/connect/internal/configdef"
 	"ottla.dev/ottla/internal/data/schema/format"
 )
 
@@ -39,16 +40,6 @@ func flag(name, value, doc string) connect.Property {
 
 func unsupported(name, value, doc string) connect.Property {
 	return connect.Property{Name: name, Default: value, Doc: doc, Unsupported: "remove it to use the default behavior"}
-}
-
-func ignored(name, doc string) connect.Property {
-	return connect.Property{Name: name, Doc: doc, Ignored: true}
-}
-
-func ignoredInteger(name, doc string) connect.Property {
-	p := ignored(name, doc)
-	p.Type = connect.PropertyLong
-	return p
 }
 
 func plugin(
@@ -125,7 +116,8 @@ func JSONSchema() connect.Plugin[connect.Converter] {
 		},
 		flag("object.additional.properties",
 			"true", "If false, objects are closed, so that later versions can add optional fields."),
-		ignored("use.optional.for.nonrequired", "A property that is not required is always read as optional."),
+		configdef.Ignored("use.optional.for.nonrequired",
+			"A property that is not required is always read as optional."),
 		{
 			Name:    codec.UnknownFieldsProperty,
 			Default: "reject",
@@ -224,11 +216,11 @@ func commonConfig() connect.ConfigDef {
 			"How long the latest version is cached. It is read once, when a task first needs it."),
 		unsupported("key.schema.id.serializer", prefix, "Where the schema ID of a key is written."),
 		unsupported("value.schema.id.serializer", prefix, "Where the schema ID of a value is written."),
-		ignored("schemas.enable", "A property of JsonConverter."),
-		ignoredInteger("schemas.cache.config", "The size of the cache, which is bounded in bytes."),
-		ignoredInteger("schemas.cache.size", "The size of the cache, which is bounded in bytes."),
-		ignoredInteger("max.schemas.per.subject", "The size of the cache, which is bounded in bytes."),
-		ignoredInteger("http.connect.timeout.ms", "Connecting counts toward `http.read.timeout.ms`."),
-		ignoredInteger("max.retries", "The worker retries."),
+		configdef.Ignored("schemas.enable", "A property of JsonConverter."),
+		configdef.IgnoredInteger("schemas.cache.config", "The size of the cache, which is bounded in bytes."),
+		configdef.IgnoredInteger("schemas.cache.size", "The size of the cache, which is bounded in bytes."),
+		configdef.IgnoredInteger("max.schemas.per.subject", "The size of the cache, which is bounded in bytes."),
+		configdef.IgnoredInteger("http.connect.timeout.ms", "Connecting counts toward `http.read.timeout.ms`."),
+		configdef.IgnoredInteger("max.retries", "The worker retries."),
 	}
 }

@@ -11,7 +11,6 @@ import (
 	_ "embed" // for the manual
 	"errors"
 	"net"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,6 +20,7 @@ import (
 	"ottla.dev/ottla/connect/internal/httpclient"
 	"ottla.dev/ottla/connect/internal/jsonpointer"
 	"ottla.dev/ottla/connect/internal/keystore"
+	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/listener"
 	"ottla.dev/ottla/internal/text/secret"
 )
@@ -182,7 +182,7 @@ func checkAddress(text string) error {
 }
 
 func checkTopic(name string) error {
-	if !regexp.MustCompile(`^[a-zA-Z0-9._-]{1,249}$`).MatchString(name) || name == "." || name == ".." {
+	if model.CheckTopicName(name) != nil {
 		return errors.New("must have 1 to 249 letters, digits, '.', '_' or '-'")
 	}
 	return nil

@@ -12,3 +12,13 @@ func Group(name string, def connect.ConfigDef) connect.ConfigDef {
 	}
 	return def
 }
+
+// Ignored returns a property that a plugin accepts for compatibility, and that has no effect.
+func Ignored(name, doc string) connect.Property {
+	return connect.Property{Name: name, Ignored: true, Doc: doc}
+}
+
+// IgnoredInteger is Ignored for a property whose value must be an integer.
+func IgnoredInteger(name, doc string) connect.Property {
+	return connect.Property{Name: name, Type: connect.PropertyLong, Ignored: true, Doc: doc}
+}

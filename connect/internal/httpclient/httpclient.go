@@ -14,6 +14,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"net/http/httptrace"
@@ -119,9 +120,7 @@ func (c *Client) Do(parent context.Context, r Request) (*Response, error) {
 		return nil, errors.New("invalid request URL") // err contains it
 	}
 	req.Header.Set("User-Agent", "ottla")
-	for name, values := range r.Header {
-		req.Header[name] = values
-	}
+	maps.Copy(req.Header, r.Header)
 	req.Host = cmp.Or(r.Header.Get("Host"), req.Host)
 	if len(r.Body) > 0 {
 		req.GetBody = func() (io.ReadCloser, error) {

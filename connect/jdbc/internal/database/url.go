@@ -1,6 +1,7 @@
 package database
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -104,10 +105,7 @@ func (t *Target) parseAddress(text, defaultPort string) (err error) {
 		if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
 			return errors.New("invalid port in the URL; it must be a number from 1 to 65535")
 		}
-		if host == "" {
-			host = "localhost"
-		}
-		t.hosts = append(t.hosts, net.JoinHostPort(host, port))
+		t.hosts = append(t.hosts, net.JoinHostPort(cmp.Or(host, "localhost"), port))
 	}
 	return nil
 }
