@@ -102,6 +102,8 @@ func Routes() (patterns []string) {
 // endpoints returns the endpoints by path and method.
 func (w *Worker) endpoints() map[string]map[string]endpoint {
 	const connector = "/connectors/{name}"
+	rejectJavaSnapshot := rejectJava("has no such request", "send it an execute-snapshot signal")
+	rejectJavaSkip := rejectJava("cannot skip a record", "set errors.tolerance=all")
 	return map[string]map[string]endpoint{
 		"/":           nil, // any other path: a 404 in JSON
 		"/{$}":        {"GET": w.getRoot},
@@ -263,6 +265,14 @@ func (r request) decode(v any) error {
 		return reject(http.StatusBadRequest, "cannot read the request body: %v", err)
 	}
 	return nil
+}
+
+// decodeOptional is decode for a request that may have no body.
+func (r request) decodeOptional(v any) error {
+	if r.ContentLength == 0 {
+		return nil
+	}
+	return r.decode(v)
 }
 
 // flag returns a boolean query parameter. As in Java, any value other than "true" is false.

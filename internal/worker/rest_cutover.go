@@ -22,10 +22,7 @@ const (
 
 // cutoverEndpoint returns a method that only a connector of Ottla has.
 func (w *Worker) cutoverEndpoint(method string, e endpoint) map[string]endpoint {
-	return map[string]endpoint{method: w.either(e, func(r request) (int, any, error) {
-		return 0, nil, reject(http.StatusBadRequest, "connector %s runs on Kafka Connect, which has no cut-over; "+
-			"move it with `ottla connect move`", r.PathValue("name"))
-	})}
+	return map[string]endpoint{method: w.either(e, rejectJava("has no cut-over"))}
 }
 
 // withCutover calls f with a session of a connector's database. S is cutover.Source or cutover.Target.

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"strings"
 
 	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/worker/remote"
@@ -41,6 +42,16 @@ func (w *Worker) either(ottla, java endpoint) endpoint {
 			return 0, nil, badJavaName()
 		}
 		return java(r)
+	}
+}
+
+// rejectJava is the Java endpoint of a request that only Ottla has. limit says what Kafka Connect lacks, and remedies
+// are what the user can do other than to move the connector.
+func rejectJava(limit string, remedies ...string) endpoint {
+	remedy := strings.Join(append(remedies, "move it with `ottla connect move`"), ", or ")
+	return func(r request) (int, any, error) {
+		return 0, nil, reject(http.StatusBadRequest, "connector %s runs on Kafka Connect, which %s; %s",
+			r.PathValue("name"), limit, remedy)
 	}
 }
 

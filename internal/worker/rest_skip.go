@@ -28,17 +28,10 @@ type SkipRequest struct {
 	All   bool   `json:"all"`   // as in connectstatus.Skip
 }
 
-func rejectJavaSkip(r request) (int, any, error) {
-	return 0, nil, reject(http.StatusBadRequest, "connector %s runs on Kafka Connect, which cannot skip a record; "+
-		"set errors.tolerance=all, or move it with `ottla connect move`", r.PathValue("name"))
-}
-
 func (w *Worker) postSkip(r request) (int, any, error) {
 	var body SkipRequest
-	if r.ContentLength != 0 {
-		if err := r.decode(&body); err != nil {
-			return 0, nil, err
-		}
+	if err := r.decodeOptional(&body); err != nil {
+		return 0, nil, err
 	}
 	skip := connectstatus.Skip{All: body.All}
 	err := w.withConnector(r, func(c store.Connector, p *prepared) (err error) {

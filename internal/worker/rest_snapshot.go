@@ -39,10 +39,8 @@ type SnapshotRequest struct {
 
 func (w *Worker) postSnapshot(r request) (int, any, error) {
 	var body SnapshotRequest
-	if r.ContentLength != 0 {
-		if err := r.decode(&body); err != nil {
-			return 0, nil, err
-		}
+	if err := r.decodeOptional(&body); err != nil {
+		return 0, nil, err
 	}
 	response, err := w.sendRequest(r, store.TaskRequest{Kind: store.SnapshotRequest, Tables: body.Tables})
 	return http.StatusAccepted, response, err
@@ -57,12 +55,6 @@ func (w *Worker) postStarts(r request) (int, any, error) {
 	}
 	response, err := w.sendRequest(r, store.TaskRequest{Kind: store.StartRequest, Tables: body.Tables})
 	return http.StatusAccepted, response, err
-}
-
-func rejectJavaSnapshot(r request) (int, any, error) {
-	return 0, nil, reject(http.StatusBadRequest,
-		"connector %s runs on Kafka Connect, which has no such request; send it an execute-snapshot signal, "+
-			"or move it with `ottla connect move`", r.PathValue("name"))
 }
 
 // sendRequest passes a request to the task of the connector that the path names, and returns its response.

@@ -18,13 +18,10 @@ import (
 // existing tables.
 
 func (w *Worker) tableEndpoints() map[string]endpoint {
-	rejectJava := func(r request) (int, any, error) {
-		return 0, nil, reject(http.StatusBadRequest, "connector %s runs on Kafka Connect, which does not know its "+
-			"tables; move it with `ottla connect move`", r.PathValue("name"))
-	}
+	java := rejectJava("does not know its tables")
 	return map[string]endpoint{
-		"GET":  w.either(w.getCapturedTables, rejectJava),
-		"POST": w.either(w.postTables, rejectJava),
+		"GET":  w.either(w.getCapturedTables, java),
+		"POST": w.either(w.postTables, java),
 	}
 }
 

@@ -35,14 +35,11 @@ type verifyOptions struct {
 }
 
 func (w *Worker) verifyEndpoints() map[string]endpoint {
-	rejectJava := func(r request) (int, any, error) {
-		return 0, nil, reject(http.StatusBadRequest, "connector %s runs on Kafka Connect, which cannot verify it; "+
-			"move it with `ottla connect move`", r.PathValue("name"))
-	}
+	java := rejectJava("cannot verify it")
 	return map[string]endpoint{
-		"GET":    w.either(w.getVerify, rejectJava),
-		"POST":   w.either(w.postVerify, rejectJava),
-		"DELETE": w.either(w.deleteVerify, rejectJava),
+		"GET":    w.either(w.getVerify, java),
+		"POST":   w.either(w.postVerify, java),
+		"DELETE": w.either(w.deleteVerify, java),
 	}
 }
 
@@ -101,10 +98,8 @@ func (w *Worker) deleteVerify(r request) (int, any, error) {
 
 func (w *Worker) postVerify(r request) (int, any, error) {
 	var body VerifyRequest
-	if r.ContentLength != 0 {
-		if err := r.decode(&body); err != nil {
-			return 0, nil, err
-		}
+	if err := r.decodeOptional(&body); err != nil {
+		return 0, nil, err
 	}
 	c, earlier, err := w.settledVerifications(r)
 	if err != nil {

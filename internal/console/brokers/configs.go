@@ -13,6 +13,7 @@ import (
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
 	kafkaconfig "ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/sys/ptr"
 	"ottla.dev/ottla/internal/text/secret"
 )
 
@@ -36,8 +37,6 @@ func readConfigs(r *web.Request, id int32) (configs []config, err error) {
 	return configs, nil
 }
 
-func orEmpty(s *string) string { return *cmp.Or(s, new(string)) }
-
 func (c config) source() string {
 	return cmp.Or(map[kmsg.ConfigSource]string{
 		kmsg.ConfigSourceDynamicBrokerConfig:        "Broker",
@@ -53,7 +52,7 @@ func (c config) doc() ui.Node {
 		"<p>", " ", "</p>", " ", "<br>", " ",
 		"<ul>", " ", "</ul>", " ", "<li>", " ", "</li>", " ",
 	)
-	return ui.Prose(tags.Replace(orEmpty(c.Documentation)))
+	return ui.Prose(tags.Replace(ptr.Deref(c.Documentation)))
 }
 
 func (c config) show(value *string) ui.Node {
@@ -128,7 +127,7 @@ func configCrumbs(id string) []ui.Ref {
 
 func configForm(r *web.Request) (*ui.Form, error) {
 	_, c, err := namedConfig(r)
-	value := ui.Field{Name: "value", Label: "Value", Value: secret.Mask(orEmpty(c.Value)), Help: c.doc()}
+	value := ui.Field{Name: "value", Label: "Value", Value: secret.Mask(ptr.Deref(c.Value)), Help: c.doc()}
 	if c.IsSensitive {
 		value.Type = "password"
 	}
@@ -197,7 +196,8 @@ func planConfig(r *web.Request) (*web.Plan, error) {
 			err := admin.AlterConfigsOf(r.Ctx, r.Kafka, admin.AlterOptions{}, resource, change)
 			r.Settle(func() bool {
 				_, now, unread := namedConfig(r)
-				return err != nil || unread != nil || now.Source != c.Source || orEmpty(now.Value) != orEmpty(c.Value)
+				return err != nil || unread != nil || now.Source != c.Source ||
+					ptr.Deref(now.Value) != ptr.Deref(c.Value)
 			})
 			return err
 		},

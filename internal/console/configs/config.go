@@ -11,6 +11,7 @@ import (
 
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/console/ui"
+	"ottla.dev/ottla/internal/sys/ptr"
 )
 
 type config admin.ConfigEntry
@@ -30,8 +31,6 @@ func (c config) source() string {
 	}[c.Source], "Default")
 }
 
-func text(s *string) string { return *cmp.Or(s, new(string)) }
-
 // doc returns the broker's explanation. That of Apache Kafka contains HTML tags, which are left out.
 func (c config) doc() string {
 	return strings.NewReplacer(
@@ -40,7 +39,7 @@ func (c config) doc() string {
 		"<b>", "", "</b>", "", "<i>", "", "</i>", "",
 		"<ul>", " ", "</ul>", " ", "<li>", " ", "</li>", " ",
 		`<a href="#compaction">`, "", "</a>", "",
-	).Replace(text(c.Documentation))
+	).Replace(ptr.Deref(c.Documentation))
 }
 
 // configValue shows a value, and what a number of milliseconds or bytes means.

@@ -18,6 +18,7 @@ import (
 	"ottla.dev/ottla/internal/console/ui"
 	"ottla.dev/ottla/internal/console/web"
 	kafkaconfig "ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/sys/ptr"
 )
 
 // Editor serves one request for the configs of a topic or a group.
@@ -71,7 +72,7 @@ func (e Editor) Table(denied string) ui.Node {
 				Compare: ui.By(func(c config) string { return c.Name }),
 				Cell:    func(c config) ui.Node { return ui.Mono(c.Name) },
 			},
-			{Title: "Value", Cell: func(c config) ui.Node { return configValue(c.Name, text(c.Value)) }},
+			{Title: "Value", Cell: func(c config) ui.Node { return configValue(c.Name, ptr.Deref(c.Value)) }},
 			{Title: "Source", Wide: true, Compare: ui.By(config.source), Cell: func(c config) ui.Node {
 				if c.own() {
 					return ui.Badge(ui.Info, c.source())
@@ -113,7 +114,7 @@ func (e Editor) Form() (*ui.Form, error) {
 	f := &ui.Form{
 		Title:  "Edit " + c.Name,
 		Crumbs: e.crumbs(),
-		Fields: []ui.Field{{Name: "value", Label: "Value", Value: text(c.Value), Help: ui.Prose(c.doc())}},
+		Fields: []ui.Field{{Name: "value", Label: "Value", Value: ptr.Deref(c.Value), Help: ui.Prose(c.doc())}},
 	}
 	if c.own() {
 		f.Fields = append(f.Fields, ui.Field{
@@ -147,7 +148,7 @@ func (e Editor) Plan() (*web.Plan, kadm.AlterConfig, error) {
 			if inherited.Name == c.Name {
 				origin = " by default"
 			}
-			after = []ui.Node{configValue(inherited.Name, text(inherited.Value)), ui.Muted(origin)}
+			after = []ui.Node{configValue(inherited.Name, ptr.Deref(inherited.Value)), ui.Muted(origin)}
 		}
 	}
 
@@ -161,7 +162,7 @@ func (e Editor) Plan() (*web.Plan, kadm.AlterConfig, error) {
 		Crumbs:  e.crumbs(),
 		Button:  "Change config",
 		Done:    "Changed " + c.Name + ".",
-		Preview: ui.Facts("Before", configValue(c.Name, text(c.Value)), "After", after),
+		Preview: ui.Facts("Before", configValue(c.Name, ptr.Deref(c.Value)), "After", after),
 		Apply: func() error {
 			err := admin.AlterConfigsOf(r.Ctx, r.Kafka, admin.AlterOptions{}, e.Resource, change)
 			r.Settle(func() bool {
@@ -172,7 +173,7 @@ func (e Editor) Plan() (*web.Plan, kadm.AlterConfig, error) {
 				if change.Value == nil {
 					return !now.own()
 				}
-				return now.own() && text(now.Value) == value
+				return now.own() && ptr.Deref(now.Value) == value
 			})
 			return err
 		},

@@ -89,7 +89,7 @@ func lastRecord(millis int64) ui.Node {
 
 func (c *Connector) actions(r *web.Request) ui.Node {
 	path := ui.Path("connectors", c.Name)
-	why := denied(r)
+	why := r.DeniedInService()
 	state := c.Connector.State
 	post := func(label, icon, action string) ui.Node {
 		return ui.Button{Label: label, Icon: icon, Post: true, Href: path + "/do/" + action, Disabled: why}
@@ -157,7 +157,7 @@ func statusTab(r *web.Request, c *Connector) ui.Node {
 		used = ui.Muted("None so far")
 	}
 
-	why := denied(r)
+	why := r.DeniedInService()
 	return []ui.Node{
 		notices,
 		ui.Grid(
@@ -250,7 +250,7 @@ func offsetsTab(r *web.Request, c *Connector) ui.Node {
 		Label:    "Reset offsets",
 		Danger:   true,
 		Href:     ui.Path("connectors", c.Name, "reset"),
-		Disabled: denied(r),
+		Disabled: r.DeniedInService(),
 	}
 	if reset.Disabled == "" && c.Connector.State != "STOPPED" {
 		reset.Disabled = "Stop the connector first"

@@ -18,8 +18,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/console/inventory"
@@ -60,15 +58,6 @@ func Section() web.Section {
 }
 
 func crumbs(name ...string) []ui.Ref { return ui.Crumbs("Connectors", "connectors", name...) }
-
-// denied returns why the user cannot change connectors. Without a login, the worker gets other
-// credentials than the brokers, so the rights in the cluster tell nothing.
-func denied(r *web.Request) string {
-	if r.User == "" {
-		return r.DeniedIfReadOnly()
-	}
-	return r.Denied(kmsg.ACLOperationAlter)
-}
 
 // Connector is the status of a connector.
 type Connector struct {
@@ -218,7 +207,7 @@ func list(r *web.Request) (*ui.Page, error) {
 			Icon:     "plus",
 			Primary:  true,
 			Href:     "/new/connector",
-			Disabled: denied(r),
+			Disabled: r.DeniedInService(),
 		},
 		Body: []ui.Node{javaNotice(r, "The state of Java connectors is unknown."), ui.Table[row]{
 			Label: "connectors",

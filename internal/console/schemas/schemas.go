@@ -21,7 +21,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sync/errgroup"
 
 	"ottla.dev/ottla/internal/client/restclient"
@@ -235,15 +234,6 @@ func latestVersions(r *web.Request, subjects []string) map[string]version {
 	return latest
 }
 
-// deniedAlter returns why the user cannot delete or configure subjects. Without a login, the
-// registry gets other credentials than the brokers, so the rights in the cluster tell nothing.
-func deniedAlter(r *web.Request) string {
-	if r.User == "" {
-		return r.DeniedIfReadOnly()
-	}
-	return r.Denied(kmsg.ACLOperationAlter)
-}
-
 func show(r *web.Request) (*ui.Page, error) {
 	subject := r.Name("subject")
 	path := ui.Path("schemas", r.Name("subject"))
@@ -264,14 +254,15 @@ func show(r *web.Request) (*ui.Page, error) {
 		level.Note = ui.If(!own, "default")
 	}
 	cluster, _ := inventory.Topics(r) // only for a link
+	denied := r.DeniedInService()
 	return &ui.Page{
 		Title:  subject,
 		Crumbs: crumbs(),
 		Badges: ui.Badge(ui.Neutral, v.format()),
 		Actions: []ui.Node{
 			ui.Button{Label: "New version", Icon: "plus", Href: path + "/register", Disabled: r.DeniedIfReadOnly()},
-			ui.Button{Label: "Set compatibility", Href: path + "/compatibility", Disabled: deniedAlter(r)},
-			ui.Button{Label: "Delete", Icon: "trash", Danger: true, Href: path + "/delete", Disabled: deniedAlter(r)},
+			ui.Button{Label: "Set compatibility", Href: path + "/compatibility", Disabled: denied},
+			ui.Button{Label: "Delete", Icon: "trash", Danger: true, Href: path + "/delete", Disabled: denied},
 		},
 		Figures: []ui.Figure{
 			{Label: "Version", Value: v.Version, Note: "of " + ui.Count(len(numbers), "version", "versions")},
@@ -321,7 +312,7 @@ func versionBody(r *web.Request, subject string, v version, numbers []int) ui.No
 			Small:    true,
 			Danger:   true,
 			Href:     fmt.Sprintf("%s?version=%d", ui.Path("schemas", subject, "delete"), v.Version),
-			Disabled: deniedAlter(r),
+			Disabled: r.DeniedInService(),
 		}),
 	}
 	return []ui.Node{

@@ -292,6 +292,24 @@ func aclCommand(r *web.Request, verb string, all []acl.Binding) string {
 	return r.Command(args...)
 }
 
+// createACLs creates at least one ACL, and waits until the brokers list the last.
+func createACLs(r *web.Request, all ...acl.Binding) error {
+	_, err := r.Admin.CreateACLs(r.Ctx, all)
+	if err == nil {
+		settleACL(r, all[len(all)-1], true)
+	}
+	return err
+}
+
+// deleteACLs deletes at least one ACL, and waits until the brokers no longer list the last.
+func deleteACLs(r *web.Request, all ...acl.Binding) error {
+	_, err := r.Admin.DeleteACLs(r.Ctx, all)
+	if err == nil {
+		settleACL(r, all[len(all)-1], false)
+	}
+	return err
+}
+
 // settleACL waits until the brokers list an ACL, or no longer do.
 func settleACL(r *web.Request, b acl.Binding, listed bool) {
 	r.Settle(func() bool {
@@ -334,13 +352,7 @@ func planAddACLs(r *web.Request) (*web.Plan, error) {
 			findingNotices(r, aclcheck.Change{Added: add}),
 			describe(add),
 		},
-		Apply: func() error {
-			_, err := r.Admin.CreateACLs(r.Ctx, add)
-			if err == nil {
-				settleACL(r, add[len(add)-1], true)
-			}
-			return err
-		},
+		Apply: func() error { return createACLs(r, add...) },
 	}, nil
 }
 
@@ -368,12 +380,6 @@ func planDeleteACL(r *web.Request) (*web.Plan, error) {
 		Preview: []ui.Node{
 			ui.Notice(ui.Warn, effect), findingNotices(r, aclcheck.Change{Removed: remove}), describe(remove),
 		},
-		Apply: func() error {
-			_, err := r.Admin.DeleteACLs(r.Ctx, remove)
-			if err == nil {
-				settleACL(r, remove[0], false)
-			}
-			return err
-		},
+		Apply: func() error { return deleteACLs(r, remove...) },
 	}, nil
 }

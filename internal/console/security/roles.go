@@ -199,13 +199,7 @@ func planAddMember(r *web.Request) (*web.Plan, error) {
 			findingNotices(r, aclcheck.Change{Added: []acl.Binding{b}}),
 			ui.Facts("Rights of the role", rightsOf(role)),
 		},
-		Apply: func() error {
-			_, err := r.Admin.CreateACLs(r.Ctx, []acl.Binding{b})
-			if err == nil {
-				settleACL(r, b, true)
-			}
-			return err
-		},
+		Apply: func() error { return createACLs(r, b) },
 	}, nil
 }
 
@@ -230,13 +224,7 @@ func planRemoveMember(r *web.Request) (*web.Plan, error) {
 			findingNotices(r, aclcheck.Change{Removed: []acl.Binding{b}}),
 			ui.Facts("Rights of the role", rightsOf(role)),
 		},
-		Apply: func() error {
-			_, err := r.Admin.DeleteACLs(r.Ctx, []acl.Binding{b})
-			if err == nil {
-				settleACL(r, b, false)
-			}
-			return err
-		},
+		Apply: func() error { return deleteACLs(r, b) },
 	}, nil
 }
 
@@ -262,12 +250,6 @@ func planDeleteRole(r *web.Request) (*web.Plan, error) {
 			findingNotices(r, aclcheck.Change{Removed: gone}),
 			ui.Facts("Rights of the role", rightsOf(role)),
 		},
-		Apply: func() error {
-			_, err := r.Admin.DeleteACLs(r.Ctx, gone)
-			if err == nil {
-				settleACL(r, gone[len(gone)-1], false)
-			}
-			return err
-		},
+		Apply: func() error { return deleteACLs(r, gone...) },
 	}, nil
 }

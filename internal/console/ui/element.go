@@ -13,6 +13,7 @@ package ui
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"html"
 	"net/url"
@@ -35,10 +36,7 @@ type Element struct {
 // The tag defaults to div. Children of type Attr are its attributes.
 func E(selector string, children ...Node) *Element {
 	tag, class, _ := strings.Cut(selector, ".")
-	if tag == "" {
-		tag = "div"
-	}
-	return &Element{tag, strings.ReplaceAll(class, ".", " "), children}
+	return &Element{cmp.Or(tag, "div"), strings.ReplaceAll(class, ".", " "), children}
 }
 
 // Add appends children or attributes, and returns e.

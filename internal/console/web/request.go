@@ -152,6 +152,15 @@ func (r *Request) clusterOperations() ([]kmsg.ACLOperation, error) {
 	})
 }
 
+// DeniedInService is like Denied, for a change that requires Alter in the Connect worker or the schema registry.
+// Without a login, those get other credentials than the brokers, so the rights in the cluster tell nothing.
+func (r *Request) DeniedInService() string {
+	if r.User == "" {
+		return r.DeniedIfReadOnly()
+	}
+	return r.Denied(kmsg.ACLOperationAlter)
+}
+
 // DeniedIfReadOnly is like Denied, for a change whose required right depends on what the user enters.
 func (r *Request) DeniedIfReadOnly() string {
 	if r.ReadOnly {

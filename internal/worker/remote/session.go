@@ -2,6 +2,7 @@ package remote
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -230,9 +231,7 @@ func (s *Session) Present(ctx context.Context, info Info, status connectstatus.S
 	status.Name = info.Name
 	status.Type = info.Type
 	status.Runtime = connectstatus.Java
-	if status.Connector.State == "" {
-		status.Connector.State = store.Unassigned
-	}
+	status.Connector.State = cmp.Or(status.Connector.State, store.Unassigned)
 	status.Connector.Trace = s.Redact(ctx, info.Config, status.Connector.Trace)
 	status.Tasks = append([]connectstatus.TaskStatus{}, status.Tasks...)
 	for i, task := range status.Tasks {

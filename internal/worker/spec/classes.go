@@ -58,8 +58,7 @@ func NeedsJava(plugins connect.Plugins, props map[string]string) string {
 		default:
 			_, err = Find(plugins.Converters, class.Name)
 		}
-		var missing NotFoundError
-		if errors.As(err, &missing) {
+		if missing, ok := errors.AsType[NotFoundError](err); ok {
 			return fmt.Sprintf("%s %.200q is not built in%s", class.Property, class.Name, missing.similar())
 		}
 	}

@@ -3,6 +3,7 @@ package task
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -45,10 +46,7 @@ func (s *sink) lacksEpochs(ctx context.Context) bool {
 	if err != nil || resp.ErrorCode != 0 {
 		return false
 	}
-	for _, api := range resp.ApiKeys {
-		if api.ApiKey == kmsg.OffsetForLeaderEpoch.Int16() {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(resp.ApiKeys, func(api kmsg.ApiVersionsResponseApiKey) bool {
+		return api.ApiKey == kmsg.OffsetForLeaderEpoch.Int16()
+	})
 }
