@@ -17,17 +17,13 @@ import (
 const accessYesUsage = "do not ask for confirmation after a warning"
 
 func newACL(h command.Host) *cobra.Command {
-	c := new(command.Cluster)
-	cmd := command.Group(&cobra.Command{
+	return command.ClusterGroup(h, &cobra.Command{
 		Use:   "acl",
 		Short: "Manage ACLs and explain authorization results",
 		Long: "Adds, lists and removes ACLs, and explains why an operation is allowed or denied.\n\n" +
 			"Operations: read, write, create, delete, alter, describe, cluster-action, describe-configs,\n" +
 			"alter-configs, idempotent-write, create-tokens, describe-tokens, two-phase-commit, all.",
-	})
-	c.AddFlags(cmd)
-	cmd.AddCommand(newACLAdd(h, c), newACLList(h, c), newACLRemove(h, c), newACLExplain(h, c))
-	return cmd
+	}, newACLAdd, newACLList, newACLRemove, newACLExplain)
 }
 
 // resources holds the flags that select the resources an ACL applies to.
@@ -214,21 +210,19 @@ func newACLList(h command.Host, c *command.Cluster) *cobra.Command {
 		Long: "Lists ACLs. Given a resource, lists the literal, prefixed and wildcard ACLs that match it.\n" +
 			"Columns: principal, host, permission, operation, resource type, pattern type, resource name.",
 		Args: command.Arguments(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
-				all, err := a.ListACLs(ctx)
-				if err != nil {
-					return err
-				}
-				all = slices.DeleteFunc(all, func(b acl.Binding) bool { return !wanted(&b, of.bindings(), who) })
-				var items []aclListed
-				for i := range all {
-					items = append(items, newACLListed(&all[i]))
-				}
-				warnIfRolesOff(ctx, h, a, all)
-				return f.Print(h.Out, items)
-			})
-		},
+		RunE: c.RunAdmin(func(ctx context.Context, a *admin.Client, _ []string) error {
+			all, err := a.ListACLs(ctx)
+			if err != nil {
+				return err
+			}
+			all = slices.DeleteFunc(all, func(b acl.Binding) bool { return !wanted(&b, of.bindings(), who) })
+			var items []aclListed
+			for i := range all {
+				items = append(items, newACLListed(&all[i]))
+			}
+			warnIfRolesOff(ctx, h, a, all)
+			return f.Print(h.Out, items)
+		}),
 	}
 	of.flags(cmd)
 	cmd.Flags().StringVar(&who, "principal", "", "list only the ACLs of this principal, as `Type:name`")

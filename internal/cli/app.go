@@ -225,7 +225,7 @@ func (c *appCommand) settings(ctx context.Context, bindings []acl.Binding) (comm
 	own := c.cluster.Resolved().Props
 	s := command.ClientSettings{
 		Servers:   c.cluster.Servers,
-		Protocol:  strings.ToUpper(cmp.Or(own["security.protocol"], "PLAINTEXT")),
+		Protocol:  securityProtocol(own),
 		Mechanism: strings.ToUpper(own["sasl.mechanism"]),
 		User:      c.name,
 		Password:  rand.Text(),

@@ -15,11 +15,7 @@ import (
 )
 
 func newBroker(h command.Host) *cobra.Command {
-	c := new(command.Cluster)
-	cmd := command.Group(&cobra.Command{Use: "broker", Short: "List, describe and unregister brokers"})
-	c.AddFlags(cmd)
-	cmd.AddCommand(newBrokerList(h, c), newBrokerDescribe(h, c), newBrokerUnregister(h, c))
-	return cmd
+	return command.ClusterGroup(h, &cobra.Command{Use: "broker", Short: "List, describe and unregister brokers"}, newBrokerList, newBrokerDescribe, newBrokerUnregister)
 }
 
 func newBrokerList(h command.Host, c *command.Cluster) *cobra.Command {
@@ -128,10 +124,10 @@ func newBrokerUnregister(h command.Host, c *command.Cluster) *cobra.Command {
 					return fmt.Errorf("broker %d is running; stop it first", b.ID)
 				}
 				if orphans := s.OrphansWithout(b.ID); b.Replicas > 0 && orphans != nil {
-					command.Warning(h.Err, "broker %d still has %s; afterwards, %v",
+					h.Warn("broker %d still has %s; afterwards, %v",
 						b.ID, human.Count(b.Replicas, "replica", "replicas"), orphans)
 				} else if b.Replicas > 0 {
-					command.Warning(h.Err, "broker %d still has %s; `ottla cluster rebalance` replaces them afterwards",
+					h.Warn("broker %d still has %s; `ottla cluster rebalance` replaces them afterwards",
 						b.ID, human.Count(b.Replicas, "replica", "replicas"))
 				}
 				if !execute {

@@ -52,7 +52,7 @@ With -o json the cluster is one object.`,
 				status.DirMoves, dirsErr = a.DirMoves(ctx)
 				for _, err := range []error{cmp.Or(s.ReassignmentsErr, dirsErr), s.TasksErr} {
 					if err != nil {
-						command.Warning(h.Err, "%v", err)
+						h.Warn("%v", err)
 					}
 				}
 				return f.Print(h.Out, []admin.Status{status})

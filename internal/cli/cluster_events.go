@@ -71,7 +71,7 @@ func newClusterEvents(h command.Host, c *command.Cluster) *cobra.Command {
 					return err
 				}
 				for _, why := range missing {
-					command.Warning(h.Err, "%v", why)
+					h.Warn("%v", why)
 				}
 				rows := []eventRow{}
 				for _, e := range all {

@@ -24,15 +24,13 @@ func newClusterFeature(h command.Host, c *command.Cluster) *cobra.Command {
 		Long: "Lists the features. Columns: name, the cluster's level, the lowest and highest level that one of\n" +
 			"the brokers supports, and the name of the level of metadata.version.",
 		Args: command.Arguments(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
-				features, err := a.Features(ctx)
-				if err != nil {
-					return err
-				}
-				return f.Print(h.Out, features)
-			})
-		},
+		RunE: c.RunAdmin(func(ctx context.Context, a *admin.Client, _ []string) error {
+			features, err := a.Features(ctx)
+			if err != nil {
+				return err
+			}
+			return f.Print(h.Out, features)
+		}),
 	}
 	f.AddFlag(list)
 	cmd.AddCommand(list, newFeatureSet(h, c))
@@ -50,32 +48,30 @@ func newFeatureSet(h command.Host, c *command.Cluster) *cobra.Command {
 			"Without --execute, the controller only validates the changes.",
 		Example: "  ottla cluster feature set metadata.version=4.4 group.version=1 --execute",
 		Args:    command.Arguments(1, -1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
-				features, err := a.Features(ctx)
-				if err != nil {
-					return err
-				}
-				changes, err := admin.PlanFeatures(features, args)
-				if err != nil {
-					return err
-				}
-				for _, m := range changes {
-					if m.To < m.From && !downgrade {
-						return fmt.Errorf("%s is at level %d, so level %d is a downgrade; add --downgrade to allow it",
-							m.Name, m.From, m.To)
-					}
-				}
-				if err := a.UpdateFeatures(ctx, changes, !execute); err != nil {
-					return err
-				}
-				err = f.Print(h.Out, changes)
-				if !execute {
-					h.PrintDryRun()
-				}
+		RunE: c.RunAdmin(func(ctx context.Context, a *admin.Client, args []string) error {
+			features, err := a.Features(ctx)
+			if err != nil {
 				return err
-			})
-		},
+			}
+			changes, err := admin.PlanFeatures(features, args)
+			if err != nil {
+				return err
+			}
+			for _, m := range changes {
+				if m.To < m.From && !downgrade {
+					return fmt.Errorf("%s is at level %d, so level %d is a downgrade; add --downgrade to allow it",
+						m.Name, m.From, m.To)
+				}
+			}
+			if err := a.UpdateFeatures(ctx, changes, !execute); err != nil {
+				return err
+			}
+			err = f.Print(h.Out, changes)
+			if !execute {
+				h.PrintDryRun()
+			}
+			return err
+		}),
 	}
 	cmd.Flags().BoolVar(&downgrade, "downgrade", false, "allow lower levels, if no metadata is lost")
 	command.ExecuteFlag(cmd, &execute)

@@ -92,7 +92,7 @@ func printParts(h command.Host, f command.Output, s *admin.Cluster) error {
 		return err
 	}
 	if len(rows) == 0 {
-		command.Warning(h.Err, "no node lists its components; Apache Kafka does not")
+		h.Warn("no node lists its components; Apache Kafka does not")
 	}
 	for _, p := range health.ProblemsWithoutParts(s) {
 		fmt.Fprintf(h.Err, "%s: %s\n", p.Level, output.Escape(p.String()))

@@ -109,7 +109,7 @@ func printLoadPlan(
 		printMoveSize(h, size, sizeErr)
 	}
 	for _, text := range plan.Warnings {
-		command.Warning(h.Err, "%s", text)
+		h.Warn("%s", text)
 	}
 	return nil
 }

@@ -148,10 +148,10 @@ func rebalance(ctx context.Context, h command.Host, a *admin.Client, f moveFlags
 		fmt.Fprintln(h.Err, cannotMove(plan.Stuck))
 	}
 	if plan.Orphans != nil && (!f.execute || f.detach || plan.Task != admin.Fill) { // likewise
-		command.Warning(h.Err, "%v", plan.Orphans)
+		h.Warn("%v", plan.Orphans)
 	}
 	for _, text := range plan.Warnings {
-		command.Warning(h.Err, "%s", text)
+		h.Warn("%s", text)
 	}
 	if !f.execute {
 		h.PrintDryRun()
@@ -197,7 +197,7 @@ func printMoves(ctx context.Context, h command.Host, a *admin.Client, f command.
 func printMoveSize(h command.Host, size admin.MoveBytes, sizeErr error) {
 	switch {
 	case sizeErr != nil:
-		command.Warning(h.Err, "the size of the moves is unknown: %v", sizeErr)
+		h.Warn("the size of the moves is unknown: %v", sizeErr)
 	case size.Remote > 0:
 		fmt.Fprintf(h.Err, "the new replicas copy %s, and leave %s in the object store\n",
 			output.Bytes(size.Copied), output.Bytes(size.Remote))

@@ -181,14 +181,14 @@ func (f *reassignFlags) run(
 		return err
 	}
 	if brokers := s.Rebalancing(); f.spec.Cancel && len(brokers) > 0 {
-		command.Warning(h.Err, "the rebalance of broker %s can start further moves; "+
+		h.Warn("the rebalance of broker %s can start further moves; "+
 			"`ottla cluster rebalance --cancel --execute` ends it", human.IDs(brokers))
 	}
 	if plan.DirBytes > 0 {
 		fmt.Fprintf(h.Err, "the moves between log directories copy %s\n", output.Bytes(plan.DirBytes))
 	}
 	for _, text := range plan.Warnings {
-		command.Warning(h.Err, "%s", text)
+		h.Warn("%s", text)
 	}
 	if !f.execute {
 		h.PrintDryRun()
@@ -197,7 +197,7 @@ func (f *reassignFlags) run(
 	if f.throttle > 0 {
 		defer func() {
 			if err := a.RemoveThrottle(context.WithoutCancel(ctx), plan); err != nil {
-				command.Warning(h.Err, "%v", err)
+				h.Warn("%v", err)
 			}
 		}()
 		if err := a.SetThrottle(ctx, s, plan, f.throttle); err != nil {

@@ -14,6 +14,7 @@ import (
 
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/sys/ptr"
 	"ottla.dev/ottla/internal/text/human"
@@ -193,7 +194,7 @@ func configured(ctx context.Context, client *kgo.Client, only string) (all []ent
 	if err == nil {
 		err = kerr.ErrorForCode(resp.ErrorCode)
 	}
-	if admin.IsUnsupported(err) { // older clusters have neither this request nor such configs
+	if errclass.Unsupported(err) { // older clusters have neither this request nor such configs
 		return all, nil
 	}
 	if err != nil {

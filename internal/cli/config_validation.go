@@ -41,7 +41,7 @@ func warnOfValidation(
 	}
 	for _, topic := range topics {
 		for _, warning := range cluster.ValidationWarnings(ctx, topic, changed) {
-			command.Warning(h.Err, "topic %s: %s", topic, warning)
+			h.Warn("topic %s: %s", topic, warning)
 		}
 	}
 }

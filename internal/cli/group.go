@@ -19,18 +19,14 @@ import (
 )
 
 func newGroup(h command.Host) *cobra.Command {
-	c := new(command.Cluster)
-	cmd := command.Group(&cobra.Command{
+	return command.ClusterGroup(h, &cobra.Command{
 		Use:   "group",
 		Short: "Manage consumer groups and their offsets",
 		Long: "Inspects and manages consumer groups (classic and KIP-848), share and streams groups, and their offsets.\n\n" +
 			"On a terminal, lists are printed as tables. In a pipe, they are tab-separated lines\nwithout a header. " +
 			"With -o json every line is an object.",
-	})
-	c.AddFlags(cmd)
-	cmd.AddCommand(newGroupList(h, c), newGroupDescribe(h, c), newGroupExplain(h, c), newGroupResetOffsets(h, c),
-		newGroupDeleteOffsets(h, c), newGroupDelete(h, c))
-	return cmd
+	}, newGroupList, newGroupDescribe, newGroupExplain, newGroupResetOffsets,
+		newGroupDeleteOffsets, newGroupDelete)
 }
 
 func newGroupList(h command.Host, c *command.Cluster) *cobra.Command {
@@ -45,18 +41,16 @@ func newGroupList(h command.Host, c *command.Cluster) *cobra.Command {
 A terminal also shows each group's lag in records, in the topics that you may describe. It is -
 for a group without such topics, ? if it is unknown, and starts with >= if a part is unknown.`,
 		Args: command.Arguments(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
-				groups, err := a.ListGroups(ctx)
-				groups = slices.DeleteFunc(groups, func(g admin.ListedGroup) bool {
-					return !oneOf(states, g.State) || !oneOf(kinds, g.Type)
-				})
-				if len(groups) > 0 && f.IsText() && output.IsTerminal(h.Out) {
-					return f.PrintPartial(h.Out, groupRows(ctx, c, h, groups), err)
-				}
-				return f.PrintPartial(h.Out, groups, err)
+		RunE: c.RunAdmin(func(ctx context.Context, a *admin.Client, _ []string) error {
+			groups, err := a.ListGroups(ctx)
+			groups = slices.DeleteFunc(groups, func(g admin.ListedGroup) bool {
+				return !oneOf(states, g.State) || !oneOf(kinds, g.Type)
 			})
-		},
+			if len(groups) > 0 && f.IsText() && output.IsTerminal(h.Out) {
+				return f.PrintPartial(h.Out, groupRows(ctx, c, h, groups), err)
+			}
+			return f.PrintPartial(h.Out, groups, err)
+		}),
 	}
 	cmd.Flags().StringSliceVar(&states, "state", nil,
 		"list only groups in these `states`: Empty, Stable, PreparingRebalance, …")
@@ -83,29 +77,27 @@ func newGroupDelete(h command.Host, c *command.Cluster) *cobra.Command {
 
 		ValidArgsFunction: completeGroups(c, 0),
 
-		RunE: func(cmd *cobra.Command, names []string) error {
-			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
-				if err := h.WarnAndConfirm(ctx, deletion.Groups(ctx, a, names), yes); err != nil {
-					return err
+		RunE: c.RunAdmin(func(ctx context.Context, a *admin.Client, names []string) error {
+			if err := h.WarnAndConfirm(ctx, deletion.Groups(ctx, a, names), yes); err != nil {
+				return err
+			}
+			resp, err := a.DeleteGroups(ctx, names...)
+			if len(resp) == 0 && err != nil {
+				return admin.Unshard(err)
+			}
+			var errs []error
+			for _, r := range resp.Sorted() {
+				switch {
+				case r.Err == nil:
+					fmt.Fprintf(h.Out, "deleted %s\n", r.Group)
+				case lenient && errors.Is(r.Err, kerr.GroupIDNotFound):
+					fmt.Fprintf(h.Out, "%s does not exist\n", r.Group)
+				default:
+					errs = append(errs, admin.GroupError(r.Group, admin.WithMessage(r.Err, r.ErrMessage)))
 				}
-				resp, err := a.DeleteGroups(ctx, names...)
-				if len(resp) == 0 && err != nil {
-					return admin.Unshard(err)
-				}
-				var errs []error
-				for _, r := range resp.Sorted() {
-					switch {
-					case r.Err == nil:
-						fmt.Fprintf(h.Out, "deleted %s\n", r.Group)
-					case lenient && errors.Is(r.Err, kerr.GroupIDNotFound):
-						fmt.Fprintf(h.Out, "%s does not exist\n", r.Group)
-					default:
-						errs = append(errs, admin.GroupError(r.Group, admin.WithMessage(r.Err, r.ErrMessage)))
-					}
-				}
-				return errors.Join(append(errs, err)...)
-			})
-		},
+			}
+			return errors.Join(append(errs, err)...)
+		}),
 	}
 	cmd.Flags().BoolVar(&lenient, "if-exists", false, "do not fail if a group does not exist")
 	command.YesFlag(cmd, &yes)
@@ -133,29 +125,27 @@ With -o json a group is one object.`,
 
 		ValidArgsFunction: completeGroups(c, 0),
 
-		RunE: func(cmd *cobra.Command, names []string) error {
-			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
-				ctx, cancel := context.WithTimeout(ctx, c.Timeout) // one timeout for all arguments
-				defer cancel()
-				var errs []error
-				for _, name := range names {
-					g, err := a.DescribeGroup(ctx, name)
-					if err == nil {
-						if unread := g.LagErr(); unread != nil {
-							command.Warning(h.Err, "group %s: %v", name, unread)
-						}
-						err = f.Print(h.Out, []admin.Group{*g})
-						if uncommitted := explain.Uncommitted(g); uncommitted != "" {
-							command.Warning(h.Err, "group %s: %s", name, uncommitted)
-						}
+		RunE: c.RunAdmin(func(ctx context.Context, a *admin.Client, names []string) error {
+			ctx, cancel := context.WithTimeout(ctx, c.Timeout) // one timeout for all arguments
+			defer cancel()
+			var errs []error
+			for _, name := range names {
+				g, err := a.DescribeGroup(ctx, name)
+				if err == nil {
+					if unread := g.LagErr(); unread != nil {
+						h.Warn("group %s: %v", name, unread)
 					}
-					if err != nil {
-						errs = append(errs, admin.GroupError(name, err))
+					err = f.Print(h.Out, []admin.Group{*g})
+					if uncommitted := explain.Uncommitted(g); uncommitted != "" {
+						h.Warn("group %s: %s", name, uncommitted)
 					}
 				}
-				return errors.Join(errs...)
-			})
-		},
+				if err != nil {
+					errs = append(errs, admin.GroupError(name, err))
+				}
+			}
+			return errors.Join(errs...)
+		}),
 	}
 	f.AddFlag(cmd)
 	return cmd

@@ -37,7 +37,7 @@ func groupRows(ctx context.Context, c *command.Cluster, h command.Host, groups [
 		sample.gap("the lag is", err)
 	}
 	if len(sample.gaps) > 0 {
-		command.Warning(h.Err, "%s", sample.gaps[0])
+		h.Warn("%s", sample.gaps[0])
 	}
 	rows := make([]groupRow, len(groups))
 	for i, g := range groups {

@@ -71,7 +71,7 @@ func newGroupResetOffsets(h command.Host, c *command.Cluster) *cobra.Command {
 	cmd.Flags().StringArrayVar(&f.topics, "topic", nil,
 		"`topic` to reset, optionally with partitions as in orders:0,1 (may be repeated)")
 	cmd.Flags().BoolVar(&f.all, "all-topics", false, "select all topics for which the group has committed offsets")
-	cmd.Flags().BoolVar(&f.execute, "execute", false, "apply the plan instead of only printing it")
+	command.ExecuteFlag(cmd, &f.execute)
 	cmd.Flags().BoolVar(&f.share, "share", false, "create the group as a share group if it does not exist")
 	command.YesFlag(cmd, &f.yes)
 	f.AddFlag(cmd)

@@ -354,8 +354,7 @@ func (c *logCheck) printFindings(dir string, findings []check.Finding, changes [
 				row.Position = &f.Pos
 			}
 			if f.Offset >= 0 {
-				o := int64(f.Offset)
-				row.Offset = &o
+				row.Offset = new(int64(f.Offset))
 			}
 			if err := c.json(row); err != nil {
 				return err

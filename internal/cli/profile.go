@@ -56,7 +56,7 @@ func newProfileAdd(h command.Host) *cobra.Command {
 					return err
 				}
 				for _, w := range read.Warnings {
-					command.Warning(h.Err, "%s", w)
+					h.Warn("%s", w)
 				}
 			}
 			return command.ChangeProfiles(func(all *command.Profiles) error {

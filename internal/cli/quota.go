@@ -13,8 +13,7 @@ import (
 )
 
 func newQuota(h command.Host) *cobra.Command {
-	c := new(command.Cluster)
-	cmd := command.Group(&cobra.Command{
+	return command.ClusterGroup(h, &cobra.Command{
 		Use:   "quota",
 		Short: "Manage quotas of users, client IDs and IP addresses",
 		Long: "Manages the quotas of users, client IDs and IP addresses. The quota types are:\n\n" +
@@ -25,10 +24,7 @@ func newQuota(h command.Host) *cobra.Command {
 			"  connection_creation_rate  connections per second (with --ip)\n\n" +
 			"The most specific quota applies: user with client ID, then user, then client ID. A named\n" +
 			"entity takes precedence over the default.",
-	})
-	c.AddFlags(cmd)
-	cmd.AddCommand(newQuotaList(h, c), newQuotaSet(h, c), newQuotaRemove(h, c))
-	return cmd
+	}, newQuotaList, newQuotaSet, newQuotaRemove)
 }
 
 // quotaOf holds the flags that select a quota entity.
@@ -62,15 +58,13 @@ func newQuotaList(h command.Host, c *command.Cluster) *cobra.Command {
 		Short:   "List quotas",
 		Long:    "Lists quotas. Columns: user, client ID, IP address, quota, value.",
 		Args:    command.Arguments(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
-				items, err := a.ListQuotas(ctx, of.QuotaEntity)
-				if err != nil {
-					return err
-				}
-				return f.Print(h.Out, items)
-			})
-		},
+		RunE: c.RunAdmin(func(ctx context.Context, a *admin.Client, _ []string) error {
+			items, err := a.ListQuotas(ctx, of.QuotaEntity)
+			if err != nil {
+				return err
+			}
+			return f.Print(h.Out, items)
+		}),
 	}
 	of.flags(cmd)
 	f.AddFlag(cmd)

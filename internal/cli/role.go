@@ -17,16 +17,12 @@ import (
 )
 
 func newRole(h command.Host) *cobra.Command {
-	c := new(command.Cluster)
-	cmd := command.Group(&cobra.Command{
+	return command.ClusterGroup(h, &cobra.Command{
 		Use:   "role",
 		Short: "Manage roles, which are groups of users that share ACLs",
 		Long: "Assigns users to roles. The members of the role NAME have the rights of the principal Group:NAME,\n" +
 			"which 'ottla acl add' grants. Roles need ottla.acl.groups.enable=true.",
-	})
-	c.AddFlags(cmd)
-	cmd.AddCommand(newRoleAdd(h, c), newRoleList(h, c), newRoleRemove(h, c), newRoleDelete(h, c))
-	return cmd
+	}, newRoleAdd, newRoleList, newRoleRemove, newRoleDelete)
 }
 
 // warnIfRolesOff warns if some of the ACLs define roles, and the cluster may ignore them.
@@ -172,30 +168,28 @@ func newRoleList(h command.Host, c *command.Cluster) *cobra.Command {
 			"OAuth tokens are not listed, because the cluster does not store them.",
 		Example: "  ottla role list --user alice",
 		Args:    command.Arguments(0, 1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
-				all, err := a.ListACLs(ctx)
+		RunE: c.RunAdmin(func(ctx context.Context, a *admin.Client, args []string) error {
+			all, err := a.ListACLs(ctx)
+			if err != nil {
+				return err
+			}
+			roles := admin.RolesIn(all)
+			if len(args) > 0 {
+				role, err := admin.FindRole(all, args[0])
 				if err != nil {
 					return err
 				}
-				roles := admin.RolesIn(all)
-				if len(args) > 0 {
-					role, err := admin.FindRole(all, args[0])
-					if err != nil {
-						return err
-					}
-					roles = []admin.Role{role}
+				roles = []admin.Role{role}
+			}
+			var items []roleListed
+			for _, role := range roles {
+				if user == "" || slices.Contains(role.Members, admin.UserPrincipal(user)) {
+					items = append(items, newRoleListed(role))
 				}
-				var items []roleListed
-				for _, role := range roles {
-					if user == "" || slices.Contains(role.Members, admin.UserPrincipal(user)) {
-						items = append(items, newRoleListed(role))
-					}
-				}
-				warnIfRolesOff(ctx, h, a, all)
-				return f.Print(h.Out, items)
-			})
-		},
+			}
+			warnIfRolesOff(ctx, h, a, all)
+			return f.Print(h.Out, items)
+		}),
 	}
 	cmd.Flags().StringVar(&user, "user", "", "list only the roles that the user with this `name` is assigned to")
 	f.AddFlag(cmd)

@@ -21,31 +21,29 @@ func newRoleDelete(h command.Host, c *command.Cluster) *cobra.Command {
 			"whose OAuth tokens name the role. At a terminal, the command first asks for confirmation.",
 		Example: "  ottla role delete analysts",
 		Args:    command.Arguments(1, 1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
-				all, err := a.ListACLs(ctx)
-				if err != nil {
-					return err
-				}
-				role, err := admin.FindRole(all, args[0])
-				if err != nil {
-					return err
-				}
-				h.WarnOf("", aclcheck.Find(ctx, a, aclcheck.Change{Removed: role.ACLs()}))
-				if err := h.WarnAndConfirm(ctx, []string{role.DeletionWarning()}, yes); err != nil {
-					return err
-				}
-				removed, err := a.DeleteACLs(ctx, role.ACLs())
-				for _, b := range removed {
-					if _, isMembership := b.MemberOf(); isMembership {
-						fmt.Fprintf(h.Out, "removed %s from %s\n", output.Escape(b.Principal), role.Name)
-					} else {
-						fmt.Fprintf(h.Out, "removed: %s\n", b.String())
-					}
-				}
+		RunE: c.RunAdmin(func(ctx context.Context, a *admin.Client, args []string) error {
+			all, err := a.ListACLs(ctx)
+			if err != nil {
 				return err
-			})
-		},
+			}
+			role, err := admin.FindRole(all, args[0])
+			if err != nil {
+				return err
+			}
+			h.WarnOf("", aclcheck.Find(ctx, a, aclcheck.Change{Removed: role.ACLs()}))
+			if err := h.WarnAndConfirm(ctx, []string{role.DeletionWarning()}, yes); err != nil {
+				return err
+			}
+			removed, err := a.DeleteACLs(ctx, role.ACLs())
+			for _, b := range removed {
+				if _, isMembership := b.MemberOf(); isMembership {
+					fmt.Fprintf(h.Out, "removed %s from %s\n", output.Escape(b.Principal), role.Name)
+				} else {
+					fmt.Fprintf(h.Out, "removed: %s\n", b.String())
+				}
+			}
+			return err
+		}),
 	}
 	command.YesFlag(cmd, &yes)
 	return cmd

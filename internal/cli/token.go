@@ -20,18 +20,14 @@ import (
 )
 
 func newToken(h command.Host) *cobra.Command {
-	c := new(command.Cluster)
-	cmd := command.Group(&cobra.Command{
+	return command.ClusterGroup(h, &cobra.Command{
 		Use:   "token",
 		Short: "Create, list, renew and expire delegation tokens",
 		Long: "Creates, lists, renews and expires delegation tokens. A token lets a client authenticate as\n" +
 			"its owner without the owner's password: it uses SCRAM with the token ID as username, the HMAC\n" +
 			"as password, and tokenauth=\"true\". These commands require an authenticated connection\n" +
 			"(--command-config) that does not itself use a token.",
-	})
-	c.AddFlags(cmd)
-	cmd.AddCommand(newTokenCreate(h, c), newTokenList(h, c), newTokenRenew(h, c), newTokenExpire(h, c))
-	return cmd
+	}, newTokenCreate, newTokenList, newTokenRenew, newTokenExpire)
 }
 
 // tokenListed is a delegation token in the output. The HMAC is a secret, but it is printed because

@@ -99,7 +99,7 @@ func (t *top) run(ctx context.Context, h command.Host) error {
 			}
 		}
 		for _, gap := range now.gaps {
-			command.Warning(h.Err, "%s", gap)
+			h.Warn("%s", gap)
 		}
 		return t.form.Print(h.Out, []topView{t.view(now, before)})
 	}
@@ -336,8 +336,7 @@ func per[T ~float64, N int64 | float64](n N, over time.Duration) *T {
 	if over <= 0 {
 		return nil
 	}
-	v := T(float64(n) / over.Seconds())
-	return &v
+	return new(T(float64(n) / over.Seconds()))
 }
 
 // growth computes the changes between two samples.

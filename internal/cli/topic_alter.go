@@ -163,7 +163,7 @@ func newTopicDeleteRecords(h command.Host, c *command.Cluster) *cobra.Command {
 			if before == "" {
 				return command.UsageErrorf("--before is required: it specifies the first record to keep")
 			}
-			selection, err := parseSelection(args, false)
+			selection, err := admin.ParseSelection(args)
 			if err != nil {
 				return err
 			}

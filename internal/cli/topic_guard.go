@@ -64,7 +64,7 @@ func (g *topicGuard) check(
 		}
 	}
 	for _, risk := range risks {
-		command.Warning(h.Err, "%s", risk)
+		h.Warn("%s", risk)
 	}
 	harmful := len(risks) > 0
 	for _, topic := range topics {

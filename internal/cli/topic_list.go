@@ -74,7 +74,7 @@ func (l topicLister) list(ctx context.Context, client *kgo.Client, withInternal 
 	items := []topicListed{}
 	for _, t := range topics.Sorted() {
 		if t.Err != nil {
-			command.Warning(l.host.Err, "topic %s: %v", t.Topic, t.Err)
+			l.host.Warn("topic %s: %v", t.Topic, t.Err)
 		}
 		// A pipe gets the topics of the services, as in Kafka. The registry's ID topic has no counterpart there, and
 		// scripts do not expect it.

@@ -44,7 +44,7 @@ func newTopicUndelete(h command.Host, c *command.Cluster) *cobra.Command {
 					return withUndeleteSteps(ctx, c.Admin(client), req, err)
 				}
 				for _, text := range resp.Warnings {
-					command.Warning(h.Err, "%s", text)
+					h.Warn("%s", text)
 				}
 				fmt.Fprintf(h.Out, "undeleted %s: %s, id %s\n",
 					resp.Name, human.Count(resp.Partitions, "partition", "partitions"), resp.ID)

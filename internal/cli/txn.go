@@ -13,18 +13,13 @@ import (
 )
 
 func newTxn(h command.Host) *cobra.Command {
-	c := new(command.Cluster)
-	cmd := command.Group(&cobra.Command{
+	return command.ClusterGroup(h, &cobra.Command{
 		Use:   "txn",
 		Short: "Inspect transactions and abort hanging ones",
 		Long: "Inspects transactions and aborts hanging ones (KIP-664).\n\n" +
 			"On a terminal, lists are printed as tables. In a pipe, they are tab-separated lines\nwithout a header. " +
 			"With -o json every line is an object.",
-	})
-	c.AddFlags(cmd)
-	cmd.AddCommand(newTxnList(h, c), newTxnDescribe(h, c), newTxnExplain(h, c), newTxnFindHanging(h, c),
-		newTxnAbort(h, c))
-	return cmd
+	}, newTxnList, newTxnDescribe, newTxnExplain, newTxnFindHanging, newTxnAbort)
 }
 
 func newTxnList(h command.Host, c *command.Cluster) *cobra.Command {
@@ -37,12 +32,10 @@ func newTxnList(h command.Host, c *command.Cluster) *cobra.Command {
 		Short:   "List transactional IDs",
 		Long:    "Lists transactional IDs. Columns: transactional ID, producer ID, state, coordinator.",
 		Args:    command.Arguments(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
-				items, err := a.ListTransactions(ctx, producers, states)
-				return f.PrintPartial(h.Out, items, err)
-			})
-		},
+		RunE: c.RunAdmin(func(ctx context.Context, a *admin.Client, _ []string) error {
+			items, err := a.ListTransactions(ctx, producers, states)
+			return f.PrintPartial(h.Out, items, err)
+		}),
 	}
 	cmd.Flags().StringSliceVar(&states, "state", nil,
 		"list only transactions in these `states`: Ongoing, Empty, PrepareCommit, …")
@@ -63,22 +56,20 @@ func newTxnDescribe(h command.Host, c *command.Cluster) *cobra.Command {
 
 		ValidArgsFunction: completeTxns(c),
 
-		RunE: func(cmd *cobra.Command, ids []string) error {
-			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
-				ctx, cancel := context.WithTimeout(ctx, c.Timeout) // one timeout for all arguments
-				defer cancel()
-				var errs []error
-				var items []admin.Transaction
-				for _, id := range ids {
-					if t, err := a.DescribeTransaction(ctx, id); err != nil {
-						errs = append(errs, err)
-					} else {
-						items = append(items, *t)
-					}
+		RunE: c.RunAdmin(func(ctx context.Context, a *admin.Client, ids []string) error {
+			ctx, cancel := context.WithTimeout(ctx, c.Timeout) // one timeout for all arguments
+			defer cancel()
+			var errs []error
+			var items []admin.Transaction
+			for _, id := range ids {
+				if t, err := a.DescribeTransaction(ctx, id); err != nil {
+					errs = append(errs, err)
+				} else {
+					items = append(items, *t)
 				}
-				return f.PrintPartial(h.Out, items, errors.Join(errs...))
-			})
-		},
+			}
+			return f.PrintPartial(h.Out, items, errors.Join(errs...))
+		}),
 	}
 	f.AddFlag(cmd)
 	return cmd

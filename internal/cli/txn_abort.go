@@ -24,12 +24,10 @@ epoch, start offset, time of the last record, reason.
 
 ` + "`ottla txn abort`" + ` aborts a hanging transaction.`,
 		Args: command.Arguments(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
-				hanging, err := a.FindHanging(ctx, topics, older)
-				return f.PrintPartial(h.Out, hanging, err)
-			})
-		},
+		RunE: c.RunAdmin(func(ctx context.Context, a *admin.Client, _ []string) error {
+			hanging, err := a.FindHanging(ctx, topics, older)
+			return f.PrintPartial(h.Out, hanging, err)
+		}),
 	}
 	cmd.Flags().StringArrayVar(&topics, "topic", nil, "search only this `topic` (may be repeated)")
 	cmd.Flags().DurationVar(&older, "older-than", 0,

@@ -25,15 +25,13 @@ func newTxnExplain(h command.Host, c *command.Cluster) *cobra.Command {
 
 		ValidArgsFunction: completeTxns(c),
 
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
-				found, err := explain.Transaction(ctx, a, args[0])
-				if err != nil {
-					return err
-				}
-				return command.PrintFindings(h.Out, f, command.AsExplanation, found)
-			})
-		},
+		RunE: c.RunAdmin(func(ctx context.Context, a *admin.Client, args []string) error {
+			found, err := explain.Transaction(ctx, a, args[0])
+			if err != nil {
+				return err
+			}
+			return command.PrintFindings(h.Out, f, command.AsExplanation, found)
+		}),
 	}
 	f.AddFlag(cmd)
 	return cmd

@@ -19,16 +19,12 @@ import (
 )
 
 func newUser(h command.Host) *cobra.Command {
-	c := new(command.Cluster)
-	cmd := command.Group(&cobra.Command{
+	return command.ClusterGroup(h, &cobra.Command{
 		Use:   "user",
 		Short: "Create, list and delete SCRAM users",
 		Long: "Creates, lists and deletes users that authenticate with SCRAM-SHA-256 or SCRAM-SHA-512.\n" +
 			"The cluster stores keys derived from the salted password, not the password itself.",
-	})
-	c.AddFlags(cmd)
-	cmd.AddCommand(newUserCreate(h, c), newUserList(h, c), newUserDelete(h, c))
-	return cmd
+	}, newUserCreate, newUserList, newUserDelete)
 }
 
 // mechanismFlag returns the value of --mechanism in upper case.
@@ -111,17 +107,15 @@ func newUserList(h command.Host, c *command.Cluster) *cobra.Command {
 		Short:   "List users",
 		Long:    "Lists users. Columns: user, mechanism, iterations.",
 		Args:    command.Arguments(0, 0),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error {
-				items, err := a.ListCredentials(ctx)
-				if err != nil {
-					return err
-				}
-				return f.Print(h.Out, slices.DeleteFunc(items, func(c admin.Credential) bool {
-					return !all && userdelete.IsOwnerKey(c.User)
-				}))
-			})
-		},
+		RunE: c.RunAdmin(func(ctx context.Context, a *admin.Client, _ []string) error {
+			items, err := a.ListCredentials(ctx)
+			if err != nil {
+				return err
+			}
+			return f.Print(h.Out, slices.DeleteFunc(items, func(c admin.Credential) bool {
+				return !all && userdelete.IsOwnerKey(c.User)
+			}))
+		}),
 	}
 	f.AddFlag(cmd)
 	cmd.Flags().BoolVar(&all, "all", false, "include the keys that sign the owners of connectors and views")

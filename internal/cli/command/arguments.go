@@ -27,6 +27,16 @@ func Group(cmd *cobra.Command) *cobra.Command {
 	return cmd
 }
 
+// ClusterGroup is like Group for a parent whose subcommands share the flags that select a cluster.
+func ClusterGroup(h Host, cmd *cobra.Command, subcommands ...func(Host, *Cluster) *cobra.Command) *cobra.Command {
+	c := new(Cluster)
+	c.AddFlags(Group(cmd))
+	for _, subcommand := range subcommands {
+		cmd.AddCommand(subcommand(h, c))
+	}
+	return cmd
+}
+
 // Arguments returns a validator for the number of positional arguments. If most is -1, there is no
 // upper limit.
 func Arguments(least, most int) cobra.PositionalArgs {

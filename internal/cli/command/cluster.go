@@ -290,6 +290,13 @@ func (c *Cluster) WithAdmin(ctx context.Context, f func(context.Context, *admin.
 	return c.Explain(f(ctx, c.Admin(client)))
 }
 
+// RunAdmin returns the RunE of a command that does all its work within WithAdmin.
+func (c *Cluster) RunAdmin(f func(context.Context, *admin.Client, []string) error) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) error {
+		return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error { return f(ctx, a, args) })
+	}
+}
+
 // Admin wraps a client of c.
 func (c *Cluster) Admin(client *kgo.Client) *admin.Client {
 	return admin.New(client, admin.Options{Timeout: c.Timeout, Annotate: c.Explain, Repeats: &c.Repeats})

@@ -204,14 +204,12 @@ func isProtocolError(err error) bool {
 	if err == nil {
 		return false
 	}
-	for _, cause := range []error{io.EOF, io.ErrUnexpectedEOF, syscall.ECONNRESET, syscall.EPIPE} {
-		if errors.Is(err, cause) {
-			return true
-		}
+	if errclass.Is(err, io.EOF, io.ErrUnexpectedEOF, syscall.ECONNRESET, syscall.EPIPE) {
+		return true
 	}
 	var op *net.OpError
 	return errors.As(err, new(*kgo.ErrFirstReadEOF)) || errors.As(err, new(tls.RecordHeaderError)) ||
-		admin.IsUnsupported(err) ||
+		errclass.Unsupported(err) ||
 		errors.As(err, &op) && op.Op == "remote error" || // a TLS alert
 		isInvalidResponseSize(err)
 }

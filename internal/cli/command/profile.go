@@ -123,9 +123,7 @@ func (p Profiles) Find(name string) (Profile, error) {
 // if there is none.
 func FindProfile(name string) (Profile, error) {
 	all, err := ReadProfiles()
-	if name == "" {
-		name = all.Used
-	}
+	name = cmp.Or(name, all.Used)
 	if err != nil || name == "" {
 		return Profile{}, err
 	}

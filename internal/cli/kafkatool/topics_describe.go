@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/client/admin"
+	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/text/human"
 	"ottla.dev/ottla/internal/text/java"
@@ -116,7 +117,7 @@ func (c *call) eligibleLeaders(ctx context.Context, names []string) (map[model.T
 			req.Topics = append(req.Topics, kmsg.DescribeTopicPartitionsRequestTopic{Topic: name})
 		}
 		resp, err := req.RequestWith(ctx, c.client)
-		if admin.IsUnsupported(err) {
+		if errclass.Unsupported(err) {
 			break
 		} else if err != nil {
 			return nil, err

@@ -33,16 +33,12 @@ the command asks you to do that, and waits.`
 
 // New returns `ottla migrate`.
 func New(h command.Host) *cobra.Command {
-	c := new(command.Cluster)
-	cmd := command.Group(&cobra.Command{
+	return command.ClusterGroup(h, &cobra.Command{
 		Use:   "migrate",
 		Short: "Move a running Apache Kafka cluster to Ottla in place, or back",
 		Long:  migrateLong,
-	})
-	c.AddFlags(cmd)
-	cmd.AddCommand(newMigrateCheck(h, c), newMigrateCanary(h, c), newMigrateBrokers(h, c), newMigrateControllers(h, c),
-		newMigrateVerify(h, c), newMigrateBack(h, c), newMigrateFinish(h, c))
-	return cmd
+	}, newMigrateCheck, newMigrateCanary, newMigrateBrokers, newMigrateControllers,
+		newMigrateVerify, newMigrateBack, newMigrateFinish)
 }
 
 // migration is one run of a command on the machine of a node.

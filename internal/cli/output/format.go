@@ -1,6 +1,7 @@
 package output
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -34,10 +35,7 @@ func (f *Format) Set(word string) error {
 }
 
 func (f *Format) String() string {
-	if f.kind == "" {
-		return "text"
-	}
-	return f.kind
+	return cmp.Or(f.kind, "text")
 }
 
 func (*Format) Type() string { return "form" }

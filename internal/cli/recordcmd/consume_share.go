@@ -103,7 +103,7 @@ func (w *shareWorker) run(ctx context.Context, c *command.Cluster, f *consumeFla
 			return err
 		}
 		if skips {
-			command.Warning(w.h.Err,
+			w.h.Warn(
 				"share group %s is new to topic %s and starts at its end; to include existing records, stop the group and run "+
 					"`ottla group reset-offsets %s --share --topic %s --to-earliest --execute`",
 				w.group, w.topic, w.group, w.topic)
@@ -113,7 +113,7 @@ func (w *shareWorker) run(ctx context.Context, c *command.Cluster, f *consumeFla
 		command.WarnDeadLetters(ctx, w.h, a, w.group, deadLetters)
 		if f.end {
 			if longest := a.ReadShareWaits(ctx, w.group).Longest; longest > 0 {
-				command.Warning(w.h.Err, "share group %s makes a record wait for up to %v, and --end waits for it too",
+				w.h.Warn("share group %s makes a record wait for up to %v, and --end waits for it too",
 					w.group, longest)
 			}
 		}

@@ -134,7 +134,7 @@ func isRegularFile(in io.Reader) bool {
 // open returns the reader for the input format. If text is set, lines must be valid text, because
 // they become JSON.
 func (f *inputFlags) open(h command.Host, valueAs coding, text bool) (input, error) {
-	o := textfile.Options{Encoding: f.encoding, Warn: func(err error) { command.Warning(h.Err, "%v", withRemedy(err)) }}
+	o := textfile.Options{Encoding: f.encoding, Warn: func(err error) { h.Warn("%v", withRemedy(err)) }}
 	if f.live {
 		o.Wait = lookAheadWait
 	}

@@ -116,11 +116,11 @@ func listPoints(ctx context.Context, h command.Host, f command.Output, to kmsg.R
 		return err
 	}
 	for _, problem := range all.Unreadable {
-		command.Warning(h.Err, "%s", problem)
+		h.Warn("%s", problem)
 	}
 	for _, p := range all.Points {
 		if loss := p.Loss(); loss != "" {
-			command.Warning(h.Err, "%s", loss)
+			h.Warn("%s", loss)
 		}
 		for _, by := range p.PinnedBy {
 			fmt.Fprintf(h.Err, "backup %s does not expire, because the restored cluster %s reads its tiered records; "+
@@ -160,7 +160,7 @@ func writePoint(ctx context.Context, h command.Host, f command.Output, to kmsg.R
 		return err
 	}
 	if p.Excluded > 0 {
-		command.Warning(h.Err, "the backup lacks the records of %s with ottla.backup.enable=false",
+		h.Warn("the backup lacks the records of %s with ottla.backup.enable=false",
 			human.Count(p.Excluded, "topic", "topics"))
 	}
 	if err := printBackups(h, f, p); err != nil || p.LostSegments == 0 {

@@ -43,7 +43,7 @@ func endRehearsal(ctx context.Context, h command.Host, client *kgo.Client, execu
 		return err
 	case !execute:
 		fmt.Fprintln(h.Out, "end the rehearsal: start the connectors, the Iceberg catalog and backups")
-		command.Warning(h.Err, "they use the same systems as the cluster that was backed up")
+		h.Warn("they use the same systems as the cluster that was backed up")
 		h.PrintDryRun()
 		return nil
 	}

@@ -43,7 +43,7 @@ It opens no port, contacts no cluster and writes nothing.`,
 				warnings = append(warnings, f.String())
 			}
 			for _, text := range warnings {
-				command.Warning(h.Err, "%s", text)
+				h.Warn("%s", text)
 			}
 			if err != nil {
 				return err
@@ -92,7 +92,7 @@ func warnSingleNode(h command.Host, s *config.Config) {
 	}
 	check := func(key config.IntKey, feature string) {
 		if n := s.Int(key); n > 1 && s.IsSet(string(key)) {
-			command.Warning(h.Err,
+			h.Warn(
 				"%s is %d, so %s do not work until the cluster has %d brokers; for a single node, set it to 1",
 				key, n, feature, n)
 		}

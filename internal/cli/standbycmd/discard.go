@@ -80,7 +80,7 @@ func printDiscard(h command.Host, f command.Output, plan standbyop.DiscardPlan, 
 		fmt.Fprintf(h.Out, "would wait: %s\n", output.Escape(reason))
 	}
 	if !plan.Rehearsal && !req.AcceptLoss {
-		command.Warning(h.Err, "this failover was no rehearsal, so --execute needs --accept-loss")
+		h.Warn("this failover was no rehearsal, so --execute needs --accept-loss")
 	}
 	fmt.Fprintf(h.Out, "%s what was written here, and %s the copy\n",
 		tense(req.Execute, "discard", "discarded"), tense(req.Execute, "resume", "resumed"))

@@ -99,7 +99,7 @@ func (b *standbyFailback) run(ctx context.Context, standby *standbyctl.Cluster) 
 	result, err := b.pair.Failback(ctx, b.req)
 	progress.end()
 	if len(result.Excluded) > 0 {
-		command.Warning(b.h.Err, "these promoted topics are excluded, and stay as they are in both clusters: %s",
+		b.h.Warn("these promoted topics are excluded, and stay as they are in both clusters: %s",
 			strings.Join(result.Excluded, ", "))
 	}
 	printWarnings(b.h, result.Warnings)

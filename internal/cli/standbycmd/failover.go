@@ -92,7 +92,7 @@ type failoverRow struct {
 
 func (p *standbyPromotion) failover(ctx context.Context, status standbyop.Status) error {
 	if status.ResponseAgeMs != nil && countMirrors(status) > 0 && !p.req.Rehearse {
-		command.Warning(p.h.Err, "the source responded %s ago, and after a failover both clusters accept writes; "+
+		p.h.Warn("the source responded %s ago, and after a failover both clusters accept writes; "+
 			"if it still works, use `%s standby promote %s`, or for a test --rehearse",
 			wholeSeconds(*status.ResponseAgeMs), p.h.Name(), status.Name)
 	}

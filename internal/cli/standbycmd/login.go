@@ -23,7 +23,7 @@ func readBrokersLogin(h command.Host, flag, path string) (map[string]string, err
 	props, err := readResolved(path)
 	if err == nil {
 		for _, w := range command.ClientWarnings(flag, path, props) {
-			command.Warning(h.Err, "%s", w)
+			h.Warn("%s", w)
 		}
 		err = client.TranslateLibrdkafka(props, os.ReadFile)
 	}
@@ -56,13 +56,13 @@ func makePortable(h command.Host, flag string, props map[string]string) (remaini
 		}
 		remaining = append(remaining, key)
 		if !strings.HasSuffix(key, ".location") { // the value may have a secret too
-			command.Warning(h.Err, "%s: each broker needs the file that %s names, at the same path", flag, key)
+			h.Warn("%s: each broker needs the file that %s names, at the same path", flag, key)
 			continue
 		}
 		if path, err := filepath.Abs(props[key]); err == nil {
 			props[key] = path
 		}
-		command.Warning(h.Err, "%s: each broker needs the file %s of %s; only PEM files are sent to them",
+		h.Warn("%s: each broker needs the file %s of %s; only PEM files are sent to them",
 			flag, props[key], key)
 	}
 	return remaining

@@ -142,7 +142,7 @@ func guardFailback(ctx context.Context, h command.Host, standby *standbyctl.Clus
 	if err != nil || !hasFailedOver || status.Definition.Rehearsal {
 		return err
 	}
-	command.Warning(h.Err,
+	h.Warn(
 		"standby %s has failed over; without it, `%s standby failback` can neither save what only the "+
 			"source has, nor return the topics there", name, h.Name())
 	switch {
@@ -190,7 +190,7 @@ func releaseTopics(
 		fmt.Fprintln(h.Err, "nothing to release: a switch-over has left no such topic read-only")
 		return nil
 	}
-	command.Warning(h.Err,
+	h.Warn(
 		"the other cluster may already accept writes to these topics; `%s standby status` there shows that", h.Name())
 	if !execute {
 		defer h.PrintDryRun()

@@ -28,20 +28,15 @@ docs/users/standby.md.`
 
 // New returns `ottla standby`.
 func New(h command.Host) *cobra.Command {
-	c := new(command.Cluster)
-	cmd := command.Group(&cobra.Command{
+	return command.ClusterGroup(h, &cobra.Command{
 		Use:   "standby",
 		Short: "Copy another cluster with equal offsets, and switch or fail over to the copy",
 		Long:  standbyLong,
 		Example: `  ottla standby create main --source kafka-1:9092 --execute
   ottla standby status main
   ottla standby promote main --execute`,
-	})
-	c.AddFlags(cmd)
-	cmd.AddCommand(newStandbyCreate(h, c), newStandbyStatus(h, c), newStandbyVerify(h, c), newStandbyPromote(h, c),
-		newStandbyFailover(h, c), newStandbyFailback(h, c), newStandbyResync(h, c), newStandbyDelete(h, c),
-		newStandbyRelease(h, c), newStandbyDiscard(h, c))
-	return cmd
+	}, newStandbyCreate, newStandbyStatus, newStandbyVerify, newStandbyPromote,
+		newStandbyFailover, newStandbyFailback, newStandbyResync, newStandbyDelete, newStandbyRelease, newStandbyDiscard)
 }
 
 // standbyClient returns a client for the operations of standbys, and the function that closes it.
@@ -102,7 +97,7 @@ func topicsFlag(cmd *cobra.Command, patterns *[]string) {
 
 func printWarnings(h command.Host, warnings []string) {
 	for _, w := range warnings {
-		command.Warning(h.Err, "%s", output.Escape(w))
+		h.Warn("%s", output.Escape(w))
 	}
 }
 

@@ -59,7 +59,7 @@ func showStandbys(
 		return err
 	}
 	if len(readOnly) > 0 {
-		command.Warning(h.Err,
+		h.Warn(
 			"a switch-over to another cluster has made these topics read-only: %s; `%s standby release` "+
 				"undoes that", strings.Join(readOnly, ", "), h.Name())
 	}

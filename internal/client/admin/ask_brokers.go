@@ -19,16 +19,10 @@ type BrokerResponse[T any] struct {
 func AskEach[T any](ctx context.Context, c *Client, brokers []int32, name string, req any) []BrokerResponse[T] {
 	ctx, cancel := c.Step(ctx)
 	defer cancel()
-	answers := make([]BrokerResponse[T], len(brokers))
-	var wg sync.WaitGroup
-	for i, id := range brokers {
-		wg.Go(func() {
-			value, err := operation.Call[T](ctx, c.cl.Broker(int(id)), name, req)
-			answers[i] = BrokerResponse[T]{Broker: id, Value: value, Err: err}
-		})
-	}
-	wg.Wait()
-	return answers
+	return inParallel(brokers, func(id int32) BrokerResponse[T] {
+		value, err := operation.Call[T](ctx, c.cl.Broker(int(id)), name, req)
+		return BrokerResponse[T]{Broker: id, Value: value, Err: err}
+	})
 }
 
 // Unanswered lists the live brokers that are missing from a sum over all of them.
@@ -42,15 +36,8 @@ type Unanswered struct {
 func askLive[T any](ctx context.Context, c *Client, name string, req any) (values []T, missing Unanswered, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, c.timeout/ProbeShare)
 	defer cancel()
-	live, err := hedge(ctx, func(ctx context.Context) (ids []int32, _ error) {
-		brokers, _, err := readBrokers(ctx, AnyBroker(c.cl))
-		for _, b := range brokers {
-			if b.State == "live" {
-				ids = append(ids, b.ID)
-			}
-		}
-		return ids, err
-	})
+	brokers, err := c.hedgedBrokers(ctx)
+	live := (&Cluster{Brokers: brokers}).liveBrokers()
 	for _, resp := range AskEach[T](ctx, c, live, name, req) {
 		switch {
 		case errors.Is(resp.Err, operation.ErrUnsupported):
@@ -62,4 +49,23 @@ func askLive[T any](ctx context.Context, c *Client, name string, req any) (value
 		}
 	}
 	return values, missing, err
+}
+
+// inParallel calls f for all items at the same time, and returns the results in the order of the items.
+func inParallel[I, R any](items []I, f func(I) R) []R {
+	results := make([]R, len(items))
+	var wg sync.WaitGroup
+	for i, item := range items {
+		wg.Go(func() { results[i] = f(item) })
+	}
+	wg.Wait()
+	return results
+}
+
+// hedgedBrokers lists the registered brokers, also if the first one that it asks does not respond.
+func (c *Client) hedgedBrokers(ctx context.Context) ([]Broker, error) {
+	return hedge(ctx, func(ctx context.Context) ([]Broker, error) {
+		brokers, _, err := readBrokers(ctx, AnyBroker(c.cl))
+		return brokers, err
+	})
 }

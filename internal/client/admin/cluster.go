@@ -144,8 +144,7 @@ func CountBrokers(live, registered int) string {
 
 // CountBrokers is the function CountBrokers for this cluster.
 func (s *Cluster) CountBrokers() string {
-	live := slices.DeleteFunc(slices.Clone(s.Brokers), func(b Broker) bool { return b.State != "live" })
-	return CountBrokers(len(live), len(s.Brokers))
+	return CountBrokers(len(s.liveBrokers()), len(s.Brokers))
 }
 
 // parseBroker returns the broker with the given decimal ID, or nil if there is none.

@@ -112,11 +112,8 @@ func readBrokers(ctx context.Context, cl kmsg.Requestor) (brokers []Broker, hide
 		return nil, false, fmt.Errorf("describing the cluster: %w", err)
 	}
 	for _, b := range resp.Brokers {
-		st := Broker{ID: b.NodeID, Address: fmt.Sprintf("%s:%d", b.Host, b.Port), State: "live"}
+		st := Broker{ID: b.NodeID, Address: fmt.Sprintf("%s:%d", b.Host, b.Port), Rack: ptr.Deref(b.Rack), State: "live"}
 		st.dialAddress = net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port)))
-		if b.Rack != nil {
-			st.Rack = *b.Rack
-		}
 		if b.IsFenced {
 			st.State = "fenced"
 		}
@@ -277,7 +274,7 @@ func (s *Cluster) ReadVoters(ctx context.Context, cl kmsg.Requestor) {
 	}
 	if err != nil {
 		s.QuorumDenied = errors.Is(err, kerr.ClusterAuthorizationFailed)
-		if !IsUnsupported(err) && !s.QuorumDenied {
+		if !errclass.Unsupported(err) && !s.QuorumDenied {
 			s.QuorumErr = err
 		}
 		return

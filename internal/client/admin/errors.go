@@ -9,7 +9,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/text/human"
 )
 
@@ -43,9 +42,6 @@ func (e *UnreachableError) Error() string {
 }
 
 func (e *UnreachableError) Unwrap() error { return e.Err }
-
-// IsUnsupported reports whether err means that the broker does not support a request.
-func IsUnsupported(err error) bool { return errclass.Unsupported(err) }
 
 // ErrNoResult is the error for an item that is missing from a response. Without this check, a
 // lookup in a kadm result map would return a zero value, which looks like success.

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/client/groupoffset"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/rebalance"
@@ -170,9 +171,7 @@ func (ps PartitionSet) Has(topic string, p int32) bool { return slices.Contains(
 func (g *Group) CommittedLag() int64 {
 	var sum int64
 	for _, p := range g.Partitions {
-		if p.Lag != nil {
-			sum += *p.Lag
-		}
+		sum += ptr.Deref(p.Lag)
 	}
 	return sum
 }
@@ -201,7 +200,7 @@ func groupMembers(ctx context.Context, adm *kadm.Client, name string) (*Group, e
 	described, err := Retry(ctx, func() (kadm.DescribedConsumerGroups, error) {
 		return adm.DescribeConsumerGroups(ctx, name)
 	})
-	if err = Unshard(err); err != nil && !IsUnsupported(err) { // falling back to DescribeGroups would wrongly report the group as missing
+	if err = Unshard(err); err != nil && !errclass.Unsupported(err) { // falling back to DescribeGroups would wrongly report the group as missing
 		return nil, err
 	}
 	if g, ok := described[name]; err == nil && ok {

@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"encoding/json"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -27,10 +26,5 @@ func (c *Client) ReadRebalance(ctx context.Context, g *Group) error {
 	}
 	described := resp.Groups[0]
 	err = ResponseError(described.ErrorCode, described.ErrorMessage)
-	described.UnknownTags.Each(func(tag uint32, text []byte) {
-		if tag == rebalance.Tag {
-			err = json.Unmarshal(text, &g.Rebalance)
-		}
-	})
-	return err
+	return decodeTag(&described.UnknownTags, rebalance.Tag, &g.Rebalance, err)
 }

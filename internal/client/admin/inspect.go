@@ -61,7 +61,7 @@ func (n NodeState) Name() string {
 
 // Silent reports whether the node has sent no response, not even an error code.
 func (n NodeState) Silent() bool {
-	return n.Err != nil && !errors.As(n.Err, new(*kerr.Error)) && !IsUnsupported(n.Err)
+	return n.Err != nil && !errors.As(n.Err, new(*kerr.Error)) && !errclass.Unsupported(n.Err)
 }
 
 // Has reports whether the node has reported a condition of one of the kinds.
@@ -128,22 +128,15 @@ func (c *Client) inspectBrokers(ctx context.Context) (*Cluster, kmsg.Requestor, 
 	if err != nil {
 		return nil, nil, err
 	}
-	brokers, err := hedge(ctx, func(ctx context.Context) ([]Broker, error) {
-		brokers, _, err := readBrokers(ctx, cl)
-		return brokers, err
-	})
+	brokers, err := c.hedgedBrokers(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
-	nodes := make([]NodeState, len(brokers))
-	var wg sync.WaitGroup
-	for i, b := range brokers {
-		wg.Go(func() {
-			nodes[i] = c.probe(ctx, b, ptr.Deref(meta.ClusterID))
-			nodes[i].Fenced = b.State != "live"
-		})
-	}
-	wg.Wait()
+	nodes := inParallel(brokers, func(b Broker) NodeState {
+		n := c.probe(ctx, b, ptr.Deref(meta.ClusterID))
+		n.Fenced = b.State != "live"
+		return n
+	})
 	c.findStale(ctx, nodes)
 	return &Cluster{Brokers: brokers, Nodes: nodes}, c.bestSource(nodes, meta.ControllerID), nil
 }
@@ -243,11 +236,7 @@ func requestReports(
 	if err != nil {
 		return nil, nil, err
 	}
-	resp.UnknownTags.Each(func(tag uint32, text []byte) {
-		if tag == feature.ConditionsTag {
-			err = json.Unmarshal(text, &reports)
-		}
-	})
+	err = decodeTag(&resp.UnknownTags, feature.ConditionsTag, &reports, nil)
 	return resp, reports, cmp.Or(kerr.ErrorForCode(resp.ErrorCode), err)
 }
 
@@ -303,4 +292,15 @@ func (c *Client) bestSource(nodes []NodeState, controller int32) kmsg.Requestor 
 		}
 	}
 	return source
+}
+
+// decodeTag decodes the JSON in a tagged field into v. It returns ifMissing if there is no such field.
+func decodeTag(tags *kmsg.Tags, tag uint32, v any, ifMissing error) error {
+	err := ifMissing
+	tags.Each(func(found uint32, text []byte) {
+		if found == tag {
+			err = json.Unmarshal(text, v)
+		}
+	})
+	return err
 }

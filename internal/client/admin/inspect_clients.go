@@ -3,7 +3,6 @@ package admin
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
@@ -57,10 +56,7 @@ func (a *ClientActivity) Caveats() (caveats []string) {
 func (c *Client) InspectClients(ctx context.Context) (*ClientActivity, error) {
 	ctx, cancel := c.Step(ctx)
 	defer cancel()
-	brokers, err := hedge(ctx, func(ctx context.Context) ([]Broker, error) {
-		brokers, _, err := readBrokers(ctx, AnyBroker(c.cl))
-		return brokers, err
-	})
+	brokers, err := c.hedgedBrokers(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -115,12 +111,7 @@ func requestActivity(ctx context.Context, broker kmsg.Requestor) (activity.Repor
 		return activity.Report{}, err
 	}
 	var report activity.Report
-	err = errCountsNoClients
-	resp.UnknownTags.Each(func(tag uint32, text []byte) {
-		if tag == activity.Tag {
-			err = json.Unmarshal(text, &report)
-		}
-	})
+	err = decodeTag(&resp.UnknownTags, activity.Tag, &report, errCountsNoClients)
 	if err = cmp.Or(kerr.ErrorForCode(resp.ErrorCode), err); err != nil {
 		return activity.Report{}, err
 	}

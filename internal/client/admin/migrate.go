@@ -3,7 +3,6 @@ package admin
 import (
 	"context"
 	"errors"
-	"sync"
 
 	"ottla.dev/ottla/internal/metadata/migrate"
 	"ottla.dev/ottla/internal/metadata/operation"
@@ -13,12 +12,7 @@ import (
 func (c *Client) BrokerPrograms(ctx context.Context, ids []int32) map[int32]migrate.Program {
 	ctx, cancel := c.Step(ctx)
 	defer cancel()
-	found := make([]migrate.Program, len(ids))
-	var wg sync.WaitGroup
-	for i, id := range ids {
-		wg.Go(func() { found[i] = c.brokerProgram(ctx, id) })
-	}
-	wg.Wait()
+	found := inParallel(ids, func(id int32) migrate.Program { return c.brokerProgram(ctx, id) })
 	programs := make(map[int32]migrate.Program, len(ids))
 	for i, id := range ids {
 		programs[id] = found[i]

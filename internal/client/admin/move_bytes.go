@@ -47,7 +47,7 @@ func (c *Client) MeasureMoves(ctx context.Context, moves []Move) (MoveBytes, err
 	sizes, err := c.replicaSizes(ctx, copied)
 	for i := range moves {
 		m := &moves[i]
-		tp := model.TopicPartition{Topic: m.Topic, Partition: m.Partition}
+		tp := m.name()
 		size, ok := sizes[tp]
 		if !ok && m.added() > 0 {
 			return total, errors.Join(fmt.Errorf("no broker has reported the size of %s", tp), err)

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"ottla.dev/ottla/internal/client/errclass"
@@ -94,7 +93,7 @@ func (c *Client) StartRebalance(ctx context.Context, plan *Rebalance) error {
 	if len(plan.Brokers) == 0 {
 		return ArgumentError{errors.New("the rebalance plan has no brokers")}
 	}
-	return c.alterTasks(ctx, plan.Brokers, taskChanges(plan.Brokers, string(plan.Task)))
+	return c.alterTasks(ctx, plan.Brokers, taskChanges(plan.Brokers, new(string(plan.Task))))
 }
 
 func (c *Client) alterTasks(ctx context.Context, brokers []int32, changes ConfigChanges) error {
@@ -122,17 +121,13 @@ func (s *Cluster) Rebalancing() (brokers []int32) {
 
 // EndTasks removes the tasks of brokers, so that the controller starts no further moves for them.
 func (c *Client) EndTasks(ctx context.Context, brokers []int32) error {
-	changes := ConfigChanges{}
-	for _, id := range brokers {
-		changes[BrokerResource(id)] = []kadm.AlterConfig{{Op: kadm.DeleteConfig, Name: balance.TaskKey}}
-	}
-	return c.alterTasks(ctx, brokers, changes)
+	return c.alterTasks(ctx, brokers, taskChanges(brokers, nil))
 }
 
-func taskChanges(brokers []int32, task string) ConfigChanges {
+func taskChanges(brokers []int32, task *string) ConfigChanges {
 	changes := ConfigChanges{}
-	for _, id := range brokers {
-		changes[BrokerResource(id)] = []kadm.AlterConfig{{Name: balance.TaskKey, Value: &task}}
+	for _, id := range slices.Compact(slices.Sorted(slices.Values(brokers))) { // a user may name a broker twice
+		changes.Set(BrokerResource(id), balance.TaskKey, task)
 	}
 	return changes
 }
@@ -264,7 +259,7 @@ func (s *Cluster) OrphansWithout(id int32) error {
 // config, whereas Ottla rejects the value.
 func (c *Client) checkOttla(ctx context.Context, s *Cluster) error {
 	live := s.liveBrokers()
-	results, err := AlterConfigs(ctx, c.cl, AlterOptions{ValidateOnly: true}, taskChanges(live, "?"))
+	results, err := AlterConfigs(ctx, c.cl, AlterOptions{ValidateOnly: true}, taskChanges(live, new("?")))
 	if err != nil {
 		return err
 	}

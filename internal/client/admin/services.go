@@ -6,7 +6,8 @@ import (
 	"net/netip"
 	"net/url"
 	"strings"
-	"sync"
+
+	"github.com/twmb/franz-go/pkg/kadm"
 
 	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/kafka/condition"
@@ -31,12 +32,9 @@ func (c *Client) LocateService(ctx context.Context, name string) (ServiceLocatio
 	if err != nil {
 		return ServiceLocation{}, err
 	}
-	nodes := make([]NodeState, len(cluster.Brokers))
-	var requests sync.WaitGroup
-	for i, b := range cluster.Brokers {
-		requests.Go(func() { nodes[i] = askBroker(ctx, c.cl.Broker(int(b.NodeID)), b.NodeID) })
-	}
-	requests.Wait()
+	nodes := inParallel(cluster.Brokers, func(b kadm.BrokerDetail) NodeState {
+		return askBroker(ctx, c.cl.Broker(int(b.NodeID)), b.NodeID)
+	})
 
 	found := ServiceLocation{ClusterID: cluster.Cluster}
 	for i, n := range nodes {

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/text/finding"
 )
@@ -28,7 +29,7 @@ func shareMembers(ctx context.Context, adm *kadm.Client, name string) (*Group, e
 	})
 	g, ok := described[name]
 	switch err = cmp.Or(g.Err, Unshard(err)); {
-	case IsUnsupported(err) || errors.Is(err, kerr.GroupIDNotFound):
+	case errclass.Unsupported(err) || errors.Is(err, kerr.GroupIDNotFound):
 		return nil, ErrUnsupportedGroupType
 	case err != nil:
 		return nil, err
@@ -238,7 +239,7 @@ func (c *Client) CheckShareWorker(ctx context.Context, group, topic string) (ski
 		return false, GroupError(group, err)
 	}
 	positions, err := c.sharePositions(ctx, group)
-	if IsUnsupported(err) {
+	if errclass.Unsupported(err) {
 		return false, fmt.Errorf("the cluster does not support share groups, or its feature share.version is 0: %w",
 			err)
 	}

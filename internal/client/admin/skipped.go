@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"strings"
 
 	"ottla.dev/ottla/internal/client/errclass"
@@ -34,10 +35,7 @@ func (c Check) Skipped(err error) []finding.Finding {
 	case errclass.Denied(err):
 		return c.Denied()
 	}
-	remedy := c.Remedy
-	if remedy == "" {
-		remedy = "run this again, or raise --timeout"
-	}
+	remedy := cmp.Or(c.Remedy, "run this again, or raise --timeout")
 	cause := strings.ReplaceAll(Unshard(err).Error(), "\n", "; ")
 	return []finding.Finding{SkippedCheck(c.Subject+NotChecked+": "+cause, remedy)}
 }

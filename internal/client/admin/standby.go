@@ -2,14 +2,12 @@ package admin
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/metadata/operation"
@@ -21,7 +19,7 @@ import (
 func StandbyStates(ctx context.Context, broker kmsg.Requestor, topics ...string) (standbyop.StatesResponse, error) {
 	req := standbyop.StatesRequest{Topics: topics}
 	resp, err := operation.Call[standbyop.StatesResponse](ctx, broker, standbyop.States, req)
-	if err == nil || errors.Is(err, operation.ErrUnsupported) || errclass.Unsupported(err) {
+	if err == nil || lacksOperation(err) {
 		return resp, nil
 	}
 	return resp, fmt.Errorf("cannot find out which topics are standby topics: %w", err)

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/client/errclass"
+	"ottla.dev/ottla/internal/sys/ptr"
 	"ottla.dev/ottla/internal/text/finding"
 )
 
@@ -45,7 +46,7 @@ func (c *Client) streamsMembers(ctx context.Context, name string) (*Group, error
 	if err == nil {
 		err = ResponseError(resp.Groups[0].ErrorCode, resp.Groups[0].ErrorMessage)
 	}
-	if IsUnsupported(err) || errors.Is(err, kerr.GroupIDNotFound) {
+	if errclass.Unsupported(err) || errors.Is(err, kerr.GroupIDNotFound) {
 		return nil, ErrUnsupportedGroupType
 	} else if err != nil {
 		return nil, err
@@ -53,7 +54,7 @@ func (c *Client) streamsMembers(ctx context.Context, name string) (*Group, error
 	g := resp.Groups[0]
 	inputs := map[string][]string{} // by subtopology
 	var topics []string
-	for _, s := range cmp.Or(g.Topology, new(kmsg.StreamsGroupDescribeResponseGroupTopology)).Subtopologies {
+	for _, s := range ptr.Deref(g.Topology).Subtopologies {
 		inputs[s.SubtopologyID] = slices.Clone(s.SourceTopics)
 		for _, t := range s.RepartitionSourceTopics {
 			inputs[s.SubtopologyID] = append(inputs[s.SubtopologyID], t.Topic)
@@ -84,7 +85,7 @@ func (c *Client) streamsMembers(ctx context.Context, name string) (*Group, error
 		Group:       name,
 		Type:        streamsGroup,
 		State:       g.State,
-		Protocol:    *cmp.Or(g.AssignorName, new("")),
+		Protocol:    ptr.Deref(g.AssignorName),
 		Coordinator: coordinator.NodeID,
 		Epoch:       g.Epoch,
 		TargetEpoch: g.AssignmentEpoch,
@@ -92,7 +93,7 @@ func (c *Client) streamsMembers(ctx context.Context, name string) (*Group, error
 	for _, m := range g.Members {
 		out.Members = append(out.Members, Member{
 			ID:         m.MemberID,
-			Instance:   *cmp.Or(m.InstanceID, new("")),
+			Instance:   ptr.Deref(m.InstanceID),
 			Client:     m.ClientID,
 			Host:       m.ClientHost,
 			Epoch:      m.MemberEpoch,

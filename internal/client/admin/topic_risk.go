@@ -10,6 +10,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"ottla.dev/ottla/internal/sys/ptr"
 )
 
 // The configs that decide which records a topic keeps.
@@ -130,9 +132,7 @@ func (c *Client) retentionConfigs(ctx context.Context, topics ...string) map[str
 }
 
 func newTopicConfig(described kmsg.DescribeConfigsResponseResourceConfig) (config topicConfig) {
-	if described.Value != nil {
-		config.value = *described.Value
-	}
+	config.value = ptr.Deref(described.Value)
 	if described.Source != kmsg.ConfigSourceDynamicTopicConfig {
 		config.inherited = config.value
 		return config

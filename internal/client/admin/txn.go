@@ -129,8 +129,7 @@ func DescribeTxn(ctx context.Context, adm *kadm.Client, id string) (*Transaction
 	case t.Err != nil:
 		return nil, t.Err
 	}
-	s := newTxnState(&t)
-	return &s, nil
+	return new(newTxnState(&t)), nil
 }
 
 // DescribeTransactions describes many transactional IDs at once. An ID that could not be described is

@@ -22,9 +22,9 @@ import (
 func (c *Client) AbortTransaction(ctx context.Context, id string) (*Transaction, error) {
 	ctx, cancel := c.Step(ctx)
 	defer cancel()
-	t, err := DescribeTxn(ctx, c.adm, id)
+	t, err := c.DescribeTransaction(ctx, id)
 	if err != nil {
-		return nil, TxnError(id, err)
+		return nil, err
 	}
 	switch t.State {
 	case TxnOngoing:

@@ -15,6 +15,7 @@ import (
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/apply/manifest"
 	"ottla.dev/ottla/internal/client/apply/plan"
+	"ottla.dev/ottla/internal/client/errclass"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/text/secret"
 )
@@ -222,7 +223,7 @@ func (r *reader) configuredGroups(ctx context.Context) (groups []string, guessed
 	req := kmsg.NewPtrListConfigResourcesRequest()
 	req.ResourceTypes = []int8{int8(kmsg.ConfigResourceTypeGroupConfig)}
 	resp, err := req.RequestWith(ctx, r.via(r.broker))
-	if admin.IsUnsupported(err) || err == nil && resp.Version == 0 {
+	if errclass.Unsupported(err) || err == nil && resp.Version == 0 {
 		listed, err := r.admin().ListGroups(ctx)
 		for _, group := range listed {
 			groups = append(groups, group.Group)

@@ -40,7 +40,7 @@ func problemsOf(s *admin.Cluster, n admin.NodeState) (out []finding.Finding) {
 	case n.Report != nil:
 	case n.Silent() && (n.Fenced || b.State != "live"):
 		return nil // being fenced explains it
-	case errors.Is(n.Err, kerr.ClusterAuthorizationFailed) || admin.IsUnsupported(n.Err):
+	case errors.Is(n.Err, kerr.ClusterAuthorizationFailed) || errclass.Unsupported(n.Err):
 		return nil // nodeHealth reports the former once
 	case n.Misrouted() != nil:
 		return misroutedBroker(b, n.Misrouted())
