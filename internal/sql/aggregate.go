@@ -60,11 +60,11 @@ func (a *aggregate) prune(results []*column) []*column {
 	needed := withColumns(nil, slices.Concat(a.keys, a.closing.exprs())...)
 	if a.state != nil {
 		// The combine node below evaluates the arguments, so the unused arguments must be removed there too.
-		walk(a.input, func(n node) {
-			if c, ok := n.(*combine); ok && slices.Contains(c.columns, a.state) {
+		for _, c := range nodesOf[*combine](a.input) {
+			if slices.Contains(c.columns, a.state) {
 				c.calls = a.calls
 			}
-		})
+		}
 		needed = append(needed, a.state)
 	} else {
 		needed = withColumns(needed, a.calls...)

@@ -124,14 +124,7 @@ func (a *aging) start(r *run, out sink) {
 }
 
 // FollowsClock reports whether the plan compares rows with now(), so that its result can change without a record.
-func (p *Plan) FollowsClock() (follows bool) {
-	walk(p.root, func(n node) {
-		if _, ok := n.(*aging); ok {
-			follows = true
-		}
-	})
-	return follows
-}
+func (p *Plan) FollowsClock() bool { return len(nodesOf[*aging](p.root)) > 0 }
 
 // lastWallTime, in the year 2248, ends the search. A test that changes only later is treated as constant.
 const lastWallTime = 1 << 43

@@ -242,26 +242,13 @@ type item struct {
 
 type items []item
 
-func itemsOf(outputs []output, at syntax.Span) (all items) {
-	for _, o := range outputs {
-		all = append(all, item{name: o.name, expr: ref(o.col, at), star: o.star})
-	}
-	return all
+func itemsOf(outputs []output, at syntax.Span) items {
+	return each(outputs, func(o output) item { return item{name: o.name, expr: ref(o.col, at), star: o.star} })
 }
 
-func (all items) exprs() (exprs []*expr) {
-	for _, it := range all {
-		exprs = append(exprs, it.expr)
-	}
-	return exprs
-}
+func (all items) exprs() []*expr { return each(all, func(it item) *expr { return it.expr }) }
 
-func (all items) stars() (stars []bool) {
-	for _, it := range all {
-		stars = append(stars, it.star)
-	}
-	return stars
-}
+func (all items) stars() []bool { return each(all, func(it item) bool { return it.star }) }
 
 func (b *binder) selectList(s scope, list []syntax.Item) (all items) {
 	for _, it := range list {

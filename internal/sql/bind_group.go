@@ -109,18 +109,16 @@ func (b *binder) keyIndex(g *aggregate, e *expr) int {
 }
 
 // hasPrimaryKeyOf reports whether the keys of a plain GROUP BY include the primary key of a column's table.
-func (b *binder) hasPrimaryKeyOf(g *aggregate, c *column) (found bool) {
+func (b *binder) hasPrimaryKeyOf(g *aggregate, c *column) bool {
 	// With ROLLUP, a subtotal lacks the key. DISTINCT has no sets, and this rule does not apply to it.
 	if len(g.sets) != 1 {
 		return false
 	}
 	isMissing := func(key *expr) bool { return b.keyIndex(g, key) < 0 }
-	walk(g.input, func(n node) {
-		// A latest node has the current row of each primary key. With history it has all versions, so the key repeats.
-		l, ok := n.(*latest)
-		found = found || (ok && !l.history && ownersIn(l)[c.owner] && !slices.ContainsFunc(l.keys, isMissing))
+	// A latest node has the current row of each primary key. With history it has all versions, so the key repeats.
+	return slices.ContainsFunc(nodesOf[*latest](g.input), func(l *latest) bool {
+		return !l.history && ownersIn(l)[c.owner] && !slices.ContainsFunc(l.keys, isMissing)
 	})
-	return found
 }
 
 // grouped rewrites expressions in terms of the columns of g, and adds the aggregate calls that it finds to g. rule ends

@@ -225,11 +225,9 @@ func (b *binder) separateSets(g *aggregate, exprs []*expr) (node, []*expr) {
 // the node is SELECT count(*) … WHERE false over a topic that the query reads anyway.
 func (b *binder) oneRow(g *aggregate) node {
 	var read *scan
-	walk(g, func(n node) {
-		if s, ok := n.(*scan); ok {
-			read = s
-		}
-	})
+	for _, s := range nodesOf[*scan](g) {
+		read = s
+	}
 	if !b.persistent || read == nil {
 		return &single{}
 	}

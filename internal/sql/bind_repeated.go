@@ -143,13 +143,11 @@ func (b *binder) nestedQuery(n node, exprs []*expr, at syntax.Span) *Query {
 	b.breakTiesOfCopies(&n)
 	result := &project{base: b.base(at), input: n.push(nil), exprs: exprs}
 	result.columns = each(exprs, result.columnFor)
-	walk(result, func(n node) {
+	for _, s := range nodesOf[*scan](result) {
 		// A scan node reads a topic, which a nested query must not do. One gets here only if binder.sources has
 		// mistaken the topic for a WITH query of the same name elsewhere in the statement.
-		if s, ok := n.(*scan); ok {
-			b.failAs(sqlstate.DuplicateAlias, s.span, "a query in WITH has the name of this topic; rename that query")
-		}
-	})
+		b.failAs(sqlstate.DuplicateAlias, s.span, "a query in WITH has the name of this topic; rename that query")
+	}
 	narrowCatalogScans(result)
 	result.prune(result.columns)
 

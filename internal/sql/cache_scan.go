@@ -78,11 +78,9 @@ func (q *Query) cacheableScans() (groups [][]*scan) {
 	}
 	// A temporal join removes the latest node above a view, because it needs all versions of the rows.
 	var withLatest []*scan
-	walk(q.root, func(n node) {
-		if l, ok := n.(*latest); ok {
-			withLatest = append(withLatest, q.scansOf(l)...)
-		}
-	})
+	for _, l := range nodesOf[*latest](q.root) {
+		withLatest = append(withLatest, q.scansOf(l)...)
+	}
 	for _, topic := range q.Inputs() {
 		isOther := func(s *scan) bool { return s.topic != topic || s.lookup(q) != nil }
 		scans := slices.DeleteFunc(slices.Clone(q.scans), isOther)

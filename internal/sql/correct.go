@@ -52,13 +52,13 @@ func (q *Query) correctsLiveRows() bool { return q.options.Follow && q.options.C
 // planLiveCorrections is planCorrections for a SELECT with --follow.
 func (q *Query) planLiveCorrections() {
 	q.Retracts = correct(q.root, q.options.Corrections.Milliseconds()) || q.Retracts
-	walk(q.root, func(n node) {
+	for _, a := range nodesOf[*aggregate](q.root) {
 		// Only the plan of a view merges a session into one row; see groupsBySession. Here its rows are retracted one
 		// by one.
-		if a, ok := n.(*aggregate); ok && a.groupsBySession() {
+		if a.groupsBySession() {
 			a.retracts = true
 		}
-	})
+	}
 }
 
 // correct enables corrections in n and below it, and reports whether they make n retract rows. It does not

@@ -35,13 +35,7 @@ func (c compiler) sortKey(dst []byte, v value.Value, descending, nullsFirst bool
 	return value.AppendSortKey(dst, v, descending, nullsFirst)
 }
 
-func (c compiler) all(exprs []*expr) []eval {
-	out := make([]eval, len(exprs))
-	for i, e := range exprs {
-		out[i] = c.compile(e)
-	}
-	return out
-}
+func (c compiler) all(exprs []*expr) []eval { return each(exprs, c.compile) }
 
 func (c compiler) compile(e *expr) eval {
 	switch e.op {

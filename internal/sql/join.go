@@ -272,12 +272,8 @@ func (j *join) keepRows() bool {
 }
 
 // keepsGroups reports whether n or a node below it has groups that never close.
-func keepsGroups(n node) (found bool) {
-	walk(n, func(n node) {
-		a, ok := n.(*aggregate)
-		found = found || ok && a.updating
-	})
-	return found
+func keepsGroups(n node) bool {
+	return slices.ContainsFunc(nodesOf[*aggregate](n), func(a *aggregate) bool { return a.updating })
 }
 
 func (j *join) bound(e *expr, claim bool) (int64, bool) {

@@ -88,21 +88,15 @@ func tableWith(n node, keys []*expr) (*latest, []*expr) {
 	return nil, nil
 }
 
-func hasOuterJoin(n node) (found bool) {
-	walk(n, func(n node) {
-		j, ok := n.(*join)
-		found = found || (ok && !j.isInner())
-	})
-	return found
+func hasOuterJoin(n node) bool {
+	return slices.ContainsFunc(nodesOf[*join](n), func(j *join) bool { return !j.isInner() })
 }
 
 func (l *latest) isLarge() (large bool) {
-	walk(l, func(n node) {
-		if s, ok := n.(*scan); ok {
-			_, _, offsets := s.reader.Extent()
-			large = offsets >= minFilteredOffsets
-		}
-	})
+	for _, s := range nodesOf[*scan](l) {
+		_, _, offsets := s.reader.Extent()
+		large = offsets >= minFilteredOffsets
+	}
 	return large
 }
 

@@ -134,11 +134,9 @@ func (d distributor) addKeyOwner(root node, keys []*expr, ordered bool) node {
 	if !ordered {
 		o.input = d.by(root, keys)
 	}
-	walk(o, func(n node) {
-		if x, ok := n.(*exchange); ok {
-			x.rounds = true
-		}
-	})
+	for _, x := range nodesOf[*exchange](o) {
+		x.rounds = true
+	}
 	return o
 }
 

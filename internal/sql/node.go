@@ -194,11 +194,8 @@ func (p *project) bound(e *expr, claim bool) (int64, bool) {
 }
 
 // results returns the expression of each column of the layout, in terms of the input.
-func (p *project) results() (exprs []*expr) {
-	for _, c := range p.layout {
-		exprs = append(exprs, ref(c, p.span).substitute(p.columns, p.exprs))
-	}
-	return exprs
+func (p *project) results() []*expr {
+	return each(p.layout, func(c *column) *expr { return ref(c, p.span).substitute(p.columns, p.exprs) })
 }
 
 func (p *project) prune(needed []*column) []*column {
@@ -432,11 +429,8 @@ func (u *union) bound(e *expr, claim bool) (int64, bool) {
 	return least, true
 }
 
-func (u *union) results(input int) (exprs []*expr) {
-	for _, c := range u.layout {
-		exprs = append(exprs, u.exprs[input][slices.Index(u.columns, c)])
-	}
-	return exprs
+func (u *union) results(input int) []*expr {
+	return each(u.layout, func(c *column) *expr { return u.exprs[input][slices.Index(u.columns, c)] })
 }
 
 func (u *union) prune(needed []*column) []*column {

@@ -69,10 +69,7 @@ func (q *Query) distribute(b *binder, s syntax.Statement, outputs []output) (key
 	}
 
 	// The rows change, so each needs a key under which the compacted topic keeps its latest version.
-	var selected []*column
-	for _, o := range outputs {
-		selected = append(selected, o.col)
-	}
+	selected := each(outputs, func(o output) *column { return o.col })
 	// Without any key, the whole row is the key, with a number that keeps equal rows apart.
 	if !known {
 		o := &occurrence{base: b.base(s.Name.Span), keys: itemsOf(outputs, s.Name.Span).exprs()}
@@ -96,10 +93,8 @@ func (q *Query) distribute(b *binder, s syntax.Statement, outputs []output) (key
 }
 
 // Inputs returns the sorted names of the topics that the query reads.
-func (q *Query) Inputs() (topics []string) {
-	for _, s := range q.scans {
-		topics = append(topics, s.topic)
-	}
+func (q *Query) Inputs() []string {
+	topics := each(q.scans, func(s *scan) string { return s.topic })
 	slices.Sort(topics)
 	return slices.Compact(topics)
 }

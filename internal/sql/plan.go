@@ -62,6 +62,16 @@ func inputsOf(n node) (inputs []*node) {
 	return inputs
 }
 
+// nodesOf returns the nodes of the type T among n and the nodes below it, in the order of walk.
+func nodesOf[T any](n node) (found []T) {
+	walk(n, func(n node) {
+		if match, ok := n.(T); ok {
+			found = append(found, match)
+		}
+	})
+	return found
+}
+
 // walk calls f for n, and then for all nodes below it.
 func walk(n node, f func(node)) {
 	f(n)

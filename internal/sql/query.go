@@ -202,11 +202,7 @@ func (q *Query) prepare(ctx context.Context, b *binder, s syntax.Statement) erro
 		return b.err
 	}
 
-	walk(q.root, func(n node) {
-		if s, ok := n.(*scan); ok {
-			q.scans = append(q.scans, s)
-		}
-	})
+	q.scans = append(q.scans, nodesOf[*scan](q.root)...)
 	if len(q.scans) > maxScans {
 		return syntax.CodedErrorf(sqlstate.StatementTooComplex, q.source, q.scans[maxScans].span,
 			"query too large: the limit is %d scans of topics",
@@ -346,10 +342,7 @@ func (q *Query) bind(b *binder, s syntax.Statement) []output {
 
 // finish adds the steps for speed and for distribution, and fixes the layouts.
 func (q *Query) finish(b *binder, s syntax.Statement, outputs []output) {
-	var exprs []*expr
-	for _, out := range outputs {
-		exprs = append(exprs, ref(out.col, b.querySpan))
-	}
+	exprs := each(outputs, func(out output) *expr { return ref(out.col, b.querySpan) })
 	q.Columns = resultColumns(outputs)
 	q.Rules = rulesOf(outputs)
 	if d := b.destination; d != nil && d.table != nil {
@@ -417,10 +410,7 @@ func (q *Query) Explain() (lines []string) {
 
 // text returns expressions as they were written.
 func (q *Query) text(separator string, exprs []*expr) string {
-	parts := make([]string, len(exprs))
-	for i, e := range exprs {
-		parts[i] = excerpt(q.source, e.span)
-	}
+	parts := each(exprs, func(e *expr) string { return excerpt(q.source, e.span) })
 	return strings.Join(slices.Compact(parts), separator) // BETWEEN is two conditions
 }
 

@@ -361,10 +361,7 @@ func (r *run) report(now time.Time) {
 	if r.env.Late > r.lateReported && (r.ended || now.Sub(r.lateWarned) >= lateInterval) {
 		r.lateReported = r.env.Late
 		r.lateWarned = now
-		var watermarks []string
-		for _, in := range r.inputs {
-			watermarks = append(watermarks, in.describeWatermark())
-		}
+		watermarks := each(r.inputs, (*input).describeWatermark)
 		r.Warn(fmt.Sprintf(
 			"%s late so far, and may be missing from the result%s; --grace sets how long to wait (now %v), "+
 				"and with --corrections late rows correct their windows",

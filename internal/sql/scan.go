@@ -91,10 +91,7 @@ func (c *column) name() string {
 	case len(c.path) == 0:
 		return "*"
 	}
-	parts := make([]string, len(c.path))
-	for i, name := range c.path {
-		parts[i] = syntax.Printable(syntax.Quote(name.Text))
-	}
+	parts := each(c.path, func(name syntax.Name) string { return syntax.Printable(syntax.Quote(name.Text)) })
 	return strings.Join(parts, ".")
 }
 

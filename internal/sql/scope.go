@@ -168,10 +168,7 @@ func (b *binder) resolve(s scope, name syntax.Name, at syntax.Span) *expr {
 			"unknown column %q: a subquery has a pseudo-column only if it selects it by name",
 			name.Text)
 	}
-	var names []string
-	for _, o := range s.outputs() {
-		names = append(names, syntax.Quote(o.name))
-	}
+	names := each(s.outputs(), func(o output) string { return syntax.Quote(o.name) })
 	return b.failAs(sqlstate.UndefinedColumn, name.Span, "unknown column %q: the columns are %s",
 		name.Text, strings.Join(slices.Compact(names), ", "))
 }

@@ -158,10 +158,10 @@ func (q *Query) KeyedTables() []string {
 
 // KeyedTables is Query.KeyedTables, but in any order.
 func (p *Plan) KeyedTables() (topics []string) {
-	walk(p.root, func(n node) {
-		if s, ok := n.(*scan); ok && s.table != nil {
+	for _, s := range nodesOf[*scan](p.root) {
+		if s.table != nil {
 			topics = append(topics, s.topic)
 		}
-	})
+	}
 	return topics
 }

@@ -264,11 +264,9 @@ func newResultWriter(t *task, output int, p *Plan) sink {
 
 // keepsNestedKinds returns scan.nestedKinds, which is the same for all scans of a plan.
 func (p *Plan) keepsNestedKinds() (keeps bool) {
-	walk(p.root, func(n node) {
-		if s, ok := n.(*scan); ok {
-			keeps = s.nestedKinds
-		}
-	})
+	for _, s := range nodesOf[*scan](p.root) {
+		keeps = s.nestedKinds
+	}
 	return keeps
 }
 

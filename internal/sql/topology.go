@@ -145,10 +145,6 @@ func (s *stage) collect(n node) {
 
 // timed reports whether a scan below n has an event time. Otherwise the watermark of n means nothing: it only follows
 // the wall clock while the inputs are idle.
-func timed(n node) (found bool) {
-	walk(n, func(n node) {
-		s, ok := n.(*scan)
-		found = found || ok && s.time != nil
-	})
-	return found
+func timed(n node) bool {
+	return slices.ContainsFunc(nodesOf[*scan](n), func(s *scan) bool { return s.time != nil })
 }

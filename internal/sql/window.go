@@ -281,12 +281,7 @@ func sessionsOf(n node) *window {
 	return nil
 }
 
-func (c closing) exprs() (all []*expr) {
-	for _, k := range c {
-		all = append(all, k.expr)
-	}
-	return all
-}
+func (c closing) exprs() []*expr { return each(c, func(k closingKey) *expr { return k.expr }) }
 
 // bound is node.bound for rows that are held until their group closes.
 func (c closing) bound(e *expr) (int64, bool) {

@@ -82,8 +82,7 @@ func (p *parser) compile(text string, optional bool) (term, error) {
 
 // explain drops the position from an error of SQL, because it refers to text that the user has not written.
 func explain(text string, err error) error {
-	var fault *syntax.Error
-	if errors.As(err, &fault) {
+	if fault, ok := errors.AsType[*syntax.Error](err); ok {
 		return fmt.Errorf("in %s: %s; %s", text, fault.Message, quoteAdvice)
 	}
 	return err

@@ -162,7 +162,11 @@ func (l layout) objectOfArrays(a []value.Value) (value.Value, error) {
 		}
 		return l.objectOfPairs(names)
 	}
-	values := elements(a[1])
+	return inPairs(names, elements(a[1]), l.objectOfPairs)
+}
+
+// inPairs calls build with each name followed by its value.
+func inPairs(names, values []value.Value, build Implementation) (value.Value, error) {
 	if len(names) != len(values) {
 		return invalid("the arrays of names and values differ in length")
 	}
@@ -170,7 +174,7 @@ func (l layout) objectOfArrays(a []value.Value) (value.Value, error) {
 	for i, name := range names {
 		pairs = append(pairs, name, values[i])
 	}
-	return l.objectOfPairs(pairs)
+	return build(pairs)
 }
 
 // rebuilt returns an object or array with other members.

@@ -146,16 +146,7 @@ func objectOfArrays(a []value.Value) (value.Value, error) {
 	if len(a) == 1 {
 		return buildObject(elements(a[0]))
 	}
-	names := elements(a[0])
-	values := elements(a[1])
-	if len(names) != len(values) {
-		return invalid("the arrays of names and values differ in length")
-	}
-	var pairs []value.Value
-	for i, name := range names {
-		pairs = append(pairs, name, values[i])
-	}
-	return buildObject(pairs)
+	return inPairs(elements(a[0]), elements(a[1]), buildObject)
 }
 
 func joinedObject(rows rowSource) (value.Value, error) {

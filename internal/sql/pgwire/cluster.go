@@ -104,7 +104,6 @@ type identity struct {
 // sessions has one session for each identity that is logged in. Its connections share their broker connections, and
 // their concurrent lookups share requests.
 type sessions struct {
-	cluster  Cluster
 	indexes  *index.Store
 	observer *session.Session
 	registry func(options []kgo.Opt) decode.Registry

@@ -50,8 +50,7 @@ func errorResponse(severity string, err error) *pgproto3.ErrorResponse {
 		Code:                string(sql.StateOf(err)),
 	}
 	text := err.Error()
-	var located *syntax.Error
-	if errors.As(err, &located) { // the client shows the place itself
+	if located, ok := errors.AsType[*syntax.Error](err); ok { // the client shows the place itself
 		text = strings.Replace(text, located.Error(), located.Message, 1)
 		response.Position = int32(utf8.RuneCountInString(located.Source[:located.Start])) + 1
 	}

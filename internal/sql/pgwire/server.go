@@ -114,7 +114,6 @@ func Serve(socket net.Listener, cfg Config) *Server {
 		listener:   listener.Persistent(socket, cfg.Log),
 		handshakes: listener.NewHandshakeLog(cfg.Log, slog.LevelWarn),
 		sessions: sessions{
-			cluster:  cfg.Cluster,
 			indexes:  cfg.Indexes,
 			observer: cfg.Observer,
 			registry: cfg.registryOf,

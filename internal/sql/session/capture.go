@@ -145,11 +145,10 @@ func (c *call) createCaptured(
 		}
 	}
 
-	found, err := c.readCatalog(ctx)
+	entries, err := c.readEntries(ctx)
 	if err != nil {
 		return created, err
 	}
-	entries = found.Entries()
 	// An origin without a table means that the table was dropped, so the origin follows the table.
 	origins := map[string]*sql.Origin{}
 	for i, t := range missing {

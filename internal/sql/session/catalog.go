@@ -28,6 +28,15 @@ func (c *call) readCatalog(ctx context.Context) (found *catalog.Catalog, err err
 	return found, nil
 }
 
+// readEntries is readCatalog for a caller that needs only the entries.
+func (c *call) readEntries(ctx context.Context) ([]catalog.Entry, error) {
+	found, err := c.readCatalog(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return found.Entries(), nil
+}
+
 // listsCatalog reports whether the catalog is among the topics that the user may describe, and warns if it was deleted.
 func (c *call) listsCatalog(ctx context.Context, topics []string) bool {
 	if slices.Contains(topics, catalog.Topic) {

@@ -220,11 +220,10 @@ func (c *call) createView(ctx context.Context, s syntax.Statement, e catalog.Ent
 	if id != [16]byte{} {
 		e.TopicID = id[:]
 	}
-	var unknown unknownOutcome
 	switch err = c.register(ctx, e); {
 	case err == nil:
 		return nil
-	case errors.As(err, &unknown):
+	case errors.As(err, new(unknownOutcome)):
 		return fmt.Errorf("%w; if it was not, delete its empty topic with `ottla topic delete %s`", err, e.Name)
 	}
 	return errors.Join(err, c.deleteTopic(context.WithoutCancel(ctx), e))

@@ -25,11 +25,10 @@ func (s *Session) Entries(ctx context.Context) ([]catalog.Entry, error) {
 	case !a.exists:
 		return nil, nil
 	}
-	found, err := c.readCatalog(ctx)
+	entries, err := c.readEntries(ctx)
 	if err != nil {
 		return nil, err
 	}
-	entries := found.Entries()
 	dependencies := catalog.DependenciesOf(entries)
 	for i, e := range entries {
 		entries[i].Text = dependencies.Statement(e)

@@ -72,11 +72,7 @@ func (c *call) entriesIfReadable(ctx context.Context) ([]catalog.Entry, error) {
 	if a, err := c.access(ctx, catalog.Topic); err != nil || !a.exists || !a.read {
 		return nil, err
 	}
-	found, err := c.readCatalog(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return found.Entries(), nil
+	return c.readEntries(ctx)
 }
 
 // transactionalProducer returns a producer with the longest transaction timeout that the broker accepts.

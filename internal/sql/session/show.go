@@ -84,11 +84,7 @@ func (c *call) listedEntries(ctx context.Context) ([]catalog.Entry, error) {
 		c.warnIfDeleted(ctx)
 		return nil, nil
 	}
-	found, err := c.readCatalog(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return found.Entries(), nil
+	return c.readEntries(ctx)
 }
 
 // summarize is SummarizeAll with the current reports.
