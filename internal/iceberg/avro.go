@@ -18,6 +18,7 @@ import (
 
 	"ottla.dev/ottla/internal/data/exact"
 	"ottla.dev/ottla/internal/data/twos"
+	"ottla.dev/ottla/internal/sys/ptr"
 )
 
 // An avroObject is a JSON object in an Avro schema.
@@ -62,7 +63,7 @@ func toPairs[V any](m map[int]V) *[]avroPair[V] {
 }
 
 func fromPairs[V any](pairs *[]avroPair[V]) map[int]V {
-	if len(valueOf(pairs)) == 0 {
+	if len(ptr.Deref(pairs)) == 0 {
 		return nil
 	}
 	m := make(map[int]V, len(*pairs))
@@ -77,14 +78,6 @@ func nullIfEmpty[T any](list []T) *[]T {
 		return nil
 	}
 	return &list
-}
-
-// valueOf returns *p, or the zero value if p is nil.
-func valueOf[T any](p *T) (value T) {
-	if p != nil {
-		value = *p
-	}
-	return value
 }
 
 // avroName replaces the characters that Avro does not allow in a name. Readers match fields by ID.

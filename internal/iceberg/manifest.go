@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/twmb/avro"
+
+	"ottla.dev/ottla/internal/sys/ptr"
 )
 
 // unknownSequenceNumber is the FileSequenceNumber of an entry from before the format had that field.
@@ -214,11 +216,11 @@ func (r *fileRecord) resolve(specID int, partition []Field) (DataFile, error) {
 		NaNCounts:          fromPairs(r.NaNCounts),
 		LowerBounds:        fromPairs(r.LowerBounds),
 		UpperBounds:        fromPairs(r.UpperBounds),
-		SplitOffsets:       valueOf(r.SplitOffsets),
-		EqualityIDs:        valueOf(r.EqualityIDs),
+		SplitOffsets:       ptr.Deref(r.SplitOffsets),
+		EqualityIDs:        ptr.Deref(r.EqualityIDs),
 		SortOrderID:        r.SortOrderID,
-		KeyMetadata:        valueOf(r.KeyMetadata),
-		ReferencedDataFile: valueOf(r.ReferencedDataFile),
+		KeyMetadata:        ptr.Deref(r.KeyMetadata),
+		ReferencedDataFile: ptr.Deref(r.ReferencedDataFile),
 	}, nil
 }
 

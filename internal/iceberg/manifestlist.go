@@ -6,6 +6,8 @@ import (
 	"context"
 	"fmt"
 	"strconv"
+
+	"ottla.dev/ottla/internal/sys/ptr"
 )
 
 func manifestListSchema() avroObject {
@@ -102,14 +104,14 @@ func decodeManifestList(data []byte) ([]Manifest, error) {
 			SequenceNumber:    r.SequenceNumber,
 			MinSequenceNumber: r.MinSequenceNumber,
 			AddedSnapshotID:   r.AddedSnapshotID,
-			AddedFiles:        valueOf(added),
-			ExistingFiles:     valueOf(existing),
-			DeletedFiles:      valueOf(cmp.Or(r.DeletedFiles, r.DeletedDataFiles)),
+			AddedFiles:        ptr.Deref(added),
+			ExistingFiles:     ptr.Deref(existing),
+			DeletedFiles:      ptr.Deref(cmp.Or(r.DeletedFiles, r.DeletedDataFiles)),
 			AddedRows:         r.AddedRows,
 			ExistingRows:      r.ExistingRows,
 			DeletedRows:       r.DeletedRows,
-			Partitions:        valueOf(r.Partitions),
-			KeyMetadata:       valueOf(r.KeyMetadata),
+			Partitions:        ptr.Deref(r.Partitions),
+			KeyMetadata:       ptr.Deref(r.KeyMetadata),
 			uncounted:         added == nil || existing == nil,
 		})
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/avro"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/text/rawjson"
 )
 
@@ -95,7 +96,7 @@ func (c protoCodec) appendTyped(out []byte, m protoreflect.Message) (_ []byte, e
 	out = append(out, '{')
 	for i := 0; i < fields.Len() && err == nil; i++ {
 		f := fields.Get(i)
-		out = append(append(append(comma(out, i), '"'), f.Name()...), `":`...)
+		out = append(append(append(decode.AppendSeparator(out, i), '"'), f.Name()...), `":`...)
 		switch {
 		case f.HasPresence() && !m.Has(f):
 			out = append(out, "null"...)
@@ -104,7 +105,7 @@ func (c protoCodec) appendTyped(out []byte, m protoreflect.Message) (_ []byte, e
 		case f.IsList():
 			out = append(out, '[')
 			for list, j := m.Get(f).List(), 0; j < list.Len() && err == nil; j++ {
-				out, err = c.appendTypedValue(comma(out, j), f, list.Get(j))
+				out, err = c.appendTypedValue(decode.AppendSeparator(out, j), f, list.Get(j))
 			}
 			out = append(out, ']')
 		default:
@@ -112,13 +113,6 @@ func (c protoCodec) appendTyped(out []byte, m protoreflect.Message) (_ []byte, e
 		}
 	}
 	return append(out, '}'), err
-}
-
-func comma(out []byte, index int) []byte {
-	if index > 0 {
-		return append(out, ',')
-	}
-	return out
 }
 
 func (c protoCodec) appendTypedMap(
@@ -132,7 +126,7 @@ func (c protoCodec) appendTypedMap(
 	slices.SortFunc(keys, func(a, b protoreflect.MapKey) int { return strings.Compare(a.String(), b.String()) })
 	out = append(out, '{')
 	for i := 0; i < len(keys) && err == nil; i++ {
-		if out, err = appendJSON(comma(out, i), keys[i].String()); err == nil {
+		if out, err = appendJSON(decode.AppendSeparator(out, i), keys[i].String()); err == nil {
 			out, err = c.appendTypedValue(append(out, ':'), of, m.Get(keys[i]))
 		}
 	}

@@ -2,6 +2,7 @@ package runtime
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 )
 
@@ -136,12 +137,7 @@ func newCandidate(leader, s *subscription) candidate {
 	// leader has a sub-topology with the same input topics.
 	for _, sub := range s.Subs {
 		same := func(other subInfo) bool {
-			for topic := range other.Inputs {
-				if _, ok := sub.Inputs[topic]; !ok {
-					return false
-				}
-			}
-			return len(other.Inputs) == len(sub.Inputs)
+			return maps.EqualFunc(other.Inputs, sub.Inputs, func(_, _ int32) bool { return true }) // only the keys
 		}
 		if slices.ContainsFunc(leader.Subs, same) {
 			c.runs[sub.Name] = sub.tasks()

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/engine/task"
+	"ottla.dev/ottla/internal/sys/ptr"
 )
 
 // This file reads and commits the group's offsets, with or without a transaction. Each commit carries the member's ID
@@ -62,11 +63,8 @@ func fetchOffsets(ctx context.Context, group *coordinator, partitions []partitio
 				if p.Offset < 0 {
 					continue
 				}
-				found := position{Position: task.Position{Offset: p.Offset}, leaderEpoch: p.LeaderEpoch}
-				if p.Metadata != nil {
-					found.Metadata = *p.Metadata
-				}
-				committed[id] = found
+				at := task.Position{Offset: p.Offset, Metadata: ptr.Deref(p.Metadata)}
+				committed[id] = position{Position: at, leaderEpoch: p.LeaderEpoch}
 			}
 		}
 		return err

@@ -24,17 +24,17 @@ func routes() []route {
 	)
 	return []route{
 		{"GET " + namespaces, listNamespaces},
-		{"POST " + namespaces, createNamespace},
+		{"POST " + namespaces, withBody(createNamespace)},
 		{"GET " + namespace, loadNamespace},
 		{"HEAD " + namespace, namespaceExists},
 		{"DELETE " + namespace, dropNamespace},
-		{"POST " + namespace + "/properties", updateNamespace},
+		{"POST " + namespace + "/properties", withBody(updateNamespace)},
 		{"GET " + namespace + "/tables", listTables},
-		{"POST " + namespace + "/tables", createTable},
-		{"POST " + namespace + "/register", registerTable},
+		{"POST " + namespace + "/tables", withBody(createTable)},
+		{"POST " + namespace + "/register", withBody(registerTable)},
 		{"GET " + table, loadTable},
 		{"HEAD " + table, tableExists},
-		{"POST " + table, commitTable},
+		{"POST " + table, withBody(commitTable)},
 		{"DELETE " + table, dropTable},
 		{"POST /v1/{prefix}/tables/rename", renameTable},
 		{"POST /v1/{prefix}/transactions/commit", commitTransaction},
@@ -123,11 +123,7 @@ func listNamespaces(r request) (any, error) {
 	return members{"namespaces": namespaces, "next-page-token": next}, err
 }
 
-func createNamespace(r request) (any, error) {
-	var body namespaceBody
-	if err := r.decode(&body); err != nil {
-		return nil, err
-	}
+func createNamespace(r request, body namespaceBody) (any, error) {
 	if body.Properties == nil {
 		body.Properties = map[string]string{}
 	}
@@ -148,11 +144,7 @@ func dropNamespace(r request) (any, error) {
 	return nil, r.session.dropNamespace(r.Context(), r.by, r.namespace())
 }
 
-func updateNamespace(r request) (any, error) {
-	var changes propertyChanges
-	if err := r.decode(&changes); err != nil {
-		return nil, err
-	}
+func updateNamespace(r request, changes propertyChanges) (any, error) {
 	return r.session.updateNamespace(r.Context(), r.by, r.namespace(), changes)
 }
 
@@ -195,19 +187,11 @@ func (r request) tableResponse(table *iceberg.Table, err error) (any, error) {
 	}, nil
 }
 
-func createTable(r request) (any, error) {
-	var body iceberg.CreateRequest
-	if err := r.decode(&body); err != nil {
-		return nil, err
-	}
+func createTable(r request, body iceberg.CreateRequest) (any, error) {
 	return r.tableResponse(r.session.createTable(r.Context(), r.by, r.namespace(), body))
 }
 
-func registerTable(r request) (any, error) {
-	var body registration
-	if err := r.decode(&body); err != nil {
-		return nil, err
-	}
+func registerTable(r request, body registration) (any, error) {
 	return r.tableResponse(r.session.registerTable(r.Context(), r.by, r.namespace(), body))
 }
 
@@ -221,11 +205,7 @@ func tableExists(r request) (any, error) {
 	return nil, err
 }
 
-func commitTable(r request) (any, error) {
-	var body iceberg.CommitRequest
-	if err := r.decode(&body); err != nil {
-		return nil, err
-	}
+func commitTable(r request, body iceberg.CommitRequest) (any, error) {
 	body.Identifier = new(r.table())
 	tables, err := r.session.commit(r.Context(), r.by, []iceberg.CommitRequest{body})
 	if err != nil {

@@ -45,6 +45,17 @@ type request struct {
 // An endpoint returns the body of the response, or nil for a response without one.
 type endpoint func(r request) (any, error)
 
+// withBody returns an endpoint that decodes the request's body for handle.
+func withBody[Body any](handle func(request, Body) (any, error)) endpoint {
+	return func(r request) (any, error) {
+		var body Body
+		if err := r.decode(&body); err != nil {
+			return nil, err
+		}
+		return handle(r, body)
+	}
+}
+
 // notModified is the body of a response with status 304.
 type notModified struct{}
 

@@ -88,9 +88,7 @@ type scheduledJob struct {
 func New(o Options) *Maintainer {
 	o.Branch = cmp.Or(o.Branch, iceberg.MainBranch)
 	o.TempDir = cmp.Or(o.TempDir, os.TempDir())
-	if o.Log == nil {
-		o.Log = slog.New(slog.DiscardHandler)
-	}
+	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	return &Maintainer{options: o}
 }
 
