@@ -13,6 +13,7 @@ import (
 
 	"ottla.dev/ottla/connect"
 	"ottla.dev/ottla/connect/convert"
+	"ottla.dev/ottla/connect/internal/configdef"
 )
 
 // spoolDef defines the properties that all SpoolDir connectors have.
@@ -29,11 +30,7 @@ func spoolDef() connect.ConfigDef {
 			},
 			Doc: "What is appended to the name of a file for the marker that keeps other connectors from it.",
 		},
-		{
-			Name:    "cleanup.policy.maintain.relative.path",
-			Ignored: true,
-			Doc:     "Subdirectories of `input.path` are never removed.",
-		},
+		configdef.Ignored("cleanup.policy.maintain.relative.path", "Subdirectories of `input.path` are never removed."),
 		{Name: "task.partitioner", Ignored: true, Doc: "Files are divided by name."},
 		{Name: "batch.size", Type: connect.PropertyInt, Ignored: true, Doc: "Records are passed on as they are read."},
 		{Name: "file.buffer.size.bytes", Type: connect.PropertyInt, Ignored: true, Doc: "The buffer has a fixed size."},
@@ -56,13 +53,10 @@ func spoolCSVDef() connect.ConfigDef {
 			Doc:     doc,
 		}
 	}
-	flag := func(name, value, doc string) connect.Property {
-		return connect.Property{Name: name, Type: connect.PropertyBoolean, Default: value, Doc: doc}
-	}
 	return slices.Concat(spoolDef(), grouped("Records", slices.Concat([]connect.Property{
 		{Name: "key.schema", Doc: "The schema of the key, as JSON. Its fields are copied from the value."},
 		{Name: "value.schema", Doc: "The schema of the value, as JSON."},
-		flag("schema.generation.enabled", "false",
+		configdef.Flag("schema.generation.enabled", "false",
 			"Unless both schemas are set, derives them from each file, with an optional string for each column."),
 		{Name: "schema.generation.key.fields", Type: connect.PropertyList, Doc: "The columns of a generated key."},
 		{Name: "schema.generation.key.name", Default: model + "Key", Doc: "The name of a generated key schema."},
@@ -76,7 +70,7 @@ func spoolCSVDef() connect.ConfigDef {
 		{Name: "timestamp.field", Doc: "A required Timestamp field of `value.schema`."},
 	}, timeDef("yyyy-MM-dd'T'HH:mm:ss,yyyy-MM-dd' 'HH:mm:ss",
 		"Java date patterns, which are tried in order."))...), grouped("CSV", []connect.Property{
-		flag("csv.first.row.as.header", "false",
+		configdef.Flag("csv.first.row.as.header", "false",
 			"Whether the first row has the column names. Otherwise the columns are the fields of `value.schema`, in order."),
 		{
 			Name:    "csv.skip.lines",
@@ -89,10 +83,10 @@ func spoolCSVDef() connect.ConfigDef {
 		character("csv.quote.char", "34", "The code of the quote."),
 		character("csv.escape.char", "92",
 			"The code of the character that escapes a quote or itself. It is dropped elsewhere; 0 turns it off."),
-		flag("csv.rfc.4180.parser.enabled", "false", "Reads RFC 4180, which has no escape character."),
-		flag("csv.strict.quotes", "false", "Drops the characters outside quotes."),
-		flag("csv.ignore.leading.whitespace", "true", "Drops the white space before an opening quote."),
-		flag("csv.ignore.quotations", "false", "Makes separators and line ends count inside quotes."),
+		configdef.Flag("csv.rfc.4180.parser.enabled", "false", "Reads RFC 4180, which has no escape character."),
+		configdef.Flag("csv.strict.quotes", "false", "Drops the characters outside quotes."),
+		configdef.Flag("csv.ignore.leading.whitespace", "true", "Drops the white space before an opening quote."),
+		configdef.Flag("csv.ignore.quotations", "false", "Makes separators and line ends count inside quotes."),
 		{
 			Name:    "csv.null.field.indicator",
 			Default: "NEITHER",
@@ -108,11 +102,7 @@ func spoolCSVDef() connect.ConfigDef {
 			Doc:         "Keeps carriage returns.",
 		},
 		{Name: "csv.verify.reader", Ignored: true, Doc: "It concerns Java's reader."},
-		{
-			Name:    "csv.case.sensitive.field.names",
-			Ignored: true,
-			Doc:     "As in Java, column names must match the fields exactly.",
-		},
+		configdef.Ignored("csv.case.sensitive.field.names", "As in Java, column names must match the fields exactly."),
 	}...))
 }
 

@@ -33,12 +33,7 @@ func aivenRequestConfig() connect.ConfigDef {
 			Check:   connect.AtLeast(0),
 			Doc:     "The wait before each retry.",
 		},
-		{
-			Name:    "kafka.retry.backoff.ms",
-			Type:    connect.PropertyLong,
-			Ignored: true,
-			Doc:     "The worker restarts a failed task with its own back-off.",
-		},
+		configdef.IgnoredInteger("kafka.retry.backoff.ms", "The worker restarts a failed task with its own back-off."),
 		{Name: "http.proxy.host", Doc: "The host of an HTTP proxy."},
 		{
 			Name:    "http.proxy.port",

@@ -31,10 +31,6 @@ const (
 	minInterval = 100 * time.Millisecond
 )
 
-func flag(name, value, doc string) connect.Property {
-	return connect.Property{Name: name, Type: connect.PropertyBoolean, Default: value, Doc: doc}
-}
-
 func seconds(name, value, doc string) connect.Property {
 	return connect.Property{
 		Name:    name + ".interval.seconds",
@@ -148,13 +144,13 @@ func commonProperties() connect.ConfigDef {
 			Doc:     "The text between the alias and the topic's name.",
 			Check:   checkName,
 		},
-		flag(
+		configdef.Flag(
 			"replication.policy.internal.topic.separator.enabled",
 			"true",
 			"Whether the names of the checkpoints and offset-syncs topics use that separator instead of a dot.",
 		),
 	), grouped("Other",
-		flag("enabled", "true", "Whether the source and checkpoint connectors run tasks."),
+		configdef.Flag("enabled", "true", "Whether the source and checkpoint connectors run tasks."),
 		configdef.Ignored("metric*", "The worker reports the metrics."),
 		configdef.Ignored("add.source.alias.to.metrics", "Metrics have the connector's name as a label."),
 		configdef.Ignored("config.providers*", "The worker's config providers apply."),
@@ -172,7 +168,7 @@ func mirroringProperties() connect.ConfigDef {
 			"Names or regular expressions of topics to leave out.", "topics.blacklist"),
 		fixedClass("topic.filter.class", javaPackage+"DefaultTopicFilter", "; use topics and topics.exclude"),
 	), grouped("Offset syncs",
-		flag("emit.offset-syncs.enabled",
+		configdef.Flag("emit.offset-syncs.enabled",
 			"true", "Whether the source connector writes offset syncs. Checkpoints need them."),
 		connect.Property{
 			Name:    "offset-syncs.topic.location",
@@ -180,12 +176,8 @@ func mirroringProperties() connect.ConfigDef {
 			Values:  []string{source, target},
 			Doc:     "The cluster that has the offset-syncs topic.",
 		},
-	), grouped("Other", connect.Property{
-		Name:    "consumer.poll.timeout.ms",
-		Type:    connect.PropertyLong,
-		Ignored: true,
-		Doc:     "The consumer does not poll at an interval.",
-	}))
+	), grouped("Other", configdef.IgnoredInteger("consumer.poll.timeout.ms",
+		"The consumer does not poll at an interval.")))
 }
 
 func sourceProperties() connect.ConfigDef {
@@ -194,9 +186,9 @@ func sourceProperties() connect.ConfigDef {
 		`message\.timestamp\.type,unclean\.leader\.election\.enable,min\.insync\.replicas`
 	return slices.Concat(mirroringProperties(), grouped("Topics",
 		replicas("replication.factor", "2", "new remote topics"),
-		flag("heartbeats.replication.enabled",
+		configdef.Flag("heartbeats.replication.enabled",
 			"true", "Whether to mirror heartbeat topics even if the topic filter leaves them out."),
-		flag("refresh.topics.enabled", "true", "Whether to keep looking for new topics and partitions."),
+		configdef.Flag("refresh.topics.enabled", "true", "Whether to keep looking for new topics and partitions."),
 		seconds("refresh.topics", "600", "How often to look for them."),
 		connect.Property{
 			Name:    loss.AcceptProperty,
@@ -206,7 +198,7 @@ func sourceProperties() connect.ConfigDef {
 			Doc:     "A new number ends the warnings about records that were lost or repeated. Specific to Ottla.",
 		},
 	), grouped("Topic configs and ACLs",
-		flag("sync.topic.configs.enabled",
+		configdef.Flag("sync.topic.configs.enabled",
 			"true", "Whether to keep the configs of remote topics equal to those of their source."),
 		seconds("sync.topic.configs", "600", "How often to sync them."),
 		patterns("config.properties.exclude",
@@ -220,7 +212,7 @@ func sourceProperties() connect.ConfigDef {
 		fixedClass("config.property.filter.class",
 			javaPackage+"DefaultConfigPropertyFilter", "; use config.properties.exclude"),
 		configdef.Ignored("use.incremental.alter.configs", "Configs are always altered incrementally."),
-		flag("sync.topic.acls.enabled", "true", "Whether to copy the ACLs of mirrored topics."),
+		configdef.Flag("sync.topic.acls.enabled", "true", "Whether to copy the ACLs of mirrored topics."),
 		seconds("sync.topic.acls", "600", "How often to copy them."),
 	), grouped("Offset syncs",
 		replicas("offset-syncs.topic.replication.factor", "3", "the offset-syncs topic"),
@@ -240,12 +232,13 @@ func checkpointProperties() connect.ConfigDef {
 		patterns("groups.exclude", "console-consumer-.*,connect-.*,__.*",
 			"Names or regular expressions of groups to leave out.", "groups.blacklist"),
 		fixedClass("group.filter.class", javaPackage+"DefaultGroupFilter", "; use groups and groups.exclude"),
-		flag("refresh.groups.enabled", "true", "Whether to keep looking for new groups."),
+		configdef.Flag("refresh.groups.enabled", "true", "Whether to keep looking for new groups."),
 		seconds("refresh.groups", "600", "How often to look for them."),
-		flag("emit.checkpoints.enabled", "true", "Whether to translate offsets. If not, the connector has no tasks."),
+		configdef.Flag("emit.checkpoints.enabled", "true",
+			"Whether to translate offsets. If not, the connector has no tasks."),
 		seconds("emit.checkpoints", "60", "How often to translate them."),
 		replicas("checkpoints.topic.replication.factor", "3", "the checkpoints topic"),
-		flag("sync.group.offsets.enabled",
+		configdef.Flag("sync.group.offsets.enabled",
 			"false", "Whether to commit the translated offsets for groups that have no members in the target cluster."),
 		seconds("sync.group.offsets", "60", "How often to commit them."),
 	))
@@ -253,7 +246,8 @@ func checkpointProperties() connect.ConfigDef {
 
 func heartbeatProperties() connect.ConfigDef {
 	return slices.Concat(commonProperties(), grouped("Heartbeats",
-		flag("emit.heartbeats.enabled", "true", "Whether to write heartbeats. If not, the connector has no task."),
+		configdef.Flag("emit.heartbeats.enabled", "true",
+			"Whether to write heartbeats. If not, the connector has no task."),
 		seconds("emit.heartbeats", "1", "How often to write one."),
 		replicas("heartbeats.topic.replication.factor", "3", "the heartbeats topic"),
 	))

@@ -19,7 +19,7 @@ const (
 )
 
 func connectionConfig() connect.ConfigDef {
-	return group("Connection", connect.ConfigDef{
+	return configdef.Group("Connection", connect.ConfigDef{
 		{
 			Name:     "connection.url",
 			Type:     list,
@@ -100,11 +100,11 @@ func connectionConfig() connect.ConfigDef {
 			Doc:     "For larger requests at low rates, set `consumer.override.fetch.min.bytes`.",
 		},
 		{Name: "flush.timeout.ms", Type: long, Ignored: true, Doc: "There is no buffer to flush."},
-	}...)
+	})
 }
 
 func documentConfig() connect.ConfigDef {
-	return group("Documents", connect.ConfigDef{
+	return configdef.Group("Documents", connect.ConfigDef{
 		{
 			Name:    "key.ignore",
 			Type:    boolean,
@@ -142,12 +142,12 @@ func documentConfig() connect.ConfigDef {
 			Default: change.DefaultPlaceholder,
 			Doc:     "The value with which change capture replaces an unchanged large value. The document keeps its value.",
 		},
-	}...)
+	})
 }
 
 func confluentConfig() connect.ConfigDef {
 	const kerberos = "use basic authentication or a client certificate"
-	return slices.Concat(connectionConfig(), group("Connection", connect.ConfigDef{
+	return slices.Concat(connectionConfig(), configdef.Group("Connection", connect.ConfigDef{
 		{Name: "proxy.host", Doc: "The host of an HTTP proxy."},
 		{Name: "proxy.port", Type: integer, Default: "8080", Doc: "The port of the proxy."},
 		{Name: "proxy.username", Doc: "The user for the proxy."},
@@ -175,7 +175,7 @@ func confluentConfig() connect.ConfigDef {
 			Ignored: true,
 			Doc:     "Documents are not logged, but the cluster's error messages are, and they can quote a field.",
 		},
-	}...), documentConfig(), group("Documents", connect.ConfigDef{
+	}), documentConfig(), configdef.Group("Documents", connect.ConfigDef{
 		{
 			Name:    "write.method",
 			Default: "INSERT",
@@ -202,7 +202,7 @@ func confluentConfig() connect.ConfigDef {
 			Doc:     "What happens to a document that the cluster rejects.",
 		},
 		{Name: "type.name", Ignored: true, Doc: "Mapping types no longer exist."},
-	}...), group("Indexes and data streams", connect.ConfigDef{
+	}), configdef.Group("Indexes and data streams", connect.ConfigDef{
 		{
 			Name:    "external.resource.usage",
 			Default: "DISABLED",
@@ -239,26 +239,26 @@ func confluentConfig() connect.ConfigDef {
 			Doc: "The first of these fields that a record has becomes `@timestamp`. " +
 				"If the list is empty, the record's timestamp does, even if it has a field `@timestamp`.",
 		},
-	}...), group("TLS", connect.ConfigDef{
+	}), configdef.Group("TLS", connect.ConfigDef{
 		{
 			Name:    "elastic.security.protocol",
 			Default: "PLAINTEXT",
 			Values:  []string{"PLAINTEXT", "SSL"},
 			Doc:     "`SSL` requires `https` URLs. Such URLs use TLS and the `elastic.https.*` properties even with `PLAINTEXT`.",
 		},
-	}...), keystore.ClientProperties("elastic.https."))
+	}), keystore.ClientProperties("elastic.https."))
 }
 
 func aivenConfig() connect.ConfigDef {
 	behaviors := []string{"ignore", "warn", "fail", "report"}
-	return slices.Concat(connectionConfig(), group("Connection", connect.ConfigDef{
+	return slices.Concat(connectionConfig(), configdef.Group("Connection", connect.ConfigDef{
 		{
 			Name:        "aws.*",
 			Type:        password,
 			Unsupported: "requests cannot be signed with AWS Signature Version 4; use basic authentication",
 			Doc:         "The credentials and region for signed requests.",
 		},
-	}...), documentConfig(), group("Documents", connect.ConfigDef{
+	}), documentConfig(), configdef.Group("Documents", connect.ConfigDef{
 		{
 			Name:    "index.write.method",
 			Default: "insert",
@@ -301,7 +301,7 @@ func aivenConfig() connect.ConfigDef {
 			Check: jsonpointer.Check,
 			Doc:   "The JSON Pointer of the routing value, for `routing.type=value`.",
 		},
-	}...), group("Indexes and data streams", connect.ConfigDef{
+	}), configdef.Group("Indexes and data streams", connect.ConfigDef{
 		{
 			Name:    "existing.resource.type",
 			Default: "none",
@@ -329,16 +329,12 @@ func aivenConfig() connect.ConfigDef {
 			Name: "data.streams.existing.index.template.name",
 			Doc:  "The index template of the data streams. It is created if it does not exist. By default each data stream gets its own.",
 		},
-	}...), group("TLS", connect.ConfigDef{
+	}), configdef.Group("TLS", connect.ConfigDef{
 		{
 			Name:    "connection.trust.all.certificates",
 			Type:    boolean,
 			Default: "false",
 			Doc:     "Whether to accept any server certificate. An attacker on the network path can then read the password and the records.",
 		},
-	}...), keystore.ClientProperties("connection."))
-}
-
-func group(name string, properties ...connect.Property) connect.ConfigDef {
-	return configdef.Group(name, properties)
+	}), keystore.ClientProperties("connection."))
 }

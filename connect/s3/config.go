@@ -44,10 +44,6 @@ func checkRegionName(region string) error {
 	return nil
 }
 
-func flag(name, value, doc string) connect.Property {
-	return connect.Property{Name: name, Type: connect.PropertyBoolean, Default: value, Doc: doc}
-}
-
 func configDef() connect.ConfigDef {
 	return slices.Concat(
 		configdef.Group("Bucket", bucketConfig()), configdef.Group("Credentials", credentialsConfig()),
@@ -70,9 +66,9 @@ func bucketConfig() connect.ConfigDef {
 			Check:   class("S3Storage"),
 			Doc:     "The kind of store. For S3's storage classes, see `ottla.s3.storage.class`.",
 		},
-		flag("s3.path.style.access.enabled",
+		configdef.Flag("s3.path.style.access.enabled",
 			"true", "Put the bucket's name in the path of a request instead of the host name."),
-		flag("s3.wan.mode", "false", "Use S3 Transfer Acceleration."),
+		configdef.Flag("s3.wan.mode", "false", "Use S3 Transfer Acceleration."),
 		{
 			Name: "s3.proxy.url",
 			Type: connect.PropertyPassword,
@@ -108,7 +104,7 @@ func bucketConfig() connect.ConfigDef {
 			Check:   connect.AtLeast(1),
 			Doc:     "How long a request may make no progress before it is retried. Getting credentials may take half of it.",
 		},
-		flag("enable.conditional.writes", "true",
+		configdef.Flag("enable.conditional.writes", "true",
 			"Create objects with `If-None-Match`, and continue after those that exist. If false, objects are overwritten."),
 		configdef.Ignored("s3.send.digest", "Every upload has a `Content-MD5` header."),
 		configdef.Ignored("s3.http.send.expect.continue", "Requests have no `Expect` header."),
@@ -190,7 +186,7 @@ func objectConfig() connect.ConfigDef {
 			},
 		},
 		{Name: "ottla.s3.storage.class", Doc: "The storage class of objects, such as `STANDARD_IA`."},
-		flag("s3.object.tagging", "false",
+		configdef.Flag("s3.object.tagging", "false",
 			"Tag each object with `startOffset`, `endOffset` and `recordCount`. It needs `s3:PutObjectTagging`."),
 		{
 			Name: "s3.object.tagging.key.value.pairs",
@@ -217,7 +213,7 @@ func formatConfig() connect.ConfigDef {
 			Doc: "The format of values: `io.confluent.connect.s3.format.` and one of `json.JsonFormat`, " +
 				"`avro.AvroFormat`, `parquet.ParquetFormat` and `bytearray.ByteArrayFormat`.",
 		},
-		flag("store.kafka.keys", "false",
+		configdef.Flag("store.kafka.keys", "false",
 			"Write the keys of each object's records to a second object. A record without a key is an error."),
 		{
 			Name:    "keys.format.class",
@@ -226,7 +222,7 @@ func formatConfig() connect.ConfigDef {
 			Check:   formats,
 			Doc:     "The format of keys.",
 		},
-		flag("store.kafka.headers", "false", "Write the headers of each object's records to another object."),
+		configdef.Flag("store.kafka.headers", "false", "Write the headers of each object's records to another object."),
 		{
 			Name:    "headers.format.class",
 			Type:    connect.PropertyClass,
@@ -240,7 +236,8 @@ func formatConfig() connect.ConfigDef {
 			Values:  []string{"fail", "ignore", "write"},
 			Doc:     "Whether a tombstone fails the task, is skipped, or has its key and headers written. `write` needs `store.kafka.keys`.",
 		},
-		flag("report.null.values.to.dlq", "true", "Send skipped tombstones to the dead-letter topic, if there is one."),
+		configdef.Flag("report.null.values.to.dlq", "true",
+			"Send skipped tombstones to the dead-letter topic, if there is one."),
 		{
 			Name:    "schema.compatibility",
 			Default: "NONE",
@@ -284,10 +281,10 @@ func formatConfig() connect.ConfigDef {
 			Default: `\n`,
 			Doc:     "What follows each record in a ByteArray object. White space is kept, and escape sequences are replaced.",
 		},
-		flag("connect.meta.data", "true",
+		configdef.Flag("connect.meta.data", "true",
 			"Keep Connect's names, versions, parameters and types in `connect.*` attributes of Avro schemas."),
-		flag("enhanced.avro.schema.support", "true", "Write enums as enums."),
-		flag("scrub.invalid.names", "false",
+		configdef.Flag("enhanced.avro.schema.support", "true", "Write enums as enums."),
+		configdef.Flag("scrub.invalid.names", "false",
 			"In Avro and Parquet, replace the characters that Avro does not allow in names with `_`."),
 		{
 			Name:        "allow.optional.map.keys",
@@ -404,8 +401,9 @@ func rotationConfig() connect.ConfigDef {
 			Default: "-1",
 			Doc:     "Upload them at each multiple of this interval after midnight in `timezone`, even if no record arrives.",
 		},
-		flag("rotate.file.on.partition.change", "true", "With `rotate.interval.ms` and a time-based partitioner, "+
-			"upload them when a record belongs to another directory than the one before. Set it to false if times are out of order."),
+		configdef.Flag("rotate.file.on.partition.change", "true",
+			"With `rotate.interval.ms` and a time-based partitioner, "+
+				"upload them when a record belongs to another directory than the one before. Set it to false if times are out of order."),
 		{
 			Name:    "partitioner.max.open.files",
 			Type:    connect.PropertyInt,

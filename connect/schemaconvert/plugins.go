@@ -34,10 +34,6 @@ func Plugins() connect.Plugins {
 	return connect.Plugins{Converters: []connect.Plugin[connect.Converter]{Avro(), Protobuf(), JSONSchema()}}
 }
 
-func flag(name, value, doc string) connect.Property {
-	return connect.Property{Name: name, Type: connect.PropertyBoolean, Default: value, Doc: doc}
-}
-
 func unsupported(name, value, doc string) connect.Property {
 	return connect.Property{Name: name, Default: value, Doc: doc, Unsupported: "remove it to use the default behavior"}
 }
@@ -66,9 +62,9 @@ func plugin(
 // Avro returns io.confluent.connect.avro.AvroConverter.
 func Avro() connect.Plugin[connect.Converter] {
 	return plugin("io.confluent.connect.avro.AvroConverter", avroDoc, format.TypeAvro, connect.ConfigDef{
-		flag("connect.meta.data", "true",
+		configdef.Flag("connect.meta.data", "true",
 			"Keep Connect's names, versions, parameters and types in `connect.*` attributes."),
-		flag("enhanced.avro.schema.support",
+		configdef.Flag("enhanced.avro.schema.support",
 			"false", "Write enums as enums, and name the fields of a union by the full names of its types."),
 		unsupported("generalized.sum.type.support",
 			"false", "Use the representation of unions that all formats share."),
@@ -85,17 +81,20 @@ func Protobuf() connect.Plugin[connect.Converter] {
 		protobufDoc,
 		format.TypeProtobuf,
 		connect.ConfigDef{
-			flag("enhanced.protobuf.schema.support", "false", "Name structs by the full names of their messages."),
-			flag("optional.for.nullables", "false",
+			configdef.Flag("enhanced.protobuf.schema.support", "false",
+				"Name structs by the full names of their messages."),
+			configdef.Flag("optional.for.nullables", "false",
 				"Write optional primitive fields with the label `optional`, which keeps nulls. "+
 					"If it is set to `false`, a null is written as zero or empty instead of being an error."),
-			flag("wrapper.for.nullables", "false",
+			configdef.Flag("wrapper.for.nullables", "false",
 				"Write optional primitive fields as wrapper messages, and read wrappers as primitives."),
-			flag("wrapper.for.raw.primitives", "true", "Read a wrapper message at the top level as a primitive."),
-			flag("generate.index.for.unions", "true", "Append the index of a oneof to the name of its field."),
-			flag("ottla.logical.type.names", "false",
+			configdef.Flag("wrapper.for.raw.primitives", "true",
+				"Read a wrapper message at the top level as a primitive."),
+			configdef.Flag("generate.index.for.unions", "true",
+				"Append the index of a oneof to the name of its field."),
+			configdef.Flag("ottla.logical.type.names", "false",
 				"Write Debezium's logical types, such as dates, as `connect.name` and parameters in `confluent.field_meta`."),
-			flag("int.for.enums", "false", "Read enums as numbers instead of names."),
+			configdef.Flag("int.for.enums", "false", "Read enums as numbers instead of names."),
 			unsupported("generalized.sum.type.support",
 				"false", "Use the representation of unions that all formats share."),
 			unsupported("generate.struct.for.nulls", "false", "Read a missing message as an empty struct."),
@@ -114,7 +113,7 @@ func JSONSchema() connect.Plugin[connect.Converter] {
 			Values:  []string{"BASE64", "NUMERIC"},
 			Doc:     "How decimals are written. Both forms are read.",
 		},
-		flag("object.additional.properties",
+		configdef.Flag("object.additional.properties",
 			"true", "If false, objects are closed, so that later versions can add optional fields."),
 		configdef.Ignored("use.optional.for.nonrequired",
 			"A property that is not required is always read as optional."),
@@ -125,7 +124,7 @@ func JSONSchema() connect.Plugin[connect.Converter] {
 			Doc: "Whether to reject a document that has a value for which its schema declares no property, " +
 				"or to leave that value out, as Confluent's converter does.",
 		},
-		flag("json.fail.invalid.schema", "false", "Validate each document against its schema."),
+		configdef.Flag("json.fail.invalid.schema", "false", "Validate each document against its schema."),
 		unsupported("generalized.sum.type.support",
 			"false", "Use the representation of unions that all formats share."),
 	}, codec.JSONSchema)
@@ -185,10 +184,10 @@ func commonConfig() connect.ConfigDef {
 		strategy("key.subject.name.strategy",
 			"The subject of a key: `TopicNameStrategy`, `RecordNameStrategy` or `TopicRecordNameStrategy`, with or without its package."),
 		strategy("value.subject.name.strategy", "The subject of a value, as for keys."),
-		flag("auto.register.schemas", "true",
+		configdef.Flag("auto.register.schemas", "true",
 			"Register a schema that its subject lacks. If false, the schema must exist."),
-		flag("normalize.schemas", "false", "Normalize schemas when registering or looking them up."),
-		flag("use.latest.version", "false",
+		configdef.Flag("normalize.schemas", "false", "Normalize schemas when registering or looking them up."),
+		configdef.Flag("use.latest.version", "false",
 			"Without `auto.register.schemas`, write with the subject's latest schema, matching fields by name."),
 		{
 			Name:    "use.schema.id",
@@ -196,13 +195,14 @@ func commonConfig() connect.ConfigDef {
 			Default: "-1",
 			Doc:     "Without `auto.register.schemas`, write with the schema of this ID.",
 		},
-		flag("latest.compatibility.strict", "true", "Require that the latest schema can read the record's own schema."),
-		flag("id.compatibility.strict",
+		configdef.Flag("latest.compatibility.strict", "true",
+			"Require that the latest schema can read the record's own schema."),
+		configdef.Flag("id.compatibility.strict",
 			"true", "Require that the schema of `use.schema.id` can read the record's own schema."),
-		flag("scrub.invalid.names", "false",
+		configdef.Flag("scrub.invalid.names", "false",
 			"Replace characters that the format does not allow in names: `a-b` becomes `a_b`, `a$b` becomes `a_24b`, "+
 				"and `1a` becomes `x1a`."),
-		flag("ignore.default.for.nullables",
+		configdef.Flag("ignore.default.for.nullables",
 			"false", "Keep a null in an optional field that has a default, instead of using the default."),
 		unsupported("use.latest.with.metadata", "", "Select a schema by its metadata."),
 		unsupported("rule.executors", "", "The executors of data contract rules."),

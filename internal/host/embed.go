@@ -101,10 +101,7 @@ func embed(ctx context.Context, n local.Node, table []service) (local.Embedded, 
 
 // serviceTopicsOf returns a function that recognizes the topics of services by their names, as the console does.
 func serviceTopicsOf(n local.Node) func(topic string) bool {
-	exists := func(topic string) bool {
-		_, ok := n.Running.Image().Topic(topic)
-		return ok
-	}
+	exists := func(topic string) bool { return hasTopic(n.Running.Image(), topic) }
 	return func(topic string) bool { return admin.RoleByName(topic, exists) != admin.UserTopic }
 }
 

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 
@@ -97,10 +96,9 @@ func (k Kind) checkPrincipal(s *config.Config, protocol string, kafka Properties
 	if login, err := config.ParseJAAS(kafka["sasl.jaas.config"]); err == nil && config.UsesSASL(protocol) {
 		own := s.Login(s.InterBroker(), s.Mechanism(s.InterBroker()))
 		brokers = own != nil && own.Options["username"] != "" && own.Options["username"] == login.Options["username"]
-	} else if keystore, err := os.Stat(kafka["ssl.keystore.location"]); err == nil && protocol == "SSL" {
+	} else if protocol == "SSL" {
 		brokers = slices.ContainsFunc(keystores(s.Static()), func(path string) bool {
-			own, err := os.Stat(path)
-			return err == nil && os.SameFile(own, keystore)
+			return sameFile(kafka["ssl.keystore.location"], path)
 		})
 	}
 	if brokers {

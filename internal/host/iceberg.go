@@ -18,6 +18,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/objstore"
 	"ottla.dev/ottla/internal/sys/vfs"
+	"ottla.dev/ottla/internal/sys/wakeup"
 	"ottla.dev/ottla/internal/worker"
 )
 
@@ -43,15 +44,10 @@ type catalogBackend struct {
 func (catalogBackend) Failed() <-chan error { return nil }
 
 func (b catalogBackend) Problem() error {
-	if b.checked == nil {
-		return b.Catalog.Problem()
-	}
-	select {
-	case <-b.checked:
-		return b.Catalog.Problem()
-	default:
+	if b.checked != nil && !wakeup.IsClosed(b.checked) {
 		return errStarting
 	}
+	return b.Catalog.Problem()
 }
 
 // StartOwnCatalog starts the catalog of a worker whose node, if there is one, has none. Without a warehouse, the

@@ -13,6 +13,11 @@ func Group(name string, def connect.ConfigDef) connect.ConfigDef {
 	return def
 }
 
+// Flag returns a boolean property whose default is value.
+func Flag(name, value, doc string) connect.Property {
+	return connect.Property{Name: name, Type: connect.PropertyBoolean, Default: value, Doc: doc}
+}
+
 // Ignored returns a property that a plugin accepts for compatibility, and that has no effect.
 func Ignored(name, doc string) connect.Property {
 	return connect.Property{Name: name, Ignored: true, Doc: doc}
