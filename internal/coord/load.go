@@ -1,6 +1,7 @@
 package coord
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"time"
@@ -146,16 +147,9 @@ func (s *Shard) replayBatch(b batch.Batch, from model.Offset) error {
 				s.machine.EndTxn(by, t == batch.Commit)
 			}
 		default:
-			s.machine.Replay(r.Offset, r.Timestamp, by, Record{Key: clone(r.Key), Value: clone(r.Value)})
+			// The key and the value are in a buffer that is reused.
+			s.machine.Replay(r.Offset, r.Timestamp, by, Record{Key: bytes.Clone(r.Key), Value: bytes.Clone(r.Value)})
 		}
 	}
 	return nil
-}
-
-// clone copies b out of a reused buffer, preserving nil.
-func clone(b []byte) []byte {
-	if b == nil {
-		return nil
-	}
-	return append([]byte{}, b...)
 }

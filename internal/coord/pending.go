@@ -2,6 +2,7 @@ package coord
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -47,11 +48,7 @@ func (s *Shard) pruneWritten() {
 	s.mu.Lock()
 	committedTo := s.pending.committedTo
 	s.mu.Unlock()
-	for about, end := range s.written {
-		if end <= committedTo {
-			delete(s.written, about)
-		}
-	}
+	maps.DeleteFunc(s.written, func(_ string, end model.Offset) bool { return end <= committedTo })
 	s.unpruned = len(s.written)
 }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/kafka/config"
+	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
 // shutdownGrace is how long a shutdown waits for controlled shutdown and requests in flight.
@@ -36,7 +37,7 @@ func (n *Node) close(ctx context.Context) error {
 		n.auditWriter.Close(last)
 		done()
 	}
-	if n.link != nil && isClosed(n.link.Running()) && n.cfg.Settings.Bool(config.ControlledShutdownEnable) {
+	if n.link != nil && wakeup.IsClosed(n.link.Running()) && n.cfg.Settings.Bool(config.ControlledShutdownEnable) {
 		if err := n.link.Leave(grace); err != nil {
 			n.log(nodeLogger).Warn("controlled shutdown failed; stopping anyway", "error", err)
 		}
@@ -107,13 +108,4 @@ func (n *Node) saveForNextRun() {
 	n.markMetadata()
 	n.clockWatch.Save()
 	n.sampler.Save()
-}
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
 }

@@ -10,6 +10,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/mirror"
 	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/standby/checkpoint"
+	"ottla.dev/ottla/internal/sys/ptr"
 )
 
 // This file undoes a failover: a rehearsal, or a real failover that has turned out to be a false alarm.
@@ -78,12 +79,7 @@ func (all polled) describeWritten(t topic) standbyop.DiscardedTopic {
 
 // handover returns where the partition's copy has ended. It returns zero for a partition that was added after a
 // failover with --reuse-offsets.
-func (p partition) handover() (h mirror.Handover) {
-	if p.Handover != nil {
-		h = *p.Handover
-	}
-	return h
-}
+func (p partition) handover() mirror.Handover { return ptr.Deref(p.Handover) }
 
 // rewindsToHandovers returns the truncations that leave exactly the records that were copied before a rehearsal.
 func rewindsToHandovers(topics []topic) (rewinds []mirror.PartitionRewind) {

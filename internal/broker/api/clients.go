@@ -12,6 +12,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/activity"
 	"ottla.dev/ottla/internal/kafka/wire"
 	"ottla.dev/ottla/internal/security/acl"
+	"ottla.dev/ottla/internal/sys/ptr"
 )
 
 // This file connects a broker listener to package activity, which counts the traffic of each client for `ottla top` and
@@ -95,10 +96,7 @@ func (m *clientMeter) identify(c *wire.Conn, clientID *string, user string) {
 	m.clientID = clientID
 	m.user = user
 	m.known = true
-	who := activity.Client{User: user, Address: hostOf(c)}
-	if clientID != nil {
-		who.ID = *clientID
-	}
+	who := activity.Client{User: user, Address: hostOf(c), ID: ptr.Deref(clientID)}
 	m.Identify(who, user != "" && m.s.isBroker(c, who.ID))
 }
 

@@ -17,6 +17,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/wire"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/security/acl"
+	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
 // Each group ID and transactional ID hashes to a partition of an internal topic, and the leader of that partition runs
@@ -125,13 +126,7 @@ func (g *gathering) from(first int) {
 
 // canceled reports whether the client has disconnected or the Server has closed.
 func (g *gathering) canceled() bool {
-	select {
-	case <-g.Conn().Done():
-	case <-g.s.ctx.Done():
-	default:
-		return false
-	}
-	return true
+	return wakeup.IsClosed(g.Conn().Done()) || g.s.ctx.Err() != nil
 }
 
 // gatherAll sends a request to all of this node's coordinators for an internal topic and calls done
@@ -313,8 +308,7 @@ func (c call) locate(t *image.Topic, key string, co *kmsg.FindCoordinatorRespons
 	co.Port = int32(ep.Port)
 	// These are the messages that Kafka sends on success.
 	if c.Version < 4 {
-		none := "NONE"
-		co.ErrorMessage = &none
+		co.ErrorMessage = new("NONE")
 	} else {
 		co.ErrorMessage = new(string)
 	}

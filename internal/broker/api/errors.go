@@ -106,8 +106,7 @@ func code(err error) int16 {
 		return 0
 	}
 	// An error that already has a Kafka code takes precedence over the table.
-	var k *kerr.Error
-	if errors.As(err, &k) {
+	if k, ok := errors.AsType[*kerr.Error](err); ok {
 		return k.Code
 	}
 	for _, c := range codes {
@@ -123,8 +122,7 @@ func code(err error) int16 {
 // producer supports TRANSACTION_ABORTABLE.
 func producerCode(err error, abortable bool) int16 {
 	c := code(err)
-	var v *broker.VerifyError
-	if !errors.As(err, &v) {
+	if _, ok := errors.AsType[*broker.VerifyError](err); !ok {
 		return c
 	}
 	switch {
@@ -141,6 +139,5 @@ func errorMessage(err error) *string {
 	if err == nil {
 		return nil
 	}
-	s := err.Error()
-	return &s
+	return new(err.Error())
 }

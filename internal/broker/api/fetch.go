@@ -16,6 +16,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/wire"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/security/acl"
+	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
 // Most Fetch requests of a caught-up consumer find no records and have to wait. With thousands of consumers, that wait
@@ -250,14 +251,7 @@ func (f *fetch) tryComplete() {
 const maxParkTime = 30 * time.Second
 
 // abandoned reports whether the client's connection has closed.
-func (f *fetch) abandoned() bool {
-	select {
-	case <-f.r.Conn().Done():
-		return true
-	default:
-		return false
-	}
-}
+func (f *fetch) abandoned() bool { return wakeup.IsClosed(f.r.Conn().Done()) }
 
 // read reads all partitions in order and returns the number of bytes available, up to the request's
 // limits. urgent is true if the response must not wait, for example because of an error or because

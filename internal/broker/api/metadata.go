@@ -13,6 +13,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/security/acl"
+	"ottla.dev/ottla/internal/sys/ptr"
 )
 
 // Clients use Metadata to find the leader of each partition, when they start and after each leader change. Any broker
@@ -150,10 +151,7 @@ func (c call) find(img *image.Image, rt kmsg.MetadataRequestTopic) (*image.Topic
 		missing.TopicID = rt.TopicID
 		return t, missing
 	}
-	name := ""
-	if rt.Topic != nil {
-		name = *rt.Topic
-	}
+	name := ptr.Deref(rt.Topic)
 	t, _ := img.Topic(name)
 	missing.Topic = &name
 	missing.ErrorCode = kerr.UnknownTopicOrPartition.Code

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -118,21 +119,13 @@ func (c call) fetchLog(req *kmsg.FetchRequest, p *kmsg.FetchRequestTopicPartitio
 	}
 	// This node may have lost leadership during the wait. In that case the high watermark is not
 	// reported.
-	if rp.ErrorCode = firstCode(rp.ErrorCode, c.checkLeader(p.CurrentLeaderEpoch)); rp.ErrorCode == 0 {
+	if rp.ErrorCode = cmp.Or(rp.ErrorCode, code(c.checkLeader(p.CurrentLeaderEpoch))); rp.ErrorCode == 0 {
 		rp.HighWatermark = int64(m.HighWatermark())
 	} else {
 		rp.RecordBatches = []byte{}
 		rp.CurrentLeader.LeaderID, rp.CurrentLeader.LeaderEpoch = c.leader()
 	}
 	return rp
-}
-
-// firstCode returns first if it is an error code, and otherwise the code of second.
-func firstCode(first int16, second error) int16 {
-	if first != 0 {
-		return first
-	}
-	return code(second)
 }
 
 // awaitMetadata waits up to maxWait milliseconds for a record at offset from. It returns

@@ -351,8 +351,7 @@ func (p *produce) code(err error) int16 {
 
 func (p *produce) explain(err error) int16 {
 	c := producerCode(err, p.r.Version >= abortableSince)
-	var v *broker.VerifyError
-	if !errors.As(err, &v) {
+	if _, ok := errors.AsType[*broker.VerifyError](err); !ok {
 		return c
 	}
 	switch c {

@@ -227,8 +227,7 @@ func (s *saslSession) rejectDelayed(r *wire.Request, why string, response func()
 // failureMessage returns the error message that is sent to the client. Only the text of a sasl.AuthError is meant for
 // clients. Any other error gets a generic message, which does not reveal whether the user exists.
 func (s *saslSession) failureMessage(err error) string {
-	var r *sasl.AuthError
-	if errors.As(err, &r) {
+	if r, ok := errors.AsType[*sasl.AuthError](err); ok {
 		return r.Text
 	}
 	during := "authentication"

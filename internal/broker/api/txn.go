@@ -140,7 +140,7 @@ func (c call) addPartitionsToTxn() {
 		rt := &req.Transactions[i]
 		// The sending broker has already authorized its client for the topics.
 		if codes := missingPartitions(img, func(string) bool { return true }, brokerTopics(rt.Topics)); codes != nil {
-			resp.Transactions = append(resp.Transactions, failedTxn(rt, codes))
+			resp.Transactions = append(resp.Transactions, txn.AddResultForBroker(rt, codes))
 			continue
 		}
 		one := kmsg.NewPtrAddPartitionsToTxnRequest()
@@ -157,27 +157,13 @@ func (c call) addPartitionsToTxn() {
 		}
 		code := code(err)
 		resp.Transactions = append(resp.Transactions,
-			failedTxn(&requested[i].Transactions[0], func(string, int32) int16 { return code }))
+			txn.AddResultForBroker(&requested[i].Transactions[0], func(string, int32) int16 { return code }))
 	}, func() { c.reply(resp) })
 }
 
 // addPartitionsOfClient handles AddPartitionsToTxn up to version 3, which producers send themselves.
 func (c call) addPartitionsOfClient(req *kmsg.AddPartitionsToTxnRequest) {
-	fail := func(codes func(topic string, partition int32) int16) {
-		resp := kmsg.NewPtrAddPartitionsToTxnResponse()
-		for _, rt := range req.Topics {
-			t := kmsg.NewAddPartitionsToTxnResponseTopic()
-			t.Topic = rt.Topic
-			for _, rp := range rt.Partitions {
-				p := kmsg.NewAddPartitionsToTxnResponseTopicPartition()
-				p.Partition = rp
-				p.ErrorCode = codes(rt.Topic, rp)
-				t.Partitions = append(t.Partitions, p)
-			}
-			resp.Topics = append(resp.Topics, t)
-		}
-		c.reply(resp)
-	}
+	fail := func(codes txn.AddCodes) { c.reply(txn.AddResponseToProducer(req, codes)) }
 	if !c.may(acl.Write, acl.TransactionalID, req.TransactionalID) {
 		fail(func(string, int32) int16 { return denied(acl.TransactionalID).Code })
 		return
@@ -222,7 +208,7 @@ func (c call) writable(topics []kmsg.AddPartitionsToTxnRequestTopic) func(topic 
 // partition that is not at fault.
 func missingPartitions(
 	img *image.Image, may func(topic string) bool, topics []kmsg.AddPartitionsToTxnRequestTopic,
-) func(topic string, partition int32) int16 {
+) txn.AddCodes {
 	codes := func(topic string, partition int32) int16 {
 		if !may(topic) {
 			return kerr.TopicAuthorizationFailed.Code
@@ -242,24 +228,4 @@ func missingPartitions(
 		}
 	}
 	return nil
-}
-
-// failedTxn builds the result for a transaction that the coordinator did not process.
-func failedTxn(
-	rt *kmsg.AddPartitionsToTxnRequestTransaction, codes func(topic string, partition int32) int16,
-) kmsg.AddPartitionsToTxnResponseTransaction {
-	out := kmsg.NewAddPartitionsToTxnResponseTransaction()
-	out.TransactionalID = rt.TransactionalID
-	for _, topic := range rt.Topics {
-		t := kmsg.NewAddPartitionsToTxnResponseTransactionTopic()
-		t.Topic = topic.Topic
-		for _, rp := range topic.Partitions {
-			p := kmsg.NewAddPartitionsToTxnResponseTransactionTopicPartition()
-			p.Partition = rp
-			p.ErrorCode = codes(topic.Topic, rp)
-			t.Partitions = append(t.Partitions, p)
-		}
-		out.Topics = append(out.Topics, t)
-	}
-	return out
 }

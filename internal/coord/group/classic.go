@@ -3,6 +3,7 @@ package group
 import (
 	"bytes"
 	"iter"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -198,10 +199,7 @@ func (c *classic) setSynced(m *member, yes bool) {
 
 // ordered returns the members in the order in which they joined.
 func (c *classic) ordered() []*member {
-	all := make([]*member, 0, len(c.members))
-	for _, m := range c.members {
-		all = append(all, m)
-	}
+	all := slices.AppendSeq(make([]*member, 0, len(c.members)), maps.Values(c.members))
 	slices.SortFunc(all, func(a, b *member) int { return a.joined - b.joined })
 	return all
 }

@@ -5,6 +5,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/sys/ptr"
 )
 
 // committer determines the partitions for which an offset commit is valid. The zero value allows
@@ -78,10 +79,7 @@ func (g *group) mayFetch(ask *kmsg.OffsetFetchRequestGroup) *kerr.Error {
 	if g == nil || ask.MemberID == nil && ask.MemberEpoch < 0 {
 		return nil
 	}
-	id := ""
-	if ask.MemberID != nil {
-		id = *ask.MemberID
-	}
+	id := ptr.Deref(ask.MemberID)
 	if owner, ok := g.other.(OffsetOwner); ok {
 		return owner.MayFetch(id, ask.MemberEpoch)
 	}

@@ -6,6 +6,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/feature"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/sys/ptr"
 )
 
 // Op is one of the share coordinator's five APIs.
@@ -263,10 +264,7 @@ func (r *Request) Encode() kmsg.Request {
 func Decode(resp kmsg.Response) *Response {
 	out := &Response{Err: kerr.UnknownServerError, Message: "the share coordinator's response has no partition"}
 	set := func(code int16, why *string, s State) {
-		out = (&Response{Err: kerr.TypedErrorForCode(code), State: s})
-		if why != nil {
-			out.Message = *why
-		}
+		out = &Response{Err: kerr.TypedErrorForCode(code), Message: ptr.Deref(why), State: s}
 	}
 	switch r := resp.(type) {
 	case *kmsg.InitializeShareGroupStateResponse:

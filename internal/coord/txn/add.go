@@ -70,8 +70,8 @@ func (m *Machine) add(env coord.Env, req *kmsg.AddPartitionsToTxnRequest) coord.
 		code = fenced(false)
 	case code != 0:
 	case a.verify:
-		op.Response = addResponse(req, func(p model.TopicPartition) int16 {
-			if has(t.parts, p) && t.state == ongoing {
+		op.Response = addResponse(req, func(topic string, partition int32) int16 {
+			if has(t.parts, model.TopicPartition{Topic: topic, Partition: partition}) && t.state == ongoing {
 				return 0
 			}
 			return kerr.TransactionAbortable.Code
@@ -80,7 +80,7 @@ func (m *Machine) add(env coord.Env, req *kmsg.AddPartitionsToTxnRequest) coord.
 	default:
 		op.addTo(t, a)
 	}
-	op.Response = addResponse(req, func(model.TopicPartition) int16 { return code })
+	op.Response = addResponse(req, func(string, int32) int16 { return code })
 	return op.Result
 }
 
@@ -125,35 +125,51 @@ func (op *operation) addTo(t *transaction, a addition) {
 }
 
 // addResponse builds the response in the format of the request's version.
-func addResponse(req *kmsg.AddPartitionsToTxnRequest, code func(model.TopicPartition) int16) kmsg.Response {
-	r := kmsg.NewPtrAddPartitionsToTxnResponse()
+func addResponse(req *kmsg.AddPartitionsToTxnRequest, code AddCodes) kmsg.Response {
 	if req.Version < addPartitionsByBrokers {
-		for _, rt := range req.Topics {
-			t := kmsg.NewAddPartitionsToTxnResponseTopic()
-			t.Topic = rt.Topic
-			for _, rp := range rt.Partitions {
-				p := kmsg.NewAddPartitionsToTxnResponseTopicPartition()
-				p.Partition = rp
-				p.ErrorCode = code(model.TopicPartition{Topic: rt.Topic, Partition: rp})
-				t.Partitions = append(t.Partitions, p)
-			}
-			r.Topics = append(r.Topics, t)
-		}
-		return r
+		return AddResponseToProducer(req, code)
 	}
+	r := kmsg.NewPtrAddPartitionsToTxnResponse()
+	r.Transactions = append(r.Transactions, AddResultForBroker(&req.Transactions[0], code))
+	return r
+}
+
+// AddCodes returns the error code of a partition in an AddPartitionsToTxn response.
+type AddCodes func(topic string, partition int32) int16
+
+// AddResponseToProducer builds the response to AddPartitionsToTxn up to version 3.
+func AddResponseToProducer(req *kmsg.AddPartitionsToTxnRequest, code AddCodes) kmsg.Response {
+	r := kmsg.NewPtrAddPartitionsToTxnResponse()
+	for _, rt := range req.Topics {
+		t := kmsg.NewAddPartitionsToTxnResponseTopic()
+		t.Topic = rt.Topic
+		for _, rp := range rt.Partitions {
+			p := kmsg.NewAddPartitionsToTxnResponseTopicPartition()
+			p.Partition = rp
+			p.ErrorCode = code(rt.Topic, rp)
+			t.Partitions = append(t.Partitions, p)
+		}
+		r.Topics = append(r.Topics, t)
+	}
+	return r
+}
+
+// AddResultForBroker builds the result for one transaction of AddPartitionsToTxn from version 4.
+func AddResultForBroker(
+	req *kmsg.AddPartitionsToTxnRequestTransaction, code AddCodes,
+) kmsg.AddPartitionsToTxnResponseTransaction {
 	one := kmsg.NewAddPartitionsToTxnResponseTransaction()
-	one.TransactionalID = req.Transactions[0].TransactionalID
-	for _, rt := range req.Transactions[0].Topics {
+	one.TransactionalID = req.TransactionalID
+	for _, rt := range req.Topics {
 		t := kmsg.NewAddPartitionsToTxnResponseTransactionTopic()
 		t.Topic = rt.Topic
 		for _, rp := range rt.Partitions {
 			p := kmsg.NewAddPartitionsToTxnResponseTransactionTopicPartition()
 			p.Partition = rp
-			p.ErrorCode = code(model.TopicPartition{Topic: rt.Topic, Partition: rp})
+			p.ErrorCode = code(rt.Topic, rp)
 			t.Partitions = append(t.Partitions, p)
 		}
 		one.Topics = append(one.Topics, t)
 	}
-	r.Transactions = append(r.Transactions, one)
-	return r
+	return one
 }

@@ -1,6 +1,7 @@
 package quota
 
 import (
+	"cmp"
 	"math"
 	"strings"
 	"sync"
@@ -16,12 +17,8 @@ type Config struct {
 
 // withDefaults returns c with zero values replaced by Kafka's defaults.
 func (c Config) withDefaults() Config {
-	if c.Windows == 0 {
-		c.Windows = 11
-	}
-	if c.Size == 0 {
-		c.Size = time.Second
-	}
+	c.Windows = cmp.Or(c.Windows, 11)
+	c.Size = cmp.Or(c.Size, time.Second)
 	return c
 }
 

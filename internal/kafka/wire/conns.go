@@ -4,6 +4,8 @@ import (
 	"context"
 	"net"
 	"sync"
+
+	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
 // Conns is a connection pool with one Client per address. It replaces broken connections on demand.
@@ -62,16 +64,11 @@ func (c *Conns) cached(addr string) *Client {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	cl := c.clients[addr]
-	if cl == nil {
-		return nil
-	}
-	select {
-	case <-cl.Done():
+	if cl != nil && wakeup.IsClosed(cl.Done()) {
 		delete(c.clients, addr)
 		return nil
-	default:
-		return cl
 	}
+	return cl
 }
 
 // Drop closes a connection returned by Get and removes it from the pool.

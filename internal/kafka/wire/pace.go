@@ -3,6 +3,8 @@ package wire
 import (
 	"io"
 	"time"
+
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 // A sync waits behind the reads in the disk's queue, and a consumer of old records fills that queue for as long as a
@@ -54,12 +56,7 @@ func (c *Conn) pause() {
 	if c.owed < shortestPause {
 		return
 	}
-	timer := time.NewTimer(c.owed)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-c.done:
-	}
+	retry.SleepUnless(c.done, c.owed)
 	c.owed = 0
 }
 

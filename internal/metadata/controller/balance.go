@@ -416,7 +416,7 @@ func finished(brokers []balance.Broker, parts []balance.Placement) (recs []recor
 	}
 	for _, s := range brokers {
 		if s.Fill && s.Open {
-			recs = append(recs, configRemoval(taskOf(s.ID), balance.TaskKey))
+			recs = append(recs, taskOf(s.ID).Record(balance.TaskKey, nil))
 			if s.Joining {
 				recs = append(recs, balance.JoiningNote(s.ID).Remove(), balance.NewcomerNote(s.ID).Set("true"))
 			}

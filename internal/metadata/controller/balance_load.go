@@ -212,7 +212,7 @@ func (c *Controller) electMoved(img *image.Image) (recs []record.Metadata) {
 func (c *Controller) endLoadTasks(img *image.Image, brokers []model.NodeID) (recs []record.Metadata) {
 	for _, id := range brokers {
 		if Task(img, id) == balance.TaskLoad {
-			recs = append(recs, configRemoval(taskOf(id), balance.TaskKey))
+			recs = append(recs, taskOf(id).Record(balance.TaskKey, nil))
 		}
 		if note := balance.NewcomerNote(id); note.Value(img) != "" {
 			recs = append(recs, note.Remove())

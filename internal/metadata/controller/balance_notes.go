@@ -105,7 +105,7 @@ func (c *Controller) sweepNotes(env Env, brokers []balance.Broker, external bool
 				continue
 			}
 			res, _ := t.ConfigResource()
-			recs = append(recs, configRemoval(res, t.Key))
+			recs = append(recs, res.Record(t.Key, nil))
 		}
 		if !needed[note] {
 			recs = append(recs, note.Remove())
@@ -121,12 +121,8 @@ func sweepPins(img *image.Image) (recs []record.Metadata) {
 			continue
 		}
 		for _, key := range slices.Sorted(maps.Keys(values)) {
-			recs = append(recs, configRemoval(res, key))
+			recs = append(recs, res.Record(key, nil))
 		}
 	}
 	return recs
-}
-
-func configRemoval(res image.ConfigResource, key string) record.Metadata {
-	return &record.ConfigRecord{ResourceType: res.Type, ResourceName: res.Name, Name: key}
 }

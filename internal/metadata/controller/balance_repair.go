@@ -5,9 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/balance"
@@ -79,9 +76,7 @@ func newRepairs(now time.Time) repairs {
 func (c *Controller) reportDisks(env Env, id model.NodeID, value []byte) Result {
 	report := diskReport{at: env.Now}
 	if err := json.Unmarshal(value, &report.Report); err != nil {
-		resp := kmsg.NewPtrAssignReplicasToDirsResponse()
-		resp.ErrorCode = kerr.InvalidRequest.Code
-		return Result{Response: resp}
+		return malformedTag()
 	}
 	r := &c.balancer.repairs
 	for i := range report.Disks {

@@ -35,12 +35,7 @@ const (
 )
 
 func configRecord(res image.ConfigResource, key, value string) *record.ConfigRecord {
-	r := record.NewConfigRecord()
-	r.ResourceType = res.Type
-	r.ResourceName = res.Name
-	r.Name = key
-	r.Value = &value
-	return r
+	return res.Record(key, &value)
 }
 
 // incrementalAlterConfigs handles IncrementalAlterConfigs v0-1. Each resource succeeds or fails
@@ -341,9 +336,9 @@ func (c *Controller) configChanges(
 			r.Value = nil
 		} else if err := c.checkKey(res, k, value); err != nil {
 			if res.Type == image.BrokerConfig || errors.Is(err, config.ErrRequest) { // Kafka uses INVALID_REQUEST for invalid broker configs
-				return recs, reject(kerr.InvalidRequest, "%s", reply(err))
+				return recs, reject(kerr.InvalidRequest, "%s", config.Reply(err))
 			}
-			return recs, reject(kerr.InvalidConfig, "%s", reply(err))
+			return recs, reject(kerr.InvalidConfig, "%s", config.Reply(err))
 		}
 		// The controller and all leaders must agree on min.insync.replicas for eligible leader replicas (ELR, KIP-966)
 		// to be safe, so it cannot depend on the broker.
@@ -384,7 +379,7 @@ func (c *Controller) configChanges(
 	}
 	if check := c.cfg.Configs.CheckGroupTimings; res.Type == image.GroupConfig && check != nil {
 		if err := check(next); err != nil {
-			return recs, reject(kerr.InvalidConfig, "%s", reply(err))
+			return recs, reject(kerr.InvalidConfig, "%s", config.Reply(err))
 		}
 	}
 	return append(recs, out...), nil
@@ -398,7 +393,7 @@ func (c *Controller) checkTopicChange(
 	// here. Without the source's minimum lag, it would compact records too early.
 	if check := c.cfg.Configs.CheckCompactionLags; check != nil && !mirrored {
 		if err := check(img, old, next); err != nil {
-			return reject(kerr.InvalidConfig, "%s", reply(err))
+			return reject(kerr.InvalidConfig, "%s", config.Reply(err))
 		}
 	}
 	if e := checkSchemaValidation(img, topic, old, next); e != nil {
@@ -463,11 +458,6 @@ func keepELR(t *image.Topic, recs []record.Metadata) []record.Metadata {
 		recs = append(recs, r)
 	}
 	return recs
-}
-
-// reply returns the error message that a client gets for an invalid config.
-func reply(err error) string {
-	return config.Reply(err)
 }
 
 func (c *Controller) checkKey(res image.ConfigResource, key, value string) error {

@@ -22,6 +22,7 @@
 package controller
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"time"
@@ -231,18 +232,10 @@ type Controller struct {
 
 // New returns an inactive controller. Sessions start with Activate.
 func New(cfg Config) *Controller {
-	if cfg.NumPartitions == 0 {
-		cfg.NumPartitions = 1
-	}
-	if cfg.ReplicationFactor == 0 {
-		cfg.ReplicationFactor = 1
-	}
-	if cfg.MinInsync == 0 {
-		cfg.MinInsync = 1
-	}
-	if cfg.SessionTimeout == 0 {
-		cfg.SessionTimeout = 9 * time.Second
-	}
+	cfg.NumPartitions = cmp.Or(cfg.NumPartitions, 1)
+	cfg.ReplicationFactor = cmp.Or(cfg.ReplicationFactor, 1)
+	cfg.MinInsync = cmp.Or(cfg.MinInsync, 1)
+	cfg.SessionTimeout = cmp.Or(cfg.SessionTimeout, 9*time.Second)
 	if cfg.Features == nil {
 		cfg.Features = feature.Defaults()
 	}

@@ -2,6 +2,7 @@ package controller
 
 import (
 	"fmt"
+	"maps"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -27,10 +28,7 @@ const (
 // or none. The error messages are Kafka's, because its tools print them.
 func (c *Controller) updateFeatures(env Env, req *kmsg.UpdateFeaturesRequest) Result {
 	resp := kmsg.NewPtrUpdateFeaturesResponse()
-	levels := map[string]int16{} // the levels after the update, for checking dependencies
-	for name, level := range env.Image.Features() {
-		levels[name] = level
-	}
+	levels := maps.Collect(env.Image.Features()) // the levels after the update, for checking dependencies
 	for _, u := range req.FeatureUpdates {
 		levels[u.Feature] = u.MaxVersionLevel
 	}

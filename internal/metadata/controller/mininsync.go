@@ -181,7 +181,7 @@ func (c *Controller) raiseMinInsync(img *image.Image) (recs []record.Metadata) {
 		}
 	}
 	raised := configRecord(image.ConfigResource{Type: image.BrokerConfig}, minInsyncKey, fmt.Sprint(c.cfg.MinInsync))
-	noOrigin := configRemoval(defaults.OriginResource(), defaults.OriginKey)
+	noOrigin := defaults.OriginResource().Record(defaults.OriginKey, nil)
 	return append(recs, clearELR(img, []record.Metadata{raised, noOrigin})...)
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/gap"
@@ -189,7 +190,7 @@ func (m *mirrorChange) checkDefinition(s mirror.Standby) *apiError {
 	}
 	for _, key := range slices.Sorted(maps.Keys(s.TopicConfigs)) {
 		if err := m.c.checkKey(image.ConfigResource{Type: image.TopicConfig}, key, s.TopicConfigs[key]); err != nil {
-			return reject(kerr.InvalidConfig, "%s", reply(err))
+			return reject(kerr.InvalidConfig, "%s", config.Reply(err))
 		}
 	}
 	if s.Ended {

@@ -382,7 +382,7 @@ func without(list []model.NodeID, drop ...model.NodeID) []model.NodeID {
 }
 
 // subset reports whether all of a are in b.
-func subset(a, b []model.NodeID) bool {
+func subset[T comparable](a, b []T) bool {
 	for _, n := range a {
 		if !slices.Contains(b, n) {
 			return false

@@ -90,15 +90,7 @@ func newPlacer(img *image.Image, r *rand.Rand) *placer {
 
 // allCordoned reports whether an operator has closed all of a broker's log directories to new replicas (KIP-1066).
 func allCordoned(b *image.Broker) bool {
-	if len(b.Dirs) == 0 {
-		return false
-	}
-	for _, d := range b.Dirs {
-		if !slices.Contains(b.Cordoned, d) {
-			return false
-		}
-	}
-	return true
+	return len(b.Dirs) > 0 && subset(b.Dirs, b.Cordoned)
 }
 
 func shuffle[T any](r *rand.Rand, s []T) {

@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/kafka/quota"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/sys/ptr"
 )
 
 // This file has two jobs. alterQuotas validates client quotas and stores them in the metadata, from where the brokers
@@ -193,9 +194,7 @@ func (m *mutations) forRequest(env Env, requester Requester, strict bool) reques
 	}
 	m.img = env.Image
 	p := requestQuota{Meters: m.meters, user: requester.Principal.Name, strict: strict, now: env.Now}
-	if requester.ClientID != nil {
-		p.client = *requester.ClientID
-	}
+	p.client = ptr.Deref(requester.ClientID)
 	return p
 }
 

@@ -93,6 +93,13 @@ func (c *Controller) assignReplicasToDirs(env Env, req *kmsg.AssignReplicasToDir
 	return Result{Records: recs, Response: resp}
 }
 
+// malformedTag returns the result for a tagged field whose value cannot be decoded.
+func malformedTag() Result {
+	resp := kmsg.NewPtrAssignReplicasToDirsResponse()
+	resp.ErrorCode = kerr.InvalidRequest.Code
+	return Result{Response: resp}
+}
+
 // tagged returns the value of a request's tagged field, or nil.
 func tagged(req *kmsg.AssignReplicasToDirsRequest, tag uint32) (value []byte) {
 	req.UnknownTags.Each(func(found uint32, v []byte) {

@@ -3,9 +3,6 @@ package controller
 import (
 	"encoding/json"
 
-	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kmsg"
-
 	"ottla.dev/ottla/internal/metadata/stale"
 )
 
@@ -18,9 +15,7 @@ import (
 func changeStaleMarks(env Env, value []byte) Result {
 	var changes stale.Marks
 	if json.Unmarshal(value, &changes) != nil {
-		resp := kmsg.NewPtrAssignReplicasToDirsResponse()
-		resp.ErrorCode = kerr.InvalidRequest.Code
-		return Result{Response: resp}
+		return malformedTag()
 	}
 	// The tag in the response distinguishes success from a controller that has skipped the unknown field.
 	return Result{Records: stale.Records(env.Image, changes), Response: taggedResponse(stale.ChangeTag, struct{}{})}

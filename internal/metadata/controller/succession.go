@@ -22,9 +22,7 @@ import (
 func (c *Controller) succeed(env Env, sender model.NodeID, value []byte) Result {
 	var req succession.Request
 	if json.Unmarshal(value, &req) != nil {
-		resp := kmsg.NewPtrAssignReplicasToDirsResponse()
-		resp.ErrorCode = kerr.InvalidRequest.Code
-		return Result{Response: resp}
+		return malformedTag()
 	}
 	result := Result{Response: taggedResponse(succession.RequestTag, struct{}{})}
 	t, p, ok := partitionByID(env.Image, req.Partition)

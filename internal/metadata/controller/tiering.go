@@ -25,7 +25,7 @@ const remoteStorageKey = "remote.storage.enable"
 func (c *Controller) checkTiering(img *image.Image, topic string, old, next map[string]string) *apiError {
 	if check := c.cfg.Configs.CheckTiering; check != nil {
 		if err := check(img, old, next); err != nil {
-			return reject(kerr.InvalidConfig, "%s", reply(err))
+			return reject(kerr.InvalidConfig, "%s", config.Reply(err))
 		}
 	}
 	if topic == model.TierTopic && next["cleanup.policy"] != "compact" {
@@ -92,7 +92,7 @@ func (c *Controller) checkStore(img *image.Image, configs map[string]string) *ap
 		err = check(next)
 	}
 	if err != nil {
-		return reject(kerr.InvalidRequest, "%s", reply(err))
+		return reject(kerr.InvalidRequest, "%s", config.Reply(err))
 	}
 	return nil
 }

@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/metadata/image"
 	"ottla.dev/ottla/internal/security/acl"
 	"ottla.dev/ottla/internal/security/token"
+	"ottla.dev/ottla/internal/sys/ptr"
 )
 
 // A delegation token is a short-lived password with which, for example, the workers of a batch job authenticate as the
@@ -131,11 +132,7 @@ func TokenOwner(req *kmsg.CreateDelegationTokenRequest, requester model.Principa
 	if req.OwnerPrincipalName == nil || *req.OwnerPrincipalName == "" {
 		return requester
 	}
-	owner := model.Principal{Name: *req.OwnerPrincipalName}
-	if req.OwnerPrincipalType != nil {
-		owner.Type = *req.OwnerPrincipalType
-	}
-	return owner
+	return model.Principal{Type: ptr.Deref(req.OwnerPrincipalType), Name: *req.OwnerPrincipalName}
 }
 
 // authorizedToken returns the token with the given HMAC if the requester may renew and expire it.

@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/kafka/record"
 	"ottla.dev/ottla/internal/metadata/balance"
@@ -302,7 +303,7 @@ func (c *Controller) newTopicConfigs(
 		}
 		if f := c.cfg.Configs.CheckTopic; f != nil {
 			if err := f(k.Name, *k.Value); err != nil {
-				return nil, nil, reject(kerr.InvalidConfig, "%s", reply(err))
+				return nil, nil, reject(kerr.InvalidConfig, "%s", config.Reply(err))
 			}
 		}
 		if _, twice := configs[k.Name]; !twice {

@@ -46,11 +46,6 @@ func Changed(d *image.Delta) bool {
 	return slices.ContainsFunc(slices.Collect(maps.Keys(d.Configs)), IsResource)
 }
 
-func set(principal, key string, value *string) record.Metadata {
-	res := resource(principal)
-	return &record.ConfigRecord{ResourceType: res.Type, ResourceName: res.Name, Name: key, Value: value}
-}
-
 // Deletions returns how often the user of a principal, such as User:ann, has been deleted.
 func Deletions(img *image.Image, principal string) int {
 	n, _ := strconv.Atoi(img.Config(resource(principal))[deletionsKey]) // 0 without a record
@@ -63,7 +58,8 @@ func Delete(img *image.Image, principals []string) (recs []record.Metadata) {
 	for _, principal := range principals {
 		if len(resourcePrefix+principal) <= record.MaxString { // no ACL or signature can name a longer one
 			isDeleted[principal] = true
-			recs = append(recs, set(principal, deletionsKey, new(strconv.Itoa(Deletions(img, principal)+1))))
+			deletions := strconv.Itoa(Deletions(img, principal) + 1)
+			recs = append(recs, resource(principal).Record(deletionsKey, &deletions))
 		}
 	}
 	if len(recs) == 0 {
@@ -71,7 +67,7 @@ func Delete(img *image.Image, principals []string) (recs []record.Metadata) {
 	}
 	for a := range img.ACLs() {
 		if isDeleted[a.Principal] && acl.Permission(a.PermissionType) == acl.Allow {
-			recs = append(recs, set(a.Principal, leftoverPrefix+a.ID.String(), new("")))
+			recs = append(recs, resource(a.Principal).Record(leftoverPrefix+a.ID.String(), new("")))
 		}
 	}
 	return recs
@@ -96,14 +92,14 @@ func Forget(img *image.Image, a *record.AccessControlEntryRecord) []record.Metad
 	if _, isLeftover := img.Config(resource(a.Principal))[key]; !isLeftover {
 		return nil
 	}
-	return []record.Metadata{set(a.Principal, key, nil)}
+	return []record.Metadata{resource(a.Principal).Record(key, nil)}
 }
 
 // ForgetAll returns the records after which a principal has no leftovers, because a new user has inherited them.
 func ForgetAll(img *image.Image, principal string) (recs []record.Metadata) {
 	for _, key := range slices.Sorted(maps.Keys(img.Config(resource(principal)))) {
 		if strings.HasPrefix(key, leftoverPrefix) {
-			recs = append(recs, set(principal, key, nil))
+			recs = append(recs, resource(principal).Record(key, nil))
 		}
 	}
 	return recs

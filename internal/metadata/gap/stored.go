@@ -37,8 +37,7 @@ func resource(name string) image.ConfigResource {
 }
 
 func configRecord(name, key, value string) record.Metadata {
-	res := resource(name)
-	return &record.ConfigRecord{ResourceType: res.Type, ResourceName: res.Name, Name: key, Value: &value}
+	return resource(name).Record(key, &value)
 }
 
 // TopicOfResource returns the topic whose gaps a config resource holds.
@@ -136,7 +135,7 @@ func (t Topic) Replace(img *image.Image, id model.UUID) (records []record.Metada
 	next := t.Configs()
 	for _, key := range slices.Sorted(maps.Keys(old)) {
 		if _, stays := next[key]; !stays {
-			records = append(records, &record.ConfigRecord{ResourceType: res.Type, ResourceName: res.Name, Name: key})
+			records = append(records, res.Record(key, nil))
 		}
 	}
 	for _, key := range slices.Sorted(maps.Keys(next)) {

@@ -313,6 +313,11 @@ type ConfigResource struct {
 	Name string // for brokers the id in decimal, or "" for all brokers
 }
 
+// Record returns the record that sets a config of the resource, or removes it if value is nil.
+func (r ConfigResource) Record(key string, value *string) *record.ConfigRecord {
+	return &record.ConfigRecord{ResourceType: r.Type, ResourceName: r.Name, Name: key, Value: value}
+}
+
 // Types of ConfigResource, with the values of Kafka's protocol.
 const (
 	TopicConfig         int8 = 2

@@ -105,13 +105,7 @@ func (i *Image) configRecords() iter.Seq[record.Metadata] {
 	return func(yield func(record.Metadata) bool) {
 		for res, m := range i.Configs() {
 			for _, key := range slices.Sorted(maps.Keys(m)) {
-				value := m[key]
-				if !yield(&record.ConfigRecord{
-					ResourceType: res.Type,
-					ResourceName: res.Name,
-					Name:         key,
-					Value:        &value,
-				}) {
+				if !yield(res.Record(key, new(m[key]))) {
 					return
 				}
 			}

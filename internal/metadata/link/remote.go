@@ -432,8 +432,7 @@ func (r *Remote) fetchRequest(from model.Offset, epoch model.Epoch, own quorum.H
 	current := r.currentEpoch()
 	req := kmsg.NewPtrFetchRequest()
 	req.SetVersion(17) // the first version with directory IDs
-	cluster := r.cfg.ClusterID.String()
-	req.ClusterID = &cluster
+	req.ClusterID = new(r.cfg.ClusterID.String())
 	req.ReplicaState.ID = int32(r.cfg.NodeID)
 	req.ReplicaState.Epoch = -1
 	own.AddTo(&req.UnknownTags)
@@ -567,8 +566,7 @@ func (s *snapshotReader) next() error {
 	epoch := s.r.currentEpoch()
 	req := kmsg.NewPtrFetchSnapshotRequest()
 	req.SetVersion(1)
-	cluster := s.r.cfg.ClusterID.String()
-	req.ClusterID = &cluster
+	req.ClusterID = new(s.r.cfg.ClusterID.String())
 	req.ReplicaID = int32(s.r.cfg.NodeID)
 	req.MaxBytes = observerMax
 	t := kmsg.NewFetchSnapshotRequestTopic()

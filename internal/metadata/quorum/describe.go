@@ -223,6 +223,5 @@ func (q *Quorum) voterKeys() string {
 }
 
 func errorMessage(format string, args ...any) *string {
-	s := fmt.Sprintf(format, args...)
-	return &s
+	return new(fmt.Sprintf(format, args...))
 }

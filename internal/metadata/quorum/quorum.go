@@ -75,6 +75,7 @@
 package quorum
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -233,21 +234,11 @@ func (c *Config) complete() error {
 }
 
 func (c *Config) defaults() {
-	if c.ElectionTimeout == 0 {
-		c.ElectionTimeout = time.Second
-	}
-	if c.SnapshotBytes == 0 {
-		c.SnapshotBytes = 20 << 20
-	}
-	if c.SnapshotInterval == 0 {
-		c.SnapshotInterval = time.Hour
-	}
-	if c.SegmentBytes == 0 {
-		c.SegmentBytes = 1 << 30
-	}
-	if c.KeepEntries == 0 {
-		c.KeepEntries = 1000
-	}
+	c.ElectionTimeout = cmp.Or(c.ElectionTimeout, time.Second)
+	c.SnapshotBytes = cmp.Or(c.SnapshotBytes, 20<<20)
+	c.SnapshotInterval = cmp.Or(c.SnapshotInterval, time.Hour)
+	c.SegmentBytes = cmp.Or(c.SegmentBytes, 1<<30)
+	c.KeepEntries = cmp.Or(c.KeepEntries, 1000)
 	if c.Now == nil {
 		c.Now = time.Now
 	}

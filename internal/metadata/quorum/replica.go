@@ -1,6 +1,7 @@
 package quorum
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -99,9 +100,7 @@ type ReplicaConfig struct {
 // OpenReplica loads the local files. The image stays at the newest snapshot until Run learns how
 // much of the log after it is committed.
 func OpenReplica(cfg ReplicaConfig) (*Replica, error) {
-	if cfg.SnapshotBytes == 0 {
-		cfg.SnapshotBytes = 20 << 20
-	}
+	cfg.SnapshotBytes = cmp.Or(cfg.SnapshotBytes, 20<<20)
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}

@@ -1,6 +1,7 @@
 package quorum
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -117,11 +118,7 @@ func endPart(f vfs.File, err error) error {
 	if err == nil {
 		err = f.Sync()
 	}
-	cerr := f.Close()
-	if err == nil {
-		err = cerr
-	}
-	return err
+	return cmp.Or(err, f.Close())
 }
 
 // publish renames a synced .part file to its final name.

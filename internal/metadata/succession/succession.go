@@ -70,7 +70,7 @@ func storedEpoch(img *image.Image, topic model.UUID, name string) model.Epoch {
 
 // Order returns the record that stores an order for a leader epoch.
 func Order(tp model.TopicIDPartition, epoch model.Epoch) record.Metadata {
-	return configRecord(tp.ID, key(tp.Partition), new(strconv.Itoa(int(epoch))))
+	return resource(tp.ID).Record(key(tp.Partition), new(strconv.Itoa(int(epoch))))
 }
 
 // LastUnclean returns the leader epoch that the latest unclean election of a partition of __transaction_state began,
@@ -82,18 +82,13 @@ func LastUnclean(img *image.Image, tp model.TopicIDPartition) model.Epoch {
 
 // Unclean returns the record that stores an epoch for LastUnclean.
 func Unclean(tp model.TopicIDPartition, epoch model.Epoch) record.Metadata {
-	return configRecord(tp.ID, electionKey(tp.Partition), new(strconv.Itoa(int(epoch))))
+	return resource(tp.ID).Record(electionKey(tp.Partition), new(strconv.Itoa(int(epoch))))
 }
 
 // Forget returns the records that remove a topic's orders.
 func Forget(img *image.Image, topic model.UUID) (records []record.Metadata) {
 	for _, name := range slices.Sorted(maps.Keys(img.Config(resource(topic)))) {
-		records = append(records, configRecord(topic, name, nil))
+		records = append(records, resource(topic).Record(name, nil))
 	}
 	return records
-}
-
-func configRecord(topic model.UUID, name string, value *string) record.Metadata {
-	res := resource(topic)
-	return &record.ConfigRecord{ResourceType: res.Type, ResourceName: res.Name, Name: name, Value: value}
 }

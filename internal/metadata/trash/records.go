@@ -99,12 +99,7 @@ func replace(id model.UUID, old, values map[string]string) []record.Metadata {
 	res := resource(id)
 	var recs []record.Metadata
 	set := func(key string, value *string) {
-		r := record.NewConfigRecord()
-		r.ResourceType = res.Type
-		r.ResourceName = res.Name
-		r.Name = key
-		r.Value = value
-		recs = append(recs, r)
+		recs = append(recs, res.Record(key, value))
 	}
 	for _, key := range slices.Sorted(maps.Keys(old)) {
 		if _, stays := values[key]; !stays {

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	dto "github.com/prometheus/client_model/go"
+
+	"ottla.dev/ottla/internal/sys/metric"
 )
 
 // Kafka's percentiles are those of recent requests, whereas a Prometheus histogram counts from the start. So the
@@ -77,7 +79,7 @@ func histogramsByRequest(metrics []*dto.Metric) map[string]histogram {
 	kinds := map[string][]string{"Fetch": {"Fetch", "FetchConsumer"}, "FetchFollower": {"Fetch", "FetchFollower"}}
 	sums := make(map[string]histogram)
 	for _, m := range metrics {
-		api := labelOf(m, "api")
+		api := metric.Label(m, "api")
 		requests, isFetch := kinds[api]
 		if !isFetch {
 			requests = []string{api}

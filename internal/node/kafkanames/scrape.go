@@ -9,6 +9,7 @@ import (
 
 	"ottla.dev/ottla/internal/broker"
 	"ottla.dev/ottla/internal/metadata/image"
+	"ottla.dev/ottla/internal/sys/metric"
 )
 
 const activeMetric = "ottla_controller_active"
@@ -59,7 +60,8 @@ func own(name string, labels ...string) func(*scrape) []series {
 // ownWhere returns the sum of those series of a gauge or counter of Ottla in which a label has a value.
 func ownWhere(name, label, value string) func(*scrape) []series {
 	return func(s *scrape) []series {
-		return sumBy(slices.DeleteFunc(s.metrics(name), func(m *dto.Metric) bool { return labelOf(m, label) != value }))
+		isOther := func(m *dto.Metric) bool { return metric.Label(m, label) != value }
+		return sumBy(slices.DeleteFunc(s.metrics(name), isOther))
 	}
 }
 
@@ -69,7 +71,7 @@ func sumBy(metrics []*dto.Metric, labels ...string) (sums []series) {
 	for _, m := range metrics {
 		values := make([]string, len(labels))
 		for i, label := range labels {
-			values[i] = labelOf(m, label)
+			values[i] = metric.Label(m, label)
 		}
 		key := strings.Join(values, "\xff") // never part of UTF-8
 		at, seen := index[key]
@@ -81,15 +83,6 @@ func sumBy(metrics []*dto.Metric, labels ...string) (sums []series) {
 		sums[at].value += m.GetGauge().GetValue() + m.GetCounter().GetValue()
 	}
 	return sums
-}
-
-func labelOf(m *dto.Metric, name string) string {
-	for _, label := range m.GetLabel() {
-		if label.GetName() == name {
-			return label.GetValue()
-		}
-	}
-	return ""
 }
 
 // byRequest gives series whose first label is an API the spelling of Kafka, which differs from franz-go's.

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
 const (
@@ -166,24 +168,12 @@ func (l *Listener) nextProbe() (context.Context, *probe) {
 	return ctx, l.latest
 }
 
-func (p *probe) hasDialed() bool {
-	select {
-	case <-p.dialed:
-		return true
-	default:
-		return false
-	}
-}
+func (p *probe) hasDialed() bool { return wakeup.IsClosed(p.dialed) }
 
 // is reports whether an accepted connection is the probe.
 func (p *probe) is(conn net.Conn) bool {
 	if !p.hasDialed() && isLocal(conn) { // Accept can return before the dial does
-		timeout := time.NewTimer(time.Until(p.began.Add(identifyTimeout)))
-		defer timeout.Stop()
-		select {
-		case <-p.dialed:
-		case <-timeout.C:
-		}
+		retry.SleepUnless(p.dialed, time.Until(p.began.Add(identifyTimeout)))
 	}
 	return p.hasDialed() && p.source == conn.RemoteAddr().String()
 }

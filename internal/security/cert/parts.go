@@ -96,8 +96,7 @@ func (s *Store) PartsFor(peers Peers, now time.Time) (parts []condition.Part) {
 
 // blocksStart reports whether the files that a reload has failed on would keep the node from rejoining its cluster.
 func (s *Store) blocksStart(failure error, peers Peers, now time.Time) bool {
-	var changed ownerError
-	if errors.As(failure, &changed) { // a start has no previous certificate to compare with
+	if changed, ok := errors.AsType[ownerError](failure); ok { // a start has no previous certificate to compare with
 		return s.rejectionBy(peers, changed.next, now).isCertain()
 	}
 	return true

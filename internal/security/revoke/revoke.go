@@ -10,6 +10,7 @@
 package revoke
 
 import (
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -113,10 +114,7 @@ func (r *Registry) Count(user string) Counts {
 
 func (r *Registry) classify(user string) (counts Counts, revocable []*Session) {
 	r.mu.Lock()
-	all := make([]*Session, 0, len(r.sessions[user]))
-	for s := range r.sessions[user] {
-		all = append(all, s)
-	}
+	all := slices.Collect(maps.Keys(r.sessions[user]))
 	r.mu.Unlock()
 
 	for _, s := range all {

@@ -14,6 +14,7 @@ import (
 	"crypto/hmac"
 	"crypto/sha512"
 	"encoding/base64"
+	"slices"
 	"time"
 
 	"ottla.dev/ottla/internal/kafka/model"
@@ -49,15 +50,7 @@ func Expired(t *record.DelegationTokenRecord, now time.Time) bool {
 // IsOwnerOrRenewer reports whether a principal is the token's owner or one of its renewers.
 func IsOwnerOrRenewer(t *record.DelegationTokenRecord, principal model.Principal) bool {
 	text := principal.String()
-	if t.Owner == text {
-		return true
-	}
-	for _, r := range t.Renewers {
-		if r == text {
-			return true
-		}
-	}
-	return false
+	return t.Owner == text || slices.Contains(t.Renewers, text)
 }
 
 // VisibleTo reports whether a principal may describe the token: its owner, a renewer, or the

@@ -10,6 +10,8 @@ import (
 	"io"
 	"sync"
 	"time"
+
+	"ottla.dev/ottla/internal/sys/retry"
 )
 
 const (
@@ -39,7 +41,7 @@ func New(to io.Writer) *Writer { return &Writer{to: to} }
 // it drops the line if too many are waiting. It never fails: there is nowhere to log the error.
 func (w *Writer) Write(line []byte) (int, error) {
 	if drained, started := w.add(line); started {
-		await(drained, writeTimeout)
+		retry.SleepUnless(drained, writeTimeout)
 	}
 	return len(line), nil
 }
@@ -50,7 +52,7 @@ func (w *Writer) Flush() {
 	drained := w.drained
 	w.mu.Unlock()
 	if drained != nil {
-		await(drained, flushTimeout)
+		retry.SleepUnless(drained, flushTimeout)
 	}
 }
 
@@ -94,13 +96,4 @@ func (w *Writer) take() []byte {
 		w.drained = nil
 	}
 	return text
-}
-
-func await(done <-chan struct{}, limit time.Duration) {
-	timer := time.NewTimer(limit)
-	defer timer.Stop()
-	select {
-	case <-done:
-	case <-timer.C:
-	}
 }

@@ -24,6 +24,8 @@ import (
 	"context"
 	"math/rand/v2"
 	"time"
+
+	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
 // Sleep waits for d. If ctx ends first, or has already ended, it returns the context's error.
@@ -40,12 +42,7 @@ func SleepUnless(stop <-chan struct{}, d time.Duration) bool {
 	case <-stop:
 	case <-timer.C:
 	}
-	select {
-	case <-stop:
-		return false
-	default:
-		return true
-	}
+	return !wakeup.IsClosed(stop)
 }
 
 // Backoff yields pauses that double from First up to Max. It is not safe for concurrent use.

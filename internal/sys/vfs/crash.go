@@ -1,6 +1,7 @@
 package vfs
 
 import (
+	"maps"
 	"math/rand/v2"
 )
 
@@ -106,9 +107,7 @@ func (c *crash) dir(d *dirNode) *dirNode {
 	names := d
 	if kept := c.kept[d]; kept < len(d.log) {
 		names = &dirNode{entries: make(map[string]entry, len(d.entries))}
-		for name, n := range d.entries {
-			names.entries[name] = n
-		}
+		maps.Copy(names.entries, d.entries)
 		for i := len(d.log) - 1; i >= kept; i-- {
 			undo := d.log[i].undo
 			for j := len(undo) - 1; j >= 0; j-- {

@@ -2,6 +2,7 @@ package vfs
 
 import (
 	"io/fs"
+	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -114,14 +115,7 @@ func (d *dirNode) contains(other *dirNode) bool {
 }
 
 // names returns the sorted entry names.
-func (d *dirNode) names() []string {
-	names := make([]string, 0, len(d.entries))
-	for base := range d.entries {
-		names = append(names, base)
-	}
-	slices.Sort(names)
-	return names
-}
+func (d *dirNode) names() []string { return slices.Sorted(maps.Keys(d.entries)) }
 
 // nodeLocked resolves a path to a file or directory.
 func (m *Mem) nodeLocked(name string) (entry, error) {

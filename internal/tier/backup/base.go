@@ -10,6 +10,7 @@ import (
 
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/sys/objstore"
+	"ottla.dev/ottla/internal/sys/ptr"
 	"ottla.dev/ottla/internal/tier/point"
 )
 
@@ -103,10 +104,7 @@ func (s *session) readBasePoint(ctx context.Context, members []*member, b *base)
 	if err != nil {
 		return err
 	}
-	var key point.KeyInfo
-	if previous.Secrets.Key != nil {
-		key = *previous.Secrets.Key
-	}
+	key := ptr.Deref(previous.Secrets.Key)
 	led := make(map[model.TopicIDPartition]bool, len(members))
 	for _, m := range members {
 		led[m.ID()] = true
