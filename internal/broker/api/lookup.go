@@ -102,10 +102,5 @@ func endpoint(img *image.Image, id model.NodeID, listener string) (image.Endpoin
 	if !ok {
 		return image.Endpoint{}, false
 	}
-	for _, ep := range b.Endpoints {
-		if ep.Name == listener {
-			return ep, true
-		}
-	}
-	return image.Endpoint{}, false
+	return b.Endpoint(listener)
 }

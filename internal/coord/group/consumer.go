@@ -43,7 +43,7 @@ func (p parts) equal(q parts) bool {
 	return maps.EqualFunc(p, q, func(a, b map[int32]int32) bool { return maps.Equal(a, b) })
 }
 
-func (p parts) topics() []model.UUID { return slices.SortedFunc(maps.Keys(p), assign.Compare) }
+func (p parts) topics() []model.UUID { return slices.SortedFunc(maps.Keys(p), model.UUID.Compare) }
 
 // consumer is the membership of a consumer group (KIP-848). The leading fields are hard state and
 // change only in replay. An operation that writes several records works on copies of members, as if

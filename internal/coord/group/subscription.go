@@ -93,7 +93,7 @@ func (op *operation) makeTargets(c *consumer, ch change, epoch int32) assign.Par
 		key := strings.Join(m.topics, "\x00") + "\x00\x00" + m.regex
 		topics, ok := ids[key]
 		if !ok {
-			topics = slices.SortedFunc(maps.Keys(op.topicIDs(c, m)), assign.Compare)
+			topics = slices.SortedFunc(maps.Keys(op.topicIDs(c, m)), model.UUID.Compare)
 			ids[key] = topics
 		}
 		g.Members = append(g.Members, assign.Member{

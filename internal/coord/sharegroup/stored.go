@@ -92,7 +92,7 @@ func storedOf(v *record.ShareGroupStatePartitionMetadataValue) stored {
 // topics returns all topics that s mentions.
 func (s stored) topics() []model.UUID {
 	all := slices.Concat(s.initializing.Topics(), s.initialized.Topics(), slices.Collect(maps.Keys(s.deleting)))
-	slices.SortFunc(all, assign.Compare)
+	slices.SortFunc(all, model.UUID.Compare)
 	return slices.Compact(all)
 }
 

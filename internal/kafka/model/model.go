@@ -72,6 +72,11 @@ type TopicIDPartition struct {
 // String returns id:partition.
 func (tp TopicIDPartition) String() string { return fmt.Sprintf("%s:%d", tp.ID, tp.Partition) }
 
+// Compare orders partitions by topic ID, and then by number.
+func (tp TopicIDPartition) Compare(other TopicIDPartition) int {
+	return cmp.Or(tp.ID.Compare(other.ID), cmp.Compare(tp.Partition, other.Partition))
+}
+
 // Producer is the ID and epoch of an idempotent or transactional producer. ID -1 means a
 // non-idempotent producer, which has no sequence numbers.
 type Producer struct {

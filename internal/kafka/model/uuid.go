@@ -1,6 +1,7 @@
 package model
 
 import (
+	"bytes"
 	"encoding/base64"
 	"encoding/binary"
 	"fmt"
@@ -21,6 +22,9 @@ var (
 
 // String returns the 22-character text form.
 func (u UUID) String() string { return base64.RawURLEncoding.EncodeToString(u[:]) }
+
+// Compare orders UUIDs by their bytes.
+func (u UUID) Compare(other UUID) int { return bytes.Compare(u[:], other[:]) }
 
 // ParseUUID parses the text form.
 func ParseUUID(s string) (UUID, error) {

@@ -1,7 +1,6 @@
 package controller
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 	"strconv"
@@ -362,7 +361,7 @@ func Balances(img *image.Image, tp model.TopicIDPartition, p *image.Partition) b
 // the inactive brokers receive their share when they return. Unless all is set, it cancels only the growth of elastic
 // partitions.
 func (c *Controller) cancelStalled(img *image.Image, all bool) (recs []record.Metadata) {
-	for _, tp := range slices.SortedFunc(maps.Keys(c.balancer.moving), compareIDs) {
+	for _, tp := range slices.SortedFunc(maps.Keys(c.balancer.moving), model.TopicIDPartition.Compare) {
 		t, ok := img.TopicByID(tp.ID)
 		if !ok {
 			delete(c.balancer.moving, tp)
@@ -423,8 +422,4 @@ func finished(brokers []balance.Broker, parts []balance.Placement) (recs []recor
 		}
 	}
 	return recs
-}
-
-func compareIDs(a, b model.TopicIDPartition) int {
-	return cmp.Or(slices.Compare(a.ID[:], b.ID[:]), cmp.Compare(a.Partition, b.Partition))
 }

@@ -52,7 +52,7 @@ func (dirs Impairments) AddTo(req *kmsg.BrokerHeartbeatRequest) {
 		return
 	}
 	var value []byte
-	ids := slices.SortedFunc(maps.Keys(dirs), func(a, b model.UUID) int { return slices.Compare(a[:], b[:]) })
+	ids := slices.SortedFunc(maps.Keys(dirs), model.UUID.Compare)
 	for _, id := range ids {
 		value = append(value, id[:]...)
 		value = append(value, byte(dirs[id]))

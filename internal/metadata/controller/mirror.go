@@ -93,8 +93,7 @@ func (m *mirrorChange) run(value []byte) *apiError {
 // leader epoch without them.
 func (m *mirrorChange) finishStep() *apiError {
 	recs := m.edit.Records()
-	inOrder := func(a, b model.UUID) int { return slices.Compare(a[:], b[:]) }
-	for _, id := range slices.SortedFunc(maps.Keys(m.gaps), inOrder) {
+	for _, id := range slices.SortedFunc(maps.Keys(m.gaps), model.UUID.Compare) {
 		recs = append(recs, m.gaps[id].Replace(m.env.Image, id)...)
 	}
 	recs = append(recs, m.added...)

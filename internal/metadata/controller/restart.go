@@ -40,7 +40,7 @@ func (dirs CompleteDirs) AddTo(req *kmsg.BrokerRegistrationRequest) {
 		return
 	}
 	var value []byte
-	ids := slices.SortedFunc(maps.Keys(dirs), func(a, b model.UUID) int { return slices.Compare(a[:], b[:]) })
+	ids := slices.SortedFunc(maps.Keys(dirs), model.UUID.Compare)
 	for _, id := range ids {
 		value = append(value, id[:]...)
 		value = binary.BigEndian.AppendUint64(value, uint64(dirs[id]))

@@ -70,7 +70,7 @@ func portions(
 ) (all []map[model.TopicIDPartition]Offset) {
 	// With no space at first, the first offset starts the first portion. The order keeps a topic's partitions together.
 	free := 0
-	for _, id := range slices.SortedFunc(maps.Keys(offsets), comparePartitions) {
+	for _, id := range slices.SortedFunc(maps.Keys(offsets), model.TopicIDPartition.Compare) {
 		size := recordOverhead + len(group) + len(names[id.ID]) + len(offsets[id].Metadata)
 		if size > free {
 			all = append(all, map[model.TopicIDPartition]Offset{})

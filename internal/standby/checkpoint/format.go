@@ -1,7 +1,6 @@
 package checkpoint
 
 import (
-	"cmp"
 	"encoding/json"
 	"maps"
 	"slices"
@@ -71,13 +70,9 @@ func (id *storedID) UnmarshalText(text []byte) (err error) {
 	return err
 }
 
-func comparePartitions(a, b model.TopicIDPartition) int {
-	return cmp.Or(slices.Compare(a.ID[:], b.ID[:]), cmp.Compare(a.Partition, b.Partition))
-}
-
 // byTopic converts a map to its stored form, in a fixed order.
 func byTopic[V, P any](values map[model.TopicIDPartition]V, convert func(int32, V) P) (topics []storedTopic[P]) {
-	for _, id := range slices.SortedFunc(maps.Keys(values), comparePartitions) {
+	for _, id := range slices.SortedFunc(maps.Keys(values), model.TopicIDPartition.Compare) {
 		// The partitions of a topic are adjacent after the sort, so only the last entry can be for this topic.
 		if len(topics) == 0 || topics[len(topics)-1].ID.UUID != id.ID {
 			topics = append(topics, storedTopic[P]{ID: storedID{id.ID}})
@@ -133,8 +128,7 @@ func storeLeftOut(c *Checkpoint) (stored []storedLeftOut) {
 		entry := storedLeftOut{ID: storedID{id}, Name: l.Name, Reason: l.Reason, Since: l.Since, Moved: l.Moved}
 		stored = append(stored, entry)
 	}
-	compareIDs := func(a, b model.UUID) int { return slices.Compare(a[:], b[:]) }
-	for _, id := range slices.SortedFunc(maps.Keys(c.LeftOut), compareIDs) {
+	for _, id := range slices.SortedFunc(maps.Keys(c.LeftOut), model.UUID.Compare) {
 		add(id, c.LeftOut[id])
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.Uncopied)) {

@@ -43,10 +43,7 @@ func (p Partitions) Len() int {
 }
 
 // Topics returns the topic IDs in ascending order.
-func (p Partitions) Topics() []model.UUID { return slices.SortedFunc(maps.Keys(p), Compare) }
-
-// Compare orders topic ids.
-func Compare(a, b model.UUID) int { return slices.Compare(a[:], b[:]) }
+func (p Partitions) Topics() []model.UUID { return slices.SortedFunc(maps.Keys(p), model.UUID.Compare) }
 
 // Member is one member of a group.
 type Member struct {

@@ -68,7 +68,7 @@ func newUniform(g Group) *uniform {
 			}
 		}
 	}
-	slices.SortFunc(u.topics, func(a, b *topic) int { return Compare(a.id, b.id) })
+	slices.SortFunc(u.topics, func(a, b *topic) int { return a.id.Compare(b.id) })
 	return u
 }
 
