@@ -77,9 +77,7 @@ func (u *appliedUsers) review(ctx context.Context) {
 		}
 		facts := find(ctx, u.admin, change.Name)
 		facts.IgnoreACLs(u.settlesACL)
-		for _, w := range facts.Warnings() {
-			u.Warn("%s", output.Escape(w))
-		}
+		u.WarnEach(facts.Warnings())
 		if lost := facts.LostRights(); lost != "" {
 			fmt.Fprintln(u.Err, output.Escape(lost))
 		}

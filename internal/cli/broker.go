@@ -15,7 +15,8 @@ import (
 )
 
 func newBroker(h command.Host) *cobra.Command {
-	return command.ClusterGroup(h, &cobra.Command{Use: "broker", Short: "List, describe and unregister brokers"}, newBrokerList, newBrokerDescribe, newBrokerUnregister)
+	return command.ClusterGroup(h, &cobra.Command{Use: "broker", Short: "List, describe and unregister brokers"},
+		newBrokerList, newBrokerDescribe, newBrokerUnregister)
 }
 
 func newBrokerList(h command.Host, c *command.Cluster) *cobra.Command {

@@ -46,13 +46,7 @@ func newClusterVoter(h command.Host, c *command.Cluster) *cobra.Command {
 func withQuorum(
 	ctx context.Context, c *command.Cluster, f func(context.Context, *admin.Client, *admin.Quorum) error,
 ) error {
-	return c.WithAdmin(ctx, func(ctx context.Context, a *admin.Client) error {
-		q, err := a.DescribeQuorum(ctx)
-		if err != nil {
-			return err
-		}
-		return f(ctx, a, q)
-	})
+	return command.WithRead(ctx, c, (*admin.Client).DescribeQuorum, f)
 }
 
 func newVoterAdd(h command.Host, c *command.Cluster) *cobra.Command {

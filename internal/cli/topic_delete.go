@@ -15,7 +15,6 @@ import (
 
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/deletion"
-	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/apply/manifest"
 	"ottla.dev/ottla/internal/client/apply/plan"
@@ -182,7 +181,5 @@ func warnOfDeletedTopics(ctx context.Context, h command.Host, a *admin.Client, c
 	if len(topics) == 0 {
 		return
 	}
-	for _, w := range deletion.Topics(ctx, a, topics, false) {
-		h.Warn("%s", output.Escape(w))
-	}
+	h.WarnEach(deletion.Topics(ctx, a, topics, false))
 }

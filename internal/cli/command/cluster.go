@@ -291,7 +291,9 @@ func (c *Cluster) WithAdmin(ctx context.Context, f func(context.Context, *admin.
 }
 
 // RunAdmin returns the RunE of a command that does all its work within WithAdmin.
-func (c *Cluster) RunAdmin(f func(context.Context, *admin.Client, []string) error) func(*cobra.Command, []string) error {
+func (c *Cluster) RunAdmin(
+	f func(ctx context.Context, a *admin.Client, args []string) error,
+) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		return c.WithAdmin(cmd.Context(), func(ctx context.Context, a *admin.Client) error { return f(ctx, a, args) })
 	}
@@ -304,23 +306,25 @@ func (c *Cluster) Admin(client *kgo.Client) *admin.Client {
 
 // WithHealth is like WithState, but the state includes the conditions of the nodes.
 func (c *Cluster) WithHealth(ctx context.Context, f func(context.Context, *admin.Client, *admin.Cluster) error) error {
-	return c.WithAdmin(ctx, func(ctx context.Context, a *admin.Client) error {
-		s, err := a.InspectCluster(ctx)
-		if err != nil {
-			return err
-		}
-		return f(ctx, a, s)
-	})
+	return WithRead(ctx, c, (*admin.Client).InspectCluster, f)
 }
 
 // WithState is WithAdmin for commands that start by reading the cluster state.
 func (c *Cluster) WithState(ctx context.Context, f func(context.Context, *admin.Client, *admin.Cluster) error) error {
+	return WithRead(ctx, c, (*admin.Client).DescribeCluster, f)
+}
+
+// WithRead is WithAdmin for a command that starts with read, whose result f gets.
+func WithRead[T any](
+	ctx context.Context, c *Cluster, read func(*admin.Client, context.Context) (T, error),
+	f func(context.Context, *admin.Client, T) error,
+) error {
 	return c.WithAdmin(ctx, func(ctx context.Context, a *admin.Client) error {
-		s, err := a.DescribeCluster(ctx)
+		result, err := read(a, ctx)
 		if err != nil {
 			return err
 		}
-		return f(ctx, a, s)
+		return f(ctx, a, result)
 	})
 }
 

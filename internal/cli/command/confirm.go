@@ -11,8 +11,6 @@ import (
 
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
-
-	"ottla.dev/ottla/internal/cli/output"
 )
 
 // Confirm asks a user at a terminal whether to go on, and fails unless the answer is yes. It does not ask a script.
@@ -25,9 +23,7 @@ func (h Host) Confirm(ctx context.Context) error {
 
 // WarnAndConfirm prints warnings. If there are any, it asks a user at a terminal whether to go on.
 func (h Host) WarnAndConfirm(ctx context.Context, warnings []string, isConfirmed bool) error {
-	for _, w := range warnings {
-		h.Warn("%s", output.Escape(w))
-	}
+	h.WarnEach(warnings)
 	if len(warnings) == 0 || isConfirmed {
 		return nil
 	}
@@ -51,19 +47,11 @@ func (h Host) ReadPassword(ctx context.Context, prompt string) (string, error) {
 	}
 	fmt.Fprint(h.Err, prompt)
 	defer fmt.Fprintln(h.Err)
-	var password []byte
-	done := make(chan error, 1)
-	go func() {
-		var err error
-		password, err = term.ReadPassword(int(in.Fd()))
-		done <- err
-	}()
-	select {
-	case err := <-done:
-		return string(password), err
-	case <-ctx.Done(): // the read cannot be canceled, and has switched the echo off
-		return "", errors.Join(ctx.Err(), term.Restore(int(in.Fd()), state))
+	password, err := Interruptible(ctx, func() ([]byte, error) { return term.ReadPassword(int(in.Fd())) })
+	if err != nil && errors.Is(err, ctx.Err()) { // the read cannot be canceled, and has switched the echo off
+		return "", errors.Join(err, term.Restore(int(in.Fd()), state))
 	}
+	return string(password), err
 }
 
 var errNotConfirmed = errors.New("not confirmed; nothing was changed")
@@ -91,16 +79,12 @@ func Confirm(ctx context.Context, in io.Reader, prompt io.Writer) error {
 // Ask reports whether the answer to a question is yes.
 func Ask(ctx context.Context, in io.Reader, prompt io.Writer, question string) bool {
 	fmt.Fprint(prompt, question, " [y/N] ")
-	answers := make(chan string, 1)
-	go func() { // Ctrl-C cancels ctx, but does not interrupt the read
+	answer, err := Interruptible(ctx, func() (string, error) { // Ctrl-C cancels ctx, but does not interrupt the read
 		line, _ := bufio.NewReader(in).ReadString('\n') // the end of the input means no
-		answers <- strings.ToLower(strings.TrimSpace(line))
-	}()
-	select {
-	case answer := <-answers:
-		return answer == "y" || answer == "yes"
-	case <-ctx.Done():
+		return strings.ToLower(strings.TrimSpace(line)), nil
+	})
+	if err != nil {
 		fmt.Fprintln(prompt)
-		return false
 	}
+	return answer == "y" || answer == "yes"
 }

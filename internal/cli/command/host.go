@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client"
 	"ottla.dev/ottla/internal/sys/objstore"
 )
@@ -55,3 +56,10 @@ func Warning(w io.Writer, format string, a ...any) {
 
 // Warn prints a non-fatal problem.
 func (h Host) Warn(format string, a ...any) { Warning(h.Err, format, a...) }
+
+// WarnEach prints a warning for each text. It escapes them, because they may have names that others have chosen.
+func (h Host) WarnEach(texts []string) {
+	for _, text := range texts {
+		h.Warn("%s", output.Escape(text))
+	}
+}

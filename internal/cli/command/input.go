@@ -59,3 +59,20 @@ func ReadText(h Host, name string) ([]byte, error) {
 	}
 	return text, nil
 }
+
+// Interruptible returns the result of a read that cannot be canceled, unless ctx ends first.
+func Interruptible[T any](ctx context.Context, read func() (T, error)) (none T, _ error) {
+	var result T
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		result, err = read()
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return result, err
+	case <-ctx.Done():
+		return none, ctx.Err()
+	}
+}

@@ -77,9 +77,7 @@ func newMirror(h command.Host, plugins func() connect.Plugins) *cobra.Command {
 		if err != nil {
 			return fmt.Errorf("%s: %w", args[0], err)
 		}
-		for _, warning := range file.warnings() {
-			h.Warn("%s", output.Escape(warning))
-		}
+		h.WarnEach(file.warnings())
 		flows, err := file.flows(append(*targets, args[1:]...))
 		if err != nil {
 			return err

@@ -12,7 +12,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/text/finding"
 )
@@ -176,7 +175,7 @@ func (c *call) alterResource(
 		c.warnOfRisks(ctx, admin.TopicChange{Configs: planned[resource]}, name)
 	}
 	c.warnOfFindings(c.admin.ConfigFindings(ctx, resource, planned[resource]))
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.admin.Step(ctx)
 	defer cancel()
 	return admin.AlterConfigsOf(ctx, c.client, admin.AlterOptions{}, resource, planned[resource]...)
 }
@@ -184,7 +183,7 @@ func (c *call) alterResource(
 // warnOfFindings leaves stdout as Kafka's scripts have it, and asks nothing.
 func (c *call) warnOfFindings(findings []finding.Finding) {
 	for _, f := range findings {
-		fmt.Fprintln(c.Err, "WARN", output.Escape(f.String()))
+		c.warn(f.String())
 	}
 }
 
@@ -219,7 +218,7 @@ func (c *call) describeResources(ctx context.Context, e entity, kind kmsg.Config
 		}
 	}
 	for _, name := range names {
-		step, cancel := c.step(ctx)
+		step, cancel := c.admin.Step(ctx)
 		resource := admin.Resource{Type: kind, Name: name}
 		r, err := admin.ConfigsOf(step, c.client, admin.ConfigQuery{Synonyms: true}, resource)
 		cancel()

@@ -14,7 +14,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/aclcheck"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/userdelete"
@@ -118,8 +117,8 @@ func (c *call) alterCredential(ctx context.Context, user, name string, value *st
 func (c *call) warnOfPasswords(ctx context.Context, user string, mechanisms []string, changes map[string]*string) {
 	// Kafka's script has no option that could confirm the inheritance, so this one only warns.
 	if left, _ := userdelete.Leftovers(ctx, c.admin, user); len(left[user]) > 0 {
-		fmt.Fprintln(c.Err, "WARN", output.Escape(fmt.Sprintf("%q inherits the rights of a deleted user of that "+
-			"name; see %s", user, finding.Ottla("acl list"))))
+		c.warn(fmt.Sprintf("%q inherits the rights of a deleted user of that name; see %s",
+			user, finding.Ottla("acl list")))
 	}
 	var findings []finding.Finding
 	for _, mechanism := range mechanisms {
@@ -138,9 +137,7 @@ func (c *call) warnOfDeletion(ctx context.Context, user string) {
 	}
 	facts := userdelete.Find(ctx, c.admin, user)
 	facts.KeepRights = true // as with Kafka's script, with which a password may be deleted and added again
-	for _, w := range facts.Warnings() {
-		fmt.Fprintln(c.Err, "WARN", output.Escape(w))
-	}
+	c.warn(facts.Warnings()...)
 }
 
 func (c *call) describeQuotas(ctx context.Context, entities []entity) error {

@@ -162,7 +162,7 @@ func (c *call) describeGroups(ctx context.Context, names []string) error {
 }
 
 func (c *call) printLag(ctx context.Context, g *admin.Group) error {
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.admin.Step(ctx)
 	defer cancel()
 	// The offsets are fetched again for their leader epochs.
 	committed, err := admin.Retry(ctx, func() (kadm.OffsetResponses, error) {
@@ -261,7 +261,7 @@ func (c *call) printMembers(g *admin.Group) {
 }
 
 func (c *call) printState(ctx context.Context, g *admin.Group) error {
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.admin.Step(ctx)
 	defer cancel()
 	coordinator, _ := admin.Retry(ctx, func() (kadm.FindCoordinatorResponse, error) {
 		return c.adm.FindGroupCoordinators(ctx, g.Group)[g.Group], nil

@@ -12,6 +12,7 @@
 package kafkatool
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -96,11 +97,10 @@ func Names() (names []string) {
 type call struct {
 	Env
 	args
-	target  Cluster // set by connect
-	client  *kgo.Client
-	adm     *kadm.Client
-	admin   *admin.Client
-	timeout time.Duration
+	target Cluster // set by connect
+	client *kgo.Client
+	adm    *kadm.Client
+	admin  *admin.Client
 }
 
 // errReported ends a tool that has printed its failure in Kafka's words.
@@ -176,18 +176,9 @@ func (c *call) connect(ctx context.Context, wait time.Duration) (err error) {
 	if c.client, err = c.target.Client(); err != nil {
 		return err
 	}
-	c.timeout = timeout
 	c.adm = kadm.NewClient(c.client)
 	c.admin = admin.New(c.client, admin.Options{Timeout: timeout, Repeats: c.target.Repeats})
-	if wait == 0 {
-		wait = timeout
-	}
-	return c.await(ctx, wait)
-}
-
-// step returns the context for one request, within which package admin retries it.
-func (c *call) step(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(ctx, c.timeout)
+	return c.await(ctx, cmp.Or(wait, timeout))
 }
 
 func (c *call) await(ctx context.Context, wait time.Duration) error {

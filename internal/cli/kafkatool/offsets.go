@@ -105,7 +105,7 @@ func (c *call) offsets(ctx context.Context) error {
 	if len(req.Topics) == 0 {
 		return errors.New("Error occurred: Could not match any topic-partitions with the specified filters") //nolint:staticcheck // Kafka's text
 	}
-	ctx, cancel := c.step(ctx)
+	ctx, cancel := c.admin.Step(ctx)
 	defer cancel()
 	resp, err := req.RequestWith(ctx, admin.Retrying(c.client))
 	if err == nil {

@@ -1,6 +1,7 @@
 package kafkatool
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -100,10 +101,7 @@ func partitionLine(p kadm.PartitionDetail, move kadm.ListPartitionReassignmentsR
 		line += fmt.Sprintf("\tAdding Replicas: %s\tRemoving Replicas: %s",
 			human.IDs(move.AddingReplicas), human.IDs(move.RemovingReplicas))
 	}
-	if eligible == "" {
-		eligible = "\tElr: N/A\tLastKnownElr: N/A"
-	}
-	return line + eligible
+	return line + cmp.Or(eligible, "\tElr: N/A\tLastKnownElr: N/A")
 }
 
 // eligibleLeaders returns the columns with each partition's eligible leader replicas (KIP-966), or

@@ -73,13 +73,7 @@ func (m *migration) observeBrokers(ctx context.Context, view *migrationView, nod
 			nodes[id] = migrate.Node{ID: id, Broker: true, Program: migrate.Silent}
 		}
 	}
-	var live []int32
-	for _, b := range s.Brokers {
-		if b.State == "live" {
-			live = append(live, b.ID)
-		}
-	}
-	for id, program := range m.admin.BrokerPrograms(ctx, live) {
+	for id, program := range m.admin.BrokerPrograms(ctx, s.LiveBrokers()) {
 		inSync := program != migrate.Silent && s.Broker(id).Behind == 0
 		nodes[id] = migrate.Node{ID: id, Broker: true, Program: program, InSync: inSync}
 	}

@@ -1,6 +1,7 @@
 package rest
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
@@ -249,10 +250,7 @@ func (c *Client) describe(e *restclient.Error) string {
 	if e.Malformed != nil {
 		return fmt.Sprintf("unexpected response from %s; is it the REST interface of a %s?", c.Base, c.Peer.Name)
 	}
-	message := e.Message
-	if message == "" {
-		message = fmt.Sprintf("%s responded with %v", c.Base, e)
-	}
+	message := cmp.Or(e.Message, fmt.Sprintf("%s responded with %v", c.Base, e))
 	if e.Status == http.StatusUnauthorized && c.Login == nil && c.token == nil {
 		message += "\nAdd user:password@ to the URL, or use --command-config with an https or loopback URL"
 	}

@@ -6,11 +6,11 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
+	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/metadata/backupop"
 	"ottla.dev/ottla/internal/text/human"
 )
@@ -51,7 +51,7 @@ With ottla.backup.interval.ms the cluster writes backups by itself. ottla restor
 				return err
 			}
 			defer client.Close()
-			to := timedRequestor{client: client, timeout: c.Timeout}
+			to := admin.Timed(client, c.Timeout)
 			if list {
 				return c.Explain(listPoints(cmd.Context(), h, f, to))
 			}
@@ -61,18 +61,6 @@ With ottla.backup.interval.ms the cluster writes backups by itself. ottla restor
 	cmd.Flags().BoolVar(&list, "list", false, "list the backups, newest first, instead of writing one")
 	f.AddFlag(cmd)
 	return cmd
-}
-
-// timedRequestor applies a timeout to each request.
-type timedRequestor struct {
-	client  *kgo.Client
-	timeout time.Duration
-}
-
-func (r timedRequestor) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
-	ctx, cancel := context.WithTimeout(ctx, r.timeout)
-	defer cancel()
-	return r.client.Request(ctx, req)
 }
 
 // backupRow is a restore point as it is printed.

@@ -94,9 +94,9 @@ func (c *restoreCommand) printDamage(damage []point.Damage) error {
 		fmt.Fprintln(c.report(), " ", output.Escape(d.String()))
 	}
 	if hasLosses(damage) {
-		command.Warning(c.Err, "the restore has losses, which --skip-damaged has accepted; keep their list")
+		c.Warn("the restore has losses, which --skip-damaged has accepted; keep their list")
 	} else {
-		command.Warning(c.Err, "the backup is damaged, but nothing that was requested is lost")
+		c.Warn("the backup is damaged, but nothing that was requested is lost")
 	}
 	return c.printDamageReport(damage)
 }

@@ -9,7 +9,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -28,7 +27,7 @@ type outlook struct {
 
 func (c *restoreCommand) outlookOf(ctx context.Context, p *restore.Plan) (o outlook, err error) {
 	if o.Connectors, err = p.Connectors(ctx); err != nil {
-		command.Warning(c.Err, "the plan may not name all connectors: %v", err)
+		c.Warn("the plan may not name all connectors: %v", err)
 	}
 	_, o.hasCatalog = p.New.Topic(model.IcebergTopic)
 	for t := range p.New.Topics() {

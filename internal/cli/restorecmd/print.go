@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -154,7 +153,7 @@ func (c *restoreCommand) printPlan(ctx context.Context, p *restore.Plan) error {
 		printFact(c.Out, "Store", "the new cluster uses "+p.Store.URL+", under its own ID",
 			"for a read-only store, add --no-store")
 		if c.location.ExposesToken() && c.location.Endpoint != c.request.Settings.Store().Endpoint {
-			command.Warning(c.Err, "the node will send its credentials to this endpoint only if its properties have "+
+			c.Warn("the node will send its credentials to this endpoint only if its properties have "+
 				"ottla.tier.endpoint=%s; add that line before you start it", c.location.Endpoint)
 		}
 	}

@@ -171,7 +171,7 @@ func (c *restoreCommand) parse() (err error) {
 	r := &c.request
 	r.Cluster = model.ClusterID(c.cluster)
 	r.History = history.ID(c.history)
-	r.Warn = func(err error) { command.Warning(c.Err, "%v", err) }
+	r.Warn = func(err error) { c.Warn("%v", err) }
 	if c.at != "" {
 		if r.At, err = command.ParseInstant(c.at, time.Now()); err != nil {
 			return fmt.Errorf("invalid --at %q: expected a time such as 2026-11-01T09:30:00Z, or an age such as 2h",
@@ -273,7 +273,7 @@ func (c *restoreCommand) survey(ctx context.Context) (*restore.Inventory, error)
 
 func (c *restoreCommand) warnUnreadable(err error) {
 	if err != nil {
-		command.Warning(c.Err, "skipping backups that cannot be read: %v", err)
+		c.Warn("skipping backups that cannot be read: %v", err)
 	}
 }
 
@@ -333,7 +333,7 @@ func (c *restoreCommand) key(p *point.Point) string {
 }
 
 func (c *restoreCommand) warnExposedKey() {
-	command.Warning(c.Err, "the secrets of this backup are not protected: its key is the text of an unresolved "+
+	c.Warn("the secrets of this backup are not protected: its key is the text of an unresolved " +
 		"reference in ottla.backup.key, so anyone who can read the store can decrypt them; change those passwords")
 }
 
@@ -356,9 +356,9 @@ func (c *restoreCommand) verifyPoint(ctx context.Context) error {
 	switch {
 	case p.Secrets.Count() == 0 || reader.Unsealed():
 	case p.Secrets.Key == nil:
-		command.Warning(c.Err, "%s", secretsLeftOut(p))
+		c.Warn("%s", secretsLeftOut(p))
 	default:
-		command.Warning(c.Err,
+		c.Warn(
 			"the secrets were not decrypted; to check the key, pass properties with ottla.backup.key")
 	}
 	if !c.IsText() {
@@ -394,7 +394,7 @@ func (c *restoreCommand) releasePins(ctx context.Context) error {
 	for _, pin := range pins {
 		fmt.Fprintf(c.Out, "release backup %s of cluster %s\n", pin.Point, pin.Cluster)
 	}
-	command.Warning(c.Err, "cluster %s and its backups can then lose the tiered records from before its restore", by)
+	c.Warn("cluster %s and its backups can then lose the tiered records from before its restore", by)
 	if !c.execute {
 		c.Host.PrintDryRun()
 		return nil
@@ -419,7 +419,7 @@ func (c *restoreCommand) restoreNode(ctx context.Context) error {
 	}
 	if !c.execute {
 		if p.Obstacle != nil {
-			command.Warning(c.Err, "--execute will fail: %v", p.Obstacle)
+			c.Warn("--execute will fail: %v", p.Obstacle)
 		}
 		c.Host.PrintDryRun()
 		return nil

@@ -1,7 +1,6 @@
 package restorecmd
 
 import (
-	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/config"
 	"ottla.dev/ottla/internal/metadata/image"
@@ -28,7 +27,7 @@ func ignoredRoles(restored *image.Image, node *config.Config) []string {
 func (c *restoreCommand) warnOfIgnoredACLs(restored *image.Image) {
 	for range restored.ACLs() {
 		if err := c.request.Settings.CheckAuthorizer("the backup has ACLs"); err != nil {
-			command.Warning(c.Err, "the node will not start: %v", err)
+			c.Warn("the node will not start: %v", err)
 		}
 		return
 	}

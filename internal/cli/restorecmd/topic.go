@@ -18,7 +18,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/cli/output"
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/kafka/model"
@@ -243,7 +242,7 @@ func (r *topicRestore) begin(ctx context.Context, p *point.Point) error {
 		})
 	}
 	if err != nil {
-		command.Warning(r.Err, "this restore cannot be resumed: %v; set XDG_CACHE_HOME to a writable directory", err)
+		r.Warn("this restore cannot be resumed: %v; set XDG_CACHE_HOME to a writable directory", err)
 		r.target.State = restore.StateDir{}
 	}
 	return nil

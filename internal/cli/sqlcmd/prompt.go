@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/term"
 
+	"ottla.dev/ottla/internal/cli/command"
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
@@ -111,7 +112,7 @@ func readStatement(ctx context.Context, editor *term.Terminal, keys *keyboard) (
 		_ = editor.SetSize(width, height) // a failed write shows in ReadLine
 	}
 	for editor.SetPrompt("sql> "); ; editor.SetPrompt("...> ") {
-		line, err := interruptible(ctx, editor.ReadLine)
+		line, err := command.Interruptible(ctx, editor.ReadLine)
 		if err != nil && !errors.Is(err, term.ErrPasteIndicator) {
 			return "", io.EOF
 		}

@@ -168,26 +168,9 @@ func namesFile(argument string) bool {
 
 var errInterrupted = errors.New("interrupted: the result is incomplete")
 
-// interruptible returns the result of a read that cannot be canceled, unless ctx ends first.
-func interruptible[T any](ctx context.Context, read func() (T, error)) (none T, _ error) {
-	var result T
-	done := make(chan error, 1)
-	go func() {
-		var err error
-		result, err = read()
-		done <- err
-	}()
-	select {
-	case err := <-done:
-		return result, err
-	case <-ctx.Done():
-		return none, ctx.Err()
-	}
-}
-
 func readScript(ctx context.Context, in io.Reader) (string, error) {
 	const limit = syntax.MaxScript
-	data, err := interruptible(ctx, func() ([]byte, error) { return io.ReadAll(io.LimitReader(in, limit+1)) })
+	data, err := command.Interruptible(ctx, func() ([]byte, error) { return io.ReadAll(io.LimitReader(in, limit+1)) })
 	if len(data) > limit {
 		return "", fmt.Errorf("script too long: the limit is %d bytes", limit)
 	}

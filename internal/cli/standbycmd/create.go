@@ -202,7 +202,7 @@ type plannedMirror struct {
 }
 
 func (s *standbyCreation) print(plan standbyop.CreatePlan) error {
-	defer printWarnings(s.h, plan.Warnings)
+	defer s.h.WarnEach(plan.Warnings)
 	defer printStandbyEffects(s.h, plan.Effects, "here")
 	if !s.form.IsText() {
 		return s.form.Print(s.h.Out, []standbyop.CreatePlan{plan})

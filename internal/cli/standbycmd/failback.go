@@ -102,11 +102,11 @@ func (b *standbyFailback) run(ctx context.Context, standby *standbyctl.Cluster) 
 		b.h.Warn("these promoted topics are excluded, and stay as they are in both clusters: %s",
 			strings.Join(result.Excluded, ", "))
 	}
-	printWarnings(b.h, result.Warnings)
+	b.h.WarnEach(result.Warnings)
 	printStandbyEffects(b.h, result.Effects, "in the source")
 	if result.Switch != nil {
 		printStandbyEffects(b.h, result.Switch.Effects, "after the switch-over")
-		printWarnings(b.h, result.Switch.Warnings)
+		b.h.WarnEach(result.Switch.Warnings)
 	}
 	if printErr := b.print(result, err == nil); printErr != nil {
 		return errors.Join(err, printErr)

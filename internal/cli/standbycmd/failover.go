@@ -97,7 +97,7 @@ func (p *standbyPromotion) failover(ctx context.Context, status standbyop.Status
 			wholeSeconds(*status.ResponseAgeMs), p.h.Name(), status.Name)
 	}
 	result, err := p.run(ctx)
-	printWarnings(p.h, result.Warnings)
+	p.h.WarnEach(result.Warnings)
 	p.file.report(p.h.Err)
 	if isRefusal(err) {
 		return p.refuse(err, func() error { return p.printFailover(status, result) })
@@ -207,7 +207,7 @@ func (p *standbyPromotion) printFailover(status standbyop.Status, result standby
 	if earlier := p.promotedEarlier(status, result); earlier != "" {
 		fmt.Fprintf(p.h.Out, "nothing was changed: %s\n", earlier)
 		if status.Fix != "" {
-			printWarnings(p.h, []string{status.Cause + "; " + status.Fix})
+			p.h.WarnEach([]string{status.Cause + "; " + status.Fix})
 		}
 		return nil
 	}

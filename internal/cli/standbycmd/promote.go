@@ -108,7 +108,7 @@ func (p *standbyPromotion) promote(ctx context.Context, status standbyop.Status)
 		printHowToStopWrites(p.h.Err, status.Source)
 	}
 	result, err := p.run(ctx)
-	printWarnings(p.h, result.Warnings)
+	p.h.WarnEach(result.Warnings)
 	if isRefusal(err) {
 		return p.refuse(err, func() error { return p.print(status, result, false) })
 	}

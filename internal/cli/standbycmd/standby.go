@@ -36,7 +36,8 @@ func New(h command.Host) *cobra.Command {
   ottla standby status main
   ottla standby promote main --execute`,
 	}, newStandbyCreate, newStandbyStatus, newStandbyVerify, newStandbyPromote,
-		newStandbyFailover, newStandbyFailback, newStandbyResync, newStandbyDelete, newStandbyRelease, newStandbyDiscard)
+		newStandbyFailover, newStandbyFailback, newStandbyResync, newStandbyDelete, newStandbyRelease,
+		newStandbyDiscard)
 }
 
 // standbyClient returns a client for the operations of standbys, and the function that closes it.
@@ -93,12 +94,6 @@ func escapePart[E error](text string, err error) string {
 func topicsFlag(cmd *cobra.Command, patterns *[]string) {
 	cmd.Flags().StringArrayVar(patterns, "topics", nil,
 		"only the topics whose whole name matches this `regexp` (may be repeated)")
-}
-
-func printWarnings(h command.Host, warnings []string) {
-	for _, w := range warnings {
-		h.Warn("%s", output.Escape(w))
-	}
 }
 
 // withProblems lists the problems of a plan that cannot be executed, which has the exit code 3.

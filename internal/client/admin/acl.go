@@ -80,20 +80,7 @@ func ListACLsVia(ctx context.Context, via kmsg.Requestor) (all []acl.Binding, er
 func (c *Client) CreateACLs(ctx context.Context, add []acl.Binding) ([]acl.Binding, error) {
 	ctx, cancel := c.Step(ctx)
 	defer cancel()
-	req := kmsg.NewPtrCreateACLsRequest()
-	for i := range add {
-		b := &add[i]
-		req.Creations = append(req.Creations, kmsg.CreateACLsRequestCreation{
-			ResourceType:        kmsg.ACLResourceType(b.Type),
-			ResourceName:        b.Name,
-			ResourcePatternType: kmsg.ACLResourcePatternType(b.Pattern),
-			Principal:           b.Principal,
-			Host:                b.Host,
-			Operation:           kmsg.ACLOperation(b.Operation),
-			PermissionType:      kmsg.ACLPermissionType(b.Permission),
-		})
-	}
-	resp, err := req.RequestWith(ctx, Retrying(c.cl))
+	resp, err := CreateACLsRequest(add).RequestWith(ctx, Retrying(c.cl))
 	if err != nil {
 		return nil, err
 	}
@@ -110,20 +97,7 @@ func (c *Client) CreateACLs(ctx context.Context, add []acl.Binding) ([]acl.Bindi
 func (c *Client) DeleteACLs(ctx context.Context, remove []acl.Binding) ([]acl.Binding, error) {
 	ctx, cancel := c.Step(ctx)
 	defer cancel()
-	req := kmsg.NewPtrDeleteACLsRequest()
-	for i := range remove {
-		b := &remove[i]
-		req.Filters = append(req.Filters, kmsg.DeleteACLsRequestFilter{
-			ResourceType:        kmsg.ACLResourceType(b.Type),
-			ResourceName:        &b.Name,
-			ResourcePatternType: kmsg.ACLResourcePatternType(b.Pattern),
-			Principal:           &b.Principal,
-			Host:                &b.Host,
-			Operation:           kmsg.ACLOperation(b.Operation),
-			PermissionType:      kmsg.ACLPermissionType(b.Permission),
-		})
-	}
-	resp, err := req.RequestWith(ctx, c.cl)
+	resp, err := DeleteACLsRequest(remove).RequestWith(ctx, c.cl)
 	if err != nil {
 		return nil, err
 	}
@@ -160,4 +134,38 @@ func aclResults(sent []acl.Binding, results int, result func(i int) error) (done
 		}
 	}
 	return done, errors.Join(errs...)
+}
+
+// CreateACLsRequest returns the request that creates exactly these ACLs.
+func CreateACLsRequest(bindings []acl.Binding) *kmsg.CreateACLsRequest {
+	req := kmsg.NewPtrCreateACLsRequest()
+	for _, b := range bindings {
+		req.Creations = append(req.Creations, kmsg.CreateACLsRequestCreation{
+			ResourceType:        kmsg.ACLResourceType(b.Type),
+			ResourceName:        b.Name,
+			ResourcePatternType: kmsg.ACLResourcePatternType(b.Pattern),
+			Principal:           b.Principal,
+			Host:                b.Host,
+			Operation:           kmsg.ACLOperation(b.Operation),
+			PermissionType:      kmsg.ACLPermissionType(b.Permission),
+		})
+	}
+	return req
+}
+
+// DeleteACLsRequest returns the request that deletes exactly these ACLs.
+func DeleteACLsRequest(bindings []acl.Binding) *kmsg.DeleteACLsRequest {
+	req := kmsg.NewPtrDeleteACLsRequest()
+	for _, b := range bindings {
+		req.Filters = append(req.Filters, kmsg.DeleteACLsRequestFilter{
+			ResourceType:        kmsg.ACLResourceType(b.Type),
+			ResourceName:        &b.Name,
+			ResourcePatternType: kmsg.ACLResourcePatternType(b.Pattern),
+			Principal:           &b.Principal,
+			Host:                &b.Host,
+			Operation:           kmsg.ACLOperation(b.Operation),
+			PermissionType:      kmsg.ACLPermissionType(b.Permission),
+		})
+	}
+	return req
 }

@@ -37,7 +37,7 @@ func askLive[T any](ctx context.Context, c *Client, name string, req any) (value
 	ctx, cancel := context.WithTimeout(ctx, c.timeout/ProbeShare)
 	defer cancel()
 	brokers, err := c.hedgedBrokers(ctx)
-	live := (&Cluster{Brokers: brokers}).liveBrokers()
+	live := (&Cluster{Brokers: brokers}).LiveBrokers()
 	for _, resp := range AskEach[T](ctx, c, live, name, req) {
 		switch {
 		case errors.Is(resp.Err, operation.ErrUnsupported):

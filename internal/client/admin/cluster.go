@@ -144,7 +144,7 @@ func CountBrokers(live, registered int) string {
 
 // CountBrokers is the function CountBrokers for this cluster.
 func (s *Cluster) CountBrokers() string {
-	return CountBrokers(len(s.liveBrokers()), len(s.Brokers))
+	return CountBrokers(len(s.LiveBrokers()), len(s.Brokers))
 }
 
 // parseBroker returns the broker with the given decimal ID, or nil if there is none.

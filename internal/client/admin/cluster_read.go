@@ -112,7 +112,8 @@ func readBrokers(ctx context.Context, cl kmsg.Requestor) (brokers []Broker, hide
 		return nil, false, fmt.Errorf("describing the cluster: %w", err)
 	}
 	for _, b := range resp.Brokers {
-		st := Broker{ID: b.NodeID, Address: fmt.Sprintf("%s:%d", b.Host, b.Port), Rack: ptr.Deref(b.Rack), State: "live"}
+		st := Broker{ID: b.NodeID, Address: fmt.Sprintf("%s:%d", b.Host, b.Port), State: "live"}
+		st.Rack = ptr.Deref(b.Rack)
 		st.dialAddress = net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port)))
 		if b.IsFenced {
 			st.State = "fenced"

@@ -24,7 +24,7 @@ func (s *Cluster) ImpossibleFactors() (found []finding.Finding) {
 	case usable < len(s.Brokers):
 		brokers = human.Count(usable, "broker that is not drained", "brokers that are not drained")
 		fix = fmt.Sprintf("add a broker, or end a drain with %s", finding.Ottla("cluster add BROKER --execute"))
-	case usable > len(s.liveBrokers()):
+	case usable > len(s.LiveBrokers()):
 		brokers = human.Count(usable, "registered broker", "registered brokers")
 	}
 	for _, c := range []struct {

@@ -124,7 +124,7 @@ func (plan *Reassignment) wantBrokerDirs(dirs map[int32]string) error {
 func (c *Client) PlanLogDirs(ctx context.Context, s *Cluster, plan *Reassignment) error {
 	brokers := plan.dirBrokers()
 	if plan.cancel || plan.continues {
-		brokers = s.liveBrokers()
+		brokers = s.LiveBrokers()
 	}
 	if len(brokers) == 0 {
 		return nil
@@ -241,7 +241,8 @@ func (c *Client) pendingDirs(
 	return pending, running
 }
 
-func (s *Cluster) liveBrokers() (ids []int32) {
+// LiveBrokers returns the IDs of the brokers that are not fenced.
+func (s *Cluster) LiveBrokers() (ids []int32) {
 	for _, b := range s.Brokers {
 		if b.State == "live" {
 			ids = append(ids, b.ID)

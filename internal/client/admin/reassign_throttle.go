@@ -46,7 +46,7 @@ func (s *Cluster) throttlesOf(
 	plan *Reassignment,
 ) (lists map[balance.Throttle][]string, rates []balance.Throttle, err error) {
 	lists = map[balance.Throttle][]string{}
-	live := s.liveBrokers()
+	live := s.LiveBrokers()
 	add := func(p *Partition, id int32, listKey, rateKey string) {
 		list := balance.Throttle{Resource: p.Topic, Key: listKey}
 		lists[list] = append(lists[list], fmt.Sprintf("%d:%d", p.Partition, id))

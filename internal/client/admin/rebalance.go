@@ -124,6 +124,7 @@ func (c *Client) EndTasks(ctx context.Context, brokers []int32) error {
 	return c.alterTasks(ctx, brokers, taskChanges(brokers, nil))
 }
 
+// taskChanges gives each of the brokers the task, or removes their tasks if it is nil.
 func taskChanges(brokers []int32, task *string) ConfigChanges {
 	changes := ConfigChanges{}
 	for _, id := range slices.Compact(slices.Sorted(slices.Values(brokers))) { // a user may name a broker twice
@@ -258,7 +259,7 @@ func (s *Cluster) OrphansWithout(id int32) error {
 // broker a validate-only request that sets an invalid task: Apache Kafka accepts any unknown
 // config, whereas Ottla rejects the value.
 func (c *Client) checkOttla(ctx context.Context, s *Cluster) error {
-	live := s.liveBrokers()
+	live := s.LiveBrokers()
 	results, err := AlterConfigs(ctx, c.cl, AlterOptions{ValidateOnly: true}, taskChanges(live, new("?")))
 	if err != nil {
 		return err

@@ -138,3 +138,18 @@ func namesBroker(req kmsg.Request) bool {
 	}
 	return false
 }
+
+// Timed returns a requestor that limits each request of r to the timeout.
+func Timed(r kmsg.Requestor, timeout time.Duration) kmsg.Requestor { return timed{r, timeout} }
+
+type timed struct {
+	kmsg.Requestor
+	timeout time.Duration
+}
+
+// Request implements kmsg.Requestor.
+func (t timed) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
+	ctx, cancel := context.WithTimeout(ctx, t.timeout)
+	defer cancel()
+	return t.Requestor.Request(ctx, req)
+}

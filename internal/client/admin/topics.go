@@ -88,7 +88,7 @@ func Topics(ctx context.Context, via kmsg.Requestor, names ...string) (kadm.Topi
 // ReadMetadata is Topics with the cluster's ID and live brokers. It bypasses the client's cache, from which kadm
 // would also list the errors of topics that other callers of the client have asked for.
 func ReadMetadata(ctx context.Context, via kmsg.Requestor, topics ...string) (kadm.Metadata, error) {
-	resp, err := metadataRequest(topics).RequestWith(ctx, via)
+	resp, err := MetadataRequest(topics).RequestWith(ctx, via)
 	if err == nil {
 		err = kerr.ErrorForCode(resp.ErrorCode)
 	}
@@ -152,7 +152,7 @@ func (t TopicRights) Allows(op kmsg.ACLOperation) bool {
 
 // ReadTopicRights returns the user's rights on the named topics or, without names, on all that the user may describe.
 func ReadTopicRights(ctx context.Context, via kmsg.Requestor, names ...string) (all []TopicRights, _ error) {
-	req := metadataRequest(names)
+	req := MetadataRequest(names)
 	req.IncludeTopicAuthorizedOperations = true
 	resp, err := req.RequestWith(ctx, via)
 	if err != nil {
@@ -166,7 +166,8 @@ func ReadTopicRights(ctx context.Context, via kmsg.Requestor, names ...string) (
 	return all, nil
 }
 
-func metadataRequest(topics []string) *kmsg.MetadataRequest {
+// MetadataRequest returns a request for the topics, or for all if there are none. It creates no topic.
+func MetadataRequest(topics []string) *kmsg.MetadataRequest {
 	req := kmsg.NewPtrMetadataRequest()
 	req.AllowAutoTopicCreation = false
 	for _, name := range topics {

@@ -81,7 +81,7 @@ const anyBroker = -1
 // via returns the way to a broker, with the timeout for each request. Package admin must not retry, because
 // sendBatch repeats only the changes that have failed.
 func (c *Cluster) via(broker int32) kmsg.Requestor {
-	return admin.Once(timed{requestor(c.Client, broker), c.Timeout})
+	return admin.Once(admin.Timed(requestor(c.Client, broker), c.Timeout))
 }
 
 func requestor(client *kgo.Client, broker int32) kmsg.Requestor {
@@ -89,18 +89,6 @@ func requestor(client *kgo.Client, broker int32) kmsg.Requestor {
 		return client
 	}
 	return client.Broker(int(broker))
-}
-
-type timed struct {
-	kmsg.Requestor
-	timeout time.Duration
-}
-
-// Request implements kmsg.Requestor.
-func (t timed) Request(ctx context.Context, req kmsg.Request) (kmsg.Response, error) {
-	ctx, cancel := context.WithTimeout(ctx, t.timeout)
-	defer cancel()
-	return t.Requestor.Request(ctx, req)
 }
 
 const (

@@ -109,7 +109,7 @@ func (r *reader) logIn(ctx context.Context, credential plan.Credential, password
 	defer client.Close()
 	req := kmsg.NewPtrMetadataRequest()
 	req.Topics = []kmsg.MetadataRequestTopic{} // needs no right
-	_, err = req.RequestWith(ctx, timed{requestor(client, r.broker), r.Timeout})
+	_, err = req.RequestWith(ctx, admin.Timed(requestor(client, r.broker), r.Timeout))
 	return err
 }
 

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 
+	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/apply/manifest"
 	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/text/secret"
@@ -139,21 +140,12 @@ func (c *Cluster) definition(ctx context.Context, plugin string) (map[string]str
 	return types, nil
 }
 
-// redactedError has the text of an error without the secrets.
-type redactedError struct {
-	cause error
-	text  string
-}
-
-func (e redactedError) Error() string { return e.text }
-func (e redactedError) Unwrap() error { return e.cause }
-
 // redact removes all known secrets from an error, because a server may quote a value that it rejects.
 func (r *Run) redact(err error) error {
 	if r.redactor == nil {
 		r.redactor = newRedactor(r.want, r.have.Set)
 	}
-	return redactedError{cause: err, text: r.redactor(err.Error())}
+	return admin.WithMessage(err, r.redactor(err.Error()))
 }
 
 func newRedactor(sets ...*manifest.Set) func(string) string {

@@ -19,6 +19,7 @@ import (
 	"ottla.dev/ottla/internal/client/apply/manifest"
 	"ottla.dev/ottla/internal/client/apply/plan"
 	"ottla.dev/ottla/internal/client/errclass"
+	"ottla.dev/ottla/internal/security/acl"
 )
 
 // A writer sends the changes of a plan to the brokers.
@@ -374,20 +375,7 @@ func (w *writer) deleteCredential(ctx context.Context, user, mechanism string) e
 }
 
 func (w *writer) createACLs(ctx context.Context, batch []*plan.Change) (map[string]error, error) {
-	req := kmsg.NewPtrCreateACLsRequest()
-	for _, change := range batch {
-		rule := w.want.ACLs[change.Name]
-		req.Creations = append(req.Creations, kmsg.CreateACLsRequestCreation{
-			ResourceType:        kmsg.ACLResourceType(rule.Type),
-			ResourceName:        rule.Name,
-			ResourcePatternType: kmsg.ACLResourcePatternType(rule.Pattern),
-			Principal:           rule.Principal,
-			Host:                rule.Host,
-			Operation:           kmsg.ACLOperation(rule.Operation),
-			PermissionType:      kmsg.ACLPermissionType(rule.Permission),
-		})
-	}
-	resp, err := req.RequestWith(ctx, w.via(anyBroker))
+	resp, err := admin.CreateACLsRequest(rulesOf(batch, w.want)).RequestWith(ctx, w.via(anyBroker))
 	if err != nil || len(resp.Results) != len(batch) {
 		return nil, err
 	}
@@ -399,20 +387,7 @@ func (w *writer) createACLs(ctx context.Context, batch []*plan.Change) (map[stri
 }
 
 func (w *writer) deleteACLs(ctx context.Context, batch []*plan.Change) (map[string]error, error) {
-	req := kmsg.NewPtrDeleteACLsRequest()
-	for _, change := range batch {
-		rule := w.have.ACLs[change.Name]
-		req.Filters = append(req.Filters, kmsg.DeleteACLsRequestFilter{
-			ResourceType:        kmsg.ACLResourceType(rule.Type),
-			ResourceName:        &rule.Name,
-			ResourcePatternType: kmsg.ACLResourcePatternType(rule.Pattern),
-			Principal:           &rule.Principal,
-			Host:                &rule.Host,
-			Operation:           kmsg.ACLOperation(rule.Operation),
-			PermissionType:      kmsg.ACLPermissionType(rule.Permission),
-		})
-	}
-	resp, err := req.RequestWith(ctx, w.via(anyBroker))
+	resp, err := admin.DeleteACLsRequest(rulesOf(batch, w.have.Set)).RequestWith(ctx, w.via(anyBroker))
 	if err != nil || len(resp.Results) != len(batch) {
 		return nil, err
 	}
@@ -452,4 +427,11 @@ func isMissing[T any](name string, want, have map[string]T) bool {
 		}
 	}
 	return false
+}
+
+func rulesOf(batch []*plan.Change, from *manifest.Set) (rules []acl.Binding) {
+	for _, change := range batch {
+		rules = append(rules, from.ACLs[change.Name])
+	}
+	return rules
 }

@@ -63,11 +63,12 @@ func brokerNames(ids []int32) string {
 	return "brokers " + human.IDs(ids)
 }
 
+// A storeCheck is the result of one broker's check of the object store.
+type storeCheck = admin.BrokerResponse[status.CheckResponse]
+
 // storeProblems reports each kind of finding once, with the first broker's details.
-func storeProblems(answers []admin.BrokerResponse[status.CheckResponse]) (found []finding.Finding) {
-	where := func(match func(admin.BrokerResponse[status.CheckResponse]) bool) (
-		first admin.BrokerResponse[status.CheckResponse], ids []int32,
-	) {
+func storeProblems(answers []storeCheck) (found []finding.Finding) {
+	where := func(match func(storeCheck) bool) (first storeCheck, ids []int32) {
 		for _, a := range slices.Backward(answers) {
 			if match(a) {
 				first = a
@@ -76,18 +77,14 @@ func storeProblems(answers []admin.BrokerResponse[status.CheckResponse]) (found 
 		}
 		return first, ids
 	}
-	if a, ids := where(func(a admin.BrokerResponse[status.CheckResponse]) bool {
-		return a.Value.ProbeError != ""
-	}); ids != nil {
+	if a, ids := where(func(a storeCheck) bool { return a.Value.ProbeError != "" }); ids != nil {
 		found = append(found, finding.Finding{
 			Level: finding.Bad,
 			What:  fmt.Sprintf("%s cannot use the object store: %s", brokerNames(ids), a.Value.ProbeError),
 			Fix:   "check ottla.tier.url, the store and the credentials; uploads, remote reads and backups wait meanwhile",
 		})
 	}
-	if a, ids := where(func(a admin.BrokerResponse[status.CheckResponse]) bool {
-		return a.Value.DeleteError != ""
-	}); ids != nil {
+	if a, ids := where(func(a storeCheck) bool { return a.Value.DeleteError != "" }); ids != nil {
 		found = append(found, finding.Finding{
 			Level: finding.Warn,
 			What: fmt.Sprintf("%s may not delete objects, so the store only grows: %s",
@@ -95,9 +92,7 @@ func storeProblems(answers []admin.BrokerResponse[status.CheckResponse]) (found 
 			Fix: "grant the right to delete objects, and protect the backups with a retention rule instead",
 		})
 	}
-	if a, ids := where(func(a admin.BrokerResponse[status.CheckResponse]) bool {
-		return a.Value.UploadsError != ""
-	}); ids != nil {
+	if a, ids := where(func(a storeCheck) bool { return a.Value.UploadsError != "" }); ids != nil {
 		found = append(found, finding.Finding{
 			Level: finding.Warn,
 			What: fmt.Sprintf("%s cannot list unfinished multipart uploads, so they stay in the store: %s",
@@ -105,7 +100,7 @@ func storeProblems(answers []admin.BrokerResponse[status.CheckResponse]) (found 
 			Fix: "grant s3:ListBucketMultipartUploads on the bucket, without the condition s3:prefix",
 		})
 	}
-	if a, ids := where(func(a admin.BrokerResponse[status.CheckResponse]) bool {
+	if a, ids := where(func(a storeCheck) bool {
 		return a.Err != nil && !errors.Is(a.Err, operation.ErrUnsupported)
 	}); ids != nil {
 		check := admin.Check{
@@ -115,16 +110,14 @@ func storeProblems(answers []admin.BrokerResponse[status.CheckResponse]) (found 
 		}
 		found = append(found, check.Skipped(a.Err)...)
 	}
-	if a, ids := where(func(a admin.BrokerResponse[status.CheckResponse]) bool {
+	if a, ids := where(func(a storeCheck) bool {
 		return a.Value.Unchecked > 0 && a.Value.ProbeError == ""
 	}); ids != nil {
 		what := fmt.Sprintf("%s did not look for the objects of every tiered partition: %s",
 			brokerNames(ids), a.Value.Error)
 		found = append(found, admin.SkippedCheck(what, fmt.Sprintf("run %s again", finding.Ottla("doctor"))))
 	}
-	if a, ids := where(func(a admin.BrokerResponse[status.CheckResponse]) bool {
-		return len(a.Value.Missing) > 0
-	}); ids != nil {
+	if a, ids := where(func(a storeCheck) bool { return len(a.Value.Missing) > 0 }); ids != nil {
 		count := 0
 		for _, a := range answers {
 			count += a.Value.MissingCount

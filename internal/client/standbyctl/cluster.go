@@ -10,7 +10,6 @@
 package standbyctl
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -34,8 +33,6 @@ import (
 // the timeout, and the Kafka client's kgo.RequestTimeoutOverhead must allow for both.
 const WorkTime = 25 * time.Second
 
-const defaultTimeout = 15 * time.Second
-
 // ErrUnsupported means that a cluster is Apache Kafka, another product, or a release of Ottla without standbys.
 var ErrUnsupported = operation.ErrUnsupported
 
@@ -44,33 +41,21 @@ type Cluster struct {
 	// Working, if it is set, is told the progress of an operation that takes more than one request.
 	Working func(progress string)
 
-	client   *kgo.Client
-	kadm     *kadm.Client
-	admin    *admin.Client
-	timeout  time.Duration
-	annotate func(error) error
+	client *kgo.Client
+	admin  *admin.Client
 }
 
 // New returns the cluster that a client is connected to. The caller closes the client. opts.Annotate is applied to the
 // errors of requests, since the caller of a Pair cannot tell which cluster an error is from.
 func New(client *kgo.Client, opts admin.Options) *Cluster {
-	if opts.Annotate == nil {
-		opts.Annotate = func(err error) error { return err }
-	}
-	return &Cluster{
-		client:   client,
-		kadm:     kadm.NewClient(client),
-		admin:    admin.New(client, opts),
-		timeout:  cmp.Or(opts.Timeout, defaultTimeout),
-		annotate: opts.Annotate,
-	}
+	return &Cluster{client: client, admin: admin.New(client, opts)}
 }
 
 // request repeats an attempt while its error is transient, for the timeout and some extra time.
 func request[T any](
 	ctx context.Context, c *Cluster, extra time.Duration, attempt func(context.Context) (T, error),
 ) (T, error) {
-	limited, cancel := context.WithTimeout(ctx, c.timeout+extra)
+	limited, cancel := context.WithTimeout(ctx, c.admin.Timeout()+extra)
 	defer cancel()
 	result, err := admin.Retry(limited, func() (T, error) { return attempt(limited) })
 	switch {
@@ -79,7 +64,7 @@ func request[T any](
 	case ctx.Err() != nil:
 		return result, ctx.Err()
 	}
-	return result, c.annotate(err)
+	return result, c.admin.Annotate(err)
 }
 
 // call runs an operation on any broker. Its time starts again whenever the cluster reports progress.
@@ -151,7 +136,7 @@ func (c *Cluster) Login(ctx context.Context, req standbyop.CreateRequest) (stand
 func (c *Cluster) define(
 	ctx context.Context, op string, req standbyop.CreateRequest,
 ) (plan standbyop.CreatePlan, err error) {
-	for attempt := range retry.Every(pollInterval).Within(c.timeout).Loop(ctx) {
+	for attempt := range retry.Every(pollInterval).Within(c.admin.Timeout()).Loop(ctx) {
 		plan, err = call[standbyop.CreatePlan](ctx, c, WorkTime, op, req)
 		switch {
 		case err != nil || len(plan.Problems) == 0:
@@ -242,24 +227,16 @@ func (c *Cluster) withoutDeleted(ctx context.Context, topics []string) []string 
 
 // Brokers returns the cluster's ID and its brokers.
 func (c *Cluster) Brokers(ctx context.Context) (kadm.Metadata, error) {
-	return request(ctx, c, 0, c.kadm.BrokerMetadata)
+	return request(ctx, c, 0, c.admin.Kadm().BrokerMetadata)
 }
 
 // metadata returns the named topics, or all. It does not use the client's cache, nor wait for leaders.
 func (c *Cluster) metadata(ctx context.Context, topics ...string) (*kmsg.MetadataResponse, error) {
-	req := metadataRequest(topics)
+	req := admin.MetadataRequest(topics)
 	var resp *kmsg.MetadataResponse
 	_, err := request(ctx, c, 0, func(ctx context.Context) (_ struct{}, err error) {
 		resp, err = req.RequestWith(ctx, admin.AnyBroker(c.client))
 		return struct{}{}, err
 	})
 	return resp, err
-}
-
-func metadataRequest(topics []string) *kmsg.MetadataRequest {
-	req := kmsg.NewPtrMetadataRequest()
-	for _, name := range topics {
-		req.Topics = append(req.Topics, kmsg.MetadataRequestTopic{Topic: &name})
-	}
-	return req
 }

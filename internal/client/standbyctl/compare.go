@@ -47,7 +47,7 @@ func (p *Pair) compare(ctx context.Context, s *survey, logs []sourceLog) error {
 		logs[i].handover, logs[i].copied = s.handover(l.Topic, l.Partition)
 	}
 	starts, err := request(ctx, p.Standby, 0, func(ctx context.Context) (kadm.ListedOffsets, error) {
-		return p.Standby.kadm.ListStartOffsets(ctx, topics...)
+		return p.Standby.admin.Kadm().ListStartOffsets(ctx, topics...)
 	})
 	if err != nil {
 		return err

@@ -35,7 +35,7 @@ func (c *Cluster) lastEpochStart(ctx context.Context, of model.TopicPartition, h
 	for epoch := current - 1; epoch >= 0; {
 		var req kadm.OffsetForLeaderEpochRequest
 		req.Add(of.Topic, of.Partition, epoch)
-		ends, err := c.kadm.OffsetForLeaderEpoch(ctx, req)
+		ends, err := c.admin.Kadm().OffsetForLeaderEpoch(ctx, req)
 		found, err := epochEnd(ends, err, of)
 		switch {
 		case err != nil:

@@ -73,11 +73,11 @@ func (r *reader) peek(ctx context.Context) (*kgo.Record, error) {
 		case ctx.Err() != nil:
 			return nil, ctx.Err()
 		case err != nil && !fetch.Retriable(err):
-			return nil, r.cluster.annotate(err)
+			return nil, r.cluster.admin.Annotate(err)
 		case r.at.Offset > from:
 			advanced = time.Now()
-		case time.Since(advanced) > r.cluster.timeout:
-			return nil, r.cluster.annotate(cmp.Or(err, errors.New("the leader does not serve all its records")))
+		case time.Since(advanced) > r.cluster.admin.Timeout():
+			return nil, r.cluster.admin.Annotate(cmp.Or(err, errors.New("the leader does not serve all its records")))
 		default:
 			_ = retry.Sleep(ctx, pollInterval) // the next fetch notices an interrupt
 		}
@@ -89,7 +89,7 @@ func (r *reader) peek(ctx context.Context) (*kgo.Record, error) {
 }
 
 func (r *reader) fetch(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, r.cluster.timeout)
+	ctx, cancel := context.WithTimeout(ctx, r.cluster.admin.Timeout())
 	defer cancel()
 	opts := fetch.Options{Isolation: r.isolation, KeepControl: true, MaxBytes: fetchBytes}
 	result := r.topic.Fetch(ctx, r.partition, r.at, opts)

@@ -23,7 +23,7 @@ func (p *Pair) checkReadable(ctx context.Context, topics []string) error {
 }
 
 func (c *Cluster) checkReadable(ctx context.Context, topics []string) error {
-	req := metadataRequest(topics)
+	req := admin.MetadataRequest(topics)
 	req.IncludeTopicAuthorizedOperations = true
 	_, err := request(ctx, c, 0, func(ctx context.Context) (*kmsg.MetadataResponse, error) {
 		resp, err := req.RequestWith(ctx, admin.AnyBroker(c.client))

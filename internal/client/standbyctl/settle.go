@@ -95,13 +95,13 @@ func (c *Cluster) logs(ctx context.Context, topics []string) (logs []sourceLog, 
 			epochs.Add(*t.Topic, p.Partition, p.LeaderEpoch)
 		}
 	}
-	limited, cancel := context.WithTimeout(ctx, c.timeout)
+	limited, cancel := context.WithTimeout(ctx, c.admin.Timeout())
 	defer cancel()
 	// The end of the current epoch is that of the log. With acks=1, records beyond the high watermark are acknowledged.
-	ends, endsErr := c.kadm.OffsetForLeaderEpoch(limited, epochs)
-	ranges, err := admin.ListOffsetRanges(limited, c.kadm, topics)
+	ends, endsErr := c.admin.Kadm().OffsetForLeaderEpoch(limited, epochs)
+	ranges, err := admin.ListOffsetRanges(limited, c.admin.Kadm(), topics)
 	if errclass.Denied(err) {
-		return nil, c.annotate(err)
+		return nil, c.admin.Annotate(err)
 	}
 	if err != nil { // the cluster has just responded, so only some broker does not
 		return nil, admin.WithMessage(kerr.LeaderNotAvailable, "cannot list the offsets: "+err.Error())
@@ -155,12 +155,12 @@ func (c *Cluster) abortTransactions(ctx context.Context, topics []string) error 
 // growTopic raises the number of a topic's partitions, and waits until its brokers serve them.
 func (c *Cluster) growTopic(ctx context.Context, topic string, partitions int32) error {
 	_, err := request(ctx, c, 0, func(ctx context.Context) (struct{}, error) {
-		resp, err := c.kadm.UpdatePartitions(ctx, int(partitions), topic)
+		resp, err := c.admin.Kadm().UpdatePartitions(ctx, int(partitions), topic)
 		if err := cmp.Or(err, resp.Error()); err != nil && !errors.Is(err, kerr.InvalidPartitions) { // it has them
 			return struct{}{}, err
 		}
 		c.client.ForceMetadataRefresh()
-		ends, err := c.kadm.ListEndOffsets(ctx, topic)
+		ends, err := c.admin.Kadm().ListEndOffsets(ctx, topic)
 		if err == nil && (len(ends[topic]) < int(partitions) || ends.Error() != nil) {
 			err = kerr.LeaderNotAvailable
 		}
