@@ -75,7 +75,7 @@ func (p *Partition) ReadFailed() {
 
 // events counts infrequent events of the local replicas.
 type events struct {
-	restored, accepted, unreadable atomic.Int64 // bytes restored from other replicas; losses accepted; logs that background verification could not read
+	accepted, unreadable atomic.Int64 // losses accepted; logs that background verification could not read
 
 	shrunk, grown atomic.Int64 // ISR changes of partitions led here
 	unaltered     atomic.Int64 // ISR changes that the controller rejected, or whose request failed

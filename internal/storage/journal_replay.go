@@ -394,7 +394,7 @@ func (f *LogDir) replay(c LogDirConfig) error {
 			"if the machine had lost power, acknowledged records are missing from it",
 			"log_dir", c.Path, "bytes", r.Unreplayed)
 		cause := destructive.TornTail.Because("another program opened " + c.Path + " before its journal was replayed")
-		c.Events.Record(destructive.Event{Cause: cause, Bytes: int64(r.Unreplayed)})
+		c.Events.Record(destructive.Event{Cause: cause, Bytes: r.Unreplayed})
 	}
 	for _, name := range r.Quarantined {
 		c.Log.Warn(

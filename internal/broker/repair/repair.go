@@ -124,17 +124,14 @@ func (rp *Repairer) Accepted() int64 { return rp.accepted.Load() }
 type Replica interface {
 	txnrecovery.Replica
 	divergence.Replica
+	replica.Follower
 
-	// LeaderOffset asks a leader for its offset at replica.Latest or replica.Earliest.
-	LeaderOffset(leader model.NodeID, epoch model.Epoch, which int64) (model.Offset, error)
 	// TombstonesKept reports whether all other replicas have kept their tombstones for this replica.
 	TombstonesKept() bool
 
 	// AppendFetched appends count batches that were fetched at an offset as a follower would, and raises the log start
 	// offset to start. The high watermark does not move.
 	AppendFetched(epoch model.Epoch, at model.Offset, batches []byte, count int, start model.Offset) error
-	// LowerHigh lowers the high watermark to the log end offset after a truncation.
-	LowerHigh()
 
 	// SetChain publishes a committed list of remote segments, unless a later version is known.
 	SetChain(c chain.Chain)

@@ -28,11 +28,27 @@ import (
 
 // Replica is a partition's replica on this node. Two values are equal if they are the same replica.
 type Replica interface {
+	identity
+	records
+
+	Role() *Role
+	// Assignment returns the partition's state in Cluster.Image. It returns false if the replica has been removed, or
+	// the image that adds it is still being applied.
+	Assignment() (*image.Partition, bool)
+	// ReapplyRole applies the role again after a feature has changed what the replica may do. The caller must not hold
+	// Preparer.Applying.
+	ReapplyRole()
+}
+
+type identity interface {
 	Key() Key
 	Self() model.NodeID
 	Name() model.TopicPartition
 	ID() model.TopicIDPartition
+}
 
+// records describes a replica's log.
+type records interface {
 	// Log returns the log, or nil if it is not open. A repair or a move to another log directory replaces it.
 	Log() *storage.Log
 	High() model.Offset
@@ -45,14 +61,16 @@ type Replica interface {
 	IsMirror() bool
 	// Tiered reports whether a part of the log may be in the object store.
 	Tiered() bool
+}
 
-	Role() *Role
-	// Assignment returns the partition's state in Cluster.Image. It returns false if the replica has been removed, or
-	// the image that adds it is still being applied.
-	Assignment() (*image.Partition, bool)
-	// ReapplyRole applies the role again after a feature has changed what the replica may do. The caller must not hold
-	// Preparer.Applying.
-	ReapplyRole()
+// Follower is a replica that can truncate its log and copy it again.
+type Follower interface {
+	Replica
+
+	// LeaderOffset asks a leader for its offset at Latest or Earliest.
+	LeaderOffset(leader model.NodeID, epoch model.Epoch, which int64) (model.Offset, error)
+	// LowerHigh lowers the high watermark to the log end offset after a truncation.
+	LowerHigh()
 }
 
 // Env is the part of the broker that every feature embeds: its identity, its lifetime, and where to report.
@@ -79,11 +97,11 @@ type Cluster interface {
 	Peer(node model.NodeID) kmsg.Requestor
 }
 
-const (
-	// ControllerTimeout limits one request to the controller.
-	ControllerTimeout = 30 * time.Second
+// ControllerTimeout limits one request to the controller.
+const ControllerTimeout = 30 * time.Second
 
-	// MinBackoff and MaxBackoff bound the pauses between the attempts of a broker's background work.
+// MinBackoff and MaxBackoff bound the pauses between the attempts of a broker's background work.
+const (
 	MinBackoff = 20 * time.Millisecond
 	MaxBackoff = time.Second
 )

@@ -45,7 +45,7 @@ type Rewinder struct {
 
 // Replica is what a rewind needs of a replica.
 type Replica interface {
-	replica.Replica
+	replica.Follower
 
 	// Mirror returns the topic's relation to another cluster.
 	Mirror() mirror.Topic
@@ -53,8 +53,6 @@ type Replica interface {
 	RewindFloor() model.Offset
 	// StartKnown reports whether StartOffset is exact.
 	StartKnown() bool
-	// LeaderOffset asks a leader for its offset at replica.Latest or replica.Earliest.
-	LeaderOffset(leader model.NodeID, epoch model.Epoch, which int64) (model.Offset, error)
 	// AllFetched reports whether the replica leads in an epoch, and every follower has fetched in that epoch.
 	AllFetched(epoch model.Epoch) bool
 

@@ -17,7 +17,7 @@ import (
 
 // Why a broker has no activity.Report.
 var (
-	errCountsNoClients = errors.New("Apache Kafka does not count clients")
+	errCountsNoClients = errors.New("a broker of Apache Kafka does not count clients")
 	errFenced          = errors.New("fenced")
 )
 
