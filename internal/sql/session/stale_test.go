@@ -112,7 +112,8 @@ func TestAViewFailsIfItsInputIsCreatedAgain(t *testing.T) {
 	u.createTopic("t", 1)
 	u.create("INSERT INTO t VALUES (3)")
 	startRunner(t, cluster)
-	u.await("error: topic t was deleted and created again", "SELECT n FROM v")
+	u.await("error: topic t was deleted and created again, and the view still has the rows of the old one; "+
+		"if the topic was deleted by mistake, run `ottla topic undelete t`", "SELECT n FROM v")
 	u.create("DROP MATERIALIZED VIEW v", view)
 	u.await("1", "SELECT n FROM v")
 }
