@@ -24,11 +24,13 @@
 //	Fetch, as a follower sends it      fetchers.go, fetcher.go, fetchsession.go, fetchpipeline.go, fetchbackoff.go
 //	a follower's appends and syncs     replicate.go, fetchresponse.go, fetchsync.go
 //	a follower's truncation            fetchtruncate.go
+//	a new tiered follower's start      tier_follower.go
 //	the ISR, replication quotas        isr.go, throttle.go
 //	verifying a transaction's writes   txn_verify*.go
 //	commit and abort markers           txn_marker*.go
 //	coordinators, share groups         coordinator.go, share_groups.go
-//	retention and compaction           housekeeping.go, arrival_times.go, tombstones.go
+//	retention and compaction           housekeeping.go, arrival_times.go
+//	keeping tombstones for replicas    tombstones.go
 //	retention that waits for readers   retainer*.go
 //	DeleteRecords, causes of removals  deleterecords.go, causes.go
 //	deleted topics                     trash*.go

@@ -50,6 +50,7 @@
 //	producer state        producers*.go
 //	retention             retention*.go, unlink.go
 //	compaction            compaction*.go
+//	removing tombstones   compaction_rule.go, compaction_limit.go
 //	truncation            truncate.go, setaside*.go, epoch_reused.go
 //	opening a log         recovery*.go
 //	detecting lost data   extent.go, incarnation.go, failure_marker.go, scrub.go
