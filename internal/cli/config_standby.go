@@ -36,9 +36,8 @@ func warnOfCopiedConfigs(
 			status, _ := standby.Status(ctx, t.Standby) // the user may lack the right, and is then warned of all
 			for _, change := range copied {
 				if _, isOwn := status.Definition.TopicConfigs[change.Name]; !isOwn {
-					h.Warn(
-						"standby %s will set %s of %s back to the source's value; change it there, or first "+
-							"add `--topic-config %[2]s=VALUE` with `%[4]s standby create %[1]s`",
+					h.Warn("standby %s will set %s of %s back to the source's value; change it there, or first "+
+						"add `--topic-config %[2]s=VALUE` with `%[4]s standby create %[1]s`",
 						t.Standby, change.Name, topic, h.Name())
 				}
 			}

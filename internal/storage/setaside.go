@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"time"
 
+	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/destructive"
 	"ottla.dev/ottla/internal/kafka/model"
 	"ottla.dev/ottla/internal/storage/format"
@@ -32,6 +33,12 @@ func (r *Repair) SetAside(from, end model.Offset, why string) error {
 	l := r.log
 	from = max(from, l.StartOffset())
 	end = min(end, l.EndOffset())
+	if from >= end {
+		return nil
+	}
+	// A truncation removes whole batches, and a segment's name must not be above its first batch.
+	base, _ := l.batchAround(from)
+	_, end = l.batchAround(end - 1)
 	var size int64
 	err := l.eachChunk(from, end, func(c *Chunk) error {
 		size += c.Len()
@@ -52,14 +59,29 @@ func (r *Repair) SetAside(from, end model.Offset, why string) error {
 	r.hasSetAside = true
 	l.mu.Unlock()
 	dir := filepath.Join(l.dir, format.SetAsideDir, strconv.FormatInt(l.disk.now().UnixMilli(), 10))
-	err = l.copyToFile(format.SegmentPath(dir, from, format.LogSuffix), from, end)
+	err = l.copyToFile(format.SegmentPath(dir, base, format.LogSuffix), from, end)
 	if isNoSpace(err) {
 		return l.disk.writeError(err)
 	}
 	if err == nil {
-		l.Record(destructive.TailSetAside.Because(why), from, end, size)
+		l.Record(destructive.TailSetAside.Because(why), max(base, l.StartOffset()), end, size)
 	}
 	return err
+}
+
+// batchAround returns the offsets [base, next) of the batch that contains an offset. If there is no such batch, or it
+// cannot be read, the range has only that offset.
+func (l *Log) batchAround(offset model.Offset) (base, next model.Offset) {
+	c, err := l.Read(offset, l.EndOffset(), 1, true)
+	if err != nil {
+		return offset, offset + 1
+	}
+	defer c.Close()
+	header := make(batch.Batch, batch.HeaderSize)
+	if _, err := c.ReadAt(header, 0); err != nil || header.BaseOffset() > offset {
+		return offset, offset + 1
+	}
+	return header.BaseOffset(), header.NextOffset()
 }
 
 // copyToFile writes the batches of [from, end) to a file that is two directories below the log's, and creates these.

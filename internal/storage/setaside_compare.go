@@ -21,7 +21,10 @@ func (r *Repair) Unmatched(other []byte, from, to model.Offset, compacted bool) 
 		}
 		theirs = append(theirs, b)
 	}
-	err = r.log.eachChunk(from, min(to, r.log.EndOffset()), func(c *Chunk) error {
+	if to = min(to, r.log.EndOffset()); from < to {
+		_, to = r.log.batchAround(to - 1) // the other replica's batches may end inside a local one
+	}
+	err = r.log.eachChunk(from, to, func(c *Chunk) error {
 		own := make([]byte, c.Len())
 		if _, err := c.ReadAt(own, 0); err != nil {
 			return err

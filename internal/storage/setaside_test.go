@@ -36,3 +36,36 @@ func TestSetAsideLeavesHalfOfTheFreeSpace(t *testing.T) {
 		t.Errorf("the copy of all segments has %d bytes after a power failure, want %d", got, size)
 	}
 }
+
+// The logs of two histories have their batch boundaries at different offsets.
+func TestARangeIncludesTheBatchesThatItTouches(t *testing.T) {
+	v := newVictim(t)
+	if err := v.l.SetLeaderEpoch(3); err != nil {
+		t.Fatal(err)
+	}
+	base := v.l.EndOffset()
+	if a := put(v.l, &Append{Batch: plain(5, 1000, "value"), Epoch: 3}); a.Err != nil {
+		t.Fatal(a.Err)
+	}
+	long := contents(t, v.l, base, 1000)[0]
+	inside := long.BaseOffset() + 1
+
+	first, end, err := v.l.Repair().Unmatched(nil, long.BaseOffset(), inside, false)
+	if err != nil || first != long.BaseOffset() || end != long.NextOffset() {
+		t.Errorf("the offsets %d to %d differ, want %d to %d: %v",
+			first, end, long.BaseOffset(), long.NextOffset(), err)
+	}
+
+	if err := v.l.Repair().SetAside(inside, inside+1, "a test"); err != nil {
+		t.Fatal(err)
+	}
+	dir := filepath.Join(v.l.dir, format.SetAsideDir)
+	copies, err := vfs.Names(v.mem, dir)
+	if err != nil || len(copies) != 1 {
+		t.Fatal(copies, err)
+	}
+	name := format.SegmentPath(filepath.Join(dir, copies[0]), long.BaseOffset(), format.LogSuffix)
+	if got := readFile(t, v.mem, name); string(got) != string(long) {
+		t.Errorf("the copy has %d bytes, and the batch %d", len(got), len(long))
+	}
+}

@@ -358,8 +358,7 @@ func (c *restoreCommand) verifyPoint(ctx context.Context) error {
 	case p.Secrets.Key == nil:
 		c.Warn("%s", secretsLeftOut(p))
 	default:
-		c.Warn(
-			"the secrets were not decrypted; to check the key, pass properties with ottla.backup.key")
+		c.Warn("the secrets were not decrypted; to check the key, pass properties with ottla.backup.key")
 	}
 	if !c.IsText() {
 		return c.Print(c.Out, []pointRow{newPointRow(p)})

@@ -92,8 +92,7 @@ func warnSingleNode(h command.Host, s *config.Config) {
 	}
 	check := func(key config.IntKey, feature string) {
 		if n := s.Int(key); n > 1 && s.IsSet(string(key)) {
-			h.Warn(
-				"%s is %d, so %s do not work until the cluster has %d brokers; for a single node, set it to 1",
+			h.Warn("%s is %d, so %s do not work until the cluster has %d brokers; for a single node, set it to 1",
 				key, n, feature, n)
 		}
 	}

@@ -191,9 +191,8 @@ func (p *standbyPromotion) connect(ctx context.Context, status standbyop.Status)
 			"with --source-config or --source-profile, or stop the writes yourself and pass --no-source. If the source "+
 			"is lost, use `%s standby failover`", err, p.h.Name())
 	default:
-		p.h.Warn(
-			"this machine cannot use the source %s without a login; if it is Ottla, --source-config lets "+
-				"the command stop its writes", status.Source)
+		p.h.Warn("this machine cannot use the source %s without a login; if it is Ottla, --source-config lets "+
+			"the command stop its writes", status.Source)
 	}
 	return func() {}, nil
 }

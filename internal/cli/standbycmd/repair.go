@@ -142,9 +142,8 @@ func guardFailback(ctx context.Context, h command.Host, standby *standbyctl.Clus
 	if err != nil || !hasFailedOver || status.Definition.Rehearsal {
 		return err
 	}
-	h.Warn(
-		"standby %s has failed over; without it, `%s standby failback` can neither save what only the "+
-			"source has, nor return the topics there", name, h.Name())
+	h.Warn("standby %s has failed over; without it, `%s standby failback` can neither save what only the "+
+		"source has, nor return the topics there", name, h.Name())
 	switch {
 	case !ask:
 		return nil

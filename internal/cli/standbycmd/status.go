@@ -59,9 +59,8 @@ func showStandbys(
 		return err
 	}
 	if len(readOnly) > 0 {
-		h.Warn(
-			"a switch-over to another cluster has made these topics read-only: %s; `%s standby release` "+
-				"undoes that", strings.Join(readOnly, ", "), h.Name())
+		h.Warn("a switch-over to another cluster has made these topics read-only: %s; `%s standby release` "+
+			"undoes that", strings.Join(readOnly, ", "), h.Name())
 	}
 	for _, s := range all {
 		if s.State != condition.Working && s.State != condition.Idle && s.State != condition.Paused {
