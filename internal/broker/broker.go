@@ -32,6 +32,7 @@ import (
 	"ottla.dev/ottla/internal/sys/clock"
 	"ottla.dev/ottla/internal/sys/iolock"
 	"ottla.dev/ottla/internal/sys/metric"
+	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
 // Controller sends the broker's requests to the active controller. Package node implements it.
@@ -224,6 +225,7 @@ func New(cfg Config) *Broker {
 	b.backoffChanged.Store(new(make(chan struct{})))
 	b.ctx, b.cancel = context.WithCancel(context.Background())
 	b.ids.broker = b
+	b.ids.applied = wakeup.New()
 	b.peers = newPeers(b)
 	b.markers = markers{b: b, log: cfg.Log, txns: make(map[endingKey]*ending)}
 	b.verifier = verifier{

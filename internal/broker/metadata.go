@@ -198,6 +198,7 @@ func (b *Broker) Apply(img *image.Image, d *image.Delta) {
 func (b *Broker) PartitionChanges() int64 { return b.partitionChanges.Load() }
 
 func (b *Broker) applied(img *image.Image, d *image.Delta) {
+	b.ids.applied.Raise()
 	if b.cfg.Applied != nil {
 		b.cfg.Applied(img, d)
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/sys/wakeup"
 )
 
 // producerIDs hands out the IDs for InitProducerId. Two producers with the same ID would have their batches mistaken
@@ -17,7 +17,8 @@ import (
 // requested before the current one runs out. If no ID is left anyway, the caller waits for the block instead of getting
 // a retriable error.
 type producerIDs struct {
-	broker *Broker
+	broker  *Broker
+	applied wakeup.Signal // the broker has a new image
 
 	mu        sync.Mutex
 	next, end int64 // ids [next, end) are free
@@ -120,6 +121,13 @@ func (ids *producerIDs) fetch(ctx context.Context) {
 // awaitRecord waits briefly until this broker's copy of the metadata has the allocation of the IDs below end. A single
 // controller whose disk goes back would otherwise allocate them again, and no node could notice.
 func (ids *producerIDs) awaitRecord(ctx context.Context, end int64) {
-	polling := retry.Doubling(200*time.Microsecond, 20*time.Millisecond).Within(time.Second)
-	polling.Until(ctx, func() bool { return ids.broker.Image().NextProducerID() >= end })
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	for ids.broker.Image().NextProducerID() < end {
+		select {
+		case <-ids.applied:
+		case <-ctx.Done():
+			return
+		}
+	}
 }

@@ -135,7 +135,7 @@ func TestAHotPartitionIsNamed(t *testing.T) {
 				t.Errorf("the skew is not reported: %s", text)
 			}
 		}
-		if !strings.HasPrefix(explanation, "[{The group is too slow") {
+		if !strings.HasPrefix(explanation, "[The group is too slow") {
 			t.Errorf("the verdict is not first: %s", explanation)
 		}
 	})
