@@ -156,6 +156,10 @@ func (b *Broker) withLoss(m coord.Machine, p *Partition) coord.Machine {
 		end = max(end, s.To)
 	}
 	transactions.SetLoss(end)
+	transactions.SetDoubt(func() bool {
+		role := p.Role()
+		return role.Unverified && len(role.Absent()) > 0 && !asReplica{p}.AllFetched(role.Epoch)
+	})
 	return m
 }
 

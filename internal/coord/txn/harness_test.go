@@ -273,6 +273,7 @@ func hard(m *Machine) (out []string) {
 		t.left = nil
 		t.history = outcomeHistory{}
 		t.began = time.Time{}
+		t.loaded = false
 		out = append(out, fmt.Sprintf("%+v", t))
 	}
 	return out

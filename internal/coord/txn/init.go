@@ -6,6 +6,7 @@ import (
 
 	"ottla.dev/ottla/internal/coord"
 	"ottla.dev/ottla/internal/kafka/model"
+	"ottla.dev/ottla/internal/kafka/producerepoch"
 )
 
 // An application that restarts calls InitProducerId with its transactional ID, while its old instance may still be
@@ -64,6 +65,9 @@ func (op *operation) initAgain(req *Init, t *transaction, by model.Producer) {
 	case by.ID == none:
 		// A new instance takes over. Clearing last keeps the old instance from passing as a retry.
 		to.last = model.NoProducer
+		if t.loaded && op.m.mayLack != nil && op.m.mayLack() {
+			next.Epoch = producerepoch.Reserved // grant replaces the ID
+		}
 	case by == t.by():
 		// The current producer bumps its own epoch. Remember the old epoch, to recognize a retry.
 		to.last = by

@@ -22,6 +22,10 @@ const staleMark = -2
 // the log is replayed.
 func (m *Machine) SetLoss(end model.Offset) { m.lossEnd = end }
 
+// SetDoubt gives the state machine a function that reports whether its log may lack records which an absent replica has,
+// as after the return of an older disk. While it does, a new instance of a producer gets a new producer ID.
+func (m *Machine) SetDoubt(mayLack func() bool) { m.mayLack = mayLack }
+
 // precedesLoss reports whether a lost record may have followed the record at an offset.
 func (m *Machine) precedesLoss(offset model.Offset) bool { return !m.live && offset < m.lossEnd }
 

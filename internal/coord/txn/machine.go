@@ -48,6 +48,7 @@ type Machine struct {
 	gaps uint32
 
 	lossEnd model.Offset // see SetLoss
+	mayLack func() bool  // see SetDoubt
 }
 
 // New returns an empty state machine.

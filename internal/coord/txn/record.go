@@ -123,6 +123,7 @@ func (m *Machine) replay(r coord.Record, precedesLoss bool) {
 	// retry is recognized.
 	have := m.all[id]
 	t.stale = t.stale || precedesLoss
+	t.loaded = !m.live || have != nil && have.loaded && have.producer == t.producer
 	t.history = m.historyAfter(have, &t)
 	if have != nil {
 		t.last = have.carried

@@ -58,6 +58,7 @@ type transaction struct {
 	previous int64 // producer ID before the last record; none if unknown
 	next     int64 // producer ID to switch to, with epoch 0, when the transaction completes; none to keep it
 	stale    bool  // lost records may have had later epochs of the producer ID (loss.go)
+	loaded   bool  // the producer ID is from the log that this coordinator has loaded
 
 	timeout int32 // transaction timeout in milliseconds
 	state   state

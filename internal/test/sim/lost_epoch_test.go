@@ -114,6 +114,40 @@ func (s *scenario) loseProducerEpochs(fault func(*loss, *vfs.Mem)) {
 	}
 }
 
+// Nothing shows that the coordinator's disk has gone back until the other replica returns.
+func TestRestartedProducerBeforeAllReplicasAreBack(t *testing.T) {
+	props := singleCopy()
+	props["transaction.state.log.num.partitions"] = "1"
+	props["transaction.state.log.replication.factor"] = "2"
+	props["transaction.state.log.min.isr"] = "1"
+	runScenario(t, props, func(s *scenario) {
+		x := &transactor{w: s.world, c: s.admin, name: "t"}
+		initialize := func() int64 {
+			s.must("a producer epoch", func() string { return x.unless(x.initProducer()) })
+			return x.producer.ID
+		}
+		old := initialize()
+		s.must("all in sync", s.inSync)
+		replicas := s.partition(txnStatePart).Replicas
+		restart := func() {
+			s.host(replicas[1]).stop()
+			s.host(replicas[0]).stop()
+			s.host(replicas[0]).open(startLimit)
+		}
+		restart()
+		s.ensureRunning()
+		s.must("all in sync after the restart", s.inSync)
+		if got := initialize(); got != old {
+			s.t.Errorf("an ordinary restart has replaced the producer ID %d with %d", old, got)
+		}
+		restart()
+		renewed := initialize()
+		if again := initialize(); renewed == old || again != renewed {
+			s.t.Errorf("the producer IDs are %d, %d and %d, want one change", old, renewed, again)
+		}
+	})
+}
+
 // Only a follower shows here that __transaction_state has had another history, in which producers may have advanced.
 func TestRestartedProducerAfterAFollowerHasGivenUpItsHistory(t *testing.T) {
 	runScenario(t, map[string]string{"transaction.state.log.num.partitions": "1"}, func(s *scenario) {

@@ -109,15 +109,16 @@ func (r *rollback) noteMetadataChoice(exited []*host, keepExited bool) {
 
 // noteReplicaChoice records the side of a partition's conflict that the operator is about to keep.
 func (r *rollback) noteReplicaChoice(p part, h *host) {
-	isEarlyMarker := func(b stored) bool {
+	r.choices.kept[p] = &keptReplica{batches: concat(r.batches(h.disk, p)), hasEarlyMarker: r.hasEarlyMarker(p)}
+}
+
+// hasEarlyMarker reports whether the restored node has a transaction marker from before a sound in-sync replica was up.
+func (r *rollback) hasEarlyMarker(p part) bool {
+	return slices.ContainsFunc(r.batches(r.restored.disk, p), func(b stored) bool {
 		written := time.UnixMilli(b.MaxTimestamp())
 		wasUp := func(h *host) bool { return h.node.Load() != nil && r.supervisors[h].upSince.Before(written) }
 		return b.Control() && written.After(r.rolledBack) && !slices.ContainsFunc(r.soundISR[p], wasUp)
-	}
-	r.choices.kept[p] = &keptReplica{
-		batches:        concat(r.batches(h.disk, p)),
-		hasEarlyMarker: slices.ContainsFunc(r.batches(r.restored.disk, p), isEarlyMarker),
-	}
+	})
 }
 
 // noteDeletion records that the operator is about to delete the offsets below end. Until then, S24 holds for them.
@@ -360,7 +361,7 @@ func (r *rollback) isHarmless(p part) bool {
 		return slices.Index(brokers, h) < max(2, r.stayedUp)
 	})
 	early := slices.ContainsFunc(r.entries, func(e *entry) bool { return e.part == p && e.isEarly })
-	early = early || r.choices.kept[p] != nil && r.choices.kept[p].hasEarlyMarker
+	early = early || r.hasEarlyMarker(p) || r.choices.kept[p] != nil && r.choices.kept[p].hasEarlyMarker
 	return inTime && !early && !r.staleMajority
 }
 
