@@ -121,7 +121,8 @@ func (c *client) end(commit, lost bool) {
 	if len(c.w.log) > from { // the transaction was just prepared, and must include every acknowledged partition
 		t, _ := parseValue(c.id, c.w.log[from].Value)
 		for _, p := range c.added {
-			if !has(t.parts, p) {
+			// After the coordinator's own abort in the last epoch, the record only replaces the producer ID.
+			if !has(t.parts, p) && (commit || t.state != completeAbort) {
 				c.w.t.Errorf("%s added %s, and the transaction ends with %v", c.name, p, t.parts)
 			}
 		}

@@ -117,6 +117,11 @@ func unannounced(before, after []string, manual, steps string) (lines []string) 
 	}
 	quoted := strings.Join(regexp.MustCompile("`[^`]+`").FindAllString(steps, -1), " ")
 	for _, line := range difference(before, after) {
+		// "value" stands for any of Ottla's own flag types, so another name of the type removes nothing.
+		flag, isOwnType := strings.CutSuffix(line, " value")
+		if isOwnType && slices.Contains(after, flag+" duration") {
+			continue
+		}
 		it := itemOf(line)
 		goneWithOwner := it.owner != "" && !remaining[it.owner] && mentions(quoted, it.owner)
 		if mentions(manual, it.name) && !mentions(quoted, it.name) && !goneWithOwner {
