@@ -175,6 +175,7 @@ func TestVotersAreAddedAndRemovedByKafkasRules(t *testing.T) {
 // A voter advertises its new address, which survives a restart.
 func TestVoterAddressChangeIsReplicated(t *testing.T) {
 	withoutFaults(t, 3, 3, func(s *sim) {
+		time.Sleep(4 * joinInterval) // each voter first confirms its real address, which would undo the change
 		v := s.nodes[1].voter()
 		req := kmsg.NewPtrUpdateRaftVoterRequest()
 		req.VoterID = int32(v.ID)
