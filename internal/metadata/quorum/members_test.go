@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -175,8 +176,9 @@ func TestVotersAreAddedAndRemovedByKafkasRules(t *testing.T) {
 // A voter advertises its new address, which survives a restart.
 func TestVoterAddressChangeIsReplicated(t *testing.T) {
 	withoutFaults(t, 3, 3, func(s *sim) {
-		time.Sleep(4 * joinInterval) // each voter first confirms its real address, which would undo the change
-		v := s.nodes[1].voter()
+		// Followers confirm the addresses for each new leader or address of the leader, which would race with the change.
+		time.Sleep(4 * joinInterval)
+		v := s.nodes[slices.IndexFunc(s.nodes, func(n *simNode) bool { return n.run.q != s.active() })].voter()
 		req := kmsg.NewPtrUpdateRaftVoterRequest()
 		req.VoterID = int32(v.ID)
 		req.VoterDirectoryID = v.DirectoryID
