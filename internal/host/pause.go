@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"sync"
 
+	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/client/statetopic"
 	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/sys/retry"
@@ -174,7 +175,8 @@ func (t *term) Handler() http.Handler {
 	}
 	var rest http.Handler = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		const code = http.StatusServiceUnavailable
-		reply{code, errorBody{code, "The service is paused: " + t.pause.Error(), errcode.ServicePaused}}.write(w)
+		w.Header().Set(restclient.CodeHeader, string(errcode.ServicePaused))
+		errorReply(code, code, "The service is paused: "+t.pause.Error()).write(w)
 	})
 	if t.backend != nil {
 		rest = t.backend.Handler()

@@ -14,7 +14,6 @@ import (
 	"ottla.dev/ottla/internal/metadata/backupop"
 	"ottla.dev/ottla/internal/metadata/standbyop"
 	"ottla.dev/ottla/internal/sys/retry"
-	"ottla.dev/ottla/internal/text/errcode"
 )
 
 const (
@@ -341,15 +340,9 @@ type reply struct {
 	body   any
 }
 
-// An errorBody has the format that Connect and the registry share, and Ottla's code if a client needs one.
-type errorBody struct {
-	Number  int          `json:"error_code"`
-	Message string       `json:"message"`
-	Code    errcode.Code `json:"code,omitempty"`
-}
-
-func errorReply(status, number int, message string) reply {
-	return reply{status, errorBody{Number: number, Message: message}}
+// errorReply has the format that Connect and the registry share.
+func errorReply(status, code int, message string) reply {
+	return reply{status, map[string]any{"error_code": code, "message": message}}
 }
 
 func (r reply) write(w http.ResponseWriter) {

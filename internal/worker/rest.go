@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"ottla.dev/ottla/internal/client/restclient"
 	"ottla.dev/ottla/internal/sys/intake"
 	"ottla.dev/ottla/internal/text/errcode"
 	"ottla.dev/ottla/internal/worker/remote"
@@ -39,7 +40,7 @@ type restError struct {
 	Status  int    `json:"error_code"`
 	Message string `json:"message"`
 	// Code is "" if the message is from the Java cluster, or from a task of release 1.1.0. The client then reads it.
-	Code errcode.Code `json:"code,omitempty"`
+	Code errcode.Code `json:"-"`
 }
 
 func (e restError) Error() string { return e.Message }
@@ -200,6 +201,9 @@ func serve(gate *intake.Gate, methods map[string]endpoint) http.HandlerFunc {
 			e := asRestError(err)
 			code = e.Status
 			body = e
+			if e.Code != "" {
+				rw.Header().Set(restclient.CodeHeader, string(e.Code))
+			}
 		}
 
 		if body == nil {

@@ -16,6 +16,10 @@ import (
 // it reports that the Java cluster is unreachable.
 const NoticeHeader = "Ottla-Notice"
 
+// CodeHeader has the errcode.Code of an error response. The code is not in the body, because a Java client that decodes
+// the body into Kafka Connect's ErrorMessage rejects an unknown member.
+const CodeHeader = "Ottla-Error-Code"
+
 // Connect is a client of a Connect worker.
 type Connect struct{ Call Call }
 

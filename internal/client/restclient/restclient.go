@@ -106,17 +106,14 @@ func (e Endpoint) Call(ctx context.Context, method, path string, body, result an
 	if req.URL.Scheme == "http" && rejectsPlainHTTP(resp.StatusCode, text) {
 		return nil, ErrExpectsHTTPS
 	}
-	return resp.Header, read(resp.StatusCode, text, result)
+	return resp.Header, read(resp.StatusCode, errcode.Code(resp.Header.Get(CodeHeader)), text, result)
 }
 
-func read(status int, text []byte, result any) error {
+func read(status int, code errcode.Code, text []byte, result any) error {
 	if status/100 != 2 {
-		var failure struct {
-			Message string
-			Code    errcode.Code
-		}
-		_ = json.Unmarshal(text, &failure) // a proxy's page has no message, and its code may be a number
-		return &Error{Status: status, Message: failure.Message, Code: failure.Code}
+		var failure struct{ Message string }
+		_ = json.Unmarshal(text, &failure) // a proxy's page has no message
+		return &Error{Status: status, Message: failure.Message, Code: code}
 	}
 	if result == nil {
 		return nil
