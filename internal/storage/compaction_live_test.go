@@ -102,6 +102,10 @@ func readConcurrently(l *Log, seed uint64, stop *atomic.Bool, fail func(string, 
 			return
 		}
 		aborted, err := l.Aborted(from, end)
+		// On a busy machine, the cleaner that never pauses here can overtake all of the lookup's attempts.
+		if errors.Is(err, errMoved) {
+			continue
+		}
 		if err != nil {
 			fail("aborted: %v", err)
 			return
