@@ -85,6 +85,9 @@ export default {
     await t.go("/security", "requires DESCRIBE on the cluster");
     await t.check("security-denied");
     await t.go("/transactions", "No transactional IDs");
+    // Without this right, the registry hides the schemas of a topic that the user may neither read nor write.
+    await admin.go("/security/acls");
+    await allow(admin, "TOPIC", "_schemas", "READ");
     await t.go("/schemas/payments-value/delete?version=1");
     await t.click("Delete version");
     await t.see("requires ALTER on the cluster");
