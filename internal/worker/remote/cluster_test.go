@@ -98,3 +98,29 @@ func TestRedact(t *testing.T) {
 		t.Errorf("without the definitions: %q", got)
 	}
 }
+
+func TestARequestIsRepeatedAfterARebalance(t *testing.T) {
+	for _, c := range []struct {
+		code    int
+		message string
+		want    int32 // requests
+	}{
+		{http.StatusConflict, "Cannot complete request because of a conflicting operation (e.g. worker rebalance)", 2},
+		{http.StatusInternalServerError, "Request cannot be completed because a rebalance is expected", 2},
+		{http.StatusConflict, "Connector rebalance already exists", 1},
+		{http.StatusInternalServerError, "Request timed out", 1},
+	} {
+		var requests atomic.Int32
+		url := serve(t, func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == "/connectors" && requests.Add(1) == 1 {
+				respond(c.code, fmt.Sprintf(`{"error_code":%d,"message":%q}`, c.code, c.message))(w, r)
+				return
+			}
+			fmt.Fprint(w, "{}")
+		})
+		err := list(t, remote.Config{URLs: []string{url}, Timeout: time.Minute})
+		if got := requests.Load(); got != c.want || (err == nil) != (c.want == 2) {
+			t.Errorf("%s: got %d requests and the error %v, want %d requests", c.message, got, err, c.want)
+		}
+	}
+}

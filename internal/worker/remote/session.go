@@ -21,7 +21,7 @@ import (
 const (
 	maxResponse = 64 << 20
 	noRoute     = "it is starting, or is not the REST interface of Kafka Connect"
-	// A Java worker rejects some requests with a 409 during a rebalance. Do repeats them every rebalanceRetry, for up
+	// A Java worker rejects some requests during a rebalance. Do repeats them every rebalanceRetry, for up
 	// to rebalanceWait.
 	rebalanceRetry = 200 * time.Millisecond
 	rebalanceWait  = 30 * time.Second
@@ -90,12 +90,17 @@ func (s *Session) Do(ctx context.Context, method, path string, body, result any)
 	return code, err
 }
 
-// isRebalance reports whether an error is a temporary conflict. A name that is already taken also causes a 409, but
-// retrying would not help.
+// isRebalance reports whether a Java worker has rejected a request because of a rebalance. Most resources then respond
+// with a 409, as they do for a name that is already taken. The others respond with a 500 and the exception's message.
 func isRebalance(err error) bool {
 	var rejection Rejection
-	return errors.As(err, &rejection) && rejection.Code == http.StatusConflict &&
-		!strings.HasSuffix(rejection.Message, "already exists")
+	if !errors.As(err, &rejection) {
+		return false
+	}
+	if rejection.Code == http.StatusInternalServerError {
+		return strings.HasSuffix(rejection.Message, "because a rebalance is expected")
+	}
+	return rejection.Code == http.StatusConflict && !strings.HasSuffix(rejection.Message, "already exists")
 }
 
 func (s *Session) send(ctx context.Context, method, path string, body []byte) (int, []byte, error) {
