@@ -52,7 +52,9 @@
 //	compaction            compaction*.go
 //	removing tombstones   compaction_rule.go, compaction_limit.go
 //	truncation            truncate.go, setaside*.go, epoch_reused.go
-//	opening a log         recovery*.go
+//	opening a log         recovery.go, recovery_files.go
+//	recovering segments   recovery_segments.go, recovery_scan.go, recovery_check.go, recovery_table.go
+//	offline recovery      recovery_offline.go
 //	detecting lost data   extent.go, incarnation.go, failure_marker.go, scrub.go
 //	corruption            repair*.go, salvage.go, lost*.go
 //	tiered storage        tiered*.go

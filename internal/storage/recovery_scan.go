@@ -13,10 +13,10 @@ import (
 	"ottla.dev/ottla/internal/sys/vfs"
 )
 
-// This file scans one segment during recovery (recovery.go). After a power failure, a segment may end with half a
-// batch, and its indexes may lack entries or point to batches that never reached the disk. The scan therefore ignores
-// the old indexes. It verifies each batch, and derives the indexes, leader epochs and producer state from it as an
-// append would.
+// This file scans one segment during recovery (recovery_segments.go). After a power failure, a segment may end with
+// half a batch, and its indexes may lack entries or point to batches that never reached the disk. The scan therefore
+// ignores the old indexes. It verifies each batch, and derives the indexes, leader epochs and producer state from it as
+// an append would.
 //
 // At invalid bytes, recovery_table.go decides. An interrupted write, called a torn tail, is truncated here. Corruption
 // in a partition's log ends the scan with an error and truncates nothing, so that salvage.go can save the intact

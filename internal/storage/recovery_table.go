@@ -15,8 +15,8 @@ import (
 // replica.
 //
 // Recovery gathers the evidence about one place in a log (recovery_check.go), decide finds the first row of the table
-// that applies, and recovery (recovery.go, recovery_scan.go) or salvage (salvage.go) carries out its action. Both use
-// the same table, so salvage removes exactly the faults that make recovery fail.
+// that applies, and recovery (recovery_segments.go, recovery_scan.go) or salvage (salvage.go) carries out its action.
+// Both use the same table, so salvage removes exactly the faults that make recovery fail.
 
 // A place is where in a log recovery has a decision to make.
 type place int8
