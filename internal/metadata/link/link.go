@@ -6,8 +6,8 @@
 // not when the controller responds. After a CreateTopics, for example, the broker that forwarded the request opens the
 // new partitions only when it reads their records, as every other broker does. All brokers thus see the same changes in
 // the same order. In a combined process the source is the local controller's committed log, and requests to that
-// controller are function calls (active.go). Otherwise both use Kafka's protocol over the network (remote.go). Link
-// works the same way in both cases.
+// controller are function calls (active.go). Otherwise both use Kafka's protocol over the network (remote.go,
+// remote_fetch.go). Link works the same way in both cases.
 //
 // Concurrency: Run owns three goroutines. The first reads the log, builds the images and is the
 // only caller of the Follower. The second sends heartbeats. The third sleeps until a log directory
