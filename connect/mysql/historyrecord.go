@@ -37,7 +37,7 @@ type historyRecord struct {
 // annotation holds the members that this connector adds to the record of a statement from the binary log.
 type annotation struct {
 	GTID     string   `json:"ottla_gtid,omitempty"`     // the statement's own GTID
-	Warnings []string `json:"ottla_warnings,omitempty"` // only read; see recallWarnings
+	Warnings []string `json:"ottla_warnings,omitempty"` // never written; see recallWarnings
 }
 
 type storedChange struct {
@@ -53,7 +53,7 @@ type storedTable struct {
 	Key        []string       `json:"primaryKeyColumnNames"`
 	Columns    []storedColumn `json:"columns"`
 	Attributes [0]struct{}    `json:"attributes"`
-	Indexes    []storedIndex  `json:"ottla_indexes"` // nil if the record has none, as with Debezium
+	Indexes    []storedIndex  `json:"ottla_indexes"` // nil if no indexes are stored, as by Debezium
 
 	FormerColumns []string `json:"ottla_former_columns,omitempty"`
 }
@@ -311,7 +311,7 @@ func (r *restorer) apply(record historyRecord) {
 		if ok && stored.Previous.Name == "" && old.Name != change.ID.Name && !strings.Contains(record.DDL, ".") {
 			change.Previous = old
 		}
-		// A record may have no indexes, as those of Debezium, but the catalog needs them to follow changes of the key.
+		// Some records, such as Debezium's, store no indexes. The catalog needs the indexes to follow key changes.
 		if change.Table != nil && stored.Table.Indexes == nil {
 			r.catalog.RecoverIndexes(statement, change)
 		}

@@ -81,8 +81,8 @@ func (s *state) resolver(c content) format.Resolver {
 	}}
 }
 
-// parse parses a schema as clients do. Some stored schemas are valid only with a later one of two references of the
-// same name. Those still parse, and conflict is the error that clients get.
+// parse parses a schema as clients do. If two references have the same name, clients use the first, but a stored schema
+// may be valid only with the later reference. parse accepts such a schema, and returns the clients' error as conflict.
 func (s *state) parse(subject string, c content) (parsed format.Schema, conflict, err error) {
 	resolver := s.resolver(c)
 	first, err := resolver.Resolve(subject, c.References)

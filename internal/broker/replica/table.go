@@ -20,8 +20,8 @@ func KeyOf[T any](p *T) Key { return weakKey[T]{weak.Make(p)} }
 // zero value is empty. A Table is safe for concurrent use, but does not guard the states themselves.
 //
 // Say a replica is reassigned while a goroutine still works on it. If its state were removed at once, that goroutine
-// would conclude that no rewind is pending, or that nobody else patches the log. A state therefore stays for as long as
-// anything refers to its replica. For that reason a T must not refer to the replica.
+// would conclude that no rewind is pending, or that no other goroutine patches the log. A state therefore stays for as
+// long as anything refers to its replica. For that reason a T must not refer to the replica.
 type Table[T any] struct {
 	mu      sync.Mutex
 	states  map[Key]*T

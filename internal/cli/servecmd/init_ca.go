@@ -19,7 +19,7 @@ import (
 
 // The CA expires, or its key has leaked. --replace-ca changes to another CA in three stages, so that each side of a
 // connection trusts the other side's CA at all times. The operator names the stage, because only the operator knows
-// when the applications are ready for the next one.
+// when the applications are ready for the next stage.
 //
 // A stage collects its files before it writes any, and writes the plan last, so that a run that fails can be repeated.
 
@@ -37,7 +37,7 @@ const (
 	oldCAKeyFile = "old-ca.key"
 )
 
-// A caReplacement is the last replacement of the CA. The certificates are in PEM, and start with the one that issues.
+// A caReplacement is the last replacement of the CA. Old and New are PEM chains that start with the issuing CA.
 type caReplacement struct {
 	Stage string `json:"stage"`
 	Old   string `json:"old"` // without a root that the new CA shares
@@ -47,7 +47,7 @@ type caReplacement struct {
 func (r caReplacement) oldCAs() []*x509.Certificate { return certificatesIn([]byte(r.Old)) }
 func (r caReplacement) newCAs() []*x509.Certificate { return certificatesIn([]byte(r.New)) }
 
-// edit returns what a truststore has in the replacement's stage. It keeps the CAs that the operator has added.
+// edit returns what a truststore has in the replacement's stage, including the CAs that the operator has added.
 func (r caReplacement) edit(trusted []*x509.Certificate) []*x509.Certificate {
 	if r.Stage == stageDrop {
 		return union(r.newCAs(), without(trusted, r.oldCAs()))
@@ -186,7 +186,7 @@ func (s *caStage) issueCertificates(ctx context.Context) error {
 	return nil
 }
 
-// issueWith makes the CA of a key file the one that issues, and replaces the nodes' certificates from other CAs.
+// issueWith makes the CA of a key file the issuing CA, and replaces the nodes' certificates from other CAs.
 func (s *caStage) issueWith(keyFile string, cas []*x509.Certificate) error {
 	key, err := os.ReadFile(s.path(keyFile))
 	if err != nil {
@@ -211,7 +211,7 @@ func (s *caStage) issueWith(keyFile string, cas []*x509.Certificate) error {
 }
 
 // drop also denies the old CA, because a truststore applies only to new connections. Besides, the new CA's root accepts
-// the old CA if both are its intermediates.
+// the old CA if both CAs are intermediates of that root.
 func (s *caStage) drop(ctx context.Context) error {
 	var denials []string
 	for _, ca := range s.next.oldCAs() {
@@ -262,7 +262,7 @@ func (s *caStage) checkKeystores() error {
 }
 
 // editTruststores edits the files that `ottla init` has written, the FILE arguments, and the properties files that the
-// operator has put beside the former, such as a copy of admin.properties for the services.
+// operator has put beside the written files, such as a copy of admin.properties for the services.
 func (s *caStage) editTruststores() error {
 	known := union(s.next.oldCAs(), s.next.newCAs())
 	for _, path := range s.trustingFiles() {
@@ -310,7 +310,7 @@ func (s *caStage) trustingFiles() []string {
 	return paths
 }
 
-// write keeps the mode of each file, and a symbolic link to it, because an application may read it.
+// write keeps each file's mode and any symbolic link to the file, because an application may read the file.
 func (s *caStage) write() error {
 	for _, path := range slices.Sorted(maps.Keys(s.pending)) {
 		target := path

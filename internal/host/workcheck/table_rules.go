@@ -17,7 +17,7 @@ func isIcebergSink(config map[string]string) bool {
 	return class[strings.LastIndexByte(class, '.')+1:] == "IcebergSink"
 }
 
-// withoutTableWarnings returns a task's warnings without those that judgeTables reports as problems of the tables.
+// withoutTableWarnings returns a task's warnings, except the warnings about tables, which judgeTables reports.
 func withoutTableWarnings(d connectstatus.Details) []string {
 	return slices.DeleteFunc(slices.Clone(d.Warnings), func(warning string) bool {
 		return slices.ContainsFunc(d.Findings, func(f finding.Finding) bool {
@@ -26,8 +26,8 @@ func withoutTableWarnings(d connectstatus.Details) []string {
 	})
 }
 
-// judgeTables returns the assessments of the tables that a connector writes. units are those of the connector and its
-// tasks. A table that is named only by records is known while it has a warning.
+// judgeTables returns the assessments of the tables that a connector writes. units has the assessments of the connector
+// and its tasks. A table that only records name, and not the config, is assessed only while the table has a warning.
 func judgeTables(
 	connector string, config map[string]string, units []assessment, warnings []finding.Finding,
 ) []assessment {

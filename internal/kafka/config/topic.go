@@ -262,8 +262,8 @@ func ValidateTopic(key, val string) error {
 // ValidateCompactionLags rejects a change of a topic's overrides that puts min.compaction.lag.ms above
 // max.compaction.lag.ms. old is nil for a new topic.
 //
-// Unlike Kafka, it accepts such a pair if the change leaves both values as they are. The stored configs of a topic and
-// a broker's dynamic defaults may have it, and those must not block other changes or new topics.
+// A topic's stored configs or a broker's dynamic defaults may already have the minimum above the maximum. Stored values
+// must not block other changes or new topics, so unlike Kafka, the check accepts a change that alters neither lag.
 func (c *Config) ValidateCompactionLags(old, next map[string]string) error {
 	was := c.Topic(old)
 	t := c.Topic(next)

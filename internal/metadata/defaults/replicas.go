@@ -7,9 +7,9 @@ import (
 )
 
 // Apache Kafka gives a topic one replica, and acknowledges a write that one replica has, unless its properties state
-// more. Three nodes then lose records with one disk. This file has the values that apply instead where nobody has
-// stated any. The controller, the brokers and the health checks all use it: if the controller assumed a higher minimum
-// than a leader, it would elect a replica that lacks committed records (KIP-966).
+// more. Three nodes then lose records with one disk. This file has the values that apply if the operator has set
+// none. The controller, the brokers and the health checks all use these values: if the controller assumed a higher
+// minimum than a leader, it would elect a replica that lacks committed records (KIP-966).
 
 // FullReplicas is the smallest replication factor that has two in-sync replicas after a failure.
 const FullReplicas = 3
@@ -41,7 +41,7 @@ const minInsyncKey = "min.insync.replicas"
 // OriginKey of OriginResource tells where it came from.
 const (
 	OriginKey      = "ottla.min.insync.replicas"
-	OriginDefault  = "default"  // nobody has stated a value, so MinInsync applies
+	OriginDefault  = "default"  // the operator has set no value, so MinInsync applies
 	OriginProperty = "property" // the controller has copied it from its properties
 	OriginOperator = "operator"
 )

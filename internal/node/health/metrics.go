@@ -9,7 +9,7 @@ import (
 )
 
 // registerConditionMetrics exports the conditions. Each kind always has a series, so that an alert
-// rule can tell a healthy node from one that is not scraped.
+// rule can tell a healthy node from a node that is not scraped.
 func (m *Monitor) registerConditionMetrics() {
 	t := m.cfg.Metrics.NewCollector()
 	gauge := t.Gauge("ottla_node_conditions",
@@ -27,8 +27,8 @@ func (m *Monitor) registerConditionMetrics() {
 	})
 }
 
-// registerPartMetrics exports the number of parts in each state, and the names of as many as ottla.metrics.series
-// allows, those with problems first.
+// registerPartMetrics exports the number of parts in each state, and series for individual parts.
+// ottla.metrics.series limits the number of individual series, so parts with problems come first.
 func (m *Monitor) registerPartMetrics() {
 	c := m.cfg.Metrics.NewCollector()
 	counts := c.Gauge("ottla_parts", "Number of components, by kind and state.", "kind", "state")
@@ -59,7 +59,7 @@ func (m *Monitor) registerPartMetrics() {
 	})
 }
 
-// partsWithCondition returns 1 or 0 for each kind and name of parts. Two certificates can have one name.
+// partsWithCondition returns 1 or 0 for each kind and name of parts. Two certificates can share a name.
 func partsWithCondition(parts []condition.Part, kind finding.Kind) map[[2]string]float64 {
 	values := make(map[[2]string]float64)
 	for _, p := range parts {
