@@ -22,8 +22,8 @@ import (
 )
 
 const (
-	recordFile = "/etc/ottla/formed"
-	patience   = 20 * time.Second
+	recordFile  = "/etc/ottla/formed"
+	startupWait = 20 * time.Second
 )
 
 func check(t *testing.T, err error) {
@@ -108,7 +108,7 @@ func open(c *memcluster.Cluster, limit time.Duration) func() (brokers int, _ err
 // wantRejected fails if a broker serves, or unless an error or the log has all the texts.
 func wantRejected(c *memcluster.Cluster, texts ...string) {
 	c.T.Helper()
-	brokers, err := open(c, patience)()
+	brokers, err := open(c, startupWait)()
 	c.Stop(c.Nodes...)
 	if brokers > 0 {
 		c.T.Fatal("a new, empty cluster serves")
@@ -181,7 +181,7 @@ func TestUnreachableStoreDelaysOnlyANewCluster(t *testing.T) {
 				c := withStore(t, memstore.New(), 1, layout)
 				up := c.Store.Down()
 				wait := open(c, 10*time.Minute)
-				time.Sleep(patience)
+				time.Sleep(startupWait)
 				broker := c.Nodes[len(c.Nodes)-1]
 				if broker.Node != nil || len(broker.Logged("waiting for the object store")) == 0 {
 					t.Error("the node does not wait for the store, or does not log that")
@@ -261,7 +261,7 @@ func TestWaitingControllersStartOnceTheirDisksAreMounted(t *testing.T) {
 		c.Nodes[2].Membership = nil
 		unmount(c.Nodes...)
 		wait := open(c, time.Minute)
-		time.Sleep(patience)
+		time.Sleep(startupWait)
 		synctest.Wait()
 		mount(c.Nodes...)
 		if brokers, err := wait(); brokers != 3 || c.Running().ClusterID() != id {
@@ -330,7 +330,7 @@ func TestGrownClusterOutlivesTheDiskOfItsFirstNode(t *testing.T) {
 		second.Props["process.roles"] = string(memcluster.Combined)
 		second.Props["listeners"] = "PLAINTEXT://n2:9092,CONTROLLER://n2:9093"
 		c.Start(second)
-		time.Sleep(patience)
+		time.Sleep(startupWait)
 
 		c.Stop(first)
 		unmount(first)
