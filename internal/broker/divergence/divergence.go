@@ -46,7 +46,7 @@ const tailsAtOnce = 16
 const setAsideFor = 7 * 24 * time.Hour
 
 // ErrTailKept pauses the fetches of a partition whose tail may not be truncated yet.
-var ErrTailKept = errors.New("the log has records that the leader lacks, and keeps them for now")
+var ErrTailKept = errors.New("the log has records that the leader lacks, and may not be truncated yet")
 
 // Replica is what this package needs of a replica.
 type Replica interface {
