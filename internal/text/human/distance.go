@@ -25,7 +25,10 @@ func EditDistance(a, b string, limit int) int {
 				next[j] = min(next[j], before[j-2]+1)
 			}
 		}
-		before, row, next = row, next, before
+		spare := before // the oldest row is no longer needed, so the next iteration overwrites it
+		before = row
+		row = next
+		next = spare
 	}
 	return row[len(b)]
 }
