@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+
+	"ottla.dev/ottla/internal/text/java"
 )
 
 // The layout of Kafka's frames. All integers are big-endian.
@@ -101,7 +103,7 @@ func ParseRequest(p []byte) (*Request, error) {
 	}
 	r := &Request{Key: h.key, Version: h.version, CorrelationID: h.correlation, Body: body}
 	if h.clientID != nil {
-		id := Text(h.clientID)
+		id := java.String(h.clientID)
 		r.ClientID = &id
 	}
 	return r, nil

@@ -9,6 +9,8 @@ import (
 	"io"
 	"os"
 	"time"
+
+	"ottla.dev/ottla/internal/text/java"
 )
 
 const (
@@ -280,7 +282,7 @@ func (r *Request) parse(payload []byte) error {
 		return nil
 	}
 	if c.rd.client == nil || *c.rd.client != string(h.clientID) {
-		id := Text(h.clientID)
+		id := java.String(h.clientID)
 		c.rd.client = &id
 	}
 	r.ClientID = c.rd.client

@@ -7,7 +7,7 @@ import (
 	"unsafe"
 
 	"ottla.dev/ottla/internal/kafka/model"
-	"ottla.dev/ottla/internal/kafka/wire"
+	"ottla.dev/ottla/internal/text/java"
 )
 
 // Produce and Fetch are the most frequent requests, and decoding them with kmsg would allocate a struct for each topic
@@ -130,7 +130,7 @@ func (r *Reader) NullString() (s string, ok bool) {
 	s = unsafe.String(unsafe.SliceData(b), len(b))
 	if !utf8.ValidString(s) {
 		r.sanitized = true
-		s = wire.Text(b)
+		s = java.String(b)
 	}
 	return s, b != nil
 }

@@ -5,7 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"ottla.dev/ottla/internal/kafka/wire"
+	"ottla.dev/ottla/internal/text/java"
 )
 
 // SanitizeStrings replaces invalid UTF-8 in every string of a decoded request with U+FFFD, as Kafka does when it reads
@@ -34,6 +34,6 @@ func sanitize(v reflect.Value) {
 			sanitize(v.Index(i))
 		}
 	case reflect.String:
-		v.SetString(wire.Text([]byte(v.String())))
+		v.SetString(java.String([]byte(v.String())))
 	}
 }
