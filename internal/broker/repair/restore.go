@@ -10,6 +10,7 @@ import (
 
 	"ottla.dev/ottla/internal/broker/divergence"
 	"ottla.dev/ottla/internal/broker/replica"
+	"ottla.dev/ottla/internal/broker/replication"
 	"ottla.dev/ottla/internal/broker/tiered"
 	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/kafka/destructive"
@@ -85,70 +86,94 @@ type refillPlan struct {
 	exempt  []storage.Hole // ranges in which the leader's copy is not verified
 	guarded bool           // records that the leader lacks need its verdict (package divergence)
 	why     string         // the message to log
-	// whole describes the leader's log if the two logs may have different histories. The local log then restarts at the
-	// leader's start offset.
-	whole *skipsResponse
 }
 
 // refill truncates the log, to fetch the rest from the leader again. It first verifies the leader's copy, and sets the
 // records aside that this copy lacks.
 func (r *job) refill(log *storage.Log, part *image.Partition, plan refillPlan) error {
-	from := plan.from
-	if r.p.Config().Compact { // the leader may have removed the tombstones of records that are still here
-		from = log.StartOffset()
-	}
-	if err := r.verifyLeader(log, part, from, plan.exempt); err != nil {
-		return err
-	}
-	end, err := r.leaderOffset(part, replica.Latest)
+	from, end, err := r.verifyForRefill(log, part, plan)
 	if err != nil {
 		return err
 	}
-	beyond := max(from, end)
-	if plan.whole != nil { // the log also loses the records that it has uploaded
-		beyond = max(r.p.StartOffset(), end)
+	differs := r.verified.unmatched.with(max(from, end), log.EndOffset())
+	if err := r.giveUp(log, part, plan, differs, divergence.TailFrom(r.p, differs.from)); err != nil {
+		return err
 	}
-	differs := r.verified.unmatched.with(beyond, log.EndOffset())
-	switch {
-	case !plan.guarded:
-		err = divergence.SetAsideIfRoom(log, differs.from, differs.to, "the leader's copy of the log lacks them")
-	case differs.from < differs.to:
-		tail := divergence.TailFrom(r.p, differs.from)
-		if plan.whole != nil { // a leader whose history was given up cannot vouch for what was committed
-			tail.High = tail.End
-		}
-		if !r.Guard.MayTruncate(r.p, part.LeaderEpoch, tail) {
-			err = divergence.ErrTailKept
-		}
-	}
-	if err == nil && plan.whole != nil {
-		const why = "they cannot be compared with the leader's, whose log may have another history"
-		comparableFrom := plan.whole.LocalStart
-		if r.p.Config().Compact { // the leader may have compacted other records away at these offsets
-			comparableFrom = log.EndOffset()
-		}
-		err = divergence.SetAsideIfRoom(log, log.StartOffset(), comparableFrom, why)
-	}
+	defer r.beginRefill(log, part, plan.why, from)()
+	return log.Repair().Refill(part.LeaderEpoch, from, end)
+}
+
+// refillWhole is refill for a log whose history may differ from the leader's. The log restarts at the leader's start
+// offset, and so also loses the records that it has uploaded.
+func (r *job) refillWhole(log *storage.Log, part *image.Partition, plan refillPlan, leader skipsResponse) error {
+	from, end, err := r.verifyForRefill(log, part, plan)
 	if err != nil {
 		return err
 	}
-	r.Logger.Warn(plan.why,
-		"partition", r.p.Name().String(), "leader", part.Leader, "offset", from, "end", log.EndOffset())
-	if plan.whole == nil {
-		err = log.Repair().Refill(part.LeaderEpoch, from, end)
-	} else {
-		err = log.Repair().RefillWhole(part.LeaderEpoch, plan.whole.Start, end)
+	differs := r.verified.unmatched.with(max(r.p.StartOffset(), end), log.EndOffset())
+	tail := divergence.TailFrom(r.p, differs.from)
+	tail.High = tail.End // a leader whose history was given up cannot vouch for what was committed
+	if err := r.giveUp(log, part, plan, differs, tail); err != nil {
+		return err
 	}
+	comparableFrom := leader.LocalStart
+	// The leader of a compacted log may have removed other records at these offsets. The records that differ are then
+	// set aside a second time, which costs only space.
+	if r.p.Config().Compact {
+		comparableFrom = log.EndOffset()
+	}
+	const why = "they cannot be compared with the leader's, whose log may have another history"
+	if err := divergence.SetAsideIfRoom(log, log.StartOffset(), comparableFrom, why); err != nil {
+		return err
+	}
+	defer r.beginRefill(log, part, plan.why, from)()
+	err = log.Repair().RefillWhole(part.LeaderEpoch, leader.Start, end)
 	// The operator has given up a history of the metadata, and may not have known that it had records of its own here.
-	if err == nil && plan.whole != nil && !plan.guarded && differs.from < differs.to {
+	if err == nil && !plan.guarded && differs.from < differs.to {
 		cause := destructive.LossAccepted.Because(
 			"only a history that was given up has them; they are set aside if they fit")
 		log.Record(cause, differs.from, differs.to, 0)
 	}
-	r.verified = verified{}
-	r.p.LowerHigh()
-	r.p.ReapplyRole()
 	return err
+}
+
+// verifyForRefill verifies the leader's copy of the records that a refill discards. It returns the offset of the first
+// of these records, and the end of the leader's log.
+func (r *job) verifyForRefill(
+	log *storage.Log, part *image.Partition, plan refillPlan,
+) (from, end model.Offset, err error) {
+	from = plan.from
+	if r.p.Config().Compact { // the leader may have removed the tombstones of records that are still here
+		from = log.StartOffset()
+	}
+	if err := r.verifyLeader(log, part, from, plan.exempt); err != nil {
+		return 0, 0, err
+	}
+	end, err = r.leaderOffset(part, replica.Latest)
+	return from, end, err
+}
+
+// giveUp returns nil if the local records that the leader lacks may be discarded. tail describes them for the leader.
+func (r *job) giveUp(
+	log *storage.Log, part *image.Partition, plan refillPlan, differs span, tail replication.Tail,
+) error {
+	if !plan.guarded {
+		return divergence.SetAsideIfRoom(log, differs.from, differs.to, "the leader's copy of the log lacks them")
+	}
+	if differs.from < differs.to && !r.Guard.MayTruncate(r.p, part.LeaderEpoch, tail) {
+		return divergence.ErrTailKept
+	}
+	return nil
+}
+
+// beginRefill logs a refill. The caller calls the result after it has truncated the log, to start the replica fetcher.
+func (r *job) beginRefill(log *storage.Log, part *image.Partition, why string, from model.Offset) (truncated func()) {
+	r.Logger.Warn(why, "partition", r.p.Name().String(), "leader", part.Leader, "offset", from, "end", log.EndOffset())
+	return func() {
+		r.verified = verified{}
+		r.p.LowerHigh()
+		r.p.ReapplyRole()
+	}
 }
 
 // verified is the offset range, [from, to), that has been read from another replica in one leader

@@ -213,15 +213,14 @@ func (r *job) adoptSkips(log *storage.Log, part *image.Partition, leader skipsRe
 	}
 	if log.EndOffset() > 0 &&
 		(storage.HasOtherHistory(own, leader.Skips) || storage.HasOtherHistory(leader.Skips, own)) {
-		differs = true
 		plan.from = start
-		plan.whole = &leader
 		plan.why = "copying the leader's log again, because one of the two logs may have another history"
+		err = r.refillWhole(log, part, plan, leader)
+	} else if differs {
+		err = r.refill(log, part, plan)
 	}
-	if differs {
-		if err := r.refill(log, part, plan); err != nil {
-			return false, err
-		}
+	if err != nil {
+		return false, err
 	}
 	// Adopt the list only after the truncation. A crash in between then repeats the comparison.
 	if err := log.Repair().AdoptSkips(part.LeaderEpoch, leader.Skips); err != nil {
