@@ -65,6 +65,7 @@ func (f *fetcher) applyPartition(it *followed, rp *kmsg.FetchResponseTopicPartit
 		err = kerr.ErrorForCode(rp.ErrorCode)
 	}
 
+	again, _ := errors.AsType[*restart](err)
 	switch {
 	case err == nil && rp.DivergingEpoch.EndOffset >= 0:
 		// The leader has sent the end of the last epoch that both logs may share (KIP-595).
@@ -93,12 +94,8 @@ func (f *fetcher) applyPartition(it *followed, rp *kmsg.FetchResponseTopicPartit
 		// The leader has accepted a loss of records, and the replicas must compare their skipped offsets (package
 		// repair).
 		f.b.repairer.DemandComparison(asReplica{p})
-	case errors.Is(err, errMissedTombstones):
-		err = f.startOver(it, model.Offset(rp.LogStartOffset))
-	case errors.Is(err, errStartsTooLate):
-		err = f.discard(it, model.Offset(rp.LogStartOffset), errStartsTooLate.Error())
-	case errors.Is(err, errHidesLaterEpoch):
-		err = f.discard(it, p.Log().EndOffset(), errHidesLaterEpoch.Error())
+	case again != nil:
+		err = f.discard(it, again.at, again.why)
 	case errors.Is(err, ErrMovedToTier), errors.Is(err, kerr.OffsetMovedToTieredStorage):
 		// The records are only in the object store, and a follower starts after them (tier_follower.go).
 		err = f.seed(it)

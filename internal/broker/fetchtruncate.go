@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"errors"
 	"math"
 	"slices"
 
@@ -16,6 +15,36 @@ import (
 	"ottla.dev/ottla/internal/storage"
 )
 
+// restart is the reason why a follower must discard its log instead of appending a response's records, and the offset
+// from which it then copies the leader's log.
+type restart struct {
+	at  model.Offset
+	why string
+}
+
+func (r *restart) Error() string { return r.why }
+
+// mustRestart returns a *restart or errNeedsSeed (tier_follower.go) if the follower's log cannot be continued with the
+// records of a successful response, and otherwise nil.
+func (f *fetcher) mustRestart(it *followed, rp *kmsg.FetchResponseTopicPartition) error {
+	leaderStart := model.Offset(rp.LogStartOffset)
+	switch log := it.p.Log(); {
+	case f.missedTombstones(it.p, rp):
+		return &restart{
+			leaderStart, "the replica was away for longer than delete.retention.ms and may have missed tombstones",
+		}
+	case it.wantsSeed(model.Offset(rp.HighWatermark)):
+		return errNeedsSeed
+	// The check for diverging logs compares batches, so the remaining cases concern a log that has none.
+	case log.StartOffset() < log.EndOffset():
+	case startsTooLate(it.p, leaderStart):
+		return &restart{leaderStart, "it is empty, and starts above the leader's"}
+	case !it.begun && hidesLaterEpoch(log, rp.RecordBatches):
+		return &restart{log.EndOffset(), "the deleted records have a later leader epoch than the leader's next record"}
+	}
+	return nil
+}
+
 // Say a follower of a compacted topic has k=1 and goes down. The leader gets a tombstone for k, and compaction removes
 // k=1 and, after delete.retention.ms, the tombstone too. If the follower then just continued, it would keep k for ever.
 //
@@ -25,9 +54,6 @@ import (
 // follower discards its log and copies the leader's, if it may have missed a tombstone or a marker: its last record is
 // older than delete.retention.ms, and the leader has compacted records that it lacks. Such a follower is below the high
 // watermark, so no election relies on its log.
-
-// errMissedTombstones means that a follower must discard its log.
-var errMissedTombstones = errors.New("the leader may have removed tombstones that this replica lacks")
 
 // Values of Partition.behindSince other than a timestamp.
 const (
@@ -78,27 +104,19 @@ func (b *Broker) tombstonesKeptFor(p *Partition) bool {
 		})
 }
 
-// errHidesLaterEpoch means that a follower must discard its deleted batches.
-var errHidesLaterEpoch = errors.New("the deleted records have a later leader epoch than the leader's next record")
-
-// hidesLaterEpoch reports whether a log has only deleted batches, and the last has a later leader epoch than the
-// fetched data. That happens after an unclean election: the check for diverging logs does not look below the log start
+// hidesLaterEpoch reports whether the last deleted batch of an empty log has a later leader epoch than the fetched
+// data. That happens after an unclean election: the check for diverging logs does not look below the log start
 // offset, but recovery reads the whole segment and takes a decreasing epoch for corruption.
 func hidesLaterEpoch(log *storage.Log, data []byte) bool {
 	next, err := batch.First(data)
-	return err == nil && log.StartOffset() == log.EndOffset() && log.LastStoredEpoch() > next.LeaderEpoch()
+	return err == nil && log.LastStoredEpoch() > next.LeaderEpoch()
 }
 
-// errStartsTooLate means that a follower must restart its log at the leader's log start offset.
-var errStartsTooLate = errors.New("it is empty, and starts above the leader's")
-
-// startsTooLate reports whether a returning follower has no records, and starts above its leader's log. A leader that
+// startsTooLate reports whether the empty log of a returning follower starts above its leader's log. A leader that
 // has lost the end of its log may have used the offsets in between for new records, and the follower has no batch by
 // which to notice that.
 func startsTooLate(p *Partition, leaderStart model.Offset) bool {
-	start := p.Log().StartOffset()
-	return 0 <= leaderStart && leaderStart < start && start == p.Log().EndOffset() &&
-		!p.Tiered() && !contains(p.Role().ISR, p.self)
+	return 0 <= leaderStart && leaderStart < p.Log().StartOffset() && !p.Tiered() && !contains(p.Role().ISR, p.self)
 }
 
 // mustStartEarlier is the leader's view of startsTooLate, which keeps such a follower out of the ISR. Apache Kafka and
@@ -136,12 +154,6 @@ func (f *fetcher) truncate(it *followed, to, leaderStart model.Offset) error {
 	}
 	it.p.lowerHigh()
 	return nil
-}
-
-// startOver discards the follower's log, so that it copies the leader's from the given offset.
-func (f *fetcher) startOver(it *followed, leaderStart model.Offset) error {
-	const why = "the replica was away for longer than delete.retention.ms and may have missed tombstones"
-	return f.discard(it, leaderStart, why)
 }
 
 // discard empties the follower's log and restarts it at an offset. why is for the event.

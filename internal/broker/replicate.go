@@ -57,26 +57,10 @@ func (f *fetcher) append(resp *kmsg.FetchResponse, ready map[model.TopicIDPartit
 				it.err = storage.ErrFenced
 				continue
 			}
-			// The log must start over instead of taking these records if it may have missed tombstones, if its deleted
-			// records differ from the leader's (fetchtruncate.go), or if it starts after the remote segments
-			// (tier_follower.go).
-			if rp.ErrorCode == 0 && f.missedTombstones(it.p, rp) {
-				it.err = errMissedTombstones
+			if rp.ErrorCode != 0 {
 				continue
 			}
-			if rp.ErrorCode == 0 && it.wantsSeed(model.Offset(rp.HighWatermark)) {
-				it.err = errNeedsSeed
-				continue
-			}
-			if rp.ErrorCode == 0 && startsTooLate(it.p, model.Offset(rp.LogStartOffset)) {
-				it.err = errStartsTooLate
-				continue
-			}
-			if rp.ErrorCode == 0 && len(rp.RecordBatches) > 0 {
-				if !it.begun && hidesLaterEpoch(it.p.Log(), rp.RecordBatches) {
-					it.err = errHidesLaterEpoch
-					continue
-				}
+			if it.err = f.mustRestart(it, rp); it.err == nil && len(rp.RecordBatches) > 0 {
 				it.begun = true
 				free = free[it.append(rp.RecordBatches, free, &written, true):]
 			}
