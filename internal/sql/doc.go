@@ -35,7 +35,7 @@
 //	analytic     correlate*.go, intersect.go, over*.go, aging.go
 //	expressions  eval*.go, function*.go, problem*.go, guard*.go
 //	in a client  run*.go, input.go, watermark*.go, source.go, pool.go
-//	in a runner  plan.go, topology.go, task*.go
+//	in a runner  plan.go, outdated.go, topology.go, task*.go
 //	records      decode*.go, encode.go, spelling.go, shadowed.go
 //	errors       state.go, batch_error.go
 //

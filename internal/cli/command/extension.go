@@ -47,7 +47,7 @@ type Services interface {
 	Diagnose(
 		ctx context.Context, worker Endpoint, cluster []finding.Finding, reported []condition.Entry,
 	) []finding.Finding
-	// DiagnoseQueries returns the problems of the persistent SQL queries, unless the nodes have reported those.
+	// DiagnoseQueries returns the problems of the persistent SQL queries that the nodes have not reported.
 	DiagnoseQueries(
 		ctx context.Context, connect func(...kgo.Opt) (*kgo.Client, error), timeout time.Duration,
 		reported []condition.Entry,

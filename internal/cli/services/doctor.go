@@ -64,14 +64,11 @@ func (services) Diagnose(
 	return found
 }
 
-// DiagnoseQueries returns the problems of the persistent queries, unless the nodes have reported those.
+// DiagnoseQueries returns the problems of the persistent queries that the nodes have not reported.
 func (services) DiagnoseQueries(
 	ctx context.Context, connect func(...kgo.Opt) (*kgo.Client, error), timeout time.Duration,
 	reported []condition.Entry,
 ) []finding.Finding {
-	if slices.ContainsFunc(reported, func(p condition.Entry) bool { return p.Kind == condition.View }) {
-		return nil
-	}
 	s := &session.Session{Connect: connect, Timeout: timeout}
 	queries, err := s.Queries(ctx)
 	check := admin.Check{
@@ -79,8 +76,10 @@ func (services) DiagnoseQueries(
 		Right:   "Read on the topics " + catalog.Topic + " and " + catalog.ReportTopic,
 	}
 	switch {
+	case err == nil && slices.ContainsFunc(reported, func(p condition.Entry) bool { return p.Kind == condition.View }):
+		return workcheck.OutdatedQueries(queries)
 	case err == nil:
-		return workcheck.QueryProblems(queries)
+		return append(workcheck.QueryProblems(queries), workcheck.OutdatedQueries(queries)...)
 	case len(reported) > 0: // the nodes have looked for views with their own rights
 		return nil
 	case sqlstate.Of(err) == sqlstate.InsufficientPrivilege:

@@ -8,6 +8,9 @@ import (
 
 	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/sql"
+	"ottla.dev/ottla/internal/sql/catalog"
+	"ottla.dev/ottla/internal/sql/function"
 	"ottla.dev/ottla/internal/sql/session"
 	"ottla.dev/ottla/internal/text/finding"
 )
@@ -45,6 +48,34 @@ func QueryProblems(queries []session.Query) (problems []finding.Finding) {
 		}
 	}
 	return problems
+}
+
+// OutdatedQueries returns a warning for each persistent query whose stored plan has a fault that is now corrected. The
+// nodes do not report these, because the query runs as it always has.
+func OutdatedQueries(queries []session.Query) (warnings []finding.Finding) {
+	functions := function.NewIndex()
+	for _, q := range queries {
+		plan, err := sql.DecodePlanWith(q.Plan, functions)
+		if err != nil || q.Dropping { // a runner reports a plan that it cannot read
+			continue
+		}
+		faults := plan.CorrectedFaults()
+		if len(faults) == 0 {
+			continue
+		}
+		kind := "materialized view"
+		fix := "drop it and create it again"
+		if q.Kind == catalog.Insert {
+			kind = "query"
+			fix += ", with a condition on _offset that skips the rows that it has written"
+		}
+		warnings = append(warnings, finding.Finding{
+			Level: finding.Warn,
+			What:  kind + " " + q.Name + " keeps the plan of an earlier release: " + strings.Join(faults, "; "),
+			Fix:   fix,
+		})
+	}
+	return warnings
 }
 
 // problem returns what a single observation shows. A handover is then only a warning, because it may have just begun.

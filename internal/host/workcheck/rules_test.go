@@ -367,3 +367,14 @@ func TestOnlyCopiesOfAKnownSourceCountAsMirrored(t *testing.T) {
 		}
 	}
 }
+
+func TestOutdatedPlanIsOnlyAWarning(t *testing.T) {
+	query := func(name string, version int) session.Query {
+		plan := fmt.Appendf(nil, `{"version":%d,"steps":[{"kind":"scan","topic":"t"}]}`, version)
+		return session.Query{Entry: catalog.Entry{Kind: catalog.View, Name: name, Plan: plan}}
+	}
+	found := OutdatedQueries([]session.Query{query("old", 1), query("current", 2), query("newer", 99)})
+	if len(found) != 1 || found[0].Level != finding.Warn || !strings.Contains(found[0].What, "view old ") {
+		t.Errorf("got %+v", found)
+	}
+}
