@@ -45,8 +45,9 @@ var tables = []table{
 		integer("age", 18, 80))},
 	{divisor: 10, field: object("signups", serial("id"), numbered("email", "user%d@example.com", 2),
 		numbered("phone", "+47 9%07d", 3), choice("channel", "search ad friend mail"))},
-	{divisor: 2, field: object("payments", serial("id"), clock("ts"), reference("event_id", 1), reference("user_id", 10),
-		money("amount", 500), choice("currency", currencies), choice("method", "card wallet invoice transfer"))},
+	{divisor: 2, field: object("payments", serial("id"), clock("ts"), reference("event_id", 1),
+		reference("user_id", 10), money("amount", 500), choice("currency", currencies),
+		choice("method", "card wallet invoice transfer"))},
 	{divisor: 10, field: object("rates", clock("ts"), choice("currency", currencies), money("rate", 20))},
 	{fixed: 20, field: object("countries",
 		text("code", func(s *source) any { return strings.Fields(countryCodes)[s.row-1] }),
@@ -92,7 +93,8 @@ func wide(name string, columns int) field {
 	for i := len(members); i < columns; i++ {
 		column := fmt.Sprint("c", i)
 		members = append(members, []field{
-			integer(column, 0, 100_000), money(column, 1000), choice(column, words), integer(column, 0, 10), boolean(column),
+			integer(column, 0, 100_000), money(column, 1000), choice(column, words),
+			integer(column, 0, 10), boolean(column),
 		}[i%5])
 	}
 	return object(name, members...)
@@ -131,9 +133,9 @@ func orders(name string, items func(*source) int) field {
 	item := object("items", text("sku", func(s *source) any { return fmt.Sprint("sku-", s.IntN(5000)) }),
 		choice("category", words), integer("quantity", 1, 5), money("price", 200),
 		array(choice("labels", "sale new eco bulky"), func(s *source) int { return s.IntN(3) }))
-	return object(name, serial("id"), clock("ts"), reference("user_id", 10), choice("status", "paid sent open returned"),
-		money("shipping", 30), array(choice("tags", "gift express business repeat"), func(s *source) int { return s.IntN(4) }),
-		array(item, items))
+	tags := array(choice("tags", "gift express business repeat"), func(s *source) int { return s.IntN(4) })
+	return object(name, serial("id"), clock("ts"), reference("user_id", 10),
+		choice("status", "paid sent open returned"), money("shipping", 30), tags, array(item, items))
 }
 
 func text(name string, value func(*source) any) field {
@@ -187,7 +189,8 @@ func clock(name string) field {
 	start := time.Date(2026, time.March, 1, 0, 0, 0, 0, time.UTC)
 	return text(name, func(s *source) any {
 		step := 6000 * s.size / s.records
-		return start.Add(time.Duration((s.row-1)*step+s.IntN(step)) * time.Millisecond).Format("2006-01-02T15:04:05.000Z")
+		at := start.Add(time.Duration((s.row-1)*step+s.IntN(step)) * time.Millisecond)
+		return at.Format("2006-01-02T15:04:05.000Z")
 	})
 }
 
@@ -215,7 +218,9 @@ func (t table) generate(tb testing.TB, dir string, size int) string {
 
 // declaration returns CREATE TABLE for a table without nested values.
 func (t table) declaration() string {
-	types := map[string]string{"string": "text", "int": "integer", "long": "bigint", "double": "float8", "boolean": "boolean"}
+	types := map[string]string{
+		"string": "text", "int": "integer", "long": "bigint", "double": "float8", "boolean": "boolean",
+	}
 	var columns []string
 	for _, m := range t.members {
 		columns = append(columns, m.name+" "+types[m.kind])

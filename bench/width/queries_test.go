@@ -26,7 +26,6 @@ import (
 var (
 	file       = flag.String("file", "", "a file of queries in place of queries.sql, which describes the format")
 	interfaces = flag.String("interfaces", "cli,pg", "cli for ottla sql, and pg for the PostgreSQL protocol")
-	reuse      = flag.Bool("reuse", false, "take DuckDB's times and rows from an earlier run with the same -dir")
 
 	//go:embed queries.sql
 	ownQueries string
@@ -57,7 +56,8 @@ func readQueries(tb testing.TB) (all []query) {
 	for _, entry := range strings.Split("\n"+content+"\n", "\n-- name: ")[1:] {
 		name, entry, _ := strings.Cut(entry+"\n", "\n")
 		ours, theirs, _ := strings.Cut(entry, "-- duckdb:\n")
-		q := query{name: name, text: statement(ours), duckdb: statement(cmp.Or(theirs, ours)), notes: map[string]string{}}
+		q := query{name: name, text: statement(ours), duckdb: statement(cmp.Or(theirs, ours))}
+		q.notes = map[string]string{}
 		for _, note := range regexp.MustCompile(`(?m)^-- (\w+): (.*)$`).FindAllStringSubmatch(ours, -1) {
 			q.notes[note[1]] = note[2]
 		}
@@ -95,7 +95,8 @@ func BenchmarkQueries(b *testing.B) {
 					n.load(t)
 				}
 				for _, via := range list(interfaces) {
-					r.costs[cell{q.name, d.size, n.format, via}] = median(func() cost { return n.measure(q, via, want) })
+					at := cell{q.name, d.size, n.format, via}
+					r.costs[at] = median(func() cost { return n.measure(q, via, want) })
 				}
 			}
 			r.printRow(d, q)
@@ -107,38 +108,28 @@ func BenchmarkQueries(b *testing.B) {
 	r.printSummary()
 }
 
-// An answer is DuckDB's result.
-type answer struct {
-	Cost cost
-	Rows digest
-}
-
-func askDuckDB(tb testing.TB, python string, d dataset, q query) (a answer) {
+func askDuckDB(tb testing.TB, python string, d dataset, q query) answer {
 	tb.Helper()
 	saved := filepath.Join(d.dir, fmt.Sprintf("duckdb-%x", sha256.Sum256([]byte(q.duckdb))))
-	if content, err := os.ReadFile(saved); *reuse && err == nil && json.Unmarshal(content, &a) == nil {
-		return a
-	}
-	output := filepath.Join(tb.TempDir(), "output")
-	args := []string{"-c", duckdbScript, q.duckdb, output, fmt.Sprint(limit.Seconds())}
-	for _, t := range q.tables {
-		args = append(args, t.generate(tb, d.dir, d.size)+".json")
-	}
-	a.Cost = median(func() (c cost) {
-		printed, err := exec.Command(python, args...).CombinedOutput()
-		if err != nil || json.Unmarshal(printed, &c) != nil {
-			tb.Fatalf("%s in DuckDB: %v\n%s", q.name, err, printed)
+	return remember(tb, saved, func() (a answer) {
+		output := filepath.Join(tb.TempDir(), "output")
+		args := []string{"-c", duckdbScript, q.duckdb, output, fmt.Sprint(limit.Seconds())}
+		for _, t := range q.tables {
+			args = append(args, t.generate(tb, d.dir, d.size)+".json")
 		}
-		return c
+		a.Cost = median(func() (c cost) {
+			printed, err := exec.Command(python, args...).CombinedOutput()
+			if err != nil || json.Unmarshal(printed, &c) != nil {
+				tb.Fatalf("%s in DuckDB: %v\n%s", q.name, err, printed)
+			}
+			return c
+		})
+		if !a.Cost.Cut {
+			a.Rows = digestLines(tb, output)
+			check(tb, os.Remove(output))
+		}
+		return a
 	})
-	if !a.Cost.Cut {
-		a.Rows = digestLines(tb, output)
-		check(tb, os.Remove(output))
-	}
-	content, err := json.Marshal(a)
-	check(tb, err)
-	check(tb, os.WriteFile(saved, content, 0o644))
-	return a
 }
 
 // measure runs a query through one interface. It returns no cost if the query fails.

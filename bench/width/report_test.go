@@ -74,7 +74,8 @@ func (s *ratios) add(where string, c, base cost, factor float64) {
 	s.count++
 	s.logs += math.Log(ratio)
 	if ratio > s.worst {
-		s.worst, s.where = ratio, where
+		s.worst = ratio
+		s.where = where
 	}
 	if c.Cut {
 		s.bound = c.bound()
@@ -83,7 +84,7 @@ func (s *ratios) add(where string, c, base cost, factor float64) {
 
 func (s *ratios) print(what string) {
 	if s.count > 0 {
-		fmt.Printf("| %s | %d | %s%.2f | %s%.1f | %s |\n",
+		fmt.Printf("| %s | %d | %s%.2f | %s%.2f | %s |\n",
 			what, s.count, s.bound, math.Exp(s.logs/float64(s.count)), s.bound, s.worst, s.where)
 	}
 }

@@ -1,12 +1,13 @@
 // Package width_test measures the CPU time of many kinds of query on many shapes of record, in JSON, Avro and Protobuf,
-// beside DuckDB. It is a Go benchmark because it gets its peers from internal/test/testbed. bench/README.md has the
-// commands and the method.
+// beside DuckDB, and that of writing and reading the records, beside Confluent's Python client. It is a Go benchmark
+// because it gets its peers from internal/test/testbed. bench/README.md has the commands and the method.
 package width_test
 
 import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
@@ -32,6 +33,7 @@ var (
 	formats = flag.String("formats", "json,avro,protobuf", "the formats of the topics")
 	only    = flag.String("only", "", "a regular expression for the names of the measurements (default: all)")
 	turns   = flag.Int("turns", 1, "the number of runs of each measurement, of which the median counts")
+	reuse   = flag.Bool("reuse", false, "take the peers' times and rows from an earlier run with the same -dir")
 	limit   = flag.Duration("limit", 20*time.Second, "the time after which a run is stopped")
 )
 
@@ -118,6 +120,30 @@ func median(run func() cost) cost {
 	return all[len(all)/2]
 }
 
+// An answer is the result of a peer.
+type answer struct {
+	Cost cost
+	Rows digest
+}
+
+// started separates the answers of this run from earlier ones.
+var started = time.Now()
+
+// remember returns the answer in a file if this run has saved it, or with -reuse any run. Otherwise it asks the peer.
+func remember(tb testing.TB, path string, ask func() answer) (a answer) {
+	tb.Helper()
+	if info, err := os.Stat(path); err == nil && (*reuse || info.ModTime().After(started)) {
+		if content, err := os.ReadFile(path); err == nil && json.Unmarshal(content, &a) == nil {
+			return a
+		}
+	}
+	a = ask()
+	content, err := json.Marshal(a)
+	check(tb, err)
+	check(tb, os.WriteFile(path, content, 0o644))
+	return a
+}
+
 // A node is a broker with its services, whose topics are the tables of one dataset in one format.
 type node struct {
 	*process.Node
@@ -148,6 +174,7 @@ func startNode(tb testing.TB, d dataset, format string) *node {
 	n.Command = append([]string{
 		n.exe, "serve", "--quiet", "--log-level=warn",
 		"--set", "log.dirs=" + filepath.Join(n.home, "data"), "--set", "log.retention.ms=-1",
+		"--set", "group.initial.rebalance.delay.ms=0",
 		"--set", "log.flush.interval.messages=9223372036854775807",
 	}, n.addrs.Flags(tb)...)
 	n.start()
@@ -190,7 +217,9 @@ func (n *node) run(within time.Duration, input string, argv ...string) (cost, er
 	check(n.tb, err)
 	defer out.Close()
 	var stderr bytes.Buffer
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = in, out, &stderr
+	cmd.Stdin = in
+	cmd.Stdout = out
+	cmd.Stderr = &stderr
 	check(n.tb, cmd.Start())
 	if err = cmd.Wait(); err != nil && ctx.Err() == nil {
 		return cost{}, fmt.Errorf("%w: %s", err, &stderr)
@@ -212,6 +241,7 @@ func (n *node) create(topic string, t table) {
 	_, _ = n.run(time.Minute, "", n.exe, "topic", "delete", topic, "--erase", "--yes")
 	n.must("", "topic", "create", topic, "--partitions", strconv.Itoa(cmp.Or(t.partitions, partitions)))
 	if n.format != "json" {
+		n.must("", "schema", "compatibility", topic+"-value", "--set=NONE") // it may get another table next
 		n.must("", "schema", "register", topic+"-value", n.schema(t))
 	}
 }

@@ -87,7 +87,9 @@ func (f field) avro(path string) string {
 
 // protobuf returns the message of an object, followed by those of the objects in it.
 func (f field) protobuf(path string) string {
-	types := map[string]string{"string": "string", "int": "int32", "long": "int64", "double": "double", "boolean": "bool"}
+	types := map[string]string{
+		"string": "string", "int": "int32", "long": "int64", "double": "double", "boolean": "bool",
+	}
 	var own, inner strings.Builder
 	for i, m := range f.members {
 		kind := types[m.kind]
