@@ -3,7 +3,6 @@ package sql
 import (
 	"slices"
 	"strings"
-	"unicode/utf8"
 	"unsafe"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -11,6 +10,7 @@ import (
 	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/syntax"
+	"ottla.dev/ottla/internal/text/rawjson"
 )
 
 // decoder turns Kafka records into the rows of a scan. For SELECT id, address.zip FROM orders, it validates the JSON of
@@ -23,11 +23,15 @@ import (
 type decoder struct {
 	layout    []*column
 	fields    []fieldSlot
-	spelled   []fieldSlot // the fields of the type json, which keep their exact text
-	others    []int       // the indexes of the pseudo-columns and the whole record
-	parses    bool        // the query reads fields or *
-	decodes   bool        // the query reads the value in any form
-	showsText bool        // see Options.ShowText
+	selector  *rawjson.Selector // finds the fields
+	text      string            // the JSON that selector has read last
+	byFolded  map[string][]int  // the indexes of the fields with one name, by rawjson.AppendFolded of it
+	folded    []byte            // a buffer for such a name
+	spelled   []fieldSlot       // the fields of the type json, which keep their exact text
+	others    []int             // the indexes of the pseudo-columns and the whole record
+	parses    bool              // the query reads fields or *
+	decodes   bool              // the query reads the value in any form
+	showsText bool              // see Options.ShowText
 	payloads  *decode.Decoder
 	legacy    bool          // the plan has version 1, which decodes no keys, envelopes or logical types
 	nested    bool          // KindsHeader must be applied to the whole record, because the query reads * or members
@@ -46,13 +50,13 @@ type decoder struct {
 
 // fieldSlot is a field that the query names, such as a.b.c.
 type fieldSlot struct {
-	index   int           // in the layout
-	name    string        // the first name of the path
-	exact   bool          // it was quoted, so its case must match
-	rest    []syntax.Name // the other names of the path
-	match   uint8         // how well a member of the current record has matched
-	matched string        // the name of that member
-	seen    bool          // a record had the field, so no warning is due
+	index int           // in the layout
+	name  string        // the first name of the path
+	exact bool          // it was quoted, so its case must match
+	rest  []syntax.Name // the other names of the path
+	// top and path are the IDs in decoder.selector of the first name and of the whole path.
+	top, path int
+	seen      bool // a record had the field, so no warning is due
 }
 
 // advice returns a clause for the warning that no record had the field, or "".
@@ -65,13 +69,6 @@ func (f fieldSlot) advice() string {
 	}
 	return ""
 }
-
-// The values of fieldSlot.match. An exact match wins over a match that differs in case.
-const (
-	noMatch = iota
-	caseMatch
-	exactMatch
-)
 
 // The reasons why a record has no fields.
 const (
@@ -94,19 +91,15 @@ type badRecords struct {
 func newDecoder(s *scan, registry decode.Registry) *decoder {
 	layout := s.layout
 	d := &decoder{layout: layout, payloads: decode.New(registry, s.topic), legacy: !s.decodes, upserts: s.upserts}
+	d.selector = rawjson.NewSelector()
+	d.byFolded = map[string][]int{}
 	if s.table != nil {
 		d.table = newTableDecoder(s.table, s.topic, d.payloads)
 	}
 	for i, c := range layout {
 		d.nested = d.nested || s.nestedKinds && c.isField() && len(c.path) != 1
 		if len(c.path) > 0 {
-			d.fields = append(d.fields, fieldSlot{
-				index: i,
-				name:  c.path[0].Text,
-				exact: c.path[0].Quoted,
-				rest:  c.path[1:],
-				seen:  c.optional,
-			})
+			d.addField(i, c)
 		} else {
 			d.others = append(d.others, i)
 		}
@@ -124,6 +117,25 @@ func newDecoder(s *scan, registry decode.Registry) *decoder {
 		d.flat = newFlatDecoder(d)
 	}
 	return d
+}
+
+// addField adds the column at an index of the layout to d.fields.
+func (d *decoder) addField(index int, c *column) {
+	f := fieldSlot{index: index, name: c.path[0].Text, exact: c.path[0].Quoted, rest: c.path[1:], seen: c.optional}
+	if d.table != nil { // its decoders find the members themselves
+		d.fields = append(d.fields, f)
+		return
+	}
+	f.top = d.selector.Add(rawjson.Root, f.name, !f.exact)
+	f.path = f.top
+	for _, name := range f.rest {
+		f.path = d.selector.Add(f.path, name.Text, !name.Quoted)
+	}
+	if len(f.rest) == 0 {
+		folded := string(rawjson.AppendFolded(nil, f.name))
+		d.byFolded[folded] = append(d.byFolded[folded], len(d.fields))
+	}
+	d.fields = append(d.fields, f)
 }
 
 // asString returns bytes that are never modified as a string, without a copy.
@@ -180,11 +192,7 @@ func (d *decoder) value(r *kgo.Record) (p decode.Payload, ok bool) {
 
 // setFields sets the fields in the row, and reports whether the value is an object.
 func (d *decoder) setFields(r *kgo.Record, p *decode.Payload, row value.Row) bool {
-	isObject := d.extract(p.Fields(), row)
-	if !isObject {
-		// extract may have set some fields before it met the invalid JSON.
-		clear(row)
-	}
+	isObject := d.extract(p.Text, p.Typed(), row)
 	// A query can read payload from Kafka Connect's envelope even if the payload is a scalar, so that record is not
 	// bad.
 	namesEnvelope := p.Format == decode.Envelope && d.extractEnvelope(p.Wrapped, row)
@@ -269,47 +277,26 @@ func (d *decoder) pseudoValue(name string, r *kgo.Record, p *decode.Payload) val
 	return pseudoValue(name, r)
 }
 
-// extract validates a record and sets its fields in the row, in one pass.
-func (d *decoder) extract(it value.Items, row value.Row) bool {
-	for i := range d.fields {
-		d.fields[i].match = noMatch
-	}
-	for it.Next() {
-		name := it.Name()
-		for i := range d.fields {
-			switch f := &d.fields[i]; {
-			case name == f.name:
-				row[f.index] = it.Value()
-				f.match = exactMatch
-				f.matched = name
-			case f.match != exactMatch && !f.exact && mayEqualFold(name, f.name) && strings.EqualFold(name, f.name):
-				row[f.index] = it.Value()
-				f.match = caseMatch
-				f.matched = name
-			}
-		}
-	}
-	if !it.Valid() {
+// extract validates the JSON of a record and sets its fields in the row, in one pass. It reports whether the record is
+// an object, and otherwise leaves the row as it is.
+func (d *decoder) extract(text string, typed bool, row value.Row) bool {
+	d.text = text
+	if !d.selector.Read(text, typed) {
 		return false
 	}
-
-	// The row has the top-level members now. Follow the rest of each path.
 	for i := range d.fields {
 		f := &d.fields[i]
-		found := f.match != noMatch
-		for _, name := range f.rest {
-			row[f.index], found = row[f.index].Member(name.Text, name.Quoted)
+		member := d.selector.Found(f.path)
+		found := member.Exists()
+		if !found && typed && len(f.rest) > 0 && strings.Contains(text, value.TaggedDocument) {
+			// The path may lead through an object that is written as a string, into which the selector does not look.
+			row[f.index], found = memberAt(value.Selected(text, d.selector.Found(f.top)), f.rest)
+		} else {
+			row[f.index] = value.Selected(text, member)
 		}
 		f.seen = f.seen || found
 	}
 	return true
-}
-
-// mayEqualFold is a cheap test before strings.EqualFold. It rules out most names by their first bytes.
-func mayEqualFold(a, b string) bool {
-	const lowerCase = 0x20
-	// Outside ASCII, the two cases of a letter can start with different bytes, so EqualFold must decide.
-	return a != "" && b != "" && (a[0]|lowerCase == b[0]|lowerCase || a[0]|b[0] >= utf8.RuneSelf)
 }
 
 func pseudoValue(name string, r *kgo.Record) value.Value {

@@ -73,7 +73,7 @@ func (d *decoder) extractEnvelope(envelope decode.Wrapped, row value.Row) (found
 		f := &d.fields[i]
 		var raw string
 		switch {
-		case f.match != noMatch && (len(f.rest) == 0 || !row[f.index].IsNull()):
+		case d.selector.Found(f.top).Exists() && (len(f.rest) == 0 || !row[f.index].IsNull()):
 			continue
 		case f.isNamed("payload"):
 			raw = envelope.Payload

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"ottla.dev/ottla/internal/data/value"
+	"ottla.dev/ottla/internal/text/rawjson"
 )
 
 // This file writes the rows of an INSERT or a materialized view as records. The value is plain JSON, such as
@@ -175,7 +176,7 @@ func appendKind(kinds []byte, quotedName string, v value.Value) []byte {
 // restoreNestedKinds applies the value of KindsHeader to a whole record, and sets the fields of the row from it.
 func (d *decoder) restoreNestedKinds(kinds string, record value.Value, row value.Row) value.Value {
 	record = value.RestoreKind(record, kinds)
-	d.extract(record.Items(), row)
+	d.extract(record.S, true, row)
 	return record
 }
 
@@ -183,8 +184,10 @@ func (d *decoder) restoreNestedKinds(kinds string, record value.Value, row value
 func (d *decoder) restoreKinds(kinds string, row value.Row) {
 	for it := value.Fields(kinds, false); it.Next(); {
 		name := it.Name()
-		for i := range d.fields {
-			if f := &d.fields[i]; f.matched == name && len(f.rest) == 0 {
+		d.folded = rawjson.AppendFolded(d.folded[:0], name)
+		for _, i := range d.byFolded[string(d.folded)] {
+			f := &d.fields[i]
+			if member := d.selector.Found(f.top); member.Exists() && member.Name(d.text) == name {
 				row[f.index] = value.RestoreKind(row[f.index], it.Value().S)
 			}
 		}

@@ -226,7 +226,12 @@ func (v Value) Floor() (int64, bool) {
 	return v.N, true
 }
 
-func trimSpace(s string) string { return strings.Trim(s, " \t\n\r\v\f") }
+func trimSpace(s string) string {
+	if s != "" && s[0] > ' ' && s[len(s)-1] > ' ' { // strings.Trim would first build a set of the characters
+		return s
+	}
+	return strings.Trim(s, " \t\n\r\v\f")
+}
 
 func parse(s string, to Kind) (Value, error) {
 	switch to {
@@ -245,6 +250,9 @@ func parse(s string, to Kind) (Value, error) {
 	case Boolean:
 		return parseBoolean(strings.ToLower(s))
 	case Timestamp:
+		if wall, offset, ok := usualTime(s); ok {
+			return validTime(TimeMicros(wall - offset))
+		}
 		t, err := parseTime(s)
 		if err != nil {
 			return Value{}, err

@@ -104,9 +104,15 @@ func (v Value) isSpelled() bool {
 func (it *Items) Document() Value { return documentOf(it.Raw()) }
 
 // Spelled returns the current item as a value of the type json, so a scalar keeps its escapes and its digits.
-func (it *Items) Spelled() Value {
-	v := it.Document()
-	if raw := it.Raw(); strings.IndexByte("@[{", raw[0]) < 0 && string(AppendJSONText(nil, v)) != raw {
+func (it *Items) Spelled() Value { return SpelledFromJSON(it.Raw()) }
+
+// DocumentFromJSON is Items.Document for the JSON of an item.
+func DocumentFromJSON(raw string) Value { return documentOf(raw) }
+
+// SpelledFromJSON is Items.Spelled for the JSON of an item.
+func SpelledFromJSON(raw string) Value {
+	v := documentOf(raw)
+	if strings.IndexByte("@[{", raw[0]) < 0 && string(AppendJSONText(nil, v)) != raw {
 		return Value{Kind: Verbatim, S: strings.ToValidUTF8(raw, string(utf8.RuneError))}
 	}
 	return v
@@ -133,10 +139,16 @@ func (v Value) SortedMembers() []Member {
 		return all
 	}
 	slices.Reverse(all)
-	slices.SortStableFunc(all, func(a, b Member) int {
-		return cmp.Or(cmp.Compare(len(a.Name), len(b.Name)), strings.Compare(a.Name, b.Name))
-	})
+	slices.SortStableFunc(all, CompareNames)
 	return slices.CompactFunc(all, func(a, b Member) bool { return a.Name == b.Name })
+}
+
+// CompareNames orders members as jsonb does.
+func CompareNames(a, b Member) int {
+	if len(a.Name) != len(b.Name) {
+		return cmp.Compare(len(a.Name), len(b.Name))
+	}
+	return strings.Compare(a.Name, b.Name)
 }
 
 // AppendItem appends v as an item of a document. Unlike AppendTyped, it writes NULL and JSON's null alike.

@@ -37,6 +37,9 @@ func AppendJSON(dst []byte, v Value) []byte {
 	case Timestamp, Interval, Date, TimeOfDay, UUID:
 		return append(AppendText(append(dst, '"'), v), '"')
 	case Array, Object:
+		if rawjson.IsCompact(v.S) {
+			return append(dst, v.S...)
+		}
 		it := v.Items()
 		dst = append(dst, it.Opening())
 		for n := 0; it.Next(); n++ {
@@ -74,12 +77,15 @@ func AppendText(dst []byte, v Value) []byte {
 	case Boolean:
 		return strconv.AppendBool(dst, v.N != 0)
 	case Timestamp:
+		t := v.Time()
+		dst = append(appendWallClock(append(appendDate(dst, t), 'T'), t), '.')
+		dst = appendDigits(dst, int64(t.Nanosecond())/int64(time.Millisecond), 3)
 		if v.extra != 0 {
-			return v.Time().AppendFormat(dst, "2006-01-02T15:04:05.000000Z")
+			dst = appendDigits(dst, int64(v.extra), 3)
 		}
-		return v.Time().AppendFormat(dst, "2006-01-02T15:04:05.000Z")
+		return append(dst, 'Z')
 	case Date:
-		return v.Time().AppendFormat(dst, time.DateOnly)
+		return appendDate(dst, v.Time())
 	case TimeOfDay:
 		return appendClock(dst, v.N)
 	case Interval:
@@ -99,6 +105,9 @@ func appendDouble(dst []byte, v Value) []byte {
 	if v.isWideInteger() {
 		return append(dst, v.S...)
 	}
+	if short, ok := shortDecimal(v); ok {
+		return appendNumeric(dst, short)
+	}
 	bitSize := 64
 	smallest := 1e-4
 	limit := 1e15
@@ -112,6 +121,22 @@ func appendDouble(dst []byte, v Value) []byte {
 		format = 'e'
 	}
 	return strconv.AppendFloat(dst, v.Float(), format, -1, bitSize)
+}
+
+// shortDecimal returns the numeric that is printed like a double with up to four digits after its point, as most amounts
+// have. No two decimals of 15 digits have the same nearest double, so a decimal that gives this double is its shortest.
+func shortDecimal(v Value) (_ Value, ok bool) {
+	const (
+		scale = 4
+		unit  = 1e4
+		limit = 1e15 / unit
+	)
+	f := v.Float()
+	unscaled := math.RoundToEven(f * unit)
+	if f == 0 || math.Abs(f) >= limit || unscaled/unit != f || v.IsReal() {
+		return Value{}, false
+	}
+	return Decimal(int64(unscaled), scale).WithPadding(false), true
 }
 
 // Describe returns the kind and the start of a value, for a message.

@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"ottla.dev/ottla/internal/data/exact"
 	"ottla.dev/ottla/internal/text/rawjson"
 )
 
@@ -25,15 +26,30 @@ func Fields(text string, typed bool) Items { return Items{rawjson.Members(text, 
 // Value returns the current item.
 func (it *Items) Value() Value { return fromJSON(it.Raw()) }
 
+// Selected returns a member that a rawjson.Selector has found in text, or NULL.
+func Selected(text string, f *rawjson.Found) Value {
+	raw := f.Raw(text)
+	switch {
+	case f.Plain:
+		return String(raw[1 : len(raw)-1])
+	case raw == "":
+		return Value{}
+	}
+	return fromJSON(raw)
+}
+
 // AppendJSON appends the current item as JSON. A number keeps all its digits.
 func (it *Items) AppendJSON(dst []byte) []byte {
-	if c := it.Raw()[0]; c == '-' || isDigit(c) {
+	if c := it.Raw()[0]; c == '-' || isDigit(c) || c == '"' && rawjson.IsCompact(it.Raw()) {
 		return append(dst, it.Raw()...)
 	}
 	return AppendJSON(dst, it.Value())
 }
 
 func isDigit(c byte) bool { return c-'0' <= 9 }
+
+// FromJSON converts the JSON of an item, as Items.Raw returns it.
+func FromJSON(raw string) Value { return fromJSON(raw) }
 
 // fromJSON converts one validated JSON value. A number beyond the range of a double stays text.
 func fromJSON(raw string) Value {
@@ -58,8 +74,8 @@ func fromJSON(raw string) Value {
 		}
 		return v
 	}
-	if n, ok := smallInteger(raw); ok {
-		return Int(n)
+	if v, ok := shortNumber(raw); ok {
+		return v
 	}
 	if v, ok := ParseNumber(raw); ok {
 		return v
@@ -95,6 +111,38 @@ func ParseNumber(s string) (Value, bool) {
 func mayLoseDigits(text string, nearest float64) bool {
 	const nearUnderflow = 1e-300
 	return len(text) > doubleDigits+len(".") || math.Abs(nearest) < nearUnderflow && strings.ContainsAny(text, "eE")
+}
+
+// shortNumber is ParseNumber for the usual numbers, which have few digits and no exponent.
+func shortNumber(s string) (_ Value, ok bool) {
+	digits := strings.TrimPrefix(s, "-")
+	var n int64
+	scale := 0
+	for i := range len(digits) {
+		switch c := digits[i]; {
+		case isDigit(c):
+			n = 10*n + int64(c-'0')
+		case c == '.':
+			scale = len(digits) - i - 1
+		default:
+			return Value{}, false
+		}
+	}
+	negative := len(digits) < len(s)
+	switch {
+	case scale == 0 && negative:
+		return Int(-n), len(digits) <= exact.SmallDigits
+	case scale == 0:
+		return Int(n), len(digits) <= exact.SmallDigits
+	case len(digits) > doubleDigits+len("."):
+		return Value{}, false
+	}
+	// Both operands are exact, so the quotient is the nearest double.
+	f := float64(n) / float64(exact.SmallPow10(scale))
+	if negative {
+		f = -f
+	}
+	return Float(f), true
 }
 
 // smallInteger parses up to 18 digits, which always fit.

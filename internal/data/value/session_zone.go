@@ -1,6 +1,7 @@
 package value
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"math"
@@ -112,9 +113,13 @@ func AppendTimestamp(dst []byte, v Value, zone *time.Location) []byte {
 	// The first hours of the year 1 are in the year 1 BC further west, and to_timestamp gives that year to a time alone.
 	isBC := t.Year() < 1
 	if isBC {
-		dst = t.AppendFormat(append(dst, "0001"...), "-01-02 15:04:05.999999")
+		dst = t.AppendFormat(append(dst, "0001"...), "-01-02")
 	} else {
-		dst = t.AppendFormat(dst, "2006-01-02 15:04:05.999999")
+		dst = appendDate(dst, t)
+	}
+	dst = appendWallClock(append(dst, ' '), t)
+	if micros := int64(t.Nanosecond()) / int64(time.Microsecond); micros != 0 {
+		dst = bytes.TrimRight(appendDigits(append(dst, '.'), micros, maxSecondDigits), "0")
 	}
 	if zone == time.UTC {
 		dst = append(dst, "+00"...)

@@ -3,7 +3,6 @@ package value
 import (
 	"cmp"
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 
@@ -88,6 +87,10 @@ func EventMillis(v Value) (int64, bool) {
 	case v.Class() == Timestamp:
 		return v.N, true
 	case v.Kind == Text:
+		if wall, offset, ok := usualTime(v.S); ok {
+			ms := TimeMicros(wall - offset).N
+			return ms, ValidTime(ms)
+		}
 		t, err := parseTime(trimSpace(v.S))
 		return t.UnixMilli(), err == nil && ValidTime(t.UnixMilli())
 	case v.IsNumber():
@@ -285,6 +288,9 @@ func roundMicros(d time.Duration) int64 {
 
 // ParseLocalTime reads a timestamp without time zone as PostgreSQL does, which ignores any zone in the text.
 func ParseLocalTime(text string) (Value, error) {
+	if wall, _, ok := usualTime(text); ok {
+		return TimeMicros(wall), nil
+	}
 	midnight, clock, _, err := parseWallTime(trimSpace(text))
 	if err != nil {
 		return Value{}, err
@@ -306,7 +312,10 @@ func parseTimeOfDay(text string) (Value, error) {
 
 // parseDate reads a date, also as eight digits. As in PostgreSQL, a time and a zone are ignored.
 func parseDate(text string) (Value, error) {
-	if _, err := strconv.ParseUint(text, 10, 32); err == nil && len(text) == len("20261101") {
+	if wall, _, ok := usualTime(text); ok {
+		return DateFromDays(TimeMicros(wall).Days()), nil
+	}
+	if len(text) == len("20261101") && allDigits(text) {
 		text = text[:4] + "-" + text[4:6] + "-" + text[6:]
 	}
 	midnight, _, _, err := parseWallTime(text)

@@ -24,6 +24,9 @@ const (
 	tagDocument  = 'j'
 )
 
+// TaggedDocument starts the literal of typed JSON that has a document's exact text in a string.
+const TaggedDocument = "@" + string(tagDocument) + `"`
+
 // AppendTyped appends v as typed JSON, from which Items reads the same value. That is JSON with two more kinds
 // of literals: @ and an integer is a timestamp in milliseconds, and @, a letter and a string is a value of the
 // letter's kind, such as @d"2026-11-01".

@@ -77,12 +77,8 @@ func (it *Items) Next() bool {
 		i = SkipSpace(s, i+1)
 	}
 
-	// Most values are integers that a comma follows at once, which need no call.
-	end := i
-	for end < len(s) && isDigit(s[end]) {
-		end++
-	}
-	if end > i && end < len(s) && s[end] == ',' && s[i] != '0' {
+	end := skipInteger(s, i)
+	if end >= 0 {
 		it.raw = s[i:end]
 		it.at = end
 		return true
@@ -132,17 +128,7 @@ func skipValue(s string, i, depth int, typed bool) int {
 		end, _ := SkipString(s, i)
 		return end
 	case '{', '[':
-		if depth >= MaxDepth {
-			return -1
-		}
-		it := ItemsAt(s, i, typed)
-		it.depth = depth
-		for it.Next() {
-		}
-		if it.at < 0 {
-			return -1
-		}
-		return it.at + 1
+		return skipItems(s, i, depth, typed)
 	case 't', 'f', 'n':
 		return SkipWord(s, i)
 	case '@':
@@ -155,6 +141,46 @@ func skipValue(s string, i, depth int, typed bool) int {
 		}
 	}
 	return SkipNumber(s, i)
+}
+
+// skipItems is skipValue for an array or object. Items would do, but keeps its state in memory, which is slower.
+func skipItems(s string, i, depth int, typed bool) int {
+	closing := s[i] + 2
+	if i = SkipSpace(s, i+1); i == len(s) || depth >= MaxDepth {
+		return -1
+	}
+	if s[i] == closing {
+		return i + 1
+	}
+	for {
+		if closing == '}' {
+			if i, _ = SkipString(s, i); i < 0 {
+				return -1
+			}
+			if i = SkipSpace(s, i); i == len(s) || s[i] != ':' {
+				return -1
+			}
+			i = SkipSpace(s, i+1)
+		}
+		if i < len(s) && s[i] == '"' {
+			i, _ = SkipString(s, i)
+		} else if end := skipInteger(s, i); end >= 0 {
+			i = end
+		} else {
+			i = skipValue(s, i, depth+1, typed)
+		}
+		if i < 0 {
+			return -1
+		}
+		switch i = SkipSpace(s, i); {
+		case i < len(s) && s[i] == ',':
+			i = SkipSpace(s, i+1)
+		case i < len(s) && s[i] == closing:
+			return i + 1
+		default:
+			return -1
+		}
+	}
 }
 
 // IsTagged reports whether typed JSON that starts with @ goes on with a letter and a string.

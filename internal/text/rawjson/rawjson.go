@@ -4,9 +4,9 @@
 // AppendString writes a string in a Dialect. JSON allows several escapes for a character, and the choice matters: the
 // bytes of a key decide its partition, and those of a schema its ID.
 //
-// The scanner validates text without building values: Items and Validate for whole values, and the Skip functions for
-// single tokens. If a parameter named typed is set, it also accepts the two literals of SQL's typed JSON: @ and a
-// number, and @, a letter and a string.
+// The scanner validates text without building values: Items and Validate for whole values, a Selector for some members
+// of many objects, and the Skip functions for single tokens. If a parameter named typed is set, it also accepts the two
+// literals of SQL's typed JSON: @ and a number, and @, a letter and a string.
 //
 // Three decoders take their tokens from here, but match brackets and commas themselves, because a second pass would
 // slow them down: streams' decoder of structs, SQL's shortcut for flat rows, and Connect's JSON converter. The

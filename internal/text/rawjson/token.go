@@ -24,8 +24,22 @@ func SkipString(s string, i int) (end int, plain bool) {
 	if i >= len(s) || s[i] != '"' {
 		return ^i, false
 	}
+	// Most strings are plain, and this loop finds their end without a call.
+	for i++; i+wordSize <= len(s); i += wordSize {
+		if n := firstSpecial(word(s[i : i+wordSize])); n < wordSize {
+			if s[i+n] == '"' {
+				return i + n + 1, true
+			}
+			break
+		}
+	}
+	return skipRestOfString(s, i)
+}
+
+// skipRestOfString is SkipString from an index within the string, before which all bytes are plain.
+func skipRestOfString(s string, i int) (end int, plain bool) {
 	plain = true
-	for i = skipPlain(s, i+1); i < len(s); i = skipPlain(s, i) {
+	for i = skipPlain(s, i); i < len(s); i = skipPlain(s, i) {
 		switch c := s[i]; {
 		case c == '"':
 			return i + 1, plain
@@ -48,6 +62,31 @@ func SkipString(s string, i int) (end int, plain bool) {
 		}
 	}
 	return ^i, false
+}
+
+// skipColon returns the start of a member's value, given the result of SkipString for its name.
+func skipColon(s string, i int) int {
+	if i < 0 {
+		return -1
+	}
+	if i = SkipSpace(s, i); i == len(s) || s[i] != ':' {
+		return -1
+	}
+	return SkipSpace(s, i+1)
+}
+
+// skipInteger returns the end of a positive integer at s[i] that a comma follows at once. Most numbers are such, and the
+// compiler inlines this function. A negative result does not mean that the text is invalid.
+func skipInteger(s string, i int) int {
+	for end := i; end < len(s); end++ {
+		if !isDigit(s[end]) {
+			if s[end] == ',' && end > i && s[i] != '0' {
+				return end
+			}
+			break
+		}
+	}
+	return -1
 }
 
 // SkipWord returns the end of true, false or null at s[i].

@@ -74,6 +74,9 @@ func AppendUnescaped(dst []byte, s string) []byte {
 // Unescape returns the text that stands between the quotes of a string. As in encoding/json, each byte that is not
 // UTF-8 becomes U+FFFD. If nothing changes, the result is s itself.
 func Unescape(s string) string {
+	if skipPlain(s, 0) == len(s) {
+		return s
+	}
 	if !utf8.ValidString(s) {
 		s = string([]rune(s))
 	}
