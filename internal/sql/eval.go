@@ -22,6 +22,7 @@ type compiler struct {
 	functions function.Index
 	layout    []*column
 	problems  *problems
+	shared    *sharedWork
 	// version1 means that the plan has version 1. Its state has the older sort keys, and its intervals are whole
 	// milliseconds.
 	version1 bool

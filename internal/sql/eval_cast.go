@@ -71,8 +71,13 @@ func conversionOf(op string) conversion {
 
 func (c compiler) conversion(e *expr, convert conversion) eval {
 	args := c.all(e.args)
+	unchanged := unchangedKind(e)
+	previous := c.shared.lastCallOf(e)
 	return func(row value.Row) value.Value {
 		first := args[0](row)
+		if first.Kind == unchanged {
+			return first
+		}
 		last := first
 		if len(args) > 1 {
 			last = args[1](row)
@@ -80,9 +85,16 @@ func (c compiler) conversion(e *expr, convert conversion) eval {
 		if first.IsNull() || last.IsNull() {
 			return value.Value{}
 		}
+		remembers := len(first.S) >= leastRemembered
+		if remembers && previous.repeats(first, last) {
+			return c.problems.limitBuilt(e, previous.result)
+		}
 		v, err := convert(first, last)
 		switch {
 		case err == nil:
+			if remembers {
+				previous.succeed(v)
+			}
 			return c.problems.limitBuilt(e, v)
 		case errors.Is(err, errLabel):
 			// A label that the enum lacks has no place in its order, so the query ends even if other errors give NULL.
@@ -93,6 +105,19 @@ func (c compiler) conversion(e *expr, convert conversion) eval {
 		}
 		return c.problems.report(e, err, becomesNull, first)
 	}
+}
+
+// unchangedKind returns the kind of the values that a conversion returns as they are. Most values in the records of a
+// declared table have their column's type already. The kind of NULL is right for every conversion.
+func unchangedKind(e *expr) value.Kind {
+	if e.op != opCast {
+		return value.Null
+	}
+	switch to, _ := value.ParseType(e.args[1].val.S); to {
+	case value.TypeBigint(), value.TypeText(), value.TypeBoolean():
+		return to.Kind
+	}
+	return value.Null
 }
 
 // newCast parses the type once, because it is constant.

@@ -248,8 +248,7 @@ func (c compiler) longAny(e *expr) eval {
 	array := e.args[1].val
 	op := e.args[2].val
 	all := e.args[3].val
-	isMembership := op.S == "=" && !all.IsTrue() || op.S == "<>" && all.IsTrue()
-	if !isMembership || array.Kind != value.Array || array.Len() < minHashedEntries {
+	if !function.IsMembership(op.S, all.IsTrue()) || array.Kind != value.Array || array.Len() < minHashedEntries {
 		return nil
 	}
 	operand := c.compile(e.args[0])

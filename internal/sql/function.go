@@ -31,9 +31,20 @@ func isFunction(functions function.Index, op string) bool {
 	return op == opKeyPart || functions[op].IsScalar()
 }
 
-// call compiles a call of a function. All arguments are checked for NULL before any is converted, so a NULL
-// result hides a wrong kind in another argument.
+// call compiles a call of a function.
 func (c compiler) call(e *expr) eval {
+	if c.version1 { // its functions have other results, which neither shortcut knows
+		return c.callWith(e, c.all(e.args), nil)
+	}
+	if members := c.members(e); members != nil {
+		return members
+	}
+	return c.callWith(e, c.all(e.args), c.shared.lastCallOf(e))
+}
+
+// callWith is call for compiled arguments. All of them are checked for NULL before any is converted, so a NULL result
+// hides a wrong kind in another argument. last may be nil.
+func (c compiler) callWith(e *expr, args []eval, last *lastCall) eval {
 	var scalar function.Scalar
 	var run implementation = keyPart
 	if e.op != opKeyPart {
@@ -46,10 +57,10 @@ func (c compiler) call(e *expr) eval {
 	// Let the query warn if a member such as j->'nmae' is missing from every object.
 	run = c.problems.watch(e, run)
 
-	args := c.all(e.args)
 	// All rows share this slice, so that a call allocates nothing for its arguments.
 	values := make([]value.Value, len(e.args))
 	integers := rangeOf(e.typ)
+	remembers := false // the current call
 	compute := func() value.Value {
 		v, err := run(values)
 		// Functions compute with 64 bits, so abs of the lowest integer overflows only by this check.
@@ -59,13 +70,22 @@ func (c compiler) call(e *expr) eval {
 		if err != nil {
 			return c.problems.report(e, err, becomesNull, values...)
 		}
+		if remembers {
+			last.succeed(v)
+		}
 		return c.problems.limitBuilt(e, v)
 	}
 	return func(row value.Row) value.Value {
+		text := 0
 		for i, arg := range args {
 			if values[i] = arg(row); values[i].IsNull() && !scalar.TakesNull {
 				return value.Value{}
 			}
+			text += len(values[i].S)
+		}
+		remembers = last != nil && text >= leastRemembered
+		if remembers && last.repeats(values...) {
+			return c.problems.limitBuilt(e, last.result)
 		}
 		if cost := scalar.Cost(values); max(cost.Bytes, cost.Steps) > smallCost {
 			return c.problems.callCostly(e, cost, compute)

@@ -287,6 +287,32 @@ func (a *arena) extend(row value.Row, more ...value.Value) value.Row {
 	return append(append(a.new(len(row) + len(more))[:0], row...), more...)
 }
 
+// batchRows has the memory for the rows that an operator emits, and is that operator's output. It reuses the memory after
+// each batch, so a row must be emitted or discarded before the next one is made.
+type batchRows struct {
+	sink
+	values []value.Value
+}
+
+// extend returns a new row with more columns.
+func (b *batchRows) extend(row value.Row, more ...value.Value) value.Row {
+	start := len(b.values)
+	b.values = append(append(b.values, row...), more...)
+	return slices.Clip(b.values[start:])
+}
+
+// discard frees the last row.
+func (b *batchRows) discard(row value.Row) {
+	clear(row)
+	b.values = b.values[:len(b.values)-len(row)]
+}
+
+func (b *batchRows) Push(batch []Change) error {
+	err := b.sink.Push(batch)
+	b.discard(b.values)
+	return err
+}
+
 // unnest repeats each row of its input for each element of an array.
 type unnest struct {
 	base
@@ -339,7 +365,7 @@ func (u *unnest) describe(q *Query) (string, []node) {
 func (u *unnest) start(r *run, out sink) {
 	array := r.compiler(u.from).compile(u.array)
 	matches := r.compiler(u.layout()).condition(u.conds...)
-	var rows arena
+	rows := &batchRows{sink: r.interruptible(out)}
 	extend := func(row value.Row, element, ordinal value.Value) value.Row {
 		if u.ordinal == nil {
 			return rows.extend(row, element)
@@ -367,6 +393,7 @@ func (u *unnest) start(r *run, out sink) {
 				matched := matches(extended)
 				p.countRow(p.raised-mark, c.Retract)
 				if !matched {
+					rows.discard(extended)
 					continue
 				}
 				empty = false
@@ -381,7 +408,7 @@ func (u *unnest) start(r *run, out sink) {
 			return emit(extend(row, value.Value{}, value.Value{}))
 		}
 		return nil
-	}, r.interruptible(out)))
+	}, rows))
 }
 
 // union is UNION ALL. UNION is an aggregate without calls above it.

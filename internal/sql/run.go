@@ -62,6 +62,7 @@ type run struct {
 	scratch   *store.Scratch
 	memory    runMemory
 	problems  *problems
+	shared    sharedWork
 	inputs    []*input
 	singles   []sink            // the outputs of the SELECTs without FROM, which get one empty row each
 	task      *task             // nil unless the query is persistent
@@ -138,7 +139,9 @@ func (q *Query) newRun(ctx context.Context, out Output) *run {
 }
 
 func (r *run) compiler(layout []*column) compiler {
-	return compiler{functions: r.query.functions, layout: layout, problems: r.problems, version1: r.version1}
+	c := compiler{functions: r.query.functions, layout: layout, problems: r.problems, version1: r.version1}
+	c.shared = &r.shared
+	return c
 }
 
 // quietCompiler returns a compiler for expressions whose problems are reported elsewhere, or do not matter.

@@ -18,7 +18,7 @@ func arrayFunctions() []Signature {
 			Name:    "[]",
 			Params:  params{Any, Any},
 			Returns: elementOfList,
-			Run:     subscript("[]"),
+			New:     indexed(1, value.FromJSON, subscript("[]")),
 			Syntax:  "array[integer]",
 			Doc:     "An element, from 1",
 			Example: "(ARRAY['a', 'b'])[2]",
@@ -90,7 +90,7 @@ func arrayFunctions() []Signature {
 		},
 		{
 			Name: Quantified, Params: params{Any, Array, Text, Boolean}, Returns: "boolean", TakesNull: true,
-			Run: quantified, Syntax: "any = ANY (array), any <> ALL (array)",
+			New: newQuantified, Syntax: "any = ANY (array), any <> ALL (array)",
 			Doc:     "Whether a comparison holds for any element, or for all; also with the other comparisons",
 			Example: "2 = ANY (ARRAY[1, 2])", Result: "true",
 		},
@@ -307,6 +307,41 @@ func arrayToString(a []value.Value) (value.Value, error) {
 	return join(all, a[1].S)
 }
 
+// newQuantified returns quantified with a hash set for a long array that many rows have, as after a join or an unnest.
+func newQuantified() Implementation {
+	const leastRows = 8 // building the set costs as much as a few searches
+	var array string
+	var rows int
+	var set *ElementSet
+	return func(a []value.Value) (value.Value, error) {
+		all := a[3].IsTrue()
+		if len(a[1].S) < leastIndexed || !IsMembership(a[2].S, all) {
+			return quantified(a)
+		}
+		if a[1].S != array {
+			rows = 0
+			set = nil
+		}
+		array = a[1].S
+		if rows++; rows == leastRows && a[1].Len() > 0 {
+			set = NewElementSet(a[1])
+		}
+		if set == nil {
+			return quantified(a)
+		}
+		found, err := set.Has(a[0])
+		if found.IsNull() {
+			return found, err
+		}
+		return value.Bool(found.IsTrue() != all), err
+	}
+}
+
+// IsMembership reports whether a comparison with ANY or ALL is = ANY, or its negation <> ALL.
+func IsMembership(comparison string, all bool) bool {
+	return comparison == "=" && !all || comparison == "<>" && all
+}
+
 // quantified follows three-valued logic: one decisive element is the result, even if others are NULL.
 func quantified(a []value.Value) (value.Value, error) {
 	operand := a[0]
@@ -317,7 +352,8 @@ func quantified(a []value.Value) (value.Value, error) {
 	}
 	result := value.Bool(all)
 	var err error
-	for _, element := range elements(a[1]) {
+	for it := a[1].Items(); it.Next(); {
+		element := it.Value()
 		if operand.IsNull() || element.IsNull() {
 			result = value.Value{}
 			continue

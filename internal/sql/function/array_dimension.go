@@ -28,7 +28,7 @@ func dimensionFunctions() []Signature {
 		{Name: Flatten, Params: params{Array}, Returns: likeFirst, Run: flatten},
 		{Name: OneDimension, Params: params{Array}, Returns: likeFirst, Run: oneDimension},
 		{Name: Rectangular, Params: subscripts, Returns: likeFirst, Run: rectangular},
-		{Name: Element, Params: subscripts, Variadic: true, Returns: elementOfList, Run: elementAt},
+		{Name: Element, Params: subscripts, Variadic: true, Returns: elementOfList, New: indexed(1, leaf, elementAt)},
 		{Name: HasElements, Params: params{Array, Array}, Returns: "boolean", Run: hasElements},
 		{Name: Zip, Params: params{Array}, Variadic: true, TakesNull: true, Run: zip},
 		{
@@ -84,6 +84,14 @@ func rectangular(a []value.Value) (value.Value, error) {
 		return value.Value{}, errRagged
 	}
 	return a[0], nil
+}
+
+// leaf converts the JSON of an element, unless that is a further dimension.
+func leaf(raw string) value.Value {
+	if v := value.FromJSON(raw); v.Kind != value.Array {
+		return v
+	}
+	return value.Value{}
 }
 
 // elementAt is NULL for too few subscripts, as for too many.

@@ -28,12 +28,21 @@ func (f flavor) name() string {
 	return string(f)
 }
 
-// item returns the current item of a document.
-func (f flavor) item(it value.Items) value.Value {
+// read converts the JSON of an item of a document.
+func (f flavor) read(raw string) value.Value {
 	if f == asJSON {
-		return it.Spelled()
+		return value.SpelledFromJSON(raw)
 	}
-	return it.Document()
+	return value.DocumentFromJSON(raw)
+}
+
+// indexedChild returns the implementation of -> or, with asText, of ->>.
+func (f flavor) indexedChild(asText bool) func() Implementation {
+	child := indexed(0, f.read, f.child)
+	if !asText {
+		return child
+	}
+	return func() Implementation { return f.asText(child()) }
 }
 
 func (f flavor) members(v value.Value) (all []value.Member) {
@@ -41,7 +50,7 @@ func (f flavor) members(v value.Value) (all []value.Member) {
 		return v.SortedMembers()
 	}
 	for it := v.Items(); it.Next(); {
-		all = append(all, value.Member{Name: it.Name(), Value: f.item(it)})
+		all = append(all, value.Member{Name: it.Name(), Value: f.read(it.Raw())})
 	}
 	return all
 }
@@ -63,6 +72,8 @@ func (f flavor) text(v value.Value) value.Value {
 	switch {
 	case v.IsNull(), v.IsJSONNull():
 		return value.Value{}
+	case v.Kind == value.Text:
+		return v
 	case typeName(v) == "string", f.isSpelledString(v):
 		text, _ := value.Cast(v, value.Text)
 		return text
@@ -92,11 +103,11 @@ func jsonFunctions() []Signature {
 		{Name: `."`, Params: params{Any, Text}, Run: member(true)},
 		{Name: "::json", Params: params{Any}, Returns: "json", Run: castToJSON},
 		{
-			Name: "->", Params: pair, Returns: likeDocument, Run: asJSONB.child,
+			Name: "->", Params: pair, Returns: likeDocument, New: asJSONB.indexedChild(false),
 			Doc: "A member, or an element from 0 or from the end", Example: sample + "->'a'", Result: "[1,2]",
 		},
 		{
-			Name: "->>", Params: pair, Returns: "text", Run: asJSONB.asText(asJSONB.child),
+			Name: "->>", Params: pair, Returns: "text", New: asJSONB.indexedChild(true),
 			Doc: "The same as text; NULL for JSON's null", Example: sample + "->'a'->>-1", Result: "2",
 		},
 		{
@@ -108,19 +119,20 @@ func jsonFunctions() []Signature {
 			Doc: "The same as text", Example: sample + " #>> '{a,0}'", Result: "1",
 		},
 		{
-			Name: JSONSubscript, Params: pair, Returns: "jsonb", Run: asJSONB.descendant,
+			Name: JSONSubscript, Params: pair, Returns: "jsonb", New: indexed(0, asJSONB.read, asJSONB.descendant),
 			Syntax: "jsonb[text or integer]",
 			Doc:    "A member, or an element from 0 or from the end", Example: "(" + sample + ")['a'][0]", Result: "1",
 		},
 		{
 			Name: "@>", Aliases: []string{"jsonb_contains"}, Params: params{JSON, JSON}, Returns: "boolean",
-			Run:     containment(0, 1),
+			New:     func() Implementation { return containment(0, 1) },
 			Doc:     "Whether the first has all members or elements of the second; also for arrays",
 			Example: sample + ` @> '{"a": [2]}'`, Result: "true",
 		},
 		{
 			Name: "<@", Aliases: []string{"jsonb_contained"}, Params: params{JSON, JSON}, Returns: "boolean",
-			Run: containment(1, 0), Doc: "The reverse", Example: "ARRAY[1] <@ ARRAY[1, 2]", Result: "true",
+			New: func() Implementation { return containment(1, 0) },
+			Doc: "The reverse", Example: "ARRAY[1] <@ ARRAY[1, 2]", Result: "true",
 		},
 		{
 			Name: "?", Aliases: []string{"jsonb_exists"}, Params: params{JSON, Text}, Returns: "boolean",
@@ -148,8 +160,8 @@ func (f flavor) operators() []Signature {
 		path = params{Any, Array}
 	}
 	return []Signature{
-		{Name: OfJSON + "->", Params: pair, Returns: "json", Run: f.child},
-		{Name: OfJSON + "->>", Params: pair, Returns: "text", Run: f.asText(f.child)},
+		{Name: OfJSON + "->", Params: pair, Returns: "json", New: f.indexedChild(false)},
+		{Name: OfJSON + "->>", Params: pair, Returns: "text", New: f.indexedChild(true)},
 		{Name: OfJSON + "#>", Params: path, Returns: "json", Run: listed(f.descendant)},
 		{Name: OfJSON + "#>>", Params: path, Returns: "text", Run: f.asText(listed(f.descendant))},
 	}
@@ -361,7 +373,7 @@ func (f flavor) member(v value.Value, name string) (member value.Value) {
 	}
 	for it := v.Items(); it.Next(); {
 		if it.Name() == name {
-			member = f.item(it)
+			member = f.read(it.Raw())
 		}
 	}
 	return member
@@ -377,7 +389,7 @@ func (f flavor) element(v value.Value, index int64) value.Value {
 	}
 	for it := v.Items(); index >= 0 && it.Next(); index-- {
 		if index == 0 {
-			return f.item(it)
+			return f.read(it.Raw())
 		}
 	}
 	return value.Value{}

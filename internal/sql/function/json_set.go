@@ -21,7 +21,7 @@ func (f flavor) sets() []Signature {
 		return func(m value.Member) value.Value { return value.ArrayFrom([]value.Value{key(m), of(m)}) }
 	}
 	return []Signature{
-		set("_array_elements", name, f.each(value.Array, item), "value").
+		set("_array_elements", name, orItself(f.each(value.Array, item)), "value").
 			about("The elements", "jsonb_array_elements('[[1]]')", "[1]"),
 		set("_array_elements_text", "text", f.each(value.Array, text), "value").
 			about("The same as text", `jsonb_array_elements_text('["a"]')`, "a"),
@@ -59,6 +59,21 @@ func (f flavor) each(kind value.Kind, row func(value.Member) value.Value) Implem
 			rows = append(rows, row(m))
 		}
 		return makeArray(rows)
+	}
+}
+
+// orItself spares building the rows of an array of objects, which are its elements as they are.
+func orItself(rows Implementation) Implementation {
+	return func(a []value.Value) (value.Value, error) {
+		if a[0].Kind != value.Array {
+			return rows(a)
+		}
+		for it := a[0].Items(); it.Next(); {
+			if it.Raw()[0] != '{' {
+				return rows(a)
+			}
+		}
+		return value.Value{Kind: value.Array, S: a[0].S}, nil
 	}
 }
 

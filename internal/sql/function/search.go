@@ -40,11 +40,15 @@ const maxSearched = 64 << 20
 const errLongSearch = ArgumentError("the documents have too many objects or arrays to compare all pairs")
 
 // containmentSearch counts the bytes that it has compared.
-type containmentSearch struct{ searched int }
+type containmentSearch struct {
+	searched int
+	parts    map[string][]value.Member // see membersOf
+}
 
 func containment(outer, inner int) Implementation {
+	s := containmentSearch{parts: map[string][]value.Member{}}
 	return func(a []value.Value) (value.Value, error) {
-		var s containmentSearch
+		s.searched = 0
 		var found bool
 		if a[outer].Kind == value.Array && !isContainer(a[inner]) {
 			found = s.hasElements(a[outer], []value.Member{{Value: a[inner]}})
@@ -63,19 +67,41 @@ func (s *containmentSearch) contains(whole, part value.Value) bool {
 		return equal(whole, part)
 	}
 	if part.Kind == value.Array {
-		return s.hasElements(whole, part.Members())
+		return s.hasElements(whole, s.membersOf(part))
 	}
-	sought := part.SortedMembers()
-	found := map[string]value.Value{}
-	for _, m := range sought {
-		found[m.Name] = value.Value{}
-	}
+	sought := s.membersOf(part)
+	const usualMembers = 4 // so many need no allocation
+	found := append(make([]value.Value, 0, usualMembers), make([]value.Value, len(sought))...)
 	for it := whole.Items(); it.Next(); {
-		if _, isSought := found[it.Name()]; isSought {
-			found[it.Name()] = it.Document()
+		if i, isSought := slices.BinarySearchFunc(sought, value.Member{Name: it.Name()}, value.CompareNames); isSought {
+			found[i] = it.Document()
 		}
 	}
-	return !slices.ContainsFunc(sought, func(m value.Member) bool { return !s.contains(found[m.Name], m.Value) })
+	for i, m := range sought {
+		if !s.contains(found[i], m.Value) {
+			return false
+		}
+	}
+	return true
+}
+
+// membersOf returns the sorted members of a part. The part is usually a constant, so it remembers the first few.
+func (s *containmentSearch) membersOf(part value.Value) []value.Member {
+	const (
+		mostParts = 64
+		longest   = 1 << 10
+	)
+	members, known := s.parts[part.S]
+	switch {
+	case known:
+	case len(s.parts) < mostParts && len(part.S) <= longest:
+		part = part.Clone()
+		members = part.SortedMembers()
+		s.parts[part.S] = members
+	default:
+		members = part.SortedMembers()
+	}
+	return members
 }
 
 // hasElements reports whether each part is contained in an element of an array.
