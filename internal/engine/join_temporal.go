@@ -1,7 +1,9 @@
 package engine
 
 import (
+	"cmp"
 	"encoding/binary"
+	"errors"
 
 	"ottla.dev/ottla/internal/engine/store"
 )
@@ -23,14 +25,16 @@ type Versioning[L, R, Out any] struct {
 	// Keep is how many milliseconds a replaced version stays after the watermarks have passed its end. It is wall time
 	// if the stores are durable, and otherwise event time. With 0, versions stay forever.
 	Keep int64
+	// Correction lets late versions correct the results. Unless Keep is 0, its Keep then takes the place of that field.
+	Correction Correction
 }
 
 // TemporalJoin returns the two inputs of the join. If several versions of a key have the same time, the last to arrive
 // counts.
 //
-// The right side never changes an emitted result. A version is late if it starts at or before the time of a left record
-// that has already been joined; it then applies only to records that are joined afterwards. A left record is late if
-// its version may have expired.
+// A version is late if it starts at or before the time of a left record that has already been joined. Without a
+// Correction, it then applies only to records that are joined afterwards. A left record is late if its version may have
+// expired.
 func TemporalJoin[L, R, Out any](env *Env, spec Versioning[L, R, Out], out Sink[Out]) (Sink[L], Sink[R]) {
 	j := &temporalJoin[L, R, Out]{spec: spec, env: env, out: newEmitter(env, out)}
 	j.leftWatermark = Start
@@ -42,8 +46,12 @@ func TemporalJoin[L, R, Out any](env *Env, spec Versioning[L, R, Out], out Sink[
 	j.waiting = newSchedule(env)
 	j.partners = env.Open()
 	env.persist(&j.joined, &j.expired)
-	if env.Durable && spec.Keep > 0 {
-		j.retention = newRetention(env, Correction{Keep: spec.Keep})
+	corrects := spec.Correction.Keep > 0
+	if (env.Durable || corrects) && spec.Keep > 0 {
+		j.retention = newRetention(env, Correction{Keep: cmp.Or(spec.Correction.Keep, spec.Keep)})
+	}
+	if corrects {
+		j.kept = &joinedRecords{records: Timeline{Store: env.Open()}, expiry: newSchedule(env)}
 	}
 	return temporalLeft[L, R, Out]{j}, temporalRight[L, R, Out]{j}
 }
@@ -57,6 +65,7 @@ type temporalJoin[L, R, Out any] struct {
 	waiting   Schedule    // time, left record → copies
 	partners  store.Store // left record → copies, the version that it was joined with; only if Left.Retracts
 	retention *retention
+	kept      *joinedRecords // nil if results are final; otherwise partners is unused
 
 	leftWatermark, rightWatermark int64
 	joined                        int64 // the highest time of a left record that has been joined
@@ -82,7 +91,7 @@ func (j temporalRight[L, R, Out]) Push(batch []Change[R]) error {
 			return err
 		}
 	}
-	return nil
+	return j.out.flush()
 }
 
 func (j *temporalJoin[L, R, Out]) addVersion(v R) error {
@@ -92,15 +101,19 @@ func (j *temporalJoin[L, R, Out]) addVersion(v R) error {
 		return nil
 	}
 	key := string(buf)
-	if t <= j.joined {
-		if err := reportLate(j.env, j.spec.Right, v, j.rightWatermark); err != nil {
-			return err
-		}
-	}
 	version := noRecord
 	if !j.spec.Deleted(v) {
 		j.buf = j.spec.Right.Codec.Append(append(j.buf[:0], hasRecord...), v)
 		version = string(j.buf)
+	}
+	if j.kept != nil && t <= max(j.joined, j.horizon()) {
+		if stores, err := j.correct(v, keyTime{key, t}, version); err != nil || !stores {
+			return err
+		}
+	} else if t <= j.joined {
+		if err := reportLate(j.env, j.spec.Right, v, j.rightWatermark); err != nil {
+			return err
+		}
 	}
 	if err := j.versions.Put(versionKey(key, t), version); err != nil || j.spec.Keep == 0 {
 		return err
@@ -146,6 +159,8 @@ func (j temporalLeft[L, R, Out]) Push(batch []Change[L]) error {
 			err = j.emit(c.Value, noRecord, c.Retract)
 		case t >= j.rightWatermark:
 			err = j.wait(c, t)
+		case j.kept != nil:
+			err = j.joinKept(c.Value, keyTime{string(buf), t}, c.Retract)
 		case c.Retract:
 			err = j.retract(c.Value)
 		default:
@@ -185,16 +200,24 @@ func (j *temporalJoin[L, R, Out]) wait(c Change[L], t int64) error {
 	return j.waiting.Put(entry, string(binary.AppendUvarint(nil, copies)))
 }
 
+// versionAt returns the stored version that is current for a key and a time, or "" if there is none.
+func (j *temporalJoin[L, R, Out]) versionAt(at keyTime) (version string, err error) {
+	err = j.versions.Scan(versionKey(at.key, at.time), store.PrefixEnd(at.key), func(_, data string) (bool, error) {
+		version = data
+		return false, nil
+	})
+	return version, err
+}
+
 // join emits the result of a left record whose version is known.
 func (j *temporalJoin[L, R, Out]) join(v L) error {
 	buf, t, _ := j.spec.Left.Key(j.buf[:0], v)
 	j.buf = buf
-	key := string(buf)
-	version := ""
-	err := j.versions.Scan(versionKey(key, t), store.PrefixEnd(key), func(_, data string) (bool, error) {
-		version = data
-		return false, nil
-	})
+	at := keyTime{string(buf), t}
+	if j.kept != nil {
+		return j.joinKept(v, at, false)
+	}
+	version, err := j.versionAt(at)
 	if err != nil {
 		return err
 	}
@@ -268,7 +291,7 @@ func (j *temporalJoin[L, R, Out]) advance() error {
 	if j.spec.Keep > 0 && watermark != End {
 		horizon := Add(watermark, -j.spec.Keep)
 		if j.retention != nil {
-			if err := j.retention.advance(watermark); err != nil {
+			if err := errors.Join(j.retention.advance(watermark), j.kept.expire(j.retention)); err != nil {
 				return err
 			}
 			horizon = j.retention.horizon
@@ -284,11 +307,11 @@ func (j *temporalJoin[L, R, Out]) advance() error {
 }
 
 // expireBefore deletes the versions of a key that start before t. The version at t stays, since it may still be
-// current, unless it only marks a deletion.
+// current, unless it only marks a deletion. With corrections such a mark stays too, because it ends a late version.
 func (j *temporalJoin[L, R, Out]) expireBefore(key string, t int64) error {
 	current := versionKey(key, t)
 	return j.versions.Scan(current, store.PrefixEnd(key), func(stored, version string) (bool, error) {
-		if stored == current && version != noRecord {
+		if stored == current && (version != noRecord || j.kept != nil) {
 			return true, nil
 		}
 		j.expired = max(j.expired, t)

@@ -9,41 +9,60 @@ import (
 	"ottla.dev/ottla/internal/engine/store"
 )
 
-// CorrectedJoin joins two inputs window by window, and lets late records correct the result. Say a left join of hourly
-// clicks with hourly sales has emitted (10:00, 50 clicks, NULL), and then a late sale arrives. Join would have deleted
-// the clicks by then. CorrectedJoin keeps all records for Correction.Keep after their window has closed, so it can
-// retract the row with NULL and emit the pair.
+// This file has the joins by time whose results late records correct. Say a left join of orders with the payments of
+// the next minute has emitted (order 7, NULL), and then a late payment arrives. Join would have deleted the order by
+// then. The operators here keep all records for Correction.Keep longer, so they can retract the row with NULL and emit
+// the pair.
 //
-// Records match only if their times are equal, such as the ends of their windows, so Lower and Upper must be 0. Both
-// sides may have retractions. A pair is emitted when its second record arrives, and an unmatched outer record when the
-// watermarks of both sides have passed its time. Stored keys start with the time, so the records need no timers.
+// A pair is emitted when its second record arrives. A record closes when the watermark shows that only a late record
+// can still match it, and is then emitted if it is an unmatched outer record. Both sides may have retractions. An inner
+// join of sides without retractions emits none.
+
+// CorrectedJoin joins two inputs window by window. Records match only if their times are equal, such as the ends of
+// their windows, so Lower and Upper must be 0. A window closes when the watermarks of both sides have passed it.
 func CorrectedJoin[L, R, Out any](env *Env, spec Joining[L, R, Out], c Correction, out Sink[Out]) (Sink[L], Sink[R]) {
-	shared := &correctedJoin[Out]{out: newEmitter(env, out), closed: Start}
+	left, right := newCorrectedSides(env, spec, out)
+	left.records = &windowRecords{newSchedule(env)}
+	right.records = &windowRecords{newSchedule(env)}
+	right.closed = left.closed
+	left.retention = newRetention(env, c)
+	env.persist(&left.sequence, left.closed)
+	return left, right
+}
+
+// CorrectedIntervalJoin is Join with corrections. Lower and Upper must both be bounds.
+func CorrectedIntervalJoin[L, R, Out any](
+	env *Env, spec Joining[L, R, Out], c Correction, out Sink[Out],
+) (Sink[L], Sink[R]) {
+	left, right := newCorrectedSides(env, spec, out)
+	left.records = newIntervalRecords(env, left.lower, left.upper)
+	right.records = newIntervalRecords(env, right.lower, right.upper)
+	left.retention = newRetention(env, c)
+	env.persist(&left.sequence, left.closed, right.closed)
+	return left, right
+}
+
+// newCorrectedSides returns two sides that still lack their stores.
+func newCorrectedSides[L, R, Out any](
+	env *Env, spec Joining[L, R, Out], out Sink[Out],
+) (*correctedSide[L, R, Out], *correctedSide[R, L, Out]) {
+	shared := &correctedJoin[Out]{out: newEmitter(env, out)}
 	left := &correctedSide[L, R, Out]{
-		correctedJoin: shared,
-		JoinSide:      spec.Left,
-		combine:       spec.Combine,
-		records:       newSchedule(env),
-		watermark:     Start,
+		correctedJoin: shared, JoinSide: spec.Left, lower: spec.Lower, upper: spec.Upper,
+		combine: spec.Combine, watermark: Start, closed: new(Start),
 	}
 	left.other = &correctedSide[R, L, Out]{
-		correctedJoin: shared,
-		JoinSide:      spec.Right,
-		combine:       func(r *R, l *L) (Out, bool) { return spec.Combine(l, r) },
-		records:       newSchedule(env),
-		watermark:     Start,
-		other:         left,
+		correctedJoin: shared, JoinSide: spec.Right, lower: -spec.Upper, upper: -spec.Lower,
+		combine:   func(r *R, l *L) (Out, bool) { return spec.Combine(l, r) },
+		watermark: Start, closed: new(Start), other: left,
 	}
-	shared.retention = newRetention(env, c)
-	env.persist(&shared.sequence, &shared.closed)
 	return left, left.other
 }
 
-// correctedJoin is the state that both sides of a CorrectedJoin share.
+// correctedJoin is the state that both sides of a corrected join share.
 type correctedJoin[Out any] struct {
 	*retention
 	out      emitter[Out]
-	closed   int64 // the unmatched records up to this time have been emitted
 	sequence int64 // keeps equal records apart
 	buf      []byte
 }
@@ -51,10 +70,20 @@ type correctedJoin[Out any] struct {
 type correctedSide[T, Other, Out any] struct {
 	*correctedJoin[Out]
 	JoinSide[T]
-	other     *correctedSide[Other, T, Out]
-	combine   func(*T, *Other) (Out, bool)
-	records   Schedule // time, key, hash of the record (if it Retracts), sequence → record
-	watermark int64
+	other        *correctedSide[Other, T, Out]
+	combine      func(*T, *Other) (Out, bool)
+	lower, upper int64 // the bounds of the other side's time − this side's time
+	records      keptRecords
+	watermark    int64
+	// closed is the time of the other side up to which only late records arrive. In a join of windows, both sides point
+	// to the same variable.
+	closed *int64
+}
+
+// keyTime is the join key and the time of a record.
+type keyTime struct {
+	key  string
+	time int64
 }
 
 func (j *correctedSide[T, Other, Out]) Push(batch []Change[T]) error {
@@ -66,50 +95,50 @@ func (j *correctedSide[T, Other, Out]) Push(batch []Change[T]) error {
 	return j.out.flush()
 }
 
-// group returns the time of a record, and the prefix under which it and its partners are stored.
-func (j *correctedSide[T, Other, Out]) group(v *T) (prefix string, t int64, ok bool) {
-	j.buf, t, ok = j.Key(j.buf[:0], *v)
-	return store.TimeKey("", t) + string(j.buf), t, ok
+func (j *correctedSide[T, Other, Out]) keyTimeOf(v *T) (at keyTime, ok bool) {
+	j.buf, at.time, ok = j.Key(j.buf[:0], *v)
+	at.key = string(j.buf)
+	return at, ok
+}
+
+// isClosed reports whether a record at a time has been emitted if it is unmatched.
+func (j *correctedSide[T, Other, Out]) isClosed(t int64) bool {
+	return Saturate(t, j.upper) <= *j.closed
 }
 
 // apply adds or retracts a record, and emits the resulting changes.
 func (j *correctedSide[T, Other, Out]) apply(v *T, retract bool) error {
-	prefix, t, ok := j.group(v)
+	at, ok := j.keyTimeOf(v)
 	switch {
 	case !ok:
 		return j.emitAlone(v, retract)
-	case t <= j.horizon:
-		// The window's records are no longer kept, so it cannot be corrected.
-		j.env.Late++
-		if j.Late == nil {
-			return nil
-		}
-		return j.Late(*v, j.watermark)
-	case t <= j.closed:
+	case at.time <= j.horizon:
+		// The record's partners are no longer kept, so the result cannot be corrected.
+		return reportLate(j.env, j.JoinSide, *v, j.watermark)
+	case at.time <= *j.other.closed:
 		j.count()
 	}
 
 	// emitPairs checks whether each partner has a match other than v, so v must not be in the store during that call. A
 	// retracted record is therefore removed before the call, and a new record is stored after it.
 	if retract {
-		if err := j.remove(prefix, v); err != nil {
+		if err := j.remove(at, v); err != nil {
 			return err
 		}
 	}
-	if err := j.emitPairs(prefix, v, retract, t <= j.closed); err != nil || retract {
+	if err := j.emitPairs(at, v, retract); err != nil || retract {
 		return err
 	}
 	data := j.Codec.Append(nil, *v)
 	j.sequence++
-	j.records.Expect(t)
-	key := binary.BigEndian.AppendUint64(j.identify(prefix, data), uint64(j.sequence))
-	return j.records.Put(string(key), string(data))
+	stored := binary.BigEndian.AppendUint64(j.identify(at, data), uint64(j.sequence))
+	return j.records.add(string(stored), at.time, string(data))
 }
 
-// identify returns the start of a record's key. The hash lets a retraction find its record without a scan of all
-// records of the group.
-func (j *correctedSide[T, Other, Out]) identify(prefix string, data []byte) []byte {
-	j.buf = append(j.buf[:0], prefix...)
+// identify returns the start of a record's stored key. The hash lets a retraction find its record without a scan of all
+// records with its key and time.
+func (j *correctedSide[T, Other, Out]) identify(at keyTime, data []byte) []byte {
+	j.buf = append(j.buf[:0], j.records.prefix(at)...)
 	if j.Retracts {
 		j.buf = binary.BigEndian.AppendUint64(j.buf, xxh3.Hash(data))
 	}
@@ -117,9 +146,9 @@ func (j *correctedSide[T, Other, Out]) identify(prefix string, data []byte) []by
 }
 
 // remove deletes one stored copy of a record.
-func (j *correctedSide[T, Other, Out]) remove(prefix string, v *T) error {
+func (j *correctedSide[T, Other, Out]) remove(at keyTime, v *T) error {
 	data := j.Codec.Append(nil, *v)
-	prefix = string(j.identify(prefix, data))
+	prefix := string(j.identify(at, data))
 	return j.records.Scan(prefix, store.PrefixEnd(prefix), func(key, stored string) (bool, error) {
 		if stored != string(data) {
 			return true, nil
@@ -128,49 +157,52 @@ func (j *correctedSide[T, Other, Out]) remove(prefix string, v *T) error {
 	})
 }
 
-// eachMatch calls f with each partner of a record and their result, until f returns false or an error.
-func (j *correctedSide[T, Other, Out]) eachMatch(prefix string, v *T, f func(*Other, Out) (bool, error)) error {
-	return j.other.records.Scan(prefix, store.PrefixEnd(prefix), func(_, data string) (bool, error) {
+// eachMatch calls f with each partner of a record, the partner's time and their result, until f returns false or an
+// error.
+func (j *correctedSide[T, Other, Out]) eachMatch(at keyTime, v *T, f func(*Other, int64, Out) (bool, error)) error {
+	first, last := MatchRange(at.time, j.lower, j.upper)
+	return j.other.records.between(at.key, first, last, func(t int64, data string) (bool, error) {
 		partner, err := j.other.Codec.Decode(data)
 		if err != nil {
 			return false, err
 		}
 		if result, ok := j.combine(v, &partner); ok {
-			return f(&partner, result)
+			return f(&partner, t, result)
 		}
 		return true, nil
 	})
 }
 
-// emitPairs emits or retracts the pairs of a record. In a closed window it also corrects the unmatched records.
-func (j *correctedSide[T, Other, Out]) emitPairs(prefix string, v *T, retract, closed bool) error {
+// emitPairs emits or retracts the pairs of a record, and corrects the unmatched records that have closed.
+func (j *correctedSide[T, Other, Out]) emitPairs(at keyTime, v *T, retract bool) error {
 	found := false
-	err := j.eachMatch(prefix, v, func(partner *Other, pair Out) (bool, error) {
+	err := j.eachMatch(at, v, func(partner *Other, t int64, pair Out) (bool, error) {
 		found = true
-		// An open window has emitted no unmatched records yet, so there are none to correct.
-		if !closed {
+		// An open partner has not been emitted as unmatched, so there is nothing to correct.
+		if !j.other.isClosed(t) {
 			return true, j.out.add(pair, retract, 0)
 		}
 		// If v is the partner's only match, the pair and the partner's unmatched row replace each other. The retraction
 		// goes first, because both rows may have the same key in the result.
+		its := keyTime{at.key, t}
 		if retract {
-			return true, errors.Join(j.out.add(pair, true, 0), j.other.emitIfUnmatched(prefix, partner, false))
+			return true, errors.Join(j.out.add(pair, true, 0), j.other.emitIfUnmatched(its, partner, false))
 		}
-		return true, errors.Join(j.other.emitIfUnmatched(prefix, partner, true), j.out.add(pair, false, 0))
+		return true, errors.Join(j.other.emitIfUnmatched(its, partner, true), j.out.add(pair, false, 0))
 	})
-	if err != nil || found || !closed {
+	if err != nil || found || !j.isClosed(at.time) {
 		return err
 	}
 	return j.emitAlone(v, retract)
 }
 
 // emitIfUnmatched emits or retracts the unmatched row of an outer record, unless the record has a stored partner.
-func (j *correctedSide[T, Other, Out]) emitIfUnmatched(prefix string, v *T, retract bool) error {
+func (j *correctedSide[T, Other, Out]) emitIfUnmatched(at keyTime, v *T, retract bool) error {
 	if !j.Outer {
 		return nil
 	}
 	found := false
-	err := j.eachMatch(prefix, v, func(*Other, Out) (bool, error) {
+	err := j.eachMatch(at, v, func(*Other, int64, Out) (bool, error) {
 		found = true
 		return false, nil
 	})
@@ -192,34 +224,40 @@ func (j *correctedSide[T, Other, Out]) emitAlone(v *T, retract bool) error {
 func (j *correctedSide[T, Other, Out]) Advance(watermark int64) error {
 	j.watermark = watermark
 	both := min(watermark, j.other.watermark)
+	windowed := j.closed == j.other.closed
+	if windowed {
+		watermark = both
+	}
 	// Records with exactly the watermark's time may still arrive, so only earlier times close.
-	if closes := Add(both, -1); closes > j.closed {
-		if err := errors.Join(j.close(closes), j.other.close(closes)); err != nil {
+	if closes := Add(watermark, -1); closes > *j.other.closed {
+		var err error
+		if windowed {
+			err = j.close(closes)
+		}
+		if err := errors.Join(err, j.other.close(closes)); err != nil {
 			return err
 		}
-		j.closed = closes
+		*j.other.closed = closes
 	}
-	if err := errors.Join(j.advance(j.closed), j.expire(&j.records, nil), j.expire(&j.other.records, nil)); err != nil {
+	err := errors.Join(
+		j.advance(min(*j.closed, *j.other.closed)), j.records.expire(j.retention), j.other.records.expire(j.retention))
+	if err != nil {
 		return err
 	}
 	return j.out.advance(both)
 }
 
-// close emits the unmatched outer records with times in (j.closed, upTo].
+// close emits the unmatched outer records whose latest possible partner has a time in (j.closed, upTo].
 func (j *correctedSide[T, Other, Out]) close(upTo int64) error {
 	if !j.Outer {
 		return nil
 	}
-	return j.records.Scan(
-		store.PrefixEnd(store.TimeKey("", j.closed)),
-		store.PrefixEnd(store.TimeKey("", upTo)),
-		func(_, data string) (bool, error) {
-			v, err := j.Codec.Decode(data)
-			if err != nil {
-				return false, err
-			}
-			prefix, _, _ := j.group(&v)
-			return true, j.emitIfUnmatched(prefix, &v, false)
-		},
-	)
+	return j.records.closing(*j.closed, upTo, func(data string) error {
+		v, err := j.Codec.Decode(data)
+		if err != nil {
+			return err
+		}
+		at, _ := j.keyTimeOf(&v)
+		return j.emitIfUnmatched(at, &v, false)
+	})
 }
