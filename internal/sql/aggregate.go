@@ -137,7 +137,7 @@ func (a *aggregate) start(r *run, out sink) {
 	if !a.updating {
 		spec.Closes = a.closing.compile(r, a.from)
 		spec.Correction = a.correction
-		r.env.OnLate = r.lateRows("aggregate", a.from, a.state, a.calls)
+		r.env.OnLate = r.lateRows("aggregate", stepInput{a, 0}, a.state, a.calls)
 	}
 	if len(a.keys) == 0 { // without GROUP BY, an empty input has one result row too
 		spec.Empty = func() value.Row { return f.result(spec.New(nil)) }

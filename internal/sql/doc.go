@@ -31,7 +31,7 @@
 //	indexes      lookup*.go
 //	cache        cache*.go
 //	keys         key*.go, round.go, ties.go
-//	late rows    correct.go, late.go
+//	late rows    correct.go, late*.go
 //	analytic     correlate*.go, intersect.go, over*.go, aging.go
 //	expressions  eval*.go, function*.go, problem*.go, guard*.go
 //	in a client  run*.go, input.go, watermark*.go, source.go, pool.go

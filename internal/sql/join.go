@@ -47,6 +47,10 @@ type join struct {
 	lags         [2]int64   // the results of bound for the times; added to each side's watermark
 	from         [2][]*column
 	leftOwners   map[int]bool // the IDs of the nodes of the left side, once side has needed them
+
+	// correctsByTime marks an interval join or a temporal join with corrections. Their state has its own format, so the
+	// field makes a runner without that format reject the plan.
+	correctsByTime bool
 }
 
 // on returns a test for expressions that use only the columns of one side.
@@ -413,7 +417,7 @@ func (j *join) describeSide(r *run, side int, classes []uint16) engine.JoinSide[
 		Codec:    value.RowCodec{Width: len(j.from[side])},
 		Outer:    j.preserved[side],
 		Retracts: j.retracts[side],
-		Late:     r.lateRows("join", j.from[side], nil, nil),
+		Late:     r.lateRows("join", stepInput{j, side}, nil, nil),
 		Key: func(dst []byte, row value.Row) ([]byte, int64, bool) {
 			for i, key := range keys {
 				v := key(row)
@@ -462,6 +466,7 @@ func (j *join) stored() (string, fields) {
 		"correction": &j.correction,
 		"updating":   &j.updating,
 		"untyped":    &j.untyped,
+		"by_time":    &j.correctsByTime,
 	}
 	for side, name := range [2]string{"left", "right"} {
 		maps.Copy(f, fields{

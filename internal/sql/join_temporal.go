@@ -1,6 +1,7 @@
 package sql
 
 import (
+	"cmp"
 	"slices"
 
 	"ottla.dev/ottla/internal/data/sqlstate"
@@ -169,7 +170,12 @@ func (j *temporalJoin) describe(q *Query) (string, []node) {
 	if conds := slices.Concat(j.equalities, j.conds); len(conds) > 0 {
 		text += " on " + q.text(" AND ", conds)
 	}
-	return text + q.state("all versions", "versions for "+interval(versionsKept), !j.unbounded), j.inputs[:]
+	held := "versions"
+	if j.correctsByTime {
+		held += " and left rows"
+	}
+	expiring := held + " for " + interval(cmp.Or(j.correction.Keep, versionsKept))
+	return text + describeCorrection(j.correction) + q.state("all "+held, expiring, !j.unbounded), j.inputs[:]
 }
 
 func (j *temporalJoin) start(r *run, out sink) {
@@ -179,6 +185,8 @@ func (j *temporalJoin) start(r *run, out sink) {
 		Left:    j.versionedSide(r, left, classes[left]),
 		Right:   j.versionedSide(r, right, classes[right]),
 		Deleted: r.compiler(j.from[right]).condition(j.deleted),
+
+		Correction: j.correction,
 	}
 	spec.Combine, _ = j.combiner(r)
 	if r.Follow && !j.unbounded {
@@ -194,6 +202,7 @@ func (j *temporalJoin) versionedSide(r *run, side int, classes []uint16) engine.
 	untimed := j.join
 	untimed.times = [2]*expr{}
 	described := untimed.describeSide(r, side, classes)
+	described.Late = r.lateRows("join", stepInput{j, side}, nil, nil)
 	keyOf := described.Key
 	timeOf := r.compiler(j.from[side]).compile(j.times[side])
 	described.Key = func(dst []byte, row value.Row) ([]byte, int64, bool) {

@@ -71,7 +71,7 @@ func TestQuietTableDoesNotHoldBackATemporalJoin(t *testing.T) {
 	for range 3 {
 		must(t, d.AdvanceWallClock(idle))
 	}
-	if got := show(read(d, "w")); got != `={"id":2,"v":10}` {
+	if got := show(read(d, "w")); got != `{"_1":2,"_2":0}={"id":2,"v":10}` {
 		t.Errorf("got %s", got)
 	}
 }
@@ -144,9 +144,15 @@ func TestTemporalJoinWithAView(t *testing.T) {
 
 // A replaced version serves rows that are out of order for a day, and then expires. The current one stays.
 func TestOldVersionsExpire(t *testing.T) {
+	checkOldVersionsExpire(t, "")
+	checkOldVersionsExpire(t, "WITH (corrections = 0)")
+}
+
+func checkOldVersionsExpire(t *testing.T, options string) {
+	t.Helper()
 	const hour = 3_600_000
 	v, err := planView(t, topics{"b": nil, "sales": nil}, keyedTables(t, "b"),
-		"CREATE MATERIALIZED VIEW w AS "+salesAtTheirPrices)
+		"CREATE MATERIALIZED VIEW w "+options+" AS "+salesAtTheirPrices)
 	must(t, err)
 	d := v.start(t, driver.Config{Idle: 10_000})
 	now := int(wallClock.Unix())
@@ -168,7 +174,11 @@ func TestOldVersionsExpire(t *testing.T) {
 		}
 		write(t, d, "sales", keyedRow(2, `"k":1`, now-step.age))
 		must(t, d.Commit())
-		if got := show(read(d, "w")); got != step.want || d.Counts().Late != step.late {
+		written := read(d, "w")
+		for _, r := range written {
+			r.Key = nil // only the view with corrections has keys
+		}
+		if got := show(written); got != step.want || d.Counts().Late != step.late {
 			t.Errorf("got %s and %+v, want %+v", got, d.Counts(), step)
 		}
 	}

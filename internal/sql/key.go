@@ -96,7 +96,9 @@ func chooseKey(root node, declared []*column, outputs []output) (keys []*expr, o
 	if ordered && len(key) == len(own) && len(intersection(key, ownColumns)) == len(key) {
 		return own, true, true
 	}
-	return each(key, func(c *column) *expr { return ref(c, syntax.Span{}) }), false, true
+	// A declared key may have duplicates, which only a keyOwner notices.
+	ordered = declared == nil && changesInOneTask(root)
+	return each(key, func(c *column) *expr { return ref(c, syntax.Span{}) }), ordered, true
 }
 
 // splitsUpdates reports whether a step may separate the retraction of a row from its replacement.

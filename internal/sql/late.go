@@ -3,6 +3,7 @@ package sql
 import (
 	"fmt"
 	"slices"
+	"sync"
 
 	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine/topology"
@@ -19,16 +20,17 @@ import (
 // LateTopic returns the topic with the dropped late rows of the persistent query that has an application ID.
 func LateTopic(application string) string { return topology.LateTopic(application) }
 
-// lateRows returns the function that writes the late rows of a step to the query's late topic, for
-// engine.Env.OnLate. It is nil outside a runner.
+// lateRows returns the function that notes the drop of a late row at the input of a step, and writes the row to the
+// query's late topic. It is for engine.Env.OnLate, and is nil outside a runner.
 //
 // If state is not nil, that column has the encoded partial aggregates of the calls, and their results are written in
 // its place. A row that is late for its own partition is aggregated alone, so the results show its own values.
-func (r *run) lateRows(step string, layout []*column, state *column, calls []*expr) func(any, int64) error {
+func (r *run) lateRows(step string, in stepInput, state *column, calls []*expr) func(any, int64) error {
 	// Without an event time no row is late, and the query has no late topic.
 	if r.task == nil || !r.task.plan.timed() {
 		return nil
 	}
+	layout := in.layout()
 	var columns []Column
 	for i, c := range layout {
 		if c != state {
@@ -44,9 +46,11 @@ func (r *run) lateRows(step string, layout []*column, state *column, calls []*ex
 		}
 	}
 	encoder := newEncoder(columns)
+	dropOf := sync.OnceValue(func() func(value.Row, int64) Drop { return r.task.dropOf(in) })
 
 	return func(v any, watermark int64) error {
 		row, _ := v.(value.Row)
+		r.task.drops = r.task.drops.With(dropOf()(row, watermark))
 		if partials != nil {
 			acc := accumulator{slots: make([]slot, len(calls))}
 			if data := row[at].S; data != "" { // an empty state only marks a time; see combine
@@ -67,9 +71,9 @@ func (w *window) lateRows(r *run) func(any, int64) error {
 		switch n := n.(type) {
 		case *exchange, *project:
 		case *combine:
-			return r.lateRows("window", w.from, n.columns[len(n.keys)], n.calls)
+			return r.lateRows("window", stepInput{w, 0}, n.columns[len(n.keys)], n.calls)
 		default:
-			return r.lateRows("window", w.from, nil, nil)
+			return r.lateRows("window", stepInput{w, 0}, nil, nil)
 		}
 	}
 }

@@ -234,6 +234,8 @@ var correctedQueries = []string{
 	`SELECT e FROM ` + sums + ` a EXCEPT ALL SELECT e FROM ` + sums + ` b WHERE s > 15`,
 	`SELECT s FROM ` + sums + ` a INTERSECT SELECT s + 1 FROM ` + sums + ` b`,
 	`SELECT k, e FROM ` + sums + ` a WHERE EXISTS (SELECT 1 FROM ` + sums + ` b WHERE b.e = a.e AND b.s > a.s)`,
+	`SELECT a.x, b.x FROM t a JOIN t b ON a.k = b.k AND b.ms BETWEEN a.ms AND a.ms + 900`,
+	`SELECT a.x, b.x FROM t a FULL JOIN t b ON a.x = b.x + 1 AND b.ms BETWEEN a.ms - 3000 AND a.ms + 900`,
 }
 
 // disordered returns records of which many are up to 30 seconds behind, in the order of their arrival.

@@ -39,6 +39,7 @@ func correctedFaults() []correctedFault {
 			},
 			"it reads NULL where the change events of a table lack a value",
 		},
+		{(*Plan).missesLateMatches, "it has a join by time that late rows do not correct"},
 	}
 }
 

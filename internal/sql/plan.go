@@ -32,13 +32,18 @@ const oldestPlanVersion = 1
 // node, and to find its inputs and its store. The names are part of the stored format.
 type fields map[string]any
 
-// newNode returns an empty node of a kind that a stored plan may have, or nil.
-func newNode(kind string) node {
-	for _, n := range []node{
+// storedNodes returns an empty node of each kind that a stored plan may have.
+func storedNodes() []node {
+	return []node{
 		new(scan), new(filter), new(project), new(unnest), new(union), new(window), new(combine), new(aggregate),
 		new(sort), new(join), new(latest), new(occurrence), new(exchange), new(keyOwner), new(temporalJoin),
 		new(over), new(repeat), new(aging),
-	} {
+	}
+}
+
+// newNode returns the element of storedNodes with a kind, or nil.
+func newNode(kind string) node {
+	for _, n := range storedNodes() {
 		if k, _ := n.stored(); k == kind {
 			return n
 		}

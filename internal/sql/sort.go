@@ -145,7 +145,7 @@ func (s *sort) operator(r *run, out sink) sink {
 	if s.updating {
 		return engine.Top(r.stateOf(&s.base), spec, s.retracts, out)
 	}
-	r.env.OnLate = r.lateRows("rank", s.from, nil, nil)
+	r.env.OnLate = r.lateRows("rank", stepInput{s, 0}, nil, nil)
 	// Keep is the time for which a late row can still change the ranks of a closed window.
 	if s.correction.Keep > 0 {
 		closes := s.closing.compile(r, s.from)

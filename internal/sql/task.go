@@ -39,6 +39,7 @@ type task struct {
 	onGap         func(task any, gap error) // gets the reason why the results are incomplete, or nil
 	gap           string                    // the text of what was last passed to onGap
 	onLoss        func(cause string)        // is told when a topic has lost records that the task has read
+	onDrops       func(Drops)               // gets the task's drops; may be nil
 	late          bool                      // a row has been late since the task was opened
 
 	// duplicateKeyError describes a key of the view that several rows have. It may be nil.
@@ -59,8 +60,9 @@ func openTask(p *Plan, s *stage, ctx topology.Context, o TaskOptions) (_ topolog
 	t := &task{ctx: ctx, plan: p, stage: s, readers: make([]*exchangeReader, len(s.inputs))}
 	t.onGap = o.Gap
 	t.onLoss = o.Loss
+	t.onDrops = o.Dropped
 	// Restore the failures that were saved with the last commit, so that a restart does not hide them.
-	t.taskGaps = decodeTaskGaps(ctx.Saved())
+	t.taskGaps = decodeTaskGaps(ctx.Saved(), p.output.Columns)
 	if t.loss != "" {
 		t.Lost(t.loss)
 	}
@@ -100,6 +102,7 @@ func openTask(p *Plan, s *stage, ctx topology.Context, o TaskOptions) (_ topolog
 		return nil, err
 	}
 	t.reportGap(t.firstGap())
+	t.reportDrops()
 	return t, nil
 }
 
@@ -272,7 +275,7 @@ func (t *task) Flush() (err error) {
 	if err := cmp.Or(env.Flush(), t.failure()); err != nil { // rows that were computed since that error may be wrong
 		return err
 	}
-	err = t.ctx.Save(t.encode())
+	err = t.ctx.Save(t.encode(t.plan.output.Columns))
 	// The task's share of the runner's memory may have changed.
 	env.Budget.SetLimit(2 * t.ctx.CacheBytes())
 
@@ -282,6 +285,7 @@ func (t *task) Flush() (err error) {
 	if env.Late > 0 {
 		t.ctx.Late(env.Late)
 		env.Late = 0
+		t.reportDrops()
 		if !t.late {
 			t.late = true
 			t.run.Warn("rows were late, and may be missing from the result; " +
@@ -340,6 +344,12 @@ func (t *task) reportGap(gap error) {
 	if cause != t.gap && t.onGap != nil {
 		t.gap = cause
 		t.onGap(t, gap)
+	}
+}
+
+func (t *task) reportDrops() {
+	if len(t.drops) > 0 && t.onDrops != nil {
+		t.onDrops(t.drops)
 	}
 }
 

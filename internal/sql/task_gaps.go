@@ -3,6 +3,7 @@ package sql
 import (
 	"encoding/binary"
 	"fmt"
+	"strings"
 
 	"ottla.dev/ottla/internal/sql/syntax"
 	"ottla.dev/ottla/internal/text/errcode"
@@ -20,7 +21,13 @@ type taskGaps struct {
 	// loss describes records that the task has read, and that their topic has lost since. Unlike the counts above, it
 	// is never cleared.
 	loss string
+	// drops describes the rows that were too late. It is never cleared either; readers know what has been accepted.
+	drops Drops
 }
+
+// dropsMark separates the last error from the drops in the saved form. Release 1.1.0 would take anything at the end of
+// that form for a loss of records, but ignores the last error while no row has an error.
+const dropsMark = "\x00"
 
 // failingRows are the errors that the current rows of a task or a live query have raised.
 type failingRows struct {
@@ -56,30 +63,44 @@ func savedText(text string) string {
 // encode returns the saved form, which is never empty. So each task commits at least once, even without input. That
 // commit shows the runner, the server that runs the view, that the task has written its initial results, such as a
 // count(*) of 0.
-func (g *taskGaps) encode() []byte {
+func (g *taskGaps) encode(columns []TableColumn) []byte {
 	data := binary.AppendVarint(nil, g.omitted)
-	if g.failing.errors == 0 && g.loss == "" {
+	if g.failing.errors == 0 && g.loss == "" && len(g.drops) == 0 {
 		return data
 	}
+	last := strings.ReplaceAll(g.failing.last, dropsMark, "")
+	if len(g.drops) > 0 {
+		last += dropsMark + string(g.drops.encode(columns))
+	}
 	data = binary.AppendVarint(data, g.failing.errors)
-	data = binary.AppendVarint(data, int64(len(g.failing.last)))
-	return append(append(data, g.failing.last...), g.loss...)
+	data = binary.AppendVarint(data, int64(len(last)))
+	return append(append(data, last...), g.loss...)
 }
 
 // decodeTaskGaps reads the result of encode. Fields that are missing at the end of data are zero.
-func decodeTaskGaps(data []byte) (g taskGaps) {
-	next := func() int64 {
-		v, n := binary.Varint(data)
-		data = data[max(n, 0):]
-		return v
-	}
-	g.omitted = next()
-	g.failing.errors = next()
-	length := next()
+func decodeTaskGaps(data varints, columns []TableColumn) (g taskGaps) {
+	g.omitted = data.next()
+	g.failing.errors = data.next()
+	length := data.next()
 	length = min(max(length, 0), int64(len(data)))
-	g.failing.last = string(data[:length])
+	last, drops, _ := strings.Cut(string(data[:length]), dropsMark)
+	g.failing.last = last
+	g.drops = decodeDrops(varints(drops), columns)
 	g.loss = string(data[length:])
 	return g
+}
+
+// varints is saved data that starts with zigzag varints.
+type varints []byte
+
+// next removes the first number. If there is none, it removes the rest, and returns 0.
+func (data *varints) next() int64 {
+	v, n := binary.Varint(*data)
+	if n <= 0 {
+		n = len(*data)
+	}
+	*data = (*data)[n:]
+	return v
 }
 
 // omit counts a row that is too large to be written. The row's retraction is just as large, and undoes the count.

@@ -26,6 +26,9 @@ type TaskOptions struct {
 	// Loss gets the description of records that a task has read and their topic has lost, also whenever the task is
 	// opened again. Tasks call it concurrently. It may be nil.
 	Loss func(cause string)
+	// Dropped gets all drops of a task before each commit that adds to them, and whenever the task is opened again. Tasks
+	// call it concurrently. It may be nil.
+	Dropped func(Drops)
 }
 
 // stage is a sub-topology: the steps between topics.

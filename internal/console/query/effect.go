@@ -42,6 +42,10 @@ func effectOf(s syntax.Statement, live bool) effect {
 			title: "Take over",
 			text:  "The view or query then reads and writes with your rights.",
 		},
+		syntax.AcceptLoss: {
+			title: "Accept the loss of",
+			text:  "Queries then read the result without the late rows that it has dropped so far.",
+		},
 		syntax.Refresh: {
 			title: "Refresh the view",
 			text:  "This waits until the view is up to date. An outdated view is rebuilt, with a new topic.",

@@ -153,13 +153,14 @@ func watermark(q session.Query) ui.Node {
 	return "None"
 }
 
-// lateRows says where the rows are that a query has dropped, if there are any.
+// lateRows says where the rows are that a query has dropped, unless their loss has been accepted.
 func lateRows(q session.Query) ui.Node {
-	return ui.If(q.Late > 0, ui.Notice(ui.Warn,
+	return ui.If(q.LacksLateRows(), ui.Notice(ui.Warn,
 		ui.Count(q.Late, "row has", "rows have")+" arrived too late for the result.",
 		ui.E("p",
 			ui.Link(ui.Path("topics", q.LateTopic()), "Show the late rows"),
 			". To include such rows, create the query again with a longer grace or with corrections.",
+			" To go on without them, run ", ui.E("code", q.LateLoss().AcceptStatement()), ".",
 		),
 	))
 }

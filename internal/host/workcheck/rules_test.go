@@ -10,6 +10,7 @@ import (
 	"ottla.dev/ottla/internal/client/connectstatus"
 	"ottla.dev/ottla/internal/iceberg"
 	"ottla.dev/ottla/internal/kafka/condition"
+	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/sql/session"
 	"ottla.dev/ottla/internal/text/errcode"
@@ -293,6 +294,10 @@ func TestQueriesAreJudged(t *testing.T) {
 		{
 			catalog.Progress{State: catalog.Running, Late: 2},
 			`degraded 2 rows came too late.*SELECT \* FROM "_ottla_sql-hourly-b-ottla-late".*`,
+		},
+		{
+			catalog.Progress{State: catalog.Running, Late: 1, Drops: sql.Drops{{At: 1}}},
+			`degraded 1 row came too late.*ALTER MATERIALIZED VIEW hourly ACCEPT LOSS.*`,
 		},
 		{catalog.Progress{State: catalog.Running, DataLoss: "orders-0 was truncated"}, "degraded .*orders-0 was.*"},
 	} {

@@ -70,11 +70,15 @@ func judgeResult(f assessment, q session.Query) assessment {
 	case q.LapsedTopic != "":
 		cause := "its input, the topic " + q.LapsedTopic + ", is not updated, because " + q.Lapse.Cause
 		return f.degradedAfter(crashGrace, cause, q.Lapse.Remedy)
-	case q.Late > 0:
+	case q.LacksLateRows():
 		cause := human.Count(q.Late, "row came", "rows came") + " too late, and may be missing from its result"
 		fix := fmt.Sprintf(`see those of the last week with: ottla sql 'SELECT * FROM "%s"'; `+
-			"to include such rows, create it again with a longer grace or corrections", q.LateTopic())
+			"to include such rows, create it again with a longer grace or corrections; to go on without them, run %s",
+			q.LateTopic(), q.LateLoss().AcceptStatement())
 		return f.with(condition.Degraded, cause, fix)
+	case q.InputLoss != nil:
+		return f.with(condition.Degraded, "its input may be wrong, because "+q.InputLoss.Cause(),
+			"to go on without them, run "+q.InputLoss.AcceptStatement())
 	}
 	return f
 }

@@ -76,6 +76,8 @@ type Entry struct {
 	Revision int64           `json:"revision,omitempty"` // see sql.Table.Revision
 	// Outdated is why a materialized view needs REFRESH, or "". Catalog.Entries sets it.
 	Outdated string `json:"-"`
+	// AcceptedLoss is the sql.Drop.At up to which a user has accepted the query's drops, or 0. Catalog.Entries sets it.
+	AcceptedLoss int64 `json:"-"`
 
 	KeepsName bool                        `json:"keeps_name,omitempty"` // see sql.Table.KeepsName
 	Rules     map[string]*sql.ForeignRule `json:"rules,omitempty"`      // see sql.Table.Rules
@@ -134,6 +136,8 @@ type Catalog struct {
 	removed map[string]bool        // the keys that have had a tombstone
 	dropped map[string][]byte      // topic IDs by name; see IsLeftOver
 	origins map[string]*sql.Origin // by topic
+
+	accepted map[string]int64 // Entry.AcceptedLoss by Entry.Key
 }
 
 // Apply applies a record. An invalid one removes its key, and is returned as an error.
@@ -150,8 +154,9 @@ func (c *Catalog) Apply(r *kgo.Record) error {
 		c.removed = map[string]bool{}
 		c.dropped = map[string][]byte{}
 		c.origins = map[string]*sql.Origin{}
+		c.accepted = map[string]int64{}
 	}
-	if c.applyDropped(r) || c.applyOrigin(r) {
+	if c.applyDropped(r) || c.applyOrigin(r) || c.applyAccepted(r) {
 		return nil
 	}
 	key := string(r.Key)
@@ -202,6 +207,7 @@ func (c *Catalog) Entries() []Entry {
 	defaults.yieldNames(all)
 	dependencies := DependenciesOf(all)
 	for i := range all {
+		all[i].AcceptedLoss = c.accepted[all[i].Key()]
 		if all[i].Kind == View {
 			all[i].Outdated = dependencies.outdated(&all[i])
 		}
@@ -224,4 +230,14 @@ func (c *Catalog) Tables() (tables []sql.Table) {
 		}
 	}
 	return tables
+}
+
+// InsertTargets returns the topics that persistent INSERTs write, in any order.
+func (c *Catalog) InsertTargets() (topics []string) {
+	for _, e := range c.byKey {
+		if e.Kind == Insert {
+			topics = append(topics, e.Table.Topic)
+		}
+	}
+	return topics
 }

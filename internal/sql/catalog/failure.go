@@ -22,6 +22,7 @@ type Failures struct {
 	byKey  map[string]failure
 	first  map[string]int64 // the offset of each runner's first report
 	filled map[string]bool
+	drops  map[string]sql.Drops
 }
 
 // failure is the last report of a query as failed.
@@ -38,6 +39,7 @@ func (f *Failures) Apply(r *kgo.Record) {
 		f.byKey = map[string]failure{}
 		f.first = map[string]int64{}
 		f.filled = map[string]bool{}
+		f.drops = map[string]sql.Drops{}
 	}
 	runner := string(r.Key)
 	if _, known := f.first[runner]; !known {
@@ -47,6 +49,7 @@ func (f *Failures) Apply(r *kgo.Record) {
 	_ = json.Unmarshal(r.Value, &report) // a runner that has stopped has no value
 	for key, p := range report.Queries {
 		f.filled[key] = f.filled[key] || p.IsFilled()
+		f.drops[key] = f.drops[key].With(p.Drops...)
 		last := f.byKey[key]
 		// A runner beside the one that has failed speaks only for its own tasks, until it has taken over the others.
 		isSuccessor := f.first[runner] > last.offset || r.Timestamp.Sub(last.at) >= 2*ReportInterval
@@ -65,6 +68,9 @@ func (f *Failures) Of(key string) error { return f.byKey[key].cause }
 
 // WasFilled reports whether any runner has reported the view with a key of the catalog as filled.
 func (f *Failures) WasFilled(key string) bool { return f.filled[key] }
+
+// DropsOf returns what any runner has reported as Progress.Drops for a key of the catalog.
+func (f *Failures) DropsOf(key string) sql.Drops { return f.drops[key] }
 
 // ReadFailures reads the last reports, however old they are.
 func ReadFailures(ctx context.Context, source sql.Source) (*Failures, error) {

@@ -56,6 +56,8 @@ type Progress struct {
 	Filled *bool `json:"filled,omitempty"`
 	// DataLoss describes the last truncation that has removed records which the query had read.
 	DataLoss string `json:"data_loss,omitempty"`
+	// Drops describes the rows that came too late, in all tasks that the runner has had or has found in earlier reports.
+	Drops sql.Drops `json:"drops,omitempty"`
 	// RunsAs is the verified owner and its address, if the query has their rights instead of the runner's.
 	RunsAs string `json:"runs_as,omitempty"`
 	// Counts has the shares of Late, Bad and Corrected by task. The last report of a runner that has crashed lists

@@ -203,7 +203,7 @@ func writeName(kind syntax.StatementKind) string {
 		return "DROP VIEW"
 	case syntax.RenameView:
 		return "ALTER VIEW"
-	case syntax.TakeOver:
+	case syntax.TakeOver, syntax.AcceptLoss:
 		return "ALTER MATERIALIZED VIEW"
 	case syntax.Truncate:
 		return "TRUNCATE TABLE"

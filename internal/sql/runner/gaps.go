@@ -61,3 +61,22 @@ func (g *gaps) failure(running bool, lag int64, now time.Time) error {
 	}
 	return g.last
 }
+
+// drops collects the drops of a query's tasks. A task that moves to another runner leaves its drops here, so that they
+// are still reported while that runner restores the task's state.
+type drops struct {
+	mu  sync.Mutex
+	all sql.Drops
+}
+
+func (d *drops) add(more sql.Drops) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.all = d.all.With(more...)
+}
+
+func (d *drops) get() sql.Drops {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.all
+}

@@ -68,6 +68,7 @@ type query struct {
 	caughtUp  bool                   // awaitFill has succeeded
 	filled    bool                   // see catalog.Progress.Filled
 	loss      atomic.Pointer[string] // see sql.TaskOptions.Loss
+	drops     drops
 
 	tables     atomic.Pointer[[]string]      // see watchTables
 	unanswered atomic.Pointer[decode.Lookup] // see registry
@@ -363,6 +364,10 @@ func (q *query) open(shared *runtime.Shared) (_ *runtime.App, _ *topology.Topolo
 		Warn:     func(text string) { q.log.Warn(text) },
 		Gap:      q.gaps.set,
 		Loss:     func(cause string) { q.loss.Store(&cause) },
+		Dropped: func(more sql.Drops) {
+			q.drops.add(more)
+			q.runner.requestReport()
+		},
 
 		StopsAtError: q.Kind == catalog.Insert,
 	})
@@ -467,6 +472,7 @@ func (q *query) addLastingState(p *catalog.Progress) {
 		p.DataLoss = cmp.Or(p.DataLoss, *saved)
 	}
 	p.FailForLoss(&q.Entry)
+	p.Drops = q.drops.get()
 
 	// The first query that finds the view filled must also find a failure that the records so far have caused.
 	q.filled = q.filled || (q.caughtUp && !q.gaps.isPending())

@@ -196,6 +196,7 @@ func (r *Runner) apply(ctx context.Context, c revision, running *sync.WaitGroup)
 	for _, key := range slices.Sorted(maps.Keys(wanted)) {
 		q := newQuery(ctx, r, wanted[key])
 		q.gaps.last = failures.Of(key)
+		q.drops.add(failures.DropsOf(key))
 		q.filled = !q.AwaitsFill || failures.WasFilled(key)
 		r.queries[key] = q
 		running.Go(func() { r.runQuery(ctx, q) })
@@ -219,6 +220,7 @@ func (r *Runner) runQuery(ctx context.Context, q *query) {
 			q.gaps.last = ended.gaps.last
 			ended.gaps.mu.Unlock()
 			q.filled = ended.isFilled()
+			q.drops.add(ended.drops.get())
 			r.queries[q.Key()] = q
 		}
 		r.mu.Unlock()
@@ -255,7 +257,9 @@ func (r *Runner) reportAll(ctx context.Context, id []byte) {
 			report.Queries[q.Key()], _ = q.progress()
 		}
 		same := maps.EqualFunc(report.Queries, last.Queries, func(a, b catalog.Progress) bool {
-			return a.State == b.State && (a.Lag == 0) == (b.Lag == 0) && a.IsFilled() == b.IsFilled()
+			// Readers must learn of a drop at once, but a series of drops must not cause a report for each commit.
+			return a.State == b.State && (a.Lag == 0) == (b.Lag == 0) && a.IsFilled() == b.IsFilled() &&
+				a.Drops.Last()-b.Drops.Last() < pollInterval.Milliseconds()
 		})
 		if applied < 0 || same && applied == last.Applied && !due() {
 			continue

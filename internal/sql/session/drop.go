@@ -110,7 +110,9 @@ func planDrop(s syntax.Statement, kind catalog.Kind, e catalog.Entry, d catalog.
 func (c *call) remove(ctx context.Context, e catalog.Entry) (err error) {
 	switch {
 	case e.IsQuery():
-		err = c.stop(ctx, e)
+		if err = c.stop(ctx, e); err == nil {
+			err = c.forgetAcceptedLoss(ctx, e)
+		}
 	case e.Kind == catalog.Table:
 		err = c.markLeftOver(ctx, e)
 	}

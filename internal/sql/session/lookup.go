@@ -20,10 +20,11 @@ const lookupShare = 4
 
 // definitions are the topics and tables that a user has found. They are never modified.
 type definitions struct {
-	topics  []string
-	tables  []sql.Table
-	catalog *fetch.Topic
-	watch   index.Watch
+	topics   []string
+	tables   []sql.Table
+	inserted []string // see call.inserted
+	catalog  *fetch.Topic
+	watch    index.Watch
 	// incomplete definitions are not kept, so that each statement warns of the loss.
 	incomplete bool
 }
@@ -52,6 +53,7 @@ func (c *call) keptTables(ctx context.Context, topics []string) ([]sql.Table, er
 		c.samples.clear() // a view may have been created again, with other types
 	}
 	d.topics = topics
+	c.inserted = d.inserted
 	if !d.incomplete {
 		c.known.Store(&d)
 	}
@@ -81,6 +83,7 @@ func (c *call) readDefinitions(ctx context.Context, d *definitions) error {
 		return err
 	}
 	d.tables = found.Tables()
+	d.inserted = found.InsertTargets()
 	d.incomplete = found.Gap != nil
 	d.watch = index.Watch{Topic: catalog.Topic, ID: d.catalog.Metadata().ID, End: found.Next}
 	return nil

@@ -23,6 +23,7 @@ type keptPlan struct {
 // planKnown is sql.Prepare with the definitions that the session has. It reuses the plan of the last run if it can.
 func (c *call) planKnown(ctx context.Context, statement syntax.Statement, source *knownSource) (*sql.Query, error) {
 	known := source.definitions
+	c.inserted = known.inserted
 	o := c.options
 	o.Source = source
 	o.Cache = nil // the source cannot update it, and the attempt would count as a scan

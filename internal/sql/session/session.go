@@ -79,6 +79,8 @@ type call struct {
 	reusable *keptPlan
 	// foundNoTables means that planning has looked for views and declared tables, and found none.
 	foundNoTables bool
+	// inserted has the topics that persistent INSERTs write, as of the catalog with which the call has planned.
+	inserted []string
 	// tablesAreHidden means that the user may not read them. It is valid once accessIsKnown.
 	tablesAreHidden, accessIsKnown bool
 	lossWarning                    sync.Once
@@ -212,6 +214,8 @@ func (c *call) run(ctx context.Context, statement syntax.Statement, open Opener)
 		result.Done, err = c.renameView(ctx, statement)
 	case syntax.TakeOver:
 		result.Done, err = c.takeOver(ctx, statement)
+	case syntax.AcceptLoss:
+		result.Done, err = c.acceptLoss(ctx, statement)
 	case syntax.Truncate:
 		result.Done, err = c.truncate(ctx, statement)
 	case syntax.Refresh:
@@ -313,6 +317,7 @@ func (c *call) visibleTables(ctx context.Context, topics []string) ([]sql.Table,
 	if err != nil {
 		return nil, err
 	}
+	c.inserted = found.InsertTargets()
 	return found.Tables(), nil
 }
 

@@ -27,13 +27,16 @@ const (
 // A Query is a persistent query, with the sum of what its runners report.
 type Query struct {
 	catalog.Entry
-	// Progress.State may also be StateDropping or StateNoRunner. Its counts mean nothing without runners.
+	// Progress.State may also be StateDropping or StateNoRunner. Its counts mean nothing without runners. Its
+	// Drops are those whose loss has not been accepted.
 	catalog.Progress
 	Runners int
 	// LapsedTopic is a topic that no longer follows its table, and that the query reads, perhaps through views. It is
 	// "" if there is none. Lapse has the reason.
 	LapsedTopic string
 	Lapse       connectstatus.Lapse
+	// InputLoss is a query with Drops whose result this query reads, perhaps through other queries. It may be nil.
+	InputLoss *LateLoss
 	// unattended means that no runner is running. The state is then StateNoRunner, unless the query had failed.
 	unattended bool
 	// incomplete means that the query is a view that has not been filled yet.
@@ -46,6 +49,8 @@ func (q Query) Shown() Query {
 	if q.State == catalog.Running && q.LapsedTopic != "" {
 		q.State = StateStale
 		q.SetError(errors.New(q.Lapse.Describe(q.LapsedTopic)))
+	} else if err := q.lateError(); err != nil && q.State == catalog.Running {
+		q.SetError(err)
 	}
 	return q
 }
@@ -121,12 +126,14 @@ func (c *call) recallFailures(ctx context.Context, all []Query) (err error) {
 	}
 	for i, q := range all {
 		all[i].incomplete = q.incomplete && !failures.WasFilled(q.Key())
+		all[i].Drops = failures.DropsOf(q.Key()).After(q.AcceptedLoss)
 		if cause := failures.Of(q.Key()); cause != nil && q.State == StateNoRunner {
 			all[i].State = catalog.Failed
 			all[i].SetError(cause)
 		}
 	}
 	passToReaders(all, catalog.Failed, "has failed")
+	noteLossesOfInputs(all)
 	return nil
 }
 
@@ -159,6 +166,7 @@ func SummarizeAll(entries []catalog.Entry, reports []catalog.Report) (all []Quer
 	}
 	passToReaders(all, catalog.Failed, "has failed")
 	passToReaders(all, catalog.Waiting, "is waiting")
+	noteLossesOfInputs(all)
 	return all
 }
 
@@ -230,6 +238,7 @@ func Summarize(e catalog.Entry, reports []catalog.Report) Query {
 		q.SetError(cmp.Or(q.Err(), p.Err()))
 		q.LastBad = cmp.Or(q.LastBad, p.LastBad)
 		q.DataLoss = cmp.Or(q.DataLoss, p.DataLoss)
+		q.Drops = q.Drops.With(p.Drops.After(e.AcceptedLoss)...)
 		switch {
 		case p.Tasks == 0 || !timed:
 		case p.Watermark == nil:

@@ -23,13 +23,17 @@ import (
 
 // inputs are the topics of a query that need a check.
 type inputs struct {
+	query    *sql.Query // may be nil
+	inserted []string   // written by an INSERT with --follow
+
 	views  []string
 	tables []string // declared with a key, so that change capture may be writing them
 	hidden []string // read as plain topics by a user who may not read the catalog
 }
 
 func (c *call) inputsOf(q *sql.Query) inputs {
-	in := inputs{views: q.Views(), tables: q.KeyedTables()}
+	in := inputs{query: q, views: q.Views(), tables: q.KeyedTables()}
+	in.inserted = slices.DeleteFunc(q.Inputs(), func(topic string) bool { return !slices.Contains(c.inserted, topic) })
 	if c.tablesAreHidden {
 		in.hidden = slices.DeleteFunc(q.Inputs(), func(topic string) bool { return slices.Contains(in.views, topic) })
 	}
@@ -102,10 +106,15 @@ func (c *call) findInputProblems(ctx context.Context, in inputs, since time.Time
 			found.warnf("cannot tell whether the capture of a table is suspended: %v", marks.err)
 		}
 	}
-	if len(in.views)+len(in.hidden) > 0 {
+	if len(in.views)+len(in.hidden)+len(in.inserted) > 0 {
 		states := c.observer().inputStates(ctx, since)
 		found.addHidden(in.hidden, states)
 		c.addViewProblems(ctx, in, states, &found)
+		for _, topic := range slices.Concat(in.possibleViews(), in.inserted) {
+			if fault := c.lateFault(ctx, in.query, topic, states.byName[topic]); fault != nil {
+				found.faults = append(found.faults, fault)
+			}
+		}
 	}
 	return found
 }

@@ -22,8 +22,9 @@ import (
 // on one topic alone could not tell otherwise that the topic is a table with a key, or a view that has failed.
 const StatesOperation = "sql.states"
 
-// InputState is what the catalog and the runners' reports show of a view, or of a table that has its topic's name. The
-// exported fields are for every user who may read the topic, so they have nothing of a definition or of an error.
+// InputState is what the catalog and the runners' reports show of a view, of a table that has its topic's name, or
+// of the target of an INSERT. The exported fields are for every user who may read the topic, so they have nothing of a
+// definition or of an error.
 type InputState struct {
 	ID      string       `json:"id"`
 	Kind    catalog.Kind `json:"kind"`
@@ -40,6 +41,11 @@ type InputState struct {
 	// Doubtful means that the view has sql.Table.Doubts.
 	Doubtful bool `json:"doubtful,omitempty"`
 
+	// Losses has the queries that write the topic and have drops. HasInputLoss means that one has a Query.InputLoss.
+	Losses       []LateLoss `json:"losses,omitempty"`
+	HasInputLoss bool       `json:"has_input_loss,omitempty"`
+
+	inputLoss   *LateLoss
 	lastError   string
 	lapsedTopic string
 }
@@ -114,6 +120,7 @@ func (c *call) statesInTopics(ctx context.Context) (map[string]InputState, error
 			}
 		}
 	}
+	addLateLosses(states, queries)
 	return states, err
 }
 

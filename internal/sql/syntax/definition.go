@@ -27,7 +27,7 @@ func (p *parser) definition(s *Statement) bool {
 	case p.accept("alter", "view"), p.accept("alter", "table"): // PostgreSQL renames a view with either
 		p.rename(s)
 	case p.accept("alter", "query"), p.accept("alter", "materialized", "view"):
-		p.takeOver(s)
+		p.alterQuery(s)
 	case p.accept("truncate"):
 		p.truncate(s)
 	case p.accept("refresh", "materialized", "view"):
@@ -90,13 +90,17 @@ func (p *parser) rename(s *Statement) {
 	s.NewName = p.unqualifiedTopic()
 }
 
-// takeOver accepts no other new owner than the session's user, because a query has the rights of its owner.
-func (p *parser) takeOver(s *Statement) {
-	s.Kind = TakeOver
+// alterQuery accepts no other new owner than the session's user, because a query has the rights of its owner.
+func (p *parser) alterQuery(s *Statement) {
 	s.Name = p.topic()
-	if !p.accept("owner", "to", "current_user") {
+	switch {
+	case p.accept("owner", "to", "current_user"):
+		s.Kind = TakeOver
+	case p.accept("accept", "loss"):
+		s.Kind = AcceptLoss
+	default:
 		p.failUnsupported(p.peek().Span,
-			"ALTER of a materialized view or query is not supported, except for OWNER TO CURRENT_USER")
+			"ALTER of a materialized view or query is not supported, except for OWNER TO CURRENT_USER and ACCEPT LOSS")
 	}
 }
 

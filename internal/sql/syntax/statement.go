@@ -26,6 +26,7 @@ const (
 	Truncate   // Name
 	Refresh    // Name
 	TakeOver   // Name, of a materialized view or a persistent query
+	AcceptLoss // as for TakeOver
 )
 
 // Lists reports whether a statement of this kind has rows without a query, and changes nothing.

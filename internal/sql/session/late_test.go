@@ -1,0 +1,83 @@
+package session_test
+
+import (
+	"strings"
+	"testing"
+
+	"ottla.dev/ottla/internal/sql"
+	"ottla.dev/ottla/internal/sql/index"
+	"ottla.dev/ottla/internal/test/wait"
+	"ottla.dev/ottla/ottlatest"
+)
+
+func TestReadsFailAfterADroppedRowUntilTheLossIsAccepted(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	cluster := ottlatest.NewCluster(t)
+	u := newUser(t, cluster.Bootstrap())
+	stop := startRunner(t, cluster)
+	u.createTopic("t", 1)
+	put := func(day string) { u.write("t", "k", `{"at":"2020-01-`+day+`T12:00:00Z"}`) }
+	put("10")
+	put("20")
+	u.create("CREATE MATERIALIZED VIEW days WITH (corrections = 0, idle = 0) AS "+
+		"SELECT window_start AS day, count(*) AS n FROM TUMBLE(t, at, INTERVAL '1 day') GROUP BY 1",
+		"CREATE MATERIALIZED VIEW total AS SELECT sum(n) AS n FROM days")
+	const all = "SELECT sum(n) FROM days"
+	const recent = all + " WHERE day > '2020-01-05'"
+	u.await("1", "SELECT n FROM total")
+
+	put("03")
+	u.await("error: the rows of days with day at 2020-01-03", all)
+	u.await("error: -ottla-late has the late rows. To go on without them, run ALTER MATERIALIZED VIEW days ACCEPT LOSS",
+		"SELECT n FROM total")
+	u.expect("1", recent)
+	if got := u.queryWith(t.Context(), sql.Options{AllowStale: true}, all); got != "1" {
+		t.Errorf("the stale result is %q", got)
+	}
+	awaitResult(t, u.Session, "SHOW QUERIES", "days view running", "days ACCEPT LOSS")
+
+	stop()
+	later := newUser(t, cluster.Bootstrap())
+	later.expect("error 55000", all)
+	later.expect("error 55000", "SELECT n FROM total")
+	later.expect("error 55000", "ALTER MATERIALIZED VIEW total ACCEPT LOSS")
+	startRunner(t, cluster)
+	put("21")
+	wait.Until(t, "the next day", func() bool { return later.query(recent) == "2" })
+	later.expect("error 55000", all)
+
+	later.create("ALTER MATERIALIZED VIEW days ACCEPT LOSS")
+	later.expect("2", all)
+	later.await("2", "SELECT n FROM total")
+	put("11")
+	later.await("error: with day at 2020-01-11", all)
+	if got := later.query(all + " WHERE day < '2020-01-11'"); strings.HasPrefix(got, "error") {
+		t.Errorf("the accepted loss still fails a query: %s", got)
+	}
+}
+
+func TestReadsOfTheTargetOfAnInsertFailAfterADroppedRow(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	cluster := ottlatest.NewCluster(t)
+	indexed, u := newUsers(t, cluster, index.Config{})
+	startRunner(t, cluster)
+	u.createTopic("t", 1)
+	u.createTopic("days", 1)
+	u.write("t", "k", `{"at":"2020-01-10T12:00:00Z"}`, "k", `{"at":"2020-01-20T12:00:00Z"}`)
+	const insert = "INSERT INTO days SELECT window_start AS day, count(*) AS n " +
+		"FROM TUMBLE(t, at, INTERVAL '1 day') GROUP BY 1"
+	if got := u.queryWith(t.Context(), sql.Options{Follow: true}, insert); strings.HasPrefix(got, "error") {
+		t.Fatal(got)
+	}
+	u.await("1", "SELECT sum(n) FROM days")
+	u.write("t", "k", `{"at":"2020-01-10T13:00:00Z"}`)
+	u.await("error: run ALTER QUERY insert_", "SELECT sum(n) FROM days")
+	indexed.await("error: the rows of days with day at 2020-01-10", "SELECT sum(n) FROM days")
+
+	queries, err := u.Queries(t.Context())
+	u.must(nil, err)
+	u.create(queries[0].LateLoss().AcceptStatement())
+	u.expect("1", "SELECT sum(n) FROM days")
+}
