@@ -151,10 +151,13 @@ func (in *input) process(f Fetch) error {
 // decode gives the next batches of records to the decoders, and returns the used decoders in the order of the records.
 // The last batch is decoded on this goroutine, so a small fetch starts no goroutine.
 func (in *input) decode(records []*kgo.Record) (used []*decoder, rest []*kgo.Record) {
+	// A batch of wide rows is shorter, so that its values stay in the processor's cache on their way through the operators.
+	const mostValues = 16 << 10
+	size := min(in.run.env.Batch, mostValues/max(len(in.layout), 1)+1)
 	var wg panics.Group
 	defer wg.Wait()
 	for i, d := range in.decoders {
-		batch := records[:min(len(records), in.run.env.Batch)]
+		batch := records[:min(len(records), size)]
 		if records = records[len(batch):]; len(records) == 0 || i == len(in.decoders)-1 {
 			d.decode(batch)
 			return in.decoders[:i+1], records

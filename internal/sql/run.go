@@ -308,6 +308,9 @@ func (r *run) process(f polled) error {
 	r.fetched = f.Time
 	err := f.from.process(f.Fetch)
 	r.accountFor(f.Fetch)
+	if f.Reuse != nil && f.Remaining > 0 {
+		f.Reuse(f.Records)
+	}
 	// The operators need no more rows from this input, as after a LIMIT. Other inputs may still be needed.
 	if errors.Is(err, engine.ErrSatisfied) {
 		f.from.finished = true

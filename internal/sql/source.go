@@ -95,6 +95,9 @@ type Fetch struct {
 	Remaining  int64     // offsets of the history that follow
 	Time       time.Time // before the records were requested
 	Warnings   []string
+	// Reuse, which may be nil, lets a later poll overwrite the structs of Records, but not their bytes. It may be called
+	// during a poll.
+	Reuse func([]*kgo.Record)
 }
 
 // PartitionState is what a poll found in a partition.

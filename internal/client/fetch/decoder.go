@@ -18,6 +18,7 @@ const recordMemory = 256
 // the client's kgo.MaxDecompressBatchBytes for one batch, and the decoder's budget for all.
 type Decoder struct {
 	decompressor kgo.Decompressor
+	pool         *RecordPool // may be nil
 	budget       int
 	fetched      int // bytes of the decoded batches, as they were received
 	memory       int // bytes of their records
@@ -57,6 +58,16 @@ func (d *Decoder) Decode(r *Result, yield func(Kind, []*kgo.Record)) {
 }
 
 func (d *Decoder) decode(c *Cursor, b Batch, from int64) ([]*kgo.Record, error) {
+	if d.pool != nil && !b.Legacy() {
+		// After an error, franz-go tries again, and so words it.
+		if body, err := d.decompressor.Decompress(b.Data.Body(), kgo.CompressionCodecType(b.Data.Codec())); err == nil {
+			if records, ok := d.pool.decode(c, b.Data, body, from); ok {
+				d.fetched += len(b.Data)
+				d.memory += len(body) + recordMemory*len(records)
+				return records, nil
+			}
+		}
+	}
 	opts := kgo.ProcessFetchPartitionOpts{
 		Topic:                c.Topic,
 		Partition:            c.Partition,

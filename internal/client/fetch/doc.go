@@ -32,6 +32,7 @@
 //
 // The two lower layers return record batches that point into the response. A [Decoder] turns them
 // into franz-go's records within a memory budget, and [Batch.Records] iterates over them in place.
+// A caller that is done with the records of each poll can give them back to a [RecordPool].
 //
 // # Lost records
 //

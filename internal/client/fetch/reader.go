@@ -51,6 +51,8 @@ type Config struct {
 	// Timeout limits a Metadata request, and how long ReadRange retries without progress. The default
 	// is 30 s.
 	Timeout time.Duration
+	// Pool, which may be nil, supplies the structs of the records.
+	Pool *RecordPool
 
 	keepsBatches bool // for ScanRange, which decodes them itself
 }

@@ -79,6 +79,7 @@ func (r *Reader) startCall(leader int32, partitions []*partition, opts Options, 
 		decoder:    r.topic.cluster.NewDecoder(budget),
 		records:    make([][]*kgo.Record, len(partitions)),
 	}
+	c.decoder.pool = r.cfg.Pool
 	r.calls = append(r.calls, c)
 	requests := make([]Request, len(partitions))
 	for i, p := range partitions {

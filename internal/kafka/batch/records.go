@@ -45,6 +45,17 @@ func (c *Codecs) records(b Batch, maxBytes int64, skim bool) iter.Seq2[Record, e
 	}
 }
 
+// RecordsIn is like Codecs.Records for a caller that has decompressed the body of the batch itself. The records point
+// into that body.
+func (b Batch) RecordsIn(body []byte) iter.Seq2[Record, error] {
+	return func(yield func(Record, error) bool) {
+		it := iteration{b: b, yield: yield}
+		if err := it.plain(body); err != nil {
+			yield(Record{}, err)
+		}
+	}
+}
+
 // iteration is the state of one call to Records.
 type iteration struct {
 	b       Batch

@@ -44,7 +44,8 @@ type reader struct {
 	total             atomic.Int64
 
 	partitions map[int32]*partition
-	warnings   []string // for the next poll
+	warnings   []string          // for the next poll
+	pool       *fetch.RecordPool // nil for a live query, which would keep it for days
 }
 
 type partition struct {
@@ -75,7 +76,10 @@ func (r *reader) start(topic *fetch.Topic) {
 	cfg := fetch.Config{Select: r.selectRange, MaxWait: maxWait, Timeout: r.timeout}
 	if r.Follow {
 		cfg.MetadataAge = metadataAge
+	} else {
+		cfg.Pool = new(fetch.RecordPool)
 	}
+	r.pool = cfg.Pool
 	r.topic = topic
 	r.fetcher = fetch.NewReader(topic, cfg)
 }
@@ -156,6 +160,9 @@ func (r *reader) Poll(ctx context.Context) (sql.Fetch, error) {
 	if len(updates) == 0 && r.Follow {
 		// None of the selected partitions exists yet, so the fetcher has not waited.
 		_ = retry.Sleep(ctx, maxWait)
+	}
+	if r.pool != nil {
+		f.Reuse = r.pool.Put
 	}
 	f.Warnings = r.warnings
 	r.warnings = nil
