@@ -354,6 +354,9 @@ func allowsSubqueries(clause string) bool {
 func (b *binder) analytic(s scope, e *syntax.Expr) *expr {
 	switch {
 	case e.Query != nil:
+		if local := b.localSubquery(s, e); local != nil {
+			return local
+		}
 		return b.subquery(s, e)
 	case e.Kind == syntax.Call:
 		return cmp.Or(b.movingTime(e), b.groupingCall(s, e), b.windowFunction(s, e))

@@ -77,6 +77,8 @@ func (c compiler) compile(e *expr) eval {
 		return c.onlyValue(e)
 	case opNative:
 		return c.native(e)
+	case opLocal:
+		return c.localSubquery(e)
 	case opExactKey:
 		return c.exactKey(e)
 	case "case":

@@ -52,7 +52,8 @@ type expr struct {
 	literal bool // see isLiteral
 	param   int  // the number of the parameter that has become this constant, or 0
 
-	native native // of opNative
+	native native      // of opNative
+	local  *localQuery // of opLocal
 
 	// implicit marks a conversion that the planner has added for a value without a type. If it fails, the query
 	// normally warns, whereas a cast in the query's text raises an error.
@@ -174,6 +175,10 @@ func (e *expr) substitute(columns []*column, with []*expr) *expr {
 
 // equal reports whether two expressions always have the same value.
 func (e *expr) equal(other *expr) bool {
+	// A projection compares each of its expressions with all others, and most differ in their first argument.
+	if len(e.args) > 0 && len(other.args) > 0 && e.args[0].col != other.args[0].col {
+		return false
+	}
 	return e.matches(other, func(a, b *column) bool { return a == b })
 }
 

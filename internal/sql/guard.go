@@ -25,6 +25,8 @@ func (e *expr) needsGuard() bool {
 			divisor := e.args[1]
 			sign, _ := value.Compare(divisor.val, value.Int(0))
 			return divisor.op != opConst || sign == 0
+		case opLocal: // whatever is inside, it is also too costly to run for rows that a join drops
+			return true
 		case opCast, function.ZonedCast:
 			from := e.args[0].typ.Kind
 			// An implicit cast only warns when it fails. The Kind value.Null is JSON or an untyped field, which may

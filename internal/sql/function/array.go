@@ -117,10 +117,10 @@ func (b *arrayBuilder) add(v value.Value) bool {
 	return len(b.text) <= MaxText
 }
 
-func (b *arrayBuilder) array() (value.Value, error) { return container("[" + string(b.text) + "]") }
+func (b *arrayBuilder) array() (value.Value, error) { return Container("[" + string(b.text) + "]") }
 
-// container returns an array or object, unless it is too long or too deep.
-func container(text string) (value.Value, error) {
+// Container returns an array or object, unless it is too long or too deep.
+func Container(text string) (value.Value, error) {
 	if len(text) > MaxText {
 		return value.Value{}, ErrTooLarge
 	}
@@ -241,7 +241,7 @@ func arrayReplace(a []value.Value) (value.Value, error) {
 	if a[0].IsNull() {
 		return a[0], nil
 	}
-	return container(string(appendReplaced(nil, a[0], a[1], a[2])))
+	return Container(string(appendReplaced(nil, a[0], a[1], a[2])))
 }
 
 // appendReplaced writes all dimensions to one buffer, so that MaxText limits their sum.

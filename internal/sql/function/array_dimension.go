@@ -196,5 +196,5 @@ func fillArray(a []value.Value) (value.Value, error) {
 	if isEmpty {
 		return makeArray(nil)
 	}
-	return container(text)
+	return Container(text)
 }

@@ -257,7 +257,7 @@ func parseSpacedElements(a []value.Value) (value.Value, error) {
 	if err != nil {
 		return documents, err
 	}
-	return container(documents.S)
+	return Container(documents.S)
 }
 
 // parseElements is parseSpacedElements, except that an object or array loses the spaces around it.

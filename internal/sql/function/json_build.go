@@ -112,7 +112,7 @@ func (l layout) arrayOfRows(rows rowSource) (value.Value, error) {
 			return value.Value{}, ErrTooLarge
 		}
 	}
-	return container(string(append(text, ']')))
+	return Container(string(append(text, ']')))
 }
 
 func (l layout) objectOfRows(pairs rowSource) (value.Value, error) {
@@ -144,7 +144,7 @@ func (l layout) objectOfRows(pairs rowSource) (value.Value, error) {
 		}
 		text = append(text, m...)
 	}
-	return container(string(text) + l.margin + "}")
+	return Container(string(text) + l.margin + "}")
 }
 
 func (l layout) objectOfPairs(a []value.Value) (value.Value, error) {

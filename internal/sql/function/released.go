@@ -196,7 +196,7 @@ func (b *objectBuilder) object() (value.Value, error) {
 	if b.err != nil {
 		return value.Value{}, b.err
 	}
-	return container("{" + string(bytes.Join(b.members, []byte{','})) + "}")
+	return Container("{" + string(bytes.Join(b.members, []byte{','})) + "}")
 }
 
 func mergeObjects(a []value.Value) (value.Value, error) {
