@@ -87,6 +87,9 @@ func (c compiler) callWith(e *expr, args []eval, last *lastCall) eval {
 		if remembers && last.repeats(values...) {
 			return c.problems.limitBuilt(e, last.result)
 		}
+		if scalar.IsCheap(text) {
+			return compute()
+		}
 		if cost := scalar.Cost(values); max(cost.Bytes, cost.Steps) > smallCost {
 			return c.problems.callCostly(e, cost, compute)
 		}

@@ -14,6 +14,7 @@ import (
 	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine"
+	"ottla.dev/ottla/internal/text/rawjson"
 )
 
 // This file reads the records of a declared table with a primary key. A record may be a plain row such as
@@ -75,6 +76,8 @@ type tableDecoder struct {
 	payloads *decode.Decoder
 	columns  []typedColumn
 	byName   map[string]int // indexes of columns
+	byFolded map[string]int // the same for those that ignore case, by rawjson.AppendFolded of their names
+	folded   []byte         // a buffer for such a name
 	keys     []int          // indexes of columns
 	seen     []bool         // for each column, whether a record had it
 	schema   *decode.Schema // of the last row
@@ -96,6 +99,12 @@ type tableDecoder struct {
 
 func newTableDecoder(f *rowFormat, topic string, payloads *decode.Decoder) *tableDecoder {
 	t := &tableDecoder{rowFormat: f, topic: topic, payloads: payloads, byName: map[string]int{}}
+	t.byFolded = map[string]int{}
+	for i, c := range slices.Backward(f.Columns) { // so that the first one wins
+		if !c.Quoted {
+			t.byFolded[string(rawjson.AppendFolded(nil, c.Name))] = i
+		}
+	}
 	for _, c := range f.Columns {
 		if slices.Contains(f.PrimaryKey, c.Name) {
 			t.keys = append(t.keys, len(t.columns))
@@ -272,8 +281,11 @@ func (t *tableDecoder) columnNamed(name string) (index int, exact bool) {
 	if i, found := t.byName[name]; found {
 		return i, true
 	}
-	matches := func(c typedColumn) bool { return !c.Quoted && strings.EqualFold(c.Name, name) }
-	return slices.IndexFunc(t.columns, matches), false
+	t.folded = rawjson.AppendFolded(t.folded[:0], name)
+	if i, found := t.byFolded[string(t.folded)]; found {
+		return i, false
+	}
+	return -1, false
 }
 
 // convert converts a cell, which is not NULL, to the type of its column.

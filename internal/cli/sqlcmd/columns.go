@@ -22,13 +22,21 @@ type columns struct {
 	all      []heading        // in the order of their appearance
 	indexes  []int            // in all, of each selected column that is not *
 	fields   []map[string]int // in all, of the fields of each *
+	previous [][]placedField  // for each *, the fields of the last record in their order
 	taken    map[string]bool
 	stars    int
 }
 
 type heading struct {
 	name     string
-	selected int // its place in the select list
+	selected int    // its place in the select list
+	label    string // the name as JSON, and a colon; "" for a field of *
+}
+
+// placedField is a field of *, and its index in columns.all.
+type placedField struct {
+	name  string
+	index int
 }
 
 func newColumns(selected []sql.Column) *columns {
@@ -36,6 +44,7 @@ func newColumns(selected []sql.Column) *columns {
 		selected: selected,
 		indexes:  make([]int, len(selected)),
 		fields:   make([]map[string]int, len(selected)),
+		previous: make([][]placedField, len(selected)),
 		taken:    map[string]bool{},
 	}
 	for _, s := range selected { // so that a suffix does not take the name of a later column
@@ -49,10 +58,13 @@ func newColumns(selected []sql.Column) *columns {
 			c.stars = c.stars + 1
 		case slices.IndexFunc(selected, sameName) == i:
 			c.indexes[i] = len(c.all)
-			c.all = append(c.all, heading{s.Name, i})
+			c.all = append(c.all, heading{name: s.Name, selected: i})
 		default:
 			c.indexes[i] = c.add(s.Name, i)
 		}
+	}
+	for i, h := range c.all {
+		c.all[i].label = string(value.AppendQuoted(nil, h.name)) + ":"
 	}
 	return c
 }
@@ -64,7 +76,7 @@ func (c *columns) add(name string, selected int) int {
 		unique = fmt.Sprintf("%s_%d", name, n)
 	}
 	c.taken[unique] = true
-	c.all = append(c.all, heading{unique, selected})
+	c.all = append(c.all, heading{name: unique, selected: selected})
 	return len(c.all) - 1
 }
 
@@ -77,6 +89,21 @@ func (c *columns) field(selected int, name string) int {
 		c.fields[selected][name] = i
 	}
 	return i
+}
+
+// fieldAt is field for the member at a position in a record. It spares the lookup if the last record had it there too.
+func (c *columns) fieldAt(selected, position int, name string) int {
+	previous := c.previous[selected]
+	if position < len(previous) && previous[position].name == name {
+		return previous[position].index
+	}
+	f := placedField{name, c.field(selected, name)}
+	if position < len(previous) {
+		previous[position] = f
+	} else if position < maxColumns {
+		c.previous[selected] = append(previous, f)
+	}
+	return f.index
 }
 
 // fieldName returns the unique name of a record's field, and remembers it only if there are several *.
@@ -103,8 +130,8 @@ func (c *columns) spread(cells, row value.Row) (value.Row, error) {
 		if !c.selected[i].Star {
 			cells[c.indexes[i]] = v
 		} else if v.Kind == value.Object {
-			for it := v.Items(); it.Next(); {
-				index := c.field(i, it.Name())
+			for it, position := v.Items(), 0; it.Next(); position++ {
+				index := c.fieldAt(i, position, it.Name())
 				if index >= maxColumns {
 					return nil, fmt.Errorf(
 						"too many columns: the records have more than %d different fields; name the columns, or use -o json",

@@ -73,11 +73,12 @@ func (c *csv) end(complete bool) error {
 		return nil
 	}
 	defer c.spool.Clear()
+	cells := make(value.Row, len(c.all))
 	return c.spool.Scan("", "", func(_, data string) (_ bool, err error) {
 		if !complete {
 			return false, nil
 		}
-		cells := make(value.Row, len(c.all))
+		clear(cells)
 		for i := 0; data != ""; i++ {
 			if cells[i], data, err = value.Decode(data); err != nil {
 				return false, err
@@ -96,7 +97,7 @@ func (c *csv) line(cells value.Row) error {
 		if n > 0 {
 			c.buf = append(c.buf, ',')
 		}
-		if v := cells[i]; c.all[i].name == "_op" && (v.S == "+" || v.S == "-") {
+		if v := cells[i]; (v.S == "+" || v.S == "-") && c.all[i].name == "_op" {
 			c.buf = append(c.buf, v.S...) // a sign by itself is no formula
 		} else {
 			c.buf = csvrow.AppendField(c.buf, v, c.escape)

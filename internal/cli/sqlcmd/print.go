@@ -120,27 +120,36 @@ func (*jsonLines) pause()         {}
 func (*jsonLines) end(bool) error { return nil }
 
 func (j *jsonLines) row(row value.Row) error {
-	line := append(j.line[:0], '{')
-	key := func(name string) {
+	// With SELECT * alone, no field needs another name.
+	if len(row) == 1 && j.stars == 1 && row[0].Kind == value.Object {
+		j.line = value.AppendJSON(j.line[:0], row[0])
+	} else {
+		j.line = j.appendObject(j.line[:0], row)
+	}
+	j.line = append(j.line, '\n')
+	_, err := j.out.Write(j.line)
+	return err
+}
+
+func (j *jsonLines) appendObject(line []byte, row value.Row) []byte {
+	line = append(line, '{')
+	separate := func() {
 		if len(line) > 1 {
 			line = append(line, ',')
 		}
-		line = append(value.AppendQuoted(line, name), ':')
 	}
 	for i, v := range row {
 		if !j.selected[i].Star {
-			key(j.all[j.indexes[i]].name)
-			line = value.AppendJSON(line, v)
+			separate()
+			line = value.AppendJSON(append(line, j.all[j.indexes[i]].label...), v)
 		} else if v.Kind == value.Object {
 			for it := v.Items(); it.Next(); {
-				key(j.fieldName(i, v, it.Name()))
-				line = it.AppendJSON(line)
+				separate()
+				line = it.AppendJSON(append(value.AppendQuoted(line, j.fieldName(i, v, it.Name())), ':'))
 			}
 		}
 	}
-	j.line = append(line, '}', '\n')
-	_, err := j.out.Write(j.line)
-	return err
+	return append(line, '}')
 }
 
 // appendCell appends a value for a table, with control characters escaped.

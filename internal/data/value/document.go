@@ -138,6 +138,10 @@ func (v Value) SortedMembers() []Member {
 	if v.Kind != Object {
 		return all
 	}
+	return sortMembers(all)
+}
+
+func sortMembers(all []Member) []Member {
 	slices.Reverse(all)
 	slices.SortStableFunc(all, CompareNames)
 	return slices.CompactFunc(all, func(a, b Member) bool { return a.Name == b.Name })
@@ -196,22 +200,55 @@ func appendUntagged(dst []byte, s string) []byte {
 func AppendJSONB(dst []byte, v Value) []byte {
 	switch v = v.Normal(); v.Kind {
 	case Array, Object:
-		it := v.Items()
-		dst = append(dst, it.Opening())
-		for i, m := range v.SortedMembers() {
-			if i > 0 {
-				dst = append(dst, ", "...)
-			}
-			if v.Kind == Object {
-				dst = append(AppendDocumentString(dst, m.Name), ": "...)
-			}
-			dst = AppendJSONB(dst, m.Value)
-		}
-		return append(dst, it.Closing())
+		return appendJSONBItems(dst, v)
 	case Double, Verbatim:
 		v = v.DocumentNumber()
 	}
 	return AppendJSONText(dst, v)
+}
+
+func appendJSONBItems(dst []byte, v Value) []byte {
+	it := v.Items()
+	dst = append(dst, it.Opening())
+	if v.Kind == Array {
+		for n := 0; it.Next(); n++ {
+			if n > 0 {
+				dst = append(dst, ", "...)
+			}
+			dst = appendJSONBItem(dst, it.Raw())
+		}
+		return append(dst, ']')
+	}
+
+	// Value.S has the JSON of each member here, because most members need not be converted.
+	const usualMembers = 16 // so many need no allocation
+	members := make([]Member, 0, usualMembers)
+	for it.Next() {
+		members = append(members, Member{it.Name(), Value{S: it.Raw()}})
+	}
+	for i, m := range sortMembers(members) {
+		if i > 0 {
+			dst = append(dst, ", "...)
+		}
+		dst = appendJSONBItem(append(AppendDocumentString(dst, m.Name), ": "...), m.Value.S)
+	}
+	return append(dst, '}')
+}
+
+// appendJSONBItem is AppendJSONB for the JSON of an item.
+func appendJSONBItem(dst []byte, raw string) []byte {
+	const longestNumber = 32
+	unchanged := false
+	switch c := raw[0]; {
+	case c == '"':
+		unchanged = rawjson.IsCompact(raw)
+	case isDigit(c) && len(raw) <= longestNumber:
+		unchanged = strings.IndexByte(raw, 'e') < 0 && strings.IndexByte(raw, 'E') < 0
+	}
+	if unchanged {
+		return append(dst, raw...)
+	}
+	return AppendJSONB(dst, documentOf(raw))
 }
 
 // DocumentNumber returns a number of a document as the numeric with its digits, if there is one, and otherwise v.

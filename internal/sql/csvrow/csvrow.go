@@ -63,15 +63,39 @@ func AppendField(dst []byte, v value.Value, escape func(string) string) []byte {
 	case v.IsNumber():
 		return value.AppendText(dst, v)
 	}
+	start := len(dst)
+	dst = value.AppendText(dst, v)
+	if escape == nil && isOrdinary(dst[start:]) {
+		return dst
+	}
 	text := v.S
 	if v.Kind != value.Text {
-		text = string(value.AppendText(nil, v))
+		text = string(dst[start:])
 	}
+	dst = dst[:start]
 	text = guard(text)
 	if escape != nil {
 		text = escape(text)
 	}
 	return appendQuoted(dst, text)
+}
+
+// isOrdinary is a quick test for text that needs neither an apostrophe nor quotes. It is false for some such texts too.
+func isOrdinary(text []byte) bool {
+	if len(text) == 0 {
+		return false
+	}
+	// White space and the full-width signs are below ! or beyond ASCII.
+	isVisible := func(c byte) bool { return ' ' < c && c < utf8.RuneSelf }
+	if c := text[0]; !isVisible(c) || !isVisible(text[len(text)-1]) || c == '=' || c == '+' || c == '@' || c == '-' {
+		return false
+	}
+	for _, c := range text {
+		if c < ' ' || c == ',' || c == '"' || c == ';' {
+			return false
+		}
+	}
+	return true
 }
 
 // guard puts an apostrophe wherever a formula could start.
@@ -92,6 +116,10 @@ func appendQuoted(dst []byte, text string) []byte {
 		return append(dst, text...)
 	}
 	dst = append(dst, '"')
-	dst = append(dst, strings.ReplaceAll(text, `"`, `""`)...)
+	for i := range len(text) {
+		if dst = append(dst, text[i]); text[i] == '"' {
+			dst = append(dst, '"')
+		}
+	}
 	return append(dst, '"')
 }

@@ -32,8 +32,14 @@ type Cost struct {
 	Steps int64
 }
 
+// IsCheap reports whether the Cost of a call is sure to be negligible, given the bytes of text in its arguments.
+func (c *Scalar) IsCheap(text int) bool {
+	const short = 256
+	return text <= short && c.growth == nil
+}
+
 // Cost estimates Call for the same arguments.
-func (c Scalar) Cost(args []value.Value) (cost Cost) {
+func (c *Scalar) Cost(args []value.Value) (cost Cost) {
 	for i, v := range args {
 		cost.Steps += size(v)
 		if len(v.S) > smallContainer && c.takesContainer(i) {
@@ -49,7 +55,7 @@ func (c Scalar) Cost(args []value.Value) (cost Cost) {
 	return cost
 }
 
-func (c Scalar) takesContainer(index int) bool {
+func (c *Scalar) takesContainer(index int) bool {
 	for i := range c.signatures {
 		if p := c.signatures[i].param(index); p == Array || p == JSON {
 			return true

@@ -211,7 +211,7 @@ func (f Function) Compile(args int) Scalar {
 }
 
 // Call computes the function, and may change the arguments.
-func (c Scalar) Call(args []value.Value) (value.Value, error) {
+func (c *Scalar) Call(args []value.Value) (value.Value, error) {
 	for i := range c.signatures {
 		s := &c.signatures[i]
 		if s.rejected(args) >= 0 {

@@ -304,17 +304,23 @@ func splitPart(a []value.Value) (value.Value, error) {
 	if n == 0 {
 		return value.Value{}, ArgumentError("invalid field position 0")
 	}
+	s := a[0].S
+	separator := a[1].S
+	if separator == "" { // the text is its only part
+		if n != 1 && n != -1 {
+			s = ""
+		}
+		return value.String(s), nil
+	}
 	if n < 0 { // -1 is the last part
-		for range splitText(a[0].S, a[1].S) {
-			n++
-		}
-		n++
+		n += int64(strings.Count(s, separator)) + 2
 	}
-	for part := range splitText(a[0].S, a[1].S) {
-		if n == 1 {
-			return value.String(part), nil
-		}
-		n = max(n-1, 0)
+	for ; n > 1 && s != ""; n-- {
+		_, s, _ = strings.Cut(s, separator)
 	}
-	return value.String(""), nil
+	if n != 1 {
+		return value.String(""), nil
+	}
+	part, _, _ := strings.Cut(s, separator)
+	return value.String(part), nil
 }

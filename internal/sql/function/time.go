@@ -124,11 +124,16 @@ func timestamp(v value.Value) (value.Value, error) {
 
 func dateTrunc(a []value.Value) (value.Value, error) {
 	unit := unitName(a[0].S)
-	t := a[1].Time()
 	if micros := fixedUnit(unit); micros > 0 {
-		// Truncate counts from January 1 of the year 1, which was a Monday.
-		return value.FromTime(t.Truncate(time.Duration(micros) * time.Microsecond)), nil
+		// Weeks are counted from January 1 of the year 1, which was a Monday.
+		const yearOne = -719_162 * microsPerDay
+		into := (a[1].Micros() - yearOne) % micros
+		if into < 0 {
+			into += micros
+		}
+		return value.TimeMicros(a[1].Micros() - into), nil
 	}
+	t := a[1].Time()
 	months := int(calendarUnit(unit))
 	if months == 0 {
 		return invalid(unknownUnit, a[0].S)
