@@ -48,11 +48,14 @@ func (q *Query) currentRows(ctx context.Context, t *cachedTable) *tableRows {
 	if !ok {
 		return nil
 	}
-	rows, err := q.updatedRows(ctx, t, e.updating, old)
+	// The next update could not continue from rows that have skipped an open transaction.
+	request := t.scan.request(q)
+	request.Stable = true
+	rows, err := q.updatedRows(ctx, t, request, e.updating, old)
 	// The topic no longer continues where the cached rows end, as after a truncation. Load it from its start.
 	if errors.Is(err, ErrMarkLost) {
 		cache.discard(e)
-		rows, err = q.updatedRows(ctx, t, e.updating, nil)
+		rows, err = q.updatedRows(ctx, t, request, e.updating, nil)
 	}
 	// Pause caching only for errors that the next query would meet too. A missing ACL, for example, concerns only this
 	// user.
@@ -63,17 +66,22 @@ func (q *Query) currentRows(ctx context.Context, t *cachedTable) *tableRows {
 		return nil
 	}
 	cache.keep(e, rows)
+	// The committed records after an open transaction go into a version that only this query has.
+	if request = t.scan.request(q); rows.mark.IsOpen && !request.Stable {
+		rows, _ = q.updatedRows(ctx, t, request, e.updating, rows)
+	}
 	return rows
 }
 
 // updatedRows returns a new version with the records that follow old, which may be nil. It releases old.
-func (q *Query) updatedRows(ctx context.Context, t *cachedTable, lock *updateLock, old *tableRows) (*tableRows, error) {
+func (q *Query) updatedRows(
+	ctx context.Context, t *cachedTable, request Request, lock *updateLock, old *tableRows,
+) (*tableRows, error) {
 	u := &cacheUpdate{cachedTable: t, cache: q.options.Cache, lock: lock, rows: old, changes: newTableRows()}
 	defer func() {
 		u.cache.release(u.rows)
 		u.cache.release(u.changes)
 	}()
-	request := t.scan.request(q)
 	if old != nil {
 		request.After = &old.mark
 	} else {

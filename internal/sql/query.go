@@ -106,6 +106,7 @@ type Column struct {
 type Query struct {
 	Columns []Column
 	Rules   map[string]*ForeignRule // by column; see Table.Rules
+	Shown   []TableColumn           // see Table.Shown
 	Doubts  []string                // see Table.Doubts
 	// Retracts reports whether rows of the result may be retracted.
 	Retracts bool
@@ -231,7 +232,7 @@ func (q *Query) prepare(ctx context.Context, b *binder, s syntax.Statement) erro
 		return err
 	}
 
-	q.finish(b, s, outputs)
+	q.finishShowing(ctx, b, s, outputs)
 	if b.err != nil {
 		return b.err
 	}
@@ -317,6 +318,7 @@ func (q *Query) bind(b *binder, s syntax.Statement) []output {
 	if l, ok := last.(*limit); ok {
 		l.last = true
 	}
+	p = q.withViewTypes(b, p)
 
 	// These rewrites work on the plan as it was bound, so they precede push, which moves conditions and reorders joins.
 	b.breakTiesOfCopies(&p.node)

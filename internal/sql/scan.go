@@ -41,6 +41,7 @@ type scan struct {
 	cacheable   *cachedTable // nil unless a TableCache can hold the rows
 	reader      Reader
 
+	shown        []TableColumn   // see Table.Shown
 	emptied      *Start          // set if the table has been truncated; see Start
 	startOffsets map[int32]int64 // see storeStart
 }
@@ -193,6 +194,8 @@ func (s *scan) request(q *Query) Request {
 		Lookup:      s.lookup(q),
 		Snapshot:    q.options.Snapshot,
 		Whole:       s.whole,
+		// A view's tasks nearly always have a transaction open. What these hold back is part of the view's delay.
+		Stable: s.view,
 		// For a table, the reader may read beyond the end to find a key that compaction has moved there, unless the
 		// query has set an upper offset.
 		Latest: s.upserts && s.lastOffset == math.MaxInt64,

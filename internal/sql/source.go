@@ -34,6 +34,11 @@ type Request struct {
 	Follow                  bool  // continue after the history
 	Tail                    int64 // if positive, only so many offsets at the end of each partition's history
 	Whole                   bool  // the result needs all rows of the table whose change events the topic has
+	// Sampling, which may be nil, narrows Tail further.
+	Sampling *Sampling
+	// Stable ends the history at the last stable offsets, and so leaves out the committed records that follow a record
+	// of an open transaction.
+	Stable bool
 	// Start may be nil. Unlike the other bounds it is exact: a reader returns no record before it.
 	Start *Start
 	// Latest means that the result needs the last record of each key. Compaction may remove a record of the history
@@ -49,11 +54,20 @@ type Request struct {
 	After *Mark
 }
 
+// Sampling selects records that stand for a topic.
+type Sampling struct {
+	Records int64 // about how many, in all partitions together
+	// Seen has the ends that the partitions had in an earlier sample. Only later records are needed. It may be nil.
+	Seen map[int32]int64
+}
+
 // A Mark records up to where a reader has read a topic, so that the table cache can continue from there. The topic ID,
 // log start offsets and leader epochs reveal whether the topic has been replaced or truncated since.
 type Mark struct {
 	TopicID    [16]byte
 	Partitions map[int32]PartitionMark
+	// IsOpen means that an open transaction follows the mark in some partition. Committed records may follow that.
+	IsOpen bool
 }
 
 // PartitionMark is one partition of a Mark.

@@ -64,6 +64,9 @@ type Table struct {
 	KeepsName bool `json:"-"`
 	// Rules has the columns of a materialized view whose text a captured database compares in its own way.
 	Rules map[string]*ForeignRule `json:"-"`
+	// Shown has the columns of a materialized view with the types that clients see; see table_shown.go. It is nil if
+	// the plan has all types, and in some stored definitions.
+	Shown []TableColumn `json:"-"`
 	// Doubts are the warnings that a materialized view's query, or that of a view which it reads, compares such text.
 	Doubts []string `json:"-"`
 

@@ -37,6 +37,7 @@ func (b *binder) table(t Table, name syntax.Name) (node, relation) {
 	s.view = t.View
 	s.tableID = t.ID
 	s.emptied = t.Start
+	s.shown = t.Shown
 	p := &project{base: b.base(name.Span), input: s}
 	r := relation{name: name.Text, scan: s}
 	if !t.Keyed && len(t.PrimaryKey) > 0 {

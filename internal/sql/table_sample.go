@@ -28,19 +28,53 @@ const (
 	wholeTail = math.MaxInt64
 )
 
-// readTail calls f for the last records of each partition.
-func readTail(ctx context.Context, source Source, topic string, offsets int64, f func(*kgo.Record) error) error {
-	r, err := source.Open(ctx, Request{
+// sampledRecords is about the number of records in a sample of a topic's fields, whatever the number of partitions.
+const sampledRecords = 4000
+
+func tailRequest(topic string, offsets int64) Request {
+	return Request{
 		Topic:      topic,
 		Partition:  func(int32) bool { return true },
 		LastOffset: math.MaxInt64,
 		Since:      -1,
 		Tail:       offsets,
-	})
+	}
+}
+
+// readTail calls f for the last records of each partition.
+func readTail(ctx context.Context, source Source, topic string, offsets int64, f func(*kgo.Record) error) error {
+	r, err := source.Open(ctx, tailRequest(topic, offsets))
 	if err != nil {
 		return err
 	}
 	defer r.Close()
+	return readHistory(ctx, r, f)
+}
+
+// readSample calls f for some of the last records of a topic. It takes and returns Sampling.Seen.
+func readSample(
+	ctx context.Context, source Source, topic string, seen map[int32]int64, f func(*kgo.Record) error,
+) (map[int32]int64, error) {
+	request := tailRequest(topic, longTail)
+	request.Sampling = &Sampling{Records: sampledRecords, Seen: seen}
+	r, err := source.Open(ctx, request)
+	if err != nil {
+		return nil, err
+	}
+	defer r.Close()
+	if err := readHistory(ctx, r, f); err != nil {
+		return nil, err
+	}
+	ends := map[int32]int64{}
+	if marker, ok := r.(MarkReader); ok {
+		for id, p := range marker.Mark().Partitions {
+			ends[id] = p.End
+		}
+	}
+	return ends, nil
+}
+
+func readHistory(ctx context.Context, r Reader, f func(*kgo.Record) error) error {
 	for _, _, remaining := r.Extent(); remaining > 0; {
 		fetch, err := r.Poll(ctx)
 		if err != nil {
@@ -269,7 +303,7 @@ func (t Table) Current(ctx context.Context, o Options) (Table, error) {
 func DescribeTopic(ctx context.Context, topic string, o Options) (columns []TableColumn, _ error) {
 	d := decode.New(o.Registry, topic)
 	index := map[string]int{}
-	err := readTail(ctx, o.Source, topic, longTail, func(r *kgo.Record) error {
+	_, err := readSample(ctx, o.Source, topic, nil, func(r *kgo.Record) error {
 		p, err := d.Value(r)
 		if decode.IsTemporary(err) {
 			return err

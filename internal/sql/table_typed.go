@@ -24,21 +24,31 @@ type Session = pgcatalog.Session
 type Catalog interface {
 	// Relations returns the topics, tables and views that the user may describe, sorted by name.
 	Relations(ctx context.Context) ([]pgcatalog.Table, error)
-	// Sample returns the result of SampleTopic, which may be cached.
+	// Sample returns Sample.Columns of a topic, which may be cached.
 	Sample(ctx context.Context, topic string) ([]pgcatalog.Column, error)
 }
 
 // valueColumn is the pseudo-column with a record's whole value.
 const valueColumn = "_value"
 
-// SampleTopic returns the fields of the last records of a topic. A field has the type that a schema gives it, or else a
-// type that holds all its values. Objects, arrays and values of mixed kinds are jsonb. If no value is an object, as in
-// a topic of plain text, the only column is _value.
-func SampleTopic(ctx context.Context, topic string, o Options) (columns []pgcatalog.Column, _ error) {
+// A Sample has the fields of the last records of a topic. It is never modified. The zero value has read no record.
+type Sample struct {
+	columns        []pgcatalog.Column
+	hasOtherValues bool            // a value was no object
+	ends           map[int32]int64 // see Sampling.Seen
+}
+
+// Extended returns s with the fields of the records that the topic has gained since.
+func (s Sample) Extended(ctx context.Context, topic string, o Options) (Sample, error) {
 	d := decode.New(o.Registry, topic)
+	columns := slices.Clone(s.columns)
 	index := map[string]int{}
-	hasOtherValues := false
-	err := readTail(ctx, o.Source, topic, longTail, func(r *kgo.Record) error {
+	for i, c := range columns {
+		index[c.Name] = i
+		columns[i].Schemas = slices.Clip(c.Schemas) // so that appending copies it
+	}
+	hasOtherValues := s.hasOtherValues
+	ends, err := readSample(ctx, o.Source, topic, s.ends, func(r *kgo.Record) error {
 		p, err := d.Value(r)
 		if decode.IsTemporary(err) {
 			return err
@@ -66,15 +76,23 @@ func SampleTopic(ctx context.Context, topic string, o Options) (columns []pgcata
 		}
 		return nil
 	})
-	if len(columns) == 0 && hasOtherValues {
-		return []pgcatalog.Column{{Name: valueColumn, Type: value.TypeText()}}, err
+	return Sample{columns, hasOtherValues, ends}, err
+}
+
+// Columns returns the fields. A field has the type that a schema gives it, or else a type that holds all its values.
+// Objects, arrays and values of mixed kinds are jsonb. If no value is an object, as in a topic of plain text, the only
+// column is _value.
+func (s Sample) Columns() []pgcatalog.Column {
+	if len(s.columns) == 0 && s.hasOtherValues {
+		return []pgcatalog.Column{{Name: valueColumn, Type: value.TypeText()}}
 	}
+	columns := slices.Clone(s.columns)
 	for i, c := range columns {
 		if !c.Type.Known() { // all values were NULL
 			columns[i].Type = value.TypeJSONB()
 		}
 	}
-	return columns, err
+	return columns
 }
 
 // withKinds restores the kinds that JSON has lost, if SQL has written the record.
@@ -135,7 +153,8 @@ func (b *binder) withSampledColumns(n node, r relation) (node, relation) {
 	if b.sample == nil || r.scan == nil || b.err != nil || !slices.ContainsFunc(r.outputs, isUntyped) {
 		return n, r
 	}
-	sampled, err := b.sample(r.scan.topic)
+	t := Table{Shown: r.scan.shown, Columns: []TableColumn{{Star: r.outputs[0].star}}}
+	sampled, err := t.ShownColumns(func() ([]pgcatalog.Column, error) { return b.sample(r.scan.topic) })
 	if err != nil {
 		b.err = err
 	}

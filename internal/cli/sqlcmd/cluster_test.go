@@ -139,7 +139,7 @@ func TestHistoryEndsAtTheLastStableOffset(t *testing.T) {
 	c.produce(open, 0, 4)
 	check(t, aborted.EndTransaction(t.Context(), kgo.TryAbort))
 	// The last stable record is aborted, and its marker lies beyond the last stable offset.
-	c.expect("SELECT sum(s) FROM t", "\n1\n", "blocked by an open transaction")
+	c.expect("SELECT sum(s) FROM t", "\n1\n")
 
 	out, exitCode, _ := c.start("--follow", "SELECT s FROM t LIMIT 2")
 	out.await(t, "1\n")

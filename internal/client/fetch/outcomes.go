@@ -23,6 +23,10 @@ type Outcomes struct {
 
 	from, to int64 // the offsets whose markers have been read
 	markers  markers
+
+	// written has the producers with records after their last marker, in the order of scan.
+	written      map[int64]bool
+	hasCommitted bool
 }
 
 // markers has the transaction markers of each producer ID, in order. Of consecutive markers with the same outcome, only
@@ -44,7 +48,27 @@ func (ms markers) add(producer int64, m marker) {
 
 // NewOutcomes returns Outcomes that cover no offsets yet.
 func (t *Topic) NewOutcomes(partition int32) *Outcomes {
-	return &Outcomes{topic: t, partition: partition, markers: markers{}}
+	return &Outcomes{topic: t, partition: partition, markers: markers{}, written: map[int64]bool{}}
+}
+
+// OutcomesAt returns the outcomes of the offsets from from up to, but without, end, as they were when the log ended
+// there. A transaction with a later marker is Undecided, so each call has the same result. It is safe for concurrent
+// use unless Cover is called.
+func (t *Topic) OutcomesAt(ctx context.Context, partition int32, from, end int64) (*Outcomes, error) {
+	o := t.NewOutcomes(partition)
+	o.from = from
+	var err error
+	o.to, err = o.scan(ctx, from, end, o.markers)
+	return o, err
+}
+
+// HasCommitted reports whether the range of OutcomesAt has a record for which IsCommitted holds.
+func (o *Outcomes) HasCommitted() bool { return o.hasCommitted }
+
+// IsCommitted reports whether a covered record belongs to a committed transaction, or to none.
+func (o *Outcomes) IsCommitted(r *kgo.Record) bool {
+	kind := o.KindOf(r)
+	return kind == Plain || kind == Committed
 }
 
 // Cover makes KindOf valid for the offsets from from up to, but without, to. A transaction may end anywhere after its
@@ -87,13 +111,28 @@ func (o *Outcomes) scan(ctx context.Context, from, end int64, found markers) (ne
 			end = min(end, result.HighWatermark)
 		}
 		for _, b := range result.Batches {
-			if outcome := outcomeOf(b); outcome != Undecided && b.Next <= end {
-				found.add(b.Data.Producer().ID, marker{offset: b.Next - 1, outcome: outcome})
+			if b.Next <= end {
+				o.note(b, found)
 			}
 		}
 		at = result.Cursor.Position()
 	}
 	return max(from, end), nil
+}
+
+// note adds a batch to found if it is a marker, and keeps hasCommitted current.
+func (o *Outcomes) note(b Batch, found markers) {
+	switch outcome := outcomeOf(b); {
+	case b.Kind == Plain:
+		o.hasCommitted = true
+	case b.Kind != Control:
+		o.written[b.Data.Producer().ID] = true
+	case outcome != Undecided:
+		producer := b.Data.Producer().ID
+		found.add(producer, marker{offset: b.Next - 1, outcome: outcome})
+		o.hasCommitted = o.hasCommitted || outcome == Committed && o.written[producer]
+		delete(o.written, producer)
+	}
 }
 
 // outcomeOf returns Committed or Aborted for a transaction marker, and Undecided for any other batch.

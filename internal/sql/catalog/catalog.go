@@ -81,6 +81,7 @@ type Entry struct {
 
 	KeepsName bool                        `json:"keeps_name,omitempty"` // see sql.Table.KeepsName
 	Rules     map[string]*sql.ForeignRule `json:"rules,omitempty"`      // see sql.Table.Rules
+	Shown     []sql.TableColumn           `json:"shown,omitempty"`      // see sql.Table.Shown
 	Doubts    []string                    `json:"doubts,omitempty"`     // see sql.Table.Doubts
 
 	Ownership Ownership `json:"-"` // the signature is in a header of the record
@@ -181,6 +182,7 @@ func (c *Catalog) Apply(r *kgo.Record) error {
 	e.Table.KeepsName = e.KeepsName
 	e.Table.Rules = e.Rules
 	e.Table.Doubts = e.Doubts
+	e.Table.Shown = e.Shown
 	if e.IsPlainView {
 		e.Kind = PlainView
 		e.Table.Statement = e.Text

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/client/groupoffset"
 	"ottla.dev/ottla/internal/engine/topology"
 	"ottla.dev/ottla/internal/sql/catalog"
@@ -38,11 +39,13 @@ func Await(ctx context.Context, client *kgo.Client, view catalog.Entry, t *topol
 		fetched, err := groupoffset.Fetch(ctx, admin, view.Application())
 		return fetched.Offsets(), err
 	}
-	// An open transaction of another client may last, so an input counts up to its last stable offset. The transactions
-	// in a repartition topic are the view's own, and are waited for.
-	for _, topic := range view.Inputs {
-		awaitEnds(ctx, topic, admin.ListCommittedOffsets, committed, onRetry)
+	inputEnds := func(ctx context.Context, topics ...string) (kadm.ListedOffsets, error) {
+		return committedEnds(ctx, client, topics[0])
 	}
+	for _, topic := range view.Inputs {
+		awaitEnds(ctx, topic, inputEnds, committed, onRetry)
+	}
+	// The transactions in a repartition topic are the view's own, and are waited for.
 	for _, r := range slices.Backward(t.Repartitions) { // they are listed from the result towards the inputs
 		awaitEnds(ctx, topology.RepartitionTopic(view.Application(), r.Name), admin.ListEndOffsets, committed, onRetry)
 	}
@@ -52,6 +55,32 @@ func Await(ctx context.Context, client *kgo.Client, view catalog.Entry, t *topol
 		return listed.Offsets(), err
 	}
 	awaitEnds(ctx, view.Name, admin.ListEndOffsets, stable, onRetry)
+}
+
+// committedEnds returns offsets before which a topic has all its committed records. A view reads in order, and so must
+// wait for the end of an open transaction. That may last, so it counts only if committed records follow it.
+func committedEnds(ctx context.Context, client *kgo.Client, topic string) (kadm.ListedOffsets, error) {
+	admin := kadm.NewClient(client)
+	highWatermarks, err := admin.ListEndOffsets(ctx, topic)
+	if err = cmp.Or(err, highWatermarks.Error()); err != nil {
+		return nil, err
+	}
+	ends, err := admin.ListCommittedOffsets(ctx, topic)
+	if err = cmp.Or(err, ends.Error()); err != nil {
+		return nil, err
+	}
+	markers := fetch.NewTopic(fetch.Via(client), topic)
+	for partition, stable := range ends[topic] {
+		end := highWatermarks[topic][partition]
+		outcomes, err := markers.OutcomesAt(ctx, partition, stable.Offset, end.Offset)
+		if err != nil {
+			return nil, err
+		}
+		if outcomes.HasCommitted() {
+			ends[topic][partition] = end
+		}
+	}
+	return ends, nil
 }
 
 // awaitEnds waits until each partition has reached the end that it has now.

@@ -104,7 +104,10 @@ func (c *Client) attempt(ctx context.Context, f *follower, req sql.Request, memo
 	}
 	records, err := x.read(req.Topic, req.Lookup.Ranges, memory)
 	if errors.As(err, new(diskError)) {
-		err = c.store.fail(x, err)
+		err = c.store.fail(x.index, err)
+	}
+	if err == nil && len(x.open) > 0 && !req.Stable {
+		records, err = c.withHeldBack(ctx, req, x.open, records, memory)
 	}
 	if err != nil {
 		return nil, err

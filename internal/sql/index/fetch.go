@@ -147,6 +147,7 @@ func (r *round) receive(result *fetch.Result, requested int64, decoder *fetch.De
 		return result.Err
 	case r.ends[result.Cursor.Partition] == unknownEnd:
 		r.ends[result.Cursor.Partition] = result.LastStable
+		r.noteOpen(result)
 	}
 	written, err := r.index.apply(f, r.newFiler)
 	if written > 0 {

@@ -37,7 +37,7 @@ type follower struct {
 	started   int64         // the number of rounds that have started
 	ended     chan struct{} // is closed when the running round ends; nil without one
 	succeeded int64         // the number of the last round that succeeded
-	index     *index        // its result
+	result    caughtUp      // of that round
 
 	// These belong to the running round.
 	metadata *fetch.Metadata
@@ -52,9 +52,16 @@ func newFollower(c *Client, s subject) *follower {
 	return &follower{Client: c, subject: s, metadata: fetch.NewMetadata(c.cluster, topics...)}
 }
 
+// caughtUp is the result of a round. It is never modified.
+type caughtUp struct {
+	*index
+	// open has, by partition, the offsets from the first record of an open transaction to the high watermark.
+	open map[int32]fetch.Range
+}
+
 // current returns the index after a round that began during the call, and in which the user could read every
 // partition. The end of a round wakes all lookups at once; passing a lock on would let only one run at a time.
-func (f *follower) current(ctx context.Context, newFiler func() *sql.Filer) (*index, error) {
+func (f *follower) current(ctx context.Context, newFiler func() *sql.Filer) (caughtUp, error) {
 	f.mu.Lock()
 	before := f.started
 	for f.succeeded <= before {
@@ -69,31 +76,31 @@ func (f *follower) current(ctx context.Context, newFiler func() *sql.Filer) (*in
 		select {
 		case <-ended:
 		case <-ctx.Done():
-			return nil, ctx.Err()
+			return caughtUp{}, ctx.Err()
 		}
 		f.mu.Lock()
 	}
 	defer f.mu.Unlock()
-	return f.index, nil
+	return f.result, nil
 }
 
 // lead runs the round that has just started. If that fails, one of the waiting lookups makes its own attempt.
-func (f *follower) lead(ctx context.Context, newFiler func() *sql.Filer) (x *index, _ error) {
+func (f *follower) lead(ctx context.Context, newFiler func() *sql.Filer) (x caughtUp, _ error) {
 	defer func() {
 		f.mu.Lock()
 		defer f.mu.Unlock()
-		if x != nil {
+		if x.index != nil {
 			f.succeeded = f.started
-			f.index = x
+			f.result = x
 		}
 		close(f.ended)
 		f.ended = nil
 	}()
 	r := round{follower: f, newFiler: newFiler}
 	if err := r.run(ctx); err != nil {
-		return nil, cmp.Or(ctx.Err(), r.explain(err))
+		return x, cmp.Or(ctx.Err(), r.explain(err))
 	}
-	return r.index, nil
+	return caughtUp{r.index, r.open}, nil
 }
 
 // A round fetches until an index has the records that were committed when the round began.
@@ -101,7 +108,8 @@ type round struct {
 	*follower
 	newFiler func() *sql.Filer
 	index    *index
-	ends     []int64 // the first last stable offset that each partition has reported
+	ends     []int64               // the first last stable offset that each partition has reported
+	open     map[int32]fetch.Range // see caughtUp
 	// watched and counted mean that the watched topic is unchanged, and that the topic has no further partition.
 	watched, counted bool
 }

@@ -185,12 +185,16 @@ func (x *index) read(topic string, ranges []sql.KeyRange, limit int64) (records 
 		return nil, ErrMixedOrigins
 	}
 
+	return inOrder(records), nil // ranges may overlap
+}
+
+// inOrder sorts records by their positions, and removes duplicates.
+func inOrder(records []*kgo.Record) []*kgo.Record {
 	byPosition := func(a, b *kgo.Record) int {
 		return cmp.Or(cmp.Compare(a.Partition, b.Partition), cmp.Compare(a.Offset, b.Offset))
 	}
 	slices.SortFunc(records, byPosition)
-	// Ranges may overlap.
-	return slices.CompactFunc(records, func(a, b *kgo.Record) bool { return byPosition(a, b) == 0 }), nil
+	return slices.CompactFunc(records, func(a, b *kgo.Record) bool { return byPosition(a, b) == 0 })
 }
 
 // The places of the values of a stored record. The name and the value of each header follow them.

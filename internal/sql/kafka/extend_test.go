@@ -33,8 +33,8 @@ func readCompacted(t *testing.T, latest bool, removed func(offset int64) bool) (
 	r := openReader(t, time.Minute, func() []fetch.Leader { return []fetch.Leader{{}} }, leader)
 	defer func() { r.fetcher.Close() }()
 	r.Latest = latest
-	r.extension.ends = func(_ context.Context, count int) (map[int32]int64, error) {
-		return map[int32]int64{0: int64(3 + 3*count)}, nil
+	r.extension.ends = func(_ context.Context, count int) (historyEnd, error) {
+		return historyEnd{lastStable: map[int32]int64{0: int64(3 + 3*count)}}, nil
 	}
 	for {
 		f, err := r.Poll(t.Context())

@@ -18,6 +18,7 @@ func (r *reader) Mark() sql.Mark {
 	mark := sql.Mark{TopicID: r.topic.Metadata().ID, Partitions: map[int32]sql.PartitionMark{}}
 	for id, p := range r.partitions {
 		mark.Partitions[id] = sql.PartitionMark{LogStart: p.logStart, End: p.end, Epoch: p.epoch}
+		mark.IsOpen = mark.IsOpen || p.isOpen
 	}
 	return mark
 }

@@ -37,7 +37,9 @@ type reader struct {
 	extension   extension
 	fixed       *fixedTopic // nil without a snapshot
 	gaps        gap.Topic
-	lostRecords bool // a selected partition does not start at offset 0
+	lostRecords bool         // a selected partition does not start at offset 0
+	markers     *fetch.Topic // for the transaction markers, with a client that is already connected
+	isPastOpen  bool         // the second phase has started; see open.go
 
 	// The extent of the query. Only total changes, and Extent reads it during a poll.
 	selected, counted int
@@ -49,14 +51,17 @@ type reader struct {
 }
 
 type partition struct {
+	id         int32
 	name       string // such as orders-2
-	start, end int64  // of the history
-	started    bool   // a fetch has covered some offsets
+	start, end int64  // of the history, up to the last stable offset
+	held       heldBack
+	started    bool // a fetch has covered some offsets
 	position   fetch.Position
 	failures   retry.Streak // of the fetches
 
 	// These are for a mark.
 	logStart int64
+	isOpen   bool  // a transaction is open at end
 	epoch    int32 // the highest leader epoch that has been read
 
 	// These are for a snapshot.
@@ -66,7 +71,7 @@ type partition struct {
 }
 
 func (r *reader) newPartition(id int32) *partition {
-	p := &partition{name: fmt.Sprintf("%s-%d", r.Topic, id), epoch: fetch.NoEpoch}
+	p := &partition{id: id, name: fmt.Sprintf("%s-%d", r.Topic, id), epoch: fetch.NoEpoch}
 	r.partitions[id] = p
 	return p
 }
@@ -80,6 +85,9 @@ func (r *reader) start(topic *fetch.Topic) {
 		cfg.Pool = new(fetch.RecordPool)
 	}
 	r.pool = cfg.Pool
+	if r.isPastOpen {
+		cfg.Isolation = fetch.ReadUncommitted
+	}
 	r.topic = topic
 	r.fetcher = fetch.NewReader(topic, cfg)
 }
@@ -93,7 +101,7 @@ func (r *reader) selectRange(id int32) (fetch.Range, bool) {
 	if p == nil {
 		return fetch.Range{}, false
 	}
-	bounds := fetch.Range{From: fetch.At(p.start), To: p.end}
+	bounds := fetch.Range{From: fetch.At(p.start), To: r.endOf(p)}
 	if r.Follow {
 		bounds.To = fetch.NoEnd
 	}
@@ -137,6 +145,11 @@ func (r *reader) Poll(ctx context.Context) (sql.Fetch, error) {
 		if u.Compacted && r.After != nil { // a tombstone may have expired unseen
 			return f, sql.ErrMarkLost
 		}
+		if r.isPastOpen {
+			if err := r.keepCommitted(p, u); err != nil {
+				return f, err
+			}
+		}
 		p.position = u.Position
 		p.epoch = max(p.epoch, u.Position.Epoch)
 		r.extension.needed = r.extension.needed || u.Compacted
@@ -144,7 +157,7 @@ func (r *reader) Poll(ctx context.Context) (sql.Fetch, error) {
 			p.note(u)
 		}
 		f.Records = append(f.Records, u.Records...)
-		f.Remaining += r.gaps[u.Partition].Count(u.Position.Offset, p.end)
+		f.Remaining += r.gaps[u.Partition].Count(u.Position.Offset, r.endOf(p))
 		f.Partitions = append(f.Partitions, sql.PartitionState{
 			ID:     u.Partition,
 			Active: len(u.Records) > 0,
@@ -156,6 +169,8 @@ func (r *reader) Poll(ctx context.Context) (sql.Fetch, error) {
 		if err != nil {
 			return f, err
 		}
+	} else if !r.isPastOpen {
+		f.Remaining += r.heldOffsets()
 	}
 	if len(updates) == 0 && r.Follow {
 		// None of the selected partitions exists yet, so the fetcher has not waited.
@@ -173,6 +188,9 @@ func (r *reader) Poll(ctx context.Context) (sql.Fetch, error) {
 func (r *reader) finish(ctx context.Context) (remaining int64, err error) {
 	if r.Latest && (r.fixed == nil || r.fixed.first) {
 		remaining, err = r.extend(ctx)
+	}
+	if err == nil && remaining == 0 {
+		remaining = r.startPastOpen()
 	}
 	if err == nil && remaining == 0 && r.fixed != nil {
 		err = r.confirm(ctx)
@@ -205,11 +223,11 @@ func (r *reader) failure(p *partition, u *fetch.Update, stalled bool) error {
 		return nil
 	case u.HighWatermark <= u.Position.Offset:
 		return noProgressError{fmt.Errorf("the log ends at offset %d, but ended at %d when the query started",
-			u.HighWatermark, p.end)}
+			u.HighWatermark, r.endOf(p))}
 	case stalled:
 		return noProgressError{fmt.Errorf(
 			"the leader returns no records at offset %d, but the log ended at %d when the query started",
-			u.Position.Offset, p.end)}
+			u.Position.Offset, r.endOf(p))}
 	}
 	return nil
 }

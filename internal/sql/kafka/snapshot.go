@@ -37,8 +37,8 @@ func (s *Source) currentLog(ctx context.Context, name string, topic fetch.TopicM
 	if err != nil {
 		return snapshot.Log{}, err
 	}
-	end, err := admin.ListOffsets(ctx, adm.ListCommittedOffsets, name, all)
-	return snapshot.Log{ID: topic.ID, Start: start, End: end}, err
+	end, err := s.listEnd(ctx, name, all)
+	return snapshot.Log{ID: topic.ID, Start: start, End: end.lastStable, Open: end.open()}, err
 }
 
 // fix returns a topic of the snapshot, and its extent at present.
@@ -79,7 +79,7 @@ func (s *Source) IsUnchanged(ctx context.Context, req sql.Request) (bool, error)
 func (r *reader) checkRetained(logStart map[int32]int64) error {
 	log := r.fixed.Log()
 	for id, p := range r.partitions {
-		if max(log.Start[id], r.FirstOffset) < min(logStart[id], p.end) {
+		if max(log.Start[id], r.FirstOffset) < min(logStart[id], max(p.end, log.Open[id])) {
 			return deletedFromSnapshot(p, logStart[id])
 		}
 	}
@@ -100,20 +100,20 @@ func (p *partition) note(u *fetch.Update) {
 // confirm is called when the history has been read. It fails unless compaction has left what the snapshot needs.
 // A query that ends earlier, as with LIMIT, has seen only records of the snapshot, and has needed no others.
 func (r *reader) confirm(ctx context.Context) (err error) {
-	var lastStable map[int32]int64
+	var current historyEnd
 	for id, p := range r.partitions {
-		read := snapshot.Range{Partition: id, From: p.first, To: p.end, Latest: r.Latest}
+		read := snapshot.Range{Partition: id, From: p.first, To: r.endOf(p), Latest: r.Latest}
 		if !p.compacted || r.fixed.Matches(read, p.digest) {
 			continue
 		}
-		if !r.fixed.first && r.Latest && lastStable == nil {
-			lastStable, err = r.extension.lastStable(ctx)
+		if !r.fixed.first && r.Latest && current.lastStable == nil {
+			current, err = r.extension.current(ctx)
 			if err != nil {
 				return err
 			}
 		}
 		// Without later records, compaction has kept the last record that each key has in the snapshot.
-		hasAllKeys := r.Latest && lastStable[id] <= p.end
+		hasAllKeys := r.Latest && current.lastStable[id] <= p.end
 		if !r.fixed.first && !hasAllKeys {
 			return snapshotLost("compaction may have removed records of %s since its first read", p.name)
 		}

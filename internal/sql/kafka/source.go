@@ -19,7 +19,6 @@ import (
 	"ottla.dev/ottla/internal/client/admin"
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/sql"
-	"ottla.dev/ottla/internal/text/human"
 )
 
 // Source is a cluster as one query sees it. It is not safe for concurrent use.
@@ -66,7 +65,11 @@ func (s *Source) Open(ctx context.Context, req sql.Request) (sql.Reader, error) 
 	topic := fetch.NewTopic(cluster, req.Topic)
 	r := &reader{Request: req, timeout: s.Timeout, closeClient: client.Close, partitions: map[int32]*partition{}}
 	r.extension = s.newExtension(r)
-	err = s.findHistory(ctx, r, topic)
+	r.markers = fetch.NewTopic(fetch.Via(s.Client), req.Topic)
+	ends, err := s.findHistory(ctx, r, topic)
+	if err == nil {
+		err = r.findHeldBack(ctx, ends) // a large transaction may take longer than the timeout of findHistory
+	}
 	if err == nil && r.After != nil {
 		err = r.skipToMark(ctx, cluster, topic.Metadata())
 	}
@@ -90,14 +93,14 @@ type explained struct {
 func (e explained) Unwrap() error { return e.cause }
 
 // findHistory selects the partitions of r, and sets the range of the history in each.
-func (s *Source) findHistory(ctx context.Context, r *reader, topic *fetch.Topic) error {
+func (s *Source) findHistory(ctx context.Context, r *reader, topic *fetch.Topic) (none historyEnd, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, s.Timeout)
 	defer cancel()
 	if err := topic.Refresh(ctx); err != nil {
 		if denied, ok := errors.AsType[*fetch.TopicError](err); ok {
 			err = denied.Err // the message names the topic once
 		}
-		return explained{admin.TopicError(r.Topic, err), err}
+		return none, explained{admin.TopicError(r.Topic, err), err}
 	}
 	r.counted = len(topic.Metadata().Leaders)
 	for id := range int32(r.counted) {
@@ -107,12 +110,12 @@ func (s *Source) findHistory(ctx context.Context, r *reader, topic *fetch.Topic)
 	}
 	r.selected = len(r.partitions)
 	if r.selected == 0 {
-		return nil
+		return none, nil
 	}
 	if r.Snapshot != nil && !r.Follow {
 		fixed, _, err := s.fix(ctx, r.Request, topic.Metadata())
 		if err != nil {
-			return err
+			return none, err
 		}
 		r.fixed = fixed
 	}
@@ -120,70 +123,63 @@ func (s *Source) findHistory(ctx context.Context, r *reader, topic *fetch.Topic)
 }
 
 // setRanges takes the offsets at which an emptied table starts, or nil.
-func (s *Source) setRanges(ctx context.Context, r *reader, tableStart map[int32]int64) error {
+func (s *Source) setRanges(ctx context.Context, r *reader, tableStart map[int32]int64) (ends historyEnd, _ error) {
 	offsets, err := s.listOffsets(ctx, r)
 	if err != nil {
-		return err
+		return ends, err
 	}
-	ends := s.ends.pin(r.Topic, 0, offsets.lastStable)
+	ends = s.ends.pin(r.Topic, 0, offsets.historyEnd)
 	if r.fixed != nil {
-		ends = r.fixed.Log().End
+		ends = historyEnd{lastStable: r.fixed.Log().End, highWatermark: r.fixed.Log().Open}
 	}
 	if r.gaps, err = fetch.TopicGaps(ctx, s.Client, r.Topic, offsets.highWatermark); err != nil {
-		return err
+		return ends, err
 	}
-	var blocked int64
 	for id, p := range r.partitions {
 		p.logStart = offsets.logStart[id]
-		p.end = ends[id]
+		p.end = ends.lastStable[id]
 		first := max(r.FirstOffset, offsets.since[id])
 		if r.Tail > 0 {
 			first = max(first, r.gaps[id].Move(p.end, -r.Tail))
 		}
 		p.start = max(offsets.logStart[id], min(first, p.end))
-		// An open transaction can keep the end of the history before the start of the table.
+		// An open transaction can keep the last stable offset before the start of the table.
 		p.start = max(p.start, tableStart[id])
 		p.end = max(p.end, tableStart[id])
-		p.first = p.start
 		if r.LastOffset < p.end && !r.Follow {
 			p.end = r.LastOffset + 1
-		} else {
-			blocked += max(0, offsets.highWatermark[id]-offsets.lastStable[id])
 		}
-		r.total.Add(r.gaps[id].Count(p.start, p.end))
 		r.lostRecords = r.lostRecords || offsets.logStart[id] > 0
 	}
-	if blocked > 0 && !r.Follow {
-		r.warn("topic %s: %s at the end not read, blocked by an open transaction; "+
-			"`ottla txn list --state ongoing` shows it", r.Topic, human.Count(blocked, "record", "records"))
+	if r.Sampling != nil {
+		r.narrowToSample()
+	}
+	for id, p := range r.partitions {
+		p.first = p.start
+		r.total.Add(r.gaps[id].Count(p.start, p.end))
 	}
 	if r.fixed != nil {
-		return r.checkRetained(offsets.logStart)
+		return ends, r.checkRetained(offsets.logStart)
 	}
-	return nil
+	return ends, nil
 }
 
 // listedOffsets are the offsets of a topic, by partition. since is nil if the query has no lower bound in time.
 type listedOffsets struct {
-	logStart, highWatermark, lastStable, since map[int32]int64
+	historyEnd
+	logStart, since map[int32]int64
 }
 
 func (s *Source) listOffsets(ctx context.Context, r *reader) (offsets listedOffsets, err error) {
 	adm := kadm.NewClient(s.Client)
 	wanted := slices.Sorted(maps.Keys(r.partitions))
-	list := func(f admin.ListFunc) (listed map[int32]int64) {
-		if err == nil {
-			listed, err = admin.ListOffsets(ctx, f, r.Topic, wanted)
-		}
-		return listed
+	offsets.logStart, err = admin.ListOffsets(ctx, adm.ListStartOffsets, r.Topic, wanted)
+	if err == nil {
+		offsets.historyEnd, err = s.listEnd(ctx, r.Topic, wanted)
 	}
-	// The high watermarks come before the last stable offsets, so that they are higher only if a
-	// transaction is open. The times come last: without a match, the result is the end of the log.
-	offsets.logStart = list(adm.ListStartOffsets)
-	offsets.highWatermark = list(adm.ListEndOffsets)
-	offsets.lastStable = list(adm.ListCommittedOffsets)
-	if r.Since >= 0 {
-		offsets.since = list(admin.OffsetsAt(adm, time.UnixMilli(r.Since)))
+	// The times come last: without a match, the result is the end of the log.
+	if err == nil && r.Since >= 0 {
+		offsets.since, err = admin.ListOffsets(ctx, admin.OffsetsAt(adm, time.UnixMilli(r.Since)), r.Topic, wanted)
 	}
 	return offsets, err
 }

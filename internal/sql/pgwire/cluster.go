@@ -106,6 +106,7 @@ type identity struct {
 type sessions struct {
 	indexes  *index.Store
 	observer *session.Session
+	samples  session.Samples
 	registry func(options []kgo.Opt) decode.Registry
 
 	mu     sync.Mutex
@@ -137,6 +138,7 @@ func (s *sessions) open(who identity, options []kgo.Opt) *session.Session {
 	opened.KeepClient = true
 	opened.Indexes = s.indexes
 	opened.Observer = s.observer
+	opened.Samples = &s.samples
 	return opened
 }
 

@@ -103,6 +103,7 @@ func (c *call) queryEntry(s syntax.Statement, q *sql.Query) (_ catalog.Entry, er
 	e.AwaitsFill = e.Kind == catalog.View
 	e.Rules = q.Rules
 	e.Doubts = q.Doubts
+	e.Shown = q.Shown
 	e.ColumnTimes = q.ColumnTimes()
 	if c.options.Strict {
 		return e, errors.New(

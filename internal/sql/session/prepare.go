@@ -27,6 +27,7 @@ func (s *Session) Describe(ctx context.Context, statement syntax.Statement, o sq
 	if statement.Query == nil {
 		return c.describeListing(ctx, statement)
 	}
+	c.isSelect = statement.Kind == syntax.SelectStatement
 	d, err := sql.Describe(ctx, statement, c.options)
 	if err != nil {
 		return Description{}, c.explainUnknownName(ctx, err)

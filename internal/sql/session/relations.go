@@ -8,7 +8,6 @@ import (
 	"maps"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
@@ -20,60 +19,8 @@ import (
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
-// sampleLifetime is how long the columns of a topic are used before its records are read again.
-const sampleLifetime = 30 * time.Second
-
-// sampleCache has the columns that one user has found in topics. The zero value is empty.
-type sampleCache struct {
-	mu      sync.Mutex
-	byTopic map[string][]pgcatalog.Column
-	expires time.Time // of all entries, so that those of deleted topics go too
-}
-
-func (c *sampleCache) get(topic string) []pgcatalog.Column {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if time.Now().After(c.expires) {
-		c.byTopic = nil
-	}
-	return c.byTopic[topic]
-}
-
-func (c *sampleCache) put(topic string, columns []pgcatalog.Column) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.byTopic == nil {
-		c.byTopic = map[string][]pgcatalog.Column{}
-		c.expires = time.Now().Add(sampleLifetime)
-	}
-	c.byTopic[topic] = columns
-}
-
-func (c *sampleCache) clear() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.byTopic = nil
-}
-
 // clusterCatalog implements sql.Catalog.
 type clusterCatalog struct{ *call }
-
-// Sample reads a topic without columns again each time, so that its first records count at once.
-func (c clusterCatalog) Sample(ctx context.Context, topic string) ([]pgcatalog.Column, error) {
-	if columns := c.samples.get(topic); len(columns) > 0 {
-		return columns, nil
-	}
-	columns, err := sql.SampleTopic(ctx, topic, c.withOwnSource())
-	if err == nil {
-		c.samples.put(topic, columns)
-	}
-	return columns, err
-}
-
-// withOwnSource returns the options for one of several goroutines.
-func (c clusterCatalog) withOwnSource() sql.Options {
-	return sql.Options{Source: c.source(), Registry: c.options.Registry}
-}
 
 func (c clusterCatalog) Relations(ctx context.Context) ([]pgcatalog.Table, error) {
 	topics, err := c.accessToAll(ctx)
@@ -171,8 +118,8 @@ func (c clusterCatalog) description(
 	}
 	var sampled []pgcatalog.Column
 	isUntyped := func(column sql.TableColumn) bool { return column.Type == "" && column.Result == "" }
-	if readable && t.Topic != "" && (e.Kind == plainTopic || slices.ContainsFunc(t.Columns, isUntyped)) {
-		sampled, err = c.Sample(ctx, t.Topic)
+	if (readable || t.Shown != nil) && t.Topic != "" && (e.Kind == plainTopic || slices.ContainsFunc(t.Columns, isUntyped)) {
+		sampled, err = t.ShownColumns(func() ([]pgcatalog.Column, error) { return c.recentSample(ctx, t.Topic) })
 		isGone := errors.Is(err, kerr.UnknownTopicOrPartition) || errors.Is(err, kerr.TopicAuthorizationFailed)
 		if err != nil && !isGone {
 			return d, err
@@ -181,6 +128,7 @@ func (c clusterCatalog) description(
 	d.Columns = columnsOf(t, sampled)
 	d.Key, err = keyOf(e, t)
 	for i, column := range d.Columns {
+		d.Columns[i].Type = cmp.Or(column.Type, value.TypeText()) // see sql.Table.ShownColumns
 		d.Columns[i].NotNull = column.NotNull || e.Kind == catalog.Table && slices.Contains(d.Key, column.Name)
 	}
 	return d, err
@@ -198,6 +146,8 @@ func columnsOf(t sql.Table, sampled []pgcatalog.Column) (columns []pgcatalog.Col
 			column.Type = declared
 		} else if i >= 0 {
 			column.Type = sampled[i].Type
+		} else if t.View {
+			column.Type = value.TypeText()
 		}
 		columns = append(columns, column)
 	}

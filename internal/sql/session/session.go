@@ -30,6 +30,7 @@ import (
 	"ottla.dev/ottla/internal/sql/function"
 	"ottla.dev/ottla/internal/sql/index"
 	"ottla.dev/ottla/internal/sql/kafka"
+	"ottla.dev/ottla/internal/sql/pgcatalog"
 	"ottla.dev/ottla/internal/sql/syntax"
 	"ottla.dev/ottla/internal/sys/retry"
 )
@@ -48,13 +49,15 @@ type Session struct {
 	Indexes *index.Store
 	// Observer reads the states of the inputs in place of a user who may not. It may be nil.
 	Observer *Session
+	// Samples shares the fields of topics with other sessions. It may be nil.
+	Samples *Samples
 
 	mu        sync.Mutex
 	kept      *kgo.Client   // see KeepClient
 	lookups   *index.Client // of the kept client
 	functions function.Index
 	known     atomic.Pointer[definitions]
-	samples   sampleCache
+	samples   expiring[string, []pgcatalog.Column]
 	states    recent[InputState]
 	marks     recent[stale.Mark]
 	halted    recent[connectstatus.Lapse]
@@ -77,6 +80,9 @@ type call struct {
 	options sql.Options
 	// reusable is the plan that a prepared statement has from its last run, or nil. The call replaces it.
 	reusable *keptPlan
+	// isSelect means that the call plans a SELECT, and sampled then has the columns of its topics.
+	isSelect bool
+	sampled  expiring[string, []pgcatalog.Column]
 	// foundNoTables means that planning has looked for views and declared tables, and found none.
 	foundNoTables bool
 	// inserted has the topics that persistent INSERTs write, as of the catalog with which the call has planned.
@@ -231,6 +237,7 @@ func (c *call) run(ctx context.Context, statement syntax.Statement, open Opener)
 
 // runQuery runs a statement that has a query.
 func (c *call) runQuery(ctx context.Context, statement syntax.Statement, open Opener) (result Result, err error) {
+	c.isSelect = statement.Kind == syntax.SelectStatement
 	q, err := c.planFilled(ctx, statement)
 	if err != nil {
 		return result, c.explainUnknownName(ctx, err)

@@ -22,11 +22,14 @@ type Snapshot struct {
 type Log struct {
 	ID         [16]byte
 	Start, End map[int32]int64
+	// Open has the high watermark of each partition in which a transaction is open at End.
+	Open map[int32]int64
 }
 
 // Equal reports whether two logs have the same extent.
 func (l Log) Equal(other Log) bool {
-	return l.ID == other.ID && maps.Equal(l.Start, other.Start) && maps.Equal(l.End, other.End)
+	return l.ID == other.ID && maps.Equal(l.Start, other.Start) && maps.Equal(l.End, other.End) &&
+		maps.Equal(l.Open, other.Open)
 }
 
 // Topic is one topic of a snapshot.
@@ -87,17 +90,22 @@ func (t *Topic) Log() Log {
 }
 
 // Extend moves the ends forward for the first statement. It returns false if another one relies on them.
-func (t *Topic) Extend(ends map[int32]int64) bool {
+func (t *Topic) Extend(ends, open map[int32]int64) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	extended := maps.Clone(t.log.End)
+	stillOpen := map[int32]int64{}
+	maps.Copy(stillOpen, t.log.Open)
 	for id, end := range ends {
 		extended[id] = max(extended[id], end)
+		delete(stillOpen, id)
 	}
+	maps.Copy(stillOpen, open)
 	if t.shared {
-		return maps.Equal(extended, t.log.End)
+		return maps.Equal(extended, t.log.End) && maps.Equal(stillOpen, t.log.Open)
 	}
 	t.log.End = extended
+	t.log.Open = stillOpen
 	return true
 }
 
