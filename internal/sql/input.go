@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/sql/syntax"
@@ -113,6 +114,11 @@ func (in *input) process(f Fetch) error {
 		for _, d := range used {
 			if d.failure != nil {
 				return registryFailure(d.failure)
+			}
+			if d.bad[viewChange].count > 0 && !in.run.AllowStale {
+				return sqlstate.Errorf(sqlstate.ObjectNotInPrerequisiteState,
+					"%s; to read its records as rows, use --allow-stale, or SET ottla.allow_stale = on",
+					in.badRecordWarning(viewChange))
 			}
 			in.records += int64(len(d.batch))
 			in.pushed = d.records

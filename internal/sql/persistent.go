@@ -106,6 +106,11 @@ func (q *Query) WholeInputs() []string { return q.inputsWhere(func(s *scan) bool
 // Views returns the materialized views that the query reads, in order.
 func (q *Query) Views() []string { return q.inputsWhere(func(s *scan) bool { return s.view }) }
 
+// PlainTopics returns the topics that the query reads without a view or a declared table, in order.
+func (q *Query) PlainTopics() []string {
+	return q.inputsWhere(func(s *scan) bool { return s.tableID == "" })
+}
+
 // ViewID returns Table.ID of a view that the query reads, or "".
 func (q *Query) ViewID(name string) string {
 	for _, s := range q.scans {

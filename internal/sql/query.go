@@ -296,6 +296,7 @@ func (q *Query) bind(b *binder, s syntax.Statement) []output {
 		q.Target = s.Name.Text
 		q.Settings = b.settings(s.Options, q.options.Grace, q.options.Idle)
 		b.resolveDestination(s, p.outputs)
+		b.rejectWholeValues(s)
 		b.checkWritable(s, b.rename(p.outputs, b.columnNames(s, p.outputs)))
 	}
 	if b.destination != nil && b.destination.table != nil {

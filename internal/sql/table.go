@@ -41,6 +41,8 @@ type Table struct {
 	InferredKey     bool `json:"inferred_key,omitempty"`
 	// Placeholder is the connector's unavailable.value.placeholder, if that is not the default.
 	Placeholder string `json:"placeholder,omitempty"`
+	// ValueFormat is set if a record's whole value is the only column outside the key; see table_scalar.go.
+	ValueFormat string `json:"value_format,omitempty"`
 	// Partial means that the table may lack the rows whose records have been deleted from the topic.
 	Partial bool `json:"partial,omitempty"`
 
@@ -117,6 +119,8 @@ func (t *Table) UnmarshalJSON(data []byte) error {
 		t.Unsupported = err.Error()
 	} else if t.Format != "" && t.Format != FormatDebezium {
 		t.Unsupported = fmt.Sprintf("unknown format %q", t.Format)
+	} else if err := t.rowFormat().checkValueFormat(); err != nil {
+		t.Unsupported = err.Error()
 	}
 	return nil
 }
@@ -162,6 +166,7 @@ func (t Table) rowFormat() *rowFormat {
 		OnlyEvents:  t.OnlyEvents,
 		Inferred:    t.InferredColumns,
 		Placeholder: t.Placeholder,
+		ValueFormat: t.ValueFormat,
 		Exact:       t.Format == FormatDebezium,
 		Filled:      t.filled,
 		Offsetless:  t.offsetless,

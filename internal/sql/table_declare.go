@@ -53,6 +53,7 @@ func DeclareTable(s syntax.Statement, topics []string) (Table, error) {
 					"unknown format %q: expected debezium, json, avro or protobuf", v.Text)
 			}
 		},
+		"value_format":                  func(v syntax.Name) { t.ValueFormat = strings.ToLower(v.Text) },
 		"partial":                       func(v syntax.Name) { t.Partial = b.booleanOption(v) },
 		"unavailable_value_placeholder": func(v syntax.Name) { t.Placeholder = v.Text },
 	})
@@ -74,6 +75,9 @@ func DeclareTable(s syntax.Statement, topics []string) (Table, error) {
 	}
 	if !t.InferredColumns {
 		t.PrimaryKey = b.keyColumns(t, s.Key)
+	}
+	if err := t.rowFormat().checkValueFormat(); err != nil {
+		b.failAs(sqlstate.InvalidTableDefinition, s.Name.Span, "%v", err)
 	}
 	return t, b.err
 }
@@ -97,6 +101,22 @@ func (b *binder) keyColumns(t Table, key []syntax.Name) (names []string) {
 // InspectTable completes the result of DeclareTable from the records of its topic, and warns where it does not
 // fit them. It uses Source, Registry and Warn of the options.
 func InspectTable(ctx context.Context, s syntax.Statement, t Table, o Options) (Table, error) {
+	var err error
+	if t.ValueFormat == "" {
+		t.ValueFormat, err = inferValueFormat(ctx, t, o)
+	}
+	if err != nil {
+		return t, err
+	}
+	// A binary number starts like a value with a schema ID, so such values must not be decoded for their shape.
+	if t.ValueFormat != "" {
+		return t, checkRecords(ctx, t, shape{}, o)
+	}
+	return inspectRows(ctx, s, t, o)
+}
+
+// inspectRows is InspectTable for a table whose values are objects.
+func inspectRows(ctx context.Context, s syntax.Statement, t Table, o Options) (Table, error) {
 	newest, found, err := newestShape(ctx, t.Topic, o)
 	if err != nil {
 		return t, err

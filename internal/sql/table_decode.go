@@ -33,6 +33,8 @@ type rowFormat struct {
 	// Inferred means that the types were taken from the records at some time, and are not limits that a user has set.
 	Inferred    bool   `json:"inferred,omitempty"`
 	Placeholder string `json:"placeholder,omitempty"`
+	// ValueFormat is Table.ValueFormat.
+	ValueFormat string `json:"value_format,omitempty"`
 	// Exact means that a value which the table cannot show becomes a gap, which fails the queries that read it, and not
 	// NULL; see table_gap.go.
 	Exact bool `json:"exact,omitempty"`
@@ -59,7 +61,7 @@ func (f *rowFormat) UnmarshalJSON(data []byte) error {
 		_, invalid := value.ParseType(c.Type)
 		err = cmp.Or(err, invalid)
 	}
-	return err
+	return cmp.Or(err, f.checkValueFormat())
 }
 
 func unmarshalKnown(data []byte, into any) error {
@@ -141,6 +143,9 @@ func (t *tableDecoder) decodeRow(d *decoder, r *kgo.Record, row value.Row) {
 		unknown, failure := t.loseRow(r, e, err)
 		d.failure = cmp.Or(d.failure, failure)
 		deleted = cmp.Or(unknown, deleted)
+		if unknown.IsNull() && severityOf(err) == malformed && !mayHaveFields(r) {
+			err = faultf(stray, "%v", err)
+		}
 	}
 	for i := range d.fields {
 		f := &d.fields[i]
@@ -166,6 +171,13 @@ func (t *tableDecoder) decodeRow(d *decoder, r *kgo.Record, row value.Row) {
 func (t *tableDecoder) read(r *kgo.Record) (engine.TableEvent, error) {
 	e := plainEvent(r)
 	t.reset()
+	if t.ValueFormat != "" {
+		isDeleted, err := t.readWholeValue(r)
+		if isDeleted {
+			e.Kind = engine.Tombstone
+		}
+		return e, err
+	}
 	t.isNewer = t.columnsTime != nil && e.Version.Timestamp > *t.columnsTime
 	p, err := t.payloads.Value(r)
 	t.payload = p
@@ -193,7 +205,7 @@ func (t *tableDecoder) read(r *kgo.Record) (engine.TableEvent, error) {
 	// The record is a plain row, or a change event that a transform has unwrapped.
 	switch {
 	case !t.extract(p.Fields()):
-		return e, faultf(malformed, "the value is not an object")
+		return e, t.notObjectFault()
 	case t.OnlyEvents:
 		return e, faultf(malformed, "the value is not a change event")
 	}

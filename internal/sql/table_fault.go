@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql/syntax"
 )
@@ -24,7 +25,10 @@ type severity byte
 const (
 	// harmless is a record that is skipped without a warning.
 	harmless severity = iota
-	// malformed is a record that is no row. It is a gap if its key can be read, and otherwise skipped; see loseRow.
+	// stray is a record with neither a readable key nor fields. It can belong to no row, and is skipped.
+	stray
+	// malformed is a record that is no row. It is a gap if its key can be read; see loseRow. Otherwise any row may be
+	// outdated, so it fails a query. A view skips it, because no later record could end that error.
 	malformed
 	// lostValue is a valid change with a value that its column cannot have. Skipping it would keep an outdated
 	// row, so the value is a gap. Without rowFormat.Exact it is NULL, and fails a strict query.
@@ -86,7 +90,14 @@ func (s *scan) reportFaults(r *run, out sink) sink {
 	if r.problems.raises { // broken records are gaps
 		f.deleted = slices.IndexFunc(s.layout, func(c *column) bool { return c.pseudo == deletedColumn })
 	}
+	f.needsKeys = f.deleted >= 0 && r.task == nil
 	return f
+}
+
+// mayHaveFields reports whether a broken record may have been meant as a row or as its deletion.
+func mayHaveFields(r *kgo.Record) bool {
+	_, hasSchema := decode.FrameOf(r, decode.ValuePart)
+	return r.Value == nil || hasSchema || slices.Contains(r.Value, '{')
 }
 
 type faultFilter struct {
@@ -96,6 +107,8 @@ type faultFilter struct {
 	fault    int  // the index of faultColumn
 	deleted  int  // the index of deletedColumn, or -1 if all broken records are skipped
 	exact    bool // a lostValue is a gap, and not NULL with a warning
+	// needsKeys means that a broken record without a readable key is an error, unless it is stray.
+	needsKeys bool
 }
 
 func (f *faultFilter) Push(batch []Change) error {
@@ -111,6 +124,10 @@ func (f *faultFilter) Push(batch []Change) error {
 		message := syntax.Printable(fault.S[1:])
 		if level == ambiguousValue || f.problems.strict && level > malformed {
 			return errors.New(message)
+		}
+		if f.needsKeys && (level == malformed || level == invalidValue) && !isLost(c.Value[f.deleted]) {
+			return gapError(message + "; its key cannot be read, so any row may be outdated; " +
+				"skip such records with --null-on-error, or SET ottla.null_on_error = on")
 		}
 		if level == lostValue {
 			f.problems.noteOfTable(f.span, becomesNull, message)

@@ -212,9 +212,9 @@ func TestViewsOfViews(t *testing.T) {
 				}
 			}
 		}
-		r := (setup{}).must(t, data, "SELECT count(*) FROM v")
-		if !strings.Contains(fmt.Sprint(r.warnings), "changes of a materialized view") {
-			t.Errorf("without the catalog: %q", r.warnings)
+		_, err := (setup{}).run(t, data, "SELECT count(*) FROM v")
+		if !strings.Contains(fmt.Sprint(err), "changes of a materialized view") {
+			t.Errorf("without the catalog: %v", err)
 		}
 	}
 }

@@ -137,3 +137,12 @@ func FloatingPoint(data []byte) (Payload, error) {
 	}
 	return Payload{}, fmt.Errorf("got %d bytes, but a binary floating-point number has 4 or 8", len(data))
 }
+
+// BinaryNumber reads an integer or a floating-point number, whichever the kind says, as Kafka's serializers write it.
+func BinaryNumber(data []byte, kind value.Kind) (v value.Value, ok bool) {
+	if kind == value.Double {
+		return float(data)
+	}
+	v, ok = integer(data)
+	return v, ok && kind == value.Bigint
+}

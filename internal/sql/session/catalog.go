@@ -59,12 +59,12 @@ func (c *call) warnIfDeleted(ctx context.Context) {
 	}
 }
 
-// warnOfLoss is no error, because only the lost entries would show whether a statement is affected.
+// warnOfLoss is no error, because the user must be able to create the entries again. A query fails only if it reads a
+// plain topic; see inputs.lost.
 func (c *call) warnOfLoss(problem, remedy string) {
 	c.lossWarning.Do(func() {
-		c.options.Warn(fmt.Sprintf(
-			"%s; lost views and declared tables are read as plain topics, with old versions and "+
-				"deletions as rows; %s", problem, remedy))
+		c.catalogLoss = problem + "; " + remedy
+		c.options.Warn(problem + "; views and declared tables may be lost; " + remedy)
 	})
 }
 

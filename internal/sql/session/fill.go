@@ -39,7 +39,7 @@ func (c *call) planFilled(ctx context.Context, statement syntax.Statement) (*sql
 				return err
 			}
 		}
-		return nil
+		return c.awaitInputs(ctx, c.inputsOf(q), started)
 	}
 	q, err := c.plan(ctx, statement)
 	if err != nil || !waited || !c.tablesAreHidden {

@@ -18,8 +18,8 @@ import (
 )
 
 // The topic of a captured table stops growing if the table is renamed or its connector is paused. Its rows are then
-// old, but were right at that moment, so a query returns them with a warning. This file asks a broker for such topics,
-// which needs no right to Connect, and finds the views that depend on them.
+// old, and behind.go decides whether a query may return them. This file asks a broker for such topics, which needs no
+// right to Connect, and finds the views that depend on them.
 
 // HaltedOperation responds with the HaltedTopics that the caller may read.
 const HaltedOperation = "sql.halted"
@@ -28,8 +28,9 @@ const HaltedOperation = "sql.halted"
 type HaltedTopics struct {
 	// Causes has a text such as `connector "shop" is paused` for each topic.
 	Causes map[string]string `json:"causes"`
-	// Remedies has the same keys.
+	// Remedies and States have the same keys.
 	Remedies map[string]string `json:"remedies,omitempty"`
+	States   map[string]string `json:"states,omitempty"`
 	// Observer is a broker that knows further connectors, or model.NoNode.
 	Observer model.NodeID `json:"observer"`
 }
@@ -39,10 +40,13 @@ type Lapses map[string]connectstatus.Lapse
 
 // Response returns the response to HaltedOperation.
 func (l Lapses) Response(observer model.NodeID) HaltedTopics {
-	response := HaltedTopics{Causes: map[string]string{}, Remedies: map[string]string{}, Observer: observer}
+	response := HaltedTopics{
+		Causes: map[string]string{}, Remedies: map[string]string{}, States: map[string]string{}, Observer: observer,
+	}
 	for topic, lapse := range l {
 		response.Causes[topic] = lapse.Cause
 		response.Remedies[topic] = lapse.Remedy
+		response.States[topic] = lapse.State
 	}
 	return response
 }
@@ -53,15 +57,18 @@ func AskForLapses(ctx context.Context, broker kmsg.Requestor) (_ Lapses, observe
 	lapses := Lapses{}
 	for topic, cause := range found.Causes {
 		remedy := cmp.Or(found.Remedies[topic], fmt.Sprintf("see %s", finding.Ottla("connect status")))
-		lapses[topic] = connectstatus.Lapse{Cause: cause, Remedy: remedy}
+		lapses[topic] = connectstatus.Lapse{State: found.States[topic], Cause: cause, Remedy: remedy}
 	}
 	return lapses, found.Observer, err
 }
 
-// lapses returns the recent lapses of the topics that the user may read. They are only for a warning, so it ignores
-// errors, such as the error of a cluster that does not serve the operation.
-func (c *call) lapses(ctx context.Context) Lapses {
-	return c.halted.get(ctx, time.Time{}, func(ctx context.Context) (map[string]connectstatus.Lapse, error) {
+// lapses returns the recent lapses of the topics that the user may read. It ignores errors, such as the error of a
+// cluster that does not serve the operation.
+func (c *call) lapses(ctx context.Context) Lapses { return c.lapsesSince(ctx, time.Time{}) }
+
+// lapsesSince returns lapses that were not read before since.
+func (c *call) lapsesSince(ctx context.Context, since time.Time) Lapses {
+	return c.halted.get(ctx, since, func(ctx context.Context) (map[string]connectstatus.Lapse, error) {
 		lapses, observer, err := AskForLapses(ctx, c.client)
 		if err != nil || observer == model.NoNode {
 			return lapses, err
@@ -72,8 +79,16 @@ func (c *call) lapses(ctx context.Context) Lapses {
 	}).byName
 }
 
-// NoteLapses sets the lapse of each query that reads one of the topics, also through views.
+// NoteLapses sets the lapse of each query that reads one of the topics, also through views. Of several
+// lapses it prefers one that fails the query's readers.
 func NoteLapses(all []Query, lapses Lapses) {
+	unplanned := maps.Clone(lapses)
+	maps.DeleteFunc(unplanned, func(_ string, l connectstatus.Lapse) bool { return isPlanned(l.State) })
+	passLapses(all, unplanned)
+	passLapses(all, lapses)
+}
+
+func passLapses(all []Query, lapses Lapses) {
 	for found := len(lapses) > 0; found; {
 		found = false
 		for i := range all {

@@ -89,6 +89,7 @@ type call struct {
 	inserted []string
 	// tablesAreHidden means that the user may not read them. It is valid once accessIsKnown.
 	tablesAreHidden, accessIsKnown bool
+	catalogLoss                    string // why the catalog may lack entries, or ""
 	lossWarning                    sync.Once
 }
 

@@ -17,9 +17,8 @@ import (
 
 // This file decides whether a statement can trust its inputs. If a materialized view has failed, or the change capture
 // of a table is suspended, its topic is still readable, and SELECT sum(total) would return an outdated number without
-// any sign. So an input that is known to give wrong rows is an error, unless the statement accepts stale results. If an
-// input's state cannot be determined, that is only a warning, because an error would reject valid queries. states.go
-// reads the states.
+// any sign. So an input that is known to give wrong rows is an error, unless the statement accepts stale results. So is
+// an input whose state cannot be determined. states.go reads the states, and behind.go waits for inputs that lack rows.
 
 // inputs are the topics of a query that need a check.
 type inputs struct {
@@ -29,6 +28,7 @@ type inputs struct {
 	views  []string
 	tables []string // declared with a key, so that change capture may be writing them
 	hidden []string // read as plain topics by a user who may not read the catalog
+	lost   []string // read as plain topics while the catalog lacks entries
 }
 
 func (c *call) inputsOf(q *sql.Query) inputs {
@@ -37,21 +37,31 @@ func (c *call) inputsOf(q *sql.Query) inputs {
 	if c.tablesAreHidden {
 		in.hidden = slices.DeleteFunc(q.Inputs(), func(topic string) bool { return slices.Contains(in.views, topic) })
 	}
+	if c.catalogLoss != "" {
+		in.lost = q.PlainTopics()
+	}
 	return in
 }
 
 // possibleViews includes the hidden inputs, because a view that only appends looks like any topic.
 func (in inputs) possibleViews() []string { return slices.Concat(in.views, in.hidden) }
 
-// inputProblems is the result of checking the inputs of a query. A fault means that rows are known to be wrong, and a
-// warning that they may be.
+// inputProblems is the result of checking the inputs of a query. A fault means that rows may be wrong, and a warning
+// that they are old, but were right at some time.
 type inputProblems struct {
 	faults   []error
+	unknown  []error // why an input cannot be checked
+	delays   []delay
 	warnings []string
 }
 
 func (found *inputProblems) warnf(format string, args ...any) {
 	found.warnings = append(found.warnings, fmt.Sprintf(format, args...))
+}
+
+// addUnknown adds the fault of inputs that cannot be checked.
+func (found *inputProblems) addUnknown(code sqlstate.Code, format string, args ...any) {
+	found.unknown = append(found.unknown, sqlstate.Errorf(code, format, args...))
 }
 
 // outdated returns the fault of an input whose rows are not current.
@@ -71,20 +81,24 @@ func (c *call) checkInputs(ctx context.Context, in inputs, accept bool, warn fun
 	found := c.findInputProblems(ctx, in, time.Time{})
 	// The states may come from a cache, and a view may just have been created again, or a table repaired. So read them
 	// again before rejecting the statement.
-	if len(found.faults) > 0 {
+	if len(found.faults)+len(found.unknown) > 0 {
 		found = c.findInputProblems(ctx, in, started)
 	}
-	for _, fault := range found.faults {
+	// After a cancellation, the faults may only say that the requests for the states were canceled.
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	for _, fault := range slices.Concat(found.faults, found.unknown) {
 		if !accept {
 			return staleError(fault)
 		}
 		warn(fault.Error())
 	}
-	// After a cancellation, the warnings may only say that the requests for the states were canceled.
-	if ctx.Err() == nil {
-		for _, warning := range found.warnings {
-			warn(warning)
-		}
+	for _, d := range found.delays { // a query that must not have them has called awaitInputs
+		warn(d.cause)
+	}
+	for _, warning := range found.warnings {
+		warn(warning)
 	}
 	return nil
 }
@@ -93,17 +107,17 @@ func (c *call) checkInputs(ctx context.Context, in inputs, accept bool, warn fun
 func (c *call) findInputProblems(ctx context.Context, in inputs, since time.Time) (found inputProblems) {
 	if len(in.tables) > 0 {
 		marks := c.staleTopics(ctx, since)
-		lapses := c.lapses(ctx)
+		lapses := c.lapsesSince(ctx, since)
 		for _, topic := range in.tables {
 			if mark, isStale := marks.byName[topic]; isStale {
 				found.faults = append(found.faults, outdated(mark.Describe(topic)))
 			} else if lapse, hasLapsed := lapses[topic]; hasLapsed {
-				// The rows are only old, as in a view without a runner.
-				found.warnf("%s", lapse.Describe(topic))
+				found.addLapse(lapse.State, lapse.Describe(topic))
 			}
 		}
 		if marks.err != nil {
-			found.warnf("cannot tell whether the capture of a table is suspended: %v", marks.err)
+			found.addUnknown(sqlstate.ObjectNotInPrerequisiteState,
+				"cannot tell whether the capture of a table is suspended: %v", marks.err)
 		}
 	}
 	if len(in.views)+len(in.hidden)+len(in.inserted) > 0 {
@@ -115,6 +129,9 @@ func (c *call) findInputProblems(ctx context.Context, in inputs, since time.Time
 				found.faults = append(found.faults, fault)
 			}
 		}
+	}
+	for _, topic := range in.lost {
+		found.faults = append(found.faults, outdated(topic+" may be a lost view or table: "+c.catalogLoss))
 	}
 	return found
 }
@@ -133,17 +150,18 @@ func (found *inputProblems) addHidden(topics []string, states *observed[InputSta
 					"its definition needs Read on the topic %s; without that, the removed rows count too",
 				topic, catalog.Topic))
 		} else if state.Kind == catalog.Table {
-			found.warnf("table %s is read without its declared types; its definition needs Read on the topic %s",
-				topic, catalog.Topic)
+			found.faults = append(found.faults, sqlstate.Errorf(sqlstate.InsufficientPrivilege,
+				"table %s would be read without its declared types; its definition needs Read on the topic %s",
+				topic, catalog.Topic))
 		} else if state.Doubtful {
 			found.warnf("the rows of materialized view %s may differ from the database's result, because its query "+
 				"compares text byte by byte, and the database does not", topic)
 		}
 	}
 	if len(topics) > 0 && states.err != nil {
-		found.warnf(
-			"each record of %s is read as a row, which for a declared table includes old versions and deletions; "+
-				"finding declared tables needs Read on the topic %s", strings.Join(topics, ", "), catalog.Topic)
+		found.addUnknown(sqlstate.InsufficientPrivilege,
+			"cannot tell whether %s is a declared table, whose old versions and deletions would count as rows: "+
+				"that needs Read on the topics %s and %s", strings.Join(topics, ", "), catalog.Topic, catalog.ReportTopic)
 	}
 }
 
@@ -156,18 +174,20 @@ func (c *call) addViewProblems(ctx context.Context, in inputs, states *observed[
 		case view.State == catalog.Waiting, view.Incomplete && c.options.AllowStale:
 			found.warnf("%s", describeFill(name, view))
 		case view.State == StateNoRunner:
-			found.warnf("materialized view %s is not updated, because no SQL runner is running", name)
+			found.delays = append(found.delays,
+				delay{"materialized view " + name + " is not updated: " + NoRunner, runnerTimeout})
 		case view.Lapsed:
-			found.warnf("%s", c.describeLapse(ctx, name, view))
+			found.addLapse(view.LapseState, c.describeLapse(ctx, name, view))
 		}
 	}
 	switch {
 	case states.err == nil, len(in.views) == 0:
 	case isDenied(states.err):
-		found.warnf("cannot tell whether a view has failed: that needs Read on the topics %s and %s",
+		found.addUnknown(sqlstate.InsufficientPrivilege,
+			"cannot tell whether a view has failed: that needs Read on the topics %s and %s",
 			catalog.Topic, catalog.ReportTopic)
 	default:
-		found.warnf("cannot tell whether a view has failed: %v", states.err)
+		found.addUnknown(sqlstate.ObjectNotInPrerequisiteState, "cannot tell whether a view has failed: %v", states.err)
 	}
 }
 
@@ -185,6 +205,19 @@ func (c *call) describeFailure(ctx context.Context, name string, view InputState
 	return text + ": " + view.lastError
 }
 
+// knownFault is checkInputs for a live query that has started. That query outlasts an outage of brokers, so it must not
+// fail because the states cannot be read.
+func (c *call) knownFault(ctx context.Context, in inputs) error {
+	started := time.Now()
+	if len(c.findInputProblems(ctx, in, time.Time{}).faults) == 0 {
+		return nil
+	}
+	if faults := c.findInputProblems(ctx, in, started).faults; len(faults) > 0 {
+		return staleError(faults[0])
+	}
+	return nil
+}
+
 // runWatched runs a query. A live query ends if it can no longer trust an input.
 func (c *call) runWatched(ctx context.Context, q *sql.Query, in inputs, out sql.Output) error {
 	if !c.options.Follow || c.options.AllowStale {
@@ -200,7 +233,7 @@ func (c *call) runWatched(ctx context.Context, q *sql.Query, in inputs, out sql.
 	watcher.Go(func() {
 		defer stop()
 		for failure == nil && retry.Sleep(running, catalog.ReportInterval) == nil {
-			failure = c.checkInputs(running, in, false, func(string) {}) // only the query's goroutine may warn
+			failure = c.knownFault(running, in)
 		}
 	})
 	err := q.Run(running, out)

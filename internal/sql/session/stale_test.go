@@ -149,6 +149,8 @@ func TestAUserWithReadOnAViewAlone(t *testing.T) {
 
 	acl := kadm.NewACLs().Topics("v").ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpRead)
 	admin.must(admin.admin.CreateACLs(t.Context(), acl.Allow("User:guest").AllowHosts("*")))
+	command.await("error: cannot tell whether a view has failed: that needs", query)
+	command.allowStale = true
 	command.await("0.30|3.5", query)
 	listener.expect("0.30|3.5", query)
 	if got := command.warnings(query); !strings.HasPrefix(got, "cannot tell whether a view has failed: that needs") {
@@ -189,7 +191,7 @@ func TestAViewStaysFailedWithoutARunner(t *testing.T) {
 	later := newUser(t, cluster.Bootstrap())
 	later.expect("error 55000", "SELECT id FROM doubled")
 	later.expect("error 55000", "SELECT id FROM sizes")
-	later.expect("1", "SELECT n FROM ids")
+	later.expect("error 55000: materialized view ids is not updated", "SELECT n FROM ids")
 	if got := later.queryWith(t.Context(), sql.Options{AllowStale: true}, "SELECT count(*) FROM sizes"); got != "0" {
 		t.Errorf("the stale rows are %q", got)
 	}

@@ -38,6 +38,8 @@ type InputState struct {
 	Incomplete bool   `json:"incomplete,omitempty"`
 	// Lapsed means that the view reads a topic that no longer follows its table, perhaps through other views.
 	Lapsed bool `json:"lapsed,omitempty"`
+	// LapseState is the state of that lapse.
+	LapseState string `json:"lapse_state,omitempty"`
 	// Doubtful means that the view has sql.Table.Doubts.
 	Doubtful bool `json:"doubtful,omitempty"`
 
@@ -114,6 +116,7 @@ func (c *call) statesInTopics(ctx context.Context) (map[string]InputState, error
 				Unattended:  q.unattended,
 				Incomplete:  q.incomplete,
 				Lapsed:      q.LapsedTopic != "",
+				LapseState:  q.Lapse.State,
 				Doubtful:    len(view.Doubts) > 0,
 				lastError:   q.LastError,
 				lapsedTopic: q.LapsedTopic,

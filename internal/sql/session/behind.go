@@ -1,0 +1,72 @@
+package session
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"ottla.dev/ottla/internal/client/connectstatus"
+	"ottla.dev/ottla/internal/metadata/stale"
+	"ottla.dev/ottla/internal/sys/retry"
+)
+
+// A table whose capture is still reading its rows, or a view without a runner, lacks rows that it will get. A query
+// that ends would return a wrong sum, so it waits for a moment, and then fails. A live query gets the rows when they
+// arrive, and only has a warning.
+
+// A delay is an input that lacks rows until some service has done its work.
+type delay struct {
+	cause    string
+	patience time.Duration // how long a query waits for it
+}
+
+// behindPoll is the pause between two readings of the states.
+const behindPoll = 250 * time.Millisecond
+
+// isPlanned reports whether a user has brought a lapse about, so that the last rows of the topic are what is expected,
+// as from a paused replica of a database. A broker that does not report the state leaves it empty.
+func isPlanned(state string) bool {
+	return slices.Contains([]string{
+		"", connectstatus.LapsePaused, connectstatus.LapseStopped,
+		stale.Deleted, stale.Deselected, stale.Dropped, stale.Renamed,
+	}, state)
+}
+
+// addLapse takes the state of a connectstatus.Lapse, and its description.
+func (found *inputProblems) addLapse(state, text string) {
+	switch {
+	case isPlanned(state):
+		found.warnf("%s", text)
+	case state == stale.Refilling:
+		found.delays = append(found.delays, delay{text, fillTimeout})
+	case state == connectstatus.LapseNoWorker:
+		found.delays = append(found.delays, delay{text, runnerTimeout})
+	default:
+		found.delays = append(found.delays, delay{cause: text})
+	}
+}
+
+// awaitInputs returns an error unless the inputs have no delays soon after the start of a query. It leaves the other
+// problems to checkInputs.
+func (c *call) awaitInputs(ctx context.Context, in inputs, started time.Time) error {
+	if len(c.findInputProblems(ctx, in, time.Time{}).delays) == 0 {
+		return nil
+	}
+	since := started
+	for attempt := range retry.Every(behindPoll).Loop(ctx) {
+		found := c.findInputProblems(ctx, in, since)
+		if len(found.delays) == 0 || len(found.faults) > 0 {
+			return nil
+		}
+		for _, d := range found.delays {
+			if time.Since(started) >= d.patience {
+				return staleError(outdated(d.cause))
+			}
+		}
+		if attempt.Number == 2 { // a shorter wait is not worth a message
+			c.options.Warn("waiting, since " + found.delays[0].cause)
+		}
+		since = time.Now()
+	}
+	return ctx.Err()
+}
