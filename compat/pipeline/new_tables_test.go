@@ -13,10 +13,10 @@ func TestANewTableOfPostgresAppearsWithoutACommand(t *testing.T) {
 		"CREATE TABLE users (id int PRIMARY KEY, mail email, ip inet, code char(2), at timestamptz, note text, "+
 			"codes char(2)[], bits varbit)",
 		"CREATE TABLE unwanted (id int PRIMARY KEY)")
-	c.expect(c.capture+c.to, "0", "created SQL table orders for archive.orders\n", "created SQL table users\n",
-		"in public.users.mail (the type citext), public.users.ip (the type inet), "+
-			"public.users.codes (the type bpchar) and 1 more column;")
-	c.expect(`ottla sql "SELECT id FROM users WHERE mail = 'a'"`, "0", "the column mail of public.users")
+	c.expect(c.capture+c.to, "0", "created SQL table orders for archive.orders\n", "created SQL table users\n")
+	c.pg.Exec("shop", "INSERT INTO users (id, mail, ip) VALUES (777, 'A', '9.0.0.1')")
+	c.await(`ottla sql "SELECT id FROM users WHERE mail = 'a' AND ip < '10.0.0.1'"`, "777")
+	c.expect(`ottla sql "SELECT id FROM users ORDER BY bits"`, "1", "the column bits of public.users")
 	c.run("ottla sql 'DROP TABLE unwanted'")
 
 	c.pg.Exec("shop", "CREATE TABLE orders (id int PRIMARY KEY)")
@@ -28,7 +28,7 @@ func TestANewTableOfPostgresAppearsWithoutACommand(t *testing.T) {
 
 	// The table is still empty, so no record has the new column.
 	c.pg.Exec("shop", "ALTER TABLE orders ADD buyer citext")
-	c.await(`ottla sql "SELECT id FROM orders GROUP BY id, buyer"`, "the column buyer of public.orders")
+	c.await(`! ottla sql "SELECT replace(buyer, 'a', '') FROM orders"`, "the column buyer of public.orders")
 	c.pg.Exec("shop", "INSERT INTO orders VALUES (1, 'Ann')")
 	c.await(c.query("replica", "SELECT * FROM public.orders"), "[1|Ann]")
 }
@@ -52,8 +52,8 @@ func TestANewTableOfMySQLAppearsWithoutACommand(t *testing.T) {
 			r.expect("ottla sql 'SELECT s.id + a.id FROM shop.orders s, archive.orders a'", "0", "42")
 
 			db.Exec("shop", "CREATE TABLE users (id int PRIMARY KEY, mail varchar(9) COLLATE utf8mb4_general_ci)")
-			r.await(`ottla sql "SELECT id FROM shop.users WHERE mail = 'a'"`,
-				"the column mail of shop.users by the rules of the collation utf8mb4_general_ci")
+			db.Exec("shop", "INSERT INTO users VALUES (7, 'A ')")
+			r.await(`ottla sql "SELECT id * 111 FROM shop.users WHERE mail = 'a'"`, "777")
 		})
 	}
 }

@@ -99,6 +99,9 @@ func (c *catalog) comparisons(
 		}
 		found := rules.collations[columnID{rel.oid, a.name}]
 		if name := foreignType(typ, row.Fields[i].Schema); name != "" {
+			if name == "citext" && found.Rule != "" { // its lower case is sorted by the collation
+				name += " with " + found.Rule
+			}
 			found = connect.ColumnRule{Rule: "the type " + name}
 		}
 		if found.Rule != "" {

@@ -348,6 +348,9 @@ func (b *binder) listed(e *syntax.Expr, list items, clause string) *expr {
 func (b *binder) key(s scope, e *syntax.Expr, list items, clause string) *expr {
 	if found := b.listed(e, list, clause); found != nil {
 		b.countTerms(e.Span, found.size)
+		if e.Bytewise {
+			return asBytewise(found)
+		}
 		return found
 	}
 	return b.expr(s, e)
@@ -401,7 +404,7 @@ func (b *binder) selection(q *syntax.Query, visible *with) (_ plan, order []*exp
 		exprs = exprs[:ordered]
 	}
 	if sel.Distinct {
-		g := b.grouping(n, q.Span, exprs[:len(list)])
+		g := b.groupingByCollation(n, q.Span, exprs[:len(list)])
 		b.distinctRows(g, list)
 		n = g
 		exprs = b.grouped(g, "must appear in the select list to order a SELECT DISTINCT", exprs...)

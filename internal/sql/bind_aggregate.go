@@ -55,6 +55,8 @@ func (b *binder) aggregate(s scope, e *syntax.Expr, result *expr) *expr {
 	case !f[0].TakesNull:
 		keys = nil
 		result.directions = nil
+	case e.Distinct && b.ruleFor(false, args[0]) != nil:
+		return b.failCollated(args[0].span, args[0].rule(), "DISTINCT in "+result.op)
 	case e.Distinct:
 		further := orderOfDistinct(args)
 		keys = append(keys, further...)

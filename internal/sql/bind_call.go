@@ -121,7 +121,6 @@ func (b *binder) inferCall(op string, at syntax.Span, args []*expr) ([]*expr, va
 		return args, value.Type{}
 	}
 	args = b.relateArguments(op, at, slices.Clone(args))
-	b.noteCall(op, args)
 	b.textArguments(op, f, at, args)
 	b.documentArguments(op, f, args)
 

@@ -70,6 +70,11 @@ func (b *binder) expr(s scope, e *syntax.Expr) *expr {
 	if b.err != nil {
 		return constant(value.Value{}, e.Span)
 	}
+	if e.Bytewise {
+		plain := *e
+		plain.Bytewise = false
+		return asBytewise(b.expr(s, &plain))
+	}
 	e = withRowArguments(s, e)
 	// The next three methods recognize forms that the switch would mistake for an ordinary call or column, such as a
 	// column of the outer query.
@@ -138,6 +143,7 @@ func (b *binder) expr(s scope, e *syntax.Expr) *expr {
 
 // apply returns the call of a function or operator, or its value if that is constant.
 func (b *binder) apply(op string, at syntax.Span, args ...*expr) *expr {
+	op, args = b.collatedCall(op, at, args)
 	args, result := b.infer(op, at, b.withInstants(op, args))
 	op, args = b.inZone(op, at, args)
 	return b.applyTyped(op, result, at, args...)

@@ -88,7 +88,7 @@ func (b *binder) rejectRepeatedKeys(written []*expr, list items) {
 func (b *binder) grouping(input node, at syntax.Span, keys []*expr) *aggregate {
 	g := &aggregate{base: b.base(at), input: input}
 	for _, key := range keys {
-		g.addKey(b.groupable(key), g.columnFor(key))
+		g.addKey(b.identical(key), g.columnFor(key))
 	}
 	return g
 }
@@ -101,11 +101,14 @@ func (a *aggregate) addKey(key *expr, c *column) {
 // keyIndex returns the index of the key of g that equals e, or -1. An exact match wins over a field that differs in
 // case.
 func (b *binder) keyIndex(g *aggregate, e *expr) int {
-	asKey := b.groupable(e)
+	asKey := b.identical(e)
 	if i := slices.IndexFunc(g.keys, asKey.equal); i >= 0 {
 		return i
 	}
-	return slices.IndexFunc(g.keys, asKey.similar)
+	if i := slices.IndexFunc(g.keys, asBytewise(asKey).equal); i >= 0 {
+		return i
+	}
+	return max(slices.IndexFunc(g.keys, asKey.similar), b.collatedKeyIndex(g, e))
 }
 
 // hasPrimaryKeyOf reports whether the keys of a plain GROUP BY include the primary key of a column's table.
@@ -132,8 +135,14 @@ func (b *binder) grouped(g *aggregate, rule string, exprs ...*expr) []*expr {
 		case e.op == opConst, e.col != nil && e.col.owner == noOwner, b.err != nil:
 			// A column without an owner is an outer query's value or now(), which is the same for the whole group.
 			return e
+		case i >= 0 && g.keys[i].op == opCollationKey && e.op != opCollationKey:
+			return b.textOfGroup(g, e)
 		case i >= 0:
 			return ref(g.columns[i], e.span)
+		case e.bytewise && e.op != opCollationFold:
+			plain := *e
+			plain.bytewise = false
+			return asBytewise(b.grouped(g, rule, &plain)[0])
 		case e.op == opGrouping:
 			return b.groupingMask(g, e)
 		case e.isAggregate():

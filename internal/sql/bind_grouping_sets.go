@@ -135,7 +135,7 @@ func (b *binder) groupingBySets(input node, at syntax.Span, keys []*expr, sets [
 		input = copies
 		keys = append(keys, ref(copies.element, at))
 	}
-	g := b.grouping(input, at, keys)
+	g := b.groupingByCollation(input, at, keys)
 	g.sets = sets
 	return g
 }

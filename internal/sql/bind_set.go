@@ -48,17 +48,10 @@ func (b *binder) union(q *syntax.Query, visible *with) plan {
 	// Let an enclosing query read payload.id from a * whose records have Kafka Connect's envelope.
 	b.passEnvelopes(u, outputs)
 	if q.Operation != syntax.Union && b.err == nil {
-		b.noteEquality(itemsOf(outputs, q.Span).exprs()...)
 		return b.intersect(q, u, outputs)
 	}
 	if !q.Distinct {
 		return plan{u, outputs}
 	}
-	list := itemsOf(outputs, q.Span)
-	g := b.grouping(u, q.Span, list.exprs())
-	b.distinctRows(g, list)
-	for i := range outputs {
-		outputs[i].col = g.columns[i]
-	}
-	return plan{g, outputs}
+	return plan{b.distinctColumns(u, outputs, q.Span), outputs}
 }

@@ -31,8 +31,10 @@ func (b *binder) padded(e *expr, to value.Type) *expr {
 }
 
 // groupable returns a form of e for use as a grouping key, in which equal values are identical.
-func (b *binder) groupable(e *expr) *expr {
-	b.noteEquality(e)
+func (b *binder) groupable(e *expr) *expr { return b.identical(b.collationKeys(false, e)[0]) }
+
+// identical is groupable without collations, so that the value can still be shown.
+func (b *binder) identical(e *expr) *expr {
 	if e.typ.Sized { // all values have the same length
 		return e
 	}
@@ -41,7 +43,7 @@ func (b *binder) groupable(e *expr) *expr {
 
 // sortable returns a form of e for use as a sort key, which gives the order that PostgreSQL has for the type of e.
 func (b *binder) sortable(e *expr) *expr {
-	b.noteOrder(e)
+	e = b.collationKeys(true, e)[0]
 	if e.typ.Element().IsEnum() {
 		return b.failAs(sqlstate.FeatureNotSupported, e.span, "an array of enums cannot be ordered; cast it to text[]")
 	}
@@ -73,7 +75,9 @@ func withoutTextParams(values []*expr) []*expr {
 // byPosition applies a function that selects a value by order, such as max. For an enum, the function gets positions in
 // place of labels, and its result is converted back to a label.
 func (b *binder) byPosition(values []*expr, choose func([]*expr) *expr) *expr {
-	b.noteOrder(values...)
+	if r := b.ruleFor(true, values...); r != nil {
+		return b.byCollation(r, values, choose)
+	}
 	enum := commonType(withoutTextParams(values))
 	if !enum.IsEnum() {
 		return choose(values)
@@ -85,7 +89,7 @@ func (b *binder) byPosition(values []*expr, choose func([]*expr) *expr) *expr {
 // equatable prepares the operands that binder.compared has returned for a test of equality. Where it can, it pads the
 // constants instead of trimming a column, so that the planner still recognizes the column as a key.
 func (b *binder) equatable(args []*expr) []*expr {
-	b.noteEquality(args...)
+	args = b.collationKeys(false, args...)
 	first := args[0].typ
 	differs := func(e *expr) bool { return e.typ != first && e.op != opConst }
 	if first.IsChar() && first.Sized && !slices.ContainsFunc(args, differs) {
@@ -109,7 +113,7 @@ func (b *binder) withoutPadding(args []*expr) []*expr {
 
 // orderable prepares the result of compared for a test of order.
 func (b *binder) orderable(args []*expr) []*expr {
-	b.noteOrder(args...)
+	args = b.collationKeys(true, args...)
 	common, _ := value.CommonType(args[0].typ, args[1].typ)
 	if others := withoutTextParams(args); len(others) == 1 && others[0].typ.IsEnum() {
 		common = others[0].typ

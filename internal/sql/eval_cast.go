@@ -51,6 +51,10 @@ func conversionOf(op string) conversion {
 		return newEnumLabel()
 	case opPadded:
 		return pad
+	case opCollationKey, opCollationFold, opKeyAndText:
+		return newCollated(op)
+	case opTextAfterKey:
+		return textAfterKey
 	case opToZone:
 		return newZoneShift(value.ToZone)
 	case opFromZone:

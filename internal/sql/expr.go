@@ -55,6 +55,10 @@ type expr struct {
 	native native      // of opNative
 	local  *localQuery // of opLocal
 
+	// bytewise marks COLLATE "C", and chosenBy is the rule of opTextAfterKey. They are for planning too.
+	bytewise bool
+	chosenBy *ForeignRule
+
 	// implicit marks a conversion that the planner has added for a value without a type. If it fails, the query
 	// normally warns, whereas a cast in the query's text raises an error.
 	implicit bool
@@ -189,6 +193,7 @@ func (e *expr) similar(other *expr) bool {
 
 func (e *expr) matches(o *expr, same func(a, b *column) bool) bool {
 	return e.op == o.op && e.size == o.size && e.val == o.val && e.distinct == o.distinct &&
+		e.bytewise == o.bytewise &&
 		// $1 and $2 stay distinct even with equal values: both are NULL during Describe, and Reopen changes them
 		// separately.
 		(e.op != opConst || e.typ == o.typ && e.param == o.param) &&

@@ -23,12 +23,7 @@ func (b *binder) intersect(q *syntax.Query, u *union, outputs []output) plan {
 		u.exprs[i] = append(u.exprs[i], ref(p.compute(boolean(i == 0, at)), at))
 	}
 
-	list := itemsOf(outputs, at)
-	g := b.grouping(u, at, list.exprs())
-	b.distinctRows(g, list)
-	for i := range outputs {
-		outputs[i].col = g.columns[i]
-	}
+	g := b.distinctColumns(u, outputs, at)
 	countIf := func(filter *expr) *expr {
 		return operation(b.functions, "count", at).with([]*expr{boolean(true, at), filter})
 	}
@@ -43,6 +38,11 @@ func (b *binder) intersect(q *syntax.Query, u *union, outputs []output) plan {
 	}
 	r := &repeat{base: b.base(at), input: g, group: g, distinct: q.Distinct}
 	r.number = r.newColumn()
+	for i, o := range outputs {
+		if o.col != g.columns[i] {
+			r.texts = append(r.texts, ref(o.col, at))
+		}
+	}
 	if q.Operation == syntax.Intersect {
 		r.count = least(first, counts[1])
 	} else {
@@ -59,6 +59,7 @@ type repeat struct {
 	input    node
 	group    *aggregate // the input, as it was bound
 	keys     []*expr
+	texts    []*expr // of the groups whose keys are collation keys; push adds them to keys
 	count    *expr
 	distinct bool    // the count is at most 1
 	number   *column // of the copy, from 1
@@ -67,7 +68,7 @@ type repeat struct {
 
 func (r *repeat) push(conds []*expr) node {
 	// The keys are complete only after binding, because an enclosing query can add keys; see distinctRows.
-	r.keys = r.group.keyColumns()
+	r.keys = append(r.group.keyColumns(), r.texts...)
 	r.input = r.input.push(nil)
 	return filtered(r, conds)
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"ottla.dev/ottla/internal/data/value"
+	"ottla.dev/ottla/internal/sql/collation"
 	"ottla.dev/ottla/internal/sql/function"
 )
 
@@ -69,7 +70,9 @@ type keyed struct {
 	values  []*expr   // of the key columns, in terms of the scan
 	names   []string
 	// types come from the stored definition. column.typ cannot serve here, because it may later be set from a sample.
-	types  []value.Type
+	types []value.Type
+	// parts are the values by which the index is sorted: values, or their collation keys.
+	parts  []*expr
 	layout string // see Lookup.Layout
 }
 
@@ -88,6 +91,12 @@ func (b *binder) noteKey(n node, t Table, s *scan) {
 		k.columns = append(k.columns, c)
 		k.values = append(k.values, ref(c, s.span).substitute(outputs.columns, outputs.exprs))
 		k.types = append(k.types, c.typ)
+		part := k.values[len(k.values)-1]
+		if r := c.rule; r != nil && !t.View && !r.OnlyOrder && c.typ.Kind == value.Text && !c.typ.IsEnum() &&
+			collation.New(r.Rule) != nil {
+			part = b.collated(opCollationKey, r, part)
+		}
+		k.parts = append(k.parts, part)
 	}
 	for i, c := range l.viewKey {
 		add(t.ViewKey[i], c)
@@ -131,6 +140,11 @@ func (s *scan) indexLayout() string {
 		return layout
 	}
 	format, _ := json.Marshal(s.table) // it has only text and booleans
+	for _, part := range s.keyed.parts {
+		if part.op == opCollationKey {
+			layout += part.args[1].val.S
+		}
+	}
 	return layout + string(format)
 }
 
@@ -139,7 +153,7 @@ func (s *scan) indexLayout() string {
 func (k *keyed) ranges() (all []KeyRange, limited bool) {
 	all = []KeyRange{prefixRange(nil)}
 	for i, c := range k.columns {
-		next, ok := keyColumn{c, k.types[i]}.allOf(k.latest.conds)
+		next, ok := k.rangesOf(i, c)
 		// Keys are sorted by their first column first, so after an unrestricted column the later columns cannot narrow
 		// a range.
 		if !ok || len(all)*len(next) > maxRanges {
@@ -162,6 +176,21 @@ func (k *keyed) ranges() (all []KeyRange, limited bool) {
 		}
 	}
 	return all, limited
+}
+
+// rangesOf is keyColumn.allOf for the key column c at an index.
+func (k *keyed) rangesOf(i int, c *column) (ranges []KeyRange, limited bool) {
+	if k.parts[i].op != opCollationKey {
+		return keyColumn{c, k.types[i]}.allOf(k.latest.conds)
+	}
+	// The conditions and the index both have the collation key, which is treated as the column.
+	key := &column{}
+	return keyColumn{key, value.TypeBytea()}.allOf(replaceAll(k.latest.conds, func(e *expr) *expr {
+		if e.op == opCollationKey && e.args[0].col == c && e.args[1].val == k.parts[i].args[1].val {
+			return ref(key, e.span)
+		}
+		return nil
+	}))
 }
 
 // keyColumn derives the ranges of one key column from conditions. Its methods return limited = false if the conditions

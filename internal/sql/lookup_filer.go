@@ -50,7 +50,8 @@ var ErrNotIndexable = errors.New("its records cannot be indexed")
 type Filer struct {
 	*keyed
 	decoder *decoder
-	parts   []eval // the key columns
+	exact   []eval // the key columns
+	parts   []eval // see keyed.parts
 	row     value.Row
 	checker *keyChecker // nil for a view, whose rows are identified by the Kafka key
 
@@ -69,7 +70,8 @@ func newFiler(s *scan, q *Query) *Filer {
 	f := &Filer{
 		keyed:   s.keyed,
 		decoder: newDecoder(&narrow, q.options.Registry),
-		parts:   compiler{functions: q.functions, layout: narrow.layout}.all(s.keyed.values),
+		exact:   compiler{functions: q.functions, layout: narrow.layout}.all(s.keyed.values),
+		parts:   compiler{functions: q.functions, layout: narrow.layout}.all(s.keyed.parts),
 		row:     make(value.Row, len(narrow.layout)),
 	}
 	if s.table != nil {
@@ -146,7 +148,7 @@ func (f *Filer) fileRowOfTable(r *kgo.Record) (Filing, error) {
 	f.key, complete = f.appendParts(f.key[:0])
 	f.key = append(f.key, identityMark)
 	identity := len(f.key)
-	for _, part := range f.parts {
+	for _, part := range f.exact {
 		f.key = value.AppendKey(f.key, part(f.row))
 	}
 	if err := f.checkRecordKey(r, f.key[identity:], complete); err != nil {

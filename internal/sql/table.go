@@ -69,7 +69,7 @@ type Table struct {
 	// Shown has the columns of a materialized view with the types that clients see; see table_shown.go. It is nil if
 	// the plan has all types, and in some stored definitions.
 	Shown []TableColumn `json:"-"`
-	// Doubts are the warnings that a materialized view's query, or that of a view which it reads, compares such text.
+	// Doubts are the warnings that the stored plan of a view, or of a view which it reads, compares such text by bytes.
 	Doubts []string `json:"-"`
 
 	// Current sets these from the newest schema. filled names the columns with a default or NOT NULL, and offsetless

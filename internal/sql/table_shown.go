@@ -149,7 +149,7 @@ func (x *examples) of(e *expr) (all []value.Value) {
 		return []value.Value{value.ArrayFrom(nil)}
 	case e.isAggregate():
 		return []value.Value{value.Float(1)}
-	default:
+	case e.find(func(part *expr) bool { return part.op == opLocal }) == nil: // a subquery needs a running query
 		all = x.evaluate(e)
 	}
 	ofNumbers := []string{"sum", "+", "-", "*", "/", "%", "negate", "abs", "round", "trunc", "floor", "ceil"}
@@ -250,7 +250,8 @@ func (q *Query) finishShowing(ctx context.Context, b *binder, s syntax.Statement
 	}
 	x := newExamples(q, q.root) // finish splits the aggregates
 	err := x.readInputs(ctx)
-	if q.finish(b, s, outputs); err == nil && b.err == nil {
+	q.finish(b, s, outputs)
+	if err == nil && b.err == nil {
 		q.Shown = x.shownColumns(outputs, q.keyNames)
 	}
 }

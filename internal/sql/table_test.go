@@ -166,8 +166,9 @@ func TestTables(t *testing.T) {
 				`1|{"id":1,"n":1}`, `1|{"id":1,"n":`, `1|text`, `1|{"id":1,"n":"x"}`, `1|{"error":5}`,
 				`1|{"id":1,"n":2}`, `NULL|text`,
 			},
-			rows:  `1 2`,
-			warns: "partition 0, offset 1: the value is not an object: the record was skipped 5 times",
+			rows: `1 2`,
+			warns: "partition 0, offset 1: the value is not an object (if each value is the column itself, create " +
+				"the table with value_format = 'json', 'text' or 'binary' (big-endian)): the record was skipped 5 times",
 		},
 		{
 			name:   "broken change events",

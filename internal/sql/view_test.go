@@ -212,7 +212,7 @@ func TestViewsOfViews(t *testing.T) {
 				}
 			}
 		}
-		_, err := (setup{}).run(t, data, "SELECT count(*) FROM v")
+		_, err = (setup{}).run(t, data, "SELECT count(*) FROM v")
 		if !strings.Contains(fmt.Sprint(err), "changes of a materialized view") {
 			t.Errorf("without the catalog: %v", err)
 		}

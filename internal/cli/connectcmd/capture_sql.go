@@ -13,8 +13,6 @@ import (
 	"ottla.dev/ottla/internal/host/local"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/session"
-	"ottla.dev/ottla/internal/sql/syntax"
-	"ottla.dev/ottla/internal/text/human"
 	"ottla.dev/ottla/internal/worker"
 	"ottla.dev/ottla/internal/worker/spec"
 )
@@ -101,7 +99,6 @@ func (c *captureCommand) positionOf(t worker.CapturedTable) int {
 // printSQLTables says which table a name stands for, unless the name means the same in the database.
 func (c *captureCommand) printSQLTables(tables []session.DeclaredTable) {
 	log := c.newCreationLog("SQL table", len(tables))
-	var inexact []string
 	for _, t := range tables {
 		schema := strings.TrimSuffix(t.Source.Name, "."+t.Source.Table)
 		isDefault := slices.Contains([]string{t.Source.Unqualified, c.url.schema, c.url.database}, schema)
@@ -110,21 +107,6 @@ func (c *captureCommand) printSQLTables(tables []session.DeclaredTable) {
 		} else {
 			log.add(t.Name + " for " + output.Escape(t.Source.Name))
 		}
-		for _, column := range t.Source.Comparisons {
-			if !column.OnlyOrder {
-				inexact = append(inexact, t.Source.Name+"."+syntax.Quote(column.Column)+" ("+column.Rule+")")
-			}
-		}
 	}
 	log.close()
-	if len(inexact) == 0 {
-		return
-	}
-	const listed = 3
-	list := strings.Join(inexact[:min(len(inexact), listed)], ", ")
-	if len(inexact) > listed {
-		list += " and " + human.Count(len(inexact)-listed, "more column", "more columns")
-	}
-	c.h.Warn("unlike the database, SQL compares text byte by byte in %s; a query that depends on that gets a warning",
-		output.Escape(list))
 }

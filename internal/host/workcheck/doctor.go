@@ -60,6 +60,9 @@ func OutdatedQueries(queries []session.Query) (warnings []finding.Finding) {
 			continue
 		}
 		faults := plan.CorrectedFaults()
+		if len(q.Doubts) > 0 { // the plan does not show collations that it lacks
+			faults = append(faults, "it or an input view compares text by its bytes, unlike the captured database")
+		}
 		if len(faults) == 0 {
 			continue
 		}

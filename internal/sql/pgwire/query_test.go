@@ -62,12 +62,11 @@ func TestStatementsOfOttla(t *testing.T) {
 
 func TestValueThatTheSampleLacks(t *testing.T) {
 	f := newFixture(t, pgwire.Config{})
-	f.topic("t", `{"n":1}`)
+	f.topic("t", `{"n":1}`, `{"n":1.5}`)
+	f.produce("t", slices.Repeat([]string{`{"n":1}`}, 1000)...)
 	c := logIn(t, urlOf(f.server))
-	c.query("SELECT * FROM t", "<n:20> (1) SELECT_1 ready:I")
-	f.produce("t", `{"n":1.5}`)
 	c.query("SELECT * FROM t", "<n:20> (1) ERROR:42804 ready:I")
-	c.query("SELECT n::text AS n FROM t", "<n:25> (1) (1.5) SELECT_2 ready:I")
+	c.query("SELECT n::text AS n FROM t LIMIT 2", "<n:25> (1) (1.5) SELECT_2 ready:I")
 }
 
 func TestAnErrorInAnExpressionCanBeNull(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 	"ottla.dev/ottla/ottlatest"
 )
 
-func TestQueryWarnsWithoutReadOnTheCatalog(t *testing.T) {
+func TestQueryFailsWithoutReadOnTheCatalog(t *testing.T) {
 	cluster := ottlatest.NewCluster(t,
 		ottlatest.Property("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
 		ottlatest.Property("allow.everyone.if.no.acl.found", "true"),
@@ -26,10 +26,15 @@ func TestQueryWarnsWithoutReadOnTheCatalog(t *testing.T) {
 	check := func(when, wantRows string, wantWarning bool) {
 		t.Helper()
 		for _, u := range []*user{command, listener} {
+			u.allowStale = wantWarning
 			wait.Until(u.t, "the rows "+when, func() bool { return u.query(query) == wantRows })
 			got := u.warnings(query)
 			if strings.Contains(got, "needs Read on the topic "+catalog.Topic) != wantWarning {
 				t.Errorf("%s: got the warnings %q", when, got)
+			}
+			u.allowStale = false
+			if wantWarning {
+				u.expect("error 42501: cannot tell whether t is a declared table", query)
 			}
 			if got := u.warnings(`SELECT 1`); got != "" {
 				t.Errorf("%s: a query without a topic got the warnings %q", when, got)

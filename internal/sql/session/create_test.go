@@ -54,7 +54,9 @@ func TestAViewWhoseEntryIsLostRunsUntilTheLossIsAccepted(t *testing.T) {
 	awaitResult(t, u.Session, `CREATE MATERIALIZED VIEW later AS SELECT id FROM events`)
 	awaitResult(t, u.Session, `SHOW QUERIES`, "later view running")
 	writeIDs(t, u.Session, 2, 2)
-	awaitResult(t, u.Session, `SELECT 'sum', sum(id) FROM copy`, "sum 3 ")
+	u.expect("error 55000: copy may be a lost view or table", `SELECT sum(id) FROM copy`)
+	u.allowStale = true
+	u.await("3", `SELECT sum(id) FROM copy`)
 
 	testbed.Produce(t, bootstrap[0], gap.Accept())
 	wait.Until(t, "the view has stopped", func() bool {

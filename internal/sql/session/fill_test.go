@@ -43,7 +43,8 @@ func TestAQueryWaitsForANewView(t *testing.T) {
 	indexed.expect("0", "SELECT n FROM total")
 
 	stop()
-	newUser(t, cluster.Bootstrap()).expect("700", "SELECT sum(n) FROM parts")
+	newUser(t, cluster.Bootstrap()).expect("error 55000: materialized view parts is not updated",
+		"SELECT sum(n) FROM parts")
 }
 
 func TestANewViewWithAnErrorHasFailedAtOnce(t *testing.T) {

@@ -118,7 +118,8 @@ func (c clusterCatalog) description(
 	}
 	var sampled []pgcatalog.Column
 	isUntyped := func(column sql.TableColumn) bool { return column.Type == "" && column.Result == "" }
-	if (readable || t.Shown != nil) && t.Topic != "" && (e.Kind == plainTopic || slices.ContainsFunc(t.Columns, isUntyped)) {
+	lacksTypes := e.Kind == plainTopic || slices.ContainsFunc(t.Columns, isUntyped)
+	if (readable || t.Shown != nil) && t.Topic != "" && lacksTypes {
 		sampled, err = t.ShownColumns(func() ([]pgcatalog.Column, error) { return c.recentSample(ctx, t.Topic) })
 		isGone := errors.Is(err, kerr.UnknownTopicOrPartition) || errors.Is(err, kerr.TopicAuthorizationFailed)
 		if err != nil && !isGone {

@@ -42,6 +42,13 @@ func TestATableOfPlainValues(t *testing.T) {
 		t.Errorf("the error does not name the option: %s", got)
 	}
 
+	// A record with neither a key nor fields is no row, but one with fields may have replaced any row.
+	u.create("CREATE TABLE rows (id int PRIMARY KEY, a int, b int)")
+	u.write("rows", "1", `{"a":1}`, "x", "hello")
+	u.expect("1", "SELECT a FROM rows")
+	u.write("rows", "x", `{"id":1,"a":`)
+	u.expect("error 22000", "SELECT a FROM rows")
+
 	startRunner(t, cluster)
 	u.create("CREATE MATERIALIZED VIEW total AS SELECT sum(v) AS n FROM t1")
 	u.await("-2", "SELECT n FROM total")

@@ -161,7 +161,8 @@ func (found *inputProblems) addHidden(topics []string, states *observed[InputSta
 	if len(topics) > 0 && states.err != nil {
 		found.addUnknown(sqlstate.InsufficientPrivilege,
 			"cannot tell whether %s is a declared table, whose old versions and deletions would count as rows: "+
-				"that needs Read on the topics %s and %s", strings.Join(topics, ", "), catalog.Topic, catalog.ReportTopic)
+				"that needs Read on the topic %s, and on %s",
+			strings.Join(topics, ", "), catalog.Topic, catalog.ReportTopic)
 	}
 }
 

@@ -232,6 +232,8 @@ type Expr struct {
 	Query *Query
 	Index int
 	All   bool
+	// Bytewise means that COLLATE names a collation that compares bytes.
+	Bytewise bool
 
 	// The clauses of a Call.
 	Distinct    bool

@@ -257,7 +257,7 @@ func (p *parser) unary() *Expr {
 		case p.accept("::"):
 			e = p.cast(start, e, p.typeName())
 		case p.atCollation():
-			p.collation()
+			e.Bytewise = p.collation()
 		default:
 			return e
 		}

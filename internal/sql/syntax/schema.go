@@ -92,13 +92,14 @@ func (p *parser) atCollation() bool {
 	return p.is("collate") && (p.ahead(1).kind == quotedToken || p.isQualifier(1, CatalogSchema))
 }
 
-// collation reads COLLATE with a collation that orders text by its bytes, which is what all comparisons do.
-func (p *parser) collation() {
+// collation reads COLLATE with the default collation, or with one that compares bytes, for which it returns true.
+func (p *parser) collation() bool {
 	p.expect("collate")
 	p.skipSystemSchema()
 	name := p.label()
 	if !slices.Contains([]string{"default", "C", "POSIX", "ucs_basic"}, name.Folded()) {
 		p.failUnsupported(name.Span,
-			`the collation %q is not supported; text is ordered by its bytes, as with "C"`, name.Text)
+			`the collation %q is not supported; use "C" to compare bytes`, name.Text)
 	}
+	return name.Folded() != "default"
 }

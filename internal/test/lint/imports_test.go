@@ -21,7 +21,7 @@ internal/metadata/defaults internal/metadata/mirror internal/metadata/samples in
 internal/coord/group internal/coord/group/assign internal/coord/txn internal/coord/share internal/coord/sharegroup internal/coord/streamsgroup internal/broker/delivery internal/broker/telemetry
 internal/kafka/txnlog internal/security/acl internal/security/token internal/security/revoke internal/text/plot internal/text/human internal/text/timetext internal/text/rawjson
 internal/engine internal/sql/syntax internal/data/sqlstate internal/data/value internal/client/connectstatus internal/data/exact internal/sql/function
-internal/kafka/rebalance internal/kafka/sharewait internal/data/change internal/data/loss internal/data/twos internal/sql/snapshot
+internal/kafka/rebalance internal/kafka/sharewait internal/data/change internal/data/loss internal/data/twos internal/sql/snapshot internal/sql/collation
 internal/engine/store internal/engine/event internal/engine/topology internal/engine/task internal/engine/driver
 internal/client/apply/plan internal/client/apply/manifest internal/text/secret internal/text/warnlist internal/text/errcode
 internal/kafka/configcheck internal/client/cutover internal/kafka/keyhash
