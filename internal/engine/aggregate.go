@@ -26,11 +26,14 @@ type Aggregation[In, Acc, Out any] struct {
 	New func(v In) Acc
 	// Add applies a change, and returns by how many bytes the accumulator grew.
 	Add func(acc Acc, c Change[In], sets *Sets) (grown int, err error)
-	// Merge adds the accumulator from, which has later records, to into. It must be nil if Add needs Sets, or if the
-	// input has retractions.
-	Merge  func(into, from Acc)
+	// Merge adds the accumulator from, which has later records, to into. A bounded input needs it. Otherwise it must be
+	// nil if Add needs Sets, or if the input has retractions.
+	Merge func(into, from Acc)
+	// Spill may be nil. A bounded aggregation calls it before it encodes an accumulator, which can then move values that
+	// grow with the input to its Sets.
+	Spill  func(Acc, *Sets) error
 	Result func(Acc) Out
-	// ResultWithSets, if it is set, replaces Result for accumulators whose values are in Sets. Merge must be nil.
+	// ResultWithSets, if it is set, replaces Result for accumulators whose values are in Sets.
 	ResultWithSets func(Acc, *Sets) (Out, error)
 	Equal          func(a, b Out) bool
 	Codec          Codec[Acc]
@@ -46,6 +49,9 @@ type Aggregation[In, Acc, Out any] struct {
 // Aggregate returns an operator that emits one record for each group. Accumulators stay decoded in
 // a write-back cache. A record whose group has closed is late: it corrects the result, or is dropped.
 func Aggregate[In, Acc, Out any](env *Env, spec Aggregation[In, Acc, Out], out Sink[Out]) Sink[In] {
+	if env.Bounded {
+		return newBoundedAggregate(env, spec, out)
+	}
 	// The merging operator is faster, since it never reads a single group from the store. But it keeps its newest
 	// groups only in memory, so it cannot serve a query that must resume from its stores, or correct a group.
 	if spec.Merge != nil && spec.Closes != nil && !env.Durable && spec.Correction.Keep == 0 {
@@ -273,6 +279,9 @@ type Sets struct {
 	group   []byte   // the closing time and key of the group that is being updated
 	closes  int64
 	buf     []byte
+	// collected has the members of a bounded aggregation, in place of entries; see Collect.
+	collected [2]collection
+	scanned   int // the bytes that ScanCollected has returned for the group, which its result may keep
 }
 
 func (s *Sets) prefix(set int) []byte {

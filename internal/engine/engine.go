@@ -13,6 +13,8 @@
 // bytes, and no key of an operator may be a prefix of another. All stores and caches of a query
 // share one Budget.
 //
+// The files *_bounded.go have the forms of the operators for such a query, which only collect records until End.
+//
 // The operators of package streams, which emit an update for each input, are in package event. The files here are:
 //
 //	basics       engine.go, stateless.go, time.go, watermark.go
@@ -20,7 +22,7 @@
 //	aggregation  aggregate*.go, merging.go, combine.go
 //	windows      window.go, pane.go, session_fold.go
 //	joins        join*.go
-//	ordering     sort.go, top.go, latest.go, unique.go
+//	ordering     sort*.go, top.go, latest.go, unique.go
 //	other rows   over*.go, repeat.go
 //	wall time    wallclock.go
 //	corrections  late*.go
@@ -29,8 +31,8 @@
 // A comment of the form "a, b → c" on a store lists the parts of its keys and of its values.
 //
 // One goroutine drives all operators of a query. The output does not depend on the size of the
-// batches or of the budget, except for the order in which partial aggregates are merged, and for the
-// intermediate results of large groups.
+// batches or of the budget, except for the order in which partial aggregates are merged, the order of the
+// results of a bounded join that spills, and the intermediate results of large groups.
 //
 // To run the main tests of this package:
 //
@@ -67,6 +69,19 @@ type Codec[T any] interface {
 	Decode(data string) (T, error)
 }
 
+// Recycler is a Codec that can decode into the memory of a record which is no longer needed.
+type Recycler[T any] interface {
+	DecodeInto(old T, data string) (T, error)
+}
+
+// recycling returns the DecodeInto of a codec, or its Decode if it is no Recycler.
+func recycling[T any](codec Codec[T]) func(old T, data string) (T, error) {
+	if r, ok := codec.(Recycler[T]); ok {
+		return r.DecodeInto
+	}
+	return func(_ T, data string) (T, error) { return codec.Decode(data) }
+}
+
 // Env holds the settings, resources and counters that the operators of a query share.
 type Env struct {
 	Budget *store.Budget
@@ -75,8 +90,10 @@ type Env struct {
 	// Batch is the maximum number of records in an emitted batch, except that a batch does not end
 	// between a retraction and its replacement.
 	Batch int
-	// Bounded promises that the only watermark is End. Nothing expires before then, so operators need no timers.
+	// Bounded promises that the only watermark is End, and that no record is retracted. Nothing expires before End, so
+	// operators need no timers. Aggregate, Sort, Over and BoundedJoin keep their state in Scratch, and not in stores.
 	Bounded bool
+	Scratch *store.Scratch
 	// Durable means that the stores outlive the operators; see Flush. The order in which an operator
 	// opens its stores is then part of the stored format.
 	Durable bool
@@ -102,6 +119,7 @@ type emitter[T any] struct {
 	limit int
 	batch []Change[T]
 	bytes int
+	spent []T // see spare
 }
 
 func newEmitter[T any](env *Env, sink Sink[T]) emitter[T] {
@@ -118,6 +136,14 @@ func (e *emitter[T]) add(v T, retract bool, size int) error {
 		return nil
 	}
 	return e.flush()
+}
+
+// spare returns a place for the next record. It holds a record of an earlier batch, whose memory can be reused.
+func (e *emitter[T]) spare() *T {
+	if missing := len(e.batch) + 1 - len(e.spent); missing > 0 {
+		e.spent = append(e.spent, make([]T, missing)...)
+	}
+	return &e.spent[len(e.batch)]
 }
 
 func (e *emitter[T]) flush() error {

@@ -59,11 +59,6 @@ func Join[L, R, Out any](env *Env, spec Joining[L, R, Out], out Sink[Out]) (Sink
 		records: Timeline{Store: env.Open()}, timers: newSchedule(env), watermark: Start, other: left,
 	}
 	left.other = right
-	// If records neither expire nor are retracted, the stores need no order; see addByLookup.
-	if env.Bounded && spec.Lower == Start && spec.Upper == End && !spec.Left.Retracts && !spec.Right.Retracts {
-		left.counts = env.Open()
-		right.counts = env.Open()
-	}
 	env.persist(&left.sequence, &right.sequence)
 	return left, right
 }
@@ -83,10 +78,9 @@ type joinInput[T, Other, Out any] struct {
 	out          *emitter[Out]
 	other        *joinInput[Other, T, Out]
 	combine      func(*T, *Other) (Out, bool)
-	lower, upper int64       // the bounds of the other side's time − this side's time
-	records      Timeline    // key, time, hash (if it Retracts), sequence → whether it matched, record
-	timers       Schedule    // expiry time, key in records → nothing
-	counts       store.Store // nil unless the join is by lookup; see addByLookup
+	lower, upper int64    // the bounds of the other side's time − this side's time
+	records      Timeline // key, time, hash (if it Retracts), sequence → whether it matched, record
+	timers       Schedule // expiry time, key in records → nothing
 	watermark    int64
 	sequence     int64 // keeps records with the same key and time apart, in their order of arrival
 	partner      Other // the decoded record in pair; a local variable would be allocated for each pair
@@ -114,9 +108,6 @@ func (j *joinInput[T, Other, Out]) add(v *T, retract bool) error {
 	// A record without a usable key, such as NULL, can never match, and need not wait.
 	if !ok {
 		return j.emitUnmatched(v, 0)
-	}
-	if j.counts != nil {
-		return j.addByLookup(v, string(buf))
 	}
 	// In a join without time bounds nothing expires before End, so no record is late.
 	if t < j.watermark && j.upper != End {
@@ -156,7 +147,7 @@ func (j *joinInput[T, Other, Out]) add(v *T, retract bool) error {
 	stored := string(binary.BigEndian.AppendUint64(j.buf, uint64(j.sequence)))
 	j.buf = j.Codec.Append(append(j.buf[:0], state...), *v)
 	// A record that only End can expire needs no timer, because End clears the whole store.
-	if err := j.records.Put(stored, string(j.buf)); err != nil || j.env.Bounded || expires == End {
+	if err := j.records.Put(stored, string(j.buf)); err != nil || expires == End {
 		return err
 	}
 	j.timers.Expect(expires)
@@ -231,9 +222,6 @@ func (j *joinInput[T, Other, Out]) expire(watermark int64) (err error) {
 			err = j.records.Scan("", "", func(_, data string) (bool, error) { return true, j.emitIfUnmatched(data) })
 		}
 		j.records.Clear()
-		if j.counts != nil {
-			j.counts.Clear()
-		}
 		return err
 	}
 	return j.timers.Drain(watermark, func(timer, _ string) error {

@@ -59,6 +59,9 @@ type Framing[T any] struct {
 	Calls                 []FrameCall[T]
 	// Combine returns a stored record with the concatenated results of the calls.
 	Combine func(record, results string) (T, error)
+	// Extend replaces Combine for a bounded input. It returns v with the results of the states, one for each call, and
+	// may reuse the memory of old.
+	Extend func(old, v T, states []FrameState[T]) T
 }
 
 // Over returns an operator that adds the results of the calls to each record. It keeps all records in order, so
@@ -67,6 +70,9 @@ type Framing[T any] struct {
 // Results are computed for many changes at once: at each Flush if the stores are durable, and otherwise after
 // each batch that follows the first watermark.
 func Over[T any](env *Env, spec Framing[T], out Sink[T]) Sink[T] {
+	if env.Bounded {
+		return newBoundedOver(env, spec, out)
+	}
 	o := &over[T]{
 		Framing: spec,
 		env:     env,
@@ -268,7 +274,7 @@ func (o *over[T]) computeAll() error {
 
 func (o *over[T]) Advance(watermark int64) (err error) {
 	switch {
-	case !o.started && (!o.env.Bounded || watermark == End):
+	case !o.started:
 		err = o.computeAll()
 		o.started = true
 	case watermark == End:

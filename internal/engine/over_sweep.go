@@ -274,8 +274,8 @@ func (o *over[T]) sweep(changes []place) ([]place, error) {
 // extendPrefixes adds a record to the running state of each frame with an unbounded start, and returns the stored form
 // of these states.
 func (s *sweep[T]) extendPrefixes(v T) string {
-	// In these cases every sweep starts at the start of its partition, so no state would be read again.
-	if s.env.Bounded || s.wholePartition {
+	// Every sweep then starts at the start of its partition, so no state would be read again.
+	if s.wholePartition {
 		return ""
 	}
 	var all []byte
@@ -303,8 +303,7 @@ func (s *sweep[T]) update(f framed[T], index int64, prefixes string) error {
 			return err
 		}
 		f.results = string(results)
-		// A bounded input is computed once, so its results need not be stored.
-		if err := s.emit(&f, false); err != nil || s.env.Bounded {
+		if err := s.emit(&f, false); err != nil {
 			return err
 		}
 	} else if prefixes == f.prefixes {

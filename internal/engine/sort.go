@@ -66,6 +66,9 @@ func (r *ranker) next(ranking Ranking, order string) int64 {
 // must be the same for all its records. Records that tie keep their order of arrival. The input must
 // have no retractions.
 func Sort[T any](env *Env, spec Ordering[T], closes func(T) int64, out Sink[T]) Sink[T] {
+	if env.Bounded {
+		return newBoundedSort(env, spec, out)
+	}
 	return newSorter(env, spec, closes, out)
 }
 

@@ -100,9 +100,11 @@ func (a *aggregate) needsSet(e *expr) bool {
 	return e.aggregate.NewAggregate(call).NeedsSets()
 }
 
+type aggregation = engine.Aggregation[value.Row, *accumulator, value.Row]
+
 func (a *aggregate) start(r *run, out sink) {
 	f := newAggregator(r, a.from, a.keys, a.stars, a.calls, a.needsSet)
-	spec := engine.Aggregation[value.Row, *accumulator, value.Row]{
+	spec := aggregation{
 		Key:    f.appendKey,
 		New:    func(value.Row) *accumulator { return new(f.empty()) },
 		Add:    f.add,
@@ -117,6 +119,9 @@ func (a *aggregate) start(r *run, out sink) {
 	}
 	if slices.ContainsFunc(f.folds, (*function.Aggregate).ReadsSets) {
 		spec.ResultWithSets = f.resultWithSets
+	}
+	if r.env.Bounded {
+		a.collect(r, f, &spec)
 	}
 	// Above a combine node, each input row carries the encoded partial state of many rows, which is merged into its
 	// group.

@@ -18,6 +18,9 @@ type runningAggregate struct {
 	problems *problems
 	state    [1]slot
 	sets     memorySets
+	// last is the result, unless it is NULL or the state has changed since. All rows of a partition may have the same
+	// frame, whose result can be expensive, as for array_agg.
+	last value.Value
 }
 
 func (r *run) newRunningAggregate(layout []*column, e *expr, retracts bool) *runningAggregate {
@@ -26,6 +29,7 @@ func (r *run) newRunningAggregate(layout []*column, e *expr, retracts bool) *run
 	call.Retracts = retracts
 	// Rows leave a frame in the order in which they entered it, which a function may rely on.
 	call.InSequence = true
+	call.Bounded = r.env.Bounded
 	a := &runningAggregate{problems: r.problems}
 	a.call = aggregateCall{expr: e, fold: e.aggregate.NewAggregate(call)}
 	a.call.compile(c)
@@ -33,14 +37,24 @@ func (r *run) newRunningAggregate(layout []*column, e *expr, retracts bool) *run
 }
 
 func (a *runningAggregate) update(row value.Row, retract bool) {
+	a.last = value.Value{}
+	if a.call.countsRows {
+		a.state[0].Count(retract)
+		return
+	}
 	a.call.update(&a.state[0], Change{Value: row, Retract: retract}, &a.sets, a.problems)
 }
 
 func (a *runningAggregate) result() value.Value {
-	return a.call.result(&a.state[0], &a.sets, a.problems)
+	// A result that has failed is computed again, because its problem counts for each row.
+	if a.last.IsNull() || isLost(a.last) {
+		a.last = a.call.result(&a.state[0], &a.sets, a.problems)
+	}
+	return a.last
 }
 
 func (a *runningAggregate) reset() {
+	a.last = value.Value{}
 	a.state[0] = slot{}
 	a.sets.members.Clear()
 }

@@ -106,6 +106,14 @@ type storedSets struct {
 	sets *engine.Sets
 	call int
 	err  error
+	// collecting is set in a query that ends. It has the calls, whose sets are then only added to, and scanned once.
+	collecting []aggregateCall
+}
+
+// use prepares s for the calls of a group.
+func (s *storedSets) use(sets *engine.Sets) {
+	s.sets = sets
+	s.err = nil
 }
 
 // number returns the engine's number for a set of the call. A call's first set has the call's index, as in the state of
@@ -113,14 +121,23 @@ type storedSets struct {
 func (s *storedSets) number(set int) int { return set*maxColumns + s.call }
 
 func (s *storedSets) Update(set int, member, payload []byte, retract bool) (stored string, changed bool) {
-	if s.err == nil {
+	switch {
+	case s.err != nil:
+	case s.collecting != nil:
+		changed, s.err = s.sets.Collect(s.call, s.collecting[s.call].distinct, member, payload)
+	default:
 		stored, changed, s.err = s.sets.Update(s.number(set), member, payload, retract)
 	}
 	return stored, changed
 }
 
 func (s *storedSets) Scan(set int, from []byte, f func(count int64, payload string) bool) {
-	if s.err == nil {
+	switch {
+	case s.err != nil:
+	case s.collecting != nil:
+		once := func(payload string) bool { return f(1, payload) }
+		s.err = s.sets.ScanCollected(s.call, s.collecting[s.call].distinct, once)
+	default:
 		s.err = s.sets.Scan(s.number(set), from, f)
 	}
 }
@@ -136,6 +153,7 @@ type aggregator struct {
 	buf      []byte
 	sets     storedSets
 	rows     arena
+	summary  []slot // the buffer of addReduced
 
 	raisedByKey int64 // the number of errors raised while computing the last row's key
 }
@@ -147,6 +165,7 @@ func newMerger(r *run, calls []*expr, needsSet func(*expr) bool) *aggregator {
 	for _, e := range calls {
 		call := r.compiler(nil).describeCall(e)
 		call.Retracts = needsSet != nil && needsSet(e) // which matters only to calls that then need a set
+		call.Bounded = r.env.Bounded
 		fold := e.aggregate.NewAggregate(call)
 		f.calls = append(f.calls, aggregateCall{expr: e, fold: fold})
 		f.folds = append(f.folds, fold)
@@ -219,7 +238,7 @@ func (f *aggregator) appendKeyValues(row value.Row, acc *accumulator) value.Row 
 
 // add applies a row or its retraction to a group, and returns by how many bytes the accumulator grew.
 func (f *aggregator) add(acc *accumulator, c Change, sets *engine.Sets) (grown int, err error) {
-	f.sets = storedSets{sets: sets}
+	f.sets.use(sets)
 	mark := f.problems.raised
 	for i := range f.calls {
 		s := &acc.slots[i]
@@ -254,10 +273,13 @@ func (f *aggregator) result(acc *accumulator) value.Row {
 }
 
 func (f *aggregator) resultWithSets(acc *accumulator, sets *engine.Sets) (value.Row, error) {
-	f.sets = storedSets{sets: sets}
+	f.sets.use(sets)
 	row := f.appendKeyValues(f.rows.new(len(f.keys) + len(acc.slots))[:0], acc)
 	for i := range acc.slots {
 		f.sets.call = i
+		if sets != nil && f.sets.collecting != nil && sets.MayHaveRepeated() {
+			f.folds[i].Recount(&acc.slots[i], &f.sets)
+		}
 		row = append(row, f.calls[i].result(&acc.slots[i], &f.sets, f.problems))
 	}
 	return row, f.sets.err

@@ -61,6 +61,10 @@ var analyticQueries = []string{
 	`SELECT x.id, y.id FROM $t x FULL JOIN u y ON y.id = x.j AND EXISTS (SELECT 1 FROM u z WHERE z.i > y.j)`,
 	`SELECT id, ARRAY(SELECT y.id FROM u y WHERE y.j = x.j ORDER BY y.id DESC) FROM $t x`,
 	`SELECT x.id, y.id, z.id FROM $t x, u y, u z WHERE x.j = z.id AND (y.id = z.j AND y.i > 0 OR z.j = y.id AND x.i > 0)`,
+	`SELECT x.id, y.id FROM $t x LEFT JOIN (SELECT DISTINCT id, i, s FROM u) y ON x.j = y.id OR x.s = y.s AND x.i < y.i`,
+	`SELECT x.id, y.id FROM $t x RIGHT JOIN (SELECT DISTINCT id, j, d FROM u) y ON x.j BETWEEN y.d AND y.j`,
+	`SELECT x.id, y.id FROM $t x, (SELECT DISTINCT id, i, tags FROM u) y WHERE x.s = ANY (y.tags) OR abs(x.d - y.i) < 0.5`,
+	`SELECT y.id, count(*), max(x.s) FROM (SELECT DISTINCT id, j FROM u) y LEFT JOIN $t x ON x.j <= y.j GROUP BY y.id`,
 
 	`SELECT i, j, grouping(i, j), count(*), sum(d), count(DISTINCT s) FROM $t x GROUP BY ROLLUP (i, j)`,
 	`SELECT i, s, max(j), rank() OVER (ORDER BY count(*)) FROM $t x GROUP BY CUBE (i, s) HAVING grouping(s) = 1 OR i > 0`,

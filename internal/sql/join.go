@@ -311,7 +311,7 @@ func (j *join) describe(q *Query) (string, []node) {
 		{false, true}:  "Right join",
 		{true, true}:   "Full join",
 	}[j.preserved]
-	if len(j.equalities) == 0 && j.times[left] == nil {
+	if len(j.equalities) == 0 && j.times[left] == nil && (q.options.Follow || !j.hasIndex()) {
 		text += " of every pair of rows"
 	}
 	if conds := slices.Concat(j.equalities, j.conds); len(conds) > 0 {
@@ -339,6 +339,9 @@ func (j *join) start(r *run, out sink) {
 		operator = engine.UpdatingJoin
 	} else if j.correction.Keep > 0 {
 		operator = j.correctedOperator
+	}
+	if r.env.Bounded {
+		operator = j.boundedOperator(r)
 	}
 	combine, paired := j.combiner(r)
 	leftSink, rightSink := operator(r.stateOf(&j.base), engine.Joining[value.Row, value.Row, value.Row]{

@@ -111,6 +111,7 @@ func (o *over) start(r *run, out sink) {
 		Tie:       c.orderKey(o.ties, slices.Concat(o.tieDirections, make([]direction, len(o.ties)))),
 		Codec:     value.RowCodec{Width: len(o.from)},
 		Combine:   func(record, results string) (value.Row, error) { return codec.Decode(record + results) },
+		Extend:    withResults,
 	}
 	for i, call := range o.calls {
 		f := o.frames[i]

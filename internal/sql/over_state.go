@@ -12,6 +12,15 @@ import (
 
 type frameState = engine.FrameState[value.Row]
 
+// withResults is engine.Framing.Extend.
+func withResults(old, row value.Row, states []frameState) value.Row {
+	row = append(old[:0], row...)
+	for _, state := range states {
+		row = append(row, state.(interface{ result() value.Value }).result()) //nolint:forcetypeassert // all have it
+	}
+	return row
+}
+
 // The two functions that select a row of their frame. The binder rewrites lag, lead and first_value as nth_value.
 const (
 	opNthValue  = "nth_value"
@@ -59,6 +68,8 @@ func (p *pickedValue) Remove(_, next value.Row) bool {
 
 func (p *pickedValue) Reset() { *p = pickedValue{args: p.args} }
 
+func (p *pickedValue) result() value.Value { return p.value }
+
 func (p *pickedValue) AppendResult(dst []byte) []byte { return value.Append(dst, p.value) }
 
 func (p *pickedValue) Append(dst []byte) []byte {
@@ -78,6 +89,7 @@ type frameRank struct {
 	orderOf     func([]byte, value.Row) []byte
 	count, rank int64
 	order       string // of the last row, unless ties do not matter
+	buf         []byte
 }
 
 func (r *frameRank) Add(row value.Row) {
@@ -86,21 +98,24 @@ func (r *frameRank) Add(row value.Row) {
 		r.rank = r.count
 		return
 	}
-	order := string(r.orderOf(nil, row))
+	r.buf = r.orderOf(r.buf[:0], row)
 	switch {
-	case r.count > 1 && order == r.order: // a tie keeps the rank
+	case r.count > 1 && string(r.buf) == r.order: // a tie keeps the rank
+		return
 	case r.op == "rank":
 		r.rank = r.count
 	default:
 		r.rank++
 	}
-	r.order = order
+	r.order = string(r.buf)
 }
 
 // Remove has nothing to undo: the frame of a ranking starts at the partition's first row, so no row leaves it.
 func (*frameRank) Remove(_, _ value.Row) bool { return false }
 
-func (r *frameRank) Reset() { *r = frameRank{op: r.op, orderOf: r.orderOf} }
+func (r *frameRank) Reset() { *r = frameRank{op: r.op, orderOf: r.orderOf, buf: r.buf} }
+
+func (r *frameRank) result() value.Value { return value.Int(r.rank) }
 
 func (r *frameRank) AppendResult(dst []byte) []byte { return value.Append(dst, value.Int(r.rank)) }
 

@@ -71,6 +71,8 @@ type run struct {
 	limits    int               // the number of LIMITs above the step that is being started
 	gaps      []*gaps           // for each table of change events, the values that its topic lacks
 
+	reductions map[*join]*reduction // see join_reduce.go
+
 	fetched      time.Time       // the time of the last fetch
 	failingTimer gapTimer        // of problems.failing
 	shown        time.Time       // when Progress was last called
@@ -134,6 +136,7 @@ func (q *Query) newRun(ctx context.Context, out Output) *run {
 	budget := store.NewBudget(r.Memory)
 	r.scratch = store.NewScratch(budget, r.TempFile, r.check)
 	r.env = &engine.Env{Budget: budget, Open: r.scratch.Open, Batch: cmp.Or(r.Batch, defaultBatch), Bounded: !r.Follow}
+	r.env.Scratch = r.scratch
 	r.env.Now = func() int64 { return r.fetched.UnixMilli() }
 	return r
 }

@@ -120,6 +120,7 @@ func (s *sort) describe(q *Query) (string, []node) {
 }
 
 func (s *sort) start(r *run, out sink) {
+	s.reduceJoin(r)
 	s.input.start(r, r.countingErrors(s.from, slices.Concat(s.partition, s.order), s.operator(r, out)))
 }
 

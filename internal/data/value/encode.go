@@ -69,8 +69,16 @@ func Decode(data string) (v Value, rest string, err error) {
 }
 
 func cutVarint(data string) (n int64, rest string, ok bool) {
-	n, size := binary.Varint([]byte(data[:min(len(data), binary.MaxVarintLen64)]))
-	return n, data[max(size, 0):], size > 0
+	// binary.Varint would need a copy of the bytes.
+	var zigzag uint64
+	for i := range min(len(data), binary.MaxVarintLen64) {
+		b := data[i]
+		zigzag |= uint64(b&0x7f) << (7 * i)
+		if b < 0x80 {
+			return int64(zigzag>>1) ^ -int64(zigzag&1), data[i+1:], i < binary.MaxVarintLen64-1 || b <= 1
+		}
+	}
+	return 0, data, false
 }
 
 func cutSized(data string) (s, rest string, ok bool) {
@@ -125,8 +133,14 @@ func (RowCodec) Append(dst []byte, row Row) []byte {
 }
 
 // Decode returns a new row.
-func (c RowCodec) Decode(data string) (row Row, err error) {
-	row = make(Row, c.Width, c.Width+c.Spare)
+func (c RowCodec) Decode(data string) (Row, error) { return c.DecodeInto(nil, data) }
+
+// DecodeInto is like Decode, but overwrites row if that has enough capacity.
+func (c RowCodec) DecodeInto(row Row, data string) (_ Row, err error) {
+	if row == nil || cap(row) < c.Width+c.Spare {
+		row = make(Row, c.Width+c.Spare)
+	}
+	row = row[:c.Width]
 	for i := 0; i < len(row) && err == nil; i++ {
 		row[i], data, err = Decode(data)
 	}

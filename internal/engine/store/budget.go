@@ -26,7 +26,7 @@ func (b *Budget) OnShortage(raise func() bool) { b.raise = raise }
 func (b *Budget) raised() bool { return b.raise != nil && b.raise() }
 
 // ForStores returns the number of bytes that the caches currently leave to the stores.
-func (b *Budget) ForStores() int64 { return b.limit - min(b.cached, b.limit/2) }
+func (b *Budget) ForStores() int64 { return max(b.limit-b.cached, b.limit/4) }
 
 // Share is the part of a budget that one cache uses.
 type Share struct {

@@ -3,7 +3,6 @@ package store
 import (
 	"encoding/binary"
 	"math"
-	"slices"
 	"strings"
 
 	"github.com/zeebo/xxh3"
@@ -192,98 +191,4 @@ func (t *hashTable) compact() {
 			t.slots[i].place = t.append(old.at(s.place))
 		}
 	}
-}
-
-// sortEntry refers to an entry and carries eight bytes of its key, so that most steps of a sort do not read the chunks.
-type sortEntry struct {
-	digits uint64
-	place  uint32
-}
-
-// sort returns the entries whose values pass a test, in the order of their keys. The result is not nil.
-func (t *hashTable) sort(test func(value string) bool) []sortEntry {
-	entries := []sortEntry{}
-	// Walk the chunks and not the slots, because that reads memory sequentially.
-	for i, chunk := range t.chunks {
-		for rest := chunk; rest != ""; {
-			place := uint32(i<<offsetBits | (len(chunk) - len(rest)))
-			var key, value string
-			key, value, rest = cutEntry(rest)
-			// If the key's slot points elsewhere, this entry has been replaced.
-			if test(value) && (t.unused == 0 || t.placeOf(key) == place) {
-				entries = append(entries, sortEntry{place: place})
-			}
-		}
-	}
-	t.sortFrom(0, entries, make([]sortEntry, len(entries)))
-	return entries
-}
-
-// sortFrom sorts entries whose keys are equal in their first offset bytes. For that purpose, a short key counts as
-// padded with zeros. spare is working space, at least as long as entries.
-func (t *hashTable) sortFrom(offset int, entries, spare []sortEntry) {
-	const (
-		digitBytes = 8
-		fewEntries = 64
-		longPrefix = 64 // bytes; with a longer common prefix, comparing keys is cheaper than more radix passes
-	)
-	if len(entries) <= fewEntries || offset >= longPrefix {
-		slices.SortFunc(entries, func(a, b sortEntry) int {
-			return strings.Compare(t.keyAt(a.place), t.keyAt(b.place))
-		})
-		return
-	}
-
-	// Sort by the next eight bytes of the keys.
-	for i, e := range entries {
-		var digits [digitBytes]byte
-		key := t.keyAt(e.place)
-		copy(digits[:], key[min(offset, len(key)):])
-		entries[i].digits = binary.BigEndian.Uint64(digits[:])
-	}
-	radixSort(entries, spare[:len(entries)])
-
-	// Sort each group that ties in these eight bytes by the bytes that follow.
-	for len(entries) > 0 {
-		n := 1
-		for n < len(entries) && entries[n].digits == entries[0].digits {
-			n++
-		}
-		t.sortFrom(offset+digitBytes, entries[:n], spare)
-		entries = entries[n:]
-	}
-}
-
-// radixSort sorts by sortEntry.digits, from the least significant byte on. It skips the bytes in which all entries
-// agree.
-func radixSort(entries, spare []sortEntry) {
-	var differing uint64
-	for _, e := range entries {
-		differing |= e.digits ^ entries[0].digits
-	}
-	from := entries
-	to := spare
-	for shift := 0; differing>>shift != 0; shift += 8 {
-		if byte(differing>>shift) == 0 {
-			continue
-		}
-		// A stable counting sort by this byte: count each value, turn the counts into start positions, and move the
-		// entries there.
-		var next [256]int
-		for _, e := range from {
-			next[byte(e.digits>>shift)]++
-		}
-		start := 0
-		for digit, count := range next {
-			next[digit] = start
-			start += count
-		}
-		for _, e := range from {
-			digit := byte(e.digits >> shift)
-			to[next[digit]] = e
-			next[digit]++
-		}
-		from, to = to, from
-	}
-	copy(entries, from)
 }

@@ -93,7 +93,7 @@ func (m *memtable) ordered() *btree.Map[string, cell] {
 
 func (m *memtable) sortedEntries() []sortEntry {
 	if m.sorted == nil {
-		m.sorted = m.hashed.sort(func(string) bool { return true })
+		m.sorted = m.hashed.sort(nil)
 	}
 	return m.sorted
 }

@@ -66,10 +66,12 @@ type runWriter struct {
 	*run
 	pending []byte // not yet written
 	start   int    // the offset of the open block in pending; -1 if no block is open
+	// blockSize is the size from which a block ends.
+	blockSize int
 }
 
 func newRunWriter(file File, level, count int, filter bool) *runWriter {
-	w := &runWriter{run: &run{file: file, level: level, cachedIndex: -1}, start: -1}
+	w := &runWriter{run: &run{file: file, level: level, cachedIndex: -1}, start: -1, blockSize: blockSize}
 	if filter {
 		w.filter = make([]uint64, count/keysPerWord+1)
 		w.memory = int64(8 * len(w.filter))
@@ -78,6 +80,7 @@ func newRunWriter(file File, level, count int, filter bool) *runWriter {
 }
 
 // add appends an entry, whose key must be above all earlier ones.
+// A run that is only read from its start may repeat a key.
 func (w *runWriter) add(e entry) error {
 	if w.start < 0 {
 		// Open a block. Its separator is the shortest prefix of the key that is above the previous key. It is
@@ -106,7 +109,7 @@ func (w *runWriter) add(e entry) error {
 		*word |= bits
 	}
 
-	if len(w.pending)-w.start >= blockSize {
+	if len(w.pending)-w.start >= w.blockSize {
 		w.endBlock()
 		if len(w.pending) >= writeSize {
 			return w.finish()

@@ -25,10 +25,12 @@ type Scratch struct {
 	create    func() (File, error)
 	interrupt func() error
 	stores    []*scratchStore
-	buffered  int64 // bytes in the memory of all stores
-	indexes   int64 // bytes of the indexes and filters of all runs
+	sorters   []*Sorter
+	buffered  int64 // bytes in the memory of all stores and sorters
+	indexes   int64 // bytes that cannot be spilled: the indexes and filters of runs, and the sorters that are being read
 	onDisk    int64
-	steps     int // entries handled since the last call of interrupt
+	steps     int64 // see Step
+	checked   int64 // the steps at the last call of interrupt
 }
 
 // NewScratch returns a Scratch that calls create when it needs a file. Long operations call interrupt
@@ -55,20 +57,26 @@ func (s *Scratch) Close() {
 	for _, store := range s.stores {
 		store.Clear()
 	}
+	for _, sorter := range s.sorters {
+		sorter.Clear()
+	}
 }
 
 // interruptInterval is the number of entries between two checks for an interruption.
 const interruptInterval = 4096
 
-// step counts work, and checks for an interruption at intervals.
-func (s *Scratch) step(entries int) error {
-	s.steps += entries
-	if s.steps < interruptInterval {
+// Step counts work, and checks for an interruption at intervals.
+func (s *Scratch) Step(entries int) error {
+	s.steps += int64(entries)
+	if s.steps-s.checked < interruptInterval {
 		return nil
 	}
-	s.steps = 0
+	s.checked = s.steps
 	return s.interrupt()
 }
+
+// Steps returns the work so far: the entries that have been read, and the pairs that joins have compared.
+func (s *Scratch) Steps() int64 { return s.steps }
 
 // enforceBudget spills stores until they fit into the budget.
 func (s *Scratch) enforceBudget() error {
@@ -82,12 +90,29 @@ func (s *Scratch) enforceBudget() error {
 		if s.budget.raised() {
 			continue
 		}
-		largest := slices.MaxFunc(s.stores, func(a, b *scratchStore) int { return int(a.size - b.size) })
-		if err := largest.spill(); err != nil {
+		if err := s.spillLargest(); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func (s *Scratch) spillLargest() error {
+	var spill func() error
+	largest := int64(-1)
+	for _, store := range s.stores {
+		if store.size > largest {
+			largest = store.size
+			spill = store.spill
+		}
+	}
+	for _, sorter := range s.sorters {
+		if sorter.size > largest {
+			largest = sorter.size
+			spill = sorter.spill
+		}
+	}
+	return spill()
 }
 
 // scratchStore is one log-structured merge tree. recent is its memtable, whose entries override the entries of the
@@ -133,7 +158,7 @@ func (s *scratchStore) measure() {
 
 func (s *scratchStore) Get(key string) (string, bool, error) {
 	s.lookups = true
-	if err := s.step(1); err != nil {
+	if err := s.Step(1); err != nil {
 		return "", false, err
 	}
 	c, found := s.recent.get(key)
@@ -205,7 +230,7 @@ func (s *scratchStore) Scan(from, to string, f func(key, value string) (bool, er
 				return err
 			}
 		}
-		if err := s.step(len(page)); err != nil {
+		if err := s.Step(len(page)); err != nil {
 			return err
 		}
 		if more {
@@ -374,7 +399,7 @@ func (s *scratchStore) replaceRuns(first, level, count int, next func() (entry, 
 			err = w.add(e)
 		}
 		if err == nil {
-			err = s.step(1)
+			err = s.Step(1)
 		}
 	}
 	if err == nil {

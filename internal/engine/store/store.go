@@ -5,6 +5,9 @@
 // persistent query gets adapters to the durable stores of its task, which package runtime keeps in Pebble and in
 // changelog topics. A Cache of decoded values can sit in front of either kind.
 //
+// A query that ends first writes its state and then reads it, and needs neither deletions nor order in between. Its
+// operators use a Table, which is a hash table in memory, and a Sorter for what must be ordered or does not fit.
+//
 // Nothing here is safe for concurrent use: one goroutine drives all operators of a query.
 //
 // To run the main tests of this package:

@@ -16,6 +16,9 @@ type Call struct {
 	Retracts bool // rows may be removed again
 	// InSequence makes the order of additions that of a list. Rows must then be removed in that order too.
 	InSequence bool
+	// Bounded is set in a query that ends. Unless the call is InSequence, its Sets then only collect; see
+	// aggregate_collected.go.
+	Bounded bool
 	// Version1 selects the result kinds of plans of version 1, which had no numerics.
 	Version1 bool
 	// SortKey is value.AppendSortKey, or the form of it that the stored state has.
@@ -177,10 +180,13 @@ func (a *Aggregate) changesSet(args value.Row, retract bool, sets Sets) bool {
 	return changed
 }
 
-// Merge adds the state of other rows. NeedsSets must be false.
+// Merge adds the state of other rows. If NeedsSets is true, both states must have collected into the same Sets, and
+// have been spilled.
 func (a *Aggregate) Merge(into, from *State) {
 	into.count += from.count
-	a.merger.merge(into, from)
+	if a.merger != nil {
+		a.merger.merge(into, from)
+	}
 }
 
 // Result returns the value of the aggregate. sets may be nil unless ReadsSets is true.

@@ -73,7 +73,7 @@ func rankAggregates() []Signature {
 		},
 		{
 			Name: "mode", Params: params{Any}, Returns: likeLast, WithinGroup: true,
-			fold:    func(c Call) fold { return mode{descending: c.isDescending()} },
+			fold:    newMode,
 			Doc:     "The most frequent value; of several, the first",
 			Example: "mode() WITHIN GROUP (ORDER BY n % 2)", Result: "0",
 		},
@@ -86,16 +86,30 @@ func (c Call) isDescending() bool { return len(c.Order) > 0 && c.Order[0].Descen
 // y is the first argument and x the second.
 type moments struct {
 	y, yy, x, xx, xy exact.Decimal
-	floats, padded   int64         // how many values are doubles, and how many are printed with their scale
-	scales           map[int]int64 // the number of numerics of each scale
+	// recent has further terms of the sums, in their order. Adding to a Decimal for each row would allocate.
+	recent         [5]exact.ProductSum
+	floats, padded int64         // how many values are doubles, and how many are printed with their scale
+	scales         map[int]int64 // the number of numerics of each scale
 }
 
+// sums moves the recent terms into the sums, and returns these.
 func (m *moments) sums() [5]*exact.Decimal {
-	return [...]*exact.Decimal{&m.y, &m.yy, &m.x, &m.xx, &m.xy}
+	sums := [...]*exact.Decimal{&m.y, &m.yy, &m.x, &m.xx, &m.xy}
+	for i, sum := range sums {
+		*sum = m.recent[i].MoveTo(*sum)
+	}
+	return sums
+}
+
+// settled returns the moments of a state with complete sums.
+func settled(s *State) *moments {
+	m := extend[moments](s)
+	m.sums()
+	return m
 }
 
 func (m *moments) size() int {
-	const fixedBytes = 400
+	const fixedBytes = 700
 	return fixedBytes + 3*m.yy.Size() + 2*m.xx.Size()
 }
 
@@ -162,10 +176,15 @@ type variance struct {
 func (variance) add(s *State, args value.Row, step int64, _ Sets) {
 	m := extend[moments](s)
 	v := args[0]
-	y := decimalOf(v)
-	signed := y.Mul(exact.FromInt(step))
-	m.y = m.y.Add(signed)
-	m.yy = m.yy.Add(signed.Mul(y))
+	if y, fits := factorOf(v); fits {
+		m.recent[0].Add(y, exact.IntFactor(1, 0), step < 0)
+		m.recent[1].Add(y, y, step < 0)
+	} else {
+		y := decimalOf(v)
+		signed := y.Mul(exact.FromInt(step))
+		m.y = m.y.Add(signed)
+		m.yy = m.yy.Add(signed.Mul(y))
+	}
 	switch v.Kind {
 	case value.Double:
 		m.floats += step
@@ -177,8 +196,17 @@ func (variance) add(s *State, args value.Row, step int64, _ Sets) {
 	}
 }
 
+// factorOf returns the exact value of a number, unless it has too many digits.
+func factorOf(v value.Value) (_ exact.Factor, fits bool) {
+	if v.Kind == value.Double {
+		return exact.FloatFactor(v.Float()), true
+	}
+	n, fits := v.SmallUnscaled()
+	return exact.IntFactor(n, v.Scale()), fits
+}
+
 func (f variance) result(s *State, _ Sets) (value.Value, error) {
-	m := extend[moments](s)
+	m := settled(s)
 	n := exact.FromInt(s.count)
 	divisor := n.Mul(n)
 	if f.sample {
@@ -218,16 +246,17 @@ type pairStatistic struct {
 }
 
 func (pairStatistic) add(s *State, args value.Row, step int64, _ Sets) {
-	y := exact.FromFloat(args[0].Float())
-	x := exact.FromFloat(args[1].Float())
-	terms := [...]exact.Decimal{y, y.Mul(y), x, x.Mul(x), x.Mul(y)}
-	for i, sum := range extend[moments](s).sums() {
-		*sum = sum.Add(terms[i].Mul(exact.FromInt(step)))
+	y := exact.FloatFactor(args[0].Float())
+	x := exact.FloatFactor(args[1].Float())
+	one := exact.IntFactor(1, 0)
+	m := extend[moments](s)
+	for i, term := range [...][2]exact.Factor{{y, one}, {y, y}, {x, one}, {x, x}, {x, y}} {
+		m.recent[i].Add(term[0], term[1], step < 0)
 	}
 }
 
 func (f pairStatistic) result(s *State, _ Sets) (value.Value, error) {
-	return f.compute(exact.FromInt(s.count), extend[moments](s))
+	return f.compute(exact.FromInt(s.count), settled(s))
 }
 
 // ratio returns a / b as a double, or NULL if b is 0.
@@ -286,7 +315,11 @@ func (b *border) size() int {
 }
 
 func newPercentile(c Call) fold {
-	return percentile{continuous: c.Name == "percentile_cont", descending: c.isDescending()}
+	f := percentile{continuous: c.Name == "percentile_cont", descending: c.isDescending()}
+	if c.collects() {
+		return &collectedPercentile{ranked: &rankedValues{percentile: f, fractions: make([]float64, 1)}}
+	}
+	return f
 }
 
 // member returns the key of a value in a set. The stored form makes equal values of different kinds distinct.
@@ -324,11 +357,7 @@ func (f percentile) add(s *State, args value.Row, step int64, sets Sets) {
 	}
 	f.update(b, set, v, step, sets)
 
-	position := math.Ceil(b.fraction * float64(s.count)) // from 1
-	if f.continuous {
-		position = math.Floor(b.fraction*float64(s.count-1)) + 1
-	}
-	want := min(max(int64(position), 1), max(s.count, 0))
+	want := f.position(b.fraction, s.count)
 	for b.counts[earlier] != want {
 		from := earlier
 		to := later
@@ -341,17 +370,29 @@ func (f percentile) add(s *State, args value.Row, step int64, sets Sets) {
 	}
 }
 
+// position returns the place, from 1, of the last of count values that is not after the percentile.
+func (f percentile) position(fraction float64, count int64) int64 {
+	position := math.Ceil(fraction * float64(count))
+	if f.continuous {
+		position = math.Floor(fraction*float64(count-1)) + 1
+	}
+	return min(max(int64(position), 1), max(count, 0))
+}
+
 func (f percentile) result(s *State, _ Sets) (value.Value, error) {
 	b := extend[border](s)
-	low := b.firsts[earlier]
-	high := b.firsts[later]
+	return f.between(b.firsts[earlier], b.firsts[later], b.fraction, s.count)
+}
+
+// between returns the percentile, given the value at its position and the next value.
+func (f percentile) between(low, high value.Value, fraction float64, count int64) (value.Value, error) {
 	if !f.continuous {
 		return low, nil
 	}
 	if low.IsNumber() {
 		low = value.Float(low.Float())
 	}
-	_, share := math.Modf(b.fraction * float64(s.count-1))
+	_, share := math.Modf(fraction * float64(count-1))
 	if share == 0 {
 		return low, nil
 	}
@@ -384,6 +425,13 @@ func (percentile) decode(r *reader, s *State) {
 // mode keeps the frequency of each value in one set, and the values by falling frequency in another.
 // State.extreme is the first of those, and State.ints.Low its frequency.
 type mode struct{ descending bool }
+
+func newMode(c Call) fold {
+	if c.collects() {
+		return &collectedMode{descending: c.isDescending()}
+	}
+	return mode{descending: c.isDescending()}
+}
 
 // The sets of a mode.
 const (

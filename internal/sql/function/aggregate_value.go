@@ -63,7 +63,13 @@ type extreme struct {
 	member, payload []byte
 }
 
-func newExtreme(c Call) fold { return &extreme{Call: c, highest: c.Name == "max"} }
+func newExtreme(c Call) fold {
+	f := &extreme{Call: c, highest: c.Name == "max"}
+	if c.Bounded && c.InSequence && c.Retracts {
+		return slidingExtreme{f}
+	}
+	return f
+}
 
 func (f *extreme) add(s *State, args value.Row, step int64, sets Sets) {
 	v := args[0]
