@@ -5,6 +5,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"strings"
 
 	"ottla.dev/ottla/internal/text/rawjson"
 )
@@ -54,35 +55,21 @@ func (e *encoder) encode(f format, raw []byte, isKey bool) ([]byte, error) {
 // compact removes white space, and leaves numbers as they were written. In a key it also rewrites escapes as the Java
 // proxies do: Python sends "\u00e9" where JavaScript sends "é", and both must reach the same partition.
 func (e *encoder) compact(raw []byte, isKey bool) []byte {
-	rewrite := isKey && hasByte(raw, '\\')
-	if !rewrite && !hasByte(raw, ' ') && !hasByte(raw, '\n') && !hasByte(raw, '\t') && !hasByte(raw, '\r') {
+	raw = rawjson.WithoutSpace(raw, e.reserve)
+	if !isKey || !hasByte(raw, '\\') {
 		return raw
 	}
-	text := rawjson.View(raw)
-	var out []byte
-	copied := 0 // out stands for raw[:copied]
-	for i := 0; i < len(text); {
-		start := i
-		i++
-		if text[start] == '"' {
-			i, _ = rawjson.SkipString(text, start)
+	out := e.reserve(len(raw))
+	for text := rawjson.View(raw); ; {
+		start := strings.IndexByte(text, '"')
+		if start < 0 {
+			return append(out, text...)
 		}
-		if text[start] > ' ' && (text[start] != '"' || !rewrite) {
-			continue
-		}
-		if out == nil {
-			out = e.reserve(len(raw))
-		}
-		out = append(out, text[copied:start]...)
-		copied = i
-		if text[start] == '"' {
-			out = rawjson.AppendString(out, rawjson.Unescape(text[start+1:i-1]), rawjson.JacksonText)
-		}
+		end, _ := rawjson.SkipString(text, start)
+		out = append(out, text[:start]...)
+		out = rawjson.AppendString(out, rawjson.Unescape(text[start+1:end-1]), rawjson.JacksonText)
+		text = text[end:]
 	}
-	if out == nil {
-		return raw
-	}
-	return append(out, text[copied:]...)
 }
 
 func hasByte(b []byte, c byte) bool { return bytes.IndexByte(b, c) >= 0 }

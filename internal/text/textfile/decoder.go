@@ -3,13 +3,11 @@ package textfile
 import (
 	"bufio"
 	"bytes"
-	"errors"
 	"fmt"
 	"io"
 	"strings"
 	"unicode/utf8"
 
-	"golang.org/x/text/encoding"
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 )
@@ -53,7 +51,8 @@ type decoder struct {
 	opts    Options
 	charset charset
 	check   checker
-	text    io.Reader // nil until the first Read
+	text    io.Reader     // nil until the first Read
+	raw     *bufio.Reader // what text reads; nil for Binary
 }
 
 func newDecoder(src io.Reader, o Options) (*decoder, error) {
@@ -62,15 +61,19 @@ func newDecoder(src io.Reader, o Options) (*decoder, error) {
 	return &decoder{src: src, opts: o, charset: c, check: check}, err
 }
 
-func (d *decoder) Read(p []byte) (int, error) {
+func (d *decoder) Read(p []byte) (n int, _ error) {
 	if d.text == nil {
 		d.text = d.open()
 	}
-	n, err := d.text.Read(p)
-	if errors.Is(err, encoding.ErrInvalidUTF8) {
-		err = d.check.invalid()
+	// A transformer returns 4 KiB at a time, which would cut most large records. More is read only if it cannot block.
+	const someCharacters = 4 * utf8.UTFMax
+	for {
+		more, err := d.text.Read(p[n:])
+		n += more
+		if err != nil || n == len(p) || d.raw == nil || d.raw.Buffered() < someCharacters {
+			return n, err
+		}
 	}
-	return n, err
 }
 
 // open returns the reader of the text. A byte-order mark overrides the encoding that was specified.
@@ -78,7 +81,8 @@ func (d *decoder) open() io.Reader {
 	if d.charset.name == Binary {
 		return d.src
 	}
-	head, src := peekSignature(d.src)
+	d.raw = bufio.NewReaderSize(d.src, bufferSize)
+	head, src := peekSignature(d.raw)
 	keep := d.opts.KeepInvalid && d.opts.Encoding == ""
 	if what, ok := archives()[string(head)]; ok && !keep {
 		return failedReader{problem(0, NoRemedy, "the input is %s, not text: export or unpack it first", what)}
@@ -102,8 +106,7 @@ func (d *decoder) open() io.Reader {
 		decode = unicode.BOMOverride(decode)
 	}
 	if !keep {
-		// BOMOverride does not validate what follows the mark of UTF-8, so the validator comes after it.
-		decode = transform.Chain(decode, encoding.UTF8Validator, &d.check)
+		decode = transform.Chain(decode, &d.check)
 	}
 	return transform.NewReader(src, decode)
 }
@@ -117,14 +120,13 @@ func archives() map[string]string {
 	}
 }
 
-// peekSignature returns the byte-order mark or the signature of an archive with which src starts, if any, and a reader
-// of all of src. BOMOverride alone waits for three bytes, which would delay a short first line from a terminal.
-func peekSignature(src io.Reader) (signature []byte, all io.Reader) {
+// peekSignature returns the byte-order mark or the signature of an archive with which the input starts, if any, and a
+// reader of it all. BOMOverride alone waits for three bytes, which would delay a short first line from a terminal.
+func peekSignature(buffered *bufio.Reader) (signature []byte, all io.Reader) {
 	signatures := []string{markUTF8, markUTF16LE, markUTF16BE}
 	for s := range archives() {
 		signatures = append(signatures, s)
 	}
-	buffered := bufio.NewReaderSize(src, bufferSize)
 	for _, s := range signatures {
 		for n := 1; ; n++ {
 			head, err := buffered.Peek(n)
@@ -146,8 +148,8 @@ type failedReader struct{ err error }
 
 func (r failedReader) Read([]byte) (int, error) { return 0, r.err }
 
-// checker is the last step of decoding. It rejects the characters that show a wrong encoding, counts lines for the
-// errors, and removes the byte-order marks that concatenated files have at the start of a line.
+// checker is the last step of decoding. It rejects invalid UTF-8 and the characters that show a wrong encoding, counts
+// lines for the errors, and removes the byte-order marks that concatenated files have at the start of a line.
 type checker struct {
 	transform.NopResetter
 	name      string // of the encoding that is being decoded
@@ -157,11 +159,14 @@ type checker struct {
 	last  rune // the last character that was passed on
 }
 
-func (c *checker) Transform(dst, src []byte, _ bool) (nDst, nSrc int, _ error) {
-	for nSrc < len(src) {
+func (c *checker) Transform(dst, src []byte, atEOF bool) (nDst, nSrc int, _ error) {
+	nSrc = c.copyOrdinary(dst, src)
+	for nDst = nSrc; nSrc < len(src); {
 		r, size := utf8.DecodeRune(src[nSrc:])
 		switch {
-		case r == utf8.RuneError && c.name != utf8Name: // the decoders replace invalid input with this character
+		case r == utf8.RuneError && !atEOF && !utf8.FullRune(src[nSrc:]):
+			return nDst, nSrc, transform.ErrShortSrc
+		case r == utf8.RuneError && (size == 1 || c.name != utf8Name): // the decoders replace invalid input with it
 			return nDst, nSrc, c.invalid()
 		case r == 0 && !c.allowsNUL:
 			return nDst, nSrc, problem(c.lines+1, SetEncoding,
@@ -179,6 +184,33 @@ func (c *checker) Transform(dst, src []byte, _ bool) (nDst, nSrc int, _ error) {
 		nSrc += size
 	}
 	return nDst, nSrc, nil
+}
+
+// copyOrdinary passes on all but the last character that fits into dst, if none of them needs a closer look. It returns
+// their length.
+func (c *checker) copyOrdinary(dst, src []byte) int {
+	const markStart = 0xef // the first byte of the byte-order mark, and of U+FFFD
+	text := src[:min(len(src), len(dst))]
+	end := len(text) - 1
+	for end > 0 && !utf8.RuneStart(text[end]) {
+		end--
+	}
+	if end <= 0 {
+		return 0
+	}
+	text = text[:end]
+	if bytes.IndexByte(text, 0) >= 0 || bytes.IndexByte(text, markStart) >= 0 || !utf8.Valid(text) {
+		return 0
+	}
+	c.lines += bytes.Count(text, []byte("\n"))
+	if returns := bytes.Count(text, []byte("\r")); returns > 0 {
+		c.lines += returns - bytes.Count(text, []byte("\r\n"))
+	}
+	if c.last == '\r' && text[0] == '\n' {
+		c.lines--
+	}
+	c.last, _ = utf8.DecodeLastRune(text)
+	return copy(dst, text)
 }
 
 func (c *checker) invalid() error {

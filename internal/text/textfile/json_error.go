@@ -26,7 +26,7 @@ func JSONError(text []byte) error {
 	if syntax == nil {
 		return nil
 	}
-	return fmt.Errorf("invalid JSON in %s: %s", Position(text, at), explainSyntax(syntax, text, at))
+	return fmt.Errorf("invalid JSON in %s: %s", Position(text, at), explainSyntax(syntax.Error(), text, at))
 }
 
 // Position returns the place of a byte as an editor shows it, such as "line 3, column 12".
@@ -56,31 +56,11 @@ func startsJSON(text []byte, more string) bool {
 	return errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.EOF)
 }
 
-// explain is JSONError for an error of the stream's decoder. It has no column, because the start of the line is gone.
-func (v *Values) explain(err error) error {
-	if errors.Is(err, io.ErrUnexpectedEOF) {
-		return fmt.Errorf("the input ends inside a JSON value: %w", err)
-	}
-	syntax, isSyntax := errors.AsType[*json.SyntaxError](err)
-	if !isSyntax {
-		return err
-	}
-	// The decoder's Offset leaves out some of the stream, but its buffer still starts with the value that has failed.
-	rest, _ := io.ReadAll(v.dec.Buffered())
-	at := 0
-	if !v.lacksComma {
-		_, at = findSyntaxError(rest)
-	}
-	line := 1 + v.src.newlines - bytes.Count(rest[at:], []byte("\n"))
-	return fmt.Errorf("invalid JSON in line %d: %s", line, explainSyntax(syntax, rest, at))
-}
-
 // explainSyntax returns the parser's message, followed by the likely cause if there is one.
-func explainSyntax(syntax *json.SyntaxError, text []byte, at int) string {
+func explainSyntax(message string, text []byte, at int) string {
 	if at == len(text) {
 		return "the text ends inside a value"
 	}
-	message := syntax.Error()
 	wrong, _ := utf8.DecodeRune(text[at:])
 	if wrong >= utf8.RuneSelf && wrong != utf8.RuneError { // the parser quotes only its first byte, as if it were Latin-1
 		message = fmt.Sprintf("invalid character %q", wrong)

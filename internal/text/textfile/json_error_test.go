@@ -1,6 +1,9 @@
 package textfile_test
 
 import (
+	"bytes"
+	"io"
+	"slices"
 	"strings"
 	"testing"
 
@@ -50,6 +53,24 @@ func TestAStreamsJSONErrorHasItsLineInTheInput(t *testing.T) {
 		}
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("%.30q: got %v, want %s", input, err, want)
+		}
+	}
+}
+
+// Values that the end of a read cuts, and those that nest too deeply for the fast scanner, take another path.
+func TestValuesDoNotDependOnWhereReadsEnd(t *testing.T) {
+	deep := strings.Repeat("[", 300) + strings.Repeat("]", 300)
+	long := `"` + strings.Repeat("é€", 100_000) + `"`
+	input := strings.Repeat("12345 {\"a\": [1,\r\n\"é b\"]}\"x\"true\r\n-1.5e3 "+deep+"\n", 200) + long + " 7\n\n\xff"
+	want := strings.Repeat(`12345|{"a":[1,"é b"]}|"x"|true|-1.5e3|`+deep+"|", 200) + long + "|7"
+	for _, size := range []int{1, 2, 3, 7, 100, 4099, len(input)} {
+		var parts []io.Reader
+		for part := range slices.Chunk([]byte(input), size) {
+			parts = append(parts, bytes.NewReader(part))
+		}
+		got, messages := readAll(values(textfile.KeepArrays), io.MultiReader(parts...), textfile.Options{})
+		if got != want || !strings.Contains(messages, "line 603") {
+			t.Errorf("reads of %d bytes: got %.200q, %s", size, got, messages)
 		}
 	}
 }

@@ -2,6 +2,7 @@ package textfile
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"io"
 	"slices"
@@ -118,15 +119,15 @@ func (l *Lines) Next() ([]byte, error) {
 		return line, err
 	}
 	// NUL is valid UTF-8, but it is the only sign of UTF-16 without a byte-order mark.
-	if l.opts.KeepInvalid && l.opts.Encoding == "" && !l.warned && (!utf8.Valid(line) || slices.Contains(line, 0)) {
+	if l.opts.KeepInvalid && l.opts.Encoding == "" && !l.warned && (!utf8.Valid(line) || hasNUL(line)) {
 		l.warned = true
 		l.opts.Warn(problem(l.scan.line, SetEncoding, "is not UTF-8 text; its bytes are kept unchanged"))
 	}
 	text, cr := bytes.CutSuffix(line, []byte("\r"))
 	if l.opts.KeepInvalid {
 		l.bareLF = l.bareLF || !cr
-		l.notText = l.notText || l.warned || hasControl(text)
-		if l.bareLF && l.notText || cr && hasControl(text) {
+		l.notText = l.notText || l.warned || HasControl(text)
+		if l.bareLF && l.notText || cr && HasControl(text) {
 			return line, nil
 		}
 	}
@@ -167,7 +168,7 @@ func (l *Lines) endsInCR() bool {
 		if bytes.IndexByte(head, '\n') >= 0 {
 			return false
 		}
-		cr := bytes.IndexByte(head, '\r') >= 0 && !hasControl(head)
+		cr := bytes.IndexByte(head, '\r') >= 0 && !HasControl(head)
 		if cr && deadline == nil {
 			deadline = l.opts.deadline()
 		}
@@ -177,9 +178,25 @@ func (l *Lines) endsInCR() bool {
 	}
 }
 
-// hasControl reports whether b has a control character that text files do not have.
-func hasControl(b []byte) bool {
-	return slices.ContainsFunc(b, func(c byte) bool {
-		return c < ' ' && c != '\t' && c != '\n' && c != '\r' && c != '\f' && c != '\x1b'
-	})
+func hasNUL(b []byte) bool { return bytes.IndexByte(b, 0) >= 0 }
+
+// HasControl reports whether b has a control character that text files do not have.
+func HasControl(b []byte) bool {
+	const (
+		wordSize = 8
+		ones     = 0x0101010101010101
+		highs    = 0x8080808080808080
+	)
+	for ; len(b) >= wordSize; b = b[wordSize:] {
+		// Subtracting a space from each byte sets a high bit that was clear only if some byte is below a space.
+		w := binary.LittleEndian.Uint64(b)
+		if (w-' '*ones)&^w&highs != 0 && slices.ContainsFunc(b[:wordSize], isControl) {
+			return true
+		}
+	}
+	return slices.ContainsFunc(b, isControl)
+}
+
+func isControl(c byte) bool {
+	return c < ' ' && c != '\t' && c != '\n' && c != '\r' && c != '\f' && c != '\x1b'
 }

@@ -2,7 +2,6 @@ package textfile
 
 import (
 	"bytes"
-	"encoding/json"
 	"errors"
 	"io"
 )
@@ -25,8 +24,7 @@ const (
 type Values struct {
 	opts   Options
 	arrays Arrays
-	src    *limited
-	dec    *json.Decoder
+	src    jsonStream
 	items  ahead[item]
 	queue  []item // records read during the look-ahead and not yet returned
 	err    error  // error to return once queue is empty
@@ -35,7 +33,6 @@ type Values struct {
 	inArray    bool
 	opened     bool // an array or a value has been read
 	wantsComma bool // an element of the current array has been read
-	lacksComma bool // no comma follows that element
 }
 
 // item is a value, an element of an array, or the end of an array.
@@ -45,26 +42,6 @@ type item struct {
 	end     bool
 }
 
-// limited is a reader that fails if the JSON decoder reads more than the size limit for a single
-// value.
-type limited struct {
-	src   io.Reader
-	limit int
-	read  int
-
-	newlines int // in all that has been read
-}
-
-func (l *limited) Read(p []byte) (int, error) {
-	if l.read > l.limit {
-		return 0, oversized(0, NoRemedy, "a JSON value", l.limit)
-	}
-	n, err := l.src.Read(p[:min(len(p), l.limit+1-l.read)])
-	l.read += n
-	l.newlines += bytes.Count(p[:n], []byte("\n"))
-	return n, err
-}
-
 // NewValues returns a reader of the JSON values of src. It reads nothing yet.
 func NewValues(src io.Reader, o Options, arrays Arrays) (*Values, error) {
 	o = o.withDefaults()
@@ -72,8 +49,7 @@ func NewValues(src io.Reader, o Options, arrays Arrays) (*Values, error) {
 	if err != nil {
 		return nil, err
 	}
-	v := &Values{opts: o, arrays: arrays, src: &limited{src: d, limit: o.MaxRecord}}
-	v.dec = json.NewDecoder(v.src)
+	v := &Values{opts: o, arrays: arrays, src: jsonStream{src: d, limit: o.MaxRecord}}
 	v.items.read = v.read
 	return v, nil
 }
@@ -165,54 +141,47 @@ func (v *Values) collect(it item) (whole []byte, objects bool, err error) {
 // them whole.
 func (v *Values) read() (item, error) {
 	v.src.read = 0
-	more := v.dec.More()
-	if !v.inArray && more && v.peek() == '[' && (v.arrays == SplitArrays || v.arrays == AutoArrays && !v.opened) {
-		if _, err := v.dec.Token(); err != nil {
-			return item{}, err
+	if !v.inArray && (v.arrays == SplitArrays || v.arrays == AutoArrays && !v.opened) {
+		if first, _ := v.src.peek(); first == '[' { // readWhole reports an error
+			v.src.take()
+			v.inArray = true
+			v.wantsComma = false
 		}
-		v.inArray = true
-		more = v.dec.More()
 	}
 	v.opened = true
 	if !v.inArray {
 		return v.readWhole()
 	}
-	var it item
-	var err error
-	v.lacksComma = more && v.wantsComma && v.peek() != ','
-	v.wantsComma = more
-	if more {
-		it, err = v.readWhole()
-		it.element = true
-	} else {
-		_, err = v.dec.Token()
-		err = v.explain(err)
-		v.inArray = false
-		it.end = true
-	}
+	it, err := v.readElement()
 	if errors.Is(err, io.EOF) {
 		err = problem(0, NoRemedy, "the input ends inside a JSON array")
 	}
 	return it, err
 }
 
-func (v *Values) readWhole() (item, error) {
-	v.src.read = 0
-	var raw json.RawMessage
-	if err := v.dec.Decode(&raw); err != nil {
-		return item{}, v.explain(err)
+// readElement returns the next element of the current array, or its end.
+func (v *Values) readElement() (item, error) {
+	switch next, err := v.src.peek(); {
+	case err != nil:
+		return item{}, err
+	case next == ']':
+		v.src.take()
+		v.inArray = false
+		return item{end: true}, nil
+	case !v.wantsComma:
+	case next == ',':
+		v.src.take()
+	case next == '}':
+		return item{}, v.src.invalid("invalid character '}' after array element", 0)
+	default:
+		return item{}, v.src.invalid("expected comma after array element", 0)
 	}
-	var text bytes.Buffer
-	err := json.Compact(&text, raw)
-	return item{text: text.Bytes()}, err
+	v.wantsComma = true
+	text, err := v.src.value()
+	return item{text: text, element: true}, err
 }
 
-// peek returns the first byte of the next token, after More has buffered it.
-func (v *Values) peek() byte {
-	var b [1]byte
-	for r := v.dec.Buffered(); ; {
-		if n, _ := r.Read(b[:]); n == 0 || b[0] > ' ' {
-			return b[0]
-		}
-	}
+func (v *Values) readWhole() (item, error) {
+	text, err := v.src.value()
+	return item{text: text}, err
 }
