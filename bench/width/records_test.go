@@ -44,6 +44,7 @@ var transfers = []transfer{
 	{"produce-text", "produce", true, func(j job) cost { return j.produce() }},
 	{"produce", "produce", false, func(j job) cost { return j.produce("--input=json", j.valueAs()) }},
 	{"produce-key", "produce", false, func(j job) cost { return j.produce("--input=json", j.valueAs(), "--key={id}") }},
+	{"produce-metadata", "produce", false, job.produceWithMetadata},
 	{"rest-write", "produce", false, job.postRecords},
 	{"consume-text", "consume", true, func(j job) cost { return j.consume() }},
 	{"consume", "consume", false, func(j job) cost { return j.consume(j.valueAs()) }},
@@ -177,6 +178,14 @@ func (j job) produce(flags ...string) cost {
 		j.checkWritten()
 	}
 	return c
+}
+
+// produceWithMetadata copies the table through the output of consume.
+func (j job) produceWithMetadata() cost {
+	j.must("", "consume", j.table, "--end", j.valueAs(), "--output=json")
+	j.input = j.output + ".records"
+	check(j.tb, os.Rename(j.output, j.input))
+	return j.produce("--input=records", j.valueAs())
 }
 
 func (j job) checkWritten() {

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"math"
 	"os"
+	"runtime"
 	"runtime/debug"
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
@@ -17,6 +18,15 @@ func LimitMemory(log *slog.Logger) {
 	if os.Getenv("GOMEMLIMIT") == "" {
 		debug.SetMemoryLimit(memoryLimit(log, memlimit.FromCgroup, memlimit.FromSystem))
 	}
+}
+
+// CollectLessOften lets 24 MiB more garbage build up between collections, until release is called. A command that
+// streams records has little live data, so it would collect after every few megabytes, and each time lose the client's
+// pooled buffers. A higher GOGC would also multiply the memory for large records.
+func CollectLessOften() (release func()) {
+	const allowance = 24 << 20
+	ballast := make([]byte, allowance) // counts as live data, but is never touched and so takes no memory
+	return func() { runtime.KeepAlive(ballast) }
 }
 
 // memoryLimit returns three quarters of the lowest limit that the sources report, in bytes. The

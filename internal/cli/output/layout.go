@@ -122,8 +122,9 @@ func checkPath(t reflect.Type, path []string) error {
 	return nil
 }
 
-// dynamicValue is a value whose fields are only known at run time.
-type dynamicValue interface{ Fields() any }
+// dynamicValue is a value whose fields are only known at run time. Fields may omit those that a path, whose names
+// are joined by dots, does not need.
+type dynamicValue interface{ Fields(path string) any }
 
 func (l Layout) append(dst []byte, item reflect.Value) []byte {
 	for _, p := range l {
@@ -163,7 +164,7 @@ func lookup(v reflect.Value, path []string) (text string, found bool) {
 	}
 	if v.CanInterface() {
 		if o, ok := v.Interface().(dynamicValue); ok {
-			return lookup(reflect.ValueOf(o.Fields()), path)
+			return lookup(reflect.ValueOf(o.Fields(strings.Join(path, "."))), path)
 		}
 	}
 	switch v.Kind() {

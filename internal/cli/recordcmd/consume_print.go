@@ -53,7 +53,7 @@ func (l headerList) String() string {
 	return strings.Join(words, ",")
 }
 
-func (l headerList) Fields() any {
+func (l headerList) Fields(string) any {
 	byName := make(map[string]string, len(l))
 	for _, h := range l {
 		byName[h.Key] = h.Value.String()
@@ -160,8 +160,10 @@ func (p *recordPrinter) print(r *kgo.Record) error {
 	}
 	p.line = p.line[:0]
 	p.printed++
-	switch p.form.String() {
-	case "text":
+	switch form := p.form.String(); {
+	case form == "json" && !p.saves:
+		p.line = append(item.appendJSON(p.line), '\n')
+	case form == "text":
 		if p.isCoordinator(r.Topic) {
 			p.line = append(append(p.line, item.Key.text...), ": "...)
 			if item.Value.text == nil {
@@ -169,7 +171,7 @@ func (p *recordPrinter) print(r *kgo.Record) error {
 			}
 		}
 		p.line = append(append(p.line, item.Value.text...), '\n')
-	case "wide":
+	case form == "wide":
 		p.line = fmt.Appendf(p.line, "%d\t%d\t%s\t%s\t%s\t%s\n", r.Partition, r.Offset, item.Timestamp,
 			human.OrDash(output.Escape(item.Key.String())),
 			human.OrDash(output.Escape(item.Value.String())),

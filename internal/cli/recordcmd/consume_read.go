@@ -60,6 +60,7 @@ func (r *reader) run(ctx context.Context) error {
 		return err
 	}
 	defer client.CloseAllowingRebalance()
+	defer command.CollectLessOften()()
 	r.progressed = time.Now()
 	for err == nil && !r.finished() {
 		fetches := pollBriefly(ctx, client)

@@ -20,6 +20,7 @@ type consumeFilter struct {
 	errs      io.Writer
 	commits   bool // a group commits the records that are skipped
 	unchecked int64
+	subject   kgo.Record // what the filter is matching; a local variable would be allocated for each record
 }
 
 func newConsumeFilter(ctx context.Context, h command.Host, p *recordPrinter) (*consumeFilter, error) {
@@ -62,14 +63,14 @@ func (f *consumeFilter) selects(r *kgo.Record, item *consumed) (bool, error) {
 	if f == nil {
 		return true, nil
 	}
-	subject := *r
+	f.subject = *r
 	if f.formats.KeyFormat == "json" {
-		subject.Key = item.Key.text
+		f.subject.Key = item.Key.text
 	}
 	if f.formats.ValueFormat == "json" {
-		subject.Value = item.Value.text
+		f.subject.Value = item.Value.text
 	}
-	matches, err := f.filter.Match(&subject)
+	matches, err := f.filter.Match(&f.subject)
 	if err == nil {
 		return matches, nil
 	}

@@ -120,9 +120,8 @@ func (c coding) read(r *kgo.Record, b []byte) (datum, error) {
 	case c.kind == "hex":
 		return datum{text: hex.AppendEncode([]byte{}, b)}, nil
 	case c.kind == "json":
-		var line bytes.Buffer
-		if json.Compact(&line, b) == nil {
-			return datum{line.Bytes(), true}, nil
+		if line := rawjson.Compact(b); line != nil {
+			return datum{line, true}, nil
 		}
 	case c.kind == "schema":
 		if text, err := c.toJSON(r, b); text != nil || err != nil {
@@ -138,7 +137,7 @@ func (c coding) write(text []byte) ([]byte, error) {
 	case text == nil:
 	case c.kind == "hex":
 		return hex.AppendDecode([]byte{}, text)
-	case c.kind == "json" && !json.Valid(text):
+	case c.kind == "json" && !rawjson.Valid(rawjson.View(text)):
 		return nil, textfile.JSONError(text)
 	case c.kind == "schema":
 		return c.fromJSON(text)
@@ -156,26 +155,55 @@ func (d datum) String() string { return string(d.text) }
 
 // MarshalJSON encodes JSON unchanged, other UTF-8 text as a string, and binary data as {"hex":
 // …}.
-func (d datum) MarshalJSON() ([]byte, error) {
+func (d datum) MarshalJSON() ([]byte, error) { return d.appendJSON(nil), nil }
+
+func (d datum) appendJSON(dst []byte) []byte {
 	switch {
 	case d.text == nil:
-		return []byte("null"), nil
+		return append(dst, "null"...)
 	case d.json:
-		return d.text, nil
+		return append(dst, rawjson.WithoutSpace(d.text, rawjson.NewBuffer)...)
 	case !utf8.Valid(d.text):
-		return rawjson.Marshal(hexed{hex.EncodeToString(d.text)})
+		return append(hex.AppendEncode(append(dst, `{"hex":"`...), d.text), `"}`...)
 	}
-	return rawjson.Marshal(string(d.text))
+	return rawjson.AppendString(dst, rawjson.View(d.text), rawjson.Go)
 }
 
 type hexed struct {
 	Hex string `json:"hex"`
 }
 
-// Fields returns the parsed JSON for use in layouts, or nil if the datum is not JSON.
-func (d datum) Fields() any {
+// Fields returns the parsed JSON for use in layouts, or nil if the datum is not JSON. Of an object, it parses only the
+// members with which a path of names and dots can start.
+func (d datum) Fields(path string) any {
+	members := map[string]any{}
+	it := rawjson.Members(rawjson.View(d.text), false)
+	for it.Next() {
+		if rest, ok := strings.CutPrefix(path, it.Name()); ok && (rest == "" || rest[0] == '.') {
+			members[it.Name()] = parseMember(it.Raw())
+		}
+	}
+	if !it.Valid() {
+		return parseJSON(d.text)
+	}
+	return members
+}
+
+// parseMember is parseJSON for valid JSON, without the cost of a decoder for the usual keys.
+func parseMember(raw string) any {
+	if rawjson.SkipNumber(raw, 0) > 0 {
+		return json.Number(raw)
+	}
+	if _, plain := rawjson.SkipString(raw, 0); plain {
+		return raw[1 : len(raw)-1]
+	}
+	return parseJSON([]byte(raw))
+}
+
+// parseJSON returns the first value in text, or nil.
+func parseJSON(text []byte) any {
 	var v any
-	dec := json.NewDecoder(bytes.NewReader(d.text))
+	dec := json.NewDecoder(bytes.NewReader(text))
 	dec.UseNumber()
 	if dec.Decode(&v) != nil {
 		return nil
@@ -183,21 +211,23 @@ func (d datum) Fields() any {
 	return v
 }
 
-// parseDatum is the inverse of datum.MarshalJSON. It returns nil for null.
+// parseDatum is the inverse of datum.MarshalJSON. It takes valid, compact JSON, and returns nil for null.
 func parseDatum(raw json.RawMessage) ([]byte, error) {
 	raw = bytes.TrimSpace(raw)
 	if len(raw) == 0 || string(raw) == "null" {
 		return nil, nil
 	}
-	if raw[0] == '"' {
-		var s string
-		err := json.Unmarshal(raw, &s)
-		return []byte(s), err
+	text := rawjson.View(raw)
+	if text[0] == '"' {
+		return rawjson.AppendUnescaped(make([]byte, 0, len(text)), text[1:len(text)-1]), nil
+	}
+	if start := `{"hex"`; len(text) < len(start) || !strings.EqualFold(text[:len(start)], start) {
+		return raw, nil
 	}
 	var h hexed
 	strict := json.NewDecoder(bytes.NewReader(raw))
 	strict.DisallowUnknownFields()
-	if raw[0] == '{' && strict.Decode(&h) == nil && h.Hex != "" {
+	if strict.Decode(&h) == nil && h.Hex != "" {
 		return hex.DecodeString(h.Hex)
 	}
 	return raw, nil

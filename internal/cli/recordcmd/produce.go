@@ -194,6 +194,7 @@ func produce(ctx context.Context, h command.Host, c *command.Cluster, topic stri
 		return err
 	}
 	defer p.close()
+	defer command.CollectLessOften()()
 	return f.sendAll(ctx, h, f.newRouter(ctx, p, topic, c.Timeout, h.Err), next, fixed, typed)
 }
 

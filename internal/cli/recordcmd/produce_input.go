@@ -68,6 +68,9 @@ func newInput(h command.Host, f inputFlags) (func() (*kgo.Record, error), error)
 	if err != nil {
 		return nil, command.UsageError(err)
 	}
+	if f.input == "json" && value == nil && valueAs.kind == "json" {
+		valueAs = coding{} // the reader has validated the value
+	}
 	return func() (*kgo.Record, error) {
 		r, fields, err := next()
 		if err != nil {

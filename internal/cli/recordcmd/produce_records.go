@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/text/human"
+	"ottla.dev/ottla/internal/text/rawjson"
 	"ottla.dev/ottla/internal/text/textfile"
 )
 
@@ -33,8 +34,9 @@ func records(in *textfile.Values) input {
 		if err != nil {
 			return nil, nil, err
 		}
-		var e envelope
-		if text[0] == '{' {
+		e, ok := scanEnvelope(text)
+		if !ok && text[0] == '{' {
+			e = envelope{}
 			if err := json.Unmarshal(text, &e); err != nil {
 				return nil, nil, err
 			}
@@ -42,6 +44,28 @@ func records(in *textfile.Values) input {
 		r, err := e.record()
 		return r, &jsonFields{text: text}, err
 	}
+}
+
+// scanEnvelope reads the output of consume at a fraction of the cost of json.Unmarshal, to which it leaves all else.
+func scanEnvelope(text []byte) (e envelope, ok bool) {
+	it := rawjson.Members(rawjson.View(text), false)
+	for it.Next() {
+		raw := it.Raw()
+		switch it.Name() {
+		case "timestamp":
+			e.Timestamp = []byte(raw)
+		case "key":
+			e.Key = []byte(raw)
+		case "value":
+			e.Value = []byte(raw)
+		case "headers":
+			e.Headers = []byte(raw)
+		case "topic", "partition", "offset":
+		default:
+			return e, false
+		}
+	}
+	return e, it.Valid()
 }
 
 func (e *envelope) record() (r *kgo.Record, err error) {
@@ -88,7 +112,9 @@ func recordTime(raw json.RawMessage) (t time.Time, err error) {
 		return t, nil
 	}
 	var millis int64
-	if json.Unmarshal(raw, &millis) != nil {
+	if raw[0] == '"' {
+		err = t.UnmarshalJSON(raw)
+	} else if json.Unmarshal(raw, &millis) != nil {
 		err = json.Unmarshal(raw, &t)
 	} else if millis > 0 { // kcat prints -1 or 0 for a missing timestamp
 		t = time.UnixMilli(millis)

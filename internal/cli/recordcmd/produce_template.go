@@ -70,20 +70,19 @@ func (r rowFields) verbatim(name string) (string, bool) {
 	return "", false
 }
 
-// jsonFields are the fields of a JSON value, which is parsed on first use.
-type jsonFields struct {
-	text   []byte
-	parsed any
-}
+// jsonFields are the fields of a JSON value.
+type jsonFields struct{ text []byte }
 
 func (j *jsonFields) field(name string) (any, error) {
-	if j.parsed == nil {
-		j.parsed = datum{j.text, true}.Fields()
-	}
-	if _, ok := j.parsed.([]any); ok {
+	parsed := datum{j.text, true}.Fields(name)
+	if _, ok := parsed.([]any); ok {
 		return nil, noFieldError{name, "the value is an array, and --json-array split writes a record for each element"}
 	}
-	return descend(j.parsed, name, name)
+	found, err := descend(parsed, name, name)
+	if err != nil { // the error lists all fields
+		return descend(parseJSON(j.text), name, name)
+	}
+	return found, nil
 }
 
 // descend looks up a dot-separated field path in a parsed JSON value. A field name may itself
@@ -184,7 +183,7 @@ func (t *template) fill(fields fieldSource) ([]byte, error) {
 			}
 		}
 		v, err := fields.field(s.name)
-		if errors.As(err, new(noFieldError)) && strings.ContainsAny(s.name, ":='") { // literal text such as {a: 1}, not a field reference
+		if _, ok := errors.AsType[noFieldError](err); ok && strings.ContainsAny(s.name, ":='") { // literal text such as {a: 1}, not a field reference
 			out = append(out, "{"+s.name+"}"...)
 			continue
 		}

@@ -1,10 +1,8 @@
 package services
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"io"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -15,6 +13,7 @@ import (
 	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/data/parquetjson"
 	"ottla.dev/ottla/internal/data/schema/lookup"
+	"ottla.dev/ottla/internal/text/rawjson"
 	"ottla.dev/ottla/internal/text/textfile"
 )
 
@@ -104,11 +103,7 @@ func detectedJSON(d *decode.Decoder, r *kgo.Record, part decode.Part) ([]byte, e
 	if p.Typed() {
 		return p.AppendJSON(nil), nil
 	}
-	var line bytes.Buffer
-	if json.Compact(&line, part.Of(r)) == nil {
-		return line.Bytes(), nil
-	}
-	return nil, nil
+	return rawjson.Compact(part.Of(r)), nil
 }
 
 // SchemaRegistry connects to a registry, so that a command fails before its first record.

@@ -1,10 +1,11 @@
 package payload
 
 import (
-	"encoding/json"
 	"regexp"
 	"strings"
 	"sync"
+
+	"ottla.dev/ottla/internal/text/rawjson"
 )
 
 const byteOrderMark = "\ufeff"
@@ -12,10 +13,10 @@ const byteOrderMark = "\ufeff"
 // textOrJSON returns the payload for data that reads as text.
 func textOrJSON(data []byte, text string) Payload {
 	document := strings.TrimPrefix(text, byteOrderMark)
-	if json.Valid([]byte(document)) {
+	if rawjson.Valid(document) {
 		return Payload{Raw: data, Format: JSON, Text: document}
 	}
-	if quoted := quoteNonFinite(document); quoted != document && json.Valid([]byte(quoted)) {
+	if quoted := quoteNonFinite(document); quoted != document && rawjson.Valid(quoted) {
 		return Payload{Raw: data, Format: JSON, Text: quoted}
 	}
 	return Payload{Raw: data, Format: Text, Text: text}

@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"ottla.dev/ottla/internal/sql/filter"
+	"ottla.dev/ottla/internal/text/textfile"
 )
 
 // IsText reports whether data is UTF-8 without control characters other than white space.
@@ -22,18 +23,12 @@ func IsText(data []byte) bool {
 // readable returns data as text, and reports whether it seems to be text. That may have the control characters of
 // terminals, and some bytes in Latin-1.
 func readable(data []byte) (string, bool) {
-	const (
-		textControls = "\t\n\r\f\x1b"
-		// Of random bytes, about half are not UTF-8.
-		bytesPerInvalid = 4
-	)
+	const bytesPerInvalid = 4 // of random bytes, about half are not UTF-8
 	if text, ok := fromUTF16(data); ok {
 		return text, true
 	}
-	for _, b := range data {
-		if b < ' ' && strings.IndexByte(textControls, b) < 0 {
-			return "", false
-		}
+	if textfile.HasControl(data) {
+		return "", false
 	}
 	// Each byte that is read as Latin-1 becomes two bytes.
 	text := filter.Lenient(data)

@@ -23,6 +23,7 @@ type condition struct {
 	compiled *sql.Condition
 	inputs   []input
 	row      value.Row
+	choices  [][]value.Value // of each input, for the current record
 }
 
 // input is one use of a field.
@@ -73,6 +74,7 @@ func (p *parser) compile(text string, optional bool) (term, error) {
 		return nil, fmt.Errorf("%s names no field; %s", text, quoteAdvice)
 	}
 	c.row = make(value.Row, len(names))
+	c.choices = make([][]value.Value, len(names))
 	c.compiled, err = sql.CompileCondition(source, where, names, p.now)
 	if err != nil {
 		return nil, explain(text, err)
@@ -208,14 +210,13 @@ func isNumber(text string) bool {
 func (c *condition) String() string { return c.text }
 
 func (c *condition) match(r *subject) (bool, error) {
-	choices := make([][]value.Value, len(c.inputs))
 	combinations := 1
 	for i, in := range c.inputs {
 		values, err := in.read(r)
 		if err != nil {
 			return false, err
 		}
-		choices[i] = values
+		c.choices[i] = values
 		combinations *= len(values)
 		if combinations > maxCombinations {
 			return false, fmt.Errorf("%s is repeated too often", in.name)
@@ -225,7 +226,7 @@ func (c *condition) match(r *subject) (bool, error) {
 	// With a repeated header, one of its values is enough.
 	var firstErr error
 	for n := range combinations {
-		for i, values := range choices {
+		for i, values := range c.choices {
 			c.row[i] = values[n%len(values)]
 			n /= len(values)
 		}

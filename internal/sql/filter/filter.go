@@ -28,9 +28,10 @@ const MaxBytes = 2000
 
 // Filter is a parsed filter. It remembers which of its fields the records had.
 type Filter struct {
-	source string
-	root   term
-	fields []*field
+	source  string
+	root    term
+	fields  []*field
+	current subject // a local variable would be allocated for each record
 }
 
 // term is a part of a filter.
@@ -61,7 +62,8 @@ func Parse(text string, now time.Time) (*Filter, error) {
 
 // Match reports whether a record matches. An error means that the record may or may not match, and gives the reason.
 func (f *Filter) Match(r *Record) (bool, error) {
-	s := &subject{Record: r}
+	f.current = subject{Record: *r}
+	s := &f.current
 	// AND and OR skip terms, but a field that only a skipped term names is not missing.
 	for _, field := range f.fields {
 		if !field.found {

@@ -68,7 +68,7 @@ func rootOf(word string) string {
 
 // subject is a record, with what several terms would otherwise compute again.
 type subject struct {
-	*Record
+	Record
 	texts []string // see searchedTexts
 }
 
@@ -154,22 +154,29 @@ func (p *Part) member(path string) ([]value.Value, error) {
 	case p.JSON == "":
 		return nil, errNoFields
 	}
-	document, ok := value.ParseTyped(p.JSON)
-	if !ok {
-		return nil, fmt.Errorf("its JSON has more than %d levels", value.MaxDepth)
+	// Most documents are objects, which the search validates on its way.
+	members := value.Fields(p.JSON, true)
+	v, found := findIn(&members, path)
+	if !members.Valid() {
+		document, ok := value.ParseTyped(p.JSON)
+		if !ok {
+			return nil, fmt.Errorf("its JSON has more than %d levels", value.MaxDepth)
+		}
+		v, found = find(document, path)
 	}
-	if v, found := find(document, path); found {
+	if found {
 		return []value.Value{v}, nil
 	}
 	if p.Decoded && (strings.HasPrefix(path, "payload") || strings.HasPrefix(path, "schema")) {
-		return p.envelopeMember(document, path), nil
+		return p.envelopeMember(path), nil
 	}
 	return nil, nil
 }
 
 // envelopeMember returns a member of Connect's envelope, which decoding has removed. A field of the payload has both
 // its stored and its decoded form, because a user who looks for a decimal does not know its Base64.
-func (p *Part) envelopeMember(decoded value.Value, path string) []value.Value {
+func (p *Part) envelopeMember(path string) []value.Value {
+	decoded, _ := value.ParseTyped(p.JSON)
 	envelope, _ := value.ParseJSON(string(p.Raw))
 	stored, found := find(envelope, path)
 	if !found {
@@ -189,11 +196,15 @@ func find(in value.Value, path string) (v value.Value, found bool) {
 	if in.Kind != value.Object && in.Kind != value.Array {
 		return v, false
 	}
-	index := 0
-	for it := in.Items(); it.Next(); index++ {
-		name := strconv.Itoa(index)
-		if in.Kind == value.Object {
-			name = it.Name()
+	items := in.Items()
+	return findIn(&items, path)
+}
+
+func findIn(it *value.Items, path string) (v value.Value, found bool) {
+	for index := 0; it.Next(); index++ {
+		name := it.Name()
+		if it.Opening() == '[' {
+			name = strconv.Itoa(index)
 		}
 		rest, isPrefix := strings.CutPrefix(path, name)
 		switch {

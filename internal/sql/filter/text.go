@@ -119,10 +119,10 @@ func fold(text string) string {
 	return string(folded)
 }
 
-// Lenient returns bytes as text. It reads those that are not UTF-8 as Latin-1.
+// Lenient returns bytes as text. It reads those that are not UTF-8 as Latin-1. The bytes must not change afterwards.
 func Lenient(data []byte) string {
 	if utf8.Valid(data) {
-		return string(data)
+		return rawjson.View(data)
 	}
 	var b strings.Builder
 	for len(data) > 0 {
