@@ -57,7 +57,8 @@ type binder struct {
 	dividedFields []*column // see noteDivision
 
 	params      parameters
-	destination *destination // of an INSERT, or nil
+	destination *destination // of a statement that changes rows, or nil
+	conflicts   *conflicts   // the rows of ON CONFLICT DO UPDATE, or nil
 	// topicWithSchema is the topic of the table that an INSERT names, if that table has HasSchema.
 	topicWithSchema string
 
@@ -255,7 +256,7 @@ func (b *binder) selectList(s scope, list []syntax.Item) (all items) {
 		switch e := it.Expr; {
 		case b.err != nil:
 		case e.Kind != syntax.Star && it.Alias.Text != "":
-			all = append(all, item{name: it.Alias.Text, expr: b.expr(s, e)})
+			all = append(all, item{name: it.Alias.Text, expr: b.assignedItem(b.expr(s, e), e)})
 		case e.Kind != syntax.Star:
 			all = append(all, item{
 				name:    defaultName(e),

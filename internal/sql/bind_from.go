@@ -18,6 +18,9 @@ func (b *binder) from(t *syntax.Table, visible *with) (node, scope) {
 	if t == nil || b.err != nil {
 		return &single{}, nil
 	}
+	if b.conflicts != nil && t == b.conflicts.from {
+		return b.conflictingRows()
+	}
 	// binder.join removes AS OF from its right side before it calls this method, so any that arrives here is misplaced.
 	if t.AsOf != nil {
 		b.failAs(sqlstate.FeatureNotSupported, t.AsOf.Span,

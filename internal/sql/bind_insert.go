@@ -12,15 +12,15 @@ import (
 )
 
 // This file decides where the values of an INSERT go. After CREATE TABLE orders (id int, total numeric), the name
-// orders means both a table and its topic. INSERT INTO orders VALUES (1, '9.50') fills the table's columns by position,
-// and converts the literal to numeric. An INSERT into a plain topic instead writes each column as a JSON field under
-// the name that the query gives it. table_insert.go converts the rows when the statement runs.
+// orders means the table, and no longer its topic. INSERT INTO orders VALUES (1, '9.50') fills the table's columns by
+// position, and converts the literal to numeric. An INSERT into a plain topic instead writes each column as a field
+// under the name that the query gives it. table_insert.go converts the rows when the statement runs.
 
 // OnlyPlainJSON is the reason why a persistent INSERT cannot write with a schema, and the remedy.
 const OnlyPlainJSON = "a persistent INSERT writes only JSON without a schema; " +
 	"run it without --follow, or write to another topic"
 
-// destination describes the columns that an INSERT without --follow writes.
+// destination describes the columns that an INSERT or an UPDATE writes.
 type destination struct {
 	values *syntax.Query // the statement's VALUES, or nil
 	names  []syntax.Name // of the columns of the statement's query
@@ -28,13 +28,15 @@ type destination struct {
 	// table is the declared table that gets the rows. It is nil for a plain topic, whose types come from a sample of
 	// its records, and only serve to type the statement's parameters.
 	table *Table
-	// mayBeTopic means that a topic has the table's name too; see resolveDestination.
-	mayBeTopic bool
+	// byName means that the query's own names choose the table's columns; see resolveDestination.
+	byName bool
+	// assigned has the type of the column of each expression in SET.
+	assigned map[*syntax.Expr]value.Type
 }
 
 // destinationOf returns nil if the rows are written to a topic under the names that the statement gives them.
 func (b *binder) destinationOf(ctx context.Context, s syntax.Statement, o Options) *destination {
-	if s.Kind != syntax.Insert {
+	if !s.Kind.ChangesRows() {
 		return nil
 	}
 	topics, err := b.topics()
@@ -46,7 +48,7 @@ func (b *binder) destinationOf(ctx context.Context, s syntax.Statement, o Option
 		b.err = err
 		return nil
 	}
-	hasValues := s.Query.Values != nil
+	hasValues := s.Query.Values != nil && !b.persistent
 	asTopic := named(topics, s.Name, func(topic string) string { return topic })
 	asTable := named(tables, s.Name, func(t Table) string { return t.Name })
 	isDeclared := len(asTable) == 1 && asTable[0].isDeclared() && slices.Contains(topics, asTable[0].Topic)
@@ -54,26 +56,21 @@ func (b *binder) destinationOf(ctx context.Context, s syntax.Statement, o Option
 		b.topicWithSchema = asTable[0].Topic
 	}
 	switch {
-	case len(asTable) == 1 && asTable[0].Statement != "":
-		b.failAs(sqlstate.WrongObjectType, s.Name.Span, "cannot insert into %q: it is a view", asTable[0].Name)
+	case len(asTable) == 1 && (asTable[0].Statement != "" || asTable[0].View && s.Kind != syntax.Insert):
+		b.failAs(sqlstate.WrongObjectType, s.Name.Span, "cannot %s %q: it is a view", verbOf(s.Kind), asTable[0].Name)
+	case s.Kind != syntax.Insert && isDeclared:
+		return b.changedTable(s, asTable[0])
+	case s.Kind != syntax.Insert:
+		b.topicNamed(s.Name, topics)
+		b.failUnsupported(s.Name.Span, "cannot %s %q: it is a topic, and only a declared table with a primary key "+
+			"has rows that can change", verbOf(s.Kind), s.Name.Text)
 	case b.persistent && b.topicWithSchema != "":
 		b.failAs(sqlstate.FeatureNotSupported, s.Name.Span, "table %q has a format with a schema, but %s",
 			asTable[0].Name, OnlyPlainJSON)
-	case b.persistent:
-		if isDeclared && asTable[0].hasNotNull() { // a runner writes to the topic, and knows no constraints
-			b.failLive(s.Name.Span, "INSERT into a table with NOT NULL is not supported")
-		}
-	case isDeclared && (hasValues || len(asTopic) == 0 || asTable[0].hasNotNull()):
-		// The name means the table if the values have no names of their own, if no topic has that name, or if writing
-		// to the topic would bypass NOT NULL.
+	case b.persistent && isDeclared && asTable[0].hasNotNull(): // one NULL would stop the query for good
+		b.failLive(s.Name.Span, "INSERT into a table with NOT NULL is not supported")
+	case isDeclared:
 		return b.tableDestination(s, asTable[0], o.Warn)
-	case isDeclared && s.Columns == nil && asTable[0].Format == "" && !asTable[0].InferredColumns:
-		// An INSERT … SELECT may mean the table or its topic. That depends on the select list, which is not bound yet.
-		d := b.tableDestination(s, asTable[0], o.Warn)
-		if d != nil {
-			d.mayBeTopic = true
-		}
-		return d
 	case hasValues && len(asTopic) == 1 && o.Session.Typed && o.Catalog != nil:
 		// A client of the PostgreSQL protocol needs types for the parameters in VALUES ($1, $2).
 		return b.sampledDestination(ctx, s, asTopic[0], o.Catalog)
@@ -106,7 +103,7 @@ func (b *binder) tableDestination(s syntax.Statement, t Table, warn func(string)
 		if found := named(t.Columns, name, func(c TableColumn) string { return c.Name }); len(found) > 0 {
 			name.Text = found[0].Name
 			typ, _ = value.ParseType(found[0].Type) // checkSupported has accepted it
-		} else if !isRecordColumn(name.Text) {
+		} else if !isWritablePseudo(name.Text) {
 			undeclared = append(undeclared, name.Text)
 		}
 		d.names = append(d.names, name)
@@ -118,11 +115,6 @@ func (b *binder) tableDestination(s syntax.Statement, t Table, warn func(string)
 		return nil // the statement writes whole change events, whose fields are not the table's columns
 	case t.Format == FormatDebezium:
 		b.failAs(sqlstate.FeatureNotSupported, s.Name.Span, "cannot insert into %q: its records are change events",
-			t.Name)
-	case t.InferredColumns && !t.HasSchema:
-		b.failAs(sqlstate.FeatureNotSupported, s.Name.Span,
-			"cannot insert into %q: its records have a schema; to write with a registered schema, "+
-				"declare the table with format = 'avro' or 'protobuf'",
 			t.Name)
 	case len(undeclared) > 0 && warn != nil:
 		warn(fmt.Sprintf("table %s has no column %s; the records get that field, but the table does not show it",
@@ -153,17 +145,17 @@ func (b *binder) sampledDestination(
 	return d
 }
 
-// resolveDestination decides whether INSERT … SELECT without a list of columns means a table, which takes them by
-// position, or the topic of that name, which takes them as fields under their own names.
+// resolveDestination decides whether a table takes the columns of INSERT … SELECT without a list of columns by their
+// positions, as in PostgreSQL, or by their names, as a topic does.
 func (b *binder) resolveDestination(s syntax.Statement, outputs []output) {
 	d := b.destination
-	if d == nil || !d.mayBeTopic {
+	if d == nil || d.table == nil || s.Kind != syntax.Insert || s.Columns != nil || s.Query.Values != nil {
 		return
 	}
-	// A * and the columns _key and _timestamp describe a record, and so mean the topic.
-	isField := func(o output) bool { return o.star || isRecordColumn(o.name) }
+	// A * and columns such as _key describe a record, whose fields have no positions.
+	isField := func(o output) bool { return o.star || isWritablePseudo(o.name) }
 	if len(outputs) > len(d.names) || slices.ContainsFunc(outputs, isField) {
-		b.destination = nil
+		d.byName = true
 		return
 	}
 
@@ -185,7 +177,7 @@ func (b *binder) resolveDestination(s syntax.Statement, outputs []output) {
 		b.failAs(sqlstate.AmbiguousColumn, s.Name.Span, "ambiguous INSERT: the query has the names of the table's "+
 			"columns at other positions; list the columns, as in INSERT INTO name (a, b) SELECT …")
 	default:
-		b.destination = nil
+		d.byName = true
 	}
 }
 
@@ -196,6 +188,14 @@ func (b *binder) columnNames(s syntax.Statement, outputs []output) []syntax.Name
 	switch {
 	case d == nil:
 		return s.Columns
+	case d.byName:
+		for i, o := range outputs {
+			found := named(d.names, syntax.Name{Text: o.name}, func(n syntax.Name) string { return n.Text })
+			if len(found) > 0 && !o.star {
+				outputs[i].name = found[0].Text
+			}
+		}
+		return nil
 	case len(outputs) > len(d.names) && (d.table != nil || s.Columns == nil):
 		b.fail(s.Name.Span, "INSERT has more values than columns: %d and %d", len(outputs), len(d.names))
 	case s.Columns == nil:
@@ -211,11 +211,22 @@ func (b *binder) assigned(e *expr, values *syntax.Query, column int) *expr {
 	if d == nil || d.values != values || column >= len(d.types) {
 		return e
 	}
-	to := d.types[column]
+	return b.assignedAs(e, d.types[column])
+}
+
+// assignedItem is assigned for an item of a select list, which may come from SET.
+func (b *binder) assignedItem(e *expr, written *syntax.Expr) *expr {
+	if d := b.destination; d != nil && d.assigned[written].Known() {
+		return b.assignedAs(e, d.assigned[written])
+	}
+	return e
+}
+
+func (b *binder) assignedAs(e *expr, to value.Type) *expr {
 	b.noteParamType(e, to)
 	isJSON := to.Known() && to.Kind == value.Null
 	switch {
-	case d.table == nil:
+	case b.destination.table == nil:
 		return e
 	case !isJSON || !e.isLiteral() || e.val.IsNull():
 		return b.coerce(e, to)

@@ -112,7 +112,7 @@ func newDecoder(s *scan, registry decode.Registry) *decoder {
 	// A query that reads no field, such as count(*), has no reason to warn about the format of the values.
 	d.parses = slices.ContainsFunc(layout, (*column).isField)
 	d.decodes = d.parses || slices.ContainsFunc(layout, func(c *column) bool { return c.pseudo == "_value" })
-	d.showsText = s.showsText
+	d.showsText = s.showsText || s.copies
 	if s.table != nil && !s.table.Debezium {
 		d.flat = newFlatDecoder(d)
 	}

@@ -1,9 +1,11 @@
 package sql
 
 import (
+	"encoding/hex"
 	"math"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/text/rawjson"
@@ -26,9 +28,12 @@ const (
 // than its value.
 func isRecordColumn(name string) bool { return name == "_key" || name == "_timestamp" }
 
+// isWritablePseudo reports whether a column of an INSERT sets a part of the record, and is no field.
+func isWritablePseudo(name string) bool { return isRecordColumn(name) || name == TextColumn }
+
 // Encoded is a row as a record. Its bytes are valid until the next call of Encode.
 type Encoded struct {
-	Key, Value []byte
+	Key, Value []byte // Value is nil for a tombstone
 	Kinds      []byte // the value of KindsHeader, if it is not empty
 	Timestamp  int64  // negative if the row has none
 }
@@ -41,6 +46,8 @@ type Encoder struct {
 	taken      map[string]bool // the names of the columns other than *
 	keyBuf     []byte          // never nil, so that an empty key does not become a null key
 	nested     bool            // KindsHeader also covers the fields of *, and the values in objects
+	whole      int             // the index of the column that can be the whole value, or -1; see keepValues
+	copiesKeys bool            // _key is written with appendBytes
 	last       Encoded
 }
 
@@ -53,9 +60,33 @@ func NewEncoder(columns []Column) *Encoder {
 	return e
 }
 
+// keepValues makes an INSERT copy the values that have no fields. A column _value is then the record's value, and so is
+// a * that is no object. NULL in either gives a tombstone.
+func (e *Encoder) keepValues() {
+	e.whole = slices.IndexFunc(e.columns, func(c Column) bool { return c.Star || c.Name == TextColumn })
+}
+
+// isWholeValue reports whether a value of the column e.whole takes the place of all fields.
+func (e *Encoder) isWholeValue(v value.Value) bool {
+	return !e.columns[e.whole].Star || v.Kind != value.Object
+}
+
+// appendBytes appends a value as the bytes of a record. It undoes value.Bytes, so that a copy of binary data is equal.
+func appendBytes(dst []byte, v value.Value) []byte {
+	if v.Kind == value.Bytea {
+		return append(dst, v.S...)
+	}
+	if digits, isHex := strings.CutPrefix(v.S, `\x`); isHex && v.Kind == value.Text {
+		if data, err := hex.DecodeString(digits); err == nil && !utf8.Valid(data) {
+			return append(dst, data...)
+		}
+	}
+	return value.AppendText(dst, v)
+}
+
 // newEncoder returns an encoder that treats _key and _timestamp like other columns.
 func newEncoder(columns []Column) *Encoder {
-	e := &Encoder{columns: columns, key: -1, stamp: -1, taken: map[string]bool{}, keyBuf: []byte{}}
+	e := &Encoder{columns: columns, key: -1, stamp: -1, whole: -1, taken: map[string]bool{}, keyBuf: []byte{}}
 	for _, c := range columns {
 		e.names = append(e.names, string(value.AppendQuoted(nil, c.Name))+":")
 		if !c.Star {
@@ -71,6 +102,9 @@ func (e *Encoder) Encode(row value.Row) *Encoded {
 	r := Encoded{Value: e.last.Value[:0], Kinds: e.last.Kinds[:0], Timestamp: -1}
 	for i, c := range e.columns {
 		switch v := row[i]; {
+		case i == e.key && !v.IsNull() && e.copiesKeys:
+			e.keyBuf = appendBytes(e.keyBuf[:0], v)
+			r.Key = e.keyBuf
 		case i == e.key && !v.IsNull():
 			e.keyBuf = value.AppendText(e.keyBuf[:0], v)
 			r.Key = e.keyBuf
@@ -101,6 +135,13 @@ func (e *Encoder) Encode(row value.Row) *Encoded {
 	r.Value = append(r.Value, '}')
 	if len(r.Kinds) > 0 {
 		r.Kinds = append(r.Kinds, '}')
+	}
+	if e.whole >= 0 && e.isWholeValue(row[e.whole]) {
+		r.Kinds = nil
+		r.Value = appendBytes(r.Value[:0], row[e.whole])
+		if row[e.whole].IsNull() {
+			r.Value = nil
+		}
 	}
 	e.last = r
 	return &e.last

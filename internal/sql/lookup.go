@@ -109,8 +109,7 @@ func (b *binder) noteKey(n node, t Table, s *scan) {
 		i := slices.IndexFunc(declared, func(c TableColumn) bool { return c.Name == name })
 		add(name, l.keys[i].col)
 	}
-	// An index has all records of a topic, also from before a TRUNCATE.
-	if len(k.columns) > 0 && hasCheckableKey(t) && t.Start == nil {
+	if len(k.columns) > 0 && hasCheckableKey(t) {
 		s.keyed = k
 		k.layout = s.indexLayout()
 	}
@@ -139,7 +138,7 @@ func (s *scan) indexLayout() string {
 	if s.table == nil {
 		return layout
 	}
-	format, _ := json.Marshal(s.table) // it has only text and booleans
+	format, _ := json.Marshal([]any{s.table, s.emptied}) // they have only text, numbers and booleans
 	for _, part := range s.keyed.parts {
 		if part.op == opCollationKey {
 			layout += part.args[1].val.S

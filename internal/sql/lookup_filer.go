@@ -49,6 +49,9 @@ var ErrNotIndexable = errors.New("its records cannot be indexed")
 // A Filer finds the keys of records, with the decoder that a scan has. It is not safe for concurrent use.
 type Filer struct {
 	*keyed
+	// Start may be nil. An index leaves out the records before it.
+	Start *Start
+
 	decoder *decoder
 	exact   []eval // the key columns
 	parts   []eval // see keyed.parts
@@ -69,6 +72,7 @@ func newFiler(s *scan, q *Query) *Filer {
 	narrow.layout = withColumns([]*column{{pseudo: eventColumn}, {pseudo: faultColumn}}, s.keyed.values...)
 	f := &Filer{
 		keyed:   s.keyed,
+		Start:   s.emptied,
 		decoder: newDecoder(&narrow, q.options.Registry),
 		exact:   compiler{functions: q.functions, layout: narrow.layout}.all(s.keyed.values),
 		parts:   compiler{functions: q.functions, layout: narrow.layout}.all(s.keyed.parts),

@@ -149,6 +149,8 @@ type project struct {
 	// spelled is set in the last step of a persistent query that reads or writes json with its exact text; see
 	// spelling.go.
 	spelled bool
+	// into is set in the last step of a persistent INSERT into a declared table, to which it converts the rows.
+	into *Table
 
 	from, layout []*column
 	pruned       []*expr // the results as of prune, for a plan that runs many times; nil in a decoded plan
@@ -533,6 +535,7 @@ func (p *project) stored() (string, fields) {
 		"values":  &p.exprs,
 		"raises":  &p.raises,
 		"spelled": &p.spelled,
+		"into":    &p.into,
 		"from":    &p.from,
 		"layout":  &p.layout,
 	}

@@ -155,6 +155,8 @@ func StoredColumns(columns []Column) []TableColumn {
 // describeTarget returns the first line of EXPLAIN for a query that writes a topic.
 func (q *Query) describeTarget() string {
 	switch {
+	case q.change.Kind == syntax.Update, q.change.Kind == syntax.Delete:
+		return "Change rows of " + q.Target
 	case !q.Retracts:
 		return "Append to " + q.Target
 	case len(q.keyNames) == 0:

@@ -118,18 +118,21 @@ type Query struct {
 	Persistent bool
 	Settings   Settings // of a persistent query
 
-	statement  syntax.Span
-	raises     bool     // a division by zero and the like are errors, and not NULL with a warning
-	keyNames   []string // of the values that follow the columns in the rows of a view that changes
-	options    Options
-	functions  function.Index
-	source     string
-	references []Reference
-	root       node
-	scans      []*scan
-	params     []*expr     // see replaceableParams
-	tailRows   int64       // a small LIMIT that the topic's last records may satisfy, or 0
-	assignment *assignment // of an INSERT into a declared table
+	statement    syntax.Span
+	raises       bool     // a division by zero and the like are errors, and not NULL with a warning
+	keyNames     []string // of the values that follow the columns in the rows of a view that changes
+	options      Options
+	functions    function.Index
+	source       string
+	references   []Reference
+	root         node
+	scans        []*scan
+	params       []*expr          // see replaceableParams
+	tailRows     int64            // a small LIMIT that the topic's last records may satisfy, or 0
+	assignment   *assignment      // of an INSERT into a declared table
+	copiesValues bool             // see Encoder.keepValues
+	into         *Table           // the declared table whose rows the statement changes, or nil
+	change       syntax.Statement // if its kind ChangesRows
 }
 
 // newQuery returns a query without a plan, and its binder.
@@ -287,26 +290,13 @@ func (q *Query) openReaders(ctx context.Context) error {
 
 // bind runs the passes that need no readers: binding, push-down and, for a live query, follow.
 func (q *Query) bind(b *binder, s syntax.Statement) []output {
-	p := b.withCatalogText(b.query(s.Query, nil))
+	p := b.withCatalogText(b.query(b.queryOf(s), nil))
 	q.source = b.source // with the plain views
 	q.statement.End = b.end
 	q.references = b.references
-	// For a statement that writes, check its options and columns, and find the target topic.
 	if s.Kind != syntax.SelectStatement && b.err == nil {
-		q.Target = s.Name.Text
-		q.Settings = b.settings(s.Options, q.options.Grace, q.options.Idle)
-		b.resolveDestination(s, p.outputs)
-		b.rejectWholeValues(s)
-		b.checkWritable(s, b.rename(p.outputs, b.columnNames(s, p.outputs)))
+		q.bindTarget(b, s, p.outputs)
 	}
-	if b.destination != nil && b.destination.table != nil {
-		q.Target = b.destination.table.Topic
-	} else if s.Kind == syntax.Insert && b.err == nil {
-		var all []string
-		all, b.err = b.topics()
-		q.Target = b.topicNamed(s.Name, all)
-	}
-	q.TargetHasSchema = q.Target != "" && q.Target == b.topicWithSchema
 	if b.err != nil {
 		return nil
 	}
@@ -348,10 +338,8 @@ func (q *Query) finish(b *binder, s syntax.Statement, outputs []output) {
 	exprs := each(outputs, func(out output) *expr { return ref(out.col, b.querySpan) })
 	q.Columns = resultColumns(outputs)
 	q.Rules = rulesOf(outputs)
-	if d := b.destination; d != nil && d.table != nil {
-		q.assignment = newAssignment(d.table, q.Columns, b.zone)
-		q.Columns = q.assignment.columns
-		q.options.Strict = true // a value that cannot be computed must not be stored as NULL
+	if s.Kind.ChangesRows() {
+		q.finishChange(b, s)
 	}
 	if q.Persistent {
 		exprs = append(exprs, q.distribute(b, s, outputs)...)
@@ -373,6 +361,7 @@ func (q *Query) finish(b *binder, s syntax.Statement, outputs []output) {
 	}
 	q.root = result
 	q.root.prune(result.columns)
+	result.into = q.storedInto()
 	result.spelled = q.Persistent && q.hasSpelledColumns()
 }
 

@@ -36,6 +36,7 @@ type scan struct {
 	table       *rowFormat   // of a declared table with a key; otherwise nil
 	whole       bool         // the topic must still have all rows of its table; see Request.Whole
 	view        bool         // the topic belongs to a materialized view
+	copies      bool         // an INSERT writes the values that are no objects as they are; see Encoder.keepValues
 	showsText   bool         // see Options.ShowText
 	keyed       *keyed       // nil unless an index can find the rows
 	cacheable   *cachedTable // nil unless a TableCache can hold the rows
@@ -266,5 +267,6 @@ func (s *scan) stored() (string, fields) {
 		"table":        &s.table,
 		"nested_kinds": &s.nestedKinds,
 		"start":        &s.startOffsets,
+		"copies":       &s.copies,
 	}
 }

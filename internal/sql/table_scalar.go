@@ -166,9 +166,9 @@ func (t *tableDecoder) notObjectFault() error {
 	return faultf(malformed, "the value is not an object")
 }
 
-// rejectWholeValues fails for an INSERT into a table with a ValueFormat, whose readers expect no objects.
+// rejectWholeValues fails for an INSERT or UPDATE of a table with a ValueFormat, whose readers expect no objects.
 func (b *binder) rejectWholeValues(s syntax.Statement) {
-	if d := b.destination; d != nil && d.table != nil && d.table.ValueFormat != "" {
+	if d := b.destination; d != nil && d.table != nil && d.table.ValueFormat != "" && s.Kind != syntax.Delete {
 		b.failUnsupported(s.Name.Span, "cannot write to table %q, because its values are not objects "+
 			"(value_format = '%s'); use `ottla produce`", d.table.Name, d.table.ValueFormat)
 	}

@@ -226,6 +226,7 @@ type resultWriter struct {
 	output  int
 	jsonb   jsonbColumns
 	values  *Encoder
+	table   *assignment    // nil unless an INSERT writes a declared table
 	keys    *Encoder       // nil if rows do not change
 	index   map[string]int // into pending, by key
 	pending []upsert
@@ -258,8 +259,25 @@ func newResultWriter(t *task, output int, p *Plan) sink {
 		w.keys = newEncoder(each(p.keyNames, func(name string) Column { return Column{Name: name} }))
 		t.run.env.OnFlush(w.flush)
 	}
+	w.planInsert(p, columns)
 	w.values.nested = p.keepsNestedKinds()
 	return w
+}
+
+// planInsert applies the fields of a plan that only an INSERT has.
+func (w *resultWriter) planInsert(p *Plan, columns []Column) {
+	if last, ok := p.root.(*project); ok && last.into != nil {
+		given := slices.Clone(columns)
+		for i, c := range p.output.Columns {
+			given[i].Type, _ = value.ParseType(c.Result) // the type stays unknown if there is none
+		}
+		w.table = newAssignment(last.into, given, value.SessionZone{})
+		w.table.lenient = !p.raises
+	}
+	copies := slices.ContainsFunc(nodesOf[*scan](p.root), func(s *scan) bool { return s.copies })
+	if copies || w.table != nil {
+		w.values = insertEncoder(columns, w.table, copies)
+	}
 }
 
 // keepsNestedKinds returns scan.nestedKinds, which is the same for all scans of a plan.
@@ -276,9 +294,7 @@ func (w *resultWriter) Push(batch []Change) (err error) {
 	const maxPending = 1 << 20
 	for _, c := range w.jsonb.dropShadowed(batch) {
 		if w.keys == nil {
-			if r := w.values.Encode(c.Value); w.fits(c, len(r.Key)+len(r.Value)+len(r.Kinds)) {
-				err = w.emit(r)
-			}
+			err = w.add(c)
 		} else {
 			w.update(c)
 			// Flush early to bound the memory, but not after a retraction, whose replacement may follow.
@@ -289,6 +305,24 @@ func (w *resultWriter) Push(batch []Change) (err error) {
 		if err != nil {
 			return err
 		}
+	}
+	return nil
+}
+
+// add writes a row of a result whose rows do not change.
+func (w *resultWriter) add(c Change) (err error) {
+	row := c.Value
+	if w.table != nil {
+		row, err = w.table.convert(row)
+	}
+	if err != nil && w.table.lenient { // the row has no key
+		w.task.ctx.Bad(err)
+		return nil
+	} else if err != nil {
+		return err
+	}
+	if r := w.values.Encode(row); w.fits(c, len(r.Key)+len(r.Value)+len(r.Kinds)) {
+		return w.emit(r)
 	}
 	return nil
 }

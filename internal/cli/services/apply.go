@@ -30,7 +30,9 @@ func (services) AddServices(cluster *apply.Cluster, e command.ApplyEndpoints) {
 	cluster.Connect = worker.Do
 	cluster.Registry = rest.RegistryClient(e.Registry).Do
 	cluster.SQL = views{
-		session:   &session.Session{Connect: e.Client, Timeout: cluster.Timeout, Owner: cluster.Login.User},
+		session: &session.Session{
+			Connect: e.Client, Timeout: cluster.Timeout, Owner: cluster.Login.User, Redeclares: true,
+		},
 		endpoints: e,
 	}
 }

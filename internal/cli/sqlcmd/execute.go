@@ -49,15 +49,16 @@ func (c *invocation) executeAll(ctx context.Context, script string) error {
 			defer debug.SetGCPercent(debug.SetGCPercent(300))
 		}
 	}
-	for s, err := range syntax.Script(script) {
+	for command, err := range syntax.ScriptWithTransactions(script) {
+		s := command.Statement
 		if err == nil {
-			err = c.execute(ctx, s)
+			err = c.runCommand(ctx, command)
 		}
 		switch {
 		case err == nil:
 		case ctx.Err() == nil:
 			return withState(err)
-		case s.Kind != syntax.SelectStatement:
+		case s.Kind != syntax.SelectStatement || command.Kind != syntax.StatementCommand:
 			return fmt.Errorf("interrupted: %w", err)
 		case c.follow:
 			return nil
@@ -127,8 +128,6 @@ func (c *invocation) execute(ctx context.Context, s syntax.Statement) error {
 		out := newResultWriter(c.host.Out, line)
 		start := time.Now()
 		live := c.follow && s.Kind == syntax.SelectStatement
-		cluster := c.session()
-		cluster.Owner = c.owner()
 		var warnings []string // which follow the rows, unless they may be a long way off
 		o.Progress = func(s sql.Status) {
 			if line.OnTerminal() && !out.inRow {
@@ -144,7 +143,7 @@ func (c *invocation) execute(ctx context.Context, s syntax.Statement) error {
 			}
 		}
 		var p *printer
-		done, err := cluster.Execute(ctx, s, o, func(columns []sql.Column, retracts bool) (_ sql.Output, err error) {
+		done, err := c.runStatement(ctx, s, o, func(columns []sql.Column, retracts bool) (_ sql.Output, err error) {
 			if s.Explain && c.format == textFormat {
 				return lines{c.host.Out}, nil
 			}
@@ -205,20 +204,28 @@ func (c *invocation) registryDecoder(ctx context.Context, fail context.CancelCau
 	if !ok {
 		return nil
 	}
-	connect := sync.OnceValues(func() (decode.Registry, error) {
-		endpoint := c.connection.Endpoint(c.registry, registryEnv)
-		registry, err := services.SchemaRegistry(ctx, endpoint)
+	endpoint := sync.OnceValue(func() command.Endpoint { return c.connection.Endpoint(c.registry, registryEnv) })
+	find := sync.OnceValues(func() (decode.Registry, error) { return services.SchemaRegistry(ctx, endpoint()) })
+	connect := func() (decode.Registry, error) {
+		registry, err := find()
 		if errors.Is(err, command.ErrDefaultAddress) || errors.Is(err, command.ErrReportedAddress) {
 			fail(err)
 		}
 		if err != nil && c.registry+os.Getenv(registryEnv) != "" {
 			fail(fmt.Errorf("cannot use the schema registry in --registry or %s: %w", registryEnv, err))
-		} else if err != nil && len(endpoint.NamedURLs()) > 0 {
+		} else if err != nil && len(endpoint().NamedURLs()) > 0 {
 			fail(fmt.Errorf("cannot use the schema registry of the profile or the client properties: %w", err))
 		}
 		return registry, err
-	})
+	}
 	return func(lookup decode.Lookup) (*decode.Codec, error) {
+		if lookup.Optional {
+			registry, err := find()
+			if err != nil {
+				return nil, sql.NoRegistry(err)
+			}
+			return registry(lookup)
+		}
 		registry, err := connect()
 		if err != nil && ctx.Err() != nil { // fail has the cause
 			return nil, decode.Unavailable(ctx.Err())

@@ -91,8 +91,11 @@ func (c *invocation) listTopics(ctx context.Context) error {
 }
 
 func (c *invocation) runTyped(ctx context.Context, text string) error {
-	if _, err := syntax.Parse(text); err != nil {
-		return withState(err)
+	for _, err := range syntax.ScriptWithTransactions(text) {
+		if err != nil {
+			c.tx.hasFailed = c.tx.inBlock
+			return withState(err)
+		}
 	}
 	ctx, stop := signal.NotifyContext(ctx, os.Interrupt)
 	defer stop()

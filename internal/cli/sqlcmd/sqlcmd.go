@@ -33,7 +33,8 @@ A query reads the committed records that exist when it starts, prints its result
 --follow it continues with new records: a window is printed once, when it closes, and a result
 that changes has the column _op, which is + for a new row and - for one that no longer holds.
 
-INSERT INTO topic SELECT … writes a result to a topic. CREATE MATERIALIZED VIEW name AS SELECT …
+INSERT INTO topic SELECT … writes a result to a topic, and UPDATE and DELETE change a table with a
+key. BEGIN and COMMIT make several of them one transaction. CREATE MATERIALIZED VIEW name AS SELECT …
 keeps a topic up to date, for as long as ` + "`ottla sql serve`" + ` or a node with
 ottla.services.enable=true runs. SHOW QUERIES lists such queries, and
 DROP MATERIALIZED VIEW removes one.
@@ -65,6 +66,7 @@ type invocation struct {
 	memory      size
 	registry    string
 	zone        timeZone
+	tx          transaction
 }
 
 // timeZone is the value of --time-zone.
@@ -98,7 +100,7 @@ func New(h command.Host) *cobra.Command {
 					return command.UsageErrorf("invalid --%s %v: expected 0 or at least 1ms", name, d)
 				}
 			}
-			return c.run(cmd.Context(), args)
+			return c.tx.close(c.run(cmd.Context(), args))
 		},
 	}
 	c.connection = command.ConnectionFlags(cmd)
@@ -145,7 +147,7 @@ func (c *invocation) run(ctx context.Context, args []string) error {
 	}
 	// The statements are parsed twice, so that none runs if one is invalid, and a long script needs little memory.
 	isEmpty := true
-	for _, err := range syntax.Script(args[0]) {
+	for _, err := range syntax.ScriptWithTransactions(args[0]) {
 		if err != nil {
 			return withState(err)
 		}

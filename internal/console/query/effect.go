@@ -34,6 +34,15 @@ func effectOf(s syntax.Statement, live bool) effect {
 			title: "Insert into",
 			text:  "This writes the query's rows to the topic in one transaction, which must end within 45 seconds.",
 		},
+		syntax.Update: {
+			title: "Update rows of",
+			text:  "This writes a new version of each selected row in one transaction.",
+		},
+		syntax.Delete: {
+			title:        "Delete rows from",
+			text:         "This writes a tombstone for each selected row in one transaction.",
+			dangerButton: "Delete",
+		},
 		syntax.RenameView: {
 			title: "Rename the view",
 			text:  "The views that read this view keep reading it.",

@@ -28,6 +28,7 @@ const (
 	maxQueries     = 4
 	maxUserQueries = 2
 	maxQueryBytes  = 16 << 10
+	writerClients  = 20 // that a write may use one after the other, to check and to commit its rows
 	maxClients     = 12 // of a query: for metadata, for the catalog, and one for each scan, which buffers records
 	maxMemory      = 64_000_000
 	maxDuration    = 5 * time.Minute // of a query that is not live
@@ -150,8 +151,11 @@ func (s *slots) run(e *execution, statement syntax.Statement, open session.Opene
 	cluster := connection(e.Request)
 
 	// Only these statements scan topics in this process; persistent queries run on a runner.
-	if statement.Kind == syntax.SelectStatement || statement.Kind == syntax.Insert && !e.live {
+	if statement.Kind == syntax.SelectStatement || statement.Kind.ChangesRows() && !e.live {
 		var clients atomic.Int32
+		if statement.Kind.ChangesRows() {
+			clients.Store(-writerClients)
+		}
 		cluster.Connect = func(opts ...kgo.Opt) (*kgo.Client, error) {
 			if clients.Add(1) > maxClients {
 				return nil, errors.New(

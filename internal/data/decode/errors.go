@@ -43,3 +43,13 @@ func (s *Schema) mismatch(v value.Value) error {
 	}
 	return fmt.Errorf("%s is not a valid %.100s", v.Describe(), expected)
 }
+
+type notWritable struct{ error }
+
+func (e notWritable) Unwrap() error { return e.error }
+
+// NotWritable marks the error of a schema that exists, but with which Ottla cannot write.
+func NotWritable(err error) error { return notWritable{err} }
+
+// IsNotWritable reports whether an error comes from NotWritable.
+func IsNotWritable(err error) bool { return errors.As(err, new(notWritable)) }

@@ -26,6 +26,8 @@ type Lookup struct {
 	Latest bool
 	// Write is like Latest, but bypasses caches, and requests Codec.Encode.
 	Write bool
+	// Optional means that the caller can do without the registry, so a failure is neither retried nor fatal.
+	Optional bool
 }
 
 // Codec reads the data that follows a schema ID. Its functions are safe for concurrent use.

@@ -134,8 +134,8 @@ type Catalog struct {
 	Gap *statetopic.Gap
 
 	byKey   map[string]Entry
-	removed map[string]bool        // the keys that have had a tombstone
-	dropped map[string][]byte      // topic IDs by name; see IsLeftOver
+	removed map[string]bool // the keys that have had a tombstone
+	dropped DroppedTables
 	origins map[string]*sql.Origin // by topic
 
 	accepted map[string]int64 // Entry.AcceptedLoss by Entry.Key
@@ -153,7 +153,7 @@ func (c *Catalog) Apply(r *kgo.Record) error {
 	if c.byKey == nil {
 		c.byKey = map[string]Entry{}
 		c.removed = map[string]bool{}
-		c.dropped = map[string][]byte{}
+		c.dropped = DroppedTables{}
 		c.origins = map[string]*sql.Origin{}
 		c.accepted = map[string]int64{}
 	}

@@ -11,36 +11,52 @@ import (
 	"ottla.dev/ottla/internal/client/statetopic"
 )
 
-// DROP TABLE report leaves the topic report. A later CREATE TABLE report (…) can then mean two things: to declare the
-// columns of an application's topic, with all its records, or to replace the dropped table with an empty one. The catalog
-// tells them apart by a record for each topic that belonged to a dropped table.
+// DROP TABLE report leaves the topic report. A later CREATE TABLE report (…) must then give an empty table, whereas the
+// first one declared the columns of the topic's records. And SELECT * FROM report must not show the rows that the table
+// had truncated or overwritten. So the catalog has a record for each topic whose table of the same name was dropped.
 
 // droppedPrefix starts the key of such a record, and the topic's name follows. No entry has such a key.
 const droppedPrefix = "/dropped/"
 
-type droppedTable struct {
+// DroppedTable is the value of such a record.
+type DroppedTable struct {
 	TopicID []byte `json:"topic_id"`
+	// Declared means that the table had only declared the records of an application, whose topic stays readable.
+	Declared bool `json:"declared,omitempty"`
+	Keyed    bool `json:"keyed,omitempty"` // the table had a primary key
+}
+
+// DroppedTables has the dropped tables by name.
+type DroppedTables map[string]DroppedTable
+
+// Of returns the dropped table of a topic. A later topic with its name has none.
+func (d DroppedTables) Of(topic string, id [16]byte) (_ DroppedTable, found bool) {
+	return d[topic], bytes.Equal(d[topic].TopicID, id[:])
 }
 
 // applyDropped reports whether r is the record of a dropped table's topic, and applies it if so.
 func (c *Catalog) applyDropped(r *kgo.Record) bool {
 	topic, found := strings.CutPrefix(string(r.Key), droppedPrefix)
 	if found {
-		var table droppedTable
+		var table DroppedTable
 		_ = json.Unmarshal(r.Value, &table) // without an ID, the record matches no topic
-		c.dropped[topic] = table.TopicID
+		c.dropped[topic] = table
 	}
 	return found
 }
 
-// IsLeftOver reports whether a topic belonged to a table that has been dropped. A later topic with its name does not.
+// Dropped returns the dropped tables, which the caller must not modify.
+func (c *Catalog) Dropped() DroppedTables { return c.dropped }
+
+// IsLeftOver reports whether a topic has only the former rows of a table that has been dropped.
 func (c *Catalog) IsLeftOver(topic string, id [16]byte) bool {
-	return bytes.Equal(c.dropped[topic], id[:])
+	table, found := c.dropped.Of(topic, id)
+	return found && !table.Declared
 }
 
-// MarkLeftOver records that a topic belongs to a table that is being dropped.
-func MarkLeftOver(ctx context.Context, connect statetopic.Connect, topic string, id [16]byte) error {
-	value, err := json.Marshal(droppedTable{TopicID: id[:]})
+// MarkDropped records that the table with the name of a topic is being dropped.
+func MarkDropped(ctx context.Context, connect statetopic.Connect, topic string, table DroppedTable) error {
+	value, err := json.Marshal(table)
 	if err != nil {
 		return err
 	}

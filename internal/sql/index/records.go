@@ -56,9 +56,13 @@ type writer struct {
 
 func (w *writer) write(records []*kgo.Record, filer *sql.Filer) error {
 	var refusal error
+	start := filer.Start.In(w.index.id.topicID)
 	err := w.index.cache.Update(func(batch runtime.CacheBatch) error {
 		w.batch = batch
 		for _, r := range records {
+			if r.Offset < start[r.Partition] {
+				continue
+			}
 			var filing sql.Filing
 			if filing, refusal = filer.File(r); refusal != nil {
 				return refusal

@@ -2,7 +2,6 @@ package pgwire_test
 
 import (
 	"fmt"
-	"strconv"
 	"strings"
 	"testing"
 
@@ -55,14 +54,14 @@ func (f fixture) expectRows(want int) {
 	}
 }
 
-func TestBatchCommitsOnceBeforeItsResponses(t *testing.T) {
+func TestBatchCommitsOnceAtSync(t *testing.T) {
 	f, c := newBatchClient(t)
 	c.insert("1")
 	c.send(&pgproto3.Close{ObjectType: 'S', Name: "old"}, &pgproto3.Parse{Query: "INSERT INTO t VALUES ($1)"})
 	c.insert("2", "3")
 	c.send(&pgproto3.Flush{})
 	c.expect(oneInserted + "CloseComplete ParseComplete " + oneInserted + oneInserted)
-	f.expectRows(3)
+	f.expectRows(0)
 	c.insert("4", "5")
 	c.pipeline("SELECT count(*) FROM t")
 	c.insert("6", "7")
@@ -72,7 +71,7 @@ func TestBatchCommitsOnceBeforeItsResponses(t *testing.T) {
 
 	admin := kadm.NewClient(f.kafka)
 	const rows = 7
-	const markers = 3
+	const markers = 1
 	if end, _ := must(admin.ListEndOffsets(t.Context(), "t")).Lookup("t", 0); end.Offset != rows+markers {
 		t.Errorf("the topic ends at %d", end.Offset)
 	}
@@ -81,66 +80,34 @@ func TestBatchCommitsOnceBeforeItsResponses(t *testing.T) {
 	}
 }
 
-func TestBatchErrorLeavesNoUnacknowledgedRow(t *testing.T) {
+func TestBatchErrorLeavesNoRow(t *testing.T) {
 	f, c := newBatchClient(t)
-	named := &pgproto3.Parse{Name: "other", Query: "INSERT INTO t VALUES (9)"}
-	for id, code := range map[string]string{"0": "23502", "x": "22P02"} { // errors of Execute and of Bind
-		c.query("BEGIN", "BEGIN ready:T")
-		c.insert("1", "2")
-		c.send(named) // the client does not learn of this statement, so it can use the name again
-		c.insert(id, "3")
+	// These are errors of Execute and of Bind.
+	for id, failure := range map[string]string{"0": "BindComplete ERROR:23502", "x": "ERROR:22P02"} {
+		c.insert("1", "2", id, "3")
 		c.send(&pgproto3.Sync{})
-		c.expect("BindComplete")
-		if word, detail := c.next(); word != "ERROR:"+code || !strings.Contains(detail, "after 2 INSERTs") {
-			t.Fatalf("got %s %s", word, detail)
-		}
-		c.expect("ready:E")
-		c.query("ROLLBACK", "ROLLBACK ready:I")
+		c.expect(oneInserted + oneInserted + failure + " ready:I")
 	}
 
 	// The broker rejects this record, so only the commit fails.
 	limit := []kadm.AlterConfig{{Name: "max.message.bytes", Value: new("1000")}}
 	must(kadm.NewClient(f.kafka).AlterTopicConfigs(t.Context(), limit, "t"))
-	for _, length := range []int{900_000, 2_000_000} { // the longer record is too large to wait for Sync
+	for _, length := range []int{900_000, 2_000_000} { // the producer itself rejects the longer record
 		c.insert("1")
 		c.pipeline(fmt.Sprintf("INSERT INTO t VALUES (2, repeat('x', %d))", length))
 		c.send(&pgproto3.Sync{})
-		c.expect("BindComplete")
-		if word, detail := c.next(); !strings.Contains(detail, "No rows were inserted") {
+		c.expect(oneInserted + "ParseComplete " + oneInserted)
+		if word, detail := c.next(); !strings.Contains(detail, "No rows were changed") {
 			t.Fatalf("got %s %s", word, detail)
 		}
 		c.expect("ready:I")
 	}
 	c.query("INSERT INTO t VALUES (1)", "INSERT_0_1 ready:I")
 
-	c.insert("2")
+	c.query("BEGIN; INSERT INTO t VALUES (2)", "BEGIN INSERT_0_1 ready:T")
 	c.send(&pgproto3.Terminate{})
 	c.expect("closed")
 	f.expectRows(1)
-}
-
-func TestBatchBeyondTheOutputBufferKeepsWhatItAcknowledged(t *testing.T) {
-	f, c := newBatchClient(t)
-	c.query("BEGIN", "BEGIN ready:T")
-	for id := range 2000 {
-		c.insert(strconv.Itoa(id + 1))
-	}
-	c.insert("0")
-	c.send(&pgproto3.Sync{})
-	acknowledged := 0
-	word, detail := c.next()
-	for ; word != "ERROR:23502" && word != "closed"; word, detail = c.next() {
-		if word == "INSERT_0_1" {
-			acknowledged++
-		}
-	}
-	remains := fmt.Sprint(acknowledged, " statements remain")
-	if acknowledged == 0 || !strings.Contains(strings.ReplaceAll(detail, ",", ""), remains) {
-		t.Errorf("after %d rows, got %s %s", acknowledged, word, detail)
-	}
-	f.expectRows(acknowledged)
-	c.expect("ready:E")
-	c.query("ROLLBACK", "ERROR:0A000 ready:I")
 }
 
 func TestBatchFollowsATopicThatIsCreatedAgain(t *testing.T) {

@@ -53,7 +53,7 @@ type conn struct {
 	who         identity
 	session     *session.Session
 	registry    decode.Registry
-	writer      *session.Writer
+	writes      *session.Transaction
 	tokenGroups []string // of the user's OAuth token
 	hostChecked time.Time
 	settings    *settings
@@ -63,7 +63,6 @@ type conn struct {
 	memory     connMemory
 	streams    int // that are running
 	tx         transaction
-	batch      *batch // nil unless rows wait for their commit
 	// skipping means that an extended query has failed, and messages are ignored until Sync.
 	skipping bool
 
@@ -103,7 +102,7 @@ func (c *conn) serve() {
 		return
 	}
 	c.socket.SetWriteDeadline(time.Now().Add(lingerTime))
-	c.send(errorResponse(fatalSeverity, c.abortBatch(err)))
+	c.send(errorResponse(fatalSeverity, err))
 	c.flush()
 	if c.ctx.Err() == nil { // idle clients must not delay a shutdown
 		c.linger()
@@ -123,7 +122,7 @@ func (c *conn) close() {
 	c.server.remove(c)
 	c.socket.Close()
 	if c.session != nil {
-		c.writer.Close()
+		c.writes.Close()
 		c.server.sessions.release(c.who)
 	}
 }
@@ -211,10 +210,6 @@ func (c *conn) readRequest() (kind byte, body []byte, err error) {
 // handle responds to a message. It returns only the errors that end the connection.
 func (c *conn) handle(kind byte, body []byte) error {
 	switch kind {
-	case syncMessage, flushMessage, queryMessage, functionCallMessage:
-		c.failExtended(c.commitBatch())
-	}
-	switch kind {
 	case terminateMessage:
 		return io.EOF
 	case syncMessage:
@@ -230,9 +225,6 @@ func (c *conn) handle(kind byte, body []byte) error {
 	case parseMessage, bindMessage, describeMessage, executeMessage, closeMessage:
 		if !c.skipping {
 			c.failExtended(c.extendedQuery(kind, body))
-		}
-		if len(c.out) >= flushSize {
-			c.failExtended(c.commitBatch())
 		}
 	case copyDataMessage, copyDoneMessage, copyFailMessage:
 		// The protocol has them ignored, because a client may send them before it learns that its COPY has failed.
@@ -262,6 +254,7 @@ func (c *conn) ready() {
 	if c.ctx.Err() != nil { // the statement may have been cut short, and serve reports the cause
 		return
 	}
+	c.fail(c.commitImplicit())
 	if c.tx.status == idle {
 		c.endTransaction(true)
 	}
@@ -296,7 +289,7 @@ func (c *conn) simpleQuery(kind byte, body []byte) error {
 			return err
 		}
 		c.tx.implicitBlock = len(commands) > 1
-		p := &portal{statement: &statement{command: command}, simple: true}
+		p := &portal{statement: &statement{command: command}, simple: true, isLast: i == len(commands)-1}
 		err := c.execute(p, syntax.AllRows)
 		c.stopStream(p)
 		if err != nil {

@@ -10,6 +10,6 @@
 // messages runs as a stream, on a goroutine that blocks until its rows are taken. Either way a client that does not
 // read stops only its own query, and no result is buffered.
 //
-// Transactions are tracked because drivers depend on their status, but each write commits by itself. Whatever would
-// undo a write in PostgreSQL therefore reports that the write stays; see transaction.go.
+// The rows of a transaction wait in a session.Transaction until its commit. Changes to tables and views cannot be
+// undone, and a rollback says so; see transaction.go.
 package pgwire

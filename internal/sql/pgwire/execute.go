@@ -17,9 +17,6 @@ const suspended = ""
 
 // execute runs a portal until it ends or has sent limit rows, and sends the message that tells which.
 func (c *conn) execute(p *portal, limit int64) error {
-	if err := c.commitBefore(p.statement.command); err != nil {
-		return err
-	}
 	if p.statement.command.Kind == syntax.EmptyCommand {
 		c.send(&pgproto3.EmptyQueryResponse{})
 		return nil
@@ -38,11 +35,16 @@ func (c *conn) execute(p *portal, limit int64) error {
 	if err := c.reserveToPlan(p.statement.weight); err != nil {
 		return err
 	}
+	c.tx.endsNext = c.isLastOfImplicit(p)
 	var tag string
 	err := c.interruptible(c.isEndless(p), func(ctx context.Context) (err error) {
 		tag, err = c.run(ctx, p, limit)
 		return err
 	})
+	// As in PostgreSQL, the last command of a Query message is complete only after the commit.
+	if err == nil && p.isLast {
+		err = c.commitImplicit()
+	}
 	switch {
 	case err != nil:
 		return err
@@ -77,9 +79,6 @@ func (c *conn) run(ctx context.Context, p *portal, limit int64) (tag string, err
 	case syntax.EmptyCommand: // through EXECUTE
 		return "EXECUTE", nil
 	case syntax.StatementCommand, syntax.SubscribeCommand:
-		if c.joinsBatch(command) {
-			return c.insertValues(ctx, p)
-		}
 		if limit != syntax.AllRows && len(p.columns) > 0 || p.stream != nil {
 			return c.runStream(ctx, p, limit)
 		}
@@ -122,6 +121,7 @@ func (c *conn) runToEnd(ctx context.Context, p *portal) (tag string, err error) 
 		}
 	}
 	var w *rowWriter
+	definitions := c.writes.Definitions()
 	result, err := c.runQuery(ctx, p, c.options(query), func(found []sql.Column, _ bool) (sql.Output, error) {
 		columns, err := resultColumns(query, found)
 		if err != nil {
@@ -134,7 +134,9 @@ func (c *conn) runToEnd(ctx context.Context, p *portal) (tag string, err error) 
 	case err != nil:
 		return "", err
 	case writes:
-		c.recordWrite()
+		if definitions == 0 {
+			c.warnOfDefinition()
+		}
 		return c.finishWrite(query.Statement.Kind, result), nil
 	case p.statement.command.Kind == syntax.CopyCommand:
 		w.endCopy()
@@ -144,10 +146,21 @@ func (c *conn) runToEnd(ctx context.Context, p *portal) (tag string, err error) 
 
 // runQuery passes a portal's statement to the engine. It may run on the goroutine of a stream.
 func (c *conn) runQuery(ctx context.Context, p *portal, o sql.Options, open session.Opener) (session.Result, error) {
-	if prepared := p.statement.prepared; prepared != nil {
-		return prepared.Run(ctx, p.params[:len(prepared.Params)], o, open)
+	s := p.statement.query().Statement
+	prepared := p.statement.prepared
+	if prepared != nil {
+		o.Params = p.params[:len(prepared.Params)]
+		o.ParamTypes = prepared.Params
 	}
-	return c.session.Run(ctx, p.statement.query().Statement, o, open)
+	switch isPending := c.writes.Pending(); {
+	case session.ChangesRows(s, o) && c.tx.endsNext && !isPending && c.writes.Definitions() == 0:
+		return c.writes.RunAndCommit(ctx, s, o)
+	case isPending || isWrite(s):
+		return c.writes.Run(ctx, s, o, open)
+	case prepared != nil:
+		return prepared.Run(ctx, o.Params, o, open)
+	}
+	return c.session.Run(ctx, s, o, open)
 }
 
 func (c *conn) options(query *syntax.Command) sql.Options {
@@ -209,6 +222,10 @@ func writeName(kind syntax.StatementKind) string {
 		return "TRUNCATE TABLE"
 	case syntax.Refresh:
 		return "REFRESH MATERIALIZED VIEW"
+	case syntax.Update:
+		return "UPDATE"
+	case syntax.Delete:
+		return "DELETE"
 	case syntax.DropQuery:
 		return "DROP QUERY"
 	}
@@ -217,11 +234,14 @@ func writeName(kind syntax.StatementKind) string {
 
 // finishWrite returns the tag of a statement that has written, and sends what the tag does not say.
 func (c *conn) finishWrite(kind syntax.StatementKind, result session.Result) (tag string) {
-	if kind != syntax.Insert || c.settings.isOn(ottlaFollow) {
+	if !kind.ChangesRows() || kind == syntax.Insert && c.settings.isOn(ottlaFollow) {
 		c.notify(result.Done)
 	}
 	if kind == syntax.Insert {
-		return "INSERT 0 " + strconv.FormatInt(result.Inserted, 10) // the 0 was once the OID of the row
+		return "INSERT 0 " + strconv.FormatInt(result.Rows, 10) // the 0 was once the OID of the row
+	}
+	if kind.ChangesRows() {
+		return writeName(kind) + " " + strconv.FormatInt(result.Rows, 10)
 	}
 	return writeName(kind)
 }

@@ -62,9 +62,6 @@ func (c *conn) handleParse(body []byte) error {
 	if err := c.checkNotFailed(s.command); err != nil {
 		return err
 	}
-	if err := c.commitBefore(s.command); err != nil { // the columns of a topic depend on its records
-		return err
-	}
 	declared, err := declaredTypes(msg.ParameterOIDs)
 	if err != nil {
 		return err

@@ -10,7 +10,7 @@ import (
 )
 
 // At the levels REPEATABLE READ and SERIALIZABLE, the statements of a transaction share a snapshot. They may only
-// read, because a write would commit at once and the snapshot would not show it.
+// read, because a commit checks only the rows that it writes, and not those that were read.
 
 // The isolation levels.
 const (

@@ -56,7 +56,7 @@ func (c *conn) login(user string) error {
 		context.AfterFunc(c.ctx, cluster.Sessions.Add(mark, session))
 	}
 	c.session, c.registry = c.server.sessions.acquire(c.who, proof.options)
-	c.writer = c.session.NewWriter()
+	c.writes = c.session.NewTransaction()
 	return nil
 }
 

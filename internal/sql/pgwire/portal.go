@@ -23,6 +23,7 @@ type portal struct {
 	held      int64 // its weight when it got a name
 
 	simple bool // of a Query message, whose columns are sent with the rows
+	isLast bool // of the commands of its Query message
 	hold   bool // it outlives its transaction
 
 	stream  *stream
@@ -39,9 +40,6 @@ func (c *conn) addPortal(name string, p *portal) error {
 		return err
 	}
 	c.portals[name] = p
-	if c.batch != nil {
-		c.batch.portals = append(c.batch.portals, name)
-	}
 	return nil
 }
 

@@ -16,20 +16,24 @@ import (
 	"ottla.dev/ottla/internal/test/wait"
 )
 
-func TestWritesAreNeverSaidToBeUndone(t *testing.T) {
+func TestDefinitionsAreNeverSaidToBeUndone(t *testing.T) {
 	f := newFixture(t, pgwire.Config{})
-	f.topic("t")
 	c := logIn(t, urlOf(f.server))
-	c.query("BEGIN; SAVEPOINT a; INSERT INTO t SELECT 1 AS n", "BEGIN SAVEPOINT WARNING:01000 INSERT_0_1 ready:T")
+	c.query("BEGIN; SAVEPOINT a; CREATE TABLE t (n int); INSERT INTO t VALUES (1)",
+		"BEGIN SAVEPOINT WARNING:01000 NOTICE:00000 CREATE_TABLE INSERT_0_1 ready:T")
 	c.query("SAVEPOINT b; ROLLBACK TO b; ROLLBACK TO a", "SAVEPOINT ROLLBACK ERROR:0A000 ready:E")
 	c.query("COMMIT", "ERROR:0A000 ready:I")
+	c.query("BEGIN; DROP TABLE IF EXISTS u; ROLLBACK", "BEGIN NOTICE:00000 DROP_TABLE ROLLBACK ready:I")
 
-	c.query("INSERT INTO t SELECT 2 AS n; SHOW nothing", "INSERT_0_1")
+	c.query("TRUNCATE t; INSERT INTO t VALUES (2); SHOW nothing", "NOTICE:00000 TRUNCATE_TABLE INSERT_0_1")
 	if _, detail := c.next(); !strings.Contains(detail, "the changes of 1 statement remain") {
 		t.Errorf("the error of an implicit transaction is %q", detail)
 	}
 	c.expect("ready:I")
-	c.query("SELECT n FROM t ORDER BY n", "<n:20> (1) (2) SELECT_2 ready:I")
+	f.expectRows(0)
+	c.query("INSERT INTO t VALUES (3); TRUNCATE t; INSERT INTO t VALUES (4)",
+		"INSERT_0_1 NOTICE:00000 TRUNCATE_TABLE INSERT_0_1 ready:I")
+	f.expectRows(1)
 	c.query("SET TIME ZONE 'PST'", "ERROR:22023 ready:I")
 	c.query("SET TIME ZONE INTERVAL '+00:00' HOUR TO MINUTE; SET ottla.grase = 1", "SET ERROR:42704 ready:I")
 }

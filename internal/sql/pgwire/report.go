@@ -9,6 +9,7 @@ import (
 
 	"ottla.dev/ottla/internal/data/sqlstate"
 	"ottla.dev/ottla/internal/sql"
+	"ottla.dev/ottla/internal/sql/session"
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
@@ -24,19 +25,18 @@ func (c *conn) fail(err error) {
 	if err == nil {
 		return
 	}
-	inBatch := c.batch != nil
-	err = c.abortBatch(err)
 	if c.ctx.Err() != nil { // serve reports a shutdown
 		return
 	}
 	response := errorResponse(errorSeverity, err)
-	if c.tx.writes > 0 && (inBatch || c.tx.status == idle) {
-		response.Detail = strings.TrimSpace(response.Detail + "\n" + writesStay(c.tx.writes))
-	}
 	if c.tx.status != idle {
 		c.tx.status = failed
 	} else {
+		definitions := c.writes.Definitions()
 		c.endTransaction(false)
+		if c.writes.Rollback() != nil {
+			response.Detail = strings.TrimSpace(response.Detail + "\n" + session.DefinitionsStay(definitions))
+		}
 	}
 	c.send(response)
 	c.flush() // the client may be waiting for a response before it sends Sync

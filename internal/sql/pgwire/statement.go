@@ -49,8 +49,8 @@ func (c *conn) addStatement(ctx context.Context, name string, s *statement, decl
 		o := c.options(query)
 		o.ParamTypes = declared
 		prepare := c.session.Prepare
-		if c.joinsBatch(s.command) {
-			prepare = c.writer.Prepare
+		if session.ChangesRows(query.Statement, o) {
+			prepare = c.writes.Prepare
 		}
 		prepared, err := prepare(ctx, query.Statement, o)
 		if err != nil {
@@ -68,9 +68,6 @@ func (c *conn) addStatement(ctx context.Context, name string, s *statement, decl
 		return err
 	}
 	c.statements[name] = s
-	if c.batch != nil {
-		c.batch.statements = append(c.batch.statements, name)
-	}
 	return nil
 }
 
@@ -177,7 +174,7 @@ func (c *conn) resolveExecute(ctx context.Context, p *portal) error {
 			arguments.columns = columns
 			return &arguments, nil
 		}
-		if _, err := c.session.Run(ctx, command.Statement, c.options(&command), open); err != nil {
+		if _, err := c.writes.Run(ctx, command.Statement, c.options(&command), open); err != nil {
 			return err
 		}
 	}

@@ -2,21 +2,21 @@ package pgwire
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/sql"
+	"ottla.dev/ottla/internal/sql/session"
 	"ottla.dev/ottla/internal/sql/snapshot"
 	"ottla.dev/ottla/internal/sql/syntax"
-	"ottla.dev/ottla/internal/text/human"
 )
 
-// A transaction scopes cursors and settings as in PostgreSQL, but each statement that writes commits by itself. Three
-// things keep a client from believing otherwise: a warning at the first write of a transaction block, an error instead
-// of a rollback that would have to undo a write, and a detail on the error that aborts an implicit transaction.
-// Only the INSERT statements of a batch commit together; see batch.go.
+// A transaction scopes rows, cursors and settings as in PostgreSQL; session.Transaction keeps the rows until the commit.
+// But a change to a table or a view takes effect at once. Three things keep a client from believing otherwise: a warning
+// at the first such change of a transaction block, an error instead of a rollback that would have to undo one, and a
+// detail on the error that aborts an implicit transaction.
 
 // The states of a transaction, as ReadyForQuery has them.
 const (
@@ -29,8 +29,9 @@ type transaction struct {
 	status byte
 	// implicitBlock means that a Query message has several commands.
 	implicitBlock bool
-	writes        int
-	savepoints    []savepoint
+	// endsNext means that the running command is the last of an implicit transaction.
+	endsNext   bool
+	savepoints []savepoint
 
 	start    time.Time          // of its first command
 	hasRead  bool               // a query has run, or a snapshot was imported
@@ -39,24 +40,42 @@ type transaction struct {
 
 type savepoint struct {
 	name     string
-	writes   int
+	rows     session.Savepoint
 	settings settingValues
 }
 
-func writesStay(writes int) string {
-	return fmt.Sprintf("Each write commits by itself and cannot be undone: the changes of %s remain.",
-		human.Count(writes, "statement", "statements"))
-}
-
-func cannotUndo(writes int) error {
-	return sqlstate.Errorf(sqlstate.FeatureNotSupported, "cannot roll back writes\n%s", writesStay(writes))
-}
-
-func (c *conn) recordWrite() {
-	c.tx.writes++
-	if c.tx.status == inBlock && c.tx.writes == 1 {
-		c.warn(sqlstate.Warning, "the write is already committed: ROLLBACK will not undo it")
+// warnOfDefinition follows a statement of the transaction, before which it had changed no table or view.
+func (c *conn) warnOfDefinition() {
+	if c.tx.status == inBlock && c.writes.Definitions() > 0 {
+		c.warn(sqlstate.Warning, "the change is already committed: ROLLBACK will undo only rows")
 	}
+}
+
+// commitRows commits the rows of the transaction.
+func (c *conn) commitRows() error {
+	if !c.writes.Pending() {
+		return c.writes.Commit(c.ctx, sql.Options{}) // it sends no request
+	}
+	return c.interruptible(false, func(ctx context.Context) error {
+		return c.writes.Commit(ctx, c.options(new(syntax.Command)))
+	})
+}
+
+// commitImplicit commits the rows that were written outside a transaction block.
+func (c *conn) commitImplicit() error {
+	if c.tx.status != idle {
+		return nil
+	}
+	return c.commitRows()
+}
+
+// isLastOfImplicit reports whether the client is known to end an implicit transaction after a portal.
+func (c *conn) isLastOfImplicit(p *portal) bool {
+	if c.tx.status != idle || p.simple {
+		return c.tx.status == idle && p.isLast
+	}
+	next, _ := c.in.Peek(min(c.in.Buffered(), 1)) // it is buffered
+	return len(next) == 1 && next[0] == syncMessage
 }
 
 // checkReplacement plans the second command first if two commands drop a materialized view and create it again. dbt
@@ -152,12 +171,18 @@ func (c *conn) finish(command syntax.Command) (tag string, err error) {
 		c.warn(sqlstate.NoActiveTransaction, "there is no transaction in progress")
 	}
 	commit := command.Kind == syntax.CommitCommand && c.tx.status != failed
-	writes := c.tx.writes
 	readOnly, _ := c.settings.get(transactionReadOnly)
 	level, _ := c.settings.get(transactionIsolation)
-	c.endTransaction(commit)
-	if !commit && writes > 0 {
-		return "", cannotUndo(writes)
+	// A cursor may still be reading the transaction's rows.
+	c.closePortals(func(p *portal) bool { return !p.hold })
+	if commit {
+		err = c.commitRows()
+	} else {
+		err = c.writes.Rollback()
+	}
+	c.endTransaction(commit && err == nil)
+	if err != nil {
+		return "", err
 	}
 	if command.Chain {
 		c.tx.start = time.Now()
@@ -178,7 +203,7 @@ func (c *conn) addSavepoint(name string) error {
 	}
 	c.tx.savepoints = append(c.tx.savepoints, savepoint{
 		name:     strings.Clone(name), // it would keep the whole query
-		writes:   c.tx.writes,
+		rows:     c.writes.Savepoint(),
 		settings: c.settings.snapshot(),
 	})
 	return nil
@@ -195,8 +220,8 @@ func (c *conn) findSavepoint(name string) (int, error) {
 
 func (c *conn) rollbackTo(at int) error {
 	s := c.tx.savepoints[at]
-	if c.tx.writes > s.writes {
-		return cannotUndo(c.tx.writes - s.writes)
+	if err := c.writes.RollbackTo(s.rows); err != nil {
+		return err
 	}
 	c.releaseSavepoints(at + 1)
 	c.settings.restore(s.settings)

@@ -37,8 +37,6 @@ type transport struct {
 	in     *bufio.Reader
 	body   []byte
 	out    []byte
-	// withholding keeps all output in the buffer, because it acknowledges rows that are not committed; see batch.
-	withholding bool
 	// broken is the first error of writing. All later output is dropped.
 	broken error
 }
@@ -114,9 +112,6 @@ func (t *transport) queue(out []byte) {
 
 // flush writes the queued messages. It blocks while the client does not read.
 func (t *transport) flush() {
-	if t.withholding {
-		return
-	}
 	if t.broken == nil && len(t.out) > 0 {
 		_, t.broken = t.socket.Write(t.out)
 	}

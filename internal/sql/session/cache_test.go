@@ -268,7 +268,8 @@ func TestTheCacheKeepsToItsPool(t *testing.T) {
 			t.Fatalf("the cache has %d bytes after %d writes", cached.Cache.Used(), i)
 		}
 		u.expect("Inserted 1000 rows into t.", fmt.Sprintf(`INSERT INTO t (id, note)
-			SELECT i, md5(i::text) FROM generate_series(%d001, %d000) i`, i+2, i+3))
+			SELECT i, md5(i::text) FROM generate_series(%d001, %d000) i
+			ON CONFLICT (id) DO UPDATE SET note = excluded.note`, i+2, i+3))
 		u.expectAsScan(cached, count)
 	}
 }

@@ -96,6 +96,7 @@ func (c *call) write(ctx context.Context, e catalog.Entry, remove bool) (int64, 
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
 	offset, err := catalog.Write(ctx, c.Connect, e, remove)
+	c.hasWritten = c.hasWritten || err == nil
 	if errclass.Denied(err) {
 		return 0, errNotAdministrator
 	}

@@ -19,7 +19,8 @@ import (
 func TestANewTableGetsATopicThatKeepsItsRows(t *testing.T) {
 	u := newUser(t, ottlatest.NewCluster(t).Bootstrap())
 	u.expect("Created table bills and its topic.", `CREATE TABLE bills (id int PRIMARY KEY, total numeric)`)
-	u.query(`INSERT INTO bills VALUES (1, 2), (2, 3), (1, 4.5)`)
+	u.query(`INSERT INTO bills VALUES (1, 2), (2, 3)`)
+	u.query(`UPDATE bills SET total = 4.5 WHERE id = 1`)
 	u.expect("1|4.5\n2|3", `SELECT * FROM bills`)
 	u.must(statetopic.Check(t.Context(), u.client, statetopic.Spec{Name: "bills", AllowUnlimited: true}))
 

@@ -44,10 +44,10 @@ func (c *call) createTable(ctx context.Context, s syntax.Statement) (string, err
 	if isNew {
 		return c.createTableAndTopic(ctx, s, t)
 	}
-	switch isLeftOver, err := c.isLeftOver(ctx, current, t.Topic); {
+	switch wasDropped, err := c.wasDropped(ctx, current, t.Topic); {
 	case err != nil:
 		return "", err
-	case isLeftOver && sql.NeedsTopic(s, nil):
+	case wasDropped && !namesTopic(s, t):
 		return c.createEmptyTable(ctx, s, t)
 	}
 	if t, err = c.inspectTable(ctx, s, t); err != nil {

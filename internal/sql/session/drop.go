@@ -35,8 +35,8 @@ func (c *call) drop(ctx context.Context, s syntax.Statement) (string, error) {
 	entries := current.Entries()
 	e, found := resolve(entries, s.Name)
 	if !found && kind == catalog.Table && c.options.Session.Typed && !s.Conditional {
-		// Spark drops a table if it can select from it, which it can from the topic that an earlier DROP has left.
-		if s.Conditional, err = c.isLeftOver(ctx, current, s.Name.Text); err != nil {
+		// Spark drops a table if it can select from it, which it can from an application's topic after an earlier DROP.
+		if s.Conditional, err = c.wasDropped(ctx, current, s.Name.Text); err != nil {
 			return "", err
 		}
 	}
@@ -60,15 +60,14 @@ func (c *call) drop(ctx context.Context, s syntax.Statement) (string, error) {
 	return "Dropped " + strings.Join(dropped, ", ") + ".", nil
 }
 
-// warnOfKeptTopic warns if the name of a dropped table now refers to its topic. A SELECT from that name does not fail,
-// as it would in a database, but returns even the rows that were truncated or overwritten.
+// warnOfKeptTopic warns if the topic with the name of a dropped table remains, because it still takes disk space.
 func (c *call) warnOfKeptTopic(ctx context.Context, table catalog.Entry) {
 	if table.Name != table.Table.Topic {
 		return
 	}
 	// The table is already dropped, so a failure here must not fail the statement.
 	if topic, err := c.access(ctx, table.Name); err == nil && topic.exists {
-		c.options.Warn(fmt.Sprintf("topic %[1]s was kept, so a SELECT from %[1]s now reads all its records; "+
+		c.options.Warn(fmt.Sprintf("topic %[1]s was kept with its records; "+
 			"if no application needs the topic, delete it with `ottla topic delete %[1]s`", table.Name))
 	}
 }
@@ -114,7 +113,8 @@ func (c *call) remove(ctx context.Context, e catalog.Entry) (err error) {
 			err = c.forgetAcceptedLoss(ctx, e)
 		}
 	case e.Kind == catalog.Table:
-		err = c.markLeftOver(ctx, e)
+		c.tx.forgetTable(e.Table)
+		err = c.markDropped(ctx, e)
 	}
 	if err == nil {
 		_, err = c.write(ctx, e, true)

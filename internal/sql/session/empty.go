@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -50,6 +52,7 @@ func (c *call) truncate(ctx context.Context, s syntax.Statement) (string, error)
 		return "", err
 	}
 	e.Revision++
+	c.tx.forgetTable(e.Table)
 	return fmt.Sprintf("Emptied table %s; its topic keeps the records.", e.Name), c.revise(ctx, e)
 }
 
@@ -95,15 +98,42 @@ func (c *call) createEmptyTable(ctx context.Context, s syntax.Statement, t sql.T
 		t.Name, t.Topic), nil
 }
 
-// isLeftOver reports whether a topic belonged to a table that has been dropped.
-func (c *call) isLeftOver(ctx context.Context, found *catalog.Catalog, topic string) (bool, error) {
+// wasDropped reports whether a table with the name of a topic has been dropped.
+func (c *call) wasDropped(ctx context.Context, found *catalog.Catalog, topic string) (bool, error) {
 	current, err := c.access(ctx, topic)
-	return current.exists && found.IsLeftOver(topic, current.id), err
+	_, isDropped := found.Dropped().Of(topic, current.id)
+	return current.exists && isDropped, err
 }
 
-// markLeftOver precedes the tombstone of a table. It does nothing for a table that only describes the topic of an
-// application, because such a table is dropped to correct its columns, and must then have its rows again.
-func (c *call) markLeftOver(ctx context.Context, table catalog.Entry) error {
+// checkDropped rejects a query that names a dropped table, and would get the records of its topic instead. The topic of
+// an application can be read as before its table was declared.
+func (c *call) checkDropped(ctx context.Context, q *sql.Query) error {
+	topics := q.TopicInputs()
+	if q.Target != "" && q.TargetID() == "" {
+		topics = append(topics, q.Target)
+	}
+	for _, topic := range topics {
+		if _, mayBe := c.dropped[topic]; !mayBe {
+			continue
+		}
+		current, err := c.access(ctx, topic)
+		switch table, found := c.dropped.Of(topic, current.id); {
+		case err != nil:
+			return err
+		case found && !table.Declared:
+			return sqlstate.Errorf(sqlstate.UndefinedTable, "table %[1]q does not exist: it was dropped\n"+
+				"Its topic still has the records. A table WITH (topic = '%[1]s') reads them, and "+
+				"`ottla topic delete %[1]s` deletes them.", topic)
+		case found && table.Keyed && topic != q.Target:
+			c.options.Warn(fmt.Sprintf("table %s was dropped, so each record of its topic is read as a row, "+
+				"including old versions and deletions", topic))
+		}
+	}
+	return nil
+}
+
+// markDropped precedes the tombstone of a table.
+func (c *call) markDropped(ctx context.Context, table catalog.Entry) error {
 	if table.Name != table.Table.Topic {
 		return nil
 	}
@@ -113,14 +143,25 @@ func (c *call) markLeftOver(ctx context.Context, table catalog.Entry) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
+	// The topic of an emptied table has rows that a user has removed, whoever has created the topic.
 	ownsTopic := table.Table.Start.In(topic.id) != nil || table.TopicID != nil && table.Owns(topic.id)
 	if !ownsTopic && table.TopicID == nil {
-		ownsTopic, err = c.seemsToOwnTopic(ctx, table)
+		if ownsTopic, err = c.seemsToOwnTopic(ctx, table); err != nil {
+			return err
+		}
 	}
-	if err != nil || !ownsTopic {
-		return err
+	if !ownsTopic && c.Redeclares {
+		return nil
 	}
-	return catalog.MarkLeftOver(ctx, c.Connect, table.Name, topic.id)
+	return catalog.MarkDropped(ctx, c.Connect, table.Name,
+		catalog.DroppedTable{TopicID: topic.id[:], Declared: !ownsTopic, Keyed: len(table.Table.PrimaryKey) > 0})
+}
+
+// namesTopic reports whether a CREATE TABLE asks for the records of an existing topic: by the option topic, or because
+// it takes its columns or its rows from them.
+func namesTopic(s syntax.Statement, t sql.Table) bool {
+	return t.InferredColumns || t.Format == sql.FormatDebezium ||
+		slices.ContainsFunc(s.Options, func(o syntax.Option) bool { return strings.EqualFold(o.Name.Text, "topic") })
 }
 
 // seemsToOwnTopic is for the stored tables that do not record whether they have created their topic. Such a table has

@@ -15,9 +15,11 @@ func TestATableThatIsCreatedAgainIsEmpty(t *testing.T) {
 	u.create("CREATE TABLE report (id text, total int)",
 		"INSERT INTO report VALUES ('x', 1), ('2', 2)", "DROP TABLE report")
 	u.expect("", "SELECT tablename FROM pg_tables WHERE schemaname = 'public'")
+	u.expect("error 42P01", "SELECT * FROM report")
+	u.expect("error 42P01", "INSERT INTO report (id) VALUES (1)")
 	typed := sql.Options{Session: sql.Session{Typed: true}}
 	if got := u.queryWith(t.Context(), typed, "DROP TABLE report"); strings.HasPrefix(got, "error") {
-		t.Errorf("a tool cannot drop what it can select from: %s", got)
+		t.Errorf("a tool cannot drop the table again: %s", got)
 	}
 
 	// The old rows would not fit the new types.
@@ -26,6 +28,9 @@ func TestATableThatIsCreatedAgainIsEmpty(t *testing.T) {
 	u.create("INSERT INTO report VALUES (1, 10)")
 	u.expect("1|10", "SELECT * FROM report LIMIT 5")
 	indexed.expect("", "SELECT * FROM report WHERE id = 2")
+	if plan := indexed.query("EXPLAIN SELECT * FROM report WHERE id = 2"); !strings.Contains(plan, "Look up") {
+		t.Errorf("the emptied table has no index: %s", plan)
+	}
 	u.create("DROP TABLE report", "CREATE TABLE report (total int) WITH (topic = 'report')")
 	u.expect("13", "SELECT sum(total) FROM report")
 
@@ -35,13 +40,14 @@ func TestATableThatIsCreatedAgainIsEmpty(t *testing.T) {
 	u.createTopic("report", 1)
 	u.write("report", "a", `{"total":5}`)
 	u.expect("5", "SELECT * FROM report")
-	u.create(
-		"DROP TABLE report",
-		"CREATE TABLE report (total bigint)",
-		"DROP TABLE report",
-		"CREATE TABLE report (total text)",
-	)
+
+	// The topic of an application stays readable, and only a table that names it gets its rows.
+	u.create("DROP TABLE report")
+	u.expect("5", "SELECT total FROM report")
+	u.create("CREATE TABLE report (total text) WITH (topic = 'report')")
 	u.expect("5", "SELECT * FROM report")
+	u.create("DROP TABLE report", "CREATE TABLE report (total bigint) WITH (format = 'json')")
+	u.expect("", "SELECT * FROM report")
 
 	// An earlier release created this topic for a table, and its entry does not say so.
 	configs := map[string]*string{
@@ -104,7 +110,7 @@ func TestInsertEnforcesNotNull(t *testing.T) {
 		"SELECT column_name FROM information_schema.columns WHERE table_name = 't' AND is_nullable = 'YES'")
 }
 
-func TestDropTableWarnsIfItsNameStillSelectsTheTopic(t *testing.T) {
+func TestDropTableWarnsOfTheTopicWithItsName(t *testing.T) {
 	t.Parallel()
 	u := newUser(t, ottlatest.NewCluster(t).Bootstrap())
 	u.create("CREATE TABLE t (n int)", "CREATE TABLE other (n int) WITH (topic = 't')", "CREATE TABLE lost (n int)")

@@ -58,7 +58,7 @@ func TestANewViewWithAnErrorHasFailedAtOnce(t *testing.T) {
 		"CREATE MATERIALIZED VIEW v AS SELECT id, 6 / n AS part FROM t")
 	u.expect("error 55000", "SELECT * FROM v")
 	u.await("error: division by zero in 6 / n", "SELECT * FROM v")
-	u.create("INSERT INTO t VALUES (1, 6)")
+	u.create("UPDATE t SET n = 6 WHERE id = 1")
 	u.await("1|1\n2|2", "SELECT * FROM v")
 }
 

@@ -1,42 +1,65 @@
 package session
 
 import (
+	"bytes"
 	"context"
-	"errors"
 	"fmt"
+	"slices"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"ottla.dev/ottla/internal/client/admin"
-	"ottla.dev/ottla/internal/client/errclass"
+	"ottla.dev/ottla/internal/client/tombstone"
 	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/catalog"
 	"ottla.dev/ottla/internal/sql/syntax"
-	"ottla.dev/ottla/internal/sys/retry"
+	"ottla.dev/ottla/internal/text/human"
 )
 
-// insertTimeout is the transaction timeout of an INSERT: the most that brokers allow by default.
-const insertTimeout = 15 * time.Minute
+// This file runs INSERT, UPDATE and DELETE. Each runs its query, turns the rows into records, and adds these to its
+// transaction. For a table with a key, changes.go first compares them with the rows that exist.
 
-// insert writes the result of a query over history in one transaction.
-func (c *call) insert(ctx context.Context, s syntax.Statement, q *sql.Query) (Result, error) {
-	if err := c.checkInsert(ctx, s, q); err != nil {
-		return Result{}, err
-	}
-	schemas, err := c.targetSchemas(ctx, q)
+// ChangesRows reports whether a statement writes rows in a transaction, unlike an INSERT that runners keep running.
+func ChangesRows(s syntax.Statement, o sql.Options) bool {
+	return s.Kind.ChangesRows() && !s.Explain && (s.Kind != syntax.Insert || !o.Follow)
+}
+
+// change adds the changes of a statement to the call's transaction.
+func (c *call) change(ctx context.Context, s syntax.Statement, q *sql.Query) (Result, error) {
+	to, err := c.targetOf(ctx, s, q)
 	if err != nil {
 		return Result{}, err
 	}
-	in := &inserter{session: c.Session}
-	defer in.Close()
-	if err := in.beginTransaction(ctx); err != nil {
+	w := &changeWriter{call: c, ctx: ctx, statement: s, query: q, target: to, first: c.tx.next}
+	if w.buffer, err = c.tx.bufferOf(q, to, c.options); err != nil {
 		return Result{}, err
 	}
-	return in.write(ctx, q, schemas)
+	if t := q.KeyedTarget(); t != nil {
+		w.table = sql.NewKeyedTable(*t, c.options)
+		w.buffer.layout = w.table.Layout()
+	}
+	if s.Kind == syntax.Insert {
+		w.encoder = q.Encoder()
+	}
+	if err := q.Run(ctx, w); err != nil {
+		return Result{}, nothingChanged(s.Kind, err)
+	}
+	if err := w.applyChunk(); err != nil {
+		return Result{}, nothingChanged(s.Kind, err)
+	}
+	done := map[syntax.StatementKind]string{
+		syntax.Insert: "Inserted %s into %s.", syntax.Update: "Updated %s in %s.", syntax.Delete: "Deleted %s from %s.",
+	}[s.Kind]
+	return Result{Done: fmt.Sprintf(done, human.Count(w.rows, "row", "rows"), q.Target), Rows: w.rows}, nil
+}
+
+func nothingChanged(kind syntax.StatementKind, err error) error {
+	if kind == syntax.Insert {
+		return fmt.Errorf("%w\nNo rows were inserted", err)
+	}
+	return fmt.Errorf("%w\nNo rows were changed", err)
 }
 
 // checkInsert rejects an INSERT into a topic that belongs to a view or to the catalog.
@@ -45,27 +68,13 @@ func (c *call) checkInsert(ctx context.Context, s syntax.Statement, q *sql.Query
 	if err != nil {
 		return err
 	}
+	// Without the definition, the rows would go to the topic, whatever keys the table has.
+	if hidden, _ := c.hidesTables(ctx); hidden && c.observer().inputStates(ctx, time.Time{}).byName[q.Target].Keyed {
+		return sqlstate.Errorf(sqlstate.InsufficientPrivilege,
+			"permission denied: %s is a table with a key, and its definition needs Read on the topic %s",
+			q.Target, catalog.Topic)
+	}
 	return checkTarget(s, catalog.Entry{Table: q.Table()}, entries)
-}
-
-// awaitMarkers lets the next query see a committed transaction. A coordinator confirms a commit before it has told
-// the partitions. The rows are inserted either way, so a failure only ends the wait.
-func awaitMarkers(ctx context.Context, client *kgo.Client) {
-	id, _ := client.OptValue(kgo.TransactionalID).(string)
-	for range retry.Doubling(time.Millisecond, pollInterval).Loop(ctx) {
-		described, err := kadm.NewClient(client).DescribeTransactions(ctx, id)
-		if err != nil || described[id].State != "PrepareCommit" {
-			return
-		}
-	}
-}
-
-func timeoutHint(err error, timeout time.Duration) string {
-	if errclass.Superseded(err) {
-		return fmt.Sprintf("; an INSERT must end within %v of its first row, so split it with WHERE, or use --follow",
-			timeout)
-	}
-	return ""
 }
 
 func (c *call) entriesIfReadable(ctx context.Context) ([]catalog.Entry, error) {
@@ -75,82 +84,103 @@ func (c *call) entriesIfReadable(ctx context.Context) ([]catalog.Entry, error) {
 	return c.readEntries(ctx)
 }
 
-// transactionalProducer returns a producer with the longest transaction timeout that the broker accepts.
-func (s *Session) transactionalProducer(ctx context.Context) (*kgo.Client, time.Duration, error) {
-	const prefix = "ottla-sql-insert-"
-	ctx, cancel := context.WithTimeout(ctx, s.Timeout)
-	defer cancel()
-	for timeout := insertTimeout; ; timeout /= 2 {
-		client, err := s.Connect(
-			kgo.TransactionalID(prefix+randomID()),
-			kgo.TransactionTimeout(timeout),
-			kgo.MaxBufferedBytes(8<<20),
-			kgo.MaxBufferedRecords(50_000),
-		)
-		if err != nil {
-			return nil, 0, err
+// A changeWriter is the sql.Output of one statement.
+type changeWriter struct {
+	*call
+	ctx       context.Context
+	statement syntax.Statement
+	query     *sql.Query
+	target    *target
+	buffer    *topicBuffer
+	first     int64 // the number that the statement's first record gets
+	rows      int64
+
+	encoder    *sql.Encoder     // of an INSERT
+	tombstones *tombstone.Index // nil until an INSERT copies a tombstone
+
+	// These are for a table with a key. The rows wait for applyChunk, so that one lookup serves many.
+	table      *sql.KeyedTable
+	proposed   []sql.Version
+	selected   []sql.Selected
+	moved      []sql.Version // the rows whose keys have changed
+	chunkBytes int
+}
+
+func (*changeWriter) Flush() error { return nil }
+
+func (w *changeWriter) Write(rows []sql.Change) error {
+	for _, c := range rows {
+		if err := w.writeRow(c.Value); err != nil {
+			return err
 		}
-		if _, _, err = client.ProducerID(ctx); err == nil {
-			return client, timeout, nil
+		if len(w.proposed)+len(w.selected) < chunkRows && w.chunkBytes < chunkBytes {
+			continue
 		}
-		client.Close()
-		if errors.Is(err, kerr.TransactionalIDAuthorizationFailed) {
-			return nil, 0, sqlstate.Errorf(sqlstate.InsufficientPrivilege,
-				"permission denied: INSERT needs Write on the transactional IDs that start with %s", prefix)
-		} else if !errors.Is(err, kerr.InvalidTransactionTimeout) || timeout < time.Second {
-			return nil, 0, fmt.Errorf("cannot begin a transaction: %w", admin.Unshard(err))
+		if err := w.applyChunk(); err != nil {
+			return err
 		}
 	}
+	return nil
 }
 
-// topicWriter is the sql.Output of an INSERT. It allocates records and their bytes in chunks.
-type topicWriter struct {
-	*inserter
-	ctx     context.Context
-	topic   string
-	encoder *sql.Encoder
-	schemas recordSchemas
-	rows    int64
-}
-
-func (w *topicWriter) Flush() error { return w.failure() }
-
-func (w *topicWriter) copy(b []byte) []byte {
-	const chunk = 64 << 10
-	if b == nil {
+func (w *changeWriter) writeRow(row value.Row) error {
+	if w.statement.Kind != syntax.Insert {
+		w.selected = append(w.selected, w.query.Selected(row))
 		return nil
 	}
-	if len(w.chunk) <= len(b) {
-		w.chunk = make([]byte, max(chunk, len(b)))
+	r, err := w.record(w.encoder.Encode(row))
+	if err != nil {
+		return err
 	}
-	kept := w.chunk[:copy(w.chunk, b):len(b)]
-	w.chunk = w.chunk[len(b):]
-	return kept
+	if w.table == nil {
+		w.rows++
+		return w.append(r)
+	}
+	proposed, err := w.table.Read(r)
+	w.proposed = append(w.proposed, proposed)
+	w.chunkBytes += len(r.Value)
+	return err
 }
 
-func (w *topicWriter) Write(rows []sql.Change) error {
-	records := make([]kgo.Record, len(rows))
-	now := time.Now()
-	for i, c := range rows {
-		e, err := w.schemas.encode(*w.encoder.Encode(c.Value))
-		if err != nil {
-			return err
-		}
-		r := &records[i]
-		r.Topic = w.topic
-		r.Key = w.copy(e.Key)
-		r.Value = w.copy(e.Value)
-		r.Timestamp = now
-		if e.Timestamp >= 0 {
-			r.Timestamp = time.UnixMilli(e.Timestamp)
-		}
-		if len(e.Kinds) > 0 {
-			r.Headers = []kgo.RecordHeader{{Key: sql.KindsHeader, Value: w.copy(e.Kinds)}}
-		}
-		if err := w.add(w.ctx, r); err != nil {
+// record returns a row in the topic's format, for the partition that Java's producer would choose.
+func (w *changeWriter) record(plain *sql.Encoded) (*kgo.Record, error) {
+	e, err := w.target.schemas.encode(*plain)
+	if err != nil {
+		return nil, err
+	}
+	r := &kgo.Record{Topic: w.query.Target, Key: bytes.Clone(e.Key), Value: bytes.Clone(e.Value)}
+	r.Timestamp = w.options.Now
+	r.Partition = w.buffer.partitionOf(r.Key)
+	if e.Timestamp >= 0 {
+		r.Timestamp = time.UnixMilli(e.Timestamp)
+	}
+	if len(e.Kinds) > 0 {
+		r.Headers = []kgo.RecordHeader{{Key: sql.KindsHeader, Value: bytes.Clone(e.Kinds)}}
+	}
+	return r, nil
+}
+
+// append adds a record for a topic without a table's key. A tombstone goes to the partitions that hold its key.
+func (w *changeWriter) append(r *kgo.Record) error {
+	if !tombstone.Is(r.Key, r.Value) || w.buffer.partitions == 1 {
+		return w.tx.add(w.buffer, r, "", keyState{})
+	}
+	if w.tombstones == nil {
+		const keyBudget = 64 << 20
+		w.tombstones = tombstone.NewIndex(w.client, r.Topic, tombstone.Options{Budget: keyBudget, Timeout: w.Timeout})
+		if err := w.tombstones.Update(w.ctx); err != nil {
 			return err
 		}
 	}
-	w.rows += int64(len(rows))
-	return w.failure()
+	holders := w.tombstones.Partitions(r.Key)
+	// The index does not know the keys that the transaction itself has written.
+	if (len(holders) == 0 || w.buffer.hasValues) && !slices.Contains(holders, r.Partition) {
+		holders = append(holders, r.Partition)
+	}
+	for _, r.Partition = range holders {
+		if err := w.tx.add(w.buffer, r, "", keyState{}); err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -59,6 +59,7 @@ func TestInsertWritesWithTheLatestSchema(t *testing.T) {
 		[3]string{"checked-value", "JSON", `{"type": "object",
 			"properties": {"id": {"type": "integer"}, "note": {"type": "string"}}}`},
 		[3]string{"checked-key", "AVRO", onlyID},
+		[3]string{"plain-value", "AVRO", onlyID},
 	)
 	server := httptest.NewServer(registry)
 	t.Cleanup(server.Close)
@@ -82,7 +83,7 @@ func TestInsertWritesWithTheLatestSchema(t *testing.T) {
 		"confluent.value.schema.validation": new("true"), "redpanda.key.schema.id.validation": new("true"),
 		"cleanup.policy": new("compact"),
 	}, "checked"))
-	for _, topic := range []string{"av", "pb", "bare"} {
+	for _, topic := range []string{"av", "pb", "bare", "plain", "framed", "wrapped"} {
 		u.createTopic(topic, 1)
 	}
 
@@ -104,15 +105,28 @@ func TestInsertWritesWithTheLatestSchema(t *testing.T) {
 
 	expect("Inserted 1", "INSERT INTO checked (_key, id, note) VALUES (7, 7, NULL)")
 	expect("a column named _key", "INSERT INTO checked (id) VALUES (7)")
-	w := u.NewWriter()
+	w := u.NewTransaction()
 	defer w.Close()
 	for range 2 {
-		u.must(w.Insert(t.Context(), u.parse("INSERT INTO checked (_key, id) VALUES (8, 8)"), o))
+		u.must(w.Run(t.Context(), u.parse("INSERT INTO checked (_key, id) VALUES (8, 8)"), o, nil))
 	}
-	u.must(nil, w.Commit(t.Context()))
+	u.must(nil, w.Commit(t.Context(), o))
 	expect("7\n8", "SELECT id FROM checked")
 
+	expect("Updated 1", "UPDATE av2 SET n = n + 1")
+	expect(`5|\x00ff|1969-03-04|01:02:03|2026-01-02T03:04:05.000006Z|12345678901234567891.25|NULL`, "SELECT * FROM av2")
+
+	// A topic without a table shows its format by its subject, or by its records.
+	expect("Inserted 1", "INSERT INTO plain SELECT 3 AS id")
+	expect("does not fit the latest schema of the subject plain-value", "INSERT INTO plain SELECT 'x' AS id")
+	u.write("framed", "k", "\x00\x00\x00\x00\x05\x06")
+	expect("ottla schema register framed-value", "INSERT INTO framed SELECT 3 AS id")
+	u.write("wrapped", "k", `{"schema":{"type":"struct","fields":[{"field":"id","type":"int32"}]},"payload":{"id":1}}`)
+	expect("envelope of Kafka Connect", "INSERT INTO wrapped SELECT 3 AS id")
+
 	o.Follow = true
+	expect(sql.OnlyPlainJSON, "INSERT INTO plain SELECT id FROM bare")
+	expect("envelope of Kafka Connect", "INSERT INTO wrapped SELECT id FROM bare")
 	expect(sql.OnlyPlainJSON, "INSERT INTO checked SELECT id FROM bare")
 	expect(sql.OnlyPlainJSON, "INSERT INTO av2 SELECT id FROM bare")
 }

@@ -23,6 +23,7 @@ type definitions struct {
 	topics   []string
 	tables   []sql.Table
 	inserted []string // see call.inserted
+	dropped  catalog.DroppedTables
 	catalog  *fetch.Topic
 	watch    index.Watch
 	// incomplete definitions are not kept, so that each statement warns of the loss.
@@ -54,6 +55,7 @@ func (c *call) keptTables(ctx context.Context, topics []string) ([]sql.Table, er
 	}
 	d.topics = topics
 	c.inserted = d.inserted
+	c.dropped = d.dropped
 	if !d.incomplete {
 		c.known.Store(&d)
 	}
@@ -84,6 +86,7 @@ func (c *call) readDefinitions(ctx context.Context, d *definitions) error {
 	}
 	d.tables = found.Tables()
 	d.inserted = found.InsertTargets()
+	d.dropped = found.Dropped()
 	d.incomplete = found.Gap != nil
 	d.watch = index.Watch{Topic: catalog.Topic, ID: d.catalog.Metadata().ID, End: found.Next}
 	return nil
@@ -92,6 +95,9 @@ func (c *call) readDefinitions(ctx context.Context, d *definitions) error {
 // plan prepares a query. It first tries the definitions that the session already has, which succeeds if the query
 // makes only lookups and those confirm the definitions. Such a query takes one request to each leader.
 func (c *call) plan(ctx context.Context, statement syntax.Statement) (*sql.Query, error) {
+	if c.tx != nil && c.tx.Pending() {
+		return sql.Prepare(ctx, statement, c.withPendingRows(statement))
+	}
 	if !c.usesIndexes() {
 		return sql.Prepare(ctx, statement, c.options)
 	}

@@ -102,7 +102,7 @@ func TestLookupsFollowDefinitions(t *testing.T) {
 
 	// The topic is the same, but another user gives the table another key.
 	other.expect("Dropped table t.", `DROP TABLE t`)
-	other.expect("Created table t.", `CREATE TABLE t (n int PRIMARY KEY, id int)`)
+	other.expect("Created table t.", `CREATE TABLE t (n int PRIMARY KEY, id int) WITH (topic = 't')`)
 	u.expect("10|1", `SELECT * FROM t WHERE id = 1`)
 	u.expectLookup("1|2", `SELECT * FROM t WHERE n = 1`)
 
@@ -149,7 +149,7 @@ func TestAPreparedLookupUsesEachValueAndTheCurrentTable(t *testing.T) {
 	}
 	simple("10", value.Int(1), value.Int(0))
 	other.expect("Dropped table t.", `DROP TABLE t`)
-	other.expect("Created table t.", `CREATE TABLE t (id int PRIMARY KEY, n numeric(3,1))`)
+	other.expect("Created table t.", `CREATE TABLE t (id int PRIMARY KEY, n numeric(3,1)) WITH (topic = 't')`)
 	simple("10.0", value.Int(1), value.Int(0))
 }
 
@@ -234,7 +234,8 @@ func TestConcurrentLookupsSeeEarlierWrites(t *testing.T) {
 	}
 	writers.Wait()
 	for n := range 5 {
-		u.expect("Inserted 1 row into t.", `INSERT INTO t VALUES (9, $1)`, value.Int(int64(n)))
+		u.expect("Inserted 1 row into t.", `INSERT INTO t VALUES (9, $1) ON CONFLICT (id) DO UPDATE SET n = $1`,
+			value.Int(int64(n)))
 		u.expectLookup(fmt.Sprint(n), `SELECT n FROM t WHERE id = 9`)
 	}
 }

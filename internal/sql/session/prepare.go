@@ -78,6 +78,9 @@ func (s *Session) Prepare(ctx context.Context, statement syntax.Statement, o sql
 func (p *Prepared) Run(ctx context.Context, params []value.Value, o sql.Options, open Opener) (Result, error) {
 	o.Params = params
 	o.ParamTypes = p.Params
+	if ChangesRows(p.statement, o) {
+		return p.session.Run(ctx, p.statement, o, open)
+	}
 	c, err := p.session.begin(o)
 	if err != nil {
 		return Result{}, err

@@ -93,8 +93,9 @@ func TestInsertedValuesReadBackEqual(t *testing.T) {
 
 	u.createTopic("t", 3)
 	u.expect("Created table t.", `CREATE TABLE t (a int, b varchar(2), doc jsonb, PRIMARY KEY (a, b))`)
-	u.expect("Inserted 3 rows into t.",
-		`INSERT INTO t VALUES (1, 'x', '1'), (2, 'x', '"s"'), (1, 'x', '{"n": [1]}')`)
+	u.expect("Inserted 2 rows into t.", `INSERT INTO t VALUES (1, 'x', '1'), (2, 'x', '"s"')`)
+	u.expect("Inserted 1 row into t.",
+		`INSERT INTO t VALUES (1, 'x', '{"n": [1]}') ON CONFLICT (a, b) DO UPDATE SET doc = excluded.doc`)
 	u.expect("1|x|1|NULL\n2|x|NULL|s", `SELECT a, b, doc->'n'->>0, CASE a WHEN 2 THEN doc END FROM t`)
 	u.expect(`{"a":2,"b":"x"}`, `SELECT _key FROM t WHERE a = 2`)
 	u.expect("error 23502", `INSERT INTO t VALUES (3, 'x'), (NULL, 'x')`)

@@ -4,6 +4,13 @@
 // Execute runs a statement, and passes its rows to an Output. Queries lists the persistent queries.
 // A persistent query is only planned and stored here; package runner runs it. A Session holds no
 // connection between calls unless it has KeepClient, and is safe for concurrent use.
+//
+// INSERT, UPDATE and DELETE run in a Transaction. Their files, in the order in which a row passes through them:
+//
+//	statement    transaction.go, checks.go, insert.go, insert_schema.go
+//	keys         changes.go, versions.go
+//	waiting      buffer.go, pending.go
+//	commit       commit.go, lock.go
 package session
 
 import (
@@ -43,6 +50,9 @@ type Session struct {
 	Timeout time.Duration
 	// Owner is stored with what the session creates, for information. It is also the default of current_user.
 	Owner string
+	// Redeclares means that the caller drops a table only to declare it again. The topic of an application then gives
+	// its rows to the next table of that name.
+	Redeclares bool
 	// KeepClient makes all calls share one client, until Close.
 	KeepClient bool
 	// Indexes answers conditions on the keys of views and tables. It may be nil, and needs KeepClient.
@@ -62,6 +72,7 @@ type Session struct {
 	marks     recent[stale.Mark]
 	halted    recent[connectstatus.Lapse]
 	origins   changetopic.Memo
+	commits   sync.Map // by topic, a channel with room for the one transaction that may commit; see awaitTurn
 }
 
 // New returns a session whose clients have the given options.
@@ -90,7 +101,13 @@ type call struct {
 	// tablesAreHidden means that the user may not read them. It is valid once accessIsKnown.
 	tablesAreHidden, accessIsKnown bool
 	catalogLoss                    string // why the catalog may lack entries, or ""
-	lossWarning                    sync.Once
+	// dropped has the tables that planning has found to be dropped.
+	dropped catalog.DroppedTables
+	// tx is the transaction of the statement, or nil. It is set for each statement that changes rows.
+	tx *Transaction
+	// hasWritten means that the call has changed the catalog, unlike DROP TABLE IF EXISTS without a table.
+	hasWritten  bool
+	lossWarning sync.Once
 }
 
 const defaultMemory = 64 << 20
@@ -189,12 +206,17 @@ func (s *Session) Execute(
 
 // Result is what a statement without rows has done.
 type Result struct {
-	Done     string // a sentence for the user
-	Inserted int64  // the number of rows that an INSERT has written
+	Done string // a sentence for the user
+	Rows int64  // the number of rows that it has inserted, updated or deleted
 }
 
-// Run is Execute with the number of inserted rows.
+// Run is Execute with the number of changed rows.
 func (s *Session) Run(ctx context.Context, statement syntax.Statement, o sql.Options, open Opener) (Result, error) {
+	if ChangesRows(statement, o) {
+		t := s.NewTransaction()
+		defer t.Close()
+		return t.RunAndCommit(ctx, statement, o)
+	}
 	c, err := s.begin(o)
 	if err != nil {
 		return Result{}, err
@@ -244,6 +266,9 @@ func (c *call) runQuery(ctx context.Context, statement syntax.Statement, open Op
 		return result, c.explainUnknownName(ctx, err)
 	}
 	defer q.Close()
+	if err := cmp.Or(c.checkDropped(ctx, q), c.tx.checkViews(q)); err != nil {
+		return result, err
+	}
 	in := c.inputsOf(q)
 	if q.Persistent { // it will get the records that repair an input, so a warning is enough
 		in = inputs{tables: in.tables}
@@ -263,8 +288,8 @@ func (c *call) runQuery(ctx context.Context, statement syntax.Statement, open Op
 	case q.Persistent:
 		result.Done, err = c.createQuery(ctx, statement, q)
 		return result, err
-	case statement.Kind == syntax.Insert:
-		return c.insert(ctx, statement, q)
+	case statement.Kind.ChangesRows():
+		return c.change(ctx, statement, q)
 	}
 	out, err := open(q.Columns, q.Retracts)
 	if err != nil {
@@ -326,6 +351,7 @@ func (c *call) visibleTables(ctx context.Context, topics []string) ([]sql.Table,
 		return nil, err
 	}
 	c.inserted = found.InsertTargets()
+	c.dropped = found.Dropped()
 	return found.Tables(), nil
 }
 

@@ -139,7 +139,8 @@ func (p *parser) rejectOtherStatements() {
 		words = strings.TrimSpace(words + " " + p.ahead(1).text)
 	}
 
-	hint := "the statements are SELECT, INSERT INTO, CREATE and DROP of a TABLE, VIEW or MATERIALIZED VIEW, " +
+	hint := "the statements are SELECT, INSERT INTO, UPDATE, DELETE FROM, " +
+		"CREATE and DROP of a TABLE, VIEW or MATERIALIZED VIEW, " +
 		"TRUNCATE, REFRESH, ALTER VIEW, DROP QUERY, SHOW QUERIES, SHOW TABLES and DESCRIBE"
 	switch {
 	case t.key == "show":

@@ -11,16 +11,29 @@ const MaxScript = 256 << 20
 
 // Script returns the statements of a text in which MaxLength applies to each, and not to the whole. It holds one
 // statement at a time, and ends after an error.
-func Script(source string) iter.Seq2[Statement, error] {
-	return func(yield func(Statement, error) bool) {
+func Script(source string) iter.Seq2[Statement, error] { return script(source, (*parser).statement) }
+
+// ScriptWithTransactions is Script for a text that may also have BEGIN, COMMIT, ROLLBACK and savepoints.
+func ScriptWithTransactions(source string) iter.Seq2[Command, error] {
+	return script(source, func(p *parser) Command {
+		if c, found := p.transactionCommand(); found {
+			return c
+		}
+		return Command{Kind: StatementCommand, Statement: p.statement()}
+	})
+}
+
+func script[T any](source string, read func(*parser) T) iter.Seq2[T, error] {
+	return func(yield func(T, error) bool) {
+		var none T
 		if !utf8.ValidString(source) {
-			yield(Statement{}, errors.New("the query is not valid UTF-8"))
+			yield(none, errors.New("the query is not valid UTF-8"))
 			return
 		}
 		for at := 0; at < len(source); {
 			tokens, err := lexStatement(source, at)
 			if err != nil {
-				yield(Statement{}, err)
+				yield(none, err)
 				return
 			}
 			if len(tokens) == 1 { // only space is left
@@ -31,7 +44,7 @@ func Script(source string) iter.Seq2[Statement, error] {
 			if p.is(";") {
 				continue
 			}
-			s := p.statement()
+			s := read(p)
 			if !p.atCommandEnd() {
 				p.unexpected("the end of the query")
 			}

@@ -13,7 +13,9 @@ const (
 	SelectStatement StatementKind = iota // Query
 	CreateView                           // Name, Columns, Key, Options and Query
 	CreateTable                          // Name, Columns, Types, Key and Options
-	Insert                               // into the topic Name, with Columns and Query
+	Insert                               // into the topic Name, with Alias, Columns, Query and Conflict
+	Update                               // Name, Alias, Columns, and a Query of their new values
+	Delete                               // Name, Alias, and a Query without items
 	ShowQueries
 	DropView // Name
 	DropTable
@@ -42,7 +44,7 @@ type Statement struct {
 	Params  int // the highest number of a parameter
 
 	Qualifiers   []Name // of the Name of a DESCRIBE; see Table
-	Name         Name
+	Name, Alias  Name
 	Columns, Key []Name
 	Types        []Type // of the columns
 	Options      []Option
@@ -51,6 +53,7 @@ type Statement struct {
 	NewName      Name
 	Cascade      bool
 	Replace      bool // OR REPLACE
+	Conflict     *Conflict
 
 	optionsAt int // where the WITH of a view is, or would be
 }
@@ -78,13 +81,7 @@ func (p *parser) statement() Statement {
 		p.expect("as")
 		s.Query = p.query()
 		p.withData()
-	case p.accept("insert", "into"):
-		s.Kind = Insert
-		s.Name = p.topic()
-		if !p.atSubquery() { // a parenthesis starts either the columns or the query
-			s.Columns = p.columnNames()
-		}
-		s.Query = p.query()
+	case p.change(&s):
 	case s.Explain && slices.Contains([]string{"show", "describe", "drop"}, p.peek().key),
 		s.Explain && slices.Contains([]string{"create", "alter", "truncate", "refresh"}, p.peek().key):
 		p.unsupported("EXPLAIN of this statement")

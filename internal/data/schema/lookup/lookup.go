@@ -153,7 +153,7 @@ func (get Registry) Writer(ctx context.Context, subject, version string) (*Write
 		return nil, err
 	}
 	if err := checkRules(slices.Concat(root.RuleSet.DomainRules, root.RuleSet.EncodingRules), "WRITE"); err != nil {
-		return nil, fmt.Errorf("subject %s: %w", subject, err)
+		return nil, decode.NotWritable(fmt.Errorf("subject %s: %w", subject, err))
 	}
 	s, err := get.compile(ctx, subject, root)
 	if err != nil {
