@@ -13,6 +13,8 @@
 // The result is a [Payload]: typed JSON, as package value defines it, and a [Schema] that is the same for all
 // formats. The logical types of Avro, Protobuf, Kafka Connect and Debezium are one table in logical.go.
 //
+// A reader that needs only some fields uses a [Selection], for which the codecs of Avro and Protobuf skip the others.
+//
 // The libraries for Avro, Protobuf and JSON Schema are large, so this package does not import them. It gets a
 // [Codec] for each schema ID from a [Registry], which package lookup implements.
 //

@@ -1,6 +1,7 @@
 package decode
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 
@@ -32,29 +33,25 @@ func (e *envelopeReader) read(text string) (Payload, error) {
 	if !mayBeEnvelope(text) {
 		return Payload{Format: Plain, Text: text}, nil
 	}
-	schema, payload := e.cutLastPrefix(text)
-	if schema == nil {
-		schema, payload = e.split(text)
+	// If the text only starts and ends like an envelope, as with a third member, its payload is not one JSON value.
+	if payload, found := e.cutLastPrefix(text); found {
+		if p, err := e.last.unwrap(payload); !errors.Is(err, errInvalidJSON) {
+			return p, err
+		}
 	}
-	if schema == nil {
-		return Payload{Format: Plain, Text: text}, nil
+	if schema, payload := e.split(text); schema != nil {
+		return schema.unwrap(payload)
 	}
+	return Payload{Format: Plain, Text: text}, nil
+}
 
-	p := Payload{
-		Format:  Envelope,
-		Schema:  schema.schema,
-		Text:    payload,
-		Wrapped: Wrapped{Schema: schema.text, Payload: payload},
-	}
-	if p.Schema == nil {
-		return p, nil
-	}
-	typed, err := p.Schema.appendJSON(make([]byte, 0, len(payload)+len(payload)/4), payload)
+// unwrap validates and converts a payload.
+func (e *envelopeSchema) unwrap(payload string) (Payload, error) {
+	text, err := e.schema.convertJSON(payload)
 	if err != nil {
 		return Payload{}, fmt.Errorf("the payload does not match the schema in its envelope: %w", err)
 	}
-	p.Text = view(typed)
-	return p, nil
+	return Payload{Format: Envelope, Schema: e.schema, Text: text, Wrapped: Wrapped{e.text, payload}}, nil
 }
 
 // mayBeEnvelope rules out most plain JSON by its first member, so that such a record is parsed only once.
@@ -72,17 +69,11 @@ func mayBeEnvelope(text string) bool {
 	return strings.HasPrefix(rest, `"payload"`) && strings.Contains(rest, `"schema"`)
 }
 
-// cutLastPrefix returns a nil schema unless text is an envelope that starts as the last one did.
-func (e *envelopeReader) cutLastPrefix(text string) (*envelopeSchema, string) {
+// cutLastPrefix returns what stands in place of the payload, if text starts as the last envelope did.
+func (e *envelopeReader) cutLastPrefix(text string) (payload string, found bool) {
 	rest, found := strings.CutPrefix(text, e.lastPrefix)
-	if !found || e.last == nil {
-		return nil, ""
-	}
 	payload, closed := strings.CutSuffix(trimSpace(rest), "}")
-	if !closed || !isJSON(payload) {
-		return nil, ""
-	}
-	return e.last, trimSpace(payload)
+	return trimSpace(payload), found && closed && e.last != nil
 }
 
 // isJSON reports whether text is one JSON value.

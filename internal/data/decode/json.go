@@ -6,43 +6,17 @@ import (
 	"math"
 	"strconv"
 	"strings"
+	"unsafe"
 
 	"ottla.dev/ottla/internal/data/change"
 	"ottla.dev/ottla/internal/data/value"
 )
 
-// DecodeJSON converts JSON that Connect's JsonConverter or a JSON Schema serializer wrote to typed JSON.
+// DecodeJSON converts JSON that Connect's JsonConverter or a JSON Schema serializer wrote to typed JSON. The result
+// may be a part of data.
 func (s *Schema) DecodeJSON(data []byte) ([]byte, error) {
-	text := trimSpace(view(data))
-	if !isJSON(text) {
-		return nil, errors.New("invalid JSON")
-	}
-	return s.appendJSON(make([]byte, 0, len(text)), text)
-}
-
-// appendJSON converts one valid JSON value. A value of another type than the schema's stays as it is, unless a
-// logical type or base64 would have to interpret it. The receiver is nil for a member that the schema lacks.
-func (s *Schema) appendJSON(dst []byte, raw string) ([]byte, error) {
-	switch first := raw[0]; {
-	case s == nil, raw == "null":
-	case len(s.Branches) > 0:
-		return s.branchFor(first).appendJSON(dst, raw)
-	case first == '{' && s.stored == value.Object:
-		return s.appendObject(dst, raw)
-	case first == '[' && s.stored == value.Array:
-		return s.appendArray(dst, raw)
-	case first == '[' && s.Name == mapEntryName && len(s.Fields) == 2:
-		return s.appendPair(dst, raw)
-	case s.convert != nil, s.stored == value.Bytea:
-		v, err := s.fromJSON(raw)
-		if err != nil {
-			return nil, err
-		}
-		return value.AppendTyped(dst, v), nil
-	case s.stored == value.Double && isNumberStart(first):
-		return s.appendFloat(dst, raw), nil
-	}
-	return append(dst, raw...), nil
+	text, err := s.convertJSON(view(data))
+	return unsafe.Slice(unsafe.StringData(text), len(text)), err //nolint:gosec // the text is data, or a new buffer
 }
 
 func isNumberStart(c byte) bool { return c == '-' || '0' <= c && c <= '9' }
@@ -122,46 +96,7 @@ func (s *Schema) canStartWith(first byte) bool {
 	}
 }
 
-func (s *Schema) appendObject(dst []byte, raw string) (_ []byte, err error) {
-	start := len(dst)
-	dst = append(dst, '{')
-	it := parseTyped(raw).Items()
-	for i := 0; it.Next(); i++ {
-		name := it.Name()
-		dst = AppendMemberName(dst, i, name)
-		if dst, err = s.memberSchema(i, name).appendJSON(dst, it.Raw()); err != nil {
-			return nil, InField(name, err)
-		}
-	}
-	return s.FinishObject(append(dst, '}'), start)
-}
-
-// memberSchema tries the position first, because converters write the fields in the order of the schema.
-func (s *Schema) memberSchema(position int, name string) *Schema {
-	if position < len(s.Fields) && s.Fields[position].Name == name {
-		return s.Fields[position].Schema
-	}
-	if field := s.Field(name); field != nil {
-		return field
-	}
-	return s.Elem
-}
-
-func (s *Schema) appendArray(dst []byte, raw string) (_ []byte, err error) {
-	dst = append(dst, '[')
-	it := parseTyped(raw).Items()
-	for i := 0; it.Next(); i++ {
-		if err := CheckLimits(dst, 0); err != nil { // a decimal with a large scale is far longer than its JSON
-			return nil, err
-		}
-		if dst, err = s.Elem.appendJSON(AppendSeparator(dst, i), it.Raw()); err != nil {
-			return nil, err
-		}
-	}
-	return append(dst, ']'), nil
-}
-
-func (s *Schema) appendPair(dst []byte, raw string) (_ []byte, err error) {
+func (s *Schema) appendPair(dst []byte, raw string) ([]byte, error) {
 	pair := parseTyped(raw)
 	if pair.Len() != int64(len(s.Fields)) {
 		return nil, errors.New("an entry of a map is not a pair of a key and a value")
@@ -170,9 +105,11 @@ func (s *Schema) appendPair(dst []byte, raw string) (_ []byte, err error) {
 	it := pair.Items()
 	for i := 0; it.Next(); i++ {
 		field := s.Fields[i]
-		if dst, err = field.Schema.appendJSON(AppendMemberName(dst, i, field.Name), it.Raw()); err != nil {
+		text, err := field.Schema.convertJSON(it.Raw())
+		if err != nil {
 			return nil, InField(field.Name, err)
 		}
+		dst = append(AppendMemberName(dst, i, field.Name), text...)
 	}
 	return append(dst, '}'), nil
 }

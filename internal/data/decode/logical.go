@@ -39,6 +39,15 @@ type logicalType struct {
 	convert conversion
 }
 
+// acceptsAll reports whether the conversion succeeds for every value of the stored kind. Those of dates, timestamps,
+// UUIDs and documents return text for what their type cannot hold.
+func (l logicalType) acceptsAll() bool {
+	if l.stored == value.Bigint {
+		return l.result.Kind == value.Date || l.result.Kind == value.Timestamp
+	}
+	return l.stored == value.Text && (l.result.Kind == value.UUID || l.result == value.TypeJSONB())
+}
+
 // logicalTypeNamed is the table of logical types. Names that are missing, such as Debezium's Year, Enum and Xml,
 // need no conversion.
 func logicalTypeNamed(name string) logicalType {
@@ -139,6 +148,7 @@ func (s *Schema) applyLogicalType(name string) {
 	s.Type = logical.result
 	s.Kind = logical.result.Kind
 	s.convert = logical.convert
+	s.mayReject = !logical.acceptsAll()
 	if s.Kind != value.Numeric {
 		return
 	}

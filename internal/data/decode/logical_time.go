@@ -39,21 +39,29 @@ func infinity(negative bool) value.Value {
 	return value.String("infinity")
 }
 
-func inRange(t time.Time) bool { return 1 <= t.Year() && t.Year() <= 9999 }
+// InRange reports whether a time, in seconds since the Unix epoch, is in the years 1 to 9999. SQL and Protobuf's JSON
+// have this range.
+func InRange(seconds int64) bool {
+	const (
+		year1     = -62_135_596_800
+		year10000 = 253_402_300_800
+	)
+	return year1 <= seconds && seconds < year10000
+}
 
 func dateFromDays(_ *Schema, v value.Value) (value.Value, error) {
 	if v.N >= infiniteDays || v.N <= -infiniteDays {
 		return infinity(v.N < 0), nil
 	}
-	if t := time.Unix(v.N*secondsPerDay, 0).UTC(); !inRange(t) {
-		return value.String(t.Format(time.DateOnly)), nil
+	if seconds := v.N * secondsPerDay; !InRange(seconds) {
+		return value.String(time.Unix(seconds, 0).UTC().Format(time.DateOnly)), nil
 	}
 	return value.DateFromDays(v.N), nil
 }
 
 func timestamp(t time.Time) value.Value {
-	if t = t.UTC(); !inRange(t) {
-		return value.String(t.Format(time.RFC3339Nano))
+	if !InRange(t.Unix()) {
+		return value.String(t.UTC().Format(time.RFC3339Nano))
 	}
 	return value.TimeMicros(t.UnixMicro())
 }

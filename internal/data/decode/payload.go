@@ -78,6 +78,9 @@ func (p *Payload) Fields() value.Items { return value.Fields(p.Text, p.Typed()) 
 
 // AppendJSON appends a typed payload as standard JSON, in the form in which SQL prints its values.
 func (p *Payload) AppendJSON(dst []byte) []byte {
+	if strings.HasPrefix(p.Text, "{") && p.Format != Binary {
+		return value.AppendJSON(dst, parseTyped(p.Text))
+	}
 	it := value.Value{Kind: value.Array, S: "[" + p.Text + "]"}.Items() // an item keeps all digits of a number
 	if !it.Next() {
 		return value.AppendJSON(dst, value.Bytes(p.Text))
@@ -93,7 +96,8 @@ func parseTyped(text string) value.Value {
 	case '[':
 		return value.Value{Kind: value.Array, S: text}
 	}
-	return value.Value{Kind: value.Array, S: "[" + text + "]"}.Element(0) // only items can be typed
+	v, _ := value.ParseTyped(text)
+	return v
 }
 
 const byteOrderMark = "\ufeff"

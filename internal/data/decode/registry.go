@@ -38,6 +38,8 @@ type Codec struct {
 	// Decode returns typed JSON. The schema can differ between calls, because a Protobuf file has several
 	// messages.
 	Decode func(data []byte) ([]byte, *Schema, error)
+	// NewSelector returns a function that reads only what a selection needs. It is nil if the format has none.
+	NewSelector func(*Selection) Selector
 	// Native returns the JSON form of the format itself, which `ottla produce` converts back to the same data.
 	Native func(data []byte) ([]byte, error)
 	// Standard returns the JSON that the format's specification defines. Unlike Native, it names the branch of every

@@ -2,7 +2,9 @@ package decode
 
 import (
 	"math/big"
+	"slices"
 	"strconv"
+	"sync"
 
 	"ottla.dev/ottla/internal/data/change"
 	"ottla.dev/ottla/internal/data/value"
@@ -30,6 +32,9 @@ type Schema struct {
 	stored  value.Kind // the kind before the logical type is applied
 	convert conversion // nil without a logical type
 	scale   int        // of a decimal
+
+	mayReject bool
+	indexes   *fieldIndexes
 }
 
 // Field is a field of a struct.
@@ -61,6 +66,7 @@ func NewSchema(stored value.Type, name string, parameters map[string]string) *Sc
 // NewObject returns the schema of a struct or a map.
 func NewObject(name string, parameters map[string]string) *Schema {
 	s := &Schema{Type: value.TypeJSON(), Kind: value.Object, Name: name, Parameters: parameters, stored: value.Object}
+	s.indexes = new(fieldIndexes)
 	s.applyLogicalType(name)
 	return s
 }
@@ -90,13 +96,42 @@ func (s *Schema) Field(name string) *Schema {
 	if s == nil {
 		return nil
 	}
-	for _, f := range s.Fields {
-		if f.Name == name {
-			return f.Schema
-		}
+	if i := s.FieldIndex(name); i >= 0 {
+		return s.Fields[i].Schema
 	}
 	return nil
 }
+
+// fieldIndexes has the index of each field of a wide struct. It is filled at its first use, when the schema is complete.
+type fieldIndexes struct {
+	once   sync.Once
+	byName map[string]int
+}
+
+// FieldIndex returns the index of the first field with a name, or -1.
+func (s *Schema) FieldIndex(name string) int {
+	const fewFields = 16
+	if len(s.Fields) <= fewFields || s.indexes == nil {
+		return slices.IndexFunc(s.Fields, func(f Field) bool { return f.Name == name })
+	}
+	s.indexes.once.Do(func() {
+		s.indexes.byName = make(map[string]int, len(s.Fields))
+		for i, f := range slices.Backward(s.Fields) {
+			s.indexes.byName[f.Name] = i
+		}
+	})
+	if i, found := s.indexes.byName[name]; found {
+		return i
+	}
+	return -1
+}
+
+// IsStruct reports whether the values are objects with the members in Fields, as opposed to maps and logical types.
+func (s *Schema) IsStruct() bool { return s.Fields != nil && s.Elem == nil && s.convert == nil }
+
+// MayReject reports whether Convert fails for some values of the stored kind. A Selector converts such a value even if
+// it is not selected, so that whether a record is valid does not depend on the query. The receiver may be nil.
+func (s *Schema) MayReject() bool { return s != nil && s.mayReject }
 
 // SQLType returns the name of the SQL type, such as "numeric(10,2)".
 func (s *Schema) SQLType() string { return s.Type.String() }
@@ -121,6 +156,13 @@ func (s *Schema) Convert(v value.Value) (value.Value, error) {
 
 // Append appends a value as it is stored, as the typed JSON of its logical type.
 func (s *Schema) Append(dst []byte, stored value.Value) ([]byte, error) {
+	switch {
+	case s.convert != nil:
+	case stored.Kind == value.Bigint:
+		return strconv.AppendInt(dst, stored.N, 10), nil
+	case stored.Kind == value.Text:
+		return value.AppendQuoted(dst, stored.S), nil
+	}
 	v, err := s.Convert(stored)
 	if err != nil {
 		return nil, err

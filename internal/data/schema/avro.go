@@ -7,16 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/twmb/avro"
 
-	"ottla.dev/ottla/internal/data/exact"
-	"ottla.dev/ottla/internal/data/twos"
-	"ottla.dev/ottla/internal/text/rawjson"
 	"ottla.dev/ottla/internal/text/textfile"
 )
 
@@ -26,22 +22,11 @@ import (
 // another branch of the union.
 type avroSchema struct {
 	writer *avro.Schema
-	reader *avro.Schema // decodes logical types (times, decimals, …) as their underlying numbers and bytes
 	root   *avro.SchemaNode
 	named  map[string]*avro.SchemaNode // by full name
-	typed  bool                        // writes typed JSON; see typed.go
-
-	standard bool // writes the JSON of Avro's specification
+	node   *avroNode                   // of root
 
 	onQuotedDecimal func(n *avro.SchemaNode, text string) // is told by coerce; may be nil
-}
-
-// logical lists the logical types that the Avro library would otherwise convert to Go types when
-// decoding.
-var logical = []string{
-	"decimal", "big-decimal", "date", "duration", "uuid", "time-millis", "time-micros", "timestamp-millis",
-	"timestamp-micros", "timestamp-nanos",
-	"local-timestamp-millis", "local-timestamp-micros", "local-timestamp-nanos",
 }
 
 // Avro parses the Avro schema in the file at path. See the package comment for the results.
@@ -59,21 +44,15 @@ func Avro(path string, read ReadFile) (
 	return s.toJSON, s.fromJSON, s.columns(), nil
 }
 
-func parseAvro(text []byte) (_ *avroSchema, err error) {
-	var bare []avro.SchemaOpt
-	for _, name := range logical {
-		bare = append(bare, avro.CustomType{LogicalType: name})
-	}
-	s := avroSchema{named: make(map[string]*avro.SchemaNode)}
-	if s.writer, err = avro.Parse(string(text)); err == nil {
-		s.reader, err = avro.Parse(string(text), bare...)
-	}
+func parseAvro(text []byte) (*avroSchema, error) {
+	writer, err := avro.Parse(string(text))
 	if err != nil {
 		return nil, cmp.Or(textfile.CheckJSON(text), err)
 	}
-	s.root = s.writer.Root()
+	s := &avroSchema{writer: writer, root: writer.Root(), named: make(map[string]*avro.SchemaNode)}
 	s.index(s.root, "")
-	return &s, nil
+	s.node = s.compile()
+	return s, nil
 }
 
 // withoutComments removes the comments that Avro's Java parser allows in a schema, such as a
@@ -175,142 +154,24 @@ func (s *avroSchema) branch(union *avro.SchemaNode, name string) *avro.SchemaNod
 func isDecimal(n *avro.SchemaNode) bool { return n.LogicalType == "decimal" && n.OkLogicalType() }
 
 func (s *avroSchema) toJSON(b []byte) ([]byte, error) {
-	out, err := s.decodeAll(b)
+	out, err := s.node.toJSON(b, nativeStyle)
 	if len(b) > headerSize && b[0] == 0 && (err != nil || b[1] == 0) { // assumes that schema IDs are below 2^24
-		if framed, ferr := s.decodeAll(b[headerSize:]); ferr == nil {
+		if framed, ferr := s.node.toJSON(b[headerSize:], nativeStyle); ferr == nil {
 			return framed, nil
 		}
 	}
 	return out, err
 }
 
-func (s *avroSchema) decodeAll(b []byte) ([]byte, error) {
-	v, err := s.read(b)
-	if err != nil {
-		return nil, err
-	}
-	return s.appendValue(nil, s.root, v)
-}
-
-// read decodes all of b to the library's generic values.
-func (s *avroSchema) read(b []byte) (any, error) {
-	var v any
-	rest, err := s.reader.Decode(b, &v, avro.TaggedUnions())
-	if err == nil && len(rest) > 0 {
-		err = fmt.Errorf("%d trailing bytes after the Avro value: it was written with a different schema", len(rest))
-	}
-	return v, err
-}
-
-// appendValue appends v to out as JSON. Record fields are written in schema order.
-func (s *avroSchema) appendValue(out []byte, n *avro.SchemaNode, v any) (_ []byte, err error) {
-	n = s.resolve(n)
-	if s.typed {
-		if out, ok, err := appendTypedAvro(out, n, v); ok {
-			return out, err
-		}
-	}
-	switch v := v.(type) {
-	case map[string]any:
-		if n.Type == "union" {
-			for name, x := range v { // the map has exactly one entry
-				of := s.branch(n, name)
-				if of == nil {
-					return nil, fmt.Errorf("the Avro union has no branch of type %s", name)
-				}
-				if s.typed || !s.standard && !s.ambiguous(n, of) {
-					return s.appendValue(out, of, x)
-				}
-				out, err = s.appendMember(append(out, '{'), name, of, x)
-			}
-			return append(out, '}'), err
-		}
-		out = append(out, '{')
-		comma := ""
-		for i := range n.Fields {
-			f := &n.Fields[i]
-			if out, err = s.appendMember(append(out, comma...), f.Name, &f.Type, v[f.Name]); err != nil {
-				return nil, err
-			}
-			comma = ","
-		}
-		if n.Type == "map" {
-			for _, key := range slices.Sorted(maps.Keys(v)) {
-				if out, err = s.appendMember(append(out, comma...), key, n.Values, v[key]); err != nil {
-					return nil, err
-				}
-				comma = ","
-			}
-		}
-		return append(out, '}'), nil
-	case []any:
-		out = append(out, '[')
-		for i, x := range v {
-			if i > 0 {
-				out = append(out, ',')
-			}
-			if out, err = s.appendValue(out, n.Items, x); err != nil {
-				return nil, err
-			}
-		}
-		return append(out, ']'), nil
-	case []byte:
-		if isDecimal(n) && !s.standard {
-			return appendJSON(out, decimal(v, n.Scale))
-		}
-		text := make([]rune, len(v)) // one character per byte
-		for i, b := range v {
-			text[i] = rune(b)
-		}
-		return appendJSON(out, string(text))
-	case float32:
-		return rawjson.AppendFloat(out, v), nil
-	case float64:
-		return rawjson.AppendFloat(out, v), nil
-	}
-	return appendJSON(out, v)
-}
-
-func (s *avroSchema) appendMember(out []byte, name string, of *avro.SchemaNode, v any) ([]byte, error) {
-	out, err := appendJSON(out, name)
-	if err != nil {
-		return nil, err
-	}
-	return s.appendValue(append(out, ':'), of, v)
-}
-
-// ambiguous reports whether another branch of an Avro union has the same JSON type as the given
-// branch.
-func (s *avroSchema) ambiguous(union, of *avro.SchemaNode) bool {
-	for i := range union.Branches {
-		if b := s.resolve(&union.Branches[i]); b != of && jsonType(b) == jsonType(of) {
-			return true
-		}
-	}
-	return false
-}
-
-func jsonType(n *avro.SchemaNode) string {
-	switch n.Type {
-	case "int", "long", "float", "double":
-		return "number"
-	case "string", "bytes", "fixed", "enum":
-		return "text"
-	case "record", "error", "map":
-		return "object"
-	}
-	return n.Type
-}
-
-func appendJSON(out []byte, v any) ([]byte, error) {
-	text, err := rawjson.Marshal(v)
-	return append(out, text...), err
-}
-
-// decimal formats an Avro decimal. b is the unscaled value in big-endian two's complement.
-func decimal(b []byte, scale int) string { return exact.New(twos.Decode(b), scale).String() }
-
 func (s *avroSchema) fromJSON(b []byte) ([]byte, error) {
+	if data := s.node.fromJSON(b, true); data != nil {
+		return data, nil
+	}
+	return s.coerceAndEncode(b)
+}
+
+// coerceAndEncode is fromJSON for a text at which avroWriter has given up.
+func (s *avroSchema) coerceAndEncode(b []byte) ([]byte, error) {
 	given, parseErr := parse(b)
 	if _, quoted := given.(string); parseErr != nil || !quoted && (s.root.Type == "string" || s.root.Type == "bytes") {
 		given = string(b) // a plain string key or value is given without quotes
@@ -331,6 +192,13 @@ func (s *avroSchema) fromJSON(b []byte) ([]byte, error) {
 
 // fromStandardJSON does not coerce values, because the decimal "12" is two bytes in Avro's specification.
 func (s *avroSchema) fromStandardJSON(b []byte) ([]byte, error) {
+	if data := s.node.fromJSON(b, false); data != nil {
+		return data, nil
+	}
+	return s.encodeByLibrary(b)
+}
+
+func (s *avroSchema) encodeByLibrary(b []byte) ([]byte, error) {
 	var v any
 	if err := s.writer.DecodeJSON(b, &v, avro.RejectUnknownKeys(), avro.TaggedUnions()); err != nil {
 		return nil, err

@@ -34,7 +34,7 @@ func (s *avroSchema) quotedDecimals(schema []byte) func([]byte) string {
 			const maxQuoted = 40
 			if len(text) >= minQuotedDecimal && len(text) <= maxQuoted {
 				doubt = fmt.Sprintf("the decimal %q means %s, because a string has a decimal's bytes in Avro's JSON; "+
-					"for the number %[1]s, omit the quotes", text, decimal([]byte(text), n.Scale))
+					"for the number %[1]s, omit the quotes", text, appendDecimal(nil, text, n.Scale))
 			}
 		}
 		tree, _ := parse(data) // FromStandard reports invalid JSON

@@ -10,11 +10,13 @@ import (
 
 func TestAvroDecimalsConform(t *testing.T) {
 	datatest.DecodesIntegers(t, func(b []byte) *big.Int {
-		n, _ := new(big.Int).SetString(decimal(b, 0), 10)
+		n, _ := new(big.Int).SetString(string(appendDecimal(nil, string(b), 0)), 10)
 		return n
 	})
 }
 
 func TestAvroDecimalTextConforms(t *testing.T) {
-	datatest.PrintsDecimals(t, func(n *big.Int, scale int) string { return decimal(twos.Append(nil, n, 0), scale) })
+	datatest.PrintsDecimals(t, func(n *big.Int, scale int) string {
+		return string(appendDecimal(nil, string(twos.Append(nil, n, 0)), scale))
+	})
 }

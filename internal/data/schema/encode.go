@@ -50,11 +50,7 @@ func (n nativeJSON) append(dst []byte, s *decode.Schema, v value.Value) []byte {
 
 // appendAvroBytes appends bytes as Avro's JSON has them: a string with one character per byte.
 func appendAvroBytes(dst []byte, bytes string) []byte {
-	text := make([]rune, len(bytes))
-	for i := range text {
-		text[i] = rune(bytes[i])
-	}
-	return value.AppendQuoted(dst, string(text))
+	return value.AppendQuoted(dst, string(appendCharacters(nil, bytes)))
 }
 
 func (n nativeJSON) appendItems(dst []byte, s *decode.Schema, v value.Value) []byte {
@@ -80,11 +76,11 @@ func (n nativeJSON) appendItems(dst []byte, s *decode.Schema, v value.Value) []b
 
 // fieldNamed finds a field as a query does: by its exact name, or else in any case.
 func fieldNamed(s *decode.Schema, name string) decode.Field {
+	if i := s.FieldIndex(name); i >= 0 {
+		return s.Fields[i]
+	}
 	found := decode.Field{Name: name, Schema: s.Elem}
 	for _, f := range s.Fields {
-		if f.Name == name {
-			return f
-		}
 		if strings.EqualFold(f.Name, name) {
 			found = f
 		}

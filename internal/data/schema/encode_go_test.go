@@ -17,7 +17,7 @@ func mustRegistered(t *testing.T, schemaType, text string) *Registered {
 	return r
 }
 
-func avroRecord(fields string) string {
+func avroRecordOf(fields string) string {
 	return `{"type":"record","name":"R","fields":[` + fields + `]}`
 }
 
@@ -33,7 +33,7 @@ func TestGoEncoderWritesGoTypes(t *testing.T) {
 		want                     string
 	}{
 		{
-			"logical types", "AVRO", avroRecord(`
+			"logical types", "AVRO", avroRecordOf(`
 			{"name":"at","type":{"type":"long","logicalType":"timestamp-millis"}},
 			{"name":"day","type":["null",{"type":"int","logicalType":"date"}]},
 			{"name":"clock","type":{"type":"int","logicalType":"time-millis"}},
@@ -47,7 +47,7 @@ func TestGoEncoderWritesGoTypes(t *testing.T) {
 			}{at, at, time.Second, "12345678901234567890.25", []byte{0xe9}},
 			`{"at":1769815800000,"day":20484,"clock":1000,"price":"12345678901234567890.25","raw":"é"}`,
 		},
-		{"nil and omitted", "AVRO", avroRecord(`
+		{"nil and omitted", "AVRO", avroRecordOf(`
 			{"name":"id","type":"long"},
 			{"name":"tags","type":{"type":"array","items":"string"}},
 			{"name":"sums","type":{"type":"map","values":"long"}},
@@ -59,12 +59,12 @@ func TestGoEncoderWritesGoTypes(t *testing.T) {
 			Count int `json:"count,omitempty"`
 		}{base: base{1<<63 - 1}}, `{"id":9223372036854775807,"tags":[],"sums":{},"count":0,"absent":2}`},
 		{
-			"recursive", "AVRO", avroRecord(`{"name":"next","type":["null","R"]}`),
+			"recursive", "AVRO", avroRecordOf(`{"name":"next","type":["null","R"]}`),
 			node{&node{}},
 			`{"next":{"next":null}}`,
 		},
 		{
-			"map as record", "AVRO", avroRecord(`{"name":"day","type":{"type":"int","logicalType":"date"}}`),
+			"map as record", "AVRO", avroRecordOf(`{"name":"day","type":{"type":"int","logicalType":"date"}}`),
 			map[string]any{"day": at},
 			`{"day":20484}`,
 		},
@@ -105,9 +105,9 @@ func TestGoEncoderWritesGoTypes(t *testing.T) {
 func TestGoEncoderRejectsTypesThatCannotFit(t *testing.T) {
 	type row struct{ N int }
 	for _, c := range []struct{ schemaType, schema, want string }{
-		{"AVRO", avroRecord(`{"name":"m","type":"int","default":0}`), "the schema lacks the field N"},
-		{"AVRO", avroRecord(`{"name":"n","type":"int"},{"name":"m","type":"int"}`), "lacks the field m, which"},
-		{"AVRO", avroRecord(`{"name":"n","type":"string"}`), "field n: the Go type int does not fit"},
+		{"AVRO", avroRecordOf(`{"name":"m","type":"int","default":0}`), "the schema lacks the field N"},
+		{"AVRO", avroRecordOf(`{"name":"n","type":"int"},{"name":"m","type":"int"}`), "lacks the field m, which"},
+		{"AVRO", avroRecordOf(`{"name":"n","type":"string"}`), "field n: the Go type int does not fit"},
 		{"PROTOBUF", `syntax = "proto3"; message R { int32 m = 1; }`, "the schema lacks the field N"},
 		{"PROTOBUF", `syntax = "proto3"; import "confluent/type/decimal.proto";
 			message R { confluent.type.Decimal n = 1; }`, "cannot be written"},
@@ -122,10 +122,10 @@ func TestGoEncoderRejectsTypesThatCannotFit(t *testing.T) {
 }
 
 func TestResolveAppliesDefaultsAndAliases(t *testing.T) {
-	writer := mustRegistered(t, "AVRO", avroRecord(`{"name":"old","type":["null","int"]},
+	writer := mustRegistered(t, "AVRO", avroRecordOf(`{"name":"old","type":["null","int"]},
 		{"name":"at","type":{"type":"int","logicalType":"date"}},
 		{"name":"state","type":{"type":"enum","name":"S","symbols":["A","B"]}}`))
-	reader := mustRegistered(t, "AVRO", avroRecord(`{"name":"new","aliases":["old"],"type":["null","long"]},
+	reader := mustRegistered(t, "AVRO", avroRecordOf(`{"name":"new","aliases":["old"],"type":["null","long"]},
 		{"name":"at","type":{"type":"int","logicalType":"date"}},
 		{"name":"state","type":{"type":"enum","name":"S","symbols":["A"],"default":"A"}},
 		{"name":"unit","type":["string","null"],"default":"kg"},

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -14,10 +13,7 @@ import (
 	"strings"
 
 	"github.com/bufbuild/protocompile"
-	"google.golang.org/protobuf/encoding/protojson"
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
-	"google.golang.org/protobuf/types/dynamicpb"
 
 	"ottla.dev/ottla/internal/text/textfile"
 )
@@ -61,64 +57,19 @@ func Protobuf(spec string, read ReadFile) (
 	if err != nil {
 		return nil, nil, nil, fmt.Errorf("%s: %w", file, err)
 	}
-	c, err := newProtoCodec(compiled[0])
+	c, err := newProtoCodec(compiled[0], nil)
 	if err != nil {
 		return nil, nil, nil, fmt.Errorf("%s: %w", file, err)
 	}
+	m := c.message(of)
 	toJSON = func(b []byte) ([]byte, error) {
 		body, err := stripHeader(b)
 		if err != nil {
 			return nil, err
 		}
-		return c.toJSON(of, body)
+		return c.toJSON(m, body, nativeStyle)
 	}
-	return toJSON, func(b []byte) ([]byte, error) { return c.fromJSON(of, b) }, protoColumns(of), nil
-}
-
-// protoCodec converts the messages of one file.
-type protoCodec struct {
-	types     protoTypes
-	camelCase bool // writes the JSON names of fields
-}
-
-func newProtoCodec(file protoreflect.FileDescriptor) (protoCodec, error) {
-	types, err := typesOf(file)
-	return protoCodec{types: types}, err
-}
-
-func (c protoCodec) toJSON(of protoreflect.MessageDescriptor, b []byte) ([]byte, error) {
-	m := dynamicpb.NewMessage(of)
-	if err := (proto.UnmarshalOptions{Resolver: c.types}).Unmarshal(b, m); err != nil {
-		return nil, err
-	}
-	return c.marshal(m)
-}
-
-func (c protoCodec) toTypedJSON(of protoreflect.MessageDescriptor, b []byte) ([]byte, error) {
-	m := dynamicpb.NewMessage(of)
-	if err := (proto.UnmarshalOptions{Resolver: c.types}).Unmarshal(b, m); err != nil {
-		return nil, err
-	}
-	return c.appendTyped(nil, m)
-}
-
-func (c protoCodec) marshal(m proto.Message) ([]byte, error) {
-	options := protojson.MarshalOptions{UseProtoNames: !c.camelCase, EmitDefaultValues: true, Resolver: c.types}
-	text, err := options.Marshal(m)
-	if err != nil {
-		return nil, err
-	}
-	var out bytes.Buffer // protojson inserts random whitespace
-	err = json.Compact(&out, text)
-	return out.Bytes(), err
-}
-
-func (c protoCodec) fromJSON(of protoreflect.MessageDescriptor, b []byte) ([]byte, error) {
-	m := dynamicpb.NewMessage(of)
-	if err := (protojson.UnmarshalOptions{Resolver: c.types}).Unmarshal(b, m); err != nil {
-		return nil, err
-	}
-	return proto.MarshalOptions{Deterministic: true}.Marshal(m)
+	return toJSON, func(b []byte) ([]byte, error) { return c.fromJSON(nil, m, b) }, protoColumns(of), nil
 }
 
 // maxUp is the number of parent directories that are searched for imports.

@@ -1,8 +1,10 @@
 package schema
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
@@ -13,10 +15,15 @@ import (
 
 // protoTypes resolves Protobuf extensions and the message types inside google.protobuf.Any. It
 // searches the user's file and all its imports first, and then the well-known types.
-type protoTypes struct{ *dynamicpb.Types }
+type protoTypes struct {
+	*dynamicpb.Types
+	// extensions has the extensions of each message, in the order of their names.
+	extensions map[protoreflect.FullName][]protoreflect.FieldDescriptor
+}
 
 func typesOf(root protoreflect.FileDescriptor) (protoTypes, error) {
 	files := new(protoregistry.Files)
+	t := protoTypes{extensions: map[protoreflect.FullName][]protoreflect.FieldDescriptor{}}
 	for todo := []protoreflect.FileDescriptor{root}; len(todo) > 0; todo = todo[1:] {
 		file := todo[0]
 		if _, err := files.FindFileByPath(file.Path()); err == nil {
@@ -25,11 +32,28 @@ func typesOf(root protoreflect.FileDescriptor) (protoTypes, error) {
 		if err := files.RegisterFile(file); err != nil {
 			return protoTypes{}, err
 		}
+		t.addExtensions(file.Extensions())
+		for _, m := range appendMessages(file.Messages(), nil) {
+			t.addExtensions(m.Extensions())
+		}
 		for i := range file.Imports().Len() {
 			todo = append(todo, file.Imports().Get(i).FileDescriptor)
 		}
 	}
-	return protoTypes{dynamicpb.NewTypes(files)}, nil
+	for _, extensions := range t.extensions {
+		slices.SortFunc(extensions, func(a, b protoreflect.FieldDescriptor) int {
+			return cmp.Compare(a.FullName(), b.FullName())
+		})
+	}
+	t.Types = dynamicpb.NewTypes(files)
+	return t, nil
+}
+
+func (t protoTypes) addExtensions(extensions protoreflect.ExtensionDescriptors) {
+	for i := range extensions.Len() {
+		extended := extensions.Get(i).ContainingMessage().FullName()
+		t.extensions[extended] = append(t.extensions[extended], extensions.Get(i))
+	}
 }
 
 func (t protoTypes) FindMessageByURL(url string) (protoreflect.MessageType, error) {

@@ -12,7 +12,6 @@ import (
 
 	"ottla.dev/ottla/internal/data/decode"
 	"ottla.dev/ottla/internal/data/schema/format"
-	"ottla.dev/ottla/internal/data/value"
 	"ottla.dev/ottla/internal/text/textfile"
 )
 
@@ -35,12 +34,6 @@ type Registered struct {
 
 type decodeFunc = func(data []byte) ([]byte, *decode.Schema, error)
 
-// typedSizeFactor estimates the bytes of typed JSON for each byte of binary data.
-const typedSizeFactor = 4
-
-// validText replaces invalid UTF-8, which Avro's strings and those of proto2 can contain.
-func validText(s string) value.Value { return value.String(strings.ToValidUTF8(s, "\ufffd")) }
-
 // NewRegistered compiles a schema of one of the registry's types; "" is Avro. deps holds its direct
 // and indirect references, each after its own.
 func NewRegistered(schemaType, text string, deps []format.Dependency) (*Registered, error) {
@@ -60,35 +53,36 @@ func registeredAvro(text string, deps []format.Dependency) (*Registered, error) 
 	if err != nil {
 		return nil, err
 	}
-	whole := format.AppendTree(nil, selfContained(root, map[*format.Avro]bool{}, false))
+	whole := selfContained{}.text(root)
 	s, err := parseAvro(whole)
 	if err != nil {
 		return nil, err
 	}
-	legacy := *s
-	legacy.typed = true
-	standard := *s
-	standard.standard = true
 	r := &Registered{FromJSON: s.fromJSON, FromStandard: s.fromStandardJSON, Fields: s.columns(), RecordName: root.Name}
 	r.Doubt = s.quotedDecimals(whole)
 	r.source = root
 	r.avro = s
+	inStyle := func(style style) func([]byte) ([]byte, error) {
+		return func(b []byte) ([]byte, error) { return s.node.toJSON(b, style) }
+	}
 	r.Codec = decode.Codec{
-		Format:   decode.Avro,
-		Schema:   avroNodes{}.node(root).schema,
-		Decode:   avroDecoder(root, s.read),
-		Native:   s.decodeAll,
-		Standard: standard.decodeAll,
-		Legacy:   legacy.decodeAll,
+		Format:      decode.Avro,
+		Schema:      s.node.describe(root),
+		Decode:      s.node.decode,
+		NewSelector: s.node.newSelector,
+		Native:      inStyle(nativeStyle),
+		Standard:    inStyle(standardStyle),
+		Legacy:      inStyle(legacyStyle),
 	}
 	if root.Type != "bytes" {
 		return r, nil
 	}
 
 	// Serializers write bytes at the top level without a length, also those of a decimal.
-	r.Decode = avroDecoder(root, func(b []byte) (any, error) { return b, nil })
-	r.Native = func(b []byte) ([]byte, error) { return s.appendValue(nil, s.root, b) }
-	r.Standard = func(b []byte) ([]byte, error) { return standard.appendValue(nil, s.root, b) }
+	withLength := func(b []byte) []byte { return appendAvroString(nil, string(b)) }
+	r.Decode = func(b []byte) ([]byte, *decode.Schema, error) { return s.node.decode(withLength(b)) }
+	r.Native = func(b []byte) ([]byte, error) { return s.node.toJSON(withLength(b), nativeStyle) }
+	r.Standard = func(b []byte) ([]byte, error) { return s.node.toJSON(withLength(b), standardStyle) }
 	withoutLength := func(b []byte, err error) ([]byte, error) {
 		_, n := binary.Varint(b)
 		return b[n:], err
@@ -101,52 +95,66 @@ func registeredAvro(text string, deps []format.Dependency) (*Registered, error) 
 	return r, nil
 }
 
-// selfContained returns the JSON tree of a schema in which each named type, including those of its
-// references, is defined where it is first used. Aliases and the defaults of enums are included only for a reader's
-// schema, because stored schemas may have invalid ones, and only schema resolution uses them.
-func selfContained(a *format.Avro, defined map[*format.Avro]bool, ofReader bool) any {
+// selfContained prints an Avro schema so that each named type, including those of its references, is defined where it
+// is first used.
+type selfContained struct {
+	// ofReader includes aliases and the defaults of enums. Stored schemas may have invalid ones, and only schema
+	// resolution uses them.
+	ofReader bool
+	// plain leaves out logical types and other annotations.
+	plain bool
+}
+
+func (c selfContained) text(a *format.Avro) []byte {
+	return format.AppendTree(nil, c.tree(a, map[*format.Avro]bool{}))
+}
+
+func (c selfContained) tree(a *format.Avro, defined map[*format.Avro]bool) any {
 	if a.Type == "union" {
 		branches := []any{}
 		for _, b := range a.Branches {
-			branches = append(branches, selfContained(b, defined, ofReader))
+			branches = append(branches, c.tree(b, defined))
 		}
 		return branches
 	}
 	if defined[a] {
 		return a.Name
 	}
-	o := append(format.Object{}.With("type", a.Type), a.Props...)
+	o := format.Object{}.With("type", a.Type)
+	if !c.plain {
+		o = append(o, a.Props...)
+	}
 	if a.Name != "" {
 		namespace, name := format.SplitName(a.Name)
 		o = o.With("name", name).With("namespace", namespace)
 		defined[a] = true
 	}
-	if ofReader {
+	if c.ofReader {
 		o = withAliases(o, a.Aliases)
 	}
 	list := []any{}
 	switch a.Type {
 	case "array":
-		return o.With("items", selfContained(a.Elem, defined, ofReader))
+		return o.With("items", c.tree(a.Elem, defined))
 	case "map":
-		return o.With("values", selfContained(a.Elem, defined, ofReader))
+		return o.With("values", c.tree(a.Elem, defined))
 	case "fixed":
 		return o.With("size", a.Size)
 	case "enum":
 		for _, symbol := range a.Symbols {
 			list = append(list, symbol)
 		}
-		if ofReader && a.Default != "" {
+		if c.ofReader && a.Default != "" {
 			o = o.With("default", a.Default)
 		}
 		return o.With("symbols", list)
 	case "record":
 		for _, f := range a.Fields {
-			field := format.Object{}.With("name", f.Name).With("type", selfContained(f.Type, defined, ofReader))
+			field := format.Object{}.With("name", f.Name).With("type", c.tree(f.Type, defined))
 			if f.HasDefault {
 				field = field.With("default", f.Default)
 			}
-			if ofReader {
+			if c.ofReader {
 				field = withAliases(field, f.Aliases)
 			}
 			list = append(list, field)
@@ -166,40 +174,50 @@ func registeredProtobuf(text string, deps []format.Dependency) (*Registered, err
 	if file.Messages().Len() == 0 {
 		return nil, errors.New("the schema defines no message")
 	}
-	c, err := newProtoCodec(file)
+	c, err := newProtoCodec(file, &protoSchemas{p, map[protoreflect.MessageDescriptor]*decode.Schema{}})
 	if err != nil {
 		return nil, err
 	}
-	first := file.Messages().Get(0)
-	indexed := func(convert func(protoreflect.MessageDescriptor, []byte) ([]byte, error)) func([]byte) ([]byte, error) {
+	first := c.message(file.Messages().Get(0))
+	find := func(b []byte) (*protoMessage, []byte, error) {
+		if len(b) > 0 && b[0] == 0 {
+			return first, b[1:], nil
+		}
+		of, body, err := format.IndexedMessage(file, b)
+		if err != nil {
+			return nil, nil, err
+		}
+		return c.message(of), body, nil
+	}
+	inStyle := func(b []byte, style style) ([]byte, *decode.Schema, error) {
+		m, body, err := find(b)
+		if err != nil {
+			return nil, nil, err
+		}
+		text, err := c.toJSON(m, body, style)
+		return text, m.schema, err
+	}
+	textInStyle := func(style style) func([]byte) ([]byte, error) {
 		return func(b []byte) ([]byte, error) {
-			of, body, err := format.IndexedMessage(file, b)
-			if err != nil {
-				return nil, err
-			}
-			return convert(of, body)
+			text, _, err := inStyle(b, style)
+			return text, err
 		}
 	}
-	decoder := &protoDecoder{protoCodec: c, source: p, messages: map[protoreflect.MessageDescriptor]*decode.Schema{}}
-	standard := c
-	standard.camelCase = true
-	fromJSON := func(text []byte) ([]byte, error) {
-		body, err := c.fromJSON(first, text)
-		return append([]byte{0}, body...), err
-	}
+	fromJSON := func(text []byte) ([]byte, error) { return c.fromJSON([]byte{0}, first, text) }
 	return &Registered{
 		Codec: decode.Codec{
-			Format:   decode.Protobuf,
-			Schema:   decoder.messageSchema(first),
-			Decode:   decoder.decode,
-			Native:   indexed(c.toJSON),
-			Standard: indexed(standard.toJSON),
-			Legacy:   indexed(c.toTypedJSON),
+			Format:      decode.Protobuf,
+			Schema:      first.schema,
+			Decode:      func(b []byte) ([]byte, *decode.Schema, error) { return inStyle(b, typedStyle) },
+			NewSelector: func(s *decode.Selection) decode.Selector { return c.newSelector(s, find) },
+			Native:      textInStyle(nativeStyle),
+			Standard:    textInStyle(standardStyle),
+			Legacy:      textInStyle(legacyStyle),
 		},
 		FromJSON:     fromJSON,
 		FromStandard: fromJSON,
-		RecordName:   string(first.FullName()),
-		Fields:       protoColumns(first),
+		RecordName:   string(first.of.FullName()),
+		Fields:       protoColumns(first.of),
 		source:       p,
 	}, nil
 }

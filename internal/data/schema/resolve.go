@@ -1,6 +1,8 @@
 package schema
 
 import (
+	"bytes"
+	"cmp"
 	"fmt"
 
 	"github.com/twmb/avro"
@@ -17,14 +19,47 @@ func (r *Registered) Resolve(writer *Registered) (func(data []byte) ([]byte, *de
 	if !isAvro || writer.avro == nil || writer.avro.root.Type == "bytes" { // top-level bytes have no length
 		return writer.Decode, nil
 	}
-	s, err := parseAvro(format.AppendTree(nil, selfContained(root, map[*format.Avro]bool{}, true)))
+	source, _ := writer.source.(*format.Avro)
+	written := selfContained{}.text(source)
+	if bytes.Equal(written, selfContained{}.text(root)) {
+		return r.Decode, nil
+	}
+
+	// The library resolves a record, and encodes it with this schema for Decode.
+	from, fromErr := parseUnconverted(written)
+	to, toErr := parseUnconverted(selfContained{ofReader: true}.text(root))
+	plain, plainErr := avro.Parse(string(selfContained{plain: true}.text(root)))
+	if err := cmp.Or(toErr, fromErr, plainErr); err != nil {
+		return nil, err
+	}
+	resolved, err := avro.Resolve(from, to)
 	if err != nil {
 		return nil, err
 	}
-	if s.reader, err = avro.Resolve(writer.avro.reader, s.reader); err != nil {
-		return nil, err
+	return func(data []byte) ([]byte, *decode.Schema, error) {
+		var v any
+		rest, err := resolved.Decode(data, &v, avro.TaggedUnions())
+		if err = cmp.Or(err, checkTrailing(len(rest))); err == nil {
+			data, err = plain.Encode(v)
+		}
+		if err != nil {
+			return nil, nil, err
+		}
+		return r.avro.node.decode(data)
+	}, nil
+}
+
+// parseUnconverted parses a schema so that the library decodes logical types as the numbers and bytes that store them.
+func parseUnconverted(text []byte) (*avro.Schema, error) {
+	var bare []avro.SchemaOpt
+	for _, name := range []string{
+		"decimal", "big-decimal", "date", "duration", "uuid", "time-millis", "time-micros", "timestamp-millis",
+		"timestamp-micros", "timestamp-nanos",
+		"local-timestamp-millis", "local-timestamp-micros", "local-timestamp-nanos",
+	} {
+		bare = append(bare, avro.CustomType{LogicalType: name})
 	}
-	return avroDecoder(root, s.read), nil
+	return avro.Parse(string(text), bare...)
 }
 
 func withAliases(o format.Object, aliases []string) format.Object {

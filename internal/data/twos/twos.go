@@ -14,7 +14,7 @@ const int64Bytes = 8
 // Append appends n in the fewest bytes that hold it, but in at least size bytes.
 func Append(dst []byte, n *big.Int, size int) []byte {
 	if n.IsInt64() {
-		return appendInt64(dst, n.Int64(), size)
+		return AppendInt64(dst, n.Int64(), size)
 	}
 	length := n.BitLen()
 	negative := n.Sign() < 0
@@ -30,7 +30,8 @@ func Append(dst []byte, n *big.Int, size int) []byte {
 	return dst
 }
 
-func appendInt64(dst []byte, n int64, size int) []byte {
+// AppendInt64 is Append for an int64.
+func AppendInt64(dst []byte, n int64, size int) []byte {
 	var b [int64Bytes]byte
 	binary.BigEndian.PutUint64(b[:], uint64(n))
 	needed := bits.Len64(uint64(n^n>>63))/8 + 1 // the XOR clears the copies of the sign bit

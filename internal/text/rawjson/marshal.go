@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"math"
+	"strconv"
 )
 
 // Marshal is like json.Marshal, but does not escape <, > and &. People read the result, and Java's libraries do not
@@ -27,6 +28,17 @@ func AppendFloat[F float32 | float64](dst []byte, f F) []byte {
 	case math.IsInf(wide, -1):
 		return append(dst, `"-Infinity"`...)
 	}
-	text, _ := json.Marshal(f) // fails only for the numbers above
-	return append(dst, text...)
+	bits := 64
+	if _, isSingle := any(f).(float32); isSingle {
+		bits = 32
+	}
+	// As in encoding/json and JavaScript, only very small and very large numbers have an exponent.
+	if size := max(f, -f); size == 0 || 1e-6 <= size && size < 1e21 {
+		return strconv.AppendFloat(dst, float64(f), 'f', -1, bits)
+	}
+	dst = strconv.AppendFloat(dst, float64(f), 'e', -1, bits)
+	if last := len(dst) - 1; string(dst[last-len("e-0"):last]) == "e-0" { // strconv pads the exponent to two digits
+		return append(dst[:last-1], dst[last])
+	}
+	return dst
 }
