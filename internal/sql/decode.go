@@ -39,6 +39,8 @@ type decoder struct {
 	table     *tableDecoder // nil unless the scan reads a declared table with a key
 	flat      *flatDecoder  // a shortcut for table, or nil
 
+	selection *decode.Selection // a shortcut for Avro and Protobuf, or nil
+
 	allowStale bool // without a registry, a record with a schema ID is only a bad record
 
 	records []*kgo.Record // of the batch
@@ -116,6 +118,7 @@ func newDecoder(s *scan, registry decode.Registry) *decoder {
 	if s.table != nil && !s.table.Debezium {
 		d.flat = newFlatDecoder(d)
 	}
+	d.useSelection()
 	return d
 }
 
@@ -217,6 +220,8 @@ func (d *decoder) decodeRecord(r *kgo.Record, row value.Row) {
 	if ok {
 		p.Format = decode.Plain
 		p.Text = asString(r.Value)
+	} else if d.selectRow(r, row) {
+		return
 	} else if d.decodes {
 		p, ok = d.value(r)
 	}

@@ -87,6 +87,7 @@ type tableDecoder struct {
 
 	values    decode.Values
 	unchanged change.Placeholder
+	selection *tableSelection // a shortcut for Avro and Protobuf, or nil
 
 	// The state of the current record.
 	payload       decode.Payload
@@ -179,7 +180,7 @@ func (t *tableDecoder) read(r *kgo.Record) (engine.TableEvent, error) {
 		return e, err
 	}
 	t.isNewer = t.columnsTime != nil && e.Version.Timestamp > *t.columnsTime
-	p, err := t.payloads.Value(r)
+	p, err := t.value(r)
 	t.payload = p
 	t.enc = encoding{debezium: t.Debezium, exact: t.Exact, documents: t.Documents, hasSchema: p.Schema != nil}
 	t.enc.protobuf = p.Format == decode.Protobuf
