@@ -25,6 +25,9 @@ func (b *binder) lateral(t *syntax.Table, visible *with) (node, scope) {
 	if isPlainValues(t) {
 		return b.lateralValues(n, s, t.Right)
 	}
+	if local, extended := b.localLateral(n, s, t, visible); local != nil {
+		return local, extended
+	}
 	c := &correlation{scope: s, block: block{from: t.Left, visible: visible}, parent: b.outer}
 	rows := b.correlated(c, t.Right.Query, false)
 	if b.err != nil {

@@ -1,15 +1,9 @@
 package sql
 
 import (
-	"cmp"
-	"context"
-	"errors"
 	"slices"
-	"strings"
 
 	"ottla.dev/ottla/internal/data/value"
-	"ottla.dev/ottla/internal/engine"
-	"ottla.dev/ottla/internal/sql/function"
 	"ottla.dev/ottla/internal/sql/syntax"
 )
 
@@ -18,65 +12,123 @@ import (
 //	SELECT id FROM orders o WHERE EXISTS (SELECT 1 FROM unnest(o.items) i WHERE i.price > 100)
 //
 // As a join, it would read orders twice, and have the whole array in the key of each element. So a query that ends
-// evaluates it like a function. It builds the subquery's operators once, and pushes one row through them for each outer
-// row. The steps that wait for the end of their input get small operators of their own here, which start afresh after
-// each end.
+// evaluates it like a function; see eval_local.go.
 
 // opLocal is a local subquery. Its arguments are the outer values, and its value tells it from other subqueries.
 const opLocal = "local subquery"
 
 // localQuery is the plan of a local subquery.
 type localQuery struct {
-	kind    syntax.ExprKind
+	form    localForm
 	source  string
 	root    node
 	current []value.Value // the outer values of the current row
 }
 
-// localSubquery binds a local subquery, or returns nil if e must be a join.
-func (b *binder) localSubquery(s scope, e *syntax.Expr) *expr {
-	if b.live || b.persistent || e.Kind == syntax.Quantified || !readsOnlyFunctions(e.Query) {
-		return nil
-	}
-	c := &correlation{scope: s, block: b.block, parent: b.outer}
-	b.outer = c
-	p := b.query(e.Query, b.block.visible)
-	b.outer = c.parent
-	if b.err != nil {
-		return null(e.Span)
-	}
-	var selected []*expr
-	typ := value.TypeBoolean()
-	if e.Kind != syntax.Exists {
-		if len(p.outputs) != 1 || p.outputs[0].star { // binding the join reports that
-			return nil
-		}
-		selected = itemsOf(p.outputs, e.Span).exprs()
-		typ = selected[0].typ
-	}
-	// A subquery without outer values is better computed once.
-	if len(c.values) == 0 || !canRestart(p.node) {
-		return nil
-	}
-	if e.Kind == syntax.ArrayQuery {
-		// Only array_agg checks further dimensions, and keeps the spaces around json.
-		if typ.Kind == value.Array || typ == value.TypeJSON() {
-			return nil
-		}
-		typ = value.ArrayOf(typ)
-	}
+// localForm is how the rows of a local subquery become its value.
+type localForm uint8
 
-	result := &project{base: b.base(e.Span), input: p.node, exprs: selected}
-	result.columns = each(selected, result.columnFor)
-	call := typed(apply(opLocal, e.Span, c.values...), typ)
-	call.local = b.planLocal(e.Kind, result, c)
-	b.system.natives++
-	call.val = value.Int(int64(b.system.natives))
-	return call
+const (
+	anyRow           localForm = iota // whether there is a row
+	anyTrue                           // the OR of the first column
+	onlyRow                           // the first column of the only row
+	firstColumnArray                  // an array of the first column
+	rowArray                          // an array with an array for each row
+)
+
+// bindLocal binds a subquery, and reports whether it is local.
+func (b *binder) bindLocal(c *correlation, q *syntax.Query) (_ plan, ok bool) {
+	if b.live || b.persistent || !readsOnlyFunctions(q) {
+		return plan{}, false
+	}
+	b.outer = c
+	p := b.query(q, c.block.visible)
+	b.outer = c.parent
+	// A subquery without outer values is better computed once.
+	return p, b.err == nil && len(c.values) > 0 && canRestart(p.node)
 }
 
-func (b *binder) planLocal(kind syntax.ExprKind, result *project, c *correlation) *localQuery {
-	q := &localQuery{kind: kind, source: b.source, root: result}
+func (p plan) hasStar() bool {
+	return slices.ContainsFunc(p.outputs, func(o output) bool { return o.star })
+}
+
+// localSubquery binds a local subquery in an expression. It returns nil if e must be a join, whose binding also reports
+// a wrong number of columns.
+func (b *binder) localSubquery(s scope, e *syntax.Expr) *expr {
+	c := &correlation{scope: s, block: b.block, parent: b.outer}
+	p, ok := b.bindLocal(c, e.Query)
+	if !ok {
+		return nil
+	}
+	if e.Kind == syntax.Exists {
+		return typed(b.localCall(anyRow, c, p.node, nil, e.Span), value.TypeBoolean())
+	}
+	if len(p.outputs) != 1 || p.hasStar() {
+		return nil
+	}
+	selected := itemsOf(p.outputs, e.Span).exprs()
+	switch typ := selected[0].typ; {
+	case e.Kind == syntax.ScalarQuery:
+		return typed(b.localCall(onlyRow, c, p.node, selected, e.Span), typ)
+	case e.Kind == syntax.Quantified:
+		return b.localComparison(e, c, p.node, selected)
+	case typ.Kind == value.Array || typ == value.TypeJSON():
+		return nil // only array_agg checks further dimensions, and keeps the spaces around json
+	default:
+		return typed(b.localCall(firstColumnArray, c, p.node, selected, e.Span), value.ArrayOf(typ))
+	}
+}
+
+// localComparison binds x op ANY (…), and x op ALL (…), which is NOT (NOT (x op y) for any y).
+func (b *binder) localComparison(e *syntax.Expr, c *correlation, n node, selected []*expr) *expr {
+	if e.Args[0].Kind == syntax.Row || e.Text != "=" && e.Text != "<>" && !isOrdering(e.Text) {
+		return nil
+	}
+	negate := func(condition *expr) *expr {
+		if e.All {
+			return b.apply("not", e.Span, condition)
+		}
+		return condition
+	}
+	operand := c.parameter(b.expr(c.scope, e.Args[0]), nil)
+	holds := negate(b.apply(e.Text, e.Span, operand, selected[0]))
+	return negate(typed(b.localCall(anyTrue, c, n, []*expr{holds}, e.Span), value.TypeBoolean()))
+}
+
+// localLateral binds a LATERAL subquery that is local, as an unnest of its rows. n and s are the left side of the join.
+// It returns nil if the subquery must be a join.
+func (b *binder) localLateral(n node, s scope, t *syntax.Table, visible *with) (node, scope) {
+	c := &correlation{scope: s, block: block{from: t.Left, visible: visible}, parent: b.outer}
+	p, ok := b.bindLocal(c, t.Right.Query)
+	if !ok || p.hasStar() {
+		return nil, nil
+	}
+	u := &unnest{base: b.base(t.Span), input: n}
+	u.array = b.localCall(rowArray, c, p.node, itemsOf(p.outputs, t.Span).exprs(), t.Span)
+	u.element = u.newColumn()
+	f := functionTable{u, &project{base: u.base, input: u}}
+	for i, o := range p.outputs {
+		p.outputs[i].col = f.field(i, o.col.typ)
+		p.outputs[i].col.rule = o.col.rule
+	}
+	r := relation{name: t.Right.Alias.Text, outputs: b.rename(p.outputs, t.Right.Columns)}
+	var on []*expr
+	if t.On != nil {
+		on = conjuncts(b.predicate(b.scalar(slices.Concat(s, scope{r}), t.On, "ON")))
+	}
+	if !t.KeepLeft {
+		return filtered(f.node(), on), b.extend(s, scope{r}, t.Right.Span)
+	}
+	f.keepUnmatched(on)
+	r.marker = func() *expr { return ref(u.element, t.Span) }
+	return f.node(), b.extend(s, scope{r}, t.Right.Span)
+}
+
+// localCall plans a local subquery whose rows have the selected values, and returns its call.
+func (b *binder) localCall(form localForm, c *correlation, n node, selected []*expr, at syntax.Span) *expr {
+	result := &project{base: b.base(at), input: n, exprs: selected}
+	result.columns = each(selected, result.columnFor)
+	q := &localQuery{form: form, source: b.source, root: result}
 	var getters []*expr
 	for i, v := range c.values {
 		read := func([]value.Value) (value.Value, error) { return q.current[i], nil }
@@ -91,7 +143,12 @@ func (b *binder) planLocal(kind syntax.ExprKind, result *project, c *correlation
 	result.input = result.input.push(nil)
 	result.prune(result.columns)
 	makeRestartable(&result.input)
-	return q
+
+	call := apply(opLocal, at, c.values...)
+	call.local = q
+	b.system.natives++
+	call.val = value.Int(int64(b.system.natives))
+	return call
 }
 
 func readsOnlyFunctions(q *syntax.Query) bool {
@@ -131,210 +188,4 @@ func makeRestartable(place *node) {
 	case *limit:
 		*place = localLimit{n}
 	}
-}
-
-// localSubquery compiles opLocal.
-func (c compiler) localSubquery(e *expr) eval {
-	q := e.local
-	args := c.all(e.args)
-	values := make([]value.Value, len(args))
-	p := c.problems
-	if p == nil { // the operators need one, even if nobody reads it
-		p = &problems{source: q.source, byKey: map[problemKey]*problem{}}
-	}
-	r := &run{ctx: cmp.Or(p.ctx, context.Background()), query: &Query{functions: c.functions}, problems: p}
-	r.env = &engine.Env{Batch: defaultBatch}
-	result := &localResult{kind: q.kind}
-	q.root.start(r, result)
-	input := r.singles[0]
-	batch := make([]Change, 1)
-	return func(row value.Row) value.Value {
-		for i, arg := range args {
-			values[i] = arg(row)
-		}
-		q.current = values
-		// The operators stop at any raised error, but must not stop at one from another part of the outer row.
-		outer := p.raising
-		p.withdraw(0)
-		batch[0] = Change{Value: value.Row{}}
-		err := input.Push(batch)
-		if errors.Is(err, engine.ErrSatisfied) {
-			err = nil
-		}
-		err = cmp.Or(err, input.Advance(engine.End)) // also after an error, because it resets the operators
-		v, reason := result.take()
-		raised := p.raised
-		p.raised += outer.raised
-		p.cause = cmp.Or(outer.cause, p.cause)
-		switch {
-		case raised > 0: // the operator of the outer row decides whether the error counts
-			return value.Value{}
-		case err != nil:
-			p.fail(err)
-			return value.Value{}
-		case reason != nil:
-			return c.problems.report(e, reason, becomesNull)
-		}
-		return c.problems.limitBuilt(e, v)
-	}
-}
-
-// localResult turns the rows of a local subquery into its value.
-type localResult struct {
-	kind  syntax.ExprKind
-	rows  int
-	last  value.Value
-	array []byte // the elements so far, each after a comma
-}
-
-func (l *localResult) Push(batch []Change) error {
-	l.rows += len(batch)
-	for _, c := range batch {
-		switch {
-		case l.kind == syntax.Exists, len(l.array) > function.MaxText:
-			return engine.ErrSatisfied
-		case l.kind == syntax.ArrayQuery:
-			l.array = value.AppendTyped(append(l.array, ','), c.Value[0])
-		default:
-			l.last = c.Value[0]
-		}
-	}
-	return nil
-}
-
-func (*localResult) Advance(int64) error { return nil }
-
-// take returns the value, and forgets the rows.
-func (l *localResult) take() (value.Value, error) {
-	ended := *l
-	*l = localResult{kind: l.kind, array: l.array[:0]}
-	switch {
-	case l.kind == syntax.Exists:
-		return value.Bool(ended.rows > 0), nil
-	case l.kind == syntax.ArrayQuery:
-		return function.Container("[" + strings.TrimPrefix(string(ended.array), ",") + "]")
-	case ended.rows > 1:
-		return value.Value{}, errManyRows
-	}
-	return ended.last, nil
-}
-
-// endingSink is an operator that emits its rows at the end of its input.
-type endingSink struct {
-	add  func(value.Row)
-	take func() []Change // also forgets the input
-	out  sink
-}
-
-func (s *endingSink) Push(batch []Change) error {
-	for _, c := range batch {
-		s.add(c.Value)
-	}
-	return nil
-}
-
-func (s *endingSink) Advance(watermark int64) (err error) {
-	if rows := s.take(); len(rows) > 0 {
-		err = s.out.Push(rows)
-	}
-	if errors.Is(err, engine.ErrSatisfied) {
-		err = nil
-	}
-	return cmp.Or(err, s.out.Advance(watermark))
-}
-
-// localAggregate is an aggregate without keys.
-type localAggregate struct{ *aggregate }
-
-func (a localAggregate) start(r *run, out sink) {
-	c := r.compiler(a.from)
-	calls := each(a.calls, func(e *expr) *runningAggregate {
-		running := &runningAggregate{problems: r.problems}
-		running.call = aggregateCall{expr: e, fold: e.aggregate.NewAggregate(c.describeCall(e))}
-		running.call.compile(c)
-		return running
-	})
-	add := func(row value.Row) {
-		for _, call := range calls {
-			call.update(row, false)
-		}
-	}
-	results := make(value.Row, len(calls))
-	batch := make([]Change, 1)
-	take := func() []Change {
-		for i, call := range calls {
-			results[i] = call.result()
-			call.reset()
-		}
-		batch[0] = Change{Value: results}
-		return batch
-	}
-	a.input.start(r, &endingSink{add, take, out})
-}
-
-// localSort is ORDER BY. Its rows are those of arrays that are in memory anyway.
-type localSort struct{ *sort }
-
-func (s localSort) start(r *run, out sink) {
-	type keyedRow struct {
-		key string
-		row value.Row
-	}
-	c := r.compiler(s.from)
-	order := c.all(s.order)
-	var rows []keyedRow
-	var copies arena
-	var key []byte
-	add := func(row value.Row) {
-		key = key[:0]
-		for i, f := range order {
-			key = c.sortKey(key, f(row), s.directions[i].descending, s.directions[i].nullsFirst)
-		}
-		rows = append(rows, keyedRow{string(key), copies.extend(row)})
-	}
-	take := func() []Change {
-		slices.SortStableFunc(rows, func(a, b keyedRow) int { return strings.Compare(a.key, b.key) })
-		end := min(s.limit, int64(len(rows)))
-		kept := each(rows[min(s.offset, end):end], func(k keyedRow) Change { return Change{Value: k.row} })
-		clear(rows)
-		rows = rows[:0]
-		return kept
-	}
-	s.input.start(r, &endingSink{add, take, out})
-}
-
-// localLimit is LIMIT and OFFSET without ORDER BY.
-type localLimit struct{ *limit }
-
-func (l localLimit) start(r *run, out sink) {
-	r.limits++
-	l.input.start(r, &restartingLimit{limit: l.limit, out: out})
-	r.limits--
-}
-
-type restartingLimit struct {
-	*limit
-	out  sink
-	seen int64
-}
-
-func (l *restartingLimit) Push(batch []Change) error {
-	end := engine.Add(l.count, l.offset)
-	index := func(position int64) int64 { return min(max(position-l.seen, 0), int64(len(batch))) }
-	kept := batch[index(l.offset):index(end)]
-	l.seen += int64(len(batch))
-	if len(kept) > 0 {
-		if err := l.out.Push(kept); err != nil {
-			return err
-		}
-	}
-	if l.seen >= end {
-		return engine.ErrSatisfied
-	}
-	return nil
-}
-
-func (l *restartingLimit) Advance(watermark int64) error {
-	l.seen = 0
-	return l.out.Advance(watermark)
 }

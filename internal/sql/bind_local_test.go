@@ -20,7 +20,27 @@ func TestLocalSubqueriesAgreeWithJoins(t *testing.T) {
 		records = append(records, fmt.Sprintf(`{"id":%d,"n":%d,"items":[%s]}`, id, r.IntN(3), strings.Join(items, ",")))
 	}
 	data := topics{"t": jsonTopic(records...)}
+	agree := func(query string) {
+		local := setup{}.must(t, data, strings.ReplaceAll(query, "@", ""))
+		joined := setup{}.must(t, data, strings.ReplaceAll(query, "@", "WITH unused AS (SELECT 1) "))
+		if local.String() != joined.String() {
+			t.Errorf("%s:\ngot  %s\nwant %s", query, local, joined)
+		}
+		if got := fmt.Sprint(local.plan); strings.Count(got, "Scan t") != 1 {
+			t.Errorf("%s has the plan %s", query, got)
+		}
+	}
+	for _, join := range []string{
+		", LATERAL (@SELECT count(*) AS a, avg(i.n) + t.n AS b FROM unnest(t.items) i) x",
+		"JOIN LATERAL (@SELECT i.k, i.tags FROM unnest(t.items) i WHERE i.n > 0) x (a, b) ON x.a > t.n",
+		"LEFT JOIN LATERAL (@SELECT i.k AS a, i.n AS b FROM unnest(t.items) i ORDER BY 2, 1 LIMIT 2) x ON x.b > 0",
+	} {
+		agree("SELECT t.id, x.a, x.b, to_json(x) FROM t " + join + " ORDER BY 1, 2")
+	}
 	for _, e := range []string{
+		"n IN (@SELECT i.n FROM unnest(t.items) i)",
+		"n NOT IN (@SELECT i.n FROM unnest(t.items) i)",
+		"2 >= ALL (@SELECT i.n FROM unnest(t.items) i)",
 		"EXISTS (@SELECT 1 FROM unnest(t.items) i WHERE i.n > t.n)",
 		"NOT EXISTS (@SELECT * FROM unnest(t.items) i, unnest(i.tags) g WHERE g = 'c')",
 		"(@SELECT count(*) FROM unnest(t.items) i WHERE t.n > 0)",
@@ -36,15 +56,7 @@ func TestLocalSubqueriesAgreeWithJoins(t *testing.T) {
 		"ARRAY(@SELECT i.n FROM unnest(t.items) i ORDER BY i.k DESC)",
 		"CASE WHEN n <> 0 THEN (@SELECT sum(i.n / t.n) FROM unnest(t.items) i) END",
 	} {
-		query := "SELECT id, " + e + " FROM t ORDER BY id"
-		local := setup{}.must(t, data, strings.ReplaceAll(query, "@", ""))
-		joined := setup{}.must(t, data, strings.ReplaceAll(query, "@", "WITH unused AS (SELECT 1) "))
-		if local.String() != joined.String() {
-			t.Errorf("%s:\ngot  %s\nwant %s", e, local, joined)
-		}
-		if got := fmt.Sprint(local.plan); strings.Count(got, "Scan t") != 1 {
-			t.Errorf("%s has the plan %s", e, got)
-		}
+		agree("SELECT id, " + e + " FROM t ORDER BY id")
 	}
 }
 
