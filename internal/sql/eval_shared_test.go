@@ -9,7 +9,10 @@ import (
 )
 
 func randomDocument(r *rand.Rand, depth int) string {
-	scalars := []string{"1", "1.50", "null", `"x"`, `"\u00e9"`, `[{"a":1}]`, "{}"}
+	scalars := []string{
+		"1", "1.50", "0.00001", "0.0", "1e2", "-0", "12345678901234567890.123", "null", `"x"`, `"\u00e9"`,
+		`[{"a":1}]`, "{}",
+	}
 	if depth == 0 || r.IntN(5) == 0 {
 		return scalars[r.IntN(len(scalars))]
 	}

@@ -237,18 +237,21 @@ func appendJSONBItems(dst []byte, v Value) []byte {
 
 // appendJSONBItem is AppendJSONB for the JSON of an item.
 func appendJSONBItem(dst []byte, raw string) []byte {
-	const longestNumber = 32
-	unchanged := false
-	switch c := raw[0]; {
-	case c == '"':
-		unchanged = rawjson.IsCompact(raw)
-	case isDigit(c) && len(raw) <= longestNumber:
-		unchanged = strings.IndexByte(raw, 'e') < 0 && strings.IndexByte(raw, 'E') < 0
-	}
-	if unchanged {
+	if raw[0] == '"' && rawjson.IsCompact(raw) || IsPlainNumber(raw) {
 		return append(dst, raw...)
 	}
 	return AppendJSONB(dst, documentOf(raw))
+}
+
+// IsPlainNumber reports whether the JSON of an item is a number without a sign or an exponent, which json and jsonb
+// print as it is.
+func IsPlainNumber(raw string) bool {
+	for i := range len(raw) {
+		if !isDigit(raw[i]) && raw[i] != '.' {
+			return false
+		}
+	}
+	return len(raw) <= MaxDigits
 }
 
 // DocumentNumber returns a number of a document as the numeric with its digits, if there is one, and otherwise v.

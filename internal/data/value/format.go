@@ -127,16 +127,21 @@ func appendDouble(dst []byte, v Value) []byte {
 // have. No two decimals of 15 digits have the same nearest double, so a decimal that gives this double is its shortest.
 func shortDecimal(v Value) (_ Value, ok bool) {
 	const (
-		scale = 4
-		unit  = 1e4
-		limit = 1e15 / unit
+		digits = 4
+		unit   = 1e4
+		limit  = 1e15 / unit
 	)
 	f := v.Float()
 	unscaled := math.RoundToEven(f * unit)
 	if f == 0 || math.Abs(f) >= limit || unscaled/unit != f || v.IsReal() {
 		return Value{}, false
 	}
-	return Decimal(int64(unscaled), scale).WithPadding(false), true
+	n := int64(unscaled)
+	scale := digits
+	for ; scale > 0 && n%10 == 0; scale-- {
+		n /= 10
+	}
+	return Decimal(n, scale).WithPadding(false), true
 }
 
 // Describe returns the kind and the start of a value, for a message.

@@ -102,6 +102,9 @@ func ToNumeric(v Value) Value {
 	case Bigint:
 		return Value{Kind: Numeric, N: v.N}
 	}
+	if short, ok := shortDecimal(v); ok && v.S == "" {
+		return short
+	}
 	text := v.S
 	if v.IsReal() {
 		text = strconv.FormatFloat(v.Float(), 'g', realDigits, 64)
@@ -132,6 +135,9 @@ func exactValue(v Value) Value {
 
 // narrowed returns the bigint or double that equals a numeric, or else the numeric.
 func narrowed(v Value) Value {
+	if v.Scale() == 0 && v.S == "" {
+		return Int(v.N)
+	}
 	whole, _ := Round(v, 0, TowardZero)
 	isInteger := compareDecimals(whole, v) == 0
 	if isInteger && whole.S == "" {

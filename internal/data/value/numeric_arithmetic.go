@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math"
 	"math/bits"
+	"strconv"
 
 	"ottla.dev/ottla/internal/data/exact"
 )
@@ -80,7 +81,7 @@ func decimalArithmetic(op byte, a, b Value) (Value, error) {
 	case b.N == 0 && (op == '/' || op == '%'):
 		return Value{}, ErrDivisionByZero
 	case op == '/':
-		return fromLarge(a.large().Quo(b.large(), quotientScale(a, b), HalfAwayFromZero))
+		return decimalQuotient(a, b)
 	}
 
 	scale := max(a.Scale(), b.Scale())
@@ -108,9 +109,44 @@ func decimalProduct(a, b Value) (Value, error) {
 	return fromLarge(a.large().Mul(b.large()))
 }
 
-func quotientScale(a, b Value) int {
-	scale := exact.QuotientScale(exact.SizeOf(a.digits(), a.Scale()), exact.SizeOf(b.digits(), b.Scale()))
-	return min(scale, MaxDigits)
+func decimalQuotient(a, b Value) (Value, error) {
+	scale := min(exact.QuotientScale(a.size(), b.size()), MaxDigits)
+	if n, ok := smallQuotient(a, b, scale); ok {
+		return Decimal(n, scale), nil
+	}
+	return fromLarge(a.large().Quo(b.large(), scale, HalfAwayFromZero))
+}
+
+// smallQuotient divides with 128 bits, and reports whether the result at a scale fits an int64.
+func smallQuotient(a, b Value, scale int) (n int64, ok bool) {
+	shift := scale - a.Scale() + b.Scale()
+	first := max(shift-exact.SmallDigits, 0) // a greater shift needs two multiplications
+	if a.S != "" || b.S != "" || shift < 0 || first > exact.SmallDigits {
+		return 0, false
+	}
+	dividend, fits := multiply(a.N, exact.SmallPow10(first))
+	high, low := bits.Mul64(magnitude(dividend), uint64(exact.SmallPow10(shift-first)))
+	divisor := magnitude(b.N)
+	if !fits || high >= divisor {
+		return 0, false
+	}
+	quotient, rest := bits.Div64(high, low, divisor)
+	n = int64(quotient)
+	if rest >= divisor-rest {
+		n++
+	}
+	if (a.N < 0) != (b.N < 0) {
+		n = -n
+	}
+	return n, quotient < math.MaxInt64
+}
+
+func (v Value) size() exact.Size {
+	if v.S != "" {
+		return exact.SizeOf(v.digits(), v.Scale())
+	}
+	var buffer [len("18446744073709551615")]byte // spares the allocation of digits
+	return exact.SizeOf(string(strconv.AppendUint(buffer[:0], magnitude(v.N), 10)), v.Scale())
 }
 
 // floorDivide returns a quotient that is rounded down, and the remainder, for a positive divisor.

@@ -32,6 +32,26 @@ func TestShortDecimalsAgreeWithStrconv(t *testing.T) {
 	}
 }
 
+func TestShortNumericsAgreeWithLongOnes(t *testing.T) {
+	r := rand.New(rand.NewPCG(1, 1))
+	random := func() Value { return Decimal(r.Int64()>>r.IntN(64)*int64(1-2*r.IntN(2)), r.IntN(7)) }
+	for range 50_000 {
+		a := random()
+		b := random()
+		want, _ := ParseNumeric(strconv.FormatFloat(a.Float(), 'g', doubleDigits, 64))
+		if got := ToNumeric(Float(a.Float())); got != want.WithPadding(false) {
+			t.Fatalf("%+v as a double: got %+v, want %+v", a, got, want)
+		}
+		if b.N == 0 {
+			continue
+		}
+		got, _ := decimalQuotient(a, b)
+		if want, _ = fromLarge(a.large().Quo(b.large(), got.Scale(), HalfAwayFromZero)); got != want {
+			t.Fatalf("%+v / %+v: got %+v, want %+v", a, b, got, want)
+		}
+	}
+}
+
 func TestUsualTimesAgreeWithTheScanner(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 1))
 	oneOf := func(all ...string) string { return all[r.IntN(len(all))] }

@@ -117,7 +117,8 @@ func appendQuoted(dst []byte, text string) []byte {
 	}
 	dst = append(dst, '"')
 	for i := range len(text) {
-		if dst = append(dst, text[i]); text[i] == '"' {
+		dst = append(dst, text[i])
+		if text[i] == '"' {
 			dst = append(dst, '"')
 		}
 	}

@@ -190,6 +190,11 @@ type Scalar struct {
 	// TakesNull is false if the result is NULL for any NULL argument. Call must then not be called with one.
 	TakesNull bool
 
+	// The signature of the last call, the kinds of its arguments, and the indexes of those that it converts.
+	chosen    *Signature
+	kinds     []value.Kind
+	converted []int
+
 	// See Cost.
 	comparesPairs bool
 	growth        func(args []value.Value) int64
@@ -212,21 +217,42 @@ func (f Function) Compile(args int) Scalar {
 
 // Call computes the function, and may change the arguments.
 func (c *Scalar) Call(args []value.Value) (value.Value, error) {
+	// Most rows have the kinds of the row before, and so its signature.
+	same := c.chosen != nil
+	for i := 0; same && i < len(args); i++ {
+		same = args[i].Kind == c.kinds[i]
+	}
+	if !same && !c.choose(args) {
+		return value.Value{}, value.ErrKind
+	}
+	for _, i := range c.converted {
+		var ok bool
+		if args[i], ok = c.chosen.param(i).Convert(args[i]); !ok {
+			return value.Value{}, value.ErrKind
+		}
+	}
+	return c.chosen.Run(args)
+}
+
+// choose finds the first signature that accepts the kinds of the arguments, and reports whether there is one.
+func (c *Scalar) choose(args []value.Value) bool {
 	for i := range c.signatures {
 		s := &c.signatures[i]
 		if s.rejected(args) >= 0 {
 			continue
 		}
+		c.chosen = s
+		c.kinds = c.kinds[:0]
+		c.converted = c.converted[:0]
 		for j, v := range args {
-			converted, ok := s.param(j).Convert(v)
-			if !ok {
-				return value.Value{}, value.ErrKind
+			c.kinds = append(c.kinds, v.Kind)
+			if s.param(j).converts(v.Kind) {
+				c.converted = append(c.converted, j)
 			}
-			args[j] = converted
 		}
-		return s.Run(args)
+		return true
 	}
-	return value.Value{}, value.ErrKind
+	return false
 }
 
 // ArgumentError reports an invalid pattern, format or unit, or an argument outside a function's domain.

@@ -151,7 +151,37 @@ func (l layout) objectOfPairs(a []value.Value) (value.Value, error) {
 	if len(a)%2 != 0 {
 		return invalid("odd number of arguments: expected names and values")
 	}
-	return l.objectOfRows(slices.Chunk(a, 2))
+	if !hasFewDistinctNames(a) {
+		return l.objectOfRows(slices.Chunk(a, 2))
+	}
+	const usualSize = 256
+	text := append(append(make([]byte, 0, usualSize), '{'), l.margin...)
+	for i := 0; i < len(a) && len(text) <= MaxText; i += 2 {
+		if i > 0 {
+			text = append(text, l.comma...)
+		}
+		text = value.AppendItem(append(value.AppendDocumentString(text, a[i].S), l.colon...), a[i+1])
+	}
+	return Container(string(append(append(text, l.margin...), '}')))
+}
+
+// hasFewDistinctNames reports whether pairs are like those of most calls, which need no map of their names.
+func hasFewDistinctNames(pairs []value.Value) bool {
+	const few = 32
+	if len(pairs) > 2*few {
+		return false
+	}
+	for i := 0; i < len(pairs); i += 2 {
+		if pairs[i].Kind != value.Text {
+			return false
+		}
+		for j := 0; j < i; j += 2 {
+			if pairs[j].S == pairs[i].S {
+				return false
+			}
+		}
+	}
+	return true
 }
 
 func (l layout) objectOfArrays(a []value.Value) (value.Value, error) {

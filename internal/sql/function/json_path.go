@@ -56,9 +56,17 @@ func MemberPathOf(op string, constants []value.Value) (p MemberPath, ok bool) {
 	}
 	p.Read = f.read
 	if p.IsText = strings.HasSuffix(op, ">>") || strings.HasSuffix(op, "_text"); p.IsText {
-		p.Read = func(raw string) value.Value { return f.text(f.read(raw)) }
+		p.Read = f.readText
 	}
 	return p, len(p.Names) > 0
+}
+
+// readText converts the JSON of an item as ->> does.
+func (f flavor) readText(raw string) value.Value {
+	if value.IsPlainNumber(raw) {
+		return value.String(raw)
+	}
+	return f.text(f.read(raw))
 }
 
 // leastIndexed is the length of an array or object from which an itemIndex is faster than reading it again.

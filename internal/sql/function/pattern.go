@@ -41,7 +41,7 @@ func patternFunctions() []Signature {
 			Doc: "The first group, or else the match", Example: "substring('k=12' FROM '[0-9]+')", Result: "12",
 		},
 		{
-			Name: "regexp_like", Params: withFlags, Optional: 1, Returns: "boolean", New: matching(regexpLike),
+			Name: "regexp_like", Params: withFlags, Optional: 1, Returns: "boolean", New: regexpLike,
 			Doc: "Whether it matches; the flag `i` ignores case", Example: "regexp_like('A', 'a', 'i')", Result: "true",
 		},
 		{
@@ -102,8 +102,11 @@ func matching(f func(re *regexp.Regexp, s string) (value.Value, error)) func() I
 	}
 }
 
-func regexpLike(re *regexp.Regexp, s string) (value.Value, error) {
-	return value.Bool(re.MatchString(s)), nil
+func regexpLike() Implementation {
+	var m matcher
+	return matching(func(re *regexp.Regexp, s string) (value.Value, error) {
+		return value.Bool(m.matches(re, s)), nil
+	})()
 }
 
 func firstGroup(re *regexp.Regexp, s string) (value.Value, error) {
@@ -126,6 +129,10 @@ func allMatches(re *regexp.Regexp, s string) (all [][]int, _ error) {
 	found := re.FindAllStringSubmatchIndex(s, maxMatches+1)
 	if len(found) > maxMatches {
 		return nil, ErrTooLarge
+	}
+	// Apart from the boundary of a word, what matches nothing somewhere also matches the empty text.
+	if len(found) == 0 || !strings.Contains(re.String(), `\b`) && !re.MatchString("") {
+		return found, nil
 	}
 	for i, at := range found {
 		all = append(all, at)
@@ -273,12 +280,13 @@ func regexpOperator(op string) Implementation {
 		}
 		return compileRegexp(pattern)
 	})
+	var m matcher
 	return func(a []value.Value) (value.Value, error) {
 		re, err := compile(a[1].S)
 		if err != nil {
 			return value.Value{}, err
 		}
-		return value.Bool(re.MatchString(a[0].S) != (op[0] == '!')), nil
+		return value.Bool(m.matches(re, a[0].S) != (op[0] == '!')), nil
 	}
 }
 

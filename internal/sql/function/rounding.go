@@ -2,9 +2,7 @@ package function
 
 import (
 	"math"
-	"strconv"
 
-	"ottla.dev/ottla/internal/data/exact"
 	"ottla.dev/ottla/internal/data/value"
 )
 
@@ -111,14 +109,15 @@ func scaleArgument(a []value.Value) int {
 
 func toScale(mode value.Rounding) Implementation {
 	return func(a []value.Value) (value.Value, error) {
-		return numeric(decimalOf(a[0]).Round(scaleArgument(a), mode), a[0].IsPadded())
+		return value.Round(a[0], scaleArgument(a), mode)
 	}
 }
 
 // doubleToScale first converts the double to 15 significant digits, as PostgreSQL's cast to numeric does.
 func doubleToScale(mode value.Rounding) Implementation {
 	return func(a []value.Value) (value.Value, error) {
-		d, _ := exact.Parse(strconv.FormatFloat(a[0].Float(), 'e', 14, 64))
-		return finite(d.Round(scaleArgument(a), mode).Float())
+		// Float drops the digits that a number was written with. No double is too long for Round at these scales.
+		rounded, _ := value.Round(value.ToNumeric(value.Float(a[0].Float())), scaleArgument(a), mode)
+		return finite(rounded.Float())
 	}
 }

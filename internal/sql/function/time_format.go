@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -88,6 +89,7 @@ func newZonedToChar() zonedImplementation {
 // formatTime formats a timestamp, time or interval. zone is nil for a timestamp without time zone.
 func formatTime(v value.Value, zone *time.Location, parts []formatPart) (value.Value, error) {
 	var out strings.Builder
+	out.Grow(len(time.DateTime))
 	switch v.Kind {
 	case value.Timestamp:
 		t := v.Time().In(cmp.Or(zone, time.UTC))
@@ -153,10 +155,22 @@ func (p formatPart) calendarField(t time.Time) int {
 	case "J":
 		midnight := time.Date(t.Year(), t.Month(), t.Day(), 0, 0, 0, 0, time.UTC)
 		return int(value.FromTime(midnight).Days()) + julianDayOfEpoch
+	case "CC":
+		return field("century")
+	case "Q":
+		return field("quarter")
+	case "MM":
+		return field("month")
+	case "IW":
+		return field("week")
+	case "DDD":
+		return field("doy")
+	case "DD":
+		return field("day")
+	case "ID":
+		return field("isodow")
 	}
-	return field(map[string]string{
-		"CC": "century", "Q": "quarter", "MM": "month", "IW": "week", "DDD": "doy", "DD": "day", "ID": "isodow",
-	}[p.pattern])
+	return 0
 }
 
 // digits returns the number of a pattern with its padding and its suffix.
@@ -167,7 +181,12 @@ func (p formatPart) digits(n int) string {
 	} else if n < 0 {
 		width++
 	}
-	return fmt.Sprintf("%0*d", width, n) + p.ordinalOf(n)
+	if n < 0 {
+		return fmt.Sprintf("%0*d", width, n) + p.ordinalOf(n)
+	}
+	const zeros = "000000"
+	text := strconv.Itoa(n)
+	return zeros[:max(width-len(text), 0)] + text + p.ordinalOf(n)
 }
 
 func (p formatPart) ordinalOf(n int) string {
@@ -228,7 +247,7 @@ func (p formatPart) formatTimestamp(t time.Time, isZoned bool) string {
 		return ""
 	}
 	word, longest := p.word(t)
-	if !p.compact {
+	if !p.compact && len(word) < longest {
 		word = fmt.Sprintf("%-*s", longest, word)
 	}
 	// The case of the pattern selects that of the word: MON, Mon or mon.

@@ -66,24 +66,40 @@ func (p Param) accepts(k value.Kind) bool {
 	return true
 }
 
+// converts reports whether Convert may change or reject a value of a kind.
+func (p Param) converts(k value.Kind) bool {
+	switch p {
+	case Integer:
+		return k != value.Bigint && k != value.Null
+	case Moment:
+		return k != value.Timestamp && k != value.Null
+	case Array:
+		return k == value.Text
+	case JSON:
+		return k == value.Verbatim
+	case Text:
+		return k == value.UUID
+	}
+	return false
+}
+
 // Convert returns an argument as the implementation expects it, and reports whether that is possible.
 func (p Param) Convert(v value.Value) (value.Value, bool) {
 	switch {
-	case v.IsNull():
-	case p == Integer && v.Kind != value.Bigint:
+	case !p.converts(v.Kind):
+		return v, true
+	case p == Integer:
 		n, ok := value.Cast(v, value.Bigint)
 		order, _ := value.Compare(n, v)
 		return n, ok && v.IsNumber() && order == 0
-	case p == Moment && v.Kind != value.Timestamp:
+	case p == Moment:
 		return value.Cast(v, value.Timestamp)
-	case p == Array && v.Kind == value.Text:
+	case p == Array:
 		return parseArray(v.S)
 	case p == JSON:
 		return v.Normal(), true
-	case p == Text && v.Kind == value.UUID:
-		return value.String(v.S), true
 	}
-	return v, true
+	return value.String(v.S), true
 }
 
 // literalType returns the type that a string literal takes as this parameter, or none if it stays text.

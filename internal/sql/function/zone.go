@@ -174,8 +174,15 @@ func dateTruncInZone(a []value.Value, zone *time.Location) (value.Value, error) 
 
 // offsetField returns the part of an offset, in seconds east of Greenwich, that a field of extract names.
 func offsetField(unit string, east int) (n int, ok bool) {
-	n, ok = map[string]int{"timezone": east, "timezone_hour": east / 3600, "timezone_minute": east / 60 % 60}[unit]
-	return n, ok
+	switch unit {
+	case "timezone":
+		return east, true
+	case "timezone_hour":
+		return east / 3600, true
+	case "timezone_minute":
+		return east / 60 % 60, true
+	}
+	return 0, false
 }
 
 // fieldInZone returns the zoned variant of extract or date_part.
