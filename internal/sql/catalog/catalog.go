@@ -139,6 +139,7 @@ type Catalog struct {
 	origins map[string]*sql.Origin // by topic
 
 	accepted map[string]int64 // Entry.AcceptedLoss by Entry.Key
+	inserted map[string]bool  // by digest; see WasInserted
 }
 
 // Apply applies a record. An invalid one removes its key, and is returned as an error.
@@ -156,8 +157,9 @@ func (c *Catalog) Apply(r *kgo.Record) error {
 		c.dropped = DroppedTables{}
 		c.origins = map[string]*sql.Origin{}
 		c.accepted = map[string]int64{}
+		c.inserted = map[string]bool{}
 	}
-	if c.applyDropped(r) || c.applyOrigin(r) || c.applyAccepted(r) {
+	if c.applyDropped(r) || c.applyOrigin(r) || c.applyAccepted(r) || c.applyInserted(r) {
 		return nil
 	}
 	key := string(r.Key)

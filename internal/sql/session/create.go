@@ -145,7 +145,7 @@ func (c *call) createQuery(ctx context.Context, s syntax.Statement, q *sql.Query
 	if err == nil && e.Kind == catalog.View {
 		err = c.createView(ctx, s, e)
 	} else if err == nil {
-		err = c.register(ctx, e)
+		err = c.createInsert(ctx, e)
 	}
 	if err != nil {
 		return "", err

@@ -81,3 +81,41 @@ func TestReadsOfTheTargetOfAnInsertFailAfterADroppedRow(t *testing.T) {
 	u.create(queries[0].LateLoss().AcceptStatement())
 	u.expect("1", "SELECT sum(n) FROM days")
 }
+
+func TestAnInsertIsNotCreatedTwice(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	cluster := ottlatest.NewCluster(t)
+	u := newUser(t, cluster.Bootstrap())
+	startRunner(t, cluster)
+	u.createTopic("t", 1)
+	u.createTopic("copy", 1)
+	u.write("t", "k", `{"n":1}`)
+	const insert = "INSERT INTO copy SELECT n FROM t"
+	follow := func(text string, isRefused bool) {
+		t.Helper()
+		got := u.queryWith(t.Context(), sql.Options{Follow: true}, text)
+		if strings.HasPrefix(got, "error") != isRefused || isRefused && !strings.Contains(got, "a second time") {
+			t.Fatalf("%s: %s", text, got)
+		}
+	}
+	drop := func() {
+		queries, err := u.Queries(t.Context())
+		u.must(nil, err)
+		u.create("DROP QUERY " + queries[0].Name)
+	}
+	follow(insert, false)
+	u.await("1", "SELECT count(*) FROM copy")
+	follow(insert, true)
+	drop()
+	follow(insert, true)
+
+	u.write("t", "k", `{"n":2}`)
+	follow(insert+" WHERE _offset > 0", false)
+	u.await("1\n2", "SELECT n FROM copy")
+	drop()
+	u.deleteTopic("copy")
+	u.createTopic("copy", 1)
+	u.write("copy", "k", `{"n":0}`)
+	follow(insert, false)
+}
