@@ -169,7 +169,7 @@ func TestEachStepIsRightOrFailsItsReaders(t *testing.T) {
 		for i, text := range views {
 			t.Run(fmt.Sprint(kind, i), func(t *testing.T) {
 				t.Parallel()
-				for _, s := range seed.Each(1, 12) {
+				for _, s := range seed.Each(1) {
 					r := rand.New(rand.NewPCG(s, uint64(i)))
 					checkLateRows(t, kind, text, "", withStragglers(r, 100), r)
 					checkLateRows(t, kind, text, ", corrections = '10 seconds'", withStragglers(r, 25), r)

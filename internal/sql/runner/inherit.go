@@ -2,6 +2,7 @@ package runner
 
 import (
 	"context"
+	"sync"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -28,6 +29,27 @@ func (r *Runner) lastFailures(ctx context.Context) *catalog.Failures {
 		return nil
 	})
 	return failures
+}
+
+// inheritDrops adds the drops of other runners to a report, for the queries that have begun to rebalance since the last
+// report. A runner that has stopped no longer reports its drops, and its tasks show them only once they are restored.
+func (r *Runner) inheritDrops(ctx context.Context, queries []*query, last, report catalog.Report) {
+	failures := sync.OnceValue(func() *catalog.Failures { return r.lastFailures(ctx) })
+	for _, q := range queries {
+		p := report.Queries[q.Key()]
+		if last.Queries[q.Key()].State == catalog.Running && p.State != catalog.Running && q.isTimed() {
+			q.drops.add(failures().DropsOf(q.Key()))
+			p.Drops = q.drops.get()
+			report.Queries[q.Key()] = p
+		}
+	}
+}
+
+// isTimed reports whether rows of the query can be late.
+func (q *query) isTimed() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.timed
 }
 
 // keepLastReports makes sure that this runner's failures outlast it.

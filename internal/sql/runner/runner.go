@@ -256,6 +256,7 @@ func (r *Runner) reportAll(ctx context.Context, id []byte) {
 		for _, q := range queries {
 			report.Queries[q.Key()], _ = q.progress()
 		}
+		r.inheritDrops(ctx, queries, last, report)
 		same := maps.EqualFunc(report.Queries, last.Queries, func(a, b catalog.Progress) bool {
 			// Readers must learn of a drop at once, but a series of drops must not cause a report for each commit.
 			return a.State == b.State && (a.Lag == 0) == (b.Lag == 0) && a.IsFilled() == b.IsFilled() &&
