@@ -3,6 +3,7 @@ package collation
 import (
 	"encoding/binary"
 	"math"
+	"slices"
 	"strings"
 	"unicode"
 
@@ -28,8 +29,12 @@ func ofMySQL(name string) *Collation {
 		c.appendKey = appendBytes
 	case "general_ci":
 		c.appendKey = perCharacter(generalWeight)
-	case "0900_ai_ci", "uca1400_ai_ci", "unicode_ci", "unicode_520_ci":
+	case "0900_ai_ci", "uca1400_ai_ci":
 		c.appendKey = unicodeKeys(language.Und, collate.Loose)
+	case "unicode_520_ci":
+		c.appendKey = earlierKeys("")
+	case "unicode_ci":
+		c.appendKey = earlierKeys("æaøođdðdłlħh")
 	case "0900_as_ci", "uca1400_as_ci":
 		c.appendKey = unicodeKeys(language.Und, collate.IgnoreCase, collate.IgnoreWidth)
 	case "0900_as_cs", "uca1400_as_cs":
@@ -38,6 +43,25 @@ func ofMySQL(name string) *Collation {
 		return nil
 	}
 	return c
+}
+
+// earlierKeys returns the keys of a version of the Unicode Collation Algorithm in which ` and ^ follow the space.
+// letters has pairs of a letter that is no variant of another in that version, and of the letter that it follows.
+func earlierKeys(letters string) func([]byte, string) []byte {
+	// These characters are for private use, and have the highest weights.
+	const high, highest = "\U0010FFFC", "\U0010FFFD"
+	replacements := []string{"`", " " + high, "^", " " + highest}
+	last := high
+	for pair := range slices.Chunk([]rune(letters), 2) {
+		if pair[0] == 'ð' { // it follows đ
+			last = highest
+		}
+		after := string(pair[1]) + last
+		replacements = append(replacements, string(pair[0]), after, string(unicode.ToUpper(pair[0])), after)
+	}
+	replacer := strings.NewReplacer(replacements...)
+	appendKey := unicodeKeys(language.Und, collate.Loose)
+	return func(dst []byte, text string) []byte { return appendKey(dst, replacer.Replace(text)) }
 }
 
 // perCharacter returns the keys of a collation that has one weight for each character.
