@@ -49,7 +49,8 @@ func ofMySQL(name string) *Collation {
 // letters has pairs of a letter that is no variant of another in that version, and of the letter that it follows.
 func earlierKeys(letters string) func([]byte, string) []byte {
 	// These characters are for private use, and have the highest weights.
-	const high, highest = "\U0010FFFC", "\U0010FFFD"
+	const high = "\U0010FFFC"
+	const highest = "\U0010FFFD"
 	replacements := []string{"`", " " + high, "^", " " + highest}
 	last := high
 	for pair := range slices.Chunk([]rune(letters), 2) {
