@@ -55,10 +55,15 @@ func (c compiler) describeCall(e *expr) function.Call {
 		Order: each(e.directions, func(d direction) function.Direction {
 			return function.Direction{Descending: d.descending, NullsFirst: d.nullsFirst}
 		}),
-		Distinct:     e.distinct,
-		Version1:     c.version1,
-		SortKey:      c.sortKey,
-		Incomparable: func(a, b value.Value) { c.problems.report(e, errIncomparable, isOrdered, a, b) },
+		Distinct: e.distinct,
+		Version1: c.version1,
+		SortKey:  c.sortKey,
+		Decimal:  e.untyped != nil,
+		Incomparable: func(a, b value.Value) {
+			if e.op != "any_value" {
+				c.problems.reportForGood(e, errIncomparable, isOrdered, a, b)
+			}
+		},
 	}
 }
 

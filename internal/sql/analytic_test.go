@@ -122,7 +122,7 @@ func TestAnalyticQueriesMatchPostgres(t *testing.T) {
 	conn := startPostgres(t)
 	for _, s := range seed.Each(2) {
 		g, data := newGenerator(s)
-		load(t, conn, data)
+		load(t, conn, s)
 		eachAnalyticQuery(g, func(text string) {
 			rows, _ := conn.Query(t.Context(), text)
 			want, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (string, error) {

@@ -54,7 +54,9 @@ type binder struct {
 	openViews  []string    // the IDs of the plain views that are being bound, the innermost last
 	knownNames []Reference // of the innermost of these views, or Options.KnownNames
 
-	dividedFields []*column // see noteDivision
+	keepsKinds   bool // values without a type are not converted; see Condition
+	hasSampled   bool // a topic has got its columns from a sample
+	guessesTypes bool // these columns get the types of the sample too; see bind_guess.go
 
 	params      parameters
 	destination *destination // of a statement that changes rows, or nil

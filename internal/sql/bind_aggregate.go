@@ -95,8 +95,12 @@ func isDeclaredBigint(e *expr) bool {
 
 func (b *binder) typedAggregate(call *expr, args, keys []*expr, filter *expr) *expr {
 	args, result := b.inferCall(call.op, call.span, args)
+	if last := args[len(args)-1]; len(keys) == 1 && call.aggregate[0].WithinGroup && last.op == opAsNumber {
+		keys = []*expr{last} // the argument is also the key
+	}
 	typed := call.with(slices.Concat(args[:filterArgument], []*expr{filter}, args[filterArgument:], keys))
 	typed.typ = result
+	typed.untyped = b.readingOf(call.op, args)
 	return b.listAggregate(typed)
 }
 

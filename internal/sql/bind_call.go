@@ -143,6 +143,7 @@ func (b *binder) inferCall(op string, at syntax.Span, args []*expr) ([]*expr, va
 	for i, t := range resolved.Literals {
 		args[i] = b.coerce(args[i], t)
 	}
+	b.convertArguments(op, f, args)
 	// A value that goes into a json[], as in ARRAY[j], must keep its exact text there.
 	if resolved.Result.Element() == value.TypeJSON() {
 		args = each(args, b.asElement)

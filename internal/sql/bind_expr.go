@@ -146,6 +146,9 @@ func (b *binder) apply(op string, at syntax.Span, args ...*expr) *expr {
 	op, args = b.collatedCall(op, at, args)
 	args, result := b.infer(op, at, b.withInstants(op, args))
 	op, args = b.inZone(op, at, args)
+	if op == function.ZonedPrefix+"+" || op == function.ZonedPrefix+"-" {
+		args = each(args, func(e *expr) *expr { return b.as(opAsTime, e) })
+	}
 	return b.applyTyped(op, result, at, args...)
 }
 
@@ -153,6 +156,7 @@ func (b *binder) apply(op string, at syntax.Span, args ...*expr) *expr {
 func (b *binder) applyTyped(op string, result value.Type, at syntax.Span, args ...*expr) *expr {
 	e := apply(op, at, args...)
 	e.typ = result
+	e.untyped = b.readingOf(op, args)
 	if e.size > maxExprSize {
 		return b.failAs(sqlstate.StatementTooComplex, at, "expression too large: the limit is %d terms", maxExprSize)
 	}

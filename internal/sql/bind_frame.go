@@ -61,6 +61,7 @@ func (b *binder) windowFunction(s scope, e *syntax.Expr) *expr {
 	if b.err != nil {
 		return null(e.Span)
 	}
+	w.convertOrder()
 	if needsOver {
 		return w.positional(name, b.exprs(s, e.Args))
 	}
@@ -148,6 +149,21 @@ type windowBinder struct {
 	at     syntax.Span
 	window *expr // has the arguments and the directions of PARTITION BY and ORDER BY
 	bounds frameBounds
+}
+
+// convertOrder converts an untyped order to what the offsets of RANGE measure, so that "9" lies just before 10.
+func (w windowBinder) convertOrder() {
+	for _, offset := range w.bounds.offsets {
+		if !w.bounds.Range || w.bounds.groups || offset.IsNull() {
+			continue
+		}
+		op := opAsTime
+		if offset.IsNumber() {
+			op = opAsNumber
+		}
+		order := &w.window.args[len(w.window.args)-1]
+		*order = w.as(op, *order)
+	}
 }
 
 // over returns a call over a frame of the window.

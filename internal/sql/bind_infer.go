@@ -31,9 +31,6 @@ func (b *binder) infer(op string, at syntax.Span, args []*expr) ([]*expr, value.
 		args = b.equatable(b.compared(at, args, false))
 		return args, args[0].typ
 	case "+", "-", "*", "/", "%":
-		if op == "/" {
-			b.noteDivision(args)
-		}
 		return b.inferArithmetic(op[0], at, b.asUntyped(args[0]), b.asUntyped(args[1]))
 	case "coalesce":
 		return b.unify("coalesce", at, args)
@@ -45,7 +42,7 @@ func (b *binder) infer(op string, at syntax.Span, args []*expr) ([]*expr, value.
 
 // predicate checks an expression that must be a boolean.
 func (b *binder) predicate(e *expr) *expr {
-	e = b.coerce(b.asUntyped(e), value.TypeBoolean())
+	e = b.coerce(b.as(opAsBoolean, b.asUntyped(e)), value.TypeBoolean())
 	if e.typ.Kind != value.Null && e.typ.Kind != value.Boolean {
 		return b.failAs(sqlstate.DatatypeMismatch, e.span, "expected a boolean, not %s", e.typ)
 	}
@@ -55,7 +52,7 @@ func (b *binder) predicate(e *expr) *expr {
 // compared prepares the operands of a comparison or of IN, where the first operand is compared with each of the others.
 // If mustMatch is false, types that cannot be compared, such as text and a number, are allowed, and are unequal.
 func (b *binder) compared(at syntax.Span, args []*expr, mustMatch bool) []*expr {
-	args = slices.Clone(b.comparedAsJSON(args, mustMatch))
+	args = slices.Clone(b.withTimeLiterals(b.comparedAsJSON(args, mustMatch)))
 	// A literal takes the type of the other side. A literal in first place takes the type of the first operand that is
 	// no literal.
 	if i := slices.IndexFunc(args, func(e *expr) bool { return !e.isLiteral() }); i > 0 {
@@ -183,6 +180,8 @@ func (b *binder) inferArithmetic(op byte, at syntax.Span, x, y *expr) ([]*expr, 
 	switch {
 	case err != nil:
 		b.failAs(sqlstate.UndefinedFunction, at, "there is no operator %s %c %s; cast an operand", x.typ, op, y.typ)
+	case result.Kind == value.Bigint && op == '/' && b.guessesTypes: // untyped fields keep the fraction
+		return args, value.TypeDouble()
 	case x.typ.Kind == value.Date && y.typ.Kind == value.Date:
 		// The difference of two dates is a number of days.
 		return args, value.TypeInteger()

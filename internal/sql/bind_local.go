@@ -142,6 +142,7 @@ func (b *binder) localCall(form localForm, c *correlation, n node, selected []*e
 	deferProjections(&result.input)
 	result.input = result.input.push(nil)
 	result.prune(result.columns)
+	(&Query{root: result}).addChecks()
 	makeRestartable(&result.input)
 
 	call := apply(opLocal, at, c.values...)

@@ -57,7 +57,7 @@ func Describe(ctx context.Context, s syntax.Statement, o Options) (_ Description
 	if b.err != nil {
 		return Description{}, b.err
 	}
-	return Description{Params: types, Columns: resultColumns(outputs), Reads: q.references}, nil
+	return Description{Params: types, Columns: q.resultColumns(outputs), Reads: q.references}, nil
 }
 
 // param binds a parameter.

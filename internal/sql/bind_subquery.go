@@ -199,7 +199,7 @@ func (b *binder) existsByExtremes(sub *subquery, rows *keyedRows, at syntax.Span
 	for _, extreme := range b.summarize(sub, rows, at, b.aggregateOf("min", v, at), b.aggregateOf("max", v, at)) {
 		args := slices.Clone(rows.comparison.args)
 		args[inner] = extreme
-		tests = append(tests, rows.comparison.with(args))
+		tests = append(tests, withoutReading(rows.comparison.with(args)))
 	}
 	// Without rows the extremes are NULL, and EXISTS must then be false.
 	return b.apply("is true", at, b.apply("or", at, tests...))
@@ -281,9 +281,15 @@ func (b *binder) compareWithAny(sub *subquery, e *syntax.Expr, op string, operan
 			x = operands[0]
 			v = operands[1]
 		}
+		if x.typ.IsNumber() {
+			v = b.as(opAsNumber, v)
+		} else if v.typ.IsNumber() {
+			x = b.as(opAsNumber, x)
+		}
 		results := b.summarize(sub, rows, at, nullFlag(v), b.aggregateOf("min", v, at), b.aggregateOf("max", v, at))
 		hasNull = results[0]
-		matches = b.apply("or", at, b.apply(op, at, x, results[1]), b.apply(op, at, x, results[2]))
+		test := func(extreme *expr) *expr { return withoutReading(b.apply(op, at, x, extreme)) }
+		matches = b.apply("or", at, test(results[1]), test(results[2]))
 	}
 
 	// Without rows, hasNull is NULL, and the result is false even if x is NULL.

@@ -109,7 +109,7 @@ func (b *binder) castTo(e *expr, to value.Type) *expr {
 }
 
 // asImplicit marks the operations of a cast, down to its operand, as added by the planner. A value that fails such a
-// cast gives NULL and a warning, unless the query is strict; see expr.isImplicitCast.
+// cast is no error in a plan of an earlier release; see expr.isImplicitCast.
 func asImplicit(cast, operand *expr) *expr {
 	if cast == operand || len(cast.args) == 0 {
 		return cast
@@ -123,6 +123,9 @@ func asImplicit(cast, operand *expr) *expr {
 func (b *binder) castAt(e *expr, to value.Type, at syntax.Span) *expr {
 	if !to.Known() {
 		return e
+	}
+	if to.Kind == value.Timestamp || to.Kind == value.Date && e.isUntyped() {
+		e = b.asEpoch(e)
 	}
 	isLocal := to.Kind == value.Timestamp && !to.IsZoned()
 	switch from := e.typ; {
@@ -244,7 +247,7 @@ func (b *binder) atTimeZone(s scope, e *syntax.Expr) *expr {
 		return b.failAs(sqlstate.UndefinedFunction, e.Name.Span, "timezone takes a zone and a timestamp")
 	}
 	zone := b.expr(s, e.Args[0])
-	when := b.coerce(b.expr(s, e.Args[1]), value.TypeTimestamptz())
+	when := b.as(opAsEpoch, b.coerce(b.expr(s, e.Args[1]), value.TypeTimestamptz()))
 	if zone.op == opConst && !zone.val.IsNull() {
 		if _, err := zoneOf(zone.val); err != nil {
 			return b.failAs(sqlstate.Of(err), zone.span, "%v", err)

@@ -31,7 +31,8 @@ func (b *binder) window(t *syntax.Table, visible *with) (node, relation) {
 		return input, relation{}
 	}
 
-	w := &window{base: b.base(t.Span), input: input, session: kind == "SESSION", time: b.scalar(s, t.Args[0], kind)}
+	w := &window{base: b.base(t.Span), input: input, session: kind == "SESSION"}
+	w.time = b.eventTime(b.scalar(s, t.Args[0], kind))
 	// TUMBLE and SESSION have one length, which serves as both the slide and the size.
 	w.slide = b.length(t.Args[1])
 	w.size = b.length(t.Args[lengths])

@@ -48,7 +48,7 @@ func (c *combine) key(e *expr, star bool) *expr {
 		i = len(c.keys)
 		c.keys = append(c.keys, e)
 		c.stars = append(c.stars, star)
-		c.columns = append(c.columns, c.newColumn())
+		c.columns = append(c.columns, c.columnFor(e))
 	}
 	return ref(c.columns[i], e.span)
 }

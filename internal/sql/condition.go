@@ -13,8 +13,8 @@ import (
 const maxConditionBytes = 64_000_000
 
 // Condition is a SQL boolean expression that is evaluated outside a query, such as total > 100 in a filter on consumed
-// records. It uses the binder and the compiler of queries, so it means the same as in WHERE. Package filter supplies
-// the values of each record. A Condition is not safe for concurrent use.
+// records. It uses the binder and the compiler of queries, but converts no values: package filter supplies the
+// values of each record by its own rules, under which the key 007 is not 7. A Condition is not safe for concurrent use.
 type Condition struct {
 	eval     eval
 	problems *problems
@@ -28,6 +28,7 @@ func CompileCondition(source string, e *syntax.Expr, inputs []string, now time.T
 		functions:     function.NewIndex(),
 		now:           now.UnixMilli(),
 		querySpan:     e.Span,
+		keepsKinds:    true,
 	}
 	// This binder has no source of topics, so a subquery must be rejected before it is bound.
 	if query := firstSubquery(e); query != nil {

@@ -15,8 +15,8 @@ import (
 
 // decoder turns Kafka records into the rows of a scan. For SELECT id, address.zip FROM orders, it validates the JSON of
 // a record and extracts these two fields in one pass, without building the other fields. Package decode first converts
-// formats such as Avro. A record that is no JSON object does not end the query: its fields are NULL, and it is counted
-// for a warning.
+// formats such as Avro. A record that is no JSON object has NULL in its fields, and is noted for a warning or an error;
+// see check_record.go.
 //
 // Each goroutine has its own decoder. Text in the rows points into the records, and the next call of decode reuses the
 // rows.
@@ -41,13 +41,15 @@ type decoder struct {
 
 	selection *decode.Selection // a shortcut for Avro and Protobuf, or nil
 
+	checked    bool // see scan.checked
 	allowStale bool // without a registry, a record with a schema ID is only a bad record
 
 	records []*kgo.Record // of the batch
 	values  []value.Value
 	batch   []Change
 	bad     [badKinds]badRecords
-	failure error // of the schema registry; it ends the query
+	noted   []badRecord // of the batch, if checked is set
+	failure error       // of the schema registry; it ends the query
 }
 
 // fieldSlot is a field that the query names, such as a.b.c.
@@ -115,6 +117,7 @@ func newDecoder(s *scan, registry decode.Registry) *decoder {
 	d.parses = slices.ContainsFunc(layout, (*column).isField)
 	d.decodes = d.parses || slices.ContainsFunc(layout, func(c *column) bool { return c.pseudo == "_value" })
 	d.showsText = s.showsText || s.copies
+	d.checked = s.checked && s.table == nil
 	if s.table != nil && !s.table.Debezium {
 		d.flat = newFlatDecoder(d)
 	}
@@ -150,6 +153,7 @@ func (d *decoder) decode(records []*kgo.Record) {
 	d.records = records
 	d.values = slices.Grow(d.values[:0], width*len(records))[:width*len(records)]
 	d.batch = d.batch[:0]
+	d.noted = d.noted[:0]
 	clear(d.values)
 	for i, r := range records {
 		row := d.values[i*width : (i+1)*width : (i+1)*width]
@@ -159,9 +163,15 @@ func (d *decoder) decode(records []*kgo.Record) {
 		}
 		d.batch = append(d.batch, Change{Value: row})
 	}
+	if d.checked {
+		d.keepWrittenDigits()
+	}
 }
 
 func (d *decoder) note(kind int, r *kgo.Record, cause error) {
+	if d.checked {
+		d.noted = append(d.noted, badRecord{r, kind, cause})
+	}
 	b := &d.bad[kind]
 	if b.count++; b.count == 1 {
 		b.partition = r.Partition

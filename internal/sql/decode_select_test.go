@@ -98,6 +98,8 @@ func runWithCodec(t *testing.T, data topics, codec *decode.Codec, script string)
 		Tables:   func(context.Context, []string) ([]sql.Table, error) { return tables, nil },
 		Warn:     func(text string) { warnings += text },
 		Memory:   1 << 20,
+		// The topic has records that cannot be decoded.
+		NullOnError: true,
 	}
 	statements, err := syntax.Parse(script)
 	must(t, err)

@@ -31,6 +31,7 @@
 //	indexes      lookup*.go
 //	cache        cache*.go
 //	keys         key*.go, round.go, ties.go
+//	checks       check*.go
 //	late rows    correct.go, late*.go
 //	analytic     correlate*.go, intersect.go, over*.go, aging.go
 //	expressions  eval*.go, function*.go, problem*.go, guard*.go
@@ -39,6 +40,6 @@
 //	records      decode*.go, encode.go, spelling.go, shadowed.go
 //	errors       state.go, batch_error.go
 //
-// An expression for which PostgreSQL has an error ends a query, and fails a view; see problem_raise.go.
-// For any other value that it cannot use it is NULL, and the problem is counted and reported.
+// An expression that cannot use a value ends a query, and fails a view; see problem_raise.go. bind_untyped.go describes
+// how the values of fields without a type are read.
 package sql

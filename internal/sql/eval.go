@@ -39,6 +39,11 @@ func (c compiler) sortKey(dst []byte, v value.Value, descending, nullsFirst bool
 func (c compiler) all(exprs []*expr) []eval { return each(exprs, c.compile) }
 
 func (c compiler) compile(e *expr) eval {
+	if e.untyped != nil {
+		if f := c.untyped(e); f != nil {
+			return f
+		}
+	}
 	switch e.op {
 	case opConst:
 		v := e.val
@@ -176,9 +181,9 @@ func (c compiler) truth(e *expr) eval {
 	}
 }
 
-// coerce prepares v, the value of e, for a comparison with a value whose type the planner did not know. Constant text
-// takes the other value's kind if it is valid for that kind, so id = '5' matches the number 5. A numeric is compared
-// with a double as a double, as in PostgreSQL.
+// coerce prepares v, the value of e, for a comparison that is not marked as untyped, such as one in an earlier plan.
+// Constant text takes the other value's kind if it is valid for that kind, so id = '5' matches the number 5. A numeric
+// is compared with a double as a double, as in PostgreSQL.
 func (c compiler) coerce(e *expr, v, other value.Value) value.Value {
 	isTime := other.Kind == value.Timestamp || other.Kind == value.Interval
 	takesKind := e.op == opConst && v.Kind == value.Text && (isTime || !c.version1)
@@ -200,6 +205,9 @@ func isApproximate(v value.Value) bool {
 func (c compiler) compare(e *expr, second int, a, b value.Value) (order int, ok bool) {
 	if a.IsNull() || b.IsNull() {
 		return 0, false
+	}
+	if a.Kind != b.Kind && e.untyped != nil {
+		return c.compareUntyped(e, a, b)
 	}
 	x := a
 	y := b
@@ -262,7 +270,12 @@ func (c compiler) difference(e *expr) eval {
 	return func(row value.Row) value.Value {
 		a := left(row)
 		b := right(row)
-		order, _ := value.Compare(c.coerce(e.args[0], a, b), c.coerce(e.args[1], b, a))
+		var order int
+		if e.untyped != nil && !a.IsNull() && !b.IsNull() {
+			order, _ = c.compareUntyped(e, a, b)
+		} else {
+			order, _ = value.Compare(c.coerce(e.args[0], a, b), c.coerce(e.args[1], b, a))
+		}
 		switch {
 		case !nullif:
 			return value.Bool(order != 0)
@@ -366,7 +379,8 @@ func (c compiler) arithmetic(e *expr) eval {
 
 // isOperation reports whether compile knows an operator or function.
 func isOperation(functions function.Index, op string) bool {
-	return isFunction(functions, op) || conversionOf(op) != nil || slices.Contains([]string{
+	isConversion := conversionOf(op) != nil || untypedConversion(op) != nil
+	return isFunction(functions, op) || isConversion || slices.Contains([]string{
 		"and", "or", "not", "is true", "is false", "is null",
 		"=", "<>", "<", "<=", ">", ">=", "is distinct", "nullif", "in",
 		"+", "-", "*", "/", "%", "case", "coalesce", opWithoutField,

@@ -106,8 +106,8 @@ type hashedList struct {
 // entryGroup has the entries that are compared with a row in the same way.
 type entryGroup struct {
 	example int // an entry
-	// fields are the operands that can be compared. Each of the other equalities is NULL, so an entry that matches in
-	// these fields makes the result NULL instead of false.
+	// fields are the operands that can be compared. Each of the other equalities is NULL or false, so an entry that
+	// matches in these fields can at most make the result NULL.
 	fields []int
 	byKey  map[string]int
 }
@@ -146,7 +146,9 @@ func (l *hashedList) contains(values value.Row) value.Value {
 			return value.Bool(true)
 		}
 		if found {
-			result = l.matches(entry, values) // NULL, with a warning if the kinds differ
+			if v := l.matches(entry, values); v.IsNull() { // with a warning if the kinds differ
+				result = v
+			}
 		}
 	}
 	return result
@@ -184,10 +186,15 @@ func (l *hashedList) coerced(entry, field int, v value.Value) (operand, constant
 		return v, constant
 	}
 	q := l.entries[entry][field]
+	if q.of.untyped != nil {
+		operand, constant, _ = q.of.untyped.operands(v, constant) // after an error, their classes still differ
+		return operand, constant
+	}
 	return l.coerce(q.operand(), v, constant), l.coerce(q.constant(), constant, v)
 }
 
-// appendKinds appends the properties of values by which compiler.coerce decides.
+// appendKinds appends the properties of values by which a comparison converts them: a byte for the kind of each value,
+// and then a byte for the form of each.
 func appendKinds(dst []byte, values value.Row) []byte {
 	const approximate = 0x80
 	for _, v := range values {
@@ -197,12 +204,19 @@ func appendKinds(dst []byte, values value.Row) []byte {
 		}
 		dst = append(dst, kind)
 	}
+	for _, v := range values {
+		dst = append(dst, byte(keyFormOf(v)))
+	}
 	return dst
 }
 
 // groupsFor returns the hash tables for values of these kinds, or nil if they would exceed maxHashedEntries.
 func (l *hashedList) groupsFor(values value.Row) []*entryGroup {
 	l.buf = appendKinds(l.buf[:0], values)
+	for field, v := range values { // only the attempt shows whether text that looks like a time is one
+		operand, _ := l.coerced(0, field, v)
+		l.buf = append(l.buf, byte(operand.Kind))
+	}
 	groups := l.groups[string(l.buf)]
 	if groups == nil && (len(l.groups)+1)*len(l.entries) <= maxHashedEntries {
 		groups = l.group(values)
@@ -212,6 +226,7 @@ func (l *hashedList) groupsFor(values value.Row) []*entryGroup {
 }
 
 func (l *hashedList) group(values value.Row) (groups []*entryGroup) {
+	const incomparable = 0x40
 	byKinds := map[string]*entryGroup{}
 	var kinds, key []byte
 	var fields []int
@@ -221,9 +236,9 @@ func (l *hashedList) group(values value.Row) (groups []*entryGroup) {
 		fields = fields[:0]
 		for field, v := range values {
 			operand, constant := l.coerced(entry, field, v)
-			// This equality is NULL for such a row, so the field is left out of the hash key.
+			// The result of this equality is the same for all such rows, so the field is left out of the hash key.
 			if operand.IsNull() || operand.Class() != constant.Class() {
-				kinds[field] = byte(value.Null)
+				kinds[field] |= incomparable
 				continue
 			}
 			fields = append(fields, field)

@@ -62,6 +62,8 @@ type expr struct {
 	// implicit marks a conversion that the planner has added for a value without a type. If it fails, the query
 	// normally warns, whereas a cast in the query's text raises an error.
 	implicit bool
+	// untyped is set if an operand has no type; see bind_untyped.go.
+	untyped *reading
 	// ofDocument is the result of takesDocument in a stored plan, which has no types.
 	ofDocument bool
 

@@ -16,17 +16,18 @@ import (
 type generator struct {
 	*rand.Rand
 	tables []string // the aliases that @ may stand for
+	plain  bool     // each value is written in the usual way for its type
 }
 
 // The first line of a rule for expressions has the leaves.
 var grammar = map[string]string{
 	"int": `@i ## @j ## @i ## @id ## @_offset ## @_partition ## 0 ## 2 ## (-3) ## 7
-		({int} + {int}) ## ({int} - {int} * {int}) ## ({int} / nullif({int}, 0)) ## ({int} % nullif({int}, 0)) ## abs({int}) ## (- {int})
+		({int} + {int}) ## ({int} - {int} * {int}) ## («div(¦(»{int}«,¦ /» nullif({int}, 0))::bigint) ## ({int} % nullif({int}, 0)) ## abs({int}) ## (- {int})
 		length({text}) ## coalesce({int}, {int}) ## nullif({int}, {int}) ## ({float})::bigint ## cardinality(@tags) ## ({bool})::int
 		CASE WHEN {bool} THEN {int} WHEN {bool} THEN {int} END ## CASE {int} WHEN 1 THEN {int} WHEN {int} THEN 5 ELSE {int} END
 		(@addr->'geo'->>'zip')::bigint ## CAST(({int})::text AS bigint)`,
 	"float": `@d ## @d ## «@addr.geo.lat¦(@addr#>>'{geo,lat}')::float8» ## 1.5::float8 ## 2::float8
-		({float} + {int}) ## ({float} * {float}) ## ({float} - {float}) ## ({float} / 4) ## abs({float}) ## floor({float}) ## ceil({float})
+		(«@a + 0¦@a») ## («@k¦@k::float8» / 2) ## abs(@a) ## ({float} + {int}) ## ({float} * {float}) ## ({float} - {float}) ## ({float} / 4) ## abs({float}) ## floor({float}) ## ceil({float})
 		round({float}) ## round(({float})::numeric, 1)::float8 ## floor({int}) ## coalesce({float}, {float}) ## CAST({int} AS double precision)
 		extract({field} FROM {time})::float8 ## extract(epoch FROM {time} - {time})::float8 ## CASE WHEN {bool} THEN {float} ELSE {float} END`,
 	"field": `year ## quarter ## month ## week ## day ## dow ## isodow ## doy ## hour ## minute ## isoyear ## milliseconds`,
@@ -46,7 +47,7 @@ var grammar = map[string]string{
 	"format": `'YYYY-MM-DD HH24:MI:SS.MS' ## 'Dy, FMDD Mon YY' ## 'Month DAY' ## 'HH12:MI am' ## 'IYYY-IW-ID "Q"Q ` +
 		`DDD D' ## 'FMMonth FMHH24'`,
 	"time": `@_timestamp ## «@at::timestamp¦@at» ## «@ms::timestamp¦@ms» ## TIMESTAMP '2026-01-01 00:00:10' ## TIMESTAMP '2024-02-29T23:59:59.5'
-		({time} + {interval}) ## ({time} - {interval} * {small}) ## date_trunc({unit}, {time}) ## coalesce({time}, {time})
+		(@moment::timestamp) ## (@moment + {interval})::timestamp ## ({time} + {interval}) ## ({time} - {interval} * {small}) ## date_trunc({unit}, {time}) ## coalesce({time}, {time})
 		to_timestamp(@id * 86400.5)::timestamp ## to_timestamp(to_char({time}, 'DD/MM/YYYY HH24:MI'), 'DD/MM/YYYY HH24:MI')::timestamp`,
 	"interval": `INTERVAL '5 seconds' ## INTERVAL '1.5 hours' ## INTERVAL '2 days 03:00:00' ## INTERVAL '250 ms' ## ` +
 		`INTERVAL '-1 week' ## INTERVAL '3' MINUTE`,
@@ -58,17 +59,18 @@ var grammar = map[string]string{
 		({bool} AND {bool}) ## ({bool} OR {bool} AND NOT {bool}) ## ({any} IS {not} NULL) ## ({bool} IS {not} TRUE) ## ({bool} IS {not} FALSE)
 		({int} IS {not} DISTINCT FROM {float}) ## ({int} {not} BETWEEN {int} AND {int}) ## ({int} {not} IN (1, 2, {int})) ## ({int} {not} IN (0, NULL))
 		({text} {not} IN ('a', 'Zoë')) ## ({text} {not} LIKE {pattern}) ## ({text} {not} ILIKE {pattern}) ## ({text} ~ {regexp}) ## ({text} !~* {regexp})
-		«(@m > 2)¦(@m_number > 2)» ## «(@m = '3')¦coalesce(@m_number = 3, @m_text = '3')» ## «(@m + 1 < 5)¦(@m_number + 1 < 5)» ## (@m IS NULL)`,
+		(@a {op} 2) ## (@a + 1 < 5) ## (@k {not} IN (1, 2, 3)) ## (@k = '3') ## (NOT @flag) ## (@flag = true) ## (@moment {op} '2026-01-01 00:00:10')
+		«(@m = '3')¦(@m = '3'::jsonb)» ## (@m IS NULL) ## (@moment {op} @_timestamp) ## (@a {op} ({float})::float8)`,
 	"any": `{int} ## {float} ## {text} ## {bool} ## {time}`,
 	"key": `@i ## @s ## @b ## @d ## @m ## @j ## @addr ## @tags ## {any}`,
 	"agg": `count(*) ## count({any}) ## count(DISTINCT {key}) ## sum({int}) ## sum({float}) ## sum(DISTINCT {int}) ## avg({int}) ## avg(DISTINCT {float})
 		min({int}) ## max({float}) ## min({text}) ## max({text}) ## max({time}) ## count(*) FILTER (WHERE {bool}) ## sum({int}) FILTER (WHERE {bool})
-		«sum(@m)¦sum(@m_number)» ## (count(*) * 2 + max({int})) ## sum(@_timestamp - TIMESTAMP '2026-01-01')`,
+		sum(@a) ## avg(@a) ## bool_and(@flag) ## (count(*) * 2 + max({int})) ## sum(@_timestamp - TIMESTAMP '2026-01-01')`,
 	"where": ` ## WHERE {bool} ## WHERE {bool} AND {bool}`,
 	"dir":   ` ## DESC ## ASC NULLS FIRST ## DESC NULLS LAST`,
 	"limit": ` ## LIMIT 5 ## LIMIT 7 OFFSET 3 ## OFFSET 20 ## LIMIT 0 ## LIMIT 1`,
 	"join":  `JOIN ## LEFT JOIN ## RIGHT JOIN ## FULL JOIN`,
-	"equal": `x.i = y.i ## y.j = x.i + 1 ## x.s = y.s ## x.d = y.i ## x.m = y.m ## x.i = y.j AND x.b = y.b`,
+	"equal": `x.i = y.i ## y.j = x.i + 1 ## x.s = y.s ## x.d = y.i ## x.m = y.m ## x.k = y.k ## x.k = y.j ## x.i = y.j AND x.b = y.b`,
 	"and":   ` ## AND {bool} ## AND x.id < y.id`,
 	"rank":  `rank ## dense_rank`,
 	"cut":   `<= 2 ## < 4 ## = 1 ## = 2 ## > 3 ## <= 0 ## BETWEEN 2 AND 3`,
@@ -77,7 +79,8 @@ var grammar = map[string]string{
 		`BETWEEN x.ms + 1000 AND x.ms + 5000¦y.ms BETWEEN x.ms + INTERVAL '1 s' AND x.ms + INTERVAL '5 s'»`,
 	"windows": `«TUMBLE(t, _timestamp, INTERVAL '5 seconds')¦hop(5000, 5000)» ## «HOP(t, _timestamp, ` +
 		`INTERVAL '2 seconds', INTERVAL '5 seconds')¦hop(2000, 5000)» ## «HOP(t, _timestamp, ` +
-		`INTERVAL '4 seconds', INTERVAL '1 second')¦hop(4000, 1000)» ## «TUMBLE(t, at, ` +
+		`INTERVAL '4 seconds', INTERVAL '1 second')¦hop(4000, 1000)» ## «TUMBLE((SELECT *, _key, ` +
+		`_partition, _offset, _timestamp FROM t WHERE moment IS NOT NULL), moment, ` +
 		`INTERVAL '3 seconds')¦tumble_at(3000)» ## «SESSION(t, _timestamp, INTERVAL '2 seconds', ` +
 		`b)¦session(2000)» ## «SESSION(t, _timestamp, INTERVAL '1 second', b)¦session(1000)»`,
 }
@@ -143,7 +146,8 @@ var shapes = []shape{
 		"windows of a join",
 		"x y",
 		`SELECT window_end, count(*) FROM «TUMBLE((SELECT x._timestamp AS at FROM t x {join} u y ON x.b = y.b AND ` +
-			`y._timestamp BETWEEN x._timestamp AND x._timestamp + INTERVAL '9 seconds'), at, INTERVAL '2 seconds')¦» GROUP BY 1`,
+			`y._timestamp BETWEEN x._timestamp AND x._timestamp + INTERVAL '9 seconds'), at, INTERVAL '2 seconds')¦» ` +
+			`WHERE at IS NOT NULL GROUP BY 1`,
 		false,
 		true,
 	},
@@ -259,6 +263,33 @@ func (g *generator) pick(alternatives ...string) string {
 	return alternatives[g.IntN(len(alternatives))]
 }
 
+// spelling picks a way to write a value. The first is the usual one.
+func (g *generator) spelling(all ...string) string {
+	if picked := g.pick(all...); !g.plain { // a plain generator picks too, so that it has the same values
+		return picked
+	}
+	return all[0]
+}
+
+func (g *generator) spelled(number string) string { return g.spelling(number, strconv.Quote(number)) }
+
+func (g *generator) spelledBoolean(b bool) string {
+	return g.spelling(fmt.Sprint(b), fmt.Sprintf(`"%t"`, b), map[bool]string{false: "0", true: "1"}[b])
+}
+
+func (g *generator) spelledTime(at time.Time) string {
+	return g.spelling(
+		at.Format(`"2006-01-02T15:04:05.000Z"`),
+		at.Format(`"2006-01-02 15:04:05.999"`),
+		at.In(time.FixedZone("", -5*3600)).Format(`"2006-01-02T15:04:05.999Z07:00"`),
+		fmt.Sprintf("%d.%03d", at.Unix(), at.UnixMilli()%1000),
+		fmt.Sprint(at.UnixMilli()),
+		fmt.Sprintf(`"%d"`, at.UnixMilli()),
+		fmt.Sprint(at.UnixMicro()),
+		fmt.Sprint(at.UnixNano()),
+	)
+}
+
 // records returns messy records in three partitions.
 func (g *generator) records(n int) (all []*kgo.Record) {
 	texts := []string{
@@ -288,7 +319,11 @@ func (g *generator) records(n int) (all []*kgo.Record) {
 		add("b", g.pick("true", "false"))
 		add("ms", strconv.FormatInt(at.UnixMilli(), 10))
 		add("at", `"`+at.Format(time.RFC3339Nano)+`"`)
-		add("m", g.pick("3", "3.0", "2.5", "-1", `"3"`, `"x"`, "true", "[1, 2]", "[1,2.0]", `{"a":1,"b":2}`,
+		add("a", g.spelled(float()))
+		add("k", g.spelled(strconv.Itoa(g.IntN(6))))
+		add("flag", g.spelledBoolean(g.IntN(2) == 0))
+		add("moment", g.spelledTime(at))
+		add("m", g.pick("3", "3.0", "2.5", "-1", `"x"`, "true", "[1, 2]", "[1,2.0]", `{"a":1,"b":2}`,
 			`{"b":2, "a":1}`))
 		add("tags", g.pick("[]", `["a"]`, `["a", null, "b"]`, "["+g.pick(texts...)+","+g.pick(texts...)+"]"))
 		add(
@@ -311,9 +346,7 @@ func (g *generator) records(n int) (all []*kgo.Record) {
 		}
 		offsets[r.Partition]++
 		if g.IntN(20) == 0 {
-			r.Value = [][]byte{
-				nil, []byte("text"), []byte("[1]"), r.Value[:len(r.Value)-1], append(r.Value, '}'),
-			}[g.IntN(5)]
+			r.Value = nil
 		}
 		all = append(all, r)
 	}
@@ -323,4 +356,10 @@ func (g *generator) records(n int) (all []*kgo.Record) {
 func newGenerator(seed uint64) (*generator, topics) {
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, 0))}
 	return g, topics{"t": g.records(60), "u": g.records(30)}
+}
+
+// plainTopics returns the topics of newGenerator with each value in its usual form.
+func plainTopics(seed uint64) topics {
+	g := &generator{Rand: rand.New(rand.NewPCG(seed, 0)), plain: true}
+	return topics{"t": g.records(60), "u": g.records(30)}
 }

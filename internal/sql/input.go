@@ -1,6 +1,7 @@
 package sql
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"runtime"
@@ -38,6 +39,8 @@ type input struct {
 	finished  bool // the history has ended, or the operators need no more
 	// aggregated is the number of aggregates that its rows pass through.
 	aggregated int
+	// passesGuards tests scan.guards. It is nil until a record is bad.
+	passesGuards func(value.Row) bool
 
 	// The following are for live queries.
 	caughtUp       bool          // the history is read; until then the watermark waits, so nothing is late
@@ -121,11 +124,12 @@ func (in *input) process(f Fetch) error {
 					in.badRecordWarning(viewChange))
 			}
 			in.records += int64(len(d.batch))
+			badRecord := in.checkRecords(d)
 			in.pushed = d.records
 			if err := in.push(d.batch, d.records, f.Time); err != nil {
 				return err
 			}
-			if err := in.run.check(); err != nil {
+			if err := cmp.Or(in.run.check(), badRecord); err != nil {
 				return err
 			}
 		}
@@ -245,16 +249,9 @@ func (in *input) badRecordWarning(kind int) string {
 		return "" // the topic has only text, and * shows it
 	}
 	if kind == viewChange {
-		return fmt.Sprintf(
-			"topic %s has the changes of a materialized view, so old versions and deletions are read as rows; "+
-				"reading the view as a table needs Read on the topic _ottla_sql", in.topic)
+		return describeViewChanges(in.topic)
 	}
-	what := [badKinds]string{
-		"a null value (tombstone)",
-		"a value that is not a JSON object",
-		"a value that cannot be decoded with its schema",
-		"a key that cannot be decoded with its schema",
-	}[kind]
+	what := describeBadKind(kind)
 	lost := "all fields"
 	if kind == undecodableKey {
 		lost = "the members of _key"
@@ -268,6 +265,21 @@ func (in *input) badRecordWarning(kind int) string {
 		text += "; _value has the text"
 	}
 	return text
+}
+
+func describeViewChanges(topic string) string {
+	return fmt.Sprintf(
+		"topic %s has the changes of a materialized view, so old versions and deletions are read as rows; "+
+			"reading the view as a table needs Read on the topic _ottla_sql", topic)
+}
+
+func describeBadKind(kind int) string {
+	return [badKinds]string{
+		"a null value (tombstone)",
+		"a value that is not a JSON object",
+		"a value that cannot be decoded with its schema",
+		"a key that cannot be decoded with its schema",
+	}[kind]
 }
 
 // warnings lists the records without fields, and the fields that no record had.

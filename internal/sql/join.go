@@ -214,6 +214,7 @@ func (j *join) findInterval() {
 			if (l.shifted || u.shifted) && same && !countsDays(l, u) {
 				j.times = l.terms
 				j.untyped = (l.numeric || u.numeric) && !l.terms[left].typ.IsNumber() && !l.terms[right].typ.IsNumber()
+				j.convertTimes(l.interval || u.interval)
 				j.lower = l.constant
 				j.upper = -u.constant
 				return
@@ -286,7 +287,8 @@ func (j *join) bound(e *expr, claim bool) (int64, bool) {
 	for side, reach := range [2]int64{-j.upper, j.lower} {
 		// A padded row has no time, so its group would never close; a window drops it.
 		isPadded := j.preserved[1-side]
-		if j.times[side] != nil && e.equal(j.times[side]) && (claim || (j.windowed && !isPadded)) {
+		if j.times[side] != nil && unconverted(e).equal(unconverted(j.times[side])) &&
+			(claim || (j.windowed && !isPadded)) {
 			return min(0, reach), true
 		}
 	}
@@ -443,6 +445,9 @@ func (j *join) describeSide(r *run, side int, classes []uint16) engine.JoinSide[
 
 // mismatches returns a warning for each equality that compared different kinds.
 func (j *join) mismatches(q *Query, classes [2][]uint16) (warnings []string) {
+	if isChecked(j) { // its checks have raised an error for the kinds that could be equal
+		return nil
+	}
 	kinds := func(set uint16) string {
 		var names []string
 		for k := value.Text; k <= value.UUID; k++ {

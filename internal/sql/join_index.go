@@ -34,6 +34,8 @@ type joinEquality struct {
 	operands [2]*expr
 	arrays   [2]bool // the operand is an array, of which any element may be equal
 	nullSafe bool    // NULL equals NULL
+	// loose is set if nullSafe is, and 5 equals "5". Their spans are then equal, but so are those of "5" and "05".
+	loose *reading
 }
 
 func (e joinEquality) hasArray() bool { return e.arrays != [2]bool{} }
@@ -166,6 +168,7 @@ func (j *join) equalityOf(e *expr) (equality joinEquality, ok bool) {
 	if e.op == "not" && e.args[0].op == "is distinct" {
 		equality.nullSafe = true
 		e = e.args[0]
+		equality.loose = e.untyped
 	}
 	isAny := e.op == function.Quantified && e.args[2].val.S == "=" && !e.args[3].val.IsTrue()
 	if e.op != "=" && e.op != "&&" && !isAny && !equality.nullSafe {
@@ -296,7 +299,10 @@ func (m *spanMaker) add(add func(engine.Span)) {
 	for i, v := range m.values {
 		isEquality := i < len(m.equalities)
 		switch {
-		case isEquality && m.equalities[i].nullSafe: // for which different kinds are simply unequal
+		case isEquality && m.equalities[i].nullSafe: // for which different classes are simply unequal
+			if how := m.equalities[i].loose; how != nil {
+				v = how.partitionKey(v)
+			}
 		case v.IsNull():
 			return
 		case v.Kind == value.UUID: // text may be read as a UUID, which may change its case

@@ -33,6 +33,9 @@ func (j *join) reducibleSide(keys, values []*expr) (int, bool) {
 	if len(lookups) != 1 || !lookups[0].compares() || j.lookupFor(j.conds).unused > 0 || lookups[0].distance != nil {
 		return 0, false
 	}
+	if slices.ContainsFunc(lookups[0].equalities, func(e joinEquality) bool { return e.loose != nil }) {
+		return 0, false
+	}
 	// In the join of a subquery, the subquery's own rows are on the left.
 	for side := range j.inputs {
 		_, otherValues := split(values, j.on(side))

@@ -60,8 +60,8 @@ func (b *binder) temporal(j *join, t *syntax.Table, before scope, table relation
 
 	n := &temporalJoin{join: *j, deleted: v.deleted}
 	n.inputs[right] = v.node
-	n.times[left] = b.scalar(before, t.Right.AsOf, "FOR SYSTEM_TIME AS OF")
-	n.times[right] = v.time
+	n.times[left] = b.eventTime(b.scalar(before, t.Right.AsOf, "FOR SYSTEM_TIME AS OF"))
+	n.times[right] = b.eventTime(v.time)
 	// The operator finds versions by their key, so ON needs an equality for each column of that key.
 	for _, c := range v.key {
 		name := table.nameOf(c)

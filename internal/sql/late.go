@@ -69,7 +69,7 @@ func (w *window) lateRows(r *run) func(any, int64) error {
 	// Look through the repartition for a combine node, which pre-aggregates rows. Its state follows its keys.
 	for n := w.input; ; n = *inputsOf(n)[0] {
 		switch n := n.(type) {
-		case *exchange, *project:
+		case *exchange, *project, *check:
 		case *combine:
 			return r.lateRows("window", stepInput{w, 0}, n.columns[len(n.keys)], n.calls)
 		default:

@@ -164,7 +164,7 @@ func (p *Plan) rangesOf(r reach) map[string]TimeRange {
 // through returns the facts about the rows of a step, given those about one of its inputs. output is the step's layout.
 func (r reach) through(in stepInput, output []*column) reach {
 	switch n := in.step.(type) {
-	case *filter, *exchange, *unnest, *aging, *repeat, *occurrence, *keyOwner:
+	case *filter, *exchange, *unnest, *aging, *repeat, *occurrence, *keyOwner, *check:
 		return r
 	case *project:
 		return append(r, r.computed(n.columns, n.exprs)...)
@@ -229,8 +229,8 @@ func (r reach) throughJoin(j *join, side int) reach {
 	other := 1 - side
 	var ofPartners reach
 	for i, key := range j.keys[side] {
-		if within, found := r.find(key); found {
-			ofPartners = append(ofPartners, timeFact{j.keys[other][i], within})
+		if within, found := r.find(unconverted(key)); found {
+			ofPartners = append(ofPartners, timeFact{unconverted(j.keys[other][i]), within})
 		}
 	}
 	if j.times[side] != nil && !j.untyped {

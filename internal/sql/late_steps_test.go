@@ -41,6 +41,7 @@ var viewsByStep = map[string][]string{
 	"latest":      nil, // it is directly above a scan; see TestWindowsOverACorrectedView
 	"filter":      {`SELECT k, e FROM ` + sums + ` a WHERE s > 12`},
 	"project":     {`SELECT e, s + 1 AS s FROM ` + sums + ` a`},
+	"check":       {`SELECT e, k FROM ` + sums + ` a GROUP BY e, k`},
 	"repartition": {`SELECT e, sum(s) AS s FROM ` + sums + ` a GROUP BY e`},
 	"unnest":      {`SELECT e, n FROM ` + sums + ` a, unnest(ARRAY[s, k]) n`},
 	"union":       {`SELECT e, s FROM ` + sums + ` a UNION ALL SELECT e, -s FROM ` + sums + ` b`},

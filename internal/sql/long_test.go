@@ -64,14 +64,14 @@ func TestLongListsAllocateInProportionToTheirWeight(t *testing.T) {
 	}
 }
 
-// Each comparison of a number with such a text is counted in a warning, which therefore shows the steps.
+// Each comparison of such a number with a time is counted in a warning, which therefore shows the steps.
 func TestLongListsTakeOneComparisonForARow(t *testing.T) {
 	for _, s := range []longStatement{
-		{"in", "SELECT n FROM t WHERE n IN (%s)", "'x#'", ","},
-		{"rows", "SELECT n FROM t WHERE (m, n) NOT IN (%s)", "(1, 'x#')", ","},
-		{"or", "SELECT n FROM t WHERE %s", "n = 'x#'", " OR "},
+		{"in", "SELECT n FROM t WHERE n + 500000000 IN (%s)", "to_timestamp(#)", ","},
+		{"rows", "SELECT n FROM t WHERE (m, n + 500000000) NOT IN (%s)", "(1, to_timestamp(#))", ","},
+		{"or", "SELECT n FROM t WHERE %s", "n + 500000000 = to_timestamp(#)", " OR "},
 	} {
-		got := setup{}.must(t, numberedRows(7), s.text(100)).warnings
+		got := setup{lenient: true}.must(t, numberedRows(7), s.text(100)).warnings
 		if len(got) != 1 || !strings.Contains(got[0], " 7 times") {
 			t.Errorf("%s: got %d warnings: %.300s", s.name, len(got), strings.Join(got, "\n"))
 		}

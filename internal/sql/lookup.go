@@ -161,6 +161,11 @@ func (k *keyed) ranges() (all []KeyRange, limited bool) {
 		limited = true
 		var combined []KeyRange
 		for _, prefix := range all {
+			// The keys within a range of values are not sorted by the next column, so that cannot narrow them.
+			if !prefix.isSingle() {
+				combined = append(combined, prefix)
+				continue
+			}
 			for _, r := range next {
 				combined = append(combined, KeyRange{
 					From: slices.Concat(prefix.From, r.From),
@@ -169,10 +174,6 @@ func (k *keyed) ranges() (all []KeyRange, limited bool) {
 			}
 		}
 		all = combined
-		// The keys within a range of values are not sorted by the next column, so that cannot narrow them.
-		if slices.ContainsFunc(next, func(r KeyRange) bool { return !r.isSingle() }) {
-			break
-		}
 	}
 	return all, limited
 }
@@ -242,7 +243,7 @@ func (k keyColumn) where(e *expr) (ranges []KeyRange, limited bool) {
 		return k.anyOf(e.args)
 	case e.op == opConst: // as in $1 IS NULL OR id = $1
 		return nil, !e.val.IsTrue()
-	case len(e.args) < 2 || e.args[0].col != k.column || slices.ContainsFunc(e.args[1:], isVariable):
+	case len(e.args) < 2 || unconverted(e.args[0]).col != k.column || slices.ContainsFunc(e.args[1:], isVariable):
 	case e.op == "in":
 		for _, entry := range e.args[1:] {
 			ranges = append(ranges, k.compared("=", entry.val)...)
@@ -300,6 +301,20 @@ func (k keyColumn) compared(op string, constant value.Value) (ranges []KeyRange)
 			r.To = []byte{class + 1}
 		}
 		ranges = append(ranges, r)
+	}
+	if k.stored.Kind != value.Null || constant.IsNull() {
+		return ranges
+	}
+	// An untyped key may spell the constant in countless ways, such as "5" and "5.0", or as a number for a time.
+	wholeClass := func(class value.Kind) KeyRange { return KeyRange{[]byte{byte(class)}, []byte{byte(class) + 1}} }
+	if constant.Class() != value.Text {
+		ranges = append(ranges, wholeClass(value.Text))
+	}
+	switch constant.Class() {
+	case value.Bigint:
+		ranges = append(ranges, wholeClass(value.Boolean), wholeClass(value.Timestamp))
+	case value.Boolean, value.Timestamp:
+		ranges = append(ranges, wholeClass(value.Bigint))
 	}
 	return ranges
 }

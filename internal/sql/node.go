@@ -389,6 +389,8 @@ func (u *unnest) start(r *run, out sink) {
 				element := it.Value()
 				if r.version1 { // a retraction must have the bytes of the row that the view has stored
 					element = value.DoubleV1(element)
+				} else if p.checked {
+					element = element.AsWritten()
 				}
 				extended := extend(row, element, value.Int(position))
 				mark = p.raised
@@ -404,7 +406,9 @@ func (u *unnest) start(r *run, out sink) {
 				}
 			}
 		} else if !v.IsNull() {
-			r.problems.report(u.array, errKind, isSkipped, v)
+			mark = p.raised
+			p.report(u.array, errKind, isSkipped, v)
+			p.countRow(p.raised-mark, c.Retract)
 		}
 		if empty && u.outer {
 			return emit(extend(row, value.Value{}, value.Value{}))

@@ -40,6 +40,10 @@ func correctedFaults() []correctedFault {
 			"it reads NULL where the change events of a table lack a value",
 		},
 		{(*Plan).missesLateMatches, "it has a join by time that late rows do not correct"},
+		{
+			func(p *Plan) bool { return !isChecked(p.root) && dependsOnChecks(p.root) },
+			"in fields without a type, it can skip values, truncate divisions and misread times",
+		},
 	}
 }
 

@@ -180,7 +180,7 @@ func (o *over) compileBound(c compiler, f frame, kind syntax.BoundKind, edge *ex
 		case overflowed:
 			return append(dst, aboveAllValues...)
 		case !v.IsNull():
-			c.problems.report(edge, errKind, "the frame had only the rows with an equal value", v)
+			c.problems.reportForGood(edge, errKind, "the frame had only the rows with an equal value", v)
 		}
 		return value.AppendSortKey(dst, v, d.descending, d.nullsFirst)
 	}}

@@ -37,7 +37,7 @@ func storedNodes() []node {
 	return []node{
 		new(scan), new(filter), new(project), new(unnest), new(union), new(window), new(combine), new(aggregate),
 		new(sort), new(join), new(latest), new(occurrence), new(exchange), new(keyOwner), new(temporalJoin),
-		new(over), new(repeat), new(aging),
+		new(over), new(repeat), new(aging), new(check),
 	}
 }
 
@@ -115,6 +115,8 @@ type storedExpr struct {
 	At       [2]int        `json:"at"`
 	Implicit bool          `json:"implicit,omitempty"`
 	Document bool          `json:"document,omitempty"`
+	Untyped  bool          `json:"untyped,omitempty"`
+	Zone     string        `json:"zone,omitempty"`
 }
 
 type storedCorrection struct {
@@ -243,6 +245,10 @@ func (e *planEncoder) expr(x *expr) *storedExpr {
 		s.Implicit = x.implicit
 		s.Document = x.takesDocument()
 	}
+	if x.untyped != nil {
+		s.Untyped = true
+		s.Zone = x.untyped.zoneName
+	}
 	if x.op == opConst {
 		s.Value = value.Append(nil, x.val)
 	}
@@ -350,6 +356,8 @@ func hasValidSizes(n node) bool {
 	switch n := n.(type) {
 	case *exchange:
 		return n.partitions >= 1 && n.partitions <= maxPartitions
+	case *check:
+		return n.side == left || n.side == right
 	case *window:
 		return n.slide > 0 && n.size > 0
 	}
@@ -423,6 +431,11 @@ func (d *planDecoder) expr(s *storedExpr) *expr {
 	e.distinct = s.Distinct
 	e.implicit = s.Implicit
 	e.ofDocument = s.Document
+	if s.Untyped || untypedConversion(op) != nil {
+		if e.untyped, err = readingIn(s.Zone); err != nil {
+			d.fail("%w", err)
+		}
+	}
 	e.directions = each(s.Order, func(b [2]bool) direction { return direction{b[0], b[1]} })
 	switch {
 	case s.Op == opConst:

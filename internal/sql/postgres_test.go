@@ -28,7 +28,7 @@ CREATE TABLE records (topic text, _partition bigint, _offset bigint, _timestamp 
 CREATE VIEW typed AS SELECT topic, _partition, _offset, _timestamp, _key, (v->>'id')::bigint AS id, (v->>'i')::bigint AS i, (v->>'j')::bigint AS j,
 	(v->>'d')::float8 AS d, v->>'s' AS s, v->>'first name' AS "first name", (v->>'b')::boolean AS b, (v->>'at')::timestamp AS at,
 	to_timestamp((v->>'ms')::bigint / 1000.0)::timestamp AS ms, nullif(v->'addr', 'null') AS addr, nullif(v->'m', 'null') AS m,
-	CASE jsonb_typeof(v->'m') WHEN 'number' THEN (v->>'m')::float8 END AS m_number, CASE jsonb_typeof(v->'m') WHEN 'string' THEN v->>'m' END AS m_text,
+	(v->>'a')::float8 AS a, (v->>'k')::bigint AS k, (v->>'flag')::boolean AS flag, (v->>'moment')::timestamp AS moment,
 	CASE jsonb_typeof(v->'tags') WHEN 'array' THEN ARRAY(SELECT jsonb_array_elements_text(v->'tags')) END AS tags FROM records;
 CREATE TABLE t AS SELECT * FROM typed;
 CREATE TABLE u AS SELECT * FROM typed;
@@ -38,7 +38,7 @@ CREATE FUNCTION hop(slide int, size int) RETURNS SETOF windowed LANGUAGE sql AS 
 	SELECT t.*, w, w + ms(size) FROM t, generate_series(date_bin(ms(slide), _timestamp - ms(size), 'epoch'), _timestamp, ms(slide)) w
 	WHERE _timestamp < w + ms(size) $$;
 CREATE FUNCTION tumble_at(size int) RETURNS SETOF windowed LANGUAGE sql AS $$
-	SELECT t.*, date_bin(ms(size), at, 'epoch'), date_bin(ms(size), at, 'epoch') + ms(size) FROM t WHERE at IS NOT NULL $$;
+	SELECT t.*, date_bin(ms(size), moment, 'epoch'), date_bin(ms(size), moment, 'epoch') + ms(size) FROM t WHERE moment IS NOT NULL $$;
 CREATE FUNCTION session(gap int) RETURNS SETOF windowed LANGUAGE sql AS $$
 	SELECT (r).*, min((r)._timestamp) OVER w, max((r)._timestamp) OVER w + ms(gap) FROM (
 		SELECT r, count(*) FILTER (WHERE starts) OVER (PARTITION BY (r).b ORDER BY (r)._timestamp) AS n FROM (
@@ -57,7 +57,9 @@ func startPostgres(t *testing.T) *pgx.Conn {
 	return conn
 }
 
-func load(t *testing.T, conn *pgx.Conn, data topics) {
+// load gives PostgreSQL the values that the records of newGenerator mean.
+func load(t *testing.T, conn *pgx.Conn, seed uint64) {
+	data := plainTopics(seed)
 	exec := func(statement string, args ...any) {
 		if _, err := conn.Exec(t.Context(), statement, args...); err != nil {
 			t.Fatal(err)
@@ -158,7 +160,7 @@ func TestSmokeGeneratedQueriesMatchPostgres(t *testing.T) {
 	}
 	for _, s := range seed.Each(seeds) {
 		g, data := newGenerator(s)
-		load(t, conn, data)
+		load(t, conn, s)
 		faults := rand.New(rand.NewPCG(s, 1))
 		for i := range 12 * len(shapes) {
 			shape := shapes[i%len(shapes)]

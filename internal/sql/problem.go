@@ -13,24 +13,29 @@ import (
 	"ottla.dev/ottla/internal/text/human"
 )
 
-// A topic has no schema, so in SELECT n + 1 FROM t, three of a million records may have text in n. Failing would make
-// the topic unreadable, and a silent NULL would hide a mistake. So the expression yields NULL and reports a problem.
-// This file counts the problems by expression and reason, and gives one warning for each, with the first example and
-// advice. problem_raise.go decides which problems are errors instead.
+// In SELECT n + 1 FROM t, three of a million records may have "n/a" in n. The expression then yields NULL and reports a
+// problem, which is usually an error; problem_raise.go decides that. With null_on_error, and in the plans of earlier
+// releases, it may be only a warning. This file counts the problems by expression and reason, and gives one warning for
+// each, with the first example and advice.
 
 // The reasons why an expression has no value.
 var (
-	errKind   = value.ErrKind
-	errCast   = value.ErrCast
-	errNoTime = sqlstate.Errorf(sqlstate.InvalidDatetimeFormat, "invalid time")
+	errKind      = value.ErrKind
+	errCast      = value.ErrCast
+	errNoNumber  = sqlstate.Errorf(sqlstate.InvalidTextRepresentation, "invalid number")
+	errNoBoolean = sqlstate.Errorf(sqlstate.InvalidTextRepresentation, "invalid boolean")
+	errNoTime    = sqlstate.Errorf(sqlstate.InvalidDatetimeFormat, "invalid time")
+	errEpochUnit = value.ErrEpochUnit
 
-	// These are not errors even in a strict query.
-	errIncomparable = errors.New("comparison of different kinds")
-	errNullKey      = errors.New("missing primary key")
-	errNullTime     = errors.New("missing time")
-	errTextOrder    = errors.New("times compared as text")
-	errIndex        = errors.New("array index below 1")
+	errIncomparable = sqlstate.Errorf(sqlstate.DatatypeMismatch, "comparison of different kinds")
+	errMixedKinds   = sqlstate.Errorf(sqlstate.DatatypeMismatch, "mixed kinds of values")
+	errNullTime     = sqlstate.Errorf(sqlstate.DataException, "missing time")
 	errSeconds      = errors.New("time that looks like epoch seconds")
+
+	// These are never errors; see isError.
+	errNullKey   = errors.New("missing primary key")
+	errTextOrder = errors.New("times compared as text")
+	errIndex     = errors.New("array index below 1")
 )
 
 // The outcomes of a problem, as its warning words them.
@@ -39,6 +44,7 @@ const (
 	isSkipped      = "the value was skipped"
 	rowSkipped     = "the row was skipped"
 	isOrdered      = "the values were ordered by their kinds"
+	isKeptApart    = "the kinds were kept apart"
 	isMisordered   = "the result differed from that for timestamps"
 	isMilliseconds = "the number was read as milliseconds"
 )
@@ -56,6 +62,7 @@ type problems struct {
 	// because after a restart it would meet the same value again.
 	persistent  bool
 	nullOnError bool // see Options.NullOnError
+	checked     bool // see scan.checked
 	raising
 	failing *failingRows // nil unless an error counts only until its row is retracted
 	callLimits
@@ -151,8 +158,12 @@ func advice(reason error, values []value.Value) string {
 		return "; cast the field with ::timestamp"
 	case errors.Is(reason, errIndex):
 		return "; the first element is [1]"
-	case errors.Is(reason, errSeconds):
-		return "; convert seconds with to_timestamp(…)"
+	case errors.Is(reason, errSeconds), errors.Is(reason, errEpochUnit):
+		return "; convert seconds with to_timestamp(…), and milliseconds with to_timestamp(… / 1000)"
+	case errors.Is(reason, errMixedKinds):
+		return "; cast the field to one type, such as ::numeric or ::text"
+	case errors.Is(reason, errNullTime):
+		return "; exclude such rows with WHERE … IS NOT NULL"
 	case !errors.Is(reason, errIncomparable) && !errors.Is(reason, errKind):
 	case text >= 0 && timestamp >= 0 && errors.Is(reason, errIncomparable):
 		if _, ok := value.Cast(values[text], value.Timestamp); !ok {
@@ -164,7 +175,7 @@ func advice(reason error, values []value.Value) string {
 	case number >= 0 && timestamp >= 0 && errors.Is(reason, errIncomparable):
 		return "; cast epoch milliseconds with ::timestamp"
 	case text >= 0 && number >= 0:
-		return "; write numbers without quotes, and cast a field with ::numeric or ::text"
+		return "; cast the field with ::numeric or ::text, or exclude such values with WHERE or CASE"
 	}
 	return ""
 }

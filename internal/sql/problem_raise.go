@@ -12,9 +12,9 @@ import (
 	"ottla.dev/ottla/internal/text/errcode"
 )
 
-// This file decides when an unusable value is an error, and not only a warning. An expression raises an error where
-// PostgreSQL does, as for a division by zero. It still returns NULL, and only increments a counter. The operator
-// compares that counter before and after a row, and decides what follows:
+// This file decides when an unusable value is an error, and not only a warning. An expression raises an error
+// wherever NULL in place of its result could make the query's result wrong. It still returns NULL, and only increments
+// a counter. The operator compares that counter before and after a row, and decides what follows:
 //
 //   - In WHERE 6 / n > 2 AND n <> 0, the second condition rejects the row, and the error is withdrawn.
 //   - Otherwise a query over history ends.
@@ -61,12 +61,17 @@ func (p *problems) stoppedBy(cause error) error {
 
 // isError reports whether a problem raises an error.
 func (p *problems) isError(e *expr, reason error, outcome string) bool {
-	warningsOnly := []error{errIncomparable, errNullKey, errNullTime, errTextOrder, errIndex, errSeconds}
 	switch {
-	case !p.raises || slices.Contains(warningsOnly, reason):
+	case !p.raises:
 		return false
-	case p.strict:
+	case slices.Contains([]error{errTextOrder, errIndex, errNullKey}, reason):
+		// The first two have PostgreSQL's result, and a record without its key is no row of a table.
+		return false
+	case p.checked:
 		return true
+	// The plans of earlier releases raise only the errors that PostgreSQL has.
+	case slices.Contains([]error{errIncomparable, errNullTime, errSeconds}, reason):
+		return false
 	case outcome != becomesNull || e.isImplicitCast():
 		// PostgreSQL has no counterpart of these problems, such as text that sum skips in an untyped field.
 		return false
@@ -96,17 +101,17 @@ func (p *problems) raise(e *expr, reason error, values []value.Value) {
 	switch {
 	case p.cause != nil && p.failing == nil: // the first error ends the query, so keep it
 	case p.persistent:
-		p.cause = errors.New(p.describe(e, reason, values) + avoidanceHint(reason))
+		p.cause = errors.New(p.describe(e, reason, values) + avoidanceHint(reason, values))
 	case p.strict:
 		p.cause = syntax.CodedErrorf(codeOf(reason), p.source, e.span, "%s%s",
-			p.describe(e, reason, values), remedy(reason))
+			p.describe(e, reason, values), cmp.Or(remedy(reason), advice(reason, values)))
 	default:
 		code := codeOf(reason)
 		if errors.Is(reason, errKind) { // in PostgreSQL, a JSON value of the wrong kind is not a type error
 			code = sqlstate.InvalidParameterValue
 		}
 		p.cause = syntax.CodedErrorf(code, p.source, e.span, "%s%s. For NULL and a warning instead, %s",
-			p.describe(e, reason, values), avoidanceHint(reason), nullOnErrorAdvice)
+			p.describe(e, reason, values), avoidanceHint(reason, values), nullOnErrorAdvice)
 	}
 }
 
@@ -117,7 +122,7 @@ func codeOf(reason error) sqlstate.Code {
 }
 
 // avoidanceHint returns a clause that says how a query can avoid an error.
-func avoidanceHint(reason error) string {
+func avoidanceHint(reason error, values []value.Value) string {
 	switch {
 	case isBeyondLimit(reason):
 		return remedy(reason)
@@ -126,10 +131,10 @@ func avoidanceHint(reason error) string {
 	case errors.Is(reason, errManyRows):
 		return "; give it an aggregate, or ORDER BY and LIMIT 1"
 	}
-	return "; exclude such values with WHERE or CASE"
+	return cmp.Or(advice(reason, values), "; exclude such values with WHERE or CASE")
 }
 
-// mayRaise is false for an expression that has a value for every row.
+// mayRaise is false for an expression that has a value for every row whose values fit their operations.
 func (e *expr) mayRaise() bool {
 	return e.find(func(e *expr) bool {
 		switch e.op {
@@ -141,6 +146,16 @@ func (e *expr) mayRaise() bool {
 		}
 		return !e.isImplicitCast()
 	}) != nil
+}
+
+// mayFail is mayRaise for any row, in which a value without a type may be of any kind.
+func (e *expr) mayFail() bool {
+	mayMisfit := func(e *expr) bool {
+		// An order can fail even without the mark; see withoutReading.
+		return e.isImplicitCast() || isOrdering(e.op) && e.args[0].typ.Kind == value.Null ||
+			e.untyped != nil && (isComparison(e.op) || e.isAggregate())
+	}
+	return e.mayRaise() || e.find(mayMisfit) != nil
 }
 
 // guardedCondition is compiler.condition for conditions that may raise errors. PostgreSQL tests conditions in the order
@@ -172,7 +187,7 @@ func (c compiler) guardedCondition(tests []func(value.Row) bool) func(value.Row)
 
 // mayRaiseAny reports whether any of the expressions may raise an error that counts.
 func (p *problems) mayRaiseAny(exprs ...*expr) bool {
-	return p != nil && p.raises && slices.ContainsFunc(exprs, (*expr).mayRaise)
+	return p != nil && p.raises && slices.ContainsFunc(exprs, (*expr).mayFail)
 }
 
 // rowErrors is for an operator that evaluates expressions once for each row, and passes the rows on in their order.

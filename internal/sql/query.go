@@ -43,9 +43,9 @@ type Options struct {
 	Registry decode.Registry
 	Now      time.Time // the start of the statement
 	Zone     value.SessionZone
-	// Strict makes errors of the values that an expression cannot use, even if PostgreSQL has no such values.
+	// Strict makes an error of a record that does not fit its declared table, even if a later record replaces it.
 	Strict bool
-	// NullOnError makes an expression NULL, with a warning, where PostgreSQL has an error. Strict overrides it.
+	// NullOnError makes an expression NULL, with a warning, where it would raise an error. Strict overrides it.
 	NullOnError bool
 	// Functions may be nil. A caller that plans many statements builds the index once.
 	Functions function.Index
@@ -133,6 +133,8 @@ type Query struct {
 	copiesValues bool             // see Encoder.keepValues
 	into         *Table           // the declared table whose rows the statement changes, or nil
 	change       syntax.Statement // if its kind ChangesRows
+
+	guessedTypes []value.Type // of the columns, for a client that needs types; see bind_guess.go
 }
 
 // newQuery returns a query without a plan, and its binder.
@@ -245,9 +247,6 @@ func (q *Query) prepare(ctx context.Context, b *binder, s syntax.Statement) erro
 			o.Warn(text)
 		}
 	}
-	if o.Session.Typed && o.Catalog != nil && (s.Kind == syntax.CreateView || s.Kind == syntax.Insert) {
-		b.warnOfDivisions(ctx, o)
-	}
 	// Find out now whether rows that are older than an added column are NULL in it. A task sees too little of the
 	// topic.
 	if q.Persistent {
@@ -290,7 +289,9 @@ func (q *Query) openReaders(ctx context.Context) error {
 
 // bind runs the passes that need no readers: binding, push-down and, for a live query, follow.
 func (q *Query) bind(b *binder, s syntax.Statement) []output {
+	blank := *b
 	p := b.withCatalogText(b.query(b.queryOf(s), nil))
+	q.guessedTypes = b.guessTypes(blank, s.Query)
 	q.source = b.source // with the plain views
 	q.statement.End = b.end
 	q.references = b.references
@@ -336,10 +337,16 @@ func (q *Query) bind(b *binder, s syntax.Statement) []output {
 // finish adds the steps for speed and for distribution, and fixes the layouts.
 func (q *Query) finish(b *binder, s syntax.Statement, outputs []output) {
 	exprs := each(outputs, func(out output) *expr { return ref(out.col, b.querySpan) })
-	q.Columns = resultColumns(outputs)
+	q.Columns = q.resultColumns(outputs)
 	q.Rules = rulesOf(outputs)
 	if s.Kind.ChangesRows() {
 		q.finishChange(b, s)
+	}
+	for i, out := range outputs {
+		// Such a column becomes the record's timestamp, unless the rows are those of a table.
+		if out.name == "_timestamp" && q.Target != "" && q.into == nil && !q.Retracts {
+			exprs[i] = b.eventTime(exprs[i])
+		}
 	}
 	if q.Persistent {
 		exprs = append(exprs, q.distribute(b, s, outputs)...)
@@ -362,11 +369,8 @@ func (q *Query) finish(b *binder, s syntax.Statement, outputs []output) {
 	q.root = result
 	q.root.prune(result.columns)
 	result.into = q.storedInto()
+	q.addChecks()
 	result.spelled = q.Persistent && q.hasSpelledColumns()
-}
-
-func resultColumns(outputs []output) []Column {
-	return each(outputs, func(o output) Column { return Column{Name: o.name, Star: o.star, Type: o.col.typ} })
 }
 
 // Close releases the readers.

@@ -25,7 +25,7 @@ func guardedTables(t *testing.T) (topics, []sql.Table) {
 			`0|{"id":0,"n":0,"s":"x"}`, `1|{"id":1,"n":0,"s":"x"}`, `0|NULL`,
 			`1|{"id":1,"n":2,"s":"1","j":[1]}`, `2|{"id":2,"n":3,"s":"2","j":[]}`, `3|{"id":3,"n":0,"s":"x","j":5}`),
 		"u":     keyedTopic(`1|{"id":1}`, `2|{"id":2}`),
-		"loose": jsonTopic(`{"n":1,"at":"never"}`, `{"n":"x","tags":5}`, `broken`),
+		"loose": jsonTopic(`{"n":1,"at":"never"}`, `{"n":"x","tags":5}`),
 	}
 	var tables []sql.Table
 	for _, text := range []string{
@@ -70,7 +70,7 @@ func TestAQueryHasTheErrorsOfPostgreSQL(t *testing.T) {
 	}
 }
 
-func TestValuesWithoutAnAnswerInPostgreSQLStayWarnings(t *testing.T) {
+func TestValuesThatPostgreSQLCannotHaveAreErrorsToo(t *testing.T) {
 	data, tables := guardedTables(t)
 	for _, text := range []string{
 		"SELECT n + 1 FROM loose",
@@ -80,7 +80,10 @@ func TestValuesWithoutAnAnswerInPostgreSQLStayWarnings(t *testing.T) {
 		"SELECT jsonb_array_length(tags), jsonb_array_length(_value -> 'tags') FROM loose",
 		"SELECT n FROM typed",
 	} {
-		if r := (setup{tables: tables}).must(t, data, text); len(r.warnings) == 0 {
+		if _, err := (setup{tables: tables}).run(t, data, text); !strings.Contains(fmt.Sprint(err), "null_on_error") {
+			t.Errorf("%s\nhas the error %v", text, err)
+		}
+		if r := (setup{tables: tables, lenient: true}).must(t, data, text); len(r.warnings) == 0 {
 			t.Errorf("%s\nhas no warning", text)
 		}
 	}

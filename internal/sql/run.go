@@ -72,6 +72,7 @@ type run struct {
 	gaps      []*gaps           // for each table of change events, the values that its topic lacks
 
 	reductions map[*join]*reduction // see join_reduce.go
+	joinForms  map[int][]keyForms   // by check.join
 
 	fetched      time.Time       // the time of the last fetch
 	failingTimer gapTimer        // of problems.failing
@@ -132,6 +133,7 @@ func (q *Query) newRun(ctx context.Context, out Output) *run {
 		r.problems.failing = new(failingRows)
 	}
 	r.problems.nullOnError = r.NullOnError
+	r.problems.checked = true
 	r.problems.callLimits = callLimits{ctx: ctx, pool: r.Pool, maxBuilt: r.MaxBuilt, maxSteps: maxCallSteps}
 	budget := store.NewBudget(r.Memory)
 	r.scratch = store.NewScratch(budget, r.TempFile, r.check)

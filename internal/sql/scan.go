@@ -42,7 +42,12 @@ type scan struct {
 	cacheable   *cachedTable // nil unless a TableCache can hold the rows
 	reader      Reader
 
-	shown        []TableColumn   // see Table.Shown
+	shown []TableColumn // see Table.Shown
+	// checked means that any value or record that does not fit its operation raises an error; see check.go.
+	checked         bool
+	guards          []*expr // the conditions that can exclude a bad record; see check_record.go
+	skipsTombstones bool
+
 	emptied      *Start          // set if the table has been truncated; see Start
 	startOffsets map[int32]int64 // see storeStart
 }
@@ -268,5 +273,8 @@ func (s *scan) stored() (string, fields) {
 		"nested_kinds": &s.nestedKinds,
 		"start":        &s.startOffsets,
 		"copies":       &s.copies,
+		"checked":      &s.checked,
+		"guards":       &s.guards,
+		"skips_null":   &s.skipsTombstones,
 	}
 }

@@ -3,6 +3,7 @@ package sql_test
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -34,12 +35,13 @@ func TestResults(t *testing.T) {
 			"",
 		},
 		{`SELECT timestamp FROM T WHERE _offset = 3`, `5`, ""},
+		{`SELECT id FROM t WHERE n > 15 AND _offset <> 2`, `1; 2`, ""},
 		{
-			`SELECT id FROM t WHERE n > 15`,
-			`1`,
-			`comparison of different kinds in n > 15 (text "20", bigint 15): the result was NULL 1 time`,
+			`SELECT id FROM t WHERE name > 15`,
+			``,
+			`comparison of different kinds in name > 15 (text "a", bigint 15): the result was NULL 2 times`,
 		},
-		{`SELECT count(*) FROM t WHERE _value = 0`, `0`, "comparison of different kinds in _value = 0"},
+		{`SELECT count(*) FROM t WHERE _value = 0`, `0`, ""},
 		{`SELECT current_date = date_trunc('day', now()), localtimestamp = now()`, `true true`, ""},
 		{
 			`SELECT count(*), count(id) FROM t`,
@@ -48,9 +50,9 @@ func TestResults(t *testing.T) {
 		},
 		{`SELECT max(addr.town) FROM t`, `null`, "no record had the field addr.town"},
 		{
-			`SELECT sum(n), avg(n) FROM t`,
-			`20.5 10.25`,
-			`wrong kind of value in sum(n) (text "20"): the value was skipped 1 time`,
+			`SELECT sum(n), avg(n), sum(name) FROM t`,
+			`40.5 13.5 null`,
+			`invalid number in name (text "a"): the result was NULL 2 times`,
 		},
 		{`SELECT big, big = 9007199254740992.0 FROM t WHERE id = 2`, `9007199254740993 false`, ""},
 		{
@@ -100,7 +102,7 @@ func TestResults(t *testing.T) {
 		{`SELECT x FROM empty GROUP BY x`, ``, ""},
 		{`SELECT count(*) FROM (SELECT id FROM t LIMIT 2) a, (SELECT 1 FROM t LIMIT 3 OFFSET 2) b`, `4`, ""},
 		{`SELECT count(*) FROM (SELECT id FROM t LIMIT 0) a`, `0`, ""},
-		{`SELECT count(*) FROM t a JOIN t b ON a.id::text = b.id`, `0`, "(text with number): such rows did not join"},
+		{`SELECT count(*) FROM t a JOIN t b ON a.id::text = b.id`, `3`, ""},
 		{
 			`SELECT window_start, count(*) FROM TUMBLE(t, -id, INTERVAL '2 ms') GROUP BY 1`,
 			`"1969-12-31T23:59:59.996Z" 1; "1969-12-31T23:59:59.998Z" 2`,
@@ -108,8 +110,7 @@ func TestResults(t *testing.T) {
 		},
 		{`SELECT id, window_end FROM TUMBLE(t, name, INTERVAL '1 s')`, ``, `invalid time in name (text "a")`},
 	} {
-		// A problem that no record causes is an error by default.
-		r := setup{lenient: c.warning != "" && !strings.Contains(c.query, " FROM ")}.must(t, small, c.query)
+		r := setup{lenient: true}.must(t, small, c.query) // t has a record that is no JSON
 		if warnings := strings.Join(r.warnings, "\n"); r.String() != c.want || !strings.Contains(warnings, c.warning) {
 			t.Errorf("%s\n got %s\nwant %s\nwarnings %s\nwant %s", c.query, r, c.want, warnings, c.warning)
 		}
@@ -117,6 +118,7 @@ func TestResults(t *testing.T) {
 }
 
 func TestStrictQueryFailsWithoutTheRow(t *testing.T) {
+	small := topics{"t": slices.Delete(slices.Clone(small["t"]), 2, 3)}
 	for query, want := range map[string]string{
 		`SELECT 6 / (id - 1) FROM t`:              "division by zero",
 		`SELECT name::int FROM t`:                 "failed cast",
@@ -206,7 +208,7 @@ func TestExplain(t *testing.T) {
         Scan t: 1 of 1 partition, from 1970-01-01T00:00:03.000Z, up to 1 record; columns: _timestamp, id, name
       Filter b.o BETWEEN 1 AND 2
         Scan t: 1 of 1 partition, from offset 1, to offset 2, up to 2 records; columns: _offset, id, n`
-	if got := strings.Join(setup{}.must(t, small, query).plan, "\n"); got != want {
+	if got := strings.Join(setup{lenient: true}.must(t, small, query).plan, "\n"); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 }

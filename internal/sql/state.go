@@ -67,7 +67,7 @@ func kafkaState(err *kerr.Error) sqlstate.Code {
 
 // failAs is fail with a SQLSTATE.
 func (b *binder) failAs(code sqlstate.Code, at syntax.Span, format string, a ...any) *expr {
-	if b.err == nil {
+	if b.err == nil && !b.ignores(code) {
 		b.err = syntax.CodedErrorf(code, b.source, at, format, a...)
 	}
 	return constant(value.Value{}, at)

@@ -152,7 +152,10 @@ func (x *examples) of(e *expr) (all []value.Value) {
 	case e.find(func(part *expr) bool { return part.op == opLocal }) == nil: // a subquery needs a running query
 		all = x.evaluate(e)
 	}
-	ofNumbers := []string{"sum", "+", "-", "*", "/", "%", "negate", "abs", "round", "trunc", "floor", "ceil"}
+	if e.op == "/" && slices.ContainsFunc(all, value.Value.IsNumber) { // the next quotient may have a fraction
+		all = append(all, value.Float(1))
+	}
+	ofNumbers := []string{opAsNumber, "sum", "+", "-", "*", "/", "%", "negate", "abs", "round", "trunc", "floor", "ceil"}
 	isOther := func(arg *expr) bool { return arg.typ.Kind.Class() == value.Timestamp || arg.typ.Kind == value.Interval }
 	hasExample := slices.ContainsFunc(all, func(v value.Value) bool { return !v.IsNull() })
 	if !hasExample && slices.Contains(ofNumbers, e.op) && !slices.ContainsFunc(e.args, isOther) {
@@ -285,13 +288,18 @@ func (q *Query) withViewTypes(b *binder, p plan) plan {
 	}
 	x := newExamples(q, p.node)
 	converted := &project{base: b.base(b.querySpan), input: p.node}
+	if len(q.guessedTypes) != len(p.outputs) {
+		q.guessedTypes = make([]value.Type, len(p.outputs))
+	}
 	for i, o := range p.outputs {
-		if o.star || o.col.typ.Known() || !x.isOfViews(o.col, map[*column]bool{}) {
+		if o.star || o.col.typ.Known() || q.guessedTypes[i].Known() || !x.isOfViews(o.col, map[*column]bool{}) {
 			continue
 		}
 		t := cmp.Or(x.typeOf(x.ofColumn(o.col), false), value.TypeText())
-		if t.Kind != value.Null {
+		if t.Kind == value.Text {
 			p.outputs[i].col = converted.compute(b.castTo(ref(o.col, b.querySpan), t))
+		} else { // a cast could round
+			q.guessedTypes[i] = t
 		}
 	}
 	if len(converted.exprs) == 0 {

@@ -71,7 +71,6 @@ func (s Sample) Extended(ctx context.Context, topic string, o Options) (Sample, 
 				columns = append(columns, pgcatalog.Column{Name: name})
 			}
 			columns[i].Type = widerType(columns[i].Type, sampledType(it.Value(), p.Schema.Field(it.Name())))
-			columns[i].HasIntegers = columns[i].HasIntegers || it.Value().Kind == value.Bigint
 			columns[i].Schemas = versions(columns[i].Schemas).with(p.Schema.Field(it.Name()))
 		}
 		return nil
@@ -112,7 +111,7 @@ func sampledType(v value.Value, schema *decode.Schema) value.Type {
 			return t
 		}
 	}
-	switch v.Kind {
+	switch v = v.AsWritten(); v.Kind {
 	case value.Bigint:
 		// TypeOf would give integer for a small number, but later records may have larger numbers.
 		return value.TypeBigint()
@@ -178,6 +177,10 @@ func (b *binder) withSampledColumns(n node, r relation) (node, relation) {
 		})
 	}
 
+	b.hasSampled = true
+	if !b.guessesTypes {
+		return n, r
+	}
 	for i, o := range r.outputs {
 		at := slices.IndexFunc(sampled, func(c pgcatalog.Column) bool { return c.Name == o.name })
 		if at < 0 || !isUntyped(o) {

@@ -78,6 +78,7 @@ func openTask(p *Plan, s *stage, ctx topology.Context, o TaskOptions) (_ topolog
 	}
 	t.run.env.Now = ctx.Now
 	t.run.problems.raises = p.raises
+	t.run.problems.checked = isChecked(p.root)
 	// A view counts the rows with errors and goes on, because a later change may correct them. An INSERT stops.
 	if p.raises && !o.StopsAtError {
 		t.run.problems.failing = &t.failing
@@ -167,6 +168,9 @@ func (t *task) Process(input int, batch []topology.Record) (err error) {
 			dropWrittenDigits(d.batch)
 		}
 		s.records += int64(len(batch))
+		if err := s.checkRecords(d); err != nil {
+			return err
+		}
 		if s.timeOf != nil {
 			s.observeAll(d, t.lastRecordAt)
 			lowest = min(lowest, s.highest.time)

@@ -22,6 +22,20 @@ func (p *problems) countRow(raised int64, retract bool) {
 	}
 }
 
+// reportForGood is report for a problem that belongs to no single row, such as two values that min cannot order. No
+// retraction would raise it again, so it counts until the view is created again.
+func (p *problems) reportForGood(e *expr, reason error, outcome string, values ...value.Value) {
+	if p == nil {
+		return
+	}
+	mark := p.raised
+	p.report(e, reason, outcome, values...)
+	if p.failing != nil && p.raised != mark {
+		p.countRow(1, false)
+		p.raised = mark // the operator must not count it as the error of its current row
+	}
+}
+
 // countingErrors wraps in, the input of a stateful operator. The wrapper evaluates the operator's expressions once for
 // each change, only to count their errors.
 func (r *run) countingErrors(layout []*column, exprs []*expr, in sink) sink {
@@ -34,8 +48,9 @@ func (r *run) countingErrors(layout []*column, exprs []*expr, in sink) sink {
 	c := r.compiler(layout)
 	c.problems = &problems{source: r.query.source, persistent: r.problems.persistent, byKey: map[problemKey]*problem{}}
 	c.problems.raises = true
+	c.problems.checked = r.problems.checked
 	c.problems.failing = r.problems.failing
-	fallible, _ := split(exprs, (*expr).mayRaise)
+	fallible, _ := split(exprs, (*expr).mayFail)
 	return &errorCounter{sink: in, problems: c.problems, exprs: c.all(fallible)}
 }
 

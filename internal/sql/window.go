@@ -35,8 +35,8 @@ type window struct {
 }
 
 func (w *window) push(conds []*expr) node {
-	// No condition moves below sessions, because removing a row may split one.
-	below, above := split(conds, func(e *expr) bool { return !w.session && w.below(e) })
+	// Hardly any condition moves below sessions, because removing a row may split one.
+	below, above := split(conds, func(e *expr) bool { return w.below(e) && (!w.session || w.rejectsMissingTime(e)) })
 	w.input = w.input.push(below)
 	return filtered(w, above)
 }
@@ -68,7 +68,7 @@ func (w *window) bound(e *expr, claim bool) (int64, bool) {
 	case e.col == w.end:
 		return 1, true
 	}
-	return 1 - w.size, e.col == w.begin || (claim && e.equal(w.time))
+	return 1 - w.size, e.col == w.begin || (claim && unconverted(e).equal(unconverted(w.time)))
 }
 
 func (w *window) prune(needed []*column) []*column {

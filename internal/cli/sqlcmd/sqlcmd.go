@@ -44,8 +44,8 @@ Use standard input for a query that starts with a -- comment. SHOW TABLES lists 
 EXPLAIN before a query shows what it would read and what state it would keep.
 
 The exit code is 1 if the query fails, or is interrupted without --follow. A failed cast, an
-overflow or a division by zero fails the query, unless you add --null-on-error. An undeclared field
-of the wrong kind, such as text in a sum, gives NULL and a warning instead; see --strict.`
+overflow, a division by zero or a value of the wrong kind, such as "n/a" in a sum, fails the query,
+unless you add --null-on-error.`
 
 const examples = `  ottla sql "SELECT addr.city, count(*) AS n FROM orders WHERE total > 100 GROUP BY city ORDER BY n DESC LIMIT 10"
   ottla sql -o csv "SELECT * FROM orders WHERE _timestamp >= now() - INTERVAL '1 hour'"
@@ -108,9 +108,9 @@ func New(h command.Host) *cobra.Command {
 	flags.VarP(&c.format, "output", "o", "output `format`: text (a table), json or csv")
 	flags.BoolVarP(&c.follow, "follow", "f", false,
 		"continue with new records after the history; makes INSERT INTO a persistent query")
-	flags.BoolVar(&c.strict, "strict", false, "also fail on a value of the wrong kind")
+	flags.BoolVar(&c.strict, "strict", false, "also fail on a replaced record that does not fit its table")
 	flags.BoolVar(&c.nullOnError, "null-on-error", false,
-		"make a failed cast, overflow, division by zero or invalid argument NULL with a warning, instead of an error")
+		"make a failed expression or an unreadable field NULL with a warning, instead of an error")
 	flags.BoolVar(&c.allowStale, "allow-stale", false,
 		"read an input whose rows may be wrong, such as a failed view or a suspended table")
 	flags.Var(&c.memory, "memory",

@@ -21,6 +21,8 @@ type Call struct {
 	Bounded bool
 	// Version1 selects the result kinds of plans of version 1, which had no numerics.
 	Version1 bool
+	// Decimal means that doubles come from JSON, and are added as the decimals that they stand for.
+	Decimal bool
 	// SortKey is value.AppendSortKey, or the form of it that the stored state has.
 	SortKey func(dst []byte, v value.Value, descending, nullsFirst bool) []byte
 	// Incomparable is called when min or max orders values of different kinds.

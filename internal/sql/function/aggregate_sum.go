@@ -13,8 +13,10 @@ import (
 const SumOfBigint = "sum of bigint"
 
 func sumAggregates() []Signature {
-	total := func(c Call) fold { return &sum{version1: c.Version1, numeric: c.Name == SumOfBigint} }
-	mean := func(c Call) fold { return &sum{version1: c.Version1, average: true} }
+	total := func(c Call) fold {
+		return &sum{version1: c.Version1, decimal: c.Decimal, numeric: c.Name == SumOfBigint}
+	}
+	mean := func(c Call) fold { return &sum{version1: c.Version1, decimal: c.Decimal, average: true} }
 	return []Signature{
 		{
 			Name: "count", Params: params{Any}, Returns: "bigint", fold: func(Call) fold { return counter{} },
@@ -53,7 +55,7 @@ func sumAggregates() []Signature {
 
 // sum is sum and avg. The result depends only on the values that are present, and not on their order or on values
 // that were removed. State.ints has the bigints, and the whole milliseconds of the intervals.
-type sum struct{ average, numeric, version1 bool }
+type sum struct{ average, numeric, decimal, version1 bool }
 
 // sumParts has the values that are not bigints.
 type sumParts struct {
@@ -109,6 +111,9 @@ func (f *sum) add(s *State, args value.Row, step int64, _ Sets) {
 	switch v.Kind {
 	case value.Double:
 		p.floats += step
+		if f.decimal && p.addDecimal(v, step) {
+			return
+		}
 		if v.IsReal() {
 			p.reals += step
 		}
@@ -128,6 +133,22 @@ func (f *sum) add(s *State, args value.Row, step int64, _ Sets) {
 			p.days += step * days
 		}
 	}
+}
+
+// addDecimal adds a double to the numerics, unless it stands for no decimal. It still counts as a double.
+func (p *sumParts) addDecimal(v value.Value, step int64) bool {
+	v, ok := v.MeantDecimal()
+	if !ok {
+		return false
+	}
+	// This is addNumerics for the usual row, whose scale is the first one.
+	if n, fits := v.SmallUnscaled(); fits && step > 0 && len(p.numerics) > 0 && p.numerics[0].scale == v.Scale() {
+		p.numerics[0].count++
+		p.numerics[0].small.Add(n)
+	} else {
+		p.addNumerics(numericTerm(v.WithPadding(false), step))
+	}
+	return true
 }
 
 func spanMillis(months, days int64) int64 { return (months*daysPerMonth + days) * value.Day }
@@ -190,6 +211,8 @@ func (f *sum) result(s *State, _ Sets) (total value.Value, err error) {
 		total, err = f.intervalTotal(s, p)
 	case p.intervals > 0:
 		return value.Value{}, value.ErrKind
+	case p.floats > 0 && f.decimal && p.floatSum.High == 0 && len(p.numerics) > 0: // all doubles are decimals
+		return f.decimalResult(s, p)
 	case p.floats > 0, f.version1 && f.average:
 		return f.floatResult(s, p)
 	case len(p.numerics) > 0, !fits && !f.version1:
@@ -218,6 +241,21 @@ func (p *sumParts) exactTotal(s *State) (total exact.Decimal, padded bool) {
 		padded = padded || part.padded > 0
 	}
 	return total, padded
+}
+
+// decimalResult returns a double, unless only a numeric has all digits of the sum.
+func (f *sum) decimalResult(s *State, p *sumParts) (total value.Value, err error) {
+	n, fits := p.numerics[0].small.Int64()
+	if fits && len(p.numerics) == 1 && p.numerics[0].large == (exact.Decimal{}) && s.ints == (exact.IntSum{}) {
+		total = value.Decimal(n, p.numerics[0].scale) // without the allocations of exactTotal
+	} else if total, err = numeric(p.exactTotal(s)); err != nil {
+		return f.floatResult(s, p)
+	}
+	total = total.Shortened()
+	if !f.average {
+		return total, nil
+	}
+	return value.UntypedArithmetic('/', total, value.Int(s.count))
 }
 
 func (f *sum) floatResult(s *State, p *sumParts) (value.Value, error) {

@@ -51,8 +51,6 @@ type Column struct {
 	NotNull bool
 	// Schemas are those that a sample has for a column with members or elements.
 	Schemas []*decode.Schema
-	// HasIntegers means that a sampled value was an integer, even if Type is wider.
-	HasIntegers bool
 }
 
 // Session is the connection that a query belongs to. The zero value suits a caller without connections.

@@ -28,6 +28,10 @@ func Append(dst []byte, v value.Value, t Type, format Format) ([]byte, error) {
 			v = value.Int(int64(pgcatalog.OID(named)))
 		}
 	}
+	// The type of a field without one comes from a sample, and must not round a number that has more digits.
+	if t.Kind == value.Double && v.IsNumber() && v.Kind != value.Double && format == Text {
+		return value.AppendText(dst, v.WithPadding(false)), nil
+	}
 	v, err := fit(v, t)
 	switch {
 	case err != nil:
@@ -69,6 +73,9 @@ func fit(v value.Value, t Type) (value.Value, error) {
 	isNarrow := t.OID == pgtype.Int2OID || t.OID == pgtype.Int4OID
 	if v.Kind == t.Kind && !isNarrow {
 		return v, nil
+	}
+	if v.Kind == value.Double && t.Kind == value.Numeric { // a cast would keep only 15 digits
+		return value.ParseNumeric(string(value.AppendText(nil, v)))
 	}
 	converted, err := value.CastTo(v, t.Unsized())
 	if err == nil && isFaithful(v, converted) {

@@ -70,7 +70,8 @@ func TestOnlyAQueryThatNeedsTheRegistryFailsWithoutIt(t *testing.T) {
 		}
 	}
 	u.write("copy", "", "\x00\x00\x00\x00\x00\x00\x00\x07", "", `{"id":1}`)
-	u.expect("1", "SELECT count(id) FROM copy") // no schema has the ID 0
+	// No schema has the ID 0, so the first record is only undecodable, and a condition can exclude it.
+	u.expect("1", "SELECT count(id) FROM copy WHERE _value LIKE '{%'")
 }
 
 func TestAViewWaitsForTheRegistry(t *testing.T) {

@@ -1,7 +1,6 @@
 package session_test
 
 import (
-	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -43,10 +42,10 @@ func TestCatalogShowsSamplesAndFollowsACLs(t *testing.T) {
 
 	typed := sql.Options{Session: sql.Session{Typed: true}}
 	for query, want := range map[string]string{
-		`SELECT max(wide) FROM events`:                            "12345678901234567891",
-		`SELECT sum(price) * 3 FROM sales`:                        "0.3",
-		`SELECT * FROM lines`:                                     "plain text",
-		`SELECT x / 2, _offset, absent FROM events WHERE n = '1'`: "0.5|0|NULL",
+		`SELECT max(wide) FROM events WHERE _offset <> 1`:                          "12345678901234567891",
+		`SELECT sum(price) * 3 FROM sales`:                                         "0.3",
+		`SELECT * FROM lines`:                                                      "plain text",
+		`SELECT x / 2, _offset, absent FROM events WHERE n = '1' AND _offset <> 1`: "0.5|0|NULL",
 	} {
 		if got := u.queryWith(t.Context(), typed, query); got != want {
 			t.Errorf("%s: got %s, want %s", query, got, want)
@@ -69,27 +68,26 @@ func TestCatalogShowsSamplesAndFollowsACLs(t *testing.T) {
 	u.expect("NULL", `SELECT to_regclass('secret')`)
 }
 
-func TestAViewWarnsIfItDividesDifferentlyFromSelect(t *testing.T) {
+func TestSampledTypesChangeNoValue(t *testing.T) {
 	t.Parallel()
 	u := newUser(t, ottlatest.NewCluster(t).Bootstrap())
 	u.createTopic("t", 1)
-	for _, v := range []string{`{"n":1,"x":9}`, `{"n":2,"x":9.5}`} {
+	for _, v := range []string{
+		`{"n":1,"x":9,"s":"250.50","at":"2026-11-01T12:00:00+02:00","long":0.1}`,
+		`{"n":2,"x":9.5,"s":"7","at":"2026-11-01T11:00:00Z","long":0.12345678901234567891}`,
+	} {
 		u.must(nil, u.client.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: []byte(v)}).FirstErr())
 	}
-	for query, want := range map[string]int{
-		"SELECT x / 2 AS a, n / x AS b FROM t":               1,
-		"SELECT n, sum(x) / count(*) AS a FROM t GROUP BY n": 1,
-		"SELECT y / 2 AS a FROM (SELECT X AS y FROM t) s":    1,
-		"SELECT n / 2 AS a, x * 2 AS b FROM t":               0,
-		"SELECT x::float8 / 2 AS a, x / 2.0 AS b FROM t":     0,
-		"SELECT x * 1.0 / 2 AS a FROM t":                     0,
-		"SELECT avg(x) / 2 AS a, count(x) / 2 AS b FROM t":   0,
+	for query, want := range map[string]string{
+		"SELECT sum(n / 2), sum(x / 2), count(*) / 3 FROM t":                "1.5|9.25|0",
+		"SELECT sum(s), sum(long) FROM t WHERE s > 5":                       "257.5|0.22345678901234567891",
+		"SELECT n FROM t WHERE at > TIMESTAMPTZ '2026-11-01 10:30'":         "2",
+		"SELECT extract(hour FROM at::timestamp)::int FROM t WHERE n = '1'": "10",
 	} {
-		warnings := ""
-		o := sql.Options{Session: sql.Session{Typed: true}, Warn: func(w string) { warnings += w }}
-		plan := u.queryWith(t.Context(), o, "EXPLAIN CREATE MATERIALIZED VIEW v AS "+query)
-		if strings.HasPrefix(plan, "error") || strings.Count(warnings, "x::double precision") != want {
-			t.Errorf("%s: got the warnings %q, want %d; %s", query, warnings, want, plan)
+		for _, typed := range []bool{false, true} {
+			if got := u.queryWith(t.Context(), sql.Options{Session: sql.Session{Typed: typed}}, query); got != want {
+				t.Errorf("%s, with sampled types: %t: got %s, want %s", query, typed, got, want)
+			}
 		}
 	}
 }

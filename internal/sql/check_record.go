@@ -1,0 +1,122 @@
+package sql
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/data/value"
+	"ottla.dev/ottla/internal/sql/syntax"
+)
+
+// A record that was cut off, or whose schema is gone, may have had an amount. Reading its fields as NULL would make a
+// sum too low, so such a record is an error for a query that needs its fields. A condition such as amount > 5 cannot
+// exclude it, because the amount is unknown. Only a condition on pseudo-columns can, such as _offset <> 17.
+//
+// Decoders run in parallel, so they only list these records, and the query's goroutine raises the errors.
+
+// badRecord is a record of the current batch that the decoder has noted.
+type badRecord struct {
+	*kgo.Record
+	kind  int
+	cause error
+}
+
+// readsUndeclared reports whether the scan reads fields that no table decoder has checked.
+func (s *scan) readsUndeclared() bool {
+	return s.table == nil && !s.upserts && slices.ContainsFunc(s.layout, (*column).isField)
+}
+
+// isAlwaysReadable reports whether a column has its value even in a bad record.
+func isAlwaysReadable(c *column) bool { return c.pseudo != "" && c.pseudo != typedKeyColumn }
+
+// keepWrittenDigits turns the numbers of a batch that a double would change into numerics.
+func (d *decoder) keepWrittenDigits() {
+	for i := range d.values {
+		// Only a long number has text. A column of json has kept its spelling already.
+		if v := &d.values[i]; v.Kind == value.Double && v.S != "" && !d.layout[i%len(d.layout)].spelled.Known() {
+			*v = v.AsWritten()
+		}
+	}
+}
+
+// checkRecords raises the errors of the bad records in the batch of d, and removes the tombstones that the scan skips.
+// If an error ends the query, the batch ends before its record, and the caller returns the error after it has pushed
+// the rows, which may satisfy a LIMIT.
+func (in *input) checkRecords(d *decoder) (err error) {
+	if len(d.noted) == 0 {
+		return nil
+	}
+	if in.passesGuards == nil {
+		in.passesGuards = in.run.quietCompiler(in.layout).condition(in.guards...)
+	}
+	row := 0
+	for _, bad := range d.noted {
+		row += slices.Index(d.records[row:], bad.Record) // both are in the order of the batch
+		if !in.run.problems.raises || !d.failsAt(bad.kind) || !in.passesGuards(d.batch[row].Value) {
+			continue
+		}
+		if err = in.run.problems.raiseRecord(bad.describe(in.topic)); err != nil {
+			d.records = d.records[:row]
+			d.batch = d.batch[:row]
+			break
+		}
+	}
+	if in.skipsTombstones {
+		d.removeTombstones()
+	}
+	return err
+}
+
+func (d *decoder) removeTombstones() {
+	records := make([]*kgo.Record, 0, len(d.records)) // the old slice belongs to the fetch
+	for i, r := range d.records {
+		if r.Value != nil {
+			d.batch[len(records)] = d.batch[i]
+			records = append(records, r)
+		}
+	}
+	d.records = records
+	d.batch = d.batch[:len(records)]
+}
+
+// failsAt reports whether a kind of bad record makes the result of the scan's query wrong.
+func (d *decoder) failsAt(kind int) bool {
+	switch kind {
+	case tombstone: // it has no fields to lose
+		return false
+	case notObject: // * and _value show such records as they are
+		return len(d.fields) > 0
+	case undecodable: // _value shows its bytes, and so may *
+		return (len(d.fields) > 0 || d.parses && !d.showsText) && !d.allowStale
+	}
+	return !d.allowStale
+}
+
+func (b badRecord) describe(topic string) string {
+	if b.kind == viewChange {
+		return describeViewChanges(topic)
+	}
+	text := fmt.Sprintf("the record at offset %d of partition %d of topic %s has %s",
+		b.Offset, b.Partition, topic, describeBadKind(b.kind))
+	if b.cause != nil {
+		text += " (" + syntax.Printable(b.cause.Error()) + ")"
+	}
+	return text + "; exclude it by a condition on _offset, _partition or _value"
+}
+
+// raiseRecord is raise for a record, and returns the error if it ends the query. A topic cannot retract a record, so
+// otherwise the error counts for good.
+func (p *problems) raiseRecord(description string) error {
+	if !p.persistent {
+		description += ". For NULL and a warning instead, " + nullOnErrorAdvice
+	}
+	cause := sqlstate.Errorf(sqlstate.DataException, "%s", description)
+	if p.failing == nil {
+		return p.stoppedBy(cause)
+	}
+	p.failing.count(1, false, cause)
+	return nil
+}
