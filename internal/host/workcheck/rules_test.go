@@ -258,7 +258,7 @@ func TestStoredConnectorsAreJudged(t *testing.T) {
 }
 
 func hourly(p catalog.Progress) session.Query {
-	return session.Query{Entry: catalog.Entry{Name: "hourly", ID: "b"}, Progress: p}
+	return session.Query{Entry: catalog.Entry{Kind: catalog.View, Name: "hourly", ID: "b"}, Progress: p}
 }
 
 func TestQueriesAreJudged(t *testing.T) {
