@@ -129,6 +129,9 @@ func (s *Schema) FieldIndex(name string) int {
 // IsStruct reports whether the values are objects with the members in Fields, as opposed to maps and logical types.
 func (s *Schema) IsStruct() bool { return s.Fields != nil && s.Elem == nil && s.convert == nil }
 
+// Converts reports whether the schema has a logical type that changes its stored values.
+func (s *Schema) Converts() bool { return s.convert != nil }
+
 // MayReject reports whether Convert fails for some values of the stored kind. A Selector converts such a value even if
 // it is not selected, so that whether a record is valid does not depend on the query. The receiver may be nil.
 func (s *Schema) MayReject() bool { return s != nil && s.mayReject }
@@ -156,13 +159,6 @@ func (s *Schema) Convert(v value.Value) (value.Value, error) {
 
 // Append appends a value as it is stored, as the typed JSON of its logical type.
 func (s *Schema) Append(dst []byte, stored value.Value) ([]byte, error) {
-	switch {
-	case s.convert != nil:
-	case stored.Kind == value.Bigint:
-		return strconv.AppendInt(dst, stored.N, 10), nil
-	case stored.Kind == value.Text:
-		return value.AppendQuoted(dst, stored.S), nil
-	}
 	v, err := s.Convert(stored)
 	if err != nil {
 		return nil, err

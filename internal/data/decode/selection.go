@@ -110,8 +110,9 @@ type Selection struct {
 	selector Selector
 	pick     *Pick // of Schema
 
-	row  value.Row
-	free []byte // unused space for the text of arrays and objects; rows point into the used part
+	row      value.Row
+	free     []byte // unused space for the text of arrays and objects; rows point into the used part
+	lastSize int    // of such a text
 }
 
 // Select returns a selection for rows of a width. pathsIn returns the paths for the records of a schema, which is a
@@ -196,11 +197,14 @@ func hasFewDigits(f float64) bool {
 // Buffer returns empty space, to which the argument of SetText is appended. Many values share one allocation.
 func (s *Selection) Buffer() []byte {
 	const (
-		chunkSize = 32 << 10
-		minFree   = 1 << 10
+		minChunk       = 32 << 10
+		maxChunk       = 1 << 20
+		minFree        = 1 << 10
+		valuesPerChunk = 16
 	)
-	if cap(s.free) < minFree {
-		s.free = make([]byte, 0, chunkSize)
+	// A text that outgrows the space is copied, so the space should hold one that is longer than the last.
+	if needed := s.lastSize + s.lastSize/4 + minFree; cap(s.free) < needed {
+		s.free = make([]byte, 0, max(needed, minChunk, min(valuesPerChunk*s.lastSize, maxChunk)))
 	}
 	return s.free
 }
@@ -208,6 +212,7 @@ func (s *Selection) Buffer() []byte {
 // SetText takes the typed JSON of a place, which has been appended to Buffer.
 func (s *Selection) SetText(p *Pick, text []byte) {
 	s.free = text[len(text):]
+	s.lastSize = len(text)
 	s.set(p, parseTyped(view(text)))
 }
 

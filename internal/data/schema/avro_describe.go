@@ -33,6 +33,7 @@ func (n *avroNode) describe(a *format.Avro) *decode.Schema {
 		n.schema = decode.NewArray(n.children[0].describe(a.Elem))
 	default:
 		n.schema = avroScalar(a, name)
+		n.isPlain = !n.schema.Converts()
 	}
 	n.checked = n.kind != avroUnion && n.schema.MayReject()
 	return n.schema

@@ -41,6 +41,7 @@ type avroNode struct {
 	checked   bool // its logical type may reject a value; see decode.Schema.MayReject
 	isEmpty   bool // its values have no bytes
 	isDecimal bool
+	isPlain   bool // it is a scalar that has the typed style, and no logical type there
 	// children has the fields of a record, the branches of a union, or the items of an array or map.
 	children []*avroNode
 	source   *avro.SchemaNode

@@ -95,6 +95,13 @@ func (r *avroReader) int() int64 {
 	return n
 }
 
+func (r *avroReader) double() float64 {
+	if b := r.take(8); b != nil {
+		return math.Float64frombits(binary.LittleEndian.Uint64(b))
+	}
+	return 0
+}
+
 // take returns the next bytes, or nil.
 func (r *avroReader) take(size int64) []byte {
 	switch {
@@ -158,9 +165,7 @@ func (r *avroReader) scalar(n *avroNode) value.Value {
 			return value.Real(math.Float32frombits(binary.LittleEndian.Uint32(b)))
 		}
 	case avroDouble:
-		if b := r.take(8); b != nil {
-			return value.Float(math.Float64frombits(binary.LittleEndian.Uint64(b)))
-		}
+		return value.Float(r.double())
 	case avroString:
 		return value.String(rawjson.View(r.take(r.long())))
 	case avroBytes:
@@ -197,10 +202,19 @@ func (r *avroReader) appendValue(dst []byte, n *avroNode, depth int) (_ []byte, 
 		return r.appendUnion(dst, n, depth)
 	case n.kind > avroUnion:
 		return r.appendNested(dst, n, depth)
-	case r.style == typedStyle:
-		dst, err = n.schema.Append(dst, r.stored(n))
-	default:
+	case r.style != typedStyle:
 		dst = r.appendUntyped(dst, n, r.scalar(n))
+	// The usual scalars take no detour through a value.Value.
+	case n.isPlain && n.kind == avroLong:
+		dst = strconv.AppendInt(dst, r.long(), 10)
+	case n.isPlain && n.kind == avroInt:
+		dst = strconv.AppendInt(dst, r.int(), 10)
+	case n.isPlain && n.kind == avroString:
+		dst = value.AppendQuoted(dst, validText(rawjson.View(r.take(r.long()))))
+	case n.isPlain && n.kind == avroDouble:
+		dst = appendTypedDouble(dst, r.double())
+	default:
+		dst, err = n.schema.Append(dst, r.stored(n))
 	}
 	if r.err != nil {
 		return nil, r.err

@@ -26,6 +26,9 @@ func (s style) appendFloat(out []byte, f float64, isSingle bool) []byte {
 	case !isLegacy && isSingle:
 		return rawjson.AppendFloat(out, float32(f))
 	case !isLegacy:
+		if out, ok := appendShortDouble(out, f, ""); ok {
+			return out
+		}
 		return rawjson.AppendFloat(out, f)
 	case isSingle:
 		bits = 32

@@ -53,6 +53,8 @@ type protoField struct {
 	// checked means that the field is required, that its logical type may reject a value, or that this holds for a
 	// field in its message. A selection cannot skip it.
 	checked bool
+	// isPlain means that the values are signed integers, doubles or valid strings, without a logical type.
+	isPlain bool
 	index   int
 	oneof   int            // the index of its oneof, or -1
 	message *protoMessage  // of a message, a group or the entries of a map
@@ -129,6 +131,11 @@ func (c *protoCodec) compile(of protoreflect.MessageDescriptor) *protoMessage {
 	return m
 }
 
+var plainKinds = []protoreflect.Kind{
+	protoreflect.Int32Kind, protoreflect.Int64Kind, protoreflect.Sint32Kind, protoreflect.Sint64Kind,
+	protoreflect.DoubleKind,
+}
+
 func (c *protoCodec) addField(m *protoMessage, of protoreflect.FieldDescriptor) {
 	f := newProtoField(of)
 	f.index = len(m.fields)
@@ -141,6 +148,7 @@ func (c *protoCodec) addField(m *protoMessage, of protoreflect.FieldDescriptor) 
 		if f.isList || f.isMap {
 			f.schema = f.schema.Elem
 		}
+		f.isPlain = !f.schema.Converts() && (f.needsUTF8 || slices.Contains(plainKinds, f.kind))
 	}
 	if f.isRequired {
 		m.required = append(m.required, f)

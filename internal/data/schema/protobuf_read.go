@@ -74,15 +74,21 @@ func (r *protoReader) appendObject(
 	dst = append(dst, '{')
 	omitsUnset := r.style.isProtobufJSON()
 	for i, f := range m.fields {
-		item, isSet := r.first(frame, i)
+		first := r.slots[frame.slots+i].first
+		isSet := first != 0
 		if !isSet && (f.isExtension || f.hasPresence && omitsUnset) {
 			continue
 		}
 		dst = append(dst, f.labels[r.style]...)
-		if !isSet && f.hasPresence {
+		switch {
+		case !isSet && f.hasPresence:
 			dst = append(dst, "null"...)
-		} else if dst, err = r.appendField(dst, f, item, isSet, depth+1); err != nil {
-			return nil, inField(string(f.of.Name()), depth, err)
+		case f.isPlain && !f.isList && r.style == typedStyle:
+			dst = r.appendPlain(dst, f, &r.items[first])
+		default:
+			if dst, err = r.appendField(dst, f, r.items[first], isSet, depth+1); err != nil {
+				return nil, inField(string(f.of.Name()), depth, err)
+			}
 		}
 		dst = append(dst, ',')
 	}
@@ -91,6 +97,18 @@ func (r *protoReader) appendObject(
 		return dst, nil
 	}
 	return s.FinishObject(dst, start)
+}
+
+// appendPlain is a shortcut of appendScalar for the usual fields in the typed style.
+func (r *protoReader) appendPlain(dst []byte, f *protoField, item *protoItem) []byte {
+	switch f.wire {
+	case protowire.BytesType:
+		return value.AppendQuoted(dst, rawjson.View(r.data[item.start:item.end]))
+	case protowire.Fixed64Type:
+		return appendTypedDouble(dst, math.Float64frombits(item.bits))
+	default:
+		return strconv.AppendInt(dst, f.integer(item.bits), 10)
+	}
 }
 
 func (r *protoReader) appendField(dst []byte, f *protoField, first protoItem, isSet bool, depth int) ([]byte, error) {
@@ -136,7 +154,7 @@ func (r *protoReader) each(first protoItem) iter.Seq[protoItem] {
 func (r *protoReader) appendList(dst []byte, f *protoField, first protoItem, depth int) (_ []byte, err error) {
 	dst = append(dst, '[')
 	for item := range r.each(first) {
-		if item.isRun {
+		if f.packable && item.end > 0 { // a single number has no place in the data
 			dst, err = r.appendRun(dst, f, item)
 		} else {
 			dst, err = r.appendElement(dst, f, f.schema, item, depth+1)
@@ -283,6 +301,9 @@ func (r *protoReader) stored(f *protoField, item protoItem) (_ value.Value, conv
 func (r *protoReader) appendScalar(dst []byte, f *protoField, s *decode.Schema, item protoItem) ([]byte, error) {
 	if r.style != typedStyle {
 		return r.appendUntyped(dst, f, item)
+	}
+	if f.isPlain && s == f.schema { // the field of a wrapper or of a map's entry gets its schema from outside
+		return r.appendPlain(dst, f, &item), nil
 	}
 	switch v, converts := r.stored(f, item); {
 	case converts:

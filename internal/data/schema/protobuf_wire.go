@@ -22,12 +22,12 @@ const maxProtoDepth = protowire.DefaultRecursionLimit
 
 var errProtoWire = errors.New("invalid Protobuf data: it is truncated, or was written with a different schema")
 
-// A protoItem is one occurrence of a field. The zero item is the default value of any field.
+// A protoItem is one occurrence of a field. The zero item is the default value of any field. With more than four fields,
+// the compiler would not keep it in registers.
 type protoItem struct {
 	bits       uint64 // of a number
 	start, end int32  // of a string, a message or a packed run in the data
 	next       int32  // the index of the field's next item, or 0
-	isRun      bool   // it is a packed run of numbers
 }
 
 // A protoSlot has the indexes of the first and last item of a field. The slots of a message's fields are followed by
@@ -147,7 +147,6 @@ func (r *protoReader) indexPart(m *protoMessage, at, end int, frame *protoFrame,
 		if f == nil || wire != f.wire && (wire != protowire.BytesType || !f.packable) {
 			continue
 		}
-		item.isRun = wire != f.wire
 		if f.needsUTF8 && !utf8.Valid(data[item.start:item.end]) {
 			return f.invalidUTF8()
 		}
@@ -161,7 +160,7 @@ func (r *protoReader) indexPart(m *protoMessage, at, end int, frame *protoFrame,
 			r.keep(f, item, &r.slots[frame.slots+f.index])
 		case f.message != nil:
 			err = r.skip(f.message, item, f.depthIn(depth))
-		case item.isRun:
+		case wire != f.wire:
 			err = r.skipRun(f, item)
 		}
 	}

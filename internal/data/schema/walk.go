@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"encoding/binary"
 	"fmt"
+	"math"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"unicode/utf8"
@@ -60,6 +62,42 @@ func validText(s string) string {
 		return s
 	}
 	return strings.ToValidUTF8(s, "\ufffd")
+}
+
+// appendShortDouble appends a number that has up to four digits after its point, as most amounts do, faster than strconv
+// would. No two decimals of 15 digits have the same nearest double, so these digits are its shortest form. A whole
+// number gets the given ending. For any other number, the result is dst and false.
+func appendShortDouble(dst []byte, f float64, ending string) (_ []byte, ok bool) {
+	const (
+		unit  = 10_000
+		limit = 1e15 / unit
+	)
+	size := math.Abs(f)
+	unscaled := uint64(size*unit + 0.5)
+	if !(size < limit) || float64(unscaled)/unit != size { // NaN fails the first comparison
+		return dst, false
+	}
+	if math.Signbit(f) {
+		dst = append(dst, '-')
+	}
+	dst = strconv.AppendUint(dst, unscaled/unit, 10)
+	fraction := unscaled % unit
+	if fraction == 0 {
+		return append(dst, ending...), true
+	}
+	dst = append(dst, '.')
+	for ; fraction != 0; fraction = fraction * 10 % unit {
+		dst = append(dst, '0'+byte(fraction/(unit/10)))
+	}
+	return dst, true
+}
+
+// appendTypedDouble appends a double without a logical type in the typed style.
+func appendTypedDouble(dst []byte, f float64) []byte {
+	if dst, ok := appendShortDouble(dst, f, ".0"); ok {
+		return dst
+	}
+	return value.AppendTyped(dst, decode.Float(f, 64))
 }
 
 // A part is a field of a record or an entry of a map. The output has parts in the order of their ranks and then their
