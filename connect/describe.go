@@ -27,7 +27,7 @@ type CapturedTable struct {
 // bytes of that text.
 type ColumnRule struct {
 	Column string
-	Rule   string // such as "the type citext"
+	Rule   string // such as "the type citext"; SQL selects its collation by this text, so the wording is fixed
 	// OnlyOrder means that values are equal only if their bytes are.
 	OnlyOrder bool
 }

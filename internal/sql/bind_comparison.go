@@ -60,7 +60,7 @@ func (t Table) ruleOf(column string) *ForeignRule {
 }
 
 // isCitext reports whether the rule is that of a type which becomes text in most operations, unlike a collation.
-func (r *ForeignRule) isCitext() bool { return strings.HasPrefix(r.Rule, "the type citext") }
+func (r *ForeignRule) isCitext() bool { return collation.IsCitext(r.Rule) }
 
 func (r *ForeignRule) isOfType() bool { return strings.HasPrefix(r.Rule, "the type ") }
 

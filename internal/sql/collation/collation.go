@@ -30,8 +30,9 @@ type Collation struct {
 // New returns the collation of a rule, as a capture describes a column: "the type citext", or "the collation" and a
 // name. It returns nil if the rule is not known.
 func New(rule string) *Collation {
-	if rest, isCitext := strings.CutPrefix(rule, "the type citext"); isCitext {
-		return citext(strings.TrimPrefix(rest, " with "))
+	if IsCitext(rule) {
+		_, inner, _ := strings.Cut(rule, " with ")
+		return citext(inner)
 	}
 	if rule == "the type inet" || rule == "the type cidr" || rule == "the type inet4" || rule == "the type inet6" {
 		return &Collation{appendKey: appendAddress}
@@ -45,6 +46,9 @@ func New(rule string) *Collation {
 	}
 	return ofPostgres(name)
 }
+
+// IsCitext reports whether a rule is that of PostgreSQL's citext. The rule of its collation may follow after " with ".
+func IsCitext(rule string) bool { return strings.HasPrefix(rule, "the type citext") }
 
 // AppendKey appends the key of a text.
 func (c *Collation) AppendKey(dst []byte, text string) []byte {

@@ -20,6 +20,7 @@ var uncommittedReaders = map[string]string{
 	"internal/restproxy":         "a stated isolation.level",
 	"internal/worker/task":       "a stated isolation.level, and end offsets",
 	"internal/console/browse":    "it finds the outcome of each record",
+	"internal/sql/kafka":         "it finds the outcome of each record",
 	"internal/cli/recordcmd":     "it probes a stalled partition",
 	"internal/client/admin":      "it reads only timestamps",
 	"internal/client/tombstone":  "it reads only keys, and those of an open transaction need their tombstones too",
