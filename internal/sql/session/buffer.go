@@ -56,7 +56,7 @@ type topicBuffer struct {
 	topicLayout
 	space *bufferSpace
 	topic string
-	log   store.Store // pendingRecords by their numbers
+	log   store.Store // entries by the number of their first record
 
 	records, bytes int64
 	last           int64 // no record has a higher number
@@ -135,33 +135,48 @@ func (b *topicBuffer) partitionOf(key []byte) int32 {
 
 func numberKey(n int64) string { return string(binary.BigEndian.AppendUint64(nil, uint64(n))) }
 
-// add appends a record. key is empty unless the record belongs to a row of a table, whose state it then sets, unless
-// the transaction has already written that row.
+// add appends the record of a row of a table. state applies only if the transaction has not yet written that row.
 func (t *Transaction) add(b *topicBuffer, r *kgo.Record, key sql.RowKey, state keyState) error {
 	b.space.Lock()
 	defer b.space.Unlock()
-	var previous string
-	if key != "" {
-		var err error
-		if previous, _, err = b.keys.Get(string(key)); err != nil {
-			return err
-		}
-		if previous != "" {
-			state = decodeKeyState(previous)
-		}
+	previous, _, err := b.keys.Get(string(key))
+	if err != nil {
+		return err
 	}
-	// The entry has the row's previous state, which a rollback restores.
-	entry := appendRecord(appendText(appendText(nil, string(key)), previous), r)
+	if previous != "" {
+		state = decodeKeyState(previous)
+	}
 	state.last = t.next
-	b.last = t.next
-	t.next++
-	b.records++
-	b.bytes += int64(len(entry))
-	b.hasValues = b.hasValues || r.Value != nil
-	if err := b.log.Put(numberKey(state.last), string(entry)); err != nil || key == "" {
+	if err := t.addEntry(b, key, previous, block{appendRecord(nil, r), 1}); err != nil {
 		return err
 	}
 	return b.keys.Put(string(key), state.encode())
+}
+
+// A block is consecutive records of one statement. Records that belong to no row of a table share an entry, which
+// saves a large INSERT most of its work on the store.
+type block struct {
+	data    []byte
+	records int64
+}
+
+// addBlock appends records that belong to no row of a table.
+func (t *Transaction) addBlock(b *topicBuffer, added block) error {
+	b.space.Lock()
+	defer b.space.Unlock()
+	return t.addEntry(b, "", "", added)
+}
+
+// addEntry stores records with the previous state of their row, which a rollback restores.
+func (t *Transaction) addEntry(b *topicBuffer, key sql.RowKey, previous string, added block) error {
+	header := appendNumbers(appendText(appendText(nil, string(key)), previous), added.records)
+	entry := string(header) + string(added.data)
+	first := t.next
+	t.next += added.records
+	b.last = t.next - 1
+	b.records += added.records
+	b.bytes += int64(len(entry))
+	return b.log.Put(numberKey(first), entry)
 }
 
 // truncate removes the records from a number on.
@@ -181,7 +196,7 @@ func (b *topicBuffer) truncate(from int64) error {
 		} else if key != "" {
 			err = b.keys.Delete(key)
 		}
-		b.records--
+		b.records -= d.number()
 		b.bytes -= int64(len(entry))
 		return true, cmp.Or(err, b.log.Delete(number))
 	})
@@ -193,13 +208,17 @@ var errTransactionEnded = sqlstate.Errorf(sqlstate.FeatureNotSupported,
 // pendingOffset is added to the number of a pending record to give its offset, which is thus after all committed ones.
 const pendingOffset = 1 << 62
 
-func (b *topicBuffer) decode(number int64, entry string) *kgo.Record {
+// appendEntry appends the records of an entry to dst.
+func (b *topicBuffer) appendEntry(dst []*kgo.Record, first int64, entry string) []*kgo.Record {
 	d := entryDecoder(entry)
 	d.text()
 	d.text()
-	r := d.record(b.topic)
-	r.Offset = pendingOffset + number
-	return r
+	for i := range d.number() {
+		r := d.record(b.topic)
+		r.Offset = pendingOffset + first + i
+		dst = append(dst, r)
+	}
+	return dst
 }
 
 // page returns the first records whose numbers are in [from, to), and the number that follows them.
@@ -213,12 +232,12 @@ func (b *topicBuffer) page(from, to int64) (records []*kgo.Record, next int64, _
 	next = to
 	err := b.log.Scan(numberKey(from), numberKey(to), func(key, entry string) (bool, error) {
 		number := int64(binary.BigEndian.Uint64([]byte(key)))
-		if len(records) == pageRecords || size >= pageBytes {
+		if len(records) >= pageRecords || size >= pageBytes {
 			next = number
 			return false, nil
 		}
 		size += len(entry)
-		records = append(records, b.decode(number, entry))
+		records = b.appendEntry(records, number, entry)
 		return true, nil
 	})
 	return records, next, err
@@ -234,7 +253,10 @@ func (b *topicBuffer) lastRecord(key sql.RowKey) (*kgo.Record, error) {
 	}
 	number := decodeKeyState(state).last
 	entry, _, err := b.log.Get(numberKey(number))
-	return b.decode(number, entry), err
+	if err != nil {
+		return nil, err
+	}
+	return b.appendEntry(nil, number, entry)[0], nil
 }
 
 // rows returns the first rows whose keys are in [from, to), up to pageRecords. An empty to means no bound.

@@ -138,17 +138,21 @@ func TestAnUpsertRepairsABrokenRow(t *testing.T) {
 func TestATransactionSpillsAndRollsBackToASavepoint(t *testing.T) {
 	t.Parallel()
 	u := newUser(t, ottlatest.NewCluster(t).Bootstrap())
-	u.create("CREATE TABLE t (id int PRIMARY KEY, note text)")
+	u.create("CREATE TABLE t (id int PRIMARY KEY, note text)", "CREATE TABLE log (n int)")
 	o := sql.Options{Memory: 4 << 20}
 	tx := u.NewTransaction()
 	defer tx.Close()
 	run := func(text string) { u.must(tx.Run(t.Context(), u.parse(text), o, nil)) }
 	run("INSERT INTO t SELECT i, repeat('x', 200) FROM generate_series(1, 5000) i")
+	run("INSERT INTO log SELECT generate_series(1, 30000)")
 	savepoint := tx.Savepoint()
+	run("INSERT INTO log SELECT n FROM log")
 	run("DELETE FROM t WHERE id > 10")
 	u.must(nil, tx.RollbackTo(savepoint))
+	run("INSERT INTO log SELECT count(*) FROM log")
 	run("UPDATE t SET note = 'y' WHERE id > 4000")
 	u.expect("0", "SELECT count(*) FROM t")
 	u.must(nil, tx.Commit(t.Context(), o))
 	u.expect("5000|801000", "SELECT count(*), sum(length(note)) FROM t")
+	u.expect("30001|450045000", "SELECT count(*), sum(n) FROM log")
 }

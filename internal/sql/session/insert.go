@@ -2,6 +2,7 @@ package session
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -46,7 +47,7 @@ func (c *call) change(ctx context.Context, s syntax.Statement, q *sql.Query) (Re
 	if err := q.Run(ctx, w); err != nil {
 		return Result{}, nothingChanged(s.Kind, err)
 	}
-	if err := w.applyChunk(); err != nil {
+	if err := cmp.Or(w.applyChunk(), w.endBlock()); err != nil {
 		return Result{}, nothingChanged(s.Kind, err)
 	}
 	done := map[syntax.StatementKind]string{
@@ -96,6 +97,7 @@ type changeWriter struct {
 	rows      int64
 
 	encoder    *sql.Encoder     // of an INSERT
+	block      block            // records that have yet to be added to the buffer
 	tombstones *tombstone.Index // nil until an INSERT copies a tombstone
 
 	// These are for a table with a key. The rows wait for applyChunk, so that one lookup serves many.
@@ -163,7 +165,7 @@ func (w *changeWriter) record(plain *sql.Encoded) (*kgo.Record, error) {
 // append adds a record for a topic without a table's key. A tombstone goes to the partitions that hold its key.
 func (w *changeWriter) append(r *kgo.Record) error {
 	if !tombstone.Is(r.Key, r.Value) || w.buffer.partitions == 1 {
-		return w.tx.add(w.buffer, r, "", keyState{})
+		return w.addToBlock(r)
 	}
 	if w.tombstones == nil {
 		const keyBudget = 64 << 20
@@ -178,9 +180,28 @@ func (w *changeWriter) append(r *kgo.Record) error {
 		holders = append(holders, r.Partition)
 	}
 	for _, r.Partition = range holders {
-		if err := w.tx.add(w.buffer, r, "", keyState{}); err != nil {
+		if err := w.addToBlock(r); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func (w *changeWriter) addToBlock(r *kgo.Record) error {
+	const blockBytes = 32 << 10
+	w.buffer.hasValues = w.buffer.hasValues || r.Value != nil
+	w.block = block{appendRecord(w.block.data, r), w.block.records + 1}
+	if len(w.block.data) < blockBytes {
+		return nil
+	}
+	return w.endBlock()
+}
+
+func (w *changeWriter) endBlock() error {
+	full := w.block
+	w.block = block{data: full.data[:0]}
+	if full.records == 0 {
+		return nil
+	}
+	return w.tx.addBlock(w.buffer, full)
 }
