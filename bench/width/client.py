@@ -1,11 +1,11 @@
 """Does the work of ottla produce or ottla consume with Confluent's client, and prints its CPU time to a file.
 
-The arguments are the job (produce, consume or where), the format, the topic, the number of records, the file for the
-time, and for "where" a path and the number that its value must exceed. The format "text" leaves the bytes unchanged.
+The arguments are the broker's address, the registry's URL, the job (produce, consume or where), the format, the topic,
+the number of records, the file for the time, and for "where" a path and the number that its value must exceed. The
+format "text" leaves the bytes unchanged.
 """
 import base64
 import json
-import os
 import sys
 import time
 import urllib.request
@@ -15,9 +15,8 @@ from confluent_kafka.schema_registry import SchemaRegistryClient, avro, protobuf
 from confluent_kafka.serialization import MessageField, SerializationContext
 from google.protobuf import descriptor_pool, json_format, message_factory
 
-job, fmt, topic, count, report, *condition = sys.argv[1:]
-url = os.environ["OTTLA_REGISTRY_URL"]
-config = {"bootstrap.servers": os.environ["OTTLA_BOOTSTRAP_SERVER"]}
+broker, url, job, fmt, topic, count, report, *condition = sys.argv[1:]
+config = {"bootstrap.servers": broker}
 context = SerializationContext(topic, MessageField.VALUE)
 latest = {"auto.register.schemas": False, "use.latest.version": True}
 compact = json.JSONEncoder(separators=(",", ":")).encode

@@ -147,7 +147,7 @@ func (j job) askPython(python string, t transfer) answer {
 		c := median(func() (c cost) {
 			j.create(scratchTopic, j.data)
 			before := j.cpu()
-			j.withNode(time.Hour, j.input, python, "-c", clientScript,
+			j.withNode(time.Hour, j.input, python, "-c", clientScript, j.Addr, "http://"+j.addrs.Registry,
 				t.peer, format, topic, strconv.Itoa(j.data.records(j.size)), report, j.path, j.above)
 			content, err := os.ReadFile(report)
 			check(j.tb, err)
