@@ -65,8 +65,9 @@ type job struct {
 	want  digest // of the records that are written or printed
 }
 
-// scratchTopic receives the records of each run that writes.
-const scratchTopic = "written"
+// scratch receives the records of each run that writes. Tables cannot share it: a schema that is registered again
+// does not become the subject's latest.
+func (j job) scratch() string { return j.table + "_written" }
 
 // BenchmarkRecords prints the CPU time of produce, consume and the REST proxy, and that of Confluent's Python client
 // for the same work. The node's time counts on both sides.
@@ -141,11 +142,11 @@ func (j job) askPython(python string, t transfer) answer {
 	return remember(j.tb, saved, func() answer {
 		topic := j.table
 		if t.peer == "produce" {
-			topic = scratchTopic
+			topic = j.scratch()
 		}
 		report := filepath.Join(j.tb.TempDir(), "time")
 		c := median(func() (c cost) {
-			j.create(scratchTopic, j.data)
+			j.create(j.scratch(), j.data)
 			before := j.cpu()
 			j.withNode(time.Hour, j.input, python, "-c", clientScript, j.Addr, "http://"+j.addrs.Registry,
 				t.peer, format, topic, strconv.Itoa(j.data.records(j.size)), report, j.path, j.above)
@@ -167,13 +168,13 @@ func (j job) kcat(t transfer) cost {
 	if t.peer == "consume" {
 		return j.withNode(*limit, "", kcat, "-b", j.Addr, "-C", "-t", j.table, "-e", "-q")
 	}
-	j.create(scratchTopic, j.data)
-	return j.withNode(*limit, j.input, kcat, "-b", j.Addr, "-P", "-t", scratchTopic, "-X", "enable.idempotence=true")
+	j.create(j.scratch(), j.data)
+	return j.withNode(*limit, j.input, kcat, "-b", j.Addr, "-P", "-t", j.scratch(), "-X", "enable.idempotence=true")
 }
 
 func (j job) produce(flags ...string) cost {
-	j.create(scratchTopic, j.data)
-	c := j.withNode(*limit, j.input, append([]string{j.exe, "produce", scratchTopic}, flags...)...)
+	j.create(j.scratch(), j.data)
+	c := j.withNode(*limit, j.input, append([]string{j.exe, "produce", j.scratch()}, flags...)...)
 	if !c.Cut {
 		j.checkWritten()
 	}
@@ -189,7 +190,7 @@ func (j job) produceWithMetadata() cost {
 }
 
 func (j job) checkWritten() {
-	j.must("", "consume", scratchTopic, "--end", j.valueAs())
+	j.must("", "consume", j.scratch(), "--end", j.valueAs())
 	j.checkPrinted()
 }
 

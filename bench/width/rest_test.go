@@ -32,7 +32,7 @@ func (j job) call(method, path, embedded, body string) []byte {
 
 // postRecords returns the node's time for writing the table through the REST proxy.
 func (j job) postRecords() cost {
-	j.create(scratchTopic, j.data)
+	j.create(j.scratch(), j.data)
 	schema := ""
 	if j.format != "json" {
 		text, err := os.ReadFile(j.schema(j.data))
@@ -43,7 +43,7 @@ func (j job) postRecords() cost {
 	before := j.cpu()
 	for some := range slices.Chunk(lines, 1+requestBytes/len(lines[0])) {
 		values := strings.ReplaceAll(strings.Join(some, `},{"value":`), "\n", "")
-		j.call("POST", "/topics/"+scratchTopic, j.format+".", `{`+schema+`"records":[{"value":`+values+`}]}`)
+		j.call("POST", "/topics/"+j.scratch(), j.format+".", `{`+schema+`"records":[{"value":`+values+`}]}`)
 	}
 	c := cost{CPU: j.cpu() - before}
 	j.checkWritten()

@@ -241,7 +241,6 @@ func (n *node) create(topic string, t table) {
 	_, _ = n.run(time.Minute, "", n.exe, "topic", "delete", topic, "--erase", "--yes")
 	n.must("", "topic", "create", topic, "--partitions", strconv.Itoa(cmp.Or(t.partitions, partitions)))
 	if n.format != "json" {
-		n.must("", "schema", "compatibility", topic+"-value", "--set=NONE") // it may get another table next
 		n.must("", "schema", "register", topic+"-value", n.schema(t))
 	}
 }
