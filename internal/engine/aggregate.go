@@ -31,8 +31,10 @@ type Aggregation[In, Acc, Out any] struct {
 	Merge func(into, from Acc)
 	// Spill may be nil. A bounded aggregation calls it before it encodes an accumulator, which can then move values that
 	// grow with the input to its Sets.
-	Spill  func(Acc, *Sets) error
-	Result func(Acc) Out
+	Spill func(Acc, *Sets) error
+	// Lookahead may be nil. A bounded aggregation of many groups is faster with it.
+	Lookahead Lookahead[Acc]
+	Result    func(Acc) Out
 	// ResultWithSets, if it is set, replaces Result for accumulators whose values are in Sets.
 	ResultWithSets func(Acc, *Sets) (Out, error)
 	Equal          func(a, b Out) bool

@@ -3,6 +3,7 @@ package engine
 import (
 	"bytes"
 	"encoding/binary"
+	"slices"
 	"strings"
 
 	"ottla.dev/ottla/internal/engine/store"
@@ -25,6 +26,18 @@ type boundedAggregate[In, Acc, Out any] struct {
 	last     int // the group of the previous record, whose key is sets.group; -1 if there is none
 	ended    bool
 	key, buf []byte
+	keys     [store.Lookahead][]byte
+	ahead    []Acc
+}
+
+// Lookahead lets an aggregation compute the keys of up to store.Lookahead records before it adds the first of them. It
+// can then wait for the memory of all their groups at once.
+type Lookahead[Acc any] interface {
+	// SaveKey follows the call of Key for the record at an index, and RestoreKey precedes the call of New for it.
+	SaveKey(index int)
+	RestoreKey(index int)
+	// Prefetch reads the memory that Add will need.
+	Prefetch(accs []Acc)
 }
 
 func newBoundedAggregate[In, Acc, Out any](env *Env, spec Aggregation[In, Acc, Out], out Sink[Out]) Sink[In] {
@@ -40,12 +53,22 @@ func newBoundedAggregate[In, Acc, Out any](env *Env, spec Aggregation[In, Acc, O
 }
 
 func (a *boundedAggregate[In, Acc, Out]) Push(batch []Change[In]) error {
+	if a.Lookahead != nil && a.groups.IsLarge() {
+		for part := range slices.Chunk(batch, store.Lookahead) {
+			if err := a.addTogether(part); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
 	for _, c := range batch {
 		// Records of one group often follow each other, and always do if there is no key.
 		a.key = a.Key(a.key[:0], c.Value)
 		if a.last < 0 || !bytes.Equal(a.key, a.sets.group) {
 			a.key, a.sets.group = a.sets.group, a.key
-			a.last = a.groupOf(a.sets.group, c.Value)
+			if a.last, _ = a.groups.Find(a.sets.group); a.last < 0 {
+				a.last = a.addGroup(a.sets.group, c.Value)
+			}
 		}
 		grown, err := a.Add(a.accs[a.last], c, &a.sets)
 		a.groups.Grow(grown)
@@ -59,15 +82,48 @@ func (a *boundedAggregate[In, Acc, Out]) Push(batch []Change[In]) error {
 	return nil
 }
 
-// groupOf returns the number of a record's group, and adds the group if it is new.
-func (a *boundedAggregate[In, Acc, Out]) groupOf(key []byte, v In) int {
-	number, _ := a.groups.Find(key)
-	if number < 0 {
-		number = a.groups.Add(key, nil)
-		a.accs = append(a.accs, a.New(v))
-		a.groups.Grow(a.Size(a.accs[number]))
+func (a *boundedAggregate[In, Acc, Out]) addTogether(batch []Change[In]) error {
+	a.last = -1
+	keys := a.keys[:len(batch)]
+	for i, c := range batch {
+		keys[i] = a.Key(keys[i][:0], c.Value)
+		a.Lookahead.SaveKey(i)
 	}
-	return number
+	if a.groups.IsLarge() { // it may have spilled
+		a.groups.Prefetch(keys)
+	}
+	var numbers [store.Lookahead]int
+	for i, key := range keys {
+		if numbers[i], _ = a.groups.Find(key); numbers[i] < 0 {
+			a.Lookahead.RestoreKey(i)
+			numbers[i] = a.addGroup(key, batch[i].Value)
+		}
+	}
+	a.ahead = a.ahead[:0]
+	for _, number := range numbers[:len(batch)] {
+		a.ahead = append(a.ahead, a.accs[number])
+	}
+	a.Lookahead.Prefetch(a.ahead)
+	for i, c := range batch {
+		a.sets.group = append(a.sets.group[:0], keys[i]...)
+		grown, err := a.Add(a.ahead[i], c, &a.sets)
+		if err != nil {
+			return err
+		}
+		a.groups.Grow(grown)
+	}
+	if a.groups.Full() {
+		return a.spill()
+	}
+	return nil
+}
+
+// addGroup adds the group of a record, and returns its number.
+func (a *boundedAggregate[In, Acc, Out]) addGroup(key []byte, v In) int {
+	acc := a.New(v)
+	a.accs = append(a.accs, acc)
+	a.groups.Grow(a.Size(acc))
+	return a.groups.Add(key, nil)
 }
 
 func (a *boundedAggregate[In, Acc, Out]) spill() error {
@@ -95,17 +151,23 @@ func (a *boundedAggregate[In, Acc, Out]) Advance(watermark int64) error {
 	if watermark == End && !a.ended {
 		a.ended = true
 		err := a.emitAll()
-		a.accs = nil
-		a.groups.Reset()
-		a.partials.Clear()
-		for _, c := range a.sets.collected {
-			c.members.Clear()
-		}
+		a.release()
 		if err != nil {
 			return err
 		}
 	}
 	return a.out.advance(watermark)
+}
+
+// release frees the memory and the files for the operators above.
+func (a *boundedAggregate[In, Acc, Out]) release() {
+	a.accs = nil
+	a.ahead = nil
+	a.groups.Reset()
+	a.partials.Clear()
+	for _, c := range a.sets.collected {
+		c.members.Clear()
+	}
 }
 
 func (a *boundedAggregate[In, Acc, Out]) emitAll() error {

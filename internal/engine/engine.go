@@ -20,7 +20,7 @@
 //	basics       engine.go, stateless.go, time.go, watermark.go
 //	state        durable.go, schedule.go, timeline.go
 //	aggregation  aggregate*.go, merging.go, combine.go
-//	windows      window.go, pane.go, session_fold.go
+//	windows      window.go, pane.go, session*.go
 //	joins        join*.go
 //	ordering     sort*.go, top.go, latest.go, unique.go
 //	other rows   over*.go, repeat.go
@@ -91,7 +91,7 @@ type Env struct {
 	// between a retraction and its replacement.
 	Batch int
 	// Bounded promises that the only watermark is End, and that no record is retracted. Nothing expires before End, so
-	// operators need no timers. Aggregate, Sort, Over and BoundedJoin keep their state in Scratch, and not in stores.
+	// operators need no timers. The operators in *_bounded.go keep their state in Scratch, and not in stores.
 	Bounded bool
 	Scratch *store.Scratch
 	// Durable means that the stores outlive the operators; see Flush. The order in which an operator

@@ -57,6 +57,7 @@ type boundedInput[T, Other, Out any] struct {
 	decoded                T // a local variable would be allocated for each record
 	search                 spanSearch
 	key, buf               []byte
+	keys                   [store.Lookahead][]byte
 }
 
 // link chains the records of a join key in their order of arrival.
@@ -83,24 +84,44 @@ func newBoundedInput[T, Other, Out any](
 }
 
 func (j *boundedInput[T, Other, Out]) Push(batch []Change[T]) error {
+	for part := range slices.Chunk(batch, store.Lookahead) {
+		if err := j.addTogether(part); err != nil {
+			return err
+		}
+	}
+	return j.out.flush()
+}
+
+func (j *boundedInput[T, Other, Out]) isProbing() bool { return j.other.builds && !j.other.spilled }
+
+// addTogether computes the keys of a few records first, so that a large table can prefetch them.
+func (j *boundedInput[T, Other, Out]) addTogether(batch []Change[T]) (err error) {
+	var usable [store.Lookahead]bool
+	keys := j.keys[:len(batch)]
 	for i := range batch {
+		keys[i], _, usable[i] = j.Key(keys[i][:0], batch[i].Value)
+	}
+	table := j.records
+	if j.isProbing() {
+		table = j.other.records
+	}
+	if table.IsLarge() {
+		table.Prefetch(keys)
+	}
+	for i := 0; i < len(batch) && err == nil; i++ {
 		v := &batch[i].Value
-		var ok bool
-		var err error
-		switch j.key, _, ok = j.Key(j.key[:0], *v); {
-		case !ok: // a record without a usable key, such as NULL, can never match
+		j.key, keys[i] = keys[i], j.key
+		switch {
+		case !usable[i]: // a record without a usable key, such as NULL, can never match
 			err = j.emitUnmatched(v, 0)
-		case j.other.builds && !j.other.spilled:
+		case j.isProbing():
 			err = j.join(v, 0, false)
 			j.changeSidesIfCheaper()
 		default:
 			err = j.collect(*v)
 		}
-		if err != nil {
-			return err
-		}
 	}
-	return j.out.flush()
+	return err
 }
 
 // changeSidesIfCheaper makes the probe side collect its remaining records and become the build side, if it has many
@@ -360,7 +381,8 @@ func (j *boundedInput[T, Other, Out]) probeBlock(p *sortedProbes, last string, c
 			return err
 		}
 		paired, err := j.probe(&j.decoded, len(p.Value))
-		paired = paired || p.Value[:1] == matched || i/wordBits < len(earlier) && earlier[i/wordBits]>>(i%wordBits)&1 != 0
+		inEarlierBlock := i/wordBits < len(earlier) && earlier[i/wordBits]>>(i%wordBits)&1 != 0
+		paired = paired || inEarlierBlock || p.Value[:1] == matched
 		switch {
 		case err != nil:
 		case continues && p.Key == last:

@@ -36,7 +36,7 @@ type Reduction[T any] struct {
 
 const (
 	// minIndexed is the number of records of a join key from which an index is faster than comparing them all.
-	minIndexed = 12
+	minIndexed = 4
 	// minReduced is the size of the smallest subtree that is reduced.
 	minReduced = 6
 	// spanBytes estimates the memory of a record's span in an index.
@@ -97,7 +97,8 @@ func (j *boundedInput[T, Other, Out]) probeIndex(v *T, size, first int) (found b
 	}
 	s.partners = s.partners[:0]
 	s.certain = s.certain[:0]
-	if j.Spans(*v, s.add); s.err != nil {
+	j.Spans(*v, s.add)
+	if s.err != nil {
 		return false, s.err
 	}
 	if len(s.certain) > 0 && build.Reduction.Summarize == nil {
@@ -138,7 +139,11 @@ func (j *boundedInput[T, Other, Out]) indexOf(first int) (_ *spanIndex, err erro
 	add := func(s Span) {
 		tree := index.treeOf(s)
 		ends := string(s.Low) + string(s.High)
-		tree.spans = append(tree.spans, treeSpan{low: ends[:len(s.Low)], high: ends[len(s.Low):], record: int32(number)})
+		tree.spans = append(tree.spans, treeSpan{
+			low:    ends[:len(s.Low)],
+			high:   ends[len(s.Low):],
+			record: int32(number),
+		})
 		j.records.Grow(spanBytes)
 	}
 	for more := true; more; more = number != 0 {

@@ -77,6 +77,13 @@ type Sessions[In, Out any] struct {
 // last record. A record is late if its own session would already have closed, or if it would extend a closed session.
 // Without a Correction it is then dropped. The input must have no retractions.
 func Session[In, Out any](env *Env, spec Sessions[In, Out], out Sink[Out]) Sink[In] {
+	if env.Bounded {
+		return &boundedSession[In, Out]{
+			Sessions: spec,
+			out:      newEmitter(env, out),
+			records:  env.Scratch.NewSorter(false),
+		}
+	}
 	s := &session[In, Out]{
 		Sessions: spec, env: env, out: newEmitter(env, out),
 		records: Timeline{Store: env.Open()}, timers: newSchedule(env), watermark: Start,
@@ -141,8 +148,7 @@ func (s *session[In, Out]) add(v In, t int64) error {
 	s.sequence++
 	stored := string(binary.BigEndian.AppendUint64(store.AppendTime(s.buf, t), uint64(s.sequence)))
 	s.buf = s.Codec.Append(s.buf[:0], v)
-	// A bounded input needs no timers, because closeAll finds all sessions at its end.
-	if err := s.records.Put(stored, string(s.buf)); err != nil || s.env.Bounded {
+	if err := s.records.Put(stored, string(s.buf)); err != nil {
 		return err
 	}
 	return s.setTimer(key, t)

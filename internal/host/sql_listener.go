@@ -145,10 +145,13 @@ func defaultSQLMemory() int64 {
 func sqlListenerConfig(props Properties, l Launch, certificates *cert.Store) (cfg pgwire.Config, err error) {
 	number := props.numbers(&err)
 	timeout := number(SQLListenerKey+".query.timeout.ms", pgwire.DefaultQueryTimeout.Milliseconds(), 1, math.MaxInt32)
+	memory := number(SQLListenerKey+".memory.bytes", defaultSQLMemory(), 8<<20, 1<<50)
+	// A query takes more than a little only while the pool has it to spare, and then counts twice for its garbage.
+	queryMemory := max(memory/4, pgwire.DefaultQueryMemory)
 	cfg = pgwire.Config{
 		MaxConnections: int(number(SQLListenerKey+".max.connections", pgwire.DefaultMaxConnections, 1, 100_000)),
-		Memory:         number(SQLListenerKey+".memory.bytes", defaultSQLMemory(), 8<<20, 1<<50),
-		QueryMemory:    number(SQLListenerKey+".query.memory.bytes", pgwire.DefaultQueryMemory, 1<<20, 1<<50),
+		Memory:         memory,
+		QueryMemory:    number(SQLListenerKey+".query.memory.bytes", queryMemory, 1<<20, 1<<50),
 		QueryTimeout:   time.Duration(timeout) * time.Millisecond,
 		Log:            l.Log,
 	}

@@ -22,7 +22,7 @@ type aggregate struct {
 	stars       []bool    // of DISTINCT: the keys that are whole records
 	state       *column   // set if a combine node below has pre-aggregated the rows into this column
 
-	// sets has, for each grouping set of the query's GROUP BY, the indexes of its keys. Only the binder uses it.
+	// sets has, for each grouping set of the query's GROUP BY, the indexes of its keys. Only the planner uses it.
 	sets [][]int
 
 	closing  closing // empty unless the query is live and groups by a window

@@ -65,7 +65,13 @@ var analyticQueries = []string{
 	`SELECT x.id, y.id FROM $t x RIGHT JOIN (SELECT DISTINCT id, j, d FROM u) y ON x.j BETWEEN y.d AND y.j`,
 	`SELECT x.id, y.id FROM $t x, (SELECT DISTINCT id, i, tags FROM u) y WHERE x.s = ANY (y.tags) OR abs(x.d - y.i) < 0.5`,
 	`SELECT y.id, count(*), max(x.s) FROM (SELECT DISTINCT id, j FROM u) y LEFT JOIN $t x ON x.j <= y.j GROUP BY y.id`,
+	`SELECT x.id, l.id, l.v FROM $t x, LATERAL
+		(SELECT y.id, y.j + x.i AS v FROM u y WHERE y.j <= x.j AND y.i > 0 ORDER BY y.j DESC, y.id LIMIT 2 OFFSET 1) l
+		WHERE x.i > -1 AND l.id > 2`,
+	`SELECT x.id, l.id FROM $t x LEFT JOIN LATERAL
+		(SELECT y.id FROM u y WHERE y.i = x.i AND y.id < x.id AND x.j > 2 ORDER BY y.id DESC LIMIT 1) l ON true`,
 
+	`SELECT i, j, grouping(i, j), count(*), avg(d), min(s) FROM $t x GROUP BY ROLLUP (i, j)`,
 	`SELECT i, j, grouping(i, j), count(*), sum(d), count(DISTINCT s) FROM $t x GROUP BY ROLLUP (i, j)`,
 	`SELECT i, s, max(j), rank() OVER (ORDER BY count(*)) FROM $t x GROUP BY CUBE (i, s) HAVING grouping(s) = 1 OR i > 0`,
 	`SELECT i, j, s, count(*) FROM $t x GROUP BY i, GROUPING SETS ((j, s), j, (), ())`,
@@ -94,8 +100,17 @@ var analyticQueries = []string{
 	`SELECT i, sum(count(*)) OVER (ORDER BY i) FROM $t x GROUP BY i`,
 }
 
+// localQueries have subqueries that read no table, which a view cannot have.
+var localQueries = []string{
+	`SELECT id, l.n FROM $t x LEFT JOIN LATERAL
+		(SELECT n FROM generate_series(x.i, x.j) n WHERE n % 2 = 0 ORDER BY n DESC LIMIT 2) l ON l.n > x.i`,
+	`SELECT x.id, l.total FROM $t x, LATERAL (SELECT sum(n) + x.i AS total FROM generate_series(1, x.j) n) l
+		WHERE l.total > 5`,
+	`SELECT id, (SELECT count(*) FROM u y, LATERAL (SELECT y.i + x.i AS v) l WHERE y.j = x.j AND v > 0) FROM $t x`,
+}
+
 // eachAnalyticQuery calls f with each form of each query.
-func eachAnalyticQuery(g *generator, f func(text string)) {
+func eachAnalyticQuery(g *generator, queries []string, f func(text string)) {
 	frame := func() string {
 		bounds := []string{
 			"UNBOUNDED PRECEDING", "3 PRECEDING", "1 PRECEDING", "CURRENT ROW", "1 FOLLOWING", "2 FOLLOWING",
@@ -105,7 +120,7 @@ func eachAnalyticQuery(g *generator, f func(text string)) {
 		end := max(start+g.IntN(len(bounds)-start), 1)
 		return "BETWEEN " + bounds[start] + " AND " + bounds[end]
 	}
-	for _, query := range analyticQueries {
+	for _, query := range queries {
 		for range 1 + 4*strings.Count(query, "$frame") {
 			for _, table := range []string{"t", changing} {
 				text := strings.ReplaceAll(query, "$t", table)
@@ -123,7 +138,7 @@ func TestAnalyticQueriesMatchPostgres(t *testing.T) {
 	for _, s := range seed.Each(2) {
 		g, data := newGenerator(s)
 		load(t, conn, s)
-		eachAnalyticQuery(g, func(text string) {
+		eachAnalyticQuery(g, slices.Concat(analyticQueries, localQueries), func(text string) {
 			rows, _ := conn.Query(t.Context(), text)
 			want, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (string, error) {
 				values, err := row.Values()
@@ -160,7 +175,7 @@ var joinOfTopics = regexp.MustCompile(`FROM t x( JOIN| FULL JOIN|,) u y`)
 func TestAnalyticViewsAndLiveQueriesMatchHistory(t *testing.T) {
 	for _, s := range seed.Each(1) {
 		g, data := newGenerator(s)
-		eachAnalyticQuery(g, func(text string) {
+		eachAnalyticQuery(g, analyticQueries, func(text string) {
 			if !suite.Full() && g.IntN(4) > 0 {
 				return
 			}

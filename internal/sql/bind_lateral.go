@@ -28,10 +28,19 @@ func (b *binder) lateral(t *syntax.Table, visible *with) (node, scope) {
 	if local, extended := b.localLateral(n, s, t, visible); local != nil {
 		return local, extended
 	}
-	c := &correlation{scope: s, block: block{from: t.Left, visible: visible}, parent: b.outer}
+	c := &correlation{scope: s, block: block{from: t.Left, visible: visible}, parent: b.outer, lateral: t}
 	rows := b.correlated(c, t.Right.Query, false)
 	if b.err != nil {
 		return n, s
+	}
+
+	r := relation{name: t.Right.Alias.Text, outputs: b.rename(rows.outputs, t.Right.Columns)}
+	if rows.takesOuterRows {
+		j := b.joinNearest(n, c, rows)
+		if t.KeepLeft {
+			r.marker = b.sideMarker(j, right)
+		}
+		return rows.node, b.extend(s, scope{r}, t.Right.Span)
 	}
 
 	// rows.present is set for an aggregate without GROUP BY. It has a row for every left row, such as a count of 0, so
@@ -39,7 +48,6 @@ func (b *binder) lateral(t *syntax.Table, visible *with) (node, scope) {
 	j := b.joinKeyed(n, rows, t.KeepLeft || rows.present != nil, t.Span)
 	// The subquery has read c.id through a placeholder column, its parameter. The join can use the real column.
 	j.conds = substituteAll(j.conds, c.parameters, c.values)
-	r := relation{name: t.Right.Alias.Text, outputs: b.rename(rows.outputs, t.Right.Columns)}
 	on := func() []*expr {
 		if t.On == nil {
 			return nil
@@ -82,8 +90,13 @@ func (b *binder) lateral(t *syntax.Table, visible *with) (node, scope) {
 func isPlainValues(t *syntax.Table) bool {
 	q := t.Right.Query
 	hasClauses := q.With != nil || q.OrderBy != nil || q.Limit != nil || q.Offset != nil
-	matchesAll := t.On == nil || (t.On.Kind == syntax.Constant && t.On.Text == "true")
-	return q.Values != nil && !hasClauses && matchesAll && !slices.ContainsFunc(slices.Concat(q.Values...), hasSubquery)
+	return q.Values != nil && !hasClauses && matchesAll(t) &&
+		!slices.ContainsFunc(slices.Concat(q.Values...), hasSubquery)
+}
+
+// matchesAll reports whether a join has no ON, or ON true.
+func matchesAll(t *syntax.Table) bool {
+	return t.On == nil || (t.On.Kind == syntax.Constant && t.On.Text == "true")
 }
 
 // lateralValues binds LATERAL (VALUES (t.a), (t.b)), the usual way to turn columns into rows. It repeats each row of n

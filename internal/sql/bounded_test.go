@@ -40,6 +40,9 @@ var joinShapes = []string{
 	`SELECT x.id, l.id FROM t x, LATERAL (SELECT y.id FROM t y WHERE y.k = x.k AND y.at < x.at ORDER BY y.at DESC, y.id LIMIT 1) l`,
 	`SELECT x.id, l.v FROM t x LEFT JOIN LATERAL
 		(SELECT y.id * 2 AS v FROM t y WHERE y.at >= x.at ORDER BY y.price, y.id LIMIT 3 OFFSET 1) l ON true`,
+	`SELECT x.id, to_json(l) FROM t x LEFT JOIN LATERAL (SELECT y.id FROM t y WHERE y.id > x.at ORDER BY y.id LIMIT 1) l ON true`,
+	`SELECT x.id, l.id FROM t x, t z, LATERAL (SELECT y.id FROM t y WHERE y.id < z.at ORDER BY y.id DESC LIMIT 1) l
+		WHERE x.ref = z.id`,
 	`SELECT id, (SELECT y.mail FROM t y WHERE y.id < x.id ORDER BY y.id DESC LIMIT 1) FROM t x`,
 	`SELECT DISTINCT ON (x.id) x.id, y.id FROM t x LEFT JOIN t y ON y.at <= x.at ORDER BY x.id, y.at DESC, y.id`,
 	`SELECT id, (SELECT max(y.at) FROM t y WHERE y.k = x.k AND y.at < x.at) FROM t x`,
@@ -142,6 +145,18 @@ func TestCollectedAggregatesMatchLiveOnes(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+// Large tables are read ahead for several rows at once.
+func TestManyGroupsAndPartners(t *testing.T) {
+	const text = `SELECT count(*), sum(n), sum(total), sum(kinds) FROM
+		(SELECT ref, count(*) AS n, sum(id) AS total, count(DISTINCT k) AS kinds FROM t GROUP BY ref) g
+		JOIN t ON t.id = g.ref WHERE t.id + 1 > g.ref`
+	data := shapeRows(rand.New(rand.NewPCG(1, 1)), 10_000, false)
+	want := setup{memory: 100_000}.must(t, data, text).String() // whose tables stay small
+	if got := (setup{}).must(t, data, text).String(); got != want || !strings.Contains(got, " 10000 49995000 ") {
+		t.Errorf("got %s, want %s", got, want)
 	}
 }
 

@@ -28,6 +28,7 @@ type correlation struct {
 	repeated *repetition
 	// branches are the conditions of the CASE branches that lead to the subquery; see branchesTo.
 	branches []*syntax.Expr
+	lateral  *syntax.Table // the join, if the subquery is its LATERAL right side
 
 	parameters []*column
 	values     []*expr        // of the parameters, in the outer query
@@ -162,6 +163,8 @@ type keyedRows struct {
 	present *expr
 	// comparison is a condition of EXISTS that the node does not test; see takeComparison.
 	comparison *expr
+	// takesOuterRows is set if node still has its parameters, because joinNearest will put the outer rows into it.
+	takesOuterRows bool
 }
 
 // addKey adds the operands of an equality to keys and outerKeys. inner is the index of the subquery's operand.
@@ -205,6 +208,10 @@ func (b *binder) correlated(c *correlation, q *syntax.Query, existence bool) *ke
 	rows.simplify(existence)
 	d := &decorrelator{binder: b, correlation: c, at: q.Span}
 	d.total = d.liftOverTotal(rows)
+	if c.lateral != nil && !b.live && c.findsNearest(rows) {
+		rows.takesOuterRows = true
+		return rows
+	}
 	if existence && d.total == nil {
 		rows.comparison = c.takeComparison(&rows.node)
 	}

@@ -27,7 +27,7 @@ type joinLookup struct {
 	// distance is set if bounds[left] stands for abs(a - b) <= distance, and not for an inequality.
 	distance *expr
 	filters  [2][]*expr // the conditions on one side
-	unused   int        // the number of the other conditions
+	unused   int        // the number of the conditions that are neither filters nor inequalities in bounds
 }
 
 type joinEquality struct {

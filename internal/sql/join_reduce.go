@@ -29,11 +29,7 @@ const maxReducedLimit = 100
 // reducibleSide returns the side of the join that has all columns of values, if the other side has all columns of keys.
 // It reports false unless the spans of the rows decide which of them match.
 func (j *join) reducibleSide(keys, values []*expr) (int, bool) {
-	lookups := j.lookupsFor(j.conds)
-	if len(lookups) != 1 || !lookups[0].compares() || j.lookupFor(j.conds).unused > 0 || lookups[0].distance != nil {
-		return 0, false
-	}
-	if slices.ContainsFunc(lookups[0].equalities, func(e joinEquality) bool { return e.loose != nil }) {
+	if l := j.lookupFor(j.conds); !l.compares() || l.unused > 0 {
 		return 0, false
 	}
 	// In the join of a subquery, the subquery's own rows are on the left.

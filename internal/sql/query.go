@@ -353,10 +353,12 @@ func (q *Query) finish(b *binder, s syntax.Statement, outputs []output) {
 	} else if !q.correctsLiveRows() {
 		walk(q.root, func(n node) {
 			if a, ok := n.(*aggregate); ok && !a.updating {
-				// Without an exchange, panes pay only where rows would be stored (sessions) or copied
+				// Without an exchange, panes pay only where rows would be stored (live sessions) or copied
 				// (overlapping windows).
-				if w, ok := a.input.(*window); ok && (w.session || w.slide < w.size) {
+				if w, ok := a.input.(*window); ok && (w.session && q.options.Follow || !w.session && w.slide < w.size) {
 					b.usePanes(a)
+				} else if !q.options.Follow {
+					b.combineSets(a)
 				}
 			}
 		})

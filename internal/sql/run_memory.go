@@ -22,6 +22,8 @@ const (
 	largestFetch = 8 << 20
 	// leastState keeps a query from writing a file for every few rows.
 	leastState = 64 << 10
+	// mostAtFirst limits the state that a query waits for, so that a high limit does not keep others from starting.
+	mostAtFirst = 16 << 20
 )
 
 // runMemory is a run's reservation in the pool, split between operator state and fetched records.
@@ -63,7 +65,7 @@ func (r *run) acquireMemory() error {
 		fetches = min(all, fetchesInUse*largestFetch*int64(len(r.inputs)))
 	}
 	// A quarter is enough for most queries, and lets more of them run at once.
-	state := min(max(all, leastState), r.Memory/4)
+	state := min(max(all, leastState), r.Memory/4, mostAtFirst)
 	reserved, err := r.Pool.Acquire(r.ctx, withGarbage(fetches+state))
 	if err != nil {
 		return err

@@ -27,6 +27,8 @@ type sort struct {
 	offset, limit    int64
 
 	tieKeys int // the number of expressions at the end of order that only break ties
+	// outerOwners is set if each partition has the pairs of one outer row. It has the IDs of that row's nodes.
+	outerOwners map[int]bool
 
 	closing  closing
 	updating bool // the output has retractions
@@ -38,7 +40,11 @@ type sort struct {
 
 // push turns a condition such as rank <= 3 into the node's limit.
 func (s *sort) push(conds []*expr) node {
-	s.input = s.input.push(nil) // a condition below the sort would change the ranks
+	// A condition below the sort would change the ranks, unless it removes whole partitions.
+	below, conds := split(conds, func(e *expr) bool {
+		return s.outerOwners != nil && e.only(func(c *column) bool { return s.outerOwners[c.owner] })
+	})
+	s.input = s.input.push(below)
 	_, conds = split(conds, func(e *expr) (absorbed bool) {
 		op, v, ok := e.comparedWith(s.rank)
 		if !ok || v.Kind != value.Bigint || op[0] == '>' {

@@ -29,6 +29,11 @@ func CollectLessOften() (release func()) {
 	return func() { runtime.KeepAlive(ballast) }
 }
 
+// UsableMemory returns the bytes that the heap may take on this machine, or in this container.
+func UsableMemory() int64 {
+	return memoryLimit(slog.New(slog.DiscardHandler), memlimit.FromCgroup, memlimit.FromSystem)
+}
+
 // memoryLimit returns three quarters of the lowest limit that the sources report, in bytes. The
 // rest is left for memory outside the Go runtime: the executable's pages, socket buffers and the
 // page cache.

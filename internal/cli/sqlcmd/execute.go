@@ -28,6 +28,20 @@ import (
 
 const registryEnv = local.RegistryURLEnv
 
+// orDefault returns the bytes of --memory. A query takes them only as its state grows. With the least default, some
+// hundred thousand groups or joined rows already go to disk, which about doubles their cost.
+func (s *size) orDefault() int64 {
+	const (
+		least = 256e6
+		most  = 2e9
+		parts = 6 // of three quarters of the machine's memory
+	)
+	if s.bytes == 0 {
+		s.bytes = min(max(command.UsableMemory()/parts, least), most)
+	}
+	return s.bytes
+}
+
 // memoryLimits divides --memory into a limit for the Go runtime, and the budget for state. The rest is
 // for the program's own pages, fetched records, and garbage that has not been collected yet.
 //
@@ -42,7 +56,7 @@ func memoryLimits(total int64) (runtime, state int64) {
 }
 
 func (c *invocation) executeAll(ctx context.Context, script string) error {
-	limit, _ := memoryLimits(c.memory.bytes)
+	limit, _ := memoryLimits(c.memory.orDefault())
 	if os.Getenv("GOMEMLIMIT") == "" { // otherwise the heap would grow to twice the state
 		defer debug.SetMemoryLimit(debug.SetMemoryLimit(limit))
 		if os.Getenv("GOGC") == "" { // below the limit, fewer collections save CPU time
@@ -101,7 +115,7 @@ func (c *invocation) owner() string {
 func (c *invocation) withOptions(ctx context.Context, f func(context.Context, sql.Options) error) error {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
-	_, state := memoryLimits(c.memory.bytes)
+	_, state := memoryLimits(c.memory.orDefault())
 	err := f(ctx, sql.Options{
 		Registry:    c.registryDecoder(ctx, fail),
 		Zone:        c.zone.SessionZone,

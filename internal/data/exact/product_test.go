@@ -17,7 +17,9 @@ func TestProductSumIsExact(t *testing.T) {
 			scale := r.IntN(3)
 			return exact.IntFactor(n, scale), exact.New(big.NewInt(n), scale)
 		}
-		f := []float64{0, math.MaxFloat64, -math.SmallestNonzeroFloat64, math.Ldexp(r.NormFloat64(), r.IntN(200)-100)}[r.IntN(4)]
+		f := []float64{
+			0, math.MaxFloat64, -math.SmallestNonzeroFloat64, math.Ldexp(r.NormFloat64(), r.IntN(200)-100),
+		}[r.IntN(4)]
 		return exact.FloatFactor(f), exact.FromFloat(f)
 	}
 	var sum exact.ProductSum

@@ -76,6 +76,7 @@ func (t *hashTable) sortTies(offset int, entries, spare []sortEntry) {
 	shortest := math.MaxInt
 	longest := 0
 	for i, e := range entries {
+		t.readAhead(entries, i)
 		key := t.keyAt(e.place)
 		shortest = min(shortest, len(key))
 		longest = max(longest, len(key))

@@ -20,7 +20,8 @@ func TestSorterIsAStableSortWithinItsBudget(t *testing.T) {
 		var want [][2]string
 		for i := range 5000 {
 			// Keys share prefixes of all lengths, and some differ only in trailing zeros.
-			key := strings.Repeat("k", r.IntN(4)*r.IntN(60)) + fmt.Sprint(r.IntN(30)) + strings.Repeat("\x00", r.IntN(3))
+			key := strings.Repeat("k", r.IntN(4)*r.IntN(60)) + fmt.Sprint(r.IntN(30)) +
+				strings.Repeat("\x00", r.IntN(3))
 			want = append(want, [2]string{key, fmt.Sprint(i)})
 			_, err := sorter.Add([]byte(key), fmt.Append(nil, i))
 			check(t, err)

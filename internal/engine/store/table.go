@@ -16,7 +16,10 @@ type Table struct {
 	buf    []byte
 }
 
-const numberSize = 4
+const (
+	numberSize = 4
+	largeTable = 2048 // entries
+)
 
 // NewTable returns an empty table.
 func (s *Scratch) NewTable() *Table { return &Table{share: s.budget.NewShare()} }
@@ -38,6 +41,31 @@ func (t *Table) Find(key []byte) (number int, value string) {
 		return -1, ""
 	}
 	return cutNumber(data)
+}
+
+// Lookahead is the number of keys for which a Table can wait for memory at once.
+const Lookahead = 32
+
+// IsLarge reports whether lookups are likely to miss the CPU's cache, so that Prefetch pays.
+func (t *Table) IsLarge() bool { return t.Len() > largeTable }
+
+// Prefetch brings the entries of up to Lookahead keys into the CPU's cache. A lookup reads a slot and then its entry.
+// Here all slots are read first and then all entries, so that the CPU waits for them in parallel.
+func (t *Table) Prefetch(keys [][]byte) {
+	h := &t.hashed
+	var buf [Lookahead]hashSlot
+	slots := buf[:len(keys)]
+	for i, key := range keys {
+		slots[i].hash = hashOf(view(key))
+	}
+	for i, s := range slots {
+		slots[i] = h.slots[int(s.hash)&(len(h.slots)-1)]
+	}
+	var sum byte
+	for _, s := range slots {
+		sum += h.chunks[s.place>>offsetBits][s.place%maxChunk] // a free slot refers to the first entry
+	}
+	h.loaded += uint32(sum)
 }
 
 // Add adds an entry, and returns the number of the first entry of its key.

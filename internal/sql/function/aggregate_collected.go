@@ -56,6 +56,23 @@ func (a *Aggregate) ShareValues(first *Aggregate) bool {
 	return true
 }
 
+// Prefetch reads both ends of a state, to bring it into the CPU's cache. Its result means nothing.
+func (s *State) Prefetch() int {
+	n := int(s.count)
+	if s.more != nil {
+		n++
+	}
+	return n
+}
+
+// PrefetchParts is Prefetch for the memory that a sum of other values than integers has allocated.
+func (s *State) PrefetchParts() int {
+	if p, ok := s.more.(*sumParts); ok {
+		return int(p.floats) + len(p.numerics)
+	}
+	return 0
+}
+
 // countOnly is embedded in the folds whose stored state is the number of rows.
 type countOnly struct{}
 
