@@ -45,9 +45,16 @@ func (c compiler) test(e *expr) func(value.Row) bool {
 // numberTest compares the column at an index with an integer or a date, whose whole value is Value.N. results has the
 // outcomes for less, equal and greater.
 func numberTest(at int, results [3]bool, with value.Value, general func(value.Row) bool) func(value.Row) bool {
+	// JSON's amounts are doubles, and are mostly compared with integers that a double holds exactly.
+	const exactIntegers = 1 << 53
+	limit := float64(with.N)
+	takesDoubles := with.Kind == value.Bigint && -exactIntegers < with.N && with.N < exactIntegers
 	return func(row value.Row) bool {
-		if v := &row[at]; v.Kind == with.Kind {
+		switch v := &row[at]; {
+		case v.Kind == with.Kind:
 			return results[cmp.Compare(v.N, with.N)+1]
+		case v.Kind == value.Double && takesDoubles:
+			return results[cmp.Compare(v.Float(), limit)+1]
 		}
 		return general(row)
 	}

@@ -265,10 +265,11 @@ func (g *generator) pick(alternatives ...string) string {
 
 // spelling picks a way to write a value. The first is the usual one.
 func (g *generator) spelling(all ...string) string {
-	if picked := g.pick(all...); !g.plain { // a plain generator picks too, so that it has the same values
-		return picked
+	picked := g.pick(all...) // a plain generator picks too, so that it has the same values
+	if g.plain {
+		return all[0]
 	}
-	return all[0]
+	return picked
 }
 
 func (g *generator) spelled(number string) string { return g.spelling(number, strconv.Quote(number)) }

@@ -155,7 +155,9 @@ func (x *examples) of(e *expr) (all []value.Value) {
 	if e.op == "/" && slices.ContainsFunc(all, value.Value.IsNumber) { // the next quotient may have a fraction
 		all = append(all, value.Float(1))
 	}
-	ofNumbers := []string{opAsNumber, "sum", "+", "-", "*", "/", "%", "negate", "abs", "round", "trunc", "floor", "ceil"}
+	ofNumbers := []string{
+		opAsNumber, "sum", "+", "-", "*", "/", "%", "negate", "abs", "round", "trunc", "floor", "ceil",
+	}
 	isOther := func(arg *expr) bool { return arg.typ.Kind.Class() == value.Timestamp || arg.typ.Kind == value.Interval }
 	hasExample := slices.ContainsFunc(all, func(v value.Value) bool { return !v.IsNull() })
 	if !hasExample && slices.Contains(ofNumbers, e.op) && !slices.ContainsFunc(e.args, isOther) {

@@ -29,8 +29,9 @@ func meantQuery(g *generator) (text string, ambiguous bool) {
 	condition := func() string {
 		op := g.pick(" = ", " <> ", " < ", " >= ")
 		return g.pick("x.a"+op+"1.25", "x.k"+op+"x.j", "x.k IN (1, 2, 5)", "x.k NOT IN (3)", "x.flag", "NOT x.flag",
-			"x.a BETWEEN 0 AND 2", "x.moment"+op+"'2026-01-01 00:00:10'", number()+op+number(), "x.k IS DISTINCT FROM 2",
-			"x.moment + INTERVAL '3 seconds'"+op+"TIMESTAMP '2026-01-01 00:00:10'", "extract(minute FROM x.moment) = 59")
+			"x.a BETWEEN 0 AND 2", "x.moment"+op+"'2026-01-01 00:00:10'", number()+op+number(),
+			"x.moment + INTERVAL '3 seconds'"+op+"TIMESTAMP '2026-01-01 00:00:10'",
+			"x.k IS DISTINCT FROM 2", "extract(minute FROM x.moment) = 59")
 	}
 	where := " WHERE " + condition() + g.pick(" AND ", " OR ") + condition()
 	key := g.pick("x.k", "x.k + 0", "x.a + 0")

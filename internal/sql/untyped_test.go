@@ -29,13 +29,29 @@ func TestUntypedValuesCountAsTheyAreMeant(t *testing.T) {
 	longList := strings.Repeat("100, ", 20)
 	for _, c := range []struct{ values, query, want string }{
 		{`100 "250.50" 7`, `SELECT sum(v), round(avg(v), 2), count(*) FILTER (WHERE v > 50) FROM t`, `357.5 119.17 2`},
-		{`1 "10" 9`, `SELECT percentile_cont(0.5) WITHIN GROUP (ORDER BY v), max(abs(v)), max(greatest(v, 2)) FROM t`, `9 10 10`},
-		{`5 "5" "05" "x" [5]`, `SELECT count(*) FILTER (WHERE v = 5), count(*) FILTER (WHERE v NOT IN (5, 6)) FROM t`, `3 2`},
+		{
+			`1 "10" 9`,
+			`SELECT percentile_cont(0.5) WITHIN GROUP (ORDER BY v), max(abs(v)), max(greatest(v, 2)) FROM t`,
+			`9 10 10`,
+		},
+		{
+			`5 "5" "05" "x" [5]`,
+			`SELECT count(*) FILTER (WHERE v = 5), count(*) FILTER (WHERE v NOT IN (5, 6)) FROM t`,
+			`3 2`,
+		},
 		{`"x" "5" 5 "6"`, `SELECT count(*) FROM t WHERE v NOT IN (` + longList + `5)`, `2`},
 		{`"x" "5"`, `SELECT count(*) FROM t WHERE v NOT IN (` + longList + `NULL)`, `0`},
-		{`"2026-13-45" "2026-11-02"`, `SELECT count(*) FROM t WHERE v IN (` + strings.Repeat("'2026-11-01', ", 20) + `'2026-11-02')`, `1`},
+		{
+			`"2026-13-45" "2026-11-02"`,
+			`SELECT count(*) FROM t WHERE v IN (` + strings.Repeat("'2026-11-01', ", 20) + `'2026-11-02')`,
+			`1`,
+		},
 		{`5 "5" "x"`, `SELECT count(nullif(v, 5)), count(*) FILTER (WHERE v IS DISTINCT FROM 5) FROM t`, `1 1`},
-		{`"1.10" "1.1" "007" "7"`, `SELECT count(DISTINCT v), max(v), count(*) FILTER (WHERE v = '7') FROM t`, `4 "7" 1`},
+		{
+			`"1.10" "1.1" "007" "7"`,
+			`SELECT count(DISTINCT v), max(v), count(*) FILTER (WHERE v = '7') FROM t`,
+			`4 "7" 1`,
+		},
 		{`"1.10" "1.1" "007" "7"`, `SELECT count(*) FROM t a JOIN t b ON a.v = b.v`, `4`},
 		{`5 "5" "x"`, `SELECT count(*) FROM t a JOIN t b ON a.v = b.v`, `5`},
 		{`5 "5" "05" null`, `SELECT count(*) FROM t a JOIN t b ON a.v IS NOT DISTINCT FROM b.v`, `8`},
@@ -45,18 +61,38 @@ func TestUntypedValuesCountAsTheyAreMeant(t *testing.T) {
 		{`"9" 10 "30"`, `SELECT max(n) FROM (SELECT count(*) OVER (ORDER BY v RANGE 1 PRECEDING) AS n FROM t) q`, `2`},
 		{`5 "n/a"`, `SELECT count(*) FROM (SELECT DISTINCT v FROM t) q`, `2`},
 		{`5 "n/a"`, `SELECT count(*) FROM t WHERE v > 1 AND v <> 'n/a'`, `1`},
-		{`true "true" 1 "no"`, `SELECT count(*) FILTER (WHERE v), count(*) FILTER (WHERE v = false), bool_or(v) FROM t`, `3 1 true`},
+		{
+			`true "true" 1 "no"`,
+			`SELECT count(*) FILTER (WHERE v), count(*) FILTER (WHERE v = false), bool_or(v) FROM t`,
+			`3 1 true`,
+		},
 
 		{`9`, `SELECT v / 2, div(v, 2), v::int / 2, 9 / 2, v / 3, (v / 10 + 0.1) * 3 FROM t`, `4.5 4 4 4 3 3`},
 		{`0.1 0.2`, `SELECT sum(v), avg(v), min(v + 0.2), max(v * 3), min(0.3 / v) FROM t`, `0.3 0.15 0.3 0.6 1.5`},
 		{`19.99 19.99 19.99 0.001 2`, `SELECT sum(v) FROM t`, `61.971`},
-		{`12345678901234567.89 0.01`, `SELECT sum(v), max(v), max(v + 1) FROM t`, `12345678901234567.9 12345678901234567.89 12345678901234568.89`},
+		{
+			`12345678901234567.89 0.01`,
+			`SELECT sum(v), max(v), max(v + 1) FROM t`,
+			`12345678901234567.9 12345678901234567.89 12345678901234568.89`,
+		},
 		{`0.1 0.10000000000000000001`, `SELECT count(DISTINCT v), count(*) FILTER (WHERE v > 0.1) FROM t`, `2 1`},
-		{`[0.10000000000000000001]`, `SELECT v[1], e FROM t, unnest(t.v) e`, `0.10000000000000000001 0.10000000000000000001`},
+		{
+			`[0.10000000000000000001]`,
+			`SELECT v[1], e FROM t, unnest(t.v) e`,
+			`0.10000000000000000001 0.10000000000000000001`,
+		},
 
 		{times, `SELECT count(*) FROM TUMBLE(t, v, INTERVAL '1 s') GROUP BY window_end`, `6`},
-		{times, `SELECT count(DISTINCT v::timestamp), min(v::date), min(to_char(v, 'YYYY')) FROM t`, `1 "2026-11-01" "2026"`},
-		{times, `SELECT count(*) FROM t WHERE v = '2026-11-01 10:00' AND v + INTERVAL '1 h' < now() AND extract(hour FROM v) = 10`, `6`},
+		{
+			times,
+			`SELECT count(DISTINCT v::timestamp), min(v::date), min(to_char(v, 'YYYY')) FROM t`,
+			`1 "2026-11-01" "2026"`,
+		},
+		{
+			times,
+			`SELECT count(*) FROM t WHERE v = '2026-11-01 10:00' AND v + INTERVAL '1 h' < now() AND extract(hour FROM v) = 10`,
+			`6`,
+		},
 		{times, `SELECT count(*) FROM t a JOIN t b ON b.v BETWEEN a.v AND a.v + INTERVAL '1 s'`, `36`},
 		{`100000`, `SELECT v::timestamp FROM t`, `"1970-01-01T00:01:40.000Z"`},
 		{`0 null`, `SELECT count(*) FROM SESSION(t, v, INTERVAL '1 s') WHERE v IS NOT NULL GROUP BY window_end`, `1`},
@@ -67,7 +103,8 @@ func TestUntypedValuesCountAsTheyAreMeant(t *testing.T) {
 			t.Errorf("%s over %s\n got %v, %v\nwant %s", c.query, c.values, r, err, c.want)
 			continue
 		}
-		if got, _, ok := asView(t, data, c.query, rand.New(rand.NewPCG(1, 1))); ok && !slices.Equal(got, r.rows(t, false)) {
+		got, _, ok := asView(t, data, c.query, rand.New(rand.NewPCG(1, 1)))
+		if ok && !slices.Equal(got, r.rows(t, false)) {
 			t.Errorf("%s over %s\n got %s as a view, want %s", c.query, c.values, got, c.want)
 		}
 	}
@@ -128,7 +165,11 @@ func problemCases() map[string][]problemCase {
 		"errEpochUnit": {{data: valuesOfV(`500000000`), query: windows, message: "convert seconds with to_timestamp"}},
 		"errNullTime": {
 			{data: valuesOfV(`0 null`), query: windows, message: "missing time in v; exclude such rows"},
-			{data: valuesOfV(`null`), query: `SELECT v FROM SESSION(t, v::timestamp, INTERVAL '1 s')`, message: "missing time"},
+			{
+				data:    valuesOfV(`null`),
+				query:   `SELECT v FROM SESSION(t, v::timestamp, INTERVAL '1 s')`,
+				message: "missing time",
+			},
 		},
 		"errIncomparable": {
 			{data: valuesOfV(`"x"`), query: `SELECT v FROM t WHERE v > 5`, message: `v > 5 (text "x", bigint 5)`},
@@ -140,7 +181,11 @@ func problemCases() map[string][]problemCase {
 			},
 		},
 		"errMixedKinds": {
-			{data: five, query: `SELECT v FROM t GROUP BY v`, message: mixed + `v (bigint 5, text "5.0"); cast the field`},
+			{
+				data:    five,
+				query:   `SELECT v FROM t GROUP BY v`,
+				message: mixed + `v (bigint 5, text "5.0"); cast the field`,
+			},
 			{data: five, query: `SELECT v FROM t ORDER BY v LIMIT 1`, message: mixed},
 			{data: five, query: `SELECT count(DISTINCT v) AS a FROM t`, message: mixed},
 			{data: five, query: `SELECT array_agg(1 ORDER BY v) AS a FROM t`, message: mixed},
@@ -151,19 +196,47 @@ func problemCases() map[string][]problemCase {
 			{data: valuesOfV(`"0"`), query: `SELECT v FROM t EXCEPT SELECT _offset FROM t`, message: mixed},
 			{data: valuesOfV(`true "true"`), query: `SELECT DISTINCT v FROM t`, message: mixed},
 		},
-		"errSeconds":   {{data: valuesOfV(`1793527200`), query: windows, harmless: "only earlier plans have it"}},
-		"errTextOrder": {{data: valuesOfV(`"2026-11-01T01:00Z"`), query: `SELECT v::text > '2026-11-01 02:00' AS a FROM t`, harmless: "as in PostgreSQL"}},
-		"errIndex":     {{data: valuesOfV(`[1]`), query: `SELECT v[0] AS a FROM t`, harmless: "as in PostgreSQL"}},
-		"errNullKey":   {{data: valuesOfV(`1`), query: sum, harmless: "such a record is no row; see TestDeclaredTable"}},
+		"errSeconds": {{data: valuesOfV(`1793527200`), query: windows, harmless: "only earlier plans have it"}},
+		"errTextOrder": {{
+			data:     valuesOfV(`"2026-11-01T01:00Z"`),
+			query:    `SELECT v::text > '2026-11-01 02:00' AS a FROM t`,
+			harmless: "as in PostgreSQL",
+		}},
+		"errIndex": {{data: valuesOfV(`[1]`), query: `SELECT v[0] AS a FROM t`, harmless: "as in PostgreSQL"}},
+		"errNullKey": {{
+			data:     valuesOfV(`1`),
+			query:    sum,
+			harmless: "such a record is no row; see TestDeclaredTable",
+		}},
 
 		"tombstone": {{data: withRecord(&kgo.Record{}), query: windows, harmless: "it has no fields to lose"}},
 		"notObject": {
-			{data: withRecord(&kgo.Record{Value: []byte(`{"v":2`)}), query: sum + ` WHERE v > 0`, message: "offset 1 of partition 0"},
-			{data: withRecord(&kgo.Record{Value: []byte(`{"v":2`)}), query: sum + ` WHERE _offset <> 1`, harmless: "it is excluded"},
-			{data: withRecord(&kgo.Record{Value: []byte(`text`)}), query: `SELECT _value AS a FROM t`, harmless: "it reads no field"},
+			{
+				data:    withRecord(&kgo.Record{Value: []byte(`{"v":2`)}),
+				query:   sum + ` WHERE v > 0`,
+				message: "offset 1 of partition 0",
+			},
+			{
+				data:     withRecord(&kgo.Record{Value: []byte(`{"v":2`)}),
+				query:    sum + ` WHERE _offset <> 1`,
+				harmless: "it is excluded",
+			},
+			{
+				data:     withRecord(&kgo.Record{Value: []byte(`text`)}),
+				query:    `SELECT _value AS a FROM t`,
+				harmless: "it reads no field",
+			},
 		},
-		"undecodable":    {{data: withRecord(&kgo.Record{Value: undecodable}), query: sum, message: "cannot be decoded"}},
-		"undecodableKey": {{data: withRecord(&kgo.Record{Key: undecodable}), query: `SELECT _key.id FROM t`, message: "in _key"}},
+		"undecodable": {{
+			data:    withRecord(&kgo.Record{Value: undecodable}),
+			query:   sum,
+			message: "cannot be decoded",
+		}},
+		"undecodableKey": {{
+			data:    withRecord(&kgo.Record{Key: undecodable}),
+			query:   `SELECT _key.id FROM t`,
+			message: "in _key",
+		}},
 		"viewChange": {{
 			data:    withRecord(&kgo.Record{Value: []byte(`{"v":2}`), Headers: []kgo.RecordHeader{{Key: "ottla.view"}}}),
 			query:   sum,
@@ -219,7 +292,8 @@ func TestNoKindOfProblemLeavesAWrongResult(t *testing.T) {
 			r := setup{lenient: true}.must(t, c.data, c.query)
 			failure := failureOfView(t, setup{lenient: true}, c.query, c.data)[0]
 			if c.harmless == "" && len(r.warnings) == 0 || failure != "" {
-				t.Errorf("%s with null_on_error: %s\nhas the warnings %q and the failure %q", kind, c.query, r.warnings, failure)
+				t.Errorf("%s with null_on_error: %s\nhas the warnings %q and the failure %q",
+					kind, c.query, r.warnings, failure)
 			}
 		}
 	}
@@ -229,7 +303,8 @@ func TestAViewRecoversWhenItsKeysHaveOneKindAgain(t *testing.T) {
 	rows := keyedTopic(`1|{"id":1,"j":{"v":5}}`, `2|{"id":2,"j":{"v":"5"}}`, `2|{"id":2,"j":{"v":6}}`)
 	table, _, err := createTable(t, topics{"t": rows}, "CREATE TABLE t (id int PRIMARY KEY, j jsonb)")
 	must(t, err)
-	got := failureOfView(t, setup{tables: []sql.Table{table}}, "SELECT count(*) AS n FROM t GROUP BY coalesce(j->'v', 0)",
+	got := failureOfView(t, setup{tables: []sql.Table{table}},
+		"SELECT count(*) AS n FROM t GROUP BY coalesce(j->'v', 0)",
 		topics{"t": rows[:1]}, topics{"t": rows[1:2]}, topics{"t": rows[2:]})
 	if got[0] != "" || !strings.Contains(got[1], "mixed kinds") || got[2] != "" {
 		t.Errorf("got %q", got)

@@ -25,9 +25,13 @@ func TestSQL1GivesTheSameResults(t *testing.T) {
 		var out bytes.Buffer
 		host := newHost()
 		host.Args = args
-		// These were NULL, and are errors now, as in PostgreSQL.
-		query := args[len(args)-1]
-		if strings.Contains(query, "1 / 0") || strings.Contains(query, "'x'::integer") {
+		// The changelog's upgrade step for a division of fields without a type.
+		query := strings.NewReplacer("total / 50", "div(total, 50)", "total / 30", "div(total, 30)").
+			Replace(args[len(args)-1])
+		host.Args[len(args)-1] = query
+		// These were NULL, and are errors now. The topic odd has mixed kinds, and a record that is no JSON.
+		failing := []string{"1 / 0", "'x'::integer", "unnest(o.tags)", "ORDER BY n NULLS FIRST"}
+		if slices.ContainsFunc(failing, func(part string) bool { return strings.Contains(query, part) }) {
 			host.Args = append(host.Args, "--null-on-error")
 		}
 		host.Out = &out
@@ -38,9 +42,10 @@ func TestSQL1GivesTheSameResults(t *testing.T) {
 		return out.String()
 	})
 	// A decimal literal is a numeric, as in PostgreSQL. The released program took it for a double, and so rounded
-	// 2.5 down.
+	// 2.5 down. It also did not compare the text "20" with a number.
 	corrected := strings.NewReplacer(
 		`"round":2,`, `"round":3,`,
+		`"n":"20","compared":null`, `"n":"20","compared":true`,
 		`{"a":12,"b":2,`, `{"a":12,"b":3,`,
 		`\"half\":\"double\"`, `\"half\":\"numeric~16\"`,
 	)
