@@ -317,27 +317,40 @@ func TestOldRecordsFindTheRowsThatWereLoadedBeforeThem(t *testing.T) {
 	}
 }
 
-func TestCancelingAnOverdueTimerGetsAWarning(t *testing.T) {
-	for _, watermarks := range []bool{false, true} {
-		b := streams.NewBuilder()
-		timers := streams.NewTimers("due", streams.String)
-		streams.Process(left(b), "silence", func(c *streams.Context[string, string]) func(record) error {
-			due := timers.Open(c, func(string, time.Time) error { return nil })
-			return func(r record) error {
-				if r.Value == "cancel" {
-					return due.Cancel(r.Key, at(10))
-				}
-				return due.Set(r.Key, r.Time.Add(10*ms))
+func TestTimersKeepTheirPlaceInABacklog(t *testing.T) {
+	for o, want := range map[graph.Options]string{
+		{}:                             "0 20 due 40 due",
+		{Watermarks: true}:             "0 20 due 40 due",
+		{Watermarks: true, Idle: true}: "0 due 20 due 40",
+	} {
+		for _, mode := range []string{"live", "backlog", "repartitioned live", "repartitioned backlog"} {
+			var calls []string
+			b := streams.NewBuilder()
+			in := left(b)
+			if strings.HasPrefix(mode, "repartitioned") {
+				in = in.Repartition("r", 0)
 			}
-		}, timers)
-		var reported error
-		d := newRawDriverWith(t, b, graph.Options{Watermarks: watermarks},
-			driver.Config{Report: func(err error) { reported = err }})
-		for i, value := range []string{"set", "set", "cancel"} {
-			must(t, d.Write("l", topology.Record{Key: []byte("k"), Value: []byte(value), Time: int64(20 * i)}))
+			timers := streams.NewTimers("due", streams.String)
+			streams.Process(in, "silence", func(c *streams.Context[string, string]) func(record) error {
+				due := timers.Open(c, func(string, time.Time) error {
+					calls = append(calls, "due")
+					return nil
+				})
+				return func(r record) error {
+					calls = append(calls, r.Value)
+					return due.Set(r.Key, r.Time.Add(10*ms))
+				}
+			}, timers)
+			d := newRawDriverWith(t, b, o, driver.Config{})
+			for _, at := range []int64{0, 20, 40} {
+				must(t, d.Write("l", topology.Record{Key: []byte("k"), Value: fmt.Append(nil, at), Time: at}))
+				if strings.HasSuffix(mode, "live") {
+					must(t, d.Commit())
+				}
+			}
+			must(t, d.Commit())
+			equal(t, fmt.Sprintf("%s with %+v", mode, o), strings.Join(calls, " "), want)
 		}
-		must(t, d.Commit())
-		equal(t, "a warning", errors.As(reported, new(topology.Warning)), watermarks)
 	}
 }
 

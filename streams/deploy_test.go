@@ -55,7 +55,7 @@ func TestRunRejectsAnotherFormatOfState(t *testing.T) {
 	if acceptance == nil {
 		t.Fatalf("got the error %s", err)
 	}
-	deploy(wrapped{streams.String}, concat("x", "x"))
+	deploy(streams.String, concat("x", "x"))
 
 	cfg.AcceptChanges = acceptance[1:]
 	app, _ := c.start(b, cfg)
@@ -157,7 +157,7 @@ func TestANewChangeOfKeyBeforeState(t *testing.T) {
 	mapped := describe(func(s stream) stream {
 		return streams.Map(s, func(k, v string) (string, string) { return k, v })
 	}).Compare(before)
-	if filtered.What != "" || selected.What == "" || selected.Uncertain || !mapped.Uncertain {
+	if filtered.What != "" || selected.What == "" || mapped.What == "" {
 		t.Errorf("the changes of a filter, SelectKey and Map are %+v, %+v and %+v", filtered, selected, mapped)
 	}
 }
@@ -242,9 +242,11 @@ func TestStepsThatComeAndGoAreReported(t *testing.T) {
 	}
 	warned := func(text string) bool { return strings.Contains(log.String(), text) }
 	deploy("a")
-	equal(t, "a warning at the first start", warned("starts with empty state") || warned("count twice"), false)
+	equal(t, "a warning at the first start", warned("count twice"), false)
+	mentions(t, streams.Run(t.Context(), program("b"), cfg), `store "b" is new or renamed`, `"b:empty"`)
+	cfg.AcceptChanges = []string{"b:empty"}
 	deploy("b")
-	equal(t, "a warning after the rename", warned("starts with empty state"), true)
+	cfg.AcceptChanges = nil
 	mentions(t, streams.Run(t.Context(), program("a"), cfg), `store "a" is outdated`, `"a:outdated"`)
 
 	var start kadm.Offsets

@@ -80,15 +80,14 @@ func process[K, V, K2, V2 any](
 		t.Check(p.fatal)
 		return event.Each(c.out, func(e *event.Event[K, V]) error {
 			r := recordOf(e)
+			if n.Name != "" {
+				if err := p.reach(e.Time); err != nil {
+					return err
+				}
+			}
 			p.source = e.Source
 			p.time = e.Time
-			if n.Name == "" {
-				return p.settle(handle(r))
-			}
-			p.clock.Observe(e.Time)
-			p.earlier = *p.highest
-			*p.highest = max(*p.highest, e.Time)
-			if err := p.settle(handle(r)); err != nil {
+			if err := p.settle(handle(r)); err != nil || n.Name == "" {
 				return err
 			}
 			return p.fire()
@@ -105,7 +104,6 @@ type processor struct {
 	flush   func() error
 	clock   event.StreamClock
 	highest *int64 // the highest time of a record or a finite watermark
-	earlier int64  // highest, before the current record
 	source  *topology.Record
 	time    int64 // of the current record or timer
 	opened  bool
@@ -158,6 +156,25 @@ func (p *processor) start() {
 			f()
 		}
 	}
+}
+
+// reach moves the stream time to that of the next record. Watermarks lag behind in a backlog, so timers that waited for
+// them would come after later records than with live input.
+func (p *processor) reach(at int64) (err error) {
+	// With watermarks, a record from a producer with a wrong clock must not fire all timers.
+	if !p.task.Watermarks || p.task.Context.Plausible(at) {
+		// With live input, the wall clock would have fired the timers that are due before the record.
+		if now := p.clock.Now(); p.task.FollowsWallClock() && now != engine.Start && now < at-1 {
+			source := p.task.Source
+			p.clock.Advance(at - 1)
+			*p.highest = max(*p.highest, at-1)
+			err = p.fire()
+			p.task.Source = source
+		}
+		p.clock.Advance(at)
+	}
+	*p.highest = max(*p.highest, at)
+	return err
 }
 
 // settle returns the error that stops the task after a function of the user has returned err.

@@ -87,6 +87,7 @@ func rejectSchemaKeys(b *Builder, input *graph.Node, step string) {
 
 // userSource adds a node that reads a topic of the user. The topic has been checked.
 func userSource[K, V any](b *Builder, topic Topic[K, V], input topology.Input) *port[K, V] {
+	input.Unhashed = graph.WindowBytes(topic.Key)
 	in := source(b, "From", topic, input, nil)
 	in.node.SchemaKeys = usesRegistry(topic.Key)
 	// The stores of existing applications have such keys with their IDs, so formats.Auto cannot drop the IDs now.

@@ -52,7 +52,8 @@ type Config struct {
 	TransactionTimeout time.Duration
 	// AcceptChanges lets the application start after changes that Run would reject, such as another type
 	// of a step's state. It converts nothing, so the program must read the old data as it is, for example
-	// with a serde that decodes both formats. Run's error names the entry, which covers only that change.
+	// with a serde that decodes both formats. It also lets a new step start with empty state, and declares
+	// that a topic has its own partitioner. Run's error names the entry, which covers only that case.
 	AcceptChanges []string
 
 	// FromEnd makes a new or reset application skip the records that its inputs already have. It commits
@@ -72,6 +73,7 @@ type Config struct {
 	// Watermarks makes the stream time that of the slowest input partition, across repartition topics too, and lets
 	// no window close before the records that exist at the first start have been read. Set it if these records are not
 	// in the order of their times, as after an import. A partition without new records then keeps windows open; see Idle.
+	// The timers of [Process] do not wait for other partitions.
 	Watermarks bool
 	// Idle is how long a partition that has been read to its end must be silent until it no longer holds
 	// the stream time back. If all are silent, the stream time follows the wall clock, so the last windows
@@ -109,7 +111,7 @@ func New(b *Builder, cfg Config) (*App, error) {
 	calls := new(sync.WaitGroup)
 	t, err := b.graph().Topology(graph.Options{
 		Watermarks: cfg.Watermarks || cfg.Idle > 0, Bounded: cfg.ToEnd || !cfg.From.IsZero() || !cfg.Until.IsZero(),
-		From: max(cfg.From.UnixMilli(), 0), Calls: calls,
+		From: max(cfg.From.UnixMilli(), 0), Calls: calls, Idle: cfg.Idle > 0,
 	})
 	if err != nil {
 		return nil, err
@@ -135,6 +137,7 @@ func New(b *Builder, cfg Config) (*App, error) {
 		SessionTimeout:     cfg.SessionTimeout,
 		TransactionTimeout: cfg.TransactionTimeout,
 		AcceptChanges:      cfg.AcceptChanges,
+		StopAtLoss:         true,
 		FromEnd:            cfg.FromEnd,
 		From:               cfg.From,
 		Until:              cfg.Until,
@@ -205,8 +208,8 @@ type Status struct {
 	// LastError is the last error, even if it was retried.
 	LastError string
 	// Truncations counts the times since Run began that a topic had lost records that the instance had read,
-	// as after an unclean leader election. It continues where the logs diverge, so its results may include
-	// the lost records. LastTruncation names the partition and the offsets of the last one.
+	// as after an unclean leader election. An application without state continues where the logs diverge, and
+	// one with state only with an entry in [Config.AcceptChanges]. LastTruncation names the partition and the offsets of the last one.
 	Truncations    int64
 	LastTruncation string
 }

@@ -9,7 +9,6 @@ import (
 
 	"ottla.dev/ottla/internal/engine"
 	"ottla.dev/ottla/internal/engine/event"
-	"ottla.dev/ottla/internal/engine/topology"
 	"ottla.dev/ottla/streams/internal/graph"
 	"ottla.dev/ottla/streams/internal/shape"
 )
@@ -160,9 +159,9 @@ func (s *TaskStore[K, V]) scan(from string, f func(K, V) bool) error {
 // Timers declares durable timers for one [Process] step. A timer is a key and a time, and is due when the
 // stream time of the processor reaches that time.
 //
-// A record can have a later time than a timer that has not fired yet: the record that moves the stream time comes
-// first, and with [Config.Watermarks] or [Config.Idle], a whole backlog can. To notice every silence of a key, or every
-// payment after its deadline, compare the record's time with the timer's before you cancel the timer.
+// The record that moves the stream time comes before the timers that it makes due, except with [Config.Idle]. To notice
+// every silence of a key, or every payment after its deadline, set Idle, or compare the record's time with the timer's
+// before you cancel the timer.
 type Timers[K any] struct {
 	d    *declaration
 	keys Serde[K]
@@ -213,7 +212,6 @@ type TaskTimers[K any] struct {
 	keys   event.Format[K]
 	timers event.Timers
 	buf    []byte
-	warned bool
 }
 
 // Set adds a timer. A key can have timers at several times.
@@ -224,15 +222,8 @@ func (t *TaskTimers[K]) Set(key K, at time.Time) error {
 	return t.change(key, at, t.timers.Set)
 }
 
-// Cancel removes a timer, if it exists. An instance logs a warning the first time that it cancels a timer which only
-// the watermark has kept from firing.
+// Cancel removes a timer, if it exists.
 func (t *TaskTimers[K]) Cancel(key K, at time.Time) error {
-	if p, due := t.p, at.UnixMilli(); !t.warned && p.source != nil && p.clock.Now() < due && due <= p.earlier {
-		t.warned = true
-		p.task.Context.Report(topology.Warning{Text: p.node.At + ": a record has canceled a timer that was overdue, " +
-			"because with Watermarks or Idle, timers wait while a backlog is read; unless the function compares the " +
-			"record's time with the timer's, results of that timer are missing"})
-	}
 	return t.change(key, at, t.timers.Cancel)
 }
 

@@ -267,10 +267,6 @@ func (a *App) dialTopics(ctx context.Context, names []string) (*conn, error) {
 
 // report records an error from which the instance recovers. It logs at most one error each second.
 func (a *App) report(err error) {
-	if w, isWarning := errors.AsType[topology.Warning](err); isWarning {
-		a.warnOnce(w.Text)
-		return
-	}
 	a.mu.Lock()
 	a.totals.LastError = err
 	quiet := time.Since(a.reported) < time.Second

@@ -3,6 +3,7 @@ package runtime
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"ottla.dev/ottla/internal/client/fetch"
 	"ottla.dev/ottla/internal/engine/task"
@@ -69,6 +70,7 @@ func (w *worker) advanceEnds(s *slot) (known []task.ChangelogEnd) {
 			out.written = false
 			if out.first < end.Offset { // the log was truncated while the task was running
 				end.truncation = &fetch.TruncationError{Offset: end.Offset, Divergence: out.first}
+				w.stopsAtLoss(s, partitionID{w.plan.Topics[topic].Name, s.id.Partition}, end.truncation)
 			}
 			end.Position = out.end
 		}
@@ -90,6 +92,11 @@ func (w *worker) reportLostUpdates(s *slot) {
 			*end = changelogEnd{Position: fetch.Position{Offset: end.Offset, Epoch: store.epochs[0]}}
 		default:
 			changelog := w.partitionsOf(store.id, w.plan.Subs[s.sub].Changelogs[i])[0]
+			// A deleted changelog that was created again has lost everything, which the configuration may have accepted.
+			emptied := end.truncation.Divergence == 0 && slices.Contains(w.cfg.AcceptChanges, store.id.name+":empty")
+			if !emptied && w.stopsAtLoss(s, changelog, end.truncation) {
+				return
+			}
 			consequence := fmt.Sprintf("store %q is restored without those updates, and they are not repeated; %s",
 				store.id.name, w.layout.ResetAdvice())
 			s.task.ReportLoss(w.reportTruncation(changelog, end.truncation, consequence))

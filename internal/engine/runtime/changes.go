@@ -25,17 +25,10 @@ func (p *preflight) checkContents(ctx context.Context) error {
 	var errs []error
 	for i := range p.plan.Topology.Contents {
 		c := &p.plan.Topology.Contents[i]
-		change := changeOf(c, p.descriptionsOf(c, stored))
-		switch {
-		case change.What == "":
-		case slices.Contains(p.cfg.AcceptChanges, acceptanceOf(c)):
-			p.log.Info("continuing after an accepted change", "at", c.At, "name", c.Name, "change", change.What)
-		case change.Uncertain:
-			p.log.Warn("the stored state may not fit the program; if it does not, "+p.layout.ResetAdvice(),
-				"at", c.At, "name", c.Name, "change", change.What)
-		default:
-			errs = append(errs, p.checkUnused(ctx, c, change))
-		}
+		format := changeOf(c, p.descriptionsOf(c, c.ID(), stored))
+		lineage := p.changeOfLineage(c, p.descriptionsOf(c, c.LineageID(), stored))
+		errs = append(errs, p.checkChange(ctx, c, format, acceptanceOf(c)), p.checkChange(ctx, c, lineage,
+			fmt.Sprintf("%s:steps:%08x", c.Name, crc32.ChecksumIEEE(c.DescribeLineage()))))
 	}
 	// A final error makes it pointless to wait for the other instances.
 	isFinal := func(err error) bool { return err != nil && !errors.Is(err, errOthersRunning) }
@@ -48,7 +41,9 @@ func (p *preflight) checkContents(ctx context.Context) error {
 // descriptionsOf returns the committed descriptions of some contents. The tasks that now write the contents come first.
 // The offsets of other topics count only if the writers have no description, as after a step has moved, because the
 // offsets of a topic that is no longer read keep their old descriptions.
-func (p *preflight) descriptionsOf(c *topology.Contents, stored map[partitionID]map[uint32][]byte) [][]byte {
+func (p *preflight) descriptionsOf(
+	c *topology.Contents, id uint32, stored map[partitionID]map[uint32][]byte,
+) [][]byte {
 	topic := p.plan.TopicOf(c)
 	writerInputs := map[string]bool{}
 	for _, sub := range p.plan.Subs {
@@ -57,7 +52,6 @@ func (p *preflight) descriptionsOf(c *topology.Contents, stored map[partitionID]
 		}
 	}
 	var own, others [][]byte
-	id := c.ID()
 	for input, descriptions := range stored {
 		if description, ok := descriptions[id]; ok && writerInputs[input.topic] {
 			own = append(own, description)
@@ -71,18 +65,41 @@ func (p *preflight) descriptionsOf(c *topology.Contents, stored map[partitionID]
 	return others
 }
 
-// changeOf returns the most serious difference between some contents and their stored descriptions.
-func changeOf(c *topology.Contents, stored [][]byte) (worst topology.Change) {
+// changeOf returns a difference between some contents and their stored descriptions.
+func changeOf(c *topology.Contents, stored [][]byte) (found topology.Change) {
 	for _, description := range stored {
 		// Another instance of this deployment has passed the check, and some of its tasks have yet to commit.
 		if bytes.Equal(description, c.Full) {
 			return topology.Change{}
 		}
-		if change := c.Compare(description); change.What != "" && (worst.What == "" || worst.Uncertain) {
-			worst = change
+		if change := c.Compare(description); change.What != "" {
+			found = change
 		}
 	}
-	return worst
+	return found
+}
+
+// changeOfLineage returns how the topics and steps before a store differ from those with which it was computed. A new
+// topic is no change if the application has yet to read it, because the store then gets all its records.
+func (p *preflight) changeOfLineage(c *topology.Contents, stored [][]byte) (found topology.Change) {
+	for _, description := range stored {
+		if bytes.Equal(description, c.DescribeLineage()) || len(c.Lineage) == 0 { // see changeOf
+			return topology.Change{}
+		}
+		old := slices.Collect(slices.Chunk(description, topology.FeedSize))
+		kept := 0
+		for _, feed := range c.Lineage {
+			if slices.ContainsFunc(old, func(b []byte) bool { return bytes.Equal(b, feed.Describe()) }) {
+				kept++
+			} else if hasProcessed(p.committed, feed.Topic) {
+				found.What = fmt.Sprintf("it was computed with other steps between topic %q and it", feed.Topic)
+			}
+		}
+		if kept < len(old) && found.What == "" {
+			found.What = "it was computed from other topics or with other steps"
+		}
+	}
+	return found
 }
 
 // acceptanceOf returns the entry of Config.AcceptChanges for some contents. It has a checksum of the new description,
@@ -91,15 +108,21 @@ func acceptanceOf(c *topology.Contents) string {
 	return fmt.Sprintf("%s:%08x", c.Name, crc32.ChecksumIEEE(c.Full))
 }
 
-// checkUnused returns the error for changed contents, unless nothing has been stored and nothing is being stored.
-func (p *preflight) checkUnused(ctx context.Context, c *topology.Contents, change topology.Change) error {
+// checkChange returns the error for changed contents, unless the configuration has the entry acceptance, or nothing has
+// been stored and nothing is being stored.
+func (p *preflight) checkChange(
+	ctx context.Context, c *topology.Contents, change topology.Change, acceptance string,
+) error {
 	topic := p.plan.TopicOf(c)
-	if topic < 0 {
+	if topic < 0 || change.What == "" {
+		return nil
+	}
+	if slices.Contains(p.cfg.AcceptChanges, acceptance) {
+		p.log.Info("continuing after an accepted change", "at", c.At, "name", c.Name, "change", change.What)
 		return nil
 	}
 	changed := fmt.Sprintf("%s: %s has changed: %s", c.At, c.Label(), change.What)
-	accept := fmt.Sprintf("if the program reads the old data correctly, add %q to Config.AcceptChanges",
-		acceptanceOf(c))
+	accept := fmt.Sprintf("if the old data is right for the program as it is, add %q to Config.AcceptChanges", acceptance)
 	switch found, err := p.holdsData(ctx, p.conn, p.plan.Topics[topic].Name); {
 	case err != nil:
 		return err
@@ -109,7 +132,7 @@ func (p *preflight) checkUnused(ctx context.Context, c *topology.Contents, chang
 	case found && isTopicTable(p.layout, c.Name): // the program cannot rename this store
 		return fmt.Errorf("%s; %s to compute the state again; %s", changed, p.layout.ResetAdvice(), accept)
 	case found:
-		return fmt.Errorf("%s; %s to compute the state again, or give the step a new name to start with empty state, "+
+		return fmt.Errorf("%s; %s to compute the state again, or give the step a new name and accept its empty state, "+
 			"which drops its totals and open windows; %s", changed, p.layout.ResetAdvice(), accept)
 	}
 	running, err := p.othersRunning(ctx)

@@ -62,16 +62,11 @@ func (w *worker) commit() error {
 
 	// All records must be acknowledged before the offsets are committed.
 	rejected, err := w.flushAll()
-	switch {
-	case err != nil:
-		return w.narrowChangelog(err)
-	case w.producer.txn != nil:
-		err = w.member.commitTransaction(w.producer.txn, w.offsetsOf(prepared, rejected))
-	default:
-		err = w.member.commitOffsets(w.offsetsOf(prepared, rejected))
-	}
 	if err != nil {
-		return w.member.explain(needs("Read", err))
+		return w.narrowChangelog(err)
+	}
+	if err := w.commitPositions(prepared, rejected); err != nil {
+		return err
 	}
 
 	// The commit has succeeded.
@@ -86,6 +81,25 @@ func (w *worker) commit() error {
 		if err := w.committed(s, positions); err != nil {
 			return err
 		}
+	}
+	return nil
+}
+
+// commitPositions commits the offsets of prepared tasks, and the transaction if there is one.
+func (w *worker) commitPositions(prepared map[*slot][]task.Position, rejected bool) (err error) {
+	offsets := w.offsetsOf(prepared, rejected)
+	for s := range prepared {
+		if s.lost != nil {
+			return s.lost
+		}
+	}
+	if w.producer.txn != nil {
+		err = w.member.commitTransaction(w.producer.txn, offsets)
+	} else {
+		err = w.member.commitOffsets(offsets)
+	}
+	if err != nil {
+		return w.member.explain(needs("Read", err))
 	}
 	return nil
 }

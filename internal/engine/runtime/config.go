@@ -50,6 +50,9 @@ type Config struct {
 	// AcceptChanges lists the changes with which the application starts although its checks reject them. The error of
 	// each check names its entry.
 	AcceptChanges []string
+	// StopAtLoss makes an application with state fail if an input or a changelog has lost records that its state
+	// includes. Otherwise the loss is reported, and the application continues.
+	StopAtLoss bool
 
 	// From skips the records of user topics with an earlier event time, except in tables.
 	From time.Time

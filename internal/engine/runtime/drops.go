@@ -37,6 +37,9 @@ func (w *worker) logDrops(s *slot, unlessAfter time.Time) {
 	if d.late > 0 {
 		streamTime := time.UnixMilli(status.StreamTime).UTC()
 		advice := "a longer grace period would keep them"
+		if len(w.plan.Topology.Contents) > 0 && !w.plan.Topology.Watermarks {
+			advice += ", and so would Config.Watermarks if the existing input is not in the order of its times"
+		}
 		if time.Until(streamTime) > time.Hour {
 			advice = "a record with a time in the future has closed the windows until stream_time; filter such " +
 				"records out, and " + w.layout.ResetAdvice()

@@ -51,7 +51,7 @@ func (p *preflight) checkPlacement(ctx context.Context) error {
 		}
 		finding, split := p.describeGrowth(topic)
 		if !p.hasOffsets(topic) {
-			finding, split = describePlacement(p.sampleKeys(ctx, topic, in))
+			finding, split = describePlacement(p.sample(ctx, in))
 		}
 		if finding == "" {
 			continue
@@ -66,8 +66,10 @@ func (p *preflight) checkPlacement(ctx context.Context) error {
 		if split && in.Keys == topology.KeysGrouped {
 			return fmt.Errorf("%s; %s", problem, advice)
 		}
-		p.log.Warn("a key with records in two partitions gets separate state in each",
-			"cause", problem, "remedy", advice)
+		if in.KeyGroup == 0 { // otherwise startKeyGroups decides
+			p.log.Warn("a key with records in two partitions gets separate state in each",
+				"cause", problem, "remedy", advice)
+		}
 	}
 	return nil
 }
@@ -101,6 +103,14 @@ func describePlacement(sample task.Placement) (finding string, split bool) {
 	return "", false
 }
 
+// sample returns the result of sampleKeys, which it calls once for each input.
+func (p *preflight) sample(ctx context.Context, in topology.Input) task.Placement {
+	if p.samples[in.Topic] == nil {
+		p.samples[in.Topic] = p.sampleKeys(ctx, p.topicOf(in), in)
+	}
+	return p.samples[in.Topic]
+}
+
 // sampleKeys returns the first keys that the application would read from each partition of an input. After an error it
 // returns what it has: the tasks read the same records, and report any error that lasts.
 func (p *preflight) sampleKeys(ctx context.Context, topic *topology.Topic, in topology.Input) task.Placement {
@@ -117,10 +127,10 @@ func (p *preflight) sampleKeys(ctx context.Context, topic *topology.Topic, in to
 		records := 0
 		space := sampleBytes / int(topic.Partitions)
 		err = p.conn.scan(ctx, id, from, func(r *kgo.Record) bool {
-			if len(r.Key) > 0 && !seen[string(r.Key)] && p.isInRun(r, in) {
-				seen[string(r.Key)] = true
-				sample[partition] = append(sample[partition], bytes.Clone(r.Key))
-				space -= len(r.Key) + sampledKeyOverhead
+			if key := in.HashedPart(r.Key); len(key) > 0 && !seen[string(key)] && p.isInRun(r, in) {
+				seen[string(key)] = true
+				sample[partition] = append(sample[partition], bytes.Clone(key))
+				space -= len(key) + sampledKeyOverhead
 			}
 			records++
 			return records < sampledRecords && space > 0

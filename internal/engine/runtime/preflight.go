@@ -26,6 +26,7 @@ type preflight struct {
 	group *coordinator
 	// committed has all offsets of the group, also for topics that the topology no longer reads.
 	committed positions
+	samples   map[string]task.Placement // by topic
 }
 
 // errOthersRunning marks a failed check that may pass once the other members of the group have left or committed.
@@ -53,10 +54,14 @@ func (p *preflight) attempt(ctx context.Context) (err error) {
 	if p.committed, err = fetchOffsets(ctx, p.group, nil, false); err != nil {
 		return fmt.Errorf("group %q: %w", p.cfg.ID, err)
 	}
+	p.samples = map[string]task.Placement{}
 	if err := p.checkContents(ctx); err != nil {
 		return err
 	}
 	if err := p.checkPlacement(ctx); err != nil {
+		return err
+	}
+	if err := p.startKeyGroups(ctx); err != nil {
 		return err
 	}
 	if err := p.checkReturned(ctx); err != nil {

@@ -34,6 +34,8 @@ const idleMeasureInterval = 10 * time.Minute
 type session struct {
 	*App
 	plan *plan
+	// keyGroups is set by the preflight, before any task opens; see task.Config.
+	keyGroups map[string]*task.KeyGroup
 
 	worked   atomic.Bool // a worker may have changed the local state since it was measured
 	measured time.Time   // only the monitor uses it

@@ -50,6 +50,7 @@ type slot struct {
 	purge   []int64 // for each input, the committed offset if records before it can be deleted
 	expiry  expiry
 	drops   drops
+	lost    error // a truncation after which the task must not commit
 }
 
 // open adds a slot, and starts to look up its offsets.
@@ -253,6 +254,7 @@ func (w *worker) start(s *slot) (err error) {
 		Interrupt: &w.interrupt,
 		Wake:      w.loop.wake,
 		Report:    w.report,
+		KeyGroups: w.keyGroups,
 		Search:    cmp.Or(w.searches[s.id], &task.Search{}),
 	}
 	w.searches[s.id] = cfg.Search
@@ -286,6 +288,9 @@ func (w *worker) start(s *slot) (err error) {
 	s.state = Running
 	w.openInputs(s)
 	w.reportLostUpdates(s)
+	if s.lost != nil {
+		return s.lost
+	}
 	w.log.Info("task is running", "task", s.id.Sub, "partition", s.id.Partition, "offsets_restored", s.restored)
 	w.publish()
 	return nil

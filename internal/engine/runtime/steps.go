@@ -15,8 +15,8 @@ import (
 // This file checks the steps that a deployment adds, removes, renames or brings back. The input offsets belong to the
 // whole application and go on regardless, so the state of such a step would lack records without any error.
 
-// A deletedError means that a changelog with committed records no longer exists.
-type deletedError struct{ error }
+// A missingError means that an application which has processed records lacks the changelog of a store.
+type missingError struct{ error }
 
 // checkMissing runs before the missing internal topics are created. Creating a deleted changelog again would discard
 // the local copies of its store, and would take the name that an undelete needs.
@@ -54,7 +54,7 @@ func (a *App) checkNewStore(l *topology.Layout, c *topology.Contents, committed 
 	}
 	switch isTable := isTopicTable(l, c.Name); {
 	case wasLogged(l, c.Name, committed) && !accepted:
-		return deletedError{fmt.Errorf("topic %q, the changelog of store %q, has been deleted; bring it back "+
+		return missingError{fmt.Errorf("topic %q, the changelog of store %q, has been deleted; bring it back "+
 			"(ottla topic undelete %[1]s), or %[3]s; to go on with empty state, add %[4]q to Config.AcceptChanges",
 			topology.ChangelogTopic(l.ID, c.Name), c.Name, l.ResetAdvice(), acceptance)}
 	case isTable && !wasRead: // the table is loaded from the beginning of its topic
@@ -64,10 +64,40 @@ func (a *App) checkNewStore(l *topology.Layout, c *topology.Contents, committed 
 			"a stream; %s; to go on with only the later rows, add %q to Config.AcceptChanges",
 			c.At, c.Name, l.ResetAdvice(), acceptance)
 	}
-	a.log.Warn("a new or renamed step starts with empty state, without the records that the application has already "+
-		"processed; to include them, "+l.ResetAdvice()+"; if this program is another application, give it its own ID",
-		"at", c.At, "name", c.Name)
-	return nil
+	if accepted || c.Queue || isTopicTable(l, c.Name) {
+		return nil
+	}
+	cause := causeOfGap(l, c, committed)
+	if cause == "" {
+		return nil
+	}
+	return missingError{fmt.Errorf("%s: %s is new or renamed, and would start with empty state although %s; to keep "+
+		"the state of a renamed step, give it its former name; to compute the state from all input, %s; to start it "+
+		"empty, add %q to Config.AcceptChanges; if this program is another application, give it its own ID",
+		c.At, c.Label(), cause, l.ResetAdvice(), acceptance)}
+}
+
+// causeOfGap returns why a new store may lack records, or "" if it will have all that a new application would give it.
+func causeOfGap(l *topology.Layout, c *topology.Contents, committed positions) string {
+	for _, feed := range c.Lineage {
+		if hasProcessed(committed, feed.Topic) {
+			return fmt.Sprintf("the application has already processed records of topic %q", feed.Topic)
+		}
+	}
+	kept := map[uint32]bool{}
+	for _, sub := range l.Topology.Subtopologies {
+		for _, store := range sub.Stores {
+			kept[task.StoreHash(store.Name)] = true
+		}
+	}
+	isGone := func(end task.ChangelogEnd) bool { return !kept[end.Store] }
+	for id, position := range committed {
+		// The offsets of a topic that is no longer read list its stores for ever.
+		if l.Index(id.topic) >= 0 && slices.ContainsFunc(task.ChangelogEnds(position.Metadata), isGone) {
+			return "another store with state has disappeared"
+		}
+	}
+	return ""
 }
 
 // isTopicTable reports whether a store is the table of an input topic. Such a store has the topic's name.

@@ -81,7 +81,7 @@ func (a *App) makePlan(ctx context.Context, c *conn) (*plan, error) {
 		if !checked {
 			err := a.checkMissing(ctx, c, p.Layout, missing)
 			// Another instance may have created the topic, which is not in this broker's metadata yet.
-			if errors.As(err, new(deletedError)) && attempts < resolveAttempts {
+			if errors.As(err, new(missingError)) && attempts < resolveAttempts {
 				attempts++
 				return transportError{err}
 			} else if err != nil {

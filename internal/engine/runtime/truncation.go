@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"ottla.dev/ottla/internal/client/fetch"
+	"ottla.dev/ottla/internal/engine/topology"
 )
 
 // After an unclean leader election, a log that a task has read up to offset 100 may be truncated to 90, and then grow
@@ -36,15 +38,36 @@ func (c *conn) validate(ctx context.Context, cursor fetch.Cursor) (fetch.Cursor,
 }
 
 // rewind makes a task continue an input at the divergence. The results of the lost records have been written and cannot
-// be taken back, so the loss is only reported.
+// be taken back, so the loss is reported, or stops the task at its next commit.
 func (w *worker) rewind(s *slot, input int, truncation *fetch.TruncationError) {
+	processed := s.task.Position(input) > truncation.Divergence
 	s.task.Rewind(input, truncation.Divergence)
 	// Processed records of a repartition topic are deleted up to this offset. The offsets from the divergence on now
 	// belong to new records, which must stay.
 	s.purge[input] = min(s.purge[input], truncation.Divergence)
+	if processed && w.stopsAtLoss(s, s.location.inputs[input].partitionID, truncation) {
+		return
+	}
 	cause := w.reportTruncation(s.location.inputs[input].partitionID, truncation,
 		fmt.Sprintf("continuing at offset %d, and the results may include the lost records", truncation.Divergence))
 	s.task.ReportLoss(cause)
+}
+
+// stopsAtLoss reports whether a truncation ends the run, and then sets slot.lost. The task commits nothing more, so its
+// next start finds the same truncation.
+func (w *worker) stopsAtLoss(s *slot, p partitionID, truncation *fetch.TruncationError) bool {
+	acceptance := p.topic + ":truncated"
+	hasState := slices.ContainsFunc(w.plan.Topics, func(t topology.Topic) bool {
+		return t.Role == topology.ChangelogRole
+	})
+	if !w.cfg.StopAtLoss || !hasState || slices.Contains(w.cfg.AcceptChanges, acceptance) {
+		return false
+	}
+	// The cause is not wrapped, so that no caller takes it for a failure that a retry can cure.
+	s.lost = fmt.Errorf("%s, so the state no longer matches the input; %s to compute the state again; to go on "+
+		"with the state as it is, add %q to Config.AcceptChanges for one start",
+		p.wrap(truncation).Error(), w.layout.ResetAdvice(), acceptance)
+	return true
 }
 
 // reportTruncation adds a truncation to the status and the log, and returns its description.

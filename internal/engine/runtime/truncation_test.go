@@ -269,3 +269,34 @@ func TestOffsetOfADeletedTopicIsNotCommitted(t *testing.T) {
 		t.Errorf("the new topic has the offset %+v, %v", committed, err)
 	}
 }
+
+func TestStopAtLoss(t *testing.T) {
+	t.Parallel()
+	for lossy, other := range map[string]string{"in": "unused", "app-seen-changelog": "in"} {
+		t.Run(lossy, func(t *testing.T) {
+			t.Parallel()
+			policy := map[string]string{"in": "delete", "app-seen-changelog": "compact"}[lossy]
+			b, topic := newUncleanBed(t, lossy, policy, other, "out")
+			top := copier(topology.StoreSpec{Name: "seen"})
+			cfg := Config{StopAtLoss: true}
+			in := b.start(top, cfg)
+			b.write("a")
+			b.awaitCommitted(1)
+			topic.StopFollower()
+			b.write("lost")
+			b.awaitCommitted(2)
+			if lossy != "in" {
+				in.stop()
+			}
+			topic.ElectFollower()
+			if lossy == "in" {
+				in.fails("in:truncated")
+			}
+			for range 2 {
+				b.start(top, cfg).fails(lossy + ":truncated")
+			}
+			cfg.AcceptChanges = []string{lossy + ":truncated"}
+			checkTruncationReported(t, b.start(top, cfg), "log truncation")
+		})
+	}
+}

@@ -34,12 +34,13 @@ func (t *Task) describe() {
 	for i := range t.cfg.Layout.Topology.Contents {
 		c := &t.cfg.Layout.Topology.Contents[i]
 		delete(removed, c.ID())
+		delete(removed, c.LineageID())
 		if t.layout.Writes(t.cfg.Layout.TopicOf(c)) {
 			own = append(own, c)
 		}
 	}
 
-	brief := t.describePartitionCounts(removed)
+	brief := t.describePartitioners(t.describePartitionCounts(removed), removed)
 	full := slices.Clone(brief)
 	for _, c := range own {
 		brief = appendDescription(brief, c.ID(), c.Brief)
@@ -68,12 +69,24 @@ func (t *Task) describe() {
 	if len(absent) > 0 {
 		full = appendDescription(full, removedID, absent)
 	}
+	full = appendLineages(full, own)
 	t.state.descriptions = full
 	t.state.briefDescriptions = brief
 
 	// A task without new input would keep the descriptions of the previous deployment, or have none at all.
 	hasCommitted := slices.ContainsFunc(t.cfg.Positions, func(p Position) bool { return IsOwn(p.Metadata) })
 	t.changed = t.changed || hasCommitted && !bytes.Equal(stored, full)
+}
+
+// appendLineages appends the lineages of some stores, as far as there is space.
+func appendLineages(b []byte, stores []*topology.Contents) []byte {
+	for _, c := range stores {
+		longer := appendDescription(b, c.LineageID(), c.DescribeLineage())
+		if len(c.Lineage) > 0 && len(longer) <= maxDescriptions {
+			b = longer
+		}
+	}
+	return b
 }
 
 // hasStore reports whether the topology has a store with the ID of a description.

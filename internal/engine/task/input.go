@@ -31,6 +31,9 @@ type input struct {
 	history    history
 	logEnd     int64 // as last reported by the caller
 
+	keyGroup  *KeyGroup    // nil unless the keys are tested
+	described Partitioners // those of keyGroup, as they are in the task's descriptions
+
 	held     *held // the records of an ordered input that have left the queue to be sorted; nil for other inputs
 	released released
 	// settled tells which records need not wait for upstream tasks: in an ordered input the records up to this order,

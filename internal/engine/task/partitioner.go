@@ -15,7 +15,7 @@ import (
 //
 // A task therefore tests the first keys of co-partitioned inputs against the partitioners of the common clients. It
 // fails only if it recognizes two different partitioners, because inputs that fit none may well share a custom
-// partitioner.
+// partitioner. This covers the inputs whose keys no KeyGroup tests, as after MarkPartitioned.
 
 const (
 	// provingKeys is the number of distinct keys that identify a partitioner. With two partitions, so many keys fit by

@@ -38,6 +38,9 @@ func (t *Task) Rewind(input int, offset int64) {
 	t.changed = true
 }
 
+// Position returns the offset of an input's first record that has not been processed.
+func (t *Task) Position(input int) int64 { return t.inputs[input].position() }
+
 // ReportLoss reports the truncation of an input or a changelog to the application's code (the front end), if that code
 // implements topology.LossObserver.
 func (t *Task) ReportLoss(cause string) {

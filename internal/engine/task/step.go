@@ -1,6 +1,7 @@
 package task
 
 import (
+	"cmp"
 	"fmt"
 
 	"ottla.dev/ottla/internal/engine/topology"
@@ -127,10 +128,10 @@ func (t *Task) processPart(i int, part []topology.Record) error {
 }
 
 func (t *Task) process(i int, batch []topology.Record) error {
-	if err := t.checkPartitioner(i, batch); err != nil {
+	in := &t.inputs[i]
+	if err := cmp.Or(t.checkKeys(in, batch), t.checkPartitioner(i, batch)); err != nil {
 		return err
 	}
-	in := &t.inputs[i]
 	// Read the times first, because the front end may overwrite the batch.
 	highest := topology.Start
 	for j := range batch {

@@ -80,6 +80,8 @@ type Config struct {
 	Report    func(error)
 	// Search must be the same each time that the task is opened. It may be nil if the caller never calls Narrow.
 	Search *Search
+	// KeyGroups has the group of each user topic whose keys are tested. All tasks of an instance share them.
+	KeyGroups map[string]*KeyGroup
 }
 
 // Counts are numbers of records.
@@ -140,6 +142,9 @@ func Open(cfg Config, now int64) (*Task, error) {
 		if err := t.openInput(i); err != nil {
 			return nil, err
 		}
+	}
+	if err := t.openKeyGroups(); err != nil {
+		return nil, err
 	}
 	t.sampleKeys()
 	t.describe()

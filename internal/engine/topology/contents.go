@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"encoding/binary"
 	"fmt"
 	"hash/crc32"
 	"slices"
@@ -22,14 +23,42 @@ type Contents struct {
 	Full, Brief []byte
 	// Compare returns how a description that an earlier deployment has committed differs from Full.
 	Compare func(stored []byte) Change
+	// Lineage has the user topics from which a store is computed. It is empty for a store that only delays records.
+	Lineage []Feed
+	// Queue marks a store of unfinished records. The front end checks itself that none are lost if it is replaced.
+	Queue bool
+}
+
+// A Feed is a user topic whose records reach a store.
+type Feed struct {
+	Topic string
+	// Steps has 4 bytes, which change when a step is added or removed between the topic and the store.
+	Steps []byte
+}
+
+// FeedSize is the length of a Feed in a description.
+const FeedSize = 8
+
+// Describe returns the stored form of the feed.
+func (f Feed) Describe() []byte {
+	return append(binary.BigEndian.AppendUint32(nil, crc32.ChecksumIEEE([]byte(f.Topic))), f.Steps...)
+}
+
+// LineageID returns the number that identifies the description of the Lineage in offset metadata.
+func (c *Contents) LineageID() uint32 { return crc32.ChecksumIEEE([]byte(c.Name + ":lineage")) }
+
+// DescribeLineage returns the stored form of the Lineage.
+func (c *Contents) DescribeLineage() (description []byte) {
+	for _, f := range c.Lineage {
+		description = append(description, f.Describe()...)
+	}
+	return description
 }
 
 // A Change is a difference between two descriptions. The zero value means that they are compatible.
 type Change struct {
 	// What is the difference as a clause, such as "its values were Int64, and are now Float64".
 	What string
-	// Uncertain means that the change may be harmless, so that it deserves only a warning.
-	Uncertain bool
 }
 
 // Label returns the kind and the name of the store or the repartition topic.

@@ -106,12 +106,6 @@ type Fault struct{ Err error }
 func (f Fault) Error() string { return f.Err.Error() }
 func (f Fault) Unwrap() error { return f.Err }
 
-// A Warning, when it is passed to Context.Report, says that the program's results may be wrong. An instance logs each
-// text once.
-type Warning struct{ Text string }
-
-func (w Warning) Error() string { return w.Text }
-
 // ErrNoTopic marks the error of Context.EmitNamed for a name that is no topic which a task may write.
 var ErrNoTopic = errors.New("invalid output topic")
 
@@ -163,7 +157,7 @@ type Context interface { //nolint:interfacebloat // it is all that a task can do
 	Interrupt() *atomic.Bool
 	// Wake asks for a call of Background.Collect. Any goroutine may call it, also after the task has been closed.
 	Wake()
-	// Report logs a failure that the task retries, or a Warning. It is as safe to call as Wake.
+	// Report logs a failure that the task retries. It is as safe to call as Wake.
 	Report(err error)
 	// Late counts records that were dropped because they were late.
 	Late(n int64)

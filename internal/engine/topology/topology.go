@@ -77,7 +77,15 @@ type Input struct {
 	Table bool
 	// Keys is how far the results depend on the partitions of a user topic's keys.
 	Keys KeyUse
+	// KeyGroup, if not 0, is shared by the inputs of a sub-topology whose keys meet in a step with state. One partitioner
+	// must have placed all their records.
+	KeyGroup int
+	// Unhashed is the number of bytes at the end of a key that do not affect its partition, such as those of a window.
+	Unhashed int
 }
+
+// HashedPart returns the part of a key that determines its partition.
+func (in *Input) HashedPart(key []byte) []byte { return key[:max(len(key)-in.Unhashed, 0)] }
 
 // An Output is a topic that a sub-topology writes. A user topic must exist.
 type Output struct {

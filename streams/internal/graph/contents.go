@@ -54,6 +54,12 @@ func (b *Builder) AddAssumptions(t *topology.Topology) {
 		}
 		c := topology.Contents{Name: h.name, Repartition: h.repartition, At: h.at, Compare: h.Compare}
 		c.Full, c.Brief = h.Describe()
+		c.Queue = !h.repartition && slices.ContainsFunc(b.nodes, func(n *Node) bool {
+			return n.Step == "Call" && n.Name == h.name
+		})
+		if !h.repartition && !c.Queue && h.Kind != "Suppress" {
+			c.Lineage = b.lineageOf(h.name)
+		}
 		t.Contents = append(t.Contents, c)
 	}
 	for _, sub := range t.Subtopologies {
@@ -141,4 +147,48 @@ func markKeyed(nodes []*Node, use topology.KeyUse, uses map[string]topology.KeyU
 			markKeyed(n.Parents, topology.KeysMayMatter, uses, seen)
 		}
 	}
+}
+
+// setKeyGroups gives the inputs whose keys meet in a step with state the same topology.Input.KeyGroup.
+func (p *plan) setKeyGroups() {
+	groups := 0
+	sharing := map[string][]int{} // the inputs of each store of a processor
+	for _, n := range p.nodes {
+		if !n.Keyed && n.Step != "VersionedTable" && len(n.Shares) == 0 {
+			continue
+		}
+		inputs := p.keyedAbove(slices.Concat(n.Parents, n.Reads), map[*Node]bool{})
+		for _, store := range n.Shares {
+			inputs = append(inputs, sharing[store]...)
+			sharing[store] = slices.Clone(inputs)
+		}
+		groups++
+		for _, i := range inputs {
+			merged := p.Inputs[i].KeyGroup
+			for j := range p.Inputs {
+				if j == i || merged != 0 && p.Inputs[j].KeyGroup == merged {
+					p.Inputs[j].KeyGroup = groups
+				}
+			}
+		}
+	}
+}
+
+// keyedAbove returns the inputs whose keys reach some nodes unchanged.
+func (p *plan) keyedAbove(nodes []*Node, seen map[*Node]bool) (inputs []int) {
+	for _, n := range nodes {
+		if seen[n] {
+			continue
+		}
+		seen[n] = true
+		switch {
+		case n.Step == "Resolve": // a foreign-key join sends each response to the partition of its left row
+			inputs = append(inputs, p.keyedAbove(n.Reads, seen)...)
+		case n.Source != nil:
+			inputs = append(inputs, p.input(n))
+		case n.keyOrigin() == 0:
+			inputs = append(inputs, p.keyedAbove(n.Parents, seen)...)
+		}
+	}
+	return inputs
 }

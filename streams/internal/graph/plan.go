@@ -12,6 +12,8 @@ import (
 // Options are the settings of a run that affect its topology.
 type Options struct {
 	Watermarks bool
+	// Idle is set if the watermarks follow the wall clock while the inputs are silent.
+	Idle bool
 	// Bounded is set if the run has a start or an end.
 	Bounded bool
 	// From is the start of the run, or 0.
@@ -27,6 +29,7 @@ type plan struct {
 	policy  event.Policy
 	onError ErrorHandler
 	from    int64
+	idle    bool
 	program []*Node // the nodes of all sub-topologies
 
 	running *sync.WaitGroup // Options.Calls
@@ -84,7 +87,7 @@ func (b *Builder) plans(o Options) (plans []*plan) {
 	byRoot := map[int]*plan{}
 	for i, n := range b.nodes {
 		if find(i) == i {
-			byRoot[i] = &plan{onError: b.onError, from: o.From, program: b.nodes, running: o.Calls}
+			byRoot[i] = &plan{onError: b.onError, from: o.From, idle: o.Idle, program: b.nodes, running: o.Calls}
 			plans = append(plans, byRoot[i])
 		}
 		byRoot[find(i)].nodes = append(byRoot[find(i)].nodes, n)
@@ -121,6 +124,7 @@ func (p *plan) complete(o Options, batch int) {
 		}
 	}
 	p.setStoreInputs()
+	p.setKeyGroups()
 	for _, store := range p.Stores {
 		// A processor is not keyed, but a key of its store must be in one partition all the same.
 		ofProcessor := slices.ContainsFunc(p.nodes, func(n *Node) bool { return slices.Contains(n.Shares, store.Name) })

@@ -3,8 +3,8 @@
 //
 // A description has the kind of the step, the encodings of its serdes, and the structure of its Go types. It has no
 // names of Go types or packages, so both can be renamed. A serde of the user has an unknown encoding, which matches
-// every other: the package cannot see through a wrapper, and does not call a serde with made-up values, which might
-// register a schema or panic. The format is in docs/formats/streams.md.
+// only that of another such serde: the package cannot see through a wrapper, and does not call a serde with made-up
+// values, which might register a schema or panic. The format is in docs/formats/streams.md.
 package shape
 
 import (
@@ -157,11 +157,11 @@ func (c Contents) Compare(stored []byte) topology.Change {
 
 	// Keys are compared as bytes, so even a new field in a JSON key would hide all old entries.
 	switch {
-	case differ(old.key, now.key):
+	case old.key != now.key:
 		return changed("its keys were encoded with %v, and now with %v", old.key, now.key)
 	case old.keySum != now.keySum && !samePlain(old.key, now.key):
 		return changed("its keys had another structure than %v", c.Key.Type)
-	case differ(old.value, now.value):
+	case old.value != now.value:
 		return changed("its values were encoded with %v, and now with %v", old.value, now.value)
 	}
 	if what := compareValues(old, now); what != "" {
@@ -180,15 +180,12 @@ func findNewField(old, now description) topology.Change {
 	if i < 0 || len(old.fields) == 0 {
 		return topology.Change{}
 	}
-	what := fmt.Sprintf("its values have the new field %s, which is zero in all stored entries", now.fields[i].path)
-	return topology.Change{What: what, Uncertain: true}
+	return changed("its values have the new field %s, which is zero in all stored entries", now.fields[i].path)
 }
 
 func changed(format string, args ...any) topology.Change {
 	return topology.Change{What: fmt.Sprintf(format, args...)}
 }
-
-func differ(a, b Encoding) bool { return a != b && a != Unknown && b != Unknown }
 
 // samePlain reports whether two encodings are equal, and determine the bytes whatever the Go type is.
 func samePlain(a, b Encoding) bool { return a == b && a != Unknown && a != JSON }
@@ -220,7 +217,7 @@ func compareValues(old, now description) string {
 	removed := slices.ContainsFunc(old.fields, func(o field) bool {
 		return !slices.ContainsFunc(now.fields, o.samePath)
 	})
-	if added != "" && removed && (old.value == JSON || now.value == JSON) {
+	if added != "" && removed && isJSON {
 		return fmt.Sprintf("its values have lost a field and gained the field %s, so a field may have been renamed",
 			added)
 	}
@@ -237,5 +234,5 @@ func compareOrigins(old, now Origins) topology.Change {
 	if now == FromTopic {
 		what = "a step that computed its keys has been removed, and its entries have the old keys"
 	}
-	return topology.Change{What: what, Uncertain: (old|now)&Mapped != 0}
+	return topology.Change{What: what}
 }

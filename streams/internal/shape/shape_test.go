@@ -74,7 +74,7 @@ func TestChangedValues(t *testing.T) {
 		{format(Int32, int32(0)), format(Int64, int64(0)), "encoded with Int32, and now with Int64"},
 		{format(Raw, ""), format(JSON, ""), "and now with JSON"},
 		{format(Unknown, int32(0)), format(Unknown, int64(0)), "were int32, and are now int64"},
-		{format(Int64, int64(0)), format(Unknown, 0.0), "were int64, and are now float64"},
+		{format(Int64, int64(0)), format(Unknown, 0.0), "and now with a custom serde"},
 		{
 			format(JSON, order{}),
 			format(JSON, retyped{}),
@@ -89,8 +89,8 @@ func TestChangedValues(t *testing.T) {
 
 		{format(Int64, 0), format(Int64, int64(0)), ""},
 		{format(Raw, ""), format(Raw, []byte{}), ""},
-		{format(Raw, ""), format(Unknown, name("")), ""},
-		{format(JSON, order{}), format(Unknown, order{}), ""},
+		{format(Unknown, ""), format(Unknown, name("")), ""},
+		{format(JSON, order{}), format(Unknown, order{}), "and now with a custom serde"},
 		{format(JSON, order{}), format(JSON, &renamedType{}), ""},
 		{format(JSON, order{}), format(JSON, extended{local: 1}), "which is zero in all stored entries"},
 		{format(JSON, extended{}), format(JSON, order{}), ""},
@@ -113,7 +113,8 @@ func TestChangedKeys(t *testing.T) {
 		{format(Raw, ""), format(JSON, ""), "its keys were encoded with String or Bytes"},
 		{format(JSON, pair{}), format(JSON, struct{ A, B, C string }{}), "another structure"},
 		{format(JSON, pair{}), format(JSON, struct{ B, A string }{}), "another structure"},
-		{format(JSON, pair{}), format(Unknown, struct{ A, B name }{}), ""},
+		{format(JSON, pair{}), format(JSON, struct{ A, B name }{}), ""},
+		{format(JSON, pair{}), format(Unknown, pair{}), "and now with a custom serde"},
 		{format(Raw, ""), format(Raw, []byte{}), ""},
 	} {
 		check(t, withKeys(c.old), withKeys(c.now), c.want)
@@ -122,19 +123,19 @@ func TestChangedKeys(t *testing.T) {
 
 func TestChangedOrigins(t *testing.T) {
 	for _, c := range []struct {
-		old, now           Origins
-		changed, uncertain bool
+		old, now Origins
+		changed  bool
 	}{
-		{FromTopic, Selected, true, false},
-		{Selected, FromTopic, true, false},
-		{FromTopic, Mapped, true, true},
-		{FromTopic, FromTopic | Selected, false, false},
+		{FromTopic, Selected, true},
+		{Selected, FromTopic, true},
+		{FromTopic, Mapped, true},
+		{FromTopic, FromTopic | Selected, false},
 	} {
 		contents := withKeys(format(Raw, ""))
 		contents.Origins = c.old
 		stored, _ := contents.Describe()
 		contents.Origins = c.now
-		if got := contents.Compare(stored); (got.What != "") != c.changed || got.Uncertain != c.uncertain {
+		if got := contents.Compare(stored); (got.What != "") != c.changed {
 			t.Errorf("from %b to %b: %+v", c.old, c.now, got)
 		}
 	}
