@@ -53,7 +53,10 @@ func TestChangesOfADeployment(t *testing.T) {
 	reduce := func(s stream, name string) streams.Table[string, string] { return s.GroupByKey().Reduce(name, concat) }
 	plain := func(b builder) { reduce(left(b), "s") }
 	filtered := func(b builder) { reduce(left(b).Filter(all), "s") }
-	two := func(b builder) { plain(b); reduce(left(b), "t") }
+	two := func(b builder) {
+		plain(b)
+		reduce(left(b), "t")
+	}
 	merged := func(b builder) { reduce(left(b).Merge(right(b)), "s") }
 	suppressed := func(name string) func(builder) {
 		return func(b builder) { reduce(left(b), "s").Suppress(name, time.Hour) }
@@ -78,7 +81,10 @@ func TestChangesOfADeployment(t *testing.T) {
 		}, ""},
 		{"a Peek", plain, func(b builder) { reduce(left(b).Peek(func(_, _ string) {}), "s") }, ""},
 		{"a removed step with state", two, plain, ""},
-		{"state of a new topic", plain, func(b builder) { plain(b); reduce(right(b), "t") }, ""},
+		{"state of a new topic", plain, func(b builder) {
+			plain(b)
+			reduce(right(b), "t")
+		}, ""},
 		{"a new topic in a Merge", plain, merged, ""},
 		{"a new Suppress", plain, suppressed("q"), ""},
 		{"a removed field", wideSum, narrowSum, ""},

@@ -54,9 +54,7 @@ func (b *Builder) AddAssumptions(t *topology.Topology) {
 		}
 		c := topology.Contents{Name: h.name, Repartition: h.repartition, At: h.at, Compare: h.Compare}
 		c.Full, c.Brief = h.Describe()
-		c.Queue = !h.repartition && slices.ContainsFunc(b.nodes, func(n *Node) bool {
-			return n.Step == "Call" && n.Name == h.name
-		})
+		c.Queue = h.Kind == "Call"
 		if !h.repartition && !c.Queue && h.Kind != "Suppress" {
 			c.Lineage = b.lineageOf(h.name)
 		}
