@@ -54,7 +54,7 @@ type binder struct {
 	openViews  []string    // the IDs of the plain views that are being bound, the innermost last
 	knownNames []Reference // of the innermost of these views, or Options.KnownNames
 
-	keepsKinds   bool // values without a type are not converted; see Condition
+	keepsKinds   bool // only arithmetic converts values without a type; see Condition
 	hasSampled   bool // a topic has got its columns from a sample
 	guessesTypes bool // these columns get the types of the sample too; see bind_guess.go
 

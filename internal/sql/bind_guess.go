@@ -41,10 +41,36 @@ func (b *binder) ignores(code sqlstate.Code) bool {
 // resultColumns describes the result of the query.
 func (q *Query) resultColumns(outputs []output) []Column {
 	columns := each(outputs, func(o output) Column { return Column{Name: o.name, Star: o.star, Type: o.col.typ} })
+	var x *examples
 	for i := range min(len(columns), len(q.guessedTypes)) {
-		if !columns[i].Type.Known() {
-			columns[i].Type = q.guessedTypes[i]
+		if columns[i].Type.Known() {
+			continue
+		}
+		columns[i].Type = q.guessedTypes[i]
+		if columns[i].Type.Kind == value.Double {
+			if x == nil {
+				x = newExamples(q, q.root)
+			}
+			columns[i].Exact = !x.isRounded(outputs[i].col, map[*column]bool{})
 		}
 	}
 	return columns
+}
+
+// isRounded reports whether a column of doubles may take the nearest double of a longer number. That holds for
+// total / 3.0, whose quotient has more digits than a double even if no total has, and for a column of a view, which may
+// be such a quotient. seen has the visited columns.
+func (x *examples) isRounded(c *column, seen map[*column]bool) bool {
+	if seen[c] {
+		return false
+	}
+	seen[c] = true
+	if c.scan != nil {
+		return c.scan.view
+	}
+	computes := func(e *expr) bool {
+		// An operand is converted to a number only for a function that computes with it.
+		return isArithmetic(e.op) || e.op == opAsNumber || e.op == opLocal || e.col != nil && x.isRounded(e.col, seen)
+	}
+	return slices.ContainsFunc(x.sources[c], func(e *expr) bool { return e.find(computes) != nil })
 }

@@ -56,7 +56,7 @@ func (b *binder) readingOf(op string, args []*expr) *reading {
 	// PostgreSQL compares a document only with another document. Beside any other type, it is a value without a type.
 	isMixed := isComparison(op) && slices.ContainsFunc(args, isDocument) && !areDocuments(args...)
 	switch {
-	case b.keepsKinds, !isMixed && !slices.ContainsFunc(args, (*expr).isUntyped):
+	case b.keepsKinds && !isArithmetic(op), !isMixed && !slices.ContainsFunc(args, (*expr).isUntyped):
 		return nil
 	case slices.ContainsFunc(args, func(e *expr) bool { return isLocalTime(e.typ) }): // local times need no zone
 		return &reading{zone: time.UTC}

@@ -25,22 +25,29 @@ const (
 	readsAsNumber
 	readsAsBoolean
 	readsAsTime
-	formCount // the number of combinations
+	epochSized // a number that is large enough to be a date
+	formCount  // the number of combinations
 
 	classBits = 3
+	// ofTimeText is the form of text such as "2026-11-01T10:00:00Z".
+	ofTimeText = readsAsTime
+	leastEpoch = 1e9 // seconds in 2001
 )
 
 func keyFormOf(v value.Value) (f keyForm) {
 	switch v.Class() {
 	case value.Bigint:
 		f = ofNumber | readsAsTime
+		if v.Float() >= leastEpoch {
+			return f | epochSized
+		}
 	case value.Boolean:
 		return ofBoolean
 	case value.Timestamp:
 		return ofTime
 	case value.Text:
 		if looksLikeTime(v.S) {
-			return readsAsTime
+			return ofTimeText
 		}
 		if value.IsNumberText(v.S) {
 			f = readsAsNumber | readsAsTime
@@ -52,9 +59,11 @@ func keyFormOf(v value.Value) (f keyForm) {
 	return f
 }
 
-// conflicts reports whether a comparison would convert values of one form to the class of the other.
-func (f keyForm) conflicts(other keyForm) bool {
-	return f&(other>>classBits) != 0 || other&(f>>classBits) != 0
+// conflicts reports whether values of the two forms may be different ways to write the same thing.
+func (f keyForm) conflicts(other keyForm) bool { return f.isSpelledBy(other) || other.isSpelledBy(f) }
+
+func (f keyForm) isSpelledBy(other keyForm) bool {
+	return f&((other&^epochSized)>>classBits) != 0 || f == ofTimeText && other&epochSized != 0
 }
 
 // formCounts counts the rows of each form, and has an example of each.
@@ -135,7 +144,13 @@ func (k *checker) Push(batch []Change) error {
 		}
 	}
 	for i := range k.values {
-		if k.count(i, batch) {
+		// An error that ends the query has been withdrawn if the query goes on: this check is in a subquery, and another
+		// condition has rejected the outer row. The conflict lasts, so it is raised again.
+		wasWithdrawn := k.forms[i].failing && k.problems.raises && k.problems.failing == nil && k.saved == nil
+		if wasWithdrawn {
+			k.forms[i].failing = false
+		}
+		if k.count(i, batch) || wasWithdrawn {
 			k.judge(i)
 		}
 	}

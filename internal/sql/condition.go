@@ -13,8 +13,9 @@ import (
 const maxConditionBytes = 64_000_000
 
 // Condition is a SQL boolean expression that is evaluated outside a query, such as total > 100 in a filter on consumed
-// records. It uses the binder and the compiler of queries, but converts no values: package filter supplies the
-// values of each record by its own rules, under which the key 007 is not 7. A Condition is not safe for concurrent use.
+// records. It uses the binder and the compiler of queries, and computes like them, so total / 2 keeps its fraction. But
+// its comparisons convert no values: package filter supplies the values of each record by its own rules, under which
+// the key 007 is not 7. A Condition is not safe for concurrent use.
 type Condition struct {
 	eval     eval
 	problems *problems

@@ -226,11 +226,15 @@ func (c compiler) comparison(e *expr) eval {
 	right := c.compile(e.args[1])
 	results := resultsOf(e.op)
 	literal, literalTime := timeLiteral(e.args)
+	mixed := c.mixedOrderOf(e)
 	return func(row value.Row) value.Value {
 		pair := [2]value.Value{left(row), right(row)}
 		order, ok := c.compare(e, 1, pair[0], pair[1])
 		if !ok {
 			return value.Value{}
+		}
+		if mixed != nil {
+			mixed.check(pair, results[order+1])
 		}
 		// Text was compared with a literal that is a valid time. Warn if comparing them as times gives another
 		// result, as it can with different formats or offsets.

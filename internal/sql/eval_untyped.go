@@ -1,6 +1,7 @@
 package sql
 
 import (
+	"slices"
 	"strconv"
 	"time"
 
@@ -207,6 +208,50 @@ func (c compiler) compareUntyped(e *expr, a, b value.Value) (order int, ok bool)
 	}
 	c.problems.report(e, errIncomparable, becomesNull, a, b)
 	return 0, false
+}
+
+// mixedOrder watches an inequality such as amount > '50' or price > cost. It compares 100 as a number, but "250.50" as
+// text, which is below '50'. Either rule may be meant, but not both, so the query fails once it has used both, and the
+// choice has changed a result.
+type mixedOrder struct {
+	e        *expr
+	problems *problems
+	// number has been compared as a number, and text with the other result than its number gives. Both start as NULL.
+	number, text value.Value
+}
+
+// mixedOrderOf returns nil unless e is an inequality that may compare two texts of which one has no type. It also does
+// for a persistent query, whose errors must not depend on what a task has seen since its start.
+func (c compiler) mixedOrderOf(e *expr) *mixedOrder {
+	isNoText := func(arg *expr) bool { return arg.typ.Kind != value.Null && arg.typ.Kind != value.Text }
+	if e.untyped == nil || !isOrdering(e.op) || c.problems == nil || c.problems.persistent ||
+		slices.ContainsFunc(e.args, isNoText) {
+		return nil
+	}
+	return &mixedOrder{e: e, problems: c.problems}
+}
+
+// check takes the operands and the result of one comparison.
+func (m *mixedOrder) check(pair [2]value.Value, result bool) {
+	for _, v := range pair {
+		if m.number.IsNull() && v.IsNumber() {
+			m.number = v.Clone()
+		}
+	}
+	if m.text.IsNull() && pair[0].Kind == value.Text && pair[1].Kind == value.Text && value.IsNumberText(pair[1].S) {
+		x, isNumber := value.NumberOfText(pair[0].S)
+		y, _ := value.NumberOfText(pair[1].S)
+		if order, ok := value.Compare(x, y); isNumber && ok && resultsOf(m.e.op)[order+1] != result {
+			m.text = example(pair[0])
+			if m.e.args[0].op == opConst {
+				m.text = example(pair[1])
+			}
+		}
+	}
+	// A live query that counts its failing rows could not take this error back when the row is retracted.
+	if !m.number.IsNull() && !m.text.IsNull() && m.problems.failing == nil {
+		m.problems.report(m.e, errMixedKinds, isKeptApart, m.number, m.text)
+	}
 }
 
 func (c compiler) untypedArithmetic(e *expr) eval {

@@ -100,6 +100,9 @@ type Column struct {
 	Star bool
 	// Type is unknown if it depends on fields without a schema.
 	Type value.Type
+	// Exact means that Type is a sample's double precision, but the values are numbers as their records have them. A
+	// number with more digits must not be rounded to that type.
+	Exact bool
 }
 
 // Query is a statement that is ready to run once.

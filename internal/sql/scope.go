@@ -177,7 +177,7 @@ func (b *binder) resolve(s scope, name syntax.Name, at syntax.Span) *expr {
 // while decoding.
 func (b *binder) member(object *expr, name syntax.Name, at syntax.Span) *expr {
 	if c := object.col; c != nil && c.isField() {
-		b.limitColumns(c.scan.span, len(c.scan.columns))
+		b.limitColumns(c.scan.span, len(c.scan.columns)-c.scan.sampled)
 		field := c.scan.field(append(slices.Clone(c.path), name))
 		return b.withSchemas(ref(field, at), object.schemas.member(name))
 	}

@@ -31,6 +31,10 @@ const (
 // sampledRecords is about the number of records in a sample of a topic's fields, whatever the number of partitions.
 const sampledRecords = 4000
 
+// maxSampledColumns limits the fields of a sample. It is above maxColumns, so * fails for a topic with too many fields,
+// instead of selecting only some of them.
+const maxSampledColumns = 10_000
+
 func tailRequest(topic string, offsets int64) Request {
 	return Request{
 		Topic:      topic,
@@ -311,7 +315,7 @@ func DescribeTopic(ctx context.Context, topic string, o Options) (columns []Tabl
 		if err != nil || p.Value().Kind != value.Object {
 			return nil
 		}
-		for it := p.Fields(); it.Next() && len(columns) < maxColumns; {
+		for it := p.Fields(); it.Next() && len(columns) < maxSampledColumns; {
 			name := it.Name()
 			if _, known := index[name]; !known {
 				index[name] = len(columns)

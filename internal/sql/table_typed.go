@@ -60,7 +60,7 @@ func (s Sample) Extended(ctx context.Context, topic string, o Options) (Sample, 
 		for it := withKinds(p.Value(), r).Items(); it.Next(); {
 			i, known := index[it.Name()]
 			// A field named like a pseudo-column, such as _key, would hide that pseudo-column.
-			if !known && (len(columns) == maxColumns || slices.Contains(PseudoColumns(), it.Name())) {
+			if !known && (len(columns) == maxSampledColumns || slices.Contains(PseudoColumns(), it.Name())) {
 				continue
 			}
 			if !known {
@@ -175,15 +175,20 @@ func (b *binder) withSampledColumns(n node, r relation) (node, relation) {
 			field.optional = true
 			return output{name: c.Name, col: field}
 		})
+		r.scan.sampled = len(sampled)
 	}
 
 	b.hasSampled = true
 	if !b.guessesTypes {
 		return n, r
 	}
+	index := make(map[string]int, len(sampled))
+	for i, c := range slices.Backward(sampled) {
+		index[c.Name] = i
+	}
 	for i, o := range r.outputs {
-		at := slices.IndexFunc(sampled, func(c pgcatalog.Column) bool { return c.Name == o.name })
-		if at < 0 || !isUntyped(o) {
+		at, isSampled := index[o.name]
+		if !isSampled || !isUntyped(o) {
 			continue
 		}
 		o.col.schemas = sampled[at].Schemas

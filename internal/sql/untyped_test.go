@@ -194,6 +194,11 @@ func problemCases() map[string][]problemCase {
 			{data: five, query: `SELECT v FROM SESSION(t, _timestamp, INTERVAL '1 s', v)`, message: mixed},
 			{data: five, query: `SELECT a.v FROM t a JOIN t b ON a.v = b.v`, message: mixed},
 			{data: valuesOfV(`"0"`), query: `SELECT v FROM t EXCEPT SELECT _offset FROM t`, message: mixed},
+			{
+				data:    valuesOfV(`1793527200 "2026-11-01T12:00:00Z"`),
+				query:   `SELECT v FROM t ORDER BY v LIMIT 1`,
+				message: mixed,
+			},
 			{data: valuesOfV(`true "true"`), query: `SELECT DISTINCT v FROM t`, message: mixed},
 		},
 		"errSeconds": {{data: valuesOfV(`1793527200`), query: windows, harmless: "only earlier plans have it"}},
@@ -308,6 +313,25 @@ func TestAViewRecoversWhenItsKeysHaveOneKindAgain(t *testing.T) {
 		topics{"t": rows[:1]}, topics{"t": rows[1:2]}, topics{"t": rows[2:]})
 	if got[0] != "" || !strings.Contains(got[1], "mixed kinds") || got[2] != "" {
 		t.Errorf("got %q", got)
+	}
+}
+
+func TestAQueryOrdersByOneRule(t *testing.T) {
+	const first = `(SELECT x FROM unnest(v) x ORDER BY x LIMIT 1)`
+	for _, c := range []struct{ values, query, want string }{
+		{`100 "250.50"`, `SELECT v FROM t WHERE v > '50'`, ""},
+		{`"250.50" 100`, `SELECT v FROM t WHERE '50' <= v`, ""},
+		{`100 "60"`, `SELECT count(*) FROM t WHERE v > '50'`, "2"},
+		{`"100" "60"`, `SELECT count(*) FROM t WHERE v > '50'`, "1"},
+		{`5 "2026-11-01"`, `SELECT count(DISTINCT v) FROM t`, "2"},
+		// The second condition withdraws the error of the first row.
+		{`[9,"10"] [9,"10",11]`, `SELECT v FROM t WHERE ` + first + ` > 9 AND 6 / cardinality(v) = 2`, ""},
+	} {
+		got, err := setup{}.run(t, valuesOfV(c.values), c.query)
+		if c.want == "" && !strings.Contains(textOfGap(err), "mixed kinds") ||
+			c.want != "" && (err != nil || got.String() != c.want) {
+			t.Errorf("%s over %s: got %v, %v", c.query, c.values, got, err)
+		}
 	}
 }
 

@@ -62,6 +62,7 @@ func TestConditions(t *testing.T) {
 			`value.zip="01234"`, "value.zip=01234", `value.n="1234"`, "value.price=10.5", "value.price>9",
 			"value.none=null", "value.city>5 OR berlin", "city=Berlin", "value.n IN (1, 1234)", "_offset=5",
 			"_timestamp > now() - interval '1 minute'", "upper(value.city) LIKE 'B%'", "value~berlin",
+			"value.n / 4 > 308", "value.price * value.n = 12957", "value.total * 0.1 = 1.05",
 		},
 		no: {
 			"berlin paris", "header.source!=web", "value.id=9007199254740992", "value.total<9", "value.city=berlin",

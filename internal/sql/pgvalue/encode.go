@@ -78,10 +78,20 @@ func fit(v value.Value, t Type) (value.Value, error) {
 		return value.ParseNumeric(string(value.AppendText(nil, v)))
 	}
 	converted, err := value.CastTo(v, t.Unsized())
-	if err == nil && isFaithful(v, converted) {
+	if err == nil && isFaithful(v, converted) && (!t.Exact || keepsDigits(v)) {
 		return converted, nil
 	}
 	return v, sqlstate.Errorf(sqlstate.DatatypeMismatch, "the type %s cannot hold the %s", t.Type, v.Describe())
+}
+
+// keepsDigits reports whether the nearest double of a number prints as that number.
+func keepsDigits(v value.Value) bool {
+	const exactIntegers = 1 << 53
+	if v.Kind == value.Bigint && -exactIntegers <= v.N && v.N <= exactIntegers {
+		return true
+	}
+	n, ok := value.Cast(v, value.Numeric)
+	return ok && n.Shortened().Kind == value.Double
 }
 
 // isFaithful reports whether a cast has only changed the representation of a value.

@@ -38,6 +38,22 @@ func TestValuesThatDoNotFit(t *testing.T) {
 	}
 }
 
+func TestAnExactColumnRoundsNoNumber(t *testing.T) {
+	typ := pgvalue.TypeOf(value.TypeDouble())
+	typ.Exact = true
+	for text, fits := range map[string]bool{
+		"7": true, "0.1": true, "10000000000000000": true, "9007199254740993": false, "0.12345678901234567891": false,
+	} {
+		v, _ := value.NumberOfText(text)
+		if _, err := pgvalue.Append(nil, v, typ, pgvalue.Binary); fits != (err == nil) {
+			t.Errorf("%s in binary: %v", text, err)
+		}
+		if got, err := pgvalue.Append(nil, v, typ, pgvalue.Text); string(got) != text {
+			t.Errorf("%s in text: got %s, %v", text, got, err)
+		}
+	}
+}
+
 // FuzzParameter checks that a parameter is either rejected, or can be sent back and read again unchanged.
 func FuzzParameter(f *testing.F) {
 	const hugeArray = "\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\x00\x17\x7f\xff\xff\xff\x00\x00\x00\x01"

@@ -40,6 +40,8 @@ const (
 type Type struct {
 	value.Type
 	OID uint32
+	// Exact forbids rounding a number to a double; see sql.Column.
+	Exact bool
 	// ISOIntervals selects the text of IntervalStyle iso_8601.
 	ISOIntervals bool
 	// Zone is that of the text of a timestamptz.

@@ -65,7 +65,9 @@ func resultColumns(query *syntax.Command, found []sql.Column) (columns []column,
 		if c.Star { // of a topic without fields to sample; the value is the whole record
 			c.Name = "*"
 		}
-		columns = append(columns, column{c.Name, pgvalue.TypeOf(t)})
+		typ := pgvalue.TypeOf(t)
+		typ.Exact = c.Exact
+		columns = append(columns, column{c.Name, typ})
 	}
 	return columns, nil
 }

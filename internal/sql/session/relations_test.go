@@ -1,6 +1,8 @@
 package session_test
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -66,6 +68,26 @@ func TestCatalogShowsSamplesAndFollowsACLs(t *testing.T) {
 		return u.query(tables) == "events|true\nlines|true\nsales|true"
 	})
 	u.expect("NULL", `SELECT to_regclass('secret')`)
+}
+
+func TestAVeryWideTopicHasAllItsFields(t *testing.T) {
+	t.Parallel()
+	u := newUser(t, ottlatest.NewCluster(t).Bootstrap())
+	u.createTopic("t", 1)
+	record := []byte(`{"o":{"n":7}`)
+	for i := range 3000 {
+		record = fmt.Appendf(record, `,"c%d":%[1]d`, i)
+	}
+	u.must(nil, u.client.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: append(record, '}')}).FirstErr())
+	for query, want := range map[string]string{
+		"SELECT c1, c2999, o.n, absent FROM t": "1|2999|7|NULL",
+		"SELECT * FROM t":                      "too many columns",
+	} {
+		got := u.queryWith(t.Context(), sql.Options{Session: sql.Session{Typed: true}}, query)
+		if !strings.Contains(got, want) {
+			t.Errorf("%s: got %.200s, want %s", query, got, want)
+		}
+	}
 }
 
 func TestSampledTypesChangeNoValue(t *testing.T) {
