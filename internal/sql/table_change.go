@@ -88,7 +88,10 @@ type Version struct {
 	Key     RowKey // empty if the record belongs to no row
 	Deleted bool
 	Broken  bool // the record does not fit the table's columns
-	row     value.Row
+	// Newest decides between partitions. It is the highest timestamp, in milliseconds, of the record and of those that
+	// it has replaced.
+	Newest int64
+	row    value.Row
 }
 
 // Exists reports whether there is a record, and it does not delete its row.
@@ -102,6 +105,7 @@ func (k *KeyedTable) Read(r *kgo.Record) (Version, error) {
 	}
 	decoded := k.decoder.batch[0].Value
 	v := Version{Record: r, Deleted: decoded[0].IsTrue(), Broken: isLost(decoded[0])}
+	v.Newest = r.Timestamp.UnixMilli()
 	v.row = each(k.columns, func(column eval) value.Value { return column(decoded).Clone() })
 	v.Key = rowKey(k.keyValues(v))
 	return v, nil
@@ -240,8 +244,12 @@ func (k *KeyedTable) Update(old Version, s Selected) (*Encoded, error) {
 		given = append(given, Column{Name: declared.Name, Type: c.Type})
 		values = append(values, s.values[i])
 	}
+	// A row that gets another primary key must give up a Kafka key that names the former one. Otherwise compaction
+	// would remove the row once that primary key is used again.
+	needsKey := !slices.Contains(k.PrimaryKey, "_key") &&
+		slices.ContainsFunc(k.PrimaryKey, func(name string) bool { return isSet[name] }) && k.KeyNamesRow(old)
 	for i, c := range k.Columns {
-		if !isSet[c.Name] && k.isWritable(c) && !isLost(old.row[i]) {
+		if !isSet[c.Name] && k.isWritable(c) && !isLost(old.row[i]) && (c.Name != "_key" || !needsKey) {
 			typ, _ := value.ParseType(c.Type) // checkSupported has accepted it
 			given = append(given, Column{Name: c.Name, Type: typ})
 			values = append(values, old.row[i])

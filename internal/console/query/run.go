@@ -155,6 +155,7 @@ func (s *slots) run(e *execution, statement syntax.Statement, open session.Opene
 		var clients atomic.Int32
 		if statement.Kind.ChangesRows() {
 			clients.Store(-writerClients)
+			cluster.TransactionMemory = maxMemory // its rows cannot continue on disk
 		}
 		cluster.Connect = func(opts ...kgo.Opt) (*kgo.Client, error) {
 			if clients.Add(1) > maxClients {

@@ -48,7 +48,8 @@ func (t *Transaction) newScratch(o sql.Options) *store.Scratch {
 	if t.spillsByItself {
 		create = func() (store.File, error) { return vfs.CreateUnnamed("ottla-sql-") }
 	}
-	return store.NewScratch(store.NewBudget(o.Memory/bufferShare), create, func() error { return nil })
+	limit := cmp.Or(t.session.TransactionMemory, o.Memory/bufferShare)
+	return store.NewScratch(store.NewBudget(limit), create, func() error { return nil })
 }
 
 // A topicBuffer has the records of a transaction for one topic.

@@ -2,11 +2,13 @@ package session
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"ottla.dev/ottla/internal/data/sqlstate"
+	"ottla.dev/ottla/internal/kafka/batch"
 	"ottla.dev/ottla/internal/sql"
 	"ottla.dev/ottla/internal/sql/syntax"
 )
@@ -161,6 +163,7 @@ func (w *changeWriter) update(existing row, values sql.Selected) error {
 	if err != nil {
 		return err
 	}
+	takeHeaders(r, existing.Record)
 	updated, err := w.table.Read(r)
 	if err != nil {
 		return err
@@ -203,7 +206,18 @@ func (w *changeWriter) insertMoved() error {
 func takeKey(r, from *kgo.Record) {
 	r.Key = from.Key
 	for _, h := range from.Headers {
-		if h.Key == "__key_schema_id" {
+		if h.Key == batch.KeySchemaHeader {
+			r.Headers = append(r.Headers, h)
+		}
+	}
+}
+
+// takeHeaders gives the new version of a row the headers of an application, whose consumers may need them to read it.
+// The headers of schemas and Ottla's own describe only the bytes and the place of the old record.
+func takeHeaders(r, from *kgo.Record) {
+	for _, h := range from.Headers {
+		isOttlas := strings.HasPrefix(strings.TrimPrefix(h.Key, "__"), "ottla.")
+		if !isOttlas && h.Key != batch.KeySchemaHeader && h.Key != batch.ValueSchemaHeader {
 			r.Headers = append(r.Headers, h)
 		}
 	}
@@ -224,7 +238,8 @@ func (w *changeWriter) remove(existing row, copied *kgo.Record) error {
 		return w.put(existing, copied)
 	}
 	var sent []*kgo.Record
-	// The current version comes last, so that a later change of the transaction goes to its partition.
+	// The current version comes last, and gets the latest timestamp. If the transaction inserts the key again, that row
+	// then goes to the same partition, and wins against all these tombstones.
 	holders := slices.DeleteFunc(slices.Clone(existing.committed), func(v sql.Version) bool {
 		return v.Deleted || hasSameOrigin(v.Record, existing.Record)
 	})
@@ -240,6 +255,9 @@ func (w *changeWriter) remove(existing row, copied *kgo.Record) error {
 		if slices.ContainsFunc(sent, func(o *kgo.Record) bool { return hasSameOrigin(o, r) }) {
 			continue
 		}
+		if len(sent) > 0 {
+			r.Timestamp = sent[len(sent)-1].Timestamp.Add(time.Millisecond)
+		}
 		sent = append(sent, r)
 		if err := w.add(existing, r); err != nil {
 			return err
@@ -251,11 +269,11 @@ func (w *changeWriter) remove(existing row, copied *kgo.Record) error {
 func (w *changeWriter) add(existing row, r *kgo.Record) error {
 	// Between partitions the later timestamp wins, and the clock of another writer may be ahead.
 	for _, v := range append(slices.Clip(existing.committed), existing.Version) {
-		if v.Record != nil && v.Partition != r.Partition && r.Timestamp.UnixMilli() <= v.Timestamp.UnixMilli() {
-			r.Timestamp = v.Timestamp.Add(time.Millisecond)
+		if v.Record != nil && v.Partition != r.Partition && r.Timestamp.UnixMilli() <= v.Newest {
+			r.Timestamp = time.UnixMilli(v.Newest + 1)
 		}
-		if v.Record != nil && len(existing.committed) > 1 && r.Timestamp.Before(v.Timestamp) {
-			r.Timestamp = v.Timestamp
+		if v.Record != nil && len(existing.committed) > 1 && r.Timestamp.UnixMilli() < v.Newest {
+			r.Timestamp = time.UnixMilli(v.Newest)
 		}
 	}
 	return w.tx.add(w.buffer, r, existing.key, keyState{

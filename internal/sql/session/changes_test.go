@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -63,6 +64,46 @@ func TestChangesKeepTheKeysPartitionsAndFieldsOfAnApplication(t *testing.T) {
 		"SELECT _partition, _key, _value FROM app WHERE _offset > 0")
 	u.expect("2|4", "SELECT * FROM t")
 	u.expect("error 0A000", "DELETE FROM app")
+}
+
+func TestWritersAndQueriesAgreeOnARowInSeveralPartitions(t *testing.T) {
+	t.Parallel()
+	indexed, u := newUsers(t, ottlatest.NewCluster(t), index.Config{})
+	u.createTopic("t", 2)
+	u.create("CREATE TABLE t (id int PRIMARY KEY, n int)")
+	for id, w := range []*user{indexed, u} {
+		// The row is the last record of the partition 0, which has had the highest timestamp. All clocks are ahead.
+		for n, r := range []struct{ partition, minutes int32 }{{0, 30}, {1, 20}, {0, 10}} {
+			u.must(nil, u.client.ProduceSync(t.Context(), &kgo.Record{
+				Topic: "t", Partition: r.partition, Timestamp: time.Now().Add(time.Duration(r.minutes) * time.Minute),
+				Key: fmt.Append(nil, id), Value: fmt.Appendf(nil, `{"id":%d,"n":%d}`, id, n),
+			}).FirstErr())
+		}
+		where := fmt.Sprint(" WHERE id = ", id)
+		w.create(fmt.Sprintf("INSERT INTO t VALUES (%d, 0) ON CONFLICT (id) DO UPDATE SET n = t.n + 10", id))
+		u.expect("12", "SELECT n FROM t"+where)
+
+		tx := w.NewTransaction()
+		for _, text := range []string{"DELETE FROM t" + where, fmt.Sprintf("INSERT INTO t VALUES (%d, 7)", id)} {
+			u.must(tx.Run(t.Context(), u.parse(text), sql.Options{}, nil))
+		}
+		u.must(nil, tx.Commit(t.Context(), sql.Options{}))
+		tx.Close()
+		u.expect("7", "SELECT n FROM t"+where)
+	}
+}
+
+func TestAnUpdateKeepsHeadersAndMovesTheKafkaKey(t *testing.T) {
+	t.Parallel()
+	u := newUser(t, ottlatest.NewCluster(t).Bootstrap())
+	u.createTopic("app", 1)
+	u.must(nil, u.client.ProduceSync(t.Context(), &kgo.Record{
+		Topic: "app", Key: []byte("1"), Value: []byte(`{"id":1,"n":1}`),
+		Headers: []kgo.RecordHeader{{Key: "type", Value: []byte("order")}},
+	}).FirstErr())
+	u.create("CREATE TABLE t (id int PRIMARY KEY, n int, _key text) WITH (topic = 'app')",
+		"UPDATE t SET n = 2", "UPDATE t SET id = 5")
+	u.expect("1|order\n1|order\n5|order", "SELECT _key, _headers->>'type' FROM app WHERE _value IS NOT NULL")
 }
 
 func TestInsertCopiesTombstonesAndValuesThatAreNoObjects(t *testing.T) {

@@ -96,6 +96,14 @@ func (c *call) newChecks(ctx context.Context) (*checks, error) {
 	}, nil
 }
 
+// recentTopics saves the commit of a short transaction from listing all topics again.
+func (c *call) recentTopics(ctx context.Context) ([]string, error) {
+	if shared := c.tx.checks; shared != nil && time.Since(shared.made) < planLifetime {
+		return shared.topics, nil
+	}
+	return c.options.Source.Topics(ctx)
+}
+
 // targetOf checks that a statement may write its topic, and finds the topic's partitions and format.
 func (c *call) targetOf(ctx context.Context, s syntax.Statement, q *sql.Query) (to *target, err error) {
 	name := targetName{q.Target, q.TargetHasSchema, writesKeys(q), q.WritesValues()}

@@ -32,8 +32,11 @@ const (
 	maxProducerIdle = time.Minute
 )
 
-// ErrUnknownOutcome is part of the error of a commit that may have succeeded.
-var ErrUnknownOutcome = errors.New("cannot commit the transaction")
+const resolutionUnknown sqlstate.Code = "08007"
+
+// ErrUnknownOutcome is part of the error of a commit that may have succeeded. The SQLSTATE of the cause, such as that
+// of a canceled statement, would tell a client that it can safely write the rows again.
+var ErrUnknownOutcome = sqlstate.Errorf(resolutionUnknown, "cannot commit the transaction")
 
 // producer is kept from one transaction to the next.
 type producer struct {
@@ -71,9 +74,6 @@ func (c *call) commit(ctx context.Context, buffers []*topicBuffer) error {
 		}
 		defer release()
 	}
-	if err := c.checkDefinitions(ctx, tables); err != nil {
-		return err
-	}
 	isLost := func(err error) bool { return errors.Is(err, errClaimLost) }
 	return contention().Do(ctx, isLost, func() error { return c.tryCommit(ctx, buffers, tables) })
 }
@@ -84,6 +84,10 @@ func (c *call) tryCommit(ctx context.Context, buffers, tables []*topicBuffer) er
 	}
 	claims, err := c.claimTables(ctx, tables)
 	if err != nil {
+		return err
+	}
+	// The claims may have taken long, and TRUNCATE does not wait for them.
+	if err := c.checkDefinitions(ctx, tables); err != nil {
 		return err
 	}
 	// Consumers without read_committed see aborted records, so the rows are checked before any is written. But a long

@@ -176,12 +176,21 @@ func (c *call) createQuery(ctx context.Context, s syntax.Statement, q *sql.Query
 	return fmt.Sprintf("Created materialized view %s.", e.Name), err
 }
 
+// checkNotOfView rejects a write to the topic of a materialized view, or to an internal topic.
+func checkNotOfView(s syntax.Statement, target string, isView bool) error {
+	if isView || strings.HasPrefix(target, catalog.Topic) {
+		return syntax.Errorf(s.Source, s.Name.Span,
+			"cannot insert into %q: only the query of a materialized view writes to its topics", target)
+	}
+	return nil
+}
+
 // checkTarget rejects an INSERT into a view or an internal topic, and a query that would read its own output.
 func checkTarget(s syntax.Statement, e catalog.Entry, entries []catalog.Entry) error {
 	target := e.Table.Topic
-	if other, _ := find(entries, target); other.Kind == catalog.View || strings.HasPrefix(target, catalog.Topic) {
-		return syntax.Errorf(s.Source, s.Name.Span,
-			"cannot insert into %q: only the query of a materialized view writes to its topics", target)
+	named, _ := find(entries, target)
+	if err := checkNotOfView(s, target, named.Kind == catalog.View); err != nil {
+		return err
 	}
 	for upstream, i := slices.Clone(e.Inputs), 0; i < len(upstream); i++ {
 		if upstream[i] == target && e.Kind == catalog.Insert {

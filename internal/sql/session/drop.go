@@ -113,11 +113,13 @@ func (c *call) remove(ctx context.Context, e catalog.Entry) (err error) {
 			err = c.forgetAcceptedLoss(ctx, e)
 		}
 	case e.Kind == catalog.Table:
-		c.tx.forgetTable(e.Table)
 		err = c.markDropped(ctx, e)
 	}
 	if err == nil {
 		_, err = c.write(ctx, e, true)
+	}
+	if err == nil && e.Kind == catalog.Table {
+		c.tx.forgetTable(e.Table)
 	}
 	return err
 }

@@ -52,8 +52,11 @@ func (c *call) truncate(ctx context.Context, s syntax.Statement) (string, error)
 		return "", err
 	}
 	e.Revision++
+	if err := c.revise(ctx, e); err != nil {
+		return "", err
+	}
 	c.tx.forgetTable(e.Table)
-	return fmt.Sprintf("Emptied table %s; its topic keeps the records.", e.Name), c.revise(ctx, e)
+	return fmt.Sprintf("Emptied table %s; its topic keeps the records.", e.Name), nil
 }
 
 // endOfTopic returns the start of an empty table. That removes rows for all readers, so it needs Write on the topic.

@@ -65,24 +65,14 @@ func nothingChanged(kind syntax.StatementKind, err error) error {
 
 // checkInsert rejects an INSERT into a topic that belongs to a view or to the catalog.
 func (c *call) checkInsert(ctx context.Context, s syntax.Statement, q *sql.Query) error {
-	entries, err := c.entriesIfReadable(ctx)
-	if err != nil {
-		return err
-	}
 	// Without the definition, the rows would go to the topic, whatever keys the table has.
 	if hidden, _ := c.hidesTables(ctx); hidden && c.observer().inputStates(ctx, time.Time{}).byName[q.Target].Keyed {
 		return sqlstate.Errorf(sqlstate.InsufficientPrivilege,
 			"permission denied: %s is a table with a key, and its definition needs Read on the topic %s",
 			q.Target, catalog.Topic)
 	}
-	return checkTarget(s, catalog.Entry{Table: q.Table()}, entries)
-}
-
-func (c *call) entriesIfReadable(ctx context.Context) ([]catalog.Entry, error) {
-	if a, err := c.access(ctx, catalog.Topic); err != nil || !a.exists || !a.read {
-		return nil, err
-	}
-	return c.readEntries(ctx)
+	isView := slices.ContainsFunc(c.tx.checks.tables, func(t sql.Table) bool { return t.View && t.Name == q.Target })
+	return checkNotOfView(s, q.Target, isView)
 }
 
 // A changeWriter is the sql.Output of one statement.

@@ -189,7 +189,7 @@ func (c *call) checkDefinitions(ctx context.Context, tables []*topicBuffer) erro
 	if len(tables) == 0 {
 		return nil
 	}
-	topics, err := c.options.Source.Topics(ctx)
+	topics, err := c.recentTopics(ctx)
 	if err != nil {
 		return err
 	}

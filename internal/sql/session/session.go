@@ -53,6 +53,9 @@ type Session struct {
 	// Redeclares means that the caller drops a table only to declare it again. The topic of an application then gives
 	// its rows to the next table of that name.
 	Redeclares bool
+	// TransactionMemory limits the pending rows of a transaction in memory, and each table that it copies to find keys.
+	// The default is a small part of a query's memory, which suits only a caller with temporary files.
+	TransactionMemory int64
 	// KeepClient makes all calls share one client, until Close.
 	KeepClient bool
 	// Indexes answers conditions on the keys of views and tables. It may be nil, and needs KeepClient.

@@ -197,7 +197,8 @@ func (t *Transaction) changeRows(ctx context.Context, s syntax.Statement, o sql.
 	return result, nil
 }
 
-// forgetTable drops the pending rows of a table that is truncated or dropped. The receiver may be nil.
+// forgetTable drops the pending rows of a table that has been truncated or dropped. It must not precede a step that can
+// fail, because ROLLBACK TO would not bring the rows back. The receiver may be nil.
 func (t *Transaction) forgetTable(table sql.Table) {
 	if t == nil {
 		return

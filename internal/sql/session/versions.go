@@ -29,9 +29,11 @@ func (o origins) with(v sql.Version) origins {
 	if i < 0 {
 		return append(o, v)
 	}
+	newest := max(v.Newest, o[i].Newest)
 	if v.Offset > o[i].Offset {
 		o[i] = v
 	}
+	o[i].Newest = newest
 	return o
 }
 
@@ -42,8 +44,13 @@ func (o origins) current() (newest sql.Version) {
 		if slices.ContainsFunc(o, replaces) {
 			continue
 		}
+		for _, w := range o {
+			if w.Partition == v.Partition {
+				v.Newest = max(v.Newest, w.Newest)
+			}
+		}
 		if newest.Record == nil ||
-			cmp.Or(v.Timestamp.Compare(newest.Timestamp), cmp.Compare(v.Partition, newest.Partition)) > 0 {
+			cmp.Or(cmp.Compare(v.Newest, newest.Newest), cmp.Compare(v.Partition, newest.Partition)) > 0 {
 			newest = v
 		}
 	}
@@ -106,7 +113,7 @@ func readVersions(ctx context.Context, reader sql.Reader, table *sql.KeyedTable,
 type tableCopy struct {
 	layout  string
 	scratch *store.Scratch
-	rows    store.Store
+	rows    store.Store // for each origin of a row, its record and sql.Version.Newest
 	// only has the sorted keys of a copy that leaves out all others, or is nil. Most scripts have one statement with a
 	// few rows, for which a large table need not be written to disk.
 	only      []sql.RowKey
@@ -124,6 +131,7 @@ func (t *tableCopy) get(table *sql.KeyedTable, key sql.RowKey) (all origins, _ e
 	for d := entryDecoder(entry); len(d) > 0 && err == nil; {
 		var v sql.Version
 		v, err = table.Read(d.record(table.Topic))
+		v.Newest = d.number()
 		all = append(all, v)
 	}
 	return all, err
@@ -134,12 +142,17 @@ func (t *tableCopy) add(v sql.Version) error {
 		return nil
 	}
 	old, _, err := t.rows.Get(string(v.Key))
-	entry := appendRecord(nil, v.Record)
+	var entry []byte
 	for d := entryDecoder(old); len(d) > 0; {
-		if r := d.record(""); !hasSameOrigin(r, v.Record) {
-			entry = appendRecord(entry, r)
+		r := d.record("")
+		newest := d.number()
+		if hasSameOrigin(r, v.Record) {
+			v.Newest = max(v.Newest, newest)
+		} else {
+			entry = appendNumbers(appendRecord(entry, r), newest)
 		}
 	}
+	entry = appendNumbers(appendRecord(entry, v.Record), v.Newest)
 	return cmp.Or(err, t.rows.Put(string(v.Key), string(entry)))
 }
 
