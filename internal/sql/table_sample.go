@@ -55,6 +55,17 @@ func readTail(ctx context.Context, source Source, topic string, offsets int64, f
 	return readHistory(ctx, r, f)
 }
 
+// HasRecordsOfTable reports whether one of the last records of a topic is a tombstone, or has a key with fields or with
+// a schema, as the records of INSERT and of change capture have.
+func HasRecordsOfTable(ctx context.Context, source Source, topic string) (found bool, _ error) {
+	err := readTail(ctx, source, topic, shortTail, func(r *kgo.Record) error {
+		_, hasSchema := decode.FrameOf(r, decode.KeyPart)
+		found = found || len(r.Key) > 0 && (r.Value == nil || hasSchema || r.Key[0] == '{')
+		return nil
+	})
+	return found, err
+}
+
 // readSample calls f for some of the last records of a topic. It takes and returns Sampling.Seen.
 func readSample(
 	ctx context.Context, source Source, topic string, seen map[int32]int64, f func(*kgo.Record) error,

@@ -37,6 +37,7 @@ func warningReasons() map[string]string {
 		"session show":                  "the listed states say the same",
 		"session checkInputs":           "the user accepts stale rows, or the query is live and gets the missing rows",
 		"session addHidden":             "a stored view keeps its plan, and `ottla doctor` names it",
+		"session addPossibleTables":     "nothing in the topic suggests a table, and a topic's rows are its records",
 		"session addViewProblems":       "a query that ends has waited for the view, unless it accepts stale rows",
 		"kafka failure":                 "the partition is read as if the query had started after the deletion",
 		"kafka check":                   "a live query retries, and skips nothing",

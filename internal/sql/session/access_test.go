@@ -47,6 +47,11 @@ func TestQueryFailsWithoutReadOnTheCatalog(t *testing.T) {
 
 	command.expect("Created table t.", `CREATE TABLE t (id int PRIMARY KEY, n int)`)
 	check("with Read", "2", false)
+	command.write("t", `{"id":2}`, `{"id":2,"n":3}`)
+	command.createTopic("events", 1)
+	command.write("events", "ann", `{"n":1}`, "ann", `{"n":2}`)
+	compacted := map[string]*string{"cleanup.policy": new("compact")}
+	command.must(command.admin.CreateTopic(t.Context(), 1, -1, compacted, "latest"))
 
 	// The first ACL of a topic takes away all that it does not allow.
 	acl := kadm.NewACLs().Topics(catalog.Topic).ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpDescribe)
@@ -58,4 +63,6 @@ func TestQueryFailsWithoutReadOnTheCatalog(t *testing.T) {
 		return strings.HasPrefix(command.query(`SELECT 1 FROM `+catalog.Topic), "error 42P01")
 	})
 	check("without Describe", "1\n2", true)
+	command.expect("3", "SELECT sum(n) FROM events")
+	command.expect("error 42501: cannot tell whether latest is a declared table", "SELECT count(*) FROM latest")
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -123,6 +122,9 @@ func (c *call) findInputProblems(ctx context.Context, in inputs, since time.Time
 	if len(in.views)+len(in.hidden)+len(in.inserted) > 0 {
 		states := c.observer().inputStates(ctx, since)
 		found.addHidden(in.hidden, states)
+		if states.err != nil {
+			c.addPossibleTables(ctx, in.hidden, &found)
+		}
 		c.addViewProblems(ctx, in, states, &found)
 		for _, topic := range slices.Concat(in.possibleViews(), in.inserted) {
 			if fault := c.lateFault(ctx, in.query, topic, states.byName[topic]); fault != nil {
@@ -157,12 +159,6 @@ func (found *inputProblems) addHidden(topics []string, states *observed[InputSta
 			found.warnf("the rows of materialized view %s may differ from the database's result, because its query "+
 				"compares text byte by byte, and the database does not", topic)
 		}
-	}
-	if len(topics) > 0 && states.err != nil {
-		found.addUnknown(sqlstate.InsufficientPrivilege,
-			"cannot tell whether %s is a declared table, whose old versions and deletions would count as rows: "+
-				"that needs Read on the topic %s, and on %s",
-			strings.Join(topics, ", "), catalog.Topic, catalog.ReportTopic)
 	}
 }
 
