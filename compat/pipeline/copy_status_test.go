@@ -51,5 +51,6 @@ func TestQueryWarnsOfAConnectorThatDoesNotRun(t *testing.T) {
 	c.run("ottla connect pause shop")
 	c.await(query, "is paused")
 	c.run("ottla connect resume shop || true")
-	c.await(query, `connector "shop" has failed`)
+	c.await("! ottla sql 'SELECT id FROM t' 2>&1", `connector "shop" has failed`)
+	c.expect("ottla sql --allow-stale 'SELECT id * 111 FROM t'", "0", "777", `connector "shop" has failed`)
 }

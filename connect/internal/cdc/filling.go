@@ -10,7 +10,7 @@ import (
 )
 
 // While the 600,000 rows of a new table are being read, SELECT count(*) on its topic gives any smaller number. This
-// file gives such a topic the mark stale.Refilling, so that SQL warns until the topic has all rows. A topic that is
+// file gives such a topic the mark stale.Refilling, so that SQL waits until the topic has all rows. A topic that is
 // merely read again has its rows, and gets no mark.
 //
 // Rows are read in two ways. A repair runs between polls, so stale.go keeps its mark up to date. A source's own
