@@ -213,6 +213,25 @@ func (b *binder) textOfGroup(g *aggregate, e *expr) *expr {
 	return b.applyTyped("case", e.typ, e.span, b.isNotNull(key), lowest, null(e.span))
 }
 
+// textOfKey returns the column that textOfGroup has added for a key, or nil if there is none that identifies the key.
+func (a *aggregate) textOfKey(key *expr) *column {
+	if key.op != opCollationKey || len(a.sets) > 1 {
+		return nil
+	}
+	for i, call := range a.calls {
+		if call.op == "min" && call.args[0].equal(key.args[0]) && call.args[1].equal(boolean(true, call.span)) {
+			return a.columns[len(a.keys)+i]
+		}
+	}
+	return nil
+}
+
+// isOwnKeyOf reports whether e is the collation key of a column by the column's own rule.
+func (e *expr) isOwnKeyOf(c *column) bool {
+	return e.op == opCollationKey && e.args[0].col == c && c.rule != nil && !c.rule.OnlyOrder &&
+		e.args[1].val.S == c.rule.Rule
+}
+
 // collatedKeyIndex returns the index of the collation key of e among the keys of g, or -1.
 func (b *binder) collatedKeyIndex(g *aggregate, e *expr) int {
 	return slices.IndexFunc(g.keys, func(key *expr) bool {

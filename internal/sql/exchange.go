@@ -245,7 +245,12 @@ func stepKey(n node, selected []*column) (keys []*expr, known bool) {
 	switch n := n.(type) {
 	case *aggregate:
 		for i, key := range n.keys {
-			keys = append(keys, ref(n.columns[i], key.span))
+			c := n.columns[i]
+			// Consumers and sinks need the text in the record's key. A text belongs to one group, and so to one task.
+			if text := n.textOfKey(key); text != nil && slices.Contains(selected, text) {
+				c = text
+			}
+			keys = append(keys, ref(c, key.span))
 		}
 		// With DISTINCT *, equal records can differ in their text, so they cannot serve as a record key.
 		return keys, !slices.Contains(n.stars, true)

@@ -65,14 +65,14 @@ func (b *binder) temporal(j *join, t *syntax.Table, before scope, table relation
 	// The operator finds versions by their key, so ON needs an equality for each column of that key.
 	for _, c := range v.key {
 		name := table.nameOf(c)
-		operand := n.comparedWith(c)
+		// A database keeps a table's key unique under its collation. A view or a subquery may have several spellings.
+		own, operand := n.comparedWith(c, keyed && !l.ofView)
 		if operand == nil {
 			b.failAs(sqlstate.FeatureNotSupported, at,
 				"a temporal join must compare the whole key of %s with the left side, but ON has no equality for %s",
 				syntax.Quote(table.name), syntax.Quote(name))
 			return j
 		}
-		own := ref(c, operand.span)
 		if keyed && l.ofView { // a tombstone of a view has only the record's key
 			recordKey := ref(table.scan.pseudoColumn("_key"), at)
 			part := b.member(recordKey, syntax.Name{Text: name, Quoted: true}, at)
@@ -107,19 +107,25 @@ func (r relation) nameOf(c *column) string {
 	return "a column of the key"
 }
 
-// comparedWith moves an equality of a right column and the left side to the equalities, and returns its other
-// operand, or nil.
-func (j *temporalJoin) comparedWith(c *column) *expr {
+// comparedWith moves an equality of a right column and the left side to the equalities, and returns its operands, or
+// nil. If mayCollate is set, the column's operand may be its collation key.
+func (j *temporalJoin) comparedWith(c *column, mayCollate bool) (own, other *expr) {
 	for i, e := range j.conds {
-		for at := 0; e.op == "=" && at < len(e.args); at++ {
-			if other := e.args[1-at]; c != nil && e.args[at].col == c && j.on(left)(other) {
+		for at := 0; c != nil && e.op == "=" && at < len(e.args); at++ {
+			own, other = e.args[at], e.args[1-at]
+			if own.col == c {
+				own = ref(c, other.span)
+			} else if !mayCollate || !own.isOwnKeyOf(c) {
+				continue
+			}
+			if j.on(left)(other) {
 				j.conds = slices.Delete(j.conds, i, i+1)
 				j.equalities = append(j.equalities, e)
-				return other
+				return own, other
 			}
 		}
 	}
-	return nil
+	return nil, nil
 }
 
 // push passes no condition to the right side. If a filter removed a version, the join would find an older version

@@ -2,6 +2,7 @@ package session_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"ottla.dev/ottla/internal/client/restclient"
@@ -85,6 +86,17 @@ func TestTextIsComparedAsInTheCapturedDatabase(t *testing.T) {
 	u.write("shop.public.keyed", `{"name":"Ann"}`, `{"after":{"id":7,"name":"Ann"},"op":"c","source":{}}`)
 	shop.declare("keyed")
 	indexed.expectLookup("7", "SELECT id FROM keyed WHERE name = 'aNN'")
+
+	const join = "SELECT k.id FROM (SELECT now() + interval '1 day' AS at, 'aNN' AS who) o " +
+		"JOIN keyed FOR SYSTEM_TIME AS OF o.at k ON k.name = o.who::text"
+	collated := strings.Replace(join, "o.who::text", "'aNN'", 1)
+	u.expect("", join) // PostgreSQL compares a citext with a text as texts
+	u.expect("7", collated)
+	u.write("shop.public.keyed", `{"name":"Ann"}`, "")
+	u.expect("", collated)
+	u.write("shop.public.keyed", `{"name":"ANN"}`, `{"after":{"id":9,"name":"ANN"},"op":"c","source":{}}`)
+	u.expect("9", collated)
+	indexed.expectLookup("9", "SELECT id FROM keyed WHERE name = 'ann'")
 }
 
 func TestAViewKeepsTheCollationOfItsInput(t *testing.T) {
@@ -99,4 +111,5 @@ func TestAViewKeepsTheCollationOfItsInput(t *testing.T) {
 	u.expect("AB|2", "SELECT * FROM names WHERE name = 'Ab'")
 	u.write("shop.public.a", `{"id":2}`, "")
 	u.await("ab|1", "SELECT * FROM names")
+	u.expect(`{"name":"ab"}`, "SELECT _key FROM names")
 }
