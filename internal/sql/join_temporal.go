@@ -112,7 +112,8 @@ func (r relation) nameOf(c *column) string {
 func (j *temporalJoin) comparedWith(c *column, mayCollate bool) (own, other *expr) {
 	for i, e := range j.conds {
 		for at := 0; c != nil && e.op == "=" && at < len(e.args); at++ {
-			own, other = e.args[at], e.args[1-at]
+			own = e.args[at]
+			other = e.args[1-at]
 			if own.col == c {
 				own = ref(c, other.span)
 			} else if !mayCollate || !own.isOwnKeyOf(c) {
