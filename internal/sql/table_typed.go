@@ -36,7 +36,11 @@ type Sample struct {
 	columns        []pgcatalog.Column
 	hasOtherValues bool            // a value was no object
 	ends           map[int32]int64 // see Sampling.Seen
+	lacksSchemas   bool            // a record with a schema ID could not be decoded
 }
+
+// IsShareable reports whether other users would get the same sample. They may be allowed to read more schemas.
+func (s Sample) IsShareable() bool { return !s.lacksSchemas }
 
 // Extended returns s with the fields of the records that the topic has gained since.
 func (s Sample) Extended(ctx context.Context, topic string, o Options) (Sample, error) {
@@ -48,6 +52,7 @@ func (s Sample) Extended(ctx context.Context, topic string, o Options) (Sample, 
 		columns[i].Schemas = slices.Clip(c.Schemas) // so that appending copies it
 	}
 	hasOtherValues := s.hasOtherValues
+	lacksSchemas := s.lacksSchemas
 	ends, err := readSample(ctx, o.Source, topic, s.ends, func(r *kgo.Record) error {
 		p, err := d.Value(r)
 		if decode.IsTemporary(err) {
@@ -55,6 +60,8 @@ func (s Sample) Extended(ctx context.Context, topic string, o Options) (Sample, 
 		}
 		if err != nil || p.Value().Kind != value.Object {
 			hasOtherValues = hasOtherValues || r.Value != nil
+			_, hasSchema := decode.FrameOf(r, decode.ValuePart)
+			lacksSchemas = lacksSchemas || hasSchema && err != nil
 			return nil
 		}
 		for it := withKinds(p.Value(), r).Items(); it.Next(); {
@@ -75,7 +82,7 @@ func (s Sample) Extended(ctx context.Context, topic string, o Options) (Sample, 
 		}
 		return nil
 	})
-	return Sample{columns, hasOtherValues, ends}, err
+	return Sample{columns, hasOtherValues, ends, lacksSchemas}, err
 }
 
 // Columns returns the fields. A field has the type that a schema gives it, or else a type that holds all its values.

@@ -98,7 +98,7 @@ func (c *call) currentSample(ctx context.Context, topic string) ([]pgcatalog.Col
 	if err != nil {
 		return nil, err
 	}
-	if id != [16]byte{} {
+	if id != [16]byte{} && sample.IsShareable() {
 		c.Samples.byID.put(id, sample, sharedLifetime)
 	}
 	columns := sample.Columns()
